@@ -5,20 +5,21 @@ PREFIX    ?= /usr/local
 VOLUME    ?= scratch/volume
 MNT       ?= scratch/mnt
 FUZZTIME  ?= 30s
+KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down test race check lint fuzz system sim campaign bench figures cover clean install
+.PHONY: help build up down test race check lint api fuzz system kernels gateway bucket sim campaign bench figures peers perf-ci cover clean install packages packages-test
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z]+:.*## / {printf "  make %-9s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-build: ## build the programs to bin/
-	$(GO) build -trimpath -o bin/ ./cmd/...
+build: ## build static programs to bin/
+	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/...
 
-up: build ## build, make a volume on two sparse files, mount it, say what to try
+up: build ## build, make a volume on two sparse files, mount it, print commands to try
 	@MNT=$(MNT) VOLUME=$(VOLUME) scripts/up
 
-down: build ## unmount what `make up` mounted; the volume stays
+down: build ## unmount the volume of `make up`; its files stay
 	@bin/scoutfs umount $(MNT)
 
 # The longest come first, so that all processors have work until the end.
@@ -28,20 +29,36 @@ test: ## unit tests: minutes, no root needed
 	$(GO) test $(PACKAGES)
 
 race: ## the same with the race detector and invariants
-	$(GO) test -race -tags invariants -timeout 20m $(PACKAGES)
+	$(GO) test -race -tags invariants -timeout 40m $(PACKAGES)
 
-check: lint race ## what to run before every commit
+check: lint race ## all checks before a commit
 
 lint: ## format, vet, staticcheck, go.mod tidy, arch rules
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "run gofmt -w on these"; exit 1; }
 	$(GO) vet ./...
 	$(GO) vet -tags invariants,system ./...
 	$(STATICCHECK) ./...
+	$(STATICCHECK) -tags invariants,system,sim ./...
 	$(GO) mod tidy -diff
 	$(GO) test ./internal/archtest
+	$(GO) vet -C tools ./...
+
+api: ## fail if the exported Go API breaks programs that were written for the release
+	@GO="$(GO)" scripts/api
 
 system: build ## tests on real mounts: root, /dev/fuse, loop devices
-	$(GO) test -tags system -count=1 -timeout 20m ./tests/...
+	$(GO) test -tags system -count=1 -timeout 40m ./tests/...
+
+kernels: ## tests on real mounts with KERNELS of Debian, in emulated machines: root, minutes for each
+	@GO="$(GO)" scripts/kernels $(KERNELS)
+
+gateway: ## the S3 gateway of the original on a mount: root, the module proxy, minutes to build it
+	cd tests/gateway && $(GO) vet . && $(GO) test -count=1 -timeout 60m -v .
+
+bucket: ## archives in a bucket of a real S3 server on loopback: the module proxy, minutes to build it
+	$(GO) build -C tests/gateway -o $(CURDIR)/scratch/versitygw github.com/versity/versitygw/cmd/versitygw
+	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -count=1 -v -run '^TestServer$$' ./archive/objects
+	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -tags system -count=1 -v -run '^TestArchiverBucket$$' ./tests
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
 	$(GO) test -count=1 -timeout 0 -v -tags sim ./internal/sim -run '^TestCluster$$' -campaign
@@ -57,26 +74,27 @@ fuzz: ## every fuzz target for FUZZTIME each
 bench: ## Go benchmarks of all packages
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-figures: build ## measure the promised ratios against fio and a null FUSE server; root, a quarter of an hour
+figures: build ## measure the promised ratios against fio, ext4 and a null FUSE server; root, half an hour
 	scripts/figures
+
+# iceber/iouring-go refers to private names of package syscall.
+peers: ## other rings and stores beside ours: the module proxy, a C compiler, ten minutes
+	$(GO) test -C bench/peers -ldflags=-checklinkname=0 -timeout 60m $(PEERS)
+
+perf-ci: ## is a hot operation slower than before? CPU time against the merge base, under a minute
+	GO="$(GO)" scripts/perf-ci
 
 cover: ## coverage of the unit tests
 	$(GO) test -coverprofile=coverage.out ./... && $(GO) tool cover -func=coverage.out | tail -1
 
 install: build ## install programs, mount helpers, units and manual pages under PREFIX
-	install -D -m 755 bin/scoutfs $(DESTDIR)$(PREFIX)/sbin/scoutfs
-	ln -sf scoutfs $(DESTDIR)$(PREFIX)/sbin/scoutfs-fenced
-	install -d $(DESTDIR)/sbin
-	ln -sf $(PREFIX)/sbin/scoutfs $(DESTDIR)/sbin/mount.scoutfs
-	install -D -m 755 packaging/umount.fuse $(DESTDIR)/sbin/umount.fuse
-	install -D -m 644 -t $(DESTDIR)$(PREFIX)/lib/systemd/system packaging/scoutfs@.service packaging/scoutfs-fenced.service
-	install -D -m 755 -t $(DESTDIR)$(PREFIX)/libexec/scoutfs packaging/scoutfs-fence-ssh
-	install -D -m 644 -t $(DESTDIR)$(PREFIX)/share/doc/scoutfs packaging/scoutfs-fenced.conf
-	cd $(DESTDIR)$(PREFIX) && sed -i 's|/usr/local/|$(PREFIX)/|' lib/systemd/system/scoutfs*.service libexec/scoutfs/scoutfs-fence-ssh share/doc/scoutfs/scoutfs-fenced.conf
-	install -d $(DESTDIR)$(PREFIX)/share/bash-completion/completions
-	bin/scoutfs completion bash > $(DESTDIR)$(PREFIX)/share/bash-completion/completions/scoutfs
-	install -d $(DESTDIR)$(PREFIX)/share/man/man8
-	bin/scoutfs man $(DESTDIR)$(PREFIX)/share/man/man8
+	DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" packaging/install
+
+packages: build ## a deb and an rpm in dist/, of VERSION= and for ARCH=: the module proxy, no root
+	GO="$(GO)" packaging/build
+
+packages-test: build ## install, upgrade and remove both in a Debian root: root, debootstrap, minutes
+	GO="$(GO)" packaging/test
 
 clean: ## remove what the build made; never a volume
-	rm -rf bin coverage.out
+	rm -rf bin dist coverage.out

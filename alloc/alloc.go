@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package alloc gives out and takes back blocks: the lists of single metadata
+// Package alloc allocates and frees blocks: the lists of single metadata
 // blocks that one transaction uses, the trees of free extents between which
 // space moves, and the data space of a mount.
 //
@@ -16,15 +16,15 @@
 // ([Pair]), and back ([SpliceList], [DrainList]). Data moves between trees
 // ([MoveExtents]) and is cut up by [Data].
 //
-// A freed block is never given out again by the same transaction, and whoever
-// commits must not drain a list before the transaction that filled it is
-// durable: that is what keeps every block of the last written super intact.
+// A transaction never allocates a block that it has freed, and a committer must not
+// drain a list before the transaction that filled it is durable. This keeps every block
+// of the last written super intact.
 //
 // Failures: each function leaves list, tree and heads consistent with each
 // other when it returns an error, so that the caller can store them as they
-// are, except for a [BrokenError]. Work is measured by the room that the
-// transaction's allocator has left; what does not fit is refused with
-// [ErrAgain] before anything changed, or done in part and reported as such.
+// are, except for a [BrokenError]. The room that the transaction's allocator has left
+// limits the work. A function that needs more returns [ErrAgain] before it changes
+// anything, or does a part and reports that.
 //
 // Nothing here locks: one transaction's lists and trees belong to one caller.
 package alloc
@@ -48,21 +48,19 @@ type errnoError struct {
 func (e *errnoError) Error() string        { return e.text }
 func (e *errnoError) Is(target error) bool { return target == e.errno }
 
-// ErrNoSpace says that there is no free block left to take. It matches
-// syscall.ENOSPC.
+// ErrNoSpace is the error if there is no free block left. It matches syscall.ENOSPC.
 var ErrNoSpace error = &errnoError{"no free blocks", syscall.ENOSPC}
 
-// ErrAgain says that the transaction has too little room left for the change,
-// or that only a part of it was done: commit and repeat. It matches
-// syscall.ENOBUFS.
+// ErrAgain is the error if the transaction has too little room left for the change, or
+// only for a part of it: commit and repeat. It matches syscall.ENOBUFS.
 var ErrAgain error = &errnoError{"no room left in this transaction", syscall.ENOBUFS}
 
-// BrokenError says that a change failed half way and could not be taken back:
+// BrokenError is the error of a change that failed half way and could not be undone:
 // the trees in memory contradict each other. The transaction must be
 // discarded unwritten. It matches syscall.EIO.
 type BrokenError struct {
 	Cause error // why the change failed
-	Undo  error // why taking it back failed; may be nil
+	Undo  error // why the undo failed; may be nil
 }
 
 // Error names both failures.
@@ -79,20 +77,20 @@ func (e *BrokenError) Unwrap() error { return e.Cause }
 // Is makes errors.Is(err, syscall.EIO) true.
 func (e *BrokenError) Is(target error) bool { return target == syscall.EIO }
 
-// IsBroken reports whether err tells to discard the transaction.
+// IsBroken reports whether the transaction must be discarded after err.
 func IsBroken(err error) bool {
 	var b *BrokenError
 	return errors.As(err, &b)
 }
 
-// Roomer is an allocator that knows how many more blocks it can give out and
-// take back in its transaction. An allocator without it is unlimited.
+// Roomer is an allocator with limits: Room returns how many more blocks it can allocate
+// and free in its transaction. An allocator without it is unlimited.
 type Roomer interface {
 	Room() (avail, freed int)
 }
 
 // Blocks that changes of free-extent trees may use.
-// Source: spec format 6.6, cluster 10.2.
+// See doc/protocol.md#block-flow.
 const (
 	extentBlocks = 15 // worst case for each level and one more
 	moveReserve  = 50 // left over by moves for the rest of the commit

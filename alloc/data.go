@@ -13,13 +13,13 @@ import (
 
 // dataChunk is the least request that is served directly from the tree, and
 // the length of the extent that smaller ones are cut from, in 4 KiB blocks.
-// Source: spec format 6.6.
+// See doc/semantics.md#data-allocation.
 const dataChunk = 2048
 
 // Data is the data space of a mount's transaction: a tree of extents to
 // allocate from and one of those freed. Small requests are cut from an extent
 // held in memory. It belongs to one transaction at a time and is not safe for
-// concurrent use. Source: spec filesystem 4.2.
+// concurrent use. See doc/semantics.md#data-allocation.
 type Data struct {
 	avail, freed format.AllocRoot
 	cached       extent   // out of avail's tree, no part of it is in use
@@ -66,7 +66,7 @@ func (d *Data) Alloc(t *btree.Tx, want uint64) (format.Blkno, uint64, error) {
 	return start, n, nil
 }
 
-// take takes at most want blocks from what was taken back or the tree.
+// take takes at most want blocks from unused allocations or the tree.
 func (d *Data) take(t *btree.Tx, want uint64) (format.Blkno, uint64, error) {
 	if d.avail.TotalLen == 0 && len(d.back) > 0 {
 		return d.takeBack(want)
@@ -93,8 +93,8 @@ func (d *Data) takeBack(want uint64) (format.Blkno, uint64, error) {
 	return start, n, nil
 }
 
-// Unalloc takes back an allocation of this transaction that was not used. It
-// needs no room and cannot fail.
+// Unalloc reverts an unused allocation of this transaction. It needs no room and
+// cannot fail.
 func (d *Data) Unalloc(start format.Blkno, n uint64) {
 	x := extent{start, n}
 	switch {
@@ -117,15 +117,15 @@ func (d *Data) Free(t *btree.Tx, start format.Blkno, n uint64) error {
 	return InsertExtent(t, &d.freed, start, n)
 }
 
-// Unfree takes back a Free of this transaction. Unlike [Data.Unalloc] it
-// changes a tree and can fail.
+// Unfree reverts a Free of this transaction. Unlike [Data.Unalloc] it changes a tree and
+// can fail.
 func (d *Data) Unfree(t *btree.Tx, start format.Blkno, n uint64) error {
 	return RemoveExtent(t, &d.freed, start, n)
 }
 
-// Return puts what is held in memory back in the tree, before a commit. It
-// returns ErrAgain if the transaction's room does not suffice. Repeat it after
-// any error; what was put back stays.
+// Return puts the blocks in memory back into the tree, before a commit. It returns
+// ErrAgain if the transaction's room does not suffice. After an error another call
+// continues.
 func (d *Data) Return(t *btree.Tx) error {
 	for len(d.back) > 0 {
 		x := d.back[len(d.back)-1]

@@ -69,7 +69,7 @@ func (e *edit) apply(s step) error {
 	return e.t.Insert(&e.root.Root, &s.key, nil)
 }
 
-// explain turns a missing or doubled item into what it is: corruption.
+// explain turns the error of a missing or doubled item into a CorruptError.
 func (e *edit) explain(x extent, err error) error {
 	if errors.Is(err, btree.ErrNotFound) || errors.Is(err, btree.ErrExist) {
 		return corrupt(e.t.Cache, x.start, "free extent of %d blocks: its two items disagree: %v", x.n, err)
@@ -150,7 +150,7 @@ func WalkExtents(t *btree.Tx, root *format.AllocRoot, fn func(start format.Blkno
 // InsertExtent adds n free blocks from start on and merges them with free
 // neighbours. Nothing happens if n is 0. It returns ErrAgain if the
 // transaction may lack room, a CorruptError if a block is free already, and
-// changes nothing then. Source: spec format 6.1.
+// changes nothing then. See doc/format.md#free-extents.
 func InsertExtent(t *btree.Tx, root *format.AllocRoot, start format.Blkno, n uint64) error {
 	if n == 0 {
 		return nil
@@ -213,7 +213,7 @@ func neighbours(t *btree.Tx, root *format.AllocRoot, x extent) (left extent, has
 	return
 }
 
-// replace takes part, which lies in x, out of the tree.
+// replace removes part, which lies in x, from the tree.
 func replace(t *btree.Tx, root *format.AllocRoot, x, part extent) error {
 	if root.TotalLen < part.n {
 		return corrupt(t.Cache, part.start, "tree with %d blocks in all has a free extent of %d", root.TotalLen, x.n)
@@ -238,7 +238,7 @@ func replace(t *btree.Tx, root *format.AllocRoot, x, part extent) error {
 	return nil
 }
 
-// RemoveExtent takes n blocks from start on out of the tree. They must lie in
+// RemoveExtent removes n blocks from start on from the tree. They must lie in
 // one free extent, else it returns a CorruptError. It returns ErrAgain if the
 // transaction may lack room. On error nothing has changed.
 func RemoveExtent(t *btree.Tx, root *format.AllocRoot, start format.Blkno, n uint64) error {
@@ -262,7 +262,7 @@ func RemoveExtent(t *btree.Tx, root *format.AllocRoot, start format.Blkno, n uin
 // TakeExtent takes at most want blocks: the front of the first extent of the
 // greatest size class. It returns ErrNoSpace if the tree is empty, ErrAgain if
 // the transaction may lack room. On error nothing has changed.
-// Source: spec format 6.1.
+// See doc/format.md#free-extents.
 func TakeExtent(t *btree.Tx, root *format.AllocRoot, want uint64) (start format.Blkno, n uint64, err error) {
 	x, ok, err := largest(t, root)
 	if err == nil && !ok {

@@ -14,8 +14,8 @@ import (
 // ListKind is the block kind of list blocks.
 var ListKind = &block.Kind{Magic: format.MagicAllocList, Verify: verifyList}
 
-// verifyList checks what later code relies on: the live range and that no live
-// entry names a reserved block.
+// verifyList checks the live range, and that no live entry names a reserved block. Later
+// code relies on both.
 func verifyList(b []byte) error {
 	if len(b) != format.LargeSize {
 		return fmt.Errorf("alloc list: %d bytes", len(b))
@@ -90,8 +90,8 @@ func readHead(c *block.Cache, list *format.AllocList) (*block.Block, error) {
 	return b, nil
 }
 
-// whole is a head as it was read, or an empty one if it refers to no block: what
-// else such a head holds is arbitrary, and must not get into blocks.
+// whole returns a head as it was read, or an empty one if it refers to no block: the other
+// fields of such a head are arbitrary and must not be written.
 func whole(list format.AllocList) format.AllocList {
 	if list.Ref.IsNull() {
 		return format.AllocList{Flags: list.Flags}
@@ -128,7 +128,7 @@ func dirtyHead(t *btree.Tx, list *format.AllocList) (*block.Block, error) {
 }
 
 // CopyBlock makes a dirty copy of the clean block b in a new place, frees b's
-// place and returns the copy pinned. The caller updates what refers to b. On
+// place and returns the copy pinned. The caller updates the reference to b. On
 // error nothing has changed, except for a BrokenError.
 func CopyBlock(t *btree.Tx, b *block.Block) (*block.Block, error) {
 	blkno, err := t.Alloc.AllocBlock()
@@ -148,7 +148,7 @@ func CopyBlock(t *btree.Tx, b *block.Block) (*block.Block, error) {
 // from root's tree if it has fewer than low. It stops early, without error, if
 // the transaction's room runs low, and returns ErrNoSpace if the tree is empty
 // before that. list and root stay consistent in any case.
-// Source: spec format 6.4, 6.5; cluster 5.3.
+// See doc/protocol.md#block-flow.
 func FillList(t *btree.Tx, list *format.AllocList, root *format.AllocRoot, low, target uint32) error {
 	if list.FirstNr >= low {
 		return nil
@@ -184,7 +184,7 @@ func FillList(t *btree.Tx, list *format.AllocList, root *format.AllocRoot, low, 
 // transaction's room and never its last ones. done is false if entries are
 // left. list and root stay consistent in any case. A block must not be drained
 // before the transaction that freed it is durable.
-// Source: spec format 6.4, cluster 5.3.
+// See doc/protocol.md#server-commits.
 func DrainList(t *btree.Tx, root *format.AllocRoot, list *format.AllocList, budget int) (done bool, err error) {
 	m := newMeter(t.Alloc, budget)
 	for !list.Ref.IsNull() {
@@ -255,7 +255,7 @@ func drainHead(t *btree.Tx, root *format.AllocRoot, list *format.AllocList, keep
 	return false, nil
 }
 
-// trimHead takes the empty first block off the list and frees it.
+// trimHead removes the empty first block from the list and frees it.
 func trimHead(t *btree.Tx, list *format.AllocList) error {
 	b, err := readHead(t.Cache, list)
 	if err != nil {
@@ -302,7 +302,7 @@ func headAfter(c *block.Cache, list *format.AllocList, b *block.Block) (format.A
 // Each block of src is copied, because the last one has to refer to dst.
 // Flags stay with their heads. It returns ErrAgain if the room only allowed
 // for a part, which then is in dst and no more in src. The heads are
-// consistent in any case. Source: spec format 6.4.
+// consistent in any case. See doc/format.md#transaction-lists.
 func SpliceList(t *btree.Tx, dst, src *format.AllocList) error {
 	for !src.Ref.IsNull() {
 		// Each block costs one allocation, its old place, and the undoing of both.

@@ -63,7 +63,7 @@ func (w *world) step(r *rand.Rand) {
 	}
 }
 
-// use allocates n blocks for somebody.
+// use allocates n blocks.
 func (w *world) use(n int) {
 	for range n {
 		b, err := w.pair.AllocBlock()
@@ -130,9 +130,9 @@ func TestReuse(t *testing.T) {
 	must(t, w.pair.FreeBlock(mine))
 	delete(w.s.used, mine)
 	inList := func() bool {
-		for _, who := range []*format.AllocList{&w.s.avail[0], &w.s.avail[1]} {
+		for _, list := range []*format.AllocList{&w.s.avail[0], &w.s.avail[1]} {
 			found := false
-			must(t, alloc.WalkList(w.c, who, func(_ format.BlockRef, es []uint64) error {
+			must(t, alloc.WalkList(w.c, list, func(_ format.BlockRef, es []uint64) error {
 				for _, e := range es {
 					found = found || format.Blkno(e) == mine
 				}
@@ -377,7 +377,7 @@ func TestAllocatorFaults(t *testing.T) {
 				}
 			} else {
 				owned := map[format.Blkno]string{}
-				w.collect(w.c, w.now(), owned) // nobody owns a block twice
+				w.collect(w.c, w.now(), owned) // each block has one owner
 			}
 			w.reopen()
 		}
@@ -419,8 +419,7 @@ func TestReadFaults(t *testing.T) {
 	}
 }
 
-// TestListCorruption damages a list block in every way that its head or its
-// checks can tell.
+// TestListCorruption damages a list block in every way that the checks of the list detect.
 func TestListCorruption(t *testing.T) {
 	for name, damage := range map[string]func(l *format.AllocListBlock, head *format.AllocList){
 		"nr":             func(l *format.AllocListBlock, _ *format.AllocList) { l.Nr-- },

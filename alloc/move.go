@@ -11,7 +11,7 @@ import (
 	"scoutfs/format"
 )
 
-// meter bounds what one call uses of its transaction's room.
+// meter limits the room of a transaction that one call uses.
 type meter struct {
 	a      btree.Allocator
 	start  int // room at the beginning
@@ -37,10 +37,10 @@ func (m *meter) allows(n int) bool {
 func (m *meter) progress() { m.moved = true }
 
 // Zones are numbered ranges of data blocks, each Blocks long, that moves can
-// prefer. There are [format.MaxZones] at most. Blocks beyond the last one, which a volume
-// has after the original has made it larger, belong to none: moves take them like any
-// others when no zone that they prefer has free blocks.
-// Source: spec format 6.7, cluster 10.3.
+// prefer. There are [format.MaxZones] at most. A volume that the original has enlarged
+// has blocks beyond the last zone, which belong to none. Moves take them like those of
+// other zones, when no preferred zone has free blocks.
+// See doc/format.md#data-zones.
 type Zones struct {
 	Blocks uint64    // length of a zone in blocks; 0: no zones
 	Prefer []ZoneSet // in this order
@@ -93,7 +93,7 @@ func (s *ZoneSet) Empty() bool { return *s == ZoneSet{} }
 // preferred zone: zones are advice.
 const zoneScanMax = 4096
 
-// MoveOptions say how much [MoveExtents] moves. The zero value moves all.
+// MoveOptions limit [MoveExtents]. The zero value moves all.
 type MoveOptions struct {
 	Total   uint64 // blocks at most; 0: all
 	Budget  int    // blocks of the transaction's room to use; 0: no limit but the room
@@ -104,7 +104,7 @@ type MoveOptions struct {
 // MoveExtents moves free extents from src to dst. done is true if nothing is
 // left to do: Total was moved or src is empty; false if budget, room or Extents ran
 // out, then commit and call again. Each extent is in exactly one of the trees
-// also on error. Source: spec cluster 10.2, 10.3.
+// also on error. See doc/protocol.md#block-flow.
 func MoveExtents(t *btree.Tx, dst, src *format.AllocRoot, o MoveOptions) (moved uint64, done bool, err error) {
 	left := o.Total
 	if left == 0 || left > src.TotalLen {
@@ -134,7 +134,7 @@ func MoveExtents(t *btree.Tx, dst, src *format.AllocRoot, o MoveOptions) (moved 
 	return moved, true, nil
 }
 
-// moveTree hands all of src to the empty dst without touching a block.
+// moveTree moves all of src to the empty dst without changing a block.
 func moveTree(dst, src *format.AllocRoot) {
 	dst.TotalLen, dst.Root = src.TotalLen, src.Root
 	src.TotalLen, src.Root = 0, format.BtreeRoot{}
@@ -157,8 +157,8 @@ func moveOne(t *btree.Tx, dst, src *format.AllocRoot, p *picker, want uint64) (u
 	return part.n, nil
 }
 
-// picker chooses the next extent of a move. It remembers which preferred
-// zones have nothing more to give and how far it looked for others.
+// picker chooses the next extent of a move. It remembers which preferred zones are
+// empty and how far it has searched the rest.
 type picker struct {
 	zones  Zones
 	cursor format.Key // where the search for the first of zones.Prefer continues

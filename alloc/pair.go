@@ -13,13 +13,13 @@ import (
 )
 
 // freshFreedBelow is the number of free slots below which the first use in a
-// transaction starts a new freed block. Source: spec format 6.3.
+// transaction starts a new freed block. See doc/format.md#transaction-lists.
 const freshFreedBelow = 2046
 
 // Pair is one transaction's use of a list of blocks to allocate and a list of
 // blocks freed. Only the first block of each list is used. It implements
 // [btree.Allocator] and [Roomer]. It belongs to one transaction at a time and
-// is not safe for concurrent use. Source: spec format 6.3.
+// is not safe for concurrent use. See doc/format.md#transaction-lists.
 type Pair struct {
 	c            *block.Cache
 	w            *block.Writer
@@ -45,7 +45,7 @@ func (p *Pair) Reset(w *block.Writer, avail, freed format.AllocList) {
 	p.w, p.avail, p.freed = w, whole(avail), whole(freed)
 }
 
-// Close lets go of the list blocks. The pair's lists remain what they are.
+// Close releases the list blocks. The pair's lists do not change.
 func (p *Pair) Close() {
 	if p.ab != nil {
 		p.ab.Release()
@@ -72,9 +72,9 @@ func (p *Pair) SetLow(low bool) {
 // of the writer's blocks.
 func (p *Pair) Dirty() bool { return p.ab != nil && p.w.IsDirty(p.ab) }
 
-// Room is how many more blocks this transaction can allocate and free. Before
-// the first use it counts what that use itself takes.
-// Source: spec cluster 5.2.
+// Room is how many more blocks this transaction can allocate and free. Before the first
+// use it subtracts the blocks that [Pair.Prepare] takes.
+// See doc/protocol.md#commit-budget.
 func (p *Pair) Room() (avail, freed int) {
 	avail, freed = int(p.avail.FirstNr), format.AllocListNr-int(p.freed.FirstNr)
 	if p.Dirty() {
@@ -87,8 +87,8 @@ func (p *Pair) Room() (avail, freed int) {
 }
 
 // AllocBlock takes a block that was free before this transaction. It returns
-// ErrNoSpace if the first avail block is empty, ErrAgain if the first use
-// needs more than there is.
+// ErrNoSpace if the first avail block is empty, ErrAgain if there are too few blocks for
+// the first use.
 func (p *Pair) AllocBlock() (format.Blkno, error) {
 	if err := p.Prepare(); err != nil {
 		return 0, err
@@ -134,7 +134,7 @@ func (p *Pair) pushFreed(blkno format.Blkno) {
 	p.freed.TotalNr++
 }
 
-// headPlan is what the first use of a pair changes.
+// headPlan has the changes of the lists for the first use of a pair.
 type headPlan struct {
 	avail   *block.Block     // first avail block that stays in the list; nil if it has no block
 	list    format.AllocList // avail from that block on
@@ -143,11 +143,10 @@ type headPlan struct {
 }
 
 // Prepare makes the first blocks of both lists dirty, which the first
-// AllocBlock or FreeBlock does by itself. It is idempotent. A transaction that
-// goes on after its blocks were written, because what should have followed
-// failed, copies them again. It returns
+// AllocBlock or FreeBlock does by itself. It is idempotent. If a commit fails after the
+// blocks were written and the transaction continues, Prepare copies them again. It returns
 // ErrNoSpace if the avail list has less than the two blocks that this takes;
-// on error nothing has changed. Source: spec format 6.3.
+// on error nothing has changed. See doc/format.md#transaction-lists.
 func (p *Pair) Prepare() error {
 	if p.Dirty() {
 		return nil
@@ -170,7 +169,7 @@ func (p *Pair) Prepare() error {
 	}
 	p.entries = append(append(p.entries[:0], plan.loose...), live(overlayList(plan.avail))...)
 	slices.Sort(p.entries)
-	for _, e := range []uint64{p.entries[0], p.entries[len(p.entries)-1]} { // so the others are right too
+	for _, e := range []uint64{p.entries[0], p.entries[len(p.entries)-1]} { // sorted, so that all between are in range too
 		if err := checkEntry(p.c, e); err != nil {
 			return err
 		}
@@ -180,7 +179,7 @@ func (p *Pair) Prepare() error {
 }
 
 // planAvail finds the first block of the avail list that has enough entries
-// together with what blocks before it hold, so that a nearly empty first block
+// together with those of the blocks before it, so that a nearly empty first block
 // does not make the whole list unusable.
 func (p *Pair) planAvail() (*headPlan, error) {
 	plan := &headPlan{list: p.avail}
@@ -209,8 +208,8 @@ func (p *Pair) planAvail() (*headPlan, error) {
 	}
 }
 
-// readFreed returns the freed list's first block if it is to be copied, nil if
-// a fresh one is to be put in front.
+// readFreed returns the freed list's first block if Prepare has to copy it, nil if Prepare
+// has to put a new one in front.
 func (p *Pair) readFreed() (*block.Block, error) {
 	if p.freed.Ref.IsNull() {
 		return nil, nil

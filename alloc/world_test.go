@@ -121,12 +121,12 @@ func must(t testing.TB, err error) {
 }
 
 // own notes an owner and fails if there is one already.
-func own(t testing.TB, owned map[format.Blkno]string, blkno format.Blkno, who string) {
+func own(t testing.TB, owned map[format.Blkno]string, blkno format.Blkno, name string) {
 	t.Helper()
 	if other, ok := owned[blkno]; ok {
-		t.Fatalf("block %d belongs to %s and to %s", blkno, other, who)
+		t.Fatalf("block %d belongs to %s and to %s", blkno, other, name)
 	}
-	owned[blkno] = who
+	owned[blkno] = name
 }
 
 // collect notes the owners of all blocks that s refers to: names that begin
@@ -219,9 +219,9 @@ func (w *world) now() *state {
 func (w *world) saveStable() {
 	w.stable = w.now()
 	w.kept = map[format.Blkno]string{}
-	for b, who := range w.audit(w.c, w.stable) {
-		if who[:4] != "free" {
-			w.kept[b] = who
+	for b, name := range w.audit(w.c, w.stable) {
+		if name[:4] != "free" {
+			w.kept[b] = name
 		}
 	}
 }
@@ -229,8 +229,8 @@ func (w *world) saveStable() {
 // checkWrite fails if a write hits what the last commit needs.
 func (w *world) checkWrite(op simdisk.FaultOp) {
 	b := format.Blkno(op.Off >> format.LargeShift)
-	if who, ok := w.kept[b]; ok {
-		w.t.Errorf("block %d of %s is overwritten", b, who)
+	if name, ok := w.kept[b]; ok {
+		w.t.Errorf("block %d of %s is overwritten", b, name)
 	}
 }
 

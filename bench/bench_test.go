@@ -34,7 +34,7 @@ func TestParseArgs(t *testing.T) {
 
 func TestParseArgsRefuses(t *testing.T) {
 	for _, args := range []string{
-		"x", "--nonsense=1", "--bs=4q", "--bs=512 --filename=/x", "--ioengine=libaio --filename=/x", "--rw=trim --filename=/x",
+		"x", "--nonsense=1", "--bs=4q", "--bs=512 --filename=/x", "--ioengine=mmap --filename=/x", "--rw=trim --filename=/x",
 		"--rw=read", "--iodepth=0", "--time_based --filename=/x", "--ioengine=path --op=fly --directory=/x", "--ioengine=volume",
 		"--direct=0 --filename=/x", "--registerfiles=0", "--output-format=terse --filename=/x", "--bs=9999999t", "--rwmixread=101 --filename=/x",
 	} {
@@ -44,13 +44,16 @@ func TestParseArgsRefuses(t *testing.T) {
 	}
 }
 
-// Every engine and operation runs and counts what it did.
+// Every engine and operation runs and counts its operations.
 func TestEngines(t *testing.T) {
 	dir := t.TempDir()
 	for engine, ops := range bench.Operations {
 		for _, op := range ops {
 			if engine == "path" && (op != "create" && op != "stat" && op != "unlink") {
 				continue // these drop the kernel's caches
+			}
+			if engine == "archive" && op != "write" {
+				continue // these need a mount of a volume: `make figures` runs them
 			}
 			t.Run(engine+"/"+op, func(t *testing.T) {
 				args := "--name=j --ioengine=" + engine + " --nrfiles=200 --dirfiles=100 --size=256k --budget=16m --directory=" + dir

@@ -20,11 +20,11 @@ const (
 	btreeFile   = 64 << 30 // bytes, sparse
 	btreeCommit = 100000   // items between two commits
 	btreeValue  = 100      // bytes of each item's value
-	fastOps     = 16       // operations of one step where one takes less than a clock's reading
+	fastOps     = 16       // operations of one step if one is shorter than reading the clock
 )
 
-// btreeWorker works on one tree in a scratch file. Inserted keys come in no
-// order; put writes ascending runs.
+// btreeWorker works on one tree in a scratch file. Keys are inserted in random order; put writes
+// ascending runs.
 type btreeWorker struct {
 	j     *Job
 	dir   string
@@ -38,8 +38,7 @@ type btreeWorker struct {
 	buf   []byte
 }
 
-// freeBlocks is the simplest allocator: blocks that a commit freed are used
-// after it.
+// freeBlocks is a minimal allocator: it reuses the blocks that a commit freed after that commit.
 type freeBlocks struct {
 	next, limit format.Blkno
 	free, freed []format.Blkno
@@ -121,7 +120,7 @@ func sparse(path string, size int64) error {
 	return errors.Join(f.Truncate(size), f.Close())
 }
 
-// scatter spreads 0..n-1 over themselves.
+// scatter spreads the numbers 0..n-1 over their range.
 func scatter(i, n int) int { return int(uint64(i) * 2654435761 % uint64(n)) }
 
 func (w *btreeWorker) put(n int) error {

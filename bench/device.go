@@ -13,20 +13,21 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"scoutfs/block"
 )
 
-// A device job of depth N is one caller, or two, each with one batch of N /
-// callers operations after the other: that is how this project uses the ring.
-// The second keeps a device busy while the first reaps; it pays where batches
-// are long or operations large.
+// A device job of depth N has one or two callers, each of which submits one batch of N / callers
+// operations after the other: that is how this project uses the ring. The second caller keeps the
+// device busy while the first reaps its results; it pays if batches are long or operations large.
 const (
 	manyDeep     = 16
 	manyBytes    = 64 << 10
 	deviceLayout = 1 << 20 // bytes of one write that lays out a file
 )
 
-// deviceJob is what the callers of one of a job's numjobs share.
+// deviceJob is shared by the callers of one of a job's numjobs.
 type deviceJob struct {
 	j     *Job
 	f     *block.File
@@ -41,13 +42,16 @@ type deviceWorker struct {
 	*deviceJob
 	rng *rand.Rand
 	ops []block.Op
+
+	written  written
+	unsynced int // writes since the last flush
 }
 
 func openDevice(_ context.Context, j *Job) (*engine, error) {
 	if err := layout(j); err != nil {
 		return nil, err
 	}
-	f, err := block.Open(j.Filename, block.OpenOptions{NoRing: j.NoRing, ReadOnly: j.RW == "read" || j.RW == "randread"})
+	f, err := block.Open(j.Filename, block.OpenOptions{NoRing: j.NoRing, ReadOnly: j.readsOnly()})
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +70,7 @@ func openDevice(_ context.Context, j *Job) (*engine, error) {
 			d.limit = 0
 		}
 		for c := range callers {
-			w := &deviceWorker{deviceJob: d, rng: rand.New(rand.NewPCG(j.Seed, uint64(n*callers+c)))}
+			w := &deviceWorker{deviceJob: d, written: written{}, rng: rand.New(rand.NewPCG(j.Seed, uint64(n*callers+c)))}
 			for range batch {
 				w.ops = append(w.ops, block.Op{Buf: deviceBuf(j)})
 			}
@@ -100,7 +104,7 @@ func deviceBuf(j *Job) []byte {
 	return unregistered(j.BlockSize)
 }
 
-// fill gives written blocks contents that no device takes for zeros.
+// fill gives written blocks contents that no device detects as zeros.
 func fill(w *deviceWorker) {
 	for i := range w.ops {
 		for at := range w.ops[i].Buf {
@@ -110,41 +114,52 @@ func fill(w *deviceWorker) {
 }
 
 func (w *deviceWorker) step() (step, error) {
-	n := int64(len(w.ops) * w.j.BlockSize)
-	if w.limit > 0 && w.taken.Add(n) > w.limit {
-		return step{}, io.EOF
-	}
-	s := step{ops: len(w.ops), bytes: int(n)}
-	switch w.j.RW {
-	case "write", "randwrite":
-		s.dir = Write
-	case "randrw":
-		if w.rng.IntN(100) >= w.j.MixRead {
-			s.dir = Write
+	ops, bs := w.ops, int64(w.j.BlockSize)
+	n := int64(len(ops)) * bs
+	if w.limit > 0 {
+		if n -= max(w.taken.Add(n)-w.limit, 0); n <= 0 {
+			return step{}, io.EOF
 		}
+		ops = ops[:n/bs]
 	}
-	random := w.j.RW != "read" && w.j.RW != "write"
+	s := step{dir: w.j.nextDirection(w.rng), ops: len(ops), bytes: int(n)}
+	random := w.j.random()
 	at := int64(0)
 	if !random {
 		at = w.next.Add(n) - n
 	}
-	for i := range w.ops {
-		op := &w.ops[i]
+	for i := range ops {
+		op := &ops[i]
 		op.Write = s.dir == Write
 		if random {
 			op.Off = w.rng.Int64N(w.size/int64(w.j.BlockSize)) * int64(w.j.BlockSize)
 		} else {
 			op.Off = (at + int64(i*w.j.BlockSize)) % w.size
 		}
+		if op.Write {
+			w.written.add(w.j, op.Buf, op.Off)
+			w.unsynced++
+		}
 	}
 	start := time.Now()
-	err := w.f.Do(w.ops)
+	err := w.f.Do(ops)
+	if err == nil && w.j.Fsync > 0 && w.unsynced >= w.j.Fsync {
+		w.unsynced %= w.j.Fsync
+		err = w.f.Flush()
+	}
 	s.took = time.Since(start)
+	for i := 0; i < len(ops) && err == nil && s.dir == Read; i++ {
+		err = w.j.verify(ops[i].Buf, ops[i].Off)
+	}
 	return s, err
 }
 
-// layout writes a plain file in full if it is missing or too short, so that
-// reads meet data.
+func (w *deviceWorker) readBack() error {
+	buf := w.ops[0].Buf
+	return w.written.readBack(w.j, buf, func(off int64) error { return w.f.Do([]block.Op{{Off: off, Buf: buf}}) })
+}
+
+// layout writes a plain file in full if it is missing or too short, so that reads find data.
 func layout(j *Job) (err error) {
 	st, err := os.Stat(j.Filename)
 	switch {
@@ -155,15 +170,22 @@ func layout(j *Job) (err error) {
 	case err == nil && (!st.Mode().IsRegular() || st.Size() >= j.Size && st.Size() > 0):
 		return nil
 	}
-	f, err := os.OpenFile(j.Filename, os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return err
+	mode := uint32(0o600) // of the image of a device
+	if j.Engine == "path" {
+		mode = 0o644
 	}
+	// os.OpenFile would poll the file without releasing its P, which can deadlock with a FUSE server in this process.
+	fd, err := unix.Open(j.Filename, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, mode)
+	if err != nil {
+		return &os.PathError{Op: "open", Path: j.Filename, Err: err}
+	}
+	f := os.NewFile(uintptr(fd), j.Filename)
 	defer func() { err = errors.Join(err, f.Close()) }()
 	buf := make([]byte, deviceLayout)
 	rng := rand.NewChaCha8([32]byte{1})
 	_, _ = rng.Read(buf) // cannot fail
 	for at := int64(0); at < j.Size; at += int64(len(buf)) {
+		j.mark(buf, at)
 		if _, err := f.WriteAt(buf[:min(int64(len(buf)), j.Size-at)], at); err != nil {
 			return err
 		}

@@ -9,13 +9,13 @@
 //	commit   commits of a mount                                package txn, server
 //	volume   system calls without a kernel                     package volume
 //	path     system calls on any mounted directory
+//	archive  what archive software does on a mount of a volume
 //	null     what path runs on to know what FUSE alone costs   [NullFS]
 //
-// An engine makes workers, each of which is driven by a goroutine of its own
-// until the job's size or time is used up. A worker times its steps itself, so
-// that what prepares a step costs nothing.
+// An engine makes workers. Each worker runs in a goroutine of its own until the job's size or
+// time is used up. A worker times its steps itself, so that preparations do not count.
 //
-// Units: sizes are bytes; rates are per second of wall time; CPU times are of
-// the whole process, kernel threads that work for it included where the kernel
-// counts them so. Nothing here is a test: figures never pass or fail.
+// Units: sizes are bytes; rates are per second of wall time; CPU times are of the whole process,
+// including kernel threads that work for it where the kernel counts them. Nothing here is a test:
+// figures never pass or fail.
 package bench

@@ -17,28 +17,31 @@ import (
 	"time"
 )
 
-// FigureOptions say where and how figures are taken. Directory, Self and
-// Scoutfs are required.
+// FigureOptions control the measurements. Directory, Self and Scoutfs are required.
 type FigureOptions struct {
 	Directory string // for scratch files: a directory on ext4 with some ten GiB free
 	Self      string // the program that runs jobs, with fio's command line
 	Scoutfs   string // the scoutfs program
 	Rounds    int    // of each figure; default 5
-	Only      string // comma separated: ring, engine, fuse, data, memory, cluster, failover, merge, space; default all
-	Short     bool   // smaller jobs, to see whether it works
+	Only      string // comma separated, of [FigureNames]; default all
+	Short     bool   // smaller jobs, to test the measurement itself
 	Progress  func(string)
 }
 
-// Figures measures what the project promises, as ratios of two sides that are
-// measured in turn, and writes a table of medians. It needs root, fio and a
-// loop device. It is no test: a figure that falls short is a line of the table,
-// not an error.
+// Figures measures the ratios that the project promises. It measures the two sides of a ratio
+// alternately, and writes a table of medians. It needs root, fio and a loop device. It is no
+// test: a figure below its limit is a line of the table, not an error.
 func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 	if o.Rounds <= 0 {
 		o.Rounds = 5
 	}
 	if o.Progress == nil {
 		o.Progress = func(string) {}
+	}
+	for name := range strings.SplitSeq(o.Only, ",") {
+		if name != "" && !slices.Contains(FigureNames(), name) {
+			o.Progress(fmt.Sprintf("skipping unknown figure %q: there are %s", name, strings.Join(FigureNames(), ", ")))
+		}
 	}
 	if _, err := exec.LookPath("fio"); err != nil {
 		return fmt.Errorf("bench: figures compare with fio: %w", err)
@@ -48,28 +51,53 @@ func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 		return fmt.Errorf("bench: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(f.dir)) }()
-	sections := []struct {
-		name string
-		run  func(context.Context) error
-	}{
-		{"ring", f.ring}, {"engine", f.engine}, {"fuse", f.fuse}, {"data", f.data}, {"memory", f.memory}, {"cluster", f.cluster}, {"failover", f.failover}, {"merge", f.merge}, {"space", f.space},
-	}
 	if _, err := fmt.Fprintf(w, "%s, %s\n\n", time.Now().Format("2006-01-02 15:04"), ThisMachine()); err != nil {
 		return err
 	}
-	for _, s := range sections {
-		if o.Only != "" && !slices.Contains(strings.Split(o.Only, ","), s.name) {
+	for _, s := range figureParts {
+		if !f.wants(s.name, "") {
 			continue
 		}
 		o.Progress(s.name)
-		if err := s.run(ctx); err != nil {
-			return fmt.Errorf("bench: figures of %s: %w", s.name, err)
+		if err := s.run(f, ctx); err != nil {
+			return errors.Join(fmt.Errorf("bench: figures of %s: %w", s.name, err), f.print(w))
 		}
 	}
 	return f.print(w)
 }
 
-// figures is a run that is under way.
+var figureParts = []struct {
+	name string
+	run  func(*figures, context.Context) error
+}{
+	{"ring", (*figures).ring}, {"engine", (*figures).engine}, {"fuse", (*figures).fuse}, {"data", (*figures).data},
+	{"memory", (*figures).memory}, {"cluster", (*figures).cluster}, {"failover", (*figures).failover}, {"merge", (*figures).merge},
+	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix}, {"growth", (*figures).growth},
+	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
+}
+
+// FigureNames returns the parts and single rows that [FigureOptions.Only] can select.
+func FigureNames() (names []string) {
+	for _, p := range figureParts {
+		names = append(names, p.name)
+	}
+	for _, row := range posixRowNames() {
+		names = append(names, "posix/"+row)
+	}
+	return names
+}
+
+// wants reports whether a row of a part is selected; row "" stands for any.
+func (f *figures) wants(part, row string) bool {
+	for name := range strings.SplitSeq(f.Only, ",") {
+		if p, r, _ := strings.Cut(name, "/"); p == part && (r == "" || row == "" || r == row) {
+			return true
+		}
+	}
+	return f.Only == ""
+}
+
+// figures is the state of a run.
 type figures struct {
 	FigureOptions
 	dir  string
@@ -110,7 +138,7 @@ func (f *figures) print(w io.Writer) error {
 	return errors.Join(err, t.Flush())
 }
 
-// number prints three digits that matter.
+// number prints three significant digits.
 func number(v float64) string {
 	switch {
 	case v >= 1000:
@@ -146,18 +174,17 @@ type sample struct {
 // side measures once.
 type side func(context.Context) (sample, error)
 
-// interleave measures sides in turn and returns the samples of each, one for
-// each round. A sample is the mean of several slices, between which the sides
-// take turns too, every other time backwards: what else a machine does comes in
-// bursts, and should meet all sides.
+// interleave measures sides alternately and returns the samples of each, one for each round. A
+// sample is the mean of several slices, between which the sides alternate too, in reverse order
+// every second time: other load of the machine comes in bursts, and should affect all sides.
 func (f *figures) interleave(ctx context.Context, what string, slices int, sides ...side) ([][]sample, error) {
 	f.Progress("  " + what)
 	all := make([][]sample, len(sides))
-	for range f.Rounds {
+	for round := range f.Rounds {
 		sums := make([]sample, len(sides))
 		for slice := range slices {
 			for i := range sides {
-				if slice%2 == 1 {
+				if (round+slice)%2 == 1 {
 					i = len(sides) - 1 - i
 				}
 				s, err := sides[i](ctx)
@@ -175,7 +202,7 @@ func (f *figures) interleave(ctx context.Context, what string, slices int, sides
 	return all, nil
 }
 
-// add adds one n-th of x. Of rates it adds the inverse.
+// add adds one n-th of x. For rates it adds the inverse.
 func (s *sample) add(x sample, n float64) {
 	s.rate += 1 / x.rate / n
 	s.cpu += x.cpu / n
@@ -212,8 +239,8 @@ func p50Of(s sample) float64    { return s.p50 }
 func allocsOf(s sample) float64 { return s.allocs }
 func growthOf(s sample) float64 { return s.growth }
 
-// self is a side that runs a job by this program; before says what else runs
-// it, such as taskset.
+// self is a side that runs a job by this program; before is a command that starts it, such as
+// taskset.
 func (f *figures) self(before []string, args ...string) side {
 	return func(ctx context.Context) (sample, error) {
 		argv := slices.Concat(before, []string{f.Self}, args, []string{"--output-format=json", "--group_reporting"})

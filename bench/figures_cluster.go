@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// cluster measures two mounts of one volume beside a third, which runs the server.
+// cluster measures two mounts of one volume while a third one runs the server.
 func (f *figures) cluster(ctx context.Context) error {
 	server, err := f.newVolume()
 	if err != nil {
@@ -40,8 +40,8 @@ func (f *figures) cluster(ctx context.Context) error {
 	return errors.Join(err, server.remove())
 }
 
-// scaling compares two mounts that create in directories of their own, each with
-// its program on one core, with one of them.
+// scaling compares two mounts that create files in separate directories, each with its program on
+// one core, with one of them.
 func (f *figures) scaling(ctx context.Context, server *daemon, nodes []*daemon) error {
 	files := 20000
 	if f.Short {
@@ -100,8 +100,8 @@ func (f *figures) scaling(ctx context.Context, server *daemon, nodes []*daemon) 
 	return nil
 }
 
-// contended compares creates of two mounts in turn in one directory with the sum of
-// what each needs: a commit and a new transaction, and four lock messages.
+// contended compares alternating creates of two mounts in one directory with the sum of their
+// steps: a commit and a new transaction, and four lock messages.
 func (f *figures) contended(ctx context.Context, nodes []*daemon) error {
 	turns, slices := 40, 5
 	if f.Short {

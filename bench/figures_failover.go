@@ -16,12 +16,12 @@ import (
 	"time"
 )
 
-// failover measures how long others wait when one of three mounts is killed: until a
-// file is created in a directory that it had locked.
+// failover measures how long the other mounts wait when one of three is killed: until one has
+// created a file in a directory that the dead one had locked.
 func (f *figures) failover(ctx context.Context) error {
 	for _, c := range []struct {
 		what   string
-		apart  bool // as on different hosts: a fence agent has to say who is dead
+		apart  bool // as on different hosts: a fence agent has to confirm the death
 		leader bool
 		limit  float64 // seconds
 	}{
@@ -62,7 +62,7 @@ func (f *figures) deaths(ctx context.Context, apart, leader bool) (took []time.D
 		return nil, err
 	}
 	for n := range f.Rounds {
-		settle(ctx)
+		waitIdle(ctx)
 		at := slices.IndexFunc(nodes, func(d *daemon) bool { return d.leads() == leader })
 		if at < 0 {
 			return nil, errors.New("no mount to kill")
@@ -100,7 +100,7 @@ func (d *daemon) members(n int, apart bool) (nodes []*daemon, err error) {
 	return nodes, err
 }
 
-// atOnce does the same with all mounts, since a majority must be there.
+// atOnce does the same with all mounts in parallel, since a majority must be mounted.
 func atOnce(nodes []*daemon, do func(d *daemon) error) (err error) {
 	errs := make(chan error)
 	for _, d := range nodes {
@@ -147,8 +147,8 @@ func (d *daemon) leads() bool {
 	return false
 }
 
-// killed kills the mount and returns how long another one then needs to create a file
-// in a directory that this one had locked.
+// killed kills the mount and returns how long another one then needs to create a file in a
+// directory that this one had locked.
 func (d *daemon) killed(other *daemon, dir string) (time.Duration, error) {
 	if err := os.Mkdir(filepath.Join(d.dir, dir), 0o755); err != nil {
 		return 0, err

@@ -29,9 +29,9 @@ func (f *figures) withBoth(ctx context.Context, fn func(null *nullMount, d *daem
 	return errors.Join(fn(n, d), d.umount(), d.remove())
 }
 
-// fuse compares metadata operations with those of the null file system. The client
-// stays on one CPU: where it wakes up after each call is luck, and costs more than
-// what is compared.
+// fuse compares metadata operations with those of the null file system. The client stays on one
+// CPU: otherwise the scheduler chooses where it wakes up after each call, which costs more than
+// the measured difference.
 func (f *figures) fuse(ctx context.Context) error {
 	files := 20000
 	if f.Short {
@@ -39,8 +39,8 @@ func (f *figures) fuse(ctx context.Context) error {
 	}
 	return f.withBoth(ctx, func(n *nullMount, d *daemon) error {
 		round := map[string]int{}
-		// A job's files are in a new directory for each round of create, which
-		// the others then use.
+		// Each round of create makes the files of a job in a new directory, which the other
+		// operations then use.
 		on := func(dir, op string) side {
 			return func(ctx context.Context) (sample, error) {
 				key := dir + op
@@ -77,8 +77,8 @@ func (f *figures) data(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(f.withBoth(ctx, func(n *nullMount, d *daemon) error {
-		// fio is the client of both mounts: a Go program's scheduler would add to
-		// system calls that take long, but not to short ones.
+		// fio is the client of both mounts: the scheduler of a Go program would add time to long
+		// system calls, but not to short ones.
 		client := []string{"fio", "--ioengine=psync", "--direct=1", "--thread", "--output-format=json"}
 		for _, dir := range []string{n.dir, d.dir} { // lays the files out
 			if _, err := f.self(nil, "--name=layout", "--ioengine=path", "--op=read", "--bs=1m", "--runtime=0.1", fmt.Sprint("--size=", size), "--directory="+dir)(ctx); err != nil {
@@ -125,7 +125,7 @@ func (f *figures) memory(ctx context.Context) error {
 }
 
 func (f *figures) walk(ctx context.Context, d *daemon, files int, budget float64) error {
-	settle(ctx)
+	waitIdle(ctx)
 	idle, err := resident(d.pid, "VmRSS")
 	if err != nil {
 		return err
@@ -146,11 +146,16 @@ func (f *figures) walk(ctx context.Context, d *daemon, files int, budget float64
 	return nil
 }
 
-// populate makes files on a volume that is not mounted, where jobs of the path
-// engine look for them.
+// populate makes files on a volume that is not mounted, where jobs of the path engine expect
+// them.
 func populate(ctx context.Context, d *daemon, files int) error {
+	return populateDirs(ctx, d, files, defaultJob().DirFiles)
+}
+
+// populateDirs is populate with dirFiles in each directory.
+func populateDirs(ctx context.Context, d *daemon, files, dirFiles int) error {
 	j := defaultJob()
-	j.Op, j.Files, j.Directory = "create", files, filepath.Dir(d.meta)
+	j.Op, j.Files, j.DirFiles, j.Directory = "create", files, dirFiles, filepath.Dir(d.meta)
 	v := &scratchVolume{dir: j.Directory}
 	if err := v.mount(ctx, &j, d.meta, d.data); err != nil {
 		return err
@@ -158,7 +163,7 @@ func populate(ctx context.Context, d *daemon, files int) error {
 	w := newVolumeWorker(&j, v.m.Volume(), 0)
 	err := w.prepare(0)
 	for i := 0; i < files && err == nil; i++ {
-		err = w.create(i)
+		err = errors.Join(w.create(i), ctx.Err())
 	}
 	closing, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

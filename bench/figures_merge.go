@@ -15,9 +15,9 @@ import (
 	"scoutfs/volume"
 )
 
-// merge fills a volume while its log trees are merged again and again. It compares the
-// rate of creates on it, once that is over, with that at the beginning, and single
-// creates during merges with others.
+// merge fills a volume while its log trees are merged again and again. It compares the rate of
+// creates afterwards with that at the beginning, and single creates during merges with those
+// without a merge.
 func (f *figures) merge(ctx context.Context) error {
 	a := aging{part: 500_000, perMerge: 50_000}
 	files := 10_000_000
@@ -45,21 +45,21 @@ func (f *figures) merge(ctx context.Context) error {
 
 func us(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }
 
-// aging is a volume that fills.
+// aging is a volume that is being filled.
 type aging struct {
 	m        *mount.Mount
 	part     int // files between two lines of progress
-	perMerge int // files at least between the starts of merges
+	perMerge int // at least so many files between the starts of merges
 
 	dir     format.Ino
 	made    atomic.Int64
 	lat     [2]Histogram // without and with a merge under way
-	merging atomic.Int32 // 1 while there is one
+	merging atomic.Int32 // 1 during a merge
 	ended   uint64       // merges
 }
 
-// run makes the first part and the last without merges, those in between with them,
-// and returns the rates of these two.
+// run makes the first and the last part without merges and those in between with merges, and
+// returns the rates of the first and the last.
 func (a *aging) run(ctx context.Context, files int, progress func(string)) (fresh, aged float64, err error) {
 	if fresh, err = a.fill(ctx); err != nil {
 		return 0, 0, err
@@ -117,13 +117,13 @@ func (a *aging) fill(ctx context.Context) (rate float64, err error) {
 	return float64(a.part) / time.Since(start).Seconds(), ctx.Err()
 }
 
-// underWay is how many merges have begun and not ended.
+// underWay is how many merges are running.
 func (a *aging) underWay() uint64 {
 	n := a.m.Counters()
 	return n["log_merge_start"] - n["log_merge_complete"]
 }
 
-// watch notes whether a merge is under way, and has the next one start soon.
+// watch records whether a merge is running, and triggers the next one soon.
 func (a *aging) watch(ctx context.Context) {
 	defer a.merging.Store(0)
 	force := a.m.Status().Find("debugfs/trigger/log_merge_force_finalize_ours")

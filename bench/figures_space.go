@@ -20,8 +20,7 @@ import (
 	"scoutfs/volume"
 )
 
-// space fills and empties a volume again and again, and mounts one whose mounts have
-// all died.
+// space fills and empties a volume again and again, and mounts one whose mounts have all died.
 func (f *figures) space(ctx context.Context) error {
 	if err := f.refills(ctx); err != nil {
 		return err
@@ -29,9 +28,9 @@ func (f *figures) space(ctx context.Context) error {
 	return f.afterCrash(ctx)
 }
 
-// refills compares a volume that is filled for the eighth to tenth time with new ones, in
-// turn, so that what else the machine does slows down both. New ones have nothing to merge,
-// so the old one has finished that, too.
+// refills compares a volume that is filled for the eighth to tenth time with new ones,
+// alternately, so that other load of the machine slows down both. New ones have nothing to merge,
+// so the old one has completed its merges, too.
 func (f *figures) refills(ctx context.Context) (err error) {
 	const rounds, compared = 10, 3
 	old, young := f.newRefill("old"), f.newRefill("new")
@@ -90,14 +89,14 @@ func (f *figures) refills(ctx context.Context) (err error) {
 	return nil
 }
 
-// close unmounts the volume, so that it needs no time any more.
+// close unmounts the volume, so that it uses no CPU time any more.
 func (r *refill) close(ctx context.Context) error {
 	m := r.v.m
 	r.v.m = nil
 	return m.Close(ctx)
 }
 
-// freeSpace is what is free on both devices.
+// freeSpace is the free space of both devices.
 type freeSpace struct{ meta, data uint64 }
 
 // refill is a volume that is filled and emptied.
@@ -207,10 +206,9 @@ func (r *refill) write(c *volume.Caller) (size int64, err error) {
 	return size, err
 }
 
-// empty removes everything and waits until the data blocks are free. If settle is set, it
-// also has log trees merged and waits until their blocks are free, at the longest until
-// no more come.
-func (r *refill) empty(ctx context.Context, before freeSpace, settle bool) (free freeSpace, err error) {
+// empty removes all files and waits until the data blocks are free. If merge is set, it also
+// triggers log merges and waits until their blocks are free, or no more blocks become free.
+func (r *refill) empty(ctx context.Context, before freeSpace, merge bool) (free freeSpace, err error) {
 	c, v := &volume.Caller{}, r.v.m.Volume()
 	for i := range r.big {
 		if err := v.Unlink(c, format.RootIno, "big"+strconv.Itoa(i)); err != nil {
@@ -231,7 +229,7 @@ func (r *refill) empty(ctx context.Context, before freeSpace, settle bool) (free
 	force := r.v.m.Status().Find("debugfs/trigger/log_merge_force_finalize_ours")
 	for changed := time.Now(); time.Since(changed) < 15*time.Second; {
 		n := r.v.m.Counters()
-		if settle && n["log_merge_start"] == n["log_merge_complete"] {
+		if merge && n["log_merge_start"] == n["log_merge_complete"] {
 			_ = force.Write([]byte("1"))
 		}
 		if err := errors.Join(v.Fsync(c, format.RootIno), ctx.Err()); err != nil {
@@ -244,7 +242,7 @@ func (r *refill) empty(ctx context.Context, before freeSpace, settle bool) (free
 		if now.meta > free.meta || now.data > free.data {
 			free, changed = now, time.Now()
 		}
-		if free.data == before.data && (!settle || free.meta+64 >= before.meta) {
+		if free.data == before.data && (!merge || free.meta+64 >= before.meta) {
 			break
 		}
 		time.Sleep(50 * time.Millisecond)
@@ -255,7 +253,7 @@ func (r *refill) empty(ctx context.Context, before freeSpace, settle bool) (free
 // afterCrash measures how long the first mount takes after all mounts of a volume
 // died, each with a log tree, until it has made a file.
 func (f *figures) afterCrash(ctx context.Context) (err error) {
-	const metaSize, dataSize = 256 << 30, 1 << 40 // sparse; so much that none of them is low
+	const metaSize, dataSize = 256 << 30, 1 << 40 // sparse, and large enough that space never runs low
 	mounts, files := 100, 1000
 	if f.Short {
 		mounts, files = 5, 10

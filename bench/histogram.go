@@ -52,6 +52,15 @@ func lowest(b int) uint64 {
 	return uint64(b%sub+sub) << (b/sub - 1)
 }
 
+// bins yields the lowest latency, in ns, and the count of each bucket in use, in ascending order.
+func (h *Histogram) bins(yield func(ns, count uint64) bool) {
+	for i := range h.counts {
+		if h.counts[i] > 0 && !yield(lowest(i), h.counts[i]) {
+			return
+		}
+	}
+}
+
 // merge adds what x counted.
 func (h *Histogram) merge(x *Histogram) {
 	if x.n == 0 {

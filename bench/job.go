@@ -13,49 +13,94 @@ import (
 	"time"
 )
 
-// Job is what to measure. Make jobs with [ParseArgs]; the zero value is not
-// useful. Names and meanings are fio's where fio has the option.
+// Job is a measurement. Make jobs with [ParseArgs]; the zero value is not valid. Names and
+// meanings are fio's where fio has the option.
 type Job struct {
 	Name      string
-	Engine    string // device, btree, commit, volume or path
-	Filename  string // device: what to read and write; made if it is missing
-	Directory string // path: where; btree, commit, volume: place for scratch files
-	RW        string // device: read, write, randread, randwrite, randrw
+	Engine    string // device, btree, commit, volume, path or archive
+	Filename  string // device, path: what to read and write; made if it is missing
+	Directory string // path, archive: where; btree, commit, volume: place for scratch files
+	RW        string // device: read, write, randread, randwrite, randrw, rw
 	Op        string // other engines: one of their operations, see [Operations]
 	BlockSize int    // bytes of one operation
-	Depth     int    // operations under way at once
-	Batch     int    // of them, submitted together by one caller; 0: chosen
+	Depth     int    // concurrent operations
+	Batch     int    // operations that one caller submits together; 0: chosen by the engine
 	NumJobs   int    // workers, or groups of callers, at once
 	Size      int64  // bytes to transfer and range of offsets; 0: all of Filename
 	Runtime   time.Duration
-	TimeBased bool // go on for all of Runtime
-	MixRead   int  // percent of reads of randrw
+	TimeBased bool // run for all of Runtime, repeatedly if necessary
+	MixRead   int  // percent of reads of rw and randrw
 	FixedBufs bool // buffers are registered with the ring
 	NoRing    bool // pread and pwrite
 	Files     int  // nrfiles: of path, volume and commit; items of btree
 	DirFiles  int  // files of one directory
 	Budget    int64
 	Seed      uint64
-	Each      bool // results of each of NumJobs instead of their sum
-	Buffered  bool // path: through the kernel's page cache
+	Each      bool  // results of each of NumJobs instead of their sum
+	Buffered  bool  // path: through the kernel's page cache
+	Fsync     int   // device, path: writes between two calls of fsync; 0: none
+	Verify    bool  // device, path: written blocks say where they belong, and reads check that
+	Rate      int64 // bytes a second of each worker; 0: no limit
+	RateIOPS  int   // operations a second of each worker; 0: no limit
+	Stonewall bool  // the job waits for those before it, see [Groups]
+
+	group    int  // number of its group in a job file
+	ownFiles bool // data files are named after the job, as fio does
 }
 
 func defaultJob() Job {
 	return Job{
-		Engine: "device", RW: "read", BlockSize: 4096, Depth: 1, NumJobs: 1, MixRead: 50, FixedBufs: true,
+		Engine: "device", BlockSize: 4096, Depth: 1, NumJobs: 1, MixRead: 50, FixedBufs: true,
 		Files: 10000, DirFiles: 10000, Seed: 1, Each: true,
 	}
 }
 
 // Output is how results are printed.
 type Output struct {
-	Format  string // normal or json
+	Format  string // normal, json, or json+, which adds histograms
 	GoBench bool   // lines of Go benchmarks instead
+	Page    string // file for an HTML page, see [Page]; "" for none
 }
 
-// ParseArgs parses fio's command line: --option=value, --option value or
-// --flag. --name begins a job; options of a job called global, or before the
-// first name, are for all that follow.
+// set takes an option about output; ok is false if it is none.
+func (o *Output) set(key, val string) (ok bool) {
+	switch key {
+	case "output_format":
+		o.Format = val
+	case "gobench":
+		o.GoBench = val != "0"
+	case "html":
+		o.Page = val
+	default:
+		return false
+	}
+	return true
+}
+
+func (o *Output) check() error {
+	if o.Format != "normal" && o.Format != "json" && o.Format != "json+" {
+		return fmt.Errorf("bench: output format %q: normal, json and json+ are known", o.Format)
+	}
+	return nil
+}
+
+// ParseOutput parses options about output, of the form --option=value.
+func ParseOutput(args []string) (out Output, err error) {
+	out.Format = "normal"
+	for _, arg := range args {
+		key, val, has := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
+		if !has {
+			val = "1"
+		}
+		if !out.set(strings.ReplaceAll(key, "-", "_"), val) {
+			return out, fmt.Errorf("bench: %q: behind a job file only options about output can stand", arg)
+		}
+	}
+	return out, out.check()
+}
+
+// ParseArgs parses fio's command line: --option=value, --option value or --flag. --name begins a
+// job; options of a job called global, or before the first name, apply to all following jobs.
 func ParseArgs(args []string) (jobs []Job, out Output, err error) {
 	out.Format = "normal"
 	global := defaultJob()
@@ -73,8 +118,10 @@ func ParseArgs(args []string) (jobs []Job, out Output, err error) {
 		if !has {
 			val = "1"
 		}
-		switch key {
-		case "name":
+		if out.set(key, val) {
+			continue
+		}
+		if key == "name" {
 			if val == "global" {
 				cur = &global
 				continue
@@ -82,12 +129,6 @@ func ParseArgs(args []string) (jobs []Job, out Output, err error) {
 			jobs = append(jobs, global)
 			cur = &jobs[len(jobs)-1]
 			cur.Name = val
-			continue
-		case "output_format":
-			out.Format = val
-			continue
-		case "gobench":
-			out.GoBench = val != "0"
 			continue
 		}
 		if err := cur.set(key, val); err != nil {
@@ -103,27 +144,24 @@ func ParseArgs(args []string) (jobs []Job, out Output, err error) {
 			return nil, out, err
 		}
 	}
-	if out.Format != "normal" && out.Format != "json" {
-		err = fmt.Errorf("bench: output format %q: normal and json are known", out.Format)
-	}
-	return jobs, out, err
+	return jobs, out, out.check()
 }
 
-// flagOptions need no value.
+// flagOptions are the options without a value.
 var flagOptions = map[string]bool{
-	"time_based": true, "group_reporting": true, "gobench": true, "noring": true, "thread": true, "norandommap": true,
+	"time_based": true, "group_reporting": true, "gobench": true, "noring": true, "thread": true, "norandommap": true, "stonewall": true,
 }
 
 func (j *Job) set(key, val string) (err error) {
 	switch key {
 	case "ioengine":
-		j.Engine = val
+		j.setEngine(val)
 	case "filename":
 		j.Filename = val
 	case "directory":
 		j.Directory = val
 	case "rw", "readwrite":
-		j.RW = val
+		j.RW = strings.Replace(val, "readwrite", "rw", 1)
 	case "op":
 		j.Op = val
 	case "bs", "blocksize":
@@ -148,15 +186,23 @@ func (j *Job) set(key, val string) (err error) {
 		j.Budget, err = parseSize(val)
 	case "randseed":
 		j.Seed, err = strconv.ParseUint(val, 10, 64)
-	case "time_based", "group_reporting", "fixedbufs", "noring":
+	case "time_based", "group_reporting", "fixedbufs", "noring", "stonewall":
 		err = j.setFlag(key, val)
+	case "fsync", "fdatasync":
+		err = setNumber(&j.Fsync, val, 0)
+	case "verify":
+		j.Verify = val != "0" && val != "null"
+	case "rate":
+		j.Rate, err = parseSize(val)
+	case "rate_iops":
+		err = setNumber(&j.RateIOPS, val, 0)
 	case "direct":
 		j.Buffered = val == "0"
 	case "registerfiles":
 		if val != "1" {
 			err = errors.New("package block always registers files")
 		}
-	case "thread", "norandommap", "invalidate", "randrepeat": // so it is here
+	case "thread", "norandommap", "invalidate", "randrepeat": // the engines always behave so
 	default:
 		return fmt.Errorf("bench: unknown option --%s", key)
 	}
@@ -177,8 +223,23 @@ func (j *Job) setFlag(key, val string) error {
 		j.FixedBufs = on
 	case "noring":
 		j.NoRing = on
+	case "stonewall":
+		j.Stonewall = on
 	}
 	return err
+}
+
+// setEngine takes an engine of our own or one of fio's: those that submit many operations are the ring on a file or device, those
+// with one system call for each operation are system calls on a file.
+func (j *Job) setEngine(name string) {
+	switch name {
+	case "io_uring", "libaio":
+		j.Engine = "device"
+	case "sync", "psync", "vsync", "pvsync", "pvsync2":
+		j.Engine = "path"
+	default:
+		j.Engine = name
+	}
 }
 
 func (j *Job) check() error {
@@ -188,24 +249,33 @@ func (j *Job) check() error {
 	ops, known := Operations[j.Engine]
 	switch {
 	case !known:
-		return bad("engine %q: there are device, btree, commit, volume and path", j.Engine)
+		return bad("engine %q: there are device, btree, commit, volume, path and archive", j.Engine)
 	case j.TimeBased && j.Runtime == 0:
 		return bad("time_based needs runtime")
 	case j.Engine == "device" && j.Filename == "":
 		return bad("filename is missing")
-	case j.Engine != "device" && j.Directory == "":
+	case j.Engine != "path" && j.Engine != "device" && (j.Fsync > 0 || j.Verify):
+		return bad("engine %s has neither fsync nor verify, only device and path have", j.Engine)
+	case j.Verify && j.BlockSize%8 != 0:
+		return bad("verify needs a block size that is a multiple of 8")
+	case j.Engine != "device" && j.Directory == "" && (j.Engine != "path" || j.Filename == ""):
 		return bad("directory is missing")
+	case j.Engine == "archive" && j.Op != "walk" && j.Size == 0:
+		return bad("size of a file is missing")
 	case j.BlockSize <= 0 || j.Engine == "device" && j.BlockSize%4096 != 0:
 		return bad("block size %d is not a multiple of 4096", j.BlockSize)
 	case j.Engine == "device" && j.Buffered:
-		return bad("package block always uses O_DIRECT")
+		return bad("package block always uses O_DIRECT: set direct=1, or ioengine=psync")
 	case j.MixRead > 100:
 		return bad("rwmixread is a percentage")
 	}
 	name := &j.Op
 	if j.Engine == "device" {
 		name = &j.RW
-	} else if *name == "" {
+	} else if j.Engine == "path" && j.Op == "" {
+		j.Op = j.RW
+	}
+	if *name == "" {
 		*name = ops[0]
 	}
 	for _, op := range ops {
@@ -216,14 +286,16 @@ func (j *Job) check() error {
 	return bad("operation %q: engine %s has %s", *name, j.Engine, strings.Join(ops, ", "))
 }
 
-// Operations are the names of what each engine does: values of --rw for device,
-// of --op for the others. The first is the default.
+// Operations are the names of each engine's operations: values of --rw for device, of --op for
+// the other engines. The first is the default.
 var Operations = map[string][]string{
-	"device": {"read", "write", "randread", "randwrite", "randrw"},
+	"device": {"read", "write", "randread", "randwrite", "randrw", "rw"},
 	"btree":  {"insert", "put", "lookup", "next", "walk"},
 	"commit": {"commit"},
 	"volume": {"create", "lookup", "getattr", "lookupgetattr", "readdirplus", "read", "write", "randread", "randwrite", "unlink", "walk"},
-	"path":   {"create", "stat", "lookup", "readdir", "read", "write", "randread", "randwrite", "unlink"},
+	"path":   {"create", "stat", "lookup", "readdir", "read", "write", "randread", "randwrite", "randrw", "rw", "unlink"},
+
+	"archive": {"write", "release", "stage", "unlink", "walk"},
 }
 
 func setNumber(to *int, val string, least int) error {
@@ -270,9 +342,34 @@ func parseTime(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// nextBlock is where the next block of a data file is read or written. at is
-// how far a sequential pass has come; random operations draw from rng instead.
-// io.EOF ends a job that makes one pass only.
+// random reports whether a job on data draws its offsets.
+func (j *Job) random() bool { return strings.HasPrefix(j.operation(), "rand") }
+
+// readsOnly reports whether a job on data never writes.
+func (j *Job) readsOnly() bool { return strings.HasSuffix(j.operation(), "read") }
+
+// nextDirection returns whether the next transfer reads or writes.
+func (j *Job) nextDirection(rng *rand.Rand) Direction {
+	if j.readsOnly() || strings.HasSuffix(j.operation(), "rw") && rng.IntN(100) < j.MixRead {
+		return Read
+	}
+	return Write
+}
+
+// dataFile is the file of worker n.
+func (j *Job) dataFile(n int) string {
+	switch {
+	case j.Filename != "":
+		return j.Filename
+	case j.ownFiles:
+		return fmt.Sprintf("%s/%s.%d.0", j.Directory, j.Name, n)
+	}
+	return fmt.Sprintf("%s/data%d", j.Directory, n)
+}
+
+// nextBlock returns where the next block of a data file is read or written. at is the position of
+// a sequential pass; random operations draw from rng instead. io.EOF ends a job that makes one
+// pass only.
 func (j *Job) nextBlock(at *int64, rng *rand.Rand) (off int64, err error) {
 	bs := int64(j.BlockSize)
 	off = *at
@@ -282,7 +379,7 @@ func (j *Job) nextBlock(at *int64, rng *rand.Rand) (off int64, err error) {
 		}
 		off, *at = 0, bs
 	}
-	if j.Op == "randread" || j.Op == "randwrite" {
+	if j.random() {
 		off = rng.Int64N(j.Size/bs) * bs
 	}
 	return off, nil

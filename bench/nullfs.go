@@ -17,21 +17,22 @@ import (
 	"scoutfs/fuseconn"
 )
 
-// NullFS is a FUSE file system that answers from memory: names and attributes
-// are in maps, data that is written is forgotten, reads give whatever the
-// reply's buffer holds. It asks of the kernel what the real file system asks,
-// so what a job costs on it is the cost of FUSE alone.
+// NullFS is a FUSE file system that answers from memory: names and attributes are in maps,
+// written data is dropped, and reads return the present contents of the reply's buffer. It
+// requests the same features of the kernel as the real file system, so the cost of a job on it is
+// the cost of FUSE alone.
 type NullFS struct {
 	fuse.RawFileSystem // answers ENOSYS to what is not here
 
 	mu    sync.RWMutex
-	nodes []nullNode // by node id; guarded by mu
+	nodes []nullNode // +checklocks:mu; by node id
 }
 
 // nullNode is a file or a directory.
 type nullNode struct {
 	mode    uint32
 	size    uint64
+	pos     int               // in the entries of its directory
 	names   map[string]uint64 // of a directory: node ids
 	entries []nullEntry       // of a directory: in order of creation, for lists
 }
@@ -71,8 +72,8 @@ func (n *NullFS) handler(lg *slog.Logger) fuseconn.Handler {
 	return fuse.NewProtocolServer(n, &fuse.MountOptions{
 		MaxWrite: fuseconn.MaxWrite, MaxBackground: 512,
 		ExtraCapabilities: fuse.CAP_DONT_MASK | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_IOCTL_DIR | fuse.CAP_ASYNC_DIO |
-			fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_SETXATTR_EXT | fuse.CAP_CACHE_SYMLINKS,
-		EnableAcl: true, EnableSymlinkCaching: true, ExplicitDataCacheControl: true,
+			fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_SETXATTR_EXT | fuse.CAP_CACHE_SYMLINKS | fuse.CAP_DIRECT_IO_ALLOW_MMAP,
+		EnableAcl: true, IDMappedMount: true, EnableSymlinkCaching: true, ExplicitDataCacheControl: true,
 		Logger: nullLog(lg),
 	})
 }
@@ -121,7 +122,7 @@ func (n *NullFS) make(dir uint64, name string, mode uint32, out *fuse.EntryOut) 
 	node := uint64(len(n.nodes))
 	d.names[name] = node
 	d.entries = append(d.entries, nullEntry{name, node})
-	x := nullNode{mode: mode}
+	x := nullNode{mode: mode, pos: len(d.entries) - 1}
 	if mode&syscall.S_IFMT == syscall.S_IFDIR {
 		x.names = make(map[string]uint64)
 	}
@@ -137,7 +138,7 @@ func (n *NullFS) Mkdir(_ <-chan struct{}, in *fuse.MkdirIn, name string, out *fu
 
 // Create makes and opens a file.
 func (n *NullFS) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	out.OpenFlags = fuse.FOPEN_KEEP_CACHE
+	out.OpenFlags = nullOpenFlags(in.Flags)
 	return n.make(in.NodeId, name, syscall.S_IFREG|in.Mode&0o7777, &out.EntryOut)
 }
 
@@ -151,12 +152,7 @@ func (n *NullFS) Unlink(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.S
 		return fuse.ENOENT
 	}
 	delete(d.names, name)
-	for i := range d.entries {
-		if d.entries[i].node == node {
-			d.entries[i] = nullEntry{} // lists leave it out
-			break
-		}
-	}
+	d.entries[n.nodes[node].pos] = nullEntry{} // lists leave it out
 	return fuse.OK
 }
 
@@ -177,12 +173,15 @@ func (n *NullFS) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOu
 	return fuse.OK
 }
 
-// SetAttr sets the size.
+// SetAttr sets size and permissions.
 func (n *NullFS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if in.Valid&fuse.FATTR_SIZE != 0 {
 		n.nodes[in.NodeId].size = in.Size
+	}
+	if x := &n.nodes[in.NodeId]; in.Valid&fuse.FATTR_MODE != 0 {
+		x.mode = x.mode&syscall.S_IFMT | in.Mode&0o7777
 	}
 	out.AttrValid = forever
 	n.attr(in.NodeId, &out.Attr)
@@ -190,9 +189,22 @@ func (n *NullFS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOu
 }
 
 // Open opens a file.
-func (n *NullFS) Open(_ <-chan struct{}, _ *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	out.OpenFlags = fuse.FOPEN_KEEP_CACHE
+func (n *NullFS) Open(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	out.OpenFlags = nullOpenFlags(in.Flags)
 	return fuse.OK
+}
+
+// nullOpenFlags describes a handle as package fusefs does, so that the kernel sends the same
+// requests for it.
+func nullOpenFlags(flags uint32) uint32 {
+	out := uint32(fuse.FOPEN_KEEP_CACHE)
+	if flags&(syscall.O_APPEND|syscall.O_DIRECT) != 0 {
+		out |= fuse.FOPEN_DIRECT_IO
+	}
+	if flags&syscall.O_DIRECT != 0 && flags&syscall.O_ACCMODE != syscall.O_RDONLY {
+		out |= fuse.FOPEN_PARALLEL_DIRECT_WRITES
+	}
+	return out
 }
 
 // Release closes a file.

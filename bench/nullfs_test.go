@@ -14,8 +14,8 @@ import (
 	"scoutfs/fuseconn"
 )
 
-// All operations of the path engine run on the null file system, which is how
-// the ceiling of the transport is measured.
+// All operations of the path engine run on the null file system, which measures the ceiling of
+// the transport.
 func TestNullFS(t *testing.T) {
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
 		if os.Getenv("CI") == "true" {
@@ -44,7 +44,7 @@ func TestNullFS(t *testing.T) {
 		}
 		want := uint64(500)
 		switch op {
-		case "read", "write", "randread", "randwrite":
+		case "read", "write", "randread", "randwrite", "randrw", "rw":
 			want = 256 << 10 / 4096
 		case "readdir":
 			want += 4 // "." and ".." of two directories

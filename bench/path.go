@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pathJob is a job on a mounted directory. Its files are D/dir<d>/f<n>, d and n
-// by worker, so that workers do not meet; its data files are D/data<worker>.
+// pathJob is a job on a mounted directory. Its files are D/dir<d>/f<n>, d and n by worker, so
+// that workers use different ones; its data files are those of [Job.dataFile].
 type pathJob struct {
 	j    *Job
 	dirs []int // descriptors, of all workers
@@ -35,10 +35,9 @@ type pathWorker struct {
 	buf   []byte
 	at    int64
 	names []string
-}
 
-// pathExclusive is what pages of the directory's kernel caches must not answer.
-const pathDropNames, pathDropPages = "2\n", "1\n"
+	written written
+}
 
 func openPath(_ context.Context, j *Job) (*engine, error) {
 	p := &pathJob{j: j}
@@ -47,7 +46,7 @@ func openPath(_ context.Context, j *Job) (*engine, error) {
 	for n := range j.NumJobs {
 		w := &pathWorker{
 			pathJob: p, files: j.Files / j.NumJobs, fd: -1, rng: rand.New(rand.NewPCG(j.Seed, uint64(n))),
-			buf: page(max(j.BlockSize, 64<<10)),
+			buf: page(max(j.BlockSize, 64<<10)), written: written{},
 		}
 		if p.data() {
 			err = errors.Join(err, w.openData(n))
@@ -57,10 +56,7 @@ func openPath(_ context.Context, j *Job) (*engine, error) {
 		e.workers = append(e.workers, w)
 	}
 	if err == nil && (j.Op == "lookup" || j.Op == "readdir") {
-		err = dropCaches(pathDropNames)
-	}
-	if err == nil && p.data() {
-		err = dropCaches(pathDropPages)
+		err = dropNameCaches()
 	}
 	if err != nil {
 		return nil, errors.Join(err, p.close())
@@ -68,19 +64,19 @@ func openPath(_ context.Context, j *Job) (*engine, error) {
 	return e, nil
 }
 
-// data reports whether the operation is about data.
+// data reports whether the operation reads or writes data.
 func (p *pathJob) data() bool {
 	switch p.j.Op {
-	case "read", "write", "randread", "randwrite":
+	case "read", "write", "randread", "randwrite", "randrw", "rw":
 		return true
 	}
 	return false
 }
 
-// dropCaches makes the kernel forget what it can; everything, also of others.
-func dropCaches(what string) error {
+// dropNameCaches makes the kernel drop all names and inodes that it can, also those of other file systems.
+func dropNameCaches() error {
 	unix.Sync()
-	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte(what), 0); err != nil {
+	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("2\n"), 0); err != nil {
 		return fmt.Errorf("only root can measure what is not cached: %w", err)
 	}
 	return nil
@@ -116,33 +112,35 @@ func (w *pathWorker) openDirs(n int) error {
 
 // openData opens the worker's data file, and lays it out if it is too short.
 func (w *pathWorker) openData(n int) error {
-	w.j.Size = max(w.j.Size, int64(w.j.BlockSize))
-	w.j.Size -= w.j.Size % int64(w.j.BlockSize)
-	path := fmt.Sprintf("%s/data%d", w.j.Directory, n)
-	fd, err := unix.Open(path, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o644)
-	if err != nil {
-		return &os.PathError{Op: "open", Path: path, Err: err}
+	file, bs := *w.j, int64(w.j.BlockSize)
+	file.Filename = w.j.dataFile(n)
+	if w.j.Filename == "" && !w.j.ownFiles {
+		file.Size = max(file.Size, bs)
 	}
-	var st unix.Stat_t
-	if err = unix.Fstat(fd, &st); err == nil && st.Size < w.j.Size {
-		buf := page(deviceLayout)
-		for at := int64(0); at < w.j.Size && err == nil; at += int64(len(buf)) {
-			_, err = unix.Pwrite(fd, buf[:min(int64(len(buf)), w.j.Size-at)], at)
-		}
+	if err := layout(&file); err != nil {
+		return err
 	}
-	err = errors.Join(err, unix.Fsync(fd), unix.Close(fd))
-	if err != nil {
-		return &os.PathError{Op: "lay out", Path: path, Err: err}
+	flags := unix.O_RDWR
+	if w.j.readsOnly() {
+		flags = unix.O_RDONLY
 	}
-	flags := unix.O_RDWR | unix.O_CLOEXEC
 	if !w.j.Buffered {
 		flags |= unix.O_DIRECT
 	}
-	if w.fd, err = unix.Open(path, flags, 0); err != nil {
-		return &os.PathError{Op: "open", Path: path, Err: err}
+	var err error
+	if w.fd, err = unix.Open(file.Filename, flags|unix.O_CLOEXEC, 0); err != nil {
+		return &os.PathError{Op: "open", Path: file.Filename, Err: err}
 	}
 	w.pathJob.dirs = append(w.pathJob.dirs, w.fd)
-	return nil
+	if file.Size == 0 {
+		if file.Size, err = unix.Seek(w.fd, 0, unix.SEEK_END); err != nil {
+			return &os.PathError{Op: "seek", Path: file.Filename, Err: err}
+		}
+	}
+	if w.j.Size = file.Size - file.Size%bs; w.j.Size == 0 {
+		return fmt.Errorf("%s is smaller than one block", file.Filename)
+	}
+	return dropPages(file.Filename)
 }
 
 func (w *pathWorker) step() (step, error) {
@@ -218,6 +216,20 @@ func (w *pathWorker) readdir() (step, error) {
 	return step{ops: entries, took: time.Since(start) / time.Duration(max(entries, 1))}, nil
 }
 
+func (w *pathWorker) readBack() error {
+	if len(w.written) == 0 {
+		return nil
+	}
+	if err := dropPagesOf(w.fd); err != nil {
+		return err
+	}
+	buf := w.buf[:w.j.BlockSize]
+	return w.written.readBack(w.j, buf, func(off int64) error {
+		_, err := unix.Pread(w.fd, buf, off)
+		return err
+	})
+}
+
 // transfer reads or writes one block.
 func (w *pathWorker) transfer() (step, error) {
 	bs := int64(w.j.BlockSize)
@@ -225,18 +237,27 @@ func (w *pathWorker) transfer() (step, error) {
 	if err != nil {
 		return step{}, err
 	}
-	s := step{ops: 1, bytes: int(bs)}
+	s := step{dir: w.j.nextDirection(w.rng), ops: 1, bytes: int(bs)}
+	reads := s.dir == Read
+	if !reads {
+		w.written.add(w.j, w.buf[:bs], off)
+	}
 	var n int
 	start := time.Now()
-	if w.j.Op == "read" || w.j.Op == "randread" {
+	if reads {
 		n, err = unix.Pread(w.fd, w.buf[:bs], off)
 	} else {
-		s.dir = Write
 		n, err = unix.Pwrite(w.fd, w.buf[:bs], off)
+		if w.n++; err == nil && w.j.Fsync > 0 && w.n%w.j.Fsync == 0 {
+			err = unix.Fsync(w.fd)
+		}
 	}
 	s.took = time.Since(start)
 	if err == nil && n != int(bs) {
 		err = io.ErrUnexpectedEOF
+	}
+	if err == nil && reads {
+		err = w.j.verify(w.buf[:bs], off)
 	}
 	if err != nil {
 		err = fmt.Errorf("%s at %d: %w", w.j.Op, off, err)

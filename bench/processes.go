@@ -15,24 +15,24 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"scoutfs/fuseconn"
 )
 
-// runForJSON runs a command that prints a report of fio's shape, and adds up
-// its jobs.
+// runForJSON runs a command that prints a report in fio's format, and adds up its jobs.
 func runForJSON(ctx context.Context, argv []string) (s sample, err error) {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return s, fmt.Errorf("%s: %w: %s", strings.Join(argv, " "), err, stderr.String())
+		return s, fmt.Errorf("%s: %w: %s", strings.Join(argv, " "), err, bytes.TrimSpace(stderr.Bytes()))
 	}
 	type dir struct {
-		Runtime float64 `json:"runtime"` // ms
-		Total   float64 `json:"total_ios"`
-		IOPS    float64 `json:"iops"`
-		Lat     struct {
+		Total float64 `json:"total_ios"`
+		IOPS  float64 `json:"iops"`
+		Lat   struct {
 			Mean       float64            `json:"mean"`
 			Percentile map[string]float64 `json:"percentile"`
 		} `json:"lat_ns"`
@@ -50,15 +50,15 @@ func runForJSON(ctx context.Context, argv []string) (s sample, err error) {
 		} `json:"jobs"`
 	}
 	if at := bytes.IndexByte(out, '{'); at > 0 {
-		out = out[at:] // fio may say something before
+		out = out[at:] // fio may print messages before
 	}
 	if err := json.Unmarshal(out, &rep); err != nil || len(rep.Jobs) == 0 {
 		return s, fmt.Errorf("%s: no report: %w", strings.Join(argv, " "), err)
 	}
 	j := &rep.Jobs[0]
 	ops := j.Read.Total + j.Write.Total
-	took := max(j.Read.Runtime, j.Write.Runtime) / 1e3
-	if ops == 0 || took == 0 {
+	took := ops / (j.Read.IOPS + j.Write.IOPS) // the reported runtime has whole milliseconds only
+	if ops == 0 {
 		return s, fmt.Errorf("%s: nothing was done", strings.Join(argv, " "))
 	}
 	return sample{
@@ -66,6 +66,14 @@ func runForJSON(ctx context.Context, argv []string) (s sample, err error) {
 		p50: max(j.Read.Lat.Percentile["50.000000"], j.Write.Lat.Percentile["50.000000"]) / 1e3,
 		lat: (j.Read.Lat.Mean*j.Read.Total + j.Write.Lat.Mean*j.Write.Total) / ops / 1e3,
 	}, nil
+}
+
+// runCommand runs a program whose output matters only if it fails.
+func runCommand(ctx context.Context, argv ...string) error {
+	if out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", strings.Join(argv, " "), err, bytes.TrimSpace(out))
+	}
+	return nil
 }
 
 // attachLoop makes a loop device of a file, with direct I/O.
@@ -180,17 +188,39 @@ func (d *daemon) pin(cpus string) error {
 	return nil
 }
 
-// cpuTime is what the daemon has used so far.
+// cpuTime is the CPU time that the daemon has used.
 func (d *daemon) cpuTime() (time.Duration, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", d.pid))
+	var t unix.Timespec
+	clock := int32(^d.pid<<3 | 2) // as clock_getcpuclockid(3) makes it
+	if err := unix.ClockGettime(clock, &t); err != nil {
+		return 0, fmt.Errorf("CPU time of process %d: %w", d.pid, err)
+	}
+	return time.Duration(t.Nano()), nil
+}
+
+// cpuShare is the share of one CPU that the daemon uses in the coming period.
+func (d *daemon) cpuShare(ctx context.Context, period time.Duration) (float64, error) {
+	before, err := d.cpuTime()
 	if err != nil {
 		return 0, err
 	}
-	f := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	user, err1 := strconv.Atoi(f[11])
-	system, err2 := strconv.Atoi(f[12])
-	const tick = time.Second / 100 // USER_HZ
-	return time.Duration(user+system) * tick, errors.Join(err1, err2)
+	select {
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	case <-time.After(period):
+	}
+	after, err := d.cpuTime()
+	return float64(after-before) / float64(period), err
+}
+
+// waitQuiet waits until the daemon's background work is done, 10 s at most.
+func (d *daemon) waitQuiet(ctx context.Context) error {
+	for range 200 {
+		if share, err := d.cpuShare(ctx, 50*time.Millisecond); err != nil || share < 0.03 {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *daemon) umount() error {
@@ -208,7 +238,7 @@ func (d *daemon) umount() error {
 // remove deletes the volume, which is not mounted.
 func (d *daemon) remove() error { return os.RemoveAll(filepath.Dir(d.meta)) }
 
-// resident is the resident size of a process in MiB: now, or the most it was.
+// resident is the resident size of a process in MiB: the present or the greatest one.
 func resident(pid int, key string) (float64, error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -223,8 +253,8 @@ func resident(pid int, key string) (float64, error) {
 	return 0, fmt.Errorf("process %d has no %s", pid, key)
 }
 
-// settle waits until a daemon that was just started does nothing.
-func settle(ctx context.Context) {
+// waitIdle waits until a daemon that was just started uses no CPU time.
+func waitIdle(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(3 * time.Second):

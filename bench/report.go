@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"runtime"
 	"strconv"
 	"strings"
@@ -15,13 +16,13 @@ import (
 // percentiles are those of fio's report.
 var percentiles = []float64{1, 5, 10, 20, 30, 40, 50, 60, 70, 80, 90, 95, 99, 99.5, 99.9, 99.95, 99.99}
 
-// Report writes results as the output says.
+// Report writes results in the format of the output.
 func Report(w io.Writer, o Output, results []*Result) error {
 	switch {
 	case o.GoBench:
 		return reportGoBench(w, results)
-	case o.Format == "json":
-		return reportJSON(w, results)
+	case o.Format == "json" || o.Format == "json+":
+		return reportJSON(w, o, results)
 	}
 	return reportNormal(w, results)
 }
@@ -115,9 +116,10 @@ func percent(part, of time.Duration) float64 {
 	return 100 * float64(part) / float64(of)
 }
 
-// The shapes of fio's JSON, as far as there are figures for it.
+// The structures of fio's JSON, with the fields that the engines can fill.
 type (
 	jsonReport struct {
+		Fio       string    `json:"fio version"`
 		Version   string    `json:"scoutfs-bench version"`
 		Timestamp int64     `json:"timestamp"`
 		Time      string    `json:"time"`
@@ -131,6 +133,7 @@ type (
 		Options map[string]string  `json:"job options"`
 		Read    jsonDir            `json:"read"`
 		Write   jsonDir            `json:"write"`
+		Trim    jsonDir            `json:"trim"`        // always empty
 		Runtime int64              `json:"job_runtime"` // ms
 		User    float64            `json:"usr_cpu"`
 		System  float64            `json:"sys_cpu"`
@@ -138,33 +141,35 @@ type (
 		Extra   map[string]float64 `json:"extra,omitempty"`
 	}
 	jsonDir struct {
-		Bytes   uint64   `json:"io_bytes"`
-		KBytes  uint64   `json:"io_kbytes"`
-		BWBytes uint64   `json:"bw_bytes"`
-		BW      uint64   `json:"bw"` // KiB/s
-		IOPS    float64  `json:"iops"`
-		Runtime int64    `json:"runtime"` // ms
-		Total   uint64   `json:"total_ios"`
-		Clat    *jsonLat `json:"clat_ns,omitempty"`
-		Lat     jsonLat  `json:"lat_ns"`
+		Bytes   uint64  `json:"io_bytes"`
+		KBytes  uint64  `json:"io_kbytes"`
+		BWBytes uint64  `json:"bw_bytes"`
+		BW      uint64  `json:"bw"` // KiB/s
+		IOPS    float64 `json:"iops"`
+		Runtime int64   `json:"runtime"` // ms
+		Total   uint64  `json:"total_ios"`
+		Slat    jsonLat `json:"slat_ns"` // always empty
+		Clat    jsonLat `json:"clat_ns"`
+		Lat     jsonLat `json:"lat_ns"`
 	}
 	jsonLat struct {
-		Min        uint64           `json:"min"`
-		Max        uint64           `json:"max"`
-		Mean       float64          `json:"mean"`
-		Stddev     float64          `json:"stddev"`
-		N          uint64           `json:"N"`
-		Percentile map[string]int64 `json:"percentile,omitempty"`
+		Min        uint64            `json:"min"`
+		Max        uint64            `json:"max"`
+		Mean       float64           `json:"mean"`
+		Stddev     float64           `json:"stddev"`
+		N          uint64            `json:"N"`
+		Percentile map[string]int64  `json:"percentile,omitempty"`
+		Bins       map[uint64]uint64 `json:"bins,omitempty"` // operations by latency
 	}
 )
 
-func reportJSON(w io.Writer, results []*Result) error {
+func reportJSON(w io.Writer, o Output, results []*Result) error {
 	now := time.Now()
-	rep := jsonReport{Version: "1", Timestamp: now.Unix(), Time: now.Format(time.ANSIC), Machine: ThisMachine()}
+	rep := jsonReport{Fio: "scoutfs-bench-1", Version: "1", Timestamp: now.Unix(), Time: now.Format(time.ANSIC), Machine: ThisMachine()}
 	for _, r := range results {
 		n := float64(max(r.Ops(), 1))
 		rep.Jobs = append(rep.Jobs, jsonJob{
-			Name: r.Job.Name, Options: r.Job.options(), Read: r.Dirs[Read].json(r.Elapsed), Write: r.Dirs[Write].json(r.Elapsed),
+			Name: r.Job.Name, Group: r.Job.group, Options: r.Job.options(), Read: r.Dirs[Read].json(o, r.Elapsed), Write: r.Dirs[Write].json(o, r.Elapsed),
 			Runtime: r.Elapsed.Milliseconds(), User: percent(r.User, r.Elapsed), System: percent(r.System, r.Elapsed),
 			Allocs: float64(r.Allocs) / n, Extra: r.Extra,
 		})
@@ -181,10 +186,13 @@ func (j *Job) options() map[string]string {
 	} else {
 		m["directory"], m["op"], m["nrfiles"] = j.Directory, j.Op, strconv.Itoa(j.Files)
 	}
+	if j.RW != "" {
+		m["rw"] = j.RW
+	}
 	return m
 }
 
-func (s *Stats) json(took time.Duration) jsonDir {
+func (s *Stats) json(o Output, took time.Duration) jsonDir {
 	if s.Ops == 0 {
 		return jsonDir{}
 	}
@@ -198,7 +206,9 @@ func (s *Stats) json(took time.Duration) jsonDir {
 	for _, p := range percentiles {
 		d.Lat.Percentile[strconv.FormatFloat(p, 'f', 6, 64)] = h.Percentile(p).Nanoseconds()
 	}
-	clat := d.Lat // an operation has no other latency here
-	d.Clat = &clat
+	d.Clat = d.Lat // an operation has no other latency here
+	if o.Format == "json+" {
+		d.Clat.Bins = maps.Collect(h.bins)
+	}
 	return d
 }

@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"scoutfs/block"
@@ -40,7 +41,12 @@ func newScratchVolume(ctx context.Context, j *Job) (v *scratchVolume, err error)
 	if v.dir, err = os.MkdirTemp(j.Directory, "volume-"); err != nil {
 		return nil, err
 	}
-	if err = v.open(ctx, j); err != nil {
+	for range 3 { // another process may take the free port before the mount binds it
+		if err = v.open(ctx, j); !errors.Is(err, syscall.EADDRINUSE) {
+			break
+		}
+	}
+	if err != nil {
 		return nil, errors.Join(err, v.close())
 	}
 	return v, nil
@@ -128,7 +134,7 @@ type volumeWorker struct {
 	rng   *rand.Rand
 	buf   []byte
 	at    int64
-	parts []time.Time // create: when each tenth of the files was there
+	parts []time.Time // create: when each tenth of the files was complete
 }
 
 func openVolume(ctx context.Context, j *Job) (*engine, error) {
@@ -151,7 +157,7 @@ func openVolume(ctx context.Context, j *Job) (*engine, error) {
 	return e, nil
 }
 
-// growth tells how the rate of creates changes with the number of files.
+// growth returns how the rate of creates changes with the number of files.
 func (w *volumeWorker) growth(m map[string]float64) error {
 	if len(w.parts) == 10 {
 		m["last_tenth_to_second"] = float64(w.parts[1].Sub(w.parts[0])) / float64(w.parts[9].Sub(w.parts[8]))
@@ -165,7 +171,7 @@ func newVolumeWorker(j *Job, v *volume.Volume, n int) *volumeWorker {
 	}
 }
 
-// prepare makes what the operation needs.
+// prepare makes the files that the operation needs.
 func (w *volumeWorker) prepare(n int) error {
 	switch w.j.Op {
 	case "read", "write", "randread", "randwrite":
@@ -270,7 +276,7 @@ func (w *volumeWorker) step() (s step, err error) {
 	return s, nil
 }
 
-// end commits what was changed, which counts, and begins again if there is time.
+// end commits the changes, which counts, and starts again if there is time.
 func (w *volumeWorker) end() (step, error) {
 	changes := w.j.Op == "create" || w.j.Op == "unlink"
 	if w.ended || !changes && !w.j.TimeBased {

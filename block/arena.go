@@ -27,23 +27,23 @@ const (
 
 // arena is the memory of all buffers of the process: slabs that were mapped
 // outside of the Go heap, cut into buffers whose sizes are powers of two from
-// 4 KiB to 1 MiB. Slabs start at 2 MiB, and each adds a 64th to what there
-// is, up to 64 MiB: registered memory is pinned, and so resident, used or not,
-// and must follow the budgets of what uses it closely. They are huge pages if the
-// kernel has some: then a buffer is one piece for a device, not one for each 4 KiB, of which
-// a request can only have so many. Slabs are never unmapped, nor is their memory
-// given back to the kernel: a ring would go on using the pages that it pinned.
-// But a chunk whose buffers are all free goes back to be cut for another class.
-// A few of each class stay until another one needs them.
+// 4 KiB to 1 MiB. Slabs start at 2 MiB, and each adds a 64th of the present memory, up to
+// 64 MiB: registered memory is pinned, and so resident, used or not, and its size must
+// follow the budgets of its users closely. Slabs are huge pages if the kernel has some:
+// then a buffer is one piece for a device, not one for each 4 KiB, and the number of pieces
+// of a request is limited. Slabs are never unmapped, and their memory is never returned to
+// the kernel: a ring would continue to use the pages that it has pinned.
+// But a chunk without a buffer in use can be cut again for another class. Each class
+// keeps a few such chunks until another class needs them.
 type arena struct {
 	classes   [classes]freeList
 	aheadFrom int // bytes from which on it grows before it has to; 0: never
 
 	mu     sync.Mutex
-	chunks [][]byte           // not cut; guarded by mu
-	total  int                // bytes of all slabs; guarded by mu
-	ahead  bool               // a slab is being made that nobody waits for; guarded by mu
-	onSlab []func(mem []byte) // called with mu held for every slab; guarded by mu
+	chunks [][]byte           // +checklocks:mu; not cut
+	total  int                // +checklocks:mu; bytes of all slabs
+	ahead  bool               // +checklocks:mu; growAhead is running
+	onSlab []func(mem []byte) // +checklocks:mu; called for every slab with mu held
 
 	slabs atomic.Pointer[[][]byte] // sorted by address
 }
@@ -51,25 +51,25 @@ type arena struct {
 // freeList is the chunks that are cut into buffers of one size.
 type freeList struct {
 	mu     sync.Mutex
-	chunks map[uintptr]*chunk // by address; guarded by mu
-	usable []*chunk           // those with free buffers; guarded by mu
-	whole  int                // how many have no other ones; guarded by mu
-	out    map[uintptr]bool   // buffers in use, kept in invariant builds; guarded by mu
+	chunks map[uintptr]*chunk // +checklocks:mu; by address
+	usable []*chunk           // +checklocks:mu; chunks with free buffers
+	whole  int                // +checklocks:mu; chunks without a buffer in use
+	out    map[uintptr]bool   // +checklocks:mu; buffers in use, kept in invariant builds
 }
 
 // chunk is 1 MiB, at a multiple of 1 MiB, that was cut into buffers.
 type chunk struct {
 	mem  []byte
 	free [][]byte // of capacity for all
-	slot int      // in usable, if any are free
+	pos  int      // in usable, if any are free
 }
 
 var theArena = arena{aheadFrom: 128 << 20}
 
 // AlignedBuf returns a buffer of n bytes for device I/O. Its address is a
 // multiple of 4096, and from 64 KiB up of 64 KiB; its memory is not on the Go heap; its contents are
-// arbitrary. The caller owns it until [FreeBuf]. Sizes up to 1 MiB are pooled,
-// others are mapped for each call. It panics if the kernel has no memory.
+// arbitrary. The caller owns it until [FreeBuf]. Sizes up to 1 MiB are pooled, larger
+// ones are mapped for each call. It panics if the kernel has no memory.
 func AlignedBuf(n int) []byte {
 	if n > 1<<chunkShift {
 		return mapAligned(n)
@@ -78,7 +78,7 @@ func AlignedBuf(n int) []byte {
 }
 
 // FreeBuf gives back a buffer that [AlignedBuf] returned, or a shorter slice
-// with the same start. Nobody may use its memory any more. nil is allowed.
+// with the same start. The caller must not use its memory any more. nil is allowed.
 func FreeBuf(b []byte) {
 	if cap(b) == 0 {
 		return
@@ -139,8 +139,8 @@ func (a *arena) put(b []byte) {
 	}
 }
 
-// put takes a buffer back. If its chunk has no other one in use, and there are
-// keepWhole like that already, it gives the chunk up and returns its memory.
+// put takes a buffer back. If its chunk has no other buffer in use, and the list has
+// keepWhole such chunks already, it removes the chunk and returns its memory.
 func (l *freeList) put(b []byte) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -151,7 +151,7 @@ func (l *freeList) put(b []byte) []byte {
 	c := l.chunks[address(b)&^(1<<chunkShift-1)]
 	c.free = append(c.free, b)
 	if len(c.free) == 1 {
-		c.slot = len(l.usable)
+		c.pos = len(l.usable)
 		l.usable = append(l.usable, c)
 	}
 	switch {
@@ -164,11 +164,11 @@ func (l *freeList) put(b []byte) []byte {
 	return l.dropLocked(c)
 }
 
-// dropLocked takes a chunk without a buffer in use out and returns its memory.
+// dropLocked removes a chunk without a buffer in use and returns its memory.
 func (l *freeList) dropLocked(c *chunk) []byte {
 	last := len(l.usable) - 1
-	l.usable[c.slot] = l.usable[last]
-	l.usable[c.slot].slot = c.slot
+	l.usable[c.pos] = l.usable[last]
+	l.usable[c.pos].pos = c.pos
 	l.usable[last] = nil
 	l.usable = l.usable[:last]
 	delete(l.chunks, address(c.mem))
@@ -197,7 +197,7 @@ func (l *freeList) give() []byte {
 // addLocked cuts a chunk into buffers.
 func (l *freeList) addLocked(mem []byte, class int) {
 	size := 1 << (class + format.SmallShift)
-	c := &chunk{mem: mem, free: make([][]byte, 0, len(mem)/size), slot: len(l.usable)}
+	c := &chunk{mem: mem, free: make([][]byte, 0, len(mem)/size), pos: len(l.usable)}
 	for end := len(mem); end > 0; end -= size {
 		c.free = append(c.free, mem[end-size:end:end])
 	}
@@ -209,8 +209,8 @@ func (l *freeList) addLocked(mem []byte, class int) {
 	l.whole++
 }
 
-// chunk returns 1 MiB that nobody uses, to be cut for a list whose mutex is
-// held. What other lists keep whole is taken before the arena grows.
+// chunk returns 1 MiB of unused memory to be cut for a list. It takes unused chunks of
+// other lists before the arena grows. The caller holds list.mu.
 func (a *arena) chunk(list *freeList) []byte {
 	if mem := a.spare(); mem != nil {
 		return mem
@@ -255,8 +255,8 @@ func (a *arena) slabSizeLocked() int {
 	return min(max(a.total/slabPart, 1<<hugeShift)>>hugeShift<<hugeShift, maxSlab)
 }
 
-// growAhead adds a slab before somebody has to wait for it. The kernel zeroes its memory
-// here, without a lock, which is most of the work.
+// growAhead adds a slab in the background, so that callers need not wait for one. The
+// kernel zeroes its memory here, without a lock, which is most of the work.
 func (a *arena) growAhead(size int) {
 	mem := mapAligned(size)
 	_ = unix.Madvise(mem, unix.MADV_POPULATE_WRITE) // an older kernel does it later
@@ -269,7 +269,7 @@ func (a *arena) growAhead(size int) {
 // growLocked maps one more slab.
 func (a *arena) growLocked() { a.addLocked(mapAligned(a.slabSizeLocked())) }
 
-// addLocked cuts a slab into chunks and tells those who want to know.
+// addLocked cuts a slab into chunks and calls the functions given to watch.
 func (a *arena) addLocked(mem []byte) {
 	size := len(mem)
 	a.total += size
@@ -290,8 +290,8 @@ func (a *arena) addLocked(mem []byte) {
 	}
 }
 
-// watch calls fn for every slab there is and, one at a time, for every one that
-// is added. fn must not use the arena.
+// watch calls fn for every present slab and, one at a time, for every new one. fn must not
+// use the arena.
 func (a *arena) watch(fn func(mem []byte)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

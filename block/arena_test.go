@@ -83,7 +83,7 @@ func TestSlabs(t *testing.T) {
 	}
 }
 
-// TestGrowAhead: who takes the last memory has the arena grow, so that the next one does
+// TestGrowAhead: a caller that takes the last memory has the arena grow, so that the next one does
 // not wait.
 func TestGrowAhead(t *testing.T) {
 	a := arena{aheadFrom: 4 << 20}
@@ -221,8 +221,8 @@ func TestArenaModel(t *testing.T) {
 	}
 }
 
-// TestFramesOfDeadCache checks that memory comes back from a cache that nobody
-// closed.
+// TestFramesOfDeadCache checks that the memory of a cache comes back when the garbage
+// collector takes the cache.
 func TestFramesOfDeadCache(t *testing.T) {
 	frames := map[uintptr]bool{}
 	func() {

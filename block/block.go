@@ -9,15 +9,15 @@ import (
 	"scoutfs/internal/invariants"
 )
 
-// Block is one version of one metadata block in memory. Whoever gets one from
-// a [Cache] or [Writer] has it pinned and must Release it.
+// Block is one version of one metadata block in memory. A [Cache] or [Writer] returns
+// it pinned; the caller must Release it.
 type Block struct {
 	c    *Cache
 	ref  format.BlockRef
 	kind *Kind
 	buf  []byte
 
-	refs  atomic.Int32 // one of the index, one of every holder; at 0 the frame is free
+	refs  atomic.Int32 // one of the index, one for each pin; at 0 the frame is free
 	used  atomic.Bool  // found in the index since the clock's hand passed
 	owner atomic.Pointer[Writer]
 
@@ -25,7 +25,7 @@ type Block struct {
 	loaded chan struct{} // nil for blocks that were made here
 	err    error         // valid after loaded is closed
 
-	slot int // in the clock's ring, guarded by its mutex; -1 outside
+	pos int // +checklocks:clock.mu; in the clock's ring, -1 outside
 }
 
 // Bytes is the block's 64 KiB. They are valid while the block is pinned. Only
@@ -62,7 +62,7 @@ func (b *Block) Release() {
 	}
 }
 
-// free gives the frame back. Nobody refers to the block any more.
+// free gives the frame of a block without references back.
 func (b *Block) free() {
 	buf := b.buf
 	b.buf = nil
@@ -71,7 +71,7 @@ func (b *Block) free() {
 
 // newBlock returns a block with the references of the index and of the caller.
 func newBlock(c *Cache, ref format.BlockRef, k *Kind) *Block {
-	b := &Block{c: c, ref: ref, kind: k, buf: c.alloc(), slot: -1}
+	b := &Block{c: c, ref: ref, kind: k, buf: c.alloc(), pos: -1}
 	b.refs.Store(2)
 	return b
 }

@@ -17,9 +17,9 @@ import (
 // Kind describes one kind of block. There is one Kind for each Magic.
 type Kind struct {
 	Magic format.Magic
-	// Verify checks the structure of a whole block whose header is right, once,
-	// when it has been read. Its error's text is the reason of the
-	// CorruptError. It must be safe for arbitrary bytes. nil verifies nothing.
+	// Verify checks the structure of a whole block with a valid header, once, after
+	// reading it. The text of its error is the reason of the CorruptError. It must be
+	// safe for arbitrary bytes. nil verifies nothing.
 	Verify func(b []byte) error
 }
 
@@ -51,19 +51,19 @@ func (o CacheOptions) withDefaults() CacheOptions {
 	return o
 }
 
-// Metrics is what a cache has done and what it holds now.
+// Metrics is a snapshot of a cache's counters and size.
 type Metrics struct {
 	Hits     uint64 // reads answered from memory
-	Misses   uint64 // reads that asked the device, or waited for one that did
+	Misses   uint64 // reads from the device, and callers that waited for one
 	Stale    uint64 // reads that ended in a StaleError
 	Corrupt  uint64 // reads that ended in a CorruptError
 	Evicted  uint64 // clean blocks dropped for the budget
 	Written  uint64 // blocks that reached the device
 	Blocks   int64  // blocks in the index, clean and dirty
 	Dirty    int64  // of these, dirty
-	Bytes    int64  // memory of all frames, with those that are only pinned
+	Bytes    int64  // memory of all frames, including pinned blocks outside of the index
 	MaxBytes int64  // most that Bytes ever was
-	Budget   int64  // what Bytes stays below unless more is dirty or pinned
+	Budget   int64  // limit of Bytes, unless more is dirty or pinned
 }
 
 // Cache holds verified 64 KiB metadata blocks of one device. All methods may be
@@ -80,26 +80,26 @@ type Cache struct {
 // shard is a part of the index.
 type shard struct {
 	mu     sync.Mutex
-	blocks map[format.BlockRef]*Block // guarded by mu; each holds one reference
+	blocks map[format.BlockRef]*Block // +checklocks:mu; each holds one reference
 	_      [40]byte                   // shards of their own cache line
 }
 
 // clock is the eviction order of the blocks in the index.
 type clock struct {
 	mu   sync.Mutex
-	ring []*Block // guarded by mu
-	hand int      // guarded by mu
+	ring []*Block // +checklocks:mu
+	hand int      // +checklocks:mu
 }
 
-// frames is the memory of a cache. It is an object of its own so that it can
-// be given back after the garbage collector has taken the cache.
+// frames is the memory of a cache. It is a separate object so that it can be freed after
+// the garbage collector has taken the cache.
 type frames struct {
 	mu   sync.Mutex
-	bufs map[uintptr][]byte // guarded by mu
-	peak int                // most that bufs ever held; guarded by mu
+	bufs map[uintptr][]byte // +checklocks:mu
+	peak int                // +checklocks:mu; most that bufs ever held
 
-	// reserved is the bytes of bufs and of those that are about to be added,
-	// after room was made for them.
+	// reserved is the bytes of bufs and of frames that are about to be added, after
+	// eviction made room for them.
 	reserved atomic.Int64
 }
 
@@ -137,11 +137,11 @@ func (c *Cache) Metrics() Metrics {
 // It reads the device if the block is not in memory; callers that want the same block
 // at the same time share one read.
 //
-// If the device has another version, or a block whose checksum or header is wrong, it is
-// read once more and then the error is a *format.StaleError: ref is old, or the
-// block is corrupt. A *format.CorruptError says that k's Verify failed, that
-// the block is of another kind, or that ref is outside of the device. Device
-// errors are returned as they are. Nothing of a failed read stays in memory.
+// If the device has another version, or a block with a wrong checksum or header, Read
+// reads it once more and then returns a *format.StaleError: ref is old, or the block is
+// corrupt. It returns a *format.CorruptError if k's Verify failed, the block is of
+// another kind, or ref is outside of the device. It returns device errors as they are.
+// A failed read leaves nothing in memory.
 func (c *Cache) Read(ref format.BlockRef, k *Kind) (*Block, error) {
 	b, own, err := c.lookup(ref, k)
 	if err != nil {
@@ -150,7 +150,7 @@ func (c *Cache) Read(ref format.BlockRef, k *Kind) (*Block, error) {
 	if own {
 		c.load(b)
 	}
-	return c.settle(b, k)
+	return c.waitLoaded(b, k)
 }
 
 // ReadBatch is Read for many references, with one batch for all that must be
@@ -179,7 +179,7 @@ func (c *Cache) ReadBatch(refs []format.BlockRef, k *Kind, out []*Block) error {
 			continue
 		}
 		var err error
-		if out[i], err = c.settle(b, k); err != nil && first == nil {
+		if out[i], err = c.waitLoaded(b, k); err != nil && first == nil {
 			first = err
 		}
 	}
@@ -219,7 +219,7 @@ func (c *Cache) lookup(ref format.BlockRef, k *Kind) (b *Block, own bool, err er
 	}
 	fresh := newLoading(c, ref, k)
 	s.mu.Lock()
-	if b = s.blocks[ref]; b != nil { // another was faster
+	if b = s.blocks[ref]; b != nil { // another caller was faster
 		b.refs.Add(1)
 		s.mu.Unlock()
 		fresh.free()
@@ -258,7 +258,7 @@ func (c *Cache) hit(b *Block) {
 	}
 }
 
-// checkRange refuses what cannot be a block of the device.
+// checkRange refuses references outside of the device's blocks.
 func (c *Cache) checkRange(ref format.BlockRef) error {
 	if ref.Blkno < format.FirstMetaBlkno {
 		return c.corrupt(ref, "reference to a block below the first that can be allocated")
@@ -270,9 +270,9 @@ func (c *Cache) checkRange(ref format.BlockRef) error {
 	return nil
 }
 
-// settle waits until b, to which the caller has a reference, is loaded. On an
-// error it gives up the reference.
-func (c *Cache) settle(b *Block, k *Kind) (*Block, error) {
+// waitLoaded waits until b, which the caller has pinned, is loaded. On an error it
+// releases b.
+func (c *Cache) waitLoaded(b *Block, k *Kind) (*Block, error) {
 	if !b.ready.Load() {
 		<-b.loaded
 	}
@@ -359,7 +359,7 @@ func (c *Cache) shrink() {
 	}
 }
 
-// evictOne drops one clean block that nobody uses.
+// evictOne drops one clean block that is not pinned.
 func (c *Cache) evictOne() bool {
 	if c.stats.dirty.Load() >= c.stats.blocks.Load() {
 		return false // a long transaction; do not look for nothing
@@ -376,9 +376,9 @@ func (c *Cache) evictOne() bool {
 	return true
 }
 
-// findLocked takes the next block that may go out of the clock and the index.
-// One that was found in the index since the hand passed gets another chance;
-// one that was only read once does not, so that a scan leaves the others alone.
+// findLocked removes the next block that can be evicted from the clock and the index.
+// A block that was found in the index since the hand passed gets another chance. One
+// that was read only once does not, so that a scan does not evict the blocks in use.
 func (k *clock) findLocked(c *Cache) *Block {
 	for range 2 * len(k.ring) {
 		if k.hand >= len(k.ring) {
@@ -414,7 +414,7 @@ func (c *Cache) unindex(b *Block) bool {
 func (k *clock) add(b *Block) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	b.slot = len(k.ring)
+	b.pos = len(k.ring)
 	k.ring = append(k.ring, b)
 }
 
@@ -424,15 +424,15 @@ func (k *clock) remove(b *Block) {
 	k.dropLocked(b)
 }
 
-// dropLocked takes b out of the ring and puts the last one in its place.
+// dropLocked removes b from the ring and puts the last block in its place.
 func (k *clock) dropLocked(b *Block) {
 	last := len(k.ring) - 1
 	moved := k.ring[last]
-	k.ring[b.slot] = moved
-	moved.slot = b.slot
+	k.ring[b.pos] = moved
+	moved.pos = b.pos
 	k.ring[last] = nil
 	k.ring = k.ring[:last]
-	b.slot = -1
+	b.pos = -1
 }
 
 // put gives one frame back.

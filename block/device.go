@@ -18,13 +18,13 @@ import (
 // device until Do returns.
 type Op = iouring.Op
 
-// Device is a block device, or what behaves as one. Its methods may be called
-// by many goroutines at once, Close last.
+// Device is a block device or behaves like one. Its methods may be called by many
+// goroutines at once, Close last.
 type Device interface {
 	// Do performs all operations, in no particular order, and returns when all
-	// are complete. It sets every Err and returns the first of them. One that
-	// fails does not keep the others from being done. Short transfers are
-	// continued. What was written is durable only after a Flush.
+	// are complete. It sets every Err and returns the first of them. It continues
+	// after a failed operation, and after short transfers. Written data is durable
+	// only after a Flush.
 	Do(ops []Op) error
 	// Flush makes every write that has returned durable, by a real flush of
 	// the device's cache.
@@ -43,9 +43,8 @@ type Resizer interface {
 	Resize() (int64, error)
 }
 
-// Reaches reports whether d has end bytes. A device that seems too small is
-// asked whether it has grown: another mount may have begun to use what it has
-// gained.
+// Reaches reports whether d has end bytes. If it seems too small, Reaches determines
+// its size again: it may have grown, and another mount may use the new blocks already.
 func Reaches(d Device, end int64) bool {
 	if end <= d.Size() {
 		return true
@@ -58,9 +57,9 @@ func Reaches(d Device, end int64) bool {
 	return err == nil && end <= size
 }
 
-// FlushCounter is a device that knows how many of its flushes have failed.
-// Several users of one device need it: what a failed flush loses may be
-// anybody's, but only the one who asked for it gets the error.
+// FlushCounter is a device that counts its failed flushes. Several users of one device
+// need the count: a failed flush may lose writes of each of them, but only its caller
+// gets the error.
 type FlushCounter interface {
 	FlushFailures() uint64
 }
@@ -73,9 +72,14 @@ func FlushFailures(d Device) uint64 {
 	return 0
 }
 
-// ErrBusy says that another opener holds a conflicting lock on the device. It
+// ErrBusy is the error when another opener holds a conflicting lock on the device. It
 // matches syscall.EBUSY.
 var ErrBusy = fmt.Errorf("block: device is in use: %w", syscall.EBUSY)
+
+// ErrShut is the error of a device that a forced unmount has shut off. It matches
+// syscall.ENOLINK, which programs get then. Compare with this value, not with the number:
+// a disk that lost its path reports ENOLINK too.
+var ErrShut = fmt.Errorf("block: shut off by a forced unmount: %w", syscall.ENOLINK)
 
 // errAlign matches syscall.EINVAL.
 var errAlign = fmt.Errorf("not aligned to 4096: %w", syscall.EINVAL)
@@ -102,9 +106,9 @@ func doOne(d Device, write bool, buf []byte, off int64) error {
 	return err
 }
 
-// CheckOp tells what is wrong with op on a device of the given size: nil, or
-// an error that matches syscall.EINVAL. Every Device calls it, so that a simulated one
-// refuses what O_DIRECT would refuse.
+// CheckOp checks offset, length and alignment of op on a device of the given size. The
+// error matches syscall.EINVAL. Every Device calls it, so that a simulated one refuses the
+// same operations as a file with O_DIRECT.
 func CheckOp(op *Op, size int64) error {
 	n := int64(len(op.Buf))
 	if n == 0 || n%format.SmallSize != 0 || op.Off%format.SmallSize != 0 || !aligned(op.Buf) {
@@ -116,23 +120,36 @@ func CheckOp(op *Op, size int64) error {
 	return nil
 }
 
-// OpError adds to a failed operation's error what was done, where and how much. What a
-// device fails with for reasons of its own, like ENODATA for a bad sector, becomes EIO:
-// programs would take it for something else. ENOLINK is that of a forced unmount.
+// OpError adds kind, offset and length of a failed operation to its error. It replaces the
+// error number of the device by EIO, because programs and the code above would
+// misunderstand it, such as ENODATA for a bad sector and ENOLINK for a lost path. Only a
+// write without space keeps ENOSPC.
 func OpError(device string, op *Op, err error) error {
-	var errno syscall.Errno
-	if errors.As(err, &errno) {
-		switch errno {
-		case syscall.EIO, syscall.ENOSPC, syscall.EINVAL, syscall.ENOLINK:
-		default:
-			err = fmt.Errorf("%w: %v", syscall.EIO, err)
-		}
-	}
 	verb := "read"
 	if op.Write {
 		verb = "write"
 	}
-	return fmt.Errorf("block: %s %s offset %d length %d: %w", verb, device, op.Off, len(op.Buf), err)
+	return fmt.Errorf("block: %s %s offset %d length %d: %w", verb, device, op.Off, len(op.Buf), deviceError(err, op.Write))
+}
+
+// FlushError is [OpError] for a flush.
+func FlushError(device string, err error) error {
+	return fmt.Errorf("block: flush %s: %w", device, deviceError(err, true))
+}
+
+// deviceError makes err match syscall.EIO, unless the error does not come from the device:
+// the request was wrong, or the device was shut off.
+func deviceError(err error, write bool) error {
+	var errno syscall.Errno
+	switch {
+	case errors.Is(err, ErrShut), errors.Is(err, errAlign), errors.Is(err, errRange), errors.Is(err, syscall.EIO):
+		return err
+	case write && errors.Is(err, syscall.ENOSPC):
+		return err
+	case errors.As(err, &errno):
+		return fmt.Errorf("%w: %v", syscall.EIO, err)
+	}
+	return fmt.Errorf("%w: %w", syscall.EIO, err)
 }
 
 // firstError is the error of the first failed operation.

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package block is the way to devices: reading, writing and flushing them in
-// batches, locks that tell several openers of one device about each other, the memory
+// batches, locks by which openers of one device detect each other, the memory
 // for device I/O, the super blocks of a volume, and a cache of verified metadata blocks.
 //
 // Units: offsets and lengths are bytes and multiples of 4096; a
@@ -14,15 +14,15 @@
 // the kernel need not look up their pages for each operation, and a device gets each in
 // one piece.
 //
-// A [Cache] is indexed by block number and seq, since all blocks are written
-// copy on write: versions of one block live side by side, and a block in the
-// index never changes, except while it is dirty in a [Writer].
+// A [Cache] is indexed by block number and seq. All blocks are written copy on write:
+// the index may have several versions of one block, and a block in it never changes,
+// except while it is dirty in a [Writer].
 //
 //	reader --> Cache.Read --> index -- miss --> Device.Do --> header, crc, Verify --> index
 //	writer --> Writer.New, Copy --> dirty --> Writer.WriteFlush --> crc, one Device.Do, flush --> clean
 //
-// Every block has one reference of the index and one of each who pinned it;
-// the last to go frees the frame. Eviction is a clock over the index.
+// A block is referenced by the index and by each pin. Dropping the last reference
+// frees the frame. Eviction is a clock over the index.
 //
 // Lock order:
 //
@@ -34,6 +34,5 @@
 //	      (iouring's)
 //	File.mu, for reading over I/O
 //
-// None is held over device I/O, except File.mu for reading, which keeps Close
-// waiting.
+// None is held over device I/O, except File.mu for reading: Close waits for that.
 package block

@@ -19,11 +19,12 @@ const (
 	viaPlain way = "pread/pwrite"
 )
 
-// engine says how a file's batches of one and of more operations are done,
-// and why.
+// engine is the way in which a file performs single operations and larger batches, and
+// the reason.
 type engine struct {
 	single, batch way
 	why           string
+	nowait        bool // a ring takes direct operations without blocking
 }
 
 const (
@@ -33,7 +34,7 @@ const (
 	trialFactor = 2                     // so many times slower must a ring be to be left
 )
 
-// Engine tells in words how the file's I/O is done and why, for a status page.
+// Engine describes how the file's I/O is done and why, for a status page.
 func (f *File) Engine() string {
 	if f.how.single == f.how.batch {
 		return fmt.Sprintf("%s (%s)", f.how.single, f.how.why)
@@ -43,7 +44,7 @@ func (f *File) Engine() string {
 
 // choose decides how f's I/O is done.
 func (f *File) choose(o OpenOptions) {
-	f.how = engine{viaPlain, viaPlain, "asked for"}
+	f.how = engine{viaPlain, viaPlain, "asked for", false}
 	if o.NoRing {
 		return
 	}
@@ -53,9 +54,9 @@ func (f *File) choose(o OpenOptions) {
 		return
 	}
 	f.file = pool.AddFile(f.fd)
-	f.how = engine{viaRing, viaRing, "device takes requests without blocking"}
+	f.how = engine{viaRing, viaRing, "device takes requests without blocking", f.direct}
 	if !f.nowait() {
-		f.how = engine{viaPlain, viaRing, "device may block, so that the kernel hands ring requests to threads"}
+		f.how = engine{viaPlain, viaRing, "device may block, so that the kernel hands ring requests to threads", false}
 	}
 	f.measure()
 }

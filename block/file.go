@@ -37,17 +37,19 @@ type File struct {
 	direct bool // with O_DIRECT
 	how    engine
 	file   *iouring.File // nil without a ring
+	kernel *kernelStats  // immutable; a pointer, so that a File can be compared as in the first release
 
 	flushFails atomic.Uint64
 
 	// mu is held for reading by everything that uses fd, also over I/O.
 	mu     sync.RWMutex
-	closed bool // guarded by mu
+	closed bool // +checklocks:mu
 }
 
 var (
-	_ Device       = (*File)(nil)
-	_ FlushCounter = (*File)(nil)
+	_ Device        = (*File)(nil)
+	_ FlushCounter  = (*File)(nil)
+	_ KernelCounter = (*File)(nil)
 )
 
 // Open opens a block device or a plain file with O_DIRECT; if its filesystem
@@ -61,7 +63,8 @@ func Open(path string, o OpenOptions) (*File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("block: open %s: %w", path, err)
 	}
-	f := &File{path: path, fd: fd, direct: direct}
+	stats := kernelStatsOf(fd)
+	f := &File{path: path, fd: fd, direct: direct, kernel: &stats}
 	size, err := f.Resize()
 	if err == nil && !o.ReadOnly && readOnlyDevice(fd) {
 		err = fmt.Errorf("block: open %s: the device is read-only: %w", path, unix.EROFS)
@@ -98,8 +101,7 @@ func openRetry(path string, flags int) (int, error) {
 	}
 }
 
-// sizeOf is the size in bytes of what is open, which must be a block device or
-// a plain file.
+// sizeOf is the size in bytes of fd, which must be a block device or a plain file.
 func sizeOf(fd int) (int64, error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
@@ -117,7 +119,8 @@ func sizeOf(fd int) (int64, error) {
 // Size is the size in bytes that the device had at Open or the last Resize.
 func (f *File) Size() int64 { return f.size.Load() }
 
-// Resize takes over the size that the device has now, in bytes, and returns it.
+// Resize determines the present size of the device in bytes, uses it from now on, and
+// returns it.
 func (f *File) Resize() (int64, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -216,7 +219,7 @@ func (f *File) performPlain(ops []Op) {
 	wg.Wait()
 }
 
-// Flush makes what was written durable, through the device's own cache.
+// Flush makes completed writes durable, through the device's own cache.
 func (f *File) Flush() error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -226,7 +229,7 @@ func (f *File) Flush() error {
 	}
 	if err != nil {
 		f.flushFails.Add(1)
-		return fmt.Errorf("block: flush %s: %w", f.path, err)
+		return FlushError(f.path, err)
 	}
 	return nil
 }
@@ -256,7 +259,7 @@ func (f *File) Close() error {
 	if f.file != nil {
 		f.file.Remove()
 	}
-	f.unlockAll() // the kernel may let go of a registered file only later
+	f.unlockAll() // the kernel may release a registered file later than its close
 	if err := unix.Close(f.fd); err != nil {
 		return fmt.Errorf("block: close %s: %w", f.path, err)
 	}

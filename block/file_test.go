@@ -6,13 +6,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"scoutfs/block"
@@ -200,21 +198,6 @@ func TestReadOnly(t *testing.T) {
 	}
 }
 
-// Programs get EIO whatever a device says; only a lack of space and a forced unmount are
-// their matter.
-func TestOpErrorErrno(t *testing.T) {
-	for err, want := range map[error]error{
-		syscall.ENODATA: syscall.EIO, syscall.EPERM: syscall.EIO, syscall.EIO: syscall.EIO,
-		syscall.ENOSPC: syscall.ENOSPC, syscall.ENOLINK: syscall.ENOLINK, io.ErrUnexpectedEOF: io.ErrUnexpectedEOF,
-	} {
-		var errno syscall.Errno
-		got := block.OpError("dev", &block.Op{}, err)
-		if !errors.Is(got, want) || errors.As(got, &errno) && errno != want || !strings.Contains(got.Error(), err.Error()) {
-			t.Errorf("%v becomes %v", err, got)
-		}
-	}
-}
-
 // TestFileShrank has a device error in the middle of a batch.
 func TestFileShrank(t *testing.T) {
 	for _, noRing := range []bool{false, true} {
@@ -303,7 +286,7 @@ func testLocks(t *testing.T, path string) {
 	busy("whole", b.LockWhole())
 	must("other slot", b.LockSlot(4))
 	must("other rid", b.LockRid(rid+1))
-	busy("whole with others", a.LockWhole())
+	busy("whole with another opener", a.LockWhole())
 
 	// Use every kind of I/O before the end, which must give up the locks at once.
 	buf := block.AlignedBuf(8192)

@@ -9,7 +9,7 @@ import (
 )
 
 // load reads blocks that the caller has put into the index, in one batch, and
-// wakes those who wait for them. Results are in each block's err.
+// wakes the callers that wait for them. Each block's err has its result.
 func (c *Cache) load(blocks ...*Block) {
 	if len(blocks) == 0 {
 		return
@@ -24,7 +24,7 @@ func (c *Cache) load(blocks ...*Block) {
 	}
 }
 
-// finish judges what was read into b and publishes it.
+// finish verifies b after a read and publishes it.
 func (c *Cache) finish(b *Block, err error) {
 	if err == nil {
 		err = c.verify(b)
@@ -58,8 +58,8 @@ func (c *Cache) verify(b *Block) error {
 	return nil
 }
 
-// mismatch says in what b's header is not as its reference and kind require;
-// it is empty if all is right. Source: spec format 2.4.
+// mismatch describes how b's header differs from its reference and kind, or returns "".
+// See doc/format.md#block-references.
 func (c *Cache) mismatch(b *Block) string {
 	h := format.Overlay[format.BlockHeader](b.buf)
 	switch {

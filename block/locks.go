@@ -30,15 +30,14 @@ func (f *File) LockSlot(slot int) error {
 	return f.lock(fmt.Sprintf("slot %d", slot), lockBase+int64(slot), 1)
 }
 
-// LockRid takes the exclusive lock of a mount, which proves to others on this
-// host that it lives. The error matches ErrBusy if another opener has it.
+// LockRid takes the exclusive lock of a mount, which proves to other processes on this
+// host that the mount is alive. The error matches ErrBusy if another opener has it.
 func (f *File) LockRid(rid format.Rid) error {
 	return f.lock(fmt.Sprintf("rid %016x", uint64(rid)), ridOff(rid), 1)
 }
 
-// LockWhole takes the locks of all slots and rids, for those who write to a
-// volume that nobody may have mounted. The error matches ErrBusy if another
-// opener has any.
+// LockWhole takes the locks of all slots and rids, for commands that write to an
+// unmounted volume. The error matches ErrBusy if another opener has any.
 func (f *File) LockWhole() error { return f.lock("whole volume", lockBase, 0) }
 
 // TestSlot reports whether another opener holds the lock of a slot. What f itself holds
@@ -46,9 +45,9 @@ func (f *File) LockWhole() error { return f.lock("whole volume", lockBase, 0) }
 func (f *File) TestSlot(slot int) (held bool, err error) { return f.test(lockBase + int64(slot)) }
 
 // TestRid reports whether another opener holds the lock of rid. What f itself
-// holds does not count. The lock of a process that was killed lasts until the
-// kernel has ended the last request that it had under way, a little longer than
-// the process: only then can nothing of it reach the device any more.
+// holds does not count. The kernel drops the lock of a killed process after the last I/O
+// request of that process has ended, a little later than the process itself. Without the
+// lock none of its writes can reach the device any more.
 func (f *File) TestRid(rid format.Rid) (held bool, err error) { return f.test(ridOff(rid)) }
 
 func ridOff(rid format.Rid) int64 { return ridBase + int64(uint64(rid)&ridMask) }
@@ -86,7 +85,7 @@ func (f *File) fcntl(cmd int, l *unix.Flock_t) error {
 	}
 }
 
-// unlockAll gives up all locks; f.mu is held for writing.
+// unlockAll gives up all locks. The caller holds f.mu for writing.
 func (f *File) unlockAll() {
 	l := unix.Flock_t{Type: unix.F_UNLCK, Whence: io.SeekStart, Start: lockBase}
 	_ = unix.FcntlFlock(uintptr(f.fd), unix.F_OFD_SETLK, &l) // there may be none

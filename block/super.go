@@ -40,12 +40,12 @@ func Refuse(err error, f string, args ...any) error {
 	return &DeviceError{Reason: fmt.Sprintf(f, args...), Err: err}
 }
 
-// ReadSupers reads the super blocks of both devices of a volume, for those who are about
-// to use or to change it: they are whole, of one volume, in this order, and the devices as
-// long as the volume. Only their format versions may differ. Without data, which may be
-// nil, that is about the metadata device alone. Errors are a *[DeviceError]; then m is what
-// the block holds, for those who show it, or nil if it is no super block.
-// Source: spec cluster 1.3 step 2.
+// ReadSupers reads and checks the super blocks of both devices of a volume before it is used
+// or changed: they are whole, of one volume, in this order, and the devices as long as the
+// volume. Only their format versions may differ. If data is nil, it checks the metadata device
+// alone. Errors are a *[DeviceError]; then m has the contents of the block for display, or is
+// nil if the block is no super block.
+// See doc/format.md#devices.
 func ReadSupers(meta, data Device) (m, d *format.Super, err error) {
 	if m, err = readSuper("metadata", meta); err != nil {
 		return m, nil, err
@@ -109,9 +109,9 @@ func loadSuper(d Device, buf []byte) (s *format.Super, err error) {
 	}
 }
 
-// readSuper is loadSuper with errors for people, the common mistakes first. what is
-// "metadata" or "data": what the device should be. With an error it returns what the block
-// holds, if that is a super block.
+// readSuper is loadSuper with errors for people, the common mistakes first. what is the
+// expected device: "metadata" or "data". With an error it returns the contents of the block,
+// if that is a super block.
 func readSuper(what string, d Device) (*format.Super, error) {
 	if d.Size() < SuperOff+format.SmallSize {
 		return nil, Refuse(syscall.EINVAL, "%s device %s is too small to be a ScoutFS device", what, d.Name())
@@ -134,8 +134,8 @@ func readSuper(what string, d Device) (*format.Super, error) {
 	return &raw, refuseCorrupt(what, d, err)
 }
 
-// UnknownVersion is the [DeviceError] of a whole super block whose format version this
-// program does not know. what is "metadata" or "data".
+// UnknownVersion is the [DeviceError] of a valid super block with a format version that this
+// program does not support. what is "metadata" or "data".
 func UnknownVersion(what string, d Device, vers uint64) error {
 	return Refuse(syscall.EINVAL, "%s device %s has format version %d, this program knows %d to %d",
 		what, d.Name(), vers, format.MinVersion, format.MaxVersion)
@@ -148,7 +148,7 @@ func refuseCorrupt(what string, d Device, err error) error {
 	return Refuse(err, "super block of %s device %s is corrupt: %s", what, d.Name(), strings.TrimPrefix(corrupt.Reason, "super: "))
 }
 
-// checkMeta tells why a device cannot be the metadata device that its super block says.
+// checkMeta checks that a device fits its super block m as a metadata device.
 func checkMeta(meta Device, m *format.Super) error {
 	if !m.IsMeta() {
 		return Refuse(syscall.EINVAL, "%s is the data device of a volume, not a metadata device", meta.Name())
@@ -156,7 +156,7 @@ func checkMeta(meta Device, m *format.Super) error {
 	return longEnough("metadata", meta, m.TotalMetaBlocks, format.LargeShift)
 }
 
-// checkData tells why a device cannot be the data device of the volume on meta.
+// checkData checks that data is the data device of the volume on meta.
 func checkData(meta, data Device, m, d *format.Super) error {
 	switch {
 	case d.IsMeta():
@@ -176,10 +176,10 @@ func longEnough(what string, d Device, blocks uint64, shift uint) error {
 		what, d.Name(), uint64(d.Size())>>shift, 1<<shift>>10, blocks)
 }
 
-// WriteSuper writes the super block of a device, whose checksum it sets, and flushes it.
-// After an error the device has the old one or the new one, and may still go back to the
-// old one. That the device's flush failed for somebody else meanwhile is an error too: it
-// may have lost the super, and the flush here does not say so.
+// WriteSuper sets the checksum of a super block, writes it and flushes the device. After an
+// error the device has the old one or the new one, and may still go back to the old one. A
+// failed flush of another caller meanwhile is an error too: it may have lost the super block,
+// and the flush here would not report that.
 func WriteSuper(d Device, s *format.Super) error {
 	buf := AlignedBuf(format.SmallSize)
 	defer FreeBuf(buf)

@@ -104,7 +104,7 @@ func TestReadDamagedSuper(t *testing.T) {
 	}
 }
 
-// torn is a device whose blocks others are just writing.
+// torn is a device with blocks that another program is just writing.
 type torn struct {
 	block.Device
 	reads int // that are torn

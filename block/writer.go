@@ -12,11 +12,11 @@ import (
 	"scoutfs/internal/invariants"
 )
 
-// Writer is the dirty blocks of one transaction. Its methods must not run at
-// the same time as each other, but may with everything of the cache. Dirty
-// blocks stay in memory whatever the budget is, and readers of the cache find
-// them by their reference. Several writers of one cache are independent: what
-// is dirty in one is foreign to the other and must be copied to be changed.
+// Writer has the dirty blocks of one transaction. Its methods must not run
+// concurrently, but may run at the same time as methods of the cache. Dirty blocks stay
+// in memory whatever the budget is, and readers of the cache find them by their
+// reference. Several writers of one cache are independent: a writer must copy a dirty
+// block of another one to change it.
 type Writer struct {
 	c     *Cache
 	dirty map[*Block]*Block // and the clean one that each replaces, or nil
@@ -28,7 +28,7 @@ func (c *Cache) NewWriter() *Writer {
 }
 
 // New returns a zeroed dirty block with a header of kind k, volume, blkno and a
-// fresh seq. It is pinned for the caller, who must have allocated blkno.
+// fresh seq. It is pinned for the caller, which must have allocated blkno.
 func (w *Writer) New(blkno format.Blkno, k *Kind) *Block {
 	b := w.add(blkno, k)
 	clear(b.buf)
@@ -39,9 +39,9 @@ func (w *Writer) New(blkno format.Blkno, k *Kind) *Block {
 
 // Copy returns a dirty block with the contents of src, which the caller has
 // pinned, under another number and with a fresh seq. It is pinned for the caller.
-// src is not changed and stays pinned. If it is clean, the copy replaces it: once
-// that is written, src goes from memory, so that a small transaction leaves nothing
-// behind. Who still has a reference to src reads the device.
+// src is not changed and stays pinned. If it is clean, the copy replaces it: writing the
+// copy drops src from the cache, so that a small transaction uses no memory afterwards.
+// A later Read of src's reference reads the device.
 func (w *Writer) Copy(src *Block, blkno format.Blkno) *Block {
 	b := w.add(blkno, src.kind)
 	copy(b.buf, src.Bytes())
@@ -53,7 +53,7 @@ func (w *Writer) Copy(src *Block, blkno format.Blkno) *Block {
 	return b
 }
 
-// add makes a block that nobody can see yet.
+// add makes a dirty block that is not in the index yet.
 func (w *Writer) add(blkno format.Blkno, k *Kind) *Block {
 	b := newBlock(w.c, format.BlockRef{Blkno: blkno, Seq: w.c.o.Seq()}, k)
 	b.owner.Store(w)
@@ -81,8 +81,8 @@ func (w *Writer) IsDirty(b *Block) bool { return b.owner.Load() == w }
 func (w *Writer) DirtyBlocks() int { return len(w.dirty) }
 
 // Forget drops b unwritten, because it was freed in the transaction that made
-// it. Those who have it pinned may use it until their Release. A block that is
-// not dirty in this writer is left alone.
+// it. Callers that have it pinned may use it until their Release. Forget ignores a block
+// that is not dirty in this writer.
 func (w *Writer) Forget(b *Block) {
 	if _, ok := w.dirty[b]; !ok {
 		return
@@ -100,14 +100,13 @@ func (w *Writer) Discard() {
 	}
 }
 
-// Write writes all dirty blocks, in one batch in the order of their numbers, and returns
-// when all are written; they are clean then. It does not flush the device, and
-// what a failing flush may have lost cannot be written again: a commit should
-// use [Writer.WriteFlush]. On
-// an error, the first one, all blocks stay dirty, whether they were written or not, and
-// Write may be called again. Nobody may change a dirty block meanwhile.
+// Write writes all dirty blocks, in one batch in the order of their numbers. When it
+// returns they are clean. It does not flush the device, and writes that a later flush
+// loses cannot be repeated: a commit should use [Writer.WriteFlush]. Write returns the
+// first error; then all blocks stay dirty, whether they were written or not, and Write may
+// be called again. Dirty blocks must not change meanwhile.
 func (w *Writer) Write() error {
-	err := w.write()
+	err := w.write(nil)
 	if err == nil {
 		w.clean()
 	}
@@ -115,16 +114,18 @@ func (w *Writer) Write() error {
 }
 
 // WriteFlush writes all dirty blocks as Write does and flushes the device, also
-// if there are none. Only then are they clean: on any error all stay dirty, so
-// that the next call writes all of them again. That is necessary
-// since a device may drop what a failed flush did not bring to its medium, and
-// report success for the next flush. A flush of anybody else that fails
-// meanwhile, where the device counts that (see [FlushCounter]), is
-// such an error too. Nobody may change a dirty block meanwhile.
-func (w *Writer) WriteFlush() error {
+// if there are none. After any error all blocks stay dirty, and the next call writes all
+// of them again: after a failed flush a device may drop writes and still report success
+// for the next flush. If the device is a [FlushCounter], a failed flush of another caller
+// meanwhile is an error too. Dirty blocks must not change meanwhile.
+func (w *Writer) WriteFlush() error { return w.WriteFlushWith(nil) }
+
+// WriteFlushWith is WriteFlush for the blocks of two writers of one device, in one batch and
+// with one flush. other may be nil.
+func (w *Writer) WriteFlushWith(other *Writer) error {
 	dev := w.c.dev
 	failures := FlushFailures(dev)
-	if err := w.write(); err != nil {
+	if err := w.write(other); err != nil {
 		return err
 	}
 	if err := dev.Flush(); err != nil {
@@ -134,16 +135,26 @@ func (w *Writer) WriteFlush() error {
 		return fmt.Errorf("block: flush %s: failed for another user of the device: %w", dev.Name(), syscall.EIO)
 	}
 	w.clean()
+	if other != nil {
+		other.clean()
+	}
 	return nil
 }
 
-// write writes all dirty blocks and leaves them dirty.
-func (w *Writer) write() error {
-	if len(w.dirty) == 0 {
+// write writes all dirty blocks, also those of other unless it is nil, and leaves them dirty.
+func (w *Writer) write(other *Writer) error {
+	var more map[*Block]*Block
+	if other != nil {
+		more = other.dirty
+	}
+	if len(w.dirty)+len(more) == 0 {
 		return nil
 	}
-	blocks := make([]*Block, 0, len(w.dirty))
+	blocks := make([]*Block, 0, len(w.dirty)+len(more))
 	for b := range w.dirty {
+		blocks = append(blocks, b)
+	}
+	for b := range more {
 		blocks = append(blocks, b)
 	}
 	slices.SortFunc(blocks, func(x, y *Block) int { return cmp.Compare(x.ref.Blkno, y.ref.Blkno) })

@@ -102,7 +102,7 @@ func TestWriteDropsWhatWasReplaced(t *testing.T) {
 			t.Fatalf("copy %d: %d blocks in memory", i, m.Blocks)
 		}
 	}
-	old := mustRead(t, c, ref) // dirty, and thus no version that others know
+	old := mustRead(t, c, ref) // dirty, and thus in no other cache
 	defer old.Release()
 	w2 := c.NewWriter()
 	w2.Copy(old, 50).Release()
@@ -257,7 +257,7 @@ func TestWriteFlush(t *testing.T) {
 	}
 }
 
-// counting is a device whose flushes fail for others as often as fails says.
+// counting is a device with fails failed flushes of other callers.
 type counting struct {
 	block.Device
 	fails uint64

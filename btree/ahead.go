@@ -7,10 +7,10 @@ import (
 	"scoutfs/format"
 )
 
-// ReadAhead reads the leaves that cover the first of items, which are in
-// ascending order, as one batch, so that who changes them next need not wait for
-// the device once for each. It returns how many items those leaves cover, at least one.
-// Errors are left for the change to meet.
+// ReadAhead reads the leaves that cover the first of items, which are in ascending
+// order, as one batch, so that later changes need not wait for the device once for each
+// leaf. It returns how many items those leaves cover, at least one. It ignores errors:
+// the changes return them.
 func ReadAhead(c *block.Cache, root *format.BtreeRoot, items []*Item) (n int) {
 	if root.Height < 2 {
 		return len(items)

@@ -4,7 +4,7 @@ package btree
 
 import "scoutfs/format"
 
-// The AVL tree that orders a block's items. Source: spec format 5.3.
+// The AVL tree that orders a block's items. See doc/format.md#avl-tree.
 
 func (n *node) avl(slot uint16) *format.AvlNode {
 	return format.Overlay[format.AvlNode](n[format.AvlBase+int(slot):])
@@ -203,8 +203,8 @@ func (n *node) avlMoved(from, to uint16) {
 }
 
 // avlFix recomputes heights and rotates from the slot upwards, until a subtree
-// is as high as it was. The original always goes on to the root, with the same
-// result where stored heights are true; [node.fixQuirk] sees to that.
+// is as high as it was. The original always continues to the root. The result is the same
+// if stored heights are right, which [node.fixQuirk] ensures.
 func (n *node) avlFix(slot uint16) {
 	for slot != 0 {
 		nd := n.avl(slot)

@@ -12,7 +12,7 @@ import (
 // Kind describes btree blocks, of all trees and levels, to the block cache.
 var Kind = &block.Kind{Magic: format.MagicBtree, Verify: VerifyBlock}
 
-// treeError is a sentinel that stands for one errno.
+// treeError is a sentinel that matches one errno.
 type treeError struct {
 	msg   string
 	errno syscall.Errno
@@ -21,18 +21,18 @@ type treeError struct {
 func (e *treeError) Error() string        { return e.msg }
 func (e *treeError) Is(target error) bool { return target == e.errno }
 
-// ErrNotFound says that the tree has no such item. It matches syscall.ENOENT.
+// ErrNotFound is the error if the tree has no such item. It matches syscall.ENOENT.
 var ErrNotFound error = &treeError{"btree: item not found", syscall.ENOENT}
 
-// ErrExist says that the tree has an item with the key already. It matches
+// ErrExist is the error if the tree has an item with the key already. It matches
 // syscall.EEXIST.
 var ErrExist error = &treeError{"btree: item exists", syscall.EEXIST}
 
-// ErrInvalid says that a value is longer than [format.MaxValue], or that a
-// caller broke another rule. It matches syscall.EINVAL.
+// ErrInvalid is the error if a value is longer than [format.MaxValue], or a caller
+// broke another rule. It matches syscall.EINVAL.
 var ErrInvalid error = &treeError{"btree: invalid argument", syscall.EINVAL}
 
-// Allocator hands out and takes back metadata blocks of one transaction.
+// Allocator allocates and frees the metadata blocks of one transaction.
 // FreeBlock may be called for blocks of older transactions, whose contents
 // must stay on the device until the transaction has committed, and for blocks
 // that AllocBlock returned in this one.
@@ -41,14 +41,13 @@ type Allocator interface {
 	FreeBlock(format.Blkno) error
 }
 
-// Tx is one transaction's way to change trees. It is not safe for concurrent
-// use; readers of older roots may run at the same time.
+// Tx changes trees in one transaction. It is not safe for concurrent use; readers of
+// older roots may run at the same time.
 //
-// An error leaves the tree as valid as before the call: the change itself is
-// then not made, though blocks may have been copied, split, joined or
-// compacted. All methods may read blocks from the device, and so block.
-// They fail with errors of Cache.Read ([format.CorruptError],
-// [format.StaleError], I/O errors), of Alloc, and with what each method says.
+// After an error the tree is valid and without the change, though blocks may have been
+// copied, split, joined or compacted. All methods may read blocks from the device, and so
+// block. They fail with errors of Cache.Read ([format.CorruptError], [format.StaleError],
+// I/O errors), with those of Alloc, and with the errors that each method names.
 type Tx struct {
 	Cache  *block.Cache
 	Writer *block.Writer
@@ -61,7 +60,7 @@ type Tx struct {
 	changes uint // counted in invariant builds only
 }
 
-// Item is one item of a tree. Val's memory belongs to whoever made the Item.
+// Item is one item of a tree. The creator of the Item owns Val's memory.
 type Item struct {
 	Key   format.Key
 	Seq   uint64

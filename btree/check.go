@@ -10,7 +10,7 @@ import (
 	"scoutfs/internal/invariants"
 )
 
-// CheckOptions say what [Check] looks at. All functions may be nil.
+// CheckOptions configure [Check]. All functions may be nil.
 type CheckOptions struct {
 	// Subtree: the root is a block of a taller tree, so that its last key need
 	// not be format.KeyMax and it may have a single child.
@@ -20,14 +20,14 @@ type CheckOptions struct {
 	// Item is called for every item of a leaf, in ascending order. The Item is
 	// only valid in the call. An error ends Check.
 	Item func(it *Item) error
-	// Warn is called for what is allowed but unusual: blocks below the low-water
-	// mark and empty leaves, except roots.
+	// Warn is called for unusual but valid blocks: blocks below the low-water mark and
+	// empty leaves, except roots.
 	Warn func(ref format.BlockRef, reason string)
 }
 
-// Check reads a whole tree and returns the first violation of what writers must
-// guarantee, as a *format.CorruptError, or the first error of a read or of a
-// function of o. Source: spec format 5.7, 12.3 points 8 to 12.
+// Check reads a whole tree and returns the first violation of the rules for writers as a
+// *format.CorruptError, or the first error of a read or of a function of o.
+// See doc/format.md#btree-rules.
 func Check(c *block.Cache, root *format.BtreeRoot, o CheckOptions) error {
 	if empty, err := checkRoot(c, root); empty || err != nil {
 		return err
@@ -119,8 +119,8 @@ func (k *checker) warn(ref format.BlockRef, n *node, level int) {
 	}
 }
 
-// strict returns what is wrong with a valid block that readers tolerate but
-// writers must not write, or "".
+// strict returns the first defect of a valid block that readers accept but writers must
+// not write, or "".
 func (n *node) strict() string {
 	if n.hasQuirk() && n.hdr().Hdr.Seq != 1 {
 		return "tree heights of mkfs in a block with another seq"

@@ -6,7 +6,7 @@
 // Inside a block items are a dense unsorted array that an AVL tree orders.
 // Leaves have a hash table as well, and exact lookups use only that. Values are
 // allocated downwards from the block's end and abandoned when they change, until
-// the block is compacted. Source: spec format 5.
+// the block is compacted. See doc/format.md#btrees.
 //
 //	0    32     48                                      62512   65536
 //	| hdr | btree | items, 56 bytes each -> | free | values | hash |   leaf
@@ -23,7 +23,7 @@
 // Changes walk from the root and make each block on the way dirty, so that an
 // error anywhere leaves a valid tree behind. Blocks are verified when the cache
 // reads them ([VerifyBlock]); after that the code trusts offsets and counts, and
-// checks only what one block cannot tell: levels and the ranges of children.
+// checks only the relations between blocks: levels and the ranges of children.
 //
 // The package keeps no state and takes no lock. Readers may use a root while a
 // transaction makes newer versions of the tree, because blocks that a committed

@@ -129,8 +129,8 @@ func armRead(failures int) func(e *env, k int) func() bool {
 	}
 }
 
-// TestFaults runs random operations and repeats those that change the number of
-// blocks, and some others, with every fault there can be.
+// TestFaults runs random operations. It repeats all that change the number of blocks,
+// and some of the rest, with every possible fault.
 func TestFaults(t *testing.T) {
 	rng := newRand(t)
 	e := newEnv(t)
@@ -368,7 +368,7 @@ func TestDirtyThenUpdate(t *testing.T) {
 	e.check()
 }
 
-// TestCorruptTrees checks what one block's bytes cannot tell: children of the
+// TestCorruptTrees checks for damage that a single block does not show: children of the
 // wrong level, out of their range, of the wrong version.
 func TestCorruptTrees(t *testing.T) {
 	e := newEnv(t)

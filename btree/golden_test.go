@@ -14,7 +14,7 @@ import (
 	"scoutfs/format"
 )
 
-// Listings of spec format 10.5: offset, then 16 bytes, the rest zero.
+// Blocks that mkfs of the original has written: offset, then 16 bytes, the rest zero.
 var examples = map[string]struct {
 	blkno format.Blkno
 	crc   uint32
@@ -120,7 +120,7 @@ func TestMkfsExtents(t *testing.T) {
 	}
 }
 
-// TestParentExample compares a parent of 476 children with spec format 10.6.
+// TestParentExample compares a parent of 476 children with one that the original has written.
 func TestParentExample(t *testing.T) {
 	e := newEnv(t)
 	const n = 66 + 474*33 + 5

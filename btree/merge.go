@@ -11,7 +11,7 @@ import (
 )
 
 // What log merging does with trees: work on a part of the filesystem tree, put
-// the result back, free dead log trees. Source: spec format 7.5, 7.6.
+// the result back, free dead log trees. See doc/format.md#log-merges.
 
 // errRemain stops a merge whose root must not change its shape any more.
 var errRemain = errors.New("btree: root of a subtree would change its shape")
@@ -31,7 +31,7 @@ func Subtree(c *block.Cache, root *format.BtreeRoot, key *format.Key) (sub forma
 	return format.BtreeRoot{Ref: ref, Height: 2}, s.hi, err == nil, err
 }
 
-// partOf finds the level 1 block on the way to key, and what it may hold.
+// partOf finds the level 1 block on the way to key, and its range of keys.
 func partOf(c *block.Cache, root *format.BtreeRoot, key *format.Key) (ref format.BlockRef, s span, err error) {
 	s.hi = format.KeyMax
 	ref = root.Ref
@@ -87,7 +87,7 @@ func checkWhole(c *block.Cache, root *format.BtreeRoot) error {
 }
 
 // Splice replaces the part of the tree that [Subtree] returned for key by sub.
-// The blocks of the old part are not freed: whoever made sub did that.
+// It does not free the blocks of the old part: the merge that made sub did that.
 func (t *Tx) Splice(root *format.BtreeRoot, key *format.Key, sub *format.BtreeRoot) error {
 	if root.Height <= 2 {
 		if err := checkWhole(t.Cache, sub); err != nil {
@@ -147,15 +147,15 @@ func checkPart(c *block.Cache, sub format.BlockRef, s *span) error {
 	return nil
 }
 
-// MergeOptions say where [Tx.MergeItems] has to stop.
+// MergeOptions configure [Tx.MergeItems].
 type MergeOptions struct {
 	// Subtree: the root is a part of a taller tree, see [Subtree], and must
 	// neither be split nor joined.
 	Subtree bool
-	// Stop is asked before each leaf whether to end, because of the blocks
-	// that are dirty or left. nil never ends.
+	// Stop is called before each leaf. It returns true to end the merge, for example
+	// because of the number of dirty or free blocks. nil never ends it.
 	Stop func() bool
-	// Counts, if not nil, gets what was done added.
+	// Counts, if not nil, is increased.
 	Counts *MergeCounts
 }
 
@@ -170,10 +170,11 @@ type MergeCounts struct {
 }
 
 // MergeItems applies items of log trees to the filesystem tree, in the order in
-// which next returns them, which should be that of ascending keys. Deletion
-// items remove; others insert or replace value, seq and flags. Items of zone 12
-// are added to an existing one, which is removed if it becomes zero and else gets
-// the item's seq. An item's memory must stay valid until the next call of next.
+// which next returns them, which should be that of ascending keys. A deletion item
+// removes the item of its key; any other item inserts one, or replaces its value, seq
+// and flags. An item of zone 12 is added to an existing one, which is removed if it
+// becomes zero and else gets the item's seq. An item's memory must stay valid until the
+// next call of next.
 //
 // done is false if it had to stop, as o says; remain is then the key of the
 // last item that next returned, which was not merged. On an error all
@@ -237,8 +238,8 @@ func (m *merger) merge(it *Item) error {
 	return nil
 }
 
-// fits reports whether the leaf at hand is right for the item, with room for it
-// and not so empty that it has to be joined first.
+// fits reports whether the current leaf covers the item's key, has room for the item, and
+// is not so empty that it has to be joined first.
 func (m *merger) fits(it *Item) bool {
 	if !m.covers(&it.Key) {
 		return false
@@ -248,7 +249,7 @@ func (m *merger) fits(it *Item) bool {
 	return !isLow && n.makeRoom(len(it.Val))
 }
 
-// seek makes leaf the one that covers the item.
+// seek sets leaf to the leaf that covers the item.
 func (m *merger) seek(it *Item) (err error) {
 	m.leave()
 	if m.o.Stop != nil && m.o.Stop() {
@@ -285,10 +286,10 @@ func (m *merger) total(n *node, slot uint16, it *Item) error {
 	return nil
 }
 
-// FreeTree frees the blocks of a dead tree from left to right, with its leaves
-// unread. key says how far that came, the zero key at first, and is moved on.
-// At most budget blocks are freed, which must be at least the tree's height; done
-// says that none is left. The tree must not be used any more. After an error the
+// FreeTree frees the blocks of a dead tree from left to right, without reading its
+// leaves. key is the position, which starts with the zero key and is advanced. FreeTree
+// frees budget blocks at most, which must be at least the tree's height; done reports
+// whether all are freed. The tree must not be used any more. After an error the
 // transaction must be abandoned, because blocks may be lost otherwise.
 func (t *Tx) FreeTree(root *format.BtreeRoot, key *format.Key, budget int) (done bool, err error) {
 	if empty, err := checkRoot(t.Cache, root); empty || err != nil {
@@ -311,7 +312,7 @@ type freeing struct {
 	key    *format.Key
 	budget int
 
-	path [format.MaxHeight]format.BlockRef // parents of the leaf at hand, by level
+	path [format.MaxHeight]format.BlockRef // parents of the current leaf, by level
 	last [format.MaxHeight]bool            // the way to the leaf leads through the parent's last child
 }
 

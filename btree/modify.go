@@ -9,7 +9,7 @@ import (
 	"scoutfs/format"
 )
 
-// intent is what a walk for a change has to prepare the blocks for.
+// intent has the requirements of a change for the blocks that a walk prepares.
 type intent struct {
 	room int  // bytes of value that the leaf must have room for; < 0: no room is needed
 	join bool // blocks that are too empty are joined with a sibling
@@ -30,7 +30,7 @@ const maxRestarts = 8 * format.MaxHeight
 
 // descend returns the pinned dirty leaf that covers key, prepared as w says,
 // and the greatest key that it may hold. The root must not be empty.
-// Source: spec format 5.6.
+// See doc/format.md#splits-and-joins.
 func (t *Tx) descend(root *format.BtreeRoot, key *format.Key, w intent) (*block.Block, format.Key, error) {
 	t.freeSpare()
 	for range maxRestarts {
@@ -65,7 +65,7 @@ func (d *descent) run() (leaf *block.Block, err error) {
 		if d.cur, err = d.t.dirty(ref, level, &d.span); err != nil {
 			return nil, err
 		}
-		if changed, err := d.settle(level); changed || err != nil {
+		if changed, err := d.reshape(level); changed || err != nil {
 			return nil, err
 		}
 		if level == 0 {
@@ -85,7 +85,7 @@ func (d *descent) run() (leaf *block.Block, err error) {
 	}
 }
 
-// release unpins what the walk holds, except keep.
+// release unpins the blocks of the walk, except keep.
 func (d *descent) release(keep *block.Block) {
 	if d.par != nil {
 		d.par.Release()
@@ -95,9 +95,9 @@ func (d *descent) release(keep *block.Block) {
 	}
 }
 
-// settle gives cur the room and the fill that the intent asks for, and reports
-// whether it had to change the shape of the tree.
-func (d *descent) settle(level int) (changed bool, err error) {
+// reshape splits cur if it lacks the room that the intent asks for, or joins it with a
+// sibling if it is too empty. It reports whether it changed the shape of the tree.
+func (d *descent) reshape(level int) (changed bool, err error) {
 	n := nodeOf(d.cur)
 	if d.fixed && d.par == nil && (int(n.hdr().TotalItemBytes) < format.BtreeLowWater || !n.makeRoom(format.Size[format.BlockRef]())) {
 		return false, errRemain
@@ -128,9 +128,9 @@ func (n *node) makeRoom(size int) bool {
 	return true
 }
 
-// dirty returns the block of ref pinned and ready to be changed. If that takes
-// a copy, the reference, which lies in a dirty block or in the root, is changed
-// to name it. The block has the level and its keys are in s.
+// dirty returns the block of ref pinned and ready to be changed. If it makes a copy, it
+// changes the reference, which lies in a dirty block or in the root. The block has the
+// level and its keys are in s.
 func (t *Tx) dirty(ref *format.BlockRef, level int, s *span) (*block.Block, error) {
 	old, err := readNode(t.Cache, *ref, level)
 	if err != nil || t.Writer.IsDirty(old) {
@@ -176,7 +176,7 @@ func (t *Tx) free(blkno format.Blkno) {
 	}
 }
 
-// freeSpare offers the allocator again what it did not take back.
+// freeSpare frees again the blocks that the allocator refused before.
 func (t *Tx) freeSpare() {
 	for nr := len(t.spare); nr > 0 && t.Alloc.FreeBlock(t.spare[nr-1]) == nil; nr-- {
 		t.spare = t.spare[:nr-1]

@@ -53,7 +53,7 @@ func end(level uint8) int {
 // round8 is the space that a value of n bytes takes.
 func round8(n int) int { return (n + 7) &^ 7 }
 
-// itemBytes is what an item with a value of n bytes adds to TotalItemBytes.
+// itemBytes is how much an item with a value of n bytes adds to TotalItemBytes.
 func itemBytes(n int) int { return format.BtreeItemSize + round8(n) }
 
 // init makes an empty block of zeroed memory after the block header.
@@ -66,7 +66,7 @@ func (n *node) init(level uint8) {
 // hasRoom reports whether an item with a value of size bytes can be created.
 func (n *node) hasRoom(size int) bool { return int(n.hdr().MidFreeLen) >= itemBytes(size) }
 
-// isFull reports whether a block without room is to be split, not compacted.
+// isFull reports whether a block without room must be split instead of compacted.
 func (n *node) isFull() bool {
 	return int(n.hdr().TotalItemBytes)*100/format.BtreeParentFree >= format.BtreeSplitPct
 }
@@ -186,8 +186,8 @@ func (n *node) compact() {
 }
 
 // moveItems moves items from src to n, the smallest first or the greatest
-// first, until their bytes reach amount. n must have room. The table of src is
-// made anew at the end, which costs less than to maintain it.
+// first, until their bytes reach amount. n must have room. It rebuilds the hash table of
+// src at the end, which costs less than to maintain it.
 func (n *node) moveItems(src *node, amount int, greatest bool) {
 	for moved := 0; moved < amount; {
 		slot := src.first()
@@ -205,7 +205,7 @@ func (n *node) moveItems(src *node, amount int, greatest bool) {
 }
 
 // fixQuirk gives a block with the heights that mkfs stores its true ones.
-// Source: spec format 5.3.
+// See doc/format.md#avl-tree.
 func (n *node) fixQuirk() {
 	if n.hasQuirk() {
 		n.avl(n.hdr().ItemRoot).Height = 2

@@ -305,7 +305,7 @@ func TestVerifyRejects(t *testing.T) {
 	}
 }
 
-// TestVerifyTolerates lists what spec format 5.7 asks of readers.
+// TestVerifyTolerates lists what readers accept: see doc/format.md#btree-rules.
 func TestVerifyTolerates(t *testing.T) {
 	for name, make := range map[string]func(n *node){
 		"empty leaf":     func(*node) {},

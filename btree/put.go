@@ -13,7 +13,7 @@ import (
 // them, which should be that of ascending keys: then a run of neighbours costs
 // one walk from the root. An item replaces value, seq and flags of one with its
 // key. Items of zone 12 that are not deletions are differences; they are added to an
-// existing one, which gets the greater seq. Source: spec format 7.1, 7.6.
+// existing one, which gets the greater seq. See doc/format.md#item-versions.
 //
 // The memory of an item must stay valid until the next call of next. maxSeq is
 // the greatest seq of the items that were put, 0 without any. On an error all
@@ -81,7 +81,7 @@ func (p *putter) put(it *Item) error {
 	return nil
 }
 
-// seek makes leaf the one that covers the item, with room for it.
+// seek sets leaf to the leaf that covers the item, with room for it.
 func (p *putter) seek(it *Item) (err error) {
 	p.leave()
 	p.leaf, p.hi, err = p.t.leafFor(p.root, &it.Key, intent{room: len(it.Val), bulk: true, prev: p.last})
@@ -89,7 +89,7 @@ func (p *putter) seek(it *Item) (err error) {
 	return err
 }
 
-// leave is done with the leaf at hand.
+// leave releases the current leaf.
 func (p *putter) leave() {
 	if p.leaf != nil {
 		p.leaf.Release()

@@ -39,9 +39,9 @@ func checkRoot(c *block.Cache, root *format.BtreeRoot) (empty bool, err error) {
 	return root.Height == 0, nil
 }
 
-// findLeaf returns the pinned leaf that covers key and narrows s to what the
-// leaf may hold; s may be nil. If the whole tree ends before key the
-// leaf is nil and s stays whole. The root must not be empty.
+// findLeaf returns the pinned leaf that covers key and narrows s to the leaf's range of
+// keys; s may be nil. If the whole tree ends before key the leaf is nil and s does not
+// change. The root must not be empty.
 func findLeaf(c *block.Cache, root *format.BtreeRoot, key *format.Key, s *span) (*block.Block, error) {
 	ref := root.Ref
 	top := int(root.Height) - 1

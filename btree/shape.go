@@ -10,11 +10,11 @@ import (
 )
 
 // Splits and joins. Both first do everything that can fail and then change the
-// blocks. Source: spec format 5.6.
+// blocks. See doc/format.md#splits-and-joins.
 
-// split moves items of cur to a new neighbour: the smaller half to the left, or, in
-// the middle of a run, what comes after the run to the right, so that the run leaves
-// full blocks behind. The parent has room for its item.
+// split moves items of cur to a new neighbour: the smaller half to the left, or, in the
+// middle of a run, the items behind the run to the right, so that the run leaves full
+// blocks behind. The parent has room for the neighbour's item.
 func (d *descent) split() error {
 	t, level := d.t, nodeOf(d.cur).hdr().Level
 	blkno, err := t.alloc()

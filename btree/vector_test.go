@@ -14,12 +14,12 @@ import (
 	"scoutfs/format"
 )
 
-// slotRow is a line of the tables of spec format 13.2.
+// slotRow is an item of a leaf, in the order of the array.
 type slotRow struct {
 	N, Parent, Left, Right, Height, ValOff, ValLen int
 }
 
-// leafState is what 13.2 tells of a leaf.
+// leafState is the expected state of a leaf.
 type leafState struct {
 	Root, Nr, Total, Mid int
 	Slots                []slotRow
@@ -70,7 +70,7 @@ func parseLeaf(b []byte) leafState {
 	return s
 }
 
-// TestVectorLeaf replays spec format 13.2.
+// TestVectorLeaf changes a leaf step by step and compares each item with what the original makes of it.
 func TestVectorLeaf(t *testing.T) {
 	e := newEnv(t)
 	step := func(name string, want leafState) {
@@ -140,10 +140,10 @@ func TestVectorHashes(t *testing.T) {
 	}
 }
 
-// blockState is what 13.3 tells of a block.
+// blockState is the expected state of a block.
 type blockState struct{ Nr, Total, Mid int }
 
-// treeState is what 13.3 tells of a tree.
+// treeState is the expected state of a tree.
 type treeState struct {
 	Leaves []blockState
 	Parent blockState
@@ -205,7 +205,7 @@ func (e *env) expectTree(name string, want treeState) {
 	}
 }
 
-// TestVectorAscending replays the first three lines of spec format 13.3.
+// TestVectorAscending compares the shape of a tree that grows and shrinks with what the original makes of it.
 func TestVectorAscending(t *testing.T) {
 	e := newEnv(t)
 	for n := 1; n <= 2000; n++ {
@@ -320,7 +320,7 @@ func TestVectorLongValues(t *testing.T) {
 	e.check()
 }
 
-// TestVectorMkfsLeaf builds the fs root leaf of spec format 10.5 from its
+// TestVectorMkfsLeaf builds the fs root leaf of a new volume from its
 // listing, with the heights that mkfs stores, and then changes it.
 func TestVectorMkfsLeaf(t *testing.T) {
 	b := mkfsLeaf(testFsid, 2)

@@ -30,14 +30,14 @@ type run struct {
 
 func compareRuns(a, b run) int { return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.n, b.n)) }
 
-// checkExtents walks a tree of free extents: rule 14. Data says that its blocks
-// are those of the data device.
+// checkExtents walks a tree of free extents: rule 14. With data set, the extents are of the data
+// device.
 func (c *checker) checkExtents(name string, root *format.AllocRoot, data bool) {
 	limit, first := c.total, uint64(format.FirstMetaBlkno)
 	if data {
 		limit, first = c.super.TotalDataBlocks, uint64(format.FirstDataBlkno)
 	}
-	var byPos, bySize []run // unless exact only of metadata, by position
+	var byPos, bySize []run // if not exact, only the metadata extents by position
 	var sum, end uint64
 	id := c.ownerID(name)
 	lost, before := c.lost.Load(), c.errorsOf(14)
@@ -62,7 +62,7 @@ func (c *checker) checkExtents(name string, root *format.AllocRoot, data bool) {
 		sum += n
 		if !c.exact {
 			c.sum.toggle(sideFree, 0, uint64(start), n, uint64(id))
-			c.unequal = c.unequal || end > 0 && uint64(start) <= end // they come in order
+			c.unequal = c.unequal || end > 0 && uint64(start) <= end // the items are sorted
 			end = uint64(start) + n
 		}
 		if c.exact || !data {
@@ -96,7 +96,7 @@ func (c *checker) comparePairs(p place, byPos, bySize []run) {
 		func(r *run) { lacks(format.KeyFreeOrder(format.Blkno(r.start), r.n), "position") })
 }
 
-// claimRuns checks the neighbours of free extents and makes the tree own them.
+// claimRuns checks the neighbours of free extents and registers the tree as their owner.
 func (c *checker) claimRuns(p place, runs []run, data bool) {
 	slices.SortFunc(runs, compareRuns)
 	id := c.ownerID(p.structure)
@@ -152,7 +152,7 @@ func (c *checker) checkList(name string, l *format.AllocList) {
 		}
 		ref = format.BlockRef{Blkno: format.Blkno(binary.LittleEndian.Uint64(b[32:])), Seq: binary.LittleEndian.Uint64(b[40:])}
 		block.FreeBuf(b)
-		if ref.IsNull() && ref.Seq != 0 { // package alloc refuses the block
+		if ref.IsNull() && ref.Seq != 0 { // package alloc rejects such a block
 			c.err(15, at, "no next block, but its seq %x", ref.Seq)
 		}
 		if !ok {
@@ -186,7 +186,7 @@ func (c *checker) checkListBlock(at place, b []byte, entries owner) (nr uint64, 
 			continue
 		}
 		switch prev := c.claimFree(e, entries); prev {
-		case nobody:
+		case noOwner:
 		case entries:
 			c.err(15, at, "entry %d is block %d, for the second time", i, e)
 		default:

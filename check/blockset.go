@@ -9,26 +9,26 @@ const (
 	setWords = 1 << setShift / 64
 )
 
-// blockSet is a set of blocks: a bit for each, in chunks of which only those take
-// memory, 4 KiB each, that are neither empty nor full.
+// blockSet is a set of blocks: a bitmap in chunks of 4 KiB. Chunks that are empty or full take no
+// memory.
 type blockSet struct {
 	chunks []*setChunk // nil: empty
-	blocks uint64      // more than these cannot be in it
+	blocks uint64      // size of the device
 }
 
 type setChunk struct {
 	bits [setWords]uint64
-	nr   int // of bits that are set
+	nr   int // number of set bits
 }
 
-// fullChunk stands for all that are full.
+// fullChunk stands for every full chunk.
 var fullChunk = &setChunk{nr: 1 << setShift}
 
 func newBlockSet(blocks uint64) blockSet {
 	return blockSet{chunks: make([]*setChunk, blocks>>setShift+1), blocks: blocks}
 }
 
-// add puts n blocks from start on in the set. It reports whether none was there.
+// add puts n blocks from start on in the set. It reports whether none of them was in it.
 func (s *blockSet) add(start, n uint64) (ok bool) {
 	start = min(start, s.blocks)
 	n, ok = min(n, s.blocks-start), true
@@ -67,8 +67,8 @@ func (s *blockSet) addPart(i, from, n uint64) (ok bool) {
 	return ch.nr-was == int(n)
 }
 
-// gaps calls fn for each run of blocks from first to before end that are not in the
-// set, in order.
+// gaps calls fn for each run of blocks from first to before end that are not in the set, in
+// ascending order.
 func (s *blockSet) gaps(first, end uint64, fn func(start, n uint64)) {
 	start, open := uint64(0), false
 	end = min(end, s.blocks)

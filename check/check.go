@@ -1,32 +1,29 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package check reads a whole volume that nobody has mounted and tells what in
-// it breaks the rules of the format: the 40 rules of spec format 12, whose
-// numbers findings carry.
+// Package check reads a whole unmounted volume and reports violations of the format: the 40 rules
+// of doc/format.md#check-rules, whose numbers the findings carry.
 //
-// It is a reader of its own. It shares package format with the rest, but walks
-// blocks with its own code, so that a mistake in the btree or the allocators
-// does not hide itself. It reads every metadata block that something refers to
-// once, no file data, and writes nothing; if two places contradict each other it
-// reads all of it a second time to say where. It goes on after each finding. What
-// damage makes unreadable is left out, and conclusions that would need it are
-// counted as doubtful instead of reported.
+// It is an independent reader. It shares package format with the rest, but walks blocks with its
+// own code, so that it does not repeat a mistake of the btree or the allocators. It reads every
+// referenced metadata block once, no file data, and writes nothing. If two places contradict each
+// other it reads all metadata a second time to locate the contradiction. It continues after each
+// finding. It skips what damage makes unreadable, and counts conclusions that depend on it as
+// doubtful instead of reporting them.
 //
-// A volume whose mounts died is checked like any other: log trees of dead
-// mounts and their open transactions are normal after a crash.
+// A volume whose mounts died is checked like any other: log trees of dead mounts and their open
+// transactions are normal after a crash.
 //
 //	supers -> allocators, log trees, merge, clients, srch files --+
-//	                                                              +-> who owns each block
+//	                                                              +-> owner of each block
 //	fs_root, item_root of each log tree -> merged current items --+
 //	                                         |
 //	                                         +-> inodes, entries, xattrs, extents, indexes, totals
 //
-// Units: metadata blocks are 64 KiB, data blocks 4 KiB. Memory is bounded by 16 bytes
-// for each directory, two for each metadata block in use, 48 for each extent of free
-// ones, a bit for each data block in parts of the device that are neither empty nor
-// full, and some 50 MiB for what is being read. Only the second reading needs more: a
-// few words for each inode, entry, data extent and live srch entry. No lock is held
-// over I/O; checker.mu guards findings and ownership and is a leaf.
+// Units: metadata blocks are 64 KiB, data blocks 4 KiB. Memory is bounded by 16 bytes for each
+// directory, two for each metadata block in use, 48 for each free extent, a bit for each data
+// block in parts of the device that are neither empty nor full, and some 50 MiB of read buffers.
+// Only the second reading needs more: a few words for each inode, entry, data extent and live
+// srch entry. No lock is held during I/O; checker.mu guards findings and ownership and is a leaf.
 package check
 
 import (
@@ -39,18 +36,18 @@ import (
 	"scoutfs/format"
 )
 
-// Severity says how bad a finding is.
+// Severity is the severity of a finding.
 type Severity uint8
 
 // Severities, from bad to harmless.
 const (
 	Error   Severity = iota // the volume is damaged
-	Warning                 // unusual or repairable; readers cope
+	Warning                 // unusual or repairable; readers tolerate it
 	Leak                    // space that nothing owns
 	Oddity                  // known peculiarity of volumes that the original writes
 )
 
-// String is the word that starts a finding's line.
+// String is the first word of a finding's line.
 func (s Severity) String() string {
 	switch s {
 	case Error:
@@ -65,22 +62,22 @@ func (s Severity) String() string {
 	return fmt.Sprintf("severity %d", uint8(s))
 }
 
-// MarshalText makes severities words in JSON.
+// MarshalText encodes severities as words in JSON.
 func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// Finding is one thing that breaks a rule.
+// Finding is one violation of a rule.
 type Finding struct {
-	Rule      int          `json:"rule"` // number of the rule in spec format 12, 1 to 40
+	Rule      int          `json:"rule"` // see doc/format.md#check-rules
 	Severity  Severity     `json:"severity"`
-	Structure string       `json:"structure"`       // what it is part of, such as "fs_root" or "inode 12"
+	Structure string       `json:"structure"`       // the structure that it is in, such as "fs_root" or "inode 12"
 	Block     format.Blkno `json:"block,omitempty"` // metadata block, or super's or quorum's small block; 0 if none
 	Key       string       `json:"key,omitempty"`   // of the item, in the text form; "" if none
 	Message   string       `json:"message"`
-	// Repairable says that the report's plan puts it right.
+	// Repairable says that the report's plan repairs it.
 	Repairable bool `json:"repairable,omitempty"`
 }
 
-// String is the finding in one line.
+// String formats the finding as one line.
 func (f Finding) String() string {
 	s := fmt.Sprintf("%v: rule %d: %s", f.Severity, f.Rule, f.Structure)
 	if f.Block != 0 {
@@ -92,18 +89,18 @@ func (f Finding) String() string {
 	return s + ": " + f.Message
 }
 
-// Rules is how many rules there are; they are numbered from 1.
+// Rules is the number of rules; they are numbered from 1.
 const Rules = 40
 
-// Options say how to check. The zero value is the default.
+// Options control a check. The zero value is the default.
 type Options struct {
-	// Progress is called now and then, never concurrently, with the metadata blocks read
-	// and an estimate of how many there are. total is 0 while it is unknown.
+	// Progress is called regularly, never concurrently, with the number of metadata blocks read
+	// and an estimate of the total, which is 0 while it is unknown.
 	Progress func(done, total uint64)
-	// Log gets a line for each phase. Default: nothing.
+	// Log receives a line for each phase. Default: no log.
 	Log *slog.Logger
-	// MaxFindings is how many findings of each rule the report holds; further
-	// ones are only counted. Default 100.
+	// MaxFindings is how many findings of each rule the report holds; it only counts the others.
+	// Default 100.
 	MaxFindings int
 }
 
@@ -119,10 +116,10 @@ func (o Options) withDefaults() Options {
 
 // Exit codes of the command, see [Report.ExitCode].
 const (
-	ExitClean    = 0  // nothing, or only oddities
+	ExitClean    = 0  // no findings, or only oddities
 	ExitWarnings = 2  // warnings or leaks, no error
 	ExitErrors   = 4  // errors
-	ExitFailure  = 8  // the check could not be made
+	ExitFailure  = 8  // the check failed, for example on an I/O error
 	ExitUsage    = 16 // wrong arguments
 )
 
@@ -137,17 +134,17 @@ type Counts struct {
 // Report is the result of a check.
 type Report struct {
 	Findings []Finding `json:"findings"` // sorted by severity, rule, structure, block and key
-	Counts   Counts    `json:"counts"`   // all findings, also those that Findings has no room for
-	// ByRule are the findings of each rule, oddities left out. Index 0 is unused.
+	Counts   Counts    `json:"counts"`   // all findings, also those beyond MaxFindings
+	// ByRule counts the findings of each rule without oddities. Index 0 is unused.
 	ByRule [Rules + 1]int `json:"by_rule"`
-	// Doubtful findings could follow from damage that other findings tell, and
-	// were dropped.
+	// Doubtful counts findings that were dropped because they could be consequences of other
+	// damage in the report.
 	Doubtful int `json:"doubtful"`
 
 	Fsid        uint64 `json:"fsid"`
 	FmtVers     uint64 `json:"format_version"`
 	Inodes      uint64 `json:"inodes"`
-	Items       uint64 `json:"items"` // current ones of the filesystem
+	Items       uint64 `json:"items"` // current items of the file system
 	LogTrees    uint64 `json:"log_trees"`
 	MetaBlocks  uint64 `json:"meta_blocks"` // 64 KiB
 	MetaUsed    uint64 `json:"meta_used"`
@@ -170,12 +167,12 @@ type Inodes struct {
 	Last  format.Ino `json:"last"`
 }
 
-// Clean reports that nothing was found but known oddities.
+// Clean reports whether there are no findings but known oddities.
 func (r *Report) Clean() bool {
 	return r.Counts.Errors == 0 && r.Counts.Warnings == 0 && r.Counts.Leaks == 0
 }
 
-// ExitCode is the command's: ExitClean, ExitWarnings or ExitErrors.
+// ExitCode is the exit code of the command: ExitClean, ExitWarnings or ExitErrors.
 func (r *Report) ExitCode() int {
 	switch {
 	case r.Counts.Errors > 0:
@@ -186,15 +183,14 @@ func (r *Report) ExitCode() int {
 	return ExitClean
 }
 
-// Run checks the volume on a metadata and a data device, which nobody may
-// change meanwhile. It blocks until everything was read, or ctx is done. The error
-// says that the check could not be made, and no more: damage is a finding, even
-// of a super block. The devices stay the caller's.
+// Run checks the volume on a metadata and a data device, which must not change meanwhile. It
+// blocks until everything was read, or ctx is done. An error means that the check itself failed:
+// damage is a finding, even damage of a super block. The caller keeps ownership of the devices.
 func Run(ctx context.Context, meta, data block.Device, o Options) (*Report, error) {
 	o = o.withDefaults()
 	r, err := runOnce(ctx, meta, data, o, false)
 	if err == nil && r == nil {
-		o.Log.Info("check: something does not fit together, reading everything again to tell what")
+		o.Log.Info("check: found an inconsistency, reading all metadata again to locate it")
 		r, err = runOnce(ctx, meta, data, o, true)
 	}
 	if err != nil {
@@ -203,8 +199,8 @@ func Run(ctx context.Context, meta, data block.Device, o Options) (*Report, erro
 	return r, nil
 }
 
-// runOnce reads the volume once. Unless exact it returns no report if there is more to
-// say than it can.
+// runOnce reads the volume once. If exact is false and it finds a contradiction that it cannot
+// locate, it returns no report.
 func runOnce(ctx context.Context, meta, data block.Device, o Options, exact bool) (*Report, error) {
 	c := newChecker(ctx, meta, data, o)
 	defer c.cancel()

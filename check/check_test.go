@@ -59,8 +59,8 @@ func total(total, count int64) []byte {
 	return bytes.Clone(format.Bytes(&format.Totl{Total: uint64(total), Count: uint64(count)}))
 }
 
-// TestTotalOfTwoMounts has a total that one mount made, which still has its log
-// tree, and another changed, which has left.
+// TestTotalOfTwoMounts has a total that one mount created, which still has its log tree, and that
+// another mount changed, which has left.
 func TestTotalOfTwoMounts(t *testing.T) {
 	v := rich(t, 2)
 	v.newXattr("scoutfs.totl.x.4.5.6", "3")
@@ -69,8 +69,8 @@ func TestTotalOfTwoMounts(t *testing.T) {
 	checktest.Verify(t, v.meta, v.data)
 }
 
-// TestEndOfMerge has a merge of which some inputs are deleted. What they had taken
-// back is still in the other ones.
+// TestEndOfMerge has a merge with some deleted inputs. The other inputs still have values that
+// those had reverted.
 func TestEndOfMerge(t *testing.T) {
 	v := rich(t, 2)
 	v.addLog(deadRid, itemMap{format.KeyTotl(4, 5, 6): total(10, 1), format.KeyXattrIndex(7, 8, fileIno, 9): {}})

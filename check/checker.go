@@ -14,7 +14,7 @@ import (
 	"scoutfs/format"
 )
 
-// checker is one Run.
+// checker is the state of one run.
 type checker struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -23,31 +23,31 @@ type checker struct {
 	o      Options
 	super  *format.Super
 	total  uint64 // metadata blocks, not more than the device has
-	exact  bool   // keep what one side says until the other comes, instead of digests
+	exact  bool   // keep the data of one side until the other side is read, instead of digests
 
 	reads    atomic.Uint64
 	estimate atomic.Uint64
 	progress sync.Mutex // held while Options.Progress is called
 
-	lost     atomic.Bool // a structure could not be read completely: blocks without owner mean nothing
-	fsLost   atomic.Bool // the same of an item tree: absent items mean nothing
-	srchLost atomic.Bool // the same of a srch file: absent entries mean nothing
+	lost     atomic.Bool // a structure could not be read completely: blocks without owner are no finding
+	fsLost   atomic.Bool // the same for an item tree: missing items are no finding
+	srchLost atomic.Bool // the same for a srch file: missing entries are no finding
 
 	mu       sync.Mutex
 	findings map[int]map[Finding]struct{} // +checklocks:mu
-	report   Report                       // +checklocks:mu, counts
+	report   Report                       // +checklocks:mu; counts
 	errors   [Rules + 1]int               // +checklocks:mu; findings of severity Error
 	owners   ownerMap                     // +checklocks:mu
 
 	dataUsed    blockSet     // data blocks that have an owner
-	dataExtents []dataExtent // the same with their owners, if exact
-	sum         digest       // unless exact
-	unequal     bool         // unless exact: something has to be looked at exactly
+	dataExtents []dataExtent // the same with their owners; only if exact
+	sum         digest       // only if not exact
+	unequal     bool         // only if not exact: a contradiction needs an exact run
 	logs        []*logTree
 	merge       mergeState
-	srch        entrySet // entries that are in the files an odd number of times
+	srch        entrySet // entries that the files contain an odd number of times
 	lengths     map[string]length
-	inodeCount  uint64 // that the super should have
+	inodeCount  uint64 // the value that the super should have
 }
 
 func newChecker(ctx context.Context, meta, data block.Device, o Options) *checker {
@@ -56,10 +56,10 @@ func newChecker(ctx context.Context, meta, data block.Device, o Options) *checke
 	return c
 }
 
-// place says where a finding was made.
+// place is the location of a finding.
 type place struct {
 	structure string
-	ino       format.Ino // the structure if that is ""
+	ino       format.Ino // names the structure if that is ""
 	block     format.Blkno
 	key       *format.Key
 }
@@ -90,7 +90,7 @@ func (c *checker) store(f Finding) {
 		c.findings[f.Rule] = set
 	}
 	if _, known := set[f]; known {
-		return // shared blocks are read twice
+		return // a second read of a shared block repeats its findings
 	}
 	if len(set) < c.o.MaxFindings || f.Severity == Error && c.makeRoom(set) {
 		set[f] = struct{}{}
@@ -98,7 +98,7 @@ func (c *checker) store(f Finding) {
 	c.count(f.Severity, f.Rule)
 }
 
-// makeRoom drops a finding that is no error for one that is.
+// makeRoom drops a finding that is no error, to make room for an error.
 //
 // +checklocks:c.mu
 func (c *checker) makeRoom(set map[Finding]struct{}) bool {
@@ -143,21 +143,21 @@ func (c *checker) odd(rule int, p place, msg string, args ...any) {
 	c.add(Oddity, rule, p, msg, args...)
 }
 
-// errorsOf is how many errors of a rule were found.
+// errorsOf returns the number of errors of a rule.
 func (c *checker) errorsOf(rule int) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.errors[rule]
 }
 
-// doubt counts a conclusion that damage elsewhere makes worthless.
+// doubt counts a conclusion that damage elsewhere makes unreliable.
 func (c *checker) doubt() {
 	c.mu.Lock()
 	c.report.Doubtful++
 	c.mu.Unlock()
 }
 
-// run makes the check. Its error is a failure of the check, not of the volume.
+// run performs the check. An error is a failure of the check, not damage of the volume.
 func (c *checker) run() error {
 	ok, err := c.checkSupers()
 	if err != nil || !ok {
@@ -191,7 +191,7 @@ func (c *checker) run() error {
 
 func (c *checker) phase(what string) { c.o.Log.Info("check: " + what) }
 
-// union sorts ranges and makes one of those that touch.
+// union sorts ranges and joins those that touch.
 func union(list []Inodes) []Inodes {
 	slices.SortFunc(list, func(a, b Inodes) int { return cmp.Compare(a.First, b.First) })
 	out := []Inodes{}
@@ -205,7 +205,7 @@ func union(list []Inodes) []Inodes {
 	return out
 }
 
-// finish makes the report of what was found.
+// finish completes the report.
 func (c *checker) finish() *Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -25,8 +25,8 @@ import (
 	"scoutfs/srch"
 )
 
-// runLimit bounds one check of a small damaged volume. A good one takes a few
-// hundredths of a second.
+// runLimit limits one check of a small damaged volume. An undamaged one takes a few hundredths of
+// a second.
 const runLimit = time.Minute
 
 // usedBlocks are the metadata blocks that the volume refers to.
@@ -48,7 +48,7 @@ func (v *vol) usedBlocks() (list []format.Blkno) {
 	return slices.Sorted(maps.Keys(seen))
 }
 
-// survive checks a damaged volume, which must end in time.
+// survive checks a damaged volume. The check must end in time.
 func (v *vol) survive() *check.Report {
 	v.t.Helper()
 	ctx, cancel := context.WithTimeout(v.t.Context(), runLimit)
@@ -112,7 +112,7 @@ func TestRandomDamage(t *testing.T) {
 	}
 }
 
-// mutate changes a few bytes of a block, mostly where structure is.
+// mutate changes a few bytes of a block, mostly in its structures.
 func mutate(rng *rand.Rand, b []byte) {
 	for range 1 + rng.IntN(8) {
 		off := 32 + rng.IntN(len(b)-32)
@@ -176,7 +176,7 @@ func TestNoDamage(t *testing.T) {
 	}
 }
 
-// TestLostInodes: each inode that the check does not see any more is named.
+// TestLostInodes: the check names each inode that became unreadable.
 func TestLostInodes(t *testing.T) {
 	v := rich(t, 2)
 	all := v.run()

@@ -10,11 +10,11 @@ import (
 	"scoutfs/format"
 )
 
-// dataExtent is a run of data blocks, 4 KiB each, and whose it is: a free
-// extent tree's (ino 0) or a file's.
+// dataExtent is a run of data blocks, 4 KiB each, with its owner: a free extent tree (ino 0) or a
+// file.
 type dataExtent struct {
 	start uint64
-	n     uint64 // in the upper 16 bits: the owner
+	n     uint64 // the upper 16 bits are the owner
 	ino   format.Ino
 }
 
@@ -44,7 +44,7 @@ func (c *checker) dataOwner(e *dataExtent) string {
 	return c.owners.names[e.by()]
 }
 
-// checkDataOwners finds data blocks with several owners or none. Rule 21.
+// checkDataOwners finds data blocks with several owners or without one. Rule 21.
 func (c *checker) checkDataOwners() {
 	slices.SortFunc(c.dataExtents, func(a, b dataExtent) int {
 		return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.len(), b.len()), cmp.Compare(a.ino, b.ino))

@@ -10,18 +10,18 @@ import (
 	"scoutfs/format"
 )
 
-// digest compares two sides that must say the same, such as inodes and their
-// index items, in a few words of memory: each side toggles what it says, so that
-// it ends as 0 if they agree. If they do not it cannot tell where; then the volume
-// is read again by a checker that is exact, which keeps all that one side said
-// until the other comes. Two different sides look the same once in 2^64 runs.
+// digest compares two sides that must have equal contents, such as inodes and their index items,
+// in a few words of memory. Each side toggles its elements, so that the result is 0 if they
+// agree. A digest cannot locate a difference; then an exact checker reads the volume again and
+// keeps the elements of one side until it has read the other. Two different sides have the same
+// digest once in 2^64 runs.
 type digest struct {
 	sum   uint64
-	key   [4]uint64 // random, so that no volume can be made to fool it
+	key   [4]uint64 // random, so that no volume can be crafted to have equal digests
 	bytes maphash.Seed
 }
 
-// side says what is toggled, so that different pairs of sides do not meet.
+// side identifies a pair of sides, so that elements of different pairs do not cancel each other.
 type side uint64
 
 const (
@@ -38,7 +38,7 @@ func newDigest() digest {
 	return digest{key: [4]uint64{rand.Uint64(), rand.Uint64(), rand.Uint64(), rand.Uint64()}, bytes: maphash.MakeSeed()}
 }
 
-// toggle adds what was not there and takes away what was.
+// toggle adds an element that is missing, and removes one that is present.
 func (d *digest) toggle(s side, ino format.Ino, a, b, c uint64) {
 	d.sum ^= fold(fold(uint64(ino)^d.key[0], a^d.key[1])^uint64(s), fold(b^d.key[2], c^d.key[3])^d.key[0])
 }
@@ -48,5 +48,5 @@ func fold(a, b uint64) uint64 {
 	return hi ^ lo
 }
 
-// of is the hash of an item's value.
+// of returns the hash of an item's value.
 func (d *digest) of(val []byte) uint64 { return maphash.Bytes(d.bytes, val) }

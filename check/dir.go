@@ -10,12 +10,12 @@ import (
 	"scoutfs/format"
 )
 
-// dirCheck is what is known of a directory's entries.
+// dirCheck is the state of checking a directory's entries.
 type dirCheck struct {
 	nr      int        // of entries
 	entries []dirEntry // if exact: by name hash, then sorted by position
 	sorted  bool
-	next    int    // of entries, the next that readdir items must have
+	next    int    // index of the entry for the next readdir item
 	bytes   uint64 // of names
 	subdirs uint64
 	hash    uint64 // of the last name
@@ -27,7 +27,7 @@ type dirEntry struct {
 	pos, val uint64
 }
 
-// dirParent is a directory with a link.
+// dirParent is a directory and the directory that links to it.
 type dirParent struct {
 	ino, parent format.Ino
 }
@@ -70,7 +70,7 @@ func (f *fsCheck) dirent(key *format.Key, val []byte) {
 	c.sum.toggle(sideBackref, d.Ino, uint64(n.ino), d.Pos, h)
 }
 
-// sameName finds names that a directory has twice: they have the same hash.
+// sameName finds duplicate names in a directory; they have the same hash.
 func (f *fsCheck) sameName(hash uint64, name []byte) {
 	d := &f.cur.dir
 	if d.hash != hash {
@@ -120,7 +120,7 @@ func (f *fsCheck) sortEntries() {
 	}
 }
 
-// backref checks the item that leads from an inode to a directory. Rules 25, 28.
+// backref checks the item that refers from an inode to a directory. Rules 25, 28.
 func (f *fsCheck) backref(key *format.Key, val []byte) {
 	n, c := &f.cur, f.c
 	d, name, ok := format.ParseDirent(val)
@@ -193,7 +193,7 @@ func (f *fsCheck) endLinks() {
 
 // checkTree checks that every directory is reachable from the root. Rule 29.
 func (f *fsCheck) checkTree() {
-	state := make([]uint8, len(f.dirs)) // 1: on the way, 2: reachable, 3: not
+	state := make([]uint8, len(f.dirs)) // 1: being visited, 2: reachable, 3: not reachable
 	var way []int
 	for i := range f.dirs {
 		way = way[:0]
@@ -233,7 +233,7 @@ type link struct {
 	pos, val    uint64
 }
 
-// linkSet holds sides of entries of which the other did not come yet.
+// linkSet holds sides of entries whose other side has not been read yet.
 type linkSet struct {
 	all   []link
 	limit int
@@ -242,13 +242,13 @@ type linkSet struct {
 func (s *linkSet) add(l link) {
 	s.all = append(s.all, l)
 	if len(s.all) >= max(s.limit, 1<<20) {
-		s.settle()
+		s.cancelPairs()
 		s.limit = 2 * len(s.all)
 	}
 }
 
-// settle sorts the set and takes out entries of which both sides are there.
-func (s *linkSet) settle() {
+// cancelPairs sorts the set and removes entries with both sides.
+func (s *linkSet) cancelPairs() {
 	slices.SortFunc(s.all, func(a, b link) int {
 		return cmp.Or(cmp.Compare(a.target, b.target), cmp.Compare(a.dir, b.dir), cmp.Compare(a.pos, b.pos), cmp.Compare(a.val, b.val))
 	})
@@ -263,9 +263,9 @@ func (s *linkSet) settle() {
 	s.all = out
 }
 
-// finish reports what is left. Rule 28.
+// finish reports the remaining sides. Rule 28.
 func (s *linkSet) finish(f *fsCheck) {
-	s.settle()
+	s.cancelPairs()
 	for i, l := range s.all {
 		if i+1 < len(s.all) && s.all[i+1].target == l.target && s.all[i+1].dir == l.dir && s.all[i+1].pos == l.pos {
 			f.absent(Error, 28, place{ino: l.dir}, "the entry at position %d and the backref of inode %d differ", l.pos, l.target)

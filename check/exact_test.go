@@ -13,7 +13,7 @@ import (
 	"scoutfs/format"
 )
 
-// Digests suffice for a whole volume, and an exact reading says the same of it.
+// Digests suffice for a whole volume, and an exact reading has the same result.
 func TestDigestsSuffice(t *testing.T) {
 	for _, version := range []uint64{1, 2} {
 		v := rich(t, version)

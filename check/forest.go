@@ -8,11 +8,11 @@ import (
 	"scoutfs/format"
 )
 
-// leafBudget bounds the leaves that are in memory for reading all trees at once.
+// leafBudget limits the leaves in memory while all trees are read at once.
 const leafBudget = 128 << 20
 
-// source is one item tree of the forest, read in key order by a goroutine of
-// its own, a batch of leaves ahead.
+// source reads one item tree of the forest in key order, in its own goroutine, one batch of
+// leaves ahead.
 type source struct {
 	c     *checker
 	log   *logTree // nil for fs_root
@@ -31,7 +31,7 @@ type source struct {
 	bits bool // lock's bits are set in the bloom block
 }
 
-// advance goes to the next item; false at the end.
+// advance moves to the next item. It returns false at the end.
 func (s *source) advance() bool {
 	for {
 		if s.node >= len(s.batch) {
@@ -53,7 +53,7 @@ func (s *source) advance() bool {
 		val := n.value(it)
 		s.pos++
 		if val == nil || s.any && !s.key.Less(&it.Key) {
-			s.c.fsLost.Store(true) // damage that was found already
+			s.c.fsLost.Store(true) // a finding has reported the damage
 			continue
 		}
 		s.key, s.seq, s.del, s.val, s.any = it.Key, it.Seq, it.Flags&format.ItemFlagDeletion != 0, val, true
@@ -64,7 +64,7 @@ func (s *source) advance() bool {
 	}
 }
 
-// drop waits until the source's goroutine has ended and frees what was not used.
+// drop waits until the source's goroutine has ended and frees the unused leaves.
 func (s *source) drop() {
 	if s.node < len(s.batch) {
 		freeLeaves(s.batch[s.node:])
@@ -75,7 +75,7 @@ func (s *source) drop() {
 	}
 }
 
-// freeLeaves frees those that are not nil.
+// freeLeaves frees the leaves that are not nil.
 func freeLeaves(leaves []*node) {
 	for _, n := range leaves {
 		if n != nil {
@@ -90,7 +90,7 @@ func (s *source) checkLogItem(b format.Blkno) {
 		s.c.err(22, place{structure: s.name, block: b, key: &s.key}, "item seq %d is above max_item_seq %d", s.seq, s.log.MaxItemSeq)
 	}
 	if s.log.bloom == nil {
-		return // found already
+		return // has a finding already
 	}
 	if lock := lockStart(&s.key); lock != s.lock {
 		s.lock, s.bits = lock, s.log.hasBits(&lock)
@@ -100,9 +100,9 @@ func (s *source) checkLogItem(b format.Blkno) {
 	}
 }
 
-// counts reports whether the item at hand is not yet a part of fs_root: an input of
-// the running merge only says what that lacks. Else the inputs that are left when
-// others are deleted would bring back what those had changed.
+// counts reports whether the source's item can be the current version. An item of an input of the
+// running merge can only be in ranges that have still to be merged: otherwise the inputs that
+// remain while the merge deletes them one by one would bring back old values.
 func (s *source) counts() bool {
 	if s.log == nil || !s.log.finalized() || s.log.FinalizeSeq >= s.c.merge.seq {
 		return true
@@ -171,8 +171,8 @@ func (h sourceHeap) down(i int) {
 	}
 }
 
-// checkForest merges the items of fs_root and of all log trees in key order and
-// checks what is current: rules 25 to 39. Source: spec format 7.1, 7.6.
+// checkForest merges the items of fs_root and of all log trees in key order and checks the
+// current ones: rules 25 to 39. See doc/format.md#item-versions.
 func (c *checker) checkForest() {
 	f := newFsCheck(c)
 	h := sourceHeap{}
@@ -199,7 +199,7 @@ func (c *checker) checkForest() {
 		for _, s := range same {
 			more := s.advance()
 			for more && len(same) == 1 && (len(h) == 0 || s.key.Less(&h[0].key)) {
-				f.version(same) // most items are in one tree only, many in a row
+				f.version(same) // most items are in one tree only, with many in a row
 				more = s.advance()
 			}
 			if more {
@@ -220,7 +220,7 @@ func (h sourceHeap) up(i int) {
 	}
 }
 
-// version finds the current version of a key among the trees that have it.
+// version returns the current version of a key among the trees that have it.
 func (f *fsCheck) version(same []*source) {
 	if same[0].key.Zone == format.ZoneTotl {
 		f.total(same)
@@ -237,7 +237,7 @@ func (f *fsCheck) version(same []*source) {
 	}
 }
 
-// total adds up what the trees say of a total.
+// total adds up the values that the trees have of a total.
 func (f *fsCheck) total(same []*source) {
 	var sum format.Totl
 	for _, s := range same {

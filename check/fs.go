@@ -10,9 +10,9 @@ import (
 	"scoutfs/format"
 )
 
-// fsCheck checks the merged current items, which come in key order: first those
-// of zones 4 to 14, which are kept in arrays, then inode by inode those of zone
-// 16, against which the arrays, sorted by inode number, are compared.
+// fsCheck checks the merged current items, which arrive in key order. Those of zones 4 to 14 come
+// first and are kept in arrays. Then the arrays, sorted by inode number, are compared with the
+// items of zone 16, inode by inode.
 type fsCheck struct {
 	c *checker
 
@@ -30,9 +30,10 @@ type fsCheck struct {
 	dirs   []dirParent
 	links  linkSet
 
-	toggles []format.SrchEntry // what one more entry each would put right
+	toggles []format.SrchEntry // one more entry of each would repair the srch files
+	leaks   []format.Ino       // leaked inodes, ascending
 
-	held     []Finding // that follow from items that are absent
+	held     []Finding // caused by missing items
 	heldMore int
 }
 
@@ -50,20 +51,20 @@ type xattrIndex struct {
 	major uint8
 }
 
-// totals are what a total says and what xattrs add up to.
+// totals are the value of a total and the sum of the xattrs.
 type totals struct {
 	has, want format.Totl
 }
 
-// joined is an array that is sorted by inode number and read along with inodes.
+// joined is an array that is sorted by inode number and read in parallel with the inodes.
 type joined[T any] struct {
 	all []T
 	at  int
 	ino func(*T) format.Ino
 }
 
-// upTo returns those of inode ino; missed is called for those of smaller ones,
-// which have no items.
+// upTo returns the elements of inode ino. It calls missed for those of smaller inodes, which have
+// no items.
 func (j *joined[T]) upTo(ino format.Ino, missed func(*T)) []T {
 	for j.at < len(j.all) && j.ino(&j.all[j.at]) < ino {
 		missed(&j.all[j.at])
@@ -76,7 +77,7 @@ func (j *joined[T]) upTo(ino format.Ino, missed func(*T)) []T {
 	return j.all[start:j.at]
 }
 
-// rest calls missed for what is left.
+// rest calls missed for the remaining elements.
 func (j *joined[T]) rest(missed func(*T)) {
 	for ; j.at < len(j.all); j.at++ {
 		missed(&j.all[j.at])
@@ -93,8 +94,7 @@ func newFsCheck(c *checker) *fsCheck {
 	return f
 }
 
-// absent records a finding that is worth something only if all item trees
-// could be read.
+// absent records a finding that is only valid if all item trees could be read.
 func (f *fsCheck) absent(sev Severity, rule int, p place, msg string, args ...any) {
 	if len(f.held) >= 100000 {
 		f.heldMore++
@@ -107,7 +107,7 @@ func (f *fsCheck) absent(sev Severity, rule int, p place, msg string, args ...an
 	f.held = append(f.held, x)
 }
 
-// item takes a current item.
+// item processes a current item.
 func (f *fsCheck) item(key *format.Key, val []byte) {
 	f.c.report.Items++
 	switch key.Zone {
@@ -150,7 +150,7 @@ func sideOfIndex(meta bool) side {
 	return sideDataSeq
 }
 
-// start sorts the arrays, once all items of zones below 16 have come.
+// start sorts the arrays, after the last item of a zone below 16.
 func (f *fsCheck) start() {
 	f.started = true
 	byIno := func(a, b indexItem) int { return cmp.Or(cmp.Compare(a.ino, b.ino), cmp.Compare(a.seq, b.seq)) }
@@ -176,7 +176,7 @@ func (f *fsCheck) quota(key *format.Key, val []byte) {
 	}
 }
 
-// finish checks what needs all items.
+// finish runs the checks that need all items.
 func (f *fsCheck) finish() {
 	if !f.started {
 		f.start()
@@ -198,13 +198,14 @@ func (f *fsCheck) finish() {
 	f.release()
 }
 
-// release reports the findings about absent items, or counts them if damage may
-// be their reason.
+// release reports the findings about missing items, or counts them as doubtful if damage may be
+// the reason.
 func (f *fsCheck) release() {
 	if f.c.fsLost.Load() {
 		f.c.report.Doubtful += len(f.held) + f.heldMore
 		return
 	}
+	f.releaseLeaks()
 	if !f.c.srchLost.Load() {
 		f.c.report.Plan.Srch = f.toggles
 	}

@@ -9,8 +9,8 @@ import (
 	"scoutfs/check/checktest"
 )
 
-// TestGolden checks the original's volume: it is clean, but a merge has left a
-// level 1 parent behind.
+// TestGolden checks the original's volume: it is clean, except for a level 1 parent that a merge
+// has left behind.
 func TestGolden(t *testing.T) {
 	v := &vol{t: t}
 	v.meta, v.data = checktest.Golden(t)

@@ -6,18 +6,19 @@ import (
 	"scoutfs/format"
 )
 
-// inodeCheck is what is known of the inode whose items are coming. They come by
-// type: inode, xattrs, entries by name, entries by position, backrefs, symlink
-// parts, extents.
+// inodeCheck is the state of checking one inode. Its items arrive in the order of their types:
+// inode, xattrs, entries by name, entries by position, backrefs, symlink parts, extents.
 type inodeCheck struct {
 	any  bool
 	have bool // it has an inode item
-	lost bool // that it has none was found
+	lost bool // a finding has reported that it has no inode item
+	more bool // it has items besides the inode item
 	ino  format.Ino
 	in   format.Inode
 	at   place
-	here place // with the key of the item at hand
+	here place // with the key of the current item
 
+	orphan   bool // it has an orphan item
 	backrefs uint64
 	parent   format.Ino // of the first backref
 	dir      dirCheck
@@ -26,10 +27,10 @@ type inodeCheck struct {
 	symNext  uint64 // part
 	symBytes uint64
 	symLast  int  // bytes of the last part
-	symNUL   bool // a part so far ended in NUL
+	symNUL   bool // a previous part ended in NUL
 	symBad   bool
 
-	extEnd          uint64 // first block behind the last extent
+	extEnd          uint64 // first block after the last extent
 	ext             format.Extent
 	extLen          uint64
 	online, offline uint64
@@ -47,7 +48,7 @@ const (
 
 func (n *inodeCheck) is(mode uint32) bool { return n.have && n.in.Mode&modeType == mode }
 
-// beginInode takes from the arrays what belongs to an inode.
+// beginInode takes the elements of an inode from the arrays.
 func (f *fsCheck) beginInode(ino format.Ino) {
 	n := &f.cur
 	names, entries := n.x.names[:0], n.dir.entries[:0]
@@ -58,7 +59,7 @@ func (f *fsCheck) beginInode(ino format.Ino) {
 	n.entries = f.entries.upTo(ino, f.lostEntry)
 }
 
-// inodeItem takes an item of zone 16.
+// inodeItem processes an item of zone 16.
 func (f *fsCheck) inodeItem(key *format.Key, val []byte) {
 	n := &f.cur
 	n.here.key = key
@@ -66,6 +67,7 @@ func (f *fsCheck) inodeItem(key *format.Key, val []byte) {
 		f.absent(Error, 27, n.here, "item of an inode that has no inode item")
 		n.lost = true
 	}
+	n.more = n.more || key.Type != format.TypeInode
 	switch key.Type {
 	case format.TypeInode:
 		in, ok := format.LoadInode(val, format.MaxVersion)
@@ -88,7 +90,7 @@ func (f *fsCheck) inodeItem(key *format.Key, val []byte) {
 	}
 }
 
-// inode checks an inode item on its own. Rules 25, 31, 32, 39.
+// inode checks an inode item by itself. Rules 25, 31, 39.
 func (f *fsCheck) inode() {
 	n := &f.cur
 	f.inodes++
@@ -104,42 +106,12 @@ func (f *fsCheck) inode() {
 			f.c.err(25, n.here, "the root has mode %o and is no directory", n.in.Mode)
 		}
 	}
-	f.checkIndexes()
-	orphan := len(f.orphans.upTo(n.ino, f.lostOrphan)) > 0
+	n.orphan = len(f.orphans.upTo(n.ino, f.lostOrphan)) > 0
 	switch {
-	case orphan && n.in.Nlink > 0:
+	case n.orphan && n.in.Nlink > 0:
 		f.absent(Error, 31, n.here, "orphan item, but nlink is %d", n.in.Nlink)
-	case !orphan && n.in.Nlink == 0:
+	case !n.orphan && n.in.Nlink == 0:
 		f.absent(Warning, 31, n.here, "nlink is 0, but there is no orphan item")
-	}
-}
-
-// checkIndexes checks the index items of an inode. Rule 32.
-func (f *fsCheck) checkIndexes() {
-	n := &f.cur
-	if f.c.exact {
-		f.checkIndex("meta_seq", n.in.MetaSeq, true, f.metaSeqs.upTo(n.ino, f.lostIndex("meta_seq")))
-		f.checkIndex("data_seq", n.in.DataSeq, n.is(modeReg), f.dataSeqs.upTo(n.ino, f.lostIndex("data_seq")))
-		return
-	}
-	f.c.sum.toggle(sideMetaSeq, n.ino, n.in.MetaSeq, 0, 0)
-	if n.is(modeReg) {
-		f.c.sum.toggle(sideDataSeq, n.ino, n.in.DataSeq, 0, 0)
-	}
-}
-
-// checkIndex checks an inode's items of one index.
-func (f *fsCheck) checkIndex(field string, seq uint64, want bool, items []indexItem) {
-	found := false
-	for _, x := range items {
-		if want && x.seq == seq {
-			found = true
-			continue
-		}
-		f.absent(Error, 32, f.cur.here, "index item at %s %d, the inode has %d", field, x.seq, seq)
-	}
-	if want && !found {
-		f.absent(Error, 32, f.cur.here, "no index item at %s %d", field, seq)
 	}
 }
 
@@ -163,7 +135,7 @@ func (f *fsCheck) symlinkPart(key *format.Key, val []byte) {
 	}
 }
 
-// endInode checks what needs all items of an inode.
+// endInode runs the checks that need all items of an inode.
 func (f *fsCheck) endInode() {
 	n := &f.cur
 	if !n.any {
@@ -172,7 +144,7 @@ func (f *fsCheck) endInode() {
 	f.endXattr()
 	f.endTags()
 	f.endDir()
-	if !n.have {
+	if !n.have || f.leaked() {
 		return
 	}
 	f.endLinks()

@@ -8,7 +8,7 @@ import (
 	"scoutfs/format"
 )
 
-// treeKind says which items a tree holds.
+// treeKind is the kind of items that a tree holds.
 type treeKind uint8
 
 const (
@@ -24,8 +24,8 @@ const (
 // forest reports whether the tree holds filesystem items.
 func (k treeKind) forest() bool { return k == treeFS || k == treeLog }
 
-// wrong tells what of an item does not belong into the tree, "" if nothing, and
-// which rule it breaks: 13, or 39 for what version 1 does not have.
+// wrong returns why an item does not belong in the tree, "" if it does, and the rule that it
+// breaks: 13, or 39 for items that version 1 does not have.
 func (k treeKind) wrong(it *format.BtreeItem, vers uint64) (rule int, why string) {
 	if it.Flags&^format.ItemFlagDeletion != 0 {
 		return 13, fmt.Sprintf("item flags %#x", it.Flags)
@@ -100,13 +100,13 @@ func srchItemWrong(k *format.Key, n int) (int, string) {
 	return 0, ""
 }
 
-// fsShape is what a kind of filesystem items looks like.
+// fsShape is the valid form of a kind of file system items.
 type fsShape struct {
 	min, max int       // bytes of the value
 	fields   keyFields // 0: there are no such items
 }
 
-// keyFields are fields of a key that need not be zero.
+// keyFields are the fields of a key that may be nonzero.
 type keyFields uint8
 
 const (

@@ -11,12 +11,12 @@ import (
 	"scoutfs/format"
 )
 
-// logTree is a log trees item and what its checks need.
+// logTree is a log trees item with the data that its checks need.
 type logTree struct {
 	format.LogTrees
 	name  string // "log tree RID.NR"
 	at    place  // of the item
-	bloom []byte // the block, nil if there is none that can be used
+	bloom []byte // the block, nil if it is missing or damaged
 }
 
 func (l *logTree) finalized() bool { return l.Flags&format.LogTreesFinalized != 0 }
@@ -48,8 +48,8 @@ func (c *checker) readClients() map[format.Rid]struct{} {
 	return clients
 }
 
-// checkLogTrees checks everything of log trees but their items and srch files:
-// rules 16, 22, 23.
+// checkLogTrees runs all checks of log trees except those of their items and srch files: rules
+// 16, 22, 23.
 func (c *checker) checkLogTrees(logs []*logTree, clients map[format.Rid]struct{}) {
 	c.logs = logs
 	c.report.LogTrees = uint64(len(logs))
@@ -75,7 +75,7 @@ func (c *checker) checkLogTrees(logs []*logTree, clients map[format.Rid]struct{}
 	}
 }
 
-// checkLogFields checks the fields of a log trees item on their own.
+// checkLogFields checks the fields of a log trees item by themselves.
 func (c *checker) checkLogFields(l *logTree) {
 	c.checkSeq(l.at, "get_trans_seq", l.GetTransSeq)
 	c.checkSeq(l.at, "commit_trans_seq", l.CommitTransSeq)
@@ -125,7 +125,7 @@ func (c *checker) readBloom(l *logTree) {
 		return
 	}
 	b := c.readBlock(name, l.BloomRef, format.MagicBloom)
-	if b == nil { // it refers to nothing
+	if b == nil { // a null reference
 		c.report.Plan.Blooms = append(c.report.Plan.Blooms, Bloom{name, l.BloomRef.Blkno, l.BloomRef.Seq})
 		return
 	}
@@ -141,7 +141,7 @@ func (c *checker) readBloom(l *logTree) {
 }
 
 // lockStart is the start key of the lock that covers an item's key.
-// Source: spec format 7.4.
+// See doc/format.md#bloom-filters.
 func lockStart(k *format.Key) format.Key {
 	switch k.Zone {
 	case format.ZoneFS:

@@ -9,7 +9,7 @@ import (
 	"scoutfs/format"
 )
 
-// Names of owners, with a sequence number.
+// Names of owners; the sequence number is appended.
 const (
 	completionName = "merge completion"
 	freeingName    = "merge freeing"
@@ -30,12 +30,12 @@ type treeItem[T any] struct {
 	val T
 }
 
-// mergeState is what reading the filesystem's items needs of the running merge.
+// mergeState is the part of the running merge that the check of file system items needs.
 type mergeState struct {
 	seq uint64 // of the status item, 0 without a merge
-	// tops are the blocks of fs_root that a completion replaces, with all below.
+	// tops are the blocks of fs_root that a completion replaces, with the blocks below them.
 	tops map[format.Blkno]string
-	left []mergePart // what fs_root lacks of the merge's inputs, in order
+	left []mergePart // ranges that fs_root lacks of the merge's inputs, ascending
 }
 
 // mergePart is a range of keys that has still to be merged.
@@ -44,7 +44,7 @@ type mergePart struct {
 	lo, hi format.Key
 }
 
-// addItem appends an item, unless its value is too short for a T, which rule 13 tells.
+// addItem appends an item, unless its value is too short for a T, which rule 13 reports.
 func addItem[T format.Fixed](list *[]treeItem[T], p place, key *format.Key, val []byte) {
 	if v, ok := format.Load[T](val); ok {
 		k := *key
@@ -96,7 +96,7 @@ func (c *checker) checkMerge(m *mergeItems) {
 	}
 }
 
-// checkMergeFields checks the items on their own.
+// checkMergeFields checks the items by themselves.
 func (c *checker) checkMergeFields(m *mergeItems) {
 	if len(m.status) > 0 {
 		s := &m.status[0]
@@ -131,13 +131,13 @@ func (c *checker) checkMergeFields(m *mergeItems) {
 	}
 }
 
-// unspliced reports whether a completion still owns something.
+// unspliced reports whether a completion still owns blocks.
 func unspliced(m *format.MergeComplete) bool {
 	return !m.MetaAvail.Ref.IsNull() || !m.MetaFreed.Ref.IsNull()
 }
 
-// inPlace reports whether a completion's tree is a part of fs_root, whose server has
-// yet to take the lists.
+// inPlace reports whether a completion's tree is already a part of fs_root, while the server has
+// not taken over its lists.
 func (c *checker) inPlace(m *format.MergeComplete) bool {
 	top, ok := c.findTop(&m.Start)
 	return ok && top.ref == m.Root.Ref
@@ -177,7 +177,7 @@ func (c *checker) checkMergeRanges(m *mergeItems) {
 	}
 }
 
-// checkComplete walks what a completion owns. Rules 18 and 20.
+// checkComplete walks the blocks that a completion owns. Rules 18 and 20.
 func (c *checker) checkComplete(m *treeItem[format.MergeComplete]) {
 	if !unspliced(&m.val) {
 		return
@@ -207,7 +207,7 @@ func (c *checker) checkComplete(m *treeItem[format.MergeComplete]) {
 // topLevel is the level of the blocks of fs_root that completions replace.
 func (c *checker) topLevel() int { return min(int(c.super.FSRoot.Height)-1, 1) }
 
-// findTop finds the block of fs_root that a completion from a key on replaces.
+// findTop returns the block of fs_root that a completion starting at a key replaces.
 func (c *checker) findTop(key *format.Key) (top child, ok bool) {
 	root := &c.super.FSRoot
 	if root.Height > format.MaxHeight {
@@ -235,7 +235,7 @@ func (c *checker) findTop(key *format.Key) (top child, ok bool) {
 	return top, true
 }
 
-// checkFreeing walks what is left of a dead log tree. Rule 19.
+// checkFreeing walks the remaining blocks of a dead log tree. Rule 19.
 func (c *checker) checkFreeing(m *treeItem[format.MergeFreeing]) {
 	freed := func(hi *format.Key) bool { return hi.Less(&m.val.Key) }
 	c.walk(&tree{

@@ -13,7 +13,7 @@ import (
 	"scoutfs/format"
 )
 
-// node is a btree block whose items can be used.
+// node is a btree block with usable items.
 type node struct {
 	buf   []byte // the whole block
 	hdr   format.BtreeBlock
@@ -22,17 +22,17 @@ type node struct {
 	seen  []bool             // used by avlCheck
 }
 
-// nodes recycles what free gives back.
+// nodes recycles the nodes that free returns.
 var nodes = sync.Pool{New: func() any { return new(node) }}
 
-// free gives back the node and its block. Nobody may use them any more.
+// free returns the node and its block to the pools. The caller must not use them afterwards.
 func (n *node) free() {
 	block.FreeBuf(n.buf)
 	n.buf = nil
 	nodes.Put(n)
 }
 
-// value returns an item's value, nil if it cannot be where the item says.
+// value returns an item's value, nil if the item's offset is invalid.
 func (n *node) value(it *format.BtreeItem) []byte {
 	if it.ValLen == 0 {
 		return []byte{}
@@ -51,8 +51,7 @@ func valuesEnd(level uint8) int {
 	return format.BtreeParentEnd
 }
 
-// problems are the first finding of each rule in one block, and how many more
-// there are.
+// problems are the first finding of each rule in one block, and the number of further ones.
 type problems struct {
 	first map[int]problem
 }
@@ -74,7 +73,7 @@ func (p *problems) add(rule int, key *format.Key, msg string, args ...any) {
 	}
 	one := problem{msg: fmt.Sprintf(msg, args...)}
 	if key != nil {
-		k := *key // the caller's need not live on the heap
+		k := *key // the caller's key can stay on the stack
 		one.key = &k
 	}
 	p.first[rule] = one
@@ -90,8 +89,8 @@ func (p *problems) report(c *checker, structure string, b format.Blkno) {
 	}
 }
 
-// parseNode checks what can be known of a block from its own bytes: rules 8,
-// 9, 10. It returns nil if the items cannot be used; ok is false if some cannot.
+// parseNode checks a block by its own bytes: rules 8, 9, 10. It returns nil if no item can be
+// used; ok is false if some items cannot.
 func parseNode(buf []byte, level int, p *problems) (n *node, ok bool) {
 	h, _ := format.Load[format.BtreeBlock](buf)
 	if int(h.Level) != level {
@@ -114,13 +113,13 @@ func parseNode(buf []byte, level int, p *problems) (n *node, ok bool) {
 	return n, ok
 }
 
-// gapEnd is the lowest offset at which a value may lie.
+// gapEnd is the lowest valid offset of a value.
 func (n *node) gapEnd() int {
 	return format.BtreeHdrSize + int(n.hdr.NrItems)*format.BtreeItemSize + int(n.hdr.MidFreeLen)
 }
 
-// checkItems checks items, values and sums. Rules 8 and 9. It returns false if
-// a value cannot be used.
+// checkItems checks items, values and sums. Rules 8 and 9. It returns false if a value cannot be
+// used.
 func (n *node) checkItems(p *problems) bool {
 	ok := true
 	if n.hdr.MidFreeLen%8 != 0 || n.gapEnd() > valuesEnd(n.hdr.Level) {
@@ -157,8 +156,7 @@ func (n *node) badPadding(i int) bool {
 	return b[7] != 0 || [5]byte(b[35:]) != [5]byte{} || [3]byte(b[53:]) != [3]byte{}
 }
 
-// overlaps marks the rounded space of a value and reports whether a part was
-// marked already.
+// overlaps marks the rounded space of a value and reports whether a part was already marked.
 func (n *node) overlaps(used *[format.LargeSize / 8]bool, it *format.BtreeItem) bool {
 	first, last := int(it.ValOff)/8, (int(it.ValOff)+int(it.ValLen)+7)/8
 	if last*8 > valuesEnd(n.hdr.Level) {
@@ -182,8 +180,8 @@ type avlCheck struct {
 	quirk bool
 }
 
-// checkOrder walks the AVL tree, which gives the order of items. Rule 8. If the
-// tree is broken the order is found by sorting.
+// checkOrder walks the AVL tree, which defines the order of items. Rule 8. If the tree is broken
+// it sorts the items instead.
 func (n *node) checkOrder(p *problems) {
 	n.seen = slices.Grow(n.seen[:0], len(n.items))[:len(n.items)]
 	clear(n.seen)
@@ -214,16 +212,16 @@ func (n *node) checkOrder(p *problems) {
 	}
 }
 
-// mkfsHeights reports whether two items have the heights that mkfs of the
-// original stores: 0 for the root and 1 for its left child.
+// mkfsHeights reports whether two items have the heights that mkfs of the original stores: 0 for
+// the root and 1 for its left child.
 func (n *node) mkfsHeights() bool {
 	first, second := &n.items[0].Node, &n.items[1].Node
 	return n.hdr.ItemRoot == format.AvlFirst+format.BtreeItemSize && second.Height == 0 && second.Left == format.AvlFirst && first.Height == 1
 }
 
-// visit checks the subtree at an AVL offset and returns its true height, or
-// false if it cannot be walked. Each item is visited once, so that damage bounds
-// the depth by the number of items.
+// visit checks the subtree at an AVL offset and returns its real height, or false if it cannot be
+// walked. It visits each item once, so that the number of items bounds the recursion even in a
+// damaged tree.
 func (w *avlCheck) visit(slot, parent uint16) (height int, ok bool) {
 	if slot == 0 {
 		return 0, true
@@ -258,13 +256,13 @@ func (w *avlCheck) visit(slot, parent uint16) (height int, ok bool) {
 	return height, true
 }
 
-// checkHash checks that a lookup through the hash table finds every item and
-// that nothing else is in it. Rule 10.
+// checkHash checks that a lookup through the hash table finds every item, and that the table has
+// no other entries. Rule 10.
 func (n *node) checkHash(p *problems) {
 	table := n.buf[format.BtreeHashOff:][:2*format.BtreeHashNr]
 	entry := func(at int) uint16 { return binary.LittleEndian.Uint16(table[2*at:]) }
 	full := 0
-	for at := 0; at < len(table); at += 8 { // four entries, of which the top bits are set where they are not 0
+	for at := 0; at < len(table); at += 8 { // four entries at once: the sum sets the top bit of each that is not 0
 		const low = 0x7fff7fff7fff7fff
 		four := binary.LittleEndian.Uint64(table[at:])
 		full += bits.OnesCount64((four&low + low | four) &^ low)

@@ -15,10 +15,10 @@ import (
 type owner uint16
 
 const (
-	nobody     owner = 0
-	someone    owner = 1 // names have run out
-	chunkShift       = 12
-	chunkSize        = 1 << chunkShift
+	noOwner      owner = 0
+	unnamedOwner owner = 1 // for all further owners when the names are used up
+	chunkShift         = 12
+	chunkSize          = 1 << chunkShift
 )
 
 // span is a run of free metadata blocks.
@@ -27,15 +27,14 @@ type span struct {
 	by       owner
 }
 
-// ownerMap knows who owns each metadata block: single blocks, used ones and
-// entries of lists, in chunks that exist only where there are any, and free
-// extents as they are.
+// ownerMap records the owner of each metadata block: in chunks, allocated on demand, for single
+// blocks, which are used or in lists; and as extents for free extents.
 type ownerMap struct {
 	names  []string
 	byName map[string]owner
 	chunks map[uint64]*[chunkSize]owner
 	spans  []span
-	soft   map[format.Blkno]struct{} // left behind by a merge, if nobody owns them
+	soft   map[format.Blkno]struct{} // may be left behind by a merge, if they have no owner
 	free   uint64                    // blocks in spans and lists
 }
 
@@ -51,7 +50,7 @@ func (m *ownerMap) id(name string) owner {
 		return o
 	}
 	if len(m.names) > 65535 {
-		return someone
+		return unnamedOwner
 	}
 	o := owner(len(m.names))
 	m.names = append(m.names, name)
@@ -64,7 +63,7 @@ func (m *ownerMap) at(b uint64) owner {
 	if ch := m.chunks[b>>chunkShift]; ch != nil {
 		return ch[b%chunkSize]
 	}
-	return nobody
+	return noOwner
 }
 
 func (m *ownerMap) set(b uint64, o owner) {
@@ -83,28 +82,27 @@ func (c *checker) ownerID(name string) owner {
 	return c.owners.id(name)
 }
 
-// claim makes o own a used block. It reports whether nobody did before; else
-// that is recorded, and the block must not be read again. Blocks outside of the
-// device are left to rule 7.
+// claim makes o the owner of a used block. It reports whether the block had no owner. If it had
+// one, claim records a finding, and the caller must not read the block again. Blocks outside of
+// the device are left to rule 7.
 func (c *checker) claim(b format.Blkno, o owner) bool {
 	if b < format.FirstMetaBlkno || uint64(b) >= c.total {
 		return true
 	}
 	c.mu.Lock()
 	prev := c.owners.at(uint64(b))
-	if prev == nobody {
+	if prev == noOwner {
 		c.owners.set(uint64(b), o)
 	}
 	names := [2]string{c.owners.names[o], c.owners.names[prev]}
 	c.mu.Unlock()
-	if prev != nobody {
+	if prev != noOwner {
 		c.err(ownerRule(names[0], names[1]), place{structure: names[0], block: b}, "used here, but it belongs to %s", names[1])
 	}
-	return prev == nobody
+	return prev == noOwner
 }
 
-// ownerRule is the rule that two owners of one block break: 18 and 19 are about
-// those of a merge.
+// ownerRule is the rule that two owners of one block break: 18 and 19 concern owners of a merge.
 func ownerRule(names ...string) int {
 	for _, n := range names {
 		switch {
@@ -117,20 +115,19 @@ func ownerRule(names ...string) int {
 	return 17
 }
 
-// claimFree makes o own a free block that a list names. It returns the
-// previous owner.
+// claimFree makes o the owner of a free block in a list. It returns the previous owner.
 func (c *checker) claimFree(b uint64, o owner) owner {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	prev := c.owners.at(b)
-	if prev == nobody {
+	if prev == noOwner {
 		c.owners.set(b, o)
 		c.owners.free++
 	}
 	return prev
 }
 
-// claimSpan makes o own a free extent, which lies inside the device.
+// claimSpan makes o the owner of a free extent, which lies inside the device.
 func (c *checker) claimSpan(start, n uint64, o owner) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -138,8 +135,8 @@ func (c *checker) claimSpan(start, n uint64, o owner) {
 	c.owners.free += n
 }
 
-// claimSoft marks a block of a dead log tree that may have been left behind. It
-// reports whether it was not marked before.
+// claimSoft marks a block of a dead log tree that may have been left behind. It reports whether
+// it was unmarked before.
 func (c *checker) claimSoft(b format.Blkno) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -148,33 +145,33 @@ func (c *checker) claimSoft(b format.Blkno) bool {
 	return !known
 }
 
-// checkMetaOwners finds blocks with several owners or none. Rule 17.
+// checkMetaOwners finds blocks with several owners or without one. Rule 17.
 func (c *checker) checkMetaOwners() {
 	m := &c.owners
 	m.id("")
 	slices.SortFunc(m.spans, func(a, b span) int { return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.n, b.n)) })
 	gaps := &gapFinder{c: c}
-	next, last := uint64(format.FirstMetaBlkno), nobody // everything below next is done
+	next, last := uint64(format.FirstMetaBlkno), noOwner // all blocks below next are done
 	for _, s := range m.spans {
 		if s.start < next && s.by != last {
 			c.err(ownerRule(m.names[s.by], m.names[last]), place{structure: m.names[s.by], block: format.Blkno(s.start)},
 				"free extent of %d blocks overlaps one of %s", s.n, m.names[last])
 		}
-		c.singles(next, s.start, gaps, nobody)
+		c.singles(next, s.start, gaps, noOwner)
 		c.singles(max(next, s.start), s.start+s.n, nil, s.by)
 		if s.start+s.n > next {
 			next, last = s.start+s.n, s.by
 		}
 	}
-	c.singles(next, c.total, gaps, nobody)
+	c.singles(next, c.total, gaps, noOwner)
 	gaps.flush()
 	c.report.MetaBlocks = c.total
 	c.report.MetaFree = min(m.free, c.total)
 	c.report.MetaUsed = c.total - c.report.MetaFree
 }
 
-// singles looks at the single blocks from start to before end. Without gaps they
-// lie in a free extent of by, where there must be none.
+// singles checks the single blocks from start to before end. With gaps false they lie in a free
+// extent of by, which must not contain any.
 func (c *checker) singles(start, end uint64, gaps *gapFinder, by owner) {
 	m := &c.owners
 	for b := start; b < end; {
@@ -189,33 +186,33 @@ func (c *checker) singles(start, end uint64, gaps *gapFinder, by owner) {
 		}
 		for ; b < stop; b++ {
 			switch o := ch[b%chunkSize]; {
-			case o == nobody && gaps != nil:
+			case o == noOwner && gaps != nil:
 				gaps.add(b, 1)
-			case o != nobody && gaps == nil:
+			case o != noOwner && gaps == nil:
 				c.err(ownerRule(m.names[by], m.names[o]), place{structure: m.names[by], block: format.Blkno(b)}, "in a free extent, but it belongs to %s", m.names[o])
 			}
 		}
 	}
 }
 
-// gapFinder gathers blocks without owner into runs.
+// gapFinder joins blocks without owner to runs.
 type gapFinder struct {
 	c        *checker
 	start, n uint64
 	kind     gapKind // of the run
-	looked   int     // blocks that were read to tell
+	looked   int     // blocks that were read to classify them
 }
 
-// gapKind says why blocks have no owner.
+// gapKind is the reason why blocks have no owner.
 type gapKind uint8
 
 const (
 	gapLeak   gapKind = iota
 	gapParent         // left behind by a merge
-	gapSoft           // the same of a log tree that is still being freed, which may come back to them
+	gapSoft           // left behind by a log tree that is being freed, which may still free them
 )
 
-// maxLooked is how many ownerless blocks are read to tell what they were.
+// maxLooked limits how many blocks without owner are read to classify them.
 const maxLooked = 4096
 
 func (g *gapFinder) add(b, n uint64) {
@@ -232,7 +229,7 @@ func (g *gapFinder) add(b, n uint64) {
 	}
 }
 
-// look tells what an ownerless block was.
+// look classifies a block without owner.
 func (g *gapFinder) look(b format.Blkno) gapKind {
 	if _, ok := g.c.owners.soft[b]; ok {
 		return gapSoft
@@ -270,8 +267,8 @@ func (g *gapFinder) flush() {
 	g.n = 0
 }
 
-// leftBehind reports whether an ownerless block is a level 1 parent of a tree:
-// merges of the original never free those. Source: spec format 12.9.
+// leftBehind reports whether a block without owner is a level 1 parent of a tree: merges of the
+// original never free those. See doc/format.md#log-merges.
 func (c *checker) leftBehind(b format.Blkno) bool {
 	buf := block.AlignedBuf(format.LargeSize)
 	defer block.FreeBuf(buf)

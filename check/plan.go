@@ -18,55 +18,59 @@ type Extent struct {
 	Blocks uint64       `json:"blocks"`
 }
 
-// Counter is a number in the super or in a log trees item that is wrong, though
-// everything that it counts is whole.
+// Counter is a wrong number in the super or in a log trees item, while the structure that it
+// counts is undamaged.
 type Counter struct {
 	Structure string `json:"structure"` // as in findings
 	Field     string `json:"field"`
 	Was       uint64 `json:"was"`
-	Is        uint64 `json:"is"` // the right value
+	Is        uint64 `json:"is"` // the correct value
 }
 
-// Bloom is the bloom block of a log tree. With all bits set it is right for any items.
+// Bloom is the bloom block of a log tree. With all bits set it is valid for any items.
 type Bloom struct {
 	Structure string       `json:"structure"` // as in findings
 	Block     format.Blkno `json:"block"`
-	Seq       uint64       `json:"-"` // that its reference has
+	Seq       uint64       `json:"-"` // of the reference to it
 }
 
-// Plan is what can be put right without a guess: the rest of the volume leaves only
-// one possibility. Package repair carries it out.
+// Plan lists the repairs for which the rest of the volume leaves a single possibility. Package
+// repair executes it.
 type Plan struct {
 	Counters []Counter `json:"counters"`
 	Meta     []Extent  `json:"meta"`         // 64 KiB blocks that nothing owns, ascending
 	Data     []Extent  `json:"data"`         // 4 KiB blocks that nothing owns, ascending
 	Slots    []int     `json:"quorum_slots"` // with a damaged block
-	Blooms   []Bloom   `json:"bloom_blocks"` // that are damaged: all their bits are to be set
-	// Rebuild names what is damaged, while all that it can be made from is whole: the volume's
-	// lists and trees of free blocks, and srch_root with its files. They are emptied; then
-	// nothing owns what is free, srch entries are missing, and the next plan has both.
+	Blooms   []Bloom   `json:"bloom_blocks"` // damaged; the repair sets all their bits
+	// Rebuild names damaged structures that can be made from undamaged ones: the volume's lists
+	// and trees of free blocks, and srch_root with its files. The repair empties them. Afterwards
+	// the free space has no owner and the srch entries are missing, and the next plan restores
+	// both.
 	Rebuild []string `json:"rebuild"`
-	Kept    []string `json:"kept"` // why space without owner is left as it is
+	Kept    []string `json:"kept"` // the reasons why space without owner, or a leaked inode, is not repaired
 
-	SrchEntries int                `json:"srch_entries"` // how many are in Srch
-	Srch        []format.SrchEntry `json:"-"`            // to be added: entries that are missing, and of xattrs that are not there
+	SrchEntries int                `json:"srch_entries"` // length of Srch
+	Srch        []format.SrchEntry `json:"-"`            // to be added: missing entries, and entries of xattrs that do not exist, which cancel the present ones
 
-	Super    format.Super      `json:"-"` // with right counters
-	LogTrees []format.LogTrees `json:"-"` // whole values of those with changed counters
+	// Inodes are leaked inodes, ascending: inode items without references.
+	Inodes []format.Ino `json:"leaked_inodes"`
+
+	Super    format.Super      `json:"-"` // with corrected counters
+	LogTrees []format.LogTrees `json:"-"` // complete values of those with changed counters
 }
 
-// Empty reports that there is nothing to do.
+// Empty reports whether the plan has no repairs.
 func (p *Plan) Empty() bool {
-	return len(p.Counters)+len(p.Meta)+len(p.Data)+len(p.Slots)+len(p.Blooms)+len(p.Rebuild)+len(p.Srch) == 0
+	return len(p.Counters)+len(p.Meta)+len(p.Data)+len(p.Slots)+len(p.Blooms)+len(p.Rebuild)+len(p.Srch)+len(p.Inodes) == 0
 }
 
-// length is what a list or a tree of free extents really has.
+// length is the real length of a list or tree of free extents.
 type length struct {
 	total uint64 // blocks
 	first uint32 // entries of the first list block
 }
 
-// setCounter corrects one field and notes it.
+// setCounter corrects one field and records the change.
 func setCounter[T uint32 | uint64](p *Plan, structure, field string, at *T, is T) {
 	if *at != is {
 		p.Counters = append(p.Counters, Counter{structure, field, uint64(*at), uint64(is)})
@@ -113,8 +117,8 @@ func (c *checker) planCounters() {
 	}
 }
 
-// finishPlan marks the findings that the plan puts right. Space without owner may be
-// given out again only if everything else that refers to space is whole.
+// finishPlan marks the findings that the plan repairs. Space without owner may be allocated again
+// only if all other references to space are undamaged.
 //
 // +checklocks:c.mu
 func (c *checker) finishPlan(r *Report) {
@@ -139,7 +143,7 @@ func (c *checker) finishPlan(r *Report) {
 			damage--
 		}
 	}
-	xattrs := true // are whole
+	xattrs := true // all xattrs are readable
 	for rule := 27; rule <= 34; rule++ {
 		xattrs = xattrs && c.errors[rule] == 0
 	}
@@ -152,16 +156,20 @@ func (c *checker) finishPlan(r *Report) {
 		p.Meta, p.Data = nil, nil
 		p.Kept = append(p.Kept, "space without owner stays as it is, because structures that could own it are damaged")
 	}
+	if damage > 0 && len(p.Rebuild) == 0 && len(p.Inodes) > 0 {
+		p.Inodes = nil
+		p.Kept = append(p.Kept, "inodes without a name stay, because a deletion takes metadata blocks, and what says which are free is damaged")
+	}
 	for i := range r.Findings {
 		f := &r.Findings[i]
 		f.Repairable = f.Repairable || f.Severity != Error && (f.Rule == 17 && holds(p.Meta, f.Block) || f.Rule == 21 && len(p.Data) > 0) ||
+			f.Severity == Oddity && f.Rule == 29 && len(p.Inodes) > 0 ||
 			f.Rule == 37 && len(p.Srch) > 0 || f.Rule == 5 && f.Block != 0 && slices.Contains(p.Slots, int(f.Block-format.QuorumBlkno))
 	}
 }
 
-// rebuild plans to do without records that are damaged and can be made from the rest. It
-// returns false if the volume has other damage: then what nothing owns may be in use, and
-// xattrs may be missing.
+// rebuild plans to empty damaged records that can be made from the rest. It returns false if the
+// volume has other damage: then space without owner may be in use, and xattrs may be missing.
 func (p *Plan) rebuild(r *Report, damage int, xattrs bool) bool {
 	records := p.records()
 	bad := map[string]bool{}
@@ -187,13 +195,13 @@ func (p *Plan) rebuild(r *Report, damage int, xattrs bool) bool {
 		records[name]()
 		p.Rebuild = append(p.Rebuild, name)
 	}
-	p.Meta, p.Data, p.Srch, p.SrchEntries = nil, nil, nil, 0 // the next plan has them
+	p.Meta, p.Data, p.Srch, p.SrchEntries, p.Inodes = nil, nil, nil, 0, nil // the next plan has them
 	return true
 }
 
 const srchRoot = "srch_root"
 
-// records are functions that empty what can be rebuilt, by name of the structure.
+// records are the functions that empty structures which can be rebuilt, by name.
 func (p *Plan) records() map[string]func() {
 	s := &p.Super
 	records := map[string]func(){
@@ -211,10 +219,11 @@ func (p *Plan) records() map[string]func() {
 func (p *Plan) fill() {
 	p.Counters, p.Meta, p.Data = orEmpty(p.Counters), orEmpty(p.Meta), orEmpty(p.Data)
 	p.Slots, p.Blooms, p.Rebuild, p.Kept = orEmpty(p.Slots), orEmpty(p.Blooms), orEmpty(p.Rebuild), orEmpty(p.Kept)
+	p.Inodes = orEmpty(p.Inodes)
 }
 
-// orEmpty makes an empty list of nil, which is null in JSON: many programs cannot go
-// through that.
+// orEmpty returns an empty list for nil, which JSON encodes as null: many programs cannot iterate
+// over that.
 func orEmpty[T any](list []T) []T {
 	if list == nil {
 		return []T{}

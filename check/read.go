@@ -10,26 +10,26 @@ import (
 	"scoutfs/format"
 )
 
-// Blocks that are read at once: a batch, and all that are on their way for one walk.
+// Blocks that are read at once: in one batch, and in total for one walk.
 const (
 	batchBlocks = 16
 	aheadBlocks = 4 * batchBlocks
 )
 
-// readBlocks reads the metadata blocks of refs in one batch. The buffers are nil where
-// [checker.readEach] says so. The caller frees them.
+// readBlocks reads the metadata blocks of refs in one batch. A buffer is nil in the cases of
+// [checker.readEach]. The caller frees the buffers.
 func (c *checker) readBlocks(structure string, refs []format.BlockRef, magic format.Magic) [][]byte {
 	bufs := make([][]byte, len(refs))
 	c.readEach(structure, refs, magic, func(i int, buf []byte) { bufs[i] = buf })
 	return bufs
 }
 
-// readEach reads the metadata blocks of refs in one batch, checks their headers and hands
-// them to fn, which owns the buffers, in parallel. A buffer is nil where rule 7 is
-// broken, which is then recorded; so it is for null references, without a finding.
+// readEach reads the metadata blocks of refs in one batch, checks their headers and passes them
+// to fn in parallel; fn owns the buffers. A buffer is nil if its block breaks rule 7, which is
+// recorded, and for a null reference.
 func (c *checker) readEach(structure string, refs []format.BlockRef, magic format.Magic, fn func(i int, buf []byte)) {
 	ops := make([]block.Op, 0, len(refs))
-	nrs := make([]int, len(refs)) // of ops, or -1
+	nrs := make([]int, len(refs)) // of ops, or -1 for a null reference
 	for i, r := range refs {
 		nrs[i] = -1
 		if r == (format.BlockRef{}) {
@@ -107,7 +107,7 @@ func (c *checker) step(n uint64) {
 	c.o.Progress(done, c.estimate.Load())
 }
 
-// setEstimate tells how many blocks there are to read, once the free ones are known.
+// setEstimate sets the number of blocks to read, once the free ones are known.
 func (c *checker) setEstimate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -31,7 +31,7 @@ type real struct {
 	dir string
 }
 
-// waitAll bounds what a test waits for.
+// waitAll limits every wait of a test.
 const waitAll = 2 * time.Minute
 
 func newReal(t testing.TB, vers uint64) *real {
@@ -90,8 +90,8 @@ func (r *real) close(m *mount.Mount) {
 	must(r.t, m.Close(ctx))
 }
 
-// TestRealVolumes checks what mounts wrote, after they were unmounted and after
-// they were killed.
+// TestRealVolumes checks volumes that mounts wrote, after they were unmounted and after they were
+// killed.
 func TestRealVolumes(t *testing.T) {
 	for _, vers := range []uint64{1, 2} {
 		t.Run(fmt.Sprintf("version=%d", vers), func(t *testing.T) {
@@ -124,7 +124,7 @@ func TestRealVolumes(t *testing.T) {
 
 			m = r.open()
 			w.v = m.Volume()
-			w.dirs = nil // what the crash has left is not known
+			w.dirs = nil // the state after a crash is unknown
 			w.work(300)
 			r.close(m)
 			r.devices(func(meta, data block.Device) { checktest.Verify(t, meta, data) })
@@ -154,7 +154,7 @@ func (w *worker) work(steps int) {
 	}
 }
 
-// expected reports whether a random change may fail like this.
+// expected reports whether a random change may fail with this error.
 func (w *worker) expected(err error) bool {
 	for _, e := range []error{syscall.ENOENT, syscall.EEXIST, syscall.ENOTEMPTY, syscall.EISDIR, syscall.ENOTDIR, syscall.ENODATA, syscall.EINVAL,
 		syscall.ELOOP, syscall.ESTALE, syscall.EPERM} {
@@ -168,7 +168,7 @@ func (w *worker) expected(err error) bool {
 func (w *worker) dir() format.Ino { return w.dirs[w.rng.IntN(len(w.dirs))] }
 func (w *worker) name() string    { return fmt.Sprintf("n%d", w.rng.IntN(40)) }
 
-// keep forgets the reference of an inode that was made.
+// keep forgets the reference of an inode that was created.
 func (w *worker) keep(a volume.Attr, err error) error {
 	if err == nil {
 		w.v.Forget(a.Ino, 1)

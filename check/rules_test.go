@@ -22,7 +22,7 @@ type breakage struct {
 	sev     check.Severity
 	want    string // in the finding's line
 	version uint64 // default 2
-	also    []int  // rules that this cannot but break as well
+	also    []int  // rules that it necessarily breaks as well
 	merge   bool   // in a volume with a running merge
 	do      func(v *vol)
 }

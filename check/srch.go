@@ -28,8 +28,8 @@ func (c *checker) readSrchItems() *srchItems {
 	return s
 }
 
-// checkSrch walks all srch files: rule 40. What is in them an odd number of
-// times is left in c.srch.
+// checkSrch walks all srch files: rule 40. It leaves the entries with an odd number of
+// occurrences in c.srch.
 func (c *checker) checkSrch(s *srchItems) {
 	refs := map[format.BlockRef]struct{}{}
 	for i := range s.files {
@@ -51,11 +51,11 @@ func (c *checker) checkSrch(s *srchItems) {
 	for i := range s.compacts {
 		c.checkCompact(&s.compacts[i], refs)
 	}
-	c.srch.settle()
-	c.report.SrchEntries = uint64(len(c.srch.all)) // if exact; else their xattrs are counted
+	c.srch.cancelPairs()
+	c.report.SrchEntries = uint64(len(c.srch.all)) // only if exact; otherwise their xattrs are counted
 }
 
-// checkCompact checks a compaction and walks what it owns.
+// checkCompact checks a compaction and walks the blocks that it owns.
 func (c *checker) checkCompact(m *treeItem[format.SrchCompact], refs map[format.BlockRef]struct{}) {
 	v := &m.val
 	name := fmt.Sprintf("srch compaction %v", m.at.key)
@@ -93,8 +93,8 @@ func (c *checker) checkCompact(m *treeItem[format.SrchCompact], refs map[format.
 	}
 }
 
-// freedPart tells which blocks of an input in phase DELETE are freed, by level
-// and first data block that they cover. Source: spec format 8.5.
+// freedPart returns which blocks of an input in phase DELETE are freed, by level and first data
+// block that they cover. See doc/format.md#compactions.
 func freedPart(in *format.SrchInput) func(level int, first uint64) bool {
 	at := max(in.Pos, 1)
 	return func(level int, first uint64) bool {

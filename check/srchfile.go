@@ -16,8 +16,8 @@ type srchWalk struct {
 	name    string
 	file    format.SrchFile
 	sorted  bool
-	counted bool // its entries say which xattrs exist
-	partial bool // blocks may be freed already, sums mean nothing
+	counted bool // its entries count for the existing xattrs
+	partial bool // blocks may be freed already, so sums are not checked
 	freed   func(level int, first uint64) bool
 
 	c           *checker
@@ -25,7 +25,7 @@ type srchWalk struct {
 	entries     uint64
 	empty       uint64 // data blocks without entries
 	whole       bool
-	prev        format.SrchEntry // last entry of the data block before
+	prev        format.SrchEntry // last entry of the previous data block
 	first, last format.SrchEntry // of all
 }
 
@@ -51,7 +51,7 @@ func covers(level int) uint64 {
 	return n
 }
 
-// heightFor is the height of a file of so many blocks.
+// heightFor is the height of a file with n blocks.
 func heightFor(blocks uint64) int {
 	h := 0
 	if blocks > 0 {
@@ -230,7 +230,7 @@ func (w *srchWalk) dataBlock(b []byte, p place) {
 	w.count(uint64(h.EntryNr), first, last, e)
 }
 
-// checkStart compares the first entry of a block with the block before. Equal ones may be
+// checkStart compares the first entry of a block with the previous block. Equal entries may be
 // split over two blocks.
 func (w *srchWalk) checkStart(p place, e *format.SrchEntry) {
 	if w.sorted && w.entries > 0 && compareEntries(&w.prev, e) > 0 {
@@ -261,8 +261,8 @@ func maxEntry(a, b format.SrchEntry) format.SrchEntry {
 	return a
 }
 
-// decodeEntry replaces *e, the entry before, by the one at an offset of the
-// entries' bytes. Source: spec format 8.2.
+// decodeEntry replaces *e, the previous entry, by the one at an offset of the entries' bytes. See
+// doc/format.md#search-entries.
 func decodeEntry(enc []byte, at int, e *format.SrchEntry) (n int, ok bool) {
 	if at > format.SrchMaxStart || at+2 > len(enc) {
 		return 0, false
@@ -291,7 +291,7 @@ func decodeEntry(enc []byte, at int, e *format.SrchEntry) (n int, ok bool) {
 	return n, true
 }
 
-// countEntry takes an entry of a file, which exists if it occurs an odd number of times.
+// countEntry toggles an entry of a file, which exists if it occurs an odd number of times.
 func (c *checker) countEntry(e *format.SrchEntry) {
 	if c.exact {
 		c.srch.add(e)
@@ -309,13 +309,13 @@ type entrySet struct {
 func (s *entrySet) add(e *format.SrchEntry) {
 	s.all = append(s.all, *e)
 	if len(s.all) >= max(s.limit, 1<<20) {
-		s.settle()
+		s.cancelPairs()
 		s.limit = 2 * len(s.all)
 	}
 }
 
-// settle sorts the set by inode, hash and id, and cancels pairs.
-func (s *entrySet) settle() {
+// cancelPairs sorts the set by inode, hash and id, and removes pairs.
+func (s *entrySet) cancelPairs() {
 	slices.SortFunc(s.all, func(a, b format.SrchEntry) int {
 		return cmp.Or(cmp.Compare(a.Ino, b.Ino), cmp.Compare(a.Hash, b.Hash), cmp.Compare(a.ID, b.ID))
 	})

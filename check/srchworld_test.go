@@ -154,7 +154,7 @@ func TestSubtreeMerge(t *testing.T) {
 	v := newVol(t, 2)
 	v.tx(func(tx *btree.Tx, s *format.Super) {
 		must(t, alloc.FillList(tx, &s.ServerMetaAvail[1], &s.MetaAlloc[0], 800, 800))
-		for a := range uint64(10) { // null totals mean nothing
+		for a := range uint64(10) { // totals of 0, which have no effect
 			items := itemMap{}
 			for b := range uint64(59400) {
 				items[format.KeyTotl(a, b, 0)] = make([]byte, 16)
@@ -191,7 +191,7 @@ func TestSubtreeMerge(t *testing.T) {
 	v.insert(mergeRoot, format.KeyMergeComplete(c.Seq), format.Bytes(&c))
 	checktest.Verify(t, v.meta, v.data)
 
-	c.Root.Ref.Seq++ // nothing of the completion can be read
+	c.Root.Ref.Seq++ // the completion's blocks cannot be read
 	v.tx(func(tx *btree.Tx, s *format.Super) {
 		must(t, tx.Update(&s.LogMerge, ptr(format.KeyMergeComplete(c.Seq)), format.Bytes(&c)))
 	})

@@ -11,8 +11,8 @@ import (
 	"scoutfs/format"
 )
 
-// checkSupers reads both supers: rules 1 to 4. ok is false if the metadata
-// device's cannot be used.
+// checkSupers reads both supers: rules 1 to 4. ok is false if that of the metadata device cannot
+// be used.
 func (c *checker) checkSupers() (ok bool, err error) {
 	meta, err := c.readSuper(c.meta, "metadata")
 	if err != nil {
@@ -39,8 +39,8 @@ func (c *checker) checkSupers() (ok bool, err error) {
 	return c.total > uint64(format.FirstMetaBlkno), nil
 }
 
-// readSuper reads and checks the super of the "metadata" or the "data" device; nil says
-// that it cannot be used.
+// readSuper reads and checks the super of the "metadata" or the "data" device. It returns nil if
+// the super cannot be used.
 func (c *checker) readSuper(d block.Device, what string) (*format.Super, error) {
 	name, meta := what+" super", what == "metadata"
 	if d.Size() < int64(format.SuperBlkno+1)<<format.SmallShift {
@@ -61,7 +61,7 @@ func (c *checker) readSuper(d block.Device, what string) (*format.Super, error) 
 			return nil, nil
 		}
 	}
-	if s.FmtVers > format.MaxVersion { // a newer program's volume, whose rules are others
+	if s.FmtVers > format.MaxVersion { // the volume of a newer program, which has other rules
 		return nil, block.UnknownVersion(what, d, s.FmtVers)
 	}
 	if s.FmtVers < format.MinVersion {
@@ -97,8 +97,8 @@ func (c *checker) checkSizes(s *format.Super) {
 	}
 }
 
-// compareSupers checks what both must share. Rule 1. The totals are not among
-// it: growing a volume changes the metadata device's super only.
+// compareSupers checks the fields that both must share. Rule 1. The totals may differ: growing a
+// volume changes only the super of the metadata device.
 func (c *checker) compareSupers(meta, data *format.Super) {
 	p := place{structure: "data super", block: format.SuperBlkno}
 	if meta.UUID != data.UUID {
@@ -157,7 +157,7 @@ func (c *checker) checkQuorum() {
 	}
 }
 
-// checkSeq checks rule 6: a number that the volume's counter has handed out.
+// checkSeq checks rule 6: the volume's counter must have reached the number.
 func (c *checker) checkSeq(p place, field string, seq uint64) {
 	if seq > c.super.Seq {
 		c.err(6, p, "%s %d is above the super's seq %d", field, seq, c.super.Seq)

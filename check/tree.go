@@ -11,31 +11,32 @@ import (
 
 // tree is a btree to walk.
 type tree struct {
-	name    string // for messages, and its blocks' owner
+	name    string // for messages, and as owner of its blocks
 	kind    treeKind
 	root    format.BtreeRoot
 	subtree bool       // part of a taller tree: bounds and number of children are its own
 	lo      format.Key // smallest and greatest key; the zero hi means all
 	hi      format.Key
-	items   bool // an item tree, or one of such: what is unreadable makes absence of items meaningless
+	items   bool // an item tree, or a part of one: after unreadable blocks, missing items are no finding
 	files   bool // the same for entries of srch files
 	batch   int  // leaves read at once; 0: batchBlocks
 
-	// shared tells of a block that something else owns though the tree refers to it.
+	// shared reports whether another structure owns a block although the tree refers to it.
 	shared func(ref format.BlockRef, level int) bool
-	// gone tells of a child, by its upper bound, that was freed already.
+	// gone reports whether a child was freed already, by its upper bound.
 	gone func(hi *format.Key, level int) bool
-	// soft tells of a parent that may have been freed already, or not.
+	// soft reports whether a parent may have been freed already.
 	soft func(hi *format.Key, level int) bool
-	// leaves gets the leaves in order and must free their buffers; false ends the walk.
+	// leaves receives the leaves in order and must free their buffers. If it returns false the
+	// walk ends.
 	leaves func([]*node) bool
 }
 
-// child is a block of a tree and the keys that it may hold.
+// child is a block of a tree with the valid range of its keys.
 type child struct {
 	ref    format.BlockRef
 	lo, hi format.Key
-	unsure bool // maybe freed: damage says nothing
+	unsure bool // may be freed: damage is no finding
 	shared bool // owned by another structure
 }
 
@@ -98,7 +99,7 @@ type walker struct {
 	owner owner
 }
 
-// loses notes that a part of the tree is not known.
+// loses records that a part of the tree is unknown.
 func (w *walker) loses() {
 	w.c.lost.Store(true)
 	if w.t.items {
@@ -109,7 +110,7 @@ func (w *walker) loses() {
 	}
 }
 
-// loseInodes notes whose items were between two keys.
+// loseInodes records the inodes whose items were between two keys.
 func (c *checker) loseInodes(lo, hi *format.Key) {
 	r := Inodes{format.RootIno, c.super.NextIno}
 	if lo.Zone == format.ZoneFS {
@@ -126,17 +127,17 @@ func (c *checker) loseInodes(lo, hi *format.Key) {
 	c.report.Lost = append(c.report.Lost, r)
 }
 
-// batch is a number of blocks that are read at once.
+// batch is a group of blocks that are read at once.
 type batch struct {
 	children []child
 	nodes    chan []*node // gets what parse made of each
 }
 
-// visit reads blocks of one level and all below them, in order, with some batches of leaves ahead.
+// visit reads blocks of one level and all below them, in order, some batches of leaves ahead.
 func (w *walker) visit(children []child, level int) bool {
 	size, ahead := w.t.batch, aheadBlocks/batchBlocks-1
 	if level > 0 {
-		size, ahead = min(size, 8), 0 // what is below them comes first
+		size, ahead = min(size, 8), 0 // the blocks below them come first
 	}
 	var started []*batch
 	for len(children)+len(started) > 0 {
@@ -157,7 +158,7 @@ func (w *walker) visit(children []child, level int) bool {
 	return true
 }
 
-// start claims blocks and begins to read and to check them.
+// start claims blocks and starts to read and check them.
 func (w *walker) start(children []child, level int) *batch {
 	b := &batch{nodes: make(chan []*node, 1)}
 	refs := make([]format.BlockRef, 0, len(children))
@@ -194,7 +195,7 @@ func (w *walker) visitBatch(b *batch, level int) bool {
 	return w.visit(below, level-1)
 }
 
-// admit claims a block and reports whether it is to be read.
+// admit claims a block and reports whether it has to be read.
 func (w *walker) admit(ch *child, level int) bool {
 	if w.t.shared != nil && !ch.shared {
 		ch.shared = w.t.shared(ch.ref, level)
@@ -215,7 +216,7 @@ func (w *walker) admit(ch *child, level int) bool {
 	return true
 }
 
-// parse checks a block that was read; the node is nil if that is in vain.
+// parse checks a block that was read. It returns no node if the block cannot be used.
 func (w *walker) parse(ch *child, buf []byte, level int) *node {
 	if ch.unsure {
 		return w.peek(ch, level)
@@ -241,7 +242,7 @@ func (w *walker) parse(ch *child, buf []byte, level int) *node {
 	return n
 }
 
-// peek reads a parent that may have been freed and reused, without complaint.
+// peek reads a parent that may have been freed and reused, without findings.
 func (w *walker) peek(ch *child, level int) *node {
 	if ch.ref.Blkno < format.FirstMetaBlkno || uint64(ch.ref.Blkno) >= w.c.total {
 		return nil
@@ -260,7 +261,7 @@ func (w *walker) peek(ch *child, level int) *node {
 	return nil
 }
 
-// emit hands leaves on.
+// emit passes leaves to the tree's function.
 func (w *walker) emit(nodes []*node) bool {
 	leaves := nodes[:0]
 	for _, n := range nodes {
@@ -278,7 +279,7 @@ func (w *walker) emit(nodes []*node) bool {
 	return w.t.leaves(leaves)
 }
 
-// checkNode checks a block in its place in the tree. Rules 11 to 13.
+// checkNode checks a block against its place in the tree. Rules 11 to 13.
 func (w *walker) checkNode(n *node, ch *child, level int, p *problems) {
 	root := level == int(w.t.root.Height)-1
 	at := place{structure: w.t.name, block: n.hdr.Hdr.Blkno}
@@ -330,7 +331,7 @@ func (w *walker) checkParent(n *node, ch *child, root bool, p *problems) {
 	}
 }
 
-// checkShapes checks the items of a leaf on their own. Rule 13.
+// checkShapes checks the items of a leaf by themselves. Rule 13.
 func (w *walker) checkShapes(n *node, p *problems) {
 	seqs := false
 	for i := range n.items {

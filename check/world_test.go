@@ -290,7 +290,7 @@ func (m *model) extent(ino format.Ino, start, n uint64, blkno format.Blkno, flag
 	}
 }
 
-// all adds the inode items and what follows from them.
+// all adds the inode items and the items that follow from them.
 func (m *model) all(version uint64) itemMap {
 	for ino, in := range m.inodes {
 		m.items[format.KeyInode(ino)] = bytes.Clone(format.Bytes(in)[:format.InodeSize(version)])
@@ -311,8 +311,8 @@ const (
 	liveRid, deadRid                           = 0x1111, 0x2222
 )
 
-// rich makes a volume with everything in it: many files, each kind of item, an
-// open log tree of a mounted client, a finalized one, srch files.
+// rich makes a volume with every structure: many files, each kind of item, an open log tree of a
+// mounted client, a finalized one, srch files.
 func rich(t testing.TB, version uint64) *vol {
 	t.Helper()
 	v := newVol(t, version)
@@ -383,7 +383,7 @@ func writeForest(t testing.TB, tx *btree.Tx, s *format.Super, m *model, all item
 	delete(early, format.KeyMetaSeq(10, fileIno))
 	early[format.KeyMetaSeq(9, fileIno)] = []byte{}
 	late[format.KeyMetaSeq(9, fileIno)] = nil
-	// a total of which a part is still a difference
+	// a total that is partly a difference
 	k := format.KeyTotl(1, 2, 3)
 	early[k] = bytes.Clone(format.Bytes(&format.Totl{Total: 100, Count: 1}))
 	late[k] = bytes.Clone(format.Bytes(&format.Totl{Total: 16, Count: 1}))

@@ -9,8 +9,7 @@ import (
 	"scoutfs/format"
 )
 
-// xattrCheck is what is known of the xattr whose parts are coming, and of names
-// with the same hash.
+// xattrCheck is the state of checking one xattr, and the names with the same hash.
 type xattrCheck struct {
 	any   bool
 	hash  uint64
@@ -19,13 +18,13 @@ type xattrCheck struct {
 	have  int
 	next  uint8 // part
 	bad   bool
-	names []string // that had the same hash
+	names []string // with the same hash
 
 	wantIndexes []xattrIndex
 	wantEntries []format.SrchEntry
 }
 
-// xattrPart takes a part of an xattr. Rule 34.
+// xattrPart processes a part of an xattr. Rule 34.
 func (f *fsCheck) xattrPart(key *format.Key, val []byte) {
 	n := &f.cur
 	x := &n.x
@@ -56,7 +55,7 @@ func (f *fsCheck) xattrPart(key *format.Key, val []byte) {
 	x.next++
 }
 
-// xattrStart takes the first part, with header and name.
+// xattrStart processes the first part, with header and name.
 func (f *fsCheck) xattrStart(key *format.Key, val []byte) {
 	x := &f.cur.x
 	h, name, value, ok := format.ParseXattr(val)
@@ -79,7 +78,7 @@ func (f *fsCheck) xattrStart(key *format.Key, val []byte) {
 	f.tags(text, value, int(h.ValLen))
 }
 
-// endXattr checks that all parts of the last xattr have come.
+// endXattr checks that the last xattr has all its parts.
 func (f *fsCheck) endXattr() {
 	x := &f.cur.x
 	if x.any && !x.bad && x.have != x.total {
@@ -87,7 +86,8 @@ func (f *fsCheck) endXattr() {
 	}
 }
 
-// tags takes what the tags of an xattr's name promise. Rules 34 to 37, 39.
+// tags collects the index items, totals and srch entries that the tags of an xattr's name
+// require. Rules 34 to 37, 39.
 func (f *fsCheck) tags(name string, value []byte, valLen int) {
 	n := &f.cur
 	t, ok := format.ParseTags(name)
@@ -163,7 +163,7 @@ func compareIndexes(a, b xattrIndex) int {
 	return cmp.Or(cmp.Compare(a.ino, b.ino), cmp.Compare(a.id, b.id), cmp.Compare(a.major, b.major), cmp.Compare(a.minor, b.minor))
 }
 
-// difference sorts two sets and calls onlyA and onlyB for what just one has.
+// difference sorts two sets and calls onlyA and onlyB for the elements of only one of them.
 func difference[T any](a, b []T, compare func(a, b T) int, onlyA, onlyB func(*T)) {
 	slices.SortFunc(a, compare)
 	slices.SortFunc(b, compare)

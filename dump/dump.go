@@ -1,14 +1,14 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package dump writes the metadata of a volume as text for people, or as JSON lines
-// for scripts: the print command. It reads the metadata device as it is, whether the
-// volume is mounted or not, trusts nothing that it reads, and goes on after damage.
+// Package dump writes the metadata of a volume as text, or as JSON lines for scripts: the print
+// command. It reads the metadata device as it is, whether the volume is mounted or not, verifies
+// everything that it reads, and continues after damage.
 //
-// Block numbers and lengths are those of package format. A [Print] ends for
-// every volume: no block of a tree is printed twice, whatever refers to it, and no
-// tree, list or file for two owners. It needs 3 MiB of memory, three bits for each
-// metadata block of the device, and the values of the items of log trees and srch files.
-// Nothing here locks memory: one call, one goroutine.
+// Block numbers and lengths are those of package format. [Print] ends for every volume: it prints
+// no block of a tree twice, however many references lead to it, and no tree, list or file for two
+// owners. It needs 3 MiB of memory, three bits for each metadata block of the device, and the
+// values of the items of log trees and srch files. A call runs in one goroutine and takes no
+// locks.
 package dump
 
 import (
@@ -22,17 +22,16 @@ import (
 	"scoutfs/format"
 )
 
-// Options say what is printed. The zero value prints everything.
+// Options select the output. The zero value prints everything.
 type Options struct {
 	SkipLarge bool // leave out allocator trees, srch files of srch_root, fs_root and merged parts of it
 	JSON      bool // a line with an object for each structure, instead of text
 }
 
-// Print writes the metadata of the volume on dev, a metadata device, to w. It
-// blocks for the I/O. What is damaged is named in a line of the text; the
-// first such error is returned, after everything else was printed. A data
-// device gives an error that matches syscall.EINVAL after its super block.
-// Source: spec interfaces 2.7.
+// Print writes the metadata of the volume on dev, a metadata device, to w. It blocks for the I/O.
+// A line of the text names each damaged structure; Print returns the first such error, after
+// everything else was printed. A data device gives an error that matches syscall.EINVAL after its
+// super block. See doc/interfaces.md#command-output.
 func Print(w io.Writer, dev block.Device, o Options) error {
 	p := &printer{
 		w:      bufio.NewWriterSize(w, 1<<20),
@@ -53,7 +52,7 @@ func Print(w io.Writer, dev block.Device, o Options) error {
 	return p.err
 }
 
-// printer is one call of Print.
+// printer is the state of one call of Print.
 type printer struct {
 	w      *bufio.Writer
 	dev    block.Device
@@ -62,18 +61,18 @@ type printer struct {
 	skip   bool
 	buf    []byte // for a block that is printed before the next is read
 	err    error  // first one
-	broken bool   // the text cannot be written any more
+	broken bool   // w has failed
 
 	json     *jsonWriter // nil: text
-	of, name string      // for JSON: what is being printed, and whose it is
+	of, name string      // for JSON: the structure that is printed, and the one that it belongs to
 	roots    bitmap      // first blocks of trees, lists and files that were printed
 
-	trees    []format.LogTrees // items that refer to more
+	trees    []format.LogTrees // items that refer to further structures
 	compacts []format.SrchCompact
 	merges   []mergePart
 }
 
-// f writes text, unless JSON is wanted.
+// f writes text, unless the output is JSON.
 func (p *printer) f(text string, args ...any) {
 	if p.json == nil {
 		_, err := fmt.Fprintf(p.w, text, args...)
@@ -93,7 +92,7 @@ func (p *printer) written(err error) {
 	}
 }
 
-// keep remembers the first error.
+// keep stores the first error.
 func (p *printer) keep(err error) {
 	p.fault(err)
 	if p.err == nil {
@@ -101,8 +100,8 @@ func (p *printer) keep(err error) {
 	}
 }
 
-// begin names the tree, list or file to print. It returns false if there is none, or if it
-// was printed already: then two structures claim to own it.
+// begin names the tree, list or file to print. It returns false if the root is null, or was
+// printed already: then two structures claim to own it.
 func (p *printer) begin(name string, ref format.BlockRef) bool {
 	p.name = cmp.Or(name, "item_root")
 	if ref.IsNull() {
@@ -116,15 +115,14 @@ func (p *printer) begin(name string, ref format.BlockRef) bool {
 	return true
 }
 
-// bad prints a line about damage in a block and remembers it as the error.
+// bad prints a line about damage in a block and stores it as the error.
 func (p *printer) bad(blkno format.Blkno, text string, args ...any) {
 	reason := fmt.Sprintf(text, args...)
 	p.f("  corrupt: %s\n", reason)
 	p.keep(&format.CorruptError{Device: p.dev.Name(), Blkno: blkno, Reason: reason})
 }
 
-// read reads a large block into b. It prints a line and returns false if that
-// fails.
+// read reads a large block into b. After an error it prints a line and returns false.
 func (p *printer) read(what string, blkno format.Blkno, b []byte) bool {
 	if p.broken {
 		return false
@@ -142,9 +140,9 @@ func (p *printer) read(what string, blkno format.Blkno, b []byte) bool {
 	return true
 }
 
-// check compares the header of the large block b with the reference and prints
-// a line for a difference. It returns false if the block is of another kind,
-// so that its contents mean nothing.
+// check compares the header of the large block b with the reference and prints a line for a
+// difference. It returns false if the block is of another kind, so that its contents cannot be
+// decoded.
 func (p *printer) check(b []byte, magic format.Magic, ref format.BlockRef) bool {
 	want := format.BlockHeader{Magic: magic, Fsid: p.super.Hdr.Fsid, Seq: ref.Seq, Blkno: ref.Blkno}
 	if err := format.VerifyHeader(b, want); err != nil {
@@ -159,7 +157,7 @@ func (p *printer) header(h *format.BlockHeader) {
 	p.f("  hdr: crc %08x magic %08x fsid %016x blkno %d seq %d\n", h.CRC, uint32(h.Magic), h.Fsid, h.Blkno, h.Seq)
 }
 
-// volume prints everything in the order of the original.
+// volume prints all structures in the order of the original.
 func (p *printer) volume() {
 	if !p.readSuper() {
 		return
@@ -171,10 +169,10 @@ func (p *printer) volume() {
 	p.tree("mounted_clients", s.MountedClients, p.clientItem)
 	p.tree("log_merge", s.LogMerge, p.mergeItem)
 	for i := range s.ServerMetaAvail {
-		p.list(fmt.Sprintf("server_meta_avail[%d]", i), s.ServerMetaAvail[i].Ref)
+		p.list("", fmt.Sprintf("server_meta_avail[%d]", i), s.ServerMetaAvail[i].Ref)
 	}
 	for i := range s.ServerMetaFreed {
-		p.list(fmt.Sprintf("server_meta_freed[%d]", i), s.ServerMetaFreed[i].Ref)
+		p.list("", fmt.Sprintf("server_meta_freed[%d]", i), s.ServerMetaFreed[i].Ref)
 	}
 	if !p.skip {
 		for i := range s.MetaAlloc {
@@ -189,7 +187,7 @@ func (p *printer) volume() {
 	p.rest()
 }
 
-// logs prints srch_root, logs_root and what their items refer to.
+// logs prints srch_root, logs_root and the structures that their items refer to.
 func (p *printer) logs() {
 	var files []format.SrchFile
 	p.tree("srch_root", p.super.SrchRoot, func(it *item) {
@@ -208,7 +206,7 @@ func (p *printer) logs() {
 	for i := range p.trees {
 		lt := &p.trees[i]
 		p.of = logTreesName(lt)
-		p.lists(&lt.MetaAvail, &lt.MetaFreed)
+		p.lists("lt_", &lt.MetaAvail, &lt.MetaFreed)
 		p.tree("data_avail", lt.DataAvail.Root, p.extentItem)
 		p.tree("data_freed", lt.DataFreed.Root, p.extentItem)
 		p.srchFile("srch_file", &lt.SrchFile)

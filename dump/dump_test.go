@@ -79,8 +79,8 @@ type kv struct {
 	val []byte // nil: none; empty: it is a deletion item
 }
 
-// putTree writes a btree block of items in order. Its AVL tree is a list to
-// the right, which print does not mind.
+// putTree writes a btree block of items in order. Its AVL tree is a list to the right, which
+// print accepts.
 func (v *volume) putTree(blkno format.Blkno, level uint8, items ...kv) format.BlockRef {
 	return v.putLarge(blkno, format.MagicBtree, func(b []byte) {
 		h := format.BtreeBlock{NrItems: uint16(len(items)), Level: level, ItemRoot: format.AvlFirst}
@@ -192,7 +192,7 @@ func TestServerTrees(t *testing.T) {
 			copy(b[32+16*i:], ref(v.putLarge(blkno, format.MagicSrchBlock, func(b []byte) {
 				h := format.SrchBlock{EntryNr: 2, EntryBytes: 14}
 				copy(b, format.Bytes(&h))
-				// Examples of spec format 8.2.
+				// Examples of doc/format.md#search-entries.
 				copy(b[112:], "\x28\x00\xe0\xbd\x79\x35\xf1\xac\x68\x24\x02\x08\x10\x00\x02")
 			})))
 		}
@@ -206,15 +206,14 @@ func TestServerTrees(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	v.wants(text, err, "mounted_clients btree blkno 4\n", "    rid 0000000000000005 addr 127.0.0.1:1023 flags 0x1\n",
+	v.wants(text, err, "mounted_clients btree blkno 4\n", "    rid 0000000000000005 ipv4_addr 127.0.0.1:1023 flags 0x1\n",
 		"      status: next_range_key 16.9.4.0.0.0 nr_requests 1 nr_complete 0 seq 4\n",
 		"      range: start 8.0.4.5.0.0 end 255.18446744073709551615.", "      request: start 0.0.0.0.0.0 end", "      complete: start ", "      freeing: root ",
 		"srch parent block blkno 8\n", "  [1]: blkno 10 seq 7\n", "srch block blkno 10\n",
 		"  [0]: (12) 123456789abcdef0.1025.0\n  [1]: (3) 123456789abcdef0.1026.0\n", "      id 8 nr 1 flags 0x2\n", "      in[0]: blk 0 pos 0 f ")
 }
 
-// TestTallLogsRoot has a logs_root of height 2, with which the original does
-// not end.
+// TestTallLogsRoot has a logs_root of height 2, for which the original does not end.
 func TestTallLogsRoot(t *testing.T) {
 	v := newVolume(t)
 	leaf := func(blkno format.Blkno, from, to uint64) format.BlockRef {
@@ -238,7 +237,7 @@ func TestTallLogsRoot(t *testing.T) {
 	}
 }
 
-// TestCycles has trees, lists and srch files that lead back to themselves.
+// TestCycles has trees, lists and srch files with references to themselves.
 func TestCycles(t *testing.T) {
 	v := newVolume(t)
 	self := format.BlockRef{Blkno: 12, Seq: 7}
@@ -273,7 +272,7 @@ func TestCycles(t *testing.T) {
 		"another reference of the same tree leads to this block")
 }
 
-// TestDamage has one damaged block of each kind; the rest must be printed.
+// TestDamage has one damaged block of each kind; print must print the rest.
 func TestDamage(t *testing.T) {
 	change := func(off int64, size int, fn func(b []byte)) func(v *volume) {
 		return func(v *volume) {

@@ -27,8 +27,8 @@ func (p *printer) fsItem(it *item) {
 	}
 }
 
-// fsDecoder is what prints an item of the key's zone and type; it returns false
-// for a value that it does not understand.
+// fsDecoder prints an item of the key's zone and type. It returns false for a value that it
+// cannot decode.
 func (p *printer) fsDecoder(k *format.Key) func(*item) bool {
 	switch k.Zone {
 	case format.ZoneInodeIndex:
@@ -94,7 +94,7 @@ func (p *printer) totlItem(it *item) bool {
 	return true
 }
 
-// xattrIndexItem prints no newline, as the original.
+// xattrIndexItem prints no newline, like the original.
 func (p *printer) xattrIndexItem(it *item) bool {
 	major, minor, ino, id := it.key.XattrIndex()
 	p.value(it, "xattr_index", nil)
@@ -157,8 +157,7 @@ func (p *printer) dataExtentItem(it *item) bool {
 	return ok
 }
 
-// printable is b, cut to the length of a name, with dots for what is not ASCII
-// text.
+// printable is b, cut to the length of a name, with dots for bytes that are not ASCII text.
 func printable(b []byte) []byte {
 	out := bytes.Clone(b[:min(len(b), format.MaxNameLen)])
 	for i, c := range out {

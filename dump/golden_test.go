@@ -13,8 +13,8 @@ import (
 	"scoutfs/dump"
 )
 
-// TestGolden compares with what the original prints for its own volume. Only bloom blocks
-// follow after that.
+// TestGolden compares the output with that of the original for its own volume, which lacks only
+// the bloom blocks at the end.
 func TestGolden(t *testing.T) {
 	dev, _ := checktest.Golden(t)
 	want, err := os.ReadFile(filepath.Join(checktest.GoldenDir, "original-v2", "print.txt"))
@@ -43,7 +43,7 @@ func withoutBlooms(t *testing.T, text string) string {
 	return text
 }
 
-// withoutLarge takes out what the original marks as large.
+// withoutLarge removes the structures that the original marks as large.
 func withoutLarge(text string) string {
 	var out strings.Builder
 	large := false

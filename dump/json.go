@@ -14,17 +14,16 @@ import (
 	"scoutfs/format"
 )
 
-// jsonWriter writes a line for each structure: an object that says in "structure"
-// what it is, in "of" which tree, list or file it belongs to, in "blkno" where it lies,
-// and in "value" its contents. The fields of a value are those of package format in
-// snake case. An item has also "key", "seq", "deletion" and "type". What is damaged is a
-// structure "fault" with a "message".
+// jsonWriter writes a line for each structure: an object with its type in "structure", the tree,
+// list or file that it belongs to in "of", its block in "blkno", and its contents in "value". The
+// fields of a value are those of package format in snake case. An item also has "key", "seq",
+// "deletion" and "type". Damage is a structure "fault" with a "message".
 type jsonWriter struct {
 	line  []byte
 	names map[reflect.Type][]string
 }
 
-// Values that are more than a struct of package format.
+// Values with more fields than a struct of package format.
 type (
 	childValue struct{ Ref format.BlockRef }
 	nameValue  struct {
@@ -67,12 +66,12 @@ type (
 	}
 )
 
-// put writes the line of a structure if JSON is wanted.
+// put writes the line of a structure if the output is JSON.
 func (p *printer) put(structure string, blkno format.Blkno, value any) {
 	p.putItem(structure, blkno, nil, value)
 }
 
-// value writes the line of an item if JSON is wanted.
+// value writes the line of an item if the output is JSON.
 func (p *printer) value(it *item, kind string, value any) { p.putItem(kind, it.blkno, it, value) }
 
 func (p *printer) putItem(kind string, blkno format.Blkno, it *item, value any) {
@@ -118,7 +117,7 @@ func (p *printer) fault(err error) {
 }
 
 func appendString(b []byte, s string) []byte {
-	text, _ := json.Marshal(s) // strings always can
+	text, _ := json.Marshal(s) // a string cannot fail
 	return append(b, text...)
 }
 

@@ -14,7 +14,7 @@ import (
 	"scoutfs/format"
 )
 
-// line is what all lines have.
+// line has the fields that all lines have.
 type line struct {
 	Structure, Of string
 	Blkno         uint64
@@ -123,8 +123,8 @@ func (v *volume) fill() {
 	v.putSuper()
 }
 
-// TestJSONDamage prints a volume with random damage: all lines are objects, it ends, and what
-// the text calls corrupt is a fault.
+// TestJSONDamage prints a volume with random damage: it ends, all lines are objects, and there is
+// a fault for everything that the text calls corrupt.
 func TestJSONDamage(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -150,7 +150,7 @@ func TestJSONDamage(t *testing.T) {
 	}
 }
 
-// Two structures that start with the same block print it once.
+// Two structures that start with the same block: it is printed once.
 func TestSharedRoot(t *testing.T) {
 	v := newVolume(t)
 	v.fill()

@@ -8,11 +8,12 @@ import (
 	"scoutfs/format"
 )
 
-// list prints a chain of list blocks.
-func (p *printer) list(name string, ref format.BlockRef) {
+// list prints a chain of list blocks. In the text prefix comes before its name.
+func (p *printer) list(prefix, name string, ref format.BlockRef) {
 	if !p.begin(name, ref) {
 		return
 	}
+	name = prefix + name
 	seen := p.newBitmap()
 	for !ref.IsNull() {
 		if uint64(ref.Blkno) < p.blocks && seen.set(ref.Blkno) {

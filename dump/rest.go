@@ -9,8 +9,8 @@ import (
 	"scoutfs/format"
 )
 
-// rest prints what the original's print leaves out: the lists and trees of a log merge,
-// those of srch compactions, and bloom blocks.
+// rest prints the structures that the original's print leaves out: the lists and trees of a log
+// merge, those of srch compactions, and bloom blocks.
 func (p *printer) rest() {
 	for i := range p.trees {
 		lt := &p.trees[i]
@@ -20,7 +20,7 @@ func (p *printer) rest() {
 	for i := range p.compacts {
 		c := &p.compacts[i]
 		p.of = fmt.Sprintf("srch_compact %d", c.ID)
-		p.lists(&c.MetaAvail, &c.MetaFreed)
+		p.lists("", &c.MetaAvail, &c.MetaFreed)
 		if !p.skip {
 			p.srchFile("out", &c.Out)
 		}
@@ -28,9 +28,9 @@ func (p *printer) rest() {
 	for _, m := range p.merges {
 		p.of = m.of
 		if m.avail != nil {
-			p.lists(m.avail, m.freed)
+			p.lists("", m.avail, m.freed)
 		}
-		// What a completion owns is already a part of fs_root while only its lists are left.
+		// The tree of a completion is already a part of fs_root while only its lists are left.
 		if !p.skip && m.root != nil && m.root.Ref != p.super.FSRoot.Ref {
 			p.tree("root", *m.root, p.fsItem)
 		}
@@ -38,23 +38,23 @@ func (p *printer) rest() {
 	p.of = ""
 }
 
-// mergePart is what an item of log_merge refers to.
+// mergePart has the structures that an item of log_merge refers to.
 type mergePart struct {
 	of           string
-	avail, freed *format.AllocList // nil without
-	root         *format.BtreeRoot // nil if it belongs to something else
+	avail, freed *format.AllocList // nil if there are none
+	root         *format.BtreeRoot // nil if it belongs to another structure
 }
 
-func (p *printer) lists(avail, freed *format.AllocList) {
-	p.list("meta_avail", avail.Ref)
-	p.list("meta_freed", freed.Ref)
+func (p *printer) lists(prefix string, avail, freed *format.AllocList) {
+	p.list(prefix, "meta_avail", avail.Ref)
+	p.list(prefix, "meta_freed", freed.Ref)
 }
 
 func logTreesName(lt *format.LogTrees) string {
 	return fmt.Sprintf("log_trees %016x.%d", uint64(lt.Rid), lt.Nr)
 }
 
-// bloom prints how full a bloom block is.
+// bloom prints how many bits of a bloom block are set.
 func (p *printer) bloom(ref format.BlockRef) {
 	if ref.IsNull() || !p.read("bloom", ref.Blkno, p.buf) {
 		return

@@ -15,22 +15,24 @@ func (p *printer) unknown(it *item) {
 
 // extentItem prints an item of an allocator's tree.
 func (p *printer) extentItem(it *item) {
-	if it.parent {
-		p.keyLine(it)
-		return
-	}
 	start, n := it.key.FreeExtent()
-	if it.key.Zone == format.ZoneFreeBlkno || it.key.Zone == format.ZoneFreeOrder {
+	free := it.key.Zone == format.ZoneFreeBlkno || it.key.Zone == format.ZoneFreeOrder
+	switch {
+	case free && !it.parent:
 		p.value(it, "free_extent", &freeValue{start, n})
+	case !free && it.parent: // the last key of a tree
+		p.f("    %s\n", it.key)
+	case !free:
+		p.unknown(it)
+		return
 	}
 	switch it.key.Zone {
 	case format.ZoneFreeBlkno:
 		p.f("    free extent: blkno %d len %d end %d\n", start, n, it.key.First)
 	case format.ZoneFreeOrder:
 		p.f("    free extent: blkno %d len %d order %d\n", start, n, ^it.key.First)
-	default:
-		p.unknown(it)
 	}
+	p.ref(it)
 }
 
 // clientItem prints an item of mounted_clients.
@@ -45,7 +47,7 @@ func (p *printer) clientItem(it *item) {
 		return
 	}
 	p.value(it, "mounted_client", &c)
-	p.f("    rid %016x addr %s flags 0x%x\n", it.key.First, c.Addr, c.Flags)
+	p.f("    rid %016x ipv4_addr %s flags 0x%x\n", it.key.First, c.Addr, c.Flags)
 }
 
 // srchItem prints an item of srch_root and returns the file if it is one.
@@ -158,7 +160,7 @@ func (p *printer) mergeValue(it *item) bool {
 		v, ok := format.Load[format.MergeComplete](it.val)
 		if ok {
 			p.value(it, "merge_complete", &v)
-			if !v.MetaAvail.Ref.IsNull() || !v.MetaFreed.Ref.IsNull() { // else it owns nothing any more
+			if !v.MetaAvail.Ref.IsNull() || !v.MetaFreed.Ref.IsNull() { // otherwise it owns nothing any more
 				p.merges = append(p.merges, mergePart{fmt.Sprintf("merge_complete %d", v.Seq), &v.MetaAvail, &v.MetaFreed, &v.Root})
 			}
 			p.f("      complete: start %s end %s remain %s rid %016x seq %d flags 0x%x\n", v.Start, v.End, v.Remain, uint64(v.Rid), v.Seq, v.Flags)
@@ -170,7 +172,7 @@ func (p *printer) mergeValue(it *item) bool {
 		v, ok := format.Load[format.MergeFreeing](it.val)
 		if ok {
 			p.value(it, "merge_freeing", &v)
-			if v.Key == (format.Key{}) { // else blocks of its tree may be others' by now
+			if v.Key == (format.Key{}) { // otherwise blocks of its tree may already have other owners
 				p.merges = append(p.merges, mergePart{of: fmt.Sprintf("merge_freeing %d", v.Seq), root: &v.Root})
 			}
 			p.f("      freeing: root %s key %s seq %d\n", btreeRootText(&v.Root), v.Key, v.Seq)

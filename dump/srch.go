@@ -102,7 +102,7 @@ func (p *printer) srchBlock(b []byte, blkno format.Blkno) {
 			return
 		}
 		var n int
-		e, n, _ = srch.DecodeEntry(b[format.SrchHdrSize+off:], &e) // there is room for the longest
+		e, n, _ = srch.DecodeEntry(b[format.SrchHdrSize+off:], &e) // the block has room for the longest entry
 		p.f("  [%d]: (%d) %s\n", i, n, srchEntryText(&e))
 		if p.json != nil {
 			v.Entries = append(v.Entries, e)

@@ -9,8 +9,8 @@ import (
 	"scoutfs/format"
 )
 
-// readSuper prints the super block and what is wrong with it. It returns false if it is
-// not that of a metadata device.
+// readSuper prints the super block and its errors. It returns false if the super block is not
+// that of a metadata device.
 func (p *printer) readSuper() bool {
 	s, _, err := block.ReadSupers(p.dev, nil)
 	if s != nil {

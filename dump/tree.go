@@ -20,7 +20,7 @@ type item struct {
 	val    []byte
 }
 
-// bitmap has a bit for each block that was seen.
+// bitmap has a bit for each block.
 type bitmap []uint64
 
 // set sets bit n and reports whether it was set before.
@@ -60,9 +60,8 @@ func (p *printer) tree(name string, root format.BtreeRoot, decode func(*item)) {
 	}
 }
 
-// treePrinter prints the blocks of one level in one pass from the root, so
-// that the memory it needs does not grow with the tree. Blocks above the level
-// are read again in each pass.
+// treePrinter prints the blocks of one level in one pass from the root, so that its memory does
+// not grow with the tree. Each pass reads the blocks above the level again.
 type treePrinter struct {
 	p      *printer
 	name   string
@@ -72,8 +71,7 @@ type treePrinter struct {
 	bufs   [][]byte
 }
 
-// visit handles the block that should have the level, which is not below the
-// target.
+// visit handles the block that should have the level, which is at least the target.
 func (t *treePrinter) visit(ref format.BlockRef, level int) {
 	p, b := t.p, t.bufs[level]
 	if uint64(ref.Blkno) < p.blocks && t.seen.set(ref.Blkno) {
@@ -93,8 +91,8 @@ func (t *treePrinter) visit(ref format.BlockRef, level int) {
 	p.btreeBlock(t.name, ref, level, b, t.decode)
 }
 
-// descend visits the children of a block that an earlier pass has printed, so
-// it is silent about damage.
+// descend visits the children of a block that an earlier pass has printed, so it does not report
+// damage again.
 func (t *treePrinter) descend(ref format.BlockRef, level int, b []byte) {
 	p := t.p
 	if p.broken || uint64(ref.Blkno) >= p.blocks || block.ReadAt(p.dev, b, int64(ref.Blkno)<<format.LargeShift) != nil {
@@ -158,8 +156,8 @@ func (p *printer) item(n, i, level int, blkno format.Blkno, b []byte, decode fun
 	decode(&it)
 }
 
-// keyLine prints the key of an item of a tree of the server, and for a parent
-// the reference; it then returns true.
+// keyLine prints the key of an item of a server's tree. For a parent it also prints the
+// reference, and returns true.
 func (p *printer) keyLine(it *item) (parent bool) {
 	p.f("    %s\n", it.key)
 	return p.ref(it)
@@ -195,9 +193,8 @@ func loadItem(b []byte, i, level int) (it item, err error) {
 	return it, nil
 }
 
-// itemOrder is the array indexes of a block's items in the order of its AVL
-// tree. With an error they are all those that the tree reaches, and after them
-// those it does not.
+// itemOrder returns the array indexes of a block's items in the order of its AVL tree. With an
+// error they are the items that the tree reaches, followed by the others.
 func itemOrder(b []byte, h *format.BtreeBlock) (order []int, err error) {
 	end := format.BtreeLeafEnd
 	if h.Level > 0 {
@@ -209,7 +206,7 @@ func itemOrder(b []byte, h *format.BtreeBlock) (order []int, err error) {
 	}
 	seen := make([]bool, nr)
 	order = make([]int, 0, nr)
-	// Every node is entered once, so the stack is bounded by nr.
+	// The loop enters each node once, so nr limits the stack.
 	var stack []int
 	node := h.ItemRoot
 	for node != 0 || len(stack) > 0 {
@@ -265,8 +262,8 @@ func (p *printer) buckets(b []byte) {
 	p.f("\n    (%d / %d populated, %d%% load)\n", used, format.BtreeHashNr, used*100/format.BtreeHashNr)
 }
 
-// wrapper breaks long lines of words as the original does: the word that goes
-// to a new line does not count for the length of that line.
+// wrapper breaks long lines of words like the original: the word that moves to a new line does
+// not count for the length of that line.
 type wrapper struct {
 	p      *printer
 	col    int

@@ -38,7 +38,7 @@ func (m Magic) String() string {
 }
 
 // BlockHeader starts every super, quorum and large block.
-// Source: spec format 2.1.
+// See doc/format.md#block-header.
 type BlockHeader struct {
 	CRC   uint32 // of bytes 4..end of the block, see [Checksum]
 	Magic Magic
@@ -67,7 +67,7 @@ type BtreeRoot struct {
 
 // BtreeBlock is the header of a btree block. An array of NrItems [BtreeItem]
 // follows it; values lie at the block's end; leaves end in a hash table.
-// Source: spec format 5.2.
+// See doc/format.md#btree-blocks.
 type BtreeBlock struct {
 	Hdr            BlockHeader
 	ItemRoot       uint16 // AVL offset of the root item, 0 if there are no items
@@ -97,7 +97,7 @@ type BtreeItem struct {
 	_      [3]byte
 }
 
-// Geometry of btree blocks. Source: spec format 5.2 to 5.5.
+// Geometry of btree blocks. See doc/format.md#btrees.
 const (
 	ItemFlagDeletion = 1
 
@@ -155,8 +155,8 @@ type AllocRoot struct {
 // BloomBits is the number of bits of a bloom block.
 const BloomBits = 523968
 
-// BloomBlock tells which locks' items a log tree may contain.
-// Bit n is bit n%8 of Bits[n/8].
+// BloomBlock is the bloom filter of a log tree over the locks of its items. Bit n is bit
+// n%8 of Bits[n/8].
 type BloomBlock struct {
 	Hdr      BlockHeader
 	TotalSet uint64 // number of bits that are set

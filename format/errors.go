@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// CorruptError says that bytes on a device or from a peer are not what the
-// format allows. It matches syscall.EIO.
+// CorruptError is the error for bytes on a device or from a peer that the format
+// does not allow. It matches syscall.EIO.
 type CorruptError struct {
 	Device string // path or name, may be empty
 	Blkno  Blkno  // in the unit of the structure
@@ -20,11 +20,11 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("corrupt: device %s block %d: %s", e.Device, e.Blkno, e.Reason)
 }
 
-// Is makes errors.Is(err, syscall.EIO) true: that is what users see.
+// Is makes errors.Is(err, syscall.EIO) true: programs get that number.
 func (e *CorruptError) Is(target error) bool { return target == syscall.EIO }
 
-// StaleError says that a reference names a version of a block that is not the
-// one on the device: the reference is old, or the block is corrupt. Readers
+// StaleError is the error if the device has another version of a block than the
+// reference names: the reference is old, or the block is corrupt. Readers
 // that can get newer roots retry. It matches syscall.ESTALE.
 type StaleError struct {
 	Device string

@@ -24,7 +24,7 @@ import (
 	"scoutfs/format"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write testdata/layout.golden anew; review the difference against the spec's tables")
+var rewrite = flag.Bool("rewrite", false, "write testdata/layout.golden anew; review the difference")
 
 // fixed is one type of format.Fixed and its conversions.
 type fixed struct {
@@ -118,9 +118,9 @@ func TestFixedIsComplete(t *testing.T) {
 	}
 }
 
-// TestLayout compares every field's offset and size with the file that was
-// checked by hand against the tables of spec format 3, 4 and 10, cluster 2.2
-// and 4, and interfaces 1.
+// TestLayout compares every field's offset and size with testdata/layout.golden, which
+// must not change: volumes, other mounts and programs have this layout. TestPage and
+// TestDocumentedIoctls compare it with the documentation.
 func TestLayout(t *testing.T) {
 	var got strings.Builder
 	for _, f := range allFixed {

@@ -11,7 +11,7 @@ import (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Checksum is the value for a block's CRC field: CRC-32C without the final
-// inversion over bytes 4..end. b is the whole block. Source: spec format 2.2.
+// inversion over bytes 4..end. b is the whole block. See doc/format.md#checksums.
 func Checksum(b []byte) uint32 { return ^crc32.Checksum(b[4:], castagnoli) }
 
 // CRC32C is CRC-32C of all of b without the final inversion.
@@ -76,8 +76,8 @@ func hashWord(h uint32, v uint64) uint32 {
 // Hash64 is FNV-1a over the 32 bytes of the encoded key.
 func (k *Key) Hash64() uint64 { return Hash64(Bytes(k)) }
 
-// BloomBitNrs are the three bits of a bloom block that stand for the lock
-// whose range starts with k. Source: spec format 7.4.
+// BloomBitNrs returns the three bits of a bloom block for the lock with start key k.
+// See doc/format.md#bloom-filters.
 func BloomBitNrs(k *Key) (nrs [3]uint32) {
 	h := k.Hash64()
 	for i := range nrs {
@@ -87,9 +87,9 @@ func BloomBitNrs(k *Key) (nrs [3]uint32) {
 	return nrs
 }
 
-// NameHash is the hash of a directory entry's name: in the high half a
-// fingerprint whose order is like that of names, in the low half FNV-1a.
-// Source: spec format 9.3.
+// NameHash is the hash of a directory entry's name: in the high half 32
+// of the name's bits, in the low half FNV-1a.
+// See doc/format.md#name-hash.
 func NameHash(name string) uint64 {
 	step := max(uint(len(name))/4, 1) // the fingerprint has 32 of the name's bits, at equal distances
 	next := uint(0)                   // first bit of this byte that it has

@@ -10,7 +10,7 @@ import (
 	"scoutfs/format"
 )
 
-// TestChecksum has the vectors of spec format 2.2.
+// TestChecksum compares checksums with known ones, some from doc/format.md#checksums.
 func TestChecksum(t *testing.T) {
 	if got := format.CRC32C([]byte("123456789")); got != 0x1cf96d7c {
 		t.Errorf("123456789: %08x", got)
@@ -30,7 +30,7 @@ func TestChecksum(t *testing.T) {
 	}
 }
 
-// TestKeyHash has the vectors of spec format 13.1.
+// TestKeyHash compares hashes of keys with known ones. See doc/format.md#hashes.
 func TestKeyHash(t *testing.T) {
 	for _, v := range []struct {
 		key    format.Key
@@ -70,7 +70,7 @@ func TestKeyHash(t *testing.T) {
 	}
 }
 
-// TestHash has the vectors of spec format 13.1 and filesystem 11.
+// TestHash compares hashes with known ones. See doc/format.md#hashes.
 func TestHash(t *testing.T) {
 	for s, want := range map[string]struct {
 		h32 uint32
@@ -95,7 +95,7 @@ func TestHash(t *testing.T) {
 	}
 }
 
-// TestNameHash has the vectors of spec format 9.3 and filesystem 11.
+// TestNameHash compares hashes with known ones, some from doc/format.md#name-hash.
 func TestNameHash(t *testing.T) {
 	for name, want := range map[string]uint64{
 		"a":                      0x61000000e40c292c,
@@ -146,7 +146,7 @@ func TestNameFingerprint(t *testing.T) {
 	}
 }
 
-// TestXattrNameHash has the vectors of spec format 9.4 and filesystem 11.
+// TestXattrNameHash compares hashes with known ones. See doc/format.md#xattrs.
 func TestXattrNameHash(t *testing.T) {
 	for name, want := range map[string]uint32{
 		"user.test":               0xf21778d1,
@@ -161,7 +161,7 @@ func TestXattrNameHash(t *testing.T) {
 	}
 }
 
-// TestBloomBits has the vectors of spec format 7.4, 10.6 and filesystem 11.
+// TestBloomBits compares bits with known ones, some from doc/format.md#bloom-filters.
 func TestBloomBits(t *testing.T) {
 	for _, v := range []struct {
 		key  format.Key
@@ -192,11 +192,11 @@ func TestBloomBits(t *testing.T) {
 		}
 	}
 	if got := 40 + 30749/8; got != 0xf2b || 1<<(30749%8) != 0x20 {
-		t.Error("bit 30749 is not in byte 0xf2b as the example of spec format 10.6 has it")
+		t.Error("bit 30749 is not in byte 0xf2b, where a block of the original has it")
 	}
 }
 
-// TestQuotaHash has the vectors of spec format 9.9 and filesystem 11.
+// TestQuotaHash compares encodings and hashes with known ones. See doc/format.md#quota-rules.
 func TestQuotaHash(t *testing.T) {
 	r := format.QuotaRule{NameVal: [3]uint64{7, 1000, 0}, Limit: 1048576, Prio: 10, Op: format.QuotaOpData,
 		NameSource: [3]uint8{0, format.QuotaUID, 0}, NameFlags: [3]uint8{0, format.QuotaSelect, 0}}

@@ -37,7 +37,7 @@ func (i Inet) String() string {
 	return fmt.Sprintf("%d.%d.%d.%d:%d", i.Addr>>24, i.Addr>>16&255, i.Addr>>8&255, i.Addr&255, i.Port)
 }
 
-// TimespecOf encodes a time.Time, or what counts like one.
+// TimespecOf encodes a time.Time or a type with the same methods.
 func TimespecOf[T interface {
 	Unix() int64
 	Nanosecond() int

@@ -2,9 +2,11 @@
 
 package format
 
+import "syscall"
+
 // IoctlNr is the number of an ioctl of the archive interface. It holds the
 // size of the argument and the direction of its copy; the ones marked lie
-// about the direction. Source: spec interfaces 1.1.
+// about the direction. See doc/interfaces.md#ioctls.
 type IoctlNr uint32
 
 // The ioctls.
@@ -189,3 +191,21 @@ const (
 	IocAttrProjectID
 	IocAttrAll = 1<<10 - 1
 )
+
+// IocAttrSizeOffline is a bit of IocAttrX.Flags: the file's whole size becomes offline data.
+const IocAttrSizeOffline = 1
+
+// IocAttrRetention is a bit of IocAttrX.Bits: the file cannot be changed.
+const IocAttrRetention = 1
+
+// Check refuses masks and flags that format version vers does not have: with EINVAL, or with
+// EOPNOTSUPP if version 2 has them.
+func (a *IocAttrX) Check(vers uint64) error {
+	if a.Mask&^IocAttrAll != 0 || a.Flags&^IocAttrSizeOffline != 0 {
+		return syscall.EINVAL
+	}
+	if a.Mask&(IocAttrBits|IocAttrProjectID) != 0 && vers < 2 {
+		return syscall.EOPNOTSUPP
+	}
+	return nil
+}

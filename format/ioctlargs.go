@@ -36,7 +36,7 @@ type IocDataWaitingArgs struct {
 	_           [6]byte
 }
 
-// IocDataWaitingEntry is where tasks wait and for what.
+// IocDataWaitingEntry is a block for which tasks wait, and the kind of their operations.
 type IocDataWaitingEntry struct {
 	Ino    Ino
 	Iblock uint64
@@ -206,13 +206,13 @@ type IocExtent struct {
 // IoctlInfo is one line of [Ioctls].
 type IoctlInfo struct {
 	Nr   IoctlNr
-	Name string // as in the specification
+	Name string // as in doc/interfaces.md#ioctls
 	In   bool   // the argument is read
 	Out  bool   // the argument is written
 }
 
-// Ioctls is the table of all ioctls of the original with what is really transferred, in the
-// order of their numbers from 1.
+// Ioctls has all ioctls of the original, in the order of their numbers from 1, with the
+// directions in which each really copies its argument.
 var Ioctls = [...]IoctlInfo{
 	{IocWalkInodes, "WALK_INODES", true, false},
 	{IocInoPath, "INO_PATH", true, false},

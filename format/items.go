@@ -20,7 +20,7 @@ type SrchFile struct {
 	_           [7]byte
 }
 
-// Geometry of srch files. Source: spec format 8.
+// Geometry of srch files. See doc/format.md#search-files.
 const (
 	SrchParentRefs   = 4094
 	SrchHdrSize      = 112
@@ -70,8 +70,8 @@ const (
 	SrchCompactError  = 32
 )
 
-// LogTrees is the value of a log trees item: what one mount writes its
-// transactions into. Also the payload of GET_LOG_TREES and COMMIT_LOG_TREES.
+// LogTrees is the value of a log trees item: the trees and lists to which one mount writes
+// its transactions. It is also the payload of GET_LOG_TREES and COMMIT_LOG_TREES.
 type LogTrees struct {
 	MetaAvail           AllocList
 	MetaFreed           AllocList
@@ -92,11 +92,11 @@ type LogTrees struct {
 	Flags               uint64 // LogTreesFinalized
 }
 
-// LogTreesFinalized marks a log tree that nobody writes any more.
+// LogTreesFinalized marks a log tree that is not written any more.
 const LogTreesFinalized = 1
 
 // MergeInput reports whether the log merge whose status has the number seq takes items
-// from the log tree. Source: spec format 7.5.
+// from the log tree. See doc/format.md#log-merges.
 func (lt *LogTrees) MergeInput(seq uint64) bool {
 	return lt.Flags&LogTreesFinalized != 0 && lt.FinalizeSeq < seq
 }
@@ -327,7 +327,7 @@ func XattrParts(nameLen, valLen int) int {
 }
 
 // ParseXattr splits part 0 of an xattr. Name and val share memory with b; val
-// is only what fits in part 0. ok is false if the lengths contradict b.
+// is only its beginning, which is in part 0. ok is false if the lengths contradict b.
 func ParseXattr(b []byte) (h XattrHdr, name, val []byte, ok bool) {
 	h, ok = Load[XattrHdr](b)
 	if !ok || h.NameLen == 0 {

@@ -10,7 +10,7 @@ import (
 
 // Key is the 32 byte key of a btree item. It sorts by Zone, First, Type,
 // Second, Third, Fourth, which is not the order in memory.
-// Source: spec format 4.
+// See doc/format.md#keys.
 type Key struct {
 	First  uint64
 	Second uint64
@@ -145,14 +145,14 @@ func KeyDataSeq(seq uint64, ino Ino) Key {
 	return Key{Zone: ZoneInodeIndex, Type: TypeDataSeq, Second: seq, Third: uint64(ino)}
 }
 
-// KeyOrphan is the item that says that ino has no link.
+// KeyOrphan is the item of an inode without a link.
 func KeyOrphan(ino Ino) Key { return Key{Zone: ZoneOrphan, Type: TypeOrphan, Second: uint64(ino)} }
 
 // KeyTotl is the total named a.b.c.
 func KeyTotl(a, b, c uint64) Key { return Key{Zone: ZoneTotl, First: a, Second: b, Third: c} }
 
 // KeyXattrIndex is the index item of an indx tagged xattr: 8 + 64 + 64 + 64
-// bits packed most significant first. Source: spec format 9.7.
+// bits packed most significant first. See doc/format.md#xattr-index.
 func KeyXattrIndex(major uint8, minor uint64, ino Ino, id uint64) Key {
 	return Key{
 		Zone:   ZoneXattrIndex,

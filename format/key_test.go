@@ -15,7 +15,7 @@ import (
 )
 
 // big35 is the key as one number whose digits are its fields in comparison
-// order, as spec format 4.2 defines its arithmetic: 27 bytes, big endian.
+// order, as doc/format.md#keys defines its arithmetic: 27 bytes, big endian.
 func big35(k format.Key) []byte {
 	b := []byte{k.Zone}
 	b = binary.BigEndian.AppendUint64(b, k.First)
@@ -95,7 +95,7 @@ func TestKeyDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// TestXattrIndexKey has the vectors of spec format 9.7 and filesystem 11.
+// TestXattrIndexKey compares keys with known ones, one from doc/format.md#xattr-index.
 func TestXattrIndexKey(t *testing.T) {
 	for _, v := range []struct {
 		major     uint8
@@ -119,7 +119,7 @@ func TestXattrIndexKey(t *testing.T) {
 	}
 }
 
-// TestFreeOrder has the values of spec format 6.1 and the golden volume.
+// TestFreeOrder has the values of doc/format.md#free-extents and the golden volume.
 func TestFreeOrder(t *testing.T) {
 	for n, want := range map[uint64]uint64{0: 0, 1: 0, 7: 0, 8: 1, 63: 1, 64: 2, 511: 2, 512: 3, 4095: 3, 4096: 4, 8138: 4,
 		32767: 4, 32768: 5, 74252: 5, 262080: 5, 262143: 5, 262144: 6, 1037343: 6, format.MaxKeyU64: 21} {
@@ -138,7 +138,7 @@ func TestFreeOrder(t *testing.T) {
 	}
 }
 
-// TestKeyConstructors compares every constructor with the table of spec format 4.3.
+// TestKeyConstructors compares every constructor with the table of doc/format.md#item-types.
 func TestKeyConstructors(t *testing.T) {
 	for _, v := range []struct {
 		key  format.Key

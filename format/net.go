@@ -2,7 +2,7 @@
 
 package format
 
-// QuorumMsg is an election datagram. Source: spec cluster 2.2.
+// QuorumMsg is an election datagram. See doc/protocol.md#election-messages.
 type QuorumMsg struct {
 	Fsid    uint64
 	Version uint64 // sent 0, not checked
@@ -22,7 +22,7 @@ const (
 	QuorumMsgTypes
 )
 
-// NetHeader precedes every message of the TCP stream. Source: spec cluster 4.1.
+// NetHeader precedes every message of the TCP stream. See doc/protocol.md#message-header.
 type NetHeader struct {
 	Seq     uint64 // non-zero, +1 for each message queued on the connection
 	RecvSeq uint64 // greatest received from the peer
@@ -43,7 +43,7 @@ const (
 // NetCmd is the number of a command.
 type NetCmd uint8
 
-// The commands. Source: spec cluster 4.2.
+// The commands. See doc/protocol.md#commands.
 const (
 	CmdGreeting NetCmd = iota
 	CmdAllocInodes
@@ -85,7 +85,7 @@ func (c NetCmd) String() string {
 // NetErr is an error code of a response.
 type NetErr uint8
 
-// The error codes. Source: spec cluster 4.3.
+// The error codes. See doc/protocol.md#error-codes.
 const (
 	NetOK NetErr = iota
 	NetENOENT
@@ -103,22 +103,23 @@ type NetGreeting struct {
 	FmtVers    uint64
 	ServerTerm uint64 // last known, 0 at first contact
 	Rid        Rid
-	Flags      uint64 // NetGreetingFarewell, NetGreetingQuorum
+	Flags      uint64 // NetGreetingFarewell, NetGreetingQuorum, NetGreetingReopen
 }
 
 // Flags of [NetGreeting].
 const (
 	NetGreetingFarewell = 1
 	NetGreetingQuorum   = 2
+	NetGreetingReopen   = 4 // COMMIT_LOG_TREES may open the next transaction
 )
 
-// NetInoRange is the answer to ALLOC_INODES. Nr 0 means that there are no more.
+// NetInoRange is the response to ALLOC_INODES. Nr 0 means that there are no more.
 type NetInoRange struct {
 	Ino Ino
 	Nr  uint64
 }
 
-// NetRoots is the answer to GET_ROOTS.
+// NetRoots is the response to GET_ROOTS.
 type NetRoots struct {
 	FSRoot   BtreeRoot
 	LogsRoot BtreeRoot
@@ -137,7 +138,7 @@ type NetLock struct {
 // LockMode is how a lock may be used.
 type LockMode uint8
 
-// Lock modes. Source: spec cluster 7.1.
+// Lock modes. See doc/protocol.md#lock-modes.
 const (
 	LockNull LockMode = iota
 	LockRead
@@ -163,25 +164,25 @@ type NetLockRecover struct {
 	_  [6]byte
 }
 
-// NetOpenInoMapArgs asks which inodes of a group any mount has open.
+// NetOpenInoMapArgs is the request for the inodes of a group that any mount has open.
 type NetOpenInoMapArgs struct {
 	Group uint64
 	ReqID uint64
 }
 
-// NetOpenInoMap answers it with a bit for each inode of the group.
+// NetOpenInoMap is the response, with a bit for each inode of the group.
 type NetOpenInoMap struct {
 	Args NetOpenInoMapArgs
 	Bits [16]uint64
 }
 
-// NetResize asks for larger devices.
+// NetResize is the request for larger devices.
 type NetResize struct {
 	MetaBlocks uint64
 	DataBlocks uint64
 }
 
-// NetStatfs is the answer to STATFS.
+// NetStatfs is the response to STATFS.
 type NetStatfs struct {
 	UUID       [16]byte
 	FreeMeta   uint64 // 64 KiB blocks

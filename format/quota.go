@@ -4,7 +4,7 @@ package format
 
 import "cmp"
 
-// Fields of [QuotaRule]. Source: spec filesystem 5.10.
+// Fields of [QuotaRule]. See doc/semantics.md#quota.
 const (
 	QuotaLiteral = 0 // NameSource: the component is NameVal
 	QuotaProj    = 1 // it is the project id
@@ -61,7 +61,7 @@ func (r *QuotaRule) Valid() bool {
 	return true
 }
 
-// Compare orders rules; of those that match the greatest applies.
+// Compare orders rules. The greatest rule that matches applies.
 func (r *QuotaRule) Compare(o *QuotaRule) int {
 	if c := cmp.Compare(r.Prio, o.Prio); c != 0 {
 		return c

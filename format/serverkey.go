@@ -10,7 +10,7 @@ func KeySrchFile(blocks uint64, root Blkno) Key {
 	return Key{Zone: ZoneSrch, Type: TypeSrchFile, Second: blocks, Third: uint64(root)}
 }
 
-// KeySrchPending is a compaction that nobody works on.
+// KeySrchPending is a compaction that no mount works on.
 func KeySrchPending(id uint64) Key { return Key{Zone: ZoneSrch, Type: TypeSrchPend, Second: id} }
 
 // KeySrchBusy is a compaction that a mount works on.

@@ -37,7 +37,7 @@ type VolumeOptions struct {
 }
 
 // Super is the used part of the super block at small block 16 of both devices.
-// Only the metadata device's is updated after mkfs. Source: spec format 3.20.
+// Only the metadata device's is updated after mkfs. See doc/format.md#super-block.
 type Super struct {
 	Hdr             BlockHeader
 	ID              uint64 // unused, 0
@@ -62,7 +62,7 @@ type Super struct {
 	VolOpt          VolumeOptions
 }
 
-// Quorum events. Source: spec cluster 2.3.
+// Quorum events. See doc/protocol.md#quorum-blocks.
 const (
 	QuorumBegin = iota
 	QuorumTerm

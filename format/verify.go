@@ -19,8 +19,8 @@ func FillHeader(b []byte, h BlockHeader) {
 // SetChecksum stores the checksum of the whole block b in its header.
 func SetChecksum(b []byte) { binary.LittleEndian.PutUint32(b, Checksum(b)) }
 
-// VerifyHeader compares the header of the whole block b with what it should be
-// and checks the checksum. CRC in want is ignored. The error is one line
+// VerifyHeader compares the header of the whole block b with the expected one and
+// checks the checksum. CRC in want is ignored. The error is one line
 // without device and block number, for a [CorruptError] or [StaleError].
 func VerifyHeader(b []byte, want BlockHeader) error {
 	h, ok := Load[BlockHeader](b)
@@ -44,8 +44,8 @@ func VerifyHeader(b []byte, want BlockHeader) error {
 
 // VerifySuper decodes and checks the super block b, the 4 KiB small block 16
 // of the named device. It accepts both the metadata and the data device's. The
-// error is a *[CorruptError]. [Super.VerifyRoots] checks what the super refers to.
-// Source: spec format 1.5, 12.1.
+// error is a *[CorruptError]. [Super.VerifyRoots] checks the references of the super.
+// See doc/format.md#devices.
 func VerifySuper(b []byte, device string) (*Super, error) {
 	s, err := verifySuper(b)
 	if err != nil {
@@ -80,7 +80,7 @@ func verifySuper(b []byte) (*Super, error) {
 
 // VerifyRoots checks the references that only the metadata device's super has,
 // and the volume options. The error is a *[CorruptError].
-// Source: spec format 12.1, items 3 and 4.
+// These are rules 3 and 4 of doc/format.md#check-rules.
 func (s *Super) VerifyRoots(device string) error {
 	if err := s.verifyRoots(); err != nil {
 		return &CorruptError{Device: device, Blkno: SuperBlkno, Reason: "super: " + err.Error()}
@@ -157,8 +157,8 @@ const (
 // original keeps it when the volume grows, which then has blocks beyond its last zone.
 func VerifyZoneBlocks(zone, total uint64) error { return verifyZoneBlocks(zone, MinZoneBlocks, total) }
 
-// VerifyNewZoneBlocks checks a value that the option is to be given.
-// Source: spec format 10.3, cluster 6.11.
+// VerifyNewZoneBlocks checks a new value of that option.
+// See doc/format.md#volume-options.
 func VerifyNewZoneBlocks(zone, total uint64) error {
 	return verifyZoneBlocks(zone, max(MinZoneBlocks, total/MaxZones), total)
 }
@@ -179,7 +179,7 @@ func UUIDString(u [16]byte) string {
 }
 
 // VerifyQuorumBlock decodes and checks the whole 4 KiB quorum block of a slot.
-// The error is a *[CorruptError]. Source: spec format 10.2.
+// The error is a *[CorruptError]. See doc/format.md#quorum-blocks.
 func VerifyQuorumBlock(b []byte, device string, fsid uint64, slot int) (*QuorumBlock, error) {
 	blkno := QuorumBlkno + Blkno(slot)
 	bad := func(err error) error {
@@ -196,7 +196,7 @@ func VerifyQuorumBlock(b []byte, device string, fsid uint64, slot int) (*QuorumB
 }
 
 // InUse reports whether a member that owns this slot has started and not
-// ended: offline writers must leave the volume alone. Source: spec format 1.7.
+// ended: offline writers must leave the volume alone. See doc/format.md#offline-changes.
 func (q *QuorumBlock) InUse() bool {
 	return q.Events[QuorumBegin].WriteNr > q.Events[QuorumEnd].WriteNr
 }

@@ -185,7 +185,7 @@ func FuzzVerifySuper(f *testing.F) {
 func TestInet(t *testing.T) {
 	a := netip.MustParseAddrPort("127.0.0.1:53000")
 	i := format.InetOf(a)
-	if got := string(format.Bytes(&i)[:8]); got != "\x01\x00\x08\xcf\x01\x00\x00\x7f" { // spec format 3.2
+	if got := string(format.Bytes(&i)[:8]); got != "\x01\x00\x08\xcf\x01\x00\x00\x7f" { // see doc/format.md#quorum-slots
 		t.Errorf("%x", got)
 	}
 	if i.AddrPort() != a || i.String() != a.String() {

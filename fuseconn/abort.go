@@ -10,8 +10,8 @@ import (
 )
 
 // A daemon that is killed while one of its threads waits in the kernel for the
-// daemon's own mount does not end: the thread waits for an answer that nobody
-// gives any more. Somebody else has to end the connection.
+// daemon's own mount does not end: the thread waits for a reply that will not
+// come. Another process has to end the connection.
 
 // errOtherMount says that something else is mounted there by now.
 var errOtherMount = errors.New("fuse: another mount is there")
@@ -46,8 +46,8 @@ func openMount(dir string) (fd int, id uint64, err error) {
 }
 
 // Abort ends the connection of the FUSE mount that has the number id and was
-// mounted on dir. All who wait for its daemon get an error at once, and so does
-// whoever uses the mount later: it stays where it is, so that nobody writes to the
+// mounted on dir. Threads that wait for its daemon get an error at once, and so do
+// later requests. The mount stays in place, so that no program writes to the
 // directory below it by mistake. Anything else on dir is left alone, which is an error.
 func Abort(dir string, id uint64) error {
 	fd, is, err := openMount(dir)

@@ -14,8 +14,8 @@ import (
 	"scoutfs/fuseconn"
 )
 
-// An aborted mount answers errors to who waits and to who comes later, and stays
-// where it is. One with another number is left alone.
+// An aborted mount returns errors to waiting and to later requests, and stays
+// in place. Abort does not touch a mount with another number.
 func TestAbort(t *testing.T) { overBoth(t, testAbort) }
 
 func testAbort(t *testing.T, over fuseconn.Transport) {

@@ -11,7 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const opWrite = 16
+// Operations of FUSE.
+const (
+	opRead      = 15
+	opWrite     = 16
+	opInterrupt = 36
+)
 
 const (
 	page          = 4096
@@ -53,6 +58,12 @@ func (b *buffers) free(a *arena) {
 func (b *buffers) read(fd int) (int, error) {
 	b.ins = [2][]byte{b.head[:headSize], b.in.b}
 	return unix.Readv(fd, b.ins[:])
+}
+
+// fill puts a request there as read does.
+func (b *buffers) fill(request []byte) {
+	n := copy(b.head[:headSize], request)
+	copy(b.in.b, request[n:])
 }
 
 // request is the request of n bytes that was read last, in pieces.
@@ -97,7 +108,6 @@ type outHeader struct {
 
 // interrupt makes an INTERRUPT request for another one.
 func interrupt(unique uint64) []byte {
-	const opInterrupt = 36
 	b := newRequest(opInterrupt, 8)
 	binary.LittleEndian.PutUint64(b[inHeaderSize:], unique)
 	return b
@@ -119,6 +129,9 @@ func newRequest(opcode uint32, size int) []byte {
 	binary.LittleEndian.PutUint32(b[4:], opcode)
 	return b
 }
+
+// minor is the protocol's minor version in INIT, the request that was read last.
+func (b *buffers) minor() uint32 { return (*fuse.InitIn)(unsafe.Pointer(&b.head[0])).Minor }
 
 // ringOffer looks at INIT and its reply, which does not ask for io_uring so far.
 // ask makes it do so; minor is the protocol's version.

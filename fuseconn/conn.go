@@ -5,11 +5,11 @@
 // unmounts. What a request means is the handler's business.
 //
 // Requests come over io_uring where the kernel can do that, else through loops
-// over cloned /dev/fuse descriptors. Either way who gets a request handles it to its
-// end and answers it, so the common case wakes no other thread. A handler may
+// over cloned /dev/fuse descriptors. Either way the loop that gets a request handles it and
+// sends the reply, so the common case wakes no other thread. A handler may
 // block: whenever the last idle one takes a request another one is started, so
-// a request that waits for a lock, a commit or offline data never keeps others
-// from being read. Those beyond a few end when they are idle. doc/transport.md
+// a request that waits for a lock, a commit or offline data never keeps other requests
+// from being read. Idle loops end, except for a few. doc/transport.md
 // has what the kernel does and does not do.
 //
 // The payload of a WRITE request, and the buffer that a READ request fills,
@@ -44,7 +44,7 @@ type Handler interface {
 // Follower is a [Handler] that must know when the kernel has some of its replies.
 type Follower interface {
 	Handler
-	// Follow returns what is told when the kernel has the reply to a request that was just
+	// Follow returns what to notify when the kernel has the reply to a request that was just
 	// handled, or nil.
 	Follow(unique uint64) Replied
 }
@@ -62,21 +62,22 @@ func follow(h Handler, unique uint64) Replied {
 
 // Options of a mount. The zero value is usable.
 type Options struct {
-	Source  string // shown as the mount's source, "scoutfs" if empty
-	Subtype string // the type is fuse.SUBTYPE, "scoutfs" if empty
-	// Flags are generic options of mount(8): ro, nosuid, nodev, noexec,
-	// noatime, nodiratime, relatime, strictatime, sync, dirsync and opposites.
-	Flags []string
-	// FuseOptions are given to the kernel's FUSE, such as
-	// "default_permissions" and "allow_other".
+	Source  string   // shown as the mount's source, "scoutfs" if empty
+	Subtype string   // the type is fuse.SUBTYPE, "scoutfs" if empty
+	Flags   []string // generic options of mount(8), see [IsMountFlag]
+	// FuseOptions are given to the kernel's FUSE, such as "default_permissions" and
+	// "allow_other", or to its security modules, see [IsSecurityOption].
 	FuseOptions []string
 	MinIdle     int // loops that stay when idle, 2 if 0
-	Transport   Transport
-	Log         *slog.Logger // slog.Default() if nil
+	// Minor is the minor device number that the mount gets if it is free, or else the next free
+	// one. Kernels before 5.2 may assign another number. Any number if 0.
+	Minor     uint32
+	Transport Transport
+	Log       *slog.Logger // slog.Default() if nil
 
 	// Buffer gives page aligned memory of n bytes for data, and Free takes it
 	// back: memory that devices are prepared for. Few requests at a time get
-	// it, the others have memory that is only mapped. Nil: all have that.
+	// it; the rest use memory that is only mapped. Nil: all requests do.
 	Buffer func(n int) []byte
 	Free   func([]byte)
 }
@@ -87,75 +88,47 @@ type Conn struct {
 	dir     string
 	real    string // dir without symbolic links
 	id      uint64 // see MountID, 0 if the kernel has none
+	dev     string // see MountDev
 	fd      int    // the mount's own descriptor; closed last
+	fdOpen  fdGate // for users of fd that Serve does not wait for
 	minIdle int32
 	log     *slog.Logger
 	memory  *arena // of the loops over /dev/fuse
 
 	transport Transport
 	offer     offer // until INIT is answered
+	minor     atomic.Uint32
+
+	dropsUnwritten atomic.Bool // see pagewrites.go
+
+	reading sync.Mutex    // see readNoted; held while a loop waits for a request
+	tokens  sync.Map      // of SyncPages: chan struct{} by identity
+	count   atomic.Uint64 // of these
+
+	onFlags func(flags uintptr) // see OnFlags
 
 	idle    atomic.Int32   // loops that wait for a request on /dev/fuse
+	started atomic.Uint64  // workers of io_uring, for tests
 	loops   sync.WaitGroup // of all transports
 	ended   atomic.Bool    // no further loops may start
 	failure atomic.Pointer[error]
 
-	mu     sync.Mutex
-	active map[*activity]struct{} // of all loops; guarded by mu
-}
-
-var mountFlags = map[string]struct {
-	set, clear uintptr
-}{
-	"ro": {set: unix.MS_RDONLY}, "rw": {clear: unix.MS_RDONLY},
-	"nosuid": {set: unix.MS_NOSUID}, "suid": {clear: unix.MS_NOSUID},
-	"nodev": {set: unix.MS_NODEV}, "dev": {clear: unix.MS_NODEV},
-	"noexec": {set: unix.MS_NOEXEC}, "exec": {clear: unix.MS_NOEXEC},
-	"noatime": {set: unix.MS_NOATIME}, "atime": {clear: unix.MS_NOATIME},
-	"nodiratime": {set: unix.MS_NODIRATIME}, "diratime": {clear: unix.MS_NODIRATIME},
-	"relatime": {set: unix.MS_RELATIME}, "norelatime": {clear: unix.MS_RELATIME},
-	"strictatime": {set: unix.MS_STRICTATIME}, "nostrictatime": {clear: unix.MS_STRICTATIME},
-	"sync": {set: unix.MS_SYNCHRONOUS}, "async": {clear: unix.MS_SYNCHRONOUS},
-	"dirsync": {set: unix.MS_DIRSYNC}, "silent": {set: unix.MS_SILENT}, "loud": {clear: unix.MS_SILENT},
-	"defaults": {}, "auto": {}, "noauto": {}, "_netdev": {}, "nofail": {},
-	"user": {}, "nouser": {}, "users": {}, "nousers": {}, "owner": {}, "noowner": {}, "group": {}, "nogroup": {},
-}
-
-// IsMountFlag reports whether opt is a generic option that [Options.Flags]
-// takes.
-func IsMountFlag(opt string) bool {
-	_, ok := mountFlags[opt]
-	return ok
-}
-
-// flagsOf makes flags of mount(2) of generic options.
-func flagsOf(options []string) (flags uintptr, err error) {
-	for _, o := range options {
-		m, ok := mountFlags[o]
-		if !ok {
-			return 0, fmt.Errorf("unknown option %q: %w", o, unix.EINVAL)
-		}
-		flags = flags&^m.clear | m.set
-	}
-	return flags, nil
-}
-
-// Remount gives what is mounted on dir other generic options, those of [Options.Flags].
-func Remount(dir string, options []string) error {
-	flags, err := flagsOf(options)
-	if err == nil {
-		err = unix.Mount("", dir, "", unix.MS_REMOUNT|flags, "")
-	}
-	if err != nil {
-		return fmt.Errorf("remount %s: %w", dir, err)
-	}
-	return nil
+	mu      sync.Mutex
+	active  map[*activity]struct{} // +checklocks:mu; of all loops
+	waiting map[uint64]*activity   // +checklocks:mu; deferred requests
 }
 
 // Mount mounts a new FUSE file system on dir, which must be a directory. No
 // request is answered before [Conn.Serve] is called. Errors name dir and what
 // to do; they match the errno of the failure.
 func Mount(dir string, o Options) (*Conn, error) {
+	if o.Minor != 0 {
+		release, err := holdNumbers(o.Minor)
+		if err != nil && o.Log != nil {
+			o.Log.Debug("fuse: the mount gets any device number", "dir", dir, "err", err)
+		}
+		defer release()
+	}
 	if err := CheckMountPoint(dir); err != nil {
 		return nil, err
 	}
@@ -171,7 +144,7 @@ func Mount(dir string, o Options) (*Conn, error) {
 		return nil, fmt.Errorf("open /dev/fuse: %w (is the fuse module loaded, and this process root?)", err)
 	}
 	c := &Conn{dir: dir, real: real, fd: fd, minIdle: int32(o.MinIdle), log: o.Log, transport: o.Transport,
-		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}}
+		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{}}
 	if c.minIdle <= 0 {
 		c.minIdle = 2
 	}
@@ -200,10 +173,11 @@ func Mount(dir string, o Options) (*Conn, error) {
 	if err := unix.Mount(source, dir, "fuse."+subtype, flags, strings.Join(opts, ",")); err != nil {
 		c.offer.withdraw()
 		unix.Close(fd)
-		return nil, fmt.Errorf("mount %s: %w", dir, err)
+		return nil, fmt.Errorf("mount %s: %w", dir, explain(err, o.FuseOptions))
 	}
+	c.dev = MountDev(real)
 	if c.id, err = MountID(dir); err != nil {
-		c.log.Warn("fuse: if this process is killed, others may not be able to end its mount", "dir", dir, "err", err)
+		c.log.Warn("fuse: if this process is killed, other daemons may be unable to end its mount", "dir", dir, "err", err)
 	}
 	return c, nil
 }
@@ -216,25 +190,33 @@ const probeTime = 5 * time.Second
 // some seconds if something is mounted there that does not answer.
 func CheckMountPoint(dir string) error {
 	for range 8 { // dead mounts can be stacked
-		err := probe(dir, probeTime)
-		if err == nil {
-			break
-		}
-		if !isDead(err) {
-			return fmt.Errorf("mount point %s: %w", dir, err)
+		dead, err := UsableMountPoint(dir)
+		if !dead {
+			return err
 		}
 		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
 			return fmt.Errorf("mount point %s holds a dead FUSE mount that can't be unmounted: %w (try umount -l %s)", dir, err, dir)
 		}
 	}
-	if IsMounted(dir) {
-		return fmt.Errorf("mount point %s is already a mount point: %w", dir, unix.EBUSY)
+	return fmt.Errorf("mount point %s holds too many dead FUSE mounts: %w (try umount -l %[1]s)", dir, unix.EBUSY)
+}
+
+// UsableMountPoint is [CheckMountPoint] without a change: dead reports that a dead FUSE mount is
+// on dir. It keeps programs from writing to the directory below until another one takes its place.
+func UsableMountPoint(dir string) (dead bool, err error) {
+	if err := probe(dir, probeTime); isDead(err) {
+		return true, nil
+	} else if err != nil {
+		return false, fmt.Errorf("mount point %s: %w", dir, err)
 	}
-	return nil
+	if IsMounted(dir) {
+		return false, fmt.Errorf("mount point %s is already a mount point: %w", dir, unix.EBUSY)
+	}
+	return false, nil
 }
 
 // IsDead reports that the daemon of what is mounted on dir has ended. One that is
-// stopped does not answer, and must not hold up others: it takes a second at most.
+// stopped does not respond; the check takes a second at most.
 func IsDead(dir string) bool { return isDead(probe(dir, time.Second)) }
 
 func isDead(err error) bool {
@@ -293,12 +275,13 @@ func MountType(dir string) (typ string) {
 // returns when the last request has ended; requests that wait for something
 // are interrupted. It returns nil after an unmount. It is called once.
 func (c *Conn) Serve(h Handler) error {
-	defer unix.Close(c.fd)
+	defer c.fdOpen.close(c.fd)
 	u, done := c.init(h)
 	if done {
 		return c.err()
 	}
 	c.setReadAhead()
+	defer c.watchFlags()()
 	loops := c.minIdle
 	if u != nil {
 		u.start()
@@ -309,6 +292,9 @@ func (c *Conn) Serve(h Handler) error {
 	}
 	ended := make(chan struct{})
 	go c.watchLoop(h, ended)
+	if u != nil {
+		go u.trimLoop(ended)
+	}
 	c.loops.Wait()
 	close(ended)
 	if u != nil {
@@ -318,7 +304,7 @@ func (c *Conn) Serve(h Handler) error {
 }
 
 // init answers the first request, INIT, which comes alone: nothing may be
-// handled before its reply. The reply chooses the transport of all others: u is
+// handled before its reply. The reply chooses the transport of all later requests: u is
 // nil for /dev/fuse.
 func (c *Conn) init(h Handler) (u *uring, done bool) {
 	defer c.offer.withdraw()
@@ -328,10 +314,19 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 	if done {
 		return nil, true
 	}
+	c.minor.Store(b.minor())
+	c.dropsUnwritten.Store(b.minor() < ownPagesMinor)
 	n, _ = h.HandleRequest(b.request(n), b.outs[:])
+	limits, err := openTimeLimits()
+	defer func() { restoreTimeLimits(limits) }()
+	if err != nil {
+		c.log.Warn("fuse: the kernel ends this mount when a request waits long", "dir", c.dir, "because", err)
+	}
 	if c.transport != DeviceTransport {
-		var err error
-		if u, err = c.prepareRing(h, b); err == nil {
+		if err == nil { // else a parked request would end the mount
+			u, err = c.prepareRing(h, b)
+		}
+		if err == nil {
 			c.log.Info("fuse: requests come over io_uring", "dir", c.dir)
 		} else if c.transport == AutoTransport {
 			c.log.Info("fuse: requests come over /dev/fuse, not io_uring", "dir", c.dir, "because", err)
@@ -340,6 +335,10 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 			return nil, c.fail(fmt.Errorf("mount %s: no requests over io_uring: %w", c.dir, err))
 		}
 	}
+	for _, l := range limits {
+		c.log.Info("fuse: a time limit of this host does not apply to the mount, whose requests may wait for hours", "dir", c.dir, "limit", l.file.Name())
+	}
+	liftTimeLimits(limits)
 	if done = c.write(c.fd, b, n); done && u != nil {
 		u.close()
 	}
@@ -348,7 +347,7 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 
 func (c *Conn) stop() { c.ended.Store(true) }
 
-// Ended reports whether the connection is over: nobody waits for replies any
+// Ended reports whether the connection has ended: no thread waits for replies any
 // more.
 func (c *Conn) Ended() bool { return c.ended.Load() }
 
@@ -368,6 +367,18 @@ func (c *Conn) fail(err error) bool {
 // requests at once; with lazy it only detaches it from the tree.
 func (c *Conn) Unmount(force, lazy bool) error { return Unmount(c.dir, force, lazy) }
 
+// TryUnmount unmounts the file system unless something on it is open, or another mount lies on the
+// directory, which is EBUSY. It tries once. EINVAL says that nothing is mounted there.
+func (c *Conn) TryUnmount() error {
+	if id, err := MountID(c.dir); err == nil && c.id != 0 && id != c.id && IsMounted(c.dir) {
+		return fmt.Errorf("unmount %s: %w: %w", c.dir, errOtherMount, unix.EBUSY)
+	}
+	if err := unix.Unmount(c.dir, unix.UMOUNT_NOFOLLOW); err != nil {
+		return fmt.Errorf("unmount %s: %w", c.dir, err)
+	}
+	return nil
+}
+
 // Abort ends the connection; see the function of that name. Where the kernel does
 // not number mounts it unmounts, too.
 func (c *Conn) Abort() error {
@@ -377,8 +388,15 @@ func (c *Conn) Abort() error {
 	return Abort(c.dir, c.id)
 }
 
+// Minor is the minor version of the kernel's FUSE protocol, 0 before the first request. It says what the
+// kernel understands: Linux 6.1 has 37, 6.18 has 45.
+func (c *Conn) Minor() uint32 { return c.minor.Load() }
+
 // MountID is the number of the mount, 0 where the kernel has none.
 func (c *Conn) MountID() uint64 { return c.id }
+
+// Dev is the number, MAJOR:MINOR, of the device that stat shows for the files of the mount.
+func (c *Conn) Dev() string { return c.dev }
 
 // Unmount unmounts whatever is mounted on dir.
 func Unmount(dir string, force, lazy bool) error {
@@ -400,5 +418,5 @@ func Unmount(dir string, force, lazy bool) error {
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
-	return fmt.Errorf("unmount %s: %w (something on it is open, or somebody's working directory)", dir, unix.EBUSY)
+	return fmt.Errorf("unmount %s: %w (a file on it is open, or a process has its working directory there)", dir, unix.EBUSY)
 }

@@ -27,6 +27,7 @@ type oneFile struct {
 	aligned bool
 	block   chan struct{} // if not nil a READ waits until it is closed, or for an interrupt
 	waiting chan struct{} // gets a value when a READ starts to wait
+	pause   time.Duration // of each READ
 	deaf    bool          // interrupts do not end a READ: Go's runtime sends signals to its threads
 }
 
@@ -78,6 +79,7 @@ func (o *oneFile) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fus
 			return nil, fuse.EINTR
 		}
 	}
+	time.Sleep(o.pause)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.aligned = o.aligned && pageAligned(buf)

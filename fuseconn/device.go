@@ -4,6 +4,7 @@ package fuseconn
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,21 +24,19 @@ func (c *Conn) start(h Handler) {
 // connection ends or there are enough idle loops.
 func (c *Conn) loop(h Handler) {
 	defer c.loops.Done()
-	fd, cloned := c.clone()
-	if cloned {
-		defer unix.Close(fd)
-	}
+	d := c.clone()
+	defer d.release()
 	b := newBuffers(c.memory)
 	defer b.free(c.memory)
 	a := c.enter(nil)
 	defer c.leave(a)
 	for {
-		n, done := c.read(fd, b)
+		in, done := c.readNoted(d.fd, b, a)
 		if !done {
 			if c.idle.Add(-1) < 1 {
 				c.start(h)
 			}
-			done = c.handle(fd, n, h, b, a)
+			done = d.handle(in, h, b, a)
 		}
 		if done {
 			c.stop()
@@ -50,29 +49,64 @@ func (c *Conn) loop(h Handler) {
 	}
 }
 
+// descriptor is an open /dev/fuse. The kernel takes a reply only through the one that the request came through.
+type descriptor struct {
+	c      *Conn
+	fd     int
+	shared bool // it is the mount's own
+	uses   atomic.Int32
+}
+
+func (d *descriptor) hold() { d.uses.Add(1) }
+
+func (d *descriptor) release() {
+	if d.uses.Add(-1) == 0 && !d.shared {
+		unix.Close(d.fd)
+	}
+}
+
 // clone opens another descriptor of the connection, so that loops do not
 // contend for one queue. Where that fails the loop shares the first.
-func (c *Conn) clone() (fd int, cloned bool) {
+func (c *Conn) clone() *descriptor {
+	d := &descriptor{c: c}
+	d.hold()
+	fd, err := c.openClone()
+	if err != nil {
+		d.fd, d.shared = c.fd, true
+		return d
+	}
+	d.fd = fd
+	return d
+}
+
+func (c *Conn) openClone() (fd int, err error) {
 	const fuseDevIocClone = 0x8004e500
 	n, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return c.fd, false
+		return -1, err
 	}
 	if err := unix.IoctlSetPointerInt(n, fuseDevIocClone, c.fd); err != nil {
 		unix.Close(n)
-		return c.fd, false
+		return -1, err
 	}
-	return n, true
+	return n, nil
 }
 
-// handle handles the request of n bytes that was read last and writes the
+// handle handles the request that was read last and writes the
 // reply. It reports whether the connection has ended.
-func (c *Conn) handle(fd, n int, h Handler, b *buffers, a *activity) (done bool) {
-	in := b.request(n)
-	a.begin(in[0])
-	n, _ = h.HandleRequest(in, b.outs[:])
-	then := follow(h, a.end())
-	done = n != 0 && c.write(fd, b, n)
+func (d *descriptor) handle(in [][]byte, h Handler, b *buffers, a *activity) (done bool) {
+	if d.c.isToken(in[0]) || d.c.interrupts(in[0]) {
+		a.end()
+		return false
+	}
+	n, _ := h.HandleRequest(in, b.outs[:])
+	unique := a.end()
+	if wait := deferred(h, unique); wait != nil {
+		d.suspend(in, h, a, unique, wait)
+		return false
+	}
+	then := follow(h, unique)
+	done = n != 0 && d.c.write(d.fd, b, n)
 	if then != nil {
 		then.Replied()
 	}

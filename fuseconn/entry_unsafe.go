@@ -34,16 +34,21 @@ const (
 	ringCommit   = 2 // takes a reply, and waits for the next request
 )
 
-// sideSize is room for any request but a WRITE: the longest sets an extended
-// attribute of 64 KiB.
-const sideSize = 128 << 10
+const (
+	// shortSize is room for the header, and behind it for a copy of almost every request: thousands of entries may wait with theirs.
+	shortSize = 512
+	// sideSize is room for any request but a WRITE: the longest sets an extended
+	// attribute of 64 KiB.
+	sideSize = 128 << 10
+)
 
 // entry is a place for one request and its reply that the kernel knows. The
 // two share the payload, so all of a request but the data of a WRITE is copied
 // aside before it is handled.
 type entry struct {
 	queue   *queue
-	shared  []byte // a page with the header, then room for copies
+	short   []byte // shortSize
+	side    []byte // sideSize, for requests that are longer; nil: none has come yet
 	header  *ringHeader
 	payload memory
 	iov     [2]unix.Iovec // for ringRegister
@@ -51,17 +56,20 @@ type entry struct {
 	next    iouring.Command // has the kernel fill the entry
 	then    Replied         // is told of next, if not nil
 	follow  token           // to be sent after next, if any
-	full    bool            // there is a request that nobody looked at yet
+	full    bool            // there is a request to handle
 	passing bool            // to be parked soon
+
+	transfer Transfer // of the request, if it has begun as one
+	data     []byte   // of the transfer, in payload
 
 	ins  [2][]byte
 	outs [2][]byte
 }
 
 func newEntry(q *queue, payload memory) *entry {
-	e := &entry{queue: q, payload: payload, shared: mapped(page + sideSize)}
-	e.header = (*ringHeader)(unsafe.Pointer(&e.shared[0]))
-	e.iov[0].Base, e.iov[1].Base = &e.shared[0], &payload.b[0]
+	e := &entry{queue: q, payload: payload, short: q.u.headers.take()}
+	e.header = (*ringHeader)(unsafe.Pointer(&e.short[0]))
+	e.iov[0].Base, e.iov[1].Base = &e.short[0], &payload.b[0]
 	e.iov[0].SetLen(int(unsafe.Sizeof(ringHeader{})))
 	e.iov[1].SetLen(len(payload.b))
 	e.outs = [2][]byte{e.header.io[:outHeaderSize], payload.b}
@@ -70,17 +78,8 @@ func newEntry(q *queue, payload memory) *entry {
 }
 
 func (e *entry) free(a *arena) {
-	_ = unix.Munmap(e.shared) // refuses memory that is not mapped
+	_ = unix.Munmap(e.side) // refuses memory that is not mapped
 	a.giveBack(e.payload)
-}
-
-// spares is how many entries of the queue may be idle before this one is parked.
-// One with memory that devices are prepared for stays longer.
-func (e *entry) spares() int32 {
-	if e.payload.given {
-		return 4
-	}
-	return 2
 }
 
 func (e *entry) opcode() uint32 { return binary.LittleEndian.Uint32(e.header.io[4:]) }
@@ -95,15 +94,29 @@ func (e *entry) request() [][]byte {
 	if data > len(e.payload.b) || op < 0 || op > len(e.header.op) {
 		return nil
 	}
-	side := e.shared[page:]
+	side := e.short[unsafe.Sizeof(ringHeader{}):]
+	if inHeaderSize+op > len(side) || e.opcode() != opWrite && n > len(side) {
+		if e.side == nil {
+			e.side = mapped(sideSize)
+		}
+		side = e.side
+	}
 	copy(side, e.header.io[:inHeaderSize])
 	copy(side[inHeaderSize:], e.header.op[:op])
 	if e.opcode() == opWrite {
 		e.ins = [2][]byte{side[:inHeaderSize+op], e.payload.b[:data]}
-		return e.ins[:]
+	} else {
+		e.ins = [2][]byte{append(side[:inHeaderSize+op], e.payload.b[:data]...)}
 	}
-	e.ins[0] = append(side[:inHeaderSize+op], e.payload.b[:data]...)
-	return e.ins[:1]
+	return e.pieces()
+}
+
+// pieces is the request as [entry.request] has put it aside.
+func (e *entry) pieces() [][]byte {
+	if e.ins[1] == nil {
+		return e.ins[:1]
+	}
+	return e.ins[:]
 }
 
 // reply makes the first n bytes of outs the reply.

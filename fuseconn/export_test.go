@@ -8,5 +8,14 @@ func SetMaxThreads(n int32) (old int32) {
 	return old
 }
 
+// SetOwnPagesMinor changes which kernels wait for pages by themselves.
+func SetOwnPagesMinor(n uint32) (old uint32) {
+	old, ownPagesMinor = ownPagesMinor, n
+	return old
+}
+
 // Busy is how many requests are being handled.
 func (c *Conn) Busy() int { return len(c.busy()) }
+
+// Started is how many workers have been started for requests over io_uring.
+func (c *Conn) Started() uint64 { return c.started.Load() }

@@ -4,6 +4,7 @@ package fuseconn
 
 import (
 	"runtime"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -58,6 +59,37 @@ func (a *arena) giveBack(m memory) {
 		return
 	}
 	_ = unix.Munmap(m.b) // refuses memory that is not mapped
+}
+
+// slabSize is how much of a slab is mapped at once.
+const slabSize = 64 << 10
+
+// slab hands out pieces of shortSize bytes.
+type slab struct {
+	mu   sync.Mutex
+	all  [][]byte // +checklocks:mu
+	left []byte   // +checklocks:mu; of the last one
+}
+
+func (s *slab) take() (piece []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.left) == 0 {
+		s.left = mapped(slabSize)
+		s.all = append(s.all, s.left)
+	}
+	piece, s.left = s.left[:shortSize:shortSize], s.left[shortSize:]
+	return piece
+}
+
+// free gives all pieces back.
+func (s *slab) free() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, m := range s.all {
+		_ = unix.Munmap(m)
+	}
+	s.all, s.left = nil, nil
 }
 
 func mapped(n int) []byte {

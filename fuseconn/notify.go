@@ -5,6 +5,7 @@ package fuseconn
 import (
 	"encoding/binary"
 	"fmt"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -77,17 +78,40 @@ func (c *Conn) Prune(nodes []uint64) error {
 	return c.notifyError(notifyPrune, c.notify(notifyPrune, b))
 }
 
+// fdGate keeps notifications away from a descriptor that is closed, whose number may belong to another
+// file by then: while a mount ends, other mounts still take its locks away.
+type fdGate struct {
+	mu     sync.RWMutex // held while the descriptor is used; a notification may wait in the kernel until the connection ends
+	closed bool         // +checklocks:mu
+}
+
+func (g *fdGate) close(fd int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.closed = true
+	unix.Close(fd)
+}
+
+// send writes a message to the descriptor. ENODEV is what the kernel says of a connection that has ended.
+func (g *fdGate) send(fd int, msg [][]byte) error {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	if g.closed {
+		return unix.ENODEV
+	}
+	for {
+		if _, err := unix.Writev(fd, msg); err != unix.EINTR {
+			return err
+		}
+	}
+}
+
 // notify sends one notification. The error is a bare errno.
 func (c *Conn) notify(code int32, body []byte) error {
 	msg := make([]byte, outHeaderSize, outHeaderSize+len(body))
 	binary.LittleEndian.PutUint32(msg[0:], uint32(outHeaderSize+len(body)))
 	binary.LittleEndian.PutUint32(msg[4:], uint32(code))
-	msg = append(msg, body...)
-	for {
-		if _, err := unix.Write(c.fd, msg); err != unix.EINTR {
-			return err
-		}
-	}
+	return c.fdOpen.send(c.fd, [][]byte{append(msg, body...)})
 }
 
 func (c *Conn) notifyError(code int32, err error) error {

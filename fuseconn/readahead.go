@@ -24,24 +24,41 @@ func (c *Conn) setReadAhead() {
 	}
 }
 
+// MountDev is the number, MAJOR:MINOR, of the file system that is mounted on dir, a path
+// without symbolic links, or "" if nothing is. It is the same in all mount namespaces.
+func MountDev(dir string) string {
+	dev, _ := deviceOf(dir)
+	return dev
+}
+
 // deviceOf is the number, MAJOR:MINOR, of what was last mounted on a directory
 // whose path has no symbolic links.
 func deviceOf(dir string) (dev string, err error) {
-	b, err := os.ReadFile("/proc/self/mountinfo")
+	f, err := mountInfo(dir)
 	if err != nil {
 		return "", err
 	}
+	return f[2], nil
+}
+
+// mountInfo is the line of /proc/self/mountinfo for what was last mounted on a directory
+// whose path has no symbolic links.
+func mountInfo(dir string) (fields []string, err error) {
+	b, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		return nil, err
+	}
 	esc := escaped(dir)
 	for line := range strings.Lines(string(b)) {
-		// 36 35 98:0 /mnt1 /mnt2 rw,noatime ...
-		if f := strings.Fields(line); len(f) > 4 && f[4] == esc {
-			dev = f[2]
+		// 36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 - ext3 /dev/root rw,errors=continue
+		if f := strings.Fields(line); len(f) > 8 && f[4] == esc {
+			fields = f
 		}
 	}
-	if dev == "" {
-		return "", fmt.Errorf("%s is no mount point: %w", dir, os.ErrNotExist)
+	if fields == nil {
+		return nil, fmt.Errorf("%s is no mount point: %w", dir, os.ErrNotExist)
 	}
-	return dev, nil
+	return fields, nil
 }
 
 // escaped is a path as the kernel's tables of mounts show it.

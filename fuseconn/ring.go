@@ -27,28 +27,38 @@ import (
 // sure that something is answered.
 //
 //	idle --request--> handled --reply--> idle
-//	  \--token--> answered at once, or parked if there are enough others
+//	  \--token--> answered at once, or parked if the queue has not needed it for a second
 //	parked --answer--> idle
 type uring struct {
 	c       *Conn
 	h       Handler
 	queues  []queue
 	memory  *arena
+	headers slab
 	anchor  anchor
 	cpus    unix.CPUSet  // where threads of this process may run
 	threads atomic.Int32 // workers
+	single  ringPool     // rings of workers, for one entry
+	batches ringPool     // rings for up to returnBatch entries
+
+	transfers Transferrer // h, if it is one
 }
 
 // queue is what belongs to one CPU.
 type queue struct {
 	u    *uring
 	cpu  int
-	idle atomic.Int32 // entries without a request, as far as anybody saw
+	idle atomic.Int32 // entries without a request, as last seen by a worker
+	low  atomic.Int32 // the fewest that were idle since the last call of trim, about
 	_    [64]byte     // CPUs share no cache line
 
 	mu     sync.Mutex
-	parked []*entry // each holds a token; guarded by mu
-	given  int      // entries with given memory; guarded by mu
+	parked []*entry // +checklocks:mu; each holds a token
+	given  int      // +checklocks:mu; entries with given memory
+
+	answered []*entry // +checklocks:mu; of deferred requests, not given back yet
+
+	pipeline pipeline
 }
 
 // start has the kernel send requests over io_uring. It is called after the
@@ -60,11 +70,15 @@ func (u *uring) start() {
 
 func (u *uring) close() {
 	u.anchor.close()
+	u.single.close()
+	u.batches.close()
 	for i := range u.queues {
+		u.queues[i].pipeline.close()
 		for _, e := range u.queues[i].parked {
 			e.free(u.memory)
 		}
 	}
+	u.headers.free()
 }
 
 // openRing makes a ring, however long that takes.
@@ -81,7 +95,38 @@ func (u *uring) openRing(entries int) *iouring.Commands {
 	}
 }
 
-// idleLoop waits for the first request of each queue, so that CPUs where nobody
+// ringPool keeps rings that are not in use.
+type ringPool struct {
+	u       *uring
+	entries int
+	idle    chan *iouring.Commands
+}
+
+func (p *ringPool) take() *iouring.Commands {
+	select {
+	case r := <-p.idle:
+		return r
+	default:
+		return p.u.openRing(p.entries)
+	}
+}
+
+// give takes a ring back that has no operation under way.
+func (p *ringPool) give(r *iouring.Commands) {
+	select {
+	case p.idle <- r:
+	default:
+		r.Close()
+	}
+}
+
+func (p *ringPool) close() {
+	for len(p.idle) > 0 {
+		(<-p.idle).Close()
+	}
+}
+
+// idleLoop waits for the first request of each queue, so that CPUs on which no program
 // uses the file system cost no thread.
 func (u *uring) idleLoop() {
 	runtime.LockOSThread()
@@ -104,30 +149,38 @@ func (u *uring) idleLoop() {
 			e.free(u.memory)
 			continue
 		}
-		e.full = true
-		u.c.loops.Go(func() { e.queue.work(e) })
+		e.startWorker()
 	}
 }
 
 // result waits for the next result. Every error means that the connection has
 // ended.
 func (u *uring) result(ring *iouring.Commands) (id uint64, errno unix.Errno) {
-	for {
-		id, errno, ok := ring.Result()
-		switch {
-		case !ok:
-			if ring.Enter(1) != nil {
-				time.Sleep(time.Millisecond) // the kernel lacks memory
-			}
-			continue
-		case errno == 0:
-			return id, 0
-		case errno != unix.ENOTCONN && errno != unix.ECONNABORTED:
-			u.c.fail(fmt.Errorf("fuse: requests of %s over io_uring: %w", u.c.dir, errno))
-			u.c.loops.Go(func() { _ = u.c.Unmount(true, true) }) // it needs this thread to go on
-		}
-		u.c.stop()
-		return id, errno
+	id, res := ring.Wait()
+	if res < 0 {
+		errno = unix.Errno(-res)
+		u.ended(errno)
+	}
+	return id, errno
+}
+
+// ended handles the error of a command.
+func (u *uring) ended(errno unix.Errno) {
+	if errno != unix.ENOTCONN && errno != unix.ECONNABORTED {
+		u.c.fail(fmt.Errorf("fuse: requests of %s over io_uring: %w", u.c.dir, errno))
+		u.c.loops.Go(func() { _ = u.c.Unmount(true, true) }) // it needs this thread to go on
+	}
+	u.c.stop()
+}
+
+// take counts an entry that has got a request, and keeps another one idle.
+func (q *queue) take() {
+	idle := q.idle.Add(-1)
+	if idle < 1 {
+		q.grow()
+	}
+	if idle < q.low.Load() { // a lost update only delays trim
+		q.low.Store(idle)
 	}
 }
 
@@ -138,6 +191,40 @@ func (q *queue) grow() {
 	}
 	q.idle.Add(1)
 	q.u.c.loops.Go(func() { q.work(q.spare()) })
+}
+
+const (
+	trimTime     = time.Second
+	spareEntries = 4 // idle ones that a queue keeps
+)
+
+// trimLoop parks entries that their queues have not needed for some time. How many requests are under way
+// changes all the time, and each change of the entries costs a thread, a ring and two tokens.
+func (u *uring) trimLoop(ended <-chan struct{}) {
+	tick := time.NewTicker(trimTime)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ended:
+			return
+		case <-tick.C:
+			for i := range u.queues {
+				u.queues[i].trim()
+			}
+		}
+	}
+}
+
+// trim parks entries that have been idle since the last call.
+func (q *queue) trim() {
+	surplus := q.low.Swap(q.idle.Load()) - spareEntries
+	if surplus <= 0 {
+		return
+	}
+	defer q.here()()
+	for range surplus {
+		q.send(retireToken)
+	}
 }
 
 // spare is an entry that is not in use, with given memory if the queue may have
@@ -196,8 +283,8 @@ func (q *queue) here() (back func()) {
 	}
 }
 
-// send sends a token to the queue. The caller is on its CPU. What is lost is
-// repeated by watchLoop.
+// send sends a token to the queue. The caller is on its CPU. watchLoop
+// repeats lost tokens.
 func (q *queue) send(kind token) {
 	if q.u.anchor.held.Load() {
 		_ = q.u.anchor.send(kind)

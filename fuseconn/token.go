@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// token is a request that we have the kernel send to ourselves, on the queue of
-// the CPU where we ask: the answer to a notification that retrieves nothing from
-// the page cache. Nobody waits for its reply. It is known by its identity,
+// token is a request that the kernel sends to this process on demand, on the queue of
+// the CPU that asks: the response to a notification that retrieves nothing from
+// the page cache. No thread waits for its reply. It is known by its identity,
 // which says what it is for; the kernel's own identities count up from 2.
 type token uint64
 
@@ -27,8 +27,8 @@ const (
 
 // The kernel retrieves only from regular files that it has in memory. The anchor
 // is a file that is in no directory and that the handler does not know. A mark
-// of fanotify keeps it in memory; unlike an open file it keeps nobody from
-// unmounting.
+// of fanotify keeps it in memory; unlike an open file it does not prevent
+// an unmount.
 const (
 	anchorNode = ^uint64(1)
 	anchorName = ".fuseconn-anchor-" // and a number
@@ -58,7 +58,7 @@ func (a *anchor) close() { _ = unix.Close(a.marks) }
 // token too. Each call has another name, or it would wait for an earlier one.
 //
 // A process that is killed while it waits for itself in the kernel does not end
-// before somebody unmounts by force. So the handler is asked first for what the
+// before a forced unmount. So the handler is asked first for what the
 // kernel will ask: whatever there is to wait for is waited for here.
 func (a *anchor) hold(h Handler) {
 	n := a.count.Add(1)
@@ -80,7 +80,7 @@ func (a *anchor) hold(h Handler) {
 	if err == nil {
 		a.held.Store(true)
 	} else if !a.held.Load() && !a.c.ended.Load() && IsMounted(a.c.dir) {
-		a.c.log.Warn("fuse: a request may wait for others", "dir", a.c.dir, "err", err)
+		a.c.log.Warn("fuse: a request may wait for earlier ones of its CPU", "dir", a.c.dir, "err", err)
 	}
 }
 

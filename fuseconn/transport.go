@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -59,14 +58,8 @@ func makeOffer() (o offer) {
 	if err != nil {
 		return o
 	}
-	for range 100 {
-		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
-			break
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
 	value := make([]byte, 1)
-	if err == nil {
+	if err = lockFile(f); err == nil {
 		_, err = f.ReadAt(value, 0)
 	}
 	if err == nil && value[0] == 'N' {
@@ -87,7 +80,7 @@ func (o *offer) withdraw() {
 }
 
 // trustedMinor is the protocol's minor version, that of Linux 6.18, from which a
-// kernel's io_uring is used though nobody switched it on.
+// kernel's io_uring is used even if the administrator has not enabled it.
 const trustedMinor = 45
 
 // prepareRing tries everything that io_uring needs, then asks for it in the reply
@@ -100,12 +93,10 @@ func (c *Conn) prepareRing(h Handler, b *buffers) (*uring, error) {
 	if minor < trustedMinor && c.offer.file != nil && c.transport != RingTransport {
 		return nil, errors.New("before Linux 6.18 it must be switched on: enable_uring of the module fuse")
 	}
-	for _, name := range []string{"default", "max"} {
-		if v, err := os.ReadFile("/proc/sys/fs/fuse/" + name + "_request_timeout"); err == nil && string(v) != "0\n" {
-			return nil, fmt.Errorf("fs.fuse.%s_request_timeout must be 0", name) // a parked request takes for ever
-		}
-	}
 	u := &uring{c: c, h: h}
+	u.transfers, _ = h.(Transferrer)
+	u.single = ringPool{u, 1, make(chan *iouring.Commands, 16)}
+	u.batches = ringPool{u, returnBatch, make(chan *iouring.Commands, 4)}
 	if err := u.findCPUs(); err != nil {
 		return nil, err
 	}

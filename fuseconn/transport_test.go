@@ -116,6 +116,39 @@ func testBlockedRequestsOfOneCPU(t *testing.T, over fuseconn.Transport) {
 	}
 }
 
+// Readers whose number is constant need no new workers, although that of their requests under way changes all the time.
+func TestSteadyLoadStartsNoWorkers(t *testing.T) {
+	overBoth(t, func(t *testing.T, over fuseconn.Transport) {
+		const readers, rounds = 16, 500
+		fs := &oneFile{data: make([]byte, 4096), pause: 100 * time.Microsecond}
+		dir, c, served := mount(t, fs, over)
+		var wg sync.WaitGroup
+		for range readers {
+			wg.Go(func() {
+				fd, err := unix.Open(filepath.Join(dir, "f"), unix.O_RDONLY, 0) // os.Open would have the runtime poll our own mount
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				defer unix.Close(fd)
+				buf := make([]byte, 4096)
+				for range rounds {
+					if _, err := unix.Pread(fd, buf, 0); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		wg.Wait()
+		// A queue has a worker for each request and an idle one; the first one is replaced. The scheduler may move the readers to other CPUs.
+		if n, most := c.Started(), uint64(2*runtime.NumCPU()*(readers+2)); n > most {
+			t.Errorf("%d reads started %d workers, expected at most %d", readers*rounds, n, most)
+		}
+		unmount(t, c, served, false)
+	})
+}
+
 // A process whose request waits for ever ends when it is killed, at whatever
 // moment, and so does the request.
 func TestKilledProcess(t *testing.T) { overBoth(t, testKilledProcess) }
@@ -212,7 +245,7 @@ func testInputAndOutput(t *testing.T, over fuseconn.Transport) {
 	unmount(t, c, served, false)
 }
 
-// A server that is killed leaves nobody waiting.
+// No thread keeps waiting for a server that was killed.
 func TestKilledServer(t *testing.T) { overBoth(t, testKilledServer) }
 
 func testKilledServer(t *testing.T, over fuseconn.Transport) {

@@ -21,14 +21,29 @@ const (
 type activity struct {
 	unique atomic.Uint64 // of the request that is being handled, 0 if none
 	thread atomic.Uint32 // that made it, 0 if this process can't see it
+	page   atomic.Uint64 // the node of which it writes a page back, 0 if it does not
 	queue  *queue        // nil: /dev/fuse
+	wait   Wait          // of a deferred request, else nil
 	seen   uint64        // unique when watchLoop last looked
+	looks  int           // how often it has seen that
+}
+
+// isDue counts a look at the request unique and reports whether its thread is to be inspected. An interrupt is only lost while
+// the request is on its way, so after some looks they become rare: thousands of programs may wait for released data.
+func (a *activity) isDue(unique uint64) bool {
+	if unique == 0 || unique != a.seen {
+		a.seen, a.looks = unique, 0
+		return false
+	}
+	a.looks++
+	return a.looks <= 2 || a.looks%64 == 0
 }
 
 // begin says that the request whose first bytes are in is being handled.
 func (a *activity) begin(in []byte) {
 	if len(in) >= inHeaderSize {
 		a.thread.Store(binary.LittleEndian.Uint32(in[32:]))
+		a.page.Store(pageWrite(in))
 		a.unique.Store(binary.LittleEndian.Uint64(in[8:]))
 	}
 }
@@ -58,9 +73,9 @@ func (c *Conn) Loops() int {
 	return len(c.active)
 }
 
-// watchLoop interrupts requests that nobody waits for any more: all once the
-// connection has ended, again and again, since a request may just be starting;
-// and before that those whose interrupt was lost.
+// watchLoop interrupts requests that no thread waits for any more. Before the connection ends, these are
+// requests whose interrupt was lost. Afterwards it interrupts all of them, repeatedly, since a
+// request may just be starting.
 func (c *Conn) watchLoop(h Handler, ended <-chan struct{}) {
 	tick := time.NewTicker(watchTime)
 	defer tick.Stop()
@@ -77,12 +92,14 @@ func (c *Conn) watchLoop(h Handler, ended <-chan struct{}) {
 			uniques = c.inspect()
 		}
 		for _, u := range uniques {
-			h.HandleRequest([][]byte{interrupt(u)}, [][]byte{make([]byte, page)})
+			if !c.interrupt(u) {
+				h.HandleRequest([][]byte{interrupt(u)}, [][]byte{make([]byte, page)})
+			}
 		}
 	}
 }
 
-// busy returns the requests that are being handled.
+// busy returns the requests that are being handled or wait.
 func (c *Conn) busy() (uniques []uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,6 +108,9 @@ func (c *Conn) busy() (uniques []uint64) {
 			uniques = append(uniques, u)
 		}
 	}
+	for u := range c.waiting {
+		uniques = append(uniques, u)
+	}
 	return uniques
 }
 
@@ -98,7 +118,7 @@ func (c *Conn) busy() (uniques []uint64) {
 // kernel tells of an interrupt only once, perhaps before the request has arrived
 // here, and over io_uring not at all if it comes while the request is on its way:
 // so those whose thread has a signal to deal with are returned. Queues of io_uring
-// get a token, in case that others wait behind these.
+// get a token, in case other requests wait behind these.
 func (c *Conn) inspect() (uniques []uint64) {
 	type long struct {
 		unique uint64
@@ -106,17 +126,22 @@ func (c *Conn) inspect() (uniques []uint64) {
 	}
 	var all []long
 	queues := map[*queue]bool{}
-	c.mu.Lock()
-	for a := range c.active {
+	look := func(a *activity) {
 		u := a.unique.Load()
-		if u != 0 && u == a.seen {
+		if a.isDue(u) {
 			all = append(all, long{u, a.thread.Load()})
-			if a.queue != nil && !queues[a.queue] { // its worker is there, so loops does not end now
+			if a.queue != nil && !queues[a.queue] { // it counts as a loop, so loops does not end now
 				queues[a.queue] = true
 				c.loops.Go(func() { a.queue.sendFromAnywhere(wakeToken) })
 			}
 		}
-		a.seen = u
+	}
+	c.mu.Lock()
+	for a := range c.active {
+		look(a)
+	}
+	for _, a := range c.waiting {
+		look(a)
 	}
 	c.mu.Unlock()
 	for _, l := range all {

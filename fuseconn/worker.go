@@ -14,7 +14,7 @@ import (
 // handler waits. Go allows a process 10000 threads. Tests change it.
 var maxThreads int32 = 1000
 
-// worker serves one entry until the connection ends or the entry is parked.
+// worker serves one entry until the connection ends, or the entry is parked or moves to the pipeline.
 type worker struct {
 	q    *queue
 	e    *entry
@@ -23,21 +23,34 @@ type worker struct {
 	free bool // without a thread of its own, on any CPU
 }
 
+// startWorker starts the worker of an entry that has a request.
+func (e *entry) startWorker() {
+	e.full = true
+	e.queue.u.c.loops.Go(func() { e.queue.work(e) })
+}
+
 func (q *queue) work(e *entry) {
+	q.u.c.started.Add(1)
 	w := worker{q: q, e: e, free: q.u.threads.Add(1) > maxThreads}
 	defer q.u.threads.Add(-1)
 	if !w.free {
 		defer q.here()()
 	}
-	w.ring = q.u.openRing(1)
-	defer w.ring.Close()
+	w.ring = q.u.single.take()
+	defer q.u.single.give(w.ring)
 	w.a = q.u.c.enter(q)
 	defer q.u.c.leave(w.a)
 	for e.full || w.fetch() {
 		e.full = false
 		switch id := token(e.unique()); {
 		case id&(wakeToken|retireToken) == 0:
-			w.handle()
+			if w.joinPipeline() {
+				return
+			}
+			if wait := w.handle(); wait != nil {
+				e.suspend(w.a, uint64(id), wait)
+				return
+			}
 		case id&retireToken != 0 && q.park(e):
 			return
 		default:
@@ -71,24 +84,52 @@ func (w *worker) fetch() bool {
 	return errno == 0
 }
 
-// handle handles one request and prepares the reply.
-func (w *worker) handle() {
+// handle handles one request and prepares the reply, or returns the wait of one that is deferred.
+func (w *worker) handle() Wait {
 	q, e := w.q, w.e
-	if q.idle.Add(-1) < 1 {
-		q.grow()
-	}
-	if !q.u.anchor.answer(e) {
-		unique := e.unique()
-		w.a.begin(e.header.io[:])
-		n, _ := q.u.h.HandleRequest(e.request(), e.outs[:])
-		e.then = follow(q.u.h, w.a.end())
-		if n >= outHeaderSize {
-			e.reply(n)
-		} else {
-			e.replyError(unique, unix.EIO)
+	q.take()
+	if !e.finishTransfer(w.a) && !q.u.anchor.answer(e) {
+		if wait := e.handle(w.a, e.request()); wait != nil {
+			return wait
 		}
 	}
-	if q.idle.Add(1) > e.spares() || e.passing || w.free {
+	q.idle.Add(1)
+	if e.passing || w.free {
 		e.follow = retireToken
 	}
+	return nil
+}
+
+// finishTransfer ends a transfer that the pipeline could not, and reports whether the request has its reply.
+func (e *entry) finishTransfer(a *activity) bool {
+	t := e.transfer
+	if t == nil {
+		return false
+	}
+	e.transfer = nil
+	a.begin(e.header.io[:])
+	defer a.end()
+	if !t.Finish() {
+		return false
+	}
+	e.replyTransfer()
+	return true
+}
+
+// handle hands the entry's request to the handler, and makes its reply unless it is deferred.
+func (e *entry) handle(a *activity, in [][]byte) Wait {
+	h, unique := e.queue.u.h, e.unique()
+	a.begin(e.header.io[:])
+	n, _ := h.HandleRequest(in, e.outs[:])
+	a.end()
+	if wait := deferred(h, unique); wait != nil {
+		return wait
+	}
+	e.then = follow(h, unique)
+	if n >= outHeaderSize {
+		e.reply(n)
+	} else {
+		e.replyError(unique, unix.EIO)
+	}
+	return nil
 }

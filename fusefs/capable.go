@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/procfs"
 	"scoutfs/volume"
 )
 
@@ -23,30 +24,41 @@ func capable(c *volume.Caller, capability int) bool {
 
 // checkOwner refuses what only the owner of an inode may do. The kernel has checked that, but for
 // an open file by the owner that it knew, and another mount may have changed the owner since.
-// Whose capabilities cannot be looked up from here has passed the kernel's check only.
+// A caller whose capabilities cannot be looked up from here, or that may use an idmapped mount, has passed
+// the kernel's check only.
 func (f *FS) checkOwner(c *volume.Caller, ino format.Ino) error {
-	if c.UID == 0 {
+	if k := f.kernel; k != nil && !k.WasInvalidated(ino) {
+		return nil // the kernel knows the owner
+	}
+	identify(c)
+	if c.UID == 0 || c.UID == unknownID {
 		return nil
 	}
 	a, err := f.vol.Getattr(c, ino)
-	if err != nil || a.UID == c.UID || c.Has(volume.CapFowner) || c.Has(volume.CapChown) || !sameUserNamespace(procOf(c)) {
+	if err != nil || a.UID == c.UID || c.Has(volume.CapFowner) || c.Has(volume.CapChown) || !sameUserNamespace(procOf(c)) || f.idmapped(c) {
 		return err
 	}
 	return syscall.EPERM
 }
 
-// member reports whether the thread that asks has a supplementary group.
+// member reports whether the thread that asks has a group.
 func member(c *volume.Caller, gid uint32) bool {
-	return slices.Contains(strings.Fields(status(c, "Groups")), strconv.FormatUint(uint64(gid), 10))
+	identify(c)
+	return c.GID == gid || slices.Contains(strings.Fields(status(c, "Groups")), strconv.FormatUint(uint64(gid), 10))
 }
 
-// status is a line of the status of the thread that asks, or empty.
+// status is a line of the status of the thread that asks, or empty if it is of another user
+// namespace.
 func status(c *volume.Caller, name string) string {
-	dir := procOf(c)
-	if c.PID == 0 || !sameUserNamespace(dir) {
+	if c.PID == 0 || !sameUserNamespace(procOf(c)) {
 		return ""
 	}
-	b, err := os.ReadFile(dir + "/status")
+	return procStatus(c, name)
+}
+
+// procStatus is a line of the status of the thread that asks, or empty.
+func procStatus(c *volume.Caller, name string) string {
+	b, err := procfs.ReadFile(procOf(c) + "/status")
 	if err != nil {
 		return ""
 	}
@@ -55,7 +67,7 @@ func status(c *volume.Caller, name string) string {
 	return strings.TrimSpace(line)
 }
 
-func procOf(c *volume.Caller) string { return "/proc/" + strconv.Itoa(int(c.PID)) }
+func procOf(c *volume.Caller) string { return procfs.Dir(c.PID) }
 
 func sameUserNamespace(dir string) bool {
 	ours, err := os.Readlink("/proc/self/ns/user")

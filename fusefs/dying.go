@@ -10,21 +10,12 @@ import (
 	"scoutfs/volume"
 )
 
-// dying reports whether nobody will see the reply to an interrupted request:
-// its thread is being killed, or the connection is over. The kernel sends one
+// dying reports whether no program will get the reply to an interrupted request:
+// its thread is being killed, or the connection has ended. The kernel sends one
 // INTERRUPT for the first signal of any kind, and none when the thread is killed
 // later.
 func (f *FS) dying(c *volume.Caller) bool {
-	return f.opts.Kernel.ended() || c.PID == 0 || killed(int(c.PID))
-}
-
-// ended reports whether the connection is over.
-func (k *Kernel) ended() bool {
-	if k == nil {
-		return false
-	}
-	c := k.conn.Load()
-	return c != nil && c.Ended()
+	return f.kernel.HasEnded() || c.PID == 0 || killed(int(c.PID))
 }
 
 // killed reports whether a thread is gone or will never return to its program:

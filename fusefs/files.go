@@ -8,6 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
+	"scoutfs/kernelcache"
 	"scoutfs/volume"
 )
 
@@ -22,13 +23,13 @@ func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, n string, out *fu
 		a, err = f.existing(&c, dir, n)
 	}
 	if err == nil {
-		f.opened(&a, in.Flags, fresh, &out.OpenOut)
+		err = f.enteredAndOpened(&c, &a, in.Flags, fresh, &out.OpenOut)
 	}
 	return f.entry(&a, err, &out.EntryOut)
 }
 
-// existing finds a file that somebody else made after this kernel's lookup. If it is no
-// regular file the kernel has to open it in another way: ESTALE makes it look again.
+// existing finds a file that was created after this kernel's lookup. If it is not a
+// regular file, the kernel has to open it in another way: ESTALE makes it look up the name again.
 func (f *FS) existing(c *volume.Caller, dir format.Ino, n string) (volume.Attr, error) {
 	a, err := f.vol.Lookup(c, dir, n)
 	if err == nil && a.Mode&syscall.S_IFMT != syscall.S_IFREG {
@@ -44,23 +45,30 @@ func (f *FS) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.Create
 	c.Umask = in.Umask
 	a, err := f.vol.Tmpfile(&c, Ino(in.NodeId), in.Mode)
 	if err == nil {
-		f.opened(&a, in.Flags, true, &out.OpenOut)
+		err = f.enteredAndOpened(&c, &a, in.Flags, true, &out.OpenOut)
 	}
 	return f.entry(&a, err, &out.EntryOut)
 }
 
 // Open opens a file. Its pages stay cached: the cluster lock covers them.
 func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
-	a := volume.Attr{Ino: Ino(in.NodeId)}
+	a, c := volume.Attr{Ino: Ino(in.NodeId)}, f.caller(&in.InHeader, cancel)
 	if writable(in.Flags) {
-		c := f.caller(&in.InHeader, cancel)
 		var err error
 		if a, err = f.vol.Getattr(&c, a.Ino); err != nil {
 			return f.errno(err)
 		}
 	}
-	f.opened(&a, in.Flags, false, out)
-	return fuse.OK
+	return f.errno(f.opened(&c, &a, in.Flags, false, out))
+}
+
+// enteredAndOpened is opened for an inode to which the reply also gives the kernel a reference.
+func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
+	err := f.opened(c, a, flags, fresh, out)
+	if err != nil {
+		f.vol.Forget(a.Ino, 1)
+	}
+	return err
 }
 
 // opened describes a new handle to the kernel. The kernel chooses where an append
@@ -68,19 +76,24 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 // must not pass through its pages. After an O_DIRECT write that failed it even truncates
 // the file to that size, unless the handle says that nothing is cached; keepSize helps
 // if the write was asynchronous. Writes that wait for archived data must keep no page locked either.
-func (f *FS) opened(a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) {
+func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
 	flags &^= archived
 	if writable(flags) && a.OfflineBlocks > 0 {
 		flags |= archived
 	}
 	out.Fh = f.handle(flags)
 	out.OpenFlags = fuse.FOPEN_KEEP_CACHE
-	if bypass(flags) {
+	if bypass(flags) && (writable(flags) || f.kernel.MapsBypassing()) { // older kernels refuse to map such a file
 		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
 	}
-	if writable(flags) {
-		f.vol.OpenToWrite(a.Ino, fresh)
+	if writable(flags) && flags&syscall.O_DIRECT != 0 {
+		// The kernel still sends one after the other what appends or lies behind the end.
+		out.OpenFlags |= fuse.FOPEN_PARALLEL_DIRECT_WRITES
 	}
+	if writable(flags) {
+		return f.vol.OpenForWriting(c, a.Ino, fresh)
+	}
+	return nil
 }
 
 // bypass reports whether what goes through a handle that was opened with the flags bypasses the
@@ -101,10 +114,12 @@ func (f *FS) handle(flags uint32) uint64 { return uint64(f.vol.Opened())<<32 | u
 func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	if writable(uint32(in.Fh)) {
 		f.vol.CloseWritable(Ino(in.NodeId))
+		return
 	}
+	f.closedAfterReading(in.Fh, in.Flags, in.NodeId)
 }
 
-// Flush has nothing to do, since writes are never kept back. Its answer makes
+// Flush has nothing to do, since close promises no durability and cluster locks keep mounts coherent. Its answer makes
 // the kernel ask no more.
 func (f *FS) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.ENOSYS }
 
@@ -126,30 +141,28 @@ func (n filled) Readv([][]byte) (int, fuse.Status) { return int(n), fuse.OK }
 // Read reads a file's data straight into the reply.
 func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	c := f.caller(&in.InHeader, cancel)
-	c.Pages = in.ReadFlags&fuse.READ_LOCKOWNER == 0 // else the program gets the data at once
-	c.Sized = f.opts.Kernel != nil && c.Pages
-	c.Mapped = c.Pages && uint32(in.Fh)&(archived|syscall.O_RDWR) == archived|syscall.O_RDWR
-	ino, off := Ino(in.NodeId), int64(in.Offset)
-	if c.Sized {
-		a := &f.opts.Kernel.transfers
-		t := a.begin(transfer{ino: ino}, off, int64(len(buf)))
-		defer a.end(t)
-		c.Sleeper, c.Ahead = t, len(buf) > pageSize
+	c.Atime = f.atimeRule(in.Flags, false)
+	pages := in.ReadFlags&fuse.READ_LOCKOWNER == 0 // else the program gets the data directly
+	n, err := f.files.Read(&c, &kernelcache.Read{
+		Unique: in.Unique, Ino: Ino(in.NodeId), Off: int64(in.Offset), Pages: pages,
+		Writable: uint32(in.Fh)&syscall.O_ACCMODE == syscall.O_RDWR,
+		Mapped:   pages && uint32(in.Fh)&(archived|syscall.O_RDWR) == archived|syscall.O_RDWR,
+	}, buf)
+	if _, ok := err.(*volume.Deferred); ok {
+		return nil, fuse.EAGAIN
 	}
-	n, err := f.vol.Read(&c, ino, off, buf)
 	if err != nil {
 		return nil, f.errno(err)
 	}
-	f.follow(&in.InHeader, &c, ino)
 	return filled(n), fuse.OK
 }
 
 // Write writes a file's data.
 func (f *FS) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	c := f.caller(&in.InHeader, cancel)
-	c.Pages = in.WriteFlags&fuse.WRITE_CACHE != 0
+	pages := in.WriteFlags&fuse.WRITE_CACHE != 0
 	var flags uint32
-	if in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0 {
+	if in.Flags&syscall.O_APPEND != 0 && !pages {
 		flags |= volume.WriteAppend
 	}
 	if in.Flags&syscall.O_DSYNC != 0 {
@@ -159,80 +172,17 @@ func (f *FS) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (uint3
 	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 {
 		flags |= volume.WriteKillPriv
 	}
-	n, a, err := f.write(&c, in, data, flags)
-	if n < len(data) && (in.Flags&syscall.O_DIRECT != 0 || bypass(uint32(in.Fh))) {
-		f.keepSize(&c, Ino(in.NodeId))
+	if in.Flags&syscall.O_DIRECT != 0 && !pages {
+		flags |= volume.WriteDirect
 	}
+	n, err := f.files.Write(&c, &kernelcache.Write{
+		Ino: Ino(in.NodeId), Off: int64(in.Offset), Flags: flags, Pages: pages,
+		Bypass: bypass(uint32(in.Fh)), Direct: in.Flags&syscall.O_DIRECT != 0,
+	}, data)
 	if n == 0 {
 		return 0, f.errno(err)
 	}
-	if flags&volume.WriteAppend != 0 && a.Size-uint64(n) != in.Offset {
-		f.appendedElsewhere(a.Ino, uint32(in.Fh))
-	}
 	return uint32(n), fuse.OK
-}
-
-// write writes, and drops pages that the kernel may have read before the data was there.
-func (f *FS) write(c *volume.Caller, in *fuse.WriteIn, data []byte, flags uint32) (int, volume.Attr, error) {
-	ino, off := Ino(in.NodeId), int64(in.Offset)
-	k := f.opts.Kernel
-	if k == nil || c.Pages {
-		return f.vol.Write(c, ino, off, data, flags)
-	}
-	past := bypass(uint32(in.Fh))
-	t := k.transfers.begin(transfer{ino: ino, write: true, past: past, add: past && flags&volume.WriteAppend != 0}, off, int64(len(data)))
-	defer k.transfers.end(t)
-	c.Sleeper = t
-	if t.add {
-		f.awaitTurn(c, ino, off)
-	}
-	n, a, err := f.vol.Write(c, ino, off, data, flags)
-	if t.add && n > 0 {
-		k.transfers.appended(place{ino, off + int64(n)})
-	}
-	now, before := k.transfers.meanwhile(t)
-	switch {
-	case t.past && k.transfers.justRead(ino):
-		if t.add && n > 0 {
-			off = int64(a.Size) - int64(n)
-		}
-		now = span{off, off + int64(len(data))}
-	case before.to > 0:
-		k.tryInvalidate(ino, before)
-	}
-	if now.to > 0 {
-		k.invalidatePages(ino, now, nil)
-		k.settle(ino) // who has got such a page already goes by the size that is known then
-	}
-	return n, a, err
-}
-
-// keepSize tells the kernel how long a file is before it hears that a write past its pages failed:
-// if that was an asynchronous one behind the end, the kernel cuts the file to the size that it
-// knows, and what another mount has written since would be lost.
-func (f *FS) keepSize(c *volume.Caller, ino format.Ino) {
-	a, err := f.vol.Getattr(c, ino)
-	if f.opts.Kernel == nil || err != nil || a.Size == 0 {
-		return
-	}
-	last := make([]byte, 1)
-	if n, err := f.vol.Read(c, ino, int64(a.Size)-1, last); n == 1 && err == nil {
-		f.opts.Kernel.Grown(ino, a.Size, last)
-	}
-}
-
-// appendedElsewhere follows an append that did not go where the kernel thought: what
-// it has cached there, and of the last page, is wrong. If the write came through the
-// page cache, because O_APPEND was set on an open file, the kernel may hold a page
-// until it gets the reply.
-func (f *FS) appendedElsewhere(ino format.Ino, flags uint32) {
-	switch {
-	case f.opts.Kernel == nil:
-	case bypass(flags):
-		f.opts.Kernel.InvalidateInode(ino, true)
-	default:
-		go f.opts.Kernel.InvalidateInode(ino, true)
-	}
 }
 
 // killPriv takes set-user-id and set-group-id off a file whose space a caller without
@@ -246,8 +196,8 @@ func (f *FS) killPriv(c *volume.Caller, ino format.Ino) error {
 	if _, err := f.vol.Setattr(c, ino, &volume.SetAttr{Valid: volume.SetKillPriv}); err != nil {
 		return err
 	}
-	if f.opts.Kernel != nil {
-		f.opts.Kernel.InvalidateInode(ino, false)
+	if f.kernel != nil {
+		f.kernel.InvalidateInode(ino, false)
 	}
 	return nil
 }
@@ -265,21 +215,22 @@ func (f *FS) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut)
 	return f.errno(err)
 }
 
-// Fallocate preallocates space.
+// Fallocate gives blocks to a file, or takes them away.
 func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
 	if err := f.killPriv(&c, Ino(in.NodeId)); err != nil {
 		return f.errno(err)
 	}
 	err := f.vol.Fallocate(&c, Ino(in.NodeId), in.Mode, int64(in.Offset), int64(in.Length))
-	if err != nil && f.opts.Kernel != nil { // which does not know that a part was done
-		f.opts.Kernel.InvalidateInode(Ino(in.NodeId), false)
+	if err != nil && f.kernel != nil { // which does not know that a part was done
+		f.kernel.InvalidateInode(Ino(in.NodeId), in.Mode&^volume.FallocKeepSize != 0)
 	}
 	return f.errno(err)
 }
 
 // Fsync commits.
 func (f *FS) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
+	f.asked.add(in.Fh)
 	return f.fsync(cancel, in, Ino(in.NodeId))
 }
 

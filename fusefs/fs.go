@@ -3,15 +3,15 @@
 // Package fusefs turns FUSE requests into calls of a [volume.Volume], and
 // serves the status tree of a mount as a small FUSE file system of its own.
 //
-// It keeps nothing about inodes or open files. A FUSE node id is a fixed
-// function of the inode number ([NodeID]), and a file handle is the flags that
-// the file was opened with. Requests run to their end on the loop that read
-// them; package fuseconn reads others meanwhile.
+// It keeps no state of inodes or open files, and of open directories only the end of a
+// listing. A FUSE node id is a fixed function of the inode number ([NodeID]), and a
+// file handle is the flags that the file was opened with. Each request is served on the loop that read
+// it; package fuseconn reads further requests meanwhile.
 //
 // The kernel checks permissions (default_permissions) and caches names,
 // attributes and pages without a time limit: cluster locks cover them, and
-// before a lock goes away [Kernel] makes the kernel forget what it covered.
-// FUSE_WRITEBACK_CACHE is never negotiated, so every write comes here at once.
+// before a lock is released, [Kernel] invalidates what it covered. See package kernelcache.
+// FUSE_WRITEBACK_CACHE is never negotiated, so every write arrives here at once.
 package fusefs
 
 import (
@@ -27,12 +27,19 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
+	"scoutfs/kernelcache"
 	"scoutfs/volume"
 )
 
 // forever is the time, in seconds, for which the kernel may keep what it was
 // told. Cluster locks end it.
 const forever = 10 * 365 * 24 * 3600
+
+// Kernel is what the kernel caches of one mount. It is the volume's [volume.KernelCache].
+type Kernel struct{ *kernelcache.Cache }
+
+// NewKernel returns an empty cache.
+func NewKernel(log *slog.Logger) *Kernel { return &Kernel{kernelcache.New(log, NodeID)} }
 
 // Options of [New].
 type Options struct {
@@ -51,11 +58,15 @@ type FS struct {
 	vol                *volume.Volume
 	opts               Options
 	log                *slog.Logger
-	sized              sizedReplies
+	kernel             *kernelcache.Cache // nil: the kernel caches nothing
+	files              *kernelcache.Files
+	holders            holders
+	listings           listings
+	asked              asked
 
 	mu           sync.Mutex
-	complained   string    // last error that was logged; guarded by mu
-	complainedAt time.Time // guarded by mu
+	complained   string    // +checklocks:mu; last error that was logged
+	complainedAt time.Time // +checklocks:mu
 }
 
 var _ fuse.RawFileSystem = (*FS)(nil)
@@ -65,7 +76,12 @@ func New(v *volume.Volume, o Options) *FS {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
-	return &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), vol: v, opts: o, log: o.Log}
+	f := &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), vol: v, opts: o, log: o.Log}
+	if o.Kernel != nil {
+		f.kernel = o.Kernel.Cache
+	}
+	f.files = kernelcache.NewFiles(v, f.kernel)
+	return f
 }
 
 // String names the file system.
@@ -77,7 +93,7 @@ func (f *FS) Init(*fuse.Server) {}
 // NodeID is the FUSE node id of an inode: its number with the halves swapped,
 // so that the first 8 bytes of a file handle are the number as the original
 // stores it. The root must have 1; the inode whose swapped number is 1 takes
-// the root's place. Source: spec filesystem 9, row "file handles".
+// the root's place. See doc/semantics.md#file-handles.
 func NodeID(ino format.Ino) uint64 {
 	if ino == format.RootIno || ino == 1<<32 {
 		return uint64(ino)
@@ -93,8 +109,8 @@ func Ino(node uint64) format.Ino {
 	return format.Ino(bits.RotateLeft64(node, 32))
 }
 
-// errno is the one table from errors to what the kernel hands to programs.
-// What becomes EIO is logged: users see only the number.
+// errno converts an error to the number that programs get. It is the only such table.
+// It logs errors that become EIO, since users see only the number.
 func (f *FS) errno(err error) fuse.Status {
 	if err == nil {
 		return fuse.OK
@@ -137,7 +153,7 @@ func (f *FS) complain(err error) {
 	}
 }
 
-// caller describes who asks. The umask is set by the requests that carry one.
+// caller returns the thread that sent a request. Requests with a umask set it.
 func (f *FS) caller(h *fuse.InHeader, cancel <-chan struct{}) volume.Caller {
 	return volume.Caller{UID: h.Uid, GID: h.Gid, PID: int32(h.Pid), Cancel: cancel, Dying: f.dying, Capable: capable, Member: member}
 }
@@ -147,7 +163,7 @@ func timespec(sec uint64, nsec uint32) format.Timespec { return format.Timespec{
 // fillAttr converts attributes to what the kernel wants.
 func fillAttr(a *volume.Attr, out *fuse.Attr) {
 	out.Ino = uint64(a.Ino)
-	out.Size = a.Size
+	out.Size = a.Length()
 	out.Blocks = a.Blocks512()
 	out.Atime, out.Atimensec = a.Atime.Sec, a.Atime.Nsec
 	out.Mtime, out.Mtimensec = a.Mtime.Sec, a.Mtime.Nsec
@@ -171,9 +187,9 @@ func decodeDev(d uint32) uint32 {
 	return major<<20 | minor
 }
 
-func fillEntry(a *volume.Attr, out *fuse.EntryOut) {
+func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
 	out.NodeId = NodeID(a.Ino)
-	out.EntryValid = forever
+	out.EntryValid = f.kernel.NameTimeout()
 	out.AttrValid = forever
 	fillAttr(a, &out.Attr)
 }
@@ -183,7 +199,7 @@ func (f *FS) entry(a *volume.Attr, err error, out *fuse.EntryOut) fuse.Status {
 	if err != nil {
 		return f.errno(err)
 	}
-	fillEntry(a, out)
+	f.fillEntry(a, out)
 	return fuse.OK
 }
 
@@ -197,17 +213,10 @@ func (f *FS) Forget(node, n uint64) { f.vol.Forget(Ino(node), n) }
 // GetAttr is stat.
 func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
-	c.Sized = f.opts.Kernel != nil && in.Flags()&fuse.FUSE_GETATTR_FH != 0 // else no read waits for it
-	a, err := f.vol.Getattr(&c, Ino(in.NodeId))
+	a, err := f.files.Getattr(&c, in.Unique, Ino(in.NodeId), in.Flags()&fuse.FUSE_GETATTR_FH != 0)
 	if err != nil {
 		return f.errno(err)
 	}
-	if c.Sized && f.opts.Kernel.transfers.bypassed(a.Ino) {
-		// The size may count data of a write that is not answered yet, of which the kernel's pages know
-		// nothing. So it must not go by it.
-		f.opts.Kernel.InvalidateInode(a.Ino, false)
-	}
-	f.follow(&in.InHeader, &c, a.Ino)
 	out.AttrValid = forever
 	fillAttr(&a, &out.Attr)
 	return fuse.OK
@@ -228,7 +237,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	s.Nlink, s.Uid, s.Gid = a.Nlink, a.UID, a.GID
 	s.Mode = uint16(a.Mode)
 	s.Ino = uint64(a.Ino)
-	s.Size, s.Blocks = a.Size, a.Blocks512()
+	s.Size, s.Blocks = a.Length(), a.Blocks512()
 	s.Atime, s.Mtime = sxTime(a.Atime), sxTime(a.Mtime)
 	s.Ctime, s.Btime = sxTime(a.Ctime), sxTime(a.Crtime)
 	s.RdevMajor, s.RdevMinor = a.Rdev>>20, a.Rdev&0xfffff
@@ -262,7 +271,11 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	}
 	if s.Valid&(volume.SetMode|volume.SetUID|volume.SetGID) != 0 ||
 		s.Valid&(volume.SetAtime|volume.SetAtimeNow) == volume.SetAtime || s.Valid&(volume.SetMtime|volume.SetMtimeNow) == volume.SetMtime {
-		if err := f.checkOwner(&c, Ino(in.NodeId)); err != nil {
+		err := f.checkOwner(&c, Ino(in.NodeId))
+		if err == syscall.EPERM && f.killsPriv(&c, in) {
+			s.Valid, err = s.Valid&^volume.SetMode|volume.SetKillPriv, nil
+		}
+		if err != nil {
 			return f.errno(err)
 		}
 	}
@@ -273,6 +286,17 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	out.AttrValid = forever
 	fillAttr(&a, &out.Attr)
 	return fuse.OK
+}
+
+// killsPriv reports whether a change of the mode is part of a write or truncation by another user than the
+// owner. Kernels before 5.11 take set-user-id and set-group-id away in this way.
+func (f *FS) killsPriv(c *volume.Caller, in *fuse.SetAttrIn) bool {
+	const priv = syscall.S_ISUID | syscall.S_ISGID
+	if in.Valid&fuse.FATTR_MODE == 0 || !f.kernel.IsOlder(kernelcache.KillPrivMinor) {
+		return false
+	}
+	a, err := f.vol.Getattr(c, Ino(in.NodeId))
+	return err == nil && (in.Mode^a.Mode)&0o7777&^priv == 0 && in.Mode&^a.Mode&priv == 0
 }
 
 // StatFs is statfs.

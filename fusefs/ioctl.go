@@ -30,10 +30,19 @@ type request struct {
 }
 
 // ioctls are the numbers that are served, and how. The result is what
-// ioctl(2) returns. Others get ENOTTY.
+// ioctl(2) returns. Other numbers get ENOTTY.
 var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	format.IocWalkInodes:          (*request).walkInodes,
 	format.IocInoPath:             (*request).inoPath,
+	format.IocRelease:             (*request).release,
+	format.IocStage:               (*request).stage,
+	format.IocDataWaiting:         (*request).dataWaiting,
+	format.IocDataWaitErr:         (*request).dataWaitErr,
+	format.IocSetattrMore:         (*request).setattrMore,
+	format.IocSetAttrX:            (*request).setAttrX,
+	format.IocMoveBlocks:          (*request).moveBlocks,
+	format.IocPunchOffline:        (*request).punchOffline,
+	format.IocInjectTotlDelta:     (*request).injectTotal,
 	format.IocStatMore:            (*request).statMore,
 	format.IocListxattrHidden:     (*request).listHidden,
 	format.IocSearchXattrs:        (*request).searchXattrs,
@@ -51,8 +60,11 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	format.IocGetExtents:          (*request).getExtents,
 }
 
-// Ioctl serves the archive interface. Source: spec interfaces 1.
+// Ioctl serves the archive interface. See doc/interfaces.md#ioctls.
 func (f *FS) Ioctl(cancel <-chan struct{}, in *fuse.IoctlIn, inbuf []byte, out *fuse.IoctlOut, outbuf []byte) fuse.Status {
+	if in.Flags&fuse.IOCTL_DIR == 0 {
+		f.asked.add(in.Fh)
+	}
 	fn := ioctls[format.IoctlNr(in.Cmd)]
 	if fn == nil {
 		return fuse.Status(syscall.ENOTTY)
@@ -86,10 +98,9 @@ func store[T format.Fixed](r *request, v *T) error {
 	return nil
 }
 
-// storeAll stores entries at the caller's address addr until there are room of
-// them or no more. next returns the following ones, at most limit, and whether there
-// may be others behind them; none means that there are not. An error after the first
-// ones leaves it at those.
+// storeAll stores at most room entries at the caller's address addr. next returns the
+// next entries, at most limit, and whether there may be more after them; it returns none at the
+// end. An error after the first entries is dropped, and the result is their number.
 func storeAll[T format.Fixed](r *request, addr, room uint64, next func(limit int) (es []T, more bool, err error)) (int, error) {
 	const batch = 4096
 	total, most := 0, int(min(room, math.MaxInt32))
@@ -148,7 +159,7 @@ func (r *request) inoPath() (int, error) {
 		return 0, err
 	}
 	head := format.Size[format.IocInoPathResult]()
-	p, err := r.f.vol.InoPath(&r.caller, a.Ino, a.DirIno, a.DirPos, int(a.ResultBytes)-head-1)
+	p, err := r.f.vol.InoPath(&r.caller, a.Ino, a.DirIno, a.DirPos, int(a.ResultBytes)-head)
 	if err != nil {
 		return 0, err
 	}
@@ -381,7 +392,7 @@ func (r *request) getQuotaRules() (int, error) {
 	return n, store(r, &a)
 }
 
-// getExtents is for those who may read the file. Source: spec filesystem 4.8.
+// getExtents needs a descriptor that is open for reading. See doc/semantics.md#lseek-and-fiemap.
 func (r *request) getExtents() (int, error) {
 	if r.flags&syscall.O_ACCMODE == syscall.O_WRONLY {
 		return 0, syscall.EBADF
@@ -455,44 +466,4 @@ func (r *request) referringEntries() (int, error) {
 			dir++
 		}
 	}
-}
-
-// getAttrX copies back only up to the last field that was asked for, so that
-// callers with a shorter struct are safe.
-func (r *request) getAttrX() (int, error) {
-	a, err := load[format.IocAttrX](r)
-	if err != nil {
-		return 0, err
-	}
-	if a.Mask == 0 {
-		return 0, nil
-	}
-	if a.Mask&^format.IocAttrAll != 0 || a.Flags&^1 != 0 {
-		return 0, syscall.EINVAL
-	}
-	if a.Mask&(format.IocAttrBits|format.IocAttrProjectID) != 0 && r.f.opts.FormatVersion < 2 {
-		return 0, syscall.EOPNOTSUPP
-	}
-	in, err := r.f.vol.Getattr(&r.caller, r.ino)
-	if err != nil {
-		return 0, err
-	}
-	res := format.IocAttrX{
-		Mask: a.Mask, Flags: a.Flags, MetaSeq: in.MetaSeq, DataSeq: in.DataSeq, DataVersion: in.DataVersion,
-		OnlineBlocks: in.OnlineBlocks, OfflineBlocks: in.OfflineBlocks,
-		CtimeSec: in.Ctime.Sec, CtimeNsec: in.Ctime.Nsec, CrtimeSec: in.Crtime.Sec, CrtimeNsec: in.Crtime.Nsec,
-		Size: in.Size, ProjectID: in.Proj,
-	}
-	if in.Flags&format.InodeRetention != 0 {
-		res.Bits = 1
-	}
-	// Ends of the fields of each mask bit.
-	ends := [...]int{24, 32, 40, 48, 56, 68, 80, 88, 96, 104}
-	end := 16
-	for bit, e := range ends {
-		if a.Mask>>bit&1 != 0 {
-			end = max(end, e)
-		}
-	}
-	return 0, r.mem.write(r.arg, format.Bytes(&res)[:end])
 }

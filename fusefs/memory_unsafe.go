@@ -42,6 +42,6 @@ func (m memory) move(call func(int, []unix.Iovec, []unix.RemoteIovec, uint) (int
 	return nil
 }
 
-// shared is a string that shares the memory of b. It is good only as long as
-// nobody changes b.
+// shared is a string that shares the memory of b. It is valid only until
+// b changes.
 func shared(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -11,13 +11,13 @@ import (
 	"scoutfs/volume"
 )
 
-// Lookup finds a name. A name that is not there is told to the kernel as an
-// entry without inode, so that it is cached as well.
+// Lookup finds a name. If it does not exist, the kernel gets an
+// entry without inode, which it caches as well.
 func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fuse.EntryOut) fuse.Status {
 	c := f.caller(h, cancel)
 	a, err := f.vol.Lookup(&c, Ino(h.NodeId), n)
 	if err == syscall.ENOENT {
-		out.EntryValid = forever
+		out.EntryValid = f.kernel.NameTimeout()
 		return fuse.OK
 	}
 	return f.entry(&a, err, out)
@@ -49,6 +49,7 @@ func (f *FS) Symlink(cancel <-chan struct{}, h *fuse.InHeader, target, n string,
 // Readlink reads a symbolic link.
 func (f *FS) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.Status) {
 	c := f.caller(h, cancel)
+	c.Atime = f.atimeRule(0, false)
 	s, err := f.vol.Readlink(&c, Ino(h.NodeId))
 	return []byte(s), f.errno(err)
 }
@@ -85,11 +86,12 @@ func (f *FS) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse
 }
 
 // ReleaseDir closes a directory.
-func (f *FS) ReleaseDir(*fuse.ReleaseIn) {}
+func (f *FS) ReleaseDir(in *fuse.ReleaseIn) { f.listings.end(in.Fh) }
 
 // ReadDir lists names.
 func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
+	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
 	n := 0
 	err := f.vol.ReadDir(&c, Ino(in.NodeId), in.Offset, func(e *volume.DirEntry) bool {
 		n++
@@ -102,6 +104,7 @@ func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 // as a lookup.
 func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
+	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
 	n := 0
 	err := f.vol.ReadDirPlus(&c, Ino(in.NodeId), in.Offset, func(e *volume.DirEntry, a *volume.Attr) bool {
 		n++
@@ -110,12 +113,12 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 			return false
 		}
 		if e.Pos >= format.FirstReaddirPos && a != nil {
-			fillEntry(a, eo)
+			f.fillEntry(a, eo)
 		}
 		return true
 	})
-	if f.opts.Kernel != nil {
-		f.opts.Kernel.Listed()
+	if f.kernel != nil {
+		f.kernel.Listed()
 	}
 	return f.listed(err, n)
 }

@@ -9,10 +9,11 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/fuseconn"
+	"scoutfs/kernelcache"
 )
 
 // capabilities are what we ask of the kernel beyond go-fuse's own list:
-// programs need them, see spec filesystem 9.
+// see doc/semantics.md#fuse-flags.
 const capabilities = fuse.CAP_DONT_MASK | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_IOCTL_DIR | fuse.CAP_ASYNC_DIO |
 	fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_SETXATTR_EXT | fuse.CAP_CACHE_SYMLINKS | fuse.CAP_DIRECT_IO_ALLOW_MMAP
 
@@ -20,13 +21,26 @@ const capabilities = fuse.CAP_DONT_MASK | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_IOC
 // that page writes of a revocation do not queue behind readahead.
 const maxBackground = 512
 
+// handler also tells the files when the kernel has replies, and which requests wait.
+type handler struct {
+	fuseconn.Handler
+	*kernelcache.Files
+	fs *FS
+}
+
+var (
+	_ fuseconn.Follower = handler{}
+	_ fuseconn.Deferrer = handler{}
+)
+
 // Handler answers the requests of one mount: pass it to [fuseconn.Conn.Serve].
 func (f *FS) Handler() fuseconn.Handler {
-	return handler{f: f, Handler: fuse.NewProtocolServer(f, &fuse.MountOptions{
+	return handler{fs: f, Files: f.files, Handler: fuse.NewProtocolServer(f, &fuse.MountOptions{
 		MaxWrite:                 fuseconn.MaxWrite,
 		MaxBackground:            maxBackground,
 		ExtraCapabilities:        capabilities,
 		EnableAcl:                !f.opts.NoACL,
+		IDMappedMount:            true, // from Linux 6.12 on, see identify
 		EnableSymlinkCaching:     true,
 		ExplicitDataCacheControl: true,
 		PanicHandler: func(r any) fuse.Status {

@@ -3,10 +3,7 @@
 package fusefs
 
 import (
-	"errors"
-	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -14,6 +11,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/mount"
 )
@@ -21,7 +19,7 @@ import (
 // StatusMount is a status tree that is mounted. See [MountStatus].
 type StatusMount struct {
 	conns []*fuseconn.Conn
-	dirs  []string
+	dirs  []*statusDir
 	loops sync.WaitGroup
 }
 
@@ -37,64 +35,25 @@ func MountStatus(runDir, id string, root *mount.Node, log *slog.Logger) (s *Stat
 	}()
 	for _, n := range root.Children() {
 		clearDead(filepath.Join(runDir, n.Name))
-		dir := filepath.Join(runDir, n.Name, id)
-		c, err := mountStatusDir(dir, log)
+		dir, err := makeStatusDir(filepath.Join(runDir, n.Name, id))
 		if err != nil {
 			return s, err
 		}
-		s.conns, s.dirs = append(s.conns, c), append(s.dirs, dir)
+		s.dirs = append(s.dirs, dir)
+		c, err := mountStatusDir(dir.path, log)
+		if err != nil {
+			return s, err
+		}
+		s.conns = append(s.conns, c)
 		t := &statusFS{RawFileSystem: fuse.NewDefaultRawFileSystem(), root: n, paths: map[uint64]string{1: ""}, ids: map[string]uint64{"": 1}, next: 2, open: map[uint64][]byte{}}
 		h := fuse.NewProtocolServer(t, &fuse.MountOptions{MaxWrite: 64 << 10, MaxBackground: 64, Logger: quiet(log)})
 		s.loops.Go(func() {
 			if err := c.Serve(h); err != nil {
-				log.Error("status tree ended", "dir", dir, "err", err)
+				log.Error("status tree ended", "dir", dir.path, "err", err)
 			}
 		})
 	}
 	return s, nil
-}
-
-// mountStatusDir makes a directory and mounts on it. Another daemon that starts
-// now may take the directory for a dead one's and remove it in between.
-func mountStatusDir(dir string, log *slog.Logger) (c *fuseconn.Conn, err error) {
-	for range 10 {
-		if err := os.MkdirAll(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-			return nil, err
-		}
-		c, err = fuseconn.Mount(dir, fuseconn.Options{
-			Source: "scoutfs-status", Subtype: "scoutfs-status", Log: log, Transport: fuseconn.DeviceTransport,
-			Flags: []string{"nosuid", "nodev", "noexec"}, FuseOptions: []string{"default_permissions", "allow_other"}, MinIdle: 1,
-		})
-		if !errors.Is(err, fs.ErrNotExist) {
-			break
-		}
-	}
-	return c, err
-}
-
-// ClearStatus removes the status trees in runDir whose daemons were killed.
-func ClearStatus(runDir string) {
-	for _, name := range []string{"sysfs", "debugfs"} {
-		clearDead(filepath.Join(runDir, name))
-	}
-}
-
-// clearDead removes what daemons that were killed left in dir: mounts that
-// answer ENOTCONN, and empty directories.
-func clearDead(dir string) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return
-	}
-	for _, e := range entries {
-		p := filepath.Join(dir, e.Name())
-		if fuseconn.IsDead(p) {
-			_ = fuseconn.Unmount(p, false, true)
-		}
-		if !fuseconn.IsMounted(p) {
-			_ = os.Remove(p)
-		}
-	}
 }
 
 // Close unmounts the tree and removes its directories. Files that are open
@@ -105,7 +64,7 @@ func (s *StatusMount) Close() {
 	}
 	s.loops.Wait()
 	for _, d := range s.dirs {
-		_ = os.Remove(d)
+		d.remove()
 	}
 }
 
@@ -178,6 +137,12 @@ func (t *statusFS) Lookup(_ <-chan struct{}, h *fuse.InHeader, name string, out 
 	id := t.id(strings.TrimPrefix(t.path(h.NodeId)+"/"+name, "/"))
 	out.NodeId = id
 	nodeAttr(id, n, &out.Attr)
+	return fuse.OK
+}
+
+// StatFs says that the tree has no space, as sysfs does: then df leaves it out.
+func (t *statusFS) StatFs(_ <-chan struct{}, _ *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
+	out.Bsize, out.Frsize, out.NameLen = format.SmallSize, format.SmallSize, format.MaxNameLen
 	return fuse.OK
 }
 

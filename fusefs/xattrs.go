@@ -16,6 +16,7 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 	if f.aclOff(attr) {
 		return 0, fuse.ENOTSUP
 	}
+	f.noteLayer(attr)
 	c := f.caller(h, cancel)
 	n, err := f.vol.Getxattr(&c, Ino(h.NodeId), attr, dest)
 	return uint32(n), f.errno(err)
@@ -33,6 +34,7 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, attr string, 
 	if f.aclOff(attr) {
 		return fuse.ENOTSUP
 	}
+	f.noteLayer(attr)
 	c := f.caller(&in.InHeader, cancel)
 	if err := f.checkACL(&c, Ino(in.NodeId), attr); err != nil {
 		return f.errno(err)
@@ -56,7 +58,7 @@ func (f *FS) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string) 
 	return f.errno(f.vol.Removexattr(&c, Ino(h.NodeId), attr))
 }
 
-// checkACL refuses to let others than the owner change an ACL.
+// checkACL refuses changes of an ACL by users other than the owner.
 func (f *FS) checkACL(c *volume.Caller, ino format.Ino, attr string) error {
 	if !isACL(attr) {
 		return nil

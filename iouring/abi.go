@@ -12,6 +12,7 @@ const (
 	opWriteFixed = 5
 	opRead       = 22
 	opWrite      = 23
+	opMessage    = 40
 	opCommand    = 46
 
 	sqeFixedFile  = 1 << 0
@@ -53,7 +54,7 @@ type sqe struct {
 	addr     uint64
 	len      uint32
 	opFlags  uint32
-	userData uint64 // here: index of a slot
+	userData uint64 // here: index of a request of the ring
 	bufIndex uint16 // of a registered buffer
 	_        uint16
 	_        int32
@@ -134,7 +135,7 @@ type cloneBuffers struct {
 	_      [3]uint32
 }
 
-// probe tells which operations the kernel has.
+// probe has the operations that the kernel supports.
 type probe struct {
 	_      structs.HostLayout
 	lastOp uint8

@@ -5,15 +5,16 @@ package iouring
 import (
 	"fmt"
 	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
 // Commands is a ring for operations that a file defines for itself
-// (IORING_OP_URING_CMD), such as those of /dev/fuse. One goroutine uses it at a
-// time. The kernel may need the thread that handed an operation over to end it, so
-// the goroutine is locked to that thread until it has the result.
+// (IORING_OP_URING_CMD), as /dev/fuse does. One goroutine uses it at a time. The kernel
+// may need the thread that submitted an operation to complete it, so the goroutine must
+// be locked to that thread until it has the result.
 type Commands struct {
 	q     *queues
 	queue uint32 // tail of the submission queue
@@ -23,12 +24,12 @@ type Commands struct {
 type Command struct {
 	FD   int
 	Op   uint32
-	Addr []unix.Iovec // stays the caller's, who keeps it until the operation was handed over
-	Data [3]uint64    // what else the file wants to know
+	Addr []unix.Iovec // owned by the caller; must not change until Enter has returned
+	Data [3]uint64    // further arguments, as the file defines them
 	ID   uint64       // comes back with the result
 }
 
-// commandFlags leave out those that tie a ring to one thread: they gain nothing.
+// commandFlags lack the flags that bind a ring to one thread, which gain nothing here.
 var commandFlags = []uint32{setupSQE128 | setupClamp}
 
 // NewCommands makes a ring for so many operations under way at once. The error
@@ -53,8 +54,41 @@ func (c *Commands) Push(cmd *Command) {
 	c.q.sqTail.Store(c.queue)
 }
 
-// Enter hands what was pushed to the kernel and waits until there are so many
-// results, or a signal. After an error it may be called again.
+// PushOp is Push for a read or write of fd. Its result is the number of bytes. The buffer belongs to the kernel until then.
+func (c *Commands) PushOp(fd int, op *Op, id uint64) {
+	c.push(sqe{opcode: opcode(op.Write, false), fd: int32(fd), off: uint64(op.Off), addr: uint64(address(op.Buf)), len: uint32(len(op.Buf)), userData: id})
+}
+
+func (c *Commands) push(e sqe) {
+	i := 2 * int(c.queue&uint32(len(c.q.sqes)/2-1))
+	c.queue++
+	c.q.sqes[i], c.q.sqes[i+1] = e, sqe{}
+	c.q.sqTail.Store(c.queue)
+}
+
+// Post gives the result 0 to another ring, which another goroutine may be using. c must have no operation under way.
+func (c *Commands) Post(to *Commands, id uint64) error {
+	c.push(sqe{opcode: opMessage, fd: int32(to.q.fd), off: id})
+	if _, res := c.Wait(); res < 0 {
+		return syscall.Errno(-res)
+	}
+	return nil
+}
+
+// Wait takes one result, which is negative for an error number. If there is none, it submits the pushed operations and waits.
+func (c *Commands) Wait() (id uint64, res int) {
+	for {
+		if r, ok := c.take(); ok {
+			return r.userData, int(r.res)
+		}
+		if c.Enter(1) != nil {
+			time.Sleep(time.Millisecond) // the kernel lacks memory
+		}
+	}
+}
+
+// Enter submits the pushed operations to the kernel and waits for so many results, or a
+// signal. After an error it may be called again.
 func (c *Commands) Enter(wait int) error {
 	if _, errno := c.q.enter(c.queue-c.q.sqHead.Load(), uint32(wait)); errno != 0 && errno != unix.EINTR {
 		return errno
@@ -64,18 +98,19 @@ func (c *Commands) Enter(wait int) error {
 
 // Result takes one result; ok is false if there is none.
 func (c *Commands) Result() (id uint64, err syscall.Errno, ok bool) {
-	head := c.q.cqHead.Load()
-	if head == c.q.cqTail.Load() {
-		return 0, 0, false
-	}
-	r := c.q.cqes[head&uint32(len(c.q.cqes)-1)]
-	c.q.cqHead.Store(head + 1)
-	if r.res < 0 {
-		err = syscall.Errno(-r.res)
-	}
-	return r.userData, err, true
+	r, ok := c.take()
+	return r.userData, syscall.Errno(max(-r.res, 0)), ok
 }
 
-// Close gives the ring back. Operations under way are cancelled, if their file
-// can do that.
+func (c *Commands) take() (r cqe, ok bool) {
+	head := c.q.cqHead.Load()
+	if head == c.q.cqTail.Load() {
+		return r, false
+	}
+	r = c.q.cqes[head&uint32(len(c.q.cqes)-1)]
+	c.q.cqHead.Store(head + 1)
+	return r, true
+}
+
+// Close frees the ring. It cancels operations under way if their file supports that.
 func (c *Commands) Close() { c.q.close() }

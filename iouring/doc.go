@@ -13,15 +13,15 @@
 //	                        +----- more, short, EAGAIN -------+
 //
 // Files and memory are registered with all rings: [Pool.AddFile],
-// [Pool.AddBuffer]. An operation whose buffer lies in registered memory uses
-// the registration by itself. Registered memory is pinned. Where the kernel can clone
-// a table of buffers (6.13), one ring that does no I/O holds the registration and
-// the others share it; else each ring registers by itself. Whatever
-// cannot be registered works by address and descriptor.
+// [Pool.AddBuffer]. An operation uses the registration if its buffer lies in registered
+// memory. Registered memory is pinned. Where the kernel can clone a table of buffers
+// (6.13), one ring that does no I/O has the registration and all other rings share it;
+// else each ring registers by itself. Files and memory that cannot be registered are used
+// by descriptor and address.
 //
-// A kernel that refuses a ring at some point never loses an operation: what is under
-// way is waited for, since the kernel uses the buffers, and the rest is done
-// by pread and pwrite.
+// No operation is lost if the kernel refuses a ring at some point: the pool waits for the
+// operations under way, because the kernel uses their buffers, and does the rest with pread
+// and pwrite.
 //
 // Units: offsets and lengths are bytes. Errors of operations are bare, so that the
 // caller can add which device they come from.

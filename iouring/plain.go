@@ -21,8 +21,8 @@ func Plain(fd int, op *Op) error {
 	return op.Err
 }
 
-// plain does what is left of op after done bytes. After a transfer that ended inside of
-// a sector it starts that sector again, because O_DIRECT takes whole ones.
+// plain does the rest of op after done bytes. After a transfer that ended inside of a sector
+// it repeats that sector, because O_DIRECT needs whole ones.
 func plain(fd int, op *Op, done int) error {
 	for done < len(op.Buf) {
 		start := done &^ (sectorSize - 1)

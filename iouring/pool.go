@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	maxFiles   = 64   // registered with a pool; others are used by descriptor
-	maxBuffers = 1024 // registered with a pool; others are used by address
+	maxFiles   = 64   // registered with a pool; further ones are used by descriptor
+	maxBuffers = 1024 // registered with a pool; further ones are used by address
 )
 
-// ErrUnsupported says that io_uring cannot be used here: an old kernel,
-// a sysctl or a seccomp filter. It matches errors.ErrUnsupported.
+// ErrUnsupported is the error if io_uring cannot be used because of an old kernel, a
+// sysctl or a seccomp filter. It matches errors.ErrUnsupported.
 var ErrUnsupported = fmt.Errorf("iouring: not available: %w", errors.ErrUnsupported)
 
 // Options say how a pool works. The zero value is the default.
@@ -53,7 +53,7 @@ type Metrics struct {
 	Cloning bool   // rings share one registration of the slabs
 }
 
-// Pool lends private rings to callers, who run their batches themselves. All
+// Pool lends private rings to callers, which run their batches themselves. All
 // methods may be called by many goroutines, Close last.
 type Pool struct {
 	o     Options
@@ -62,21 +62,21 @@ type Pool struct {
 
 	mu      sync.Mutex
 	freed   sync.Cond     // a ring came back, or the number of rings fell
-	rings   []*ring       // all, lent or not; guarded by mu
-	idle    []*ring       // last in, first out, so that few rings stay warm; guarded by mu
-	files   [maxFiles]int // descriptor, or -1; guarded by mu
-	slabs   [][]byte      // index is that in the tables; guarded by mu
-	unfixed int           // guarded by mu
-	clone   bool          // the kernel can clone tables of buffers; guarded by mu
-	master  *ring         // holds the registration that others clone, does no I/O; nil without clone; guarded by mu
-	closed  bool          // guarded by mu
+	rings   []*ring       // +checklocks:mu; all, lent or not
+	idle    []*ring       // +checklocks:mu; last in, first out, so that few rings stay warm
+	files   [maxFiles]int // +checklocks:mu; descriptor, or -1
+	slabs   [][]byte      // +checklocks:mu; the index is that in the tables
+	unfixed int           // +checklocks:mu
+	clone   bool          // +checklocks:mu; the kernel can clone tables of buffers
+	master  *ring         // +checklocks:mu; has the registration that the other rings clone, does no I/O; nil without clone
+	closed  bool          // +checklocks:mu
 }
 
 // File is a descriptor that a pool works on.
 type File struct {
-	p    *Pool
-	fd   int
-	slot uint // in the tables; maxFiles if it is not registered
+	p     *Pool
+	fd    int
+	index uint // in the tables; maxFiles if it is not registered
 }
 
 // bufRange is a registered slab.
@@ -115,8 +115,8 @@ func (p *Pool) openLocked() (*ring, error) {
 		return nil, err
 	}
 	r.tables = r.makeTables(maxFiles, maxBuffers) == nil
-	for slot, fd := range p.files {
-		p.setFileLocked(r, slot, fd)
+	for index, fd := range p.files {
+		p.setFileLocked(r, index, fd)
 	}
 	p.setBuffersLocked(r)
 	p.rings = append(p.rings, r)
@@ -125,15 +125,15 @@ func (p *Pool) openLocked() (*ring, error) {
 
 // setFileLocked brings one entry of the ring's table of files up to date. A ring
 // that cannot have it uses the descriptor instead.
-func (p *Pool) setFileLocked(r *ring, slot, fd int) {
-	bit := uint64(1) << slot
+func (p *Pool) setFileLocked(r *ring, index, fd int) {
+	bit := uint64(1) << index
 	if !r.tables || fd < 0 && r.files.Load()&bit == 0 {
 		return
 	}
 	if fd < 0 {
 		r.files.And(^bit)
 	}
-	if err := r.setFile(slot, fd); err == nil && fd >= 0 {
+	if err := r.setFile(index, fd); err == nil && fd >= 0 {
 		r.files.Or(bit)
 	}
 }
@@ -158,17 +158,17 @@ func (p *Pool) setBuffersLocked(r *ring) {
 	}
 }
 
-// AddFile makes fd usable with the pool and registers it with all rings. fd
-// stays the caller's, who closes it after [File.Remove].
+// AddFile makes fd usable with the pool and registers it with all rings. The caller
+// still owns fd and closes it after [File.Remove].
 func (p *Pool) AddFile(fd int) *File {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	f := &File{p: p, fd: fd, slot: maxFiles}
+	f := &File{p: p, fd: fd, index: maxFiles}
 	i := slices.Index(p.files[:], -1)
 	if i < 0 {
 		return f
 	}
-	f.slot = uint(i)
+	f.index = uint(i)
 	p.files[i] = fd
 	for _, r := range p.rings {
 		p.setFileLocked(r, i, fd)
@@ -181,19 +181,19 @@ func (f *File) Remove() {
 	p := f.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if f.slot == maxFiles || p.closed {
+	if f.index == maxFiles || p.closed {
 		return
 	}
-	p.files[f.slot] = -1
+	p.files[f.index] = -1
 	for _, r := range p.rings {
-		p.setFileLocked(r, int(f.slot), -1)
+		p.setFileLocked(r, int(f.index), -1)
 	}
 }
 
 // AddBuffer registers memory with all rings, present and future, so that
 // batches whose buffers lie in it need no page lookups. It pins the memory,
-// which must stay mapped until Close. An error means that it is used
-// without registration, which is slower but right.
+// which must stay mapped until Close. After an error the pool uses the memory
+// without registration, which is slower.
 func (p *Pool) AddBuffer(mem []byte) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -267,8 +267,8 @@ func findBuf(bufs []bufRange, b []byte) int {
 
 // Do performs the operations of a batch on the file and returns when all are
 // complete. It sets every Err, to nil, a bare errno, io.ErrUnexpectedEOF or
-// io.ErrShortWrite, and returns the first that is not nil. One that fails does
-// not keep the others from being done. It allocates nothing.
+// io.ErrShortWrite, and returns the first that is not nil. It continues after a
+// failed operation. It allocates nothing.
 //
 // While all rings are lent a single operation is done by a plain call, and a
 // larger batch waits for a ring.
@@ -314,9 +314,9 @@ func (f *File) Sync(dataOnly bool) error {
 	return err
 }
 
-// borrow returns a ring; nil if there is none and the caller would rather do
-// without than wait, or if there will never be one.
-func (p *Pool) borrow(impatient bool) *ring {
+// borrow returns a ring. If all are lent it waits for one, or returns nil with orNone.
+// It also returns nil if no ring can be made or the pool is closed.
+func (p *Pool) borrow(orNone bool) *ring {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for waited := false; ; waited = true {
@@ -332,7 +332,7 @@ func (p *Pool) borrow(impatient bool) *ring {
 				return r
 			}
 		}
-		if impatient || len(p.rings) == 0 || p.closed {
+		if orNone || len(p.rings) == 0 || p.closed {
 			p.stats.direct.Add(1)
 			return nil
 		}
@@ -343,7 +343,7 @@ func (p *Pool) borrow(impatient bool) *ring {
 	}
 }
 
-// giveBack ends the loan of a ring.
+// giveBack returns a borrowed ring to the pool.
 func (p *Pool) giveBack(r *ring) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

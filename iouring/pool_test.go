@@ -119,7 +119,7 @@ func TestManyBuffersAndRings(t *testing.T) {
 	p := newPool(t, iouring.Options{Rings: 4, Entries: 4})
 	f := p.AddFile(tempFile(t, 1<<20))
 	var wg sync.WaitGroup
-	for i := range 8 { // rings are made, and buffers registered, while others run
+	for i := range 8 { // rings are made, and buffers registered, while other rings run
 		buf := mapped(t, 128<<10)
 		wg.Go(func() {
 			if err := p.AddBuffer(buf); err != nil {
@@ -192,7 +192,7 @@ func TestErrorsDoNotStopTheBatch(t *testing.T) {
 func TestBadDescriptor(t *testing.T) {
 	p := newPool(t, iouring.Options{})
 	fd := tempFile(t, sector)
-	f := p.AddFile(1 << 20) // nobody's
+	f := p.AddFile(1 << 20) // not open
 	ops := batch(mapped(t, 4*sector), sector, true)
 	if err := f.Do(ops); !errors.Is(err, unix.EBADF) {
 		t.Errorf("batch: %v", err)
@@ -206,9 +206,9 @@ func TestBadDescriptor(t *testing.T) {
 	}
 }
 
-// TestRemovedFileIsLetGo uses a pipe, whose reader sees the end when nobody has the
-// writing side open any more.
-func TestRemovedFileIsLetGo(t *testing.T) {
+// TestRemoveReleasesFile uses a pipe: its reader sees the end when the last reference to
+// the writing side is closed.
+func TestRemoveReleasesFile(t *testing.T) {
 	p := newPool(t, iouring.Options{})
 	var fds [2]int
 	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC); err != nil {
@@ -223,7 +223,7 @@ func TestRemovedFileIsLetGo(t *testing.T) {
 	}
 }
 
-func TestMoreFilesThanSlots(t *testing.T) {
+func TestMoreFilesThanTableEntries(t *testing.T) {
 	p := newPool(t, iouring.Options{})
 	fd := tempFile(t, 4*sector)
 	buf := mapped(t, 4*sector)

@@ -16,8 +16,8 @@ func (f Features) String() string {
 	return fmt.Sprintf("coop_taskrun=%t tables=%t clone_buffers=%t", f.CoopTaskrun, f.Tables, f.CloneBuffers)
 }
 
-// Probe tries what the kernel can do. The error matches ErrUnsupported if
-// there is no usable io_uring, and says why.
+// Probe tests the features of the kernel. The error matches ErrUnsupported if there is
+// no usable io_uring, and has the reason.
 func Probe() (Features, error) {
 	q, flags, err := openQueues(1, dataFlags)
 	if err != nil {

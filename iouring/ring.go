@@ -19,8 +19,8 @@ const (
 	firstPiece = 2
 )
 
-// ring is one kernel ring with the batch that is running on it. Only who
-// borrowed it uses it; the atomics are also changed by the pool.
+// ring is one kernel ring with the batch that is running on it. Only its borrower uses
+// it; the pool changes the atomics as well.
 type ring struct {
 	*queues
 	hooks  *hooks
@@ -29,12 +29,12 @@ type ring struct {
 	tables bool
 	broken bool // not to be used again
 
-	slots []slot
-	free  []uint16 // indexes of slots that are not used
-	again []uint16 // slots whose operation must be submitted once more
-	queue uint32   // tail of the submission queue
+	requests []request
+	free     []uint16 // indexes of unused requests
+	again    []uint16 // indexes of requests that must be submitted once more
+	queue    uint32   // tail of the submission queue
 
-	// The batch. Operations from next on have no slot yet.
+	// The batch. Operations from next on have no request yet.
 	ops  []Op
 	next int
 	file *File
@@ -44,14 +44,14 @@ type ring struct {
 	scratch [1]Op // the batch of a sync
 }
 
-// slot is one operation that is under way.
-type slot struct {
+// request is one operation that is under way.
+type request struct {
 	op    int // index
 	done  int // bytes transferred
 	tries int
 }
 
-// hooks let tests stand between a ring and the kernel.
+// hooks let tests replace calls of the kernel and results.
 type hooks struct {
 	enter  func(q *queues, submit, wait uint32) (int, syscall.Errno)
 	result func(res int32) int32
@@ -63,16 +63,16 @@ func newRing(entries int, h *hooks) (*ring, error) {
 		return nil, err
 	}
 	n := len(q.sqes)
-	r := &ring{queues: q, hooks: h, slots: make([]slot, n), free: make([]uint16, n), again: make([]uint16, 0, n), queue: q.sqTail.Load()}
+	r := &ring{queues: q, hooks: h, requests: make([]request, n), free: make([]uint16, n), again: make([]uint16, 0, n), queue: q.sqTail.Load()}
 	for i := range r.free {
 		r.free[i] = uint16(i)
 	}
 	return r, nil
 }
 
-// run performs a batch. It returns when nothing of it is under way any more. The thread that
-// has submitted an operation also completes it, which it cannot do while it sleeps for something
-// that may need this very batch: so it stays here.
+// run performs a batch and returns when all of it is complete. The kernel completes an
+// operation on the thread that submitted it. If that thread ran another goroutine, it could
+// sleep for something that needs this batch. So run keeps the goroutine on the thread.
 func (r *ring) run(f *File, bufs []bufRange, ops []Op, sync int) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -95,13 +95,13 @@ func (r *ring) run(f *File, bufs []bufRange, ops []Op, sync int) {
 	r.ops, r.file, r.bufs = nil, nil, nil
 }
 
-// outstanding is how many operations have a slot.
-func (r *ring) outstanding() int { return len(r.slots) - len(r.free) }
+// outstanding is how many requests are under way.
+func (r *ring) outstanding() int { return len(r.requests) - len(r.free) }
 
 // queued is how many entries the kernel has not taken yet.
 func (r *ring) queued() uint32 { return r.queue - r.sqHead.Load() }
 
-// fill queues what must be repeated and as much new as there are slots.
+// fill queues requests to be repeated, and new operations while there are free requests.
 func (r *ring) fill() {
 	for _, s := range r.again {
 		r.push(s)
@@ -111,29 +111,29 @@ func (r *ring) fill() {
 		last := len(r.free) - 1
 		s := r.free[last]
 		r.free = r.free[:last]
-		r.slots[s] = slot{op: r.next}
+		r.requests[s] = request{op: r.next}
 		r.next++
 		r.push(s)
 	}
 	r.sqTail.Store(r.queue)
 }
 
-// push queues the rest of a slot's operation.
+// push queues the rest of a request's operation.
 func (r *ring) push(s uint16) {
 	e := &r.sqes[r.queue&uint32(len(r.sqes)-1)]
 	r.queue++
 	*e = sqe{fd: int32(r.file.fd), userData: uint64(s)}
-	if r.files.Load()>>r.file.slot&1 != 0 {
-		e.fd, e.flags = int32(r.file.slot), sqeFixedFile
+	if r.files.Load()>>r.file.index&1 != 0 {
+		e.fd, e.flags = int32(r.file.index), sqeFixedFile
 	}
 	if r.sync >= 0 {
 		e.opcode, e.opFlags = opFsync, uint32(r.sync)
 		return
 	}
-	sl := &r.slots[s]
-	op := &r.ops[sl.op]
-	rest := op.Buf[sl.done:]
-	e.off, e.len = uint64(op.Off)+uint64(sl.done), uint32(min(len(rest), maxTransfer))
+	q := &r.requests[s]
+	op := &r.ops[q.op]
+	rest := op.Buf[q.done:]
+	e.off, e.len = uint64(op.Off)+uint64(q.done), uint32(min(len(rest), maxTransfer))
 	e.addr = uint64(address(rest))
 	i := findBuf(r.bufs, op.Buf)
 	fixed := i >= 0 && i < int(r.nbufs.Load())
@@ -155,10 +155,10 @@ func opcode(write, fixed bool) uint8 {
 	return opRead
 }
 
-// submit hands what is queued to the kernel and waits: for everything if the
-// whole batch is under way, else until half of the ring is free. A short batch goes
-// in growing pieces: the device works on the first while the kernel prepares the rest,
-// which makes random reads an eighth faster. A long one keeps it busy anyway.
+// submit passes the queue to the kernel and waits: for all requests if the whole batch
+// is under way, else until half of the ring is free. It submits a short batch in growing
+// pieces: the device works on the first while the kernel prepares the rest, which makes
+// random reads an eighth faster. A long batch keeps the device busy anyway.
 func (r *ring) submit() (int, syscall.Errno) {
 	wait := uint32(r.outstanding())
 	if r.next < len(r.ops) {
@@ -181,8 +181,8 @@ func (r *ring) callEnter(submit, wait uint32) (int, syscall.Errno) {
 	return r.enter(submit, wait)
 }
 
-// reap takes all completions that are there. What overflowed is in the kernel and comes
-// with the next call of enter, which always asks for events.
+// reap handles all completions in the queue. The kernel keeps those that did not fit and
+// adds them in the next call of enter, which always asks for events.
 func (r *ring) reap() int {
 	head, tail := r.cqHead.Load(), r.cqTail.Load()
 	n := int(tail - head)
@@ -198,10 +198,10 @@ func (r *ring) reap() int {
 	return n
 }
 
-// complete judges one completion.
+// complete handles one completion.
 func (r *ring) complete(s uint16, res int32) {
-	sl := &r.slots[s]
-	op := &r.ops[sl.op]
+	q := &r.requests[s]
+	op := &r.ops[q.op]
 	errno := syscall.Errno(0)
 	if res < 0 {
 		errno = syscall.Errno(-res)
@@ -214,11 +214,11 @@ func (r *ring) complete(s uint16, res int32) {
 		op.Err = errno
 	case r.sync >= 0:
 	default:
-		sl.done += int(res)
+		q.done += int(res)
 		switch {
-		case sl.done >= len(op.Buf):
-		case res == 0 || sl.done%sectorSize != 0: // let pread tell whether it is the end
-			op.Err = plain(r.file.fd, op, sl.done)
+		case q.done >= len(op.Buf):
+		case res == 0 || q.done%sectorSize != 0: // pread finds out whether it is the end
+			op.Err = plain(r.file.fd, op, q.done)
 		default:
 			r.repeat(s)
 			return
@@ -227,11 +227,11 @@ func (r *ring) complete(s uint16, res int32) {
 	r.free = append(r.free, s)
 }
 
-// repeat submits a slot's operation again, or does it without the ring if that
-// was tried often enough. Progress renews the tries.
+// repeat submits a request again. After maxTries without progress it uses a plain call
+// instead.
 func (r *ring) repeat(s uint16) {
-	sl := &r.slots[s]
-	if sl.tries++; sl.tries < maxTries || r.progressed(sl) {
+	q := &r.requests[s]
+	if q.tries++; q.tries < maxTries || r.progressed(q) {
 		r.again = append(r.again, s)
 		return
 	}
@@ -239,23 +239,22 @@ func (r *ring) repeat(s uint16) {
 	r.free = append(r.free, s)
 }
 
-// progressed reports whether so many tries have each moved a sector at least.
-func (r *ring) progressed(sl *slot) bool { return sl.done >= sl.tries*sectorSize }
+// progressed reports whether the tries have moved a sector each on average.
+func (r *ring) progressed(q *request) bool { return q.done >= q.tries*sectorSize }
 
-// withoutRing does the rest of a slot's operation by a plain call.
+// withoutRing does the rest of a request's operation by a plain call.
 func (r *ring) withoutRing(s uint16) {
-	sl := &r.slots[s]
-	op := &r.ops[sl.op]
+	q := &r.requests[s]
+	op := &r.ops[q.op]
 	if r.sync >= 0 {
 		op.Err = plainSync(r.file.fd, r.sync)
 		return
 	}
-	op.Err = plain(r.file.fd, op, sl.done)
+	op.Err = plain(r.file.fd, op, q.done)
 }
 
-// abandon finishes the batch without submitting anything more, for a kernel
-// that refuses. What the kernel has already must still be waited for, since it
-// uses the buffers.
+// abandon finishes the batch by plain calls after the kernel has refused it. It first
+// waits for the requests that the kernel has already, because those use the buffers.
 func (r *ring) abandon() {
 	r.broken = true
 	head := r.sqHead.Load()

@@ -188,7 +188,7 @@ func TestOverflow(t *testing.T) {
 	need(t, err)
 	defer q.close()
 	const rounds = 16
-	for range rounds { // nobody reaps
+	for range rounds { // without reaping
 		tail := q.sqTail.Load()
 		for i := range q.sqes {
 			q.sqes[i] = sqe{opcode: opNop}
@@ -261,8 +261,8 @@ func TestFindBuf(t *testing.T) {
 	}
 }
 
-// TestOneThread: the thread that submits operations also completes them. If it left while
-// some are under way, it could go to sleep for good for somebody who waits for them.
+// TestOneThread: the thread that submits operations also completes them. If it ran another
+// goroutine meanwhile, it could sleep for one that waits for these operations: a deadlock.
 func TestOneThread(t *testing.T) {
 	first, moved := 0, false
 	_, f, buf := hookedFile(t, &hooks{enter: func(q *queues, submit, wait uint32) (int, syscall.Errno) {

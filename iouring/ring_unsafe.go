@@ -138,9 +138,9 @@ func (q *queues) makeTables(files, bufs int) error {
 }
 
 // setFile puts a descriptor, or -1 for none, into the table of files.
-func (q *queues) setFile(slot, fd int) error {
+func (q *queues) setFile(index, fd int) error {
 	v := int32(fd)
-	u := filesUpdate{offset: uint32(slot), fds: uint64(uintptr(unsafe.Pointer(&v)))}
+	u := filesUpdate{offset: uint32(index), fds: uint64(uintptr(unsafe.Pointer(&v)))}
 	err := q.register(registerFilesUpdate, unsafe.Pointer(&u), 1)
 	runtime.KeepAlive(&v)
 	if err != nil {
@@ -162,7 +162,7 @@ func (q *queues) setBuffer(index int, mem []byte) error {
 	return nil
 }
 
-// cloneFrom copies entries of src's table of buffers. It pins nothing anew.
+// cloneFrom copies entries of src's table of buffers, without pinning the memory again.
 func (q *queues) cloneFrom(src *queues, from, n int) error {
 	c := cloneBuffers{srcFD: uint32(src.fd), flags: cloneDstReplace, srcOff: uint32(from), dstOff: uint32(from), nr: uint32(n)}
 	if err := q.register(registerCloneBuffers, unsafe.Pointer(&c), 1); err != nil {
@@ -171,7 +171,7 @@ func (q *queues) cloneFrom(src *queues, from, n int) error {
 	return nil
 }
 
-// supported tells which operations the kernel has.
+// supported reports whether the kernel has an operation.
 func (q *queues) supported(op uint8) bool {
 	var p probe
 	if err := q.register(registerProbe, unsafe.Pointer(&p), probeOps); err != nil {

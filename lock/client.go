@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package lock holds the two sides of the cluster's locks as state machines
-// that do no I/O: [Client], which a mount asks, and [Server], which decides.
+// Package lock has the two sides of the cluster's locks as state machines
+// that do no I/O: [Client] for a mount and [Server], which grants the locks.
 //
 // A lock covers a range of item keys and is named by its first key. A mount
 // holds it in one mode; any number of the mount's tasks use it at the same time.
@@ -16,15 +16,15 @@
 // mutex; it sends nothing and allocates nothing.
 //
 // Fairness. The server is strictly first come, first served. On a mount, a
-// revocation that waits for users closes a gate to newcomers, so a busy mount
-// cannot starve the others. A newcomer waits at the gate for a bounded time
+// revocation that waits for users blocks new ones at the revoke gate, so a busy mount
+// cannot starve other mounts. A new user waits at the gate for a bounded time
 // only, because a task that acquires a lock twice would otherwise wait for
-// itself; such tasks had better use [Client.Again].
+// itself; such tasks should use [Client.Again].
 //
 // Lock order: Lock.mu, then Client.mu or sweeper.mu or pool.mu. No mutex is held
 // over a call of a function in [ClientOptions].
 //
-// Source: spec cluster 7, filesystem 1.4 to 1.7.
+// See doc/protocol.md#locks and doc/locking.md#cluster-locks.
 package lock
 
 import (
@@ -44,25 +44,25 @@ import (
 type Revoker interface {
 	// Revoke runs on one of the client's workers when the server reduces lk,
 	// for several locks at once but never twice for one. Users of modes that
-	// new does not serve have gone, and no new ones enter, except for page
-	// users (see AcquirePage). It writes back what is dirty under lk: if
+	// new does not serve have left, and no new ones enter, except for page
+	// users (see AcquirePage). It writes back dirty items under lk: if
 	// lastDirty is the seq of the open transaction it commits. Unless old is W
-	// and new is R, it then drops everything cached under lk. It must not call
-	// Acquire. If page users came in after it started it is called again.
+	// and new is R, it then drops all items cached under lk. It must not call
+	// Acquire. It is called again if page users entered after it started.
 	//
-	// If it fails, the server gets no answer, so nobody else gets the lock
-	// until this mount has left: fail only when nothing can be written any
-	// more.
+	// If it fails, the server gets no response, so no other mount gets the lock
+	// until this mount has left. It must fail only when this mount cannot write
+	// any more.
 	Revoke(lk *Lock, old, new format.LockMode, lastDirty uint64) error
 }
 
-// ClientOptions says how a client reaches the server and its mount. Send and
-// Respond must only queue. A request and a response for one lock may be given
-// to them in either order; the server copes.
+// ClientOptions connect a client with the server and its mount. Send and
+// Respond must only queue. A request and a response for one lock may be passed
+// to them in either order; the server accepts both.
 type ClientOptions struct {
-	// Send sends a LOCK request. Its answer comes through HandleGrant.
+	// Send sends a LOCK request. HandleGrant gets the response.
 	Send func(l format.NetLock)
-	// Respond answers the LOCK request that HandleInvalidate got with the id.
+	// Respond sends the response to the LOCK request that HandleInvalidate got with the id.
 	Respond func(id uint64, l format.NetLock)
 	// Revoker must be set.
 	Revoker Revoker
@@ -70,10 +70,10 @@ type ClientOptions struct {
 	// Default 10000.
 	IdleCount func() int
 	// Workers is the greatest number of revocations at once. Default 64:
-	// those that wait for a commit share one.
+	// revocations that wait for a commit share one.
 	Workers int
-	// GateWait is how long a newcomer waits behind a revocation before it
-	// enters all the same. Default 1 s.
+	// GateWait is how long a new user waits for a revocation before it
+	// enters anyway. Default 1 s.
 	GateWait time.Duration
 	// Log defaults to discarding.
 	Log *slog.Logger
@@ -104,19 +104,19 @@ type Client struct {
 	o ClientOptions
 
 	// index has the locks by start key: lists that are read without a mutex. A
-	// lock that is taken out still leads to those behind it.
+	// removed lock still points to the next one of its list.
 	index [1 << indexBits]atomic.Pointer[Lock]
-	mu    sync.Mutex // held while a lock is put in or taken out
+	mu    sync.Mutex // for changes of index
 
 	nr         atomic.Int64  // locks in the index
-	shrinking  atomic.Int64  // of them, those that are being given back
-	refreshGen atomic.Uint64 // last one given
+	shrinking  atomic.Int64  // of them, locks that are being given back
+	refreshGen atomic.Uint64 // last value that a lock got
 	down       atomic.Bool   // Shutdown was called
 	count      counters
 	sweeper    sweeper
 	pool       pool
 	recovery   recovery
-	habits     habits
+	predictor  modePredictor
 }
 
 // NewClient returns a client that holds no locks. Close ends it.
@@ -126,7 +126,7 @@ func NewClient(o ClientOptions) *Client {
 
 // Acquire makes the caller a user of the lock that covers r, and waits for the
 // server if the mount does not hold it in a mode that serves mode. Locks are
-// acquired in the order of spec cluster 7.7 and before a transaction is held.
+// acquired in the order of doc/locking.md#order and before a transaction is held.
 //
 // Errors: EINTR when ctx is done first, ESHUTDOWN after Shutdown, EINVAL for a
 // mode other than R, W and WO.
@@ -137,9 +137,9 @@ func (c *Client) Acquire(ctx context.Context, r Range, mode format.LockMode) (*L
 	return c.slow(ctx, r, mode, 0)
 }
 
-// AcquirePage is Acquire of the lock that covers an inode, for requests of the
-// kernel that hold pages of it: while the lock is being revoked they are still served
-// under the old mode, because the revocation waits for those pages. See CloseAdmission.
+// AcquirePage is Acquire of the lock that covers an inode, for requests of the kernel that
+// hold pages of it. During a revocation these still enter under the old mode, because the
+// revocation waits for the pages. See CloseAdmission.
 func (c *Client) AcquirePage(ctx context.Context, ino format.Ino, mode format.LockMode) (*Lock, error) {
 	r := InodeGroup(ino)
 	if lk := c.fast(r, mode); lk != nil {
@@ -148,7 +148,7 @@ func (c *Client) AcquirePage(ctx context.Context, ino format.Ino, mode format.Lo
 	return c.slow(ctx, r, mode, ino)
 }
 
-// TryAcquire is Acquire that neither waits nor sends: EAGAIN instead.
+// TryAcquire is Acquire without waiting or sending: it returns EAGAIN instead.
 func (c *Client) TryAcquire(r Range, mode format.LockMode) (*Lock, error) {
 	if lk := c.fast(r, mode); lk != nil {
 		return lk, nil
@@ -160,8 +160,8 @@ func (c *Client) TryAcquire(r Range, mode format.LockMode) (*Lock, error) {
 	return nil, syscall.EAGAIN
 }
 
-// Again makes a task that is a user of lk one more user. The mode that it has
-// must serve mode. It never waits.
+// Again adds another use of lk for a task that is a user already. The mode that the task
+// has must serve mode. It never waits.
 func (c *Client) Again(lk *Lock, mode format.LockMode) {
 	lk.change(func(w word) word {
 		invariants.Check(!w.idle(), "lock %v: again without a user", lk.Start)
@@ -270,7 +270,7 @@ func (c *Client) insert(r Range) *Lock {
 	return lk
 }
 
-// forgetLocked drops the lock from the index if nothing needs it.
+// forgetLocked removes the lock from the index if it is unused.
 func (c *Client) forgetLocked(lk *Lock) {
 	if !lk.unusedLocked() || word(lk.state.Load())&deadBit != 0 {
 		return
@@ -301,8 +301,8 @@ func (c *Client) all() []*Lock {
 }
 
 // Shutdown makes all present and later calls of Acquire fail with ESHUTDOWN.
-// Locks that are held stay; revocations go on as before, so that nobody sees
-// the volume without what the last commit will write.
+// Locks that are held stay, and revocations continue, so that no other mount reads
+// items before the last commit has written them.
 func (c *Client) Shutdown() {
 	c.down.Store(true)
 	for _, lk := range c.all() {
@@ -317,9 +317,9 @@ func (c *Client) Shutdown() {
 	}
 }
 
-// Close shuts down and waits until the workers have ended. Invalidations that
-// come later are answered at once, without the Revoker. Call it after the last
-// commit and before the farewell.
+// Close shuts down and waits until the workers have ended. It lets later invalidations
+// succeed at once, without the Revoker. Call it after the last commit and before the mount
+// leaves the server.
 func (c *Client) Close() {
 	c.Shutdown()
 	c.pool.close()

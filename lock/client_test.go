@@ -261,8 +261,8 @@ func TestProperty13_OtherLocksAreRevokedMeanwhile(t *testing.T) {
 	})
 }
 
-// TestGate: newcomers do not hold up a revocation, except for those that it
-// does not concern and those that have waited long.
+// TestGate: new users do not delay a revocation, except users that the reduced mode serves
+// and users that have waited for GateWait.
 func TestGate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWire()
@@ -301,8 +301,8 @@ func TestGate(t *testing.T) {
 	})
 }
 
-// TestCancel: a wait that ends by its context is EINTR, sends nothing more, and
-// a late grant is kept for others.
+// TestCancel: a wait that ends by its context is EINTR and sends nothing more. The lock
+// keeps a late grant for other users.
 func TestCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWire()
@@ -367,8 +367,8 @@ func TestProperty30_IdleLocksGoOneByOne(t *testing.T) {
 	w.cl.Release(held, write, 0)
 }
 
-// TestShutdown: waiters and newcomers fail, revocations go on until Close and
-// are still answered after it.
+// TestShutdown: waiters and new users fail, revocations continue until Close, and
+// invalidations still get responses after it.
 func TestShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWire()
@@ -404,8 +404,8 @@ func TestShutdown(t *testing.T) {
 	})
 }
 
-// TestPages: page requests are served under the old mode until the revoker
-// closes admission; it is told when more came in meanwhile.
+// TestPages: page users enter under the old mode until the revoker closes admission, which
+// returns the inodes of new ones.
 func TestPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWire()

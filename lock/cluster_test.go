@@ -59,7 +59,7 @@ type node struct {
 	cl   *lock.Client
 	idle int
 
-	nextID uint64 // guarded by cluster.mu
+	nextID uint64 // +checklocks:cluster.mu
 	sent   map[uint64]format.NetLock
 
 	mu    sync.Mutex
@@ -74,7 +74,7 @@ type value struct {
 	delta int // added under WO, not written yet
 }
 
-// model is the truth: who uses what, what is stored and what it should be.
+// model has the expected state: the users of each lock, the stored values and the right ones.
 type model struct {
 	mu     sync.Mutex
 	users  map[format.Key]map[format.Rid]map[format.LockMode]int
@@ -221,7 +221,7 @@ func (c *cluster) popClient(i int) func() {
 }
 
 // failover replaces the server: everything in flight is lost, the clients
-// resend their requests and tell what they hold.
+// resend their requests and report their locks.
 func (c *cluster) failover() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -391,8 +391,8 @@ func (n *node) task(seed uint64, rounds, keys int) {
 	}
 }
 
-// settle waits until nothing moves, then checks that nothing is left over.
-func (c *cluster) settle() {
+// checkIdle waits until nothing moves, then checks that nothing is left over.
+func (c *cluster) checkIdle() {
 	for range 100 {
 		time.Sleep(100 * time.Millisecond)
 		synctest.Wait()
@@ -419,7 +419,7 @@ func (c *cluster) end() {
 	for _, n := range c.nodes {
 		n.cl.PurgeIdle()
 	}
-	c.settle()
+	c.checkIdle()
 	for _, n := range c.nodes {
 		if m := n.cl.Metrics(); m.Locks != 0 || m.Lock != m.Unlock || m.Shrinking != 0 {
 			c.t.Errorf("rid %d: left over: %+v", n.rid, m)
@@ -470,13 +470,13 @@ func runCluster(t *testing.T, seed uint64, failovers int) {
 			c.failover()
 		}
 		wg.Wait()
-		c.settle()
+		c.checkIdle()
 		c.end()
 	})
 }
 
 // TestProperty21_NoRequestIsLost: random requests of several mounts; exclusion and coherence hold
-// always, everybody is served, every invalidation is answered once.
+// always, each request is granted, and each invalidation has one response.
 func TestProperty21_NoRequestIsLost(t *testing.T) {
 	for _, seed := range seeds(t, 20) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { runCluster(t, seed, 0) })

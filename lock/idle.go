@@ -11,8 +11,8 @@ import (
 // sweepMax bounds how many locks one Acquire looks at for an idle one.
 const sweepMax = 128
 
-// sweeper finds locks that were not used for long: a hand goes round the ring
-// of all locks and takes those that were not acquired since it last passed.
+// sweeper finds idle locks with a clock: a hand moves round the ring of all locks and
+// takes each that was not acquired since it last passed.
 type sweeper struct {
 	mu   sync.Mutex
 	ring []*Lock // +checklocks:mu
@@ -69,8 +69,8 @@ func (c *Client) trim() {
 	}
 }
 
-// giveBack asks the server for mode NULL if the lock is idle. The server turns
-// that into an invalidation of our own grant, and then grants NULL.
+// giveBack requests mode NULL from the server if the lock is idle. The server first
+// invalidates this mount's grant, and then grants NULL.
 func (c *Client) giveBack(lk *Lock) (sent bool) {
 	c.with(lk, func(a *actions) {
 		w := word(lk.state.Load())
@@ -84,8 +84,8 @@ func (c *Client) giveBack(lk *Lock) (sent bool) {
 	return sent
 }
 
-// PurgeIdle gives back every idle lock and returns how many those are. It does
-// not wait. Source: trigger statfs_lock_purge, spec interfaces 4.4.
+// PurgeIdle gives back all idle locks and returns their number. It does not wait. The
+// trigger statfs_lock_purge needs it: doc/interfaces.md#triggers.
 func (c *Client) PurgeIdle() int {
 	n := 0
 	for _, lk := range c.all() {

@@ -8,8 +8,8 @@ import (
 	"scoutfs/format"
 )
 
-// TestRemoveLooksAtOwnLocks removes a mount while others have many locks: everybody waits for
-// that, so it must not look at all of them. Nothing remains of locks that were given back.
+// TestRemoveLooksAtOwnLocks removes a mount while other mounts have many locks. Remove must not
+// search all locks, because all mounts wait for it. Locks without entries are freed.
 func TestRemoveLooksAtOwnLocks(t *testing.T) {
 	s := NewServer(func() uint64 { return 1 })
 	ask := func(rid format.Rid, ino format.Ino, mode format.LockMode) []Out {

@@ -10,12 +10,12 @@ import (
 )
 
 // Lock is a mount's side of one cluster lock. A caller may use it from Acquire
-// until Release; its methods may be called by anybody at any time.
+// until Release. Its methods may be called at any time, also without using it.
 type Lock struct {
-	Start, End format.Key // what it covers, both included; immutable
+	Start, End format.Key // the range, both included; immutable
 
-	// TxnState belongs to the transaction engine: it remembers for which log
-	// tree the bloom bits of this lock are set.
+	// TxnState belongs to the transaction engine: the log tree for which the bloom
+	// bits of this lock are set.
 	TxnState atomic.Uint64
 
 	r          Range                // immutable
@@ -26,23 +26,22 @@ type Lock struct {
 	refreshGen atomic.Uint64
 	lastDirty  atomic.Uint64 // greatest transaction seq that dirtied under it
 
-	// mu protects what follows, and all of state but the counters of users.
-	mu       sync.Mutex
-	waiters  []*waiter // in order of arrival
-	request  bool      // one of our requests is not answered yet
-	shrink   bool      // that request gives the lock back
-	invs     []invalidation
-	revoking bool            // current is being worked on
-	current  invalidation    // valid while revoking
-	old      format.LockMode // mode before current
-	grant    *format.NetLock // came while revoking: takes effect afterwards
-	open     bool            // page users may still enter under old
-	late     []format.Ino    // what page users needed that entered since the revocation began
-	cleanSeq uint64          // lastDirty when the mount got to read under it
-	drained  chan struct{}   // non-nil: closed when all users fit the mode
+	mu       sync.Mutex      // also for changes of state, except the counters of users
+	waiters  []*waiter       // +checklocks:mu; in order of arrival
+	request  bool            // +checklocks:mu; a request of this mount is pending
+	shrink   bool            // +checklocks:mu; that request gives the lock back
+	invs     []invalidation  // +checklocks:mu
+	revoking bool            // +checklocks:mu; current is being worked on
+	current  invalidation    // +checklocks:mu; valid while revoking
+	old      format.LockMode // +checklocks:mu; mode before current
+	grant    *format.NetLock // +checklocks:mu; arrived while revoking: takes effect afterwards
+	open     bool            // +checklocks:mu; page users may still enter under old
+	late     []format.Ino    // +checklocks:mu; inodes of page users that entered since the revocation began
+	cleanSeq uint64          // +checklocks:mu; lastDirty when the mount got a mode that can read
+	drained  chan struct{}   // +checklocks:mu; non-nil: closed when all users fit the mode
 
-	swept uint64 // acquired when the idle sweep last passed; guarded by sweeper.mu
-	index int    // place in sweeper.ring; guarded by sweeper.mu
+	swept uint64 // +checklocks:sweeper.mu; acquired when the idle sweep last passed
+	index int    // +checklocks:sweeper.mu; place in sweeper.ring
 }
 
 // invalidation is a request of the server to reduce the lock.
@@ -60,8 +59,7 @@ type waiter struct {
 }
 
 // Mode is the mode that the lock is held in, which may change at once unless
-// the caller uses it. For page users it is the mode before the revocation that
-// goes on.
+// the caller uses it. During a revocation page users get the mode before it.
 func (l *Lock) Mode() format.LockMode {
 	if w := word(l.state.Load()); w&slowBit == 0 {
 		return w.mode()
@@ -69,7 +67,7 @@ func (l *Lock) Mode() format.LockMode {
 	return l.revokedMode()
 }
 
-// revokedMode is Mode while a revocation may go on.
+// revokedMode is Mode while there may be a revocation.
 func (l *Lock) revokedMode() format.LockMode {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,16 +77,16 @@ func (l *Lock) revokedMode() format.LockMode {
 	return l.mode()
 }
 
-// mode is the mode that newcomers find.
+// mode is the mode for new users.
 func (l *Lock) mode() format.LockMode { return word(l.state.Load()).mode() }
 
 // WriteSeq is the sequence number that came with the grant of W or WO. Items
-// written under the lock have at least this seq. Source: spec cluster 8.4.
+// written under the lock have at least this seq. See doc/protocol.md#sequence-numbers.
 func (l *Lock) WriteSeq() uint64 { return l.writeSeq.Load() }
 
-// RefreshGen changes each time the lock becomes readable again: whatever was
-// loaded under another value may be stale. It is never 0 once the lock was
-// readable, and no two locks of a mount ever have the same value.
+// RefreshGen changes each time the lock becomes readable again: items that were loaded
+// under another value may be stale. It is never 0 once the lock was readable, and no two
+// locks of a mount ever have the same value.
 func (l *Lock) RefreshGen() uint64 { return l.refreshGen.Load() }
 
 // LastDirty is the greatest transaction seq with which W or WO was released.
@@ -102,13 +100,13 @@ func (l *Lock) Covers(key *format.Key) bool {
 	return key.Compare(&l.Start) >= 0 && key.Compare(&l.End) <= 0
 }
 
-// unusedLocked reports that the lock can be forgotten.
+// unusedLocked reports whether the lock can be removed from the index.
 func (l *Lock) unusedLocked() bool {
 	w := word(l.state.Load())
 	return w.mode() == format.LockNull && w.idle() && l.quietLocked()
 }
 
-// quietLocked reports that nothing is under way for the lock.
+// quietLocked reports whether the lock has neither waiters nor pending requests.
 func (l *Lock) quietLocked() bool {
 	return len(l.waiters) == 0 && !l.request && len(l.invs) == 0 && !l.revoking
 }

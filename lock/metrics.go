@@ -19,8 +19,8 @@ type counters struct {
 	shrinks, recovers                            atomic.Uint64
 }
 
-// ClientMetrics is a snapshot. The counters have the names of spec interfaces
-// 4.3, without the prefix "lock_".
+// ClientMetrics is a snapshot. The counters have their names in
+// doc/interfaces.md#counters, without the prefix "lock_".
 type ClientMetrics struct {
 	Locks     int64 // known now
 	Shrinking int64 // of them, being given back
@@ -59,8 +59,8 @@ func (c *Client) Metrics() ClientMetrics {
 	return m
 }
 
-// Dump writes one line a lock, in key order, as the client_locks file of spec
-// interfaces 4.4 has it.
+// Dump writes one line a lock, in key order, as the file client_locks has
+// it. See doc/interfaces.md#debug-files.
 func (c *Client) Dump(w io.Writer) error {
 	locks := c.all()
 	slices.SortFunc(locks, func(a, b *Lock) int { return a.Start.Compare(&b.Start) })

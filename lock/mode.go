@@ -5,7 +5,7 @@ package lock
 import "scoutfs/format"
 
 // serves reports whether a user that wants a mode may use a lock that its
-// mount holds in the mode have. Source: spec cluster 7.1.
+// mount holds in the mode have. See doc/protocol.md#lock-modes.
 func serves(have, want format.LockMode) bool {
 	return have == want && want != format.LockNull || have == format.LockWrite && want == format.LockRead
 }
@@ -16,7 +16,7 @@ func canRead(m format.LockMode) bool { return m == format.LockRead || m == forma
 // canWrite reports whether items may be dirtied under the mode.
 func canWrite(m format.LockMode) bool { return m == format.LockWrite || m == format.LockWriteOnly }
 
-// reduce is the mode that is left of have when the server asks for at most to,
+// reduce is the mode that is left of have when the server allows at most to,
 // which is NULL or READ. It never raises a mode.
 func reduce(have, to format.LockMode) format.LockMode {
 	if to == format.LockRead && canRead(have) {
@@ -26,7 +26,7 @@ func reduce(have, to format.LockMode) format.LockMode {
 }
 
 // compatible reports whether a grant and a request of two mounts, or of one,
-// can be granted together. Source: spec cluster 7.1.
+// can be granted together. See doc/protocol.md#lock-modes.
 func compatible(granted, requested format.LockMode, sameMount bool) bool {
 	switch {
 	case granted == requested && (granted == format.LockRead || granted == format.LockWriteOnly):

@@ -6,7 +6,7 @@ import "scoutfs/format"
 
 // Range is what one lock covers: all keys from Start to End, both included.
 // The start key is the lock's name. Ranges never overlap.
-// Source: spec cluster 7.2, filesystem 1.4.
+// See doc/protocol.md#lock-ranges.
 //
 // It is two words, and not the keys, because it is made for each use of a lock.
 type Range struct {
@@ -43,8 +43,8 @@ func XattrIndex() Range { return Range{kind: kind(format.ZoneXattrIndex, 0)} }
 // item. Used as W.
 func Rename() Range { return Range{kind: kind(format.ZoneRename, format.TypeRename)} }
 
-// rangeNamed is the range whose lock may have the name. Only the name itself tells
-// whether there is such a lock.
+// rangeNamed is the range whose lock may have the start key start. The caller compares the
+// start key of the range: it differs if there is no such lock.
 func rangeNamed(start *format.Key) Range {
 	return Range{kind(start.Zone, start.Type), (start.First | start.Second) / format.LockGroup}
 }

@@ -9,18 +9,18 @@ import (
 	"scoutfs/format"
 )
 
-// recovery keeps the locks in key order while a new server asks for them. A
-// lock that is made later has no grant: the server gives none before all
-// mounts have told it what they hold.
+// recovery keeps the locks in key order while a new server requests them. A lock that is
+// made later has no grant: the server grants none before all mounts have reported their
+// locks.
 type recovery struct {
 	mu    sync.Mutex
 	locks []*Lock // +checklocks:mu
 }
 
-// Recover returns what the mount holds, at most format.NetLockRecoverMax locks
-// in key order and none before the key. An empty answer ends the recovery. The
-// mode of a lock that is being revoked is the one before: its cache is not clean
-// yet. It does not block. Source: spec cluster 7.8.
+// Recover returns the locks that the mount holds, at most format.NetLockRecoverMax, in key
+// order and none before the key. An empty result ends the recovery. During a revocation it
+// reports the mode before, because there are still dirty items. It does not block.
+// See doc/protocol.md#lock-recovery.
 func (c *Client) Recover(from format.Key) []format.NetLock {
 	c.count.recovers.Add(1)
 	r := &c.recovery
@@ -46,7 +46,7 @@ func (c *Client) Recover(from format.Key) []format.NetLock {
 	return out
 }
 
-// report is the lock as recovery tells it; ok is false if there is no grant.
+// report returns the lock for Recover; ok is false if there is no grant.
 func (l *Lock) report() (format.NetLock, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,9 +8,9 @@ import (
 	"scoutfs/format"
 )
 
-// HandleInvalidate takes a request of the server to reduce a lock. Every one is
-// answered once, by Respond with the id; id may be any number that the caller
-// finds the request by. It does not block: a worker does what takes time.
+// HandleInvalidate handles a request of the server to reduce a lock. The client calls
+// Respond once for each, with the id, by which the caller finds the request. HandleInvalidate
+// does not block: a worker revokes the lock.
 func (c *Client) HandleInvalidate(id uint64, l format.NetLock) {
 	c.count.invRequests.Add(1)
 	inv := invalidation{id: id, net: l}
@@ -29,8 +29,7 @@ func (c *Client) HandleInvalidate(id uint64, l format.NetLock) {
 	})
 }
 
-// advanceLocked does what can be done for a lock at once: it starts the next
-// revocation if all users allow it, and looks after waiters.
+// advanceLocked starts the next revocation if the users allow it, and admits waiters.
 func (c *Client) advanceLocked(lk *Lock, a *actions) {
 	for !lk.revoking && len(lk.invs) > 0 && c.startLocked(lk, a) {
 	}
@@ -43,12 +42,12 @@ func (c *Client) advanceLocked(lk *Lock, a *actions) {
 	c.forgetLocked(lk)
 }
 
-// startLocked starts, or answers, the first invalidation of the queue. It
-// returns false if users have to leave first: then the gate is closed.
+// startLocked starts the first invalidation of the queue, or responds to it at once. If
+// users have to leave first it closes the revoke gate and returns false.
 func (c *Client) startLocked(lk *Lock, a *actions) bool {
 	inv := lk.invs[0]
 	if canWrite(inv.net.NewMode) || inv.net.NewMode >= format.LockModes {
-		c.o.Log.Error("lock: invalidation to a mode that is none", "key", lk.Start.String(), "mode", inv.net.NewMode)
+		c.o.Log.Error("lock: invalidation with an invalid mode", "key", lk.Start.String(), "mode", inv.net.NewMode)
 		lk.popLocked()
 		a.respond = append(a.respond, inv)
 		return true
@@ -61,7 +60,7 @@ func (c *Client) startLocked(lk *Lock, a *actions) bool {
 		}
 		return w.withoutGate().withMode(to)
 	})
-	if n&gateBit != 0 {
+	if n&revokeGateBit != 0 {
 		return false
 	}
 	lk.popLocked()
@@ -70,7 +69,7 @@ func (c *Client) startLocked(lk *Lock, a *actions) bool {
 		return true
 	}
 	if to == format.LockNull && canRead(old) {
-		c.habits.learn(lk)
+		c.predictor.record(lk)
 	}
 	lk.revoking, lk.current, lk.old, lk.open = true, inv, old, true
 	a.revoke = true
@@ -84,8 +83,8 @@ func (l *Lock) popLocked() {
 	}
 }
 
-// revoke does the work of the current invalidation and answers it. Without a
-// Revoker, after Close, only the mode changes.
+// revoke performs the current invalidation and responds to it. Without a Revoker, after
+// Close, it only changes the mode.
 func (c *Client) revoke(lk *Lock, r Revoker) {
 	c.count.invWork.Add(1)
 	for {
@@ -97,7 +96,7 @@ func (c *Client) revoke(lk *Lock, r Revoker) {
 				c.count.errors.Add(1)
 				c.o.Log.Error("lock: revocation failed, the lock stays with this mount",
 					"key", lk.Start.String(), "old", old.String(), "new", to.String(), "err", err)
-				return // recovery goes on to report the old mode
+				return // Recover still reports the old mode
 			}
 		}
 		if len(c.CloseAdmission(lk)) == 0 {
@@ -116,8 +115,8 @@ func (c *Client) revoke(lk *Lock, r Revoker) {
 	})
 }
 
-// enterPageLocked makes a page user of the caller if the gate or a revocation
-// is all that holds it back.
+// enterPageLocked adds a page user, also while the revoke gate is closed or a revocation
+// runs.
 func (l *Lock) enterPageLocked(mode format.LockMode, ino format.Ino) bool {
 	if l.enterGated(mode) {
 		return true
@@ -131,11 +130,10 @@ func (l *Lock) enterPageLocked(mode format.LockMode, ino format.Ino) bool {
 	return true
 }
 
-// CloseAdmission is for a Revoker that has made the kernel drop its pages of
-// what lk covers. It waits until the page users inside have left. If some entered
-// since the revocation began, or since the last call, it returns the inodes that they
-// needed, some perhaps more than once: the kernel may have new pages of these.
-// Otherwise it lets no more in and returns none.
+// CloseAdmission is for a Revoker that has made the kernel drop its pages of inodes under
+// lk. It waits until the page users have left. If new ones entered since the revocation
+// began, or since the last call, it returns their inodes, some perhaps more than once: the
+// kernel may have new pages of these. Otherwise it blocks new page users and returns none.
 //
 //	for inos := all; len(inos) > 0; inos = c.CloseAdmission(lk) {
 //		... invalidate the kernel's pages of inos ...
@@ -181,8 +179,7 @@ type pool struct {
 	wg      sync.WaitGroup
 }
 
-// run has the lock revoked by a worker, or here if there are none any more and
-// nothing is left to do but to answer.
+// run queues the lock for a worker. After close it only changes the mode and responds.
 func (p *pool) run(c *Client, lk *Lock) {
 	p.mu.Lock()
 	if p.closed {
@@ -215,7 +212,7 @@ func (p *pool) workLoop(c *Client) {
 	}
 }
 
-// close makes later revocations empty and waits for those under way.
+// close ends the use of the Revoker for later revocations and waits for the running ones.
 func (p *pool) close() {
 	p.mu.Lock()
 	p.closed = true

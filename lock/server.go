@@ -12,7 +12,7 @@ import (
 	"scoutfs/format"
 )
 
-// OutKind says what an [Out] is.
+// OutKind is the kind of an [Out].
 type OutKind uint8
 
 // Kinds of [Out].
@@ -29,33 +29,38 @@ type Out struct {
 	Lock  format.NetLock
 }
 
-// Server decides who holds which lock. It is a state machine without goroutine,
+// Server grants and revokes the locks of all mounts. It is a state machine without goroutine,
 // clock or I/O: methods return the messages that follow from an event. It is not
 // safe for concurrent use; the caller serialises the calls and queues the
 // messages of one call before it makes the next, so that those of one key are
 // never reordered. A message to a mount that is not connected may be dropped: the
-// lock stands still until that mount is removed.
+// lock does not change until that mount is removed.
 //
-// Nothing is persistent. A new server learns the grants from the mounts before
-// it gives any: StartRecovery, Recovered, FinishRecovery.
+// Nothing is persistent. A new server gets the present grants from the mounts before
+// it grants locks: StartRecovery, Recovered, FinishRecovery.
 type Server struct {
 	nextSeq func() uint64
 	locks   map[format.Key]*serverLock
-	// mounts has the locks in which each mount has a part: there may be a million of
-	// others when one leaves.
+	// mounts has the locks in which each mount has an entry, so that removing a mount does
+	// not search all locks, which may be millions.
 	mounts map[format.Rid]map[*serverLock]struct{}
-	// pending has the mounts whose locks are not known yet, and the first key
-	// that the next answer of each may have.
+	// pending has the mounts with locks that are not known yet, and the first key
+	// that the next response of each may have.
 	pending map[format.Rid]format.Key
 	count   ServerStats
+
+	period uint32                   // see Tick
+	asked  map[*serverLock]struct{} // locks with pending invalidations
 }
 
-// entry is a mount's part in a lock.
+// entry is a mount's request, grant or invalidation of a lock.
 type entry struct {
 	rid  format.Rid
 	id   uint64 // of its request, 0 if recovered
 	mode format.LockMode
 	to   format.LockMode // of an invalidated one: what will be left
+
+	asked uint32 // of an invalidated one: the period in which that was sent
 }
 
 // serverLock is freed when its lists are empty.
@@ -63,7 +68,7 @@ type serverLock struct {
 	key         format.Key
 	requested   []entry // in order of arrival
 	granted     []entry // none of them NULL, at most one of a mount
-	invalidated []entry // invalidation sent, not answered
+	invalidated []entry // invalidation sent, response pending
 
 	req, inv, rsp, gr uint64 // for server_lock_stats
 }
@@ -74,7 +79,7 @@ type ServerStats struct {
 	Recovering int // mounts whose locks are not known yet
 
 	Requests, Invalidations, Responses, Grants uint64 // so far
-	Ignored                                    uint64 // events that made no sense
+	Ignored                                    uint64 // invalid events
 }
 
 // NewServer returns a server without locks. nextSeq takes the next global
@@ -86,6 +91,7 @@ func NewServer(nextSeq func() uint64) *Server {
 		locks:   make(map[format.Key]*serverLock),
 		mounts:  make(map[format.Rid]map[*serverLock]struct{}),
 		pending: make(map[format.Rid]format.Key),
+		asked:   make(map[*serverLock]struct{}),
 	}
 }
 
@@ -98,7 +104,7 @@ func CheckRequest(l format.NetLock) error {
 	return nil
 }
 
-// Request takes a LOCK request. One that CheckRequest refuses is ignored.
+// Request handles a LOCK request. It ignores one that CheckRequest refuses.
 func (s *Server) Request(rid format.Rid, reqID uint64, l format.NetLock) []Out {
 	if CheckRequest(l) != nil {
 		s.count.Ignored++
@@ -111,8 +117,8 @@ func (s *Server) Request(rid format.Rid, reqID uint64, l format.NetLock) []Out {
 	return s.process(k, nil)
 }
 
-// InvalidateDone takes the response to an Invalidate. One that was not asked for
-// is ignored: it belongs to a mount that was removed meanwhile.
+// InvalidateDone handles the response to an Invalidate. It ignores one without a pending
+// invalidation: it belongs to a mount that was removed meanwhile.
 func (s *Server) InvalidateDone(rid format.Rid, l format.NetLock) []Out {
 	k := s.locks[l.Key]
 	if k == nil {
@@ -130,14 +136,14 @@ func (s *Server) InvalidateDone(rid format.Rid, l format.NetLock) []Out {
 		e.mode, e.to = e.to, format.LockNull
 		k.granted = append(k.granted, e)
 	} else {
-		s.part(k, rid)
+		s.untrack(k, rid)
 	}
 	k.rsp++
 	s.count.Responses++
 	return s.process(k, nil)
 }
 
-// Remove forgets everything of a mount that left or was fenced.
+// Remove removes all entries of a mount that left or was fenced.
 func (s *Server) Remove(rid format.Rid) []Out {
 	var outs []Out
 	for _, k := range sorted(maps.Keys(s.mounts[rid])) {
@@ -164,13 +170,13 @@ func (s *Server) Recovering(rid format.Rid) bool {
 	return ok
 }
 
-// Recovered takes a LOCK_RECOVER response. The caller has raised the global
-// sequence number to each WriteSeq before. It returns the key to ask for next; or
-// done and what follows from it, when the answer was empty: then recovery of the
-// mount is finished.
+// Recovered handles a LOCK_RECOVER response. The caller has raised the global sequence
+// number to each WriteSeq before. It returns the key for the next request. After an empty
+// response the recovery of the mount is finished, and it returns done and the messages that
+// follow.
 //
-// An error (EINVAL) means that the mount told nonsense, or holds what another
-// mount holds: nothing was recorded, and the mount must be fenced.
+// An error (EINVAL) means that the response is invalid or conflicts with a lock of another
+// mount. Then nothing was recorded, and the mount must be fenced.
 func (s *Server) Recovered(rid format.Rid, locks []format.NetLock) (next format.Key, done bool, outs []Out, err error) {
 	from, ok := s.pending[rid]
 	if !ok {
@@ -214,8 +220,8 @@ func (s *Server) checkRecovered(rid format.Rid, l *format.NetLock, from format.K
 	return nil
 }
 
-// FinishRecovery ends the wait for a mount; its locks are known, or it was
-// fenced and removed. After the last one all queued requests are looked at.
+// FinishRecovery ends the wait for a mount after its locks are known, or after it was
+// fenced and removed. After the last mount it processes all queued requests.
 func (s *Server) FinishRecovery(rid format.Rid) []Out {
 	if _, ok := s.pending[rid]; !ok {
 		return nil
@@ -246,7 +252,7 @@ func MaxWriteSeq(locks []format.NetLock) uint64 {
 	return n
 }
 
-// obtain returns the lock, in which the mount gets a part.
+// obtain returns the lock, in which the caller adds an entry of the mount.
 func (s *Server) obtain(key format.Key, rid format.Rid) *serverLock {
 	k := s.locks[key]
 	if k == nil {
@@ -260,8 +266,8 @@ func (s *Server) obtain(key format.Key, rid format.Rid) *serverLock {
 	return k
 }
 
-// part notes that the mount has lost a part in the lock, perhaps its last.
-func (s *Server) part(k *serverLock, rid format.Rid) {
+// untrack removes the lock from those of the mount if the mount has no entry in it any more.
+func (s *Server) untrack(k *serverLock, rid format.Rid) {
 	for _, list := range k.lists() {
 		if slices.ContainsFunc(*list, func(e entry) bool { return e.rid == rid }) {
 			return
@@ -280,9 +286,9 @@ func sorted(locks iter.Seq[*serverLock]) []*serverLock {
 	return slices.SortedFunc(locks, func(a, b *serverLock) int { return a.key.Compare(&b.key) })
 }
 
-// process grants what can be granted, strictly in order, and asks for what
-// stands in the way. It frees the lock if nothing is left.
-// Source: spec cluster 7.3.
+// process grants requests strictly in order, and invalidates grants that conflict with the
+// first one. It frees the lock if it has no entries.
+// See doc/protocol.md#lock-grants.
 func (s *Server) process(k *serverLock, outs []Out) []Out {
 	for len(k.requested) > 0 && len(k.invalidated) == 0 && len(s.pending) == 0 {
 		r := k.requested[0]
@@ -291,6 +297,11 @@ func (s *Server) process(k *serverLock, outs []Out) []Out {
 		}
 		k.requested = slices.Delete(k.requested, 0, 1)
 		outs = append(outs, s.grant(k, r))
+	}
+	if len(k.invalidated) > 0 {
+		s.asked[k] = struct{}{}
+	} else {
+		delete(s.asked, k)
 	}
 	if len(k.requested) == 0 && len(k.invalidated) == 0 && len(k.granted) == 0 {
 		delete(s.locks, k.key)
@@ -307,7 +318,7 @@ func (s *Server) invalidate(k *serverLock, r *entry, outs []Out) []Out {
 			left = append(left, g)
 			continue
 		}
-		g.to = target(g.mode, r.mode)
+		g.to, g.asked = target(g.mode, r.mode), s.period
 		k.invalidated = append(k.invalidated, g)
 		k.inv++
 		s.count.Invalidations++
@@ -332,7 +343,7 @@ func (s *Server) grant(k *serverLock, r entry) Out {
 	if r.mode != format.LockNull {
 		k.granted = append(k.granted, r)
 	} else {
-		s.part(k, r.rid)
+		s.untrack(k, r.rid)
 	}
 	k.gr++
 	s.count.Grants++

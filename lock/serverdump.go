@@ -15,8 +15,8 @@ func (s *Server) Stats() ServerStats {
 	return n
 }
 
-// DumpLocks writes one line for each part that a mount has in a lock, in key
-// order, as the server_locks file of spec interfaces 4.4 has it.
+// DumpLocks writes one line for each entry of a lock, in key
+// order, as the file server_locks has it. See doc/interfaces.md#debug-files.
 func (s *Server) DumpLocks(w io.Writer) error {
 	for _, k := range sorted(maps.Values(s.locks)) {
 		for _, l := range []struct {

@@ -8,20 +8,20 @@ import (
 )
 
 // word is the part of a lock that users of a granted lock change without its
-// mutex: who uses it, and whether more may enter.
+// mutex: the numbers of users, and whether new ones may enter.
 //
 //	bits 0-1    mode that the lock is held in
-//	bit  2      gate: a revocation waits; only users that gateMode serves enter
-//	bits 3-4    gateMode: what the revocation will leave
-//	bit  5      slow: Release must look after the revocation
-//	bit  6      dead: the lock was forgotten, look it up again
+//	bit  2      revoke gate: a revocation waits; only users that gateMode serves enter
+//	bits 3-4    gateMode: the mode after the revocation
+//	bit  5      slow: Release must advance the revocation
+//	bit  6      dead: the lock was removed from the index, look it up again
 //	bits 7-25   users that read, 26-44 that write, 45-63 that write only
 //
-// The counters change at any time; everything else only under Lock.mu.
+// The counters change at any time; all other bits only under Lock.mu.
 type word uint64
 
 const (
-	gateBit       word = 1 << 2
+	revokeGateBit word = 1 << 2
 	gateModeShift      = 3
 	slowBit       word = 1 << 5
 	deadBit       word = 1 << 6
@@ -42,12 +42,12 @@ func (w word) users(mode format.LockMode) uint64 {
 	return uint64(w>>(usersShift+usersBits*(uint(mode)-1))) & usersMask
 }
 
-// idle reports that nobody uses the lock.
+// idle reports whether the lock has no users.
 func (w word) idle() bool { return w>>usersShift == 0 }
 
 // admits reports whether a new user may enter now.
 func (w word) admits(mode format.LockMode) bool {
-	return w&deadBit == 0 && serves(w.mode(), mode) && (w&gateBit == 0 || serves(w.gateMode(), mode))
+	return w&deadBit == 0 && serves(w.mode(), mode) && (w&revokeGateBit == 0 || serves(w.gateMode(), mode))
 }
 
 // fits reports whether all present users can stay when the lock is reduced to
@@ -62,10 +62,10 @@ func (w word) fits(mode format.LockMode) bool {
 func (w word) withMode(mode format.LockMode) word { return w&^modeMask | word(mode) }
 
 func (w word) withGate(mode format.LockMode) word {
-	return w&^(3<<gateModeShift) | gateBit | slowBit | word(mode)<<gateModeShift
+	return w&^(3<<gateModeShift) | revokeGateBit | slowBit | word(mode)<<gateModeShift
 }
 
-func (w word) withoutGate() word { return w &^ (gateBit | slowBit | 3<<gateModeShift) }
+func (w word) withoutGate() word { return w &^ (revokeGateBit | slowBit | 3<<gateModeShift) }
 
 // enter adds a user if the lock admits it.
 func (l *Lock) enter(mode format.LockMode) bool {
@@ -81,7 +81,7 @@ func (l *Lock) enter(mode format.LockMode) bool {
 	}
 }
 
-// enterGated is enter for those that a gate does not hold back.
+// enterGated is enter for users that may pass the revoke gate.
 func (l *Lock) enterGated(mode format.LockMode) bool {
 	for {
 		w := word(l.state.Load())

@@ -11,14 +11,14 @@ import (
 	"scoutfs/format"
 )
 
-// actions are what is to be done once the lock's mutex is released.
+// actions are to be performed after the lock's mutex is released.
 type actions struct {
 	send    *format.NetLock
 	respond []invalidation
 	revoke  bool
 }
 
-// with runs f under the lock's mutex and then does what f asked for.
+// with calls f under the lock's mutex and then performs the actions that f has set.
 func (c *Client) with(lk *Lock, f func(*actions)) {
 	var a actions
 	lk.mu.Lock()
@@ -41,8 +41,7 @@ func (c *Client) do(lk *Lock, a *actions) {
 	}
 }
 
-// slow acquires what the fast path could not. page is the inode that a page user
-// needs, else 0.
+// slow is Acquire when the fast path fails. page is the inode of a page user, else 0.
 func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page format.Ino) (*Lock, error) {
 	if err := c.refuse(mode); err != nil {
 		return nil, err
@@ -67,8 +66,8 @@ func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page f
 	return c.wait(ctx, lk, w, gated)
 }
 
-// wait blocks until the waiter is a user or has given up. A gated one only
-// waits behind a revocation, and not for ever.
+// wait blocks until the waiter is a user, fails, or ctx is done. A gated waiter waits only
+// for a revocation, for GateWait at most.
 func (c *Client) wait(ctx context.Context, lk *Lock, w *waiter, gated bool) (*Lock, error) {
 	c.count.waits.Add(1)
 	var late <-chan time.Time
@@ -108,7 +107,7 @@ func (w *waiter) isDone() bool {
 	}
 }
 
-// passGate lets a waiter in although a revocation waits.
+// passGate admits a waiter although a revocation waits.
 func (l *Lock) passGate(w *waiter) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -132,8 +131,8 @@ func (c *Client) giveUp(ctx context.Context, lk *Lock, w *waiter) (*Lock, error)
 	return nil, fmt.Errorf("lock: acquire %v %s: %w: %w", lk.Start, w.mode, context.Cause(ctx), syscall.EINTR)
 }
 
-// serveLocked makes users of those waiters that the lock admits; a new grant is
-// for them even if a revocation waits.
+// serveLocked admits the waiters that the lock's mode serves. After a new grant it admits
+// them even if a revocation waits.
 func (c *Client) serveLocked(lk *Lock, granted bool) {
 	left := lk.waiters[:0]
 	for _, w := range lk.waiters {
@@ -147,8 +146,8 @@ func (c *Client) serveLocked(lk *Lock, granted bool) {
 	lk.waiters = left
 }
 
-// requestLocked asks the server for what the first unserved waiter wants,
-// unless a request is under way.
+// requestLocked requests the mode of the first unserved waiter from the server, unless a
+// request is pending.
 func (c *Client) requestLocked(lk *Lock, a *actions) {
 	if lk.request {
 		return
@@ -157,13 +156,13 @@ func (c *Client) requestLocked(lk *Lock, a *actions) {
 	for _, w := range lk.waiters {
 		if !serves(mode, w.mode) {
 			lk.request = true
-			a.send = &format.NetLock{Key: lk.Start, OldMode: mode, NewMode: c.habits.foresee(lk, mode, w.mode)}
+			a.send = &format.NetLock{Key: lk.Start, OldMode: mode, NewMode: c.predictor.predict(lk, mode, w.mode)}
 			return
 		}
 	}
 }
 
-// HandleGrant takes the server's answer to a request. It does not block.
+// HandleGrant handles the server's response to a request. It does not block.
 func (c *Client) HandleGrant(l format.NetLock) {
 	c.count.grants.Add(1)
 	lk := c.named(&l.Key)
@@ -183,9 +182,9 @@ func (c *Client) HandleGrant(l format.NetLock) {
 	})
 }
 
-// grantLocked sets the lock to what the server granted. A new server may grant
-// while a revocation that the old one asked for still runs: the caller defers
-// it, because the revocation would drop what new users dirty.
+// grantLocked sets the granted mode. A new server may grant while a revocation for the old
+// one still runs. The caller then defers the grant, because the revocation would drop items
+// that new users dirty.
 func (c *Client) grantLocked(lk *Lock, l *format.NetLock) {
 	lk.request = false
 	if lk.shrink {

@@ -15,9 +15,10 @@ import (
 // one is possible. changed is false if the volume had it already: then it may be in
 // use. s is the metadata device's super block.
 //
-// After a crash each device has its old or its new super block. If only the first one
-// is written the versions differ, no mount takes the volume, and ChangeVersion again
-// writes the second one. Source: spec interfaces 2.3, format 11.
+// After a crash each device has its old or its new super block. If only the first one is
+// written the versions differ and the volume cannot be mounted. Calling ChangeVersion again
+// writes the second one. See doc/operations.md#change-a-volume and
+// doc/format.md#format-versions.
 func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, changed bool, err error) {
 	if vers < format.MinVersion || vers > format.MaxVersion {
 		return nil, false, invalid(nil, "format version %d is not in the supported range %d-%d", vers, format.MinVersion, format.MaxVersion)
@@ -51,13 +52,13 @@ func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, chang
 // ChangeQuorum replaces all quorum slots of an unmounted volume. changed is false if it
 // had these already: then it may be in use. s is the super block.
 //
-// The slots in dead are those whose last mount died on a host that will not come back.
-// Their records are ended before the slots change. Only a mount of the volume's
-// old slots that was declared dead wrongly, or that began in the moment of the change, is
-// left to [quorum.MayWrite]: it does not let a server with old slots write.
+// dead has the slots whose last mount died on a host that will not return. ChangeQuorum ends
+// their records before it changes the slots. A mount with the old slots may still run if it
+// was declared dead wrongly, or began during the change. [quorum.MayWrite] then does not let
+// its server write.
 //
 // After a crash the volume has all its old slots or all new ones.
-// Source: spec interfaces 2.3, cluster 2.1.
+// See doc/operations.md#change-a-volume and doc/protocol.md#quorum-slots.
 func ChangeQuorum(meta block.Device, slots map[int]netip.AddrPort, dead []int) (s *format.Super, changed bool, err error) {
 	if s, _, err = block.ReadSupers(meta, nil); err != nil {
 		return nil, false, err
@@ -100,9 +101,9 @@ func sameSlots(a, b *format.QuorumConfig) bool {
 }
 
 // CheckEmptyData makes sure that an unmounted volume has no file data, and that data can
-// become its data device: it must hold as many blocks as the volume has, and nothing
-// of others unless force is set. data may be nil. It returns the super block that data
-// is to get. Source: spec interfaces 2.3.
+// become its data device: it must have at least as many blocks as the volume's data, and no
+// other file system or partition table unless force is set. data may be nil. It returns the
+// super block for data. See doc/operations.md#change-a-volume.
 func CheckEmptyData(meta, data block.Device, force bool) (*format.Super, error) {
 	s, err := unused(meta, nil)
 	if err != nil {
@@ -126,9 +127,9 @@ func CheckEmptyData(meta, data block.Device, force bool) (*format.Super, error) 
 }
 
 // PrepareData makes data the data device of an unmounted volume without file data, after
-// [CheckEmptyData]. What force allows to overwrite goes first. The super block is written
-// last, so that after a crash the device is not the volume's or ready; doing it again changes
-// nothing.
+// [CheckEmptyData]. With force it first removes the signatures of other contents. It writes the
+// super block last, so that after a crash the device is either ready or not a device of the
+// volume. Repeating it changes nothing.
 func PrepareData(meta, data block.Device, force bool) (*format.Super, error) {
 	s, err := CheckEmptyData(meta, data, force)
 	if err != nil {
@@ -142,8 +143,8 @@ func PrepareData(meta, data block.Device, force bool) (*format.Super, error) {
 	return s, block.WriteSuper(data, s)
 }
 
-// claimData keeps others away from a device that is to be the data device of a volume, and
-// returns the super block that it is to get.
+// claimData claims a device that is to become the data device of a volume, and returns the
+// super block for it.
 func claimData(data block.Device, s *format.Super) (*format.Super, error) {
 	if err := claim(data); err != nil {
 		return nil, err
@@ -154,7 +155,7 @@ func claimData(data block.Device, s *format.Super) (*format.Super, error) {
 	return dataSuper(s), nil
 }
 
-// dataSuper is what the data device of a volume has, whose metadata device has s.
+// dataSuper returns the super block of the data device for s, that of the metadata device.
 func dataSuper(s *format.Super) *format.Super {
 	d := &format.Super{
 		Hdr: s.Hdr, ID: s.ID, FmtVers: s.FmtVers, Flags: s.Flags &^ format.SuperFlagMeta, UUID: s.UUID, Seq: s.Seq,
@@ -164,9 +165,9 @@ func dataSuper(s *format.Super) *format.Super {
 	return d
 }
 
-// RestoreDataSuper writes the super block of a data device anew whose own is lost. Nothing
-// proves that it is the volume's device: the caller must be sure. It refuses a device that
-// has a whole super block, of whatever format version, or somebody else's file system, and a
+// RestoreDataSuper writes a new super block to a data device that has lost its own. It cannot
+// check that the device belongs to the volume: the caller must be sure. It refuses a device
+// that has a valid super block, of whatever format version, or another file system, and a
 // volume that is in use.
 func RestoreDataSuper(meta, data block.Device, unused Proof) error {
 	if err := claim(meta); err != nil {

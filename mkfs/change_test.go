@@ -209,8 +209,8 @@ func TestInUse(t *testing.T) {
 	checktest.Verify(t, meta, data)
 }
 
-// TestDamagedQuorumBlock: no mount can use its slot, so that the slots must be changed. Those
-// who use others are still found.
+// TestDamagedQuorumBlock: no mount can use the slot of a damaged block, so that the slots must
+// be changed. Mounts of other slots are still found.
 func TestDamagedQuorumBlock(t *testing.T) {
 	meta, data := made(t, 2)
 	b := read(t, meta, format.SmallSize, format.QuorumBlkno)
@@ -237,7 +237,7 @@ type lateLock struct {
 
 func (d lateLock) LockWhole() error { d.mount(); return nil }
 
-// TestMountBeforeLock: what a mount has committed until nobody can mount any more stays.
+// TestMountBeforeLock: commits of a mount that ends just before the lock is taken are kept.
 func TestMountBeforeLock(t *testing.T) {
 	meta, _ := made(t, 2)
 	d := lateLock{meta, func() { changeSuper(t, meta, func(s *format.Super) { s.NextIno += 99 }) }}

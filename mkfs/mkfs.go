@@ -1,8 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package mkfs makes an empty ScoutFS volume on a metadata and a data device, and
-// changes what is fixed while a volume is mounted: its format version, quorum slots and
-// data device.
+// Package mkfs makes an empty ScoutFS volume on a metadata and a data device. It also changes
+// the properties of an unmounted volume that are fixed while it is mounted: format version,
+// quorum slots and data device.
 //
 // Sizes in [Options] are bytes; block counts are 64 KiB blocks of the metadata
 // device and 4 KiB blocks of the data device, as in package format. The order
@@ -39,21 +39,21 @@ type Options struct {
 	ZoneBlocks  uint64                 // volume option data_alloc_zone_blocks, 4 KiB blocks; 0: not set
 	Version     uint64                 // format version 1 or 2; 0: 2
 	AllowSmall  bool                   // devices below 64 GiB become a note instead of an error
-	Force       bool                   // do not look at what the devices contain
+	Force       bool                   // do not check the contents of the devices
 
 	Fsid uint64    // 0: random
 	UUID [16]byte  // zero: random, RFC 4122 version 4
 	Time time.Time // of the root inode; zero: now, truncated to microseconds
 
-	// Note takes warnings and Inform other remarks, like a size that is
-	// reduced: one line each without newline. Either may be nil.
+	// Note is called with warnings, Inform with other remarks, such as a reduced size: one
+	// line each without newline. Either may be nil.
 	Note, Inform func(string)
 }
 
 // Format writes an empty volume on meta and data, which must be two different
 // devices, and returns its super block as it is on meta. It blocks for the
-// I/O. Errors are *[block.DeviceError], or the devices'. Source: spec format 10.4,
-// interfaces 2.3.
+// I/O. Errors are *[block.DeviceError], or the devices'. See
+// doc/format.md#new-volumes and doc/interfaces.md#scoutfs-mkfs.
 func Format(meta, data block.Device, o Options) (*format.Super, error) {
 	o = o.withDefaults()
 	if meta == data {
@@ -124,7 +124,7 @@ func random(n int) []byte {
 	return b
 }
 
-// claim takes the device's whole lock range, so that no mount has it.
+// claim takes the device's whole lock range, which excludes mounts.
 func claim(d block.Device) error {
 	l, ok := d.(interface{ LockWhole() error })
 	if !ok {
@@ -150,7 +150,7 @@ func Text(title string, width int, lines []Line) string {
 }
 
 // Summary describes a new volume in several whole lines, as the command prints
-// them. Source: spec interfaces 2.3.
+// them. See doc/interfaces.md#scoutfs-mkfs.
 func Summary(metaPath, dataPath string, s *format.Super) string {
 	return Text("Created scoutfs filesystem", 24, append(DeviceLines(metaPath, dataPath, s), QuorumLines(s)...))
 }
@@ -182,7 +182,7 @@ func QuorumLines(s *format.Super) []Line {
 }
 
 // SizeText is a count of blocks of size bytes and, in parentheses, what they
-// hold in a unit with a power of 1024. Source: spec interfaces 2.1 "SIZE".
+// hold in a unit with a power of 1024. See doc/interfaces.md#scoutfs-mkfs.
 func SizeText(count, size uint64) string {
 	v, unit := Scale(count, size)
 	return fmt.Sprintf("%d (%.2f %s)", count, v, unit)

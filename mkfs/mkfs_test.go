@@ -27,7 +27,7 @@ const (
 	exampleData = 1 << 30
 )
 
-// exampleOptions are those of the worked example of spec format 10.5.
+// exampleOptions are those of a volume that mkfs of the original has made, whose blocks are known.
 func exampleOptions(vers uint64) mkfs.Options {
 	o := mkfs.Options{
 		Slots:      map[int]netip.AddrPort{},
@@ -57,7 +57,7 @@ func read(t *testing.T, d block.Device, size int, blkno format.Blkno) []byte {
 	return b
 }
 
-// dump is the non-zero 16 byte lines of a block, as in the spec's example.
+// dump is the non-zero 16 byte lines of a block.
 func dump(b []byte) map[int]string {
 	lines := map[int]string{}
 	for off := 0; off < len(b); off += 16 {
@@ -71,7 +71,7 @@ func dump(b []byte) map[int]string {
 // stored is the crc in the block's header.
 func stored(b []byte) uint32 { return binary.LittleEndian.Uint32(b) }
 
-// TestWorkedExample makes the volume of spec format 10.5. What the original
+// TestWorkedExample compares a volume with one that the original has made. What that
 // did differently is put in before checksums are compared: garbage behind the
 // slots and AVL heights 0 and 1.
 func TestWorkedExample(t *testing.T) {
@@ -141,11 +141,11 @@ func TestWorkedExample(t *testing.T) {
 	clear(b[:4])
 	b[0x6e] = 0
 	if diff := cmp.Diff(want, dump(b)); diff != "" {
-		t.Errorf("fs_root leaf (-spec +ours):\n%s", diff)
+		t.Errorf("fs_root leaf (-original +ours):\n%s", diff)
 	}
 }
 
-// checkExampleSuper puts the garbage of the spec's example behind the slots
+// checkExampleSuper puts the garbage that the original has written behind the slots
 // and compares the checksum, which covers every other byte.
 func checkExampleSuper(t *testing.T, b []byte, want uint32) {
 	t.Helper()
@@ -179,8 +179,7 @@ func TestVersion1(t *testing.T) {
 	}
 }
 
-// verify checks a volume that mkfs has made, as far as it can be told without
-// walking trees.
+// verify checks a volume that mkfs has made, without walking trees.
 func verify(t *testing.T, meta, data block.Device) error {
 	t.Helper()
 	ms, ds, err := block.ReadSupers(meta, data)

@@ -16,8 +16,8 @@ import (
 	"scoutfs/quorum"
 )
 
-// InUseError says which mounts of a volume have not ended, as far as its devices
-// tell. It matches syscall.EBUSY. A mount that died counts until another mount of
+// InUseError has the mounts of a volume that have not ended, as far as its devices
+// record them. It matches syscall.EBUSY. A mount that died counts until another mount of
 // the volume has cleared it, and the record of its slot until the slot's next mount
 // has ended.
 type InUseError struct {
@@ -33,34 +33,34 @@ type User struct {
 	Known bool           // the volume has space and locks of it; else only its slot's record is there
 }
 
-// Error is one line: who, and what to do about it.
+// Error is one line: the mounts, and how to end their use.
 func (e *InUseError) Error() string {
-	var who []string
+	var mounts []string
 	known := false
 	for _, u := range e.Users {
 		s := fmt.Sprintf("mount %016x on %s", uint64(u.Rid), u.Addr.Addr())
 		if u.Slot >= 0 {
 			s = fmt.Sprintf("mount %016x of quorum slot %d (%s)", uint64(u.Rid), u.Slot, u.Addr)
 		}
-		who, known = append(who, s), known || u.Known
+		mounts, known = append(mounts, s), known || u.Known
 	}
 	what := "unmount it there; if it died, mount with that slot once more and unmount, or see change-quorum-config --dead-slot"
 	if known {
 		what = "unmount it there; if it died, mount the volume once more, which clears it, and unmount"
 	}
-	return fmt.Sprintf("%s: the volume is in use by %s: %s", e.Device, strings.Join(who, ", "), what)
+	return fmt.Sprintf("%s: the volume is in use by %s: %s", e.Device, strings.Join(mounts, ", "), what)
 }
 
 // Is makes the error match syscall.EBUSY.
 func (e *InUseError) Is(target error) bool { return target == syscall.EBUSY }
 
-// Proof says how it is known that no mount writes to a volume any more.
+// Proof is the evidence that no mount writes to a volume any more.
 type Proof int
 
 // Proofs.
 const (
-	ByVolume Proof = iota // the volume knows of no mount, see [CheckUnused]
-	ByCaller              // mounts that it knows of are dead, the caller is sure of that
+	ByVolume Proof = iota // the volume has no record of a mount, see [CheckUnused]
+	ByCaller              // the caller is sure that recorded mounts are dead
 )
 
 // Check returns an [InUseError] if there is no proof.
@@ -71,8 +71,8 @@ func (p Proof) Check(meta block.Device) error {
 	return CheckUnused(meta, nil)
 }
 
-// unused proves that nobody uses a volume, nor can begin to on this host, and returns
-// its super block as it is since then. The slots in dead count as unused.
+// unused checks that a volume has no mount, prevents new ones on this host, and returns
+// the super block as it is after that. The slots in dead count as unused.
 func unused(meta block.Device, dead []int) (*format.Super, error) {
 	if err := claim(meta); err != nil {
 		return nil, err
@@ -84,13 +84,13 @@ func unused(meta block.Device, dead []int) (*format.Super, error) {
 	return s, err
 }
 
-// CheckUnused looks for mounts of a volume that nobody on this host has mounted: the
-// volume or a quorum block tells of them. It returns an [InUseError] if there are any, or
-// why that cannot be known. The slots in dead count as unused.
+// CheckUnused looks for mounts on other hosts, which are recorded in the volume or a quorum
+// block. The volume must not be mounted on this host. It returns an [InUseError] if there are
+// any, or the reason why it cannot find out. The slots in dead count as unused.
 //
-// A quorum block that is damaged tells nothing, and no mount can use its slot any more.
-// What its last mount had is in the volume's list until another mount has cleared it.
-// Source: spec format 1.7.
+// It ignores a damaged quorum block: no mount can use its slot any more, and the volume's own
+// list has the last mount of the slot until another mount has cleared it.
+// See doc/format.md#offline-changes.
 func CheckUnused(meta block.Device, dead []int) error {
 	s, err := block.ReadSuper(meta)
 	if err != nil {

@@ -59,7 +59,7 @@ var signatures = []signature{
 	{"gpt", "partition table", -4096, "EFI PART"},
 }
 
-// probe is what a device holds at its start and at its end.
+// probe has the contents of a device at its start and at its end.
 type probe struct {
 	head, tail []byte
 }
@@ -76,7 +76,7 @@ func (p *probe) at(off int64, n int) []byte {
 	return b[off : off+int64(n)]
 }
 
-// checkContents looks for what the devices hold, unless the user does not care.
+// checkContents refuses devices with contents, unless the user forces it.
 func checkContents(meta, data block.Device, o *Options) error {
 	swapped := func() bool { return areSwapped(meta, data) }
 	if o.Force {
@@ -101,7 +101,7 @@ func areSwapped(meta, data block.Device) bool {
 }
 
 // checkEmpty fails with EPERM if the device has a foreign signature and with
-// EINVAL if it is part of a ScoutFS volume. Source: spec interfaces 2.3.
+// EINVAL if it is part of a ScoutFS volume. See doc/interfaces.md#scoutfs-mkfs.
 func checkEmpty(d block.Device, swapped func() bool) error {
 	size := d.Size() &^ (format.SmallSize - 1)
 	head, tail := block.AlignedBuf(probeSize), block.AlignedBuf(tailSize)
@@ -132,8 +132,8 @@ func checkEmpty(d block.Device, swapped func() bool) error {
 	return nil
 }
 
-// wipe removes what [checkEmpty] looks for, but for the super block, so that nobody takes the
-// device for what it was. The blocks are reserved, or free on an empty volume.
+// wipe removes the signatures that [checkEmpty] looks for, except the super block, so that no
+// program detects the former contents. The blocks are reserved, or free on an empty volume.
 func wipe(d block.Device) error {
 	zeros := block.AlignedBuf(probeSize)
 	defer block.FreeBuf(zeros)
@@ -153,7 +153,7 @@ func wipe(d block.Device) error {
 	return flush(d)
 }
 
-// foreign names what the device holds, or returns empty strings.
+// foreign returns the name and the kind of the device's contents, or empty strings.
 func (p *probe) foreign() (name, kind string) {
 	for _, s := range signatures {
 		if bytes.Equal(p.at(s.off, len(s.mark)), []byte(s.mark)) {

@@ -12,7 +12,7 @@ import (
 	"scoutfs/quorum"
 )
 
-// Fixed places of a new volume, in 64 KiB blocks. Source: spec format 10.4.
+// Fixed places of a new volume, in 64 KiB blocks. See doc/format.md#new-volumes.
 const (
 	fsRootBlkno    = format.FirstMetaBlkno
 	availBlkno     = fsRootBlkno + 1
@@ -104,7 +104,7 @@ func deviceBlocks(d block.Device, what string, limit uint64, shift uint, least u
 	return blocks, nil
 }
 
-// setSlots checks the quorum slots and stores them. Source: spec format 10.1.
+// setSlots checks the quorum slots and stores them. See doc/format.md#quorum-slots.
 func setSlots(q *format.QuorumConfig, slots map[int]netip.AddrPort) error {
 	if len(slots) == 0 {
 		return invalid(nil, "a volume needs at least one quorum slot")
@@ -130,7 +130,7 @@ func setSlots(q *format.QuorumConfig, slots map[int]netip.AddrPort) error {
 	return nil
 }
 
-// checkSlot refuses what [quorum.Validate] would refuse at each mount.
+// checkSlot refuses slots that [quorum.Validate] would refuse at each mount.
 func checkSlot(nr int, a netip.AddrPort) error {
 	if nr >= format.QuorumSlots {
 		return invalid(nil, "quorum slot number %d is not in 0 to %d", nr, format.QuorumSlots-1)
@@ -148,7 +148,7 @@ func checkSlot(nr int, a netip.AddrPort) error {
 // Metadata blocks of one half of a volume's free space that mounts need before
 // their allocators count as low on space: each its share of the reserve, and
 // what its two lists hold; besides what the server's active list holds.
-// Source: spec format 6.6.
+// See doc/protocol.md#low-space.
 const (
 	listBlocks  = 8185
 	mountBlocks = 18311 + 2*listBlocks

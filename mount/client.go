@@ -21,15 +21,16 @@ import (
 	"scoutfs/volume"
 )
 
-// dial finds the server on the metadata device and connects to it. If nobody
-// listens there any more and its mount is proven dead, the quorum member of
-// this mount need not wait for it. Source: spec cluster 2.6.
+// dial finds the server on the metadata device and connects to it. If the connection is refused
+// and that server's mount is proven dead, the quorum member of this mount stands for election
+// without waiting for the heartbeat timeout. See doc/protocol.md#finding-the-server.
 func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	leader, err := m.findServer()
 	if err != nil {
 		return nil, err
 	}
 	m.server.Store(uint64(leader.Term))
+	m.found.Store(&leader)
 	conn, err := m.o.Host.Dial(ctx, leader.Addr)
 	if err == nil {
 		return conn, nil
@@ -48,30 +49,30 @@ func (m *Mount) findServer() (quorum.Leader, error) {
 	return quorum.FindServer(m.dev.meta, super)
 }
 
-// patience is how long a server may take to answer before a mount looks whether there
-// is another one.
-const patience = time.Second
+// serverTimeout is how long a server may take to answer before the mount checks whether another
+// server was elected.
+const serverTimeout = time.Second
 
-// heard is called for each heartbeat of another member, which leads. Without a server the
-// mount looks for one at once, and not only a second after the last try; and it asks an
-// older server whether it still answers.
-func (m *Mount) heard(term format.Term) {
+// leaderHeartbeat is called for each heartbeat of another member that leads. A mount without a
+// connection looks for the server at once, not up to a second later. A mount connected to an
+// older server checks whether that one still answers.
+func (m *Mount) leaderHeartbeat(term format.Term) {
 	c := m.client.Load()
 	switch {
 	case c == nil:
 	case !c.Connected():
 		c.Kick()
 	case uint64(term) > m.server.Load():
-		m.lease.ask()
+		m.lease.requestRenewal()
 	}
 }
 
-// errForgotten says that the volume does not know this mount any more.
-var errForgotten = errors.New("mount: the volume does not know this mount any more")
+// errForgotten says that this mount is no longer in the volume's list of mounts.
+var errForgotten = errors.New("mount: the volume's list of mounts lacks this mount: it was fenced")
 
-// askServer waits for call, which asks the server something. While there is no answer it
-// looks again and again whether to turn to another server, and whether the volume has
-// forgotten a mount that it knew: errForgotten.
+// askServer runs call, a request to the server, and waits for it. Until the answer arrives it
+// checks every serverTimeout whether a newer server was elected, and whether the volume has
+// dropped this mount after a server accepted it; then it returns errForgotten.
 func (m *Mount) askServer(ctx context.Context, call func(context.Context) error) error {
 	answer := make(chan error, 1)
 	go func() { answer <- call(ctx) }()
@@ -79,18 +80,18 @@ func (m *Mount) askServer(ctx context.Context, call func(context.Context) error)
 		select {
 		case err := <-answer:
 			return err
-		case <-time.After(patience):
+		case <-time.After(serverTimeout):
 			m.leaveOldServer()
-			if m.lease.until.Load() != 0 && m.forgotten() {
+			if m.lease.until.Load() != 0 && m.wasFenced() {
 				return errForgotten
 			}
 		}
 	}
 }
 
-// leaveOldServer breaks the connection to a server if another one was elected since. The
-// old one may be stopped: then its kernel keeps the connection up, and nothing else would
-// ever end it. The new one has this mount fenced if it does not come.
+// leaveOldServer breaks the connection to a server if a newer one was elected. The process of the
+// old server may be stopped: then its kernel keeps the connection open and nothing else ends it.
+// The new server fences this mount unless it connects in time.
 func (m *Mount) leaveOldServer() {
 	leader, err := m.findServer()
 	old, c := m.server.Load(), m.client.Load()
@@ -99,11 +100,11 @@ func (m *Mount) leaveOldServer() {
 	}
 }
 
-// checkServer waits for a server and makes sure that it has these very devices. On
-// a host with a snapshot or a copy of them the quorum blocks lead to the server of
-// the original, which knows the volume's id: both would then be damaged by blocks
-// that only one of them has. The server has committed an item for this mount
-// before it answers anything, so the item must be here.
+// checkServer waits for a server and verifies that it uses the same devices. On a host with a
+// snapshot or copy of the devices, the quorum blocks lead to the server of the original volume,
+// which has the same id: blocks that exist on only one of the two would then damage both. The
+// server commits an item for this mount before its first answer, so this mount must find that
+// item on its own device.
 func (m *Mount) checkServer(ctx context.Context) error {
 	c := m.client.Load()
 	err := m.askServer(ctx, func(ctx context.Context) error {
@@ -120,13 +121,12 @@ func (m *Mount) checkServer(ctx context.Context) error {
 	if in || err != nil {
 		return err
 	}
-	_ = c.Farewell(ctx, nil) // else the server forgets us a little later
+	_ = c.Farewell(ctx, nil) // else the server drops this mount only after a timeout
 	return block.Refuse(syscall.EINVAL, "%s is a copy of a volume that is mounted elsewhere: the server that its quorum blocks name "+
 		"has other devices (unmount the original first, or cut this host off from its server)", m.dev.metaFile.Name())
 }
 
-// memberReads bounds how often the list of mounts is read again while the server
-// commits.
+// memberReads limits how often the list of mounts is read again while the server commits.
 const memberReads = 100
 
 // startClient makes the connection and the lock client; it connects in the
@@ -138,7 +138,7 @@ func (m *Mount) startClient() {
 		Revoker: &m.revoker, IdleCount: m.live.idleLocks, Log: m.log,
 	}))
 	m.client.Store(rpc.NewClient(rpc.ClientOptions{
-		Fsid: m.super.Hdr.Fsid, FmtVers: m.super.FmtVers, Rid: m.rid, Quorum: m.o.QuorumSlot != NoSlot,
+		Fsid: m.super.Hdr.Fsid, FmtVers: m.super.FmtVers, Rid: m.rid, Quorum: m.o.QuorumSlot != NoSlot, Reopen: true,
 		Dial: m.dial, KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), Log: m.log,
 		Handle: map[format.NetCmd]rpc.Handler{
 			format.CmdSyncLogTrees: m.handleSync,
@@ -149,31 +149,30 @@ func (m *Mount) startClient() {
 	}))
 }
 
-// sendLock asks the server for a lock; the answer is the grant.
+// sendLock sends a lock request to the server; the answer is the grant.
 func (m *Mount) sendLock(l format.NetLock) {
-	m.client.Load().Send(format.CmdLock, format.Bytes(&l), func(resp []byte, err error) {
-		grant, ok := format.Load[format.NetLock](resp)
+	rpc.CmdLock.Send(m.client.Load(), l, func(grant format.NetLock, err error) {
 		switch {
+		case errors.Is(err, syscall.EMSGSIZE):
+			m.log.Error("lock grant has a wrong length", "err", err)
 		case err != nil:
 			m.log.Debug("lock request ended", "err", err) // the mount is ending
-		case !ok:
-			m.log.Error("lock grant has a wrong length", "len", len(resp))
 		default:
 			m.locks.Load().HandleGrant(grant)
 		}
 	})
 }
 
-// respondLock answers an invalidation. There is a client then, since
-// handleInvalidate takes no request before.
+// respondLock answers an invalidation. The client exists by then, since handleInvalidate rejects
+// earlier requests.
 func (m *Mount) respondLock(id uint64, l format.NetLock) {
 	if c := m.client.Load(); c != nil {
 		c.Respond(id, format.Bytes(&l), nil)
 	}
 }
 
-// handleInvalidate passes a revocation on. A connection can bring one before
-// startClient has stored its client; the server repeats it on the next one.
+// handleInvalidate passes a revocation to the lock client. A connection can deliver one before
+// startClient has stored the rpc client; the server repeats it on the next connection.
 func (m *Mount) handleInvalidate(id uint64, req []byte, reply func([]byte, error)) {
 	l, ok := format.Load[format.NetLock](req)
 	locks := m.locks.Load()
@@ -184,7 +183,7 @@ func (m *Mount) handleInvalidate(id uint64, req []byte, reply func([]byte, error
 	locks.HandleInvalidate(id, l)
 }
 
-// handleLockRecover tells a new server which locks are held, from a key on.
+// handleLockRecover tells a new server which locks this mount holds, starting at a key.
 func (m *Mount) handleLockRecover(_ uint64, req []byte, reply func([]byte, error)) {
 	from, ok := format.Load[format.Key](req)
 	locks := m.locks.Load()
@@ -202,9 +201,9 @@ func (m *Mount) handleLockRecover(_ uint64, req []byte, reply func([]byte, error
 	reply(resp, nil)
 }
 
-// handleSync starts a commit of what is open and does not wait for it: the
-// server sees its effect in the log trees, and must not wait for a mount whose
-// commit waits for the server. Without a transaction there is nothing.
+// handleSync starts a commit of the open transaction and does not wait for it: the server sees
+// the result in the log trees, and the commit itself may wait for the server. Without an open
+// transaction it does nothing.
 func (m *Mount) handleSync(_ uint64, _ []byte, reply func([]byte, error)) {
 	if e := m.engine.Load(); e != nil {
 		e.SyncAsync()
@@ -212,7 +211,8 @@ func (m *Mount) handleSync(_ uint64, _ []byte, reply func([]byte, error)) {
 	reply(nil, nil)
 }
 
-// handleOpenMap answers which inodes of a group this mount has in use.
+// handleOpenMap answers which inodes of a group this mount has in use, or whether its devices
+// respond.
 func (m *Mount) handleOpenMap(_ uint64, req []byte, reply func([]byte, error)) {
 	args, ok := format.Load[format.NetOpenInoMapArgs](req)
 	if !ok {
@@ -220,37 +220,56 @@ func (m *Mount) handleOpenMap(_ uint64, req []byte, reply func([]byte, error)) {
 		return
 	}
 	resp := format.NetOpenInoMap{Args: args}
-	if v := m.vol.Load(); v != nil {
+	if args.Group == format.HealthGroup {
+		resp.SetHealth(format.Health{Stalled: m.dev.stalled()})
+	} else if v := m.vol.Load(); v != nil {
 		resp.Bits = v.OpenMap(args.Group)
 	}
 	reply(format.Bytes(&resp), nil)
 }
 
-// call is a request of the status tree. It fails when the mount ends.
-func (m *Mount) call(cmd format.NetCmd, req []byte) ([]byte, error) {
+// call sends a request on behalf of the status tree. It fails when the mount ends.
+func call[Req, Resp any](m *Mount, cmd rpc.Command[Req, Resp], req Req) (resp Resp, err error) {
 	c := m.client.Load()
 	if c == nil {
-		return nil, syscall.ENOTCONN
+		return resp, syscall.ENOTCONN
 	}
-	return c.Call(m.ctx, cmd, req)
+	return cmd.Call(m.ctx, c, req)
 }
 
-// Resize makes the volume use more of its devices, for all mounts. It waits for a server;
-// ctx ends the wait, but not what the server may have begun. See [rpc.Client.ResizeDevices].
+// Resize makes the volume use more of its devices, for all mounts. It waits for a server. ctx
+// ends the wait, but not a resize that the server has begun. See [rpc.Client.ResizeDevices].
 func (m *Mount) Resize(ctx context.Context, r format.NetResize) error {
 	return m.client.Load().ResizeDevices(ctx, r)
 }
 
-// service is what the volume asks of the server.
+// service implements the server requests that the volume makes.
 type service struct {
 	*rpc.Client
 	m *Mount
 }
 
 var (
-	_ txn.Service    = service{}
-	_ volume.Service = service{}
+	_ txn.Service        = service{}
+	_ txn.JointCommitter = service{}
+	_ volume.Service     = service{}
 )
+
+// CommitJointly implements [txn.JointCommitter] while this mount leads.
+func (s service) CommitJointly(lt format.LogTrees, w *block.Writer, ready func() bool) bool {
+	srv := s.m.runner.running()
+	return srv != nil && srv.CommitJointly(lt, w, ready)
+}
+
+// GetLogTrees opens a transaction. It sends no message if the server of this mount has one ready.
+func (s service) GetLogTrees(ctx context.Context) (format.LogTrees, error) {
+	if srv := s.m.runner.running(); srv != nil {
+		if lt, ok := srv.TakeReopened(s.m.rid); ok {
+			return lt, nil
+		}
+	}
+	return s.Client.GetLogTrees(ctx)
+}
 
 // Statfs asks for the space of the volume.
 func (s service) Statfs(ctx context.Context) (format.NetStatfs, error) {
@@ -260,22 +279,8 @@ func (s service) Statfs(ctx context.Context) (format.NetStatfs, error) {
 	return s.Client.Statfs(ctx)
 }
 
-// OpenInoMap asks which inodes of a group any mount has in use.
-func (s service) OpenInoMap(ctx context.Context, group uint64) (bits [16]uint64, err error) {
-	req := format.NetOpenInoMapArgs{Group: group}
-	resp, err := s.Call(ctx, format.CmdOpenInoMap, format.Bytes(&req))
-	if err != nil {
-		return bits, err
-	}
-	m, ok := format.Load[format.NetOpenInoMap](resp)
-	if !ok {
-		return bits, fmt.Errorf("mount: open map of group %d: %w", group, syscall.EMSGSIZE)
-	}
-	return m.Bits, nil
-}
-
-// revoker passes revocations to the volume once it is there; before that, only
-// the engine can have anything under a lock.
+// revoker passes revocations to the volume once it is open. Before that only the transaction
+// engine can have anything under a lock.
 type revoker struct {
 	engine *atomic.Pointer[txn.Engine]
 	vol    *atomic.Pointer[volume.Volume]
@@ -292,8 +297,8 @@ func (r *revoker) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint
 	return nil
 }
 
-// listed looks a rid up in the committed list of the volume's mounts. It may fail with
-// a stale block while a server commits; callers ask again.
+// listed looks up a rid in the committed list of the volume's mounts. It may fail with a stale
+// block while a server commits; callers retry.
 func (m *Mount) listed(rid format.Rid) (bool, error) {
 	super, err := m.cache.ReadSuper()
 	if err != nil {

@@ -14,41 +14,45 @@ import (
 	"scoutfs/rpc"
 )
 
-// ClusterStatus is what can be known of a volume's cluster from one place: a
-// mount, or a host that only has the metadata device. Its JSON is the file
-// quorum_status.json of the status tree and the output of the command
-// quorum-status: names stay as they are.
+// ClusterStatus is the state of a volume's cluster as seen from one place: a mount, or a host
+// that only has the metadata device. Its JSON is the file quorum_status.json of the status tree
+// and the output of the command quorum-status, so its field names must not change.
 type ClusterStatus struct {
 	Fsid string `json:"fsid"` // 16 hex digits
-	Rid  string `json:"rid"`  // of the mount that tells this; "" without one
+	Rid  string `json:"rid"`  // of the mount that reports this; "" without one
 	Slot *int   `json:"quorum_slot_nr"`
-	// LeaderSlot is nil if nobody leads, as far as can be told from here.
+	// LeaderSlot is nil if there is no leader, as far as can be seen from here.
 	LeaderSlot  *int         `json:"leader_slot"`
 	Term        format.Term  `json:"term"`
 	VotesNeeded int          `json:"votes_needed"`
 	Server      *ServerState `json:"server"` // nil without a leader
 	Slots       []SlotState  `json:"slots"`
-	// ServerError is why the last server of this mount ended by itself, while nobody leads.
+	// ServerError is why the last server of this mount failed; empty while there is a leader.
 	ServerError string `json:"server_error,omitempty"`
-	// Fencing lists the mounts that the server waits for to be fenced. Only the
-	// leader's mount knows; elsewhere it is nil.
+	// Fencing lists the mounts that the server is waiting to see fenced. It is nil on all mounts
+	// but the leader's.
 	Fencing []FenceState `json:"fencing"`
-	// Damage is what ended the last server of this mount that met any.
+	// Late lists the mounts that do not give back locks that other mounts wait for. It is empty
+	// on all mounts but the leader's.
+	Late []LateState `json:"late_locks,omitempty"`
+	// Stalled lists the devices of this mount that do not answer.
+	Stalled []DeviceState `json:"stalled_devices,omitempty"`
+	// Damage is the error of the last server of this mount that found damage.
 	Damage string `json:"damage,omitempty"`
 }
 
-// ServerState is what the leader's server does.
+// ServerState is the state of the leader's server.
 type ServerState struct {
 	State string `json:"state"` // down, starting, up, stopping
-	// Mounts are those that the server knows, Recovering those of them that have
-	// not come back to it since it started. Only the leader's mount knows.
+	// Mounts counts the mounts that the server knows, Recovering those of them that have not
+	// reconnected since it started. Both are nil on all mounts but the leader's.
 	Mounts     *int `json:"mounts"`
 	Recovering *int `json:"recovering"`
-	// Missing are these.
+	// Missing lists the recovering mounts.
 	Missing []MissingState `json:"missing,omitempty"`
 }
 
-// MissingState is a mount that a new server waits for.
+// MissingState is a mount that has not reconnected to a new server.
 type MissingState struct {
 	Rid     string `json:"rid"`
 	Address string `json:"address"` // of its host
@@ -58,12 +62,12 @@ type MissingState struct {
 // States of a slot.
 const (
 	SlotLeader     = "leader"
-	SlotFollower   = "follower"   // heard a moment ago
-	SlotCandidate  = "candidate"  // the mount that tells this stands for election
-	SlotSilent     = "silent"     // in use, but not heard for several seconds
-	SlotMounted    = "mounted"    // in use; whether it lives cannot be heard from here, or not yet
+	SlotFollower   = "follower"   // heartbeat received a moment ago
+	SlotCandidate  = "candidate"  // the mount that reports this stands for election
+	SlotSilent     = "silent"     // in use, but without a heartbeat for several seconds
+	SlotMounted    = "mounted"    // in use; no heartbeats can be received here, or none are expected yet
 	SlotUnmounted  = "unmounted"  // its last mount ended cleanly, or there was none
-	SlotUnreadable = "unreadable" // its quorum block is
+	SlotUnreadable = "unreadable" // its quorum block cannot be read
 )
 
 // SlotState is one quorum slot.
@@ -83,50 +87,70 @@ type FenceState struct {
 	Elapsed int    `json:"elapsed_secs"`
 	Fenced  bool   `json:"fenced"`
 	Error   bool   `json:"error"`
-	Answers bool   `json:"answers"` // it is back, and goes on unless the agent succeeds
-	File    string `json:"file"`    // writing 1 to it says that the mount cannot write any more
-	// Confirm is the command that says so on this host, also to the next server.
+	Answers bool   `json:"answers"` // the mount reconnected, and continues unless the agent succeeds
+	File    string `json:"file"`    // writing 1 to it confirms that the mount can write no more
+	// Confirm is the command that confirms it on this host, also for later servers.
 	Confirm string `json:"confirm"`
 }
 
-// silence is how long a member may not be heard that lives: followers speak once
-// a second, leaders ten times.
-const silence = 3 * time.Second
-
-// view is what a [ClusterStatus] is made of.
-type view struct {
-	super  *format.Super
-	blocks [format.QuorumSlots]*format.QuorumBlock // nil: unreadable
-	member *quorum.Status                          // nil: no member
-	server format.Term                             // of the server that answers; 0: none does
+// LateState is a mount that has not given back locks in time.
+type LateState struct {
+	Rid     string `json:"rid"`
+	Address string `json:"address"`
+	Lock    string `json:"lock"` // what the first of them covers
+	Mode    string `json:"mode"`
+	Locks   int    `json:"locks"`       // that are late
+	Waited  int    `json:"waited_secs"` // for the first
+	// Stalled is how long a device of that mount has not answered, 0 if its devices work. It is
+	// nil if the mount does not report it, as mounts of the original do not.
+	Stalled *int `json:"stalled_secs"`
 }
 
-func newView(dev block.Device, super *format.Super) *view {
-	v := &view{super: super}
-	for slot := range v.blocks {
+// silentAfter is how long a live member can go without a received heartbeat: followers send one a
+// second, leaders ten.
+const silentAfter = 3 * time.Second
+
+// view holds the sources from which a [ClusterStatus] is derived.
+type view struct {
+	super  *format.Super
+	blocks slotBlocks
+	old    bool           // the device does not answer, so blocks may be old or missing
+	member *quorum.Status // nil: no member
+	server format.Term    // of the server that answers; 0: no server answers
+	found  *quorum.Leader // the server that the mount contacted last; may be nil
+}
+
+// slotBlocks are the quorum blocks by slot, nil if unreadable.
+type slotBlocks [format.QuorumSlots]*format.QuorumBlock
+
+func readSlots(dev block.Device, super *format.Super) (blocks slotBlocks) {
+	for slot := range blocks {
 		if _, ok := quorum.SlotAddr(&super.Quorum, slot); !ok {
 			continue
 		}
 		if qb, err := quorum.ReadSlot(dev, super.Hdr.Fsid, slot); err == nil {
-			v.blocks[slot] = &qb
+			blocks[slot] = &qb
 		}
 	}
-	return v
+	return blocks
 }
 
-// leader is the slot that leads, -1 if none does. A member knows by heartbeats;
-// others by the term of the server that answers them.
+// leader returns the slot of the leader, or -1. A member knows the leader by its heartbeats; any
+// other mount by the term of the server that answers it.
 func (v *view) leader() int {
 	if v.member != nil {
 		if v.member.Role == quorum.RoleLeader {
 			return v.member.Slot
 		}
 		for slot, p := range v.member.Peers {
-			if p.RecvType == format.QuorumMsgHeartbeat && p.RecvTerm != 0 && p.RecvTerm == v.member.Term && p.RecvAgo < silence {
+			if p.RecvType == format.QuorumMsgHeartbeat && p.RecvTerm != 0 && p.RecvTerm == v.member.Term && p.RecvAgo < silentAfter {
 				return slot
 			}
 		}
 		return -1
+	}
+	if v.old && v.found != nil && v.found.Term == v.server {
+		return v.found.Slot
 	}
 	for slot, qb := range v.blocks {
 		if qb != nil && v.server != 0 && qb.Events[format.QuorumElect].Term == v.server {
@@ -145,7 +169,7 @@ func (v *view) status() ClusterStatus {
 	if leader >= 0 {
 		s.LeaderSlot = &leader
 		s.Server = &ServerState{State: quorum.Starting.String()}
-		if qb := v.blocks[leader]; qb != nil && qb.Events[format.QuorumFence].Term == qb.Events[format.QuorumElect].Term {
+		if qb := v.blocks[leader]; v.old || qb != nil && qb.Events[format.QuorumFence].Term == qb.Events[format.QuorumElect].Term {
 			s.Server.State = quorum.Up.String()
 		}
 	}
@@ -163,9 +187,12 @@ func (v *view) status() ClusterStatus {
 	return s
 }
 
-// slot tells the state of one slot.
+// slot returns the state of one slot.
 func (v *view) slot(slot, leader int) SlotState {
 	s := SlotState{Slot: slot, State: SlotUnreadable}
+	if v.old {
+		s.State = SlotMounted
+	}
 	if qb := v.blocks[slot]; qb != nil {
 		begin := qb.Events[format.QuorumBegin]
 		s.State = SlotUnmounted
@@ -177,7 +204,7 @@ func (v *view) slot(slot, leader int) SlotState {
 		}
 	}
 	if v.member != nil {
-		v.heard(&s)
+		v.addHeartbeat(&s)
 	}
 	if slot == leader {
 		s.State = SlotLeader
@@ -185,8 +212,9 @@ func (v *view) slot(slot, leader int) SlotState {
 	return s
 }
 
-// heard adds what a member has heard of a slot, or is itself.
-func (v *view) heard(s *SlotState) {
+// addHeartbeat adds what the member of this mount has received from a slot. Its own slot gets its
+// own state.
+func (v *view) addHeartbeat(s *SlotState) {
 	p := v.member.Peers[s.Slot]
 	switch {
 	case s.Slot == v.member.Slot:
@@ -197,17 +225,19 @@ func (v *view) heard(s *SlotState) {
 		s.Seen = &ago
 	}
 	switch {
-	case s.State != SlotMounted:
-	case s.Seen != nil && p.SeenAgo < silence:
+	case s.Seen != nil && p.SeenAgo < silentAfter && (s.State == SlotMounted || v.old):
 		s.State = SlotFollower
-	case v.member.Listens >= silence: // else it may not have spoken yet
+	case s.State != SlotMounted:
+	case v.member.Listens >= silentAfter: // before that it may not have sent one yet
 		s.State = SlotSilent
 	}
 }
 
-// clusterStatus is what this mount knows.
+// clusterStatus returns the cluster's state as seen from this mount.
 func (m *Mount) clusterStatus() ClusterStatus {
-	v := newView(m.dev.meta, &m.super)
+	v := &view{super: &m.super, found: m.found.Load()}
+	blocks, fresh := m.slots.read(m.dev.meta, &m.super)
+	v.blocks, v.old = blocks, !fresh
 	if a := m.agent.Load(); a != nil {
 		st := a.Status()
 		v.member = &st
@@ -216,10 +246,10 @@ func (m *Mount) clusterStatus() ClusterStatus {
 		v.server = format.Term(c.Term())
 	}
 	s := v.status()
-	s.Rid = hex16(uint64(m.rid))
+	s.Rid, s.Stalled = hex16(uint64(m.rid)), m.stalledDevices()
 	if err := m.runner.damage.Load(); err != nil {
 		s.Damage = (*err).Error()
-	} else if err := m.runner.why.Load(); err != nil && s.LeaderSlot == nil {
+	} else if err := m.runner.failure.Load(); err != nil && s.LeaderSlot == nil {
 		s.ServerError = (*err).Error()
 	}
 	if v.member == nil || v.member.Role != quorum.RoleLeader {
@@ -234,6 +264,7 @@ func (m *Mount) clusterStatus() ClusterStatus {
 			s.Server.Missing = append(s.Server.Missing, MissingState{Rid: hex16(uint64(x.Rid)), Address: dotted(x.Addr), Confirm: m.confirmCommand(x.Rid)})
 		}
 	}
+	s.Late = m.lateLocks()
 	s.Fencing = []FenceState{}
 	for _, r := range m.runner.fences.List() {
 		s.Fencing = append(s.Fencing, FenceState{
@@ -244,6 +275,22 @@ func (m *Mount) clusterStatus() ClusterStatus {
 	return s
 }
 
+func (m *Mount) lateLocks() (list []LateState) {
+	srv := m.runner.running()
+	if srv == nil {
+		return nil
+	}
+	for _, x := range srv.LateMounts() {
+		l := LateState{Rid: hex16(uint64(x.Rid)), Address: dotted(x.Addr), Lock: x.Lock, Mode: x.Mode.String(), Locks: x.Locks, Waited: int(x.Waited.Seconds())}
+		if x.Reports {
+			secs := int(x.Stalled.Seconds())
+			l.Stalled = &secs
+		}
+		list = append(list, l)
+	}
+	return list
+}
+
 // clusterNode is the file with the mount's [ClusterStatus].
 func (m *Mount) clusterNode() *Node {
 	return &Node{Name: "quorum_status.json", Mode: 0o444, Read: func() ([]byte, error) {
@@ -252,9 +299,9 @@ func (m *Mount) clusterNode() *Node {
 	}}
 }
 
-// DeviceStatus tells the state of a volume's cluster on a host that has no mount
-// of it: from the quorum blocks on the metadata device, and from whether a server
-// answers where they say. It changes nothing.
+// DeviceStatus returns the state of a volume's cluster on a host without a mount of it: from the
+// quorum blocks on the metadata device, and from whether a server answers at the address that
+// they name. It changes nothing.
 func DeviceStatus(ctx context.Context, metadev string) (s ClusterStatus, err error) {
 	dev, err := block.Open(metadev, block.OpenOptions{ReadOnly: true})
 	if err != nil {
@@ -265,7 +312,7 @@ func DeviceStatus(ctx context.Context, metadev string) (s ClusterStatus, err err
 	if err != nil {
 		return s, err
 	}
-	v := newView(dev, super)
+	v := &view{super: super, blocks: readSlots(dev, super)}
 	if leader, err := quorum.FindServer(dev, super); err == nil {
 		if conn, err := rpc.DialTCP(ctx, leader.Addr); err == nil {
 			_ = conn.Close()

@@ -14,8 +14,8 @@ import (
 	"scoutfs/mount"
 )
 
-// told is what a mount tells of its cluster.
-func told(t *testing.T, m *mount.Mount) (s mount.ClusterStatus) {
+// clusterStatus reads the status that a mount reports of its cluster.
+func clusterStatus(t *testing.T, m *mount.Mount) (s mount.ClusterStatus) {
 	t.Helper()
 	text, err := m.Status().Find("sysfs/quorum_status.json").Read()
 	must(t, err)
@@ -23,7 +23,7 @@ func told(t *testing.T, m *mount.Mount) (s mount.ClusterStatus) {
 	return s
 }
 
-// states are the slots' states, with a * for those that were heard.
+// states are the slots' states, with a * for those with a received heartbeat.
 func states(s *mount.ClusterStatus) string {
 	var list []string
 	for _, slot := range s.Slots {
@@ -36,7 +36,7 @@ func states(s *mount.ClusterStatus) string {
 	return strings.Join(list, " ")
 }
 
-// TestClusterStatus asks members, a client and the device who leads, before,
+// TestClusterStatus compares the leader that members, a client and the device report, before,
 // during and after the life of a cluster.
 func TestClusterStatus(t *testing.T) {
 	v := newVol(t, 3)
@@ -55,12 +55,12 @@ func TestClusterStatus(t *testing.T) {
 	members := v.openMembers(2)
 	client := v.open(v.options(mount.NoSlot))
 
-	leader := *told(t, members[0]).LeaderSlot
+	leader := *clusterStatus(t, members[0]).LeaderSlot
 	want := []string{"follower*", "follower*", "unmounted"}
 	want[leader] = "leader*"
 	for i, m := range members {
-		s := told(t, m)
-		for began := time.Now(); states(&s) != strings.Join(want, " "); s = told(t, m) {
+		s := clusterStatus(t, m)
+		for began := time.Now(); states(&s) != strings.Join(want, " "); s = clusterStatus(t, m) {
 			if time.Since(began) > waitAll {
 				t.Fatalf("slot %d tells %q, want %q", i, states(&s), want)
 			}
@@ -77,7 +77,7 @@ func TestClusterStatus(t *testing.T) {
 		}
 	}
 	mounted := strings.ReplaceAll(strings.ReplaceAll(strings.Join(want, " "), "*", ""), "follower", "mounted")
-	for _, s := range []mount.ClusterStatus{told(t, client), device()} {
+	for _, s := range []mount.ClusterStatus{clusterStatus(t, client), device()} {
 		if s.LeaderSlot == nil || *s.LeaderSlot != leader || s.Slot != nil || s.Server.State != "up" || states(&s) != mounted {
 			t.Errorf("without a slot: %+v %s", s, states(&s))
 		}
@@ -94,13 +94,14 @@ func TestClusterStatus(t *testing.T) {
 	}
 }
 
-// TestLateMember: who has just come calls nobody silent. Followers speak once a second.
+// TestLateMember: a member that has just started reports no other member as silent. Followers
+// send a heartbeat once a second.
 func TestLateMember(t *testing.T) {
 	v := newVol(t, 3)
 	members := v.openMembers(2)
 	opened := time.Now()
 	members = append(members, v.open(v.options(2)))
-	if s := told(t, members[2]); strings.Contains(states(&s), mount.SlotSilent) && time.Since(opened) < 3*time.Second {
+	if s := clusterStatus(t, members[2]); strings.Contains(states(&s), mount.SlotSilent) && time.Since(opened) < 3*time.Second {
 		t.Errorf("after %v: %s", time.Since(opened), states(&s))
 	}
 	var wg sync.WaitGroup

@@ -19,27 +19,32 @@ import (
 // devices are the two open devices of a mount.
 type devices struct {
 	metaFile, dataFile Device
-	meta, data         *gate
+	meta, data         *fencedDevice
+	writeback          *block.Writeback // over data
+	claims             []*block.Claim   // those of both devices, or none
 }
 
-// openDevices opens both devices.
-func openDevices(metaPath, dataPath string, h *Host, o block.OpenOptions) (d *devices, err error) {
+// openDevices opens both devices, and calls next before each.
+func openDevices(metaPath, dataPath string, h *Host, o block.OpenOptions, next func(path string)) (d *devices, err error) {
+	next(metaPath)
 	if err := differentDevices(metaPath, dataPath); err != nil {
 		return nil, err
 	}
 	d = &devices{}
 	defer func() {
 		if err != nil {
-			_ = d.close() // the first error says why
+			_ = d.close() // the first error has the reason
 		}
 	}()
-	if d.metaFile, err = openDevice("metadata", metaPath, h, o); err != nil {
+	if d.metaFile, err = d.open("metadata", metaPath, h, o); err != nil {
 		return d, err
 	}
-	if d.dataFile, err = openDevice("data", dataPath, h, o); err != nil {
+	next(dataPath)
+	if d.dataFile, err = d.open("data", dataPath, h, o); err != nil {
 		return d, err
 	}
-	d.meta, d.data = &gate{Device: d.metaFile}, &gate{Device: d.dataFile}
+	d.meta, d.data = newFencedDevice(d.metaFile), newFencedDevice(d.dataFile)
+	d.writeback = block.NewWriteback(d.data)
 	return d, nil
 }
 
@@ -50,7 +55,43 @@ func (d *devices) close() error {
 			errs = append(errs, f.Close())
 		}
 	}
+	if d.writeback != nil {
+		d.writeback.Discard() // dirty only after a forced unmount
+	}
+	for _, c := range d.claims {
+		errs = append(errs, c.Close())
+	}
 	return errors.Join(errs...)
+}
+
+// open opens a device and claims it, so that no other program can get exclusive use of it. It
+// fails if one has exclusive use already.
+func (d *devices) open(what, path string, h *Host, o block.OpenOptions) (Device, error) {
+	if h.claims {
+		c, err := block.ShareClaim(path)
+		if err != nil {
+			return nil, block.Refuse(err, "%s device %v", what, err)
+		}
+		d.claims = append(d.claims, c)
+	}
+	return openDevice(what, path, h, o)
+}
+
+// rivalEvery is how many calls of takeOver pass between two checks for other programs.
+const rivalEvery = 30
+
+// takeOver claims the devices when the mount of this host that held the claims has ended. n
+// counts the calls.
+func (d *devices) takeOver(n int, log *slog.Logger) {
+	for _, c := range d.claims {
+		if c.TakeOver() {
+			log.Info("this mount keeps other programs from the device now", "device", c.Path())
+		} else if n%rivalEvery == 1 {
+			if err := c.Rival(); err != nil {
+				log.Error("another program uses a device of this volume and may destroy it: end that program, unmount everywhere, then run scoutfs check", "err", err)
+			}
+		}
+	}
 }
 
 // differentDevices refuses two names of one device or file.
@@ -96,8 +137,8 @@ func openDevice(what, path string, h *Host, o block.OpenOptions) (Device, error)
 	return nil, block.Refuse(err, "%s device %s cannot be opened: %v", what, path, err)
 }
 
-// checkSupers reads both super blocks and says what does not fit.
-// Source: spec cluster 1.3 step 2.
+// checkSupers reads both super blocks and returns an error if they do not belong together. See
+// doc/format.md#devices.
 func checkSupers(meta, data block.Device) (format.Super, error) {
 	m, d, err := block.ReadSupers(meta, data)
 	switch {
@@ -130,7 +171,7 @@ func (d *devices) newRid() (format.Rid, error) {
 	}
 }
 
-// lockSlot takes the slot, which a living mount of this host may hold.
+// lockSlot locks the quorum slot, and fails if a live mount of this host holds it.
 func (d *devices) lockSlot(slot int, log *slog.Logger) error {
 	err := block.LockSoon(func() error { return d.metaFile.LockSlot(slot) })
 	if errors.Is(err, block.ErrBusy) {

@@ -8,12 +8,11 @@
 //	Close: the same backwards, with a last commit and a farewell to the server
 //	Abort: nothing leaves any more, every waiter gets an error; bounded time
 //
-// A mount that ends without Close stays in the volume until a server has proof
-// that it cannot write any more. On its own host that proof is built in: see
-// [Registry]. Durations are Go's; options keep the units of their names.
+// A mount that ends without Close stays in the volume until a server has proof that it cannot
+// write any more. On its own host that proof is built in: see [Registry].
 //
 // Lock order: Mount.mu, then serverRunner.mu; neither is held during I/O or
 // while another package is called, except for atomic reads.
 //
-// Source: spec cluster 1, 3; interfaces 3, 4; filesystem 8.
+// See doc/protocol.md#mount-and-unmount and doc/fencing.md.
 package mount

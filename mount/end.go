@@ -16,30 +16,29 @@ import (
 	"scoutfs/format"
 )
 
-// FenceSignal tells a mount's daemon that it has to stop writing and to end,
-// since its server does not reckon with it any more.
+// FenceSignal tells a mount's daemon to stop writing and to exit, since the server no longer
+// counts the mount as a member.
 const FenceSignal = unix.SIGUSR2
 
 const (
-	endGrace  = 3 * time.Second        // for a daemon that was told to end, before it is killed
-	killGrace = 200 * time.Millisecond // for one that was killed, before its mount is cut off
+	endGrace  = 3 * time.Second        // after FenceSignal, before the daemon is killed
+	killGrace = 200 * time.Millisecond // after SIGKILL, before the mount's connection to the kernel is cut
 )
 
-// ErrUnknown says that a registry knows nothing of a mount, so that nothing can be
-// proven about it on this host. It matches fs.ErrNotExist.
+// ErrUnknown says that a registry has no entry of a mount, so that this host can prove nothing
+// about it. It matches fs.ErrNotExist.
 var ErrUnknown = fmt.Errorf("mount: no mount of this host: %w", fs.ErrNotExist)
 
-// EndOptions say how a mount is ended.
+// EndOptions control how a mount is ended.
 type EndOptions struct {
-	Patience time.Duration // how long a running process may take to end by itself
+	Patience time.Duration // how long a running process may take to exit by itself
 	Log      *slog.Logger  // required
 }
 
-// End makes sure that a mount of this host writes to none of the devices any more.
-// It returns nil when that is proven, see [Registry.Judge]; with ErrUnknown, or ctx's
-// error. A stopped process is killed at once: it might wake and write. One that
-// runs is told to end, and killed a little later. If it was killed but hangs,
-// its connection to the kernel is cut.
+// End makes sure that a mount of this host writes to none of the devices any more. It returns nil
+// when that is proven, see [Registry.Judge]; otherwise ErrUnknown or ctx's error. A stopped
+// process is killed at once: it might wake and write. A running process gets FenceSignal, and is
+// killed a little later. If a killed process hangs, End cuts its connection to the kernel.
 func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, devices ...lockTester) error {
 	tick := time.NewTicker(fencePoll)
 	defer tick.Stop()
@@ -81,8 +80,8 @@ func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, device
 	}
 }
 
-// EndMount is [Registry.End] for a mount of any volume, by the devices that its
-// entry names. dir is the registry of the host, "" for the default.
+// EndMount is [Registry.End] for a mount of any volume, on the devices that its entry names. dir
+// is the registry of the host, "" for the default.
 func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger) (err error) {
 	if dir == "" {
 		dir = DefaultRegistryDir
@@ -100,7 +99,7 @@ func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger)
 		return err
 	}
 	if e.Host == r.host && e.BootID != r.boot {
-		return nil // proof enough, and its devices may not be here any more
+		return nil // this is proof enough, and its devices may not exist any more
 	}
 	var devices []lockTester
 	for _, path := range []string{e.Meta, e.Data} {
@@ -114,8 +113,8 @@ func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger)
 	return r.End(ctx, rid, EndOptions{Log: log}, devices...)
 }
 
-// Confirm takes the word of an administrator that a mount of another host can write to no
-// device any more. The servers of this host go by it, now and later. dir is as in
+// Confirm records an administrator's statement that a mount of another host can write to no
+// device any more. All present and later servers of this host rely on it. dir is as in
 // [EndMount]. It fails for a mount of this host, which can be ended instead.
 func Confirm(dir string, rid format.Rid) error {
 	if dir == "" {
@@ -123,7 +122,7 @@ func Confirm(dir string, rid format.Rid) error {
 	}
 	volumes, _ := filepath.Glob(filepath.Join(dir, "????????????????"))
 	if len(volumes) == 0 {
-		return fmt.Errorf("%s knows no volume, so no server of this host will ask: %w", dir, unix.ENOENT)
+		return fmt.Errorf("%s has no volume, so no server of this host can need the confirmation: %w", dir, unix.ENOENT)
 	}
 	for _, path := range volumes {
 		r, err := registryAt(path)
@@ -133,7 +132,7 @@ func Confirm(dir string, rid format.Rid) error {
 		if e, err := r.Get(rid); err == nil && e.Host == r.host && e.BootID != confirmed {
 			return fmt.Errorf("it is a mount of this host, on %q: %w", e.Dir, unix.EEXIST)
 		}
-		// An id belongs to one mount of one volume: the others never ask.
+		// An id belongs to one mount of one volume: servers of other volumes never look it up.
 		e := Entry{Host: r.host, BootID: confirmed, PID: 1}
 		if err := writeDurable(r.path(rid), e.text()); err != nil {
 			return fmt.Errorf("mount: registry: %w", err)
@@ -142,31 +141,30 @@ func Confirm(dir string, rid format.Rid) error {
 	return nil
 }
 
-// confirmed is the boot of mounts that somebody vouched for: never the present one.
+// confirmed is the boot id in the entries that Confirm makes; it never equals a real one.
 const confirmed = "confirmed"
 
-// releasePoll is how often daemons are looked for that were killed and do not end.
-const releasePoll = 2 * time.Second
-
-// releaseLoop lets killed daemons of this host end, see [Releaser].
+// releaseLoop lets killed daemons of this host exit, see [Releaser], and takes over their claims
+// of the devices.
 func (m *Mount) releaseLoop(ctx context.Context) {
 	r := Releaser{Dir: m.o.RegistryDir, Log: m.log}
-	tick := time.NewTicker(releasePoll)
-	defer tick.Stop()
-	for {
+	for n := 0; ; n++ {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-m.release:
+			if m.dev.stalled() == 0 { // else the open may hang too
+				m.dev.takeOver(n, m.log)
+			}
 			r.Release()
 		}
 	}
 }
 
-// Releaser finds daemons of this host that were killed but cannot end, since one of
-// their threads waits in the kernel for an answer of the daemon itself. The kernel
-// keeps their devices, connections and mounts open until somebody cuts the mount
-// off; then programs on it get errors, and the devices are free.
+// Releaser finds killed daemons of this host that cannot exit, since one of their threads waits
+// in the kernel for an answer of the daemon itself. The kernel keeps their devices, connections
+// and mounts open until the mount's connection is cut; then programs on it get errors, and the
+// devices are free.
 type Releaser struct {
 	Dir string // registry of the host
 	Log *slog.Logger
@@ -174,8 +172,8 @@ type Releaser struct {
 	done map[uint64]bool // MountIDs
 }
 
-// Release cuts off the mounts of all killed daemons that it finds, each once. It
-// blocks for a moment if there are any.
+// Release cuts the connections of all killed daemons that it finds, each once. It blocks for a
+// moment if there are any.
 func (r *Releaser) Release() {
 	stuck := r.find()
 	if len(stuck) == 0 {
@@ -202,7 +200,7 @@ func (r *Releaser) find() (stuck []Entry) {
 	paths, _ := filepath.Glob(filepath.Join(r.Dir, "*", "????????????????"))
 	for _, path := range paths {
 		e, err := readEntry(path)
-		if err == nil && e.MountID != 0 && !r.done[e.MountID] && e.BootID == boot && e.Host == hostID() && e.stuck() {
+		if err == nil && e.MountID != 0 && !r.done[e.MountID] && e.BootID == boot && e.Host == hostID() && e.localize() && e.stuck() {
 			stuck = append(stuck, e)
 		}
 	}
@@ -211,7 +209,7 @@ func (r *Releaser) find() (stuck []Entry) {
 
 const cutOff = "cutting off the mount of a killed daemon, which may wait for itself"
 
-// report says in the log what was done to a daemon, or that it failed.
+// report logs what was done to a daemon, or that it failed.
 func report(log *slog.Logger, what string, e *Entry, err error) {
 	log = log.With("pid", e.PID, "dir", e.Dir)
 	if err != nil {

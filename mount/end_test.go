@@ -23,9 +23,9 @@ import (
 	"scoutfs/volume"
 )
 
-// TestLeaderAborts: with proof that the leader is dead another member does not
-// wait for its heartbeats, and its own work goes on. The heartbeat timeout is a
-// minute: the test's wait would not last that long.
+// TestLeaderAborts: with proof that the leader is dead another member does not wait for its
+// heartbeat timeout, and continues its own work. The timeout is a minute, longer than the test
+// would wait.
 func TestLeaderAborts(t *testing.T) {
 	v := newVol(t, 2)
 	o := v.options(0)
@@ -47,7 +47,7 @@ func TestLeaderAborts(t *testing.T) {
 	select {
 	case <-ended:
 	case <-time.After(50 * time.Second):
-		t.Fatal("nobody took over")
+		t.Fatal("no other member took over")
 	}
 	if d := cmp.Diff([]string{"before", "after"}, names(t, b)); d != "" {
 		t.Error(d)
@@ -55,8 +55,8 @@ func TestLeaderAborts(t *testing.T) {
 	v.close(b)
 }
 
-// TestLeaderLeavesLast: the only member's farewell is answered when the mounts
-// that need its server are gone.
+// TestLeaderLeavesLast: the server answers the farewell of the only member when all other mounts
+// have left.
 func TestLeaderLeavesLast(t *testing.T) {
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
@@ -70,7 +70,7 @@ func TestLeaderLeavesLast(t *testing.T) {
 		t.Error("the last member left before the mounts that need it")
 	default:
 	}
-	// What the others change meanwhile can be followed.
+	// Changes of the other mounts stay visible meanwhile.
 	c, err := b.Volume().Create(&root, 1, "c", 0o644)
 	must(t, err)
 	b.Volume().Forget(c.Ino, 1)
@@ -85,8 +85,8 @@ func TestLeaderLeavesLast(t *testing.T) {
 	checkRegistryEmpty(t, v)
 }
 
-// TestCloseWithoutServer: a clean unmount that cannot reach a server ends when
-// its context does, as a forced one.
+// TestCloseWithoutServer: a clean unmount that cannot reach a server ends when its context does,
+// like a forced one.
 func TestCloseWithoutServer(t *testing.T) {
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
@@ -127,8 +127,8 @@ func TestProperty17_AbortEndsAnUnmountThatWaits(t *testing.T) {
 	v.close(v.open(v.options(0)))
 }
 
-// TestRegistrySweep: entries of dead mounts go when nothing needs them as proof
-// any more; those of living ones stay.
+// TestRegistrySweep: entries of dead mounts are removed when they are no longer needed as proof;
+// those of live mounts stay.
 func TestRegistrySweep(t *testing.T) {
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
@@ -139,7 +139,7 @@ func TestRegistrySweep(t *testing.T) {
 	entry := func(rid uint64) string { return filepath.Join(v.registry, hex(m.Super().Hdr.Fsid), hex(rid)) }
 	exists := func(path string) bool { _, err := os.Stat(path); return err == nil }
 	if !exists(entry(uint64(dead))) {
-		t.Error("the entry of the dead mount is gone before anybody cleaned up")
+		t.Error("the entry of the dead mount is gone before the registry was cleaned")
 	}
 	for range 500 { // its reclaim and the record of the new leader take a moment
 		m.Sweep()
@@ -160,8 +160,9 @@ func TestRegistrySweep(t *testing.T) {
 	v.close(m)
 }
 
-// TestConfirm: an administrator says that a dead leader of another host can write nothing,
-// before a server asks. Mounts of this host are not confirmed, they can be ended.
+// TestConfirm: an administrator confirms that a dead leader of another host can write nothing,
+// before a server requests the fence. Mounts of this host cannot be confirmed, since they can be
+// ended.
 func TestConfirm(t *testing.T) {
 	v := newVol(t, 2)
 	o := v.options(0)
@@ -174,13 +175,13 @@ func TestConfirm(t *testing.T) {
 		t.Errorf("confirmed that a living mount is dead: %v", err)
 	}
 	if err := mount.Confirm(v.dir+"/nothing", a.Rid()); !errors.Is(err, syscall.ENOENT) {
-		t.Errorf("confirmed where nobody asks: %v", err)
+		t.Errorf("confirmed without a volume in the registry: %v", err)
 	}
 	a.Abort()
 	for range 2 {
 		must(t, mount.Confirm(o.RegistryDir, a.Rid()))
 	}
-	mkfile(t, b, "after") // it would wait for ever
+	mkfile(t, b, "after") // it would block for ever without a server
 	v.close(b)
 }
 
@@ -232,8 +233,8 @@ func TestReadOnlyDevice(t *testing.T) {
 	}
 }
 
-// TestThreeMembers: members that need a majority start together, lose their
-// leader, go on, and leave together.
+// TestThreeMembers: members that need a majority start together, lose their leader, continue, and
+// leave together.
 func TestThreeMembers(t *testing.T) {
 	v := newVol(t, 3)
 	members := v.openMembers(3)

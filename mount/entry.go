@@ -14,16 +14,17 @@ import (
 	"scoutfs/fuseconn"
 )
 
-// Entry is what a mount says about itself in the [Registry].
+// Entry describes a mount in the [Registry].
 type Entry struct {
 	Host      string // machine id, or host name
 	BootID    string
 	PID       int
+	PIDNS     string // namespace of that number; empty: the reader's
 	StartTime uint64 // of the process, in clock ticks since boot
 
 	Meta, Data string // absolute paths of its devices
-	// Inodes are those of Meta and Data, see [inodeOf]. Only who opened the same
-	// ones sees the mount's locks: another node of the same device has its own.
+	// Inodes are those of Meta and Data, see [inodeOf]. A mount's locks are visible only to a
+	// process that opened the same inodes: another node of the same device has locks of its own.
 	Inodes  []string
 	Dir     string // where it is mounted; empty until then
 	MountID uint64 // of the mount on Dir, see [fuseconn.MountID]; 0 if not known
@@ -34,6 +35,9 @@ type Entry struct {
 func (e *Entry) text() []byte {
 	var b strings.Builder
 	fmt.Fprintf(&b, "host %s\nboot_id %s\npid %d\nstart_time %d\n", e.Host, e.BootID, e.PID, e.StartTime)
+	if e.PIDNS != "" {
+		fmt.Fprintf(&b, "pid_ns %s\n", e.PIDNS)
+	}
 	fmt.Fprintf(&b, "meta %q\ndata %q\ninodes %s\n", e.Meta, e.Data, strings.Join(e.Inodes, " "))
 	if e.Dir != "" {
 		fmt.Fprintf(&b, "dir %q\nmount_id %d\n", e.Dir, e.MountID)
@@ -68,6 +72,8 @@ func (e *Entry) set(name, val string) (err error) {
 		e.BootID = val
 	case "pid":
 		e.PID, err = strconv.Atoi(val)
+	case "pid_ns":
+		e.PIDNS = val
 	case "start_time":
 		e.StartTime, err = strconv.ParseUint(val, 10, 64)
 	case "meta":
@@ -84,8 +90,8 @@ func (e *Entry) set(name, val string) (err error) {
 	return err
 }
 
-// inodeOf tells files apart, also in different mount namespaces. It is empty if there is
-// none, in simulations.
+// inodeOf identifies a file, also across mount namespaces. It is empty in simulations, which have
+// no files.
 func inodeOf(path string) string {
 	var st unix.Stat_t
 	if err := unix.Stat(path, &st); err != nil {
@@ -94,7 +100,18 @@ func inodeOf(path string) string {
 	return fmt.Sprintf("%d:%d", st.Dev, st.Ino)
 }
 
-// living says what the process does that still holds the entry's lock.
+// localize translates PID into the number that the process has in this PID namespace. It returns
+// false if the process is not visible from here.
+func (e *Entry) localize() bool {
+	pid := Process{PID: e.PID, Namespace: e.PIDNS, Start: e.StartTime}.LocalPID()
+	if pid == 0 {
+		return false
+	}
+	e.PID, e.PIDNS = pid, ""
+	return true
+}
+
+// living returns the state of the process that still holds the entry's lock.
 func (e *Entry) living() Verdict {
 	st, err := processStat(e.PID)
 	switch {
@@ -106,73 +123,42 @@ func (e *Entry) living() Verdict {
 	return Alive
 }
 
-// stuck reports that the process was killed and has not ended.
+// stuck reports whether the process was killed and has not ended.
 func (e *Entry) stuck() bool {
 	st, err := processStat(e.PID)
 	return err == nil && st.start == e.StartTime && st.killed
 }
 
-// signal sends a signal to the entry's process, and to no later one that has its
-// number. It is an error if that is this process, or none.
+// signal sends a signal to the entry's process, but not to a later process with the same number.
+// It fails if the process is the calling one or does not exist.
 func (e *Entry) signal(sig unix.Signal) error {
 	if e.PID == os.Getpid() {
 		return fmt.Errorf("mount: process %d is this one", e.PID)
 	}
 	fd, err := unix.PidfdOpen(e.PID, 0)
-	if err != nil {
+	send := func() error { return unix.PidfdSendSignal(fd, sig, nil, 0) }
+	switch err {
+	case nil:
+		defer unix.Close(fd)
+	case unix.ENOSYS, unix.EPERM: // before Linux 5.3, and in sandboxes
+		send = func() error { return unix.Kill(e.PID, sig) }
+	default:
 		return fmt.Errorf("mount: signal process %d: %w", e.PID, err)
 	}
-	defer unix.Close(fd)
 	if st, err := processStat(e.PID); err != nil || st.start != e.StartTime {
 		return fmt.Errorf("mount: signal process %d: %w", e.PID, unix.ESRCH)
 	}
-	if err := unix.PidfdSendSignal(fd, sig, nil, 0); err != nil {
+	if err := send(); err != nil {
 		return fmt.Errorf("mount: signal process %d: %w", e.PID, err)
 	}
 	return nil
 }
 
-// cut ends the connection of the entry's mount to the kernel. A daemon that was
-// killed while it waited for its own mount can end then, and gives its devices
-// back.
+// cut ends the connection of the entry's mount to the kernel. A daemon that was killed while it
+// waited for its own mount can then exit and release its devices.
 func (e *Entry) cut() error {
 	if e.MountID == 0 {
 		return errors.New("mount: the registry does not say where it is mounted")
 	}
 	return fuseconn.Abort(e.Dir, e.MountID)
-}
-
-// procStat is the part of /proc/PID/stat that matters here.
-type procStat struct {
-	state  byte
-	killed bool   // it ends as soon as the kernel lets it
-	ended  bool   // only its parent still has to hear of it
-	start  uint64 // clock ticks since boot
-}
-
-func processStat(pid int) (procStat, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return procStat{}, err
-	}
-	// The name in parentheses may contain anything; fields 3.. follow it.
-	end := strings.LastIndexByte(string(text), ')')
-	fields := strings.Fields(string(text[end+1:]))
-	if end < 0 || len(fields) < 29 {
-		return procStat{}, fmt.Errorf("/proc/%d/stat has an unknown form", pid)
-	}
-	start, err := strconv.ParseUint(fields[19], 10, 64)
-	if err != nil {
-		return procStat{}, fmt.Errorf("/proc/%d/stat: %w", pid, err)
-	}
-	pending, err := strconv.ParseUint(fields[28], 10, 64)
-	if err != nil {
-		return procStat{}, fmt.Errorf("/proc/%d/stat: %w", pid, err)
-	}
-	st := procStat{state: fields[0][0], start: start}
-	if st.state == 'Z' || st.state == 'X' { // of the first thread
-		st.ended = fields[17] == "0" || fields[17] == "1"
-	}
-	st.killed = !st.ended && (st.state == 'Z' || pending&(1<<(unix.SIGKILL-1)) != 0)
-	return st, nil
 }

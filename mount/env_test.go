@@ -21,7 +21,7 @@ import (
 	"scoutfs/volume"
 )
 
-// waitAll bounds what a test waits for; nothing is judged by it but hanging.
+// waitAll limits every wait of a test. Only a hang reaches it.
 const waitAll = 2 * time.Minute
 
 // vol is a volume in two sparse files.

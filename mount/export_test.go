@@ -3,6 +3,8 @@
 package mount
 
 import (
+	"time"
+
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/lock"
@@ -15,10 +17,10 @@ func (m *Mount) Sweep() { m.sweep() }
 // Engine is the mount's transactions.
 func (m *Mount) Engine() *txn.Engine { return m.engine.Load() }
 
-// HandleSync is what a request of the server for a commit does.
+// HandleSync calls the handler of the server's commit request.
 func (m *Mount) HandleSync(reply func([]byte, error)) { m.handleSync(0, nil, reply) }
 
-// ExpireLease makes as if no server had answered for long.
+// ExpireLease expires the lease, as after a long time without a server.
 func (m *Mount) ExpireLease() {
 	m.lease.until.Store(0)
 	m.lease.seen.Store(0)
@@ -45,4 +47,12 @@ func InvalidateEarly(reply func([]byte, error)) {
 	var l format.NetLock
 	m.handleInvalidate(1, format.Bytes(&l), reply)
 	m.respondLock(1, l)
+}
+
+// SetDeviceWait changes how long a mount waits for a device that hangs, until the returned function
+// is called.
+func SetDeviceWait(d time.Duration) (restore func()) {
+	old := deviceWait
+	deviceWait = d
+	return func() { deviceWait = old }
 }

@@ -14,60 +14,60 @@ import (
 	"scoutfs/server"
 )
 
-// How often the local fencer looks for proof, how long it waits before it says
-// in the log what somebody has to do, and how often the registry is cleaned.
+// How often the local fencer looks for proof, how long it waits before it logs what an
+// administrator has to do, and how often the registry is cleaned.
 const (
 	fencePoll     = 50 * time.Millisecond
-	fencePatience = 2 * time.Second
+	fenceTimeout  = 2 * time.Second
 	registrySweep = time.Minute
 )
 
-// leaderPatience is how long an earlier leader that runs may take to notice that
-// it lost the election, and to stop by itself. A new one waits 15 s for it.
-const leaderPatience = 8 * time.Second
+// leaderEndTimeout is how long an earlier leader that still runs may take to notice that it lost
+// the election, and to stop by itself. A new leader waits 15 s for it.
+const leaderEndTimeout = 8 * time.Second
 
-// localFencer answers the requests of this mount's server about mounts of this
-// host. It never guesses: without proof a request stays for an agent or the
-// administrator, who answer through the status tree.
+// localFencer answers the fence requests of this mount's server for mounts of this host. It never
+// guesses: without proof a request waits for an answer of an agent or the administrator through
+// the status tree.
 type localFencer struct{ m *Mount }
 
 var _ server.Fencer = localFencer{}
 
-// Fence ends the mount if it is one of this host, and returns when there is proof
-// that it cannot write any more, or with ctx.
+// Fence ends the mount if it belongs to this host. It returns nil when the mount is proven unable
+// to write, otherwise ctx's error.
 func (f localFencer) Fence(ctx context.Context, r server.Request) error {
-	if r.Rid == f.m.rid { // our own locks never tell us anything: it would look dead
-		return errors.New("mount: this very mount does not reach its server")
+	if r.Rid == f.m.rid { // a process cannot test its own locks: the mount would look dead
+		return errors.New("mount: this mount does not reach its own server")
 	}
 	if _, err := f.m.registry.Get(r.Rid); err == nil {
-		f.m.runner.fences.Seen(r.Rid) // it is of this host, and will be ended
+		f.m.runner.fences.Seen(r.Rid) // it belongs to this host, and is ended below
 	}
 	log := f.m.log.With("fence_rid", hex16(uint64(r.Rid)), "reason", r.Reason, "addr", dotted(r.Addr))
-	tell := time.AfterFunc(fencePatience, func() { f.tell(log, r) })
-	defer tell.Stop()
-	var patience time.Duration
+	late := time.AfterFunc(fenceTimeout, func() { f.logRequest(log, r) })
+	defer late.Stop()
+	var endTimeout time.Duration
 	if r.Reason == server.ReasonLeader {
-		patience = leaderPatience
+		endTimeout = leaderEndTimeout
 	}
 	for {
-		err := f.m.registry.End(ctx, r.Rid, EndOptions{Patience: patience, Log: log}, f.m.dev.metaFile, f.m.dev.dataFile)
-		if errors.Is(err, ErrUnknown) { // it may use other nodes of the devices
+		err := f.m.registry.End(ctx, r.Rid, EndOptions{Patience: endTimeout, Log: log}, f.m.dev.metaFile, f.m.dev.dataFile)
+		if errors.Is(err, ErrUnknown) { // the mount may have opened the devices by other device nodes
 			err = EndMount(ctx, f.m.o.RegistryDir, r.Rid, log)
 		}
 		if !errors.Is(err, ErrUnknown) {
 			return err
 		}
 		f.m.o.OnFence()
-		select { // an agent or the administrator answers, who ends ctx
+		select { // an agent's or the administrator's answer ends ctx
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(fencePatience):
+		case <-time.After(fenceTimeout):
 		}
 	}
 }
 
-// tell says in the log what a request waits for, and who can help.
-func (f localFencer) tell(log *slog.Logger, r server.Request) {
+// logRequest logs what a fence request waits for, and what the administrator can do.
+func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
 	if v, e := f.m.registry.Judge(r.Rid, f.m.dev.metaFile, f.m.dev.dataFile); v != Unknown {
 		log.Warn("a mount of this host still has to be ended", "pid", e.PID, "dir", e.Dir)
 		return
@@ -83,8 +83,8 @@ func (f localFencer) tell(log *slog.Logger, r server.Request) {
 		"or make sure that it cannot write any more, then run the command on this host", "command", f.m.confirmCommand(r.Rid))
 }
 
-// confirmCommand is what an administrator runs who made sure that a mount is dead. It
-// counts for later requests too: those of a server that nobody answers are soon gone.
+// confirmCommand is the command that an administrator runs after making sure that a mount is
+// dead. It also counts for later requests: a server with unanswered requests is soon replaced.
 func (m *Mount) confirmCommand(rid format.Rid) string {
 	c := "scoutfs fence --confirm " + hex16(uint64(rid))
 	if dir := m.o.RegistryDir; dir != "" && dir != DefaultRegistryDir {
@@ -98,7 +98,7 @@ func (m *Mount) requestFile(rid format.Rid) string {
 	return filepath.Join(m.o.RunDir, "sysfs", m.ID(), "fence", hex16(uint64(rid)), "fenced")
 }
 
-// sweepLoop cleans the registry now and then while this mount runs the server.
+// sweepLoop cleans the registry periodically while this mount runs the server.
 func (m *Mount) sweepLoop(ctx context.Context) {
 	tick := time.NewTicker(registrySweep)
 	defer tick.Stop()
@@ -114,8 +114,8 @@ func (m *Mount) sweepLoop(ctx context.Context) {
 	}
 }
 
-// sweep takes mounts out of the registry that are dead and of which neither the
-// volume nor a quorum block knows anything that still has to be fenced.
+// sweep removes the registry entries of dead mounts that need no fencing any more: neither the
+// volume nor a quorum block lists them.
 func (m *Mount) sweep() {
 	rids, err := m.registry.List()
 	if err != nil {
@@ -132,7 +132,7 @@ func (m *Mount) sweep() {
 	}
 }
 
-// proofNeeded reports that a dead mount's entry may still have to serve.
+// proofNeeded reports whether a dead mount's entry may still be needed as proof.
 func (m *Mount) proofNeeded(rid format.Rid) bool {
 	in, err := m.listed(rid)
 	if err != nil || in {

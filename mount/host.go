@@ -15,8 +15,8 @@ import (
 	"scoutfs/rpc"
 )
 
-// Host is what a mount uses of the host that it runs on. Where a function is nil the
-// mount uses the real thing; simulations give their own.
+// Host holds what a mount uses of its host. A nil function stands for the host's real one;
+// simulations supply their own.
 type Host struct {
 	Open   func(path string, o block.OpenOptions) (Device, error)
 	Dial   func(ctx context.Context, addr netip.AddrPort) (net.Conn, error) // gives up after a second
@@ -25,10 +25,12 @@ type Host struct {
 	ListenPacket func(addr netip.AddrPort) (net.PacketConn, error)
 	// SinceBoot is a clock that also counts while the host sleeps.
 	SinceBoot func() time.Duration
+
+	claims bool // devices are real ones, of which a mount takes exclusive use
 }
 
-// Device is an open device with locks that end when nothing of its opener can
-// reach it any more; see [block.File].
+// Device is an open device with locks that end when the last request of the opener has ended; see
+// [block.File].
 type Device interface {
 	block.Device
 	LockSlot(slot int) error
@@ -40,6 +42,7 @@ var _ Device = (*block.File)(nil)
 
 func (h Host) withDefaults() Host {
 	if h.Open == nil {
+		h.claims = true
 		h.Open = func(path string, o block.OpenOptions) (Device, error) { return block.Open(path, o) }
 	}
 	if h.Dial == nil {

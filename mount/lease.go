@@ -12,69 +12,64 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/longlock"
+	"scoutfs/internal/synctestlock"
 )
 
-// A server fences a mount when it has heard nothing of it for 19 s, at the earliest.
-// So a mount that sent a question less than leaseTime ago which was answered since
-// is not fenced, and what it writes now arrives before it can be. Beyond that its
-// writes wait until a server answers. That limits the damage if somebody confirms
-// that a mount is fenced and is wrong; a server never goes by it. doc/fencing.md
-// has the whole argument.
+// A server fences a mount 19 s after its last message, at the earliest. So a mount is not fenced
+// if it sent a request less than leaseTime ago that was answered since, and what it writes now
+// arrives before it can be fenced. When the lease has expired, writes wait until a server
+// answers. That limits the damage if an administrator wrongly confirms that a mount is fenced;
+// correctness does not depend on it. doc/fencing.md has the whole argument.
 //
-// The server of this very mount would answer for ever. While it runs the mount looks at the
-// quorum blocks instead whether another leader was elected, who asks for this one to be
-// fenced 300 ms later at the earliest.
+// The server in the same process would always answer. While it runs, the mount and the server
+// instead rely on a leaderLease.
 const (
 	leaseTime    = 15 * time.Second
 	leaseRenewal = 5 * time.Second
-	leaseGlance  = time.Millisecond // writes go by an answer that is so old
+	freshTime    = time.Millisecond // a write relies on a check of this age
 	leaderTime   = 200 * time.Millisecond
-	replacedPoll = 10 * time.Millisecond // while a server ends that was replaced
+	replacedPoll = 10 * time.Millisecond // while a replaced server ends
 )
 
-// lease says until when a mount may write. It has ended until it is renewed.
+// lease says until when a mount may write. It has expired until it is renewed for the first time.
 type lease struct {
-	now   func() time.Duration // see [Host]
-	until atomic.Int64         // of now
-	seen  atomic.Int64         // when a write last found it valid, of the process's clock, which costs no system call
-	asks  chan struct{}        // of capacity 1: somebody waits
-
-	looks longlock.Mutex // held while a leader looks at the quorum blocks
-	leads atomic.Int64   // until when a leader goes by its last look, of now
+	now    func() time.Duration // see [Host]
+	until  atomic.Int64         // of now
+	seen   atomic.Int64         // when a write last found it valid, by the process's clock, which costs no system call
+	wanted chan struct{}        // of capacity 1: a write waits for a renewal
 
 	mu      sync.Mutex
 	renewed chan struct{} // +checklocks:mu; closed and replaced at each renewal
-	void    time.Duration // +checklocks:mu; questions that were asked before do not count
+	void    time.Duration // +checklocks:mu; requests sent before do not renew the lease
 }
 
 func (l *lease) init(now func() time.Duration) {
-	l.now, l.asks, l.renewed = now, make(chan struct{}, 1), make(chan struct{})
+	l.now, l.wanted, l.renewed = now, make(chan struct{}, 1), make(chan struct{})
 }
 
 func (l *lease) valid() bool { return int64(l.now()) < l.until.Load() }
 
-// fresh reports that a write was allowed a moment ago.
+// fresh reports whether a write was allowed a moment ago.
 func (l *lease) fresh() bool {
 	seen := l.seen.Load()
-	return seen > 0 && int64(time.Since(began))-seen < int64(leaseGlance)
+	return seen > 0 && int64(time.Since(began))-seen < int64(freshTime)
 }
 
-// saw notes that a write was allowed at the time.
-func (l *lease) saw(at time.Duration) { l.seen.Store(int64(at)) }
+// markAllowed records that a write was allowed at the time.
+func (l *lease) markAllowed(at time.Duration) { l.seen.Store(int64(at)) }
 
-// began is when the process's clock was zero.
+// began is the zero of the process's clock.
 var began = time.Now()
 
-// ask makes the mount ask the server at once.
-func (l *lease) ask() {
+// requestRenewal makes the mount send a request to the server at once.
+func (l *lease) requestRenewal() {
 	select {
-	case l.asks <- struct{}{}:
+	case l.wanted <- struct{}{}:
 	default:
 	}
 }
 
-// renew takes over that a server answered a question that was sent at the time.
+// renew extends the lease after a server answered a request that was sent at the time.
 func (l *lease) renew(asked time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -95,7 +90,7 @@ func (l *lease) wait(done <-chan struct{}) {
 		if l.valid() {
 			return
 		}
-		l.ask()
+		l.requestRenewal()
 		select {
 		case <-done:
 			return
@@ -104,50 +99,62 @@ func (l *lease) wait(done <-chan struct{}) {
 	}
 }
 
-// expire ends the lease when the server of this mount has ended, which renewed it.
+// expire ends the lease when the server of this mount has ended: its answers renewed the lease.
 func (l *lease) expire() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.void = l.now()
 	if l.until.Load() != 0 {
-		l.until.Store(1) // 0: no server ever knew the mount
+		l.until.Store(1) // 0: no server ever accepted the mount
 	}
 	l.seen.Store(0)
-	l.ask()
+	l.requestRenewal()
 }
 
-// lead is nil if no other leader was elected, by a look that is not too old.
-func (l *lease) lead(look func() error) error {
-	if int64(l.now()) < l.leads.Load() {
+// leaderLease is the right of a leader to write, for [leaderTime] after it began to read the
+// quorum blocks and found no other leader. One that was elected since then requests a fence of
+// this mount 300 ms after its election at the earliest, so until then it writes nothing. The
+// clock counts while the host sleeps. Each server has a lease of its own: its first check also
+// waits for its FENCE record.
+type leaderLease struct {
+	now  func() time.Duration
+	read func() error // reads the quorum blocks; returns an error if the server may not write
+
+	mu    synctestlock.Mutex // held while read runs
+	until atomic.Int64       // of now
+}
+
+// check returns nil if the leader may write.
+func (l *leaderLease) check() error {
+	if int64(l.now()) < l.until.Load() {
 		return nil
 	}
-	l.looks.Lock()
-	defer l.looks.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	at := l.now()
-	if int64(at) < l.leads.Load() {
+	if int64(at) < l.until.Load() {
 		return nil
 	}
-	if err := look(); err != nil {
+	if err := l.read(); err != nil {
 		return err
 	}
-	l.leads.Store(int64(at + leaderTime))
+	l.until.Store(int64(at + leaderTime))
 	return nil
 }
 
-// mayWrite holds writes back while the mount has no valid lease. Those of the quorum
-// member and of super blocks have other safeguards, and must not wait for a server.
-// While a server ends that was replaced its metadata is refused, not held back: its end
-// waits for that.
-func (m *Mount) mayWrite(dev *gate, ops []block.Op) error {
+// mayWrite holds writes back while the mount has no valid lease. The writes of the quorum member
+// and of super blocks have other safeguards and must not wait for a server. While a replaced
+// server ends, its metadata writes are refused, not held back, since its end waits for them.
+func (m *Mount) mayWrite(dev *fencedDevice, ops []block.Op) error {
 	meta := dev == m.dev.meta
 	if meta && ops[0].Off < int64(format.FirstMetaBlkno)<<format.LargeShift || m.lease.fresh() {
 		return nil
 	}
 	at := time.Since(began)
-	for look := m.runner.look(); look != nil; look = m.runner.look() {
-		err := m.lease.lead(look)
+	for check := m.runner.leaderCheck(); check != nil; check = m.runner.leaderCheck() {
+		err := check()
 		if err == nil {
-			m.lease.saw(at)
+			m.lease.markAllowed(at)
 			return nil
 		}
 		if meta {
@@ -155,7 +162,7 @@ func (m *Mount) mayWrite(dev *gate, ops []block.Op) error {
 		}
 		select {
 		case <-m.ctx.Done():
-			return nil // the gate is shut
+			return nil // the device is shut off
 		case <-time.After(replacedPoll):
 		}
 	}
@@ -163,16 +170,32 @@ func (m *Mount) mayWrite(dev *gate, ops []block.Op) error {
 		m.lease.wait(m.ctx.Done())
 		return nil
 	}
-	m.lease.saw(at)
+	m.lease.markAllowed(at)
 	return nil
 }
 
-// leaseLoop keeps the lease valid, and finds out when this mount was fenced.
+// hasLease reports whether mayWrite would allow a write of file data without reading or waiting.
+func (m *Mount) hasLease() bool {
+	if m.lease.fresh() {
+		return true
+	}
+	at, until := time.Since(began), &m.lease.until
+	if m.runner.leaderCheck() != nil {
+		until = &m.runner.lease.Load().until
+	}
+	if int64(m.lease.now()) >= until.Load() {
+		return false
+	}
+	m.lease.markAllowed(at)
+	return true
+}
+
+// leaseLoop keeps the lease valid, and detects that this mount was fenced.
 func (m *Mount) leaseLoop() {
 	limit := leaseTime
 	for silent := false; ; {
 		if !silent && !m.lease.valid() {
-			limit = time.Second // this process or its host slept: the volume may have forgotten us
+			limit = time.Second // this process or its host slept: the volume may have dropped the mount
 		}
 		asked := m.lease.now()
 		ctx, cancel := context.WithTimeout(m.ctx, limit)
@@ -200,35 +223,35 @@ func (m *Mount) leaseLoop() {
 		case valid && silent:
 			m.log.Info("a server answers again")
 		case !valid && !silent:
-			m.log.Warn("no server answers: nothing more is written until one does", "err", err)
+			m.log.Warn("no server answers: writes wait until one does", "err", err)
 		}
 		limit = min(2*limit, leaseTime)
 		silent = !valid
-		if silent && m.forgotten() {
+		if silent && m.wasFenced() {
 			m.endFenced()
 			return
 		}
 		select {
 		case <-m.ctx.Done():
 			return
-		case <-m.lease.asks:
+		case <-m.lease.wanted:
 		case <-time.After(pause):
 		}
 	}
 }
 
-// forgotten reports that the volume does not know this mount any more, which did not
-// leave: it was fenced.
-func (m *Mount) forgotten() bool { return !m.leaving.Load() && m.gone() }
+// wasFenced reports whether the volume's list of mounts lacks this mount although it did not
+// unmount.
+func (m *Mount) wasFenced() bool { return !m.leaving.Load() && m.isForgotten() }
 
-// endFenced stops everything after the volume has forgotten this mount: its blocks
-// belong to others.
+// endFenced stops all I/O after the volume has dropped this mount: the mount's blocks may be in
+// use by other mounts.
 func (m *Mount) endFenced() {
-	m.log.Error("this mount was fenced: the volume does not know it any more")
+	m.log.Error("this mount was fenced: the volume's list of mounts lacks it")
 	m.shutOff()
 	close(m.fenced)
 }
 
-// Fenced is closed when this mount found out that it was fenced. Nothing leaves it
-// any more then; the caller should Abort it.
+// Fenced is closed when this mount has found out that it was fenced. All its I/O is stopped by
+// then; the caller should call Abort.
 func (m *Mount) Fenced() <-chan struct{} { return m.fenced }

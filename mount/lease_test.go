@@ -4,6 +4,7 @@ package mount_test
 
 import (
 	"errors"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -14,8 +15,8 @@ import (
 	"scoutfs/quorum"
 )
 
-// TestLease: without a server for long, a mount's writes wait; they go on with the
-// next server, or fail when the mount ends.
+// TestLease: the writes of a mount without a server wait; they continue with the next server, or
+// fail when the mount ends.
 func TestLease(t *testing.T) {
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
@@ -53,24 +54,30 @@ func TestLease(t *testing.T) {
 	v.close(v.open(v.options(0)))
 }
 
-// TestLeaseOfLeader: a leader does not take the word of its own server. Its writes wait as soon
-// as another leader was elected, before it hears of that.
-func TestLeaseOfLeader(t *testing.T) {
-	v := newVol(t, 2)
-	m := v.open(v.options(0))
-	must(t, m.RewriteData())
-
+// replaceLeader records the election of another leader, in the quorum block of slot 1.
+func (v *vol) replaceLeader(m *mount.Mount) {
+	t := v.t
 	dev, err := block.Open(v.meta, block.OpenOptions{NoRing: true})
 	must(t, err)
 	defer dev.Close()
 	qb, err := quorum.ReadSlot(dev, m.Super().Hdr.Fsid, 1)
 	must(t, err)
-	qb.Events[format.QuorumElect] = format.QuorumEvent{WriteNr: 1, Rid: 1, Term: told(t, m).Term + 1}
+	qb.Events[format.QuorumElect] = format.QuorumEvent{WriteNr: 1, Rid: 1, Term: clusterStatus(t, m).Term + 1}
 	buf := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
 	copy(buf, format.Bytes(&qb))
 	format.SetChecksum(buf)
 	must(t, block.WriteAt(dev, buf, int64(format.QuorumBlkno+1)<<format.SmallShift))
+}
+
+// TestLeaseOfLeader: a leader does not rely on answers of its own server. Its writes wait as soon
+// as another leader was elected, before it receives a heartbeat of that one.
+func TestLeaseOfLeader(t *testing.T) {
+	v := newVol(t, 2)
+	m := v.open(v.options(0))
+	must(t, m.RewriteData())
+
+	v.replaceLeader(m)
 	time.Sleep(300 * time.Millisecond) // the other one asks for m to be fenced
 
 	done := make(chan error, 1)
@@ -84,4 +91,43 @@ func TestLeaseOfLeader(t *testing.T) {
 	if err := <-done; !errors.Is(err, syscall.ENOLINK) {
 		t.Errorf("write of an aborted mount: %v", err)
 	}
+}
+
+// TestReplacedLeaderCommitsNothing: a server that was replaced, and neither stopped nor fenced, writes no super block
+// from the moment at which the next leader may write.
+func TestReplacedLeaderCommitsNothing(t *testing.T) {
+	v := newVol(t, 2)
+	m := v.open(v.options(0))
+	a, err := m.Volume().Create(&root, format.RootIno, "f", 0o644)
+	must(t, err)
+	must(t, m.Volume().Fsync(&root, a.Ino))
+	var synced atomic.Int64
+	go func() {
+		for { // until the mount is aborted
+			_, _, err := m.Volume().Write(&root, a.Ino, 0, make([]byte, format.SmallSize), 0)
+			if err != nil || m.Volume().Fsync(&root, a.Ino) != nil {
+				return
+			}
+			synced.Add(1)
+		}
+	}()
+	super := func() uint64 {
+		dev, err := block.Open(v.meta, block.OpenOptions{NoRing: true})
+		must(t, err)
+		defer dev.Close()
+		s, err := block.ReadSuper(dev)
+		must(t, err)
+		return s.Hdr.Seq
+	}
+	for synced.Load() < 10 {
+		time.Sleep(time.Millisecond)
+	}
+	v.replaceLeader(m)
+	time.Sleep(300 * time.Millisecond) // the other one asks for m to be fenced
+	before := super()
+	time.Sleep(500 * time.Millisecond)      // m reads the quorum blocks itself once a second, and ends its server
+	if after := super(); after > before+1 { // one may have been on its way to a slow device
+		t.Errorf("a server that was replaced made %d commits", after-before)
+	}
+	m.Abort()
 }

@@ -30,8 +30,8 @@ func (l *liveOptions) store(o MountOptions) {
 
 func (l *liveOptions) snapshot() *MountOptions { return l.o.Load() }
 
-// set takes what was written to an option's file. EINVAL if it is not a number
-// in range.
+// set parses a write to an option's file. It fails with EINVAL if the text is not a number in
+// range.
 func (l *liveOptions) set(n *numberOption, text string) error {
 	v, err := n.parse(strings.TrimSpace(text))
 	if err != nil {
@@ -52,11 +52,13 @@ func (l *liveOptions) heartbeatTimeout() time.Duration {
 	return milliseconds(l.snapshot().QuorumHeartbeatMS)
 }
 
-// mergeWait is how long the server lets mounts wait for each other to start a
-// log merge.
+// mergeWait is how long the server lets mounts wait for each other to start a log merge.
 func (l *liveOptions) mergeWait() time.Duration { return milliseconds(l.snapshot().LogMergeWaitMS) }
+
+// revokeTimeout is how long a mount whose devices hang may keep locks that other mounts wait for.
+func (l *liveOptions) revokeTimeout() time.Duration { return milliseconds(l.snapshot().LockRevokeMS) }
 
 func (l *liveOptions) idleLocks() int { return int(l.snapshot().LockIdleCount) }
 
-// compactDelay is the time between questions for work on srch files.
+// compactDelay is the time between requests for compaction of srch files.
 func (l *liveOptions) compactDelay() time.Duration { return milliseconds(l.compactDelayMS.Load()) }

@@ -39,9 +39,12 @@ type Options struct {
 	// OnStatus gets the status tree as soon as it works, before a server was
 	// found. id is the name of the mount's directory. May be nil.
 	OnStatus func(id string, root *Node)
-	// OnFence is called when the status tree has a request to fence a mount that is not
-	// one of this host, so that only an agent can tell. It must not block; may be nil.
+	// OnFence is called when the status tree has a request to fence a mount that is not of this
+	// host, so that only an agent can confirm it. It must not block; may be nil.
 	OnFence func()
+	// OnHeld is called when Close has committed all changes and the server delays the departure.
+	// May be nil.
+	OnHeld func()
 
 	Kernel      volume.KernelCache // default: the kernel caches nothing
 	CacheBudget int64              // bytes of cached metadata blocks; default: that of package block
@@ -54,8 +57,7 @@ type Options struct {
 // DefaultRunDir is where the status trees of all mounts of a host are.
 const DefaultRunDir = "/run/scoutfs"
 
-// unwindWait bounds how long a failed mount waits for its quorum member to
-// record its end.
+// unwindWait limits how long a failed mount waits for its quorum member to record its end.
 const unwindWait = 5 * time.Second
 
 // Mount is one running instance of a volume.
@@ -75,16 +77,19 @@ type Mount struct {
 	revoker    revoker
 	cache      *block.Cache
 	lease      lease
-	server     atomic.Uint64 // term of the server that the client turned to last
-	leaving    atomic.Bool   // the farewell was sent: the volume may forget this mount
-	fenced     chan struct{} // see Fenced
+	slots      slotReader
+	release    chan struct{}                 // of capacity 1: wakes releaseLoop
+	server     atomic.Uint64                 // term of the server that the client contacted last
+	found      atomic.Pointer[quorum.Leader] // the same server
+	leaving    atomic.Bool                   // the farewell was sent: the volume may drop this mount
+	fenced     chan struct{}                 // see Fenced
 
 	ctx    context.Context // ends with the mount
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
 
-	// What exists so far. Set once each, by Open; read by callbacks and the
-	// status tree at any time.
+	// The parts that exist so far. Open sets each of them once; callbacks and the status tree
+	// read them at any time.
 	agent  atomic.Pointer[quorum.Agent]
 	client atomic.Pointer[rpc.Client]
 	locks  atomic.Pointer[lock.Client]
@@ -92,21 +97,20 @@ type Mount struct {
 	vol    atomic.Pointer[volume.Volume]
 
 	mu    sync.Mutex
-	ended bool          // +checklocks:mu: Close or Abort has begun to take things down
+	ended bool          // +checklocks:mu; Close or Abort has begun the teardown
 	done  chan struct{} // closed when everything is down
 }
 
-// Open mounts a volume: it returns when the root directory can be used. That
-// may take for ever while no quorum member runs; ctx ends the wait with EINTR.
-// After an error nothing is left behind. What is wrong with the devices is a
-// *[block.DeviceError] with a line for the user. Source: spec cluster 1.3.
+// Open mounts a volume: it returns when the root directory can be used. It blocks while no quorum
+// member runs; ctx ends the wait with EINTR. After an error nothing is left behind. An error
+// about the devices is a *[block.DeviceError] with a line for the user. See
+// doc/protocol.md#mount-and-unmount.
 func Open(ctx context.Context, o Options) (*Mount, error) {
-	m, err := prepare(o)
+	m, err := prepareInTime(o)
 	if err != nil {
 		return nil, err
 	}
-	if err := m.bringUp(ctx); err != nil {
-		m.unwind()
+	if err := m.bringUpOrUnwind(ctx); err != nil {
 		if ctx.Err() != nil {
 			return nil, fmt.Errorf("mount: %w: %w", syscall.EINTR, err)
 		}
@@ -132,15 +136,17 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// prepare takes what needs no other node: devices, rid, registry, status tree.
-func prepare(o Options) (m *Mount, err error) {
-	m = &Mount{o: o.withDefaults(), done: make(chan struct{}), fenced: make(chan struct{})}
+// prepare does all steps that need no other node: devices, rid, registry, status tree. It calls
+// next before it opens a device, and opened when both are open.
+func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount, err error) {
+	m = &Mount{o: o.withDefaults(), done: make(chan struct{}), fenced: make(chan struct{}), release: make(chan struct{}, 1)}
 	m.live.store(o.MountOptions)
-	m.live.compactDelayMS.Store(defaultCompactDelayMS)
-	m.dev, err = openDevices(o.MetadevPath, o.Device, &m.o.Host, block.OpenOptions{NoRing: o.NoRing, Log: m.o.Log})
+	m.live.compactDelayMS.Store(compactDelayRange.def)
+	m.dev, err = openDevices(o.MetadevPath, o.Device, &m.o.Host, block.OpenOptions{NoRing: o.NoRing, Log: m.o.Log}, next)
 	if err != nil {
 		return nil, err
 	}
+	opened(m.dev)
 	if err := m.register(); err != nil {
 		return nil, errors.Join(err, m.dev.close())
 	}
@@ -153,17 +159,18 @@ func prepare(o Options) (m *Mount, err error) {
 	m.root = m.statusRoot()
 	m.lease.init(m.o.Host.SinceBoot)
 	m.dev.meta.beforeWrite, m.dev.data.beforeWrite = m.mayWrite, m.mayWrite
+	m.dev.data.hasLease = m.hasLease
 	return m, nil
 }
 
-// register picks the rid, takes the locks, reads the super block and enters the host's
+// register picks the rid, takes the locks, reads the super block and adds the mount to the host's
 // registry. The rid's lock comes first: it keeps offline tools from changing what is read.
 func (m *Mount) register() error {
 	var err error
 	if m.rid, err = m.dev.newRid(); err != nil {
 		return err
 	}
-	if m.super, err = checkSupers(m.dev.metaFile, m.dev.dataFile); err != nil {
+	if m.super, err = checkSupers(m.dev.meta, m.dev.data); err != nil {
 		return err
 	}
 	if slot := m.o.QuorumSlot; slot != NoSlot {
@@ -190,9 +197,8 @@ func (m *Mount) register() error {
 	return m.registry.Add(m.rid, m.entry)
 }
 
-// MountedOn notes in the registry which FUSE mount serves this one, so that others
-// can end its connection if this process is killed and cannot end. id is that of
-// [fuseconn.MountID].
+// MountedOn records in the registry which FUSE mount serves this one, so that another process can
+// end its connection if this process is killed and cannot exit. id is that of [fuseconn.MountID].
 func (m *Mount) MountedOn(dir string, id uint64) error {
 	e := m.entry
 	e.Dir, e.MountID = dir, id
@@ -213,11 +219,12 @@ func majMin(path string) (string, error) {
 	return fmt.Sprintf("%d:%d", unix.Major(dev), unix.Minor(dev)), nil
 }
 
-// bringUp starts what talks to others, and waits for a server.
+// bringUp starts the parts that communicate with other nodes, and waits for a server.
 func (m *Mount) bringUp(ctx context.Context) error {
 	if m.o.OnStatus != nil {
 		m.o.OnStatus(m.ID(), m.root)
 	}
+	m.loops.Go(func() { m.stallLoop(m.ctx) })
 	if m.o.QuorumSlot != NoSlot {
 		if err := m.startQuorum(ctx); err != nil {
 			return err
@@ -238,18 +245,18 @@ func (m *Mount) bringUp(ctx context.Context) error {
 }
 
 // errTooLate matches syscall.ENOTCONN.
-var errTooLate = fmt.Errorf("mount: no server heard of this mount for so long that the volume gave it up before it was ready (try again): %w", syscall.ENOTCONN)
+var errTooLate = fmt.Errorf("mount: the mount was fenced before it was ready, since no server received a message of it for too long (try again): %w", syscall.ENOTCONN)
 
-// openVolume waits for a server and opens the volume. It gives up when this
-// mount's own server meets damage: a new election would meet it again. Nor does it wait
-// when the mount was fenced meanwhile.
+// openVolume waits for a server and opens the volume. It fails when this mount's own server finds
+// damage: a server elected later would find it again. It also fails when the mount was fenced
+// meanwhile.
 func (m *Mount) openVolume(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(m.ctx, cancel)()
-	m.runner.giveUp.Store(&cancel)
-	defer m.runner.giveUp.Store(nil)
-	if m.runner.damage.Load() != nil { // met before we could be told
+	m.runner.cancelOpen.Store(&cancel)
+	defer m.runner.cancelOpen.Store(nil)
+	if m.runner.damage.Load() != nil { // found before cancelOpen was set
 		cancel()
 	}
 	asked := m.lease.now()
@@ -259,7 +266,7 @@ func (m *Mount) openVolume(ctx context.Context) error {
 	m.lease.renew(asked)
 	m.loops.Go(m.leaseLoop)
 	engine, err := txn.Open(ctx, txn.Options{
-		Cache: m.cache, Data: m.dev.data, Service: service{m.client.Load(), m}, Rid: m.rid, ItemBudget: m.o.ItemBudget,
+		Cache: m.cache, Data: m.dev.writeback, Service: service{m.client.Load(), m}, Rid: m.rid, ItemBudget: m.o.ItemBudget,
 		MergeOne: m.triggers.forcePartial.fire, CompactDelay: m.live.compactDelay, Log: m.log,
 		PadLogs: m.triggers.compactLogsPad.fire, StopMerge: m.triggers.srchMergeStop.fire,
 	})
@@ -268,7 +275,7 @@ func (m *Mount) openVolume(ctx context.Context) error {
 	}
 	m.engine.Store(engine)
 	vol, err := volume.Open(ctx, volume.Options{
-		Engine: engine, Locks: m.locks.Load(), Service: service{m.client.Load(), m}, Cache: m.cache, Data: m.dev.data,
+		Engine: engine, Locks: m.locks.Load(), Service: service{m.client.Load(), m}, Cache: m.cache, Data: m.dev.writeback,
 		Super: m.super, Rid: m.rid, Tunables: &m.live.tunables, NoACL: !m.o.ACL, Kernel: m.o.Kernel,
 		ServerClients: m.runner.clients, Log: m.log,
 	})
@@ -290,7 +297,7 @@ func (m *Mount) startQuorum(ctx context.Context) error {
 	}
 	agent, err := quorum.Start(ctx, quorum.Options{
 		Conn: conn, Dev: m.dev.meta, Super: &m.super, Slot: m.o.QuorumSlot, Rid: m.rid, HeartbeatTimeout: m.live.heartbeatTimeout,
-		Server: m.runner, Dead: m.provenDead, OnHeartbeat: m.heard, Log: m.log,
+		Server: m.runner, Dead: m.provenDead, OnHeartbeat: m.leaderHeartbeat, Log: m.log,
 	})
 	if errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, syscall.EADDRNOTAVAIL) {
 		addr, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)
@@ -304,7 +311,7 @@ func (m *Mount) startQuorum(ctx context.Context) error {
 	return nil
 }
 
-// provenDead reports that a mount of this host cannot write any more.
+// provenDead reports whether a mount of this host is proven unable to write.
 func (m *Mount) provenDead(rid format.Rid) bool {
 	return rid != m.rid && m.registry.ProvenDead(rid, m.dev.metaFile, m.dev.dataFile)
 }
@@ -315,7 +322,7 @@ func (m *Mount) ID() string { return StatusID(m.super.Hdr.Fsid, m.rid) }
 // Rid is the identity of this mount instance.
 func (m *Mount) Rid() format.Rid { return m.rid }
 
-// Super is the super block as it was read at mount.
+// Super is the super block as read by Open.
 func (m *Mount) Super() format.Super { return m.super }
 
 // Volume is the mounted volume.
@@ -328,8 +335,8 @@ func (m *Mount) Status() *Node { return m.root }
 // Done is closed when the mount is down, after Close or Abort.
 func (m *Mount) Done() <-chan struct{} { return m.done }
 
-// begin makes the caller the one who takes the mount down. The others wait for
-// Done.
+// begin reports whether the caller is the first to take the mount down. Every later caller waits
+// for Done.
 func (m *Mount) begin() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -338,30 +345,37 @@ func (m *Mount) begin() bool {
 	return first
 }
 
-// lateFarewell is when a mount that waits to leave says so.
+// lateFarewell is how long an unmount waits for the server before it logs the reason.
 const lateFarewell = 3 * time.Second
 
-// Close ends the mount cleanly: the last commit, the farewell, and the records
-// of the quorum member. It blocks until the server has answered; a quorum member
-// may have to wait until all others are gone. If ctx ends first, or a step
-// fails, the rest is as after Abort and the error says so. What was committed is
-// safe in any case. Source: spec cluster 1.4.
+// Close ends the mount cleanly: the last commit, the farewell, and the records of the quorum
+// member. It blocks until the server has answered; a quorum member may have to wait until all
+// other mounts have ended. If ctx ends first, or a step fails, the remaining steps are those of
+// Abort and the error says so. Committed data is safe in any case. See
+// doc/protocol.md#mount-and-unmount.
 func (m *Mount) Close(ctx context.Context) error {
 	if !m.begin() {
-		<-m.done
-		return nil
+		return m.unlessHung(ctx.Done(), m.isDown)
 	}
-	err := m.leave(ctx)
-	if err != nil {
-		m.log.Error("unmount was not clean", "err", err)
-		return errors.Join(err, m.tearDown(forced))
-	}
-	return m.tearDown(clean)
+	return m.unlessHung(ctx.Done(), func() error {
+		err := m.leave(ctx)
+		if err != nil {
+			m.log.Error("unmount was not clean", "err", err)
+			return errors.Join(err, m.tearDown(forced))
+		}
+		return m.tearDown(clean)
+	})
 }
 
-// leave does what needs the server.
+// isDown waits until the mount is down.
+func (m *Mount) isDown() error {
+	<-m.done
+	return nil
+}
+
+// leave does the steps of a clean unmount that need the server.
 func (m *Mount) leave(ctx context.Context) error {
-	stop := context.AfterFunc(ctx, m.shutOff) // waits that know no context end too
+	stop := context.AfterFunc(ctx, m.shutOff) // some waits do not observe a context
 	defer stop()
 	if err := m.vol.Load().Close(ctx); err != nil {
 		return fmt.Errorf("mount: close volume: %w", err)
@@ -372,10 +386,13 @@ func (m *Mount) leave(ctx context.Context) error {
 	}
 	m.leaving.Store(true)
 	late := time.AfterFunc(lateFarewell, func() {
-		m.log.Warn("all is committed, but the server does not let this mount leave yet: quorum members that a majority needs leave together, so unmount the others too")
+		m.log.Warn("all changes are committed, but the server still needs this mount for a quorum majority: unmount the other members too")
+		if m.o.OnHeld != nil {
+			m.o.OnHeld()
+		}
 	})
 	defer late.Stop()
-	if err := m.client.Load().Farewell(ctx, m.gone); err != nil {
+	if err := m.client.Load().Farewell(ctx, m.isForgotten); err != nil {
 		return fmt.Errorf("mount: farewell: %w", err)
 	}
 	if !stop() {
@@ -384,28 +401,28 @@ func (m *Mount) leave(ctx context.Context) error {
 	return nil
 }
 
-// gone reports that the committed volume does not know this mount any more.
-func (m *Mount) gone() bool {
+// isForgotten reports whether the volume's committed list of mounts lacks this mount.
+func (m *Mount) isForgotten() bool {
 	in, err := m.listed(m.rid)
 	return err == nil && !in
 }
 
-// Abort ends the mount as a forced unmount: nothing leaves this process any
-// more, every waiter gets an error, and what was not committed is lost. It
-// returns in bounded time. The volume's server fences this mount; on this host
-// it has proof as soon as Abort has returned. Source: spec cluster 1.5.
+// Abort is a forced unmount: no more I/O leaves this process, every blocked caller gets an error,
+// and uncommitted changes are lost. It returns in bounded time. The volume's server fences this
+// mount. On this host the server has proof as soon as Done is closed, which is before Abort
+// returns unless a device hangs. See doc/protocol.md#mount-and-unmount.
 func (m *Mount) Abort() {
 	m.shutOff()
-	if !m.begin() {
-		<-m.done
-		return
+	end := m.isDown
+	if m.begin() {
+		end = func() error { return m.tearDown(forced) }
 	}
-	if err := m.tearDown(forced); err != nil {
+	if err := m.unlessHung(alwaysClosed, end); err != nil {
 		m.log.Warn("forced unmount", "err", err)
 	}
 }
 
-// shutOff stops everything from leaving the mount. It does not wait.
+// shutOff stops all I/O of the mount. It does not wait.
 func (m *Mount) shutOff() {
 	m.dev.meta.shut.Store(true)
 	m.dev.data.shut.Store(true)
@@ -425,12 +442,12 @@ func (m *Mount) shutOff() {
 type ending uint8
 
 const (
-	clean  ending = iota // everyone knows
-	forced               // nothing may leave any more
+	clean  ending = iota // after a farewell, or before any node knew the mount
+	forced               // all I/O is shut off
 )
 
-// tearDown joins everything and gives the devices back. The registry keeps a
-// mount that was forced, so that it can be proven dead.
+// tearDown joins all goroutines and closes the devices. The registry keeps a mount that was
+// forced, so that it can be proven dead.
 func (m *Mount) tearDown(how ending) error {
 	defer close(m.done)
 	var errs []error
@@ -454,8 +471,7 @@ func (m *Mount) tearDown(how ending) error {
 	return errors.Join(errs...)
 }
 
-// dropVolume ends the volume and the transactions of a forced unmount. Their
-// errors are expected.
+// dropVolume ends the volume and the transactions of a forced unmount. Their errors are expected.
 func (m *Mount) dropVolume() error {
 	ctx, cancel := context.WithTimeout(context.Background(), unwindWait)
 	defer cancel()
@@ -490,9 +506,9 @@ func (m *Mount) endQuorum(how ending) error {
 	return nil
 }
 
-// unwind ends a mount that Open could not finish. Its pending requests are
-// given up as in a forced unmount, but a quorum member still records its end if
-// it can: no other member has to fence it then. Source: spec cluster 1.3.
+// unwind ends a mount that Open could not finish. It abandons pending requests as a forced
+// unmount does, but a quorum member still records its end if it can, so that no other member has
+// to fence it. See doc/protocol.md#mount-and-unmount.
 func (m *Mount) unwind() {
 	m.begin()
 	greeted := false
@@ -511,7 +527,7 @@ func (m *Mount) unwind() {
 	}
 	how := forced
 	if recorded && !greeted {
-		how = clean // nobody knows this mount
+		how = clean // no node knows this mount
 	}
 	if err := m.tearDown(how); err != nil {
 		m.log.Debug("mount taken back", "err", err)

@@ -66,12 +66,12 @@ func TestSlotInUse(t *testing.T) {
 	v.close(v.open(v.options(0)))
 }
 
-// TestAbortAndRemount: the next mount of the slot finds the dead one, proves it
-// dead, and goes on with what was committed.
+// TestAbortAndRemount: the next mount of the slot finds the dead one, proves it dead, and
+// continues from what was committed.
 func TestAbortAndRemount(t *testing.T) {
 	v := newVol(t, 1)
 	o := v.options(0)
-	o.QuorumHeartbeatMS = 60000 // whoever waited for the dead leader would be noticed
+	o.QuorumHeartbeatMS = 60000 // a wait for the dead leader would exceed the test's limit
 	m := v.open(o)
 	mkfile(t, m, "kept")
 	must(t, m.Volume().Fsync(&root, 1))
@@ -111,8 +111,8 @@ func TestTwoMounts(t *testing.T) {
 	v.close(a)
 }
 
-// TestClientAbort: a mount without a slot dies; the server reclaims it and the
-// others go on with what it had committed.
+// TestClientAbort: a mount without a slot dies; the server reclaims it and the other mount
+// continues with what was committed.
 func TestClientAbort(t *testing.T) {
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
@@ -126,8 +126,7 @@ func TestClientAbort(t *testing.T) {
 	v.close(a)
 }
 
-// TestFailover: the leader ends; another member takes over while a third mount
-// keeps working.
+// TestFailover: the leader ends; another member takes over while a third mount keeps working.
 func TestFailover(t *testing.T) {
 	v := newVol(t, 2)
 	a := v.open(v.options(0))
@@ -141,8 +140,8 @@ func TestFailover(t *testing.T) {
 	v.close(b)
 }
 
-// TestProperty17_MountWithoutServerEnds: a mount that waits for a server has a status tree, and ends when
-// it is told to, leaving nothing.
+// TestProperty17_MountWithoutServerEnds: a mount that waits for a server has a status tree, and
+// leaves nothing behind when it is aborted.
 func TestProperty17_MountWithoutServerEnds(t *testing.T) {
 	v := newVol(t, 1)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -249,8 +248,7 @@ func writeOptions(t *testing.T, m *mount.Mount) {
 	}
 }
 
-// child mounts in a process of its own, makes a durable file, says so, and
-// waits to be killed.
+// child mounts in a process of its own, makes a durable file, reports it, and waits to be killed.
 func child() {
 	opts, err := mount.ParseOptions(os.Getenv("MOUNT_TEST_OPTIONS"))
 	exitOn(err)
@@ -295,9 +293,8 @@ func (v *vol) startChild(slot int) *exec.Cmd {
 	return c
 }
 
-// TestKilledDaemon: after kill -9 the next mount of the slot takes over at once.
-// The heartbeat timeout is a minute, so that waiting for the dead one would show
-// in the wait of the test.
+// TestKilledDaemon: after kill -9 the next mount of the slot takes over at once. The heartbeat
+// timeout is a minute, so a wait for the dead mount would be measured.
 func TestKilledDaemon(t *testing.T) {
 	v := newVol(t, 1)
 	c := v.startChild(0)
@@ -332,8 +329,7 @@ func TestStoppedDaemon(t *testing.T) {
 	v.close(m)
 }
 
-// TestUnprovenDeath: without proof the request waits for an agent, who answers
-// through the status tree.
+// TestUnprovenDeath: without proof the request waits for an agent's answer in the status tree.
 func TestUnprovenDeath(t *testing.T) {
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
@@ -353,7 +349,8 @@ func TestUnprovenDeath(t *testing.T) {
 					if string(reason) != "quorum_block_leader" && string(reason) != "client_recovery" || err != nil {
 						t.Errorf("reason %q, %v", reason, err)
 					}
-					if err := n.Child("fenced").Write([]byte("1")); err != nil {
+					// The server may have removed a request since the last answer.
+					if err := n.Child("fenced").Write([]byte("1")); err != nil && !errors.Is(err, syscall.ENOENT) {
 						t.Errorf("write fenced: %v", err)
 					}
 				}

@@ -4,6 +4,7 @@ package mount
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"syscall"
@@ -14,13 +15,14 @@ import (
 
 // MountOptions are the options of -o. Get them from [ParseOptions] or
 // [DefaultOptions]; the zero value is not valid.
-// Source: spec interfaces 3.
+// See doc/interfaces.md#mount-options.
 type MountOptions struct {
 	ACL                    bool   // POSIX ACLs are on
 	DataPreallocBlocks     uint64 // 4 KiB blocks
 	DataPreallocContigOnly bool
 	InoAllocPerLock        uint64
 	LockIdleCount          uint64
+	LockRevokeMS           uint64
 	LogMergeWaitMS         uint64
 	MetadevPath            string
 	OrphanScanDelayMS      uint64
@@ -29,15 +31,19 @@ type MountOptions struct {
 	TCPKeepaliveMS         uint64
 }
 
-// NoSlot is the QuorumSlot of a mount that never votes or serves.
+// NoSlot is the QuorumSlot of a mount that neither votes nor runs a server.
 const NoSlot = -1
 
-// DefaultOptions are the options when none is given.
+// noSlotNumber becomes NoSlot when it is converted to an int.
+const noSlotNumber = math.MaxUint64
+
+// DefaultOptions returns the options of a mount that is given none.
 func DefaultOptions() MountOptions {
-	return MountOptions{
-		ACL: true, DataPreallocBlocks: 2048, DataPreallocContigOnly: true, InoAllocPerLock: 1024, LockIdleCount: 10000,
-		LogMergeWaitMS: 500, OrphanScanDelayMS: 10000, QuorumHeartbeatMS: 10000, QuorumSlot: NoSlot, TCPKeepaliveMS: 24000,
+	o := MountOptions{ACL: true}
+	for i := range numberOptions {
+		numberOptions[i].set(&o, numberOptions[i].def)
 	}
+	return o
 }
 
 // orphanScanDelay is the name of an option that has an effect of its own when
@@ -47,43 +53,80 @@ const orphanScanDelay = "orphan_scan_delay_ms"
 // numberOption is an option with a number and a range, both ends included.
 type numberOption struct {
 	name     string
+	help     string // see [OptionsHelp]
 	min, max uint64
+	def      uint64 // the default
 	once     bool
 	get      func(*MountOptions) uint64
 	set      func(*MountOptions, uint64)
 }
 
-// maxKeepalive keeps the timeout within what a socket takes.
+// maxKeepalive is the longest timeout that a socket accepts.
 const maxKeepalive = 1<<31 - 1
 
 var numberOptions = []numberOption{
-	{name: "data_prealloc_blocks", min: 1, max: format.MaxIblock,
+	{name: "data_prealloc_blocks", help: "blocks of 4 KiB to allocate ahead of a writer",
+		min: 1, max: format.MaxIblock, def: 2048,
 		get: func(o *MountOptions) uint64 { return o.DataPreallocBlocks },
 		set: func(o *MountOptions, v uint64) { o.DataPreallocBlocks = v }},
-	{name: "data_prealloc_contig_only", min: 0, max: 1,
+	{name: "data_prealloc_contig_only", help: "1: only for files written from their start",
+		min: 0, max: 1, def: 1,
 		get: func(o *MountOptions) uint64 { return boolNumber(o.DataPreallocContigOnly) },
 		set: func(o *MountOptions, v uint64) { o.DataPreallocContigOnly = v == 1 }},
-	{name: "ino_alloc_per_lock", min: 1, max: format.LockGroup,
+	{name: "ino_alloc_per_lock", help: "inodes that share a lock",
+		min: 1, max: format.LockGroup, def: 1024,
 		get: func(o *MountOptions) uint64 { return o.InoAllocPerLock },
 		set: func(o *MountOptions, v uint64) { o.InoAllocPerLock = v }},
-	{name: "lock_idle_count", min: 32, max: 100000,
+	{name: "lock_idle_count", help: "unused locks to keep",
+		min: 32, max: 100000, def: 10000,
 		get: func(o *MountOptions) uint64 { return o.LockIdleCount },
 		set: func(o *MountOptions, v uint64) { o.LockIdleCount = v }},
-	{name: "log_merge_wait_timeout_ms", min: 100, max: 60000,
+	{name: "lock_revoke_timeout_ms", help: "until a mount with hanging devices is fenced for its locks",
+		min: 20000, max: 3600000, def: 60000,
+		get: func(o *MountOptions) uint64 { return o.LockRevokeMS },
+		set: func(o *MountOptions, v uint64) { o.LockRevokeMS = v }},
+	{name: "log_merge_wait_timeout_ms", help: "wait of the mounts for each other before a log merge",
+		min: 100, max: 60000, def: 500,
 		get: func(o *MountOptions) uint64 { return o.LogMergeWaitMS },
 		set: func(o *MountOptions, v uint64) { o.LogMergeWaitMS = v }},
-	{name: orphanScanDelay, min: 100, max: 60000, once: true,
+	{name: orphanScanDelay, help: "pause between searches for removed files without users",
+		min: 100, max: 60000, def: 10000, once: true,
 		get: func(o *MountOptions) uint64 { return o.OrphanScanDelayMS },
 		set: func(o *MountOptions, v uint64) { o.OrphanScanDelayMS = v }},
-	{name: "quorum_heartbeat_timeout_ms", min: 2000, max: 60000,
+	{name: "quorum_heartbeat_timeout_ms", help: "silence of the leader before an election",
+		min: 2000, max: 60000, def: 10000,
 		get: func(o *MountOptions) uint64 { return o.QuorumHeartbeatMS },
 		set: func(o *MountOptions, v uint64) { o.QuorumHeartbeatMS = v }},
-	{name: "quorum_slot_nr", min: 0, max: format.QuorumSlots - 1, once: true,
+	{name: "quorum_slot_nr", help: "quorum slot of a mount that may vote and lead",
+		min: 0, max: format.QuorumSlots - 1, def: noSlotNumber, once: true,
 		get: func(o *MountOptions) uint64 { return uint64(o.QuorumSlot) },
 		set: func(o *MountOptions, v uint64) { o.QuorumSlot = int(v) }},
-	{name: "tcp_keepalive_timeout_ms", min: 3001, max: maxKeepalive,
+	{name: "tcp_keepalive_timeout_ms", help: "silence of a connection before it counts as broken",
+		min: 3001, max: maxKeepalive, def: 24000,
 		get: func(o *MountOptions) uint64 { return o.TCPKeepaliveMS },
 		set: func(o *MountOptions, v uint64) { o.TCPKeepaliveMS = v }},
+}
+
+// truth maps the words that are accepted for 0 and 1.
+var truth = map[string]string{"no": "0", "off": "0", "false": "0", "yes": "1", "on": "1", "true": "1"}
+
+// OptionsHelp returns a line for each option, with its range and, in parentheses, its default.
+func OptionsHelp() string {
+	var b strings.Builder
+	line := func(option, help string) { fmt.Fprintf(&b, "  %-30s  %s\n", option, help) }
+	line("metadev_path=META", "metadata device; required")
+	line("acl | noacl", "POSIX ACLs (acl)")
+	for _, n := range numberOptions {
+		text := fmt.Sprintf("%s; %d to %d", n.help, n.min, n.max)
+		if n.max >= maxKeepalive {
+			text = fmt.Sprintf("%s; from %d", n.help, n.min)
+		}
+		if n.def != noSlotNumber {
+			text += fmt.Sprintf(" (%d)", n.def)
+		}
+		line(n.name+"=N", text)
+	}
+	return b.String()
 }
 
 func findNumber(name string) *numberOption {
@@ -102,8 +145,7 @@ func boolNumber(b bool) uint64 {
 	return 0
 }
 
-// OptionError says what is wrong with the mount options, in one line. It
-// matches syscall.EINVAL.
+// OptionError is an error in the mount options, in one line. It matches syscall.EINVAL.
 type OptionError struct {
 	Option string // as it was given; may be empty
 	Reason string
@@ -120,20 +162,12 @@ func (e *OptionError) Error() string {
 // Is makes errors.Is(err, syscall.EINVAL) true.
 func (e *OptionError) Is(target error) bool { return target == syscall.EINVAL }
 
-// ParseOptions parses the comma separated ScoutFS options of a mount: those of
-// the generic layer must have been taken out. Errors are *OptionError.
+// ParseOptions parses the comma separated ScoutFS options of a mount, without those of the
+// generic layer. Errors are *OptionError.
 func ParseOptions(s string) (MountOptions, error) {
 	o := DefaultOptions()
-	seen := make(map[string]bool)
-	for _, tok := range strings.Split(s, ",") {
-		if tok == "" {
-			continue
-		}
-		name, val, hasVal := strings.Cut(tok, "=")
-		if err := o.parseOne(tok, name, val, hasVal, seen[name]); err != nil {
-			return MountOptions{}, err
-		}
-		seen[name] = true
+	if err := o.parse(s); err != nil {
+		return MountOptions{}, err
 	}
 	if o.MetadevPath == "" {
 		return MountOptions{}, &OptionError{Reason: "metadev_path is required"}
@@ -141,7 +175,83 @@ func ParseOptions(s string) (MountOptions, error) {
 	return o, nil
 }
 
-// parseOne takes one option; again says that it was given before.
+// With returns a copy of the options with those changed that s names. Errors are *OptionError.
+func (o MountOptions) With(s string) (MountOptions, error) {
+	err := o.parse(s)
+	return o, err
+}
+
+// parse changes the options that s names.
+func (o *MountOptions) parse(s string) error {
+	list, err := SplitOptions(s)
+	if err != nil {
+		return err
+	}
+	seen := make(map[string]bool)
+	for _, tok := range list {
+		tok = strings.ReplaceAll(tok, `"`, "")
+		name, val, hasVal := strings.Cut(tok, "=")
+		if err := o.parseOne(tok, name, val, hasVal, seen[name]); err != nil {
+			return err
+		}
+		seen[name] = true
+	}
+	return nil
+}
+
+// SplitOptions splits a list of mount options at its commas, except those between double quotes.
+// It leaves out empty options and spaces after commas, and keeps quotes.
+func SplitOptions(s string) (list []string, err error) {
+	start, quoted := 0, false
+	add := func(end int) {
+		if tok := strings.TrimLeft(s[start:end], " \t"); tok != "" {
+			list = append(list, tok)
+		}
+		start = end + 1
+	}
+	for i := range len(s) {
+		switch {
+		case s[i] == '"':
+			quoted = !quoted
+		case s[i] == ',' && !quoted:
+			add(i)
+		}
+	}
+	if quoted {
+		return nil, &OptionError{Option: s[start:], Reason: `a quote is not closed`}
+	}
+	add(len(s))
+	return list, nil
+}
+
+// CheckRemount returns an error unless each option in s equals that of one of the sets: options
+// cannot change until the file system is unmounted. mount(8) repeats those of /etc/fstab in each
+// remount. Errors are *OptionError.
+func CheckRemount(s string, sets ...MountOptions) error {
+	list, err := SplitOptions(s)
+	if err != nil {
+		return err
+	}
+	for _, tok := range list {
+		same := false
+		for _, have := range sets {
+			want, err := have.With(tok)
+			if err != nil {
+				return err
+			}
+			if sameFile(want.MetadevPath, have.MetadevPath) {
+				want.MetadevPath = have.MetadevPath
+			}
+			same = same || want == have
+		}
+		if !same {
+			return &OptionError{Option: tok, Reason: "cannot be changed by a remount"}
+		}
+	}
+	return nil
+}
+
+// parseOne parses one option; again says that it was given before.
 func (o *MountOptions) parseOne(tok, name, val string, hasVal, again bool) error {
 	switch {
 	case tok == "acl" || tok == "noacl":
@@ -157,11 +267,14 @@ func (o *MountOptions) parseOne(tok, name, val string, hasVal, again bool) error
 	n := findNumber(name)
 	switch {
 	case n == nil:
-		return &OptionError{Option: tok, Reason: "unknown option"}
+		return &OptionError{Option: tok, Reason: "unknown option" + hint(name)}
 	case !hasVal || val == "":
 		return &OptionError{Option: tok, Reason: "needs a number"}
 	case again && n.once:
 		return &OptionError{Option: tok, Reason: "may be given only once"}
+	}
+	if word, ok := truth[strings.ToLower(val)]; ok && n.max == 1 {
+		val = word
 	}
 	v, err := n.parse(val)
 	if err != nil {
@@ -178,7 +291,7 @@ func (n *numberOption) parse(s string) (uint64, error) {
 		return 0, err
 	}
 	if v < n.min || v > n.max {
-		if n.max == maxKeepalive {
+		if n.max == maxKeepalive && v < n.min {
 			return 0, fmt.Errorf("must be greater than %d", n.min-1)
 		}
 		return 0, fmt.Errorf("must be between %d and %d", n.min, n.max)
@@ -202,8 +315,8 @@ func parseCInt(s string) (uint64, error) {
 	return v, nil
 }
 
-// TableText is what the mount table shows of the options, after the generic
-// ones: each is led by a comma.
+// TableText is the text of the options in the mount table, after the generic ones: each starts
+// with a comma.
 func (o *MountOptions) TableText() string {
 	var b strings.Builder
 	if o.ACL {

@@ -50,7 +50,8 @@ func (v *vol) patch(path string, change func(b []byte)) {
 	}
 }
 
-// TestRefused mounts what cannot be mounted: one line each, and nothing stays.
+// TestRefused mounts invalid devices: each gives an error of one line, and nothing is left
+// behind.
 func TestRefused(t *testing.T) {
 	tests := []struct {
 		name  string
@@ -179,7 +180,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// TestRegistryFormat guards the words of an entry, which live over upgrades.
+// TestRegistryFormat checks the words of an entry, which must survive upgrades.
 func TestRegistryFormat(t *testing.T) {
 	r, err := mount.OpenRegistry(t.TempDir(), 5)
 	must(t, err)
@@ -257,8 +258,8 @@ func TestNumberSyntax(t *testing.T) {
 	}
 }
 
-// TestCopy mounts a snapshot of a mounted volume. Its quorum blocks name the
-// server of the original, which must not take a client that has other devices.
+// TestCopy mounts a snapshot of a mounted volume. Its quorum blocks name the server of the
+// original, which must not accept a client with other devices.
 func TestCopy(t *testing.T) {
 	v := newVol(t, 1)
 	m := v.open(v.options(0))

@@ -18,23 +18,22 @@ import (
 // DefaultRegistryDir is where mounts of this host are registered.
 const DefaultRegistryDir = "/var/lib/scoutfs"
 
-// Registry is the directory with one file for each mount of a volume on this
-// host that did not end cleanly, or lives: DIR/FSID/RID. It is durable. An
-// entry, together with the byte range lock that every mount holds on its
-// devices, proves that a mount is dead; see [Registry.ProvenDead].
+// Registry is the directory with one file, DIR/FSID/RID, for each mount of a volume on this host
+// that is live or did not end cleanly. It is durable. An entry, together with the byte range lock
+// that every mount holds on its devices, proves that a mount is dead; see [Registry.ProvenDead].
 type Registry struct {
 	dir  string // of the volume
 	host string
 	boot string
 }
 
-// lockTester tells whether a living opener of a device holds a rid's lock.
+// lockTester tests whether a live opener of a device holds a rid's lock.
 type lockTester interface {
 	Name() string
 	TestRid(rid format.Rid) (held bool, err error)
 }
 
-// OpenRegistry makes the volume's directory below dir if needed.
+// OpenRegistry opens the volume's directory below dir and creates it if needed.
 func OpenRegistry(dir string, fsid uint64) (*Registry, error) {
 	r, err := registryAt(filepath.Join(dir, hex16(fsid)))
 	if err != nil {
@@ -54,7 +53,7 @@ func registryAt(dir string) (*Registry, error) {
 	return &Registry{dir: dir, host: hostID(), boot: boot}, nil
 }
 
-// bootID tells the boots of all hosts apart.
+// bootID identifies a boot of a host.
 func bootID() (string, error) {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(b)), err
@@ -62,7 +61,7 @@ func bootID() (string, error) {
 
 func hex16(v uint64) string { return fmt.Sprintf("%016x", v) }
 
-// hostID tells hosts apart that share the registry's file system.
+// hostID identifies a host among those that share the registry's file system.
 func hostID() string {
 	if id, err := os.ReadFile("/etc/machine-id"); err == nil && len(strings.TrimSpace(string(id))) > 0 {
 		return strings.TrimSpace(string(id))
@@ -76,22 +75,21 @@ func hostID() string {
 
 func (r *Registry) path(rid format.Rid) string { return filepath.Join(r.dir, hex16(uint64(rid))) }
 
-// Add registers a mount of this process, with what e says about its devices and
-// where it is mounted, or replaces what was said before. It is durable when Add
-// returns. The caller holds the rid's lock on its devices already.
+// Add registers a mount of this process, or replaces its entry. The entry is durable when Add
+// returns. The caller already holds the rid's lock on its devices.
 func (r *Registry) Add(rid format.Rid, e Entry) error {
-	st, err := processStat(os.Getpid())
+	p, err := ThisProcess()
 	if err != nil {
 		return fmt.Errorf("mount: registry: %w", err)
 	}
-	e.Host, e.BootID, e.PID, e.StartTime = r.host, r.boot, os.Getpid(), st.start
+	e.Host, e.BootID, e.PID, e.PIDNS, e.StartTime = r.host, r.boot, p.PID, p.Namespace, p.Start
 	if err := writeDurable(r.path(rid), e.text()); err != nil {
 		return fmt.Errorf("mount: registry: %w", err)
 	}
 	return nil
 }
 
-// writeDurable makes a file appear whole, or not at all, even after a crash.
+// writeDurable creates a file atomically: after a crash it is complete or does not exist.
 func writeDurable(path string, text []byte) (err error) {
 	tmp := path + ".tmp"
 	f, err := os.Create(tmp)
@@ -116,7 +114,7 @@ func syncDir(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Remove takes a mount out of the registry. A missing entry is fine.
+// Remove removes a mount from the registry. A missing entry is no error.
 func (r *Registry) Remove(rid format.Rid) error {
 	if err := os.Remove(r.path(rid)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("mount: registry: %w", err)
@@ -124,7 +122,7 @@ func (r *Registry) Remove(rid format.Rid) error {
 	return nil
 }
 
-// Get reads an entry. fs.ErrNotExist if there is none.
+// Get reads an entry. It returns fs.ErrNotExist if there is none.
 func (r *Registry) Get(rid format.Rid) (Entry, error) { return readEntry(r.path(rid)) }
 
 // List returns the rids of all entries.
@@ -142,7 +140,7 @@ func (r *Registry) List() ([]format.Rid, error) {
 	return rids, nil
 }
 
-// Verdict is what the registry knows about a mount.
+// Verdict is the state of a mount as far as the registry can prove it.
 type Verdict uint8
 
 // Verdicts. Only Dead is a proof.
@@ -154,12 +152,12 @@ const (
 	Dead                     // it cannot write to a device any more
 )
 
-// Judge tells whether a mount that was registered on this host can still write.
-// It is Dead if its entry is of an earlier boot, or if its lock can be had on
-// every device: the lock belongs to the descriptors that do its I/O, and goes
-// only after the last of that I/O. It is Unknown if the mount opened its devices by
-// other nodes, whose locks cannot be seen here. A vanished process alone proves nothing. It
-// blocks for system calls only.
+// Judge returns whether a mount that was registered on this host can still write. It is Dead if
+// its entry is of an earlier boot, or if its lock is free on every device: the lock belongs to
+// the descriptors that do the mount's I/O, and ends only after the last of that I/O. It is
+// Unknown if the mount opened its devices by other device nodes, whose locks are not visible
+// here, or if it lives in a PID namespace that is not visible. The absence of a process alone
+// proves nothing. Judge blocks only for system calls.
 func (r *Registry) Judge(rid format.Rid, devices ...lockTester) (Verdict, Entry) {
 	e, err := r.Get(rid)
 	if err != nil || e.Host != r.host {
@@ -176,6 +174,9 @@ func (r *Registry) Judge(rid format.Rid, devices ...lockTester) (Verdict, Entry)
 		if err != nil {
 			return Unknown, e
 		}
+		if held && !e.localize() {
+			return Unknown, e
+		}
 		if held {
 			return e.living(), e
 		}
@@ -183,7 +184,7 @@ func (r *Registry) Judge(rid format.Rid, devices ...lockTester) (Verdict, Entry)
 	return Dead, e
 }
 
-// ProvenDead reports whether Judge says Dead.
+// ProvenDead reports whether Judge returns Dead.
 func (r *Registry) ProvenDead(rid format.Rid, devices ...lockTester) bool {
 	v, _ := r.Judge(rid, devices...)
 	return v == Dead

@@ -15,8 +15,8 @@ import (
 	"scoutfs/rpc"
 )
 
-// stoppedConn is a connection whose other side stops: its kernel takes all that is sent
-// and sends nothing, not even an end.
+// stoppedConn is a connection whose other side is stopped: its kernel accepts all data and sends
+// nothing, not even a FIN.
 type stoppedConn struct {
 	net.Conn
 	stopped *atomic.Bool
@@ -45,7 +45,7 @@ func (c *stoppedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// TestStoppedServer: a mount whose server is stopped, not gone, comes to the next one.
+// TestStoppedServer: a mount whose server is stopped, not gone, connects to the next one.
 func TestStoppedServer(t *testing.T) {
 	v := newVol(t, 3)
 	members := v.openMembers(3)
@@ -60,7 +60,7 @@ func TestStoppedServer(t *testing.T) {
 		return &stoppedConn{conn, &stopped, open, end}, nil
 	}
 	client := v.open(o)
-	leader := *told(t, client).LeaderSlot
+	leader := *clusterStatus(t, client).LeaderSlot
 	stopped.Store(true)
 	members[leader].Abort()
 	client.ExpireLease()

@@ -13,8 +13,8 @@ import (
 	"scoutfs/txn"
 )
 
-// TestSyncRequest lets the server ask for a commit while an operation is open:
-// the answer does not wait for it, and the commit comes when it ends.
+// TestSyncRequest lets the server request a commit while an operation is open: the answer does
+// not wait for the commit, which happens when the operation ends.
 func TestSyncRequest(t *testing.T) {
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
@@ -45,8 +45,8 @@ func TestSyncRequest(t *testing.T) {
 	v.close(m)
 }
 
-// TestEarlyInvalidation checks that a request that comes too early closes the
-// connection, so that it comes again.
+// TestEarlyInvalidation: a request that arrives before the client exists closes the connection,
+// so that the server repeats it.
 func TestEarlyInvalidation(t *testing.T) {
 	var got error
 	mount.InvalidateEarly(func(_ []byte, err error) { got = err })

@@ -12,35 +12,36 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
-	"scoutfs/internal/rarely"
+	"scoutfs/internal/ratelog"
 	"scoutfs/quorum"
 	"scoutfs/server"
 )
 
-// serverRunner runs the server of this mount while it is the elected leader. It
-// is the quorum agent's Server: Start and Stop return at once, and the agent is
-// told of every change of the state.
+// serverRunner runs the server of this mount while the mount is the elected leader. It implements
+// [quorum.Server]: Start and Stop return at once, and the agent is notified of every change of
+// the state.
 type serverRunner struct {
 	m      *Mount
 	fences *server.FenceTable
-	rare   *rarely.Log     // of servers that fail: the next election may come at once
+	rare   *ratelog.Log    // limits the log lines about servers that fail: the next election may follow at once
 	counts server.Counters // of all servers
 
-	damage atomic.Pointer[error]              // what the last server met, if bytes were wrong
-	why    atomic.Pointer[error]              // what ended the last server, until the next is up
-	giveUp atomic.Pointer[context.CancelFunc] // ends the opening of the mount, nil when it is open
+	lease      atomic.Pointer[leaderLease]        // of the last started server
+	damage     atomic.Pointer[error]              // the last error of a server that found damage
+	failure    atomic.Pointer[error]              // the error that ended the last server, until the next one is up
+	cancelOpen atomic.Pointer[context.CancelFunc] // ends the opening of the mount; nil once it is open
 
 	mu     sync.Mutex
 	st     quorum.State       // +checklocks:mu
 	cancel context.CancelFunc // +checklocks:mu; ends the current run
 	srv    *server.Server     // +checklocks:mu; nil unless Up or Stopping
-	check  func() error       // +checklocks:mu; whether the last server that started may write
+	check  func() error       // +checklocks:mu; returns an error if the last started server may no longer write
 }
 
 var _ quorum.Server = (*serverRunner)(nil)
 
 func newServerRunner(m *Mount) *serverRunner {
-	s := &serverRunner{m: m, rare: rarely.New(m.log)}
+	s := &serverRunner{m: m, rare: ratelog.New(m.log)}
 	s.fences = server.NewFenceTable(server.FenceOptions{Proof: m.provenDead, Fencer: localFencer{m}, Remedy: m.confirmCommand, Log: m.log})
 	return s
 }
@@ -52,8 +53,8 @@ func (s *serverRunner) State() quorum.State {
 	return s.st
 }
 
-// Start implements quorum.Server: the server starts in the background. That
-// takes as long as the fencing of earlier leaders.
+// Start implements quorum.Server. The server starts in the background, which takes as long as
+// fencing of earlier leaders does.
 func (s *serverRunner) Start(term format.Term) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.mu.Lock()
@@ -72,7 +73,7 @@ func (s *serverRunner) Stop() {
 	}
 }
 
-// change sets the state and tells the agent.
+// change sets the state and notifies the agent.
 func (s *serverRunner) change(st quorum.State, srv *server.Server) {
 	s.mu.Lock()
 	if st != quorum.Up || s.st == quorum.Starting {
@@ -89,9 +90,9 @@ func (s *serverRunner) change(st quorum.State, srv *server.Server) {
 	}
 }
 
-// look returns what tells whether the server may write, nil if none runs. It has written
-// nothing before this is known.
-func (s *serverRunner) look() func() error {
+// leaderCheck returns the function that checks whether the server may write, or nil if no server
+// runs. A server writes nothing before the function is set.
+func (s *serverRunner) leaderCheck() func() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.srv == nil {
@@ -100,76 +101,79 @@ func (s *serverRunner) look() func() error {
 	return s.check
 }
 
-// serveLoop is one leadership: it ends when the server was stopped, or ended by
-// itself. Down is reported when all its I/O has ended.
+// serveLoop runs one leadership: it ends when the server was stopped or failed. The state becomes
+// Down when all of the server's I/O has ended.
 func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	defer s.change(quorum.Down, nil)
 	srv, err := s.start(ctx, term)
 	if err != nil {
 		if ctx.Err() == nil {
 			s.rare.Error("start", "server did not start: another member may lead, and this one tries again later", "term", term, "err", err)
-			s.ended(err)
+			s.serverFailed(err)
 		}
 		return
 	}
-	s.why.Store(nil)
+	s.failure.Store(nil)
 	s.change(quorum.Up, srv)
 	select {
 	case <-ctx.Done():
 	case <-srv.Done():
 		s.rare.Error("end", "server ended by itself", "term", term, "err", srv.Err())
-		s.ended(srv.Err())
+		s.serverFailed(srv.Err())
 	}
 	s.mu.Lock()
-	s.st = quorum.Stopping
+	if s.st != quorum.Stuck {
+		s.st = quorum.Stopping
+	}
 	s.mu.Unlock()
 	srv.Stop()
 	s.m.lease.expire()
 }
 
-// ended takes the error that ended a server.
-func (s *serverRunner) ended(err error) {
+// serverFailed records the error that ended a server.
+func (s *serverRunner) serverFailed(err error) {
 	if err != nil {
-		s.why.Store(&err)
+		s.failure.Store(&err)
 	}
-	s.met(err)
+	s.recordDamage(err)
 }
 
-// met takes an error that a server has met. Damage ends a mount that is opening.
-func (s *serverRunner) met(err error) {
+// recordDamage records err if it is damage of the volume. Damage ends a mount that is opening.
+func (s *serverRunner) recordDamage(err error) {
 	var corrupt *format.CorruptError
-	var stale *format.StaleError // a server reads its own roots: nobody has newer ones
+	var stale *format.StaleError // a server reads its own roots: no node has newer ones
 	if !errors.As(err, &corrupt) && !errors.As(err, &stale) {
 		return
 	}
 	s.damage.Store(&err)
-	if cancel := s.giveUp.Load(); cancel != nil {
+	if cancel := s.cancelOpen.Load(); cancel != nil {
 		(*cancel)()
 	}
 }
 
-// metOpening is met for what keeps this mount from being opened by its own server.
-func (s *serverRunner) metOpening(err error) {
-	if s.giveUp.Load() != nil {
-		s.met(err)
+// recordOpeningDamage is recordDamage while the mount is opening, and does nothing later.
+func (s *serverRunner) recordOpeningDamage(err error) {
+	if s.cancelOpen.Load() != nil {
+		s.recordDamage(err)
 	}
 }
 
 func (s *serverRunner) start(ctx context.Context, term format.Term) (*server.Server, error) {
 	m := s.m
-	check := func() error {
+	lease := &leaderLease{now: m.lease.now, read: func() error {
 		return quorum.MayWrite(ctx, m.dev.meta, &m.super, quorum.Leader{Slot: m.o.QuorumSlot, Term: term, Rid: m.rid})
-	}
+	}}
+	s.lease.Store(lease)
 	s.mu.Lock()
-	s.check = check
+	s.check = lease.check
 	s.mu.Unlock()
 	return server.Start(ctx, server.Options{
 		Meta: m.dev.meta, Data: m.dev.data, Super: &m.super, Rid: m.rid, Term: term,
 		Listen: s.listen, Cache: m.cache, Fences: s.fences, Counters: &s.counts,
-		Check: check, MergeWait: m.live.mergeWait,
+		Check: lease.check, MergeWait: m.live.mergeWait, LateTimeout: m.live.revokeTimeout,
 		ForceMerge: m.triggers.forceFinalizeOurs.fire, SkipFinalize: m.triggers.reclaimSkipFinalize.fire,
 		ForceRotate: m.triggers.forceLogRotate.fire, FillFreed: m.triggers.fillFreedList.fire,
-		KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), OnError: s.metOpening, Log: m.log,
+		KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), OnError: s.recordOpeningDamage, Log: m.log,
 	})
 }
 
@@ -183,15 +187,14 @@ func (s *serverRunner) listen() (net.Listener, error) {
 	return l, nil
 }
 
-// running is the server, if it is up.
+// running returns the server if it is up, otherwise nil.
 func (s *serverRunner) running() *server.Server {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.srv
 }
 
-// clients is how many mounts the server of this mount knows; serving is false
-// if it runs none.
+// clients is how many mounts the server of this mount knows. serving is false if it runs none.
 func (s *serverRunner) clients() (n int, serving bool) {
 	if srv := s.running(); srv != nil {
 		return srv.Metrics().Mounts, true
@@ -199,7 +202,7 @@ func (s *serverRunner) clients() (n int, serving bool) {
 	return 0, false
 }
 
-// dump lets the server print, if one runs.
+// dump returns a function that prints the server's state, if a server runs.
 func (s *serverRunner) dump(print func(*server.Server, io.Writer) error) func(io.Writer) error {
 	return func(w io.Writer) error {
 		if srv := s.running(); srv != nil {

@@ -27,8 +27,8 @@ func (l *logText) Write(p []byte) (int, error) {
 	return l.b.Write(p)
 }
 
-// TestServerThatNeverStarts: a member whose address is gone is elected again and again, which may
-// last for days. It says so, but not each time.
+// TestServerThatNeverStarts: a member that cannot bind its address is elected again and again,
+// possibly for days. It logs that, but not each time.
 func TestServerThatNeverStarts(t *testing.T) {
 	v := newVol(t, 1)
 	var text logText

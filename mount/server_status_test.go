@@ -3,6 +3,7 @@
 package mount_test
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -11,7 +12,7 @@ import (
 	"scoutfs/mount"
 )
 
-// TestServerStatus looks at what the leader's mount shows of its server.
+// TestServerStatus reads what the leader's mount shows of its server.
 func TestServerStatus(t *testing.T) {
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
@@ -33,6 +34,13 @@ func TestServerStatus(t *testing.T) {
 	if before["server_commit_hold"] == 0 || before["server_commit_queue"] == 0 || before["server_commit_worker"] == 0 {
 		t.Errorf("commits are not counted: %v", before)
 	}
+	names, err := os.ReadFile("testdata/counters") // of the original: programs read them
+	must(t, err)
+	for name := range strings.FieldsSeq(string(names)) {
+		if _, ok := b.Counters()[name]; !ok {
+			t.Errorf("the counter %s is missing", name)
+		}
+	}
 	if n := b.Counters()["server_commit_worker"]; n != 0 {
 		t.Errorf("a mount without a server counts %d commits", n)
 	}
@@ -44,8 +52,8 @@ func TestServerStatus(t *testing.T) {
 	}
 }
 
-// TestAllDie ends the leader and another mount without a farewell. The next
-// leader knows that both are dead and does not wait for them to come back.
+// TestAllDie ends the leader and another mount without a farewell. The next leader has proof that
+// both are dead and does not wait for them to reconnect.
 func TestAllDie(t *testing.T) {
 	v := newVol(t, 1)
 	a := v.open(v.options(0))

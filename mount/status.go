@@ -15,20 +15,20 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/quorum"
+	"scoutfs/rpc"
 	"scoutfs/server"
 )
 
-// Node is a file or directory of the status tree. Its functions may be called
-// by many goroutines at once, until the mount has ended and even a little
-// later, and must be called anew for each open file or listing.
+// Node is a file or directory of the status tree. Its functions may be called concurrently, until
+// shortly after the mount has ended, and must be called anew for each open file or listing.
 type Node struct {
 	Name string
 	Mode fs.FileMode // fs.ModeDir for a directory, and permission bits
 
 	// Read returns the whole content. Nil for directories.
 	Read func() ([]byte, error)
-	// Write takes what one write call wrote. Nil: the file is read-only.
-	// Errors carry the errno of the write.
+	// Write gets the data of one write call. Nil: the file is read-only. Errors carry the errno
+	// of the write.
 	Write func([]byte) error
 	// Children returns a directory's entries, newly made. Nil for files.
 	Children func() []*Node
@@ -47,8 +47,7 @@ func (n *Node) Child(name string) *Node {
 	return nil
 }
 
-// Find follows a path of names with slashes between them; nil if there is no
-// such node.
+// Find follows a path of names separated by slashes. It returns nil if there is no such node.
 func (n *Node) Find(path string) *Node {
 	for _, name := range strings.Split(path, "/") {
 		if n = n.Child(name); n == nil {
@@ -81,7 +80,7 @@ func (n *Node) writable(write func([]byte) error) *Node {
 	return n
 }
 
-// dump is a file of the debug tree, filled by a function that prints.
+// dump is a file of the debug tree with the output of print.
 func dump(name string, print func(io.Writer) error) *Node {
 	return &Node{Name: name, Mode: 0o400, Read: func() ([]byte, error) {
 		var b bytes.Buffer
@@ -90,9 +89,8 @@ func dump(name string, print func(io.Writer) error) *Node {
 	}}
 }
 
-// statusRoot has two directories: sysfs and debugfs, whose contents are those of
-// the mount's directory in the trees of the original.
-// Source: spec interfaces 4.
+// statusRoot has two directories, sysfs and debugfs. Their contents are those of the mount's
+// directories in the trees of the original. See doc/interfaces.md#status-tree.
 func (m *Mount) statusRoot() *Node {
 	return dir("", dynamicDir("sysfs", m.sysfsChildren), dynamicDir("debugfs", m.debugfsChildren))
 }
@@ -167,8 +165,8 @@ func (m *Mount) dumpClientLocks(w io.Writer) error {
 	return nil
 }
 
-// dumpConnections prints the connection to the server and, if this mount runs
-// it, those of the server to the mounts.
+// dumpConnections prints the connection to the server and, if this mount runs the server, the
+// server's connections to the mounts.
 func (m *Mount) dumpConnections(w io.Writer) error {
 	if c := m.client.Load(); c != nil {
 		if err := c.DumpConnections(w); err != nil {
@@ -188,8 +186,7 @@ func (m *Mount) dumpMessages(w io.Writer) error {
 	return m.runner.dump((*server.Server).DumpMessages)(w)
 }
 
-// optionNodes are the files of mount_options. Values have no newline, except
-// that of the slot.
+// optionNodes are the files of mount_options. Values have no newline, except that of the slot.
 func (m *Mount) optionNodes() []*Node {
 	nodes := []*Node{
 		file("metadev_path", func() string { return m.o.MetadevPath }),
@@ -207,8 +204,8 @@ func (m *Mount) optionNodes() []*Node {
 	return nodes
 }
 
-// setOption takes what was written to an option's file. A new delay of the
-// orphan scan counts from now, also for a scan that waits already.
+// setOption handles a write to an option's file. A new delay of the orphan scan also applies to a
+// scan that already waits.
 func (m *Mount) setOption(n *numberOption, b []byte) error {
 	if err := m.live.set(n, string(b)); err != nil {
 		return err
@@ -219,13 +216,11 @@ func (m *Mount) setOption(n *numberOption, b []byte) error {
 	return nil
 }
 
-// compactDelayRange is what srch/compact_delay_ms can be. Source: spec interfaces 4.
-var compactDelayRange = numberOption{name: "compact_delay_ms", min: 1000, max: 60000}
+// compactDelayRange is what srch/compact_delay_ms can be. See doc/interfaces.md#status-tree.
+var compactDelayRange = numberOption{name: "compact_delay_ms", min: 1000, max: 60000, def: 10000}
 
-const defaultCompactDelayMS = 10000
-
-// compactDelayNode is the delay between questions for work on srch files. A new one
-// counts from now.
+// compactDelayNode is the delay between requests for compaction of srch files. A new delay
+// applies at once.
 func (m *Mount) compactDelayNode() *Node {
 	o := &compactDelayRange
 	return file(o.name, func() string { return strconv.FormatUint(m.live.compactDelayMS.Load(), 10) }).writable(func(b []byte) error {
@@ -241,7 +236,7 @@ func (m *Mount) compactDelayNode() *Node {
 	})
 }
 
-// maxOptionWrite is the longest number that an option file takes, in bytes.
+// maxOptionWrite is the longest number that an option file accepts, in bytes.
 const maxOptionWrite = 31
 
 // volumeOptionNode asks the server on each access.
@@ -256,15 +251,7 @@ func (m *Mount) volumeOptionNode() *Node {
 }
 
 func (m *Mount) getVolumeOptions() (format.VolumeOptions, error) {
-	resp, err := m.call(format.CmdGetVolopt, nil)
-	if err != nil {
-		return format.VolumeOptions{}, err
-	}
-	opts, ok := format.Load[format.VolumeOptions](resp)
-	if !ok {
-		return opts, fmt.Errorf("mount: volume options: %w", syscall.EMSGSIZE)
-	}
-	return opts, nil
+	return call(m, rpc.CmdGetVolopt, rpc.Empty{})
 }
 
 // writeZoneBlocks sets the option, or clears it if the text starts with a
@@ -275,7 +262,7 @@ func (m *Mount) writeZoneBlocks(b []byte) error {
 	}
 	opts := format.VolumeOptions{SetBits: 1 << format.VolOptDataAllocZoneBlocks}
 	if len(b) == 0 || b[0] == '\n' {
-		_, err := m.call(format.CmdClearVolopt, format.Bytes(&opts))
+		_, err := call(m, rpc.CmdClearVolopt, opts)
 		return err
 	}
 	v, err := parseCInt(strings.TrimSpace(string(b)))
@@ -283,12 +270,12 @@ func (m *Mount) writeZoneBlocks(b []byte) error {
 		return syscall.EINVAL
 	}
 	opts.Values[format.VolOptDataAllocZoneBlocks] = v
-	_, err = m.call(format.CmdSetVolopt, format.Bytes(&opts))
+	_, err = call(m, rpc.CmdSetVolopt, opts)
 	return err
 }
 
 // fenceNodes are the directories of the requests of this mount's server.
-// Source: spec interfaces 4.2.
+// See doc/interfaces.md#fence-requests.
 func (m *Mount) fenceNodes() []*Node {
 	var nodes []*Node
 	for _, r := range m.runner.fences.List() {
@@ -306,7 +293,7 @@ func (m *Mount) fenceNodes() []*Node {
 	return nodes
 }
 
-// dotted is an address as the fence agent expects it.
+// dotted formats an address as the fence agent expects it.
 func dotted(a netip.Addr) string {
 	if !a.IsValid() {
 		return "0.0.0.0"

@@ -56,8 +56,8 @@ func stuckChild(dir string) {
 	exitOn(err)
 }
 
-// TestStuckDaemon: a killed daemon that waits for its own mount does not end until
-// it is cut off. One that runs is left alone.
+// TestStuckDaemon: a killed daemon that waits for its own mount ends only after its connection
+// was cut. A running daemon is left alone.
 func TestStuckDaemon(t *testing.T) {
 	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
 		if os.Getenv("CI") == "true" {

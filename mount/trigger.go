@@ -9,16 +9,14 @@ import (
 	"syscall"
 )
 
-// trigger makes something happen once, for tests. It is armed by a file of the
-// debug tree.
+// trigger forces an event once, for tests. It is armed by a file of the debug tree.
 type trigger struct{ armed atomic.Bool }
 
-// fire reports whether the thing is to happen now, and disarms the trigger. It
-// may be called on hot paths.
+// fire reports whether the trigger is armed, and disarms it. It may be called on hot paths.
 func (t *trigger) fire() bool { return t.armed.Load() && t.armed.Swap(false) }
 
-// triggers are those of spec interfaces 4.4. Those of the server fire while this mount
-// runs it.
+// triggers are listed in doc/interfaces.md#triggers. Those of the server fire only on the mount
+// that runs it.
 type triggers struct {
 	blockRemoveStale, forceFinalizeOurs, forcePartial, reclaimSkipFinalize, forceLogRotate,
 	compactLogsPad, srchMergeStop, statfsLockPurge, fillFreedList trigger
@@ -39,7 +37,7 @@ func (t *triggers) node() *Node {
 	)
 }
 
-// file reads 1 while the trigger is armed, and takes any number but 0 to arm it.
+// file reads 1 while the trigger is armed; writing any number but 0 arms it.
 func (t *trigger) file(name string) *Node {
 	return file(name, func() string { return fmt.Sprintf("%d\n", boolNumber(t.armed.Load())) }).
 		writable(func(b []byte) error {

@@ -13,7 +13,7 @@ import (
 	"scoutfs/mount"
 )
 
-// TestTriggers arms triggers by their files. What a trigger does happens once.
+// TestTriggers arms triggers by their files. Each fires once.
 func TestTriggers(t *testing.T) {
 	v := newVol(t, 1)
 	m := v.open(v.options(0))

@@ -15,13 +15,13 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/rarely"
+	"scoutfs/internal/ratelog"
 )
 
 // Server is what a leader runs. Its methods return at once and are called by
 // one goroutine. State is Starting when Start has returned, and Stopping or Down
-// when Stop has. Down means that all I/O of the server ended. Whoever changes the
-// state later calls [Agent.Kick].
+// when Stop has. Down means that all I/O of the server ended. The server calls
+// [Agent.Kick] after each later change of its state.
 type Server interface {
 	Start(term format.Term)
 	Stop()
@@ -41,7 +41,7 @@ type Options struct {
 	// address.
 	Conn   net.PacketConn
 	Server Server
-	// Dead reports that a mount is proven to be dead; then its slot does not
+	// Dead reports whether a mount is proven to be dead; then its slot does not
 	// delay the first election. May be nil.
 	Dead func(format.Rid) bool
 	// OnHeartbeat is called for each heartbeat of another member. It must not block.
@@ -57,12 +57,12 @@ type Metrics struct {
 	ReadInvalidBlock, RecvError, RecvInvalid, SendHeartbeatDropped uint64
 }
 
-// serverPoll bounds how late the agent notices a state of the server of which
-// nobody told it.
+// serverPoll is the interval at which the agent checks the state of the server without
+// a Kick.
 const serverPoll = 100 * time.Millisecond
 
-// drainGrace is how long the agent listens once more when its deadline passed,
-// so that datagrams that waited while it did not run count first.
+// drainGrace is how long the agent reads the socket again after its deadline, so that it
+// handles datagrams first that arrived while it did not run.
 const drainGrace = 2 * time.Millisecond
 
 // stopWait bounds how long an aborted agent waits for its server.
@@ -75,14 +75,14 @@ type Agent struct {
 	fsid  uint64
 	addrs [format.QuorumSlots]*net.UDPAddr // nil: not present, or the own slot
 	start time.Time
-	odd   *rarely.Log
+	rare  *ratelog.Log
 	conn  net.PacketConn
 	buf   [64]byte
 	done  chan struct{}
 
 	// Of the agent's goroutine.
-	looked time.Duration // when look was last called
-	owed   []Action      // the STOP that could not be recorded: without it others have us fenced
+	searched   time.Duration // when findSuccessor was last called
+	unrecorded []Action      // a STOP that could not be recorded: without it a later leader has this mount fenced
 
 	aborted atomic.Bool
 	closing atomic.Bool
@@ -113,7 +113,7 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	a := &Agent{o: o, cfg: o.Super.Quorum, fsid: o.Super.Hdr.Fsid, start: time.Now(), odd: rarely.New(o.Log), done: make(chan struct{})}
+	a := &Agent{o: o, cfg: o.Super.Quorum, fsid: o.Super.Hdr.Fsid, start: time.Now(), rare: ratelog.New(o.Log), done: make(chan struct{})}
 	if err := a.open(); err != nil {
 		return nil, err
 	}
@@ -143,9 +143,10 @@ func (a *Agent) open() error {
 	return nil
 }
 
-// begin records BEGIN, which ends whatever an older mount of the slot still does to
-// the block. If that one got to a greater term until then, or the block could not be
-// read before, we begin again from there: an ELECT of a smaller term would hide its.
+// begin records BEGIN. From then on an older mount of the slot does not write the block
+// any more. If that mount has recorded a greater term meanwhile, or the block could not
+// be read before, begin starts again with that term: an ELECT of a smaller term would hide
+// the older one.
 func (a *Agent) begin() error {
 	for {
 		a.newCore()
@@ -173,7 +174,7 @@ func (a *Agent) newCore() {
 	defer a.mu.Unlock()
 	old := a.core
 	if old != nil {
-		cfg.Term = max(cfg.Term, old.term) // which may have been lost on its way to the device
+		cfg.Term = max(cfg.Term, old.term) // its record may not have reached the device
 	}
 	a.core = NewCore(a.now(), cfg)
 	if old != nil {
@@ -193,8 +194,8 @@ func (a *Agent) Close() error {
 	return a.err
 }
 
-// Abort ends the agent as a forced unmount does: no message and no record
-// leaves any more. It waits for the server to be down, at most 10 s.
+// Abort ends the agent for a forced unmount: it sends no message and writes no record any
+// more. It waits for the server to be down, at most 10 s.
 func (a *Agent) Abort() {
 	a.aborted.Store(true)
 	a.wake()
@@ -204,11 +205,11 @@ func (a *Agent) Abort() {
 // Done is closed when the agent ended, for whatever reason.
 func (a *Agent) Done() <-chan struct{} { return a.done }
 
-// Kick makes the agent look at the state of its server at once.
+// Kick makes the agent check the state of its server at once.
 func (a *Agent) Kick() { a.wake() }
 
-// Hurry tells the agent that the leader it follows is known to be dead: it
-// stands for election within an election timeout unless it hears of another.
+// Hurry is called when the leader that the agent follows is known to be dead. The agent
+// stands for election within an election timeout, unless it learns of another leader.
 func (a *Agent) Hurry() {
 	a.mu.Lock()
 	a.hurry = true
@@ -257,7 +258,7 @@ func (a *Agent) electionLoop() {
 	defer close(a.done)
 	err := a.run()
 	if err != nil && !a.aborted.Load() {
-		a.o.Log.Error("quorum agent ends", "slot", a.o.Slot, "err", err)
+		a.o.Log.Error("quorum member ends after an error", "slot", a.o.Slot, "err", err)
 		a.mu.Lock()
 		a.err = err
 		a.mu.Unlock()
@@ -282,9 +283,8 @@ func (a *Agent) run() error {
 	return nil
 }
 
-// round does what each input asks for before it takes the next: a server that
-// the core believes to be starting must have been started before its state is
-// looked at.
+// round performs the actions of each input before it takes the next one: a server that is
+// starting for the core must have been started before the agent reads its state.
 func (a *Agent) round() error {
 	led := a.leader.Load()
 	a.input()
@@ -292,10 +292,10 @@ func (a *Agent) round() error {
 		return err
 	}
 	if led && !a.leader.Load() {
-		a.learn()
+		a.learnTerm()
 	}
-	if a.alone() {
-		a.look()
+	if a.beginSearch() {
+		a.findSuccessor()
 	}
 	if err := a.wait(); err != nil {
 		a.recvError.Add(1)
@@ -304,7 +304,7 @@ func (a *Agent) round() error {
 	return a.perform()
 }
 
-// input hands to the core what did not come as a message.
+// input passes the server's state and the calls of Hurry and Close to the core.
 func (a *Agent) input() {
 	st := a.o.Server.State()
 	a.mu.Lock()
@@ -325,8 +325,7 @@ func (a *Agent) input() {
 	}
 }
 
-// perform does what the core asks for, in order. A record that fails is an
-// error, and nothing after it is done.
+// perform performs the actions of the core in order. It stops at a record that fails.
 func (a *Agent) perform() error {
 	for _, act := range a.ready() {
 		if a.aborted.Load() {
@@ -338,12 +337,12 @@ func (a *Agent) perform() error {
 		case ActRecord:
 			if err := a.record(act); err != nil {
 				if act.Event == format.QuorumStop {
-					a.owed = []Action{act}
+					a.unrecorded = []Action{act}
 				}
 				return err
 			}
 		case ActStart:
-			a.odd.Info("elected", "elected leader, starting the server", "slot", a.o.Slot, "term", act.Term)
+			a.rare.Info("elected", "elected leader, starting the server", "slot", a.o.Slot, "term", act.Term)
 			a.o.Server.Start(act.Term)
 		case ActStop:
 			a.o.Server.Stop()
@@ -352,11 +351,11 @@ func (a *Agent) perform() error {
 	return nil
 }
 
-// learn looks for a greater term after a leadership: a member that was cut off
-// may have recorded many, and a server of a smaller one does not start.
-func (a *Agent) learn() {
+// learnTerm reads the greatest term from the device after a leadership: a partitioned
+// member may have recorded many terms, and a server of a smaller one does not start.
+func (a *Agent) learnTerm() {
 	var term format.Term
-	for _, qb := range a.look() {
+	for _, qb := range a.findSuccessor() {
 		term = max(term, lastTerm(&qb))
 	}
 	a.mu.Lock()
@@ -364,24 +363,25 @@ func (a *Agent) learn() {
 	a.core.Learn(a.now(), term)
 }
 
-// alone reports, at most once a second, that a leader hears too few members.
-func (a *Agent) alone() bool {
+// beginSearch reports whether this member is a leader that receives messages of too few
+// members, and has to search the device for a successor. It does so once a second at most.
+func (a *Agent) beginSearch() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := a.now()
-	if now-a.looked < presentInterval || !a.core.Alone(now) {
+	if now-a.searched < presentInterval || !a.core.Alone(now) {
 		return false
 	}
-	a.looked = now
+	a.searched = now
 	return true
 }
 
-// look lets a leader that hears too few members find its successor on the device. It
-// then stops by itself, and the successor need not have it fenced. If there is none
-// it goes on: the others may be dead, and somebody has to serve. It returns the blocks
-// that it has read, by slot.
-func (a *Agent) look() map[int]format.QuorumBlock {
-	blocks, _ := slotsAtOnce(a.o.Dev, a.o.Super, a.o.Slot) // what cannot be read says nothing
+// findSuccessor searches the device for the successor of a leader that may be partitioned.
+// If there is one, the leader stops by itself and need not be fenced. If there is none it
+// continues: the other members may be dead, and the volume needs a server. findSuccessor
+// returns the blocks that it has read, by slot.
+func (a *Agent) findSuccessor() map[int]format.QuorumBlock {
+	blocks, _ := slotsAtOnce(a.o.Dev, a.o.Super, a.o.Slot) // unreadable blocks are ignored
 	var term format.Term
 	serves := false
 	for _, qb := range blocks {
@@ -408,8 +408,8 @@ func (a *Agent) isDone() bool {
 	return a.core.done
 }
 
-// record writes an event to the own block. A member whose slots are not those of the
-// volume any more does not stand for election.
+// record writes an event to the own block. A member does not stand for election if the
+// volume's slots were changed since it was mounted.
 func (a *Agent) record(act Action) error {
 	if act.Event == format.QuorumElect || act.Event == format.QuorumTerm {
 		if err := checkConfig(a.o.Dev, a.o.Super); err != nil {
@@ -419,8 +419,8 @@ func (a *Agent) record(act Action) error {
 	return writeEvent(a.o.Dev, a.fsid, a.o.Slot, act.Event, a.o.Rid, act.Term, a.now())
 }
 
-// stopServer stops the server, whatever it does, and waits until it is down.
-// An aborted mount waits only for a bounded time.
+// stopServer stops the server in any state and waits until it is down, in an aborted mount
+// for stopWait at most.
 func (a *Agent) stopServer() {
 	if st := a.o.Server.State(); st == Starting || st == Up {
 		a.o.Server.Stop()
@@ -460,7 +460,7 @@ func (a *Agent) wait() error {
 }
 
 // listen sets the time until which the socket is read, and returns the core's
-// deadline. ok is false if someone kicked the agent meanwhile.
+// deadline. ok is false if the agent was kicked meanwhile.
 func (a *Agent) listen() (deadline time.Duration, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -477,9 +477,9 @@ func (a *Agent) listen() (deadline time.Duration, ok bool) {
 	return deadline, true
 }
 
-// drain reads what waited in the socket when the deadline passed. A read that
-// was itself delayed, or that a kick ended, says nothing. Only silence allows
-// the deadline to be judged.
+// drain reads the datagrams that were in the socket when the deadline passed. It returns
+// silence only if a read found none in time: a read that was delayed, or ended by a kick,
+// proves nothing. Only then the deadline counts.
 func (a *Agent) drain() (Msg, received, error) {
 	for range 100 {
 		began := a.now()

@@ -104,7 +104,7 @@ func (d *memDev) written() int {
 	return d.writes
 }
 
-// hub is a network of datagrams; cut slots hear and say nothing.
+// hub is a network of datagrams; cut slots neither send nor receive.
 type hub struct {
 	mu    sync.Mutex
 	conns map[string]*hubConn
@@ -200,7 +200,7 @@ func (c *hubConn) LocalAddr() net.Addr              { return c.addr }
 func (c *hubConn) SetDeadline(time.Time) error      { return nil }
 func (c *hubConn) SetWriteDeadline(time.Time) error { return nil }
 
-// fakeServer takes 50 ms to start, or as long as it is told, and 20 ms to stop.
+// fakeServer takes 50 ms to start, or as long as the test sets, and 20 ms to stop.
 type fakeServer struct {
 	slow  time.Duration
 	fails int // so many starts do not succeed
@@ -495,7 +495,7 @@ func TestProperty05_StolenSlotIsLeftAlone(t *testing.T) {
 }
 
 // TestProperty63_FailingDeviceStopsTheServer lets the device of a leader fail: the server ends, and the member
-// comes back with the device. Only an unmount meanwhile tells of the error.
+// comes back with the device. Only an unmount meanwhile returns the error.
 func TestProperty63_FailingDeviceStopsTheServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(1), newHub()
@@ -535,13 +535,13 @@ func TestProperty09_NoDatagramNorRecordLeavesAfterAbort(t *testing.T) {
 		leaderOf(t, m)
 		time.Sleep(200 * time.Millisecond)
 		synctest.Wait()
-		before, heard := dev.written(), len(other.in)
+		before, received := dev.written(), len(other.in)
 		m.Abort()
 		if dev.written() != before {
 			t.Error("an aborted agent wrote its block")
 		}
-		if n := len(other.in); heard == 0 || n != heard {
-			t.Errorf("others heard %d datagrams before the abort and %d after it", heard, n-heard)
+		if n := len(other.in); received == 0 || n != received {
+			t.Errorf("the other member received %d datagrams before the abort and %d after it", received, n-received)
 		}
 		if m.srv.State() != quorum.Down {
 			t.Error("server still runs")
@@ -558,7 +558,7 @@ func TestMinorityLeaderIsReplaced(t *testing.T) {
 		rest := append(append([]member(nil), all[:old]...), all[old+1:]...)
 		leaderOf(t, rest...)
 		h.setCut(old, false)
-		time.Sleep(time.Second) // it hears of the greater term and stops
+		time.Sleep(time.Second) // it receives the greater term and stops
 		if all[old].IsLeader() || all[old].srv.State() != quorum.Down {
 			t.Error("the old leader goes on")
 		}

@@ -14,20 +14,20 @@ import (
 	"scoutfs/format"
 )
 
-// ErrNoServer says that no slot advertises a running server. It matches
+// ErrNoServer is the error if no slot advertises a running server. It matches
 // syscall.ENOENT.
 var ErrNoServer = fmt.Errorf("quorum: no slot advertises a running server: %w", syscall.ENOENT)
 
-// ErrSlotStolen says that another mount wrote BEGIN into our slot's block. It
+// ErrSlotStolen is the error if another mount has recorded BEGIN in this member's slot. It
 // matches syscall.EIO.
 var ErrSlotStolen = fmt.Errorf("quorum: another mount uses our slot: %w", syscall.EIO)
 
-// ErrSuperseded says that another slot was elected in a greater term. It matches
+// ErrSuperseded is the error if another slot was elected in a greater term. It matches
 // syscall.ESHUTDOWN.
 var ErrSuperseded = fmt.Errorf("quorum: another slot was elected in a greater term: %w", syscall.ESHUTDOWN)
 
-// ErrReconfigured says that the volume's quorum slots or its format version were changed
-// while this mount had the old ones: it may not lead. It matches syscall.ESHUTDOWN.
+// ErrReconfigured is the error if the volume's quorum slots or its format version were changed
+// since it was mounted: this mount must not lead. It matches syscall.ESHUTDOWN.
 var ErrReconfigured = fmt.Errorf("quorum: the volume was reconfigured since it was mounted here: %w", syscall.ESHUTDOWN)
 
 // fencePoll is how often a server looks for its FENCE record.
@@ -99,7 +99,7 @@ func writeEvent(dev block.Device, fsid uint64, slot, event int, rid format.Rid, 
 	if err != nil {
 		return err
 	}
-	if err := enter(&qb, event, rid, term); err != nil {
+	if err := putEvent(&qb, event, rid, term); err != nil {
 		return fmt.Errorf("quorum: record %s in slot %d: %w", eventNames[event], slot, err)
 	}
 	qb.Events[event].Ts = format.Timespec{Sec: uint64(ts / time.Second), Nsec: uint32(ts % time.Second)}
@@ -120,10 +120,9 @@ func writeSlot(dev block.Device, buf []byte, qb *format.QuorumBlock, slot int) e
 	return dev.Flush()
 }
 
-// EndSlot records that the last mount of a slot has ended, and its server. That is for
-// a mount that died and whose host will not come back to the slot, on a volume that
-// nobody has mounted; the caller knows both. It does nothing if the mount recorded its end
-// itself.
+// EndSlot records that the last mount of a slot and its server have ended. It is for a mount
+// that died and will not return to the slot. The caller must be sure of that, and that the
+// volume is not mounted. EndSlot does nothing if the mount recorded its end itself.
 func EndSlot(dev block.Device, super *format.Super, slot int) error {
 	buf := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
@@ -140,8 +139,8 @@ func EndSlot(dev block.Device, super *format.Super, slot int) error {
 	return nil
 }
 
-// ResetSlot replaces the damaged block of a slot by an empty one, on a volume that nobody
-// has mounted, as the caller knows. Terms go on from those of the other slots.
+// ResetSlot replaces the damaged block of a slot by an empty one. The caller must be sure that
+// the volume is not mounted. Terms continue from those of the other slots.
 func ResetSlot(dev block.Device, super *format.Super, slot int) error {
 	buf := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
@@ -154,13 +153,13 @@ func ResetSlot(dev block.Device, super *format.Super, slot int) error {
 	return nil
 }
 
-// enter puts an event into the own block, unless another mount began to use it.
+// putEvent puts an event into the own block, unless another mount has recorded BEGIN there.
 //
-// An older mount of the slot may have led, not have stopped, and not be fenced yet.
-// Its FENCE event tells of it as long as no STOP is greater. So a server that ended
-// before it had its own FENCE does not get a STOP: its ELECT gives way to that of
-// the older mount, which the next leader then finds.
-func enter(qb *format.QuorumBlock, event int, rid format.Rid, term format.Term) error {
+// An older mount of the slot may have been leader without stopping, and not be fenced yet.
+// Its FENCE event shows that as long as no STOP has a greater term. So a server that ended
+// before it recorded its own FENCE gets no STOP: the ELECT of the older mount replaces its
+// ELECT, and the next leader finds the older mount.
+func putEvent(qb *format.QuorumBlock, event int, rid format.Rid, term format.Term) error {
 	if begin := qb.Events[format.QuorumBegin].Rid; event != format.QuorumBegin && begin != rid {
 		return fmt.Errorf("BEGIN is of rid %016x: %w", uint64(begin), ErrSlotStolen)
 	}
@@ -190,14 +189,14 @@ func Slots(dev block.Device, super *format.Super) (blocks map[int]format.QuorumB
 	return blocks, nil
 }
 
-// advertises reports whether a block says that a server may be running.
+// advertises reports whether the mount of a block may run a server.
 func advertises(qb *format.QuorumBlock) bool {
 	return qb.Events[format.QuorumElect].Term > qb.Events[format.QuorumStop].Term
 }
 
 // FindServer returns the slot whose server is to be tried: the greatest term
 // that was elected and not stopped. ErrNoServer if there is none. A wrong guess
-// only costs a failed connect. It blocks for I/O. Source: spec cluster 2.6.
+// only costs a failed connect. It blocks for I/O. See doc/protocol.md#finding-the-server.
 func FindServer(dev block.Device, super *format.Super) (Leader, error) {
 	blocks, err := Slots(dev, super)
 	if err != nil {
@@ -223,7 +222,7 @@ func FindServer(dev block.Device, super *format.Super) (Leader, error) {
 // it touches the super, at most two for each slot. greaterTerm is true if some
 // slot already recorded a greater term: the start must then be given up, since
 // another member is or will be leader. Any unreadable block is an error. It
-// blocks for I/O. Source: spec cluster 2.7.
+// blocks for I/O. See doc/protocol.md#earlier-leaders.
 func Suspects(dev block.Device, super *format.Super, ownTerm format.Term, ownRid format.Rid) (list []Suspect, greaterTerm bool, err error) {
 	blocks, err := Slots(dev, super)
 	if err != nil {
@@ -258,9 +257,8 @@ func judge(blocks map[int]format.QuorumBlock, ownTerm format.Term, ownRid format
 	return list, greaterTerm
 }
 
-// unstopped are the events of a block that stand for leaders without STOP: the
-// last one elected, and an older one whose ELECT a newer mount of the same slot
-// overwrote.
+// unstopped returns the events of a block for leaders without STOP: the last one elected,
+// and an older one if a newer mount of the same slot has overwritten its ELECT.
 func unstopped(qb *format.QuorumBlock) (evs []format.QuorumEvent) {
 	elect, fence, stop := qb.Events[format.QuorumElect], qb.Events[format.QuorumFence], qb.Events[format.QuorumStop]
 	if elect.Term > stop.Term {
@@ -272,14 +270,14 @@ func unstopped(qb *format.QuorumBlock) (evs []format.QuorumEvent) {
 	return evs
 }
 
-// MayWrite returns nil if the server of a leader may write the super block now,
-// and is to be asked before each such write. It waits until the leader's agent has
-// recorded FENCE: before, the next mount of the slot could overwrite ELECT, and
-// nobody would know any more that this server has to be fenced. The error is
-// [ErrSuperseded] or [ErrSlotStolen] if another mount took over, [ErrReconfigured] if
-// others may have slots that super does not know, that of the device if the own block
-// cannot be read, or that of ctx. Blocks of other slots that cannot be
-// read or verified say nothing. Source: spec cluster 2.8.
+// MayWrite returns nil if the server of a leader may write the super block now. The server
+// calls it before each such write. MayWrite waits until the leader's agent has recorded
+// FENCE: before that, the next mount of the slot could overwrite ELECT, and later leaders
+// would not find the server that they have to fence. The error is [ErrSuperseded] or
+// [ErrSlotStolen] if another mount took over, [ErrReconfigured] if the volume has other slots
+// than super, that of the device if the own block cannot be read, or that of ctx. MayWrite
+// ignores blocks of other slots that cannot be read or verified.
+// See doc/protocol.md#split-brain.
 func MayWrite(ctx context.Context, dev block.Device, super *format.Super, l Leader) error {
 	for try := 1; ; try++ {
 		blocks, err := slotsAtOnce(dev, super, l.Slot)
@@ -351,8 +349,8 @@ func slotsAtOnce(dev block.Device, super *format.Super, own int) (map[int]format
 	return blocks, bad
 }
 
-// reconfigured compares the super block that op has read with that of the mount. Whoever
-// needs the super block will say so if it cannot be read.
+// reconfigured compares the super block that op has read with that of the mount. It ignores a
+// super block that cannot be read.
 func reconfigured(op *block.Op, super *format.Super) error {
 	if op.Err != nil {
 		return nil
@@ -364,10 +362,11 @@ func reconfigured(op *block.Op, super *format.Super) error {
 	return nil
 }
 
-// checkConfig fails with [ErrReconfigured] if the volume has other slots or another
-// format version than when it was mounted. An offline tool changes them if it sees no BEGIN
-// without END: a member that has recorded BEGIN and then finds the old ones has been
-// seen, or comes before the change.
+// checkConfig fails with [ErrReconfigured] if the volume has other slots or another format
+// version than when it was mounted. An offline tool changes them only if each BEGIN has an END.
+// If a member records BEGIN and then reads the old configuration, the tool sees the BEGIN or
+// changes the volume afterwards. In the latter case the next check fails: there is one before
+// each election.
 func checkConfig(dev block.Device, super *format.Super) error {
 	ops := []block.Op{{Off: block.SuperOff, Buf: block.AlignedBuf(format.SmallSize)}}
 	defer block.FreeBuf(ops[0].Buf)
@@ -375,10 +374,9 @@ func checkConfig(dev block.Device, super *format.Super) error {
 	return reconfigured(&ops[0], super)
 }
 
-// startState reads what a starting member must know: the greatest term of any
-// event, and whether another slot advertises a server. Unreadable blocks count
-// for neither. The own slot's ELECT is of a mount that is gone, since we use
-// the slot now; so is one whose rid is proven dead. dead may be nil.
+// startState reads the greatest term of any event, and whether another slot advertises a
+// server. It counts unreadable blocks and ignores them otherwise. It also ignores an ELECT in
+// the own slot, whose mount has ended, and one of a mount that is proven dead. dead may be nil.
 func startState(dev block.Device, super *format.Super, own int, dead func(format.Rid) bool) (term format.Term, seen bool, invalid int) {
 	for slot := range format.QuorumSlots {
 		if _, ok := SlotAddr(&super.Quorum, slot); !ok {
@@ -415,7 +413,7 @@ func Unicast(ip netip.Addr) bool {
 
 // Validate checks the table of slots for a member with the given slot. The
 // error matches syscall.EINVAL and says what is wrong in one line.
-// Source: spec cluster 2.1.
+// See doc/protocol.md#quorum-slots.
 func Validate(cfg *format.QuorumConfig, slot int) error {
 	seen := make(map[netip.AddrPort]int)
 	bad := func(f string, args ...any) error {

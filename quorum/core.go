@@ -11,47 +11,47 @@ import (
 	"scoutfs/format"
 )
 
-// Timers of the election. Source: spec cluster 2.4.
+// Timers of the election. See doc/protocol.md#constants.
 const (
 	HeartbeatInterval       = 100 * time.Millisecond
 	ElectionTimeout         = 250 * time.Millisecond // plus up to electionSpread
 	electionSpread          = 100                    // milliseconds
 	DefaultHeartbeatTimeout = 10 * time.Second
 	presentInterval         = time.Second
-	// pairWait is how long one of two members waits for the other's answer before it
+	// pairWait is how long one of two members waits for the other's response before it
 	// stands. It is a part of the election timeout.
 	pairWait = HeartbeatInterval
-	// Whose server fails lets others stand first, and each time twice as long, but not longer
-	// than asideMost. A server that ran for so long was no failure to start.
-	asideLeast = time.Second
-	asideMost  = DefaultHeartbeatTimeout
-	// yieldTime is how long one of two members that are cut off from each other leaves the lead to
-	// the other: until that one's server has given up waiting for this mount, and had it fenced.
+	// A member whose server failed waits before it stands again. The wait doubles each time, up
+	// to maxBackoff. It starts at minBackoff again after a server that ran for maxBackoff.
+	minBackoff = time.Second
+	maxBackoff = DefaultHeartbeatTimeout
+	// yieldTime is how long one of two partitioned members leaves the lead to the other one. That
+	// is enough for the other one's server to stop waiting for this mount and have it fenced.
 	yieldTime = 65 * time.Second
 )
 
 // Types of datagrams that only members of this implementation know. The original
 // drops them.
 const (
-	// msgPresent is how a follower that hears its leader tells everybody that it
-	// is there: heartbeats are not answered otherwise, and nobody could tell a
-	// silent member from a dead one.
+	// msgPresent reports that a follower is alive and has a leader. Heartbeats have no
+	// response, so that without it members could not distinguish a follower from a dead
+	// member.
 	msgPresent = format.QuorumMsgTypes + iota
-	msgAsk     // no leader is heard here: is one heard there?
-	msgFree    // the answer, if none is
+	msgAsk     // the sender has no leader: does the receiver have one?
+	msgFree    // the response if the receiver has none
 	msgTypes
 )
 
-// Who heard a heartbeat less than leaderFresh ago has a leader. What a member
-// said less than wordFresh ago is still true, and so is that it lives.
+// A member has a leader if it received a heartbeat less than leaderFresh ago. A message of
+// a member is valid for peerFresh, and for that time the member counts as alive.
 const (
 	leaderFresh = 2 * HeartbeatInterval
-	wordFresh   = 3 * presentInterval
+	peerFresh   = 3 * presentInterval
 )
 
-// maxTermStep bounds how far one datagram may raise the term. Members are as far
-// apart as one of them stood for election alone, a few terms a second; a greater
-// step is damage, and would use up the terms for ever.
+// maxTermStep bounds how far one datagram may raise the term. The terms of members differ
+// when one of them stood for election alone, by a few terms a second. A greater step is
+// damage, and would use up the terms for ever.
 const maxTermStep = 1 << 32
 
 // Role is what a member is at the moment.
@@ -81,12 +81,13 @@ const (
 	Starting
 	Up
 	Stopping
+	Stuck // it is to stop, but a device does not complete its I/O, so it can still write
 )
 
 // String names the state.
 func (s State) String() string {
-	if s <= Stopping {
-		return [...]string{"down", "starting", "up", "stopping"}[s]
+	if s <= Stuck {
+		return [...]string{"down", "starting", "up", "stopping", "stuck"}[s]
 	}
 	return "unknown"
 }
@@ -99,10 +100,10 @@ type Msg struct {
 	Term format.Term
 }
 
-// ActionKind says what an [Action] asks for.
+// ActionKind is the kind of an [Action].
 type ActionKind uint8
 
-// What the core asks of its shell.
+// The actions that the shell performs for the core.
 const (
 	ActSend   ActionKind = iota // send Type with Term to slot To, or to all other slots
 	ActRecord                   // write Event with Term into the own block
@@ -149,10 +150,10 @@ type Config struct {
 	Slot    int                      // the own slot
 	Present [format.QuorumSlots]bool // slots that have an address
 	Term    format.Term              // greatest term found on the device
-	// ServerSeen says that another slot advertises a running server: the first
+	// ServerSeen reports whether another slot advertises a running server: the first
 	// deadline is then a whole heartbeat timeout.
 	ServerSeen bool
-	// HeartbeatTimeout is asked each time such a deadline is set.
+	// HeartbeatTimeout is called each time such a deadline is set.
 	// Nil: DefaultHeartbeatTimeout.
 	HeartbeatTimeout func() time.Duration
 	// Rand spreads the election timeouts. It is used by the core only.
@@ -169,21 +170,21 @@ type Ready struct {
 
 // Core is the election of one member. It is deterministic and does no I/O. Its
 // methods must not run at the same time. After each of Step, Tick, ServerState
-// and Shutdown the caller takes Ready and does what it says.
+// and Shutdown the caller performs the actions of Ready.
 type Core struct {
 	cfg    Config
 	needed int  // votes
 	pair   bool // there are two members: each can win alone, so they must not both stand
 	ballot
-	began     time.Duration
-	due       time.Duration
-	heard     time.Duration // the last heartbeat of a leader that did not resign
-	free      uint16        // slots that answered msgAsk; 0: not asked, since the own slot is always in it
-	elected   time.Duration
-	pause     time.Duration // after the last server that failed
-	aside     time.Duration // until when others stand and not we
-	yield     time.Duration // the same, unless the other one is heard; 0: it was
-	lastEvent int
+	began        time.Duration
+	due          time.Duration
+	heard        time.Duration // the last heartbeat of a leader that did not resign
+	free         uint16        // slots that responded to msgAsk, and the own one; 0: msgAsk was not sent
+	elected      time.Duration
+	backoff      time.Duration // wait after the last server that failed
+	backoffUntil time.Duration // this member does not stand before
+	yield        time.Duration // as backoffUntil, until a message of the other member arrives; 0: it has
+	lastEvent    int
 
 	sent, recv [format.QuorumSlots]peerMsg
 	seen       [format.QuorumSlots]peerMsg // of any type
@@ -193,8 +194,8 @@ type Core struct {
 	out        []Action
 }
 
-// ballot is all that safety depends on. It is apart from what only decides when
-// something is done, so that tests can walk through every state of it.
+// ballot is the state that safety depends on. The state that only affects timing is
+// separate, so that tests can visit every state of the ballot.
 type ballot struct {
 	role    Role
 	term    format.Term
@@ -219,7 +220,7 @@ type Counts struct {
 }
 
 // VotesNeeded is how many votes win an election of a volume with so many slots.
-// Source: spec cluster 2.1.
+// See doc/protocol.md#quorum-slots.
 func VotesNeeded(present int) int {
 	if present < 3 {
 		return 1
@@ -228,8 +229,7 @@ func VotesNeeded(present int) int {
 }
 
 // NewCore returns a FOLLOWER whose first action is the BEGIN record.
-// A restarted member never votes in its starting term, since it cannot know
-// whether it already did.
+// A restarted member never votes in its starting term, because it may have done so before.
 func NewCore(now time.Duration, cfg Config) *Core {
 	if cfg.HeartbeatTimeout == nil {
 		cfg.HeartbeatTimeout = func() time.Duration { return DefaultHeartbeatTimeout }
@@ -245,7 +245,7 @@ func NewCore(now time.Duration, cfg Config) *Core {
 	case cfg.ServerSeen:
 		c.due = now + cfg.HeartbeatTimeout()
 	case present == 1:
-		c.due = now // there is nobody to hear
+		c.due = now // there is no other member
 	default:
 		c.due = now + c.electionTimeout()
 	}
@@ -253,23 +253,23 @@ func NewCore(now time.Duration, cfg Config) *Core {
 	return c
 }
 
-// Step takes a message that passed the checks of the envelope. It never judges
-// the deadline of a follower: messages that wait in the socket count first.
+// Step handles a message with a valid envelope. It never ends the wait of a follower for
+// its leader: messages that are still in the socket come first.
 func (c *Core) Step(now time.Duration, m Msg) {
 	c.note(now, m)
 	if m.Type == msgAsk && c.role != RoleLeader && now-c.heard >= leaderFresh && !c.closing && c.giveWay(now, m.From) {
 		defer c.send(now, msgFree, m.From, max(c.term, m.Term))
 	}
 	if m.Term < c.term {
-		c.pass(now, nil)
+		c.advance(now, nil)
 		return
 	}
 	if m.Term > c.term {
-		c.raise(now, m)
+		c.adoptTerm(now, m)
 	}
 	switch m.Type {
 	case format.QuorumMsgHeartbeat:
-		c.heartbeat(now)
+		c.heartbeat(now, m.From)
 	case format.QuorumMsgResignation:
 		if c.role == RoleFollower {
 			c.due, c.heard = now+c.electionTimeout(), now-leaderFresh
@@ -280,23 +280,23 @@ func (c *Core) Step(now time.Duration, m Msg) {
 			c.standIfFree(now)
 		}
 	}
-	c.pass(now, &m)
+	c.advance(now, &m)
 }
 
-// Tick tells the time. The caller has made sure that no message waits in the
-// socket, or a queued heartbeat would come too late.
+// Tick handles deadlines. The socket must be empty, or a queued heartbeat would come too
+// late.
 func (c *Core) Tick(now time.Duration) {
 	if c.role != RoleLeader && !c.closing && now >= c.due {
 		c.campaign(now)
 	}
-	c.pass(now, nil)
+	c.advance(now, nil)
 }
 
-// campaign asks the others whether they have a leader, and stands if enough are known
-// to have none. The silence of the other of two is an answer as well: it is dead, of the
-// original, or cut off.
+// campaign asks the other members whether they have a leader, and stands for election if
+// enough have none. Of two members, one that does not respond counts as having none: it is
+// dead, partitioned, or runs the original.
 func (c *Core) campaign(now time.Duration) {
-	if until := max(c.aside, c.yield); now < until {
+	if until := max(c.backoffUntil, c.yield); now < until {
 		c.due = until
 		return
 	}
@@ -313,8 +313,9 @@ func (c *Core) campaign(now time.Duration) {
 	}
 }
 
-// giveWay reports whether slot may stand as far as we are concerned. If it may and there
-// are only the two of us, we do not for a while. When both ask, the lower slot goes first.
+// giveWay reports whether this member lets slot stand for election. If there are only two
+// members, this one then waits for an election timeout. When both ask, the lower slot stands
+// first.
 func (c *Core) giveWay(now time.Duration, slot int) bool {
 	if !c.pair {
 		return true
@@ -326,32 +327,32 @@ func (c *Core) giveWay(now time.Duration, slot int) bool {
 	return true
 }
 
-// ServerState tells what the server does now.
+// ServerState handles a change of the server's state.
 func (c *Core) ServerState(now time.Duration, st State) {
 	c.server = st
-	c.pass(now, nil)
+	c.advance(now, nil)
 }
 
-// Learn takes over a term that was found on the device: one that is smaller
-// would lose every election that it wins, since a server of it must not start.
+// Learn adopts a greater term that was found on the device. With a smaller term the member
+// could win an election, but its server must not start.
 func (c *Core) Learn(now time.Duration, term format.Term) {
 	if term > c.term && !c.closing {
-		c.aside = 0 // the server was right not to start
-		c.raise(now, Msg{Type: format.QuorumMsgRequestVote, Term: term})
-		c.pass(now, nil)
+		c.backoffUntil = 0 // the server was right not to start
+		c.adoptTerm(now, Msg{Type: format.QuorumMsgRequestVote, Term: term})
+		c.advance(now, nil)
 	}
 }
 
-// Follow makes a leader that is cut off follow its successor, which was found on the
-// device, as if it had heard it. serves says that the successor's server runs. Of two members
-// each could else replace the other again and again, and neither would get anywhere.
+// Follow makes a partitioned leader follow its successor, which was found on the device, as
+// if it had received its heartbeat. serves reports whether the successor's server runs. Then
+// one of two members yields for a while, or they would replace each other again and again.
 func (c *Core) Follow(now time.Duration, term format.Term, serves bool) {
 	if term > c.term && !c.closing {
 		if c.pair && serves {
 			c.yield = now + yieldTime
 		}
-		c.raise(now, Msg{Type: format.QuorumMsgHeartbeat, Term: term})
-		c.pass(now, nil)
+		c.adoptTerm(now, Msg{Type: format.QuorumMsgHeartbeat, Term: term})
+		c.advance(now, nil)
 	}
 }
 
@@ -364,15 +365,16 @@ func (c *Core) Hurry(now time.Duration) {
 	}
 }
 
-// Alone reports that a leader does not hear half of the other members. It may be
-// cut off and have been replaced, or they may be dead: only the device can tell.
+// Alone reports whether this member is a leader that receives messages of too few members
+// for a majority. It may be partitioned and have been replaced, or the members may be dead;
+// only the device shows which.
 func (c *Core) Alone(now time.Duration) bool {
 	present, lives := 0, 1
 	for slot, p := range c.cfg.Present {
 		if p {
 			present++
 		}
-		if m := c.seen[slot]; m.Term != 0 && now-m.At < wordFresh {
+		if m := c.seen[slot]; m.Term != 0 && now-m.At < peerFresh {
 			lives++
 		}
 	}
@@ -383,19 +385,20 @@ func (c *Core) Alone(now time.Duration) bool {
 // down resigns and records STOP and END. It may be called repeatedly.
 func (c *Core) Shutdown(now time.Duration) {
 	c.closing = true
-	c.pass(now, nil)
+	c.advance(now, nil)
 }
 
-// Ready returns what is to be done and forgets it. The slice is the caller's.
+// Ready returns the pending actions and removes them. The caller owns the slice.
 func (c *Core) Ready() Ready {
 	r := Ready{Actions: c.out, Deadline: c.due, Done: c.done}
 	c.out = nil
 	return r
 }
 
-// raise takes over a greater term. Who hears a leader, or of one, waits for it.
-// Source: spec cluster 2.5 step 2.
-func (c *Core) raise(now time.Duration, m Msg) {
+// adoptTerm adopts the greater term of a message. If that shows that there is a leader, the
+// member waits for it for a heartbeat timeout.
+// See doc/protocol.md#election-rules.
+func (c *Core) adoptTerm(now time.Duration, m Msg) {
 	c.become(RoleFollower)
 	c.term = m.Term
 	c.voteFor, c.bits = -1, 0
@@ -408,10 +411,13 @@ func (c *Core) raise(now time.Duration, m Msg) {
 	c.record(format.QuorumTerm, c.term)
 }
 
-// heartbeat of the own term. A leader keeps its own sending deadline: two
-// leaders of one term must both be heard.
-func (c *Core) heartbeat(now time.Duration) {
+// heartbeat handles a heartbeat of the own term. A leader that remains one keeps its own
+// sending deadline: if there are two leaders of one term, both must send.
+func (c *Core) heartbeat(now time.Duration, from int) {
 	if c.role == RoleLeader {
+		if c.pair {
+			c.breakTie(now, from)
+		}
 		return
 	}
 	c.due, c.heard, c.free = now+c.cfg.HeartbeatTimeout(), now, 0
@@ -422,17 +428,28 @@ func (c *Core) heartbeat(now time.Duration) {
 	}
 }
 
-// standIfFree stands for election if enough members have no leader. One that cannot
-// win must not raise the term: when it is heard again it would depose a healthy
-// leader. Members of the original do not answer. But they stand for election themselves
-// when they lose their leader, and that says the same.
+// breakTie ends a term that both of two members have won, or one would have the other fenced.
+// Neither keeps the term: mounts identify a server by its term, and may have greeted either
+// one. The greater TERM precedes STOP, so a server that waits for that STOP does not start. The
+// higher slot leaves the next election to the lower one.
+func (c *Core) breakTie(now time.Duration, rival int) {
+	c.adoptTerm(now, Msg{Type: format.QuorumMsgRequestVote, Term: c.term + 1})
+	if rival < c.cfg.Slot {
+		c.due = now + c.cfg.HeartbeatTimeout()
+	}
+}
+
+// standIfFree stands for election if enough members have no leader. A member that cannot win
+// must not raise the term: after a partition it would depose a healthy leader. Members that
+// run the original do not respond to msgAsk, but they stand for election when they lose their
+// leader, so their messages count as well.
 func (c *Core) standIfFree(now time.Duration) bool {
 	free, enough := c.free, c.needed
 	if c.pair {
 		enough = 2
 	}
 	for slot, m := range c.recv {
-		if !c.pair && m.Term != 0 && m.Type != format.QuorumMsgHeartbeat && now-m.At < wordFresh {
+		if !c.pair && m.Term != 0 && m.Type != format.QuorumMsgHeartbeat && now-m.At < peerFresh {
 			free |= 1 << slot
 		}
 	}
@@ -444,7 +461,7 @@ func (c *Core) standIfFree(now time.Duration) bool {
 }
 
 // stand makes the member a candidate of the next term. The term is recorded
-// before anyone is asked for a vote. Source: spec cluster 2.5 step 5.
+// before the member requests votes. See doc/protocol.md#election-rules.
 func (c *Core) stand(now time.Duration) {
 	c.due, c.free = now+c.electionTimeout(), 0
 	if c.server != Down {
@@ -459,8 +476,9 @@ func (c *Core) stand(now time.Duration) {
 	c.send(now, format.QuorumMsgRequestVote, ToAll, c.term)
 }
 
-// pass is what every input ends with. Source: spec cluster 2.5 steps 6 to 12.
-func (c *Core) pass(now time.Duration, m *Msg) {
+// advance makes the transitions that the state allows. Every input ends with it. m is its
+// message, or nil. See doc/protocol.md#election-rules.
+func (c *Core) advance(now time.Duration, m *Msg) {
 	if c.done {
 		return
 	}
@@ -482,6 +500,9 @@ func (c *Core) pass(now time.Duration, m *Msg) {
 	}
 	if c.startTerm > 0 && c.server == Down {
 		c.resign(now)
+	}
+	if c.role == RoleLeader && c.server == Stuck {
+		c.abdicate(now)
 	}
 	if c.role == RoleLeader && now >= c.due {
 		c.beat(now)
@@ -507,27 +528,32 @@ func (c *Core) lead(now time.Duration) {
 	c.out = append(c.out, Action{Kind: ActStart, Term: c.term})
 }
 
-// resign follows the end of the server. STOP says that all its I/O ended.
+// resign records STOP after the server has ended all its I/O.
 func (c *Core) resign(now time.Duration) {
 	if c.role == RoleLeader {
-		c.become(RoleFollower)
-		c.bits = 0
-		c.due = now + c.electionTimeout()
-		c.stepAside(now)
-		c.send(now, format.QuorumMsgResignation, ToAll, c.term)
+		c.abdicate(now)
 	}
 	c.record(format.QuorumStop, c.startTerm)
 	c.startTerm = 0
 }
 
-// stepAside lets another member lead, if there is one, after the own server failed: it may
-// be this host that cannot run any.
-func (c *Core) stepAside(now time.Duration) {
-	if now-c.elected >= asideMost {
-		c.pause = 0
+// abdicate lets the other members elect a leader. Without STOP the next one has this mount fenced.
+func (c *Core) abdicate(now time.Duration) {
+	c.become(RoleFollower)
+	c.bits = 0
+	c.due = now + c.electionTimeout()
+	c.backOff(now)
+	c.send(now, format.QuorumMsgResignation, ToAll, c.term)
+}
+
+// backOff delays the next election of this member after its server failed, so that another
+// member can lead: the cause may be this host.
+func (c *Core) backOff(now time.Duration) {
+	if now-c.elected >= maxBackoff {
+		c.backoff = 0
 	}
-	c.pause = min(max(2*c.pause, asideLeast), asideMost)
-	c.aside = now + c.pause
+	c.backoff = min(max(2*c.backoff, minBackoff), maxBackoff)
+	c.backoffUntil = now + c.backoff
 }
 
 // beat sends a heartbeat to all and sets the time of the next.
@@ -537,7 +563,7 @@ func (c *Core) beat(now time.Duration) {
 	c.send(now, format.QuorumMsgHeartbeat, ToAll, c.term)
 }
 
-// become changes the role; the delays that were measured belong to the old one.
+// become changes the role and resets the delays, which are measured for each role.
 func (c *Core) become(r Role) {
 	if c.role != r {
 		c.delays = delays{}
@@ -577,7 +603,7 @@ func (c *Core) send(now time.Duration, typ uint8, to int, term format.Term) {
 	c.out = append(c.out, Action{Kind: ActSend, Type: typ, To: to, Term: term})
 }
 
-// note remembers what was received, for the status file.
+// note records a received message. It ends yield, because the members are connected again.
 func (c *Core) note(now time.Duration, m Msg) {
 	c.seen[m.From] = peerMsg{Term: m.Term, Type: m.Type, At: now}
 	if c.yield != 0 {

@@ -21,7 +21,7 @@ import (
 //
 //	new slot=N slots=(0,1,2) [term=T] [seen]   a member starts at time 0
 //	msg from=N term=T type                     a datagram arrives
-//	tick                                       time is told, the socket is empty
+//	tick                                       call Tick, the socket is empty
 //	server STATE                               the server reports a state
 //	learn term=N                               the device has a greater term
 //	hurry, shutdown, status
@@ -139,7 +139,7 @@ func message(t *testing.T, d *datadriven.TestData) quorum.Msg {
 }
 
 func state(t *testing.T, d *datadriven.TestData) quorum.State {
-	for st := quorum.Down; st <= quorum.Stopping; st++ {
+	for st := quorum.Down; st <= quorum.Stuck; st++ {
 		if d.HasArg(st.String()) {
 			return st
 		}
@@ -287,7 +287,7 @@ func (c *cluster) run(steps int) {
 		}
 	}
 	if len(c.leaders) == 0 {
-		c.t.Fatal("nobody was ever elected")
+		c.t.Fatal("no member was ever elected")
 	}
 }
 
@@ -313,7 +313,9 @@ func (c *cluster) server(i int) {
 		st = quorum.Up
 	case st == quorum.Up && c.rng.IntN(2000) == 0:
 		st = quorum.Down
-	case st == quorum.Stopping && c.rng.IntN(10) == 0:
+	case st != quorum.Down && st != quorum.Stuck && c.rng.IntN(4000) == 0:
+		st = quorum.Stuck
+	case st == quorum.Stopping && c.rng.IntN(10) == 0, st == quorum.Stuck && c.rng.IntN(500) == 0:
 		st = quorum.Down
 	}
 	if st != c.servers[i] {

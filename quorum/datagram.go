@@ -12,7 +12,7 @@ import (
 	"scoutfs/format"
 )
 
-// received is what a read of the socket gave.
+// received is the result of a read of the socket.
 type received uint8
 
 const (
@@ -28,7 +28,7 @@ func (a *Agent) receive() (m Msg, got received, err error) {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return m, silence, nil
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.EINTR):
-		return m, junk, nil // an earlier datagram of ours reached nobody
+		return m, junk, nil // no socket received an earlier datagram of this member
 	case err != nil:
 		return m, silence, fmt.Errorf("quorum: receive: %w", err)
 	}
@@ -38,16 +38,16 @@ func (a *Agent) receive() (m Msg, got received, err error) {
 	}
 	a.recvInvalid.Add(1)
 	if reason != unknownType {
-		a.odd.Warn(reason, "quorum: ignored a datagram: "+reason, "from", from.String(), "slot", a.o.Slot)
+		a.rare.Warn(reason, "quorum: ignored a datagram: "+reason, "from", from.String(), "slot", a.o.Slot)
 	}
 	return m, junk, nil
 }
 
-// unknownType is no reason for a line in the log: new types may come.
+// unknownType is not logged: later versions may have new types.
 const unknownType = "its type is unknown"
 
-// decode checks the envelope. reason says why a datagram does not count.
-// Source: spec cluster 2.2.
+// decode checks the envelope. It returns the reason why a datagram is invalid, or "".
+// See doc/protocol.md#election-messages.
 func (a *Agent) decode(b []byte) (m Msg, reason string) {
 	q, ok := format.Load[format.QuorumMsg](b)
 	_, present := SlotAddr(&a.cfg, int(q.From))
@@ -74,7 +74,7 @@ func (a *Agent) term() format.Term {
 	return a.core.term
 }
 
-// send sends to one slot or to all others. Failures are only counted.
+// send sends to one slot or to all other slots. It only counts failures.
 func (a *Agent) send(act Action) {
 	q := format.QuorumMsg{Fsid: a.fsid, Term: act.Term, Type: act.Type, From: uint8(a.o.Slot)}
 	q.CRC = format.CRC32C(format.Bytes(&q)[:28])

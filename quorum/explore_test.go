@@ -202,27 +202,27 @@ func without(list []step, i int) (rest []step) {
 			if born++; born == i+1 {
 				continue
 			}
-		} else if int(s.who) == i {
+		} else if int(s.actor) == i {
 			continue
-		} else if int(s.who) > i {
-			s.who--
+		} else if int(s.actor) > i {
+			s.actor--
 		}
 		rest = append(rest, s)
 	}
 	return rest
 }
 
-// tell writes a trace for people.
-func (x *model) tell(list []step) string {
+// text formats a trace for people.
+func (x *model) text(list []step) string {
 	var b strings.Builder
 	w := x.start()
 	for n, s := range list {
 		fmt.Fprintf(&b, "%3d ", n+1)
 		if s.kind == stepBegin || s.kind == stepBadBegin {
-			fmt.Fprintf(&b, "mount %d %s in slot %d", w.born+1, stepNames[s.kind], s.who)
+			fmt.Fprintf(&b, "mount %d %s in slot %d", w.born+1, stepNames[s.kind], s.actor)
 		} else {
-			m := &w.mounts[s.who]
-			fmt.Fprintf(&b, "mount %d (slot %d) %s", s.who+1, m.slot, stepNames[s.kind])
+			m := &w.mounts[s.actor]
+			fmt.Fprintf(&b, "mount %d (slot %d) %s", s.actor+1, m.slot, stepNames[s.kind])
 			switch s.kind {
 			case stepRecord, stepBadRecord:
 				fmt.Fprintf(&b, " %s %d", eventNames[m.acts[0].event], m.acts[0].term)
@@ -240,15 +240,15 @@ func (x *model) tell(list []step) string {
 	return b.String()
 }
 
-// wander takes random steps. Most are of one mount for a while, since it takes long
-// pauses of the others to go wrong. The seed gives the size of the world too.
+// wander takes random steps. For a while most of them are of one mount, because errors need
+// long pauses of the other mounts. The seed also determines the size of the world.
 func wander(seed uint64, steps int, broken rules) (x *model, trace []step, wrong string) {
 	rng := rand.New(rand.NewPCG(seed, 11))
 	x = &model{slots: 1 + rng.IntN(maxSlots), terms: 250, faults: uint8(rng.IntN(4)), broken: broken}
 	x.mounts = x.slots + 1 + rng.IntN(maxMounts-x.slots)
 	w := x.start()
 	for slot := range x.slots { // elections need a majority
-		trace = append(trace, step{kind: stepBegin, who: uint8(slot)}, step{kind: stepRecord, who: uint8(slot)})
+		trace = append(trace, step{kind: stepBegin, actor: uint8(slot)}, step{kind: stepRecord, actor: uint8(slot)})
 	}
 	for _, s := range trace {
 		x.do(w, s)
@@ -266,7 +266,7 @@ func wander(seed uint64, steps int, broken rules) (x *model, trace []step, wrong
 		}
 		s := list[rng.IntN(len(list))]
 		if rng.IntN(pace) > 0 {
-			own := slices.DeleteFunc(list, func(s step) bool { return s.who != busy || s.kind == stepBegin || s.kind == stepBadBegin })
+			own := slices.DeleteFunc(list, func(s step) bool { return s.actor != busy || s.kind == stepBegin || s.kind == stepBadBegin })
 			if len(own) == 0 {
 				busy = uint8(rng.IntN(int(w.born) + 1))
 				continue
@@ -311,7 +311,7 @@ func TestEveryState(t *testing.T) {
 		began := time.Now()
 		trace, wrong, states := x.explore()
 		if wrong != "" {
-			t.Errorf("%s: %s\n%s", x, wrong, x.tell(trace))
+			t.Errorf("%s: %s\n%s", x, wrong, x.text(trace))
 		}
 		t.Logf("campaign: every state of an election: %s: %d states, %.0f a second", x, states, float64(states)/time.Since(began).Seconds())
 	}
@@ -333,7 +333,7 @@ func TestWander(t *testing.T) {
 	for seed := first; seed < first+runs; seed++ {
 		x, trace, wrong := wander(seed, steps, rules{})
 		if wrong != "" {
-			t.Fatalf("SEED=%d: %s: %s\n%s", seed, x, wrong, x.tell(x.shrink(trace)))
+			t.Fatalf("SEED=%d: %s: %s\n%s", seed, x, wrong, x.text(x.shrink(trace)))
 		}
 		taken += len(trace)
 	}
@@ -378,14 +378,14 @@ func TestBrokenRules(t *testing.T) {
 			x.broken = tt.broken
 			trace, wrong, _ := x.explore()
 			if wrong == "" || len(trace) != tt.steps {
-				t.Errorf("%q after %d steps, want %d\n%s", wrong, len(trace), tt.steps, x.tell(trace))
+				t.Errorf("%q after %d steps, want %d\n%s", wrong, len(trace), tt.steps, x.text(trace))
 			}
 			if done, again := x.replay(trace); again != wrong || len(done) != len(trace) {
 				t.Errorf("repeated: %q after %d steps", again, len(done))
 			}
 			x.broken = rules{}
 			if done, wrong := x.replay(trace); wrong != "" {
-				t.Errorf("with the rule: %s\n%s", wrong, x.tell(done))
+				t.Errorf("with the rule: %s\n%s", wrong, x.text(done))
 			}
 		})
 	}
@@ -400,7 +400,7 @@ func TestShrink(t *testing.T) {
 		}
 		short := x.shrink(trace)
 		if done, wrong := x.replay(short); wrong == "" || len(done) != len(short) || len(short) > 30 {
-			t.Errorf("seed %d: %d steps became %d: %q\n%s", seed, len(trace), len(short), wrong, x.tell(short))
+			t.Errorf("seed %d: %d steps became %d: %q\n%s", seed, len(trace), len(short), wrong, x.text(short))
 		}
 		return
 	}

@@ -32,9 +32,8 @@ func (s *carefulServer) Start(term format.Term) {
 	}
 }
 
-// TestProperty04_ElectionsStartAboveTheGreatestTerm: a member that heard nobody for hours has recorded thousands of
-// terms and then died. The others must get beyond them at once, or no server
-// starts for as long.
+// TestProperty04_ElectionsStartAboveTheGreatestTerm: a member that was partitioned for hours has recorded thousands of
+// terms and then died. The other members must exceed them at once, or no server starts for hours.
 func TestProperty04_ElectionsStartAboveTheGreatestTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(2), newHub()
@@ -179,9 +178,9 @@ func TestCutOffFollowerDisturbsNobody(t *testing.T) {
 	})
 }
 
-// TestLeaderThatHearsNobody finds its successor on the device and stops before
-// anybody has to fence it. If there is none it goes on: the others may be dead.
-func TestLeaderThatHearsNobody(t *testing.T) {
+// TestPartitionedLeader: a partitioned leader finds its successor on the device and stops before
+// it has to be fenced. Without a successor it continues: the other members may be dead.
+func TestPartitionedLeader(t *testing.T) {
 	for _, slots := range []int{2, 3} {
 		t.Run(fmt.Sprint(slots, " slots"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -209,7 +208,7 @@ func TestLeaderThatHearsNobody(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 				if !last.IsLeader() || last.srv.State() != quorum.Up {
-					t.Error("the leader ended because the others died")
+					t.Error("the leader ended because the other members died")
 				}
 				mustClose(t, last)
 			})
@@ -217,8 +216,8 @@ func TestLeaderThatHearsNobody(t *testing.T) {
 	}
 }
 
-// TestMemberThatCannotServe: the address or the device of one host fails. It leaves the lead to
-// others, and alone it tries less and less often.
+// TestMemberThatCannotServe: the address or the device of one host fails. It lets other members
+// lead, and without any it tries less and less often.
 func TestMemberThatCannotServe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(3), newHub()
@@ -244,9 +243,9 @@ func TestMemberThatCannotServe(t *testing.T) {
 	})
 }
 
-// TestPairCutOff: two members do not hear each other. One of them leads for long enough to have the other
-// one's mount fenced, and they agree as soon as they hear each other again.
-func TestPairCutOff(t *testing.T) {
+// TestPartitionedPair: there is no connection between two members. One of them leads for long enough to have the
+// other one's mount fenced. They agree as soon as they are connected again.
+func TestPartitionedPair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(2), newHub()
 		pair := []member{startMember(t, dev, super, h, 0, 10), startMember(t, dev, super, h, 1, 11)}
@@ -255,7 +254,7 @@ func TestPairCutOff(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		next := pair[1-old]
 		if !next.IsLeader() || pair[old].IsLeader() {
-			t.Error("the one that heard no leader does not lead")
+			t.Error("the member without a leader does not lead")
 		}
 		time.Sleep(time.Minute)
 		if n := next.srv.starts(); n != 1 || !next.IsLeader() {
@@ -266,8 +265,50 @@ func TestPairCutOff(t *testing.T) {
 		next.Abort()
 		time.Sleep(11 * time.Second)
 		if !pair[old].IsLeader() {
-			t.Error("it does not take over from a leader that it heard and that died")
+			t.Error("it does not take over from a dead leader")
 		}
 		mustClose(t, pair[old])
 	})
+}
+
+// slowFlush is a device whose flushes take a while.
+type slowFlush struct {
+	*memDev
+	takes time.Duration
+}
+
+func (d slowFlush) Flush() error {
+	time.Sleep(d.takes)
+	return nil
+}
+
+// TestPairBreaksTie: a member is silent while it records TERM, so on a slow device both members
+// win the same term. They must agree on one leader of a later term, which has no mount to fence.
+func TestPairBreaksTie(t *testing.T) {
+	for seed := range 20 {
+		synctest.Test(t, func(t *testing.T) {
+			dev, super, h := slowFlush{newDev(t), time.Duration(4+seed) * 100 * time.Millisecond}, testSuper(2), newHub()
+			rid := func(slot int) format.Rid { return format.Rid(2*seed + slot + 1) }
+			var pair [2]member
+			var wg sync.WaitGroup
+			for slot := range pair {
+				wg.Go(func() { pair[slot] = startMember(t, dev, super, h, slot, rid(slot)) })
+			}
+			wg.Wait()
+			time.Sleep(time.Minute)
+			led := leaderOf(t, pair[:]...)
+			term, other := pair[led].Status().Term, pair[1-led]
+			if other.IsLeader() || other.srv.State() != quorum.Down {
+				t.Errorf("seed %d: both members lead", seed)
+			}
+			if list, greater, err := quorum.Suspects(dev, super, term, rid(led)); len(list) > 0 || greater || err != nil {
+				t.Errorf("seed %d: term %d: suspects %v, greater term %t, %v", seed, term, list, greater, err)
+			}
+			mustClose(t, other)
+			mustClose(t, pair[led])
+			if got, want := fmt.Sprint(pair[0].srv.terms, pair[1].srv.terms), "[1 3] [1]"; got != want {
+				t.Errorf("seed %d: servers of the terms %s, want %s", seed, got, want)
+			}
+		})
+	}
 }

@@ -11,7 +11,7 @@ import (
 	"scoutfs/format"
 )
 
-// The model of the safety argument of spec cluster 2.8: mounts of one volume,
+// The model of the safety argument of doc/protocol.md#split-brain: mounts of one volume,
 // each the real [Core], the real judgement of the slots' blocks, and a server
 // that fences, loads the super and writes it. Time does not exist: whatever can
 // happen may happen next, so that a mount which takes no step is one that is
@@ -30,7 +30,7 @@ const (
 	maxActs   = 6
 )
 
-// slotBlock is a quorum block: who entered each event, and its term.
+// slotBlock is a quorum block: the mount and the term of each event.
 type slotBlock [format.QuorumEvents]struct{ rid, term uint16 }
 
 // life of a mount. A dead one does nothing any more, but what its server was
@@ -74,7 +74,7 @@ type mount struct {
 	next    uint8 // reading: the slot to read next
 	saw     [maxSlots]slotBlock
 	asked   uint8 // waiting: mounts that are to be fenced, one bit each
-	fresh   bool  // nobody else wrote the super since this server read or wrote it
+	fresh   bool  // the super was not written by another server since this one read or wrote it
 	writing bool  // the check was passed, the write has not ended
 }
 
@@ -95,9 +95,9 @@ type world struct {
 
 // step is one thing that happens.
 type step struct {
-	kind stepKind
-	who  uint8 // a mount; stepBegin: a slot
-	msg  datagram
+	kind  stepKind
+	actor uint8 // a mount; stepBegin: a slot
+	msg   datagram
 }
 
 type stepKind uint8
@@ -110,7 +110,7 @@ const (
 	stepLearn                     // the agent looks for a greater term on the device
 	stepNotice                    // the agent sees what its server does
 	stepRead                      // the starting server reads the next slot's block
-	stepFence                     // somebody makes sure that the mount cannot write
+	stepFence                     // a leader makes sure that the mount cannot write
 	stepWrite                     // the server checks whether it may write the super, and begins to
 	stepLand                      // the write ends
 	stepDown                      // the server has stopped
@@ -123,7 +123,7 @@ const (
 	stepKinds
 )
 
-var stepNames = [stepKinds]string{"begins", "records", "stands for election", "hears", "looks at the terms on the device",
+var stepNames = [stepKinds]string{"begins", "records", "stands for election", "receives", "reads the terms on the device",
 	"notices that its server is", "server reads a block", "is fenced", "server wants to write the super", "super write ends",
 	"server is down", "server fails", "is killed", "is asked to end", "server cannot read a block", "cannot write its block",
 	"begins with unreadable blocks"}
@@ -144,7 +144,7 @@ type rules struct {
 // model says how large the world is. It is used by one goroutine.
 type model struct {
 	slots, mounts int
-	terms         uint16 // nobody stands for a greater one
+	terms         uint16 // limit: no mount stands for a greater one
 	faults        uint8  // I/O that fails
 	calm          bool   // servers do not fail, mounts are not asked to end
 	deadLeader    bool   // the first mount led in slot 0 and died while it wrote the super
@@ -167,7 +167,7 @@ func (x *model) start() *world {
 	for i := range x.slots {
 		x.core.cfg.Present[i] = true
 	}
-	x.core.needed = VotesNeeded(x.slots)
+	x.core.needed, x.core.pair = VotesNeeded(x.slots), x.slots == 2
 	x.blocks = make(map[int]format.QuorumBlock)
 	w := &world{faults: x.faults}
 	if x.deadLeader {

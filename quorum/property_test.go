@@ -53,7 +53,7 @@ func TestProperty01_DelayedFollowerKeepsItsLeader(t *testing.T) {
 	})
 }
 
-// TestProperty02_HeartbeatsGoOnWhileAServerStarts: it may have others fenced for as long as it takes.
+// TestProperty02_HeartbeatsGoOnWhileAServerStarts: fencing other mounts may take any time.
 func TestProperty02_HeartbeatsGoOnWhileAServerStarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(3), newHub()
@@ -78,7 +78,7 @@ func TestProperty02_HeartbeatsGoOnWhileAServerStarts(t *testing.T) {
 	})
 }
 
-// TestProperty03_FailedServerStartLeadsToAnElection: who cannot start a server resigns and stays a member.
+// TestProperty03_FailedServerStartLeadsToAnElection: a leader that cannot start a server resigns and stays a member.
 func TestProperty03_FailedServerStartLeadsToAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(3), newHub()
@@ -90,7 +90,7 @@ func TestProperty03_FailedServerStartLeadsToAnElection(t *testing.T) {
 		began := time.Now()
 		led := leaderOf(t, all...)
 		if took := time.Since(began); took > 10*time.Second {
-			t.Errorf("a server runs after %v: somebody waited for heartbeats", took)
+			t.Errorf("a server runs after %v: a member waited for heartbeats", took)
 		}
 		if n := len(all[led].srv.terms); n != 3 {
 			t.Errorf("its member started %d servers", n)

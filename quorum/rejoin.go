@@ -11,28 +11,27 @@ import (
 	"scoutfs/format"
 )
 
-// rejoinPause is how long a member whose block could not be used waits before it tries
-// again.
+// rejoinPause is the wait between attempts of a member that cannot read or write its block.
 const rejoinPause = time.Second
 
 // rejoin makes the agent a member again, as a new mount would be, after [Agent.giveUp]
 // because of err. left are the records that could not be written. It tries until the
-// device works, and returns err if the agent is to end: because it was told to, the slot
-// belongs to another mount, or it was not the device.
+// device works, and returns err if the agent is to end: after Close or Abort, if the slot
+// belongs to another mount, or if err is not of the device.
 //
-// With the original only a new mount is a member again. But if the device fails all
-// members for a moment, no host could lead any more although all are well.
+// In the original only a new mount becomes a member again. Here a member rejoins, because a
+// short failure of the device would otherwise leave the volume without members.
 func (a *Agent) rejoin(left []Action, err error) error {
 	for {
 		if a.closing.Load() || a.aborted.Load() || !errors.Is(err, syscall.EIO) || errors.Is(err, ErrSlotStolen) {
 			return err
 		}
-		a.odd.Warn("rejoin", "quorum member cannot use its block and tries again", "slot", a.o.Slot, "err", err)
+		a.rare.Warn("rejoin", "quorum member cannot read or write its block, retrying", "slot", a.o.Slot, "err", err)
 		time.Sleep(rejoinPause)
-		if left, err = a.tell(left); err != nil {
+		if left, err = a.sendAndRecord(left); err != nil {
 			continue
 		}
-		if err = a.still(); err != nil {
+		if err = a.checkOwner(); err != nil {
 			continue
 		}
 		if err = a.begin(); err == nil {
@@ -42,8 +41,8 @@ func (a *Agent) rejoin(left []Action, err error) error {
 	}
 }
 
-// still makes sure that no other mount began to use the slot.
-func (a *Agent) still() error {
+// checkOwner fails if another mount has recorded BEGIN in the slot.
+func (a *Agent) checkOwner() error {
 	qb, err := ReadSlot(a.o.Dev, a.fsid, a.o.Slot)
 	if begin := qb.Events[format.QuorumBegin].Rid; err == nil && begin != a.o.Rid {
 		return fmt.Errorf("quorum: slot %d: BEGIN is of rid %016x: %w", a.o.Slot, uint64(begin), ErrSlotStolen)
@@ -51,9 +50,9 @@ func (a *Agent) still() error {
 	return err
 }
 
-// giveUp ends the member after an error: the server is stopped and awaited, and
-// what can still be said is said. It returns the records that could not be written. A
-// slot that is not ours any more refuses them, which is right.
+// giveUp ends the member after an error: it stops the server, waits for its end, and sends
+// and records what is still possible. It returns the records that could not be written. A
+// slot that another mount uses now refuses them.
 func (a *Agent) giveUp() (left []Action) {
 	a.stopServer()
 	a.mu.Lock()
@@ -61,13 +60,13 @@ func (a *Agent) giveUp() (left []Action) {
 	a.core.server = a.o.Server.State()
 	a.core.Shutdown(a.now())
 	a.mu.Unlock()
-	left, _ = a.tell(append(a.owed, a.ready()...))
-	a.owed = nil
+	left, _ = a.sendAndRecord(append(a.unrecorded, a.ready()...))
+	a.unrecorded = nil
 	return left
 }
 
-// tell sends and records. It returns what is left if that fails.
-func (a *Agent) tell(list []Action) (left []Action, err error) {
+// sendAndRecord performs these actions. After a failure it returns the rest of them.
+func (a *Agent) sendAndRecord(list []Action) (left []Action, err error) {
 	for i, act := range list {
 		if a.aborted.Load() {
 			return nil, nil

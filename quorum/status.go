@@ -24,12 +24,12 @@ const maxDelay = 60
 // delays is a histogram of the gaps between consecutive heartbeats, sent by a
 // leader or received by a follower, by whole seconds.
 type delays struct {
-	started bool
-	last    time.Duration
-	longest time.Duration // greatest gap of at least reportDelay
-	news    bool          // longest grew and nobody reported it yet
-	count   [maxDelay]uint64
-	latest  [maxDelay]time.Duration
+	started    bool
+	last       time.Duration
+	longest    time.Duration // greatest gap of at least reportDelay
+	unreported bool          // longest grew and was not logged yet
+	count      [maxDelay]uint64
+	latest     [maxDelay]time.Duration
 }
 
 // reportDelay is the smallest gap that is logged.
@@ -46,14 +46,14 @@ func (d *delays) beat(now time.Duration) {
 	d.count[s]++
 	d.latest[s] = now
 	if gap >= reportDelay && gap > d.longest {
-		d.longest, d.news = gap, true
+		d.longest, d.unreported = gap, true
 	}
 }
 
 // Delay returns a heartbeat gap of at least three seconds that is longer than
 // any before in this role, once.
 func (c *Core) Delay() (gap time.Duration, ok bool) {
-	ok, c.delays.news = c.delays.news, false
+	ok, c.delays.unreported = c.delays.unreported, false
 	return c.delays.longest, ok
 }
 
@@ -112,7 +112,7 @@ func (c *Core) Status(now time.Duration) Status {
 	return s
 }
 
-// Text is the content of the file quorum/status. Source: spec interfaces 4.1.
+// Text is the content of the file quorum/status. See doc/interfaces.md#quorum-status.
 func (s *Status) Text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "quorum_slot_nr %d\n", s.Slot)

@@ -14,9 +14,9 @@ import (
 func (x *model) steps(w *world, list []step) []step {
 	if int(w.born) < x.mounts {
 		for slot := range x.slots {
-			list = append(list, step{kind: stepBegin, who: uint8(slot)})
+			list = append(list, step{kind: stepBegin, actor: uint8(slot)})
 			if w.faults > 0 {
-				list = append(list, step{kind: stepBadBegin, who: uint8(slot)})
+				list = append(list, step{kind: stepBadBegin, actor: uint8(slot)})
 			}
 		}
 	}
@@ -24,7 +24,7 @@ func (x *model) steps(w *world, list []step) []step {
 		m := &w.mounts[i]
 		add := func(kind stepKind, ok bool) {
 			if ok {
-				list = append(list, step{kind: kind, who: uint8(i)})
+				list = append(list, step{kind: kind, actor: uint8(i)})
 			}
 		}
 		add(stepLand, m.writing)
@@ -48,24 +48,30 @@ func (x *model) steps(w *world, list []step) []step {
 	return list
 }
 
-// inputs appends what an idle agent may be told next, if that changes anything.
+// inputs appends the next inputs of an idle agent that change anything.
 func (x *model) inputs(w *world, i int, list []step) []step {
 	m := &w.mounts[i]
-	who := uint8(i)
+	actor := uint8(i)
 	if serverState(m.srv) != m.server {
-		list = append(list, step{kind: stepNotice, who: who})
+		list = append(list, step{kind: stepNotice, actor: actor})
 	}
 	if m.closing {
 		return list
 	}
 	if !x.calm {
-		list = append(list, step{kind: stepClose, who: who})
+		list = append(list, step{kind: stepClose, actor: actor})
 	}
 	if m.role != RoleLeader && m.server == Down && m.term < format.Term(x.terms) {
-		list = append(list, step{kind: stepStand, who: who})
+		list = append(list, step{kind: stepStand, actor: actor})
 	}
 	if greatest(w.disk[:x.slots]) > uint16(m.term) {
-		list = append(list, step{kind: stepLearn, who: who})
+		list = append(list, step{kind: stepLearn, actor: actor})
+	}
+	if x.core.pair && m.role == RoleLeader && m.term < format.Term(x.terms) {
+		rival, term := uint8(1-m.slot), uint16(m.term)
+		if w.disk[rival][format.QuorumTerm].term >= term { // it may have won this term too
+			list = append(list, step{kind: stepMessage, actor: actor, msg: datagram{typ: format.QuorumMsgHeartbeat, from: rival, term: term}})
+		}
 	}
 	for _, d := range w.net {
 		if d.term == 0 || int8(d.from) == m.slot || d.to != ToAll && d.to != m.slot || d.term < uint16(m.term) {
@@ -75,7 +81,7 @@ func (x *model) inputs(w *world, i int, list []step) []step {
 			d.typ == format.QuorumMsgVote && m.role == RoleCandidate && m.bits&(1<<d.from) == 0 ||
 			d.typ == format.QuorumMsgRequestVote && m.role == RoleFollower && m.votedIn < m.term
 		if news {
-			list = append(list, step{kind: stepMessage, who: who, msg: d})
+			list = append(list, step{kind: stepMessage, actor: actor, msg: d})
 		}
 	}
 	return list
@@ -97,7 +103,7 @@ func (x *model) do(w *world, s step) (wrong string) {
 		x.begin(w, s)
 		return ""
 	}
-	i := int(s.who)
+	i := int(s.actor)
 	m := &w.mounts[i]
 	switch s.kind {
 	case stepRecord:
@@ -154,7 +160,7 @@ func (m *mount) halt(to phase) {
 func (x *model) begin(w *world, s step) {
 	i := int(w.born)
 	w.born++
-	w.mounts[i] = mount{slot: int8(s.who), life: alive}
+	w.mounts[i] = mount{slot: int8(s.actor), life: alive}
 	term := greatest(w.disk[:x.slots])
 	if s.kind == stepBadBegin {
 		w.faults--
@@ -182,7 +188,7 @@ func (x *model) input(w *world, i int, s step) {
 	switch s.kind {
 	case stepStand:
 		c.stand(0)
-		c.pass(0, nil)
+		c.advance(0, nil)
 	case stepMessage:
 		c.Step(0, Msg{Type: s.msg.typ, From: int(s.msg.from), Term: format.Term(s.msg.term)})
 	case stepLearn:
@@ -237,7 +243,7 @@ func (m *mount) shift() {
 
 // send keeps a datagram as long as it may have an effect, or until the network is full
 // of newer ones. All that a heartbeat or a resignation does here is to spread a term,
-// and that comes also from the device.
+// and that comes also from the device. [model.inputs] makes the heartbeat that breaks a tie.
 func (x *model) send(w *world, d datagram) {
 	if d.typ > format.QuorumMsgVote || x.core.needed == 1 {
 		return
@@ -273,12 +279,12 @@ func (d datagram) order() int {
 	return int(d.term)<<16 | int(d.typ)<<8 | int(d.from)<<4 | int(d.to+1)
 }
 
-// record writes the agent's event. Nobody else writes the block meanwhile.
+// record writes the agent's event. No other mount writes the block meanwhile.
 func (x *model) record(w *world, i int) (wrong string) {
 	m := &w.mounts[i]
 	a := m.acts[0]
 	qb := w.disk[m.slot].block()
-	if enter(&qb, int(a.event), rid(i), format.Term(a.term)) != nil {
+	if putEvent(&qb, int(a.event), rid(i), format.Term(a.term)) != nil {
 		x.giveUp(w, i)
 		return ""
 	}
@@ -316,8 +322,8 @@ func (x *model) giveUp(w *world, i int) {
 	}
 }
 
-// read is a starting server's look at one more slot. After the last it knows
-// whom it has to wait for.
+// read lets a starting server read the block of one more slot. After the last it has the
+// mounts that have to be fenced.
 func (x *model) read(w *world, i int) {
 	m := &w.mounts[i]
 	m.srv, m.asked = reading, 0

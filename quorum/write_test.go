@@ -72,8 +72,8 @@ func TestMayWrite(t *testing.T) {
 	}
 }
 
-// TestMayWriteWaitsForFence: the super is not written before everybody can see that
-// this server has to be fenced.
+// TestMayWriteWaitsForFence: the super is written only after the device shows other members
+// that this server has to be fenced.
 func TestMayWriteWaitsForFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(1), newHub()
@@ -89,7 +89,7 @@ func TestMayWriteWaitsForFence(t *testing.T) {
 	})
 }
 
-// TestProperty05_OlderLeaderOfASlotStaysVisible: mount 7 led and never stopped. Others find it and
+// TestProperty05_OlderLeaderOfASlotStaysVisible: mount 7 led and never stopped. Later leaders find it and
 // the mount that leads in its slot now, and still find it when that one ended without having it fenced.
 func TestProperty05_OlderLeaderOfASlotStaysVisible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

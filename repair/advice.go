@@ -8,8 +8,8 @@ import (
 	"scoutfs/check"
 )
 
-// advices say what to do about findings that no tool can put right without a guess, by
-// rule of spec format 12.
+// advices say how to handle findings that no tool can repair without a guess, by rule of
+// doc/format.md#check-rules.
 var advices = []struct {
 	first, last int // rules
 	text        string
@@ -31,8 +31,8 @@ var advices = []struct {
 	{40, 40, "searches for xattrs may miss files: the xattrs themselves are whole"},
 }
 
-// Advice says for each kind of finding that the plan leaves what to do about it.
-// Known oddities need nothing.
+// Advice returns an advice for each kind of finding that the plan does not repair. Known oddities
+// need none.
 func Advice(r *check.Report) (lines []string) {
 	given := map[string]bool{}
 	for _, f := range r.Findings {

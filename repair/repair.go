@@ -1,14 +1,15 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package repair carries out what a check of an unmounted volume found that can be
-// put right without a guess, see [check.Plan]: wrong counters, space that nothing
-// owns, damaged records of free space, and damaged quorum blocks. Each step ends with one write of the super block, so that after a power cut
-// the volume is as before the step or after it, and another check plans the rest.
+// Package repair executes the plan of a check of an unmounted volume, see [check.Plan]: it
+// corrects counters, frees space that nothing owns, rebuilds damaged records of free space and
+// damaged quorum blocks, and deletes inodes that the original leaked. Each step ends with one
+// write of the super block, so that after a power cut the volume is in the state before or after
+// the step, and another check plans the rest.
 //
 //	Plan -> counters of the super -> counters of log trees, free space -> check again
 //
-// Metadata blocks are 64 KiB, data blocks 4 KiB. Nothing here locks: the caller keeps
-// mounts of this host away, [mkfs.CheckUnused] finds those of others.
+// Metadata blocks are 64 KiB, data blocks 4 KiB. The package takes no locks: the caller keeps
+// mounts of this host from using the volume, and [mkfs.CheckUnused] finds those of other hosts.
 package repair
 
 import (
@@ -27,7 +28,7 @@ import (
 	"scoutfs/srch"
 )
 
-// Steps are the plan in words, a line for each change.
+// Steps describes the plan, with a line for each change.
 func Steps(p *check.Plan) (steps []string) {
 	for _, c := range p.Counters {
 		steps = append(steps, fmt.Sprintf("set %s of %s from %d to %d", c.Field, c.Structure, c.Was, c.Is))
@@ -40,6 +41,7 @@ func Steps(p *check.Plan) (steps []string) {
 	if n := len(p.Srch); n > 0 {
 		steps = append(steps, fmt.Sprintf("add %d srch entries, so that searches find the xattrs that there are", n))
 	}
+	steps = append(steps, inodeSteps(p.Inodes)...)
 	for _, slot := range p.Slots {
 		steps = append(steps, fmt.Sprintf("replace the damaged block of quorum slot %d by an empty one", slot))
 	}
@@ -49,7 +51,7 @@ func Steps(p *check.Plan) (steps []string) {
 	return steps
 }
 
-// maxLines is how many extents [Steps] names one by one.
+// maxLines is how many extents [Steps] lists individually.
 const maxLines = 100
 
 func freeSteps(what string, list []check.Extent) (steps []string) {
@@ -66,10 +68,10 @@ func freeSteps(what string, list []check.Extent) (steps []string) {
 	return steps
 }
 
-// Apply carries out a plan on the volume that it was made for and that did not change
-// since. It blocks until all is durable. After an error, or when ctx is done, which
-// ends it between two steps, a part may be done; check again and apply the new plan. So
-// it is after a plan that has to rebuild something.
+// Apply executes a plan on the volume that it was made for, which must not have changed since. It
+// blocks until all changes are durable. After an error, or when ctx is done, which ends it
+// between two steps, a part of the plan may be done; check again and apply the new plan. The same
+// is necessary after a plan that rebuilds a structure.
 func Apply(ctx context.Context, meta block.Device, p *check.Plan, unused mkfs.Proof) error {
 	if err := unused.Check(meta); err != nil {
 		return fmt.Errorf("repair: %w", err)
@@ -95,7 +97,7 @@ func Apply(ctx context.Context, meta block.Device, p *check.Plan, unused mkfs.Pr
 			return fmt.Errorf("repair: %w", err)
 		}
 	}
-	if len(p.LogTrees)+len(p.Meta)+len(p.Data)+len(p.Srch) == 0 || len(p.Rebuild) > 0 {
+	if len(p.LogTrees)+len(p.Meta)+len(p.Data)+len(p.Srch)+len(p.Inodes) == 0 || len(p.Rebuild) > 0 {
 		return nil
 	}
 	v, err := server.OpenOffline(meta)
@@ -103,7 +105,7 @@ func Apply(ctx context.Context, meta block.Device, p *check.Plan, unused mkfs.Pr
 		return fmt.Errorf("repair: %w", err)
 	}
 	defer v.Close()
-	todo := work{logs: p.LogTrees, meta: free, data: p.Data, srch: p.Srch}
+	todo := work{logs: p.LogTrees, meta: free, data: p.Data, srch: p.Srch, inodes: p.Inodes, nextSeq: v.NextSeq}
 	for !todo.done() {
 		if err := ctx.Err(); err != nil {
 			return fmt.Errorf("repair: %w", err)
@@ -115,21 +117,25 @@ func Apply(ctx context.Context, meta block.Device, p *check.Plan, unused mkfs.Pr
 	return nil
 }
 
-// work is what has still to be done.
+// work is the part of the plan that is still to be done.
 type work struct {
 	logs       []format.LogTrees
 	meta, data []check.Extent
 	srch       []format.SrchEntry
+	inodes     []format.Ino
+	nextSeq    func() uint64
 }
 
-func (w *work) done() bool { return len(w.logs)+len(w.meta)+len(w.data)+len(w.srch) == 0 }
+func (w *work) done() bool {
+	return len(w.logs)+len(w.meta)+len(w.data)+len(w.srch)+len(w.inodes) == 0
+}
 
-// some does as much as fits in one commit.
+// some does as much as fits into one commit.
 func (w *work) some(t *btree.Tx, s *format.Super) error {
 	for ; len(w.logs) > 0; w.logs = w.logs[1:] {
 		lt := &w.logs[0]
 		if alloc.NeedRoom(t.Alloc, 2*int(s.LogsRoot.Height)) != nil {
-			return nil // in the next commit
+			return nil // wait for the next commit
 		}
 		key := format.KeyLogTrees(lt.Rid, lt.Nr)
 		if err := t.Update(&s.LogsRoot, &key, format.Bytes(lt)); err != nil {
@@ -146,10 +152,13 @@ func (w *work) some(t *btree.Tx, s *format.Super) error {
 	if more, err := free(t, &s.DataAlloc, &w.data); more || err != nil {
 		return err
 	}
-	return w.addEntries(t, s)
+	if err := w.addEntries(t, s); err != nil || len(w.srch) > 0 {
+		return err
+	}
+	return w.deleteInodes(t, s)
 }
 
-// addEntries puts srch entries into files of their own, which mounts compact later.
+// addEntries puts srch entries into new files, which mounts compact later.
 func (w *work) addEntries(t *btree.Tx, s *format.Super) error {
 	const perFile, blocks = 25000, 40
 	for len(w.srch) > 0 && alloc.NeedRoom(t.Alloc, blocks+2*int(s.SrchRoot.Height)) == nil {
@@ -167,7 +176,8 @@ func (w *work) addEntries(t *btree.Tx, s *format.Super) error {
 	return nil
 }
 
-// free puts extents into a tree of free ones; more says that room ran out.
+// free puts extents into a tree of free ones. more reports that the tree had no room for all of
+// them.
 func free(t *btree.Tx, root *format.AllocRoot, list *[]check.Extent) (more bool, err error) {
 	for ; len(*list) > 0; *list = (*list)[1:] {
 		err := alloc.InsertExtent(t, root, (*list)[0].Start, (*list)[0].Blocks)
@@ -181,8 +191,8 @@ func free(t *btree.Tx, root *format.AllocRoot, list *[]check.Extent) (more bool,
 	return false, nil
 }
 
-// fillBloom writes a damaged bloom block anew, in its place, since it has nothing to lose.
-// The mount's next merge replaces it.
+// fillBloom writes a damaged bloom block again in its place: its old contents are of no use. The
+// mount's next merge replaces it.
 func fillBloom(meta block.Device, fsid uint64, b check.Bloom) error {
 	l := format.BloomBlock{TotalSet: format.BloomBits}
 	for i := range l.Bits {
@@ -191,7 +201,7 @@ func fillBloom(meta block.Device, fsid uint64, b check.Bloom) error {
 	return writeBlock(meta, format.Bytes(&l), format.BlockHeader{Magic: format.MagicBloom, Fsid: fsid, Seq: b.Seq, Blkno: b.Block})
 }
 
-// writeBlock makes a block that begins with text, but for its header, durable.
+// writeBlock writes a block that begins with text, after its header, and flushes the device.
 func writeBlock(meta block.Device, text []byte, h format.BlockHeader) error {
 	buf := block.AlignedBuf(format.LargeSize)
 	defer block.FreeBuf(buf)

@@ -102,13 +102,13 @@ func checked(t testing.TB, meta, data block.Device) *check.Report {
 	return r
 }
 
-// whole reports whether a check finds nothing but the log tree without a mount.
+// whole reports whether a check has no findings except the log tree without a mount.
 func whole(r *check.Report) bool {
 	return r.Plan.Empty() && !slices.ContainsFunc(r.Findings, func(f check.Finding) bool { return f.Severity != check.Oddity && f.Rule != 23 })
 }
 
-// damages are what can be repaired, each with a step that does it. Commits are made
-// before those that damage what commits need.
+// damages are the repairable damages, each with its repair step. Damages that commits depend on
+// come last.
 var damages = []struct {
 	name, step string
 	do         func(t testing.TB, meta block.Device)
@@ -141,6 +141,7 @@ var damages = []struct {
 			return putLog(tx, s, &lt)
 		})
 	}},
+	{"leaked inode", "delete inode 1500, which has no name", leakInode},
 	{"leaked metadata", "make 1 metadata blocks from", leakMeta},
 	{"leaked data", "make 9 data blocks from", func(t testing.TB, meta block.Device) {
 		commit(t, meta, func(tx *btree.Tx, s *format.Super) error {
@@ -203,7 +204,7 @@ var damages = []struct {
 		changeSuper(t, meta, func(s *format.Super) {
 			for i := range s.ServerMetaAvail {
 				if l := &s.ServerMetaAvail[i]; l.FirstNr > 0 {
-					l.TotalNr = 1 // no mount takes that
+					l.TotalNr = 1 // no mount accepts that
 				}
 			}
 		})
@@ -224,7 +225,7 @@ func damageBlock(t testing.TB, meta block.Device, ref format.BlockRef) {
 	}
 }
 
-// leakMeta loses every second block of a part, more than one commit can repair.
+// leakMeta leaks every second block of a part, more than one commit can repair.
 func leakMeta(t testing.TB, meta block.Device) {
 	v, err := server.OpenOffline(meta)
 	must(t, err)
@@ -282,8 +283,8 @@ func repaired(t testing.TB, meta, data block.Device, r *check.Report) *check.Rep
 	return repaired(t, meta, data, next)
 }
 
-// TestPowerCut cuts the power at every write of a repair of everything. What is left can
-// be checked, has no new damage, and a second repair ends the work.
+// TestPowerCut cuts the power at every write of a repair of all damages. The volume can be
+// checked afterwards, has no new damage, and a second repair completes the work.
 func TestPowerCut(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -294,7 +295,7 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// cutRepair is about all damages, or those that do not make all space without owner.
+// cutRepair covers all damages, or only those that need no rebuild.
 func cutRepair(t *testing.T, rng *rand.Rand, rebuild bool) {
 	meta, data := newVolume(t)
 	for _, d := range damages {
@@ -327,8 +328,8 @@ func cutRepair(t *testing.T, rng *rand.Rand, rebuild bool) {
 	}
 }
 
-// A volume that somebody may use, that has changed, or whose other damage could explain
-// space without owner is left alone.
+// The repair does not change a volume that may be in use, that has changed, or whose other damage
+// could explain space without owner.
 func TestRefuse(t *testing.T) {
 	meta, data := newVolume(t)
 	leakMeta(t, meta)

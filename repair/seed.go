@@ -10,13 +10,13 @@ import (
 	"scoutfs/format"
 )
 
-// seedBelow is how many free metadata blocks a commit finds at least in one of the
-// server's lists, if it is to make more of them.
+// seedBelow is how many free metadata blocks one of the server's lists must have at least for a
+// commit that frees more.
 const seedBelow = 2048
 
-// seed fills an empty list of blocks for the server's commits if damage has left it too few
-// to begin with. It takes them from those that nothing owns, and returns the rest. The list's
-// own block is one of them too: until s is written nothing refers to it.
+// seed fills an empty list of blocks for the server's commits if damage has left too few for the
+// first one. It takes blocks that nothing owns, and returns the rest. One of them also stores the
+// list: nothing refers to it until s is written.
 func seed(meta block.Device, s *format.Super, free []check.Extent) ([]check.Extent, error) {
 	lists := &s.ServerMetaAvail
 	empty := slices.IndexFunc(lists[:], func(l format.AllocList) bool { return l.TotalNr == 0 })

@@ -1,8 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package rpc is the conversation between every mount and the elected server:
-// framed messages over TCP that are sent again when a connection or the server
-// is replaced, so that each request is answered once.
+// Package rpc connects every mount with the elected server. It sends framed messages over
+// TCP, and sends them again after a connection or the server was replaced, so that each
+// request gets one response.
 //
 //	stream:  | header 32 bytes | data 0..1100 bytes | header | ...
 //	client                           server
@@ -11,16 +11,16 @@
 //	requests and responses in both directions, numbered by each side
 //
 // Units: times are time.Duration, sizes bytes. Requests and responses are
-// copied when they are queued; what a handler or callback gets is its own.
+// copied when they are queued; a handler or callback owns its arguments.
 //
-// Whoever queues a message also writes it if the socket takes it at once. Besides, a
-// [Client] has one goroutine that connects and reads, one that writes the rest, and a
-// bounded number that run handlers. A [Server] has the same for each connection.
+// The goroutine that queues a message also writes it if the socket takes it at once. In
+// addition a [Client] has one goroutine that connects and reads, one that writes the rest,
+// and a bounded number that run handlers. A [Server] has the same for each connection.
 //
 // Lock order: Server.mu or Client.mu, then session.mu. None of them is held while
 // a handler or callback runs.
 //
-// Source: spec cluster 4.
+// See doc/protocol.md#connections.
 package rpc
 
 import (
@@ -36,42 +36,45 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/rarely"
+	"scoutfs/internal/ratelog"
 )
 
 const (
 	connectDelay   = 100 * time.Millisecond
 	connectTimeout = time.Second
-	// maxRunning bounds the handlers that run at once for one peer; others wait
-	// for their turn and hold up nobody.
+	// maxRunning bounds the handlers that run at once for one peer. Further requests wait
+	// in a queue without blocking the connection.
 	maxRunning = 256
 )
 
-// Handler answers a request of the server. id is unique among all requests of
-// all servers: reply, or [Client.Respond] with the id, answers it. Only the first
-// answer counts, and one to a server that was replaced meanwhile is dropped.
-// req belongs to the handler. Those of LOCK and LOCK_RECOVER run in receive
+// Handler handles a request of the server. id is unique among all requests of
+// all servers: reply, or [Client.Respond] with the id, sends the response. Only the first
+// response counts, and one to a server that was replaced meanwhile is dropped.
+// The handler owns req. Handlers of LOCK and LOCK_RECOVER run in receive
 // order on the receiving goroutine, as do the callbacks of [Client.Send], and
-// must not block; others run concurrently.
+// must not block; all other handlers run concurrently.
 type Handler func(id uint64, req []byte, reply func(resp []byte, err error))
 
-// ClientOptions says who a client is and how it finds the server.
+// ClientOptions have the identity of a client and the way to the server.
 type ClientOptions struct {
 	Fsid, FmtVers uint64
 	Rid           format.Rid
-	// Quorum says that the mount is a quorum member.
+	// Quorum is true if the mount is a quorum member.
 	Quorum bool
+	// Reopen is true if the mount notices, after a COMMIT_LOG_TREES that failed, that the
+	// commit was made and the next transaction is open.
+	Reopen bool
 	// Dial finds the server and connects, see [DialTCP]. It is called again
 	// after 100 ms if it fails.
 	Dial func(ctx context.Context) (net.Conn, error)
 	// KeepaliveTimeout is how long the server may be silent. Default 24 s; more
 	// than 3 s.
 	KeepaliveTimeout time.Duration
-	// Handle has what the server may ask for; anything else closes the
+	// Handle has the handlers of the server's requests. Any other request closes the
 	// connection. It must not change.
 	Handle map[format.NetCmd]Handler
-	// OnNewServer, if set, is called when another server answered the greeting,
-	// before anything is exchanged with it.
+	// OnNewServer, if set, is called when another server has accepted the greeting,
+	// before any other message is exchanged with it.
 	OnNewServer func(term uint64)
 	// Log defaults to discarding.
 	Log *slog.Logger
@@ -98,28 +101,33 @@ type Client struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	kick   chan struct{}
-	rare   *rarely.Log
+	rare   *ratelog.Log
 
 	mu      sync.Mutex
-	term    uint64        // +checklocks:mu of the server that answered last
-	greeted bool          // +checklocks:mu a greeting was sent
-	link    *link         // +checklocks:mu the socket, from before its greeting
-	gone    func() bool   // +checklocks:mu non-nil while a farewell waits
-	leaving bool          // +checklocks:mu Farewell was called
+	term    uint64        // +checklocks:mu; of the server that last accepted a greeting
+	greeted bool          // +checklocks:mu; a greeting was sent
+	link    *link         // +checklocks:mu; the socket, from before its greeting
+	gone    func() bool   // +checklocks:mu; non-nil while a farewell waits
+	leaving bool          // +checklocks:mu; Farewell was called
 	left    chan struct{} // closed when the farewell is over
 	leave   sync.Once
 	abort   sync.Once
-	aborted chan struct{} // closed when all callbacks have been told
+	aborted chan struct{} // closed when all callbacks have been called
 }
 
 // NewClient returns a client that starts to connect at once. Close ends it.
 func NewClient(o ClientOptions) *Client {
+	c := newClient(o)
+	c.wg.Go(c.connectLoop)
+	return c
+}
+
+func newClient(o ClientOptions) *Client {
 	c := &Client{o: o.withDefaults(), kick: make(chan struct{}, 1), left: make(chan struct{}), aborted: make(chan struct{})}
-	c.rare = rarely.New(c.o.Log)
+	c.rare = ratelog.New(c.o.Log)
 	c.s.init(&c.count, defaultBacklog)
 	c.run.wg = &c.wg
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.wg.Go(c.connectLoop)
 	return c
 }
 
@@ -129,10 +137,10 @@ func DialTCP(ctx context.Context, addr netip.AddrPort) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", addr.String())
 }
 
-// Call sends a request and waits for its response, across as many connections
-// and servers as it takes. Errors: what the server answered; EINTR when ctx is
-// done, then the request may or may not have been processed; ECONNABORTED when
-// the client is closed; EMSGSIZE for a request above format.NetMaxData.
+// Call sends a request and waits for its response, also over several connections and
+// servers. Errors: that of the response; EINTR when ctx is done, then the request may or
+// may not have been processed; ECONNABORTED when the client is closed; EMSGSIZE for a
+// request above format.NetMaxData.
 func (c *Client) Call(ctx context.Context, cmd format.NetCmd, req []byte) ([]byte, error) {
 	type result struct {
 		resp []byte
@@ -185,8 +193,8 @@ func fromToken(t uint64) call {
 	return call{era: uint16(t >> 48), cmd: format.NetCmd(t >> idBits & 31), id: t & (1<<idBits - 1)}
 }
 
-// Respond answers the request that a handler got with the id. resp is copied.
-// A second answer, or one to an earlier server, is dropped.
+// Respond sends the response to the request that a handler got with the id. It copies
+// resp. It drops a second response, and one to an earlier server.
 func (c *Client) Respond(id uint64, resp []byte, err error) {
 	if errors.Is(err, ErrClose) {
 		c.HangUp()
@@ -200,13 +208,13 @@ func (c *Client) Respond(id uint64, resp []byte, err error) {
 }
 
 // logUnknown logs an error that the wire has no code for.
-func logUnknown(log *rarely.Log, err error) {
+func logUnknown(log *ratelog.Log, err error) {
 	var errno syscall.Errno
 	errors.As(err, &errno)
 	log.Warn(errno.Error(), "rpc: error has no code on the wire and is sent as EINVAL", "err", err)
 }
 
-// Term is the term of the last server that answered a greeting, 0 if none has.
+// Term is the term of the last server that accepted a greeting, 0 if none has.
 func (c *Client) Term() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -220,7 +228,7 @@ func (c *Client) Connected() bool {
 	return c.s.link != nil
 }
 
-// Kick makes a client that waits before it looks for a server look at once.
+// Kick ends the wait of a client before its next attempt to connect.
 func (c *Client) Kick() {
 	select {
 	case c.kick <- struct{}{}:
@@ -245,14 +253,14 @@ func (c *Client) DumpConnections(w io.Writer) error {
 // DumpMessages writes one line for each message that is kept.
 func (c *Client) DumpMessages(w io.Writer) error { return c.s.dumpMessages(w, c.o.Rid) }
 
-// Farewell tells the server that the mount leaves, and waits for its answer. gone
-// is asked while there is no connection: true, if the mount has no
-// mounted_clients item on disk any more, means that a server has answered. The
-// client is closed for everything else when Farewell returns nil. It returns at
-// once if the client never sent a greeting or said farewell before.
+// Farewell reports to the server that the mount leaves, and waits for the response. It calls
+// gone while there is no connection. gone returns true if the mount has no mounted_clients
+// item on disk any more: then a server has processed the farewell. The client is closed when
+// Farewell returns nil. Farewell returns at once if the client never sent a greeting or has
+// said farewell before.
 //
 // Errors: EINTR when ctx is done; ECONNABORTED after Abort.
-// Source: spec cluster 4.8.
+// See doc/protocol.md#farewell.
 func (c *Client) Farewell(ctx context.Context, gone func() bool) error {
 	c.mu.Lock()
 	if !c.greeted {
@@ -280,7 +288,7 @@ func (c *Client) Farewell(ctx context.Context, gone func() bool) error {
 			} else if c.ctx.Err() != nil {
 				return c.departed(err)
 			} else {
-				c.pause(ctx, connectDelay) // the server could not: ask again
+				c.pause(ctx, connectDelay) // the server failed: try again
 			}
 		}
 	}
@@ -317,7 +325,7 @@ func (c *Client) Abort() {
 	c.HangUp()
 }
 
-// fail tells those who wait for a response that there will be none.
+// fail ends the wait for responses with an error.
 func fail(waiting []*message, err error) {
 	for _, m := range waiting {
 		m.done(nil, callError(m.hdr.Cmd, err))

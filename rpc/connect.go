@@ -11,7 +11,7 @@ import (
 	"scoutfs/format"
 )
 
-// connectLoop keeps the client connected. Source: spec cluster 1.7.
+// connectLoop keeps the client connected. See doc/protocol.md#reconnection.
 func (c *Client) connectLoop() {
 	for c.ctx.Err() == nil {
 		if c.isGone() {
@@ -41,7 +41,7 @@ func (c *Client) pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// isGone reports that a farewell waits and needs no answer any more.
+// isGone reports whether a farewell is pending that a server has processed already.
 func (c *Client) isGone() bool {
 	c.mu.Lock()
 	gone := c.gone
@@ -91,7 +91,7 @@ func (c *Client) setLink(l *link) {
 }
 
 // greet exchanges greetings. They are the first messages on a socket and
-// outside of the session, except that they use up a seq and an id.
+// outside of the session, except that they take a seq and an id from it.
 func (c *Client) greet(l *link) error {
 	g := format.NetGreeting{Fsid: c.o.Fsid, FmtVers: c.o.FmtVers, Rid: c.o.Rid}
 	c.mu.Lock()
@@ -101,6 +101,9 @@ func (c *Client) greet(l *link) error {
 	}
 	if c.o.Quorum {
 		g.Flags |= format.NetGreetingQuorum
+	}
+	if c.o.Reopen {
+		g.Flags |= format.NetGreetingReopen
 	}
 	c.greeted = true
 	c.mu.Unlock()
@@ -128,12 +131,12 @@ func (c *Client) greet(l *link) error {
 	if answer.Fsid != g.Fsid || answer.FmtVers != g.FmtVers {
 		return badMessage("greeting of volume %016x version %d", answer.Fsid, answer.FmtVers)
 	}
-	c.learn(l, answer.ServerTerm)
+	c.setTerm(l, answer.ServerTerm)
 	return nil
 }
 
-// learn remembers the server's term; a term that is new needs a fresh start.
-func (c *Client) learn(l *link, term uint64) {
+// setTerm records the server's term. It resets the session for a new server.
+func (c *Client) setTerm(l *link, term uint64) {
 	c.mu.Lock()
 	newServer := c.term != term
 	c.term = term

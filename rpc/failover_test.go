@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -74,6 +75,31 @@ func TestNewServer(t *testing.T) {
 		}
 		c.Close()
 		s2.Close()
+	})
+}
+
+// TestRefusedWhileLost: a client that is lost greets as if it had met no server. It is refused, and
+// reported as lost again.
+func TestRefusedWhileLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ev events
+		n := &network{}
+		o := ev.options(n.listen(), 1)
+		o.Handle[format.CmdGetVolopt] = echo
+		s := rpc.NewServer(o)
+		c := newClient(n, 5, nil)
+		want(t, "echo", call(t, c, format.CmdGetVolopt, "a"), "re:a")
+		c.Close()
+		time.Sleep(21 * time.Second)
+		want(t, "events", ev.take(), "greeting 5 flags 0 first true; attach 5; lost 5")
+		c = newClient(n, 5, nil)
+		time.Sleep(time.Second)
+		c.Close()
+		time.Sleep(21 * time.Second)
+		if got := ev.take(); strings.Contains(got, "attach") || !strings.HasSuffix(got, "greeting 5 flags 0 first true; lost 5") {
+			t.Errorf("events: %s", got)
+		}
+		s.Close()
 	})
 }
 
@@ -263,7 +289,7 @@ func farewellSetup() (*events, *network, *rpc.Server, *rpc.Client, *int) {
 	return ev, n, s, c, served
 }
 
-// TestFarewell: it is answered, twice if need be, and nobody is fenced for it.
+// TestFarewell: a farewell gets a response, also when it is repeated, and the client is not fenced.
 func TestFarewell(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"plain":                             farewellPlain,
@@ -381,8 +407,8 @@ func farewellWithoutAnswer(t *testing.T) {
 	c.Close()
 }
 
-// TestFarewellOnly: whoever comes back to a server that forgot it is only heard
-// when it says farewell, and never fenced.
+// TestFarewellOnly: a client that reconnects after the server has removed it can only say
+// farewell, and is never fenced.
 func TestFarewellOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ev events
@@ -467,7 +493,7 @@ func TestProperty09_NoByteLeavesAfterAbort(t *testing.T) {
 	})
 }
 
-// TestListenerBreaks: the server is told to stop.
+// TestListenerBreaks: OnFail is called.
 func TestListenerBreaks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ev events

@@ -30,8 +30,8 @@ func appendFrame(buf []byte, h *format.NetHeader, data []byte) []byte {
 	return append(buf, data...)
 }
 
-// parseHeader decodes and checks what does not depend on who receives it. b has
-// headerSize bytes. Source: spec cluster 4.1.
+// parseHeader decodes a header and makes the checks that clients and servers share. b has
+// headerSize bytes. See doc/protocol.md#message-header.
 func parseHeader(b []byte) (format.NetHeader, error) {
 	h, ok := format.Load[format.NetHeader](b)
 	switch {

@@ -318,7 +318,7 @@ func TestHostileServer(t *testing.T) {
 			r.send(format.NetHeader{ID: 1, Cmd: format.CmdOpenInoMap}, nil)
 		case 1: // a second greeting
 			r.send(format.NetHeader{ID: h.ID, Cmd: format.CmdGreeting, Flags: 1}, format.Bytes(&good))
-		case 2: // a response that nobody waits for is ignored
+		case 2: // a response without a request is ignored
 			r.send(format.NetHeader{ID: 77, Cmd: format.CmdStatfs, Flags: 1}, nil)
 			c.Send(format.CmdStatfs, nil, nil)
 			if h, _ := r.recv(); h.Cmd != format.CmdStatfs {

@@ -15,20 +15,20 @@ import (
 	"scoutfs/format"
 )
 
-// DefaultKeepalive is how long a peer may be silent before the connection is
-// given up. Source: spec cluster 4.7.
+// DefaultKeepalive is how long a connection stays open without any packet of the peer.
+// See doc/protocol.md#keepalive.
 const DefaultKeepalive = 24 * time.Second
 
 // link is one socket.
 type link struct {
 	conn   net.Conn
 	frames *frameReader
-	addr   netip.AddrPort  // of the peer; zero for what is not TCP
-	raw    syscall.RawConn // the same socket; nil for what is not TCP
+	addr   netip.AddrPort  // of the peer; zero without TCP
+	raw    syscall.RawConn // the same socket; nil without TCP
 
-	buf  []byte // of whoever writes
-	busy bool   // somebody writes; guarded by the mutex of the session, as is rest
-	rest []byte // what the socket did not take yet, in buf
+	buf  []byte // owned by the goroutine that has set busy
+	busy bool   // +checklocks:session.mu; a goroutine writes
+	rest []byte // +checklocks:session.mu; unwritten part of buf
 }
 
 func newLink(conn net.Conn, keepalive time.Duration) (*link, error) {
@@ -49,16 +49,17 @@ func newLink(conn net.Conn, keepalive time.Duration) (*link, error) {
 	return l, nil
 }
 
-// setOptions makes a silent or unreachable peer an error after the timeout,
-// both on idle connections and on those with unacknowledged data.
+// setOptions makes an unresponsive or unreachable peer an error after the timeout, on idle
+// connections and on connections with unacknowledged data.
 func setOptions(c *net.TCPConn, timeout time.Duration) error {
 	const interval, probes = time.Second, 3
+	const longestIdle = 32767 * time.Second // the maximum of sockets; the user timeout ends the connection
 	if err := c.SetNoDelay(true); err != nil {
 		return err
 	}
 	idle := (timeout - probes*interval).Truncate(time.Second)
 	err := c.SetKeepAliveConfig(net.KeepAliveConfig{
-		Enable: true, Idle: max(idle, time.Second), Interval: interval, Count: probes,
+		Enable: true, Idle: min(max(idle, time.Second), longestIdle), Interval: interval, Count: probes,
 	})
 	if err != nil {
 		return err
@@ -77,7 +78,7 @@ func setOptions(c *net.TCPConn, timeout time.Duration) error {
 	return opt
 }
 
-// kill closes the socket. What the kernel has not sent yet is not sent any more.
+// kill closes the socket and discards unsent data in the kernel.
 func (l *link) kill() {
 	if c, ok := l.conn.(*net.TCPConn); ok {
 		_ = c.SetLinger(0)
@@ -92,8 +93,8 @@ func (l *link) send(h *format.NetHeader, data []byte) error {
 	return err
 }
 
-// writeLoop sends what the session queues and nobody else sends: one write a
-// batch. It ends when the session has another link or the write fails.
+// writeLoop sends the queued messages that session.send has left: one write a batch. It ends
+// when the session has another link or the write fails.
 func (l *link) writeLoop(s *session) {
 	for {
 		b := s.batch(l)
@@ -110,7 +111,7 @@ func (l *link) writeLoop(s *session) {
 }
 
 // writeNow writes as much of b as the socket takes without waiting, and returns
-// the rest. What is wrong with the socket the next write finds out.
+// the rest. It ignores errors: the next write returns them.
 func (l *link) writeNow(b []byte) (rest []byte) {
 	_ = l.raw.Write(func(fd uintptr) bool {
 		if n, err := syscall.Write(int(fd), b); err == nil {
@@ -139,8 +140,7 @@ func (l *link) readLoop(c *counters, take func(h *format.NetHeader, data []byte)
 }
 
 // runner runs functions on a bounded number of goroutines, which end when there
-// is nothing to do. A function that has to wait for its turn does not hold up
-// whoever added it.
+// is nothing to do. add never waits.
 //
 // add is only called while the WaitGroup has another member.
 type runner struct {

@@ -148,7 +148,7 @@ func mountLocks(n *network, rid format.Rid) *lockMount {
 	return m
 }
 
-// users counts who uses each lock how.
+// users counts the users of each lock by mode.
 type users struct {
 	mu sync.Mutex
 	n  map[format.Key]map[format.Rid]*[format.LockModes]int

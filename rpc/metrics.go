@@ -17,8 +17,8 @@ type counters struct {
 	duplicates, strays, invalid, unknown, drops atomic.Uint64
 }
 
-// Metrics is a snapshot of counters. They have the names of spec interfaces
-// 4.3, without the prefix "net_".
+// Metrics is a snapshot of counters. They have their names in
+// doc/interfaces.md#counters, without the prefix "net_".
 type Metrics struct {
 	SendMessages, SendBytes, SendError uint64
 	RecvMessages, RecvBytes, RecvError uint64

@@ -10,6 +10,31 @@ import (
 	"scoutfs/format"
 )
 
+// Empty is a payload without data.
+type Empty struct{}
+
+// codec converts a payload. decode fails for a wrong length.
+type codec[T any] struct {
+	encode func(T) []byte
+	decode func([]byte) (T, error)
+}
+
+var (
+	none = codec[Empty]{func(Empty) []byte { return nil }, decodeEmpty}
+	u64  = codec[uint64]{EncodeU64, DecodeU64}
+)
+
+func fixed[T format.Fixed]() codec[T] {
+	return codec[T]{func(v T) []byte { return format.Bytes(&v) }, Decode[T]}
+}
+
+func decodeEmpty(b []byte) (Empty, error) {
+	if len(b) != 0 {
+		return Empty{}, fmt.Errorf("rpc: payload of %d bytes instead of none: %w", len(b), syscall.EINVAL)
+	}
+	return Empty{}, nil
+}
+
 // Decode loads a payload that must have exactly the size of T: EINVAL if not,
 // which is what servers answer to a request of the wrong length.
 func Decode[T format.Fixed](b []byte) (T, error) {

@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -219,6 +220,8 @@ func conversation(t *testing.T, rounds int, wrap func(dial int, c net.Conn) net.
 		mu.Unlock()
 		reply(append([]byte("re:"), req...), nil)
 	}
+	var up atomic.Bool
+	o.OnLink = func(_ format.Rid, _ netip.AddrPort, now bool) { up.Store(now) }
 	s := rpc.NewServer(o)
 	c := newClient(n, 5, map[format.NetCmd]rpc.Handler{
 		format.CmdOpenInoMap: func(_ uint64, req []byte, reply func([]byte, error)) {
@@ -248,7 +251,14 @@ func conversation(t *testing.T, rounds int, wrap func(dial int, c net.Conn) net.
 		}
 	}
 	clientBytes = c.Metrics().SendBytes
+	if info := s.Clients(); len(info) != 1 || info[0].Connected != up.Load() {
+		t.Errorf("last link change says %t, clients are %+v", up.Load(), info)
+	}
 	c.Close()
+	synctest.Wait()
+	if up.Load() {
+		t.Error("no link change after the client closed the connection")
+	}
 	s.Close()
 	events := ev.take()
 	if strings.Count(events, "attach 5") != 1 || strings.Contains(events, "lost") {
@@ -370,7 +380,7 @@ func TestProperty13_LockMessagesKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// TestProperty12_WaitingHandlersHoldUpNobody: handlers that wait do not hold up others, nor locks.
+// TestProperty12_WaitingHandlersHoldUpNobody: handlers that wait delay neither other handlers nor locks.
 func TestProperty12_WaitingHandlersHoldUpNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ev events

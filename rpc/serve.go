@@ -16,7 +16,7 @@ import (
 	"scoutfs/format"
 )
 
-// errSilent ends a connection without a word.
+// errSilent closes a connection without a response.
 var errSilent = errors.New("rpc: connection refused")
 
 func (s *Server) acceptLoop() {
@@ -28,7 +28,7 @@ func (s *Server) acceptLoop() {
 		case s.ctx.Err() != nil:
 			return
 		case errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF):
-			s.o.Log.Error("rpc: listener broke", "err", err)
+			s.o.Log.Error("rpc: listener failed", "err", err)
 			if s.o.OnFail != nil {
 				s.o.OnFail(fmt.Errorf("rpc: accept: %w", err))
 			}
@@ -43,8 +43,8 @@ func (s *Server) acceptLoop() {
 	}
 }
 
-// accept starts to serve a socket. Above the bound the oldest one that has not
-// greeted makes room: greeting takes a real client only a round trip.
+// accept starts to serve a socket. Above MaxUngreeted it closes the oldest one without a
+// greeting: a real client sends its greeting at once.
 func (s *Server) accept(conn net.Conn) {
 	l, err := newLink(conn, s.o.KeepaliveTimeout)
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *Server) serveLoop(l *link) {
 	h, g, err := s.readGreeting(l)
 	if err != nil {
 		s.count.drops.Add(1)
-		s.tellStranger(l, err)
+		s.logRefused(l, err)
 		return
 	}
 	p, err := s.admit(l, &h, &g)
@@ -129,7 +129,7 @@ func (e *misfitError) Error() string {
 	return fmt.Sprintf("greeting of %s for volume %016x version %d", ridString(e.g.Rid), e.g.Fsid, e.g.FmtVers)
 }
 
-// misfit says what of a greeting does not fit this server.
+// misfit returns an error if the greeting is not for this server.
 func (s *Server) misfit(g *format.NetGreeting) error {
 	switch {
 	case g.Fsid != s.o.Fsid:
@@ -142,9 +142,10 @@ func (s *Server) misfit(g *format.NetGreeting) error {
 	return nil
 }
 
-// tellStranger logs why a connection ended without a good greeting, one line for
-// each kind. Whoever only looked whether somebody listens is not worth one.
-func (s *Server) tellStranger(l *link, err error) {
+// logRefused logs why a connection ended without a valid greeting, at a limited rate for
+// each reason. It logs connections without any data, such as port scans, only at level
+// debug.
+func (s *Server) logRefused(l *link, err error) {
 	reason := "it does not speak our protocol"
 	var misfit *misfitError
 	switch {
@@ -159,7 +160,7 @@ func (s *Server) tellStranger(l *link, err error) {
 	s.rare.Warn(reason, "rpc: refused a connection: "+reason, "addr", l.addr.String(), "err", err)
 }
 
-// answerGreeting sends the response before anything else is sent on the socket.
+// answerGreeting sends the response, which is the first message on the socket.
 func (s *Server) answerGreeting(l *link, r *format.NetHeader, g *format.NetGreeting, code format.NetErr) error {
 	r.Cmd, r.Flags, r.Error = format.CmdGreeting, format.NetFlagResponse, code
 	var data []byte
@@ -170,8 +171,8 @@ func (s *Server) answerGreeting(l *link, r *format.NetHeader, g *format.NetGreet
 	return l.send(r, data)
 }
 
-// admit finds or makes the peer of a good greeting, and takes it away from the
-// connection that it had. Source: spec cluster 4.4 and 4.6.
+// admit finds or makes the peer of a valid greeting, and closes the peer's previous
+// connection. See doc/protocol.md#greeting.
 func (s *Server) admit(l *link, h *format.NetHeader, g *format.NetGreeting) (*peer, error) {
 	back := g.ServerTerm == s.o.Term
 	if !back && s.o.OnGreeting != nil {
@@ -186,27 +187,37 @@ func (s *Server) admit(l *link, h *format.NetHeader, g *format.NetGreeting) (*pe
 	case s.closed:
 		return nil, errSilent
 	case p != nil && h.ID <= p.greetID:
-		return nil, fmt.Errorf("%w: older than its other connection", errSilent)
+		return nil, s.refuseLocked(p, "older than its other connection")
 	case p != nil && !back && p.talked():
-		return nil, fmt.Errorf("%w: it spoke with this server before", errSilent)
+		return nil, s.refuseLocked(p, "it spoke with this server before")
 	case p == nil && back && g.Flags&format.NetGreetingFarewell == 0:
 		return nil, fmt.Errorf("%w: it was given up, or fenced", errSilent)
 	case p == nil:
-		// Whoever comes back only to say farewell has been answered or given
-		// up by this server before: nobody has to fence it again.
-		p = &peer{rid: g.Rid, attached: back, farewell: back}
+		// A client that reconnects with only a farewell was removed by this server before,
+		// after its farewell or a fence: it need not be fenced again.
+		p = &peer{rid: g.Rid}
 		p.s.init(&s.count, s.o.MaxBacklog)
 		if back {
-			p.s.seq = h.RecvSeq // it would drop what it seems to have seen
+			p.state = departed
+			p.s.seq = h.RecvSeq // the client drops messages with lower seqs as duplicates
 		}
 		p.run.wg = &s.wg
 		s.peers[g.Rid] = p
 	default:
 		p.replaceLink()
 	}
-	s.stopWaitLocked(p)
+	p.stopWait()
 	p.greetID, p.addr, p.flags = h.ID, l.addr, g.Flags
 	return p, nil
+}
+
+// refuseLocked returns the error for a greeting that OnGreeting has accepted. OnGreeting may have taken it for
+// the return of a client that is lost, so OnLost has to be called again.
+func (s *Server) refuseLocked(p *peer, why string) error {
+	if p.state == late {
+		s.waitLocked(p)
+	}
+	return fmt.Errorf("%w: %s", errSilent, why)
 }
 
 // talked reports whether anything was received from the peer.
@@ -216,7 +227,7 @@ func (p *peer) talked() bool {
 	return p.s.recvSeq != 0
 }
 
-// replaceLink closes the peer's connection; what still comes from it is ignored.
+// replaceLink closes the peer's connection. Later messages from it are ignored.
 func (p *peer) replaceLink() {
 	p.s.mu.Lock()
 	l := p.s.link
@@ -226,7 +237,7 @@ func (p *peer) replaceLink() {
 	}
 }
 
-// converse answers the greeting and then serves the peer until the socket
+// converse responds to the greeting and then serves the peer until the socket
 // breaks.
 func (s *Server) converse(p *peer, l *link, h *format.NetHeader, g *format.NetGreeting) {
 	r := p.s.greeting(false)
@@ -247,7 +258,7 @@ func (s *Server) converse(p *peer, l *link, h *format.NetHeader, g *format.NetGr
 	s.mu.Lock()
 	lost := p.s.detach(l)
 	if lost {
-		lost = !p.farewell && !s.closed
+		lost = p.state != departed && !s.closed
 		s.waitLocked(p)
 	}
 	s.mu.Unlock()
@@ -260,58 +271,70 @@ func (s *Server) converse(p *peer, l *link, h *format.NetHeader, g *format.NetGr
 	wg.Wait()
 }
 
-// attach gives the socket to the peer unless a newer one has it.
+// attach makes the socket that of the peer, unless there is a newer one.
 func (s *Server) attach(p *peer, l *link, greetID uint64) bool {
 	_ = l.conn.SetDeadline(time.Time{})
 	s.mu.Lock()
-	if s.closed || p.freed || p.greetID != greetID {
+	if s.closed || s.peers[p.rid] != p || p.greetID != greetID {
 		s.mu.Unlock()
 		return false
 	}
-	first, back := !p.attached, p.late
-	p.attached, p.late = true, false
+	old := p.state
+	if old != departed {
+		p.state = attached
+	}
 	err := p.s.attach(l)
+	if err == nil && s.o.OnLink != nil {
+		s.o.OnLink(p.rid, l.addr, true)
+	}
 	s.mu.Unlock()
-	if err == nil && first && s.o.OnAttach != nil {
+	if err == nil && old == greeting && s.o.OnAttach != nil {
 		s.o.OnAttach(p.rid, l.addr)
 	}
-	if err == nil && back && s.o.OnBack != nil {
+	if err == nil && old == late && s.o.OnBack != nil {
 		s.o.OnBack(p.rid)
 	}
 	return err == nil
 }
 
-// waitLocked starts the time in which the peer may come back, unless it has
-// nothing to come back for.
+// waitLocked starts the peer's ReconnectWindow, or removes the peer after its farewell or an
+// error of its session.
 func (s *Server) waitLocked(p *peer) {
+	if s.closed || s.peers[p.rid] != p {
+		return
+	}
+	if s.o.OnLink != nil {
+		s.o.OnLink(p.rid, p.addr, false)
+	}
 	switch {
-	case s.closed || p.freed:
-	case p.farewell:
+	case p.state == departed:
 		s.freeLocked(p, syscall.ENOTCONN, s.onGone)
 	case p.s.failure() != nil:
 		s.freeLocked(p, syscall.ENOTCONN, s.onLost)
 	default:
-		s.stopWaitLocked(p)
-		wait := p.waits
-		p.timer = time.AfterFunc(s.o.ReconnectWindow, func() { s.expire(p, wait) })
+		p.stopWait()
+		var timer *time.Timer
+		timer = time.AfterFunc(s.o.ReconnectWindow, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if p.timer == timer {
+				p.timer = nil
+				if p.state == attached {
+					p.state = late
+				}
+				s.wg.Go(func() { s.onLost(p) })
+			}
+		})
+		p.timer = timer
 		s.onBroken(p.rid, p.addr)
 	}
 }
 
-func (s *Server) stopWaitLocked(p *peer) {
-	p.waits++
+// stopWait ends the peer's ReconnectWindow. The caller holds the server's mutex.
+func (p *peer) stopWait() {
 	if p.timer != nil {
 		p.timer.Stop()
 		p.timer = nil
-	}
-}
-
-func (s *Server) expire(p *peer, wait int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p.waits == wait && !p.freed && !s.closed {
-		p.timer, p.late = nil, true
-		s.wg.Go(func() { s.onLost(p) })
 	}
 }
 

@@ -17,48 +17,51 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/rarely"
+	"scoutfs/internal/ratelog"
 )
 
-// ServerHandler answers a request of a client. reply answers it: from any
+// ServerHandler handles a request of a client. reply sends the response: from any
 // goroutine, before or after the handler returns; only the first call counts,
 // and resp is copied. ErrClose as its error closes the connection. ctx is done
-// when the server closes. req belongs to the handler.
+// when the server closes. The handler owns req.
 //
-// Each request runs once, whatever happens to connections. Handlers run
-// concurrently, except for those of LOCK and GET_ROOTS, which run in receive order
-// on the receiving goroutine, as do the callbacks of [Server.Send], and must not
-// block.
+// Each request runs once, also if connections break. Handlers run concurrently, except for
+// LOCK and GET_ROOTS, whose handlers run in receive order on the receiving goroutine, as do
+// the callbacks of [Server.Send], and must not block.
 type ServerHandler func(ctx context.Context, rid format.Rid, reqID uint64, req []byte, reply func(resp []byte, err error))
 
-// ServerOptions says what a server is and does. Functions may be nil.
+// ServerOptions configure a server. Functions may be nil.
 type ServerOptions struct {
-	// Listener is closed by Close.
+	// Listener is closed by Close. If it is nil, only [Server.Pipe] makes clients.
 	Listener            net.Listener
 	Fsid, FmtVers, Term uint64
-	// Handle has what clients may ask for; anything else closes the connection.
-	// It must not change. FAREWELL is one of them.
+	// Handle has the handlers of the clients' requests, also that of FAREWELL. Any other
+	// request closes the connection. It must not change.
 	Handle map[format.NetCmd]ServerHandler
-	// OnGreeting is called before a greeting is answered, unless the client
-	// comes back to this server. first says that it has not seen any server:
-	// its mounted_clients item is inserted. Otherwise it comes from another
+	// OnGreeting is called before the response to a greeting, unless the client
+	// reconnects to this server. first is true if the client had no server before:
+	// its mounted_clients item is inserted. Otherwise it was connected to another
 	// server: it is refused without an item, unless flags has
-	// format.NetGreetingFarewell. An error refuses the client. It may block, and
-	// is called again if the answer did not reach the client.
+	// format.NetGreetingFarewell. An error refuses the client. OnGreeting may block, and
+	// is called again if the response did not reach the client.
 	OnGreeting func(rid format.Rid, flags uint64, addr netip.AddrPort, first bool) error
 	// OnAttach is called once for each client that OnGreeting accepted, before
-	// anything of it is processed. Send reaches it from now on.
+	// any of its messages is processed. Send works from now on.
 	OnAttach func(rid format.Rid, addr netip.AddrPort)
-	// OnBroken is called when a client's connection broke, as its ReconnectWindow
-	// begins: it may come back meanwhile, which [Server.Waiting] tells.
+	// OnLink is called at each change of a client's connection, in their order: up is true for a new
+	// connection, before any message from it is processed, and false when it broke. It must neither
+	// block nor call the server.
+	OnLink func(rid format.Rid, addr netip.AddrPort, up bool)
+	// OnBroken is called when a client's connection broke and its ReconnectWindow begins.
+	// [Server.Waiting] reports whether the client may still reconnect.
 	OnBroken func(rid format.Rid, addr netip.AddrPort)
-	// OnLost is called when a client has not come back for ReconnectWindow: it is to be
-	// fenced. It can still come back until [Server.Disconnect], which OnBack tells. Only one
-	// that exceeded MaxBacklog cannot: Send does not reach it any more, and it is refused.
+	// OnLost is called when a client has not reconnected within ReconnectWindow: it must be
+	// fenced. It can still reconnect until [Server.Disconnect]; then OnBack is called. A client
+	// that exceeded MaxBacklog cannot reconnect: Send fails, and the server refuses it.
 	OnLost func(rid format.Rid, addr netip.AddrPort)
 	OnBack func(rid format.Rid)
-	// OnGone is called when the connection of a client whose farewell was
-	// answered is over.
+	// OnGone is called when the connection of a client has ended after the response to its
+	// farewell.
 	OnGone func(rid format.Rid)
 	// OnFail is called when the listener broke: the server should stop.
 	OnFail func(err error)
@@ -70,10 +73,9 @@ type ServerOptions struct {
 	// they are dropped silently.
 	GreetTimeout time.Duration
 	MaxUngreeted int
-	// MaxBacklog bounds the messages that are kept for a client, and those of it
-	// that wait for an answer. A client that exceeds it, or 64 MiB of either, is
-	// lost at once. Default 524288, several times the number of locks that a
-	// mount may have.
+	// MaxBacklog bounds the messages that are kept for a client, and the client's pending
+	// requests. A client that exceeds it, or 64 MiB of either, is lost at once. Default
+	// 524288, several times the number of locks that a mount may have.
 	MaxBacklog int
 	Log        *slog.Logger // default discards
 }
@@ -93,10 +95,10 @@ type ClientInfo struct {
 	Rid       format.Rid
 	Flags     uint64 // of its last greeting
 	Addr      netip.AddrPort
-	Connected bool // false while it may come back
+	Connected bool // false while it may reconnect
 }
 
-// Server is the leader's side of the conversations with all mounts. Its methods
+// Server is the leader's side of the connections with all mounts. Its methods
 // may be called from any goroutine.
 type Server struct {
 	o      ServerOptions
@@ -104,13 +106,13 @@ type Server struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	rare   *rarely.Log // about peers
+	rare   *ratelog.Log // about peers
 
 	mu        sync.Mutex
 	closed    bool                 // +checklocks:mu
 	peers     map[format.Rid]*peer // +checklocks:mu
-	links     map[*link]struct{}   // +checklocks:mu all sockets
-	ungreeted []*link              // +checklocks:mu those without a greeting, oldest first
+	links     map[*link]struct{}   // +checklocks:mu; all sockets
+	ungreeted []*link              // +checklocks:mu; links without a greeting, oldest first
 }
 
 // peer is a client. It outlives its connections.
@@ -119,24 +121,31 @@ type peer struct {
 	s   session
 	run runner
 
-	// Server.mu protects what follows.
-	addr     netip.AddrPort // of the last connection
-	flags    uint64
-	greetID  uint64 // id of the greeting that it was last attached by
-	attached bool   // OnAttach was called, or need not be
-	farewell bool   // farewell answered: ends with its connection
-	freed    bool   // not in peers any more
-	late     bool   // OnLost was called, and it has not come back
-	timer    *time.Timer
-	waits    int // counts reconnect windows
+	addr    netip.AddrPort // +checklocks:Server.mu; of the last connection
+	flags   uint64         // +checklocks:Server.mu
+	greetID uint64         // +checklocks:Server.mu; id of the greeting of the last attach
+	state   peerState      // +checklocks:Server.mu
+	timer   *time.Timer    // +checklocks:Server.mu; ends its ReconnectWindow
 }
+
+// peerState is what the callbacks have been told of a client.
+type peerState uint8
+
+const (
+	greeting peerState = iota // OnGreeting has accepted it
+	attached                  // OnAttach was called, or OnBack
+	late                      // OnLost was called, and it may still reconnect
+	departed                  // its farewell got a response: it ends with its connection
+)
 
 // NewServer returns a server that accepts connections. Close ends it.
 func NewServer(o ServerOptions) *Server {
 	s := &Server{o: o.withDefaults(), peers: make(map[format.Rid]*peer), links: make(map[*link]struct{})}
-	s.rare = rarely.New(s.o.Log)
+	s.rare = ratelog.New(s.o.Log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.wg.Go(s.acceptLoop)
+	if o.Listener != nil {
+		s.wg.Go(s.acceptLoop)
+	}
 	return s
 }
 
@@ -161,9 +170,10 @@ func (s *Server) Send(rid format.Rid, cmd format.NetCmd, req []byte, cb func(res
 	return nil
 }
 
-// reply answers a client's request.
+// reply sends the response to a client's request.
 func (s *Server) reply(p *peer, l *link, k call, resp []byte, err error) {
 	if errors.Is(err, ErrClose) {
+		s.rare.Error("invalid "+ridString(p.rid), "rpc: invalid request, closing the connection", "rid", ridString(p.rid), "err", err)
 		l.kill()
 		return
 	}
@@ -177,9 +187,10 @@ func (s *Server) reply(p *peer, l *link, k call, resp []byte, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p.farewell = true
+	connected := p.timer == nil && p.state != late
+	p.state = departed
 	p.s.respond(k, resp, code)
-	if p.timer != nil || p.late {
+	if !connected {
 		s.freeLocked(p, syscall.ENOTCONN, s.onGone)
 	}
 }
@@ -198,8 +209,8 @@ func (s *Server) Clients() []ClientInfo {
 	return out
 }
 
-// Waiting reports whether the client's connection broke and it may still come
-// back.
+// Waiting reports whether the client's connection broke and its ReconnectWindow has not
+// ended.
 func (s *Server) Waiting(rid format.Rid) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -207,9 +218,9 @@ func (s *Server) Waiting(rid format.Rid) bool {
 	return p != nil && p.timer != nil
 }
 
-// Disconnect forgets a client that was fenced: requests to it fail, its
-// connection is closed, and it is refused from now on. Neither OnLost nor OnGone
-// is called. Callbacks of requests run on another goroutine.
+// Disconnect removes a client that was fenced: it fails requests to the client, closes the
+// connection, and refuses the client from now on. Neither OnLost nor OnGone is called.
+// Callbacks of requests run on another goroutine.
 func (s *Server) Disconnect(rid format.Rid) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -218,14 +229,13 @@ func (s *Server) Disconnect(rid format.Rid) {
 	}
 }
 
-// freeLocked forgets a peer, fails its requests with the error and then calls
-// after, which may be nil.
+// freeLocked removes a peer, fails the requests to it with the error and then calls after,
+// which may be nil.
 func (s *Server) freeLocked(p *peer, err error, after func(p *peer)) {
-	if p.freed || s.closed {
+	if s.closed || s.peers[p.rid] != p {
 		return
 	}
-	s.stopWaitLocked(p)
-	p.freed = true
+	p.stopWait()
 	delete(s.peers, p.rid)
 	waiting := p.s.fail(err)
 	s.wg.Go(func() {
@@ -285,9 +295,9 @@ func (s *Server) dump(f func(p *peer, addr string) error) error {
 	return nil
 }
 
-// Close ends all conversations and waits until every handler and callback has
-// ended: handlers find their ctx done, requests to clients fail with
-// ECONNABORTED. Clients keep their requests for the next server.
+// Close ends all sessions and waits until all handlers and callbacks have returned. The ctx
+// of handlers is done, and requests to clients fail with ECONNABORTED. Clients keep their
+// requests for the next server.
 func (s *Server) Close() {
 	s.mu.Lock()
 	if s.closed {
@@ -298,7 +308,7 @@ func (s *Server) Close() {
 	s.closed = true
 	peers := make([]*peer, 0, len(s.peers))
 	for _, p := range s.peers {
-		s.stopWaitLocked(p)
+		p.stopWait()
 		peers = append(peers, p)
 	}
 	for l := range s.links {
@@ -306,7 +316,9 @@ func (s *Server) Close() {
 	}
 	s.mu.Unlock()
 	s.cancel()
-	_ = s.o.Listener.Close()
+	if s.o.Listener != nil {
+		_ = s.o.Listener.Close()
+	}
 	for _, p := range peers {
 		fail(p.s.fail(syscall.ECONNABORTED), syscall.ECONNABORTED)
 	}

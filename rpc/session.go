@@ -12,18 +12,18 @@ import (
 )
 
 // defaultBacklog bounds the messages that one side keeps for a peer, and the
-// requests of the peer that wait for an answer. It is several times the number
+// pending requests of the peer. It is several times the number
 // of locks that a mount may have.
 const defaultBacklog = 1 << 19
 
-// maxHeld bounds the same messages in bytes. That many of locks fit in it.
+// maxHeld bounds the same messages in bytes. defaultBacklog messages of locks fit in it.
 const maxHeld = 64 << 20
 
-// errBacklog ends a conversation whose peer does not take its part.
+// errBacklog ends the session of a peer that does not process messages.
 var errBacklog = errors.New("rpc: peer neither answers nor acknowledges")
 
-// message is one that was queued. A request is kept until its response came, a
-// response until the peer acknowledged it.
+// message is a queued message. A request is kept until its response arrives, a
+// response until the peer has acknowledged it.
 type message struct {
 	hdr  format.NetHeader
 	data []byte
@@ -74,17 +74,16 @@ func (m *message) unlink() {
 }
 
 // call names a request: ids count per sender and not per command, but the
-// protocol matches both. era tells apart the servers that a client talks to.
+// protocol matches both. era distinguishes the servers of a client.
 type call struct {
 	era uint16
 	id  uint64
 	cmd format.NetCmd
 }
 
-// session is one side of a conversation: everything that outlives a socket.
-// Messages of a side have increasing seqs; after a socket broke all that are not
-// known to be processed are sent again with their old seqs, in order, and the
-// receiver drops those that it has seen.
+// session is the state of one side that outlives a socket. Messages of a side have
+// increasing seqs. After a socket broke, the side sends all messages again that may not
+// have been processed, with their old seqs and in order. The receiver drops duplicates.
 //
 // The mutex is never held while a callback runs or while a socket is read or
 // written. Nothing else is locked under it.
@@ -94,20 +93,20 @@ type session struct {
 
 	mu      sync.Mutex
 	wake    *sync.Cond // something to send, or a change of link
-	link    *link      // +checklocks:mu nil while not connected
-	failed  error      // +checklocks:mu non-nil: nothing is queued any more
-	era     uint16     // +checklocks:mu counts the servers that a client met
-	seq     uint64     // +checklocks:mu last one used
-	id      uint64     // +checklocks:mu last one used
-	recvSeq uint64     // +checklocks:mu greatest one received
-	acked   uint64     // +checklocks:mu greatest own one that the peer received
+	link    *link      // +checklocks:mu; nil while not connected
+	failed  error      // +checklocks:mu; non-nil: no message is queued any more
+	era     uint16     // +checklocks:mu; number of servers that a client was connected to
+	seq     uint64     // +checklocks:mu; last one used
+	id      uint64     // +checklocks:mu; last one used
+	recvSeq uint64     // +checklocks:mu; greatest one received
+	acked   uint64     // +checklocks:mu; greatest own one that the peer received
 
-	queue     msgList           // +checklocks:mu to be sent, seqs ascending
-	requests  msgList           // +checklocks:mu sent, not answered, seqs ascending
-	responses msgList           // +checklocks:mu sent, not acknowledged, seqs ascending
-	pending   map[call]*message // +checklocks:mu own requests by id (era 0)
-	open      map[call]int      // +checklocks:mu the peer's requests that wait for an answer, and their bytes
-	openBytes int               // +checklocks:mu sum of open
+	queue     msgList           // +checklocks:mu; to be sent, seqs ascending
+	requests  msgList           // +checklocks:mu; sent, without response, seqs ascending
+	responses msgList           // +checklocks:mu; sent, not acknowledged, seqs ascending
+	pending   map[call]*message // +checklocks:mu; own requests by id (era 0)
+	open      map[call]int      // +checklocks:mu; bytes of the peer's requests without response
+	openBytes int               // +checklocks:mu; sum of open
 }
 
 func (s *session) init(c *counters, backlog int) {
@@ -134,9 +133,9 @@ func (s *session) pushLocked(m *message) error {
 	return nil
 }
 
-// send writes what is queued, if the socket takes it at once and nobody else is
-// writing: that saves the time in which another goroutine wakes up. It never waits;
-// the link's writeLoop does what is left.
+// send writes queued messages if the socket takes them at once and no other goroutine
+// writes: that saves the time to wake up another goroutine. It never waits; the link's
+// writeLoop writes the rest.
 func (s *session) send() {
 	s.mu.Lock()
 	l := s.link
@@ -152,7 +151,7 @@ func (s *session) send() {
 	s.wrote(l, l.writeNow(b))
 }
 
-// wrote ends a write over l, of which rest is left.
+// wrote ends a write over l. rest is the unwritten part.
 func (s *session) wrote(l *link, rest []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,8 +161,7 @@ func (s *session) wrote(l *link, rest []byte) {
 	}
 }
 
-// failLocked ends the conversation: the socket is closed and whoever reads it
-// finds out why.
+// failLocked ends the session with an error and closes the socket, which ends its readLoop.
 func (s *session) failLocked(err error) {
 	if s.failed == nil {
 		s.failed = err
@@ -194,8 +192,8 @@ func (s *session) request(cmd format.NetCmd, data []byte, done func([]byte, erro
 	return m, nil
 }
 
-// cancel forgets a request; false if it was answered already. If it was sent,
-// the response will be dropped.
+// cancel removes a request. It returns false if the response has arrived already. A later
+// response is dropped.
 func (s *session) cancel(m *message) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,8 +206,8 @@ func (s *session) cancel(m *message) bool {
 	return true
 }
 
-// respond queues the answer to a request of the peer, once: later calls, and
-// answers to an earlier server, do nothing. data is copied.
+// respond queues the response to a request of the peer, once: later calls, and responses to
+// an earlier server, do nothing. data is copied.
 func (s *session) respond(k call, data []byte, code format.NetErr) bool {
 	invariants.Check(len(data) <= format.NetMaxData, "response to %s of %d bytes", k.cmd, len(data))
 	if len(data) > format.NetMaxData {
@@ -245,17 +243,17 @@ func (s *session) greeting(isRequest bool) format.NetHeader {
 	return h
 }
 
-// receive accounts for a message that came from the link. fresh is false for a
-// duplicate, and for anything from a link that was replaced. For a response m is
-// the request, or nil if there is none; for a request k names it.
+// receive records a message that arrived on the link. fresh is false for a duplicate, and
+// for any message of a link that was replaced. For a response m is the request, or nil if
+// there is none; for a request k names it.
 func (s *session) receive(l *link, h *format.NetHeader) (m *message, k call, fresh bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.link != l {
 		return nil, k, false, nil
 	}
-	// A server that forgot us answers a repeated farewell with a low seq; that
-	// the request is pending proves that the answer is new.
+	// A server without state of this client responds to a repeated farewell with a low seq.
+	// The response is new because the request is pending.
 	if h.Seq <= s.recvSeq && (h.Cmd != format.CmdFarewell || !isResponse(h)) {
 		s.count.duplicates.Add(1)
 		return nil, k, false, nil
@@ -289,8 +287,8 @@ func (s *session) receive(l *link, h *format.NetHeader) (m *message, k call, fre
 	return nil, k, true, nil
 }
 
-// newServer prepares a client's session for a server that it has not met: it
-// asked nothing yet, so there is nothing to answer; our requests remain.
+// newServer prepares a client's session for a new server. It drops responses, because the
+// new server has sent no requests yet. The client's own requests remain.
 func (s *session) newServer() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -309,7 +307,7 @@ func (s *session) newServer() {
 	}
 }
 
-// attach makes l the session's link and queues again whatever was sent.
+// attach makes l the session's link and queues all sent messages again.
 func (s *session) attach(l *link) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -351,9 +349,9 @@ func (s *session) detach(l *link) bool {
 	return true
 }
 
-// batch waits until there is something to send over l and nobody else writes, and
-// encodes as much as fits. The caller writes it and calls wrote. It returns nil when
-// l is not the session's link any more.
+// batch waits until there are messages for l and no other goroutine writes, and encodes as
+// many as fit. The caller writes the result and calls wrote. batch returns nil when l is not
+// the session's link any more.
 func (s *session) batch(l *link) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -395,8 +393,8 @@ func (s *session) encodeLocked(buf []byte) []byte {
 	return buf
 }
 
-// fail ends the conversation. It returns the requests that wait for an answer:
-// the caller calls their done functions with an error.
+// fail ends the session. It returns the pending requests: the caller calls their done
+// functions with an error.
 func (s *session) fail(err error) []*message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -417,7 +415,7 @@ func (s *session) fail(err error) []*message {
 	return out
 }
 
-// failure is why nothing can be queued any more, or nil.
+// failure is the error that ended the session, or nil.
 func (s *session) failure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

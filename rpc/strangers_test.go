@@ -93,9 +93,8 @@ func TestStrangersAreNamed(t *testing.T) {
 	})
 }
 
-// TestStalledPeers: peers that stop in the middle of whatever they do, or take no
-// answers, disturb nobody; nothing is decided about them before the socket says
-// that they are gone.
+// TestStalledPeers: peers that stop at any point, or read no responses, do not affect other
+// clients. The server decides nothing about them before their socket fails.
 func TestStalledPeers(t *testing.T) {
 	var ev events
 	l := listenTCP(t)

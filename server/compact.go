@@ -6,41 +6,53 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"sync"
 	"syscall"
 	"time"
 
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/store"
 	"scoutfs/srch"
 )
 
 // compactInputs is how many srch files are made into one.
 const compactInputs = 4
 
-// A compaction that fails comes after all others. When it has failed for compactPatience
-// its files go on one by one, so that one that is damaged holds up no other; and what
-// fails then waits as long again as it has failed, at most compactPause.
+// A compaction that fails comes after all others. When it has failed for splitAfter, each of
+// its files is compacted alone, so that a damaged one does not delay the others. A compaction
+// that still fails waits as long again as it has failed, at most maxBackoff.
 const (
-	compactPatience = time.Minute
-	compactPause    = time.Hour
+	splitAfter = time.Minute
+	maxBackoff = time.Hour
 )
 
-// setback is since when a compaction fails, and until when nobody gets it.
-type setback struct{ since, until time.Time }
+// backoff is since when a compaction fails, and until when no mount gets it.
+type backoff struct{ since, until time.Time }
+
+// compactor hands out the compaction of search files, which are in srch_root.
+type compactor struct {
+	store *store.Store
+	log   *slog.Logger
+	// mayWrite returns an error unless a mount may get blocks for work in the background.
+	mayWrite func(h *store.Hold, rid format.Rid) error
+	backoffs sync.Map // of backoff, by the id of the compaction
+}
 
 // errNoCompact says that there is no work on srch files.
 var errNoCompact = errors.New("server: no srch files to compact")
 
-// getCompact gives a mount work on srch files; Nr is 0 if there is none. A compaction
+// get gives a mount work on srch files; Nr is 0 if there is none. A compaction
 // is an item: busy while a mount works on it, pending between its pieces, when any
-// mount may go on. Source: spec cluster 11.1.
-func (s *Server) getCompact(ctx context.Context, rid format.Rid) (c format.SrchCompact, err error) {
-	if _, _, err := s.findCompact(&s.stable.Load().SrchRoot, rid); errors.Is(err, errNoCompact) {
-		return c, nil // most of the time: nobody has to wait for a commit
+// mount may go on. See doc/protocol.md#search-file-compaction.
+func (k *compactor) get(ctx context.Context, rid format.Rid) (c format.SrchCompact, err error) {
+	if _, _, err := k.find(&k.store.Written().SrchRoot, rid); errors.Is(err, errNoCompact) {
+		return c, nil // most of the time, and without waiting for a commit
 	}
-	err = s.update(ctx, func(h *hold) (err error) {
-		c, err = s.handCompactLocked(h, rid)
+	err = k.store.Update(ctx, func(h *store.Hold) (err error) {
+		c, err = k.handOut(h, rid)
 		return err
 	})
 	if err != nil {
@@ -52,23 +64,23 @@ func (s *Server) getCompact(ctx context.Context, rid format.Rid) (c format.SrchC
 	return c, err
 }
 
-// findCompact looks for work in srch_root: what the mount is busy with already, since
-// it did not get the answer; or what is pending, best of all what gives space back; or
-// files that nobody reads yet; or what failed before, longest ago. at is its item, if it
-// has one.
-func (s *Server) findCompact(root *format.BtreeRoot, rid format.Rid) (c format.SrchCompact, at format.Key, err error) {
+// find looks for work in srch_root. In this order: the compaction that the mount is busy
+// with already, because it did not get the response; a pending one, at best one that frees
+// space; files that no compaction has; the one whose backoff ended first. at is the key of
+// its item, if it has one.
+func (k *compactor) find(root *format.BtreeRoot, rid format.Rid) (c format.SrchCompact, at format.Key, err error) {
 	taken := make(map[format.Blkno]bool)
-	best := time.Now() // the end of c's setback
+	best := time.Now() // the end of c's backoff
 	from, to := format.KeySrchPending(0), format.KeySrchBusy(^format.Rid(0), ^uint64(0))
-	err = btree.Walk(s.cache, root, &from, &to, func(it *btree.Item) error {
-		v, err := value[format.SrchCompact](s.cache, it)
+	err = btree.Walk(k.store.Cache(), root, &from, &to, func(it *btree.Item) error {
+		v, err := store.Value[format.SrchCompact](k.store.Cache(), it)
 		if err != nil {
 			return err
 		}
 		for i := range v.In {
 			taken[v.In[i].File.Ref.Blkno] = true
 		}
-		until := s.setback(v.ID).until
+		until := k.backoff(v.ID).until
 		better := until.Before(best) || until.Equal(best) && c.Flags&format.SrchCompactDelete < v.Flags&format.SrchCompactDelete
 		switch {
 		case it.Key.Type == format.TypeSrchPend && better:
@@ -79,7 +91,7 @@ func (s *Server) findCompact(root *format.BtreeRoot, rid format.Rid) (c format.S
 		return nil
 	})
 	if err == nil && !best.IsZero() {
-		fresh, none := s.newCompact(root, taken)
+		fresh, none := k.fresh(root, taken)
 		if c.Nr == 0 || !errors.Is(none, errNoCompact) {
 			c, at, err = fresh, format.Key{}, none
 		}
@@ -93,13 +105,13 @@ func (s *Server) findCompact(root *format.BtreeRoot, rid format.Rid) (c format.S
 // errEnough ends a walk.
 var errEnough = errors.New("server: enough items")
 
-// newCompact makes a compaction of log files, or of sorted files of one size class.
+// fresh makes a compaction of log files, or of sorted files of one size class.
 // Keys are in the order of size, so that a class is found in one piece.
-func (s *Server) newCompact(root *format.BtreeRoot, taken map[format.Blkno]bool) (c format.SrchCompact, err error) {
+func (k *compactor) fresh(root *format.BtreeRoot, taken map[format.Blkno]bool) (c format.SrchCompact, err error) {
 	last := 0
 	from, to := format.KeySrchLog(0), format.KeySrchFile(^uint64(0), ^format.Blkno(0))
-	err = btree.Walk(s.cache, root, &from, &to, func(it *btree.Item) error {
-		f, err := value[format.SrchFile](s.cache, it)
+	err = btree.Walk(k.store.Cache(), root, &from, &to, func(it *btree.Item) error {
+		f, err := store.Value[format.SrchFile](k.store.Cache(), it)
 		if err != nil || taken[f.Ref.Blkno] {
 			return err
 		}
@@ -126,20 +138,20 @@ func (s *Server) newCompact(root *format.BtreeRoot, taken map[format.Blkno]bool)
 	return format.SrchCompact{}, err
 }
 
-// handCompactLocked makes a compaction the mount's and gives it blocks.
-func (s *Server) handCompactLocked(h *hold, rid format.Rid) (c format.SrchCompact, err error) {
-	if err := s.checkWriterLocked(rid); err != nil {
+// handOut assigns a compaction to the mount and gives it blocks.
+func (k *compactor) handOut(h *store.Hold, rid format.Rid) (c format.SrchCompact, err error) {
+	if err := k.mayWrite(h, rid); err != nil {
 		return c, err
 	}
-	root := &s.super.SrchRoot
-	c, at, err := s.findCompact(root, rid)
+	root := &h.Super().SrchRoot
+	c, at, err := k.find(root, rid)
 	if err != nil {
 		return c, err
 	}
 	need := srch.CompactRoom(&c)
-	spare := s.spareMetaLocked()
+	spare := spareMeta(h)
 	if c.Flags&format.SrchCompactDelete != 0 {
-		spare = s.spareForMergeLocked()
+		spare = h.SpareMeta()
 	}
 	if uint64(c.MetaAvail.FirstNr)+spare < uint64(need) {
 		return c, errNoCompact // until there is space again
@@ -155,24 +167,24 @@ func (s *Server) handCompactLocked(h *hold, rid format.Rid) (c format.SrchCompac
 			return c, err
 		}
 	}
-	err = s.lendLocked(h, &busy, &c, need)
+	err = k.lend(h, &busy, &c, need)
 	if err != nil && !alloc.IsBroken(err) && !errors.Is(err, alloc.ErrNoSpace) { // a list may be damaged
-		if s.setback(c.ID).since.IsZero() {
-			s.o.Log.Error("search files cannot be compacted for want of blocks, others are", "id", c.ID, "err", err)
+		if k.backoff(c.ID).since.IsZero() {
+			k.log.Error("search files cannot be compacted for want of blocks, others are", "id", c.ID, "err", err)
 		}
-		err = errors.Join(err, s.setBackLocked(h, &busy, &c))
+		err = errors.Join(err, k.postpone(h, &busy, &c))
 	}
 	return c, err
 }
 
-// lendLocked gives a busy compaction blocks to allocate, and takes back what its last piece
-// freed: others can use that, since the piece is durable.
-func (s *Server) lendLocked(h *hold, busy *format.Key, c *format.SrchCompact, need uint32) error {
-	root := &s.super.SrchRoot
-	if _, err := s.emptyListsLocked(h, root, busy, format.Bytes(c), &c.MetaFreed); err != nil {
+// lend gives a busy compaction blocks to allocate, and takes back what its last piece
+// freed: that can be used again, since the piece is durable.
+func (k *compactor) lend(h *store.Hold, busy *format.Key, c *format.SrchCompact, need uint32) error {
+	root := &h.Super().SrchRoot
+	if _, err := emptyLists(h, root, busy, format.Bytes(c), &c.MetaFreed); err != nil {
 		return err
 	}
-	_, err := s.fillLocked(&h.Tx, &c.MetaAvail, uint64(need))
+	_, err := h.FillMeta(&c.MetaAvail, uint64(need))
 	if serr := h.Update(root, busy, format.Bytes(c)); serr != nil {
 		return &alloc.BrokenError{Cause: serr, Undo: err}
 	}
@@ -185,57 +197,57 @@ func (s *Server) lendLocked(h *hold, busy *format.Key, c *format.SrchCompact, ne
 	return nil
 }
 
-// commitCompact records what a mount did for a compaction. It fails with ENOENT if the
+// commit records what a mount did for a compaction. It fails with ENOENT if the
 // mount does not have that (any more): repeating it is harmless.
-func (s *Server) commitCompact(ctx context.Context, rid format.Rid, c *format.SrchCompact) error {
-	return s.updateUntil(ctx, func(h *hold) (bool, error) { return s.compactedLocked(h, rid, c) })
+func (k *compactor) commit(ctx context.Context, rid format.Rid, c *format.SrchCompact) error {
+	return k.store.UpdateUntil(ctx, func(h *store.Hold) (bool, error) { return k.commitPiece(h, rid, c) })
 }
 
-// compactedLocked does a hold's worth of it; done is false if it must be repeated.
-func (s *Server) compactedLocked(h *hold, rid format.Rid, c *format.SrchCompact) (done bool, err error) {
-	root, busy := &s.super.SrchRoot, format.KeySrchBusy(rid, c.ID)
-	it, err := btree.Lookup(s.cache, root, &busy, nil)
+// commitPiece does a hold's worth of it; done is false if it must be repeated.
+func (k *compactor) commitPiece(h *store.Hold, rid format.Rid, c *format.SrchCompact) (done bool, err error) {
+	root, busy := &h.Super().SrchRoot, format.KeySrchBusy(rid, c.ID)
+	it, err := btree.Lookup(k.store.Cache(), root, &busy, nil)
 	if errors.Is(err, btree.ErrNotFound) {
 		return false, syscall.ENOENT
 	}
 	if err != nil {
 		return false, fmt.Errorf("server: compaction %d of %s: %w", c.ID, ridString(rid), err)
 	}
-	old, err := value[format.SrchCompact](s.cache, &it)
+	old, err := store.Value[format.SrchCompact](k.store.Cache(), &it)
 	if err != nil {
 		return false, err
 	}
 	if c.Flags&format.SrchCompactError != 0 {
-		return true, s.setBackLocked(h, &busy, &old)
+		return true, k.postpone(h, &busy, &old)
 	}
 	// If all files were gone before, a part of the lists may have been given back
 	// since c was sent: the item knows what is left.
 	next := old
 	if !srch.Deleted(&old) {
-		if err := s.checkCompactLocked(&old, c); err != nil {
-			s.o.Log.Error("bad result of a compaction", "rid", ridString(rid), "id", c.ID, "err", err)
+		if err := k.checkResult(h, &old, c); err != nil {
+			k.log.Error("bad result of a compaction", "rid", ridString(rid), "id", c.ID, "err", err)
 			return false, fmt.Errorf("server: compaction %d of %s: %w: %w", c.ID, ridString(rid), syscall.EINVAL, err)
 		}
 		next = *c
 		next.Flags &^= format.SrchCompactDone
 	}
-	s.setbacks.Delete(c.ID)
+	k.backoffs.Delete(c.ID)
 	switch {
 	case srch.Deleted(&next):
-		done, err = s.emptyListsLocked(h, root, &busy, format.Bytes(&next), &next.MetaAvail, &next.MetaFreed)
+		done, err = emptyLists(h, root, &busy, format.Bytes(&next), &next.MetaAvail, &next.MetaFreed)
 		if done && err == nil {
 			err = h.Delete(root, &busy)
 		}
 		return done, err
 	case c.Flags&format.SrchCompactDone != 0:
-		return true, s.replaceFilesLocked(h, &busy, &next)
+		return true, k.replaceFiles(h, &busy, &next)
 	}
-	return true, s.shelveLocked(h, &busy, format.Bytes(&next))
+	return true, k.makePending(h, &busy, format.Bytes(&next))
 }
 
-// checkCompactLocked refuses a result that does not fit what the mount was given, or
-// that could not be used later, when nobody would know what to do with it.
-func (s *Server) checkCompactLocked(old, c *format.SrchCompact) error {
+// checkResult refuses a result that does not fit the compaction that the mount got, or
+// that could not be used later, when it is too late to refuse it.
+func (k *compactor) checkResult(h *store.Hold, old, c *format.SrchCompact) error {
 	const results = format.SrchCompactDone
 	switch {
 	case c.Flags&^results != old.Flags || c.Nr != old.Nr:
@@ -251,17 +263,17 @@ func (s *Server) checkCompactLocked(old, c *format.SrchCompact) error {
 		}
 	}
 	for _, list := range []*format.AllocList{&c.MetaAvail, &c.MetaFreed} {
-		if err := s.checkListLocked(list); err != nil {
+		if err := checkList(h, list); err != nil {
 			return err
 		}
 	}
-	return srch.Verify(s.cache, &c.Out)
+	return srch.Verify(k.store.Cache(), &c.Out)
 }
 
-// replaceFilesLocked puts the file that was made in the place of those that it was
-// made from, and lets mounts free these.
-func (s *Server) replaceFilesLocked(h *hold, busy *format.Key, c *format.SrchCompact) error {
-	root := &s.super.SrchRoot
+// replaceFiles replaces the input files of a compaction with its output file, and makes the
+// compaction one that frees the input files.
+func (k *compactor) replaceFiles(h *store.Hold, busy *format.Key, c *format.SrchCompact) error {
+	root := &h.Super().SrchRoot
 	e := treeEdit{h: h}
 	for i := range c.In[:c.Nr] {
 		in := &c.In[i]
@@ -285,41 +297,40 @@ func (s *Server) replaceFilesLocked(h *hold, busy *format.Key, c *format.SrchCom
 	return err
 }
 
-// setback is what is known of a compaction's failures since its last success.
-func (s *Server) setback(id uint64) setback {
-	v, _ := s.setbacks.Load(id)
-	b, _ := v.(setback)
+// backoff is what is known of a compaction's failures since its last success.
+func (k *compactor) backoff(id uint64) backoff {
+	v, _ := k.backoffs.Load(id)
+	b, _ := v.(backoff)
 	return b
 }
 
-// setBackLocked makes a compaction that failed pending again. Why it failed only its
-// mount knows.
-func (s *Server) setBackLocked(h *hold, busy *format.Key, c *format.SrchCompact) error {
+// postpone makes a compaction that failed pending again. Only the mount knows why it failed.
+func (k *compactor) postpone(h *store.Hold, busy *format.Key, c *format.SrchCompact) error {
 	now := time.Now()
-	b := s.setback(c.ID)
+	b := k.backoff(c.ID)
 	if b.since.IsZero() {
 		b.since = now
 	}
 	b.until = now
-	if failing := now.Sub(b.since); failing >= compactPatience {
-		b.until = now.Add(min(failing, compactPause))
+	if failing := now.Sub(b.since); failing >= splitAfter {
+		b.until = now.Add(min(failing, maxBackoff))
 		if c.Nr > 1 {
-			err := s.splitLocked(h, busy, *c)
+			err := k.split(h, busy, *c)
 			if !errors.Is(err, btree.ErrExist) || alloc.IsBroken(err) {
 				return err
 			}
 			// Another compaction has the id of a part, which changes: the next failure may do it.
 		}
 	}
-	s.setbacks.Store(c.ID, b)
-	return s.shelveLocked(h, busy, format.Bytes(c))
+	k.backoffs.Store(c.ID, b)
+	return k.makePending(h, busy, format.Bytes(c))
 }
 
-// splitLocked makes a pending compaction of each file of a busy one, from the start. What
-// was made of them together is deleted.
-func (s *Server) splitLocked(h *hold, busy *format.Key, c format.SrchCompact) error {
+// split makes a pending compaction of each file of a busy one, from the start. The output
+// file that was begun is deleted.
+func (k *compactor) split(h *store.Hold, busy *format.Key, c format.SrchCompact) error {
 	from, to := format.KeySrchBusy(0, 0), format.KeySrchBusy(^format.Rid(0), ^uint64(0))
-	err := btree.Walk(s.cache, &s.super.SrchRoot, &from, &to, func(it *btree.Item) error {
+	err := btree.Walk(k.store.Cache(), &h.Super().SrchRoot, &from, &to, func(it *btree.Item) error {
 		if it.Key.Third == uint64(c.Out.Ref.Blkno) { // would be in the way when that one is pending again
 			return btree.ErrExist
 		}
@@ -329,11 +340,11 @@ func (s *Server) splitLocked(h *hold, busy *format.Key, c format.SrchCompact) er
 		return err
 	}
 	e := treeEdit{h: h}
-	e.remove(&s.super.SrchRoot, *busy)
+	e.remove(&h.Super().SrchRoot, *busy)
 	part := format.SrchCompact{Flags: c.Flags, Nr: 1, MetaAvail: c.MetaAvail, MetaFreed: c.MetaFreed}
 	add := func(in format.SrchInput) {
 		part.ID, part.In[0] = uint64(in.File.Ref.Blkno), in
-		e.insert(&s.super.SrchRoot, format.KeySrchPending(part.ID), format.Bytes(&part))
+		e.insert(&h.Super().SrchRoot, format.KeySrchPending(part.ID), format.Bytes(&part))
 		part.MetaAvail, part.MetaFreed = format.AllocList{}, format.AllocList{} // the first has them
 	}
 	for _, in := range c.In[:c.Nr] {
@@ -349,20 +360,20 @@ func (s *Server) splitLocked(h *hold, busy *format.Key, c format.SrchCompact) er
 	return e.end()
 }
 
-// shelveLocked makes a busy compaction pending, with another value.
-func (s *Server) shelveLocked(h *hold, busy *format.Key, val []byte) error {
+// makePending makes a busy compaction pending, with another value.
+func (k *compactor) makePending(h *store.Hold, busy *format.Key, val []byte) error {
 	e := treeEdit{h: h}
-	e.remove(&s.super.SrchRoot, *busy)
-	e.insert(&s.super.SrchRoot, format.KeySrchPending(busy.Third), val)
+	e.remove(&h.Super().SrchRoot, *busy)
+	e.insert(&h.Super().SrchRoot, format.KeySrchPending(busy.Third), val)
 	return e.end()
 }
 
-// releaseSrchLocked makes the compactions that the mount was busy with pending
-// again, so that another mount goes on where their last commit ended.
-func (s *Server) releaseSrchLocked(h *hold, rid format.Rid) error {
+// release makes the compactions that a mount was busy with pending again, so that another
+// mount continues after their last commit.
+func (k *compactor) release(h *store.Hold, rid format.Rid) error {
 	for {
 		from := format.KeySrchBusy(rid, 0)
-		it, err := btree.Next(s.cache, &s.super.SrchRoot, &from, nil)
+		it, err := btree.Next(k.store.Cache(), &h.Super().SrchRoot, &from, nil)
 		if errors.Is(err, btree.ErrNotFound) {
 			return nil
 		}
@@ -372,7 +383,7 @@ func (s *Server) releaseSrchLocked(h *hold, rid format.Rid) error {
 		if it.Key.Type != format.TypeSrchBusy || it.Key.Second != uint64(rid) {
 			return nil
 		}
-		if err := s.shelveLocked(h, &it.Key, it.Val); err != nil {
+		if err := k.makePending(h, &it.Key, it.Val); err != nil {
 			return err
 		}
 	}

@@ -285,16 +285,14 @@ func TestCompactionOutlivesItsServer(t *testing.T) {
 		cv := v.on(disk)
 		s := cv.start()
 		defer s.Stop()
-		_, err := s.Local(w.rid, 0, false, noLocks)
-		must(t, err)
-		l, err := s.Local(m.rid, 0, false, noLocks)
-		must(t, err)
-		err = l.CommitSrchCompact(t.Context(), done)
+		cv.mount(s, w.rid, 0, nil)
+		m := cv.mount(s, m.rid, 0, nil)
+		err := m.l.CommitSrchCompact(t.Context(), done)
 		if had = errors.Is(err, syscall.ENOENT); !had {
 			must(t, err)
 		}
 		cv.checkSrch(w.want)
-		(&mount{t: t, v: cv, l: l, rid: m.rid, c: cv.newCache()}).compactAll(w.r, func() {})
+		m.compactAll(w.r, func() {})
 		cv.compacted(w.want)
 		return had
 	}
@@ -403,15 +401,14 @@ func (x *interrupted) piece(kind, blocks int) (phase uint8) {
 		x.another()
 	case 3:
 		x.dead.Store(x.m.rid, true)
-		x.m.l.Lose()
+		x.m.l.Close()
 		waitFor(x.t, func() bool { return x.s.Metrics().Mounts == 1 })
 		x.another()
 	case 4: // the result goes to the next server
 		x.s.Stop()
 		x.s = x.start(rotating, x.fencing)
 		for _, m := range []*mount{x.m, x.w.mount} {
-			m.l, err = x.s.Local(m.rid, 0, false, noLocks)
-			must(x.t, err)
+			m.reconnect(x.s)
 		}
 		must(x.t, x.m.l.CommitSrchCompact(ctx, &done))
 	default:
@@ -501,7 +498,7 @@ func TestCompactionRefusals(t *testing.T) {
 		"more blocks": {func(c *format.SrchCompact) { c.MetaAvail.TotalNr += 1028 }, syscall.EINVAL},
 		"list":        {func(c *format.SrchCompact) { c.MetaFreed.Ref.Seq++ }, syscall.EINVAL},
 		"out":         {func(c *format.SrchCompact) { c.Out.Ref.Seq++ }, syscall.EINVAL},
-		"out blocks":  {func(c *format.SrchCompact) { c.Out.Blocks += 9 }, syscall.EINVAL},
+		"out blocks":  {func(c *format.SrchCompact) { c.Out.Blocks += 9 }, syscall.EIO},
 	} {
 		bad := right
 		c.change(&bad)
@@ -576,9 +573,7 @@ func (d *damaged) restart() {
 	d.s.Stop()
 	d.s = d.start(rotating)
 	for _, m := range append(d.workers, d.w.mount) {
-		var err error
-		m.l, err = d.s.Local(m.rid, 0, false, noLocks)
-		must(d.t, err)
+		m.reconnect(d.s)
 	}
 }
 
@@ -592,7 +587,7 @@ func (d *damaged) polls(long time.Duration) {
 			for failed := false; !failed; {
 				m.c = d.newCache()
 				given, err := m.l.GetSrchCompact(ctx)
-				if errors.As(err, new(*format.StaleError)) {
+				if errors.Is(err, syscall.EINVAL) { // the server read the block; a stale one has no code on the wire
 					d.fails++
 					break
 				}

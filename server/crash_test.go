@@ -202,7 +202,7 @@ func TestProperty37_EveryBlockHasOneOwnerAfterErrors(t *testing.T) {
 			t.Error("no fault was seen")
 		}
 		fail(true)
-		m2 := v.mountUntil(s, 8, fail)
+		m2 := v.mountUntil(s, 8)
 		must(t, retry(func() error { return m2.open(t.Context()) }))
 		fail(false)
 		must(t, m.l.Farewell(t.Context()))
@@ -217,16 +217,12 @@ func TestProperty37_EveryBlockHasOneOwnerAfterErrors(t *testing.T) {
 }
 
 // mountUntil greets until it is answered well, while faults happen.
-func (v *volume) mountUntil(s *server.Server, rid format.Rid, fail func(bool)) *mount {
+func (v *volume) mountUntil(s *server.Server, rid format.Rid) *mount {
 	for {
-		l, err := s.Local(rid, 0, true, nil)
-		if err != nil {
-			continue
+		l, err := v.greet(s, rid)
+		if err == nil {
+			return v.mountOver(l, rid)
 		}
-		l.Close()
-		fail(false)
-		defer fail(true)
-		return v.mount(s, rid, 0, nil)
 	}
 }
 

@@ -5,9 +5,6 @@ package server_test
 import (
 	"context"
 	"errors"
-	"net"
-	"net/netip"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -16,66 +13,18 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
-	"scoutfs/rpc"
+	"scoutfs/internal/testcluster"
 	"scoutfs/server"
 )
-
-// dialed is a mount with a real connection.
-type dialed struct {
-	*rpc.Client
-	mu    sync.Mutex
-	conns []net.Conn // +checklocks:mu
-	dead  atomic.Bool
-}
-
-// dial makes a mount that connects to the address.
-func (v *volume) dial(rid format.Rid, addr func() string) *dialed {
-	d := new(dialed)
-	var dialer net.Dialer
-	d.Client = rpc.NewClient(rpc.ClientOptions{
-		Fsid: v.super.Hdr.Fsid, FmtVers: v.super.FmtVers, Rid: rid,
-		Dial: func(ctx context.Context) (net.Conn, error) {
-			if d.dead.Load() {
-				return nil, net.ErrClosed
-			}
-			c, err := dialer.DialContext(ctx, "tcp4", addr())
-			if err == nil {
-				d.mu.Lock()
-				d.conns = append(d.conns, c)
-				d.mu.Unlock()
-			}
-			return c, err
-		},
-		Handle: noLocks,
-	})
-	v.t.Cleanup(d.Client.Close)
-	return d
-}
-
-// cut breaks the connection.
-func (d *dialed) cut() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, c := range d.conns {
-		_ = c.Close()
-	}
-}
-
-// die breaks the connection for ever.
-func (d *dialed) die() {
-	d.dead.Store(true)
-	d.cut()
-}
 
 // TestBrokenConnection breaks connections of mounts. One of which nothing is
 // known comes back and is left alone; one that is known to be dead, if only
 // some time later, does not have its time to come back.
 func TestBrokenConnection(t *testing.T) {
 	v := newVolume(t, 1)
-	var addr atomic.Value
 	var dead atomic.Bool
 	var asked atomic.Int64
-	s := v.start(listen(t, &addr), func(o *server.Options) {
+	s := v.start(func(o *server.Options) {
 		o.ReconnectWindow = time.Hour
 		o.Fences = server.NewFenceTable(server.FenceOptions{Proof: func(rid format.Rid) bool {
 			if rid == 7 {
@@ -84,17 +33,16 @@ func TestBrokenConnection(t *testing.T) {
 			return rid == 7 && dead.Load()
 		}})
 	})
-	where := func() string { return addr.Load().(string) }
-	live, m := v.dial(6, where), v.dial(7, where)
+	live, m := v.stayer(6).l, v.stayer(7).l
 	_, err := live.GetLogTrees(t.Context())
 	must(t, err)
 	_, err = m.GetLogTrees(t.Context())
 	must(t, err)
-	live.cut()
+	live.HangUp()
 	if asked.Load() != 0 {
 		t.Error("asked about a mount that is connected")
 	}
-	m.die()
+	m.Close()
 	waitFor(t, func() bool { return asked.Load() >= 3 })
 	if l := s.Fences().List(); len(l) != 0 || s.Metrics().Mounts != 2 {
 		t.Fatalf("without proof there are requests %+v and %d mounts", l, s.Metrics().Mounts)
@@ -109,16 +57,15 @@ func TestBrokenConnection(t *testing.T) {
 			t.Errorf("log trees %+v", trees[i])
 		}
 	}
-	must(t, live.Farewell(t.Context(), nil))
+	must(t, live.Farewell(t.Context()))
 }
 
-// TestComesBackLate: a mount whose time to come back is over comes back before anybody has fenced it.
+// TestComesBackLate: a mount whose time to come back is over comes back before it is fenced.
 // Nothing of it was taken, so it goes on. Once an agent may be at work, that one's answer counts.
 func TestComesBackLate(t *testing.T) {
 	v := newVolume(t, 1)
-	var addr atomic.Value
-	s := v.start(listen(t, &addr), func(o *server.Options) { o.ReconnectWindow = 10 * time.Millisecond })
-	m := v.dial(7, func() string { return addr.Load().(string) })
+	s := v.start(func(o *server.Options) { o.ReconnectWindow = 10 * time.Millisecond })
+	m := v.stayer(7).l
 	_, err := m.GetLogTrees(t.Context())
 	must(t, err)
 	request := func() (r server.FenceStatus) {
@@ -126,14 +73,14 @@ func TestComesBackLate(t *testing.T) {
 		return s.Fences().List()[0]
 	}
 	for _, agent := range []func(format.Rid) error{nil, s.Fences().MarkError, s.Fences().MarkFenced} {
-		m.die()
+		m.Cut()
 		if r := request(); r.Rid != 7 || r.Fenced || r.Answers {
 			t.Errorf("%+v", r)
 		}
 		if agent != nil {
 			s.Fences().Seen(7)
 		}
-		m.dead.Store(false)
+		m.Heal()
 		_, err := m.AllocInodes(t.Context(), 1)
 		must(t, err)
 		if agent != nil {
@@ -150,26 +97,24 @@ func TestComesBackLate(t *testing.T) {
 	v.audit()
 }
 
-// TestHarmless: who connects and vanishes without ever having had a transaction,
+// TestHarmless: a client that connects and vanishes without ever having had a transaction,
 // a mount that was interrupted or some program that speaks the protocol, is
-// forgotten. Nobody is asked to fence it, so the server does not stop for want
+// forgotten. It gets no fence request, so the server does not stop for want
 // of an answer.
 func TestHarmless(t *testing.T) {
 	v := newVolume(t, 1)
-	var addr atomic.Value
-	s := v.start(listen(t, &addr), func(o *server.Options) { o.ReconnectWindow = time.Millisecond })
-	where := func() string { return addr.Load().(string) }
+	s := v.start(func(o *server.Options) { o.ReconnectWindow = time.Millisecond })
 	for rid := format.Rid(10); rid < 13; rid++ {
-		m := v.dial(rid, where)
+		m := v.stayer(rid).l
 		_, err := m.AllocInodes(t.Context(), 1)
 		must(t, err)
-		m.die()
+		m.Close()
 	}
 	waitFor(t, func() bool { return s.Metrics().Mounts == 0 && len(s.Fences().List()) == 0 })
-	m := v.dial(20, where)
+	m := v.stayer(20).l
 	_, err := m.GetLogTrees(t.Context())
 	must(t, err)
-	m.die()
+	m.Close()
 	waitFor(t, func() bool { return len(s.Fences().List()) == 1 })
 	if r := s.Fences().List()[0]; r.Rid != 20 || r.Fenced || r.Reason != server.ReasonReconnect || s.Metrics().Mounts != 1 {
 		t.Errorf("%+v", r)
@@ -184,25 +129,18 @@ func TestHarmless(t *testing.T) {
 }
 
 // TestHostIsShutDownWhileItLeaves: a member has to wait until others have left, and its host does not
-// wait for that. Nobody has to fence it, since it had nothing more to write.
+// wait for that. It needs no fence, since it had nothing more to write.
 func TestHostIsShutDownWhileItLeaves(t *testing.T) {
 	v := newVolume(t, 1)
-	var addr atomic.Value
-	s := v.start(listen(t, &addr), func(o *server.Options) { o.ReconnectWindow = 10 * time.Millisecond })
-	c := rpc.NewClient(rpc.ClientOptions{
-		Fsid: v.super.Hdr.Fsid, FmtVers: v.super.FmtVers, Rid: 7, Quorum: true, Handle: noLocks,
-		Dial: func(ctx context.Context) (net.Conn, error) {
-			var d net.Dialer
-			return d.DialContext(ctx, "tcp4", addr.Load().(string))
-		},
-	})
+	s := v.start(func(o *server.Options) { o.ReconnectWindow = 10 * time.Millisecond })
+	c := v.cluster.Dial(testcluster.ClientOptions{Rid: 7, Quorum: true})
 	_, err := c.GetLogTrees(t.Context())
 	must(t, err)
 	other := v.mount(s, 8, 0, nil)
 	must(t, other.open(t.Context()))
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if err := c.Farewell(ctx, nil); !errors.Is(err, syscall.EINTR) {
+	if err := c.Farewell(ctx); !errors.Is(err, syscall.EINTR) {
 		t.Fatalf("farewell of the last member: %v", err)
 	}
 	c.Close()
@@ -218,7 +156,7 @@ func TestHostIsShutDownWhileItLeaves(t *testing.T) {
 }
 
 // TestDeadAtStart starts a server on a volume that knows a dead mount. The proof
-// appears late, but nobody waits until the time for the recovery is over.
+// appears late, but the server does not wait until the time for the recovery is over.
 func TestDeadAtStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolume(t, 1)
@@ -234,7 +172,7 @@ func TestDeadAtStart(t *testing.T) {
 		if n := s.Metrics().Mounts; n != 1 {
 			t.Errorf("%d mounts before the proof", n)
 		}
-		if list := s.Missing(); len(list) != 1 || list[0].Rid != 7 || list[0].Addr != netip.AddrFrom4([4]byte{127, 0, 0, 1}) {
+		if list := s.Missing(); len(list) != 1 || list[0].Rid != 7 || list[0].Addr != m.l.Addr {
 			t.Errorf("missing are %+v, not mount 7", list)
 		}
 		time.Sleep(200 * time.Millisecond)
@@ -250,33 +188,29 @@ func TestDeadAtStart(t *testing.T) {
 // TestGreetingsWait starts servers with mounts already at the door: each is asked
 // for its locks, however early it comes in.
 func TestGreetingsWait(t *testing.T) {
-	v := newVolume(t, 1)
-	var addr atomic.Value
-	s := v.start(listen(t, &addr))
-	var mounts []*dialed
-	for rid := format.Rid(1); rid <= 4; rid++ {
-		m := v.dial(rid, func() string { return addr.Load().(string) })
-		_, err := m.GetLastSeq(t.Context())
-		must(t, err)
-		mounts = append(mounts, m)
-	}
-	for range 5 {
-		s.Stop()
-		l, err := net.Listen("tcp4", "127.0.0.1:0")
-		must(t, err)
-		addr.Store(l.Addr().String())
-		for _, m := range mounts {
-			m.mu.Lock()
-			n := len(m.conns)
-			m.mu.Unlock()
-			waitFor(t, func() bool { m.mu.Lock(); defer m.mu.Unlock(); return len(m.conns) > n || n > 1 })
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolume(t, 1)
+		s := v.start()
+		var mounts []*mount
+		for rid := format.Rid(1); rid <= 4; rid++ {
+			m := v.stayer(rid)
+			_, err := m.l.GetLastSeq(t.Context())
+			must(t, err)
+			mounts = append(mounts, m)
 		}
-		s = v.start(func(o *server.Options) { o.Listener = l })
-		waitFor(t, func() bool { return s.LockStats().Recovering == 0 })
-	}
-	for _, m := range mounts {
-		must(t, m.Farewell(t.Context(), nil))
-	}
+		for range 5 {
+			s.Stop()
+			l, err := v.cluster.Listen()
+			must(t, err)
+			time.Sleep(time.Second) // all mounts have sent their greetings
+			s = v.start(func(o *server.Options) { o.Listener = l })
+			waitFor(t, func() bool { return s.LockStats().Recovering == 0 })
+		}
+		for _, m := range mounts {
+			must(t, m.l.Farewell(t.Context()))
+		}
+		s.Stop()
+	})
 }
 
 // TestRefusedGreeting refuses the first greeting of two mounts because its commit
@@ -292,7 +226,7 @@ func TestRefusedGreeting(t *testing.T) {
 			return nil
 		})
 		for _, rid := range []format.Rid{7, 8, 8} {
-			if _, err := s.Local(rid, 0, true, nil); !errors.Is(err, syscall.EIO) {
+			if _, err := v.greet(s, rid); !errors.Is(err, syscall.EIO) {
 				t.Errorf("greeting: %v", err)
 			}
 			time.Sleep(time.Second)

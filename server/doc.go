@@ -2,8 +2,8 @@
 
 // Package server is what the elected leader runs: it alone writes the super
 // block and the trees that belong to no mount, grants locks, opens and commits
-// the transactions of mounts, takes back what mounts leave behind, and asks
-// for fencing.
+// the transactions of mounts, reclaims what mounts leave behind, and requests
+// fencing.
 //
 // Units: metadata blocks are 64 KiB, data blocks 4 KiB; sequence numbers are
 // the volume's one counter.
@@ -11,15 +11,19 @@
 //	Start: fence earlier leaders -> read super -> raise the sequence number
 //	   -> wait for known mounts (recovery, 30 s, then fence) -> serve
 //
-//	handler: enter a commit -> change trees under Server.mu -> leave, wait
-//	commit:  refill and drain the other pair of lists -> write blocks -> flush
-//	   -> write super -> flush -> publish -> answer everyone -> swap the pairs
+// Package store has the trees and makes the commits. A handler changes them in
+// Store.Update, which returns when that is durable. After an error of a commit the
+// outcome is not known, so every request can be repeated. A handler that cannot leave the
+// trees consistent stops the server.
 //
-// A commit that fails gives its error to all who waited; what they changed
-// stays in memory and goes out with the next commit, so an error means that
-// the outcome is not known, and every request can be repeated. A handler that
-// cannot leave the trees consistent stops the server, which drops what was
-// not written: the next server starts from the last super.
+// These parts work on the store. They see no connections or locks, and learn of mounts
+// only what Server passes to them:
+//
+//	logTrees   transactions of mounts, and when a log merge begins
+//	space      free blocks of mounts
+//	merger     log merges
+//	compactor  compaction of search files
+//	volume     inode numbers, options and size of the volume
 //
 // A log merge moves the items of final log trees to fs_root. Mounts do the work,
 // each on the leaves below one level 1 block of fs_root at a time:
@@ -32,9 +36,12 @@
 // Search files are compacted by mounts too. Each compaction is an item, busy while a
 // mount works on a piece, else pending, which says what was read, made and freed so far:
 //
-//	SRCH_GET_COMPACT -> pending, or 4 files that nobody reads -> busy, with blocks
+//	SRCH_GET_COMPACT -> pending, or 4 files that no compaction has -> busy, with blocks
 //	SRCH_COMMIT_COMPACT -> pending, until the new file takes the place of the old ones
 //	-> pending, until these are freed -> gone
+//
+// Package membership has the state of each mount: the server's loops feed it events, and
+// Server.carryOut does what follows.
 //
 // Nothing in memory outlives a server.
 //
@@ -42,18 +49,10 @@
 //
 //	lockService.mu
 //	  openMap.mu
-//	    recovery.mu
-//	      FenceTable.mu
-//	Server.volopt (held over a commit)
+//	volume.changing (held over a commit)
 //	mergeInputs.mu (held over reads of metadata blocks)
-//	Server.mu (may be held over reads of metadata blocks, and by a commit over
-//	  its writes)
-//	  committer.mu
-//	  farewells.mu
-//	brokenLinks.mu
-//	doubts.mu
-//	Local.mu
+//	store.Store, which is Server.mu (see there)
+//	members.mu (last of all: no other one is taken under it)
 //
-// Server.mu and the first group are never held together, except that a
-// handler may ask the recovery whether a mount is pending.
+// Server.mu and the first group are never held together.
 package server

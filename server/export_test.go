@@ -5,19 +5,22 @@ package server
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/store"
+	"scoutfs/rpc"
 	"scoutfs/txn"
 )
 
 // DropMerge forgets the log merge that runs, of which nothing was handed out, so
 // that the next one takes its log trees too.
 func (s *Server) DropMerge(ctx context.Context) error {
-	return s.update(ctx, func(h *hold) error {
+	return s.store.Update(ctx, func(h *store.Hold) error {
 		for {
 			var from format.Key
-			it, err := btree.Next(s.cache, &s.super.LogMerge, &from, nil)
+			it, err := btree.Next(s.cache, &s.store.Super().LogMerge, &from, nil)
 			if errors.Is(err, btree.ErrNotFound) {
 				return nil
 			}
@@ -25,22 +28,35 @@ func (s *Server) DropMerge(ctx context.Context) error {
 				return err
 			}
 			key := it.Key
-			if err := h.Delete(&s.super.LogMerge, &key); err != nil {
+			if err := h.Delete(&s.store.Super().LogMerge, &key); err != nil {
 				return err
 			}
 		}
 	})
 }
 
+// Lose drops a mount's connection as if its time to reconnect had passed.
+func (s *Server) Lose(rid format.Rid) {
+	s.disconnect(rid)
+	s.requestFence(rid, localAddr)
+}
+
+// HasSession reports whether package rpc still keeps the session of a mount.
+func (s *Server) HasSession(rid format.Rid) bool {
+	return slices.ContainsFunc(s.net().Clients(), func(c rpc.ClientInfo) bool { return c.Rid == rid })
+}
+
 // StartMerge begins a log merge of the log trees that are final.
-func (s *Server) StartMerge(ctx context.Context) error { return s.update(ctx, s.startMergeLocked) }
+func (s *Server) StartMerge(ctx context.Context) error {
+	return s.store.Update(ctx, s.merge.start)
+}
 
 // AddLogTrees adds a final log tree for each rid, as a mount that has left leaves
 // it behind, with what items returns and a bloom block that fill makes.
 func (s *Server) AddLogTrees(ctx context.Context, rids []format.Rid, items func(seq uint64) []btree.Item, fill func([]byte)) error {
-	return s.update(ctx, func(h *hold) error {
+	return s.store.Update(ctx, func(h *store.Hold) error {
 		for _, rid := range rids {
-			seq := s.nextSeq()
+			seq := s.store.NextSeq()
 			list, i := items(seq), 0
 			lt := format.LogTrees{Rid: rid, Nr: 1, GetTransSeq: seq, CommitTransSeq: seq, MaxItemSeq: seq, Flags: format.LogTreesFinalized}
 			_, err := h.PutItems(&lt.ItemRoot, func() (*btree.Item, bool) {
@@ -54,13 +70,13 @@ func (s *Server) AddLogTrees(ctx context.Context, rids []format.Rid, items func(
 			if err != nil {
 				return err
 			}
-			b := s.writer.New(blkno, txn.BloomKind)
+			b := h.Writer.New(blkno, txn.BloomKind)
 			fill(b.Bytes())
 			lt.BloomRef = b.Ref()
 			b.Release()
-			lt.FinalizeSeq = s.nextSeq()
+			lt.FinalizeSeq = s.store.NextSeq()
 			key := format.KeyLogTrees(rid, lt.Nr)
-			if err := h.Insert(&s.super.LogsRoot, &key, format.Bytes(&lt)); err != nil {
+			if err := h.Insert(&s.store.Super().LogsRoot, &key, format.Bytes(&lt)); err != nil {
 				return err
 			}
 		}
@@ -70,8 +86,8 @@ func (s *Server) AddLogTrees(ctx context.Context, rids []format.Rid, items func(
 
 // PutFS puts items in fs_root, as many as a commit has room for.
 func (s *Server) PutFS(ctx context.Context, next func() (*btree.Item, bool)) error {
-	return s.update(ctx, func(h *hold) error {
-		_, err := h.PutItems(&s.super.FSRoot, next)
+	return s.store.Update(ctx, func(h *store.Hold) error {
+		_, err := h.PutItems(&s.store.Super().FSRoot, next)
 		return err
 	})
 }

@@ -9,11 +9,11 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/server/membership"
 )
 
 // FenceOptions say how the requests of a table get answered.
@@ -21,7 +21,7 @@ type FenceOptions struct {
 	// Proof reports whether the mount is known to be dead, by what this host
 	// can tell; then a request is fenced as soon as it is made. May be nil.
 	Proof func(format.Rid) bool
-	// Fencer is asked for each request; nil: requests wait for somebody to
+	// Fencer is asked for each request; nil: requests wait for an agent to
 	// call MarkFenced or MarkError.
 	Fencer Fencer
 	// Remedy is the command by which an administrator confirms that a mount is dead when it
@@ -36,26 +36,23 @@ type FenceStatus struct {
 	Created time.Time
 	Fenced  bool
 	Error   bool
-	Seen    bool // somebody has read it, so an agent may be at work
+	Seen    bool // it was read, so an agent may be at work
 	// Answers says that the mount is back. It goes on unless the agent, which may have
 	// begun, succeeds.
 	Answers bool
 }
 
 // FenceTable holds the fence requests of a mount's servers. It is safe for
-// concurrent use. Source: spec cluster 3.2.
-type FenceTable struct {
-	o FenceOptions
+// concurrent use. See doc/fencing.md#fence-requests.
+type FenceTable struct{ members }
 
-	mu      sync.Mutex
-	reqs    map[format.Rid]*fenceReq // +checklocks:mu
-	changed chan struct{}            // +checklocks:mu; closed and replaced at each change
-}
-
-type fenceReq struct {
-	FenceStatus
-	timer  *time.Timer
-	cancel context.CancelFunc
+// fencing is a fence request that waits for an answer, or for the reclaim of the mount.
+type fencing struct {
+	Request
+	created time.Time
+	timer   *time.Timer
+	ctx     context.Context // of the fencer
+	cancel  context.CancelFunc
 }
 
 // NewFenceTable returns an empty table.
@@ -63,16 +60,22 @@ func NewFenceTable(o FenceOptions) *FenceTable {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	return &FenceTable{o: o, reqs: make(map[format.Rid]*fenceReq), changed: make(chan struct{})}
+	f := &FenceTable{members{o: o, fences: make(map[format.Rid]*fencing), changed: make(chan struct{})}}
+	f.init(0, 0)
+	return f
 }
 
 // List returns the requests, oldest first.
 func (f *FenceTable) List() []FenceStatus {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	list := make([]FenceStatus, 0, len(f.reqs))
-	for _, r := range f.reqs {
-		list = append(list, r.FenceStatus)
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	list := make([]FenceStatus, 0, len(f.fences))
+	for rid, r := range f.fences {
+		q := f.table.Fence(rid)
+		s := FenceStatus{Request: r.Request, Created: r.created, Seen: q.Seen, Fenced: f.table.State(rid) == membership.Fenced,
+			Error: q.Answer == membership.Failed, Answers: q.Answer == membership.Responds}
+		s.Stalled = q.Stalled
+		list = append(list, s)
 	}
 	slices.SortFunc(list, func(a, b FenceStatus) int {
 		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Rid, b.Rid))
@@ -82,221 +85,156 @@ func (f *FenceTable) List() []FenceStatus {
 
 // Changed is closed at the next change of the table.
 func (f *FenceTable) Changed() <-chan struct{} {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.mu.RLock()
+	defer f.mu.RUnlock()
 	return f.changed
 }
 
 // MarkFenced says that the mount can write to neither device any more. It
 // returns ENOENT if there is no such request.
-func (f *FenceTable) MarkFenced(rid format.Rid) error {
-	return f.mark(rid, f.fenced)
-}
-
-func (f *FenceTable) fenced(r *fenceReq) {
-	r.Fenced = true
-	f.o.Log.Info("mount is fenced", "rid", ridString(r.Rid), "reason", r.Reason)
-}
+func (f *FenceTable) MarkFenced(rid format.Rid) error { return f.mark(rid, true) }
 
 // MarkError says that the mount could not be fenced. It returns ENOENT if
 // there is no such request.
-func (f *FenceTable) MarkError(rid format.Rid) error {
-	return f.mark(rid, f.notFenced)
-}
+func (f *FenceTable) MarkError(rid format.Rid) error { return f.mark(rid, false) }
 
-func (f *FenceTable) notFenced(r *fenceReq) {
-	if r.Answers {
-		f.withdrawLocked(r)
-		return
-	}
-	r.Error = true
-	log := f.o.Log
-	if f.o.Remedy != nil {
-		log = log.With("command", f.o.Remedy(r.Rid))
-	}
-	log.Error("mount could not be fenced: the next server tries again, unless somebody makes sure that it cannot write any more "+
-		"and then runs the command on the leader's host", "rid", ridString(r.Rid), "address", r.Addr, "reason", r.Reason)
-}
-
-func (f *FenceTable) mark(rid format.Rid, fn func(*fenceReq)) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	r := f.reqs[rid]
+func (f *FenceTable) mark(rid format.Rid, done bool) error {
+	f.mu.RLock()
+	r := f.fences[rid]
+	f.mu.RUnlock()
 	if r == nil {
 		return fmt.Errorf("server: fence request of %s: %w", ridString(rid), syscall.ENOENT)
 	}
-	f.markLocked(r, fn)
+	f.answered(r, done)
 	return nil
 }
 
-func (f *FenceTable) markLocked(r *fenceReq, fn func(*fenceReq)) {
-	if !r.Fenced && !r.Error {
-		fn(r)
-		r.timer.Stop()
-		f.touchLocked()
-	}
-}
-
-func (f *FenceTable) touchLocked() {
-	close(f.changed)
-	f.changed = make(chan struct{})
-}
-
-func (f *FenceTable) has(rid format.Rid) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.reqs[rid] != nil
-}
-
-// Seen notes that somebody reads a request who may fence the mount.
-func (f *FenceTable) Seen(rid format.Rid) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if r := f.reqs[rid]; r != nil {
-		r.Seen = true
-	}
-}
-
-// answers is called when a mount answers again. Nothing of it was taken back before its
-// request is fenced, so it needs none. But if an agent may be cutting it off from the devices
-// right now, only the agent can tell whether it can go on.
-func (f *FenceTable) answers(rid format.Rid) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	r := f.reqs[rid]
-	switch {
-	case r == nil || r.Fenced || r.Error || r.Answers:
-	case r.Seen:
-		r.Answers = true
-		f.o.Log.Warn("mount that is to be fenced answers again: it goes on unless the fence agent succeeds", "rid", ridString(rid))
-		f.touchLocked()
-	default:
-		f.withdrawLocked(r)
-	}
-}
-
-func (f *FenceTable) withdrawLocked(r *fenceReq) {
-	f.o.Log.Warn("mount answers again and need not be fenced", "rid", ridString(r.Rid), "address", r.Addr)
-	f.removeLocked(r)
-}
-
-// silent reports whether there is a request for a mount, which does not answer.
-func (f *FenceTable) silent(rid format.Rid) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	r := f.reqs[rid]
-	if r != nil {
-		r.Answers = false
-	}
-	return r != nil
-}
-
-// add makes a request unless there is one for the mount already, which it
-// reports.
-func (f *FenceTable) add(q Request) (fresh bool) {
-	return !f.silent(q.Rid) && f.insert(q, f.proven(q.Rid))
-}
-
-// insert makes a request, which is answered already if the mount is known to
-// write nothing.
-func (f *FenceTable) insert(q Request, proven bool) (fresh bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.reqs[q.Rid] != nil {
-		return false
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	r := &fenceReq{FenceStatus: FenceStatus{Request: q, Created: time.Now()}, cancel: cancel}
-	r.timer = time.AfterFunc(fenceTimeout, func() { f.timeout(r) })
-	f.reqs[q.Rid] = r
-	f.touchLocked()
-	if proven {
-		r.Fenced = true
-		r.timer.Stop()
-		f.o.Log.Warn("mount is gone and can write nothing any more", "rid", ridString(q.Rid), "address", q.Addr, "reason", q.Reason)
-		return true
-	}
-	f.o.Log.Warn("mount is to be fenced", "rid", ridString(q.Rid), "address", q.Addr, "reason", q.Reason)
-	if f.o.Fencer != nil {
-		go f.run(ctx, r)
-	}
-	return true
-}
+// Seen notes that an agent reads a request, which may fence the mount.
+func (f *FenceTable) Seen(rid format.Rid) { f.tell(rid, (*membership.Table).FenceSeen) }
 
 // proven reports whether the mount is known to be dead.
-func (f *FenceTable) proven(rid format.Rid) bool { return f.o.Proof != nil && f.o.Proof(rid) }
+func (m *members) proven(rid format.Rid) bool { return m.o.Proof != nil && m.o.Proof(rid) }
 
-// run lets the fencer answer a request. It ends at the latest soon after the
+// runFencer lets the fencer answer a request. It ends at the latest soon after the
 // request is removed.
-func (f *FenceTable) run(ctx context.Context, r *fenceReq) {
-	err := f.o.Fencer.Fence(ctx, r.Request)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	switch {
-	case f.reqs[r.Rid] != r: // it is gone; another one for the mount has its own answer
-	case err != nil:
-		f.o.Log.Error("fencing failed", "rid", ridString(r.Rid), "err", err)
-		f.markLocked(r, f.notFenced)
-	default:
-		f.markLocked(r, f.fenced)
+func (m *members) runFencer(r *fencing) {
+	err := m.o.Fencer.Fence(r.ctx, r.Request)
+	if err != nil && r.ctx.Err() == nil {
+		m.o.Log.Error("fencing failed", "rid", ridString(r.Rid), "err", err)
 	}
+	m.answered(r, err == nil)
 }
 
-// timeout turns a request that nobody answered into an error.
-func (f *FenceTable) timeout(r *fenceReq) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.reqs[r.Rid] == r {
-		if !r.Answers {
-			f.o.Log.Error("fence request was not answered in time", "rid", ridString(r.Rid))
+// fenceExpired turns a request without an answer into an error.
+func (m *members) fenceExpired(r *fencing) {
+	if query(m, r.Rid, (*membership.Table).Fence).Answer == membership.Requested {
+		m.o.Log.Error("fence request was not answered in time", "rid", ridString(r.Rid))
+	}
+	m.answered(r, false)
+}
+
+// answered is called with the answer to a request, which may be over.
+func (m *members) answered(r *fencing, done bool) {
+	m.event(func(t *membership.Table) []membership.Action {
+		if m.fences[r.Rid] != r {
+			return nil
 		}
-		f.markLocked(r, f.notFenced)
-	}
+		return t.FenceAnswered(r.Rid, done)
+	})
 }
 
-// prove looks again whether mounts with open requests are known to be dead.
-// left is true if some are not.
-func (f *FenceTable) prove() (left bool) {
-	for _, r := range f.List() {
-		switch {
-		case r.Fenced || r.Error:
-		case f.proven(r.Rid):
-			_ = f.MarkFenced(r.Rid) // the request may be gone
-		default:
+// prove looks whether mounts that do not respond are known to be dead. left is true if some are not.
+func (m *members) prove() (left bool) {
+	for _, rid := range queryAll(m, (*membership.Table).Suspects) {
+		if m.proven(rid) {
+			m.eventOf(rid, (*membership.Table).Dead)
+		} else {
 			left = true
 		}
 	}
 	return left
 }
 
-func (f *FenceTable) remove(rid format.Rid) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if r := f.reqs[rid]; r != nil {
-		f.removeLocked(r)
+// reasons are those of new fence requests.
+var reasons = map[membership.Kind]string{
+	membership.FenceLeader: ReasonLeader, membership.FenceUnrecovered: ReasonRecovery, membership.FenceLost: ReasonReconnect,
+}
+
+// fenceLocked carries out an action about a fence request. It returns what is to be done without the mutex.
+func (m *members) fenceLocked(a membership.Action) (later func()) {
+	m.touchLocked()
+	r := m.fences[a.Rid]
+	switch {
+	case reasons[a.Kind] != "":
+		q := Request{Rid: a.Rid, Addr: m.table.Addr(a.Rid), Reason: reasons[a.Kind], Stalled: m.table.Fence(a.Rid).Stalled}
+		r = &fencing{Request: q, created: time.Now()}
+		r.ctx, r.cancel = context.WithCancel(context.Background())
+		r.timer = time.AfterFunc(fenceTimeout, func() { m.fenceExpired(r) })
+		m.fences[a.Rid] = r
+		return func() { m.beginFence(r) }
+	case r == nil: // a mount that has left is reclaimed
+		return func() {}
+	case a.Kind == membership.FenceUrgent:
+		r.timer.Reset(fenceTimeout)
+	case a.Kind != membership.FenceKept:
+		r.timer.Stop()
+	}
+	if m.table.Fence(a.Rid).Answer == membership.NoRequest {
+		r.cancel()
+		delete(m.fences, a.Rid)
+	}
+	return func() { m.logFence(a.Kind, r) }
+}
+
+// beginFence has a mount fenced, unless it is known to write nothing any more.
+func (m *members) beginFence(r *fencing) {
+	log := m.o.Log.With("rid", ridString(r.Rid), "address", r.Addr, "reason", r.Reason)
+	if m.state(r.Rid) == membership.Fenced || m.proven(r.Rid) {
+		log.Warn("mount is gone and can write nothing any more")
+		m.answered(r, true)
+		return
+	}
+	if r.Stalled {
+		log.Error("devices of a mount hang while other mounts wait for its locks: it has to be fenced")
+	}
+	log.Warn("mount is to be fenced")
+	if m.o.Fencer != nil {
+		go m.runFencer(r)
 	}
 }
 
-func (f *FenceTable) removeLocked(r *fenceReq) {
-	r.stop()
-	delete(f.reqs, r.Rid)
-	f.touchLocked()
-}
-
-func (r *fenceReq) stop() {
-	r.timer.Stop()
-	r.cancel()
+func (m *members) logFence(k membership.Kind, r *fencing) {
+	log := m.o.Log.With("rid", ridString(r.Rid), "address", r.Addr, "reason", r.Reason)
+	remedy := log
+	if m.o.Remedy != nil {
+		remedy = log.With("command", m.o.Remedy(r.Rid))
+	}
+	switch k {
+	case membership.FenceDone:
+		log.Info("mount is fenced")
+	case membership.FenceWithdrawn:
+		log.Warn("mount answers again and need not be fenced")
+	case membership.FenceKept:
+		log.Warn("mount that is to be fenced answers again: it goes on unless the fence agent succeeds")
+	case membership.FenceDropped:
+		remedy.Error("mount whose devices hang could not be fenced: it keeps its locks, and the server tries again in a minute. " +
+			"Or make sure that it cannot write any more, then run the command on the leader's host")
+	case membership.FenceFailed:
+		remedy.Error("mount could not be fenced: the next server tries again. " +
+			"Or make sure that it cannot write any more, then run the command on the leader's host")
+	}
 }
 
 // clear removes all requests, when a server ends.
-func (f *FenceTable) clear() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, r := range f.reqs {
-		r.stop()
+func (m *members) clear() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, r := range m.fences {
+		r.timer.Stop()
+		r.cancel()
 	}
-	clear(f.reqs)
-	f.touchLocked()
+	clear(m.fences)
+	m.touchLocked()
 }
 
 func ridString(rid format.Rid) string { return fmt.Sprintf("%016x", uint64(rid)) }

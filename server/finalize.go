@@ -11,115 +11,123 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
+	"scoutfs/internal/store"
 )
 
 // A log merge may begin when no mount has a transaction open and all log trees
 // with items are final: then whatever is written later has a greater sequence
-// number than all that is merged. So the mounts come together: the first that
-// finds a reason does not open its next transaction, others are asked to commit
-// and find it waiting when they open theirs. The one that comes last makes all
-// log trees final and starts the merge, in the commit that opens its own
-// transaction. Who waits for too long goes on, and nothing has changed.
+// number than all that is merged. So the server quiesces the mounts: the first GET_LOG_TREES
+// that finds a reason for a merge waits, the mounts with open transactions are asked to
+// commit, and their next GET_LOG_TREES wait too. The last one makes all log trees final and
+// starts the merge, in the commit that opens its own transaction. A request that waits for
+// too long opens its transaction without a merge.
 //
-// Making a log tree final only takes its allocators to the next one of the same
-// mount, which is empty. The mount is handed that one, since without an open
-// transaction it knows of neither. Source: spec cluster 9.2, format 7.3.
+// When a log tree becomes final, its allocators move to the next one of the same mount, which
+// is empty. The mount has no transaction open, so it learns of both only when it opens one.
+// See doc/protocol.md#merge-start.
 const (
-	// A log tree that is higher is merged. Where metadata is low one is that has
-	// more than a single block, which would not free as much as a merge takes.
+	// A log tree that is higher is merged. Where metadata is low, mergeHeightLow counts: a
+	// tree of a single block would not free as much as a merge takes.
 	mergeHeight    = 2
 	mergeHeightLow = 1
 
-	mergeWait     = 500 * time.Millisecond // for others, unless Options say so
-	mergeWaitMost = 8 * time.Second        // if that is never enough, since their commits take longer
-	gatherPause   = 5 * time.Millisecond   // between looks at the others, at first
-	gatherPauseHi = 100 * time.Millisecond
+	mergeWait      = 500 * time.Millisecond // for other mounts, unless Options say so
+	maxMergeWait   = 8 * time.Second        // if their commits take longer than that
+	quiescePoll    = 5 * time.Millisecond   // between two looks at the log trees, at first
+	maxQuiescePoll = 100 * time.Millisecond
 
-	// gatherRest is how many times the wait must pass after one that was in vain
-	// before the next, so that a mount that is stuck does not slow down all others.
-	gatherRest = 20
+	// After an attempt that failed, the next one begins quiesceBackoff times as long as it took
+	// later, so that a mount that is stuck does not slow down all others.
+	quiesceBackoff = 20
 
 	// rotateRoom is more than the blocks that making one log tree final takes.
 	rotateRoom = 40
 )
 
-// errOthersOpen says that others have open transactions, for which the caller
-// waits.
-var errOthersOpen = errors.New("server: other mounts have open transactions")
+// errTransOpen says that the caller has to wait for open transactions of other mounts.
+var errTransOpen = errors.New("server: other mounts have open transactions")
 
-// gathering is the attempt to have no transaction open. It is guarded by
-// Server.mu.
-type gathering struct {
-	until   time.Time     // when those who wait give up; zero: nobody waits
-	next    time.Time     // when the next attempt may begin
-	vain    uint          // attempts since the last merge: each waits twice as long as the one before
-	started chan struct{} // closed when the merge starts; nil: nobody waits
-	asked   uint64        // transactions up to this sequence number were asked to commit
-	forced  bool          // a merge is to start whatever there is to merge
+// quiesce is the attempt to have no transaction open.
+type quiesce struct {
+	until    time.Time     // when waiting requests give up; zero: none waits
+	next     time.Time     // when the next attempt may begin
+	failures uint          // attempts since the last merge: each waits twice as long as the one before
+	started  chan struct{} // closed when the merge starts; nil: no request waits
+	asked    uint64        // transactions up to this sequence number were asked to commit
+	forced   bool          // a merge is to start whatever there is to merge
 }
 
-// meeting is what one GET_LOG_TREES has to do with the gathering.
-type meeting struct {
+// quiesceWait is the part of one GET_LOG_TREES in it.
+type quiesceWait struct {
 	until   time.Time // zero: it has not waited yet
 	started <-chan struct{}
 	ask     []format.Rid // mounts to be asked to commit
 	pause   time.Duration
-	over    bool // it has waited in vain
+	over    bool // it has waited until the end without a merge
 }
 
 // forest is what the log trees of all mounts say about a merge.
 type forest struct {
 	final   bool         // there are some to be merged
-	full    []format.Rid // whose newest has items and no open transaction
+	full    []format.Rid // mounts whose newest one has items and no open transaction
 	open    []format.LogTrees
-	orphans []format.Rid // who are no mounts and have one that is not final
+	orphans []format.Rid // rids that are not mounted and have one that is not final
 }
 
-// gather takes the step towards a log merge that comes before a mount's next
-// transaction. lt is the mount's newest log tree. It returns errOthersOpen if the
-// caller has to wait, and done false if it has to commit and come again.
-func (op *opening) gather(h *hold, lt *format.LogTrees) (done bool, err error) {
-	s, m := h.s, &op.meeting
+// prepareMerge takes the step towards a log merge that comes before a mount's next
+// transaction. lt is the mount's newest log tree. It returns errTransOpen if the
+// caller has to wait. If done is false it has to commit and call again.
+func (op *openTransReq) prepareMerge(h *store.Hold, lt *format.LogTrees) (done bool, err error) {
+	l, m := op.l, &op.wait
 	if m.over {
 		return true, nil
 	}
-	if _, err := s.mergeStatusLocked(); !errors.Is(err, syscall.ENOENT) {
+	if _, err := runningMerge(h); !errors.Is(err, syscall.ENOENT) {
 		return err == nil, err // one runs
 	}
-	f, err := s.surveyLocked()
+	f, err := l.survey(h)
 	if err != nil {
 		return false, fmt.Errorf("server: look for log trees to merge: %w", err)
 	}
 	for _, rid := range f.orphans {
-		s.o.Log.Warn("log tree belongs to no mount", "rid", ridString(rid))
-		if done, err := s.finalizeLocked(h, rid); err != nil || !done {
+		l.o.Log.Warn("log tree belongs to no mount", "rid", ridString(rid))
+		if done, err := l.finalize(h, rid); err != nil || !done {
 			return false, err
 		}
 		f.final = true
 	}
-	g := &s.gathering
-	if s.o.ForceMerge() {
-		g.forced, g.next = true, time.Time{}
-	}
-	if !f.final && !g.forced && !worthMerging(lt) && !time.Now().Before(g.until) {
-		s.o.Counters.noFinalized.Add(1)
+	if !l.mergeDue(&f, lt) {
 		return true, nil
 	}
 	if len(f.open) > 0 {
-		return s.meetLocked(m, f.open)
+		return l.quiesceOrSkip(m, f.open)
 	}
 	for _, rid := range f.full {
 		if alloc.NeedRoom(h, rotateRoom) != nil {
 			return false, nil
 		}
-		if err := s.rotateLocked(h, rid); err != nil {
+		if err := l.rotate(h, rid); err != nil {
 			return false, err
 		}
 	}
 	if alloc.NeedRoom(h, rotateRoom) != nil {
 		return false, nil
 	}
-	return true, s.startGatheredLocked(h)
+	return true, l.startMerge(h)
+}
+
+// mergeDue reports whether a merge is to start before the next transaction of the mount whose
+// newest log tree is lt.
+func (l *logTrees) mergeDue(f *forest, lt *format.LogTrees) bool {
+	g := &l.quiesce
+	if l.o.ForceMerge() {
+		g.forced, g.next = true, time.Time{}
+	}
+	if !f.final && !g.forced && !worthMerging(lt) && !time.Now().Before(g.until) {
+		l.o.Counters.noFinalized.Add(1)
+		return false
+	}
+	return true
 }
 
 // worthMerging reports whether a mount's log tree is a reason for a merge.
@@ -128,11 +136,11 @@ func worthMerging(lt *format.LogTrees) bool {
 	return lt.ItemRoot.Height > mergeHeight || low && lt.ItemRoot.Height > mergeHeightLow
 }
 
-// surveyLocked looks at all log trees.
-func (s *Server) surveyLocked() (f forest, err error) {
+// survey looks at all log trees.
+func (l *logTrees) survey(h *store.Hold) (f forest, err error) {
 	var last format.LogTrees
 	judge := func() {
-		_, mounted := s.mounted[last.Rid]
+		_, mounted := l.mounted[last.Rid]
 		switch {
 		case last.Nr == 0 || last.Flags&format.LogTreesFinalized != 0:
 		case !mounted:
@@ -143,7 +151,7 @@ func (s *Server) surveyLocked() (f forest, err error) {
 			f.full = append(f.full, last.Rid)
 		}
 	}
-	err = walkLogTrees(s.cache, &s.super.LogsRoot, func(lt *format.LogTrees) error {
+	err = store.WalkLogTrees(h.Cache, &h.Super().LogsRoot, func(lt *format.LogTrees) error {
 		f.final = f.final || lt.Flags&format.LogTreesFinalized != 0
 		if lt.Rid != last.Rid {
 			judge()
@@ -155,25 +163,25 @@ func (s *Server) surveyLocked() (f forest, err error) {
 	return f, err
 }
 
-// meetLocked decides whether a GET_LOG_TREES waits for the open transactions of
-// others, and whom to ask for a commit. done is true if it does not wait.
-func (s *Server) meetLocked(m *meeting, open []format.LogTrees) (done bool, err error) {
-	g, now := &s.gathering, time.Now()
+// quiesceOrSkip decides whether a GET_LOG_TREES waits for the open transactions of other
+// mounts, and which of them to ask for a commit. done is true if it does not wait.
+func (l *logTrees) quiesceOrSkip(m *quiesceWait, open []format.LogTrees) (done bool, err error) {
+	g, now := &l.quiesce, time.Now()
 	switch {
-	case len(s.sharing.pleas) > 0: // they have transactions open, and wait for this mount
+	case len(l.space.requests) > 0: // these mounts have transactions open, and wait for this one
 		return true, nil
 	case !m.until.IsZero() && !now.Before(m.until):
 		m.over = true
-		s.o.Counters.mergeTimeout.Add(1)
+		l.o.Counters.mergeTimeout.Add(1)
 		return true, nil
 	case now.Before(g.until):
-	case now.Before(g.next) || s.awayLocked(open):
+	case now.Before(g.next) || l.anyAway(open):
 		return true, nil
 	default:
-		wait := s.o.MergeWait()
-		wait = max(wait, min(wait<<min(g.vain, 10), mergeWaitMost))
-		g.vain++
-		g.until, g.next = now.Add(wait), now.Add((1+gatherRest)*wait)
+		wait := l.o.MergeWait()
+		wait = max(wait, min(wait<<min(g.failures, 10), maxMergeWait))
+		g.failures++
+		g.until, g.next = now.Add(wait), now.Add((1+quiesceBackoff)*wait)
 		g.started = make(chan struct{})
 	}
 	if m.until.IsZero() {
@@ -185,94 +193,114 @@ func (s *Server) meetLocked(m *meeting, open []format.LogTrees) (done bool, err 
 			m.ask = append(m.ask, open[i].Rid)
 		}
 	}
-	g.asked = s.seq.Load()
-	return false, errOthersOpen
+	g.asked = l.store.Seq()
+	return false, errTransOpen
 }
 
-// awayLocked reports whether one of the mounts has not come back yet from the
-// last server: it would be waited for in vain.
-func (s *Server) awayLocked(open []format.LogTrees) bool {
+// anyAway reports whether one of the mounts has not greeted this server yet, so that it
+// cannot commit soon.
+func (l *logTrees) anyAway(open []format.LogTrees) bool {
 	for i := range open {
-		if s.recovery.wants(open[i].Rid, pendingGreeting) {
+		if l.away(open[i].Rid) {
 			return true
 		}
 	}
 	return false
 }
 
-// rotateLocked makes the newest log tree of a mount final, which has no open
+// rotate makes the newest log tree of a mount final, which has no open
 // transaction, and gives the mount an empty one with the same space.
-func (s *Server) rotateLocked(h *hold, rid format.Rid) error {
-	lt, _, err := s.lastLogTreesLocked(rid)
+func (l *logTrees) rotate(h *store.Hold, rid format.Rid) error {
+	lt, _, err := h.LastLogTrees(rid)
 	if err != nil {
 		return err
 	}
-	if err := s.dirtyLogTreesLocked(h, &lt, true); err != nil {
+	if err := h.DirtyLogTrees(&lt, true); err != nil {
 		return err
 	}
-	if err := s.rotateSrchLocked(h, &lt); err != nil {
+	if err := l.rotateSrch(h, &lt); err != nil {
 		return err
 	}
 	next := lt
 	next.Nr++
 	next.ItemRoot, next.BloomRef, next.InodeCountDelta, next.MaxItemSeq = format.BtreeRoot{}, format.BlockRef{}, 0, 0
-	if err := s.dirtyLogTreesLocked(h, &next, false); err != nil {
-		return s.storeLogTreesLocked(h, &lt, err)
+	if err := h.DirtyLogTrees(&next, false); err != nil {
+		return h.StoreLogTrees(&lt, err)
 	}
-	s.makeFinalLocked(&lt)
-	return s.storeLogTreesLocked(h, &lt, nil)
+	l.makeFinal(&lt)
+	return h.StoreLogTrees(&lt, nil)
 }
 
-// makeFinalLocked marks a log tree as final whose space belongs to others now.
-func (s *Server) makeFinalLocked(lt *format.LogTrees) {
+// makeFinal marks a log tree as final whose free blocks have another owner now.
+func (l *logTrees) makeFinal(lt *format.LogTrees) {
 	lt.MetaAvail, lt.MetaFreed = format.AllocList{}, format.AllocList{}
 	lt.DataAvail, lt.DataFreed = format.AllocRoot{}, format.AllocRoot{}
 	lt.DataAllocZoneBlocks, lt.DataAllocZones = 0, [16]uint64{}
 	lt.Flags |= format.LogTreesFinalized
-	lt.FinalizeSeq = s.nextSeq()
+	lt.FinalizeSeq = l.store.NextSeq()
 }
 
-// startGatheredLocked starts the merge and wakes those who wait for it.
-func (s *Server) startGatheredLocked(h *hold) error {
-	if err := s.startMergeLocked(h); err != nil {
+// finalize takes the allocators of the mount's open log tree and marks
+// it as final. The item is stored in any case.
+func (l *logTrees) finalize(h *store.Hold, rid format.Rid) (done bool, err error) {
+	lt, exists, err := h.LastLogTrees(rid)
+	if err != nil || !exists || lt.Flags&format.LogTreesFinalized != 0 {
+		return err == nil, err
+	}
+	if err := h.DirtyLogTrees(&lt, true); err != nil {
+		return false, err
+	}
+	done, err = l.empty(h, &lt)
+	if done && err == nil {
+		lt.CommitTransSeq = lt.GetTransSeq
+		l.makeFinal(&lt)
+		l.o.Counters.openLogs.Add(1)
+	}
+	return done, h.StoreLogTrees(&lt, err)
+}
+
+// empty moves everything out of the item's allocators and its srch file,
+// as far as the hold allows.
+func (l *logTrees) empty(h *store.Hold, lt *format.LogTrees) (done bool, err error) {
+	if err := l.rotateSrch(h, lt); err != nil {
+		return false, err
+	}
+	for _, list := range []*format.AllocList{&lt.MetaFreed, &lt.MetaAvail} {
+		if done, err := h.TakeMeta(list); err != nil || !done {
+			return false, err
+		}
+	}
+	for _, root := range []*format.AllocRoot{&lt.DataAvail, &lt.DataFreed} {
+		done, err := h.MoveData(&h.Super().DataAlloc, root, alloc.MoveOptions{})
+		if err != nil || !done {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// startMerge starts the merge and wakes the requests that wait for it.
+func (l *logTrees) startMerge(h *store.Hold) error {
+	if err := l.merge.start(h); err != nil {
 		return err
 	}
-	s.o.Counters.mergeStart.Add(1)
-	g := &s.gathering
+	l.o.Counters.mergeStart.Add(1)
+	g := &l.quiesce
 	if g.started != nil {
 		close(g.started)
 	}
-	*g = gathering{asked: g.asked}
-	return nil
-}
-
-// startMergeLocked begins a log merge of the log trees that are final now. There
-// must be none yet, and every mounted client's newest log tree must be without items.
-// Source: spec cluster 9.2.
-func (s *Server) startMergeLocked(h *hold) error {
-	rng := format.MergeRange{End: format.KeyMax}
-	status := format.MergeStatus{Seq: s.nextSeq()}
-	rkey, skey := format.KeyMergeRange(rng.Start), format.KeyMergeStatus()
-	if err := h.Insert(&s.super.LogMerge, &rkey, format.Bytes(&rng)); err != nil {
-		return fmt.Errorf("server: start a log merge: %w", err)
-	}
-	if err := h.Insert(&s.super.LogMerge, &skey, format.Bytes(&status)); err != nil {
-		if derr := h.Delete(&s.super.LogMerge, &rkey); derr != nil {
-			return &alloc.BrokenError{Cause: derr, Undo: err}
-		}
-		return fmt.Errorf("server: start a log merge: %w", err)
-	}
+	*g = quiesce{asked: g.asked}
 	return nil
 }
 
 // begin opens the transaction, after waiting for other mounts if there is a log
 // merge to be started.
-func (op *opening) begin(ctx context.Context, s *Server) error {
+func (op *openTransReq) begin(ctx context.Context) error {
 	for {
 		op.opened = false
-		err := s.update(ctx, op.start)
-		if errors.Is(err, errOthersOpen) {
-			err = s.waitForOthers(ctx, &op.meeting)
+		err := op.l.store.Update(ctx, op.start)
+		if errors.Is(err, errTransOpen) {
+			err = op.l.waitForQuiesce(ctx, &op.wait)
 		}
 		if err != nil || op.opened {
 			return err
@@ -280,18 +308,17 @@ func (op *opening) begin(ctx context.Context, s *Server) error {
 	}
 }
 
-// waitForOthers asks mounts to commit and waits a little, at most until a merge
-// starts. Only the first look at the log trees after that tells what came of it:
-// an answer says that the mount has heard, and one that cannot be asked commits
-// before long by itself.
-func (s *Server) waitForOthers(ctx context.Context, m *meeting) error {
+// waitForQuiesce asks mounts to commit and waits a little, at most until a merge
+// starts. Only the log trees say whether they have: a response means that the mount got the
+// request, and a mount that cannot be asked commits before long by itself.
+func (l *logTrees) waitForQuiesce(ctx context.Context, m *quiesceWait) error {
 	for _, rid := range m.ask {
-		if err := s.send(rid, format.CmdSyncLogTrees, nil, func([]byte, error) {}); err != nil {
-			s.o.Log.Debug("mount is not asked to commit", "rid", ridString(rid), "err", err)
+		if err := l.askCommit(rid); err != nil {
+			l.o.Log.Debug("mount is not asked to commit", "rid", ridString(rid), "err", err)
 		}
 	}
 	m.ask = m.ask[:0]
-	m.pause = min(max(m.pause*3/2, gatherPause), gatherPauseHi)
+	m.pause = min(max(m.pause*3/2, quiescePoll), maxQuiescePoll)
 	timer := time.NewTimer(min(m.pause, time.Until(m.until)))
 	defer timer.Stop()
 	select {
@@ -299,7 +326,7 @@ func (s *Server) waitForOthers(ctx context.Context, m *meeting) error {
 	case <-m.started:
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-s.ctx.Done():
+	case <-l.ctx.Done():
 		return errStopped
 	}
 	return nil

@@ -189,7 +189,7 @@ func TestProperty44_WhatIsNotMergedIsNewer(t *testing.T) {
 	}
 }
 
-// TestMergeWait has a mount that does not commit when it is asked to: who waits
+// TestMergeWait has a mount that does not commit when it is asked to: a mount that waits
 // for it goes on, and all together start the merge when it has committed.
 func TestMergeWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -278,7 +278,7 @@ func TestMergeWithSlowCommits(t *testing.T) {
 		v := newVolume(t, 1)
 		var now mergeNow
 		counts := new(server.Counters)
-		s := v.start(now.options(500*time.Millisecond), func(o *server.Options) { o.Counters = counts })
+		s := v.start(now.options(500*time.Millisecond), func(o *server.Options) { o.Counters, o.ShareWait = counts, 5*time.Second })
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		for rid := range format.Rid(4) {
@@ -403,9 +403,8 @@ func TestCrashAtMergeStart(t *testing.T) {
 		}
 		s := cv.start()
 		for k, rid := range rids {
-			l, err := s.Local(rid, 0, false, noLocks)
-			must(t, err)
-			m := &mount{t: t, v: cv, l: l, rid: rid, files: map[uint64]extent{}, c: cv.newCache(), next: mounts[k].next}
+			m := cv.mount(s, rid, 0, nil)
+			m.next = mounts[k].next
 			for range 2 {
 				must(t, m.open(t.Context()))
 				must(t, m.write(3, 3))

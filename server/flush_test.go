@@ -91,7 +91,7 @@ func TestFailedFlush(t *testing.T) {
 	}
 }
 
-// shared is a device that somebody else uses too.
+// shared is a device that a mount uses too.
 type shared struct {
 	block.Device
 	failures atomic.Uint64
@@ -99,7 +99,7 @@ type shared struct {
 
 func (d *shared) FlushFailures() uint64 { return d.failures.Load() }
 
-// TestForeignFlushFails lets a flush of somebody else fail while the super is
+// TestForeignFlushFails lets a flush of the device's other user fail while the super is
 // written: what the device lost then may be the super.
 func TestForeignFlushFails(t *testing.T) {
 	v := newVolume(t, 1)
@@ -154,7 +154,7 @@ func TestForcedEnd(t *testing.T) {
 		v := newVolume(t, 1)
 		s := v.start()
 		m := v.mount(s, 7, 0, nil)
-		v.meta.SetFault(func(simdisk.FaultOp) error { return syscall.ENOLINK })
+		v.meta.SetFault(func(simdisk.FaultOp) error { return block.ErrShut })
 		answer := make(chan error, 1)
 		go func() {
 			_, err := m.l.AllocInodes(t.Context(), 1)

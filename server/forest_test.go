@@ -18,7 +18,7 @@ import (
 )
 
 // forest is what the items of a volume are: the digest of the newest value of each
-// key, deletions left out, and the totals. Source: spec format 7.1, 7.6.
+// key, deletions left out, and the totals. See doc/format.md#item-versions.
 type forest map[format.Key]string
 
 // digest is short for a long value.
@@ -76,8 +76,8 @@ func readForest(t testing.TB, c *block.Cache, sup *format.Super) forest {
 	var from format.Key
 	must(t, btree.Walk(c, &sup.LogsRoot, &from, &format.KeyMax, func(it *btree.Item) error {
 		lt, _ := format.Load[format.LogTrees](it.Val)
-		// Without a merge nothing of any log tree is in fs_root. The rule of the spec would
-		// then leave out a difference that a final tree has to one of an open tree.
+		// Without a merge nothing of any log tree is in fs_root, so final trees count as
+		// open ones do: a difference in one may belong to one in the other.
 		if lt.Flags&format.LogTreesFinalized != 0 && lt.FinalizeSeq < merge {
 			read(inputs, &lt.ItemRoot)
 		} else {
@@ -282,7 +282,7 @@ func (m *mount) inputs(req *format.MergeRequest) ([]btree.Item, error) {
 }
 
 // merge does the work of a request. It stops before a leaf now and then, one time
-// in so many. Source: spec cluster 9.4.
+// in so many. See doc/protocol.md#merge-work.
 func (m *mount) merge(req *format.MergeRequest, r *rand.Rand, stop int) (format.MergeComplete, error) {
 	comp := format.MergeComplete{Start: req.Start, End: req.End, Rid: req.Rid, Seq: req.Seq, Root: req.Root}
 	items, err := m.inputs(req)

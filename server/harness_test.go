@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"scoutfs/alloc"
 	"scoutfs/block"
@@ -18,6 +19,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testcluster"
 	"scoutfs/mkfs"
 	"scoutfs/rpc"
 	"scoutfs/server"
@@ -28,6 +30,9 @@ const (
 	metaBlocks = 40000   // 2.4 GiB
 	dataBlocks = 3 << 20 // 12 GiB
 )
+
+// lostAfter is when a server gives up a mount whose connection broke.
+const lostAfter = 19*time.Second + time.Millisecond
 
 var leaderRid = format.Rid(0xabcdef)
 
@@ -44,6 +49,7 @@ type volume struct {
 	meta, data *simdisk.Disk
 	super      *format.Super
 	term       format.Term
+	cluster    *testcluster.Cluster
 }
 
 func newVolume(t testing.TB, slots int) *volume { return newVolumeOf(t, slots, metaBlocks, dataBlocks) }
@@ -60,6 +66,7 @@ func newVolumeOf(t testing.TB, slots int, metaBlocks, dataBlocks int64) *volume 
 	var err error
 	v.super, err = mkfs.Format(v.meta, v.data, o)
 	must(t, err)
+	v.newCluster()
 	return v
 }
 
@@ -67,10 +74,17 @@ func newVolumeOf(t testing.TB, slots int, metaBlocks, dataBlocks int64) *volume 
 func (v *volume) on(meta *simdisk.Disk) *volume {
 	c := *v
 	c.meta = meta
+	c.newCluster()
 	return &c
 }
 
-// start runs a server without TCP.
+// newCluster makes the network of the volume.
+func (v *volume) newCluster() {
+	v.cluster = testcluster.New(v.super)
+	v.t.Cleanup(v.cluster.Close)
+}
+
+// start runs a server.
 func (v *volume) start(change ...func(*server.Options)) *server.Server {
 	v.t.Helper()
 	s, err := v.tryStart(change...)
@@ -83,12 +97,16 @@ func (v *volume) tryStart(change ...func(*server.Options)) (*server.Server, erro
 	v.term++
 	o := server.Options{
 		Meta: v.meta, Data: v.data, Super: v.super, Rid: leaderRid, Term: v.term, CacheBudget: 64 << 20,
+		ShareWait: time.Millisecond, // most mounts of tests do not commit when they are asked to
 	}
 	for _, fn := range change {
 		fn(&o)
 	}
-	return server.Start(context.Background(), o)
+	return v.cluster.Start(context.Background(), o)
 }
+
+// losesSoon lets a server give up a mount soon after its connection broke.
+func losesSoon(o *server.Options) { o.ReconnectWindow = 10 * time.Millisecond }
 
 // allDead makes every fence request succeed at once.
 func allDead(o *server.Options) {
@@ -122,7 +140,7 @@ func (v *volume) check(without ...int) {
 
 // audit checks the volume, whose mounts may have died and whose devices may be larger than
 // the simulated ones, and that all items which a running merge does not take are newer than
-// it. It returns the log trees. Source: spec cluster 9.2.
+// it. It returns the log trees. See doc/protocol.md#merge-start.
 func (v *volume) audit() (s *format.Super, trees []format.LogTrees) {
 	v.t.Helper()
 	v.check(2, 23)
@@ -156,7 +174,7 @@ func (v *volume) audit() (s *format.Super, trees []format.LogTrees) {
 type mount struct {
 	t   testing.TB
 	v   *volume
-	l   *server.Local
+	l   *testcluster.Client
 	rid format.Rid
 	c   *block.Cache
 
@@ -180,12 +198,32 @@ type extent struct {
 // mount makes a mount known to a server.
 func (v *volume) mount(s *server.Server, rid format.Rid, flags uint64, handle map[format.NetCmd]rpc.Handler) *mount {
 	v.t.Helper()
-	l, err := s.Local(rid, flags, true, handle)
+	o := testcluster.ClientOptions{Rid: rid, Quorum: flags&format.NetGreetingQuorum != 0, Reopen: flags&format.NetGreetingReopen != 0, Handle: handle}
+	l, err := v.cluster.Connect(context.Background(), s, o)
 	must(v.t, err)
-	return &mount{
-		t: v.t, v: v, l: l, rid: rid, files: map[uint64]extent{},
-		c: v.newCache(),
-	}
+	return v.mountOver(l, rid)
+}
+
+// stayer is a mount that connects to the next server by itself.
+func (v *volume) stayer(rid format.Rid) *mount {
+	return v.mountOver(v.cluster.Dial(testcluster.ClientOptions{Rid: rid}), rid)
+}
+
+func (v *volume) mountOver(l *testcluster.Client, rid format.Rid) *mount {
+	return &mount{t: v.t, v: v, l: l, rid: rid, files: map[uint64]extent{}, c: v.newCache()}
+}
+
+// greet connects a mount without locks to a server, which may refuse it.
+func (v *volume) greet(s *server.Server, rid format.Rid) (*testcluster.Client, error) {
+	return v.cluster.Connect(context.Background(), s, testcluster.ClientOptions{Rid: rid})
+}
+
+// reconnect connects the mount to the next server.
+func (m *mount) reconnect(s *server.Server) {
+	m.t.Helper()
+	var err error
+	m.l, err = m.v.greet(s, m.rid)
+	must(m.t, err)
 }
 
 // newCache is a mount's cache.

@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/lock"
+	"scoutfs/server/membership"
 )
 
 // replyFunc answers a request.
@@ -21,9 +22,8 @@ type lockService struct {
 	s *Server
 
 	mu      sync.Mutex
-	state   *lock.Server            // +checklocks:mu
-	replies map[lockReq]replyFunc   // +checklocks:mu; of requests that are not granted yet
-	asking  map[format.Rid]struct{} // +checklocks:mu; mounts that were sent LOCK_RECOVER
+	state   *lock.Server          // +checklocks:mu
+	replies map[lockReq]replyFunc // +checklocks:mu; of requests that are not granted yet
 }
 
 type lockReq struct {
@@ -33,9 +33,8 @@ type lockReq struct {
 
 func (k *lockService) init(s *Server) {
 	k.s = s
-	k.state = lock.NewServer(s.nextSeq)
+	k.state = lock.NewServer(s.store.NextSeq)
 	k.replies = make(map[lockReq]replyFunc)
-	k.asking = make(map[format.Rid]struct{})
 }
 
 // request takes a LOCK request. It does not block.
@@ -43,7 +42,7 @@ func (k *lockService) request(rid format.Rid, id uint64, l format.NetLock, reply
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !k.s.knows(rid) {
-		return // it was removed while this was on its way, and nobody would take the lock back
+		return // it was removed while this was on its way, and the lock would never be released
 	}
 	k.replies[lockReq{rid, id}] = reply
 	k.dispatchLocked(k.state.Request(rid, id, l))
@@ -92,7 +91,6 @@ func (k *lockService) remove(rid format.Rid) {
 			delete(k.replies, id)
 		}
 	}
-	delete(k.asking, rid)
 	k.dispatchLocked(k.state.Remove(rid))
 }
 
@@ -108,36 +106,19 @@ func (k *lockService) finishRecovery(rid format.Rid) {
 	k.dispatchLocked(k.state.FinishRecovery(rid))
 }
 
-// recover asks a mount for its locks from a key on, unless that is going on.
-func (k *lockService) recover(rid format.Rid, from format.Key) {
-	k.mu.Lock()
-	_, busy := k.asking[rid]
-	k.asking[rid] = struct{}{}
-	k.mu.Unlock()
-	if !busy {
-		k.ask(rid, from)
-	}
-}
-
+// ask asks a mount for its locks from a key on.
 func (k *lockService) ask(rid format.Rid, from format.Key) {
 	err := k.s.send(rid, format.CmdLockRecover, slices.Clone(format.Bytes(&from)), func(resp []byte, err error) {
 		if err != nil {
-			k.notAsking(rid)
+			k.s.members.tell(rid, (*membership.Table).LocksMissing)
 			return
 		}
 		k.recovered(rid, resp)
 	})
 	if err != nil {
 		k.s.o.Log.Debug("lock recovery not sent", "rid", ridString(rid), "err", err)
-		k.notAsking(rid)
+		k.s.members.tell(rid, (*membership.Table).LocksMissing)
 	}
-}
-
-// notAsking notes that a mount cannot answer: it will be fenced, or asked again.
-func (k *lockService) notAsking(rid format.Rid) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	delete(k.asking, rid)
 }
 
 // recovered takes one answer of a mount. A mount that tells nonsense is fenced.
@@ -146,7 +127,7 @@ func (k *lockService) recovered(rid format.Rid, resp []byte) {
 	var next format.Key
 	var done bool
 	if err == nil {
-		k.s.raiseSeq(lock.MaxWriteSeq(locks))
+		k.s.store.RaiseSeq(lock.MaxWriteSeq(locks))
 		k.mu.Lock()
 		if !k.s.knows(rid) { // it was removed meanwhile, see request
 			k.mu.Unlock()
@@ -160,9 +141,9 @@ func (k *lockService) recovered(rid format.Rid, resp []byte) {
 	switch {
 	case err != nil:
 		k.s.o.Log.Error("lock recovery", "rid", ridString(rid), "err", err)
-		k.s.fence(Request{Rid: rid, Addr: k.s.recovery.addr(rid), Reason: ReasonRecovery})
+		k.s.carryOut(k.s.members.eventOf(rid, (*membership.Table).LocksInvalid))
 	case done:
-		k.s.recovery.finish(rid, pendingLocks)
+		k.s.carryOut(k.s.members.eventOf(rid, (*membership.Table).LocksReported))
 	default:
 		k.ask(rid, next)
 	}

@@ -318,10 +318,10 @@ func TestProperty50_ResentAndWrongCompletionsChangeNothing(t *testing.T) {
 		"no lists":    {func(c *format.MergeComplete) { c.MetaAvail, c.MetaFreed = format.AllocList{}, format.AllocList{} }, syscall.EINVAL},
 		"more blocks": {func(c *format.MergeComplete) { c.MetaAvail.TotalNr += 1028 }, syscall.EINVAL},
 		"list":        {func(c *format.MergeComplete) { c.MetaFreed.Ref.Seq++ }, syscall.EINVAL},
-		"list count":  {func(c *format.MergeComplete) { c.MetaFreed.FirstNr-- }, syscall.EINVAL},
+		"list count":  {func(c *format.MergeComplete) { c.MetaFreed.FirstNr-- }, syscall.EIO},
 		"root":        {func(c *format.MergeComplete) { c.Root.Ref.Seq++ }, syscall.EINVAL},
-		"height":      {func(c *format.MergeComplete) { c.Root.Height++ }, syscall.EINVAL},
-		"other tree":  {func(c *format.MergeComplete) { c.Root = format.BtreeRoot{Ref: c.MetaAvail.Ref, Height: 1} }, syscall.EINVAL},
+		"height":      {func(c *format.MergeComplete) { c.Root.Height++ }, syscall.EIO},
+		"other tree":  {func(c *format.MergeComplete) { c.Root = format.BtreeRoot{Ref: c.MetaAvail.Ref, Height: 1} }, syscall.EIO},
 	} {
 		bad := comp
 		c.change(&bad)

@@ -8,58 +8,54 @@ import (
 	"fmt"
 	"syscall"
 
-	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/store"
 )
 
-// maxMergeLists is how many blocks a list of a completion may have. One is usual.
-const maxMergeLists = 8
-
-// commitLogMerge records what a mount made of its request. It fails with ENOENT if
-// that is not there (any more): repeating it is harmless. Source: spec cluster 9.4.
-func (s *Server) commitLogMerge(ctx context.Context, rid format.Rid, comp *format.MergeComplete) error {
-	return s.updateUntil(ctx, func(h *hold) (bool, error) { return s.completeLocked(h, rid, comp) })
+// commit records the result of a mount's request. It fails with ENOENT if the mount does
+// not have that request (any more): repeating it is harmless. See doc/protocol.md#merge-work.
+func (m *merger) commit(ctx context.Context, rid format.Rid, comp *format.MergeComplete) error {
+	return m.store.UpdateUntil(ctx, func(h *store.Hold) (bool, error) { return m.complete(h, rid, comp) })
 }
 
-// completeLocked does a hold's worth of it; done is false if it must be repeated.
-func (s *Server) completeLocked(h *hold, rid format.Rid, comp *format.MergeComplete) (done bool, err error) {
+// complete does a hold's worth of it; done is false if it must be repeated.
+func (m *merger) complete(h *store.Hold, rid format.Rid, comp *format.MergeComplete) (done bool, err error) {
 	key := format.KeyMergeRequest(rid, comp.Seq)
-	it, err := btree.Lookup(s.cache, &s.super.LogMerge, &key, nil)
+	it, err := btree.Lookup(h.Cache, &h.Super().LogMerge, &key, nil)
 	if errors.Is(err, btree.ErrNotFound) {
 		return false, syscall.ENOENT
 	}
 	if err != nil {
 		return false, fmt.Errorf("server: merge request %d of %s: %w", comp.Seq, ridString(rid), err)
 	}
-	req, err := value[format.MergeRequest](s.cache, &it)
+	req, err := store.Value[format.MergeRequest](h.Cache, &it)
 	if err != nil {
 		return false, err
 	}
-	if err := s.checkCompleteLocked(&req, comp); err != nil {
-		s.o.Log.Error("bad completion of a log merge", "rid", ridString(rid), "seq", comp.Seq, "err", err)
+	if err := checkCompletion(h, &req, comp); err != nil {
+		m.log.Error("bad completion of a log merge", "rid", ridString(rid), "seq", comp.Seq, "err", err)
 		return false, fmt.Errorf("server: completion %d of %s: %w: %w", comp.Seq, ridString(rid), syscall.EINVAL, err)
 	}
 	if comp.Flags&format.MergeCompleteError != 0 {
-		return s.cancelMergeLocked(h, &key, &req)
+		return cancelMerge(h, &key, &req)
 	}
-	st, err := s.mergeStatusLocked()
+	st, err := runningMerge(h)
 	if err != nil {
 		return false, err
 	}
 	st.NrRequests -= min(st.NrRequests, 1)
 	st.NrComplete++
 	e := treeEdit{h: h}
-	e.remove(&s.super.LogMerge, key)
-	e.insert(&s.super.LogMerge, format.KeyMergeComplete(comp.Seq), format.Bytes(comp))
-	e.update(&s.super.LogMerge, format.KeyMergeStatus(), format.Bytes(&st))
+	e.remove(&h.Super().LogMerge, key)
+	e.insert(&h.Super().LogMerge, format.KeyMergeComplete(comp.Seq), format.Bytes(comp))
+	e.update(&h.Super().LogMerge, format.KeyMergeStatus(), format.Bytes(&st))
 	return true, e.end()
 }
 
-// checkCompleteLocked refuses a completion that does not fit its request, or that
-// could not become a part of fs_root later, when nobody would know what to do
-// with it.
-func (s *Server) checkCompleteLocked(req *format.MergeRequest, comp *format.MergeComplete) error {
+// checkCompletion refuses a completion that does not fit its request, or that could not
+// become a part of fs_root later, when it is too late to refuse it.
+func checkCompletion(h *store.Hold, req *format.MergeRequest, comp *format.MergeComplete) error {
 	switch {
 	case comp.Rid != req.Rid:
 		return fmt.Errorf("rid is %s", ridString(comp.Rid))
@@ -77,33 +73,17 @@ func (s *Server) checkCompleteLocked(req *format.MergeRequest, comp *format.Merg
 		return fmt.Errorf("%d of %d blocks are left", comp.MetaAvail.TotalNr, req.MetaAvail.TotalNr)
 	}
 	for _, list := range []*format.AllocList{&comp.MetaAvail, &comp.MetaFreed} {
-		if err := s.checkListLocked(list); err != nil {
+		if err := checkList(h, list); err != nil {
 			return err
 		}
 	}
-	return btree.CheckSplice(s.cache, &s.super.FSRoot, &comp.Start, &comp.Root)
+	return btree.CheckSplice(h.Cache, &h.Super().FSRoot, &comp.Start, &comp.Root)
 }
 
-// checkListLocked reads a short list and looks at the entries.
-func (s *Server) checkListLocked(list *format.AllocList) error {
-	blocks := 0
-	return alloc.WalkList(s.cache, list, func(_ format.BlockRef, entries []uint64) error {
-		if blocks++; blocks > maxMergeLists {
-			return errors.New("list is too long")
-		}
-		for _, e := range entries {
-			if e < uint64(format.FirstMetaBlkno) || e >= s.super.TotalMetaBlocks {
-				return fmt.Errorf("list has block %d", e)
-			}
-		}
-		return nil
-	})
-}
-
-// mergeRequestLocked returns the first request that a mount holds.
-func (s *Server) mergeRequestLocked(rid format.Rid) (req format.MergeRequest, key format.Key, ok bool, err error) {
+// mergeRequestOf returns the first request that a mount holds.
+func mergeRequestOf(h *store.Hold, rid format.Rid) (req format.MergeRequest, key format.Key, ok bool, err error) {
 	from := format.KeyMergeRequest(rid, 0)
-	it, err := btree.Next(s.cache, &s.super.LogMerge, &from, nil)
+	it, err := btree.Next(h.Cache, &h.Super().LogMerge, &from, nil)
 	if errors.Is(err, btree.ErrNotFound) {
 		return req, key, false, nil
 	}
@@ -113,56 +93,39 @@ func (s *Server) mergeRequestLocked(rid format.Rid) (req format.MergeRequest, ke
 	if it.Key.Zone != from.Zone || it.Key.First != from.First {
 		return req, key, false, nil
 	}
-	req, err = value[format.MergeRequest](s.cache, &it)
+	req, err = store.Value[format.MergeRequest](h.Cache, &it)
 	return req, it.Key, err == nil, err
 }
 
-// cancelMergesLocked takes back the merge requests that a mount held: each
+// cancelMerges takes back the merge requests that a mount held: each
 // becomes a range to be merged again. done is false if the hold was used up.
-func (s *Server) cancelMergesLocked(h *hold, rid format.Rid) (done bool, err error) {
+func cancelMerges(h *store.Hold, rid format.Rid) (done bool, err error) {
 	for {
-		req, key, ok, err := s.mergeRequestLocked(rid)
+		req, key, ok, err := mergeRequestOf(h, rid)
 		if err != nil || !ok {
 			return err == nil, err
 		}
-		if done, err := s.cancelMergeLocked(h, &key, &req); err != nil || !done {
+		if done, err := cancelMerge(h, &key, &req); err != nil || !done {
 			return false, err
 		}
 	}
 }
 
-// cancelMergeLocked gives the request's lists back, then turns it into a range.
-func (s *Server) cancelMergeLocked(h *hold, key *format.Key, req *format.MergeRequest) (done bool, err error) {
-	root := &s.super.LogMerge
-	if done, err = s.emptyListsLocked(h, root, key, format.Bytes(req), &req.MetaAvail, &req.MetaFreed); err != nil || !done {
+// cancelMerge frees the blocks of the request's lists, then turns it into a range.
+func cancelMerge(h *store.Hold, key *format.Key, req *format.MergeRequest) (done bool, err error) {
+	root := &h.Super().LogMerge
+	if done, err = emptyLists(h, root, key, format.Bytes(req), &req.MetaAvail, &req.MetaFreed); err != nil || !done {
 		return false, err
 	}
-	st, err := s.mergeStatusLocked()
+	st, err := runningMerge(h)
 	if err != nil {
 		return false, err
 	}
 	st.NrRequests -= min(st.NrRequests, 1)
 	e := treeEdit{h: h}
-	e.insertRange(req.Start, req.End)
+	e.insertRange(root, req.Start, req.End)
 	e.remove(root, *key)
 	e.update(root, format.KeyMergeStatus(), format.Bytes(&st))
 	err = e.end()
 	return err == nil, err
-}
-
-// emptyListsLocked gives the blocks of an item's lists back, which are in its value
-// val, and stores that. done is false if the hold did not suffice for all.
-func (s *Server) emptyListsLocked(h *hold, root *format.BtreeRoot, key *format.Key, val []byte, lists ...*format.AllocList) (done bool, err error) {
-	if err := h.Dirty(root, key); err != nil {
-		return false, fmt.Errorf("server: item %v: %w", *key, err)
-	}
-	for _, list := range lists {
-		if done, err = s.spliceLocked(h, list); err != nil || !done {
-			break
-		}
-	}
-	if serr := h.Update(root, key, val); serr != nil {
-		return false, &alloc.BrokenError{Cause: serr, Undo: err}
-	}
-	return done && err == nil, err
 }

@@ -10,6 +10,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/store"
 )
 
 const (
@@ -33,18 +34,19 @@ type freeing struct {
 
 func (f *freeing) init() { f.due = make(chan struct{}, 1) }
 
+// kick makes the loop look for trees.
 func (f *freeing) kick() {
 	poke(f.due)
 }
 
 // freeLoop frees the blocks of merged log trees, also of those that an earlier
 // server left. It uses a part of each commit and at most half of the time. A tree
-// that cannot be freed is left for later: nobody misses its blocks.
-func (s *Server) freeLoop() {
-	f := &s.freeing
-	for s.ctx.Err() == nil {
+// that cannot be freed is tried again later.
+func (m *merger) freeLoop() {
+	f := &m.freeing
+	for m.ctx.Err() == nil {
 		began := time.Now()
-		err := s.update(s.ctx, s.freeTreesLocked)
+		err := m.store.Update(m.ctx, m.freeTrees)
 		var due <-chan struct{}
 		var pause <-chan time.Time
 		switch {
@@ -59,21 +61,21 @@ func (s *Server) freeLoop() {
 			f.from, f.failed = 0, false
 		}
 		select {
-		case <-s.ctx.Done():
+		case <-m.ctx.Done():
 		case <-due:
 		case <-pause:
 		}
 	}
 }
 
-// freeTreesLocked frees a hold's worth of blocks. With nothing to do it fails with
+// freeTrees frees a hold's worth of blocks. With nothing to do it fails with
 // errIdle.
-func (s *Server) freeTreesLocked(h *hold) error {
-	f := &s.freeing
-	for freeBudget-h.used >= 2*format.MaxHeight && h.hasRoom() {
+func (m *merger) freeTrees(h *store.Hold) error {
+	f := &m.freeing
+	for freeBudget-h.Freed() >= 2*format.MaxHeight && hasRoom(h) {
 		key := format.KeyMergeFreeing(f.from)
-		it, err := btree.Next(s.cache, &s.super.LogMerge, &key, nil)
-		if errors.Is(err, btree.ErrNotFound) && h.used == 0 {
+		it, err := btree.Next(h.Cache, &h.Super().LogMerge, &key, nil)
+		if errors.Is(err, btree.ErrNotFound) && h.Freed() == 0 {
 			return errIdle
 		}
 		if errors.Is(err, btree.ErrNotFound) {
@@ -82,36 +84,36 @@ func (s *Server) freeTreesLocked(h *hold) error {
 		if err != nil {
 			return fmt.Errorf("server: merged log trees: %w", err)
 		}
-		if err := s.freeTreeLocked(h, &it); alloc.IsBroken(err) {
+		if err := freeTree(h, &it); alloc.IsBroken(err) {
 			return err
 		} else if err != nil {
-			s.o.Log.Error("merged log tree is not freed", "seq", it.Key.First, "err", err)
+			m.log.Error("merged log tree is not freed", "seq", it.Key.First, "err", err)
 			f.from, f.failed = it.Key.First+1, true
 		}
 	}
 	return nil
 }
 
-// freeTreeLocked frees blocks of one tree, and its item with the last of them.
-func (s *Server) freeTreeLocked(h *hold, it *btree.Item) error {
-	f, err := value[format.MergeFreeing](s.cache, it)
+// freeTree frees blocks of one tree, and its item with the last of them.
+func freeTree(h *store.Hold, it *btree.Item) error {
+	f, err := store.Value[format.MergeFreeing](h.Cache, it)
 	if err != nil {
 		return err
 	}
-	if err := h.Dirty(&s.super.LogMerge, &it.Key); err != nil {
+	if err := h.Dirty(&h.Super().LogMerge, &it.Key); err != nil {
 		return err
 	}
-	before := h.used
-	done, err := h.FreeTree(&f.Root, &f.Key, freeBudget-h.used)
+	before := h.Freed()
+	done, err := h.FreeTree(&f.Root, &f.Key, freeBudget-h.Freed())
 	if done {
-		if err = h.Delete(&s.super.LogMerge, &it.Key); err == nil {
+		if err = h.Delete(&h.Super().LogMerge, &it.Key); err == nil {
 			return nil
 		}
 		f.Root = format.BtreeRoot{}
-	} else if err != nil && f.Key == (format.Key{}) && h.used > before {
+	} else if err != nil && f.Key == (format.Key{}) && h.Freed() > before {
 		return &alloc.BrokenError{Cause: err} // the key says that nothing was freed
 	}
-	if serr := h.Update(&s.super.LogMerge, &it.Key, format.Bytes(&f)); serr != nil {
+	if serr := h.Update(&h.Super().LogMerge, &it.Key, format.Bytes(&f)); serr != nil {
 		return &alloc.BrokenError{Cause: serr, Undo: err}
 	}
 	return err

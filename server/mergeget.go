@@ -11,7 +11,8 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/longlock"
+	"scoutfs/internal/store"
+	"scoutfs/internal/synctestlock"
 )
 
 const (
@@ -22,6 +23,8 @@ const (
 	// it needs to be of use.
 	mergeFill  = 1028
 	mergeLeast = 64
+	// mergeDonation is how many blocks the server gives up for a request that finds too few.
+	mergeDonation = 4 * mergeLeast
 	// mergeRoom is what a hold must have left to hand out a request.
 	mergeRoom = 250
 )
@@ -29,12 +32,12 @@ const (
 // errLook says that the inputs have to be read before a request can be made.
 var errLook = errors.New("server: inputs of the log merge have to be read")
 
-// mergeInputs are the log trees that the running merge takes items from. Nobody
-// changes them while it runs, so what was found in them stays true.
+// mergeInputs are the log trees that the running merge takes items from. They do not
+// change while it runs, so what was found in them stays true.
 type mergeInputs struct {
-	mu    longlock.Mutex // held over reads of metadata blocks, never together with Server.mu
-	seq   uint64         // +checklocks:mu; of the merge
-	trees []inputTree    // +checklocks:mu
+	mu    synctestlock.Mutex // held over reads of metadata blocks, never with the store locked
+	seq   uint64             // +checklocks:mu; of the merge
+	trees []inputTree        // +checklocks:mu
 }
 
 // inputTree has no item from from on and before next.
@@ -43,7 +46,7 @@ type inputTree struct {
 	from, next format.Key
 }
 
-// forget gives the memory up after the merge.
+// forget releases the memory after the merge.
 func (in *mergeInputs) forget() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -51,11 +54,11 @@ func (in *mergeInputs) forget() {
 }
 
 // loadLocked finds the inputs of the merge seq in sup, the last super.
-func (in *mergeInputs) loadLocked(s *Server, sup *format.Super, seq uint64) error {
+func (in *mergeInputs) loadLocked(m *merger, sup *format.Super, seq uint64) error {
 	if in.seq == seq {
 		return nil
 	}
-	st, err := s.mergeStatus(&sup.LogMerge)
+	st, err := mergeStatus(m.store.Cache(), &sup.LogMerge)
 	if err == nil && st.Seq != seq {
 		err = syscall.ENOENT // its start is not durable yet
 	}
@@ -63,7 +66,7 @@ func (in *mergeInputs) loadLocked(s *Server, sup *format.Super, seq uint64) erro
 		return err
 	}
 	in.seq, in.trees = 0, nil
-	err = walkLogTrees(s.cache, &sup.LogsRoot, func(lt *format.LogTrees) error {
+	err = store.WalkLogTrees(m.store.Cache(), &sup.LogsRoot, func(lt *format.LogTrees) error {
 		if lt.MergeInput(seq) && !lt.ItemRoot.Ref.IsNull() {
 			in.trees = append(in.trees, inputTree{root: lt.ItemRoot, from: format.KeyMax})
 		}
@@ -77,10 +80,10 @@ func (in *mergeInputs) loadLocked(s *Server, sup *format.Super, seq uint64) erro
 
 // least finds the least key from from on that an input has; KeyMax if there is
 // none. It reads a leaf of every input that it does not know of already.
-func (in *mergeInputs) least(s *Server, sup *format.Super, seq uint64, from *format.Key) (least format.Key, err error) {
+func (in *mergeInputs) least(m *merger, sup *format.Super, seq uint64, from *format.Key) (least format.Key, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if err := in.loadLocked(s, sup, seq); err != nil {
+	if err := in.loadLocked(m, sup, seq); err != nil {
 		return least, err
 	}
 	least = format.KeyMax
@@ -88,10 +91,10 @@ func (in *mergeInputs) least(s *Server, sup *format.Super, seq uint64, from *for
 	for i := range in.trees {
 		t := &in.trees[i]
 		if from.Less(&t.from) || t.next.Less(from) {
-			if s.ctx.Err() != nil {
+			if m.ctx.Err() != nil {
 				return least, errStopped
 			}
-			it, err := btree.Next(s.cache, &t.root, from, buf[:0])
+			it, err := btree.Next(m.store.Cache(), &t.root, from, buf[:0])
 			if errors.Is(err, btree.ErrNotFound) {
 				it.Key, err = format.KeyMax, nil
 			}
@@ -107,30 +110,30 @@ func (in *mergeInputs) least(s *Server, sup *format.Super, seq uint64, from *for
 	return least, nil
 }
 
-// handing is one GET_LOG_MERGE.
-type handing struct {
-	s     *Server
+// mergeReq is one GET_LOG_MERGE.
+type mergeReq struct {
+	m     *merger
 	rid   format.Rid
-	req   format.MergeRequest // the answer; seq 0: there is none yet
+	req   format.MergeRequest // the response; seq 0: there is none yet
 	over  bool                // there is none, because the merge has ended
 	waits int                 // commits that were made to have room for its end
 
-	// What the inputs were asked: the least key from from on is next.
+	// What was found in the inputs: the least key from from on is next.
 	seq        uint64 // of the merge
 	from, next format.Key
 	known      bool
-	sup        *format.Super // that the question failed with
+	sup        *format.Super // for which reading the inputs failed
 }
 
-// getLogMerge hands out a piece of the running merge. It fails with ENOENT if
-// there is no work now. Source: spec cluster 9.3.
-func (s *Server) getLogMerge(ctx context.Context, rid format.Rid) (format.MergeRequest, error) {
-	if _, err := s.mergeStatus(&s.stable.Load().LogMerge); errors.Is(err, syscall.ENOENT) {
-		return format.MergeRequest{}, err // most of the time: nobody has to wait for a commit
+// get hands out a piece of the running merge. It fails with ENOENT if
+// there is no work now. See doc/protocol.md#merge-requests.
+func (m *merger) get(ctx context.Context, rid format.Rid) (format.MergeRequest, error) {
+	if _, err := mergeStatus(m.store.Cache(), &m.store.Written().LogMerge); errors.Is(err, syscall.ENOENT) {
+		return format.MergeRequest{}, err // most of the time, and without waiting for a commit
 	}
-	g := handing{s: s, rid: rid}
+	g := mergeReq{m: m, rid: rid}
 	for {
-		err := s.update(ctx, g.step)
+		err := m.store.Update(ctx, g.step)
 		if errors.Is(err, errLook) {
 			err = g.look()
 		}
@@ -138,7 +141,7 @@ func (s *Server) getLogMerge(ctx context.Context, rid format.Rid) (format.MergeR
 		case err != nil:
 			return format.MergeRequest{}, err
 		case g.over:
-			s.inputs.forget()
+			m.inputs.forget()
 			return format.MergeRequest{}, syscall.ENOENT
 		case g.req.Seq != 0:
 			return g.req, nil
@@ -146,10 +149,10 @@ func (s *Server) getLogMerge(ctx context.Context, rid format.Rid) (format.MergeR
 	}
 }
 
-// look asks the inputs what step has to know, without holding anybody up.
-func (g *handing) look() (err error) {
-	sup := g.s.stable.Load()
-	g.next, err = g.s.inputs.least(g.s, sup, g.seq, &g.from)
+// look finds the next key in the inputs for step, while commits go on.
+func (g *mergeReq) look() (err error) {
+	sup := g.m.store.Written()
+	g.next, err = g.m.inputs.least(g.m, sup, g.seq, &g.from)
 	g.known = err == nil
 	if errors.Is(err, syscall.ESTALE) && g.sup != sup {
 		g.sup = sup // the merge may have ended meanwhile
@@ -158,27 +161,27 @@ func (g *handing) look() (err error) {
 	return err
 }
 
-// step does what can be done in one commit. If that is not everything it is to be
-// called again afterwards.
-func (g *handing) step(h *hold) error {
-	s := g.s
-	st, err := s.mergeStatusLocked()
+// step does what can be done in one commit. It must be called again until it sets req or
+// over.
+func (g *mergeReq) step(h *store.Hold) error {
+	m := g.m
+	st, err := runningMerge(h)
 	if err != nil {
 		return err
 	}
-	if err := s.checkWriterLocked(g.rid); err != nil {
+	if err := m.mayWrite(h, g.rid); err != nil {
 		return err
 	}
 	if found, err := g.again(h, &st); found || err != nil {
 		return err
 	}
 	for {
-		rng, ok, err := s.nextRangeLocked(&st)
+		rng, ok, err := nextRange(h, &st)
 		if err != nil {
 			return err
 		}
 		if st.NrRequests == 0 && (!ok || st.NrComplete >= mergeBatch) {
-			done, left, err := s.spliceMergeLocked(h, &st)
+			done, left, err := spliceCompletions(h, &st)
 			if err != nil || !done {
 				return err
 			}
@@ -198,16 +201,16 @@ func (g *handing) step(h *hold) error {
 			return g.handOut(h, &st, &rng)
 		}
 		key := format.KeyMergeRange(rng.Start)
-		if err := h.Delete(&s.super.LogMerge, &key); err != nil {
+		if err := h.Delete(&h.Super().LogMerge, &key); err != nil {
 			return fmt.Errorf("server: range of the log merge: %w", err)
 		}
 	}
 }
 
-// nextRangeLocked returns the first range that no request is near to. Items are
+// nextRange returns the first range that no request is near to. Items are
 // not in the order of the ranges, because their keys lack the zone.
-func (s *Server) nextRangeLocked(st *format.MergeStatus) (first format.MergeRange, ok bool, err error) {
-	list, err := mergeItemsLocked[format.MergeRange](s, format.Key{Zone: format.ZoneMergeRange})
+func nextRange(h *store.Hold, st *format.MergeStatus) (first format.MergeRange, ok bool, err error) {
+	list, err := mergeItems[format.MergeRange](h, format.Key{Zone: format.ZoneMergeRange})
 	for i := range list {
 		r := &list[i]
 		if !r.Start.Less(&st.NextRangeKey) && (!ok || r.Start.Less(&first.Start)) {
@@ -218,25 +221,25 @@ func (s *Server) nextRangeLocked(st *format.MergeStatus) (first format.MergeRang
 }
 
 // again hands out the request that the mount has already: it works on one at a
-// time, so it did not get the answer, or could not complete it. The request gets
+// time, so it did not get the response, or could not complete it. The request gets
 // another number, so that a completion that is still under way does not count.
-func (g *handing) again(h *hold, st *format.MergeStatus) (found bool, err error) {
-	s := g.s
-	req, key, found, err := s.mergeRequestLocked(g.rid)
+func (g *mergeReq) again(h *store.Hold, st *format.MergeStatus) (found bool, err error) {
+	m := g.m
+	req, key, found, err := mergeRequestOf(h, g.rid)
 	if err != nil || !found {
 		return false, err
 	}
 	if req.MetaAvail.FirstNr < mergeLeast || req.InputSeq != st.Seq {
-		done, err := s.cancelMergeLocked(h, &key, &req)
+		done, err := cancelMerge(h, &key, &req)
 		if err == nil && done {
-			*st, err = s.mergeStatusLocked()
+			*st, err = runningMerge(h)
 		}
 		return !done, err
 	}
-	req.Seq, req.LogsRoot = s.nextSeq(), s.super.LogsRoot
+	req.Seq, req.LogsRoot = m.store.NextSeq(), h.Super().LogsRoot
 	e := treeEdit{h: h}
-	e.remove(&s.super.LogMerge, key)
-	e.insert(&s.super.LogMerge, format.KeyMergeRequest(req.Rid, req.Seq), format.Bytes(&req))
+	e.remove(&h.Super().LogMerge, key)
+	e.insert(&h.Super().LogMerge, format.KeyMergeRequest(req.Rid, req.Seq), format.Bytes(&req))
 	if err := e.end(); err != nil {
 		return true, err
 	}
@@ -247,17 +250,17 @@ func (g *handing) again(h *hold, st *format.MergeStatus) (found bool, err error)
 // handOut makes a request of the first part of rng that has items: as much as is
 // below one level 1 block of fs_root. No two requests change the same block,
 // because the next one is taken behind that.
-func (g *handing) handOut(h *hold, st *format.MergeStatus, rng *format.MergeRange) error {
-	s := g.s
-	if h.least() < mergeRoom {
+func (g *mergeReq) handOut(h *store.Hold, st *format.MergeStatus, rng *format.MergeRange) error {
+	m := g.m
+	if h.Least() < mergeRoom {
 		return nil
 	}
-	root, end, part, err := btree.Subtree(s.cache, &s.super.FSRoot, &g.next)
+	root, end, part, err := btree.Subtree(h.Cache, &h.Super().FSRoot, &g.next)
 	if err != nil {
 		return fmt.Errorf("server: log merge at %v: %w", g.next, err)
 	}
 	req := format.MergeRequest{
-		LogsRoot: s.super.LogsRoot, Root: root, Start: g.next, End: rng.End, InputSeq: st.Seq, Rid: g.rid, Seq: s.nextSeq(),
+		LogsRoot: h.Super().LogsRoot, Root: root, Start: g.next, End: rng.End, InputSeq: st.Seq, Rid: g.rid, Seq: m.store.NextSeq(),
 	}
 	if part {
 		req.Flags = format.MergeRequestSubtree
@@ -265,7 +268,7 @@ func (g *handing) handOut(h *hold, st *format.MergeStatus, rng *format.MergeRang
 	if end.Less(&req.End) {
 		req.End = end
 	}
-	if err := s.fillRequestLocked(h, &req.MetaAvail); err != nil {
+	if err := fillRequest(h, &req.MetaAvail); err != nil {
 		return err
 	}
 	st.NextRangeKey = end
@@ -273,20 +276,20 @@ func (g *handing) handOut(h *hold, st *format.MergeStatus, rng *format.MergeRang
 		st.NextRangeKey = end.Inc()
 	}
 	st.NrRequests++
-	if err := s.storeRequestLocked(h, st, rng, &req); err != nil {
-		return undone(err, s.dropListLocked(h, &req.MetaAvail))
+	if err := storeRequest(h, st, rng, &req); err != nil {
+		return undone(err, dropList(h, &req.MetaAvail))
 	}
 	g.req = req
 	return nil
 }
 
-// storeRequestLocked takes what a new request covers out of its range.
-func (s *Server) storeRequestLocked(h *hold, st *format.MergeStatus, rng *format.MergeRange, req *format.MergeRequest) error {
+// storeRequest takes what a new request covers out of its range.
+func storeRequest(h *store.Hold, st *format.MergeStatus, rng *format.MergeRange, req *format.MergeRequest) error {
 	e := treeEdit{h: h}
-	root := &s.super.LogMerge
+	root := &h.Super().LogMerge
 	e.remove(root, format.KeyMergeRange(rng.Start))
 	if req.End.Less(&rng.End) {
-		start := e.insertRange(req.End.Inc(), rng.End)
+		start := e.insertRange(root, req.End.Inc(), rng.End)
 		req.End = start.Dec()
 	}
 	e.insert(root, format.KeyMergeRequest(req.Rid, req.Seq), format.Bytes(req))
@@ -294,19 +297,30 @@ func (s *Server) storeRequestLocked(h *hold, st *format.MergeStatus, rng *format
 	return e.end()
 }
 
-// fillRequestLocked gives a request blocks to allocate, or none with an error.
-func (s *Server) fillRequestLocked(h *hold, list *format.AllocList) error {
-	_, err := s.fillLocked(&h.Tx, list, min(s.spareForMergeLocked(), mergeFill))
+// fillRequest gives a request blocks to allocate, or none with an error.
+func fillRequest(h *store.Hold, list *format.AllocList) error {
+	// Transactions use up the free extents while the server's lists may still be full, and
+	// deleted items free no blocks before they are merged.
+	if h.SpareMeta() < mergeLeast {
+		if err := h.DonateMeta(mergeDonation); err != nil {
+			return fmt.Errorf("server: metadata blocks for a log merge: %w", err)
+		}
+	}
+	_, err := h.FillMeta(list, min(h.SpareMeta(), mergeFill))
 	if list.FirstNr >= mergeLeast {
 		return nil
 	}
 	if err == nil {
 		err = alloc.ErrNoSpace
 	}
-	return undone(fmt.Errorf("server: metadata blocks for a log merge: %w", err), s.dropListLocked(h, list))
+	return undone(fmt.Errorf("server: metadata blocks for a log merge: %w", err), dropList(h, list))
 }
 
-// dropListLocked gives back the blocks of a list that nobody uses.
-func (s *Server) dropListLocked(h *hold, list *format.AllocList) error {
-	return alloc.SpliceList(&h.Tx, s.otherFreedLocked(), list)
+// dropList frees the blocks of a list that no mount got.
+func dropList(h *store.Hold, list *format.AllocList) error {
+	done, err := h.TakeMeta(list)
+	if err == nil && !done {
+		err = alloc.ErrAgain
+	}
+	return err
 }

@@ -9,6 +9,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/store"
 )
 
 // TestProperty47_RangesAreChosenByTheirWholeKey stores ranges whose starts differ only in their zones.
@@ -21,15 +22,15 @@ func TestProperty47_RangesAreChosenByTheirWholeKey(t *testing.T) {
 		{Zone: format.ZoneXattrIndex, First: 5, Second: 6, Third: 7},
 		{Zone: format.ZoneTotl, First: 5, Second: 6, Third: 7},
 	}
-	check(t, s.update(t.Context(), func(h *hold) (err error) {
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) (err error) {
 		e := treeEdit{h: h}
 		for _, start := range starts {
-			e.insertRange(start, start)
+			e.insertRange(&s.store.Super().LogMerge, start, start)
 		}
 		if err := e.end(); err != nil {
 			return err
 		}
-		list, err = mergeItemsLocked[format.MergeRange](s, format.Key{Zone: format.ZoneMergeRange})
+		list, err = mergeItems[format.MergeRange](h, format.Key{Zone: format.ZoneMergeRange})
 		return err
 	}))
 	got := map[format.Key]format.Key{} // start by end
@@ -54,11 +55,11 @@ func TestProperty47_RangesAreChosenByTheirWholeKey(t *testing.T) {
 func TestEditIsUndone(t *testing.T) {
 	s := startFresh(t)
 	a, b, c := format.KeyMergeComplete(1), format.KeyMergeComplete(2), format.KeyMergeComplete(3)
-	root := &s.super.LogMerge
-	check(t, s.update(t.Context(), func(h *hold) error {
+	root := &s.store.Super().LogMerge
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) error {
 		return errors.Join(h.Insert(root, &a, []byte("a")), h.Insert(root, &b, []byte("b")))
 	}))
-	err := s.update(t.Context(), func(h *hold) error {
+	err := s.store.Update(t.Context(), func(h *store.Hold) error {
 		e := treeEdit{h: h}
 		e.remove(root, a)
 		e.update(root, b, []byte("new"))
@@ -70,7 +71,7 @@ func TestEditIsUndone(t *testing.T) {
 	if !errors.Is(err, btree.ErrExist) {
 		t.Errorf("edit: %v", err)
 	}
-	check(t, s.update(t.Context(), func(*hold) error { return nil }))
+	check(t, s.store.Update(t.Context(), func(*store.Hold) error { return nil }))
 	got := ""
 	var from format.Key
 	check(t, btree.Walk(s.cache, &s.Super().LogMerge, &from, &format.KeyMax, func(it *btree.Item) error {
@@ -86,7 +87,7 @@ func TestEditIsUndone(t *testing.T) {
 func TestFreeingGoesOn(t *testing.T) {
 	s := startFresh(t)
 	before := free(t, s)
-	check(t, s.update(t.Context(), func(h *hold) error {
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) error {
 		for seq := range uint64(4) {
 			f := format.MergeFreeing{Seq: seq, Root: format.BtreeRoot{Ref: format.BlockRef{Blkno: 9000, Seq: 1}, Height: 2}}
 			if seq != 1 {
@@ -99,13 +100,13 @@ func TestFreeingGoesOn(t *testing.T) {
 				}
 			}
 			key := format.KeyMergeFreeing(seq)
-			if err := h.Insert(&s.super.LogMerge, &key, format.Bytes(&f)); err != nil {
+			if err := h.Insert(&s.store.Super().LogMerge, &key, format.Bytes(&f)); err != nil {
 				return err
 			}
 		}
 		return nil
 	}))
-	s.freeing.kick()
+	s.merge.freeing.kick()
 	for countItems(t, s.cache, &s.Super().LogMerge) > 1 {
 		time.Sleep(time.Millisecond)
 	}

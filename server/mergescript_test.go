@@ -64,9 +64,7 @@ func (s *mergeScript) run(t *testing.T, d *datadriven.TestData) string {
 		s.s.Stop()
 		s.s = s.v.start()
 		for _, m := range s.mounts {
-			var err error
-			m.l, err = s.s.Local(m.rid, 0, false, noLocks)
-			must(t, err)
+			m.reconnect(s.s)
 		}
 	default:
 		t.Fatalf("%s: unknown command %q", d.Pos, d.Cmd)

@@ -183,7 +183,7 @@ func (st *mergeStorm) run(r *rand.Rand, rounds int, start func(*server.Options))
 		st.srv.Load().Stop()
 		st.srv.Store(v.start(start))
 	}
-	lock := func() { // who has the mutex may need a server that has just ended
+	lock := func() { // the holder of the mutex may need a server that has just ended
 		for !st.mu.TryLock() {
 			if st.srv.Load().Err() != nil {
 				restart()

@@ -2,7 +2,11 @@
 
 package server
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"scoutfs/internal/store"
+)
 
 // Metrics is a snapshot of what one server has done.
 type Metrics struct {
@@ -28,17 +32,15 @@ func (s *Server) Metrics() Metrics {
 // Counters count what all servers of a mount have done. They only grow. The
 // zero value is ready; all methods are safe for concurrent use.
 type Counters struct {
-	commitHold, commitQueue, commitWorker atomic.Uint64
+	store                                 store.Counters
 	mergeStart, noFinalized, mergeTimeout atomic.Uint64
 	fenceLeader, fenceError               atomic.Uint64
 	openLogs, rotateLog                   atomic.Uint64
-	allocMeta, freeMeta, move             atomic.Uint64
-	availLo, freedHi                      atomic.Uint64
 	mergeComplete                         atomic.Uint64
 }
 
-// CounterValues is a snapshot of Counters. The fields have the names of the
-// counters of spec interfaces 4.3.
+// CounterValues is a snapshot of Counters. The fields have the names of
+// counters, see doc/interfaces.md#counters.
 type CounterValues struct {
 	ServerCommitHold   uint64 // handlers that entered a commit
 	ServerCommitQueue  uint64 // handlers that waited for the end of one
@@ -63,11 +65,11 @@ type CounterValues struct {
 // Snapshot returns the values.
 func (c *Counters) Snapshot() CounterValues {
 	return CounterValues{
-		ServerCommitHold: c.commitHold.Load(), ServerCommitQueue: c.commitQueue.Load(), ServerCommitWorker: c.commitWorker.Load(),
+		ServerCommitHold: c.store.Holds.Load(), ServerCommitQueue: c.store.Waits.Load(), ServerCommitWorker: c.store.Commits.Load(),
 		LogMergeStart: c.mergeStart.Load(), LogMergeNoFinalized: c.noFinalized.Load(), LogMergeWaitTimeout: c.mergeTimeout.Load(),
 		QuorumFenceLeader: c.fenceLeader.Load(), QuorumFenceError: c.fenceError.Load(),
 		ReclaimedOpenLogs: c.openLogs.Load(), SrchRotateLog: c.rotateLog.Load(),
-		AllocAllocMeta: c.allocMeta.Load(), AllocFreeMeta: c.freeMeta.Load(), AllocMove: c.move.Load(),
-		AllocListAvailLo: c.availLo.Load(), AllocListFreedHi: c.freedHi.Load(), LogMergeComplete: c.mergeComplete.Load(),
+		AllocAllocMeta: c.store.AllocMeta.Load(), AllocFreeMeta: c.store.FreeMeta.Load(), AllocMove: c.store.AllocMove.Load(),
+		AllocListAvailLo: c.store.AvailLow.Load(), AllocListFreedHi: c.store.FreedHigh.Load(), LogMergeComplete: c.mergeComplete.Load(),
 	}
 }

@@ -56,7 +56,7 @@ func TestCounters(t *testing.T) {
 	}
 }
 
-// refuser cannot fence anybody.
+// refuser cannot fence any mount.
 type refuser struct{}
 
 func (refuser) Fence(context.Context, server.Request) error { return syscall.EIO }

@@ -4,163 +4,119 @@ package server
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
-	"sync"
 	"syscall"
-	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/store"
 	"scoutfs/quorum"
+	"scoutfs/server/membership"
 )
 
 // greet makes a mount known, or refuses it, before its greeting is answered.
-// Source: spec cluster 4.4.
+// See doc/protocol.md#greeting.
 func (s *Server) greet(rid format.Rid, flags uint64, addr netip.AddrPort, first bool) error {
 	if rid == 0 || rid == ^format.Rid(0) {
 		return fmt.Errorf("server: greeting of rid %s: %w", ridString(rid), syscall.EINVAL)
 	}
 	if first {
-		s.doubts.touch(rid)
+		s.members.tell(rid, (*membership.Table).Greeting)
 		if err := s.addMounted(rid, flags, addr); err != nil {
-			s.doubt(rid, addr)
+			s.halfGreeted(rid)
 			if rid == s.o.Rid {
 				s.o.OnError(err)
 			}
 			return err
 		}
-		s.farewell.kick()
-	} else if err := s.knownOrLeaving(rid, flags); err != nil {
-		return err
+	} else if flags&format.NetGreetingFarewell == 0 && !s.knows(rid) {
+		return notMounted(rid) // it was reclaimed, so it must not write any more
+	}
+	if flags&format.NetGreetingReopen != 0 {
+		s.logs.reopens.Store(rid, true)
 	}
 	return nil
 }
 
-// knownOrLeaving refuses a mount that comes from another server but has no
-// item: it was reclaimed, so it must not write any more. One that is leaving
-// only wants to hear that it may.
-func (s *Server) knownOrLeaving(rid format.Rid, flags uint64) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if flags&format.NetGreetingFarewell != 0 {
-		return nil
-	}
-	return s.checkMountedLocked(rid)
-}
-
-// addMounted inserts the mount's item.
+// addMounted inserts the mount's item. If the mount is being reclaimed, because an earlier greeting was not
+// answered in time, it waits until nothing of that is left.
 func (s *Server) addMounted(rid format.Rid, flags uint64, addr netip.AddrPort) error {
 	mc := format.MountedClient{Addr: inetOf(addr)}
 	if flags&format.NetGreetingQuorum != 0 {
 		mc.Flags = format.MountedClientQuorum
 	}
-	return s.update(s.ctx, func(h *hold) error {
+	insert := func(h *store.Hold) error {
+		if query(s.members, rid, (*membership.Table).Reclaiming) {
+			return errReclaiming
+		}
 		if _, ok := s.mounted[rid]; ok {
 			return nil
 		}
 		key := format.KeyMountedClient(rid)
-		if err := h.Force(&s.super.MountedClients, &key, format.Bytes(&mc)); err != nil {
+		if err := h.Force(&h.Super().MountedClients, &key, format.Bytes(&mc)); err != nil {
 			return fmt.Errorf("server: mounted client %s: %w", ridString(rid), err)
 		}
 		s.putMountedLocked(rid, mc)
 		return nil
-	})
+	}
+	for {
+		changed := s.o.Fences.Changed()
+		err := s.store.Update(s.ctx, insert)
+		if !errors.Is(err, errReclaiming) {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-s.ctx.Done():
+			return errStopped
+		}
+	}
 }
+
+var errReclaiming = errors.New("server: the mount is being reclaimed")
 
 func (s *Server) putMountedLocked(rid format.Rid, mc format.MountedClient) {
 	s.mounted[rid] = mc
-	s.known.Store(rid, struct{}{})
+	s.members.mu.Lock()
+	s.members.table.Join(rid, mc.Flags&format.MountedClientQuorum != 0, addrOf(&mc.Addr))
+	s.members.mu.Unlock()
 	s.count.mounts.Store(int64(len(s.mounted)))
 }
 
 func (s *Server) deleteMountedLocked(rid format.Rid) {
 	delete(s.mounted, rid)
-	s.known.Delete(rid)
+	s.logs.reopens.Delete(rid)
+	s.logs.early.Delete(rid)
 	s.count.mounts.Store(int64(len(s.mounted)))
 }
 
-// knows reports whether the mount has an item. It does not block.
-func (s *Server) knows(rid format.Rid) bool {
-	_, ok := s.known.Load(rid)
-	return ok
-}
-
 // attach is called when requests can be sent to a mount that is new to this
-// server. Only now is its greeting over: whoever wants to know which inodes are
-// open must ask it too.
+// server. Only now is its greeting over: it must be asked too for inodes that are open.
 func (s *Server) attach(rid format.Rid, _ netip.AddrPort) {
-	s.opens.add(rid)
-	if !s.knows(rid) {
-		s.opens.remove(rid) // it is leaving, or was reclaimed just now
-	}
-	s.recovery.greeted(rid)
-	if s.recovery.wants(rid, pendingLocks) {
-		s.locks.recover(rid, format.Key{})
-	}
-	s.answers(rid)
+	s.carryOut(s.members.eventOf(rid, (*membership.Table).Greeted))
 }
 
-// farewells holds the mounts that want to leave.
-type farewells struct {
-	mu     sync.Mutex
-	queue  []leaver      // +checklocks:mu
-	kicked chan struct{} // of capacity 1
+// farewell queues a request to leave.
+func (s *Server) farewell(rid format.Rid, reply replyFunc) {
+	s.members.tell(rid, func(t *membership.Table, rid format.Rid) { t.Farewell(rid, reply) })
 }
 
-// leaver is a FAREWELL that is not answered yet.
-type leaver struct {
-	rid    format.Rid
-	reply  func(resp []byte, err error)
-	waited bool // it could not leave when it was looked at before
-}
-
-func (f *farewells) init() { f.kicked = make(chan struct{}, 1) }
-
-// kick makes the worker look at the queue again.
-func (f *farewells) kick() {
-	poke(f.kicked)
-}
-
-// add queues a farewell.
-func (f *farewells) add(l leaver) {
-	f.mu.Lock()
-	f.queue = append(f.queue, l)
-	f.mu.Unlock()
-	f.kick()
-}
-
-func (f *farewells) waiting() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return len(f.queue) > 0
-}
-
-// has reports whether the mount has to wait until it may leave.
-func (f *farewells) has(rid format.Rid) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return contains(f.queue, rid)
-}
-
-// farewellLoop lets mounts leave. It looks again now and then while some wait, since nobody
-// tells it of a member that is back.
-func (s *Server) farewellLoop() {
+// departureLoop lets mounts leave.
+func (s *Server) departureLoop() {
 	for {
-		var again <-chan time.Time
-		if s.farewell.waiting() {
-			again = time.After(farewellPoll)
-		}
 		select {
 		case <-s.ctx.Done():
 			return
-		case <-s.farewell.kicked:
-		case <-again:
+		case <-s.members.departures:
 		}
-		leave, wait := s.pickLeavers()
-		err := s.letGo(leave)
+		s.members.mu.Lock()
+		leave, quiet := s.members.table.Depart()
+		s.members.mu.Unlock()
+		err := s.release(leave)
 		if err == nil {
-			err = s.takeBack(s.ctx, wait)
+			err = s.takeBack(s.ctx, quiet)
 		}
 		if err != nil {
 			s.fail(err)
@@ -169,27 +125,28 @@ func (s *Server) farewellLoop() {
 	}
 }
 
-// letGo reclaims what leaving mounts had and then answers them: the mount that
+// release reclaims what leaving mounts had and then answers them: the mount that
 // the server belongs to last, because that ends the server.
-func (s *Server) letGo(leave []leaver) error {
+func (s *Server) release(leave []membership.Departure) error {
 	if len(leave) == 0 {
 		return nil
 	}
 	rids := make([]format.Rid, len(leave))
-	for i, l := range leave {
-		rids[i] = l.rid
+	for i, d := range leave {
+		rids[i] = d.Rid
 	}
 	if err := s.reclaim(s.ctx, rids...); err != nil {
 		return fmt.Errorf("server: farewell of %d mounts: %w", len(rids), err)
 	}
-	slices.SortStableFunc(leave, func(a, b leaver) int {
-		return cmp.Compare(boolInt(a.rid == s.o.Rid), boolInt(b.rid == s.o.Rid))
+	slices.SortStableFunc(leave, func(a, b membership.Departure) int {
+		return cmp.Compare(boolInt(a.Rid == s.o.Rid), boolInt(b.Rid == s.o.Rid))
 	})
-	for _, l := range leave {
-		s.o.Fences.remove(l.rid)
-		s.recovery.finish(l.rid, pendingAll)
-		s.o.Log.Info("mount has left", "rid", ridString(l.rid))
-		l.reply(nil, nil)
+	for _, d := range leave {
+		s.carryOut(s.members.eventOf(d.Rid, (*membership.Table).Reclaimed))
+		s.o.Log.Info("mount has left", "rid", ridString(d.Rid))
+		for _, reply := range d.Replies {
+			reply(nil, nil)
+		}
 	}
 	return nil
 }
@@ -201,115 +158,11 @@ func boolInt(b bool) int {
 	return 0
 }
 
-// pickLeavers takes those from the queue that may leave now. The last members
-// that make a majority stay until everybody else has left and all of them want
-// to. Source: spec cluster 4.8. But members that are away do not count for that majority:
-// if they are dead the others could elect no server any more that lets them leave.
-// wait are those of the others who were not looked at before.
-func (s *Server) pickLeavers() (leave []leaver, wait []format.Rid) {
-	members, others, mounted := s.countMounted()
-	here := make(map[format.Rid]bool)
-	for rid, mc := range mounted {
-		if mc.Flags&format.MountedClientQuorum != 0 && !s.away(rid) {
-			here[rid] = true
-		}
-	}
-	f := &s.farewell
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	var stay, queued []leaver
-	for _, l := range f.queue {
-		mc, ok := mounted[l.rid]
-		switch {
-		case s.recovery.wants(l.rid, pendingLocks):
-			stay = append(stay, l) // looked at again when its recovery ends
-		case !ok:
-			leave = append(leave, l)
-		case mc.Flags&format.MountedClientQuorum == 0:
-			leave = append(leave, l)
-			if !contains(leave[:len(leave)-1], l.rid) {
-				others--
-			}
-		default:
-			queued = append(queued, l)
-		}
-	}
-	leaving := distinct(queued)
-	for _, l := range queued {
-		if contains(leave, l.rid) {
-			leave = append(leave, l)
-			continue
-		}
-		left := len(here)
-		if here[l.rid] {
-			left--
-		}
-		if left >= s.votesNeeded() || leaving == members && others == 0 {
-			leave = append(leave, l)
-			delete(here, l.rid)
-			members--
-			leaving--
-			continue
-		}
-		stay = append(stay, l)
-	}
-	for i := range stay {
-		if !stay[i].waited {
-			stay[i].waited = true
-			wait = append(wait, stay[i].rid)
-		}
-	}
-	f.queue = stay
-	return leave, wait
-}
-
-// away reports whether a mount may be dead: it has not come back to this server, or its
-// connection broke.
-func (s *Server) away(rid format.Rid) bool {
-	net := s.net()
-	return net != nil && net.Waiting(rid) || s.recovery.wants(rid, pendingGreeting) || s.o.Fences.has(rid)
-}
-
-func contains(list []leaver, rid format.Rid) bool {
-	for _, l := range list {
-		if l.rid == rid {
-			return true
-		}
-	}
-	return false
-}
-
-// distinct counts the mounts in the list.
-func distinct(list []leaver) (n int) {
-	for i, l := range list {
-		if !contains(list[:i], l.rid) {
-			n++
-		}
-	}
-	return n
-}
-
-// countMounted counts quorum members and other mounts.
-func (s *Server) countMounted() (members, others int, all map[format.Rid]format.MountedClient) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all = make(map[format.Rid]format.MountedClient, len(s.mounted))
-	for rid, mc := range s.mounted {
-		all[rid] = mc
-		if mc.Flags&format.MountedClientQuorum != 0 {
-			members++
-		} else {
-			others++
-		}
-	}
-	return members, others, all
-}
-
 // votesNeeded is how many members win an election.
-func (s *Server) votesNeeded() int {
+func votesNeeded(sup *format.Super) int {
 	n := 0
 	for slot := range format.QuorumSlots {
-		if _, ok := quorum.SlotAddr(&s.o.Super.Quorum, slot); ok {
+		if _, ok := quorum.SlotAddr(&sup.Quorum, slot); ok {
 			n++
 		}
 	}

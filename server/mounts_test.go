@@ -16,6 +16,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/testcluster"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -112,7 +113,7 @@ func TestProperty26_DeadMembersMakeNoMajority(t *testing.T) {
 		}
 		var here []*mount
 		for rid := format.Rid(2); rid <= 4; rid++ {
-			here = append(here, v.mount(s, rid, format.NetGreetingQuorum, noLocks))
+			here = append(here, v.mount(s, rid, format.NetGreetingQuorum, nil))
 		}
 		leave(here[0])
 		leave(here[1])
@@ -166,11 +167,12 @@ func TestProperty62_ReclaimedMountsStayOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolume(t, 1)
 		s := v.start()
-		m := v.mount(s, 7, 0, nil)
+		m := v.stayer(7)
 		must(t, m.open(t.Context()))
 		must(t, m.write(5, 5))
 		must(t, m.commit(t.Context(), 1))
 		must(t, m.open(t.Context()))
+		m.l.Cut()
 		s.Stop()
 
 		s = v.start()
@@ -180,7 +182,7 @@ func TestProperty62_ReclaimedMountsStayOut(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		l := s.Fences().List()
-		if len(l) != 1 || l[0].Rid != 7 || l[0].Reason != server.ReasonRecovery || l[0].Addr.String() != "127.0.0.1" {
+		if len(l) != 1 || l[0].Rid != 7 || l[0].Reason != server.ReasonRecovery || l[0].Addr != m.l.Addr {
 			t.Fatalf("requests: %+v", l)
 		}
 		must(t, s.Fences().MarkFenced(7))
@@ -193,16 +195,18 @@ func TestProperty62_ReclaimedMountsStayOut(t *testing.T) {
 			t.Errorf("log trees %+v", trees)
 		}
 		// It comes back from the dead: nothing of it is accepted.
-		if _, err := s.Local(7, 0, false, nil); !errors.Is(err, syscall.ENOLINK) {
-			t.Errorf("greeting of a reclaimed mount: %v", err)
+		for range 2 {
+			m.l.Heal()
+			if err := m.l.Refused(t.Context()); !errors.Is(err, syscall.ENOLINK) {
+				t.Errorf("greeting of a reclaimed mount: %v", err)
+			}
+			m.l.Cut()
+			s.Stop()
+			s = v.start()
 		}
-		if _, err := s.Local(7, format.NetGreetingFarewell, false, nil); err != nil {
+		m.l.Heal()
+		if err := m.l.Farewell(t.Context()); err != nil {
 			t.Errorf("farewell of a reclaimed mount: %v", err)
-		}
-		s.Stop()
-		s = v.start()
-		if l, err := s.Local(7, 0, false, nil); err == nil {
-			t.Errorf("the next server accepts it, its commit: %v", l.CommitLogTrees(t.Context(), &m.lt))
 		}
 		s.Stop()
 	})
@@ -221,7 +225,8 @@ func TestProperty06_FailedFencesLeaveNothingToTheNextServer(t *testing.T) {
 				s := v.start()
 				m := v.mount(s, 7, 0, nil)
 				must(t, m.open(t.Context()))
-				m.l.Lose()
+				m.l.Close()
+				time.Sleep(lostAfter)
 				l := s.Fences().List()
 				if len(l) != 1 || l[0].Reason != server.ReasonReconnect {
 					t.Fatalf("requests: %+v", l)
@@ -329,7 +334,7 @@ func TestProperty61_ServersDoNotStartBesideOthers(t *testing.T) {
 // locker is a lock client over a local mount.
 type locker struct {
 	*lock.Client
-	local   atomic.Pointer[server.Local]
+	local   atomic.Pointer[testcluster.Client]
 	replies sync.Map // by id: how to answer an invalidation
 }
 
@@ -390,14 +395,7 @@ func newLocker(t *testing.T, v *volume, s *server.Server, rid format.Rid, r lock
 			reply(resp, nil)
 		},
 	}
-	if old != nil {
-		l, err := s.Local(rid, 0, false, handle)
-		must(t, err)
-		k.local.Store(l)
-		return k
-	}
-	m := v.mount(s, rid, 0, handle)
-	k.local.Store(m.l)
+	k.local.Store(v.mount(s, rid, 0, handle).l)
 	return k
 }
 
@@ -436,7 +434,7 @@ func TestLocks(t *testing.T) {
 	}
 	s.Stop()
 
-	s = v.start()
+	s = v.start(losesSoon)
 	if s.Seq() >= seqB {
 		t.Errorf("seq %d is not lost with the server", s.Seq())
 	}
@@ -468,9 +466,8 @@ func TestLocks(t *testing.T) {
 	if bytes.Count(dump.Bytes(), []byte("\n")) != 122 {
 		t.Errorf("dump:\n%s", dump.String())
 	}
-	// A fenced mount's locks are given to others.
-	b.local.Load().Lose()
-	must(t, s.Fences().MarkFenced(2))
+	// The locks of a mount that had no transaction are free as soon as it is lost.
+	b.local.Load().Close()
 	waitFor(t, func() bool { return s.LockStats().Locks == 1 })
 }
 
@@ -478,11 +475,14 @@ func TestLocks(t *testing.T) {
 // that others want. They get it when the mount's last commit can come no more.
 func TestProperty22_LocksOfAMountThatIsFenced(t *testing.T) {
 	v := newVolume(t, 1)
-	s := v.start()
+	s := v.start(losesSoon)
 	dead, b := newLocker(t, v, s, 1, new(revoker), nil), newLocker(t, v, s, 2, new(revoker), nil)
-	_, err := dead.Acquire(t.Context(), lock.InodeGroup(5), format.LockWrite) // and never gives it back
+	_, err := dead.local.Load().GetLogTrees(t.Context()) // without a transaction it would not be fenced
 	must(t, err)
-	dead.local.Load().Lose()
+	_, err = dead.Acquire(t.Context(), lock.InodeGroup(5), format.LockWrite) // and never gives it back
+	must(t, err)
+	dead.local.Load().Close()
+	waitFor(t, func() bool { return len(s.Fences().List()) == 1 })
 	got := make(chan error)
 	go func() { // its invalidation cannot be sent
 		_, err := b.Acquire(t.Context(), lock.InodeGroup(5), format.LockWrite)
@@ -542,8 +542,7 @@ func TestOpenMap(t *testing.T) {
 		if len(got) != 0 {
 			t.Error("answered without the silent mount")
 		}
-		dead.l.Lose()
-		must(t, s.Fences().MarkFenced(4))
+		dead.l.Close()
 		if m := <-got; m.Bits != [16]uint64{3: 1<<2 | 1<<3} {
 			t.Errorf("without the dead mount: %+v", m)
 		}
@@ -556,11 +555,9 @@ func TestOpenMap(t *testing.T) {
 		must(t, sick.l.Farewell(context.Background()))
 		s.Stop()
 
-		// After a failover nobody is told before all are back.
+		// After a failover no mount gets an answer before all are back.
 		s = v.start()
-		l, err := s.Local(1, 0, false, bits(1))
-		must(t, err)
-		a.l = l
+		a = v.mount(s, 1, 0, bits(1))
 		go func() {
 			m, _ := ask()
 			got <- m
@@ -570,8 +567,7 @@ func TestOpenMap(t *testing.T) {
 			t.Error("answered before all mounts are back")
 		}
 		for rid := format.Rid(2); rid <= 3; rid++ {
-			_, err := s.Local(rid, 0, false, bits(int(rid)))
-			must(t, err)
+			v.mount(s, rid, 0, bits(int(rid)))
 		}
 		if m := <-got; m.Bits[3]&^(1<<2|1<<3) != 0 {
 			t.Errorf("after the failover: %+v", m)

@@ -3,18 +3,16 @@
 package server
 
 import (
-	"fmt"
-
-	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/store"
 )
 
-// Offline changes a volume that nobody has mounted, for tools: its commits are those
-// of a server, so that a power cut leaves all of a change or nothing. Whoever uses it
-// has made sure that no mount starts meanwhile. It is not safe for concurrent use.
-type Offline struct{ s *Server }
+// Offline changes an unmounted volume, for tools: its commits are those of a server, so
+// that a power cut leaves all of a change or nothing. The caller makes sure that no mount
+// starts meanwhile. It is not safe for concurrent use.
+type Offline struct{ store *store.Store }
 
 // OpenOffline reads the volume on a metadata device, which stays the caller's.
 func OpenOffline(meta block.Device) (*Offline, error) {
@@ -22,12 +20,14 @@ func OpenOffline(meta block.Device) (*Offline, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := newServer(Options{Meta: meta, Super: sup})
-	close(s.up) // nobody will connect
-	if err := s.load(); err != nil {
+	st := store.New(store.Options{
+		Meta: meta, Cache: block.NewCache(meta, block.CacheOptions{Fsid: sup.Hdr.Fsid}), Fsid: sup.Hdr.Fsid, Counters: new(store.Counters),
+		Reserve: func() uint64 { return reserved(0) },
+	})
+	if err := st.Load(); err != nil {
 		return nil, err
 	}
-	return &Offline{s}, nil
+	return &Offline{st}, nil
 }
 
 // Commit lets fn change the super and the trees that it refers to, and makes that
@@ -35,41 +35,18 @@ func OpenOffline(meta block.Device) (*Offline, error) {
 // error that matches alloc.ErrAgain, and do the rest in a further commit. After an
 // error of fn nothing is written, after any error only Close may be called.
 func (o *Offline) Commit(fn func(t *btree.Tx, super *format.Super) error) error {
-	s := o.s
-	for n := 0; o.room() < 3*holdBudget; n++ {
-		if n == maxRotations {
-			return fmt.Errorf("server: metadata blocks for a commit: %w", alloc.ErrNoSpace)
-		}
-		if err := s.commitOnce(); err != nil { // fills the lists
-			return err
-		}
-	}
-	if err := o.change(fn); err != nil {
-		return err
-	}
-	return s.commitOnce()
+	return o.store.Commit(func(h *store.Hold) error { return fn(&h.Tx, o.store.Super()) })
 }
 
-func (o *Offline) room() int {
-	o.s.mu.Lock()
-	defer o.s.mu.Unlock()
-	return o.s.roomLocked().least()
-}
-
-func (o *Offline) change(fn func(t *btree.Tx, super *format.Super) error) error {
-	s := o.s
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	h := &hold{s: s}
-	h.Tx = btree.Tx{Cache: s.cache, Writer: s.writer, Alloc: h}
-	return fn(&h.Tx, &s.super)
-}
+// NextSeq takes the next sequence number of the volume, which is greater than that of any item.
+// The next commit makes it durable.
+func (o *Offline) NextSeq() uint64 { return o.store.NextSeq() }
 
 // Close drops what was not committed.
-func (o *Offline) Close() { o.s.Stop() }
+func (o *Offline) Close() { o.store.Close() }
 
-// ChangeSuper lets fn change fields of the super of a volume that nobody has mounted,
-// in one write and a flush. After an error of fn nothing is written.
+// ChangeSuper lets fn change fields of the super block of an unmounted volume, in one write
+// and a flush. After an error of fn nothing is written.
 func ChangeSuper(meta block.Device, fn func(super *format.Super) error) error {
 	sup, err := block.ReadSuper(meta)
 	if err != nil {

@@ -9,23 +9,23 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/server/membership"
 )
 
 // openMap finds out which inodes of a group any mount has open.
-// Source: spec cluster 11.3.
+// See doc/protocol.md#open_ino_map.
 type openMap struct {
 	s *Server
 
-	mu      sync.Mutex
-	clients map[format.Rid]struct{} // +checklocks:mu; those who can be asked
-	asks    map[uint64]*openAsk     // +checklocks:mu; by id
-	lastID  uint64                  // +checklocks:mu
-	held    []*openAsk              // +checklocks:mu; not sent until all mounts are back
+	mu     sync.Mutex
+	asks   map[uint64]*openAsk // +checklocks:mu; by id
+	lastID uint64              // +checklocks:mu
+	held   []*openAsk          // +checklocks:mu; not sent until all mounts are back
 }
 
 // openAsk is one request and the answers so far.
 type openAsk struct {
-	rid     format.Rid // who asked
+	rid     format.Rid // the mount that asked
 	args    format.NetOpenInoMapArgs
 	reply   replyFunc
 	waiting map[format.Rid]struct{}
@@ -34,14 +34,7 @@ type openAsk struct {
 
 func (m *openMap) init(s *Server) {
 	m.s = s
-	m.clients = make(map[format.Rid]struct{})
 	m.asks = make(map[uint64]*openAsk)
-}
-
-func (m *openMap) add(rid format.Rid) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.clients[rid] = struct{}{}
 }
 
 // request takes an OPEN_INO_MAP request. It does not block.
@@ -49,7 +42,10 @@ func (m *openMap) request(rid format.Rid, args format.NetOpenInoMapArgs, reply r
 	a := &openAsk{rid: rid, args: args, reply: reply}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.s.recovery.greeting() {
+	if !m.s.knows(rid) {
+		return // it was removed while this was on its way
+	}
+	if queryAll(m.s.members, (*membership.Table).Ungreeted) {
 		m.held = append(m.held, a)
 		return
 	}
@@ -73,7 +69,7 @@ func (m *openMap) askLocked(a *openAsk) {
 	a.waiting = make(map[format.Rid]struct{})
 	m.asks[id] = a
 	args := format.NetOpenInoMapArgs{Group: a.args.Group, ReqID: id}
-	for rid := range m.clients {
+	for _, rid := range queryAll(m.s.members, (*membership.Table).Greeters) {
 		if rid == a.rid {
 			continue
 		}
@@ -117,7 +113,7 @@ func (m *openMap) answered(rid format.Rid, args format.NetOpenInoMapArgs, resp [
 	m.finishLocked(args.ReqID)
 }
 
-// finishLocked replies when nobody's answer is missing.
+// finishLocked replies when all mounts have answered.
 func (m *openMap) finishLocked(id uint64) {
 	a := m.asks[id]
 	if len(a.waiting) > 0 {
@@ -128,11 +124,10 @@ func (m *openMap) finishLocked(id uint64) {
 	a.reply(format.Bytes(&r), nil)
 }
 
-// remove forgets a mount; nobody waits for its answer any more.
+// remove forgets a mount; no request waits for its answer any more.
 func (m *openMap) remove(rid format.Rid) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.clients, rid)
 	m.held = slices.DeleteFunc(m.held, func(a *openAsk) bool { return a.rid == rid })
 	for id, a := range m.asks {
 		if a.rid == rid {

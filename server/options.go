@@ -15,21 +15,20 @@ import (
 	"scoutfs/quorum"
 )
 
-// Times of the server. Source: spec cluster 14.
+// Times of the server. See doc/protocol.md#constants.
 const (
 	fenceWait       = 15 * time.Second // for all earlier leaders at start
 	fenceTimeout    = 30 * time.Second // for the answer to a request
 	recoveryTimeout = 30 * time.Second
 	reclaimPoll     = time.Second
-	reconnectWindow = 19 * time.Second // of the 20 s of the spec one is for the fence agent
+	reconnectWindow = 19 * time.Second // with a second for the fence agent a death delays others by 20 s
 	suspectPoll     = 100 * time.Millisecond
 	stopGrace       = 300 * time.Millisecond // for an earlier leader to stop by itself
 	proofPoll       = 100 * time.Millisecond
-	farewellPoll    = time.Second
-	commitPatience  = 20 * time.Second // with a device that fails, before another member is to serve
+	deviceTimeout   = 20 * time.Second // with a device that fails, before another member is to serve
 )
 
-// Why a mount is to be fenced. Source: spec cluster 3.1.
+// Why a mount is to be fenced. See doc/fencing.md#fence-requests.
 const (
 	ReasonLeader    = "quorum_block_leader"
 	ReasonRecovery  = "client_recovery"
@@ -42,6 +41,10 @@ type Request struct {
 	Rid    format.Rid
 	Addr   netip.Addr // its host, may be invalid
 	Reason string
+	// Stalled says that the mount answers, but its devices hang while other mounts wait for its
+	// locks. The request goes when it has given them back, and the server goes on without
+	// an answer: only users of these locks wait.
+	Stalled bool
 }
 
 // Fencer carries out requests. Fence runs on a goroutine of its own and may
@@ -55,7 +58,7 @@ type Fencer interface {
 // required.
 type Options struct {
 	Meta  block.Device
-	Data  block.Device  // only its size is used
+	Data  block.Device  // only its size is used, and whether it answers
 	Super *format.Super // as read at mount: identity and slots
 	Rid   format.Rid    // of the mount that was elected
 	Term  format.Term
@@ -92,9 +95,13 @@ type Options struct {
 	// the commits of others, to start a log merge. It is asked each time; nil: 500 ms.
 	MergeWait func() time.Duration
 
-	// ShareWait is how long a mount that finds no space may wait for others to give up
+	// ShareWait is how long a mount that finds no space may wait for other mounts to give up
 	// some; 0: 5 s.
 	ShareWait time.Duration
+
+	// LateTimeout is how long a mount may keep locks that other mounts wait for while its devices
+	// hang, before it is fenced. It is asked each time; nil: 60 s.
+	LateTimeout func() time.Duration
 
 	// Triggers of tests: each says whether something is to happen now, once. nil: never.
 	ForceMerge   func() bool // a log merge starts whatever there is to merge
@@ -126,6 +133,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.MergeWait == nil {
 		o.MergeWait = func() time.Duration { return mergeWait }
+	}
+	if o.LateTimeout == nil {
+		o.LateTimeout = func() time.Duration { return lateTimeout }
 	}
 	if o.OnError == nil {
 		o.OnError = func(error) {}

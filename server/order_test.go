@@ -58,11 +58,9 @@ func TestMergeBeforeLocksAreKnown(t *testing.T) {
 
 	var now mergeNow
 	s = v.start(now.options(time.Second))
-	var err error
-	m.l, err = s.Local(7, 0, false, map[format.NetCmd]rpc.Handler{
+	m.l = v.mount(s, 7, 0, map[format.NetCmd]rpc.Handler{
 		format.CmdLockRecover: func(uint64, []byte, func([]byte, error)) {}, // takes its time
-	})
-	must(t, err)
+	}).l
 	must(t, m.commit(t.Context(), 1))
 	now.Store(true)
 	must(t, m.open(t.Context()))

@@ -17,6 +17,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testcluster"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -77,15 +78,15 @@ func TestProperty18_FarewellWaitsForLockRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolume(t, 1)
 		s := v.start()
-		must(t, v.mount(s, 7, 0, nil).open(t.Context()))
+		asked := make(chan func([]byte, error), 1)
+		l := v.cluster.Dial(testcluster.ClientOptions{Rid: 7, Handle: map[format.NetCmd]rpc.Handler{
+			format.CmdLockRecover: func(_ uint64, _ []byte, reply func([]byte, error)) { asked <- reply },
+		}})
+		_, err := l.GetLogTrees(t.Context())
+		must(t, err)
 		s.Stop()
 
 		s = v.start()
-		asked := make(chan func([]byte, error), 1)
-		l, err := s.Local(7, 0, false, map[format.NetCmd]rpc.Handler{
-			format.CmdLockRecover: func(_ uint64, _ []byte, reply func([]byte, error)) { asked <- reply },
-		})
-		must(t, err)
 		reply := <-asked
 		left := make(chan error, 1)
 		go func() { left <- l.Farewell(context.Background()) }()
@@ -114,9 +115,7 @@ func TestProperty34_RepeatedToTheNextServer(t *testing.T) {
 		t.Helper()
 		s.Stop()
 		s = v.start()
-		var err error
-		m.l, err = s.Local(7, 0, false, noLocks)
-		must(t, err)
+		m.reconnect(s)
 	}
 	taken := 0
 	for range 6 {

@@ -13,9 +13,11 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/store"
+	"scoutfs/server/membership"
 )
 
-// reclaimLoop takes back what fenced mounts had. Source: spec cluster 3.5.
+// reclaimLoop takes back what fenced mounts had. See doc/protocol.md#reclaim.
 func (s *Server) reclaimLoop() {
 	tick := time.NewTicker(reclaimPoll)
 	defer tick.Stop()
@@ -56,9 +58,7 @@ func (s *Server) reclaimNext() bool {
 			return false
 		}
 		s.o.Log.Info("mount is reclaimed", "rid", ridString(r.Rid))
-		s.recovery.finish(r.Rid, pendingAll)
-		s.o.Fences.remove(r.Rid)
-		s.farewell.kick()
+		s.carryOut(s.members.eventOf(r.Rid, (*membership.Table).Reclaimed))
 		return true
 	}
 	return false
@@ -68,14 +68,14 @@ func (s *Server) reclaimNext() bool {
 // earlier server was interrupted after it had removed that.
 func (s *Server) reclaimOrphans() error {
 	open := make(map[format.Rid]bool)
-	s.mu.Lock()
-	err := walkLogTrees(s.cache, &s.super.LogsRoot, func(lt *format.LogTrees) error {
+	s.store.Lock()
+	err := store.WalkLogTrees(s.cache, &s.store.Super().LogsRoot, func(lt *format.LogTrees) error {
 		if _, ok := s.mounted[lt.Rid]; !ok {
 			open[lt.Rid] = lt.Flags&format.LogTreesFinalized == 0 // the last of a rid counts
 		}
 		return nil
 	})
-	s.mu.Unlock()
+	s.store.Unlock()
 	if err != nil {
 		return err
 	}
@@ -95,48 +95,47 @@ func (s *Server) reclaimOrphans() error {
 // It can be repeated, also by another server. Their items are removed in one
 // commit, so that mounts that may only leave together do.
 //
-// Locks go last, where spec cluster 3.6 has them first: a commit that a mount sent
-// before it died may still be under way. Whoever got its locks earlier would not see
-// what that changes.
+// Locks go last: a commit that a mount sent before it died may still be under way.
+// A mount that got its locks earlier would not see what that changes.
 func (s *Server) reclaim(ctx context.Context, rids ...format.Rid) error {
 	open := rids
 	if s.o.SkipFinalize() {
 		open = rids[1:]
 	}
-	err := s.updateUntil(ctx, func(h *hold) (bool, error) { return s.reclaimLocked(h, open, rids) })
+	err := s.store.UpdateUntil(ctx, func(h *store.Hold) (bool, error) { return s.reclaimLocked(h, open, rids) })
 	if err != nil {
 		return err
 	}
 	for _, rid := range rids {
 		s.opens.remove(rid)
 		s.locks.remove(rid)
-		s.came(rid, 0)
+		s.space.transactionOpened(rid, 0)
 	}
 	return nil
 }
 
 // takeBack is the part of reclaim for mounts that write nothing any more but have to wait
-// until they may leave: nobody else should have to wait for them meanwhile.
+// until they may leave: no other mount should have to wait for them meanwhile.
 func (s *Server) takeBack(ctx context.Context, rids []format.Rid) error {
 	if len(rids) == 0 {
 		return nil
 	}
-	err := s.updateUntil(ctx, func(h *hold) (bool, error) { return s.takeBackLocked(h, rids, rids) })
+	err := s.store.UpdateUntil(ctx, func(h *store.Hold) (bool, error) { return s.takeBackLocked(h, rids, rids) })
 	for _, rid := range rids {
-		s.came(rid, 0)
+		s.space.transactionOpened(rid, 0)
 	}
 	return err
 }
 
 // reclaimLocked does a hold's worth. open are those of rids whose log trees are
 // to be final. done is false if it must be repeated after a commit.
-func (s *Server) reclaimLocked(h *hold, open, rids []format.Rid) (done bool, err error) {
+func (s *Server) reclaimLocked(h *store.Hold, open, rids []format.Rid) (done bool, err error) {
 	if done, err = s.takeBackLocked(h, open, rids); err != nil || !done {
 		return false, err
 	}
 	for _, rid := range rids {
 		key := format.KeyMountedClient(rid)
-		if err := h.Delete(&s.super.MountedClients, &key); err != nil && !errors.Is(err, btree.ErrNotFound) {
+		if err := h.Delete(&h.Super().MountedClients, &key); err != nil && !errors.Is(err, btree.ErrNotFound) {
 			return false, fmt.Errorf("server: mounted client %s: %w", ridString(rid), err)
 		}
 		s.deleteMountedLocked(rid)
@@ -145,69 +144,21 @@ func (s *Server) reclaimLocked(h *hold, open, rids []format.Rid) (done bool, err
 }
 
 // takeBackLocked does all of it that comes before the mounts' items are removed.
-func (s *Server) takeBackLocked(h *hold, open, rids []format.Rid) (done bool, err error) {
+func (s *Server) takeBackLocked(h *store.Hold, open, rids []format.Rid) (done bool, err error) {
 	for _, rid := range open {
-		if done, err = s.finalizeLocked(h, rid); err != nil || !done {
+		if done, err = s.logs.finalize(h, rid); err != nil || !done {
 			return false, err
 		}
 	}
 	for _, rid := range rids {
-		if err := s.releaseSrchLocked(h, rid); err != nil {
+		if err := s.compact.release(h, rid); err != nil {
 			return false, err
 		}
-		if done, err = s.cancelMergesLocked(h, rid); err != nil || !done {
-			return false, err
-		}
-	}
-	return true, nil
-}
-
-// finalizeLocked takes the allocators of the mount's open log tree and marks
-// it as final. The item is stored in any case.
-func (s *Server) finalizeLocked(h *hold, rid format.Rid) (done bool, err error) {
-	lt, exists, err := s.lastLogTreesLocked(rid)
-	if err != nil || !exists || lt.Flags&format.LogTreesFinalized != 0 {
-		return err == nil, err
-	}
-	if err := s.dirtyLogTreesLocked(h, &lt, true); err != nil {
-		return false, err
-	}
-	done, err = s.emptyLocked(h, &lt)
-	if done && err == nil {
-		lt.CommitTransSeq = lt.GetTransSeq
-		s.makeFinalLocked(&lt)
-		s.o.Counters.openLogs.Add(1)
-	}
-	return done, s.storeLogTreesLocked(h, &lt, err)
-}
-
-// emptyLocked moves everything out of the item's allocators and its srch file,
-// as far as the hold allows.
-func (s *Server) emptyLocked(h *hold, lt *format.LogTrees) (done bool, err error) {
-	if err := s.rotateSrchLocked(h, lt); err != nil {
-		return false, err
-	}
-	for _, list := range []*format.AllocList{&lt.MetaFreed, &lt.MetaAvail} {
-		if done, err := s.spliceLocked(h, list); err != nil || !done {
-			return false, err
-		}
-	}
-	for _, root := range []*format.AllocRoot{&lt.DataAvail, &lt.DataFreed} {
-		done, err := s.moveLocked(h, &s.super.DataAlloc, root, alloc.MoveOptions{})
-		if err != nil || !done {
+		if done, err = cancelMerges(h, rid); err != nil || !done {
 			return false, err
 		}
 	}
 	return true, nil
-}
-
-// spliceLocked gives the blocks of a list to the server's freed ones.
-func (s *Server) spliceLocked(h *hold, list *format.AllocList) (done bool, err error) {
-	err = alloc.SpliceList(&h.Tx, s.otherFreedLocked(), list)
-	if errors.Is(err, alloc.ErrAgain) {
-		return false, nil
-	}
-	return err == nil, err
 }
 
 // undone returns cause if taking a change back succeeded, else that the trees

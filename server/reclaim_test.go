@@ -16,8 +16,10 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/store"
 	"scoutfs/mkfs"
 	"scoutfs/rpc"
+	"scoutfs/server/membership"
 )
 
 func check(t *testing.T, err error) {
@@ -40,18 +42,18 @@ func startFresh(t *testing.T) *Server {
 }
 
 // lists makes a pair of lists for an item of a mount.
-func lists(h *hold) (avail, freed format.AllocList, err error) {
-	if err = alloc.FillList(&h.Tx, &avail, h.s.metaAvailLocked(), 10, 10); err != nil {
+func lists(h *store.Hold) (avail, freed format.AllocList, err error) {
+	if err = alloc.FillList(&h.Tx, &avail, h.MetaAvail(), 10, 10); err != nil {
 		return avail, freed, err
 	}
-	err = alloc.FillList(&h.Tx, &freed, h.s.metaAvailLocked(), 5, 5)
+	err = alloc.FillList(&h.Tx, &freed, h.MetaAvail(), 5, 5)
 	return avail, freed, err
 }
 
 // free is the free metadata that statfs counts.
 func free(t *testing.T, s *Server) uint64 {
 	t.Helper()
-	st, err := s.statfs(context.Background(), 0)
+	st, err := s.volume.statfs(context.Background(), 0)
 	check(t, err)
 	return st.FreeMeta
 }
@@ -61,7 +63,7 @@ func free(t *testing.T, s *Server) uint64 {
 func TestProperty65_CompactionOfADeadMountLosesNoBlock(t *testing.T) {
 	s := startFresh(t)
 	var want []format.SrchCompact
-	check(t, s.update(t.Context(), func(h *hold) error {
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) error {
 		for id := range uint64(3) {
 			c := format.SrchCompact{ID: 100 + id, Nr: 1, Flags: format.SrchCompactSorted}
 			var err error
@@ -71,7 +73,7 @@ func TestProperty65_CompactionOfADeadMountLosesNoBlock(t *testing.T) {
 			c.In[0].Pos = 7
 			rid := format.Rid(5 + id%2) // the second is another mount's
 			key := format.KeySrchBusy(rid, c.ID)
-			if err := h.Insert(&s.super.SrchRoot, &key, format.Bytes(&c)); err != nil {
+			if err := h.Insert(&s.store.Super().SrchRoot, &key, format.Bytes(&c)); err != nil {
 				return err
 			}
 			want = append(want, c)
@@ -108,8 +110,8 @@ func TestSplitCompaction(t *testing.T) {
 	c := format.SrchCompact{ID: 100, Nr: 2, Flags: format.SrchCompactSorted, Out: file(300)}
 	c.In[0], c.In[1] = format.SrchInput{File: file(100), Pos: 7}, format.SrchInput{File: file(200), Blk: 1}
 	other := format.SrchCompact{ID: 300, Nr: 1, Flags: format.SrchCompactDelete}
-	root, busy, others := &s.super.SrchRoot, format.KeySrchBusy(5, 100), format.KeySrchBusy(6, 300)
-	check(t, s.update(t.Context(), func(h *hold) (err error) {
+	root, busy, others := &s.store.Super().SrchRoot, format.KeySrchBusy(5, 100), format.KeySrchBusy(6, 300)
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) (err error) {
 		if c.MetaAvail, c.MetaFreed, err = lists(h); err != nil {
 			return err
 		}
@@ -117,8 +119,8 @@ func TestSplitCompaction(t *testing.T) {
 	}))
 	fail := func() {
 		t.Helper()
-		s.setbacks.Store(c.ID, setback{since: time.Now().Add(-compactPatience)})
-		check(t, s.commitCompact(t.Context(), 5, &format.SrchCompact{ID: 100, Flags: format.SrchCompactError}))
+		s.compact.backoffs.Store(c.ID, backoff{since: time.Now().Add(-splitAfter)})
+		check(t, s.compact.commit(t.Context(), 5, &format.SrchCompact{ID: 100, Flags: format.SrchCompactError}))
 	}
 	has := func(want ...format.SrchCompact) {
 		t.Helper()
@@ -136,18 +138,18 @@ func TestSplitCompaction(t *testing.T) {
 	}
 	again := func() {
 		t.Helper()
-		check(t, s.update(t.Context(), func(h *hold) error {
+		check(t, s.store.Update(t.Context(), func(h *store.Hold) error {
 			whole := format.KeySrchPending(100)
 			return errors.Join(h.Delete(root, &whole), h.Insert(root, &busy, format.Bytes(&c)))
 		}))
 		fail()
 	}
 	fail()
-	check(t, s.update(t.Context(), func(h *hold) error { return s.releaseSrchLocked(h, 6) }))
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) error { return s.compact.release(h, 6) }))
 	has(c, other)
 	again()
 	has(c, other)
-	check(t, s.update(t.Context(), func(h *hold) error {
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) error {
 		pending := format.KeySrchPending(300)
 		return h.Delete(root, &pending)
 	}))
@@ -168,7 +170,9 @@ func TestTreesTooHighToMove(t *testing.T) {
 	s := startFresh(t)
 	free := s.Super().DataAlloc
 	src := format.AllocRoot{Root: format.BtreeRoot{Ref: format.BlockRef{Blkno: 5000, Seq: 1}, Height: 207}}
-	err := s.updateUntil(t.Context(), func(h *hold) (bool, error) { return s.moveLocked(h, &s.super.DataAlloc, &src, alloc.MoveOptions{}) })
+	err := s.store.UpdateUntil(t.Context(), func(h *store.Hold) (bool, error) {
+		return h.MoveData(&s.store.Super().DataAlloc, &src, alloc.MoveOptions{})
+	})
 	if !errors.As(err, new(*format.CorruptError)) {
 		t.Errorf("moved: %v", err)
 	}
@@ -193,8 +197,8 @@ func TestReclaimMerge(t *testing.T) {
 	status := format.MergeStatus{NrRequests: 3, NrComplete: 1, Seq: 50}
 	skey := format.Key{Zone: format.ZoneMergeStatus}
 	start := func(i uint64) format.Key { return format.KeyInode(format.Ino(1000 * i)) }
-	check(t, s.update(t.Context(), func(h *hold) error {
-		if err := h.Insert(&s.super.LogMerge, &skey, format.Bytes(&status)); err != nil {
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) error {
+		if err := h.Insert(&s.store.Super().LogMerge, &skey, format.Bytes(&status)); err != nil {
 			return err
 		}
 		for i := range uint64(3) {
@@ -204,7 +208,7 @@ func TestReclaimMerge(t *testing.T) {
 				return err
 			}
 			key := format.Key{Zone: format.ZoneMergeRequest, First: uint64(req.Rid), Second: req.Seq}
-			if err := h.Insert(&s.super.LogMerge, &key, format.Bytes(&req)); err != nil {
+			if err := h.Insert(&s.store.Super().LogMerge, &key, format.Bytes(&req)); err != nil {
 				return err
 			}
 		}
@@ -240,14 +244,14 @@ func TestReclaimMerge(t *testing.T) {
 func TestProperty25_LogTreesOfNobodyHoldNothingBack(t *testing.T) {
 	s := startFresh(t)
 	check(t, s.greet(5, 0, netip.AddrPort{}, true))
-	_, err := s.getLogTrees(t.Context(), 5)
+	_, err := s.logs.open(t.Context(), 5)
 	check(t, err)
-	check(t, s.update(t.Context(), func(h *hold) error {
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) error {
 		key := format.KeyMountedClient(5)
 		s.deleteMountedLocked(5)
-		return h.Delete(&s.super.MountedClients, &key)
+		return h.Delete(&s.store.Super().MountedClients, &key)
 	}))
-	if last, err := s.getLastSeq(); err != nil || last != s.Seq()-1 {
+	if last, err := s.logs.lastSeq(); err != nil || last != s.Seq()-1 {
 		t.Errorf("last seq %d, %v, want %d", last, err, s.Seq()-1)
 	}
 	s.Stop()
@@ -258,7 +262,7 @@ func TestProperty25_LogTreesOfNobodyHoldNothingBack(t *testing.T) {
 	defer s.Stop()
 	for {
 		var final bool
-		check(t, walkLogTrees(s.cache, &s.Super().LogsRoot, func(lt *format.LogTrees) error {
+		check(t, store.WalkLogTrees(s.cache, &s.Super().LogsRoot, func(lt *format.LogTrees) error {
 			final = lt.Flags&format.LogTreesFinalized != 0
 			return nil
 		}))
@@ -273,11 +277,12 @@ func TestProperty25_LogTreesOfNobodyHoldNothingBack(t *testing.T) {
 // the last server knew has greeted, but cannot be asked yet.
 func TestGreetingIsOverWhenAttached(t *testing.T) {
 	s := startFresh(t)
-	s.mu.Lock()
+	s.store.Lock()
 	s.putMountedLocked(7, format.MountedClient{})
-	s.mu.Unlock()
-	s.recovery.start(map[format.Rid]format.MountedClient{7: {}})
+	s.store.Unlock()
+	s.startRecovery()
 	check(t, s.greet(7, 0, netip.AddrPort{}, false))
+	check(t, s.greet(8, 0, netip.AddrPort{}, true))
 	s.opens.request(8, format.NetOpenInoMapArgs{Group: 1}, func([]byte, error) { t.Error("answered without mount 7") })
 	asked := func() int {
 		s.opens.mu.Lock()
@@ -293,24 +298,41 @@ func TestGreetingIsOverWhenAttached(t *testing.T) {
 	}
 }
 
+// TestWindowEndsDuringGreeting: a mount got no response to its first greeting. Its reconnect window ends
+// while the server answers the next one.
+func TestWindowEndsDuringGreeting(t *testing.T) {
+	s := startFresh(t)
+	check(t, s.greet(7, 0, netip.AddrPort{}, true))
+	s.linkChanged(7, netip.AddrPort{}, false)
+	check(t, s.greet(7, 0, netip.AddrPort{}, true))
+	s.reconnectExpired(7, netip.AddrPort{})
+	s.attach(7, netip.AddrPort{})
+	if l := s.Fences().List(); !s.knows(7) || len(l) != 0 {
+		t.Errorf("the mount is %s, requests: %+v", s.members.state(7), l)
+	}
+	s.linkChanged(7, netip.AddrPort{}, false)
+	s.reconnectExpired(7, netip.AddrPort{})
+	if s.knows(7) {
+		t.Error("it is not reclaimed after it has gone")
+	}
+}
+
 // TestLostAfterReclaim loses the connection of mounts that the volume does not
-// know any more: nobody has to fence them.
+// know any more: they need no fence.
 func TestLostAfterReclaim(t *testing.T) {
 	s := startFresh(t)
 	s.attach(7, netip.AddrPort{})
-	s.lost(7, netip.AddrPort{})
+	s.requestFence(7, netip.AddrPort{})
 	if l := s.Fences().List(); len(l) != 0 {
 		t.Errorf("requests %+v", l)
 	}
-	s.opens.mu.Lock()
-	defer s.opens.mu.Unlock()
-	if len(s.opens.clients) != 0 {
+	if len(queryAll(s.members, (*membership.Table).Greeters)) != 0 {
 		t.Error("it is still asked for open inodes")
 	}
 }
 
 // TestLocksAfterReclaim: a mount asks for a lock, and tells a new server which it has, while it is
-// removed. It gets none, which nobody would ever take back.
+// removed. It gets none: that would never be released.
 func TestLocksAfterReclaim(t *testing.T) {
 	s := startFresh(t)
 	held := format.NetLock{NewMode: format.LockWrite}
@@ -329,25 +351,25 @@ func TestGatherInParts(t *testing.T) {
 	const mounts = 4
 	for rid := format.Rid(5); rid < 5+mounts; rid++ {
 		check(t, s.greet(rid, 0, netip.AddrPort{}, true))
-		lt, err := s.getLogTrees(t.Context(), rid)
+		lt, err := s.logs.open(t.Context(), rid)
 		check(t, err)
-		check(t, s.update(t.Context(), func(h *hold) error { // as if the mount had written it
+		check(t, s.store.Update(t.Context(), func(h *store.Hold) error { // as if the mount had written it
 			key := format.KeyInode(1)
 			return h.Insert(&lt.ItemRoot, &key, nil)
 		}))
-		check(t, s.commitLogTrees(t.Context(), rid, &lt))
+		check(t, s.logs.commit(t.Context(), rid, &lt))
 	}
-	s.gathering.forced = true
+	s.logs.quiesce.forced = true
 	parts := 0
 	for done := false; !done; parts++ {
-		check(t, s.update(t.Context(), func(h *hold) (err error) {
-			h.avail = holdBudget - rotateRoom
-			done, err = (&opening{rid: 5}).gather(h, new(format.LogTrees))
+		check(t, s.store.Update(t.Context(), func(h *store.Hold) (err error) {
+			h.Limit(rotateRoom)
+			done, err = (&openTransReq{l: &s.logs, rid: 5}).prepareMerge(h, new(format.LogTrees))
 			return err
 		}))
 	}
 	nr := make(map[format.Rid]uint64)
-	check(t, walkLogTrees(s.cache, &s.Super().LogsRoot, func(lt *format.LogTrees) error {
+	check(t, store.WalkLogTrees(s.cache, &s.Super().LogsRoot, func(lt *format.LogTrees) error {
 		nr[lt.Rid]++
 		if final := lt.Flags&format.LogTreesFinalized != 0; lt.Nr != nr[lt.Rid] || final != (lt.Nr == 1) || final == lt.ItemRoot.Ref.IsNull() {
 			t.Errorf("log trees %+v", lt)
@@ -360,7 +382,7 @@ func TestGatherInParts(t *testing.T) {
 }
 
 // fragment takes pairs of blocks from the mount's allocator, frees the first of each and puts the other back.
-func fragment(h *hold, lt *format.LogTrees, pairs int) error {
+func fragment(h *store.Hold, lt *format.LogTrees, pairs int) error {
 	for range pairs {
 		start, _, err := alloc.TakeExtent(&h.Tx, &lt.DataAvail, 2)
 		if err == nil {
@@ -381,16 +403,16 @@ func fragment(h *hold, lt *format.LogTrees, pairs int) error {
 func TestProperty24_FragmentedMountIsReclaimedInParts(t *testing.T) {
 	s := startFresh(t)
 	check(t, s.greet(5, 0, netip.AddrPort{}, true))
-	lt, err := s.getLogTrees(t.Context(), 5)
+	lt, err := s.logs.open(t.Context(), 5)
 	check(t, err)
 	total := lt.DataAvail.TotalLen
-	check(t, s.update(t.Context(), func(h *hold) error { return fragment(h, &lt, 3000) })) // as if the mount had done it
-	check(t, s.commitLogTrees(t.Context(), 5, &lt))
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) error { return fragment(h, &lt, 3000) })) // as if the mount had done it
+	check(t, s.logs.commit(t.Context(), 5, &lt))
 	parts := map[uint64]bool{} // by what was free after each
 	rids := []format.Rid{5}
 	for done, left := false, rotateRoom; !done; left += 2 {
-		check(t, s.update(t.Context(), func(h *hold) (err error) {
-			h.avail = holdBudget - left
+		check(t, s.store.Update(t.Context(), func(h *store.Hold) (err error) {
+			h.Limit(left)
 			done, err = s.reclaimLocked(h, rids, rids)
 			return err
 		}))
@@ -405,12 +427,12 @@ func TestProperty24_FragmentedMountIsReclaimedInParts(t *testing.T) {
 }
 
 // TestProperty49_SplicingTakesManyCommits has more results of a merge than a commit has room
-// for. Nobody gets a piece of the merge before all are in their places.
+// for. No mount gets a piece of the merge before all are in their places.
 func TestProperty49_SplicingTakesManyCommits(t *testing.T) {
 	s := startFresh(t)
 	for rid := format.Rid(5); rid < 7; rid++ {
 		check(t, s.greet(rid, 0, netip.AddrPort{}, true))
-		_, err := s.getLogTrees(t.Context(), rid)
+		_, err := s.logs.open(t.Context(), rid)
 		check(t, err)
 	}
 	todo := format.KeyInode(7000)
@@ -420,23 +442,23 @@ func TestProperty49_SplicingTakesManyCommits(t *testing.T) {
 	check(t, s.StartMerge(t.Context()))
 	const results = 60
 	for i := range uint64(results) {
-		check(t, s.update(t.Context(), func(h *hold) (err error) {
-			c := format.MergeComplete{Root: s.super.FSRoot, Start: format.KeyInode(format.Ino(i)), Rid: 5, Seq: 1000 + i}
+		check(t, s.store.Update(t.Context(), func(h *store.Hold) (err error) {
+			c := format.MergeComplete{Root: s.store.Super().FSRoot, Start: format.KeyInode(format.Ino(i)), Rid: 5, Seq: 1000 + i}
 			c.End = c.Start
 			if c.MetaAvail, c.MetaFreed, err = lists(h); err != nil {
 				return err
 			}
 			key := format.KeyMergeComplete(c.Seq)
-			return h.Insert(&s.super.LogMerge, &key, format.Bytes(&c))
+			return h.Insert(&s.store.Super().LogMerge, &key, format.Bytes(&c))
 		}))
 	}
-	check(t, s.update(t.Context(), func(h *hold) error {
-		st, err := s.mergeStatusLocked()
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) error {
+		st, err := runningMerge(h)
 		if err != nil {
 			return err
 		}
 		st.NrComplete = results
-		return s.storeStatusLocked(h, &st)
+		return storeMergeStatus(h, &st)
 	}))
 	state := func() (results, blocks, requests int) { // blocks: results whose blocks are not the server's yet
 		var from format.Key
@@ -457,12 +479,12 @@ func TestProperty49_SplicingTakesManyCommits(t *testing.T) {
 	before := free(t, s)
 	parts := map[int]bool{} // by how many results had blocks
 	for n, left := results, spliceRoom; n > 0; left += 2 {
-		err := s.update(t.Context(), func(h *hold) error {
-			h.avail = holdBudget - left
-			return (&handing{s: s, rid: 5}).step(h)
+		err := s.store.Update(t.Context(), func(h *store.Hold) error {
+			h.Limit(left)
+			return (&mergeReq{m: &s.merge, rid: 5}).step(h)
 		})
 		if errors.Is(err, errLook) { // all is done, and there is a piece to be handed out
-			err = s.update(t.Context(), func(*hold) error { return nil })
+			err = s.store.Update(t.Context(), func(*store.Hold) error { return nil })
 		}
 		check(t, err)
 		var blocks, requests int
@@ -475,7 +497,7 @@ func TestProperty49_SplicingTakesManyCommits(t *testing.T) {
 	if len(parts) < 3 {
 		t.Errorf("after commits so many results had blocks: %v", parts)
 	}
-	if req, err := s.getLogMerge(t.Context(), 6); err != nil || req.Start != todo {
+	if req, err := s.merge.get(t.Context(), 6); err != nil || req.Start != todo {
 		t.Errorf("the next piece: %+v, %v", req, err)
 	}
 	if after := free(t, s); after+50 < before {

@@ -9,73 +9,55 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
-	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/longlock"
-	"scoutfs/internal/rarely"
+	"scoutfs/internal/ratelog"
+	"scoutfs/internal/store"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
+	"scoutfs/server/membership"
 )
 
 // Server is a running server. All methods are safe for concurrent use.
 type Server struct {
-	o      Options
-	rare   *rarely.Log // what is repeated while something is wrong
-	cache  *block.Cache
-	commit *committer
-	seq    atomic.Uint64                // the volume's sequence number: the last one handed out
-	stable atomic.Pointer[format.Super] // the last one written; never changed
+	o     Options
+	rare  *ratelog.Log // what is repeated while something is wrong
+	cache *block.Cache
+	store *store.Store
 
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // all goroutines
 	failed atomic.Pointer[error]
-	ending atomic.Bool   // somebody runs Stop
+	ending atomic.Bool   // Stop runs, or has ended
 	done   chan struct{} // closed when all has ended
 
-	// mu protects what commits write. Handlers take it in [Server.update].
-	mu      longlock.Mutex
-	super   format.Super                        // +checklocks:mu; what the next commit writes
-	writer  *block.Writer                       // +checklocks:mu
-	pair    *alloc.Pair                         // +checklocks:mu
-	active  int                                 // +checklocks:mu; index of the pair's lists in super
-	source  int                                 // +checklocks:mu; index in super.MetaAlloc to take from
-	toFill  int                                 // +checklocks:mu; lists of freed blocks that Options.FillFreed is still about
-	broken  error                               // +checklocks:mu; why there are no more commits
-	mounted map[format.Rid]format.MountedClient // +checklocks:mu; the items of super.MountedClients
+	mounted map[format.Rid]format.MountedClient // guarded by the store; the items of the tree MountedClients
 
-	gathering gathering // +checklocks:mu
-	sharing   sharing   // +checklocks:mu
+	members *members // the same mounts, and what each is doing
+	count   counts
+	failing time.Time // since when all commits failed; zero: the last one did not. Used by committed alone
 
-	known sync.Map // the rids of mounted, for those who must not wait for mu
-	count counts
-
-	locks    lockService
-	opens    openMap
-	recovery recovery
-	farewell farewells
-	volopt   longlock.Mutex // held by a change of volume options until it is durable
-	setbacks sync.Map       // of setback, by the id of the compaction
-	links    brokenLinks
-	doubts   doubts
-	inputs   mergeInputs
-	freeing  freeing
-	up       chan struct{} // closed when all loops run and rpc is set
-	rpc      *rpc.Server   // nil without a listener; see net
-	handlers map[format.NetCmd]rpc.ServerHandler
-
-	peers  sync.RWMutex
-	locals map[format.Rid]*Local // +checklocks:peers
+	locks   lockService
+	opens   openMap
+	volume  volume
+	compact compactor
+	merge   merger
+	space   space
+	logs    logTrees
+	late    lateMounts
+	up      chan struct{} // closed when all loops run and rpc is set
+	rpc     *rpc.Server   // see net
 }
 
 // Start runs a server: it waits until earlier leaders are fenced, at most 15
 // seconds, reads the volume and begins to serve. ctx only bounds Start. The
 // server runs until Stop, or until it fails, which Done tells.
-// Source: spec cluster 1.6.
+// See doc/protocol.md#server-start.
 func Start(ctx context.Context, o Options) (*Server, error) {
 	s := newServer(o)
 	if err := s.prepare(ctx); err != nil {
@@ -88,11 +70,11 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 		return nil, err
 	}
 	s.serve()
-	s.o.Log.Info("server is up", "term", s.o.Term, "seq", s.seq.Load(), "recovering", s.recovery.count())
+	s.o.Log.Info("server is up", "term", s.o.Term, "seq", s.store.Seq(), "recovering", len(s.members.unrecovered()))
 	return s, nil
 }
 
-// prepare does what must succeed before anybody is served.
+// prepare does what must succeed before any mount is served.
 func (s *Server) prepare(ctx context.Context) error {
 	if err := s.fenceLeaders(ctx); err != nil {
 		if !errors.Is(err, context.Canceled) {
@@ -113,24 +95,74 @@ func (s *Server) prepare(ctx context.Context) error {
 func newServer(o Options) *Server {
 	o = o.withDefaults()
 	s := &Server{
-		o: o, rare: rarely.New(o.Log), cache: o.Cache, commit: newCommitter(o.Counters), done: make(chan struct{}), up: make(chan struct{}),
+		o: o, rare: ratelog.New(o.Log), cache: o.Cache, done: make(chan struct{}), up: make(chan struct{}),
 		mounted: make(map[format.Rid]format.MountedClient),
-		locals:  make(map[format.Rid]*Local),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.store = store.New(store.Options{
+		Meta: o.Meta, Cache: o.Cache, Fsid: o.Super.Hdr.Fsid, Counters: &o.Counters.store, Check: o.Check, FillFreed: o.FillFreed,
+		Reserve: s.space.reserved, OnBroken: s.fail, OnCommit: s.committed,
+	})
+	s.members = &o.Fences.members
+	s.members.init(o.Rid, votesNeeded(o.Super))
+	s.initLogTrees()
 	s.locks.init(s)
 	s.opens.init(s)
-	s.recovery.init(s)
-	s.farewell.init()
-	s.links.init()
-	s.freeing.init()
-	s.doubts.last = make(map[format.Rid]time.Time)
-	s.handlers = s.table()
+	s.late.mounts = make(map[format.Rid]*lateMount)
 	return s
 }
 
+// initLogTrees connects the parts that work on the store with what they have to know of mounts.
+func (s *Server) initLogTrees() {
+	askCommit := func(rid format.Rid) error {
+		s.logs.noteAsked(rid)
+		return s.send(rid, format.CmdSyncLogTrees, nil, func([]byte, error) {})
+	}
+	s.volume.store, s.volume.meta, s.volume.data = s.store, s.o.Meta, s.o.Data
+	s.compact = compactor{store: s.store, log: s.o.Log, mayWrite: s.checkWriterLocked}
+	s.merge = merger{store: s.store, ctx: s.ctx, log: s.o.Log, ended: &s.o.Counters.mergeComplete, mayWrite: s.checkWriterLocked}
+	s.merge.freeing.init()
+	s.space = space{
+		store: s.store, ctx: s.ctx, timeout: s.o.ShareWait, leaving: s.members.leaving, askCommit: askCommit, mounted: s.mounted,
+	}
+	s.logs = logTrees{
+		store: s.store, space: &s.space, merge: &s.merge, ctx: s.ctx, o: &s.o, rare: s.rare, mounted: s.mounted,
+		checkMounted: s.checkMountedLocked, askCommit: askCommit,
+		away: func(rid format.Rid) bool {
+			return s.members.state(rid) == membership.Returning || query(s.members, rid, (*membership.Table).Reclaiming)
+		},
+		reclaims: func() bool { return len(s.members.unrecovered()) > 0 || len(s.o.Fences.List()) > 0 },
+	}
+}
+
+// notMounted is the error for a mount that was reclaimed: it must not write any more.
+func notMounted(rid format.Rid) error {
+	return fmt.Errorf("server: mount %s is not known: %w", ridString(rid), syscall.ENOLINK)
+}
+
+func (s *Server) checkMountedLocked(rid format.Rid) error {
+	if _, ok := s.mounted[rid]; !ok {
+		return notMounted(rid)
+	}
+	return nil
+}
+
+// checkWriterLocked returns an error unless a mount may get blocks for work in the
+// background. A mount that never had a transaction must not have any, since it is reclaimed
+// without a fence when it disconnects. One that is leaving would keep them.
+func (s *Server) checkWriterLocked(h *store.Hold, rid format.Rid) error {
+	_, exists, err := h.LastLogTrees(rid)
+	if err != nil {
+		return err
+	}
+	if !exists || s.members.leaving(rid) {
+		return notMounted(rid)
+	}
+	return s.checkMountedLocked(rid)
+}
+
 // fenceLeaders makes sure that no earlier leader writes any more.
-// Source: spec cluster 2.7.
+// See doc/protocol.md#earlier-leaders.
 func (s *Server) fenceLeaders(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, fenceWait,
 		fmt.Errorf("server: earlier leaders were not fenced within %s: %w", fenceWait, context.DeadlineExceeded))
@@ -147,7 +179,7 @@ func (s *Server) fenceLeaders(ctx context.Context) error {
 			return context.Cause(ctx)
 		case <-changed:
 		case <-time.After(suspectPoll):
-			s.o.Fences.prove()
+			s.members.prove()
 		}
 	}
 }
@@ -166,20 +198,21 @@ func (s *Server) suspects(ask bool) (wait bool, err error) {
 	alive := make(map[format.Rid]quorum.Suspect)
 	for _, q := range list {
 		alive[q.Rid] = q
-		if !ask && !s.o.Fences.proven(q.Rid) {
+		switch {
+		case !ask && !s.members.proven(q.Rid):
 			wait = true
 			continue
-		}
-		if s.o.Fences.add(Request{Rid: q.Rid, Addr: q.Addr.Addr(), Reason: ReasonLeader}) {
+		case query(s.members, q.Rid, (*membership.Table).Fence).Answer == membership.NoRequest:
 			s.o.Counters.fenceLeader.Add(1)
 		}
+		s.members.event(func(t *membership.Table) []membership.Action { return t.SuspectLeader(q.Rid, q.Addr.Addr()) })
 	}
 	for _, r := range s.o.Fences.List() {
 		_, ok := alive[r.Rid]
 		switch {
 		case r.Fenced:
 		case !ok:
-			s.o.Fences.remove(r.Rid)
+			s.members.eventOf(r.Rid, (*membership.Table).LeaderStopped)
 		case r.Error:
 			return false, fmt.Errorf("server: earlier leader %s could not be fenced", ridString(r.Rid))
 		default:
@@ -189,58 +222,26 @@ func (s *Server) suspects(ask bool) (wait bool, err error) {
 	return wait, nil
 }
 
-// load reads the volume. Source: spec cluster 1.6.
+// load reads the volume. See doc/protocol.md#server-start.
 func (s *Server) load() error {
-	sup, err := block.ReadSuper(s.o.Meta)
+	if err := s.store.Load(); err != nil {
+		return err
+	}
+	s.store.Lock()
+	err := s.loadMountedLocked()
+	s.store.Unlock()
 	if err != nil {
-		return fmt.Errorf("server: %w", err)
-	}
-	if sup.Hdr.Fsid != s.o.Super.Hdr.Fsid {
-		return fmt.Errorf("server: super has fsid %016x, mounted was %016x", sup.Hdr.Fsid, s.o.Super.Hdr.Fsid)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.super = *sup
-	s.stable.Store(sup)
-	if err := s.loadSeqLocked(); err != nil {
-		return fmt.Errorf("server: read log trees: %w", err)
-	}
-	if err := s.loadMountedLocked(); err != nil {
+		s.store.Close()
 		return fmt.Errorf("server: read mounted clients: %w", err)
 	}
-	if sup.ServerMetaAvail[1].TotalNr > sup.ServerMetaAvail[0].TotalNr {
-		s.active = 1
-	}
-	if sup.MetaAlloc[1].TotalLen > sup.MetaAlloc[0].TotalLen {
-		s.source = 1
-	}
-	s.writer = s.cache.NewWriter()
-	s.pair = alloc.NewPair(s.cache, s.writer, sup.ServerMetaAvail[s.active], sup.ServerMetaFreed[s.active])
-	if s.roomLocked().least() < 2*holdBudget {
-		// Its first block may be used up with others behind it. Without any
-		// block the commits that follow turn to the other list.
-		if err := s.pair.Prepare(); err != nil && !errors.Is(err, alloc.ErrNoSpace) {
-			return err
-		}
-	}
-	s.commit.now = s.roomLocked()
-	s.recovery.start(s.mounted)
+	s.startRecovery()
 	return nil
-}
-
-// loadSeqLocked finds the greatest sequence number in use.
-func (s *Server) loadSeqLocked() error {
-	s.seq.Store(s.super.Seq)
-	return walkLogTrees(s.cache, &s.super.LogsRoot, func(lt *format.LogTrees) error {
-		s.raiseSeq(lt.MaxItemSeq)
-		return nil
-	})
 }
 
 func (s *Server) loadMountedLocked() error {
 	from, to := format.KeyMountedClient(0), format.KeyMountedClient(^format.Rid(0))
-	return btree.Walk(s.cache, &s.super.MountedClients, &from, &to, func(it *btree.Item) error {
-		mc, err := value[format.MountedClient](s.cache, it)
+	return btree.Walk(s.cache, &s.store.Super().MountedClients, &from, &to, func(it *btree.Item) error {
+		mc, err := store.Value[format.MountedClient](s.cache, it)
 		if err != nil {
 			return err
 		}
@@ -251,28 +252,71 @@ func (s *Server) loadMountedLocked() error {
 
 // serve starts all that runs in the background.
 func (s *Server) serve() {
-	s.wg.Go(s.commitLoop)
+	s.wg.Go(s.store.Run)
 	s.wg.Go(s.reclaimLoop)
-	s.wg.Go(s.farewellLoop)
+	s.wg.Go(s.departureLoop)
 	s.wg.Go(s.proofLoop)
-	s.wg.Go(s.freeLoop)
-	s.wg.Go(s.pulseLoop)
-	if s.o.Listener != nil {
-		s.rpc = rpc.NewServer(rpc.ServerOptions{
-			Listener: s.o.Listener, Fsid: s.o.Super.Hdr.Fsid, FmtVers: s.o.Super.FmtVers, Term: uint64(s.o.Term),
-			Handle: s.handlers, OnGreeting: s.greet, OnAttach: s.attach, OnFail: s.fail,
-			OnBroken: s.linkBroke, OnLost: s.cutOff, OnBack: s.answers, OnGone: s.gone,
-			ReconnectWindow: s.o.ReconnectWindow, KeepaliveTimeout: s.o.KeepaliveTimeout, Log: s.o.Log,
-		})
-	}
+	s.wg.Go(s.merge.freeLoop)
+	s.wg.Go(s.probeLoop)
+	s.wg.Go(s.lateLoop)
+	term := max(uint64(s.o.Term), 1) // in a greeting 0 stands for no server
+	s.rpc = rpc.NewServer(rpc.ServerOptions{
+		Listener: s.o.Listener, Fsid: s.o.Super.Hdr.Fsid, FmtVers: s.o.Super.FmtVers, Term: term,
+		Handle: s.table(), OnGreeting: s.greet, OnAttach: s.attach, OnFail: s.fail,
+		OnLink: s.linkChanged, OnLost: s.reconnectExpired, OnBack: s.responded,
+		ReconnectWindow: s.o.ReconnectWindow, KeepaliveTimeout: s.o.KeepaliveTimeout, Log: s.o.Log,
+	})
 	close(s.up)
 }
 
-// net is the side that talks to mounts, nil without a listener. It calls back
-// as soon as it is made, so everybody but serve has to ask here.
+// net is the side that talks to mounts. It calls back
+// as soon as it is made, so all code but serve has to use this method.
 func (s *Server) net() *rpc.Server {
 	<-s.up
 	return s.rpc
+}
+
+// errStopped says that the server is stopping. It matches ESHUTDOWN.
+var errStopped = store.ErrStopped
+
+// poke sends to a channel of capacity 1 unless it is full.
+func poke(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
+
+// committed is called after each commit.
+func (s *Server) committed(err error) {
+	switch {
+	case !deviceFailed(err):
+		s.failing = time.Time{}
+	case s.failing.IsZero():
+		s.failing = time.Now()
+	case time.Since(s.failing) >= deviceTimeout:
+		s.makeRoom(err)
+	}
+	if err != nil {
+		s.count.commitErrors.Add(1)
+		s.rare.Error("commit", "server commit failed", "err", err)
+	} else {
+		s.count.commits.Add(1)
+	}
+}
+
+// deviceFailed reports whether a device failed, and not what is on it.
+func deviceFailed(err error) bool {
+	var corrupt *format.CorruptError
+	var stale *format.StaleError
+	return errors.Is(err, syscall.EIO) && !errors.As(err, &corrupt) && !errors.As(err, &stale)
+}
+
+// makeRoom stops a server whose commits fail, if other members can serve: their devices may work.
+func (s *Server) makeRoom(err error) {
+	if len(queryAll(s.members, (*membership.Table).Members)) > 1 {
+		s.fail(fmt.Errorf("server: no commit for %v, another member has to serve: %w", deviceTimeout, err))
+	}
 }
 
 // Done is closed when the server has ended, by Stop or because it failed.
@@ -298,23 +342,14 @@ func (s *Server) fail(err error) {
 }
 
 // Stop ends the server and waits until it will write nothing any more. What
-// was not committed is dropped. It is idempotent. Source: spec cluster 1.6.
+// was not committed is dropped. It is idempotent. See doc/protocol.md#server-stop.
 func (s *Server) Stop() {
 	if !s.ending.Swap(true) {
 		s.cancel()
-		s.commit.shut(errStopped)
-		if net := s.net(); net != nil {
-			net.Close()
-		}
-		s.detachLocals()
+		s.store.Shut()
+		s.net().Close()
 		s.wg.Wait()
-		s.mu.Lock()
-		if s.broken == nil {
-			s.broken = errStopped
-		}
-		s.pair.Close()
-		s.writer.Discard()
-		s.mu.Unlock()
+		s.store.Close()
 		s.o.Fences.clear()
 		s.o.Log.Info("server is down", "term", s.o.Term)
 		close(s.done)
@@ -326,61 +361,29 @@ func (s *Server) Stop() {
 func (s *Server) Fences() *FenceTable { return s.o.Fences }
 
 // Super is the last super block that was written. It must not be changed.
-func (s *Server) Super() *format.Super { return s.stable.Load() }
+func (s *Server) Super() *format.Super { return s.store.Written() }
 
 // Seq is the last sequence number that was handed out.
-func (s *Server) Seq() uint64 { return s.seq.Load() }
-
-// nextSeq takes the next sequence number. It is durable with the next commit.
-func (s *Server) nextSeq() uint64 { return s.seq.Add(1) }
-
-// raiseSeq makes sure that numbers to be handed out are greater than n.
-func (s *Server) raiseSeq(n uint64) {
-	for old := s.seq.Load(); old < n && !s.seq.CompareAndSwap(old, n); old = s.seq.Load() {
-	}
-}
+func (s *Server) Seq() uint64 { return s.store.Seq() }
 
 // send sends a request to a mount. cb runs once, on another goroutine, unless
 // send returns an error.
 func (s *Server) send(rid format.Rid, cmd format.NetCmd, req []byte, cb func(resp []byte, err error)) error {
-	s.peers.RLock()
-	l := s.locals[rid]
-	s.peers.RUnlock()
-	if l != nil {
-		return l.deliver(cmd, req, cb)
-	}
-	if net := s.net(); net != nil {
-		return net.Send(rid, cmd, req, cb)
-	}
-	return fmt.Errorf("server: send %s to %s: %w", cmd, ridString(rid), errNotConnected)
+	return s.net().Send(rid, cmd, req, cb)
 }
 
 // disconnect breaks the connection of a mount that was fenced.
 func (s *Server) disconnect(rid format.Rid) {
-	s.peers.RLock()
-	l := s.locals[rid]
-	s.peers.RUnlock()
-	if l != nil {
-		l.detach()
-	}
-	if net := s.net(); net != nil {
-		net.Disconnect(rid)
-	}
+	s.net().Disconnect(rid)
 }
 
 // DumpConnections writes a line for each mount's connection, for the status
 // tree.
 func (s *Server) DumpConnections(w io.Writer) error {
-	if net := s.net(); net != nil {
-		return net.DumpConnections(w)
-	}
-	return nil
+	return s.net().DumpConnections(w)
 }
 
 // DumpMessages writes a line for each message that waits, for the status tree.
 func (s *Server) DumpMessages(w io.Writer) error {
-	if net := s.net(); net != nil {
-		return net.DumpMessages(w)
-	}
-	return nil
+	return s.net().DumpMessages(w)
 }

@@ -33,18 +33,39 @@ func TestMetadataShared(t *testing.T) {
 }
 
 // TestSilentHolder has a mount that has all data blocks and does not commit when it
-// is asked to: who has none goes on without, and gets some once that one commits.
+// is asked to: a mount that has none goes on without, and gets some once that one commits.
 func TestSilentHolder(t *testing.T) {
 	v := newVolumeOf(t, 1, metaBlocks, 500000)
 	s := v.start()
-	holder, poor := v.mount(s, 7, 0, nil), v.mount(s, 8, 0, nil)
+	holder, starved := v.mount(s, 7, 0, nil), v.mount(s, 8, 0, nil)
 	must(t, holder.open(t.Context()))
-	must(t, poor.open(t.Context()))
-	if poor.lt.DataAvail.TotalLen != 0 || poor.lt.DataAvail.Flags&format.AllocFlagLow == 0 {
-		t.Errorf("data space %+v while another one has it all", poor.lt.DataAvail)
+	must(t, starved.open(t.Context()))
+	if starved.lt.DataAvail.TotalLen != 0 || starved.lt.DataAvail.Flags&format.AllocFlagLow == 0 {
+		t.Errorf("data space %+v while another one has it all", starved.lt.DataAvail)
 	}
-	must(t, poor.commit(t.Context(), 1))
+	must(t, starved.commit(t.Context(), 1))
 	must(t, holder.write(5, 0))
 	must(t, holder.commit(t.Context(), 1))
 	v.audit()
+}
+
+// TestMergeWithoutFreeExtents: all free metadata blocks are in the lists of the server and of
+// mounts. A merge gets blocks of the server, and ends without any commit of a mount.
+func TestMergeWithoutFreeExtents(t *testing.T) {
+	v := newVolumeOf(t, 1, 19200, dataBlocks)
+	s := v.start()
+	w := newWriter(v, 5, 500)
+	m := v.workers(s, 1)[0]
+	w.transaction(m, 300)
+	must(t, m.open(t.Context())) // starts the merge, because metadata is low
+	other := v.mount(s, 7, 0, nil)
+	for range 20 { // each transaction takes half of the free extents
+		must(t, other.open(t.Context()))
+		must(t, other.commit(t.Context(), 1))
+	}
+	if free := s.Super().MetaAlloc; free[0].TotalLen+free[1].TotalLen >= 64 {
+		t.Fatalf("free extents suffice for a merge request: %+v", free)
+	}
+	m.mergeAll(w.r, s, 50)
+	w.merged()
 }

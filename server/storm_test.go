@@ -17,7 +17,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
-	"scoutfs/rpc"
 	"scoutfs/server"
 )
 
@@ -52,15 +51,8 @@ func (st *storm) start(o *server.Options) {
 // client is a mount that goes from server to server.
 type client struct {
 	*mount
-	st     *storm
-	on     *server.Server // that l is connected to
-	called bool           // some server knows it
-	flags  uint64         // of its greeting
-}
-
-// noLocks answers for a mount that has no locks.
-var noLocks = map[format.NetCmd]rpc.Handler{
-	format.CmdLockRecover: func(_ uint64, _ []byte, reply func([]byte, error)) { reply(make([]byte, 8), nil) },
+	st *storm
+	on *server.Server // that l is connected to
 }
 
 // connected makes sure that the client is connected to the current server.
@@ -69,11 +61,11 @@ func (c *client) connected() error {
 	if c.on == s && c.l != nil {
 		return nil
 	}
-	l, err := s.Local(c.rid, c.flags, !c.called, noLocks)
+	l, err := c.v.greet(s, c.rid)
 	if err != nil {
 		return err
 	}
-	c.l, c.on, c.called = l, s, true
+	c.l, c.on = l, s
 	return nil
 }
 
@@ -126,7 +118,6 @@ func (c *client) live(r *rand.Rand) {
 		}
 	}
 	if r.IntN(2) == 0 {
-		c.flags = format.NetGreetingFarewell // a server that is gone may have let it leave
 		c.until(func() error { return c.l.Farewell(ctx) })
 		c.st.count(&c.st.leaves)
 		return
@@ -137,7 +128,9 @@ func (c *client) live(r *rand.Rand) {
 // die ends the client without a farewell.
 func (c *client) die() {
 	c.st.dead.Store(c.rid, true)
-	c.until(func() error { c.l.Lose(); return nil })
+	if c.l != nil {
+		c.l.Close()
+	}
 	c.st.count(&c.st.deaths)
 }
 

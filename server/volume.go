@@ -11,15 +11,24 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/store"
+	"scoutfs/internal/synctestlock"
 )
 
+// volume serves requests about the volume as a whole.
+type volume struct {
+	store      *store.Store
+	meta, data block.Device
+	changing   synctestlock.Mutex // held by a change of options until it is durable
+}
+
 // allocInodes hands out inode numbers. Nr 0 means that there are no more.
-// Source: spec cluster 6.1.
-func (s *Server) allocInodes(ctx context.Context, count uint64) (r format.NetInoRange, err error) {
-	err = s.update(ctx, func(*hold) error {
-		next := s.super.NextIno
+// See doc/protocol.md#alloc_inodes.
+func (v *volume) allocInodes(ctx context.Context, count uint64) (r format.NetInoRange, err error) {
+	err = v.store.Update(ctx, func(h *store.Hold) error {
+		next := h.Super().NextIno
 		r = format.NetInoRange{Ino: next, Nr: min(count, ^uint64(0)-uint64(next))}
-		s.super.NextIno = next + format.Ino(r.Nr)
+		h.Super().NextIno = next + format.Ino(r.Nr)
 		return nil
 	})
 	if err != nil {
@@ -28,19 +37,19 @@ func (s *Server) allocInodes(ctx context.Context, count uint64) (r format.NetIno
 	return r, nil
 }
 
-// getRoots are the roots of the last super that was written.
-func (s *Server) getRoots(context.Context, format.Rid) (format.NetRoots, error) {
-	sup := s.stable.Load()
+// roots are the roots of the last super that was written.
+func (v *volume) roots(context.Context, format.Rid) (format.NetRoots, error) {
+	sup := v.store.Written()
 	return format.NetRoots{FSRoot: sup.FSRoot, LogsRoot: sup.LogsRoot, SrchRoot: sup.SrchRoot}, nil
 }
 
 // statfs counts free space and inodes as of the last super that was written.
-// Source: spec cluster 6.13.
-func (s *Server) statfs(ctx context.Context, _ format.Rid) (format.NetStatfs, error) {
+// See doc/protocol.md#statfs.
+func (v *volume) statfs(ctx context.Context, _ format.Rid) (format.NetStatfs, error) {
 	var last *format.Super
 	for {
-		sup := s.stable.Load()
-		st, err := s.statfsOf(sup)
+		sup := v.store.Written()
+		st, err := v.statfsOf(sup)
 		if !errors.Is(err, syscall.ESTALE) || ctx.Err() != nil {
 			return st, err
 		}
@@ -51,7 +60,7 @@ func (s *Server) statfs(ctx context.Context, _ format.Rid) (format.NetStatfs, er
 	}
 }
 
-func (s *Server) statfsOf(sup *format.Super) (format.NetStatfs, error) {
+func (v *volume) statfsOf(sup *format.Super) (format.NetStatfs, error) {
 	st := format.NetStatfs{
 		UUID: sup.UUID, TotalMeta: sup.TotalMetaBlocks, TotalData: sup.TotalDataBlocks,
 		FreeData: sup.DataAlloc.TotalLen, InodeCount: sup.InodeCount,
@@ -59,7 +68,7 @@ func (s *Server) statfsOf(sup *format.Super) (format.NetStatfs, error) {
 	for i := range 2 {
 		st.FreeMeta += sup.MetaAlloc[i].TotalLen + sup.ServerMetaAvail[i].TotalNr + sup.ServerMetaFreed[i].TotalNr
 	}
-	err := walkLogTrees(s.cache, &sup.LogsRoot, func(lt *format.LogTrees) error {
+	err := store.WalkLogTrees(v.store.Cache(), &sup.LogsRoot, func(lt *format.LogTrees) error {
 		st.FreeMeta += lt.MetaAvail.TotalNr + lt.MetaFreed.TotalNr
 		st.FreeData += lt.DataAvail.TotalLen + lt.DataFreed.TotalLen
 		st.InodeCount += lt.InodeCountDelta
@@ -68,35 +77,35 @@ func (s *Server) statfsOf(sup *format.Super) (format.NetStatfs, error) {
 	if err != nil {
 		return st, err
 	}
-	err = eachItem(s, &sup.SrchRoot, format.KeySrchPending(0),
+	err = store.Each(v.store.Cache(), &sup.SrchRoot, format.KeySrchPending(0),
 		func(v *format.SrchCompact) { st.FreeMeta += v.MetaAvail.TotalNr + v.MetaFreed.TotalNr })
 	if err != nil {
 		return st, err
 	}
-	err = eachItem(s, &sup.LogMerge, format.Key{Zone: format.ZoneMergeRequest},
+	err = store.Each(v.store.Cache(), &sup.LogMerge, format.Key{Zone: format.ZoneMergeRequest},
 		func(v *format.MergeRequest) { st.FreeMeta += v.MetaAvail.TotalNr + v.MetaFreed.TotalNr })
 	if err != nil {
 		return st, err
 	}
-	err = eachItem(s, &sup.LogMerge, format.Key{Zone: format.ZoneMergeComplete},
+	err = store.Each(v.store.Cache(), &sup.LogMerge, format.Key{Zone: format.ZoneMergeComplete},
 		func(v *format.MergeComplete) { st.FreeMeta += v.MetaAvail.TotalNr + v.MetaFreed.TotalNr })
 	return st, err
 }
 
-// getVolopt are the options as of the last super that was written.
-func (s *Server) getVolopt(context.Context, format.Rid) (format.VolumeOptions, error) {
-	return s.stable.Load().VolOpt, nil
+// getOptions returns the options as of the last super that was written.
+func (v *volume) getOptions(context.Context, format.Rid) (format.VolumeOptions, error) {
+	return v.store.Written().VolOpt, nil
 }
 
-// setVolopt sets the options whose bits are set in o.
-// Source: spec cluster 6.11.
-func (s *Server) setVolopt(ctx context.Context, _ format.Rid, o *format.VolumeOptions) error {
-	return s.changeVolopt(ctx, o, func(have *format.VolumeOptions) error {
+// setOptions sets the options whose bits are set in o.
+// See doc/interfaces.md#volume-options.
+func (v *volume) setOptions(ctx context.Context, _ format.Rid, o *format.VolumeOptions) error {
+	return v.changeOptions(ctx, o, func(have *format.VolumeOptions) error {
 		if o.SetBits == 0 {
 			return nil
 		}
 		z := o.Values[format.VolOptDataAllocZoneBlocks]
-		if err := format.VerifyNewZoneBlocks(z, s.super.TotalDataBlocks); err != nil {
+		if err := format.VerifyNewZoneBlocks(z, v.store.Super().TotalDataBlocks); err != nil {
 			return fmt.Errorf("server: %v: %w", err, syscall.EINVAL)
 		}
 		have.SetBits |= o.SetBits
@@ -105,9 +114,9 @@ func (s *Server) setVolopt(ctx context.Context, _ format.Rid, o *format.VolumeOp
 	})
 }
 
-// clearVolopt clears the options whose bits are set in o.
-func (s *Server) clearVolopt(ctx context.Context, _ format.Rid, o *format.VolumeOptions) error {
-	return s.changeVolopt(ctx, o, func(have *format.VolumeOptions) error {
+// clearOptions clears the options whose bits are set in o.
+func (v *volume) clearOptions(ctx context.Context, _ format.Rid, o *format.VolumeOptions) error {
+	return v.changeOptions(ctx, o, func(have *format.VolumeOptions) error {
 		for n := range have.Values {
 			if o.SetBits>>n&1 != 0 {
 				have.SetBits &^= 1 << n
@@ -118,30 +127,30 @@ func (s *Server) clearVolopt(ctx context.Context, _ format.Rid, o *format.Volume
 	})
 }
 
-// changeVolopt commits a change of the options; if that fails they are as
+// changeOptions commits a change of the options; if that fails they are as
 // before.
-func (s *Server) changeVolopt(ctx context.Context, o *format.VolumeOptions, change func(*format.VolumeOptions) error) error {
+func (v *volume) changeOptions(ctx context.Context, o *format.VolumeOptions, change func(*format.VolumeOptions) error) error {
 	if o.SetBits&^(1<<format.VolOptDataAllocZoneBlocks) != 0 {
 		return fmt.Errorf("server: volume options %x: %w", o.SetBits, syscall.EINVAL)
 	}
-	// One after the other, else a change that fails could bring back what
+	// One after the other, else a change that fails could restore options that
 	// another one has set and failed to commit.
-	s.volopt.Lock()
-	defer s.volopt.Unlock()
+	v.changing.Lock()
+	defer v.changing.Unlock()
 	var before format.VolumeOptions
 	changed := false
-	err := s.update(ctx, func(*hold) error {
-		before = s.super.VolOpt
-		if err := change(&s.super.VolOpt); err != nil {
+	err := v.store.Update(ctx, func(h *store.Hold) error {
+		before = h.Super().VolOpt
+		if err := change(&h.Super().VolOpt); err != nil {
 			return err
 		}
 		changed = true
 		return nil
 	})
 	if err != nil && changed {
-		s.mu.Lock()
-		s.super.VolOpt = before
-		s.mu.Unlock()
+		v.store.Lock()
+		v.store.Super().VolOpt = before
+		v.store.Unlock()
 	}
 	return err
 }
@@ -149,24 +158,25 @@ func (s *Server) changeVolopt(ctx context.Context, o *format.VolumeOptions, chan
 // resize makes the volume use more of its devices. Zero and equal totals
 // change nothing. Data allocation zones grow if there would be too many of them, so that
 // mounts keep zones of their own everywhere; the original keeps the old size, and what it
-// adds beyond the last zone has none, see [alloc.Zones]. Source: spec cluster 6.12.
-func (s *Server) resize(ctx context.Context, _ format.Rid, r *format.NetResize) error {
-	return s.update(ctx, func(h *hold) error {
-		if err := s.checkResizeLocked(r); err != nil {
+// adds beyond the last zone has none, see [alloc.Zones]. See doc/protocol.md#resize_devices.
+func (v *volume) resize(ctx context.Context, _ format.Rid, r *format.NetResize) error {
+	return v.store.Update(ctx, func(h *store.Hold) error {
+		sup := h.Super()
+		if err := v.checkResize(sup, r); err != nil {
 			return err
 		}
-		if old := s.super.TotalMetaBlocks; r.MetaBlocks > old {
-			if err := alloc.InsertExtent(&h.Tx, s.metaAvailLocked(), format.Blkno(old), r.MetaBlocks-old); err != nil {
+		if old := sup.TotalMetaBlocks; r.MetaBlocks > old {
+			if err := alloc.InsertExtent(&h.Tx, h.MetaAvail(), format.Blkno(old), r.MetaBlocks-old); err != nil {
 				return fmt.Errorf("server: resize: %w", err)
 			}
-			s.super.TotalMetaBlocks = r.MetaBlocks
+			sup.TotalMetaBlocks = r.MetaBlocks
 		}
-		if old := s.super.TotalDataBlocks; r.DataBlocks > old {
-			if err := alloc.InsertExtent(&h.Tx, &s.super.DataAlloc, format.Blkno(old), r.DataBlocks-old); err != nil {
+		if old := sup.TotalDataBlocks; r.DataBlocks > old {
+			if err := alloc.InsertExtent(&h.Tx, &sup.DataAlloc, format.Blkno(old), r.DataBlocks-old); err != nil {
 				return fmt.Errorf("server: resize: %w", err)
 			}
-			s.super.TotalDataBlocks = r.DataBlocks
-			if o := &s.super.VolOpt; o.SetBits>>format.VolOptDataAllocZoneBlocks&1 != 0 {
+			sup.TotalDataBlocks = r.DataBlocks
+			if o := &sup.VolOpt; o.SetBits>>format.VolOptDataAllocZoneBlocks&1 != 0 {
 				z := &o.Values[format.VolOptDataAllocZoneBlocks]
 				*z = max(*z, (r.DataBlocks+format.MaxZones-1)/format.MaxZones)
 			}
@@ -183,12 +193,12 @@ func deviceSize(dev block.Device) (int64, error) {
 	return dev.Size(), nil
 }
 
-func (s *Server) checkResizeLocked(r *format.NetResize) error {
-	meta, err := deviceSize(s.o.Meta)
+func (v *volume) checkResize(sup *format.Super, r *format.NetResize) error {
+	meta, err := deviceSize(v.meta)
 	if err != nil {
 		return fmt.Errorf("server: resize: %w", err)
 	}
-	data, err := deviceSize(s.o.Data)
+	data, err := deviceSize(v.data)
 	if err != nil {
 		return fmt.Errorf("server: resize: %w", err)
 	}
@@ -196,8 +206,8 @@ func (s *Server) checkResizeLocked(r *format.NetResize) error {
 		what           string
 		want, now, max uint64
 	}{
-		{"metadata", r.MetaBlocks, s.super.TotalMetaBlocks, uint64(meta) >> format.LargeShift},
-		{"data", r.DataBlocks, s.super.TotalDataBlocks, uint64(data) >> format.SmallShift},
+		{"metadata", r.MetaBlocks, sup.TotalMetaBlocks, uint64(meta) >> format.LargeShift},
+		{"data", r.DataBlocks, sup.TotalDataBlocks, uint64(data) >> format.SmallShift},
 	} {
 		if c.want != 0 && (c.want < c.now || c.want > c.max) {
 			return fmt.Errorf("server: resize %s from %d to %d blocks, the device has %d: %w", c.what, c.now, c.want, c.max, syscall.EINVAL)

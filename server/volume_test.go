@@ -3,22 +3,27 @@
 package server_test
 
 import (
+	"context"
 	"errors"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testcluster"
 	"scoutfs/mkfs"
 	"scoutfs/server"
 )
 
-func call(t *testing.T, l *server.Local, cmd format.NetCmd, req []byte) error {
+func call(t *testing.T, l *testcluster.Client, cmd format.NetCmd, req []byte) error {
 	t.Helper()
 	_, err := l.Call(t.Context(), cmd, req)
 	return err
@@ -170,6 +175,7 @@ func TestResizeGrownDevices(t *testing.T) {
 		Slots: map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:7000")}, AllowSmall: true})
 	must(t, err)
 	v := &volume{t: t, meta: meta.Device.(*simdisk.Disk), data: data.Device.(*simdisk.Disk), super: sup}
+	v.newCluster()
 	s := v.start(func(o *server.Options) { o.Meta, o.Data = meta, data })
 	m := v.mount(s, 7, 0, nil)
 	r := format.NetResize{MetaBlocks: metaBlocks + 1000, DataBlocks: dataBlocks + 5000}
@@ -190,6 +196,7 @@ func TestResizeCrash(t *testing.T) {
 	must(t, err)
 	sup := v.readSuper()
 	v.super = sup
+	v.newCluster()
 	r := rand.New(rand.NewPCG(1, 1))
 	resize := func(v *volume, rid format.Rid) {
 		s := v.start(allDead)
@@ -315,15 +322,30 @@ func TestErrorsWhileStopping(t *testing.T) {
 	}
 }
 
-// TestPayloads sends payloads of a wrong length to every command.
+// TestPayloads sends payloads of a wrong length to every command. Some commands, and those that a
+// server does not handle, end the connection instead of an answer.
 func TestPayloads(t *testing.T) {
-	v := newVolume(t, 1)
-	m := v.mount(v.start(), 7, 0, nil)
-	for cmd := format.CmdAllocInodes; cmd <= format.CmdNr; cmd++ {
-		if err := call(t, m.l, cmd, make([]byte, 3)); err == nil {
-			t.Errorf("%s with 3 bytes succeeds", cmd)
-		}
+	ends := []format.NetCmd{
+		format.CmdSyncLogTrees, format.CmdLock, format.CmdLockRecover, format.CmdGetLogMerge, format.CmdCommitLogMerge,
+		format.CmdFarewell,
 	}
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolume(t, 1)
+		s := v.start()
+		m := v.mount(s, 7, 0, nil)
+		for cmd := format.CmdAllocInodes; cmd < format.CmdNr; cmd++ {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			want := syscall.EINVAL
+			if slices.Contains(ends, cmd) {
+				want = syscall.EINTR
+			}
+			if _, err := m.l.Call(ctx, cmd, make([]byte, 3)); !errors.Is(err, want) {
+				t.Errorf("%s with 3 bytes: %v, want %v", cmd, err, want)
+			}
+			cancel()
+		}
+		s.Stop()
+	})
 }
 
 // TestNoWork checks the answers of what has nothing to do yet.

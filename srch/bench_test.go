@@ -14,7 +14,7 @@ import (
 )
 
 // indexed writes log files of 10 million entries to a new file with O_DIRECT, and
-// compacts them as mounts do. A tenth are of one hash, the others of as many.
+// compacts them as mounts do. A tenth of the entries have one hash, the rest a hash each.
 func indexed(b *testing.B, common uint64) (dev block.Device, files []format.SrchFile) {
 	const logs, perLog = 40, 250_000
 	path := filepath.Join(b.TempDir(), "meta")

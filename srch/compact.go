@@ -13,7 +13,7 @@ import (
 )
 
 // CompactBlocks is how many data blocks of sorted files are merged before the
-// result is committed. Source: spec cluster 11.1.
+// result is committed. See doc/protocol.md#search-file-compaction.
 const CompactBlocks = 32 << 20 >> format.LargeShift
 
 const (
@@ -21,8 +21,8 @@ const (
 	deleteRoom  = 8  // blocks that lists may take where files are only freed
 )
 
-// CompactCounts is what compactions have done. The names are those of counters that
-// begin with srch_. Source: spec interfaces 4.3.
+// CompactCounts are the counters of compactions. Programs see them with the prefix srch_.
+// See doc/interfaces.md#counters.
 type CompactCounts struct {
 	CompactLogPage      int64 // blocks of log files that were read
 	CompactEntry        int64 // entries that were read
@@ -32,10 +32,10 @@ type CompactCounts struct {
 	CompactError        int64 // pieces that failed
 }
 
-// CompactOptions say how a compaction goes about its work.
+// CompactOptions configure a compaction.
 type CompactOptions struct {
 	Blocks int            // merging sorted files ends early after so many data blocks; default CompactBlocks
-	Pause  func() error   // called before each data block that is made and each parent that is emptied: time for others; an error ends the work
+	Pause  func() error   // called before each new data block and each parent that is emptied, to yield; an error ends the work
 	Counts *CompactCounts // increased
 
 	// For tests; each says whether to do it now, once. Default: never.
@@ -44,7 +44,7 @@ type CompactOptions struct {
 }
 
 // Order is the size class of a sorted file of so many blocks. Files of one class
-// are merged. Source: spec format 8.5.
+// are merged. See doc/format.md#sorted-files.
 func Order(blocks uint64) int { return bits.Len64(blocks) / 2 }
 
 // CompactRoom is how many blocks to allocate the next piece of work on c may need.
@@ -77,12 +77,12 @@ func Deleted(c *format.SrchCompact) bool {
 
 func inputs(c *format.SrchCompact) []format.SrchInput { return c.In[:min(int(c.Nr), len(c.In))] }
 
-// Compact does a piece of the work on c in the transaction t and records in c how
-// far it came; done means that its phase is over. What an error leaves in c and t is
-// of no use. A compaction of log files is one piece, and fails with alloc.ErrAgain if
-// the transaction has no room for it.
+// Compact does a piece of the work on c in the transaction t and records its position in
+// c. done reports whether the phase of c is over. After an error c and t must be discarded.
+// A compaction of log files is one piece, and fails with alloc.ErrAgain if the transaction
+// has no room for it.
 //
-// The output never has both of two equal entries. Source: spec format 8.5.
+// The output never has both of two equal entries. See doc/format.md#compactions.
 func Compact(t *btree.Tx, c *format.SrchCompact, o CompactOptions) (done bool, err error) {
 	if o.Blocks == 0 {
 		o.Blocks = CompactBlocks
@@ -210,9 +210,9 @@ func (d *deleter) files(c *format.SrchCompact) (done bool, err error) {
 	return true, nil
 }
 
-// file frees a file level by level, data blocks first, without reading those.
-// in.Pos is the level of the parents that lead to what is being freed, in.Blk the
-// first data block below what is left. Source: spec format 8.5.
+// file frees a file level by level, data blocks first, without reading those. in.Pos is the
+// level of the parents of the blocks that are freed now, in.Blk the first data block at or
+// below the rest. See doc/format.md#compactions.
 func (d *deleter) file(in *format.SrchInput) (done bool, err error) {
 	f := &in.File
 	for in.Pos = max(in.Pos, 1); in.Pos < uint64(f.Height); in.Pos, in.Blk = in.Pos+1, 0 {
@@ -234,8 +234,8 @@ func (d *deleter) file(in *format.SrchInput) (done bool, err error) {
 	return true, nil
 }
 
-// below frees what the parent of level in.Pos above data block in.Blk refers to, from
-// there on.
+// below frees the children of the parent of level in.Pos above data block in.Blk, from that
+// block on.
 func (d *deleter) below(in *format.SrchInput) (done bool, err error) {
 	f, level := &in.File, int(in.Pos)
 	each := span(level - 1)

@@ -58,7 +58,7 @@ func (x *index) room() {
 	x.v.refill(x.t)
 }
 
-// log adds a log file of n changes: of xattrs that exist, and others.
+// log adds a log file of n changes, which create and remove xattrs.
 func (x *index) log(n int) {
 	var add []format.SrchEntry
 	for range n {
@@ -230,7 +230,7 @@ func TestEverythingCancels(t *testing.T) {
 }
 
 // TestProperty59_CompactionGoesOnFromTheLastStart makes a merge go on at the last offset at which an entry may start.
-// That is where others may have stopped.
+// Another implementation may have stopped there.
 func TestProperty59_CompactionGoesOnFromTheLastStart(t *testing.T) {
 	v := newVolume(t)
 	var f format.SrchFile
@@ -341,8 +341,8 @@ func TestProperty59_MergesStopBeforeThePaddedEntry(t *testing.T) {
 	}
 }
 
-// TestEmptyBlocks searches and merges a file as others may leave it: with data blocks
-// without entries, whose bounds are stale. Source: spec format 8.5.
+// TestEmptyBlocks searches and merges a file with empty data blocks that have stale
+// bounds, as other implementations write them. See doc/format.md#sorted-files.
 func TestEmptyBlocks(t *testing.T) {
 	v := newVolume(t)
 	var f format.SrchFile

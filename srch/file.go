@@ -18,7 +18,7 @@ var (
 // maxHeight is enough for every block of the greatest device.
 const maxHeight = 6
 
-// maxEntryBytes is what fits after a data block's header.
+// maxEntryBytes is the room after a data block's header.
 const maxEntryBytes = format.LargeSize - format.SrchHdrSize
 
 func verifyParent(b []byte) error {
@@ -141,8 +141,8 @@ func readAbove(c *block.Cache, f *format.SrchFile, n uint64, to int) (*block.Blo
 	return b, err
 }
 
-// Blocks calls fn for each block of f, parents before what they refer to, data
-// blocks (level 0) in ascending order; those of level 0 are not read. It
+// Blocks calls fn for each block of f, parents before their children, data blocks
+// (level 0) in ascending order. It does not read data blocks. It
 // returns fn's error at once. A StaleError means that the file has changed.
 func Blocks(c *block.Cache, f *format.SrchFile, fn func(ref format.BlockRef, level int) error) error {
 	if err := checkFile(c, f); err != nil || f.Height == 0 {
@@ -176,8 +176,7 @@ func blocks(c *block.Cache, ref format.BlockRef, level int, nr uint64, fn func(f
 	return nil
 }
 
-// Verify makes sure that f has all the blocks that it should have, as far as that can
-// be told without reading more than the last data block.
+// Verify checks that f has all its blocks. Of the data blocks it reads only the last one.
 func Verify(c *block.Cache, f *format.SrchFile) error {
 	err := Blocks(c, f, func(format.BlockRef, int) error { return nil })
 	if err != nil || f.Blocks == 0 {

@@ -10,15 +10,15 @@ import (
 	"scoutfs/format"
 )
 
-// MaxFound is how many entries a search holds at most. Source: spec filesystem 5.6.
+// MaxFound is how many entries a search holds at most. See doc/semantics.md#srch.
 const MaxFound = 1_000_000
 
-// minFound is how many entries a search holds at least, whatever is asked for, so
-// that pairs which have to be found do not make it go over the files too often.
+// minFound is how many entries a search keeps at least, also if the caller wants fewer, so
+// that pairs of equal entries do not make it read the files too often.
 const minFound = 4096
 
-// SearchCounts is what searches have done. The names are those of counters that
-// begin with srch_. Source: spec interfaces 4.3.
+// SearchCounts are the counters of searches. Programs see them with the prefix srch_. See
+// doc/interfaces.md#counters.
 type SearchCounts struct {
 	SearchLog         int64 // log files
 	SearchLogBlock    int64 // data blocks of them
@@ -28,15 +28,15 @@ type SearchCounts struct {
 
 // Search finds the entries of one hash that are in a set of files an odd number of
 // times. It must see all files of one state of the volume. If there are too many
-// entries it finds the least ones. Source: spec filesystem 5.6.
+// entries it finds the least ones. See doc/semantics.md#srch.
 type Search struct {
 	Counts SearchCounts
 
 	cache    *block.Cache
-	from, to format.SrchEntry // what it looks for; to becomes less than last when there is too much
+	from, to format.SrchEntry // the range of the search; to becomes less than last if there are too many entries
 	last     format.SrchEntry
 	most     int
-	all      []format.SrchEntry // found in the range, also pairs until the next settle
+	all      []format.SrchEntry // found in the range, with pairs until the next cancelPairs
 }
 
 // errPast ends the walk through a sorted file.
@@ -52,7 +52,7 @@ func NewSearch(c *block.Cache, hash uint64, first, last format.Ino, most int) *S
 }
 
 // Log searches a log file. What the file says about its least and greatest entry may
-// be wrong, so all blocks are read. Source: spec format 8.4.
+// be wrong, so all blocks are read. See doc/format.md#search-logs.
 func (s *Search) Log(f *format.SrchFile) error {
 	s.Counts.SearchLog++
 	return Blocks(s.cache, f, func(ref format.BlockRef, level int) error {
@@ -111,8 +111,8 @@ func (s *Search) sortedBlock(f *format.SrchFile, n uint64) error {
 	})
 }
 
-// firstBlock returns a data block such that all entries in question are there or
-// behind. Blocks without entries tell nothing. Source: spec format 8.5.
+// firstBlock returns a data block such that all entries of the search are in it or behind
+// it. It skips blocks without entries. See doc/format.md#sorted-files.
 func (s *Search) firstBlock(f *format.SrchFile) (uint64, error) {
 	lo, hi := uint64(0), f.Blocks
 	for lo < hi {
@@ -151,12 +151,13 @@ func (s *Search) lastEntry(f *format.SrchFile, at, end uint64) (_ uint64, last f
 func (s *Search) add(e *format.SrchEntry) {
 	s.all = append(s.all, *e)
 	if len(s.all) >= 2*s.most {
-		s.settle()
+		s.cancelPairs()
 	}
 }
 
-// settle cancels pairs, and forgets the greatest entries if too many are left.
-func (s *Search) settle() {
+// cancelPairs removes pairs of equal entries, and the greatest entries if too many are
+// left.
+func (s *Search) cancelPairs() {
 	slices.SortFunc(s.all, func(a, b format.SrchEntry) int { return Compare(&a, &b) })
 	odd := s.all[:0]
 	for i := range s.all {
@@ -174,9 +175,9 @@ func (s *Search) settle() {
 }
 
 // Found returns the inodes of the entries, in ascending order and each once. If cut is
-// true there may be others behind them.
+// true there may be further ones behind them.
 func (s *Search) Found() (inos []format.Ino, cut bool) {
-	s.settle()
+	s.cancelPairs()
 	for i := range s.all {
 		if ino := s.all[i].Ino; len(inos) == 0 || inos[len(inos)-1] != ino {
 			inos = append(inos, ino)
@@ -185,12 +186,12 @@ func (s *Search) Found() (inos []format.Ino, cut bool) {
 	return inos, s.to != s.last
 }
 
-// Reset begins anew, with the files of another state.
+// Reset starts the search again, with the files of another state.
 func (s *Search) Reset() {
 	s.Counts, s.all, s.to = SearchCounts{}, s.all[:0], s.last
 }
 
-// Continue begins a search for what is behind the range that was cut.
+// Continue starts a search of the range that was cut off.
 func (s *Search) Continue() {
 	s.from = s.to
 	if s.from.ID++; s.from.ID == 0 {

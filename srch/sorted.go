@@ -17,7 +17,7 @@ type sortedWriter struct {
 	b *block.Block // the last one, pinned; nil: the next entry needs a new one
 
 	last format.SrchEntry // not written yet, because an equal one may follow
-	held bool             // there is one
+	held bool             // last is valid
 
 	logs    bool // the entries are of log files
 	padding bool // a block is to get an entry at the last offset
@@ -59,8 +59,8 @@ func (w *sortedWriter) flush() error {
 // full reports whether the next entry needs a new block.
 func (w *sortedWriter) full() bool { return w.b == nil || isFull(w.b) }
 
-// grow starts a data block. Nothing is pinned while others have their turn, so that
-// what is dirty can be written.
+// grow starts a data block. It pins nothing during Pause, which may write the dirty
+// blocks.
 func (w *sortedWriter) grow() (err error) {
 	w.close()
 	if err := w.o.Pause(); err != nil {
@@ -78,8 +78,8 @@ func (w *sortedWriter) close() {
 	}
 }
 
-// sortedReader reads a file's entries one after the other. in tells where the head
-// begins, so that another reader can go on there.
+// sortedReader reads a file's entries in order. in has the position of the head, so that
+// another reader can continue there.
 type sortedReader struct {
 	c    *block.Cache
 	in   *format.SrchInput
@@ -134,8 +134,8 @@ func (r *sortedReader) load() (err error) {
 	return nil
 }
 
-// decode replaces the head, the entry before, by the one at in.Pos. prev is what that
-// is coded after.
+// decode sets the head to the entry at in.Pos. prev is the entry before it, to which the
+// coded differences refer.
 func (r *sortedReader) decode(prev *format.SrchEntry) error {
 	enc := r.b.Bytes()[format.SrchHdrSize:][:overlayBlock(r.b).EntryBytes]
 	e, n, err := DecodeEntry(enc[r.in.Pos:], prev)

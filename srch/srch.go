@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package srch keeps the files of entries that tell which inodes have an
-// xattr of a given name.
+// Package srch maintains the search files: indexes of the inodes that have an xattr of a
+// given name.
 //
 // A file is a radix tree of 64 KiB metadata blocks. Data blocks are numbered
 // densely from 0 and hold delta coded entries; parents hold 4094 references.
@@ -14,8 +14,8 @@
 // each transaction, copying on write. Two equal entries cancel each other: one was
 // written when the xattr was made, the other when it was removed.
 //
-// Mounts compact files in the background, so that a search has to look in few and can
-// find its place in them. The work stops and goes on at any block:
+// Mounts compact files in the background, so that a search reads only parts of a few
+// files. A compaction can stop and continue at any block:
 //
 //	4 log files ------ LOG -----> 1 sorted file ----.   inputs: DELETE frees them
 //	4 sorted files --- SORTED --> 1 sorted file <---'
@@ -23,7 +23,7 @@
 //
 // Lengths of files count data blocks, lengths of entries bytes. Nothing here
 // locks: a file belongs to the transaction that changes it.
-// Source: spec format 8.
+// See doc/format.md#search-files.
 package srch
 
 import (
@@ -38,7 +38,7 @@ import (
 // MaxEntrySize is the longest encoding of an entry in bytes.
 const MaxEntrySize = 2 + 3*8
 
-// ErrShort says that the bytes end within an entry.
+// ErrShort is the error if the bytes end within an entry.
 var ErrShort = errors.New("srch: entry is cut off")
 
 // Compare orders entries by hash, inode number and id.
@@ -63,7 +63,7 @@ func unzigzag(z uint64) uint64 {
 }
 
 // AppendEntry appends e's encoding after the entry prev, which is zero at the
-// start of a block. Source: spec format 8.2.
+// start of a block. See doc/format.md#search-entries.
 func AppendEntry(b []byte, prev, e *format.SrchEntry) []byte {
 	z := [3]uint64{zigzag(e.Hash - prev.Hash), zigzag(uint64(e.Ino - prev.Ino)), zigzag(e.ID - prev.ID)}
 	at := len(b)

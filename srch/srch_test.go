@@ -28,7 +28,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// TestVectors checks the codec against the sequence of spec format 8.2.
+// TestVectors encodes a sequence of entries, which begins as in doc/format.md#search-entries.
 func TestVectors(t *testing.T) {
 	var prev format.SrchEntry
 	for i, c := range []struct {
@@ -145,7 +145,7 @@ func check(t testing.TB, c *block.Cache, f *format.SrchFile, want []format.SrchE
 	t.Helper()
 	got := entries(t, c, f)
 	if !slices.Equal(want, got) {
-		t.Fatalf("%d entries, want %d others", len(got), len(want))
+		t.Fatalf("%d entries differ from the %d expected ones", len(got), len(want))
 	}
 	if f.Entries != uint64(len(want)) {
 		t.Fatalf("%d entries, want %d", f.Entries, len(want))

@@ -40,8 +40,8 @@ type thing struct {
 	mtime  int64 // seconds, if it was set; 0: not known
 }
 
-// tree is all that an actor's directory holds at some moment, by the model's own
-// numbers. 0 is the directory itself.
+// tree is the contents of an actor's directory at some moment, by the model's own numbers. 0 is
+// the directory itself.
 type tree map[int]*thing
 
 // change replaces a thing by a changed copy.
@@ -67,7 +67,7 @@ type place struct {
 	dir  int
 	path string // of the directory, with a slash at its end
 	name string
-	id   int // what is there
+	id   int // number of the entry's thing
 }
 
 func (p place) full() string { return p.path + p.name }
@@ -93,17 +93,17 @@ func (t tree) places(root string) (list []place) {
 	return list
 }
 
-// action is one system call and what it does to the model.
+// action is one system call and its effect on the model.
 type action struct {
 	text  string
 	run   func() error
-	want  error        // what it must fail with
-	apply func(t tree) // what changes; nil: nothing
+	want  error        // the expected error
+	apply func(t tree) // the change; nil: none
 	sync  bool
 }
 
-// actor does random things in a directory of its own and knows what must be
-// there after each of them, and which of that is durable.
+// actor does random things in a directory of its own. It knows the expected contents after each
+// of them, and which of these are durable.
 type actor struct {
 	dir   string
 	rng   *rand.Rand
@@ -145,8 +145,8 @@ func (a *actor) start() error {
 
 func (a *actor) now() tree { return a.states[len(a.states)-1] }
 
-// step does one action. An error that the model does not expect is returned: the
-// mount is gone, or the file system is wrong.
+// step does one action. It returns an error that the model does not expect: the mount has ended,
+// or the file system is wrong.
 func (a *actor) step() error {
 	act := a.choose()
 	t := a.now()
@@ -176,7 +176,7 @@ func (a *actor) step() error {
 	return nil
 }
 
-// trim forgets old states, for those who only want to know the newest.
+// trim drops old states, for tests that only need the newest one.
 func (a *actor) trim() {
 	if n := len(a.states) - 20; n > 100 {
 		a.states, a.texts, a.began = slices.Clone(a.states[n:]), slices.Clone(a.texts[n:]), slices.Clone(a.began[n:])
@@ -185,8 +185,8 @@ func (a *actor) trim() {
 	}
 }
 
-// window is which states may be there if all that was recorded after the
-// mark is lost; all marks if it is negative.
+// window is the range of states that are possible if all writes recorded after the mark are lost.
+// With a negative mark none are.
 func (a *actor) window(mark int) (first, last int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -264,7 +264,7 @@ func (a *actor) freePlace(t tree) place {
 	}
 }
 
-// adding is an action that makes something new.
+// adding is an action that creates something.
 func (a *actor) adding(t tree, what string, n thing, run func(path string) error) (action, bool) {
 	if len(t) >= maxNodes {
 		return action{}, false
@@ -327,7 +327,7 @@ func (a *actor) link(t tree) (action, bool) {
 	}}, ok
 }
 
-// lose takes a name away.
+// lose removes a name.
 func (t tree) lose(p place) {
 	t.setEntry(p.dir, p.name, -1)
 	if t[p.id].kind == unix.S_IFDIR {
@@ -351,7 +351,7 @@ func (a *actor) rmdir(t tree) (action, bool) {
 	return action{text: "rmdir " + p.full(), run: func() error { return unix.Rmdir(p.full()) }, apply: func(t tree) { t.lose(p) }}, ok
 }
 
-// rename moves something, sometimes over something else.
+// rename moves something, sometimes onto an existing name.
 func (a *actor) rename(t tree) (action, bool) {
 	p, ok := a.somePlace(t, func(place, *thing) bool { return true })
 	if !ok {
@@ -406,8 +406,8 @@ func (t tree) put(id int, data []byte, off int) {
 	})
 }
 
-// whole is how much of a write the kernel is sure to send as one request: it may
-// end one after a first page that is written in part.
+// whole is how much of a write the kernel certainly sends as one request: it may end a request
+// after a first page that is written in part.
 func whole(off, size int) int {
 	if rest := off % pageSize; rest != 0 {
 		return min(size, pageSize-rest)
@@ -595,7 +595,7 @@ func (a *actor) mistake(t tree) (action, bool) {
 	return action{}, false
 }
 
-// look compares something that is there.
+// look compares an existing thing with the file system.
 func (a *actor) look(t tree) (action, bool) {
 	p, ok := a.somePlace(t, func(place, *thing) bool { return true })
 	if !ok {
@@ -647,7 +647,7 @@ func pwrite(fd int, data []byte, off int) error {
 	return err
 }
 
-// act does things until the mount is gone, or stop is closed.
+// act does things until the mount has ended, or stop is closed.
 func (a *actor) act(stop <-chan struct{}) error {
 	for {
 		select {

@@ -6,6 +6,7 @@ package tests
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,7 +16,7 @@ import (
 	"time"
 )
 
-// TestUmountOfOthers: what is no volume is named and stays mounted, also by force.
+// TestUmountOfOthers: umount names a mount that is no volume and leaves it mounted, also with -f.
 func TestUmountOfOthers(t *testing.T) {
 	dir := t.TempDir()
 	refused(t, []string{"nothing is mounted", dir}, "umount", dir)
@@ -74,12 +75,12 @@ func TestFullRunDirectory(t *testing.T) {
 func TestInterruptedCommand(t *testing.T) {
 	nodes := newCluster(t, 3)
 	rest := others(nodes, leader(t, nodes))
-	v, dead := rest[0], []*volume{rest[1], leader(t, nodes)} // the other way round, v could be elected in between
+	v, dead := rest[0], []*volume{rest[1], leader(t, nodes)} // in the other order v could be elected in between
 	rest[1].sh("echo x > f")
 	for _, n := range dead {
 		n.kill()
 	}
-	c := exec.Command(bin, "quorum-status", "--run-dir="+t.TempDir(), "-p", v.mnt) // without its record it asks the mount
+	c := exec.Command(bin, "quorum-status", "--run-dir="+t.TempDir(), "-p", v.mnt) // without the record the command asks the mount
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
 	if err := c.Start(); err != nil {
@@ -101,22 +102,21 @@ func TestInterruptedCommand(t *testing.T) {
 	mountAll(dead)
 }
 
-// TestLateUnmount: an unmount that waits for other quorum members says so.
+// TestLateUnmount: an unmount that waits for other quorum members logs that. The command does
+// not wait for a member on the same host.
 func TestLateUnmount(t *testing.T) {
 	nodes := newCluster(t, 3)
 	nodes[0].umount()
 	v := nodes[1]
-	go func() {
-		for began := time.Now(); time.Since(began) < time.Minute && !strings.Contains(v.log(), "unmount the others too"); {
-			time.Sleep(100 * time.Millisecond)
-		}
-		time.Sleep(3 * time.Second)
-		_, _ = nodes[2].scoutfs("umount", nodes[2].mnt)
-	}()
-	if out := v.must("umount", v.mnt); !strings.Contains(out, "still waiting") {
+	pid := v.pid()
+	if out := v.must("umount", v.mnt); !strings.Contains(out, "still waiting") || !strings.Contains(out, nodes[2].mnt) {
 		t.Errorf("umount says only %q", out)
 	}
-	if !strings.Contains(v.log(), "unmount the others too") {
+	if !strings.Contains(v.log(), "unmount the other members too") {
 		t.Error("the log does not say what to do")
+	}
+	nodes[2].umount()
+	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)); err == nil {
+		t.Error("a daemon runs after the last umount")
 	}
 }

@@ -15,11 +15,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// archivedPair mounts the golden volume twice. hsm/rel is archived, and of hsm/partial the blocks 16
+// archivedPair mounts the stored volume twice. hsm/released and hsm/gone are archived, and of hsm/part the blocks 16
 // to 47 of 256.
 func archivedPair(t *testing.T) (a, b *volume) {
 	t.Helper()
-	a = goldenVolume(t)
+	a = storedVolume(t)
 	b = &volume{t: t, meta: a.meta, data: a.data, mnt: a.mnt + "1", slot: -1, run: a.run}
 	if err := os.Mkdir(b.mnt, 0o755); err != nil {
 		t.Fatal(err)
@@ -28,9 +28,9 @@ func archivedPair(t *testing.T) (a, b *volume) {
 	return a.mount(), b.mount()
 }
 
-// asleep starts a command on v that has to wait for archived data, and sees to it that it does. It
-// is ended with the test.
-func (v *volume) asleep(script string) (ended <-chan error) {
+// offlineWait starts a command on v that needs archived data, and returns when the command waits.
+// The command is ended with the test.
+func (v *volume) offlineWait(script string) (ended <-chan error) {
 	v.t.Helper()
 	c := exec.Command("sh", "-c", "exec "+script)
 	c.Dir = v.mnt
@@ -54,43 +54,44 @@ func (v *volume) asleep(script string) (ended <-chan error) {
 	return end
 }
 
-// TestOnlineParts reads what is there of a file that is archived in part. The kernel reads ahead
-// where it is not.
+// TestOnlineParts reads the present parts of a partly archived file. The kernel's readahead
+// reaches into the missing parts.
 func TestOnlineParts(t *testing.T) {
 	a, b := archivedPair(t)
 	within(t, a.peers, 20*time.Second, func() {
 		for _, v := range []*volume{a, b} {
-			v.sh("dd if=hsm/partial bs=512 count=128 of=/dev/null; dd if=hsm/partial bs=4k skip=48 of=/dev/null")
+			v.sh("dd if=hsm/part bs=512 count=128 of=/dev/null; dd if=hsm/part bs=4k skip=48 of=/dev/null")
 		}
 	})
 }
 
-// TestSleepersHoldNobodyUp lets programs wait for archived data, and does everything else with the
-// same files and others of their lock group, on both mounts. Only changes of a file wait on the mount
-// where another change of it waits: the kernel makes them one after the other.
-func TestSleepersHoldNobodyUp(t *testing.T) {
+// TestOfflineWaitersDelayNoOthers lets programs wait for archived data, and performs all other
+// operations on the same files and on files of the same lock group, on both mounts. Only a change
+// of a file waits for another waiting change of the same file on the same mount: the kernel
+// serializes them.
+func TestOfflineWaitersDelayNoOthers(t *testing.T) {
 	a, b := archivedPair(t)
-	a.asleep("cat hsm/rel")
-	a.asleep("dd if=hsm/partial bs=4k skip=20 of=/dev/null")
-	a.asleep("dd if=/dev/zero of=hsm/partial bs=100 count=1 conv=notrunc")
-	b.asleep("cat hsm/restored")
-	b.asleep("truncate -s 5000 hsm/rel")
+	a.offlineWait("cat hsm/released")
+	a.offlineWait("dd if=hsm/part bs=4k skip=20 of=/dev/null")
+	a.offlineWait("dd if=/dev/zero of=hsm/part bs=100 count=1 conv=notrunc")
+	b.offlineWait("cat hsm/gone")
+	b.offlineWait("truncate -s 5000 hsm/released")
 	within(t, []*volume{a, b}, 20*time.Second, func() {
 		for range 3 {
-			a.sh("chmod 600 hsm/re*; : >> hsm/rel")
-			b.sh("chmod 640 hsm/partial hsm/rest*; : >> hsm/partial")
+			a.sh("chmod 600 hsm/released; : >> hsm/released")
+			b.sh("chmod 640 hsm/part hsm/gone; : >> hsm/part")
 			for _, v := range []*volume{a, b} {
-				v.sh("ls -l hsm; touch hsm/new; rm hsm/new; cat hsm/restaged > /dev/null; head -c 60000 hsm/partial > /dev/null")
+				v.sh("ls -l hsm; touch hsm/new; rm hsm/new; cat hsm/staged > /dev/null; head -c 60000 hsm/part > /dev/null")
 			}
 		}
 	})
-	a.sh(": > hsm/rel") // of which nothing is left to wait for
+	a.sh(": > hsm/released") // so that no data is left to wait for
 }
 
 // TestSignalEndsWait interrupts a thread that reads archived data with a signal that it handles.
 func TestSignalEndsWait(t *testing.T) {
 	a, _ := archivedPair(t)
-	f, err := os.Open(a.on("hsm/rel"))
+	f, err := os.Open(a.on("hsm/released"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,11 +119,11 @@ func TestSignalEndsWait(t *testing.T) {
 	})
 }
 
-// TestSleepersAndUmount: an unmount is refused while somebody waits for archived data, and a forced
-// one ends the wait.
-func TestSleepersAndUmount(t *testing.T) {
-	v := goldenVolume(t).mount()
-	ended := v.asleep("cat hsm/rel")
+// TestOfflineWaitersAndUmount: an unmount fails while a program waits for archived data, and a forced
+// unmount ends the wait.
+func TestOfflineWaitersAndUmount(t *testing.T) {
+	v := storedVolume(t).mount()
+	ended := v.offlineWait("cat hsm/released")
 	if out, err := v.scoutfs("umount", v.mnt); err == nil {
 		t.Errorf("umount while a file is read: %s", out)
 	}

@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// refused runs a command that must fail soon with one clear line, which
-// contains all of the words; a second line may give the errno.
+// refused runs a command that must fail soon with one clear line, which contains all of the
+// words; a second line may have the errno.
 func refused(t *testing.T, words []string, args ...string) {
 	t.Helper()
 	start := time.Now()
@@ -44,7 +44,7 @@ func refused(t *testing.T, words []string, args ...string) {
 	}
 }
 
-// TestMountNeedsRoot mounts as another user, who can read the program nevertheless.
+// TestMountNeedsRoot mounts as another user, which can read the program.
 func TestMountNeedsRoot(t *testing.T) {
 	c := exec.Command(bin, mountWith("metadev_path=/dev/null", "/dev/null", t.TempDir())...)
 	c.SysProcAttr = &syscall.SysProcAttr{
@@ -119,10 +119,10 @@ func TestBadDevices(t *testing.T) {
 	poke(t, v.meta, superOff+1000, []byte{0xff})
 	refused(t, []string{v.meta, "crc"}, mountWith("metadev_path="+v.meta+slot, v.data, v.mnt)...)
 	poke(t, v.meta, superOff, good)
-	v.mount() // nothing above left anything behind
+	v.mount() // no failed mount above has left anything behind
 }
 
-// A volume of a version that does not exist yet is refused by number.
+// The error for a volume of an unknown later version has the version's number.
 func TestUnknownVersion(t *testing.T) {
 	v := newVolume(t)
 	v.damaged = true
@@ -138,7 +138,8 @@ func TestUnknownVersion(t *testing.T) {
 	}
 }
 
-// Without /dev/fuse the mount says so. The test hides it in a mount namespace.
+// Without /dev/fuse the mount fails with a clear error. The test hides the device in a mount
+// namespace.
 func TestNoFuse(t *testing.T) {
 	v := newVolume(t)
 	script := "mount -t tmpfs none /dev && mknod -m 666 /dev/null c 1 3 && exec " + bin + " " + strings.Join(v.mountArgs(), " ")
@@ -219,8 +220,8 @@ func TestReadOnlyDevice(t *testing.T) {
 	refused(t, []string{loop, "read-only"}, mountWith("metadev_path="+loop+",quorum_slot_nr=0", v.data, v.mnt)...)
 }
 
-// A corrupt leaf of fs_root is EIO for what lies in it; the rest works, and
-// the daemon stays.
+// A corrupt leaf of fs_root gives EIO for the items in it; all other files work, and the daemon
+// stays.
 func TestCorruptBtreeBlock(t *testing.T) {
 	v := goldenVolume(t)
 	v.damaged = true
@@ -260,7 +261,7 @@ func TestProperty41_DeletingHelpsAFullVolume(t *testing.T) {
 	v.check()
 }
 
-// A daemon that was killed leaves a dead mount; the next mount clears it.
+// A killed daemon leaves a dead mount; the next mount on the directory replaces it.
 func TestDeadMountPoint(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh("echo kept > f; sync f")
@@ -276,7 +277,7 @@ func TestDeadMountPoint(t *testing.T) {
 	}
 }
 
-// TestUmountOfDeadMount: nothing of a killed daemon is left after umount.
+// TestUmountOfDeadMount: umount removes everything that a killed daemon has left.
 func TestUmountOfDeadMount(t *testing.T) {
 	for _, flags := range [][]string{nil, {"-f"}} {
 		v := newVolume(t)
@@ -290,15 +291,15 @@ func TestUmountOfDeadMount(t *testing.T) {
 	}
 }
 
-// A volume whose metadata is too small for a single mount says so instead of
-// waiting for ever.
+// A volume with too little metadata space for a single mount gives an error instead of an endless
+// wait.
 func TestMetadataTooSmall(t *testing.T) {
 	v := newVolume(t, 128<<20, 1<<30)
 	refused(t, []string{"metadata", "space"}, v.mountArgs()...)
 }
 
-// A corrupt tree of the server is one line at mount, with the block, and not an
-// election without end.
+// A corrupt tree of the server gives one line at mount, with the block, and not endless
+// elections.
 func TestCorruptServerTree(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh("echo kept > f; sync f")
@@ -328,8 +329,8 @@ func rootBlock(t *testing.T, out, tree string) (blkno int64) {
 	return blkno
 }
 
-// A mount that gets no space because the records of it are damaged says so, and the repair
-// that it names helps.
+// A mount that gets no space because the free space records are damaged reports that, and the
+// repair that its message names helps.
 func TestDamagedFreeSpace(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh("echo kept > f; sync f")

@@ -19,13 +19,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// call is one system call. Its kind says which of the arguments count.
+// call is one system call. Its kind determines which of the arguments count.
 type call struct {
 	Kind        string
-	By          int    // number of the process that does it
+	By          int    // number of the process that makes it
 	User        uint32 // file system user and group
 	Umask       uint32
-	Dir         int // what paths begin at: an open directory's slot + 1; 0: the working directory
+	Dir         int // base of paths: an open directory's slot + 1; 0: the working directory
 	Path, Other string
 	Slot, Into  int // open files
 	Flags       int
@@ -59,7 +59,7 @@ func (c call) String() string {
 	return b.String()
 }
 
-// short quotes a string, of a long one the beginning and the length.
+// short quotes a string; it abbreviates long ones to their beginning and length.
 func short(s string) string {
 	if len(s) > 60 {
 		return fmt.Sprintf("%.40q...(%d)", s, len(s))
@@ -75,18 +75,18 @@ type answer struct {
 	Nodes []node
 }
 
-// node is an inode as a path or an open file shows it.
+// node describes an inode as seen through a path or an open file.
 type node struct {
 	Path                string
 	Ino, Nlink, Rdev    uint64
 	Mode, UID, GID      uint32
 	Size                int64
 	Atime, Mtime, Ctime int64  // nanoseconds
-	Text                string // contents and xattrs, if they were asked for
+	Text                string // contents and xattrs, if requested
 }
 
-// kind is a sort of call: how often scripts have it, how its arguments are
-// chosen, and how it is done. Those without a weight are never chosen.
+// kind is a kind of call: its weight in scripts, a function that chooses its arguments, and one
+// that makes it. Kinds without a weight are never chosen.
 type kind struct {
 	name   string
 	weight int
@@ -96,7 +96,7 @@ type kind struct {
 
 var kinds = slices.Concat(nameKinds, attrKinds, fileKinds, servingKinds, stormKinds, recordKinds, soakKinds)
 
-// servingKinds are for the test itself.
+// servingKinds support the test itself.
 var servingKinds = []kind{
 	{name: "enter", run: func(_ *hand, c *call) (answer, error) { return answer{}, unix.Chdir(c.Path) }},
 	{name: "leave", run: func(h *hand, _ *call) (answer, error) {
@@ -108,7 +108,7 @@ var servingKinds = []kind{
 
 const slots = 4 // open files, and as many mappings, of a process
 
-// hand does the calls of one process.
+// hand makes the calls of one process.
 type hand struct {
 	fds  [slots]int
 	maps [slots]mapped
@@ -123,7 +123,7 @@ func (h *hand) reset() {
 	}
 }
 
-// keep puts a descriptor where another may be open.
+// keep stores a descriptor in a slot and closes the previous one.
 func (h *hand) keep(slot, fd int) {
 	if old := h.fds[slot]; old >= 0 {
 		_ = unix.Close(old)
@@ -131,7 +131,7 @@ func (h *hand) keep(slot, fd int) {
 	h.fds[slot] = fd
 }
 
-// at is the descriptor that the paths of a call begin at.
+// at is the descriptor that the paths of a call are relative to.
 func (h *hand) at(c *call) int {
 	if c.Dir == 0 {
 		return unix.AT_FDCWD
@@ -139,9 +139,9 @@ func (h *hand) at(c *call) int {
 	return h.fds[c.Dir-1]
 }
 
-// serveHand does calls until there are no more.
+// serveHand makes calls until there are no more.
 func serveHand(in *gob.Decoder, out *gob.Encoder) error {
-	runtime.LockOSThread() // file system user and group are the thread's
+	runtime.LockOSThread() // file system user and group belong to the thread
 	if err := unix.Setgroups(nil); err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func serveHand(in *gob.Decoder, out *gob.Encoder) error {
 	}
 }
 
-// do does one call. An error that has no number is one of the test.
+// do makes one call. An error without an error number is one of the test itself.
 func (h *hand) do(c *call) (answer, error) {
 	i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == c.Kind })
 	unix.Umask(int(c.Umask))

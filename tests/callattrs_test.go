@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// digest is short for data, and tells long data apart.
+// digest abbreviates data, so that different long data have different digests.
 func digest(b []byte) string {
 	if len(b) <= 20 {
 		return fmt.Sprintf("%q", b)
@@ -23,8 +23,8 @@ func digest(b []byte) string {
 	return fmt.Sprintf("%.8q...(%d, %08x)", b, len(b), crc32.ChecksumIEEE(b))
 }
 
-// named gives fn what a slot or a path leads to, so that calls which only take a path can be
-// given open files. With a path links are followed if the kernel does.
+// named calls fn with the path of a slot or with a path, so that calls which only take a path
+// also work on open files. In a path it follows links if the kernel does.
 func (h *hand) named(c *call, fn func(path string) error) error {
 	path := c.Path
 	switch {
@@ -39,8 +39,8 @@ func (h *hand) named(c *call, fn func(path string) error) error {
 	return asOwner(unix.AT_FDCWD, path, func() error { return fn(path) })
 }
 
-// asOwner does a call again that was not permitted: the kernel may have gone by the owner that an
-// open file had, see doc/posix.md.
+// asOwner repeats a call that was not permitted: the kernel may have used the cached owner of an
+// open file, see doc/posix.md.
 func asOwner(at int, path string, fn func() error) error {
 	err := fn()
 	if err == unix.EPERM || err == unix.EACCES {
@@ -50,7 +50,7 @@ func asOwner(at int, path string, fn func() error) error {
 	return err
 }
 
-// ask has the kernel hear of a file's attributes.
+// ask makes the kernel request a file's attributes.
 func ask(at int, path string) {
 	var st unix.Stat_t
 	_, _ = unix.Fstatat(at, path, &st, 0), unix.Fstatat(at, path, &st, unix.AT_SYMLINK_NOFOLLOW)
@@ -85,7 +85,7 @@ var attrKinds = []kind{
 	}},
 	{"chown", 4, func(p *picker, c *call) {
 		p.pathOrOpen(c)
-		c.UID, c.GID = one(p, -1, 0, 1000, 1001), one(p, 0, 1000, 1001) // two of -1 are not told to FUSE
+		c.UID, c.GID = one(p, -1, 0, 1000, 1001), one(p, 0, 1000, 1001) // FUSE does not transmit two of -1
 	}, func(h *hand, c *call) (answer, error) {
 		return answer{}, h.named(c, func(path string) error { return unix.Chown(path, c.UID, c.GID) })
 	}},
@@ -148,10 +148,11 @@ func attrNames(list func(b []byte) (int, error)) ([]string, error) {
 	}
 	names := strings.Split(string(b[:n]), "\x00")
 	slices.Sort(names)
-	return names[1:], nil // what is behind the last NUL comes first
+	return names[1:], nil // the part after the last NUL comes first
 }
 
-// value is one that no xattr had before: ext4 leaves ctime alone if a value stays the same.
+// value returns a value that no xattr had before: ext4 leaves ctime unchanged if a value stays
+// the same.
 func (p *picker) value() []byte {
 	return bytes.Repeat(fmt.Appendf(nil, "%08x", p.Uint32()), one(p, 1, 3, 40, 400))
 }

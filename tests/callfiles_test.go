@@ -43,7 +43,7 @@ var fileKinds = []kind{
 		copy(b, c.pattern())
 		n, err := unix.Write(fd, b)
 		if flags, _ := unix.FcntlInt(uintptr(max(fd, 0)), unix.F_GETFL, 0); err == nil && flags&unix.O_APPEND != 0 {
-			_, err = unix.Seek(fd, 0, unix.SEEK_END) // the kernel goes by the size that it knows
+			_, err = unix.Seek(fd, 0, unix.SEEK_END) // the kernel uses its cached size
 		}
 		return answer{N: int64(n)}, err
 	}},
@@ -63,11 +63,11 @@ var fileKinds = []kind{
 	}, func(h *hand, c *call) (answer, error) {
 		var st unix.Stat_t
 		if err := unix.Fstat(h.fds[c.Slot], &st); err != nil || st.Mode&unix.S_IFMT == unix.S_IFDIR {
-			return answer{}, err // what an offset in a directory means is a file system's own matter
+			return answer{}, err // the meaning of an offset in a directory differs between file systems
 		}
 		was, _ := unix.Seek(h.fds[c.Slot], 0, unix.SEEK_CUR)
 		n, err := unix.Seek(h.fds[c.Slot], int64(c.Off), c.Flags)
-		if err == nil && c.Flags >= unix.SEEK_DATA { // may differ, and what follows must not
+		if err == nil && c.Flags >= unix.SEEK_DATA { // the result may differ, and must not affect later calls
 			_, err = unix.Seek(h.fds[c.Slot], was, unix.SEEK_SET)
 		}
 		return answer{N: n}, err
@@ -77,7 +77,7 @@ var fileKinds = []kind{
 		c.Into = p.slot(c, slotFile)
 	}, func(h *hand, c *call) (answer, error) {
 		if isDirect(h.fds[c.Slot]) || isDirect(h.fds[c.Into]) {
-			return answer{}, nil // ext4 wants ranges that no copy has
+			return answer{}, nil // ext4 accepts only ranges without copies
 		}
 		learn(h.fds[c.Slot])
 		from, to := int64(c.Off), int64(c.Off/2)
@@ -96,8 +96,12 @@ var fileKinds = []kind{
 	{"fallocate", 4, func(p *picker, c *call) {
 		p.extent(c)
 		c.Flags = few(p, unix.FALLOC_FL_KEEP_SIZE)
+		if p.IntN(2) == 0 {
+			c.Flags = one(p, punchHole, punchHole, unix.FALLOC_FL_ZERO_RANGE, unix.FALLOC_FL_ZERO_RANGE|unix.FALLOC_FL_KEEP_SIZE, unix.FALLOC_FL_PUNCH_HOLE)
+		}
 	}, func(h *hand, c *call) (answer, error) {
-		if err := unix.Fallocate(h.fds[c.Slot], uint32(c.Flags), int64(c.Off), int64(c.Len)); err != nil {
+		err := unix.Fallocate(h.fds[c.Slot], uint32(c.Flags), int64(c.Off), int64(c.Len))
+		if err != nil || c.Flags&^unix.FALLOC_FL_KEEP_SIZE != 0 {
 			return answer{}, err
 		}
 		return answer{}, h.touch(c.Slot)
@@ -129,7 +133,10 @@ var fileKinds = []kind{
 	}},
 }
 
-const bufferSize = 1 << 17
+const (
+	bufferSize = 1 << 17
+	punchHole  = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
+)
 
 // buffer is memory for c.Len bytes. If the file is open for direct I/O, the length, the offset
 // and the file's position become multiples of pages, which ext4 insists on.
@@ -147,7 +154,7 @@ func isDirect(fd int) bool {
 	return err == nil && flags&unix.O_DIRECT != 0
 }
 
-// pattern is data in which every place looks different.
+// pattern is data without repetitions.
 func (c *call) pattern() []byte {
 	b := make([]byte, c.Len)
 	for i := range b {
@@ -156,7 +163,7 @@ func (c *call) pattern() []byte {
 	return b
 }
 
-// touch sets the times of an open file. It comes after what changes them on ext4 only: see
+// touch sets the times of an open file. It follows calls that change them on ext4 only: see
 // doc/posix.md.
 func (h *hand) touch(slot int) error {
 	_ = unix.Setfsuid(0)
@@ -202,22 +209,22 @@ func (h *hand) unmap(i int) {
 	}
 }
 
-// learn makes the kernel ask for the attributes of an open file where it goes by those
-// that it knows: see doc/posix.md. It returns the size.
+// learn makes the kernel request the attributes of an open file in cases where it uses cached
+// ones: see doc/posix.md. It returns the size.
 func learn(fd int) int {
 	var st unix.Stat_t
 	_ = unix.Fstat(fd, &st)
 	return int(st.Size)
 }
 
-// through lets a system call have a part of a mapping.
+// through lets a system call access a part of a mapping.
 func (h *hand) through(c *call, fn func(mem []byte) (int, error)) (answer, error) {
 	m := h.maps[c.Into]
 	if m.mem == nil {
 		return answer{}, unix.EBADF
 	}
 	size, end := learn(m.fd), c.Off+c.Len
-	if c.Off < (size+pageSize-1)&^(pageSize-1) { // what a page holds behind the end is the node's own matter
+	if c.Off < (size+pageSize-1)&^(pageSize-1) { // the contents of a page after the end of the file are local to the node
 		if end = min(end, size); end <= c.Off {
 			return answer{}, nil
 		}

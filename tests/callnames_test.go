@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// nameKinds make, find, move and remove names.
+// nameKinds create, find, move and remove names.
 var nameKinds = []kind{
 	{"mkdir", 6, func(p *picker, c *call) {
 		c.Path, c.Mode = p.fresh(c), one(p, uint32(0o777), 0o777, 0o755, 0o1777, 0o2775, 0o700)
@@ -26,7 +26,7 @@ var nameKinds = []kind{
 		return answer{}, unix.Unlinkat(h.at(c), c.Path, 0)
 	}},
 	{"rename", 10, func(p *picker, c *call) {
-		c.Path, c.Other, c.Flags = p.any(c), p.fresh(c), few(p, unix.RENAME_NOREPLACE)
+		c.Path, c.Other, c.Flags = p.any(c), p.fresh(c), few(p, unix.RENAME_NOREPLACE, unix.RENAME_EXCHANGE, unix.RENAME_WHITEOUT)
 		switch p.IntN(4) {
 		case 0:
 			c.Other = p.any(c)
@@ -37,7 +37,7 @@ var nameKinds = []kind{
 	{"link", 5, func(p *picker, c *call) {
 		c.Path, c.Other, c.Flags = p.any(c), p.fresh(c), few(p, unix.AT_SYMLINK_FOLLOW)
 	}, func(h *hand, c *call) (answer, error) {
-		ask(h.at(c), c.Path) // an old mode might allow it
+		ask(h.at(c), c.Path) // otherwise the kernel may use a cached mode
 		return answer{}, asOwner(h.at(c), c.Path, func() error { return unix.Linkat(h.at(c), c.Path, h.at(c), c.Other, c.Flags) })
 	}},
 	{"linkopen", 3, func(p *picker, c *call) { c.Path, c.Slot = p.fresh(c), p.slot(c, slotFile) }, func(h *hand, c *call) (answer, error) {
@@ -82,8 +82,8 @@ var nameKinds = []kind{
 	{"tree", 1, func(*picker, *call) {}, func(*hand, *call) (answer, error) { return walk(), nil }},
 }
 
-// rename tries again if the kernel finds a directory in the way that it knows by the name that
-// it had before another mount moved it: see doc/posix.md.
+// rename retries if the kernel still caches a directory in the way, under a name that it had
+// before another mount moved it: see doc/posix.md.
 func (h *hand) rename(c *call) (answer, error) {
 	at := h.at(c)
 	err := unix.Renameat2(at, c.Path, at, c.Other, uint(c.Flags))
@@ -106,15 +106,15 @@ func list(fd int) (a answer, err error) {
 	f := os.NewFile(uintptr(fd), "")
 	defer f.Close()
 	names, err := f.ReadDir(-1)
-	_, _ = unix.Seek(fd, 0, unix.SEEK_SET) // what other offsets mean is a file system's own matter
+	_, _ = unix.Seek(fd, 0, unix.SEEK_SET) // the meaning of other offsets differs between file systems
 	for _, e := range names {
 		a.Nodes = append(a.Nodes, node{Path: e.Name(), Text: e.Type().String()})
 	}
 	return a, err
 }
 
-// walk reads everything below the working directory. What goes wrong with a path that is
-// there is the text of its node.
+// walk reads everything below the working directory. An error with an existing path becomes the
+// text of its node.
 func walk() (a answer) {
 	queue := []string{"."}
 	for len(queue) > 0 {

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// number is an environment variable, or a default: SCOUTFS_ROUNDS is how often
-// random tests repeat, SEED what they begin with.
+// number is an environment variable, or a default: SCOUTFS_ROUNDS is how often random tests
+// repeat, SEED their first seed.
 func number(t *testing.T, name string, other uint64) uint64 {
 	t.Helper()
 	s := os.Getenv(name)
@@ -36,7 +36,7 @@ func number(t *testing.T, name string, other uint64) uint64 {
 
 func rounds(t *testing.T) int { return int(number(t, "SCOUTFS_ROUNDS", 3)) }
 
-// seeded returns a generator, and says in the log how to get the same again.
+// seeded returns a generator, and logs how to repeat it.
 func seeded(t *testing.T) (uint64, *rand.Rand) {
 	t.Helper()
 	seed := number(t, "SEED", 1+rand.Uint64N(1_000_000))
@@ -51,7 +51,7 @@ func (v *volume) loops() {
 	v.t.Cleanup(v.cleanup) // before the devices go
 }
 
-// attach is loops for a mount that is ended before them by others.
+// attach is loops for a mount that the caller ends itself.
 func (v *volume) attach() {
 	v.t.Helper()
 	for _, p := range []*string{&v.meta, &v.data} {
@@ -61,7 +61,7 @@ func (v *volume) attach() {
 		}
 		*p = strings.TrimSpace(out)
 		dev := *p
-		if out, err := command(limit, "blockdev", "--setrw", dev); err != nil { // the kernel remembers what was before
+		if out, err := command(limit, "blockdev", "--setrw", dev); err != nil { // the kernel keeps the previous state
 			v.t.Fatalf("blockdev: %v %s", err, out)
 		}
 		v.t.Cleanup(func() { _, _ = command(limit, "losetup", "-d", dev) })
@@ -77,7 +77,7 @@ func loopVolume(t *testing.T) *volume {
 	return v
 }
 
-// load is actors and writers of larger files at work.
+// load is a set of actors and writers of larger files.
 type load struct {
 	v       *volume
 	actors  []*actor
@@ -86,7 +86,7 @@ type load struct {
 	wg      sync.WaitGroup
 
 	mu   sync.Mutex
-	errs []error // why actors ended
+	errs []error // errors that ended actors
 }
 
 // begin starts three actors and a writer in directories of the given name.
@@ -128,8 +128,8 @@ func (l *load) ended(err error) {
 	l.errs = append(l.errs, err)
 }
 
-// wait waits until all have ended. Errors that say that the mount is gone are
-// what a crash gives; others are failures.
+// wait waits until all have ended. Errors that say that the mount has ended are expected after a
+// crash; all others are failures.
 func (l *load) wait() {
 	l.v.t.Helper()
 	l.wg.Wait()
@@ -140,9 +140,9 @@ func (l *load) wait() {
 	}
 }
 
-// cutOff reports whether an error is the EIO that the kernel makes of a reply
-// that a daemon was killed in the middle of. What the daemon itself turns into
-// EIO it writes to its log; that is right only if it may not write to its devices.
+// cutOff reports whether an error is the EIO that the kernel returns if a daemon was killed in
+// the middle of a reply. The daemon logs every EIO of its own; those are right only if it may not
+// write to its devices.
 func (v *volume) cutOff(err error) bool {
 	if !strings.Contains(err.Error(), syscall.EIO.Error()) {
 		return false
@@ -155,8 +155,8 @@ func (v *volume) cutOff(err error) bool {
 	return true
 }
 
-// gone reports whether an error says that the mount has ended. ECANCELED is
-// what a request over io_uring gets that was on its way to a daemon that is killed.
+// gone reports whether an error says that the mount has ended. ECANCELED is the error of a
+// request over io_uring that was on its way to a daemon when that was killed.
 func gone(err error) bool {
 	text := err.Error()
 	for _, e := range []syscall.Errno{syscall.ENOTCONN, syscall.ECONNABORTED, syscall.ENODEV, syscall.ESHUTDOWN, syscall.ENOLINK, syscall.EINTR, syscall.ECANCELED} {
@@ -167,8 +167,8 @@ func gone(err error) bool {
 	return false
 }
 
-// verify compares everything. acked says that all that had returned must be there, synced
-// or not.
+// verify compares everything. acked says that the effects of all completed calls must be there,
+// synced or not.
 func (l *load) verify(acked bool) {
 	l.v.t.Helper()
 	for _, a := range l.actors {
@@ -185,7 +185,7 @@ func (l *load) verify(acked bool) {
 	}
 }
 
-// move makes verify look at what the load left from another mount.
+// move makes verify read the files of the load through another mount.
 func (l *load) move(to *volume) {
 	for _, a := range l.actors {
 		a.dir = to.on(strings.TrimPrefix(a.dir, l.v.mnt))
@@ -196,7 +196,7 @@ func (l *load) move(to *volume) {
 	l.v = to
 }
 
-// remove removes all that the load left.
+// remove removes the files of the load.
 func (l *load) remove() {
 	l.v.t.Helper()
 	for _, a := range l.actors {
@@ -214,8 +214,8 @@ func (l *load) done() (n int) {
 	return n
 }
 
-// TestKillRounds kills the daemon at random moments and looks at what is left,
-// also at what earlier rounds left.
+// TestKillRounds kills the daemon at random moments and verifies the files, also those of earlier
+// rounds.
 func TestKillRounds(t *testing.T) {
 	seed, rng := seeded(t)
 	v := loopVolume(t).mount()
@@ -248,8 +248,9 @@ func TestKillRounds(t *testing.T) {
 	t.Logf("campaign: kill -9 under load: seed %d, %d rounds, %d actions", seed, rounds(t), actions)
 }
 
-// TestSignalRounds ends the daemon by signals under load: all that system calls
-// have returned is there then.
+// TestSignalRounds ends the daemon by signals under load. The mount stays until the programs have
+// ended, without an error for them, and the effects of all completed system calls are there
+// afterwards.
 func TestSignalRounds(t *testing.T) {
 	seed, rng := seeded(t)
 	v := loopVolume(t)
@@ -262,8 +263,15 @@ func TestSignalRounds(t *testing.T) {
 		if err := unix.Kill(pid, sig); err != nil {
 			t.Fatal(err)
 		}
+		time.Sleep(time.Duration(rng.IntN(1000)) * time.Millisecond)
+		close(l.stop)
+		l.wg.Wait()
+		for _, err := range l.errs {
+			if err != nil {
+				t.Errorf("actor after %v: %v", sig, err)
+			}
+		}
 		waitGone(t, pid, sig.String())
-		l.waitEnded()
 		v.check()
 		v.mount()
 		l.verify(true)
@@ -275,7 +283,7 @@ func TestSignalRounds(t *testing.T) {
 	t.Logf("campaign: SIGTERM and SIGINT under load: seed %d, %d rounds", seed, rounds(t))
 }
 
-// running reports whether a process is there that did not end yet.
+// running reports whether a process exists and has not ended.
 func running(pid int) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -294,8 +302,8 @@ func waitGone(t *testing.T, pid int, what string) {
 	}
 }
 
-// waitEnded is wait for a mount that went away as one does that is unmounted:
-// the directories of the actors do not exist any more then.
+// waitEnded is wait for a mount that was unmounted: the directories of the actors do not exist
+// any more then.
 func (l *load) waitEnded() {
 	l.v.t.Helper()
 	l.wg.Wait()
@@ -306,8 +314,8 @@ func (l *load) waitEnded() {
 	}
 }
 
-// TestUmountRounds unmounts while programs use the mount: it is busy, or what
-// system calls have returned is there at the next mount.
+// TestUmountRounds unmounts while programs use the mount: it is busy, or the effects of all
+// completed system calls are there at the next mount.
 func TestUmountRounds(t *testing.T) {
 	seed, rng := seeded(t)
 	v := loopVolume(t)
@@ -317,7 +325,7 @@ func TestUmountRounds(t *testing.T) {
 		l := v.begin(fmt.Sprint("u", round), seed+uint64(round), nil)
 		time.Sleep(time.Duration(20+rng.IntN(1000)) * time.Millisecond)
 		pid := v.pid()
-		stop := time.AfterFunc(2*time.Second, func() { close(l.stop) }) // it may be busy for ever else
+		stop := time.AfterFunc(2*time.Second, func() { close(l.stop) }) // otherwise the mount may stay busy for ever
 		for start := time.Now(); ; time.Sleep(time.Millisecond) {
 			out, err := v.scoutfs("umount", v.mnt)
 			if err == nil {

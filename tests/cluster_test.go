@@ -49,7 +49,7 @@ func formatCluster(t *testing.T, n int, network string) []*volume {
 	return nodes
 }
 
-// mountAll mounts at the same time, since a majority must be there.
+// mountAll mounts in parallel, since a majority must be there.
 func mountAll(nodes []*volume) {
 	nodes[0].t.Helper()
 	outs := make([]error, len(nodes))
@@ -69,11 +69,12 @@ func mountAll(nodes []*volume) {
 	}
 }
 
-// within runs fn, which does system calls on the nodes' mounts, and fails the
-// test if it does not end. The connections are cut then, or the threads that wait
-// for replies would keep the test, and even dead daemons, from ending.
+// within runs fn, which makes system calls on the nodes' mounts, and fails the test if it does
+// not end. It then cuts the connections: otherwise the threads that wait for replies would keep
+// the test, and even dead daemons, from ending.
 func within(t *testing.T, nodes []*volume, limit time.Duration, fn func()) {
 	t.Helper()
+	limit *= slowness
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -87,7 +88,7 @@ func within(t *testing.T, nodes []*volume, limit time.Duration, fn func()) {
 	t.Errorf("no end within %v", limit)
 	for _, v := range nodes {
 		if pid := v.pid(); pid != 0 {
-			_ = syscall.Kill(pid, syscall.SIGQUIT) // its log then says what it was doing
+			_ = syscall.Kill(pid, syscall.SIGQUIT) // its log then has the stacks of its goroutines
 		}
 	}
 	time.Sleep(time.Second)

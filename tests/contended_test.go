@@ -29,8 +29,8 @@ func (v *volume) counters(names ...string) []int64 {
 	return out
 }
 
-// An operation whose locks are granted sends nothing. A few messages belong to commits and
-// to work in the background.
+// An operation with granted locks sends no messages. A few messages belong to commits and
+// background work.
 func TestGrantedLocksNeedNoMessages(t *testing.T) {
 	nodes := newCluster(t, 2)
 	const rounds = 500

@@ -83,8 +83,8 @@ func TestStatusTree(t *testing.T) {
 	}
 }
 
-// A mount without a quorum slot waits for a server. Its status tree is there
-// meanwhile, and interrupting the command ends everything.
+// A mount without a quorum slot waits for a server. It has a status tree meanwhile, and
+// interrupting the command ends everything.
 func TestWaitingMount(t *testing.T) {
 	v := newVolume(t)
 	before, _ := filepath.Glob("/run/scoutfs/sysfs/*/rid")
@@ -197,63 +197,7 @@ func TestInfoCommands(t *testing.T) {
 	}
 }
 
-// mount(8), umount(8) and fstab reach our helpers.
-func TestMountHelpers(t *testing.T) {
-	v := newVolume(t)
-	for _, p := range []string{"/sbin/mount.scoutfs", "/sbin/umount.fuse"} {
-		if _, err := os.Lstat(p); err == nil {
-			t.Fatalf("%s exists already: this test will not replace it", p)
-		}
-	}
-	if err := os.Symlink(bin, "/sbin/mount.scoutfs"); err != nil {
-		t.Fatal(err)
-	}
-	defer os.Remove("/sbin/mount.scoutfs")
-	helper, err := filepath.Abs("../packaging/umount.fuse")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Symlink(helper, "/sbin/umount.fuse"); err != nil {
-		t.Fatal(err)
-	}
-	defer os.Remove("/sbin/umount.fuse")
-	args := []string{"-t", "scoutfs", "-o", "users,exec,noatime,metadev_path=" + v.meta + ",quorum_slot_nr=0", v.data, v.mnt}
-	if out, err := command(limit, "mount", append([]string{"--fake"}, args...)...); err != nil || v.pid() != 0 {
-		t.Fatalf("a mount that is only pretended: daemon %d, %v %s", v.pid(), err, out)
-	}
-	if out, err := command(limit, "mount", args...); err != nil {
-		t.Fatalf("mount: %v %s", err, out)
-	}
-	v.sh("echo by mount > f; grep -q noatime <(findmnt -n -o OPTIONS --mountpoint .)")
-	refused(t, []string{"data_prealloc_blocks", "2048"}, "mount", "-o", "remount,data_prealloc_blocks=8", v.data, v.mnt)
-	for _, how := range []string{"ro", "rw"} { // with the type mount(8) calls the helper, as for what is in fstab
-		out, err := command(limit, "mount", "-t", "scoutfs", "-o", "remount,noatime,quorum_slot_nr=0,"+how, v.data, v.mnt)
-		if err != nil {
-			t.Errorf("remount: %v %s", err, out)
-		}
-		if _, err := v.trySh("echo by mount > f"); (err == nil) != (how == "rw") {
-			t.Errorf("write after remount,%s: %v", how, err)
-		}
-	}
-	if out, err := command(limit, "umount", v.mnt); err != nil {
-		t.Fatalf("umount: %v %s", err, out)
-	}
-	if v.pid() != 0 {
-		t.Error("umount(8) returned before the daemon had ended")
-	}
-	v.mount()
-	v.sh("[ \"$(cat f)\" = 'by mount' ]")
-	f, err := os.Open(v.mnt + "/f")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if out, err := command(limit, "umount", "-l", v.mnt); err != nil {
-		t.Errorf("lazy umount of a mount in use: %v %s", err, out)
-	}
-}
-
-// The daemon keeps nothing open that the caller of mount has, such as a lock.
+// The daemon does not keep files of the mount command's caller open, such as a lock file.
 func TestDaemonInheritsNothing(t *testing.T) {
 	v := newVolume(t)
 	lock := v.meta + ".lock"

@@ -13,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -73,7 +72,7 @@ func goodBlocks(t *testing.T, path string) (list [][2]int64) {
 	}
 }
 
-// damage changes bytes in some blocks of a device file, most with a checksum that is right again.
+// damage changes bytes in some blocks of a device file, mostly with a corrected checksum.
 func damage(t *testing.T, path string, good [][2]int64, rng *rand.Rand) (text string) {
 	t.Helper()
 	for range 1 + rng.IntN(6) {
@@ -100,7 +99,7 @@ func damage(t *testing.T, path string, good [][2]int64, rng *rand.Rand) (text st
 	return text
 }
 
-// limited runs a program with little memory and time, and looks for signs of a crash.
+// limited runs a program with little memory and time, and checks for signs of a crash.
 func limited(t *testing.T, what string, args ...string) (string, error) {
 	t.Helper()
 	out, err := command(damageLimit, "bash", append([]string{"-c", fmt.Sprintf("ulimit -v %d; exec \"$@\"", damageMemory), "limited"}, args...)...)
@@ -128,7 +127,7 @@ func TestDamagedMetadata(t *testing.T) {
 	v := newVolume(t).mount()
 	v.damaged = true
 	l := v.begin("d", seed, nil)
-	v.sh("cp -a " + filepath.Join(runtime.GOROOT(), "src/net") + " net; for i in $(seq 300); do echo $i > f$i; setfattr -n user.a -v $i f$i; done; sync f1")
+	v.sh("cp -a " + filepath.Join(goRoot(t), "src/net") + " net; for i in $(seq 300); do echo $i > f$i; setfattr -n user.a -v $i f$i; done; sync f1")
 	dir := openDir(t)
 	base := [2][2]string{}
 	for i, how := range []string{"killed", "unmounted"} {
@@ -167,7 +166,7 @@ func TestDamagedMetadata(t *testing.T) {
 	t.Logf("campaign: damaged metadata: seed %d, %d and %d blocks, %d rounds, %d of them could be mounted", seed, len(good[0]), len(good[1]), rounds(t), mounted)
 }
 
-// survive runs the programs on a damaged volume. It reports whether that could be mounted.
+// survive runs the programs on a damaged volume. It reports whether the volume could be mounted.
 func (v *volume) survive(t *testing.T, what string) (mounted bool) {
 	t.Helper()
 	logged := len(v.log())
@@ -181,7 +180,8 @@ func (v *volume) survive(t *testing.T, what string) (mounted bool) {
 			t.Errorf("%s: reading everything: %v %s", what, err, out)
 		}
 		script = "mkdir new; echo a > new/a; rm -rf net/http; mv d-0 d-9; timeout 10 sync new; timeout 10 df ."
-		// A commit that cannot be made is repeated for ever, and so may wait whoever needs its space.
+		// The server retries a commit that fails for ever, so an operation that needs its space
+		// may wait for ever too.
 		_, _ = command(15*time.Second, "bash", "-c", "cd "+v.mnt+"; "+script)
 	}
 	if pid := v.pid(); pid != 0 {

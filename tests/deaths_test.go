@@ -15,13 +15,13 @@ import (
 	"time"
 )
 
-// A blow is what hits one or two of three hosts at once. Without lasts the others
-// go on while it lasts; else it is over before anybody is fenced, and nothing is lost,
-// unless chance decides whether the mount notices in time that it was replaced.
+// A blow is a failure of one or two of three hosts at the same time. If lasts is set the other
+// hosts continue while it lasts. Otherwise it ends before a mount is fenced, and no data is lost,
+// unless chance is set: then it depends on timing whether the mount notices that it was replaced.
 type blow struct {
 	name    string
-	leader  bool // it hits the leader
-	clients int  // and so many others
+	leader  bool // affects the leader
+	clients int  // number of other hosts that are affected
 	hit     func(r *rack, v *volume)
 	heal    func(r *rack, v *volume) // may be nil
 	lasts   time.Duration
@@ -30,10 +30,10 @@ type blow struct {
 
 func kill(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGKILL) }
 func stop(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGSTOP) }
-func wake(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGCONT) } // it may be fenced, and gone
+func wake(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGCONT) } // the daemon may have been fenced and ended
 
-// hostBlows are between hosts, where only the agent can tell who is dead. Those that
-// take long are at the end: a client may come back for 20 s, and for 30 s to a new server.
+// hostBlows are failures of separate hosts, where only the agent can prove a death. Those that
+// take long are at the end: a client may reconnect for 20 s, and for 30 s to a new server.
 var hostBlows = []blow{
 	{name: "leader killed", leader: true, hit: kill},
 	{name: "leader stopped, fenced and continued", leader: true, hit: stop, heal: wake},
@@ -49,7 +49,7 @@ var hostBlows = []blow{
 	{name: "leader and client killed", leader: true, clients: 1, hit: kill},
 }
 
-// localBlows are on one host, which has proof of every death.
+// localBlows are failures of mounts on one host, which has proof of every death.
 var localBlows = []blow{
 	{name: "leader killed", leader: true, hit: kill},
 	{name: "client killed", clients: 1, hit: kill},
@@ -59,9 +59,9 @@ var localBlows = []blow{
 	{name: "leader stopped for a moment", leader: true, hit: stop, heal: wake, lasts: time.Second},
 }
 
-// storageAgent takes the host's paths to the devices away, as a storage switch does, and
-// waits for what is on its way. The mount goes on but can write to neither. If its daemon
-// is gone the host may have another mount, which must not be hurt.
+// storageAgent removes the host's paths to the devices, like a storage switch, and waits for
+// pending requests. The mount continues but can write to neither device. If its daemon has ended,
+// the host may have another mount, which must not be affected.
 const storageAgent = `host=DIR/$SCOUTFS_FENCED_REQ_IP
 pid=$(sed -n 's/^pid //p' $host/*/$SCOUTFS_FENCED_REQ_RID)
 [ -d /proc/$pid ] || exec BIN fence --registry-dir $host
@@ -70,22 +70,24 @@ for dev in $(cat $host/devices); do
 	while grep -q '[1-9]' /sys/block/$dev/inflight; do sleep 0.01; done
 done`
 
-// TestHosts hits hosts under load; a fence agent is needed each time.
+// TestHosts causes failures of hosts under load; each needs a fence agent.
 func TestHosts(t *testing.T) {
 	t.Parallel()
 	deaths(t, hostBlows, storageAgent)
 }
 
-// TestContainers hits mounts of one host, each with a network of its own, under load.
+// TestContainers causes failures of mounts of one host, each with a network of its own, under
+// load.
 func TestContainers(t *testing.T) {
 	t.Parallel()
 	deaths(t, localBlows, "")
 }
 
-// checkEvery is after how many rounds the volume is checked, and at the end.
+// checkEvery is how many rounds pass between checks of the volume; the last round always ends
+// with one.
 const checkEvery = 5
 
-// deaths is rounds of blows, in turn.
+// deaths runs rounds of failures.
 func deaths(t *testing.T, blows []blow, agent string) {
 	seed, rng := seeded(t)
 	d := &death{rack: newRack(t, 3, agent), rng: rng, took: make(map[string][]time.Duration)}
@@ -117,17 +119,17 @@ func deaths(t *testing.T, blows []blow, agent string) {
 	t.Logf("campaign: %s under load: seed %d, %d rounds, %d actions", t.Name(), seed, n, d.actions)
 }
 
-// death is a rack in whose rounds somebody dies.
+// death is a rack with a failure in each round.
 type death struct {
 	*rack
 	rng     *rand.Rand
-	took    map[string][]time.Duration // from a blow to the next create that needed the victim's lock
+	took    map[string][]time.Duration // from a failure to the next create that needed the victim's lock
 	actions int
 	before  []*load // of the last round
 }
 
-// round hits some hosts. The others go on, also with what those had locked; all
-// that was synced is there; and in the end all are mounted again.
+// round causes a failure of some hosts. The other hosts continue, also with files that those had
+// locked; all synced data is there; and in the end all hosts are mounted again.
 func (d *death) round(seed uint64, n int, b *blow) {
 	t := d.t
 	victims, rest := d.choose(b)
@@ -147,7 +149,7 @@ func (d *death) round(seed uint64, n int, b *blow) {
 		b.hit(d.rack, v)
 	}
 	var wg sync.WaitGroup
-	if len(rest) < 2 && b.leader && b.lasts == 0 { // one alone can elect nobody
+	if len(rest) < 2 && b.leader && b.lasts == 0 { // one member alone cannot elect a leader
 		wg.Go(func() { d.revive(victims[1], loads[victims[1]]) })
 	}
 	if b.lasts > 0 {
@@ -156,7 +158,7 @@ func (d *death) round(seed uint64, n int, b *blow) {
 			b.heal(d.rack, v)
 		}
 	}
-	d.goOn(b, rest, locked, began)
+	d.createOn(b, rest, locked, began)
 	wg.Wait()
 	died := make(map[*volume]bool)
 	for _, v := range victims {
@@ -174,12 +176,12 @@ func (d *death) round(seed uint64, n int, b *blow) {
 	d.verify(loads, died)
 }
 
-// commits reports whether the volume still takes something from a mount.
+// commits reports whether the mount can still commit changes.
 func (v *volume) commits(dir string) bool {
 	return os.WriteFile(v.on(dir+"/lives"), nil, 0o644) == nil && fsync(v.on(dir)) == nil
 }
 
-// choose returns who is hit, and who is not.
+// choose returns the victims and the remaining hosts.
 func (d *death) choose(b *blow) (victims, rest []*volume) {
 	l := leader(d.t, d.nodes)
 	rest = others(d.nodes, l)
@@ -191,8 +193,8 @@ func (d *death) choose(b *blow) (victims, rest []*volume) {
 	return victims, append(rest, l)
 }
 
-// goOn creates files on the others, in a directory that a victim has locked.
-func (d *death) goOn(b *blow, rest []*volume, locked string, began time.Time) {
+// createOn creates files on the remaining hosts, in a directory that a victim has locked.
+func (d *death) createOn(b *blow, rest []*volume, locked string, began time.Time) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	var first time.Duration
@@ -218,8 +220,8 @@ func (d *death) revive(v *volume, l *load) {
 	v.mount()
 }
 
-// verify compares what all loads left, each on another host, and what those of the last
-// round left once more.
+// verify compares the files of all loads, each on another host, and once more those of the last
+// round.
 func (d *death) verify(loads map[*volume]*load, died map[*volume]bool) {
 	var all []*load
 	for i, v := range d.nodes {

@@ -20,22 +20,22 @@ import (
 
 const (
 	scriptCalls = 150
-	mostWrong   = 8 // scripts that are reported
+	mostWrong   = 8 // limit of reported scripts
 )
 
-// side is a file system and the processes that work in it.
+// side is a file system with the processes that work in it.
 type side struct {
 	dirs  []string // of each process, where it sees the scripts' directories
 	hands []*helper
 	seen  map[uint64][3]int64 // times of inodes when they were last seen
 }
 
-// duel does the same with both sides.
+// duel makes the same calls on both sides.
 type duel struct {
 	ours, local side
 	runs        int
-	now         []call // what was done of the current script
-	worked      bool   // the last of it did not fail
+	now         []call // the calls of the current script so far
+	worked      bool   // the last of them did not fail
 	failed, all map[string]int
 }
 
@@ -49,7 +49,7 @@ func newDuel(t *testing.T, nodes []*volume) *duel {
 	return d
 }
 
-// localFS mounts an ext4 of its own. Like ours it never writes because of a read.
+// localFS mounts an ext4 of its own.
 func localFS(t *testing.T) string {
 	t.Helper()
 	dir := openDir(t)
@@ -66,7 +66,7 @@ func localFS(t *testing.T) string {
 	return mnt
 }
 
-// both does a call on each side at the same time.
+// both makes a call on each side at the same time.
 func (d *duel) both(c, l call) (ours, local answer, err error) {
 	a, b := d.ours.hands[c.By], d.local.hands[c.By]
 	if err = cmp.Or(a.in.Encode(c), b.in.Encode(l)); err == nil {
@@ -78,7 +78,7 @@ func (d *duel) both(c, l call) (ours, local answer, err error) {
 	return ours, local, err
 }
 
-// serve does something that must work on both sides, with the script's directory.
+// serve makes a call that must succeed on both sides, with the script's directory.
 func (d *duel) serve(c call) error {
 	l := c
 	c.Path, l.Path = filepath.Join(d.ours.dirs[c.By], d.dir()), filepath.Join(d.local.dirs[c.By], d.dir())
@@ -89,8 +89,8 @@ func (d *duel) serve(c call) error {
 	return err
 }
 
-// play does calls in a directory of its own until there are no more, or one is answered
-// differently: then it says how.
+// play makes calls in a directory of its own until there are no more, or the sides return
+// different answers: then it returns the difference.
 func (d *duel) play(next func() (call, bool)) (diff string, err error) {
 	d.runs++
 	d.now = nil
@@ -131,7 +131,7 @@ func (d *duel) playSeed(seed uint64) (diff string, err error) {
 	})
 }
 
-// replay plays a script that is known.
+// replay plays a given script.
 func (d *duel) replay(script []call) (diff string, err error) {
 	return d.play(func() (c call, ok bool) {
 		if len(d.now) < len(script) {
@@ -153,7 +153,7 @@ func (d *duel) each(kind string) error {
 	return nil
 }
 
-// compare says what differs, if anything.
+// compare returns the difference, if there is one.
 func (d *duel) compare(ours, local *answer) string {
 	switch {
 	case ours.Errno != local.Errno:
@@ -183,9 +183,15 @@ func (d *duel) compare(ours, local *answer) string {
 	return ""
 }
 
-// did reports whether the script had a kind of call so far.
+// did reports whether the script has had a kind of call.
 func (d *duel) did(kind string) bool {
 	return slices.ContainsFunc(d.now, func(c call) bool { return c.Kind == kind })
+}
+
+// leftWhiteout reports whether the script has had a rename that leaves a whiteout. ext4 makes that before it finds out that the new
+// name is a directory with entries: the call fails, and the times of the old directory have moved.
+func (d *duel) leftWhiteout() bool {
+	return slices.ContainsFunc(d.now, func(c call) bool { return c.Kind == "rename" && c.Flags&unix.RENAME_WHITEOUT != 0 })
 }
 
 func errText(e unix.Errno) string {
@@ -195,14 +201,10 @@ func errText(e unix.Errno) string {
 	return unix.ErrnoName(e)
 }
 
-// compareNodes compares attributes. Sizes of directories, and the one byte more of
-// symbolic links, are in doc/posix.md.
+// compareNodes compares attributes. Sizes of directories are in doc/posix.md.
 func (d *duel) compareNodes(a, b *node) string {
 	size := b.Size
-	switch b.Mode & unix.S_IFMT {
-	case unix.S_IFLNK:
-		size++
-	case unix.S_IFDIR:
+	if b.Mode&unix.S_IFMT == unix.S_IFDIR {
 		size = a.Size
 	}
 	for _, f := range []struct {
@@ -228,6 +230,7 @@ func (d *duel) compareNodes(a, b *node) string {
 		switch {
 		case min(x, y) < 1e18 && x != y: // it was set to that
 			return fmt.Sprintf("%s %d, on ext4 %d", what, x, y)
+		case local[i] && !ours[i] && b.Mode&unix.S_IFMT == unix.S_IFDIR && d.leftWhiteout():
 		case ours[i] != local[i]:
 			return fmt.Sprintf("%s moved: %v, on ext4 %v", what, ours[i], local[i])
 		}
@@ -235,8 +238,8 @@ func (d *duel) compareNodes(a, b *node) string {
 	return ""
 }
 
-// moved says which times of an inode are others than when it was last seen. An inode number
-// that ext4 uses again has other times.
+// moved returns which times of an inode have changed since it was last seen. An inode number that
+// ext4 uses again has other times.
 func (s *side) moved(n *node) (moved [3]bool) {
 	old, now := s.seen[n.Ino], [3]int64{n.Atime, n.Mtime, n.Ctime}
 	for i := range moved {
@@ -246,10 +249,10 @@ func (s *side) moved(n *node) (moved [3]bool) {
 	return moved
 }
 
-// meant reports whether the answers to a call may differ. What was preallocated is a hole here, on
-// ext4 only until somebody reads it; what was stored through a mapping is data here once the
-// kernel has written it back. A kernel that does not know that an open directory was removed
-// looks at the permission first. Other known differences are kept away by how the calls are done.
+// meant reports whether the answers to a call may differ. Preallocated space is a hole here, on
+// ext4 only until it is read; data stored through a mapping is data here once the kernel has
+// written it back. A kernel that does not know that an open directory was removed checks the
+// permission first. The calls are made so that they avoid other known differences.
 func (d *duel) meant(c *call, ours, local *answer) bool {
 	if c.Dir != 0 && local.Errno == unix.ENOENT {
 		return ours.Errno == unix.EACCES || ours.Errno == unix.EPERM
@@ -257,7 +260,7 @@ func (d *duel) meant(c *call, ours, local *answer) bool {
 	return c.Kind == "seek" && c.Flags >= unix.SEEK_DATA && (d.did("fallocate") || d.did("store"))
 }
 
-// shorten leaves out what is not needed for a difference, as far as there is time.
+// shorten removes calls that are not needed for a difference, as far as time allows.
 func (d *duel) shorten(script []call, diff string) ([]call, string, error) {
 	end := time.Now().Add(10 * time.Second)
 	for part := len(script) / 2; part > 0 && time.Now().Before(end); {
@@ -293,7 +296,7 @@ func texts(script []call) string {
 // Log trees are merged meanwhile.
 func TestDifferential(t *testing.T) {
 	seed, _ := seeded(t)
-	nodes := newCluster(t, 3, "nodev")
+	nodes := newCluster(t, 3, "nodev,noatime")
 	d := newDuel(t, nodes)
 	keepMerging(t, nodes)
 	scripts, wrong := 20*rounds(t), 0
@@ -310,7 +313,7 @@ func TestDifferential(t *testing.T) {
 	t.Logf("campaign: three mounts against ext4: seeds from %d, %d scripts of %d calls", seed, scripts, scriptCalls)
 }
 
-// duelOnce plays the script of a seed and reports what differs, shortened.
+// duelOnce plays the script of a seed and reports a difference with a shortened script.
 func (d *duel) duelOnce(t *testing.T, nodes []*volume, seed uint64) (same bool) {
 	t.Helper()
 	ended := false
@@ -337,9 +340,9 @@ func (d *duel) duelOnce(t *testing.T, nodes []*volume, seed uint64) (same bool) 
 	return diff == ""
 }
 
-// TestOnceDifferent plays short scripts that ended differently once.
+// TestOnceDifferent plays short scripts that once had different results.
 func TestOnceDifferent(t *testing.T) {
-	nodes := newCluster(t, 3, "nodev")
+	nodes := newCluster(t, 3, "nodev,noatime")
 	d := newDuel(t, nodes)
 	create := call{Kind: "open", Path: "f", Flags: unix.O_CREAT | unix.O_RDWR, Mode: 0o666}
 	for what, script := range map[string][]call{
@@ -353,7 +356,7 @@ func TestOnceDifferent(t *testing.T) {
 			create, {Kind: "pwrite", Len: 5000}, {Kind: "setxattr", By: 1, Path: "f", Name: "security.capability", Data: append([]byte{0, 0, 0, 2, 1}, make([]byte, 15)...)},
 			{Kind: "pwrite", Len: 100}, {Kind: "tree", By: 2},
 		},
-		"who is not the owner any more may not change the mode": {
+		"an earlier owner may not change the mode": {
 			create, {Kind: "chown", Path: "f", UID: 1000, GID: 1000}, {Kind: "fstat"}, {Kind: "chown", By: 1, Path: "f"},
 			{Kind: "chmod", User: 1000, Mode: 0o777}, {Kind: "tree", By: 2},
 		},

@@ -17,13 +17,13 @@ import (
 	"time"
 )
 
-// quickDeath makes servers notice within seconds that somebody is silent.
+// quickDeath makes servers detect a silent mount within seconds.
 const quickDeath = "quorum_heartbeat_timeout_ms=2000,tcp_keepalive_timeout_ms=3001"
 
-// fenceLimit bounds how long others may wait for what a dead or stopped mount held.
+// fenceLimit limits how long other mounts may wait for locks of a dead or stopped mount.
 const fenceLimit = 100 * time.Second
 
-// victims are what can happen to the daemon of a mount that holds locks.
+// victims are the failures of the daemon of a mount that holds locks.
 var victims = []struct {
 	name   string
 	leader bool
@@ -45,8 +45,8 @@ func TestFenceByProof(t *testing.T) {
 	}
 }
 
-// TestFenceByAgent does the same where each mount has a registry of its own, as on
-// different hosts. Only an agent can then say that one is dead.
+// TestFenceByAgent does the same with a separate registry for each mount, as on different hosts.
+// Only an agent can then confirm a death.
 func TestFenceByAgent(t *testing.T) {
 	t.Parallel()
 	nodes := newCluster(t, 3, quickDeath)
@@ -61,8 +61,8 @@ func TestFenceByAgent(t *testing.T) {
 	}
 }
 
-// TestBackBeforeFenced stops a mount for so long that it is to be fenced, which nobody can. When it goes on
-// the request is withdrawn, and the leader stays.
+// TestBackBeforeFenced stops a mount until the leader requests a fence, and there is no agent.
+// When the mount continues, the leader withdraws the request and stays.
 func TestBackBeforeFenced(t *testing.T) {
 	t.Parallel()
 	nodes := newCluster(t, 3, quickDeath)
@@ -87,9 +87,9 @@ func TestBackBeforeFenced(t *testing.T) {
 	}
 }
 
-// TestFenceByMistake has an agent that says that a stopped mount was fenced, although
-// nobody touched it. When it goes on it has writes to do, with a lock that others have by
-// now. It finds out, writes nothing, and ends.
+// TestFenceByMistake has an agent that confirms the fence of a stopped mount without ending it.
+// When the mount continues it has pending writes, under a lock that another mount holds by now.
+// It detects the fence, writes nothing, and ends.
 func TestFenceByMistake(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		t.Run(fmt.Sprint("leader ", leads), func(t *testing.T) {
@@ -128,8 +128,8 @@ func fenceByMistake(t *testing.T, leads bool) {
 	}
 }
 
-// TestFenceCommand ends a mount that runs and one that is stopped, as an agent does on
-// the mount's host. What is dead already is fenced, too.
+// TestFenceCommand ends a running mount and a stopped one, as an agent does on the mount's host.
+// The command also succeeds for a dead mount.
 func TestFenceCommand(t *testing.T) {
 	v := newVolume(t).mount()
 	for _, signal := range []syscall.Signal{0, syscall.SIGSTOP} {
@@ -138,7 +138,7 @@ func TestFenceCommand(t *testing.T) {
 		noError(t, "signal", syscall.Kill(v.pid(), signal))
 		for range 2 {
 			v.must("fence", rid)
-			for v.pid() != 0 { // it has let go of its devices, and ends
+			for v.pid() != 0 { // it has closed its devices, and is ending
 				time.Sleep(5 * time.Millisecond)
 			}
 			if _, err := os.Stat(v.on("f")); !errors.Is(err, syscall.ENOTCONN) {
@@ -147,12 +147,12 @@ func TestFenceCommand(t *testing.T) {
 		}
 		v.mount()
 		v.sh(`[ "$(cat f)" = kept ]`)
-		v.must("fence", rid) // its successor is another mount
+		v.must("fence", rid) // the next mount on the directory has another id
 		v.sh(`[ "$(cat f)" = kept ]`)
 	}
 }
 
-// victim is a mount that runs the server, or one that does not.
+// victim returns the mount that runs the server, or one that does not.
 func victim(t *testing.T, nodes []*volume, leads bool) *volume {
 	t.Helper()
 	l := leader(t, nodes)
@@ -162,9 +162,9 @@ func victim(t *testing.T, nodes []*volume, leads bool) *volume {
 	return others(nodes, l)[0]
 }
 
-// strike sends a signal to the daemon of a mount that holds locks. The others get
-// on, with all that was made durable; programs on the mount get errors; and it can
-// be mounted again at once.
+// strike sends a signal to the daemon of a mount that holds locks. The other mounts continue,
+// with all durable changes; programs on the mount get errors; and it can be mounted again at
+// once.
 func strike(t *testing.T, nodes []*volume, name string, leads bool, signal syscall.Signal) {
 	t.Helper()
 	x := victim(t, nodes, leads)
@@ -219,8 +219,8 @@ func separate(t *testing.T, nodes []*volume) *hosts {
 	return h
 }
 
-// hostsDir is a directory for the files of hosts, apart from the devices: who cleans up
-// after a test that was killed must not walk into its status trees.
+// hostsDir is a directory for the files of hosts, separate from the devices: a cleanup after a
+// killed test must not walk into its status trees.
 func hostsDir(t *testing.T) string {
 	t.Helper()
 	noError(t, "mkdir", os.MkdirAll(runDir, 0o755))

@@ -120,7 +120,7 @@ func (n *thing) same(f *found, later [][]byte, plain bool) error {
 	size := len(n.data)
 	switch n.kind {
 	case unix.S_IFLNK:
-		size = len(n.target) + 1
+		size = len(n.target)
 	case unix.S_IFDIR:
 		for name := range n.ents {
 			size += len(name)

@@ -24,6 +24,9 @@ import (
 // bin is the program under test.
 var bin string
 
+// slowness is how much longer everything may take, in an emulated machine.
+var slowness time.Duration = 1
+
 func TestMain(m *testing.M) {
 	os.Exit(run(m))
 }
@@ -43,6 +46,10 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
+	if bin = os.Getenv("SCOUTFS"); bin != "" { // in a guest, which has no compiler: see tests/guest
+		slowness = 10
+		return m.Run()
+	}
 	bin = filepath.Join(dir, "bin", "scoutfs")
 	if out, err := exec.Command("go", "build", "-o", bin, "../cmd/scoutfs").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
@@ -61,9 +68,9 @@ type volume struct {
 	options    string    // more mount options
 	flags      []string  // more flags of the mount command
 	run        string    // run directory of its host
-	enter      []string  // command that runs others on its host; none: this one
-	damaged    bool      // on purpose: not checked at the end
-	peers      []*volume // other mounts of the same devices, ended with this one
+	enter      []string  // command that runs other commands on its host; none: this host
+	damaged    bool      // intentionally: not checked at the end
+	peers      []*volume // other mounts of the same devices, which end with this one
 }
 
 // runDir is the run directory of this machine.
@@ -133,7 +140,7 @@ func freePort(t *testing.T) int {
 	return 0
 }
 
-// command runs the program with a time limit; nothing here may hang.
+// command runs the program with a time limit, so that a hang fails the test.
 func command(limit time.Duration, name string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
@@ -186,7 +193,7 @@ func (v *volume) umount() {
 	v.must("umount", "--run-dir="+v.run, v.mnt)
 }
 
-// log is all that daemons of this mount point have logged.
+// log is the log of all daemons of this mount point.
 func (v *volume) log() string {
 	b, _ := os.ReadFile(v.run + "/log/" + v.escaped() + ".log")
 	return string(b)
@@ -210,8 +217,8 @@ func (v *volume) pid() int {
 	return r.PID
 }
 
-// kill ends the daemon as a crash would and waits until it is gone. The dead
-// mount stays, as it does in real life.
+// kill ends the daemon like a crash and waits until it has ended. The dead mount stays, as after
+// a real crash.
 func (v *volume) kill() {
 	v.t.Helper()
 	pid := v.pid()
@@ -228,7 +235,10 @@ func (v *volume) kill() {
 
 func (v *volume) check() {
 	v.t.Helper()
-	if out, err := v.scoutfs("check", "--no-progress", v.meta, v.data); err != nil {
+	// An inode without a name is an oddity if the original has left it, but damage if this
+	// implementation has.
+	out, err := v.scoutfs("check", "-v", "--no-progress", v.meta, v.data)
+	if err != nil || strings.Contains(out, "oddity: rule 29: ") {
 		v.t.Errorf("check: %v\n%s", err, out)
 	}
 }
@@ -247,7 +257,7 @@ func endOf(c *exec.Cmd) <-chan error {
 	return ended
 }
 
-// endAll unmounts at the same time: the last majority leaves together.
+// endAll unmounts in parallel: the last majority can only leave together.
 func endAll(nodes []*volume) {
 	var wg sync.WaitGroup
 	for _, v := range nodes {
@@ -256,7 +266,7 @@ func endAll(nodes []*volume) {
 	wg.Wait()
 }
 
-// end ends the mount in any way that works.
+// end ends the mount by any method that works.
 func (v *volume) end() {
 	if pid := v.pid(); pid != 0 {
 		if out, err := v.scoutfs("umount", "--run-dir="+v.run, v.mnt); err != nil {

@@ -13,15 +13,18 @@ import (
 	"testing"
 )
 
-// Processes that work for a test are the test binary itself, which is told its role by the
-// environment. They talk with the test through pipes, so that they share no
-// descriptor, no thread and no memory map with it or with each other.
+// Processes that work for a test run the test binary itself, with their role in the environment.
+// They communicate with the test through pipes, so that they share no descriptor, no thread and
+// no memory map with it or with each other.
 
 const roleEnv = "SCOUTFS_TEST_ROLE"
 
-// roles are what such a process can be. It ends when its function does.
+// roles are the possible roles of such a process. It ends when its function returns.
 var roles = map[string]func(in *gob.Decoder, out *gob.Encoder) error{
-	"hand": serveHand,
+	"hand":        serveHand,
+	"quorum info": serveQuorumInfo,
+	"readers":     serveReaders,
+	"stage":       serveStage,
 }
 
 func init() {
@@ -41,7 +44,7 @@ type helper struct {
 	cmd  *exec.Cmd
 	in   *gob.Encoder
 	out  *gob.Decoder
-	errs bytes.Buffer // what it says when it fails
+	errs bytes.Buffer // its standard error
 }
 
 // startHelper starts a process, which ends with the test at the latest.

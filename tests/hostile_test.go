@@ -21,13 +21,13 @@ import (
 	"scoutfs/format"
 )
 
-// stranger speaks to the ports of a mounted node.
+// stranger connects to the ports of a mounted node.
 type stranger struct {
 	t    *testing.T
 	addr string // of TCP and UDP
-	slot int    // another one
+	slot int    // a slot that the node does not have
 	fsid uint64
-	rid  format.Rid // of the next one that greets well
+	rid  format.Rid // of the next valid greeting
 }
 
 func (s *stranger) dial() net.Conn {
@@ -52,7 +52,7 @@ func greeting(id uint64, g format.NetGreeting) []byte {
 	return message(format.NetHeader{Seq: id, ID: id, Cmd: format.CmdGreeting}, format.Bytes(&g))
 }
 
-// refused says something that ends the connection at once.
+// refused sends something after which the server closes the connection at once.
 func (s *stranger) refused(what string, b []byte) {
 	s.t.Helper()
 	c := s.dial()
@@ -76,8 +76,8 @@ func (s *stranger) greet(id uint64, g format.NetGreeting) (net.Conn, uint64) {
 	return c, answer.ServerTerm
 }
 
-// misbehaves greets well and then says something that no client may; it comes back
-// to leave as mounts do.
+// misbehaves sends a valid greeting and then an invalid request; it then connects again and
+// leaves as mounts do.
 func (s *stranger) misbehaves(what string, b []byte) {
 	s.t.Helper()
 	s.rid++
@@ -97,7 +97,7 @@ func (s *stranger) misbehaves(what string, b []byte) {
 	}
 }
 
-// floods greets well, and then asks without end and takes no answer.
+// floods sends a valid greeting, and then requests without end, without reading the answers.
 func (s *stranger) floods() {
 	s.t.Helper()
 	s.rid++
@@ -113,7 +113,7 @@ func (s *stranger) floods() {
 	}
 }
 
-// connections speaks nonsense over TCP once.
+// connections sends every kind of invalid data over TCP once.
 func (s *stranger) connections() {
 	s.t.Helper()
 	noise := make([]byte, 3000)
@@ -136,7 +136,7 @@ func (s *stranger) connections() {
 		message(next, nil)...), message(next, nil)...), make([]byte, 32)...))
 }
 
-// datagrams speaks nonsense over UDP until stop is closed.
+// datagrams sends invalid datagrams until stop is closed.
 func (s *stranger) datagrams(stop <-chan struct{}) {
 	c, err := net.Dial("udp", s.addr)
 	if err != nil {
@@ -196,9 +196,9 @@ func (v *volume) descriptors() int {
 	return len(fds)
 }
 
-// TestHostilePeers: strangers speak nonsense of every kind to the ports of the
-// leader, by many connections at once, while the mounts work. Nothing fails, no
-// election comes of it, nobody is to be fenced, and the log has a line for each kind.
+// TestHostilePeers: strangers send every kind of invalid data to the ports of the leader, over
+// many connections at once, while the mounts work. No operation fails, there is no election and
+// no fence request, and the log has a line for each kind.
 func TestHostilePeers(t *testing.T) {
 	nodes := newCluster(t, 3)
 	l := leader(t, nodes)
@@ -217,7 +217,7 @@ func TestHostilePeers(t *testing.T) {
 		}
 		wg.Go(func() { s.datagrams(stop) })
 		for range 600 {
-			defer s.dial().Close() // says nothing
+			defer s.dial().Close() // sends nothing
 		}
 		if n := l.descriptors() - idle; n > 300 {
 			t.Errorf("600 silent connections take %d descriptors", n)

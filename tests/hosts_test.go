@@ -19,9 +19,9 @@ import (
 // namespaces, so that clusters with the same addresses do not meet.
 const network = "10.0.0"
 
-// namespace is a network namespace without a name. The kernel removes it, with its
-// links, when the last process in it has ended. Ours waits for input that only ends
-// with this test, however that ends.
+// namespace is a network namespace without a name. The kernel removes it, with its links, when
+// the last process in it has ended. The process in it reads standard input, which closes with
+// this test, however that ends.
 type namespace struct {
 	t   *testing.T
 	pid int
@@ -43,7 +43,7 @@ func newNamespace(t *testing.T) namespace {
 	return namespace{t, c.Process.Pid}
 }
 
-// enter is a command that runs others in the namespace.
+// enter is a command that runs other commands in the namespace.
 func (n namespace) enter() []string {
 	return []string{"nsenter", fmt.Sprintf("--net=/proc/%d/ns/net", n.pid), "--"}
 }
@@ -59,15 +59,15 @@ func (n namespace) ip(commands ...string) {
 	}
 }
 
-// rack has mounts on hosts of their own, which a switch joins: each has its network,
-// its registry, its fence daemon and its path to the shared devices.
+// rack has mounts on separate hosts that a switch connects: each has its own network, registry,
+// fence daemon and path to the shared devices.
 type rack struct {
 	*hosts
 	wires namespace // the switch; the port of slot N is portN
 }
 
-// newRack mounts a volume on n hosts. With an agent, see [hosts.fenced], they know of
-// each other what real hosts do. Without one they are containers of one host.
+// newRack mounts a volume on n hosts. With an agent, see [hosts.fenced], they are separate like
+// real hosts. Without one they are containers of one host.
 func newRack(t *testing.T, n int, agent string) *rack {
 	t.Helper()
 	r := &rack{hosts: &hosts{t: t, dir: hostsDir(t), nodes: formatCluster(t, n, network)}, wires: newNamespace(t)}
@@ -92,7 +92,7 @@ func newRack(t *testing.T, n int, agent string) *rack {
 			v.flags = []string{"--registry-dir=" + filepath.Join(r.dir, "registry")}
 		}
 	}
-	t.Cleanup(r.nodes[0].cleanup) // before all else goes
+	t.Cleanup(r.nodes[0].cleanup) // runs before all other cleanups
 	mountAll(r.nodes)
 	return r
 }
@@ -113,7 +113,7 @@ func (r *rack) plugIn(v *volume) {
 func (r *rack) cut(v *volume)  { r.wires.ip(fmt.Sprintf("link set port%d down", v.slot)) }
 func (r *rack) join(v *volume) { r.wires.ip(fmt.Sprintf("link set port%d up", v.slot)) }
 
-// enable gives a host the write access back that [storageAgent] took away.
+// enable restores a host's write access that [storageAgent] removed.
 func (r *rack) enable(v *volume) {
 	r.t.Helper()
 	if out, err := command(limit, "blockdev", "--setrw", v.meta, v.data); err != nil {

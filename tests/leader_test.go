@@ -35,8 +35,8 @@ func (v *volume) status(name string) string {
 	return fmt.Sprintf("%s/sysfs/f.%s.r.%s/%s", v.run, fsid[:6], rid[:6], name)
 }
 
-// The leader is unmounted while the others work: they go on with the next one,
-// with all locks that they hold, and nothing fails.
+// The leader is unmounted while the other mounts work: they continue with the next leader, with
+// all their locks, and no operation fails.
 func TestLeaderLeaves(t *testing.T) {
 	nodes := newCluster(t, 3)
 	for round := range 2 {

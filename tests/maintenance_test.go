@@ -26,7 +26,7 @@ func grow(t *testing.T, path string, size int64) {
 	}
 }
 
-// stamps calls fn for a block in each 64 MiB of a file, with what belongs there.
+// stamps calls fn for a block in each 64 MiB of a file, with the block's expected contents.
 func stamps(path string, size int64, fn func(f *os.File, text []byte, off int64) error) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -43,7 +43,7 @@ func stamps(path string, size int64, fn func(f *os.File, text []byte, off int64)
 }
 
 // TestResizeDevices: a volume that is full for one of its mounts gets larger devices. Each mount
-// then needs more than was left of the old size, and reads what the others wrote.
+// then needs more than was left of the old size, and reads the files of the other mounts.
 func TestResizeDevices(t *testing.T) {
 	nodes := newCluster(t, 3)
 	v := leader(t, nodes)
@@ -88,8 +88,8 @@ func TestResizeDevices(t *testing.T) {
 	}
 }
 
-// TestResizeFailover: the leader dies while the volume grows. Whoever asked for it gets its
-// answer from the next one, and the space is there once.
+// TestResizeFailover: the leader dies while the volume grows. The command gets its answer from
+// the next leader, and the space is added once.
 func TestResizeFailover(t *testing.T) {
 	nodes := newCluster(t, 3)
 	size := int64(16)
@@ -119,7 +119,7 @@ func TestResizeFailover(t *testing.T) {
 	}
 }
 
-// TestChangeFormatVersion takes a volume of version 1 to 2, with files that are older.
+// TestChangeFormatVersion upgrades a volume with files from version 1 to 2.
 func TestChangeFormatVersion(t *testing.T) {
 	v := unformatted(t)
 	v.must("mkfs", "-A", "-V", "1", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
@@ -139,7 +139,7 @@ func TestChangeFormatVersion(t *testing.T) {
 		t.Errorf("output: %s", out)
 	}
 	now := peek(t, v.data, superOff, 4096)
-	poke(t, v.data, superOff, old) // as if the power had gone before the second write
+	poke(t, v.data, superOff, old) // as after a power failure before the second write
 	refused(t, []string{"version 2", "has 1", "change-format-version again"}, v.mountArgs()...)
 	v.must(change...)
 	if string(peek(t, v.data, superOff, 4096)) != string(now) {
@@ -169,7 +169,7 @@ func TestChangeQuorumConfig(t *testing.T) {
 	one := []string{"change-quorum-config", "-F", "-Q", slot(5, 6), v.meta}
 	refused(t, []string{"in use", "scoutfs umount"}, one...)
 
-	// The host of the last member is gone for good; the others clear what it had.
+	// The host of the last member is gone for good; the other mounts reclaim its space and locks.
 	nodes[2].kill()
 	v.sh("echo more >> f; sync .")
 	nodes[1].sh("[ $(wc -l < f) = 2 ]")
@@ -190,7 +190,7 @@ func TestChangeQuorumConfig(t *testing.T) {
 	for _, n := range nodes {
 		n.sh("[ $(wc -l < f) = 3 ]")
 	}
-	// A leader of the new slots leaves, another one takes over.
+	// A leader of the new slots leaves, and another member takes over.
 	l := leader(t, nodes)
 	l.umount()
 	others(nodes, l)[0].sh("echo fourth >> f; sync f")
@@ -198,7 +198,7 @@ func TestChangeQuorumConfig(t *testing.T) {
 	l.sh("[ $(wc -l < f) = 4 ]")
 }
 
-// TestPrepareEmptyDataDevice puts a new device in the place of one without data.
+// TestPrepareEmptyDataDevice replaces the data device of a volume without data.
 func TestPrepareEmptyDataDevice(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh("mkdir d; for i in $(seq 100); do touch d/empty$i; done; dd if=/dev/urandom of=d/full bs=1M count=8 status=none; sync .")

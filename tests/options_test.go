@@ -27,6 +27,7 @@ var liveOptions = []struct {
 	{"data_prealloc_contig_only", 0, 1, 1},
 	{"ino_alloc_per_lock", 1, 1024, 1024},
 	{"lock_idle_count", 32, 100000, 10000},
+	{"lock_revoke_timeout_ms", 20000, 3600000, 60000},
 	{"log_merge_wait_timeout_ms", 100, 60000, 500},
 	{"orphan_scan_delay_ms", 100, 60000, 10000},
 	{"quorum_heartbeat_timeout_ms", 2000, 60000, 10000},
@@ -51,8 +52,8 @@ func (v *volume) get(name string) string {
 	return string(b)
 }
 
-// TestOptionFiles: default, format, range and syntax of every option's file, and
-// that the option of mount does the same.
+// TestOptionFiles: default, format, range and syntax of every option's file, and the same values
+// as mount options.
 func TestOptionFiles(t *testing.T) {
 	v := newVolume(t).mount()
 	var options []string
@@ -103,7 +104,7 @@ func TestOptionFiles(t *testing.T) {
 	}
 }
 
-// usedData is how many data blocks are taken from all allocators.
+// usedData is how many data blocks the allocators have handed out.
 func (v *volume) usedData() int {
 	v.t.Helper()
 	var lines []struct{ Used int }
@@ -113,7 +114,7 @@ func (v *volume) usedData() int {
 	return lines[1].Used
 }
 
-// TestOptionEffects: a value counts from the moment it is written.
+// TestOptionEffects: a value takes effect when it is written.
 func TestOptionEffects(t *testing.T) {
 	v := newVolume(t).mount()
 	must := func(name string, value int) {
@@ -122,7 +123,7 @@ func TestOptionEffects(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// taken is what a script takes from the data device.
+	// taken is how many blocks a script allocates on the data device.
 	taken := func(script string) int {
 		t.Helper()
 		v.sh("sync -f .; sync .")
@@ -170,7 +171,7 @@ func TestOptionEffects(t *testing.T) {
 	})
 	t.Run("lock_idle_count", func(t *testing.T) {
 		locks := func() int { return strings.Count(v.debug("client_locks"), "\n") }
-		v.sh("for i in $(seq 100); do touch many$i; done") // each under a lock of its own
+		v.sh("for i in $(seq 100); do touch many$i; done") // each with its own lock
 		if n := locks(); n < 100 {
 			t.Errorf("%d locks", n)
 		}
@@ -204,8 +205,8 @@ func (v *volume) debug(name string) string {
 	return string(b)
 }
 
-// TestHeartbeatOption: a follower waits for its leader as long as the file says,
-// from the next heartbeat on.
+// TestHeartbeatOption: a follower waits for its leader as long as the file says, from the next
+// heartbeat on.
 func TestHeartbeatOption(t *testing.T) {
 	nodes := newCluster(t, 3)
 	v := others(nodes, leader(t, nodes))[0]
@@ -252,7 +253,8 @@ func TestKeepaliveOption(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := unix.Getpeername(fd); err == nil {
+		domain, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN) // the socket to the mount command may still be open
+		if _, err := unix.Getpeername(fd); err == nil && domain == unix.AF_INET {
 			sockets++
 			if ms, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); ms != 7000 || err != nil {
 				t.Errorf("a socket has a timeout of %d ms, %v", ms, err)

@@ -14,21 +14,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// picker chooses calls at random, most of them so that they work on what is there.
+// picker chooses calls at random, most of them so that they work on existing files.
 type picker struct {
 	*rand.Rand
 	processes int
 	weights   []int    // of the kinds of calls in this script
 	names     []string // of xattrs in this script
-	queue     []call   // what comes next in any case
+	queue     []call   // calls that come next in any case
 
-	dirs, files, links []string // paths that are there
+	dirs, files, links []string // existing paths
 	open               [][slots]int
 	mapped             [][slots]bool
 	missed             bool // a call needs something that is not open
 }
 
-// What is open in a slot.
+// The open things of a slot.
 const (
 	slotFree = iota
 	slotFile
@@ -40,7 +40,7 @@ func newPicker(seed uint64, processes int) *picker {
 		Rand: rand.New(rand.NewPCG(seed, 5)), processes: processes,
 		open: make([][slots]int, processes), mapped: make([][slots]bool, processes),
 	}
-	for _, k := range kinds { // scripts that lack some kinds come further with the others
+	for _, k := range kinds { // without some kinds a script makes more of the other calls
 		p.weights = append(p.weights, k.weight*min(p.IntN(4), 1))
 	}
 	for range 3 {
@@ -55,7 +55,7 @@ func newPicker(seed uint64, processes int) *picker {
 	return p
 }
 
-// look finds out which paths there are.
+// look reads the existing paths.
 func (p *picker) look(top string) {
 	p.dirs, p.files, p.links = nil, nil, nil
 	_ = filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
@@ -87,7 +87,7 @@ func (p *picker) worked(c *call) {
 	}
 }
 
-// next is the next call. After the last of n all processes look at everything.
+// next returns the next call. After the last of n calls all processes compare everything.
 func (p *picker) next(done, n int) (c call, ok bool) {
 	if len(p.queue) > 0 {
 		c, p.queue = p.queue[0], p.queue[1:]
@@ -141,7 +141,7 @@ func few(p *picker, bits ...int) (set int) {
 	return set
 }
 
-// slot chooses an open file or directory of the process, if it has one.
+// slot chooses an open file or directory of the process, if it has any.
 func (p *picker) slot(c *call, what int) int {
 	first := p.IntN(slots)
 	for i := range slots {
@@ -164,7 +164,7 @@ func (p *picker) mapping(c *call) int {
 	return first
 }
 
-// existing is one of some paths, or now and then a new or a strange one.
+// existing is one of the given paths, or sometimes a new or an unusual one.
 func (p *picker) existing(c *call, paths []string) string {
 	if len(paths) == 0 || p.IntN(12) == 0 {
 		return p.fresh(c)
@@ -172,8 +172,8 @@ func (p *picker) existing(c *call, paths []string) string {
 	return one(p, paths...)
 }
 
-// fresh is a path in a directory that is there; few names make calls meet. No path and no
-// symbolic link leads out of the script's directory.
+// fresh is a path in an existing directory. It uses few names, so that calls affect the same
+// files. No path and no symbolic link leads out of the script's directory.
 func (p *picker) fresh(c *call) string {
 	name := one(p, "a", "b", "c", "d", "e", "f")
 	if p.IntN(25) == 0 {
@@ -208,8 +208,7 @@ func (p *picker) pathOrOpen(c *call) {
 	}
 }
 
-// extent chooses an open file and a range of it, which begins and ends where pages do
-// now and then.
+// extent chooses an open file and a range of it, sometimes aligned to pages.
 func (p *picker) extent(c *call) {
 	c.Slot, c.Fill = p.slot(c, slotFile), byte(1+p.IntN(255))
 	c.Off, c.Len = p.IntN(one(p, 100, 5000, 50_000)), 1+p.IntN(one(p, 10, 5000, 50_000))

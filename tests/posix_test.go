@@ -92,7 +92,16 @@ func testRename(t *testing.T, dir string) {
 	write(t, a, "a")
 	write(t, b, "b")
 	wantErr(t, "NOREPLACE", unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_NOREPLACE), unix.EEXIST)
-	wantErr(t, "EXCHANGE", unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE), unix.EINVAL)
+	wantErr(t, "EXCHANGE", unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE), nil)
+	if got, err := os.ReadFile(b); string(got) != "a" {
+		t.Errorf("after an exchange: %q %v", got, err)
+	}
+	wantErr(t, "EXCHANGE and NOREPLACE", unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE|unix.RENAME_NOREPLACE), unix.EINVAL)
+	wantErr(t, "WHITEOUT", unix.Renameat2(unix.AT_FDCWD, b, unix.AT_FDCWD, a, unix.RENAME_WHITEOUT), nil)
+	var st unix.Stat_t
+	if err := unix.Lstat(b, &st); err != nil || st.Mode != unix.S_IFCHR || st.Rdev != 0 {
+		t.Errorf("the whiteout has mode %o and device %x (%v)", st.Mode, st.Rdev, err)
+	}
 	wantErr(t, "into itself", os.MkdirAll(filepath.Join(dir, "d/e"), 0o755), nil)
 	wantErr(t, "into itself", unix.Rename(filepath.Join(dir, "d"), filepath.Join(dir, "d/e/f")), unix.EINVAL)
 	wantErr(t, "over a full directory", unix.Rename(filepath.Join(dir, "d"), filepath.Join(dir, "d2")), nil)
@@ -128,6 +137,9 @@ func testUnlinkedOpen(t *testing.T, dir string) {
 
 func testTmpfile(t *testing.T, dir string) {
 	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR, 0o600)
+	if err == unix.EOPNOTSUPP && olderThan(t, 6, 1) {
+		t.Skip("FUSE has no O_TMPFILE before Linux 6.1")
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +183,7 @@ func testHoles(t *testing.T, dir string) {
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Blocks != 8 {
 		t.Errorf("st_blocks %d, want 8 (%v)", st.Blocks, err)
 	}
-	// Shrink into a block and grow again: what was cut reads as zeros.
+	// Shrink into a block and grow again: the removed part reads as zeros.
 	if _, err := f.WriteAt(bytes.Repeat([]byte{1}, 8192), 0); err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +210,7 @@ func testFallocate(t *testing.T, dir string) {
 	if st, _ := f.Stat(); st.Size() != 3<<20 {
 		t.Errorf("size %d", st.Size())
 	}
-	wantErr(t, "punch hole", unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 4096), unix.EOPNOTSUPP)
+	wantErr(t, "collapse", unix.Fallocate(fd, unix.FALLOC_FL_COLLAPSE_RANGE, 0, 4096), unix.EOPNOTSUPP)
 	b := make([]byte, 3<<20)
 	if _, err := f.ReadAt(b, 0); err != nil || len(bytes.Trim(b, "\x00")) != 0 {
 		t.Errorf("preallocated space does not read as zeros (%v)", err)
@@ -312,11 +324,11 @@ func testReaddir(t *testing.T, dir string) {
 		for _, name := range names {
 			seen[name]++
 		}
-		// Odd ones go, others come, while we list.
+		// The test removes odd entries and creates new ones while it lists.
 		for i := round*100 + 1; i < round*100+100; i += 2 {
 			os.Remove(filepath.Join(dir, fmt.Sprintf("%05d", (i+n/2)%n|1)))
 		}
-		if round < n/100 { // they come behind the cursor, so not for ever
+		if round < n/100 { // they come after the cursor, so there must be an end
 			write(t, filepath.Join(dir, fmt.Sprintf("new%05d", round)), "")
 		}
 	}

@@ -16,14 +16,14 @@ import (
 	"time"
 )
 
-// smallBlocks is where the metadata device's single 4 KiB blocks end: the format
-// relies on their being written whole.
+// smallBlocks is the end of the metadata device's single 4 KiB blocks: the format relies on
+// atomic writes of these.
 const smallBlocks = 128 << 10
 
-// player makes images of what recorded devices hold after a power cut.
+// player makes images of the contents of recorded devices after a power cut.
 type player struct {
 	t       *testing.T
-	base    [2]string // files as before the recording
+	base    [2]string // files before the recording
 	events  []event
 	at      int
 	durable [2]map[int64][]byte // by page
@@ -39,7 +39,7 @@ func newPlayer(t *testing.T, base [2]string, events []event) *player {
 	return &player{t: t, base: base, events: events, durable: [2]map[int64][]byte{{}, {}}}
 }
 
-// seek goes forward to event n.
+// seek advances to event n.
 func (p *player) seek(n int) {
 	for ; p.at < n; p.at++ {
 		e := &p.events[p.at]
@@ -56,8 +56,8 @@ func (p *player) seek(n int) {
 	}
 }
 
-// image writes to paths what the devices hold when the power fails now. rng
-// decides which of the writes that were not flushed are there.
+// image writes the contents of the devices after a power failure at this moment to paths. rng
+// decides which of the unflushed writes are there.
 func (p *player) image(paths [2]string, rng *rand.Rand) {
 	p.t.Helper()
 	how, torn := rng.IntN(4), rng.IntN(2) == 0
@@ -118,8 +118,8 @@ func tear(before, after []byte, rng *rand.Rand) []byte {
 	return mixed
 }
 
-// TestPowerCuts records what a daemon under load sends to its devices, cuts
-// the power at random moments of the recording, and mounts what is left.
+// TestPowerCuts records the requests of a daemon under load to its devices, cuts the power at
+// random moments of the recording, and mounts the resulting images.
 func TestPowerCuts(t *testing.T) {
 	for _, kind := range []string{"files", "loops"} {
 		t.Run(kind, func(t *testing.T) { powerCuts(t, kind == "loops") })
@@ -143,11 +143,11 @@ func powerCuts(t *testing.T, loops bool) {
 	if loops {
 		v.loops()
 	}
-	t.Cleanup(v.cleanup) // before the recorder goes
+	t.Cleanup(v.cleanup) // runs before the recorder ends
 	v.mount()
 	l := v.begin("p", seed, r.pos)
 	time.Sleep(1500 * time.Millisecond)
-	v.kill() // what it leaves in the host's registry proves that it is dead, in all images
+	v.kill() // the host's registry then has proof of its death, for all images
 	l.wait()
 	p := newPlayer(t, base, r.events)
 	begun := l.actors[len(l.actors)-1].at[0]
@@ -169,7 +169,7 @@ func powerCuts(t *testing.T, loops bool) {
 	t.Logf("campaign: power cuts on a real device path, %s: seed %d, %d events, %d actions, %d cuts", strings.TrimPrefix(t.Name(), "TestPowerCuts/"), seed, len(p.events), l.done(), len(cuts))
 }
 
-// mountCut mounts an image in the place of the volume that was recorded and compares.
+// mountCut mounts an image in the place of the recorded volume and compares.
 func mountCut(t *testing.T, v *volume, image [2]string, l *load, cut int) {
 	t.Helper()
 	c := *v
@@ -179,7 +179,7 @@ func mountCut(t *testing.T, v *volume, image [2]string, l *load, cut int) {
 	for _, a := range l.actors {
 		first, last := a.window(cut)
 		if _, err := os.Lstat(a.dir); err != nil && a.at[0] > cut {
-			continue // not there yet
+			continue // not created yet
 		}
 		if err := a.verify(first, last, false); err != nil {
 			t.Errorf("%v", err)

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// script is what one of several processes does: an actor of its own, and now
-// and then something in a directory that all share.
+// script is the work of one of several processes: an actor of its own, and sometimes an operation
+// in a directory that all processes share.
 type script struct {
 	dir   string
 	seed  uint64
@@ -30,7 +30,7 @@ type script struct {
 
 const (
 	scriptEnv  = "SCOUTFS_TEST_SCRIPT"
-	recordSize = 64 // of the log that all append to
+	recordSize = 64 // of the shared log
 	shareEvery = 5  // actions
 )
 
@@ -81,8 +81,8 @@ func (c *script) run() error {
 	return a.verify(a.acked, a.acked, false)
 }
 
-// share appends to the common log and tries to be the first to make a
-// directory. It returns 1 if it was.
+// share appends to the common log and tries to create a directory before any other process does.
+// It returns 1 if it succeeded.
 func (c *script) share(i int) (won int, err error) {
 	shared := filepath.Join(filepath.Dir(c.dir), "shared")
 	record := fmt.Appendf(nil, "%s %d", filepath.Base(c.dir), i)
@@ -104,7 +104,7 @@ func (c *script) share(i int) (won int, err error) {
 	return 1, err
 }
 
-// again verifies without doing anything: the model runs once more from the seed.
+// again verifies without making changes: the model runs once more from the seed.
 func (c *script) again() error {
 	a := c.actor()
 	a.dry = true
@@ -117,7 +117,7 @@ func (c *script) again() error {
 	return a.verify(a.acked, a.acked, false)
 }
 
-// runScripts runs processes and verifies what they share.
+// runScripts runs processes and verifies the shared files.
 func runScripts(t *testing.T, top string, scripts []script) {
 	t.Helper()
 	if err := os.Mkdir(filepath.Join(top, "shared"), 0o755); err != nil {
@@ -153,13 +153,13 @@ func runScripts(t *testing.T, top string, scripts []script) {
 		won += n
 	}
 	if want := (scripts[0].steps + shareEvery - 1) / shareEvery; won != want && !t.Failed() {
-		t.Errorf("%d directories were made by somebody, should be %d", won, want)
+		t.Errorf("%d directories were made by a process, should be %d", won, want)
 	}
 	verifyLog(t, top, scripts)
 }
 
-// signalLoop sends signals that the processes handle, as timers and children
-// do: no call may end early because of them.
+// signalLoop sends signals that the processes handle, like those of timers and children: they
+// must not end a call early.
 func signalLoop(cmds []*exec.Cmd, stop <-chan struct{}) {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
@@ -199,8 +199,8 @@ func verifyLog(t *testing.T, top string, scripts []script) {
 	}
 }
 
-// TestProcesses runs random system calls in several processes, compares
-// with the model, and again after the next mount.
+// TestProcesses makes random system calls in several processes, compares with the model, and
+// again after the next mount.
 func TestProcesses(t *testing.T) {
 	seed, _ := seeded(t)
 	steps := 300 * rounds(t)

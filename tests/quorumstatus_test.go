@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// quorumStatus is the part of `quorum-status --json` that scripts live on.
+// quorumStatus is the part of `quorum-status --json` that scripts use.
 type quorumStatus struct {
 	Fsid       string
 	Rid        string
@@ -50,7 +50,7 @@ func (s *quorumStatus) states() string {
 	return b.String()
 }
 
-// askQuorum runs the command, whose exit code must agree with what it prints.
+// askQuorum runs the command, whose exit code must agree with its output.
 func askQuorum(t *testing.T, path string) (s quorumStatus) {
 	t.Helper()
 	var out, errOut bytes.Buffer
@@ -71,7 +71,7 @@ func askQuorum(t *testing.T, path string) (s quorumStatus) {
 	return s
 }
 
-// awaitQuorum asks until the answer is what the test waits for.
+// awaitQuorum repeats the command until the test accepts the answer.
 func awaitQuorum(t *testing.T, path, what string, ok func(s *quorumStatus) bool) quorumStatus {
 	t.Helper()
 	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
@@ -86,8 +86,8 @@ func awaitQuorum(t *testing.T, path, what string, ok func(s *quorumStatus) bool)
 	}
 }
 
-// TestQuorumStatus is a night at work: the leader's host dies, nothing proves it,
-// and quorum-status says who leads now, what for it waits, and what to do.
+// TestQuorumStatus: the leader's host dies without proof, and quorum-status shows the new leader,
+// the mount that it waits for, and the command that confirms its death.
 func TestQuorumStatus(t *testing.T) {
 	nodes := newCluster(t, 3, "quorum_heartbeat_timeout_ms=2000")
 	first := askQuorum(t, nodes[0].mnt)
@@ -108,7 +108,7 @@ func TestQuorumStatus(t *testing.T) {
 	}
 
 	if err := os.Remove("/var/lib/scoutfs/" + first.Fsid + "/" + first.Slots[dead.slot].Rid); err != nil {
-		t.Fatal(err) // nothing on this host proves now that it is dead
+		t.Fatal(err) // this host now has no proof of the death
 	}
 	dead.kill()
 	other := nodes[(dead.slot+1)%3]
@@ -135,8 +135,8 @@ func TestQuorumStatus(t *testing.T) {
 	dead.sh("[ $(cat f) = alive ]")
 }
 
-// TestQuorumStatusWaiting: a mount that waits for others can be asked by its
-// directory, and given up.
+// TestQuorumStatusWaiting: quorum-status accepts the directory of a mount that waits for other
+// members, and the mount can be ended.
 func TestQuorumStatusWaiting(t *testing.T) {
 	v := newCluster(t, 3)[0]
 	endAll(append(v.peers, v))
@@ -158,7 +158,7 @@ func TestQuorumStatusWaiting(t *testing.T) {
 			t.Fatal("no record of the waiting mount")
 		}
 	}
-	// It asks the others before it stands for election, so it stays a follower.
+	// It polls the other members before it stands for election, so it stays a follower.
 	awaitQuorum(t, v.mnt, "waiting", func(s *quorumStatus) bool { return s.states() == "follower unmounted unmounted " })
 	text, _ := command(limit, bin, "quorum-status", "-p", v.mnt)
 	if !strings.Contains(text, "no leader; 1 of the 2 votes needed can be heard\n") {
@@ -178,15 +178,15 @@ func TestQuorumStatusWaiting(t *testing.T) {
 	}
 }
 
-// TestStoppedDaemon: a daemon that does not run is named, and holds up neither the
-// question nor the mounts of others.
+// TestStoppedDaemon: quorum-status names a stopped daemon, and neither the command nor other
+// mounts wait for it.
 func TestStoppedDaemon(t *testing.T) {
 	v, other := newVolume(t).mount(), newVolume(t)
 	if err := syscall.Kill(v.pid(), syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	defer syscall.Kill(v.pid(), syscall.SIGCONT)
-	refused(t, []string{v.mnt, fmt.Sprint(v.pid()), "does not tell"}, "quorum-status", "-p", v.mnt+"/d")
+	refused(t, []string{v.mnt, fmt.Sprint(v.pid()), "does not report its state"}, "quorum-status", "-p", v.mnt+"/d")
 	other.mount()
 	other.sh("echo x > f")
 }

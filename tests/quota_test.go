@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestQuotaOnMounts limits the number of files on one mount; another one obeys as soon as
-// the total is known, and no longer than the rule is there.
+// TestQuotaOnMounts limits the number of files on one mount. Another mount applies the rule as
+// soon as it knows the total, and only while the rule exists.
 func TestQuotaOnMounts(t *testing.T) {
 	nodes := newCluster(t, 2)
 	a, b := nodes[0], nodes[1]

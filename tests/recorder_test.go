@@ -16,7 +16,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// event is a write that a device got, or a flush.
+// event is a write or a flush of a device.
 type event struct {
 	disk  int
 	flush bool
@@ -24,10 +24,10 @@ type event struct {
 	data  []byte
 }
 
-// recorder is a file system with two files, meta and data, that serve as devices or below
-// them: it notes every write and flush in the order in which they arrive. So
-// what is recorded is what the whole way down sends: the daemon, its ring, a loop
-// device. The files' contents are in two others.
+// recorder is a file system with two files, meta and data, that serve as devices or below them.
+// It records every write and flush in the order in which they arrive, so the recording includes
+// the effects of all layers above: the daemon, its ring, a loop device. The files' contents are
+// in two other files.
 type recorder struct {
 	fuse.RawFileSystem
 	dir    string // where it is mounted
@@ -77,7 +77,7 @@ func newRecorder(t *testing.T, paths [2]string) *recorder {
 // path is a file of the recorder.
 func (r *recorder) path(disk int) string { return filepath.Join(r.dir, recorded[disk]) }
 
-// pos is how many events there are.
+// pos is the number of events so far.
 func (r *recorder) pos() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()

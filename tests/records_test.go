@@ -20,12 +20,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Several processes on several mounts write and read records of 512 bytes in the same few
-// files. A record tells who wrote it and how many its writer had written before.
+// Several processes on several mounts write and read records of 512 bytes in the same few files.
+// A record has its writer and the number of the writer's earlier records.
 //
-// Anybody may write the first half of the records at any time. The others are written
-// only by the process that has the token, which goes round through pipes and says what
-// they hold: so it is known what was written last.
+// Every process may write the first half of the records at any time. Only the process with the
+// token writes the other half. The token moves from process to process through pipes and has the
+// last stamp of each of these records, so their expected contents are known.
 
 const (
 	recordLen    = 512
@@ -39,27 +39,27 @@ var recordKinds = []kind{
 }
 
 // stamp is the writer of a record and its number; zero for none.
-type stamp struct{ Who, N uint32 }
+type stamp struct{ Writer, N uint32 }
 
-// token says what the ordered records hold.
+// token has the expected contents of the ordered records.
 type token [recordFiles][recordsEach]stamp
 
-// scribe is a process at work.
+// scribe is one of the processes.
 type scribe struct {
-	rng   *rand.Rand
-	who   uint32
-	n     uint32
-	files [recordFiles][2]int // descriptors, with and without the page cache
-	short bool                // the last read ended before the record did
-	lock  int
-	seen  map[[2]int]map[uint32]uint32 // the newest record of each writer that was seen in a place
+	rng    *rand.Rand
+	writer uint32
+	n      uint32
+	files  [recordFiles][2]int // descriptors, with and without the page cache
+	short  bool                // the last read ended before the record did
+	lock   int
+	seen   map[[2]int]map[uint32]uint32 // the newest record of each writer that was read in a place
 }
 
 // records works for c.Len milliseconds. c.Path is a directory outside of the mount with the
-// pipes, c.Slot the process's own and c.Into the next one's, c.Name the file whose
-// locks the processes of a mount share.
+// pipes, c.Slot is the process's own pipe and c.Into the next process's, and c.Name is the file
+// with the locks that the processes of a mount share.
 func records(c *call) (a answer, err error) {
-	r := &scribe{rng: rand.New(rand.NewPCG(uint64(c.Off), 7)), who: uint32(c.By + 1), seen: map[[2]int]map[uint32]uint32{}}
+	r := &scribe{rng: rand.New(rand.NewPCG(uint64(c.Off), 7)), writer: uint32(c.By + 1), seen: map[[2]int]map[uint32]uint32{}}
 	defer r.close()
 	if err := r.open(filepath.Join(c.Path, c.Name)); err != nil {
 		return a, err
@@ -98,7 +98,7 @@ func (r *scribe) close() {
 	_ = unix.Close(r.lock)
 }
 
-// step writes or reads a record, or does its part with the token if that is there.
+// step writes or reads a record, or updates the ordered records if the process has the token.
 func (r *scribe) step(in, out *os.File) error {
 	file, at := r.rng.IntN(recordFiles), r.rng.IntN(recordsEach)
 	if at < firstOrdered && r.rng.IntN(2) == 0 {
@@ -120,7 +120,7 @@ func (r *scribe) step(in, out *os.File) error {
 		want := t[file][at]
 		got, err := r.read(file, at)
 		for tries := 0; err == nil && r.short && got != want && tries < 100; tries++ {
-			got, err = r.read(file, at) // see doc/posix.md on the size that the kernel knows
+			got, err = r.read(file, at) // see doc/posix.md about the size that the kernel caches
 		}
 		if err != nil {
 			return err
@@ -135,8 +135,9 @@ func (r *scribe) step(in, out *os.File) error {
 	return binary.Write(out, binary.LittleEndian, &t)
 }
 
-// locked keeps other processes of this mount from a record: its kernel lets a read see a
-// part of a write, as that of every file system does. The other mounts are on their own.
+// locked keeps other processes of this mount from accessing a record: the kernel of one mount
+// lets a read see a part of a write, as for every file system. Other mounts do not take this
+// lock.
 func (r *scribe) locked(mode int16, file, at int, fn func() error) error {
 	l := unix.Flock_t{Type: mode, Start: int64(file*recordsEach + at), Len: 1}
 	if err := unix.FcntlFlock(uintptr(r.lock), unix.F_OFD_SETLKW, &l); err != nil {
@@ -149,7 +150,7 @@ func (r *scribe) locked(mode int16, file, at int, fn func() error) error {
 
 func (r *scribe) write(file, at int) (stamp, error) {
 	r.n++
-	s := stamp{r.who, r.n}
+	s := stamp{r.writer, r.n}
 	b := s.record()
 	return s, r.locked(unix.F_WRLCK, file, at, func() error {
 		n, err := unix.Pwrite(r.files[file][r.rng.IntN(2)], b, int64(at)*recordLen)
@@ -160,8 +161,8 @@ func (r *scribe) write(file, at int) (stamp, error) {
 	})
 }
 
-// read returns whose record is there, and makes sure that it is whole and no older than
-// what was there before.
+// read returns the stamp of a record. It checks that the record is complete and not older than
+// the one that was read there before.
 func (r *scribe) read(file, at int) (s stamp, err error) {
 	b := make([]byte, recordLen)
 	err = r.locked(unix.F_RDLCK, file, at, func() error {
@@ -181,16 +182,16 @@ func (r *scribe) read(file, at int) (s stamp, err error) {
 		seen = map[uint32]uint32{}
 		r.seen[[2]int{file, at}] = seen
 	}
-	if old := seen[s.Who]; s.N < old {
-		return s, fmt.Errorf("record %d of file %d went back from number %d of process %d to %d", at, file, old, s.Who, s.N)
+	if old := seen[s.Writer]; s.N < old {
+		return s, fmt.Errorf("record %d of file %d went back from number %d of process %d to %d", at, file, old, s.Writer, s.N)
 	}
-	seen[s.Who] = s.N
+	seen[s.Writer] = s.N
 	return s, nil
 }
 
-// record is the 512 bytes that a stamp stands for.
+// record is the 512 bytes of a stamp.
 func (s stamp) record() []byte {
-	b := binary.LittleEndian.AppendUint32(make([]byte, 0, recordLen), s.Who)
+	b := binary.LittleEndian.AppendUint32(make([]byte, 0, recordLen), s.Writer)
 	b = binary.LittleEndian.AppendUint32(b, s.N)
 	for len(b) < recordLen {
 		b = binary.LittleEndian.AppendUint32(b, crc32.ChecksumIEEE(b[len(b)-8:]))
@@ -198,7 +199,7 @@ func (s stamp) record() []byte {
 	return b
 }
 
-// recordTime is short because what goes wrong does so while the files grow.
+// recordTime is short because errors occur while the files grow.
 const recordTime = 500 * time.Millisecond
 
 // TestRecords lets processes on all mounts write and read the same records at once.

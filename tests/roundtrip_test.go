@@ -7,18 +7,18 @@ package tests
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 )
 
-// metadata lists everything about files that must survive but their contents.
+// metadata lists all properties of files, except their contents, that must survive.
 const metadata = `find . -mindepth 1 \( -type d -printf '%P d %m %n %U %G %T@\n' -o -printf '%P %y %m %n %U %G %s %T@ %l\n' \) | sort`
 
 func TestSourceTreeRoundTrip(t *testing.T) {
 	v := newVolume(t).mount()
-	src := filepath.Join(runtime.GOROOT(), "src")
+	src := filepath.Join(goRoot(t), "src")
 	v.sh("cp -a " + src + " tree")
 	want, err := command(limit, "bash", "-euc", "cd "+src+"; "+metadata)
 	if err != nil {
@@ -32,6 +32,16 @@ func TestSourceTreeRoundTrip(t *testing.T) {
 	if got != want {
 		t.Errorf("metadata differs after unmount and mount:\n%s", firstDifference(want, got))
 	}
+}
+
+// goRoot returns the folder of the Go installation, which has many source files to copy.
+func goRoot(t *testing.T) string {
+	t.Helper()
+	out, err := exec.Command("go", "env", "GOROOT").Output()
+	if err != nil {
+		t.Fatalf("go env GOROOT: %v", err)
+	}
+	return strings.TrimSpace(string(out))
 }
 
 func firstDifference(want, got string) string {
@@ -71,17 +81,17 @@ func TestLoopDevices(t *testing.T) {
 		dev := *p
 		t.Cleanup(func() { command(limit, "losetup", "-d", dev) })
 	}
-	t.Cleanup(v.cleanup) // before the devices go
+	t.Cleanup(v.cleanup) // runs before the devices are removed
 	v.must("mkfs", "-A", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
 	v.mount()
-	v.sh("cp -a " + filepath.Join(runtime.GOROOT(), "src/net") + " a; cp -a a b; rm -r a/http; mv b/http a/; find a -name '*_test.go' -delete")
+	v.sh("cp -a " + filepath.Join(goRoot(t), "src/net") + " a; cp -a a b; rm -r a/http; mv b/http a/; find a -name '*_test.go' -delete")
 	for range 3 {
 		v.umount()
 		v.check()
 		v.mount()
 		v.sh("cp -a a c; diff -r a c; rm -r b; mv c b")
 	}
-	v.sh("diff -r a/http " + filepath.Join(runtime.GOROOT(), "src/net/http") + " | grep -v '_test.go$' && exit 1; true")
+	v.sh("diff -r a/http " + filepath.Join(goRoot(t), "src/net/http") + " | grep -v '_test.go$' && exit 1; true")
 }
 
 func TestPrograms(t *testing.T) {
@@ -96,7 +106,7 @@ func TestPrograms(t *testing.T) {
 	})
 	t.Run("go build", func(t *testing.T) {
 		v.t = t
-		v.sh("cp -a " + filepath.Join(runtime.GOROOT(), "src/go/ast") + " .; mkdir hello; cd hello; printf 'package main\nfunc main() { println(42) }\n' > main.go; go mod init hello; GOCACHE=$PWD/cache go build -o hello .; ./hello 2>&1 | grep -x 42")
+		v.sh("cp -a " + filepath.Join(goRoot(t), "src/go/ast") + " .; mkdir hello; cd hello; printf 'package main\nfunc main() { println(42) }\n' > main.go; go mod init hello; GOCACHE=$PWD/cache go build -o hello .; ./hello 2>&1 | grep -x 42")
 	})
 	t.Run("sqlite", func(t *testing.T) {
 		v.t = t
@@ -107,7 +117,7 @@ func TestPrograms(t *testing.T) {
 	})
 	t.Run("rsync", func(t *testing.T) {
 		v.t = t
-		v.sh(`mkdir from; cp -a ` + filepath.Join(runtime.GOROOT(), "src/net") + ` from/; ln from/net/ip.go from/hard; setfattr -n user.k -v v from/hard
+		v.sh(`mkdir from; cp -a ` + filepath.Join(goRoot(t), "src/net") + ` from/; ln from/net/ip.go from/hard; setfattr -n user.k -v v from/hard
 			setfacl -m u:12:rwx,d:g:34:r from/net; rsync -aHAX from/ to/; diff -r from to; [ to/hard -ef to/net/ip.go ]
 			getfattr -n user.k --only-values to/hard | grep -x v; getfacl -p to/net | grep -x user:12:rwx
 			[ -z "$(rsync -aHAXni from/ to/)" ]`)

@@ -28,8 +28,8 @@ func (v *volume) counter(name string) int {
 }
 
 // TestSearchXattrs changes searchable xattrs on two mounts until their search files were
-// compacted, merged and freed, with a mount killed in between. Every search finds what it
-// should.
+// compacted, merged and freed, with a mount killed in between. Every search finds the expected
+// inodes.
 func TestSearchXattrs(t *testing.T) {
 	nodes := newCluster(t, 2)
 	a, b := nodes[0], nodes[1]
@@ -77,8 +77,8 @@ func TestSearchXattrs(t *testing.T) {
 	})
 }
 
-// TestSearchXattrsCall makes the call directly: its errors in their order, and its
-// result in an argument whose number says that it is only read.
+// TestSearchXattrsCall makes the call directly: it checks the order of the errors, and the result
+// in an argument whose ioctl number says that it is only read.
 func TestSearchXattrsCall(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh("touch f g; setfattr -n scoutfs.srch.x f; setfattr -n scoutfs.srch.x g; sync .")

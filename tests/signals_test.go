@@ -14,14 +14,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// While a commit takes long, signals that a program handles do not end its
-// system calls, and a program that is killed ends at once.
+// While a commit takes long, a signal that a program handles does not end its system calls, and a
+// killed program ends at once.
 func TestSignalsWhileWaiting(t *testing.T) {
 	v := newVolume(t)
 	v.damaged = true // the files change below it
 	r := newRecorder(t, [2]string{v.meta, v.data})
 	v.meta, v.data = r.path(0), r.path(1)
-	t.Cleanup(v.cleanup) // before the recorder goes
+	t.Cleanup(v.cleanup) // runs before the recorder ends
 	v.mount()
 	v.sh("echo a > f; mkdir one two")
 	r.stall.Lock()

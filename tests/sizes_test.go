@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A file is made shorter or longer by one mount, then read by another, whose kernel goes by the
-// size that it knows. Meanwhile a third takes the lock away again and again, which
-// makes the kernel doubt the answers that tell it the new size.
+// One mount shortens or extends a file, then another one reads it, whose kernel uses its cached
+// size. Meanwhile a third mount takes the lock away again and again, so that the kernel distrusts
+// the answers with the new size.
 func TestSizesWhileLocksMove(t *testing.T) {
 	nodes := newCluster(t, 3)
 	a, b, c := nodes[0], nodes[1], nodes[2]

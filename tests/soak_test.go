@@ -20,13 +20,13 @@ import (
 	"scoutfs/format"
 )
 
-// soakKinds are calls that fill log trees, and look at what other processes made.
+// soakKinds are calls that fill log trees, and compare files of other processes.
 var soakKinds = []kind{
 	{name: "churn", run: func(_ *hand, c *call) (answer, error) { return churn(c) }},
 	{name: "consume", run: func(_ *hand, c *call) (answer, error) { return consume(c) }},
 }
 
-// churned is what the file of that number holds.
+// churned is the expected contents of the file with that number.
 func churned(i int) []byte { return fmt.Appendf(nil, "file %d, %0*d", i, i%300, i) }
 
 const churnTotl = "scoutfs.totl.soak.1.2.3"
@@ -79,7 +79,7 @@ func consume(c *call) (a answer, err error) {
 	return a, unix.Rmdir(c.Path)
 }
 
-// backlog is what waits to be merged.
+// backlog is the work that waits for a merge.
 type backlog struct {
 	trees, final int // log trees with items, and those of them that are final
 	height       int // of the tallest
@@ -132,8 +132,8 @@ func readBacklog(dev block.Device) (b backlog, err error) {
 	})
 }
 
-// forceMerge is the trigger of the leader's mount that makes the next log trees that are
-// asked for final, so that a merge starts.
+// forceMerge is the trigger of the leader's mount that makes the server finalize the next
+// requested log trees, so that a merge starts.
 const forceMerge = "log_merge_force_finalize_ours"
 
 // trigger is the path of a trigger of the mount.
@@ -146,7 +146,7 @@ func (v *volume) arm(trigger string) error {
 	return os.WriteFile(v.trigger(trigger), []byte("1"), 0o644)
 }
 
-// keepMerging has log trees merged again and again until the test ends. The leader stays.
+// keepMerging triggers log merges again and again until the test ends. The leader stays the same.
 func keepMerging(t *testing.T, nodes []*volume) {
 	t.Helper()
 	trigger := leader(t, nodes).trigger(forceMerge)
@@ -170,8 +170,8 @@ func keepMerging(t *testing.T, nodes []*volume) {
 
 const soakTime = 3 * time.Second
 
-// TestSoak changes a volume from two mounts without a pause. What each made is read and
-// removed by the other, while log trees are merged, whose number stays small.
+// TestSoak changes a volume from two mounts without a pause. Each mount reads and removes the
+// files of the other, while log trees are merged, whose number stays small.
 func TestSoak(t *testing.T) {
 	nodes := newCluster(t, 2)
 	w := newCrew(t, nodes, 1)
@@ -218,7 +218,7 @@ func TestSoak(t *testing.T) {
 	t.Logf("campaign: soak of log merges: 2 mounts, %d rounds of %v, %d files made and removed, a merge under way after %d rounds", rounds(t), soakTime, files, merges)
 }
 
-// settled waits until everything that is final is merged.
+// settled waits until all final log trees are merged.
 func settled(t *testing.T, nodes []*volume) {
 	t.Helper()
 	noError(t, "trigger", leader(t, nodes).arm(forceMerge))

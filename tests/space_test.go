@@ -22,7 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// usage is what df says of a device, in its blocks.
+// usage is the usage of a device in the output of df, in its blocks.
 type usage struct{ Total, Used, Free uint64 }
 
 // df is the usage of the metadata and the data device.
@@ -39,8 +39,8 @@ func (v *volume) df() (lines [2]usage) {
 	return lines
 }
 
-// dump makes files in a directory until the volume is full: large ones whose blocks are
-// only allocated, then one that is written.
+// dump makes files in a directory until the volume is full: large ones with preallocated blocks,
+// then one with written data.
 func dump(dir string) error {
 	for n := 0; ; n++ {
 		f, err := os.Create(filepath.Join(dir, fmt.Sprint(n)))
@@ -57,8 +57,8 @@ func dump(dir string) error {
 	}
 }
 
-// TestFullVolume has two mounts fill the data device at the same time: both are told so,
-// df and statfs agree, and all is free again when the files are gone.
+// TestFullVolume has two mounts fill the data device at the same time: both get ENOSPC, df and
+// statfs agree, and all space is free again after the files were removed.
 func TestFullVolume(t *testing.T) {
 	nodes := newCluster(t, 2)
 	before := nodes[0].df()
@@ -84,7 +84,7 @@ func TestFullVolume(t *testing.T) {
 		if err := syscall.Statfs(nodes[1].mnt, &st); err != nil || st.Bfree < full[1].Free || st.Blocks != 16*full[0].Total+full[1].Total {
 			t.Errorf("statfs %+v, %v; df %+v", st, err, full)
 		}
-		for i := range nodes { // each removes what the other one wrote
+		for i := range nodes { // each removes the files of the other
 			if err := os.RemoveAll(filepath.Join(nodes[1-i].mnt, fmt.Sprint("dir", i))); err != nil {
 				t.Error(err)
 			}
@@ -97,7 +97,7 @@ func TestFullVolume(t *testing.T) {
 	}
 }
 
-// takeAll allocates all data blocks that are left for the file, and returns its size.
+// takeAll allocates all remaining data blocks for the file, and returns its size.
 func takeAll(t *testing.T, f *os.File) (size int64) {
 	t.Helper()
 	for _, step := range []int64{300 << 20, 1 << 20, 4 << 10} {
@@ -112,7 +112,8 @@ func takeAll(t *testing.T, f *os.File) (size int64) {
 	return size
 }
 
-// A preallocation that finds too little space has made the file longer, which this mount knows, too.
+// A preallocation without enough space has extended the file, and this mount knows the new size,
+// too.
 func TestPreallocatedInPart(t *testing.T) {
 	nodes := newCluster(t, 2)
 	f, err := os.Create(nodes[0].on("f"))
@@ -130,7 +131,7 @@ func TestPreallocatedInPart(t *testing.T) {
 	}
 }
 
-// asyncWrite writes as libaio does, and returns how much or the error.
+// asyncWrite writes like libaio, and returns the length or the error.
 func asyncWrite(t *testing.T, f *os.File, data []byte, off int64) (int64, error) {
 	t.Helper()
 	var ctx uintptr
@@ -189,8 +190,8 @@ func TestAsyncAppend(t *testing.T) {
 	}
 }
 
-// TestFullVolumeLosesNothing has direct writes and stores to mappings find no space: the
-// program is told so, and what another mount has written to the file stays.
+// TestFullVolumeLosesNothing has direct writes and stores to mappings find no space: the program
+// gets an error, and data that another mount has written to the file stays.
 func TestFullVolumeLosesNothing(t *testing.T) {
 	nodes := newCluster(t, 2)
 	a, b := nodes[0], nodes[1]
@@ -206,7 +207,7 @@ func TestFullVolumeLosesNothing(t *testing.T) {
 	noError(t, "mmap", err)
 	defer unix.Munmap(mem)
 	end := int64(8 << 20)
-	for n := 0; err == nil; end += int64(n) { // each mount keeps some blocks for itself
+	for n := 0; err == nil; end += int64(n) { // each mount reserves some blocks
 		n, err = unix.Pwrite(int(direct.Fd()), mem, end)
 		n = max(n, 0)
 	}

@@ -15,16 +15,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stormKinds are calls that work for a while on their own.
+// stormKinds are calls that work independently for a while.
 var stormKinds = []kind{
 	{name: "storm", run: func(_ *hand, c *call) (answer, error) { return storm(c), nil }},
 }
 
-// meant are the errors that calls on names may have while others change the same names.
+// meant are the expected errors of calls on names while other processes change the same names.
 var meant = []error{unix.ENOENT, unix.EEXIST, unix.ENOTEMPTY, unix.EINVAL, unix.ENOTDIR, unix.EISDIR, unix.ESTALE, unix.ELOOP}
 
-// storm changes a few names in a few directories for c.Len milliseconds, as fast as
-// it can. It returns how many calls it did, and errors that no local file system has.
+// storm changes a few names in a few directories for c.Len milliseconds, as fast as it can. It
+// returns the number of calls, and errors that no local file system has.
 func storm(c *call) (a answer) {
 	rng := rand.New(rand.NewPCG(uint64(c.Off), 6))
 	for end := time.Now().Add(time.Duration(c.Len) * time.Millisecond); time.Now().Before(end); a.N++ {
@@ -71,7 +71,7 @@ func gust(rng *rand.Rand) (what string, err error) {
 	}
 }
 
-// followed is the error of a call that follows links, of which some lead to themselves.
+// followed is the error of a call that follows links, some of which lead to themselves.
 func followed(err error) error {
 	if err == unix.ELOOP {
 		return nil
@@ -79,7 +79,7 @@ func followed(err error) error {
 	return err
 }
 
-// crew is processes on several mounts that do the same at the same time.
+// crew is a set of processes on several mounts that make the same calls at the same time.
 type crew struct {
 	nodes []*volume
 	hands []*helper
@@ -93,11 +93,11 @@ func newCrew(t *testing.T, nodes []*volume, each int) *crew {
 	return c
 }
 
-// mount is the one that a process works on.
+// mount is the mount of a process.
 func (w *crew) mount(by int) *volume { return w.nodes[by%len(w.nodes)] }
 
-// all lets every process do a call at the same time, and returns the answers. Errors
-// end the test.
+// all makes every process make a call at the same time, and returns the answers. An error ends
+// the test.
 func (w *crew) all(t *testing.T, c func(by int) call) []answer {
 	t.Helper()
 	answers := make([]answer, len(w.hands))
@@ -114,7 +114,7 @@ func (w *crew) all(t *testing.T, c func(by int) call) []answer {
 	return answers
 }
 
-// enter makes a directory and lets all processes work in it.
+// enter makes a directory and makes it the working directory of all processes.
 func (w *crew) enter(t *testing.T, name string) {
 	t.Helper()
 	noError(t, "mkdir", unix.Mkdir(w.nodes[0].on(name), 0o755))
@@ -135,14 +135,14 @@ func (w *crew) clear(t *testing.T, name string, by int) {
 
 const (
 	stormTime  = 3 * time.Second
-	stormLimit = 20 * time.Second // nothing may take longer
+	stormLimit = 20 * time.Second // limit of every call
 )
 
 // TestStorm renames, links and removes the same few names from all mounts at once, while log
 // trees are merged. No process gets stuck, and afterwards all mounts show the same sound tree.
 func TestStorm(t *testing.T) {
 	seed, _ := seeded(t)
-	w := newCrew(t, newCluster(t, 3), 2)
+	w := newCrew(t, newCluster(t, 3, "noatime"), 2) // each mount has its own atimes in memory
 	keepMerging(t, w.nodes)
 	calls := int64(0)
 	for round := range rounds(t) {
@@ -167,8 +167,7 @@ func TestStorm(t *testing.T) {
 	t.Logf("campaign: storms of renames, links and removals: seed %d, 6 processes on 3 mounts, %d rounds of %v, %d calls", seed, rounds(t), stormTime, calls)
 }
 
-// compareTrees makes sure that all processes see the same, and that the numbers of links
-// are right.
+// compareTrees checks that all processes see the same tree, with correct link counts.
 func compareTrees(t *testing.T, trees []answer) {
 	t.Helper()
 	first := trees[0].Nodes

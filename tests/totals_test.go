@@ -26,7 +26,7 @@ func (v *volume) dropWeak() {
 	}
 }
 
-// eventually waits until something is so.
+// eventually waits until a condition is true.
 func eventually(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	for began := time.Now(); !is(); time.Sleep(100 * time.Millisecond) {
@@ -36,8 +36,8 @@ func eventually(t *testing.T, what string, is func() bool) {
 	}
 }
 
-// TestTotalsAndIndex sets tagged xattrs from two mounts and reads them back on
-// both, while others change them and after one has left.
+// TestTotalsAndIndex sets tagged xattrs from two mounts and reads them back on both, while both
+// change them and after one has left.
 func TestTotalsAndIndex(t *testing.T) {
 	nodes := newCluster(t, 2)
 	a, b := nodes[0], nodes[1]
@@ -72,15 +72,15 @@ func TestTotalsAndIndex(t *testing.T) {
 	b.umount()
 	nodes = nodes[:1]
 	want(totals, index)
-	// Without a sync, the next commit and the age of what is read bring it.
+	// Without a sync, the values appear after the next commit, when the cached ones expire.
 	a.sh("setfattr -n scoutfs.totl.t.9.9.9 -v 1 a1")
 	eventually(t, "a new total appears by itself", func() bool {
 		return strings.Contains(a.must("read-xattr-totals", "-p", a.mnt), "9.9.9 = 1, 1\n")
 	})
 }
 
-// TestReadXattrCalls makes the calls directly: their errors, and an argument
-// whose number says that it is only written.
+// TestReadXattrCalls makes the calls directly: it checks their errors, and an argument whose
+// ioctl number says that it is only written.
 func TestReadXattrCalls(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh("touch f; setfattr -n scoutfs.totl.t.1.2.3 -v 5 f; for i in 1 2 3; do setfattr -n scoutfs.indx.i.7.$i f; done; sync .")

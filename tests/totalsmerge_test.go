@@ -17,11 +17,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestTotalsWhileMerging changes the values of totl xattrs on two mounts, while
-// their log trees are merged again and again. The number of xattrs and the inodes
-// in the index must be right at any time, the sum at the end.
+// TestTotalsWhileMerging changes the values of totl xattrs on two mounts, while their log trees
+// are merged again and again. The number of xattrs and the inodes in the index must be right at
+// any time, the sum at the end.
 func TestTotalsWhileMerging(t *testing.T) {
-	const files, most = 200, 10 // xattrs, and what their values are below
+	const files, most = 200, 10 // number of xattrs, and the limit of their values
 	nodes := newCluster(t, 2)
 	var sum atomic.Int64
 	var wg sync.WaitGroup
@@ -43,7 +43,7 @@ func TestTotalsWhileMerging(t *testing.T) {
 	}
 	stop := time.Now().Add(15 * time.Second)
 	for n, v := range nodes {
-		wg.Go(func() { // each mount has every second file
+		wg.Go(func() { // each mount changes every second file
 			r := rand.New(rand.NewPCG(uint64(n), 0))
 			for time.Now().Before(stop) {
 				i := r.IntN(files/2)*2 + n

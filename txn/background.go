@@ -10,21 +10,21 @@ import (
 	"scoutfs/block"
 )
 
-// bulkBatch is how many dirty blocks work in the background writes at once. Few, since
-// commits use the device as well, and dirty blocks take the place of others in the
-// cache.
+// bulkBatch is how many dirty blocks work in the background writes at once. It is small
+// because commits use the device as well, and because dirty blocks cannot be evicted
+// from the cache.
 const bulkBatch = 128
 
 // bulk writes the blocks of work in the background, which become a part of the volume
 // when the server's next super block leads to them.
 //
-// The server flushes the device before that, but the flush of another host says nothing
-// about what this one still holds back, or has failed to write. So all must be durable
-// before the server hears of it.
+// The server flushes the device before that. But a flush on another host does not cover
+// blocks that this host still caches or has failed to write. So all blocks must be
+// durable before the server gets the result.
 type bulk struct {
 	w        *block.Writer
 	dev      block.Device
-	failures uint64 // flushes that had failed before, of whomever: later ones may have lost what was written
+	failures uint64 // failed flushes of the device before, by any caller; a later one may have lost written blocks
 	wrote    int    // blocks
 }
 
@@ -52,9 +52,9 @@ func (b *bulk) finish() error {
 	return nil
 }
 
-// giveBack tells the server what became of work that it had given to this mount, until
-// it knows or refuses it. Close does not wait for more than one attempt: then the
-// farewell does it.
+// giveBack sends the result of a merge or compaction to the server until that accepts or
+// refuses it. After Close it makes only one attempt: the server takes the work back when
+// the mount leaves.
 func (e *Engine) giveBack(what string, commit func() error) error {
 	for e.ctx.Err() == nil {
 		err := commit()
@@ -66,7 +66,7 @@ func (e *Engine) giveBack(what string, commit func() error) error {
 			return err
 		}
 		if e.working.Err() == nil {
-			e.o.Log.Warn("the result of "+what+" is sent again", "pause", e.o.RetryPause, "error", err)
+			e.o.Log.Warn("sending the result of "+what+" failed, retrying", "pause", e.o.RetryPause, "error", err)
 		}
 		if err := e.pause(e.working, e.o.RetryPause); err != nil {
 			return err

@@ -7,26 +7,27 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"scoutfs/format"
 	"scoutfs/internal/invariants"
 )
 
-// itemCache is a set of key ranges of which all items are known. It knows
-// nothing of locks: callers have the cluster lock that covers what they name.
+// itemCache is a set of key ranges with all their items. It does not check cluster
+// locks: callers hold the one that covers the keys.
 type itemCache struct {
 	budget int64 // bytes
 
 	// mu is held for reading while a page or its frame is used, and for writing
 	// while pages come, go, split, or change their range. It is never held over I/O.
 	mu   sync.RWMutex
-	idx  index // guarded by mu
-	hand pkey  // of the eviction clock; guarded by mu
+	idx  index // +checklocks:mu
+	hand pkey  // +checklocks:mu; of the eviction clock
 
 	// barrier counts commits. It rises before the committed items are made
 	// clean, so that ranges that were read from older roots are not added.
 	barrier atomic.Uint64
 
 	dirtyMu    sync.Mutex
-	dirtyPages []*page // guarded by dirtyMu
+	dirtyPages []*page // +checklocks:dirtyMu
 
 	evicting   atomic.Bool
 	bytes      atomic.Int64 // frames and page overheads
@@ -35,7 +36,7 @@ type itemCache struct {
 	evicted    atomic.Int64 // pages, ever
 }
 
-// outcome is what became of a cache operation.
+// outcome is the result of a cache operation.
 type outcome int
 
 const (
@@ -144,8 +145,53 @@ func (p *page) next(k, last *pkey, buf []byte) (n int, found bool) {
 	return n, found
 }
 
-// change does one operation with the key, seq and value of it. On success it
-// appends to undo what takes the change back.
+// nextKeys puts the keys of items in [*k, last] into keys until that is full (done) or there are no more (notFound). If a
+// range is not cached it sets *k to where that starts.
+func (c *itemCache) nextKeys(k *pkey, last pkey, keys []format.Key) (n int, res outcome) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	at, ok := c.idx.seek(k)
+	for !last.less(k) {
+		if !ok {
+			return n, missing
+		}
+		p := c.idx.page(at)
+		if k.less(&p.start) || p.end.less(k) {
+			return n, missing
+		}
+		if n += p.nextKeys(k, &last, keys[n:]); n == len(keys) {
+			return n, done
+		}
+		if p.end == pkeyMax {
+			break
+		}
+		*k = p.end.inc()
+		at, ok = c.idx.next(at)
+	}
+	return n, notFound
+}
+
+// nextKeys is the page's part of the cache's nextKeys.
+func (p *page) nextKeys(k, last *pkey, keys []format.Key) (n int) {
+	p.touch()
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	for pos, _ := p.search(k); pos < p.n && n < len(keys); pos++ {
+		if p.flagsAt(pos)&itemDeletion != 0 {
+			continue
+		}
+		key := p.keyAt(pos)
+		if last.less(&key) {
+			break
+		}
+		key.unpackTo(&keys[n])
+		n++
+	}
+	return n
+}
+
+// change does one operation with the key, seq and value of it. On success it appends a
+// record to undo that reverts the change.
 func (c *itemCache) change(o op, it *item, undo *undoLog) (res outcome) {
 	c.mu.RLock()
 	p := c.idx.find(&it.key)
@@ -161,7 +207,7 @@ func (c *itemCache) change(o op, it *item, undo *undoLog) (res outcome) {
 	return res
 }
 
-// changeIn is change in the page of the key, which is locked.
+// changeIn is change in the page of the key. The caller holds p.mu.
 func (c *itemCache) changeIn(p *page, o op, it *item, undo *undoLog) outcome {
 	pos, found := p.search(&it.key)
 	var old item
@@ -191,9 +237,8 @@ func (c *itemCache) changeIn(p *page, o op, it *item, undo *undoLog) outcome {
 	return done
 }
 
-// resolve decides what an operation with it makes of the item that was there,
-// and gives it the flags and the value to be stored; that of a delta that is
-// added to another one goes to sum.
+// resolve decides the result of an operation on the present item old. It sets the flags
+// and the value of it that are to be stored. If both items are deltas, sum gets their sum.
 func resolve(o op, it, old *item, found bool, sum *[16]byte) outcome {
 	live := found && old.flags&itemDeletion == 0
 	switch {
@@ -233,8 +278,8 @@ func resolveDelta(it, old *item, found bool, sum *[16]byte) outcome {
 	return done
 }
 
-// ready makes room at pos of p, which is locked, for an item of the given
-// size. It returns false if p must be split.
+// ready makes room at pos of p for an item of the given size. It returns false if p
+// must be split. The caller holds p.mu.
 func (c *itemCache) ready(p *page, pos int, replace bool, size int) bool {
 	if replace && size <= p.sizeAt(pos) {
 		return true
@@ -244,7 +289,7 @@ func (c *itemCache) ready(p *page, pos int, replace bool, size int) bool {
 	return ok
 }
 
-// store puts the item at pos of p, which is locked and has room.
+// store puts the item at pos of p, which has room. The caller holds p.mu.
 func (c *itemCache) store(p *page, pos int, replace bool, it *item) {
 	nr, bytes := p.dirty, p.bytes
 	if replace {
@@ -255,8 +300,8 @@ func (c *itemCache) store(p *page, pos int, replace bool, it *item) {
 	c.account(p, nr, bytes)
 }
 
-// account follows a change of p, which is locked, that had nr dirty items of
-// so many bytes before.
+// account updates the sums after a change of p, which had nr dirty items of so many
+// bytes before. The caller holds p.mu.
 func (c *itemCache) account(p *page, nr, bytes int) {
 	c.dirtyBytes.Add(int64(p.bytes - bytes))
 	if (nr > 0) == (p.dirty > 0) {
@@ -284,7 +329,7 @@ func (c *itemCache) split(k *pkey) {
 	defer c.mu.Unlock()
 	p := c.idx.find(k)
 	if p == nil || p.need() < maxFrame/2 {
-		return // another did it, or the page has gone
+		return // another goroutine split it, or it was dropped
 	}
 	c.splitPage(p, k)
 }

@@ -52,7 +52,7 @@ func TestPackedKeys(t *testing.T) {
 // TestKeyParts: in any range of keys their parts have the keys' order.
 func TestKeyParts(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
-	told := 0
+	distinct := 0
 	for range 20000 {
 		keys := make([]pkey, 4)
 		base := randKey(r)
@@ -77,13 +77,13 @@ func TestKeyParts(t *testing.T) {
 			}
 		}
 		if keys[0].part(skip) < keys[3].part(skip) {
-			told++
+			distinct++
 		} else if keys[0] != keys[3] {
 			t.Fatalf("skip %d: one part of %v and %v", skip, keys[0].unpack(), keys[3].unpack())
 		}
 	}
-	if told < 10000 {
-		t.Errorf("only %d ranges with more than one key", told)
+	if distinct < 10000 {
+		t.Errorf("only %d ranges with more than one key", distinct)
 	}
 }
 
@@ -389,7 +389,7 @@ func TestProperty27_ItemsReadFromOldRootsAreNotCached(t *testing.T) {
 	}
 }
 
-// TestProperty28_CleanItemsCanBeDroppedUnderReaders drops them while others read without a pause.
+// TestProperty28_CleanItemsCanBeDroppedUnderReaders drops clean items while goroutines read without a pause.
 func TestProperty28_CleanItemsCanBeDroppedUnderReaders(t *testing.T) {
 	c := &itemCache{budget: 256 << 10}
 	const items = 20000

@@ -198,7 +198,7 @@ func (m *mount) race(t *testing.T, r *rand.Rand, ino format.Ino, want map[format
 	return kept
 }
 
-// TestNextHint looks for keys that others committed.
+// TestNextHint looks for keys that other mounts committed.
 func TestNextHint(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	a, b := c.mount(options{rid: 1}), c.mount(options{rid: 2})

@@ -19,35 +19,35 @@ import (
 )
 
 // errLost is the outcome of a Sync whose file data the device may have lost.
-var errLost = fmt.Errorf("txn: file data may be lost, its device could not be flushed: %w", syscall.EIO)
+var errLost = fmt.Errorf("txn: file data may be lost, its device could not be written or flushed: %w", syscall.EIO)
 
 // Sync commits everything that operations did before the call and returns when
 // that is durable. Calls at the same time share a commit. It fails with EINTR
-// when ctx is done, and ENOLINK after Abort. Source: spec filesystem 1.12.
+// when ctx is done, and ENOLINK after Abort. See doc/semantics.md#fsync.
 //
-// It fails with EIO if the data device could not be flushed during the commit,
-// because nobody can write again what that may have lost; the commit itself is
-// repeated until it succeeds. Each call that waits for that transaction fails so,
-// after the commit or after a second such failure; if there is none, then the next
-// call. Later ones succeed again.
+// It fails with EIO if the data device could not be flushed during the commit: the
+// lost data is no longer in memory and cannot be written again. The commit itself is
+// repeated until it succeeds. Each call that waits for that transaction gets the error,
+// after the commit or after a second failed flush. Without such a call the next one gets
+// it. Later calls succeed again.
 func (e *Engine) Sync(ctx context.Context) error { return e.SyncFile(ctx, 0, 0) }
 
 // SyncFile is Sync for an open file, whose number is from [Engine.Opened] or 0. It
-// also fails with EIO, once for each open file, if data of ino was lost by a commit
-// that others waited for, or nobody. ino 0 stands for all files.
+// also fails with EIO, once for each open file, if an earlier commit may have lost data
+// of ino, whether a call waited for that commit or not. ino 0 stands for all files.
 func (e *Engine) SyncFile(ctx context.Context, ino format.Ino, open uint32) error {
 	if e.dead.Load() {
 		return syscall.ENOLINK
 	}
 	lost := false
-	if r := e.gate.want(false); r != nil {
+	if r := e.admission.requestCommit(false); r != nil {
 		select {
 		case <-r.done:
 			if r.err != nil {
 				return r.err
 			}
 			lost = r.lost
-		case <-r.hopeless:
+		case <-r.failedTwice:
 			lost = true
 		case <-ctx.Done():
 			return e.over(ctx)
@@ -55,22 +55,22 @@ func (e *Engine) SyncFile(ctx context.Context, ino format.Ino, open uint32) erro
 			return e.over(ctx)
 		}
 	}
-	if e.losses.hear(ino, open) || lost {
+	if e.writeErrs.report(ino, open) || lost {
 		return errLost
 	}
 	return nil
 }
 
 // Opened returns the number of a file that was opened just now.
-func (e *Engine) Opened() uint32 { return e.losses.opens.Add(1) }
+func (e *Engine) Opened() uint32 { return e.writeErrs.opens.Add(1) }
 
-// Commit is Sync for those who need a commit but to whom no file data belongs:
-// it neither reports lost data nor takes the report away from a call of Sync.
+// Commit is Sync for callers that need a commit but own no file data: it does not
+// report lost data, and a later call of Sync still does.
 func (e *Engine) Commit(ctx context.Context) error {
 	if e.dead.Load() {
 		return syscall.ENOLINK
 	}
-	r := e.gate.want(false)
+	r := e.admission.requestCommit(false)
 	if r == nil {
 		return nil
 	}
@@ -81,7 +81,7 @@ func (e *Engine) Commit(ctx context.Context) error {
 }
 
 // SyncAsync starts a commit, also of an empty transaction, and does not wait.
-func (e *Engine) SyncAsync() { e.gate.want(true) }
+func (e *Engine) SyncAsync() { e.admission.requestCommit(true) }
 
 // commitLoop runs all commits: when one is wanted, and at the latest
 // CommitInterval after the last one.
@@ -90,15 +90,15 @@ func (e *Engine) commitLoop() {
 	defer timer.Stop()
 	for {
 		select {
-		case <-e.gate.kick:
+		case <-e.admission.kick:
 		case <-timer.C:
 		case <-e.ctx.Done():
 			return
 		}
-		ending, used, starved := e.gate.state()
+		ending, used, starved := e.admission.state()
 		if ending && !used {
-			e.gate.close()
-			e.gate.end()
+			e.admission.close()
+			e.admission.end()
 			return
 		}
 		if starved && e.pause(e.ctx, e.o.RetryPause) != nil {
@@ -112,9 +112,12 @@ func (e *Engine) commitLoop() {
 }
 
 // commit ends the open transaction and opens the next one. It fails only when
-// the engine ends. Source: spec cluster 8.3.
+// the engine ends. See doc/protocol.md#mount-commits.
 func (e *Engine) commit() error {
-	if err := e.wait(e.ctx, e.gate.close()); err != nil {
+	if err := e.wait(e.ctx, e.admission.entered()); err != nil {
+		return err
+	}
+	if err := e.wait(e.ctx, e.admission.close()); err != nil {
 		return err
 	}
 	start := time.Now()
@@ -124,15 +127,15 @@ func (e *Engine) commit() error {
 	}
 	e.cache.clean()
 	e.stats.committed(time.Since(start))
-	e.gate.committed()
-	if ending, _, _ := e.gate.state(); ending {
-		e.gate.end()
+	e.admission.committed()
+	if ending, _, _ := e.admission.state(); ending {
+		e.admission.end()
 		return syscall.ESHUTDOWN
 	}
 	if err := e.openTrans(e.ctx); err != nil {
 		return err
 	}
-	e.gate.open()
+	e.admission.open()
 	return nil
 }
 
@@ -151,15 +154,15 @@ func (e *Engine) repeat(what string, fn func() error) error {
 			return syscall.ENOLINK
 		}
 		e.stats.failures.Add(1)
-		e.rare.Error(what, "transaction "+what+" failed and is repeated", "attempt", n, "pause", e.o.RetryPause, "error", err)
+		e.rare.Error(what, "transaction "+what+" failed, retrying", "attempt", n, "pause", e.o.RetryPause, "error", err)
 		if err := e.pause(e.ctx, e.o.RetryPause); err != nil {
 			return err
 		}
 	}
 }
 
-// openTrans opens the next transaction. It repeats errors until ctx is done. Of
-// the first transaction, where nothing is to be lost yet, ENOSPC is returned.
+// openTrans opens the next transaction. It retries after errors until ctx is done. For
+// the first transaction, before which there is nothing to lose, it returns ENOSPC.
 func (e *Engine) openTrans(ctx context.Context) error {
 	for n := 1; ; n++ {
 		lt, err := e.o.Service.GetLogTrees(ctx)
@@ -176,14 +179,14 @@ func (e *Engine) openTrans(ctx context.Context) error {
 			return err
 		}
 		e.stats.failures.Add(1)
-		e.rare.Error("open", "opening a transaction failed and is repeated", "attempt", n, "pause", e.o.RetryPause, "error", err)
+		e.rare.Error("open", "opening a transaction failed, retrying", "attempt", n, "pause", e.o.RetryPause, "error", err)
 		if err := e.pause(ctx, e.o.RetryPause); err != nil {
 			return err
 		}
 	}
 }
 
-// opened checks what the server sent and makes it the open transaction.
+// opened checks lt, which the server sent, and makes it the open transaction.
 func (e *Engine) opened(lt *format.LogTrees) error {
 	switch {
 	case e.o.Rid != 0 && lt.Rid != e.o.Rid:
@@ -212,6 +215,8 @@ type attempt struct {
 	any    bool // put is valid
 	maxSeq uint64
 	lt     format.LogTrees // to be sent
+
+	committed bool // by a joint commit, so that nothing is to be sent
 }
 
 // steps are the parts of a commit in their order.
@@ -228,8 +233,8 @@ var steps = [...]struct {
 	{"commit log trees", (*Engine).stepCommit},
 }
 
-// write makes the open transaction durable. After an error it can be called
-// again to go on. No operation is in.
+// write makes the open transaction durable. After an error another call continues.
+// There are no holders.
 func (e *Engine) write(a *attempt) error {
 	e.space.mu.Lock()
 	defer e.space.mu.Unlock()
@@ -252,7 +257,7 @@ func (e *Engine) write(a *attempt) error {
 }
 
 func (e *Engine) stepFree(*attempt) error {
-	err := e.space.freeAll()
+	err := e.space.freeAllLocked()
 	if n := len(e.space.frees); err == nil && n > 0 {
 		e.carry("extents of data that were freed", n)
 	}
@@ -261,7 +266,7 @@ func (e *Engine) stepFree(*attempt) error {
 
 func (e *Engine) stepSrch(*attempt) error {
 	add := len(e.space.srch)
-	err := e.space.appendSrch()
+	err := e.space.appendSrchLocked()
 	e.stats.srchs.Add(int64(add - len(e.space.srch)))
 	if n := len(e.space.srch); err == nil && n > 0 {
 		e.carry("search entries", n)
@@ -269,13 +274,13 @@ func (e *Engine) stepSrch(*attempt) error {
 	return err
 }
 
-// carry notes that something had no room in its transaction and is left for the
-// next one, which admission and reserve are there to prevent: a crash loses it.
+// carry reports that a part of the transaction had no room and is left for the next
+// one, so that a crash loses it. The reserve of the admission should prevent this.
 func (e *Engine) carry(what string, n int) {
 	avail, freed := e.space.pair.Room()
 	invariants.Check(false, "no room for %d %s in the transaction: %d blocks to allocate, %d to free", n, what, avail, freed)
 	e.stats.carried.Add(int64(n))
-	e.o.Log.Error("the transaction has no room for what belongs to it, the next one takes it", "what", what, "nr", n, "seq", e.Seq())
+	e.o.Log.Error("the transaction has no room for some of its changes, moving them to the next one", "what", what, "nr", n, "seq", e.Seq())
 }
 
 // BloomKind describes bloom blocks to the block cache.
@@ -287,7 +292,7 @@ const (
 )
 
 // stepBloom sets the bits of all locks under which items were dirtied. An
-// empty log tree gets its bloom block here. Source: spec format 7.4.
+// empty log tree gets its bloom block here. See doc/format.md#bloom-filters.
 func (e *Engine) stepBloom(*attempt) error {
 	if len(e.blooms) == 0 {
 		return nil
@@ -375,11 +380,11 @@ func (e *Engine) stepItems(a *attempt) error {
 	}
 	seq, err := e.space.tree.PutItems(&e.space.lt.ItemRoot, next)
 	a.maxSeq = max(a.maxSeq, seq)
-	e.space.note()
+	e.space.publishLocked()
 	return err
 }
 
-// nothing reports whether a dirty item leaves no trace: it was made and
+// nothing reports whether a dirty item need not be written: it was created and
 // deleted in this transaction, or is a difference of zero.
 func nothing(it *item) bool {
 	if it.flags&itemDelta != 0 {
@@ -388,12 +393,12 @@ func nothing(it *item) bool {
 	return it.flags&(itemDeletion|itemPersistent) == itemDeletion
 }
 
-// stepReturn gives back what is left of the cached data extent and collects
-// what is sent to the server.
+// stepReturn frees the rest of the cached data extent and fills in the log trees that
+// are sent to the server.
 func (e *Engine) stepReturn(a *attempt) error {
 	s := &e.space
 	if err := s.data.Return(&s.tree); err != nil {
-		s.breaks(err)
+		s.breakLocked(err)
 		return err
 	}
 	a.lt = s.lt
@@ -406,20 +411,17 @@ func (e *Engine) stepReturn(a *attempt) error {
 
 // stepWrite makes metadata and file data durable, at the same time. After a
 // failure all metadata blocks are written again; file data cannot be.
-func (e *Engine) stepWrite(*attempt) error {
+func (e *Engine) stepWrite(a *attempt) error {
 	w := e.space.tree.Writer
 	e.stats.blocks.Add(int64(w.DirtyBlocks()))
-	meta := make(chan error, 1)
-	go func() { meta <- w.WriteFlush() }()
-	err := e.o.Data.Flush()
-	merr := <-meta
-	if err != nil && !e.dead.Load() && !errors.Is(err, syscall.ENOLINK) {
+	merr, err := e.writeDevices(a, w)
+	if err != nil && !e.dead.Load() && !errors.Is(err, block.ErrShut) {
 		e.stats.dataFlush.Add(1)
-		if first, used := e.gate.lose(); used {
+		if first, used := e.admission.dataFlushFailed(); used {
 			if first {
-				e.losses.add(e.cache.written(e.Seq()))
+				e.writeErrs.add(e.cache.filesWritten(e.Seq()))
 			}
-			e.o.Log.Error("file data may be lost: the data device could not be flushed", "seq", e.Seq(), "error", err)
+			e.o.Log.Error("file data may be lost: the data device could not be written or flushed", "seq", e.Seq(), "error", err)
 		}
 	}
 	if merr != nil {
@@ -428,7 +430,19 @@ func (e *Engine) stepWrite(*attempt) error {
 	return err
 }
 
+// stepCommit has the server make the transaction durable. If that fails, a server may have made the commit and opened the next
+// transaction, and failed before it responded. An older server refuses to repeat such a commit, but has the open transaction.
 func (e *Engine) stepCommit(a *attempt) error {
 	invariants.Check(e.space.tree.Writer.DirtyBlocks() == 0, "commit of log trees with dirty blocks")
-	return e.o.Service.CommitLogTrees(e.ctx, &a.lt)
+	if a.committed {
+		return nil
+	}
+	err := e.o.Service.CommitLogTrees(e.ctx, &a.lt)
+	if errors.Is(err, syscall.EIO) && e.ctx.Err() == nil {
+		next, gerr := e.o.Service.GetLogTrees(e.ctx)
+		if gerr == nil && next.Rid == a.lt.Rid && next.CommitTransSeq == a.lt.GetTransSeq {
+			return nil
+		}
+	}
+	return err
 }

@@ -15,8 +15,8 @@ import (
 	"scoutfs/srch"
 )
 
-// compactLoop works on srch files: it asks for a piece again at once while there are
-// some. Source: spec cluster 11.1.
+// compactLoop compacts srch files: it requests the next piece at once while there is work.
+// See doc/protocol.md#search-file-compaction.
 func (e *Engine) compactLoop() {
 	for {
 		timer := time.NewTimer(e.o.CompactDelay())
@@ -42,13 +42,13 @@ func (e *Engine) RescheduleCompaction() {
 	}
 }
 
-// compactPiece gets work on srch files, does a piece of it and gives it back. It returns
-// false if there was none or it failed. Close and Abort end the work early.
+// compactPiece gets work on srch files from the server, does a piece of it and sends the
+// result. It returns false if there was none or it failed. Close and Abort end it early.
 func (e *Engine) compactPiece() bool {
 	given, err := e.o.Service.GetSrchCompact(e.ctx)
 	if err != nil || given.Nr == 0 {
 		if err != nil && e.ctx.Err() == nil {
-			e.o.Log.Warn("asking for search files to compact failed", "error", err)
+			e.o.Log.Warn("cannot get work on search files from the server", "error", err)
 		}
 		return false
 	}
@@ -72,8 +72,8 @@ func (e *Engine) compactPiece() bool {
 	return gave == nil && err == nil
 }
 
-// complain logs why a compaction failed, each reason once. The compaction was this
-// mount's until now, so what was stale for it is damaged.
+// complain logs why a compaction failed, each reason once. No other mount worked on the
+// compaction, so a block that was stale for it is damaged.
 func (e *Engine) complain(err error) {
 	if e.complained[err.Error()] {
 		return
@@ -88,11 +88,11 @@ func (e *Engine) complain(err error) {
 	case errors.As(err, &stale):
 		blkno = stale.Ref.Blkno
 	default:
-		e.o.Log.Warn("compacting search files failed: it is tried again, and this is not logged again", "error", err)
+		e.o.Log.Warn("compacting search files failed, retrying; this error is logged once", "error", err)
 		return
 	}
-	e.o.Log.Error("a search file cannot be compacted because a block is damaged: searches for xattrs that need it fail, "+
-		"all else is whole; unmount the volume everywhere and run scoutfs check", "block", blkno, "error", err)
+	e.o.Log.Error("cannot compact a search file because a block is damaged: searches for xattrs that need it fail, "+
+		"other data is not affected; unmount the volume everywhere and run scoutfs check", "block", blkno, "error", err)
 }
 
 // compact does a piece of work on c, which it changes, and makes it durable. Like a

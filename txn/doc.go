@@ -12,7 +12,7 @@
 //	Begin, Tx ----------'  |
 //	commit: drain operations -> bloom bits, dirty items -> log tree, copy on write
 //	        -> one batch of writes, flush of both devices -> COMMIT_LOG_TREES
-//	        -> items are clean -> GET_LOG_TREES -> operations come in again
+//	        -> items are clean -> GET_LOG_TREES -> admit operations again
 //
 // # Item cache
 //
@@ -23,55 +23,50 @@
 // and are evicted by a clock when the budget is exceeded, unless they have dirty
 // items. Pages never reach over the range of the lock that they were read under.
 //
-// Guard against old versions: a counter, the barrier, rises when a commit
-// completes and before its items become clean and thus evictable. A read that
-// began before is thrown away. Source: spec filesystem 1.8.
+// A counter, the barrier, keeps old versions out: it rises when a commit completes,
+// before its items become clean and thus evictable. The result of a read that began
+// before is discarded. See doc/semantics.md#item-cache.
 //
 // Totals and the xattr index cannot be read under a lock: see [Weak].
 //
 // # Transactions
 //
 // An operation is a [Tx]: it holds the transaction open, its changes are visible
-// at once, and [Tx.Undo] takes all of them back. Freed data blocks are kept
-// aside until [Tx.Done], so that nothing an undo has to do can fail.
+// at once, and [Tx.Undo] reverts them. Freed data blocks are kept
+// aside until [Tx.Done], so that an undo cannot fail.
 //
-// Operations cannot be let in before the answer to the GET_LOG_TREES that
-// follows a commit. What they write carries the transaction's seq, not only in
-// the item but inside of values and keys (meta_seq, data_seq and their
-// indexes), and the next seq is known only from that answer. With the old seq,
-// items of the next transaction would (1) equal those that the commit wrote to a
-// tree which that same GET may finalize, so that two trees have different
-// versions of one key with one seq, and (2) appear in the index at or below
-// the stable seq that GET_LAST_SEQ promises to be complete. Nor can GET be
-// sent before COMMIT is answered: it would return the open transaction. So
-// operations wait for two round trips, one batch of writes and one flush;
-// reads do not wait, nor do those who wait for durability, who go on with the
-// answer to COMMIT.
+// Operations are admitted only after the response to the GET_LOG_TREES that follows a
+// commit. They write the transaction's seq into items, values and keys (meta_seq,
+// data_seq and their indexes), and the next seq is known only from that response. With
+// the old seq, (1) an item of the next transaction could have the same key and seq as
+// one that the commit wrote, in a tree that the same GET may finalize, so that two trees
+// would have different versions of one key with one seq; and (2) it would be in the
+// index at or below the stable seq that GET_LAST_SEQ promises to be complete. GET cannot
+// be sent before the response to COMMIT: it would return the open transaction. So
+// operations wait for two round trips, one batch of writes and one flush. Reads do not
+// wait. Callers that wait for durability continue with the response to COMMIT.
 //
-// The steps of a commit are repeated for ever, with a pause, but each only
-// until it succeeded: items are not written to the log tree again because a
-// flush failed, since differences of totals would be added twice. What ends a
-// commit otherwise is only [Engine.Abort].
+// A commit repeats a failed step, with a pause, until it succeeds or [Engine.Abort] is
+// called. It does not repeat earlier steps: writing the items to the log tree again after
+// a failed flush would add differences of totals twice.
 //
-// A device may lose what a failed flush did not bring to its medium and report
-// success for the next one. Metadata blocks are therefore written again after
-// such a failure. File data was written by others who have forgotten it: the
-// commit goes on, but [Engine.Sync] reports the loss, and [Engine.SyncFile] to each
-// open file that it concerns.
+// After a failed flush a device may lose writes and still report success for the next
+// flush. The commit therefore writes metadata blocks again. It cannot write file data
+// again, which is no longer in memory: the commit continues, [Engine.Sync] reports the
+// loss, and [Engine.SyncFile] reports it once for each affected open file.
 //
 // # Log merges
 //
-// The server has mounts merge log trees that are final into the filesystem tree, a
-// part at a time. An engine asks for such parts in the background and works on
-// blocks that come with them, so that neither its own transaction nor a lock is
-// involved: operations share only the CPU, the cache and the device with it, of which it
-// takes little at a time. Readers are right at each moment: until all parts are
-// done they find the merged items in the log trees as well, and afterwards
-// the blocks of what they were reading may be used again, which they notice and
-// begin anew with newer roots.
+// Mounts merge final log trees into the filesystem tree for the server, a part at a
+// time. An engine requests such parts in the background and writes only to blocks that
+// come with them. It needs neither its own transaction nor a lock: it shares only the
+// CPU, the cache and the device with operations, and uses little of them at a time.
+// Readers are correct at each moment. Until all parts are done they find the merged
+// items in the log trees as well. Afterwards the blocks that they read may be reused;
+// they detect that and start again with newer roots.
 //
-// Search files are compacted in the same way: package srch does the work, the server
-// says on which files.
+// Search files are compacted in the same way: the server chooses the files, and package
+// srch does the work.
 //
 // # Locking
 //
@@ -82,10 +77,10 @@
 //	  itemCache.mu
 //	    page.mu
 //	      itemCache.dirtyMu
-//	gate.mu, losses.mu, counters.mu, Engine.bloomMu: leaves
-//	forest.fetch         a token, held while the server is asked for roots
+//	admission.mu, writeErrors.mu, counters.mu, Engine.bloomMu: leaves
+//	forest.fetch         a token, held during a request for roots
 //	Weak.mu              held over reads of metadata blocks
 //
-// Items are dirtied only by holders, so a commit, which runs while there are
-// none, reads dirty pages without their mutexes.
+// Only operations dirty items. A commit runs while there are none, so it reads dirty
+// pages without their mutexes.
 package txn

@@ -5,5 +5,5 @@ package txn
 // MergeLogs is the work on one merge request.
 var MergeLogs = mergeLogs
 
-// Ending reports whether merges have been told to end, by Close or Abort.
+// Ending reports whether Close or Abort has stopped the merges.
 func (e *Engine) Ending() bool { return e.working.Err() != nil }

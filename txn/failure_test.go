@@ -182,6 +182,31 @@ func TestServiceErrors(t *testing.T) {
 	}
 }
 
+// TestReopenedByLostServer: a server makes a commit, opens the next transaction and dies. The next server is an older one that refuses the
+// commit, since another transaction is open.
+func TestReopenedByLostServer(t *testing.T) {
+	c := newCluster(t, newDisks(t))
+	w := newWorld(t, c.mount(options{}), 9)
+	s, lost := c.server, 0
+	s.after = func(call string) error {
+		if call != "commit" {
+			return nil
+		}
+		lost++
+		_, err := s.get(w.m.rid)
+		return errors.Join(err, s.commit(), syscall.EIO)
+	}
+	for range 5 {
+		_ = w.operation()
+		w.m.sync()
+		w.expectForest(s)
+	}
+	w.m.close()
+	if n := w.m.engine.Metrics().CommitFailed; lost == 0 || n != 0 {
+		t.Errorf("%d commits lost, %d repeated", lost, n)
+	}
+}
+
 // TestStaleRoots hands out roots whose blocks are gone.
 func TestStaleRoots(t *testing.T) {
 	c := newCluster(t, newDisks(t))
@@ -259,7 +284,7 @@ func flushFaults(d *simdisk.Disk) *atomic.Int64 {
 	return left
 }
 
-// TestDataFlushFails checks who hears of file data that may be lost.
+// TestDataFlushFails checks which calls report that file data may be lost.
 func TestDataFlushFails(t *testing.T) {
 	d := newDisks(t)
 	left := flushFaults(d.data)
@@ -278,7 +303,7 @@ func TestDataFlushFails(t *testing.T) {
 	use()
 	expect("next transaction", nil)
 
-	use() // all who wait are told
+	use() // all waiting calls report the error
 	open := m.begin()
 	left.Store(1)
 	var waiting sync3
@@ -295,7 +320,7 @@ func TestDataFlushFails(t *testing.T) {
 	use()
 	expect("after many", nil)
 
-	for _, again := range []bool{false, true} { // if nobody waits, the next one is told
+	for _, again := range []bool{false, true} { // without a waiting call the next one reports the error
 		use()
 		left.Store(1)
 		if err := m.engine.Commit(ctx); err != nil {
@@ -320,7 +345,7 @@ func TestDataFlushFails(t *testing.T) {
 	m.close()
 }
 
-// TestLostFiles checks whose data counts as lost after a flush has failed.
+// TestLostFiles checks which files report lost data after a failed flush.
 func TestLostFiles(t *testing.T) {
 	d := newDisks(t)
 	left := flushFaults(d.data)
@@ -348,7 +373,7 @@ func TestLostFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for ino, want := range map[format.Ino]error{10: syscall.EIO, 11: nil, 12: syscall.EIO, 13: nil, 14: nil, 15: nil, 0: syscall.EIO} {
-		for _, want := range []error{want, nil} { // told once
+		for _, want := range []error{want, nil} { // reported once
 			if err := m.engine.SyncFile(ctx, ino, 0); !errors.Is(err, want) {
 				t.Errorf("inode %d: %v, want %v", ino, err, want)
 			}

@@ -16,12 +16,11 @@ import (
 	"scoutfs/lock"
 )
 
-// forest is the state that the server published: the fs root and all log
-// trees. Reads at one place after the other share one snapshot of it. A
-// snapshot is good for a lock that was granted before the roots were asked for,
-// and until this mount's next commit. Source: spec filesystem 1.9.
+// forest is the state that the server has published: the fs root and all log trees. Reads
+// share a snapshot of it. A snapshot is valid for locks that were granted before the request
+// for its roots, and until this mount's next commit. See doc/semantics.md#reading-log-trees.
 type forest struct {
-	fetch chan struct{}            // a token: one asks the server at a time
+	fetch chan struct{}            // a token: one request to the server at a time
 	snap  atomic.Pointer[snapshot] // the newest one
 	gen   atomic.Uint64            // greatest refresh generation of the locks that wanted to read
 }
@@ -30,9 +29,9 @@ type forest struct {
 type snapshot struct {
 	roots   format.NetRoots
 	logs    []logTree
-	barrier uint64 // of the item cache before the roots were asked for
-	gen     uint64 // locks up to this refresh generation were granted before that
-	stale   int64  // reads that had met stale blocks before that
+	barrier uint64 // of the item cache before the request for the roots
+	gen     uint64 // locks up to this refresh generation were granted before the request
+	stale   int64  // reads with stale blocks before the request
 }
 
 // logTree is what a reader needs of a log trees item.
@@ -41,7 +40,7 @@ type logTree struct {
 	bloom format.BlockRef
 }
 
-// errBarrier says that a read must be done again with newer roots.
+// errBarrier is the error of a read that must be repeated with newer roots.
 var errBarrier = errors.New("txn: a commit completed during a read")
 
 func (f *forest) init() {
@@ -127,10 +126,10 @@ func walkLogTrees(c *block.Cache, logsRoot *format.BtreeRoot, fn func(*format.Lo
 	return nil
 }
 
-// withRoots calls read with a snapshot, again with newer ones while blocks are
-// stale. The same roots again make that a real error, if the server was asked for them
-// after the blocks were found stale: another task may just have got the old ones.
-// Source: spec filesystem 1.10.
+// withRoots calls read with a snapshot, and again with newer ones while blocks are stale. If
+// a request after the stale read returns the same roots, the blocks are damaged: that is an
+// error. Roots of an earlier request, which another task may have made, do not count.
+// See doc/format.md#block-references.
 func (e *Engine) withRoots(get func() (*snapshot, error), read func(*snapshot) error) error {
 	var stale *snapshot
 	var since int64 // stale reads up to that of stale
@@ -229,7 +228,7 @@ func (e *Engine) matching(s *snapshot, lockStart *format.Key) ([]logTree, error)
 }
 
 // prefetch reads the root blocks of several trees as one batch and keeps them
-// pinned. Errors are left for those who need the blocks.
+// pinned. It ignores errors: the reads that need the blocks return them.
 func (e *Engine) prefetch(s *snapshot, logs []logTree) []*block.Block {
 	refs := make([]format.BlockRef, 0, len(logs)+1)
 	if !s.roots.FSRoot.Ref.IsNull() {
@@ -255,15 +254,15 @@ func release(blocks []*block.Block) {
 
 // NextHint returns the smallest key that is not below *key in any tree, deleted
 // or not, as the last commits left them; ENOENT if there is none. It needs no
-// lock: the answer says where looking under a lock may be worth while.
-// Source: spec filesystem 1.9.
+// lock: the caller then reads under the lock of that key.
+// See doc/semantics.md#reading-log-trees.
 func (e *Engine) NextHint(ctx context.Context, key *format.Key) (format.Key, error) {
 	if e.dead.Load() {
 		return format.Key{}, syscall.ENOLINK
 	}
 	from := *key
 	best, found := format.Key{}, false
-	get := func() (*snapshot, error) { return e.ask(ctx) } // others may have committed
+	get := func() (*snapshot, error) { return e.ask(ctx) } // other mounts may have committed
 	err := e.withRoots(get, func(s *snapshot) error {
 		found = false
 		trees := append([]logTree{{root: s.roots.FSRoot}}, s.logs...)

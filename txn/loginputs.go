@@ -24,15 +24,15 @@ const (
 // logInputs are the items of several log trees in a range of keys, in ascending
 // order and one for each key: the one with the greatest seq, or the sum of all
 // differences of a total, with the greatest of their seqs. Sums of zero are left
-// out. Source: spec format 7.5, 7.6; cluster 9.4.
+// out. See doc/protocol.md#merge-work.
 //
-// Items are copied from the trees a piece at a time, so that neither the number of
-// trees nor their size needs more blocks in memory at once than a few.
+// It copies items from the trees a piece at a time, so that it needs only a few blocks in
+// memory at once, whatever the number and size of the trees.
 type logInputs struct {
 	cache *block.Cache
 	end   format.Key
-	heap  []*logInput // those with items in memory, the one with the least key first
-	dry   []*logInput // those that have to be read on
+	heap  []*logInput // inputs with items in memory, the one with the least key first
+	dry   []*logInput // inputs that need another read
 
 	dropped  int64 // older versions
 	combined int64 // differences added to another one
@@ -61,9 +61,9 @@ func newLogInputs(c *block.Cache, roots []format.BtreeRoot, start, end *format.K
 	return m
 }
 
-// window appends to out[:0] the next items that can be told without reading one of the
-// trees on. They are valid until the next call. None means that there are no more. It
-// fails when ctx is done.
+// window appends to out[:0] the next items in key order, as far as they are known
+// without another read of a tree. They are valid until the next call. None means that
+// there are no more. It fails when ctx is done.
 func (m *logInputs) window(ctx context.Context, out []*btree.Item) ([]*btree.Item, error) {
 	out = out[:0]
 	for len(out) == 0 {
@@ -127,8 +127,8 @@ func (in *logInput) read(c *block.Cache, end *format.Key) error {
 	return err
 }
 
-// next takes all versions of the least key and returns what they amount to, nil if
-// that is nothing.
+// next takes all versions of the least key and returns the resulting item, or nil if there
+// is none.
 func (m *logInputs) next() *btree.Item {
 	it := m.take()
 	for len(m.heap) > 0 && m.heap[0].head().Key == it.Key {
@@ -144,7 +144,7 @@ func (m *logInputs) next() *btree.Item {
 const deltaSize = 16
 
 // isDelta reports whether an item of a log tree is a difference of a total. One of
-// another size is damaged, which who merges it finds.
+// another size is damaged; btree.MergeItems detects that.
 func isDelta(it *btree.Item) bool {
 	return it.Key.Zone == format.ZoneTotl && !it.Deletion() && len(it.Val) == deltaSize
 }

@@ -17,17 +17,17 @@ import (
 	"scoutfs/format"
 )
 
-// Limits of the work on one request. Source: spec cluster 9.4.
+// Limits of the work on one request. See doc/protocol.md#merge-work.
 const (
 	mergeDirty = 64 << 20 >> format.LargeShift // blocks that are written for it
 	mergeRoom  = 32                            // blocks that must be left to allocate and to free: more than one leaf takes
 
-	// yieldItems is after how many items the merge lets operations have the CPU.
+	// yieldItems is the number of items after which the merge yields the CPU to operations.
 	yieldItems = 64
 )
 
 // MergeCounts is what merges of log trees have done, as counters that begin with
-// btree_. Source: spec interfaces 4.3.
+// btree_. See doc/interfaces.md#counters.
 type MergeCounts struct {
 	Merge              int64 // requests
 	MergeWalk          int64
@@ -41,8 +41,8 @@ type MergeCounts struct {
 	MergeDirtyLimit    int64 // or because so many had been written
 }
 
-// mergeLoop works on merges of log trees that the server has begun: it asks for a
-// piece again at once while there are some. Source: spec cluster 9.3.
+// mergeLoop does pieces of the log merges that the server has begun: it requests the next
+// piece at once while there are any. See doc/protocol.md#merge-requests.
 func (e *Engine) mergeLoop() {
 	poll := time.NewTicker(e.o.MergePoll)
 	defer poll.Stop()
@@ -58,14 +58,14 @@ func (e *Engine) mergeLoop() {
 	}
 }
 
-// mergePiece gets one piece of a merge, works on it and gives it back. It returns false
-// if there was none or it failed. Close ends the work early, but not the calls, so
-// that the server need not take back what this mount has.
+// mergePiece gets one piece of a merge from the server, does it and sends the result. It
+// returns false if there was none or it failed. Close ends the work early, but not the calls,
+// so that the server need not reclaim the piece.
 func (e *Engine) mergePiece() bool {
 	req, err := e.o.Service.GetLogMerge(e.ctx)
 	if err != nil {
 		if !errors.Is(err, syscall.ENOENT) && e.ctx.Err() == nil {
-			e.o.Log.Warn("asking for log trees to merge failed", "error", err)
+			e.o.Log.Warn("cannot get log trees to merge from the server", "error", err)
 		}
 		return false
 	}
@@ -77,7 +77,7 @@ func (e *Engine) mergePiece() bool {
 		e.stats.merged(&n)
 	}
 	if err != nil && e.working.Err() == nil {
-		e.o.Log.Error("merging log trees failed, the server will have it done again", "error", err)
+		e.o.Log.Error("merging log trees failed, the server will assign the work again", "error", err)
 	}
 	gave := e.giveBack("merging log trees", func() error { return e.o.Service.CommitLogMerge(e.ctx, &comp) })
 	return gave == nil && err == nil
@@ -85,7 +85,7 @@ func (e *Engine) mergePiece() bool {
 
 // mergeInputs finds the log trees that take part in a merge. Commits replace the list
 // of log trees that the request names, but while the request is out they leave its
-// inputs alone, so that a newer list is as good. Source: spec format 7.5.
+// inputs alone, so that a newer list is as good. See doc/format.md#log-merges.
 func (e *Engine) mergeInputs(req *format.MergeRequest) (roots []format.BtreeRoot, err error) {
 	for list := req.LogsRoot; ; {
 		roots = roots[:0]
@@ -105,10 +105,9 @@ func (e *Engine) mergeInputs(req *format.MergeRequest) (roots []format.BtreeRoot
 	}
 }
 
-// logMerge is the work on one merge request. It writes only to blocks that the
-// request brought to be allocated, and what it frees stays as it is until the
-// server has used the result: whatever happens, the trees that the volume's super
-// block leads to are not touched.
+// logMerge is the work on one merge request. It allocates only blocks that came with the
+// request, and the blocks that it frees are not reused before the server has used the
+// result. So it never changes trees that the volume's super block refers to.
 type logMerge struct {
 	ctx   context.Context // when it is done, the merge ends early
 	cache *block.Cache
@@ -134,9 +133,9 @@ type logMerge struct {
 }
 
 // mergeLogs merges items of final log trees into a part of the filesystem tree, as
-// the request says, and returns what to tell the server. If that has the flag for an
-// error, err is why. After ctx is done it returns soon, with what was merged or an
-// error. What was merged is durable then.
+// the request says, and returns the result for the server. If that has the flag for an
+// error, err is the reason. After ctx is done it soon returns the items merged so far or an
+// error. Merged items are durable when it returns.
 func mergeLogs(ctx context.Context, cache *block.Cache, req *format.MergeRequest, inputs []format.BtreeRoot, one bool) (c format.MergeComplete, n MergeCounts, err error) {
 	w := cache.NewWriter()
 	m := logMerge{
@@ -216,8 +215,8 @@ func (m *logMerge) last() format.Key {
 	return m.items[m.at-1].Key
 }
 
-// stop is asked before each leaf. The first one is always merged, so that every
-// request gets the merge on.
+// stop reports whether to end before the next leaf. It never ends before the first one, so
+// that every request makes progress.
 func (m *logMerge) stop() bool {
 	all := m.out.wrote + m.tree.Writer.DirtyBlocks()
 	avail, freed := m.pair.Room()

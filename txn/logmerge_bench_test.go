@@ -128,7 +128,7 @@ func BenchmarkOperationDuringMerge(b *testing.B) {
 	for i := range uint64(4) {
 		w.addLog(files(i, 110000, 20, 2+i))
 	}
-	h := &handing{w: w}
+	h := &mergeSource{w: w}
 	merge := false // guarded by the server's mutex
 	w.getMerge = func() (format.MergeRequest, error) {
 		if !merge {

@@ -400,8 +400,8 @@ func TestMergeLogsDone(t *testing.T) {
 	m.complete(&req, &c)
 }
 
-// handing is a merge of all keys that a server hands out piece by piece.
-type handing struct {
+// mergeSource is a merge of all keys that a server hands out piece by piece.
+type mergeSource struct {
 	w    *mergeWorld
 	at   format.Key // where it goes on
 	req  format.MergeRequest
@@ -410,7 +410,7 @@ type handing struct {
 }
 
 // get hands out the next piece, or again one whose answer was lost.
-func (h *handing) get() (format.MergeRequest, error) {
+func (h *mergeSource) get() (format.MergeRequest, error) {
 	if h.over {
 		return h.req, syscall.ENOENT
 	}
@@ -422,7 +422,7 @@ func (h *handing) get() (format.MergeRequest, error) {
 	return req, nil
 }
 
-func (h *handing) commit(c *format.MergeComplete) error {
+func (h *mergeSource) commit(c *format.MergeComplete) error {
 	if !h.out {
 		return syscall.ENOENT
 	}
@@ -443,7 +443,7 @@ func TestMergeLoop(t *testing.T) {
 		logs = append(logs, randomLog(r, 20000, 6000, 1000+i, 600))
 		w.addLog(logs[i].sorted())
 	}
-	h := &handing{w: w}
+	h := &mergeSource{w: w}
 	w.getMerge, w.commitMerge = h.get, h.commit
 	fail := func(call string) error {
 		if strings.HasSuffix(call, "merge") && r.IntN(2) == 0 {
@@ -480,7 +480,7 @@ func TestMergeLoopEnds(t *testing.T) {
 			c := newCluster(t, newDisks(t))
 			w := &mergeWorld{t: t, testServer: c.server}
 			w.addLog(randomLog(rand.New(rand.NewPCG(3, 3)), 20000, 6000, 1000, 600).sorted())
-			h := &handing{w: w}
+			h := &mergeSource{w: w}
 			got := make(chan bool)
 			w.getMerge, w.commitMerge = h.get, h.commit
 			w.after = func(call string) error {

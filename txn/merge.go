@@ -13,7 +13,7 @@ import (
 
 // merge collects the leaves of several trees around one key: for each key
 // the item with the greatest seq, the first one seen if they are equal, or the sum of
-// a total. What is outside of the range that all leaves cover is of no use.
+// a total. It drops items outside of the range that all leaves cover.
 type merge struct {
 	start, end pkey
 	items      []item // merged so far, in key order, deletions included
@@ -94,7 +94,7 @@ func (m *merge) join() {
 }
 
 // combine returns the current version of an item of which there are two; two parts
-// of a total are added. Source: spec format 7.1, 7.6.
+// of a total are added. See doc/format.md#item-versions.
 func combine(a, b *item) item {
 	if a.seq < b.seq {
 		a, b = b, a

@@ -11,7 +11,7 @@ import (
 	"scoutfs/srch"
 )
 
-// counters is what an engine counts.
+// counters are the counters of an engine.
 type counters struct {
 	commits, failures    atomic.Int64
 	blocks, dataFlush    atomic.Int64
@@ -21,8 +21,8 @@ type counters struct {
 	misses, roots, stale atomic.Int64
 
 	mu       sync.Mutex
-	merges   MergeCounts        // guarded by mu
-	compacts srch.CompactCounts // guarded by mu
+	merges   MergeCounts        // +checklocks:mu
+	compacts srch.CompactCounts // +checklocks:mu
 	srchs    atomic.Int64       // entries of log files
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -282,6 +283,15 @@ func (w *world) scan(lk *lock.Lock, k format.Key, limit int) error {
 	}
 	if k != lk.End {
 		k = k.Dec()
+	}
+	keys := make([]format.Key, limit)
+	n, err := w.m.engine.NextKeys(ctx, lk, &from, &k, keys)
+	if err != nil && w.fails != nil && w.fails(err) {
+		return err
+	}
+	inOrder := slices.SortedFunc(maps.Keys(got), func(a, b format.Key) int { return a.Compare(&b) })
+	if err != nil || !slices.Equal(keys[:n], inOrder) {
+		w.t.Fatalf("keys from %v to %v: %v %v, want %v", from, k, keys[:n], err, inOrder)
 	}
 	want := map[format.Key]string{}
 	for key, v := range w.now.items {

@@ -11,7 +11,7 @@ import (
 	"scoutfs/internal/invariants"
 )
 
-// Flags of a cached item. Source: spec filesystem 1.8.
+// Flags of a cached item. See doc/semantics.md#item-cache.
 const (
 	itemDirty      = 1 << iota // must be written with the open transaction
 	itemPersistent             // a version exists or may exist in some tree
@@ -23,7 +23,7 @@ const (
 	minFrame     = 4 << 10  // bytes
 	maxFrame     = 32 << 10 // bytes
 	pageOverhead = 256      // bytes of heap that a page is charged for
-	slotSize     = 6        // bytes
+	ptrSize      = 6        // bytes
 	itemHdr      = 40       // bytes before an item's value
 	itemLowBits  = pkeyOne - 1
 )
@@ -31,34 +31,34 @@ const (
 // page is a range of keys and all items that exist in it. Its items are packed
 // in a frame outside of the Go heap:
 //
-//	| slot 0 | slot 1 | .. | slot n-1 | free | items, newest first |
+//	| ptr 0 | ptr 1 | .. | ptr n-1 | free | items, newest first |
 //	  in key order: u16 offset / 8,            a b c d seq value, 8-aligned
 //	  u32 part of the key
 //
 // The low 40 bits of word d hold the item's flags (bits 32..39) and the
 // length of its value (bits 16..31). A page without items has no frame.
 //
-// The part of the key in a slot is what follows the bits that all keys of the
-// page's range have in common. It decides nearly all comparisons of a search,
-// which so reads one item and not one for each step.
+// The part of the key in an item pointer is what follows the bits that all keys of the
+// page's range have in common. It decides nearly all comparisons of a search, so that a
+// search reads one item instead of one for each step.
 type page struct {
 	start pkey // immutable
 	end   pkey // changes with the index locked
 
 	mu    sync.RWMutex
-	buf   []byte // the frame, or nil; guarded by mu, as are those below
-	n     int    // items
-	skip  uint   // bits of keys before the part that slots have
-	low   int    // offset of the lowest byte used by items
-	live  int    // bytes of items that are not garbage
-	dirty int    // dirty items
-	bytes int    // of dirty items
+	buf   []byte // +checklocks:mu; the frame, or nil
+	n     int    // +checklocks:mu; items
+	skip  uint   // +checklocks:mu; bits of keys before the part that is in the item pointers
+	low   int    // +checklocks:mu; offset of the lowest byte used by items
+	live  int    // +checklocks:mu; bytes of items that are not garbage
+	dirty int    // +checklocks:mu; dirty items
+	bytes int    // +checklocks:mu; of dirty items
 
 	used     atomic.Bool // since the clock's hand last passed
-	dirtyIdx int         // index in the cache's list of dirty pages; guarded by its mutex
+	dirtyIdx int         // +checklocks:itemCache.dirtyMu; index in dirtyPages, or -1
 }
 
-// itemSize is what an item occupies besides its slot.
+// itemSize is what an item occupies besides its pointer.
 func itemSize(valLen int) int { return itemHdr + (valLen+7)&^7 }
 
 // item is a view of a cached item; val shares memory with the frame.
@@ -69,20 +69,20 @@ type item struct {
 	val   []byte
 }
 
-// slot is the offset of the item i in buf and the part of its key.
-func slot(buf []byte, i int) (off int, part uint32) {
-	at := slotSize * i
+// ptr is pointer i of buf: the offset of the item and the part of its key.
+func ptr(buf []byte, i int) (off int, part uint32) {
+	at := ptrSize * i
 	w := binary.LittleEndian.Uint64(buf[at : at+8 : at+8]) // 2 bytes more than there are
 	return int(uint16(w)) << 3, uint32(w >> 16)
 }
 
-func (p *page) setSlot(i, off int, part uint32) {
-	b := p.buf[slotSize*i:][:slotSize]
+func (p *page) setPtr(i, off int, part uint32) {
+	b := p.buf[ptrSize*i:][:ptrSize]
 	binary.LittleEndian.PutUint16(b, uint16(off>>3))
 	binary.LittleEndian.PutUint32(b[2:], part)
 }
 
-func (p *page) off(i int) int { return int(binary.LittleEndian.Uint16(p.buf[slotSize*i:])) << 3 }
+func (p *page) off(i int) int { return int(binary.LittleEndian.Uint16(p.buf[ptrSize*i:])) << 3 }
 
 // keyAt is the key of item i.
 func (p *page) keyAt(i int) pkey { return p.keyOf(p.off(i)) }
@@ -126,13 +126,13 @@ func (p *page) search(k *pkey) (pos int, found bool) {
 	part, buf := k.part(p.skip), p.buf
 	for n := p.n; n > 1; {
 		half := n >> 1
-		if _, other := slot(buf, pos+half); other <= part {
+		if _, other := ptr(buf, pos+half); other <= part {
 			pos += half
 		}
 		n -= half
 	}
 	// This is the last item whose part is not above that of k, or the first.
-	off, other := slot(buf, pos)
+	off, other := ptr(buf, pos)
 	if other > part {
 		return pos, false
 	}
@@ -143,7 +143,7 @@ func (p *page) search(k *pkey) (pos int, found bool) {
 		return pos + 1, false
 	}
 	if pos > 0 {
-		if _, before := slot(buf, pos-1); before == part {
+		if _, before := ptr(buf, pos-1); before == part {
 			return p.searchKeys(k, pos)
 		}
 	}
@@ -167,12 +167,12 @@ func (p *page) searchKeys(k *pkey, n int) (pos int, found bool) {
 	return pos, false
 }
 
-// room reports whether an item of such a size, and a slot, fit without moving
+// room reports whether an item of such a size, and a pointer, fit without moving
 // anything.
-func (p *page) room(size int) bool { return p.low-slotSize*p.n >= size+slotSize }
+func (p *page) room(size int) bool { return p.low-ptrSize*p.n >= size+ptrSize }
 
-// need is how many bytes slots and items occupy without garbage.
-func (p *page) need() int { return p.live + slotSize*p.n }
+// need is how many bytes pointers and items occupy without garbage.
+func (p *page) need() int { return p.live + ptrSize*p.n }
 
 // makeRoom makes place for an item of the given size by compacting or
 // enlarging the frame. It returns false if the page must be split. grown is by
@@ -181,7 +181,7 @@ func (p *page) makeRoom(size int) (ok bool, grown int) {
 	if p.room(size) {
 		return true, 0
 	}
-	need := p.need() + size + slotSize
+	need := p.need() + size + ptrSize
 	frame := max(len(p.buf), minFrame)
 	for frame < maxFrame && need > frame-frame/8 {
 		frame *= 2
@@ -208,20 +208,20 @@ func (p *page) reframe(size int) {
 		p.frame(size)
 	}
 	for i := range p.n {
-		off := int(binary.LittleEndian.Uint16(old[slotSize*i:])) << 3
+		off := int(binary.LittleEndian.Uint16(old[ptrSize*i:])) << 3
 		n := itemSize(int(binary.LittleEndian.Uint16(old[off+26:])))
 		p.low -= n
 		p.live += n
 		copy(p.buf[p.low:], old[off:off+n])
 		key := p.keyOf(p.low)
-		p.setSlot(i, p.low, key.part(p.skip))
+		p.setPtr(i, p.low, key.part(p.skip))
 	}
 	block.FreeBuf(old)
 }
 
 // insert adds an item at pos. There must be room.
 func (p *page) insert(pos int, it *item) {
-	copy(p.buf[slotSize*(pos+1):slotSize*(p.n+1)], p.buf[slotSize*pos:slotSize*p.n])
+	copy(p.buf[ptrSize*(pos+1):ptrSize*(p.n+1)], p.buf[ptrSize*pos:ptrSize*p.n])
 	p.n++
 	p.place(pos, it)
 }
@@ -241,13 +241,13 @@ func (p *page) replace(pos int, it *item) {
 	p.place(pos, it)
 }
 
-// place writes the item to fresh space and points slot pos to it.
+// place writes the item to fresh space and sets pointer pos to it.
 func (p *page) place(pos int, it *item) {
 	p.low -= itemSize(len(it.val))
 	if invariants.Enabled {
-		invariants.Check(p.low >= slotSize*p.n, "item page overflow: low %d with %d items", p.low, p.n)
+		invariants.Check(p.low >= ptrSize*p.n, "item page overflow: low %d with %d items", p.low, p.n)
 	}
-	p.setSlot(pos, p.low, it.key.part(p.skip))
+	p.setPtr(pos, p.low, it.key.part(p.skip))
 	p.write(p.low, it)
 	p.count(it)
 }
@@ -288,13 +288,13 @@ func (p *page) remove(pos int) {
 	if p.off(pos) == p.low {
 		p.low += n
 	}
-	copy(p.buf[slotSize*pos:slotSize*p.n], p.buf[slotSize*(pos+1):slotSize*p.n])
+	copy(p.buf[ptrSize*pos:ptrSize*p.n], p.buf[ptrSize*(pos+1):ptrSize*p.n])
 	p.n--
 }
 
-// settle makes the page clean after a commit: dirty items become persistent,
-// deletions and deltas go. It returns by how many bytes the frame shrank.
-func (p *page) settle() (freed int) {
+// markClean makes the page clean after a commit: dirty items become persistent,
+// deletions and deltas are removed. It returns by how many bytes the frame shrank.
+func (p *page) markClean() (freed int) {
 	kept := 0
 	p.live = 0
 	for i := range p.n {
@@ -307,7 +307,7 @@ func (p *page) settle() (freed int) {
 		}
 		p.live += p.sizeAt(i)
 		if kept < i {
-			copy(p.buf[slotSize*kept:][:slotSize], p.buf[slotSize*i:])
+			copy(p.buf[ptrSize*kept:][:ptrSize], p.buf[ptrSize*i:])
 		}
 		kept++
 	}
@@ -350,15 +350,15 @@ func (p *page) splitPos(k *pkey) (pos int, at pkey) {
 	return pos, p.keyAt(pos)
 }
 
-// splitAt moves the items from pos on to a new page that starts at key at. The
-// index is locked. grown is by how many bytes frames grew in sum.
+// splitAt moves the items from pos on to a new page that starts at key at. grown is by
+// how many bytes frames grew in sum. The caller holds itemCache.mu for writing.
 func (p *page) splitAt(pos int, at pkey) (right *page, grown int) {
 	right = &page{start: at, end: p.end, dirtyIdx: -1}
 	right.used.Store(p.used.Load())
 	p.end = at.dec()
 	need := 0
 	for i := pos; i < p.n; i++ {
-		need += p.sizeAt(i) + slotSize
+		need += p.sizeAt(i) + ptrSize
 	}
 	if need > 0 {
 		grown = frameFor(need + need/8)

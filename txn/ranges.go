@@ -27,9 +27,9 @@ func (c *itemCache) addEmpty(k *pkey, start, end pkey) {
 	}
 }
 
-// addRange adds what was read of [start, end]: all items in it, in key order.
-// Parts that are cached already stay as they are. It returns false, having
-// done nothing, if a commit completed since barrier was read.
+// addRange adds the range [start, end] with all its items, in key order. It does not change
+// parts that are cached already. It returns false, having done nothing, if a commit has
+// completed since barrier was read.
 func (c *itemCache) addRange(start, end pkey, items []item, barrier uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,7 +62,7 @@ func firstNotBelow(items []item, k *pkey) int {
 }
 
 // build adds pages for [start, end] with the given items, which become clean
-// and persistent. The index is locked.
+// and persistent. The caller holds c.mu for writing.
 func (c *itemCache) build(start, end pkey, items []item) {
 	for {
 		n, size := fit(items)
@@ -88,15 +88,15 @@ func (c *itemCache) build(start, end pkey, items []item) {
 	}
 }
 
-// fit is how many of the items the next page should take, and the size of its
-// frame. Frames are filled well: what remains goes to smaller ones.
+// fit returns how many of the items the next page should take, and the size of its frame.
+// It fills frames well and leaves the rest for smaller ones.
 func fit(items []item) (n, size int) {
 	if len(items) == 0 {
 		return 0, 0
 	}
 	total := 0
 	for i := range items {
-		if total += itemSize(len(items[i].val)) + slotSize; total > maxFrame {
+		if total += itemSize(len(items[i].val)) + ptrSize; total > maxFrame {
 			break
 		}
 	}
@@ -106,7 +106,7 @@ func fit(items []item) (n, size int) {
 	}
 	sum := 0
 	for n < len(items) {
-		next := itemSize(len(items[n].val)) + slotSize
+		next := itemSize(len(items[n].val)) + ptrSize
 		if sum+next > size {
 			break
 		}
@@ -137,16 +137,16 @@ func (c *itemCache) dropSome(start, end pkey) bool {
 		}
 		invariants.Check(p.dirty == 0, "dropping dirty items at %v", p.start.unpack())
 		if p.dirty > 0 {
-			return true // never throw changes away, whatever the caller thinks
+			return true // never discard changes, even if the caller is wrong
 		}
-		c.free(at)
+		c.freeLocked(at)
 	}
 	return false
 }
 
-// free takes a clean page out, as index.remove does. The index is locked, so
-// nobody uses it.
-func (c *itemCache) free(at cursor) (next cursor, ok bool) {
+// freeLocked removes a clean page, as index.remove does, and frees its memory. No
+// reader uses the page, because c.mu is held for writing.
+func (c *itemCache) freeLocked(at cursor) (next cursor, ok bool) {
 	p := c.idx.page(at)
 	c.bytes.Add(-int64(len(p.buf) + pageOverhead))
 	block.FreeBuf(p.buf)
@@ -197,7 +197,7 @@ func (c *itemCache) evictSome(target int64) (lap bool) {
 		if p := c.idx.page(at); p.dirty > 0 || p.used.Swap(false) {
 			at, ok = c.idx.next(at)
 		} else {
-			at, ok = c.free(at)
+			at, ok = c.freeLocked(at)
 			c.evicted.Add(1)
 		}
 	}
@@ -239,7 +239,7 @@ func (c *itemCache) cleanPage(p *page) {
 	defer c.mu.RUnlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c.bytes.Add(-int64(p.settle()))
+	c.bytes.Add(-int64(p.markClean()))
 }
 
 // dirtyItems returns a function that yields the dirty items in key

@@ -62,6 +62,28 @@ func (e *Engine) Next(ctx context.Context, lk *lock.Lock, key, last *format.Key,
 	}
 }
 
+// NextKeys finds the keys of the items from key to *last, or to the end of lk's range if that is less, in order. It
+// returns how many it has put into keys: fewer than fit there if that was all. Errors are those of Next.
+func (e *Engine) NextKeys(ctx context.Context, lk *lock.Lock, key, last *format.Key, keys []format.Key) (n int, err error) {
+	if err := e.readable(lk, key); err != nil {
+		return 0, err
+	}
+	if lk.End.Less(last) {
+		last = &lk.End
+	}
+	k, end := packKey(key), packKey(last)
+	for {
+		got, res := e.cache.nextKeys(&k, end, keys[n:])
+		n += got
+		if res != missing {
+			return n, nil
+		}
+		if err := e.miss(ctx, lk, k); err != nil {
+			return n, err
+		}
+	}
+}
+
 // readable refuses reads that a lock does not allow.
 func (e *Engine) readable(lk *lock.Lock, key *format.Key) error {
 	if lk.Mode() == format.LockWriteOnly || !lk.Covers(key) {
@@ -79,10 +101,10 @@ func (e *Engine) miss(ctx context.Context, lk *lock.Lock, k pkey) error {
 	return e.load(ctx, lk, k)
 }
 
-// Revoke is the items' part of a lock's revocation: it commits what is dirty
-// under lk and, unless W becomes R, forgets all items in its range. Nobody uses
-// lk meanwhile in a mode that new does not serve. It waits for a commit as long
-// as that takes and fails only after Abort. Source: spec filesystem 1.6.
+// Revoke is the items' part of a lock's revocation: it commits the dirty items under lk
+// and, unless W becomes R, drops all items in its range. Meanwhile lk has no user in a
+// mode that new does not serve. Revoke waits for the commit without a limit and fails
+// only after Abort. See doc/locking.md#cluster-locks.
 func (e *Engine) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint64) error {
 	start, end := packKey(&lk.Start), packKey(&lk.End)
 	if old == format.LockWrite || old == format.LockWriteOnly {

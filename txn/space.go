@@ -11,7 +11,7 @@ import (
 	"scoutfs/srch"
 )
 
-// Triggers of a commit. Source: spec format 6.6, cluster 8.1.
+// Triggers of a commit. See doc/protocol.md#mount-commits.
 const (
 	minMetaRoom  = 16    // metadata blocks
 	minDataAvail = 65536 // data blocks
@@ -19,7 +19,7 @@ const (
 )
 
 // need is how many metadata blocks must be left so that the commit can write
-// what is dirty: each page may touch a leaf and split it, full pages more.
+// all dirty items: each page may touch a leaf and split it, full pages more.
 func (e *Engine) need() int64 {
 	items := 2*e.cache.dirtyNr.Load() + e.cache.dirtyBytes.Load()/leafShare
 	return max(items, minMetaRoom) + e.space.reserve.Load()
@@ -35,13 +35,13 @@ func (e *Engine) short(extra int) bool {
 // opShare is how many metadata blocks the commit may need for what one
 // operation changes, besides what it frees: a rename changes items in some 14
 // pages, each of which may be new, and a long xattr fills eight leaves. It is
-// kept for every operation that is in, whose changes are not all known yet.
-// Not for a newcomer who is alone: where metadata is nearly used up, single
-// operations must still be able to free some.
+// reserved for every holder, because not all of its changes are known yet. It is not
+// reserved for a new operation without other holders: where metadata is nearly used
+// up, single operations must still be able to free some.
 const opShare = 32
 
-// tight reports whether a newcomer must wait for the next transaction, if so
-// many others are in.
+// tight reports whether a new operation must wait for the next transaction, given the
+// number of holders.
 func (e *Engine) tight(holders int) bool {
 	s, c := &e.space, e.cache
 	switch {
@@ -53,8 +53,8 @@ func (e *Engine) tight(holders int) bool {
 	return c.dirtyBytes.Load() > c.budget/2 || c.dirtyNr.Load() > max(c.budget/maxFrame*3/4, 4)
 }
 
-// note publishes what is left. mu is held.
-func (s *space) note() {
+// publishLocked stores the space that is left in the atomic fields.
+func (s *space) publishLocked() {
 	avail, freed := s.pair.Room()
 	s.roomAvail.Store(int64(avail))
 	s.roomFreed.Store(int64(freed))
@@ -67,41 +67,41 @@ func (s *space) note() {
 	s.reserve.Store(int64(cost))
 }
 
-// extentShare is how many blocks a change of an extent tree takes at the most
-// where there are many, which mostly meet in the same leaves.
+// extentShare is how many blocks a change of an extent tree takes at most when there
+// are many changes: most of them are in the same leaves.
 const extentShare = 8
 
 // srchPath is how many blocks appending to a log file takes besides the
 // entries' own.
 const srchPath = 16
 
-// keep makes an operation's changes of space last.
+// keep applies an operation's frees and counts when it ends with Done.
 func (s *space) keep(t *Tx) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reserved -= len(t.frees)
 	for _, x := range t.frees {
-		s.free(x)
+		s.freeLocked(x)
 	}
 	s.inodes += t.inodes
 	s.srch = append(s.srch, t.srch...)
-	s.note()
+	s.publishLocked()
 }
 
-// free frees data blocks, now or at the latest in the commit. mu is held.
-func (s *space) free(x extent) {
+// freeLocked frees data blocks, now or at the latest in the commit.
+func (s *space) freeLocked(x extent) {
 	err := s.broken
 	if err == nil {
 		err = s.data.Free(&s.tree, x.start, x.n)
 	}
 	if err != nil {
-		s.breaks(err)
+		s.breakLocked(err)
 		s.frees = append(s.frees, x)
 	}
 }
 
-// breaks remembers an error after which the trees must not be written.
-func (s *space) breaks(err error) {
+// breakLocked records an error after which the trees must not be written.
+func (s *space) breakLocked(err error) {
 	if s.broken == nil && alloc.IsBroken(err) {
 		s.broken = err
 	}
@@ -116,29 +116,49 @@ func (s *space) takeBack(t *Tx) {
 	for i := len(t.allocs) - 1; i >= 0; i-- {
 		s.data.Unalloc(t.allocs[i].start, t.allocs[i].n)
 	}
-	s.note()
+	s.publishLocked()
 }
 
-// commitHelps reports whether a commit is worth a try for one who found no data
-// blocks: it turns freed blocks into free ones, and the server may have got
-// others since the transaction was opened, from a mount that was reclaimed for
-// example. After one that brought nothing it is not, until somebody was told so, which
-// may take several transactions if other mounts ask for commits all the time. So nobody
-// tries for ever. mu is held.
-func (s *space) commitHelps() bool {
-	if s.hopeless {
-		s.told = true
+// dataRetry decides what an operation gets that finds no data blocks: another try after
+// a commit, or ENOSPC. A commit turns freed blocks into free ones, and the server may
+// have got blocks since the transaction was opened, for example from a mount that was
+// reclaimed. If a commit that was requested for this brings no blocks, the next
+// operation gets ENOSPC, so that no operation retries for ever. That operation may come
+// several transactions later, if other mounts request commits all the time.
+type dataRetry uint8
+
+const (
+	commitUntried      dataRetry = iota
+	commitRequested              // an operation waits for the commit to bring data blocks
+	commitFreedNothing           // the requested commit brought none
+	enospcReported               // and an operation got ENOSPC for it
+)
+
+// request records that an operation found no data blocks. It reports whether the
+// operation is to try again after the commit; if not, it fails with ENOSPC.
+func (r *dataRetry) request() (again bool) {
+	if *r >= commitFreedNothing {
+		*r = enospcReported
 		return false
 	}
-	s.hoping = true
+	*r = commitRequested
 	return true
 }
 
-// freeAll repeats the frees that failed. What the transaction has no room for
-// is left for the next one: better blocks that a crash would leak than a
-// commit that never ends. That does not happen: this is the first step of a
-// commit, so all that is reserved for it is there. mu is held.
-func (s *space) freeAll() error {
+// opened records that a commit has ended and whether the new transaction has data blocks.
+func (r *dataRetry) opened(hasData bool) {
+	if hasData || *r != commitRequested && *r != commitFreedNothing {
+		*r = commitUntried
+		return
+	}
+	*r = commitFreedNothing
+}
+
+// freeAllLocked repeats the frees that failed. If the transaction has no room for some,
+// they are left for the next one: a crash then leaks blocks, but the commit ends. The
+// room is reserved, and this is the first step of a commit, so that this should not
+// happen.
+func (s *space) freeAllLocked() error {
 	for len(s.frees) > 0 {
 		last := len(s.frees) - 1
 		x := s.frees[last]
@@ -147,7 +167,7 @@ func (s *space) freeAll() error {
 			return nil
 		}
 		if err != nil {
-			s.breaks(err)
+			s.breakLocked(err)
 			return err
 		}
 		s.frees = s.frees[:last]
@@ -155,9 +175,9 @@ func (s *space) freeAll() error {
 	return nil
 }
 
-// appendSrch writes the search entries to the log file, or leaves them for the
-// next transaction as freeAll does, which does not happen either. mu is held.
-func (s *space) appendSrch() error {
+// appendSrchLocked writes the search entries to the log file. Without room it leaves
+// them for the next transaction, as freeAllLocked does.
+func (s *space) appendSrchLocked() error {
 	err := srch.AppendLog(&s.tree, &s.lt.SrchFile, s.srch)
 	if err == nil {
 		s.srch = nil
@@ -168,19 +188,23 @@ func (s *space) appendSrch() error {
 	return err
 }
 
-// roomPause is how old a transaction is at least that ends only because metadata was low
-// when it was opened.
-const roomPause = time.Second
+// lowMetaInterval is the minimum age of a transaction that is committed only because
+// metadata was low when it was opened.
+const lowMetaInterval = time.Second
 
-// askForRoom starts a commit for those who are refused: the next transaction knows whether
-// metadata is still low, and log merges, which free some, go on with the commits.
-func (e *Engine) askForRoom() {
-	if opened := e.space.opened.Load(); time.Since(*opened) >= roomPause {
+// MetadataLow reports whether the open transaction refuses Allocating operations.
+func (e *Engine) MetadataLow() bool { return e.space.metaLow.Load() }
+
+// commitAfterENOSPC starts a commit after an operation was refused because metadata is
+// low. The next transaction shows whether it still is, and log merges, which free
+// metadata, need commits to progress.
+func (e *Engine) commitAfterENOSPC() {
+	if opened := e.space.opened.Load(); time.Since(*opened) >= lowMetaInterval {
 		e.SyncAsync()
 	}
 }
 
-// install makes what the server opened the open transaction.
+// install makes lt, which the server sent, the open transaction.
 func (s *space) install(lt *format.LogTrees) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -191,13 +215,12 @@ func (s *space) install(lt *format.LogTrees) error {
 	s.data.Reset(lt.DataAvail, lt.DataFreed)
 	s.lt = *lt
 	s.undone = 0
-	s.hopeless = (s.hoping || s.hopeless && !s.told) && s.data.TotalAvail() == 0
-	s.hoping, s.told = false, false
+	s.retry.opened(s.data.TotalAvail() > 0)
 	now := time.Now()
-	s.opened.Store(&now) // before metaLow, see askForRoom
+	s.opened.Store(&now) // before metaLow, see commitAfterENOSPC
 	s.metaLow.Store(lt.MetaAvail.Flags&format.AllocFlagLow != 0)
 	s.dataLow.Store(lt.DataAvail.Flags&format.AllocFlagLow != 0)
 	s.spent.Store(false)
-	s.note()
+	s.publishLocked()
 	return nil
 }

@@ -21,9 +21,9 @@ import (
 	"scoutfs/txn"
 )
 
-// TestRoomAgain: who is refused because metadata is low learns soon that it is not any more,
-// though nothing else makes the mount commit.
-func TestRoomAgain(t *testing.T) {
+// TestCommitAfterENOSPC refuses operations because metadata is low. They make the mount
+// commit, so that later ones succeed soon after there is space.
+func TestCommitAfterENOSPC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, newDisks(t))
 		var low atomic.Bool
@@ -50,7 +50,7 @@ func TestRoomAgain(t *testing.T) {
 	})
 }
 
-// TestLowMeta checks that allocating operations fail and others do not when
+// TestLowMeta checks that only allocating operations fail when
 // the server says that metadata is low.
 func TestLowMeta(t *testing.T) {
 	c := newCluster(t, newDisks(t))
@@ -263,8 +263,8 @@ func TestData(t *testing.T) {
 	m.closeOnly()
 }
 
-// TestFreedData fills the data device and frees something: a commit gives it
-// back. If commits do not, callers are told soon.
+// TestFreedData fills the data device and frees blocks: after a commit they can be
+// allocated. If the commits bring no blocks, callers soon get ENOSPC.
 func TestFreedData(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	var hide bool // guarded by the server's mutex, as tune is called under it
@@ -571,8 +571,8 @@ func openEngine(t *testing.T, d disks, s *testServer) *txn.Engine {
 	return e
 }
 
-// TestInterval lets time pass: a transaction ends after its interval, also one
-// that nobody used.
+// TestInterval lets time pass: a transaction ends after its interval, also an unused
+// one.
 func TestInterval(t *testing.T) {
 	d := newDisks(t)
 	s := openServer(t, d.meta)

@@ -15,13 +15,13 @@ import (
 	"scoutfs/lock"
 )
 
-// Kind says what an operation does to free space.
+// Kind is the effect of an operation on free space.
 type Kind int
 
-// Kinds of operations. Source: spec filesystem 1.12.
+// Kinds of operations. See doc/semantics.md#enospc.
 const (
 	Allocating Kind = iota // may use space: ENOSPC once metadata is low
-	Freeing                // gives space back or changes in place: always let through
+	Freeing                // frees space or changes in place: always admitted
 )
 
 // Tx is one operation's changes, all of which stay or none. It holds the open
@@ -34,7 +34,7 @@ type Tx struct {
 	open   bool // it holds the transaction
 	log    undoLog
 	allocs []extent
-	frees  []extent // done by Done, so that Undo has nothing to take back
+	frees  []extent // freed by Done, so that Undo need not revert them
 	srch   []format.SrchEntry
 	inodes int64
 }
@@ -59,21 +59,25 @@ func (e *Engine) Begin(ctx context.Context, k Kind) (*Tx, error) {
 // BeginIn is Begin in memory of the caller's: *t is new or has ended.
 func (e *Engine) BeginIn(ctx context.Context, k Kind, t *Tx) error {
 	invariants.Check(!t.open, "operation begins twice")
-	for {
+	for queue := (*opQueue)(nil); ; {
 		if k == Allocating && e.space.metaLow.Load() {
-			e.askForRoom()
+			if queue != nil {
+				e.admission.giveUp(queue)
+			}
+			e.commitAfterENOSPC()
 			return syscall.ENOSPC
 		}
-		ch, err := e.gate.enter(e.tight)
+		next, err := e.admission.enter(queue, e.tight)
 		if err != nil {
 			return err
 		}
-		if ch == nil {
+		if queue = next; queue == nil {
 			t.e, t.ctx, t.seq, t.open = e, ctx, e.seq.Load(), true
 			return nil
 		}
 		e.stats.waits.Add(1)
-		if err := e.wait(ctx, ch); err != nil {
+		if err := e.wait(ctx, queue.opened); err != nil {
+			e.admission.giveUp(queue)
 			return err
 		}
 	}
@@ -160,7 +164,7 @@ func (t *Tx) changeRead(o op, lk *lock.Lock, key *format.Key, val []byte) error 
 	}
 }
 
-// changeBlind is a change that does not depend on what others wrote.
+// changeBlind is a change that does not depend on the present item.
 func (t *Tx) changeBlind(o op, lk *lock.Lock, key *format.Key, val []byte, primary *lock.Lock) error {
 	if lk.Mode() != format.LockWriteOnly {
 		return syscall.EINVAL
@@ -215,8 +219,8 @@ func (e *Engine) mark(lk *lock.Lock) {
 
 // AllocData allocates between 1 and want data blocks for the operation. It
 // returns ENOBUFS if the caller must end this Tx and begin another one, and
-// ENOSPC if there is nothing left: no extent in the mount's space, and nothing
-// that a commit would give back or none although one was made for that.
+// ENOSPC if the mount has no data blocks left and a commit that was made for that
+// brought none.
 func (t *Tx) AllocData(want uint64) (format.Blkno, uint64, error) {
 	if want == 0 || !t.open {
 		return 0, 0, syscall.EINVAL
@@ -232,18 +236,18 @@ func (t *Tx) AllocData(want uint64) (format.Blkno, uint64, error) {
 		return 0, 0, syscall.ENOBUFS
 	}
 	start, n, err := s.data.Alloc(&s.tree, want)
-	s.note()
+	s.publishLocked()
 	switch {
 	case err == nil:
 		t.allocs = append(t.allocs, extent{start, n})
 		return start, n, nil
-	case errors.Is(err, alloc.ErrAgain), errors.Is(err, alloc.ErrNoSpace) && s.commitHelps():
+	case errors.Is(err, alloc.ErrAgain), errors.Is(err, alloc.ErrNoSpace) && s.retry.request():
 		s.spent.Store(true)
 		return 0, 0, syscall.ENOBUFS
 	case errors.Is(err, alloc.ErrNoSpace):
 		return 0, 0, syscall.ENOSPC
 	}
-	s.breaks(err)
+	s.breakLocked(err)
 	return 0, 0, fmt.Errorf("txn: allocate data: %w", err)
 }
 
@@ -269,7 +273,7 @@ func (t *Tx) FreeData(start format.Blkno, n uint64) error {
 		return syscall.ENOBUFS
 	}
 	s.reserved++
-	s.note()
+	s.publishLocked()
 	t.frees = append(t.frees, extent{start, n})
 	return nil
 }
@@ -277,8 +281,8 @@ func (t *Tx) FreeData(start format.Blkno, n uint64) error {
 // AddInodes counts inodes made, or deleted if delta is negative.
 func (t *Tx) AddInodes(delta int64) { t.inodes += delta }
 
-// AddSrch adds an entry to the mount's log of searchable xattrs. It cannot fail
-// now; the error is for later.
+// AddSrch adds an entry to the mount's log of searchable xattrs. The error is always
+// nil.
 func (t *Tx) AddSrch(e format.SrchEntry) error {
 	t.srch = append(t.srch, e)
 	return nil
@@ -314,5 +318,5 @@ func (t *Tx) end() {
 	}
 	t.ctx, t.open, t.inodes = nil, false, 0
 	t.allocs, t.frees, t.srch = t.allocs[:0], t.frees[:0], t.srch[:0]
-	t.e.gate.leave()
+	t.e.admission.leave()
 }

@@ -16,13 +16,13 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/longlock"
-	"scoutfs/internal/rarely"
+	"scoutfs/internal/ratelog"
+	"scoutfs/internal/synctestlock"
 )
 
-// Service is what a mount asks of the server. The rpc client implements it;
-// tests may implement it with the server directly. Calls block until they are
-// answered, the context ends, or the connection is closed for good.
+// Service has the requests of a mount to the server. The rpc client implements it;
+// tests may implement it with the server directly. A call blocks until its response
+// arrives, the context ends, or the connection is closed for good.
 type Service interface {
 	AllocInodes(ctx context.Context, count uint64) (format.NetInoRange, error)
 	GetLogTrees(ctx context.Context) (format.LogTrees, error)
@@ -45,12 +45,12 @@ type Options struct {
 	ItemBudget     int64         // bytes of cached items, at least 256 KiB; default 256 MiB
 	CommitInterval time.Duration // longest life of a transaction; default 10 s
 	RetryPause     time.Duration // between attempts of a failing commit; default 2 s
-	MergePoll      time.Duration // between questions for log trees to merge while there are none; default 5 s
-	MergeOne       func() bool   // asked for each piece of a merge whether to end it after one item; for tests; default: never
+	MergePoll      time.Duration // between requests for log merges while there are none; default 5 s
+	MergeOne       func() bool   // called for each piece of a merge; true ends it after one item; for tests; default: never
 	Log            *slog.Logger  // default: discards
 
-	// CompactDelay is how long the engine waits before it asks for work on srch files,
-	// after there was none. Default: 10 s.
+	// CompactDelay is the interval between requests for work on srch files while there is
+	// none. Default: 10 s.
 	CompactDelay func() time.Duration
 
 	PadLogs, StopMerge func() bool // as in srch.CompactOptions; for tests
@@ -84,16 +84,16 @@ func (o Options) withDefaults() Options {
 // Engine is the transactions and the item cache of one mount. All its methods
 // may be called by many goroutines.
 type Engine struct {
-	o      Options
-	rare   *rarely.Log // what is repeated while something is wrong
-	cache  *itemCache
-	forest forest
-	gate   gate
-	losses losses
-	ctx    context.Context // ends with Abort; for calls that nobody waits for
-	cancel context.CancelFunc
-	dead   atomic.Bool
-	loop   sync.WaitGroup
+	o         Options
+	rare      *ratelog.Log // for errors that repeat until their cause is gone
+	cache     *itemCache
+	forest    forest
+	admission admission
+	writeErrs writeErrors
+	ctx       context.Context // ends with Abort; for calls without a context of a caller
+	cancel    context.CancelFunc
+	dead      atomic.Bool
+	loop      sync.WaitGroup
 
 	working    context.Context // ends with Close and Abort; for work in the background
 	stopWork   context.CancelFunc
@@ -104,29 +104,29 @@ type Engine struct {
 	seq    atomic.Uint64 // of the open transaction
 	treeNr atomic.Uint64 // number of the log tree it goes to
 
+	skipJoint bool // a device failed in the last commit, or was too slow for a joint one; only commitLoop uses it
+
 	bloomMu sync.Mutex
-	blooms  []format.Key // lock start keys whose bits have yet to be set; guarded by bloomMu
+	blooms  []format.Key // +checklocks:bloomMu; lock start keys whose bits have yet to be set
 
 	space space
 	stats counters
 }
 
-// space is what the open transaction writes to and allocates from.
+// space has the log tree and the allocators of the open transaction.
 type space struct {
-	mu       longlock.Mutex
-	tree     btree.Tx           // guarded by mu, as are those below
-	pair     *alloc.Pair        // tree's allocator
-	data     *alloc.Data        // data blocks
-	lt       format.LogTrees    // as the server opened it
-	frees    []extent           // data blocks whose Free failed so far
-	reserved int                // data extents that holders will free
-	undone   int                // allocations taken back in this transaction
-	hoping   bool               // somebody waits for the commit because it may bring data blocks
-	hopeless bool               // a commit on which somebody put such hope brought none
-	told     bool               // and somebody has heard of it
-	srch     []format.SrchEntry // to be appended to the log file
-	inodes   int64              // made minus deleted
-	broken   error              // the trees in memory contradict each other
+	mu       synctestlock.Mutex
+	tree     btree.Tx           // +checklocks:mu
+	pair     *alloc.Pair        // +checklocks:mu; tree's allocator
+	data     *alloc.Data        // +checklocks:mu; data blocks
+	lt       format.LogTrees    // +checklocks:mu; as the server opened it
+	frees    []extent           // +checklocks:mu; data blocks whose Free failed so far
+	reserved int                // +checklocks:mu; data extents that holders will free
+	undone   int                // +checklocks:mu; allocations taken back in this transaction
+	retry    dataRetry          // +checklocks:mu
+	srch     []format.SrchEntry // +checklocks:mu; to be appended to the log file
+	inodes   int64              // +checklocks:mu; made minus deleted
+	broken   error              // +checklocks:mu; the trees in memory contradict each other
 
 	roomAvail atomic.Int64 // metadata blocks that can still be allocated
 	roomFreed atomic.Int64 // and freed
@@ -135,7 +135,7 @@ type space struct {
 	metaLow   atomic.Bool
 	opened    atomic.Pointer[time.Time] // when the transaction was
 	dataLow   atomic.Bool
-	spent     atomic.Bool // somebody was told to wait for the next transaction
+	spent     atomic.Bool // an operation could not get space and waits for the next transaction
 }
 
 // extent is n data blocks from start.
@@ -149,13 +149,13 @@ type extent struct {
 // done, except for ENOSPC: the metadata device is too full for another mount.
 func Open(ctx context.Context, o Options) (*Engine, error) {
 	o = o.withDefaults()
-	e := &Engine{o: o, rare: rarely.New(o.Log), cache: &itemCache{budget: o.ItemBudget}}
+	e := &Engine{o: o, rare: ratelog.New(o.Log), cache: &itemCache{budget: o.ItemBudget}}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.working, e.stopWork = context.WithCancel(e.ctx)
 	e.mergeDue, e.compactDue = make(chan struct{}, 1), make(chan struct{}, 1)
 	e.complained = make(map[string]bool)
 	e.forest.init()
-	e.gate.init()
+	e.admission.init()
 	w := o.Cache.NewWriter()
 	e.space.pair = alloc.NewPair(o.Cache, w, format.AllocList{}, format.AllocList{})
 	e.space.data = alloc.NewData(format.AllocRoot{}, format.AllocRoot{})
@@ -173,11 +173,11 @@ func Open(ctx context.Context, o Options) (*Engine, error) {
 	return e, nil
 }
 
-// Close commits what is left, gives back the work for the server that it has, ends the
-// engine and gives up its memory. No operation may be open or start any more. It waits for
-// the commit as long as that takes, or until ctx is done or Abort was called.
+// Close commits the open transaction, returns unfinished merges and compactions to the
+// server, ends the engine and frees its memory. No operation may be open or start any
+// more. It waits for the commit until that succeeds, ctx is done, or Abort is called.
 func (e *Engine) Close(ctx context.Context) error {
-	e.gate.finish()
+	e.admission.finish()
 	e.stopWork()
 	ended := make(chan struct{})
 	go func() {
@@ -200,13 +200,13 @@ func (e *Engine) Close(ctx context.Context) error {
 	return nil
 }
 
-// Abort is for a forced unmount: nothing is written or sent any more, and all
-// present and later calls fail with ENOLINK. What was not committed is lost.
+// Abort ends the engine for a forced unmount: it writes and sends nothing any more,
+// and all present and later calls fail with ENOLINK. Uncommitted changes are lost.
 // It does not wait.
 func (e *Engine) Abort() {
 	e.dead.Store(true)
 	e.cancel()
-	e.gate.fail()
+	e.admission.fail()
 }
 
 // Seq is the sequence number of the open transaction. While a hold lasts it
@@ -238,7 +238,7 @@ func (e *Engine) pause(ctx context.Context, d time.Duration) error {
 	return e.over(ctx)
 }
 
-// over says why waiting is over: the engine's end or the caller's.
+// over returns why a wait ended early: the end of the engine or that of ctx.
 func (e *Engine) over(ctx context.Context) error {
 	switch {
 	case e.dead.Load():

@@ -7,9 +7,9 @@ import (
 	"slices"
 )
 
-// undoLog is what takes an operation's changes of items back, in the order of
-// the changes. Each record is a body and, so that the log can be read from its
-// end, the body's length:
+// undoLog has a record for each of an operation's changes of items, in their order, to
+// revert it. A record is a body and, so that the log can be read from its end, the body's
+// length:
 //
 //	kind u8 | flags u8 | key 4 x u64 | seq u64 | value | length of all before u16
 type undoLog struct{ b []byte }
@@ -42,8 +42,8 @@ func (u *undoLog) addAbsent(k *pkey) { u.add(undoAbsent, 0, k, 0, nil) }
 
 func (u *undoLog) addOld(it *item) { u.add(undoOld, it.flags, &it.key, it.seq, it.val) }
 
-// addDelta notes a delta. Others may add to the same item meanwhile, so it is
-// taken back by adding its negative.
+// addDelta records a delta. Undo adds its negative, because other operations may add
+// to the same item meanwhile.
 func (u *undoLog) addDelta(it *item) {
 	var neg [16]byte
 	for i := 0; i < 16; i += 8 {

@@ -12,9 +12,9 @@ import (
 // structure is how many of the checker's rules hold for any items.
 const structure = 24
 
-// others are those among them that do not: quorum blocks of running mounts,
-// lengths of items, and the mounts that the server knows.
-var others = map[int]bool{5: true, 13: true, 23: true}
+// notStructure are the exceptions: quorum blocks of running mounts, lengths of items,
+// and the mounts that the server knows.
+var notStructure = map[int]bool{5: true, 13: true, 23: true}
 
 // checkVolume runs the offline checker, without some of its rules.
 func checkVolume(t testing.TB, d disks, without ...int) {
@@ -24,7 +24,7 @@ func checkVolume(t testing.TB, d disks, without ...int) {
 		t.Fatal(err)
 	}
 	for _, f := range r.Findings {
-		if f.Rule <= structure && f.Severity != check.Oddity && !others[f.Rule] && !slices.Contains(without, f.Rule) {
+		if f.Rule <= structure && f.Severity != check.Oddity && !notStructure[f.Rule] && !slices.Contains(without, f.Rule) {
 			t.Errorf("check: %v", f)
 		}
 	}

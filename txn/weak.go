@@ -13,7 +13,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/longlock"
+	"scoutfs/internal/synctestlock"
 )
 
 const (
@@ -24,22 +24,22 @@ const (
 	weakMost, weakLeast = 4096, 64
 )
 
-// Weak reads totals and the xattr index, which mounts write side by side, so
-// that no lock allows to read them. It needs neither lock nor server: it takes
-// the trees of one super block and uses them for 5 s. So an answer lacks what was
-// committed in the last seconds, and what this mount has not committed. The
-// blocks that it reads stay in the block cache; it keeps no items itself.
+// Weak reads totals and the xattr index. Mounts write these concurrently, so that no
+// lock allows to read them. It needs neither lock nor server: it reads the trees of one
+// super block and uses them for 5 s. So a result lacks the commits of the last seconds,
+// and uncommitted changes of this mount. The blocks that it reads stay in the block
+// cache; it caches no items itself.
 //
-// While a log merge runs, fs_root has what the merge's inputs say of some keys and
-// not yet of others. To count that once, an input is read only where the merge's
-// own items say that it has still to be merged. The guess from seqs and counts in
-// spec format 7.6 is wrong when some inputs are deleted and others are not, and when
-// a mount has left that changed a total which one that is still there had made.
-// Source: spec filesystem 1.11, format 7.5.
+// While a log merge runs, fs_root has the items of the merge's inputs for some keys and
+// not yet for other keys. To count them once, Weak reads an input only in the ranges that
+// the merge's own items list as not merged yet. Seqs and counts of items do not show
+// that: some inputs may be deleted already, and a mount that has left may have changed a
+// total that a remaining mount created.
+// See doc/semantics.md#weak-reads and doc/format.md#log-merges.
 type Weak struct {
 	cache *block.Cache
-	mu    longlock.Mutex // held over reads of the super and the lists of trees, so that one reads for all
-	last  *weakView      // guarded by mu
+	mu    synctestlock.Mutex // held over reads of the super and the lists of trees, which concurrent callers share
+	last  *weakView          // +checklocks:mu
 
 	views, stale, totals atomic.Int64
 }
@@ -69,7 +69,7 @@ type WeakItem struct {
 // NewWeak returns a reader of the volume on the cache's device.
 func NewWeak(c *block.Cache) *Weak { return &Weak{cache: c} }
 
-// WeakMetrics is a snapshot of what a [Weak] has counted.
+// WeakMetrics is a snapshot of the counters of a [Weak].
 type WeakMetrics struct {
 	Views  int64 // times that the trees were looked up in the super block
 	Stale  int64 // reads that were repeated with newer trees
@@ -81,7 +81,7 @@ func (w *Weak) Metrics() WeakMetrics {
 	return WeakMetrics{Views: w.views.Load(), Stale: w.stale.Load(), Totals: w.totals.Load()}
 }
 
-// Drop forgets the state at hand: the next read sees all that was committed before.
+// Drop discards the current state: the next read sees all earlier commits.
 func (w *Weak) Drop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -171,7 +171,7 @@ func (m *merging) isInput(lt *format.LogTrees) bool {
 	return lt.Flags != 0 && m.status != nil && lt.FinalizeSeq < m.status.Seq
 }
 
-// inputs are the merged input items of a range: spec format 7.5.
+// inputs are the merged input items of a range. See doc/format.md#log-merges.
 func (m *merging) inputs(start, end format.Key) []btree.Item {
 	all := map[format.Key]btree.Item{}
 	for _, lt := range m.logs {
@@ -349,7 +349,7 @@ func (m *merging) check(after string) {
 }
 
 // TestProperty52_TotalsAreExactDuringMerges reads totals and index in all states of log merges, those included
-// in which some inputs of a merge are gone and others are not.
+// in which only some inputs of a merge are deleted.
 func TestProperty52_TotalsAreExactDuringMerges(t *testing.T) {
 	m := newMerging(t, rand.Uint64())
 	did := map[string]int{}
@@ -442,7 +442,7 @@ func TestWeakStale(t *testing.T) {
 	m.commit()
 	k := format.KeyTotl(0, 0, 0)
 	var out [20000]txn.WeakItem
-	if n, err := m.weak.Read(&k, &k, out[:1]); n != 1 || err != nil { // its leaf is cached, others are not
+	if n, err := m.weak.Read(&k, &k, out[:1]); n != 1 || err != nil { // only its leaf is cached
 		t.Fatal(n, err)
 	}
 	var leaves []format.Blkno

@@ -188,7 +188,7 @@ func (a acl) chmod(mode uint32) {
 type newACLs struct{ access, def acl }
 
 // getACL reads an ACL. The inode's lock and mutex are held.
-func (o *op) getACL(s *slot, name string) (acl, error) {
+func (o *op) getACL(s *inodeEdit, name string) (acl, error) {
 	if s.in.NextXattrID == 0 {
 		return nil, nil // it never had an xattr
 	}
@@ -211,8 +211,8 @@ func (o *op) getACL(s *slot, name string) (acl, error) {
 }
 
 // inheritACLs gives the new inode s what the default ACL of dir says, or else
-// applies the caller's umask to its mode. Source: spec filesystem 5.8.
-func (o *op) inheritACLs(dir, s *slot) (n newACLs, err error) {
+// applies the caller's umask to its mode. See doc/semantics.md#acls.
+func (o *op) inheritACLs(dir, s *inodeEdit) (n newACLs, err error) {
 	if s.in.Mode&modeType == modeLnk {
 		return n, nil
 	}
@@ -238,7 +238,7 @@ func (o *op) inheritACLs(dir, s *slot) (n newACLs, err error) {
 }
 
 // storeACLs creates the xattrs of a new inode's ACLs.
-func (o *op) storeACLs(s *slot, n *newACLs) error {
+func (o *op) storeACLs(s *inodeEdit, n *newACLs) error {
 	for _, a := range [...]struct {
 		name string
 		acl  acl
@@ -257,7 +257,7 @@ func (o *op) storeACLs(s *slot, n *newACLs) error {
 }
 
 // chmodACL makes the access ACL say what s.in.Mode says.
-func (o *op) chmodACL(s *slot) error {
+func (o *op) chmodACL(s *inodeEdit) error {
 	if !o.v.acls {
 		return nil
 	}
@@ -284,7 +284,7 @@ func (v *Volume) setACL(c *Caller, ino format.Ino, name string, val []byte, flag
 	}
 	o := v.start(c)
 	defer o.end()
-	s, err := o.lockSlot(ino)
+	s, err := o.lockInode(ino)
 	if err != nil {
 		return err
 	}
@@ -293,7 +293,7 @@ func (v *Volume) setACL(c *Caller, ino format.Ino, name string, val []byte, flag
 
 // setACLIn makes all changes of setting an ACL in the open transaction. An
 // access ACL changes the mode, and is not stored if the mode says all of it.
-func (o *op) setACLIn(s *slot, name string, a acl, flags uint32) error {
+func (o *op) setACLIn(s *inodeEdit, name string, a acl, flags uint32) error {
 	in, was := &s.in, s.in.Mode
 	if in.Mode&modeType == modeLnk {
 		return syscall.EOPNOTSUPP

@@ -15,27 +15,22 @@ import (
 	"scoutfs/txn"
 )
 
-// Caller says who asks and how the request is interrupted. *Caller is a
-// [context.Context] that is done when Cancel is closed; then calls that wait for
-// archived data return EINTR, and those that wait for anything else if the
+// Caller is the thread that makes a call, and how the call is interrupted. *Caller is a
+// [context.Context] that is done when Cancel is closed. Then calls that wait for
+// archived data return EINTR; other waits end only if the
 // caller is dying as well. It is used only during the call and must not be nil. The zero
-// value is root, who cannot be interrupted.
+// value is root and cannot be interrupted.
 type Caller struct {
 	UID, GID uint32
 	PID      int32
 	Umask    uint32          // applied by calls that create, unless a default ACL is there
 	Open     uint32          // open file that an fsync or write comes through, see [Volume.Opened]; 0: none
-	Pages    bool            // a read fills pages that the kernel will cache, a write brings them back
-	Ahead    bool            // a read may be of more than a program wants: it fails with EAGAIN where it would wait for archived data
-	Mapped   bool            // a read is for a mapping that can be stored to: it waits for all of the file's archived data
+	Atime    AtimeRule       // of reads of files, directories and symbolic links
 	Cancel   <-chan struct{} // nil: cannot be interrupted
-	Sleeper  Sleeper         // nil: nobody wants to know
 
-	// Sized says that the kernel will go by the size in the answer. Getattr, and a Read that
-	// comes to the end of the file, then leave the inode's lock in use until [Volume.Answered]:
-	// the kernel does not believe an answer that a revocation overtakes.
-	Sized bool
-	kept  held
+	Listing *Listing       // that a ReadDir or ReadDirPlus continues; nil: it ends with the last entry
+	Kernel  *KernelRequest // nil: the result does not get into the kernel's caches
+	kept    held           // see [KernelRequest.SizeReply]
 
 	// Dying says, after Cancel was closed, whether the caller is being killed and
 	// will not see a result. It may be asked again and again, also by another
@@ -48,15 +43,67 @@ type Caller struct {
 
 	// Member says whether a group is one of the caller's supplementary ones. nil: none is.
 	Member func(c *Caller, gid uint32) bool
+
+	// Deprecated: use Kernel. These are its Pages, Readahead, Mapped, Sleeper and SizeReply, and count if Kernel is nil.
+	Pages, Ahead, Mapped bool
+	Sleeper              Sleeper // Deprecated: use Kernel.
+	Sized                bool    // Deprecated: use Kernel.
 }
 
-// Sleeper is told when a call begins to wait for archived data, without any lock, and when it
-// goes on.
+// KernelRequest says how a Read, Write or Getattr takes part in the kernel's caches. Calls only read it, so that several can
+// share one.
+type KernelRequest struct {
+	Pages     bool // a Read fills pages that the kernel will cache, a Write writes them back
+	Readahead bool // a Read may be of more than a program needs: it fails with EAGAIN where it would wait for archived data
+	Defer     bool // a Read that would wait for archived data fails with [*Deferred] instead
+	Mapped    bool // a Read is for a mapping that programs can store to: it waits for all of the file's archived data
+
+	// IsFault is Mapped for a Read of pages that may be for a mapping or not: it reports what the state of the caller
+	// says. It is called only if the file has archived data. nil: Mapped alone decides.
+	IsFault func(c *Caller) bool
+
+	// SizeReply says that the kernel will use the size in the reply. Getattr, and a Read that
+	// reaches the end of the file, then leave the inode's lock in use until [Volume.Answered]:
+	// the kernel ignores the size if a revocation comes before the reply.
+	SizeReply bool
+
+	Sleeper Sleeper // is told of waits for archived data; may be nil
+}
+
+// kernelRequest returns c.Kernel, or what the deprecated fields say.
+func (c *Caller) kernelRequest() KernelRequest {
+	if c.Kernel != nil {
+		return *c.Kernel
+	}
+	return KernelRequest{Pages: c.Pages, Readahead: c.Ahead, Mapped: c.Mapped, SizeReply: c.Sized, Sleeper: c.Sleeper}
+}
+
+// Listing is an open directory that a program reads. It ends where the directory ended when the
+// program began, or began again: entries get their positions in ascending order, so a program
+// that renames or adds what it finds would never come to an end. The zero value is one that has not begun.
+type Listing struct{ end atomic.Uint64 }
+
+// last is the last position that a listing reaches which goes on at pos of a directory.
+func (l *Listing) last(in *format.Inode, pos uint64) uint64 {
+	if l == nil {
+		return lastPos
+	}
+	end := l.end.Load()
+	if pos == 0 || end == 0 {
+		end = in.NextReaddirPos
+		l.end.Store(end)
+	}
+	return min(max(end, 1)-1, lastPos)
+}
+
+// Sleeper is notified when a call begins to wait for archived data, without any lock, and when it
+// continues.
 type Sleeper interface{ Asleep(bool) }
 
 // Capabilities that this package asks for.
 const (
 	CapChown         = 0
+	CapDacOverride   = 1
 	CapDacReadSearch = 2
 	CapFowner        = 3
 	CapFsetid        = 4
@@ -99,10 +146,22 @@ func (c *Caller) in(gid uint32) bool {
 type Attr struct {
 	Ino format.Ino
 	format.Inode
+
+	// Preallocated is how many blocks inside of the file are allocated but were never written.
+	// The inode does not count them.
+	Preallocated uint64
 }
 
 // Blocks512 is st_blocks: allocated and archived blocks, in 512 byte units.
-func (a *Attr) Blocks512() uint64 { return (a.OnlineBlocks + a.OfflineBlocks) * 8 }
+func (a *Attr) Blocks512() uint64 { return (a.OnlineBlocks + a.OfflineBlocks + a.Preallocated) * 8 }
+
+// Length is st_size. The size of a symbolic link counts the NUL that is stored behind its target.
+func (a *Attr) Length() uint64 {
+	if a.Mode&modeType == modeLnk && a.Size > 0 {
+		return a.Size - 1
+	}
+	return a.Size
+}
 
 // SetAttr says which attributes [Volume.Setattr] sets, and to what.
 type SetAttr struct {
@@ -136,6 +195,9 @@ const (
 	WriteSync
 	// WriteKillPriv does what SetKillPriv does.
 	WriteKillPriv
+	// WriteDirect lets other direct writes to the same file run at the same time, and reads too: if they overlap, each 4 KiB block is from
+	// one of them. Else a write is seen as a whole or not at all.
+	WriteDirect
 )
 
 // Flags of [Volume.Setxattr].
@@ -148,11 +210,15 @@ const (
 // Flags of [Volume.Rename].
 const (
 	RenameNoreplace = 1
+	RenameExchange  = 2
+	RenameWhiteout  = 4
 )
 
 // Modes of [Volume.Fallocate].
 const (
-	FallocKeepSize = 1
+	FallocKeepSize  = 0x01
+	FallocPunchHole = 0x02 // only together with FallocKeepSize
+	FallocZeroRange = 0x10
 )
 
 // Whence of [Volume.Seek].
@@ -170,19 +236,19 @@ type DirEntry struct {
 	Name []byte
 }
 
-// Statfs is the answer of [Volume.Statfs]. Source: spec filesystem 6.2.
+// Statfs is the answer of [Volume.Statfs]. See doc/semantics.md#statfs.
 type Statfs struct {
 	Type          uint32 // format.StatfsMagic
 	Bsize, Frsize uint32 // 4096
 	Namelen       uint32
 	Blocks        uint64
-	Bfree, Bavail uint64
+	Bfree, Bavail uint64 // Bavail: data blocks that can be written
 	Files, Ffree  uint64
 	Fsid          [2]uint32
 	Inodes        uint64 // in use
 }
 
-// StatfsMore is the answer of [Volume.StatfsMore]. Source: spec interfaces 1.11.
+// StatfsMore is the answer of [Volume.StatfsMore]. See doc/interfaces.md#statfs_more.
 type StatfsMore struct {
 	Fsid               uint64
 	Rid                format.Rid
@@ -221,7 +287,7 @@ type Referring struct {
 	Name   string
 }
 
-// AllocEntry is one allocator of the volume. Source: spec interfaces 1.13.
+// AllocEntry is one allocator of the volume. See doc/interfaces.md#alloc_detail.
 type AllocEntry struct {
 	ID     uint64
 	Blocks uint64 // 64 KiB if Meta, else 4 KiB
@@ -258,7 +324,7 @@ type KernelCache interface {
 	InvalidateInode(ino format.Ino, pages bool) (known bool)
 	// InvalidateNames drops all names. It returns at once.
 	InvalidateNames()
-	// Prune makes the kernel forget those of the inodes that nobody uses there. It
+	// Prune makes the kernel forget those of the inodes that no program uses there. It
 	// returns at once.
 	Prune(inos []format.Ino)
 }
@@ -278,7 +344,7 @@ type Options struct {
 	Locks   *lock.Client
 	Service Service
 	Cache   *block.Cache // metadata, for reads of committed trees
-	Data    block.Device // file data
+	Data    block.Device // file data, the engine's; a [block.Writeback] buffers all writes but direct ones
 
 	Super    format.Super // as read at mount: fsid, version, uuid, totals
 	Rid      format.Rid
@@ -291,6 +357,9 @@ type Options struct {
 	ServerClients func() (n int, serving bool)
 	// NoOrphanScan turns off the periodic scan, for tests that call ScanOrphans.
 	NoOrphanScan bool
+	// DeleteWait is how long Close goes on deleting inodes. Default: 3 s, which suffices for
+	// most that programs have removed just before.
+	DeleteWait time.Duration
 	// Now is the clock for timestamps. Default: time.Now.
 	Now func() time.Time
 	Log *slog.Logger // default: slog.Default()

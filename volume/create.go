@@ -77,17 +77,17 @@ func (v *Volume) create(c *Caller, n newInode) (Attr, error) {
 	return o.create(&n)
 }
 
-// create makes an inode. Source: spec filesystem 3.4.
+// create makes an inode. See doc/semantics.md#create.
 func (o *op) create(n *newInode) (Attr, error) {
 	ino, err := o.v.newIno(&o.wait, n.mode&modeType == modeDir)
 	if err != nil {
 		return Attr{}, err
 	}
-	d, i := o.addSlot(n.dir), o.addSlot(ino)
-	dir, s := &o.slots[d], &o.slots[i]
+	d, i := o.addInode(n.dir), o.addInode(ino)
+	dir, s := &o.inodes[d], &o.inodes[i]
 	s.fresh = true
 	s.data = n.mode&modeType == modeReg
-	if err := o.lockSlots(); err != nil {
+	if err := o.lockInodes(); err != nil {
 		return Attr{}, err
 	}
 	if err := o.mayCreate(dir); err != nil {
@@ -108,7 +108,7 @@ func (o *op) create(n *newInode) (Attr, error) {
 
 // createIn makes all changes of a create in the open transaction, and last
 // adds the reference, so that an unlink sees both or none.
-func (o *op) createIn(dir, s *slot, n *newInode, orphans *lock.Lock) error {
+func (o *op) createIn(dir, s *inodeEdit, n *newInode, orphans *lock.Lock) error {
 	if err := o.expectRoom(dir, n); err != nil {
 		return err
 	}
@@ -118,8 +118,8 @@ func (o *op) createIn(dir, s *slot, n *newInode, orphans *lock.Lock) error {
 		return err
 	}
 	if n.name == "" {
-		o.key = format.KeyOrphan(s.ino)
-		if err := o.tx.CreateForce(orphans, &o.key, nil, s.lk); err != nil {
+		key := format.KeyOrphan(s.ino)
+		if err := o.tx.CreateForce(orphans, &key, nil, s.lk); err != nil {
 			return err
 		}
 	} else {
@@ -151,7 +151,7 @@ func (o *op) createIn(dir, s *slot, n *newInode, orphans *lock.Lock) error {
 }
 
 // expectRoom checks that the directory can take the new inode.
-func (o *op) expectRoom(dir *slot, n *newInode) error {
+func (o *op) expectRoom(dir *inodeEdit, n *newInode) error {
 	if n.name == "" {
 		return checkDir(&dir.in)
 	}
@@ -159,8 +159,8 @@ func (o *op) expectRoom(dir *slot, n *newInode) error {
 }
 
 // initInode fills the new inode of s and returns the ACLs that it gets.
-// Source: spec filesystem 2.2.
-func (o *op) initInode(dir, s *slot, n *newInode, now format.Timespec) (newACLs, error) {
+// See doc/semantics.md#new-inodes.
+func (o *op) initInode(dir, s *inodeEdit, n *newInode, now format.Timespec) (newACLs, error) {
 	s.in = format.Inode{
 		NextReaddirPos: format.FirstReaddirPos,
 		Nlink:          1, UID: o.c.UID, GID: o.c.GID, Mode: n.mode, Rdev: n.rdev,
@@ -189,15 +189,15 @@ func (o *op) initInode(dir, s *slot, n *newInode, now format.Timespec) (newACLs,
 }
 
 // storeSymlink creates the items of a symbolic link's target.
-func (o *op) storeSymlink(s *slot, target string) error {
+func (o *op) storeSymlink(s *inodeEdit, target string) error {
 	if target == "" {
 		return nil
 	}
 	val := append(append(make([]byte, 0, len(target)+1), target...), 0)
 	for part := uint64(0); len(val) > 0; part++ {
 		n := min(len(val), format.MaxValue)
-		o.key = format.KeySymlink(s.ino, part)
-		if err := o.tx.Create(s.lk, &o.key, val[:n]); err != nil {
+		key := format.KeySymlink(s.ino, part)
+		if err := o.tx.Create(s.lk, &key, val[:n]); err != nil {
 			return err
 		}
 		val = val[n:]
@@ -220,10 +220,11 @@ func (v *Volume) Readlink(c *Caller, ino format.Ino) (string, error) {
 	if in.Mode&modeType != modeLnk {
 		return "", syscall.EINVAL
 	}
+	o.v.accessed(o.c, ino, &in)
 	return o.readSymlink(lk, ino, in.Size)
 }
 
-// readSymlink assembles and checks a target. Source: spec filesystem 3.4, 7.3.
+// readSymlink assembles and checks a target. See doc/semantics.md#symlink.
 func (o *op) readSymlink(lk *lock.Lock, ino format.Ino, size uint64) (string, error) {
 	m, log := &o.v.m, o.v.log
 	if size == 0 || size > format.MaxSymlink {
@@ -234,8 +235,8 @@ func (o *op) readSymlink(lk *lock.Lock, ino format.Ino, size uint64) (string, er
 	target := make([]byte, 0, size)
 	for part := uint64(0); uint64(len(target)) < size; part++ {
 		want := min(format.MaxValue, int(size)-len(target))
-		o.key = format.KeySymlink(ino, part)
-		n, err := o.v.engine.Lookup(&o.wait, lk, &o.key, o.buf[:])
+		key := format.KeySymlink(ino, part)
+		n, err := o.v.engine.Lookup(&o.wait, lk, &key, o.buf[:])
 		if err != nil && !notFound(err) {
 			return "", err
 		}

@@ -12,12 +12,43 @@
 // Units: offsets and sizes of files are bytes; a block is 4 KiB; iblock is a
 // logical block of a file, blkno one of the data device.
 //
-// Every operation acquires its cluster locks, opens a transaction's hold,
-// takes the mutexes, reads again what it decided on, changes items, and keeps
-// or undoes all of it. Lock order, outermost first:
+// # Writing an operation
+//
+// Every call has an op, from v.start to op.end. A call that changes inodes has these steps:
+//
+//  1. Declare the inodes with op.addInode, which returns an index of op.inodes. Set fresh in the inodeEdit of an inode that the
+//     operation creates, and data if the operation changes file data: data_seq is then set too.
+//  2. Lock them all with op.lockInodes; op.lockInode does both for a single inode. Then acquire other cluster
+//     locks, such as that of the orphans, in the order below.
+//  3. Call op.change with a function that makes all changes of one transaction. It is called with the old inodes read into
+//     old and in, the mutexes locked, and op.tx open.
+//  4. In the function, check again what was decided before the locks were held, and return errAgain if it does not hold any
+//     more: op.again, in which such an operation runs, repeats it. Change the fields of in, change other items through op.tx, and store every changed
+//     inode with op.writeInode, which also updates its index items. An error undoes all changes.
+//  5. Update the reference table (refs) last, in the same function: a deletion on this mount then sees all of the
+//     operation or nothing. An inode that the reply gives to the kernel needs one refs.add, and the kernel returns it through
+//     [Volume.Forget]. An inode that lost its last link goes to op.unlinked.
+//
+// An operation too large for one transaction calls op.changeFull for each step; what one step leaves must be valid
+// by itself. op.changeItems is for changes without op.writeInode. A call that may meet archived data runs in op.await.
+//
+//	o := v.start(c)
+//	defer o.end()
+//	s, err := o.lockInode(ino)
+//	if err != nil {
+//		return err
+//	}
+//	return o.change(txn.Allocating, func() error {
+//		s.in.Ctime = v.timestamp()
+//		return o.writeInode(s)
+//	})
+//
+// # Locks
+//
+// Lock order, outermost first:
 //
 //	rename lock (cluster)
-//	  inode groups (cluster), ascending by number, at most four
+//	  inode groups (cluster), ascending by number, at most five
 //	    quota rules (cluster)
 //	      orphans, totals, xattr index (cluster)
 //	        inode index (cluster), ascending by type and sequence
@@ -29,5 +60,5 @@
 // held, and a hold never with a stripe held. So a commit waits at most for the
 // device, and a revocation at most for a commit.
 //
-// Source: spec filesystem 2 to 6, 9, 10.
+// See doc/semantics.md.
 package volume

@@ -22,7 +22,7 @@ func (e *Extent) mapped() bool { return e.Blkno != 0 }
 func (e *Extent) written() bool { return e.Blkno != 0 && e.Flags&format.ExtentUnwritten == 0 }
 
 // online and offline are what e adds to the counts of its inode.
-// Source: spec filesystem 2.3.
+// See doc/semantics.md#extents.
 func (e *Extent) online() uint64 {
 	if e.written() {
 		return e.Blocks
@@ -86,7 +86,7 @@ func (w *window) at(b uint64) Extent {
 }
 
 // set makes the blocks of x what x says; no blocks and no flags remove them.
-// They must be a hole or lie inside of one extent. Source: spec filesystem 4.1.
+// They must be a hole or lie inside of one extent. See doc/semantics.md#extents.
 func (w *window) set(x Extent) error {
 	if x.Blocks == 0 || x.Iblock < w.from || x.end() > w.to {
 		return errOverlap
@@ -190,13 +190,13 @@ func decodeExtent(key *format.Key, val []byte) (Extent, error) {
 // nextExtent reads the first extent of ino that ends after block b.
 // ENOENT if there is none.
 func (o *op) nextExtent(r extentReader, lk *lock.Lock, ino format.Ino, b uint64) (Extent, error) {
-	o.key = format.KeyExtent(ino, b, 0)
-	o.last = format.KeyExtent(ino, format.MaxKeyU64, format.MaxKeyU64)
-	n, err := r.Next(&o.wait, lk, &o.key, &o.last, o.buf[:])
+	o.extKey = format.KeyExtent(ino, b, 0)
+	o.extLast = format.KeyExtent(ino, format.MaxKeyU64, format.MaxKeyU64)
+	n, err := r.Next(&o.wait, lk, &o.extKey, &o.extLast, o.buf[:])
 	if err != nil {
 		return Extent{}, err
 	}
-	return decodeExtent(&o.key, o.buf[:min(n, len(o.buf))])
+	return decodeExtent(&o.extKey, o.buf[:min(n, len(o.buf))])
 }
 
 // load fills w with the extents of ino from block from to the first that
@@ -247,13 +247,13 @@ func (o *op) store(w *window, t extentWriter, lk *lock.Lock, ino format.Ino) err
 		if same && w.old[i] == *e {
 			continue
 		}
-		o.key = format.KeyExtent(ino, e.end()-1, e.Blocks)
+		o.extKey = format.KeyExtent(ino, e.end()-1, e.Blocks)
 		o.ext = format.Extent{Blkno: e.Blkno, Flags: e.Flags}
 		var err error
 		if same {
-			err = t.Update(lk, &o.key, format.Bytes(&o.ext))
+			err = t.Update(lk, &o.extKey, format.Bytes(&o.ext))
 		} else {
-			err = t.Create(lk, &o.key, format.Bytes(&o.ext))
+			err = t.Create(lk, &o.extKey, format.Bytes(&o.ext))
 		}
 		if err != nil {
 			return err
@@ -274,8 +274,8 @@ func (o *op) storeGone(w *window, t extentWriter, lk *lock.Lock, ino format.Ino)
 		if j < len(w.cur) && w.cur[j].Iblock == e.Iblock && w.cur[j].end() == e.end() {
 			continue
 		}
-		o.key = format.KeyExtent(ino, e.end()-1, e.Blocks)
-		if err := t.Delete(lk, &o.key); err != nil {
+		o.extKey = format.KeyExtent(ino, e.end()-1, e.Blocks)
+		if err := t.Delete(lk, &o.extKey); err != nil {
 			return err
 		}
 	}

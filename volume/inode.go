@@ -35,11 +35,11 @@ func notFound(err error) bool {
 }
 
 // readInode reads the item of ino into in. ESTALE if there is none: numbers
-// are not reused, so whoever knows this one knows an inode that is gone.
+// are not reused, so the inode was deleted.
 func (o *op) readInode(lk *lock.Lock, ino format.Ino, in *format.Inode) error {
-	o.key = format.KeyInode(ino)
+	key := format.KeyInode(ino)
 	val := format.Bytes(in)
-	n, err := o.v.engine.Lookup(&o.wait, lk, &o.key, val)
+	n, err := o.v.engine.Lookup(&o.wait, lk, &key, val)
 	if err != nil {
 		if notFound(err) {
 			return syscall.ESTALE
@@ -54,20 +54,23 @@ func (o *op) readInode(lk *lock.Lock, ino format.Ino, in *format.Inode) error {
 }
 
 // writeInode stores s.in as the inode of the open transaction, with its index
-// items. It sets meta_seq, and data_seq if s.data. Source: spec filesystem 2.3.
-func (o *op) writeInode(s *slot) error {
+// items. It sets meta_seq, and data_seq if s.data. See doc/semantics.md#inode-fields.
+func (o *op) writeInode(s *inodeEdit) error {
 	seq := o.tx.Seq()
 	s.in.MetaSeq = seq
 	if s.data {
 		s.in.DataSeq = seq
 	}
-	o.key = format.KeyInode(s.ino)
+	if !s.fresh {
+		s.in.Atime = o.v.atimes.get(s.ino, s.in.Atime)
+	}
+	key := format.KeyInode(s.ino)
 	val := format.Bytes(&s.in)[:format.InodeSize(o.v.vers)]
 	var err error
 	if s.fresh {
-		err = o.tx.Create(s.lk, &o.key, val)
+		err = o.tx.Create(s.lk, &key, val)
 	} else {
-		err = o.tx.Update(s.lk, &o.key, val)
+		err = o.tx.Update(s.lk, &key, val)
 	}
 	if err != nil {
 		return err
@@ -90,19 +93,19 @@ func indexKey(typ uint8, seq uint64, ino format.Ino) format.Key {
 }
 
 // moveIndex replaces the index item of s at old by one at seq.
-func (o *op) moveIndex(s *slot, typ uint8, old, seq uint64) error {
+func (o *op) moveIndex(s *inodeEdit, typ uint8, old, seq uint64) error {
 	if !s.fresh && old == seq {
 		return nil
 	}
-	o.key = indexKey(typ, seq, s.ino)
-	if err := o.tx.CreateForce(o.indexed(&o.key), &o.key, nil, s.lk); err != nil {
+	key := indexKey(typ, seq, s.ino)
+	if err := o.tx.CreateForce(o.indexed(&key), &key, nil, s.lk); err != nil {
 		return err
 	}
 	if s.fresh {
 		return nil
 	}
-	o.key = indexKey(typ, old, s.ino)
-	return o.tx.DeleteForce(o.indexed(&o.key), &o.key, s.lk)
+	key = indexKey(typ, old, s.ino)
+	return o.tx.DeleteForce(o.indexed(&key), &key, s.lk)
 }
 
 // indexed is the index lock for key, which must have been predicted.
@@ -114,7 +117,7 @@ func (o *op) indexed(key *format.Key) *lock.Lock {
 
 // addBlocks adds to the block counts of s what w changes.
 // A count below zero is corrupt: it is reported and becomes zero.
-func (o *op) addBlocks(s *slot, w *window) {
+func (o *op) addBlocks(s *inodeEdit, w *window) {
 	in := &s.in
 	online, offline := w.counts()
 	on, off := in.OnlineBlocks+online, in.OfflineBlocks+offline
@@ -128,7 +131,7 @@ func (o *op) addBlocks(s *slot, w *window) {
 }
 
 // attr is what s became.
-func (s *slot) attr() Attr { return Attr{Ino: s.ino, Inode: s.in} }
+func (s *inodeEdit) attr() Attr { return Attr{Ino: s.ino, Inode: s.in} }
 
 // Getattr returns the attributes of ino, as they are in the whole cluster.
 // ESTALE if there is no such inode.
@@ -145,6 +148,12 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 	if err = o.readInode(lk, ino, &a.Inode); err != nil {
 		return a, err
 	}
+	if hasGaps(&a.Inode) {
+		if err = o.readWithExtents(lk, &a); err != nil {
+			return a, err
+		}
+	}
+	a.Atime = v.atimes.get(ino, a.Atime)
 	if a.Nlink == 0 {
 		v.refs.unlinked(ino)
 	}
@@ -154,8 +163,8 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 
 // Fsync makes durable everything that calls have changed until now, on any
 // inode. It fails with ENOLINK if the mount is aborted, and with EIO if data of ino
-// may be lost because its device could not be flushed: once for each open file, which
-// c.Open names, whoever else was told. ino 0 stands for all files.
+// may be lost because its device could not be flushed. Each open file, which
+// c.Open names, reports the error once. ino 0 stands for all files.
 func (v *Volume) Fsync(c *Caller, ino format.Ino) error {
 	o := v.start(c)
 	defer o.end()

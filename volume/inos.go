@@ -7,19 +7,19 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/longlock"
+	"scoutfs/internal/synctestlock"
 )
 
 // inoPool is a batch of inode numbers that the server gave to this mount.
 type inoPool struct {
-	mu   longlock.Mutex
+	mu   synctestlock.Mutex
 	next format.Ino // +checklocks:mu
 	n    uint64     // numbers left; +checklocks:mu
 }
 
 // newIno returns a number that no inode ever had. Directories have numbers of
 // their own, so that they and files are in different lock groups. It asks the
-// server once in 10240 calls, and then blocks. Source: spec filesystem 2.1.
+// server once in 10240 calls, and then blocks. See doc/semantics.md#inode-numbers.
 func (v *Volume) newIno(c context.Context, dir bool) (format.Ino, error) {
 	perLock := v.tun.inoAllocPerLock()
 	p := &v.inos[1]

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/longlock"
 	"scoutfs/lock"
 )
 
@@ -19,7 +18,7 @@ import (
 // pages of it only while this mount holds the lock of its group for writing.
 //
 //   - Reads of its pages take W.
-//   - The first handle that is opened without W drops the pages cached under R.
+//   - The first handle is opened under W.
 //   - Before W is reduced or taken, the pages are dropped, and dirty ones are
 //     written, under W.
 //
@@ -33,11 +32,6 @@ type writers struct {
 const writerShards = 64
 
 type writerShard struct {
-	// drop is held over invalidations of pages that were cached under R, so that
-	// none runs when the first writable handle comes to life. Handlers of read
-	// and write requests never take it, and the invalidation waits for no others.
-	drop longlock.Mutex
-
 	mu sync.Mutex
 	n  map[format.Ino]int // handles; +checklocks:mu
 }
@@ -46,10 +40,14 @@ func (w *writers) shard(ino format.Ino) *writerShard {
 	return &w.shards[uint64(ino)*0x9e3779b97f4a7c15>>58]
 }
 
-// add counts one more handle, or one less, and returns how many there are.
-func (s *writerShard) add(ino format.Ino, n int) int {
+// add counts one more handle, or one less.
+func (s *writerShard) add(ino format.Ino, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.addLocked(ino, n)
+}
+
+func (s *writerShard) addLocked(ino format.Ino, n int) {
 	if s.n == nil {
 		s.n = make(map[format.Ino]int)
 	}
@@ -59,7 +57,17 @@ func (s *writerShard) add(ino format.Ino, n int) int {
 	} else {
 		delete(s.n, ino)
 	}
-	return n
+}
+
+// another counts one more handle if there is one already.
+func (s *writerShard) another(ino format.Ino) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.n[ino] == 0 {
+		return false
+	}
+	s.addLocked(ino, 1)
+	return true
 }
 
 func (s *writerShard) has(ino format.Ino) bool {
@@ -68,43 +76,52 @@ func (s *writerShard) has(ino format.Ino) bool {
 	return s.n[ino] > 0
 }
 
-// OpenToWrite must be called before the kernel gets a handle that it can write
+// OpenForWriting must be called before the kernel gets a handle that it can write
 // to ino through, and CloseWritable after that has gone. fresh says that the
-// inode was just created, so that the kernel has no pages of it. It may wait for
-// reads of the inode that are under way, but for no lock.
-func (v *Volume) OpenToWrite(ino format.Ino, fresh bool) {
+// inode was just created, so that the kernel has no pages of it. It waits for the lock rather than for the
+// pages: reads that have them locked may need the lock themselves.
+func (v *Volume) OpenForWriting(c *Caller, ino format.Ino, fresh bool) error {
 	s := v.writers.shard(ino)
 	if v.kernel == nil || fresh {
 		s.add(ino, 1)
-		return
+		return nil
 	}
-	if lk, err := v.locks.TryAcquire(lock.InodeGroup(ino), format.LockWrite); err == nil {
-		s.add(ino, 1)
-		v.locks.Release(lk, format.LockWrite, 0)
-		return
+	if s.another(ino) {
+		return nil
 	}
-	s.drop.Lock()
-	defer s.drop.Unlock()
-	if s.add(ino, 1) == 1 {
-		v.kernel.InvalidateInode(ino, true)
+	o := v.start(c)
+	defer o.end()
+	if _, err := o.acquire(lock.InodeGroup(ino), format.LockWrite); err != nil {
+		return err
+	}
+	s.add(ino, 1)
+	return nil
+}
+
+// OpenToWrite is OpenForWriting for a caller that nothing interrupts.
+//
+// Deprecated: use OpenForWriting, which can fail.
+func (v *Volume) OpenToWrite(ino format.Ino, fresh bool) {
+	if v.OpenForWriting(&Caller{}, ino, fresh) != nil { // the mount ends
+		v.writers.shard(ino).add(ino, 1)
 	}
 }
 
-// CloseWritable undoes [Volume.OpenToWrite].
+// CloseWritable undoes [Volume.OpenForWriting].
 func (v *Volume) CloseWritable(ino format.Ino) { v.writers.shard(ino).add(ino, -1) }
 
 // readMode is the lock mode that a read of the file's data, or of the size that the
 // kernel goes by, needs.
 func (o *op) readMode(ino format.Ino) format.LockMode {
-	if (o.c.Pages || o.c.Sized) && o.v.writers.shard(ino).has(ino) {
+	if (o.kernel.Pages || o.kernel.SizeReply) && o.v.writers.shard(ino).has(ino) {
 		return format.LockWrite
 	}
 	return format.LockRead
 }
 
-// keep hands the last lock of the operation to a caller that wants it: see [Caller.Sized].
+// keep leaves the last lock of the operation to the caller if it asked for it: see [KernelRequest.SizeReply].
 func (o *op) keep() {
-	if o.c.Sized && o.nlocks > 0 {
+	if o.kernel.SizeReply && o.nlocks > 0 {
 		o.nlocks--
 		o.c.kept, o.locks[o.nlocks] = o.locks[o.nlocks], held{}
 	}
@@ -113,7 +130,7 @@ func (o *op) keep() {
 // Kept reports whether a lock is in use until [Volume.Answered].
 func (c *Caller) Kept() bool { return c.kept.lk != nil }
 
-// Answered says that the kernel has the answer to a call whose caller was Sized.
+// Answered releases the lock of a call with [KernelRequest.SizeReply]: the kernel has the reply.
 func (v *Volume) Answered(c *Caller) {
 	if h := c.kept; h.lk != nil {
 		c.kept = held{}
@@ -122,8 +139,8 @@ func (v *Volume) Answered(c *Caller) {
 }
 
 // revokeKernel drops what the kernel has cached of a group of inodes and may not
-// keep under the new mode. What it was given meanwhile it drops again, until there is
-// nothing new; then no more requests for pages are let in.
+// keep under the new mode. It repeats this for what the kernel was sent meanwhile, until there is
+// nothing new. Then it admits no more requests for pages.
 func (v *Volume) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	if v.kernel == nil {
 		for len(v.locks.CloseAdmission(lk)) > 0 {
@@ -144,12 +161,39 @@ func (v *Volume) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 		} else {
 			v.dropWritten(inos)
 		}
+		if old == format.LockWrite {
+			v.syncPages(inos)
+		}
 		if inos = v.locks.CloseAdmission(lk); len(inos) == 0 {
 			break
 		}
 	}
 	if new == format.LockNull && len(all) > 0 {
 		v.kernel.Prune(all)
+	}
+}
+
+// SyncingKernel is a [KernelCache] that may have dropped pages which are still on their way to the file system.
+type SyncingKernel interface {
+	KernelCache
+	// SyncPages waits until dropped pages of the inodes, which have writable handles, are written.
+	SyncPages(inos []format.Ino)
+}
+
+// syncPages waits for what programs have stored through mappings.
+func (v *Volume) syncPages(inos []format.Ino) {
+	k, ok := v.kernel.(SyncingKernel)
+	if !ok {
+		return
+	}
+	var open []format.Ino
+	for _, ino := range inos {
+		if v.writers.shard(ino).has(ino) {
+			open = append(open, ino)
+		}
+	}
+	if len(open) > 0 {
+		k.SyncPages(open)
 	}
 }
 
@@ -180,10 +224,7 @@ func (v *Volume) dropInode(ino format.Ino, old format.LockMode) (known bool) {
 	if old != format.LockRead {
 		return v.kernel.InvalidateInode(ino, true)
 	}
-	s := v.writers.shard(ino)
-	s.drop.Lock()
-	defer s.drop.Unlock()
-	return v.kernel.InvalidateInode(ino, !s.has(ino))
+	return v.kernel.InvalidateInode(ino, !v.writers.shard(ino).has(ino))
 }
 
 // lateTime bounds the wait for a kernel to take note of a reply.
@@ -200,5 +241,12 @@ func (v *Volume) dropLate(ino format.Ino, old format.LockMode) {
 			return
 		}
 		time.Sleep(pause)
+	}
+}
+
+// attrsChanged makes the kernel ask for the attributes of ino again, after a change that it does not know of.
+func (v *Volume) attrsChanged(ino format.Ino) {
+	if v.kernel != nil {
+		v.kernel.InvalidateInode(ino, false)
 	}
 }

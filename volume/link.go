@@ -33,12 +33,12 @@ func (v *Volume) Link(c *Caller, ino, dir format.Ino, name string) (Attr, error)
 	}
 	o := v.start(c)
 	defer o.end()
-	d, i := o.addSlot(dir), o.addSlot(ino)
+	d, i := o.addInode(dir), o.addInode(ino)
 	if d == i {
 		return Attr{}, syscall.EPERM
 	}
-	ds, s := &o.slots[d], &o.slots[i]
-	if err := o.lockSlots(); err != nil {
+	ds, s := &o.inodes[d], &o.inodes[i]
+	if err := o.lockInodes(); err != nil {
 		return Attr{}, err
 	}
 	if err := o.readInode(s.lk, ino, &s.in); err != nil {
@@ -54,13 +54,13 @@ func (v *Volume) Link(c *Caller, ino, dir format.Ino, name string) (Attr, error)
 	if err := o.change(txn.Allocating, func() error { return o.linkIn(ds, s, name, orphans) }); err != nil {
 		return Attr{}, err
 	}
-	return s.attr(), nil
+	return o.attrOf(s), nil
 }
 
 // linkIn makes all changes of a link, and last adds the reference, so that a
 // deletion sees both or none. A kernel that knows that a file has lost its links does
 // not ask for this, so what it does not know of was unlinked elsewhere.
-func (o *op) linkIn(dir, s *slot, name string, orphans *lock.Lock) error {
+func (o *op) linkIn(dir, s *inodeEdit, name string, orphans *lock.Lock) error {
 	if isDir(&s.in) {
 		return syscall.EPERM
 	}
@@ -74,8 +74,8 @@ func (o *op) linkIn(dir, s *slot, name string, orphans *lock.Lock) error {
 		if orphans == nil || !o.v.refs.nameless(s.ino) {
 			return syscall.ENOENT
 		}
-		o.key = format.KeyOrphan(s.ino)
-		if err := o.tx.DeleteForce(orphans, &o.key, s.lk); err != nil {
+		key := format.KeyOrphan(s.ino)
+		if err := o.tx.DeleteForce(orphans, &key, s.lk); err != nil {
 			return err
 		}
 	}
@@ -125,18 +125,18 @@ func (v *Volume) remove(c *Caller, dir format.Ino, name string, wantDir bool) er
 	return o.again(func() error { return o.remove(dir, name, wantDir) })
 }
 
-// remove is one attempt at unlink or rmdir. Source: spec filesystem 3.4.
+// remove is one attempt at unlink or rmdir. See doc/semantics.md#unlink.
 func (o *op) remove(dirIno format.Ino, name string, wantDir bool) error {
 	ino, err := o.resolve(dirIno, name)
 	if err != nil {
 		return err
 	}
-	d, i := o.addSlot(dirIno), o.addSlot(ino)
+	d, i := o.addInode(dirIno), o.addInode(ino)
 	if d == i {
 		return corrupt("directory %d has an entry that leads to itself", dirIno)
 	}
-	dir, s := &o.slots[d], &o.slots[i]
-	if err := o.lockSlots(); err != nil {
+	dir, s := &o.inodes[d], &o.inodes[i]
+	if err := o.lockInodes(); err != nil {
 		return err
 	}
 	orphans, err := o.lockOrphans(s)
@@ -155,7 +155,7 @@ func lastLink(in *format.Inode) bool { return in.Nlink <= 1 || isDir(in) }
 // lockOrphans locks the orphans if s is about to lose its last link. Another
 // task of this mount may add or remove links until the change begins, which
 // looks again.
-func (o *op) lockOrphans(s *slot) (*lock.Lock, error) {
+func (o *op) lockOrphans(s *inodeEdit) (*lock.Lock, error) {
 	if err := o.readInode(s.lk, s.ino, &s.in); err != nil {
 		return nil, againIfGone(err)
 	}
@@ -174,7 +174,7 @@ func againIfGone(err error) error {
 	return err
 }
 
-func (o *op) removeIn(dir, s *slot, name string, wantDir bool, orphans *lock.Lock) error {
+func (o *op) removeIn(dir, s *inodeEdit, name string, wantDir bool, orphans *lock.Lock) error {
 	d, err := o.expect(dir, s, name)
 	if err != nil {
 		return err
@@ -216,7 +216,7 @@ func (o *op) removeIn(dir, s *slot, name string, wantDir bool, orphans *lock.Loc
 
 // dropLink takes a name's link away from s, a directory's own one too, and
 // creates the orphan item with the last one. errAgain if that was not foreseen.
-func (o *op) dropLink(s *slot, orphans *lock.Lock) error {
+func (o *op) dropLink(s *inodeEdit, orphans *lock.Lock) error {
 	if !lastLink(&s.in) {
 		s.in.Nlink--
 		return nil
@@ -225,13 +225,13 @@ func (o *op) dropLink(s *slot, orphans *lock.Lock) error {
 		return errAgain
 	}
 	s.in.Nlink = 0
-	o.key = format.KeyOrphan(s.ino)
-	return o.tx.CreateForce(orphans, &o.key, nil, s.lk)
+	key := format.KeyOrphan(s.ino)
+	return o.tx.CreateForce(orphans, &key, nil, s.lk)
 }
 
 // unlinked lets s be deleted if it has no link. It is the last step of a
 // change; the deletion waits for the stripe.
-func (o *op) unlinked(s *slot) {
+func (o *op) unlinked(s *inodeEdit) {
 	if s.in.Nlink == 0 && o.v.refs.unlinked(s.ino) {
 		o.v.orphans.push(s.ino)
 	}

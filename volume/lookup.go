@@ -81,6 +81,8 @@ func (o *op) takeLocked(lk *lock.Lock, ino format.Ino, a *Attr) error {
 	case err == syscall.ESTALE, err == nil && a.Nlink == 0:
 		err = syscall.ENOENT
 	case err == nil:
+		o.countPreallocated(lk, a)
+		a.Atime = o.v.atimes.get(ino, a.Atime)
 		o.v.refs.add(ino, &a.Inode)
 	}
 	st.RUnlock()
@@ -135,7 +137,8 @@ var batchPool = sync.Pool{New: func() any {
 
 // ReadDir calls fn for the entries of dir with positions from pos on, in
 // order, until fn returns false. "." has position 0, ".." 1; to go on later,
-// start at the last accepted entry's position plus one. It holds no lock while fn runs.
+// start at the last accepted entry's position plus one. It holds no lock while fn runs. Entries that are
+// added meanwhile are listed, too, unless the caller has a [Listing].
 // ENOENT if dir was removed.
 func (v *Volume) ReadDir(c *Caller, dir format.Ino, pos uint64, fn func(e *DirEntry) bool) error {
 	o := v.start(c)
@@ -274,12 +277,14 @@ func (o *op) collect(b *batch, dir format.Ino, pos uint64) (next uint64, done bo
 	if in.Nlink == 0 { // removed, and still open
 		return 0, false, syscall.ENOENT
 	}
+	o.v.accessed(o.c, dir, &in)
+	last := o.c.Listing.last(&in, pos)
 	if pos, err = o.collectDots(b, lk, dir, pos); err != nil {
 		return 0, false, err
 	}
-	for pos <= lastPos && len(b.entries) < batchEntries && len(b.names) < batchBytes {
-		o.key, o.last = format.KeyReaddir(dir, pos), format.KeyReaddir(dir, lastPos)
-		n, err := o.v.engine.Next(&o.wait, lk, &o.key, &o.last, o.buf[:])
+	for pos <= last && len(b.entries) < batchEntries && len(b.names) < batchBytes {
+		key, end := format.KeyReaddir(dir, pos), format.KeyReaddir(dir, last)
+		n, err := o.v.engine.Next(&o.wait, lk, &key, &end, o.buf[:])
 		if notFound(err) {
 			return 0, true, nil
 		}
@@ -288,12 +293,12 @@ func (o *op) collect(b *batch, dir format.Ino, pos uint64) (next uint64, done bo
 		}
 		d, name, ok := format.ParseDirent(o.buf[:min(n, len(o.buf))])
 		if !ok {
-			return 0, false, o.badName(&o.v.m.corruptReaddir, "SC_DIRENT_READDIR_NAME_LEN", n)
+			return 0, false, o.badName(&o.v.m.corruptReaddir, "SC_DIRENT_READDIR_NAME_LEN", key, n)
 		}
-		b.add(d.Ino, o.key.Second, format.DirentDT(d.Type), name)
-		pos = o.key.Second + 1
+		b.add(d.Ino, key.Second, format.DirentDT(d.Type), name)
+		pos = key.Second + 1
 	}
-	return pos, pos > lastPos, nil
+	return pos, pos > last, nil
 }
 
 // collectDots adds "." and "..", which are not stored.

@@ -12,8 +12,8 @@ import (
 	"scoutfs/volume"
 )
 
-// TestLostData checks who hears from fsync that the data device lost something: every
-// open file that had data in the transaction, once, whoever was told before.
+// TestLostData checks which open files report data that the device lost: fsync fails once for every
+// open file that had data in the transaction.
 func TestLostData(t *testing.T) {
 	w := newWorld(t, 2)
 	var fail atomic.Bool
@@ -50,7 +50,7 @@ func TestLostData(t *testing.T) {
 		must[volume.Attr](t)(v.Setattr(root, files["before"], &volume.SetAttr{Valid: volume.SetMode, Mode: 0o640}))
 		ok(t, v.Fallocate(root, files["preallocated"], 0, 0, 100_000))
 		fail.Store(true)
-		ok(t, m.eng.Commit(t.Context())) // as by time: nobody waits who could be told
+		ok(t, m.eng.Commit(t.Context())) // as by time: no call waits that could return the error
 		if fail.Load() {
 			t.Fatal("no flush")
 		}
@@ -71,14 +71,14 @@ func TestLostData(t *testing.T) {
 	lose()
 	expect("lost again", a1, files["a"], syscall.EIO)
 	expect("opened before this loss", late, files["a"], syscall.EIO)
-	expect("opened after it, when nobody knew", open(), files["b"], syscall.EIO)
+	expect("opened after it, before the error was reported", open(), files["b"], syscall.EIO)
 
 	m.write(t, files["a"], 0, pattern(10, 5))
 	fail.Store(true)
 	_, _, err := v.Write(a1, files["b"], 0, pattern(10, 6), volume.WriteSync)
 	wantErr(t, "write with O_DSYNC", err, syscall.EIO)
 	expect("after that write", a1, files["b"], nil)
-	expect("a file that somebody else's write committed", a1, files["a"], syscall.EIO)
+	expect("a file that a write to another file committed", a1, files["a"], syscall.EIO)
 	m.close()
 	w.check()
 }

@@ -130,7 +130,7 @@ func TestProperty54_EachOrphanIsDeletedOnce(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	// What each has left to the other, nobody may have deleted. When all is committed the
+	// Each mount may have left inodes to the other one, so that some are not deleted yet. When all is committed the
 	// items are still in fs_root, but deleted in log trees.
 	eventually(t, "a scan that finds nothing", func() bool {
 		for _, m := range mounts {

@@ -35,11 +35,11 @@ func (s roomy) GetLogTrees(ctx context.Context) (format.LogTrees, error) {
 }
 
 // slot is a name that comes and goes. Its states have numbers: in each fourth there is
-// no file, in the others one with the number in an attribute.
+// no file, in the other states there is one with the number in an attribute.
 type slot struct {
 	dir         format.Ino
 	name        string
-	mu          sync.Mutex   // held by who changes it
+	mu          sync.Mutex   // held while its state changes
 	begun, done atomic.Int64 // the state that is being made, and the last that was
 }
 
@@ -100,8 +100,8 @@ func (s *slot) read(v *volume.Volume) (int64, error) {
 	return strconv.ParseInt(string(buf[:n]), 10, 64)
 }
 
-// scrubber overwrites metadata blocks as soon as they might be used again: whoever
-// still needs one notices at once. Those are the blocks that two super blocks in a row have in
+// scrubber overwrites metadata blocks as soon as they might be used again: a reader that
+// still needs one fails at once. Those are the blocks that two super blocks in a row have in
 // their trees of free extents, since the newer one is not known to readers yet.
 type scrubber struct {
 	t    *testing.T

@@ -26,8 +26,8 @@ type counters struct {
 	corruptSymlinkMissing, corruptSymlinkTermination atomic.Int64
 }
 
-// Metrics are the counters of this package since the volume was opened. Names
-// are those of spec interfaces 4.3, in the order and spelling given there.
+// Metrics are the counters of this package since the volume was opened. Their names
+// are an interface, see doc/interfaces.md#counters.
 type Metrics struct {
 	DataFallocateENOBUFSRetry  int64
 	DataWriteBeginENOBUFSRetry int64
@@ -50,7 +50,7 @@ type Metrics struct {
 	Statfs                     int64
 	TotlReadCopied             int64
 	TotlReadItem               int64
-	WkicStale                  int64 // beyond the specification: reads that were repeated
+	WkicStale                  int64 // not in the original: reads that were repeated
 	WkicViews                  int64 // and times that the trees were looked up
 
 	CorruptDirentBackrefNameLen int64

@@ -24,6 +24,7 @@ const (
 	sIFREG = 0o100000
 	sIFLNK = 0o120000
 	sIFIFO = 0o010000
+	sIFCHR = 0o020000
 )
 
 // node is an inode of the model.
@@ -67,8 +68,8 @@ func (m *model) add(dir *node, name string, a volume.Attr) *node {
 	return n
 }
 
-// settle forgets a node that has neither links nor references.
-func (m *model) settle(n *node) {
+// forgetUnused forgets a node that has neither links nor references.
+func (m *model) forgetUnused(n *node) {
 	if n.nlink == 0 && n.refs == 0 {
 		delete(m.nodes, n.ino)
 	}
@@ -82,7 +83,7 @@ func (m *model) unlink(dir *node, name string) {
 		n.nlink = 0
 		dir.nlink--
 	}
-	m.settle(n)
+	m.forgetUnused(n)
 }
 
 func (m *model) below(n, top *node) bool {
@@ -202,7 +203,7 @@ var operations = []struct {
 }{
 	{6, (*tester).create}, {12, (*tester).mkdir}, {20, (*tester).symlink}, {20, (*tester).mknod}, {30, (*tester).tmpfile},
 	{12, (*tester).link}, {8, (*tester).unlink}, {14, (*tester).rmdir}, {8, (*tester).rename},
-	{4, (*tester).write}, {12, (*tester).truncate}, {20, (*tester).fallocate}, {10, (*tester).attrs},
+	{4, (*tester).write}, {12, (*tester).truncate}, {10, (*tester).fallocate}, {10, (*tester).attrs},
 	{6, (*tester).setxattr}, {10, (*tester).removexattr}, {6, (*tester).lookup}, {4, (*tester).forget},
 	{5, (*tester).read}, {5, (*tester).readdir}, {1, (*tester).stat},
 }
@@ -323,19 +324,22 @@ func (f *tester) rename() {
 		name2 = f.someName()
 	}
 	flags := uint32(0)
-	if f.rng.IntN(5) == 0 {
-		flags = volume.RenameNoreplace
+	if f.rng.IntN(2) == 0 {
+		flags = pick(f.rng, []uint32{volume.RenameNoreplace, volume.RenameExchange, volume.RenameWhiteout})
 	}
 	f.logf("rename %d %s -> %d %s flags %d", d.ino, name, d2.ino, name2, flags)
 	n, n2, want := d.ents[name], d2.ents[name2], syscall.Errno(0)
 	switch {
 	case n == nil:
 		want = syscall.ENOENT
-	case n2 != nil && flags != 0:
+	case n2 != nil && flags == volume.RenameNoreplace:
 		want = syscall.EEXIST
+	case n2 == nil && flags == volume.RenameExchange:
+		want = syscall.ENOENT
 	case n == n2:
 	case d != d2 && (n.dir() && f.m.below(d2, n) || n2 != nil && n2.dir() && f.m.below(d, n2)):
 		want = syscall.EINVAL
+	case flags == volume.RenameExchange:
 	case n2 != nil && n.dir() && !n2.dir():
 		want = syscall.ENOTDIR
 	case n2 != nil && !n.dir() && n2.dir():
@@ -346,15 +350,26 @@ func (f *tester) rename() {
 	if !f.want(f.v.Rename(f.c, d.ino, name, d2.ino, name2, flags), want) || n == n2 {
 		return
 	}
-	if n2 != nil {
+	delete(d.ents, name)
+	switch {
+	case flags == volume.RenameExchange:
+		f.m.move(n2, d2, d, name)
+	case n2 != nil:
 		f.m.unlink(d2, name2)
 	}
-	delete(d.ents, name)
-	d2.ents[name2] = n
+	f.m.move(n, d, d2, name2)
+	if flags == volume.RenameWhiteout {
+		f.whiteout(d, name)
+	}
+}
+
+// move gives a node another name.
+func (m *model) move(n, from, to *node, name string) {
+	to.ents[name] = n
 	if n.dir() {
-		d.nlink--
-		d2.nlink++
-		n.parent = d2
+		from.nlink--
+		to.nlink++
+		n.parent = to
 	}
 }
 
@@ -390,6 +405,9 @@ func (f *tester) write() {
 	pos := int64(off)
 	if flags != 0 {
 		pos = 12345
+	}
+	if f.rng.IntN(2) == 0 {
+		flags |= volume.WriteDirect
 	}
 	got, a, err := f.v.Write(f.c, n.ino, pos, data, flags)
 	if !f.want(err, 0) {
@@ -464,14 +482,18 @@ func (f *tester) fallocate() {
 		return
 	}
 	off, size := f.span(n)
-	mode := uint32(f.rng.IntN(2))
+	mode := pick(f.rng, []uint32{0, volume.FallocKeepSize, punch, zero, zeroKeep})
 	f.logf("fallocate %d mode %d off %d size %d", n.ino, mode, off, size)
 	if !f.want(f.v.Fallocate(f.c, n.ino, mode, int64(off), int64(size)), 0) {
 		f.halfDone(n, 0)
+		f.adopt(n, off, min(size, len(n.data)-off))
 		return
 	}
-	if mode == 0 && off+size > len(n.data) {
+	if mode&volume.FallocKeepSize == 0 && off+size > len(n.data) {
 		f.resize(n, off+size)
+	}
+	if mode > volume.FallocKeepSize && off < len(n.data) {
+		clear(n.data[off:min(off+size, len(n.data))])
 	}
 }
 
@@ -582,7 +604,7 @@ func (f *tester) forget() {
 	f.logf("forget %d (nlink %d)", n.ino, n.nlink)
 	f.v.Forget(n.ino, n.refs)
 	n.refs = 0
-	f.m.settle(n)
+	f.m.forgetUnused(n)
 }
 
 func (f *tester) read() {
@@ -764,6 +786,6 @@ func (f *tester) compareHoles(n *node) {
 func (f *tester) forgetAll() {
 	for _, n := range f.all(func(*node) bool { return true }) {
 		n.refs = 0
-		f.m.settle(n)
+		f.m.forgetUnused(n)
 	}
 }

@@ -116,7 +116,7 @@ func TestProperty43_FsyncFailsInAForcedUnmount(t *testing.T) {
 	wantErr(t, "fsync", v.Fsync(root, f), syscall.ENOLINK)
 	v.Forget(tmp, 1)
 	ok(t, v.Close(t.Context()))
-	m.local.Lose()
+	m.local.Close()
 	m.locks.Close()
 }
 

@@ -16,9 +16,13 @@ import (
 )
 
 // maxLocks is the most cluster locks that an operation holds at once: the
-// rename lock, four inode groups, quota rules, orphans, totals, the xattr index, and four
-// index groups of each of four inodes.
-const maxLocks = 25
+// rename lock, five inode groups, quota rules, orphans, totals, the xattr index, and four
+// index groups of each of five inodes.
+const maxLocks = 30
+
+// maxInodes is the most inodes that an operation changes: both directories of a rename, what is
+// moved, what that replaces, and a whiteout.
+const maxInodes = 5
 
 // held is a cluster lock that an operation uses.
 type held struct {
@@ -26,14 +30,16 @@ type held struct {
 	mode format.LockMode
 }
 
-// slot is an inode that an operation changes.
-type slot struct {
+// inodeEdit is an inode that an operation changes. See the package comment.
+type inodeEdit struct {
 	ino   format.Ino
 	lk    *lock.Lock // its group's, W
 	old   format.Inode
 	in    format.Inode // what it becomes
 	fresh bool         // created by this operation
 	data  bool         // data_seq is set to the transaction's
+
+	staged [2]uint64 // the blocks [0, 1) that this step staged; empty: waiters look at the whole file
 }
 
 // op is the state of one call: locks, inodes and scratch memory, which are
@@ -43,27 +49,29 @@ type op struct {
 	v *Volume
 	c *Caller
 
-	wait patience // the context of all waits but those for archived data
+	kernel KernelRequest // of c
+
+	wait killableContext // of all waits but those for archived data
 
 	locks   [maxLocks]held
 	nlocks  int
 	nindex  int // locks from here on are those of index groups
 	seq     uint64
 	dirty   uint64 // seq of the last transaction that changes were kept in
-	slots   [4]slot
-	nslots  int
+	inodes  [maxInodes]inodeEdit
+	ninodes int
 	hold    txn.Tx
 	tx      *txn.Tx // hold, while it lasts
-	stripes [4]uint16
+	stripes [maxInodes]uint16
 	nstripe int
 
-	key, last format.Key
-	ext       format.Extent
-	buf       [1024]byte // a value that was read
-	val       [1024]byte // a value to write
-	win       window
-	ops       []block.Op
-	entry     DirEntry // what a callback sees
+	extKey, extLast format.Key // passed to interfaces, which would move local ones to the heap
+	ext             format.Extent
+	buf             [1024]byte // a value that was read
+	val             [1024]byte // a value to write
+	win             window
+	ops             []block.Op
+	entry           DirEntry // what a callback sees
 }
 
 var opPool = sync.Pool{New: func() any { return new(op) }}
@@ -72,6 +80,7 @@ var opPool = sync.Pool{New: func() any { return new(op) }}
 func (v *Volume) start(c *Caller) *op {
 	o := opPool.Get().(*op)
 	o.v, o.c, o.wait.c = v, c, c
+	o.kernel = c.kernelRequest()
 	return o
 }
 
@@ -79,14 +88,14 @@ func (v *Volume) start(c *Caller) *op {
 func (o *op) end() {
 	o.unlock()
 	o.wait.end()
-	o.v, o.c = nil, nil
+	o.v, o.c, o.kernel = nil, nil, KernelRequest{}
 	opPool.Put(o)
 }
 
 // unlock releases all cluster locks and forgets the inodes.
 func (o *op) unlock() {
 	o.releaseFrom(0)
-	o.nindex, o.nslots, o.dirty = 0, 0, 0
+	o.nindex, o.ninodes, o.dirty = 0, 0, 0
 }
 
 // releaseFrom releases the cluster locks from number n on.
@@ -143,34 +152,34 @@ func (o *op) lockRead(ino format.Ino) (*lock.Lock, error) {
 	return o.acquire(lock.InodeGroup(ino), format.LockRead)
 }
 
-// addSlot declares an inode that the operation changes, and returns its
-// number. The same inode gets the same slot.
-func (o *op) addSlot(ino format.Ino) int {
-	for i := range o.slots[:o.nslots] {
-		if o.slots[i].ino == ino {
+// addInode declares an inode that the operation changes, and returns its
+// index in o.inodes. The same inode gets the same index.
+func (o *op) addInode(ino format.Ino) int {
+	for i := range o.inodes[:o.ninodes] {
+		if o.inodes[i].ino == ino {
 			return i
 		}
 	}
-	o.slots[o.nslots] = slot{ino: ino}
-	o.nslots++
-	return o.nslots - 1
+	o.inodes[o.ninodes] = inodeEdit{ino: ino}
+	o.ninodes++
+	return o.ninodes - 1
 }
 
 // group is the lock group of an inode.
 func group(ino format.Ino) uint64 { return uint64(ino) / format.LockGroup }
 
-// lockSlots locks the groups of all slots for writing, in order.
-func (o *op) lockSlots() error {
-	var order [4]uint8
-	for i := range o.nslots {
+// lockInodes locks the groups of all declared inodes for writing, in order.
+func (o *op) lockInodes() error {
+	var order [maxInodes]uint8
+	for i := range o.ninodes {
 		order[i] = uint8(i)
-		for j := i; j > 0 && o.slots[order[j]].ino < o.slots[order[j-1]].ino; j-- {
+		for j := i; j > 0 && o.inodes[order[j]].ino < o.inodes[order[j-1]].ino; j-- {
 			order[j], order[j-1] = order[j-1], order[j]
 		}
 	}
-	var prev *slot
-	for _, i := range order[:o.nslots] {
-		s := &o.slots[i]
+	var prev *inodeEdit
+	for _, i := range order[:o.ninodes] {
+		s := &o.inodes[i]
 		if prev != nil && group(prev.ino) == group(s.ino) {
 			s.lk = prev.lk
 			continue
@@ -184,16 +193,16 @@ func (o *op) lockSlots() error {
 	return nil
 }
 
-// lockSlot locks one inode for writing.
-func (o *op) lockSlot(ino format.Ino) (*slot, error) {
-	s := &o.slots[o.addSlot(ino)]
-	return s, o.lockSlots()
+// lockInode locks one inode for writing.
+func (o *op) lockInode(ino format.Ino) (*inodeEdit, error) {
+	s := &o.inodes[o.addInode(ino)]
+	return s, o.lockInodes()
 }
 
-// lockSlotPage is lockSlot for requests that the kernel keeps pages from being read or
+// lockInodePage is lockInode for requests that the kernel keeps pages from being read or
 // written for: see acquirePage.
-func (o *op) lockSlotPage(ino format.Ino) (*slot, error) {
-	s := &o.slots[o.addSlot(ino)]
+func (o *op) lockInodePage(ino format.Ino) (*inodeEdit, error) {
+	s := &o.inodes[o.addInode(ino)]
 	lk, err := o.acquirePage(ino, format.LockWrite)
 	s.lk = lk
 	return s, err
@@ -213,16 +222,16 @@ func compareIndex(a, b indexRange) int {
 	return cmp.Or(cmp.Compare(a.typ, b.typ), cmp.Compare(a.seq, b.seq))
 }
 
-// indexes collects the index groups that the slots need if they are written in
-// transaction seq, in order. Source: spec filesystem 2.4.
+// indexes collects the index groups that the inodes need if they are written in
+// transaction seq, in order. See doc/semantics.md#inode-indexes.
 func (o *op) indexes(set []indexRange, seq uint64) []indexRange {
 	add := func(r indexRange) {
 		if !slices.Contains(set, r) {
 			set = append(set, r)
 		}
 	}
-	for i := range o.slots[:o.nslots] {
-		s := &o.slots[i]
+	for i := range o.inodes[:o.ninodes] {
+		s := &o.inodes[i]
 		if s.fresh || s.old.MetaSeq != seq {
 			add(indexOf(format.TypeMetaSeq, seq))
 		}
@@ -263,7 +272,7 @@ func (o *op) indexLock(key *format.Key) *lock.Lock {
 	return nil
 }
 
-// covered reports whether the index locks that are held suffice for the slots
+// covered reports whether the index locks that are held suffice for the inodes
 // as they are now.
 func (o *op) covered() bool {
 	var room [16]indexRange
@@ -276,11 +285,11 @@ func (o *op) covered() bool {
 	return true
 }
 
-// lockStripes takes the mutexes of all slots.
+// lockStripes locks the mutexes of all declared inodes.
 func (o *op) lockStripes() {
 	o.nstripe = 0
-	for i := range o.slots[:o.nslots] {
-		n := stripeOf(o.slots[i].ino)
+	for i := range o.inodes[:o.ninodes] {
+		n := stripeOf(o.inodes[i].ino)
 		if !slices.Contains(o.stripes[:o.nstripe], n) {
 			o.stripes[o.nstripe] = n
 			o.nstripe++
@@ -299,10 +308,10 @@ func (o *op) unlockStripes() {
 	o.nstripe = 0
 }
 
-// readSlots reads the inodes of all slots that are not created by the operation.
-func (o *op) readSlots() error {
-	for i := range o.slots[:o.nslots] {
-		s := &o.slots[i]
+// readInodes reads all declared inodes that the operation does not create.
+func (o *op) readInodes() error {
+	for i := range o.inodes[:o.ninodes] {
+		s := &o.inodes[i]
 		if s.fresh {
 			continue
 		}
@@ -314,11 +323,11 @@ func (o *op) readSlots() error {
 	return nil
 }
 
-// change runs fn in a hold of a transaction, with the slots' inodes read and
+// change runs fn in a hold of a transaction, with the declared inodes read and
 // their mutexes held, and the index locks held that writing them needs. fn
 // returns an error to undo everything, also what other tasks could see already
-// in part; change returns it. Slots must be locked. The cluster locks of the
-// slots stay held, so that change can be called again.
+// in part; change returns it. The inodes must be locked. Their cluster locks
+// stay held, so that change can be called again.
 func (o *op) change(kind txn.Kind, fn func() error) error {
 	for {
 		again, err := o.tryChange(kind, fn)
@@ -330,7 +339,7 @@ func (o *op) change(kind txn.Kind, fn func() error) error {
 
 // tryChange is one attempt of change; again says that the prediction was wrong.
 func (o *op) tryChange(kind txn.Kind, fn func() error) (again bool, err error) {
-	if err := o.readSlots(); err != nil {
+	if err := o.readInodes(); err != nil {
 		return false, err
 	}
 	n := o.nlocks
@@ -367,7 +376,7 @@ func (o *op) inHold(indexed bool, fn func() error) (again bool, err error) {
 	o.tx = &o.hold
 	o.lockStripes()
 	defer o.unlockStripes()
-	if err = o.readSlots(); err == nil {
+	if err = o.readInodes(); err == nil {
 		if again = indexed && !o.covered(); !again {
 			err = fn()
 		}
@@ -379,9 +388,9 @@ func (o *op) inHold(indexed bool, fn func() error) (again bool, err error) {
 	}
 	o.dirty = o.hold.Seq()
 	o.hold.Done()
-	for i := range o.slots[:o.nslots] {
-		if s := &o.slots[i]; s.in.OfflineBlocks < s.old.OfflineBlocks {
-			o.v.waits.wakeAll(s.ino)
+	for i := range o.inodes[:o.ninodes] {
+		if s := &o.inodes[i]; s.in.OfflineBlocks < s.old.OfflineBlocks {
+			s.wakeWaiters(&o.v.waits)
 		}
 	}
 	return false, nil
@@ -415,7 +424,7 @@ func (o *op) full(n counter, tries int, err error) bool {
 		}
 		return true
 	case errors.Is(err, syscall.ENOSPC):
-		return (o.v.orphans.settle(&o.wait) || tries == 0) && o.v.engine.Commit(&o.wait) == nil
+		return (o.v.orphans.awaitDeletions(&o.wait) || tries == 0) && o.v.engine.Commit(&o.wait) == nil
 	}
 	return false
 }

@@ -32,6 +32,9 @@ const (
 	// askAgain is for how long the server's answer counts that an inode is in use. When a
 	// mount loses a lock its kernel forgets what it only cached, which takes a moment.
 	askAgain = 10 * time.Millisecond
+	// deletePause is how long the background lets the queue fill after it has emptied it. Waking a
+	// thread for each unlink costs more than the deletion.
+	deletePause = 2 * time.Millisecond
 )
 
 // errElsewhere says that another mount uses an inode.
@@ -41,8 +44,8 @@ var errElsewhere = fmt.Errorf("volume: inode is in use on another mount: %w", sy
 var errGone = fmt.Errorf("volume: inode is deleted: %w", syscall.ESTALE)
 
 // orphanWork is the queue of inodes that have blocks or items to give back, and what
-// is known about their use on other mounts. What its lists have no room for is not lost:
-// scans find the orphan items once this mount's log tree is final.
+// is known about their use on other mounts. Inodes that its lists have no room for are not lost:
+// scans find their orphan items once this mount's log tree is final.
 type orphanWork struct {
 	mu    sync.Mutex
 	queue []format.Ino       // +checklocks:mu
@@ -109,7 +112,7 @@ func (w *orphanWork) done() bool {
 	return len(w.queue) == 0 && !w.busy
 }
 
-// drain waits until the queue is empty, or nobody works on it any more.
+// drain waits until the queue is empty, or its worker has stopped.
 func (w *orphanWork) drain(ctx context.Context, stopped <-chan struct{}) error {
 	for !w.done() {
 		select {
@@ -123,15 +126,15 @@ func (w *orphanWork) drain(ctx context.Context, stopped <-chan struct{}) error {
 	return nil
 }
 
-// settleTime bounds how long somebody who needs space waits for deletions.
-const settleTime = 30 * time.Second
+// maxDeletionWait is how long a call that needs space waits for deletions.
+const maxDeletionWait = 30 * time.Second
 
-// settle waits until deletions that were queued are done. It reports whether
+// awaitDeletions waits until queued deletions are done. It reports whether
 // there were any.
-func (w *orphanWork) settle(c context.Context) (waited bool) {
+func (w *orphanWork) awaitDeletions(c context.Context) (waited bool) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(settleTime); time.Now().Before(end); waited = true {
+	for end := time.Now().Add(maxDeletionWait); time.Now().Before(end); waited = true {
 		if w.done() {
 			return waited
 		}
@@ -218,6 +221,7 @@ func (v *Volume) deleteLoop(ctx context.Context) {
 	c := &Caller{Cancel: ctx.Done()}
 	batch := make([]format.Ino, 0, deleteBatch)
 	for {
+		worked := len(batch) > 0
 		batch = v.orphans.take(batch)
 		switch {
 		case ctx.Err() != nil && len(batch) == 0:
@@ -225,6 +229,8 @@ func (v *Volume) deleteLoop(ctx context.Context) {
 		case ctx.Err() != nil:
 		case len(batch) > 0:
 			v.deleteBatch(c, batch)
+		case worked:
+			time.Sleep(deletePause)
 		default:
 			select {
 			case <-v.orphans.wake:
@@ -285,14 +291,14 @@ func groups(inos []format.Ino) iter.Seq[[]format.Ino] {
 	}
 }
 
-// deleteGroup deletes those of inos that have no link and that no mount uses, and removes what
-// a truncation has left of others. They have one lock. Each transaction leaves an inode that any
-// mount can go on with, so others get the lock after stepsPerLock of them, and an inode that
+// deleteGroup deletes those of inos that have no link and that no mount uses, and finishes
+// truncations of the rest. They share one lock. Any mount can continue after each transaction, so
+// the lock is released after stepsPerLock of them, and an inode that
 // needs more goes back to the queue.
 //
 // It tells done of each inode how that went: EAGAIN if it is in use here or has a link,
 // errElsewhere if another mount uses it, errGone or nil if it was deleted already.
-// Source: spec filesystem 2.7.
+// See doc/semantics.md#deletion.
 func (v *Volume) deleteGroup(c *Caller, inos []format.Ino, done func(ino format.Ino, err error)) {
 	o := v.start(c)
 	defer o.end()
@@ -313,6 +319,9 @@ func (o *op) tryDelete(ino format.Ino, steps *int) error {
 		}()
 	}
 	for n := 0; n < stepsPerLock || !o.v.orphans.push(ino); n++ {
+		if o.wait.Err() != nil {
+			return syscall.EINTR // each step leaves an inode that any mount can go on with
+		}
 		s, err := o.keepLock(ino, *steps%stepsPerLock != 0)
 		if err != nil {
 			return err
@@ -326,29 +335,29 @@ func (o *op) tryDelete(ino format.Ino, steps *int) error {
 }
 
 // keepLock makes ino the inode that the operation changes. Its group's lock is the one that the
-// operation has, if any; without keep others may have it first.
-func (o *op) keepLock(ino format.Ino, keep bool) (*slot, error) {
+// operation has, if any; without keep it is released first, so that other mounts can get it.
+func (o *op) keepLock(ino format.Ino, keep bool) (*inodeEdit, error) {
 	if !keep || o.nlocks == 0 {
 		o.unlock()
-		return o.lockSlot(ino)
+		return o.lockInode(ino)
 	}
-	o.nslots = 0
-	s := &o.slots[o.addSlot(ino)]
+	o.ninodes = 0
+	s := &o.inodes[o.addInode(ino)]
 	s.lk = o.locks[0].lk
 	return s, nil
 }
 
 // deleteStep does what is next for an inode, in one transaction: it removes some extents that a
 // truncation has left; or of a dead inode an xattr, some extents, or the rest.
-func (o *op) deleteStep(s *slot, claimed bool) (done bool, err error) {
+func (o *op) deleteStep(s *inodeEdit, claimed bool) (done bool, err error) {
 	if err := o.readInode(s.lk, s.ino, &s.in); err != nil {
 		return err == syscall.ESTALE, o.whenGone(s, err)
 	}
 	switch {
 	case s.in.Nlink > 0 && s.in.Flags&format.InodeTruncate != 0:
 		done, err := o.truncateStep(s)
-		if done && o.v.kernel != nil { // it does not know the block counts
-			o.v.kernel.InvalidateInode(s.ino, false)
+		if done {
+			o.v.attrsChanged(s.ino)
 		}
 		return done, err
 	case s.in.Nlink > 0 || !claimed:
@@ -364,7 +373,7 @@ func (o *op) deleteStep(s *slot, claimed bool) (done bool, err error) {
 }
 
 // whenGone is the result of deleteStep when reading the inode of s failed.
-func (o *op) whenGone(s *slot, err error) error {
+func (o *op) whenGone(s *inodeEdit, err error) error {
 	switch {
 	case err != syscall.ESTALE:
 		return err
@@ -377,7 +386,7 @@ func (o *op) whenGone(s *slot, err error) error {
 // checkUnused asks which inodes other mounts use. errElsewhere if ino is one of them, EAGAIN
 // if this mount uses it. The caller holds W on the group, so no other mount can begin to use it,
 // and the server's answer is good for the grant.
-func (o *op) checkUnused(s *slot) error {
+func (o *op) checkUnused(s *inodeEdit) error {
 	if o.v.refs.used(s.ino) {
 		return syscall.EAGAIN
 	}
@@ -406,7 +415,7 @@ func (o *op) checkUnused(s *slot) error {
 
 // changeDead runs fn in a transaction that changes items of a dead inode, unless a
 // reference to it has come up again. It does not need index locks.
-func (o *op) changeDead(s *slot, fn func() error) error {
+func (o *op) changeDead(s *inodeEdit, fn func() error) error {
 	for {
 		err := o.changeItems(txn.Freeing, func() error {
 			if o.v.refs.used(s.ino) || s.in.Nlink > 0 {
@@ -426,7 +435,7 @@ func (o *op) changeDead(s *slot, fn func() error) error {
 // deleteRest frees blocks of some extents of a dead inode and stores its block counts,
 // without moving it in the indexes. If no extent is left it removes the inode with its index
 // items, the parts of a symbolic link and the orphan item, all in the same transaction.
-func (o *op) deleteRest(s *slot) (done bool, err error) {
+func (o *op) deleteRest(s *inodeEdit) (done bool, err error) {
 	n := o.nlocks
 	defer o.releaseFrom(n)
 	orphans, err := o.acquire(lock.Orphans(), format.LockWriteOnly)
@@ -445,7 +454,7 @@ func (o *op) deleteRest(s *slot) (done bool, err error) {
 	}
 	err = o.changeDead(s, func() error {
 		if isReg(&s.in) {
-			if more, err := o.removeExtents(s, 0); more || err != nil {
+			if next, err := o.removeExtents(s, 0, endOfBlocks); next < endOfBlocks || err != nil {
 				return cmp.Or(err, o.updateCounts(s))
 			}
 		}
@@ -460,33 +469,33 @@ func (o *op) deleteRest(s *slot) (done bool, err error) {
 }
 
 // updateCounts stores the block counts of a dead inode.
-func (o *op) updateCounts(s *slot) error {
-	o.key = format.KeyInode(s.ino)
-	return o.tx.Update(s.lk, &o.key, format.Bytes(&s.in)[:format.InodeSize(o.v.vers)])
+func (o *op) updateCounts(s *inodeEdit) error {
+	key := format.KeyInode(s.ino)
+	return o.tx.Update(s.lk, &key, format.Bytes(&s.in)[:format.InodeSize(o.v.vers)])
 }
 
 // deleteInode removes the items of an inode in the open transaction. data is nil for what is no
 // regular file.
-func (o *op) deleteInode(s *slot, orphans, meta, data *lock.Lock) error {
-	o.key = format.KeyMetaSeq(s.in.MetaSeq, s.ino)
-	if err := o.tx.DeleteForce(meta, &o.key, s.lk); err != nil {
+func (o *op) deleteInode(s *inodeEdit, orphans, meta, data *lock.Lock) error {
+	key := format.KeyMetaSeq(s.in.MetaSeq, s.ino)
+	if err := o.tx.DeleteForce(meta, &key, s.lk); err != nil {
 		return err
 	}
 	if data != nil {
-		o.key = format.KeyDataSeq(s.in.DataSeq, s.ino)
-		if err := o.tx.DeleteForce(data, &o.key, s.lk); err != nil {
+		key = format.KeyDataSeq(s.in.DataSeq, s.ino)
+		if err := o.tx.DeleteForce(data, &key, s.lk); err != nil {
 			return err
 		}
 	}
 	if err := o.deleteSymlink(s); err != nil {
 		return err
 	}
-	o.key = format.KeyOrphan(s.ino)
-	if err := o.tx.DeleteForce(orphans, &o.key, s.lk); err != nil {
+	key = format.KeyOrphan(s.ino)
+	if err := o.tx.DeleteForce(orphans, &key, s.lk); err != nil {
 		return err
 	}
-	o.key = format.KeyInode(s.ino)
-	if err := o.tx.Delete(s.lk, &o.key); err != nil {
+	key = format.KeyInode(s.ino)
+	if err := o.tx.Delete(s.lk, &key); err != nil {
 		return err
 	}
 	o.tx.AddInodes(-1)
@@ -494,14 +503,14 @@ func (o *op) deleteInode(s *slot, orphans, meta, data *lock.Lock) error {
 }
 
 // deleteSymlink removes the parts of a target. Missing ones are fine.
-func (o *op) deleteSymlink(s *slot) error {
+func (o *op) deleteSymlink(s *inodeEdit) error {
 	if s.in.Mode&modeType != modeLnk {
 		return nil
 	}
 	size := min(s.in.Size, format.MaxSymlink)
 	for part := uint64(0); part*format.MaxValue < size; part++ {
-		o.key = format.KeySymlink(s.ino, part)
-		if err := o.tx.Delete(s.lk, &o.key); err != nil && !notFound(err) {
+		key := format.KeySymlink(s.ino, part)
+		if err := o.tx.Delete(s.lk, &key); err != nil && !notFound(err) {
 			return err
 		}
 	}

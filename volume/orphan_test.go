@@ -31,7 +31,7 @@ func (m *mount) exists(ino format.Ino) bool {
 	return err == nil
 }
 
-// TestProperty57_NoHandleOpensADeletedFile: it is there for those who have it open, and for nobody else.
+// TestProperty57_NoHandleOpensADeletedFile: only handles that were opened before the deletion can read it.
 func TestProperty57_NoHandleOpensADeletedFile(t *testing.T) {
 	m := one(t)
 	v := m.v()
@@ -214,9 +214,9 @@ func TestWaitForArchivedData(t *testing.T) {
 	if n, err := v.Read(root, f, 0, make([]byte, 8192)); n != 8192 || err != nil {
 		t.Errorf("read in front of archived data: %d, %v", n, err)
 	}
-	_, err := v.Read(&volume.Caller{Pages: true, Ahead: true}, f, 0, make([]byte, 16384))
+	_, err := v.Read(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true, Readahead: true}}, f, 0, make([]byte, 16384))
 	wantErr(t, "read ahead into archived data", err, syscall.EAGAIN)
-	if _, _, err := v.Write(&volume.Caller{Pages: true}, f, 0, make([]byte, 4096), 0); err != nil {
+	if _, _, err := v.Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, f, 0, make([]byte, 4096), 0); err != nil {
 		t.Errorf("store to a mapping of what is there: %v", err)
 	}
 	if a := must[volume.Attr](t)(v.Getattr(root, f)); a.Blocks512() != 72 {
@@ -228,7 +228,7 @@ func TestWaitForArchivedData(t *testing.T) {
 			return err
 		},
 		"mapping": func(c *volume.Caller, ino format.Ino) error {
-			c = &volume.Caller{Cancel: c.Cancel, Pages: true, Mapped: true}
+			c = &volume.Caller{Cancel: c.Cancel, Kernel: &volume.KernelRequest{Pages: true, Mapped: true}}
 			_, err := v.Read(c, ino, 0, make([]byte, 4096))
 			return err
 		},

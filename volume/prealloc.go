@@ -20,7 +20,7 @@ type request struct {
 
 // plan decides what to allocate for block b, which has no blocks. w knows the
 // extents from the start of b's region on and one behind b; online is the
-// inode's count. Source: spec filesystem 4.2.
+// inode's count. See doc/semantics.md#data-allocation.
 func (p policy) plan(w *window, b, online uint64) request {
 	r := request{start: b, want: 1, flags: format.ExtentUnwritten}
 	e := w.at(b)
@@ -39,15 +39,19 @@ func (p policy) plan(w *window, b, online uint64) request {
 	return r
 }
 
-// planRegion wants the region around b, as far as it is empty.
+// planRegion wants the region around b, as far as it is empty. A window that begins
+// inside of the region was loaded from the first written block on because
+// the region has extents before it.
 func (p policy) planRegion(r *request, w *window, b, online uint64) {
 	s := b - b%p.blocks
-	r.start, r.want = s, p.blocks
-	i := w.find(s)
+	end := s + p.blocks
+	r.start = max(s, w.from)
+	i := w.find(r.start)
 	if i < len(w.cur) && w.cur[i].Iblock < b {
-		r.start, r.want = b, s+p.blocks-b
+		r.start = b
 		i = w.find(b)
 	}
+	r.want = end - r.start
 	if i < len(w.cur) && w.cur[i].Iblock > r.start && w.cur[i].Iblock < r.start+r.want {
 		r.want = w.cur[i].Iblock - r.start
 	}

@@ -10,8 +10,9 @@ import (
 	"scoutfs/lock"
 )
 
-// Statfs returns space and inode counts as last committed by all mounts. It
-// waits for a server. Source: spec filesystem 6.2.
+// Statfs returns space and inode counts as last committed by all mounts. Free space
+// counts both devices; available is only what files can take. It
+// waits for a server. See doc/semantics.md#statfs.
 func (v *Volume) Statfs(c *Caller) (Statfs, error) {
 	v.m.statfs.Add(1)
 	o := v.start(c)
@@ -27,7 +28,9 @@ func (v *Volume) Statfs(c *Caller) (Statfs, error) {
 		Files:  n.TotalMeta * format.LargeSize / 2048,
 		Inodes: n.InodeCount,
 	}
-	s.Bavail = s.Bfree
+	if !v.engine.MetadataLow() { // else nothing can be written
+		s.Bavail = n.FreeData
+	}
 	s.Ffree = s.Files - min(s.Files, n.InodeCount)
 	var w [4]uint32
 	for i := range w {
@@ -38,7 +41,7 @@ func (v *Volume) Statfs(c *Caller) (Statfs, error) {
 }
 
 // Metadata blocks that the server keeps for itself, and for each mount.
-// Source: spec interfaces 1.11.
+// See doc/interfaces.md#statfs_more.
 const (
 	reservedServer = 2 * format.AllocListNr
 	reservedMount  = format.AllocListNr + format.AllocListNr + 1028 + 913
@@ -70,7 +73,7 @@ func (v *Volume) StatfsMore(c *Caller) (StatfsMore, error) {
 // IndexDataSeq, from first to last in order of sequence number and inode. It
 // stops at the last sequence number that is stable in the whole cluster.
 // After at least one item an error is not reported. EINVAL for other indexes.
-// Source: spec filesystem 6.4, interfaces 1.2.
+// See doc/semantics.md#walk-inodes and doc/interfaces.md#walk_inodes.
 func (v *Volume) WalkInodes(c *Caller, index int, first, last WalkEntry, limit int) ([]WalkEntry, error) {
 	var typ uint8
 	switch index {
@@ -127,29 +130,28 @@ func (o *op) walkGroup(out *[]WalkEntry, typ uint8, key, end format.Key, limit i
 		return key, err
 	}
 	defer o.releaseFrom(o.nlocks - 1)
-	after := lk.End.Inc()
-	for len(*out) < limit {
-		o.key, o.last = key, end
-		_, err := o.v.engine.Next(&o.wait, lk, &o.key, &o.last, o.buf[:0])
-		if notFound(err) {
-			break
+	keys := make([]format.Key, min(limit-len(*out), 256))
+	for len(*out) < limit && lk.Covers(&key) {
+		keys = keys[:min(limit-len(*out), len(keys))]
+		n, err := o.v.engine.NextKeys(&o.wait, lk, &key, &end, keys)
+		for i := range keys[:n] {
+			*out = append(*out, WalkEntry{keys[i].Second, format.Ino(keys[i].Third)})
 		}
 		if err != nil {
 			return key, err
 		}
-		*out = append(*out, WalkEntry{o.key.Second, format.Ino(o.key.Third)})
-		key = o.key.Inc()
-		if !lk.Covers(&key) {
+		if n < len(keys) {
 			break
 		}
+		key = keys[n-1].Inc()
 	}
-	return after, nil
+	return lk.End.Inc(), nil
 }
 
 // InoPath returns the path of ino by its first entry at or after (dir, pos).
 // EPERM without CAP_DAC_READ_SEARCH, ENOENT if there is no such entry,
 // ENAMETOOLONG if the path with a NUL has more than limit bytes, ELOOP if
-// directories above are being removed. Source: spec filesystem 3.5.
+// directories above are being removed. See doc/semantics.md#inode-paths.
 func (v *Volume) InoPath(c *Caller, ino, dir format.Ino, pos uint64, limit int) (Path, error) {
 	if !c.Has(CapDacReadSearch) {
 		return Path{}, syscall.EPERM
@@ -251,7 +253,7 @@ func (v *Volume) ReferringEntries(c *Caller, ino, dir format.Ino, pos uint64, li
 }
 
 // AllocatedInos returns the numbers of inodes that have items of any kind, from ino on
-// in its lock group, in ascending order, at most limit. Source: spec filesystem 6.5.
+// in its lock group, in ascending order, at most limit. See doc/interfaces.md#get_allocated_inos.
 func (v *Volume) AllocatedInos(c *Caller, ino format.Ino, limit int) (inos []format.Ino, err error) {
 	o := v.start(c)
 	defer o.end()
@@ -259,17 +261,17 @@ func (v *Volume) AllocatedInos(c *Caller, ino format.Ino, limit int) (inos []for
 	if err != nil {
 		return nil, err
 	}
-	o.key = format.Key{Zone: format.ZoneFS, First: uint64(ino)}
-	for len(inos) < limit && lk.Covers(&o.key) {
-		_, err := v.engine.Next(&o.wait, lk, &o.key, nil, o.buf[:0])
+	key := format.Key{Zone: format.ZoneFS, First: uint64(ino)}
+	for len(inos) < limit && lk.Covers(&key) {
+		_, err := v.engine.Next(&o.wait, lk, &key, nil, o.buf[:0])
 		if notFound(err) {
 			break
 		}
 		if err != nil {
 			return nil, err
 		}
-		inos = append(inos, format.Ino(o.key.First))
-		o.key = format.Key{Zone: format.ZoneFS, First: o.key.First + 1}
+		inos = append(inos, format.Ino(key.First))
+		key = format.Key{Zone: format.ZoneFS, First: key.First + 1}
 	}
 	return inos, nil
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // quotaFresh is how long the answer to a check is used again.
-// Source: spec filesystem 5.10.
+// See doc/semantics.md#quota.
 const quotaFresh = 5 * time.Second
 
 // maxQuotaAnswers is how many answers are kept.
@@ -30,7 +30,7 @@ type quotaSet struct {
 	answers map[quotaUse]quotaAnswer // +checklocks:mu
 }
 
-// quotaUse is who wants to create an inode or to write data.
+// quotaUse is an operation that quotas limit, and the ids that it counts for.
 type quotaUse struct {
 	op   uint8
 	attr [4]uint64 // by source: project, user and group
@@ -45,8 +45,8 @@ func useOf(op uint8, proj uint64, uid, gid uint32) quotaUse {
 	return quotaUse{op: op, attr: [4]uint64{format.QuotaProj: proj, format.QuotaUID: uint64(uid), format.QuotaGID: uint64(gid)}}
 }
 
-// quotaRules returns the rules that hold until the operation ends: who changes one waits
-// for that. It returns nil if there are none. The inodes of the operation are locked.
+// quotaRules returns the rules that hold until the operation ends: a change of the rules waits
+// for it. It returns nil if there are none. The inodes of the operation are locked.
 func (o *op) quotaRules() (*quotaSet, error) {
 	if o.v.vers < 2 {
 		return nil, nil
@@ -94,15 +94,13 @@ func (o *op) loadQuota(lk *lock.Lock) (*quotaSet, error) {
 func (o *op) eachRule(lk *lock.Lock, key format.Key, last uint64, fn func(k *format.Key, r *format.QuotaRule) (bool, error)) error {
 	end := format.KeyQuota(last, format.MaxKeyU64-1) // so that a position behind it has a number
 	for {
-		o.key, o.last = key, end
-		n, err := o.v.engine.Next(&o.wait, lk, &o.key, &o.last, o.buf[:])
+		n, err := o.v.engine.Next(&o.wait, lk, &key, &end, o.buf[:])
 		if notFound(err) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		key = o.key
 		r, ok := format.Load[format.QuotaRule](o.buf[:min(n, len(o.buf))])
 		if !ok {
 			return corrupt("quota rule %016x has %d bytes", key.Second, n)
@@ -116,8 +114,8 @@ func (o *op) eachRule(lk *lock.Lock, key format.Key, last uint64, fn func(k *for
 	}
 }
 
-// mayCreate checks the quota for a new inode in a directory. Source: spec filesystem 5.10.
-func (o *op) mayCreate(dir *slot) error {
+// mayCreate checks the quota for a new inode in a directory. See doc/semantics.md#quota.
+func (o *op) mayCreate(dir *inodeEdit) error {
 	set, err := o.quotaRules()
 	if set == nil || err != nil {
 		return err
@@ -142,7 +140,7 @@ func (o *op) mayWrite(in *format.Inode) error {
 }
 
 // checkQuota fails with EDQUOT if the rule that applies to a user says so.
-// Source: spec filesystem 5.10.
+// See doc/semantics.md#quota.
 func (o *op) checkQuota(set *quotaSet, u quotaUse) error {
 	set.mu.Lock()
 	a, ok := set.answers[u]
@@ -205,27 +203,27 @@ func (v *Volume) AddQuotaRule(c *Caller, r format.QuotaRule) error {
 	if v.vers >= 2 && !r.Valid() {
 		return syscall.EINVAL
 	}
-	return v.changeQuota(c, txn.Allocating, &r, func(o *op, lk *lock.Lock, found bool) error {
+	return v.changeQuota(c, txn.Allocating, &r, func(o *op, lk *lock.Lock, key *format.Key, found bool) error {
 		if found {
 			return syscall.EEXIST
 		}
-		return o.tx.Create(lk, &o.key, format.Bytes(&r))
+		return o.tx.Create(lk, key, format.Bytes(&r))
 	})
 }
 
 // DeleteQuotaRule removes the rule that is the same in everything. ENOENT if there is none,
 // otherwise as [Volume.AddQuotaRule].
 func (v *Volume) DeleteQuotaRule(c *Caller, r format.QuotaRule) error {
-	return v.changeQuota(c, txn.Freeing, &r, func(o *op, lk *lock.Lock, found bool) error {
+	return v.changeQuota(c, txn.Freeing, &r, func(o *op, lk *lock.Lock, key *format.Key, found bool) error {
 		if !found {
 			return syscall.ENOENT
 		}
-		return o.tx.Delete(lk, &o.key)
+		return o.tx.Delete(lk, key)
 	})
 }
 
-// changeQuota calls fn in a transaction with o.key as the rule's key, or one that is free.
-func (v *Volume) changeQuota(c *Caller, kind txn.Kind, r *format.QuotaRule, fn func(o *op, lk *lock.Lock, found bool) error) error {
+// changeQuota calls fn in a transaction. key is that of the rule if it was found, else an unused one.
+func (v *Volume) changeQuota(c *Caller, kind txn.Kind, r *format.QuotaRule, fn func(o *op, lk *lock.Lock, key *format.Key, found bool) error) error {
 	if v.vers < 2 {
 		return syscall.EOPNOTSUPP
 	}
@@ -249,8 +247,8 @@ func (v *Volume) changeQuota(c *Caller, kind txn.Kind, r *format.QuotaRule, fn f
 		if found {
 			free--
 		}
-		o.key = format.KeyQuota(hash, free)
-		return fn(o, lk, found)
+		key := format.KeyQuota(hash, free)
+		return fn(o, lk, &key, found)
 	})
 }
 

@@ -50,7 +50,7 @@ func TestProperty32_QuotaRulesWaitForTheirReaders(t *testing.T) {
 	})
 	written, added := make(chan error, 1), make(chan error, 1)
 	go func() {
-		_, _, err := a.v().Write(root, f, 0, []byte("old rules"), 0)
+		_, _, err := a.v().Write(root, f, 0, []byte("old rules"), volume.WriteDirect)
 		written <- err
 	}()
 	<-writes

@@ -28,8 +28,8 @@ func alignedBuf(buf []byte) bool {
 }
 
 // Read reads from a file into buf and returns how many bytes there were: less
-// than len(buf) only at the end of the file. Archived data is waited for.
-// What buf holds behind the returned length is arbitrary. If off and buf are aligned to
+// than len(buf) only at the end of the file. It waits for archived data.
+// The contents of buf beyond the returned length are undefined. If off and buf are aligned to
 // 4096, and cap(buf) reaches to the end of the last block, data goes
 // from the device straight into buf.
 func (v *Volume) Read(c *Caller, ino format.Ino, off int64, buf []byte) (n int, err error) {
@@ -45,7 +45,7 @@ func (v *Volume) Read(c *Caller, ino format.Ino, off int64, buf []byte) (n int, 
 	return n, err
 }
 
-// read is one attempt. Source: spec filesystem 4.3.
+// read is one attempt. See doc/semantics.md#read.
 func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 	lk, err := o.acquirePage(ino, o.readMode(ino))
 	if err != nil {
@@ -65,17 +65,24 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		}
 		return 0, syscall.EINVAL
 	}
+	if o.kernel.Pages && o.v.pages.isClosed(ino) {
+		if o.kernel.Readahead {
+			return 0, syscall.EAGAIN
+		}
+		return 0, o.offline(ino, off>>format.SmallShift, waitPages)
+	}
 	if in.OfflineBlocks > 0 {
-		s := slot{ino: ino, lk: lk, in: in}
+		s := inodeEdit{ino: ino, lk: lk, in: in}
 		end := min(off+uint64(len(buf)), maxFileSize)
 		err := o.checkOnline(&s, off>>format.SmallShift, blocksOf(end), waitRead)
-		if err == nil && o.c.Mapped { // nobody is asked before a store
+		if err == nil && (o.kernel.Mapped || o.kernel.IsFault != nil && o.kernel.IsFault(o.c)) { // no request precedes a store
 			err = o.checkOnline(&s, 0, blocksOf(in.Size), waitWrite)
 		}
 		if err != nil {
 			return 0, err
 		}
 	}
+	o.v.accessed(o.c, ino, &in)
 	if off >= in.Size || len(buf) == 0 {
 		o.keep()
 		return 0, nil

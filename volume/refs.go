@@ -14,7 +14,7 @@ const (
 	stripeBits = 10
 )
 
-// stripeOf is the number of the mutex that ino shares with others.
+// stripeOf returns the number of the mutex that ino shares with other inodes.
 func stripeOf(ino format.Ino) uint16 {
 	return uint16(uint64(ino) * 0x9e3779b97f4a7c15 >> (64 - stripeBits))
 }
@@ -366,10 +366,10 @@ func (r *refs) dropAll() (gone []format.Ino) {
 }
 
 // OpenMap returns a bit for each of the 1024 inodes from group*1024 that is in
-// use on this mount. It is the answer to the server's OPEN_INO_MAP, so somebody wants
-// to delete one of them: the kernel is made to forget those that it only caches, which
-// the next answer shows. While this mount deletes inodes of the group all bits are set, so that
-// scans of other mounts do not take the lock away but go on elsewhere.
+// use on this mount. The server requests it with OPEN_INO_MAP when a mount wants
+// to delete one of them. So the kernel is made to forget those that it only caches, which
+// the next response shows. While this mount deletes inodes of the group, all bits are set, so that
+// scans of other mounts skip the group instead of taking its lock.
 func (v *Volume) OpenMap(group uint64) (bits [16]uint64) {
 	if v.orphans.marked(group) == v.engine.Seq() {
 		for i := range bits {

@@ -20,16 +20,23 @@ type renaming struct {
 	odir, ndir   format.Ino
 	oname, nname string
 	flags        uint32
+	whiteout     format.Ino // number of the new one; 0: none is wanted
 	orphans      *lock.Lock
 
-	from, to, src, dst *slot // dst nil: the new name is not there
+	from, to, src, dst *inodeEdit // dst nil: the new name is not there
+	white              *inodeEdit // nil: none is wanted
 }
 
 // Rename gives what is oname in odir the name nname in ndir, which loses what
-// it had. flags is 0 or RenameNoreplace (EEXIST if the new name is there);
-// others give EINVAL, as does moving a directory below itself.
+// it had. EINVAL for moving a directory below itself. Flags:
+//
+//	RenameNoreplace   EEXIST if the new name is there
+//	RenameExchange    the old name gets what the new one had, of any type; ENOENT if that is not there
+//	RenameWhiteout    the old name gets a whiteout, with which overlay filesystems hide a name of a lower layer
+//
+// RenameExchange together with another flag, and any other flag, give EINVAL.
 func (v *Volume) Rename(c *Caller, odir format.Ino, oname string, ndir format.Ino, nname string, flags uint32) error {
-	if flags&^RenameNoreplace != 0 {
+	if flags&^(RenameNoreplace|RenameExchange|RenameWhiteout) != 0 || flags&RenameExchange != 0 && flags != RenameExchange {
 		return syscall.EINVAL
 	}
 	for _, name := range [...]string{oname, nname} {
@@ -42,10 +49,16 @@ func (v *Volume) Rename(c *Caller, odir format.Ino, oname string, ndir format.In
 	o := v.start(c)
 	defer o.end()
 	r := renaming{odir: odir, ndir: ndir, oname: oname, nname: nname, flags: flags}
+	if flags&RenameWhiteout != 0 {
+		var err error
+		if r.whiteout, err = v.newIno(&o.wait, false); err != nil {
+			return err
+		}
+	}
 	return o.again(func() error { return o.rename(&r) })
 }
 
-// rename is one attempt. Source: spec filesystem 3.4.
+// rename is one attempt. See doc/semantics.md#rename.
 func (o *op) rename(r *renaming) error {
 	if r.odir != r.ndir {
 		if _, err := o.acquire(lock.Rename(), format.LockWrite); err != nil {
@@ -64,6 +77,8 @@ func (o *op) rename(r *renaming) error {
 		return syscall.EEXIST
 	case err == nil && src == dst:
 		return nil // two names of one inode
+	case err != nil && r.flags&RenameExchange != 0:
+		return err
 	case err != nil:
 		dst = 0
 	}
@@ -78,7 +93,12 @@ func (o *op) rename(r *renaming) error {
 	if err := o.lockRename(r, src, dst); err != nil {
 		return err
 	}
-	return o.change(txn.Allocating, func() error { return o.renameIn(r) })
+	return o.change(txn.Allocating, func() error {
+		if r.flags&RenameExchange != 0 {
+			return o.exchangeIn(r)
+		}
+		return o.renameIn(r)
+	})
 }
 
 // checkLoop refuses to move a directory below itself, or over one of its
@@ -129,20 +149,29 @@ func (o *op) ancestors(dir format.Ino) ([]format.Ino, error) {
 	return nil, syscall.ELOOP
 }
 
-// lockRename locks the two to four inodes of a rename.
+// lockRename locks the two to five inodes of a rename.
 func (o *op) lockRename(r *renaming, src, dst format.Ino) error {
-	from, to, s, d := o.addSlot(r.odir), o.addSlot(r.ndir), o.addSlot(src), -1
-	if dst != 0 {
-		d = o.addSlot(dst)
+	editOf := func(ino format.Ino) *inodeEdit {
+		if ino == 0 {
+			return nil
+		}
+		return &o.inodes[o.addInode(ino)]
 	}
-	r.from, r.to, r.src, r.dst, r.orphans = &o.slots[from], &o.slots[to], &o.slots[s], nil, nil
-	if err := o.lockSlots(); err != nil {
+	r.from, r.to, r.src, r.dst, r.white, r.orphans = editOf(r.odir), editOf(r.ndir), editOf(src), editOf(dst), editOf(r.whiteout), nil
+	if r.white != nil {
+		r.white.fresh = true
+	}
+	if err := o.lockInodes(); err != nil {
 		return err
 	}
-	if d < 0 {
+	if r.white != nil {
+		if err := o.mayCreate(r.from); err != nil {
+			return err
+		}
+	}
+	if r.dst == nil || r.flags&RenameExchange != 0 {
 		return nil
 	}
-	r.dst = &o.slots[d]
 	var err error
 	r.orphans, err = o.lockOrphans(r.dst)
 	return err
@@ -176,16 +205,26 @@ func (o *op) renameIn(r *renaming) error {
 	if err := o.renameTarget(r, now); err != nil {
 		return err
 	}
-	r.from.in.Size -= min(uint64(len(r.oname)), r.from.in.Size)
-	if isDir(&r.src.in) {
-		r.from.in.Nlink--
-		r.to.in.Nlink++
+	if r.white != nil {
+		if err := o.addWhiteout(r, now); err != nil {
+			return err
+		}
+	} else {
+		r.from.in.Size -= min(uint64(len(r.oname)), r.from.in.Size)
 	}
-	for _, s := range [...]*slot{r.from, r.to} {
-		s.in.Mtime, s.in.Ctime = now, now
-	}
-	r.src.in.Ctime = now
+	r.moved(r.src, r.from, r.to, now)
 	return o.storeRename(r)
+}
+
+// moved changes the inodes for s having gone from one directory to the other.
+func (r *renaming) moved(s, from, to *inodeEdit, now format.Timespec) {
+	if isDir(&s.in) {
+		from.in.Nlink--
+		to.in.Nlink++
+	}
+	from.in.Mtime, from.in.Ctime = now, now
+	to.in.Mtime, to.in.Ctime = now, now
+	s.in.Ctime = now
 }
 
 // checkTarget validates the new name and what it leads to.
@@ -234,9 +273,11 @@ func (o *op) renameTarget(r *renaming, now format.Timespec) error {
 
 // storeRename writes the inodes of a rename.
 func (o *op) storeRename(r *renaming) error {
-	for i := range o.slots[:o.nslots] {
-		s := &o.slots[i]
-		s.in.Version++
+	for i := range o.inodes[:o.ninodes] {
+		s := &o.inodes[i]
+		if !s.fresh {
+			s.in.Version++
+		}
 		if err := o.writeInode(s); err != nil {
 			return err
 		}

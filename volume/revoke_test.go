@@ -24,7 +24,7 @@ type pageCache struct {
 	page sync.Mutex // the lock of the page
 
 	mu    sync.Mutex
-	dirty []byte // stored through a mapping, +checklocks:mu
+	dirty []byte // +checklocks:mu; stored through a mapping
 
 	names, pages, writes atomic.Int64
 }
@@ -207,7 +207,7 @@ func TestRevocationWaitsForAnswers(t *testing.T) {
 				m1.v().OpenToWrite(f, false)
 			}
 			m2.write(t, f, 0, []byte("abc"))
-			c := &volume.Caller{Pages: true, Sized: true}
+			c := &volume.Caller{Kernel: &volume.KernelRequest{Pages: true, SizeReply: true}}
 			k.waiting.Store(1)
 			if err := ask(c); err != nil || !c.Kept() {
 				t.Fatalf("%s: %v, keeps the lock: %t", what, err, c.Kept())

@@ -17,6 +17,7 @@ import (
 // scanLoop scans for orphans every orphan_scan_delay_ms, 20 percent more or less.
 func (v *Volume) scanLoop(ctx context.Context) {
 	for {
+		v.timestamp() // for reads, which do not look at the clock
 		d := v.tun.OrphanScanDelay.Load()
 		if d <= 0 {
 			d = defaultOrphanScanDelay
@@ -46,7 +47,7 @@ func (v *Volume) RescheduleScan() { poke(v.orphans.resched) }
 // those of mounts that died and were reclaimed; items in log trees that living mounts
 // still write are theirs to delete, and they remember them. Several mounts may scan at the
 // same time: each leaves out the lock groups that another one deletes in.
-// Source: spec filesystem 2.7.
+// See doc/semantics.md#deletion.
 func (v *Volume) ScanOrphans(ctx context.Context) error {
 	v.m.scans.Add(1)
 	s := orphanScan{
@@ -163,7 +164,7 @@ func (s *orphanScan) delete(inos []format.Ino) (used, rest []format.Ino, err err
 
 // readCommitted runs fn with the current roots, again with newer ones when
 // blocks turn out to be stale. EIO if the same roots are stale twice.
-// Source: spec filesystem 1.10.
+// See doc/format.md#block-references.
 func (v *Volume) readCommitted(c *Caller, fn func(r *format.NetRoots) error) error {
 	var prev format.NetRoots
 	for {

@@ -13,12 +13,12 @@ import (
 )
 
 // SearchXattrs returns inodes from first to last that may have the xattr name, in
-// ascending order, at most limit. end is true if there are no others; without it a
+// ascending order, at most limit. end is true if there are no more; without it a
 // search from behind the last one may find more, unless this one found none.
 //
 // It finds what was committed, and other inodes too: those whose xattr has a name of
 // the same hash, or was removed since. EINVAL for a name without the tag srch.
-// Source: spec filesystem 5.6.
+// See doc/semantics.md#srch.
 func (v *Volume) SearchXattrs(c *Caller, name string, first, last format.Ino, limit int) (inos []format.Ino, end bool, err error) {
 	if t, ok := format.ParseTags(name); !ok || t&format.TagSrch == 0 {
 		return nil, false, syscall.EINVAL
@@ -43,7 +43,7 @@ func (v *Volume) SearchXattrs(c *Caller, name string, first, last format.Ino, li
 
 // search lets s see all search files of one state of the volume. EIO if a block is stale
 // in a state that is newer than the first in which it was: then it is damaged, however
-// often others commit.
+// often other mounts commit.
 func (v *Volume) search(c *Caller, s *srch.Search) error {
 	var before, stale *format.StaleError
 	for {

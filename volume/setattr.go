@@ -10,7 +10,10 @@ import (
 	"scoutfs/txn"
 )
 
-const maxFileSize = 1<<63 - 1
+const (
+	maxFileSize = 1<<63 - 1
+	endOfBlocks = format.MaxIblock + 1 // no file has blocks from here on
+)
 
 // blocksOf is how many blocks hold size bytes.
 func blocksOf(size uint64) uint64 {
@@ -31,13 +34,13 @@ func (v *Volume) Setattr(c *Caller, ino format.Ino, s *SetAttr) (a Attr, err err
 	return a, err
 }
 
-// setattr is one attempt. Source: spec filesystem 2.5.
+// setattr is one attempt. See doc/semantics.md#setattr.
 func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
-	lockSlot := o.lockSlot
+	lockInode := o.lockInode
 	if set.Valid&SetSize != 0 { // until the reply the kernel writes no pages back, also none that a revocation drops
-		lockSlot = o.lockSlotPage
+		lockInode = o.lockInodePage
 	}
-	s, err := lockSlot(ino)
+	s, err := lockInode(ino)
 	if err != nil {
 		return Attr{}, err
 	}
@@ -59,10 +62,10 @@ func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
 			return Attr{}, err
 		}
 	}
-	return s.attr(), nil
+	return o.attrOf(s), nil
 }
 
-func (o *op) checkSetattr(s *slot, set *SetAttr) error {
+func (o *op) checkSetattr(s *inodeEdit, set *SetAttr) error {
 	switch in := &s.in; {
 	case in.Flags&format.InodeRetention != 0:
 		return syscall.EPERM
@@ -81,7 +84,7 @@ func (o *op) checkSetattr(s *slot, set *SetAttr) error {
 }
 
 // setattrIn sets all attributes but the size in the open transaction.
-func (o *op) setattrIn(s *slot, set *SetAttr) error {
+func (o *op) setattrIn(s *inodeEdit, set *SetAttr) error {
 	in, now := &s.in, o.v.timestamp()
 	if in.Flags&format.InodeRetention != 0 {
 		return syscall.EPERM
@@ -104,6 +107,9 @@ func (o *op) setattrIn(s *slot, set *SetAttr) error {
 			return err
 		}
 	}
+	if has(SetAtime | SetAtimeNow) {
+		o.v.atimes.forget(s.ino)
+	}
 	setTime(&in.Atime, has(SetAtime), set.Atime, has(SetAtimeNow), now)
 	setTime(&in.Mtime, has(SetMtime), set.Mtime, has(SetMtimeNow), now)
 	setTime(&in.Ctime, has(SetCtime), set.Ctime, !has(SetCtime), now)
@@ -111,8 +117,8 @@ func (o *op) setattrIn(s *slot, set *SetAttr) error {
 	return o.writeInode(s)
 }
 
-// killPriv takes away the bits that run a file as somebody else. Where the group may not
-// execute it, set-group-id means something else, and who belongs to the group may keep it.
+// killPriv clears set-user-id and set-group-id. If the group may not
+// execute the file, set-group-id has another meaning, and a caller in the group may keep it.
 func (o *op) killPriv(in *format.Inode) {
 	in.Mode &^= modeSUID
 	if in.Mode&modeSGID != 0 && (in.Mode&0o010 != 0 || !o.c.in(in.GID) && !o.c.Has(CapFsetid)) {
@@ -120,12 +126,12 @@ func (o *op) killPriv(in *format.Inode) {
 	}
 }
 
-// capabilities is the xattr with what a program may do whoever runs it.
+// capabilities is the xattr with the capabilities that a program gets when it runs.
 const capabilities = "security.capability"
 
 // dropCapabilities is part of each change of a file's data. The kernel does it as well, but
 // does not look again if another mount has set them since.
-func (o *op) dropCapabilities(s *slot) error {
+func (o *op) dropCapabilities(s *inodeEdit) error {
 	if s.in.NextXattrID == 0 { // it never had an xattr
 		return nil
 	}
@@ -145,9 +151,9 @@ func setTime(t *format.Timespec, set bool, to format.Timespec, setNow bool, now 
 	}
 }
 
-// setSize changes the size of a file and removes what is behind it. If that is much the
-// background does most of it, so that nobody waits for long who needs the lock.
-func (o *op) setSize(s *slot, size uint64) error {
+// setSize changes the size of a file and removes the data beyond it. A background task removes
+// most of a large file, so that other mounts do not wait long for the lock.
+func (o *op) setSize(s *inodeEdit, size uint64) error {
 	for {
 		if err := o.finishTruncate(s); err != nil {
 			return err
@@ -174,7 +180,7 @@ func (o *op) setSize(s *slot, size uint64) error {
 // setSizeIn changes the size in the open transaction and removes extents behind
 // it. If some remain the flag TRUNCATE keeps that in mind. errAgain if it is
 // set already.
-func (o *op) setSizeIn(s *slot, size uint64) error {
+func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 	in := &s.in
 	if in.Flags&format.InodeTruncate != 0 {
 		return errAgain
@@ -200,11 +206,11 @@ func (o *op) setSizeIn(s *slot, size uint64) error {
 		in.DataVersion++
 	}
 	if size <= in.Size {
-		more, err := o.removeExtents(s, blocksOf(size))
+		next, err := o.removeExtents(s, blocksOf(size), endOfBlocks)
 		if err != nil {
 			return err
 		}
-		if more {
+		if next < endOfBlocks {
 			in.Flags |= format.InodeTruncate
 		}
 	}
@@ -218,34 +224,40 @@ func (o *op) setSizeIn(s *slot, size uint64) error {
 // its end, if the block is written. Holes stay holes. It is for sizes that are
 // cut, and for an end that is about to be inside of the file: a crash may have
 // left data there that was written in place but never became part of the file.
-func (o *op) zeroTail(s *slot, size uint64) error {
+func (o *op) zeroTail(s *inodeEdit, size uint64) error {
 	tail := size & (format.SmallSize - 1)
 	if tail == 0 {
 		return nil
 	}
-	b := size >> format.SmallShift
+	_, err := o.zeroBytes(s, size>>format.SmallShift, tail, format.SmallSize)
+	return err
+}
+
+// zeroBytes zeroes the bytes [from, to) of block b of a file, in its place, if the block is written. It
+// reports whether that changed anything.
+func (o *op) zeroBytes(s *inodeEdit, b, from, to uint64) (changed bool, err error) {
 	e, err := o.nextExtent(o.v.engine, s.lk, s.ino, b)
 	if notFound(err) {
-		return nil
+		return false, nil
 	}
 	if err != nil || e.Iblock > b || !e.written() {
-		return err
+		return false, err
 	}
 	buf := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
 	p := e.part(b, b+1)
 	off := int64(p.Blkno) << format.SmallShift
 	if err := o.v.checkRange(&p); err != nil {
-		return err
+		return false, err
 	}
 	if err := block.ReadAt(o.v.data, buf, off); err != nil {
-		return err
+		return false, err
 	}
-	if isZero(buf[tail:]) {
-		return nil
+	if isZero(buf[from:to]) {
+		return false, nil
 	}
-	clear(buf[tail:])
-	return block.WriteAt(o.v.data, buf, off)
+	clear(buf[from:to])
+	return true, block.WriteAt(o.v.data, buf, off)
 }
 
 func isZero(b []byte) bool {
@@ -258,7 +270,7 @@ func isZero(b []byte) bool {
 }
 
 // finishTruncate removes all extents behind the size of a file that has the flag TRUNCATE.
-func (o *op) finishTruncate(s *slot) error {
+func (o *op) finishTruncate(s *inodeEdit) error {
 	for {
 		if done, err := o.truncateSome(s); done || err != nil {
 			return err
@@ -267,7 +279,7 @@ func (o *op) finishTruncate(s *slot) error {
 }
 
 // truncateSome is finishTruncate for up to stepsPerLock transactions.
-func (o *op) truncateSome(s *slot) (done bool, err error) {
+func (o *op) truncateSome(s *inodeEdit) (done bool, err error) {
 	done = s.in.Flags&format.InodeTruncate == 0
 	for n := 0; n < stepsPerLock && !done && err == nil; n++ {
 		done, err = o.truncateStep(s)
@@ -277,16 +289,16 @@ func (o *op) truncateSome(s *slot) (done bool, err error) {
 
 // truncateStep removes some extents behind the size of a file that has the flag TRUNCATE, in
 // one transaction, and clears the flag with the last.
-func (o *op) truncateStep(s *slot) (done bool, err error) {
+func (o *op) truncateStep(s *inodeEdit) (done bool, err error) {
 	err = o.changeFull(nil, txn.Freeing, func() error {
 		if done = s.in.Flags&format.InodeTruncate == 0; done {
 			return nil // another task has done it
 		}
-		more, err := o.removeExtents(s, blocksOf(s.in.Size))
+		next, err := o.removeExtents(s, blocksOf(s.in.Size), endOfBlocks)
 		if err != nil {
 			return err
 		}
-		if done = !more; done {
+		if done = next == endOfBlocks; done {
 			s.in.Flags &^= format.InodeTruncate
 			s.in.Version++
 		}
@@ -295,35 +307,36 @@ func (o *op) truncateStep(s *slot) (done bool, err error) {
 	return done && err == nil, err
 }
 
-// removeExtents frees the blocks of s from block from on, of at most
-// extentsPerStep extents, and changes s.in's counts. It reports whether some are left.
-func (o *op) removeExtents(s *slot, from uint64) (bool, error) {
+// removeExtents makes the blocks [from, to) of s a hole, of at most extentsPerStep extents, and
+// changes s.in's counts. Extents may be left from block next on, if that is not to.
+func (o *op) removeExtents(s *inodeEdit, from, to uint64) (next uint64, err error) {
 	w := &o.win
-	if err := o.load(w, o.v.engine, s.lk, s.ino, from, format.MaxIblock+1, extentsPerStep+2); err != nil {
-		return false, err
+	if err := o.load(w, o.v.engine, s.lk, s.ino, from, to, extentsPerStep+2); err != nil {
+		return 0, err
 	}
-	more, n := w.to <= format.MaxIblock, 0
+	next = min(w.to, to)
+	n := 0
 	for _, e := range w.old {
-		if e.end() <= from || e.Iblock >= w.to {
+		if e.end() <= from || e.Iblock >= next {
 			continue
 		}
 		if n++; n > extentsPerStep {
-			more = true
+			next = e.Iblock
 			break
 		}
-		p := e.part(max(e.Iblock, from), e.end())
+		p := e.part(max(e.Iblock, from), min(e.end(), next))
 		if err := w.set(Extent{Iblock: p.Iblock, Blocks: p.Blocks}); err != nil {
-			return false, err
+			return 0, err
 		}
 		if p.mapped() {
 			if err := o.tx.FreeData(p.Blkno, p.Blocks); err != nil {
-				return false, err
+				return 0, err
 			}
 		}
 	}
 	if err := o.store(w, o.tx, s.lk, s.ino); err != nil {
-		return false, err
+		return 0, err
 	}
 	o.addBlocks(s, w)
-	return more, nil
+	return next, nil
 }

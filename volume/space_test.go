@@ -47,7 +47,7 @@ func (m *mount) fill(t testing.TB, name string, size int64) (dir format.Ino) {
 // unshared is how many data blocks of a full volume a mount may keep for itself.
 const unshared = 512
 
-// TestMountsShareSpace fills the data device from one mount while others hold much of
+// TestMountsShareSpace fills the data device from one mount while other mounts hold much of
 // it, then from two at once, and deletes on one mount what another one needs.
 func TestMountsShareSpace(t *testing.T) {
 	w := newSized(t, 2, diskSize, 12<<30, func(o *server.Options) { o.ShareWait = time.Hour })
@@ -203,7 +203,7 @@ func TestMetadataFull(t *testing.T) {
 		return err == nil
 	})
 	m.empty(t, rootIno)
-	m.settle(t, before, &merge)
+	m.awaitFree(t, before, &merge)
 	m.close()
 	w.check()
 }
@@ -250,7 +250,7 @@ func TestDeletingSomeMakesRoom(t *testing.T) {
 			if err = create(next); err != nil {
 				wantErr(t, "create", err, syscall.ENOSPC)
 			}
-			if next%64 == 0 { // who writes much at once hears of it late
+			if next%64 == 0 { // a mount that writes much at once gets the error late
 				ok(t, v.Fsync(root, rootIno))
 			}
 		}
@@ -346,14 +346,17 @@ func (m *mount) empty(t *testing.T, dir format.Ino) {
 	}
 }
 
-// settle has log trees merged until as much is free as before, except for what the lists
+// awaitFree has log trees merged until as much is free as before, except for what the lists
 // of free blocks take, which are in more pieces now.
-func (m *mount) settle(t *testing.T, before format.NetStatfs, merge *atomic.Bool) {
+func (m *mount) awaitFree(t *testing.T, before format.NetStatfs, merge *atomic.Bool) {
 	t.Helper()
-	var after format.NetStatfs
-	for range 1000 { // deletions go on after unlink, and blocks of merged log trees are freed later
+	var after, last format.NetStatfs
+	for still := 0; still < 1000; still++ { // deletions go on after unlink, and blocks of merged log trees are freed later
 		merge.Store(true)
-		after = m.statfs(t)
+		if after = m.statfs(t); after.InodeCount < last.InodeCount {
+			still = 0
+		}
+		last = after
 		if after.FreeData == before.FreeData && after.InodeCount == before.InodeCount && after.FreeMeta+40 >= before.FreeMeta {
 			t.Logf("%d metadata blocks less free than before", before.FreeMeta-after.FreeMeta)
 			return
@@ -402,7 +405,7 @@ func TestNothingLeaks(t *testing.T) {
 	for _, ino := range dirs {
 		a.v().Forget(ino, 1)
 	}
-	a.settle(t, before, &merge)
+	a.awaitFree(t, before, &merge)
 	a.close()
 	w.check()
 }

@@ -61,8 +61,8 @@ func totlValue(val []byte, valLen int) (uint64, error) {
 
 // tagEffects changes what hangs on an xattr's tags after it was created,
 // replaced (existed) or removed. oldTotal is the value that a totl xattr had.
-// Source: spec filesystem 5.4 to 5.6.
-func (o *op) tagEffects(s *slot, x *xattrChange, id uint64, existed bool, oldTotal uint64) error {
+// See doc/semantics.md#xattr-tags.
+func (o *op) tagEffects(s *inodeEdit, x *xattrChange, id uint64, existed bool, oldTotal uint64) error {
 	t, gone := &x.tags, x.val == nil
 	if t.set&format.TagSrch != 0 && existed == gone {
 		e := format.SrchEntry{Hash: format.Hash64(x.name), Ino: s.ino, ID: id}
@@ -80,45 +80,45 @@ func (o *op) tagEffects(s *slot, x *xattrChange, id uint64, existed bool, oldTot
 			total, count = total+n, count+1
 		}
 		if total != 0 || count != 0 {
-			o.key = format.KeyTotl(t.total[0], t.total[1], t.total[2])
-			if err := o.tx.Delta(x.totl, &o.key, total, count); err != nil {
+			key := format.KeyTotl(t.total[0], t.total[1], t.total[2])
+			if err := o.tx.Delta(x.totl, &key, total, count); err != nil {
 				return err
 			}
 		}
 	}
 	if t.set&format.TagIndx != 0 {
-		o.key = format.KeyXattrIndex(t.major, t.minor, s.ino, id)
+		key := format.KeyXattrIndex(t.major, t.minor, s.ino, id)
 		if gone {
-			return o.tx.DeleteForce(x.index, &o.key, s.lk)
+			return o.tx.DeleteForce(x.index, &key, s.lk)
 		}
-		return o.tx.CreateForce(x.index, &o.key, nil, s.lk)
+		return o.tx.CreateForce(x.index, &key, nil, s.lk)
 	}
 	return nil
 }
 
 // deleteXattr removes the first xattr of an inode that is being deleted, in a transaction of
 // its own with what hangs on its tags. found is false if there is none.
-// Source: spec filesystem 5.7.
-func (o *op) deleteXattr(s *slot) (found bool, err error) {
+// See doc/semantics.md#deletion.
+func (o *op) deleteXattr(s *inodeEdit) (found bool, err error) {
 	if s.in.NextXattrID == 0 {
 		return false, nil // it never had one
 	}
-	o.key = format.KeyXattr(s.ino, 0, 0, 0)
-	o.last = o.key
-	o.last.Second, o.last.Third, o.last.Fourth = format.MaxKeyU64, format.MaxKeyU64, 255
-	n, err := o.v.engine.Next(&o.wait, s.lk, &o.key, &o.last, o.buf[:])
+	key := format.KeyXattr(s.ino, 0, 0, 0)
+	last := key
+	last.Second, last.Third, last.Fourth = format.MaxKeyU64, format.MaxKeyU64, 255
+	n, err := o.v.engine.Next(&o.wait, s.lk, &key, &last, o.buf[:])
 	if notFound(err) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	return true, o.deleteParts(s, o.key, o.buf[:min(n, len(o.buf))])
+	return true, o.deleteParts(s, key, o.buf[:min(n, len(o.buf))])
 }
 
 // deleteParts removes the xattr whose first remaining part is given. If that
 // is not part 0 the tags have had their effect.
-func (o *op) deleteParts(s *slot, key format.Key, val []byte) error {
+func (o *op) deleteParts(s *inodeEdit, key format.Key, val []byte) error {
 	x := xattrChange{}
 	var id, oldTotal uint64
 	if key.Fourth == 0 {
@@ -155,8 +155,7 @@ func (o *op) deleteParts(s *slot, key format.Key, val []byte) error {
 // deletePartItems removes the item of key and those of the parts that follow it.
 func (o *op) deletePartItems(lk *lock.Lock, key format.Key) error {
 	for {
-		o.key = key
-		if err := o.tx.Delete(lk, &o.key); err != nil {
+		if err := o.tx.Delete(lk, &key); err != nil {
 			return err
 		}
 		last := key
@@ -165,14 +164,12 @@ func (o *op) deletePartItems(lk *lock.Lock, key format.Key) error {
 			return nil
 		}
 		key.Fourth++
-		o.key, o.last = key, last
-		_, err := o.v.engine.Next(&o.wait, lk, &o.key, &o.last, o.buf[:0])
+		_, err := o.v.engine.Next(&o.wait, lk, &key, &last, o.buf[:0])
 		if notFound(err) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		key = o.key
 	}
 }

@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/longlock"
+	"scoutfs/internal/synctestlock"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -38,12 +39,18 @@ type Volume struct {
 	now     func() time.Time
 	log     *slog.Logger
 
-	stripes [1 << stripeBits]longlock.RWMutex // the only truth on order between changes of an inode and reads of several of its items
+	deleteWait time.Duration // of Close
+
+	stripes [1 << stripeBits]synctestlock.RWMutex // the only truth on order between changes of an inode and reads of several of its items
+	edits   [64]synctestlock.Mutex                // taken last, by tasks that change an inode with its stripe locked for reading
 	quota   atomic.Pointer[quotaSet]
 	refs    refs
 	writers writers
 	inos    [2]inoPool // directories, others
 	waits   waiters
+	atimes  atimes
+	growth  growth
+	pages   pageGate
 	orphans orphanWork
 	m       counters
 
@@ -61,7 +68,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	v := &Volume{
 		engine: o.Engine, locks: o.Locks, service: o.Service, cache: o.Cache, weak: txn.NewWeak(o.Cache), data: o.Data,
 		super: o.Super, vers: o.Super.FmtVers, rid: o.Rid, tun: o.Tunables, acls: !o.NoACL,
-		kernel: o.Kernel, clients: o.ServerClients, now: o.Now, log: o.Log,
+		kernel: o.Kernel, clients: o.ServerClients, now: o.Now, log: o.Log, deleteWait: cmp.Or(o.DeleteWait, 3*time.Second),
 	}
 	if v.tun == nil {
 		v.tun = new(Tunables)
@@ -75,32 +82,42 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	bg, stop := context.WithCancel(context.Background())
 	v.stop, v.stopped = stop, bg.Done()
 	v.orphans.init()
+	v.growth.wake = make(chan struct{}, 1)
 	if err := v.readRoot(ctx); err != nil {
 		stop()
 		return nil, fmt.Errorf("volume: open: read the root directory: %w", err)
 	}
 	v.bg.Go(func() { v.deleteLoop(bg) })
+	if _, ok := v.kernel.(GrowingKernel); ok {
+		v.bg.Go(func() { v.growLoop(bg) })
+	}
 	if !o.NoOrphanScan {
 		v.bg.Go(func() { v.scanLoop(bg) })
 	}
 	return v, nil
 }
 
-// readRoot loads inode 1. Source: spec filesystem 8.1.
+// readRoot loads inode 1. See doc/protocol.md#mount-and-unmount.
 func (v *Volume) readRoot(ctx context.Context) error {
 	_, err := v.Getattr(&Caller{Cancel: ctx.Done()}, format.RootIno)
 	return err
 }
 
 // Close treats all inodes as forgotten, deletes those without a link, and ends
-// background work; when ctx is done first it leaves the rest to a later orphan
-// scan. The engine is still to be closed, which commits.
+// background work. It leaves deletions that take longer than [Options].DeleteWait to the
+// orphan scan of any mount, and also those that take longer than ctx, which is an error. The caller must then close the engine, which commits.
 func (v *Volume) Close(ctx context.Context) error {
 	v.waits.close(syscall.ESHUTDOWN)
 	for _, ino := range v.refs.dropAll() {
 		v.orphans.push(ino)
 	}
-	err := v.orphans.drain(ctx, v.stopped)
+	limited, cancel := context.WithTimeout(ctx, v.deleteWait)
+	defer cancel()
+	err := v.orphans.drain(limited, v.stopped)
+	if err != nil && ctx.Err() == nil {
+		v.log.Info("volume: leaving the rest of the deletions to the orphan scan of the next mount")
+		err = nil
+	}
 	v.stop()
 	v.bg.Wait()
 	return err
@@ -117,7 +134,7 @@ func (v *Volume) Abort() {
 // Revoke is what [lock.Client] calls when the server takes a lock away or
 // reduces it: it makes the kernel and the item cache forget what the lock
 // covered, after committing what was changed under it. Pages go first, and
-// writes that this brings are served under the old mode: see the design, section 5.
+// writes that this brings are served under the old mode: see doc/locking.md#cluster-locks.
 // It implements [lock.Revoker].
 func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint64) error {
 	isInodes := lk.Start.Zone == format.ZoneFS
@@ -127,6 +144,7 @@ func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 	if isInodes && new == format.LockNull {
 		grp := group(format.Ino(lk.Start.First))
 		defer v.waits.wakeGroup(grp)
+		v.watchSizes(lk)
 		v.orphans.forgetMap(grp)
 	}
 	if lk.Start.Zone == format.ZoneQuota && new != format.LockRead {
@@ -136,7 +154,13 @@ func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 }
 
 // timestamp is the current time for inodes.
-func (v *Volume) timestamp() format.Timespec { return format.TimespecOf(v.now()) }
+func (v *Volume) timestamp() format.Timespec {
+	t := format.TimespecOf(v.now())
+	if sec := int64(t.Sec); v.atimes.now.Load() != sec {
+		v.atimes.now.Store(sec)
+	}
+	return t
+}
 
 // corrupt makes the error of items that contradict the format.
 func corrupt(f string, args ...any) error {

@@ -3,6 +3,8 @@
 package volume
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"sync"
 	"syscall"
@@ -10,11 +12,14 @@ import (
 	"scoutfs/format"
 )
 
-// What a waiter for archived data was doing. Source: spec filesystem 4.9.
+// What a waiter for archived data was doing. See doc/semantics.md#data-waiting.
 const (
 	waitRead       = 1
 	waitWrite      = 2
 	waitChangeSize = 4
+
+	// waitPages waits until the kernel may read pages of the inode again, see [pageGate]. It is not listed.
+	waitPages = 0
 )
 
 // waiter is a task that waits for archived data of an inode to come back.
@@ -22,8 +27,20 @@ type waiter struct {
 	ino    format.Ino
 	iblock uint64 // the first block it waits for
 	op     uint8  // waitRead ...
-	wake   chan struct{}
-	err    error // what its call returns, nil: look again; set before wake is closed
+
+	// The mutex of the waiters guards the rest.
+	hidden bool // perhaps no program waits: it is not listed
+	ended  bool
+	err    error       // what its call returns, nil: look again; set before ended
+	then   func(error) // is called with err at the end, and does not block; nil: the call does not wait yet
+}
+
+// end ends the wait. The caller holds the mutex of the [waiters].
+func (t *waiter) end() {
+	t.ended = true
+	if t.then != nil {
+		t.then(t.err)
+	}
 }
 
 // waiters are the tasks of this mount that wait for archived data.
@@ -35,8 +52,7 @@ type waiters struct {
 
 // add registers a waiter. The caller still holds the locks under which it saw
 // that data is missing, so no change goes unnoticed.
-func (w *waiters) add(ino format.Ino, iblock uint64, op uint8) *waiter {
-	t := &waiter{ino: ino, iblock: iblock, op: op, wake: make(chan struct{})}
+func (w *waiters) add(t *waiter) *waiter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.m == nil {
@@ -44,10 +60,10 @@ func (w *waiters) add(ino format.Ino, iblock uint64, op uint8) *waiter {
 	}
 	if w.closed != nil {
 		t.err = w.closed
-		close(t.wake)
+		t.end()
 		return t
 	}
-	w.m[ino] = append(w.m[ino], t)
+	w.m[t.ino] = append(w.m[t.ino], t)
 	return t
 }
 
@@ -85,27 +101,85 @@ func (w *waiters) wakeGroup(grp uint64) {
 	}
 }
 
+// wakeIf makes those waiters of ino look again that match.
+func (w *waiters) wakeIf(ino format.Ino, match func(*waiter) bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	list := w.m[ino]
+	keep := list[:0]
+	for _, t := range list {
+		if match(t) {
+			t.end()
+		} else {
+			keep = append(keep, t)
+		}
+	}
+	clear(list[len(keep):])
+	if len(keep) == 0 {
+		delete(w.m, ino)
+	} else {
+		w.m[ino] = keep
+	}
+}
+
 func (w *waiters) wakeLocked(ino format.Ino) {
 	for _, t := range w.m[ino] {
-		close(t.wake)
+		t.end()
 	}
 	delete(w.m, ino)
 }
 
-// remove forgets a waiter that gave up.
-func (w *waiters) remove(t *waiter) {
+// onEnd has then called with the error of t when its wait ends, or now if it has.
+func (w *waiters) onEnd(t *waiter, then func(error)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	t.then = then
+	if t.ended {
+		then(t.err)
+	}
+}
+
+// remove forgets a waiter that gave up, and reports whether it was still waiting.
+func (w *waiters) remove(t *waiter) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l := w.m[t.ino]
-	if i := slices.Index(l, t); i >= 0 {
-		l = slices.Delete(l, i, i+1)
+	i := slices.Index(l, t)
+	if i < 0 {
+		return false
 	}
+	l = slices.Delete(l, i, i+1)
 	if len(l) == 0 {
 		delete(w.m, t.ino)
 	} else {
 		w.m[t.ino] = l
 	}
+	return true
 }
+
+// Deferred is the error of a read that meets archived data, if its caller wants to wait without a goroutine: see
+// [KernelRequest]. The read has done nothing and holds nothing.
+type Deferred struct {
+	all *waiters
+	w   *waiter
+}
+
+// Error says that the read waits.
+func (d *Deferred) Error() string { return "volume: the read waits for archived data" }
+
+// Then has done called once when the wait ends: with nil the read is to be repeated, else that is its error. done must not
+// block, and may be called before Then returns.
+func (d *Deferred) Then(done func(error)) { d.all.onEnd(d.w, done) }
+
+// List has [Volume.DataWaiting] show the wait, which it does not before.
+func (d *Deferred) List() {
+	d.all.mu.Lock()
+	defer d.all.mu.Unlock()
+	d.w.hidden = false
+}
+
+// Cancel ends the wait without a call of what Then was given. It is false if the wait has ended already.
+func (d *Deferred) Cancel() bool { return d.all.remove(d.w) }
 
 // offlineError is what an attempt returns that met archived data.
 type offlineError struct{ w *waiter }
@@ -131,13 +205,18 @@ func (o *op) await(attempt func() error) error {
 
 // sleep waits until a waiter is woken.
 func (o *op) sleep(w *waiter) error {
-	if s := o.c.Sleeper; s != nil {
+	if o.kernel.Defer && w.op != waitPages {
+		return &Deferred{&o.v.waits, w}
+	}
+	if s := o.kernel.Sleeper; s != nil {
 		s.Asleep(true)
 		defer s.Asleep(false)
 	}
+	end := make(chan error, 1)
+	o.v.waits.onEnd(w, func(err error) { end <- err })
 	select {
-	case <-w.wake:
-		return w.err
+	case err := <-end:
+		return err
 	case <-o.c.Done():
 		o.v.waits.remove(w)
 		return syscall.EINTR
@@ -146,12 +225,12 @@ func (o *op) sleep(w *waiter) error {
 
 // offline registers the call as a waiter and returns the error that says so.
 func (o *op) offline(ino format.Ino, iblock uint64, op uint8) error {
-	return &offlineError{o.v.waits.add(ino, iblock, op)}
+	return &offlineError{o.v.waits.add(&waiter{ino: ino, iblock: iblock, op: op, hidden: o.kernel.Defer && op != waitPages})}
 }
 
 // checkOnline returns an offlineError if an extent of ino that intersects the
 // blocks [from, to) is archived.
-func (o *op) checkOnline(s *slot, from, to uint64, op uint8) error {
+func (o *op) checkOnline(s *inodeEdit, from, to uint64, op uint8) error {
 	if s.in.OfflineBlocks == 0 {
 		return nil
 	}
@@ -166,13 +245,87 @@ func (o *op) checkOnline(s *slot, from, to uint64, op uint8) error {
 		if e.Iblock >= to {
 			return nil
 		}
-		if e.Flags&format.ExtentOffline != 0 && o.c.Ahead {
-			return syscall.EAGAIN
-		}
-		if e.Flags&format.ExtentOffline != 0 {
+		if e.offline() > 0 {
+			if o.kernel.Readahead {
+				return syscall.EAGAIN
+			}
 			return o.offline(s.ino, max(e.Iblock, from), op)
 		}
 		b = e.end()
 	}
 	return nil
+}
+
+// wakeWaiters makes those look again that wait for what s has got back: a step of staging knows which
+// blocks that are, so that of thousands of programs only those with something to do wake up.
+func (s *inodeEdit) wakeWaiters(w *waiters) {
+	if s.staged[1] == 0 {
+		w.wakeAll(s.ino)
+		return
+	}
+	w.wakeIf(s.ino, func(t *waiter) bool { return t.iblock >= s.staged[0] && t.iblock < s.staged[1] })
+}
+
+// Waiting is where programs of this mount wait for archived data.
+type Waiting struct {
+	Ino    format.Ino
+	Iblock uint64
+	Op     uint8 // bits of all that wait there: 1 read, 2 write, 4 change the size
+}
+
+func compareWaiting(a, b Waiting) int {
+	return cmp.Or(cmp.Compare(a.Ino, b.Ino), cmp.Compare(a.Iblock, b.Iblock))
+}
+
+// DataWaiting returns the first places behind (ino, iblock) at which programs of this mount wait for
+// archived data, in order and at most limit.
+func (v *Volume) DataWaiting(ino format.Ino, iblock uint64, limit int) []Waiting {
+	after := Waiting{Ino: ino, Iblock: iblock}
+	var first []Waiting // sorted; there may be many waiters and few places that are asked for
+	v.waits.mu.Lock()
+	defer v.waits.mu.Unlock()
+	for _, list := range v.waits.m {
+		for _, t := range list {
+			e := Waiting{t.ino, t.iblock, t.op}
+			if t.op == waitPages || t.hidden || compareWaiting(e, after) <= 0 {
+				continue
+			}
+			if len(first) == limit && (limit == 0 || compareWaiting(e, first[limit-1]) > 0) {
+				continue
+			}
+			i, found := slices.BinarySearchFunc(first, e, compareWaiting)
+			if found {
+				first[i].Op |= e.Op
+				continue
+			}
+			first = slices.Insert(first[:min(len(first), limit-1)], i, e)
+		}
+	}
+	return first
+}
+
+// FailWaiting makes the programs of this mount fail with err that wait for the given blocks of ino with one of the
+// operations, and returns how many there were. ESTALE if no program of this mount uses ino, EINVAL if it is no file.
+func (v *Volume) FailWaiting(c *Caller, ino format.Ino, first, end uint64, ops uint8, err error) (int, error) {
+	if ino != format.RootIno && !v.refs.used(ino) {
+		return 0, syscall.ESTALE
+	}
+	a, aerr := v.Getattr(c, ino)
+	if aerr != nil {
+		return 0, aerr
+	}
+	if !isReg(&a.Inode) {
+		return 0, syscall.EINVAL
+	}
+	err = fmt.Errorf("inode %d: the archive gave up to stage data that is waited for: %w", ino, err)
+	n := 0
+	v.waits.wakeIf(ino, func(t *waiter) bool {
+		if t.op&ops == 0 || t.hidden || t.iblock < first || t.iblock >= end {
+			return false
+		}
+		t.err = err
+		n++
+		return true
+	})
+	return n, nil
 }

@@ -4,7 +4,6 @@ package volume_test
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net/netip"
@@ -17,6 +16,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testcluster"
 	"scoutfs/lock"
 	"scoutfs/mkfs"
 	"scoutfs/quorum"
@@ -46,6 +46,7 @@ type world struct {
 	meta, data *simdisk.Disk
 	super      *format.Super
 	srv        *server.Server
+	net        *testcluster.Cluster
 	term       format.Term
 	log        *slog.Logger
 	tune       []func(*server.Options)
@@ -84,11 +85,13 @@ func (w *world) start() {
 	o := server.Options{
 		Meta: w.meta, Data: w.data, Super: w.super, Rid: 1, Term: w.term,
 		Suspects: func() ([]quorum.Suspect, bool, error) { return nil, false, nil }, Log: w.log, CacheBudget: testCache,
+		ReconnectWindow: time.Millisecond, KeepaliveTimeout: time.Minute, // only the connections of killed mounts break
 	}
 	for _, fn := range w.tune {
 		fn(&o)
 	}
-	srv, err := server.Start(context.Background(), o)
+	w.net = testcluster.New(w.super)
+	srv, err := w.net.Start(context.Background(), o)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -106,27 +109,11 @@ func readSuper(t testing.TB, d block.Device) *format.Super {
 	return s
 }
 
-// service is a local connection with the call that volume adds.
-type service struct{ *server.Local }
-
-func (s service) OpenInoMap(ctx context.Context, group uint64) (bits [16]uint64, err error) {
-	args := format.NetOpenInoMapArgs{Group: group}
-	resp, err := s.Call(ctx, format.CmdOpenInoMap, format.Bytes(&args))
-	if err != nil {
-		return bits, err
-	}
-	m, ok := format.Load[format.NetOpenInoMap](resp)
-	if !ok {
-		return bits, fmt.Errorf("open map of %d bytes", len(resp))
-	}
-	return m.Bits, nil
-}
-
 // mount is one mount of a world.
 type mount struct {
 	w     *world
 	rid   format.Rid
-	local *server.Local
+	local *testcluster.Client
 	cache *block.Cache
 	eng   *txn.Engine
 	locks *lock.Client
@@ -164,8 +151,8 @@ func (m *mount) open(opts mountOptions) (err error) {
 	w := m.w
 	m.locks = lock.NewClient(lock.ClientOptions{
 		Send: func(l format.NetLock) {
-			m.local.Send(format.CmdLock, format.Bytes(&l), func(resp []byte, err error) {
-				if g, ok := format.Load[format.NetLock](resp); ok && err == nil {
+			rpc.CmdLock.Send(m.local.Client, l, func(g format.NetLock, err error) {
+				if err == nil {
 					m.locks.HandleGrant(g)
 				}
 			})
@@ -193,7 +180,7 @@ func (m *mount) open(opts mountOptions) (err error) {
 			reply(nil, nil)
 		},
 	}
-	if m.local, err = w.srv.Local(m.rid, 0, true, handle); err != nil {
+	if m.local, err = w.net.Connect(context.Background(), w.srv, testcluster.ClientOptions{Rid: m.rid, Handle: handle}); err != nil {
 		return err
 	}
 	if opts.cache == 0 {
@@ -202,6 +189,7 @@ func (m *mount) open(opts mountOptions) (err error) {
 	if opts.meta == nil {
 		opts.meta, opts.data = w.meta, w.data
 	}
+	opts.data = block.NewWriteback(opts.data)
 	m.cache = block.NewCache(opts.meta, block.CacheOptions{Fsid: w.super.Hdr.Fsid, Budget: opts.cache, Log: w.log})
 	eo := txn.Options{
 		Cache: m.cache, Data: opts.data, Service: m.local, Rid: m.rid, ItemBudget: opts.budget,
@@ -215,7 +203,7 @@ func (m *mount) open(opts mountOptions) (err error) {
 		return err
 	}
 	o := volume.Options{
-		Engine: m.eng, Locks: m.locks, Service: service{m.local}, Cache: m.cache, Data: opts.data,
+		Engine: m.eng, Locks: m.locks, Service: m.local, Cache: m.cache, Data: opts.data,
 		Super: *w.super, Rid: m.rid, Tunables: m.tun, NoOrphanScan: true, Log: w.log,
 	}
 	if opts.vol != nil {
@@ -252,13 +240,11 @@ func (m *mount) close() {
 // it left.
 func (m *mount) kill() {
 	m.w.t.Helper()
-	m.local.Lose()
+	m.local.Close()
 	m.eng.Abort()
 	_ = m.v().Close(context.Background())
 	m.locks.Close()
-	if err := m.w.srv.Fences().MarkFenced(m.rid); err != nil {
-		m.w.t.Fatal(err)
-	}
+	eventually(m.w.t, "the fence request", func() bool { return m.w.srv.Fences().MarkFenced(m.rid) == nil })
 	eventually(m.w.t, "the reclaim", func() bool { return len(m.w.srv.Fences().List()) == 0 })
 }
 

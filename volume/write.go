@@ -21,21 +21,20 @@ const maxWindow = 1024
 // waits while any data of the file is archived. A short count has no error; the
 // next call will say what is wrong. Pages that the kernel brings back are written in
 // full or fail, since it takes any count for all of them; what they hold behind the end of the
-// file is left out. The data is on the device when Write
-// returns, and durable after Fsync. data is only read, and not kept; if it and off are
-// aligned to 4096 it is not copied either.
+// file is left out. The data is durable after Fsync. data is only read, and not kept. With WriteDirect it is on the
+// device when Write returns, and if it and off are aligned to 4096 it is not copied either.
 func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags uint32) (int, Attr, error) {
 	if off < 0 {
 		return 0, Attr{}, syscall.EINVAL
 	}
 	o := v.start(c)
 	defer o.end()
-	w := writing{off: uint64(off), data: data, add: flags&WriteAppend != 0, kill: flags&WriteKillPriv != 0}
+	w := writing{off: uint64(off), data: data, add: flags&WriteAppend != 0, kill: flags&WriteKillPriv != 0, direct: flags&WriteDirect != 0}
 	err := o.await(func() error { return o.write(ino, &w) })
-	if w.killed && v.kernel != nil { // it does not know that the mode has changed
-		v.kernel.InvalidateInode(ino, false)
+	if w.killed {
+		v.attrsChanged(ino)
 	}
-	if err != nil && (w.done == 0 || c.Pages) {
+	if err != nil && (w.done == 0 || o.kernel.Pages) {
 		return 0, Attr{}, err
 	}
 	if flags&WriteSync != 0 {
@@ -44,7 +43,7 @@ func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags 
 			return 0, Attr{}, err
 		}
 	}
-	if c.Pages {
+	if o.kernel.Pages {
 		return len(data), w.attr, nil
 	}
 	return w.done, w.attr, nil
@@ -52,19 +51,20 @@ func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags 
 
 // writing is a write and how far it got.
 type writing struct {
-	off  uint64
-	data []byte
-	add  bool // at the end of the file
-	kill bool // as [WriteKillPriv] says
-	done int  // bytes
-	attr Attr // as of the last piece
+	off    uint64
+	data   []byte
+	add    bool // at the end of the file
+	kill   bool // as [WriteKillPriv] says
+	direct bool // as [WriteDirect] says
+	done   int  // bytes
+	attr   Attr // as of the last piece
 
 	killed bool // and there was something to take away
 }
 
-// write is one attempt. Source: spec filesystem 4.4.
+// write is one attempt. See doc/semantics.md#write.
 func (o *op) write(ino format.Ino, w *writing) error {
-	s, err := o.lockSlotPage(ino)
+	s, err := o.lockInodePage(ino)
 	if err != nil {
 		return err
 	}
@@ -77,13 +77,16 @@ func (o *op) write(ino format.Ino, w *writing) error {
 	if err := o.finishTruncate(s); err != nil {
 		return err
 	}
-	if !o.c.Pages { // those were promised
+	if !o.kernel.Pages { // those were promised
 		if err := o.mayWrite(&s.in); err != nil {
 			return err
 		}
 	}
 	s.data = true
-	kind := kindOf(!o.c.Pages) // what was stored through a mapping cannot be refused any more
+	kind := kindOf(!o.kernel.Pages) // what was stored through a mapping cannot be refused any more
+	if done, err := o.overwrite(s, w); done || err != nil {
+		return err
+	}
 	for {
 		err := o.changeFull(&o.v.m.writeBeginRetry, kind, func() error { return o.writeStep(s, w) })
 		if err != nil {
@@ -97,7 +100,7 @@ func (o *op) write(ino format.Ino, w *writing) error {
 }
 
 // checkWrite refuses writes that cannot be, and those that must wait.
-func (o *op) checkWrite(s *slot, w *writing) error {
+func (o *op) checkWrite(s *inodeEdit, w *writing) error {
 	in := &s.in
 	switch {
 	case isDir(in):
@@ -114,7 +117,7 @@ func (o *op) checkWrite(s *slot, w *writing) error {
 	if in.Flags&format.InodeRetention != 0 {
 		return syscall.EPERM
 	}
-	if o.c.Pages { // a revocation waits for them, and perhaps comes from who brings the data back
+	if o.kernel.Pages { // a revocation waits for them, and the archive software may need the lock to stage the data
 		return nil
 	}
 	return o.checkOnline(s, 0, blocksOf(in.Size), waitWrite)
@@ -122,11 +125,11 @@ func (o *op) checkWrite(s *slot, w *writing) error {
 
 // writeStep writes the next piece of w, at most maxStep blocks, in the open
 // transaction: it maps blocks, transfers the data, and stores what changed.
-func (o *op) writeStep(s *slot, w *writing) error {
+func (o *op) writeStep(s *inodeEdit, w *writing) error {
 	if err := o.checkWrite(s, w); err != nil || len(w.data) == 0 {
 		return err
 	}
-	if !o.c.Pages {
+	if !o.kernel.Pages {
 		if w.kill {
 			mode := s.in.Mode
 			o.killPriv(&s.in)
@@ -137,7 +140,7 @@ func (o *op) writeStep(s *slot, w *writing) error {
 		}
 	}
 	pos := w.off + uint64(w.done)
-	if o.c.Pages { // what another mount has cut off must not come back
+	if o.kernel.Pages { // what another mount has cut off must not come back
 		w.data = w.data[:min(uint64(len(w.data)), max(s.in.Size, pos)-w.off)]
 		if w.done == len(w.data) {
 			return nil
@@ -153,7 +156,7 @@ func (o *op) writeStep(s *slot, w *writing) error {
 			return err
 		}
 	}
-	p := piece{pos: pos, end: end, first: first, last: (end - 1) >> format.SmallShift}
+	p := piece{pos: pos, end: end, first: first, last: (end - 1) >> format.SmallShift, direct: w.direct}
 	if err := o.mapBlocks(s, &p); err != nil {
 		return err
 	}
@@ -185,12 +188,13 @@ type piece struct {
 	pos, end              uint64 // bytes
 	first, last           uint64 // blocks
 	firstFresh, lastFresh bool   // the block had no data before
+	direct                bool   // it bypasses the write-back cache
 }
 
 // mapBlocks gives all blocks of p a place on the device, in o.win. If space runs
 // out it makes p shorter; ENOSPC and ENOBUFS are returned if nothing is left.
-// Source: spec filesystem 4.2.
-func (o *op) mapBlocks(s *slot, p *piece) error {
+// See doc/semantics.md#data-allocation.
+func (o *op) mapBlocks(s *inodeEdit, p *piece) error {
 	pol := o.v.tun.policy()
 	from, err := o.windowStart(s, p, pol)
 	if err != nil {
@@ -235,7 +239,7 @@ func isSpace(err error) bool {
 }
 
 // windowStart is the first block that allocation for p may touch.
-func (o *op) windowStart(s *slot, p *piece, pol policy) (uint64, error) {
+func (o *op) windowStart(s *inodeEdit, p *piece, pol policy) (uint64, error) {
 	start := p.first - p.first%pol.blocks
 	if !pol.regions || start == p.first {
 		return p.first, nil
@@ -273,7 +277,7 @@ func (o *op) mapRun(w *window, pol policy, b, last, online uint64) (n uint64, fr
 
 // transfer writes data to the blocks of p. Blocks that it does not fill are
 // read first, or zeroed if they are fresh.
-func (o *op) transfer(s *slot, p *piece, data []byte) error {
+func (o *op) transfer(s *inodeEdit, p *piece, data []byte) error {
 	if p.pos&(format.SmallSize-1) == 0 && p.end&(format.SmallSize-1) == 0 && alignedBuf(data) {
 		return o.writeBlocks(p, data)
 	}
@@ -297,7 +301,7 @@ func (o *op) transfer(s *slot, p *piece, data []byte) error {
 
 // fillBlock reads a block that is to be overwritten in part, as the file shows it: zeros
 // if it is fresh, and behind the end.
-func (o *op) fillBlock(s *slot, b uint64, fresh bool, buf []byte) error {
+func (o *op) fillBlock(s *inodeEdit, b uint64, fresh bool, buf []byte) error {
 	start := b << format.SmallShift
 	if fresh || start >= s.in.Size {
 		clear(buf)
@@ -332,5 +336,12 @@ func (o *op) writeBlocks(p *piece, buf []byte) error {
 		})
 		b += x.Blocks
 	}
-	return o.doOps()
+	cache, ok := o.v.data.(*block.Writeback)
+	if !ok || p.direct {
+		return o.doOps()
+	}
+	// An undo leaves the blocks dirty, and only a commit keeps them from overwriting what the lock's next holder writes.
+	o.dirty = o.tx.Seq()
+	defer clear(o.ops)
+	return cache.Buffer(o.ops)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // checkXattrName refuses names outside of the name spaces.
-// Source: spec filesystem 5.2.
+// See doc/semantics.md#xattrs.
 func checkXattrName(name string) error {
 	if isACLName(name) {
 		return nil
@@ -40,30 +40,30 @@ type xattr struct {
 // of o.buf. ENODATA if it is not there.
 func (o *op) findXattr(lk *lock.Lock, ino format.Ino, name string) (x xattr, val []byte, err error) {
 	hash := format.XattrNameHash(name)
-	o.key = format.KeyXattr(ino, hash, 0, 0)
-	o.last = format.KeyXattr(ino, hash, format.MaxKeyU64, 255)
+	key := format.KeyXattr(ino, hash, 0, 0)
+	last := format.KeyXattr(ino, hash, format.MaxKeyU64, 255)
 	for {
-		n, err := o.v.engine.Next(&o.wait, lk, &o.key, &o.last, o.buf[:])
+		n, err := o.v.engine.Next(&o.wait, lk, &key, &last, o.buf[:])
 		if notFound(err) {
 			return x, nil, errNoAttr
 		}
 		if err != nil {
 			return x, nil, err
 		}
-		if o.key.Fourth == 0 {
+		if key.Fourth == 0 {
 			h, got, val, ok := format.ParseXattr(o.buf[:min(n, len(o.buf))])
 			if !ok {
-				return x, nil, corrupt("xattr item %v of %d bytes", o.key, n)
+				return x, nil, corrupt("xattr item %v of %d bytes", key, n)
 			}
 			if string(got) == name {
-				x = xattr{id: o.key.Third, valLen: int(h.ValLen), parts: format.XattrParts(int(h.NameLen), int(h.ValLen))}
+				x = xattr{id: key.Third, valLen: int(h.ValLen), parts: format.XattrParts(int(h.NameLen), int(h.ValLen))}
 				return x, val, nil
 			}
 		}
-		if o.key.Third == format.MaxKeyU64 {
+		if key.Third == format.MaxKeyU64 {
 			return x, nil, errNoAttr
 		}
-		o.key.Third, o.key.Fourth = o.key.Third+1, 0
+		key.Third, key.Fourth = key.Third+1, 0
 	}
 }
 
@@ -73,13 +73,13 @@ func (o *op) readXattr(lk *lock.Lock, ino format.Ino, name string, x xattr, val,
 	n := copy(buf, val)
 	hash := format.XattrNameHash(name)
 	for part := 1; part < x.parts; part++ {
-		o.key = format.KeyXattr(ino, hash, x.id, uint8(part))
-		got, err := o.v.engine.Lookup(&o.wait, lk, &o.key, o.buf[:])
+		key := format.KeyXattr(ino, hash, x.id, uint8(part))
+		got, err := o.v.engine.Lookup(&o.wait, lk, &key, o.buf[:])
 		if err != nil && !notFound(err) {
 			return err
 		}
 		if err != nil || got != min(format.MaxValue, x.valLen-n) {
-			return corrupt("xattr item %v is missing or has %d bytes", o.key, got)
+			return corrupt("xattr item %v is missing or has %d bytes", key, got)
 		}
 		n += copy(buf[n:], o.buf[:got])
 	}
@@ -122,7 +122,7 @@ func (v *Volume) Getxattr(c *Caller, ino format.Ino, name string, buf []byte) (i
 
 // Setxattr sets an xattr. flags is 0, XattrCreate (EEXIST if it is there) or
 // XattrReplace (ENODATA if it is not), and XattrKillSGID. ERANGE, E2BIG,
-// EINVAL, EOPNOTSUPP, EPERM. Source: spec filesystem 5.2.
+// EINVAL, EOPNOTSUPP, EPERM. See doc/semantics.md#xattrs.
 func (v *Volume) Setxattr(c *Caller, ino format.Ino, name string, val []byte, flags uint32) error {
 	switch {
 	case len(name) > format.MaxNameLen:
@@ -184,7 +184,7 @@ func (v *Volume) setXattr(c *Caller, ino format.Ino, x *xattrChange) error {
 	}
 	o := v.start(c)
 	defer o.end()
-	s, err := o.lockSlot(ino)
+	s, err := o.lockInode(ino)
 	if err != nil {
 		return err
 	}
@@ -217,7 +217,7 @@ func (o *op) lockTags(x *xattrChange) (err error) {
 }
 
 // setXattrIn makes all changes in the open transaction.
-func (o *op) setXattrIn(s *slot, x *xattrChange) error {
+func (o *op) setXattrIn(s *inodeEdit, x *xattrChange) error {
 	if s.in.Flags&format.InodeRetention != 0 && strings.HasPrefix(x.name, "user.") {
 		return syscall.EPERM
 	}
@@ -234,7 +234,7 @@ func (o *op) setXattrIn(s *slot, x *xattrChange) error {
 
 // storeXattr replaces the items of an xattr and does what its tags say. It
 // does not store the inode. noop says that nothing had to change.
-func (o *op) storeXattr(s *slot, x *xattrChange) (noop bool, err error) {
+func (o *op) storeXattr(s *inodeEdit, x *xattrChange) (noop bool, err error) {
 	old, val, err := o.findXattr(s.lk, s.ino, x.name)
 	exists := err == nil
 	switch {
@@ -265,7 +265,7 @@ func (o *op) storeXattr(s *slot, x *xattrChange) (noop bool, err error) {
 }
 
 // storeParts writes the items of an xattr that has oldParts of them now.
-func (o *op) storeParts(s *slot, x *xattrChange, id uint64, oldParts int) error {
+func (o *op) storeParts(s *inodeEdit, x *xattrChange, id uint64, oldParts int) error {
 	hash := format.XattrNameHash(x.name)
 	parts := 0
 	if x.val != nil {
@@ -281,20 +281,20 @@ func (o *op) storeParts(s *slot, x *xattrChange, id uint64, oldParts int) error 
 		n := min(len(rest), format.MaxValue-len(val))
 		val = append(val, rest[:n]...)
 		rest = rest[n:]
-		o.key = format.KeyXattr(s.ino, hash, id, uint8(part))
+		key := format.KeyXattr(s.ino, hash, id, uint8(part))
 		var err error
 		if part < oldParts {
-			err = o.tx.Update(s.lk, &o.key, val)
+			err = o.tx.Update(s.lk, &key, val)
 		} else {
-			err = o.tx.Create(s.lk, &o.key, val)
+			err = o.tx.Create(s.lk, &key, val)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	for part := parts; part < oldParts; part++ {
-		o.key = format.KeyXattr(s.ino, hash, id, uint8(part))
-		if err := o.tx.Delete(s.lk, &o.key); err != nil {
+		key := format.KeyXattr(s.ino, hash, id, uint8(part))
+		if err := o.tx.Delete(s.lk, &key); err != nil {
 			return entryError(err)
 		}
 	}
@@ -303,7 +303,7 @@ func (o *op) storeParts(s *slot, x *xattrChange, id uint64, oldParts int) error 
 
 // Listxattr copies the names of all xattrs but those with the tag hide to buf,
 // each with a NUL, and returns how many bytes they need; with an empty buf only
-// that. ERANGE if buf is too small. Source: spec filesystem 5.2.
+// that. ERANGE if buf is too small. See doc/semantics.md#xattrs.
 func (v *Volume) Listxattr(c *Caller, ino format.Ino, buf []byte) (int, error) {
 	n := 0
 	err := v.walkXattrs(c, ino, 0, 0, func(_ uint32, _ uint64, name []byte) error {
@@ -359,50 +359,49 @@ func (v *Volume) walkXattrs(c *Caller, ino format.Ino, hash uint32, id uint64, f
 	st := &v.stripes[stripeOf(ino)]
 	st.RLock()
 	defer st.RUnlock()
-	o.key = format.KeyXattr(ino, hash, id, 0)
+	key := format.KeyXattr(ino, hash, id, 0)
 	for {
-		name, err := o.nextXattr(lk, ino)
+		name, err := o.nextXattr(lk, &key)
 		if notFound(err) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		at := o.key
 		tags, ok := format.ParseTags(string(name))
 		if !ok {
 			tags = 0
 		}
 		if tags&format.TagHide == hide {
-			if err := fn(uint32(at.Second), at.Third, name); err != nil {
+			if err := fn(uint32(key.Second), key.Third, name); err != nil {
 				return err
 			}
 		}
-		if o.key, ok = afterXattr(at); !ok {
+		if key, ok = afterXattr(key); !ok {
 			return nil
 		}
 	}
 }
 
-// nextXattr reads the first part of the first xattr at or after o.key, which
-// it moves there. The name is in o.buf. ENOENT if there is none.
-func (o *op) nextXattr(lk *lock.Lock, ino format.Ino) (name []byte, err error) {
+// nextXattr reads the first part of an inode's first xattr at or after key, and sets key to
+// its key. The name is in o.buf. ENOENT if there is none.
+func (o *op) nextXattr(lk *lock.Lock, key *format.Key) (name []byte, err error) {
+	last := format.KeyXattr(format.Ino(key.First), 1<<32-1, format.MaxKeyU64, 255)
+	last.Second = format.MaxKeyU64
 	for {
-		o.last = format.KeyXattr(ino, 1<<32-1, format.MaxKeyU64, 255)
-		o.last.Second = format.MaxKeyU64
-		n, err := o.v.engine.Next(&o.wait, lk, &o.key, &o.last, o.buf[:])
+		n, err := o.v.engine.Next(&o.wait, lk, key, &last, o.buf[:])
 		if err != nil {
 			return nil, err
 		}
-		if o.key.Fourth == 0 {
+		if key.Fourth == 0 {
 			_, name, _, ok := format.ParseXattr(o.buf[:min(n, len(o.buf))])
 			if !ok {
-				return nil, corrupt("xattr item %v of %d bytes", o.key, n)
+				return nil, corrupt("xattr item %v of %d bytes", *key, n)
 			}
 			return name, nil
 		}
 		var ok bool
-		if o.key, ok = afterXattr(o.key); !ok {
+		if *key, ok = afterXattr(*key); !ok {
 			return nil, syscall.ENOENT
 		}
 	}

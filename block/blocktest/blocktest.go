@@ -77,7 +77,7 @@ func buffer(t *testing.T, n int) []byte {
 	return b
 }
 
-// fill makes bytes that tell seed and position.
+// fill makes bytes that depend on seed and position.
 func fill(b []byte, seed uint64) {
 	rng := rand.NewPCG(seed, 1)
 	for i := 0; i+8 <= len(b); i += 8 {
@@ -222,7 +222,7 @@ func testBadOperations(t *testing.T, d block.Device) {
 			}
 		}
 		if ops[0].Err != nil || ops[2].Err != nil {
-			t.Errorf("operation %d: the others failed too: %v, %v", i, ops[0].Err, ops[2].Err)
+			t.Errorf("operation %d: the valid ones failed too: %v, %v", i, ops[0].Err, ops[2].Err)
 		}
 		mustRead(t, d, 0, good)
 		mustRead(t, d, 16*sector, good)

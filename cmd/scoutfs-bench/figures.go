@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,8 +19,9 @@ func newFiguresCommand() *cobra.Command {
 		Short: "measure the ratios that the project promises, and print a table",
 		Long: `Measure, in turn with what they are compared with, the figures that the project
 promises: the ring against fio, the file system without FUSE, metadata and data
-through FUSE against a file system that answers from memory, and memory.
-It takes a quarter of an hour, and needs root, fio, losetup and taskset.`,
+through FUSE against a file system that answers from memory and against ext4,
+memory, and growth to 10 million files.
+It takes half an hour, and needs root, fio, losetup, mkfs.ext4, tar and taskset.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if o.Self, err = os.Executable(); err != nil {
@@ -32,7 +34,7 @@ It takes a quarter of an hour, and needs root, fio, losetup and taskset.`,
 	c.Flags().StringVar(&o.Directory, "directory", ".", "for scratch files, on ext4 with 20 GiB free")
 	c.Flags().StringVar(&o.Scoutfs, "scoutfs", "bin/scoutfs", "the scoutfs program")
 	c.Flags().IntVar(&o.Rounds, "rounds", 5, "of each figure")
-	c.Flags().StringVar(&o.Only, "only", "", "comma separated parts: ring, engine, fuse, data, memory, cluster, failover, merge, space")
+	c.Flags().StringVar(&o.Only, "only", "", "comma separated parts or rows: "+strings.Join(bench.FigureNames(), ", "))
 	c.Flags().BoolVar(&o.Short, "short", false, "small jobs, to see whether everything works")
 	return c
 }

@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"runtime"
 	"runtime/pprof"
 	"syscall"
 
@@ -46,16 +47,16 @@ func main() {
 
 func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
-		Use:   "scoutfs-bench --name=JOB --ioengine=ENGINE [--OPTION=VALUE ...] [--name=JOB ...]",
+		Use:   "scoutfs-bench {JOBFILE ... | --name=JOB --ioengine=ENGINE [--OPTION=VALUE ...] [--name=JOB ...]}",
 		Short: "measure with fio's command line",
 		Long: `Run jobs and print what they came to. Options are fio's; results have the shape
 of fio's too. Engines:
 
   device   batches on the file or device --filename, through the ring
-           --rw=read|write|randread|randwrite|randrw --bs --iodepth --numjobs
+           --rw=read|write|randread|randwrite|rw|randrw --bs --iodepth --numjobs
            --size --runtime --time_based --fixedbufs=0|1 --rwmixread
            --iodepth_batch=N operations of one caller (default all, or half from depth 16 or 64k on)
-           --noring for pread and pwrite
+           --noring for pread and pwrite; --fsync=N after N writes; --verify=1
   btree    one tree in a scratch file in --directory
            --op=insert|put|lookup|next|walk --nrfiles=ITEMS --budget=BYTES
   commit   commits of --nrfiles new files each, on a scratch volume in --directory
@@ -64,10 +65,18 @@ of fio's too. Engines:
                 read|write|randread|randwrite
            --nrfiles --dirfiles=FILES in one directory --budget --bs --size
   path     system calls on the directory --directory of any file system
-           --op=create|stat|lookup|readdir|unlink|read|write|randread|randwrite
-           --direct=0 to go through the page cache
+           --op=create|stat|lookup|readdir|unlink|read|write|randread|randwrite|rw|randrw
+           --direct=0 to go through the page cache; --fsync=N after N writes; --verify=1
+           --filename for one file of any name
+  archive  what archive software does on a mount of a volume
+           --op=write|release|stage|unlink|walk --nrfiles --size of each file --bs
 
-  --output-format=normal|json, --gobench for lines that benchstat reads
+fio's engines are known too: io_uring and libaio mean device, sync, psync and pvsync path.
+JOBFILE is a job file of fio: its jobs run at the same time, up to one with stonewall.
+--rate=BYTES and --rate_iops=N bound each worker.
+
+  --output-format=normal|json|json+, --gobench for lines that benchstat reads
+  --html=FILE for a page with plots
   --group_reporting for one result of all numjobs`,
 		Example: `  scoutfs-bench --name=r --filename=/dev/vdb --rw=randread --iodepth=32 --runtime=5 --time_based
   scoutfs-bench --name=c --ioengine=path --op=create --directory=/mnt --nrfiles=100000 --output-format=json`,
@@ -77,7 +86,7 @@ of fio's too. Engines:
 		Args:               cobra.ArbitraryArgs,
 		RunE:               func(c *cobra.Command, args []string) error { return runJobs(c, args) },
 	}
-	root.AddCommand(newNullCommand(), newFiguresCommand())
+	root.AddCommand(newNullCommand(), newFiguresCommand(), newCompareCommand())
 	return root
 }
 
@@ -86,7 +95,7 @@ func runJobs(c *cobra.Command, args []string) error {
 	if len(args) == 0 || args[0] == "--help" || args[0] == "-h" {
 		return c.Help()
 	}
-	jobs, out, err := bench.ParseArgs(args)
+	groups, out, err := parse(args)
 	if err != nil {
 		return usageError{err}
 	}
@@ -96,12 +105,17 @@ func runJobs(c *cobra.Command, args []string) error {
 	}
 	defer stop()
 	var all []*bench.Result
-	for i := range jobs {
-		r, err := bench.Run(c.Context(), &jobs[i])
+	for _, jobs := range groups {
+		r, err := runGroup(c.Context(), jobs)
 		if err != nil {
 			return err
 		}
 		all = append(all, r...)
+	}
+	if out.Page != "" {
+		if err := writePage(out.Page, all); err != nil {
+			return err
+		}
 	}
 	return bench.Report(c.OutOrStdout(), out, all)
 }
@@ -125,6 +139,9 @@ func profile() (stop func(), err error) {
 	}, nil
 }
 
+// spareProcs is what a daemon adds to GOMAXPROCS, see cmd/scoutfs/procs.go. Without it the null server would be no ceiling.
+const spareProcs = 16
+
 func newNullCommand() *cobra.Command {
 	var over fuseconn.Transport
 	c := &cobra.Command{
@@ -132,6 +149,9 @@ func newNullCommand() *cobra.Command {
 		Short: "serve a FUSE file system that answers from memory on DIR, until it is unmounted",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			if os.Getenv("GOMAXPROCS") == "" {
+				runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + spareProcs)
+			}
 			log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 			stop, err := profile()
 			if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/ioctl"
 )
 
 func newAllocatedInosCommand() *cobra.Command {
@@ -19,8 +20,8 @@ func newAllocatedInosCommand() *cobra.Command {
 		Short: "print allocated inode numbers",
 		Long: `Print the numbers of the inodes that have metadata, from INO on, one on each line.
 Numbers are managed in groups of 1024, and only those in the group of INO are
-printed. Files that were removed but are still open, or not cleaned up yet, are among
-them. Needs CAP_SYS_ADMIN.`,
+printed. The list includes removed files that are still open or not
+deleted yet. Needs CAP_SYS_ADMIN.`,
 		Args: cobra.ExactArgs(0),
 		RunE: runAllocatedInos,
 	}
@@ -41,7 +42,7 @@ func runAllocatedInos(c *cobra.Command, _ []string) error {
 		buf := make([]byte, 8*format.LockGroup)
 		var pin runtime.Pinner
 		defer pin.Unpin()
-		args := format.IocGetAllocatedInosArgs{StartIno: first, InosPtr: address(&pin, buf), InosBytes: uint64(len(buf))}
+		args := format.IocGetAllocatedInosArgs{StartIno: first, InosPtr: ioctl.Address(&pin, buf), InosBytes: uint64(len(buf))}
 		n, err := t.ioctl(format.IocGetAllocatedInos, format.Bytes(&args))
 		if err != nil {
 			return fmt.Errorf("get_allocated_inos ioctl failed: %w", err)

@@ -11,11 +11,9 @@ import (
 	"os/signal"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
 	"scoutfs/check"
@@ -31,11 +29,11 @@ type exitError struct {
 
 func (e *exitError) Error() string { return fmt.Sprintf("exit code %d: %v", e.code, e.err) }
 
-// checkArgs are what a check command was given.
+// checkArgs are the options of a check command.
 type checkArgs struct {
 	reportPrinter
 	noProgress, repair, yes, dataSuper bool
-	dead                               bool // mounts that have not ended are dead for sure
+	dead                               bool // mounts that have not ended are certainly dead
 }
 
 func (a *checkArgs) unused() mkfs.Proof {
@@ -50,23 +48,24 @@ func newCheckCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check [--json] [-q] [-v] [--no-progress] [--repair [--yes [--dead] [--data-super]]] META DATA",
 		Short: "check and repair an unmounted volume",
-		Long: `Read all metadata of the volume on META and DATA and print what breaks the rules
-of the format, one line for each finding. Nothing is written. The volume must not
-be mounted, by no host: what others change meanwhile looks like damage, and a line
-says if that may be so. A bar shows how far it is, how fast, and the time left.
+		Long: `Read all metadata of the volume on META and DATA and print violations of the format,
+one line for each finding. Nothing is written. The volume must not be mounted on any
+host: changes by other mounts during the check look like damage, and a line says if
+that is possible. A bar shows the progress, the rate, and the time left.
 
-With --repair it also says what it would put right, and what to do about the rest.
-Only with --yes as well is anything written. It repairs what leaves no choice:
-space that nothing owns becomes free, damaged records of free space and search files
-are made anew, and wrong lengths and counts are set to what is there. It refuses
-while a mount uses the volume or has died without the others cleaning up: mount and
-unmount it first. If it cannot be mounted any more, --dead says that those mounts are
-dead. Be sure that they cannot write to the devices. If the repair is interrupted,
-even by a power failure, the volume is no worse than before: run it again.
+With --repair it also prints the repairs that it would make, and what to do about the
+other findings. It writes only with --yes. It repairs only damage with a single possible
+fix: it frees space that nothing owns, rebuilds damaged records of free space and search
+files, corrects wrong lengths and counts, and deletes inodes without a name, which the
+original leaves now and then. It refuses to repair while a mount uses the volume, or if
+a mount died and no server has reclaimed it: mount and unmount the volume first. If the
+volume cannot be mounted any more, --dead says that those mounts are dead. Be sure that
+they cannot write to the devices. If the repair is interrupted, even by a power failure,
+the volume is no worse than before: run it again.
 
-A volume whose DATA has lost its super block cannot be mounted. The block can be
-written anew with --data-super, but nothing proves that DATA is the right device:
-on a wrong one files have wrong contents.
+A volume cannot be mounted if DATA has lost its super block. --data-super writes the
+block again, but nothing proves that DATA is the right device: on a wrong one files have
+wrong contents.
 
 A line names the severity, the number of the rule in the format's description, the
 structure, its block and the item's key. Known oddities, which volumes of the
@@ -74,8 +73,8 @@ original implementation have, are listed only with -v. The last line sums up.
 
 With --json the report is an object on one line: "findings" with rule, severity,
 structure, block, key, message and repairable, their "counts" by severity, the "plan"
-of --repair with counters and extents of meta and data to make free, and numbers such
-as inodes, meta_used and data_used.
+of --repair with counters, leaked_inodes and extents of meta and data to make free, and
+numbers such as inodes, meta_used and data_used.
 
 Exit codes:
    0  clean, or only known oddities
@@ -84,7 +83,7 @@ Exit codes:
    8  the check or the repair could not be made, because a device cannot be read
       or written, or is in use
   16  wrong arguments
-After a repair they are about the volume as it is then.`,
+After a repair they describe the repaired volume.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error { return runCheck(c, args, a) },
 	}
@@ -94,10 +93,10 @@ After a repair they are about the volume as it is then.`,
 	c.Flags().BoolVarP(&a.quiet, "quiet", "q", false, "print findings only, no progress and no summary")
 	c.Flags().BoolVarP(&a.verbose, "verbose", "v", false, "print known oddities too")
 	c.Flags().BoolVar(&a.noProgress, "no-progress", false, "show no progress, not even on a terminal")
-	c.Flags().BoolVar(&a.repair, "repair", false, "say what can be repaired, and what to do about the rest")
-	c.Flags().BoolVar(&a.yes, "yes", false, "with --repair: do it")
+	c.Flags().BoolVar(&a.repair, "repair", false, "print what can be repaired, and what to do about the rest")
+	c.Flags().BoolVar(&a.yes, "yes", false, "with --repair: write the repairs")
 	c.Flags().BoolVar(&a.dead, "dead", false, "with --repair --yes: mounts that have not ended are dead, their hosts are off or rebooted")
-	c.Flags().BoolVar(&a.dataSuper, "data-super", false, "with --repair --yes: first write the lost super block of DATA anew")
+	c.Flags().BoolVar(&a.dataSuper, "data-super", false, "with --repair --yes: first write the lost super block of DATA again")
 	addJSONOption(c, "the report as a JSON object; after repairs further ones")
 	return c
 }
@@ -118,7 +117,7 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 		if err != nil {
 			return &exitError{check.ExitFailure, interrupted(ctx, err)}
 		}
-		v.tellUsers(c.ErrOrStderr(), r)
+		v.printUsers(c.ErrOrStderr(), r)
 		a.summary(args[0], r)
 		if code := r.ExitCode(); code != check.ExitClean {
 			return &exitError{code: code}
@@ -127,13 +126,13 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 	})
 }
 
-// checkedVolume is a volume that is held against mounts of this host.
+// checkedVolume is a volume whose devices are locked against mounts of this host.
 type checkedVolume struct {
 	meta, data *block.File
 	bar        *checkBar // nil: no progress is shown
 }
 
-// withVolume opens a volume, calls fn, and closes it. ctx of fn ends on signals.
+// withVolume opens a volume, calls fn, and closes it. The context of fn ends on signals.
 func withVolume(ctx context.Context, metaPath, dataPath string, fn func(context.Context, *checkedVolume) error) error {
 	if ctx == nil {
 		ctx = context.Background()
@@ -167,7 +166,7 @@ func (v *checkedVolume) check(ctx context.Context) (*check.Report, error) {
 	return check.Run(ctx, v.meta, v.data, o)
 }
 
-// run does what the command was asked for and returns the last report.
+// run checks the volume, repairs it if that was requested, and returns the last report.
 func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, error) {
 	if a.yes {
 		for _, d := range []*block.File{v.meta, v.data} {
@@ -193,14 +192,14 @@ func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, e
 	return r, err
 }
 
-// tellUsers says whether findings may come from mounts of other hosts.
-func (v *checkedVolume) tellUsers(w io.Writer, r *check.Report) {
+// printUsers prints whether findings may come from mounts of other hosts.
+func (v *checkedVolume) printUsers(w io.Writer, r *check.Report) {
 	if used := new(mkfs.InUseError); !r.Clean() && errors.As(mkfs.CheckUnused(v.meta, nil), &used) {
-		fmt.Fprintf(w, "this may only be what a mount changes: %v\n", used)
+		fmt.Fprintf(w, "these findings may be changes of a live mount: %v\n", used)
 	}
 }
 
-// interrupted gives the error of what a signal ended its number.
+// interrupted gives an error that a signal caused the error number of an interruption.
 func interrupted(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", err, syscall.EINTR)
@@ -208,9 +207,9 @@ func interrupted(ctx context.Context, err error) error {
 	return err
 }
 
-// openUnused opens a device that no mount of this host uses. It is opened for
-// writing because only then locks keep mounts from starting meanwhile; what can
-// only be read cannot be mounted either, but is looked at for mounts of others.
+// openUnused opens a device that no mount of this host uses. It opens the device for writing
+// because only then locks keep mounts from starting meanwhile. A device that can only be read
+// cannot be mounted on this host either, but another host may have mounted it.
 func openUnused(path string) (*block.File, error) {
 	dev, err := block.Open(path, block.OpenOptions{})
 	switch {
@@ -242,7 +241,7 @@ func testSlots(dev *block.File) error {
 	return nil
 }
 
-// reportPrinter prints what a check found.
+// reportPrinter prints the findings of a check.
 type reportPrinter struct {
 	w                    io.Writer
 	json, quiet, verbose bool
@@ -293,12 +292,12 @@ func counted(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// checkBar shows on a terminal how much was read, at which rate, and the time left.
+// checkBar shows on a terminal how much has been read, at which rate, and the time left.
 type checkBar struct {
 	w     io.Writer
 	mu    sync.Mutex
 	bar   *progressbar.ProgressBar // +checklocks:mu
-	known bool                     // +checklocks:mu; how much there is
+	known bool                     // +checklocks:mu; the total is known
 }
 
 // show is check.Options.Progress.
@@ -312,10 +311,7 @@ func (b *checkBar) show(done, total uint64) {
 		}
 		b.clearLocked()
 		b.known = known
-		b.bar = progressbar.NewOptions64(size, progressbar.OptionSetWriter(b.w), progressbar.OptionSetDescription("checking"),
-			progressbar.OptionShowBytes(true),
-			progressbar.OptionSetSpinnerChangeInterval(0), // else a goroutine draws it for ever
-			progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionClearOnFinish())
+		b.bar = newByteBar(b.w, size, "checking")
 	}
 	_ = b.bar.Set64(int64(done) << format.LargeShift)
 }
@@ -332,13 +328,4 @@ func (b *checkBar) clearLocked() {
 		_ = b.bar.Clear()
 		b.bar = nil
 	}
-}
-
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
 }

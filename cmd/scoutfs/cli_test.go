@@ -20,7 +20,7 @@ import (
 	"scoutfs/format"
 )
 
-// result is what a command line gave.
+// result is the result of a command line.
 type result struct {
 	code        int
 	out, errOut string
@@ -197,7 +197,7 @@ func TestMkfsAndPrint(t *testing.T) {
 	if p = scoutfs("print", data); p.code != 1 || !strings.Contains(p.errOut, "scoutfs: print failed: Invalid argument (22)\n") {
 		t.Errorf("%+v", p)
 	}
-	fifo := filepath.Join(t.TempDir(), "fifo") // nobody writes to it: print must not wait
+	fifo := filepath.Join(t.TempDir(), "fifo") // without a writer, so that an open would block
 	if err := unix.Mkfifo(fifo, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -253,7 +253,7 @@ func TestMkfsRefusals(t *testing.T) {
 	}
 }
 
-// TestLostOutput: a report that did not fit on a disk is no success.
+// TestLostOutput: a command fails if its output did not fit on a disk.
 func TestLostOutput(t *testing.T) {
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {

@@ -21,8 +21,8 @@ func newCountersCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "counters [-t] STATUS-DIR",
 		Short: "show the counters of a mount",
-		Long: `Show what a mount has counted since it began, sorted by name. STATUS-DIR is its
-directory in the status tree, /run/scoutfs/sysfs/f.FSID.r.RID.`,
+		Long: `Show the counters of a mount since its start, sorted by name. STATUS-DIR is its directory
+in the status tree, /run/scoutfs/sysfs/f.FSID.r.RID.`,
 		Example: "  scoutfs counters -t /run/scoutfs/sysfs/f.59d1a2.r.1dc334",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -33,7 +33,7 @@ directory in the status tree, /run/scoutfs/sysfs/f.FSID.r.RID.`,
 			if wantsJSON(c) {
 				object := map[string]uint64{}
 				for _, n := range list {
-					object[n.name], _ = strconv.ParseUint(n.value, 10, 64) // it was one
+					object[n.name], _ = strconv.ParseUint(n.value, 10, 64) // readCounters has checked it
 				}
 				return printJSON(c.OutOrStdout(), object)
 			}
@@ -76,7 +76,7 @@ func readCounters(dir string) (list []counter, err error) {
 	return list, nil
 }
 
-// terminalWidth is 0 if w is no terminal.
+// terminalWidth returns the width of w, or 0 if it is no terminal.
 func terminalWidth(w io.Writer) int {
 	if o, ok := w.(*output); ok {
 		w = o.w
@@ -92,8 +92,8 @@ func terminalWidth(w io.Writer) int {
 // columnGap is between two columns of a table.
 const columnGap = "  "
 
-// printColumns prints the list in columns that are read downwards, with the fewest rows
-// that fit into width characters; in one column if two do not fit.
+// printColumns prints the list in columns that are read downwards, with as few rows as fit into
+// width characters. If two columns do not fit it prints one.
 func printColumns(w io.Writer, list []counter, width int) error {
 	rows, columns := len(list), []column{widest(list)}
 	for n := 1; n < len(list); n++ {

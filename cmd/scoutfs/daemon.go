@@ -12,7 +12,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -23,17 +22,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A mount's daemon is this program again with the same arguments, in a session
-// of its own. It tells the command that started it how the mount went over a
-// pipe: a line "ok", or a line with errno and text of the error. When the starter dies first,
-// the pipe's reader is gone, and the daemon gives up.
+// A mount's daemon is this program again with the same arguments, in a session of its own. It
+// reports the result of the mount over a socket to the command that started it: a line "ok",
+// which the command confirms, or a line with errno and text of the error. If the command dies or
+// is interrupted before that, the socket closes and the daemon unmounts: a mount whose command
+// has failed never appears later.
 
-// readyEnv names the descriptor of the pipe in the daemon's environment.
+// readyEnv names the descriptor of the socket in the daemon's environment.
 const readyEnv = "SCOUTFS_READY_FD"
 
 func isDaemon() bool { return os.Getenv(readyEnv) != "" }
 
-// errReported is an error that was printed already.
+// errReported is an error that has already been printed.
 var errReported = errors.New("reported")
 
 // startDaemon starts the daemon and waits until it serves or has failed.
@@ -42,10 +42,12 @@ func startDaemon(a *mountArgs) error {
 	if err != nil {
 		return err
 	}
-	r, w, err := os.Pipe()
+	ours, theirs, err := socketPair()
 	if err != nil {
 		return err
 	}
+	defer ours.Close()
+	defer theirs.Close()
 	log, err := daemonOutput(a)
 	if err != nil {
 		return err
@@ -53,34 +55,37 @@ func startDaemon(a *mountArgs) error {
 	defer log.Close()
 	cmd := exec.Command(exe, a.commandLine()...)
 	cmd.Env = append(os.Environ(), readyEnv+"=3")
-	cmd.ExtraFiles = []*os.File{w}
+	cmd.ExtraFiles = []*os.File{theirs}
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	// A lock or a file on another mount that the caller has open would stay so for as long
-	// as the daemon lives. Before Linux 5.11 it does.
-	_ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC)
+	// Without this the daemon would inherit the caller's open files, and with them locks and busy
+	// mounts, for as long as it lives.
+	if unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) != nil {
+		closeOnExec()
+	}
+	defer onInterrupt(func() { _ = ours.SetReadDeadline(time.Now()) })()
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the daemon: %w", err)
 	}
-	w.Close()
-	stop := make(chan os.Signal, 1)
-	signal.Notify(stop, syscall.SIGINT, syscall.SIGTERM)
-	go func() {
-		for range stop {
-			_ = cmd.Process.Signal(syscall.SIGTERM)
-		}
-	}()
+	theirs.Close()
 	late := time.AfterFunc(sayAfter, func() {
-		fmt.Fprintf(a.say, "%s: still waiting for the volume; `scoutfs quorum-status -p %[1]s` says for what\n", a.dir)
+		fmt.Fprintf(a.say, "%s: still waiting for the volume; `scoutfs quorum-status -p %[1]s` shows the reason\n", a.dir)
 	})
 	defer late.Stop()
-	line, err := bufio.NewReader(r).ReadString('\n')
+	line, err := bufio.NewReader(ours).ReadString('\n')
 	switch {
 	case line == "ok\n":
-		return nil
+		if _, err = ours.WriteString(line); err == nil {
+			return nil
+		}
 	case line != "":
-		_ = cmd.Wait()
+		waitChild(cmd)
 		return parseFailure(strings.TrimSuffix(line, "\n"))
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		late.Stop()
+		ours.Close() // the daemon notices it
+		waitChild(cmd)
+		return fmt.Errorf("mount on %s: %w", a.dir, syscall.EINTR)
 	}
 	if errors.Is(err, io.EOF) {
 		err = cmd.Wait()
@@ -88,7 +93,28 @@ func startDaemon(a *mountArgs) error {
 	return fmt.Errorf("the daemon ended before the mount was usable (%v); its log is %s", err, log.Name())
 }
 
-// commandLine is the mount command with these arguments.
+// waitChild waits for a daemon that ends. A daemon that waits for a device that hangs cannot end
+// and is left running.
+func waitChild(cmd *exec.Cmd) {
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Wait() }()
+	select {
+	case <-ended:
+	case <-time.After(forceWait):
+	}
+}
+
+// socketPair returns two connected sockets. The first supports deadlines.
+func socketPair() (ours, theirs *os.File, err error) {
+	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, nil, fmt.Errorf("socketpair: %w", err)
+	}
+	_ = unix.SetNonblock(fds[0], true)
+	return os.NewFile(uintptr(fds[0]), "daemon"), os.NewFile(uintptr(fds[1]), "command"), nil
+}
+
+// commandLine returns the mount command with these arguments.
 func (a *mountArgs) commandLine() []string {
 	args := []string{"mount"}
 	for _, o := range a.options {
@@ -100,7 +126,7 @@ func (a *mountArgs) commandLine() []string {
 	return append(args, fmt.Sprint("--cache-size=", a.cacheMiB), "--run-dir="+a.runDir, "--registry-dir="+a.registryDir, "--transport="+a.transport.String(), a.data, a.dir)
 }
 
-// daemonError is an error of the daemon as it came through the pipe.
+// daemonError is an error that the daemon sent through the socket.
 type daemonError struct {
 	text  string
 	errno syscall.Errno
@@ -118,12 +144,12 @@ func parseFailure(line string) error {
 	return &daemonError{text: text, errno: syscall.Errno(n)}
 }
 
-// logPath is the file that takes what the daemon of a directory logs.
+// logPath is the log file of the daemon that serves a directory.
 func logPath(runDir, dir string) string {
 	return filepath.Join(runDir, "log", escapePath(dir)+".log")
 }
 
-// daemonOutput opens the file that takes what the daemon logs.
+// daemonOutput opens the daemon's log file.
 func daemonOutput(a *mountArgs) (*os.File, error) {
 	path := logPath(a.runDir, a.dir)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -132,9 +158,10 @@ func daemonOutput(a *mountArgs) (*os.File, error) {
 	return os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 }
 
-// readiness reports to the starter. In the foreground there is none.
+// readiness reports the result of the mount to the command that started the daemon. A mount in
+// the foreground has no such command.
 type readiness struct {
-	pipe     *os.File
+	socket   *os.File // to the command
 	reported atomic.Bool
 	c        context.Context
 }
@@ -144,18 +171,19 @@ func reporter() *readiness {
 	if isDaemon() {
 		var cancel context.CancelFunc
 		r.c, cancel = context.WithCancel(r.c)
-		r.pipe = os.NewFile(3, "ready")
+		r.socket = os.NewFile(3, "ready")
 		syscall.CloseOnExec(3)
 		os.Unsetenv(readyEnv)
+		os.Unsetenv("NOTIFY_SOCKET") // of the service that runs the mount command, if any
 		go r.watch(cancel)
 	}
 	return r
 }
 
-// ctx ends when the starter has died before the mount was usable.
+// ctx ends when the command has died before the mount was usable.
 func (r *readiness) ctx() context.Context { return r.c }
 
-// watch cancels when the pipe has no reader any more before the report.
+// watch calls cancel when the command closes its socket before the report.
 func (r *readiness) watch(cancel context.CancelFunc) {
 	fds := []unix.PollFd{{Fd: 3}}
 	for !r.reported.Load() {
@@ -166,11 +194,23 @@ func (r *readiness) watch(cancel context.CancelFunc) {
 	}
 }
 
-func (r *readiness) done() {
+// done reports that the mount is usable. It returns false if the command no longer waits.
+func (r *readiness) done() bool {
 	r.report("ok")
-	if socket := os.Getenv("NOTIFY_SOCKET"); socket != "" && r.pipe == nil {
-		if c, err := net.Dial("unixgram", socket); err == nil { // systemd starts what needs the mount
-			_, _ = c.Write([]byte("READY=1"))
+	if r.socket != nil {
+		n, err := r.socket.Read(make([]byte, 1))
+		r.socket.Close()
+		return n == 1 && err == nil
+	}
+	notifyManager("READY=1") // systemd then starts the units that need the mount
+	return true
+}
+
+// notifyManager reports the state of this daemon to the service manager, if there is one.
+func notifyManager(state string) {
+	if socket := os.Getenv("NOTIFY_SOCKET"); socket != "" {
+		if c, err := net.Dial("unixgram", socket); err == nil {
+			_, _ = c.Write([]byte(state))
 			c.Close()
 		}
 	}
@@ -183,9 +223,8 @@ func (r *readiness) failed(err error) {
 }
 
 func (r *readiness) report(line string) {
-	// The mark comes first: the starter may be gone as soon as it has the line.
-	if !r.reported.Swap(true) && r.pipe != nil {
-		_, _ = r.pipe.WriteString(line + "\n")
-		r.pipe.Close()
+	// Set the flag first: the command may exit as soon as it has the line.
+	if !r.reported.Swap(true) && r.socket != nil {
+		_, _ = r.socket.WriteString(line + "\n")
 	}
 }

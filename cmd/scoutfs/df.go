@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/ioctl"
 )
 
 func newDfCommand() *cobra.Command {
@@ -57,7 +58,7 @@ func showUsage(t *target, out io.Writer, human, json bool) error {
 	return printDf(out, lines, human)
 }
 
-// usageOf sums the allocators of a volume. Source: spec interfaces 2.3.
+// usageOf sums the allocators of a volume. See doc/interfaces.md#scoutfs-df.
 func usageOf(s *format.IocStatfsMoreResult, entries []format.IocAllocDetailEntry) []usage {
 	var meta, data uint64
 	for i := range entries {
@@ -74,14 +75,14 @@ func usageOf(s *format.IocStatfsMoreResult, entries []format.IocAllocDetailEntry
 	}
 }
 
-// allocDetail reads all allocators. It starts with room for 170 and takes a
-// quarter more as long as that is too little.
+// allocDetail reads all allocators. It starts with a buffer for 170 entries and adds a quarter
+// until all fit.
 func allocDetail(t *target) ([]format.IocAllocDetailEntry, error) {
 	size := format.Size[format.IocAllocDetailEntry]()
 	for nr := 170; ; nr += nr / 4 {
 		buf := make([]byte, nr*size)
 		var pin runtime.Pinner
-		args := format.IocAllocDetailArgs{EntriesPtr: address(&pin, buf), EntriesNr: uint64(nr)}
+		args := format.IocAllocDetailArgs{EntriesPtr: ioctl.Address(&pin, buf), EntriesNr: uint64(nr)}
 		n, err := t.ioctl(format.IocAllocDetail, format.Bytes(&args))
 		pin.Unpin()
 		if errors.Is(err, syscall.EOVERFLOW) {
@@ -94,7 +95,7 @@ func allocDetail(t *target) ([]format.IocAllocDetailEntry, error) {
 	}
 }
 
-// loadAll decodes n values, as many as buf has at most.
+// loadAll decodes n values, but not more than buf holds.
 func loadAll[T format.Fixed](buf []byte, n int) []T {
 	size := format.Size[T]()
 	list := make([]T, 0, max(min(n, len(buf)/size), 0))

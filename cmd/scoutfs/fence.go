@@ -16,7 +16,7 @@ import (
 	"scoutfs/mount"
 )
 
-// Variables that a fence agent gets. Source: spec interfaces 5.
+// Environment variables of a fence agent. See doc/interfaces.md#fence-agents.
 const (
 	reqRidEnv = "SCOUTFS_FENCED_REQ_RID"
 	reqIPEnv  = "SCOUTFS_FENCED_REQ_IP"
@@ -36,21 +36,21 @@ func newFenceCommand() *cobra.Command {
 		Use:   "fence [--confirm] [RID]",
 		Short: "make sure that a mount of this host cannot write any more",
 		Long: `End the mount with the id RID, 16 hexadecimal digits, on the host where this is
-run, and prove that it can write to neither device any more. Its daemon is told
-to end, and killed if it does not; what it has not committed is lost. The host
-and its other mounts go on.
+run, and prove that it can write to neither device any more. The command asks the daemon
+to end, and kills it if it does not; uncommitted changes are lost. The host and its
+other mounts continue.
 
-With --confirm it ends nothing: you say that you made sure, for a mount of another
-host that nobody can end. Switch that host off first, or cut it off from both
-devices; if it can still write, the volume is damaged. Run it on the leader's host,
-which quorum-status names. Later servers of this host go by it too.
+With --confirm it ends nothing: you confirm that a mount of another host, which cannot
+be ended from here, is dead. Switch that host off first, or cut it off from both
+devices; if it can still write, it damages the volume. Run the command on the leader's
+host, which quorum-status names. Later servers of this host rely on it too.
 
-It is meant for fence agents, here or through ssh, and takes ` + reqRidEnv + `
+The command is meant for fence agents, here or through ssh, and takes ` + reqRidEnv + `
 if no RID is given.
 
-Exit codes: 0 it is proven, also if the mount had ended before, or the host has
-been booted since; 1 it is not: the mount was never on this host, the registry
-was lost, or the daemon cannot be ended. Then the host has to be switched off.`,
+Exit codes: 0 the mount cannot write any more, also if it had ended before, or the host
+has been booted since; 1 there is no proof: the mount was never on this host, the
+registry was lost, or the daemon cannot be ended. Then the host has to be switched off.`,
 		Example: "  ssh root@10.0.0.7 scoutfs fence 5f0c1e88a4d97b32",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -77,7 +77,7 @@ was lost, or the daemon cannot be ended. Then the host has to be switched off.`,
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&confirm, "confirm", false, "only note that the mount, of another host, cannot write any more")
+	c.Flags().BoolVar(&confirm, "confirm", false, "only record that the mount, of another host, cannot write any more")
 	addRegistryOption(c, &registry)
 	return c
 }

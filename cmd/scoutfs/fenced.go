@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -23,10 +24,10 @@ import (
 )
 
 const (
-	// agentLimit is how long a run of the agent may take. The server has given up
-	// long before, but a success serves the next one.
+	// agentLimit is how long a run of the agent may take. The server that sent the request has
+	// stopped by then, but a success answers the request of the next one.
 	agentLimit = 2 * time.Minute
-	// agentsMax bounds how many agents run at once.
+	// agentsMax limits how many agents run at once.
 	agentsMax = 16
 )
 
@@ -36,35 +37,37 @@ func newFencedCommand() *cobra.Command {
 		Use:   "fenced",
 		Short: "run the fence agent for mounts that the server has to fence",
 		Long: `Watch the fence requests of all mounts on this host, and run a program for each:
-the fence agent. It has to make sure that one mount can write to neither device any
-more. Run this on every host that has a mount with a quorum slot. Mounts of
-the leader's own host need no agent, as long as that host lives.
+the fence agent. The agent must make sure that one mount can write to neither device any
+more. Run this on every host that has a mount with a quorum slot. Mounts of the leader's
+own host need no agent while that host runs.
 
 The configuration is a piece of shell script, /etc/scoutfs/scoutfs-fenced.conf or
 the file that SCOUTFS_FENCED_CONFIG_FILE names. It sets:
 
   SCOUTFS_FENCED_RUN       the agent, required
   SCOUTFS_FENCED_RUN_ARGS  its arguments
-  SCOUTFS_FENCED_DELAY     seconds between looks for requests (2); mounts of this
+  SCOUTFS_FENCED_DELAY     seconds between checks for requests (` + fencedDelay + `); mounts of this
                            implementation also call when they have one
 
-and exports what else the agent needs. SIGHUP reads it again. The agent gets in its
+and exports other variables that the agent needs. SIGHUP reads it again. The agent gets in its
 environment:
 
   SCOUTFS_FENCED_REQ_RID   id of the mount, 16 hexadecimal digits
   SCOUTFS_FENCED_REQ_IP    address of its host
 
-It must exit with 0 only if that mount cannot write any more: it was unmounted
-or killed, or its host is off or cut off from the devices; also if that was so
-before. Any other exit code says that it failed; then another leader tries. It
-should take much less than 30 seconds, and may be run for several mounts, by several
-leaders, and again for the same mount, at the same time.`,
+It must exit with 0 only if that mount cannot write any more: it was unmounted or killed,
+or its host is off or cut off from the devices, now or already before. Any other exit code
+means that it failed; then another leader tries. The agent should take much less than 30
+seconds. It may run for several mounts at the same time, for several leaders, and again for
+the same mount.`,
 		Args: cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			d, err := newFenced(runDir, slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)))
+			out := newLogOutput(c.ErrOrStderr())
+			d, err := newFenced(runDir, slog.New(slog.NewTextHandler(out, nil)))
 			if err != nil {
 				return err
 			}
+			d.out = out
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGTERM, syscall.SIGINT)
 			defer stop()
 			again := make(chan os.Signal, 1)
@@ -78,28 +81,29 @@ leaders, and again for the same mount, at the same time.`,
 	return c
 }
 
-// fenced is the fence daemon. Source: spec interfaces 5.
+// fenced is the fence daemon. See doc/interfaces.md#fence-agents.
 type fenced struct {
 	runDir string
 	log    *slog.Logger
+	out    io.Writer // output of the agents
 	config *fencedConfig
 	trees  map[string]*tree // status trees by name
-	limit  time.Duration    // for system calls in one of them
+	limit  time.Duration    // for a system call in one of them
 
-	wg    sync.WaitGroup // of agents that run, and of calls
-	slots chan struct{}  // one for each agent that runs
+	wg    sync.WaitGroup // running agents and system calls
+	slots chan struct{}  // one for each running agent
 
 	mu    sync.Mutex
 	state map[string]agentState // +checklocks:mu; by rid
 }
 
-// agentState is what is known of a mount that was to be fenced.
+// agentState is the state of the agent for one mount.
 type agentState uint8
 
 const (
-	agentIdle    agentState = iota // none runs, or it failed
-	agentRuns                      // its answer will come
-	agentSuccess                   // the mount is dead for ever
+	agentIdle    agentState = iota // not running: not started yet, or failed
+	agentRuns                      // running
+	agentSuccess                   // succeeded: the mount can never write again
 )
 
 func newFenced(runDir string, log *slog.Logger) (*fenced, error) {
@@ -108,12 +112,12 @@ func newFenced(runDir string, log *slog.Logger) (*fenced, error) {
 		return nil, err
 	}
 	return &fenced{
-		runDir: runDir, log: log, config: config, trees: make(map[string]*tree), limit: statusWait, slots: make(chan struct{}, agentsMax),
+		runDir: runDir, log: log, out: os.Stderr, config: config, trees: make(map[string]*tree), limit: statusWait, slots: make(chan struct{}, agentsMax),
 		state: make(map[string]agentState),
 	}, nil
 }
 
-// serve handles requests until ctx is done, and waits for agents that run; again
+// serve handles requests until ctx is done, and then waits for running agents. A signal on again
 // makes it read the configuration.
 func (d *fenced) serve(ctx context.Context, again <-chan os.Signal) {
 	defer d.wg.Wait()
@@ -140,24 +144,24 @@ func (d *fenced) serve(ctx context.Context, again <-chan os.Signal) {
 	}
 }
 
-// callName is a file in the run directory that a mount writes when it has a request, so
-// that nobody waits until the daemon looks. The kernel tells of changes there, but not of
-// those in the status tree.
+// callName is a file in the run directory that a mount writes when it has a fence request, so
+// that the daemon handles it without the polling delay. inotify reports changes in that
+// directory, but not in the status tree.
 const callName = "fence-request"
 
-// callFenced makes the fence daemon of this host look for requests now, if there is one.
+// callFenced makes the fence daemon of this host, if there is one, check for requests now.
 func callFenced(runDir string, log *slog.Logger) {
 	if err := os.WriteFile(filepath.Join(runDir, callName), nil, 0o600); err != nil {
-		log.Warn("the fence daemon will look for requests a little later", "err", err)
+		log.Warn("cannot notify the fence daemon: it finds the request at its next poll", "err", err)
 	}
 }
 
-// calls returns a channel that tells of calls until ctx is done.
+// calls returns a channel that receives a value for each call until ctx is done.
 func (d *fenced) calls(ctx context.Context) <-chan struct{} {
 	called := make(chan struct{}, 1)
 	f, err := watchDir(d.runDir)
 	if err != nil {
-		d.log.Warn("requests are only found by looking for them", "delay", d.config.delay, "err", err)
+		d.log.Warn("cannot watch for fence requests, polling instead", "delay", d.config.delay, "err", err)
 		return called
 	}
 	context.AfterFunc(ctx, func() { f.Close() })
@@ -176,7 +180,7 @@ func (d *fenced) calls(ctx context.Context) <-chan struct{} {
 	return called
 }
 
-// watchDir returns a file from which something can be read when a file in dir was written.
+// watchDir returns a file that becomes readable when a file in dir was written.
 func watchDir(dir string) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
@@ -192,23 +196,23 @@ func watchDir(dir string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), "inotify"), nil
 }
 
-// request is a directory of the status tree that waits for an answer.
+// request is a fence request: a directory of the status tree.
 type request struct {
 	dir, rid, ip, reason string
 	tree                 *tree
 }
 
-// requests are those that nobody has answered, of all mounts of this host.
+// requests returns the unanswered requests of all mounts of this host.
 func (d *fenced) requests() (open []request) {
 	names, err := os.ReadDir(filepath.Join(d.runDir, "sysfs"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		d.log.Error("cannot look for fence requests", "err", err)
+		d.log.Error("cannot read the fence requests", "err", err)
 	}
 	seen := make(map[string]*tree)
 	for _, name := range names {
 		t := d.trees[name.Name()]
 		if t == nil {
-			t = &tree{dir: filepath.Join(d.runDir, "sysfs", name.Name(), "fence"), limit: d.limit}
+			t = &tree{dir: filepath.Join(statusTree(d.runDir, name.Name()), "fence"), limit: d.limit}
 		}
 		seen[name.Name()] = t
 		open = append(open, t.open()...)
@@ -217,7 +221,7 @@ func (d *fenced) requests() (open []request) {
 	return open
 }
 
-// handle starts the agent, unless it runs for this mount or has fenced it before.
+// handle starts the agent, unless it already runs for this mount or has fenced it.
 func (d *fenced) handle(ctx context.Context, r request) {
 	d.mu.Lock()
 	state := d.state[r.rid]
@@ -230,7 +234,7 @@ func (d *fenced) handle(ctx context.Context, r request) {
 		select {
 		case d.slots <- struct{}{}:
 		default:
-			return // it is looked at again
+			return // the next poll handles it
 		}
 		d.setState(r.rid, agentRuns)
 		config := d.config
@@ -251,20 +255,20 @@ func (d *fenced) setState(rid string, state agentState) {
 func (d *fenced) fence(ctx context.Context, config *fencedConfig, r request) agentState {
 	log := d.log.With("rid", r.rid, "ip", r.ip, "reason", r.reason)
 	log.Warn("fencing a mount", "agent", config.run)
-	err := config.runAgent(ctx, r)
+	err := config.runAgent(ctx, r, d.out)
 	if err == nil {
 		log.Info("the mount is fenced")
 		d.answer(r, nil)
 		return agentSuccess
 	}
 	log.Error("the mount could not be fenced", "err", err)
-	if ctx.Err() == nil { // else we killed the agent: the next daemon tries
+	if ctx.Err() == nil { // otherwise the agent was killed at exit: the next daemon tries again
 		d.answer(r, err)
 	}
 	return agentIdle
 }
 
-// answer tells the server how fencing went. The request may be gone.
+// answer reports the result of the agent to the server. The request may have vanished.
 func (d *fenced) answer(r request, failure error) {
 	name := "fenced"
 	if failure != nil {
@@ -285,18 +289,18 @@ func writeFlag(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-// tree is the fence directory in the status tree of one mount. Its daemon may be
-// stopped, so that system calls there do not return.
+// tree is the fence directory in the status tree of one mount. If the mount's daemon is stopped,
+// system calls there do not return.
 type tree struct {
 	dir   string
 	limit time.Duration
 
 	mu   sync.Mutex
-	busy chan struct{} // +checklocks:mu; closed when the last call has returned, nil if there was none
+	busy chan struct{} // +checklocks:mu; closed when the last call has returned, nil before the first one
 }
 
-// do runs fn, which does system calls in the tree, one at a time. ETIMEDOUT if
-// it, or the one before, takes too long; it then goes on.
+// do runs fn, which makes system calls in the tree, one at a time. It returns ETIMEDOUT if fn or
+// the call before it takes too long; that call continues in the background.
 func (t *tree) do(fn func() error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -323,7 +327,7 @@ func (t *tree) do(fn func() error) error {
 	}
 }
 
-// open are the requests without an answer. What vanishes meanwhile needs none.
+// open returns the unanswered requests. It skips a request that vanishes meanwhile.
 func (t *tree) open() []request {
 	found := make(chan []request, 1)
 	err := t.do(func() error {
@@ -344,7 +348,7 @@ func (t *tree) open() []request {
 	return <-found
 }
 
-// readRequest returns nil for one that is answered, or is none.
+// readRequest returns nil for a directory that is no request or has been answered.
 func readRequest(dir string) (*request, error) {
 	r := &request{dir: dir}
 	var fenced, failed string

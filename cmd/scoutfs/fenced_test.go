@@ -50,7 +50,7 @@ func (h *fenceHost) request(mount, rid string) string {
 	for name, text := range map[string]string{"ipv4_addr": "10.0.0.7", "reason": "client_reconnect", "fenced": "0", "error": "0", "elapsed_secs": "1"} {
 		h.write(dir+"/"+name, text, 0o644)
 	}
-	h.write(dir+"/rid", rid, 0o644) // the last: a request without it is not read
+	h.write(dir+"/rid", rid, 0o644) // the last file: the daemon ignores a request without it
 	return dir
 }
 
@@ -83,8 +83,8 @@ func (h *fenceHost) await(name, want string) {
 
 const quick = "SCOUTFS_FENCED_DELAY=0.01\nSCOUTFS_FENCED_RUN=DIR/agent\n"
 
-// The agent gets its arguments and the environment of the contract and the
-// configuration; how it exits is the answer.
+// The agent gets its arguments and the environment of the contract and the configuration; its
+// exit code is the answer.
 func TestFenced(t *testing.T) {
 	h := newFenceHost(t, quick+"echo noise\nexport EXTRA='a  b'\nx='one  *'\nSCOUTFS_FENCED_RUN_ARGS=\"$x\"\n[ -e DIR/more ] && . DIR/more\n")
 	h.write("agent", `#!/bin/sh
@@ -104,20 +104,20 @@ echo "$#,$1,$2,$SCOUTFS_FENCED_REQ_IP,$EXTRA" > DIR/$SCOUTFS_FENCED_REQ_RID
 	}
 }
 
-// A mount calls the daemon, which would not look for an hour.
+// A mount calls the daemon, whose polling delay is an hour.
 func TestFencedIsCalled(t *testing.T) {
 	h := newFenceHost(t, "SCOUTFS_FENCED_DELAY=3600\nSCOUTFS_FENCED_RUN=DIR/agent\n")
 	h.write("agent", "#!/bin/sh", 0o755)
 	first := h.request("f.1.r.1", "0000000000000001")
 	h.serve()
-	h.await(first+"/fenced", "1") // it has looked, and waits
+	h.await(first+"/fenced", "1") // the daemon has polled once, and waits
 	second := h.request("f.1.r.1", "0000000000000002")
 	callFenced(h.dir, slog.New(slog.DiscardHandler))
 	h.await(second+"/fenced", "1")
 }
 
-// A slow agent holds up no other request, and is run once. What it has fenced stays
-// fenced, when the next leader asks, too.
+// A slow agent delays no other request and is run once. A mount that it has fenced stays fenced
+// when the next leader asks.
 func TestFencedSlowAgent(t *testing.T) {
 	h := newFenceHost(t, quick)
 	h.write("agent", `#!/bin/sh
@@ -128,7 +128,7 @@ echo run >> DIR/$SCOUTFS_FENCED_REQ_RID
 	h.await("0000000000000001", "run\n")
 	quick := h.request("f.1.r.1", "0000000000000002")
 	h.await(quick+"/fenced", "1")
-	if err := os.RemoveAll(h.path(slow)); err != nil { // its server stopped
+	if err := os.RemoveAll(h.path(slow)); err != nil { // as when its server stops
 		t.Fatal(err)
 	}
 	h.write("go", "", 0o644)
@@ -137,7 +137,8 @@ echo run >> DIR/$SCOUTFS_FENCED_REQ_RID
 	h.await("0000000000000001", "run\n")
 }
 
-// The status tree of a stopped daemon does not answer. Others are served.
+// The status tree of a stopped daemon does not answer. The daemon still handles the requests of
+// other mounts.
 func TestFencedStoppedMount(t *testing.T) {
 	h := newFenceHost(t, quick)
 	h.write("agent", "#!/bin/sh", 0o755)
@@ -145,7 +146,7 @@ func TestFencedStoppedMount(t *testing.T) {
 	if err := os.Remove(h.path(stuck + "/rid")); err != nil {
 		t.Fatal(err)
 	}
-	if err := syscall.Mkfifo(h.path(stuck+"/rid"), 0o644); err != nil { // nobody writes: opening it waits
+	if err := syscall.Mkfifo(h.path(stuck+"/rid"), 0o644); err != nil { // without a writer, so that an open blocks
 		t.Fatal(err)
 	}
 	other := h.request("f.2.r.2", "0000000000000002")
@@ -158,8 +159,8 @@ func TestFencedStoppedMount(t *testing.T) {
 	w.Close()
 }
 
-// TestProperty08_FencedCopesWithVanishingRequests: requests and whole mounts come and go while the daemon reads and
-// answers them. It goes on.
+// TestProperty08_FencedCopesWithVanishingRequests: requests and whole mounts appear and vanish
+// while the daemon reads and answers them. It continues.
 func TestProperty08_FencedCopesWithVanishingRequests(t *testing.T) {
 	h := newFenceHost(t, quick)
 	h.write("agent", "#!/bin/sh", 0o755)
@@ -167,7 +168,7 @@ func TestProperty08_FencedCopesWithVanishingRequests(t *testing.T) {
 	r := rand.New(rand.NewPCG(8, 8))
 	for i := range 50 {
 		dir := h.request(fmt.Sprintf("f.1.r.%d", i%7), fmt.Sprintf("%016x", i+1))
-		time.Sleep(time.Duration(r.IntN(3000)) * time.Microsecond) // any moment of what the daemon does
+		time.Sleep(time.Duration(r.IntN(3000)) * time.Microsecond) // any moment of the daemon's work
 		for _, gone := range [][]string{{"/rid"}, {"/fenced", "/error"}, {""}, {"/../.."}} {
 			if r.IntN(2) == 0 {
 				continue
@@ -199,7 +200,7 @@ func TestFencedAgain(t *testing.T) {
 	h.await(second+"/fenced", "1")
 }
 
-// Without a usable configuration the daemon does not start, and says why.
+// Without a usable configuration the daemon does not start, and prints the reason.
 func TestFencedConfigErrors(t *testing.T) {
 	for _, tt := range []struct{ name, config, want string }{
 		{"no agent", "SCOUTFS_FENCED_DELAY=1", "it does not set SCOUTFS_FENCED_RUN"},
@@ -226,7 +227,7 @@ func TestFencedConfigErrors(t *testing.T) {
 		"scoutfs: fenced failed: No such file or directory (2)\n")
 }
 
-// The agent for ssh ends the mount on its host, or switches that off.
+// The agent for ssh ends the mount on its host, or switches that host off.
 func TestSSHAgent(t *testing.T) {
 	dir := t.TempDir()
 	agent := func(ssh, off string) (code int, did string) {
@@ -258,7 +259,7 @@ func TestSSHAgent(t *testing.T) {
 	}
 }
 
-// The fence command proves nothing about mounts that it does not know.
+// The fence command proves nothing about unknown mounts.
 func TestFenceUnknown(t *testing.T) {
 	t.Setenv(reqRidEnv, "")
 	dir := t.TempDir()

@@ -6,7 +6,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,26 +22,27 @@ const (
 	fencedConfigEnv  = "SCOUTFS_FENCED_CONFIG_FILE"
 	fencedConfigFile = "/etc/scoutfs/scoutfs-fenced.conf"
 	fencedDelay      = "2"              // seconds
-	configLimit      = 10 * time.Second // a script can do anything, also hang
+	configLimit      = 10 * time.Second // the script may do anything, even hang
+	agentOutputWait  = time.Second      // for output of processes that an agent leaves running, such as a shared ssh connection
 )
 
-// fencedConfig is what the configuration of the fence daemon says.
+// fencedConfig is the configuration of the fence daemon.
 type fencedConfig struct {
 	delay time.Duration
 	run   []string // the agent and its arguments
-	env   []string // what the configuration exports, and what was there before
+	env   []string // the daemon's environment and the variables that the configuration exports
 }
 
-// sourceConfig prints what the shell makes of a configuration: delay, agent and
-// its arguments, an empty string, and the environment; each ends with a zero byte.
-// The last command of a configuration may well fail: [ -e FILE ] && . FILE.
+// sourceConfig runs a configuration and prints the result: delay, agent and its arguments, an
+// empty string, and the environment; each ends with a zero byte. The last command of a
+// configuration may fail: [ -e FILE ] && . FILE.
 const sourceConfig = `. "$1" >&2 </dev/null
 unset IFS
 set -f
 printf '%s\000' "$SCOUTFS_FENCED_DELAY" "$SCOUTFS_FENCED_RUN" $SCOUTFS_FENCED_RUN_ARGS ''
 exec env -0`
 
-// readFencedConfig has the shell read the configuration. Errors name the file.
+// readFencedConfig runs the configuration in the shell. Errors name the file.
 func readFencedConfig() (*fencedConfig, error) {
 	path := os.Getenv(fencedConfigEnv)
 	if path == "" {
@@ -103,17 +106,23 @@ func parseFencedConfig(fields []string) (*fencedConfig, error) {
 	return c, nil
 }
 
-// runAgent runs the agent for a request. nil says that the mount is fenced. When
-// ctx ends, or it takes too long, it and what it started are killed.
-func (c *fencedConfig) runAgent(ctx context.Context, r request) error {
+// runAgent runs the agent for a request. It returns nil if the mount is fenced. When ctx ends, or
+// the agent takes too long, it kills the agent and all processes that the agent started. out
+// receives their output.
+func (c *fencedConfig) runAgent(ctx context.Context, r request, out io.Writer) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, agentLimit, fmt.Errorf("it did not end within %v and was killed", agentLimit))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.run[0], c.run[1:]...)
 	cmd.Env = append(c.env[:len(c.env):len(c.env)], reqRidEnv+"="+r.rid, reqIPEnv+"="+r.ip)
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr // the daemon's log
+	cmd.Stdout, cmd.Stderr = out, out
+	cmd.WaitDelay = agentOutputWait
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	if err := cmd.Run(); err != nil {
+	err := unprotected(cmd.Start)
+	if err == nil {
+		err = cmd.Wait()
+	}
+	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("%s: %w", c.run[0], cmp.Or(context.Cause(ctx), err))
 	}
 	return nil

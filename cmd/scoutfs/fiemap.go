@@ -10,9 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/ioctl"
 )
 
-// extentFlags are the letters of an extent's flags, and what JSON calls them.
+// extentFlags are the flags of an extent, with their letters and their names in JSON.
 type extentFlags struct {
 	Offline   bool `json:"offline"`
 	Unwritten bool `json:"unwritten"`
@@ -33,9 +34,9 @@ func newFiemapCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "get-fiemap [-L | -P] [-b] FILE",
 		Short: "print the extents of a file",
-		Long: `Print a line for each extent of FILE: its number, where it begins in the file and on
-the data device, its length, and three flags or dots: O for released data, which is on
-no device, U for space that was never written, L for the last extent. All amounts are
+		Long: `Print a line for each extent of FILE: its number, its offsets in the file and on the data
+device, its length, and three flags or dots: O for released data, which is on no device, U
+for space that was never written, L for the last extent. All amounts are
 blocks of 4096 bytes. filefrag(8) cannot ask mounts that use FUSE.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -61,7 +62,7 @@ blocks of 4096 bytes. filefrag(8) cannot ask mounts that use FUSE.`,
 	return c
 }
 
-// printExtents prints each extent as soon as it is known whether it is the last.
+// printExtents prints each extent as soon as it knows whether that is the last one.
 func printExtents(c *cobra.Command, t *target, out *bufio.Writer) error {
 	logical, _ := c.Flags().GetBool("logical")
 	physical, _ := c.Flags().GetBool("physical")
@@ -103,7 +104,7 @@ func eachExtent(t *target, fn func(e *format.IocExtent, last bool) error) error 
 	buf := make([]byte, room*format.Size[format.IocExtent]())
 	var pin runtime.Pinner
 	defer pin.Unpin()
-	args := format.IocGetExtentsArgs{ExtentsPtr: address(&pin, buf), NrExtents: room}
+	args := format.IocGetExtentsArgs{ExtentsPtr: ioctl.Address(&pin, buf), NrExtents: room}
 	var before *format.IocExtent
 	for {
 		n, err := t.ioctl(format.IocGetExtents, format.Bytes(&args))

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/ioctl"
 )
 
 func newInoPathCommand() *cobra.Command {
@@ -57,11 +58,11 @@ func forIno(c *cobra.Command, arg string, fn func(t *target, ino format.Ino, out
 
 // inoPaths calls fn for every path to an inode, without leading slash.
 func inoPaths(t *target, ino format.Ino, fn func(r *format.IocInoPathResult, path []byte) error) error {
-	const most = 65535 &^ 7 // bytes of a result
+	const most = 65535 &^ 7 // limit of a result in bytes
 	buf := make([]byte, most)
 	var pin runtime.Pinner
 	defer pin.Unpin()
-	args := format.IocInoPathArgs{Ino: ino, ResultPtr: address(&pin, buf), ResultBytes: most}
+	args := format.IocInoPathArgs{Ino: ino, ResultPtr: ioctl.Address(&pin, buf), ResultBytes: most}
 	for {
 		_, err := t.ioctl(format.IocInoPath, format.Bytes(&args))
 		if errors.Is(err, syscall.ENOENT) {

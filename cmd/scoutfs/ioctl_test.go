@@ -67,7 +67,7 @@ total_data_blocks 1048576
 	scoutfs("statfs", "-p", dir, "-s", "rid").check(t, 0, "001dc3342e900076\n", "")
 }
 
-// TestDf has the numbers of the volume that the original wrote.
+// TestDf expects the numbers of a volume that the original wrote.
 func TestDf(t *testing.T) {
 	calls := 0
 	dir := fake(t, func(nr format.IoctlNr, arg []byte) (int, error) {

@@ -1,11 +1,10 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Command scoutfs makes, mounts, checks and looks into ScoutFS volumes. Each
-// subcommand has a file of its own with a newXCommand function, which the list
-// in root.go names.
+// Command scoutfs creates, mounts, checks and inspects ScoutFS volumes. Each subcommand has its
+// own file with a newXCommand function; the table in root.go lists them.
 //
-// Exit codes: 0 success; 1 failure, with a line that gives the error number,
-// or an unknown command; 64 arguments that cannot be understood.
+// Exit codes: 0 success; 1 failure, with a line that has the error number, or an unknown command;
+// 64 invalid arguments.
 package main
 
 import (
@@ -27,14 +26,23 @@ func main() {
 	args := os.Args[1:]
 	switch {
 	case isMountHelper(os.Args[0]):
-		if args = helperArgs(args); args == nil {
+		var namespace string
+		if args, namespace = helperArgs(args); args == nil {
 			return
+		}
+		if namespace != "" {
+			fmt.Fprintln(os.Stderr, enterNamespace(namespace, args[1:]))
+			os.Exit(1)
 		}
 	case filepath.Base(os.Args[0]) == "scoutfs-fenced":
 		args = append([]string{"fenced"}, args...)
 	}
-	// The kernel gives signals to the first thread. If that waited for a mount that does not
-	// answer, the program could not even be interrupted.
+	isProgram = true
+	if inChild() {
+		os.Exit(runChild(args))
+	}
+	// The kernel delivers signals to the first thread. If that thread waited for a mount that
+	// does not answer, the program could not even be interrupted.
 	go func() { os.Exit(run(args, os.Stdout, os.Stderr)) }()
 	select {}
 }
@@ -47,10 +55,11 @@ func run(args []string, stdout, stderr io.Writer) int {
 	root.SetOut(out)
 	root.SetErr(stderr)
 	c, err := root.ExecuteC()
-	return report(stderr, c, out.lost(c, err))
+	return report(root.ErrOrStderr(), c, out.lost(c, err))
 }
 
-// output is what a command writes to, most without looking whether that works.
+// output is the output of a command. Most commands do not check their writes, so it keeps the
+// first error.
 type output struct {
 	w   io.Writer
 	err error // the first one
@@ -64,7 +73,7 @@ func (o *output) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// lost is err, or says that the text of a command that worked is incomplete.
+// lost returns err, or an error if the output of a successful command is incomplete.
 func (o *output) lost(c *cobra.Command, err error) error {
 	exit := new(exitError)
 	if o.err == nil || err != nil && (!errors.As(err, &exit) || exit.err != nil) {

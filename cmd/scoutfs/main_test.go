@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestMain ends at once where a test has made the mount command start its
-// daemon: that is this very binary, and would run all tests again.
+// TestMain exits at once where a test has made the mount command start its daemon: the daemon is
+// the test binary, and would run all tests again.
 func TestMain(m *testing.M) {
 	if isDaemon() {
 		fmt.Fprintln(os.Stderr, "a test started a daemon")

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestMan: each command of the list has a page, and no line of a text is taken for a macro.
+// TestMan: each command of the list has a page, and no line of a text reads as a macro.
 func TestMan(t *testing.T) {
 	dir := t.TempDir()
 	scoutfs("man", dir).check(t, 0, "", "")

@@ -44,7 +44,7 @@ device should have about 5 GiB for one mount and 4.3 GiB for each further one.`,
 	f.StringP("max-meta-size", "m", "", "use at most `SIZE` of the metadata device")
 	f.StringP("max-data-size", "d", "", "use at most `SIZE` of the data device")
 	f.StringP("data-alloc-zone-blocks", "z", "", "volume option: size of data allocation zones in 4 KiB `BLOCKS`")
-	f.StringP("format-version", "V", "", "format `VERSION` 1 or 2, default 2")
+	f.StringP("format-version", "V", "", fmt.Sprintf("format `VERSION` %d or %d, default %[2]d", format.MinVersion, format.MaxVersion))
 	addJSONOption(c, "the new volume as a JSON object")
 	return c
 }
@@ -104,8 +104,8 @@ func mkfsOptions(c *cobra.Command) (o mkfs.Options, err error) {
 	return o, nil
 }
 
-// mkfsSlots decodes the values of -Q, which may also be, as once, only a count of slots on
-// this host.
+// mkfsSlots decodes the values of -Q. As in earlier versions, one value may be a count of slots
+// on this host.
 func mkfsSlots(given []string, note func(string)) (map[int]netip.AddrPort, error) {
 	if len(given) != 1 || strings.Contains(given[0], ",") {
 		return parseSlots(given)
@@ -163,13 +163,12 @@ func parseSlot(s string) (nr int, addr netip.AddrPort, err error) {
 	}
 	port, err := strconv.ParseUint(parts[2], 10, 16)
 	if err != nil || port == 0 || port == math.MaxUint16 {
-		return bad("PORT must be 1 to 65534") // mounts refuse the last one
+		return bad("PORT must be 1 to 65534") // mounts reject the last one
 	}
 	return nr, netip.AddrPortFrom(ip, uint16(port)), nil
 }
 
-// openAlone opens devices that nobody else may use, at most two and different ones;
-// release closes them.
+// openAlone opens at most two different devices for exclusive use; release closes them.
 func openAlone(paths ...string) (devs []*block.File, release func(), err error) {
 	var undo []func() error
 	closeAll := func() {
@@ -202,7 +201,7 @@ func openAlone(paths ...string) (devs []*block.File, release func(), err error) 
 	return devs, closeAll, nil
 }
 
-// differ refuses two names of one device.
+// differ returns an error for two names of one device.
 func differ(metaPath, dataPath string) error {
 	var st [2]unix.Stat_t
 	for i, path := range []string{metaPath, dataPath} {
@@ -218,8 +217,8 @@ func differ(metaPath, dataPath string) error {
 	return nil
 }
 
-// statDevice refuses what cannot be a device, before it is opened: a fifo would wait for
-// a writer.
+// statDevice returns an error if the file cannot be a device, before it is opened: the open of a
+// fifo would wait for a writer.
 func statDevice(path string, st *unix.Stat_t) error {
 	if err := unix.Stat(path, st); err != nil {
 		return fmt.Errorf("failed to open '%s': %w", path, err)
@@ -231,16 +230,15 @@ func statDevice(path string, st *unix.Stat_t) error {
 	return fmt.Errorf("'%s' is neither a block device nor a plain file: %w", path, syscall.EINVAL)
 }
 
-// exclusive holds a block device so that nothing else that asks for exclusive
-// use has or gets it: a mounted file system, a volume manager, swap. Plain
-// files have no such thing.
+// exclusive takes exclusive use of a block device, which fails if a mounted file system, a volume
+// manager or swap has it, and keeps them from taking it. Plain files have no exclusive use.
 func exclusive(path string) (free func() error, err error) {
 	if err := statDevice(path, new(unix.Stat_t)); err != nil {
 		return nil, err
 	}
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0)
 	if errors.Is(err, syscall.EBUSY) {
-		return nil, fmt.Errorf("'%s' is in use, mounted for example: %w", path, err)
+		return nil, block.ExplainBusy(path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("failed to open '%s': %w", path, err)

@@ -18,14 +18,15 @@ import (
 	"scoutfs/mount"
 )
 
-// offline runs fn with devices that no mount of this host has, nor gets meanwhile.
+// offline opens devices that no mount of this host uses, keeps mounts from opening them, and
+// calls fn.
 func offline(fn func(devs []*block.File) error, paths ...string) error {
 	devs, release, err := openAlone(paths...)
-	if err != nil {
-		return err
+	if err == nil {
+		defer release()
+		err = fn(devs)
 	}
-	defer release()
-	if err = fn(devs); !errors.Is(err, block.ErrBusy) {
+	if !errors.Is(err, block.ErrBusy) {
 		return err
 	}
 	for _, r := range allRecords(mount.DefaultRunDir) {
@@ -48,9 +49,9 @@ func sameDevice(a, b string) bool {
 	return erra == nil && errb == nil && os.SameFile(sa, sb)
 }
 
-// addOfflineOption adds -F, which says that the caller knows what offline means.
+// addOfflineOption adds -F, by which the caller states that the volume is not mounted.
 func addOfflineOption(c *cobra.Command) {
-	c.Flags().BoolP("offline", "F", false, "the volume is not mounted, by no host; must be given")
+	c.Flags().BoolP("offline", "F", false, "the volume is not mounted on any host; must be given")
 }
 
 func checkOffline(c *cobra.Command) error {
@@ -60,7 +61,7 @@ func checkOffline(c *cobra.Command) error {
 	return nil
 }
 
-// printLines prints a title and what follows it, with labels of the given width.
+// printLines prints a title and lines with labels of the given width.
 func printLines(c *cobra.Command, title string, width int, lines []mkfs.Line) error {
 	_, err := io.WriteString(c.OutOrStdout(), mkfs.Text(title+" for scoutfs filesystem", width, lines))
 	return err
@@ -71,14 +72,14 @@ func newChangeVersionCommand() *cobra.Command {
 		Use:   "change-format-version [-V VERS] -F META DATA",
 		Short: "change the format version of an unmounted file system",
 		Long: `Give the volume on META and DATA a later format version. There is no way back.
-Version 2 adds project ids, retention, quota rules and the xattr tag indx; files
-that are there already stay as they are.
+Version 2 adds project ids, retention, quota rules and the xattr tag indx; existing
+files stay unchanged.
 
 No host may have the volume mounted, and all its mounts must have ended cleanly:
-the command refuses if it finds signs of one, and says whose. Every host needs a
-program that knows the new version afterwards.
+otherwise the command fails and names the mount. Afterwards every host needs a program
+that supports the new version.
 
-The version stands on both devices. If the command is interrupted between the two,
+Both devices store the version. If the command is interrupted between the two,
 mounts refuse the volume until it is run again. If the volume has the version
 already, nothing is changed.`,
 		Example: "  scoutfs change-format-version -V 2 -F /dev/vg/meta /dev/vg/data",
@@ -86,7 +87,7 @@ already, nothing is changed.`,
 		RunE:    runChangeVersion,
 	}
 	addOfflineOption(c)
-	c.Flags().StringP("format-version", "V", "", "new format `VERSION`, default 2")
+	c.Flags().StringP("format-version", "V", "", fmt.Sprintf("new format `VERSION`, default %d", format.MaxVersion))
 	addJSONOption(c, "the volume as a JSON object")
 	return c
 }
@@ -106,7 +107,7 @@ func runChangeVersion(c *cobra.Command, args []string) error {
 	return offline(func(devs []*block.File) error {
 		s, changed, err := mkfs.ChangeVersion(devs[0], devs[1], vers)
 		switch {
-		case errors.Is(err, syscall.EPERM), errors.Is(err, syscall.EINVAL): // the original says why on stdout
+		case errors.Is(err, syscall.EPERM), errors.Is(err, syscall.EINVAL): // like the original, which prints the reason on stdout
 			fmt.Fprintln(c.OutOrStdout(), err)
 			return errnoIn(err)
 		case err != nil:
@@ -128,20 +129,18 @@ func newChangeQuorumCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "change-quorum-config -Q NR,ADDR,PORT [-Q ..] -F META",
 		Short: "change the quorum slots of an unmounted file system",
-		Long: `Replace all quorum slots of the volume on META by those that are given: also the
-ones that stay must be given again. Mounts that vote then use the new ones, with
-their option quorum_slot_nr.
+		Long: `Replace all quorum slots of the volume on META by the given ones. Slots that stay must
+be given again. Voting mounts then use the new ones, with their option quorum_slot_nr.
 
 No host may have the volume mounted, and all its mounts must have ended cleanly:
-the command refuses if it finds signs of one, and says whose. It helps to mount
-the volume once more and to unmount it.
+otherwise the command fails and names the mount. To reclaim a dead mount, mount and
+unmount the volume once more.
 
-That does not help if a mount with a slot died and its host is gone for good: the
-slot's record stays open although other mounts have cleared all else. Then
---dead-slot closes it. Be sure that this host cannot write to the devices any
-more, for it may be alive and only unreachable.
+That does not help if a mount with a slot died and its host is gone for good: the slot's
+record stays open. Then --dead-slot closes it. Be sure that this host cannot write to
+the devices any more: it may be alive and only unreachable.
 
-If the slots are these already, nothing is changed.`,
+If the volume has these slots already, nothing is changed.`,
 		Example: `  scoutfs change-quorum-config -Q 0,10.0.0.1,12345 -Q 1,10.0.0.2,12345 -Q 2,10.0.0.9,12345 -F /dev/vg/meta
   scoutfs change-quorum-config --dead-slot 2 -Q 0,10.0.0.1,12345 -F /dev/vg/meta`,
 		Args: cobra.ExactArgs(1),
@@ -185,18 +184,18 @@ func newPrepareDataCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "prepare-empty-data-device [-c] [-f] META DATA",
 		Short: "give an unmounted file system without file data a new data device",
-		Long: `Make DATA the data device of the volume on META, instead of the one that it had.
-No file may have data on the old device, which is not needed for this: remove
-files, or release them to the archive. The new device must be as large as the old
-one; resize-devices makes use of more. The old device still passes for the volume's:
-wipe it, or see to it that nobody mounts the volume with it again.
+		Long: `Make DATA the data device of the volume on META, instead of the old one. The old device
+is not needed, but no file may have data on it: remove files, or release them to the
+archive. The new device must be at least as large as the old one; resize-devices makes
+additional space usable. The old device still looks like the volume's: wipe it, or make
+sure that the volume is not mounted with it again.
 
 No host may have the volume mounted, and all its mounts must have ended cleanly:
-the command refuses if it finds signs of one, and says whose. It refuses a device that
-holds something else, unless -f is given.
+otherwise the command fails and names the mount. It refuses a device with other contents
+unless -f is given.
 
-With -c nothing is written, and DATA may be left out: the command tells whether the
-volume and the device are fit. Exit code 0 they are, 1 they are not.`,
+With -c nothing is written, and DATA may be left out: the command only checks the volume
+and the device. Exit code 0 they are suitable, 1 they are not.`,
 		Example: `  scoutfs prepare-empty-data-device -c /dev/vg/meta
   scoutfs prepare-empty-data-device /dev/vg/meta /dev/new/data`,
 		Args: cobra.RangeArgs(1, 2),
@@ -237,7 +236,7 @@ func runPrepareData(c *cobra.Command, args []string) error {
 			return err
 		}
 		if wantsJSON(c) {
-			if s, err = block.ReadSuper(devs[0]); err != nil { // that of the data device does not have all
+			if s, err = block.ReadSuper(devs[0]); err != nil { // that of the data device does not have all fields
 				return err
 			}
 			return printJSON(w, volumeJSON(args[0], args[1], s))

@@ -15,18 +15,18 @@ func newPrintCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "print [-S] [--json] META",
 		Short: "print metadata structures",
-		Long: `Print the metadata on the device META for people. Nothing is verified before it
-is printed; damage is named in the text, and print goes on after it. The volume may
-be mounted, but then blocks change while they are read.
+		Long: `Print the metadata on the device META as text. Nothing is verified before it is
+printed; the text names damage, and print continues after it. The volume may be
+mounted, but then blocks change while they are read.
 
-With --json each line is an object: "structure" says what it is, "of" to which tree,
-list or file it belongs, "blkno" in which block it lies, and "value" holds its fields,
-with their names in doc/format.md in snake case. The structures are super, quorum,
+With --json each line is an object: "structure" is its type, "of" the tree, list or
+file that it belongs to, "blkno" its block, and "value" holds its fields,
+with the names of doc/format.md. The structures are super, quorum,
 btree_block, item, alloc_list_block, srch_parent, srch_block, bloom, and fault, which has
 a "message" about damage. An item also has its "key", "seq", "deletion" and "type".
 Numbers have up to 64 bits.
 
-Exit codes: 0 everything could be read and is whole, 1 something is damaged or cannot
+Exit codes: 0 all structures are readable and undamaged, 1 something is damaged or cannot
 be read.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

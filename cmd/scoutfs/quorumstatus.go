@@ -5,8 +5,10 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,26 +23,30 @@ import (
 	"scoutfs/mount"
 )
 
-// exitNoLeader is the exit code of quorum-status when nobody leads.
+// exitNoLeader is the exit code of quorum-status without a leader.
 const exitNoLeader = 2
 
-// statusWait is how long a daemon may take to tell its state. It reads the quorum
-// blocks for that, which a broken device can hold up.
+// statusWait is how long a daemon may take to report its state. It reads the quorum blocks for
+// that, and a broken device can delay the read.
 const statusWait = 5 * time.Second
+
+// statusLimit is how long the command may take in total.
+const statusLimit = 15 * time.Second
 
 func newQuorumStatusCommand() *cobra.Command {
 	var runDir string
 	c := &cobra.Command{
 		Use:   "quorum-status [-p PATH] [--json]",
-		Short: "show who leads, which members live, and what is being fenced",
-		Long: `Show the state of a volume's cluster as this host sees it: who leads, what its
-server does, one line for each quorum slot, and the mounts that must be fenced
-before the work goes on, each with the command that confirms it.
+		Short: "show the leader, the live members, and the mounts to be fenced",
+		Long: `Show the state of a volume's cluster as this host sees it: the leader, the state of its
+server, one line for each quorum slot, and the mounts that must be fenced before the
+cluster continues, each with the command that confirms it.
 
 PATH is any path in a mount of the volume, or the directory of a mount command
 that still waits for a leader. On a host without a mount it is the metadata
 device: then the quorum blocks are read, and the leader is asked for an answer.
-The command never waits for the volume itself, and works when that hangs.
+The command never waits for the volume itself, and works when that hangs. If a device or a
+daemon does not answer, it says so after ` + statusLimit.String() + ` at most.
 
 States of a slot:
 
@@ -59,19 +65,26 @@ With --json one object is printed. Numbers that are not known are null:
 
   fsid, rid            of the volume, and of the mount that was asked
   quorum_slot_nr       slot of that mount
-  leader_slot          slot that leads; null if nobody does
+  leader_slot          slot of the leader; null if there is none
   term, votes_needed   of the election
   server               state (down, starting, up, stopping); and, known on the
                        leader's host only: mounts, recovering (those that have
                        not come back to a new server yet), missing (their rid,
                        address, confirm)
   slots                slot, address, rid, state, seen_secs_ago
-  server_error         why the last server of this mount ended by itself; only
-                       while nobody leads
+  server_error         why the last server of this mount failed; only
+                       while there is no leader
   fencing              rid, address, reason, elapsed_secs, fenced, error, answers
                        (it is back), file, confirm; null on other hosts than the
                        leader's
-  damage               that the last server of that mount met; absent without
+  damage               that the last server of that mount found; absent without
+  late_locks           mounts that keep locks that other mounts wait for: rid,
+                       address, locks (how many), lock, mode and waited_secs of the
+                       first one, stalled_secs since a device of that mount completed
+                       a request (0 they work, null it does not tell); absent without, and on
+                       hosts without the leader
+  stalled_devices      of this mount that complete no requests: device, secs; absent
+                       without
 
 Exit codes: 0 there is a leader, 2 there is none, 1 the state cannot be read,
 64 wrong arguments.`,
@@ -88,6 +101,15 @@ Exit codes: 0 there is a leader, 2 there is none, 1 the state cannot be read,
 }
 
 func runQuorumStatus(c *cobra.Command, runDir string) error {
+	if !inChild() {
+		err := bounded(c, statusLimit)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			return noStatus(runDir, targetPath(c))
+		}
+		if !errors.Is(err, errNoChild) {
+			return err
+		}
+	}
 	s, err := clusterStatus(c, runDir, targetPath(c))
 	if err != nil {
 		return err
@@ -102,6 +124,19 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 		return &exitError{code: exitNoLeader}
 	}
 	return err
+}
+
+// startLimit is how long after its record a starting daemon may take to create its status files.
+const startLimit = 5 * time.Second
+
+// noStatus returns an error that names what has not answered within [statusLimit].
+func noStatus(runDir, path string) error {
+	abs, err := absolute(path)
+	if r := longest(allRecords(runDir), abs); err == nil && r != nil {
+		return fmt.Errorf("the daemon of %s (process %d) does not answer within %v: it is stopped, or a device that it needs hangs: %w",
+			r.Dir, r.PID, statusLimit, syscall.ETIMEDOUT)
+	}
+	return fmt.Errorf("'%s' does not answer within %v: check the path to this device, or run the command on another host: %w", path, statusLimit, syscall.ETIMEDOUT)
 }
 
 // clusterStatus asks the daemon of a mount, or reads the metadata device.
@@ -120,8 +155,12 @@ func clusterStatus(c *cobra.Command, runDir, path string) (*mount.ClusterStatus,
 	}
 	unix.Close(pidfd)
 	s, err := readCluster(runDir, r.ID)
+	for begun := time.Now(); errors.Is(err, fs.ErrNotExist) && time.Since(begun) < startLimit; {
+		time.Sleep(20 * time.Millisecond)
+		s, err = readCluster(runDir, r.ID)
+	}
 	if err != nil {
-		return nil, fmt.Errorf("the daemon of %s (process %d) does not tell its state: %w", r.Dir, r.PID, err)
+		return nil, fmt.Errorf("the daemon of %s (process %d) does not report its state: %w", r.Dir, r.PID, err)
 	}
 	return s, nil
 }
@@ -131,9 +170,9 @@ func deviceStatus(path string) (*mount.ClusterStatus, error) {
 	return &s, err
 }
 
-// recordOf finds the mount that a path lies in, nil if the path is that of a
-// device. The mount may hang, so nothing in it is looked at: only the path's text
-// counts, and where its symbolic links lead.
+// recordOf returns the mount that contains a path, or nil if the path is a device. The mount may
+// hang, so the function accesses nothing in it: it only uses the path's text and the targets of
+// its symbolic links.
 func recordOf(runDir, path string) (*record, error) {
 	abs, err := absolute(path)
 	if err != nil {
@@ -160,7 +199,7 @@ func recordOf(runDir, path string) (*record, error) {
 	return nil, nil
 }
 
-// absolute is filepath.Abs without a look at the working directory itself.
+// absolute is filepath.Abs, but does not access the working directory itself.
 func absolute(path string) (string, error) {
 	if filepath.IsAbs(path) {
 		return filepath.Clean(path), nil
@@ -173,18 +212,19 @@ func absolute(path string) (string, error) {
 	return filepath.Join(string(buf[:n-1]), path), nil
 }
 
-// longest is the mount with the longest directory above a path.
+// longest returns the mount with the longest directory above a path.
 func longest(all []*record, path string) (best *record) {
 	for _, r := range all {
 		in := path == r.Dir || strings.HasPrefix(path, strings.TrimSuffix(r.Dir, "/")+"/")
-		if in && (best == nil || len(r.Dir) > len(best.Dir) || r.Dir == best.Dir && !best.lives()) {
+		if in && (best == nil || len(r.Dir) > len(best.Dir) || r.Dir == best.Dir && (!best.lives() || !best.here() && r.here() && r.lives())) {
 			best = r
 		}
 	}
 	return best
 }
 
-// lives reports whether the mount's daemon runs. A dead one may have a successor that waits.
+// lives reports whether the mount's daemon runs. After its death a later mount of the directory
+// may wait for a server.
 func (r *record) lives() bool {
 	pidfd, err := r.process()
 	if err != nil {
@@ -194,7 +234,7 @@ func (r *record) lives() bool {
 	return true
 }
 
-// mountsHere names the living mounts, for who asked in a wrong place.
+// mountsHere lists the live mounts, for the error about a path outside of them.
 func mountsHere(all []*record) string {
 	var dirs []string
 	for _, r := range all {
@@ -208,7 +248,7 @@ func mountsHere(all []*record) string {
 	return " (on this host are " + strings.Join(dirs, ", ") + ")"
 }
 
-// readCluster reads what a daemon tells, within a time limit.
+// readCluster reads the status from a daemon, within a time limit.
 func readCluster(runDir, id string) (*mount.ClusterStatus, error) {
 	type result struct {
 		b   []byte
@@ -216,7 +256,7 @@ func readCluster(runDir, id string) (*mount.ClusterStatus, error) {
 	}
 	done := make(chan result, 1)
 	go func() {
-		b, err := os.ReadFile(filepath.Join(runDir, "sysfs", id, "quorum_status.json"))
+		b, err := os.ReadFile(filepath.Join(statusTree(runDir, id), "quorum_status.json"))
 		done <- result{b, err}
 	}()
 	select {
@@ -231,8 +271,8 @@ func readCluster(runDir, id string) (*mount.ClusterStatus, error) {
 	}
 }
 
-// askLeader adds what only the leader's mount knows, if it is on this host. Who is
-// no member also takes over whom it has heard.
+// askLeader adds the fields that only the leader's mount has, if that is on this host. For a
+// mount that is no member it also copies the leader's view of the slots.
 func askLeader(runDir string, s *mount.ClusterStatus) {
 	if s.LeaderSlot == nil || s.Fencing != nil {
 		return
@@ -241,7 +281,7 @@ func askLeader(runDir string, s *mount.ClusterStatus) {
 	for _, id := range ids {
 		l, err := readCluster(runDir, filepath.Base(id))
 		if err == nil && l.Fsid == s.Fsid && l.Fencing != nil && l.Slot != nil && *l.Slot == *s.LeaderSlot {
-			s.Server, s.Fencing = l.Server, l.Fencing
+			s.Server, s.Fencing, s.Late = l.Server, l.Fencing, l.Late
 			if s.Slot == nil {
 				s.Slots = l.Slots
 			}
@@ -275,11 +315,12 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 	if s.Server != nil {
 		for _, m := range s.Server.Missing {
 			if slices.ContainsFunc(s.Fencing, func(f mount.FenceState) bool { return f.Rid == m.Rid }) {
-				continue // see below
+				continue // printed below
 			}
 			fmt.Fprintf(&b, "not back yet: mount %s of host %s\n  if you are sure that it cannot write any more, run here: %s\n", m.Rid, m.Address, m.Confirm)
 		}
 	}
+	printDelays(&b, s)
 	for _, f := range s.Fencing {
 		switch {
 		case f.Fenced:
@@ -300,7 +341,26 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 	return err
 }
 
-// headline says in one phrase who leads and what the server does.
+// printDelays prints devices that hang, and locks that other mounts wait for.
+func printDelays(w io.Writer, s *mount.ClusterStatus) {
+	for _, d := range s.Stalled {
+		fmt.Fprintf(w, "device %s has completed no requests of this mount for %d s: operations that need it wait\n"+
+			"  check the path to the device, or end the mount with scoutfs umount -f\n", d.Device, d.Secs)
+	}
+	for _, l := range s.Late {
+		why := "it does not report the reason"
+		switch {
+		case l.Stalled != nil && *l.Stalled > 0:
+			why = fmt.Sprintf("a device has completed none of its requests for %d s", *l.Stalled)
+		case l.Stalled != nil:
+			why = "its devices work, so it writes many changes, or waits for a program, an archive or the server"
+		}
+		fmt.Fprintf(w, "late: mount %s of host %s does not give back %s that other mounts wait for, for %d s the one of %s (%s)\n  %s\n",
+			l.Rid, l.Address, counted(l.Locks, "lock", "locks"), l.Waited, l.Lock, l.Mode, why)
+	}
+}
+
+// headline names the leader and the state of its server in one phrase.
 func headline(s *mount.ClusterStatus) string {
 	if s.LeaderSlot == nil {
 		alive := 0

@@ -9,7 +9,7 @@ import (
 	"scoutfs/mount"
 )
 
-// TestMissingMounts: who asks why all wait for a new server is told whom that waits for.
+// TestMissingMounts: quorum-status names the mounts that a new server waits for.
 func TestMissingMounts(t *testing.T) {
 	leader, mounts, missing := 1, 3, 1
 	s := mount.ClusterStatus{Fsid: "7c0b1f6e2a9d4358", Term: 4, LeaderSlot: &leader, Fencing: []mount.FenceState{}, Server: &mount.ServerState{
@@ -31,7 +31,7 @@ damage ended the server of this mount: corrupt: block 7
 	}
 }
 
-// TestServerError: with all votes and no leader the question is why.
+// TestServerError: with all votes and no leader quorum-status prints the server's error.
 func TestServerError(t *testing.T) {
 	s := mount.ClusterStatus{Fsid: "7c0b1f6e2a9d4358", Term: 4, Slot: new(int), VotesNeeded: 1, ServerError: "no such address",
 		Slots: []mount.SlotState{{Address: "10.0.0.1:53000", State: mount.SlotFollower}}}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/ioctl"
 )
 
 // ruleHelp describes the text of a rule.
@@ -24,7 +25,7 @@ const ruleHelp = `A rule compares a total of the volume (see read-xattr-totals) 
   PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF
 
   PRIO   0 to 255: of the rules that match, the one with the greatest applies
-  V,S,F  three parts, which together name the total and say whom the rule is for
+  V,S,F  three parts, which together name the total and select the users of the rule
          V  a number
          S  L the part of the name is V itself, P it is the project, U the user,
             G the group
@@ -33,13 +34,13 @@ const ruleHelp = `A rule compares a total of the volume (see read-xattr-totals) 
   LIMIT  the operation fails (Disk quota exceeded) while the total is not smaller
   RF     C compare how many attributes the total has, not their sum; - the sum
 
-Somebody has to keep the totals, by setting scoutfs.totl attributes on files. Changes
-of theirs count after 15 seconds at the latest. Root is not exempt.`
+Programs maintain the totals by setting scoutfs.totl attributes on files. A change of
+these takes effect after 15 seconds at the latest. The rules also apply to root.`
 
 func newQuotaAddCommand() *cobra.Command {
 	return changeQuotaCommand("quota-add", "add a quota rule", format.IocAddQuotaRule, `Add a quota rule.
 
-`+ruleHelp, `  Nobody creates files while total 7.UID.0 has a sum of a million or more:
+`+ruleHelp, `  Users cannot create files while total 7.UID.0 has a sum of a million or more:
   scoutfs quota-add -p /mnt/archive -r '1 7,L,- 0,U,- 0,L,- I 1000000 -'
 
   User 1000 may write as long as total 7.1000.0 has less than 500 attributes:
@@ -47,7 +48,7 @@ func newQuotaAddCommand() *cobra.Command {
 }
 
 func newQuotaDelCommand() *cobra.Command {
-	return changeQuotaCommand("quota-del", "delete a quota rule", format.IocDelQuotaRule, `Delete the quota rule that is the same in everything, as quota-list prints it.
+	return changeQuotaCommand("quota-del", "delete a quota rule", format.IocDelQuotaRule, `Delete the quota rule that equals RULE in all fields, as quota-list prints it.
 
 `+ruleHelp, "")
 }
@@ -67,7 +68,7 @@ func changeQuotaCommand(name, short string, nr format.IoctlNr, long, example str
 }
 
 func newQuotaListCommand() *cobra.Command {
-	c := quotaCommand("quota-list -p PATH [-U]", "print quota rules", `Print all quota rules, first those that apply before others.
+	c := quotaCommand("quota-list -p PATH [-U]", "print quota rules", `Print all quota rules, those that apply first at the top.
 
 `+ruleHelp, func(c *cobra.Command, t *target, out *bufio.Writer) error {
 		rules, err := t.rules()
@@ -90,7 +91,7 @@ func newQuotaListCommand() *cobra.Command {
 }
 
 func newQuotaWipeCommand() *cobra.Command {
-	return quotaCommand("quota-wipe -p PATH", "delete all quota rules", `Delete all quota rules. To have them again later, save them before:
+	return quotaCommand("quota-wipe -p PATH", "delete all quota rules", `Delete all quota rules. To restore them later, save them first:
 
   scoutfs quota-list -p /mnt/archive > rules
   scoutfs quota-wipe -p /mnt/archive
@@ -128,8 +129,8 @@ stops at the first one that cannot be added.
 	})
 }
 
-// quotaCommand makes a command whose options for the mount and the rule, if it has that
-// one, must be given.
+// quotaCommand makes a command with the option for the mount and, if it takes one, the option for
+// the rule. Both are required.
 func quotaCommand(use, short, long string, fn func(c *cobra.Command, t *target, out *bufio.Writer) error) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short, Long: long, Args: cobra.ExactArgs(0),
@@ -153,7 +154,7 @@ func (t *target) rules() ([]format.QuotaRule, error) {
 	var pin runtime.Pinner
 	defer pin.Unpin()
 	var all []format.QuotaRule
-	args := format.IocGetQuotaRulesArgs{RulesPtr: address(&pin, buf), RulesNr: batch}
+	args := format.IocGetQuotaRulesArgs{RulesPtr: ioctl.Address(&pin, buf), RulesNr: batch}
 	for {
 		arg := format.Bytes(&args)
 		n, err := t.ioctl(format.IocGetQuotaRules, arg)
@@ -174,7 +175,7 @@ func (t *target) changeRule(nr format.IoctlNr, r *format.QuotaRule) error {
 	return nil
 }
 
-// quotaFailed says why an ioctl about quota rules fails.
+// quotaFailed explains the error of an ioctl about quota rules.
 func quotaFailed(nr format.IoctlNr, err error) error {
 	why := strings.ToLower(format.Ioctls[uint8(nr)-1].Name) + " ioctl failed"
 	switch {
@@ -188,7 +189,7 @@ func quotaFailed(nr format.IoctlNr, err error) error {
 	return fmt.Errorf("%s: %w", why, err)
 }
 
-// changeRules adds or deletes rules until one fails, which it prints.
+// changeRules adds or deletes rules until one fails. It prints that rule.
 func (t *target) changeRules(nr format.IoctlNr, action string, rules []format.QuotaRule, out io.Writer) error {
 	for i := range rules {
 		if err := t.changeRule(nr, &rules[i]); err != nil {
@@ -203,7 +204,7 @@ func sortRules(rules []format.QuotaRule) {
 	slices.SortFunc(rules, func(a, b format.QuotaRule) int { return b.Compare(&a) })
 }
 
-// The letters of a rule's text, by their numbers.
+// The letters of a rule's text, indexed by their numbers.
 const (
 	ruleSources = "LPUG"
 	ruleSelect  = "-S"
@@ -211,7 +212,7 @@ const (
 	ruleCount   = "-C"
 )
 
-// letter is the one that stands for v; ? if there is none.
+// letter returns the letter for v; ? if there is none.
 func letter(set string, v uint8) byte {
 	if int(v) < len(set) {
 		return set[v]
@@ -219,7 +220,7 @@ func letter(set string, v uint8) byte {
 	return '?'
 }
 
-// ruleText is a rule as people write it. Source: spec interfaces 2.3.
+// ruleText formats a rule. See doc/interfaces.md#quota-rules.
 func ruleText(r *format.QuotaRule) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%3d ", r.Prio)
@@ -253,7 +254,7 @@ func printRule(out io.Writer, r *format.QuotaRule, json bool) error {
 	return printJSON(out, rule)
 }
 
-// parseRule decodes what ruleText makes.
+// parseRule decodes the text that ruleText returns.
 func parseRule(s string) (r format.QuotaRule, err error) {
 	bad := func(what, text string) error {
 		return fmt.Errorf("%s '%s' of the rule '%s': %w", what, text, strings.TrimSpace(s), syscall.EINVAL)
@@ -297,7 +298,7 @@ func parseRule(s string) (r format.QuotaRule, err error) {
 	return r, nil
 }
 
-// number sets v to what a letter of set stands for.
+// number sets v to the number of a letter in set.
 func number(v *uint8, set, letter string) bool {
 	i := strings.Index(set, letter)
 	if len(letter) != 1 || i < 0 {

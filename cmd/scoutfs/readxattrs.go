@@ -14,7 +14,7 @@ import (
 	"scoutfs/format"
 )
 
-// readBatch is how many totals or places of the xattr index one call gets.
+// readBatch is how many totals or places of the xattr index one call returns.
 const readBatch = 16384
 
 func newReadXattrTotalsCommand() *cobra.Command {
@@ -80,12 +80,12 @@ func newReadXattrIndexCommand() *cobra.Command {
 as MAJOR.MINOR = INO, in the order of these three numbers.
 
 MAJOR is 0 to 255 and MINOR any 64 bit number, for example the kind of a task
-and the time at which it is due: a program that asks for a range finds the files
-in question without a walk through all of them. NAME may be anything. An inode
+and the time at which it is due: a program that reads a range finds the matching files
+without a walk through the whole volume. NAME may be anything. An inode
 is printed once for each MAJOR.MINOR.
 
-FIRST and LAST are MAJOR.MINOR.INO and belong to the range; without them it is
-everything. -1 is the greatest number and needs -- before the arguments:
+FIRST and LAST are MAJOR.MINOR.INO and belong to the range; the default is all
+inodes. -1 is the greatest number and needs -- before the arguments:
 
   scoutfs read-xattr-index -p /mnt/archive -- 7.0.0 7.-1.-1
 

@@ -11,30 +11,42 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/fuseconn"
+	"scoutfs/mount"
 )
 
-// record says which daemon serves a directory. It lies in the run directory
-// while the daemon lives; one that was killed leaves it behind, so a reader
-// compares the start time of the process.
+// record names the daemon that serves a directory. The file lies in the run directory while the
+// daemon lives. A killed daemon leaves it behind, so a reader compares the start time of the
+// process. Daemons of several mount namespaces may share the run directory, and serve directories
+// of the same name.
 type record struct {
 	PID   int    `json:"pid"`
-	Start uint64 `json:"start"` // of the process, clock ticks since boot
+	PIDNS string `json:"pid_ns"` // namespace of that number
+	Start uint64 `json:"start"`  // of the process, clock ticks since boot
 	Dir   string `json:"dir"`
 	Data  string `json:"data"`
 	Meta  string `json:"meta"`
-	ID    string `json:"id"` // of the status tree
+	ID    string `json:"id"`     // of the status tree
+	NS    string `json:"mnt_ns"` // mount namespace of the daemon
+	Dev   string `json:"dev"`    // number of the mounted file system, the same in all namespaces; empty until the mount is served
 	path  string
+
+	Options mount.MountOptions `json:"options"` // of the mount command, or the defaults
+
+	// HeldBelow is set after a member's last commit: it stays while fewer other members remain.
+	HeldBelow int `json:"held_below,omitempty"`
 }
 
-// The directories of records: of daemons that wait for a server, and of those
-// that serve their directory.
+// The directories of records: for daemons that wait for a server, and for those that serve their
+// directory.
 const (
 	recordsWaiting = "waiting"
 	recordsMounted = "mounts"
 )
 
-// realDir is the path of a directory without symbolic links, or as it is given if there
-// is no such directory. What is mounted there is not asked.
+// realDir returns the path of a directory without symbolic links, or the path as given if there
+// is no such directory. It does not access a file system that is mounted there.
 func realDir(dir string) (string, error) {
 	abs, err := absolute(dir)
 	if err != nil {
@@ -51,7 +63,7 @@ func realDir(dir string) (string, error) {
 	return abs, nil
 }
 
-// escapePath makes a file name of a path, which is absolute.
+// escapePath makes a file name of an absolute path.
 func escapePath(p string) string {
 	return strings.ReplaceAll(strings.ReplaceAll(strings.TrimPrefix(p, "/"), "_", "__"), "/", "_")
 }
@@ -61,48 +73,79 @@ func recordPath(runDir, kind, dir string) string {
 }
 
 // addRecord records this process as one that waits for a server.
-func addRecord(a *mountArgs, meta, id string) (*record, error) {
-	start, err := processStart(os.Getpid())
+func addRecord(a *mountArgs, o mount.MountOptions, id string) (*record, error) {
+	p, err := mount.ThisProcess()
 	if err != nil {
 		return nil, err
 	}
-	r := &record{PID: os.Getpid(), Start: start, Dir: a.dir, Data: a.data, Meta: meta, ID: id, path: recordPath(a.runDir, recordsWaiting, a.dir)}
-	b, err := json.Marshal(r)
-	if err != nil {
-		return nil, err
-	}
-	if err := os.MkdirAll(filepath.Dir(r.path), 0o755); err != nil {
-		return nil, err
-	}
-	if err := os.WriteFile(r.path, append(b, '\n'), 0o644); err != nil {
-		_ = os.Remove(r.path) // a part of it is worse than none
+	r := &record{PID: p.PID, PIDNS: p.Namespace, Start: p.Start, Dir: a.dir, Data: a.data, Meta: o.MetadevPath, Options: o, ID: id, NS: mountNamespace()}
+	if err := r.write(a.runDir, recordsWaiting); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// mounted records that the directory is served now.
+// mounted records that the daemon serves the directory now.
 func (r *record) mounted(runDir string) error {
 	if r == nil {
 		return syscall.ENOENT
 	}
-	path := recordPath(runDir, recordsMounted, r.Dir)
+	waiting := r.path
+	r.Dev = fuseconn.MountDev(r.Dir)
+	if err := r.write(runDir, recordsMounted); err != nil {
+		return err
+	}
+	return os.Remove(waiting)
+}
+
+// write writes the record's file atomically. It does not replace the record of another mount
+// namespace with the same name.
+func (r *record) write(runDir, kind string) error {
+	b, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	path := recordPath(runDir, kind, r.Dir)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	if err := os.Rename(r.path, path); err != nil {
+	if other, err := readRecord(path); err == nil && !other.here() {
+		path = strings.TrimSuffix(path, ".json") + "." + r.ID + ".json"
+	}
+	tmp := path + ".tmp"
+	err = os.WriteFile(tmp, append(b, '\n'), 0o644)
+	if err == nil {
+		err = os.Rename(tmp, path)
+	}
+	if err != nil {
+		_ = os.Remove(tmp)
 		return err
 	}
 	r.path = path
 	return nil
 }
 
-// remove takes the record away, unless a later mount has replaced it.
+// mountNamespace names the mount namespace of this process, empty if it is not known.
+func mountNamespace() string {
+	ns, err := os.Readlink("/proc/self/ns/mnt")
+	if err != nil {
+		return ""
+	}
+	return ns
+}
+
+// here reports whether this process sees the daemon's mount on the record's directory: it is in
+// the daemon's mount namespace, or in one with a copy of the mount.
+func (r *record) here() bool {
+	return r.NS == "" || r.NS == mountNamespace() || r.Dev != "" && r.Dev == fuseconn.MountDev(r.Dir)
+}
+
+// remove deletes the record, unless a later mount has replaced it.
 func (r *record) remove() {
 	if r == nil {
 		return
 	}
-	if now, err := readRecord(r.path); err == nil && now.PID == r.PID {
+	if now, err := readRecord(r.path); err == nil && now.ID == r.ID {
 		_ = os.Remove(r.path)
 	}
 }
@@ -119,28 +162,33 @@ func readRecord(path string) (*record, error) {
 	return r, nil
 }
 
-// waiting reports that the daemon has not found a server yet.
+// waiting reports whether the daemon has not found a server yet.
 func (r *record) waiting() bool { return filepath.Base(filepath.Dir(r.path)) == recordsWaiting }
 
-// process returns a handle on the daemon, ENOENT if it does not live any more.
+func (r *record) daemon() mount.Process {
+	return mount.Process{PID: r.PID, Namespace: r.PIDNS, Start: r.Start}
+}
+
+// process returns a handle on the daemon. It fails with ENOENT if the daemon has ended, or is in
+// a PID namespace that is not visible from here.
 func (r *record) process() (pidfd int, err error) {
-	fd, err := unix.PidfdOpen(r.PID, 0)
+	p := r.daemon()
+	fd, err := openProcess(p.LocalPID())
 	if err != nil {
 		return -1, syscall.ENOENT
 	}
-	if start, err := processStart(r.PID); err != nil || start != r.Start {
+	if !p.Lives() {
 		unix.Close(fd)
 		return -1, syscall.ENOENT
 	}
 	return fd, nil
 }
 
-// findRecord returns the living daemon of dir, with a handle on its process.
-// ENOENT if there is none, or its record cannot be read.
+// findRecord returns the record of the live daemon of dir, with a handle on its process. It fails
+// with ENOENT if there is none, or its record cannot be read.
 func findRecord(runDir, dir string) (*record, int, error) {
-	for _, kind := range []string{recordsMounted, recordsWaiting} {
-		r, err := readRecord(recordPath(runDir, kind, dir))
-		if err != nil {
+	for _, r := range allRecords(runDir) {
+		if r.Dir != dir || !r.here() {
 			continue
 		}
 		if pidfd, err := r.process(); err == nil {
@@ -150,7 +198,8 @@ func findRecord(runDir, dir string) (*record, int, error) {
 	return nil, -1, syscall.ENOENT
 }
 
-// allRecords are those of all mounts of this host, also of dead ones.
+// allRecords returns the records of all mounts of this host, also of dead ones. Those that serve
+// their directory come first.
 func allRecords(runDir string) (list []*record) {
 	for _, kind := range []string{recordsMounted, recordsWaiting} {
 		paths, _ := filepath.Glob(filepath.Join(runDir, kind, "*.json"))
@@ -163,17 +212,33 @@ func allRecords(runDir string) (list []*record) {
 	return list
 }
 
-// processStart is field 22 of /proc/PID/stat.
-func processStart(pid int) (start uint64, err error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, err
+// statusTree is the path of a mount's status tree. A daemon of another mount namespace has
+// mounted it in that namespace.
+func statusTree(runDir, id string) string {
+	dir := filepath.Join(runDir, "sysfs", id)
+	for _, r := range allRecords(runDir) {
+		if r.ID == id && !r.here() && r.lives() {
+			if abs, err := filepath.Abs(dir); err == nil {
+				return fmt.Sprintf("/proc/%d/root%s", r.daemon().LocalPID(), abs)
+			}
+		}
 	}
-	_, rest, ok := strings.Cut(string(b[strings.LastIndexByte(string(b), ')')+1:]), " ")
-	f := strings.Fields(rest)
-	if !ok || len(f) < 20 {
-		return 0, fmt.Errorf("/proc/%d/stat: unexpected contents", pid)
+	return dir
+}
+
+// livingMounts lists the live mounts for which fn is true, with a command to reach those that are
+// not visible here; it is empty if there are none.
+func livingMounts(runDir string, fn func(*record) bool) string {
+	var text string
+	for _, r := range allRecords(runDir) {
+		if !fn(r) || !r.lives() {
+			continue
+		}
+		pid := r.daemon().LocalPID()
+		text += fmt.Sprintf("; process %d serves %s", pid, r.Dir)
+		if !r.here() {
+			text += fmt.Sprintf(" in another mount namespace, which `nsenter -m -t %d` enters", pid)
+		}
 	}
-	_, err = fmt.Sscan(f[19], &start)
-	return start, err
+	return text
 }

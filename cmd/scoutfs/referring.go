@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/ioctl"
 )
 
 func newReferringCommand() *cobra.Command {
@@ -47,7 +48,7 @@ func referringEntries(t *target, ino format.Ino, fn func(*format.ReferringEntry)
 	buf := make([]byte, 64<<10)
 	var pin runtime.Pinner
 	defer pin.Unpin()
-	args := format.IocGetReferringArgs{Ino: ino, EntriesPtr: address(&pin, buf), EntriesBytes: uint64(len(buf))}
+	args := format.IocGetReferringArgs{Ino: ino, EntriesPtr: ioctl.Address(&pin, buf), EntriesBytes: uint64(len(buf))}
 	for {
 		n, err := t.ioctl(format.IocGetReferringEntries, format.Bytes(&args))
 		if err != nil {

@@ -14,8 +14,8 @@ import (
 	"scoutfs/repair"
 )
 
-// repairFound says what is to be put right, and does it with --yes. It returns the
-// report on the volume as it is then.
+// repairFound prints the repair plan, and executes it with --yes. It returns the report on the
+// volume as it is afterwards.
 func (v *checkedVolume) repairFound(ctx context.Context, a *checkArgs, r *check.Report) (*check.Report, error) {
 	w := a.w
 	if a.json {
@@ -54,7 +54,7 @@ func (v *checkedVolume) repairFound(ctx context.Context, a *checkArgs, r *check.
 	if len(r.Plan.Rebuild) == 0 {
 		return next, a.findings(next)
 	}
-	if !a.json { // what was emptied is missing, of course
+	if !a.json { // the emptied structures are missing, which is expected
 		next.Findings = slices.DeleteFunc(next.Findings, func(f check.Finding) bool { return f.Repairable })
 	}
 	if err := a.findings(next); err != nil {
@@ -63,8 +63,8 @@ func (v *checkedVolume) repairFound(ctx context.Context, a *checkArgs, r *check.
 	return v.repairFound(ctx, a, next)
 }
 
-// hintDead tells what helps if dead mounts keep a volume from being repaired, and damage keeps
-// others from clearing them.
+// hintDead adds advice to an error about dead mounts that keep a volume from being repaired while
+// damage keeps a server from reclaiming them.
 func hintDead(err error) error {
 	if used := new(mkfs.InUseError); errors.As(err, &used) {
 		return fmt.Errorf("%w; if it died and damage keeps the volume from being mounted, add --dead", err)

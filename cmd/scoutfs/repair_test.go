@@ -48,7 +48,7 @@ func client(t *testing.T, meta string, fn func(tx *btree.Tx, s *format.Super, ke
 
 func TestRepairCommand(t *testing.T) {
 	meta, data := newImages(t)
-	if r := scoutfs("check", "--json", meta, data); !strings.Contains(r.out, `"plan":{"counters":[],"meta":[],"data":[],"quorum_slots":[],"bloom_blocks":[],"rebuild":[],"kept":[],"srch_entries":0}`) {
+	if r := scoutfs("check", "--json", meta, data); !strings.Contains(r.out, `"plan":{"counters":[],"meta":[],"data":[],"quorum_slots":[],"bloom_blocks":[],"rebuild":[],"kept":[],"srch_entries":0,"leaked_inodes":[]}`) {
 		t.Errorf("an empty plan: %+v", r)
 	}
 	if r := scoutfs("check", "--repair", meta, data); r.code != 0 || !strings.Contains(r.out, "repair: nothing to do\n") {
@@ -72,7 +72,7 @@ func TestRepairCommand(t *testing.T) {
 	if r := scoutfs("check", "--repair", "--yes", meta, data); r.code != check.ExitFailure || !strings.Contains(r.errOut, "in use by mount 0000000000000009") {
 		t.Errorf("with mounts: %+v", r)
 	}
-	if r := scoutfs("check", meta, data); r.code != check.ExitErrors || !strings.HasPrefix(r.errOut, "this may only be what a mount changes: ") {
+	if r := scoutfs("check", meta, data); r.code != check.ExitErrors || !strings.HasPrefix(r.errOut, "these findings may be changes of a live mount: ") {
 		t.Errorf("check beside a mount: %+v", r)
 	}
 	client(t, meta, func(tx *btree.Tx, s *format.Super, key *format.Key) error { return tx.Delete(&s.MountedClients, key) })

@@ -20,19 +20,19 @@ const (
 	exitUsage   = 64
 )
 
-// usageError says that the arguments cannot be understood.
+// usageError is an error in the arguments.
 type usageError struct{ reason string }
 
 func (e *usageError) Error() string { return e.reason }
 
 func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(format, args...)} }
 
-// unknownCommandError carries what was given instead of a command, if anything.
+// unknownCommandError holds the argument in the place of the command, if there was one.
 type unknownCommandError struct{ name string }
 
 func (e *unknownCommandError) Error() string { return "unrecognized command: '" + e.name + "'" }
 
-// errUsageShown ends a command that was only asked for its usage.
+// errUsageShown ends a command that only had to print its usage.
 var errUsageShown = errors.New("usage shown")
 
 // report prints the error of command c, if any, and returns the exit code.
@@ -68,13 +68,13 @@ func report(w io.Writer, c *cobra.Command, err error) int {
 	return exitFailure
 }
 
-// errnoIn is the error number of err.
+// errnoIn returns the error number of err.
 func errnoIn(err error) syscall.Errno {
 	var e syscall.Errno
 	if errors.As(err, &e) && e != 0 {
 		return e
 	}
-	// Our own errors match numbers without wrapping them.
+	// Errors of this program match error numbers without wrapping them.
 	for _, e := range []syscall.Errno{syscall.ESTALE, syscall.EIO, syscall.EINVAL, syscall.EBUSY, syscall.ENOSPC, syscall.ENOENT,
 		syscall.EEXIST, syscall.EPERM, syscall.EINTR, syscall.ENOLINK} {
 		if errors.Is(err, e) {

@@ -19,13 +19,13 @@ func newResizeCommand() *cobra.Command {
 		Long: `Make the volume use more of its metadata or data device, while it is mounted. All
 mounts can use the new space at once.
 
-Grow the devices first, and see to it that every host of the volume has the new
-size: the leader refuses what its own device does not have. A size is that of the
-whole device, in bytes or with a suffix of KMGTP. It is rounded down to 64 KiB for
-the metadata and to 4 KiB for the data device. One that is not given stays as it is.
+Grow the devices first, and make sure that every host of the volume sees the new size:
+the leader refuses a size beyond its own device. A size is that of the whole device, in
+bytes or with a suffix of KMGTP. It is rounded down to 64 KiB for the metadata and to
+4 KiB for the data device. A size that is missing or 0 leaves the device unchanged.
 
-A volume cannot shrink. Asking again for the size that it has does nothing, so
-the command can be repeated if it was interrupted.`,
+A volume cannot shrink. A size that it already has changes nothing, so the command can be
+repeated if it was interrupted.`,
 		Example: `  lvextend -L 2T /dev/vg/data
   scoutfs resize-devices -p /mnt/archive -d $(blockdev --getsize64 /dev/vg/data)`,
 		Args: cobra.ExactArgs(0),
@@ -60,7 +60,8 @@ func runResize(c *cobra.Command) error {
 	return nil
 }
 
-// newBlocks is the size that an option gives in blocks, 0 without the option.
+// newBlocks returns the size of an option in blocks. 0, the value without the option, leaves the
+// device unchanged.
 func newBlocks(c *cobra.Command, option string, shift uint) (uint64, error) {
 	if !c.Flags().Changed(option) {
 		return 0, nil
@@ -71,7 +72,7 @@ func newBlocks(c *cobra.Command, option string, shift uint) (uint64, error) {
 		return 0, err
 	}
 	blocks := size >> shift
-	if blocks == 0 {
+	if blocks == 0 && size > 0 {
 		return 0, fmt.Errorf("--%s '%s' is less than a block of %d bytes: %w", option, text, 1<<shift, syscall.EINVAL)
 	}
 	if size != blocks<<shift {
@@ -80,7 +81,7 @@ func newBlocks(c *cobra.Command, option string, shift uint) (uint64, error) {
 	return blocks, nil
 }
 
-// whyNotResized explains EINVAL, which is all that the leader answers.
+// whyNotResized explains EINVAL, the only error number that the leader returns.
 func whyNotResized(t *target, r *format.NetResize) error {
 	var s format.IocStatfsMoreResult
 	if _, err := t.ioctl(format.IocStatfsMore, format.Bytes(&s)); err != nil {

@@ -64,6 +64,18 @@ var commands = []struct {
 	{groupSearch, newWalkInodesCommand},
 	{groupSearch, newInoPathCommand},
 	{groupSearch, newReferringCommand},
+	{groupSearch, newWatchCommand},
+	{groupAgent, newArchiveCommand},
+	{groupAgent, newGetAttrXCommand},
+	{groupAgent, newSetAttrXCommand},
+	{groupAgent, newSetattrCommand},
+	{groupAgent, newStageCommand},
+	{groupAgent, newReleaseCommand},
+	{groupAgent, newDataWaitingCommand},
+	{groupAgent, newDataWaitErrCommand},
+	{groupAgent, newMoveBlocksCommand},
+	{groupAgent, newPunchOfflineCommand},
+	{groupAgent, newSysfsBindCommand},
 	{groupDebug, newPrintCommand},
 	{groupDebug, newFiemapCommand},
 	{groupDebug, newAllocatedInosCommand},
@@ -75,7 +87,7 @@ func newRootCommand() *cobra.Command {
 		Version:       version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
-		// What is no command must not be called an unknown option.
+		// An argument that is no command must not be reported as an unknown option.
 		FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true},
 		Args:               cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -95,7 +107,7 @@ func newRootCommand() *cobra.Command {
 		prepare(c)
 		root.AddCommand(c)
 	}
-	man := newManCommand() // not in the list: it needs it
+	man := newManCommand() // not in the list, since it depends on the list
 	prepare(man)
 	root.AddCommand(man)
 	help := root.HelpFunc()
@@ -109,8 +121,8 @@ func newRootCommand() *cobra.Command {
 	return root
 }
 
-// prepare gives a subcommand what all have: --help and --usage, abbreviated
-// long options, and argument errors that end with exit code 64.
+// prepare adds the common behaviour to a subcommand: --help and --usage, abbreviated long
+// options, and exit code 64 for errors in the arguments.
 func prepare(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolP("help", "?", false, "give this help list")
@@ -133,8 +145,7 @@ func prepare(c *cobra.Command) {
 	}
 }
 
-// abbreviations lets the start of a long option stand for it if no other
-// starts so, as GNU programs do.
+// abbreviations accepts an unambiguous prefix of a long option, as GNU programs do.
 func abbreviations(f *pflag.FlagSet) func(*pflag.FlagSet, string) pflag.NormalizedName {
 	var names []string
 	f.VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })

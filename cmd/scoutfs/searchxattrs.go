@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/ioctl"
 )
 
 const (
@@ -30,16 +31,16 @@ func newSearchXattrsCommand() *cobra.Command {
 ascending order, one on each line.
 
 NAME must have the tag srch, as in scoutfs.srch.job-17 or scoutfs.hide.srch.job-17.
-Such attributes are found without a walk through the files, however many there are:
+The search does not walk through the files, however many there are:
 
   setfattr -n scoutfs.srch.job-17 FILE
   sync FILE
   scoutfs search-xattrs -p /mnt/archive scoutfs.srch.job-17
 
-Only what was committed is found; a mount commits every 10 seconds, or at once for
-sync FILE. An inode can be printed whose attribute was removed since, or, very
-rarely, one that has an attribute of another name. Who needs to be sure looks at the
-file, for example with scoutfs ino-path and getfattr. Needs CAP_SYS_ADMIN.`,
+The search only finds committed attributes; a mount commits every 10 seconds, or at once
+for sync FILE. The list can have an inode whose attribute was removed since, or, very
+rarely, one with an attribute of another name. To be sure, check the file, for example
+with scoutfs ino-path and getfattr. Needs CAP_SYS_ADMIN.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			json := wantsJSON(c)
@@ -60,8 +61,8 @@ func searchXattrs(t *target, out *bufio.Writer, name string, json bool) error {
 	var pin runtime.Pinner
 	defer pin.Unpin()
 	args := format.IocSearchXattrsArgs{
-		LastIno: math.MaxUint64, InodesPtr: address(&pin, buf), NrInodes: searchBatch,
-		NamePtr: address(&pin, append([]byte(name), 0)), NameBytes: uint16(len(name)),
+		LastIno: math.MaxUint64, InodesPtr: ioctl.Address(&pin, buf), NrInodes: searchBatch,
+		NamePtr: ioctl.Address(&pin, append([]byte(name), 0)), NameBytes: uint16(len(name)),
 	}
 	for {
 		n, err := t.ioctl(format.IocSearchXattrs, format.Bytes(&args))
@@ -110,7 +111,7 @@ func listHidden(c *cobra.Command, path string) error {
 	buf := make([]byte, hiddenBytes)
 	var pin runtime.Pinner
 	defer pin.Unpin()
-	args := format.IocListxattrHiddenArgs{BufPtr: address(&pin, buf), BufBytes: hiddenBytes}
+	args := format.IocListxattrHiddenArgs{BufPtr: ioctl.Address(&pin, buf), BufBytes: hiddenBytes}
 	for {
 		n, err := t.ioctl(format.IocListxattrHidden, format.Bytes(&args))
 		if err != nil {
@@ -136,7 +137,7 @@ func listHidden(c *cobra.Command, path string) error {
 	}
 }
 
-// printable is b with a question mark for each byte that is not printable ASCII.
+// printable returns b with a question mark for each byte that is not printable ASCII.
 func printable(b []byte) string {
 	out := bytes.Clone(b)
 	for i, c := range out {

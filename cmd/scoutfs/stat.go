@@ -62,7 +62,7 @@ func addFieldOptions(c *cobra.Command) {
 	addJSONOption(c, "a JSON object")
 }
 
-// showFields prints what an ioctl tells of a path.
+// showFields prints the fields that an ioctl returns for a path.
 func showFields[T format.Fixed](c *cobra.Command, path string, nr format.IoctlNr, fields func(*T) []field) error {
 	t, err := openTarget(path)
 	if err != nil {
@@ -72,12 +72,12 @@ func showFields[T format.Fixed](c *cobra.Command, path string, nr format.IoctlNr
 	var v T
 	if _, err := t.ioctl(nr, format.Bytes(&v)); err != nil {
 		errno := errnoIn(err)
-		return fmt.Errorf("ioctl failed: %s (%d): %w", errnoText(errno), int(errno), err) // as the original
+		return fmt.Errorf("ioctl failed: %s (%d): %w", errnoText(errno), int(errno), err) // like the original
 	}
 	return printFields(c, fields(&v))
 }
 
-// printFields prints all fields, or the one that was asked for.
+// printFields prints all fields, or the one that an option names.
 func printFields(c *cobra.Command, fields []field) error {
 	w := c.OutOrStdout()
 	if c.Flags().Changed("single-field") {

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/ioctl"
 )
 
 // mountPathEnv names a path in the mount that commands use without -p.
@@ -38,8 +39,8 @@ func wantsJSON(c *cobra.Command) bool {
 	return yes
 }
 
-// notText is name if JSON cannot hold it as a string, which is UTF-8; else nil. It is for
-// a field of its own, which is base64 then.
+// notText returns name if it is not UTF-8, which a JSON string must be; else nil. It is for a
+// field of its own, which is base64.
 func notText(name []byte) []byte {
 	if utf8.Valid(name) {
 		return nil
@@ -67,7 +68,7 @@ type target struct {
 }
 
 func openTarget(path string) (*target, error) {
-	// Without O_NONBLOCK a fifo would wait for a writer.
+	// Without O_NONBLOCK the open of a fifo would wait for a writer.
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("failed to open '%s': %w", path, err)
@@ -92,6 +93,9 @@ func onMount(c *cobra.Command, fn func(t *target, out *bufio.Writer) error) erro
 
 func (t *target) close() { unix.Close(t.fd) }
 
+// sysIoctl is a variable so that tests can replace it.
+var sysIoctl = ioctl.Do
+
 // ioctl performs an ioctl with the argument in place.
 func (t *target) ioctl(nr format.IoctlNr, arg []byte) (int, error) {
 	n, err := sysIoctl(t.fd, nr, arg)
@@ -101,15 +105,14 @@ func (t *target) ioctl(nr format.IoctlNr, arg []byte) (int, error) {
 	return n, err
 }
 
-// eachEntry performs an ioctl that stores entries, at most room of them, until
-// there are no more, and calls fn for each. next returns the argument for the
-// entries that follow last, which is nil at first, and are to be stored at ptr; nil
-// if there can be none.
+// eachEntry performs an ioctl that stores entries, at most room of them, until there are no more,
+// and calls fn for each. next returns the argument for the entries after last, which is nil at
+// first; the kernel stores them at ptr. next returns nil if there can be no more.
 func eachEntry[T format.Fixed](t *target, nr format.IoctlNr, room int, next func(ptr uint64, last *T) []byte, fn func(*T) error) error {
 	buf := make([]byte, room*format.Size[T]())
 	var pin runtime.Pinner
 	defer pin.Unpin()
-	ptr := address(&pin, buf)
+	ptr := ioctl.Address(&pin, buf)
 	for arg := next(ptr, nil); arg != nil; {
 		n, err := t.ioctl(nr, arg)
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"syscall"
 	"time"
 
@@ -17,10 +18,10 @@ import (
 	"scoutfs/mount"
 )
 
-// forceWait is how long a forced unmount lets the daemon end by itself.
+// forceWait is how long a forced unmount waits for the daemon to end by itself.
 const forceWait = 10 * time.Second
 
-// sayAfter is when a command that waits for others says so.
+// sayAfter is how long a command waits before it prints what it waits for.
 const sayAfter = 5 * time.Second
 
 func newUmountCommand() *cobra.Command {
@@ -30,15 +31,16 @@ func newUmountCommand() *cobra.Command {
 		Use:   "umount [-f] DIR",
 		Short: "unmount a volume and wait until its daemon has ended",
 		Long: `Unmount the volume on DIR. The command returns when the mount's daemon has
-committed everything, said farewell to the server, and ended. A mount that still
-waits for a server is given up.
+committed all changes, left the cluster, and ended. A mount that still waits for a
+server is abandoned. If programs use the volume, the command fails and names them.
 
-Quorum members that a majority needs leave together: unmount all hosts at the
-same time, or the last ones wait for each other.
+Quorum members that a majority needs can only leave together: unmount all hosts at the
+same time, otherwise the last ones wait for each other. If another mount of this host
+needs the member, the command returns after the commit, and the last one waits for both.
 
-With -f the unmount is forced: nothing is written any more, what was not
-committed is lost as in a crash, and the cluster's server fences this mount.
-It always ends soon, whatever state the mount is in.`,
+With -f the unmount is forced: the mount writes nothing more, uncommitted changes are lost
+as in a crash, and the cluster's server fences the mount. It always ends soon, whatever
+state the mount is in.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			dir, err := realDir(args[0])
@@ -51,19 +53,19 @@ It always ends soon, whatever state the mount is in.`,
 			return cleanUmount(runDir, dir, lazy, c.ErrOrStderr())
 		},
 	}
-	c.Flags().BoolVarP(&force, "force", "f", false, "forced unmount: lose what was not committed")
-	c.Flags().BoolVarP(&lazy, "lazy", "l", false, "detach from the tree now, end when nothing is open any more")
+	c.Flags().BoolVarP(&force, "force", "f", false, "forced unmount: lose uncommitted changes")
+	c.Flags().BoolVarP(&lazy, "lazy", "l", false, "detach from the tree now, end when no file is open any more")
 	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
 	return c
 }
 
 // unmount unmounts the volume that is mounted on dir.
-func unmount(dir string, force, lazy bool) error {
+func unmount(runDir, dir string, force, lazy bool) error {
 	switch typ := fuseconn.MountType(dir); typ {
 	case "fuse.scoutfs":
 		return fuseconn.Unmount(dir, force, lazy)
 	case "":
-		return fmt.Errorf("nothing is mounted on %s: %w", dir, syscall.EINVAL)
+		return fmt.Errorf("nothing is mounted on %s: %w%s", dir, syscall.EINVAL, livingMounts(runDir, func(r *record) bool { return r.Dir == dir }))
 	default:
 		return fmt.Errorf("%s is a mount of type %s, not a volume; umount is for that: %w", dir, typ, syscall.EINVAL)
 	}
@@ -77,38 +79,71 @@ func cleanUmount(runDir, dir string, lazy bool, say io.Writer) error {
 	if pidfd >= 0 {
 		defer unix.Close(pidfd)
 	}
-	if r != nil && r.waiting() {
-		err = unix.PidfdSendSignal(pidfd, unix.SIGTERM, nil, 0)
+	dev := fuseconn.MountDev(dir)
+	stopping := r != nil && !lazy && hostStops()
+	if r != nil && r.waiting() && isDeadVolume(dir) { // the daemon was about to replace this mount
+		if err = unmount(runDir, dir, false, lazy); err == nil {
+			_ = r.signal(pidfd, unix.SIGTERM) // it may have failed meanwhile
+		}
+	} else if r != nil && (r.waiting() || stopping) {
+		err = r.signal(pidfd, unix.SIGTERM) // it unmounts when no program uses the mount
 	} else {
-		err = unmount(dir, false, lazy)
+		err = unmount(runDir, dir, false, lazy)
+	}
+	if errors.Is(err, syscall.EBUSY) {
+		if users := mountUsers(dev); len(users) > 0 {
+			return fmt.Errorf("%s is in use by %s: %w", dir, strings.Join(users, ", "), syscall.EBUSY)
+		}
 	}
 	if err != nil {
 		if pidfd < 0 || !errors.Is(err, syscall.EINVAL) {
 			return err
 		}
-		// Unmounted already: only the daemon is still ending.
+		// The directory is already unmounted and the daemon is ending.
 	}
-	if pidfd < 0 { // the daemon was killed, and has left its status tree
+	if pidfd < 0 { // the daemon was killed and has left its status tree behind
 		fusefs.ClearStatus(runDir)
 	}
 	if pidfd < 0 || lazy {
 		return nil
 	}
-	ended, err := waitProcess(pidfd, sayAfter)
-	if ended || err != nil {
-		return err
+	for wait := sayAfter; ; wait = leavePoll {
+		ended, err := waitProcess(pidfd, wait)
+		if err != nil {
+			return err
+		}
+		if ended {
+			return r.awaitHeld(runDir, say)
+		}
+		if dirs := r.heldFor(runDir); len(dirs) > 0 {
+			fmt.Fprintf(say, "%s: unmounted and committed; its daemon is still waiting, since a quorum majority needs it: unmount %s too\n", dir, strings.Join(dirs, ", "))
+			return nil
+		}
+		if wait == sayAfter {
+			explainWait(runDir, dir, dev, stopping, say)
+		}
 	}
-	fmt.Fprintf(say, "%s: still waiting for its daemon. It commits, or may not leave yet, as %s says, or no server answers, of which `scoutfs quorum-status -p %[1]s` "+
-		"knows more, or the volume is also seen by a bind mount or in a container\n", dir, logPath(runDir, dir))
-	_, err = waitProcess(pidfd, -1)
-	return err
+}
+
+// explainWait says why the daemon of an unmounted directory has not ended.
+func explainWait(runDir, dir, dev string, stopping bool, say io.Writer) {
+	if users := mountUsers(dev); stopping {
+		fmt.Fprintf(say, "%s: waiting until no program uses it any more%s\n", dir, strings.Join(append([]string{""}, users...), ", "))
+	} else if points := pointsOf(dev, mountTable("self")); len(points) > 0 {
+		fmt.Fprintf(say, "%s: the volume is still mounted on %s: unmount it there too\n", dir, strings.Join(points, ", "))
+	} else if len(users) > 0 {
+		fmt.Fprintf(say, "%s: the volume is still in use by %s: end that, or unmount the volume there\n", dir, strings.Join(users, ", "))
+	} else {
+		fmt.Fprintf(say, "%s: still waiting for its daemon. It commits, or may not leave yet, as %s says, or no server or device answers, of which `scoutfs quorum-status -p %[1]s` "+
+			"knows more\n", dir, logPath(runDir, dir))
+	}
 }
 
 func forceUmount(runDir, dir string) error {
 	r, pidfd, err := findRecord(runDir, dir)
 	if errors.Is(err, syscall.ENOENT) {
 		defer fusefs.ClearStatus(runDir)
-		return unmount(dir, true, true)
+		return unmount(runDir, dir, true, true)
 	}
 	if err != nil {
 		return err
@@ -119,7 +154,7 @@ func forceUmount(runDir, dir string) error {
 		first = unix.SIGTERM // there is nothing to lose yet
 	}
 	for _, sig := range []unix.Signal{first, unix.SIGKILL} {
-		if err := unix.PidfdSendSignal(pidfd, sig, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
+		if err := r.signal(pidfd, sig); err != nil && !errors.Is(err, unix.ESRCH) {
 			return fmt.Errorf("signal daemon %d: %w", r.PID, err)
 		}
 		ended, err := waitProcess(pidfd, forceWait)
@@ -133,20 +168,11 @@ func forceUmount(runDir, dir string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("daemon %d does not end, not even after SIGKILL: %w", r.PID, syscall.EBUSY)
-}
-
-// waitProcess waits until a process has ended; d < 0: for ever.
-func waitProcess(pidfd int, d time.Duration) (ended bool, err error) {
-	ms := -1
-	if d >= 0 {
-		ms = int(d / time.Millisecond)
-	}
-	for {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}, ms)
-		if errors.Is(err, unix.EINTR) {
-			continue
+	if fuseconn.IsMounted(dir) {
+		if err := fuseconn.Unmount(dir, true, true); err != nil {
+			return err
 		}
-		return n > 0, err
 	}
+	return fmt.Errorf("%s is unmounted, but its daemon %d does not end, not even after SIGKILL: it waits for a device that does not answer. "+
+		"What it was writing may still arrive, so the volume treats this mount as alive until its host is fenced: %w", dir, r.PID, syscall.EBUSY)
 }

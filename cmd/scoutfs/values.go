@@ -10,9 +10,8 @@ import (
 	"syscall"
 )
 
-// parseU64 decodes a whole string in C syntax: decimal, 0x or 0 prefix. A
-// minus wraps the number, so that -1 is the greatest.
-// Source: spec interfaces 2.1.
+// parseU64 decodes a whole string in C syntax: decimal, 0x or 0 prefix. A minus wraps the number,
+// so that -1 is the greatest. See doc/interfaces.md#numbers-in-arguments.
 func parseU64(what, s string) (uint64, error) {
 	v, rest, err := cNumber(s)
 	if err == nil && rest != "" {
@@ -72,7 +71,7 @@ func cNumber(s string) (v uint64, rest string, err error) {
 	return v, rest, nil
 }
 
-// base is a number of bytes in the greatest fitting unit: the spec's "BASE".
+// base formats a number of bytes in the greatest unit that fits.
 func base(bytes uint64) string {
 	units := []string{"B", "KB", "MB", "GB", "TB", "PB", "EB"}
 	v := float64(bytes)

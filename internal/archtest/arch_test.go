@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package archtest enforces the floors of the project and the habits that no
-// linter knows: see doc/architecture.md.
+// Package archtest checks the floors of the project and conventions that no linter checks: see
+// doc/architecture.md.
 package archtest
 
 import (
@@ -19,26 +19,27 @@ import (
 // floors are the packages, lowest first. A package may import only packages of
 // lower floors.
 var floors = [][]string{
-	{"format", "iouring", "internal/invariants", "internal/cleanup", "internal/rarely", "internal/longlock"},
-	{"block", "fuseconn"},
-	{"btree"},
-	{"alloc", "quorum", "rpc", "lock"},
-	{"srch", "mkfs"},
+	{"format", "iouring", "internal/invariants", "internal/cleanup", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/userinput", "archive/objects"},
+	{"block", "fuseconn", "internal/ioctl", "archive/policy", "archive/container"},
+	{"btree", "archive"},
+	{"alloc", "quorum", "rpc", "lock", "server/membership"},
+	{"srch", "mkfs", "internal/store"},
 	{"txn"},
 	{"server", "volume"},
-	{"mount", "check", "dump"},
+	{"mount", "check", "dump", "kernelcache"},
 	{"fusefs", "bench", "repair"},
 	{"cmd/scoutfs", "cmd/scoutfs-bench"},
 }
 
 // testOnly packages may import anything and only tests may import them.
-var testOnly = []string{"internal/simdisk", "internal/simnet", "internal/sim", "internal/archtest", "block/blocktest", "check/checktest", "tests"}
+var testOnly = []string{"internal/simdisk", "internal/simnet", "internal/testcluster", "internal/sim", "internal/archtest", "block/blocktest", "check/checktest", "tests", "tests/guest"}
 
 // pure packages have no clock, socket or file of their own.
 var pure = map[string][]string{
-	"format": {"os", "net", "golang.org/x/sys/unix"},
-	"btree":  {"os", "net", "time", "golang.org/x/sys/unix"},
-	"alloc":  {"os", "net", "time", "golang.org/x/sys/unix"},
+	"format":            {"os", "net", "golang.org/x/sys/unix"},
+	"btree":             {"os", "net", "time", "golang.org/x/sys/unix"},
+	"alloc":             {"os", "net", "time", "golang.org/x/sys/unix"},
+	"server/membership": {"os", "net", "time", "sync", "golang.org/x/sys/unix"},
 }
 
 // overlayUsers may look at verified blocks in place.

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// properties is how many the catalogue has. Source: spec cluster 13.
+// properties is how many rows doc/properties.md has.
 const properties = 65
 
 var (

@@ -46,7 +46,7 @@ type cluster struct {
 	onFence   func() // called when an agent is wanted; nil: there is one that looks now and then
 
 	mu     sync.Mutex
-	term   format.Term // of who wrote the super block last
+	term   format.Term // of the server that wrote the super block last
 	writer *opener
 	supers int // writes of it
 
@@ -54,6 +54,7 @@ type cluster struct {
 	merges      atomic.Uint64 // of log trees
 	compactions atomic.Uint64 // pieces of those of search files
 	ioErrors    atomic.Bool   // some of them fail, or did
+	paused      atomic.Bool   // some of them give no answer for a while, or did
 
 	kinds  uint32       // of trouble that this cluster gets, as bits
 	held   time.Time    // when the last pause of a host ends
@@ -92,13 +93,13 @@ type process struct {
 // normal is what links are when nothing is wrong with them.
 var normal = simnet.Link{Delay: 100 * time.Microsecond, Jitter: time.Millisecond}
 
-// newCluster makes a volume and hosts for it: members of the quorum, and others.
-func newCluster(t *testing.T, seed uint64, members, others int) *cluster {
+// newCluster makes a volume and its hosts. Those beyond members have no quorum slot.
+func newCluster(t *testing.T, seed uint64, members, clients int) *cluster {
 	c := &cluster{t: t, seed: seed, dir: t.TempDir(), leave: make(chan struct{})}
 	c.files.entries = make(map[string]*entry)
 	c.net = simnet.New(simnet.Options{Seed: seed, Link: normal})
 	slots := make(map[int]netip.AddrPort)
-	for i := range members + others {
+	for i := range members + clients {
 		h := &host{c: c, slot: i, addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)})}
 		h.dice.rng = rand.New(rand.NewPCG(seed, 200+uint64(i)))
 		h.path.Store(&path{slow: diskTime})
@@ -130,7 +131,7 @@ func (c *cluster) errorf(f string, args ...any) {
 	c.t.Errorf("repeat with SEED=%d: %s: %s", c.seed, time.Now().Format("15:04:05.000"), fmt.Sprintf(f, args...))
 }
 
-// superWritten makes sure that nobody writes the super block after a later leader.
+// superWritten checks that no server writes the super block after a later leader did.
 func (c *cluster) superWritten(o *opener, term format.Term) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,7 +148,7 @@ func (c *cluster) log(h *host) *slog.Logger {
 	return slog.New(slog.NewTextHandler(logWriter{c.t}, &slog.HandlerOptions{Level: slog.LevelDebug})).With("host", h.addr.As4()[3])
 }
 
-// live runs one mount after the other until the cluster is told to leave.
+// live runs one mount after the other until leave is closed.
 func (h *host) live(rng *rand.Rand) {
 	defer h.finished()
 	for {
@@ -157,6 +158,8 @@ func (h *host) live(rng *rand.Rand) {
 		} else if p.ctx.Err() == nil && !h.c.excuse(err) && !errors.Is(err, syscall.ENOTCONN) {
 			h.c.errorf("host %s does not mount: %v", h.addr, err)
 			return
+		} else if errors.Is(err, syscall.ETIMEDOUT) {
+			p.kill() // the command ends and leaves its I/O behind
 		}
 		select {
 		case <-h.c.leave:
@@ -166,7 +169,7 @@ func (h *host) live(rng *rand.Rand) {
 	}
 }
 
-// finished says that the others need not wait for the host before they leave.
+// finished reports that the cluster need not wait for this host any more before it ends.
 func (h *host) finished() { h.ready.Do(func() { h.c.ready.Add(1) }) }
 
 // boot makes the host reachable, with a process that has nothing open.

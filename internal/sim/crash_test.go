@@ -88,7 +88,9 @@ type history struct {
 func perform(t *testing.T, seed uint64, steps int) *history {
 	t.Helper()
 	h := &history{base: newDisks(t, dataSize)}
-	switch seed % 3 {
+	switch seed % 4 {
+	case 0: // the commit of a transaction opens the next one, and blocks are rarely used again
+		h.base = newDisksOf(t, largeMeta, dataSize)
 	case 1:
 		fill(t, h.base, 40)
 	case 2:
@@ -133,7 +135,7 @@ func perform(t *testing.T, seed uint64, steps int) *history {
 	if steps >= 100 && h.packed == 0 {
 		t.Errorf("seed %d: no search files were compacted", seed)
 	}
-	if steps >= 100 && h.reused() == 0 {
+	if steps >= 100 && h.reused() == 0 && seed%4 != 0 {
 		t.Errorf("seed %d: no metadata block was used again", seed)
 	}
 	checkDisks(t, fmt.Sprintf("seed %d: after the workload", seed), disks{work[0], work[1]})
@@ -262,8 +264,8 @@ func checkDisks(t testing.TB, what string, d disks) *check.Report {
 	return r
 }
 
-// checkRest runs the checker on a volume that nobody has mounted after all dead mounts were
-// reclaimed: nothing is left of them, and there are so many inodes.
+// checkRest runs the checker on an unmounted volume after all dead mounts were reclaimed:
+// nothing is left of them, and there are so many inodes.
 func checkRest(t testing.TB, what string, d disks, inodes int) {
 	t.Helper()
 	if r := checkDisks(t, what, d); r.ByRule[23] != 0 || r.Inodes != uint64(inodes) {
@@ -287,7 +289,7 @@ func recoverFrom(t *testing.T, h *history, img [2]*simdisk.Disk, what string, cu
 		t.Errorf("%s: %v", what, err)
 		return
 	}
-	if !n.settle() {
+	if !n.awaitReclaim() {
 		t.Errorf("%s: dead mounts are not reclaimed: %v", what, n.srv.Err())
 	}
 	inodes := h.find(t, n, what, cut)
@@ -328,8 +330,8 @@ func (h *history) find(t *testing.T, n *node, what string, cut int) (inodes int)
 	return len(got)
 }
 
-// useNode makes sure that the node works, that what nobody can reach goes away, and
-// that log trees are merged and search files compacted, also what was under way.
+// useNode checks that the node works, deletes orphans, merges log trees and compacts
+// search files, and also finishes merges and compactions that were under way.
 func useNode(t *testing.T, n *node, what string) {
 	t.Helper()
 	v := n.v()

@@ -16,7 +16,7 @@ import (
 const heartbeat = 2 * time.Second
 
 // TestDeathTimes kills mounts of hosts that can prove nothing of each other, and an agent
-// answers at once. Others may wait for what the dead one had locked no longer than the
+// answers at once. Other mounts may wait for the locks of the dead one no longer than the
 // options promise. Time is that of the protocol alone: processors take none.
 func TestDeathTimes(t *testing.T) {
 	for _, v := range []struct {
@@ -34,12 +34,12 @@ func TestDeathTimes(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					took := killOne(t, seed, v.leader)
 					if worst = max(worst, took); took > v.limit {
-						t.Errorf("repeat with SEED=%d: others waited %v for a dead %s, may be %v", seed, took, v.name, v.limit)
+						t.Errorf("repeat with SEED=%d: the survivors waited %v for a dead %s, may be %v", seed, took, v.name, v.limit)
 					}
 				})
 			})
 		}
-		t.Logf("campaign: simulated death of a %s: others waited %v at the longest of %d runs", v.name, worst, len(list))
+		t.Logf("campaign: simulated death of a %s: the survivors waited %v at the longest of %d runs", v.name, worst, len(list))
 	}
 }
 

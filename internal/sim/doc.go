@@ -17,15 +17,15 @@
 //	                     |
 //	                    tape: writes, flushes --cut--> image -> new node -> compare, check
 //
-//	hosts --mount.Host--> simnet, shared disks     a ledger keeps what workers were told
+//	hosts --mount.Host--> simnet, shared disks     a ledger keeps the results of all operations
 //	  ^                       ^                     |
 //	  +------- trouble -------+     each 100 ms: locks; always: super writers; at the end: all files, check
 //
 // The metadata device of a node is so small that blocks are written again soon after they were
-// freed. That counts as low on metadata, which the mount does not hear of. Merges of log
-// trees start at random, and go on only while the workload sleeps, so that operations and
-// faults come between all their steps. Volumes that TestOneState, TestEveryIO and TestDamage
-// begin with had several mounts, which died with such a merge in hand.
+// freed. That counts as low on metadata, but the service hides it from the mount. Merges of
+// log trees start at random, and progress only while the workload sleeps, so that operations
+// and faults come between all their steps. Volumes that TestOneState, TestEveryIO and
+// TestDamage begin with had several mounts, which died during such a merge.
 //
 // Every failure prints the seed and the cut, or the seed and the number of the I/O, that
 // repeat it: SEED= and CUT= (or IO=) in the environment run only that; RUNS= is the

@@ -47,7 +47,7 @@ func (f *injector) hit(what func() string) bool {
 	s := what()
 	f.fired.Store(&s)
 	if f.kind == delayed {
-		_ = unix.Nanosleep(&unix.Timespec{Nsec: 3e6}, nil) // real time, while others go on
+		_ = unix.Nanosleep(&unix.Timespec{Nsec: 3e6}, nil) // real time, while other goroutines continue
 	}
 	return f.kind != delayed
 }
@@ -298,7 +298,7 @@ func (r *faultRun) restart(states []snapshot) {
 		r.fail("restart: %v", err)
 		return
 	}
-	if !n.settle() {
+	if !n.awaitReclaim() {
 		r.fail("dead mounts are not reclaimed after the restart: %v", n.srv.Err())
 	}
 	got, err := readVolume(n.v())

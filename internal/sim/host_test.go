@@ -47,7 +47,7 @@ func (s *shared) cut(rng *rand.Rand) {
 	s.Disk = s.Crash(rng, rng.IntN(101))
 }
 
-// holder is who has the lock of a mount, or nil.
+// holder is the opener that has the lock of a mount, or nil.
 func (s *shared) holder(rid format.Rid) *opener {
 	s.mu.Lock()
 	defer s.mu.Unlock()

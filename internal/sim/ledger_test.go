@@ -13,12 +13,12 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/longlock"
+	"scoutfs/internal/synctestlock"
 	"scoutfs/volume"
 )
 
 // States of files: absent does not exist, tagged is empty and has an xattr that can be searched
-// for. Others are the contents.
+// for. Any other state is the contents of the file.
 const (
 	absent = "absent"
 	tagged = "tagged"
@@ -42,7 +42,7 @@ func (e *entry) forget(n int) {
 	}
 }
 
-// ledger has what the hosts were told about files.
+// ledger has the states of files that the results of operations allow.
 type ledger struct {
 	mu                  sync.Mutex
 	entries             map[string]*entry
@@ -50,12 +50,12 @@ type ledger struct {
 	lost, kept, decided int // of what was not synced when a mount was killed
 }
 
-// workers is how many each host has: one where fake time stands still while somebody waits for a
-// mutex, since an operation may hold one while it waits for the server.
+// workers is the number of workers of a host: one if fake time stands still while a goroutine
+// waits for a mutex, because an operation may hold a mutex while it waits for the server.
 var workers = 1
 
 func init() {
-	if longlock.FakeTime {
+	if synctestlock.FakeTime {
 		workers = 2
 	}
 }
@@ -74,7 +74,7 @@ type worker struct {
 func (h *host) work(p *process, v *volume.Volume, rng *rand.Rand) {
 	first := worker{c: h.c, p: p, v: v, owner: h.addr.String(), rng: rng}
 	for _, name := range first.own() { // what an earlier mount of this host has left
-		if !first.settle(name) {
+		if !first.inspect(name) {
 			return
 		}
 	}
@@ -115,7 +115,9 @@ func (w *worker) work() {
 
 // excuse reports whether an error is one that a failing disk may cause, of this host
 // or of the server's.
-func (c *cluster) excuse(err error) bool { return c.ioErrors.Load() && errors.Is(err, syscall.EIO) }
+func (c *cluster) excuse(err error) bool {
+	return c.ioErrors.Load() && errors.Is(err, syscall.EIO) || c.paused.Load() && errors.Is(err, syscall.ETIMEDOUT)
+}
 
 // again repeats what fails because of a disk.
 func (c *cluster) again(do func() error) (err error) {
@@ -148,8 +150,8 @@ func (w *worker) own() (names []string) {
 	return names
 }
 
-// settle finds out what a crash has left of a file. It returns false if the mount ended.
-func (w *worker) settle(name string) bool {
+// inspect finds out what a crash has left of a file. It returns false if the mount ended.
+func (w *worker) inspect(name string) bool {
 	got, err := w.read(name)
 	if w.p.over() {
 		return false
@@ -273,7 +275,7 @@ func (w *worker) make(name, was, next string) error {
 	return err
 }
 
-// look reads a file that nobody changes meanwhile.
+// look reads a file that no worker changes meanwhile.
 func (w *worker) look() error {
 	l := &w.c.files
 	l.mu.Lock()

@@ -136,8 +136,8 @@ func (m *model) below(n, top *inode) bool {
 	return n == top
 }
 
-// settle forgets an inode that has neither links nor references.
-func (m *model) settle(n *inode) {
+// dropUnused forgets an inode that has neither links nor references.
+func (m *model) dropUnused(n *inode) {
 	if n.attr.Nlink == 0 && n.refs == 0 {
 		delete(m.nodes, n.attr.Ino)
 	}
@@ -246,8 +246,8 @@ func readVolume(v *volume.Volume) (snapshot, error) {
 	return snap, nil
 }
 
-// differ tells the first difference between an inode and what it should be, in words; "" if
-// there is none. Data is left to sameData.
+// differ describes the first difference between an inode and the expected one, or returns "".
+// It does not compare data: see sameData.
 func differ(got, want *state) string {
 	switch {
 	case got == nil && want == nil:
@@ -272,7 +272,7 @@ func differ(got, want *state) string {
 	return ""
 }
 
-// compare tells the first difference of a volume to history[k]. File data may also
+// compare returns the first difference of a volume to history[k]. File data may also
 // be as in a later state up to history[last], in pieces of tornSize, where
 // history[k] has data already: that is overwritten in place.
 func compare(got snapshot, history []snapshot, k, last int) string {

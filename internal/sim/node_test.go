@@ -18,6 +18,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testcluster"
 	"scoutfs/lock"
 	"scoutfs/mkfs"
 	"scoutfs/quorum"
@@ -28,10 +29,10 @@ import (
 )
 
 // Sizes in bytes. The metadata device is so small that transactions soon get blocks
-// that were freed, because there are no others, and just so large that there are some
-// for merges of log trees.
+// that were freed, and just so large that there are some for merges of log trees.
 const (
 	metaSize  = 1200 << 20
+	largeMeta = 6 << 30 // a mount is not low on metadata
 	dataSize  = 24 << 30
 	spareSize = 64 << 20 // of each device, which the volume does not use before it is resized
 	cacheSize = 16 << 20
@@ -56,13 +57,15 @@ const (
 )
 
 // newDisks returns a new volume with so much space for data.
-func newDisks(t testing.TB, data int64) (d [2]*simdisk.Disk) {
+func newDisks(t testing.TB, data int64) (d [2]*simdisk.Disk) { return newDisksOf(t, metaSize, data) }
+
+func newDisksOf(t testing.TB, meta uint64, data int64) (d [2]*simdisk.Disk) {
 	t.Helper()
-	d[metaDisk] = simdisk.New(metaSize+spareSize, simdisk.Options{Name: "meta"})
+	d[metaDisk] = simdisk.New(int64(meta)+spareSize, simdisk.Options{Name: "meta"})
 	d[dataDisk] = simdisk.New(data+spareSize, simdisk.Options{Name: "data"})
 	_, err := mkfs.Format(d[metaDisk], d[dataDisk], mkfs.Options{
 		Slots: map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:12345")}, AllowSmall: true, Force: true,
-		MaxMetaSize: metaSize, MaxDataSize: uint64(data), Fsid: 0x5c07f5, UUID: [16]byte{1}, Time: time.Unix(1_000_000_000, 0),
+		MaxMetaSize: meta, MaxDataSize: uint64(data), Fsid: 0x5c07f5, UUID: [16]byte{1}, Time: time.Unix(1_000_000_000, 0),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -77,9 +80,11 @@ type node struct {
 	super *format.Super
 	rid   format.Rid
 	srv   *server.Server
-	local *server.Local
+	net   *testcluster.Cluster
+	local *testcluster.Client
 	locks *lock.Client
 	eng   *txn.Engine
+	data  *block.Writeback
 	vol   atomic.Pointer[volume.Volume]
 
 	merge  atomic.Bool     // a log merge is to start with the next transaction
@@ -87,7 +92,11 @@ type node struct {
 	guests []*node         // further mounts of the server, which end with it
 	work   *mergeWork      // of all mounts of the server
 	rest   atomic.Bool     // the mount does not open its next transaction
+	killed atomic.Bool     // its server must not reclaim the guests whose connections break
 	items  int64           // bytes of cached items; half of them may be dirty
+
+	leads   bool         // it is no guest
+	commits atomic.Int64 // that could be joint ones
 }
 
 // mergeWork is what mounts have in hand of a log merge.
@@ -113,7 +122,7 @@ func startNode(t testing.TB, d disks, rng *rand.Rand) (*node, error) {
 // startServer starts a node that has not mounted the volume yet. Mounts that the volume
 // still knows are dead: they are fenced and reclaimed as soon as they are found.
 func startServer(t testing.TB, d disks, rng *rand.Rand) (*node, error) {
-	n := &node{d: d, rid: format.Rid(rng.Uint64() | 1), work: &mergeWork{}, items: 1 << 20}
+	n := &node{d: d, rid: format.Rid(rng.Uint64() | 1), work: &mergeWork{}, items: 1 << 20, leads: true}
 	n.log = slog.New(slog.NewTextHandler(logWriter{t}, &slog.HandlerOptions{Level: slog.LevelError + 1}))
 	if os.Getenv("CUT")+os.Getenv("IO") != "" {
 		n.log = slog.New(slog.NewTextHandler(logWriter{t}, &slog.HandlerOptions{Level: slog.LevelError}))
@@ -124,7 +133,8 @@ func startServer(t testing.TB, d disks, rng *rand.Rand) (*node, error) {
 	}
 	seqs := rand.New(rand.NewPCG(rng.Uint64(), 1))
 	cache := block.NewCache(d[metaDisk], block.CacheOptions{Fsid: n.super.Hdr.Fsid, Budget: cacheSize, Seq: lockedSeq(seqs)})
-	n.srv, err = server.Start(context.Background(), server.Options{
+	n.net = testcluster.New(n.super)
+	n.srv, err = n.net.Start(context.Background(), server.Options{
 		Meta: d[metaDisk], Data: d[dataDisk], Super: n.super, Rid: n.rid, Term: 1, Cache: cache,
 		Suspects: func() ([]quorum.Suspect, bool, error) { return nil, false, nil }, Log: n.log,
 		Fences:   server.NewFenceTable(server.FenceOptions{Proof: n.dead}),
@@ -136,12 +146,12 @@ func startServer(t testing.TB, d disks, rng *rand.Rand) (*node, error) {
 // dead takes so long that mounts are reclaimed one after the other.
 func (n *node) dead(rid format.Rid) bool {
 	time.Sleep(time.Millisecond)
-	return rid != n.rid
+	return rid != n.rid && !n.killed.Load()
 }
 
 // guest mounts the volume once more.
 func (n *node) guest(rng *rand.Rand) (*node, error) {
-	g := &node{d: n.d, log: n.log, super: n.super, srv: n.srv, rid: format.Rid(rng.Uint64() | 1), work: n.work, items: n.items}
+	g := &node{d: n.d, log: n.log, super: n.super, srv: n.srv, net: n.net, rid: format.Rid(rng.Uint64() | 1), work: n.work, items: n.items}
 	n.guests = append(n.guests, g)
 	return g, g.mount(rng)
 }
@@ -189,8 +199,8 @@ func (n *node) handlers() map[format.NetCmd]rpc.Handler {
 func (n *node) mount(rng *rand.Rand) (err error) {
 	n.locks = lock.NewClient(lock.ClientOptions{
 		Send: func(l format.NetLock) {
-			n.local.Send(format.CmdLock, format.Bytes(&l), func(resp []byte, err error) {
-				if g, ok := format.Load[format.NetLock](resp); ok && err == nil {
+			rpc.CmdLock.Send(n.local.Client, l, func(g format.NetLock, err error) {
+				if err == nil {
 					n.locks.HandleGrant(g)
 				}
 			})
@@ -198,7 +208,8 @@ func (n *node) mount(rng *rand.Rand) (err error) {
 		Respond: func(id uint64, l format.NetLock) { n.local.Respond(id, format.Bytes(&l), nil) },
 		Revoker: n, Log: n.log,
 	})
-	if n.local, err = n.srv.Local(n.rid, 0, true, n.handlers()); err != nil {
+	o := testcluster.ClientOptions{Rid: n.rid, Reopen: n.leads, Handle: n.handlers()} // a guest that rests must have no transaction open
+	if n.local, err = n.net.Connect(context.Background(), n.srv, o); err != nil {
 		return err
 	}
 	seqs := rand.New(rand.NewPCG(rng.Uint64(), 2))
@@ -206,8 +217,10 @@ func (n *node) mount(rng *rand.Rand) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var pieces atomic.Int64
+	data := block.NewWriteback(n.d[dataDisk])
+	n.data = data
 	n.eng, err = txn.Open(ctx, txn.Options{
-		Cache: cache, Data: n.d[dataDisk], Service: service{n.local, n}, Rid: n.rid, ItemBudget: n.items, Log: n.log,
+		Cache: cache, Data: data, Service: service{n.local, n}, Rid: n.rid, ItemBudget: n.items, Log: n.log,
 		MergePoll: mergePause, MergeOne: func() bool { return pieces.Add(1)%4 == 1 },
 		CompactDelay: func() time.Duration { return compactPause },
 	})
@@ -220,7 +233,7 @@ func (n *node) mount(rng *rand.Rand) (err error) {
 		n.locks.Shutdown()
 	}()
 	v, err := volume.Open(ctx, volume.Options{
-		Engine: n.eng, Locks: n.locks, Service: service{n.local, n}, Cache: cache, Data: n.d[dataDisk],
+		Engine: n.eng, Locks: n.locks, Service: service{n.local, n}, Cache: cache, Data: data,
 		Super: *n.super, Rid: n.rid, NoOrphanScan: true, Log: n.log,
 	})
 	if err != nil {
@@ -230,25 +243,25 @@ func (n *node) mount(rng *rand.Rand) (err error) {
 	return nil
 }
 
-// service is a local connection with the call that volume adds. It does not tell
-// that metadata is low, so that all operations work on small volumes too. Merges of
+// service is the mount's connection to the server. It hides the flag for low
+// metadata, so that all operations work on small volumes too. Merges of
 // log trees and compactions wait before and after each piece, so that operations come
 // between.
 type service struct {
-	*server.Local
+	*testcluster.Client
 	n *node
 }
 
 // mergePause is so long that only a workload that sleeps lets a merge go on.
 const mergePause = 100 * time.Millisecond
 
-// compactPause is the same for compactions. No sum of it is one of others, so that nothing else
-// begins at the same time, and all happens in the same order again.
+// compactPause is the same for compactions. No multiple of it is a sum of other pauses, so that
+// nothing else begins at the same time.
 const compactPause = mergePause + 13*time.Nanosecond
 
 func (s service) GetLogMerge(ctx context.Context) (format.MergeRequest, error) {
 	time.Sleep(mergePause)
-	req, err := s.Local.GetLogMerge(ctx)
+	req, err := s.Client.GetLogMerge(ctx)
 	if err == nil {
 		s.n.work.held.Add(1)
 	}
@@ -262,39 +275,31 @@ func (s service) CommitLogMerge(ctx context.Context, comp *format.MergeComplete)
 		return ctx.Err()
 	}
 	defer s.n.work.held.Add(-1)
-	return s.Local.CommitLogMerge(ctx, comp)
+	return s.Client.CommitLogMerge(ctx, comp)
 }
 
 func (s service) GetSrchCompact(ctx context.Context) (format.SrchCompact, error) {
 	time.Sleep(compactPause)
-	return s.Local.GetSrchCompact(ctx)
+	return s.Client.GetSrchCompact(ctx)
 }
 
 func (s service) CommitSrchCompact(ctx context.Context, c *format.SrchCompact) error {
 	time.Sleep(compactPause)
-	return s.Local.CommitSrchCompact(ctx, c)
+	return s.Client.CommitSrchCompact(ctx, c)
+}
+
+// CommitJointly is for the mount of the server alone, as in a daemon. Each third transaction goes the way of other mounts.
+func (s service) CommitJointly(lt format.LogTrees, w *block.Writer, ready func() bool) bool {
+	return s.n.leads && s.n.commits.Add(1)%3 != 0 && s.n.srv.CommitJointly(lt, w, ready)
 }
 
 func (s service) GetLogTrees(ctx context.Context) (format.LogTrees, error) {
 	for s.n.rest.Load() && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}
-	lt, err := s.Local.GetLogTrees(ctx)
+	lt, err := s.Client.GetLogTrees(ctx)
 	lt.MetaAvail.Flags &^= format.AllocFlagLow
 	return lt, err
-}
-
-func (s service) OpenInoMap(ctx context.Context, group uint64) (bits [16]uint64, err error) {
-	args := format.NetOpenInoMapArgs{Group: group}
-	resp, err := s.Call(ctx, format.CmdOpenInoMap, format.Bytes(&args))
-	if err != nil {
-		return bits, err
-	}
-	m, ok := format.Load[format.NetOpenInoMap](resp)
-	if !ok {
-		return bits, fmt.Errorf("open map of %d bytes", len(resp))
-	}
-	return m.Bits, nil
 }
 
 func (n *node) v() *volume.Volume { return n.vol.Load() }
@@ -312,8 +317,8 @@ func (n *node) alive() bool {
 	}
 }
 
-// settled reports whether all mounts that died before are reclaimed.
-func (n *node) settled() bool {
+// reclaimed reports whether all mounts that died before are reclaimed.
+func (n *node) reclaimed() bool {
 	own := 0
 	if n.local != nil {
 		own = 1
@@ -321,12 +326,12 @@ func (n *node) settled() bool {
 	return len(n.srv.Fences().List()) == 0 && n.srv.Metrics().Mounts <= own
 }
 
-// settle waits for that. ok is false if it takes too long, or the node ended.
-func (n *node) settle() (ok bool) {
-	for end := time.Now().Add(5 * time.Minute); !n.settled() && n.alive() && time.Now().Before(end); {
+// awaitReclaim waits for that. ok is false if it takes too long, or the node ended.
+func (n *node) awaitReclaim() (ok bool) {
+	for end := time.Now().Add(5 * time.Minute); !n.reclaimed() && n.alive() && time.Now().Before(end); {
 		time.Sleep(100 * time.Millisecond)
 	}
-	return n.settled() && n.alive()
+	return n.reclaimed() && n.alive()
 }
 
 // merged is how many log merges have ended.
@@ -369,8 +374,12 @@ func (n *node) close() error {
 	return nil
 }
 
-// kill ends everything without a word to anybody.
+// kill ends the node without any message to the server.
 func (n *node) kill() {
+	if n.data != nil {
+		defer n.data.Discard()
+	}
+	n.killed.Store(true)
 	for _, g := range n.guests {
 		g.kill()
 	}

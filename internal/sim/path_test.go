@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"scoutfs/internal/longlock"
+	"scoutfs/internal/synctestlock"
 )
 
 // diskTime is how long the way to a disk, or back, takes at most when nothing is wrong.
@@ -41,7 +41,7 @@ func (d *dice) perm(n int) []int {
 // travel waits for as long as the way to a disk takes now, or the process lives. Without
 // the mutexes that fake time needs it takes none.
 func (p *process) travel() {
-	if !longlock.FakeTime {
+	if !synctestlock.FakeTime {
 		return
 	}
 	way := p.h.path.Load()
@@ -92,6 +92,7 @@ func (h *host) pause(last time.Duration) {
 	if until.After(h.c.held) {
 		h.c.held = until
 	}
+	h.c.paused.Store(true)
 	h.setPath(path{until: until}, last)
 	held := normal
 	held.Until = until

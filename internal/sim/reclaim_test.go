@@ -52,6 +52,9 @@ func (n *node) inhabit(nr int) error {
 func crashed(t *testing.T, seed uint64, filled, steps int) (base [2]*simdisk.Disk, states []snapshot) {
 	t.Helper()
 	base = newDisks(t, dataSize)
+	if seed%4 == 0 { // as in perform
+		base = newDisksOf(t, largeMeta, dataSize)
+	}
 	fill(t, base, filled)
 	rng := rand.New(rand.NewPCG(seed, 1<<32))
 	n, err := startNode(t, disks{base[0], base[1]}, rng)
@@ -82,7 +85,7 @@ func crashed(t *testing.T, seed uint64, filled, steps int) (base [2]*simdisk.Dis
 }
 
 // crowd mounts the guests, and starts a log merge that does not end. The mounts open their
-// transactions one after the other, so that all is the same for the same seed.
+// transactions one after the other, so that runs of one seed differ little.
 func (n *node) crowd(rng *rand.Rand) error {
 	time.Sleep(time.Minute) // a merge ends
 	for i := range guests {
@@ -128,7 +131,7 @@ func reclaim(t *testing.T, seed uint64) *history {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !n.settle() { // before anything else happens, so that all is the same for the same seed
+	if !n.awaitReclaim() { // before anything else happens, so that runs of one seed differ little
 		t.Fatalf("seed %d: dead mounts are not reclaimed: %v", seed, n.srv.Err())
 	}
 	if err := n.mount(rng); err != nil {

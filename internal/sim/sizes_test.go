@@ -31,8 +31,8 @@ func superSizes(t testing.TB, meta block.Device) sizes {
 	return sizesOf(sup)
 }
 
-// ask sends a change of sizes to the server. If the commit failed nobody knows whether it was
-// made; the same request completes it.
+// ask sends a change of sizes to the server. After a failed commit it is unknown whether the
+// change was made; the same request completes it.
 func (w *workload) ask(cmd format.NetCmd, req []byte, next sizes) error {
 	w.next = next
 	err := again(func() error {

@@ -23,8 +23,8 @@ import (
 // healTime is how long a cluster may take to work again after the last fault.
 const healTime = 10 * time.Minute
 
-// noticeTime is how long a mount may seem well after the last fault although others have
-// given it up, or are about to: doc/fencing.md.
+// noticeTime is how long a mount may seem healthy after the last fault although the server has
+// fenced it, or is about to: doc/fencing.md.
 const noticeTime = time.Minute
 
 // alive reports whether the host with this address has a mount that was not killed and
@@ -38,7 +38,7 @@ func (c *cluster) alive(addr string) bool {
 	return false
 }
 
-// mounts are those that work, or would if others were there.
+// mounts returns the mounts that work, or only lack other members.
 func (c *cluster) mounts() (list []*mount.Mount) {
 	for _, h := range c.hosts {
 		if p := h.run.Load(); p != nil && p.ctx.Err() == nil && p.m.Load() != nil {
@@ -289,11 +289,16 @@ func (c *cluster) heal() bool {
 	return true
 }
 
-// explain shows what everybody waits for.
+// explain logs what each host waits for.
 func (c *cluster) explain() {
 	for _, h := range c.hosts {
 		for _, name := range []string{"sysfs/quorum_status.json", "debugfs/server_locks", "debugfs/client_locks", "debugfs/messages"} {
-			n := h.run.Load().status.Load().Find(name)
+			status := h.run.Load().status.Load()
+			if status == nil {
+				c.t.Logf("host %s has not got as far as a status tree", h.addr)
+				break
+			}
+			n := status.Find(name)
 			if n == nil {
 				continue
 			}

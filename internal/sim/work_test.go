@@ -309,7 +309,7 @@ func (w *workload) lose(d *inode, name string, n *inode) {
 		d.change(func(s *state) { s.attr.Nlink-- })
 	}
 	w.touch(d, n)
-	w.m.settle(n)
+	w.m.dropUnused(n)
 }
 
 func (w *workload) unlink() error {
@@ -586,7 +586,7 @@ func (w *workload) forget() error {
 	w.logf("forget %d with %d links", n.attr.Ino, n.attr.Nlink)
 	w.n.v().Forget(n.attr.Ino, n.refs)
 	n.refs = 0
-	w.m.settle(n)
+	w.m.dropUnused(n)
 	return nil
 }
 
@@ -617,7 +617,7 @@ func (w *workload) forgetAll() {
 	for _, n := range w.m.all(func(*inode) bool { return true }) {
 		w.n.v().Forget(n.attr.Ino, n.refs)
 		n.refs = 0
-		w.m.settle(n)
+		w.m.dropUnused(n)
 		synctest.Wait()
 	}
 }

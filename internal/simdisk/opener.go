@@ -3,7 +3,6 @@
 package simdisk
 
 import (
-	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -68,7 +67,7 @@ func (o *Opener) one(op *block.Op) error {
 	return nil
 }
 
-// wrote tells the hook.
+// wrote calls the hook for writes.
 func (d *Disk) wrote(f FaultOp) {
 	d.mu.Lock()
 	hook := d.onWrite
@@ -85,7 +84,7 @@ func (o *Opener) Flush() error {
 		err = o.d.ask(&FaultOp{Flush: true, Opener: o.name})
 	}
 	if err != nil {
-		return fmt.Errorf("block: flush %s: %w", o.name, err)
+		return block.FlushError(o.name, err)
 	}
 	o.d.flush()
 	return nil

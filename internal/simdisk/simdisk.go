@@ -1,8 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package simdisk is a disk in memory for tests: it implements [block.Device],
-// keeps what was written in a volatile cache until a flush, can be cloned as
-// after a power cut, and can be told to fail.
+// keeps writes in a volatile cache until a flush, can be cloned as after a
+// power cut, and injects faults.
 //
 // Units: bytes; a sector is 4096 bytes and the unit of atomicity, or 512 bytes
 // of it with [Options.Torn].
@@ -60,7 +60,7 @@ type FaultOp struct {
 	Off    int64  // bytes
 	Len    int    // bytes
 	N      int64  // counts all operations of the disk, from 1
-	Opener string // name of who does it
+	Opener string // name of the opener
 }
 
 // Counters is what a disk has done.
@@ -79,11 +79,11 @@ type Disk struct {
 	ops atomic.Int64
 
 	mu       sync.Mutex
-	durable  map[int64]*sector   // by number; absent is zeros; guarded by mu
-	pending  map[int64][]*sector // versions written since the flush, oldest first; guarded by mu
-	fault    func(FaultOp) error // guarded by mu
-	onWrite  func(FaultOp)       // guarded by mu
-	counters Counters            // guarded by mu
+	durable  map[int64]*sector   // +checklocks:mu; by number; absent is zeros
+	pending  map[int64][]*sector // +checklocks:mu; versions written since the flush, oldest first
+	fault    func(FaultOp) error // +checklocks:mu
+	onWrite  func(FaultOp)       // +checklocks:mu
+	counters Counters            // +checklocks:mu
 }
 
 // New returns a disk of zeros. size is in bytes and a multiple of 4096.

@@ -21,11 +21,10 @@ type Conn struct {
 	local, remote netip.AddrPort
 	in            *box
 
-	// Guarded by h.n.mu.
-	flight []packet  // on the way to peer
-	last   time.Time // when the newest of them arrives
-	closed bool
-	silent time.Duration // how long the peer could not be reached; of the end that has dialled
+	flight []packet      // +checklocks:Net.mu; on the way to peer
+	last   time.Time     // +checklocks:Net.mu; when the newest of them arrives
+	closed bool          // +checklocks:Net.mu
+	silent time.Duration // +checklocks:Net.mu; how long the peer could not be reached; of the end that has dialled
 }
 
 // Read implements net.Conn.
@@ -158,7 +157,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	return p.conn, nil
 }
 
-// Close implements net.Listener. Connections that nobody took are reset.
+// Close implements net.Listener. It resets connections that were not accepted.
 func (l *Listener) Close() error {
 	l.h.n.mu.Lock()
 	defer l.h.n.mu.Unlock()
@@ -190,7 +189,7 @@ func (s *Socket) ReadFrom(b []byte) (int, net.Addr, error) {
 	return n, net.UDPAddrFromAddrPort(p.from), err
 }
 
-// WriteTo implements net.PacketConn. Nothing tells what becomes of a datagram.
+// WriteTo implements net.PacketConn. It does not report whether a datagram arrives.
 func (s *Socket) WriteTo(b []byte, addr net.Addr) (int, error) {
 	to := addr.(*net.UDPAddr).AddrPort()
 	n := s.h.n

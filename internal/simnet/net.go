@@ -114,12 +114,11 @@ type Host struct {
 	n    *Net
 	addr netip.Addr
 
-	// Guarded by n.mu.
-	dead      bool
-	port      uint16 // last that was given to a connection
-	sockets   map[uint16]*Socket
-	listeners map[uint16]*Listener
-	conns     map[*Conn]bool
+	dead      bool                 // +checklocks:Net.mu
+	port      uint16               // +checklocks:Net.mu; last one that a connection got
+	sockets   map[uint16]*Socket   // +checklocks:Net.mu
+	listeners map[uint16]*Listener // +checklocks:Net.mu
+	conns     map[*Conn]bool       // +checklocks:Net.mu
 }
 
 // Host makes the host of an address, in place of one that was killed.
@@ -179,7 +178,7 @@ func (h *Host) ListenPacket(addr netip.AddrPort) (net.PacketConn, error) {
 }
 
 // Dial connects to a listener. It blocks for the way there and back, or for a
-// second if there is none. Errors match ECONNREFUSED if nobody listens.
+// second if there is none. Errors match ECONNREFUSED if the address has no listener.
 func (h *Host) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()

@@ -99,7 +99,7 @@ func TestConnCut(t *testing.T) {
 	})
 }
 
-// TestKill ends a host: its peer sees it, and nobody can connect any more.
+// TestKill ends a host: its peer sees it, and no host can connect to it any more.
 func TestKill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, a, b, ca, cb := pair(t, simnet.Options{})
@@ -116,7 +116,7 @@ func TestKill(t *testing.T) {
 	})
 }
 
-// TestDatagrams sends over a bad link: some get lost, some come twice, some overtake others.
+// TestDatagrams sends over a bad link, which loses, duplicates and reorders datagrams.
 func TestDatagrams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(simnet.Options{Seed: 1, Link: slow})

@@ -1,0 +1,13 @@
+# An image with the package installed. doc/install.md says how to run it.
+FROM docker.io/library/golang:1.26-bookworm AS build
+ARG VERSION
+WORKDIR /src
+COPY . .
+RUN make packages
+
+FROM docker.io/library/debian:bookworm-slim
+# For archives in S3.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+RUN --mount=from=build,source=/src/dist,target=/dist dpkg -i /dist/*.deb
+ENTRYPOINT ["/usr/sbin/scoutfs"]
+CMD ["--help"]

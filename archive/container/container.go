@@ -1,0 +1,226 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package container is the format of an archive's objects: a POSIX tar file that ends with its own index.
+//
+//	files, directories, links ...      sorted by path
+//	.scoutfs-archive/ID.xxh64          a checksum for each file, for xxhsum -c
+//	.scoutfs-archive/ID.index          an [Entry] in JSON on each line
+//	.scoutfs-archive/ID.end            512 bytes of JSON: the volume, and place and checksum of the index
+//	1024 zeros
+//
+// So tar gets the files back, and two short reads from the end tell what an object holds. The index also has entries without
+// a member: files of which only names or attributes have changed. See doc/archive.md#objects.
+package container
+
+import (
+	"archive/tar"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// Dir is the directory of the members that describe an object.
+const Dir = ".scoutfs-archive"
+
+const (
+	blockSize     = 512
+	tailSize      = 3 * blockSize // the trailer and tar's end
+	formatVersion = 1
+)
+
+// ErrDamaged says that stored bytes are not those that were written.
+var ErrDamaged = fmt.Errorf("the checksum is wrong: %w", syscall.EIO)
+
+type trailer struct {
+	Format int   `json:"format"`
+	Fsid   Sum   `json:"fsid"`
+	Offset int64 `json:"index_offset"`
+	Size   int64 `json:"index_size"`
+	Sum    Sum   `json:"index_xxh64"`
+}
+
+// Writer writes an object. After an error the object is of no use.
+type Writer struct {
+	out             counter
+	fsid            uint64
+	destination, id string
+	members         []member
+}
+
+type member struct {
+	entry *Entry
+	copy  *Copy // nil without data
+}
+
+// counter keeps the position and the first error.
+type counter struct {
+	w   io.Writer
+	n   int64
+	err error
+}
+
+func (c *counter) Write(b []byte) (n int, _ error) {
+	if c.err == nil {
+		n, c.err = c.w.Write(b)
+		c.n += int64(n)
+	}
+	return n, c.err
+}
+
+// NewWriter starts the object id of a destination, with inodes of the volume fsid.
+func NewWriter(w io.Writer, fsid uint64, destination, id string) *Writer {
+	return &Writer{out: counter{w: w}, fsid: fsid, destination: destination, id: id}
+}
+
+// SizeOf returns the size of an object with one file. A store must know it in advance if that is huge.
+func SizeOf(destination, id string, e *Entry) (int64, error) {
+	w := NewWriter(io.Discard, 0, destination, id)
+	_, err := w.Add(e, func(io.Writer) error { w.out.n += e.Size; return nil })
+	if err == nil {
+		err = w.Close()
+	}
+	return w.out.n, err
+}
+
+// Add adds an inode; e must not change until Close. data writes its e.Size bytes, and Add returns their copy. If data
+// is nil there is no copy, and a file that has data gets only an entry of the index.
+func (w *Writer) Add(e *Entry, data func(io.Writer) error) (*Copy, error) {
+	w.members = append(w.members, member{entry: e})
+	h := headerOf(e)
+	if h.Typeflag == 0 || data == nil && e.HasData() {
+		return nil, nil
+	}
+	if data != nil {
+		h.Size = e.Size
+	}
+	off, sum, err := w.member(h, data)
+	for i := 1; i < len(e.Links) && err == nil; i++ {
+		h.Typeflag, h.Name, h.Linkname, h.Size, h.PAXRecords = tar.TypeLink, string(e.Links[i].Path), e.Path(), 0, nil
+		_, _, err = w.member(h, nil)
+	}
+	if err != nil || data == nil {
+		return nil, err
+	}
+	c := &Copy{Destination: w.destination, Object: w.id, Version: e.Version, Offset: off, Size: e.Size, Sum: sum}
+	w.members[len(w.members)-1].copy = c
+	return c, nil
+}
+
+var zeros [2 * blockSize]byte
+
+// member writes a header and its data, and returns their place and checksum.
+func (w *Writer) member(h *tar.Header, data func(io.Writer) error) (off int64, _ Sum, err error) {
+	if err := tar.NewWriter(&w.out).WriteHeader(h); err != nil || data == nil {
+		return 0, 0, err
+	}
+	off, sum := w.out.n, xxhash.New()
+	if err := data(io.MultiWriter(sum, &w.out)); err != nil {
+		return 0, 0, err
+	}
+	if n := w.out.n - off; n != h.Size {
+		return 0, 0, fmt.Errorf("%s has %d bytes instead of %d: %w", h.Name, n, h.Size, syscall.ESTALE)
+	}
+	_, err = w.out.Write(zeros[:-h.Size&(blockSize-1)])
+	return off, Sum(sum.Sum64()), err
+}
+
+// describe writes a member about the object. It calls data twice, for the size first, so as not to keep it in memory.
+func (w *Writer) describe(suffix string, data func(io.Writer) error) (t trailer, err error) {
+	size := counter{w: io.Discard}
+	if err := data(&size); err != nil {
+		return t, err
+	}
+	t = trailer{Format: formatVersion, Fsid: Sum(w.fsid), Size: size.n}
+	t.Offset, t.Sum, err = w.member(&tar.Header{Name: Dir + "/" + w.id + suffix, Mode: 0o600, Size: size.n}, data)
+	return t, err
+}
+
+// Close writes the index and the end.
+func (w *Writer) Close() error {
+	if _, err := w.describe(".xxh64", w.writeSums); err != nil {
+		return err
+	}
+	t, err := w.describe(".index", w.writeIndex)
+	if err != nil {
+		return err
+	}
+	text, _ := json.Marshal(t)
+	_, err = w.describe(".end", func(out io.Writer) error {
+		_, err := fmt.Fprintf(out, "%-*s\n", blockSize-1, text)
+		return err
+	})
+	if err == nil {
+		_, err = w.out.Write(zeros[:])
+	}
+	return err
+}
+
+var sumEscapes = strings.NewReplacer(`\`, `\\`, "\n", `\n`, "\r", `\r`)
+
+func (w *Writer) writeSums(out io.Writer) error {
+	for _, m := range w.members {
+		if m.copy == nil {
+			continue
+		}
+		mark, name := "", sumEscapes.Replace(m.entry.Path())
+		if name != m.entry.Path() {
+			mark = `\`
+		}
+		if _, err := fmt.Fprintf(out, "%s%016x  %s\n", mark, uint64(m.copy.Sum), name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *Writer) writeIndex(out io.Writer) error {
+	lines := json.NewEncoder(out)
+	for _, m := range w.members {
+		e := *m.entry
+		if m.copy != nil {
+			e.Copies = append(slices.Clip(e.Copies), *m.copy)
+		}
+		if err := lines.Encode(&e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ReadIndex calls fn for the entries of an object of the given size, with the volume that they are from. read returns a
+// range of the object. fn is called only if the whole index is right.
+func ReadIndex(size int64, read func(off, n int64) ([]byte, error), fn func(fsid uint64, e *Entry) error) error {
+	b, err := read(max(size-tailSize, 0), blockSize)
+	if err != nil {
+		return err
+	}
+	var t trailer
+	if json.Unmarshal(b, &t) != nil || t.Offset < 0 || t.Size < 0 || t.Size > size-t.Offset {
+		return fmt.Errorf("end of the object: %w", ErrDamaged)
+	}
+	if t.Format != formatVersion {
+		return fmt.Errorf("the object has format %d, which needs a newer scoutfs: %w", t.Format, syscall.EOPNOTSUPP)
+	}
+	if b, err = read(t.Offset, t.Size); err != nil {
+		return err
+	}
+	if Sum(xxhash.Sum64(b)) != t.Sum {
+		return fmt.Errorf("index: %w", ErrDamaged)
+	}
+	for line := range bytes.Lines(b) {
+		e := new(Entry)
+		if err := json.Unmarshal(line, e); err != nil {
+			return fmt.Errorf("index: %w", err)
+		}
+		if err := fn(uint64(t.Fsid), e); err != nil {
+			return err
+		}
+	}
+	return nil
+}

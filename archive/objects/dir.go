@@ -1,0 +1,312 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// directory is a Store in a directory. Each call opens the directory and stays in it: a disk that is unmounted
+// meanwhile is busy or, with a lazy unmount, still the one that gets the object; between calls
+// it can be unmounted.
+type directory struct {
+	path  string
+	swept atomic.Int64 // when leftovers were last looked for, Unix seconds
+}
+
+func openDir(ctx context.Context, name string) (Store, error) {
+	name, err := filepath.Abs(name)
+	if err != nil {
+		return nil, err
+	}
+	d := &directory{path: name}
+	if err := d.with(ctx, "open", "", func(*os.Root) error { return nil }); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+func (d *directory) String() string { return d.path }
+
+// errorOf names the store and the key. Names of files are left out: they repeat both.
+func errorOf(store Store, op, key string, err error) error {
+	if err == nil {
+		return nil
+	}
+	var pe *fs.PathError
+	if errors.As(err, &pe) {
+		err = pe.Err
+	}
+	if key != "" {
+		op += " " + key
+	}
+	return fmt.Errorf("%v: %s: %w", store, op, err)
+}
+
+// with runs one operation in the directory.
+func (d *directory) with(ctx context.Context, name, key string, op func(*os.Root) error) error {
+	s := newSession()
+	defer s.end(func() {})
+	return errorOf(d, name, key, s.do(ctx, func() error {
+		root, err := d.root(key)
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		return op(root)
+	}))
+}
+
+// root opens the directory for an operation on a key. Only the marker can be looked for, made or removed in
+// a directory without marker; "" does not need one.
+func (d *directory) root(key string) (*os.Root, error) {
+	root, err := os.OpenRoot(d.path)
+	if key != "" && errors.Is(err, fs.ErrNotExist) {
+		return nil, ErrNoMarker // ENOENT would say that the object is lost
+	} else if err != nil {
+		return nil, err
+	}
+	if key == Marker || key == "" {
+		return root, nil
+	}
+	if _, err = root.Lstat(Marker); err == nil {
+		return root, nil
+	}
+	root.Close()
+	if errors.Is(err, fs.ErrNotExist) {
+		err = ErrNoMarker
+	}
+	return nil, err
+}
+
+func (d *directory) Stat(ctx context.Context, key string) (info Info, err error) {
+	if err := checkKey(key); err != nil {
+		return info, errorOf(d, "stat", key, err)
+	}
+	err = d.with(ctx, "stat", key, func(root *os.Root) error {
+		st, err := statObject(root, key)
+		if err == nil {
+			info = infoOf(key, st)
+		}
+		return err
+	})
+	if err != nil {
+		return Info{}, err
+	}
+	return info, nil
+}
+
+func infoOf(key string, st fs.FileInfo) Info {
+	return Info{Key: key, Size: st.Size(), Modified: st.ModTime()}
+}
+
+// statObject reports directories, and files where the key has directories, as no object.
+func statObject(root *os.Root, key string) (fs.FileInfo, error) {
+	st, err := root.Stat(key)
+	if errors.Is(err, syscall.ENOTDIR) || err == nil && !st.Mode().IsRegular() {
+		err = syscall.ENOENT
+	}
+	return st, err
+}
+
+func (d *directory) Warm(ctx context.Context, key string) error {
+	_, err := d.Stat(ctx, key)
+	return err
+}
+
+func (d *directory) Delete(ctx context.Context, key string) error {
+	if err := checkKey(key); err != nil {
+		return errorOf(d, "delete", key, err)
+	}
+	return d.with(ctx, "delete", key, func(root *os.Root) error {
+		if _, err := statObject(root, key); errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err := root.Remove(key); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return syncDir(root, path.Dir(key))
+	})
+}
+
+func syncDir(root *os.Root, name string) error {
+	f, err := root.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return f.Sync()
+}
+
+// syncDirs makes the entry of an object durable, and those of its directories.
+func syncDirs(root *os.Root, key string) error {
+	for key != "." {
+		key = path.Dir(key)
+		if err := syncDir(root, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *directory) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
+	return func(yield func(Info, error) bool) {
+		d.walk(ctx, ".", prefix, yield)
+	}
+}
+
+// walk yields the objects below the directory name, whose keys sort as if each directory's name ended
+// with a slash. It returns false when the listing is over.
+func (d *directory) walk(ctx context.Context, name, prefix string, yield func(Info, error) bool) bool {
+	var list []Info // directories have a key that ends with a slash
+	err := d.with(ctx, "list", path.Join(name, "*"), func(root *os.Root) (err error) {
+		list, err = readDir(root, name, prefix)
+		return err
+	})
+	if err != nil {
+		yield(Info{}, err)
+		return false
+	}
+	for _, info := range list {
+		if sub, ok := strings.CutSuffix(info.Key, "/"); ok {
+			if !d.walk(ctx, sub, prefix, yield) {
+				return false
+			}
+		} else if !yield(info, nil) {
+			return false
+		}
+	}
+	return true
+}
+
+func readDir(root *os.Root, name, prefix string) (list []Info, err error) {
+	f, err := root.Open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	entries, err := f.ReadDir(-1)
+	for _, e := range entries {
+		key := path.Join(name, e.Name())
+		if strings.HasPrefix(e.Name(), ".") || key == "lost+found" {
+			continue
+		}
+		if e.IsDir() {
+			key += "/"
+			if strings.HasPrefix(key, prefix) || strings.HasPrefix(prefix, key) {
+				list = append(list, Info{Key: key})
+			}
+		} else if strings.HasPrefix(key, prefix) {
+			if st, err := statObject(root, key); err == nil {
+				list = append(list, infoOf(key, st))
+			} else if !errors.Is(err, fs.ErrNotExist) {
+				return nil, err
+			}
+		}
+	}
+	slices.SortFunc(list, func(a, b Info) int { return cmp.Compare(a.Key, b.Key) })
+	return list, err
+}
+
+// fileReader reads a part of an object.
+type fileReader struct {
+	ctx  context.Context
+	s    *session
+	what func(error) error
+	file *os.File
+	next int64
+	left int64 // -1: to the end
+	buf  []byte
+	data []byte // of buf, not yet returned
+}
+
+func (d *directory) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+	if err := checkRange(key, off, n); err != nil {
+		return nil, errorOf(d, "open", key, err)
+	}
+	r := &fileReader{ctx: ctx, s: newSession(), next: off, left: n, what: func(err error) error { return errorOf(d, "read", key, err) }}
+	err := r.s.do(ctx, func() error {
+		root, err := d.root(key)
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		if _, err := statObject(root, key); err != nil {
+			return err
+		}
+		if r.file, err = root.Open(key); err != nil {
+			return err
+		}
+		if off == 0 && n < 0 {
+			// This is how copies are verified: read from the disk, not from memory.
+			unix.Fadvise(int(r.file.Fd()), 0, 0, unix.FADV_DONTNEED)
+		}
+		return nil
+	})
+	if err != nil {
+		r.Close()
+		return nil, errorOf(d, "open", key, err)
+	}
+	return r, nil
+}
+
+func (r *fileReader) Read(p []byte) (int, error) {
+	if len(r.data) == 0 && len(p) > 0 {
+		if r.buf == nil {
+			r.buf = make([]byte, chunkSize)
+		}
+		b := r.buf
+		if r.left >= 0 {
+			b = b[:min(int64(len(b)), r.left)]
+		}
+		if len(b) == 0 {
+			return 0, io.EOF
+		}
+		n := 0
+		err := r.s.do(r.ctx, func() (err error) {
+			n, err = r.file.ReadAt(b, r.next)
+			return err
+		})
+		if err == io.EOF && r.s.err == nil {
+			if r.left = int64(n); n == 0 {
+				return 0, io.EOF
+			}
+		} else if err != nil {
+			return 0, r.what(err)
+		}
+		r.data = b[:n]
+		r.next += int64(n)
+		if r.left >= 0 {
+			r.left -= int64(n)
+		}
+	}
+	n := copy(p, r.data)
+	r.data = r.data[n:]
+	return n, nil
+}
+
+func (r *fileReader) Close() error {
+	r.s.end(func() {
+		if r.file != nil {
+			r.file.Close()
+		}
+	})
+	return nil
+}

@@ -1,0 +1,257 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/xml"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// fakeS3 is an S3 server with one bucket in memory, on loopback, that can be told to misbehave.
+type fakeS3 struct {
+	url string
+	// before sees each request first; if it returns true, it has handled it.
+	before func(http.ResponseWriter, *http.Request) bool
+	// after sees each request that was carried out; if it returns true, the connection is cut.
+	after func(*http.Request) bool
+
+	mu            sync.Mutex
+	authorization string                 // of the last request; +checklocks:mu
+	requests      map[string]int         // by operation; +checklocks:mu
+	objects       map[string]*fakeObject // +checklocks:mu
+	uploads       map[string]*fakeUpload // by id; +checklocks:mu
+}
+
+type fakeObject struct {
+	data           []byte
+	modified       time.Time
+	id             string // the metadata idMeta
+	class, restore string // headers
+}
+
+type fakeUpload struct {
+	key       string
+	object    fakeObject // all but the data
+	parts     map[int][]byte
+	initiated time.Time
+}
+
+func newFakeS3(t *testing.T) *fakeS3 {
+	f := &fakeS3{requests: map[string]int{}, objects: map[string]*fakeObject{}, uploads: map[string]*fakeUpload{}}
+	server := httptest.NewServer(f)
+	t.Cleanup(server.Close)
+	f.url = server.URL
+	return f
+}
+
+// open returns a store on the server.
+func (f *fakeS3) open(t *testing.T, options string) Store {
+	t.Helper()
+	s, err := Open(t.Context(), "s3://bucket/a/prefix?endpoint="+f.url+options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// operation names a request: its method and the parameter that tells requests with one method apart.
+func operation(r *http.Request) string {
+	for _, name := range []string{"uploads", "uploadId", "restore", "list-type"} {
+		if r.URL.Query().Has(name) {
+			return r.Method + " " + name
+		}
+	}
+	return r.Method
+}
+
+func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	f.mu.Lock()
+	f.requests[operation(r)]++
+	f.authorization = r.Header.Get("Authorization")
+	f.mu.Unlock()
+	if f.before != nil && f.before(w, r) {
+		return
+	}
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return
+	}
+	key, ok := strings.CutPrefix(r.URL.Path, "/bucket")
+	sum := sha256.Sum256(body)
+	if sent := r.Header.Get("X-Amz-Checksum-Crc32c"); !ok {
+		refuse(w, 404, "NoSuchBucket")
+		return
+	} else if want := r.Header.Get("X-Amz-Content-Sha256"); want != hex.EncodeToString(sum[:]) && (r.TLS == nil || want != "UNSIGNED-PAYLOAD") || sent != "" && sent != *checksum(body) {
+		refuse(w, 400, "BadDigest")
+		return
+	}
+	answer := httptest.NewRecorder()
+	f.mu.Lock()
+	f.serve(answer, r, strings.TrimPrefix(key, "/"), body)
+	f.mu.Unlock()
+	if f.after != nil && f.after(r) {
+		panic(http.ErrAbortHandler)
+	}
+	maps.Copy(w.Header(), answer.Header())
+	w.WriteHeader(answer.Code)
+	w.Write(answer.Body.Bytes())
+}
+
+// signer returns the credentials and region of the last request, and forgets them.
+func (f *fakeS3) signer() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	a := f.authorization
+	f.authorization = ""
+	return a
+}
+
+func refuse(w http.ResponseWriter, status int, code string) {
+	w.WriteHeader(status)
+	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", code)
+}
+
+// serve carries out a request.
+//
+// +checklocks:f.mu
+func (f *fakeS3) serve(w http.ResponseWriter, r *http.Request, key string, body []byte) {
+	o := f.objects[key]
+	switch op := operation(r); {
+	case op == "GET list-type":
+		f.list(w, r.URL.Query().Get("prefix"), r.URL.Query().Get("continuation-token"))
+	case strings.Contains(op, "upload"):
+		f.serveUpload(w, r, key, body)
+	case op == "PUT":
+		if o != nil && r.Header.Get("If-None-Match") == "*" {
+			refuse(w, 412, "PreconditionFailed")
+			return
+		}
+		f.objects[key] = newFakeObject(r, body)
+	case op == "DELETE":
+		delete(f.objects, key)
+		w.WriteHeader(204)
+	case o == nil:
+		refuse(w, 404, "NoSuchKey")
+	case op == "POST restore":
+		o.restore = `ongoing-request="true"`
+		w.WriteHeader(202)
+	case op == "GET" && coldClass(o.class) && !strings.Contains(o.restore, "false"):
+		refuse(w, 403, "InvalidObjectState")
+	default:
+		o.header(w.Header())
+		http.ServeContent(w, r, "", o.modified, bytes.NewReader(o.data))
+	}
+}
+
+func newFakeObject(r *http.Request, data []byte) *fakeObject {
+	return &fakeObject{data: data, modified: time.Now(), id: r.Header.Get("X-Amz-Meta-" + idMeta), class: r.Header.Get("X-Amz-Storage-Class")}
+}
+
+func (o *fakeObject) header(h http.Header) {
+	for name, value := range map[string]string{"Storage-Class": o.class, "Restore": o.restore, "Meta-" + idMeta: o.id, "Checksum-Crc32c": *checksum(o.data)} {
+		if value != "" {
+			h.Set("X-Amz-"+name, value)
+		}
+	}
+	h.Set("ETag", fmt.Sprintf("%q", *checksum(o.data)))
+}
+
+// list answers with pages of two objects.
+//
+// +checklocks:f.mu
+func (f *fakeS3) list(w http.ResponseWriter, prefix, after string) {
+	type content struct {
+		Key, LastModified, StorageClass string
+		Size                            int
+	}
+	var out struct {
+		XMLName               xml.Name `xml:"ListBucketResult"`
+		IsTruncated           bool
+		NextContinuationToken string
+		Contents              []content
+	}
+	for _, key := range slices.Sorted(maps.Keys(f.objects)) {
+		if !strings.HasPrefix(key, prefix) || key <= after {
+			continue
+		}
+		if len(out.Contents) == 2 {
+			out.IsTruncated, out.NextContinuationToken = true, out.Contents[1].Key
+			break
+		}
+		o := f.objects[key]
+		out.Contents = append(out.Contents, content{key, o.modified.UTC().Format(time.RFC3339), o.class, len(o.data)})
+	}
+	xml.NewEncoder(w).Encode(out)
+}
+
+// serveUpload handles the requests of uploads in parts.
+//
+// +checklocks:f.mu
+func (f *fakeS3) serveUpload(w http.ResponseWriter, r *http.Request, key string, body []byte) {
+	id := r.URL.Query().Get("uploadId")
+	u := f.uploads[id]
+	switch op := operation(r); {
+	case op == "GET uploads":
+		fmt.Fprint(w, "<ListMultipartUploadsResult>")
+		for id, u := range f.uploads {
+			fmt.Fprintf(w, "<Upload><Key>%s</Key><UploadId>%s</UploadId><Initiated>%s</Initiated></Upload>", u.key, id, u.initiated.UTC().Format(time.RFC3339))
+		}
+		fmt.Fprint(w, "</ListMultipartUploadsResult>")
+	case op == "POST uploads":
+		id = strconv.Itoa(len(f.uploads) + 1)
+		f.uploads[id] = &fakeUpload{key: key, object: *newFakeObject(r, nil), parts: map[int][]byte{}, initiated: time.Now()}
+		fmt.Fprintf(w, "<InitiateMultipartUploadResult><UploadId>%s</UploadId></InitiateMultipartUploadResult>", id)
+	case u == nil:
+		refuse(w, 404, "NoSuchUpload")
+	case op == "GET uploadId":
+		fmt.Fprint(w, "<ListPartsResult></ListPartsResult>")
+	case op == "PUT uploadId":
+		nr, _ := strconv.Atoi(r.URL.Query().Get("partNumber"))
+		u.parts[nr] = body
+		w.Header().Set("ETag", strconv.Itoa(nr))
+	case op == "DELETE uploadId":
+		delete(f.uploads, id)
+		w.WriteHeader(204)
+	case f.objects[key] != nil && r.Header.Get("If-None-Match") == "*":
+		refuse(w, 412, "PreconditionFailed")
+	default:
+		f.complete(w, id, u, body)
+	}
+}
+
+// +checklocks:f.mu
+func (f *fakeS3) complete(w http.ResponseWriter, id string, u *fakeUpload, body []byte) {
+	var in struct {
+		Part []struct {
+			PartNumber     int
+			ChecksumCRC32C string
+		}
+	}
+	if err := xml.Unmarshal(body, &in); err != nil || len(in.Part) != len(u.parts) {
+		refuse(w, 400, "InvalidPart")
+		return
+	}
+	for i, p := range in.Part {
+		if p.PartNumber != i+1 || p.ChecksumCRC32C != *checksum(u.parts[p.PartNumber]) {
+			refuse(w, 400, "InvalidPart")
+			return
+		}
+		u.object.data = append(u.object.data, u.parts[p.PartNumber]...)
+	}
+	f.objects[u.key] = &u.object
+	delete(f.uploads, id)
+	fmt.Fprint(w, "<CompleteMultipartUploadResult></CompleteMultipartUploadResult>")
+}

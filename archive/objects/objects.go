@@ -1,0 +1,135 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package objects keeps the objects of an archive: in a directory, on whatever disk or file server
+// is mounted there, or in an S3 bucket. It knows nothing of what objects contain.
+//
+// A store is in use from the moment that it has the object Marker, which `scoutfs archive init` puts
+// there. Without it all other calls fail with ErrNoMarker. So an empty mount point of a disk that is
+// not mounted is never written to, and never taken for an archive that lost its objects.
+package objects
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"strings"
+	"syscall"
+	"time"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Store keeps objects: whole files with a key such as "objects/3f/3f9a….tar" that are written once
+// and never changed. Its methods may be called at the same time. Errors wrap syscall.Errno values
+// where one fits, and name the store and the key.
+type Store interface {
+	// Put stores what body has, which must be size bytes; size -1 means not known yet. When it returns
+	// nil the object is durable and whole. Otherwise no object is there, unless the store stopped
+	// responding in the last step: then a whole one may appear, and the next Put says so. If there
+	// is an object with this key, that one stays and the error is EEXIST.
+	Put(ctx context.Context, key string, body io.Reader, size int64) error
+	// Open reads n bytes from offset off on; n -1 means to the end. What is past the end is left out.
+	// The context ends the reading too. ENOENT: no such object. ErrCold: call Warm and try later.
+	Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error)
+	// Stat describes an object. ENOENT: no such object.
+	Stat(ctx context.Context, key string) (Info, error)
+	// List returns the objects whose keys start with prefix, sorted by key. It ends after an error.
+	List(ctx context.Context, prefix string) iter.Seq2[Info, error]
+	// Delete removes an object for good. It returns nil if there is none.
+	Delete(ctx context.Context, key string) error
+	// Warm asks for an object in a cold storage class, from which Open returns ErrCold until the store
+	// has fetched it: minutes to days. It does nothing for other objects, or if asked before.
+	Warm(ctx context.Context, key string) error
+	// String returns the address, without secrets.
+	String() string
+}
+
+// Info describes an object.
+type Info struct {
+	Key      string
+	Size     int64
+	Modified time.Time
+	Cold     bool // in a storage class that must be asked for it with Warm
+}
+
+// Marker is the key of the object that says that a store is in use. The caller decides what is in it.
+const Marker = "scoutfs-archive"
+
+// Readable starts the keys of objects that never go to a cold storage class.
+const Readable = "meta/"
+
+var (
+	// ErrCold is returned by Open for an object in a cold storage class. It is an EAGAIN.
+	ErrCold = fmt.Errorf("the object is in a cold storage class and must be fetched first: %w", syscall.EAGAIN)
+	// ErrNoMarker is returned if the store does not have the object Marker.
+	ErrNoMarker = errors.New("no object " + Marker + " there: if this is a mount point, mount its disk; a new archive needs 'scoutfs archive init'")
+)
+
+// Open returns the store at an address: the path of a directory, or s3://BUCKET/PREFIX with these options, as in
+// ?endpoint=http://127.0.0.1:7070&region=us-east-1
+//
+//	endpoint    URL of a server other than AWS
+//	region      of the bucket
+//	profile     section of ~/.aws/config and ~/.aws/credentials
+//	class       storage class of new objects, such as DEEP_ARCHIVE
+//	path-style  if the bucket stands in the path of requests, not in the name of the host: true if there is an endpoint
+//
+// What is not given comes from the environment variables and files of AWS, credentials always.
+func Open(ctx context.Context, address string) (Store, error) {
+	switch scheme, _, ok := strings.Cut(address, "://"); {
+	case !ok:
+		return openDir(ctx, address)
+	case scheme == "s3":
+		return openBucket(ctx, address)
+	}
+	return nil, errors.New("the address of a store must be a directory or start with s3://")
+}
+
+const maxKey = 900 // S3 allows 1024 bytes, with the prefix of the address
+
+// checkKey accepts keys that are valid in each kind of store: relative paths without hidden names.
+func checkKey(key string) error {
+	bad := !fs.ValidPath(key) || len(key) > maxKey || !utf8.ValidString(key) || strings.ContainsFunc(key, unicode.IsControl)
+	for name := range strings.SplitSeq(key, "/") {
+		bad = bad || strings.HasPrefix(name, ".") || len(name) > 255
+	}
+	if bad {
+		return fmt.Errorf("the key is not valid: %w", syscall.EINVAL)
+	}
+	return nil
+}
+
+func checkRange(key string, off, n int64) error {
+	if off < 0 || n < -1 {
+		return fmt.Errorf("no such range: %w", syscall.EINVAL)
+	}
+	return checkKey(key)
+}
+
+// sized returns an error from Read if the body does not have the size that was announced.
+type sized struct {
+	body io.Reader
+	left int64
+}
+
+func (s *sized) Read(p []byte) (int, error) {
+	n, err := s.body.Read(p)
+	s.left -= int64(n)
+	if s.left < 0 {
+		return 0, errors.New("the body is longer than announced")
+	}
+	if err == io.EOF && s.left > 0 {
+		return n, fmt.Errorf("the body ends %d bytes early: %w", s.left, io.ErrUnexpectedEOF)
+	}
+	return n, err
+}
+
+func withSize(body io.Reader, size int64) io.Reader {
+	if size < 0 {
+		return body
+	}
+	return &sized{body, size}
+}

@@ -1,0 +1,82 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"syscall"
+
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	"github.com/aws/smithy-go"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
+)
+
+// errnos are the codes of S3 that callers handle.
+var errnos = map[string]error{
+	"NoSuchKey":             syscall.ENOENT,
+	"NotFound":              syscall.ENOENT, // the response to HEAD has no better code
+	"PreconditionFailed":    syscall.EEXIST,
+	"InvalidObjectState":    ErrCold,
+	"AccessDenied":          syscall.EACCES,
+	"Forbidden":             syscall.EACCES,
+	"InvalidAccessKeyId":    syscall.EACCES,
+	"SignatureDoesNotMatch": syscall.EACCES,
+	"ExpiredToken":          syscall.EACCES,
+	"QuotaExceeded":         syscall.EDQUOT,
+	"XMinioStorageFull":     syscall.ENOSPC,
+	"EntityTooLarge":        syscall.EFBIG,
+}
+
+// cause turns an error of the S3 library into a short one that wraps an errno where one fits.
+func cause(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	var tries *retry.MaxAttemptsError
+	if errors.As(err, &tries) {
+		return fmt.Errorf("%w (after %d attempts)", cause(ctx, tries.Err), tries.Attempt)
+	}
+	var api smithy.APIError
+	var response *smithyhttp.ResponseError
+	var web *url.Error
+	switch errors.As(err, &response); {
+	case errors.As(err, &api):
+		return codeError(api, response)
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return fmt.Errorf("the server did not respond: %w", syscall.ETIMEDOUT)
+	case errors.As(err, &web):
+		return web.Err
+	}
+	return err
+}
+
+func codeError(api smithy.APIError, response *smithyhttp.ResponseError) error {
+	errno, text := errnos[api.ErrorCode()], api.ErrorCode()
+	if api.ErrorMessage() != "" && api.ErrorMessage() != text {
+		text += ": " + api.ErrorMessage()
+	}
+	if response != nil {
+		text += fmt.Sprintf(" (HTTP %d)", response.HTTPStatusCode())
+		if region := response.Response.Header.Get("X-Amz-Bucket-Region"); region != "" && response.HTTPStatusCode() == http.StatusMovedPermanently {
+			text += ": the bucket is in the region " + region
+		}
+		if errno == nil && response.HTTPStatusCode() == http.StatusInsufficientStorage {
+			errno = syscall.ENOSPC
+		}
+	}
+	switch errno {
+	case nil:
+		return errors.New(text)
+	case syscall.ENOENT, syscall.EEXIST, ErrCold:
+		return errno
+	}
+	return fmt.Errorf("%w: %s", errno, text)
+}

@@ -1,0 +1,267 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+)
+
+const (
+	uploads  = 3             // parts of one object that are sent at the same time; each is in memory
+	maxParts = 10_000        // S3's limit
+	idMeta   = "scoutfs-put" // metadata with a random value, by which a Put knows its object
+	// idleTime is how old the newest part of an upload is that no writer continues.
+	idleTime = 24 * time.Hour
+)
+
+// partSize is the least size of a part. Tests shorten it.
+var partSize int64 = 16 << 20
+
+// partSizeFor returns the size of all parts but the last: some servers want equal ones.
+func partSizeFor(size int64) int64 {
+	if size < 0 {
+		return 2 * partSize
+	}
+	return max(partSize, size/(maxParts-1)+1)
+}
+
+// s3Upload is an object on its way into a bucket.
+type s3Upload struct {
+	*bucket
+	key  string
+	id   string // value of idMeta
+	part int64  // size of parts
+}
+
+func (b *bucket) Put(ctx context.Context, key string, body io.Reader, size int64) error {
+	err := b.check(ctx, key)
+	if err == nil {
+		err = b.put(ctx, key, withSize(body, size), size)
+	}
+	return errorOf(b, "put", key, err)
+}
+
+func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64) error {
+	// Not all servers know conditional requests; and none should get 100 GB for a key that it has.
+	if _, err := b.head(ctx, key); err == nil {
+		return syscall.EEXIST
+	} else if !errors.Is(err, syscall.ENOENT) {
+		return err
+	}
+	if now := time.Now().Unix(); now-b.swept.Load() >= int64(sweepTime/time.Second) {
+		b.swept.Store(now)
+		b.sweep(ctx)
+	}
+	u := &s3Upload{bucket: b, key: key, id: rand.Text(), part: partSizeFor(size)}
+	first := make([]byte, u.part)
+	if size >= 0 {
+		first = first[:min(u.part, size+1)]
+	}
+	n, err := readChunk(body, first)
+	switch err {
+	case io.EOF:
+		return u.whole(ctx, first[:n])
+	case nil:
+		return u.inParts(ctx, first, body)
+	}
+	return err
+}
+
+// condition lets the server refuse the object if there is one with its key.
+func (u *s3Upload) condition() *string {
+	if u.plain.Load() {
+		return nil
+	}
+	return aws.String("*")
+}
+
+func (u *s3Upload) storageClass() types.StorageClass {
+	if u.key == Marker || strings.HasPrefix(u.key, Readable) {
+		return "" // it must be readable at any time
+	}
+	return u.class
+}
+
+// checksum is the CRC32C that the server compares and keeps.
+func checksum(b []byte) *string {
+	sum := crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))
+	return aws.String(base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, sum)))
+}
+
+func (u *s3Upload) whole(ctx context.Context, b []byte) error {
+	return u.finish(ctx, func() error {
+		_, err := u.client.PutObject(ctx, &s3.PutObjectInput{
+			Bucket: &u.bucket.bucket, Key: u.name(u.key), Body: bytes.NewReader(b), ChecksumCRC32C: checksum(b),
+			IfNoneMatch: u.condition(), StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
+		})
+		return err
+	})
+}
+
+// finish sends the request that makes the object appear. If it fails, the object may be there nevertheless: the
+// response was lost, and the request repeated.
+func (u *s3Upload) finish(ctx context.Context, send func() error) error {
+	err := send()
+	if hasCode(err, "NotImplemented") && !u.plain.Swap(true) {
+		err = send()
+	}
+	if err == nil || ctx.Err() != nil {
+		return cause(ctx, err)
+	}
+	if out, headErr := u.head(ctx, u.key); headErr == nil && out.Metadata[idMeta] == u.id {
+		return nil
+	} else if headErr == nil {
+		return syscall.EEXIST
+	}
+	return cause(ctx, err)
+}
+
+func (u *s3Upload) inParts(ctx context.Context, first []byte, body io.Reader) error {
+	out, err := u.client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
+		Bucket: &u.bucket.bucket, Key: u.name(u.key), ChecksumAlgorithm: types.ChecksumAlgorithmCrc32c,
+		StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
+	})
+	if err != nil {
+		return cause(ctx, err)
+	}
+	parts, err := u.sendParts(ctx, out.UploadId, first, body)
+	if err == nil {
+		err = u.complete(ctx, out.UploadId, parts)
+	}
+	if err != nil {
+		u.abort(ctx, u.name(u.key), out.UploadId)
+	}
+	return err
+}
+
+// sendParts reads the body on the caller's goroutine and sends several parts at the same time.
+func (u *s3Upload) sendParts(ctx context.Context, id *string, b []byte, body io.Reader) ([]types.CompletedPart, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var (
+		wg    sync.WaitGroup
+		slots = make(chan struct{}, uploads)
+		done  = make(chan types.CompletedPart, maxParts)
+		err   error
+	)
+	for nr := int32(1); len(b) > 0 && ctx.Err() == nil; nr++ {
+		if nr > maxParts {
+			cancel(fmt.Errorf("an object of unknown size ends at %d GiB: %w", maxParts*u.part>>30, syscall.EFBIG))
+			break
+		}
+		part := b
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			p, err := u.sendPart(ctx, id, nr, part)
+			if err != nil {
+				cancel(cause(ctx, err))
+			}
+			done <- p
+		})
+		if err == io.EOF {
+			break
+		}
+		var n int
+		b = make([]byte, u.part) // a new one: a connection that was cut may still read the old one
+		if n, err = readChunk(body, b); err != nil && err != io.EOF {
+			cancel(err)
+		}
+		b = b[:n]
+	}
+	wg.Wait()
+	close(done)
+	var parts []types.CompletedPart
+	for p := range done {
+		parts = append(parts, p)
+	}
+	slices.SortFunc(parts, func(a, b types.CompletedPart) int {
+		return cmp.Compare(aws.ToInt32(a.PartNumber), aws.ToInt32(b.PartNumber))
+	})
+	return parts, context.Cause(ctx)
+}
+
+func (u *s3Upload) sendPart(ctx context.Context, id *string, nr int32, b []byte) (types.CompletedPart, error) {
+	sum := checksum(b)
+	out, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
+		Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: bytes.NewReader(b), ChecksumCRC32C: sum,
+	})
+	if err != nil {
+		return types.CompletedPart{}, err
+	}
+	return types.CompletedPart{PartNumber: &nr, ETag: out.ETag, ChecksumCRC32C: sum}, nil
+}
+
+func (u *s3Upload) complete(ctx context.Context, id *string, parts []types.CompletedPart) error {
+	return u.finish(ctx, func() error {
+		_, err := u.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
+			Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, IfNoneMatch: u.condition(),
+			MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
+		}, func(o *s3.Options) { o.HTTPClient, o.Retryer = u.patient, patientRetryer{o.Retryer} })
+		return err
+	})
+}
+
+// abort removes the parts of an upload, also after the end of the context. If it fails, sweep does that later.
+func (b *bucket) abort(ctx context.Context, name, id *string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), silence)
+	defer cancel()
+	b.client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &b.bucket, Key: name, UploadId: id})
+}
+
+// sweep removes uploads that killed writers left. Errors can wait for the next sweep.
+func (b *bucket) sweep(ctx context.Context) {
+	prefix := ""
+	if b.prefix != "" {
+		prefix = b.prefix + "/"
+	}
+	pages := s3.NewListMultipartUploadsPaginator(b.client, &s3.ListMultipartUploadsInput{Bucket: &b.bucket, Prefix: &prefix})
+	for pages.HasMorePages() {
+		page, err := pages.NextPage(ctx)
+		if err != nil {
+			return
+		}
+		for _, u := range page.Uploads {
+			key := strings.TrimPrefix(aws.ToString(u.Key), prefix)
+			if checkKey(key) == nil && b.idle(ctx, u) {
+				b.abort(ctx, u.Key, u.UploadId)
+			}
+		}
+	}
+}
+
+// idle says if an upload got no part for long.
+func (b *bucket) idle(ctx context.Context, u types.MultipartUpload) bool {
+	newest := aws.ToTime(u.Initiated)
+	pages := s3.NewListPartsPaginator(b.client, &s3.ListPartsInput{Bucket: &b.bucket, Key: u.Key, UploadId: u.UploadId})
+	for time.Since(newest) > idleTime && pages.HasMorePages() {
+		page, err := pages.NextPage(ctx)
+		if err != nil {
+			return false
+		}
+		for _, p := range page.Parts {
+			if t := aws.ToTime(p.LastModified); t.After(newest) {
+				newest = t
+			}
+		}
+	}
+	return time.Since(newest) > idleTime
+}

@@ -1,0 +1,143 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+)
+
+// objectReader reads a part of an object, and goes on with a new request when a connection is cut.
+type objectReader struct {
+	ctx      context.Context
+	b        *bucket
+	key      string
+	etag     *string
+	body     io.ReadCloser
+	next     int64
+	left     int64
+	attempts int // without a byte
+}
+
+func (b *bucket) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+	r, err := b.open(ctx, key, off, n)
+	if err != nil {
+		return nil, errorOf(b, "open", key, err)
+	}
+	return r, nil
+}
+
+func (b *bucket) open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+	if err := checkRange(key, off, n); err != nil {
+		return nil, err
+	}
+	if err := b.checkMarker(ctx, key); err != nil {
+		return nil, err
+	}
+	r := &objectReader{ctx: ctx, b: b, key: key, next: off, left: n}
+	if n == 0 {
+		_, err := b.head(ctx, key)
+		r.body = io.NopCloser(bytes.NewReader(nil))
+		return r, b.missing(ctx, key, err)
+	}
+	out, err := r.request()
+	if hasCode(err, "InvalidRange", "RequestedRangeNotSatisfiable") {
+		r.left, r.body = 0, io.NopCloser(bytes.NewReader(nil))
+		return r, nil
+	}
+	if err != nil {
+		return nil, b.missing(ctx, key, cause(ctx, err))
+	}
+	r.etag, r.left = out.ETag, aws.ToInt64(out.ContentLength)
+	return r, nil
+}
+
+// request asks for what is left.
+func (r *objectReader) request() (*s3.GetObjectOutput, error) {
+	in := &s3.GetObjectInput{Bucket: &r.b.bucket, Key: r.b.name(r.key), IfMatch: r.etag}
+	switch {
+	case r.left > 0:
+		in.Range = aws.String(fmt.Sprintf("bytes=%d-%d", r.next, r.next+r.left-1))
+	case r.next > 0:
+		in.Range = aws.String(fmt.Sprintf("bytes=%d-", r.next))
+	default:
+		in.ChecksumMode = types.ChecksumModeEnabled // the library compares it at the end
+	}
+	out, err := r.b.client.GetObject(r.ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	if in.Range != nil && !strings.HasPrefix(aws.ToString(out.ContentRange), fmt.Sprintf("bytes %d-", r.next)) {
+		out.Body.Close()
+		return nil, fmt.Errorf("the server ignores the range of a request: %w", syscall.EOPNOTSUPP)
+	}
+	r.body = out.Body
+	return out, nil
+}
+
+func (r *objectReader) Read(p []byte) (int, error) {
+	for {
+		n, err := r.body.Read(p)
+		r.next += int64(n)
+		r.left -= int64(n)
+		if n > 0 {
+			r.attempts = 0
+			if err != io.EOF && r.left > 0 {
+				err = nil // the next Read handles it
+			}
+		}
+		if n > 0 && err == nil || err == io.EOF && r.left <= 0 || len(p) == 0 {
+			return n, err
+		}
+		if err == io.EOF {
+			err = io.ErrUnexpectedEOF
+		}
+		if err != nil {
+			if err = r.resume(err); err != nil {
+				return n, errorOf(r.b, "read", r.key, err)
+			}
+		}
+		if n > 0 {
+			return n, nil
+		}
+	}
+}
+
+// resume replaces a broken connection, unless the error is about the content.
+func (r *objectReader) resume(err error) error {
+	r.attempts++
+	if r.ctx.Err() != nil || r.left <= 0 || r.attempts >= maxAttempts || errors.Is(err, fs.ErrClosed) {
+		return cause(r.ctx, err)
+	}
+	r.body.Close()
+	delay, _ := r.b.client.Options().Retryer.RetryDelay(r.attempts, err)
+	select {
+	case <-time.After(delay):
+	case <-r.ctx.Done():
+		return r.ctx.Err()
+	}
+	_, err = r.request()
+	return cause(r.ctx, err)
+}
+
+type closedBody struct{}
+
+func (closedBody) Read([]byte) (int, error) { return 0, fs.ErrClosed }
+func (closedBody) Close() error             { return nil }
+
+func (r *objectReader) Close() error {
+	err := r.body.Close()
+	r.body = closedBody{}
+	return err
+}

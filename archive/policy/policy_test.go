@@ -1,0 +1,67 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package policy
+
+import (
+	"errors"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func load(text string) (*Policy, error) {
+	p, err := Parse([]byte(text))
+	if err == nil {
+		err = p.LookupOwners()
+	}
+	return p, err
+}
+
+func TestFirstMatch(t *testing.T) {
+	text := "[destinations]\na = '/a'\n"
+	for _, conditions := range []string{`path = "/home/*/tmp/"`, `name = "*.{o,tmp}"`, "min_size = '1.5k'\nmax_size = 2000", "user = 'root'\ngroup = 7", "min_age = '1d'\nmax_age = '1w'"} {
+		text += "[[rule]]\nno_archive = true\n" + conditions + "\n"
+	}
+	p, err := load("\ufeff" + strings.ReplaceAll(text, "\n", "\r\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for f, want := range map[File]string{
+		{Path: "home/a/tmp/b/c.o"}: "rule 1 (path = /home/*/tmp/)", {Path: "home/a/tmp2/c.o"}: "rule 2", {Path: "c.o/d"}: "no rule",
+		{Size: 1536}: "rule 3", {Size: 1535}: "no rule", {Size: 2001}: "no rule", {GID: 7}: "rule 4", {UID: 1, GID: 7}: "no rule",
+		{Age: 48 * time.Hour}: "rule 5", {Age: 200 * time.Hour}: "no rule",
+	} {
+		if got := p.Match(&f).String(); !strings.HasPrefix(got, want) {
+			t.Errorf("%+v gets %s, want %s", f, got, want)
+		}
+	}
+	if p.Release.High != 85 || p.Maintenance.KeepDeleted.Hours() != 720 {
+		t.Errorf("defaults are missing: %+v", p)
+	}
+}
+
+func TestErrors(t *testing.T) {
+	good := New([]string{"/a", "s3://b"})
+	if _, err := load(good); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range [][3]string{
+		{"files =", "fils =", "line 7: there is no setting objects.fils"},
+		{`"256M"`, "256M", "line 6: "},
+		{`"30d"`, "30", "'30' is not a time"},
+		{`"1M"`, "-1", "'-1' is not a size"},
+		{"low = 80", "low = 90", "low not above high"},
+		{`"/a"`, `"a"`, "must start with /"},
+		{`to = "copy2"`, `to = "tape"`, `rule 1: there is no destination "tape"`},
+		{`to = "copy2"`, `to = "copy1"`, "two copies"},
+		{"\ncopies", "\nuser = 'no such user'\ncopies", "knows no user"},
+		{"\ncopies", "\nname = '[a'\ncopies", "not a valid pattern"},
+		{"\ncopies", "\n#", "needs either copies"},
+		{good, "", "[destinations] is missing"},
+	} {
+		if _, err := load(strings.Replace(good, c[0], c[1], 1)); !errors.Is(err, syscall.EINVAL) || !strings.Contains(err.Error(), c[2]) {
+			t.Errorf("%q: %v, want %s", c[1], err, c[2])
+		}
+	}
+}

@@ -1,0 +1,168 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package policy
+
+import (
+	"errors"
+	"fmt"
+	"os/user"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/bmatcuk/doublestar/v4"
+)
+
+// Rule says what happens to the files that meet all of its conditions.
+type Rule struct {
+	Nr          int `toml:"-"` // from 1
+	Path, Name  string
+	User, Group Owner
+	MinSize     *Size     `toml:"min_size"`
+	MaxSize     *Size     `toml:"max_size"`
+	MinAge      *Duration `toml:"min_age"`
+	MaxAge      *Duration `toml:"max_age"`
+
+	Copies    []Copy // in the order in which recalls try them
+	NoArchive bool   `toml:"no_archive"`
+	NoRelease bool   `toml:"no_release"`
+
+	conditions []condition
+}
+
+// Copy is a copy that a rule requires.
+type Copy struct {
+	To  string
+	Age Duration
+}
+
+// Owner is the name or number of a user or group.
+type Owner struct{ name string }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (o *Owner) UnmarshalText(b []byte) error {
+	o.name = string(b)
+	return nil
+}
+
+// File is what rules know of a file.
+type File struct {
+	Path     string // below the root of the volume
+	Size     int64
+	UID, GID uint32
+	Age      time.Duration // since its contents changed
+}
+
+type condition struct {
+	text  string
+	holds func(*File) bool
+}
+
+func (r *Rule) when(name string, value any, holds func(*File) bool) {
+	r.conditions = append(r.conditions, condition{fmt.Sprint(name, " = ", value), holds})
+}
+
+// prepare checks the rule and builds its conditions.
+func (r *Rule) prepare(p *Policy) error {
+	if r.NoArchive == (len(r.Copies) > 0) {
+		return errors.New("it needs either copies or no_archive = true")
+	}
+	for i, c := range r.Copies {
+		if p.Destinations[c.To] == "" {
+			return fmt.Errorf("there is no destination %q, only %s", c.To, strings.Join(p.Names(), ", "))
+		}
+		if r.Rank(c.To) < i {
+			return fmt.Errorf("two copies go to %s", c.To)
+		}
+	}
+	if !doublestar.ValidatePattern(r.Path) || !doublestar.ValidatePattern(r.Name) || strings.Contains(r.Name, "/") {
+		return errors.New("path or name is not a valid pattern: brackets must be closed, and a name has no /")
+	}
+	if top := path.Clean("/" + r.Path)[1:]; top != "" {
+		r.when("path", r.Path, func(f *File) bool {
+			return doublestar.MatchUnvalidated(top, f.Path) || doublestar.MatchUnvalidated(top+"/**", f.Path)
+		})
+	}
+	if r.Name != "" {
+		r.when("name", r.Name, func(f *File) bool { return doublestar.MatchUnvalidated(r.Name, path.Base(f.Path)) })
+	}
+	if r.MinSize != nil {
+		r.when("min_size", r.MinSize.Bytes, func(f *File) bool { return f.Size >= r.MinSize.Bytes })
+	}
+	if r.MaxSize != nil {
+		r.when("max_size", r.MaxSize.Bytes, func(f *File) bool { return f.Size <= r.MaxSize.Bytes })
+	}
+	if r.MinAge != nil {
+		r.when("min_age", r.MinAge, func(f *File) bool { return f.Age >= r.MinAge.Duration })
+	}
+	if r.MaxAge != nil {
+		r.when("max_age", r.MaxAge, func(f *File) bool { return f.Age <= r.MaxAge.Duration })
+	}
+	return nil
+}
+
+// LookupOwners resolves the users and groups of all rules on this host. A rule with an unknown one matches no file, and is
+// an error. It is apart from Parse, because an account that is removed must not make the last good policy faulty.
+func (p *Policy) LookupOwners() (err error) {
+	for i := range p.Rules {
+		r := &p.Rules[i]
+		uid, gid := r.User.name, r.Group.name
+		if uid != "" {
+			if u, err := user.Lookup(uid); err == nil {
+				uid = u.Uid
+			}
+			err = errors.Join(err, r.whenOwner("user", uid, func(f *File) uint32 { return f.UID }))
+		}
+		if gid != "" {
+			if g, err := user.LookupGroup(gid); err == nil {
+				gid = g.Gid
+			}
+			err = errors.Join(err, r.whenOwner("group", gid, func(f *File) uint32 { return f.GID }))
+		}
+	}
+	return err
+}
+
+func (r *Rule) whenOwner(kind, number string, of func(*File) uint32) error {
+	id, err := strconv.ParseUint(number, 10, 32)
+	r.when(kind, number, func(f *File) bool { return err == nil && of(f) == uint32(id) })
+	if err != nil {
+		return invalid{fmt.Errorf("rule %d: this host knows no %s %q: use its number", r.Nr, kind, number)}
+	}
+	return nil
+}
+
+// Match returns the first rule for f, or nil. LookupOwners must have been called.
+func (p *Policy) Match(f *File) *Rule {
+	for i := range p.Rules {
+		if r := &p.Rules[i]; !slices.ContainsFunc(r.conditions, func(c condition) bool { return !c.holds(f) }) {
+			return r
+		}
+	}
+	return nil
+}
+
+// Rank is the position of a destination among the rule's copies, or -1. The rule may be nil.
+func (r *Rule) Rank(destination string) int {
+	if r == nil {
+		return -1
+	}
+	return slices.IndexFunc(r.Copies, func(c Copy) bool { return c.To == destination })
+}
+
+// String names the rule and its conditions.
+func (r *Rule) String() string {
+	if r == nil {
+		return "no rule"
+	}
+	var list []string
+	for _, c := range r.conditions {
+		list = append(list, c.text)
+	}
+	if list == nil {
+		list = []string{"all files"}
+	}
+	return fmt.Sprintf("rule %d (%s)", r.Nr, strings.Join(list, ", "))
+}

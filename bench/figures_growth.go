@@ -1,0 +1,150 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"time"
+)
+
+// population is a volume with the files of [populateDirs].
+type population struct {
+	*daemon
+	files, dirFiles int
+}
+
+func (p *population) dirs() int { return p.files / p.dirFiles }
+
+// rateIn measures a call on all files of directory n.
+func (p *population) rateIn(n int, call nameCall) (float64, error) {
+	return rateOfEach(filepath.Join(p.dir, fmt.Sprint("dir0.", n)), fileNames(n*p.dirFiles, p.dirFiles), call)
+}
+
+// sweep is a load that takes another directory in each round, spread over the volume. Sweeps
+// that begin at 0 and at 1 share no directory.
+func (p *population) sweep(next, rounds int, call nameCall) load {
+	return func(context.Context, string) (float64, error) {
+		n := next
+		next += p.dirs() / rounds
+		return p.rateIn(n, call)
+	}
+}
+
+// scattered is a load that looks up files of the whole volume at random.
+func (p *population) scattered(l *loads) load {
+	rng := rand.New(rand.NewPCG(1, 1))
+	return func(ctx context.Context, root string) (float64, error) {
+		names := make([]string, l.files/5)
+		for i := range names {
+			n := rng.IntN(p.files)
+			names[i] = fmt.Sprintf("dir0.%d/f%07d", n/p.dirFiles, n)
+		}
+		if err := l.dropNames(ctx, root); err != nil {
+			return 0, err
+		}
+		return rateOfEach(root, names, statAt)
+	}
+}
+
+// growth compares a mount of a large volume with one of a small volume, and measures what a
+// daemon of the large one needs.
+func (f *figures) growth(ctx context.Context) (err error) {
+	var undo cleanups
+	defer func() { err = errors.Join(err, undo.run()) }()
+	large, small := &population{files: 10_000_000}, &population{files: 100_000}
+	if f.Short {
+		large.files, small.files = 200_000, 10_000
+	}
+	both := []*population{large, small}
+	for _, p := range both {
+		p.dirFiles = max(small.files/max(2*f.Rounds, 10), 1)
+		if p.daemon, err = f.loopVolume(ctx, &undo, p.files, p.dirFiles); err != nil {
+			return err
+		}
+	}
+	if err := f.inodeMemory(ctx, large); err != nil {
+		return err
+	}
+	for _, p := range both {
+		if err := p.mount(ctx, 0); err != nil {
+			return err
+		}
+		undo.add(p.umount)
+	}
+	if err := f.idleCost(ctx, large); err != nil {
+		return err
+	}
+	l := f.newLoads(large.daemon, small.daemon)
+	for _, r := range []struct {
+		what         string
+		large, small load
+	}{
+		{"cold lookup, a directory at a time", large.sweep(0, f.Rounds, statAt), small.sweep(0, f.Rounds, statAt)},
+		{"create", l.create(0), l.create(0)},
+		{"lookup, at random", large.scattered(l), small.scattered(l)},
+		{"unlink", large.sweep(1, f.Rounds, unlinkAt), small.sweep(1, f.Rounds, unlinkAt)},
+	} {
+		s, err := f.interleave(ctx, "growth, "+r.what, 1, l.on(large.dir, r.large), l.on(small.dir, r.small))
+		if err != nil {
+			return err
+		}
+		a, b := median(s[0], rateOf), median(s[1], rateOf)
+		f.least(fmt.Sprintf("growth, %s, %d files against %d", r.what, large.files, small.files), number(a)+"/s", number(b)+"/s", a/b, 0.9, "")
+	}
+	return nil
+}
+
+// inodeMemory measures how the daemon grows with the inodes that the kernel caches. Small caches
+// of blocks and items, which the first fifth of the files fills, keep those out of the figure.
+func (f *figures) inodeMemory(ctx context.Context, p *population) (err error) {
+	f.Progress("  growth, memory of an inode")
+	const cacheMiB = 16
+	if err := p.mount(ctx, cacheMiB); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, p.umount()) }()
+	dirs := min(p.files, 1_000_000) / p.dirFiles
+	mib := make([]float64, dirs)
+	for n := range dirs {
+		if _, err := p.rateIn(n, statAt); err != nil {
+			return err
+		}
+		if mib[n], err = resident(p.pid, "VmHWM"); err != nil {
+			return err
+		}
+	}
+	first, last := dirs/5, dirs-1
+	each := (mib[last] - mib[first]) * (1 << 20) / float64((last-first)*p.dirFiles)
+	f.most("growth, daemon's memory for an inode that the kernel caches", number(each)+" B", "", each, 400, " B")
+	return nil
+}
+
+// idleCost measures a daemon that has got no request since it started.
+func (f *figures) idleCost(ctx context.Context, p *population) error {
+	f.Progress("  growth, idle daemon")
+	period := 20 * time.Second // two commit intervals
+	if f.Short {
+		period = 2 * time.Second
+	}
+	for range 3 { // a new mount first merges the log trees that earlier ones have left
+		waitIdle(ctx)
+		if err := p.waitQuiet(ctx); err != nil {
+			return err
+		}
+	}
+	share, err := p.cpuShare(ctx, period)
+	if err != nil {
+		return err
+	}
+	mib, err := resident(p.pid, "VmRSS")
+	if err != nil {
+		return err
+	}
+	f.most("growth, idle daemon: memory", number(mib)+" MiB", "", mib, 60, " MiB")
+	f.most("growth, idle daemon: share of a CPU", number(100*share)+" %", "", 100*share, 0.5, " %")
+	return nil
+}

@@ -1,0 +1,126 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package block
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// kernelUsers names the users in the kernel that have exclusive use of a block device, of one
+// of its partitions, or of its whole disk: file systems, swap, and other block devices such as
+// logical volumes, RAID and multipath maps.
+func kernelUsers(dev uint64) (users []string) {
+	self, err := filepath.EvalSymlinks("/sys/dev/block/" + devNumber(dev))
+	if err != nil {
+		return nil
+	}
+	dirs := []string{self}
+	if isPartition(self) {
+		dirs = append(dirs, filepath.Dir(self))
+	} else {
+		parts, _ := filepath.Glob(filepath.Join(self, "*", "partition"))
+		for _, p := range parts {
+			dirs = append(dirs, filepath.Dir(p))
+		}
+	}
+	for _, dir := range dirs {
+		where := ""
+		if dir != self {
+			where = filepath.Base(dir) + " is "
+		}
+		number := readLine(filepath.Join(dir, "dev"))
+		holders, _ := os.ReadDir(filepath.Join(dir, "holders"))
+		for _, h := range holders {
+			users = append(users, where+"a part of "+blockDeviceName(h.Name()))
+		}
+		for _, use := range append(mountsOf(number), swapsOf(number)...) {
+			users = append(users, where+use)
+		}
+	}
+	return users
+}
+
+func isPartition(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "partition"))
+	return err == nil
+}
+
+// blockDeviceName adds the name that users know to that of a device-mapper device.
+func blockDeviceName(name string) string {
+	if dm := readLine(filepath.Join("/sys/class/block", name, "dm", "name")); dm != "" {
+		return fmt.Sprintf("/dev/mapper/%s (%s)", dm, name)
+	}
+	return "/dev/" + name
+}
+
+// mountsOf says where a device is mounted, as this mount namespace shows it.
+func mountsOf(number string) (uses []string) {
+	text, _ := os.ReadFile("/proc/self/mountinfo")
+	for line := range strings.Lines(string(text)) {
+		left, right, ok := strings.Cut(line, " - ")
+		l, r := strings.Fields(left), strings.Fields(right)
+		if !ok || len(l) < 5 || len(r) < 2 {
+			continue
+		}
+		// Some file systems, like btrfs, have a number of their own.
+		if l[2] == number || !strings.HasPrefix(r[0], "fuse") && strings.HasPrefix(r[1], "/dev/") && numberOf(r[1]) == number {
+			uses = append(uses, fmt.Sprintf("mounted on %s (%s)", unescapeMount(l[4]), r[0]))
+		}
+	}
+	return uses
+}
+
+// unescapeMount decodes a path of /proc/self/mountinfo.
+func unescapeMount(s string) string {
+	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
+}
+
+func swapsOf(number string) []string {
+	text, _ := os.ReadFile("/proc/swaps")
+	for line := range strings.Lines(string(text)) {
+		if f := strings.Fields(line); len(f) > 1 && f[1] == "partition" && numberOf(f[0]) == number {
+			return []string{"used as swap"}
+		}
+	}
+	return nil
+}
+
+// processesWith names other processes that have a device open. Nothing but nodes of devices
+// is looked at: a file may lie on a mount that hangs.
+func processesWith(dev uint64) (uses []string) {
+	fds, _ := filepath.Glob("/proc/[0-9]*/fd/*")
+	seen := map[string]bool{strconv.Itoa(os.Getpid()): true}
+	for _, fd := range fds {
+		pid := strings.Split(fd, "/")[2]
+		if seen[pid] {
+			continue
+		}
+		if to, err := os.Readlink(fd); err == nil && strings.HasPrefix(to, "/dev/") && numberOf(fd) == devNumber(dev) {
+			seen[pid] = true
+			uses = append(uses, fmt.Sprintf("open in process %s (%s)", pid, readLine("/proc/"+pid+"/comm")))
+		}
+	}
+	return uses
+}
+
+// numberOf is the number of the block device that a path leads to, empty if it is none.
+func numberOf(path string) string {
+	var st unix.Stat_t
+	if err := unix.Stat(path, &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFBLK {
+		return ""
+	}
+	return devNumber(uint64(st.Rdev))
+}
+
+func devNumber(dev uint64) string { return fmt.Sprintf("%d:%d", unix.Major(dev), unix.Minor(dev)) }
+
+func readLine(path string) string {
+	text, _ := os.ReadFile(path)
+	return strings.TrimSpace(string(text))
+}

@@ -1,0 +1,322 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"os/signal"
+	"runtime/debug"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"scoutfs/archive"
+	"scoutfs/internal/userinput"
+)
+
+func newArchiveCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "archive COMMAND",
+		Short: "copy files to directories or S3, free their space, and bring them back",
+		Long: `Keep copies of the volume's files in other directories or in S3 buckets, release their data when the volume fills,
+recall it when programs read it, and rebuild a lost volume from the copies. All commands need root.
+
+They exit with 1 if a file or an object failed, after they have done the rest.`,
+		Example: `  scoutfs archive init --to /mnt/nas/archive --to s3://bucket/archive /mnt/archive
+  scoutfs archive run /mnt/archive`,
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return &unknownCommandError{args[0]}
+			}
+			return c.Help()
+		},
+	}
+	for _, sub := range []*cobra.Command{
+		newArchiveInit(), newArchiveRun(), newArchiveStatus(), newArchiveLs(), newArchiveCheck(), newArchiveStage(), newArchiveCancel(),
+		newArchiveRelease(), newArchiveVerify(), newArchiveDrill(), newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(),
+	} {
+		addJSONOption(sub, "JSON, an object on each line")
+		prepare(sub)
+		c.AddCommand(sub)
+	}
+	return c
+}
+
+// archiveCall is one run of an archive command.
+type archiveCall struct {
+	*archive.Archive // nil for commands that make one
+	c                *cobra.Command
+	ctx              context.Context
+	args             []string
+	options          archive.Options
+	endProgress      func()
+}
+
+// archiveRun returns the RunE of a command. It ends fn at SIGINT and SIGTERM, and shows progress on a terminal.
+func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		defer onInterrupt(cancel)()
+		call := &archiveCall{c: c, ctx: ctx, args: args, endProgress: func() {}}
+		call.options.Log = slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil))
+		if isTerminal(c.ErrOrStderr()) && c.Name() != "stage" { // which counts files
+			bar := newByteBar(c.ErrOrStderr(), -1, c.Name())
+			call.options.Progress, call.endProgress = func(n int64) { _ = bar.Add64(n) }, func() { _ = bar.Clear() }
+		}
+		err := fn(call)
+		if err != nil && ctx.Err() != nil {
+			err = fmt.Errorf("stopped; what is done stays, and queued work goes on: %w", syscall.EINTR)
+		}
+		return err
+	}
+}
+
+// onArchive is archiveRun for the archive that has the first argument.
+func onArchive(fn func(*archiveCall) error) func(*cobra.Command, []string) error {
+	return archiveRun(func(a *archiveCall) (err error) {
+		if len(a.args) == 0 {
+			a.args = []string{targetPath(a.c)}
+		}
+		if a.Archive, err = archive.Open(a.args[0], a.options); err != nil {
+			return err
+		}
+		defer a.Close()
+		return fn(a)
+	})
+}
+
+// print prints v if JSON is wanted, else a line of text.
+func (a *archiveCall) print(v any, text string, args ...any) {
+	if a.endProgress(); wantsJSON(a.c) {
+		_ = printJSON(a.c.OutOrStdout(), v) // the output keeps the error
+	} else {
+		fmt.Fprintf(a.c.OutOrStdout(), text+"\n", args...)
+	}
+}
+
+// report returns a function that prints a report in a text with the words FILES, BYTES and OBJECTS.
+func (a *archiveCall) report(text string) func(archive.Report, error) error {
+	return func(r archive.Report, err error) error {
+		if err == nil {
+			a.print(r, "%s", strings.NewReplacer("FILES", plural(r.Files, "file"), "BYTES", base(uint64(r.Bytes)), "OBJECTS", plural(r.Objects, "object")).Replace(text))
+		}
+		return failures(r, err)
+	}
+}
+
+func plural(n int64, noun string) string { return counted(int(n), noun, noun+"s") }
+
+func failures(r archive.Report, err error) error {
+	if err == nil && r.Failed > 0 {
+		err = fmt.Errorf("%s, the first: %s", plural(r.Failed, "failure"), r.Error)
+	}
+	return err
+}
+
+const addressHelp = `An ADDRESS is a directory that exists, or s3://BUCKET/PREFIX. Options follow a question mark, joined by &: endpoint=URL,
+region=, profile=, class=, path-style=. Keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws.`
+
+func newArchiveInit() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "init [--to ADDRESS]... MOUNT",
+		Short: "set up an archive",
+		Long: `Write a policy that copies all files to each ADDRESS, and mark these as destinations of this volume. Without --to, mark the
+destinations that were added to the policy.
+
+` + addressHelp,
+		Example: "  scoutfs archive init --to /mnt/nas/archive --to 's3://bucket/archive?region=eu-west-1' /mnt/archive",
+		Args:    cobra.ExactArgs(1),
+	}
+	to := c.Flags().StringArray("to", nil, "keep a copy at `ADDRESS`")
+	takeOver := c.Flags().Bool("take-over", false, "after a restore: take the destinations from the volume that was lost")
+	c.RunE = archiveRun(func(a *archiveCall) error {
+		path, err := archive.Init(a.ctx, a.args[0], *to, *takeOver, a.options)
+		if err == nil {
+			a.print(map[string]string{"policy": path}, "The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", path, a.args[0])
+		}
+		return err
+	})
+	return c
+}
+
+func newArchiveRun() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "run [--once] [--now] MOUNT",
+		Short: "be an agent: copy, release, recall and maintain",
+		Long: `Do what the policy says until SIGINT or SIGTERM. Agents on several mounts share the work, and any may die. Each recalls for
+the programs of its own mount, so each mount needs one. The unit scoutfs-archive@.service runs it.`,
+		Example: "  scoutfs archive run --now /mnt/archive",
+		Args:    cobra.ExactArgs(1),
+	}
+	once := c.Flags().Bool("once", false, "do what is due, then end")
+	now := c.Flags().Bool("now", false, "as --once, and copy files of any age")
+	c.RunE = onArchive(func(a *archiveCall) error {
+		signal.Ignore(syscall.SIGPIPE) // programs depend on the agent, not on its log
+		debug.SetGCPercent(50)         // the files of a whole object are in memory
+		if *once || *now {
+			return a.report("copied FILES, BYTES, into OBJECTS")(a.RunOnce(a.ctx, *now))
+		}
+		return a.Run(a.ctx)
+	})
+	return c
+}
+
+func newArchiveStage() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "stage [--dry-run] [--no-wait] PATH...",
+		Short: "recall files and trees",
+		Long: `Say what the recall of the released files at and below each PATH needs, queue it, and wait for it. Each object is read once,
+and waiting programs come first. The request survives this command and restarts; 'cancel' ends it.`,
+		Example: "  scoutfs archive stage -n /mnt/archive/projects/2019",
+		Args:    cobra.MinimumNArgs(1),
+	}
+	dryRun := c.Flags().BoolP("dry-run", "n", false, "only say what it needs")
+	noWait := c.Flags().Bool("no-wait", false, "leave it to the agents")
+	c.RunE = onArchive(func(a *archiveCall) error {
+		p, err := a.PlanStage(a.ctx, a.args)
+		if err == nil && !*dryRun && p.Files > 0 {
+			err = a.Submit(a.ctx, p)
+		}
+		if err != nil {
+			return err
+		}
+		a.print(p, "%s", describePlan(p))
+		if p.Request == "" || *noWait {
+			return failures(p.Report, nil)
+		}
+		progress := func(int64) {}
+		if isTerminal(c.ErrOrStderr()) {
+			bar := newByteBar(c.ErrOrStderr(), p.Bytes, "stage")
+			progress, a.endProgress = func(left int64) { _ = bar.Set64(p.Bytes / p.Files * (p.Files - left)) }, func() { _ = bar.Clear() }
+		}
+		return a.report("staged FILES, BYTES")(a.Await(a.ctx, p, progress))
+	})
+	return c
+}
+
+func describePlan(p *archive.Plan) string {
+	text := fmt.Sprintf("%s, %s, in %s: about %v", plural(p.Files, "released file"), base(uint64(p.Bytes)), plural(p.Objects, "object"),
+		time.Duration(math.Ceil(p.Seconds))*time.Second)
+	if !p.Measured {
+		text += " at a guessed speed"
+	}
+	if p.Cold > 0 {
+		text += fmt.Sprintf(", after the store has fetched %d from a cold class", p.Cold)
+	}
+	if p.Request != "" {
+		text += "\nrequest " + p.Request
+	}
+	return text
+}
+
+func newArchiveCancel() *cobra.Command {
+	return &cobra.Command{
+		Use: "cancel MOUNT {REQUEST|all}", Short: "end a recall that 'stage' has queued", Args: cobra.ExactArgs(2),
+		RunE: onArchive(func(a *archiveCall) error { return a.report("cancelled FILES in OBJECTS")(a.Cancel(a.args[1])) }),
+	}
+}
+
+func newArchiveRelease() *cobra.Command {
+	return &cobra.Command{
+		Use: "release PATH...", Short: "free the space of files and trees now", Args: cobra.MinimumNArgs(1),
+		Long: "Release the files at and below each PATH whose required copies are all verified and still there. Files under no_archive or\nno_release are left out.",
+		RunE: onArchive(func(a *archiveCall) error { return a.report("released FILES, BYTES")(a.Release(a.ctx, a.args)) }),
+	}
+}
+
+func newArchiveVerify() *cobra.Command {
+	c := &cobra.Command{
+		Use: "verify [--rate SIZE] [--older-than TIME] MOUNT [PATH...]", Short: "read copies and compare their checksums", Args: cobra.MinimumNArgs(1),
+		Long:    "Read the copies of all files, or of those at and below each PATH. Agents replace copies that are wrong or gone.",
+		Example: "  scoutfs archive verify --rate 200M --older-than 30d /mnt/archive",
+	}
+	rate := c.Flags().String("rate", "0", "read `SIZE` bytes a second, instead of the policy's rate")
+	age := c.Flags().String("older-than", "0", "leave out copies that were verified within `TIME`")
+	c.RunE = onArchive(func(a *archiveCall) error {
+		n, err := userinput.Size(*rate)
+		d, ageErr := userinput.Duration(*age)
+		if err = cmp.Or(err, ageErr); err != nil {
+			return usagef("%v", err)
+		}
+		return a.report("verified copies of FILES, BYTES, in OBJECTS")(a.Task(a.ctx, "verify", archive.TaskOptions{Paths: a.args[1:], Rate: int64(min(n, math.MaxInt64)), OlderThan: d}))
+	})
+	return c
+}
+
+func newArchiveDrill() *cobra.Command {
+	c := &cobra.Command{
+		Use: "drill [--sample N] [--dir DIR] MOUNT", Short: "rehearse a restore", Args: cobra.ExactArgs(1),
+		Long: "Restore random files from each destination alone, one at a time, and compare them with their checksums and with the files\nthat are online. 'status' shows the result.",
+	}
+	n := c.Flags().Uint32("sample", 100, "`N` files of each destination")
+	dir := c.Flags().String("dir", "", "restore into `DIR`, instead of the temporary directory")
+	c.RunE = onArchive(func(a *archiveCall) error {
+		return a.report("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", archive.TaskOptions{Sample: int(*n), Dir: *dir}))
+	})
+	return c
+}
+
+func newArchiveDump() *cobra.Command {
+	return &cobra.Command{
+		Use: "dump MOUNT", Short: "write all names and attributes to the destinations now", Args: cobra.ExactArgs(1),
+		RunE: onArchive(func(a *archiveCall) error {
+			return a.report("dumped FILES")(a.Task(a.ctx, "dump", archive.TaskOptions{}))
+		}),
+	}
+}
+
+func newArchiveRepack() *cobra.Command {
+	return &cobra.Command{
+		Use: "repack MOUNT", Short: "give space in the destinations back", Args: cobra.ExactArgs(1),
+		Long: "Delete dumps and objects that no file has needed for the policy's keep_deleted, and move the files of objects that are more\nthan half empty into new ones.",
+		RunE: onArchive(func(a *archiveCall) error {
+			return a.report("moved FILES; deleted OBJECTS, BYTES")(a.Task(a.ctx, "repack", archive.TaskOptions{}))
+		}),
+	}
+}
+
+func newArchiveRestore() *cobra.Command {
+	c := &cobra.Command{
+		Use: "restore --from ADDRESS... [--read-only] MOUNT", Short: "rebuild a lost volume", Args: cobra.ExactArgs(1),
+		Long: `Make all names and attributes again in the new, empty volume at MOUNT. Files are released, and come back on access or with
+'stage'. Name all destinations that you still have. They then belong to the new volume, and refuse the old one. If the command is
+interrupted, run it again.
+
+` + addressHelp,
+		Example: "  scoutfs archive restore --from /mnt/nas/archive --from s3://bucket/archive /mnt/new",
+	}
+	from := c.Flags().StringArray("from", nil, "read the destination at `ADDRESS`")
+	readOnly := c.Flags().Bool("read-only", false, "leave the destinations to the old volume: the new one can only recall")
+	c.RunE = archiveRun(func(a *archiveCall) error {
+		if len(*from) == 0 {
+			return usagef("--from is missing")
+		}
+		return a.report("restored FILES, BYTES, from OBJECTS")(archive.Restore(a.ctx, a.args[0], *from, !*readOnly, a.options))
+	})
+	return c
+}
+
+func newArchiveUndelete() *cobra.Command {
+	c := &cobra.Command{
+		Use: "undelete [--dry-run] PATH", Short: "bring deleted files and trees back", Args: cobra.ExactArgs(1),
+		Long:    "Make what was deleted at and below PATH again, with released data. Nothing is overwritten: move a newer file away first.",
+		Example: "  scoutfs archive undelete -n /mnt/archive/home/kim/thesis",
+	}
+	dryRun := c.Flags().BoolP("dry-run", "n", false, "only list it")
+	c.RunE = onArchive(func(a *archiveCall) error {
+		return a.report("FILES, BYTES")(a.Undelete(a.ctx, a.args[0], *dryRun, func(path string) {
+			a.print(struct {
+				Path string `json:"path"`
+				Raw  []byte `json:"path_base64,omitempty"`
+			}{path, notText([]byte(path))}, "%s", quotedIfOdd(path))
+		}))
+	})
+	return c
+}

@@ -1,0 +1,146 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"scoutfs/archive"
+)
+
+func newArchiveStatus() *cobra.Command {
+	return &cobra.Command{
+		Use: "status [MOUNT]", Short: "show totals, agents, queues and maintenance", Args: cobra.MaximumNArgs(1),
+		RunE: onArchive(func(a *archiveCall) error {
+			s, err := a.Status()
+			if err == nil {
+				a.print(s, "%s", strings.TrimSuffix(describeArchive(s), "\n"))
+			}
+			return err
+		}),
+	}
+}
+
+func describeArchive(s *archive.Status) string {
+	var text strings.Builder
+	line := func(name, format string, args ...any) {
+		fmt.Fprintf(&text, "%-11s %s\n", name, fmt.Sprintf(format, args...))
+	}
+	clock := func(t time.Time) string { return t.Local().Format(time.DateTime) }
+	if s.PolicyError != "" {
+		line("policy", "FAULTY, the last good one is in force: %s", s.PolicyError)
+	}
+	if s.Agents == 0 {
+		line("agent", "NONE runs, so nothing is copied or recalled: start 'scoutfs archive run'")
+	}
+	for _, m := range s.Members {
+		line(m.Role, "%s:%s, process %d", m.Host, m.Mount, m.PID)
+		for name, err := range m.Failing {
+			line("", "%s FAILS: %s", name, err)
+		}
+	}
+	line("space", "%s of %s used, %.0f%%; release from %v%% down to %v%%", base(uint64(s.UsedBytes)), base(uint64(s.TotalBytes)),
+		100*float64(s.UsedBytes)/float64(s.TotalBytes), s.High, s.Low)
+	for _, t := range s.States {
+		line(t.State, "%s, %s", plural(t.Files, "file"), base(uint64(t.Bytes)))
+	}
+	for _, o := range s.Owners {
+		line(fmt.Sprint(o.Kind, " ", o.ID), "%s online of %s", base(uint64(o.OnlineBytes)), base(uint64(o.Bytes)))
+	}
+	if s.Queued > 0 {
+		line("queue", "%s, the first due at %s", plural(s.Queued, "inode"), clock(s.OldestDue))
+	}
+	line("waiting", "programs of this mount wait for %s", plural(int64(s.Waiting), "file"))
+	for _, q := range s.Requests {
+		line("request", "%s: %s left, position %d", q.ID, plural(q.Files, "file"), q.Position)
+	}
+	for _, t := range s.Tasks {
+		last, next := "not yet", "switched off"
+		if r := t.Last; r.Error != "" {
+			last = fmt.Sprintf("FAILED at %s: %s", clock(r.Time), r.Error)
+		} else if !r.Time.IsZero() {
+			last = fmt.Sprintf("%s at %s", plural(r.Files, "file"), clock(r.Time))
+		}
+		if !t.Due.IsZero() {
+			next = "next at " + clock(t.Due)
+		}
+		line(t.Name, "%s; %s", last, next)
+	}
+	return text.String()
+}
+
+// list prints a line for each file of the arguments.
+func (a *archiveCall) list(describe func(*archive.FileStatus) string) error {
+	return failures(a.List(a.ctx, a.args, func(s *archive.FileStatus) error {
+		a.print(struct {
+			*archive.FileStatus
+			Raw []byte `json:"path_base64,omitempty"`
+		}{s, notText([]byte(s.Path))}, "%s", describe(s))
+		return nil
+	}))
+}
+
+// quotedIfOdd keeps names that users chose from controlling the administrator's terminal.
+func quotedIfOdd(s string) string {
+	if !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl) {
+		return strconv.Quote(s)
+	}
+	return s
+}
+
+func newArchiveLs() *cobra.Command {
+	return &cobra.Command{
+		Use: "ls [PATH...]", Short: "show the state and the copies of files",
+		Long: "Print state, size, copies and path of the files at and below each PATH, and their place in the queue of recalls. --json adds\nthe object, offset and checksum of each copy.",
+		RunE: onArchive(func(a *archiveCall) error { return a.list(describeFile) }),
+	}
+}
+
+func describeFile(s *archive.FileStatus) string {
+	var copies []string
+	for _, c := range s.Copies {
+		switch {
+		case c.Version != s.Version:
+			c.Destination += "(stale)"
+		case c.Damaged:
+			c.Destination += "(damaged)"
+		case c.Verified == 0:
+			c.Destination += "(unverified)"
+		}
+		copies = append(copies, c.Destination)
+	}
+	text := fmt.Sprintf("%-10s %9s  %-11s  %s", s.State, base(uint64(s.Size)), cmp.Or(strings.Join(copies, ","), "-"), quotedIfOdd(s.Path))
+	if s.Position > 0 {
+		text += fmt.Sprintf("  (position %d in the queue)", s.Position)
+	}
+	if s.Error != "" {
+		text += "  (last recall: " + s.Error + ")"
+	}
+	return text
+}
+
+func newArchiveCheck() *cobra.Command {
+	c := &cobra.Command{
+		Use: "check [--policy FILE] [PATH...]", Short: "say what the policy does with files, and why",
+		Long:    "Check the policy file, then print the rule and the next steps for the files at and below each PATH. Nothing is copied or released.",
+		Example: "  scoutfs archive check --policy new.toml /mnt/archive/projects",
+	}
+	file := c.Flags().String("policy", "", "try `FILE` instead of the volume's policy")
+	c.RunE = onArchive(func(a *archiveCall) error {
+		if err := a.UsePolicy(*file); err != nil {
+			return err
+		}
+		return a.list(func(s *archive.FileStatus) string {
+			return fmt.Sprintf("%s: %s by %s: %s", quotedIfOdd(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
+		})
+	})
+	return c
+}

@@ -1,0 +1,279 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"scoutfs/format"
+)
+
+// attrX is an attribute of get-attr-x and set-attr-x.
+type attrX struct {
+	short, long string
+	help        string
+	mask        uint64
+	get         func(a *format.IocAttrX) any
+	set         func(a *format.IocAttrX, text string) error // nil: only the file system sets it
+}
+
+// attrsX are in the order in which get-attr-x prints them. See doc/interfaces.md#command-output.
+var attrsX = []attrX{
+	{"m", "meta_seq", "sequence number of the last change", format.IocAttrMetaSeq, func(a *format.IocAttrX) any { return a.MetaSeq }, nil},
+	{"d", "data_seq", "sequence number of the last change of data", format.IocAttrDataSeq, func(a *format.IocAttrX) any { return a.DataSeq }, nil},
+	{
+		"v", "data_version", "version of the data", format.IocAttrDataVersion, func(a *format.IocAttrX) any { return a.DataVersion },
+		func(a *format.IocAttrX, text string) (err error) {
+			a.DataVersion, err = parseVersion(text)
+			return err
+		},
+	},
+	{"n", "online_blocks", "blocks of 4096 bytes that are here", format.IocAttrOnlineBlocks, func(a *format.IocAttrX) any { return a.OnlineBlocks }, nil},
+	{"f", "offline_blocks", "blocks that were released", format.IocAttrOfflineBlocks, func(a *format.IocAttrX) any { return a.OfflineBlocks }, nil},
+	{
+		"c", "ctime", "time of the last change of the inode", format.IocAttrCtime,
+		func(a *format.IocAttrX) any { return fmt.Sprintf("%d.%d", int64(a.CtimeSec), a.CtimeNsec) },
+		func(a *format.IocAttrX, text string) (err error) {
+			a.CtimeSec, a.CtimeNsec, err = parseTime("--ctime", text)
+			return err
+		},
+	},
+	{
+		"r", "crtime", "time of creation", format.IocAttrCrtime,
+		func(a *format.IocAttrX) any { return fmt.Sprintf("%d.%d", int64(a.CrtimeSec), a.CrtimeNsec) },
+		func(a *format.IocAttrX, text string) (err error) {
+			a.CrtimeSec, a.CrtimeNsec, err = parseTime("--crtime", text)
+			return err
+		},
+	},
+	{
+		"s", "size", "size in bytes", format.IocAttrSize, func(a *format.IocAttrX) any { return a.Size },
+		func(a *format.IocAttrX, text string) (err error) {
+			a.Size, err = parseU64("--size", text)
+			return err
+		},
+	},
+	{
+		"t", "retention", "1 if the file cannot be changed, else 0", format.IocAttrBits, func(a *format.IocAttrX) any { return a.Bits & format.IocAttrRetention },
+		func(a *format.IocAttrX, text string) error {
+			on, err := parseU64("--retention", text)
+			if on != 0 {
+				a.Bits = format.IocAttrRetention
+			}
+			return err
+		},
+	},
+	{
+		"p", "project_id", "project for totals and quota", format.IocAttrProjectID, func(a *format.IocAttrX) any { return a.ProjectID },
+		func(a *format.IocAttrX, text string) (err error) {
+			a.ProjectID, err = parseU64("--project_id", text)
+			return err
+		},
+	},
+}
+
+// parseVersion decodes a data version, which is never 0 for a file with data.
+func parseVersion(text string) (uint64, error) {
+	v, err := parseU64("data version", text)
+	if err == nil && v == 0 {
+		err = usagef("data version 0 is that of a file without data")
+	}
+	return v, err
+}
+
+// parseTime decodes SECS.NSECS: two numbers, so that .5 is 5 nanoseconds.
+func parseTime(what, text string) (sec uint64, nsec uint32, err error) {
+	s, ns, ok := strings.Cut(text, ".")
+	n, err := strconv.ParseUint(ns, 10, 32)
+	if err == nil && s != "" {
+		sec, err = parseU64(what, s)
+	}
+	if !ok || err != nil || n > 1e9 {
+		return 0, 0, fmt.Errorf("%s '%s' is not SECS.NSECS, a number of seconds since 1970 and one of nanoseconds: %w", what, text, syscall.EINVAL)
+	}
+	return sec + n/1e9, uint32(n % 1e9), nil
+}
+
+func newGetAttrXCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "get-attr-x [-mdvnfcrstp] FILE",
+		Short: "get extra inode attributes",
+		Long: `Print attributes of FILE that stat(1) does not have: those that options name, else all. A single
+one is printed without its name. Retention and project need format version 2.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return runGetAttrX(c, args[0]) },
+	}
+	for _, x := range attrsX {
+		c.Flags().BoolP(x.long, x.short, false, x.help)
+	}
+	addJSONOption(c, "a JSON object")
+	return c
+}
+
+func runGetAttrX(c *cobra.Command, path string) error {
+	a := format.IocAttrX{}
+	for _, x := range attrsX {
+		if on, _ := c.Flags().GetBool(x.long); on {
+			a.Mask |= x.mask
+		}
+	}
+	if a.Mask == 0 {
+		a.Mask = format.IocAttrAll
+	}
+	if err := attrXIoctl(path, format.IocGetAttrX, &a); err != nil {
+		return err
+	}
+	var fields []field
+	for _, x := range attrsX {
+		if a.Mask&x.mask != 0 {
+			fields = append(fields, field{x.long, x.get(&a)})
+		}
+	}
+	out := c.OutOrStdout()
+	if wantsJSON(c) {
+		object := map[string]any{}
+		for _, f := range fields {
+			object[f.name] = f.value
+		}
+		return printJSON(out, object)
+	}
+	if len(fields) == 1 {
+		_, err := fmt.Fprintln(out, fields[0].value)
+		return err
+	}
+	for _, f := range fields {
+		if _, err := fmt.Fprintf(out, "%s: %v\n", f.name, f.value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func newSetAttrXCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "set-attr-x [-vcrstp VALUE] FILE",
+		Short: "set extra inode attributes",
+		Long: `Set attributes of FILE that other commands cannot set. The size and the data version can be set while a
+file has had no data. Attributes that the file system chooses itself are accepted and stay as they are.`,
+		Example: `  scoutfs set-attr-x --retention 1 FILE     FILE cannot be changed until this is 0 again
+  scoutfs set-attr-x --project_id 7 DIR     files that are created in DIR from now on belong to project 7`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return runSetAttrX(c, args[0]) },
+	}
+	for _, x := range attrsX {
+		help := x.help
+		if x.set == nil {
+			help += " (ignored)"
+		}
+		c.Flags().StringP(x.long, x.short, "", "`VALUE`: "+help)
+	}
+	return c
+}
+
+func runSetAttrX(c *cobra.Command, path string) error {
+	a := format.IocAttrX{}
+	for _, x := range attrsX {
+		flag := c.Flags().Lookup(x.long)
+		if !flag.Changed {
+			continue
+		}
+		a.Mask |= x.mask
+		if err := x.parse(&a, flag); err != nil {
+			return err
+		}
+	}
+	if a.Mask == 0 {
+		return nil
+	}
+	return attrXIoctl(path, format.IocSetAttrX, &a)
+}
+
+func (x *attrX) parse(a *format.IocAttrX, flag *pflag.Flag) error {
+	if x.set == nil {
+		_, err := parseU64("--"+x.long, flag.Value.String())
+		return err
+	}
+	return x.set(a, flag.Value.String())
+}
+
+func attrXIoctl(path string, nr format.IoctlNr, a *format.IocAttrX) error {
+	t, err := openTarget(path)
+	if err != nil {
+		return err
+	}
+	defer t.close()
+	if _, err := t.ioctl(nr, format.Bytes(a)); err != nil {
+		errno := errnoIn(err)
+		return fmt.Errorf("attr_x ioctl failed on '%s': %s (%d): %w", path, errnoText(errno), int(errno), err)
+	}
+	return nil
+}
+
+func newSetattrCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "setattr [-t SECS.NSECS] [-r SECS.NSECS] [-V VERSION [-s SIZE [-o]]] FILE",
+		Short: "set attributes on file with no data",
+		Long: `Give FILE, which has had no data, the attributes of an archived one: both times, and a data version with a size,
+whose contents are a hole or, with --offline, released data that can be staged. A time that is not given becomes 0.`,
+		Example: `  scoutfs setattr -V 3 -s 10M --offline FILE`,
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(c *cobra.Command, args []string) error { return runSetattr(c, args[0]) },
+	}
+	f := c.Flags()
+	f.StringP("ctime", "t", "", "`SECS.NSECS` of the last change of the inode")
+	f.StringP("crtime", "r", "", "`SECS.NSECS` of the creation")
+	f.StringP("data-version", "V", "", "`VERSION` of the data, not 0")
+	f.StringP("size", "s", "", "`SIZE` in bytes, or with a suffix of KMGTP")
+	f.BoolP("offline", "o", false, "the data is in an archive")
+	return c
+}
+
+func runSetattr(c *cobra.Command, path string) (err error) {
+	f := c.Flags()
+	var a format.IocSetattrMoreArgs
+	text := func(name string) string { return f.Lookup(name).Value.String() }
+	if f.Changed("ctime") {
+		if a.CtimeSec, a.CtimeNsec, err = parseTime("--ctime", text("ctime")); err != nil {
+			return err
+		}
+	}
+	if f.Changed("crtime") {
+		if a.CrtimeSec, a.CrtimeNsec, err = parseTime("--crtime", text("crtime")); err != nil {
+			return err
+		}
+	}
+	if f.Changed("data-version") {
+		if a.DataVersion, err = parseVersion(text("data-version")); err != nil {
+			return err
+		}
+	}
+	if f.Changed("size") {
+		if a.Size, err = parseSize("--size", text("size")); err != nil {
+			return err
+		}
+	}
+	if f.Changed("offline") {
+		a.Flags = format.IocSetattrMoreOffline
+	}
+	switch {
+	case a.Size > 0 && a.DataVersion == 0:
+		return usagef("a size needs --data-version")
+	case a.Flags != 0 && a.Size == 0:
+		return usagef("--offline needs a --size")
+	}
+	t, err := openArchived(path, syscall.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	defer t.close()
+	if _, err := t.ioctl(format.IocSetattrMore, format.Bytes(&a)); err != nil {
+		return fmt.Errorf("setattr_more ioctl failed on '%s': %w", path, err)
+	}
+	return nil
+}

@@ -1,0 +1,155 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"scoutfs/format"
+)
+
+// waitOps are the names of operations that wait for offline data, by bit.
+var waitOps = []string{"read", "write", "change_size"}
+
+func newDataWaitingCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "data-waiting -I INODE -B BLOCK [-p PATH]",
+		Short: "print operations waiting for data blocks",
+		Long: `Print where programs wait for released data: a line for each inode and block of 4096 bytes, in order, with the
+operations of the programs. The list begins after INODE and BLOCK; 0 and 0 list all. A mount lists only its own
+programs, so an archive asks each mount.`,
+		Args: cobra.NoArgs,
+		RunE: runDataWaiting,
+	}
+	c.Flags().StringP("inode", "I", "", "begin behind this `INODE` number")
+	c.Flags().StringP("block", "B", "", "and this `BLOCK` of it")
+	addPathOption(c)
+	addJSONOption(c, "a JSON object for each place")
+	return c
+}
+
+func runDataWaiting(c *cobra.Command, _ []string) error {
+	f := c.Flags()
+	for _, name := range []string{"inode", "block"} {
+		if !f.Changed(name) {
+			return usagef("must provide --%s, 0 for the first", name)
+		}
+	}
+	ino, err := parseU64("--inode", f.Lookup("inode").Value.String())
+	if err != nil {
+		return err
+	}
+	block, err := parseU64("--block", f.Lookup("block").Value.String())
+	if err != nil {
+		return err
+	}
+	const room = 1024
+	return onMount(c, func(t *target, out *bufio.Writer) error {
+		args := format.IocDataWaitingArgs{AfterIno: format.Ino(ino), AfterIblock: block, EntsNr: room}
+		next := func(ptr uint64, last *format.IocDataWaitingEntry) []byte {
+			args.EntsPtr = ptr
+			if last != nil {
+				args.AfterIno, args.AfterIblock = last.Ino, last.Iblock
+			}
+			return format.Bytes(&args)
+		}
+		return eachEntry(t, format.IocDataWaiting, room, next, func(e *format.IocDataWaitingEntry) error {
+			var ops []string
+			for bit, name := range waitOps {
+				if e.Op>>bit&1 != 0 {
+					ops = append(ops, name)
+				}
+			}
+			if wantsJSON(c) {
+				return printJSON(out, map[string]any{"ino": e.Ino, "iblock": e.Iblock, "ops": ops})
+			}
+			_, err := fmt.Fprintf(out, "ino %d iblock %d ops %s\n", e.Ino, e.Iblock, strings.Join(ops, ","))
+			return err
+		})
+	})
+}
+
+func newDataWaitErrCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "data-wait-err -I INODE -V VERSION -F SIZE -C SIZE -O OP -E ERRNO [-p PATH]",
+		Short: "return error from matching waiters",
+		Long: `End the waiting of programs for released data with an error, for instance since it cannot be staged: those of this
+mount that wait for COUNT bytes of INODE from OFFSET on with the operation OP.`,
+		Example: `  scoutfs data-wait-err -p /mnt/archive -I 1281 -V 1 -F 0 -C 1G -O read -E -5     5 is EIO`,
+		Args:    cobra.NoArgs,
+		RunE:    runDataWaitErr,
+	}
+	f := c.Flags()
+	f.StringP("inode", "I", "", "`INODE` number of the file")
+	f.StringP("version", "V", "", "data `VERSION` of the file")
+	f.StringP("offset", "F", "", "where the data begins: `SIZE` in bytes, or with a suffix of KMGTP")
+	f.StringP("count", "C", "", "how much: `SIZE`")
+	f.StringP("op", "O", "", "`OP` that waits: "+strings.Join(waitOps, ", "))
+	f.StringP("err", "E", "", "`ERRNO` that programs get, negative")
+	addPathOption(c)
+	addJSONOption(c, "a JSON object with how many there were")
+	return c
+}
+
+func runDataWaitErr(c *cobra.Command, _ []string) error {
+	a, err := waitErrArgs(c)
+	if err != nil {
+		return err
+	}
+	return onMount(c, func(t *target, out *bufio.Writer) error {
+		n, err := t.ioctl(format.IocDataWaitErr, format.Bytes(&a))
+		if errors.Is(err, syscall.ESTALE) {
+			return fmt.Errorf("no program of this mount uses inode %d: %w", a.Ino, syscall.EIO)
+		}
+		if err != nil { // the error number that the original returns for all errors
+			return fmt.Errorf("data_wait_err ioctl failed: %v: %w", err, syscall.EIO)
+		}
+		if wantsJSON(c) {
+			return printJSON(out, map[string]any{"waiters": n})
+		}
+		_, err = fmt.Fprintf(out, "data_wait_err found %d waiters.\n", n)
+		return err
+	})
+}
+
+func waitErrArgs(c *cobra.Command) (a format.IocDataWaitErrArgs, err error) {
+	f := c.Flags()
+	text := map[string]string{}
+	for _, name := range []string{"inode", "version", "offset", "count", "op", "err"} {
+		if !f.Changed(name) {
+			return a, usagef("must provide --%s", name)
+		}
+		text[name] = f.Lookup(name).Value.String()
+	}
+	ino, err := parseU64("--inode", text["inode"])
+	if err != nil {
+		return a, err
+	}
+	a.Ino = format.Ino(ino)
+	if a.DataVersion, err = parseU64("--version", text["version"]); err != nil {
+		return a, err
+	}
+	if a.Offset, err = parseSize("--offset", text["offset"]); err != nil {
+		return a, err
+	}
+	if a.Count, err = parseSize("--count", text["count"]); err != nil {
+		return a, err
+	}
+	op := slices.Index(waitOps, text["op"])
+	if op < 0 {
+		return a, fmt.Errorf("--op '%s' is none of %s: %w", text["op"], strings.Join(waitOps, ", "), syscall.EINVAL)
+	}
+	a.Op = 1 << op
+	errno, err := parseU64("--err", text["err"])
+	if a.Err = int64(errno); err == nil && (a.Err > -1 || a.Err < -4095) {
+		err = fmt.Errorf("--err '%s' is not from -4095 to -1: %w", text["err"], syscall.EINVAL)
+	}
+	return a, err
+}

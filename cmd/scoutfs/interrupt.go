@@ -1,0 +1,61 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"sync"
+	"syscall"
+)
+
+// mountProgram is a handle on the mount(8) that runs this program as its helper, or -1. It is
+// opened as early as possible: a parent that has exited cannot be found.
+var mountProgram = openMountProgram()
+
+func openMountProgram() (pidfd int) {
+	if !isMountHelper(os.Args[0]) {
+		return -1
+	}
+	parent := os.Getppid()
+	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", parent))
+	if err != nil || strings.TrimSpace(string(name)) != "mount" {
+		return -1 // a script may call the helper itself, and exit while it works
+	}
+	pidfd, err = openProcess(parent)
+	if err != nil {
+		return -1
+	}
+	return pidfd
+}
+
+// onInterrupt calls fn once when the user or the system wants this command to end: by a signal,
+// or by killing the mount(8) that waits for it. A second signal has its default effect. The
+// returned function stop restores the signals; fn is not called after it has returned.
+func onInterrupt(fn func()) (stop func()) {
+	signals, ended := make(chan os.Signal, 1), make(chan struct{})
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	if mountProgram >= 0 {
+		go func() {
+			if _, err := waitProcess(mountProgram, -1); err == nil {
+				signals <- syscall.SIGTERM
+			}
+		}()
+	}
+	var watch sync.WaitGroup
+	watch.Go(func() {
+		select {
+		case <-signals:
+			signal.Stop(signals)
+			fn()
+		case <-ended:
+		}
+	})
+	return func() {
+		signal.Stop(signals)
+		close(ended)
+		watch.Wait()
+	}
+}

@@ -1,0 +1,156 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/fuseconn"
+	"scoutfs/fusefs"
+	"scoutfs/mount"
+)
+
+// mountOptions are the options of a mount command, sorted by the layer that handles them.
+type mountOptions struct {
+	remount  bool
+	flags    []string // of mount(2), see [fuseconn.IsMountFlag]
+	security []string // for SELinux or Smack, quotes included
+	ours     string   // see [mount.ParseOptions]
+}
+
+// parseMountOptions sorts options as a shell, a service or mount(8) passes them.
+func parseMountOptions(given []string) (o mountOptions, err error) {
+	list, err := mount.SplitOptions(strings.Join(given, ","))
+	if err != nil {
+		return o, err
+	}
+	var ours []string
+	for _, opt := range list {
+		opt = strings.TrimRight(opt, " \t")
+		word := strings.ToLower(opt)
+		switch {
+		case word == "remount":
+			o.remount = true
+		case fuseconn.IsMountFlag(word):
+			o.flags = append(o.flags, word)
+		case fuseconn.IsSecurityOption(opt):
+			o.security = append(o.security, opt)
+		case word == "acl" || word == "noacl":
+			ours = append(ours, word)
+		case !isForUserspace(opt):
+			ours = append(ours, opt)
+		}
+	}
+	o.ours = strings.Join(ours, ",")
+	return o, nil
+}
+
+// isForUserspace reports whether a file system ignores an option: mount(8) defines it for
+// userspace, or the mount table shows it for every mount and mount(8) repeats it in a remount.
+func isForUserspace(opt string) bool {
+	for _, prefix := range []string{"x-", "X-", "comment=", "uhelper=", "helper="} {
+		if strings.HasPrefix(opt, prefix) {
+			return true
+		}
+	}
+	shown := append(fusefs.MountOptions(), "user_id=0", "group_id=0", fmt.Sprint("max_read=", fuseconn.MaxWrite))
+	return slices.Contains(shown, opt)
+}
+
+// remount changes generic options, such as ro.
+func remount(a *mountArgs, o mountOptions) error {
+	r, pidfd, err := findRecord(a.runDir, a.dir)
+	if err != nil {
+		return fmt.Errorf("remount: no volume is mounted on %s: %w", a.dir, syscall.EINVAL)
+	}
+	unix.Close(pidfd)
+	if err := checkRemount(filepath.Join(a.runDir, "sysfs", r.ID, "mount_options"), r, o.ours); err != nil {
+		return fmt.Errorf("remount of %s: %w", a.dir, err)
+	}
+	flags := o.flags
+	if !isMountHelper(os.Args[0]) { // mount(8) passes the complete list
+		flags = append(fuseconn.CurrentFlags(a.dir), flags...)
+	}
+	if err := fuseconn.Remount(a.dir, flags); err != nil {
+		return err
+	}
+	if slices.Contains(fuseconn.CurrentFlags(a.dir), "ro") {
+		return commit(a.dir)
+	}
+	return nil
+}
+
+// checkRemount returns an error for changes of the volume's options. It accepts those that the
+// mount was given, even if one was changed since through its file in dir.
+func checkRemount(dir string, r *record, ours string) error {
+	given, earlier := r.Options, r.Options.MetadevPath == ""
+	if earlier { // daemons of earlier releases do not record the options: one without a file counts as unchanged
+		var err error
+		if given, err = mount.DefaultOptions().With(ours); err != nil {
+			return err
+		}
+	}
+	var now []string
+	files, _ := os.ReadDir(dir) // a mount may have no status tree
+	for _, f := range files {
+		text, _ := os.ReadFile(filepath.Join(dir, f.Name()))
+		if value := strings.TrimSpace(string(text)); value != "" && value != "-1" { // no quorum slot
+			now = append(now, fmt.Sprintf(`%s="%s"`, f.Name(), value))
+		}
+	}
+	current, err := given.With(strings.Join(now, ","))
+	if err != nil {
+		return err
+	}
+	sets := []mount.MountOptions{current}
+	if !earlier {
+		sets = append(sets, given)
+	}
+	err = mount.CheckRemount(ours, sets...)
+	var wrong *mount.OptionError
+	if errors.As(err, &wrong) {
+		name, _, _ := strings.Cut(wrong.Option, "=")
+		file := filepath.Join(dir, filepath.Base(name))
+		if value, rerr := os.ReadFile(file); rerr == nil {
+			return fmt.Errorf("%w: it is %s; write to %s if that can be written, or unmount and mount again", err, strings.TrimSpace(string(value)), file)
+		}
+	}
+	return err
+}
+
+// commit makes all writes to the mount on dir durable.
+func commit(dir string) error {
+	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("open %s: %w", dir, err)
+	}
+	defer unix.Close(fd)
+	if err := unix.Fsync(fd); err != nil {
+		return fmt.Errorf("commit what was written to %s: %w", dir, err)
+	}
+	return nil
+}
+
+// sourceName is the name of a device as mount(8) resolves it: without symbolic links, and with
+// the name of a device-mapper device. mount(8) compares it with /etc/fstab to see whether an
+// entry is mounted.
+func sourceName(path string) string {
+	real, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return path
+	}
+	if nr, isDM := strings.CutPrefix(real, "/dev/dm-"); isDM {
+		if name, err := os.ReadFile("/sys/block/dm-" + nr + "/dm/name"); err == nil {
+			return "/dev/mapper/" + strings.TrimSpace(string(name))
+		}
+	}
+	return real
+}

@@ -1,0 +1,70 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestParseMountOptions(t *testing.T) {
+	o, err := parseMountOptions([]string{
+		`rw,noatime, RO ,metadev_path="/a,b",_netdev,nofail,x-systemd.automount,X-mount.mkdir=0700,comment=my volume`,
+		`context="u:object_r:t:s0:c1,c2",user_id=0,group_id=0,default_permissions,allow_other,max_read=1048576,users,NoACL,`,
+	})
+	if err != nil || o.remount {
+		t.Fatalf("%+v %v", o, err)
+	}
+	if want := []string{"rw", "noatime", "ro", "_netdev", "nofail", "users"}; !slices.Equal(o.flags, want) {
+		t.Errorf("flags %q, want %q", o.flags, want)
+	}
+	if want := []string{`context="u:object_r:t:s0:c1,c2"`}; !slices.Equal(o.security, want) {
+		t.Errorf("security options %q, want %q", o.security, want)
+	}
+	if want := `metadev_path="/a,b",noacl`; o.ours != want {
+		t.Errorf("our options %q, want %q", o.ours, want)
+	}
+}
+
+func TestHelperArgs(t *testing.T) {
+	for in, want := range map[string]string{
+		"/dev/d /mnt -o rw,acl":                           "mount -o rw,acl /dev/d /mnt",
+		"/dev/d /mnt -s -n -v -o rw -t fuse.scoutfs":      "mount -o rw /dev/d /mnt",
+		"/dev/d /mnt -f -o rw":                            "",
+		"/dev/d /mnt -o rw -N /proc/1/ns/mnt":             "mount -o rw /dev/d /mnt in /proc/1/ns/mnt",
+		"/dev/d /mnt -o ro,remount,user_id=0,group_id=0 ": "mount -o ro,remount,user_id=0,group_id=0 /dev/d /mnt",
+	} {
+		args, namespace := helperArgs(strings.Fields(in))
+		got := strings.Join(args, " ")
+		if namespace != "" {
+			got += " in " + namespace
+		}
+		if got != want {
+			t.Errorf("%s: %s, want %s", in, got, want)
+		}
+	}
+}
+
+// The mount table names a device as /etc/fstab does after mount(8) has resolved it.
+func TestSourceName(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	device, link := filepath.Join(dir, "device"), filepath.Join(dir, "link")
+	if err := os.WriteFile(device, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Symlink("device", link); err != nil {
+		t.Fatal(err)
+	}
+	if got := sourceName(link); got != device {
+		t.Errorf("%s, want %s", got, device)
+	}
+	if got := sourceName(dir + "/missing"); got != dir+"/missing" {
+		t.Errorf("a missing device: %s", got)
+	}
+}

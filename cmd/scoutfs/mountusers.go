@@ -1,0 +1,195 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	volumeType   = "fuse.scoutfs"
+	namedUsers   = 5               // how many users of a mount a message names
+	findUsersFor = 2 * time.Second // limits the search for them
+)
+
+// mountEntry is a line of /proc/PID/mountinfo.
+type mountEntry struct {
+	dev   string // major:minor of the file system
+	point string
+	typ   string
+}
+
+// mountTable is the mount table of a process, nil if it has ended.
+func mountTable(pid string) (table []mountEntry) {
+	b, _ := os.ReadFile("/proc/" + pid + "/mountinfo")
+	for line := range strings.Lines(string(b)) {
+		f := strings.Fields(line)
+		if end := slices.Index(f, "-"); end > 4 && end+1 < len(f) {
+			table = append(table, mountEntry{f[2], unescapeMount(f[4]), f[end+1]})
+		}
+	}
+	return table
+}
+
+// unescapeMount decodes blanks and the like, which mount tables have as octal numbers.
+func unescapeMount(s string) string {
+	var out strings.Builder
+	for i := 0; i < len(s); i++ {
+		if s[i] == '\\' && i+3 < len(s) {
+			if c, err := strconv.ParseUint(s[i+1:i+4], 8, 8); err == nil {
+				out.WriteByte(byte(c))
+				i += 3
+				continue
+			}
+		}
+		out.WriteByte(s[i])
+	}
+	return out.String()
+}
+
+// mountUsers names what keeps a file system mounted: processes that have a file or directory of
+// it open, in any mount namespace; loop devices; mounts below it; and after the unmount here, one
+// process of each namespace that still has it. dev is that of [fuseconn.MountDev]. The list is
+// limited, and lacks processes that cannot be inspected. It blocks for findUsersFor at most,
+// since the files of a process can hang with another file system.
+func mountUsers(dev string) []string {
+	found, done := make(chan string), make(chan struct{})
+	defer close(done)
+	go func() {
+		defer close(found)
+		findUsers(dev, func(user string) bool {
+			select {
+			case found <- user:
+				return true
+			case <-done:
+				return false
+			}
+		})
+	}()
+	var users []string
+	for late := time.After(findUsersFor); len(users) < namedUsers; {
+		select {
+		case user, ok := <-found:
+			if !ok {
+				return users
+			}
+			users = append(users, user)
+		case <-late:
+			return users
+		}
+	}
+	return append(users, "...")
+}
+
+// findUsers yields the result of [mountUsers].
+func findUsers(dev string, yield func(string) bool) {
+	own, _ := os.Readlink("/proc/self/ns/mnt")
+	points := map[string][]string{own: pointsOf(dev, mountTable("self"))}
+	for _, user := range slices.Concat(mountsBelow(dev), loopsBelow(points[own])) {
+		if !yield(user) {
+			return
+		}
+	}
+	pids, _ := filepath.Glob("/proc/[0-9]*")
+	for _, p := range pids {
+		pid := filepath.Base(p)
+		ns, err := os.Readlink(p + "/ns/mnt")
+		if err != nil || pid == strconv.Itoa(os.Getpid()) {
+			continue
+		}
+		in, known := points[ns]
+		if !known {
+			in = pointsOf(dev, mountTable(pid))
+			points[ns] = in
+		}
+		// Services have copies of all mounts, which end with the mount here.
+		elsewhere := !known && len(in) > 0 && len(points[own]) == 0
+		if !elsewhere && !usesMount(p, dev, in) {
+			continue
+		}
+		comm, _ := os.ReadFile(p + "/comm")
+		user := fmt.Sprintf("%s (pid %s)", strings.TrimSpace(string(comm)), pid)
+		if ns != own {
+			user += " in another mount namespace"
+		}
+		if !yield(user) {
+			return
+		}
+	}
+}
+
+// pointsOf returns the mount points of the file system with the number dev. After an unmount
+// another file system may get that number.
+func pointsOf(dev string, table []mountEntry) (points []string) {
+	for _, m := range table {
+		if m.dev == dev && m.typ == volumeType {
+			points = append(points, m.point)
+		}
+	}
+	return points
+}
+
+// isBelow reports whether path is one of the directories, or below one.
+func isBelow(path string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool {
+		return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
+	})
+}
+
+// mountsBelow names the mounts on directories of the file system dev.
+func mountsBelow(dev string) (users []string) {
+	table := mountTable("self")
+	points := pointsOf(dev, table)
+	for _, m := range table {
+		if m.dev != dev && isBelow(m.point, points) && !slices.Contains(points, m.point) {
+			users = append(users, "the mount on "+m.point)
+		}
+	}
+	return users
+}
+
+// loopsBelow names the loop devices on files in the directories.
+func loopsBelow(dirs []string) (users []string) {
+	files, _ := filepath.Glob("/sys/block/loop*/loop/backing_file")
+	for _, f := range files {
+		if b, err := os.ReadFile(f); err == nil && isBelow(strings.TrimSpace(string(b)), dirs) {
+			users = append(users, "/dev/"+strings.Split(f, "/")[3])
+		}
+	}
+	return users
+}
+
+// usesMount reports whether the process with the directory p in /proc has a file open below one
+// of the mount points, or maps a file of the file system dev. Reading the links does not access
+// any file system.
+func usesMount(p, dev string, points []string) bool {
+	links, _ := filepath.Glob(p + "/fd/*")
+	for _, l := range append(links, p+"/cwd", p+"/root") {
+		if to, err := os.Readlink(l); err == nil && isBelow(to, points) {
+			return true
+		}
+	}
+	var major, minor uint
+	if _, err := fmt.Sscanf(dev, "%d:%d", &major, &minor); err != nil {
+		return false
+	}
+	f, err := os.Open(p + "/maps")
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	want := fmt.Sprintf("%02x:%02x", major, minor)
+	for lines := bufio.NewScanner(f); lines.Scan(); {
+		if m := strings.Fields(lines.Text()); len(m) > 3 && m[3] == want {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,99 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A process is identified by a descriptor, which cannot refer to a later process with the same
+// number. It is a pidfd, or the directory /proc/PID where there are none: before Linux 5.3, and
+// in sandboxes that refuse it.
+
+// pidfdOpen is replaced by tests.
+var pidfdOpen = unix.PidfdOpen
+
+// processPoll is how often a process without a pidfd is checked.
+const processPoll = 20 * time.Millisecond
+
+func openProcess(pid int) (fd int, err error) {
+	fd, err = pidfdOpen(pid, 0)
+	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) {
+		fd, err = unix.Open(fmt.Sprint("/proc/", pid), unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	}
+	return fd, err
+}
+
+// signal sends a signal to the daemon, whose process fd refers to.
+func (r *record) signal(fd int, sig unix.Signal) error {
+	if !isProcDir(fd) {
+		return unix.PidfdSendSignal(fd, sig, nil, 0)
+	}
+	if hasEnded(fd) {
+		return unix.ESRCH
+	}
+	return unix.Kill(r.daemon().LocalPID(), sig)
+}
+
+// waitProcess waits until a process has ended; d < 0: without limit.
+func waitProcess(fd int, d time.Duration) (ended bool, err error) {
+	if isProcDir(fd) {
+		for start := time.Now(); !hasEnded(fd); time.Sleep(processPoll) {
+			if d >= 0 && time.Since(start) >= d {
+				return false, nil
+			}
+		}
+		return true, nil
+	}
+	ms := -1
+	if d >= 0 {
+		ms = int(d / time.Millisecond)
+	}
+	for {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, ms)
+		if errors.Is(err, unix.EINTR) {
+			continue
+		}
+		return n > 0, err
+	}
+}
+
+// closeOnExec keeps programs that this process starts from inheriting its open files, as
+// CLOSE_RANGE_CLOEXEC does since Linux 5.11.
+func closeOnExec() {
+	list, _ := os.ReadDir("/proc/self/fd")
+	for _, e := range list {
+		if fd, err := strconv.Atoi(e.Name()); err == nil && fd > 2 {
+			unix.CloseOnExec(fd)
+		}
+	}
+}
+
+func isProcDir(fd int) bool {
+	var st unix.Stat_t
+	return unix.Fstat(fd, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR
+}
+
+// hasEnded reports whether the process of a directory of /proc is gone or a zombie.
+func hasEnded(dir int) bool {
+	fd, err := unix.Openat(dir, "stat", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return true
+	}
+	defer unix.Close(fd)
+	b := make([]byte, 4096)
+	n, err := unix.Read(fd, b)
+	if err != nil {
+		return true
+	}
+	// PID (NAME) STATE ..., of the first thread; field 20 counts the threads.
+	f := strings.Fields(string(b[strings.LastIndexByte(string(b[:n]), ')')+1 : n]))
+	return len(f) > 17 && (f[0] == "Z" || f[0] == "X") && (f[17] == "0" || f[17] == "1")
+}

@@ -1,0 +1,263 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+	"scoutfs/internal/ioctl"
+)
+
+// stagePiece is how much of an archived file is read and staged at once.
+const stagePiece = 1 << 20
+
+// openArchived opens a file to exchange its data with an archive.
+func openArchived(path string, mode int) (*target, error) {
+	fd, err := unix.Open(path, mode|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, fmt.Errorf("failed to open '%s': %w", path, err)
+	}
+	return &target{fd: fd, path: path}, nil
+}
+
+// rangeOptions adds the options that name a range of a file and its data version.
+func rangeOptions(c *cobra.Command, length string) {
+	f := c.Flags()
+	f.StringP("data-version", "V", "", "data `VERSION` that FILE must have, as scoutfs stat shows it")
+	f.StringP("offset", "o", "0", "where to begin: `SIZE` in bytes, or with a suffix of KMGTP")
+	f.StringP("length", "l", "", "how much: `SIZE`"+length)
+}
+
+// archivedRange parses the options of [rangeOptions]. n is 0 if no length is given.
+func archivedRange(c *cobra.Command) (version, off, n uint64, err error) {
+	f := c.Flags()
+	text := func(name string) string { return f.Lookup(name).Value.String() }
+	if !f.Changed("data-version") {
+		return 0, 0, 0, usagef("must provide --data-version (scoutfs stat -s data_version FILE)")
+	}
+	if version, err = parseU64("--data-version", text("data-version")); err != nil {
+		return 0, 0, 0, err
+	}
+	if off, err = parseSize("--offset", text("offset")); err != nil {
+		return 0, 0, 0, err
+	}
+	if f.Changed("length") {
+		n, err = parseSize("--length", text("length"))
+	}
+	return version, off, n, err
+}
+
+func newReleaseCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "release -V VERSION [-o SIZE] [-l SIZE] FILE",
+		Short: "mark file region offline and free extents",
+		Long: `Free the space of FILE's data, of which an archive has a copy. Its size and times stay. Programs that
+read it wait until the data is staged. The command fails and changes nothing if FILE has another data version by now.`,
+		Example: `  v=$(scoutfs stat -s data_version FILE); cp FILE /archive/; scoutfs release -V $v FILE`,
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(c *cobra.Command, args []string) error { return runRelease(c, args[0]) },
+	}
+	rangeOptions(c, "; default: all of FILE")
+	return c
+}
+
+func runRelease(c *cobra.Command, path string) error {
+	version, off, n, err := archivedRange(c)
+	if err != nil {
+		return err
+	}
+	t, err := openArchived(path, unix.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer t.close()
+	if n == 0 {
+		var st unix.Stat_t
+		if err := unix.Fstat(t.fd, &st); err != nil {
+			return fmt.Errorf("stat '%s': %w", path, err)
+		}
+		n = (uint64(st.Size) + format.SmallSize - 1) &^ (format.SmallSize - 1)
+	}
+	if _, err := t.ioctl(format.IocRelease, format.Bytes(&format.IocReleaseArgs{Offset: off, Length: n, DataVersion: version})); err != nil {
+		return fmt.Errorf("release ioctl failed on '%s': %w", path, explainVersion(err, version))
+	}
+	return nil
+}
+
+// explainVersion explains an error of an exchange with an archive.
+func explainVersion(err error, version uint64) error {
+	if errors.Is(err, syscall.ESTALE) {
+		return fmt.Errorf("the file has another data version than %d: it has changed since: %w", version, err)
+	}
+	return err
+}
+
+func newStageCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "stage -V VERSION [-o SIZE] [-l SIZE] [--no-progress] ARCHIVE FILE",
+		Short: "write archived contents to an offline region",
+		Long: `Write the contents of ARCHIVE, from its beginning, to the released region of FILE. The data version and the times
+of FILE stay, and programs that wait for the data continue.`,
+		Example: `  scoutfs stage -V $(scoutfs stat -s data_version FILE) /archive/FILE FILE`,
+		Args:    cobra.ExactArgs(2),
+		RunE:    func(c *cobra.Command, args []string) error { return runStage(c, args[0], args[1]) },
+	}
+	rangeOptions(c, "; default: all of ARCHIVE")
+	c.Flags().Bool("no-progress", false, "show no progress, not even on a terminal")
+	addJSONOption(c, "a JSON object when it is done")
+	return c
+}
+
+func runStage(c *cobra.Command, archive, path string) error {
+	version, off, n, err := archivedRange(c)
+	if err != nil {
+		return err
+	}
+	from, err := os.Open(archive)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	if !c.Flags().Changed("length") {
+		info, err := from.Stat()
+		if err != nil {
+			return err
+		}
+		n = uint64(info.Size())
+	}
+	t, err := openArchived(path, unix.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer t.close()
+	show := func(uint64) {}
+	if off, _ := c.Flags().GetBool("no-progress"); !off && isTerminal(c.ErrOrStderr()) {
+		bar := newByteBar(c.ErrOrStderr(), int64(n), "staging")
+		defer func() { _ = bar.Clear() }()
+		show = func(done uint64) { _ = bar.Set64(int64(done)) }
+	}
+	if err := t.stageAll(from, version, off, n, show); err != nil {
+		return err
+	}
+	if wantsJSON(c) {
+		return printJSON(c.OutOrStdout(), map[string]any{"file": path, "offset": off, "bytes": n, "data_version": version})
+	}
+	return nil
+}
+
+// stageAll reads n bytes from an archived copy and stages them. It reports the progress to show.
+func (t *target) stageAll(from io.Reader, version, off, n uint64, show func(done uint64)) error {
+	buf := make([]byte, min(n, stagePiece))
+	var pin runtime.Pinner
+	defer pin.Unpin()
+	for done := uint64(0); done < n; {
+		piece := buf[:min(n-done, uint64(len(buf)))]
+		if _, err := io.ReadFull(from, piece); err != nil {
+			return fmt.Errorf("the archived copy ends after %d bytes of %d, or cannot be read: %w: %w", done, n, err, syscall.EIO)
+		}
+		a := format.IocStageArgs{DataVersion: version, BufPtr: ioctl.Address(&pin, piece), Offset: off + done, Length: int32(len(piece))}
+		staged, err := t.ioctl(format.IocStage, format.Bytes(&a))
+		if err != nil {
+			return fmt.Errorf("stage ioctl failed on '%s' at offset %d: %w", t.path, off+done, explainVersion(err, version))
+		}
+		if staged != len(piece) {
+			return fmt.Errorf("only %d of %d bytes of '%s' were staged at offset %d: %w", staged, len(piece), t.path, off+done, syscall.EIO)
+		}
+		done += uint64(staged)
+		show(done)
+	}
+	return nil
+}
+
+func newMoveBlocksCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "move-blocks FROM-FILE -f BYTES -l SIZE TO-FILE -t SIZE",
+		Short: "move fixed block regions between files",
+		Long: `Move data from one file to a hole of another one, without copying it. It leaves a hole in FROM-FILE. Offsets must be
+multiples of 4096, the length as well unless the range ends where FROM-FILE does.`,
+		Args: cobra.ExactArgs(2),
+		RunE: func(c *cobra.Command, args []string) error { return runMoveBlocks(c, args[0], args[1]) },
+	}
+	f := c.Flags()
+	f.StringP("from-offset", "f", "", "where the data begins in FROM-FILE, in `BYTES`")
+	f.StringP("length", "l", "", "how much: `SIZE` in bytes, or with a suffix of KMGTP")
+	f.StringP("to-offset", "t", "", "where it goes in TO-FILE: `SIZE`")
+	return c
+}
+
+func runMoveBlocks(c *cobra.Command, from, to string) (err error) {
+	f := c.Flags()
+	for _, name := range []string{"from-offset", "length", "to-offset"} {
+		if !f.Changed(name) {
+			return usagef("must provide --%s", name)
+		}
+	}
+	text := func(name string) string { return f.Lookup(name).Value.String() }
+	var a format.IocMoveBlocksArgs
+	if a.FromOff, err = parseU64("--from-offset", text("from-offset")); err != nil {
+		return err
+	}
+	if a.Len, err = parseSize("--length", text("length")); err != nil {
+		return err
+	}
+	if a.ToOff, err = parseSize("--to-offset", text("to-offset")); err != nil {
+		return err
+	}
+	src, err := openArchived(from, unix.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer src.close()
+	dst, err := openArchived(to, unix.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer dst.close()
+	a.FromFd = uint64(src.fd)
+	if _, err := dst.ioctl(format.IocMoveBlocks, format.Bytes(&a)); err != nil {
+		return fmt.Errorf("move_blocks ioctl failed from '%s' to '%s': %w", from, to, err)
+	}
+	return nil
+}
+
+func newPunchOfflineCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "punch-offline -V VERSION -o SIZE -l SIZE FILE",
+		Short: "make a hole in an offline region",
+		Long:  `Turn released data of FILE into a hole, for instance since the archive has lost it. Programs that wait for it read zeros.`,
+		Args:  cobra.ExactArgs(1),
+		RunE:  func(c *cobra.Command, args []string) error { return runPunchOffline(c, args[0]) },
+	}
+	rangeOptions(c, "")
+	return c
+}
+
+func runPunchOffline(c *cobra.Command, path string) error {
+	for _, name := range []string{"data-version", "offset", "length"} {
+		if !c.Flags().Changed(name) {
+			return usagef("must provide --%s", name)
+		}
+	}
+	version, off, n, err := archivedRange(c)
+	if err != nil {
+		return err
+	}
+	t, err := openArchived(path, unix.O_RDWR)
+	if err != nil {
+		return err
+	}
+	defer t.close()
+	if _, err := t.ioctl(format.IocPunchOffline, format.Bytes(&format.IocPunchOfflineArgs{Offset: off, Len: n, DataVersion: version})); err != nil {
+		return fmt.Errorf("punch_offline ioctl failed on '%s': %w", path, explainVersion(err, version))
+	}
+	return nil
+}

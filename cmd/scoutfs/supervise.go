@@ -1,0 +1,152 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/fuseconn"
+	"scoutfs/mount"
+)
+
+// systemd restarts neither mount units nor scopes. So the daemon of a mount from fstab starts a
+// service, its supervisor, which waits for the daemon's end. If a dead mount remains, the
+// supervisor mounts again and exits; the new daemon starts its own. systemd repeats a supervisor
+// whose mount has failed.
+
+const (
+	// restartDelay limits the rate of restarts, and lets a forced unmount remove its dead mount.
+	restartDelay = 2 * time.Second
+	// stuckPoll is how often a supervisor looks for a killed daemon that cannot exit.
+	stuckPoll = 5 * time.Second
+)
+
+// startSupervisor starts the supervisor of this daemon, if fstab or a unit file defines its mount.
+func (s *server) startSupervisor() {
+	if _, err := os.Stat(systemdRunning); err != nil || s.args.foreground || s.rec == nil {
+		return
+	}
+	if ns, _ := os.Readlink("/proc/1/ns/mnt"); ns != mountNamespace() {
+		return // the directory is not the one that systemd knows
+	}
+	if err := startSupervisorUnit(s.args, s.rec.ID); err != nil {
+		s.log.Warn("systemd will not restart this daemon: mount again by hand if it dies", "dir", s.args.dir, "err", err)
+	}
+}
+
+func startSupervisorUnit(a *mountArgs, id string) error {
+	exe, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
+	defer cancel()
+	conn, err := connectSystemd(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	unit := mountUnit(a.dir)
+	if file, _ := unitDefinition(ctx, conn, unit); file == "" {
+		return nil
+	}
+	type command struct {
+		Path          string
+		Args          []string
+		IgnoreFailure bool
+	}
+	args := slices.Concat([]string{exe}, a.commandLine(), []string{"--supervise=" + id})
+	for i := range args {
+		args[i] = strings.ReplaceAll(args[i], "$", "$$") // systemd expands variables
+	}
+	err = startUnit(ctx, conn, daemonUnit(a.dir, "service"), []unitProperty{
+		{"Description", dbus.MakeVariant("ScoutFS supervisor of " + a.dir)},
+		{"ExecStart", dbus.MakeVariant([]command{{exe, args, false}})},
+		{"After", dbus.MakeVariant([]string{unit})},
+		{"NotifyAccess", dbus.MakeVariant("main")},
+		{"Restart", dbus.MakeVariant("on-failure")},
+		{"RestartUSec", dbus.MakeVariant(uint64(restartDelay / time.Microsecond))},
+		{"StartLimitIntervalUSec", dbus.MakeVariant(uint64(0))},
+		{"KillMode", dbus.MakeVariant("process")}, // the new daemon may not be in its scope yet
+		{"OOMScoreAdjust", dbus.MakeVariant(int32(-900))},
+		{"CollectMode", dbus.MakeVariant("inactive-or-failed")},
+	})
+	if e := new(dbus.Error); errors.As(err, e) && e.Name == systemdName+".UnitExists" {
+		return nil // this process has started it before an exec
+	}
+	return err
+}
+
+// supervise runs the supervisor of the mount with the ID a.supervise.
+func supervise(a *mountArgs) error {
+	log := slog.New(slog.NewTextHandler(a.say, nil))
+	if err := awaitDaemon(a, log); err != nil || !isDeadVolume(a.dir) {
+		return err
+	}
+	notifyManager("STATUS=the daemon has died, mounting again")
+	time.Sleep(restartDelay)
+	if !isDeadVolume(a.dir) {
+		return nil
+	}
+	if r, pidfd, err := findRecord(a.runDir, a.dir); err == nil {
+		unix.Close(pidfd)
+		return fmt.Errorf("process %d is already mounting %s: %w", r.PID, a.dir, syscall.EBUSY)
+	}
+	log.Error("the daemon has died, mounting again: restart the programs that had files open", "dir", a.dir, "log", logPath(a.runDir, a.dir))
+	o, err := parseMountOptions(a.options)
+	if err != nil {
+		return err
+	}
+	// A remount may have changed the generic options, for example to ro.
+	flags := fuseconn.CurrentFlags(a.dir)
+	if !slices.Contains(flags, "relatime") && !slices.Contains(flags, "noatime") {
+		flags = append(flags, "strictatime") // the mount table has no word for it
+	}
+	a.options = slices.Concat([]string{o.ours}, o.security, flags)
+	if err := startDaemon(a); err != nil && fuseconn.IsMounted(a.dir) {
+		return err
+	} else if err != nil {
+		log.Warn("the directory is unmounted, giving up: mount it by hand if it is needed", "dir", a.dir, "err", err)
+	}
+	return nil
+}
+
+// awaitDaemon returns when the supervised daemon has ended.
+func awaitDaemon(a *mountArgs, log *slog.Logger) error {
+	r, pidfd, err := findRecord(a.runDir, a.dir)
+	if err != nil {
+		return nil
+	}
+	defer unix.Close(pidfd)
+	if r.ID != a.supervise {
+		return nil
+	}
+	notifyManager(fmt.Sprintf("STATUS=daemon %d runs", r.PID))
+	releaser := mount.Releaser{Dir: a.registryDir, Log: log}
+	for {
+		if ended, err := waitProcess(pidfd, stuckPoll); ended || err != nil {
+			return err
+		}
+		releaser.Release()
+	}
+}
+
+// isDeadVolume reports whether dir has the mount of a daemon that has ended.
+func isDeadVolume(dir string) bool {
+	if fuseconn.MountType(dir) != volumeType {
+		return false
+	}
+	dead, _ := fuseconn.UsableMountPoint(dir)
+	return dead
+}

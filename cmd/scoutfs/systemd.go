@@ -1,0 +1,213 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+)
+
+// systemd ends the processes of a login session or service with it, and at shutdown it stops all
+// units in parallel, except for their ordering. A mount's daemon must outlive the shell or unit
+// that ran the mount command, and must end after the programs that use the mount and before the
+// network and the devices. So it moves to a scope of its own, and records for libmount that the
+// mount needs the network, from which systemd orders the mount's unit. Units stop in the reverse
+// order of their start:
+//
+//	network.target, iscsid.service, ... -> scope -> DIR.mount -> remote-fs.target -> programs
+
+const (
+	systemdRunning = "/run/systemd/system" // exists where systemd is the init process
+	systemdPrivate = "unix:path=/run/systemd/private"
+	systemdName    = "org.freedesktop.systemd1"
+	systemdManager = systemdName + ".Manager"
+	systemdWait    = 5 * time.Second // for each answer
+	scopeStopTime  = 2 * time.Minute // longer than other units take by default
+)
+
+// storageUnits are the units that a mount's devices and its connection to the leader may need.
+var storageUnits = []string{
+	"network.target", "network-online.target", "remote-fs-pre.target", "blk-availability.service",
+	"iscsid.service", "iscsi.service", "open-iscsi.service", "multipathd.service",
+	"nvmf-autoconnect.service", "nvmefc-boot-connections.service", "rbdmap.service",
+}
+
+// mountUnit is systemd's name for the unit of a mount point.
+func mountUnit(dir string) string {
+	path := strings.Trim(dir, "/")
+	if path == "" {
+		return "-.mount"
+	}
+	var name strings.Builder
+	for i, c := range []byte(path) {
+		switch {
+		case c == '/':
+			name.WriteByte('-')
+		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9', c == ':', c == '_', c == '.' && i > 0:
+			name.WriteByte(c)
+		default:
+			fmt.Fprintf(&name, `\x%02x`, c)
+		}
+	}
+	return name.String() + ".mount"
+}
+
+// joinScope moves this process to a scope of its own if systemd runs. The mount works without it.
+func joinScope(dir string, log *slog.Logger) {
+	if _, err := os.Stat(systemdRunning); err != nil {
+		return
+	}
+	if err := startScope(dir); err != nil {
+		log.Warn("this daemon stays in the session or service that ran the mount command, and may be ended with it", "err", err)
+	}
+}
+
+// startScope makes systemd create a scope with this process. It does not wait until the scope has
+// started: the scope may need a unit that waits for this mount.
+func startScope(dir string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
+	defer cancel()
+	conn, err := connectSystemd(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	unit := mountUnit(dir)
+	after := storageUnits
+	if isLocalUnit(ctx, conn, unit) {
+		after = nil // the network starts after such a mount: that would be a cycle
+	}
+	return startUnit(ctx, conn, daemonUnit(dir, "scope"), []unitProperty{
+		{"Description", dbus.MakeVariant("ScoutFS daemon of " + dir)},
+		{"Slice", dbus.MakeVariant("system.slice")},
+		{"PIDs", dbus.MakeVariant([]uint32{0})}, // the caller, in any PID namespace
+		{"Before", dbus.MakeVariant([]string{unit})},
+		{"After", dbus.MakeVariant(after)},
+		{"TimeoutStopUSec", dbus.MakeVariant(uint64(scopeStopTime / time.Microsecond))},
+		{"SendSIGKILL", dbus.MakeVariant(false)}, // a mount that is still in use gets more time at the end of the shutdown
+		{"TasksMax", dbus.MakeVariant(^uint64(0))},
+		{"CollectMode", dbus.MakeVariant("inactive-or-failed")},
+	})
+}
+
+// daemonUnit names the scope or the service that belongs to this daemon.
+func daemonUnit(dir, kind string) string {
+	return fmt.Sprintf("scoutfs-%s-%d.%s", strings.TrimSuffix(mountUnit(dir), ".mount"), os.Getpid(), kind)
+}
+
+type unitProperty struct {
+	Name  string
+	Value dbus.Variant
+}
+
+// startUnit queues the start of a transient unit.
+func startUnit(ctx context.Context, conn *dbus.Conn, name string, properties []unitProperty) error {
+	type auxiliary struct {
+		Name       string
+		Properties []unitProperty
+	}
+	var job dbus.ObjectPath
+	err := conn.Object(systemdName, "/org/freedesktop/systemd1").CallWithContext(ctx, systemdManager+".StartTransientUnit", 0,
+		name, "fail", properties, []auxiliary{}).Store(&job)
+	if err != nil {
+		return fmt.Errorf("start %s: %w", name, err)
+	}
+	return nil
+}
+
+// connectSystemd connects to systemd directly, which works early at boot and without a bus, or
+// else over the bus.
+func connectSystemd(ctx context.Context) (*dbus.Conn, error) {
+	conn, err := dbus.Dial(systemdPrivate, dbus.WithContext(ctx))
+	if err == nil {
+		if err = conn.Auth([]dbus.Auth{dbus.AuthExternal(fmt.Sprint(os.Getuid()))}); err == nil {
+			err = ping(ctx, conn)
+		}
+		if err == nil {
+			return conn, nil
+		}
+		conn.Close()
+	}
+	bus, busErr := dbus.ConnectSystemBus(dbus.WithContext(ctx))
+	if busErr != nil {
+		return nil, fmt.Errorf("connect to systemd: %w; %w", err, busErr)
+	}
+	return bus, nil
+}
+
+// ping waits for the first answer. If systemd reads a message together with the end of the
+// authentication, the message stays in its buffer until the next one arrives.
+func ping(ctx context.Context, conn *dbus.Conn) error {
+	for wait := 10 * time.Millisecond; ; wait *= 2 {
+		call, cancel := context.WithTimeout(ctx, wait)
+		err := conn.Object(systemdName, "/org/freedesktop/systemd1").CallWithContext(call, "org.freedesktop.DBus.Peer.Ping", 0).Err
+		cancel()
+		if err == nil || ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+	}
+}
+
+// isLocalUnit reports whether the mount unit is defined by a file, usually generated from fstab,
+// as one that does not need the network.
+func isLocalUnit(ctx context.Context, conn *dbus.Conn, unit string) bool {
+	file, after := unitDefinition(ctx, conn, unit)
+	return file != "" && !slices.Contains(after, "remote-fs-pre.target")
+}
+
+// unitDefinition returns the file that defines a unit, if any, and the units that it starts after.
+func unitDefinition(ctx context.Context, conn *dbus.Conn, unit string) (file string, after []string) {
+	var path dbus.ObjectPath
+	if conn.Object(systemdName, "/org/freedesktop/systemd1").CallWithContext(ctx, systemdManager+".LoadUnit", 0, unit).Store(&path) != nil {
+		return "", nil
+	}
+	for name, to := range map[string]any{"FragmentPath": &file, "After": &after} {
+		if conn.Object(systemdName, path).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, systemdName+".Unit", name).Store(to) != nil {
+			return "", nil
+		}
+	}
+	return file, after
+}
+
+// hostStops reports whether systemd is shutting the host down. Programs in units without an
+// ordering against the mount may still end then.
+func hostStops() bool {
+	if _, err := os.Stat(systemdRunning); err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
+	defer cancel()
+	conn, err := connectSystemd(ctx)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	var state string
+	err = conn.Object(systemdName, "/org/freedesktop/systemd1").CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, systemdManager, "SystemState").Store(&state)
+	return err == nil && state == "stopping"
+}
+
+// noteNetwork records for libmount that the mount on dir needs the network, like _netdev in
+// fstab, so that it is unmounted before the network ends. forget removes the record.
+func noteNetwork(source, dir string, log *slog.Logger) (forget func()) {
+	run := func(name string, args ...string) {
+		ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
+		defer cancel()
+		cmd := exec.CommandContext(ctx, name, args...)
+		cmd.WaitDelay = time.Second
+		if out, err := cmd.CombinedOutput(); err != nil {
+			log.Debug("libmount has no note that the mount needs the network", "command", name, "err", err, "output", string(out))
+		}
+	}
+	run("/bin/mount", "-i", "--fake", "--no-canonicalize", "-t", "fuse.scoutfs", "-o", "_netdev", source, dir)
+	return func() { run("/bin/umount", "-i", "--fake", "--no-canonicalize", dir) }
+}

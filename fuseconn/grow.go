@@ -1,0 +1,41 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fuseconn
+
+import (
+	"encoding/binary"
+	"fmt"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// noMemory is a page that nothing can be read from.
+var noMemory = sync.OnceValues(func() ([]byte, error) {
+	return unix.Mmap(-1, 0, page, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANON)
+})
+
+// Grow makes the kernel take an inode for at least size bytes long, without any data. No notification is made
+// for that: it is one that stores a byte at the new end, which the kernel cannot read. It has set the size
+// then, and leaves its pages alone. Grow blocks while the page with that byte is locked.
+func (c *Conn) Grow(node uint64, size int64) error {
+	bad, err := noMemory()
+	if err != nil {
+		return fmt.Errorf("fuse: memory for notifications: %w", err)
+	}
+	if size <= 0 {
+		return nil
+	}
+	b := make([]byte, outHeaderSize+24)
+	binary.LittleEndian.PutUint32(b[0:], uint32(len(b)+1))
+	binary.LittleEndian.PutUint32(b[4:], notifyStore)
+	body := b[outHeaderSize:]
+	binary.LittleEndian.PutUint64(body[0:], node)
+	binary.LittleEndian.PutUint64(body[8:], uint64(size-1))
+	binary.LittleEndian.PutUint32(body[16:], 1)
+	err = c.fdOpen.send(c.fd, [][]byte{b, bad[:1]})
+	if err == unix.EFAULT || err == unix.ENOENT { // as meant, or the kernel has forgotten the inode
+		return nil
+	}
+	return c.notifyError(notifyStore, err)
+}

@@ -1,0 +1,132 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fuseconn
+
+import (
+	"fmt"
+	"sort"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Backup programs such as tar -g take a file for another one when the device number of its file
+// system has changed. The kernel gives a FUSE mount the lowest free minor number, which depends
+// on what else is mounted. To get the same one at every mount, all lower numbers are held for some
+// milliseconds, by file systems in memory that are mounted nowhere. They end with their
+// descriptors, also if this process is killed.
+
+const (
+	// maxMinor bounds how many numbers are held. Each costs some 50 us and a descriptor.
+	maxMinor = 1000
+	// numberLockWait is how long a mount waits for other mounts that hold numbers.
+	numberLockWait = 2 * time.Second
+)
+
+// numberHolder is a file system in memory, which has a minor device number.
+type numberHolder struct {
+	ctx, mount int // descriptors; mount is -1 until the number was asked for
+	minor      uint32
+}
+
+func newNumberHolder() (*numberHolder, error) {
+	ctx, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return nil, fmt.Errorf("fsopen: %w", err)
+	}
+	if err := unix.FsconfigCreate(ctx); err != nil {
+		unix.Close(ctx)
+		return nil, fmt.Errorf("fsconfig: %w", err)
+	}
+	return &numberHolder{ctx: ctx, mount: -1}, nil
+}
+
+// number returns the minor device number. It costs more than the file system.
+func (h *numberHolder) number() (uint32, error) {
+	if h.mount >= 0 {
+		return h.minor, nil
+	}
+	fd, err := unix.Fsmount(h.ctx, unix.FSMOUNT_CLOEXEC, 0)
+	if err != nil {
+		return 0, fmt.Errorf("fsmount: %w", err)
+	}
+	h.mount = fd
+	var st unix.Stat_t
+	err = unix.Fstat(fd, &st)
+	h.minor = unix.Minor(st.Dev)
+	return h.minor, err
+}
+
+func (h *numberHolder) close() {
+	unix.Close(h.ctx)
+	if h.mount >= 0 {
+		unix.Close(h.mount)
+	}
+}
+
+// holdNumbers holds all free minor device numbers below minor until release is called, which must
+// be soon. It holds none after an error.
+func holdNumbers(minor uint32) (release func(), err error) {
+	var held []*numberHolder
+	lock, err := lockNumbers()
+	release = func() {
+		for _, h := range held {
+			h.close()
+		}
+		unix.Close(lock)
+	}
+	if err != nil {
+		return func() {}, err
+	}
+	defer func() {
+		if err != nil {
+			release()
+			release = func() {}
+		}
+	}()
+	if minor > maxMinor {
+		return release, fmt.Errorf("device number %d: %w", minor, unix.ERANGE)
+	}
+	for next := uint32(0); next < minor; next++ {
+		h, err := newNumberHolder()
+		if err != nil {
+			return release, err
+		}
+		held = append(held, h)
+		if next == 0 { // the lowest free number
+			if next, err = h.number(); err != nil {
+				return release, err
+			}
+		}
+	}
+	// The kernel gives ascending numbers and leaves out those in use, so the last may be too high.
+	first := sort.Search(len(held), func(i int) bool {
+		n, probeErr := held[i].number()
+		if probeErr != nil {
+			err = probeErr
+		}
+		return n >= minor
+	})
+	for _, h := range held[first:] {
+		h.close()
+	}
+	held = held[:first]
+	return release, err
+}
+
+// lockNumbers keeps other mounts of this host from holding numbers until the descriptor is closed.
+func lockNumbers() (fd int, err error) {
+	if fd, err = unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0); err != nil {
+		return -1, fmt.Errorf("open /dev/fuse: %w", err)
+	}
+	for end := time.Now().Add(numberLockWait); ; time.Sleep(5 * time.Millisecond) {
+		err = unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB)
+		if err == nil {
+			return fd, nil
+		}
+		if time.Now().After(end) {
+			unix.Close(fd)
+			return -1, fmt.Errorf("lock /dev/fuse: %w", err)
+		}
+	}
+}

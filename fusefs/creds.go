@@ -1,0 +1,67 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fusefs
+
+import (
+	"strconv"
+	"strings"
+
+	"scoutfs/volume"
+)
+
+// Since mounts of the volume can be idmapped, the kernel sends user and group only in requests
+// that create an inode: they are the ids of the new inode. It has checked all other
+// requests against modes and ACLs. The checks that remain for the daemon read the ids from /proc.
+
+// unknownID stands for a user or group that the kernel did not tell. No inode belongs to it.
+const unknownID = ^uint32(0)
+
+// identify fills in the ids of a caller that the kernel did not tell. They stay unknown if
+// the caller cannot be looked at.
+func identify(c *volume.Caller) {
+	if c.UID != unknownID || c.PID == 0 {
+		return
+	}
+	if uid, gid, err := credentialsOf(int(c.PID)); err == nil {
+		c.UID, c.GID = uid, gid
+		return
+	}
+	c.UID, c.GID = fsID(c, "Uid"), fsID(c, "Gid")
+}
+
+// fsID reads the id by which a caller uses files: the last of the four in its status.
+func fsID(c *volume.Caller, name string) uint32 {
+	ids := strings.Fields(procStatus(c, name))
+	if len(ids) != 4 {
+		return unknownID
+	}
+	id, err := strconv.ParseUint(ids[3], 10, 32)
+	if err != nil {
+		return unknownID
+	}
+	return uint32(id)
+}
+
+// idmapped reports whether the caller sees an idmapped mount of this file system. Its
+// ids then say nothing about inodes: a request does not tell which mount it came through.
+func (f *FS) idmapped(c *volume.Caller) bool {
+	dev := f.kernel.Device()
+	for m := range mountsOf(c) {
+		if m.dev == dev && m.idmapped {
+			return true
+		}
+	}
+	return false
+}
+
+// identifyForAccess prepares a caller for checks of an inode's mode and ACL. One that may
+// use an idmapped mount gets what every user gets.
+func (f *FS) identifyForAccess(c *volume.Caller) {
+	if c.UID != unknownID {
+		return
+	}
+	identify(c)
+	if f.idmapped(c) {
+		c.UID, c.GID, c.Member = unknownID, unknownID, nil
+	}
+}

@@ -1,0 +1,110 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fusefs
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/fuseconn"
+)
+
+// statusDir is a directory that a status tree is mounted on. Its daemon holds a lock
+// on the directory below the mount. The lock tells programs in other mount
+// namespaces, which share the directory but do not see the mount, that the daemon
+// lives: to remove the directory would remove the mount everywhere.
+type statusDir struct {
+	path string
+	fd   int // holds the lock
+}
+
+// makeStatusDir makes a directory and locks it. A program that clears the parent
+// may remove the new directory before it is locked, or hold its lock for a moment.
+func makeStatusDir(path string) (*statusDir, error) {
+	for range 100 {
+		if err := os.MkdirAll(path, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+			return nil, err
+		}
+		fd, err := lockDir(path, unix.LOCK_SH)
+		if err == nil {
+			return &statusDir{path, fd}, nil
+		}
+		if !errors.Is(err, unix.EWOULDBLOCK) && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	return nil, fmt.Errorf("%s is locked by another program: %w", path, unix.EBUSY)
+}
+
+// lockDir opens and locks a directory, and makes sure that it still has its name.
+func lockDir(path string, how int) (fd int, err error) {
+	fd, err = unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return -1, fmt.Errorf("open %s: %w", path, err)
+	}
+	var locked, named unix.Stat_t
+	err = unix.Flock(fd, how|unix.LOCK_NB)
+	if err == nil {
+		err = errors.Join(unix.Fstat(fd, &locked), unix.Lstat(path, &named))
+	}
+	if err == nil && (locked.Dev != named.Dev || locked.Ino != named.Ino) {
+		err = unix.ENOENT
+	}
+	if err != nil {
+		unix.Close(fd)
+		return -1, fmt.Errorf("lock %s: %w", path, err)
+	}
+	return fd, nil
+}
+
+// remove removes the directory, on which nothing is mounted any more.
+func (d *statusDir) remove() {
+	_ = os.Remove(d.path)
+	unix.Close(d.fd)
+}
+
+func mountStatusDir(dir string, log *slog.Logger) (*fuseconn.Conn, error) {
+	return fuseconn.Mount(dir, fuseconn.Options{
+		Source: "scoutfs-status", Subtype: "scoutfs-status", Log: log, Transport: fuseconn.DeviceTransport,
+		Flags: []string{"nosuid", "nodev", "noexec"}, FuseOptions: []string{"default_permissions", "allow_other"}, MinIdle: 1,
+	})
+}
+
+// ClearStatus removes the status trees in runDir whose daemons were killed.
+func ClearStatus(runDir string) {
+	for _, name := range []string{"sysfs", "debugfs"} {
+		clearDead(filepath.Join(runDir, name))
+	}
+}
+
+// clearDead removes what daemons that were killed left in dir: mounts that
+// answer ENOTCONN, and empty directories.
+func clearDead(dir string) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return
+	}
+	for _, e := range entries {
+		p := filepath.Join(dir, e.Name())
+		if fuseconn.IsDead(p) {
+			_ = fuseconn.Unmount(p, false, true)
+		}
+		if fuseconn.IsMounted(p) {
+			continue
+		}
+		fd, err := lockDir(p, unix.LOCK_EX)
+		if err != nil {
+			continue // its daemon lives, and has mounted it in another mount namespace or is about to
+		}
+		_ = os.Remove(p)
+		unix.Close(fd)
+	}
+}

@@ -1,0 +1,59 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package procfs
+
+import (
+	"errors"
+	"io/fs"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// File is an open file of a process.
+type File struct {
+	Ino     uint64
+	Pos     int64  // where the next read begins
+	MountID string // as in mountinfo
+}
+
+// OpenFile returns the file that a thread has open as descriptor fd. It fails with EBADF if there is none, or one that
+// was opened with O_PATH.
+func OpenFile(tid int32, fd uint64) (f File, err error) {
+	if tid == 0 || fd > 1<<31-1 {
+		return f, syscall.EBADF
+	}
+	b, err := ReadFile(Dir(tid) + "/fdinfo/" + strconv.FormatUint(fd, 10))
+	if errors.Is(err, fs.ErrNotExist) {
+		return f, syscall.EBADF
+	}
+	if err != nil {
+		return f, err
+	}
+	for line := range strings.Lines(string(b)) {
+		name, val, _ := strings.Cut(line, ":")
+		val = strings.TrimSpace(val)
+		switch name {
+		case "flags":
+			if flags, err := strconv.ParseUint(val, 8, 64); err != nil || flags&unix.O_PATH != 0 {
+				return f, syscall.EBADF
+			}
+		case "mnt_id":
+			f.MountID = val
+		case "pos":
+			f.Pos, _ = strconv.ParseInt(val, 10, 64)
+		case "ino":
+			f.Ino, _ = strconv.ParseUint(val, 10, 64)
+		}
+	}
+	if f.Ino == 0 { // before Linux 5.14
+		var st unix.Stat_t
+		if err := unix.Stat(Dir(tid)+"/fd/"+strconv.FormatUint(fd, 10), &st); err != nil {
+			return f, syscall.EBADF
+		}
+		f.Ino = st.Ino
+	}
+	return f, nil
+}

@@ -1,0 +1,196 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package store has what the server of a volume writes: the super block, the trees
+// that belong to no mount, and the lists of free metadata blocks. It knows no mounts,
+// messages or locks of files.
+//
+//	Update: enter a commit -> change trees with a Hold -> leave, wait
+//	commit: refill and drain the other pair of lists -> write blocks -> flush
+//	   -> write super -> flush -> publish -> all Updates return -> swap the pairs
+//
+// A commit that fails gives its error to all Updates that wait for it. Their changes
+// stay in memory and go out with the next commit, so an error means that the outcome
+// is not known. A change that cannot leave the trees consistent ends all commits, and
+// the next server starts from the last super block.
+//
+// CommitJointly is a commit for a single change, which also writes the blocks of its caller.
+//
+// Lock order: the Store (held over reads of metadata blocks, and by a commit over its
+// writes), then committer.mu.
+package store
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"syscall"
+
+	"scoutfs/alloc"
+	"scoutfs/block"
+	"scoutfs/format"
+	"scoutfs/internal/synctestlock"
+)
+
+// ErrStopped says that there are no more commits. It matches ESHUTDOWN.
+var ErrStopped = fmt.Errorf("server: stopping: %w", syscall.ESHUTDOWN)
+
+// Options say what a Store writes, and which hooks its commits call. All but the hooks
+// are required.
+type Options struct {
+	Meta     block.Device
+	Cache    *block.Cache // of Meta
+	Fsid     uint64       // of the volume that is expected on Meta
+	Counters *Counters
+
+	// Check is called before the blocks and before the super block of each commit are
+	// written. An error ends all commits. It may block the first time.
+	Check func() error
+	// Reserve is how many metadata blocks must be free for all mounts to continue. It is
+	// called with the Store locked.
+	Reserve func() uint64
+	// OnCommit is called after each commit, before the Updates that wait for it return.
+	OnCommit func(err error)
+	// OnBroken is called with the Store locked when there can be no more commits. It must
+	// not block.
+	OnBroken func(err error)
+	// FillFreed is a trigger of tests: it reports whether to fill the heads of both lists
+	// of freed metadata blocks now.
+	FillFreed func() bool
+}
+
+func (o Options) withDefaults() Options {
+	if o.Check == nil {
+		o.Check = func() error { return nil }
+	}
+	if o.Reserve == nil {
+		o.Reserve = func() uint64 { return 0 }
+	}
+	if o.OnCommit == nil {
+		o.OnCommit = func(error) {}
+	}
+	if o.OnBroken == nil {
+		o.OnBroken = func(error) {}
+	}
+	if o.FillFreed == nil {
+		o.FillFreed = func() bool { return false }
+	}
+	return o
+}
+
+// Counters only grow. The zero value is ready.
+type Counters struct {
+	Holds               atomic.Uint64 // changes that entered a commit
+	Waits               atomic.Uint64 // changes that waited for the end of a commit
+	Commits             atomic.Uint64 // commits that were made, or failed
+	AllocMeta, FreeMeta atomic.Uint64 // metadata blocks that changes allocated, and freed
+	AllocMove           atomic.Uint64 // moves of data extents
+	AvailLow, FreedHigh atomic.Uint64 // commits made for want of blocks to allocate, and of room for freed blocks
+}
+
+// Store is the server's part of a volume. All methods are safe for concurrent use.
+type Store struct {
+	o       Options
+	cache   *block.Cache
+	commits *committer
+	seq     atomic.Uint64                // the last sequence number that was handed out
+	written atomic.Pointer[format.Super] // the last super block that was written; never changed
+
+	mu     synctestlock.Mutex
+	super  format.Super  // +checklocks:mu; what the next commit writes
+	writer *block.Writer // +checklocks:mu
+	pair   *alloc.Pair   // +checklocks:mu
+	active int           // +checklocks:mu; index of the pair's lists in super
+	source int           // +checklocks:mu; index in super.MetaAlloc of the tree to allocate from
+	toFill int           // +checklocks:mu; lists of freed blocks that Options.FillFreed still fills
+	broken error         // +checklocks:mu; why there are no more commits
+}
+
+// New returns a Store that has read nothing yet. Call Load before anything else.
+func New(o Options) *Store {
+	o = o.withDefaults()
+	return &Store{o: o, cache: o.Cache, commits: newCommitter(o.Counters)}
+}
+
+// Load reads the super block, and sets the sequence number to the greatest one in use.
+func (s *Store) Load() error {
+	sup, err := block.ReadSuper(s.o.Meta)
+	if err != nil {
+		return fmt.Errorf("server: %w", err)
+	}
+	if sup.Hdr.Fsid != s.o.Fsid {
+		return fmt.Errorf("server: super has fsid %016x, mounted was %016x", sup.Hdr.Fsid, s.o.Fsid)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.super = *sup
+	s.written.Store(sup)
+	s.seq.Store(sup.Seq)
+	err = WalkLogTrees(s.cache, &sup.LogsRoot, func(lt *format.LogTrees) error {
+		s.RaiseSeq(lt.MaxItemSeq)
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("server: read log trees: %w", err)
+	}
+	if sup.ServerMetaAvail[1].TotalNr > sup.ServerMetaAvail[0].TotalNr {
+		s.active = 1
+	}
+	if sup.MetaAlloc[1].TotalLen > sup.MetaAlloc[0].TotalLen {
+		s.source = 1
+	}
+	s.writer = s.cache.NewWriter()
+	s.pair = alloc.NewPair(s.cache, s.writer, sup.ServerMetaAvail[s.active], sup.ServerMetaFreed[s.active])
+	if s.roomLocked().least() < 2*HoldBudget {
+		// The first block may be used up with others behind it. Without any
+		// block the commits that follow turn to the other list.
+		if err := s.pair.Prepare(); err != nil && !errors.Is(err, alloc.ErrNoSpace) {
+			return err
+		}
+	}
+	s.commits.now = s.roomLocked()
+	return nil
+}
+
+// Shut admits no more changes: Update fails with ErrStopped, and Run returns when the last
+// change has left.
+func (s *Store) Shut() { s.commits.shut(ErrStopped) }
+
+// Close drops what was not committed. Run must have returned.
+func (s *Store) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.broken == nil {
+		s.broken = ErrStopped
+	}
+	s.pair.Close()
+	s.writer.Discard()
+}
+
+// Lock keeps changes and commits out until Unlock. What a caller guards with it, changes
+// with the trees.
+func (s *Store) Lock() { s.mu.Lock() }
+
+// Unlock ends Lock.
+func (s *Store) Unlock() { s.mu.Unlock() }
+
+// Cache is the cache of metadata blocks.
+func (s *Store) Cache() *block.Cache { return s.cache }
+
+// Super is the super block that the next commit writes. It may only be used by a change, or
+// with the Store locked.
+func (s *Store) Super() *format.Super { return &s.super }
+
+// Written is the last super block that was written. It must not be changed.
+func (s *Store) Written() *format.Super { return s.written.Load() }
+
+// Seq is the last sequence number that was handed out.
+func (s *Store) Seq() uint64 { return s.seq.Load() }
+
+// NextSeq takes the next sequence number. It is durable with the next commit.
+func (s *Store) NextSeq() uint64 { return s.seq.Add(1) }
+
+// RaiseSeq makes sure that the next sequence number is greater than n.
+func (s *Store) RaiseSeq(n uint64) {
+	for old := s.seq.Load(); old < n && !s.seq.CompareAndSwap(old, n); old = s.seq.Load() {
+	}
+}

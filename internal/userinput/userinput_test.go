@@ -1,0 +1,42 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package userinput
+
+import (
+	"testing"
+	"time"
+)
+
+func TestSize(t *testing.T) {
+	for s, want := range map[string]uint64{"0": 0, "010": 10, "16g": 16 << 30, "16GiB": 16 << 30, " 16 GB": 16 << 30, "1.5T": 3 << 39, "7B": 7, "0.1k": 102} {
+		if got, err := Size(s); got != want || err != nil {
+			t.Errorf("%q is %d, %v; want %d", s, got, err, want)
+		}
+	}
+	for _, s := range []string{"", "-1", "1.5", "1,5T", "G", "16384P", "1e3", "1KK"} {
+		if got, err := Size(s); err == nil {
+			t.Errorf("%q is %d", s, got)
+		}
+	}
+}
+
+func TestDuration(t *testing.T) {
+	for s, want := range map[string]time.Duration{"0": 0, "1h30m": 90 * time.Minute, "30D": 30 * day, "2 weeks": 14 * day, "5 s": 5 * time.Second, "5ms": 5 * time.Millisecond} {
+		if got, err := Duration(s); got != want || err != nil {
+			t.Errorf("%q is %v, %v; want %v", s, got, err, want)
+		}
+	}
+	for _, s := range []string{"", "30", "-1h", "6M", "1 month", "1000y"} { // 6M may mean months
+		if got, err := Duration(s); err == nil {
+			t.Errorf("%q is %v", s, got)
+		}
+	}
+}
+
+func TestText(t *testing.T) {
+	for in, want := range map[string]string{"": "", "\xef\xbb\xbfa\r\n": "a\n", "\xff\xfe\xe4\x00\r\x00\n\x00": "ä\n", "\xfe\xff\x00a": "a", "\xe4\n": "\xe4\n"} {
+		if got := string(Text([]byte(in))); got != want {
+			t.Errorf("%q is %q, want %q", in, got, want)
+		}
+	}
+}

@@ -1,0 +1,192 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package kernelcache
+
+import (
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"scoutfs/fuseconn"
+	"scoutfs/volume"
+)
+
+const (
+	runCheck   = time.Millisecond       // after which a running thread is checked again, since it may be about to wait
+	maxRuns    = 1000                   // how many such checks there are before the thread counts as waiting
+	firstCheck = 200 * time.Millisecond // after which a waiting thread is checked again
+	lastCheck  = time.Minute            // the longest pause between two checks, which take some 50 us each
+	checkScale = 4                      // how many times longer than the previous pause the next one is
+)
+
+// deferredRead is a READ that waits for archived data. Thousands may wait for hours, so none has a goroutine: the request
+// is served again, from its start, when the wait ends. It implements [fuseconn.Wait].
+type deferredRead struct {
+	all  *deferredReads
+	wait *volume.Deferred
+	t    *transfer // nil if the kernel keeps no page locked for it
+
+	thread *pageWait     // the thread to check, nil if the program gets the data itself
+	runs   int           // how many checks in a row found it running
+	pause  time.Duration // before the last check that found it waiting, 0 if none did
+	timer  *time.Timer   // of the next check; nil without thread
+
+	mu     sync.Mutex
+	resume func() // +checklocks:mu
+	ended  bool   // +checklocks:mu
+	err    error  // what the request ends with; nil: it is served again. Set before ended
+}
+
+// deferredReads are the deferred reads of a mount.
+type deferredReads struct {
+	n        atomic.Int32 // length of m
+	mu       sync.Mutex
+	m        map[uint64]*deferredRead // by request; +checklocks:mu
+	due      []*deferredRead          // to be checked; +checklocks:mu
+	checking bool                     // checkLoop runs; +checklocks:mu
+}
+
+// get returns a read that waits, or nil.
+func (r *deferredReads) get(unique uint64) *deferredRead {
+	if r.n.Load() == 0 {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.m[unique]
+}
+
+// Deferred is the method of [fuseconn.Deferrer].
+func (f *Files) Deferred(unique uint64) fuseconn.Wait {
+	if d := f.deferred.get(unique); d != nil {
+		return d
+	}
+	return nil
+}
+
+// add keeps a READ until wait ends.
+func (r *deferredReads) add(unique uint64, wait *volume.Deferred, t *transfer, thread *pageWait) {
+	d := &deferredRead{all: r, wait: wait, t: t, thread: thread}
+	if t != nil {
+		t.Asleep(true)
+	}
+	r.mu.Lock()
+	if r.m == nil {
+		r.m = make(map[uint64]*deferredRead)
+	}
+	r.m[unique] = d
+	r.n.Store(int32(len(r.m)))
+	r.mu.Unlock()
+	if thread != nil {
+		d.timer = time.AfterFunc(lastCheck, d.queueCheck)
+		d.queueCheck()
+	} else {
+		wait.List()
+	}
+	wait.Then(d.end)
+}
+
+// take removes a READ that was deferred and is served again. It returns its transfer, or the error that the request ends
+// with. Both are nil for other requests.
+func (r *deferredReads) take(unique uint64) (*transfer, error) {
+	d := r.get(unique)
+	if d == nil {
+		return nil, nil
+	}
+	r.mu.Lock()
+	delete(r.m, unique)
+	r.n.Store(int32(len(r.m)))
+	r.mu.Unlock()
+	if d.timer != nil {
+		d.timer.Stop()
+	}
+	if d.t != nil {
+		d.t.Asleep(false)
+		if d.err != nil {
+			d.t.end()
+		}
+	}
+	return d.t, d.err
+}
+
+// Then implements [fuseconn.Wait].
+func (d *deferredRead) Then(resume func()) {
+	d.mu.Lock()
+	d.resume = resume
+	ended := d.ended
+	d.mu.Unlock()
+	if ended {
+		resume()
+	}
+}
+
+// end ends the wait. It is called once.
+func (d *deferredRead) end(err error) {
+	d.mu.Lock()
+	d.err, d.ended = err, true
+	resume := d.resume
+	d.mu.Unlock()
+	if resume != nil {
+		resume()
+	}
+}
+
+// check ends a read that no thread waits for: the kernel read ahead, or the thread was interrupted. The read is listed
+// for the archive only when a thread was found waiting.
+func (d *deferredRead) check() {
+	switch state := d.thread.state(); {
+	case state == threadRuns && d.runs < maxRuns:
+		d.runs++
+		d.timer.Reset(runCheck)
+	case state != threadElsewhere:
+		d.wait.List()
+		d.runs, d.pause = 0, min(max(checkScale*d.pause, firstCheck), lastCheck)
+		d.timer.Reset(d.pause)
+	case d.wait.Cancel():
+		d.end(syscall.EAGAIN)
+	}
+}
+
+func (d *deferredRead) hasEnded() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.ended
+}
+
+// Interrupt implements [fuseconn.Wait].
+func (d *deferredRead) Interrupt() {
+	if d.wait.Cancel() {
+		d.end(syscall.EINTR)
+	}
+}
+
+// queueCheck has checkLoop check the read. One goroutine serves all reads: a check reads files of /proc.
+func (d *deferredRead) queueCheck() {
+	r := d.all
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.due = append(r.due, d)
+	if !r.checking {
+		r.checking = true
+		go r.checkLoop()
+	}
+}
+
+// checkLoop checks reads one after the other. It ends when none is due.
+func (r *deferredReads) checkLoop() {
+	for {
+		r.mu.Lock()
+		list := r.due
+		r.due, r.checking = nil, len(list) > 0
+		r.mu.Unlock()
+		if len(list) == 0 {
+			return
+		}
+		for _, d := range list {
+			if !d.hasEnded() {
+				d.check()
+			}
+		}
+	}
+}

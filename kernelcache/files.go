@@ -1,0 +1,209 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package kernelcache
+
+import (
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/volume"
+)
+
+// Files serves those requests on the files of a volume whose replies the kernel caches or trusts. Its
+// Follow and Deferred are methods that a [fuseconn.Handler] passes on.
+type Files struct {
+	vol      *volume.Volume
+	cache    *Cache // nil: the kernel caches nothing
+	sizes    sizeReplies
+	deferred deferredReads
+}
+
+// NewFiles returns the files of v as the kernel behind k sees them. k may be nil.
+func NewFiles(v *volume.Volume, k *Cache) *Files { return &Files{vol: v, cache: k} }
+
+// Requests that need no memory of their own.
+var (
+	sizeRequest = volume.KernelRequest{SizeReply: true}
+	directRead  = volume.KernelRequest{Defer: true}
+	writeback   = volume.KernelRequest{Pages: true}
+)
+
+// Getattr is [volume.Volume.Getattr] for the request unique. open says that the file is open: a read may wait for its size.
+func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bool) (volume.Attr, error) {
+	if open && f.cache != nil {
+		c.Kernel = &sizeRequest
+	}
+	a, err := f.vol.Getattr(c, ino)
+	if err != nil {
+		return a, err
+	}
+	if c.Kernel != nil && f.cache.transfers.hasBypassingWrite(a.Ino) {
+		// The size may include data of a write that has no reply yet and that the kernel's pages do not have.
+		// So the kernel must not use it.
+		f.cache.InvalidateInode(a.Ino, false)
+	}
+	f.follow(unique, c, a.Ino)
+	return a, nil
+}
+
+// Read is a READ request.
+type Read struct {
+	Unique   uint64
+	Ino      format.Ino
+	Off      int64
+	Pages    bool // it fills pages; else the program gets the data directly
+	Writable bool // the file is open for reading and writing
+	Mapped   bool // it is for a mapping that programs can store to
+}
+
+// Read reads into buf and returns how many bytes there were. If the error is a [*volume.Deferred], the request waits for
+// archived data: [Files.Deferred] returns its wait, after which Read is called again.
+func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
+	t, err := f.deferred.take(r.Unique)
+	if err != nil {
+		return 0, err
+	}
+	if t == nil && r.Pages && f.cache != nil {
+		t = f.cache.transfers.begin(transfer{ino: r.Ino, tid: c.PID}, r.Off, int64(len(buf)))
+	}
+	c.Kernel = r.request(t)
+	defer func() { c.Kernel = nil }() // it may be memory of t
+	n, err := f.vol.Read(c, r.Ino, r.Off, buf)
+	var thread *pageWait
+	if err == syscall.EAGAIN && t != nil && len(buf) <= pageSize {
+		thread = &pageWait{transfers: &f.cache.transfers, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1)}
+		t.request.Readahead = false
+		n, err = f.vol.Read(c, r.Ino, r.Off, buf)
+	}
+	if wait, ok := err.(*volume.Deferred); ok {
+		f.deferred.add(r.Unique, wait, t, thread)
+		return 0, err
+	}
+	if t != nil {
+		defer t.end()
+	}
+	if err != nil {
+		return 0, err
+	}
+	f.follow(r.Unique, c, r.Ino)
+	return n, nil
+}
+
+// request returns what the volume has to know of r. t is its transfer, nil if there is none.
+func (r *Read) request(t *transfer) *volume.KernelRequest {
+	if !r.Pages {
+		return &directRead
+	}
+	var k *volume.KernelRequest
+	if t != nil {
+		k = &t.request
+	} else {
+		k = new(volume.KernelRequest)
+	}
+	*k = volume.KernelRequest{Pages: true, Defer: true, Mapped: r.Mapped}
+	if r.Writable {
+		k.IsFault = isPageFault
+	}
+	if t != nil {
+		k.Readahead, k.SizeReply, k.Sleeper = true, true, t
+	}
+	return k
+}
+
+// Write is a WRITE request.
+type Write struct {
+	Ino    format.Ino
+	Off    int64  // with [volume.WriteAppend] the end of the file as the kernel knows it
+	Flags  uint32 // of [volume.Volume.Write]
+	Pages  bool   // it writes pages back
+	Bypass bool   // the handle bypasses the kernel's pages
+	Direct bool   // the file is open with O_DIRECT
+}
+
+// Write writes data and returns how many bytes were written. Afterwards the kernel has no pages and no size that
+// the write has made wrong.
+func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
+	n, a, err := f.write(c, w, data)
+	if n < len(data) && (w.Direct || w.Bypass) {
+		f.keepSize(c, w.Ino)
+	}
+	if n > 0 && w.Flags&volume.WriteAppend != 0 && int64(a.Size)-int64(n) != w.Off {
+		f.correctEnd(&a, w.Bypass)
+	}
+	return n, err
+}
+
+// write writes, and drops pages that the kernel may have read before the data was in the file.
+func (f *Files) write(c *volume.Caller, w *Write, data []byte) (int, volume.Attr, error) {
+	k, off := f.cache, w.Off
+	if w.Pages {
+		c.Kernel = &writeback
+	}
+	if k == nil || w.Pages {
+		return f.vol.Write(c, w.Ino, off, data, w.Flags)
+	}
+	isAppend := w.Bypass && w.Flags&volume.WriteAppend != 0
+	t := k.transfers.begin(transfer{ino: w.Ino, write: true, bypass: w.Bypass, append: isAppend}, off, int64(len(data)))
+	t.request.Sleeper = t
+	c.Kernel = &t.request
+	defer func() {
+		c.Kernel = nil
+		t.end()
+	}()
+	if isAppend {
+		f.awaitPrevious(c, w.Ino, off)
+	}
+	n, a, err := f.vol.Write(c, w.Ino, off, data, w.Flags)
+	if isAppend && n > 0 {
+		k.transfers.setNextAppend(filePos{w.Ino, off + int64(n)})
+	}
+	during, before := t.stale()
+	switch {
+	case w.Bypass && (k.IsOlder(bypassMinor) || k.transfers.readRecently(w.Ino)):
+		if isAppend && n > 0 {
+			off = int64(a.Size) - int64(n)
+		}
+		during = byteRange{off, off + int64(len(data))}
+	case before.to > 0:
+		k.tryInvalidate(w.Ino, before)
+	}
+	if during.to > 0 {
+		k.invalidatePages(w.Ino, during, nil)
+		k.awaitReaders(w.Ino) // a thread that already has such a page uses the size that is known then
+	}
+	return n, a, err
+}
+
+// keepSize tells the kernel the size of a file before the reply to a failed write that bypassed its pages. If that
+// was an asynchronous write beyond the end, the kernel truncates the file to the size that it
+// knows, and what another mount has written since would be lost.
+func (f *Files) keepSize(c *volume.Caller, ino format.Ino) {
+	if a, err := f.vol.Getattr(c, ino); err == nil && f.cache != nil {
+		f.cache.Grow(ino, a.Size)
+	}
+}
+
+// correctEnd updates the kernel after an append that did not go where the kernel expected. What
+// it has cached there, and of the last page, is wrong, and the size that it knows is too small. It would
+// learn the size from the next GETATTR, but ignores the reply if another mount appends
+// meanwhile, and the program would not find its own data. If the write came through the
+// page cache, because O_APPEND was set on an open file, the kernel may keep a page locked
+// until it has the reply.
+func (f *Files) correctEnd(a *volume.Attr, bypass bool) {
+	k := f.cache
+	if k == nil {
+		return
+	}
+	ino, size := a.Ino, a.Size
+	correct := func() {
+		if k.transfers.isUnlocked(ino, int64(size)-1) {
+			k.Grow(ino, size)
+		}
+		k.InvalidateInode(ino, true)
+	}
+	if bypass {
+		correct()
+	} else {
+		go correct()
+	}
+}

@@ -1,0 +1,128 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package kernelcache
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/fuseconn"
+	"scoutfs/volume"
+)
+
+// pinnedNames says whether mount points or overlays depend on names of this mount.
+//
+// When the kernel drops all names at once ([Cache.InvalidateNames]), the next path through a dropped
+// name has consequences: the kernel unmounts what is mounted there, and an overlay whose layer has the name returns
+// ESTALE. The kernel cannot drop a name without a time limit in another way. So when a name is pinned, the kernel gets
+// no names to keep and looks up each name of a path. That costs a request but keeps pinned names.
+type pinnedNames struct {
+	started atomic.Bool   // the kernel gets no more names to keep
+	done    chan struct{} // closed when the kernel has no names that it was to keep
+}
+
+const (
+	pinTimeout = 30 * time.Second // of [Cache.PinNames]
+	pinWait    = time.Second      // how long a revocation waits for it
+)
+
+// looksUpNames reports whether the kernel looks up each name. It waits for [Cache.PinNames], since pinned
+// names would be lost if all names were dropped meanwhile.
+func (k *Cache) looksUpNames() bool {
+	if !k.pinned.started.Load() {
+		return false
+	}
+	timeout := time.NewTimer(pinWait)
+	defer timeout.Stop()
+	select {
+	case <-k.pinned.done:
+		return true
+	case <-timeout.C:
+		k.log.Warn("another mount changed names before the kernel had dropped its own: check that the file systems that were just mounted below this one are still there")
+		return false
+	}
+}
+
+// PinNames makes the kernel look up each name from now on, since reason says that something depends on names of v. It
+// blocks until the kernel has no other names any more, or ctx is done.
+func (k *Cache) PinNames(ctx context.Context, v *volume.Volume, reason string) {
+	if k.NameTimeout() != 0 { // else it looks them up anyway
+		k.pinned.started.Store(true)
+		time.Sleep(listTime) // for replies that are on their way
+		if err := expireNames(ctx, v, k.conn.Load(), k.nodeID); err != nil {
+			k.pinned.started.Store(false)
+			k.log.Warn("when another mount changes names, the kernel may unmount what is mounted below this one, and overlays may fail with ESTALE",
+				"reason", reason, "err", err)
+			return
+		}
+		close(k.pinned.done)
+	}
+	k.log.Info("the kernel asks for each name of a path, to keep names that mount points or overlays depend on", "reason", reason)
+}
+
+// expireNames ends the time limits of all names that the kernel keeps: it drops unused ones, and looks up the
+// others when they are used next.
+func expireNames(ctx context.Context, v *volume.Volume, c *fuseconn.Conn, nodeID func(format.Ino) uint64) error {
+	if err := c.DropUnusedNames(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, pinTimeout)
+	defer cancel()
+	var failed error
+	err := v.EachName(&volume.Caller{Cancel: ctx.Done()}, func(dir format.Ino, name string) {
+		if err := c.ExpireEntry(nodeID(dir), name); err != nil {
+			failed = err
+		}
+	})
+	return errors.Join(err, failed)
+}
+
+// listTime is how long a program may take to turn a list of entries that it was sent into
+// names.
+const listTime = 100 * time.Millisecond
+
+// Listed records that a list of names with attributes is being sent.
+func (k *Cache) Listed() { k.listed.Store(time.Now().UnixNano()) }
+
+// InvalidateNames drops all names. The kernel stamps a name with the epoch in
+// which it sent the LOOKUP, but names of a list with the epoch in which the program reads the
+// list. So if a list was sent just before, names are dropped once more a little later.
+func (k *Cache) InvalidateNames() {
+	if !k.incEpoch() {
+		return
+	}
+	if time.Since(time.Unix(0, k.listed.Load())) < listTime && k.dropAgain.CompareAndSwap(false, true) {
+		time.AfterFunc(listTime, func() {
+			k.dropAgain.Store(false)
+			k.incEpoch()
+		})
+	}
+}
+
+func (k *Cache) incEpoch() bool {
+	c := k.conn.Load()
+	if c == nil || c.Minor() < epochMinor || k.noEpoch.Load() || k.looksUpNames() {
+		return false
+	}
+	err := c.IncEpoch()
+	if err != nil {
+		k.noEpoch.Store(true)
+		k.log.Error("the kernel keeps names that other mounts change: unmount, and mount again", "err", err)
+	}
+	return err == nil
+}
+
+// forever is a time limit in seconds that a revocation ends.
+const forever = 10 * 365 * 24 * 3600
+
+// NameTimeout returns how long the kernel may keep a name, in seconds. A kernel that cannot drop names keeps none,
+// and looks up each name of a path.
+func (k *Cache) NameTimeout() uint64 {
+	if k.IsOlder(epochMinor) || k != nil && (k.noEpoch.Load() || k.pinned.started.Load()) {
+		return 0
+	}
+	return forever
+}

@@ -1,0 +1,149 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package kernelcache
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"scoutfs/format"
+)
+
+// A request that waits for archived data may wait for hours, and the kernel keeps a page locked for it: the page that is
+// read, or the last page of a write that fills a part of it. An invalidation must not wait for that page: other
+// mounts need the lock of the inode, and the archive software opens the file to stage its data. So these pages are left
+// out. The request acquires the cluster lock again when it continues.
+//
+// The kernel also reads ahead in the background, with few requests at a time for a whole mount. Such a
+// read fails if the data is archived. The kernel then sends one READ for each page that a program needs:
+// FUSE has no larger units there, as of Linux 6.18.
+
+// Asleep implements [volume.Sleeper].
+func (t *transfer) Asleep(is bool) {
+	s := t.shard
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t.waiting, t.waited = is, true
+	if is {
+		s.notifyLocked()
+	}
+}
+
+// notifyLocked wakes the tasks that drop pages: a request has begun to wait, or one that waited has ended.
+func (s *transferShard) notifyLocked() {
+	if s.changed != nil {
+		close(s.changed)
+		s.changed = nil
+	}
+}
+
+// locked returns the pages that the kernel keeps locked for t.
+func (t *transfer) locked() byteRange {
+	switch {
+	case !t.write:
+		return byteRange{t.from, t.to}
+	case t.bypass || t.off+t.n == t.to && t.off <= t.to-pageSize:
+		return byteRange{}
+	}
+	return byteRange{t.to - pageSize, t.to}
+}
+
+// maxOffset is behind the end of all files.
+const maxOffset = 1<<63 - 1
+
+// unlocked returns the parts of ranges, which are in order, that are not locked for requests that wait or have waited for
+// archived data. continued is what is locked for those that have continued. The channel is closed when the result may
+// have changed.
+func (a *transfers) unlocked(ino format.Ino, ranges []byteRange) (free, continued []byteRange, changed <-chan struct{}) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.changed == nil {
+		s.changed = make(chan struct{})
+	}
+	var waited []*transfer
+	for _, t := range s.list {
+		if t.ino == ino && t.waited && t.locked().to > 0 {
+			waited = append(waited, t)
+		}
+	}
+	slices.SortFunc(waited, func(a, b *transfer) int { return cmp.Compare(a.locked().from, b.locked().from) })
+	for _, x := range ranges {
+		for len(waited) > 0 && waited[0].locked().from < x.to {
+			l, waiting := waited[0].locked(), waited[0].waiting
+			waited = waited[1:]
+			if l.to <= x.from {
+				continue
+			}
+			if x.from < l.from {
+				free = append(free, byteRange{x.from, l.from})
+			}
+			if !waiting {
+				continued = append(continued, l)
+			}
+			x.from = l.to
+		}
+		if x.from < x.to {
+			free = append(free, x)
+		}
+	}
+	return free, continued, s.changed
+}
+
+// isUnlocked reports whether the page at off is not locked for a request that waits or has waited for archived data.
+func (a *transfers) isUnlocked(ino format.Ino, off int64) bool {
+	free, _, _ := a.unlocked(ino, []byteRange{{off, off + 1}})
+	return len(free) > 0
+}
+
+// dropPages invalidates the attributes of an inode and its pages in x, except those that are locked for requests that wait for
+// archived data. It waits for other locked pages until timeout fires. A notification that waits in the kernel cannot
+// be cancelled, so none is sent for pages of requests that may wait again.
+func (k *Cache) dropPages(ino format.Ino, x byteRange, timeout <-chan time.Time) (known bool) {
+	for todo := []byteRange{x}; ; {
+		free, continued, changed := k.transfers.unlocked(ino, todo)
+		done := make(chan bool, 1)
+		go func() { done <- k.dropRanges(ino, free) }()
+		select {
+		case known = <-done:
+			if todo = continued; len(todo) == 0 {
+				return known
+			}
+			select {
+			case <-changed:
+				time.Sleep(changePause)
+			case <-timeout:
+				return known
+			}
+		case <-changed: // perhaps for a page that dropRanges waits for
+			select {
+			case known = <-done:
+				todo = continued
+			case <-time.After(changePause):
+			}
+		case <-timeout:
+			return true
+		}
+		if len(todo) == 0 {
+			return known
+		}
+	}
+}
+
+// changePause is how long dropPages lets requests continue or begin to wait before it looks again.
+const changePause = time.Millisecond
+
+func (k *Cache) dropRanges(ino format.Ino, ranges []byteRange) (known bool) {
+	if len(ranges) == 0 {
+		return k.notifyInval(ino, -1, 0)
+	}
+	for _, x := range ranges {
+		n := x.to - x.from
+		if x.to == maxOffset {
+			n = 0
+		}
+		known = k.notifyInval(ino, x.from, n)
+	}
+	return known
+}

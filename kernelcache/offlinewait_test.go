@@ -1,0 +1,54 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package kernelcache
+
+import (
+	"slices"
+	"testing"
+)
+
+// TestUnlocked leaves out the pages of requests that wait for archived data: all of a read, the page of which a write
+// fills a part, none of a write that bypasses pages.
+func TestUnlocked(t *testing.T) {
+	var a transfers
+	const page = pageSize
+	var last *transfer
+	for _, x := range []struct {
+		transfer
+		off, n int64
+	}{
+		{transfer{ino: 5}, 8 * page, page},
+		{transfer{ino: 5}, 2 * page, page},
+		{transfer{ino: 69}, 5 * page, page}, // in the same shard
+		{transfer{ino: 5, write: true}, 9*page + 10, 2 * page},
+		{transfer{ino: 5, write: true}, 12 * page, 2 * page},
+		{transfer{ino: 5, write: true, bypass: true}, 14 * page, 10},
+		{transfer{ino: 5}, 4 * page, page},
+	} {
+		_, _, changed := a.unlocked(5, nil)
+		last = a.begin(x.transfer, x.off, x.n)
+		last.Asleep(true)
+		select {
+		case <-changed:
+		default:
+			t.Errorf("no notification when %+v began to wait", x)
+		}
+	}
+	last.Asleep(false)
+	all := []byteRange{{0, maxOffset}}
+	for _, x := range []struct{ ranges, free, continued []byteRange }{
+		{all, []byteRange{{0, 2 * page}, {3 * page, 4 * page}, {5 * page, 8 * page}, {9 * page, 11 * page}, {12 * page, maxOffset}}, []byteRange{{4 * page, 5 * page}}},
+		{[]byteRange{{2 * page, 3 * page}}, nil, nil},
+		{[]byteRange{{2 * page, 4 * page}, {4 * page, 6 * page}}, []byteRange{{3 * page, 4 * page}, {5 * page, 6 * page}}, []byteRange{{4 * page, 5 * page}}},
+	} {
+		if free, continued, _ := a.unlocked(5, x.ranges); !slices.Equal(free, x.free) || !slices.Equal(continued, x.continued) {
+			t.Errorf("unlocked parts of %v: %v and %v, want %v and %v", x.ranges, free, continued, x.free, x.continued)
+		}
+	}
+	_, _, changed := a.unlocked(5, all)
+	last.end()
+	<-changed
+	if free, continued, _ := a.unlocked(5, []byteRange{{4 * page, 5 * page}}); len(free) != 1 || len(continued) != 0 {
+		t.Errorf("a page is not free after its request has ended: %v, %v", free, continued)
+	}
+}

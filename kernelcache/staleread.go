@@ -1,0 +1,163 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package kernelcache
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/volume"
+)
+
+// The kernel does not lock pages for a WRITE: it has stored the data in them before, or has dropped them if the handle
+// bypasses the page cache. A READ that is served before the data is in the file can fill pages with the old data, and
+// nothing would correct them. This happens if a revocation drops the pages while the WRITE is under way, or
+// if the WRITE bypasses them. So pages that were read while the WRITE was under way are dropped before its reply. The
+// kernel cannot have locked them for the WRITE, since it could read them. This is not certain for pages
+// that were read just before the WRITE arrived: if dropping them takes long, the kernel waits for the reply.
+
+// deliveryTime is how long a request may take from the kernel's page cache to its handler.
+const deliveryTime = 50 * time.Millisecond
+
+const pageSize = format.SmallSize
+
+// transfer is a READ of pages or a WRITE that is being served.
+type transfer struct {
+	shard    *transferShard
+	ino      format.Ino
+	tid      int32                // the thread that sent it
+	off, n   int64                // as the kernel sent them
+	from, to int64                // rounded to whole pages
+	request  volume.KernelRequest // memory for the caller of the volume
+	write    bool
+	bypass   bool      // a write that bypasses the kernel's pages
+	append   bool      // a write with bypass that goes to the end of the file
+	ended    time.Time // set for a read in recentReads
+
+	waiting bool // it waits for archived data now
+	waited  bool // it waits or has waited for archived data
+
+	readDuring, readBefore byteRange // of a write: what was read since it began, and just before
+}
+
+// byteRange is the bytes [from, to) of a file. It is empty if to is 0.
+type byteRange struct{ from, to int64 }
+
+// extend makes r the smallest range that contains r and x.
+func (r *byteRange) extend(x byteRange) {
+	if r.to == 0 {
+		*r = x
+	}
+	*r = byteRange{min(r.from, x.from), max(r.to, x.to)}
+}
+
+// transfers are the READs and WRITEs that are being served, sharded by inode number.
+type transfers [64]transferShard
+
+func (a *transfers) shard(ino format.Ino) *transferShard { return &a[ino%format.Ino(len(a))] }
+
+type transferShard struct {
+	dropped, read atomic.Int64 // when pages were last dropped and read, in nanoseconds
+
+	mu          sync.Mutex
+	list        []*transfer   // +checklocks:mu
+	changed     chan struct{} // closed by notifyLocked; nil if no task waits; +checklocks:mu
+	recentReads []transfer    // reads that ended soon after pages were dropped; +checklocks:mu
+	nextAppend  filePos       // where the kernel expects the next append; +checklocks:mu
+}
+
+// isRecent reports whether a request that the kernel sent before the time at, in nanoseconds, may still be on its way.
+func isRecent(at *atomic.Int64) bool { return time.Now().UnixNano()-at.Load() < int64(deliveryTime) }
+
+// noteDrop records that pages of an inode are being dropped.
+func (a *transfers) noteDrop(ino format.Ino) {
+	a.shard(ino).dropped.Store(time.Now().UnixNano())
+}
+
+var transferPool = sync.Pool{New: func() any { return new(transfer) }}
+
+// begin adds a copy of x for n bytes at off. Its memory is valid until end.
+func (a *transfers) begin(x transfer, off, n int64) *transfer {
+	t := transferPool.Get().(*transfer)
+	*t = x
+	t.off, t.n = off, n
+	t.from, t.to = off&^(pageSize-1), (off+n+pageSize-1)&^(pageSize-1)
+	s := a.shard(t.ino)
+	t.shard = s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, x := range s.list {
+		if t.write {
+			t.addStale(x, &t.readDuring)
+		} else {
+			x.addStale(t, &x.readDuring)
+		}
+	}
+	if len(s.recentReads) > 0 {
+		s.recentReads = slices.DeleteFunc(s.recentReads, func(x transfer) bool { return time.Since(x.ended) > deliveryTime })
+		for i := range s.recentReads {
+			t.addStale(&s.recentReads[i], &t.readBefore)
+		}
+	}
+	s.list = append(s.list, t)
+	return t
+}
+
+// addStale extends stale by the pages that w writes and r reads.
+func (w *transfer) addStale(r *transfer, stale *byteRange) {
+	x := byteRange{max(w.from, r.from), min(w.to, r.to)}
+	if w.ino == r.ino && w.write && !r.write && x.from < x.to {
+		stale.extend(x)
+	}
+}
+
+// end removes t and frees its memory.
+func (t *transfer) end() {
+	defer transferPool.Put(t)
+	t.request = volume.KernelRequest{}
+	s := t.shard
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.Index(s.list, t)
+	last := len(s.list) - 1
+	s.list[i], s.list[last] = s.list[last], nil
+	s.list = s.list[:last]
+	if t.waited {
+		s.notifyLocked()
+	}
+	if t.write {
+		return
+	}
+	s.read.Store(time.Now().UnixNano())
+	if isRecent(&s.dropped) {
+		t.ended = time.Now()
+		s.recentReads = append(s.recentReads, *t)
+	}
+}
+
+// readRecently reports whether pages of an inode were read a moment ago.
+func (a *transfers) readRecently(ino format.Ino) bool { return isRecent(&a.shard(ino).read) }
+
+// droppedRecently reports whether pages of an inode were dropped a moment ago.
+func (a *transfers) droppedRecently(ino format.Ino) bool { return isRecent(&a.shard(ino).dropped) }
+
+// stale returns the pages of a write that were read since it began, and just before.
+func (t *transfer) stale() (during, before byteRange) {
+	t.shard.mu.Lock()
+	defer t.shard.mu.Unlock()
+	if l := t.locked(); t.waited && l.to > 0 { // invalidations have left that page out
+		t.readBefore.extend(l)
+	}
+	return t.readDuring, t.readBefore
+}
+
+// hasBypassingWrite reports whether a write of an inode is being served that bypasses the kernel's pages.
+func (a *transfers) hasBypassingWrite(ino format.Ino) bool {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.list, func(t *transfer) bool { return t.ino == ino && t.bypass })
+}

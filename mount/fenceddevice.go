@@ -1,0 +1,103 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"sync/atomic"
+	"time"
+
+	"scoutfs/block"
+)
+
+// fencedDevice is a device that can be shut off: afterwards no request reaches it. Close waits
+// for requests that were submitted before.
+type fencedDevice struct {
+	block.Device
+	shut      atomic.Bool
+	progress  *block.Progress
+	pipelined atomic.Uint64 // operations that BeginOp has let through
+
+	// beforeWrite is called before a batch that writes. It may block, or refuse the batch. It is
+	// nil until the mount is prepared.
+	beforeWrite func(g *fencedDevice, ops []block.Op) error
+	// hasLease reports whether beforeWrite would allow a write at once. Without it BeginOp refuses writes.
+	hasLease func() bool
+}
+
+func newFencedDevice(d block.Device) *fencedDevice {
+	return &fencedDevice{Device: d, progress: block.NewProgress(d)}
+}
+
+// Do refuses all operations once the device is shut off. The operations of a batch are all reads
+// or all writes.
+func (g *fencedDevice) Do(ops []block.Op) error {
+	if g.beforeWrite != nil && len(ops) > 0 && ops[0].Write {
+		if err := g.beforeWrite(g, ops); err != nil {
+			return refuse(ops, err)
+		}
+	}
+	if g.shut.Load() {
+		return refuse(ops, block.ErrShut)
+	}
+	write := len(ops) > 0 && ops[0].Write
+	g.progress.Begin(write)
+	err := g.Device.Do(ops)
+	g.progress.End(write, err)
+	return err
+}
+
+// BeginOp implements [block.Submitter]. It leaves to Do what that would hold back or refuse.
+func (g *fencedDevice) BeginOp(op *block.Op) (fd int, ok bool) {
+	if op.Write && (g.hasLease == nil || !g.hasLease()) || g.shut.Load() {
+		return 0, false
+	}
+	if fd, ok = block.BeginOp(g.Device, op); ok {
+		g.progress.Begin(op.Write)
+		g.pipelined.Add(1)
+	}
+	return fd, ok
+}
+
+// EndOp implements [block.Submitter].
+func (g *fencedDevice) EndOp(op *block.Op) {
+	g.progress.End(op.Write, op.Err)
+	block.EndOp(g.Device, op)
+}
+
+func refuse(ops []block.Op, err error) error {
+	for i := range ops {
+		ops[i].Err = err
+	}
+	return err
+}
+
+// Flush fails once the device is shut off.
+func (g *fencedDevice) Flush() error {
+	if g.shut.Load() {
+		return block.ErrShut
+	}
+	g.progress.Begin(true)
+	err := g.Device.Flush()
+	g.progress.End(true, err)
+	return err
+}
+
+// Stalled implements [block.Staller].
+func (g *fencedDevice) Stalled() time.Duration { return g.progress.Stalled() }
+
+// Resize makes the present size of the device usable and returns it, in bytes. The server calls
+// it when it is asked to grow the volume.
+func (g *fencedDevice) Resize() (int64, error) {
+	if r, ok := g.Device.(block.Resizer); ok {
+		return r.Resize()
+	}
+	return g.Device.Size(), nil
+}
+
+// FlushFailures implements block.FlushCounter for the device's users.
+func (g *fencedDevice) FlushFailures() uint64 {
+	if c, ok := g.Device.(block.FlushCounter); ok {
+		return c.FlushFailures()
+	}
+	return 0
+}

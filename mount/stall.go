@@ -1,0 +1,162 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"syscall"
+	"time"
+
+	"scoutfs/block"
+	"scoutfs/format"
+	"scoutfs/quorum"
+)
+
+// A device that hangs returns no errors: its requests just do not end. So every mount checks
+// whether its devices complete any requests, see [block.Progress].
+const (
+	stallPoll   = 2 * time.Second  // also for killed daemons of this host, see releaseLoop
+	stallReport = 15 * time.Second // a stall of this length is logged and shown in the status
+	// leaderStall is how long the metadata device of a leader may hang before another member
+	// should lead. It equals the time that a leader survives a device that returns errors.
+	leaderStall = 20 * time.Second
+)
+
+// stalled is how long a device has had requests and completed none.
+func (d *devices) stalled() time.Duration { return max(d.meta.Stalled(), d.data.Stalled()) }
+
+// stallLoop detects devices that hang. It also wakes releaseLoop, which may block on a device:
+// one timer is enough for both.
+func (m *Mount) stallLoop(ctx context.Context) {
+	tick := time.NewTicker(stallPoll)
+	defer tick.Stop()
+	reported := make(map[*fencedDevice]bool)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		select {
+		case m.release <- struct{}{}:
+		default:
+		}
+		for _, d := range []*fencedDevice{m.dev.meta, m.dev.data} {
+			since := d.Stalled()
+			switch {
+			case since >= stallReport && !reported[d]:
+				reported[d] = true
+				m.log.Error("device completes no requests: operations that need it wait", "device", d.Name(), "since", since.Round(time.Second))
+			case since == 0 && reported[d]:
+				reported[d] = false
+				m.log.Info("device completes requests again", "device", d.Name())
+			}
+		}
+		if since := m.dev.meta.Stalled(); since >= leaderStall {
+			m.runner.resign(since)
+		}
+	}
+}
+
+// resign ends the leadership of this mount if another member can lead: its heartbeats would
+// prevent the election, while its server cannot serve. Requests that are still pending can reach
+// the device later, so the next leader fences this mount if it keeps hanging.
+func (s *serverRunner) resign(since time.Duration) {
+	if !s.replaceable() {
+		return
+	}
+	s.mu.Lock()
+	leads := s.st != quorum.Down && s.st != quorum.Stuck
+	if leads {
+		s.st = quorum.Stuck
+		s.cancel()
+	}
+	s.mu.Unlock()
+	if !leads {
+		return
+	}
+	err := fmt.Errorf("mount: device %s has not answered for %v: %w", s.m.dev.meta.Name(), since.Round(time.Second), syscall.EIO)
+	s.m.log.Error("the server of this mount hangs: another member has to lead", "err", err)
+	s.failure.Store(&err)
+	if a := s.m.agent.Load(); a != nil {
+		a.Kick()
+	}
+}
+
+// replaceable reports whether enough other members are live to elect a leader among them. This
+// member cannot vote while its device hangs.
+func (s *serverRunner) replaceable() bool {
+	a := s.m.agent.Load()
+	if a == nil {
+		return false
+	}
+	heard := 0
+	for _, p := range a.Status().Peers {
+		if p.SeenTerm != 0 && p.SeenAgo < silentAfter {
+			heard++
+		}
+	}
+	if srv := s.running(); srv != nil {
+		heard = max(heard, srv.OtherMembers()) // followers of the original send no heartbeats
+	}
+	slots := 0
+	for slot := range format.QuorumSlots {
+		if _, ok := quorum.SlotAddr(&s.m.super.Quorum, slot); ok {
+			slots++
+		}
+	}
+	return heard >= quorum.VotesNeeded(slots)
+}
+
+// DeviceState is a device of a mount that does not answer.
+type DeviceState struct {
+	Device string `json:"device"`
+	Secs   int    `json:"secs"` // since it completed a request
+}
+
+// stalledDevices lists the devices that have not answered for stallReport.
+func (m *Mount) stalledDevices() (list []DeviceState) {
+	for _, d := range []*fencedDevice{m.dev.meta, m.dev.data} {
+		if since := d.Stalled(); since >= stallReport {
+			list = append(list, DeviceState{Device: d.Name(), Secs: int(since.Seconds())})
+		}
+	}
+	return list
+}
+
+// slotReader reads the quorum blocks for the status. It does not wait for a device that hangs: a
+// program that reads the status could not even be killed then.
+type slotReader struct {
+	mu      sync.Mutex
+	last    slotBlocks    // +checklocks:mu
+	reading chan struct{} // +checklocks:mu; closed when last is new; nil while nothing reads
+}
+
+const slotWait = time.Second
+
+// read returns the current blocks, or, with fresh false, those of the last successful read.
+func (r *slotReader) read(dev block.Device, super *format.Super) (blocks slotBlocks, fresh bool) {
+	r.mu.Lock()
+	if r.reading == nil {
+		r.reading = make(chan struct{})
+		go func(done chan struct{}) { // it ends when the device answers or the mount has ended
+			blocks := readSlots(dev, super)
+			r.mu.Lock()
+			r.last, r.reading = blocks, nil
+			r.mu.Unlock()
+			close(done)
+		}(r.reading)
+	}
+	done := r.reading
+	r.mu.Unlock()
+	select {
+	case <-done:
+		fresh = true
+	case <-time.After(slotWait):
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.last, fresh
+}

@@ -1,0 +1,200 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"fmt"
+	"math"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"scoutfs/block"
+	"scoutfs/format"
+	"scoutfs/internal/store"
+	"scoutfs/lock"
+	"scoutfs/server/membership"
+)
+
+// A mount whose devices hang answers all questions, but cannot write back what it changed
+// under a lock, and keeps the lock for as long as that lasts. So the server looks
+// for locks that were not given back in time, names them in the log and in the status, and
+// asks those mounts whether their devices answer. If they do not, while those of the server
+// do, it has the mount fenced.
+//
+// A lock can be late for good reasons: much is to be written to a slow device, or the mount
+// waits for this server, for an archive or for a program. Such mounts report progress, or
+// nothing that hangs, and are left alone; so are those of the original, which report nothing.
+const (
+	latePeriod  = 5 * time.Second
+	lateReport  = 15 * time.Second // a lock is late
+	lateTimeout = time.Minute      // a mount with late locks whose devices hang is fenced
+)
+
+// LateMount is a mount that has not given back locks in time.
+type LateMount struct {
+	Rid     format.Rid
+	Addr    netip.Addr      // of its host
+	Locks   int             // that are late
+	Lock    string          // what the first of them covers
+	Mode    format.LockMode // in which the mount has that one
+	Waited  time.Duration   // since the server asked for it
+	Reports bool            // Stalled is known
+	Stalled time.Duration   // since a device of the mount answered; 0 if they work
+}
+
+// lateMounts has the mounts with late locks.
+type lateMounts struct {
+	mu     sync.Mutex
+	mounts map[format.Rid]*lateMount // +checklocks:mu
+	probed bool                      // +checklocks:mu; the server's own devices have answered in this period
+	probes bool                      // +checklocks:mu; they are being asked
+}
+
+type lateMount struct {
+	LateMount
+	fresh bool // Stalled was reported in this period
+}
+
+// lateLoop looks at the locks once a period.
+func (s *Server) lateLoop() {
+	tick := time.NewTicker(latePeriod)
+	defer tick.Stop()
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-tick.C:
+			s.judgeLate(s.locks.late())
+		}
+	}
+}
+
+// late begins a period and returns the mounts with late locks.
+func (k *lockService) late() []lock.Late {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.state.Tick()
+	return k.state.Late(int(lateReport / latePeriod))
+}
+
+// judgeLate takes over which mounts are late now, and has those fenced whose time is over.
+func (s *Server) judgeLate(list []lock.Late) {
+	l := &s.late
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for rid, m := range l.mounts {
+		if !slices.ContainsFunc(list, func(x lock.Late) bool { return x.Rid == rid }) {
+			delete(l.mounts, rid)
+			if s.knows(rid) { // else it was fenced, or has left
+				s.o.Log.Info("mount has given back its late locks", "rid", ridString(rid), "address", m.Addr)
+			}
+			s.members.eventOf(rid, (*membership.Table).DevicesRespond)
+		}
+	}
+	hangs := false
+	for i := range list {
+		s.judgeLocked(&list[i])
+		hangs = hangs || l.mounts[list[i].Rid].Stalled > 0
+	}
+	l.probed = false
+	if hangs && !l.probes {
+		l.probes = true
+		s.wg.Go(s.probe)
+	}
+}
+
+// judgeLocked does that for one mount. The caller holds the mutex of s.late.
+func (s *Server) judgeLocked(x *lock.Late) {
+	m := s.late.mounts[x.Rid]
+	first := m == nil
+	if first {
+		m = &lateMount{LateMount: LateMount{Rid: x.Rid}}
+		s.late.mounts[x.Rid] = m
+	}
+	m.Addr, m.Locks, m.Lock, m.Mode = s.members.addr(x.Rid), x.Locks, lock.Describe(x.Key), x.Mode
+	m.Waited = time.Duration(x.Periods) * latePeriod
+	if first {
+		s.o.Log.Warn("mount does not give back a lock that other mounts wait for", "rid", ridString(x.Rid), "address", m.Addr,
+			"lock", m.Lock, "mode", m.Mode, "locks", m.Locks, "waited", m.Waited)
+	}
+	if x.Rid == s.o.Rid {
+		s.judgeOwn(m)
+		return
+	}
+	limit := s.o.LateTimeout()
+	hung := limit - lateReport
+	periods := int(hung / latePeriod)
+	if m.Waited < limit || m.Stalled < hung {
+		periods = math.MaxInt
+	}
+	hangs := m.fresh && m.Stalled > 0 && s.late.probed
+	s.members.event(func(t *membership.Table) []membership.Action { return t.Hung(x.Rid, hangs, periods) })
+	m.fresh = false
+	if query(s.members, x.Rid, (*membership.Table).IsConnected) {
+		s.askHealth(x.Rid)
+	}
+}
+
+// askHealth asks a mount whether its devices answer.
+func (s *Server) askHealth(rid format.Rid) {
+	args := format.NetOpenInoMapArgs{Group: format.HealthGroup}
+	err := s.send(rid, format.CmdOpenInoMap, format.Bytes(&args), func(resp []byte, err error) {
+		if err != nil {
+			return
+		}
+		r, _ := format.Load[format.NetOpenInoMap](resp)
+		h, ok := r.Health()
+		s.late.mu.Lock()
+		defer s.late.mu.Unlock()
+		if m := s.late.mounts[rid]; m != nil {
+			m.fresh, m.Reports, m.Stalled = true, ok, h.Stalled
+		}
+	})
+	if err != nil {
+		s.o.Log.Debug("mount cannot be asked for its devices", "rid", ridString(rid), "err", err)
+	}
+}
+
+// judgeOwn looks at the mount of this very process. No server can have its own mount fenced, so
+// another member has to serve if there is one.
+func (s *Server) judgeOwn(m *lateMount) {
+	m.Reports, m.Stalled = true, max(block.Stalled(s.o.Meta), block.Stalled(s.o.Data))
+	if m.Stalled >= deviceTimeout && s.OtherMembers() > 0 {
+		s.fail(fmt.Errorf("server: a device of this host has completed no requests for %v and other mounts wait for the locks of its mount: another member has to serve",
+			m.Stalled.Round(time.Second)))
+	}
+}
+
+// OtherMembers is how many quorum members are connected, without that of this server. It does
+// not wait for a commit.
+func (s *Server) OtherMembers() int { return queryAll(s.members, (*membership.Table).OtherMembers) }
+
+// probe makes sure that the server's own devices answer, also to writes: if all hosts have lost
+// them, no mount is to blame. It ends when they do.
+func (s *Server) probe() {
+	buf := block.AlignedBuf(format.SmallSize)
+	defer block.FreeBuf(buf)
+	err := s.store.Update(s.ctx, func(*store.Hold) error { return nil })
+	if err == nil {
+		err = block.ReadAt(s.o.Data, buf, block.SuperOff)
+	}
+	if err == nil {
+		err = s.o.Data.Flush()
+	}
+	s.late.mu.Lock()
+	defer s.late.mu.Unlock()
+	s.late.probes, s.late.probed = false, err == nil
+}
+
+// LateMounts returns the mounts that have not given back locks in time.
+func (s *Server) LateMounts() (list []LateMount) {
+	s.late.mu.Lock()
+	defer s.late.mu.Unlock()
+	for _, m := range s.late.mounts {
+		list = append(list, m.LateMount)
+	}
+	slices.SortFunc(list, func(a, b LateMount) int { return int(b.Waited - a.Waited) })
+	return list
+}

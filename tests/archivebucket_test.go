@@ -1,0 +1,77 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// An archive in a real S3 server, behind a proxy that makes it slow, busy, full or cold, and cuts connections.
+func TestArchiverBucket(t *testing.T) {
+	program := os.Getenv("VERSITYGW")
+	if program == "" {
+		t.Skip("VERSITYGW does not name the program: see make bucket")
+	}
+	t.Setenv("AWS_ACCESS_KEY_ID", "test")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
+	a := archiver{newVolume(t).mount()}
+	dir, addr := filepath.Dir(a.mnt), fmt.Sprint("127.0.0.1:", freePort(t))
+	a.do("mkdir -p ../s3/bucket")
+	server := exec.Command(program, "--port", addr, "--access", "test", "--secret", "test-secret", "posix", dir+"/s3")
+	noError(t, "start the server", server.Start())
+	t.Cleanup(func() { _, _ = server.Process.Kill(), server.Wait() })
+	eventually(t, "the server listens", func() bool {
+		c, err := net.Dial("tcp", addr)
+		return err == nil && c.Close() == nil
+	})
+	var requests, reads atomic.Int32
+	is := func(state string) bool { _, err := os.Stat(filepath.Join(dir, state)); return err == nil }
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr})
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		refuse := func(status int, code string) { http.Error(w, "<Error><Code>"+code+"</Code></Error>", status) }
+		read := r.Method == "GET" && strings.HasSuffix(r.URL.Path, ".tar")
+		switch n := requests.Add(1); {
+		case is("shaky") && n%7 == 0:
+			refuse(503, "SlowDown")
+		case is("shaky") && n%11 == 0:
+			time.Sleep(300 * time.Millisecond)
+			panic(http.ErrAbortHandler)
+		case is("full") && r.Method == "PUT":
+			refuse(507, "InsufficientStorage")
+		case is("cold") && read:
+			refuse(403, "InvalidObjectState")
+		default:
+			if read {
+				reads.Add(1)
+			}
+			forward.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(proxy.Close)
+	address := "'s3://bucket?endpoint=" + proxy.URL + "'"
+	a.do(sampleTree + `A init --to ` + address + ` .
+		touch ../full; refuses 'no space' A run --now .; all pending t/d; rm ../full
+		touch ../cold; A run --now .; says unverified A ls t/big; refuses pending A release t; rm ../cold
+		touch ../shaky; random 40M t/parts; cp t/parts ../want; A run --now .; A release t; A dump .; A drill --sample 5 .; rm ../shaky`)
+	reads.Store(0)
+	if a.do(`A stage t; diff -r ../want t`); reads.Load() != 2 {
+		t.Errorf("the recall of two objects took %d reads", reads.Load())
+	}
+	a.do(`rm ../s3/bucket/objects/*/$(copy copy1 t/big | cut -d' ' -f1).tar; refuses '33 failures' A verify --rate 1G .; A run --now .; touch ../shaky`)
+	a.replaceVolume()
+	a.do(`A restore --from ` + address + ` .; A stage t; diff -r ../want t`)
+}

@@ -1,0 +1,274 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// archiver is a mount with an archive in the directories ../one and ../two.
+type archiver struct{ *volume }
+
+func newArchiver(v *volume) archiver {
+	a := archiver{v}
+	a.do(`mkdir ../one ../two; A init --to ../one --to ../two .; setting wait '"0"'; setting min_age '"0"'; sed -i 's/"4m"/"0"/g' $policy`)
+	return a
+}
+
+// do runs a script in the mount, with shorthands.
+func (a archiver) do(script string) string {
+	a.t.Helper()
+	return a.sh(`set -E; trap 'echo "FAILED: $BASH_COMMAND"' ERR; PATH=` + filepath.Dir(bin) + `:$PATH; policy=.scoutfs-archive/policy.toml
+A() { scoutfs archive "$@"; }
+setting() { sed -i "s|^$1 = .*|$1 = $2|" $policy; }
+rule() { sed -i "0,/^# A copy is made/s||[[rule]]\n$1\n&|" $policy; }
+has() { grep -aqE -- "$1" <<<"$2" || { echo "no '$1' in: $2"; return 1; }; }
+says() { local out; out=$("${@:2}" 2>&1) || { echo "${*:2}: $out"; return 1; }; has "$1" "$out"; }
+refuses() { local out; if out=$("${@:2}" 2>&1); then echo "${*:2} succeeds: $out"; return 1; fi; has "$1" "$out"; }
+soon() { for _ in $(seq 400); do "$@" >/dev/null 2>&1 && return; sync .; sleep 0.2; done; "$@"; }
+all() { A ls "${@:2}" | { ! grep -av "^$1"; }; }
+random() { head -c $1 /dev/urandom > $2; }
+copy() { A ls --json $2 | sed -E 's/.*"destination":"'$1'","object":"([^"]*)","version":[0-9]*,"offset":([0-9]*).*/\1 \2/'; }
+object() { echo ../*/objects/*/$(copy $1 $2 | cut -d' ' -f1).tar; }
+damage() { echo damage | dd of=$(object $1 $2) bs=1 seek=$(copy $1 $2 | cut -d' ' -f2) conv=notrunc status=none; }
+describe() { find $1 -printf '%p %y %m %U %G %T@ %l\n' ! -type d -printf '%p %s %n\n' | sort; find $1 -print0 | sort -z | xargs -0 getfattr -hd -m - -e hex; }
+` + script)
+}
+
+// agent runs an agent until kill is called or the test ends.
+func (a archiver) agent() (kill func()) {
+	var log bytes.Buffer
+	c := exec.Command(bin, "archive", "run", a.mnt)
+	c.Stderr = &log
+	if err := c.Start(); err != nil {
+		a.t.Fatal(err)
+	}
+	ended, killed := endOf(c), false
+	a.t.Cleanup(func() {
+		if !killed {
+			_ = c.Process.Signal(syscall.SIGTERM)
+			noError(a.t, "the agent's end", <-ended)
+		}
+		if a.t.Failed() {
+			a.t.Logf("the agent's log:\n%.4000s", log.String())
+		}
+	})
+	return func() {
+		killed = true
+		_ = c.Process.Kill()
+		<-ended
+	}
+}
+
+// replaceVolume puts a new volume in the place of the old one.
+func (a archiver) replaceVolume() {
+	a.umount()
+	a.check()
+	a.must("mkfs", "-f", "-A", "-Q", fmt.Sprintf("0,127.0.0.1,%d", a.port), a.meta, a.data)
+	a.mount()
+}
+
+const sampleTree = `
+mkdir -p t/d/deep t/hollow; cd t
+for i in $(seq 30); do random $((i * 777)) d/f$i; done
+random 9000001 big; touch empty; echo odd > $'100% \xe4\nname'; ln d/f1 hard; ln -s d/f2 soft
+random 5000 sparse; dd if=big of=sparse bs=4k seek=3000 count=2 status=none; truncate -s 13M sparse
+chown 1234:99 d/f3; chown -h 7:8 soft; chmod 4750 d/f3; touch -d '1969-07-20 20:17:40.5' d/f4
+setfattr -n user.a=b -v 0x00ff d/f5; setfacl -m u:77:rw d/f6; setfacl -d -m g:5:rx d/deep
+cd ..; cp -a t ../want
+`
+
+func TestArchiverRoundTrip(t *testing.T) {
+	t.Parallel()
+	a := newArchiver(newVolume(t).mount())
+	a.do(sampleTree + `
+		refuses 'it is pending' A release t
+		says 'copied 66 files.* 2 objects' A run --once .
+		says 'copied 0 files.* 0 objects' A run --once .
+		mkdir ../plain; tar -C ../plain --xattrs --xattrs-include='*' --acls --delay-directory-restore -xpf ../one/objects/*/*.tar
+		diff -r ../want ../plain/t; diff <(describe t) <(cd ../plain; describe t)
+		(cd ../plain; grep -av '^\\' .scoutfs-archive/*.xxh64 | xxhsum -c --quiet)
+		says 'released 33 files' A release t; all released t/d
+		says '33 released files.* in 1 object' A stage -n t; all released t/d
+		says 'staged 30 files' A stage t/d; all releasable t/d
+		A stage --no-wait t; says 'position 1' A ls t/big; says '3 files left' A status
+		says 'cancelled 3 files' A cancel . all; refuses 'no request' A cancel . none
+		fallocate -l 10M t/big; fallocate -l 10M ../want/big`)
+	a.agent()
+	a.do(`
+		diff -r ../want t; test $(scoutfs stat -s online_blocks t/sparse) = 4
+		A release t/d; { rm t/d/f9; cmp - ../want/d/f9; } < t/d/f9
+		echo more >> t/d/f8; cmp t/d/f8 <(cat ../want/d/f8; echo more)
+		soon says 'releasable .* copy1,copy2 ' A ls t/d/f8
+		setting on_access false; read7() { A release t/d/f7; cat t/d/f7 >/dev/null; }; soon refuses 'No data available' read7
+		A stage t; cmp t/d/f7 ../want/d/f7
+		soon says 'releasable +32 files' A status`)
+}
+
+func TestArchiverRestore(t *testing.T) {
+	t.Parallel()
+	for name, dump := range map[string]string{"objects": "", "dump": "echo gone > t/gone; A run --once .; rm t/gone; A dump ."} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newArchiver(newVolume(t).mount())
+			a.do(sampleTree + `
+				mkfifo t/fifo; mknod t/null c 1 3; scoutfs set-attr-x --project_id 5 --retention 1 t/d/f10
+				A run --once .
+				` + dump + `
+				mv t/d t/e; mv t/e/f11 t/moved; chmod 600 t/e/f12; echo changed > t/e/f13; echo new > t/new; mv t/new t/e/f14
+				says 'copied 4 files' A run --once .
+				describe t > ../described; rm -r ../want; cp -a t ../want
+				refuses 'has files' A restore --from ../one .
+				mv ../two ../moved; rm -r ../one`)
+			for range 2 { // the second time from what the first has left
+				a.replaceVolume()
+				a.do(`
+					refuses 'restore from it' A init --to ../moved .
+					timeout -s KILL 0.05 scoutfs archive restore --read-only --from ../moved . || true
+					A restore --read-only --from ../moved .; refuses 'belongs to volume' A repack .
+					A restore --from ../moved .
+					diff -a ../described <(describe t); test $(scoutfs stat -s online_blocks t/big) = 0
+					A stage .; diff -r --no-dereference -x fifo -x null ../want t; test -s lost+found/*/f14
+					says 'project_id: 5' scoutfs get-attr-x t/e/f10; refuses 'not permitted' rm t/e/f10`)
+			}
+			a.do(`mkdir ../one; A init .; A verify . || true; A run --once .; A run --once .; A verify .; A release t`)
+		})
+	}
+}
+
+func TestArchiverDamage(t *testing.T) {
+	t.Parallel()
+	a := newArchiver(newVolume(t).mount())
+	a.do(sampleTree + `
+		A run --once .; says 'compared 66 files' A drill .; A release t
+		damage copy1 t/big; damage copy1 t/d/f2; damage copy2 t/d/f3; damage copy1 t/d/f4; damage copy2 t/d/f4
+		refuses '5 failures' A drill .; says 'drill +FAILED' A status
+		A stage t/big t/d/f2; cmp t/big ../want/big; cmp t/d/f2 ../want/d/f2; says 'damaged .*copy1\(damaged\),copy2' A ls t/big
+		refuses 'it is damaged' A release t/big
+		refuses '5 failures' A verify --rate 1G .
+		refuses 'f4: the file is released and has no good copy' A run --once .
+		A verify . t/big t/d/f2 t/d/f3; all released t/d/f3
+		rm $(object copy1 t/big); refuses 'is gone' A release t/big
+		mv ../one ../away; mkdir ../one; echo new > new; refuses 'mount its disk' A run --once .; says 'pending .* copy2 ' A ls new`)
+	a.agent()
+	a.do(`
+		refuses 'Input/output error' cat t/d/f4; says 'last recall' A ls t/d/f4
+		cmp t/d/f5 ../want/d/f5; says ' copy1,copy2 ' A ls t/d/f5
+		rmdir ../one; mv ../away ../one; soon all releasable new t/big`)
+}
+
+func TestArchiverUndeleteAndRepack(t *testing.T) {
+	t.Parallel()
+	newArchiver(newVolume(t).mount()).do(sampleTree + `
+		A run --once .; describe t > ../described; rm -r t
+		says 'deleted 0 objects' A repack .
+		says 't/soft' A undelete -n t; test ! -e t
+		A undelete t; diff -a ../described <(describe t); refuses 'nothing deleted' A undelete t
+		A stage t; diff -r ../want t; A run --once .; A release t/d
+		rm t/d/f2; mv t/d t/e; A run --once .; A undelete t/e/f2; mv t/e t/d
+		A dump .; old=$(object copy1 t/big); rm {t,../want}/{big,sparse}
+		says 'moved 62 files; deleted 0 objects' A repack .; says 'moved 0 files; deleted 0 objects' A repack .; test -e $old
+		setting keep_deleted '"0"'; A repack .; test ! -e $old; test $(ls ../one/meta/dumps | wc -l) = 2
+		refuses 'nothing deleted' A undelete t/big
+		A verify .; A drill .; A stage t; diff -r ../want t`)
+}
+
+func TestArchiverPolicy(t *testing.T) {
+	t.Parallel()
+	v := newVolume(t).mount()
+	archiver{v}.do(`refuses 'has no archive' A status; refuses 'not in a mount' A status /; refuses 'volume itself' A init --to . .; test -z "$(ls -A)"`)
+	newArchiver(v).do(`
+		mkdir scratch; for f in scratch/a b.keep young; do echo $f > $f; done
+		rule 'path = "scratch"\nno_archive = true'; rule 'name = "*.keep"\nno_release = true\ncopies = [{to = "copy2"}]'
+		rule 'name = "young"\ncopies = [{to = "copy1"}, {to = "copy2", age = "1h"}]'
+		says 'noarchive by rule 1 \(path = scratch\): never' A check scratch; says 'copy to copy1 now; copy to copy2 in ' A check young
+		cp $policy ../good; echo 'colour = 1' >> $policy
+		refuses 'line [0-9]+: there is no setting' A check; says FAULTY A status
+		says 'copied 2 files' A run --once .; all noarchive scratch; all pinned b.keep; all pending young
+		cp ../good $policy; says 'copied 1 file,' A run --now .; says 'released 1 file,' A release .
+		A run --once .; mv scratch kept; A dump .; A run --once .; all releasable kept
+
+		setting by '["user"]'; mkdir q; for i in 1 2 3; do random 100k q/$i; done; chown -R 500 q; A run --once .; A release q
+		scoutfs quota-add -p . -r '1 7701,L,- 2,L,- 0,U,- D 250000 -'
+		soon says 'user 500 +0.00B online of 300.00KB' A status
+		refuses '1 failure.*user 500 would have more than 250000 bytes online' A stage q`)
+}
+
+// The volume is full of files that have no copies yet.
+func TestArchiverFullVolume(t *testing.T) {
+	t.Parallel()
+	v := newVolume(t, 32<<30, 64<<20)
+	v.options = "data_prealloc_blocks=1"
+	a := newArchiver(v.mount())
+	a.do(`setting high 70; setting low 50; random 8M ../want; echo small > small; touch -d 2001-01-01 small
+		for i in $(seq 7); do cp ../want f$i; done; touch -d 2010-01-01 f7; refuses 'No space' dd if=/dev/zero of=rest bs=1M
+		A run --once .; all released f7; all releasable small; says ' used, ([34][0-9]|50)%' A status; setting high 100`)
+	a.agent()
+	a.do(`cp ../want f10; cp ../want f11; for f in f*; do cmp $f ../want; done`)
+}
+
+// Agents of two mounts, repacks and a daemon are killed while files change and are released.
+func TestArchiverKills(t *testing.T) {
+	t.Parallel()
+	nodes := newCluster(t, 3)
+	a, b := newArchiver(nodes[0]), archiver{nodes[1]}
+	a.do(`setting files 7; setting keep_deleted '"0"'; mkdir t ../want`)
+	for round := range 4 {
+		kills := []func(){a.agent(), b.agent()}
+		a.do(`for i in $(seq 40); do f=f$((RANDOM % 60)); random $((RANDOM * 20 + 1)) ../want/$f; cp ../want/$f t/$f; done`)
+		for _, command := range []string{"run --once .", "release t", "repack .", "stage t/f1*"} {
+			c := exec.Command("sh", "-c", "exec "+bin+" archive "+command)
+			c.Dir = a.mnt
+			noError(t, "start", c.Start())
+			for range 1 + rand.IntN(8) {
+				commitAll(nodes)
+				time.Sleep(20 * time.Millisecond)
+			}
+			_ = c.Process.Kill()
+			_ = c.Wait()
+		}
+		if round == 2 {
+			b.kill()
+		}
+		for _, kill := range kills {
+			kill()
+		}
+		if round == 2 {
+			b.mount()
+		}
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	wg.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			commitAll(nodes)
+		}
+	})
+	a.do(`A run --now .; A run --now .; A release t; A verify --rate 1G .; A repack .; A repack .; test -z "$(ls .scoutfs-archive/writing)"
+		diff <(A ls --json t | grep -o '"object":"[^"]*' | cut -d'"' -f4 | sort -u) <(basename -s .tar ../{one,two}/objects/*/* | sort)
+		A stage t; diff -r ../want t`)
+}
+
+// commitAll spares the wait for idle mounts, which hold the stable sequence number back for 10 s.
+func commitAll(nodes []*volume) {
+	for _, v := range nodes {
+		if f, err := os.Open(v.mnt); err == nil {
+			_, _ = f.Chmod(0o755), f.Sync() // a failure only delays
+			f.Close()
+		}
+	}
+}

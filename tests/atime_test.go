@@ -1,0 +1,171 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// accessTime is when a file was last read, as programs see it.
+func accessTime(t *testing.T, path string) time.Time {
+	t.Helper()
+	var st unix.Stat_t
+	noError(t, "stat", unix.Lstat(path, &st))
+	return time.Unix(st.Atim.Unix())
+}
+
+// TestAtime: the time of last access follows the options of the mount, also when a remount changes them.
+func TestAtime(t *testing.T) {
+	v := newVolume(t).mount()
+	old := time.Now().Add(-72 * time.Hour).Truncate(time.Second)
+	readers := map[string]func(path string) error{
+		"file": func(path string) error { _, err := os.ReadFile(path); return err },
+		"mapping": func(path string) error {
+			f, err := os.Open(path)
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			b, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ, unix.MAP_SHARED)
+			if err == nil && b[0] != 'x' {
+				t.Errorf("mapped %q", b[0])
+			}
+			return unix.Munmap(b)
+		},
+		"dir":     func(path string) error { _, err := os.ReadDir(path); return err },
+		"symlink": func(path string) error { _, err := os.Readlink(path); return err },
+	}
+	v.sh("head -c 8192 /dev/zero | tr '\\0' x | tee file >mapping; mkdir dir; ln -s file symlink")
+	// moved reads everything that has an old atime, and returns the names with a new one
+	// afterwards.
+	moved := func() (names []string) {
+		for _, name := range slices.Sorted(maps.Keys(readers)) {
+			path := v.on(name)
+			ts := []unix.Timespec{unix.NsecToTimespec(old.UnixNano()), {Nsec: unix.UTIME_OMIT}}
+			noError(t, "utimes", unix.UtimesNanoAt(unix.AT_FDCWD, path, ts, unix.AT_SYMLINK_NOFOLLOW))
+			noError(t, "read", readers[name](path))
+			if !accessTime(t, path).Equal(old) {
+				names = append(names, name)
+			}
+		}
+		return names
+	}
+	// moves retries: the daemon learns of a remount, and of a file in the kernel's cache, shortly
+	// after the program has continued.
+	moves := func(when string, want ...string) {
+		t.Helper()
+		var got []string
+		for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(time.Millisecond) {
+			if got = moved(); slices.Equal(got, want) {
+				return
+			}
+		}
+		t.Errorf("%s: reads move the atime of %v, want %v", when, got, want)
+	}
+	if got := moved(); !slices.Contains(got, "symlink") { // afterwards the kernel caches the target and sends no request
+		t.Errorf("by default the first reads move the atime of %v", got)
+	}
+	moves("by default", "dir", "file", "mapping")
+	remount := func(option string) {
+		t.Helper()
+		v.must("mount", "--run-dir="+v.run, "-o", "remount,"+option, v.data, v.mnt)
+	}
+	remount("nodiratime")
+	moves("nodiratime", "file", "mapping")
+	remount("noatime")
+	moves("noatime")
+	remount("strictatime,diratime")
+	moves("strictatime", "dir", "file", "mapping")
+	first := accessTime(t, v.on("dir"))
+	noError(t, "read", readers["dir"](v.on("dir")))
+	if !accessTime(t, v.on("dir")).After(first) {
+		t.Error("strictatime: the second read has not moved the atime")
+	}
+}
+
+// TestAtimeOfHandles: O_NOATIME, a call that only reads attributes, and a read-only mount do not
+// change the atime.
+func TestAtimeOfHandles(t *testing.T) {
+	v := newVolume(t).mount()
+	const age = "touch -a -d '3 days ago' f g"
+	v.sh("head -c 8192 /dev/zero | tee f >g; cat f g >/dev/null; " + age)
+	old := accessTime(t, v.on("f"))
+	f, err := os.OpenFile(v.on("f"), os.O_RDONLY|unix.O_NOATIME, 0)
+	noError(t, "open", err)
+	_, err = f.Read(make([]byte, 4096))
+	noError(t, "read", err)
+	f.Close()
+	v.must("stat", v.on("f"))
+	v.sh("sync f; cat g >/dev/null")
+	for end := time.Now().Add(limit); accessTime(t, v.on("g")).Equal(old); time.Sleep(time.Millisecond) { // g was closed last
+		if time.Now().After(end) {
+			t.Fatal("the atime of g does not move")
+		}
+	}
+	if at := accessTime(t, v.on("f")); !at.Equal(old) {
+		t.Errorf("the atime went from %v to %v without a read", old, at)
+	}
+	v.sh(age)
+	old = accessTime(t, v.on("f"))
+	v.umount()
+	v.options = "ro"
+	v.mount()
+	v.sh("cat f >/dev/null; cat f >/dev/null; ls >/dev/null")
+	if at := accessTime(t, v.on("f")); !at.Equal(old) {
+		t.Errorf("on a read-only mount the atime went from %v to %v", old, at)
+	}
+}
+
+// TestSizesWhileFilesAreClosed: a program reads up to the end that another mount has just moved,
+// while other programs of its node read and close the file, which moves its atime.
+func TestSizesWhileFilesAreClosed(t *testing.T) {
+	nodes := newCluster(t, 2)
+	a, b := nodes[0], nodes[1]
+	noError(t, "write", os.WriteFile(a.on("f"), nil, 0o644))
+	f, err := os.Open(a.on("f"))
+	noError(t, "open", err)
+	defer f.Close()
+	within(t, nodes, 2*coherenceLimit, func() {
+		stop := make(chan struct{})
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		defer close(stop)
+		for range 2 {
+			wg.Go(func() {
+				for {
+					select {
+					case <-stop:
+						return
+					case <-time.After(time.Duration(rand.IntN(3000)) * time.Microsecond):
+						_, err := os.ReadFile(a.on("f"))
+						noError(t, "read", err)
+					}
+				}
+			})
+		}
+		wrong, n := 0, 0
+		buf := make([]byte, 1<<17)
+		for end := time.Now().Add(5 * time.Second); time.Now().Before(end); n++ {
+			size := rand.IntN(100_000)
+			noError(t, "truncate", os.Truncate(b.on("f"), int64(size)))
+			got, err := f.ReadAt(buf, 0)
+			if got != size || err != io.EOF {
+				wrong++
+			}
+		}
+		if t.Log(n, "reads"); wrong > 0 {
+			t.Errorf("%d of %d reads did not end where the file ends", wrong, n)
+		}
+	})
+}

@@ -1,0 +1,144 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"fmt"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// lockedBuffer is the output of a command so far.
+type lockedBuffer struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (l *lockedBuffer) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.Write(b)
+}
+
+func (l *lockedBuffer) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.String()
+}
+
+// A process in another mount namespace keeps a volume mounted after its unmount here. umount
+// names the process.
+func TestUmountNamesOtherNamespace(t *testing.T) {
+	v := newVolume(t).mount()
+	user := exec.Command("unshare", "-m", "--propagation", "private", "sleep", "1000")
+	if err := user.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = user.Process.Kill(); _ = user.Wait() }()
+	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		if comm, _ := command(limit, "cat", fmt.Sprintf("/proc/%d/comm", user.Process.Pid)); comm == "sleep\n" {
+			break
+		}
+	}
+	c := exec.Command(bin, "umount", "--run-dir="+v.run, v.mnt)
+	var out lockedBuffer
+	c.Stdout, c.Stderr = &out, &out
+	if err := c.Start(); err != nil {
+		t.Fatal(err)
+	}
+	want := fmt.Sprintf("sleep (pid %d) in another mount namespace", user.Process.Pid)
+	for end := time.Now().Add(limit); !strings.Contains(out.String(), want); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("umount says %q, not %q", out.String(), want)
+		}
+	}
+	if err := user.Process.Signal(unix.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Wait(); err != nil {
+		t.Errorf("umount: %v %s", err, out.String())
+	}
+}
+
+// A volume has the same device number at its next mount, although other file systems were mounted
+// meanwhile: tar -g saves all files again if the number changes.
+func TestDeviceNumber(t *testing.T) {
+	v := newVolume(t)
+	number := func() uint64 {
+		var st unix.Stat_t
+		v.mount()
+		if err := unix.Stat(v.mnt, &st); err != nil {
+			t.Fatal(err)
+		}
+		v.umount()
+		return st.Dev
+	}
+	var got []uint64
+	for range 5 { // another program of the host may take the number at the wrong moment
+		got = append(got, number())
+		other := openDir(t)
+		if err := unix.Mount("tmpfs", other, "tmpfs", 0, ""); err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = unix.Unmount(other, unix.MNT_DETACH) }()
+		if n := number(); n == got[len(got)-1] {
+			return
+		}
+	}
+	t.Errorf("device numbers %d and others", got)
+}
+
+// umount of a volume in use fails at once and names the program.
+func TestUmountNamesUser(t *testing.T) {
+	v := newVolume(t).mount()
+	user := exec.Command("sleep", "1000")
+	user.Dir = v.mnt
+	if err := user.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = user.Process.Kill(); _ = user.Wait() }()
+	refused(t, []string{fmt.Sprintf("in use by sleep (pid %d)", user.Process.Pid)}, "umount", "--run-dir="+v.run, v.mnt)
+}
+
+// The only member is unmounted before its client. umount -a then ends both, and their status trees.
+func TestUmountAll(t *testing.T) {
+	v := newHost(t, false)
+	v.prints("", fmt.Sprintf(`set -e
+mount -t scoutfs -o metadev_path=%[1]s,quorum_slot_nr=0 %[2]s %[3]s
+mkdir %[3]s2
+mount -t scoutfs -o metadev_path=%[1]s %[2]s %[3]s2
+echo kept >%[3]s/file
+umount %[3]s 2>&1 | grep -c 'unmount %[3]s2 too' >/dev/null
+grep -q kept %[3]s2/file
+umount -a -t fuse.scoutfs,fuse.scoutfs-status
+! grep fuse.scoutfs /proc/mounts`, v.meta, v.data, v.mnt))
+	v.check()
+}
+
+// The unmount of a dead mount also ends the daemon that waits for a server to replace it.
+func TestUmountDuringRestart(t *testing.T) {
+	nodes := formatCluster(t, 3, "127.0.0")[:2]
+	mountAll(nodes)
+	v := nodes[0]
+	nodes[1].kill()
+	v.kill()
+	c := exec.Command(bin, v.mountArgs()...)
+	noError(t, "mount", c.Start())
+	ended := endOf(c)
+	defer c.Process.Kill()
+	v.prints("", fmt.Sprintf("until [ -e %s/waiting/%s.json ]; do sleep 0.1; done", v.run, v.escaped()))
+	v.umount()
+	if <-ended == nil {
+		t.Error("the mount has succeeded")
+	}
+	v.prints("", "! grep ' "+v.mnt+" ' /proc/mounts")
+	mountAll(nodes)
+}

@@ -1,0 +1,368 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// archivedFile is a file that programs change and an archive agent releases and stages, with its
+// expected contents. One task at a time works with it.
+type archivedFile struct {
+	mu   sync.Mutex
+	name string // +checklocks:mu
+	want []byte // +checklocks:mu
+}
+
+// lifecycle is a cluster with files and a directory that serves as the archive.
+type lifecycle struct {
+	t       *testing.T
+	nodes   []*volume
+	archive string
+	files   []*archivedFile
+	down    [3]sync.RWMutex // held for writing while the node's daemon is killed and started again
+}
+
+// TestArchiveLifecycle lets tasks on three mounts write, read, map, truncate, rename and move
+// files while agents release and stage them. It kills agents and daemons, including the leader's,
+// in the middle of calls. Each call is durable when it returns, so only an interrupted call may
+// or may not have taken effect.
+func TestArchiveLifecycle(t *testing.T) {
+	l := &lifecycle{t: t, nodes: newCluster(t, 3), archive: t.TempDir()}
+	for i := range 9 {
+		l.files = append(l.files, &archivedFile{name: fmt.Sprint("f", i)})
+		noError(t, "create", os.WriteFile(l.nodes[0].on(l.files[i].name), nil, 0o644))
+	}
+	l.nodes[0].sh("sync .")
+	seed := uint64(time.Now().UnixNano())
+	t.Logf("seed %d", seed)
+	stop := make(chan struct{})
+	var wg sync.WaitGroup
+	within(t, l.nodes, 4*time.Minute, func() {
+		for n := range 6 {
+			wg.Go(func() {
+				for rng := rand.New(rand.NewPCG(seed, uint64(n))); !closed(stop) && !t.Failed(); {
+					l.step(rng, l.files[rng.IntN(len(l.files))])
+				}
+			})
+		}
+		rng := rand.New(rand.NewPCG(seed, 100))
+		for range 4 {
+			time.Sleep(time.Second)
+			victim := rng.IntN(3)
+			if rng.IntN(2) == 0 {
+				victim = l.leads()
+			}
+			l.killDaemon(victim)
+		}
+		time.Sleep(time.Second)
+		close(stop)
+		wg.Wait()
+		for _, f := range l.files {
+			f.mu.Lock()
+			l.compare(rng, f, f.want)
+			f.mu.Unlock()
+		}
+	})
+}
+
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// leads is the number of the leader's node, or of any node.
+func (l *lifecycle) leads() int {
+	for n, v := range l.nodes {
+		if b, _ := os.ReadFile(v.status("quorum/is_leader")); strings.TrimSpace(string(b)) == "1" {
+			return n
+		}
+	}
+	return 0
+}
+
+// killDaemon ends a daemon like a crash, at any point of its work, and mounts again.
+func (l *lifecycle) killDaemon(n int) {
+	l.nodes[n].kill()
+	l.down[n].Lock() // tasks that use the mount get errors soon
+	defer l.down[n].Unlock()
+	l.nodes[n].mount()
+}
+
+// use calls fn with a mount that runs, at least at first. It reports whether the daemon was
+// killed meanwhile.
+func (l *lifecycle) use(rng *rand.Rand, fn func(v *volume) error) (killed bool) {
+	n := rng.IntN(len(l.nodes))
+	l.down[n].RLock()
+	defer l.down[n].RUnlock()
+	err := fn(l.nodes[n])
+	switch {
+	case err == nil:
+		return false
+	case errors.Is(err, syscall.ENOTCONN), errors.Is(err, syscall.ECONNABORTED), errors.Is(err, syscall.ECANCELED), errors.Is(err, syscall.EIO) && l.nodes[n].pid() == 0:
+		return true
+	}
+	l.t.Errorf("%s: %v", l.nodes[n].mnt, err)
+	return false
+}
+
+// step does something with a file.
+func (l *lifecycle) step(rng *rand.Rand, f *archivedFile) {
+	if !f.mu.TryLock() {
+		return
+	}
+	defer f.mu.Unlock()
+	switch rng.IntN(8) {
+	case 0, 1:
+		l.write(rng, f)
+	case 2:
+		size := rng.IntN(300_000)
+		next := append(f.want[:min(size, len(f.want)):min(size, len(f.want))], make([]byte, max(0, size-len(f.want)))...)
+		l.change(rng, f, next, func(v *volume) error {
+			return onFile(v.on(f.name), func(h *os.File) error { return h.Truncate(int64(size)) })
+		})
+	case 3:
+		name := fmt.Sprintf("%s.%d", strings.SplitN(f.name, ".", 2)[0], rng.Uint32())
+		if l.use(rng, func(v *volume) error { return renameSync(v, f.name, name) }) {
+			l.anyMount(rng, func(v *volume) error {
+				_, err := os.Lstat(v.on(name))
+				if errors.Is(err, os.ErrNotExist) {
+					name, err = f.name, nil
+				}
+				return err
+			})
+		}
+		f.name = name
+	case 4, 5:
+		l.release(rng, f)
+	case 6:
+		l.stage(rng, f, rng.IntN(3) == 0)
+	case 7:
+		l.compare(rng, f, f.want)
+	}
+}
+
+// write writes at a random place, with write(2) or through a mapping.
+func (l *lifecycle) write(rng *rand.Rand, f *archivedFile) {
+	off, data := rng.IntN(200_000), make([]byte, 1+rng.IntN(100_000))
+	for i := range data {
+		data[i] = byte(rng.Uint32())
+	}
+	next := append([]byte(nil), f.want...)
+	mapped := rng.IntN(3) == 0 && off < len(next)
+	if mapped {
+		data = data[:min(len(data), len(next)-off)]
+	}
+	next = append(next, make([]byte, max(0, off+len(data)-len(next)))...)
+	copy(next[off:], data)
+	l.change(rng, f, next, func(v *volume) error {
+		return onFile(v.on(f.name), func(h *os.File) error {
+			if mapped {
+				return store(v.on(f.name), off, data)
+			}
+			_, err := h.WriteAt(data, int64(off))
+			return err
+		})
+	})
+}
+
+// store writes through a mapping of the whole file, in a process of its own: a thread that waits
+// for a page eventually stops a Go program, and the end of the daemon causes a SIGBUS.
+func store(path string, off int, data []byte) error {
+	c := exec.Command("python3", "-c", `
+import mmap, sys
+path, off, data = sys.argv[1], int(sys.argv[2]), sys.stdin.buffer.read()
+with open(path, "r+b") as f, mmap.mmap(f.fileno(), 0) as m:
+    m[off:off+len(data)] = data
+    m.flush()`, path, fmt.Sprint(off))
+	c.Stdin = bytes.NewReader(data)
+	out, err := c.CombinedOutput()
+	var exit *exec.ExitError
+	if errors.As(err, &exit) && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGBUS || strings.Contains(string(out), "Errno") {
+		return syscall.ENOTCONN
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
+}
+
+// onFile opens a file, calls fn and syncs the file.
+func onFile(path string, fn func(h *os.File) error) error {
+	h, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer h.Close()
+	if err := fn(h); err != nil {
+		return err
+	}
+	return h.Sync()
+}
+
+func renameSync(v *volume, from, to string) error {
+	if err := os.Rename(v.on(from), v.on(to)); err != nil {
+		return err
+	}
+	d, err := os.Open(v.mnt)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	return d.Sync()
+}
+
+// change changes the expected contents of a file and the file itself, while an agent stages the
+// data that it needs. After a kill each block has the old or the new contents.
+func (l *lifecycle) change(rng *rand.Rand, f *archivedFile, next []byte, fn func(v *volume) error) {
+	l.stage(rng, f, false)
+	if !l.use(rng, fn) {
+		f.want = next
+		return
+	}
+	l.anyMount(rng, func(v *volume) error {
+		got, err := os.ReadFile(v.on(f.name))
+		if err == nil {
+			l.accept(f, got, next)
+		}
+		return err
+	})
+}
+
+func (l *lifecycle) accept(f *archivedFile, got, next []byte) {
+	if len(got) != len(f.want) && len(got) != len(next) {
+		l.t.Errorf("%s has %d bytes after a kill, want %d or %d", f.name, len(got), len(f.want), len(next))
+	}
+	for off := 0; off < len(got); off += 4096 {
+		block := got[off:min(off+4096, len(got))]
+		if !sameBlock(block, f.want, off) && !sameBlock(block, next, off) {
+			l.t.Errorf("%s: after a kill block %d is neither the old nor the new one", f.name, off/4096)
+		}
+	}
+	f.want = got
+}
+
+// sameBlock compares a block with the file's block at off. The file may have another size.
+func sameBlock(block, file []byte, off int) bool {
+	want := make([]byte, len(block))
+	if off < len(file) {
+		copy(want, file[off:])
+	}
+	return bytes.Equal(block, want)
+}
+
+// anyMount repeats fn until a mount answers.
+func (l *lifecycle) anyMount(rng *rand.Rand, fn func(v *volume) error) {
+	for l.use(rng, fn) {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// agent runs a command as an archive agent does, and sometimes kills it. It reports whether it ended by itself.
+func (l *lifecycle) agent(rng *rand.Rand, v *volume, args ...string) (done bool, err error) {
+	ctx, cancel := context.Background(), func() {}
+	if rng.IntN(4) == 0 {
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(rng.IntN(30))*time.Millisecond)
+	}
+	defer cancel()
+	out, err := exec.CommandContext(ctx, bin, args...).CombinedOutput()
+	switch {
+	case ctx.Err() != nil:
+		return false, nil
+	case err != nil && (v.pid() == 0 || saysKilled(string(out))):
+		return false, syscall.ENOTCONN
+	case err != nil:
+		return false, fmt.Errorf("scoutfs %s: %w: %s", strings.Join(args, " "), err, out)
+	}
+	return true, nil
+}
+
+// saysKilled reports whether a command has failed because the daemon was killed.
+func saysKilled(out string) bool {
+	return slices.ContainsFunc([]error{syscall.ENOTCONN, syscall.ECONNABORTED, syscall.ECANCELED}, func(e error) bool { return strings.Contains(out, e.Error()) })
+}
+
+// release archives a file, keeps a copy for each release, and releases all or a part of it.
+func (l *lifecycle) release(rng *rand.Rand, f *archivedFile) {
+	l.compare(rng, f, f.want)
+	l.use(rng, func(v *volume) error {
+		_, s, err := statMore(v.on(f.name))
+		if err != nil {
+			return err
+		}
+		args := []string{"release", "-V", fmt.Sprint(s.DataVersion), v.on(f.name)}
+		if blocks := (len(f.want) + 4095) / 4096; blocks > 2 && rng.IntN(2) == 0 {
+			first := rng.IntN(blocks - 1)
+			args = append(args, "-o", fmt.Sprint(first*4096), "-l", fmt.Sprint((1+rng.IntN(blocks-first))*4096))
+		}
+		_, err = l.agent(rng, v, args...)
+		return err
+	})
+}
+
+// stage stages the data of a file: all of it in the end, or now only a part.
+func (l *lifecycle) stage(rng *rand.Rand, f *archivedFile, part bool) {
+	copied := filepath.Join(l.archive, strings.SplitN(f.name, ".", 2)[0])
+	noError(l.t, "archive", os.WriteFile(copied, f.want, 0o600))
+	for again := true; again && !l.t.Failed(); {
+		l.use(rng, func(v *volume) error {
+			_, s, err := statMore(v.on(f.name))
+			if err != nil {
+				return err
+			}
+			if again = s.OfflineBlocks > 0; !again {
+				return nil
+			}
+			args := []string{"stage", "-V", fmt.Sprint(s.DataVersion), copied, v.on(f.name)}
+			if part {
+				args = append(args, "-l", fmt.Sprint(rng.IntN(len(f.want)/4096+1)*4096))
+			}
+			_, err = l.agent(rng, v, args...)
+			return err
+		})
+		again = again && !part
+	}
+}
+
+// compare reads a file, which an agent stages meanwhile.
+func (l *lifecycle) compare(rng *rand.Rand, f *archivedFile, want []byte) {
+	read := make(chan struct{})
+	reader := rand.New(rand.NewPCG(rng.Uint64(), 0))
+	name := f.name
+	go func() {
+		defer close(read)
+		l.anyMount(reader, func(v *volume) error {
+			got, err := os.ReadFile(v.on(name))
+			if err == nil && !bytes.Equal(got, want) {
+				l.t.Errorf("%s: %d bytes on %s differ from the %d that were written", name, len(got), v.mnt, len(want))
+			}
+			return err
+		})
+	}()
+	for !closed(read) && !l.t.Failed() { // otherwise the agent has ended, and the reader may wait for ever
+		l.stage(rng, f, false)
+		select {
+		case <-read:
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}

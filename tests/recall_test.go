@@ -1,0 +1,181 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	client "github.com/versity/scoutfs-go"
+	"golang.org/x/sys/unix"
+)
+
+// recalled is an archived file that an agent stages on request.
+type recalled struct {
+	name    string
+	data    []byte
+	version uint64
+}
+
+// TestRecall reads files in every way while agents stage the data that programs of their mount
+// wait for, and release it again at once. Only the delay is visible to the programs.
+func TestRecall(t *testing.T) {
+	const readers, lasts, enough = 5, 3 * time.Second, 10
+	nodes := newCluster(t, 2)
+	_, rng := seeded(t)
+	files, byIno := make([]*recalled, 6), map[uint64]*recalled{}
+	for i := range files {
+		f := &recalled{name: fmt.Sprint("f", i), data: make([]byte, 1+rng.IntN(40*pageSize))}
+		for j := range f.data {
+			f.data[j] = byte(rng.Uint32())
+		}
+		noError(t, "write", os.WriteFile(nodes[0].on(f.name), f.data, 0o644))
+		f.version = dataVersion(t, nodes[0], f.name)
+		var st unix.Stat_t
+		noError(t, "stat", unix.Stat(nodes[0].on(f.name), &st))
+		files[i], byIno[st.Ino] = f, f
+	}
+	var reads, stages atomic.Int64
+	within(t, nodes, limit, func() {
+		var programs, agents sync.WaitGroup
+		stop := make(chan struct{})
+		for _, v := range nodes {
+			agents.Go(func() { serveRecalls(t, v, byIno, &stages, stop) })
+			for i := range readers {
+				rng := rand.New(rand.NewPCG(rng.Uint64(), 0))
+				programs.Go(func() {
+					for began := time.Now(); (time.Since(began) < lasts || stages.Load() < enough) && !t.Failed(); reads.Add(1) {
+						f := files[rng.IntN(len(files))]
+						if err := f.read(v, rng, i%3); err != nil {
+							t.Errorf("%s on %s: %v", f.name, v.mnt, err)
+						}
+					}
+				})
+			}
+		}
+		programs.Wait()
+		close(stop)
+		agents.Wait()
+	})
+	t.Logf("%d reads, %d files staged", reads.Load(), stages.Load())
+}
+
+// serveRecalls is an archive's agent on one mount.
+func serveRecalls(t *testing.T, v *volume, files map[uint64]*recalled, stages *atomic.Int64, stop chan struct{}) {
+	root, err := os.Open(v.mnt)
+	if !noError(t, "open", err) {
+		return
+	}
+	defer root.Close()
+	for w := client.NewWaiters(root); ; w.Reset() {
+		for _, f := range files {
+			noError(t, "release", client.ReleaseFile(v.on(f.name), f.version))
+		}
+		time.Sleep(5 * time.Millisecond)
+		waiting, err := w.Next()
+		noError(t, "waiters", err)
+		for _, e := range waiting {
+			f := files[e.Ino]
+			if n, err := client.StageFile(v.on(f.name), f.version, 0, f.data); n != len(f.data) || err != nil {
+				t.Errorf("stage %s: %d, %v", f.name, n, err)
+			}
+			stages.Add(1)
+		}
+		select {
+		case <-stop:
+			return
+		default:
+		}
+	}
+}
+
+// read compares a part of the file, in one of three ways.
+func (f *recalled) read(v *volume, rng *rand.Rand, way int) error {
+	file, err := os.Open(v.on(f.name))
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	got, from, to := []byte(nil), 0, len(f.data)
+	switch way {
+	case 0:
+		got, err = io.ReadAll(file)
+	case 1:
+		from = rng.IntN(len(f.data))
+		to = min(from+1+rng.IntN(3*pageSize), len(f.data))
+		got = make([]byte, to-from)
+		_, err = file.ReadAt(got, int64(from))
+	default:
+		var mem []byte
+		if mem, err = unix.Mmap(int(file.Fd()), 0, len(f.data), unix.PROT_READ, unix.MAP_SHARED); err != nil {
+			return err
+		}
+		got, err = copied(mem)
+		_ = unix.Munmap(mem)
+	}
+	if err == nil && !bytes.Equal(got, f.data[from:to]) {
+		err = fmt.Errorf("%d bytes at %d differ", len(got), from)
+	}
+	return err
+}
+
+// copied makes a system call read a mapping: a thread that waits in a page fault would keep the
+// Go runtime from stopping the other threads, and with them the agents.
+func copied(mem []byte) ([]byte, error) {
+	fd, err := unix.MemfdCreate("copy", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(fd)
+	n, err := unix.Write(fd, mem)
+	if err != nil {
+		return nil, err
+	}
+	got := make([]byte, n)
+	_, err = unix.Pread(fd, got, 0)
+	return got, err
+}
+
+// TestRecallForClosedDescriptor closes a descriptor while a thread reads archived data through
+// it, and gives its number to another file. The read continues.
+func TestRecallForClosedDescriptor(t *testing.T) {
+	v := newVolume(t).mount()
+	data := bytes.Repeat([]byte("archived"), pageSize/8)
+	for _, name := range []string{"f", "other"} {
+		noError(t, "write", os.WriteFile(v.on(name), data, 0o644))
+	}
+	version := dataVersion(t, v, "f")
+	noError(t, "release", client.ReleaseFile(v.on("f"), version))
+	fd, err := unix.Open(v.on("f"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	noError(t, "open", err)
+	got, read := make([]byte, len(data)), make(chan error)
+	go func() {
+		_, err := unix.Pread(fd, got, 0)
+		read <- err
+	}()
+	eventually(t, "the reader waits", func() bool { return v.must("data-waiting", "-p", v.mnt, "-I", "0", "-B", "0") != "" })
+	other, err := unix.Open(v.on("other"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	noError(t, "open", err)
+	defer unix.Close(other)
+	noError(t, "close and open", unix.Dup3(other, fd, unix.O_CLOEXEC))
+	defer unix.Close(fd)
+	select {
+	case err := <-read:
+		t.Fatalf("the read ended: %v", err)
+	case <-time.After(300 * time.Millisecond): // the daemon checks the reader several times
+	}
+	_, err = client.StageFile(v.on("f"), version, 0, data)
+	noError(t, "stage", err)
+	if err := <-read; err != nil || !bytes.Equal(got, data) {
+		t.Errorf("read: %v", err)
+	}
+}

@@ -1,0 +1,217 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// requestsOf has the FUSE requests that common calls wait for. Each costs more than all the work in the daemon, so a change that adds
+// one has to change a row here. TestCounts in internal/sim has messages, device I/O and allocations.
+// Requests in brackets are for the directory that the last call changed: Linux 6.18 sends them, 7.3 does not.
+var requestsOf = []struct {
+	what, want string
+	call       func(c *requester, name string)
+}{
+	{"create", "1 CREATE, [1 GETATTR, ]1 LOOKUP", (*requester).create},
+	{"unlink", "[1 GETATTR, ]1 UNLINK", (*requester).unlink},
+	{"create and write", "1 CREATE, [1 GETATTR, ]1 GETXATTR, 1 LOOKUP, 1 WRITE", (*requester).write},
+	{"a file of tar -x", "1 CREATE, [1 GETATTR, ]2 GETXATTR, 1 LOOKUP, 3 SETATTR, 1 WRITE", (*requester).extract},
+	{"stat", "", (*requester).stat},
+	{"open and read of a cached file", "1 OPEN", (*requester).read},
+	{"ls -l of 100 cached files", "100 GETXATTR, 1 OPENDIR, 3 READDIRPLUS", (*requester).list},
+	{"append and fsync", "1 FSYNC, 1 WRITE", (*requester).sync},
+	{"100 appends and fsyncs at once", "100 FSYNC, 100 WRITE", (*requester).crowd},
+	{"fstat after another mount took the lock", "1 GETATTR", (*requester).handOver},
+}
+
+var brackets = regexp.MustCompile(`\[(.*)\]`)
+
+// TestRequests counts with the kernel's tracepoint. It takes the least of some repetitions: the kernel may drop caches at any time. The first
+// one does not count, as it starts from the state that the row before has left.
+func TestRequests(t *testing.T) {
+	if olderThan(t, 6, 18) {
+		t.Skip("the table is for Linux 6.18 and later")
+	}
+	trace := newRequestTrace(t)
+	nodes := newCluster(t, 2)
+	c := &requester{t: t, dir: nodes[0].on("dir") + "/", elsewhere: nodes[1].on("dir") + "/", page: make([]byte, 4096)}
+	c.ok(os.MkdirAll(c.dir+"many", 0o755))
+	for i := range 100 {
+		fd := c.open(fmt.Sprint("many/", i), unix.O_CREAT|unix.O_WRONLY|unix.O_APPEND)
+		defer unix.Close(fd)
+		c.files = append(c.files, fd)
+	}
+	trace.follow(c.dir)
+	for _, row := range requestsOf {
+		var least map[string]int
+		for i := range 7 {
+			got := trace.count(func() { row.call(c, fmt.Sprint(i)) })
+			if i <= 1 {
+				least = got
+			}
+			for op := range least {
+				least[op] = min(least[op], got[op])
+			}
+		}
+		var list []string
+		for _, op := range slices.Sorted(maps.Keys(least)) {
+			if least[op] > 0 {
+				list = append(list, fmt.Sprint(least[op], " ", op))
+			}
+		}
+		got := strings.Join(list, ", ")
+		t.Logf("%s: %s", row.what, got)
+		if got != brackets.ReplaceAllString(row.want, "") && (!olderThan(t, 7, 3) || got != brackets.ReplaceAllString(row.want, "$1")) {
+			t.Errorf("%s: requests %q, want %q", row.what, got, row.want)
+		}
+	}
+}
+
+// requester makes bare system calls, since package os and the tools add others that differ between versions.
+type requester struct {
+	t              *testing.T
+	dir, elsewhere string // one directory through two mounts
+	files          []int
+	page           []byte
+}
+
+func (c *requester) ok(err error) {
+	c.t.Helper()
+	noError(c.t, "system call", err)
+}
+
+func (c *requester) done(_ int, err error) {
+	c.t.Helper()
+	c.ok(err)
+}
+
+func (c *requester) open(name string, flags int) int {
+	fd, err := unix.Open(c.dir+name, flags|unix.O_CLOEXEC, 0o644)
+	c.ok(err)
+	return fd
+}
+
+const openNew = unix.O_CREAT | unix.O_EXCL | unix.O_WRONLY
+
+func (c *requester) create(name string) { c.ok(unix.Close(c.open(name, openNew))) }
+func (c *requester) unlink(name string) { c.ok(unix.Unlink(c.dir + name)) }
+func (c *requester) stat(string)        { c.ok(unix.Stat(c.dir+"written0", new(unix.Stat_t))) }
+func (c *requester) sync(string)        { c.appendSync(c.files[0]) }
+
+func (c *requester) write(name string) {
+	fd := c.open("written"+name, openNew)
+	c.done(unix.Write(fd, c.page))
+	c.ok(unix.Close(fd))
+}
+
+func (c *requester) extract(name string) {
+	fd := c.open("extracted"+name, openNew)
+	c.done(unix.Write(fd, c.page))
+	c.ok(unix.Futimes(fd, make([]unix.Timeval, 2)))
+	c.ok(unix.Fchown(fd, 1, 1))
+	c.ok(unix.Fchmod(fd, 0o640))
+	c.ok(unix.Close(fd))
+}
+
+func (c *requester) read(string) {
+	fd := c.open("written0", unix.O_RDONLY)
+	c.done(unix.Read(fd, c.page))
+	c.ok(unix.Close(fd))
+}
+
+func (c *requester) list(string) {
+	entries, err := os.ReadDir(c.dir + "many")
+	c.ok(err)
+	for _, e := range entries {
+		path := c.dir + "many/" + e.Name()
+		c.ok(unix.Lstat(path, new(unix.Stat_t)))
+		if _, err := unix.Lgetxattr(path, "system.posix_acl_access", nil); err != unix.ENODATA {
+			c.t.Errorf("ACL of %s: %v", path, err)
+		}
+	}
+}
+
+func (c *requester) appendSync(fd int) {
+	c.done(unix.Write(fd, c.page))
+	c.ok(unix.Fsync(fd))
+}
+
+func (c *requester) crowd(string) {
+	var wg sync.WaitGroup
+	for _, fd := range c.files {
+		wg.Go(func() { c.appendSync(fd) })
+	}
+	wg.Wait()
+}
+
+func (c *requester) handOver(string) {
+	c.ok(unix.Chmod(c.elsewhere+"many/0", 0o600))
+	c.ok(unix.Fstat(c.files[0], new(unix.Stat_t)))
+}
+
+// requestTrace is a trace buffer of the test's own.
+type requestTrace struct {
+	t   *testing.T
+	dir string
+}
+
+const requestEvent = "events/fuse/fuse_request_send/"
+
+func newRequestTrace(t *testing.T) *requestTrace {
+	root := t.TempDir()
+	if err := unix.Mount("tracefs", root, "tracefs", 0, ""); err != nil {
+		t.Skip("no tracefs:", err)
+	}
+	t.Cleanup(func() { noError(t, "unmount tracefs", unix.Unmount(root, unix.MNT_DETACH)) })
+	if _, err := os.Stat(filepath.Join(root, requestEvent)); err != nil {
+		t.Skip("no tracepoint:", err)
+	}
+	dir, err := os.MkdirTemp(filepath.Join(root, "instances"), "scoutfs")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { noError(t, "remove the trace buffer", unix.Rmdir(dir)) })
+	return &requestTrace{t, dir}
+}
+
+func (r *requestTrace) set(file, value string) {
+	noError(r.t, file, os.WriteFile(filepath.Join(r.dir, file), []byte(value), 0))
+}
+
+// follow starts to record the requests of the mount that has path.
+func (r *requestTrace) follow(path string) {
+	var st unix.Stat_t
+	noError(r.t, "stat", unix.Stat(path, &st))
+	r.set(requestEvent+"filter", fmt.Sprint("connection == ", unix.Minor(st.Dev)))
+	r.set(requestEvent+"enable", "1")
+}
+
+var opcodeName = regexp.MustCompile(`\(FUSE_(\w+)\)`)
+
+// count returns the requests during a call by opcode, without those that the kernel sends in the background.
+func (r *requestTrace) count(call func()) map[string]int {
+	r.set("trace", "")
+	call()
+	text, err := os.ReadFile(filepath.Join(r.dir, "trace"))
+	noError(r.t, "read the trace", err)
+	n := make(map[string]int)
+	for _, m := range opcodeName.FindAllStringSubmatch(string(text), -1) {
+		if op := m[1]; !strings.HasPrefix(op, "RELEASE") && op != "NOTIFY_REPLY" {
+			n[op]++
+		}
+	}
+	return n
+}

@@ -1,0 +1,234 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// systemdHost is a container that acts as a separate host with this host's programs: systemd runs
+// the units of the test.
+type systemdHost struct {
+	t     *testing.T
+	root  string
+	binds []string
+}
+
+// newSystemdHost makes the root directory of a container. The volume's files are in /volume there.
+func newSystemdHost(v *volume) *systemdHost {
+	v.t.Helper()
+	if _, err := exec.LookPath("systemd-nspawn"); err != nil {
+		v.t.Skip("needs the package systemd-container")
+	}
+	c := &systemdHost{t: v.t, root: openDir(v.t)}
+	for _, dir := range []string{"etc/systemd/system", "mnt/archive", "root", "run", "tmp", "usr/sbin", "var", "volume"} {
+		if err := os.MkdirAll(filepath.Join(c.root, dir), 0o755); err != nil {
+			v.t.Fatal(err)
+		}
+	}
+	for _, name := range []string{"bin", "sbin", "lib", "lib32", "lib64", "libx32"} {
+		if to, err := os.Readlink("/" + name); err == nil {
+			c.symlink(to, name)
+		}
+	}
+	dirs, _ := filepath.Glob("/usr/*")
+	for _, dir := range dirs {
+		if dir != "/usr/sbin" { // it gets the mount helpers
+			c.binds = append(c.binds, "--bind-ro="+dir)
+		}
+	}
+	for _, file := range []string{"/etc/passwd", "/etc/group", "/etc/ld.so.cache", bin, "../packaging/umount.fuse"} {
+		to := file
+		if !strings.HasPrefix(file, "/etc/") {
+			to = "usr/sbin/" + filepath.Base(file)
+		}
+		b, err := os.ReadFile(file)
+		if err == nil {
+			err = os.WriteFile(filepath.Join(c.root, to), b, 0o755)
+		}
+		if err != nil {
+			v.t.Fatal(err)
+		}
+	}
+	c.symlink("scoutfs", "usr/sbin/mount.scoutfs")
+	c.write("etc/machine-id", strings.Repeat("1", 32)+"\n")
+	c.binds = append(c.binds, "--bind="+filepath.Dir(v.meta)+":/volume", "--bind=/dev/fuse")
+	return c
+}
+
+func (c *systemdHost) symlink(to, name string) {
+	c.t.Helper()
+	if err := os.Symlink(to, filepath.Join(c.root, name)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *systemdHost) write(name, text string) {
+	c.t.Helper()
+	if err := os.WriteFile(filepath.Join(c.root, name), []byte(text), 0o755); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// boot starts the container with a unit and its dependencies. The returned function shuts it down
+// like a host, and waits for that.
+func (c *systemdHost) boot(unit string) (shutdown func()) {
+	c.t.Helper()
+	args := append([]string{"-q", "-D", c.root, "--register=no", "--keep-unit", "--private-network", "--capability=all", "--console=pipe",
+		"--kill-signal=SIGRTMIN+4"}, c.binds...)
+	cmd := exec.Command("systemd-nspawn", append(args, "/usr/lib/systemd/systemd", "--unit="+unit, "--log-target=console", "--show-status=no")...)
+	var out lockedBuffer
+	cmd.Stdout, cmd.Stderr = &out, &out
+	if err := cmd.Start(); err != nil {
+		c.t.Fatal(err)
+	}
+	ended := endOf(cmd)
+	c.t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		if c.t.Failed() {
+			c.t.Logf("the container:\n%s", out.String())
+		}
+	})
+	return func() {
+		c.t.Helper()
+		if err := cmd.Process.Signal(unix.SIGTERM); err != nil {
+			c.t.Fatal(err)
+		}
+		select {
+		case <-ended: // its exit code also reports directories that it left in /run
+		case <-time.After(5 * time.Minute):
+			c.t.Fatal("the container does not shut down")
+		}
+	}
+}
+
+// A host shuts down while a service writes that has no ordering against the mount, and that
+// writes until after the signal to end. The mount was made manually, in a unit that has ended.
+// All writes are on the volume, and none is below the mount point.
+func TestShutdown(t *testing.T) {
+	v := newVolume(t)
+	c := newSystemdHost(v)
+	c.write("etc/systemd/system/mounts.service", `
+[Service]
+Type=oneshot
+ExecStart=/sbin/scoutfs mount -o metadev_path=/volume/meta,quorum_slot_nr=0 /volume/data /mnt/archive
+`)
+	c.write("etc/systemd/system/writes.service", `
+[Unit]
+Requires=basic.target mounts.service
+After=mounts.service
+[Service]
+ExecStart=/root/writes
+`)
+	c.write("root/writes", `#!/bin/bash
+left=-1; trap 'left=30' TERM
+for ((i = 1; left != 0; i++, left--)); do
+  echo $i >/mnt/archive/$i && echo $i >>/volume/written || echo $i >>/volume/failed
+  sleep 0.1
+done
+`)
+	shutdown := c.boot("writes.service")
+	written := filepath.Join(filepath.Dir(v.meta), "written")
+	for end := time.Now().Add(limit); ; time.Sleep(20 * time.Millisecond) {
+		if b, _ := os.ReadFile(written); bytes.Count(b, []byte("\n")) > 5 {
+			break
+		}
+		if time.Now().After(end) {
+			t.Fatal("nothing is written")
+		}
+	}
+	shutdown()
+	if below, err := os.ReadDir(filepath.Join(c.root, "mnt/archive")); err != nil || len(below) > 0 {
+		t.Errorf("%d files below the mount point, %v", len(below), err)
+	}
+	if b, err := os.ReadFile(filepath.Join(filepath.Dir(v.meta), "failed")); err == nil {
+		t.Errorf("failed writes: %s", b)
+	}
+	b, err := os.ReadFile(written)
+	if err != nil {
+		t.Fatal(err)
+	}
+	v.check()
+	v.mount()
+	n := bytes.Count(b, []byte("\n"))
+	if got := v.sh("cat $(ls | sort -n)"); got != string(b) {
+		t.Errorf("%d files were written, but %d are there", n, strings.Count(got, "\n"))
+	}
+	if n < 30 {
+		t.Errorf("only %d files: the service was killed", n)
+	}
+}
+
+// restartScript runs in the container. Each step waits for a state, not for a time.
+const restartScript = `#!/bin/bash
+exec >/volume/log 2>&1
+trap 'rc=$?; systemctl status "scoutfs*"; echo $rc >/volume/rc; mv /volume/rc /volume/result' EXIT
+set -ex
+dir=/mnt/archive
+await() { local -; set +x; until eval "$1" &>/dev/null; do ((SECONDS < 240)); sleep 0.2; done; }
+says() { await "systemctl status 'scoutfs*' | grep '$1'"; }
+crash() { pid=$(grep -oP '"pid":\K\d+' /run/scoutfs/mounts/*.json); kill -9 $pid; await "! test -e /proc/$pid"; }
+works() { await "stat -f $dir && grep kept $dir/file"; says "Status: .$1"; await "systemctl is-active mnt-archive.mount"; }
+unmount() {
+  umount $dir
+  await '[ -z "$(systemctl list-units --no-legend "scoutfs*" mnt-archive.mount)" ]' # it lists failed units too
+  [ -z "$(findmnt $dir)" ]
+}
+
+systemctl start mnt-archive.mount
+echo kept >$dir/file; sync $dir/file
+scoutfs mount -o remount,ro /volume/data $dir
+options=$(findmnt -no VFS-OPTIONS $dir)
+mv /volume/meta /volume/away; crash
+says 'status=1/FAILURE'
+mv /volume/away /volume/meta
+works 'daemon .* runs'
+[ "$(findmnt -no VFS-OPTIONS $dir)" = "$options" ]
+unmount
+
+mount $dir
+mv /volume/meta /volume/away; crash
+await "umount $dir"
+await '[ -z "$(systemctl list-units --no-legend "scoutfs*")" ]'
+mv /volume/away /volume/meta
+
+rm /etc/fstab; systemctl daemon-reload
+systemctl start scoutfs@mnt-archive
+crash
+works mounted
+unmount
+`
+
+// systemd mounts again after the death of a daemon, from fstab and as a service, also if the
+// first attempt fails. After umount no unit remains, whether the mount was dead or not.
+func TestSystemdRestarts(t *testing.T) {
+	v := newVolume(t)
+	c := newSystemdHost(v)
+	out, err := command(limit, "env", "-C", "..", "DESTDIR="+c.root, "PREFIX=/opt", "PROGRAM="+bin, "packaging/install")
+	noError(t, out, err)
+	c.symlink("/opt/lib/systemd/system/scoutfs@.service", "etc/systemd/system/scoutfs@.service")
+	const options = "metadev_path=/volume/meta,quorum_slot_nr=0"
+	c.write("etc/fstab", "/volume/data /mnt/archive scoutfs "+options+",nosuid,_netdev 0 0\n")
+	c.write("etc/scoutfs/mnt-archive.conf", "DATA=/volume/data\nDIR=/mnt/archive\nOPTIONS="+options+"\n")
+	c.write("etc/systemd/system/test.service", "[Unit]\nRequires=basic.target\n[Service]\nExecStart=/root/test\n")
+	c.write("root/test", restartScript)
+	defer c.boot("test.service")()
+	var result []byte
+	for end := time.Now().Add(5 * time.Minute); result == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		result, _ = os.ReadFile(filepath.Join(filepath.Dir(v.meta), "result"))
+	}
+	if string(result) != "0\n" {
+		log, _ := os.ReadFile(filepath.Join(filepath.Dir(v.meta), "log"))
+		t.Errorf("exit code %q:\n%s", result, log)
+	}
+}

@@ -1,0 +1,136 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"encoding/gob"
+	"fmt"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"testing"
+	"time"
+
+	client "github.com/versity/scoutfs-go"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+)
+
+const (
+	manyReaders  = 10_000
+	waitersLimit = 100 << 20        // bytes of memory that they may use in a mount's daemon
+	wakeLimit    = 10 * time.Second // 100 ms on a quiet machine, see doc/performance.md
+	wakePause    = 100 * time.Millisecond
+	wakeStep     = 100 // blocks that are staged at once
+)
+
+// serveReaders is the role of a process whose threads read one block each of a file. It reports
+// when each read has ended.
+func serveReaders(in *gob.Decoder, out *gob.Encoder) error {
+	debug.SetMaxThreads(manyReaders + 1000)
+	runtime.GOMAXPROCS(1000) // Go takes milliseconds to notice that a thread waits in a system call, and looks at so many at once
+	var path string
+	if err := in.Decode(&path); err != nil {
+		return err
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	type result struct {
+		block int
+		at    time.Time
+		err   error
+	}
+	results := make(chan result, manyReaders)
+	for i := range manyReaders {
+		go func() {
+			b := make([]byte, format.SmallSize)
+			n, err := 0, error(unix.EINTR)
+			for err == unix.EINTR { // the Go runtime sends signals to its threads
+				n, err = unix.Pread(int(f.Fd()), b, int64(i)*format.SmallSize)
+			}
+			at := time.Now()
+			if err == nil && (n != len(b) || b[0] != byte(i) || b[1] != byte(i>>8)) {
+				err = fmt.Errorf("block %d: %d bytes that begin with %x", i, n, b[:2])
+			}
+			results <- result{i, at, err}
+		}()
+	}
+	ends := make([]int64, manyReaders)
+	for range manyReaders {
+		r := <-results
+		if r.err != nil {
+			return r.err
+		}
+		ends[r.block] = r.at.UnixNano()
+	}
+	return out.Encode(ends)
+}
+
+// TestManyWaiters has 10,000 programs wait for archived data: the memory of the mount's daemon
+// stays small, and each program continues soon after its part is staged.
+func TestManyWaiters(t *testing.T) {
+	v := newVolume(t).mount()
+	data := make([]byte, manyReaders*format.SmallSize)
+	for i := range manyReaders {
+		data[i*format.SmallSize], data[i*format.SmallSize+1] = byte(i), byte(i>>8)
+	}
+	noError(t, "write", os.WriteFile(v.on("f"), data, 0o600))
+	version := dataVersion(t, v, "f")
+	noError(t, "release", releaseRange(t, v, "f", 0, uint64(len(data))))
+	before := v.resident()
+	h := startHelper(t, "readers")
+	noError(t, "start", h.in.Encode(v.on("f")))
+	began := time.Now()
+	waiting := func() int { return strings.Count(v.must("data-waiting", "-p", v.mnt, "-I", "0", "-B", "0"), "\n") }
+	for n := 0; n < manyReaders; n = waiting() {
+		if time.Since(began) > limit {
+			t.Fatalf("%d of %d reads wait; the readers say: %s", n, manyReaders, h.errs.String())
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+	cost := v.resident() - before
+	t.Logf("%d programs wait after %v and cost %d MiB", manyReaders, time.Since(began).Round(time.Millisecond), cost>>20)
+	if cost > waitersLimit {
+		t.Errorf("they may cost %d MiB", waitersLimit>>20)
+	}
+	var staged [manyReaders / wakeStep]int64
+	for i := range staged {
+		off := i * wakeStep * format.SmallSize
+		_, err := client.StageFile(v.on("f"), version, uint64(off), data[off:][:wakeStep*format.SmallSize])
+		noError(t, "stage", err)
+		staged[i] = time.Now().UnixNano()
+		time.Sleep(wakePause) // no archive is faster
+	}
+	var ends []int64
+	if !noError(t, "readers", h.out.Decode(&ends)) {
+		return
+	}
+	var worst time.Duration
+	for i, at := range ends {
+		worst = max(worst, time.Duration(at-staged[i/wakeStep]))
+	}
+	t.Logf("they went on %v after their part was staged, at most", worst)
+	if worst > wakeLimit {
+		t.Errorf("that may take %v", wakeLimit)
+	}
+	v.umount()
+	v.check()
+}
+
+// resident is the resident memory of a mount's daemon.
+func (v *volume) resident() (bytes int) {
+	v.t.Helper()
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", v.pid()))
+	noError(v.t, "memory of the daemon", err)
+	_, rss, _ := strings.Cut(string(b), "\nVmRSS:")
+	_, err = fmt.Sscan(rss, &bytes)
+	noError(v.t, "memory of the daemon", err)
+	return bytes << 10
+}

@@ -1,0 +1,68 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"syscall"
+
+	"scoutfs/format"
+)
+
+// What [op.access] is asked for.
+const (
+	mayWrite = 2
+	mayRead  = 4
+)
+
+// access fails with EACCES unless the caller may use s.in as want says. The kernel checks this for ordinary
+// calls; those of the archive interface are ours to check. The inode's lock and mutex are held.
+func (o *op) access(s *inodeEdit, want uint16) error {
+	if o.c.Has(CapDacOverride) || want == mayRead && o.c.Has(CapDacReadSearch) {
+		return nil
+	}
+	var a acl
+	if o.v.acls {
+		var err error
+		if a, err = o.getACL(s, accessACL); err != nil {
+			return err
+		}
+	}
+	if o.granted(&s.in, a)&want != want {
+		return syscall.EACCES
+	}
+	return nil
+}
+
+// granted returns the permissions that the mode, or the ACL if there is one, gives to the caller. Each
+// of several groups can grant on its own, which matters only to callers that ask for more than one bit.
+func (o *op) granted(in *format.Inode, a acl) uint16 {
+	if o.c.UID == in.UID {
+		return uint16(in.Mode >> 6 & 7)
+	}
+	if a == nil {
+		if o.c.in(in.GID) {
+			return uint16(in.Mode >> 3 & 7)
+		}
+		return uint16(in.Mode & 7)
+	}
+	mask, group, other, member := uint16(7), uint16(0), uint16(0), false
+	for _, e := range a {
+		if e.tag == aclMask {
+			mask = e.perm
+		}
+	}
+	for _, e := range a {
+		switch {
+		case e.tag == aclUser && e.id == o.c.UID:
+			return e.perm & mask
+		case e.tag == aclGroupObj && o.c.in(in.GID), e.tag == aclGroup && o.c.in(e.id):
+			group, member = group|e.perm, true
+		case e.tag == aclOther:
+			other = e.perm
+		}
+	}
+	if member {
+		return group & mask
+	}
+	return other
+}

@@ -1,0 +1,176 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/lock"
+)
+
+// The kernel looks at the size that it knows before it reads a page for a mapping, and sends no request: behind that
+// size a program gets SIGBUS. Another mount can make a file longer only after it has taken the lock. So this
+// mount acquires the lock again for files that are in use here, and tells the kernel the new sizes. That costs
+// the other mount a commit, so only the first time is immediate: the pause doubles while the other mount
+// keeps writing.
+
+// GrowingKernel is a [KernelCache] that can be told that files have become longer.
+type GrowingKernel interface {
+	KernelCache
+	// Grow tells that an inode has at least size bytes. It may wait for requests for pages.
+	Grow(ino format.Ino, size uint64)
+	// Prunes reports whether Prune works: then the inodes that the kernel still refers to are in use.
+	Prunes() bool
+}
+
+const (
+	growDelay    = 5 * time.Millisecond // until the kernel has forgotten what it does not use
+	minGrowPause = 100 * time.Millisecond
+	maxGrowPause = 2 * time.Second
+	maxGrowWait  = 100 * time.Millisecond // for a page: the request that has it may wait for the lock
+)
+
+// growth is the files that may be growing on other mounts, by lock group.
+type growth struct {
+	mu     sync.Mutex
+	groups map[uint64]*growing // +checklocks:mu
+	wake   chan struct{}       // of capacity 1
+}
+
+// growing is the files of a group.
+type growing struct {
+	sizes map[format.Ino]uint64 // that the kernel knows; nil: the lock was not taken away since last time
+	due   time.Time             // when to take the lock back, or to forget the group
+	pause time.Duration         // until the next time
+}
+
+// watchSizes notes the sizes of files that are in use here before the lock of their group goes.
+func (v *Volume) watchSizes(lk *lock.Lock) {
+	if k, ok := v.kernel.(GrowingKernel); !ok || !k.Prunes() {
+		return
+	}
+	grp := group(format.Ino(lk.Start.First))
+	sizes := make(map[format.Ino]uint64)
+	for _, ino := range v.refs.list(grp) {
+		key := format.KeyInode(ino)
+		var in format.Inode
+		if _, ok := v.engine.Cached(lk, &key, format.Bytes(&in)); ok && isReg(&in) {
+			sizes[ino] = in.Size
+		}
+	}
+	if len(sizes) == 0 {
+		return
+	}
+	g := &v.growth
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.groups == nil {
+		g.groups = make(map[uint64]*growing)
+	}
+	x := g.groups[grp]
+	if x == nil {
+		x = &growing{due: time.Now().Add(growDelay)}
+		g.groups[grp] = x
+	}
+	for ino, old := range x.sizes { // the kernel has not heard of a change since
+		if size, ok := sizes[ino]; ok {
+			sizes[ino] = min(size, old)
+		}
+	}
+	x.sizes = sizes
+	select {
+	case g.wake <- struct{}{}:
+	default:
+	}
+}
+
+// next returns the files of a group whose time has come, or how long to wait for one.
+func (g *growth) next() (sizes map[format.Ino]uint64, wait time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	wait = time.Hour
+	for nr, x := range g.groups {
+		left := time.Until(x.due)
+		switch {
+		case left > 0:
+			wait = min(wait, left)
+		case x.sizes == nil:
+			delete(g.groups, nr)
+		default:
+			sizes, x.sizes = x.sizes, nil
+			x.pause = min(max(2*x.pause, minGrowPause), maxGrowPause)
+			x.due = time.Now().Add(x.pause)
+			return sizes, 0
+		}
+	}
+	return nil, wait
+}
+
+// growLoop tells the kernel how long files have become on other mounts.
+func (v *Volume) growLoop(ctx context.Context) {
+	for ctx.Err() == nil {
+		sizes, wait := v.growth.next()
+		if sizes != nil {
+			v.tellGrown(ctx, sizes)
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-v.growth.wake:
+		case <-time.After(wait):
+		}
+	}
+}
+
+// grownFile is a file that is longer than the kernel knows.
+type grownFile struct {
+	ino  format.Ino
+	size uint64
+}
+
+// tellGrown reads the sizes of files of one group again, and tells the kernel those that have grown. If none is
+// in use any more, it does not ask for the lock. It keeps the lock until the kernel knows: else another mount could
+// change a size again, and the kernel doubts an answer with the new one that it gets at this moment.
+func (v *Volume) tellGrown(ctx context.Context, sizes map[format.Ino]uint64) {
+	o := v.start(&Caller{Cancel: ctx.Done()})
+	defer o.end()
+	list := o.grown(sizes)
+	if len(list) == 0 {
+		return
+	}
+	told := make(chan struct{})
+	v.bg.Go(func() {
+		defer close(told)
+		for _, f := range list {
+			v.kernel.(GrowingKernel).Grow(f.ino, f.size)
+		}
+	})
+	select {
+	case <-told:
+	case <-time.After(maxGrowWait):
+	}
+}
+
+// grown returns the files of one group that are in use and longer than the kernel knows. The group stays locked.
+func (o *op) grown(sizes map[format.Ino]uint64) (list []grownFile) {
+	var lk *lock.Lock
+	for ino, known := range sizes {
+		if !o.v.refs.used(ino) {
+			continue
+		}
+		if lk == nil {
+			var err error
+			if lk, err = o.lockRead(ino); err != nil {
+				return nil
+			}
+		}
+		var in format.Inode
+		if o.readInode(lk, ino, &in) == nil && blocksOf(in.Size) > blocksOf(known) { // the kernel looks at whole pages
+			list = append(list, grownFile{ino, in.Size})
+		}
+	}
+	return list
+}

@@ -1,0 +1,276 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/txn"
+)
+
+const (
+	extentsPerMove  = 16 // extents that one transaction moves at most
+	extentsPerPunch = 32 // extents that one transaction punches at most
+)
+
+// Move says what [Volume.MoveBlocks] moves.
+type Move struct {
+	From, To       format.Ino
+	FromOff, ToOff uint64 // bytes
+	Len            uint64 // bytes
+	Stage          bool   // into an offline range of To, as [Volume.Stage] does
+	Version        uint64 // with Stage: the data version that To must have
+}
+
+// Check refuses ranges that cannot be, which is the first thing that callers see.
+func (m *Move) Check() error {
+	if m.Len > 0 && (m.FromOff+m.Len-1 < m.FromOff || m.ToOff+m.Len-1 < m.ToOff) {
+		return syscall.EOVERFLOW
+	}
+	return nil
+}
+
+// MoveBlocks moves blocks with their data from one file to another, where they leave a hole. No data is
+// copied. The destination must be a hole, or offline with Stage. Offsets are multiples of 4096; the length
+// too, unless the range ends where From does. The caller needs write permission for both files.
+// ENODATA if From has offline data, or To without Stage. After an error a part may be moved.
+func (v *Volume) MoveBlocks(c *Caller, m *Move) error {
+	if err := m.Check(); m.Len == 0 || err != nil {
+		return err
+	}
+	if m.From == m.To {
+		return syscall.EINVAL
+	}
+	o := v.start(c)
+	defer o.end()
+	mv := moving{Move: *m}
+	from, to := o.addInode(m.From), o.addInode(m.To)
+	mv.from, mv.to = &o.inodes[from], &o.inodes[to]
+	mv.from.data, mv.to.data = true, !m.Stage
+	if err := o.lockInodes(); err != nil {
+		return err
+	}
+	defer o.closePages()()
+	for {
+		err := o.changeFull(nil, txn.Freeing, func() error { return o.moveStep(&mv) })
+		if err != nil || mv.done {
+			return err
+		}
+		if o.wait.Err() != nil {
+			return syscall.EINTR
+		}
+	}
+}
+
+// moving is a move and how far it got.
+type moving struct {
+	Move
+	from, to *inodeEdit
+	begun    bool
+	next     uint64 // block of From
+	end      uint64
+	size     uint64 // of To, when all is moved
+	done     bool
+	win      window // of From; the operation's is that of To
+}
+
+// checkMove refuses moves in the order that callers rely on. See doc/interfaces.md#move_blocks.
+func (o *op) checkMove(m *moving) error {
+	from, to := &m.from.in, &m.to.in
+	switch {
+	case !m.Stage && to.Flags&format.InodeRetention != 0:
+		return syscall.EPERM
+	case !isAligned(m.FromOff, m.ToOff), !isAligned(m.Len) && m.FromOff+m.Len != from.Size:
+		return syscall.EINVAL
+	case m.Stage && m.Version != to.DataVersion:
+		return syscall.ESTALE
+	case m.FromOff >= from.Size:
+		m.done = true
+		return nil
+	case isDir(from) || isDir(to):
+		return syscall.EISDIR
+	case !isReg(from) || !isReg(to):
+		return syscall.EINVAL
+	}
+	for _, s := range []*inodeEdit{m.from, m.to} {
+		if err := o.access(s, mayWrite); err != nil {
+			return err
+		}
+	}
+	if from.OfflineBlocks > 0 || to.OfflineBlocks > 0 && !m.Stage {
+		return syscall.ENODATA
+	}
+	n := min(m.Len, from.Size-m.FromOff)
+	m.begun, m.next, m.end = true, m.FromOff>>format.SmallShift, blocksOf(m.FromOff+n)
+	return nil
+}
+
+// moveStep moves up to extentsPerMove extents in the open transaction. Only the first one checks
+// everything: later ones find what the move itself has changed.
+func (o *op) moveStep(m *moving) error {
+	if !m.begun {
+		if err := o.checkMove(m); err != nil || m.done {
+			return err
+		}
+	}
+	w := &m.win
+	if err := o.load(w, o.v.engine, m.from.lk, m.From, m.next, m.end, extentsPerMove+2); err != nil {
+		return err
+	}
+	next, n := min(w.to, m.end), 0
+	for _, e := range w.old {
+		if e.end() <= m.next || e.Iblock >= next {
+			continue
+		}
+		if n++; n > extentsPerMove {
+			next = e.Iblock
+			break
+		}
+		p := e.part(max(e.Iblock, m.next), min(e.end(), m.end))
+		if err := w.set(Extent{Iblock: p.Iblock, Blocks: p.Blocks}); err != nil {
+			return err
+		}
+		if err := o.moveExtent(m, p); err != nil {
+			return err
+		}
+	}
+	if n > 0 {
+		if err := o.storeMove(m); err != nil {
+			return err
+		}
+	}
+	m.next, m.done = next, next == m.end
+	return nil
+}
+
+// moveExtent puts an extent of From into its place in To.
+func (o *op) moveExtent(m *moving, p Extent) error {
+	end := min(p.end()<<format.SmallShift, m.from.in.Size) - m.FromOff + m.ToOff
+	p.Iblock = p.Iblock - m.FromOff>>format.SmallShift + m.ToOff>>format.SmallShift
+	w := &o.win
+	if err := o.load(w, o.v.engine, m.to.lk, m.To, p.Iblock, p.end(), 4); err != nil {
+		return err
+	}
+	there := w.at(p.Iblock)
+	switch {
+	case there.end() < p.end():
+		return syscall.EINVAL
+	case !m.Stage && (there.mapped() || there.Flags != 0):
+		return syscall.EINVAL
+	case m.Stage && len(w.old) == 0:
+		return syscall.ENOENT
+	case m.Stage && there.Flags&format.ExtentOffline == 0:
+		return syscall.EINVAL
+	}
+	if there.mapped() { // preallocated for staging
+		if err := o.tx.FreeData(there.part(p.Iblock, p.end()).Blkno, p.Blocks); err != nil {
+			return err
+		}
+	}
+	if err := w.set(p); err != nil {
+		return err
+	}
+	if err := o.store(w, o.tx, m.to.lk, m.To); err != nil {
+		return err
+	}
+	o.addBlocks(m.to, w)
+	m.size = max(m.size, end)
+	return nil
+}
+
+// storeMove writes the extents of From and both inodes.
+func (o *op) storeMove(m *moving) error {
+	if err := o.store(&m.win, o.tx, m.from.lk, m.From); err != nil {
+		return err
+	}
+	o.addBlocks(m.from, &m.win)
+	m.to.in.Size = max(m.to.in.Size, m.size)
+	now := o.v.timestamp()
+	for _, s := range []*inodeEdit{m.from, m.to} {
+		if s.data {
+			s.in.Mtime, s.in.Ctime = now, now
+			s.in.DataVersion++
+			s.in.Version++
+		}
+		if err := o.writeInode(s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// PunchOffline makes n bytes of offline data at off a hole. EOVERFLOW unless the range is aligned to
+// 4096 bytes, ESTALE for another data version, EINVAL where there is data that is not offline. After an error
+// a part may be done.
+func (v *Volume) PunchOffline(c *Caller, ino format.Ino, off, n, version uint64) error {
+	if n == 0 {
+		return nil
+	}
+	b, end, ok := blockRange(off, n)
+	if !ok || !isAligned(off, n) {
+		return syscall.EOVERFLOW
+	}
+	o := v.start(c)
+	defer o.end()
+	s, err := o.lockInode(ino)
+	defer v.attrsChanged(ino)
+	for err == nil && b < end {
+		err = o.change(txn.Freeing, func() error {
+			next, err := o.punchStep(s, b, end, version)
+			if err == nil {
+				b = next
+			}
+			return err
+		})
+		if err == nil && b < end && o.wait.Err() != nil {
+			return syscall.EINTR
+		}
+	}
+	return err
+}
+
+// punchStep removes up to extentsPerPunch offline extents of the blocks [b, end) in the open transaction, and
+// returns the block from which on more may be there. Extents before one with data are removed.
+// See doc/semantics.md#punch-offline.
+func (o *op) punchStep(s *inodeEdit, b, end, version uint64) (uint64, error) {
+	in := &s.in
+	if !isReg(in) {
+		return 0, syscall.EINVAL
+	}
+	if err := o.access(s, mayWrite); err != nil {
+		return 0, err
+	}
+	switch {
+	case in.DataVersion != version:
+		return 0, syscall.ESTALE
+	case in.Flags&format.InodeRetention != 0:
+		return 0, syscall.EPERM
+	}
+	w := &o.win
+	if err := o.load(w, o.v.engine, s.lk, s.ino, b, end, extentsPerPunch+2); err != nil {
+		return 0, err
+	}
+	next, n := min(w.to, end), 0
+	for _, e := range w.old {
+		if e.end() <= b || e.Iblock >= next {
+			continue
+		}
+		if e.mapped() && n == 0 {
+			return 0, syscall.EINVAL
+		}
+		if n++; e.mapped() || n > extentsPerPunch {
+			next = e.Iblock
+			break
+		}
+		p := e.part(max(e.Iblock, b), min(e.end(), end))
+		if err := w.set(Extent{Iblock: p.Iblock, Blocks: p.Blocks}); err != nil {
+			return 0, err
+		}
+	}
+	if err := o.store(w, o.tx, s.lk, s.ino); err != nil {
+		return 0, err
+	}
+	o.addBlocks(s, w)
+	return next, o.writeInode(s)
+}

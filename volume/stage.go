@@ -1,0 +1,132 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"syscall"
+
+	"scoutfs/block"
+	"scoutfs/format"
+	"scoutfs/txn"
+)
+
+// Stage writes n bytes at off of an offline file back from the archive, which holds them at the given
+// data version, and returns how many. read fills a buffer with the next bytes; it is called without any lock, since the
+// memory that it reads may be a mapping of a file of this volume. Only the block counts change, and
+// waiting programs go on. Ranges can come in any order and at once.
+//
+// EINVAL unless ino is a regular file, off is aligned to 4096 bytes, and the range ends there too or at the
+// end of the file; ESTALE if the file has another data version. A short count has no error.
+func (v *Volume) Stage(c *Caller, ino format.Ino, version, off uint64, n int, read func([]byte) error) (int, error) {
+	if n < 0 || off+uint64(n) > maxFileSize || off+uint64(n) < off || !isAligned(off) {
+		return 0, syscall.EINVAL
+	}
+	st := staging{version: version, off: off, end: off + uint64(n)}
+	if n > 0 {
+		if err := v.checkStage(c, ino, &st); err != nil { // before the caller's memory is read
+			return 0, err
+		}
+	}
+	killed := killableContext{c: c} // any other signal must not make the count short: callers take that for an error
+	defer killed.end()
+	buf := block.AlignedBuf(min(n+format.SmallSize-1, maxStep<<format.SmallShift) &^ (format.SmallSize - 1))
+	defer block.FreeBuf(buf)
+	for st.off < st.end {
+		st.data = buf[:min(st.end-st.off, uint64(len(buf)))]
+		err := read(st.data)
+		if err == nil {
+			err = v.stage(c, ino, &st)
+		}
+		if err == nil && st.off < st.end && killed.Err() != nil {
+			err = syscall.EINTR
+		}
+		if err != nil && st.off == off {
+			return 0, err
+		}
+		if err != nil {
+			break
+		}
+	}
+	return int(st.off - off), nil
+}
+
+// staging is a stage and how far it got.
+type staging struct {
+	version  uint64
+	off, end uint64 // bytes that are to come
+	data     []byte // the next ones
+	replaced bool   // the kernel may have pages of what was there
+}
+
+// check refuses to stage to a file that is not what the archive holds, or a range that it does not have.
+func (st *staging) check(in *format.Inode) error {
+	if !isReg(in) || st.end > in.Size || st.end != in.Size && !isAligned(st.end) {
+		return syscall.EINVAL
+	}
+	return checkArchived(in, st.version)
+}
+
+func (v *Volume) checkStage(c *Caller, ino format.Ino, st *staging) error {
+	o := v.start(c)
+	defer o.end()
+	s, err := o.lockInode(ino)
+	if err != nil {
+		return err
+	}
+	if err := o.readInode(s.lk, ino, &s.in); err != nil {
+		return err
+	}
+	return st.check(&s.in)
+}
+
+// stage writes st.data.
+func (v *Volume) stage(c *Caller, ino format.Ino, st *staging) error {
+	o := v.start(c)
+	defer o.end()
+	s, err := o.lockInode(ino)
+	if err != nil {
+		return err
+	}
+	for st.replaced = false; len(st.data) > 0; {
+		if err = o.changeFull(&v.m.writeBeginRetry, txn.Allocating, func() error { return o.stageStep(s, st) }); err != nil {
+			break
+		}
+	}
+	if st.replaced && v.kernel != nil {
+		v.kernel.InvalidateInode(ino, true)
+	}
+	return err
+}
+
+// stageStep writes as much of st.data as one transaction can take. See doc/semantics.md#stage.
+func (o *op) stageStep(s *inodeEdit, st *staging) error {
+	in := &s.in
+	if err := st.check(in); err != nil {
+		return err
+	}
+	end := st.off + uint64(len(st.data))
+	p := piece{pos: st.off, end: end, first: st.off >> format.SmallShift, last: (end - 1) >> format.SmallShift}
+	if err := o.mapBlocks(s, &p); err != nil {
+		return err
+	}
+	if p.end <= p.pos {
+		return syscall.ENOBUFS
+	}
+	n := int(p.end - p.pos)
+	if err := o.transfer(s, &p, st.data[:n]); err != nil {
+		return err
+	}
+	if err := o.store(&o.win, o.tx, s.lk, s.ino); err != nil {
+		return err
+	}
+	offline := in.OfflineBlocks
+	o.addBlocks(s, &o.win)
+	in.Version++
+	if err := o.writeInode(s); err != nil {
+		return err
+	}
+	s.staged = [2]uint64{p.first, p.last + 1}
+	st.replaced = st.replaced || offline-in.OfflineBlocks != p.last+1-p.first
+	st.off, st.data = p.end, st.data[n:]
+	return nil
+}
