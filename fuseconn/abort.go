@@ -58,10 +58,17 @@ func Abort(dir string, id uint64) error {
 	if is != id {
 		return fmt.Errorf("abort mount %d on %s: %w", id, dir, errOtherMount)
 	}
-	// The kernel ends the connection first, and then finds the mount in use by fd.
-	err = unix.Unmount(fmt.Sprint("/proc/self/fd/", fd), unix.MNT_FORCE)
-	if err != unix.EBUSY && err != nil {
+	if err := abortOpen(fd); err != nil {
 		return fmt.Errorf("abort mount %d on %s: %w", id, dir, err)
+	}
+	return nil
+}
+
+// abortOpen ends the connection of the mount whose root is open as fd.
+func abortOpen(fd int) error {
+	// The kernel ends the connection first, and then finds the mount in use by fd.
+	if err := unix.Unmount(fmt.Sprint("/proc/self/fd/", fd), unix.MNT_FORCE); err != unix.EBUSY {
+		return err
 	}
 	return nil
 }

@@ -59,3 +59,34 @@ func testAbort(t *testing.T, over fuseconn.Transport) {
 		t.Errorf("again: %v", err)
 	}
 }
+
+// Where the kernel does not number mounts, a connection still ends only its own mount, and an
+// aborted one stays in place.
+func TestAbortWithoutMountID(t *testing.T) { overBoth(t, testAbortWithoutMountID) }
+
+func testAbortWithoutMountID(t *testing.T, over fuseconn.Transport) {
+	dir, c, served := mount(t, &oneFile{}, over)
+	if err := readSome(filepath.Join(dir, "f")); err != nil {
+		t.Fatal(err)
+	}
+	c.ForgetMountID()
+	if err := unix.Mount("above", dir, "tmpfs", 0, ""); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.TryUnmount(); !errors.Is(err, unix.EBUSY) {
+		t.Errorf("unmount below another mount: %v", err)
+	}
+	if err := c.Abort(); err == nil {
+		t.Error("abort below another mount succeeds")
+	}
+	if typ := fuseconn.MountType(dir); typ != "tmpfs" {
+		t.Fatalf("the other mount is gone, the top one has type %q", typ)
+	}
+	if err := errors.Join(fuseconn.Unmount(dir, false, true), c.Abort()); err != nil {
+		t.Fatal(err)
+	}
+	<-served
+	if !fuseconn.IsDead(dir) {
+		t.Error("no dead mount covers the directory")
+	}
+}

@@ -17,6 +17,7 @@
 package fuseconn
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -120,22 +121,30 @@ type Conn struct {
 
 // Mount mounts a new FUSE file system on dir, which must be a directory. No
 // request is answered before [Conn.Serve] is called. Errors name dir and what
-// to do; they match the errno of the failure.
+// to do; they match the errno of the failure. A dead FUSE mount on dir is replaced.
 func Mount(dir string, o Options) (*Conn, error) {
+	flags, err := flagsOf(o.Flags)
+	if err != nil {
+		return nil, fmt.Errorf("mount %s: %w", dir, err)
+	}
+	spec := mountSpec{source: cmp.Or(o.Source, "scoutfs"), subtype: cmp.Or(o.Subtype, "scoutfs"), flags: flags,
+		options: append([]string{"rootmode=40000", "user_id=0", "group_id=0", fmt.Sprint("max_read=", MaxWrite)}, o.FuseOptions...)}
+	replaces := spec.replaceDead(dir)
+	var numbers heldNumbers
+	defer numbers.release()
 	if o.Minor != 0 {
-		release, err := holdNumbers(o.Minor)
-		if err != nil && o.Log != nil {
+		if err := numbers.hold(o.Minor); err != nil && o.Log != nil {
 			o.Log.Debug("fuse: the mount gets any device number", "dir", dir, "err", err)
 		}
-		defer release()
 	}
-	if err := CheckMountPoint(dir); err != nil {
-		return nil, err
+	attach := spec.replace
+	if !replaces {
+		if err := CheckMountPoint(dir); err != nil {
+			return nil, err
+		}
+		attach = spec.mount
 	}
-	real, err := filepath.EvalSymlinks(dir)
-	if err == nil {
-		real, err = filepath.Abs(real)
-	}
+	real, err := realPath(dir)
 	if err != nil {
 		return nil, fmt.Errorf("mount point %s: %w", dir, err)
 	}
@@ -151,26 +160,11 @@ func Mount(dir string, o Options) (*Conn, error) {
 	if c.log == nil {
 		c.log = slog.Default()
 	}
-	flags, err := flagsOf(o.Flags)
-	if err != nil {
-		unix.Close(fd)
-		return nil, fmt.Errorf("mount %s: %w", dir, err)
-	}
-	opts := append([]string{
-		fmt.Sprintf("fd=%d", fd), "rootmode=40000", "user_id=0", "group_id=0",
-		fmt.Sprintf("max_read=%d", MaxWrite),
-	}, o.FuseOptions...)
-	source, subtype := o.Source, o.Subtype
-	if source == "" {
-		source = "scoutfs"
-	}
-	if subtype == "" {
-		subtype = "scoutfs"
-	}
 	if c.transport != DeviceTransport {
 		c.offer = makeOffer()
 	}
-	if err := unix.Mount(source, dir, "fuse."+subtype, flags, strings.Join(opts, ",")); err != nil {
+	numbers.holdFreed()
+	if err := attach(dir, fd); err != nil {
 		c.offer.withdraw()
 		unix.Close(fd)
 		return nil, fmt.Errorf("mount %s: %w", dir, explain(err, o.FuseOptions))
@@ -180,6 +174,16 @@ func Mount(dir string, o Options) (*Conn, error) {
 		c.log.Warn("fuse: if this process is killed, other daemons may be unable to end its mount", "dir", dir, "err", err)
 	}
 	return c, nil
+}
+
+// realPath is the absolute path of dir without symbolic links. It also works on a dead mount.
+func realPath(dir string) (string, error) {
+	fd, err := unix.Open(dir, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return "", err
+	}
+	defer unix.Close(fd)
+	return os.Readlink(fmt.Sprint("/proc/self/fd/", fd))
 }
 
 // probeTime is how long a FUSE file system on a mount point may take to answer.
@@ -254,21 +258,26 @@ func IsMounted(dir string) bool { return MountType(dir) != "" }
 // MountType is the type that /proc/self/mounts gives for what is mounted on dir, such
 // as fuse.scoutfs, or "" if nothing is.
 func MountType(dir string) (typ string) {
+	if types := mountTypes(dir); len(types) > 0 {
+		return types[len(types)-1] // the last one lies on top
+	}
+	return ""
+}
+
+// mountTypes lists the types of all mounts on dir.
+func mountTypes(dir string) (types []string) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
-		return ""
+		return nil
 	}
-	b, err := os.ReadFile("/proc/self/mounts")
-	if err != nil {
-		return ""
-	}
+	b, _ := os.ReadFile("/proc/self/mounts")
 	esc := escaped(abs)
 	for line := range strings.Lines(string(b)) {
 		if f := strings.Fields(line); len(f) > 2 && f[1] == esc {
-			typ = f[2] // the last one lies on top
+			types = append(types, f[2])
 		}
 	}
-	return typ
+	return types
 }
 
 // Serve answers requests through h until the file system is unmounted, and
@@ -370,7 +379,7 @@ func (c *Conn) Unmount(force, lazy bool) error { return Unmount(c.dir, force, la
 // TryUnmount unmounts the file system unless something on it is open, or another mount lies on the
 // directory, which is EBUSY. It tries once. EINVAL says that nothing is mounted there.
 func (c *Conn) TryUnmount() error {
-	if id, err := MountID(c.dir); err == nil && c.id != 0 && id != c.id && IsMounted(c.dir) {
+	if IsMounted(c.real) && !c.isOnTop() {
 		return fmt.Errorf("unmount %s: %w: %w", c.dir, errOtherMount, unix.EBUSY)
 	}
 	if err := unix.Unmount(c.dir, unix.UMOUNT_NOFOLLOW); err != nil {
@@ -379,13 +388,31 @@ func (c *Conn) TryUnmount() error {
 	return nil
 }
 
-// Abort ends the connection; see the function of that name. Where the kernel does
-// not number mounts it unmounts, too.
-func (c *Conn) Abort() error {
+// isOnTop reports whether the top mount on the directory is this one. Where the kernel does not
+// number mounts, the device number tells: no other file system has it while this one exists.
+func (c *Conn) isOnTop() bool {
 	if c.id == 0 {
-		return c.Unmount(true, true)
+		return MountDev(c.real) == c.dev
 	}
-	return Abort(c.dir, c.id)
+	id, err := MountID(c.real)
+	return err == nil && id == c.id
+}
+
+// Abort ends the connection and leaves the mount in place, on every kernel; see the function of
+// that name.
+func (c *Conn) Abort() error {
+	fd, err := unix.Open(c.real, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err == nil {
+		defer unix.Close(fd)
+		err = errOtherMount
+		if c.isOnTop() {
+			err = abortOpen(fd)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("abort the mount on %s: %w", c.dir, err)
+	}
+	return nil
 }
 
 // Minor is the minor version of the kernel's FUSE protocol, 0 before the first request. It says what the

@@ -19,3 +19,6 @@ func (c *Conn) Busy() int { return len(c.busy()) }
 
 // Started is how many workers have been started for requests over io_uring.
 func (c *Conn) Started() uint64 { return c.started.Load() }
+
+// ForgetMountID makes the connection act as on a kernel that does not number mounts.
+func (c *Conn) ForgetMountID() { c.id = 0 }

@@ -4,6 +4,7 @@ package fuseconn
 
 import (
 	"fmt"
+	"os"
 	"sort"
 	"time"
 
@@ -64,54 +65,78 @@ func (h *numberHolder) close() {
 	}
 }
 
-// holdNumbers holds all free minor device numbers below minor until release is called, which must
-// be soon. It holds none after an error.
-func holdNumbers(minor uint32) (release func(), err error) {
-	var held []*numberHolder
+// heldNumbers are the free minor device numbers below minor. The zero value holds none.
+type heldNumbers struct {
+	minor uint32
+	lock  *os.File // see lockNumbers
+	held  []*numberHolder
+}
+
+// hold holds all free numbers below minor until release is called, which must be soon. It holds
+// none after an error.
+func (n *heldNumbers) hold(minor uint32) (err error) {
+	if minor > maxMinor {
+		return fmt.Errorf("device number %d: %w", minor, unix.ERANGE)
+	}
 	lock, err := lockNumbers()
-	release = func() {
-		for _, h := range held {
-			h.close()
-		}
-		unix.Close(lock)
-	}
 	if err != nil {
-		return func() {}, err
+		return err
 	}
+	n.minor, n.lock = minor, os.NewFile(uintptr(lock), "/dev/fuse")
 	defer func() {
 		if err != nil {
-			release()
-			release = func() {}
+			n.release()
 		}
 	}()
-	if minor > maxMinor {
-		return release, fmt.Errorf("device number %d: %w", minor, unix.ERANGE)
-	}
 	for next := uint32(0); next < minor; next++ {
 		h, err := newNumberHolder()
 		if err != nil {
-			return release, err
+			return err
 		}
-		held = append(held, h)
+		n.held = append(n.held, h)
 		if next == 0 { // the lowest free number
 			if next, err = h.number(); err != nil {
-				return release, err
+				return err
 			}
 		}
 	}
 	// The kernel gives ascending numbers and leaves out those in use, so the last may be too high.
-	first := sort.Search(len(held), func(i int) bool {
-		n, probeErr := held[i].number()
+	first := sort.Search(len(n.held), func(i int) bool {
+		number, probeErr := n.held[i].number()
 		if probeErr != nil {
 			err = probeErr
 		}
-		return n >= minor
+		return number >= minor
 	})
-	for _, h := range held[first:] {
+	for _, h := range n.held[first:] {
 		h.close()
 	}
-	held = held[:first]
-	return release, err
+	n.held = n.held[:first]
+	return err
+}
+
+// holdFreed also holds the numbers that unmounts have freed since hold began, as they often do
+// while a host boots. It is called just before the mount.
+func (n *heldNumbers) holdFreed() {
+	for range n.minor {
+		h, err := newNumberHolder()
+		if err != nil {
+			return
+		}
+		if number, err := h.number(); err != nil || number >= n.minor {
+			h.close()
+			return
+		}
+		n.held = append(n.held, h)
+	}
+}
+
+func (n *heldNumbers) release() {
+	for _, h := range n.held {
+		h.close()
+	}
+	n.lock.Close()
+	*n = heldNumbers{}
 }
 
 // lockNumbers keeps other mounts of this host from holding numbers until the descriptor is closed.

@@ -28,14 +28,22 @@ func TestHoldNumbers(t *testing.T) {
 	t.Error("other numbers each time")
 }
 
-// nextHeld returns a file system that was made while numbers were held.
+// nextHeld returns a file system that was made while numbers were held, and after another one
+// with a low number had ended.
 func nextHeld(t *testing.T, minor uint32) *numberHolder {
 	t.Helper()
-	release, err := holdNumbers(minor)
+	other, err := newNumberHolder()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer release()
+	var numbers heldNumbers
+	err = numbers.hold(minor)
+	other.close()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer numbers.release()
+	numbers.holdFreed()
 	h, err := newNumberHolder()
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +55,7 @@ func nextHeld(t *testing.T, minor uint32) *numberHolder {
 }
 
 func TestHoldTooManyNumbers(t *testing.T) {
-	if _, err := holdNumbers(maxMinor + 1); err == nil {
+	if err := new(heldNumbers).hold(maxMinor + 1); err == nil {
 		t.Error("held more than the limit")
 	}
 }
