@@ -232,13 +232,13 @@ func (s *server) serve(ctx context.Context) error {
 		served <- err
 	}()
 
+	force, fenced := make(chan os.Signal, 1), make(chan os.Signal, 1)
+	signal.Notify(force, syscall.SIGUSR1) // umount -f sends it as soon as the record exists
+	signal.Notify(fenced, mount.FenceSignal)
 	err := s.rec.mounted(s.args.runDir)
 	if err != nil {
 		s.log.Warn("scoutfs umount will not find this mount", "err", err)
 	}
-	force, fenced := make(chan os.Signal, 1), make(chan os.Signal, 1)
-	signal.Notify(force, syscall.SIGUSR1)
-	signal.Notify(fenced, mount.FenceSignal)
 	forget := noteNetwork(s.args.data, s.args.dir, s.log)
 	s.startSupervisor()
 	if !s.ready.done() {

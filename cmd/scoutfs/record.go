@@ -3,6 +3,7 @@
 package main
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -63,9 +64,14 @@ func realDir(dir string) (string, error) {
 	return abs, nil
 }
 
-// escapePath makes a file name of an absolute path.
+// escapePath makes a file name of an absolute path, with room for the suffixes of a record.
+// Different paths may have the same name.
 func escapePath(p string) string {
-	return strings.ReplaceAll(strings.ReplaceAll(strings.TrimPrefix(p, "/"), "_", "__"), "/", "_")
+	name := strings.ReplaceAll(strings.ReplaceAll(strings.TrimPrefix(p, "/"), "_", "__"), "/", "_")
+	if len(name) > unix.NAME_MAX-len(".json.tmp") {
+		return fmt.Sprintf("%s-%.8x", name[:200], sha256.Sum256([]byte(p)))
+	}
+	return name
 }
 
 func recordPath(runDir, kind, dir string) string {
@@ -99,7 +105,7 @@ func (r *record) mounted(runDir string) error {
 }
 
 // write writes the record's file atomically. It does not replace the record of another mount
-// namespace with the same name.
+// namespace or directory with the same name.
 func (r *record) write(runDir, kind string) error {
 	b, err := json.Marshal(r)
 	if err != nil {
@@ -109,8 +115,8 @@ func (r *record) write(runDir, kind string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	if other, err := readRecord(path); err == nil && !other.here() {
-		path = strings.TrimSuffix(path, ".json") + "." + r.ID + ".json"
+	if other, err := readRecord(path); err == nil && (!other.here() || other.Dir != r.Dir) {
+		path = recordPath(runDir, kind, r.Dir+"."+r.ID)
 	}
 	tmp := path + ".tmp"
 	err = os.WriteFile(tmp, append(b, '\n'), 0o644)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -52,5 +53,34 @@ func TestRecordsOfNamespaces(t *testing.T) {
 	near.remove()
 	if all := allRecords(run); len(all) != 1 || all[0].Data != "far" {
 		t.Errorf("records that are left: %+v", all)
+	}
+}
+
+// Each directory gets a log, and a record of its own, also if its path is longer than a file name
+// or differs from another one only in the place of an underscore.
+func TestRecordsOfAnyDirectory(t *testing.T) {
+	run, long := t.TempDir(), strings.Repeat("/directory", 100)
+	dirs := []string{"/mnt/a_/b", "/mnt/a/_b", long + "/1", long + "/2"}
+	for i, dir := range dirs {
+		a := &mountArgs{runDir: run, dir: dir}
+		log, err := daemonOutput(a)
+		if err != nil {
+			t.Fatal(err)
+		}
+		log.Close()
+		r, err := addRecord(a, mount.MountOptions{}, fmt.Sprint("f.1.r.", i))
+		if err == nil {
+			err = r.mounted(run)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i, dir := range dirs {
+		r, pidfd, err := findRecord(run, dir)
+		if err != nil || r.ID != fmt.Sprint("f.1.r.", i) {
+			t.Fatalf("record of %s: %+v, %v", dir, r, err)
+		}
+		unix.Close(pidfd)
 	}
 }
