@@ -1,0 +1,106 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"os"
+	"testing"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// TestKernelLimits shows the differences of doc/posix.md that come from the kernel's FUSE. If one
+// fails on a new kernel, its row there is out of date.
+func TestKernelLimits(t *testing.T) {
+	nodes := newCluster(t, 2)
+	for name, test := range map[string]func(t *testing.T, here, there int){
+		"syncfs": func(t *testing.T, here, _ int) {
+			pid := nodes[0].pid()
+			noError(t, "stop the daemon", unix.Kill(pid, unix.SIGSTOP))
+			defer func() { noError(t, "continue the daemon", unix.Kill(pid, unix.SIGCONT)) }()
+			within(t, nodes, coherenceLimit, func() { noError(t, "syncfs without a daemon", unix.Syncfs(here)) })
+		},
+		"locks": testLocalLocks, "chown": testEmptyChown, "RWF_APPEND": testAppendFlag, "sendfile": testSendfileEnd, "extents": testNoExtentCalls,
+	} {
+		t.Run(name, func(t *testing.T) {
+			write(t, nodes[0].on(name), "first")
+			var fds [2]int
+			for i, v := range nodes {
+				fd, err := unix.Open(v.on(name), unix.O_RDWR|unix.O_CLOEXEC, 0)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer unix.Close(fd)
+				fds[i] = fd
+			}
+			test(t, fds[0], fds[1])
+		})
+	}
+}
+
+func testLocalLocks(t *testing.T, here, there int) {
+	for _, fd := range []int{here, there} {
+		noError(t, "flock", unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB))
+		noError(t, "record lock", unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
+	}
+}
+
+func testEmptyChown(t *testing.T, here, _ int) {
+	var before, after unix.Stat_t
+	noError(t, "stat", unix.Fstat(here, &before))
+	noError(t, "chown", unix.Fchown(here, -1, -1))
+	noError(t, "stat", unix.Fstat(here, &after))
+	if after.Ctim != before.Ctim {
+		t.Errorf("ctime moves from %v to %v", before.Ctim, after.Ctim)
+	}
+}
+
+// growThere makes a file of five bytes longer on the other node. It stays within its page, so the
+// daemon does not tell the kernel.
+func growThere(t *testing.T, there int) {
+	_, err := unix.Pwrite(there, []byte("there"), 5)
+	noError(t, "write", err)
+}
+
+func testAppendFlag(t *testing.T, here, there int) {
+	growThere(t, there)
+	_, err := unix.Pwritev2(here, [][]byte{[]byte("HERE")}, 0, unix.RWF_APPEND)
+	noError(t, "append", err)
+	b := make([]byte, 20)
+	if n, err := unix.Pread(there, b, 0); err != nil || string(b[:n]) != "firstHEREe" {
+		t.Errorf("the file has %q, %v", b, err)
+	}
+}
+
+func testSendfileEnd(t *testing.T, here, there int) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer w.Close()
+	send := func(when string, want int) {
+		if n, err := unix.Sendfile(int(w.Fd()), here, new(int64), 20); n != want || err != nil {
+			t.Errorf("%s fstat: %d bytes, %v, want %d", when, n, err, want)
+		}
+	}
+	growThere(t, there)
+	send("before", 5)
+	noError(t, "stat", unix.Fstat(here, new(unix.Stat_t)))
+	send("after", 10)
+}
+
+func testNoExtentCalls(t *testing.T, here, _ int) {
+	const fiemap = 0xc020660b
+	request := [4]uint64{1: 4096} // struct fiemap without room for extents
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(here), fiemap, uintptr(unsafe.Pointer(&request)))
+	wantErr(t, "FIEMAP", errno, unix.EOPNOTSUPP)
+	wantErr(t, "reflink", unix.IoctlFileClone(here, here), unix.EOPNOTSUPP)
+	var st unix.Statfs_t
+	if err := unix.Fstatfs(here, &st); err != nil || st.Type != unix.FUSE_SUPER_MAGIC {
+		t.Errorf("statfs says type %#x, %v", st.Type, err)
+	}
+}
