@@ -30,7 +30,7 @@ func (v *Volume) SetAttrX(c *Caller, ino format.Ino, a *format.IocAttrX) error {
 	if err != nil {
 		return err
 	}
-	if err := o.change(txn.Allocating, func() error { return o.setAttrX(s, a) }); err != nil {
+	if err := o.changeTruncated(txn.Allocating, func() error { return o.setAttrX(s, a) }); err != nil {
 		return err
 	}
 	v.attrsChanged(ino)

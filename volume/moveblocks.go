@@ -34,7 +34,8 @@ func (m *Move) Check() error {
 // MoveBlocks moves blocks with their data from one file to another, where they leave a hole. No data is
 // copied. The destination must be a hole, or offline with Stage. Offsets are multiples of 4096; the length
 // too, unless the range ends where From does. The caller needs write permission for both files.
-// ENODATA if From has offline data, or To without Stage. After an error a part may be moved.
+// ENODATA if From has offline data, or To without Stage; EFBIG if the range ends beyond the largest size.
+// After an error a part may be moved.
 func (v *Volume) MoveBlocks(c *Caller, m *Move) error {
 	if err := m.Check(); m.Len == 0 || err != nil {
 		return err
@@ -44,7 +45,7 @@ func (v *Volume) MoveBlocks(c *Caller, m *Move) error {
 	}
 	o := v.start(c)
 	defer o.end()
-	mv := moving{Move: *m}
+	mv := moving{Move: *m, next: m.FromOff >> format.SmallShift}
 	from, to := o.addInode(m.From), o.addInode(m.To)
 	mv.from, mv.to = &o.inodes[from], &o.inodes[to]
 	mv.from.data, mv.to.data = true, !m.Stage
@@ -53,7 +54,7 @@ func (v *Volume) MoveBlocks(c *Caller, m *Move) error {
 	}
 	defer o.closePages()()
 	for {
-		err := o.changeFull(nil, txn.Freeing, func() error { return o.moveStep(&mv) })
+		err := o.changeTruncated(txn.Freeing, func() error { return o.moveStep(&mv) })
 		if err != nil || mv.done {
 			return err
 		}
@@ -67,10 +68,8 @@ func (v *Volume) MoveBlocks(c *Caller, m *Move) error {
 type moving struct {
 	Move
 	from, to *inodeEdit
-	begun    bool
 	next     uint64 // block of From
 	end      uint64
-	size     uint64 // of To, when all is moved
 	done     bool
 	win      window // of From; the operation's is that of To
 }
@@ -102,17 +101,19 @@ func (o *op) checkMove(m *moving) error {
 		return syscall.ENODATA
 	}
 	n := min(m.Len, from.Size-m.FromOff)
-	m.begun, m.next, m.end = true, m.FromOff>>format.SmallShift, blocksOf(m.FromOff+n)
+	if m.ToOff > maxFileSize-n {
+		return syscall.EFBIG
+	}
+	m.end = blocksOf(m.FromOff + n)
+	m.done = m.next >= m.end
 	return nil
 }
 
-// moveStep moves up to extentsPerMove extents in the open transaction. Only the first one checks
-// everything: later ones find what the move itself has changed.
+// moveStep moves up to extentsPerMove extents in the open transaction. Each step checks everything:
+// the kernel locks no inode for an ioctl, so a release or a truncation can come between two steps.
 func (o *op) moveStep(m *moving) error {
-	if !m.begun {
-		if err := o.checkMove(m); err != nil || m.done {
-			return err
-		}
+	if err := o.checkMove(m); err != nil || m.done {
+		return err
 	}
 	w := &m.win
 	if err := o.load(w, o.v.engine, m.from.lk, m.From, m.next, m.end, extentsPerMove+2); err != nil {
@@ -146,7 +147,11 @@ func (o *op) moveStep(m *moving) error {
 
 // moveExtent puts an extent of From into its place in To.
 func (o *op) moveExtent(m *moving, p Extent) error {
-	end := min(p.end()<<format.SmallShift, m.from.in.Size) - m.FromOff + m.ToOff
+	end := min(p.end()<<format.SmallShift, m.from.in.Size)
+	if err := o.zeroTail(m.from, end); err != nil { // To may be longer
+		return err
+	}
+	end = end - m.FromOff + m.ToOff
 	p.Iblock = p.Iblock - m.FromOff>>format.SmallShift + m.ToOff>>format.SmallShift
 	w := &o.win
 	if err := o.load(w, o.v.engine, m.to.lk, m.To, p.Iblock, p.end(), 4); err != nil {
@@ -163,6 +168,12 @@ func (o *op) moveExtent(m *moving, p Extent) error {
 	case m.Stage && there.Flags&format.ExtentOffline == 0:
 		return syscall.EINVAL
 	}
+	if to := &m.to.in; end > to.Size {
+		if err := o.zeroTail(m.to, to.Size); err != nil {
+			return err
+		}
+		to.Size = end
+	}
 	if there.mapped() { // preallocated for staging
 		if err := o.tx.FreeData(there.part(p.Iblock, p.end()).Blkno, p.Blocks); err != nil {
 			return err
@@ -175,7 +186,6 @@ func (o *op) moveExtent(m *moving, p Extent) error {
 		return err
 	}
 	o.addBlocks(m.to, w)
-	m.size = max(m.size, end)
 	return nil
 }
 
@@ -185,7 +195,6 @@ func (o *op) storeMove(m *moving) error {
 		return err
 	}
 	o.addBlocks(m.from, &m.win)
-	m.to.in.Size = max(m.to.in.Size, m.size)
 	now := o.v.timestamp()
 	for _, s := range []*inodeEdit{m.from, m.to} {
 		if s.data {
@@ -216,7 +225,7 @@ func (v *Volume) PunchOffline(c *Caller, ino format.Ino, off, n, version uint64)
 	s, err := o.lockInode(ino)
 	defer v.attrsChanged(ino)
 	for err == nil && b < end {
-		err = o.change(txn.Freeing, func() error {
+		err = o.changeTruncated(txn.Freeing, func() error {
 			next, err := o.punchStep(s, b, end, version)
 			if err == nil {
 				b = next

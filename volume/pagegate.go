@@ -51,6 +51,7 @@ func (o *op) closePages() (open func()) {
 	if o.v.kernel != nil {
 		for i := range o.inodes[:o.ninodes] {
 			o.v.kernel.InvalidateInode(o.inodes[i].ino, true)
+			o.v.syncPages([]format.Ino{o.inodes[i].ino})
 		}
 	}
 	return func() {

@@ -278,6 +278,28 @@ func (o *op) finishTruncate(s *inodeEdit) error {
 	}
 }
 
+// changeTruncated is changeFull for a step that must find no extents which a truncation has left behind the size of a file.
+func (o *op) changeTruncated(kind txn.Kind, fn func() error) error {
+	for {
+		var pending *inodeEdit
+		err := o.changeFull(nil, kind, func() error {
+			for i := range o.inodes[:o.ninodes] {
+				if s := &o.inodes[i]; s.in.Flags&format.InodeTruncate != 0 {
+					pending = s
+					return errAgain
+				}
+			}
+			return fn()
+		})
+		if pending == nil {
+			return err
+		}
+		if err := o.finishTruncate(pending); err != nil {
+			return err
+		}
+	}
+}
+
 // truncateSome is finishTruncate for up to stepsPerLock transactions.
 func (o *op) truncateSome(s *inodeEdit) (done bool, err error) {
 	done = s.in.Flags&format.InodeTruncate == 0
