@@ -77,17 +77,19 @@ func (w *archiveWorker) step() (step, error) {
 	}
 	s := step{dir: Write, ops: 1}
 	start := time.Now()
+	var untimed time.Duration
 	var err error
 	switch w.j.Op {
 	case "write", "stage":
 		s.bytes, err = w.put()
 	case "release":
-		s.bytes, err = int(w.j.Size), w.release()
+		s.bytes = int(w.j.Size)
+		untimed, err = w.release()
 	case "unlink":
 		s.bytes, err = int(w.j.Size), unix.Unlink(w.path())
 		w.n++
 	}
-	s.took = time.Since(start)
+	s.took = time.Since(start) - untimed
 	if err != nil {
 		err = fmt.Errorf("%s %s: %w", w.j.Op, w.path(), err)
 	}
@@ -122,17 +124,21 @@ func (w *archiveWorker) put() (n int, err error) {
 	return n, err
 }
 
-func (w *archiveWorker) release() (err error) {
+// release opens, releases and closes the next file. It returns the time that it took to ask for the data version, which is no
+// part of a release: an agent passes the version of its copy.
+func (w *archiveWorker) release() (untimed time.Duration, err error) {
 	if w.fd, err = unix.Open(w.path(), unix.O_WRONLY|unix.O_CLOEXEC, 0); err != nil {
-		return err
+		return 0, err
 	}
+	start := time.Now()
 	version, err := dataVersion(w.fd)
+	untimed = time.Since(start)
 	if err == nil {
 		a := format.IocReleaseArgs{Length: uint64(w.j.Size+format.SmallSize-1) &^ (format.SmallSize - 1), DataVersion: version}
 		_, err = ioctl(w.fd, format.IocRelease, &a)
 	}
 	w.n++
-	return errors.Join(err, w.closeFile())
+	return untimed, errors.Join(err, w.closeFile())
 }
 
 // walk reads the next entries of the index of changed contents, from its start.

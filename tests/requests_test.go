@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
 )
 
 // requestsOf has the FUSE requests that common calls wait for. Each costs more than all the work in the daemon, so a change that adds
@@ -32,6 +34,7 @@ var requestsOf = []struct {
 	{"stat", "", (*requester).stat},
 	{"open and read of a cached file", "1 OPEN", (*requester).read},
 	{"ls -l of 100 cached files", "100 GETXATTR, 1 OPENDIR, 3 READDIRPLUS", (*requester).list},
+	{"release of a written file", "1 IOCTL, 1 OPEN", (*requester).release},
 	{"append and fsync", "1 FSYNC, 1 WRITE", (*requester).sync},
 	{"100 appends and fsyncs at once", "100 FSYNC, 100 WRITE", (*requester).crowd},
 	{"fstat after another mount took the lock", "1 GETATTR", (*requester).handOver},
@@ -129,6 +132,14 @@ func (c *requester) extract(name string) {
 func (c *requester) read(string) {
 	fd := c.open("written0", unix.O_RDONLY)
 	c.done(unix.Read(fd, c.page))
+	c.ok(unix.Close(fd))
+}
+
+// release takes the data version from the one write, as an agent has it from its copy.
+func (c *requester) release(name string) {
+	fd := c.open("written"+name, unix.O_WRONLY)
+	a := format.IocReleaseArgs{Length: uint64(len(c.page)), DataVersion: 1}
+	c.done(ioctl(fd, format.IocRelease, &a))
 	c.ok(unix.Close(fd))
 }
 

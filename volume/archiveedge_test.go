@@ -5,6 +5,7 @@ package volume_test
 import (
 	"bytes"
 	"math/rand/v2"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -104,14 +105,18 @@ func TestMoveMeetsRelease(t *testing.T) {
 
 // lateKernel writes a page back only when it is waited for, as old kernels may.
 type lateKernel struct {
-	volume.KernelCache
-	write func()
+	write       func()
+	invalidated atomic.Int32
 }
 
-func (*lateKernel) InvalidateInode(format.Ino, bool) bool { return true }
-func (*lateKernel) InvalidateNames()                      {}
-func (*lateKernel) Prune([]format.Ino)                    {}
-func (*lateKernel) Prunes() bool                          { return false }
+func (k *lateKernel) InvalidateInode(format.Ino, bool) bool {
+	k.invalidated.Add(1)
+	return true
+}
+
+func (*lateKernel) InvalidateNames()   {}
+func (*lateKernel) Prune([]format.Ino) {}
+func (*lateKernel) Prunes() bool       { return false }
 
 func (k *lateKernel) SyncPages([]format.Ino) {
 	if write := k.write; write != nil {
@@ -132,6 +137,24 @@ func TestReleaseWaitsForDroppedPages(t *testing.T) {
 	}
 	wantErr(t, "release", v.Release(root, a.Ino, 0, blockSize, a.DataVersion), syscall.ESTALE)
 	v.CloseWritable(a.Ino)
+	m.close()
+	w.check()
+}
+
+// A release drops the pages with one notification. It sends a second one only if its block counts have another sum.
+func TestReleaseNotifications(t *testing.T) {
+	w, k := newWorld(t, 2), &lateKernel{}
+	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
+	v := m.v()
+	written, preallocated := m.create(t, "written", pattern(blockSize, 1)), m.create(t, "preallocated", nil)
+	ok(t, v.Fallocate(root, preallocated.Ino, 0, 0, blockSize))
+	for ino, want := range map[format.Ino]int32{written.Ino: 1, preallocated.Ino: 2} {
+		k.invalidated.Store(0)
+		ok(t, v.Release(root, ino, 0, blockSize, must[volume.Attr](t)(v.Getattr(root, ino)).DataVersion))
+		if n := k.invalidated.Load(); n != want {
+			t.Errorf("inode %d: %d notifications, want %d", ino, n, want)
+		}
+	}
 	m.close()
 	w.check()
 }

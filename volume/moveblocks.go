@@ -53,6 +53,8 @@ func (v *Volume) MoveBlocks(c *Caller, m *Move) error {
 		return err
 	}
 	defer o.closePages()()
+	defer v.attrsChanged(m.From)
+	defer v.attrsChanged(m.To)
 	for {
 		err := o.changeTruncated(txn.Freeing, func() error { return o.moveStep(&mv) })
 		if err != nil || mv.done {

@@ -44,7 +44,7 @@ func (g *pageGate) isClosed(ino format.Ino) bool {
 }
 
 // closePages makes the kernel write back and drop the pages of the operation's inodes, and
-// keeps new ones out until open is called, which also makes it ask for the new attributes. Programs store to mapped pages without a request; so
+// keeps new ones out until open is called. Programs store to mapped pages without a request; so
 // only an inode without pages has all stores in its data version. The inodes are locked for writing.
 func (o *op) closePages() (open func()) {
 	o.gatePages(1)
@@ -57,7 +57,6 @@ func (o *op) closePages() (open func()) {
 	return func() {
 		o.gatePages(-1)
 		for i := range o.inodes[:o.ninodes] {
-			o.v.attrsChanged(o.inodes[i].ino)
 			o.v.waits.wakeIf(o.inodes[i].ino, func(w *waiter) bool { return w.op == waitPages })
 		}
 	}

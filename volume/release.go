@@ -49,6 +49,12 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 		return err
 	}
 	defer o.closePages()()
+	blocks := s.in.OnlineBlocks + s.in.OfflineBlocks
+	defer func() { // st_blocks is the only attribute that can change, and only with preallocation
+		if s.in.OnlineBlocks+s.in.OfflineBlocks != blocks {
+			v.attrsChanged(ino)
+		}
+	}()
 	for r := (releasing{next: first, end: end, version: version}); r.next < r.end; {
 		if err := o.changeFull(nil, txn.Freeing, func() error { return o.releaseStep(s, &r) }); err != nil {
 			return err
