@@ -19,6 +19,10 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
 )
 
 // archivedFile is a file that programs change and an archive agent releases and stages, with its
@@ -38,8 +42,8 @@ type lifecycle struct {
 	down    [3]sync.RWMutex // held for writing while the node's daemon is killed and started again
 }
 
-// TestArchiveLifecycle lets tasks on three mounts write, read, map, truncate, rename and move
-// files while agents release and stage them. It kills agents and daemons, including the leader's,
+// TestArchiveLifecycle lets tasks on three mounts write, read, map, truncate and rename files and move
+// blocks to them, while agents release, stage and punch them. It kills agents and daemons, including the leader's,
 // in the middle of calls. Each call is durable when it returns, so only an interrupted call may
 // or may not have taken effect.
 func TestArchiveLifecycle(t *testing.T) {
@@ -131,7 +135,7 @@ func (l *lifecycle) step(rng *rand.Rand, f *archivedFile) {
 		return
 	}
 	defer f.mu.Unlock()
-	switch rng.IntN(8) {
+	switch rng.IntN(10) {
 	case 0, 1:
 		l.write(rng, f)
 	case 2:
@@ -158,7 +162,53 @@ func (l *lifecycle) step(rng *rand.Rand, f *archivedFile) {
 		l.stage(rng, f, rng.IntN(3) == 0)
 	case 7:
 		l.compare(rng, f, f.want)
+	case 8:
+		l.move(rng, f)
+	case 9:
+		l.punch(rng, f)
 	}
+}
+
+// move appends the blocks of another file, with a partial last one.
+func (l *lifecycle) move(rng *rand.Rand, f *archivedFile) {
+	data := bytes.Repeat([]byte{byte(1 + rng.IntN(255))}, 1+rng.IntN(30_000))
+	pad := make([]byte, -len(f.want)&4095)
+	l.change(rng, f, slices.Concat(f.want, pad, data), func(v *volume) error {
+		return withFile(v.mnt, unix.O_TMPFILE|unix.O_RDWR, func(from int) error {
+			if err := pwrite(from, data, 0); err != nil {
+				return err
+			}
+			return onFile(v.on(f.name), func(h *os.File) error {
+				if err := h.Truncate(int64(len(f.want))); err != nil { // preallocated blocks behind the end would refuse the move
+					return err
+				}
+				a := format.IocMoveBlocksArgs{FromFd: uint64(from), Len: uint64(len(data)), ToOff: uint64(len(f.want) + len(pad))}
+				_, err := ioctl(int(h.Fd()), format.IocMoveBlocks, &a)
+				return err
+			})
+		})
+	})
+}
+
+// punch releases some blocks and makes them a hole.
+func (l *lifecycle) punch(rng *rand.Rand, f *archivedFile) {
+	off, n := rng.IntN(len(f.want)/4096+1)*4096, (1+rng.IntN(16))*4096
+	next := slices.Clone(f.want)
+	clear(next[off:min(off+n, len(next))])
+	l.change(rng, f, next, func(v *volume) error {
+		_, s, err := statMore(v.on(f.name))
+		if err != nil {
+			return err
+		}
+		return onFile(v.on(f.name), func(h *os.File) error {
+			fd, off, n := int(h.Fd()), uint64(off), uint64(n)
+			if _, err := ioctl(fd, format.IocRelease, &format.IocReleaseArgs{Offset: off, Length: n, DataVersion: s.DataVersion}); err != nil {
+				return err
+			}
+			_, err := ioctl(fd, format.IocPunchOffline, &format.IocPunchOfflineArgs{Offset: off, Len: n, DataVersion: s.DataVersion})
+			return err
+		})
+	})
 }
 
 // write writes at a random place, with write(2) or through a mapping.
@@ -239,6 +289,7 @@ func (l *lifecycle) change(rng *rand.Rand, f *archivedFile, next []byte, fn func
 		f.want = next
 		return
 	}
+	l.stage(rng, f, false) // what was released to be punched
 	l.anyMount(rng, func(v *volume) error {
 		got, err := os.ReadFile(v.on(f.name))
 		if err == nil {
@@ -329,8 +380,11 @@ func (l *lifecycle) stage(rng *rand.Rand, f *archivedFile, part bool) {
 			if err != nil {
 				return err
 			}
-			if again = s.OfflineBlocks > 0; !again {
-				return nil
+			if s.OfflineBlocks == 0 {
+				// Without a sync a kill makes the data offline again, and the next call waits without an agent.
+				err = onFile(v.on(f.name), func(*os.File) error { return nil })
+				again = err != nil
+				return err
 			}
 			args := []string{"stage", "-V", fmt.Sprint(s.DataVersion), copied, v.on(f.name)}
 			if part {
