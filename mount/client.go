@@ -140,12 +140,12 @@ func (m *Mount) startClient() {
 	m.client.Store(rpc.NewClient(rpc.ClientOptions{
 		Fsid: m.super.Hdr.Fsid, FmtVers: m.super.FmtVers, Rid: m.rid, Quorum: m.o.QuorumSlot != NoSlot, Reopen: true,
 		Dial: m.dial, KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), Log: m.log,
-		Handle: map[format.NetCmd]rpc.Handler{
-			format.CmdSyncLogTrees: m.handleSync,
-			format.CmdLock:         m.handleInvalidate,
-			format.CmdLockRecover:  m.handleLockRecover,
-			format.CmdOpenInoMap:   m.handleOpenMap,
-		},
+		Handle: rpc.Handlers(
+			rpc.MountSyncLogTrees.Serve(m.handleSync),
+			rpc.MountInvalidate.Serve(m.handleInvalidate),
+			rpc.MountLockRecover.Serve(m.handleLockRecover),
+			rpc.MountOpenInoMap.Serve(m.handleOpenMap),
+		),
 	}))
 }
 
@@ -167,65 +167,51 @@ func (m *Mount) sendLock(l format.NetLock) {
 // earlier requests.
 func (m *Mount) respondLock(id uint64, l format.NetLock) {
 	if c := m.client.Load(); c != nil {
-		c.Respond(id, format.Bytes(&l), nil)
+		rpc.MountInvalidate.Respond(c, id, l)
 	}
 }
 
 // handleInvalidate passes a revocation to the lock client. A connection can deliver one before
 // startClient has stored the rpc client; the server repeats it on the next connection.
-func (m *Mount) handleInvalidate(id uint64, req []byte, reply func([]byte, error)) {
-	l, ok := format.Load[format.NetLock](req)
+func (m *Mount) handleInvalidate(id uint64, l format.NetLock, reply func(format.NetLock, error)) {
 	locks := m.locks.Load()
-	if !ok || locks == nil || m.client.Load() == nil {
-		reply(nil, rpc.ErrClose)
+	if locks == nil || m.client.Load() == nil {
+		reply(format.NetLock{}, rpc.ErrClose)
 		return
 	}
 	locks.HandleInvalidate(id, l)
 }
 
 // handleLockRecover tells a new server which locks this mount holds, starting at a key.
-func (m *Mount) handleLockRecover(_ uint64, req []byte, reply func([]byte, error)) {
-	from, ok := format.Load[format.Key](req)
+func (m *Mount) handleLockRecover(_ uint64, from format.Key, reply func([]format.NetLock, error)) {
 	locks := m.locks.Load()
-	if !ok || locks == nil {
+	if locks == nil {
 		reply(nil, rpc.ErrClose)
 		return
 	}
-	held := locks.Recover(from)
-	held = held[:min(len(held), format.NetLockRecoverMax)]
-	hdr := format.NetLockRecover{Nr: uint16(len(held))}
-	resp := append([]byte(nil), format.Bytes(&hdr)...)
-	for i := range held {
-		resp = append(resp, format.Bytes(&held[i])...)
-	}
-	reply(resp, nil)
+	reply(locks.Recover(from), nil)
 }
 
 // handleSync starts a commit of the open transaction and does not wait for it: the server sees
 // the result in the log trees, and the commit itself may wait for the server. Without an open
 // transaction it does nothing.
-func (m *Mount) handleSync(_ uint64, _ []byte, reply func([]byte, error)) {
+func (m *Mount) handleSync(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
 	if e := m.engine.Load(); e != nil {
 		e.SyncAsync()
 	}
-	reply(nil, nil)
+	reply(rpc.Empty{}, nil)
 }
 
 // handleOpenMap answers which inodes of a group this mount has in use, or whether its devices
 // respond.
-func (m *Mount) handleOpenMap(_ uint64, req []byte, reply func([]byte, error)) {
-	args, ok := format.Load[format.NetOpenInoMapArgs](req)
-	if !ok {
-		reply(nil, syscall.EINVAL)
-		return
-	}
+func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
 	resp := format.NetOpenInoMap{Args: args}
 	if args.Group == format.HealthGroup {
 		resp.SetHealth(format.Health{Stalled: m.dev.stalled()})
 	} else if v := m.vol.Load(); v != nil {
 		resp.Bits = v.OpenMap(args.Group)
 	}
-	reply(format.Bytes(&resp), nil)
+	reply(resp, nil)
 }
 
 // call sends a request on behalf of the status tree. It fails when the mount ends.

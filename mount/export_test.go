@@ -8,6 +8,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/lock"
+	"scoutfs/rpc"
 	"scoutfs/txn"
 )
 
@@ -18,7 +19,9 @@ func (m *Mount) Sweep() { m.sweep() }
 func (m *Mount) Engine() *txn.Engine { return m.engine.Load() }
 
 // HandleSync calls the handler of the server's commit request.
-func (m *Mount) HandleSync(reply func([]byte, error)) { m.handleSync(0, nil, reply) }
+func (m *Mount) HandleSync(reply func([]byte, error)) {
+	m.handleSync(0, rpc.Empty{}, func(_ rpc.Empty, err error) { reply(nil, err) })
+}
 
 // ExpireLease expires the lease, as after a long time without a server.
 func (m *Mount) ExpireLease() {
@@ -45,7 +48,7 @@ func InvalidateEarly(reply func([]byte, error)) {
 	defer locks.Close()
 	m.locks.Store(locks)
 	var l format.NetLock
-	m.handleInvalidate(1, format.Bytes(&l), reply)
+	m.handleInvalidate(1, l, func(_ format.NetLock, err error) { reply(nil, err) })
 	m.respondLock(1, l)
 }
 

@@ -78,24 +78,31 @@ type Route struct {
 // Serve routes the command to a function that returns the response. A request of the wrong length
 // does not reach fn.
 func (d Command[Req, Resp]) Serve(fn func(ctx context.Context, rid format.Rid, req Req) (Resp, error)) Route {
-	return d.ServeAsync(func(ctx context.Context, rid format.Rid, _ uint64, req Req, reply func([]byte, error)) {
-		resp, err := fn(ctx, rid, req)
-		if err != nil {
-			reply(nil, err)
-			return
-		}
-		reply(d.resp.encode(resp), nil)
+	return d.ServeAsync(func(ctx context.Context, rid format.Rid, _ uint64, req Req, reply func(Resp, error)) {
+		reply(fn(ctx, rid, req))
 	})
 }
 
 // ServeAsync is Serve for a function that may reply after it has returned, like a [ServerHandler].
-func (d Command[Req, Resp]) ServeAsync(fn func(ctx context.Context, rid format.Rid, id uint64, req Req, reply func([]byte, error))) Route {
+func (d Command[Req, Resp]) ServeAsync(fn func(ctx context.Context, rid format.Rid, id uint64, req Req, reply func(Resp, error))) Route {
 	return Route{d.nr, func(ctx context.Context, rid format.Rid, id uint64, b []byte, reply func([]byte, error)) {
 		req, err := d.req.decode(b)
 		if err != nil {
 			reply(nil, fmt.Errorf("server: %s with %d bytes: %w", d.nr, len(b), d.badLength))
 			return
 		}
-		fn(ctx, rid, id, req, reply)
+		fn(ctx, rid, id, req, d.typed(reply))
 	}}
+}
+
+// typed wraps the reply function of a handler. An error has no payload.
+func (d Command[Req, Resp]) typed(reply func([]byte, error)) func(Resp, error) {
+	encode := d.resp.encode
+	return func(resp Resp, err error) {
+		if err != nil {
+			reply(nil, err)
+			return
+		}
+		reply(encode(resp), nil)
+	}
 }

@@ -20,12 +20,20 @@ type codec[T any] struct {
 }
 
 var (
-	none = codec[Empty]{func(Empty) []byte { return nil }, decodeEmpty}
-	u64  = codec[uint64]{EncodeU64, DecodeU64}
+	none     = codec[Empty]{func(Empty) []byte { return nil }, decodeEmpty}
+	u64      = codec[uint64]{EncodeU64, DecodeU64}
+	lockList = codec[[]format.NetLock]{EncodeLocks, DecodeLocks}
+	// ignored sends nothing and accepts anything.
+	ignored = codec[Empty]{none.encode, func([]byte) (Empty, error) { return Empty{}, nil }}
 )
 
 func fixed[T format.Fixed]() codec[T] {
 	return codec[T]{func(v T) []byte { return format.Bytes(&v) }, Decode[T]}
+}
+
+// prefix is fixed, but ignores bytes after the value.
+func prefix[T format.Fixed]() codec[T] {
+	return codec[T]{fixed[T]().encode, func(b []byte) (T, error) { return Decode[T](b[:min(len(b), format.Size[T]())]) }}
 }
 
 func decodeEmpty(b []byte) (Empty, error) {

@@ -31,7 +31,7 @@
 //	GET_LOG_MERGE -> request: a range of keys, blocks to allocate
 //	COMMIT_LOG_MERGE -> completion, until no request is out
 //	-> all completions become a part of fs_root -> the next requests, or the end:
-//	log trees go with one commit, their blocks are freed by and by
+//	log trees go with one commit, their blocks are freed in the background
 //
 // Search files are compacted by mounts too. Each compaction is an item, busy while a
 // mount works on a piece, else pending, which says what was read, made and freed so far:
@@ -40,6 +40,12 @@
 //	SRCH_COMMIT_COMPACT -> pending, until the new file takes the place of the old ones
 //	-> pending, until these are freed -> gone
 //
+// These parts talk to mounts:
+//
+//	lockService  messages of package lock's state machine
+//	openMap      which inodes any mount has open
+//	lateMounts   mounts that keep a lock because their devices hang
+//
 // Package membership has the state of each mount: the server's loops feed it events, and
 // Server.carryOut does what follows.
 //
@@ -47,12 +53,13 @@
 //
 // Lock order:
 //
+//	lateMounts.mu
 //	lockService.mu
 //	  openMap.mu
 //	volume.changing (held over a commit)
 //	mergeInputs.mu (held over reads of metadata blocks)
-//	store.Store, which is Server.mu (see there)
+//	the lock of store.Store (see there)
 //	members.mu (last of all: no other one is taken under it)
 //
-// Server.mu and the first group are never held together.
+// The store's lock is never held together with lockService.mu or openMap.mu.
 package server

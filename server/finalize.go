@@ -90,7 +90,7 @@ func (op *openTransReq) prepareMerge(h *store.Hold, lt *format.LogTrees) (done b
 		return false, fmt.Errorf("server: look for log trees to merge: %w", err)
 	}
 	for _, rid := range f.orphans {
-		l.o.Log.Warn("log tree belongs to no mount", "rid", ridString(rid))
+		l.log.Warn("log tree belongs to no mount", "rid", ridString(rid))
 		if done, err := l.finalize(h, rid); err != nil || !done {
 			return false, err
 		}
@@ -120,11 +120,11 @@ func (op *openTransReq) prepareMerge(h *store.Hold, lt *format.LogTrees) (done b
 // newest log tree is lt.
 func (l *logTrees) mergeDue(f *forest, lt *format.LogTrees) bool {
 	g := &l.quiesce
-	if l.o.ForceMerge() {
+	if l.mergeForced() {
 		g.forced, g.next = true, time.Time{}
 	}
 	if !f.final && !g.forced && !worthMerging(lt) && !time.Now().Before(g.until) {
-		l.o.Counters.noFinalized.Add(1)
+		l.counters.noFinalized.Add(1)
 		return false
 	}
 	return true
@@ -172,13 +172,13 @@ func (l *logTrees) quiesceOrSkip(m *quiesceWait, open []format.LogTrees) (done b
 		return true, nil
 	case !m.until.IsZero() && !now.Before(m.until):
 		m.over = true
-		l.o.Counters.mergeTimeout.Add(1)
+		l.counters.mergeTimeout.Add(1)
 		return true, nil
 	case now.Before(g.until):
 	case now.Before(g.next) || l.anyAway(open):
 		return true, nil
 	default:
-		wait := l.o.MergeWait()
+		wait := l.mergeWait()
 		wait = max(wait, min(wait<<min(g.failures, 10), maxMergeWait))
 		g.failures++
 		g.until, g.next = now.Add(wait), now.Add((1+quiesceBackoff)*wait)
@@ -254,7 +254,7 @@ func (l *logTrees) finalize(h *store.Hold, rid format.Rid) (done bool, err error
 	if done && err == nil {
 		lt.CommitTransSeq = lt.GetTransSeq
 		l.makeFinal(&lt)
-		l.o.Counters.openLogs.Add(1)
+		l.counters.openLogs.Add(1)
 	}
 	return done, h.StoreLogTrees(&lt, err)
 }
@@ -284,7 +284,7 @@ func (l *logTrees) startMerge(h *store.Hold) error {
 	if err := l.merge.start(h); err != nil {
 		return err
 	}
-	l.o.Counters.mergeStart.Add(1)
+	l.counters.mergeStart.Add(1)
 	g := &l.quiesce
 	if g.started != nil {
 		close(g.started)
@@ -314,7 +314,7 @@ func (op *openTransReq) begin(ctx context.Context) error {
 func (l *logTrees) waitForQuiesce(ctx context.Context, m *quiesceWait) error {
 	for _, rid := range m.ask {
 		if err := l.askCommit(rid); err != nil {
-			l.o.Log.Debug("mount is not asked to commit", "rid", ridString(rid), "err", err)
+			l.log.Debug("mount is not asked to commit", "rid", ridString(rid), "err", err)
 		}
 	}
 	m.ask = m.ask[:0]

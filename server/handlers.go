@@ -77,18 +77,18 @@ func (s *Server) handleGetLastSeq(context.Context, format.Rid, rpc.Empty) (uint6
 	return s.logs.lastSeq()
 }
 
-func (s *Server) handleLock(_ context.Context, rid format.Rid, id uint64, l format.NetLock, reply func([]byte, error)) {
+func (s *Server) handleLock(_ context.Context, rid format.Rid, id uint64, l format.NetLock, reply grantFunc) {
 	if err := lock.CheckRequest(l); err != nil {
-		reply(nil, fmt.Errorf("server: bad lock request: %w: %w", err, rpc.ErrClose))
+		reply(format.NetLock{}, fmt.Errorf("server: bad lock request: %w: %w", err, rpc.ErrClose))
 		return
 	}
 	s.locks.request(rid, id, l, reply)
 }
 
-func (s *Server) handleOpenInoMap(_ context.Context, rid format.Rid, _ uint64, args format.NetOpenInoMapArgs, reply func([]byte, error)) {
+func (s *Server) handleOpenInoMap(_ context.Context, rid format.Rid, _ uint64, args format.NetOpenInoMapArgs, reply openMapFunc) {
 	s.opens.request(rid, args, reply)
 }
 
-func (s *Server) handleFarewell(_ context.Context, rid format.Rid, _ uint64, _ rpc.Empty, reply func([]byte, error)) {
-	s.farewell(rid, reply)
+func (s *Server) handleFarewell(_ context.Context, rid format.Rid, _ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
+	s.farewell(rid, func() { reply(rpc.Empty{}, nil) })
 }

@@ -14,6 +14,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/store"
 	"scoutfs/lock"
+	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )
 
@@ -46,6 +47,8 @@ type LateMount struct {
 
 // lateMounts has the mounts with late locks.
 type lateMounts struct {
+	s *Server
+
 	mu     sync.Mutex
 	mounts map[format.Rid]*lateMount // +checklocks:mu
 	probed bool                      // +checklocks:mu; the server's own devices have answered in this period
@@ -57,16 +60,21 @@ type lateMount struct {
 	fresh bool // Stalled was reported in this period
 }
 
-// lateLoop looks at the locks once a period.
-func (s *Server) lateLoop() {
+func (l *lateMounts) init(s *Server) {
+	l.s = s
+	l.mounts = make(map[format.Rid]*lateMount)
+}
+
+// watchLoop looks at the locks once a period.
+func (l *lateMounts) watchLoop() {
 	tick := time.NewTicker(latePeriod)
 	defer tick.Stop()
 	for {
 		select {
-		case <-s.ctx.Done():
+		case <-l.s.ctx.Done():
 			return
 		case <-tick.C:
-			s.judgeLate(s.locks.late())
+			l.judge(l.s.locks.late())
 		}
 	}
 }
@@ -79,90 +87,88 @@ func (k *lockService) late() []lock.Late {
 	return k.state.Late(int(lateReport / latePeriod))
 }
 
-// judgeLate takes over which mounts are late now, and has those fenced whose time is over.
-func (s *Server) judgeLate(list []lock.Late) {
-	l := &s.late
+// judge takes over which mounts are late now, and has those fenced whose time is over.
+func (l *lateMounts) judge(list []lock.Late) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for rid, m := range l.mounts {
 		if !slices.ContainsFunc(list, func(x lock.Late) bool { return x.Rid == rid }) {
 			delete(l.mounts, rid)
-			if s.knows(rid) { // else it was fenced, or has left
-				s.o.Log.Info("mount has given back its late locks", "rid", ridString(rid), "address", m.Addr)
+			if l.s.knows(rid) { // else it was fenced, or has left
+				l.s.o.Log.Info("mount has given back its late locks", "rid", ridString(rid), "address", m.Addr)
 			}
-			s.members.eventOf(rid, (*membership.Table).DevicesRespond)
+			l.s.members.eventOf(rid, (*membership.Table).DevicesRespond)
 		}
 	}
 	hangs := false
 	for i := range list {
-		s.judgeLocked(&list[i])
+		l.judgeLocked(&list[i])
 		hangs = hangs || l.mounts[list[i].Rid].Stalled > 0
 	}
 	l.probed = false
 	if hangs && !l.probes {
 		l.probes = true
-		s.wg.Go(s.probe)
+		l.s.wg.Go(l.probeDevices)
 	}
 }
 
-// judgeLocked does that for one mount. The caller holds the mutex of s.late.
-func (s *Server) judgeLocked(x *lock.Late) {
-	m := s.late.mounts[x.Rid]
+// judgeLocked does that for one mount.
+func (l *lateMounts) judgeLocked(x *lock.Late) {
+	m := l.mounts[x.Rid]
 	first := m == nil
 	if first {
 		m = &lateMount{LateMount: LateMount{Rid: x.Rid}}
-		s.late.mounts[x.Rid] = m
+		l.mounts[x.Rid] = m
 	}
-	m.Addr, m.Locks, m.Lock, m.Mode = s.members.addr(x.Rid), x.Locks, lock.Describe(x.Key), x.Mode
+	m.Addr, m.Locks, m.Lock, m.Mode = l.s.members.addr(x.Rid), x.Locks, lock.Describe(x.Key), x.Mode
 	m.Waited = time.Duration(x.Periods) * latePeriod
 	if first {
-		s.o.Log.Warn("mount does not give back a lock that other mounts wait for", "rid", ridString(x.Rid), "address", m.Addr,
+		l.s.o.Log.Warn("mount does not give back a lock that other mounts wait for", "rid", ridString(x.Rid), "address", m.Addr,
 			"lock", m.Lock, "mode", m.Mode, "locks", m.Locks, "waited", m.Waited)
 	}
-	if x.Rid == s.o.Rid {
-		s.judgeOwn(m)
+	if x.Rid == l.s.o.Rid {
+		l.judgeOwn(m)
 		return
 	}
-	limit := s.o.LateTimeout()
+	limit := l.s.o.LateTimeout()
 	hung := limit - lateReport
 	periods := int(hung / latePeriod)
 	if m.Waited < limit || m.Stalled < hung {
 		periods = math.MaxInt
 	}
-	hangs := m.fresh && m.Stalled > 0 && s.late.probed
-	s.members.event(func(t *membership.Table) []membership.Action { return t.Hung(x.Rid, hangs, periods) })
+	hangs := m.fresh && m.Stalled > 0 && l.probed
+	l.s.members.event(func(t *membership.Table) []membership.Action { return t.Hung(x.Rid, hangs, periods) })
 	m.fresh = false
-	if query(s.members, x.Rid, (*membership.Table).IsConnected) {
-		s.askHealth(x.Rid)
+	if query(l.s.members, x.Rid, (*membership.Table).IsConnected) {
+		l.askHealth(x.Rid)
 	}
 }
 
 // askHealth asks a mount whether its devices answer.
-func (s *Server) askHealth(rid format.Rid) {
+func (l *lateMounts) askHealth(rid format.Rid) {
 	args := format.NetOpenInoMapArgs{Group: format.HealthGroup}
-	err := s.send(rid, format.CmdOpenInoMap, format.Bytes(&args), func(resp []byte, err error) {
-		if err != nil {
+	err := rpc.MountOpenInoMap.Send(l.s.net(), rid, args, func(r format.NetOpenInoMap, err error) {
+		if err != nil && !malformed(err) {
 			return
 		}
-		r, _ := format.Load[format.NetOpenInoMap](resp)
 		h, ok := r.Health()
-		s.late.mu.Lock()
-		defer s.late.mu.Unlock()
-		if m := s.late.mounts[rid]; m != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if m := l.mounts[rid]; m != nil {
 			m.fresh, m.Reports, m.Stalled = true, ok, h.Stalled
 		}
 	})
 	if err != nil {
-		s.o.Log.Debug("mount cannot be asked for its devices", "rid", ridString(rid), "err", err)
+		l.s.o.Log.Debug("mount cannot be asked for its devices", "rid", ridString(rid), "err", err)
 	}
 }
 
 // judgeOwn looks at the mount of this very process. No server can have its own mount fenced, so
 // another member has to serve if there is one.
-func (s *Server) judgeOwn(m *lateMount) {
-	m.Reports, m.Stalled = true, max(block.Stalled(s.o.Meta), block.Stalled(s.o.Data))
-	if m.Stalled >= deviceTimeout && s.OtherMembers() > 0 {
-		s.fail(fmt.Errorf("server: a device of this host has completed no requests for %v and other mounts wait for the locks of its mount: another member has to serve",
+func (l *lateMounts) judgeOwn(m *lateMount) {
+	m.Reports, m.Stalled = true, max(block.Stalled(l.s.o.Meta), block.Stalled(l.s.o.Data))
+	if m.Stalled >= deviceTimeout && l.s.OtherMembers() > 0 {
+		l.s.fail(fmt.Errorf("server: a device of this host has completed no requests for %v and other mounts wait for the locks of its mount: another member has to serve",
 			m.Stalled.Round(time.Second)))
 	}
 }
@@ -171,21 +177,21 @@ func (s *Server) judgeOwn(m *lateMount) {
 // not wait for a commit.
 func (s *Server) OtherMembers() int { return queryAll(s.members, (*membership.Table).OtherMembers) }
 
-// probe makes sure that the server's own devices answer, also to writes: if all hosts have lost
+// probeDevices makes sure that the server's own devices answer, also to writes: if all hosts have lost
 // them, no mount is to blame. It ends when they do.
-func (s *Server) probe() {
+func (l *lateMounts) probeDevices() {
 	buf := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
-	err := s.store.Update(s.ctx, func(*store.Hold) error { return nil })
+	err := l.s.store.Update(l.s.ctx, func(*store.Hold) error { return nil })
 	if err == nil {
-		err = block.ReadAt(s.o.Data, buf, block.SuperOff)
+		err = block.ReadAt(l.s.o.Data, buf, block.SuperOff)
 	}
 	if err == nil {
-		err = s.o.Data.Flush()
+		err = l.s.o.Data.Flush()
 	}
-	s.late.mu.Lock()
-	defer s.late.mu.Unlock()
-	s.late.probes, s.late.probed = false, err == nil
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.probes, l.probed = false, err == nil
 }
 
 // LateMounts returns the mounts that have not given back locks in time.

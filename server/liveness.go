@@ -125,10 +125,9 @@ func (s *Server) probeLoop() {
 // sendProbe asks a mount which inodes of a group it has open, which every implementation answers from
 // memory.
 func (s *Server) sendProbe(rid format.Rid) {
-	var args format.NetOpenInoMapArgs
-	err := s.send(rid, format.CmdOpenInoMap, format.Bytes(&args), func(_ []byte, err error) {
+	err := rpc.MountOpenInoMap.Send(s.net(), rid, format.NetOpenInoMapArgs{}, func(_ format.NetOpenInoMap, err error) {
 		s.members.tell(rid, (*membership.Table).ProbeEnded)
-		if err == nil {
+		if err == nil || malformed(err) {
 			s.responded(rid)
 		}
 	})

@@ -3,19 +3,17 @@
 package server
 
 import (
-	"fmt"
 	"io"
-	"slices"
 	"sync"
-	"syscall"
 
 	"scoutfs/format"
 	"scoutfs/lock"
+	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )
 
-// replyFunc answers a request.
-type replyFunc = func(resp []byte, err error)
+// grantFunc answers a LOCK request.
+type grantFunc = func(format.NetLock, error)
 
 // lockService moves messages in and out of the lock state machine.
 type lockService struct {
@@ -23,7 +21,7 @@ type lockService struct {
 
 	mu      sync.Mutex
 	state   *lock.Server          // +checklocks:mu
-	replies map[lockReq]replyFunc // +checklocks:mu; of requests that are not granted yet
+	replies map[lockReq]grantFunc // +checklocks:mu; of requests that are not granted yet
 }
 
 type lockReq struct {
@@ -34,11 +32,11 @@ type lockReq struct {
 func (k *lockService) init(s *Server) {
 	k.s = s
 	k.state = lock.NewServer(s.store.NextSeq)
-	k.replies = make(map[lockReq]replyFunc)
+	k.replies = make(map[lockReq]grantFunc)
 }
 
 // request takes a LOCK request. It does not block.
-func (k *lockService) request(rid format.Rid, id uint64, l format.NetLock, reply replyFunc) {
+func (k *lockService) request(rid format.Rid, id uint64, l format.NetLock, reply grantFunc) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !k.s.knows(rid) {
@@ -52,18 +50,21 @@ func (k *lockService) request(rid format.Rid, id uint64, l format.NetLock, reply
 func (k *lockService) dispatchLocked(outs []lock.Out) {
 	for i := range outs {
 		o := &outs[i]
-		msg := slices.Clone(format.Bytes(&o.Lock))
 		if o.Kind == lock.Grant {
 			id := lockReq{o.Rid, o.ReqID}
 			reply := k.replies[id]
 			delete(k.replies, id)
 			if reply != nil {
-				reply(msg, nil)
+				reply(o.Lock, nil)
 			}
 			continue
 		}
 		rid := o.Rid
-		err := k.s.send(rid, format.CmdLock, msg, func(resp []byte, err error) { k.invalidated(rid, resp, err) })
+		err := rpc.MountInvalidate.Send(k.s.net(), rid, o.Lock, func(l format.NetLock, err error) {
+			if err == nil {
+				k.invalidated(rid, l)
+			}
+		})
 		if err != nil {
 			// The mount is gone; it will be removed, which lets the lock go on.
 			k.s.o.Log.Debug("invalidation not sent", "rid", ridString(rid), "key", o.Lock.Key, "err", err)
@@ -72,11 +73,7 @@ func (k *lockService) dispatchLocked(outs []lock.Out) {
 }
 
 // invalidated takes the response to an invalidation.
-func (k *lockService) invalidated(rid format.Rid, resp []byte, err error) {
-	l, ok := format.Load[format.NetLock](resp)
-	if err != nil || !ok || len(resp) != format.Size[format.NetLock]() {
-		return
-	}
+func (k *lockService) invalidated(rid format.Rid, l format.NetLock) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.dispatchLocked(k.state.InvalidateDone(rid, l))
@@ -108,12 +105,12 @@ func (k *lockService) finishRecovery(rid format.Rid) {
 
 // ask asks a mount for its locks from a key on.
 func (k *lockService) ask(rid format.Rid, from format.Key) {
-	err := k.s.send(rid, format.CmdLockRecover, slices.Clone(format.Bytes(&from)), func(resp []byte, err error) {
-		if err != nil {
+	err := rpc.MountLockRecover.Send(k.s.net(), rid, from, func(locks []format.NetLock, err error) {
+		if err != nil && !malformed(err) {
 			k.s.members.tell(rid, (*membership.Table).LocksMissing)
 			return
 		}
-		k.recovered(rid, resp)
+		k.recovered(rid, locks, err)
 	})
 	if err != nil {
 		k.s.o.Log.Debug("lock recovery not sent", "rid", ridString(rid), "err", err)
@@ -121,9 +118,8 @@ func (k *lockService) ask(rid format.Rid, from format.Key) {
 	}
 }
 
-// recovered takes one answer of a mount. A mount that tells nonsense is fenced.
-func (k *lockService) recovered(rid format.Rid, resp []byte) {
-	locks, err := parseRecover(resp)
+// recovered takes one answer of a mount. err says that it is malformed. A mount with an invalid answer is fenced.
+func (k *lockService) recovered(rid format.Rid, locks []format.NetLock, err error) {
 	var next format.Key
 	var done bool
 	if err == nil {
@@ -147,20 +143,6 @@ func (k *lockService) recovered(rid format.Rid, resp []byte) {
 	default:
 		k.ask(rid, next)
 	}
-}
-
-// parseRecover decodes a LOCK_RECOVER response.
-func parseRecover(resp []byte) ([]format.NetLock, error) {
-	h, ok := format.Load[format.NetLockRecover](resp)
-	size, head := format.Size[format.NetLock](), format.Size[format.NetLockRecover]()
-	if !ok || h.Nr > format.NetLockRecoverMax || len(resp) != head+int(h.Nr)*size {
-		return nil, fmt.Errorf("server: lock recovery answer of %d bytes with %d locks: %w", len(resp), h.Nr, syscall.EINVAL)
-	}
-	locks := make([]format.NetLock, h.Nr)
-	for i := range locks {
-		locks[i], _ = format.Load[format.NetLock](resp[head+i*size:])
-	}
-	return locks, nil
 }
 
 // LockStats returns what the lock service has done.

@@ -6,9 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"scoutfs/alloc"
 	"scoutfs/btree"
@@ -24,8 +26,13 @@ type logTrees struct {
 	space *space
 	merge *merger
 	ctx   context.Context // of the server
-	o     *Options
+	log   *slog.Logger
 	rare  *ratelog.Log
+
+	counters     *Counters
+	mergeWait    func() time.Duration // Options.MergeWait
+	mergeForced  func() bool          // Options.ForceMerge
+	rotateForced func() bool          // Options.ForceRotate
 
 	checkMounted func(rid format.Rid) error // returns an error for a mount that was reclaimed
 	away         func(rid format.Rid) bool  // reports whether a mount has not greeted this server yet
@@ -269,7 +276,7 @@ func (l *logTrees) srchDue(lt *format.LogTrees) bool {
 	if lt.SrchFile.Blocks == 0 || lt.SrchFile.Ref.IsNull() {
 		return false
 	}
-	if lt.SrchFile.Blocks < format.SrchRotateBlocks && l.o.ForceRotate() {
+	if lt.SrchFile.Blocks < format.SrchRotateBlocks && l.rotateForced() {
 		l.forceRotate.Store(true)
 	}
 	return lt.SrchFile.Blocks >= format.SrchRotateBlocks || l.forceRotate.Load()
@@ -278,7 +285,7 @@ func (l *logTrees) srchDue(lt *format.LogTrees) bool {
 // srchRotated records that a search log was rotated.
 func (l *logTrees) srchRotated() {
 	l.forceRotate.Store(false)
-	l.o.Counters.rotateLog.Add(1)
+	l.counters.rotateLog.Add(1)
 }
 
 // rotateSrch moves the log file of an item to the tree of srch files. On

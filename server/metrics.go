@@ -49,7 +49,7 @@ type CounterValues struct {
 	LogMergeStart       uint64
 	LogMergeComplete    uint64 // log merges that ended
 	LogMergeNoFinalized uint64 // transactions opened without a reason for a merge
-	LogMergeWaitTimeout uint64 // those opened after waiting in vain for others, to start a merge
+	LogMergeWaitTimeout uint64 // those opened after the wait for a merge start timed out
 
 	QuorumFenceLeader uint64 // requests to fence an earlier leader
 	QuorumFenceError  uint64 // starts that ended because of earlier leaders

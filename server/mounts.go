@@ -99,7 +99,7 @@ func (s *Server) attach(rid format.Rid, _ netip.AddrPort) {
 }
 
 // farewell queues a request to leave.
-func (s *Server) farewell(rid format.Rid, reply replyFunc) {
+func (s *Server) farewell(rid format.Rid, reply membership.Reply) {
 	s.members.tell(rid, func(t *membership.Table, rid format.Rid) { t.Farewell(rid, reply) })
 }
 
@@ -145,7 +145,7 @@ func (s *Server) release(leave []membership.Departure) error {
 		s.carryOut(s.members.eventOf(d.Rid, (*membership.Table).Reclaimed))
 		s.o.Log.Info("mount has left", "rid", ridString(d.Rid))
 		for _, reply := range d.Replies {
-			reply(nil, nil)
+			reply()
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )
 
@@ -23,11 +24,14 @@ type openMap struct {
 	held   []*openAsk          // +checklocks:mu; not sent until all mounts are back
 }
 
+// openMapFunc answers an OPEN_INO_MAP request.
+type openMapFunc = func(format.NetOpenInoMap, error)
+
 // openAsk is one request and the answers so far.
 type openAsk struct {
 	rid     format.Rid // the mount that asked
 	args    format.NetOpenInoMapArgs
-	reply   replyFunc
+	reply   openMapFunc
 	waiting map[format.Rid]struct{}
 	bits    [16]uint64
 }
@@ -38,7 +42,7 @@ func (m *openMap) init(s *Server) {
 }
 
 // request takes an OPEN_INO_MAP request. It does not block.
-func (m *openMap) request(rid format.Rid, args format.NetOpenInoMapArgs, reply replyFunc) {
+func (m *openMap) request(rid format.Rid, args format.NetOpenInoMapArgs, reply openMapFunc) {
 	a := &openAsk{rid: rid, args: args, reply: reply}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -74,9 +78,9 @@ func (m *openMap) askLocked(a *openAsk) {
 			continue
 		}
 		a.waiting[rid] = struct{}{}
-		err := m.s.send(rid, format.CmdOpenInoMap, slices.Clone(format.Bytes(&args)), func(resp []byte, err error) {
+		err := rpc.MountOpenInoMap.Send(m.s.net(), rid, args, func(r format.NetOpenInoMap, err error) {
 			if !errors.Is(err, syscall.ENOTCONN) && !errors.Is(err, syscall.ECONNABORTED) {
-				m.answered(rid, args, resp)
+				m.answered(rid, args, r, err)
 			}
 		})
 		if err != nil {
@@ -89,9 +93,8 @@ func (m *openMap) askLocked(a *openAsk) {
 
 // answered takes a mount's bits. An error, or an answer that is not to the question,
 // counts as if everything was open.
-func (m *openMap) answered(rid format.Rid, args format.NetOpenInoMapArgs, resp []byte) {
-	r, ok := format.Load[format.NetOpenInoMap](resp)
-	if !ok || r.Args != args {
+func (m *openMap) answered(rid format.Rid, args format.NetOpenInoMapArgs, r format.NetOpenInoMap, err error) {
+	if err != nil || r.Args != args {
 		m.s.rare.Error("open map", "wrong open map answer", "rid", ridString(rid))
 		for i := range r.Bits {
 			r.Bits[i] = ^uint64(0)
@@ -120,8 +123,7 @@ func (m *openMap) finishLocked(id uint64) {
 		return
 	}
 	delete(m.asks, id)
-	r := format.NetOpenInoMap{Args: a.args, Bits: a.bits}
-	a.reply(format.Bytes(&r), nil)
+	a.reply(format.NetOpenInoMap{Args: a.args, Bits: a.bits}, nil)
 }
 
 // remove forgets a mount; no request waits for its answer any more.

@@ -18,7 +18,6 @@ import (
 	"scoutfs/internal/simdisk"
 	"scoutfs/internal/store"
 	"scoutfs/mkfs"
-	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )
 
@@ -283,7 +282,7 @@ func TestGreetingIsOverWhenAttached(t *testing.T) {
 	s.startRecovery()
 	check(t, s.greet(7, 0, netip.AddrPort{}, false))
 	check(t, s.greet(8, 0, netip.AddrPort{}, true))
-	s.opens.request(8, format.NetOpenInoMapArgs{Group: 1}, func([]byte, error) { t.Error("answered without mount 7") })
+	s.opens.request(8, format.NetOpenInoMapArgs{Group: 1}, func(format.NetOpenInoMap, error) { t.Error("answered without mount 7") })
 	asked := func() int {
 		s.opens.mu.Lock()
 		defer s.opens.mu.Unlock()
@@ -336,9 +335,9 @@ func TestLostAfterReclaim(t *testing.T) {
 func TestLocksAfterReclaim(t *testing.T) {
 	s := startFresh(t)
 	held := format.NetLock{NewMode: format.LockWrite}
-	s.locks.request(7, 1, held, func([]byte, error) {})
+	s.locks.request(7, 1, held, func(format.NetLock, error) {})
 	s.locks.startRecovery([]format.Rid{7})
-	s.locks.recovered(7, rpc.EncodeLocks([]format.NetLock{held}))
+	s.locks.recovered(7, []format.NetLock{held}, nil)
 	if st := s.LockStats(); st.Locks != 0 {
 		t.Errorf("%+v", st)
 	}

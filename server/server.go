@@ -17,7 +17,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/ratelog"
 	"scoutfs/internal/store"
-	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )
@@ -105,18 +104,18 @@ func newServer(o Options) *Server {
 	})
 	s.members = &o.Fences.members
 	s.members.init(o.Rid, votesNeeded(o.Super))
-	s.initLogTrees()
+	s.initParts()
 	s.locks.init(s)
 	s.opens.init(s)
-	s.late.mounts = make(map[format.Rid]*lateMount)
+	s.late.init(s)
 	return s
 }
 
-// initLogTrees connects the parts that work on the store with what they have to know of mounts.
-func (s *Server) initLogTrees() {
+// initParts connects the parts that work on the store with what they have to know of mounts.
+func (s *Server) initParts() {
 	askCommit := func(rid format.Rid) error {
 		s.logs.noteAsked(rid)
-		return s.send(rid, format.CmdSyncLogTrees, nil, func([]byte, error) {})
+		return rpc.MountSyncLogTrees.Send(s.net(), rid, rpc.Empty{}, func(rpc.Empty, error) {})
 	}
 	s.volume.store, s.volume.meta, s.volume.data = s.store, s.o.Meta, s.o.Data
 	s.compact = compactor{store: s.store, log: s.o.Log, mayWrite: s.checkWriterLocked}
@@ -126,7 +125,8 @@ func (s *Server) initLogTrees() {
 		store: s.store, ctx: s.ctx, timeout: s.o.ShareWait, leaving: s.members.leaving, askCommit: askCommit, mounted: s.mounted,
 	}
 	s.logs = logTrees{
-		store: s.store, space: &s.space, merge: &s.merge, ctx: s.ctx, o: &s.o, rare: s.rare, mounted: s.mounted,
+		store: s.store, space: &s.space, merge: &s.merge, ctx: s.ctx, log: s.o.Log, rare: s.rare, mounted: s.mounted,
+		counters: s.o.Counters, mergeWait: s.o.MergeWait, mergeForced: s.o.ForceMerge, rotateForced: s.o.ForceRotate,
 		checkMounted: s.checkMountedLocked, askCommit: askCommit,
 		away: func(rid format.Rid) bool {
 			return s.members.state(rid) == membership.Returning || query(s.members, rid, (*membership.Table).Reclaiming)
@@ -159,67 +159,6 @@ func (s *Server) checkWriterLocked(h *store.Hold, rid format.Rid) error {
 		return notMounted(rid)
 	}
 	return s.checkMountedLocked(rid)
-}
-
-// fenceLeaders makes sure that no earlier leader writes any more.
-// See doc/protocol.md#earlier-leaders.
-func (s *Server) fenceLeaders(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, fenceWait,
-		fmt.Errorf("server: earlier leaders were not fenced within %s: %w", fenceWait, context.DeadlineExceeded))
-	defer cancel()
-	began := time.Now()
-	for {
-		changed := s.o.Fences.Changed()
-		wait, err := s.suspects(time.Since(began) >= stopGrace)
-		if err != nil || !wait {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-changed:
-		case <-time.After(suspectPoll):
-			s.members.prove()
-		}
-	}
-}
-
-// suspects makes fence requests for earlier leaders that may still run, and
-// takes back those of leaders that stopped meanwhile. Unless ask is set, only those
-// that are known to be dead get one. wait is true if any is not answered yet.
-func (s *Server) suspects(ask bool) (wait bool, err error) {
-	list, greater, err := s.o.Suspects()
-	if err != nil {
-		return false, fmt.Errorf("server: look for earlier leaders: %w", err)
-	}
-	if greater {
-		return false, fmt.Errorf("server: term %d is over: %w", s.o.Term, errStopped)
-	}
-	alive := make(map[format.Rid]quorum.Suspect)
-	for _, q := range list {
-		alive[q.Rid] = q
-		switch {
-		case !ask && !s.members.proven(q.Rid):
-			wait = true
-			continue
-		case query(s.members, q.Rid, (*membership.Table).Fence).Answer == membership.NoRequest:
-			s.o.Counters.fenceLeader.Add(1)
-		}
-		s.members.event(func(t *membership.Table) []membership.Action { return t.SuspectLeader(q.Rid, q.Addr.Addr()) })
-	}
-	for _, r := range s.o.Fences.List() {
-		_, ok := alive[r.Rid]
-		switch {
-		case r.Fenced:
-		case !ok:
-			s.members.eventOf(r.Rid, (*membership.Table).LeaderStopped)
-		case r.Error:
-			return false, fmt.Errorf("server: earlier leader %s could not be fenced", ridString(r.Rid))
-		default:
-			wait = true
-		}
-	}
-	return wait, nil
 }
 
 // load reads the volume. See doc/protocol.md#server-start.
@@ -258,7 +197,7 @@ func (s *Server) serve() {
 	s.wg.Go(s.proofLoop)
 	s.wg.Go(s.merge.freeLoop)
 	s.wg.Go(s.probeLoop)
-	s.wg.Go(s.lateLoop)
+	s.wg.Go(s.late.watchLoop)
 	term := max(uint64(s.o.Term), 1) // in a greeting 0 stands for no server
 	s.rpc = rpc.NewServer(rpc.ServerOptions{
 		Listener: s.o.Listener, Fsid: s.o.Super.Hdr.Fsid, FmtVers: s.o.Super.FmtVers, Term: term,
@@ -295,7 +234,7 @@ func (s *Server) committed(err error) {
 	case s.failing.IsZero():
 		s.failing = time.Now()
 	case time.Since(s.failing) >= deviceTimeout:
-		s.makeRoom(err)
+		s.stepDown(err)
 	}
 	if err != nil {
 		s.count.commitErrors.Add(1)
@@ -312,8 +251,8 @@ func deviceFailed(err error) bool {
 	return errors.Is(err, syscall.EIO) && !errors.As(err, &corrupt) && !errors.As(err, &stale)
 }
 
-// makeRoom stops a server whose commits fail, if other members can serve: their devices may work.
-func (s *Server) makeRoom(err error) {
+// stepDown stops a server whose commits fail, if other members can serve: their devices may work.
+func (s *Server) stepDown(err error) {
 	if len(queryAll(s.members, (*membership.Table).Members)) > 1 {
 		s.fail(fmt.Errorf("server: no commit for %v, another member has to serve: %w", deviceTimeout, err))
 	}
@@ -366,11 +305,8 @@ func (s *Server) Super() *format.Super { return s.store.Written() }
 // Seq is the last sequence number that was handed out.
 func (s *Server) Seq() uint64 { return s.store.Seq() }
 
-// send sends a request to a mount. cb runs once, on another goroutine, unless
-// send returns an error.
-func (s *Server) send(rid format.Rid, cmd format.NetCmd, req []byte, cb func(resp []byte, err error)) error {
-	return s.net().Send(rid, cmd, req, cb)
-}
+// malformed reports whether a request to a mount ended with a response of the wrong length.
+func malformed(err error) bool { return errors.Is(err, syscall.EMSGSIZE) }
 
 // disconnect breaks the connection of a mount that was fenced.
 func (s *Server) disconnect(rid format.Rid) {

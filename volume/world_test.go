@@ -157,29 +157,25 @@ func (m *mount) open(opts mountOptions) (err error) {
 				}
 			})
 		},
-		Respond: func(id uint64, l format.NetLock) { m.local.Respond(id, format.Bytes(&l), nil) },
+		Respond: func(id uint64, l format.NetLock) { rpc.MountInvalidate.Respond(m.local.Client, id, l) },
 		Revoker: m, Log: w.log,
 	})
-	handle := map[format.NetCmd]rpc.Handler{
-		format.CmdLock: func(id uint64, req []byte, _ func([]byte, error)) {
-			l, _ := format.Load[format.NetLock](req)
-			m.locks.HandleInvalidate(id, l)
-		},
-		format.CmdOpenInoMap: func(_ uint64, req []byte, reply func([]byte, error)) {
-			args, _ := format.Load[format.NetOpenInoMapArgs](req)
+	handle := rpc.Handlers(
+		rpc.MountInvalidate.Serve(func(id uint64, l format.NetLock, _ func(format.NetLock, error)) { m.locks.HandleInvalidate(id, l) }),
+		rpc.MountOpenInoMap.Serve(func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
 			r := format.NetOpenInoMap{Args: args}
 			if v := m.vol.Load(); v != nil {
 				r.Bits = v.OpenMap(args.Group)
 			}
-			reply(format.Bytes(&r), nil)
-		},
-		format.CmdSyncLogTrees: func(_ uint64, _ []byte, reply func([]byte, error)) {
+			reply(r, nil)
+		}),
+		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
 			if m.vol.Load() != nil {
 				m.eng.SyncAsync()
 			}
-			reply(nil, nil)
-		},
-	}
+			reply(rpc.Empty{}, nil)
+		}),
+	)
 	if m.local, err = w.net.Connect(context.Background(), w.srv, testcluster.ClientOptions{Rid: m.rid, Handle: handle}); err != nil {
 		return err
 	}

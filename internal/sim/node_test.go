@@ -176,24 +176,20 @@ func (n *node) Revoke(lk *lock.Lock, old, new format.LockMode, dirty uint64) err
 }
 
 func (n *node) handlers() map[format.NetCmd]rpc.Handler {
-	return map[format.NetCmd]rpc.Handler{
-		format.CmdLock: func(id uint64, req []byte, _ func([]byte, error)) {
-			l, _ := format.Load[format.NetLock](req)
-			n.locks.HandleInvalidate(id, l)
-		},
-		format.CmdOpenInoMap: func(_ uint64, req []byte, reply func([]byte, error)) {
-			args, _ := format.Load[format.NetOpenInoMapArgs](req)
+	return rpc.Handlers(
+		rpc.MountInvalidate.Serve(func(id uint64, l format.NetLock, _ func(format.NetLock, error)) { n.locks.HandleInvalidate(id, l) }),
+		rpc.MountOpenInoMap.Serve(func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
 			r := format.NetOpenInoMap{Args: args}
 			if v := n.vol.Load(); v != nil {
 				r.Bits = v.OpenMap(args.Group)
 			}
-			reply(format.Bytes(&r), nil)
-		},
-		format.CmdSyncLogTrees: func(_ uint64, _ []byte, reply func([]byte, error)) {
+			reply(r, nil)
+		}),
+		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
 			n.eng.SyncAsync()
-			reply(nil, nil)
-		},
-	}
+			reply(rpc.Empty{}, nil)
+		}),
+	)
 }
 
 func (n *node) mount(rng *rand.Rand) (err error) {
@@ -205,7 +201,7 @@ func (n *node) mount(rng *rand.Rand) (err error) {
 				}
 			})
 		},
-		Respond: func(id uint64, l format.NetLock) { n.local.Respond(id, format.Bytes(&l), nil) },
+		Respond: func(id uint64, l format.NetLock) { rpc.MountInvalidate.Respond(n.local.Client, id, l) },
 		Revoker: n, Log: n.log,
 	})
 	o := testcluster.ClientOptions{Rid: n.rid, Reopen: n.leads, Handle: n.handlers()} // a guest that rests must have no transaction open

@@ -5,6 +5,7 @@ package testcluster
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -38,9 +39,7 @@ type Client struct {
 
 func (c *Cluster) clientLocked(o ClientOptions, server netip.AddrPort) *Client {
 	handle := idle()
-	for cmd, h := range o.Handle {
-		handle[cmd] = h
-	}
+	maps.Copy(handle, o.Handle)
 	m := &Client{c: c, server: server, refused: make(chan error, 1)}
 	m.host, m.Addr = c.hostLocked()
 	m.Client = rpc.NewClient(rpc.ClientOptions{
@@ -52,15 +51,14 @@ func (c *Cluster) clientLocked(o ClientOptions, server netip.AddrPort) *Client {
 
 // idle answers for a mount that has no locks and no open inodes.
 func idle() map[format.NetCmd]rpc.Handler {
-	return map[format.NetCmd]rpc.Handler{
-		format.CmdSyncLogTrees: func(_ uint64, _ []byte, reply func([]byte, error)) { reply(nil, nil) },
-		format.CmdLockRecover:  func(_ uint64, _ []byte, reply func([]byte, error)) { reply(rpc.EncodeLocks(nil), nil) },
-		format.CmdLock:         func(_ uint64, req []byte, reply func([]byte, error)) { reply(req, nil) },
-		format.CmdOpenInoMap: func(_ uint64, req []byte, reply func([]byte, error)) {
-			args, err := rpc.Decode[format.NetOpenInoMapArgs](req)
-			reply(format.Bytes(&format.NetOpenInoMap{Args: args}), err)
-		},
-	}
+	return rpc.Handlers(
+		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) { reply(rpc.Empty{}, nil) }),
+		rpc.MountLockRecover.Serve(func(_ uint64, _ format.Key, reply func([]format.NetLock, error)) { reply(nil, nil) }),
+		rpc.MountInvalidate.Serve(func(_ uint64, l format.NetLock, reply func(format.NetLock, error)) { reply(l, nil) }),
+		rpc.MountOpenInoMap.Serve(func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
+			reply(format.NetOpenInoMap{Args: args}, nil)
+		}),
+	)
 }
 
 // greeted waits until the server has accepted the mount and can send requests to it.

@@ -10,7 +10,7 @@ import (
 )
 
 // Reply answers a farewell. The table keeps it for the caller and never calls it.
-type Reply func(resp []byte, err error)
+type Reply func()
 
 // Departure is a mount that may leave.
 type Departure struct {

@@ -1,0 +1,74 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/quorum"
+	"scoutfs/server/membership"
+)
+
+// fenceLeaders makes sure that no earlier leader writes any more.
+// See doc/protocol.md#earlier-leaders.
+func (s *Server) fenceLeaders(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, fenceWait,
+		fmt.Errorf("server: earlier leaders were not fenced within %s: %w", fenceWait, context.DeadlineExceeded))
+	defer cancel()
+	began := time.Now()
+	for {
+		changed := s.o.Fences.Changed()
+		wait, err := s.suspects(time.Since(began) >= stopGrace)
+		if err != nil || !wait {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-changed:
+		case <-time.After(suspectPoll):
+			s.members.prove()
+		}
+	}
+}
+
+// suspects makes fence requests for earlier leaders that may still run, and
+// takes back those of leaders that stopped meanwhile. Unless ask is set, only those
+// that are known to be dead get one. wait is true if any is not answered yet.
+func (s *Server) suspects(ask bool) (wait bool, err error) {
+	list, greater, err := s.o.Suspects()
+	if err != nil {
+		return false, fmt.Errorf("server: look for earlier leaders: %w", err)
+	}
+	if greater {
+		return false, fmt.Errorf("server: term %d is over: %w", s.o.Term, errStopped)
+	}
+	alive := make(map[format.Rid]quorum.Suspect)
+	for _, q := range list {
+		alive[q.Rid] = q
+		switch {
+		case !ask && !s.members.proven(q.Rid):
+			wait = true
+			continue
+		case query(s.members, q.Rid, (*membership.Table).Fence).Answer == membership.NoRequest:
+			s.o.Counters.fenceLeader.Add(1)
+		}
+		s.members.event(func(t *membership.Table) []membership.Action { return t.SuspectLeader(q.Rid, q.Addr.Addr()) })
+	}
+	for _, r := range s.o.Fences.List() {
+		_, ok := alive[r.Rid]
+		switch {
+		case r.Fenced:
+		case !ok:
+			s.members.eventOf(r.Rid, (*membership.Table).LeaderStopped)
+		case r.Error:
+			return false, fmt.Errorf("server: earlier leader %s could not be fenced", ridString(r.Rid))
+		default:
+			wait = true
+		}
+	}
+	return wait, nil
+}
