@@ -163,8 +163,8 @@ func hasBit(bits *[16]uint64, ino format.Ino) bool {
 	return bits[n/64]>>(n%64)&1 != 0
 }
 
-// learn keeps the open map of a group.
-func (w *orphanWork) learn(grp uint64, m openMap) {
+// storeMap keeps the open map of a group.
+func (w *orphanWork) storeMap(grp uint64, m openMap) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.maps) >= 1024 {
@@ -405,7 +405,7 @@ func (o *op) checkUnused(s *inodeEdit) error {
 		return o.lockError(err)
 	}
 	m.asked = time.Now()
-	w.learn(grp, m)
+	w.storeMap(grp, m)
 	if hasBit(&m.bits, s.ino) {
 		w.mark(grp, old)
 		return errElsewhere

@@ -247,7 +247,7 @@ func readVolume(v *volume.Volume) (snapshot, error) {
 }
 
 // differ describes the first difference between an inode and the expected one, or returns "".
-// It does not compare data: see sameData.
+// It does not compare data: see wrongData.
 func differ(got, want *state) string {
 	switch {
 	case got == nil && want == nil:
