@@ -22,7 +22,7 @@ func TestArchiveCommands(t *testing.T) {
 		{"release -V VERS -o 4K -l 0x2000 MNT/f", ""},
 		{"get-attr-x -nf MNT/f", "online_blocks: 3\noffline_blocks: 2\n"},
 		{"release -V VERS MNT/f", ""},
-		{"get-attr-x -f MNT/f", "5\n"},
+		{"release --json -V VERS MNT/f", `{"data_version":VERS,"file":"MNT/f","offline_blocks":5,"online_blocks":0,"size":20480}` + "\n"},
 		{"punch-offline -V VERS -o 16K -l 4K MNT/f", ""},
 		{"get-fiemap MNT/f", "0: offset: 0 0 length: 4 flags: O.L\nextents: 1\n"},
 		{"stage -V VERS -o 8K -l 8K COPY MNT/f", ""},

@@ -7,6 +7,7 @@ package tests
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -31,6 +32,10 @@ type archivedFile struct {
 	mu   sync.Mutex
 	name string // +checklocks:mu
 	want []byte // +checklocks:mu
+
+	ino  uint64                   // +checklocks:mu
+	stat format.IocStatMoreResult // +checklocks:mu; after the last step
+	torn bool                     // +checklocks:mu; a kill has interrupted the last change: data can be overwritten under the old version
 }
 
 // lifecycle is a cluster with files and a directory that serves as the archive.
@@ -45,7 +50,8 @@ type lifecycle struct {
 // TestArchiveLifecycle lets tasks on three mounts write, read, map, truncate and rename files and move
 // blocks to them, while agents release, stage and punch them. It kills agents and daemons, including the leader's,
 // in the middle of calls. Each call is durable when it returns, so only an interrupted call may
-// or may not have taken effect.
+// or may not have taken effect. Versions and block counts are compared after each step, the
+// index and the totals at the end.
 func TestArchiveLifecycle(t *testing.T) {
 	l := &lifecycle{t: t, nodes: newCluster(t, 3), archive: t.TempDir()}
 	for i := range 9 {
@@ -80,9 +86,79 @@ func TestArchiveLifecycle(t *testing.T) {
 		for _, f := range l.files {
 			f.mu.Lock()
 			l.compare(rng, f, f.want)
+			l.audit(rng, f, sameVersion)
 			f.mu.Unlock()
 		}
+		l.compareIndexes()
 	})
+}
+
+// versionRule is what a step does to the data version.
+type versionRule int
+
+const (
+	sameVersion versionRule = iota
+	newVersion
+	anyVersion // not an older one
+)
+
+// audit checks the counters of a file after a step, and adds its size to a total, as an archive does.
+func (l *lifecycle) audit(rng *rand.Rand, f *archivedFile, rule versionRule) {
+	old := f.stat
+	l.anyMount(rng, func(v *volume) error {
+		return onFile(v.on(f.name), func(h *os.File) (err error) {
+			if f.ino, f.stat, err = statMore(h.Name()); err != nil {
+				return err
+			}
+			return unix.Fsetxattr(int(h.Fd()), "scoutfs.totl.size.1.2.3", fmt.Append(nil, len(f.want)), 0)
+		})
+	})
+	s := f.stat
+	if s.DataVersion < old.DataVersion || rule == sameVersion && s.DataVersion != old.DataVersion || rule == newVersion && s.DataVersion == old.DataVersion {
+		l.t.Errorf("%s: data version %d after %d breaks rule %d", f.name, s.DataVersion, old.DataVersion, rule)
+	}
+	if s.DataSeq < old.DataSeq || rule == newVersion && s.DataSeq == old.DataSeq {
+		l.t.Errorf("%s: data_seq %d after %d", f.name, s.DataSeq, old.DataSeq)
+	}
+	var all, nonzero uint64
+	for b := range slices.Chunk(f.want, 4096) {
+		if all++; len(bytes.Trim(b, "\x00")) > 0 {
+			nonzero++
+		}
+	}
+	if n := s.OnlineBlocks + s.OfflineBlocks; n < nonzero || n > all {
+		l.t.Errorf("%s: %d blocks online and %d offline, want %d to %d together", f.name, s.OnlineBlocks, s.OfflineBlocks, nonzero, all)
+	}
+}
+
+// compareIndexes checks that the index has each file once, at its data_seq, and that the total is the sum of the sizes.
+func (l *lifecycle) compareIndexes() {
+	var want []string
+	sum := 0
+	for _, f := range l.files {
+		f.mu.Lock()
+		want = append(want, fmt.Sprint(f.stat.DataSeq, " ", f.ino))
+		sum += len(f.want)
+		f.mu.Unlock()
+	}
+	slices.Sort(want)
+	for _, v := range l.nodes {
+		v.sh("touch .; sync .") // an open transaction holds the walk back
+	}
+	v := l.nodes[0]
+	var got []string
+	for line := range strings.Lines(v.must("walk-inodes", "--json", "-p", v.mnt, "--", "data_seq", "0", "-1")) {
+		var e struct{ Major, Ino uint64 }
+		noError(l.t, "walk-inodes", json.Unmarshal([]byte(line), &e))
+		got = append(got, fmt.Sprint(e.Major, " ", e.Ino))
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		l.t.Errorf("the index has data_seq and inodes %q, want %q", got, want)
+	}
+	v.dropWeak()
+	if got, want := v.must("read-xattr-totals", "-p", v.mnt), fmt.Sprintf("1.2.3 = %d, %d\n", sum, len(l.files)); got != want {
+		l.t.Errorf("totals %q, want %q", got, want)
+	}
 }
 
 func closed(c <-chan struct{}) bool {
@@ -135,10 +211,13 @@ func (l *lifecycle) step(rng *rand.Rand, f *archivedFile) {
 		return
 	}
 	defer f.mu.Unlock()
+	before, rule := f.want, sameVersion
 	switch rng.IntN(10) {
 	case 0, 1:
+		rule = newVersion
 		l.write(rng, f)
 	case 2:
+		rule = newVersion
 		size := rng.IntN(300_000)
 		next := append(f.want[:min(size, len(f.want)):min(size, len(f.want))], make([]byte, max(0, size-len(f.want)))...)
 		l.change(rng, f, next, func(v *volume) error {
@@ -163,10 +242,15 @@ func (l *lifecycle) step(rng *rand.Rand, f *archivedFile) {
 	case 7:
 		l.compare(rng, f, f.want)
 	case 8:
+		rule = newVersion
 		l.move(rng, f)
 	case 9:
 		l.punch(rng, f)
 	}
+	if rule == newVersion && (f.torn || bytes.Equal(before, f.want)) {
+		rule = anyVersion
+	}
+	l.audit(rng, f, rule)
 }
 
 // move appends the blocks of another file, with a partial last one.
@@ -285,7 +369,7 @@ func renameSync(v *volume, from, to string) error {
 // data that it needs. After a kill each block has the old or the new contents.
 func (l *lifecycle) change(rng *rand.Rand, f *archivedFile, next []byte, fn func(v *volume) error) {
 	l.stage(rng, f, false)
-	if !l.use(rng, fn) {
+	if f.torn = l.use(rng, fn); !f.torn {
 		f.want = next
 		return
 	}

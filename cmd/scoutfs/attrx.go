@@ -116,6 +116,26 @@ one is printed without its name. Retention and project need format version 2.`,
 	return c
 }
 
+// withAttrsJSON gives --json to a command that changes the file of its last argument and prints nothing.
+func withAttrsJSON(c *cobra.Command) *cobra.Command {
+	addJSONOption(c, "a JSON object with the attributes that the changed file has afterwards")
+	change := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if err := change(c, args); err != nil || !wantsJSON(c) {
+			return err
+		}
+		path := args[len(args)-1]
+		a := format.IocAttrX{Mask: format.IocAttrSize | format.IocAttrDataVersion | format.IocAttrOnlineBlocks | format.IocAttrOfflineBlocks}
+		if err := attrXIoctl(path, format.IocGetAttrX, &a); err != nil {
+			return err
+		}
+		return printJSON(c.OutOrStdout(), map[string]any{
+			"file": path, "size": a.Size, "data_version": a.DataVersion, "online_blocks": a.OnlineBlocks, "offline_blocks": a.OfflineBlocks,
+		})
+	}
+	return c
+}
+
 func runGetAttrX(c *cobra.Command, path string) error {
 	a := format.IocAttrX{}
 	for _, x := range attrsX {
@@ -173,7 +193,7 @@ file has had no data. Attributes that the file system chooses itself are accepte
 		}
 		c.Flags().StringP(x.long, x.short, "", "`VALUE`: "+help)
 	}
-	return c
+	return withAttrsJSON(c)
 }
 
 func runSetAttrX(c *cobra.Command, path string) error {
@@ -231,7 +251,7 @@ whose contents are a hole or, with --offline, released data that can be staged. 
 	f.StringP("data-version", "V", "", "`VERSION` of the data, not 0")
 	f.StringP("size", "s", "", "`SIZE` in bytes, or with a suffix of KMGTP")
 	f.BoolP("offline", "o", false, "the data is in an archive")
-	return c
+	return withAttrsJSON(c)
 }
 
 func runSetattr(c *cobra.Command, path string) (err error) {

@@ -67,7 +67,7 @@ read it wait until the data is staged. The command fails and changes nothing if 
 		RunE:    func(c *cobra.Command, args []string) error { return runRelease(c, args[0]) },
 	}
 	rangeOptions(c, "; default: all of FILE")
-	return c
+	return withAttrsJSON(c)
 }
 
 func runRelease(c *cobra.Command, path string) error {
@@ -191,7 +191,7 @@ multiples of 4096, the length as well unless the range ends where FROM-FILE does
 	f.StringP("from-offset", "f", "", "where the data begins in FROM-FILE, in `BYTES`")
 	f.StringP("length", "l", "", "how much: `SIZE` in bytes, or with a suffix of KMGTP")
 	f.StringP("to-offset", "t", "", "where it goes in TO-FILE: `SIZE`")
-	return c
+	return withAttrsJSON(c)
 }
 
 func runMoveBlocks(c *cobra.Command, from, to string) (err error) {
@@ -238,7 +238,7 @@ func newPunchOfflineCommand() *cobra.Command {
 		RunE:  func(c *cobra.Command, args []string) error { return runPunchOffline(c, args[0]) },
 	}
 	rangeOptions(c, "")
-	return c
+	return withAttrsJSON(c)
 }
 
 func runPunchOffline(c *cobra.Command, path string) error {
