@@ -10,6 +10,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -159,7 +160,12 @@ func TestRecallForClosedDescriptor(t *testing.T) {
 	noError(t, "open", err)
 	got, read := make([]byte, len(data)), make(chan error)
 	go func() {
-		_, err := unix.Pread(fd, got, 0)
+		runtime.LockOSThread() // the thread ends with the goroutine
+		// The SIGCHLD of a command would end the read with EINTR.
+		err := unix.PthreadSigmask(unix.SIG_BLOCK, &unix.Sigset_t{Val: [16]uint64{1<<(unix.SIGCHLD-1) | 1<<(unix.SIGURG-1)}}, nil)
+		if err == nil {
+			_, err = unix.Pread(fd, got, 0)
+		}
 		read <- err
 	}()
 	eventually(t, "the reader waits", func() bool { return v.must("data-waiting", "-p", v.mnt, "-I", "0", "-B", "0") != "" })

@@ -117,6 +117,7 @@ func TestWatchMissesNothing(t *testing.T) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	files := map[string]bool{}
+	inUse := map[*volume]*sync.Mutex{nodes[0]: {}, nodes[1]: {}, nodes[2]: {}} // a busy mount cannot be unmounted
 	within(t, nodes, 3*time.Minute, func() {
 		for n, v := range nodes {
 			wg.Go(func() {
@@ -128,7 +129,10 @@ func TestWatchMissesNothing(t *testing.T) {
 					default:
 					}
 					name := fmt.Sprint("f", rng.IntN(40))
-					if v.changeSome(rng, name) == nil {
+					inUse[v].Lock()
+					err := v.changeSome(rng, name)
+					inUse[v].Unlock()
+					if noError(t, name, err) {
 						mu.Lock()
 						files[name] = true
 						mu.Unlock()
@@ -137,9 +141,10 @@ func TestWatchMissesNothing(t *testing.T) {
 			})
 		}
 		time.Sleep(2 * time.Second)
-		if err := l.restart(); err != nil {
-			t.Errorf("the leader's mount: %v", err)
-		}
+		inUse[l].Lock()
+		l.umount()
+		l.mount()
+		inUse[l].Unlock()
 		time.Sleep(2 * time.Second)
 		close(stop)
 		wg.Wait()
@@ -164,30 +169,9 @@ func TestWatchMissesNothing(t *testing.T) {
 	}
 }
 
-// restart unmounts, although programs use the mount again and again, and mounts again.
-func (v *volume) restart() error {
-	var err error
-	for range 100 {
-		if _, err = v.scoutfs("umount", "--run-dir="+v.run, v.mnt); err == nil {
-			v.mount()
-			return nil
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-	return err
-}
-
 // changeSome changes a file in one of many ways.
 func (v *volume) changeSome(rng *rand.Rand, name string) error {
-	root, err := os.OpenRoot(v.mnt)
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	if info, err := root.Stat("."); err != nil || info.Sys().(*syscall.Stat_t).Ino != uint64(format.RootIno) {
-		return os.ErrNotExist // not mounted now: the file would be created below the mount point
-	}
-	f, err := root.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := os.OpenFile(v.on(name), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
