@@ -30,9 +30,13 @@ func (f *figures) withArchiver(ctx context.Context, files int, fn func(*archiver
 	}
 	d, err := f.loopVolume(ctx, &undo, files, defaultJob().DirFiles)
 	if err == nil {
-		err = runCommand(ctx, f.Scoutfs, "archive", "init", "--to", target, d.dir)
+		err = d.mount(ctx, 0)
 	}
 	if err != nil {
+		return err
+	}
+	undo.add(d.umount)
+	if err := runCommand(ctx, f.Scoutfs, "archive", "init", "--to", target, d.dir); err != nil {
 		return err
 	}
 	return fn(&archiver{figures: f, dir: d.dir, target: target})
