@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -190,16 +191,34 @@ func (m *mount) search(name string, fn func([]format.Ino) error) error {
 func (m *mount) links(ino format.Ino, n int, buf []byte) (list []container.Link, _ error) {
 	arg := format.IocInoPathArgs{Ino: ino, ResultBytes: math.MaxUint16}
 	for len(list) < n {
-		if _, err := ioctl.WithArray(m.fd, format.IocInoPath, &arg, &arg.ResultPtr, buf); err == unix.ENOENT {
-			break
-		} else if err != nil {
-			return nil, err
+		var l container.Link
+		_, err := ioctl.WithArray(m.fd, format.IocInoPath, &arg, &arg.ResultPtr, buf)
+		if err == nil {
+			r, _ := format.Load[format.IocInoPathResult](buf)
+			l, arg.DirPos = container.Link{Dir: r.DirIno, Path: container.Name(buf[format.Size[format.IocInoPathResult]():][:r.PathBytes-1])}, r.DirPos
+		} else if err == unix.ENAMETOOLONG {
+			l, arg.DirPos, err = m.deepLink(ino, arg.DirIno, arg.DirPos)
 		}
-		r, _ := format.Load[format.IocInoPathResult](buf)
-		list = append(list, container.Link{Dir: r.DirIno, Path: container.Name(buf[format.Size[format.IocInoPathResult]():][:r.PathBytes-1])})
-		arg.DirIno, arg.DirPos = r.DirIno, r.DirPos+1
+		if err != nil {
+			return list, ignore(err, unix.ENOENT)
+		}
+		list, arg.DirIno, arg.DirPos = append(list, l), l.Dir, arg.DirPos+1
 	}
 	return list, nil
+}
+
+// deepLink returns the next name of an inode, and its position, for a path of more than 64 KiB. The result has a path in
+// lostDir instead. A restore goes by the directory, so it finds the real place.
+func (m *mount) deepLink(ino, dir format.Ino, pos uint64) (container.Link, uint64, error) {
+	var pin runtime.Pinner
+	defer pin.Unpin()
+	buf := make([]byte, 512)
+	arg := format.IocGetReferringArgs{Ino: ino, DirIno: dir, DirPos: pos, EntriesPtr: ioctl.Address(&pin, buf), EntriesBytes: uint64(len(buf))}
+	if n, err := ioctl.Do(m.fd, format.IocGetReferringEntries, format.Bytes(&arg)); err != nil || n == 0 {
+		return container.Link{}, 0, cmp.Or(err, error(unix.ENOENT))
+	}
+	e, _ := format.Load[format.IocReferringEntry](buf)
+	return container.Link{Dir: e.DirIno, Path: container.Name(fmt.Sprintf("%s/%d/%s", lostDir, e.DirIno, buf[format.IocReferringNameOff:][:e.NameLen]))}, e.DirPos, nil
 }
 
 // hiddenXattrs returns the names of an open inode's hidden xattrs, each with a NUL.

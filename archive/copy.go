@@ -300,6 +300,7 @@ func (a *Archive) verifyAll(ctx context.Context, list []check, w io.Writer, done
 	slices.SortFunc(list, func(x, y check) int { return compareCopies(x.copy, y.copy) })
 	from := a.newFetcher(ctx)
 	defer from.close()
+	from.gaps = w // they count for the rate
 	for _, c := range list {
 		from.announce(c.copy)
 	}

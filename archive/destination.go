@@ -139,10 +139,15 @@ func (a *Archive) checkMarker(s store, m marker, name string) error {
 		s, m.Destination, m.Archive, name, a.id, unix.EEXIST)
 }
 
-// ownStore is store for callers that write, delete, or rely on objects staying.
+// ownStore is store for callers that write, delete, or rely on objects staying. It reads the marker each time: two
+// disks of this archive may have changed places, and a repack would then find no use for any of their objects.
 func (a *Archive) ownStore(ctx context.Context, name string) (store, error) {
 	s, err := a.store(ctx, name)
 	if err != nil {
+		return s, err
+	}
+	m, err := s.marker(ctx)
+	if err = cmp.Or(err, a.checkMarker(s, m, name)); err != nil {
 		return s, err
 	}
 	o, _, err := s.owner(ctx)
@@ -160,9 +165,14 @@ func openStore(ctx context.Context, address string) (s store, m marker, err erro
 	ctx, cancel := context.WithTimeout(ctx, stallTime)
 	defer cancel()
 	if s.Store, err = objects.Open(ctx, address); err == nil {
-		err = ignore(s.getJSON(ctx, objects.Marker, &m), unix.ENOENT, objects.ErrNoMarker)
+		m, err = s.marker(ctx)
 	}
 	return s, m, err
+}
+
+func (s store) marker(ctx context.Context) (m marker, err error) {
+	err = s.getJSON(ctx, objects.Marker, &m)
+	return m, ignore(err, unix.ENOENT, objects.ErrNoMarker)
 }
 
 // owner returns the last record of an owner, and its number.

@@ -107,6 +107,9 @@ func (a *Archive) dumpTo(ctx context.Context, stores map[string]store, r *Report
 	err = a.writeEntries(ctx, io.MultiWriter(outs...), sum, r)
 	for name, s := range stores {
 		failure := ends[name](err)
+		if failure == nil { // a repack deletes older dumps, and objects with names, on the strength of this one
+			failure = s.readDump(ctx, sum, func(*container.Entry) error { return nil })
+		}
 		if failure == nil {
 			failure = s.putJSON(ctx, dumpsPrefix+sum.ID+summarySuffix, sum)
 		}
@@ -138,7 +141,7 @@ func (a *Archive) writeEntries(ctx context.Context, w io.Writer, sum *summary, r
 				if sum.Live[c.Destination] == nil {
 					sum.Live[c.Destination] = make(map[string]int64)
 				}
-				sum.Live[c.Destination][c.Object] += c.Size + memberBytes
+				sum.Live[c.Destination][c.Object] += c.Size + overhead(&f.Entry)
 			}
 			sum.Entries++
 			r.add(f.Size)

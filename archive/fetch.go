@@ -50,6 +50,7 @@ type fetcher struct {
 	ctx  context.Context
 	ends map[place]int64 // of the last announced copy
 	errs map[place]error // an object that failed is not tried for each of its files
+	gaps io.Writer       // gets the bytes between copies
 
 	at       place
 	pos, end int64
@@ -59,7 +60,7 @@ type fetcher struct {
 }
 
 func (a *Archive) newFetcher(ctx context.Context) *fetcher {
-	return &fetcher{a: a, ctx: ctx, ends: make(map[place]int64), errs: make(map[place]error)}
+	return &fetcher{a: a, ctx: ctx, gaps: io.Discard, ends: make(map[place]int64), errs: make(map[place]error)}
 }
 
 func (f *fetcher) announce(c *container.Copy) {
@@ -90,11 +91,14 @@ func (f *fetcher) copyTo(w io.Writer, c *container.Copy) error {
 			return f.failed(err)
 		}
 	}
-	sum := xxhash.New()
-	err := f.pass(io.Discard, c.Offset)
-	if err == nil {
-		err = f.pass(io.MultiWriter(sum, w), c.Offset+c.Size)
+	if err := f.pass(f.gaps, c.Offset); isLost(err) && f.errs[f.at] == nil { // the damage is before this copy
+		f.close()
+		return f.copyTo(w, c)
+	} else if err != nil {
+		return err
 	}
+	sum := xxhash.New()
+	err := f.pass(io.MultiWriter(sum, w), c.Offset+c.Size)
 	if err == nil && container.Sum(sum.Sum64()) != c.Sum {
 		err = &fetchError{container.ErrDamaged, true}
 	}
@@ -115,7 +119,11 @@ func (f *fetcher) pass(w io.Writer, end int64) error {
 		if err == io.EOF && f.pos < end {
 			return &fetchError{fmt.Errorf("the object is too short: %w", unix.EIO), true}
 		}
-		if err != nil && err != io.EOF {
+		if errors.Is(err, unix.EIO) && f.pos < end { // a bad sector: other copies in the object may be good
+			f.close()
+			return &fetchError{err, true}
+		}
+		if err != nil && err != io.EOF && !errors.Is(err, unix.EIO) {
 			return f.failed(err)
 		}
 	}

@@ -57,20 +57,45 @@ var scratchPool = sync.Pool{New: func() any { return new([1 << 16]byte) }}
 
 // examine reads an inode. It returns nil if that is deleted, or in the state directory.
 func (a *Archive) examine(ino format.Ino, seq uint64) (*file, error) {
+	return a.examineWith(ino, seq, 0)
+}
+
+// examineWith is examine with more flags for open.
+func (a *Archive) examineWith(ino format.Ino, seq uint64, flags int) (*file, error) {
 	f := &file{Entry: container.Entry{Ino: ino, Seq: seq, Seen: time.Now().UnixNano()}}
-	if err := a.m.with(ino, unix.O_PATH, func(fd int) error { return f.read(a.m, fd) }); err != nil {
+	if err := a.m.with(ino, unix.O_PATH, func(fd int) error { return f.read(a.m, fd, flags) }); err != nil {
 		return nil, ignore(err, unix.ESTALE)
 	}
 	f.adoptGrowth()
-	f.rule = a.policy.Load().Match(&policy.File{Path: f.Path(), Size: f.Size, UID: f.UID, GID: f.GID, Age: time.Since(time.Unix(f.Mtime[0], 0))})
+	f.rule = f.matchRule(a.policy.Load())
 	return f, nil
+}
+
+// matchRule returns the rule of the first name that gets copies: a link in a scratch directory must not exclude a file.
+func (f *file) matchRule(p *policy.Policy) (first *policy.Rule) {
+	for i, l := range f.Links {
+		r := p.Match(&policy.File{Path: string(l.Path), Size: f.Size, UID: f.UID, GID: f.GID, Age: time.Since(time.Unix(f.Mtime[0], 0))})
+		if r != nil && !r.NoArchive {
+			return r
+		}
+		if i == 0 {
+			first = r
+		}
+	}
+	return first
 }
 
 // examineAll examines inodes at the same time. It reports those that cannot be read, and returns them too.
 func (a *Archive) examineAll(inos []format.Ino, r *Report) (files []*file, failed []format.Ino) {
 	s, statErr := a.m.statfs()
 	files, errs := make([]*file, len(inos)), make([]error, len(inos))
-	parallel(inos, func(i int, ino format.Ino) { files[i], errs[i] = a.examine(ino, s.CommittedSeq) })
+	// The first pass asks file servers for all their leases, so that those that do not answer expire together.
+	parallel(inos, func(i int, ino format.Ino) { files[i], errs[i] = a.examineWith(ino, s.CommittedSeq, unix.O_NONBLOCK) })
+	for i, err := range errs {
+		if err == unix.EWOULDBLOCK || err == unix.ELOOP { // the latter: a directory above was moved
+			files[i], errs[i] = a.examine(inos[i], s.CommittedSeq)
+		}
+	}
 	for i, err := range errs {
 		if err = cmp.Or(statErr, err); err != nil {
 			files[i], failed = nil, append(failed, inos[i])
@@ -80,7 +105,7 @@ func (a *Archive) examineAll(inos []format.Ino, r *Report) (files []*file, faile
 	return slices.DeleteFunc(files, func(f *file) bool { return f == nil }), failed
 }
 
-func (f *file) read(m *mount, fd int) (err error) {
+func (f *file) read(m *mount, fd, flags int) (err error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
 		return err
@@ -103,8 +128,7 @@ func (f *file) read(m *mount, fd int) (err error) {
 		n, err = unix.Readlinkat(fd, "", buf[:])
 		f.Target = container.Name(buf[:max(n, 0)])
 	case unix.S_IFREG, unix.S_IFDIR:
-		// O_NONBLOCK: a lease of a file server must not hold up the agent.
-		err = m.with(f.Ino, readFlags|unix.O_NONBLOCK, func(fd int) error {
+		err = m.with(f.Ino, readFlags|flags, func(fd int) error {
 			x, err := m.attrs(fd)
 			if err == nil {
 				f.setAttrs(&x)
@@ -155,13 +179,15 @@ func (f *file) readXattrs(path, hidden string) error {
 }
 
 // adoptGrowth keeps the copies of a released file valid that fallocate has made longer. That is the only call which
-// changes the data version without waiting for the data. It adds zeros, and leaves data_seq alone.
+// changes the data version without waiting for the data. It adds zeros, and leaves data_seq alone. A truncate to the present
+// size moves data_seq, so the state that an agent has last seen counts too. A copy that was made since has the zeros.
 func (f *file) adoptGrowth() {
 	if f.offline == 0 || len(f.Copies) == 0 {
 		return
 	}
 	c := slices.MaxFunc(f.Copies, func(x, y container.Copy) int { return cmp.Compare(x.Version, y.Version) })
-	if c.Version < f.Version && c.Size < f.Size && c.DataSeq == f.dataSeq {
+	untouched := c.DataSeq == f.dataSeq || f.online == 0 && f.totals[Released.mark()] != ""
+	if c.Version < f.Version && c.Size <= f.Size && untouched {
 		f.Version = c.Version
 	}
 }

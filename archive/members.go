@@ -123,7 +123,14 @@ func (a *Archive) reclaim(member string) error {
 	if err != nil {
 		return ignore(err, unix.ENOENT)
 	}
-	return os.RemoveAll(a.path(membersDir, member))
+	// A member that was only paused may have claimed a job since. The directory then stays for the next time.
+	list, _ := os.ReadDir(a.path(membersDir, member))
+	for _, e := range list {
+		if parseJob("", e.Name()) == nil {
+			err = cmp.Or(err, os.RemoveAll(a.path(membersDir, member, e.Name())))
+		}
+	}
+	return cmp.Or(err, ignore(os.Remove(a.path(membersDir, member)), unix.ENOENT, unix.ENOTEMPTY))
 }
 
 // exclusively keeps a repack from deleting objects while an undelete gives them new owners. Each sets its flag and then

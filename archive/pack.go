@@ -26,6 +26,7 @@ const (
 	smallFile = 256 << 10 // such files are read ahead, several at a time
 	readAhead = 64        // files
 	readSize  = 2 << 20   // of larger files
+	maxFile   = 1 << 59   // sizes of objects, and the times to write them, must not overflow
 )
 
 var errNoCopy = fmt.Errorf("the file is released and has no good copy: %w", unix.EIO)
@@ -89,6 +90,10 @@ func (a *Archive) pack(ctx context.Context, destination string, items []*item, r
 		}
 		err = a.writeObject(ctx, s, at, items)
 	}
+	if isHuge := items[0].weight() >= a.policy.Load().Objects.Size.Bytes; isHuge && err != nil && ignore(err, unix.ENOSPC, unix.EDQUOT, unix.EFBIG) == nil {
+		items[0].err = err // the destination may have room for all others, so it must not count as failing
+		return nil
+	}
 	if err == nil {
 		err = a.record(ctx, s, at, intent, items, r)
 	}
@@ -101,6 +106,10 @@ var errLeftOut = errors.New("a file is left out")
 func (a *Archive) writeObject(ctx context.Context, s store, at place, items []*item) (err error) {
 	size := int64(-1)
 	if len(items) == 1 && items[0].withData {
+		if items[0].Size > maxFile {
+			items[0].err = unix.EFBIG
+			return errLeftOut
+		}
 		if size, items[0].err = container.SizeOf(at.destination, at.object, &items[0].Entry); items[0].err != nil {
 			return errLeftOut
 		}
@@ -170,6 +179,11 @@ func (a *Archive) dataOf(from *fetcher, it *item) func(io.Writer) error {
 // readOnline copies a file past the page cache. It fails with ESTALE if the file is not as it was examined.
 func (a *Archive) readOnline(ctx context.Context, w io.Writer, f *file) error {
 	return a.m.with(f.Ino, readFlags|unix.O_DIRECT, func(fd int) error {
+		if f.state() == Releasable { // it may be released by now, and the read would wait for a recall
+			if x, err := a.m.attrs(fd); err != nil || x.OfflineBlocks > 0 {
+				return cmp.Or(err, error(unix.ESTALE))
+			}
+		}
 		buf := make([]byte, min(f.Size, readSize))
 		for off := int64(0); off < f.Size; {
 			n, err := unix.Pread(fd, buf[:min(f.Size-off, readSize)], off)

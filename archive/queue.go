@@ -92,13 +92,21 @@ func (a *Archive) enqueue(kind, group string, due time.Time, inos []format.Ino) 
 func listJobs(dir, kind string) (jobs []*job, _ error) {
 	list, err := os.ReadDir(dir)
 	for _, e := range list {
-		j, due := &job{dir: dir, name: e.Name()}, int64(0)
-		if _, err := fmt.Sscan(strings.ReplaceAll(j.name, ".", " "), &j.kind, &due, &j.group, &j.files); err == nil && cmp.Or(kind, j.kind) == j.kind {
-			j.due = time.UnixMicro(due)
+		if j := parseJob(dir, e.Name()); j != nil && cmp.Or(kind, j.kind) == j.kind {
 			jobs = append(jobs, j)
 		}
 	}
 	return jobs, err
+}
+
+// parseJob returns nil for a name that is not that of a job.
+func parseJob(dir, name string) *job {
+	j, due := &job{dir: dir, name: name}, int64(0)
+	if _, err := fmt.Sscan(strings.ReplaceAll(name, ".", " "), &j.kind, &due, &j.group, &j.files); err != nil {
+		return nil
+	}
+	j.due = time.UnixMicro(due)
+	return j
 }
 
 // allJobs returns the jobs of a kind that members have, then those of the queue. It may miss one that moves meanwhile.

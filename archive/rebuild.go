@@ -60,6 +60,16 @@ func (b *builder) create(e *container.Entry, paths []string) error {
 	return b.finish(e, paths)
 }
 
+// isOther reports whether e has data, and a path has an inode that was not made from e.
+func (b *builder) isOther(path string, e *container.Entry) bool {
+	var st unix.Stat_t
+	if !e.HasData() || b.inParent(path, func(dir int, name string) error { return unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW) }) != nil {
+		return false
+	}
+	f, _ := b.examine(format.Ino(st.Ino), 0)
+	return f == nil || f.Crtime != e.Crtime
+}
+
 // finish does what must follow the rename. It can be repeated.
 func (b *builder) finish(e *container.Entry, paths []string) error {
 	if len(paths) == 1 && !e.Retention {

@@ -175,6 +175,9 @@ func (rc *recall) tried(err error) bool {
 
 // recalled tells the file, its waiters and the log how a recall has ended.
 func (a *Archive) recalled(rc *recall) {
+	if rc.err == errNoCopy && a.hasNewCopy(rc.file) {
+		rc.retry = waiterPoll
+	}
 	if rc.retry == waiterPoll {
 		return
 	}
@@ -194,6 +197,14 @@ func (a *Archive) recalled(rc *recall) {
 		errno, _ := errors.AsType[syscall.Errno](rc.err)
 		a.m.failWaiters(rc.Ino, cmp.Or(errno, unix.EIO))
 	}
+}
+
+// hasNewCopy reports whether a repack or an agent has made a good copy since f was examined.
+func (a *Archive) hasNewCopy(f *file) bool {
+	now, _ := a.examine(f.Ino, 0)
+	return now != nil && slices.ContainsFunc(a.sources(now), func(c *container.Copy) bool {
+		return !c.Damaged && !slices.ContainsFunc(f.Copies, func(old container.Copy) bool { return placeOf(&old) == placeOf(c) })
+	})
 }
 
 // stage brings a file back from a copy. If the volume is full it releases other files.

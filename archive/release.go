@@ -148,11 +148,11 @@ func (a *Archive) releaseBytes(ctx context.Context, n int64) (Report, error) {
 		if r.report.Bytes >= n || ctx.Err() != nil {
 			break
 		}
-		f, err := a.examine(c.ino, 0)
+		f, err := a.examineWith(c.ino, 0, unix.O_NONBLOCK) // a file with a lease is in use
 		if f != nil && f.online > 0 && f.state() == Releasable {
-			err = ignore(r.release(f), unix.ESTALE, unix.ETXTBSY, unix.EWOULDBLOCK)
+			err = r.release(f)
 		}
-		if err != nil {
+		if ignore(err, unix.ESTALE, unix.ETXTBSY, unix.EWOULDBLOCK) != nil {
 			a.rare.Error("release", "cannot release a file, going on with others", "ino", c.ino, "err", err)
 		}
 	}

@@ -11,11 +11,28 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/objects"
 )
 
 // memberBytes is about what a file takes in an object beside its data: headers, padding and its entry.
 const memberBytes = 2560
+
+// overhead is memberBytes with the names and xattrs, which stand in headers, checksums and index. If it were too low, each
+// repack would move the file again.
+func overhead(e *container.Entry) int64 {
+	n := memberBytes * max(len(e.Links), 1)
+	for _, l := range e.Links {
+		n += 3 * len(l.Path)
+	}
+	for _, x := range e.Xattrs {
+		n += 2 * (len(x.Name) + len(x.Value) + 32)
+	}
+	return int64(n)
+}
+
+// isSparse reports whether an object is in use, but more than half empty.
+func isSparse(live, size int64) bool { return live > 0 && 2*(live+2*memberBytes) < size }
 
 // repack deletes the dumps and objects that are not needed any more, and copies the files of objects that are more than
 // half empty into new ones. These objects go in a later run, when no dump refers to them. The report has the files that were
@@ -48,6 +65,7 @@ func (a *Archive) repack(ctx context.Context, r *Report) error {
 	if now.Missing > 0 {
 		return fmt.Errorf("nothing is deleted while inodes cannot be read: %s: %w", dumped.Error, unix.EIO)
 	}
+	r.Failed, r.Error = r.Failed+dumped.Failed, cmp.Or(r.Error, dumped.Error)
 	sparse := make(map[place]bool)
 	for name, s := range stores {
 		list := slices.DeleteFunc(listed[name], func(o objects.Info) bool {
@@ -57,7 +75,7 @@ func (a *Archive) repack(ctx context.Context, r *Report) error {
 			a.fail(r, "cannot delete from a destination", name, err)
 		}
 		for _, o := range list {
-			if live := now.Live[name][objectID(o.Key)]; live > 0 && 2*(live+2*memberBytes) < o.Size {
+			if isSparse(now.Live[name][objectID(o.Key)], o.Size) {
 				sparse[place{name, objectID(o.Key)}] = true
 			}
 		}

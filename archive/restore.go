@@ -126,6 +126,12 @@ func (a *Archive) rebuild(ctx context.Context, c *catalog, r *Report) error {
 	restore := func(e *container.Entry) error {
 		paths := t.paths(e)
 		err := b.restore(c, e, paths, r)
+		if err == unix.EEXIST && b.isOther(paths[0], e) { // a dump takes time, so two of its files may have one name
+			if paths = paths[1:]; len(paths) == 0 || b.isOther(paths[0], e) {
+				paths = []string{lostPath(e)}
+			}
+			err = b.restore(c, e, paths, r)
+		}
 		if err == unix.EEXIST { // by an earlier attempt
 			r.add(e.Size)
 			err = b.finish(e, paths)

@@ -86,6 +86,28 @@ type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 
+// TestArchiveDiskIsRead: a verification sees damage on the disk, although the kernel has the object from an earlier read.
+func TestArchiveDiskIsRead(t *testing.T) {
+	d := newArchiveDisk(t)
+	const text, off = "the contents of a file", 1536
+	noError(t, "put", d.Put(t.Context(), "a", strings.NewReader(strings.Repeat(" ", off)+text), -1))
+	read := func() string {
+		r, err := d.Open(t.Context(), "a", off, int64(len(text)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		b, err := io.ReadAll(r)
+		noError(t, "read", err)
+		return string(b)
+	}
+	before := read()
+	d.run("sh", "-c", `printf THE | dd of=$0 bs=1 conv=notrunc seek=$(grep -abo "$1" $0 | cut -d: -f1)`, d.image, text)
+	if after := read(); before != text || after != "THE"+text[3:] {
+		t.Errorf("read %q, then %q", before, after)
+	}
+}
+
 // TestArchiveDiskHangs: a disk that hangs does not block the archiver, and is usable again afterwards.
 func TestArchiveDiskHangs(t *testing.T) {
 	d := newArchiveDisk(t)

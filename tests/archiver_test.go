@@ -7,15 +7,20 @@ package tests
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/klauspost/compress/zstd"
+	"golang.org/x/sys/unix"
 )
 
 // archiver is a mount with an archive in the directories ../one and ../two.
@@ -204,6 +209,59 @@ func TestArchiverPolicy(t *testing.T) {
 		scoutfs quota-add -p . -r '1 7701,L,- 2,L,- 0,U,- D 250000 -'
 		soon says 'user 500 +0.00B online of 300.00KB' A status
 		refuses '1 failure.*user 500 would have more than 250000 bytes online' A stage q`)
+}
+
+// What users do with their files must neither cost data nor hold up other files.
+func TestArchiverOddFiles(t *testing.T) {
+	t.Parallel()
+	a := newArchiver(newVolume(t).mount())
+	a.do(`
+		rule 'path = "scratch"\nno_archive = true'; mkdir scratch; echo linked > scratch/f; ln scratch/f linked; ln scratch/f scratch/g
+		truncate -s 1P huge; for f in grown cut leased; do random 5000 $f; cp $f ..; done
+		refuses '2 failures, the first: huge' A run --once .; all releasable linked grown; rm huge
+
+		A release grown cut; damage copy1 grown; for f in {.,..}/{grown,cut}; do fallocate -l 9000 $f; done; truncate -s 9000 cut
+		refuses '1 failure' A verify .; A run --once .; A run --once .; rm $(object copy2 grown); A verify . || true; A run --once .
+		all released grown cut; A stage grown cut; cmp grown ../grown; cmp cut ../cut; A run --once .`)
+
+	leased, err := os.Open(a.on("leased"))
+	noError(t, "open", err)
+	defer leased.Close()
+	fd := leased.Fd()
+	_, err = unix.FcntlInt(fd, unix.F_SETLEASE, unix.F_WRLCK)
+	noError(t, "lease", err)
+	var wg sync.WaitGroup
+	wg.Go(func() { // as a file server, it gives the lease back when the kernel asks
+		for kind := unix.F_WRLCK; kind == unix.F_WRLCK; time.Sleep(100 * time.Millisecond) {
+			kind, _ = unix.FcntlInt(fd, unix.F_GETLEASE, 0)
+		}
+		leased.Close()
+	})
+	a.do(`A dump .`)
+	wg.Wait()
+
+	dir, err := os.OpenRoot(a.mnt)
+	for range 260 { // a path of more than 64 KiB
+		if name := strings.Repeat("d", 255); noError(t, "open", err) && noError(t, "mkdir", dir.Mkdir(name, 0o755)) {
+			parent := dir
+			dir, err = parent.OpenRoot(name)
+			parent.Close()
+		}
+	}
+	noError(t, "write", errors.Join(dir.WriteFile("deep", []byte("deep\n"), 0o644), dir.Close()))
+
+	// A dump takes time, so two of its files may have one name.
+	a.do(`rm ../one/meta/dumps/*; says 'copied 2 files' A run --once .; A dump .`)
+	dumps, _ := filepath.Glob(a.mnt + "/../one/meta/dumps/*.zst")
+	packed, err := os.ReadFile(dumps[0])
+	noError(t, "read the dump", err)
+	text, err := zstd.DecodeTo(nil, packed)
+	noError(t, "unpack the dump", err)
+	noError(t, "write the dump", os.WriteFile(dumps[0], zstd.EncodeTo(nil, bytes.Replace(text, []byte(`"path":"cut"`), []byte(`"path":"grown"`), 1)), 0o600))
+	a.do(`touch -d '2 days ago' ../one/objects/*/*`)
+	a.replaceVolume()
+	a.do(`A restore --read-only --from ../one .; A restore --from ../one .; A stage grown lost+found
+		cmp grown ../grown; cmp lost+found/*/grown ../cut; test "$(find ddd* -name deep -printf '%d %s')" = '260 5'`)
 }
 
 // The volume is full of files that have no copies yet.

@@ -254,10 +254,13 @@ func (d *directory) Open(ctx context.Context, key string, off, n int64) (io.Read
 		if r.file, err = root.Open(key); err != nil {
 			return err
 		}
-		if off == 0 && n < 0 {
-			// This is how copies are verified: read from the disk, not from memory.
-			unix.Fadvise(int(r.file.Fd()), 0, 0, unix.FADV_DONTNEED)
+		// A verification must read the disk, not memory. The kernel drops only folios that lie in the range as a whole.
+		const folio = 2 << 20
+		length := int64(0) // to the end
+		if n >= 0 {
+			length = min(n, 1<<62) + 2*folio
 		}
+		unix.Fadvise(int(r.file.Fd()), off&^(folio-1), length, unix.FADV_DONTNEED)
 		return nil
 	})
 	if err != nil {
@@ -288,7 +291,7 @@ func (r *fileReader) Read(p []byte) (int, error) {
 			if r.left = int64(n); n == 0 {
 				return 0, io.EOF
 			}
-		} else if err != nil {
+		} else if err != nil && (r.s.err != nil || n == 0) { // the bytes before a bad sector are good
 			return 0, r.what(err)
 		}
 		r.data = b[:n]

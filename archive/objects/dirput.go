@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"strings"
@@ -114,6 +115,10 @@ func (u *upload) create(size int64) (err error) {
 	if now := time.Now().Unix(); now-u.dir.swept.Load() >= int64(sweepTime/time.Second) {
 		u.dir.swept.Store(now)
 		sweep(u.root, st.ModTime())
+	}
+	var space unix.Statfs_t // a reservation that fails takes all space from other writers for a moment, and NFS may have none
+	if unix.Fstatfs(int(u.file.Fd()), &space) == nil && space.Blocks > 0 && space.Frsize > 0 && size/space.Frsize > int64(min(space.Bfree, math.MaxInt64)) {
+		return fmt.Errorf("no room for %d bytes: %w", size, syscall.ENOSPC)
 	}
 	if size > 0 {
 		// A full disk refuses now, not after hours. Some filesystems cannot reserve space.

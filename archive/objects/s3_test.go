@@ -3,9 +3,14 @@
 package objects
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -22,11 +27,29 @@ func TestMain(m *testing.M) {
 	os.Setenv("AWS_ACCESS_KEY_ID", "objects-test")
 	os.Setenv("AWS_SECRET_ACCESS_KEY", "objects-test-secret")
 	maxBackoff, partSize = 10*time.Millisecond, largeSize/2
-	os.Exit(m.Run())
+	// Requests for loopback bypass a proxy. Any other ends at this one, and fails the tests.
+	var strays atomic.Int32
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		strays.Add(1)
+		fmt.Fprintln(os.Stderr, "a request for a server that is not a test's:", r.Host)
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	for name, value := range map[string]string{"HTTP_PROXY": proxy.URL, "HTTPS_PROXY": proxy.URL, "NO_PROXY": "", "no_proxy": ""} {
+		os.Setenv(name, value)
+	}
+	code := m.Run()
+	os.Exit(max(code, min(int(strays.Load()), 1)))
 }
 
 func TestFakeS3(t *testing.T) {
 	testStore(t, func(t *testing.T) Store { return newFakeS3(t).open(t, "") })
+}
+
+// TestS3Huge: a sparse file of any size is refused before memory is taken for its parts.
+func TestS3Huge(t *testing.T) {
+	s := newFakeS3(t).open(t, "")
+	put(t, s, Marker, nil)
+	wantError(t, s.Put(t.Context(), "a", strings.NewReader(""), 1<<59), syscall.EFBIG)
 }
 
 // TestNoMetadataService: the module that asks a cloud's metadata address for credentials is not part of the program.

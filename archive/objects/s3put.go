@@ -25,9 +25,10 @@ import (
 )
 
 const (
-	uploads  = 3             // parts of one object that are sent at the same time; each is in memory
-	maxParts = 10_000        // S3's limit
-	idMeta   = "scoutfs-put" // metadata with a random value, by which a Put knows its object
+	uploads   = 3             // parts of one object that are sent at the same time; each is in memory
+	maxParts  = 10_000        // S3's limit
+	maxObject = 5 << 40       // the same, in bytes
+	idMeta    = "scoutfs-put" // metadata with a random value, by which a Put knows its object
 	// idleTime is how old the newest part of an upload is that no writer continues.
 	idleTime = 24 * time.Hour
 )
@@ -60,6 +61,9 @@ func (b *bucket) Put(ctx context.Context, key string, body io.Reader, size int64
 }
 
 func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64) error {
+	if size > maxObject { // its parts would not fit into memory either
+		return fmt.Errorf("an object has at most %d TiB: %w", maxObject>>40, syscall.EFBIG)
+	}
 	// Not all servers know conditional requests; and none should get 100 GB for a key that it has.
 	if _, err := b.head(ctx, key); err == nil {
 		return syscall.EEXIST

@@ -115,7 +115,7 @@ func plural(n int64, noun string) string { return counted(int(n), noun, noun+"s"
 
 func failures(r archive.Report, err error) error {
 	if err == nil && r.Failed > 0 {
-		err = fmt.Errorf("%s, the first: %s", plural(r.Failed, "failure"), r.Error)
+		err = fmt.Errorf("%s, the first: %s", plural(r.Failed, "failure"), quotedIfOdd(r.Error))
 	}
 	return err
 }

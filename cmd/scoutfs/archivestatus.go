@@ -65,7 +65,7 @@ func describeArchive(s *archive.Status) string {
 	for _, t := range s.Tasks {
 		last, next := "not yet", "switched off"
 		if r := t.Last; r.Error != "" {
-			last = fmt.Sprintf("FAILED at %s: %s", clock(r.Time), r.Error)
+			last = fmt.Sprintf("FAILED at %s: %s", clock(r.Time), quotedIfOdd(r.Error))
 		} else if !r.Time.IsZero() {
 			last = fmt.Sprintf("%s at %s", plural(r.Files, "file"), clock(r.Time))
 		}
