@@ -211,6 +211,46 @@ func TestArchiverPolicy(t *testing.T) {
 		refuses '1 failure.*user 500 would have more than 250000 bytes online' A stage q`)
 }
 
+// lease takes a lease on a file. awaitBreak returns when another program's open conflicts with it, or after release.
+func (a archiver) lease(name string, kind int) (awaitBreak, release func()) {
+	f, err := os.Open(a.on(name))
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	raw, _ := f.SyscallConn()
+	fcntl := func(cmd, arg int) (n int, err error) {
+		closed := raw.Control(func(fd uintptr) { n, err = unix.FcntlInt(fd, cmd, arg) })
+		return n, errors.Join(closed, err)
+	}
+	_, err = fcntl(unix.F_SETLEASE, kind)
+	noError(a.t, "lease", err)
+	return func() {
+		for n, err := kind, error(nil); n == kind && err == nil; n, err = fcntl(unix.F_GETLEASE, 0) {
+			time.Sleep(50 * time.Millisecond)
+		}
+	}, func() { f.Close() }
+}
+
+// A recall has chosen its copies when repacks move them and delete their objects.
+func TestArchiverRecallBesideRepack(t *testing.T) {
+	t.Parallel()
+	a := newArchiver(newVolume(t).mount())
+	a.do(`setting keep_deleted '"0"'; echo kept > f; random 1M ballast; A run --once .; A release f; rm ballast`)
+	awaitBreak, release := a.lease("f", unix.F_RDLCK) // stops the recall where it opens the file for writing
+	defer release()
+	var out string
+	var err error
+	var wg sync.WaitGroup
+	wg.Go(func() { out, err = command(limit, bin, "archive", "stage", a.on("f")); release() })
+	awaitBreak()
+	a.do(`says 'moved 2 files' A repack .; says 'deleted 2 objects' A repack .`)
+	release()
+	if wg.Wait(); err != nil {
+		t.Fatalf("stage: %v\n%s", err, out)
+	}
+	a.do(`all releasable f; says kept cat f`)
+}
+
 // What users do with their files must neither cost data nor hold up other files.
 func TestArchiverOddFiles(t *testing.T) {
 	t.Parallel()
@@ -224,21 +264,12 @@ func TestArchiverOddFiles(t *testing.T) {
 		refuses '1 failure' A verify .; A run --once .; A run --once .; rm $(object copy2 grown); A verify . || true; A run --once .
 		all released grown cut; A stage grown cut; cmp grown ../grown; cmp cut ../cut; A run --once .`)
 
-	leased, err := os.Open(a.on("leased"))
-	noError(t, "open", err)
-	defer leased.Close()
-	fd := leased.Fd()
-	_, err = unix.FcntlInt(fd, unix.F_SETLEASE, unix.F_WRLCK)
-	noError(t, "lease", err)
+	awaitBreak, release := a.lease("leased", unix.F_WRLCK)
 	var wg sync.WaitGroup
-	wg.Go(func() { // as a file server, it gives the lease back when the kernel asks
-		for kind := unix.F_WRLCK; kind == unix.F_WRLCK; time.Sleep(100 * time.Millisecond) {
-			kind, _ = unix.FcntlInt(fd, unix.F_GETLEASE, 0)
-		}
-		leased.Close()
-	})
+	wg.Go(func() { awaitBreak(); release() }) // as a file server does
+	defer wg.Wait()
+	defer release()
 	a.do(`A dump .`)
-	wg.Wait()
 
 	dir, err := os.OpenRoot(a.mnt)
 	for range 260 { // a path of more than 64 KiB
