@@ -160,12 +160,16 @@ func TestRecallForClosedDescriptor(t *testing.T) {
 	noError(t, "open", err)
 	got, read := make([]byte, len(data)), make(chan error)
 	go func() {
-		runtime.LockOSThread() // the thread ends with the goroutine
-		// The SIGCHLD of a command would end the read with EINTR.
-		err := unix.PthreadSigmask(unix.SIG_BLOCK, &unix.Sigset_t{Val: [16]uint64{1<<(unix.SIGCHLD-1) | 1<<(unix.SIGURG-1)}}, nil)
-		if err == nil {
-			_, err = unix.Pread(fd, got, 0)
+		// A signal ends the wait with EINTR, and the process gets one for each child that ends.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		var all, old unix.Sigset_t
+		for i := range all.Val {
+			all.Val[i] = ^all.Val[i]
 		}
+		noError(t, "block signals", unix.PthreadSigmask(unix.SIG_BLOCK, &all, &old))
+		_, err := unix.Pread(fd, got, 0)
+		noError(t, "unblock signals", unix.PthreadSigmask(unix.SIG_SETMASK, &old, nil))
 		read <- err
 	}()
 	eventually(t, "the reader waits", func() bool { return v.must("data-waiting", "-p", v.mnt, "-I", "0", "-B", "0") != "" })
