@@ -97,6 +97,7 @@ type Conn struct {
 	memory  *arena // of the loops over /dev/fuse
 
 	transport Transport
+	overRing  bool  // set before the first loop starts
 	offer     offer // until INIT is answered
 	minor     atomic.Uint32
 
@@ -294,6 +295,7 @@ func (c *Conn) Serve(h Handler) error {
 	loops := c.minIdle
 	if u != nil {
 		u.start()
+		c.overRing = true
 		loops = 1 // for what stays on /dev/fuse
 	}
 	for range loops {

@@ -3,8 +3,10 @@
 package fuseconn
 
 import (
+	"encoding/binary"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,6 +22,16 @@ func (c *Conn) start(h Handler) {
 	go c.loop(h)
 }
 
+// forgetPause lets FORGETs collect in the kernel, which sends them as one request. Otherwise each unlink wakes a thread on
+// another CPU. Only interrupts wait meanwhile: other requests come over io_uring.
+const forgetPause = time.Millisecond
+
+func isForget(header []byte) bool {
+	const opForget, opBatchForget = 2, 42
+	op := binary.LittleEndian.Uint32(header[4:])
+	return op == opForget || op == opBatchForget
+}
+
 // loop reads and handles requests with a descriptor of its own until the
 // connection ends or there are enough idle loops.
 func (c *Conn) loop(h Handler) {
@@ -32,6 +44,12 @@ func (c *Conn) loop(h Handler) {
 	defer c.leave(a)
 	for {
 		in, done := c.readNoted(d.fd, b, a)
+		if !done && c.overRing && isForget(in[0]) { // it does not block, so this loop stays the idle one
+			if done = d.handle(in, h, b, a); !done {
+				time.Sleep(forgetPause)
+				continue
+			}
+		}
 		if !done {
 			if c.idle.Add(-1) < 1 {
 				c.start(h)

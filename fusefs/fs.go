@@ -115,6 +115,9 @@ func (f *FS) errno(err error) fuse.Status {
 	if err == nil {
 		return fuse.OK
 	}
+	if err == syscall.ENOENT || err == syscall.ENODATA { // part of each create and first write; errors.As allocates
+		return fuse.Status(err.(syscall.Errno))
+	}
 	var stale *format.StaleError
 	var e syscall.Errno
 	switch {
