@@ -107,13 +107,16 @@ func (f *figures) inodeMemory(ctx context.Context, p *population) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, p.umount()) }()
+	if err := p.waitQuiet(ctx); err != nil { // the first log merge needs memory too
+		return err
+	}
 	dirs := min(p.files, 1_000_000) / p.dirFiles
 	mib := make([]float64, dirs)
 	for n := range dirs {
 		if _, err := p.rateIn(n, statAt); err != nil {
 			return err
 		}
-		if mib[n], err = resident(p.pid, "VmHWM"); err != nil {
+		if mib[n], err = resident(p.pid, "VmRSS"); err != nil {
 			return err
 		}
 	}

@@ -167,7 +167,7 @@ func (f *figures) mountExt4(ctx context.Context, undo *cleanups) (dir string, er
 	if err := errors.Join(os.Mkdir(dir, 0o755), sparse(image, scratchData)); err != nil {
 		return "", err
 	}
-	undo.add(func() error { return os.Remove(image) })
+	undo.add(func() error { return errors.Join(os.Remove(image), os.Remove(dir)) })
 	dev, detach, err := attachLoop(image)
 	if err != nil {
 		return "", err

@@ -113,6 +113,7 @@ type Conn struct {
 	started atomic.Uint64  // workers of io_uring, for tests
 	loops   sync.WaitGroup // of all transports
 	ended   atomic.Bool    // no further loops may start
+	ending  chan struct{}  // of capacity 1: tells watchLoop of ended
 	failure atomic.Pointer[error]
 
 	mu      sync.Mutex
@@ -154,7 +155,7 @@ func Mount(dir string, o Options) (*Conn, error) {
 		return nil, fmt.Errorf("open /dev/fuse: %w (is the fuse module loaded, and this process root?)", err)
 	}
 	c := &Conn{dir: dir, real: real, fd: fd, minIdle: int32(o.MinIdle), log: o.Log, transport: o.Transport,
-		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{}}
+		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{}, ending: make(chan struct{}, 1)}
 	if c.minIdle <= 0 {
 		c.minIdle = 2
 	}
@@ -356,7 +357,14 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 	return u, done
 }
 
-func (c *Conn) stop() { c.ended.Store(true) }
+func (c *Conn) stop() {
+	if !c.ended.Swap(true) {
+		select {
+		case c.ending <- struct{}{}:
+		default:
+		}
+	}
+}
 
 // Ended reports whether the connection has ended: no thread waits for replies any
 // more.

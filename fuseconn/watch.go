@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	watchTime = 50 * time.Millisecond
-	longTicks = 10 // after so many a request is looked at more closely
+	watchTime  = 500 * time.Millisecond // after which a request is looked at more closely; each tick wakes an idle daemon
+	endingTime = 50 * time.Millisecond  // between the interrupts at the end of the connection
 )
 
 // activity is what one loop is doing.
@@ -79,16 +79,19 @@ func (c *Conn) Loops() int {
 func (c *Conn) watchLoop(h Handler, ended <-chan struct{}) {
 	tick := time.NewTicker(watchTime)
 	defer tick.Stop()
-	for n := 1; ; n++ {
+	for {
 		select {
 		case <-ended:
 			return
+		case <-c.ending:
+			tick.Reset(endingTime)
+			continue
 		case <-tick.C:
 		}
 		var uniques []uint64
 		if c.ended.Load() {
 			uniques = c.busy()
-		} else if n%longTicks == 0 {
+		} else {
 			uniques = c.inspect()
 		}
 		for _, u := range uniques {
