@@ -50,10 +50,16 @@ func (f *figures) recalls(ctx context.Context, d *daemon) error {
 			return f.self([]string{"taskset", "-c", "0"}, "--name="+op, "--ioengine=archive", "--op="+op, "--directory="+d.dir,
 				fmt.Sprint("--nrfiles=", c.files), "--size="+c.size, "--bs=1m")
 		}
-		s, err := f.interleave(ctx, "archive, files "+c.what, 1,
-			on("write"), on("unlink"), on("write"), on("release"), on("stage"), on("release"), on("stage"), on("unlink"))
-		if err != nil {
-			return err
+		f.Progress("  archive, files " + c.what)
+		var s [8][]sample
+		for range f.Rounds { // always in this order: each step needs the files of the one before
+			for i, op := range []string{"write", "unlink", "write", "release", "stage", "release", "stage", "unlink"} {
+				x, err := on(op)(ctx)
+				if err != nil {
+					return fmt.Errorf("archive, files %s: %w", c.what, err)
+				}
+				s[i] = append(s[i], x)
+			}
 		}
 		var rates [8]float64
 		for i := range rates {

@@ -53,7 +53,9 @@ func (v *Volume) StatfsMore(c *Caller) (StatfsMore, error) {
 	if err != nil {
 		return StatfsMore{}, err
 	}
-	seq, err := v.service.GetLastSeq(c)
+	o := v.start(c)
+	defer o.end()
+	seq, err := v.service.GetLastSeq(&o.wait)
 	if err != nil {
 		return StatfsMore{}, err
 	}
@@ -84,15 +86,15 @@ func (v *Volume) WalkInodes(c *Caller, index int, first, last WalkEntry, limit i
 	default:
 		return nil, syscall.EINVAL
 	}
-	stable, err := v.service.GetLastSeq(c)
+	o := v.start(c)
+	defer o.end()
+	stable, err := v.service.GetLastSeq(&o.wait)
 	if err != nil {
 		return nil, err
 	}
 	if last.Major > stable {
 		last = WalkEntry{stable, format.Ino(format.MaxKeyU64)}
 	}
-	o := v.start(c)
-	defer o.end()
 	key, end := indexKey(typ, first.Major, first.Ino), indexKey(typ, last.Major, last.Ino)
 	var out []WalkEntry
 	for limit > 0 && !end.Less(&key) {
@@ -100,7 +102,7 @@ func (v *Volume) WalkInodes(c *Caller, index int, first, last WalkEntry, limit i
 		if err != nil || len(out) >= limit {
 			return swallow(out, err)
 		}
-		if next, err = v.engine.NextHint(c, &next); err != nil {
+		if next, err = v.engine.NextHint(&o.wait, &next); err != nil {
 			if notFound(err) {
 				err = nil
 			}

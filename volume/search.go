@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"syscall"
@@ -24,9 +25,11 @@ func (v *Volume) SearchXattrs(c *Caller, name string, first, last format.Ino, li
 		return nil, false, syscall.EINVAL
 	}
 	v.m.searches.Add(1)
+	o := v.start(c)
+	defer o.end()
 	s := srch.NewSearch(v.cache, format.Hash64(name), first, last, limit)
 	for cut := true; cut && len(inos) == 0; {
-		if err := v.search(c, s); err != nil {
+		if err := v.search(&o.wait, s); err != nil {
 			return nil, false, fmt.Errorf("volume: search for xattrs: %w", err)
 		}
 		if inos, cut = s.Found(); cut && len(inos) == 0 {
@@ -44,7 +47,7 @@ func (v *Volume) SearchXattrs(c *Caller, name string, first, last format.Ino, li
 // search lets s see all search files of one state of the volume. EIO if a block is stale
 // in a state that is newer than the first in which it was: then it is damaged, however
 // often other mounts commit.
-func (v *Volume) search(c *Caller, s *srch.Search) error {
+func (v *Volume) search(c context.Context, s *srch.Search) error {
 	var before, stale *format.StaleError
 	for {
 		r, err := v.service.GetRoots(c)
@@ -65,7 +68,7 @@ func (v *Volume) search(c *Caller, s *srch.Search) error {
 	}
 }
 
-func (v *Volume) searchIn(c *Caller, s *srch.Search, r *format.NetRoots) error {
+func (v *Volume) searchIn(c context.Context, s *srch.Search, r *format.NetRoots) error {
 	from, to := format.KeySrchLog(0), format.KeySrchFile(^uint64(0), ^format.Blkno(0))
 	err := btree.Walk(v.cache, &r.SrchRoot, &from, &to, func(it *btree.Item) error {
 		f, ok := format.Load[format.SrchFile](it.Val)
