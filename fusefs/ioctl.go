@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -110,7 +111,7 @@ func storeAll[T format.Fixed](r *request, addr, room uint64, next func(limit int
 		var err error
 		es, more, err = next(min(most-total, batch))
 		if err == nil && len(es) > 0 {
-			b = b[:0]
+			b = slices.Grow(b[:0], len(es)*format.Size[T]())
 			for i := range es {
 				b = append(b, format.Bytes(&es[i])...)
 			}
@@ -137,8 +138,10 @@ func (r *request) walkInodes() (int, error) {
 	}
 	first := volume.WalkEntry{Major: a.First.Major, Ino: a.First.Ino}
 	last := volume.WalkEntry{Major: a.Last.Major, Ino: a.Last.Ino}
-	return storeAll(r, a.EntriesPtr, uint64(a.NrEntries), func(limit int) (out []format.IocWalkEntry, more bool, err error) {
+	var out []format.IocWalkEntry
+	return storeAll(r, a.EntriesPtr, uint64(a.NrEntries), func(limit int) (_ []format.IocWalkEntry, more bool, err error) {
 		es, err := r.f.vol.WalkInodes(&r.caller, int(a.Index), first, last, limit)
+		out = slices.Grow(out[:0], len(es))
 		for _, e := range es {
 			out = append(out, format.IocWalkEntry{Major: e.Major, Ino: e.Ino})
 			first = e

@@ -4,6 +4,7 @@ package volume
 
 import (
 	"encoding/binary"
+	"slices"
 	"syscall"
 
 	"scoutfs/format"
@@ -136,6 +137,9 @@ func (o *op) walkGroup(out *[]WalkEntry, typ uint8, key, end format.Key, limit i
 	for len(*out) < limit && lk.Covers(&key) {
 		keys = keys[:min(limit-len(*out), len(keys))]
 		n, err := o.v.engine.NextKeys(&o.wait, lk, &key, &end, keys)
+		if n == len(keys) && cap(*out)-len(*out) < n { // more will follow; a slice that grows in steps makes the collector a third of a walk
+			*out = slices.Grow(*out, min(limit-len(*out), 4096))
+		}
 		for i := range keys[:n] {
 			*out = append(*out, WalkEntry{keys[i].Second, format.Ino(keys[i].Third)})
 		}
