@@ -74,7 +74,7 @@ fuzz: ## every fuzz target for FUZZTIME each
 bench: ## Go benchmarks of all packages
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-figures: build ## measure the promised ratios against fio, ext4 and a null FUSE server; root, half an hour
+figures: build ## measure the promised ratios against fio, ext4 and a null FUSE server; root, an hour
 	scripts/figures
 
 # iceber/iouring-go refers to private names of package syscall.
