@@ -10,6 +10,9 @@ KERNELS   ?= 5.10 6.1 6.12
 .DEFAULT_GOAL := help
 .PHONY: help build up down test race check lint api fuzz system kernels gateway bucket sim campaign bench figures peers perf-ci cover clean install packages packages-test
 
+# The daemons of tests stay out of the host's journal and /var/log.
+gateway campaign figures: export SCOUTFS_LOG_FILE = /dev/null
+
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 

@@ -5,12 +5,12 @@ package mount
 import (
 	"fmt"
 	"math"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/userinput"
 )
 
 // MountOptions are the options of -o. Get them from [ParseOptions] or
@@ -284,9 +284,9 @@ func (o *MountOptions) parseOne(tok, name, val string, hasVal, again bool) error
 	return nil
 }
 
-// parse reads a number in C syntax and checks its range.
+// parse reads a number and checks its range.
 func (n *numberOption) parse(s string) (uint64, error) {
-	v, err := parseCInt(s)
+	v, err := parseNumber(s)
 	if err != nil {
 		return 0, err
 	}
@@ -299,17 +299,13 @@ func (n *numberOption) parse(s string) (uint64, error) {
 	return v, nil
 }
 
-// parseCInt parses an unsigned number as C does: 0x hexadecimal, 0 octal.
-func parseCInt(s string) (uint64, error) {
-	base, digits := 10, strings.TrimPrefix(s, "+")
-	switch {
-	case strings.HasPrefix(digits, "0x"), strings.HasPrefix(digits, "0X"):
-		base, digits = 16, digits[2:]
-	case len(digits) > 1 && digits[0] == '0':
-		base, digits = 8, digits[1:]
+// parseNumber parses a decimal or hexadecimal number. Its errors are reasons of an [OptionError].
+func parseNumber(s string) (uint64, error) {
+	if err := userinput.CheckOctal(s); err != nil {
+		return 0, err
 	}
-	v, err := strconv.ParseUint(digits, base, 64)
-	if err != nil || strings.HasPrefix(digits, "+") {
+	v, err := userinput.Number(s)
+	if err != nil || s != strings.TrimSpace(s) {
 		return 0, fmt.Errorf("%q is not a number", s)
 	}
 	return v, nil

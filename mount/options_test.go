@@ -27,7 +27,7 @@ func TestParseOptions(t *testing.T) {
 		{"noacl,,metadev_path=/dev/m,", with(func(o *mount.MountOptions) { o.ACL = false })},
 		{"noacl,acl,metadev_path=/dev/x,metadev_path=/dev/m", with(func(*mount.MountOptions) {})},
 		{"metadev_path=/dev/m,quorum_slot_nr=0x0e", with(func(o *mount.MountOptions) { o.QuorumSlot = 14 })},
-		{"metadev_path=/dev/m,quorum_slot_nr=010", with(func(o *mount.MountOptions) { o.QuorumSlot = 8 })},
+		{"metadev_path=/dev/m,quorum_slot_nr=07", with(func(o *mount.MountOptions) { o.QuorumSlot = 7 })},
 		{"metadev_path=/dev/m,data_prealloc_blocks=4503599627370495,data_prealloc_contig_only=0", with(func(o *mount.MountOptions) {
 			o.DataPreallocBlocks, o.DataPreallocContigOnly = 1<<52-1, false
 		})},
@@ -61,6 +61,7 @@ func TestParseOptionsErrors(t *testing.T) {
 		{"quorum_slot_nr", `mount option "quorum_slot_nr": needs a number`},
 		{"quorum_slot_nr=", `mount option "quorum_slot_nr=": needs a number`},
 		{"quorum_slot_nr=15", `mount option "quorum_slot_nr=15": must be between 0 and 14`},
+		{"quorum_slot_nr=010", `mount option "quorum_slot_nr=010": '010' has a leading zero: write 10, or 8 if it is octal: invalid argument`},
 		{"quorum_slot_nr=-1", `mount option "quorum_slot_nr=-1": "-1" is not a number`},
 		{"quorum_slot_nr=1,quorum_slot_nr=1", `mount option "quorum_slot_nr=1": may be given only once`},
 		{"orphan_scan_delay_ms=100,orphan_scan_delay_ms=100", `mount option "orphan_scan_delay_ms=100": may be given only once`},

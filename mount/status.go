@@ -265,7 +265,7 @@ func (m *Mount) writeZoneBlocks(b []byte) error {
 		_, err := call(m, rpc.CmdClearVolopt, opts)
 		return err
 	}
-	v, err := parseCInt(strings.TrimSpace(string(b)))
+	v, err := parseNumber(strings.TrimSpace(string(b)))
 	if err != nil {
 		return syscall.EINVAL
 	}

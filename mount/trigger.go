@@ -41,7 +41,7 @@ func (t *triggers) node() *Node {
 func (t *trigger) file(name string) *Node {
 	return file(name, func() string { return fmt.Sprintf("%d\n", boolNumber(t.armed.Load())) }).
 		writable(func(b []byte) error {
-			v, err := parseCInt(strings.TrimSpace(string(b)))
+			v, err := parseNumber(strings.TrimSpace(string(b)))
 			if err != nil {
 				return syscall.EINVAL
 			}

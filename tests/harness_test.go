@@ -46,6 +46,7 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
+	os.Setenv("SCOUTFS_LOG_FILE", os.DevNull)  // not the host's journal or /var/log
 	if bin = os.Getenv("SCOUTFS"); bin != "" { // in a guest, which has no compiler: see tests/guest
 		slowness = 10
 		return m.Run()

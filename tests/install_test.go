@@ -20,7 +20,7 @@ conf=etc/scoutfs/scoutfs-fenced.conf
 make -C .. -o build install PREFIX=/opt
 cd "$DESTDIR"
 opt/sbin/scoutfs-fenced --help
-ls $conf opt/share/man/man8/scoutfs-mount.8 opt/share/doc/scoutfs/doc/install.md
+ls $conf opt/share/man/man8/scoutfs-mount.8 opt/share/man/man8/mount.scoutfs.8 opt/share/man/man5/scoutfs.5 opt/share/doc/scoutfs/doc/install.md
 for unit in @ -archive@ -fenced; do grep ^ExecStart=/opt/sbin/scoutfs opt/lib/systemd/system/scoutfs$unit.service; done
 `+c.after+`
 test -x umount.fuse.scoutfs

@@ -3,7 +3,6 @@
 package objects
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -27,6 +26,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"scoutfs/internal/userinput"
 )
 
 var (
@@ -122,15 +123,13 @@ func readProfile(name string) (profile, error) {
 
 // read adds the settings of the sections with these names.
 func (p profile) read(path string, sections ...string) error {
-	f, err := os.Open(path)
+	b, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
 	in := false
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		line := strings.TrimSpace(lines.Text())
+	for line := range strings.Lines(string(userinput.Text(b))) {
+		line = strings.TrimSpace(line)
 		if name, ok := strings.CutPrefix(line, "["); ok {
 			name, _, _ = strings.Cut(name, "]")
 			in = slices.Contains(sections, strings.Join(strings.Fields(name), " "))
@@ -138,7 +137,7 @@ func (p profile) read(path string, sections ...string) error {
 			p[strings.ToLower(strings.TrimSpace(key))] = strings.TrimSpace(value)
 		}
 	}
-	return lines.Err()
+	return nil
 }
 
 // keys are the credentials of one profile, or those of the environment. They are read again every few minutes, so that

@@ -22,8 +22,9 @@ func newAllocatedInosCommand() *cobra.Command {
 Numbers are managed in groups of 1024, and only those in the group of INO are
 printed. The list includes removed files that are still open or not
 deleted yet. Needs CAP_SYS_ADMIN.`,
-		Args: cobra.ExactArgs(0),
-		RunE: runAllocatedInos,
+		Example: "  scoutfs get-allocated-inos -p /mnt/archive -i 1024",
+		Args:    cobra.ExactArgs(0),
+		RunE:    runAllocatedInos,
 	}
 	c.Flags().StringP("ino", "i", "", "first inode number `INO`; must be given")
 	c.Flags().BoolP("single", "s", false, "print only INO, if it is allocated")

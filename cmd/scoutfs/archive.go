@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"os/signal"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -65,8 +64,16 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 		defer cancel()
 		defer onInterrupt(cancel)()
 		call := &archiveCall{c: c, ctx: ctx, args: args, endProgress: func() {}}
-		call.options.Log = slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil))
-		if isTerminal(c.ErrOrStderr()) && c.Name() != "stage" { // which counts files
+		log := c.ErrOrStderr()
+		terminal := isTerminal(log)
+		if c.Name() == "run" { // programs depend on the agent, not on its log
+			log = newDaemonLog(log, "archive", args[0])
+			if !terminal {
+				c.Root().SetErr(log)
+			}
+		}
+		call.options.Log = slog.New(slog.NewTextHandler(log, nil))
+		if terminal && c.Name() != "stage" { // which counts files
 			bar := newByteBar(c.ErrOrStderr(), -1, c.Name())
 			call.options.Progress, call.endProgress = func(n int64) { _ = bar.Add64(n) }, func() { _ = bar.Clear() }
 		}
@@ -158,8 +165,7 @@ the programs of its own mount, so each mount needs one. The unit scoutfs-archive
 	once := c.Flags().Bool("once", false, "do what is due, then end")
 	now := c.Flags().Bool("now", false, "as --once, and copy files of any age")
 	c.RunE = onArchive(func(a *archiveCall) error {
-		signal.Ignore(syscall.SIGPIPE) // programs depend on the agent, not on its log
-		debug.SetGCPercent(50)         // the files of a whole object are in memory
+		debug.SetGCPercent(50) // the files of a whole object are in memory
 		if *once || *now {
 			return a.report("copied FILES, BYTES, into OBJECTS")(a.RunOnce(a.ctx, *now))
 		}
@@ -219,15 +225,17 @@ func describePlan(p *archive.Plan) string {
 func newArchiveCancel() *cobra.Command {
 	return &cobra.Command{
 		Use: "cancel MOUNT {REQUEST|all}", Short: "end a recall that 'stage' has queued", Args: cobra.ExactArgs(2),
-		RunE: onArchive(func(a *archiveCall) error { return a.report("cancelled FILES in OBJECTS")(a.Cancel(a.args[1])) }),
+		Example: "  scoutfs archive cancel /mnt/archive all",
+		RunE:    onArchive(func(a *archiveCall) error { return a.report("cancelled FILES in OBJECTS")(a.Cancel(a.args[1])) }),
 	}
 }
 
 func newArchiveRelease() *cobra.Command {
 	return &cobra.Command{
 		Use: "release PATH...", Short: "free the space of files and trees now", Args: cobra.MinimumNArgs(1),
-		Long: "Release the files at and below each PATH whose required copies are all verified and still there. Files under no_archive or\nno_release are left out.",
-		RunE: onArchive(func(a *archiveCall) error { return a.report("released FILES, BYTES")(a.Release(a.ctx, a.args)) }),
+		Example: "  scoutfs archive release /mnt/archive/projects/2019",
+		Long:    "Release the files at and below each PATH whose required copies are all verified and still there. Files under no_archive or\nno_release are left out.",
+		RunE:    onArchive(func(a *archiveCall) error { return a.report("released FILES, BYTES")(a.Release(a.ctx, a.args)) }),
 	}
 }
 
@@ -253,7 +261,8 @@ func newArchiveVerify() *cobra.Command {
 func newArchiveDrill() *cobra.Command {
 	c := &cobra.Command{
 		Use: "drill [--sample N] [--dir DIR] MOUNT", Short: "rehearse a restore", Args: cobra.ExactArgs(1),
-		Long: "Restore random files from each destination alone, one at a time, and compare them with their checksums and with the files\nthat are online. 'status' shows the result.",
+		Example: "  scoutfs archive drill --sample 20 /mnt/archive",
+		Long:    "Restore random files from each destination alone, one at a time, and compare them with their checksums and with the files\nthat are online. 'status' shows the result.",
 	}
 	n := c.Flags().Uint32("sample", 100, "`N` files of each destination")
 	dir := c.Flags().String("dir", "", "restore into `DIR`, instead of the temporary directory")
@@ -266,6 +275,7 @@ func newArchiveDrill() *cobra.Command {
 func newArchiveDump() *cobra.Command {
 	return &cobra.Command{
 		Use: "dump MOUNT", Short: "write all names and attributes to the destinations now", Args: cobra.ExactArgs(1),
+		Example: "  scoutfs archive dump /mnt/archive",
 		RunE: onArchive(func(a *archiveCall) error {
 			return a.report("dumped FILES")(a.Task(a.ctx, "dump", archive.TaskOptions{}))
 		}),
@@ -275,7 +285,8 @@ func newArchiveDump() *cobra.Command {
 func newArchiveRepack() *cobra.Command {
 	return &cobra.Command{
 		Use: "repack MOUNT", Short: "give space in the destinations back", Args: cobra.ExactArgs(1),
-		Long: "Delete dumps and objects that no file has needed for the policy's keep_deleted, and move the files of objects that are more\nthan half empty into new ones.",
+		Example: "  scoutfs archive repack /mnt/archive",
+		Long:    "Delete dumps and objects that no file has needed for the policy's keep_deleted, and move the files of objects that are more\nthan half empty into new ones.",
 		RunE: onArchive(func(a *archiveCall) error {
 			return a.report("moved FILES; deleted OBJECTS, BYTES")(a.Task(a.ctx, "repack", archive.TaskOptions{}))
 		}),

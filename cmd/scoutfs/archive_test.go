@@ -18,10 +18,10 @@ func TestArchiveArguments(t *testing.T) {
 	}{
 		{"release f", 64, "release: must provide --data-version (scoutfs stat -s data_version FILE)"},
 		{"stage -V 1 a", 64, "stage: accepts 2 arg(s), received 1"},
-		{"stage -V 1 -o 1X a f", 1, "--offset '1X' is not a number of bytes, nor one with a suffix of KMGTP: numerical result out of range"},
+		{"stage -V 1 -o 1X a f", 1, "--offset '1X' is not a size such as 4096, 16G or 1.5TiB: numerical result out of range"},
 		{"punch-offline -V 1 -o 0 f", 64, "punch-offline: must provide --length"},
 		{"move-blocks -f 0 -l 4K a b", 64, "move-blocks: must provide --to-offset"},
-		{"move-blocks -f 4K -l 4K -t 0 a b", 1, "--from-offset '4K': invalid argument"},
+		{"move-blocks -f 4X -l 4K -t 0 a b", 1, "--from-offset '4X' is not a size such as 4096, 16G or 1.5TiB: numerical result out of range"},
 		{"set-attr-x -v 0 f", 64, "set-attr-x: data version 0 is that of a file without data"},
 		{"set-attr-x -c 5 f", 1, "--ctime '5'" + times + ": invalid argument"},
 		{"set-attr-x -r 5.1000000001 f", 1, "--crtime '5.1000000001'" + times + ": invalid argument"},

@@ -19,6 +19,7 @@ import (
 func newArchiveStatus() *cobra.Command {
 	return &cobra.Command{
 		Use: "status [MOUNT]", Short: "show totals, agents, queues and maintenance", Args: cobra.MaximumNArgs(1),
+		Example: "  scoutfs archive status /mnt/archive",
 		RunE: onArchive(func(a *archiveCall) error {
 			s, err := a.Status()
 			if err == nil {
@@ -99,8 +100,9 @@ func quotedIfOdd(s string) string {
 func newArchiveLs() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls [PATH...]", Short: "show the state and the copies of files",
-		Long: "Print state, size, copies and path of the files at and below each PATH, and their place in the queue of recalls. --json adds\nthe object, offset and checksum of each copy.",
-		RunE: onArchive(func(a *archiveCall) error { return a.list(describeFile) }),
+		Example: "  scoutfs archive ls /mnt/archive/projects",
+		Long:    "Print state, size, copies and path of the files at and below each PATH, and their place in the queue of recalls. --json adds\nthe object, offset and checksum of each copy.",
+		RunE:    onArchive(func(a *archiveCall) error { return a.list(describeFile) }),
 	}
 }
 

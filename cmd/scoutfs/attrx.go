@@ -55,7 +55,7 @@ var attrsX = []attrX{
 	{
 		"s", "size", "size in bytes", format.IocAttrSize, func(a *format.IocAttrX) any { return a.Size },
 		func(a *format.IocAttrX, text string) (err error) {
-			a.Size, err = parseU64("--size", text)
+			a.Size, err = parseSize("--size", text)
 			return err
 		},
 	},
@@ -92,7 +92,7 @@ func parseTime(what, text string) (sec uint64, nsec uint32, err error) {
 	s, ns, ok := strings.Cut(text, ".")
 	n, err := strconv.ParseUint(ns, 10, 32)
 	if err == nil && s != "" {
-		sec, err = parseU64(what, s)
+		sec, err = parseSigned(what, s)
 	}
 	if !ok || err != nil || n > 1e9 {
 		return 0, 0, fmt.Errorf("%s '%s' is not SECS.NSECS, a number of seconds since 1970 and one of nanoseconds: %w", what, text, syscall.EINVAL)
@@ -106,8 +106,9 @@ func newGetAttrXCommand() *cobra.Command {
 		Short: "get extra inode attributes",
 		Long: `Print attributes of FILE that stat(1) does not have: those that options name, else all. A single
 one is printed without its name. Retention and project need format version 2.`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return runGetAttrX(c, args[0]) },
+		Example: "  scoutfs get-attr-x --offline_blocks /mnt/archive/file",
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(c *cobra.Command, args []string) error { return runGetAttrX(c, args[0]) },
 	}
 	for _, x := range attrsX {
 		c.Flags().BoolP(x.long, x.short, false, x.help)
@@ -249,7 +250,7 @@ whose contents are a hole or, with --offline, released data that can be staged. 
 	f.StringP("ctime", "t", "", "`SECS.NSECS` of the last change of the inode")
 	f.StringP("crtime", "r", "", "`SECS.NSECS` of the creation")
 	f.StringP("data-version", "V", "", "`VERSION` of the data, not 0")
-	f.StringP("size", "s", "", "`SIZE` in bytes, or with a suffix of KMGTP")
+	f.StringP("size", "s", "", "`SIZE` in bytes, or with a unit as in 16G")
 	f.BoolP("offline", "o", false, "the data is in an archive")
 	return withAttrsJSON(c)
 }

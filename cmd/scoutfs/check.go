@@ -14,6 +14,7 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"scoutfs/block"
 	"scoutfs/check"
@@ -84,11 +85,16 @@ Exit codes:
       or written, or is in use
   16  wrong arguments
 After a repair they describe the repaired volume.`,
-		Args: cobra.ArbitraryArgs,
-		RunE: func(c *cobra.Command, args []string) error { return runCheck(c, args, a) },
+		SuggestFor: []string{"fsck", "repair"},
+		Example:    "  scoutfs check /dev/vg/meta /dev/vg/data\n  scoutfs check --repair --yes /dev/vg/meta /dev/vg/data",
+		Args:       cobra.ArbitraryArgs,
+		RunE:       func(c *cobra.Command, args []string) error { return runCheck(c, args, a) },
 	}
-	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
-		return &exitError{check.ExitUsage, &usageError{flagMessage(err)}}
+	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		if errors.Is(err, pflag.ErrHelp) {
+			return err
+		}
+		return &exitError{check.ExitUsage, flagError(c, err)}
 	})
 	c.Flags().BoolVarP(&a.quiet, "quiet", "q", false, "print findings only, no progress and no summary")
 	c.Flags().BoolVarP(&a.verbose, "verbose", "v", false, "print known oddities too")

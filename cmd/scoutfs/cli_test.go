@@ -52,7 +52,9 @@ func TestUsage(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, none.errOut)
 		}
 	}
-	scoutfs("frob", "--x", "-y").check(t, 1, "", "scoutfs: unrecognized command: 'frob'\n"+none.errOut)
+	scoutfs("frob", "--x", "-y").check(t, 1, "", "scoutfs: unrecognized command: 'frob'\n`scoutfs --help' lists all commands.\n")
+	scoutfs("unmount").check(t, 1, "", "scoutfs: unrecognized command: 'unmount'\nDid you mean mount, umount? `scoutfs --help' lists all commands.\n")
+	scoutfs("archive", "verfy").check(t, 1, "", "scoutfs: unrecognized command: 'verfy'\nDid you mean verify? `scoutfs archive --help' lists all commands.\n")
 	scoutfs("--help").check(t, 0, none.errOut, "")
 }
 
@@ -70,6 +72,8 @@ func TestArgumentErrors(t *testing.T) {
 		{[]string{"stat", "x", "--single-field"}, "option '--single-field' requires an argument"},
 		{[]string{"mkfs", "a", "b"}, "must provide at least one quorum slot with -Q NR,ADDR,PORT"},
 		{[]string{"mkfs", "-Q", "1,10.0.0.1,5", "-Q", "1,10.0.0.2,5", "a", "b"}, "quorum slot 1 was given twice"},
+		{[]string{"mount", "--cache-size=010"}, "option '--cache-size' cannot be '010': '010' has a leading zero: write 10, or 8 if it is octal"},
+		{[]string{"mount", "--cache-size=-1"}, "option '--cache-size' cannot be '-1': write a number of MiB, or a size from 1M on, such as 16G"},
 		{[]string{"ino-path", "0"}, "must provide an inode number that is not 0"},
 		{[]string{"walk-inodes", "meta_seq", "0", "-1"}, "invalid option -- '1'"},
 	} {
@@ -83,6 +87,9 @@ func TestHelpAndUsage(t *testing.T) {
 		if r.code != 0 || r.errOut != "" || !strings.Contains(r.out, "--human-readable") {
 			t.Errorf("%s: %+v", help, r)
 		}
+	}
+	for _, name := range []string{"mkfs", "check", "mount", "archive"} {
+		scoutfs(name, "-h").check(t, 0, scoutfs(name, "--help").out, "")
 	}
 	scoutfs("stat", "--usage").check(t, 0, "Usage: scoutfs stat [-s FIELD] FILE\n", "")
 	scoutfs("mount", "a", "b").check(t, 1, "", "mount options: metadev_path is required\nscoutfs: mount failed: Invalid argument (22)\n")
@@ -99,7 +106,7 @@ func TestFailures(t *testing.T) {
 		"failed to open '/nonexistent': no such file or directory\nscoutfs: statfs failed: No such file or directory (2)\n")
 	scoutfs("walk-inodes", "-p", "/", "atime", "0", "1").check(t, 1, "",
 		"unknown index 'atime', there are meta_seq and data_seq: invalid argument\nscoutfs: walk-inodes failed: Invalid argument (22)\n")
-	scoutfs("ino-path", "7x").check(t, 1, "", "inode number '7x': invalid argument\nscoutfs: ino-path failed: Invalid argument (22)\n")
+	scoutfs("ino-path", "7x").check(t, 1, "", "inode number '7x' is not a number such as 12 or 0xc: invalid argument\nscoutfs: ino-path failed: Invalid argument (22)\n")
 	// A real ioctl on a file system that does not know it.
 	dir := t.TempDir()
 	scoutfs("stat", dir).check(t, 1, "", "ioctl failed: Inappropriate ioctl for device (25): '"+dir+
@@ -129,25 +136,37 @@ func TestErrno(t *testing.T) {
 }
 
 func TestNumbers(t *testing.T) {
-	for s, want := range map[string]uint64{"0": 0, "12": 12, "0x10": 16, "010": 8, " +5": 5, "-1": math.MaxUint64, "18446744073709551615": math.MaxUint64} {
+	for s, want := range map[string]uint64{"0": 0, "12": 12, "0x10": 16, "07": 7, " +5": 5, "18446744073709551615": math.MaxUint64} {
 		if got, err := parseU64("n", s); err != nil || got != want {
 			t.Errorf("%q: %d %v", s, got, err)
 		}
 	}
 	for s, want := range map[string]syscall.Errno{"": syscall.EINVAL, "x": syscall.EINVAL, "1x": syscall.EINVAL, "08": syscall.EINVAL, "0x": syscall.EINVAL,
-		"1K": syscall.EINVAL, "18446744073709551616": syscall.ERANGE, "--1": syscall.EINVAL} {
+		"1K": syscall.EINVAL, "18446744073709551616": syscall.ERANGE, "--1": syscall.EINVAL, "010": syscall.EINVAL, "-1": syscall.EINVAL} {
 		if got, err := parseU64("n", s); !errors.Is(err, want) {
 			t.Errorf("%q: %d %v, want %v", s, got, err, want)
 		}
 	}
-	for s, want := range map[string]uint64{"0": 0, "7": 7, "1K": 1 << 10, "0x10M": 16 << 20, "010G": 8 << 30, "3T": 3 << 40, "16383P": 16383 << 50} {
+	for s, want := range map[string]uint64{"0": 0, "7": 7, "1K": 1 << 10, "0x10M": 16 << 20, "16g": 16 << 30, "16GiB": 16 << 30, "1.5T": 3 << 39, "3T": 3 << 40, "16383P": 16383 << 50} {
 		if got, err := parseSize("n", s); err != nil || got != want {
 			t.Errorf("%q: %d %v", s, got, err)
 		}
 	}
-	for s, want := range map[string]syscall.Errno{"1KB": syscall.ERANGE, "1k": syscall.ERANGE, "1E": syscall.ERANGE, "16384P": syscall.ERANGE, "-5": syscall.ERANGE, "K": syscall.EINVAL} {
+	for s, want := range map[string]syscall.Errno{"010G": syscall.EINVAL, "1E": syscall.ERANGE, "16384P": syscall.ERANGE, "-5": syscall.ERANGE, "K": syscall.EINVAL} {
 		if got, err := parseSize("n", s); !errors.Is(err, want) {
 			t.Errorf("%q: %d %v, want %v", s, got, err, want)
+		}
+	}
+	for s, want := range map[string]uint64{"-1": math.MaxUint64, "-0x5": math.MaxUint64 - 4, "12": 12} {
+		if got, err := parseSigned("n", s); err != nil || got != want {
+			t.Errorf("%q: %d %v", s, got, err)
+		}
+	}
+	for s, want := range map[string]uint32{"512": 512, "0x10": 16, "1.5g": 1536} {
+		f := newMountCommand().Flags()
+		err := f.Set("cache-size", s)
+		if got, _ := f.GetUint32("cache-size"); err != nil || got != want {
+			t.Errorf("--cache-size=%s: %d %v", s, got, err)
 		}
 	}
 	for n, want := range map[uint64]string{0: "0.00B", 1023: "1023.00B", 1536: "1.50KB", 64 << 30: "64.00GB", math.MaxUint64: "16.00EB"} {

@@ -25,8 +25,9 @@ func newDataWaitingCommand() *cobra.Command {
 		Long: `Print where programs wait for released data: a line for each inode and block of 4096 bytes, in order, with the
 operations of the programs. The list begins after INODE and BLOCK; 0 and 0 list all. A mount lists only its own
 programs, so an archive asks each mount.`,
-		Args: cobra.NoArgs,
-		RunE: runDataWaiting,
+		Example: "  scoutfs data-waiting -p /mnt/archive -I 0 -B 0",
+		Args:    cobra.NoArgs,
+		RunE:    runDataWaiting,
 	}
 	c.Flags().StringP("inode", "I", "", "begin behind this `INODE` number")
 	c.Flags().StringP("block", "B", "", "and this `BLOCK` of it")
@@ -42,11 +43,11 @@ func runDataWaiting(c *cobra.Command, _ []string) error {
 			return usagef("must provide --%s, 0 for the first", name)
 		}
 	}
-	ino, err := parseU64("--inode", f.Lookup("inode").Value.String())
+	ino, err := parseSigned("--inode", f.Lookup("inode").Value.String())
 	if err != nil {
 		return err
 	}
-	block, err := parseU64("--block", f.Lookup("block").Value.String())
+	block, err := parseSigned("--block", f.Lookup("block").Value.String())
 	if err != nil {
 		return err
 	}
@@ -89,7 +90,7 @@ mount that wait for COUNT bytes of INODE from OFFSET on with the operation OP.`,
 	f := c.Flags()
 	f.StringP("inode", "I", "", "`INODE` number of the file")
 	f.StringP("version", "V", "", "data `VERSION` of the file")
-	f.StringP("offset", "F", "", "where the data begins: `SIZE` in bytes, or with a suffix of KMGTP")
+	f.StringP("offset", "F", "", "where the data begins: `SIZE` in bytes, or with a unit as in 16G")
 	f.StringP("count", "C", "", "how much: `SIZE`")
 	f.StringP("op", "O", "", "`OP` that waits: "+strings.Join(waitOps, ", "))
 	f.StringP("err", "E", "", "`ERRNO` that programs get, negative")
@@ -147,7 +148,7 @@ func waitErrArgs(c *cobra.Command) (a format.IocDataWaitErrArgs, err error) {
 		return a, fmt.Errorf("--op '%s' is none of %s: %w", text["op"], strings.Join(waitOps, ", "), syscall.EINVAL)
 	}
 	a.Op = 1 << op
-	errno, err := parseU64("--err", text["err"])
+	errno, err := parseSigned("--err", text["err"])
 	if a.Err = int64(errno); err == nil && (a.Err > -1 || a.Err < -4095) {
 		err = fmt.Errorf("--err '%s' is not from -4095 to -1: %w", text["err"], syscall.EINVAL)
 	}

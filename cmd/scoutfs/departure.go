@@ -45,7 +45,7 @@ func (s *server) recordDeparture() {
 		err = os.Rename(r.path+".held", r.path)
 	}
 	if err != nil {
-		s.log.Warn("cannot record the last commit: umount waits until this daemon has ended", "err", err)
+		s.log.Warn("cannot record the last commit: umount waits until this daemon has ended; check the run directory", "err", err)
 	}
 }
 

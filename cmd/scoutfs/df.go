@@ -19,9 +19,10 @@ import (
 
 func newDfCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "df [-h] [-p PATH]",
-		Short: "show metadata and data block usage",
-		Args:  cobra.ExactArgs(0),
+		Use:     "df [-h] [-p PATH]",
+		Short:   "show metadata and data block usage",
+		Example: "  scoutfs df -h -p /mnt/archive",
+		Args:    cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			human, _ := c.Flags().GetBool("human-readable")
 			return onMount(c, func(t *target, out *bufio.Writer) error { return showUsage(t, out, human, wantsJSON(c)) })

@@ -60,14 +60,16 @@ or its host is off or cut off from the devices, now or already before. Any other
 means that it failed; then another leader tries. The agent should take much less than 30
 seconds. It may run for several mounts at the same time, for several leaders, and again for
 the same mount.`,
-		Args: cobra.ExactArgs(0),
+		Example: "  SCOUTFS_FENCED_CONFIG_FILE=./trial.conf scoutfs fenced",
+		Args:    cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			out := newLogOutput(c.ErrOrStderr())
+			out := newDaemonLog(c.ErrOrStderr(), "fenced")
+			c.Root().SetErr(out)
 			d, err := newFenced(runDir, slog.New(slog.NewTextHandler(out, nil)))
 			if err != nil {
 				return err
 			}
-			d.out = out
+			d.out = agentOutput{out}
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGTERM, syscall.SIGINT)
 			defer stop()
 			again := make(chan os.Signal, 1)
@@ -134,7 +136,7 @@ func (d *fenced) serve(ctx context.Context, again <-chan os.Signal) {
 		case <-again:
 			config, err := readFencedConfig()
 			if err != nil {
-				d.log.Error("still using the old configuration", "err", err)
+				d.log.Error("still using the old configuration: correct the file and reload", "err", err)
 				continue
 			}
 			d.config = config
@@ -152,7 +154,7 @@ const callName = "fence-request"
 // callFenced makes the fence daemon of this host, if there is one, check for requests now.
 func callFenced(runDir string, log *slog.Logger) {
 	if err := os.WriteFile(filepath.Join(runDir, callName), nil, 0o600); err != nil {
-		log.Warn("cannot notify the fence daemon: it finds the request at its next poll", "err", err)
+		log.Warn("cannot notify the fence daemon: it finds the request at its next poll; check the run directory", "err", err)
 	}
 }
 
@@ -161,7 +163,7 @@ func (d *fenced) calls(ctx context.Context) <-chan struct{} {
 	called := make(chan struct{}, 1)
 	f, err := watchDir(d.runDir)
 	if err != nil {
-		d.log.Warn("cannot watch for fence requests, polling instead", "delay", d.config.delay, "err", err)
+		d.log.Warn("cannot watch for fence requests, polling instead: check the limits in /proc/sys/fs/inotify", "delay", d.config.delay, "err", err)
 		return called
 	}
 	context.AfterFunc(ctx, func() { f.Close() })
@@ -206,7 +208,7 @@ type request struct {
 func (d *fenced) requests() (open []request) {
 	names, err := os.ReadDir(filepath.Join(d.runDir, "sysfs"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		d.log.Error("cannot read the fence requests", "err", err)
+		d.log.Error("cannot read the fence requests: check --run-dir", "err", err)
 	}
 	seen := make(map[string]*tree)
 	for _, name := range names {
@@ -254,14 +256,14 @@ func (d *fenced) setState(rid string, state agentState) {
 // fence runs the agent for a request and answers it.
 func (d *fenced) fence(ctx context.Context, config *fencedConfig, r request) agentState {
 	log := d.log.With("rid", r.rid, "ip", r.ip, "reason", r.reason)
-	log.Warn("fencing a mount", "agent", config.run)
+	log.Warn("fencing a mount: check its host, and mount again there", "agent", config.run)
 	err := config.runAgent(ctx, r, d.out)
 	if err == nil {
 		log.Info("the mount is fenced")
 		d.answer(r, nil)
 		return agentSuccess
 	}
-	log.Error("the mount could not be fenced", "err", err)
+	log.Error("the mount could not be fenced: switch its host off, then run scoutfs fence --confirm RID here", "err", err)
 	if ctx.Err() == nil { // otherwise the agent was killed at exit: the next daemon tries again
 		d.answer(r, err)
 	}
@@ -276,7 +278,7 @@ func (d *fenced) answer(r request, failure error) {
 	}
 	err := r.tree.do(func() error { return writeFlag(filepath.Join(r.dir, name)) })
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		d.log.Warn("cannot answer the request", "rid", r.rid, "err", err)
+		d.log.Warn("cannot answer the request: see scoutfs quorum-status", "rid", r.rid, "err", err)
 	}
 }
 

@@ -208,7 +208,6 @@ func TestFencedConfigErrors(t *testing.T) {
 		{"not executable", "SCOUTFS_FENCED_RUN=DIR/conf", "DIR/conf\": permission denied"},
 		{"directory", "SCOUTFS_FENCED_RUN=DIR", "DIR\": is a directory"},
 		{"delay", quick + "SCOUTFS_FENCED_DELAY=soon", `SCOUTFS_FENCED_DELAY is "soon", not a number of seconds`},
-		{"line ends of Windows", "SCOUTFS_FENCED_DELAY=1\r\nSCOUTFS_FENCED_RUN=DIR/agent\r\n", `SCOUTFS_FENCED_DELAY is "1\r"`},
 		{"no delay", quick + "SCOUTFS_FENCED_DELAY=NaN", `SCOUTFS_FENCED_DELAY is "NaN"`},
 		{"garbage", "\x00\x7fELF((", "conf: the shell says: exit status 2"},
 		{"exits", "exit 0", "it ends the shell"},
@@ -271,5 +270,13 @@ func TestFenceUnknown(t *testing.T) {
 		if r := scoutfs("fence", rid); r.code != 64 || !strings.HasPrefix(r.errOut, "fence: '"+rid+"' is not the id of a mount") {
 			t.Errorf("%+v", r)
 		}
+	}
+}
+
+func TestFencedConfigFromWindows(t *testing.T) {
+	newFenceHost(t, "\xef\xbb\xbfSCOUTFS_FENCED_DELAY=3\r\n\r\nSCOUTFS_FENCED_RUN=/bin/true\r\nSCOUTFS_FENCED_RUN_ARGS='a b'\r\n")
+	c, err := readFencedConfig()
+	if err != nil || c.delay != 3*time.Second || strings.Join(c.run, "|") != "/bin/true|a|b" {
+		t.Errorf("%+v, %v", c, err)
 	}
 }

@@ -16,6 +16,10 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/userinput"
 )
 
 const (
@@ -35,8 +39,8 @@ type fencedConfig struct {
 
 // sourceConfig runs a configuration and prints the result: delay, agent and its arguments, an
 // empty string, and the environment; each ends with a zero byte. The last command of a
-// configuration may fail: [ -e FILE ] && . FILE.
-const sourceConfig = `. "$1" >&2 </dev/null
+// configuration may fail: [ -e FILE ] && . FILE. $2, if given, is a copy to run instead of $1.
+const sourceConfig = `. "${2:-$1}" >&2 </dev/null
 unset IFS
 set -f
 printf '%s\000' "$SCOUTFS_FENCED_DELAY" "$SCOUTFS_FENCED_RUN" $SCOUTFS_FENCED_RUN_ARGS ''
@@ -52,14 +56,21 @@ func readFencedConfig() (*fencedConfig, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open(path)
+	saved, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("configuration of the fence daemon: %w", err)
 	}
-	f.Close()
 	ctx, cancel := context.WithTimeoutCause(context.Background(), configLimit, fmt.Errorf("it did not end within %v", configLimit))
 	defer cancel()
 	sh := exec.CommandContext(ctx, "/bin/sh", "-c", sourceConfig, "sh", path)
+	if text := userinput.Text(saved); !bytes.Equal(text, saved) { // the shell would take CR for a part of each value
+		plain, err := memoryFile(text)
+		if err != nil {
+			return nil, fmt.Errorf("configuration %s: %w", path, err)
+		}
+		defer plain.Close()
+		sh.Args, sh.ExtraFiles = append(sh.Args, "/proc/self/fd/3"), []*os.File{plain}
+	}
 	var complaint bytes.Buffer
 	sh.Stderr, sh.WaitDelay = &complaint, time.Second
 	out, err := sh.Output()
@@ -71,6 +82,20 @@ func readFencedConfig() (*fencedConfig, error) {
 		return nil, fmt.Errorf("configuration %s: %w", path, err)
 	}
 	return c, nil
+}
+
+// memoryFile returns a file without a name: a configuration may have passwords.
+func memoryFile(text []byte) (*os.File, error) {
+	fd, err := unix.MemfdCreate("config", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, fmt.Errorf("memfd_create: %w", err)
+	}
+	f := os.NewFile(uintptr(fd), "config")
+	if _, err := f.WriteAt(text, 0); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
 }
 
 func parseFencedConfig(fields []string) (*fencedConfig, error) {

@@ -38,7 +38,8 @@ func newFiemapCommand() *cobra.Command {
 device, its length, and three flags or dots: O for released data, which is on no device, U
 for space that was never written, L for the last extent. All amounts are
 blocks of 4096 bytes. filefrag(8) cannot ask mounts that use FUSE.`,
-		Args: cobra.ExactArgs(1),
+		Example: "  scoutfs get-fiemap -b /mnt/archive/file",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if c.Flags().Changed("logical") && c.Flags().Changed("physical") {
 				return usagef("--logical and --physical exclude each other")

@@ -18,9 +18,10 @@ import (
 
 func newInoPathCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "ino-path [-p PATH] INO",
-		Short: "print paths to inode number",
-		Args:  cobra.ExactArgs(1),
+		Use:     "ino-path [-p PATH] INO",
+		Short:   "print paths to inode number",
+		Example: "  scoutfs ino-path -p /mnt/archive 1281",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return forIno(c, args[0], func(t *target, ino format.Ino, out *bufio.Writer) error {
 				json := wantsJSON(c)

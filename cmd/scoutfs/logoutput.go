@@ -3,10 +3,13 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"io"
+	"log/syslog"
 	"os"
 	"os/signal"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -18,6 +21,8 @@ const (
 	// logWait is how long a log line waits for a reader that has stopped. Later lines do not wait
 	// until the reader continues.
 	logWait = time.Second
+	// logFileWait is the same for a plain file. The line stays in the queue after that time.
+	logFileWait = 100 * time.Millisecond
 	// logChunk is the number of bytes that a writable pipe accepts without blocking: PIPE_BUF.
 	logChunk = 4096
 )
@@ -28,6 +33,10 @@ type logOutput struct {
 	w    io.Writer
 	fd   int           // of w, -1 if it is no file
 	wait time.Duration // logWait
+
+	journal bool      // w is a stream to the journal
+	file    *logQueue // writes to w if that is a plain file, which poll cannot watch; else nil
+	system  *logQueue // gets a copy of each line; may be nil
 
 	mu   sync.Mutex
 	lost int  // +checklocks:mu; lines since the reader stopped
@@ -43,19 +52,86 @@ func newLogOutput(w io.Writer) *logOutput {
 	o := &logOutput{w: w, fd: -1, wait: logWait}
 	if f, ok := w.(*os.File); ok {
 		o.fd = int(f.Fd())
+		var st unix.Stat_t
+		_ = unix.Fstat(o.fd, &st)
+		o.journal = os.Getenv("JOURNAL_STREAM") == fmt.Sprintf("%d:%d", st.Dev, st.Ino)
+		if st.Mode&unix.S_IFMT == unix.S_IFREG {
+			o.file = newLogQueue(func(_ syslog.Priority, line []byte) error {
+				_, err := f.Write(line)
+				return err
+			})
+		}
 	}
 	return o
 }
 
-// Write implements [io.Writer]. It always reports success.
+// newDaemonLog is newLogOutput with a copy in the system's log, unless w is the journal or a
+// terminal. source names the daemon there.
+func newDaemonLog(w io.Writer, source ...string) *logOutput {
+	o := newLogOutput(w)
+	if isProgram && !o.journal && !isTerminal(w) {
+		o.system = newLogQueue(newSystemLog(strings.Join(source, " ")).write)
+	}
+	return o
+}
+
+// Write implements [io.Writer]. It always reports success. Text without a level is the error
+// with which a daemon ends.
 func (o *logOutput) Write(b []byte) (int, error) {
+	o.log(b, syslog.LOG_ERR)
+	return len(b), nil
+}
+
+// agentOutput is the log for the output of another program.
+type agentOutput struct{ *logOutput }
+
+// Write implements [io.Writer].
+func (o agentOutput) Write(b []byte) (int, error) {
+	o.log(b, syslog.LOG_NOTICE)
+	return len(b), nil
+}
+
+// log writes lines. Those without a level get the priority plain.
+func (o *logOutput) log(b []byte, plain syslog.Priority) {
+	for line := range bytes.Lines(b) {
+		p, _ := linePriority(line, plain)
+		if o.system != nil {
+			o.system.put(p, line)
+		}
+		if o.file == nil {
+			o.stream(p, line)
+		} else if o.file.put(p, line) {
+			o.file.flush(logFileWait)
+		}
+	}
+}
+
+// flush gives the last lines of a daemon a moment to arrive.
+func (o *logOutput) flush() {
+	for _, q := range []*logQueue{o.system, o.file} {
+		if q != nil {
+			q.flush(o.wait)
+		}
+	}
+}
+
+// decorate gives a line the form in which the journal reads its priority.
+func (o *logOutput) decorate(p syslog.Priority, line []byte) []byte {
+	if !o.journal {
+		return line
+	}
+	_, text := linePriority(line, p)
+	return fmt.Appendf(nil, "<%d>%s\n", p, bytes.TrimSuffix(text, []byte("\n")))
+}
+
+// stream writes a line to a pipe, socket or terminal.
+func (o *logOutput) stream(p syslog.Priority, line []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	text, wait := b, o.wait
+	text, wait := o.decorate(p, line), o.wait
 	if o.lost > 0 {
 		wait = 0
-		text = fmt.Appendf(nil, "time=%s level=WARN msg=\"dropped lines of this log while its reader was stopped\" lines=%d\n%s",
-			time.Now().Format("2006-01-02T15:04:05.000Z07:00"), o.lost, b)
+		text = append(o.decorate(syslog.LOG_WARNING, droppedLine(o.lost)), text...)
 	}
 	if o.cut {
 		text = append([]byte{'\n'}, text...)
@@ -63,7 +139,7 @@ func (o *logOutput) Write(b []byte) (int, error) {
 	for len(text) > 0 {
 		if !o.writable(wait) {
 			o.lost++
-			return len(b), nil
+			return
 		}
 		n := min(len(text), logChunk)
 		_, _ = o.w.Write(text[:n])
@@ -71,7 +147,6 @@ func (o *logOutput) Write(b []byte) (int, error) {
 		o.cut = len(text) > 0
 	}
 	o.lost = 0
-	return len(b), nil
 }
 
 // writable reports whether a write of logChunk bytes returns at once.

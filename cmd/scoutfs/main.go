@@ -55,6 +55,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	root.SetOut(out)
 	root.SetErr(stderr)
 	c, err := root.ExecuteC()
+	if log, ok := root.ErrOrStderr().(*logOutput); ok {
+		defer log.flush()
+	}
 	return report(root.ErrOrStderr(), c, out.lost(c, err))
 }
 

@@ -63,8 +63,8 @@ Numbers in parentheses are defaults. Values with commas need double quotes. Inst
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			a.data, a.dir, a.say = args[0], args[1], c.ErrOrStderr()
-			if a.foreground || isDaemon() {
-				a.say = newLogOutput(a.say)
+			if a.foreground || isDaemon() || a.supervise != "" {
+				a.say = newDaemonLog(a.say, "mount", a.dir)
 				c.Root().SetErr(a.say)
 			}
 			return runMount(&a)
@@ -75,7 +75,8 @@ Numbers in parentheses are defaults. Values with commas need double quotes. Inst
 	c.Flags().StringVar(&a.runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
 	addRegistryOption(c, &a.registryDir)
 	c.Flags().BoolVarP(&a.verbose, "verbose", "v", false, "log more")
-	c.Flags().Uint32Var(&a.cacheMiB, "cache-size", 0, fmt.Sprintf("memory for caches in MiB, half for metadata blocks, half for items (default %d)", 2*block.DefaultBudget>>20))
+	c.Flags().Uint32Var(&a.cacheMiB, "cache-size", 0, fmt.Sprintf("memory for caches: `SIZE` in MiB or with a unit, half for metadata blocks, half for items (default %d)", 2*block.DefaultBudget>>20))
+	c.Flag("cache-size").Value = mebibytes{c.Flag("cache-size").Value}
 	c.Flags().Var(&a.transport, "transport", "how requests come from the kernel")
 	c.Flags().StringVar(&a.supervise, "supervise", "", "mount only after the daemon with this ID has died")
 	c.Flags().Lookup("supervise").Hidden = true
@@ -111,7 +112,7 @@ func runMount(a *mountArgs) (err error) {
 	ready := reporter()
 	err = serveMount(a, ready)
 	if err != nil && ready.socket != nil {
-		daemonLog(a).Error("the daemon ends with an error", "dir", a.dir, "err", err)
+		daemonLog(a).Error("the daemon ends with an error: mend the cause and mount again", "dir", a.dir, "err", err)
 		ready.failed(err)
 		return errReported
 	}
@@ -194,7 +195,7 @@ func serveMount(a *mountArgs, ready *readiness) error {
 	}
 	s.kernel.Attach(s.conn)
 	if err := s.m.MountedOn(a.dir, s.conn.MountID()); err != nil {
-		log.Warn("cannot record the mount: if this daemon is killed, other processes may not be able to end it", "err", err)
+		log.Warn("cannot record the mount: if this daemon is killed, other processes may not be able to end it; check the registry directory", "err", err)
 	}
 	return s.serve(ctx)
 }
@@ -207,11 +208,11 @@ func deviceMinor(fsid uint64) uint32 { return 256 + uint32(fsid%500) }
 func (s *server) showStatus(id string, root *mount.Node) {
 	var err error
 	if s.rec, err = addRecord(s.args, s.opts, id); err != nil {
-		s.log.Warn("scoutfs umount will not find this mount", "err", err)
+		s.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
 	}
 	status, err := fusefs.MountStatus(s.args.runDir, id, root, s.log)
 	if err != nil {
-		s.log.Error("cannot mount the status tree", "err", err)
+		s.log.Error("cannot mount the status tree: check the run directory, then unmount and mount again", "err", err)
 		return
 	}
 	s.status = status
@@ -237,7 +238,7 @@ func (s *server) serve(ctx context.Context) error {
 	signal.Notify(fenced, mount.FenceSignal)
 	err := s.rec.mounted(s.args.runDir)
 	if err != nil {
-		s.log.Warn("scoutfs umount will not find this mount", "err", err)
+		s.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
 	}
 	forget := noteNetwork(s.args.data, s.args.dir, s.log)
 	s.startSupervisor()
@@ -255,9 +256,9 @@ func (s *server) serve(ctx context.Context) error {
 			forget()
 			return errors.Join(err, s.close())
 		case <-force:
-			s.log.Warn("forced unmount: uncommitted changes are lost", "dir", s.args.dir)
+			s.log.Warn("forced unmount: uncommitted changes are lost; check the files that were written last", "dir", s.args.dir)
 			s.m.Abort()
-			return errors.Join(s.conn.Unmount(true, true), lastRequests(served))
+			return errors.Join(s.forceOff(), lastRequests(served))
 		case <-fenced:
 			return s.endFenced(served)
 		case <-s.m.Fenced():
@@ -282,7 +283,7 @@ func (s *server) takeBack(served <-chan error) error {
 // endFenced ends a mount that was fenced. The mount point stays and returns errors, so that
 // programs do not write to the directory below it by mistake.
 func (s *server) endFenced(served <-chan error) error {
-	s.log.Error("this mount was fenced and ends: uncommitted changes are lost", "dir", s.args.dir)
+	s.log.Error("this mount was fenced and ends: uncommitted changes are lost; the leader's log has the reason; mount again", "dir", s.args.dir)
 	s.m.Abort()
 	return errors.Join(fmt.Errorf("%s was fenced: %w", s.args.dir, syscall.ENOLINK), s.conn.Abort(), lastRequests(served))
 }

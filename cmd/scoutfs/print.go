@@ -28,7 +28,8 @@ Numbers have up to 64 bits.
 
 Exit codes: 0 all structures are readable and undamaged, 1 something is damaged or cannot
 be read.`,
-		Args: cobra.ExactArgs(1),
+		Example: "  scoutfs print -S /dev/vg/meta",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := statDevice(args[0], new(unix.Stat_t)); err != nil {
 				return err

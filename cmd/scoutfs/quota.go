@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/ioctl"
+	"scoutfs/internal/userinput"
 )
 
 // ruleHelp describes the text of a rule.
@@ -31,7 +32,8 @@ const ruleHelp = `A rule compares a total of the volume (see read-xattr-totals) 
             G the group
          F  S the rule is only for the project, user or group V; - it is for all
   OP     I creating files, D writing data
-  LIMIT  the operation fails (Disk quota exceeded) while the total is not smaller
+  LIMIT  the operation fails (Disk quota exceeded) while the total is not smaller;
+         it may have a unit, a power of 1024, as in 1T
   RF     C compare how many attributes the total has, not their sum; - the sum
 
 Programs maintain the totals by setting scoutfs.totl attributes on files. A change of
@@ -50,7 +52,7 @@ func newQuotaAddCommand() *cobra.Command {
 func newQuotaDelCommand() *cobra.Command {
 	return changeQuotaCommand("quota-del", "delete a quota rule", format.IocDelQuotaRule, `Delete the quota rule that equals RULE in all fields, as quota-list prints it.
 
-`+ruleHelp, "")
+`+ruleHelp, "  scoutfs quota-del -p /mnt/archive -r '1 7,L,- 0,U,- 0,L,- I 1000000 -'")
 }
 
 func changeQuotaCommand(name, short string, nr format.IoctlNr, long, example string) *cobra.Command {
@@ -85,48 +87,63 @@ func newQuotaListCommand() *cobra.Command {
 		}
 		return nil
 	})
+	c.Example = "  scoutfs quota-list -p /mnt/archive > rules"
 	c.Flags().BoolP("unsorted", "U", false, "print the rules in the order in which they are stored")
 	addJSONOption(c, "a JSON object for each rule")
 	return c
 }
 
 func newQuotaWipeCommand() *cobra.Command {
-	return quotaCommand("quota-wipe -p PATH", "delete all quota rules", `Delete all quota rules. To restore them later, save them first:
-
-  scoutfs quota-list -p /mnt/archive > rules
-  scoutfs quota-wipe -p /mnt/archive
-  scoutfs quota-restore -p /mnt/archive < rules`, func(_ *cobra.Command, t *target, out *bufio.Writer) error {
+	c := quotaCommand("quota-wipe -p PATH", "delete all quota rules", "Delete all quota rules. To restore them later, save them first.", func(_ *cobra.Command, t *target, out *bufio.Writer) error {
 		rules, err := t.rules()
 		if err != nil {
 			return err
 		}
 		return t.changeRules(format.IocDelQuotaRule, "delete", rules, out)
 	})
+	c.Example = "  scoutfs quota-list -p /mnt/archive > rules\n  scoutfs quota-wipe -p /mnt/archive"
+	return c
 }
 
 func newQuotaRestoreCommand() *cobra.Command {
-	return quotaCommand("quota-restore -p PATH", "add quota rules from standard input", `Add the quota rules on standard input, one on each line as quota-list prints them. It
-stops at the first one that cannot be added.
+	c := quotaCommand("quota-restore -p PATH", "add quota rules from standard input", `Add the quota rules on standard input, one on each line as quota-list prints them. A #
+starts a comment. The text may have CRLF and a byte order mark, also that of UTF-16. If a
+line is not a rule, none is added. It stops at the first rule that the volume refuses.
 
 `+ruleHelp, func(c *cobra.Command, t *target, out *bufio.Writer) error {
-		var rules []format.QuotaRule
-		in := bufio.NewScanner(c.InOrStdin())
-		for in.Scan() {
-			if strings.TrimSpace(in.Text()) == "" {
-				continue
-			}
-			r, err := parseRule(in.Text())
-			if err != nil {
-				return err
-			}
-			rules = append(rules, r)
-		}
-		if err := in.Err(); err != nil {
-			return fmt.Errorf("read rules: %w", err)
+		rules, err := readRules(c.InOrStdin())
+		if err != nil {
+			return err
 		}
 		sortRules(rules)
 		return t.changeRules(format.IocAddQuotaRule, "add", rules, out)
 	})
+	c.Example = "  scoutfs quota-restore -p /mnt/archive < rules"
+	return c
+}
+
+// readRules decodes a file of rules.
+func readRules(in io.Reader) (rules []format.QuotaRule, err error) {
+	b, err := io.ReadAll(in)
+	if err != nil {
+		return nil, fmt.Errorf("read rules: %w", err)
+	}
+	text := string(userinput.Text(b))
+	if strings.Contains(text, "\x00") {
+		return nil, fmt.Errorf("the rules have zero bytes, as UTF-16 without a byte order mark has: save them as UTF-8: %w", syscall.EINVAL)
+	}
+	// A comment must not swallow the rules of a file whose lines end with CR.
+	for i, line := range strings.Split(strings.ReplaceAll(text, "\r", "\n"), "\n") {
+		if line, _, _ = strings.Cut(line, "#"); strings.TrimSpace(line) == "" {
+			continue
+		}
+		r, err := parseRule(line)
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", i+1, err)
+		}
+		rules = append(rules, r)
+	}
+	return rules, nil
 }
 
 // quotaCommand makes a command with the option for the mount and, if it takes one, the option for
@@ -259,12 +276,16 @@ func parseRule(s string) (r format.QuotaRule, err error) {
 	bad := func(what, text string) error {
 		return fmt.Errorf("%s '%s' of the rule '%s': %w", what, text, strings.TrimSpace(s), syscall.EINVAL)
 	}
+	badNumber := func(err error) error { return fmt.Errorf("rule '%s': %w", strings.TrimSpace(s), err) }
 	f := strings.Fields(s)
 	if len(f) != 7 {
 		return r, fmt.Errorf("rule '%s' has %d fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: %w", strings.TrimSpace(s), len(f), syscall.EINVAL)
 	}
 	prio, err := parseU64("priority", f[0])
-	if err != nil || prio > math.MaxUint8 {
+	if err != nil {
+		return r, badNumber(err)
+	}
+	if prio > math.MaxUint8 {
 		return r, bad("priority", f[0])
 	}
 	r.Prio = uint8(prio)
@@ -274,7 +295,7 @@ func parseRule(s string) (r format.QuotaRule, err error) {
 			return r, bad("part", text)
 		}
 		if r.NameVal[i], err = parseU64("value", p[0]); err != nil {
-			return r, bad("value", p[0])
+			return r, badNumber(err)
 		}
 		if !number(&r.NameSource[i], ruleSources, p[1]) {
 			return r, bad("source (L, P, U or G)", p[1])
@@ -286,8 +307,9 @@ func parseRule(s string) (r format.QuotaRule, err error) {
 	if !number(&r.Op, ruleOps, f[4]) {
 		return r, bad("operation (I or D)", f[4])
 	}
-	if r.Limit, err = parseU64("limit", f[5]); err != nil {
-		return r, bad("limit", f[5])
+	if r.Limit, err = userinput.Size(f[5]); err != nil {
+		// Every faulty rule is EINVAL, also where a size is ERANGE.
+		return r, badNumber(fmt.Errorf("limit %s: %w", withoutErrno(err), syscall.EINVAL))
 	}
 	if !number(&r.RuleFlags, ruleCount, f[6]) {
 		return r, bad("flag (C or -)", f[6])

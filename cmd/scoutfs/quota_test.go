@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -95,6 +96,21 @@ func TestQuotaCommands(t *testing.T) {
 		"the volume has this rule already: file exists\nscoutfs: quota-restore failed: File exists (17)\n")
 }
 
+func TestRulesAsSaved(t *testing.T) {
+	const text = "# users\n1 7,L,- 0,U,- 0,L,- D 1T - # each\n\n2\t7,L,- 0,G,- 0,L,- D 1.5gib -"
+	utf16 := "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
+	for _, in := range []string{text, "\xef\xbb\xbf" + text, utf16, strings.ReplaceAll(text, "\n", "\r\n"), strings.ReplaceAll(text, "\n", "\r")} {
+		if r, err := readRules(strings.NewReader(in)); err != nil || len(r) != 2 || r[0].Limit != 1<<40 || r[1].Limit != 3<<29 {
+			t.Errorf("%q: %+v, %v", in, r, err)
+		}
+	}
+	for in, want := range map[string]string{utf16[2:]: "save them as UTF-8", text + "\nx": "line 5: "} {
+		if _, err := readRules(strings.NewReader(in)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", in, err)
+		}
+	}
+}
+
 func TestQuotaOfVersion1(t *testing.T) {
 	dir := fake(t, func(format.IoctlNr, []byte) (int, error) { return 0, syscall.EOPNOTSUPP })
 	for _, args := range [][]string{{"quota-list"}, {"quota-wipe"}, {"quota-add", "-r", "1 1,L,- 1,L,- 1,L,- I 1 -"}} {
@@ -112,13 +128,14 @@ func TestBadQuotaRules(t *testing.T) {
 		"":                               "rule '' has 0 fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: invalid argument",
 		"256 1,L,- 1,L,- 1,L,- I 1 -":    "priority '256' of the rule '256 1,L,- 1,L,- 1,L,- I 1 -': invalid argument",
 		"1 1,L,- 1,L 1,L,- I 1 -":        "part '1,L' of the rule '1 1,L,- 1,L 1,L,- I 1 -': invalid argument",
-		"1 x,L,- 1,L,- 1,L,- I 1 -":      "value 'x' of the rule '1 x,L,- 1,L,- 1,L,- I 1 -': invalid argument",
+		"1 x,L,- 1,L,- 1,L,- I 1 -":      "rule '1 x,L,- 1,L,- 1,L,- I 1 -': value 'x' is not a number such as 12 or 0xc: invalid argument",
 		"1 1,LP,- 1,L,- 1,L,- I 1 -":     "source (L, P, U or G) 'LP' of the rule '1 1,LP,- 1,L,- 1,L,- I 1 -': invalid argument",
 		"1 1,L,X 1,L,- 1,L,- I 1 -":      "flag (S or -) 'X' of the rule '1 1,L,X 1,L,- 1,L,- I 1 -': invalid argument",
 		"1 1,L,S 1,L,- 1,L,- I 1 -":      "rule '1 1,L,S 1,L,- 1,L,- I 1 -': S needs the source P, U or G, and one value for each of them: invalid argument",
 		"1 1,U,S 2,U,S 1,L,- I 1 -":      "rule '1 1,U,S 2,U,S 1,L,- I 1 -': S needs the source P, U or G, and one value for each of them: invalid argument",
 		"1 1,L,- 1,L,- 1,L,- X 1 -":      "operation (I or D) 'X' of the rule '1 1,L,- 1,L,- 1,L,- X 1 -': invalid argument",
-		"1 1,L,- 1,L,- 1,L,- I 1G -":     "limit '1G' of the rule '1 1,L,- 1,L,- 1,L,- I 1G -': invalid argument",
+		"1 1,L,- 1,L,- 1,L,- I -1 -":     "rule '1 1,L,- 1,L,- 1,L,- I -1 -': limit '-1' is not a size such as 4096, 16G or 1.5TiB: invalid argument",
+		"1 1,L,- 1,L,- 1,L,- I 010 -":    "rule '1 1,L,- 1,L,- 1,L,- I 010 -': limit '010' has a leading zero: write 10, or 8 if it is octal: invalid argument",
 		"1 1,L,- 1,L,- 1,L,- I 1 ":       "rule '1 1,L,- 1,L,- 1,L,- I 1' has 6 fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: invalid argument",
 		"1 1,L,- 1,L,- 1,L,- I 1 S":      "flag (C or -) 'S' of the rule '1 1,L,- 1,L,- 1,L,- I 1 S': invalid argument",
 		"1 1,L,- 1,L,- 1,L,- I 1 - more": "rule '1 1,L,- 1,L,- 1,L,- I 1 - more' has 8 fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: invalid argument",

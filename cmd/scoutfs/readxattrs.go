@@ -35,8 +35,9 @@ through the files.
 
 Changes appear at most 5 seconds after they were committed. A mount commits
 every 10 seconds, or at once for sync FILE. Needs CAP_SYS_ADMIN.`,
-		Args: cobra.ExactArgs(0),
-		RunE: func(c *cobra.Command, _ []string) error { return onMount(c, readXattrTotals(wantsJSON(c))) },
+		Example: "  scoutfs read-xattr-totals -p /mnt/archive",
+		Args:    cobra.ExactArgs(0),
+		RunE:    func(c *cobra.Command, _ []string) error { return onMount(c, readXattrTotals(wantsJSON(c))) },
 	}
 	addPathOption(c)
 	addJSONOption(c, "a JSON object for each total")
@@ -91,8 +92,9 @@ inodes. -1 is the greatest number and needs -- before the arguments:
 
 Changes appear at most 5 seconds after they were committed. A mount commits
 every 10 seconds, or at once for sync FILE. Needs CAP_SYS_ADMIN.`,
-		Args: cobra.MaximumNArgs(2),
-		RunE: func(c *cobra.Command, args []string) error { return runReadXattrIndex(c, args) },
+		Example: "  scoutfs read-xattr-index -p /mnt/archive -- 7.0.0 7.-1.-1",
+		Args:    cobra.MaximumNArgs(2),
+		RunE:    func(c *cobra.Command, args []string) error { return runReadXattrIndex(c, args) },
 	}
 	addPathOption(c)
 	addJSONOption(c, "a JSON object for each inode")
@@ -146,7 +148,7 @@ func parseIndexPlace(s string) (e format.IocXattrIndexEntry, err error) {
 	}
 	var v [3]uint64
 	for i, part := range parts {
-		if v[i], err = parseU64("place in the index", part); err != nil {
+		if v[i], err = parseSigned("place in the index", part); err != nil {
 			return e, err
 		}
 	}

@@ -73,7 +73,7 @@ func TestReadXattrIndex(t *testing.T) {
 	for _, v := range []struct{ first, last, want string }{
 		{"1.2", "1.2.3", "place '1.2' in the index is not MAJOR.MINOR.INO"},
 		{"256.2.3", "1.2.3", "place '256.2.3' in the index: major is above 255"},
-		{"1.2.3", "1.x.3", "place in the index 'x'"},
+		{"1.2.3", "1.x.3", "place in the index 'x' is not a number such as 12 or 0xc"},
 		{"1.2.4", "1.2.3", "first place '1.2.4' is behind the last one '1.2.3'"},
 	} {
 		scoutfs("read-xattr-index", "-p", dir, v.first, v.last).check(t, 1, "",

@@ -16,9 +16,10 @@ import (
 
 func newReferringCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "get-referring-entries [-p PATH] INO",
-		Short: "print directory entries that refer to inode number",
-		Args:  cobra.ExactArgs(1),
+		Use:     "get-referring-entries [-p PATH] INO",
+		Short:   "print directory entries that refer to inode number",
+		Example: "  scoutfs get-referring-entries -p /mnt/archive 1281",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return forIno(c, args[0], func(t *target, ino format.Ino, out *bufio.Writer) error {
 				json := wantsJSON(c)

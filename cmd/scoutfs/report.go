@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -51,10 +52,11 @@ func report(w io.Writer, c *cobra.Command, err error) int {
 	case errors.Is(err, errReported):
 		return exitFailure
 	case errors.As(err, &unknown):
-		if unknown.name != "" {
-			fmt.Fprintf(w, "scoutfs: %v\n", unknown)
+		if unknown.name == "" {
+			printUsage(w, c.Root())
+		} else {
+			fmt.Fprintf(w, "scoutfs: %v\n%s`%s --help' lists all commands.\n", unknown, nearCommands(c, unknown.name), c.CommandPath())
 		}
-		printUsage(w, c.Root())
 		return exitFailure
 	case errors.As(err, &usage):
 		fmt.Fprintf(w, "%s: %v\nTry `%[1]s --help' or `%[1]s --usage' for more information.\n", c.Name(), usage)
@@ -66,6 +68,28 @@ func report(w io.Writer, c *cobra.Command, err error) int {
 	}
 	fmt.Fprintf(w, "scoutfs: %s failed: %s (%d)\n", c.Name(), errnoText(errno), int(errno))
 	return exitFailure
+}
+
+// nearCommands asks whether the user has meant a subcommand of c that resembles name.
+func nearCommands(c *cobra.Command, name string) string {
+	c.SuggestionsMinimumDistance = min(2, len(name)/3)
+	near := c.SuggestionsFor(name)
+	for _, sub := range c.Commands() {
+		if sub.IsAvailableCommand() && len(name) > 2 && strings.Contains(sub.Name(), strings.ToLower(name)) {
+			near = append(near, sub.Name())
+		}
+	}
+	if len(near) == 0 {
+		return ""
+	}
+	slices.Sort(near)
+	near = slices.Compact(near)
+	return "Did you mean " + strings.Join(near[:min(len(near), 6)], ", ") + "? "
+}
+
+// withoutErrno is the text of err without that of the error number at its end.
+func withoutErrno(err error) string {
+	return strings.TrimSuffix(err.Error(), ": "+errnoIn(err).Error())
 }
 
 // errnoIn returns the error number of err.
@@ -93,12 +117,23 @@ func errnoText(e syscall.Errno) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
+// flagError is the result of options that cannot be parsed. pflag reports -h as ErrHelp where the
+// command has no such option, and cobra then prints the help.
+func flagError(_ *cobra.Command, err error) error {
+	if errors.Is(err, pflag.ErrHelp) {
+		return err
+	}
+	return &usageError{flagMessage(err)}
+}
+
 // flagMessage words an error of pflag like getopt.
 func flagMessage(err error) string {
 	var missing *pflag.NotExistError
 	var value *pflag.ValueRequiredError
 	var invalid *pflag.InvalidValueError
 	switch {
+	case errors.As(err, &invalid) && errors.Is(err, syscall.EINVAL):
+		return fmt.Sprintf("option '--%s' cannot be '%s': %s", invalid.GetFlag().Name, invalid.GetValue(), withoutErrno(invalid.Unwrap()))
 	case errors.As(err, &invalid):
 		return fmt.Sprintf("option '--%s' cannot be '%s'", invalid.GetFlag().Name, invalid.GetValue())
 	case errors.As(err, &missing) && missing.GetSpecifiedShortnames() != "":

@@ -21,7 +21,7 @@ mounts can use the new space at once.
 
 Grow the devices first, and make sure that every host of the volume sees the new size:
 the leader refuses a size beyond its own device. A size is that of the whole device, in
-bytes or with a suffix of KMGTP. It is rounded down to 64 KiB for the metadata and to
+bytes or with a unit as in 1.5T. It is rounded down to 64 KiB for the metadata and to
 4 KiB for the data device. A size that is missing or 0 leaves the device unchanged.
 
 A volume cannot shrink. A size that it already has changes nothing, so the command can be

@@ -100,7 +100,7 @@ func newRootCommand() *cobra.Command {
 	root.AddGroup(groups...)
 	root.SetHelpCommandGroupID(groupDebug)
 	root.SetCompletionCommandGroupID(groupDebug)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &usageError{flagMessage(err)} })
+	root.SetFlagErrorFunc(flagError)
 	for _, e := range commands {
 		c := e.make()
 		c.GroupID = e.group
@@ -127,6 +127,7 @@ func prepare(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolP("help", "?", false, "give this help list")
 	f.Bool("usage", false, "give a short usage message")
+	f.VisitAll(refuseOctal)
 	f.SetNormalizeFunc(abbreviations(f))
 	c.DisableFlagsInUseLine = true
 	args := c.Args

@@ -41,7 +41,8 @@ The search only finds committed attributes; a mount commits every 10 seconds, or
 for sync FILE. The list can have an inode whose attribute was removed since, or, very
 rarely, one with an attribute of another name. To be sure, check the file, for example
 with scoutfs ino-path and getfattr. Needs CAP_SYS_ADMIN.`,
-		Args: cobra.ExactArgs(1),
+		Example: "  scoutfs search-xattrs -p /mnt/archive scoutfs.srch.job-17",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			json := wantsJSON(c)
 			return onMount(c, func(t *target, out *bufio.Writer) error { return searchXattrs(t, out, args[0], json) })
@@ -94,8 +95,9 @@ func newListHiddenCommand() *cobra.Command {
 show, because they have the tag hide, as in scoutfs.hide.NAME. Bytes that cannot be
 printed appear as '?', unless --json is given. Their values can be read by name, for example with
 getfattr -n.`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error { return listHidden(c, args[0]) },
+		Example: "  scoutfs list-hidden-xattrs /mnt/archive/file",
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(c *cobra.Command, args []string) error { return listHidden(c, args[0]) },
 	}
 	addJSONOption(c, "a JSON object for each name; name_base64 has one that is not UTF-8")
 	return c

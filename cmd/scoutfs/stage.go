@@ -33,7 +33,7 @@ func openArchived(path string, mode int) (*target, error) {
 func rangeOptions(c *cobra.Command, length string) {
 	f := c.Flags()
 	f.StringP("data-version", "V", "", "data `VERSION` that FILE must have, as scoutfs stat shows it")
-	f.StringP("offset", "o", "0", "where to begin: `SIZE` in bytes, or with a suffix of KMGTP")
+	f.StringP("offset", "o", "0", "where to begin: `SIZE` in bytes, or with a unit as in 16G")
 	f.StringP("length", "l", "", "how much: `SIZE`"+length)
 }
 
@@ -180,16 +180,17 @@ func (t *target) stageAll(from io.Reader, version, off, n uint64, show func(done
 
 func newMoveBlocksCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "move-blocks FROM-FILE -f BYTES -l SIZE TO-FILE -t SIZE",
+		Use:   "move-blocks FROM-FILE -f SIZE -l SIZE TO-FILE -t SIZE",
 		Short: "move fixed block regions between files",
 		Long: `Move data from one file to a hole of another one, without copying it. It leaves a hole in FROM-FILE. Offsets must be
 multiples of 4096, the length as well unless the range ends where FROM-FILE does.`,
-		Args: cobra.ExactArgs(2),
-		RunE: func(c *cobra.Command, args []string) error { return runMoveBlocks(c, args[0], args[1]) },
+		Example: "  scoutfs move-blocks part2 -f 0 -l 1G whole -t 1G",
+		Args:    cobra.ExactArgs(2),
+		RunE:    func(c *cobra.Command, args []string) error { return runMoveBlocks(c, args[0], args[1]) },
 	}
 	f := c.Flags()
-	f.StringP("from-offset", "f", "", "where the data begins in FROM-FILE, in `BYTES`")
-	f.StringP("length", "l", "", "how much: `SIZE` in bytes, or with a suffix of KMGTP")
+	f.StringP("from-offset", "f", "", "where the data begins in FROM-FILE: `SIZE`")
+	f.StringP("length", "l", "", "how much: `SIZE` in bytes, or with a unit as in 16G")
 	f.StringP("to-offset", "t", "", "where it goes in TO-FILE: `SIZE`")
 	return withAttrsJSON(c)
 }
@@ -203,7 +204,7 @@ func runMoveBlocks(c *cobra.Command, from, to string) (err error) {
 	}
 	text := func(name string) string { return f.Lookup(name).Value.String() }
 	var a format.IocMoveBlocksArgs
-	if a.FromOff, err = parseU64("--from-offset", text("from-offset")); err != nil {
+	if a.FromOff, err = parseSize("--from-offset", text("from-offset")); err != nil {
 		return err
 	}
 	if a.Len, err = parseSize("--length", text("length")); err != nil {
@@ -231,11 +232,12 @@ func runMoveBlocks(c *cobra.Command, from, to string) (err error) {
 
 func newPunchOfflineCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "punch-offline -V VERSION -o SIZE -l SIZE FILE",
-		Short: "make a hole in an offline region",
-		Long:  `Turn released data of FILE into a hole, for instance since the archive has lost it. Programs that wait for it read zeros.`,
-		Args:  cobra.ExactArgs(1),
-		RunE:  func(c *cobra.Command, args []string) error { return runPunchOffline(c, args[0]) },
+		Use:     "punch-offline -V VERSION -o SIZE -l SIZE FILE",
+		Short:   "make a hole in an offline region",
+		Long:    `Turn released data of FILE into a hole, for instance since the archive has lost it. Programs that wait for it read zeros.`,
+		Example: "  scoutfs punch-offline -V 3 -o 0 -l 1M /mnt/archive/file",
+		Args:    cobra.ExactArgs(1),
+		RunE:    func(c *cobra.Command, args []string) error { return runPunchOffline(c, args[0]) },
 	}
 	rangeOptions(c, "")
 	return withAttrsJSON(c)

@@ -21,9 +21,10 @@ type field struct {
 
 func newStatCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "stat [-s FIELD] FILE",
-		Short: "show ScoutFS inode information",
-		Args:  cobra.ExactArgs(1),
+		Use:     "stat [-s FIELD] FILE",
+		Short:   "show ScoutFS inode information",
+		Example: "  scoutfs stat -s data_version /mnt/archive/file",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return showFields(c, args[0], format.IocStatMore, func(s *format.IocStatMoreResult) []field {
 				return []field{
@@ -40,9 +41,10 @@ func newStatCommand() *cobra.Command {
 
 func newStatfsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "statfs [-s FIELD] [-p PATH]",
-		Short: "show ScoutFS file system information",
-		Args:  cobra.ExactArgs(0),
+		Use:     "statfs [-s FIELD] [-p PATH]",
+		Short:   "show ScoutFS file system information",
+		Example: "  scoutfs statfs -s fsid -p /mnt/archive",
+		Args:    cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return showFields(c, targetPath(c), format.IocStatfsMore, func(s *format.IocStatfsMoreResult) []field {
 				return []field{

@@ -67,7 +67,7 @@ func joinScope(dir string, log *slog.Logger) {
 		return
 	}
 	if err := startScope(dir); err != nil {
-		log.Warn("this daemon stays in the session or service that ran the mount command, and may be ended with it", "err", err)
+		log.Warn("this daemon stays in the session or service that ran the mount command, and may be ended with it: mount from fstab or with scoutfs@.service", "err", err)
 	}
 }
 

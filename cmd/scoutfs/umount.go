@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -41,7 +42,8 @@ needs the member, the command returns after the commit, and the last one waits f
 With -f the unmount is forced: the mount writes nothing more, uncommitted changes are lost
 as in a crash, and the cluster's server fences the mount. It always ends soon, whatever
 state the mount is in.`,
-		Args: cobra.ExactArgs(1),
+		Example: "  scoutfs umount /mnt/archive",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			dir, err := realDir(args[0])
 			if err != nil {
@@ -79,6 +81,12 @@ func cleanUmount(runDir, dir string, lazy bool, say io.Writer) error {
 	if pidfd >= 0 {
 		defer unix.Close(pidfd)
 	}
+	if r == nil && !lazy {
+		if r, pidfd := findBound(runDir, dir); r != nil {
+			defer unix.Close(pidfd)
+			return umountBound(runDir, dir, r, pidfd, say)
+		}
+	}
 	dev := fuseconn.MountDev(dir)
 	stopping := r != nil && !lazy && hostStops()
 	if r != nil && r.waiting() && isDeadVolume(dir) { // the daemon was about to replace this mount
@@ -107,6 +115,39 @@ func cleanUmount(runDir, dir string, lazy bool, say io.Writer) error {
 	if pidfd < 0 || lazy {
 		return nil
 	}
+	return r.awaitEnd(runDir, dev, pidfd, stopping, say)
+}
+
+// findBound returns the record of the volume that is bound to dir, with a handle on its daemon;
+// nil if there is none.
+func findBound(runDir, dir string) (*record, int) {
+	dev := fuseconn.MountDev(dir)
+	for _, r := range allRecords(runDir) {
+		if dev == "" || r.Dev != dev {
+			continue
+		}
+		if pidfd, err := r.process(); err == nil {
+			return r, pidfd
+		}
+	}
+	return nil, -1
+}
+
+// umountBound unmounts a bind mount. It waits for the daemon only if neither this mount namespace
+// nor the daemon's has another mount of the volume.
+func umountBound(runDir, dir string, r *record, pidfd int, say io.Writer) error {
+	if err := unmount(runDir, dir, false, false); err != nil {
+		return err
+	}
+	if len(pointsOf(r.Dev, append(mountTable("self"), mountTable(fmt.Sprint(r.daemon().LocalPID()))...))) > 0 {
+		return nil
+	}
+	return r.awaitEnd(runDir, r.Dev, pidfd, false, say)
+}
+
+// awaitEnd waits for the daemon of a mount that was unmounted.
+func (r *record) awaitEnd(runDir, dev string, pidfd int, stopping bool, say io.Writer) error {
+	dir := r.Dir
 	for wait := sayAfter; ; wait = leavePoll {
 		ended, err := waitProcess(pidfd, wait)
 		if err != nil {
@@ -162,17 +203,33 @@ func forceUmount(runDir, dir string) error {
 			return err
 		}
 		if ended {
-			if fuseconn.IsMounted(dir) {
-				return fuseconn.Unmount(dir, true, true)
-			}
-			return nil
+			return r.detach()
 		}
 	}
-	if fuseconn.IsMounted(dir) {
-		if err := fuseconn.Unmount(dir, true, true); err != nil {
-			return err
-		}
+	if err := r.detach(); err != nil {
+		return err
 	}
 	return fmt.Errorf("%s is unmounted, but its daemon %d does not end, not even after SIGKILL: it waits for a device that does not answer. "+
 		"What it was writing may still arrive, so the volume treats this mount as alive until its host is fenced: %w", dir, r.PID, syscall.EBUSY)
+}
+
+// detach removes the mount that a forced unmount has left. It leaves other file systems alone.
+func (r *record) detach() error {
+	typ := fuseconn.MountType(r.Dir)
+	if typ == volumeType {
+		return fuseconn.Unmount(r.Dir, true, true)
+	}
+	if slices.Contains(pointsOf(r.Dev, mountTable("self")), r.Dir) {
+		return fmt.Errorf("the daemon of %s was ended, but a mount of type %s hides its dead mount: unmount that, then run this again: %w", r.Dir, typ, syscall.EBUSY)
+	}
+	return nil
+}
+
+// forceOff ends the daemon's connection to the kernel, and unmounts unless another file system
+// has the directory.
+func (s *server) forceOff() error {
+	if fuseconn.MountType(s.args.dir) != volumeType {
+		return s.conn.Abort()
+	}
+	return s.conn.Unmount(true, true)
 }

@@ -3,72 +3,75 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"strconv"
+	"math"
 	"strings"
 	"syscall"
+
+	"github.com/spf13/pflag"
+
+	"scoutfs/internal/userinput"
 )
 
-// parseU64 decodes a whole string in C syntax: decimal, 0x or 0 prefix. A minus wraps the number,
-// so that -1 is the greatest. See doc/interfaces.md#numbers-in-arguments.
+// parseU64 decodes a count or an id. See doc/interfaces.md#numbers-in-arguments.
 func parseU64(what, s string) (uint64, error) {
-	v, rest, err := cNumber(s)
-	if err == nil && rest != "" {
-		err = syscall.EINVAL
-	}
+	v, err := userinput.Number(s)
 	if err != nil {
-		return 0, fmt.Errorf("%s '%s': %w", what, s, err)
+		return 0, fmt.Errorf("%s %w", what, err)
 	}
 	return v, nil
 }
 
-// parseSize decodes a number of bytes: C syntax and at most one of K M G T P
-// for powers of 1024.
-func parseSize(what, s string) (uint64, error) {
-	v, rest, err := cNumber(s)
-	power := 0
-	if len(rest) == 1 {
-		power = strings.Index("KMGTP", rest) + 1
+// parseSigned decodes a position in an index, a time or an error number. A minus wraps the number,
+// so that -1 is the greatest position.
+func parseSigned(what, s string) (uint64, error) {
+	digits, negative := strings.CutPrefix(strings.TrimSpace(s), "-")
+	if v, err := userinput.Number(digits); negative && err == nil {
+		return -v, nil
 	}
-	shift := 10 * power
-	switch {
-	case err != nil:
-		return 0, fmt.Errorf("%s '%s': %w", what, s, err)
-	case rest != "" && power == 0, strings.Contains(s, "-"):
-		return 0, fmt.Errorf("%s '%s' is not a number of bytes, nor one with a suffix of KMGTP: %w", what, s, syscall.ERANGE)
-	case v<<shift>>shift != v:
-		return 0, fmt.Errorf("%s '%s': %w", what, s, syscall.ERANGE)
-	}
-	return v << shift, nil
+	return parseU64(what, s)
 }
 
-// cNumber decodes a number at the start of s as strtoull with base 0 does.
-func cNumber(s string) (v uint64, rest string, err error) {
-	digits := strings.TrimLeft(s, " \t\n\v\f\r")
-	negative := strings.HasPrefix(digits, "-")
-	if negative || strings.HasPrefix(digits, "+") {
-		digits = digits[1:]
+// parseSize decodes a number of bytes, with or without a unit.
+func parseSize(what, s string) (uint64, error) {
+	v, err := userinput.Size(s)
+	if err != nil {
+		return 0, fmt.Errorf("%s %w", what, err)
 	}
-	base, set := 10, "0123456789"
-	switch lower := strings.ToLower(digits); {
-	case strings.HasPrefix(lower, "0x") && len(lower) > 2 && strings.ContainsRune("0123456789abcdef", rune(lower[2])):
-		base, set, digits = 16, "0123456789abcdefABCDEF", digits[2:]
-	case strings.HasPrefix(digits, "0"):
-		base, set = 8, "01234567"
+	return v, nil
+}
+
+// refuseOctal makes the integer options of pflag refuse 010, which they would read as eight.
+func refuseOctal(f *pflag.Flag) {
+	switch f.Value.Type() {
+	case "int", "int32", "int64", "uint", "uint16", "uint32", "uint64":
+		f.Value = notOctal{f.Value}
 	}
-	rest = strings.TrimLeft(digits, set)
-	digits = digits[:len(digits)-len(rest)]
-	v, err = strconv.ParseUint(digits, base, 64)
-	switch {
-	case errors.Is(err, strconv.ErrRange):
-		return 0, "", syscall.ERANGE
-	case err != nil:
-		return 0, "", syscall.EINVAL
-	case negative:
-		v = -v
+}
+
+type notOctal struct{ pflag.Value }
+
+// Set implements [pflag.Value].
+func (v notOctal) Set(s string) error {
+	if err := userinput.CheckOctal(s); err != nil {
+		return err
 	}
-	return v, rest, nil
+	return v.Value.Set(s)
+}
+
+// mebibytes is an integer option in MiB that also takes a size with a unit.
+type mebibytes struct{ pflag.Value }
+
+// Set implements [pflag.Value].
+func (v mebibytes) Set(s string) error {
+	if v.Value.Set(s) == nil {
+		return nil
+	}
+	n, err := userinput.Size(s)
+	if err != nil || n < 1<<20 || n>>20 > math.MaxUint32 || !strings.ContainsAny(s, "kmgtKMGT") {
+		return fmt.Errorf("write a number of MiB, or a size from 1M on, such as 16G: %w", syscall.EINVAL)
+	}
+	return v.Value.Set(fmt.Sprint(n >> 20))
 }
 
 // base formats a number of bytes in the greatest unit that fits.

@@ -28,8 +28,9 @@ contents (data_seq). FIRST and LAST are major[.minor[.ino]]; -1 is the greatest
 number and needs -- before the arguments, as in
 
   scoutfs walk-inodes -p /mnt/archive -- meta_seq 0 -1`,
-		Args: cobra.ExactArgs(3),
-		RunE: func(c *cobra.Command, args []string) error { return runWalkInodes(c, args[0], args[1], args[2]) },
+		Example: "  scoutfs walk-inodes -p /mnt/archive -- data_seq 81230 -1",
+		Args:    cobra.ExactArgs(3),
+		RunE:    func(c *cobra.Command, args []string) error { return runWalkInodes(c, args[0], args[1], args[2]) },
 	}
 	addPathOption(c)
 	addJSONOption(c, "a JSON object for each inode")
@@ -113,7 +114,7 @@ func parseWalkEntry(what, s string) (e format.IocWalkEntry, err error) {
 	}
 	var v [3]uint64
 	for i, part := range parts {
-		if v[i], err = parseU64(what+" entry", part); err != nil {
+		if v[i], err = parseSigned(what+" entry", part); err != nil {
 			return e, err
 		}
 	}

@@ -55,7 +55,7 @@ are not printed: a removed file has no entry. Compare with a list of all files t
 }
 
 func runWatch(c *cobra.Command, _ []string) error {
-	from, err := parseU64("--from", c.Flags().Lookup("from").Value.String())
+	from, err := parseSigned("--from", c.Flags().Lookup("from").Value.String())
 	if err != nil {
 		return err
 	}

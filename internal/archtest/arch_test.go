@@ -19,8 +19,8 @@ import (
 // floors are the packages, lowest first. A package may import only packages of
 // lower floors.
 var floors = [][]string{
-	{"format", "iouring", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/userinput", "archive/objects"},
-	{"block", "fuseconn", "internal/ioctl", "archive/policy", "archive/container"},
+	{"format", "iouring", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/userinput"},
+	{"block", "fuseconn", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
 	{"btree", "archive"},
 	{"alloc", "quorum", "rpc", "lock", "server/membership"},
 	{"srch", "mkfs", "internal/store"},

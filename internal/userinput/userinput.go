@@ -1,10 +1,11 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package userinput reads sizes, times and text files as people type and save them.
+// Package userinput reads numbers, sizes, times and text files as people type and save them.
 package userinput
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math"
 	"math/big"
@@ -18,14 +19,65 @@ import (
 	"golang.org/x/text/transform"
 )
 
-var sizeSyntax = regexp.MustCompile(`^(\d+(?:\.\d+)?) ?(?:([kmgtp])i?)?b?$`)
+// leadingZero matches the numbers that differ in octal and in decimal: 010, but not 0 or 07.
+var leadingZero = regexp.MustCompile(`^\s*[+-]?0+([89]\d*|[1-7]\d+)`)
 
-// Size decodes a decimal number of bytes such as 4096, 16g, 16GiB or 1.5T. All units are powers of 1024. A
-// fraction of a byte is dropped. Errors match ERANGE.
+// CheckOctal refuses a number such as 010, which is eight in C and ten for most people. Either
+// reading would silently change the meaning of some script. The error matches EINVAL.
+func CheckOctal(s string) error {
+	m := leadingZero.FindStringSubmatch(s)
+	if m == nil {
+		return nil
+	}
+	write := m[1]
+	if octal, err := strconv.ParseUint(m[1], 8, 64); err == nil {
+		write += fmt.Sprintf(", or %d if it is octal", octal)
+	}
+	return fmt.Errorf("'%s' has a leading zero: write %s: %w", s, write, syscall.EINVAL)
+}
+
+// Number decodes a decimal number, or a hexadecimal one with 0x. Errors match EINVAL, or ERANGE
+// if the number has more than 64 bits.
+func Number(s string) (uint64, error) {
+	if err := CheckOctal(s); err != nil {
+		return 0, err
+	}
+	text := strings.ToLower(strings.TrimSpace(s))
+	text, negative := strings.CutPrefix(text, "-")
+	if !negative {
+		text = strings.TrimPrefix(text, "+")
+	}
+	base := 10
+	if digits, ok := strings.CutPrefix(text, "0x"); ok {
+		base, text = 16, digits
+	}
+	v, err := strconv.ParseUint(text, base, 64)
+	switch {
+	case errors.Is(err, strconv.ErrRange):
+		return 0, fmt.Errorf("'%s' is too large: %w", s, syscall.ERANGE)
+	case err != nil:
+		return 0, fmt.Errorf("'%s' is not a number such as 12 or 0xc: %w", s, syscall.EINVAL)
+	case negative && v != 0:
+		return 0, fmt.Errorf("'%s' is negative: write a number from 0 on, in full: %w", s, syscall.EINVAL)
+	}
+	return v, nil
+}
+
+var sizeSyntax = regexp.MustCompile(`^\+?(0x[0-9a-f]+|\d+(?:\.\d+)?) ?(?:([kmgtp])i?)?b?$`)
+
+// Size decodes a number of bytes such as 4096, 0x1000, 16g, 16GiB or 1.5T. All units are powers of 1024. A
+// fraction of a byte is dropped. Errors match ERANGE, or EINVAL for a leading zero or a text without digits.
 func Size(s string) (uint64, error) {
 	m := sizeSyntax.FindStringSubmatch(strings.ToLower(strings.TrimSpace(s)))
 	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
-		return 0, fmt.Errorf("'%s' is not a size such as 4096, 16G or 1.5TiB: %w", s, syscall.ERANGE)
+		errno := syscall.ERANGE
+		if !strings.ContainsAny(s, "0123456789") {
+			errno = syscall.EINVAL
+		}
+		return 0, fmt.Errorf("'%s' is not a size such as 4096, 16G or 1.5TiB: %w", s, errno)
+	}
+	if err := CheckOctal(s); err != nil {
+		return 0, err
 	}
 	r, _ := new(big.Rat).SetString(m[1])
 	n := new(big.Int).Lsh(r.Num(), uint(10*strings.Index("-kmgtp", m[2])))
