@@ -66,7 +66,7 @@ func (a *Archive) Run(ctx context.Context) error {
 func (a *Archive) repeat(ctx context.Context, what string, pause time.Duration, fn func() error) {
 	for ; ctx.Err() == nil; _ = sleep(ctx, pause) {
 		if err := fn(); err != nil && ctx.Err() == nil {
-			a.rare.Error(what, what+" failed, trying again", "err", err)
+			a.rare.Error(what, what+" failed, trying again: see 'scoutfs archive status'", "err", err)
 		}
 	}
 }

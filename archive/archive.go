@@ -246,7 +246,7 @@ func (r *Report) add(size int64) { r.Files, r.Bytes = r.Files+1, r.Bytes+size }
 
 // fail counts and logs the failure of one entry, after which the task goes on.
 func (a *Archive) fail(r *Report, msg, what string, err error) {
-	a.o.Log.Error(msg, "name", what, "err", err)
+	a.o.Log.Error(msg+"; mend the cause and repeat the command, or let an agent repeat it", "name", what, "err", err)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	r.Failed++

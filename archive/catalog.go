@@ -77,7 +77,7 @@ func (a *Archive) loadCatalog(ctx context.Context, stores map[string]store, fsid
 			c.dump, c.from, since = sum, d.from, sum.Start.Add(-recordLag)
 			break
 		}
-		a.o.Log.Warn("cannot read a dump: using another one, or the objects", "dump", d.id, "err", err)
+		a.o.Log.Warn("cannot read a dump: using another one, or the objects; check the destination, and run 'scoutfs archive dump'", "dump", d.id, "err", err)
 	}
 	a.readIndexes(ctx, c, since, r, func(of uint64, e *container.Entry) {
 		if of == fsid {

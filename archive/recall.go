@@ -101,7 +101,7 @@ func (a *Archive) admit(inos []format.Ino) (files []*file) {
 			err = a.m.with(ino, readFlags, func(fd int) error { return f.readNameless(a.m, fd) })
 		}
 		if err != nil {
-			a.rare.Error("waiter", "cannot read an inode that a program waits for: it gets EIO", "ino", ino, "err", err)
+			a.rare.Error("waiter", "cannot read an inode that a program waits for: it gets EIO; see the log of the mount", "ino", ino, "err", err)
 			a.m.failWaiters(ino, unix.EIO)
 			continue
 		}
@@ -191,7 +191,7 @@ func (a *Archive) recalled(rc *recall) {
 	}
 	switch {
 	case rc.retry > 0:
-		a.rare.Warn("recall", "a recall waits for its destination", "path", rc.Path(), "err", rc.err)
+		a.rare.Warn("recall", "a recall waits for its destination: check that this host can reach it", "path", rc.Path(), "err", rc.err)
 	case rc.err != nil:
 		a.rare.Error("recall failed", "a recall failed, programs get an error: see 'scoutfs archive ls'", "path", rc.Path(), "err", rc.err)
 		errno, _ := errors.AsType[syscall.Errno](rc.err)

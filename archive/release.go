@@ -153,7 +153,7 @@ func (a *Archive) releaseBytes(ctx context.Context, n int64) (Report, error) {
 			err = r.release(f)
 		}
 		if ignore(err, unix.ESTALE, unix.ETXTBSY, unix.EWOULDBLOCK) != nil {
-			a.rare.Error("release", "cannot release a file, going on with others", "ino", c.ino, "err", err)
+			a.rare.Error("release", "cannot release a file, going on with others: see 'scoutfs archive ls'", "ino", c.ino, "err", err)
 		}
 	}
 	return r.report, cmp.Or(err, a.m.commit())

@@ -175,7 +175,7 @@ func (b *builder) restore(c *catalog, e *container.Entry, paths []string, r *Rep
 		return err
 	}
 	if older {
-		b.o.Log.Warn("a file has older contents: its last change was not copied", "path", paths[0])
+		b.o.Log.Warn("a file has older contents: its last change was not copied; tell its owner", "path", paths[0])
 	}
 	r.add(e.Size)
 	b.o.Progress(e.Size)

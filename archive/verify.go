@@ -92,7 +92,7 @@ func (a *Archive) drill(ctx context.Context, o TaskOptions, r *Report) error {
 			case err == nil:
 				r.add(e.Size)
 			case errors.Is(err, objects.ErrCold), err == errNoRoom:
-				a.rare.Warn("drill", "the drill leaves out a file", "path", e.Path(), "err", err)
+				a.rare.Warn("drill", "the drill leaves out a file: check it with 'scoutfs archive verify'", "path", e.Path(), "err", err)
 			case ctx.Err() == nil:
 				a.fail(r, "a restore from "+name+" would not bring a file back: run 'scoutfs archive verify'", e.Path(), err)
 			}

@@ -173,7 +173,7 @@ func Mount(dir string, o Options) (*Conn, error) {
 	}
 	c.dev = MountDev(real)
 	if c.id, err = MountID(dir); err != nil {
-		c.log.Warn("fuse: if this process is killed, other daemons may be unable to end its mount", "dir", dir, "err", err)
+		c.log.Warn("fuse: if this process is killed, other daemons may be unable to end its mount: use scoutfs umount -f then", "dir", dir, "err", err)
 	}
 	return c, nil
 }
@@ -332,7 +332,7 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 	limits, err := openTimeLimits()
 	defer func() { restoreTimeLimits(limits) }()
 	if err != nil {
-		c.log.Warn("fuse: the kernel ends this mount when a request waits long", "dir", c.dir, "because", err)
+		c.log.Warn("fuse: the kernel ends this mount when a request waits long: set fs.fuse.default_request_timeout and max_request_timeout to 0, and mount again", "dir", c.dir, "because", err)
 	}
 	if c.transport != DeviceTransport {
 		if err == nil { // else a parked request would end the mount

@@ -160,7 +160,7 @@ func (c *Conn) write(fd int, b *buffers, n int) (done bool) {
 			return true
 		}
 		// The kernel did not take this reply; a request without any would hang.
-		c.log.Error("fuse: reply refused", "dir", c.dir, "len", n, "err", err)
+		c.log.Error("fuse: reply refused by the kernel: report this as a bug", "dir", c.dir, "len", n, "err", err)
 		if n > outHeaderSize {
 			n = b.fail(unix.EIO)
 			continue

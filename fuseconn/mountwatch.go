@@ -27,12 +27,12 @@ func (c *Conn) watchFlags() (stop func()) {
 	table, err := procfs.OpenMountTable()
 	c.tellFlags()
 	if err != nil {
-		c.log.Warn("fuse: the daemon does not see when mount options are changed", "dir", c.dir, "err", err)
+		c.log.Warn("fuse: the daemon does not see when mount options are changed: unmount and mount instead of a remount", "dir", c.dir, "err", err)
 		return func() {}
 	}
 	var end [2]int
 	if err := unix.Pipe2(end[:], unix.O_CLOEXEC); err != nil {
-		c.log.Warn("fuse: the daemon does not see when mount options are changed", "dir", c.dir, "err", err)
+		c.log.Warn("fuse: the daemon does not see when mount options are changed: unmount and mount instead of a remount", "dir", c.dir, "err", err)
 		unix.Close(table)
 		return func() {}
 	}

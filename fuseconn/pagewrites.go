@@ -87,7 +87,7 @@ func (c *Conn) passToken(node uint64) bool {
 	binary.LittleEndian.PutUint64(b[8:], node)
 	if err := c.notify(notifyRetrieve, b[:]); err != nil {
 		if err != unix.ENOENT && !c.ended.Load() { // the kernel has forgotten the inode, and so has written it
-			c.log.Warn("fuse: what programs have stored through mappings may come late to other mounts", "dir", c.dir, "err", err)
+			c.log.Warn("fuse: what programs have stored through mappings may come late to other mounts: let them call msync", "dir", c.dir, "err", err)
 		}
 		return false
 	}
@@ -101,7 +101,7 @@ func (c *Conn) passToken(node uint64) bool {
 			return false
 		}
 		if time.Since(start) > syncLimit {
-			c.log.Warn("fuse: the kernel does not answer, so what programs have stored through mappings may come late to other mounts", "dir", c.dir)
+			c.log.Warn("fuse: the kernel does not answer, so what programs have stored through mappings may come late to other mounts: let them call msync", "dir", c.dir)
 			return false
 		}
 	}

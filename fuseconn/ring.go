@@ -89,7 +89,7 @@ func (u *uring) openRing(entries int) *iouring.Commands {
 			return ring
 		}
 		if tries == 0 {
-			u.c.log.Error("fuse: requests wait until there can be another ring", "dir", u.c.dir, "err", err)
+			u.c.log.Error("fuse: requests wait until there can be another ring: free memory, or raise the limits of open files and locked memory", "dir", u.c.dir, "err", err)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}

@@ -80,7 +80,7 @@ func (a *anchor) hold(h Handler) {
 	if err == nil {
 		a.held.Store(true)
 	} else if !a.held.Load() && !a.c.ended.Load() && IsMounted(a.c.dir) {
-		a.c.log.Warn("fuse: a request may wait for earlier ones of its CPU", "dir", a.c.dir, "err", err)
+		a.c.log.Warn("fuse: a request may wait for earlier ones of its CPU: if programs stall, mount with --transport=device", "dir", a.c.dir, "err", err)
 	}
 }
 

@@ -152,7 +152,7 @@ func (f *FS) complain(err error) {
 	f.complained, f.complainedAt = text, time.Now()
 	f.mu.Unlock()
 	if !again {
-		f.log.Error("request failed with EIO", "err", text)
+		f.log.Error("request failed with EIO: check the devices (dmesg, multipath -ll); if a block is corrupt, unmount everywhere and run scoutfs check", "err", text)
 	}
 }
 

@@ -36,7 +36,7 @@ func (f *FS) WatchHolders() (stop func()) {
 		defer r.Close()
 		why, err := f.awaitHolder(r)
 		if err != nil {
-			f.log.Warn("cannot watch for mounts below this one", "err", err)
+			f.log.Warn("cannot watch for mounts below this one: do not mount other file systems below it", "err", err)
 		}
 		if why != "" {
 			f.kernel.PinNames(ctx, f.vol, why)

@@ -49,7 +49,7 @@ func MountStatus(runDir, id string, root *mount.Node, log *slog.Logger) (s *Stat
 		h := fuse.NewProtocolServer(t, &fuse.MountOptions{MaxWrite: 64 << 10, MaxBackground: 64, Logger: quiet(log)})
 		s.loops.Go(func() {
 			if err := c.Serve(h); err != nil {
-				log.Error("status tree ended", "dir", dir.path, "err", err)
+				log.Error("status tree ended: unmount and mount again to get it back", "dir", dir.path, "err", err)
 			}
 		})
 	}

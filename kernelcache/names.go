@@ -54,7 +54,7 @@ func (k *Cache) PinNames(ctx context.Context, v *volume.Volume, reason string) {
 		time.Sleep(listTime) // for replies that are on their way
 		if err := expireNames(ctx, v, k.conn.Load(), k.nodeID); err != nil {
 			k.pinned.started.Store(false)
-			k.log.Warn("when another mount changes names, the kernel may unmount what is mounted below this one, and overlays may fail with ESTALE",
+			k.log.Warn("when another mount changes names, the kernel may unmount what is mounted below this one, and overlays may fail with ESTALE: mount those elsewhere",
 				"reason", reason, "err", err)
 			return
 		}

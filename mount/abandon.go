@@ -50,7 +50,7 @@ func (m *Mount) unlessHung(givenUp <-chan struct{}, fn func() error) error {
 		case <-time.After(abandonPoll):
 		}
 		if m.dev.stalled() >= abandonAfter {
-			m.log.Error("this mount ends while a device does not answer", "err", errHangs)
+			m.log.Error("this mount ends while a device does not answer: check the devices (dmesg, multipath -ll)", "err", errHangs)
 			return errHangs
 		}
 	}

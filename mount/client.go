@@ -96,7 +96,7 @@ func (m *Mount) leaveOldServer() {
 	leader, err := m.findServer()
 	old, c := m.server.Load(), m.client.Load()
 	if err == nil && c != nil && uint64(leader.Term) > old && c.HangUp() {
-		m.log.Warn("left a server that was replaced", "term", old, "next", leader.Term)
+		m.log.Warn("left a server that was replaced: check the host of the former leader", "term", old, "next", leader.Term)
 	}
 }
 
@@ -154,7 +154,7 @@ func (m *Mount) sendLock(l format.NetLock) {
 	rpc.CmdLock.Send(m.client.Load(), l, func(grant format.NetLock, err error) {
 		switch {
 		case errors.Is(err, syscall.EMSGSIZE):
-			m.log.Error("lock grant has a wrong length", "err", err)
+			m.log.Error("lock grant has a wrong length: report this as a bug", "err", err)
 		case err != nil:
 			m.log.Debug("lock request ended", "err", err) // the mount is ending
 		default:

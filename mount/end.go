@@ -213,8 +213,8 @@ const cutOff = "cutting off the mount of a killed daemon, which may wait for its
 func report(log *slog.Logger, what string, e *Entry, err error) {
 	log = log.With("pid", e.PID, "dir", e.Dir)
 	if err != nil {
-		log.Error(what, "err", err)
+		log.Error(what+": that failed; end the mount with scoutfs umount -f, or boot this host", "err", err)
 		return
 	}
-	log.Warn(what)
+	log.Warn(what + "; mount it again if it is needed")
 }

@@ -69,7 +69,7 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 // logRequest logs what a fence request waits for, and what the administrator can do.
 func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
 	if v, e := f.m.registry.Judge(r.Rid, f.m.dev.metaFile, f.m.dev.dataFile); v != Unknown {
-		log.Warn("a mount of this host still has to be ended", "pid", e.PID, "dir", e.Dir)
+		log.Warn("a mount of this host still has to be ended: if its process stays, check the devices (dmesg, multipath -ll)", "pid", e.PID, "dir", e.Dir)
 		return
 	}
 	for _, s := range f.m.runner.fences.List() {
@@ -119,7 +119,7 @@ func (m *Mount) sweepLoop(ctx context.Context) {
 func (m *Mount) sweep() {
 	rids, err := m.registry.List()
 	if err != nil {
-		m.log.Warn("cannot clean the registry", "err", err)
+		m.log.Warn("cannot clean the registry: check its directory", "err", err)
 		return
 	}
 	for _, rid := range rids {
@@ -127,7 +127,7 @@ func (m *Mount) sweep() {
 			continue
 		}
 		if err := m.registry.Remove(rid); err != nil {
-			m.log.Warn("cannot clean the registry", "err", err)
+			m.log.Warn("cannot clean the registry: check its directory", "err", err)
 		}
 	}
 }

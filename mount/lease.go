@@ -223,7 +223,7 @@ func (m *Mount) leaseLoop() {
 		case valid && silent:
 			m.log.Info("a server answers again")
 		case !valid && !silent:
-			m.log.Warn("no server answers: writes wait until one does", "err", err)
+			m.log.Warn("no server answers: writes wait until one does; see scoutfs quorum-status", "err", err)
 		}
 		limit = min(2*limit, leaseTime)
 		silent = !valid
@@ -247,7 +247,7 @@ func (m *Mount) wasFenced() bool { return !m.leaving.Load() && m.isForgotten() }
 // endFenced stops all I/O after the volume has dropped this mount: the mount's blocks may be in
 // use by other mounts.
 func (m *Mount) endFenced() {
-	m.log.Error("this mount was fenced: the volume's list of mounts lacks it")
+	m.log.Error("this mount was fenced: the volume's list of mounts lacks it; mount again")
 	m.shutOff()
 	close(m.fenced)
 }

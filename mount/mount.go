@@ -360,7 +360,7 @@ func (m *Mount) Close(ctx context.Context) error {
 	return m.unlessHung(ctx.Done(), func() error {
 		err := m.leave(ctx)
 		if err != nil {
-			m.log.Error("unmount was not clean", "err", err)
+			m.log.Error("unmount was not clean: the server treats it as a crash; mount again, and check the files that were written last", "err", err)
 			return errors.Join(err, m.tearDown(forced))
 		}
 		return m.tearDown(clean)
@@ -418,7 +418,7 @@ func (m *Mount) Abort() {
 		end = func() error { return m.tearDown(forced) }
 	}
 	if err := m.unlessHung(alwaysClosed, end); err != nil {
-		m.log.Warn("forced unmount", "err", err)
+		m.log.Warn("forced unmount met an error: check the devices (dmesg, multipath -ll)", "err", err)
 	}
 }
 

@@ -108,7 +108,7 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	srv, err := s.start(ctx, term)
 	if err != nil {
 		if ctx.Err() == nil {
-			s.rare.Error("start", "server did not start: another member may lead, and this one tries again later", "term", term, "err", err)
+			s.rare.Error("start", "server did not start: another member may lead, and this one tries again later; check the address and the devices of this host", "term", term, "err", err)
 			s.serverFailed(err)
 		}
 		return
@@ -118,7 +118,7 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	select {
 	case <-ctx.Done():
 	case <-srv.Done():
-		s.rare.Error("end", "server ended by itself", "term", term, "err", srv.Err())
+		s.rare.Error("end", "server ended by itself: mend the cause, and see scoutfs quorum-status", "term", term, "err", srv.Err())
 		s.serverFailed(srv.Err())
 	}
 	s.mu.Lock()

@@ -258,7 +258,7 @@ func (a *Agent) electionLoop() {
 	defer close(a.done)
 	err := a.run()
 	if err != nil && !a.aborted.Load() {
-		a.o.Log.Error("quorum member ends after an error", "slot", a.o.Slot, "err", err)
+		a.o.Log.Error("quorum member ends after an error: check the devices (dmesg, multipath -ll), and see scoutfs quorum-status", "slot", a.o.Slot, "err", err)
 		a.mu.Lock()
 		a.err = err
 		a.mu.Unlock()
@@ -321,7 +321,7 @@ func (a *Agent) input() {
 		a.core.Shutdown(now)
 	}
 	if gap, ok := a.core.Delay(); ok {
-		a.o.Log.Warn("longest heartbeat delay so far", "slot", a.o.Slot, "delay", gap)
+		a.o.Log.Warn("longest heartbeat delay so far: check the network and the load if it nears quorum_heartbeat_timeout_ms", "slot", a.o.Slot, "delay", gap)
 	}
 }
 

@@ -211,7 +211,7 @@ func (c *Client) Respond(id uint64, resp []byte, err error) {
 func logUnknown(log *ratelog.Log, err error) {
 	var errno syscall.Errno
 	errors.As(err, &errno)
-	log.Warn(errno.Error(), "rpc: error has no code on the wire and is sent as EINVAL", "err", err)
+	log.Warn(errno.Error(), "rpc: error has no code on the wire and is sent as EINVAL: report this as a bug", "err", err)
 }
 
 // Term is the term of the last server that accepted a greeting, 0 if none has.

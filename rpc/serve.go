@@ -28,13 +28,13 @@ func (s *Server) acceptLoop() {
 		case s.ctx.Err() != nil:
 			return
 		case errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF):
-			s.o.Log.Error("rpc: listener failed", "err", err)
+			s.o.Log.Error("rpc: listener failed: check the address of this quorum slot", "err", err)
 			if s.o.OnFail != nil {
 				s.o.OnFail(fmt.Errorf("rpc: accept: %w", err))
 			}
 			return
 		default: // out of descriptors, or the connection went away
-			s.rare.Warn("accept", "rpc: cannot accept connections", "err", err)
+			s.rare.Warn("accept", "rpc: cannot accept connections: check the limit of open files", "err", err)
 			select {
 			case <-time.After(50 * time.Millisecond):
 			case <-s.ctx.Done():
@@ -60,7 +60,7 @@ func (s *Server) accept(conn net.Conn) {
 	s.links[l] = struct{}{}
 	s.ungreeted = append(s.ungreeted, l)
 	if len(s.ungreeted) > s.o.MaxUngreeted {
-		s.rare.Warn("crowd", "rpc: too many connections without a greeting, closing the oldest", "addr", s.ungreeted[0].addr.String())
+		s.rare.Warn("crowd", "rpc: too many connections without a greeting, closing the oldest: keep other programs from this port", "addr", s.ungreeted[0].addr.String())
 		_ = s.ungreeted[0].conn.Close()
 		s.ungreeted = s.ungreeted[1:]
 	}
@@ -84,7 +84,7 @@ func (s *Server) serveLoop(l *link) {
 	p, err := s.admit(l, &h, &g)
 	if err != nil {
 		s.count.drops.Add(1)
-		s.rare.Warn("refused "+ridString(g.Rid), "rpc: client refused", "rid", ridString(g.Rid), "addr", l.addr.String(), "err", err)
+		s.rare.Warn("refused "+ridString(g.Rid), "rpc: client refused: see the log of that mount", "rid", ridString(g.Rid), "addr", l.addr.String(), "err", err)
 		if !errors.Is(err, errSilent) {
 			_ = s.answerGreeting(l, &format.NetHeader{Seq: 1, ID: h.ID}, &g, ToWire(err))
 		}
@@ -157,7 +157,7 @@ func (s *Server) logRefused(l *link, err error) {
 	case errors.As(err, &misfit):
 		reason = misfit.reason
 	}
-	s.rare.Warn(reason, "rpc: refused a connection: "+reason, "addr", l.addr.String(), "err", err)
+	s.rare.Warn(reason, "rpc: refused a connection: "+reason+"; check the sender if it repeats", "addr", l.addr.String(), "err", err)
 }
 
 // answerGreeting sends the response, which is the first message on the socket.
@@ -266,7 +266,7 @@ func (s *Server) converse(p *peer, l *link, h *format.NetHeader, g *format.NetGr
 		if cause := p.s.failure(); cause != nil {
 			err = cause
 		}
-		s.rare.Warn("lost "+ridString(p.rid), "rpc: connection to a client lost", "rid", ridString(p.rid), "addr", l.addr.String(), "err", err)
+		s.rare.Warn("lost "+ridString(p.rid), "rpc: connection to a client lost: check the network if it repeats", "rid", ridString(p.rid), "addr", l.addr.String(), "err", err)
 	}
 	wg.Wait()
 }

@@ -173,7 +173,7 @@ func (s *Server) Send(rid format.Rid, cmd format.NetCmd, req []byte, cb func(res
 // reply sends the response to a client's request.
 func (s *Server) reply(p *peer, l *link, k call, resp []byte, err error) {
 	if errors.Is(err, ErrClose) {
-		s.rare.Error("invalid "+ridString(p.rid), "rpc: invalid request, closing the connection", "rid", ridString(p.rid), "err", err)
+		s.rare.Error("invalid "+ridString(p.rid), "rpc: invalid request, closing the connection: check the version of that mount", "rid", ridString(p.rid), "err", err)
 		l.kill()
 		return
 	}
@@ -247,7 +247,7 @@ func (s *Server) freeLocked(p *peer, err error, after func(p *peer)) {
 }
 
 func (s *Server) onLost(p *peer) {
-	s.o.Log.Warn("rpc: client is lost", "rid", ridString(p.rid), "addr", p.addr.String())
+	s.o.Log.Warn("rpc: client is lost: check its host, and see scoutfs quorum-status", "rid", ridString(p.rid), "addr", p.addr.String())
 	if s.o.OnLost != nil {
 		s.o.OnLost(p.rid, p.addr)
 	}

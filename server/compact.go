@@ -170,7 +170,7 @@ func (k *compactor) handOut(h *store.Hold, rid format.Rid) (c format.SrchCompact
 	err = k.lend(h, &busy, &c, need)
 	if err != nil && !alloc.IsBroken(err) && !errors.Is(err, alloc.ErrNoSpace) { // a list may be damaged
 		if k.backoff(c.ID).since.IsZero() {
-			k.log.Error("search files cannot be compacted for want of blocks, others are", "id", c.ID, "err", err)
+			k.log.Error("search files cannot be compacted for want of blocks, others are: see scoutfs df, and run scoutfs check if metadata is not full", "id", c.ID, "err", err)
 		}
 		err = errors.Join(err, k.postpone(h, &busy, &c))
 	}
@@ -225,7 +225,7 @@ func (k *compactor) commitPiece(h *store.Hold, rid format.Rid, c *format.SrchCom
 	next := old
 	if !srch.Deleted(&old) {
 		if err := k.checkResult(h, &old, c); err != nil {
-			k.log.Error("bad result of a compaction", "rid", ridString(rid), "id", c.ID, "err", err)
+			k.log.Error("bad result of a compaction: see the log of that mount, and report this as a bug", "rid", ridString(rid), "id", c.ID, "err", err)
 			return false, fmt.Errorf("server: compaction %d of %s: %w: %w", c.ID, ridString(rid), syscall.EINVAL, err)
 		}
 		next = *c

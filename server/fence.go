@@ -120,7 +120,7 @@ func (m *members) proven(rid format.Rid) bool { return m.o.Proof != nil && m.o.P
 func (m *members) runFencer(r *fencing) {
 	err := m.o.Fencer.Fence(r.ctx, r.Request)
 	if err != nil && r.ctx.Err() == nil {
-		m.o.Log.Error("fencing failed", "rid", ridString(r.Rid), "err", err)
+		m.o.Log.Error("fencing failed: see scoutfs quorum-status", "rid", ridString(r.Rid), "err", err)
 	}
 	m.answered(r, err == nil)
 }
@@ -128,7 +128,7 @@ func (m *members) runFencer(r *fencing) {
 // fenceExpired turns a request without an answer into an error.
 func (m *members) fenceExpired(r *fencing) {
 	if query(m, r.Rid, (*membership.Table).Fence).Answer == membership.Requested {
-		m.o.Log.Error("fence request was not answered in time", "rid", ridString(r.Rid))
+		m.o.Log.Error("fence request was not answered in time: check scoutfs fenced on this host, and see scoutfs quorum-status", "rid", ridString(r.Rid))
 	}
 	m.answered(r, false)
 }
@@ -190,14 +190,14 @@ func (m *members) fenceLocked(a membership.Action) (later func()) {
 func (m *members) beginFence(r *fencing) {
 	log := m.o.Log.With("rid", ridString(r.Rid), "address", r.Addr, "reason", r.Reason)
 	if m.state(r.Rid) == membership.Fenced || m.proven(r.Rid) {
-		log.Warn("mount is gone and can write nothing any more")
+		log.Warn("mount is gone and can write nothing any more: mount it again on its host")
 		m.answered(r, true)
 		return
 	}
 	if r.Stalled {
-		log.Error("devices of a mount hang while other mounts wait for its locks: it has to be fenced")
+		log.Error("devices of a mount hang while other mounts wait for its locks: it has to be fenced; check the devices of its host")
 	}
-	log.Warn("mount is to be fenced")
+	log.Warn("mount is to be fenced: see scoutfs quorum-status if that lasts")
 	if m.o.Fencer != nil {
 		go m.runFencer(r)
 	}
@@ -213,9 +213,9 @@ func (m *members) logFence(k membership.Kind, r *fencing) {
 	case membership.FenceDone:
 		log.Info("mount is fenced")
 	case membership.FenceWithdrawn:
-		log.Warn("mount answers again and need not be fenced")
+		log.Warn("mount answers again and need not be fenced: check the load and network of its host")
 	case membership.FenceKept:
-		log.Warn("mount that is to be fenced answers again: it goes on unless the fence agent succeeds")
+		log.Warn("mount that is to be fenced answers again: it goes on unless the fence agent succeeds; check the load and network of its host")
 	case membership.FenceDropped:
 		remedy.Error("mount whose devices hang could not be fenced: it keeps its locks, and the server tries again in a minute. " +
 			"Or make sure that it cannot write any more, then run the command on the leader's host")

@@ -123,7 +123,7 @@ func (l *lateMounts) judgeLocked(x *lock.Late) {
 	m.Addr, m.Locks, m.Lock, m.Mode = l.s.members.addr(x.Rid), x.Locks, lock.Describe(x.Key), x.Mode
 	m.Waited = time.Duration(x.Periods) * latePeriod
 	if first {
-		l.s.o.Log.Warn("mount does not give back a lock that other mounts wait for", "rid", ridString(x.Rid), "address", m.Addr,
+		l.s.o.Log.Warn("mount does not give back a lock that other mounts wait for: see scoutfs quorum-status for the reason", "rid", ridString(x.Rid), "address", m.Addr,
 			"lock", m.Lock, "mode", m.Mode, "locks", m.Locks, "waited", m.Waited)
 	}
 	if x.Rid == l.s.o.Rid {

@@ -136,7 +136,7 @@ func (k *lockService) recovered(rid format.Rid, locks []format.NetLock, err erro
 	}
 	switch {
 	case err != nil:
-		k.s.o.Log.Error("lock recovery", "rid", ridString(rid), "err", err)
+		k.s.o.Log.Error("lock recovery of a mount failed, so it is fenced: see the log of that mount", "rid", ridString(rid), "err", err)
 		k.s.carryOut(k.s.members.eventOf(rid, (*membership.Table).LocksInvalid))
 	case done:
 		k.s.carryOut(k.s.members.eventOf(rid, (*membership.Table).LocksReported))

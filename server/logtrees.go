@@ -90,7 +90,7 @@ func (l *logTrees) open(ctx context.Context, rid format.Rid) (format.LogTrees, e
 		}
 	}
 	if reclaims && errors.Is(err, alloc.ErrNoSpace) {
-		l.rare.Warn("no blocks", "mount has no metadata blocks before those of dead mounts are reclaimed", "rid", ridString(rid))
+		l.rare.Warn("no blocks", "mount has no metadata blocks before those of dead mounts are reclaimed: it waits; see scoutfs quorum-status if that lasts", "rid", ridString(rid))
 		err = fmt.Errorf("server: %v: %w", err, syscall.ENOMEM) // of ENOSPC a new mount would give up
 	}
 	return op.lt, err

@@ -125,7 +125,7 @@ func (s *Server) carryOut(do []membership.Action) {
 		case membership.SendProbe:
 			s.sendProbe(a.Rid)
 		case membership.ReportUnresponsive:
-			s.o.Log.Warn("mount is connected but does not answer", "rid", ridString(a.Rid), "addr", s.members.addr(a.Rid))
+			s.o.Log.Warn("mount is connected but does not answer: check its daemon and its host", "rid", ridString(a.Rid), "addr", s.members.addr(a.Rid))
 		}
 	}
 }

@@ -95,7 +95,7 @@ func (m *openMap) askLocked(a *openAsk) {
 // counts as if everything was open.
 func (m *openMap) answered(rid format.Rid, args format.NetOpenInoMapArgs, r format.NetOpenInoMap, err error) {
 	if err != nil || r.Args != args {
-		m.s.rare.Error("open map", "wrong open map answer", "rid", ridString(rid))
+		m.s.rare.Error("open map", "wrong open map answer: report this as a bug of that mount", "rid", ridString(rid))
 		for i := range r.Bits {
 			r.Bits[i] = ^uint64(0)
 		}

@@ -238,7 +238,7 @@ func (s *Server) committed(err error) {
 	}
 	if err != nil {
 		s.count.commitErrors.Add(1)
-		s.rare.Error("commit", "server commit failed", "err", err)
+		s.rare.Error("commit", "server commit failed: check the devices (dmesg, multipath -ll)", "err", err)
 	} else {
 		s.count.commits.Add(1)
 	}
@@ -275,7 +275,7 @@ func (s *Server) fail(err error) {
 		return
 	}
 	if s.failed.CompareAndSwap(nil, &err) {
-		s.o.Log.Error("server fails", "err", err)
+		s.o.Log.Error("server fails and a new leader is elected: mend the cause, and see scoutfs quorum-status", "err", err)
 		go s.Stop()
 	}
 }

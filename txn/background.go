@@ -62,11 +62,11 @@ func (e *Engine) giveBack(what string, commit func() error) error {
 			return e.working.Err()
 		}
 		if errors.Is(err, syscall.EINVAL) {
-			e.o.Log.Error("the server refused the result of "+what, "error", err)
+			e.o.Log.Error("the server refused the result of "+what+": see the log of the leader's mount", "error", err)
 			return err
 		}
 		if e.working.Err() == nil {
-			e.o.Log.Warn("sending the result of "+what+" failed, retrying", "pause", e.o.RetryPause, "error", err)
+			e.o.Log.Warn("sending the result of "+what+" failed, retrying: see scoutfs quorum-status", "pause", e.o.RetryPause, "error", err)
 		}
 		if err := e.pause(e.working, e.o.RetryPause); err != nil {
 			return err

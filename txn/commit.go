@@ -154,7 +154,7 @@ func (e *Engine) repeat(what string, fn func() error) error {
 			return syscall.ENOLINK
 		}
 		e.stats.failures.Add(1)
-		e.rare.Error(what, "transaction "+what+" failed, retrying", "attempt", n, "pause", e.o.RetryPause, "error", err)
+		e.rare.Error(what, "transaction "+what+" failed, retrying: check the devices (dmesg, multipath -ll), and see scoutfs quorum-status", "attempt", n, "pause", e.o.RetryPause, "error", err)
 		if err := e.pause(e.ctx, e.o.RetryPause); err != nil {
 			return err
 		}
@@ -179,7 +179,7 @@ func (e *Engine) openTrans(ctx context.Context) error {
 			return err
 		}
 		e.stats.failures.Add(1)
-		e.rare.Error("open", "opening a transaction failed, retrying", "attempt", n, "pause", e.o.RetryPause, "error", err)
+		e.rare.Error("open", "opening a transaction failed, retrying: see scoutfs df and scoutfs quorum-status", "attempt", n, "pause", e.o.RetryPause, "error", err)
 		if err := e.pause(ctx, e.o.RetryPause); err != nil {
 			return err
 		}
@@ -280,7 +280,7 @@ func (e *Engine) carry(what string, n int) {
 	avail, freed := e.space.pair.Room()
 	invariants.Check(false, "no room for %d %s in the transaction: %d blocks to allocate, %d to free", n, what, avail, freed)
 	e.stats.carried.Add(int64(n))
-	e.o.Log.Error("the transaction has no room for some of its changes, moving them to the next one", "what", what, "nr", n, "seq", e.Seq())
+	e.o.Log.Error("the transaction has no room for some of its changes, moving them to the next one: check free metadata with scoutfs df", "what", what, "nr", n, "seq", e.Seq())
 }
 
 // BloomKind describes bloom blocks to the block cache.
@@ -421,7 +421,7 @@ func (e *Engine) stepWrite(a *attempt) error {
 			if first {
 				e.writeErrs.add(e.cache.filesWritten(e.Seq()))
 			}
-			e.o.Log.Error("file data may be lost: the data device could not be written or flushed", "seq", e.Seq(), "error", err)
+			e.o.Log.Error("file data may be lost: the data device could not be written or flushed; check the devices (dmesg, multipath -ll), and write the files again whose fsync fails", "seq", e.Seq(), "error", err)
 		}
 	}
 	if merr != nil {

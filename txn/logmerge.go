@@ -65,7 +65,7 @@ func (e *Engine) mergePiece() bool {
 	req, err := e.o.Service.GetLogMerge(e.ctx)
 	if err != nil {
 		if !errors.Is(err, syscall.ENOENT) && e.ctx.Err() == nil {
-			e.o.Log.Warn("cannot get log trees to merge from the server", "error", err)
+			e.o.Log.Warn("cannot get log trees to merge from the server: see scoutfs quorum-status if it repeats", "error", err)
 		}
 		return false
 	}
@@ -77,7 +77,7 @@ func (e *Engine) mergePiece() bool {
 		e.stats.merged(&n)
 	}
 	if err != nil && e.working.Err() == nil {
-		e.o.Log.Error("merging log trees failed, the server will assign the work again", "error", err)
+		e.o.Log.Error("merging log trees failed, the server will assign the work again: if it repeats, unmount everywhere and run scoutfs check", "error", err)
 	}
 	gave := e.giveBack("merging log trees", func() error { return e.o.Service.CommitLogMerge(e.ctx, &comp) })
 	return gave == nil && err == nil

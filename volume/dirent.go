@@ -28,7 +28,7 @@ func checkName(name string) error {
 // badName reports an entry item whose name has an impossible length.
 func (o *op) badName(n counter, id string, key format.Key, valLen int) error {
 	n.Add(1)
-	o.v.log.Error("volume: "+id+": bad length of a name", "key", key, "length", valLen-format.DirentHdrSize)
+	o.v.log.Error("volume: "+id+": bad length of a name: unmount everywhere and run scoutfs check", "key", key, "length", valLen-format.DirentHdrSize)
 	return corrupt("%s: item %v of %d bytes", id, key, valLen)
 }
 

@@ -237,7 +237,7 @@ func (v *Volume) dropLate(ino format.Ino, old format.LockMode) {
 	pause := 20 * time.Microsecond
 	for end := time.Now().Add(lateTime); v.refs.used(ino) && !v.dropInode(ino, old); pause *= 2 {
 		if time.Now().After(end) {
-			v.log.Warn("volume: the kernel has references to an inode that it does not know", "ino", uint64(ino))
+			v.log.Warn("volume: the kernel has references to an inode that it does not know: report this as a bug", "ino", uint64(ino))
 			return
 		}
 		time.Sleep(pause)
