@@ -185,7 +185,10 @@ unmount() {
   [ -z "$(findmnt $dir)" ]
 }
 
+logged() { await "journalctl -b -t scoutfs -p $1..$1 | grep '$2'"; }
+
 systemctl start mnt-archive.mount
+logged info 'msg=mounted.*daemon="mount /mnt/archive"'
 echo kept >$dir/file; sync $dir/file
 scoutfs mount -o remount,ro /volume/data $dir
 options=$(findmnt -no VFS-OPTIONS $dir)
@@ -193,6 +196,7 @@ mv /volume/meta /volume/away; crash
 says 'status=1/FAILURE'
 mv /volume/away /volume/meta
 works 'daemon .* runs'
+logged err 'the daemon has died'
 [ "$(findmnt -no VFS-OPTIONS $dir)" = "$options" ]
 unmount
 
