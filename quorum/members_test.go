@@ -145,7 +145,7 @@ func TestStrangers(t *testing.T) {
 		mustClose(t, m)
 		for _, want := range []string{"it is no election message", "it is of another volume", "another mount uses our slot",
 			"its slot is not configured", "its term is beyond belief"} {
-			if n := strings.Count(log.String(), fmt.Sprintf("quorum: ignored a datagram: %s\"", want)); n != 1 {
+			if n := strings.Count(log.String(), fmt.Sprintf("quorum: ignored a datagram: %s; check the sender", want)); n != 1 {
 				t.Errorf("%d lines say %q", n, want)
 			}
 		}

@@ -123,7 +123,7 @@ func cleanUmount(runDir, dir string, lazy bool, say io.Writer) error {
 func findBound(runDir, dir string) (*record, int) {
 	dev := fuseconn.MountDev(dir)
 	for _, r := range allRecords(runDir) {
-		if dev == "" || r.Dev != dev {
+		if dev == "" || r.Dev != dev || r.HeldBelow > 0 { // a later mount may have the number of a member that waits to leave
 			continue
 		}
 		if pidfd, err := r.process(); err == nil {

@@ -29,9 +29,10 @@ func CheckOctal(s string) error {
 	if m == nil {
 		return nil
 	}
-	write := m[1]
+	unit := s[len(m[0]):]
+	write := m[1] + unit
 	if octal, err := strconv.ParseUint(m[1], 8, 64); err == nil {
-		write += fmt.Sprintf(", or %d if it is octal", octal)
+		write += fmt.Sprintf(", or %d%s if it is octal", octal, unit)
 	}
 	return fmt.Errorf("'%s' has a leading zero: write %s: %w", s, write, syscall.EINVAL)
 }
@@ -112,11 +113,14 @@ func Duration(s string) (time.Duration, error) {
 	return 0, fmt.Errorf("'%s' is not a time such as 90s, 10m, 2h or 30d: %w", s, syscall.EINVAL)
 }
 
-// Text returns a text file without a byte order mark and with newlines instead of CRLF. UTF-16 that has a
+// Text returns a text file without a byte order mark and with newlines instead of CRLF or CR. UTF-16 that has a
 // mark becomes UTF-8; all other bytes stay.
 func Text(b []byte) []byte {
 	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil {
 		b = text
+	}
+	if !bytes.Contains(b, []byte("\n")) {
+		return bytes.ReplaceAll(b, []byte("\r"), []byte("\n"))
 	}
 	return bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n"))
 }
