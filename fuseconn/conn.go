@@ -96,6 +96,8 @@ type Conn struct {
 	log     *slog.Logger
 	memory  *arena // of the loops over /dev/fuse
 
+	stats *Stats // see Measure; may be nil
+
 	transport Transport
 	overRing  bool  // set before the first loop starts
 	offer     offer // until INIT is answered

@@ -22,6 +22,7 @@ import (
 // control.
 type oneFile struct {
 	fuse.RawFileSystem
+	stats   fuseconn.Stats
 	mu      sync.Mutex
 	data    []byte
 	aligned bool
@@ -149,6 +150,7 @@ func mountAs(t *testing.T, fs *oneFile, over fuseconn.Transport, handler func(*f
 	if err != nil {
 		t.Fatal(err)
 	}
+	c.Measure(&fs.stats)
 	served := make(chan error, 1)
 	go func() {
 		served <- c.Serve(handler(&fuse.MountOptions{MaxWrite: fuseconn.MaxWrite, MaxBackground: 512}))

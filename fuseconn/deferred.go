@@ -149,6 +149,8 @@ func (d *descriptor) suspend(in [][]byte, h Handler, a *activity, unique uint64,
 	for _, piece := range in {
 		request = append(request, piece...)
 	}
+	sp := a.span
+	a.span, sp.deferred = span{}, true
 	d.hold()
 	d.c.suspend(a, unique, wait, func() {
 		defer d.release()
@@ -159,6 +161,7 @@ func (d *descriptor) suspend(in [][]byte, h Handler, a *activity, unique uint64,
 		defer d.c.leave(a)
 		in := b.request(len(request))
 		a.begin(in[0])
+		a.span = sp
 		if d.handle(in, h, b, a) {
 			d.c.stop()
 		}

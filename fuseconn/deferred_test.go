@@ -180,6 +180,9 @@ func testDeferred(t *testing.T, over fuseconn.Transport) {
 			}
 		})
 	}
+	if all := f.stats.Operations(); all["offline"].Read != programs*size || all["offline"].Written != programs*size || all["read"].Count() != 0 {
+		t.Errorf("deferred requests must count once, as offline: %+v", all)
+	}
 	unmount(t, c, served, false)
 }
 

@@ -117,12 +117,14 @@ func (d *descriptor) handle(in [][]byte, h Handler, b *buffers, a *activity) (do
 		a.end()
 		return false
 	}
+	d.c.stats.begin(&a.span, in[0])
 	n, _ := h.HandleRequest(in, b.outs[:])
 	unique := a.end()
 	if wait := deferred(h, unique); wait != nil {
 		d.suspend(in, h, a, unique, wait)
 		return false
 	}
+	d.c.stats.end(&a.span, a.span.thread, n, b.outs[1])
 	then := follow(h, unique)
 	done = n != 0 && d.c.write(d.fd, b, n)
 	if then != nil {

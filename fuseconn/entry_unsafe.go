@@ -62,6 +62,8 @@ type entry struct {
 	transfer Transfer // of the request, if it has begun as one
 	data     []byte   // of the transfer, in payload
 
+	span span // of the request
+
 	ins  [2][]byte
 	outs [2][]byte
 }

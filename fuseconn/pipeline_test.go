@@ -105,8 +105,10 @@ func testPipeline(t *testing.T, over fuseconn.Transport) {
 		t.Fatal(err)
 	}
 	defer unix.Close(fd)
+	var reads uint64
 	start := func(kind int64, times int) chan byte {
 		last := make(chan byte, 1)
+		reads += uint64(times)
 		go on(0, func() {
 			var b [1]byte
 			for range times {
@@ -155,5 +157,8 @@ func testPipeline(t *testing.T, over fuseconn.Transport) {
 	streak() // the mount ends with entries in the pipeline
 	if n := h.open.Load(); n != 0 {
 		t.Errorf("%d transfers have not ended", n)
+	}
+	if u := fs.stats.Operations()["read"]; u.Count() != reads || u.Read != reads {
+		t.Errorf("%d reads of a byte count as %d with %d bytes", reads, u.Count(), u.Read)
 	}
 }

@@ -48,6 +48,7 @@ func (e *entry) startTransfer(h Transferrer) bool {
 	if size > maxTransfer {
 		return false
 	}
+	e.queue.u.c.stats.begin(&e.span, in[0])
 	if e.data = e.payload.b[:size]; e.opcode() == opRead {
 		e.transfer = h.StartRead((*fuse.ReadIn)(head), e.data)
 	} else if size == e.header.payload {
@@ -69,5 +70,6 @@ func (e *entry) replyTransfer() {
 		n = int(unsafe.Sizeof(fuse.WriteOut{}))
 	}
 	*(*outHeader)(unsafe.Pointer(&e.header.io)) = outHeader{length: uint32(outHeaderSize + n), unique: e.unique()}
+	e.queue.u.c.stats.end(&e.span, uint32(e.queue.cpu), outHeaderSize+n, e.payload.b)
 	e.reply(outHeaderSize + n)
 }

@@ -25,6 +25,7 @@ type activity struct {
 	queue  *queue        // nil: /dev/fuse
 	wait   Wait          // of a deferred request, else nil
 	seen   uint64        // unique when watchLoop last looked
+	span   span          // of a request over /dev/fuse
 	looks  int           // how often it has seen that
 }
 

@@ -120,11 +120,14 @@ func (e *entry) finishTransfer(a *activity) bool {
 func (e *entry) handle(a *activity, in [][]byte) Wait {
 	h, unique := e.queue.u.h, e.unique()
 	a.begin(e.header.io[:])
+	e.queue.u.c.stats.begin(&e.span, e.header.io[:])
 	n, _ := h.HandleRequest(in, e.outs[:])
 	a.end()
 	if wait := deferred(h, unique); wait != nil {
+		e.span.deferred = true
 		return wait
 	}
+	e.queue.u.c.stats.end(&e.span, uint32(e.queue.cpu), n, e.payload.b)
 	e.then = follow(h, unique)
 	if n >= outHeaderSize {
 		e.reply(n)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
+	"scoutfs/internal/latency"
 )
 
 // counters of a client; they only grow.
@@ -17,7 +18,11 @@ type counters struct {
 	requests, grants                             atomic.Uint64
 	invRequests, invResponses, invWork           atomic.Uint64
 	shrinks, recovers                            atomic.Uint64
+	waitTimes                                    latency.Histogram
 }
+
+// WaitTimes returns how long callers have waited for locks. Locks that were there at once do not count.
+func (c *Client) WaitTimes() latency.Counts { return c.count.waitTimes.Counts() }
 
 // ClientMetrics is a snapshot. The counters have their names in
 // doc/interfaces.md#counters, without the prefix "lock_".

@@ -70,6 +70,8 @@ func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page f
 // for a revocation, for GateWait at most.
 func (c *Client) wait(ctx context.Context, lk *Lock, w *waiter, gated bool) (*Lock, error) {
 	c.count.waits.Add(1)
+	start := time.Now()
+	defer func() { c.count.waitTimes.Observe(time.Since(start)) }()
 	var late <-chan time.Time
 	if gated {
 		t := time.NewTimer(c.o.GateWait)

@@ -202,13 +202,15 @@ func (m *Mount) handleSync(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) 
 	reply(rpc.Empty{}, nil)
 }
 
-// handleOpenMap answers which inodes of a group this mount has in use, or whether its devices
-// respond.
+// handleOpenMap answers which inodes of a group this mount has in use, whether its devices
+// respond, or what it is.
 func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
 	resp := format.NetOpenInoMap{Args: args}
 	if args.Group == format.HealthGroup {
 		resp.SetHealth(format.Health{Stalled: m.dev.stalled()})
-	} else if v := m.vol.Load(); v != nil {
+	} else if args.Group == format.InfoGroup(m.rid) {
+		resp.SetInfo(m.info())
+	} else if v := m.vol.Load(); v != nil && !format.IsInfoGroup(args.Group) {
 		resp.Bits = v.OpenMap(args.Group)
 	}
 	reply(resp, nil)

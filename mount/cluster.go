@@ -4,7 +4,6 @@ package mount
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"time"
 
@@ -233,10 +232,14 @@ func (v *view) addHeartbeat(s *SlotState) {
 	}
 }
 
+// slotWait limits the wait for the quorum blocks: a program that reads the status could not even
+// be killed while the device hangs.
+const slotWait = time.Second
+
 // clusterStatus returns the cluster's state as seen from this mount.
 func (m *Mount) clusterStatus() ClusterStatus {
 	v := &view{super: &m.super, found: m.found.Load()}
-	blocks, fresh := m.slots.read(m.dev.meta, &m.super)
+	blocks, fresh := m.slots.Get(0, slotWait, func() slotBlocks { return readSlots(m.dev.meta, &m.super) })
 	v.blocks, v.old = blocks, !fresh
 	if a := m.agent.Load(); a != nil {
 		st := a.Status()
@@ -293,10 +296,7 @@ func (m *Mount) lateLocks() (list []LateState) {
 
 // clusterNode is the file with the mount's [ClusterStatus].
 func (m *Mount) clusterNode() *Node {
-	return &Node{Name: "quorum_status.json", Mode: 0o444, Read: func() ([]byte, error) {
-		b, err := json.Marshal(m.clusterStatus())
-		return append(b, '\n'), err
-	}}
+	return JSONNode("quorum_status.json", func() any { return m.clusterStatus() })
 }
 
 // DeviceStatus returns the state of a volume's cluster on a host without a mount of it: from the

@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/sample"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -33,7 +34,7 @@ type Options struct {
 	// RegistryDir is where this host's mounts are registered.
 	// Default: DefaultRegistryDir.
 	RegistryDir string
-	// RunDir is where the status tree is mounted; it is only named in messages.
+	// RunDir is where the status tree is mounted; a fence daemon announces itself there.
 	// Default: DefaultRunDir.
 	RunDir string
 	// OnStatus gets the status tree as soon as it works, before a server was
@@ -45,6 +46,8 @@ type Options struct {
 	// OnHeld is called when Close has committed all changes and the server delays the departure.
 	// May be nil.
 	OnHeld func()
+	// Version of the program, which other mounts can ask for. Default: UnknownVersion.
+	Version string
 
 	Kernel      volume.KernelCache // default: the kernel caches nothing
 	CacheBudget int64              // bytes of cached metadata blocks; default: that of package block
@@ -77,7 +80,9 @@ type Mount struct {
 	revoker    revoker
 	cache      *block.Cache
 	lease      lease
-	slots      slotReader
+	slots      sample.Value[slotBlocks]
+	statfs     sample.Value[*format.NetStatfs]
+	peerList   peerList
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
 	found      atomic.Pointer[quorum.Leader] // the same server

@@ -5,6 +5,8 @@ package mount
 import (
 	"fmt"
 	"math"
+	"net"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -25,6 +27,7 @@ type MountOptions struct {
 	LockRevokeMS           uint64
 	LogMergeWaitMS         uint64
 	MetadevPath            string
+	MetricsAddr            string // HOST:PORT; empty: no metrics are served
 	OrphanScanDelayMS      uint64
 	QuorumHeartbeatMS      uint64
 	QuorumSlot             int // -1: not a member
@@ -116,6 +119,7 @@ func OptionsHelp() string {
 	line := func(option, help string) { fmt.Fprintf(&b, "  %-30s  %s\n", option, help) }
 	line("metadev_path=META", "metadata device; required")
 	line("acl | noacl", "POSIX ACLs (acl)")
+	line("metrics_addr=[HOST]:PORT", "serve metrics for Prometheus there")
 	for _, n := range numberOptions {
 		text := fmt.Sprintf("%s; %d to %d", n.help, n.min, n.max)
 		if n.max >= maxKeepalive {
@@ -262,6 +266,13 @@ func (o *MountOptions) parseOne(tok, name, val string, hasVal, again bool) error
 			return &OptionError{Option: tok, Reason: "needs the path of the metadata device"}
 		}
 		o.MetadevPath = val
+		return nil
+	case name == "metrics_addr":
+		_, port, _ := net.SplitHostPort(val)
+		if nr, err := strconv.ParseUint(port, 10, 16); err != nil || nr == 0 {
+			return &OptionError{Option: tok, Reason: "needs an address and a port, such as 127.0.0.1:9469"}
+		}
+		o.MetricsAddr = val
 		return nil
 	}
 	n := findNumber(name)

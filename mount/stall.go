@@ -5,11 +5,9 @@ package mount
 import (
 	"context"
 	"fmt"
-	"sync"
 	"syscall"
 	"time"
 
-	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/quorum"
 )
@@ -124,39 +122,4 @@ func (m *Mount) stalledDevices() (list []DeviceState) {
 		}
 	}
 	return list
-}
-
-// slotReader reads the quorum blocks for the status. It does not wait for a device that hangs: a
-// program that reads the status could not even be killed then.
-type slotReader struct {
-	mu      sync.Mutex
-	last    slotBlocks    // +checklocks:mu
-	reading chan struct{} // +checklocks:mu; closed when last is new; nil while nothing reads
-}
-
-const slotWait = time.Second
-
-// read returns the current blocks, or, with fresh false, those of the last successful read.
-func (r *slotReader) read(dev block.Device, super *format.Super) (blocks slotBlocks, fresh bool) {
-	r.mu.Lock()
-	if r.reading == nil {
-		r.reading = make(chan struct{})
-		go func(done chan struct{}) { // it ends when the device answers or the mount has ended
-			blocks := readSlots(dev, super)
-			r.mu.Lock()
-			r.last, r.reading = blocks, nil
-			r.mu.Unlock()
-			close(done)
-		}(r.reading)
-	}
-	done := r.reading
-	r.mu.Unlock()
-	select {
-	case <-done:
-		fresh = true
-	case <-time.After(slotWait):
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.last, fresh
 }

@@ -106,6 +106,7 @@ func (m *Mount) sysfsChildren() []*Node {
 		dir("srch", m.compactDelayNode()),
 		dir("volume_options", m.volumeOptionNode()),
 		m.clusterNode(),
+		m.vitalsNode(),
 	}
 	if m.o.QuorumSlot != NoSlot {
 		nodes = append(nodes, dir("quorum",
@@ -191,6 +192,9 @@ func (m *Mount) optionNodes() []*Node {
 	nodes := []*Node{
 		file("metadev_path", func() string { return m.o.MetadevPath }),
 		file("quorum_slot_nr", func() string { return fmt.Sprintf("%d\n", m.o.QuorumSlot) }),
+	}
+	if m.o.MetricsAddr != "" {
+		nodes = append(nodes, file("metrics_addr", func() string { return m.o.MetricsAddr }))
 	}
 	for i := range numberOptions {
 		n := &numberOptions[i]

@@ -86,6 +86,10 @@ func (s *Server) handleLock(_ context.Context, rid format.Rid, id uint64, l form
 }
 
 func (s *Server) handleOpenInoMap(_ context.Context, rid format.Rid, _ uint64, args format.NetOpenInoMapArgs, reply openMapFunc) {
+	if format.IsInfoGroup(args.Group) {
+		s.passInfoRequest(args, reply)
+		return
+	}
 	s.opens.request(rid, args, reply)
 }
 

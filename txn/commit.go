@@ -153,7 +153,7 @@ func (e *Engine) repeat(what string, fn func() error) error {
 		if e.dead.Load() {
 			return syscall.ENOLINK
 		}
-		e.stats.failures.Add(1)
+		e.stats.failed()
 		e.rare.Error(what, "transaction "+what+" failed, retrying: check the devices (dmesg, multipath -ll), and see scoutfs quorum-status", "attempt", n, "pause", e.o.RetryPause, "error", err)
 		if err := e.pause(e.ctx, e.o.RetryPause); err != nil {
 			return err
@@ -170,6 +170,7 @@ func (e *Engine) openTrans(ctx context.Context) error {
 			err = e.opened(&lt)
 		}
 		if err == nil {
+			e.stats.failing.Store(false)
 			return nil
 		}
 		if e.dead.Load() || ctx.Err() != nil {
@@ -178,7 +179,7 @@ func (e *Engine) openTrans(ctx context.Context) error {
 		if errors.Is(err, syscall.ENOSPC) && e.Seq() == 0 {
 			return err
 		}
-		e.stats.failures.Add(1)
+		e.stats.failed()
 		e.rare.Error("open", "opening a transaction failed, retrying: see scoutfs df and scoutfs quorum-status", "attempt", n, "pause", e.o.RetryPause, "error", err)
 		if err := e.pause(ctx, e.o.RetryPause); err != nil {
 			return err

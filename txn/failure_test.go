@@ -255,6 +255,9 @@ func TestMetaFlushFails(t *testing.T) {
 		if !f.Flush || f.Opener != "mount" || fails == 4 {
 			return nil
 		}
+		if w.m.engine.IsFailing() != (fails > 0) {
+			t.Errorf("IsFailing is wrong after %d failures", fails)
+		}
 		fails++
 		d.meta.Drop()
 		return simdisk.ErrInjected
@@ -263,7 +266,7 @@ func TestMetaFlushFails(t *testing.T) {
 		_ = w.operation()
 	}
 	w.m.sync()
-	if got := w.m.engine.Metrics(); fails != 4 || got.CommitFailed != 4 || got.DataFlushFail != 0 {
+	if got := w.m.engine.Metrics(); fails != 4 || got.CommitFailed != 4 || got.DataFlushFail != 0 || w.m.engine.IsFailing() {
 		t.Errorf("%d flushes failed, metrics %+v", fails, got)
 	}
 	w.m.close()

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/internal/latency"
 	"scoutfs/srch"
 )
 
@@ -19,6 +20,8 @@ type counters struct {
 	waits, undos         atomic.Int64
 	carried              atomic.Int64
 	misses, roots, stale atomic.Int64
+	failing              atomic.Bool
+	times                latency.Histogram // of commits
 
 	mu       sync.Mutex
 	merges   MergeCounts        // +checklocks:mu
@@ -72,7 +75,20 @@ func (c *counters) committed(d time.Duration) {
 	c.commits.Add(1)
 	c.lastNs.Store(int64(d))
 	c.totalNs.Add(int64(d))
+	c.times.Observe(d)
+	c.failing.Store(false)
 }
+
+func (c *counters) failed() {
+	c.failures.Add(1)
+	c.failing.Store(true)
+}
+
+// IsFailing reports whether the engine is repeating a commit, or the opening of a transaction, that failed.
+func (e *Engine) IsFailing() bool { return e.stats.failing.Load() }
+
+// CommitTimes returns the durations of all commits.
+func (e *Engine) CommitTimes() latency.Counts { return e.stats.times.Counts() }
 
 // Metrics is a snapshot of an engine's counters. Counts are since Open.
 type Metrics struct {

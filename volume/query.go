@@ -48,6 +48,11 @@ const (
 	reservedMount  = format.AllocListNr + format.AllocListNr + 1028 + 913
 )
 
+// ReservedMetaBlocks is how many free metadata blocks a volume with some mounts cannot use for files.
+func ReservedMetaBlocks(mounts int) uint64 {
+	return reservedServer + uint64(max(1, mounts))*reservedMount
+}
+
 // StatfsMore returns what statfs has no room for. It waits for a server.
 func (v *Volume) StatfsMore(c *Caller) (StatfsMore, error) {
 	super, err := v.cache.ReadSuper()
@@ -66,7 +71,7 @@ func (v *Volume) StatfsMore(c *Caller) (StatfsMore, error) {
 	}
 	if v.clients != nil {
 		if n, serving := v.clients(); serving {
-			s.ReservedMetaBlocks = reservedServer + uint64(max(1, n))*reservedMount
+			s.ReservedMetaBlocks = ReservedMetaBlocks(n)
 		}
 	}
 	return s, nil

@@ -124,6 +124,11 @@ func newFenced(runDir string, log *slog.Logger) (*fenced, error) {
 func (d *fenced) serve(ctx context.Context, again <-chan os.Signal) {
 	defer d.wg.Wait()
 	d.log.Info("waiting for fence requests", "dir", filepath.Join(d.runDir, "sysfs"), "agent", d.config.run, "delay", d.config.delay)
+	if f, err := mount.AnnounceFenceDaemon(d.runDir); err != nil {
+		d.log.Warn("scoutfs health will not see that this daemon runs", "err", err)
+	} else {
+		defer f.Close()
+	}
 	called := d.calls(ctx)
 	for {
 		for _, r := range d.requests() {

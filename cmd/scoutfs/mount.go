@@ -18,6 +18,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/monitor"
 	"scoutfs/mount"
 )
 
@@ -131,6 +132,7 @@ type server struct {
 	m      *mount.Mount
 	conn   *fuseconn.Conn
 	use    useMonitor
+	stats  fuseconn.Stats
 }
 
 // serveMount runs a mount's daemon. It returns after the unmount.
@@ -177,7 +179,7 @@ func serveMount(a *mountArgs, ready *readiness) error {
 	s.m, err = mount.Open(ctx, mount.Options{
 		Device: a.data, MountOptions: s.opts, RunDir: a.runDir, RegistryDir: a.registryDir, Kernel: s.kernel, OnStatus: s.showStatus,
 		OnFence: func() { callFenced(a.runDir, log) }, OnHeld: s.recordDeparture, Log: log,
-		CacheBudget: a.cacheBudget(), ItemBudget: a.cacheBudget(),
+		CacheBudget: a.cacheBudget(), ItemBudget: a.cacheBudget(), Version: version(),
 	})
 	late.Stop()
 	if errors.Is(err, block.ErrBusy) {
@@ -210,7 +212,7 @@ func (s *server) showStatus(id string, root *mount.Node) {
 	if s.rec, err = addRecord(s.args, s.opts, id); err != nil {
 		s.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
 	}
-	status, err := fusefs.MountStatus(s.args.runDir, id, root, s.log)
+	status, err := fusefs.MountStatus(s.args.runDir, id, monitor.WithRequests(root, &s.stats), s.log)
 	if err != nil {
 		s.log.Error("cannot mount the status tree: check the run directory, then unmount and mount again", "err", err)
 		return
@@ -224,6 +226,7 @@ func (s *server) serve(ctx context.Context) error {
 	fs := fusefs.New(s.m.Volume(), fusefs.Options{
 		Log: s.log, NoACL: !s.opts.ACL, FormatVersion: super.FmtVers, Kernel: s.kernel, Resize: s.m.Resize,
 	})
+	defer s.startMetrics()()
 	served := make(chan error, 1)
 	s.use.Handler = fs.Handler()
 	unwatch := fs.WatchHolders()

@@ -250,13 +250,18 @@ func mountsHere(all []*record) string {
 
 // readCluster reads the status from a daemon, within a time limit.
 func readCluster(runDir, id string) (*mount.ClusterStatus, error) {
+	return readStatus[mount.ClusterStatus](filepath.Join(statusTree(runDir, id), "quorum_status.json"))
+}
+
+// readStatus reads a status file with JSON, within a time limit.
+func readStatus[T any](path string) (*T, error) {
 	type result struct {
 		b   []byte
 		err error
 	}
 	done := make(chan result, 1)
 	go func() {
-		b, err := os.ReadFile(filepath.Join(statusTree(runDir, id), "quorum_status.json"))
+		b, err := os.ReadFile(path)
 		done <- result{b, err}
 	}()
 	select {
@@ -264,7 +269,7 @@ func readCluster(runDir, id string) (*mount.ClusterStatus, error) {
 		if r.err != nil {
 			return nil, r.err
 		}
-		s := &mount.ClusterStatus{}
+		s := new(T)
 		return s, json.Unmarshal(r.b, s)
 	case <-time.After(statusWait):
 		return nil, syscall.ETIMEDOUT

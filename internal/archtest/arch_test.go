@@ -19,7 +19,7 @@ import (
 // floors are the packages, lowest first. A package may import only packages of
 // lower floors.
 var floors = [][]string{
-	{"format", "iouring", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/userinput"},
+	{"format", "iouring", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/userinput"},
 	{"block", "fuseconn", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
 	{"btree", "archive"},
 	{"alloc", "quorum", "rpc", "lock", "server/membership"},
@@ -27,7 +27,7 @@ var floors = [][]string{
 	{"txn"},
 	{"server", "volume"},
 	{"mount", "check", "dump", "kernelcache"},
-	{"fusefs", "bench", "repair"},
+	{"fusefs", "monitor", "bench", "repair"},
 	{"cmd/scoutfs", "cmd/scoutfs-bench"},
 }
 

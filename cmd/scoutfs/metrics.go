@@ -1,0 +1,138 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"scoutfs/archive"
+	"scoutfs/internal/ratelog"
+	"scoutfs/internal/sample"
+	"scoutfs/monitor"
+)
+
+const (
+	listenPause  = 2 * time.Second  // between attempts to listen
+	scrapeLimit  = 30 * time.Second // for a request, and for its response
+	archiveAge   = 30 * time.Second // the state of the archive serves all scrapes for that long
+	archiveWait  = 2 * time.Second  // of a scrape for a new state
+	archiveLimit = 20 * time.Second // for the command that reads it
+)
+
+// startMetrics has requests timed, and serves metrics_addr. It is called before the connection is served.
+func (s *server) startMetrics() (stop func()) {
+	s.conn.Measure(&s.stats)
+	if s.opts.MetricsAddr == "" {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	e := &exporter{s: s, ctx: ctx, rare: ratelog.New(s.log)}
+	web := &http.Server{
+		Addr: s.opts.MetricsAddr, Handler: monitor.Handler(e.figures), ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		ReadTimeout: scrapeLimit, WriteTimeout: scrapeLimit, IdleTimeout: 5 * time.Minute, MaxHeaderBytes: 16 << 10,
+	}
+	go e.listenLoop(web)
+	return func() {
+		cancel()
+		_ = web.Close()
+	}
+}
+
+// exporter serves the metrics of a daemon.
+type exporter struct {
+	s       *server
+	ctx     context.Context
+	rare    *ratelog.Log
+	archive sample.Value[archiveState]
+}
+
+// listenLoop tries until the address is free: a volume matters more than its metrics, and a killed
+// daemon keeps the port while a device hangs.
+func (e *exporter) listenLoop(web *http.Server) {
+	for reported := false; ; reported = true {
+		err := limitedServe(e.ctx, web)
+		if e.ctx.Err() != nil {
+			return
+		}
+		if !reported {
+			e.s.log.Error("cannot serve metrics, trying again: free the port, or mount with another metrics_addr", "addr", web.Addr, "err", err)
+		}
+		time.Sleep(listenPause)
+	}
+}
+
+// maxScrapers limits connections, so that strangers cannot use up the daemon's descriptors.
+const maxScrapers = 64
+
+func limitedServe(ctx context.Context, web *http.Server) error {
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", web.Addr)
+	if err != nil {
+		return err
+	}
+	var open atomic.Int32
+	web.ConnState = func(c net.Conn, state http.ConnState) {
+		if state == http.StateClosed {
+			open.Add(-1)
+		} else if state == http.StateNew && open.Add(1) > maxScrapers {
+			c.Close()
+		}
+	}
+	return web.Serve(l)
+}
+
+func (e *exporter) figures() *monitor.Figures {
+	s := e.s
+	f := &monitor.Figures{
+		Facts: monitor.Facts{Dir: s.args.dir, Vitals: s.m.Vitals()}, Version: version(), Format: uint64(s.m.Super().FmtVers),
+		Counters: s.m.LiveCounters(), Requests: s.stats.Operations(), Waiting: s.conn.Waiting(),
+	}
+	f.Commits, f.LockWaits = s.m.Latencies()
+	f.DeadMounts = deadOfVolume(allRecords(s.args.runDir), s.m.ID())
+	if f.Vitals.Space != nil { // else the command would wait for a server
+		state, _ := e.archive.Get(archiveAge, archiveWait, e.readArchive)
+		f.Archive, f.ArchiveFailed = state.status, state.failed
+	}
+	return f
+}
+
+type archiveState struct {
+	status *archive.Status // nil without an archive
+	failed bool
+}
+
+// readArchive asks in a process of its own. A daemon must not use its own mount: if it died
+// during such a call, the call would wait for it, and it could never exit.
+func (e *exporter) readArchive() archiveState {
+	ctx, cancel := context.WithTimeout(e.ctx, archiveLimit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "/proc/self/exe", "archive", "status", "--json", e.s.args.dir)
+	cmd.Args[0], cmd.Env, cmd.WaitDelay = "scoutfs", []string{}, time.Second
+	out, err := cmd.Output()
+	status := new(archive.Status)
+	if exit := new(exec.ExitError); errors.As(err, &exit) {
+		if bytes.Contains(exit.Stderr, []byte(archive.ErrNoArchive.Error())) {
+			return archiveState{}
+		}
+		err = fmt.Errorf("%w: %s", err, strings.Join(strings.Fields(string(exit.Stderr)), " "))
+	} else if err == nil {
+		err = json.Unmarshal(out, status)
+	}
+	if err == nil {
+		return archiveState{status: status}
+	}
+	if e.ctx.Err() == nil {
+		e.rare.Error("archive", "metrics lack the archive, since its state cannot be read: try scoutfs archive status", "err", err)
+	}
+	return archiveState{failed: true}
+}

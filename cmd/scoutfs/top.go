@@ -1,0 +1,232 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/fuseconn"
+	"scoutfs/monitor"
+	"scoutfs/mount"
+)
+
+// top is a run of the command.
+type top struct {
+	runDir, by string
+	seconds    float64
+	count      uint
+	r          *record
+	users      map[int64]string
+}
+
+func newTopCommand() *cobra.Command {
+	t := &top{users: make(map[int64]string)}
+	c := &cobra.Command{
+		Use:   "top [-p PATH] [--by op|user|program] [-d SECONDS] [-n COUNT] [--json]",
+		Short: "show live rates and latencies of a mount",
+		Long: `Show the requests that the mount with PATH has answered in each interval, by operation,
+by user, or by user and program. Rows with the most time in the daemon come first. What
+the kernel answers from its caches is no request. Requests that waited for released data
+are the operation "offline"; what the kernel sends on its own, such as dirty pages of
+mappings, has the program "(kernel)".
+
+Only root can see users and programs. The daemon counts them only while this command runs.
+
+Columns, and the fields of the rows of --json, which prints time, interval_secs and rows
+on one line for each interval:
+
+  (first)  name: the operation, the user, or USER/PROGRAM
+  REQ/S    requests_per_sec
+  READ/S   read_bytes_per_sec
+  WRITE/S  written_bytes_per_sec
+  MEAN     mean_secs, of a request in the daemon
+  P50 P99  p50_secs, p99_secs: upper bounds, at most twice the true value
+
+Exit codes: 0 success, 1 the daemon cannot be asked, 64 wrong arguments.`,
+		Example: `  scoutfs top -p /mnt/archive
+  scoutfs top -p /mnt/archive --by program -d 10 -n 1`,
+		Args: cobra.ExactArgs(0),
+		RunE: func(c *cobra.Command, _ []string) error { return t.run(c) },
+	}
+	addPathOption(c)
+	addJSONOption(c, "a JSON object for each interval")
+	c.Flags().StringVar(&t.by, "by", "op", "rows: op, user or program")
+	c.Flags().Float64VarP(&t.seconds, "delay", "d", 2, "`SECONDS` of an interval")
+	c.Flags().UintVarP(&t.count, "iterations", "n", 0, "end after `COUNT` intervals (default: never)")
+	c.Flags().StringVar(&t.runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	return c
+}
+
+func (t *top) run(c *cobra.Command) (err error) {
+	if !slices.Contains([]string{"op", "user", "program"}, t.by) {
+		return usagef("option '--by' takes op, user or program, not '%s'", t.by)
+	}
+	if !(t.seconds >= 0.1 && t.seconds <= 86400) {
+		return usagef("option '--delay' takes seconds from 0.1 to 86400")
+	}
+	if t.r, err = liveRecordOf(t.runDir, targetPath(c)); err != nil {
+		return err
+	}
+	before, err := t.read()
+	for n, begun := uint(0), time.Now(); err == nil && (t.count == 0 || n < t.count); n++ {
+		var now map[string]fuseconn.Usage
+		if now, err = t.readAt(begun.Add(time.Duration(t.seconds * float64(time.Second)))); err != nil {
+			break
+		}
+		frame := newTopFrame(before, now, time.Since(begun))
+		if before, begun = now, frame.Time; wantsJSON(c) {
+			err = printJSON(c.OutOrStdout(), frame)
+		} else {
+			err = t.print(c.OutOrStdout(), frame)
+		}
+	}
+	return err
+}
+
+// readAt reads at the end of an interval, and often enough before it that the daemon goes on counting.
+func (t *top) readAt(end time.Time) (map[string]fuseconn.Usage, error) {
+	for {
+		time.Sleep(min(time.Until(end), fuseconn.CallersTime/3))
+		if rows, err := t.read(); err != nil || !time.Now().Before(end) {
+			return rows, err
+		}
+	}
+}
+
+// read returns the totals by the name of their row.
+func (t *top) read() (map[string]fuseconn.Usage, error) {
+	tree := statusTree(t.runDir, t.r.ID)
+	if t.by == "op" {
+		rows, err := readStatus[map[string]fuseconn.Usage](filepath.Join(tree, monitor.RequestsFile))
+		if err != nil {
+			return nil, t.explain(err)
+		}
+		return *rows, nil
+	}
+	callers, err := readStatus[[]fuseconn.CallerUsage](filepath.Join(tree, "../../debugfs", t.r.ID, monitor.CallersFile))
+	if err != nil {
+		return nil, t.explain(err)
+	}
+	rows := make(map[string]fuseconn.Usage)
+	for _, c := range *callers {
+		name := c.Program
+		if c.UID >= 0 {
+			if name = t.userName(c.UID); t.by == "program" {
+				name += "/" + c.Program
+			}
+		}
+		sum := rows[name]
+		sum.Add(c.Usage)
+		rows[name] = sum
+	}
+	return rows, nil
+}
+
+func (t *top) explain(err error) error {
+	switch {
+	case !t.r.lives():
+		return fmt.Errorf("the daemon of %s has ended: %w", t.r.Dir, syscall.ENOTCONN)
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("only root can see requests by %s: %w", t.by, syscall.EPERM)
+	case errors.Is(err, fs.ErrNotExist):
+		return olderDaemon(t.r)
+	}
+	return fmt.Errorf("the daemon of %s (process %d) does not report its requests, see scoutfs health: %w", t.r.Dir, t.r.PID, err)
+}
+
+func (t *top) userName(uid int64) string {
+	if t.users[uid] == "" {
+		t.users[uid] = fmt.Sprint(uid)
+		if u, err := user.LookupId(t.users[uid]); err == nil {
+			t.users[uid] = u.Username
+		}
+	}
+	return t.users[uid]
+}
+
+// topFrame is one interval.
+type topFrame struct {
+	Time     time.Time `json:"time"` // of its end
+	Interval float64   `json:"interval_secs"`
+	Rows     []topRow  `json:"rows"`
+}
+
+type topRow struct {
+	Name     string  `json:"name"`
+	Requests float64 `json:"requests_per_sec"`
+	Read     float64 `json:"read_bytes_per_sec"`
+	Written  float64 `json:"written_bytes_per_sec"`
+	Mean     float64 `json:"mean_secs"`
+	P50      float64 `json:"p50_secs"`
+	P99      float64 `json:"p99_secs"`
+}
+
+func newTopFrame(before, now map[string]fuseconn.Usage, interval time.Duration) *topFrame {
+	f := &topFrame{Time: time.Now(), Interval: interval.Seconds(), Rows: []topRow{}}
+	rate := func(now, before uint64) float64 {
+		if now >= before { // else the daemon has begun to count anew
+			now -= before
+		}
+		return float64(now) / f.Interval
+	}
+	for name, u := range now {
+		old := before[name]
+		if c := u.Since(old.Counts); c.Count() > 0 {
+			f.Rows = append(f.Rows, topRow{name, rate(c.Count(), 0), rate(u.Read, old.Read), rate(u.Written, old.Written),
+				float64(c.Micros) / 1e6 / float64(c.Count()), c.Quantile(0.5).Seconds(), c.Quantile(0.99).Seconds()})
+		}
+	}
+	slices.SortFunc(f.Rows, func(a, b topRow) int {
+		return cmp.Or(cmp.Compare(b.Mean*b.Requests, a.Mean*a.Requests), cmp.Compare(a.Name, b.Name))
+	})
+	return f
+}
+
+// print shows an interval. On a terminal it replaces the last one.
+func (t *top) print(w io.Writer, f *topFrame) error {
+	var b strings.Builder
+	var sum topRow
+	rows := f.Rows
+	for _, r := range rows {
+		sum.Requests, sum.Read, sum.Written = sum.Requests+r.Requests, sum.Read+r.Read, sum.Written+r.Written
+	}
+	if size, err := unix.IoctlGetWinsize(int(os.Stdout.Fd()), unix.TIOCGWINSZ); err == nil && isProgram && t.count != 1 && size.Row > 4 {
+		b.WriteString("\x1b[H\x1b[2J")
+		rows = rows[:min(len(rows), int(size.Row)-4)]
+	}
+	fmt.Fprintf(&b, "%s %s: %.0f requests/s, %s/s read, %s/s written\n", f.Time.Format(time.TimeOnly), t.r.Dir, sum.Requests, base(uint64(sum.Read)), base(uint64(sum.Written)))
+	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(table, "%s\tREQ/S\tREAD/S\tWRITE/S\tMEAN\tP50\tP99\n", strings.ToUpper(t.by))
+	for _, r := range rows {
+		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%s\t%s\t%s\n", quotedIfOdd(r.Name), r.Requests, base(uint64(r.Read)), base(uint64(r.Written)),
+			shortTime(r.Mean), shortTime(r.P50), shortTime(r.P99))
+	}
+	_ = table.Flush() // it writes to memory
+	_, err := fmt.Fprintln(w, b.String())
+	return err
+}
+
+func shortTime(seconds float64) string {
+	switch {
+	case seconds < 1e-3:
+		return fmt.Sprintf("%.0fus", seconds*1e6)
+	case seconds < 1:
+		return fmt.Sprintf("%.1fms", seconds*1e3)
+	}
+	return fmt.Sprintf("%.1fs", seconds)
+}

@@ -1,0 +1,123 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fuseconn
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// CallersTime is how long requests are counted by caller after a call of [Stats.Callers].
+	CallersTime = 10 * time.Second
+
+	threadTime = 100 * time.Millisecond // after that a thread is looked up again: it may run another program
+	maxCallers = 1024                   // further ones count as one
+	maxKnown   = 4096                   // remembered threads
+)
+
+// Caller is a program of a user.
+type Caller struct {
+	UID     int64  `json:"uid"` // -1: not known
+	Program string `json:"program"`
+}
+
+// Callers that are no program.
+var (
+	kernelCaller = Caller{-1, "(kernel)"} // also threads of other PID namespaces that this process cannot see
+	goneCaller   = Caller{-1, "(ended)"}
+	otherCallers = Caller{-1, "(others)"}
+)
+
+// CallerUsage is the sum of the requests of a caller.
+type CallerUsage struct {
+	Caller
+	Usage
+}
+
+// callerTable counts requests by caller.
+type callerTable struct {
+	expiry *time.Timer
+
+	mu      sync.Mutex
+	rows    map[Caller]*usage      // +checklocks:mu
+	threads map[uint32]knownThread // +checklocks:mu
+}
+
+type knownThread struct {
+	row *usage
+	at  time.Duration // of the lookup
+}
+
+// Callers returns the requests by caller. The first call starts the counting, which ends
+// [CallersTime] after the last one: it costs a mutex and reads of /proc.
+func (s *Stats) Callers() []CallerUsage {
+	t := s.callers.Load()
+	if t == nil {
+		t = &callerTable{rows: make(map[Caller]*usage), threads: make(map[uint32]knownThread)}
+		t.expiry = time.AfterFunc(CallersTime, func() { s.callers.CompareAndSwap(t, nil) })
+		s.callers.CompareAndSwap(nil, t)
+	}
+	t.expiry.Reset(CallersTime)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	list := make([]CallerUsage, 0, len(t.rows))
+	for c, u := range t.rows {
+		list = append(list, CallerUsage{c, u.snapshot()})
+	}
+	return list
+}
+
+// of returns the row of a thread.
+func (t *callerTable) of(thread uint32, now time.Duration) *usage {
+	t.mu.Lock()
+	known := t.threads[thread]
+	t.mu.Unlock()
+	if known.row != nil && now-known.at < threadTime {
+		return known.row
+	}
+	c := callerOf(thread)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c != goneCaller || known.row == nil {
+		if t.rows[c] == nil && len(t.rows) >= maxCallers {
+			c = otherCallers
+		}
+		if t.rows[c] == nil {
+			t.rows[c] = new(usage)
+		}
+		known.row = t.rows[c]
+	}
+	if len(t.threads) >= maxKnown {
+		clear(t.threads)
+	}
+	t.threads[thread] = knownThread{known.row, now}
+	return known.row
+}
+
+// callerOf looks a thread up. Most requests do not name their user, since the mount may be idmapped.
+func callerOf(thread uint32) Caller {
+	if thread == 0 {
+		return kernelCaller
+	}
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
+	field := func(name string) []string {
+		_, v, _ := strings.Cut(string(status), "\n"+name+":")
+		v, _, _ = strings.Cut(v, "\n")
+		return strings.Fields(v)
+	}
+	process, uids := field("Tgid"), field("Uid")
+	if len(process) != 1 || len(uids) != 4 {
+		return goneCaller
+	}
+	name, err := os.ReadFile("/proc/" + process[0] + "/comm")
+	if err != nil {
+		return goneCaller
+	}
+	uid, _ := strconv.ParseInt(uids[3], 10, 64) // the one for file systems: a file server acts for its users
+	return Caller{uid, strings.ToValidUTF8(strings.TrimSuffix(string(name), "\n"), "?")}
+}

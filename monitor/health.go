@@ -1,0 +1,284 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package monitor judges the health of a mount, and exports its figures to Prometheus.
+// See doc/monitoring.md.
+package monitor
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"scoutfs/mount"
+)
+
+// Severity says how urgent a finding is. Its number is the exit code of a Nagios plugin.
+type Severity int
+
+// The severities.
+const (
+	OK       Severity = iota
+	Warning           // the volume works, but needs attention
+	Critical          // programs wait or fail
+	Unknown           // the state cannot be read
+)
+
+// String is the name in lower case.
+func (s Severity) String() string { return [...]string{"ok", "warning", "critical", "unknown"}[s] }
+
+// MarshalText gives JSON the name.
+func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// Finding is one thing that is wrong. Its JSON is output of the command health, so its field
+// names must not change.
+type Finding struct {
+	Code     string   `json:"code"`
+	Severity Severity `json:"severity"`
+	Dir      string   `json:"dir"` // of the mount
+	Message  string   `json:"message"`
+	Command  string   `json:"command"` // that helps
+}
+
+// Facts are what is known of one mount.
+type Facts struct {
+	Dir    string
+	Dead   bool          // the directory has a mount without a daemon
+	Silent error         // why a daemon that lives has not reported; else nil
+	Older  bool          // the daemon is of a release without vitals: only Vitals.Cluster is set
+	Vitals *mount.Vitals // nil if Dead or Silent
+}
+
+// Check is a condition with a name.
+type Check struct {
+	Code     string // must not change: alerts name it
+	Severity Severity
+	Summary  string
+	find     func(f *Facts, found report)
+}
+
+// report takes a finding.
+type report func(command, message string, args ...any)
+
+// Limits of the checks.
+const (
+	lowPercent  = 90
+	fullPercent = 98
+	leaseSecs   = 5 // a lease of 15 s is renewed every 5 s
+	clockSecs   = 2
+)
+
+// Checks are all conditions, the gravest first.
+var Checks = []Check{
+	{"dead_mount", Critical, "a mount of this host has no daemon: it died, or was fenced", deadMount},
+	{"daemon_unresponsive", Critical, "the daemon lives, but does not answer", daemonUnresponsive},
+	{"device_stalled", Critical, "a device has completed no request for 15 s", deviceStalled},
+	{"damage_seen", Critical, "this mount or its server has read damaged metadata", damageSeen},
+	{"no_leader", Critical, "this mount hears no leader", noLeader},
+	{"fence_waiting", Critical, "the server waits until a mount is fenced; seen on the leader's host", fenceWaiting},
+	{"commits_failing", Critical, "this mount repeats a commit that failed", commitsFailing},
+	{"lease_ending", Critical, "no server has answered for 10 s; writes wait after 15 s", leaseEnding},
+	{"space_full", Critical, "a device is 98% full", spaceBetween(fullPercent, math.Inf(1))},
+	{"space_low", Warning, "a device is 90% full", spaceBetween(lowPercent, fullPercent)},
+	{"data_write_failed", Warning, "file data could not be written since this mount began", dataWriteFailed},
+	{"server_not_ready", Warning, "the server starts, stops, or waits for mounts to come back", serverNotReady},
+	{"member_unresponsive", Warning, "a quorum member does not answer", memberUnresponsive},
+	{"client_unresponsive", Warning, "a mount without a quorum slot does not answer", clientUnresponsive},
+	{"locks_late", Warning, "a mount keeps locks that others wait for; seen on the leader's host", locksLate},
+	{"no_fence_agent", Warning, "mounts are on several hosts, and a member's host runs no fence daemon", noFenceAgent},
+	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
+	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
+}
+
+// Judge returns what is wrong with some mounts, the gravest first, and the severity of that.
+func Judge(mounts ...Facts) (Severity, []Finding) {
+	worst, list := OK, []Finding{}
+	for _, c := range Checks {
+		for _, f := range mounts {
+			f.Vitals = cmp.Or(f.Vitals, &mount.Vitals{})
+			c.find(&f, func(command, message string, args ...any) {
+				worst = max(worst, c.Severity)
+				list = append(list, Finding{c.Code, c.Severity, f.Dir, fmt.Sprintf(message, args...), command})
+			})
+		}
+	}
+	return worst, list
+}
+
+// command is a command of this program with the mount's directory at its end, quoted for a shell.
+func (f *Facts) command(words string) string {
+	dir := f.Dir
+	if strings.Trim(strings.ToLower(dir), "abcdefghijklmnopqrstuvwxyz0123456789/._-") != "" {
+		dir = "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
+	}
+	return "scoutfs " + words + " " + dir
+}
+
+func describe(p *mount.Peer) string {
+	return fmt.Sprintf("mount %s of host %s", p.Rid, cmp.Or(p.Host, p.Address))
+}
+
+func deadMount(f *Facts, found report) {
+	if f.Dead {
+		found(f.command("umount"), "the daemon has ended, and programs get errors: read its log, then unmount and mount again")
+	}
+}
+
+func daemonUnresponsive(f *Facts, found report) {
+	if f.Silent != nil {
+		found(f.command("umount -f"), "%v: if it is stopped, continue it; else end the mount, which loses uncommitted changes", f.Silent)
+	}
+}
+
+func deviceStalled(f *Facts, found report) {
+	for _, d := range f.Vitals.Cluster.Stalled {
+		found("dmesg", "device %s has completed no request for %d s: check the path to it", d.Device, d.Secs)
+	}
+}
+
+func damageSeen(f *Facts, found report) {
+	const command, remedy = "scoutfs check --repair META DATA", "unmount everywhere, then repair the volume"
+	if v := f.Vitals; v.Cluster.Damage != "" {
+		found(command, "damage ended the server (%s): "+remedy, v.Cluster.Damage)
+	} else if v.Corrupt > 0 {
+		found(command, "reads that found damaged metadata: %d; the log names the blocks: "+remedy, v.Corrupt)
+	}
+}
+
+func noLeader(f *Facts, found report) {
+	if c := &f.Vitals.Cluster; c.Fsid != "" && c.LeaderSlot == nil {
+		why := fmt.Sprintf("an election needs %d of the %d members: mount them, and check the network", c.VotesNeeded, len(c.Slots))
+		found(f.command("quorum-status -p"), "no leader: %s", cmp.Or(c.ServerError, why))
+	}
+}
+
+func fenceWaiting(f *Facts, found report) {
+	for _, r := range f.Vitals.Cluster.Fencing {
+		if !r.Fenced && !r.Answers {
+			found(r.Confirm, "mount %s of host %s is to be fenced since %d s (%s): confirm only when it cannot write any more", r.Rid, r.Address, r.Elapsed, r.Reason)
+		}
+	}
+}
+
+func commitsFailing(f *Facts, found report) {
+	if f.Vitals.CommitsFailing {
+		found("dmesg", "commits fail and are repeated, and changes wait: the daemon's log has the error; check the devices and their space")
+	}
+}
+
+func leaseEnding(f *Facts, found report) {
+	if left := f.Vitals.Lease; left != nil && *left < leaseSecs {
+		found(f.command("quorum-status -p"), "no server answers, and the lease has %.0f s left; without it writes wait: check the leader and the network", *left)
+	}
+}
+
+func spaceBetween(from, to float64) func(*Facts, report) {
+	return func(f *Facts, found report) {
+		check := func(name string, d mount.DeviceSpace) {
+			if used := 100 - 100*float64(d.Free)/float64(d.Size); used >= from && used < to {
+				found(f.command("df -h -p"), "the %s device is %d%% full: remove or release files, or grow it with scoutfs resize-devices", name, int(used))
+			}
+		}
+		if s := f.Vitals.Space; s != nil {
+			check("metadata", s.Meta)
+			check("data", s.Data)
+		}
+	}
+}
+
+func dataWriteFailed(f *Facts, found report) {
+	if n := f.Vitals.DataErrors; n > 0 {
+		found("dmesg", "commits that could not write or flush file data: %d; files may have lost writes: check the data device", n)
+	}
+}
+
+func serverNotReady(f *Facts, found report) {
+	switch s := f.Vitals.Cluster.Server; {
+	case s == nil:
+	case s.State != "up":
+		found(f.command("quorum-status -p"), "the server is %s: ask on the leader's host what it waits for", s.State)
+	case len(s.Missing) > 0:
+		found(f.command("quorum-status -p"), "mounts that the new server waits for: %d", len(s.Missing))
+	}
+}
+
+// isSlotUp reports whether a member lives, as far as the mount can tell. Followers of the original
+// send no heartbeats, but answer through the server.
+func isSlotUp(v *mount.Vitals, s *mount.SlotState) bool {
+	switch s.State {
+	case mount.SlotLeader, mount.SlotFollower, mount.SlotCandidate:
+		return true
+	}
+	return slices.ContainsFunc(v.Mounts, func(p mount.Peer) bool { return p.Rid == s.Rid && p.Answers })
+}
+
+func memberUnresponsive(f *Facts, found report) {
+	v := f.Vitals
+	for _, s := range v.Cluster.Slots {
+		// Without a server, a mount that hears no heartbeats knows nothing of the members.
+		if (s.State == mount.SlotSilent || s.State == mount.SlotMounted && v.Space != nil && v.Mounts != nil) && !isSlotUp(v, &s) {
+			found(f.command("quorum-status -p"), "the member of slot %d at %s does not answer: check its host, and mount there again", s.Slot, s.Address)
+		}
+	}
+}
+
+func clientUnresponsive(f *Facts, found report) {
+	for _, p := range f.Vitals.Mounts {
+		if p.Role == mount.RoleClient && !p.Answers && f.Vitals.Space != nil {
+			found(f.command("mounts -p"), "%s does not answer: check its host; the server has it fenced unless it comes back", describe(&p))
+		}
+	}
+}
+
+func locksLate(f *Facts, found report) {
+	for _, l := range f.Vitals.Cluster.Late {
+		found(f.command("quorum-status -p"), "mount %s of host %s has kept the lock of %s for %d s while others wait: check its devices", l.Rid, l.Address, l.Lock, l.Waited)
+	}
+}
+
+// onOtherHosts compares names if both mounts report them: a host may have several addresses.
+func onOtherHosts(a, b *mount.Peer) bool {
+	if a.Host != "" && b.Host != "" {
+		return a.Host != b.Host
+	}
+	return a.Address != b.Address
+}
+
+func noFenceAgent(f *Facts, found report) {
+	var hosts []string
+	for _, p := range f.Vitals.Mounts {
+		if p.Role != mount.RoleClient && p.FenceAgent != nil && !*p.FenceAgent &&
+			slices.ContainsFunc(f.Vitals.Mounts, func(q mount.Peer) bool { return onOtherHosts(&p, &q) }) {
+			hosts = append(hosts, cmp.Or(p.Host, p.Address))
+		}
+	}
+	if hosts != nil {
+		found("systemctl enable --now scoutfs-fenced", "no fence daemon runs on %s: with the leader there, the death of another host stops the volume "+
+			"until an administrator confirms it; name an agent in /etc/scoutfs/scoutfs-fenced.conf there", strings.Join(slices.Compact(hosts), ", "))
+	}
+}
+
+func clocksApart(f *Facts, found report) {
+	for _, p := range f.Vitals.Mounts {
+		if p.Clock != nil && p.Lag != nil && math.Abs(*p.Clock)-*p.Lag/2 > clockSecs {
+			found("timedatectl", "the clock of %s differs by %+.1f s, and so do the times of its files: synchronize both hosts", describe(&p), *p.Clock)
+		}
+	}
+}
+
+func mixedVersions(f *Facts, found report) {
+	const remedy = "upgrade the older mounts, one at a time"
+	versions := make(map[string]bool)
+	for _, p := range f.Vitals.Mounts {
+		if p.Answers {
+			versions[p.Version] = true
+		}
+	}
+	if f.Older {
+		found("scoutfs --version", "the daemon is older than this command, and reports only the quorum: "+remedy)
+	} else if len(versions) > 1 {
+		found(f.command("mounts -p"), "the mounts run the versions %s: "+remedy, strings.Join(slices.Sorted(maps.Keys(versions)), ", "))
+	}
+}

@@ -1,0 +1,142 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"scoutfs/archive"
+	"scoutfs/fuseconn"
+	"scoutfs/mount"
+)
+
+// healthy has a leader, a follower and a client, each on its own host.
+func healthy() Facts {
+	peer := func(rid, role string) mount.Peer {
+		return mount.Peer{Rid: rid, Address: "192.0.2." + rid, Host: "h" + rid, Role: role, Answers: true, Version: "v1",
+			Lag: new(0.001), Clock: new(0.1), FenceAgent: new(role != mount.RoleClient)}
+	}
+	return Facts{Dir: "/mnt/it's", Vitals: &mount.Vitals{
+		Cluster: mount.ClusterStatus{Fsid: "f00d", LeaderSlot: new(0), VotesNeeded: 2, Server: &mount.ServerState{State: "up"}, Slots: []mount.SlotState{
+			{Slot: 0, Rid: "1", State: mount.SlotLeader}, {Slot: 1, Rid: "2", State: mount.SlotFollower}, {Slot: 2, State: mount.SlotUnmounted}}},
+		Mounts: []mount.Peer{peer("1", mount.RoleLeader), peer("2", mount.RoleMember), peer("3", mount.RoleClient)},
+		Space:  &mount.Space{Meta: mount.DeviceSpace{Size: 100, Free: 11}, Data: mount.DeviceSpace{Size: 100, Free: 50}},
+		Lease:  new(10.0),
+	}}
+}
+
+func TestCodes(t *testing.T) {
+	type v = *mount.Vitals
+	covered := map[string]bool{}
+	for i, c := range []struct {
+		code   string // "": no finding
+		change func(*Facts, v)
+	}{
+		{"", func(*Facts, v) {}},
+		{"dead_mount", func(f *Facts, _ v) { f.Dead, f.Vitals = true, nil }},
+		{"daemon_unresponsive", func(f *Facts, _ v) { f.Silent, f.Vitals = errors.New("stopped"), nil }},
+		{"device_stalled", func(_ *Facts, v v) { v.Cluster.Stalled = []mount.DeviceState{{Device: "d", Secs: 20}} }},
+		{"damage_seen", func(_ *Facts, v v) { v.Corrupt = 1 }},
+		{"damage_seen", func(_ *Facts, v v) { v.Cluster.Damage = "block 7" }},
+		{"no_leader", func(_ *Facts, v v) {
+			v.Cluster.LeaderSlot, v.Cluster.Server, v.Space, v.Mounts[2].Answers = nil, nil, nil, false
+		}},
+		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Fencing = []mount.FenceState{{Confirm: "confirm"}} }},
+		{"", func(_ *Facts, v v) { v.Cluster.Fencing = []mount.FenceState{{Fenced: true}, {Answers: true}} }},
+		{"commits_failing", func(_ *Facts, v v) { v.CommitsFailing = true }},
+		{"lease_ending", func(_ *Facts, v v) { *v.Lease = 4 }},
+		{"space_full", func(_ *Facts, v v) { v.Space.Data.Free = 0 }},
+		{"space_low", func(_ *Facts, v v) { v.Space.Meta.Free = 10 }},
+		{"data_write_failed", func(_ *Facts, v v) { v.DataErrors = 1 }},
+		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.State = "starting" }},
+		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.Missing = []mount.MissingState{{}} }},
+		{"member_unresponsive", func(_ *Facts, v v) { v.Cluster.Slots[1].State, v.Mounts[1].Answers = mount.SlotSilent, false }},
+		{"member_unresponsive", func(_ *Facts, v v) { v.Cluster.Slots[1].State, v.Mounts[1].Answers = mount.SlotMounted, false }},
+		{"", func(_ *Facts, v v) { v.Cluster.Slots[1].State = mount.SlotSilent }}, // a follower of the original
+		{"client_unresponsive", func(_ *Facts, v v) { v.Mounts[2].Answers, v.Mounts[2].Version = false, mount.UnknownVersion }},
+		{"locks_late", func(_ *Facts, v v) { v.Cluster.Late = []mount.LateState{{}} }},
+		{"no_fence_agent", func(_ *Facts, v v) { *v.Mounts[1].FenceAgent = false }},
+		{"", func(_ *Facts, v v) {
+			v.Mounts = v.Mounts[:2]
+			v.Mounts[1].Host, *v.Mounts[1].FenceAgent = "h1", false
+		}},
+		{"clocks_apart", func(_ *Facts, v v) { *v.Mounts[1].Clock = -2.1 }},
+		{"", func(_ *Facts, v v) { *v.Mounts[1].Clock, *v.Mounts[1].Lag = 2.1, 1 }},
+		{"mixed_versions", func(_ *Facts, v v) { v.Mounts[2].Version = mount.UnknownVersion }},
+		{"mixed_versions", func(f *Facts, v v) { f.Older, f.Vitals = true, &mount.Vitals{Cluster: v.Cluster} }},
+	} {
+		f := healthy()
+		c.change(&f, f.Vitals)
+		worst, found := Judge(f)
+		if covered[c.code] = true; c.code == "" && worst == OK && len(found) == 0 {
+			continue
+		}
+		if len(found) != 1 || found[0].Code != c.code || found[0].Severity != worst || found[0].Command == "" || strings.Contains(found[0].Message, "%!") {
+			t.Errorf("case %d: want only %q, got %v: %+v", i, c.code, worst, found)
+		}
+	}
+	page := read(t, "../doc/monitoring.md")
+	for _, c := range Checks {
+		if !covered[c.Code] || !strings.Contains(page, "| `"+c.Code+"` | "+c.Severity.String()+" |") {
+			t.Errorf("%s lacks a case here, or its row in doc/monitoring.md", c.Code)
+		}
+	}
+	if f := healthy(); f.command("df -p") != `scoutfs df -p '/mnt/it'\''s'` {
+		t.Errorf("not quoted: %s", f.command("df -p"))
+	}
+}
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+// TestNamedMetricsExist: alerts, panels and the manual name only metrics and codes that a scrape has.
+func TestNamedMetricsExist(t *testing.T) {
+	now := time.Now()
+	f := &Figures{Facts: healthy(), Counters: map[string]uint64{"x": 1}, Requests: map[string]fuseconn.Usage{"read": {}}, Archive: &archive.Status{
+		States: []archive.Total{{State: "damaged"}}, Owners: []archive.OwnerUse{{Kind: "user"}}, OldestDue: now,
+		Members: []archive.Member{{Failing: map[string]string{"s3": "down"}}, {Failing: map[string]string{"s3": "down"}}},
+		Tasks:   []archive.TaskStatus{{Name: "dump", Last: archive.Report{Time: now}, Due: now}},
+	}}
+	req, resp := httptest.NewRequest("GET", "/metrics", nil), httptest.NewRecorder()
+	req.Header.Set("Accept", "application/openmetrics-text;version=1.0.0")
+	Handler(func() *Figures { return f }).ServeHTTP(resp, req)
+	scraped := resp.Body.String()
+	if !strings.HasSuffix(scraped, "# EOF\n") {
+		t.Fatalf("not OpenMetrics: %s", scraped)
+	}
+	alerts, panels, page := read(t, "../packaging/monitoring/alerts.yml"), read(t, "../packaging/monitoring/dashboard.json"), read(t, "../doc/monitoring.md")
+	if !json.Valid([]byte(panels)) {
+		t.Error("the dashboard is not JSON")
+	}
+	metric := regexp.MustCompile(`\bscoutfs_[a-z_]+`)
+	for _, name := range metric.FindAllString(alerts+panels+page, -1) {
+		if !strings.Contains(scraped, "\n"+name+"{") && !(strings.Contains(page, "`"+name) && strings.Contains(scraped, "# TYPE "+name+" histogram")) {
+			t.Errorf("%s is not exported", name)
+		}
+	}
+	for _, m := range regexp.MustCompile(`# TYPE (scoutfs_\w+)`).FindAllStringSubmatch(scraped, -1) {
+		if !strings.Contains(page, m[1]) {
+			t.Errorf("doc/monitoring.md lacks %s", m[1])
+		}
+	}
+	for _, m := range regexp.MustCompile(`code=~?"(.*?)"`).FindAllStringSubmatch(alerts, -1) {
+		for code := range strings.SplitSeq(m[1], "|") {
+			if !strings.Contains(scraped, `code="`+code+`"`) {
+				t.Errorf("an alert names the code %s, which does not exist", code)
+			}
+		}
+	}
+}

@@ -1,0 +1,196 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/btree"
+	"scoutfs/format"
+	"scoutfs/internal/sample"
+	"scoutfs/rpc"
+)
+
+// Roles of a mount.
+const (
+	RoleLeader = "leader"
+	RoleMember = "member"
+	RoleClient = "client"
+)
+
+// UnknownVersion is the version of a mount that does not answer, or does not report one.
+const UnknownVersion = "unknown"
+
+// Peer is a mount of the volume. Its JSON is output of the command mounts, so its field names must
+// not change. Pointers are nil for what is not known.
+type Peer struct {
+	Rid        string   `json:"rid"`
+	Address    string   `json:"address"` // of its host
+	Role       string   `json:"role"`
+	Self       bool     `json:"self"` // the mount that reports this
+	Answers    bool     `json:"answers"`
+	Version    string   `json:"version"`
+	Host       string   `json:"host"` // "" if not known
+	Slot       *int     `json:"quorum_slot_nr"`
+	Age        *int     `json:"age_secs"`          // of its daemon
+	Lag        *float64 `json:"lag_secs"`          // until its answer was here
+	Clock      *float64 `json:"clock_offset_secs"` // how far its clock is ahead, within half of Lag
+	FenceAgent *bool    `json:"fence_agent"`       // a fence daemon runs on its host
+}
+
+// peerList asks the mounts of the volume about themselves.
+type peerList struct {
+	listed sample.Value[[]listedMount]
+
+	mu      sync.Mutex
+	answers map[format.Rid]*sample.Value[peerAnswer] // +checklocks:mu; of the mounts that were listed last
+}
+
+type listedMount struct {
+	rid format.Rid
+	format.MountedClient
+}
+
+type peerAnswer struct {
+	resp format.NetOpenInoMap
+	sent time.Time
+	lag  time.Duration
+	err  error
+}
+
+// peers returns the mounts of the volume, nil if the list cannot be read. It waits for the device
+// and for the mounts up to sampleWait each.
+func (m *Mount) peers() []Peer {
+	listed, _ := m.peerList.listed.Get(0, sampleWait, m.listMounts)
+	if listed == nil {
+		return nil
+	}
+	peers, answers := make([]Peer, len(listed)), m.peerList.track(listed)
+	var wg sync.WaitGroup
+	for i, l := range listed {
+		p := &peers[i]
+		*p = Peer{Rid: hex16(uint64(l.rid)), Address: dotted(l.Addr.AddrPort().Addr()), Role: RoleClient, Self: l.rid == m.rid, Version: UnknownVersion}
+		if l.Flags&format.MountedClientQuorum != 0 {
+			p.Role = RoleMember
+		}
+		if p.Self {
+			own := peerAnswer{resp: format.NetOpenInoMap{Args: format.NetOpenInoMapArgs{Group: format.InfoGroup(m.rid)}}}
+			info := m.info()
+			own.sent = info.Clock
+			own.resp.SetInfo(info) // so that its texts are cut like those of the others
+			p.set(own)
+			continue
+		}
+		wg.Go(func() {
+			if a, fresh := answers[l.rid].Get(sampleAge, sampleWait, func() peerAnswer { return m.askPeer(l.rid) }); fresh {
+				p.set(a)
+			}
+		})
+	}
+	wg.Wait()
+	slices.SortStableFunc(peers, func(a, b Peer) int { return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Address, b.Address)) })
+	return peers
+}
+
+// track returns a place for the answer of each mount, and forgets mounts that have left.
+func (p *peerList) track(listed []listedMount) map[format.Rid]*sample.Value[peerAnswer] {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	answers := make(map[format.Rid]*sample.Value[peerAnswer], len(listed))
+	for _, l := range listed {
+		answers[l.rid] = cmp.Or(p.answers[l.rid], new(sample.Value[peerAnswer]))
+	}
+	p.answers = answers
+	return answers
+}
+
+// listMounts reads the committed list of mounts, nil if that fails. A read may meet a stale block
+// while the server commits.
+func (m *Mount) listMounts() []listedMount {
+	first, last := format.KeyMountedClient(0), format.KeyMountedClient(^format.Rid(0))
+	for range 5 {
+		super, err := m.cache.ReadSuper()
+		if err != nil {
+			return nil
+		}
+		list := []listedMount{}
+		err = btree.Walk(m.cache, &super.MountedClients, &first, &last, func(it *btree.Item) error {
+			mc, _ := format.Load[format.MountedClient](it.Val)
+			list = append(list, listedMount{format.Rid(it.Key.First), mc})
+			return nil
+		})
+		if err == nil {
+			return list
+		}
+	}
+	return nil
+}
+
+func (m *Mount) askPeer(rid format.Rid) peerAnswer {
+	a := peerAnswer{sent: time.Now()}
+	a.resp, a.err = call(m, rpc.CmdOpenInoMap, format.NetOpenInoMapArgs{Group: format.InfoGroup(rid)})
+	a.lag = time.Since(a.sent)
+	return a
+}
+
+// set adds what a mount has answered.
+func (p *Peer) set(a peerAnswer) {
+	if a.err != nil || a.resp.IsAbsent() {
+		return
+	}
+	p.Answers, p.Lag = true, new(a.lag.Round(time.Microsecond).Seconds())
+	info, ok := a.resp.Info()
+	if !ok {
+		return
+	}
+	p.Version, p.Host, p.FenceAgent, p.Age = info.Version, info.Host, &info.FenceAgent, new(int(info.Age.Seconds()))
+	p.Clock = new(info.Clock.Sub(a.sent.Add(a.lag / 2)).Round(time.Millisecond).Seconds())
+	if info.Slot != NoSlot {
+		p.Slot = &info.Slot
+	}
+}
+
+// info is what this mount reports to others.
+func (m *Mount) info() format.MountInfo {
+	host, _ := os.Hostname()
+	return format.MountInfo{
+		Clock: time.Now(), Age: time.Since(began), Slot: m.o.QuorumSlot, FenceAgent: fenceDaemonRuns(m.o.RunDir),
+		Version: cmp.Or(m.o.Version, UnknownVersion), Host: host,
+	}
+}
+
+// fenceDaemonFile in the run directory is locked while a fence daemon runs.
+const fenceDaemonFile = "fenced.lock"
+
+// AnnounceFenceDaemon shows the mounts of this host that a fence daemon runs, until the file is closed.
+func AnnounceFenceDaemon(runDir string) (*os.File, error) {
+	if err := os.MkdirAll(runDir, 0o755); err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(filepath.Join(runDir, fenceDaemonFile), os.O_RDONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}); err != nil {
+		f.Close()
+		return nil, &os.PathError{Op: "lock", Path: f.Name(), Err: err}
+	}
+	return f, nil
+}
+
+func fenceDaemonRuns(runDir string) bool {
+	f, err := os.Open(filepath.Join(runDir, fenceDaemonFile))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	lock := unix.Flock_t{Type: unix.F_WRLCK}
+	return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lock) == nil && lock.Type != unix.F_UNLCK
+}

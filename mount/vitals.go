@@ -1,0 +1,129 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"encoding/json"
+	"strings"
+	"sync"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/internal/latency"
+	"scoutfs/lock"
+	"scoutfs/rpc"
+	"scoutfs/txn"
+	"scoutfs/volume"
+)
+
+const (
+	sampleWait = 1500 * time.Millisecond // for an answer of a device, the server or a mount
+	sampleAge  = 500 * time.Millisecond  // an answer serves all readers for that long: any user can read the status
+)
+
+// VitalsFile is the file of the status tree with the mount's [Vitals].
+const VitalsFile = "vitals.json"
+
+// Vitals are the facts by which the health of a mount is judged. Commands of other versions read
+// their JSON, so its field names must not change.
+type Vitals struct {
+	Cluster ClusterStatus `json:"cluster"`
+	Mounts  []Peer        `json:"mounts"` // nil if their list cannot be read
+	Space   *Space        `json:"space"`  // nil if no server answers
+	// Lease is how long the mount may write without another answer of a server; nil before the first one.
+	Lease          *float64 `json:"lease_secs"`
+	CommitsFailing bool     `json:"commits_failing"` // the last attempt has failed
+	DataErrors     uint64   `json:"data_errors"`     // commits that could not write or flush file data
+	Corrupt        uint64   `json:"corrupt"`         // reads that found damaged metadata
+}
+
+// Space is the space of a volume.
+type Space struct {
+	Meta   DeviceSpace `json:"meta"`
+	Data   DeviceSpace `json:"data"`
+	Inodes uint64      `json:"inodes"`
+}
+
+// DeviceSpace is the space of a device. Reserved blocks count as used.
+type DeviceSpace struct {
+	Size uint64 `json:"size_bytes"`
+	Free uint64 `json:"free_bytes"`
+}
+
+// Vitals returns within some seconds, also if devices, the server or other mounts hang.
+func (m *Mount) Vitals() *Vitals {
+	v := &Vitals{}
+	var space *format.NetStatfs
+	var wg sync.WaitGroup
+	wg.Go(func() { v.Cluster = m.clusterStatus() })
+	wg.Go(func() { v.Mounts = m.peers() })
+	wg.Go(func() {
+		if n, fresh := m.statfs.Get(sampleAge, sampleWait, m.askStatfs); fresh {
+			space = n
+		}
+	})
+	wg.Wait()
+	if n := space; n != nil {
+		free := n.FreeMeta - min(n.FreeMeta, volume.ReservedMetaBlocks(len(v.Mounts)))
+		v.Space = &Space{
+			DeviceSpace{n.TotalMeta * format.LargeSize, free * format.LargeSize},
+			DeviceSpace{n.TotalData * format.SmallSize, n.FreeData * format.SmallSize}, n.InodeCount,
+		}
+	}
+	v.addSlots()
+	if until := m.lease.until.Load(); until != 0 {
+		v.Lease = new(max(time.Duration(until)-m.lease.now(), 0).Round(time.Millisecond).Seconds())
+	}
+	v.CommitsFailing = metricsOf(m.engine.Load(), (*txn.Engine).IsFailing)
+	c := m.LiveCounters()
+	v.DataErrors, v.Corrupt = c["txn_data_flush_fail"], c["block_cache_corrupt"]
+	for name, n := range c {
+		if strings.HasPrefix(name, "corrupt_") {
+			v.Corrupt += n
+		}
+	}
+	return v
+}
+
+// addSlots adds what the quorum blocks say of the mounts, also of those that do not answer.
+func (v *Vitals) addSlots() {
+	for i := range v.Mounts {
+		for _, s := range v.Cluster.Slots {
+			if p := &v.Mounts[i]; s.Rid == p.Rid {
+				if p.Slot = &s.Slot; s.State == SlotLeader {
+					p.Role = RoleLeader
+				}
+			}
+		}
+	}
+}
+
+func (m *Mount) askStatfs() *format.NetStatfs {
+	n, err := call(m, rpc.CmdStatfs, rpc.Empty{})
+	if err != nil {
+		return nil
+	}
+	return &n
+}
+
+func (m *Mount) vitalsNode() *Node { return JSONNode(VitalsFile, func() any { return m.Vitals() }) }
+
+// JSONNode is a file for all users with the JSON of a value, which is made when the file is read.
+func JSONNode(name string, value func() any) *Node {
+	return &Node{Name: name, Mode: 0o444, Read: func() ([]byte, error) {
+		b, err := json.Marshal(value())
+		return append(b, '\n'), err
+	}}
+}
+
+// LiveCounters are [Mount.Counters] without those that only exist for programs of the original.
+func (m *Mount) LiveCounters() map[string]uint64 {
+	c := make(counters)
+	m.collect(c)
+	return c
+}
+
+// Latencies returns the durations of the mount's commits, and of its waits for cluster locks.
+func (m *Mount) Latencies() (commits, lockWaits latency.Counts) {
+	return metricsOf(m.engine.Load(), (*txn.Engine).CommitTimes), metricsOf(m.locks.Load(), (*lock.Client).WaitTimes)
+}

@@ -1,0 +1,119 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os/exec"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// awaitText repeats get until its text has all patterns.
+func awaitText(t *testing.T, get func() string, patterns ...string) {
+	t.Helper()
+	for begun := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		text, missing := get(), ""
+		for _, p := range patterns {
+			if !regexp.MustCompile("(?m)" + p).MatchString(text) {
+				missing = p
+			}
+		}
+		if missing == "" {
+			return
+		}
+		if time.Since(begun) > time.Minute {
+			t.Fatalf("no %q in:\n%s", missing, text)
+		}
+	}
+}
+
+// outputOf returns a function that runs a command on the mount, and ends its output with the exit code.
+func (v *volume) outputOf(args ...string) func() string {
+	return func() string {
+		out, err := v.scoutfs(append(args, "--run-dir", v.run, "-p", v.mnt)...)
+		if exit := new(exec.ExitError); errors.As(err, &exit) {
+			return fmt.Sprint(out, "exit ", exit.ExitCode())
+		}
+		return fmt.Sprint(out, "exit ", err)
+	}
+}
+
+// TestHealth: the command answers while a daemon is stopped and after its death, there and on the other mounts.
+func TestHealth(t *testing.T) {
+	nodes := newCluster(t, 3)
+	s := askQuorum(t, nodes[0].mnt)
+	if s.leader() < 0 {
+		t.Fatal("no leader")
+	}
+	victim, other := nodes[(s.leader()+1)%3], nodes[(s.leader()+2)%3]
+	awaitText(t, other.outputOf("health"), `\ASCOUTFS OK: .*\nexit <nil>`)
+	awaitText(t, other.outputOf("mounts"), `\* .* member .*ms`, ` leader .*ms`, `\A(.*\n){4}exit <nil>`)
+
+	pid := victim.pid()
+	noError(t, "stop", syscall.Kill(pid, syscall.SIGSTOP))
+	defer func() {
+		if victim.pid() == pid {
+			_ = syscall.Kill(pid, syscall.SIGCONT)
+		}
+	}()
+	hung := make(chan string, 1)
+	go func() { hung <- victim.outputOf("health", "--json")() }()
+	awaitText(t, other.outputOf("mounts"), ` member \d +unknown .* no answer`, ` leader .*ms`)
+	awaitText(t, other.outputOf("health"), `^warning member_unresponsive .*\n  run: scoutfs quorum-status`, `exit 1`)
+	if out := <-hung; !strings.Contains(out, `"code":"daemon_unresponsive"`) || !strings.HasSuffix(out, "exit 2") {
+		t.Errorf("stopped daemon: %s", out)
+	}
+
+	if victim.pid() == pid { // on a slow machine the leader has fenced it
+		victim.kill()
+	}
+	for _, v := range []*volume{victim, other} {
+		awaitText(t, v.outputOf("health"), `\ASCOUTFS CRITICAL: dead_mount`, `run: scoutfs umount `+victim.mnt+`$`, `exit 2`)
+	}
+	victim.mount()
+	awaitText(t, other.outputOf("health"), `\ASCOUTFS OK`)
+	awaitText(t, (&volume{t: t, run: other.run, mnt: t.TempDir()}).outputOf("health"), `\ASCOUTFS UNKNOWN: .* is not in a mounted`, `exit 3`)
+}
+
+// TestMetricsAndTop: a mount whose port is taken works, and serves its metrics as soon as the port is free.
+func TestMetricsAndTop(t *testing.T) {
+	taken, err := net.Listen("tcp4", "127.0.0.1:0")
+	noError(t, "listen", err)
+	defer taken.Close()
+	v := newVolume(t)
+	v.options = "metrics_addr=" + taken.Addr().String()
+	newArchiver(v.mount()).do("dd if=/dev/zero of=f bs=64k count=16 oflag=direct conv=fsync status=none")
+	awaitText(t, v.log, "cannot serve metrics")
+	taken.Close()
+
+	load := exec.Command("sh", "-c", "while :; do dd if=f of=/dev/null bs=4k iflag=direct status=none; sleep 0.05; done")
+	load.Dir, load.SysProcAttr = v.mnt, &syscall.SysProcAttr{Setpgid: true}
+	noError(t, "start", load.Start())
+	defer func() {
+		_ = syscall.Kill(-load.Process.Pid, syscall.SIGKILL)
+		_ = load.Wait()
+	}()
+	awaitText(t, v.outputOf("top", "-n1", "-d0.3"), `^read +[1-9][\d.]* +[\d.]+[KM]B +0.00B +\d`)
+	awaitText(t, v.outputOf("top", "-n1", "-d0.3", "--by=program", "--json"), `"name":"root/dd","requests_per_sec":[\d.]+,"read_bytes_per_sec":[1-9]`)
+
+	awaitText(t, func() string {
+		resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: limit}).Get("http://" + taken.Addr().String() + "/metrics")
+		if err != nil {
+			return err.Error()
+		}
+		defer resp.Body.Close()
+		b, _ := io.ReadAll(resp.Body)
+		return string(b)
+	}, `^scoutfs_health_status\S+ 0$`, `^scoutfs_written_bytes_total\S+ 1\.0\d+e\+06$`, `^scoutfs_commit_duration_seconds_count\S+ [1-9]`,
+		`^scoutfs_lock_wait_seconds_count\S+ [1-9]`, `^scoutfs_archive_agents\S+ 0$`, `^scoutfs_archive_policy_valid\S+ 1$`)
+}
