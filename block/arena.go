@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/fixedmem"
 	"scoutfs/internal/invariants"
 )
 
@@ -258,7 +259,7 @@ func (a *arena) slabSizeLocked() int {
 // growAhead adds a slab in the background, so that callers need not wait for one. The
 // kernel zeroes its memory here, without a lock, which is most of the work.
 func (a *arena) growAhead(size int) {
-	mem := mapAligned(size)
+	mem := mapSlab(size)
 	_ = unix.Madvise(mem, unix.MADV_POPULATE_WRITE) // an older kernel does it later
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -267,7 +268,7 @@ func (a *arena) growAhead(size int) {
 }
 
 // growLocked maps one more slab.
-func (a *arena) growLocked() { a.addLocked(mapAligned(a.slabSizeLocked())) }
+func (a *arena) growLocked() { a.addLocked(mapSlab(a.slabSizeLocked())) }
 
 // addLocked cuts a slab into chunks and calls the functions given to watch.
 func (a *arena) addLocked(mem []byte) {
@@ -325,8 +326,19 @@ var bigMaps sync.Map // address of the buffer -> []byte
 // mapAligned maps n bytes at a multiple of 2 MiB, in huge pages as far as there
 // are any. What alignment wastes is address space only.
 func mapAligned(n int) []byte {
+	return mapAlignedBy(n, func(size int) ([]byte, error) {
+		return unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	})
+}
+
+// mapSlab is mapAligned for memory that is never unmapped. FUSE entries lie in it, whose addresses a new program has to map again.
+func mapSlab(n int) []byte {
+	return mapAlignedBy(n, func(size int) ([]byte, error) { return fixedmem.Map(size, 0) })
+}
+
+func mapAlignedBy(n int, mmap func(size int) ([]byte, error)) []byte {
 	size := (n + format.LargeSize - 1) &^ (format.LargeSize - 1)
-	whole, err := unix.Mmap(-1, 0, size+1<<hugeShift, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	whole, err := mmap(size + 1<<hugeShift)
 	if err != nil {
 		panic(fmt.Sprintf("block: map %d bytes of buffers: %v", size, err))
 	}

@@ -63,6 +63,14 @@ func Open(path string, o OpenOptions) (*File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("block: open %s: %w", path, err)
 	}
+	f, err := newFile(fd, path, direct, o)
+	if err != nil {
+		_ = unix.Close(fd)
+	}
+	return f, err
+}
+
+func newFile(fd int, path string, direct bool, o OpenOptions) (*File, error) {
 	stats := kernelStatsOf(fd)
 	f := &File{path: path, fd: fd, direct: direct, kernel: &stats}
 	size, err := f.Resize()
@@ -70,7 +78,6 @@ func Open(path string, o OpenOptions) (*File, error) {
 		err = fmt.Errorf("block: open %s: the device is read-only: %w", path, unix.EROFS)
 	}
 	if err != nil {
-		_ = unix.Close(fd)
 		return nil, err
 	}
 	f.choose(o)

@@ -97,8 +97,9 @@ type Conn struct {
 	memory  *arena // of the loops over /dev/fuse
 
 	transport Transport
-	overRing  bool  // set before the first loop starts
-	offer     offer // until INIT is answered
+	uring     *uring  // nil over /dev/fuse; set before the first loop starts
+	handler   Handler // the same
+	offer     offer   // until INIT is answered
 	minor     atomic.Uint32
 
 	dropsUnwritten atomic.Bool // see pagewrites.go
@@ -114,10 +115,19 @@ type Conn struct {
 	loops   sync.WaitGroup // of all transports
 	ended   atomic.Bool    // no further loops may start
 	failure atomic.Pointer[error]
+	stopped chan struct{} // closed when ended is set
+
+	pause       pause
+	serving     atomic.Bool  // a pause may begin; cleared under pause.turn
+	readers     atomic.Int32 // loops over /dev/fuse, and requests of them that are handled again
+	rereading   atomic.Int32 // READs that were held and are handled now
+	initRequest []byte       // see keepInit
+	adopted     *State       // until Serve
 
 	mu      sync.Mutex
 	active  map[*activity]struct{} // +checklocks:mu; of all loops
 	waiting map[uint64]*activity   // +checklocks:mu; deferred requests
+	woken   []func()               // +checklocks:mu; resume those whose wait has ended while the connection is frozen
 }
 
 // Mount mounts a new FUSE file system on dir, which must be a directory. No
@@ -154,7 +164,7 @@ func Mount(dir string, o Options) (*Conn, error) {
 		return nil, fmt.Errorf("open /dev/fuse: %w (is the fuse module loaded, and this process root?)", err)
 	}
 	c := &Conn{dir: dir, real: real, fd: fd, minIdle: int32(o.MinIdle), log: o.Log, transport: o.Transport,
-		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{}}
+		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{}, stopped: make(chan struct{})}
 	if c.minIdle <= 0 {
 		c.minIdle = 2
 	}
@@ -286,26 +296,36 @@ func mountTypes(dir string) (types []string) {
 // are interrupted. It returns nil after an unmount. It is called once.
 func (c *Conn) Serve(h Handler) error {
 	defer c.fdOpen.close(c.fd)
-	u, done := c.init(h)
-	if done {
-		return c.err()
+	c.handler = h
+	adopted := c.adopted != nil
+	if !adopted {
+		u, done := c.init(h)
+		if done {
+			return c.err()
+		}
+		c.uring = u
+		c.setReadAhead()
 	}
-	c.setReadAhead()
 	defer c.watchFlags()()
-	loops := c.minIdle
-	if u != nil {
+	c.loops.Add(1) // a frozen connection has no loop
+	u := c.uring
+	if adopted {
+		c.takeOver(h)
+	} else if u != nil {
 		u.start()
-		c.overRing = true
-		loops = 1 // for what stays on /dev/fuse
 	}
-	for range loops {
-		c.start(h)
-	}
+	c.startReaders()
+	c.serving.Store(true)
 	ended := make(chan struct{})
 	go c.watchLoop(h, ended)
 	if u != nil {
 		go u.trimLoop(ended)
 	}
+	<-c.stopped
+	c.pause.turn.Lock()
+	c.serving.Store(false)
+	c.pause.turn.Unlock()
+	c.loops.Done()
 	c.loops.Wait()
 	close(ended)
 	if u != nil {
@@ -325,9 +345,10 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 	if done {
 		return nil, true
 	}
-	c.minor.Store(b.minor())
-	c.dropsUnwritten.Store(b.minor() < ownPagesMinor)
-	n, _ = h.HandleRequest(b.request(n), b.outs[:])
+	c.setMinor(b.minor())
+	in := b.request(n)
+	n, _ = h.HandleRequest(in, b.outs[:])
+	c.keepInit(in[0], b.out.b)
 	limits, err := openTimeLimits()
 	defer func() { restoreTimeLimits(limits) }()
 	if err != nil {
@@ -356,7 +377,16 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 	return u, done
 }
 
-func (c *Conn) stop() { c.ended.Store(true) }
+func (c *Conn) setMinor(minor uint32) {
+	c.minor.Store(minor)
+	c.dropsUnwritten.Store(minor < ownPagesMinor)
+}
+
+func (c *Conn) stop() {
+	if !c.ended.Swap(true) {
+		close(c.stopped)
+	}
+}
 
 // Ended reports whether the connection has ended: no thread waits for replies any
 // more.

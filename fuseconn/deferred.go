@@ -35,23 +35,49 @@ func deferred(h Handler, unique uint64) Wait {
 
 // suspend keeps a request, with what a knows of it, until its wait ends. Then it calls resume on a goroutine that counts
 // as a loop. The caller is a loop.
-func (c *Conn) suspend(a *activity, unique uint64, w Wait, resume func()) {
-	d := &activity{queue: a.queue, wait: w}
+func (c *Conn) suspend(a *activity, unique uint64, w Wait, kept func() KeptRequest, resume func()) {
+	d := &activity{queue: a.queue, wait: w, kept: kept}
 	d.thread.Store(a.thread.Load())
 	d.unique.Store(unique)
 	c.loops.Add(1)
 	c.mu.Lock()
 	c.waiting[unique] = d
+	if d.queue != nil {
+		d.queue.inUse.Add(-1)
+	}
 	c.mu.Unlock()
-	w.Then(func() {
-		c.mu.Lock()
-		delete(c.waiting, unique)
-		c.mu.Unlock()
-		go func() {
-			defer c.loops.Done()
-			resume()
-		}()
-	})
+	w.Then(func() { c.wake(d, resume) })
+}
+
+// wake ends the wait of a request. It stays a waiting one while the connection is frozen.
+func (c *Conn) wake(d *activity, resume func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pause.frozen.Load() {
+		c.woken = append(c.woken, func() { c.wake(d, resume) })
+		return
+	}
+	delete(c.waiting, d.unique.Load())
+	if d.queue != nil {
+		d.queue.inUse.Add(1)
+	} else {
+		c.readers.Add(1)
+	}
+	held, _ := d.wait.(*heldRequest)
+	rereads := held != nil && held.opcode == opRead
+	if rereads {
+		c.rereading.Add(1)
+	}
+	go func() {
+		defer c.loops.Done()
+		resume()
+		if d.queue == nil {
+			c.readers.Add(-1)
+		}
+		if rereads {
+			c.rereading.Add(-1)
+		}
+	}()
 }
 
 // interrupt ends the wait of a request if it is deferred.
@@ -78,7 +104,7 @@ func (e *entry) suspend(a *activity, unique uint64, wait Wait) {
 	if !e.payload.given && e.ins[1] == nil { // else it holds the data of a WRITE
 		_ = unix.Madvise(e.payload.b, unix.MADV_DONTNEED)
 	}
-	q.u.c.suspend(a, unique, wait, func() {
+	q.u.c.suspend(a, unique, wait, e.kept, func() {
 		a := q.u.c.enter(q)
 		defer q.u.c.leave(a)
 		if wait := e.handle(a, e.pieces()); wait != nil {
@@ -150,7 +176,8 @@ func (d *descriptor) suspend(in [][]byte, h Handler, a *activity, unique uint64,
 		request = append(request, piece...)
 	}
 	d.hold()
-	d.c.suspend(a, unique, wait, func() {
+	kept := func() KeptRequest { return KeptRequest{Head: request, FD: d.fd} }
+	d.c.suspend(a, unique, wait, kept, func() {
 		defer d.release()
 		b := newBuffers(d.c.memory)
 		defer b.free(d.c.memory)

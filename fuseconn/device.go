@@ -18,8 +18,20 @@ func (c *Conn) start(h Handler) {
 		return
 	}
 	c.idle.Add(1)
+	c.readers.Add(1)
 	c.loops.Add(1)
 	go c.loop(h)
+}
+
+// startReaders starts the loops that stay when idle.
+func (c *Conn) startReaders() {
+	loops := c.minIdle
+	if c.uring != nil {
+		loops = 1 // for what stays on /dev/fuse
+	}
+	for range loops {
+		c.start(c.handler)
+	}
 }
 
 // forgetPause lets FORGETs collect in the kernel, which sends them as one request. Otherwise each unlink wakes a thread on
@@ -36,15 +48,21 @@ func isForget(header []byte) bool {
 // connection ends or there are enough idle loops.
 func (c *Conn) loop(h Handler) {
 	defer c.loops.Done()
+	defer c.readers.Add(-1)
 	d := c.clone()
 	defer d.release()
 	b := newBuffers(c.memory)
 	defer b.free(c.memory)
 	a := c.enter(nil)
 	defer c.leave(a)
+	a.device.Store(d)
 	for {
 		in, done := c.readNoted(d.fd, b, a)
-		if !done && c.overRing && isForget(in[0]) { // it does not block, so this loop stays the idle one
+		if in == nil && !done { // frozen
+			c.idle.Add(-1)
+			return
+		}
+		if !done && c.uring != nil && isForget(in[0]) { // it does not block, so this loop stays the idle one
 			if done = d.handle(in, h, b, a); !done {
 				time.Sleep(forgetPause)
 				continue
@@ -117,9 +135,9 @@ func (d *descriptor) handle(in [][]byte, h Handler, b *buffers, a *activity) (do
 		a.end()
 		return false
 	}
-	n, _ := h.HandleRequest(in, b.outs[:])
+	n, wait := d.c.dispatch(h, in, b.outs[:], a.unique.Load())
 	unique := a.end()
-	if wait := deferred(h, unique); wait != nil {
+	if wait != nil {
 		d.suspend(in, h, a, unique, wait)
 		return false
 	}
@@ -131,13 +149,16 @@ func (d *descriptor) handle(in [][]byte, h Handler, b *buffers, a *activity) (do
 	return done
 }
 
+// read reads a request. n is 0 if the connection is frozen or has ended.
 func (c *Conn) read(fd int, b *buffers) (n int, done bool) {
-	for {
+	for !c.pause.frozen.Load() {
 		n, err := b.read(fd)
 		switch {
 		case err == nil && n > 0:
 			return n, false
-		case err == unix.EINTR || err == unix.ENOENT || err == unix.EAGAIN:
+		case err == unix.EAGAIN:
+			_ = unix.SetNonblock(fd, false) // see stopReaders
+		case err == unix.EINTR || err == unix.ENOENT:
 			// ENOENT: the request was interrupted before it was read.
 			continue
 		case err == unix.ENODEV || err == unix.ECONNABORTED || err == nil:
@@ -146,6 +167,7 @@ func (c *Conn) read(fd int, b *buffers) (n int, done bool) {
 			return 0, c.fail(fmt.Errorf("fuse: read request of %s: %w", c.dir, err))
 		}
 	}
+	return 0, false
 }
 
 func (c *Conn) write(fd int, b *buffers, n int) (done bool) {

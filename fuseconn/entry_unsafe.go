@@ -26,7 +26,9 @@ type ringHeader struct {
 	_       uint64
 }
 
-const _ = -(unsafe.Sizeof(ringHeader{}) ^ 288)
+const ringHeaderSize = 288
+
+const _ = -(unsafe.Sizeof(ringHeader{}) ^ ringHeaderSize)
 
 // Commands of /dev/fuse.
 const (
@@ -66,8 +68,10 @@ type entry struct {
 	outs [2][]byte
 }
 
-func newEntry(q *queue, payload memory) *entry {
-	e := &entry{queue: q, payload: payload, short: q.u.headers.take()}
+func newEntry(q *queue, payload memory) *entry { return entryAt(q, q.u.headers.take(), payload) }
+
+func entryAt(q *queue, short []byte, payload memory) *entry {
+	e := &entry{queue: q, payload: payload, short: short}
 	e.header = (*ringHeader)(unsafe.Pointer(&e.short[0]))
 	e.iov[0].Base, e.iov[1].Base = &e.short[0], &payload.b[0]
 	e.iov[0].SetLen(int(unsafe.Sizeof(ringHeader{})))

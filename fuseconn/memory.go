@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/fixedmem"
 )
 
 // memory is room for the data of one request: MaxWrite bytes that start at a
@@ -59,6 +61,7 @@ func (a *arena) giveBack(m memory) {
 		return
 	}
 	_ = unix.Munmap(m.b) // refuses memory that is not mapped
+	fixedmem.Unmap(m.b)
 }
 
 // slabSize is how much of a slab is mapped at once.
@@ -75,7 +78,7 @@ func (s *slab) take() (piece []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.left) == 0 {
-		s.left = mapped(slabSize)
+		s.left = entryMemory(slabSize)
 		s.all = append(s.all, s.left)
 	}
 	piece, s.left = s.left[:shortSize:shortSize], s.left[shortSize:]
@@ -87,9 +90,18 @@ func (s *slab) free() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range s.all {
-		_ = unix.Munmap(m)
+		fixedmem.Unmap(m)
 	}
 	s.all, s.left = nil, nil
+}
+
+// entryMemory is mapped for memory that the kernel knows by its address, see [KeptRequest].
+func entryMemory(n int) []byte {
+	mem, err := fixedmem.Map(n, unix.MAP_NORESERVE)
+	if err != nil {
+		return mapped(n)
+	}
+	return mem
 }
 
 func mapped(n int) []byte {

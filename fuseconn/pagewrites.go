@@ -37,8 +37,8 @@ func (c *Conn) readNoted(fd int, b *buffers, a *activity) (in [][]byte, done boo
 		defer c.reading.Unlock()
 	}
 	n, done := c.read(fd, b)
-	if done {
-		return nil, true
+	if n == 0 {
+		return nil, done
 	}
 	in = b.request(n)
 	a.begin(in[0])

@@ -42,15 +42,17 @@ type uring struct {
 	batches ringPool     // rings for up to returnBatch entries
 
 	transfers Transferrer // h, if it is one
+	adopted   []*entry    // with requests of the previous program, until Serve
 }
 
 // queue is what belongs to one CPU.
 type queue struct {
-	u    *uring
-	cpu  int
-	idle atomic.Int32 // entries without a request, as last seen by a worker
-	low  atomic.Int32 // the fewest that were idle since the last call of trim, about
-	_    [64]byte     // CPUs share no cache line
+	u     *uring
+	cpu   int
+	idle  atomic.Int32 // entries without a request, as last seen by a worker
+	low   atomic.Int32 // the fewest that were idle since the last call of trim, about
+	inUse atomic.Int32 // entries that are neither parked nor hold a request that waits
+	_     [64]byte     // CPUs share no cache line
 
 	mu     sync.Mutex
 	parked []*entry // +checklocks:mu; each holds a token
@@ -64,6 +66,9 @@ type queue struct {
 // start has the kernel send requests over io_uring. It is called after the
 // reply to INIT.
 func (u *uring) start() {
+	for i := range u.queues {
+		u.queues[i].inUse.Store(1) // see idleLoop
+	}
 	u.c.loops.Go(u.idleLoop)
 	u.c.loops.Go(func() { u.anchor.hold(u.h) })
 }
@@ -136,9 +141,8 @@ func (u *uring) idleLoop() {
 	entries := make([]*entry, len(u.queues))
 	for i := range u.queues {
 		q := &u.queues[i]
-		q.u, q.cpu = u, i
 		q.idle.Store(1)
-		entries[i] = newEntry(q, memory{b: mapped(MaxWrite)})
+		entries[i] = newEntry(q, memory{b: entryMemory(MaxWrite)})
 		entries[i].passing = true
 		ring.Push(&entries[i].next)
 	}
@@ -186,10 +190,11 @@ func (q *queue) take() {
 
 // grow adds an entry to a queue that has no idle one.
 func (q *queue) grow() {
-	if q.u.c.ended.Load() {
+	if q.u.c.ended.Load() || q.u.c.pause.frozen.Load() {
 		return
 	}
 	q.idle.Add(1)
+	q.inUse.Add(1)
 	q.u.c.loops.Go(func() { q.work(q.spare()) })
 }
 
@@ -245,7 +250,7 @@ func (q *queue) spare() *entry {
 	if m.given {
 		q.given++
 	} else {
-		m.b = mapped(MaxWrite)
+		m.b = entryMemory(MaxWrite)
 	}
 	e := newEntry(q, m)
 	e.follow = wakeToken
@@ -253,9 +258,9 @@ func (q *queue) spare() *entry {
 }
 
 // park keeps an entry with the token that it holds, unless it is the only idle
-// one.
+// one of a connection that is not frozen.
 func (q *queue) park(e *entry) bool {
-	if q.idle.Add(-1) < 1 {
+	if q.idle.Add(-1) < 1 && !q.u.c.pause.frozen.Load() {
 		q.idle.Add(1)
 		return false
 	}
@@ -267,6 +272,7 @@ func (q *queue) park(e *entry) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.parked = append(q.parked, e)
+	q.inUse.Add(-1)
 	return true
 }
 

@@ -36,7 +36,7 @@ const maxTransfer = 128 << 10
 // startTransfer offers the entry's request to h.
 func (e *entry) startTransfer(h Transferrer) bool {
 	const _ = -(unsafe.Sizeof(fuse.ReadIn{}) ^ headSize) - (unsafe.Sizeof(fuse.WriteIn{}) ^ headSize)
-	if !e.hasData() {
+	if !e.hasData() || e.queue.u.c.pause.holding.Load() {
 		return false
 	}
 	in := e.request()

@@ -93,10 +93,8 @@ func (c *Conn) prepareRing(h Handler, b *buffers) (*uring, error) {
 	if minor < trustedMinor && c.offer.file != nil && c.transport != RingTransport {
 		return nil, errors.New("before Linux 6.18 it must be switched on: enable_uring of the module fuse")
 	}
-	u := &uring{c: c, h: h}
-	u.transfers, _ = h.(Transferrer)
-	u.single = ringPool{u, 1, make(chan *iouring.Commands, 16)}
-	u.batches = ringPool{u, returnBatch, make(chan *iouring.Commands, 4)}
+	u := c.newUring()
+	u.setHandler(h)
 	if err := u.findCPUs(); err != nil {
 		return nil, err
 	}
@@ -113,6 +111,25 @@ func (c *Conn) prepareRing(h Handler, b *buffers) (*uring, error) {
 	return u, nil
 }
 
+func (c *Conn) newUring() *uring {
+	u := &uring{c: c}
+	u.single = ringPool{u, 1, make(chan *iouring.Commands, 16)}
+	u.batches = ringPool{u, returnBatch, make(chan *iouring.Commands, 4)}
+	return u
+}
+
+func (u *uring) setHandler(h Handler) {
+	u.h = h
+	u.transfers, _ = h.(Transferrer)
+}
+
+func (u *uring) makeQueues(n int) {
+	u.queues = make([]queue, n)
+	for i := range u.queues {
+		u.queues[i].u, u.queues[i].cpu = u, i
+	}
+}
+
 // findCPUs makes the queues. Tokens need threads on all CPUs.
 func (u *uring) findCPUs() error {
 	possible, err := cpuList("possible")
@@ -126,7 +143,7 @@ func (u *uring) findCPUs() error {
 	if err := unix.SchedGetaffinity(0, &u.cpus); err != nil {
 		return fmt.Errorf("own CPUs: %w", err)
 	}
-	u.queues = make([]queue, possible.Count())
+	u.makeQueues(possible.Count())
 	for i := range u.queues {
 		if !possible.IsSet(i) {
 			return errors.New("the numbers of possible CPUs have gaps")

@@ -19,13 +19,15 @@ const (
 
 // activity is what one loop is doing.
 type activity struct {
-	unique atomic.Uint64 // of the request that is being handled, 0 if none
-	thread atomic.Uint32 // that made it, 0 if this process can't see it
-	page   atomic.Uint64 // the node of which it writes a page back, 0 if it does not
-	queue  *queue        // nil: /dev/fuse
-	wait   Wait          // of a deferred request, else nil
-	seen   uint64        // unique when watchLoop last looked
-	looks  int           // how often it has seen that
+	unique atomic.Uint64              // of the request that is being handled, 0 if none
+	thread atomic.Uint32              // that made it, 0 if this process can't see it
+	page   atomic.Uint64              // the node of which it writes a page back, 0 if it does not
+	queue  *queue                     // nil: /dev/fuse
+	wait   Wait                       // of a deferred request, else nil
+	kept   func() KeptRequest         // describes that request
+	device atomic.Pointer[descriptor] // of a loop over /dev/fuse
+	seen   uint64                     // unique when watchLoop last looked
+	looks  int                        // how often it has seen that
 }
 
 // isDue counts a look at the request unique and reports whether its thread is to be inspected. An interrupt is only lost while

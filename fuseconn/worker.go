@@ -51,7 +51,7 @@ func (q *queue) work(e *entry) {
 				e.suspend(w.a, uint64(id), wait)
 				return
 			}
-		case id&retireToken != 0 && q.park(e):
+		case (id&retireToken != 0 || q.u.c.pause.frozen.Load()) && q.park(e):
 			return
 		default:
 			e.replyError(e.unique(), 0)
@@ -120,9 +120,9 @@ func (e *entry) finishTransfer(a *activity) bool {
 func (e *entry) handle(a *activity, in [][]byte) Wait {
 	h, unique := e.queue.u.h, e.unique()
 	a.begin(e.header.io[:])
-	n, _ := h.HandleRequest(in, e.outs[:])
+	n, wait := e.queue.u.c.dispatch(h, in, e.outs[:], unique)
 	a.end()
-	if wait := deferred(h, unique); wait != nil {
+	if wait != nil {
 		return wait
 	}
 	e.then = follow(h, unique)

@@ -222,7 +222,7 @@ func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status
 		return f.errno(err)
 	}
 	err := f.vol.Fallocate(&c, Ino(in.NodeId), in.Mode, int64(in.Offset), int64(in.Length))
-	if err != nil && f.kernel != nil { // which does not know that a part was done
+	if err != nil && err != volume.ErrRestart && f.kernel != nil { // which does not know that a part was done
 		f.kernel.InvalidateInode(Ino(in.NodeId), in.Mode&^volume.FallocKeepSize != 0)
 	}
 	return f.errno(err)

@@ -27,6 +27,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
+	"scoutfs/fuseconn"
 	"scoutfs/kernelcache"
 	"scoutfs/volume"
 )
@@ -117,6 +118,9 @@ func (f *FS) errno(err error) fuse.Status {
 	}
 	if err == syscall.ENOENT || err == syscall.ENODATA { // part of each create and first write; errors.As allocates
 		return fuse.Status(err.(syscall.Errno))
+	}
+	if errors.Is(err, volume.ErrRestart) {
+		return fuseconn.Restart
 	}
 	var stale *format.StaleError
 	var e syscall.Errno

@@ -20,6 +20,7 @@ import (
 type StatusMount struct {
 	conns []*fuseconn.Conn
 	dirs  []*statusDir
+	trees []*statusFS
 	loops sync.WaitGroup
 }
 
@@ -44,16 +45,24 @@ func MountStatus(runDir, id string, root *mount.Node, log *slog.Logger) (s *Stat
 		if err != nil {
 			return s, err
 		}
-		s.conns = append(s.conns, c)
-		t := &statusFS{RawFileSystem: fuse.NewDefaultRawFileSystem(), root: n, paths: map[uint64]string{1: ""}, ids: map[string]uint64{"": 1}, next: 2, open: map[uint64][]byte{}}
-		h := fuse.NewProtocolServer(t, &fuse.MountOptions{MaxWrite: 64 << 10, MaxBackground: 64, Logger: quiet(log)})
-		s.loops.Go(func() {
-			if err := c.Serve(h); err != nil {
-				log.Error("status tree ended", "dir", dir.path, "err", err)
-			}
-		})
+		s.serve(c, newStatusFS(n), dir.path, log)
 	}
 	return s, nil
+}
+
+func newStatusFS(root *mount.Node) *statusFS {
+	return &statusFS{RawFileSystem: fuse.NewDefaultRawFileSystem(), root: root, paths: map[uint64]string{1: ""}, ids: map[string]uint64{"": 1}, next: 2, open: map[uint64][]byte{}}
+}
+
+// serve answers the requests of one mount of the tree.
+func (s *StatusMount) serve(c *fuseconn.Conn, t *statusFS, dir string, log *slog.Logger) {
+	s.conns, s.trees = append(s.conns, c), append(s.trees, t)
+	h := fuse.NewProtocolServer(t, &fuse.MountOptions{MaxWrite: 64 << 10, MaxBackground: 64, Logger: quiet(log)})
+	s.loops.Go(func() {
+		if err := c.Serve(h); err != nil {
+			log.Error("status tree ended", "dir", dir, "err", err)
+		}
+	})
 }
 
 // Close unmounts the tree and removes its directories. Files that are open

@@ -54,6 +54,7 @@ func New(log *slog.Logger, nodeID func(format.Ino) uint64) *Cache {
 // Attach sets the connection of the kernel that caches.
 func (k *Cache) Attach(c *fuseconn.Conn) {
 	c.OnFlags(k.setMountFlags)
+	c.OnDelay(k.transfers.noteDelay)
 	k.conn.Store(c)
 }
 

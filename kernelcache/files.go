@@ -124,7 +124,7 @@ type Write struct {
 // the write has made wrong.
 func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 	n, a, err := f.write(c, w, data)
-	if n < len(data) && (w.Direct || w.Bypass) {
+	if n < len(data) && err != volume.ErrRestart && (w.Direct || w.Bypass) {
 		f.keepSize(c, w.Ino)
 	}
 	if n > 0 && w.Flags&volume.WriteAppend != 0 && int64(a.Size)-int64(n) != w.Off {

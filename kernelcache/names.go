@@ -94,7 +94,13 @@ func (k *Cache) InvalidateNames() {
 	if !k.incEpoch() {
 		return
 	}
-	if time.Since(time.Unix(0, k.listed.Load())) < listTime && k.dropAgain.CompareAndSwap(false, true) {
+	if time.Since(time.Unix(0, k.listed.Load())) < listTime {
+		k.dropNamesLater()
+	}
+}
+
+func (k *Cache) dropNamesLater() {
+	if k.dropAgain.CompareAndSwap(false, true) {
 		time.AfterFunc(listTime, func() {
 			k.dropAgain.Store(false)
 			k.incEpoch()

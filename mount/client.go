@@ -137,9 +137,15 @@ func (m *Mount) startClient() {
 		Respond: m.respondLock,
 		Revoker: &m.revoker, IdleCount: m.live.idleLocks, Log: m.log,
 	}))
+	var session *rpc.Session
+	if s := m.o.Inherit; s != nil {
+		m.locks.Load().Restore(s.Locks)
+		session = s.Session
+		defer m.Reconnect()
+	}
 	m.client.Store(rpc.NewClient(rpc.ClientOptions{
 		Fsid: m.super.Hdr.Fsid, FmtVers: m.super.FmtVers, Rid: m.rid, Quorum: m.o.QuorumSlot != NoSlot, Reopen: true,
-		Dial: m.dial, KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), Log: m.log,
+		Session: session, Dial: m.dial, KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), Log: m.log,
 		Handle: rpc.Handlers(
 			rpc.MountSyncLogTrees.Serve(m.handleSync),
 			rpc.MountInvalidate.Serve(m.handleInvalidate),
@@ -208,6 +214,8 @@ func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply fun
 	resp := format.NetOpenInoMap{Args: args}
 	if args.Group == format.HealthGroup {
 		resp.SetHealth(format.Health{Stalled: m.dev.stalled()})
+	} else if !m.awaitContinued() {
+		return // the mount ends
 	} else if v := m.vol.Load(); v != nil {
 		resp.Bits = v.OpenMap(args.Group)
 	}
@@ -270,10 +278,14 @@ func (s service) Statfs(ctx context.Context) (format.NetStatfs, error) {
 type revoker struct {
 	engine *atomic.Pointer[txn.Engine]
 	vol    *atomic.Pointer[volume.Volume]
+	await  func() bool // see [Mount.awaitContinued]
 }
 
 // Revoke implements lock.Revoker.
 func (r *revoker) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint64) error {
+	if !r.await() {
+		return syscall.ENOLINK
+	}
 	if v := r.vol.Load(); v != nil {
 		return v.Revoke(lk, old, new, lastDirty)
 	}

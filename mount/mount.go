@@ -45,6 +45,8 @@ type Options struct {
 	// OnHeld is called when Close has committed all changes and the server delays the departure.
 	// May be nil.
 	OnHeld func()
+	// Inherit is the state of a mount that this process had before an exec. [Mount.Continue] has to follow. May be nil.
+	Inherit *State
 
 	Kernel      volume.KernelCache // default: the kernel caches nothing
 	CacheBudget int64              // bytes of cached metadata blocks; default: that of package block
@@ -83,6 +85,7 @@ type Mount struct {
 	found      atomic.Pointer[quorum.Leader] // the same server
 	leaving    atomic.Bool                   // the farewell was sent: the volume may drop this mount
 	fenced     chan struct{}                 // see Fenced
+	continued  chan struct{}                 // see Continue; nil unless the mount is inherited
 
 	ctx    context.Context // ends with the mount
 	cancel context.CancelFunc
@@ -142,19 +145,24 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	m = &Mount{o: o.withDefaults(), done: make(chan struct{}), fenced: make(chan struct{}), release: make(chan struct{}, 1)}
 	m.live.store(o.MountOptions)
 	m.live.compactDelayMS.Store(compactDelayRange.def)
-	m.dev, err = openDevices(o.MetadevPath, o.Device, &m.o.Host, block.OpenOptions{NoRing: o.NoRing, Log: m.o.Log}, next)
+	how := block.OpenOptions{NoRing: o.NoRing, Log: m.o.Log}
+	if o.Inherit != nil {
+		next(o.MetadevPath)
+		err = m.inherit(o.Inherit, how)
+	} else if m.dev, err = openDevices(o.MetadevPath, o.Device, &m.o.Host, how, next); err == nil {
+		opened(m.dev)
+		if err = m.register(); err != nil {
+			err = errors.Join(err, m.dev.close())
+		}
+	}
 	if err != nil {
 		return nil, err
-	}
-	opened(m.dev)
-	if err := m.register(); err != nil {
-		return nil, errors.Join(err, m.dev.close())
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.log = m.o.Log.With("mount", m.ID())
 	m.cache = block.NewCache(m.dev.meta, block.CacheOptions{
 		Fsid: m.super.Hdr.Fsid, Budget: o.CacheBudget, Forget: m.triggers.blockRemoveStale.fire, Log: m.log})
-	m.revoker = revoker{engine: &m.engine, vol: &m.vol}
+	m.revoker = revoker{engine: &m.engine, vol: &m.vol, await: m.awaitContinued}
 	m.runner = newServerRunner(m)
 	m.root = m.statusRoot()
 	m.lease.init(m.o.Host.SinceBoot)
@@ -277,7 +285,7 @@ func (m *Mount) openVolume(ctx context.Context) error {
 	vol, err := volume.Open(ctx, volume.Options{
 		Engine: engine, Locks: m.locks.Load(), Service: service{m.client.Load(), m}, Cache: m.cache, Data: m.dev.writeback,
 		Super: m.super, Rid: m.rid, Tunables: &m.live.tunables, NoACL: !m.o.ACL, Kernel: m.o.Kernel,
-		ServerClients: m.runner.clients, Log: m.log,
+		ServerClients: m.runner.clients, Inherit: m.inheritVolume(engine), Log: m.log,
 	})
 	if err != nil {
 		return fmt.Errorf("mount: read the root directory: %w", err)

@@ -37,6 +37,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/ratelog"
+	"scoutfs/internal/workgate"
 )
 
 const (
@@ -76,6 +77,8 @@ type ClientOptions struct {
 	// OnNewServer, if set, is called when another server has accepted the greeting,
 	// before any other message is exchanged with it.
 	OnNewServer func(term uint64)
+	// Session, if set, is continued. The client connects after [Client.Resume].
+	Session *Session
 	// Log defaults to discarding.
 	Log *slog.Logger
 }
@@ -102,6 +105,7 @@ type Client struct {
 	wg     sync.WaitGroup
 	kick   chan struct{}
 	rare   *ratelog.Log
+	work   workgate.Gate // of connections
 
 	mu      sync.Mutex
 	term    uint64        // +checklocks:mu; of the server that last accepted a greeting
@@ -128,6 +132,9 @@ func newClient(o ClientOptions) *Client {
 	c.s.init(&c.count, defaultBacklog)
 	c.run.wg = &c.wg
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	if o.Session != nil {
+		c.continueSession(o.Session)
+	}
 	return c
 }
 

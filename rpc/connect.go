@@ -18,8 +18,10 @@ func (c *Client) connectLoop() {
 			c.depart()
 			return
 		}
+		c.work.Enter(c.ctx.Done())
 		start := time.Now()
 		greeted, err := c.connect()
+		c.work.Leave()
 		if err != nil && c.ctx.Err() == nil {
 			c.o.Log.Debug("rpc: no connection", "err", err)
 		}

@@ -29,7 +29,7 @@ func (e *Engine) compactLoop() {
 			timer.Stop()
 			return
 		}
-		for e.working.Err() == nil && e.compactPiece() {
+		for e.doPiece(e.compactPiece) {
 		}
 	}
 }

@@ -53,7 +53,7 @@ func (e *Engine) mergeLoop() {
 		case <-e.working.Done():
 			return
 		}
-		for e.working.Err() == nil && e.mergePiece() {
+		for e.doPiece(e.mergePiece) {
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/ratelog"
 	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/workgate"
 )
 
 // Service has the requests of a mount to the server. The rpc client implements it;
@@ -97,6 +98,7 @@ type Engine struct {
 
 	working    context.Context // ends with Close and Abort; for work in the background
 	stopWork   context.CancelFunc
+	work       workgate.Gate   // of merges and compactions
 	mergeDue   chan struct{}   // of capacity 1: a merge has probably begun
 	compactDue chan struct{}   // of capacity 1: the delay has changed
 	complained map[string]bool // why compactions failed, as logged; only compactLoop uses it

@@ -352,6 +352,9 @@ type Options struct {
 	NoACL    bool        // default: POSIX ACLs are on
 	Kernel   KernelCache // default: nothing is cached
 
+	// Inherit is the state of the previous program of the same mount. Default: the mount is new.
+	Inherit *State
+
 	// ServerClients says how many clients are connected if this mount runs the
 	// server. Default: it does not.
 	ServerClients func() (n int, serving bool)

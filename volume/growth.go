@@ -59,6 +59,8 @@ func (v *Volume) watchSizes(lk *lock.Lock) {
 		var in format.Inode
 		if _, ok := v.engine.Cached(lk, &key, format.Bytes(&in)); ok && isReg(&in) {
 			sizes[ino] = in.Size
+		} else if !ok && v.inherited {
+			sizes[ino] = 0 // unknown
 		}
 	}
 	if len(sizes) == 0 {
@@ -112,9 +114,13 @@ func (g *growth) next() (sizes map[format.Ino]uint64, wait time.Duration) {
 // growLoop tells the kernel how long files have become on other mounts.
 func (v *Volume) growLoop(ctx context.Context) {
 	for ctx.Err() == nil {
+		v.work.Enter(ctx.Done())
 		sizes, wait := v.growth.next()
 		if sizes != nil {
 			v.tellGrown(ctx, sizes)
+		}
+		v.work.Leave()
+		if sizes != nil {
 			continue
 		}
 		select {
@@ -168,7 +174,7 @@ func (o *op) grown(sizes map[format.Ino]uint64) (list []grownFile) {
 			}
 		}
 		var in format.Inode
-		if o.readInode(lk, ino, &in) == nil && blocksOf(in.Size) > blocksOf(known) { // the kernel looks at whole pages
+		if o.readInode(lk, ino, &in) == nil && isReg(&in) && blocksOf(in.Size) > blocksOf(known) { // the kernel looks at whole pages
 			list = append(list, grownFile{ino, in.Size})
 		}
 	}

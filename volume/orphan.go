@@ -222,13 +222,15 @@ func (v *Volume) deleteLoop(ctx context.Context) {
 	batch := make([]format.Ino, 0, deleteBatch)
 	for {
 		worked := len(batch) > 0
-		batch = v.orphans.take(batch)
+		v.work.Enter(ctx.Done())
+		if batch = v.orphans.take(batch); len(batch) > 0 && ctx.Err() == nil {
+			v.deleteBatch(c, batch)
+		}
+		v.work.Leave()
 		switch {
 		case ctx.Err() != nil && len(batch) == 0:
 			return
-		case ctx.Err() != nil:
 		case len(batch) > 0:
-			v.deleteBatch(c, batch)
 		case worked:
 			time.Sleep(deletePause)
 		default:

@@ -16,6 +16,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/workgate"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -54,6 +55,9 @@ type Volume struct {
 	orphans orphanWork
 	m       counters
 
+	work      workgate.Gate // of deleteLoop and growLoop
+	inherited bool          // the kernel has inodes whose items this program never read
+
 	stop    context.CancelFunc // ends background work
 	stopped <-chan struct{}    // closed by stop
 	bg      sync.WaitGroup
@@ -83,7 +87,9 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	v.stop, v.stopped = stop, bg.Done()
 	v.orphans.init()
 	v.growth.wake = make(chan struct{}, 1)
-	if err := v.readRoot(ctx); err != nil {
+	if o.Inherit != nil {
+		v.restore(o.Inherit) // the root's lock may wait for a revocation, which needs the volume
+	} else if err := v.readRoot(ctx); err != nil {
 		stop()
 		return nil, fmt.Errorf("volume: open: read the root directory: %w", err)
 	}

@@ -45,9 +45,10 @@ func (t *waiter) end() {
 
 // waiters are the tasks of this mount that wait for archived data.
 type waiters struct {
-	mu     sync.Mutex
-	m      map[format.Ino][]*waiter // +checklocks:mu
-	closed error                    // what all waits end with; +checklocks:mu
+	mu      sync.Mutex
+	m       map[format.Ino][]*waiter // +checklocks:mu
+	closed  error                    // what all waits end with; +checklocks:mu
+	restart chan struct{}            // see restarted; +checklocks:mu
 }
 
 // add registers a waiter. The caller still holds the locks under which it saw
@@ -217,6 +218,11 @@ func (o *op) sleep(w *waiter) error {
 	select {
 	case err := <-end:
 		return err
+	case <-o.v.waits.restarted(w):
+		if !o.v.waits.remove(w) {
+			return <-end
+		}
+		return ErrRestart
 	case <-o.c.Done():
 		o.v.waits.remove(w)
 		return syscall.EINTR

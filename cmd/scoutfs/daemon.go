@@ -31,7 +31,7 @@ import (
 // readyEnv names the descriptor of the socket in the daemon's environment.
 const readyEnv = "SCOUTFS_READY_FD"
 
-func isDaemon() bool { return os.Getenv(readyEnv) != "" }
+func isDaemon() bool { return os.Getenv(readyEnv) != "" || successor != nil && !successor.Foreground }
 
 // errReported is an error that has already been printed.
 var errReported = errors.New("reported")
@@ -168,7 +168,7 @@ type readiness struct {
 
 func reporter() *readiness {
 	r := &readiness{c: context.Background()}
-	if isDaemon() {
+	if isDaemon() && successor == nil {
 		var cancel context.CancelFunc
 		r.c, cancel = context.WithCancel(r.c)
 		r.socket = os.NewFile(3, "ready")

@@ -43,8 +43,14 @@ func main() {
 	}
 	// The kernel delivers signals to the first thread. If that thread waited for a mount that
 	// does not answer, the program could not even be interrupted.
-	go func() { os.Exit(run(args, os.Stdout, os.Stderr)) }()
-	select {}
+	go func() {
+		code := run(args, os.Stdout, os.Stderr)
+		successor.giveBack()
+		os.Exit(code)
+	}()
+	for fn := range firstThread {
+		fn()
+	}
 }
 
 // run executes a command line without the program's name and returns the exit

@@ -146,16 +146,8 @@ func serveMount(a *mountArgs, ready *readiness) error {
 	if err := leaveDirectory(a, &s.opts); err != nil {
 		return err
 	}
-	releaser := mount.Releaser{Dir: a.registryDir, Log: log}
-	releaser.Release() // otherwise an earlier daemon may still hold the directory and the devices
-	if _, err := fuseconn.UsableMountPoint(a.dir); err != nil {
+	if err := s.prepareHost(); err != nil {
 		return err
-	}
-	if err := checkFuse(); err != nil {
-		return err
-	}
-	if !a.foreground {
-		joinScope(a.dir, log)
 	}
 	raiseProcs()
 	if err := protectFromOOM(); err != nil {
@@ -173,7 +165,7 @@ func serveMount(a *mountArgs, ready *readiness) error {
 		notifyManager("STATUS=waiting for the volume: see scoutfs quorum-status -p " + a.dir)
 		log.Warn("still waiting for the volume; the command shows the reason", "command", "scoutfs quorum-status -p "+a.dir)
 	})
-	s.m, err = mount.Open(ctx, mount.Options{
+	s.m, err = openMount(ctx, mount.Options{
 		Device: a.data, MountOptions: s.opts, RunDir: a.runDir, RegistryDir: a.registryDir, Kernel: s.kernel, OnStatus: s.showStatus,
 		OnFence: func() { callFenced(a.runDir, log) }, OnHeld: s.recordDeparture, Log: log,
 		CacheBudget: a.cacheBudget(), ItemBudget: a.cacheBudget(),
@@ -184,6 +176,9 @@ func serveMount(a *mountArgs, ready *readiness) error {
 	}
 	if err != nil {
 		return err
+	}
+	if successor != nil {
+		return s.serve(ctx)
 	}
 	s.conn, err = fuseconn.Mount(a.dir, fuseconn.Options{
 		Source: sourceName(a.data), Flags: o.flags, FuseOptions: append(fusefs.MountOptions(), o.security...), Log: log, Transport: a.transport,
@@ -199,6 +194,25 @@ func serveMount(a *mountArgs, ready *readiness) error {
 	return s.serve(ctx)
 }
 
+// prepareHost makes sure that the directory can be mounted on, unless this program takes its mount over.
+func (s *server) prepareHost() error {
+	if successor != nil {
+		return s.inherit(successor)
+	}
+	releaser := mount.Releaser{Dir: s.args.registryDir, Log: s.log}
+	releaser.Release() // otherwise an earlier daemon may still hold the directory and the devices
+	if _, err := fuseconn.UsableMountPoint(s.args.dir); err != nil {
+		return err
+	}
+	if err := checkFuse(); err != nil {
+		return err
+	}
+	if !s.args.foreground {
+		joinScope(s.args.dir, s.log)
+	}
+	return nil
+}
+
 // deviceMinor is the preferred device number of a volume, the same on all hosts and at every
 // mount: above those that a host uses for other mounts, and low enough to be free at once.
 func deviceMinor(fsid uint64) uint32 { return 256 + uint32(fsid%500) }
@@ -209,7 +223,7 @@ func (s *server) showStatus(id string, root *mount.Node) {
 	if s.rec, err = addRecord(s.args, s.opts, id); err != nil {
 		s.log.Warn("scoutfs umount will not find this mount", "err", err)
 	}
-	status, err := fusefs.MountStatus(s.args.runDir, id, root, s.log)
+	status, err := s.mountStatus(id, root)
 	if err != nil {
 		s.log.Error("cannot mount the status tree", "err", err)
 		return
@@ -223,6 +237,9 @@ func (s *server) serve(ctx context.Context) error {
 	fs := fusefs.New(s.m.Volume(), fusefs.Options{
 		Log: s.log, NoACL: !s.opts.ACL, FormatVersion: super.FmtVers, Kernel: s.kernel, Resize: s.m.Resize,
 	})
+	if successor != nil {
+		fs.Restore(&successor.state.FS)
+	}
 	served := make(chan error, 1)
 	s.use.Handler = fs.Handler()
 	unwatch := fs.WatchHolders()
@@ -240,20 +257,25 @@ func (s *server) serve(ctx context.Context) error {
 		s.log.Warn("scoutfs umount will not find this mount", "err", err)
 	}
 	forget := noteNetwork(s.args.data, s.args.dir, s.log)
+	upgrades, stopUpgrades := s.listenForUpgrades()
+	defer stopUpgrades()
 	s.startSupervisor()
 	if !s.ready.done() {
 		return s.takeBack(served)
 	}
 	notifyManager("STATUS=mounted")
-	s.log.Info("mounted", "dir", s.args.dir, "data", s.args.data, "id", s.m.ID())
+	s.announce()
 
 	leaving, left := context.WithCancel(context.Background())
 	defer left()
 	for signalled := ctx.Done(); ; {
 		select {
 		case err = <-served:
+			stopUpgrades()
 			forget()
 			return errors.Join(err, s.close())
+		case r := <-upgrades:
+			r.refuse(s, s.upgrade(ctx, fs, r))
 		case <-force:
 			s.log.Warn("forced unmount: uncommitted changes are lost", "dir", s.args.dir)
 			s.m.Abort()

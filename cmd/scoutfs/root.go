@@ -44,6 +44,7 @@ var commands = []struct {
 	{groupCore, newResizeCommand},
 	{groupCore, newMountCommand},
 	{groupCore, newUmountCommand},
+	{groupCore, newUpgradeCommand},
 	{groupCore, newDfCommand},
 	{groupCore, newQuotaAddCommand},
 	{groupCore, newQuotaDelCommand},

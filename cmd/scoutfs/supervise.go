@@ -34,7 +34,7 @@ const (
 
 // startSupervisor starts the supervisor of this daemon, if fstab or a unit file defines its mount.
 func (s *server) startSupervisor() {
-	if _, err := os.Stat(systemdRunning); err != nil || s.args.foreground || s.rec == nil {
+	if _, err := os.Stat(systemdRunning); err != nil || s.args.foreground || s.rec == nil || successor != nil {
 		return
 	}
 	if ns, _ := os.Readlink("/proc/1/ns/mnt"); ns != mountNamespace() {

@@ -208,6 +208,8 @@ func noteNetwork(source, dir string, log *slog.Logger) (forget func()) {
 			log.Debug("libmount has no note that the mount needs the network", "command", name, "err", err, "output", string(out))
 		}
 	}
-	run("/bin/mount", "-i", "--fake", "--no-canonicalize", "-t", "fuse.scoutfs", "-o", "_netdev", source, dir)
+	if successor == nil { // else the note is there
+		run("/bin/mount", "-i", "--fake", "--no-canonicalize", "-t", "fuse.scoutfs", "-o", "_netdev", source, dir)
+	}
 	return func() { run("/bin/umount", "-i", "--fake", "--no-canonicalize", dir) }
 }

@@ -19,7 +19,7 @@ import (
 // floors are the packages, lowest first. A package may import only packages of
 // lower floors.
 var floors = [][]string{
-	{"format", "iouring", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/userinput", "archive/objects"},
+	{"format", "iouring", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/userinput", "internal/fixedmem", "internal/workgate", "archive/objects"},
 	{"block", "fuseconn", "internal/ioctl", "archive/policy", "archive/container"},
 	{"btree", "archive"},
 	{"alloc", "quorum", "rpc", "lock", "server/membership"},

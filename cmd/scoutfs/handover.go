@@ -1,0 +1,312 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/fuseconn"
+	"scoutfs/fusefs"
+	"scoutfs/internal/workgate"
+	"scoutfs/kernelcache"
+	"scoutfs/mount"
+)
+
+// This file is the old program's part of an upgrade, successor.go the new one's. See doc/upgrade.md.
+
+// stateVersion has to change when a program could misread the handoverState of an earlier one, or needs other flags in the reply
+// to INIT. A new field whose zero value is right needs no change.
+const stateVersion = 1
+
+// handoverState is what the new program gets, encoded by package gob.
+type handoverState struct {
+	Began   time.Time // of the pause
+	Reply   int       // socket of the command
+	Program int       // descriptor of the new program
+	Meta    string    // absolute path of the metadata device
+
+	Conn   *fuseconn.State
+	Kernel kernelcache.State
+	FS     fusefs.State
+	Status []fusefs.StatusState
+	Mount  *mount.State
+}
+
+// descriptors returns those that stay open across the exec.
+func (h *handoverState) descriptors() []int {
+	fds := slices.Concat([]int{h.Reply, h.Program}, h.Conn.Descriptors(), h.Mount.Descriptors())
+	for _, s := range h.Status {
+		fds = append(append(fds, s.Lock), s.Conn.Descriptors()...)
+	}
+	return fds
+}
+
+const (
+	checkWait   = 20 * time.Second // for the new program's answer, which may first be read from a slow disk
+	prepareWait = 5 * time.Second  // for a healthy cluster and the end of background work, while programs go on
+	retryPause  = 100 * time.Millisecond
+)
+
+// pauseLimits are how long each attempt may hold programs until the mount is at rest.
+var pauseLimits = []time.Duration{400 * time.Millisecond, 400 * time.Millisecond, time.Second, 3 * time.Second}
+
+// upgradeRequest is a command that waits, with a program that has passed the check.
+type upgradeRequest struct{ reply, program *os.File }
+
+func (r *upgradeRequest) refuse(s *server, err error) {
+	s.log.Warn("refused an upgrade, the mount continues unchanged", "dir", s.args.dir, "err", err)
+	errno := syscall.EBUSY
+	errors.As(err, &errno)
+	answer(int(r.reply.Fd()), fmt.Sprintf("%d %s is not upgraded and continues: %v", int(errno), s.args.dir, err))
+	r.reply.Close()
+	r.program.Close()
+}
+
+// answer sends the command its line, unless it has ended.
+func answer(fd int, line string) {
+	_ = unix.Send(fd, []byte(strings.ReplaceAll(line, "\n", "; ")+"\n"), unix.MSG_NOSIGNAL)
+}
+
+// listenForUpgrades returns the requests of commands until stop is called.
+func (s *server) listenForUpgrades() (requests <-chan *upgradeRequest, stop func()) {
+	dir := upgradeDir(s.args.runDir)
+	l, err := listenIn(dir, s.args.runDir, s.m.ID())
+	if err != nil {
+		s.log.Warn("scoutfs upgrade will not reach this daemon", "err", err)
+		return nil, func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	checked := make(chan *upgradeRequest)
+	go func() {
+		for ctx.Err() == nil {
+			r, err := acceptUpgrade(l)
+			if err != nil {
+				time.Sleep(retryPause)
+			} else if err := s.checkProgram(ctx, r.program); err != nil {
+				r.refuse(s, err)
+			} else {
+				select {
+				case checked <- r:
+				case <-ctx.Done():
+					r.refuse(s, fuseconn.ErrNotServed)
+				}
+			}
+		}
+	}()
+	return checked, func() {
+		cancel()
+		l.Close()
+		_ = os.Remove(filepath.Join(dir, s.m.ID()))
+	}
+}
+
+// listenIn makes the socket of a daemon. It removes those of the previous program and of killed daemons.
+func listenIn(dir, runDir, id string) (*net.UnixListener, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	sockets, _ := os.ReadDir(dir)
+	records := allRecords(runDir)
+	for _, e := range sockets {
+		if e.Name() == id || !slices.ContainsFunc(records, func(r *record) bool { return r.ID == e.Name() }) {
+			_ = os.Remove(filepath.Join(dir, e.Name()))
+		}
+	}
+	f, err := upgradeSocket(runDir, id, unix.Bind)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if err := unix.Listen(int(f.Fd()), 8); err != nil {
+		return nil, err
+	}
+	l, err := net.FileListener(f)
+	if err != nil {
+		return nil, err
+	}
+	return l.(*net.UnixListener), nil
+}
+
+func acceptUpgrade(l *net.UnixListener) (*upgradeRequest, error) {
+	c, err := l.AcceptUnix()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(sayAfter))
+	control := make([]byte, unix.CmsgSpace(4))
+	_, n, _, _, err := c.ReadMsgUnix(make([]byte, 1), control)
+	if err != nil {
+		return nil, err
+	}
+	messages, err := unix.ParseSocketControlMessage(control[:n])
+	if err != nil || len(messages) != 1 {
+		return nil, syscall.EPROTO
+	}
+	fds, err := unix.ParseUnixRights(&messages[0])
+	if err != nil || len(fds) == 0 {
+		return nil, syscall.EPROTO
+	}
+	r := &upgradeRequest{program: os.NewFile(uintptr(fds[0]), "program")}
+	if r.reply, err = c.File(); err != nil {
+		r.program.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+// checkProgram runs the new program once: it has to start, and to understand the state and the arguments of this daemon.
+func (s *server) checkProgram(ctx context.Context, program *os.File) error {
+	ctx, cancel := context.WithTimeout(ctx, checkWait)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", append([]string{"upgrade", fmt.Sprint("--check-state=", stateVersion), "--"}, s.args.commandLine()[1:]...)...)
+	cmd.Args[0], cmd.ExtraFiles, cmd.WaitDelay = "scoutfs", []*os.File{program}, time.Second
+	out, err := cmd.CombinedOutput()
+	if err == nil && string(out) == fitAnswer {
+		return nil
+	}
+	why, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
+	if cause := errors.Unwrap(err); why == "" && cause != nil {
+		why = cause.Error()
+	} else if why == "" && err != nil {
+		why = err.Error()
+	}
+	return fmt.Errorf("the new program cannot take a mount over (it answers %.200q): %w", why, syscall.ENOEXEC)
+}
+
+// upgrade replaces this program. It returns only if the mount continues with it. ctx ends when a signal asks the daemon to end.
+func (s *server) upgrade(ctx context.Context, fs *fusefs.FS, r *upgradeRequest) error {
+	live, stop := signal.NotifyContext(ctx, syscall.SIGUSR1, mount.FenceSignal)
+	defer stop()
+	previous, err := os.Open("/proc/self/exe")
+	if err != nil {
+		return err
+	}
+	defer previous.Close()
+	fd, err := unix.MemfdCreate("scoutfs-handover", unix.MFD_CLOEXEC)
+	if err != nil {
+		return fmt.Errorf("memory for the mount's state: %w", err)
+	}
+	file := os.NewFile(uintptr(fd), "state")
+	defer file.Close()
+	defer s.m.ResumeWork()
+	for _, limit := range pauseLimits {
+		if err = s.prepareUpgrade(live); err != nil {
+			break
+		}
+		h := &handoverState{Began: time.Now(), Reply: int(r.reply.Fd()), Program: int(r.program.Fd()), Meta: s.opts.MetadevPath}
+		if err = s.whileAtRest(live, limit, fs, h, func() { s.execute(ctx, h, file, int(previous.Fd())) }); live.Err() != nil {
+			break
+		}
+		s.log.Info("the mount did not come to rest for an upgrade", "paused", time.Since(h.Began).Round(time.Millisecond), "reason", err)
+		time.Sleep(retryPause)
+	}
+	if live.Err() != nil {
+		return errors.New("its daemon was told to end")
+	}
+	return err
+}
+
+// prepareUpgrade does what needs no pause. Its commit leaves little to the one in the pause.
+func (s *server) prepareUpgrade(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, prepareWait)
+	defer cancel()
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		if err = s.m.CanHandOver(); err == nil {
+			workgate.Await(ctx, func() bool { err = s.conn.CanPause(); return err == nil })
+		}
+		if err == nil || ctx.Err() != nil {
+			break
+		}
+	}
+	if err == nil {
+		err = s.m.PauseWork(ctx)
+	}
+	if err == nil {
+		err = s.m.Commit(ctx)
+	}
+	return err
+}
+
+// whileAtRest stops the mount, fills h and calls last. After an error the mount continues.
+func (s *server) whileAtRest(live context.Context, limit time.Duration, fs *fusefs.FS, h *handoverState, last func()) (err error) {
+	ctx, cancel := context.WithTimeout(live, limit)
+	defer cancel()
+	if err := s.conn.Hold(); err != nil {
+		return err
+	}
+	defer s.conn.Continue()
+	defer s.m.Volume().RestartWaits()()
+	isQuiet := func() error {
+		if s.kernel.IsPinning() {
+			return errors.New("the kernel is dropping names for a file system that was just mounted below")
+		}
+		return s.m.IsQuiet()
+	}
+	// A revocation may need requests to be served. So the commit comes before the freeze, and leaves little time for one to begin.
+	if err := s.conn.Drain(ctx, isQuiet); err != nil {
+		return err
+	}
+	if err := s.m.Commit(ctx); err != nil {
+		return err
+	}
+	status, resume, err := s.status.Freeze(ctx)
+	defer resume()
+	if err != nil {
+		return fmt.Errorf("status tree: %w", err)
+	}
+	if err := s.conn.Drain(ctx, isQuiet); err != nil {
+		return err
+	}
+	if h.Conn, err = s.conn.Freeze(ctx); err != nil {
+		return err
+	}
+	defer s.m.Reconnect()
+	if h.Mount, err = s.m.Suspend(ctx); err != nil {
+		return err
+	}
+	if s.kernel.IsPinning() || live.Err() != nil {
+		return fuseconn.ErrNotServed
+	}
+	h.Status, h.Kernel, h.FS = status, s.kernel.State(), fs.State()
+	last()
+	return nil
+}
+
+// execute ends this program. If neither the new program nor this one can be started, the daemon ends as in a crash, after its commit.
+func (s *server) execute(ctx context.Context, h *handoverState, file *os.File, previous int) {
+	s.m.HandOver(h.Mount)
+	w := bufio.NewWriter(file)
+	err := errors.Join(gob.NewEncoder(w).Encode(h), w.Flush())
+	if err == nil {
+		args := s.args.commandLine()
+		if s.args.foreground {
+			args = slices.Insert(args, 1, "-f")
+		}
+		syscall.ForkLock.Lock() // no child may get the descriptors
+		for _, fd := range append(h.descriptors(), int(file.Fd()), previous) {
+			_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0) // fails only for one that is not open
+		}
+		next := succession{State: int(file.Fd()), Previous: previous, Foreground: s.args.foreground, Leave: ctx.Err() != nil}
+		s.log.Error("cannot start the new program, starting the previous one", "err", next.exec(h.Program, args))
+		next.Failed = true
+		err = next.exec(previous, args)
+	}
+	s.log.Error("the upgrade failed and the daemon ends: all changes are committed, mount again", "dir", s.args.dir, "err", err)
+	os.Exit(exitFailure)
+}

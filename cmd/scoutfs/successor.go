@@ -1,0 +1,170 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/gob"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/block"
+	"scoutfs/fuseconn"
+	"scoutfs/fusefs"
+	"scoutfs/internal/workgate"
+	"scoutfs/mount"
+)
+
+// successionEnv has the JSON of a succession in the environment of a program that takes a mount over.
+const successionEnv = "SCOUTFS_SUCCESSION"
+
+// succession is what a program needs to read the state, or to give the mount back without understanding it.
+type succession struct {
+	State, Previous int // descriptors: of a handoverState, and of the program that wrote it
+	Foreground      bool
+	Leave           bool // a signal has asked the daemon to end
+	Failed          bool // the new program has given the mount back
+
+	ended     context.Context // by such a signal
+	state     *handoverState
+	committed bool // this program has changed what the state describes
+}
+
+// successor is nil unless this program takes a mount over.
+var successor = findSuccession()
+
+func findSuccession() *succession {
+	text := os.Getenv(successionEnv)
+	os.Unsetenv(successionEnv)
+	n := new(succession)
+	if text == "" || json.Unmarshal([]byte(text), n) != nil {
+		return nil
+	}
+	var end context.CancelFunc
+	if n.ended, end = signal.NotifyContext(context.Background(), endSignals()...); n.Leave {
+		end()
+	}
+	return n
+}
+
+// firstThread takes functions that main runs. An exec by another thread would kill the first one, and for
+// that moment other daemons would take this one for killed.
+var firstThread = make(chan func())
+
+// exec runs the program that is open as fd in this process. It returns only if that fails.
+func (n *succession) exec(fd int, args []string) error {
+	text, err := json.Marshal(n)
+	if err != nil {
+		return err
+	}
+	path := fmt.Sprint("/proc/self/fd/", fd)
+	name, _ := os.Readlink(path)
+	if name = strings.TrimSuffix(name, " (deleted)"); !strings.HasSuffix(name, "/scoutfs") {
+		name = "scoutfs" // other names select other commands
+	}
+	failed := make(chan error)
+	firstThread <- func() {
+		failed <- syscall.Exec(path, append([]string{name}, args...), append(os.Environ(), successionEnv+"="+string(text)))
+	}
+	return <-failed
+}
+
+// giveBack runs the previous program again if this one has failed before it changed anything. n may be nil.
+func (n *succession) giveBack() {
+	if n != nil && !n.committed && !n.Failed {
+		n.Failed, n.Leave = true, n.ended.Err() != nil
+		fmt.Fprintln(os.Stderr, "cannot start the previous program:", n.exec(n.Previous, os.Args[1:]))
+	}
+}
+
+// descriptorReader reads a descriptor, and unlike an os.File never closes it.
+type descriptorReader int
+
+// ReadAt implements [io.ReaderAt].
+func (fd descriptorReader) ReadAt(b []byte, off int64) (int, error) {
+	n, err := unix.Pread(int(fd), b, off)
+	if err == nil && n < len(b) {
+		err = io.EOF
+	}
+	return max(n, 0), err
+}
+
+// inherit reads the state and adopts the kernel's connection.
+func (s *server) inherit(n *succession) (err error) {
+	h := new(handoverState)
+	if err := gob.NewDecoder(bufio.NewReader(io.NewSectionReader(descriptorReader(n.State), 0, math.MaxInt64))).Decode(h); err != nil {
+		return fmt.Errorf("read the state of the previous program: %w", err)
+	}
+	n.state, s.opts.MetadevPath, s.ready.c = h, h.Meta, n.ended
+	if s.conn, err = fuseconn.Adopt(h.Conn, fuseconn.Options{Log: s.log, Buffer: block.AlignedBuf, Free: block.FreeBuf}); err != nil {
+		return err
+	}
+	s.kernel.Attach(s.conn)
+	s.kernel.Restore(&h.Kernel)
+	return nil
+}
+
+// openMount is [mount.Open]. A mount that is inherited has users, so only a forced unmount or a fence ends its wait for the server.
+func openMount(ctx context.Context, o mount.Options) (*mount.Mount, error) {
+	if successor == nil {
+		return mount.Open(ctx, o)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGUSR1, mount.FenceSignal)
+	defer stop()
+	o.Inherit = successor.state.Mount
+	return mount.Open(ctx, o)
+}
+
+// mountStatus mounts the status tree, or adopts it. That is the first change of what the state describes.
+func (s *server) mountStatus(id string, root *mount.Node) (*fusefs.StatusMount, error) {
+	n := successor
+	if n == nil {
+		return fusefs.MountStatus(s.args.runDir, id, root, s.log)
+	}
+	n.committed = true
+	for _, fd := range n.state.descriptors() {
+		unix.CloseOnExec(fd)
+	}
+	for _, fd := range []int{n.State, n.Previous, n.state.Program} {
+		unix.Close(fd)
+	}
+	_ = os.WriteFile("/proc/self/comm", []byte(filepath.Base(os.Args[0])), 0) // the exec has made it the descriptor's number
+	return fusefs.AdoptStatus(n.state.Status, root, s.log)
+}
+
+// settleWait bounds how long revocations wait for reads that are handled again: a read may wait for a revocation too.
+const settleWait = 100 * time.Millisecond
+
+// announce reports that the mount is served. After an upgrade it also lets other mounts take locks again.
+func (s *server) announce() {
+	n := successor
+	if n == nil {
+		s.log.Info("mounted", "dir", s.args.dir, "data", s.args.data, "id", s.m.ID())
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), settleWait)
+	defer cancel()
+	workgate.Await(ctx, s.conn.IsSettled)
+	s.m.Continue()
+	pause := time.Since(n.state.Began).Round(time.Millisecond)
+	if n.Failed {
+		s.log.Error("the new program has failed, the previous one serves the mount again", "dir", s.args.dir, "pause", pause)
+		answer(n.state.Reply, fmt.Sprintf("%d %s is not upgraded and continues: the new program failed to take it over, the daemon's log says why", int(syscall.ENOEXEC), s.args.dir))
+	} else {
+		s.log.Info("upgraded", "dir", s.args.dir, "version", version(), "pause", pause)
+		answer(n.state.Reply, fmt.Sprintf("ok %s: upgraded to version %s after a pause of %v", s.args.dir, version(), pause))
+	}
+	unix.Close(n.state.Reply)
+	n.state = nil
+}

@@ -1,0 +1,198 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fuseconn
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"log/slog"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/fixedmem"
+)
+
+// State is a frozen connection. It is valid in the same process after an exec that keeps its descriptors open.
+type State struct {
+	Dir, Real, Dev string
+	MountID        uint64
+	FD             int
+	Init           []byte // the INIT request, with only the flags that its reply had
+	Tokens         uint64 // of SyncPages, so far
+
+	Queues       int // 0 over /dev/fuse
+	Marks        int // the descriptor that holds the anchor
+	AnchorTokens uint64
+
+	Requests []KeptRequest
+}
+
+// KeptRequest is a request without a reply, or the token of a parked entry.
+type KeptRequest struct {
+	Head, Data []byte // its pieces; none for a token
+
+	FD int // that it came through, -1 for an entry
+
+	// The kernel takes the reply from the addresses that the entry was registered with.
+	CPU                     int
+	HeaderAddr, PayloadAddr uint64
+	Header                  []byte
+}
+
+// Descriptors returns the descriptors that have to stay open, some more than once.
+func (s *State) Descriptors() []int {
+	fds := []int{s.FD}
+	if s.Queues > 0 {
+		fds = append(fds, s.Marks)
+	}
+	for i := range s.Requests {
+		if fd := s.Requests[i].FD; fd >= 0 && fd != fds[len(fds)-1] {
+			fds = append(fds, fd)
+		}
+	}
+	return fds
+}
+
+// keepInit keeps the INIT request. A later handler gets it too, and cannot choose flags that the kernel was not asked for.
+func (c *Conn) keepInit(request, reply []byte) {
+	c.initRequest = bytes.Clone(request)
+	for _, at := range [...]struct{ in, out int }{{12, 12}, {16, 32}} { // flags, flags2
+		if len(request) >= inHeaderSize+at.in+4 {
+			in := c.initRequest[inHeaderSize+at.in:]
+			binary.LittleEndian.PutUint32(in, binary.LittleEndian.Uint32(in)&binary.LittleEndian.Uint32(reply[at.out:]))
+		}
+	}
+}
+
+func (c *Conn) state() *State {
+	s := &State{Dir: c.dir, Real: c.real, Dev: c.dev, MountID: c.id, FD: c.fd, Init: c.initRequest, Tokens: c.count.Load()}
+	c.mu.Lock()
+	for _, a := range c.waiting {
+		s.Requests = append(s.Requests, a.kept())
+	}
+	c.mu.Unlock()
+	if u := c.uring; u != nil {
+		s.Queues, s.Marks, s.AnchorTokens = len(u.queues), u.anchor.marks, u.anchor.count.Load()
+		for i := range u.queues {
+			q := &u.queues[i]
+			q.mu.Lock()
+			for _, e := range q.parked {
+				s.Requests = append(s.Requests, e.place())
+			}
+			q.mu.Unlock()
+		}
+	}
+	return s
+}
+
+// place describes the entry without its request.
+func (e *entry) place() KeptRequest {
+	return KeptRequest{FD: -1, CPU: e.queue.cpu, HeaderAddr: fixedmem.Address(e.short), PayloadAddr: fixedmem.Address(e.payload.b), Header: e.short[:ringHeaderSize]}
+}
+
+func (e *entry) kept() KeptRequest {
+	r := e.place()
+	r.Head, r.Data = e.ins[0], e.ins[1]
+	return r
+}
+
+// Adopt continues a connection that this process has frozen before an exec. It has to be called before anything else maps memory
+// through package fixedmem. It changes nothing in the kernel, so after an error another program can adopt the same state. Of o only
+// MinIdle, Log, Buffer and Free count.
+func Adopt(s *State, o Options) (*Conn, error) {
+	c := &Conn{dir: s.Dir, real: s.Real, dev: s.Dev, id: s.MountID, fd: s.FD, minIdle: int32(cmp.Or(o.MinIdle, 2)), log: cmp.Or(o.Log, slog.Default()),
+		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{}, stopped: make(chan struct{}),
+		initRequest: s.Init, adopted: s}
+	c.count.Store(s.Tokens)
+	c.setMinor(binary.LittleEndian.Uint32(s.Init[inHeaderSize+4:]))
+	if s.Queues == 0 {
+		return c, nil
+	}
+	u := c.newUring()
+	if err := unix.SchedGetaffinity(0, &u.cpus); err != nil {
+		return nil, fmt.Errorf("fuse: own CPUs: %w", err)
+	}
+	u.makeQueues(s.Queues)
+	u.anchor.c, u.anchor.marks = c, s.Marks
+	u.anchor.count.Store(s.AnchorTokens)
+	u.anchor.held.Store(true)
+	u.memory, c.memory, c.uring = c.memory, newArena(nil, nil), u
+	pages := map[uint64][]byte{}
+	for i := range s.Requests {
+		if r := &s.Requests[i]; r.FD < 0 {
+			if err := u.adoptEntry(r, pages); err != nil {
+				return nil, fmt.Errorf("fuse: entries of %s: %w", s.Dir, err)
+			}
+		}
+	}
+	return c, nil
+}
+
+// adoptEntry maps the memory of an entry again. pages has the pages of headers so far.
+func (u *uring) adoptEntry(r *KeptRequest, pages map[uint64][]byte) (err error) {
+	size := os.Getpagesize()
+	at := r.HeaderAddr &^ uint64(size-1)
+	if pages[at] == nil {
+		if pages[at], err = fixedmem.MapAt(at, size, 0); err != nil {
+			return err
+		}
+	}
+	payload, err := fixedmem.MapAt(r.PayloadAddr, MaxWrite, unix.MAP_NORESERVE)
+	if err != nil {
+		return err
+	}
+	q := &u.queues[r.CPU]
+	e := entryAt(q, pages[at][r.HeaderAddr-at:][:shortSize:shortSize], memory{b: payload})
+	copy(e.short, r.Header)
+	if len(r.Head) == 0 {
+		e.replyError(e.unique(), 0)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.parked = append(q.parked, e)
+		return nil
+	}
+	e.ins[0] = r.Head
+	if len(r.Data) > 0 {
+		e.ins[1] = payload[:copy(payload, r.Data)]
+	}
+	u.adopted = append(u.adopted, e)
+	return nil
+}
+
+// takeOver starts an adopted connection, and handles the requests again that the last program has kept.
+func (c *Conn) takeOver(h Handler) {
+	h.HandleRequest([][]byte{c.initRequest}, [][]byte{make([]byte, page)})
+	c.pause.holding.Store(true)
+	if u := c.uring; u != nil {
+		u.setHandler(h)
+		for _, e := range u.adopted {
+			a := &activity{queue: e.queue}
+			a.begin(e.ins[0])
+			e.queue.inUse.Add(1)
+			e.suspend(a, a.end(), c.pause.newHeld(e.ins[0]))
+		}
+		u.adopted = nil
+	}
+	descriptors := map[int]*descriptor{}
+	for _, r := range c.adopted.Requests {
+		if r.FD < 0 {
+			continue
+		}
+		if descriptors[r.FD] == nil {
+			descriptors[r.FD] = &descriptor{c: c, fd: r.FD, shared: r.FD == c.fd}
+		}
+		a := new(activity)
+		a.begin(r.Head)
+		descriptors[r.FD].suspend([][]byte{r.Head}, h, a, a.end(), c.pause.newHeld(r.Head))
+	}
+	c.adopted = nil
+	c.pause.release(true)
+	c.uring.growAll()
+}
+
+// IsSettled reports whether requests are served, and no READ that was kept is being handled again. An invalidation that comes earlier
+// does not know which pages are locked for reads of archived data.
+func (c *Conn) IsSettled() bool { return c.serving.Load() && c.rereading.Load() == 0 }

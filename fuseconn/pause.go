@@ -1,0 +1,314 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fuseconn
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"os"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/workgate"
+)
+
+// A connection stops in steps, so that another program can take it over. Continue undoes them all.
+//
+//	Hold     new requests are kept as deferred ones are, without a call of the handler
+//	Drain    the handlers that run come to an end
+//	Freeze   the kernel has no entry and no reader to give a request to, so further ones wait in its queues
+
+// Restart is the status of a request that has done nothing and is to be handled again after the pause. It is ERESTARTSYS, which
+// the kernel does not take as a reply.
+const Restart fuse.Status = 512
+
+// Errors of a pause.
+var (
+	ErrNotServed = errors.New("the mount is starting or ending")
+	ErrRequests  = errors.New("requests of programs do not end")
+	ErrNotifying = errors.New("the kernel keeps a page locked that has to be invalidated, as it does while a program waits for archived data")
+)
+
+// pause is the state of these steps.
+type pause struct {
+	turn    sync.Mutex  // held from Hold to Continue
+	holding atomic.Bool // changes under mu
+	frozen  atomic.Bool // changes under Conn.mu
+	silent  bool        // Conn.fdOpen is locked; guarded by turn
+	onDelay func()      // see OnDelay
+
+	mu     sync.Mutex
+	held   []*heldRequest  // +checklocks:mu
+	passed map[uint64]bool // +checklocks:mu; requests that were held and may be handled
+}
+
+// heldRequest is the [Wait] of a request that came during a pause.
+type heldRequest struct {
+	p      *pause
+	unique uint64
+	opcode uint32
+	resume func()
+}
+
+// Then implements [Wait].
+func (h *heldRequest) Then(resume func()) {
+	h.resume = resume
+	h.p.mu.Lock()
+	holding := h.p.holding.Load()
+	if holding {
+		h.p.held = append(h.p.held, h)
+	}
+	h.p.mu.Unlock()
+	if !holding {
+		resume()
+	}
+}
+
+// Interrupt implements [Wait]. It does nothing: watchLoop finds the signal if the request waits after the pause.
+func (h *heldRequest) Interrupt() {}
+
+// locksPages reports whether an invalidation or a handler may wait for the request.
+func (h *heldRequest) locksPages() bool {
+	const opSetAttr = 4
+	return h.opcode == opRead || h.opcode == opWrite || h.opcode == opSetAttr
+}
+
+func (p *pause) newHeld(in []byte) *heldRequest {
+	return &heldRequest{p: p, opcode: binary.LittleEndian.Uint32(in[4:]), unique: binary.LittleEndian.Uint64(in[8:])}
+}
+
+// admits reports whether a request goes to the handler now. Those without a reply always do.
+func (p *pause) admits(in [][]byte) bool {
+	if !p.holding.Load() || len(in) == 0 || isForget(in[0]) || binary.LittleEndian.Uint32(in[0][4:]) == opInterrupt {
+		return true
+	}
+	unique := binary.LittleEndian.Uint64(in[0][8:])
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	passed := p.passed[unique]
+	delete(p.passed, unique)
+	return passed
+}
+
+// release resumes held requests: all of them, which ends the holding, or those that lock pages.
+func (p *pause) release(all bool) {
+	var free, stay []*heldRequest
+	p.mu.Lock()
+	if all {
+		p.holding.Store(false)
+		p.passed = nil
+	} else if p.passed == nil {
+		p.passed = map[uint64]bool{}
+	}
+	for _, h := range p.held {
+		switch {
+		case all:
+			free = append(free, h)
+		case h.locksPages():
+			free, p.passed[h.unique] = append(free, h), true
+		default:
+			stay = append(stay, h)
+		}
+	}
+	p.held = stay
+	p.mu.Unlock()
+	if p.onDelay != nil {
+		p.onDelay()
+	}
+	for _, h := range free {
+		h.resume()
+	}
+}
+
+// dispatch gives a request to the handler, unless it is held. It returns the length of the reply, or the wait of a request that has none yet.
+func (c *Conn) dispatch(h Handler, in, out [][]byte, unique uint64) (int, Wait) {
+	if !c.pause.admits(in) {
+		return 0, c.pause.newHeld(in[0])
+	}
+	n, _ := h.HandleRequest(in, out)
+	if n >= outHeaderSize && int32(binary.LittleEndian.Uint32(out[0][4:])) == -int32(Restart) {
+		return 0, c.pause.newHeld(in[0])
+	}
+	return n, deferred(h, unique)
+}
+
+// OnDelay has fn called before requests are handled that a pause has delayed. It is called before Serve.
+func (c *Conn) OnDelay(fn func()) { c.pause.onDelay = fn }
+
+// CanPause returns nil if a pause may succeed now.
+func (c *Conn) CanPause() error {
+	if !c.serving.Load() || c.ended.Load() || c.uring != nil && !c.uring.anchor.held.Load() {
+		return ErrNotServed
+	}
+	if !c.fdOpen.mu.TryLock() {
+		return ErrNotifying
+	}
+	c.fdOpen.mu.Unlock()
+	return nil
+}
+
+// Hold keeps new requests from the handler until Continue, which has to follow unless Hold fails.
+func (c *Conn) Hold() error {
+	c.pause.turn.Lock()
+	if !c.serving.Load() {
+		c.pause.turn.Unlock()
+		return ErrNotServed
+	}
+	c.pause.holding.Store(true)
+	return nil
+}
+
+// firstRelease is how long Drain waits before it first lets requests pass that lock pages. The time doubles.
+const firstRelease = 5 * time.Millisecond
+
+// Drain waits until no handler and no notification runs, and isQuiet returns nil. Each of them may wait for a page that
+// the kernel has locked for a held request, so such requests pass now and then.
+func (c *Conn) Drain(ctx context.Context, isQuiet func() error) (err error) {
+	last, step := time.Now(), firstRelease
+	workgate.Await(ctx, func() bool {
+		if err = c.CanPause(); err == nil {
+			err = isQuiet()
+		}
+		if err == nil && c.isHandling() {
+			err = ErrRequests
+		}
+		if err != nil && time.Since(last) > step {
+			c.pause.release(false)
+			last, step = time.Now(), 2*step
+		}
+		return err == nil
+	})
+	return err
+}
+
+func (c *Conn) isHandling() bool {
+	c.pause.mu.Lock()
+	passing := len(c.pause.passed) > 0
+	c.pause.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for a := range c.active {
+		if a.unique.Load() != 0 {
+			return true
+		}
+	}
+	return passing
+}
+
+// Freeze follows Drain. It takes all entries and readers away from the kernel, keeps notifications back, and returns
+// what another program needs to continue. Afterwards no thread of this process waits for the mount, which would block an exec.
+func (c *Conn) Freeze(ctx context.Context) (*State, error) {
+	online, err := cpuList("online")
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	c.pause.frozen.Store(true)
+	c.mu.Unlock()
+	var woken time.Time
+	if !workgate.Await(ctx, func() bool {
+		wake := time.Since(woken) > firstRelease
+		if wake {
+			woken = time.Now()
+		}
+		readers, entries := c.stopReaders(wake), c.uring.recallEntries(&online, wake)
+		return readers && entries || c.ended.Load()
+	}) {
+		return nil, ErrRequests
+	}
+	if c.ended.Load() {
+		return nil, ErrNotServed
+	}
+	if c.pause.silent = workgate.Await(ctx, c.fdOpen.mu.TryLock); !c.pause.silent {
+		return nil, ErrNotifying
+	}
+	return c.state(), nil
+}
+
+// stopReaders reports whether all loops over /dev/fuse have ended. To wake them, it makes their descriptors nonblocking, and
+// has their reads restarted by the signal that the Go runtime uses for preemption.
+func (c *Conn) stopReaders(wake bool) bool {
+	if c.readers.Load() == 0 {
+		return true
+	}
+	if !wake {
+		return false
+	}
+	c.mu.Lock()
+	for a := range c.active {
+		if d := a.device.Load(); d != nil {
+			_ = unix.SetNonblock(d.fd, true) // else the pause times out
+		}
+	}
+	c.mu.Unlock()
+	threads, _ := os.ReadDir("/proc/self/task")
+	for _, t := range threads {
+		if tid, err := strconv.Atoi(t.Name()); err == nil {
+			_ = unix.Tgkill(os.Getpid(), tid, unix.SIGURG) // it may have ended
+		}
+	}
+	return false
+}
+
+// recallEntries reports whether each entry is parked or holds a request that waits. With wake it sends tokens for the idle ones. An exec
+// would fail a request that is on its way to an entry. No request comes from a CPU that is offline. u may be nil.
+func (u *uring) recallEntries(online *unix.CPUSet, wake bool) bool {
+	if u == nil {
+		return true
+	}
+	all := true
+	for i := range u.queues {
+		q := &u.queues[i]
+		if !online.IsSet(i) || q.inUse.Load() == 0 {
+			continue
+		}
+		if all = false; wake {
+			back := q.here()
+			for range q.idle.Load() {
+				q.send(retireToken)
+			}
+			back()
+		}
+	}
+	return all
+}
+
+// Continue ends a pause, after any of its steps.
+func (c *Conn) Continue() {
+	defer c.pause.turn.Unlock()
+	if c.pause.silent {
+		c.pause.silent = false
+		c.fdOpen.mu.Unlock()
+	}
+	c.mu.Lock()
+	frozen, woken := c.pause.frozen.Swap(false), c.woken
+	c.woken = nil
+	c.mu.Unlock()
+	c.pause.release(true)
+	for _, resume := range woken {
+		resume()
+	}
+	if frozen {
+		c.startReaders()
+		c.uring.growAll()
+	}
+}
+
+// growAll gives an idle entry to each queue that has none in the kernel. Only a thread on its CPU can send it a token. u may be nil.
+func (u *uring) growAll() {
+	if u == nil {
+		return
+	}
+	online, err := cpuList("online")
+	for i := range u.queues {
+		if q := &u.queues[i]; err != nil || online.IsSet(i) || q.inUse.Load() == 0 {
+			q.grow()
+		}
+	}
+}

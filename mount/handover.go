@@ -1,0 +1,226 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"scoutfs/block"
+	"scoutfs/format"
+	"scoutfs/internal/workgate"
+	"scoutfs/rpc"
+	"scoutfs/txn"
+	"scoutfs/volume"
+)
+
+// A mount goes to a new program in the same process with its rid, its cluster locks and its conversation with the server. The
+// server sees a connection that broke, and the kernel keeps its caches. See doc/upgrade.md.
+//
+//	PauseWork, Commit, Suspend     can be undone
+//	HandOver                       ends the quorum member and all I/O
+//	Open with Options.Inherit      in the new program
+//	Continue                       when it serves the kernel
+
+// State is a mount between two programs.
+type State struct {
+	Rid            format.Rid
+	Meta, Data     int // descriptors
+	Claims         []block.ClaimState
+	Live           []byte // the present MountOptions as JSON, so that a new option keeps its default
+	CompactDelayMS uint64
+	LastOpened     uint32
+	Session        *rpc.Session
+	Locks          []format.NetLock
+	Volume         *volume.State
+}
+
+// Descriptors returns the descriptors that have to stay open.
+func (s *State) Descriptors() []int {
+	fds := []int{s.Meta, s.Data}
+	for _, c := range s.Claims {
+		if c.FD >= 0 {
+			fds = append(fds, c.FD)
+		}
+	}
+	return fds
+}
+
+var errNotQuiet = errors.New("locks or commits are still under way")
+
+// CanHandOver returns an error that says why a new program could not continue this mount without delay or loss.
+func (m *Mount) CanHandOver() error {
+	if m.engine.Load().HasLostData() {
+		return errors.New("a device has lost written data, which open files still have to report: unmount and mount instead")
+	}
+	if err := differentDevices(m.o.MetadevPath, m.o.Device); err != nil {
+		return err
+	}
+	if len(m.stalledDevices()) > 0 {
+		return errors.New("a device does not answer")
+	}
+	if !m.client.Load().Connected() {
+		return errors.New("the mount has no server: see scoutfs quorum-status")
+	}
+	if !m.isLeader() {
+		return nil
+	}
+	s, voters := m.clusterStatus(), 0
+	for _, slot := range s.Slots {
+		if slot.State == SlotLeader || slot.State == SlotFollower {
+			voters++
+		}
+	}
+	switch {
+	case voters < s.VotesNeeded:
+		return fmt.Errorf("this mount leads, and only %d of the %d members that the next election needs answer", voters, s.VotesNeeded)
+	case len(s.Fencing) > 0 || s.Server != nil && len(s.Server.Missing) > 0:
+		return errors.New("this mount leads, and its server waits for other mounts: see scoutfs quorum-status")
+	}
+	return nil
+}
+
+// PauseWork waits for the end of merges, compactions and deletions that run, and starts no others until ResumeWork, which
+// has to follow after an error too. The server would wait for the result of a merge as long as the mount exists.
+func (m *Mount) PauseWork(ctx context.Context) error {
+	if !workgate.Await(ctx, m.engine.Load().PauseWork) {
+		return errors.New("a merge of logs does not end")
+	}
+	if !workgate.Await(ctx, m.vol.Load().PauseWork) {
+		return errors.New("a deletion does not end")
+	}
+	return nil
+}
+
+// ResumeWork undoes PauseWork.
+func (m *Mount) ResumeWork() {
+	m.engine.Load().ResumeWork()
+	m.vol.Load().ResumeWork()
+}
+
+// Commit commits the open transaction.
+func (m *Mount) Commit(ctx context.Context) error {
+	if err := m.engine.Load().Commit(ctx); err != nil {
+		return fmt.Errorf("the commit does not end: %w", err)
+	}
+	return nil
+}
+
+// IsQuiet returns nil if no exchange with the server is under way that Suspend would have to wait for.
+func (m *Mount) IsQuiet() error {
+	if m.client.Load().Session() == nil {
+		return errNotQuiet
+	}
+	if _, ok := m.locks.Load().Grants(); !ok {
+		return errNotQuiet
+	}
+	return nil
+}
+
+// quietWait is how long Suspend waits for the next transaction to open. A revocation that has just begun needs the kernel and does not end.
+const quietWait = 100 * time.Millisecond
+
+// Suspend commits, disconnects from the server and returns the mount's state. No request of the kernel may be served
+// any more. Reconnect undoes it, and has to follow after an error too.
+func (m *Mount) Suspend(ctx context.Context) (*State, error) {
+	if err := m.Commit(ctx); err != nil {
+		return nil, err
+	}
+	c, e := m.client.Load(), m.engine.Load()
+	brief, cancel := context.WithTimeout(ctx, quietWait)
+	defer cancel()
+	if !workgate.Await(brief, func() bool { return m.IsQuiet() == nil }) || !workgate.Await(ctx, c.Suspend) {
+		return nil, errNotQuiet
+	}
+	s := &State{Rid: m.rid, CompactDelayMS: m.live.compactDelayMS.Load(), LastOpened: e.Opened(), Session: c.Session()}
+	var ok bool
+	if s.Locks, ok = m.locks.Load().Grants(); !ok || s.Session == nil || e.HasLostData() {
+		return nil, errNotQuiet
+	}
+	s.Volume = m.vol.Load().State()
+	var err error
+	s.Live, err = json.Marshal(m.live.snapshot())
+	return s, err
+}
+
+// Reconnect undoes Suspend.
+func (m *Mount) Reconnect() { m.client.Load().Resume() }
+
+// HandOver follows Suspend and cannot be undone. A leader resigns. It returns when no I/O is under way or can begin, and adds the
+// devices to s. They stay locked, so that no server takes the mount for dead.
+func (m *Mount) HandOver(s *State) {
+	if err := m.endQuorum(clean); err != nil {
+		m.log.Error("the next leader may have this mount fenced", "err", err)
+	}
+	s.Meta, s.Data = m.dev.metaFile.(*block.File).HandOver(), m.dev.dataFile.(*block.File).HandOver()
+	for _, c := range m.dev.claims {
+		s.Claims = append(s.Claims, c.HandOver())
+	}
+}
+
+// inherit takes over devices and options. The devices stay open after an error, for the previous program.
+func (m *Mount) inherit(s *State, o block.OpenOptions) error {
+	live := m.o.MountOptions
+	if err := json.Unmarshal(s.Live, &live); err != nil {
+		return fmt.Errorf("mount: options of the previous program: %w", err)
+	}
+	m.live.store(live)
+	m.live.compactDelayMS.Store(s.CompactDelayMS)
+	meta, err := block.Adopt(s.Meta, m.o.MetadevPath, o)
+	if err != nil {
+		return err
+	}
+	data, err := block.Adopt(s.Data, m.o.Device, o)
+	if err != nil {
+		return err
+	}
+	d := &devices{metaFile: meta, dataFile: data, meta: newFencedDevice(meta), data: newFencedDevice(data)}
+	d.writeback = block.NewWriteback(d.data)
+	for _, c := range s.Claims {
+		d.claims = append(d.claims, block.AdoptClaim(c))
+	}
+	m.dev, m.rid, m.continued = d, s.Rid, make(chan struct{})
+	m.lease.until.Store(1) // expired, but a server has accepted the mount
+	if m.super, err = checkSupers(d.meta, d.data); err != nil {
+		return err
+	}
+	if m.dataMajMin, err = majMin(m.o.Device); err != nil {
+		return err
+	}
+	if m.registry, err = OpenRegistry(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
+		return err
+	}
+	m.entry, _ = m.registry.Get(m.rid) // only MountedOn needs it
+	return nil
+}
+
+// inheritVolume returns the state of the volume, or nil for a new mount.
+func (m *Mount) inheritVolume(e *txn.Engine) *volume.State {
+	s := m.o.Inherit
+	if s == nil {
+		return nil
+	}
+	e.ContinueOpened(s.LastOpened)
+	v := s.Volume
+	s.Volume = nil // it may be large
+	return v
+}
+
+// Continue lets an inherited mount give up locks and tell which inodes are in use. It is called once, when the kernel's requests are served.
+func (m *Mount) Continue() { close(m.continued) }
+
+// awaitContinued reports whether the mount may answer for the kernel's caches and references. It waits for Continue.
+func (m *Mount) awaitContinued() bool {
+	if m.continued == nil {
+		return true
+	}
+	select {
+	case <-m.continued:
+		return true
+	case <-m.ctx.Done():
+		return false
+	}
+}
