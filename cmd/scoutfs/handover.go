@@ -302,10 +302,10 @@ func (s *server) execute(ctx context.Context, h *handoverState, file *os.File, p
 		for _, fd := range append(h.descriptors(), int(file.Fd()), previous) {
 			_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0) // fails only for one that is not open
 		}
-		next := succession{State: int(file.Fd()), Previous: previous, Foreground: s.args.foreground, Leave: ctx.Err() != nil}
-		s.log.Error("cannot start the new program, starting the previous one", "err", next.exec(h.Program, args))
+		next := succession{State: int(file.Fd()), Previous: previous, Args: args, Foreground: s.args.foreground, Leave: ctx.Err() != nil}
+		s.log.Error("cannot start the new program, starting the previous one", "err", next.exec(h.Program))
 		next.Failed = true
-		err = next.exec(previous, args)
+		err = next.exec(previous)
 	}
 	s.log.Error("the upgrade failed and the daemon ends: all changes are committed, mount again", "dir", s.args.dir, "err", err)
 	os.Exit(exitFailure)

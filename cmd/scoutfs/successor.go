@@ -31,7 +31,8 @@ const successionEnv = "SCOUTFS_SUCCESSION"
 
 // succession is what a program needs to read the state, or to give the mount back without understanding it.
 type succession struct {
-	State, Previous int // descriptors: of a handoverState, and of the program that wrote it
+	State, Previous int      // descriptors: of a handoverState, and of the program that wrote it
+	Args            []string // of the mount command
 	Foreground      bool
 	Leave           bool // a signal has asked the daemon to end
 	Failed          bool // the new program has given the mount back
@@ -63,7 +64,7 @@ func findSuccession() *succession {
 var firstThread = make(chan func())
 
 // exec runs the program that is open as fd in this process. It returns only if that fails.
-func (n *succession) exec(fd int, args []string) error {
+func (n *succession) exec(fd int) error {
 	text, err := json.Marshal(n)
 	if err != nil {
 		return err
@@ -75,7 +76,7 @@ func (n *succession) exec(fd int, args []string) error {
 	}
 	failed := make(chan error)
 	firstThread <- func() {
-		failed <- syscall.Exec(path, append([]string{name}, args...), append(os.Environ(), successionEnv+"="+string(text)))
+		failed <- syscall.Exec(path, append([]string{name}, n.Args...), append(os.Environ(), successionEnv+"="+string(text)))
 	}
 	return <-failed
 }
@@ -84,7 +85,7 @@ func (n *succession) exec(fd int, args []string) error {
 func (n *succession) giveBack() {
 	if n != nil && !n.committed && !n.Failed {
 		n.Failed, n.Leave = true, n.ended.Err() != nil
-		fmt.Fprintln(os.Stderr, "cannot start the previous program:", n.exec(n.Previous, os.Args[1:]))
+		fmt.Fprintln(os.Stderr, "cannot start the previous program:", n.exec(n.Previous))
 	}
 }
 
