@@ -336,3 +336,43 @@ func TestUpgradeFails(t *testing.T) {
 		t.Errorf("upgraded a daemon that ends: %s", out)
 	}
 }
+
+// TestUpgradeKeepsCoherence: what the kernel has cached before an upgrade follows changes of other mounts afterwards. A mount
+// whose request cannot end refuses, and continues.
+func TestUpgradeKeepsCoherence(t *testing.T) {
+	nodes := newCluster(t, 3)
+	rest := others(nodes, leader(t, nodes))
+	v, peer := rest[0], rest[1]
+	v.sh("mkdir d; echo old > d/f; echo name > d/name; head -c 4096 /dev/zero > d/grows; cat d/f d/name; test ! -e d/new")
+	f, err := os.Open(v.on("d/grows"))
+	noError(t, "open", err)
+	defer f.Close()
+	mem, err := unix.Mmap(int(f.Fd()), 0, 8192, unix.PROT_READ, unix.MAP_SHARED)
+	noError(t, "mmap", err)
+	defer func() { _ = unix.Munmap(mem) }()
+	v.must("upgrade", v.mnt)
+	peer.sh("echo new > d/f; mv d/name d/new; echo more >> d/grows")
+	within(t, nodes, limit, func() { // the kernel learns the size without a request: until then the page is a bad address
+		for buf := make([]byte, 4); string(buf) != "more"; time.Sleep(10 * time.Millisecond) {
+			remote := []unix.RemoteIovec{{Base: uintptr(unsafe.Pointer(&mem[4096])), Len: len(buf)}}
+			local := []unix.Iovec{{Base: &buf[0]}}
+			local[0].SetLen(len(buf))
+			_, _ = unix.ProcessVMReadv(os.Getpid(), local, remote, 0)
+		}
+	})
+	if got := v.sh("cat d/f d/new; test ! -e d/name"); got != "new\nname\n" {
+		t.Errorf("after changes of another mount the files have %q", got)
+	}
+
+	peer.sh("mkdir own; touch own/f")
+	noError(t, "stop", syscall.Kill(peer.pid(), syscall.SIGSTOP))
+	ended := v.offlineWait("stat own/f") // for a lock of the stopped mount
+	out, err := v.upgrade()
+	noError(t, "continue", syscall.Kill(peer.pid(), syscall.SIGCONT))
+	if err == nil || !strings.Contains(out, "is not upgraded and continues") {
+		t.Errorf("upgrade with a request that waits: %v: %s", err, out)
+	}
+	within(t, nodes, limit, func() { err = <-ended })
+	noError(t, "the request that waited", err)
+	v.must("upgrade", v.mnt)
+}

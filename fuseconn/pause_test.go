@@ -1,0 +1,83 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fuseconn_test
+
+import (
+	"context"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/fuseconn"
+)
+
+// A pause that is undone after any of its steps loses no request, and a frozen connection serves none.
+func TestPauseIsUndone(t *testing.T) {
+	overBoth(t, testPauseIsUndone)
+	t.Run("old kernel", func(t *testing.T) {
+		defer fuseconn.SetOwnPagesMinor(fuseconn.SetOwnPagesMinor(1000))
+		overBoth(t, testPauseIsUndone)
+	})
+}
+
+func testPauseIsUndone(t *testing.T, over fuseconn.Transport) {
+	fs := &oneFile{}
+	dir, c, served := mount(t, fs, over)
+	fd, err := unix.Open(filepath.Join(dir, "f"), unix.O_WRONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var writers sync.WaitGroup
+	var stop atomic.Bool
+	var written atomic.Int64
+	for range 4 {
+		writers.Go(func() {
+			for !stop.Load() {
+				if _, err := unix.Write(fd, []byte{1}); err != nil {
+					t.Errorf("write: %v", err)
+					return
+				}
+				written.Add(1)
+			}
+		})
+	}
+	size := func() int {
+		fs.mu.Lock()
+		defer fs.mu.Unlock()
+		return len(fs.data)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for round := range 30 {
+		before := size()
+		eventually(t, "writes continue", func() bool { return size() > before && c.CanPause() == nil })
+		if err := c.Hold(); err != nil {
+			t.Fatal(err)
+		}
+		if round%3 > 0 {
+			err = c.Drain(ctx, func() error { return nil })
+		}
+		if round%3 > 1 && err == nil {
+			_, err = c.Freeze(ctx)
+			before = size()
+			if time.Sleep(5 * time.Millisecond); size() != before {
+				t.Error("a frozen connection has served a write")
+			}
+		}
+		if c.Continue(); err != nil {
+			t.Errorf("round %d: %v", round, err)
+			break
+		}
+	}
+	stop.Store(true)
+	writers.Wait()
+	unix.Close(fd)
+	if int64(size()) != written.Load() {
+		t.Errorf("the file has %d bytes after %d writes", size(), written.Load())
+	}
+	unmount(t, c, served, false)
+}
