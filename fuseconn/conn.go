@@ -120,7 +120,7 @@ type Conn struct {
 	pause       pause
 	serving     atomic.Bool  // a pause may begin; cleared under pause.turn
 	readers     atomic.Int32 // loops over /dev/fuse, and requests of them that are handled again
-	rereading   atomic.Int32 // READs that were held and are handled now
+	rereading   atomic.Int32 // READs and GETATTRs that were held and are handled now
 	initRequest []byte       // see keepInit
 	adopted     *State       // until Serve
 

@@ -64,7 +64,7 @@ func (c *Conn) wake(d *activity, resume func()) {
 		c.readers.Add(1)
 	}
 	held, _ := d.wait.(*heldRequest)
-	rereads := held != nil && held.opcode == opRead
+	rereads := held != nil && asksSize(held.opcode)
 	if rereads {
 		c.rereading.Add(1)
 	}

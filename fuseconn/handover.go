@@ -193,6 +193,5 @@ func (c *Conn) takeOver(h Handler) {
 	c.uring.growAll()
 }
 
-// IsSettled reports whether requests are served, and no READ that was kept is being handled again. An invalidation that comes earlier
-// does not know which pages are locked for reads of archived data.
-func (c *Conn) IsSettled() bool { return c.serving.Load() && c.rereading.Load() == 0 }
+// IsServed reports whether [Conn.Serve] has begun to handle requests, or the connection has ended.
+func (c *Conn) IsServed() bool { return c.serving.Load() || c.ended.Load() }

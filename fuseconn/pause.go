@@ -37,11 +37,13 @@ var (
 
 // pause is the state of these steps.
 type pause struct {
-	turn    sync.Mutex  // held from Hold to Continue
-	holding atomic.Bool // changes under mu
-	frozen  atomic.Bool // changes under Conn.mu
-	silent  bool        // Conn.fdOpen is locked; guarded by turn
-	onDelay func()      // see OnDelay
+	turn     sync.Mutex                // held from Hold to Continue
+	holding  atomic.Bool               // changes under mu
+	frozen   atomic.Bool               // changes under Conn.mu
+	silent   bool                      // Conn.fdOpen is locked; guarded by turn
+	urgent   atomic.Int32              // calls of Expedite that have not ended
+	released atomic.Pointer[time.Time] // when delayed requests were last let in
+	onDelay  func()                    // see OnDelay
 
 	mu     sync.Mutex
 	held   []*heldRequest  // +checklocks:mu
@@ -73,10 +75,16 @@ func (h *heldRequest) Then(resume func()) {
 // Interrupt implements [Wait]. It does nothing: watchLoop finds the signal if the request waits after the pause.
 func (h *heldRequest) Interrupt() {}
 
-// locksPages reports whether an invalidation or a handler may wait for the request.
-func (h *heldRequest) locksPages() bool {
+// isAwaited reports whether a revocation or a handler may wait for the request.
+func (h *heldRequest) isAwaited() bool {
 	const opSetAttr = 4
-	return h.opcode == opRead || h.opcode == opWrite || h.opcode == opSetAttr
+	return asksSize(h.opcode) || h.opcode == opWrite || h.opcode == opSetAttr
+}
+
+// asksSize reports whether a read of a program may end at the size in the reply.
+func asksSize(opcode uint32) bool {
+	const opGetAttr = 3
+	return opcode == opRead || opcode == opGetAttr
 }
 
 func (p *pause) newHeld(in []byte) *heldRequest {
@@ -93,10 +101,10 @@ func (p *pause) admits(in [][]byte) bool {
 	defer p.mu.Unlock()
 	passed := p.passed[unique]
 	delete(p.passed, unique)
-	return passed
+	return passed || p.urgent.Load() > 0 && asksSize(binary.LittleEndian.Uint32(in[0][4:]))
 }
 
-// release resumes held requests: all of them, which ends the holding, or those that lock pages.
+// release resumes held requests: all of them, which ends the holding, or those that may be waited for.
 func (p *pause) release(all bool) {
 	var free, stay []*heldRequest
 	p.mu.Lock()
@@ -110,13 +118,16 @@ func (p *pause) release(all bool) {
 		switch {
 		case all:
 			free = append(free, h)
-		case h.locksPages():
+		case h.isAwaited():
 			free, p.passed[h.unique] = append(free, h), true
 		default:
 			stay = append(stay, h)
 		}
 	}
 	p.held = stay
+	if all || len(free) > 0 {
+		p.released.Store(new(time.Now()))
+	}
 	p.mu.Unlock()
 	if p.onDelay != nil {
 		p.onDelay()
@@ -141,6 +152,31 @@ func (c *Conn) dispatch(h Handler, in, out [][]byte, unique uint64) (int, Wait) 
 
 // OnDelay has fn called before requests are handled that a pause has delayed. It is called before Serve.
 func (c *Conn) OnDelay(fn func()) { c.pause.onDelay = fn }
+
+// How long Expedite waits after delayed requests were let in. Some are still in the kernel's queues, and some wait for the caller.
+const (
+	minCatchUp = 15 * time.Millisecond
+	maxCatchUp = 60 * time.Millisecond
+)
+
+// Expedite is called before invalidations, and end after them. The kernel ignores the size in a reply if an invalidation came after
+// the request, and the read ends at the old size. So READs and GETATTRs that a pause has delayed are served first, and none is held until end.
+func (c *Conn) Expedite() (end func()) {
+	p := &c.pause
+	p.urgent.Add(1)
+	for p.frozen.Load() {
+		time.Sleep(time.Millisecond)
+	}
+	if p.holding.Load() {
+		p.release(false)
+	}
+	if at := p.released.Load(); at != nil {
+		for time.Since(*at) < minCatchUp || time.Since(*at) < maxCatchUp && c.rereading.Load() > 0 {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	return func() { p.urgent.Add(-1) }
+}
 
 // CanPause returns nil if a pause may succeed now.
 func (c *Conn) CanPause() error {
@@ -212,6 +248,9 @@ func (c *Conn) Freeze(ctx context.Context) (*State, error) {
 	c.mu.Lock()
 	c.pause.frozen.Store(true)
 	c.mu.Unlock()
+	if c.pause.urgent.Load() > 0 {
+		return nil, ErrRequests
+	}
 	var woken time.Time
 	if !workgate.Await(ctx, func() bool {
 		wake := time.Since(woken) > firstRelease
@@ -287,6 +326,7 @@ func (c *Conn) Continue() {
 		c.pause.silent = false
 		c.fdOpen.mu.Unlock()
 	}
+	c.pause.released.Store(new(time.Now()))
 	c.mu.Lock()
 	frozen, woken := c.pause.frozen.Swap(false), c.woken
 	c.woken = nil

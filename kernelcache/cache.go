@@ -42,6 +42,7 @@ type Cache struct {
 var (
 	_ volume.GrowingKernel = (*Cache)(nil)
 	_ volume.SyncingKernel = (*Cache)(nil)
+	_ volume.PausingKernel = (*Cache)(nil)
 )
 
 // New returns an empty cache. nodeID returns the FUSE node id of an inode.

@@ -23,6 +23,14 @@ func (k *Cache) IsPinning() bool {
 	}
 }
 
+// BeginRevocation implements [volume.PausingKernel].
+func (k *Cache) BeginRevocation() (end func()) {
+	if c := k.conn.Load(); c != nil {
+		return c.Expedite()
+	}
+	return func() {}
+}
+
 // State returns the state of a cache whose connection is frozen.
 func (k *Cache) State() State {
 	s := State{NoEpoch: k.noEpoch.Load(), NoPrune: k.noPrune.Load(), Pinned: k.pinned.started.Load(), Listed: k.listed.Load()}

@@ -366,7 +366,9 @@ func TestUpgradeKeepsCoherence(t *testing.T) {
 
 	peer.sh("mkdir own; touch own/f")
 	noError(t, "stop", syscall.Kill(peer.pid(), syscall.SIGSTOP))
-	ended := v.offlineWait("stat own/f") // for a lock of the stopped mount
+	ended := make(chan error, 1)
+	go func() { ended <- unix.Access(v.on("own/f"), unix.F_OK) }() // it waits for a lock of the stopped mount
+	time.Sleep(300 * time.Millisecond * slowness)
 	out, err := v.upgrade()
 	noError(t, "continue", syscall.Kill(peer.pid(), syscall.SIGCONT))
 	if err == nil || !strings.Contains(out, "is not upgraded and continues") {

@@ -14,6 +14,13 @@ import (
 // ErrRestart is the error of a call that met archived data during [Volume.RestartWaits]. The call can be repeated.
 var ErrRestart = errors.New("volume: the call has to be repeated")
 
+// PausingKernel is a [KernelCache] whose requests may be held back.
+type PausingKernel interface {
+	KernelCache
+	// BeginRevocation lets requests for pages and sizes be served before the invalidations, and until end is called.
+	BeginRevocation() (end func())
+}
+
 // State is what a volume knows beyond its committed items: a new program needs it to serve the same kernel.
 type State struct {
 	Groups  []GroupState

@@ -147,6 +147,9 @@ func (v *Volume) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 		}
 		return
 	}
+	if k, ok := v.kernel.(PausingKernel); ok {
+		defer k.BeginRevocation()()
+	}
 	grp := group(format.Ino(lk.Start.First))
 	if new == format.LockNull && v.refs.hasDirs(grp) {
 		v.kernel.InvalidateNames()

@@ -144,9 +144,6 @@ func (s *server) mountStatus(id string, root *mount.Node) (*fusefs.StatusMount, 
 	return fusefs.AdoptStatus(n.state.Status, root, s.log)
 }
 
-// settleWait bounds how long revocations wait for reads that are handled again: a read may wait for a revocation too.
-const settleWait = 100 * time.Millisecond
-
 // announce reports that the mount is served. After an upgrade it also lets other mounts take locks again.
 func (s *server) announce() {
 	n := successor
@@ -154,9 +151,7 @@ func (s *server) announce() {
 		s.log.Info("mounted", "dir", s.args.dir, "data", s.args.data, "id", s.m.ID())
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), settleWait)
-	defer cancel()
-	workgate.Await(ctx, s.conn.IsSettled)
+	workgate.Await(context.Background(), s.conn.IsServed)
 	s.m.Continue()
 	pause := time.Since(n.state.Began).Round(time.Millisecond)
 	if n.Failed {
