@@ -175,6 +175,8 @@ func (d *descriptor) suspend(in [][]byte, h Handler, a *activity, unique uint64,
 	for _, piece := range in {
 		request = append(request, piece...)
 	}
+	sp := a.span
+	a.span, sp.deferred = span{}, !isHeld(wait) || sp.deferred
 	d.hold()
 	kept := func() KeptRequest { return KeptRequest{Head: request, FD: d.fd} }
 	d.c.suspend(a, unique, wait, kept, func() {
@@ -186,6 +188,7 @@ func (d *descriptor) suspend(in [][]byte, h Handler, a *activity, unique uint64,
 		defer d.c.leave(a)
 		in := b.request(len(request))
 		a.begin(in[0])
+		a.span = sp
 		if d.handle(in, h, b, a) {
 			d.c.stop()
 		}

@@ -135,12 +135,14 @@ func (d *descriptor) handle(in [][]byte, h Handler, b *buffers, a *activity) (do
 		a.end()
 		return false
 	}
+	d.c.stats.begin(&a.span, in[0])
 	n, wait := d.c.dispatch(h, in, b.outs[:], a.unique.Load())
 	unique := a.end()
 	if wait != nil {
 		d.suspend(in, h, a, unique, wait)
 		return false
 	}
+	d.c.stats.end(&a.span, a.span.thread, n, b.outs[1])
 	then := follow(h, unique)
 	done = n != 0 && d.c.write(d.fd, b, n)
 	if then != nil {
@@ -182,7 +184,7 @@ func (c *Conn) write(fd int, b *buffers, n int) (done bool) {
 			return true
 		}
 		// The kernel did not take this reply; a request without any would hang.
-		c.log.Error("fuse: reply refused", "dir", c.dir, "len", n, "err", err)
+		c.log.Error("fuse: reply refused by the kernel: report this as a bug", "dir", c.dir, "len", n, "err", err)
 		if n > outHeaderSize {
 			n = b.fail(unix.EIO)
 			continue

@@ -171,6 +171,7 @@ func (c *Conn) takeOver(h Handler) {
 		for _, e := range u.adopted {
 			a := &activity{queue: e.queue}
 			a.begin(e.ins[0])
+			c.stats.begin(&e.span, e.ins[0]) // a reply may have overwritten the entry's header
 			e.queue.inUse.Add(1)
 			e.suspend(a, a.end(), c.pause.newHeld(e.ins[0]))
 		}

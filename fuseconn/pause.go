@@ -58,6 +58,11 @@ type heldRequest struct {
 	resume func()
 }
 
+func isHeld(w Wait) bool {
+	_, ok := w.(*heldRequest)
+	return ok
+}
+
 // Then implements [Wait].
 func (h *heldRequest) Then(resume func()) {
 	h.resume = resume

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	watchTime = 50 * time.Millisecond
-	longTicks = 10 // after so many a request is looked at more closely
+	watchTime  = 500 * time.Millisecond // after which a request is looked at more closely; each tick wakes an idle daemon
+	endingTime = 50 * time.Millisecond  // between the interrupts at the end of the connection
 )
 
 // activity is what one loop is doing.
@@ -28,6 +28,7 @@ type activity struct {
 	device atomic.Pointer[descriptor] // of a loop over /dev/fuse
 	seen   uint64                     // unique when watchLoop last looked
 	looks  int                        // how often it has seen that
+	span   span                       // of a request over /dev/fuse
 }
 
 // isDue counts a look at the request unique and reports whether its thread is to be inspected. An interrupt is only lost while
@@ -81,16 +82,20 @@ func (c *Conn) Loops() int {
 func (c *Conn) watchLoop(h Handler, ended <-chan struct{}) {
 	tick := time.NewTicker(watchTime)
 	defer tick.Stop()
-	for n := 1; ; n++ {
+	for ending := c.stopped; ; {
 		select {
 		case <-ended:
 			return
+		case <-ending:
+			ending = nil
+			tick.Reset(endingTime)
+			continue
 		case <-tick.C:
 		}
 		var uniques []uint64
 		if c.ended.Load() {
 			uniques = c.busy()
-		} else if n%longTicks == 0 {
+		} else {
 			uniques = c.inspect()
 		}
 		for _, u := range uniques {

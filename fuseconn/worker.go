@@ -120,11 +120,14 @@ func (e *entry) finishTransfer(a *activity) bool {
 func (e *entry) handle(a *activity, in [][]byte) Wait {
 	h, unique := e.queue.u.h, e.unique()
 	a.begin(e.header.io[:])
+	e.queue.u.c.stats.begin(&e.span, e.header.io[:])
 	n, wait := e.queue.u.c.dispatch(h, in, e.outs[:], unique)
 	a.end()
 	if wait != nil {
+		e.span.deferred = !isHeld(wait) || e.span.deferred
 		return wait
 	}
+	e.queue.u.c.stats.end(&e.span, uint32(e.queue.cpu), n, e.payload.b)
 	e.then = follow(h, unique)
 	if n >= outHeaderSize {
 		e.reply(n)

@@ -60,7 +60,7 @@ func (s *StatusMount) serve(c *fuseconn.Conn, t *statusFS, dir string, log *slog
 	h := fuse.NewProtocolServer(t, &fuse.MountOptions{MaxWrite: 64 << 10, MaxBackground: 64, Logger: quiet(log)})
 	s.loops.Go(func() {
 		if err := c.Serve(h); err != nil {
-			log.Error("status tree ended", "dir", dir, "err", err)
+			log.Error("status tree ended: unmount and mount again to get it back", "dir", dir, "err", err)
 		}
 	})
 }

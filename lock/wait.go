@@ -70,6 +70,8 @@ func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page f
 // for a revocation, for GateWait at most.
 func (c *Client) wait(ctx context.Context, lk *Lock, w *waiter, gated bool) (*Lock, error) {
 	c.count.waits.Add(1)
+	start := time.Now()
+	defer func() { c.count.waitTimes.Observe(time.Since(start)) }()
 	var late <-chan time.Time
 	if gated {
 		t := time.NewTimer(c.o.GateWait)
@@ -167,7 +169,7 @@ func (c *Client) HandleGrant(l format.NetLock) {
 	c.count.grants.Add(1)
 	lk := c.named(&l.Key)
 	if lk == nil || l.NewMode >= format.LockModes || l.OldMode >= format.LockModes {
-		c.o.Log.Error("lock: unexpected grant", "key", l.Key.String(), "old", l.OldMode, "new", l.NewMode)
+		c.o.Log.Error("lock: unexpected grant: report this as a bug", "key", l.Key.String(), "old", l.OldMode, "new", l.NewMode)
 		return
 	}
 	c.with(lk, func(a *actions) {

@@ -96,7 +96,7 @@ func (m *Mount) leaveOldServer() {
 	leader, err := m.findServer()
 	old, c := m.server.Load(), m.client.Load()
 	if err == nil && c != nil && uint64(leader.Term) > old && c.HangUp() {
-		m.log.Warn("left a server that was replaced", "term", old, "next", leader.Term)
+		m.log.Warn("left a server that was replaced: check the host of the former leader", "term", old, "next", leader.Term)
 	}
 }
 
@@ -160,7 +160,7 @@ func (m *Mount) sendLock(l format.NetLock) {
 	rpc.CmdLock.Send(m.client.Load(), l, func(grant format.NetLock, err error) {
 		switch {
 		case errors.Is(err, syscall.EMSGSIZE):
-			m.log.Error("lock grant has a wrong length", "err", err)
+			m.log.Error("lock grant has a wrong length: report this as a bug", "err", err)
 		case err != nil:
 			m.log.Debug("lock request ended", "err", err) // the mount is ending
 		default:
@@ -208,15 +208,17 @@ func (m *Mount) handleSync(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) 
 	reply(rpc.Empty{}, nil)
 }
 
-// handleOpenMap answers which inodes of a group this mount has in use, or whether its devices
-// respond.
+// handleOpenMap answers which inodes of a group this mount has in use, whether its devices
+// respond, or what it is.
 func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
 	resp := format.NetOpenInoMap{Args: args}
 	if args.Group == format.HealthGroup {
 		resp.SetHealth(format.Health{Stalled: m.dev.stalled()})
+	} else if args.Group == format.InfoGroup(m.rid) {
+		resp.SetInfo(m.info())
 	} else if !m.awaitContinued() {
 		return // the mount ends
-	} else if v := m.vol.Load(); v != nil {
+	} else if v := m.vol.Load(); v != nil && !format.IsInfoGroup(args.Group) {
 		resp.Bits = v.OpenMap(args.Group)
 	}
 	reply(resp, nil)

@@ -153,7 +153,7 @@ func (m *Mount) Reconnect() { m.client.Load().Resume() }
 // devices to s. They stay locked, so that no server takes the mount for dead.
 func (m *Mount) HandOver(s *State) {
 	if err := m.endQuorum(clean); err != nil {
-		m.log.Error("the next leader may have this mount fenced", "err", err)
+		m.log.Error("the next leader may have this mount fenced: check the metadata device, and mount again if it does", "err", err)
 	}
 	s.Meta, s.Data = m.dev.metaFile.(*block.File).HandOver(), m.dev.dataFile.(*block.File).HandOver()
 	for _, c := range m.dev.claims {

@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/sample"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -33,7 +34,7 @@ type Options struct {
 	// RegistryDir is where this host's mounts are registered.
 	// Default: DefaultRegistryDir.
 	RegistryDir string
-	// RunDir is where the status tree is mounted; it is only named in messages.
+	// RunDir is where the status tree is mounted; a fence daemon announces itself there.
 	// Default: DefaultRunDir.
 	RunDir string
 	// OnStatus gets the status tree as soon as it works, before a server was
@@ -47,6 +48,8 @@ type Options struct {
 	OnHeld func()
 	// Inherit is the state of a mount that this process had before an exec. [Mount.Continue] has to follow. May be nil.
 	Inherit *State
+	// Version of the program, which other mounts can ask for. Default: UnknownVersion.
+	Version string
 
 	Kernel      volume.KernelCache // default: the kernel caches nothing
 	CacheBudget int64              // bytes of cached metadata blocks; default: that of package block
@@ -79,7 +82,9 @@ type Mount struct {
 	revoker    revoker
 	cache      *block.Cache
 	lease      lease
-	slots      slotReader
+	slots      sample.Value[slotBlocks]
+	statfs     sample.Value[*format.NetStatfs]
+	peerList   peerList
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
 	found      atomic.Pointer[quorum.Leader] // the same server
@@ -368,7 +373,7 @@ func (m *Mount) Close(ctx context.Context) error {
 	return m.unlessHung(ctx.Done(), func() error {
 		err := m.leave(ctx)
 		if err != nil {
-			m.log.Error("unmount was not clean", "err", err)
+			m.log.Error("unmount was not clean: the server treats it as a crash; mount again, and check the files that were written last", "err", err)
 			return errors.Join(err, m.tearDown(forced))
 		}
 		return m.tearDown(clean)
@@ -426,7 +431,7 @@ func (m *Mount) Abort() {
 		end = func() error { return m.tearDown(forced) }
 	}
 	if err := m.unlessHung(alwaysClosed, end); err != nil {
-		m.log.Warn("forced unmount", "err", err)
+		m.log.Warn("forced unmount met an error: check the devices (dmesg, multipath -ll)", "err", err)
 	}
 }
 

@@ -5,12 +5,14 @@ package mount
 import (
 	"fmt"
 	"math"
+	"net"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/userinput"
 )
 
 // MountOptions are the options of -o. Get them from [ParseOptions] or
@@ -25,6 +27,7 @@ type MountOptions struct {
 	LockRevokeMS           uint64
 	LogMergeWaitMS         uint64
 	MetadevPath            string
+	MetricsAddr            string // HOST:PORT; empty: no metrics are served
 	OrphanScanDelayMS      uint64
 	QuorumHeartbeatMS      uint64
 	QuorumSlot             int // -1: not a member
@@ -116,6 +119,7 @@ func OptionsHelp() string {
 	line := func(option, help string) { fmt.Fprintf(&b, "  %-30s  %s\n", option, help) }
 	line("metadev_path=META", "metadata device; required")
 	line("acl | noacl", "POSIX ACLs (acl)")
+	line("metrics_addr=[HOST]:PORT", "serve metrics for Prometheus there")
 	for _, n := range numberOptions {
 		text := fmt.Sprintf("%s; %d to %d", n.help, n.min, n.max)
 		if n.max >= maxKeepalive {
@@ -263,6 +267,13 @@ func (o *MountOptions) parseOne(tok, name, val string, hasVal, again bool) error
 		}
 		o.MetadevPath = val
 		return nil
+	case name == "metrics_addr":
+		_, port, _ := net.SplitHostPort(val)
+		if nr, err := strconv.ParseUint(port, 10, 16); err != nil || nr == 0 {
+			return &OptionError{Option: tok, Reason: "needs an address and a port, such as 127.0.0.1:9469"}
+		}
+		o.MetricsAddr = val
+		return nil
 	}
 	n := findNumber(name)
 	switch {
@@ -284,9 +295,9 @@ func (o *MountOptions) parseOne(tok, name, val string, hasVal, again bool) error
 	return nil
 }
 
-// parse reads a number in C syntax and checks its range.
+// parse reads a number and checks its range.
 func (n *numberOption) parse(s string) (uint64, error) {
-	v, err := parseCInt(s)
+	v, err := parseNumber(s)
 	if err != nil {
 		return 0, err
 	}
@@ -299,17 +310,13 @@ func (n *numberOption) parse(s string) (uint64, error) {
 	return v, nil
 }
 
-// parseCInt parses an unsigned number as C does: 0x hexadecimal, 0 octal.
-func parseCInt(s string) (uint64, error) {
-	base, digits := 10, strings.TrimPrefix(s, "+")
-	switch {
-	case strings.HasPrefix(digits, "0x"), strings.HasPrefix(digits, "0X"):
-		base, digits = 16, digits[2:]
-	case len(digits) > 1 && digits[0] == '0':
-		base, digits = 8, digits[1:]
+// parseNumber parses a decimal or hexadecimal number. Its errors are reasons of an [OptionError].
+func parseNumber(s string) (uint64, error) {
+	if err := userinput.CheckOctal(s); err != nil {
+		return 0, err
 	}
-	v, err := strconv.ParseUint(digits, base, 64)
-	if err != nil || strings.HasPrefix(digits, "+") {
+	v, err := userinput.Number(s)
+	if err != nil || s != strings.TrimSpace(s) {
 		return 0, fmt.Errorf("%q is not a number", s)
 	}
 	return v, nil

@@ -5,11 +5,9 @@ package mount
 import (
 	"context"
 	"fmt"
-	"sync"
 	"syscall"
 	"time"
 
-	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/quorum"
 )
@@ -48,7 +46,7 @@ func (m *Mount) stallLoop(ctx context.Context) {
 			switch {
 			case since >= stallReport && !reported[d]:
 				reported[d] = true
-				m.log.Error("device completes no requests: operations that need it wait", "device", d.Name(), "since", since.Round(time.Second))
+				m.log.Error("device completes no requests: operations that need it wait; check its paths (dmesg, multipath -ll)", "device", d.Name(), "since", since.Round(time.Second))
 			case since == 0 && reported[d]:
 				reported[d] = false
 				m.log.Info("device completes requests again", "device", d.Name())
@@ -78,7 +76,7 @@ func (s *serverRunner) resign(since time.Duration) {
 		return
 	}
 	err := fmt.Errorf("mount: device %s has not answered for %v: %w", s.m.dev.meta.Name(), since.Round(time.Second), syscall.EIO)
-	s.m.log.Error("the server of this mount hangs: another member has to lead", "err", err)
+	s.m.log.Error("the server of this mount hangs: another member has to lead; check the devices (dmesg, multipath -ll)", "err", err)
 	s.failure.Store(&err)
 	if a := s.m.agent.Load(); a != nil {
 		a.Kick()
@@ -124,39 +122,4 @@ func (m *Mount) stalledDevices() (list []DeviceState) {
 		}
 	}
 	return list
-}
-
-// slotReader reads the quorum blocks for the status. It does not wait for a device that hangs: a
-// program that reads the status could not even be killed then.
-type slotReader struct {
-	mu      sync.Mutex
-	last    slotBlocks    // +checklocks:mu
-	reading chan struct{} // +checklocks:mu; closed when last is new; nil while nothing reads
-}
-
-const slotWait = time.Second
-
-// read returns the current blocks, or, with fresh false, those of the last successful read.
-func (r *slotReader) read(dev block.Device, super *format.Super) (blocks slotBlocks, fresh bool) {
-	r.mu.Lock()
-	if r.reading == nil {
-		r.reading = make(chan struct{})
-		go func(done chan struct{}) { // it ends when the device answers or the mount has ended
-			blocks := readSlots(dev, super)
-			r.mu.Lock()
-			r.last, r.reading = blocks, nil
-			r.mu.Unlock()
-			close(done)
-		}(r.reading)
-	}
-	done := r.reading
-	r.mu.Unlock()
-	select {
-	case <-done:
-		fresh = true
-	case <-time.After(slotWait):
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.last, fresh
 }

@@ -106,6 +106,7 @@ func (m *Mount) sysfsChildren() []*Node {
 		dir("srch", m.compactDelayNode()),
 		dir("volume_options", m.volumeOptionNode()),
 		m.clusterNode(),
+		m.vitalsNode(),
 	}
 	if m.o.QuorumSlot != NoSlot {
 		nodes = append(nodes, dir("quorum",
@@ -192,6 +193,9 @@ func (m *Mount) optionNodes() []*Node {
 		file("metadev_path", func() string { return m.o.MetadevPath }),
 		file("quorum_slot_nr", func() string { return fmt.Sprintf("%d\n", m.o.QuorumSlot) }),
 	}
+	if m.o.MetricsAddr != "" {
+		nodes = append(nodes, file("metrics_addr", func() string { return m.o.MetricsAddr }))
+	}
 	for i := range numberOptions {
 		n := &numberOptions[i]
 		if n.name == "quorum_slot_nr" || n.name == "tcp_keepalive_timeout_ms" {
@@ -265,7 +269,7 @@ func (m *Mount) writeZoneBlocks(b []byte) error {
 		_, err := call(m, rpc.CmdClearVolopt, opts)
 		return err
 	}
-	v, err := parseCInt(strings.TrimSpace(string(b)))
+	v, err := parseNumber(strings.TrimSpace(string(b)))
 	if err != nil {
 		return syscall.EINVAL
 	}

@@ -153,8 +153,8 @@ func (e *Engine) repeat(what string, fn func() error) error {
 		if e.dead.Load() {
 			return syscall.ENOLINK
 		}
-		e.stats.failures.Add(1)
-		e.rare.Error(what, "transaction "+what+" failed, retrying", "attempt", n, "pause", e.o.RetryPause, "error", err)
+		e.stats.failed()
+		e.rare.Error(what, "transaction "+what+" failed, retrying: check the devices (dmesg, multipath -ll), and see scoutfs quorum-status", "attempt", n, "pause", e.o.RetryPause, "error", err)
 		if err := e.pause(e.ctx, e.o.RetryPause); err != nil {
 			return err
 		}
@@ -170,6 +170,7 @@ func (e *Engine) openTrans(ctx context.Context) error {
 			err = e.opened(&lt)
 		}
 		if err == nil {
+			e.stats.failing.Store(false)
 			return nil
 		}
 		if e.dead.Load() || ctx.Err() != nil {
@@ -178,8 +179,8 @@ func (e *Engine) openTrans(ctx context.Context) error {
 		if errors.Is(err, syscall.ENOSPC) && e.Seq() == 0 {
 			return err
 		}
-		e.stats.failures.Add(1)
-		e.rare.Error("open", "opening a transaction failed, retrying", "attempt", n, "pause", e.o.RetryPause, "error", err)
+		e.stats.failed()
+		e.rare.Error("open", "opening a transaction failed, retrying: see scoutfs df and scoutfs quorum-status", "attempt", n, "pause", e.o.RetryPause, "error", err)
 		if err := e.pause(ctx, e.o.RetryPause); err != nil {
 			return err
 		}
@@ -280,7 +281,7 @@ func (e *Engine) carry(what string, n int) {
 	avail, freed := e.space.pair.Room()
 	invariants.Check(false, "no room for %d %s in the transaction: %d blocks to allocate, %d to free", n, what, avail, freed)
 	e.stats.carried.Add(int64(n))
-	e.o.Log.Error("the transaction has no room for some of its changes, moving them to the next one", "what", what, "nr", n, "seq", e.Seq())
+	e.o.Log.Error("the transaction has no room for some of its changes, moving them to the next one: check free metadata with scoutfs df", "what", what, "nr", n, "seq", e.Seq())
 }
 
 // BloomKind describes bloom blocks to the block cache.
@@ -421,7 +422,7 @@ func (e *Engine) stepWrite(a *attempt) error {
 			if first {
 				e.writeErrs.add(e.cache.filesWritten(e.Seq()))
 			}
-			e.o.Log.Error("file data may be lost: the data device could not be written or flushed", "seq", e.Seq(), "error", err)
+			e.o.Log.Error("file data may be lost: the data device could not be written or flushed; check the devices (dmesg, multipath -ll), and write the files again whose fsync fails", "seq", e.Seq(), "error", err)
 		}
 	}
 	if merr != nil {

@@ -4,6 +4,7 @@ package volume
 
 import (
 	"encoding/binary"
+	"slices"
 	"syscall"
 
 	"scoutfs/format"
@@ -47,13 +48,20 @@ const (
 	reservedMount  = format.AllocListNr + format.AllocListNr + 1028 + 913
 )
 
+// ReservedMetaBlocks is how many free metadata blocks a volume with some mounts cannot use for files.
+func ReservedMetaBlocks(mounts int) uint64 {
+	return reservedServer + uint64(max(1, mounts))*reservedMount
+}
+
 // StatfsMore returns what statfs has no room for. It waits for a server.
 func (v *Volume) StatfsMore(c *Caller) (StatfsMore, error) {
 	super, err := v.cache.ReadSuper()
 	if err != nil {
 		return StatfsMore{}, err
 	}
-	seq, err := v.service.GetLastSeq(c)
+	o := v.start(c)
+	defer o.end()
+	seq, err := v.service.GetLastSeq(&o.wait)
 	if err != nil {
 		return StatfsMore{}, err
 	}
@@ -63,7 +71,7 @@ func (v *Volume) StatfsMore(c *Caller) (StatfsMore, error) {
 	}
 	if v.clients != nil {
 		if n, serving := v.clients(); serving {
-			s.ReservedMetaBlocks = reservedServer + uint64(max(1, n))*reservedMount
+			s.ReservedMetaBlocks = ReservedMetaBlocks(n)
 		}
 	}
 	return s, nil
@@ -84,15 +92,15 @@ func (v *Volume) WalkInodes(c *Caller, index int, first, last WalkEntry, limit i
 	default:
 		return nil, syscall.EINVAL
 	}
-	stable, err := v.service.GetLastSeq(c)
+	o := v.start(c)
+	defer o.end()
+	stable, err := v.service.GetLastSeq(&o.wait)
 	if err != nil {
 		return nil, err
 	}
 	if last.Major > stable {
 		last = WalkEntry{stable, format.Ino(format.MaxKeyU64)}
 	}
-	o := v.start(c)
-	defer o.end()
 	key, end := indexKey(typ, first.Major, first.Ino), indexKey(typ, last.Major, last.Ino)
 	var out []WalkEntry
 	for limit > 0 && !end.Less(&key) {
@@ -100,7 +108,7 @@ func (v *Volume) WalkInodes(c *Caller, index int, first, last WalkEntry, limit i
 		if err != nil || len(out) >= limit {
 			return swallow(out, err)
 		}
-		if next, err = v.engine.NextHint(c, &next); err != nil {
+		if next, err = v.engine.NextHint(&o.wait, &next); err != nil {
 			if notFound(err) {
 				err = nil
 			}
@@ -134,6 +142,9 @@ func (o *op) walkGroup(out *[]WalkEntry, typ uint8, key, end format.Key, limit i
 	for len(*out) < limit && lk.Covers(&key) {
 		keys = keys[:min(limit-len(*out), len(keys))]
 		n, err := o.v.engine.NextKeys(&o.wait, lk, &key, &end, keys)
+		if n == len(keys) && cap(*out)-len(*out) < n { // more will follow; a slice that grows in steps makes the collector a third of a walk
+			*out = slices.Grow(*out, min(limit-len(*out), 4096))
+		}
 		for i := range keys[:n] {
 			*out = append(*out, WalkEntry{keys[i].Second, format.Ino(keys[i].Third)})
 		}

@@ -69,7 +69,7 @@ var pauseLimits = []time.Duration{400 * time.Millisecond, 400 * time.Millisecond
 type upgradeRequest struct{ reply, program *os.File }
 
 func (r *upgradeRequest) refuse(s *server, err error) {
-	s.log.Warn("refused an upgrade, the mount continues unchanged", "dir", s.args.dir, "err", err)
+	s.log.Warn("refused an upgrade, and the mount continues unchanged: remove the cause, then try again", "dir", s.args.dir, "err", err)
 	errno := syscall.EBUSY
 	errors.As(err, &errno)
 	answer(int(r.reply.Fd()), fmt.Sprintf("%d %s is not upgraded and continues: %v", int(errno), s.args.dir, err))
@@ -87,7 +87,7 @@ func (s *server) listenForUpgrades() (requests <-chan *upgradeRequest, stop func
 	dir := upgradeDir(s.args.runDir)
 	l, err := listenIn(dir, s.args.runDir, s.m.ID())
 	if err != nil {
-		s.log.Warn("scoutfs upgrade will not reach this daemon", "err", err)
+		s.log.Warn("scoutfs upgrade will not reach this daemon: check the run directory", "err", err)
 		return nil, func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -291,6 +291,7 @@ func (s *server) whileAtRest(live context.Context, limit time.Duration, fs *fuse
 // execute ends this program. If neither the new program nor this one can be started, the daemon ends as in a crash, after its commit.
 func (s *server) execute(ctx context.Context, h *handoverState, file *os.File, previous int) {
 	s.m.HandOver(h.Mount)
+	s.flushLog()
 	w := bufio.NewWriter(file)
 	err := errors.Join(gob.NewEncoder(w).Encode(h), w.Flush())
 	if err == nil {
@@ -303,10 +304,19 @@ func (s *server) execute(ctx context.Context, h *handoverState, file *os.File, p
 			_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0) // fails only for one that is not open
 		}
 		next := succession{State: int(file.Fd()), Previous: previous, Args: args, Foreground: s.args.foreground, Leave: ctx.Err() != nil}
-		s.log.Error("cannot start the new program, starting the previous one", "err", next.exec(h.Program))
+		s.log.Error("cannot start the new program, starting the previous one: check the program's file", "err", next.exec(h.Program))
+		s.flushLog()
 		next.Failed = true
 		err = next.exec(previous)
 	}
 	s.log.Error("the upgrade failed and the daemon ends: all changes are committed, mount again", "dir", s.args.dir, "err", err)
+	s.flushLog()
 	os.Exit(exitFailure)
+}
+
+// flushLog writes the lines that are still queued, which an exec would lose.
+func (s *server) flushLog() {
+	if log, ok := s.args.say.(*logOutput); ok {
+		log.flush()
+	}
 }

@@ -52,6 +52,9 @@ var commands = []struct {
 	{groupCore, newQuotaWipeCommand},
 	{groupCore, newQuotaRestoreCommand},
 	{groupCore, newCheckCommand},
+	{groupCore, newHealthCommand},
+	{groupCore, newMountsCommand},
+	{groupCore, newTopCommand},
 	{groupCore, newQuorumStatusCommand},
 	{groupCore, newFencedCommand},
 	{groupCore, newFenceCommand},
@@ -101,7 +104,7 @@ func newRootCommand() *cobra.Command {
 	root.AddGroup(groups...)
 	root.SetHelpCommandGroupID(groupDebug)
 	root.SetCompletionCommandGroupID(groupDebug)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &usageError{flagMessage(err)} })
+	root.SetFlagErrorFunc(flagError)
 	for _, e := range commands {
 		c := e.make()
 		c.GroupID = e.group
@@ -128,6 +131,7 @@ func prepare(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolP("help", "?", false, "give this help list")
 	f.Bool("usage", false, "give a short usage message")
+	f.VisitAll(refuseOctal)
 	f.SetNormalizeFunc(abbreviations(f))
 	c.DisableFlagsInUseLine = true
 	args := c.Args

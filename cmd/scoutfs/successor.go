@@ -155,7 +155,7 @@ func (s *server) announce() {
 	s.m.Continue()
 	pause := time.Since(n.state.Began).Round(time.Millisecond)
 	if n.Failed {
-		s.log.Error("the new program has failed, the previous one serves the mount again", "dir", s.args.dir, "pause", pause)
+		s.log.Error("the new program has failed, the previous one serves the mount again: see the lines above for the reason", "dir", s.args.dir, "pause", pause)
 		answer(n.state.Reply, fmt.Sprintf("%d %s is not upgraded and continues: the new program failed to take it over, the daemon's log says why", int(syscall.ENOEXEC), s.args.dir))
 	} else {
 		s.log.Info("upgraded", "dir", s.args.dir, "version", version(), "pause", pause)

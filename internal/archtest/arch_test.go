@@ -19,15 +19,15 @@ import (
 // floors are the packages, lowest first. A package may import only packages of
 // lower floors.
 var floors = [][]string{
-	{"format", "iouring", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/userinput", "internal/fixedmem", "internal/workgate", "archive/objects"},
-	{"block", "fuseconn", "internal/ioctl", "archive/policy", "archive/container"},
+	{"format", "iouring", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/userinput", "internal/fixedmem", "internal/workgate"},
+	{"block", "fuseconn", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
 	{"btree", "archive"},
 	{"alloc", "quorum", "rpc", "lock", "server/membership"},
 	{"srch", "mkfs", "internal/store"},
 	{"txn"},
 	{"server", "volume"},
 	{"mount", "check", "dump", "kernelcache"},
-	{"fusefs", "bench", "repair"},
+	{"fusefs", "monitor", "bench", "repair"},
 	{"cmd/scoutfs", "cmd/scoutfs-bench"},
 }
 
