@@ -51,6 +51,10 @@ func testGrow(t *testing.T, over fuseconn.Transport) {
 		t.Fatal(err)
 	}
 	defer func() { _ = unix.Munmap(m) }()
+	// A system call takes the page faults: the garbage collector would wait for a thread in one, and stop the handler meanwhile.
+	if err := unix.Madvise(m, unix.MADV_POPULATE_READ); err != nil && err != unix.EINVAL { // Linux 5.14
+		t.Fatal(err)
+	}
 	if m[0] != 'a' || m[4096] != 'b' || m[8999] != 'b' {
 		t.Errorf("mapped %q %q %q", m[0], m[4096], m[8999])
 	}
