@@ -19,14 +19,16 @@ const (
 
 // activity is what one loop is doing.
 type activity struct {
-	unique atomic.Uint64 // of the request that is being handled, 0 if none
-	thread atomic.Uint32 // that made it, 0 if this process can't see it
-	page   atomic.Uint64 // the node of which it writes a page back, 0 if it does not
-	queue  *queue        // nil: /dev/fuse
-	wait   Wait          // of a deferred request, else nil
-	seen   uint64        // unique when watchLoop last looked
-	span   span          // of a request over /dev/fuse
-	looks  int           // how often it has seen that
+	unique atomic.Uint64              // of the request that is being handled, 0 if none
+	thread atomic.Uint32              // that made it, 0 if this process can't see it
+	page   atomic.Uint64              // the node of which it writes a page back, 0 if it does not
+	queue  *queue                     // nil: /dev/fuse
+	wait   Wait                       // of a deferred request, else nil
+	kept   func() KeptRequest         // describes that request
+	device atomic.Pointer[descriptor] // of a loop over /dev/fuse
+	seen   uint64                     // unique when watchLoop last looked
+	looks  int                        // how often it has seen that
+	span   span                       // of a request over /dev/fuse
 }
 
 // isDue counts a look at the request unique and reports whether its thread is to be inspected. An interrupt is only lost while
@@ -80,11 +82,12 @@ func (c *Conn) Loops() int {
 func (c *Conn) watchLoop(h Handler, ended <-chan struct{}) {
 	tick := time.NewTicker(watchTime)
 	defer tick.Stop()
-	for {
+	for ending := c.stopped; ; {
 		select {
 		case <-ended:
 			return
-		case <-c.ending:
+		case <-ending:
+			ending = nil
 			tick.Reset(endingTime)
 			continue
 		case <-tick.C:

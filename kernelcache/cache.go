@@ -42,6 +42,7 @@ type Cache struct {
 var (
 	_ volume.GrowingKernel = (*Cache)(nil)
 	_ volume.SyncingKernel = (*Cache)(nil)
+	_ volume.PausingKernel = (*Cache)(nil)
 )
 
 // New returns an empty cache. nodeID returns the FUSE node id of an inode.
@@ -54,6 +55,7 @@ func New(log *slog.Logger, nodeID func(format.Ino) uint64) *Cache {
 // Attach sets the connection of the kernel that caches.
 func (k *Cache) Attach(c *fuseconn.Conn) {
 	c.OnFlags(k.setMountFlags)
+	c.OnDelay(k.transfers.noteDelay)
 	k.conn.Store(c)
 }
 
