@@ -85,7 +85,7 @@ func TestHealth(t *testing.T) {
 	awaitText(t, (&volume{t: t, run: other.run, mnt: t.TempDir()}).outputOf("health"), `\ASCOUTFS UNKNOWN: .* is not in a mounted`, `exit 3`)
 }
 
-// TestMetricsAndTop: a mount whose port is taken works, and serves its metrics as soon as the port is free.
+// TestMetricsAndTop: a mount whose port is taken works, and serves its metrics as soon as the port is free, also after an upgrade.
 func TestMetricsAndTop(t *testing.T) {
 	taken, err := net.Listen("tcp4", "127.0.0.1:0")
 	noError(t, "listen", err)
@@ -106,7 +106,7 @@ func TestMetricsAndTop(t *testing.T) {
 	awaitText(t, v.outputOf("top", "-n1", "-d0.3"), `^read +[1-9][\d.]* +[\d.]+[KM]B +0.00B +\d`)
 	awaitText(t, v.outputOf("top", "-n1", "-d0.3", "--by=program", "--json"), `"name":"root/dd","requests_per_sec":[\d.]+,"read_bytes_per_sec":[1-9]`)
 
-	awaitText(t, func() string {
+	scrape := func() string {
 		resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: limit}).Get("http://" + taken.Addr().String() + "/metrics")
 		if err != nil {
 			return err.Error()
@@ -114,6 +114,10 @@ func TestMetricsAndTop(t *testing.T) {
 		defer resp.Body.Close()
 		b, _ := io.ReadAll(resp.Body)
 		return string(b)
-	}, `^scoutfs_health_status\S+ 0$`, `^scoutfs_written_bytes_total\S+ 1\.0\d+e\+06$`, `^scoutfs_commit_duration_seconds_count\S+ [1-9]`,
+	}
+	awaitText(t, scrape, `^scoutfs_health_status\S+ 0$`, `^scoutfs_written_bytes_total\S+ 1\.0\d+e\+06$`, `^scoutfs_commit_duration_seconds_count\S+ [1-9]`,
 		`^scoutfs_lock_wait_seconds_count\S+ [1-9]`, `^scoutfs_archive_agents\S+ 0$`, `^scoutfs_archive_policy_valid\S+ 1$`)
+
+	v.must("upgrade", v.mnt)
+	awaitText(t, scrape, `^scoutfs_health_status\S+ 0$`, `^scoutfs_read_bytes_total\S+ [1-9]`)
 }

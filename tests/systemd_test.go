@@ -185,11 +185,13 @@ unmount() {
   [ -z "$(findmnt $dir)" ]
 }
 
+upgrade() { { scoutfs upgrade $dir; grep kept; } <$dir/file; works "$1"; }
 logged() { await "journalctl -b -t scoutfs -p $1..$1 | grep '$2'"; }
 
 systemctl start mnt-archive.mount
 logged info 'msg=mounted.*daemon="mount /mnt/archive"'
 echo kept >$dir/file; sync $dir/file
+upgrade 'daemon .* runs'
 scoutfs mount -o remount,ro /volume/data $dir
 options=$(findmnt -no VFS-OPTIONS $dir)
 mv /volume/meta /volume/away; crash
@@ -208,13 +210,14 @@ mv /volume/away /volume/meta
 
 rm /etc/fstab; systemctl daemon-reload
 systemctl start scoutfs@mnt-archive
+upgrade mounted
 crash
 works mounted
 unmount
 `
 
 // systemd mounts again after the death of a daemon, from fstab and as a service, also if the
-// first attempt fails. After umount no unit remains, whether the mount was dead or not.
+// first attempt fails, and after an upgrade. After umount no unit remains, whether the mount was dead or not.
 func TestSystemdRestarts(t *testing.T) {
 	v := newVolume(t)
 	c := newSystemdHost(v)
