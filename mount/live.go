@@ -3,7 +3,6 @@
 package mount
 
 import (
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -33,7 +32,7 @@ func (l *liveOptions) snapshot() *MountOptions { return l.o.Load() }
 // set parses a write to an option's file. It fails with EINVAL if the text is not a number in
 // range.
 func (l *liveOptions) set(n *numberOption, text string) error {
-	v, err := n.parse(strings.TrimSpace(text))
+	v, err := n.parse(fileNumber(text))
 	if err != nil {
 		return syscall.EINVAL
 	}

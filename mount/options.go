@@ -310,6 +310,18 @@ func (n *numberOption) parse(s string) (uint64, error) {
 	return v, nil
 }
 
+// fileNumber returns what was written to a status file, with an octal number made decimal. Programs write these
+// files as they write the kernel's sysfs, where a leading zero means octal.
+func fileNumber(text string) string {
+	text = strings.TrimSpace(text)
+	if digits := strings.TrimPrefix(text, "+"); strings.HasPrefix(digits, "0") {
+		if v, err := strconv.ParseUint(digits, 8, 64); err == nil {
+			return strconv.FormatUint(v, 10)
+		}
+	}
+	return text
+}
+
 // parseNumber parses a decimal or hexadecimal number. Its errors are reasons of an [OptionError].
 func parseNumber(s string) (uint64, error) {
 	if err := userinput.CheckOctal(s); err != nil {

@@ -228,7 +228,7 @@ var compactDelayRange = numberOption{name: "compact_delay_ms", min: 1000, max: 6
 func (m *Mount) compactDelayNode() *Node {
 	o := &compactDelayRange
 	return file(o.name, func() string { return strconv.FormatUint(m.live.compactDelayMS.Load(), 10) }).writable(func(b []byte) error {
-		v, err := o.parse(strings.TrimSpace(string(b)))
+		v, err := o.parse(fileNumber(string(b)))
 		if err != nil {
 			return syscall.EINVAL
 		}
@@ -269,7 +269,7 @@ func (m *Mount) writeZoneBlocks(b []byte) error {
 		_, err := call(m, rpc.CmdClearVolopt, opts)
 		return err
 	}
-	v, err := parseNumber(strings.TrimSpace(string(b)))
+	v, err := parseNumber(fileNumber(string(b)))
 	if err != nil {
 		return syscall.EINVAL
 	}

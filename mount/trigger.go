@@ -4,7 +4,6 @@ package mount
 
 import (
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"syscall"
 )
@@ -41,7 +40,7 @@ func (t *triggers) node() *Node {
 func (t *trigger) file(name string) *Node {
 	return file(name, func() string { return fmt.Sprintf("%d\n", boolNumber(t.armed.Load())) }).
 		writable(func(b []byte) error {
-			v, err := parseNumber(strings.TrimSpace(string(b)))
+			v, err := parseNumber(fileNumber(string(b)))
 			if err != nil {
 				return syscall.EINVAL
 			}

@@ -151,8 +151,8 @@ func openProgram(path string, r *record) (*os.File, error) {
 	return f, nil
 }
 
-// upgradeDir has the sockets of the daemons, named by their IDs.
-func upgradeDir(runDir string) string { return filepath.Join(runDir, "upgrade") }
+// upgradeDir has the sockets of the daemons, named by their IDs. It lies two levels down, since scripts take RUNDIR/*/ID for status trees.
+func upgradeDir(runDir string) string { return filepath.Join(runDir, "sockets", "upgrade") }
 
 // upgradeSocket makes a socket, and binds or connects it to a daemon's address. That leads through a descriptor, since an address has 108 bytes.
 func upgradeSocket(runDir, id string, attach func(int, unix.Sockaddr) error) (*os.File, error) {
