@@ -359,7 +359,9 @@ func unmapAligned(b []byte) {
 
 // poison fills b so that a use after its release is seen.
 func poison(b []byte) {
-	for i := range b {
-		b[i] = poisonedByte
+	// The race detector checks a copy as one range, and a loop byte by byte: that would take most of the time of tests.
+	b[0] = poisonedByte
+	for n := 1; n < len(b); n *= 2 {
+		copy(b[n:], b[:n])
 	}
 }
