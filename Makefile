@@ -8,7 +8,7 @@ FUZZTIME  ?= 30s
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down test race check lint api fuzz system kernels gateway bucket sim campaign bench figures peers perf-ci cover clean install packages packages-test
+.PHONY: help build up down test race check lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover clean install packages packages-test
 
 # The daemons of tests stay out of the host's journal and /var/log.
 gateway campaign figures: export SCOUTFS_LOG_FILE = /dev/null
@@ -54,6 +54,10 @@ system: build ## tests on real mounts: root, /dev/fuse, loop devices
 
 kernels: ## tests on real mounts with KERNELS of Debian, in emulated machines: root, minutes for each
 	@GO="$(GO)" scripts/kernels $(KERNELS)
+
+UBLK_KERNELS ?= 6.12 6.18
+ublk: ## tests of block devices with UBLK_KERNELS of Debian, in emulated machines: root, minutes for each
+	@GO="$(GO)" scripts/ublk $(UBLK_KERNELS)
 
 gateway: ## the S3 gateway of the original on a mount: root, the module proxy, minutes to build it
 	cd tests/gateway && $(GO) vet . && $(GO) test -count=1 -timeout 60m -v .

@@ -27,6 +27,8 @@ type Command struct {
 	Addr []unix.Iovec // owned by the caller; must not change until Enter has returned
 	Data [3]uint64    // further arguments, as the file defines them
 	ID   uint64       // comes back with the result
+
+	Value uint64 // takes the place of Addr, which must be empty then
 }
 
 // commandFlags lack the flags that bind a ring to one thread, which gain nothing here.
@@ -48,7 +50,7 @@ func (c *Commands) Push(cmd *Command) {
 	c.queue++
 	c.q.sqes[i], c.q.sqes[i+1] = sqe{
 		opcode: opCommand, fd: int32(cmd.FD), off: uint64(cmd.Op),
-		addr: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(cmd.Addr)))), len: uint32(len(cmd.Addr)), userData: cmd.ID,
+		addr: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(cmd.Addr)))) | cmd.Value, len: uint32(len(cmd.Addr)), userData: cmd.ID,
 	}, sqe{}
 	copy(unsafe.Slice((*byte)(unsafe.Pointer(&c.q.sqes[i])), 128)[48:], unsafe.Slice((*byte)(unsafe.Pointer(&cmd.Data)), 24))
 	c.q.sqTail.Store(c.queue)
@@ -57,6 +59,14 @@ func (c *Commands) Push(cmd *Command) {
 // PushOp is Push for a read or write of fd. Its result is the number of bytes. The buffer belongs to the kernel until then.
 func (c *Commands) PushOp(fd int, op *Op, id uint64) {
 	c.push(sqe{opcode: opcode(op.Write, false), fd: int32(fd), off: uint64(op.Off), addr: uint64(address(op.Buf)), len: uint32(len(op.Buf)), userData: id})
+}
+
+// MakeBuffers gives the ring an empty table of n buffers, for a driver to fill.
+func (c *Commands) MakeBuffers(n int) error { return c.q.makeTables(1, n) }
+
+// PushOpAt is PushOp with the buffer that a driver has put at an index of the table. op.Buf only gives the length.
+func (c *Commands) PushOpAt(fd int, op *Op, index uint16, id uint64) {
+	c.push(sqe{opcode: opcode(op.Write, true), fd: int32(fd), off: uint64(op.Off), len: uint32(len(op.Buf)), bufIndex: index, userData: id})
 }
 
 func (c *Commands) push(e sqe) {

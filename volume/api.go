@@ -32,6 +32,8 @@ type Caller struct {
 	Kernel  *KernelRequest // nil: the result does not get into the kernel's caches
 	kept    held           // see [KernelRequest.SizeReply]
 
+	attachment *Attachment // that makes the call, or nil
+
 	// Dying says, after Cancel was closed, whether the caller is being killed and
 	// will not see a result. It may be asked again and again, also by another
 	// goroutine. nil: that is what Cancel means.
@@ -346,8 +348,12 @@ type Options struct {
 	Cache   *block.Cache // metadata, for reads of committed trees
 	Data    block.Device // file data, the engine's; a [block.Writeback] buffers all writes but direct ones
 
-	Super    format.Super // as read at mount: fsid, version, uuid, totals
-	Rid      format.Rid
+	Super format.Super // as read at mount: fsid, version, uuid, totals
+	Rid   format.Rid
+
+	// IsMounted reports whether a rid is that of one of the volume's mounts. nil: all are.
+	IsMounted func(format.Rid) (bool, error)
+
 	Tunables *Tunables   // default: all defaults
 	NoACL    bool        // default: POSIX ACLs are on
 	Kernel   KernelCache // default: nothing is cached

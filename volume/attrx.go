@@ -65,6 +65,11 @@ func (o *op) setAttrX(s *inodeEdit, a *format.IocAttrX) error {
 	if err := checkAttrX(in, a); err != nil {
 		return err
 	}
+	if a.Mask&format.IocAttrBits != 0 && a.Bits&format.IocAttrRetention != 0 {
+		if err := o.checkAttached(s); err != nil {
+			return err
+		}
+	}
 	if a.Flags&format.IocAttrSizeOffline != 0 {
 		if err := o.createOffline(s, a.Size); err != nil {
 			return err

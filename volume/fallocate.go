@@ -102,6 +102,9 @@ func (o *op) fallocateIn(s *inodeEdit, f *fallocating, step func(*inodeEdit, *fa
 		return syscall.ENODEV
 	}
 	zeroes := f.zero || f.punch
+	if err := o.checkAttachedUnless(!zeroes, s); err != nil {
+		return err
+	}
 	if zeroes {
 		if s.in.Flags&format.InodeRetention != 0 {
 			return syscall.EPERM

@@ -64,6 +64,11 @@ func (o *op) writeInode(s *inodeEdit) error {
 	if !s.fresh {
 		s.in.Atime = o.v.atimes.get(s.ino, s.in.Atime)
 	}
+	if s.in.NextXattrID >= markedIDs {
+		if err := o.updateMark(s); err != nil {
+			return err
+		}
+	}
 	key := format.KeyInode(s.ino)
 	val := format.Bytes(&s.in)[:format.InodeSize(o.v.vers)]
 	var err error

@@ -189,6 +189,9 @@ func (o *op) removeIn(dir, s *inodeEdit, name string, wantDir bool, orphans *loc
 	case s.in.Flags&format.InodeRetention != 0:
 		return syscall.EPERM
 	}
+	if err := o.checkLastName(s); err != nil {
+		return err
+	}
 	now := o.v.timestamp()
 	if err := o.removeEntry(dir, s, d); err != nil {
 		return err

@@ -98,6 +98,11 @@ func (o *op) checkMove(m *moving) error {
 		if err := o.access(s, mayWrite); err != nil {
 			return err
 		}
+		if s == m.from || !m.Stage {
+			if err := o.checkAttached(s); err != nil {
+				return err
+			}
+		}
 	}
 	if from.OfflineBlocks > 0 || to.OfflineBlocks > 0 && !m.Stage {
 		return syscall.ENODATA
@@ -257,6 +262,9 @@ func (o *op) punchStep(s *inodeEdit, b, end, version uint64) (uint64, error) {
 		return 0, syscall.ESTALE
 	case in.Flags&format.InodeRetention != 0:
 		return 0, syscall.EPERM
+	}
+	if err := o.checkAttached(s); err != nil {
+		return 0, err
 	}
 	w := &o.win
 	if err := o.load(w, o.v.engine, s.lk, s.ino, b, end, extentsPerPunch+2); err != nil {

@@ -65,6 +65,7 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		}
 		return 0, syscall.EINVAL
 	}
+	o.notePages(ino, &in)
 	if o.kernel.Pages && o.v.pages.isClosed(ino) {
 		if o.kernel.Readahead {
 			return 0, syscall.EAGAIN

@@ -45,6 +45,9 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 	if err := o.readInode(s.lk, ino, &s.in); err != nil {
 		return err
 	}
+	if err := o.dropDeadMark(s); err != nil {
+		return err
+	}
 	if err := checkArchived(&s.in, version); err != nil {
 		return err
 	}
@@ -87,6 +90,9 @@ type releasing struct {
 // See doc/semantics.md#release.
 func (o *op) releaseStep(s *inodeEdit, r *releasing) error {
 	if err := checkArchived(&s.in, r.version); err != nil {
+		return err
+	}
+	if err := o.checkAttached(s); err != nil {
 		return err
 	}
 	w := &o.win

@@ -250,6 +250,8 @@ func (o *op) checkTarget(r *renaming) (format.DirentHdr, error) {
 		err = syscall.ENOTEMPTY
 	case in.Flags&format.InodeRetention != 0:
 		err = syscall.EPERM
+	default:
+		err = o.checkLastName(r.dst)
 	}
 	return d, err
 }

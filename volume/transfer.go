@@ -95,7 +95,7 @@ func (t *Transfer) cachedInode() bool {
 // isPlainOverwrite reports whether a write is known to be allowed, and to take no privileges off the file.
 func (t *Transfer) isPlainOverwrite() bool {
 	o, s := t.o, t.s
-	if s.in.Flags&(format.InodeRetention|format.InodeTruncate) != 0 || s.in.Mode&(modeSUID|modeSGID) != 0 {
+	if s.in.Flags&(format.InodeRetention|format.InodeTruncate) != 0 || s.in.Mode&(modeSUID|modeSGID) != 0 || o.mayBeAttached(&s.in) {
 		return false
 	}
 	if s.in.NextXattrID != 0 {

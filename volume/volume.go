@@ -55,6 +55,8 @@ type Volume struct {
 	orphans orphanWork
 	m       counters
 
+	attached attachments
+
 	work      workgate.Gate // of deleteLoop and growLoop
 	inherited bool          // the kernel has inodes whose items this program never read
 
@@ -85,6 +87,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	}
 	bg, stop := context.WithCancel(context.Background())
 	v.stop, v.stopped = stop, bg.Done()
+	v.attached.isMounted = o.IsMounted
 	v.orphans.init()
 	v.growth.wake = make(chan struct{}, 1)
 	if o.Inherit != nil {

@@ -60,6 +60,7 @@ type writing struct {
 	attr   Attr // as of the last piece
 
 	killed bool // and there was something to take away
+	mapped bool // it was more than an overwrite in place
 }
 
 // write is one attempt. See doc/semantics.md#write.
@@ -116,6 +117,9 @@ func (o *op) checkWrite(s *inodeEdit, w *writing) error {
 	}
 	if in.Flags&format.InodeRetention != 0 {
 		return syscall.EPERM
+	}
+	if err := o.checkAttached(s); err != nil {
+		return err
 	}
 	if o.kernel.Pages { // a revocation waits for them, and the archive software may need the lock to stage the data
 		return nil
@@ -180,6 +184,7 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 		return err
 	}
 	w.done += n
+	w.mapped = true
 	return nil
 }
 

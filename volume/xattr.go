@@ -221,6 +221,11 @@ func (o *op) setXattrIn(s *inodeEdit, x *xattrChange) error {
 	if s.in.Flags&format.InodeRetention != 0 && strings.HasPrefix(x.name, "user.") {
 		return syscall.EPERM
 	}
+	if x.name == markName {
+		if err := o.checkAttached(s); err != nil {
+			return err
+		}
+	}
 	noop, err := o.storeXattr(s, x)
 	if err != nil {
 		return err

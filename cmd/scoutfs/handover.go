@@ -127,7 +127,7 @@ func listenIn(dir, runDir, id string) (*net.UnixListener, error) {
 			_ = os.Remove(filepath.Join(dir, e.Name()))
 		}
 	}
-	f, err := upgradeSocket(runDir, id, unix.Bind)
+	f, err := daemonSocket(dir, id, unix.Bind)
 	if err != nil {
 		return nil, err
 	}
@@ -191,6 +191,10 @@ func (s *server) checkProgram(ctx context.Context, program *os.File) error {
 
 // upgrade replaces this program. It returns only if the mount continues with it. ctx ends when a signal asks the daemon to end.
 func (s *server) upgrade(ctx context.Context, fs *fusefs.FS, r *upgradeRequest) error {
+	if s.blocks.Refuse() != nil {
+		return fmt.Errorf("it serves block devices: detach those that scoutfs block list shows: %w", syscall.EBUSY)
+	}
+	defer s.blocks.Accept()
 	live, stop := signal.NotifyContext(ctx, syscall.SIGUSR1, mount.FenceSignal)
 	defer stop()
 	previous, err := os.Open("/proc/self/exe")

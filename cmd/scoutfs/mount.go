@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"scoutfs/fusefs"
 	"scoutfs/monitor"
 	"scoutfs/mount"
+	"scoutfs/ublk"
 )
 
 // mountArgs are the arguments of a mount command.
@@ -133,6 +135,9 @@ type server struct {
 	conn   *fuseconn.Conn
 	use    useMonitor
 	stats  fuseconn.Stats
+
+	blocks    *ublk.Server
+	detaching atomic.Int32 // commands that wait for their answer
 }
 
 // serveMount runs a mount's daemon. It returns after the unmount.
@@ -256,6 +261,7 @@ func (s *server) serve(ctx context.Context) error {
 	force, fenced := make(chan os.Signal, 1), make(chan os.Signal, 1)
 	signal.Notify(force, syscall.SIGUSR1) // umount -f sends it as soon as the record exists
 	signal.Notify(fenced, mount.FenceSignal)
+	defer s.serveBlocks()()
 	err := s.rec.mounted(s.args.runDir)
 	if err != nil {
 		s.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
@@ -270,11 +276,12 @@ func (s *server) serve(ctx context.Context) error {
 	notifyManager("STATUS=mounted")
 	s.announce()
 
+	ended := s.outliveDevices(served)
 	leaving, left := context.WithCancel(context.Background())
 	defer left()
 	for signalled := ctx.Done(); ; {
 		select {
-		case err = <-served:
+		case err = <-ended:
 			stopUpgrades()
 			forget()
 			return errors.Join(err, s.close())
@@ -283,11 +290,11 @@ func (s *server) serve(ctx context.Context) error {
 		case <-force:
 			s.log.Warn("forced unmount: uncommitted changes are lost; check the files that were written last", "dir", s.args.dir)
 			s.m.Abort()
-			return errors.Join(s.forceOff(), lastRequests(served))
+			return errors.Join(s.forceOff(), lastRequests(ended))
 		case <-fenced:
-			return s.endFenced(served)
+			return s.endFenced(ended)
 		case <-s.m.Fenced():
-			return s.endFenced(served)
+			return s.endFenced(ended)
 		case <-signalled:
 			s.log.Info("ending by signal as soon as the mount is free", "dir", s.args.dir)
 			signalled = nil

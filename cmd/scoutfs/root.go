@@ -45,6 +45,7 @@ var commands = []struct {
 	{groupCore, newMountCommand},
 	{groupCore, newUmountCommand},
 	{groupCore, newUpgradeCommand},
+	{groupCore, newBlockCommand},
 	{groupCore, newDfCommand},
 	{groupCore, newQuotaAddCommand},
 	{groupCore, newQuotaDelCommand},

@@ -89,6 +89,9 @@ func cleanUmount(runDir, dir string, lazy bool, say io.Writer) error {
 	}
 	dev := fuseconn.MountDev(dir)
 	stopping := r != nil && !lazy && hostStops()
+	if err := checkNoDevices(runDir, r); err != nil && !lazy && !stopping {
+		return err
+	}
 	if r != nil && r.waiting() && isDeadVolume(dir) { // the daemon was about to replace this mount
 		if err = unmount(runDir, dir, false, lazy); err == nil {
 			_ = r.signal(pidfd, unix.SIGTERM) // it may have failed meanwhile

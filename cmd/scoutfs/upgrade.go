@@ -102,7 +102,7 @@ func runUpgrade(runDir, dir, program string, out, say io.Writer) error {
 		return err
 	}
 	defer file.Close()
-	socket, err := upgradeSocket(runDir, r.ID, unix.Connect)
+	socket, err := daemonSocket(upgradeDir(runDir), r.ID, unix.Connect)
 	if errors.Is(err, syscall.ENOENT) {
 		return fmt.Errorf("the daemon of %s does not offer upgrades: unmount, and mount with the new program: %w", dir, syscall.EOPNOTSUPP)
 	}
@@ -154,9 +154,9 @@ func openProgram(path string, r *record) (*os.File, error) {
 // upgradeDir has the sockets of the daemons, named by their IDs. It lies two levels down, since scripts take RUNDIR/*/ID for status trees.
 func upgradeDir(runDir string) string { return filepath.Join(runDir, "sockets", "upgrade") }
 
-// upgradeSocket makes a socket, and binds or connects it to a daemon's address. That leads through a descriptor, since an address has 108 bytes.
-func upgradeSocket(runDir, id string, attach func(int, unix.Sockaddr) error) (*os.File, error) {
-	dir, err := os.Open(upgradeDir(runDir))
+// daemonSocket makes a socket, and binds or connects it to a daemon's address in path. That leads through a descriptor, since an address has 108 bytes.
+func daemonSocket(path, id string, attach func(int, unix.Sockaddr) error) (*os.File, error) {
+	dir, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}

@@ -27,7 +27,7 @@ var floors = [][]string{
 	{"txn"},
 	{"server", "volume"},
 	{"mount", "check", "dump", "kernelcache"},
-	{"fusefs", "monitor", "bench", "repair"},
+	{"fusefs", "ublk", "monitor", "bench", "repair"},
 	{"cmd/scoutfs", "cmd/scoutfs-bench"},
 }
 

@@ -83,13 +83,29 @@ func run(o *options) (status int, err error) {
 	if err := makeDisk(disk); err != nil {
 		return 0, err
 	}
+	for {
+		if status, err = boot(o, k, initrd, disk, console); err != nil || status != powerCut {
+			return status, err
+		}
+		// The disk has no journal. Exit code 1 says that it was repaired.
+		fsck := exec.Command("e2fsck", "-fy", disk)
+		if out, err := fsck.CombinedOutput(); err != nil && fsck.ProcessState.ExitCode() != 1 {
+			return 0, fmt.Errorf("e2fsck after the power cut: %w\n%s", err, out)
+		}
+	}
+}
+
+// powerCut is the exit code by which a test has the guest switched off without a sync, and booted again with the same disk.
+const powerCut = 75
+
+func boot(o *options, k *kernel, initrd, disk, console string) (status int, err error) {
 	// Emulation does the instruction cmpxchg16b wrong in QEMU 7.2, so that Linux 6.12 panics.
 	qemu := exec.Command("qemu-system-x86_64", "-accel", "tcg,thread=multi", "-cpu", "max,-cx16", "-smp", "2", "-m", strconv.Itoa(o.memory),
 		"-nodefaults", "-display", "none", "-no-reboot", "-kernel", k.image, "-initrd", initrd,
 		"-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off random.trust_cpu=on",
 		"-drive", "if=virtio,format=raw,cache=unsafe,file="+disk, "-serial", "file:"+console, "-serial", "stdio")
 	status, err = relay(qemu, o.limit)
-	if err != nil || status != 0 {
+	if err != nil || status != 0 && status != powerCut {
 		fmt.Fprintf(os.Stderr, "the last messages of kernel %s:\n%s\n", k.release, tail(console, 8192))
 	}
 	return status, err

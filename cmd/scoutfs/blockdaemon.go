@@ -1,0 +1,144 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/ublk"
+)
+
+// `scoutfs block` asks a daemon through a socket that only root can reach, with one JSON value in each direction.
+
+type blockRequest struct {
+	Attach *ublk.Request
+	Detach uint64 // a token
+}
+
+type blockReply struct {
+	Record ublk.Record
+	Error  string
+	Errno  syscall.Errno
+}
+
+// blockSocketDir has the sockets of the daemons, named by their IDs.
+func blockSocketDir(runDir string) string { return filepath.Join(runDir, "sockets", "attach") }
+
+// askBlocks sends a request to the daemon with an ID.
+func askBlocks(runDir, id string, r blockRequest) (ublk.Record, error) {
+	var reply blockReply
+	socket, err := daemonSocket(blockSocketDir(runDir), id, unix.Connect)
+	if errors.Is(err, syscall.ENOENT) {
+		return reply.Record, fmt.Errorf("its daemon offers no block devices: upgrade it, or mount again: %w", syscall.EOPNOTSUPP)
+	}
+	if err != nil {
+		return reply.Record, fmt.Errorf("cannot reach its daemon: %w", err)
+	}
+	defer socket.Close()
+	if json.NewEncoder(socket).Encode(r) != nil || json.NewDecoder(socket).Decode(&reply) != nil {
+		return reply.Record, fmt.Errorf("its daemon ended without an answer, see its log: %w", syscall.ECONNRESET)
+	}
+	if reply.Error != "" {
+		return reply.Record, &daemonError{text: reply.Error, errno: reply.Errno}
+	}
+	return reply.Record, nil
+}
+
+// serveBlocks recovers the block devices of an earlier daemon, and answers commands until stop is called.
+func (s *server) serveBlocks() (stop func()) {
+	s.blocks = &ublk.Server{Volume: s.m.Volume(), Fsid: s.m.Super().Hdr.Fsid, Mount: s.m.ID(), RunDir: s.args.runDir, Log: s.log}
+	s.blocks.Recover()
+	dir := blockSocketDir(s.args.runDir)
+	l, err := listenIn(dir, s.args.runDir, s.m.ID())
+	if err != nil {
+		s.log.Warn("scoutfs block will not reach this daemon: check the run directory", "err", err)
+		return func() {}
+	}
+	go func() {
+		for {
+			c, err := l.Accept()
+			if errors.Is(err, net.ErrClosed) {
+				return
+			}
+			if err != nil {
+				time.Sleep(retryPause)
+				continue
+			}
+			go s.answerBlock(c)
+		}
+	}()
+	return func() {
+		l.Close()
+		_ = os.Remove(filepath.Join(dir, s.m.ID()))
+		for i := 0; i < 10 && s.detaching.Load() > 0; i++ { // the command that detached the last device gets its answer
+			time.Sleep(retryPause)
+		}
+	}
+}
+
+func (s *server) answerBlock(c net.Conn) {
+	defer c.Close()
+	var r blockRequest
+	_ = c.SetReadDeadline(time.Now().Add(checkWait))
+	err := json.NewDecoder(c).Decode(&r)
+	var reply blockReply
+	if err == nil && r.Attach != nil {
+		reply.Record, err = s.blocks.Attach(*r.Attach)
+	} else if err == nil {
+		s.detaching.Add(1)
+		defer s.detaching.Add(-1)
+		err = s.blocks.Detach(r.Detach)
+	}
+	if err != nil {
+		reply.Error, reply.Errno = strings.ReplaceAll(err.Error(), "\n", "; "), syscall.EIO
+		errors.As(err, &reply.Errno)
+	}
+	_ = json.NewEncoder(c).Encode(reply) // fails if the command has ended
+}
+
+// outliveDevices passes the end of the FUSE connection on when no block device is attached any more.
+func (s *server) outliveDevices(served <-chan error) <-chan error {
+	ended := make(chan error, 1)
+	go func() {
+		err := <-served
+		for busy := s.blocks.Refuse(); busy != nil && !isClosed(s.m.Done()); busy = s.blocks.Refuse() {
+			s.log.Warn("unmounted, but the daemon stays for its block devices: end them with scoutfs block detach", "dir", s.args.dir)
+			select {
+			case <-busy:
+			case <-s.m.Done(): // it was aborted, and the devices wait for the next daemon
+			}
+		}
+		ended <- err
+	}()
+	return ended
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// checkNoDevices refuses to unmount while the daemon of r, which may be nil, serves block devices.
+func checkNoDevices(runDir string, r *record) error {
+	list, _ := ublk.List(runDir) // without it the daemon waits for them
+	for _, d := range list {
+		if r != nil && d.Served && d.Mount == r.ID {
+			return fmt.Errorf("%s is in use by %s: run scoutfs block detach first: %w", r.Dir, d.Device(), syscall.EBUSY)
+		}
+	}
+	return nil
+}

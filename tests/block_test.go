@@ -1,0 +1,246 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// These tests need the ublk driver: `make ublk` runs them in an emulated machine.
+
+func needUblk(t *testing.T) {
+	t.Helper()
+	if _, err := os.Stat("/dev/ublk-control"); err != nil {
+		t.Skip("no ublk driver: see make ublk")
+	}
+}
+
+// blockPrelude has the functions of the tests' scripts.
+const blockPrelude = `set -o pipefail; trap 'echo "failed: $BASH_COMMAND"' ERR
+scoutfs() { BIN "$@"; }
+refused() { local want=$1 out; shift; if out=$("$@" 2>&1); then echo "not refused: $*"; return 1; fi; [[ $out == *"$want"* ]] || { echo "$*: $out"; return 1; }; }
+put() { dd if=$1 of=$2 bs=1M oflag=direct conv=notrunc status=none "${@:3}"; }
+same() { dd if=$2 bs=1M iflag=direct count=$(($(stat -c %s $1) >> 20)) status=none | cmp - $1; }
+version() { scoutfs stat -s data_version $1; }
+`
+
+// blockSh runs a script in the mount. $T is a directory outside of it.
+func (v *volume) blockSh(script string) string {
+	v.t.Helper()
+	out, err := command(5*time.Minute, "bash", "-euc", fmt.Sprintf("cd %s; T=%[1]s/..; ", v.mnt)+strings.Replace(blockPrelude, "BIN", bin, 1)+script)
+	if err != nil {
+		v.t.Fatalf("%v\n%s", err, out)
+	}
+	return strings.TrimSpace(out)
+}
+
+// blockVolume is a mounted volume whose devices end with the test.
+func blockVolume(t *testing.T, sizes ...int64) *volume {
+	needUblk(t)
+	v := newVolume(t, sizes...).mount()
+	t.Cleanup(func() {
+		out, _ := v.scoutfs("block", "list")
+		for _, line := range strings.Split(out, "\n") {
+			if strings.Contains(line, v.mnt) {
+				out, err := v.scoutfs("block", "detach", "-f", strings.Fields(line)[0])
+				t.Logf("left attached: %s: %v %s", line, err, out)
+			}
+		}
+	})
+	return v
+}
+
+// blockPeer mounts the volume once more.
+func (v *volume) blockPeer() *volume {
+	peer := &volume{t: v.t, meta: v.meta, data: v.data, mnt: v.mnt + "2", slot: -1, run: v.run}
+	noError(v.t, "mkdir", os.Mkdir(peer.mnt, 0o755))
+	return peer.mount()
+}
+
+// TestBlockPowerCut has two halves, in two boots. It is the first test, since those before it would run twice.
+func TestBlockPowerCut(t *testing.T) {
+	if needUblk(t); slowness == 1 {
+		t.Skip("only an emulated machine can be switched off")
+	}
+	const dir = "/tmp/powercut"
+	v := &volume{t: t, meta: dir + "/meta", data: dir + "/data", mnt: dir + "/mnt", run: runDir, flags: []string{"--registry-dir=" + dir + "/registry"}}
+	if _, err := os.Stat(dir); err == nil {
+		t.Cleanup(v.cleanup)
+		v.mount().blockSh(`e=$(scoutfs block attach e); f=$(scoutfs block attach f); same $T/a $f
+			mount -t ext4 $e $T/e; cmp $T/a $T/e/a; umount $T/e; e2fsck -fn $e; scoutfs block detach $e; scoutfs block detach $f`)
+		return
+	}
+	noError(t, "mkdir", os.MkdirAll(v.mnt, 0o755))
+	v.blockSh(`truncate -s 32G $T/meta; truncate -s 1G $T/data; scoutfs mkfs -A -Q 0,127.0.0.1,7000 $T/meta $T/data; head -c 2M /dev/urandom > $T/a; mkdir $T/e`)
+	v.mount().blockSh(`sync -f $T; truncate -s 64M e; truncate -s 2M f; e=$(scoutfs block attach e); f=$(scoutfs block attach f)
+		mkfs.ext4 -q $e; mount -t ext4 $e $T/e
+		(for ((i = 0; ; i++)); do dd if=$T/a of=$T/e/$((i % 8)) bs=1M conv=fsync; done) >/dev/null 2>&1 &
+		put /dev/zero $f count=1; put $T/a $f conv=fsync; cp $T/a $T/e; sync $T/e/a $T/e; sleep 1`)
+	os.Exit(75) // see tests/guest
+}
+
+func TestBlockWithoutDriver(t *testing.T) {
+	if _, err := os.Stat("/dev/ublk-control"); err == nil {
+		t.Skip("there is a ublk driver")
+	}
+	newVolume(t).mount().blockSh(`truncate -s 1M f; refused "modprobe ublk_drv" scoutfs block attach f
+		echo x > f; refused "not a regular file" scoutfs block attach .; refused "not in a mounted" scoutfs block attach $T/meta
+		refused "not attached" scoutfs block detach f; rm f`)
+}
+
+func TestBlockData(t *testing.T) {
+	v := blockVolume(t)
+	v.blockSh(`head -c 4M /dev/urandom > $T/a; head -c 4M /dev/urandom > $T/b; truncate -s 4M $T/zero f
+		d=$(scoutfs block attach f); same $T/zero $d; cmp f $T/zero
+		put $T/a $d; same $T/a $d; cmp f $T/a; v=$(version f)
+		put $T/b $d; cmp f $T/b; put $T/a $d oflag=direct,dsync; cmp f $T/a; [ $(version f) -gt $v ]
+		[ $(stat -c %b f) -ge 8192 ]; blkdiscard -f $d; [ $(stat -c %b f) = 0 ]; cmp f $T/zero
+		put $T/a $d; blkdiscard -f -z $d; same $T/zero $d; cmp f $T/zero
+		[[ $(scoutfs block list --json) == *'"state":"live"'*'"size":4194304'* ]]
+		exec 7<$d; refused "in use by process" scoutfs block detach $d; exec 7<&-
+		refused "in use by $d" scoutfs umount $PWD; refused "serves block devices" scoutfs upgrade $PWD
+		cat $T/b > $d; scoutfs block detach f; cmp f $T/b; [ ! -e $d ]
+		d=$(scoutfs block attach -r --number 7 f); [ $d = /dev/ublkb7 ]; same $T/b $d; refused "" put $T/a $d; scoutfs block detach $d
+		d=$(scoutfs block attach --sector-size 512 f)
+		for to in "$d oflag=direct" $T/b; do dd if=$T/a of=$to bs=512 seek=3 count=9 conv=notrunc status=none; done; same $T/b $d
+		scoutfs block detach $d
+		d=$(scoutfs block attach f); for from in a b a; do put $T/$from $d; same $T/$from $d; done; scoutfs block detach $d; cmp f $T/a
+		[ $(cat /run/scoutfs/sysfs/*/counters/data_pipelined) -gt 0 ]; scoutfs upgrade $PWD`)
+	if strings.Contains(v.log(), "repeated with a copy") {
+		t.Error("transfers on the queue's ring fail")
+	}
+}
+
+func TestBlockGrowth(t *testing.T) {
+	v := blockVolume(t)
+	t.Log(v.blockSh(`head -c 1M /dev/urandom > $T/a; truncate -s 4M f; d=$(scoutfs block attach f); truncate -s 8M f
+		size() { cat /sys/block/${d#/dev/}/size; }
+		until [ $(size) = 16384 ] || grep -q "file has grown.*$PWD" /run/scoutfs/log/*; do sleep 0.2; done
+		if [ $(size) = 16384 ]; then echo "grown while attached"; else echo "the driver cannot grow it"; scoutfs block detach $d; d=$(scoutfs block attach f); fi
+		put $T/a $d seek=7; scoutfs block detach $d; tail -c 1M f | cmp - $T/a`))
+}
+
+func TestBlockRefusals(t *testing.T) {
+	v := blockVolume(t, 32<<30, 1<<30)
+	peer := v.blockPeer()
+	defer peer.end()
+	v.blockSh(`head -c 1M /dev/urandom > $T/a; cp $T/a f; cp f g; touch empty; truncate -s 1T thin; d=$(scoutfs block attach f)
+		for m in $PWD ${PWD}2; do
+			refused busy put $T/a $m/f; refused busy dd if=$T/a of=$m/f conv=notrunc; refused busy truncate -s 0 $m/f; refused busy rm $m/f
+			refused busy mv $m/g $m/f; refused busy scoutfs release $m/f -V $(version f); refused attached scoutfs block attach $m/f; cmp $m/f $T/a
+		done
+		head -c 1M /dev/urandom > $T/a; put $T/a $d; cmp ${PWD}2/f $T/a
+		scoutfs block detach $d; put $T/a ${PWD}2/f
+		refused smaller scoutfs block attach empty; refused sparse scoutfs block attach thin
+		exec 7>>g; refused "open for writing" scoutfs block attach g; exec 7>&-
+		scoutfs set-attr-x -t 1 g; refused retention scoutfs block attach g; scoutfs block detach $(scoutfs block attach -r g)
+		v=$(version f); scoutfs release f -V $v; refused archived scoutfs block attach f
+		(d=$(scoutfs block attach --archived f); same $T/a $d; scoutfs block detach $d) &
+		until [[ $(scoutfs data-waiting -I 0 -B 0 -p .) == *ino* ]]; do sleep 0.2; done
+		scoutfs stage $T/a f -V $v; wait $!
+		d=$(scoutfs block attach --sparse thin); fallocate -l 2G fill || true
+		refused "No space" put /dev/zero $d count=200; rm fill; put $T/a $d; same $T/a $d; scoutfs block detach $d`)
+}
+
+const fioVerify = "fio --name=v --ioengine=io_uring --direct=1 --rw=randwrite --bsrange=4k-128k --iodepth=16 --verify=crc32c --verify_state_save=0 --minimal"
+
+func TestBlockFileSystems(t *testing.T) {
+	blockVolume(t).blockSh(`head -c 4M /dev/urandom > $T/a; truncate -s 320M e x; truncate -s 8M f; mkdir $T/e $T/x
+		e=$(scoutfs block attach e); x=$(scoutfs block attach x); f=$(scoutfs block attach f)
+		` + fioVerify + ` --filename=$f >/dev/null &
+		mkfs.ext4 -q $e; mkfs.xfs -q $x; mount -t ext4 $e $T/e; mount -t xfs $x $T/x; cp $T/a $T/e; cp $T/a $T/x; wait $!
+		refused "in use" scoutfs block detach $e; umount $T/e $T/x
+		for d in $e $x $f; do scoutfs block detach $d; done
+		e=$(scoutfs block attach e); x=$(scoutfs block attach x); e2fsck -fn $e; xfs_repair -n $x
+		mount -t ext4 $e $T/e; mount -t xfs $x $T/x; cmp $T/a $T/e/a; cmp $T/a $T/x/a; umount $T/e $T/x
+		scoutfs block detach $e; scoutfs block detach $x`)
+}
+
+// The load writes into holes and never flushes, so it finds any write that died with the daemon.
+func TestBlockRecovery(t *testing.T) {
+	v := blockVolume(t)
+	dev := v.blockSh(`truncate -s 32M f; scoutfs block attach f`)
+	args := strings.Fields(fioVerify + " --rate=,2m --filename=" + dev)
+	var out strings.Builder
+	load := exec.Command(args[0], args[1:]...)
+	load.Stdout, load.Stderr = &out, &out
+	noError(t, "fio", load.Start())
+	ended := endOf(load)
+	for range 2 {
+		v.blockSh(`b=$(stat -c %b f); until [ $(stat -c %b f) -gt $((b + 2048)) ]; do sleep 0.1; done`)
+		v.kill()
+		if list := v.must("block", "list"); len(ended) > 0 || !strings.Contains(list, dev) {
+			t.Fatalf("the load has ended, or the device is gone: %s", list)
+		}
+		v.mount()
+	}
+	select {
+	case err := <-ended:
+		noError(t, "fio: "+out.String(), err)
+	case <-time.After(3 * time.Minute):
+		t.Fatal("the load does not end")
+	}
+	noError(t, "umount", syscall.Unmount(v.mnt, 0)) // the daemon stays for the device
+	if out, err := command(limit, "dd", "if="+dev, "of=/dev/null", "iflag=direct", "bs=1M"); err != nil {
+		t.Errorf("after the unmount: %v %s", err, out)
+	}
+	v.must("block", "detach", dev)
+	for v.pid() != 0 {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+func TestBlockChangedMeanwhile(t *testing.T) {
+	v := blockVolume(t)
+	peer := v.blockPeer()
+	defer peer.end()
+	devs := strings.Fields(peer.blockSh(`truncate -s 1M f g h; for f in f g h; do scoutfs block attach $f; done`))
+	peer.must("umount", "-f", peer.mnt)
+	v.blockSh(fmt.Sprintf(`until put /dev/zero f count=1 2>/dev/null; do sleep 0.2; done
+		refused "has died" scoutfs block detach %[1]s; scoutfs block detach -f %[1]s; [ ! -e %[1]s ]`, devs[2]))
+	peer.mount()
+	v.blockSh(fmt.Sprintf(`while [ -e %s ]; do sleep 0.2; done; put /dev/zero %s count=1; refused busy rm g; scoutfs block detach %[2]s; rm f g h`, devs[0], devs[1]))
+	if !strings.Contains(peer.log(), "was changed or removed") {
+		t.Errorf("the log does not say why the device is gone:\n%s", peer.log())
+	}
+}
+
+// TestBlockRates compares a device with a loop device, by turns, on one file. It asserts no times.
+func TestBlockRates(t *testing.T) {
+	v := blockVolume(t)
+	v.blockSh(`put /dev/zero f count=128`)
+	jobs := []string{"randread 4k 32", "randwrite 4k 32", "randread 1m 4", "randwrite 1m 4"}
+	var fio string
+	for _, job := range jobs {
+		f := strings.Fields(job)
+		fio += fmt.Sprintf(" --name=j --stonewall --rw=%s --bs=%s --iodepth=%s", f[0], f[1], f[2])
+	}
+	fio = "; fio --output-format=json --ioengine=io_uring --direct=1 --time_based --runtime=2 --filename=$d" + fio + "; "
+	rates := map[string][]float64{}
+	for range 3 {
+		for kind, script := range []string{"d=$(scoutfs block attach f)" + fio + "scoutfs block detach $d", "d=$(losetup -f --show --direct-io=on -b 4096 f)" + fio + "losetup -d $d"} {
+			var result struct {
+				Jobs []struct{ Read, Write struct{ IOPS float64 } }
+			}
+			noError(t, "fio's output", json.Unmarshal([]byte(v.blockSh(script)), &result))
+			for i, j := range result.Jobs {
+				key := fmt.Sprintf("%d%s", kind, jobs[i])
+				rates[key] = append(rates[key], j.Read.IOPS+j.Write.IOPS)
+			}
+		}
+	}
+	for _, job := range jobs {
+		ours, loop := slices.Sorted(slices.Values(rates["0"+job])), slices.Sorted(slices.Values(rates["1"+job]))
+		t.Logf("%s: ublk %.0f, loop %.0f a second: the medians are as %.2f to 1", job, ours, loop, ours[1]/loop[1])
+	}
+}

@@ -1,0 +1,350 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/txn"
+)
+
+// A file that serves as a block device has a mark, a hidden xattr. It counts while the mount that it names is one of the
+// volume's. See doc/block.md#the-mark.
+const (
+	markName = "scoutfs.hide.block"
+
+	// markedIDs is where the xattr ids of a file continue when it gets its first mark. So the inode shows
+	// whether a file can have one, and no other file pays for a lookup.
+	markedIDs = 1 << 40
+)
+
+// mark is the value of the xattr.
+type mark struct {
+	rid     format.Rid
+	token   uint64 // names the device
+	dataSeq uint64 // of the inode after the owner's last change: it differs after any other
+}
+
+// ErrChanged says that an attachment cannot be resumed.
+var ErrChanged = errors.New("the file was changed or removed while its device had no daemon")
+
+// attachments are the attached files of a mount.
+type attachments struct {
+	byIno     sync.Map // *Attachment; an entry changes with the inode's stripe locked
+	gone      sync.Map // rids that have left the volume, which is for ever
+	isMounted func(format.Rid) (bool, error)
+}
+
+func (t *attachments) get(ino format.Ino) *Attachment {
+	a, _ := t.byIno.Load(ino)
+	found, _ := a.(*Attachment)
+	return found
+}
+
+// lives reports whether another mount is still one of the volume's.
+func (t *attachments) lives(rid format.Rid) (lives bool, err error) {
+	if _, gone := t.gone.Load(rid); gone {
+		return false, nil
+	}
+	if t.isMounted == nil {
+		return true, nil
+	}
+	for range 10 { // a commit of the server can make blocks stale
+		if lives, err = t.isMounted(rid); err == nil {
+			break
+		}
+	}
+	if err == nil && !lives {
+		t.gone.Store(rid, true)
+	}
+	return lives, err
+}
+
+// Attachment is the sole right to change a file's data, for a block device. Whatever one of its calls has done survives the
+// death of the process; only a loss of power needs Sync. Many goroutines may call it at once, and Detach last.
+type Attachment struct {
+	v      *Volume
+	ino    format.Ino
+	token  uint64
+	caller Caller
+
+	lost     atomic.Bool   // a commit has reported lost data
+	archived atomic.Bool   // blocks may have been staged since the last commit, so that a crash would take them back
+	reads    atomic.Uint64 // requests of the kernel for pages of the file
+	dropped  atomic.Uint64 // how many of them came before the pages were last dropped
+}
+
+// Attach keeps all others from changing the data of a file: they get ETXTBSY. token names the attachment. With resume it
+// continues the attachment with that token, whose mount has died, or fails with [ErrChanged]. c.Cancel also ends the waits of
+// later calls. EINVAL for what is no file, EBUSY if it is attached or open for writing on this mount.
+func (v *Volume) Attach(c *Caller, ino format.Ino, token uint64, resume bool) (*Attachment, error) {
+	a := &Attachment{v: v, ino: ino, token: token}
+	a.caller = Caller{Cancel: c.Cancel, Open: v.Opened(), attachment: a}
+	a.reads.Store(1) // the kernel may have pages already
+	err := a.edit(c, txn.Allocating, func(o *op, s *inodeEdit) error { return o.attachIn(s, a, resume) })
+	if resume && errors.Is(err, syscall.ESTALE) {
+		err = ErrChanged
+	}
+	if err != nil {
+		v.attached.byIno.CompareAndDelete(ino, a)
+		return nil, err
+	}
+	if err := a.Sync(); err != nil {
+		return nil, errors.Join(err, a.Detach(c))
+	}
+	return a, nil
+}
+
+// edit changes the inode in a transaction.
+func (a *Attachment) edit(c *Caller, kind txn.Kind, fn func(*op, *inodeEdit) error) error {
+	o := a.v.start(c)
+	defer o.end()
+	s, err := o.lockInode(a.ino)
+	if err != nil {
+		return err
+	}
+	s.data = true // for the locks
+	return o.changeTruncated(kind, func() error {
+		defer func() { s.data = true }()
+		s.data = false
+		return fn(o, s)
+	})
+}
+
+func (o *op) attachIn(s *inodeEdit, a *Attachment, resume bool) error {
+	if !isReg(&s.in) {
+		return fmt.Errorf("it is not a regular file: %w", syscall.EINVAL)
+	}
+	m, marked, err := o.readMark(s)
+	if err != nil {
+		return err
+	}
+	switch other := o.v.attached.get(s.ino); {
+	case resume && (!marked || m.token != a.token || m.dataSeq != s.in.DataSeq || s.in.Nlink == 0):
+		return ErrChanged
+	case other != nil && other != a:
+		return fmt.Errorf("it is attached already, see scoutfs block list: %w", syscall.EBUSY)
+	case resume:
+	case s.in.Nlink == 0:
+		return syscall.ENOENT
+	case o.v.writers.shard(s.ino).has(s.ino):
+		return fmt.Errorf("a program has it open for writing: %w", syscall.EBUSY)
+	default:
+		if err := o.checkAttached(s); err == syscall.ETXTBSY {
+			return fmt.Errorf("the mount with rid %016x has it attached, see scoutfs mounts: %w", uint64(m.rid), syscall.EBUSY)
+		} else if err != nil {
+			return err
+		}
+	}
+	if marked && s.in.OfflineBlocks == 0 && s.in.Flags&format.InodeRetention == 0 {
+		// The last overwrites of the dead owner are in the file, but not in its version.
+		s.data = true
+		s.in.DataVersion++
+	}
+	s.in.NextXattrID = max(s.in.NextXattrID, markedIDs)
+	a.archived.Store(s.in.OfflineBlocks > 0)
+	o.v.attached.byIno.Store(s.ino, a)
+	return o.writeInode(s)
+}
+
+// readMark returns the mark of a file, if it has one.
+func (o *op) readMark(s *inodeEdit) (m mark, marked bool, err error) {
+	if s.in.NextXattrID < markedIDs {
+		return m, false, nil
+	}
+	_, val, err := o.findXattr(s.lk, s.ino, markName)
+	if err == errNoAttr || err == nil && len(val) != 24 {
+		return m, false, nil
+	}
+	if err != nil {
+		return m, false, err
+	}
+	le := binary.LittleEndian
+	return mark{format.Rid(le.Uint64(val)), le.Uint64(val[8:]), le.Uint64(val[16:])}, true, nil
+}
+
+// updateMark keeps the mark of a file that is attached here up to date with s.in, which is about to be stored.
+func (o *op) updateMark(s *inodeEdit) error {
+	a := o.v.attached.get(s.ino)
+	if a == nil || o.isOwner() && s.in.DataSeq == s.old.DataSeq {
+		return nil
+	}
+	le := binary.LittleEndian
+	val := le.AppendUint64(le.AppendUint64(le.AppendUint64(nil, uint64(o.v.rid)), a.token), s.in.DataSeq)
+	_, err := o.storeXattr(s, &xattrChange{name: markName, val: val})
+	return err
+}
+
+func (o *op) isOwner() bool { return o.c != nil && o.c.attachment != nil }
+
+// mayBeAttached reports whether a change of the file has to ask checkAttached.
+func (o *op) mayBeAttached(in *format.Inode) bool { return in.NextXattrID >= markedIDs && !o.isOwner() }
+
+// checkAttached refuses to change a file that is attached, unless its device is the caller. The inode's stripe is locked.
+func (o *op) checkAttached(s *inodeEdit) error {
+	if !o.mayBeAttached(&s.in) {
+		return nil
+	}
+	if o.v.attached.get(s.ino) != nil {
+		return syscall.ETXTBSY
+	}
+	m, marked, err := o.readMark(s)
+	if !marked || m.rid == o.v.rid {
+		return err
+	}
+	lives, err := o.v.attached.lives(m.rid)
+	if lives {
+		return syscall.ETXTBSY
+	}
+	return err
+}
+
+// checkAttachedUnless is checkAttached for a change that the mount of the device allows if it keeps all data.
+func (o *op) checkAttachedUnless(keepsData bool, s *inodeEdit) error {
+	if keepsData && o.mayBeAttached(&s.in) && o.v.attached.get(s.ino) != nil {
+		return nil
+	}
+	return o.checkAttached(s)
+}
+
+// checkLastName refuses to remove the last name of an attached file.
+func (o *op) checkLastName(s *inodeEdit) error {
+	if s.in.Nlink > 1 {
+		return nil
+	}
+	return o.checkAttached(s)
+}
+
+// dropDeadMark removes a mark whose mount has died, before a release. The last overwrites of its device may be in the file
+// but not in its version, so the archive's copy is out of date.
+func (o *op) dropDeadMark(s *inodeEdit) error {
+	if !o.mayBeAttached(&s.in) {
+		return nil
+	}
+	s.data = true
+	defer func() { s.data = false }()
+	return o.change(txn.Freeing, func() error {
+		if err := o.checkAttached(s); err != nil {
+			return err
+		}
+		if _, marked, err := o.readMark(s); !marked {
+			return err
+		}
+		if _, err := o.storeXattr(s, &xattrChange{name: markName}); err != nil {
+			return err
+		}
+		if s.data = s.in.OfflineBlocks == 0; s.data { // else the device could not write
+			s.in.DataVersion++
+		}
+		return o.writeInode(s)
+	})
+}
+
+// notePages notes that the kernel reads pages of a file.
+func (o *op) notePages(ino format.Ino, in *format.Inode) {
+	if in.NextXattrID >= markedIDs && o.kernel.Pages {
+		if a := o.v.attached.get(ino); a != nil {
+			a.reads.Add(1)
+		}
+	}
+}
+
+// Detach removes the mark and commits. It reports data that was lost at any time.
+func (a *Attachment) Detach(c *Caller) error {
+	defer a.v.attached.byIno.CompareAndDelete(a.ino, a)
+	err := a.edit(c, txn.Freeing, func(o *op, s *inodeEdit) error {
+		o.v.attached.byIno.CompareAndDelete(a.ino, a)
+		if m, marked, err := o.readMark(s); !marked || m.token != a.token {
+			return err
+		}
+		if _, err := o.storeXattr(s, &xattrChange{name: markName}); err != nil {
+			return err
+		}
+		return o.writeInode(s)
+	})
+	if errors.Is(err, syscall.ESTALE) { // a mount that knows no marks has removed the file
+		err = nil
+	}
+	return errors.Join(err, a.sync(&Caller{Cancel: c.Cancel, Open: a.caller.Open}))
+}
+
+var errLostWrites = fmt.Errorf("the data device has lost writes: %w", syscall.EIO)
+
+// Sync is [Volume.Fsync]. After it has reported lost data, it and all changes fail.
+func (a *Attachment) Sync() error { return a.sync(&a.caller) }
+
+func (a *Attachment) sync(c *Caller) error {
+	err := a.v.Fsync(c, a.ino)
+	if errors.Is(err, syscall.EIO) {
+		a.lost.Store(true)
+	}
+	if err == nil && a.lost.Load() {
+		return errLostWrites
+	}
+	a.ShowAttributes()
+	return err
+}
+
+// ShowAttributes lets stat show the times and blocks that writes have left.
+func (a *Attachment) ShowAttributes() { a.v.attrsChanged(a.ino) }
+
+// Read fills buf. It waits for archived data.
+func (a *Attachment) Read(off int64, buf []byte) error {
+	n, err := a.v.Read(&a.caller, a.ino, off, buf)
+	if err == nil && n < len(buf) {
+		return fmt.Errorf("the file has become shorter than its device: %w", syscall.EIO)
+	}
+	return err
+}
+
+// Write writes all of data. It commits unless it has only overwritten blocks in place.
+func (a *Attachment) Write(off int64, data []byte) error {
+	if a.lost.Load() {
+		return errLostWrites
+	}
+	w := writing{off: uint64(off), data: data, direct: true}
+	o := a.v.start(&a.caller)
+	err := o.await(func() error { return o.write(a.ino, &w) })
+	o.end()
+	a.DropPages()
+	if w.mapped || a.archived.Load() { // also after an error: a later overwrite relies on the blocks of the part that was written
+		if err = errors.Join(a.Sync(), err); err == nil {
+			a.archived.Store(false) // the write has waited for all of them
+		}
+	}
+	return err
+}
+
+// Zero makes n bytes read as zeros, and commits. It frees their blocks unless keep is set.
+func (a *Attachment) Zero(off, n int64, keep bool) error {
+	mode := uint32(FallocPunchHole | FallocKeepSize)
+	if keep {
+		mode = FallocZeroRange | FallocKeepSize
+	}
+	err := a.v.Fallocate(&a.caller, a.ino, mode, off, n)
+	a.DropPages()
+	return errors.Join(a.Sync(), err)
+}
+
+// Start is [Volume.StartTransfer]. DropPages has to follow a write.
+func (a *Attachment) Start(t *Transfer, off int64, buf []byte, write bool) bool {
+	return !a.lost.Load() && !(write && a.archived.Load()) && a.v.StartTransfer(t, &a.caller, a.ino, off, buf, write)
+}
+
+// HasPages reports whether DropPages has anything to do.
+func (a *Attachment) HasPages() bool { return a.v.kernel != nil && a.dropped.Load() < a.reads.Load() }
+
+// DropPages drops what the kernel has read of the file through the mount. A read that it does not count began after
+// the writes that have ended.
+func (a *Attachment) DropPages() {
+	if n := a.reads.Load(); a.HasPages() {
+		a.v.kernel.InvalidateInode(a.ino, true)
+		a.dropped.Store(n) // a smaller number than another caller's only costs one more drop
+	}
+}
