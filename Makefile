@@ -31,8 +31,14 @@ PACKAGES = ./server ./volume ./txn ./check ./btree ./internal/sim ./...
 test: ## unit tests: minutes, no root needed
 	$(GO) test $(PACKAGES)
 
+# Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
+# one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
+CLUSTERS = ./server ./volume ./txn ./internal/sim
+RACE = $(GO) test -race -tags invariants -timeout 40m
+
 race: ## the same with the race detector and invariants
-	$(GO) test -race -tags invariants -timeout 40m $(PACKAGES)
+	$(RACE) -cpu 1 $(CLUSTERS)
+	$(RACE) $$($(GO) list ./... | grep -vxF $(CLUSTERS:./%=-e scoutfs/%))
 
 check: lint race ## all checks before a commit
 

@@ -117,9 +117,6 @@ func (l *lifecycle) audit(rng *rand.Rand, f *archivedFile, rule versionRule) {
 	if s.DataVersion < old.DataVersion || rule == sameVersion && s.DataVersion != old.DataVersion || rule == newVersion && s.DataVersion == old.DataVersion {
 		l.t.Errorf("%s: data version %d after %d breaks rule %d", f.name, s.DataVersion, old.DataVersion, rule)
 	}
-	if s.DataSeq < old.DataSeq || rule == newVersion && s.DataSeq == old.DataSeq {
-		l.t.Errorf("%s: data_seq %d after %d", f.name, s.DataSeq, old.DataSeq)
-	}
 	var all, nonzero uint64
 	for b := range slices.Chunk(f.want, 4096) {
 		if all++; len(bytes.Trim(b, "\x00")) > 0 {

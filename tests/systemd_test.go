@@ -179,9 +179,11 @@ await() { local -; set +x; until eval "$1" &>/dev/null; do ((SECONDS < 240)); sl
 says() { await "systemctl status 'scoutfs*' | grep '$1'"; }
 crash() { pid=$(grep -oP '"pid":\K\d+' /run/scoutfs/mounts/*.json); kill -9 $pid; await "! test -e /proc/$pid"; }
 works() { await "stat -f $dir && grep kept $dir/file"; says "Status: .$1"; await "systemctl is-active mnt-archive.mount"; }
+# Failed units are listed too. In a container with cgroup v1 systemd may not learn that a scope is empty.
+left() { systemctl list-units --no-legend "$@" | grep -v '\.scope  *loaded  *active  *running'; grep -sx scoutfs /proc/[0-9]*/comm; }
 unmount() {
   umount $dir
-  await '[ -z "$(systemctl list-units --no-legend "scoutfs*" mnt-archive.mount)" ]' # it lists failed units too
+  await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
   [ -z "$(findmnt $dir)" ]
 }
 
@@ -205,7 +207,7 @@ unmount
 mount $dir
 mv /volume/meta /volume/away; crash
 await "umount $dir"
-await '[ -z "$(systemctl list-units --no-legend "scoutfs*")" ]'
+await '[ -z "$(left "scoutfs*")" ]'
 mv /volume/away /volume/meta
 
 rm /etc/fstab; systemctl daemon-reload
