@@ -273,6 +273,7 @@ func (v *volume) end() {
 		if out, err := v.scoutfs("umount", "--run-dir="+v.run, v.mnt); err != nil {
 			v.t.Logf("umount at the end: %v %s", err, out)
 			_ = syscall.Kill(pid, syscall.SIGKILL)
+			_ = syscall.Unmount(v.mnt, syscall.MNT_FORCE) // a daemon that waits for its own mount cannot be cut off once that is detached
 		}
 	}
 	_ = syscall.Unmount(v.mnt, syscall.MNT_DETACH)
