@@ -135,8 +135,20 @@ func (k *Cache) notifyInval(ino format.Ino, off, n int64) (known bool) {
 	return known
 }
 
-// Grow tells the kernel that an inode has at least size bytes.
+// Grow tells the kernel that an inode has at least size bytes, unless its last page is locked for a request that waits for
+// archived data.
 func (k *Cache) Grow(ino format.Ino, size uint64) {
+	if from, ok := k.transfers.bypassingWrite(ino); ok && from < int64(size) {
+		// The size may include data of that write, which the kernel's pages do not have.
+		k.invalidatePages(ino, byteRange{from, maxOffset}, nil)
+	}
+	if k.transfers.isUnlocked(ino, int64(size)-1) {
+		k.notifyGrow(ino, size)
+	}
+}
+
+// notifyGrow is [fuseconn.Conn.Grow].
+func (k *Cache) notifyGrow(ino format.Ino, size uint64) {
 	c := k.conn.Load()
 	if c == nil {
 		return

@@ -37,7 +37,10 @@ func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bo
 	if err != nil {
 		return a, err
 	}
-	if c.Kernel != nil && f.cache.transfers.hasBypassingWrite(a.Ino) {
+	if c.Kernel == nil {
+		return a, nil
+	}
+	if _, ok := f.cache.transfers.bypassingWrite(a.Ino); ok {
 		// The size may include data of a write that has no reply yet and that the kernel's pages do not have.
 		// So the kernel must not use it.
 		f.cache.InvalidateInode(a.Ino, false)
@@ -179,7 +182,7 @@ func (f *Files) write(c *volume.Caller, w *Write, data []byte) (int, volume.Attr
 // knows, and what another mount has written since would be lost.
 func (f *Files) keepSize(c *volume.Caller, ino format.Ino) {
 	if a, err := f.vol.Getattr(c, ino); err == nil && f.cache != nil {
-		f.cache.Grow(ino, a.Size)
+		f.cache.notifyGrow(ino, a.Size)
 	}
 }
 
@@ -196,9 +199,7 @@ func (f *Files) correctEnd(a *volume.Attr, bypass bool) {
 	}
 	ino, size := a.Ino, a.Size
 	correct := func() {
-		if k.transfers.isUnlocked(ino, int64(size)-1) {
-			k.Grow(ino, size)
-		}
+		k.Grow(ino, size)
 		k.InvalidateInode(ino, true)
 	}
 	if bypass {

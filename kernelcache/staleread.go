@@ -154,10 +154,16 @@ func (t *transfer) stale() (during, before byteRange) {
 	return t.readDuring, t.readBefore
 }
 
-// hasBypassingWrite reports whether a write of an inode is being served that bypasses the kernel's pages.
-func (a *transfers) hasBypassingWrite(ino format.Ino) bool {
+// bypassingWrite returns the first page of the writes of an inode that are being served and bypass the kernel's pages.
+func (a *transfers) bypassingWrite(ino format.Ino) (from int64, ok bool) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.list, func(t *transfer) bool { return t.ino == ino && t.bypass })
+	from = maxOffset
+	for _, t := range s.list {
+		if t.ino == ino && t.bypass {
+			from, ok = min(from, t.from), true
+		}
+	}
+	return from, ok
 }

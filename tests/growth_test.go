@@ -8,6 +8,8 @@ import (
 	"bytes"
 	"os"
 	"runtime/debug"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -57,4 +59,50 @@ func TestMappingOfGrownFile(t *testing.T) {
 			t.Logf("%d bytes can be read after %v", size, time.Since(begin))
 		}
 	}
+}
+
+// TestReadOvertakenByRevocation: a read ends at the size that another mount has given the file, also if a revocation
+// invalidates the attributes while the read's request is on its way to the daemon. The kernel then ignores the size in the reply.
+func TestReadOvertakenByRevocation(t *testing.T) {
+	nodes := newCluster(t, 3)
+	writer := leader(t, nodes)
+	v := others(nodes, writer)[0]
+	file, err := os.OpenFile(writer.on("file"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	noError(t, "create", err)
+	defer file.Close()
+	near, err := os.Create(writer.on("near")) // it shares the lock of the file
+	noError(t, "create", err)
+	defer near.Close()
+	reader, err := os.Open(v.on("file"))
+	noError(t, "open", err)
+	defer reader.Close()
+	const size, rounds = 8, 30
+	pid := v.pid()
+	readOvertaken := func(n uint64, want []byte) {
+		_, err := os.Stat(v.on("near"))
+		noError(t, "take the lock", err)
+		noError(t, "stop", syscall.Kill(pid, syscall.SIGSTOP))
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			got := make([]byte, size)
+			if m, err := reader.ReadAt(got, int64(n)*size); !bytes.Equal(got[:m], want) {
+				t.Errorf("record %d is %x, want %x: %v", n, got[:m], want, err)
+			}
+		})
+		wg.Go(func() { noError(t, "revoke the lock", near.Truncate(int64(n))) })
+		time.Sleep(10 * time.Millisecond)
+		noError(t, "continue", syscall.Kill(pid, syscall.SIGCONT))
+		wg.Wait()
+	}
+	within(t, nodes, limit, func() {
+		for n := range uint64(rounds) {
+			_, err := file.Write(stamped(n+1, size))
+			noError(t, "append", err)
+			readOvertaken(n, stamped(n+1, size))
+		}
+		for n := uint64(rounds - 1); n > 0; n-- {
+			noError(t, "truncate", file.Truncate(int64(n)*size))
+			readOvertaken(n, nil)
+		}
+	})
 }

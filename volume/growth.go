@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/synctestlock"
 	"scoutfs/lock"
 )
 
@@ -16,6 +17,10 @@ import (
 // mount acquires the lock again for files that are in use here, and tells the kernel the new sizes. That costs
 // the other mount a commit, so only the first time is immediate: the pause doubles while the other mount
 // keeps writing.
+//
+// A read beyond that size sends GETATTR, but the kernel ignores the reply if the inode was invalidated, or a write
+// has extended it, since the read began. The daemon cannot know when that was. So the first such request after
+// another mount has had the lock also tells the size with Grow, which the kernel never ignores.
 
 // GrowingKernel is a [KernelCache] that can be told that files have become longer.
 type GrowingKernel interface {
@@ -31,6 +36,7 @@ const (
 	minGrowPause = 100 * time.Millisecond
 	maxGrowPause = 2 * time.Second
 	maxGrowWait  = 100 * time.Millisecond // for a page: the request that has it may wait for the lock
+	maxSizeWait  = time.Second            // the same where such a request can use the lock
 )
 
 // growth is the files that may be growing on other mounts, by lock group.
@@ -38,6 +44,20 @@ type growth struct {
 	mu     sync.Mutex
 	groups map[uint64]*growing // +checklocks:mu
 	wake   chan struct{}       // of capacity 1
+
+	updates [64]synctestlock.Mutex // by group; held from reading a size until the kernel has it
+}
+
+func (g *growth) updateMutex(ino format.Ino) *synctestlock.Mutex {
+	return &g.updates[group(ino)%uint64(len(g.updates))]
+}
+
+// awaitUpdates follows a truncation. A size that was read before it must reach the kernel before its reply does: else
+// the file would be longer there, and its last page would show zeros behind the end.
+func (g *growth) awaitUpdates(ino format.Ino) {
+	mu := g.updateMutex(ino)
+	mu.Lock()
+	defer mu.Unlock()
 }
 
 // growing is the files of a group.
@@ -131,52 +151,70 @@ func (v *Volume) growLoop(ctx context.Context) {
 	}
 }
 
-// grownFile is a file that is longer than the kernel knows.
-type grownFile struct {
-	ino  format.Ino
-	size uint64
-}
-
 // tellGrown reads the sizes of files of one group again, and tells the kernel those that have grown. If none is
 // in use any more, it does not ask for the lock. It keeps the lock until the kernel knows: else another mount could
 // change a size again, and the kernel doubts an answer with the new one that it gets at this moment.
 func (v *Volume) tellGrown(ctx context.Context, sizes map[format.Ino]uint64) {
-	o := v.start(&Caller{Cancel: ctx.Done()})
-	defer o.end()
-	list := o.grown(sizes)
-	if len(list) == 0 {
+	var used []format.Ino
+	for ino := range sizes {
+		if v.refs.used(ino) {
+			used = append(used, ino)
+		}
+	}
+	if len(used) == 0 {
 		return
 	}
+	o := v.start(&Caller{Cancel: ctx.Done()})
+	defer o.end()
+	lk, err := o.acquire(lock.InodeGroup(used[0]), format.LockRead) // a size is nothing to invalidate
+	if err != nil {
+		return
+	}
+	mu := v.growth.updateMutex(used[0])
+	mu.Lock()
+	defer mu.Unlock()
+	grown := make(map[format.Ino]uint64)
+	for _, ino := range used {
+		var in format.Inode
+		if o.readInode(lk, ino, &in) == nil && isReg(&in) && blocksOf(in.Size) > blocksOf(sizes[ino]) { // the kernel looks at whole pages
+			grown[ino] = in.Size
+		}
+	}
+	if len(grown) > 0 {
+		v.tellSizes(grown, maxGrowWait)
+	}
+}
+
+// refreshSize tells the kernel the size of a file that another mount may have extended.
+func (o *op) refreshSize(lk *lock.Lock, ino format.Ino) {
+	v := o.v
+	if _, ok := v.kernel.(GrowingKernel); !ok {
+		return
+	}
+	mu := v.growth.updateMutex(ino)
+	mu.Lock()
+	defer mu.Unlock()
+	var in format.Inode
+	if !v.refs.hasStaleSize(ino) || o.readInode(lk, ino, &in) != nil { // the caller meets the error too
+		return
+	}
+	if isReg(&in) {
+		v.tellSizes(map[format.Ino]uint64{ino: in.Size}, maxSizeWait)
+	}
+	v.refs.clearStaleSize(ino)
+}
+
+// tellSizes calls Grow, and waits for at most wait. The kernel sets a size before it waits for a page.
+func (v *Volume) tellSizes(sizes map[format.Ino]uint64, wait time.Duration) {
 	told := make(chan struct{})
 	v.bg.Go(func() {
 		defer close(told)
-		for _, f := range list {
-			v.kernel.(GrowingKernel).Grow(f.ino, f.size)
+		for ino, size := range sizes {
+			v.kernel.(GrowingKernel).Grow(ino, size)
 		}
 	})
 	select {
 	case <-told:
-	case <-time.After(maxGrowWait):
+	case <-time.After(wait):
 	}
-}
-
-// grown returns the files of one group that are in use and longer than the kernel knows. The group stays locked.
-func (o *op) grown(sizes map[format.Ino]uint64) (list []grownFile) {
-	var lk *lock.Lock
-	for ino, known := range sizes {
-		if !o.v.refs.used(ino) {
-			continue
-		}
-		if lk == nil {
-			var err error
-			if lk, err = o.lockRead(ino); err != nil {
-				return nil
-			}
-		}
-		var in format.Inode
-		if o.readInode(lk, ino, &in) == nil && isReg(&in) && blocksOf(in.Size) > blocksOf(known) { // the kernel looks at whole pages
-			list = append(list, grownFile{ino, in.Size})
-		}
-	}
-	return list
 }

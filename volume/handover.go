@@ -165,6 +165,7 @@ func (v *Volume) restore(s *State) {
 	v.inherited = true
 	for i := range s.Groups {
 		v.refs.shard(format.Ino(s.Groups[i].Nr*format.LockGroup)).restore(&s.Groups[i], s.Many)
+		v.refs.markStale(s.Groups[i].Nr, false)
 	}
 	for ino, n := range s.Writers {
 		v.writers.shard(ino).add(ino, n)

@@ -149,6 +149,9 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 	if err != nil {
 		return a, err
 	}
+	if o.kernel.SizeReply && v.refs.hasStaleSize(ino) {
+		o.refreshSize(lk, ino)
+	}
 	a.Ino = ino
 	if err = o.readInode(lk, ino, &a.Inode); err != nil {
 		return a, err

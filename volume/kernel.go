@@ -91,7 +91,7 @@ func (v *Volume) OpenForWriting(c *Caller, ino format.Ino, fresh bool) error {
 	}
 	o := v.start(c)
 	defer o.end()
-	if _, err := o.acquire(lock.InodeGroup(ino), format.LockWrite); err != nil {
+	if _, err := o.acquireInode(ino, format.LockWrite); err != nil {
 		return err
 	}
 	s.add(ino, 1)
@@ -132,9 +132,8 @@ func (c *Caller) Kept() bool { return c.kept.lk != nil }
 
 // Answered releases the lock of a call with [KernelRequest.SizeReply]: the kernel has the reply.
 func (v *Volume) Answered(c *Caller) {
-	if h := c.kept; h.lk != nil {
-		c.kept = held{}
-		v.locks.Release(h.lk, h.mode, 0)
+	if c.Kept() {
+		v.release(&c.kept, 0)
 	}
 }
 
@@ -158,7 +157,7 @@ func (v *Volume) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	if grp == group(format.RootIno) {
 		all = append(all, format.RootIno) // which the kernel has without a reference
 	}
-	for inos := all; ; {
+	for inos := v.refs.cached(all); ; {
 		if new == format.LockNull {
 			v.dropInodes(inos, old)
 		} else {

@@ -28,6 +28,17 @@ const maxInodes = 5
 type held struct {
 	lk   *lock.Lock
 	mode format.LockMode
+	page format.Ino // of acquirePage; else 0
+}
+
+// release ends the use of a lock. A page request marks its inode only now: a revocation that has begun must not invalidate
+// the inode before the kernel has the reply.
+func (v *Volume) release(h *held, dirty uint64) {
+	if h.page != 0 {
+		v.refs.markCached(h.page)
+	}
+	v.locks.Release(h.lk, h.mode, dirty)
+	*h = held{}
 }
 
 // inodeEdit is an inode that an operation changes. See the package comment.
@@ -106,8 +117,7 @@ func (o *op) releaseFrom(n int) {
 		if h.mode != format.LockRead {
 			seq = o.dirty
 		}
-		o.v.locks.Release(h.lk, h.mode, seq)
-		*h = held{}
+		o.v.release(h, seq)
 	}
 	o.nlocks = n
 }
@@ -123,6 +133,15 @@ func (o *op) acquire(r lock.Range, mode format.LockMode) (*lock.Lock, error) {
 	return lk, nil
 }
 
+// acquireInode locks the group of ino for a call that uses ino.
+func (o *op) acquireInode(ino format.Ino, mode format.LockMode) (*lock.Lock, error) {
+	lk, err := o.acquire(lock.InodeGroup(ino), mode)
+	if err == nil {
+		o.v.refs.markCached(ino)
+	}
+	return lk, err
+}
+
 // acquirePage locks the group of ino for requests that the kernel holds a page locked for:
 // they are served even while the lock is being taken away.
 func (o *op) acquirePage(ino format.Ino, mode format.LockMode) (*lock.Lock, error) {
@@ -131,6 +150,7 @@ func (o *op) acquirePage(ino format.Ino, mode format.LockMode) (*lock.Lock, erro
 		return nil, o.lockError(err)
 	}
 	o.push(lk, mode)
+	o.locks[o.nlocks-1].page = ino
 	return lk, nil
 }
 
@@ -149,7 +169,7 @@ func (o *op) lockError(err error) error {
 
 // lockRead locks the group of ino for reading.
 func (o *op) lockRead(ino format.Ino) (*lock.Lock, error) {
-	return o.acquire(lock.InodeGroup(ino), format.LockRead)
+	return o.acquireInode(ino, format.LockRead)
 }
 
 // addInode declares an inode that the operation changes, and returns its
@@ -182,9 +202,10 @@ func (o *op) lockInodes() error {
 		s := &o.inodes[i]
 		if prev != nil && group(prev.ino) == group(s.ino) {
 			s.lk = prev.lk
+			o.v.refs.markCached(s.ino)
 			continue
 		}
-		lk, err := o.acquire(lock.InodeGroup(s.ino), format.LockWrite)
+		lk, err := o.acquireInode(s.ino, format.LockWrite)
 		if err != nil {
 			return err
 		}

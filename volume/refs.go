@@ -5,6 +5,7 @@ package volume
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"scoutfs/format"
 )
@@ -31,6 +32,8 @@ type refs struct {
 }
 
 type refShard struct {
+	hasStale atomic.Bool // a group has or had a staleGroup
+
 	mu     sync.Mutex
 	groups map[uint64]*refGroup  // by number, those that are not empty; +checklocks:mu
 	many   map[format.Ino]uint64 // counts that do not fit in a word; +checklocks:mu
@@ -41,8 +44,9 @@ type refShard struct {
 type refGroup struct {
 	list  []uint32 // sorted: number in the group, refNrShift bits up, and a word
 	dense *[format.LockGroup]refWord
-	n     int  // entries that are not zero
-	dirs  bool // there was a directory among them
+	n     int         // entries that are not zero
+	dirs  bool        // there was a directory among them
+	stale *staleGroup // nil if the lock has not been away
 }
 
 // refWord is a count and flags; zero is no entry.
@@ -210,7 +214,7 @@ func (s *refShard) set(g *refGroup, ino format.Ino, was, e ref) {
 	g.dirs = g.dirs || e.dir
 	if g.set(uint32(ino%format.LockGroup), w); g.n == 0 {
 		delete(s.groups, group(ino))
-		g.dirs = false
+		g.dirs, g.stale = false, nil
 		s.spare = g
 	}
 }
@@ -237,6 +241,7 @@ func (r *refs) add(ino format.Ino, in *format.Inode) {
 		e.dir = isDir(in)
 		return e
 	})
+	r.markCached(ino)
 }
 
 // hasDirs reports whether directories of the group are in use, or were.
@@ -315,7 +320,7 @@ func (r *refs) nameless(ino format.Ino) bool {
 }
 
 // bits returns which inodes of a group are in use.
-func (r *refs) bits(grp uint64) (bits [16]uint64) {
+func (r *refs) bits(grp uint64) (bits groupBits) {
 	s := r.shard(format.Ino(grp * format.LockGroup))
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -330,10 +335,20 @@ func (r *refs) bits(grp uint64) (bits [16]uint64) {
 }
 
 // list returns the inodes of a group that are in use.
-func (r *refs) list(grp uint64) (inos []format.Ino) {
+func (r *refs) list(grp uint64) []format.Ino {
 	bits := r.bits(grp)
+	return bits.list(grp)
+}
+
+// groupBits has a bit for each inode of a group.
+type groupBits [format.LockGroup / 64]uint64
+
+func (b *groupBits) has(ino format.Ino) bool { return b[ino%format.LockGroup/64]>>(ino%64)&1 != 0 }
+func (b *groupBits) clear(ino format.Ino)    { b[ino%format.LockGroup/64] &^= 1 << (ino % 64) }
+
+func (b *groupBits) list(grp uint64) (inos []format.Ino) {
 	for i := range format.Ino(format.LockGroup) {
-		if bits[i/64]>>(i%64)&1 != 0 {
+		if b.has(i) {
 			inos = append(inos, format.Ino(grp*format.LockGroup)+i)
 		}
 	}

@@ -31,6 +31,9 @@ func (v *Volume) Setattr(c *Caller, ino format.Ino, s *SetAttr) (a Attr, err err
 		a, err = o.setattr(ino, s)
 		return err
 	})
+	if s.Valid&SetSize != 0 {
+		v.growth.awaitUpdates(ino)
+	}
 	return a, err
 }
 

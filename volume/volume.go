@@ -153,6 +153,7 @@ func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 	if isInodes && new == format.LockNull {
 		grp := group(format.Ino(lk.Start.First))
 		defer v.waits.wakeGroup(grp)
+		v.refs.markStale(grp, true)
 		v.watchSizes(lk)
 		v.orphans.forgetMap(grp)
 	}
