@@ -4,6 +4,7 @@ package fuseconn_test
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -80,4 +81,37 @@ func testPauseIsUndone(t *testing.T, over fuseconn.Transport) {
 		t.Errorf("the file has %d bytes after %d writes", size(), written.Load())
 	}
 	unmount(t, c, served, false)
+}
+
+// An invalidation that waits for a locked page would block an exec, so no pause may succeed until it has ended.
+func TestPauseRefusedWhilePageIsLocked(t *testing.T) {
+	overBoth(t, func(t *testing.T, over fuseconn.Transport) {
+		fs := &oneFile{data: []byte("data"), block: make(chan struct{}), waiting: make(chan struct{}, 1), deaf: true}
+		dir, c, served := mount(t, fs, over)
+		fd, err := unix.Open(filepath.Join(dir, "f"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "a pause is possible", func() bool { return c.CanPause() == nil })
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			if err := unix.Fadvise(fd, 0, 4096, unix.FADV_WILLNEED); err != nil {
+				t.Errorf("readahead: %v", err)
+			}
+		})
+		<-fs.waiting
+		wg.Go(func() {
+			if _, err := c.InvalInode(2, 0, 0); err != nil {
+				t.Errorf("invalidation: %v", err)
+			}
+		})
+		eventually(t, "a pause is refused", func() bool { return errors.Is(c.CanPause(), fuseconn.ErrNotifying) })
+		close(fs.block)
+		wg.Wait()
+		if err := c.CanPause(); err != nil {
+			t.Errorf("after the invalidation: %v", err)
+		}
+		unix.Close(fd)
+		unmount(t, c, served, false)
+	})
 }

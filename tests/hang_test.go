@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -31,6 +32,8 @@ type route struct {
 	mu   sync.Mutex
 	hung chan struct{} // closed when the path works again; nil while it does
 	off  bool          // the host was switched off: no request reaches the devices any more
+
+	failFlush atomic.Bool // the next flush of the data device fails
 }
 
 // newRoute moves a node to a path of its own.
@@ -59,6 +62,21 @@ func newRoute(t *testing.T, v *volume) *route {
 	v.meta, v.data = filepath.Join(p.dir, "meta"), filepath.Join(p.dir, "data")
 	p.srv = srv
 	return p
+}
+
+// mountOverRoute mounts a new volume of one node through a route.
+func mountOverRoute(t *testing.T) (*volume, *route) {
+	t.Helper()
+	v := newVolume(t)
+	meta, data := v.meta, v.data
+	r := newRoute(t, v)
+	t.Cleanup(func() {
+		r.release()
+		v.end()
+		v.meta, v.data = meta, data
+		r.unmount()
+	})
+	return v.mount(), r
 }
 
 // unmount ends the route, which nothing uses any more.
@@ -151,6 +169,9 @@ func (f *routeFile) Write(_ context.Context, _ fs.FileHandle, b []byte, off int6
 func (f *routeFile) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	if e := f.p.pass(); e != 0 {
 		return e
+	}
+	if name, _ := f.Parent(); name == "data" && f.p.failFlush.Swap(false) {
+		return syscall.EIO
 	}
 	return fs.ToErrno(syscall.Fdatasync(int(f.f.Fd())))
 }
@@ -284,16 +305,7 @@ func TestHungLeader(t *testing.T) {
 // can be mounted.
 func TestCommandsEndOnHungDevice(t *testing.T) {
 	t.Parallel()
-	v := newVolume(t)
-	meta, data := v.meta, v.data
-	r := newRoute(t, v)
-	t.Cleanup(func() {
-		r.release()
-		v.end()
-		v.meta, v.data = meta, data
-		r.unmount()
-	})
-	v.mount()
+	v, r := mountOverRoute(t)
 	v.sh("echo kept > f; sync f; echo lost > g")
 	r.hang()
 	pid := v.pid()

@@ -1,0 +1,68 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"errors"
+	"os"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// refusesUpgrade checks that the command fails with a reason that matches a regular expression.
+func (v *volume) refusesUpgrade(reason string) {
+	v.t.Helper()
+	out, err := v.upgrade()
+	if err == nil || !regexp.MustCompile("is not upgraded and continues: .*("+reason+")").MatchString(out) {
+		v.t.Errorf("upgrade: %v, want a refusal with %q: %s", err, reason, out)
+	}
+}
+
+// A new program would not know which open files have to report that the device lost their data.
+func TestUpgradeRefusedAfterLostData(t *testing.T) {
+	t.Parallel()
+	v, r := mountOverRoute(t)
+	f, err := os.Create(v.on("f"))
+	noError(t, "create", err)
+	defer f.Close()
+	_, err = f.WriteString("lost")
+	noError(t, "write", err)
+	r.failFlush.Store(true)
+	v.refusesUpgrade("lost written data") // its own commit meets the error
+	v.refusesUpgrade("lost written data")
+	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("fsync after the refusals: %v, want EIO", err)
+	}
+}
+
+func TestUpgradeRefusedOnHungDevice(t *testing.T) {
+	t.Parallel()
+	v, r := mountOverRoute(t)
+	v.sh("echo kept > f")
+	r.hang()
+	v.refusesUpgrade("the commit does not end|does not answer")
+	r.release()
+	eventually(t, "an upgrade succeeds", func() bool { _, err := v.upgrade(); return err == nil })
+	v.sh("[ $(cat f) = kept ]")
+}
+
+// The leader resigns for its upgrade, so it refuses while the members that answer could not elect the next one.
+func TestUpgradeRefusedWithoutMajority(t *testing.T) {
+	t.Parallel()
+	nodes := newCluster(t, 3)
+	l := leader(t, nodes)
+	rest := others(nodes, l)
+	l.sh("echo kept > f")
+	rest[0].umount()
+	pid := rest[1].pid()
+	noError(t, "stop", syscall.Kill(pid, syscall.SIGSTOP))
+	eventually(t, "the leader misses the member", func() bool { return strings.Contains(l.quorumStatus(l.mnt), "silent") })
+	l.refusesUpgrade("members that the next election needs|has no server")
+	noError(t, "continue", syscall.Kill(pid, syscall.SIGCONT))
+	eventually(t, "an upgrade succeeds", func() bool { _, err := l.upgrade(); return err == nil })
+	rest[1].sh("[ $(cat f) = kept ]")
+}
