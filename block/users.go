@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/procfs"
 )
 
 // kernelUsers names the users in the kernel that have exclusive use of a block device, of one
@@ -61,24 +63,14 @@ func blockDeviceName(name string) string {
 
 // mountsOf says where a device is mounted, as this mount namespace shows it.
 func mountsOf(number string) (uses []string) {
-	text, _ := os.ReadFile("/proc/self/mountinfo")
-	for line := range strings.Lines(string(text)) {
-		left, right, ok := strings.Cut(line, " - ")
-		l, r := strings.Fields(left), strings.Fields(right)
-		if !ok || len(l) < 5 || len(r) < 2 {
-			continue
-		}
+	table, _ := procfs.Mounts(procfs.Self)
+	for _, m := range table {
 		// Some file systems, like btrfs, have a number of their own.
-		if l[2] == number || !strings.HasPrefix(r[0], "fuse") && strings.HasPrefix(r[1], "/dev/") && numberOf(r[1]) == number {
-			uses = append(uses, fmt.Sprintf("mounted on %s (%s)", unescapeMount(l[4]), r[0]))
+		if m.Dev == number || !strings.HasPrefix(m.Type, "fuse") && strings.HasPrefix(m.Source, "/dev/") && numberOf(m.Source) == number {
+			uses = append(uses, fmt.Sprintf("mounted on %s (%s)", m.Point, m.Type))
 		}
 	}
 	return uses
-}
-
-// unescapeMount decodes a path of /proc/self/mountinfo.
-func unescapeMount(s string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
 }
 
 func swapsOf(number string) []string {

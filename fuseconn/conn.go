@@ -22,8 +22,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -263,34 +261,6 @@ func probe(dir string, limit time.Duration) error {
 	case <-time.After(limit):
 		return fmt.Errorf("what is mounted there does not answer: %w", unix.EBUSY)
 	}
-}
-
-// IsMounted reports whether /proc/self/mounts names dir as a mount point.
-func IsMounted(dir string) bool { return MountType(dir) != "" }
-
-// MountType is the type that /proc/self/mounts gives for what is mounted on dir, such
-// as fuse.scoutfs, or "" if nothing is.
-func MountType(dir string) (typ string) {
-	if types := mountTypes(dir); len(types) > 0 {
-		return types[len(types)-1] // the last one lies on top
-	}
-	return ""
-}
-
-// mountTypes lists the types of all mounts on dir.
-func mountTypes(dir string) (types []string) {
-	abs, err := filepath.Abs(dir)
-	if err != nil {
-		return nil
-	}
-	b, _ := os.ReadFile("/proc/self/mounts")
-	esc := escaped(abs)
-	for line := range strings.Lines(string(b)) {
-		if f := strings.Fields(line); len(f) > 2 && f[1] == esc {
-			types = append(types, f[2])
-		}
-	}
-	return types
 }
 
 // Serve answers requests through h until the file system is unmounted, and

@@ -104,11 +104,8 @@ func Remount(dir string, options []string) error {
 // CurrentFlags are the generic options of what is mounted on dir, a path without
 // symbolic links.
 func CurrentFlags(dir string) (options []string) {
-	f, err := mountInfo(dir)
-	if err != nil {
-		return nil
-	}
-	for o := range strings.SplitSeq(f[5]+","+f[len(f)-1], ",") {
+	m, _ := topMount(dir)
+	for o := range strings.SplitSeq(m.Options+","+m.SuperOptions, ",") {
 		if IsMountFlag(o) && o != "rw" { // the mount may be read-only and the file system not, or the reverse
 			options = append(options, o)
 		}

@@ -65,7 +65,7 @@ func (c *Conn) watchFlags() (stop func()) {
 
 // tellFlags leaves the options as they are if something else is mounted on the directory.
 func (c *Conn) tellFlags() {
-	if dev, err := deviceOf(c.real); err != nil || dev != c.dev {
+	if m, err := topMount(c.real); err != nil || m.Dev != c.dev {
 		return
 	}
 	if flags, err := flagsOf(CurrentFlags(c.real)); err == nil {

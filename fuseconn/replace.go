@@ -4,6 +4,7 @@ package fuseconn
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -32,7 +33,8 @@ func (s *mountSpec) mount(dir string, fd int) error {
 // whether it did. That frees the device number for the successor, and proves that
 // [mountSpec.replace] works here.
 func (s *mountSpec) replaceDead(dir string) bool {
-	if len(mountTypes(dir)) != 1 || !IsDead(dir) {
+	abs, _ := filepath.Abs(dir)
+	if mounts, _ := mountsOn(abs); len(mounts) != 1 || !IsDead(dir) {
 		return false
 	}
 	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)

@@ -3,9 +3,11 @@
 package fusefs
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
+	"scoutfs/internal/procfs"
 	"scoutfs/volume"
 )
 
@@ -46,12 +48,7 @@ func fsID(c *volume.Caller, name string) uint32 {
 // ids then say nothing about inodes: a request does not tell which mount it came through.
 func (f *FS) idmapped(c *volume.Caller) bool {
 	dev := f.kernel.Device()
-	for m := range mountsOf(c) {
-		if m.dev == dev && m.idmapped {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(mountsOf(c), func(m procfs.Mount) bool { return m.Dev == dev && hasOption(m.Options, "idmapped") })
 }
 
 // identifyForAccess prepares a caller for checks of an inode's mode and ACL. One that may

@@ -3,7 +3,6 @@
 package fusefs
 
 import (
-	"os"
 	"slices"
 	"strings"
 
@@ -26,57 +25,29 @@ func descriptorOf(c *volume.Caller, nr uint64) (d descriptor, err error) {
 		return d, err
 	}
 	d.ino = format.Ino(open.Ino)
-	for m := range mountsOf(c) {
-		if m.id == open.MountID {
-			d.dev = m.dev
+	for _, m := range mountsOf(c) {
+		if m.ID == open.MountID {
+			d.dev = m.Dev
 		}
 	}
 	return d, nil
 }
 
-// mounted is a line of a process's mountinfo.
-type mounted struct {
-	id       string
-	dev      string // MAJOR:MINOR
-	readOnly bool
-	idmapped bool
+// mountsOf returns what is mounted where the caller can see it, nil if the caller cannot be inspected.
+func mountsOf(c *volume.Caller) []procfs.Mount {
+	table, _ := procfs.Mounts(procOf(c))
+	return table
 }
 
-// mountsOf yields what is mounted where the caller can see it.
-func mountsOf(c *volume.Caller) func(yield func(mounted) bool) {
-	return func(yield func(mounted) bool) {
-		b, err := os.ReadFile(procOf(c) + "/mountinfo")
-		if err != nil {
-			return
-		}
-		for line := range strings.Lines(string(b)) {
-			m, ok := parseMount(line)
-			if ok && !yield(m) {
-				return
-			}
-		}
-	}
-}
-
-// parseMount reads a line: id, parent, major:minor, root, mount point, options, more of them up to "-", type,
-// source, options of the file system. Spaces in paths are escaped.
-func parseMount(line string) (m mounted, ok bool) {
-	mount, super, ok := strings.Cut(line, " - ")
-	f, s := strings.Fields(mount), strings.Fields(super)
-	if !ok || len(f) < 6 || len(s) < 3 {
-		return m, false
-	}
-	has := func(options, o string) bool { return slices.Contains(strings.Split(options, ","), o) }
-	return mounted{id: f[0], dev: f[2], readOnly: has(f[5], "ro") || has(s[len(s)-1], "ro"), idmapped: has(f[5], "idmapped")}, true
-}
+func hasOption(options, o string) bool { return slices.Contains(strings.Split(options, ","), o) }
 
 // readOnly reports whether the caller sees this file system only on mounts that are read-only: an ioctl does not tell
 // which of them it came through.
 func (f *FS) readOnly(c *volume.Caller) bool {
 	ro, dev := false, f.kernel.Device()
-	for m := range mountsOf(c) {
-		if m.dev == dev {
-			if ro = m.readOnly; !ro {
+	for _, m := range mountsOf(c) {
+		if m.Dev == dev {
+			if ro = hasOption(m.Options, "ro") || hasOption(m.SuperOptions, "ro"); !ro {
 				return false
 			}
 		}

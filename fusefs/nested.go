@@ -60,11 +60,11 @@ func (f *FS) awaitHolder(wake *os.File) (why string, err error) {
 	}
 	defer unix.Close(table)
 	for {
-		b, err := os.ReadFile(procfs.MountTable)
+		mounts, err := procfs.Mounts(procfs.Self)
 		if err != nil {
 			return "", err
 		}
-		if dir := mountedBelow(string(b), f.kernel.Device()); dir != "" {
+		if dir := mountedBelow(mounts, f.kernel.Device()); dir != "" {
 			return "a file system is mounted on " + dir, nil
 		}
 		fds := []unix.PollFd{{Fd: int32(table), Events: unix.POLLPRI}, {Fd: int32(wake.Fd()), Events: unix.POLLIN}}
@@ -82,16 +82,16 @@ func (f *FS) awaitHolder(wake *os.File) (why string, err error) {
 }
 
 // mountedBelow is where the first file system is mounted that a table of mounts has below the device's, "" if none is.
-func mountedBelow(table, dev string) string {
+func mountedBelow(table []procfs.Mount, dev string) string {
 	ours := map[string]bool{} // numbers of its mounts
-	for line := range strings.Lines(table) {
-		if f := strings.Fields(line); len(f) > 4 && f[2] == dev { // number, parent's, MAJOR:MINOR, root, mount point ...
-			ours[f[0]] = true
+	for _, m := range table {
+		if m.Dev == dev {
+			ours[m.ID] = true
 		}
 	}
-	for line := range strings.Lines(table) {
-		if f := strings.Fields(line); len(f) > 4 && ours[f[1]] {
-			return f[4]
+	for _, m := range table {
+		if ours[m.Parent] {
+			return m.Point
 		}
 	}
 	return ""

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/procfs"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 )
@@ -136,7 +137,7 @@ func gatherFacts(runDir, path string) (facts []monitor.Facts, err error) {
 		if err != nil {
 			return nil, err
 		}
-		dead = slices.DeleteFunc(dead, func(m mountEntry) bool { return !isBelow(abs, []string{m.point}) })
+		dead = slices.DeleteFunc(dead, func(m procfs.Mount) bool { return !isBelow(abs, []string{m.Point}) })
 		r := longest(asked, abs)
 		if asked = nil; r != nil {
 			asked, facts = []*record{r}, deadOfVolume(all, r.ID)
@@ -153,8 +154,8 @@ func gatherFacts(runDir, path string) (facts []monitor.Facts, err error) {
 	}
 	for i, m := range dead {
 		wg.Go(func() { // its daemon may live, with another run directory
-			if fuseconn.IsDead(m.point) && !slices.ContainsFunc(facts, func(f monitor.Facts) bool { return f.Dir == m.point }) {
-				found[len(asked)+i] = monitor.Facts{Dir: m.point, Dead: true}
+			if fuseconn.IsDead(m.Point) && !slices.ContainsFunc(facts, func(f monitor.Facts) bool { return f.Dir == m.Point }) {
+				found[len(asked)+i] = monitor.Facts{Dir: m.Point, Dead: true}
 			}
 		})
 	}
@@ -171,9 +172,9 @@ func gatherFacts(runDir, path string) (facts []monitor.Facts, err error) {
 
 // resolveOutside makes a path absolute. It follows symbolic links only if the text of the path
 // does not lead into a mount, which may hang.
-func resolveOutside(path string, dead []mountEntry, all []*record) (string, error) {
+func resolveOutside(path string, dead []procfs.Mount, all []*record) (string, error) {
 	abs, err := absolute(path)
-	if err != nil || longest(all, abs) != nil || slices.ContainsFunc(dead, func(m mountEntry) bool { return isBelow(abs, []string{m.point}) }) {
+	if err != nil || longest(all, abs) != nil || slices.ContainsFunc(dead, func(m procfs.Mount) bool { return isBelow(abs, []string{m.Point}) }) {
 		return abs, err
 	}
 	return realDir(abs)
@@ -181,10 +182,10 @@ func resolveOutside(path string, dead []mountEntry, all []*record) (string, erro
 
 // unservedMounts returns the mounts of volumes that no live daemon of the records serves. A daemon
 // that was fenced removes its record, but leaves its mount.
-func unservedMounts(all []*record) []mountEntry {
-	return slices.DeleteFunc(mountTable("self"), func(m mountEntry) bool {
-		return m.typ != volumeType || slices.ContainsFunc(all, func(r *record) bool {
-			return (r.Dev == m.dev || r.Dev == "" && r.Dir == m.point && !r.waiting()) && r.lives() // earlier releases record no device
+func unservedMounts(all []*record) []procfs.Mount {
+	return slices.DeleteFunc(mountTable("self"), func(m procfs.Mount) bool {
+		return m.Type != volumeType || slices.ContainsFunc(all, func(r *record) bool {
+			return (r.Dev == m.Dev || r.Dev == "" && r.Dir == m.Point && !r.waiting()) && r.lives() // earlier releases record no device
 		})
 	})
 }
@@ -194,8 +195,8 @@ func unservedMounts(all []*record) []mountEntry {
 func deadOfVolume(all []*record, id string) (dead []monitor.Facts) {
 	volume, _, _ := strings.Cut(id, ".r.")
 	for _, m := range unservedMounts(all) {
-		if slices.ContainsFunc(all, func(r *record) bool { return r.Dir == m.point && r.Dev == m.dev && strings.HasPrefix(r.ID, volume) }) {
-			dead = append(dead, monitor.Facts{Dir: m.point, Dead: true})
+		if slices.ContainsFunc(all, func(r *record) bool { return r.Dir == m.Point && r.Dev == m.Dev && strings.HasPrefix(r.ID, volume) }) {
+			dead = append(dead, monitor.Facts{Dir: m.Point, Dead: true})
 		}
 	}
 	return dead

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"scoutfs/internal/procfs"
 )
 
 const (
@@ -19,39 +21,10 @@ const (
 	findUsersFor = 2 * time.Second // limits the search for them
 )
 
-// mountEntry is a line of /proc/PID/mountinfo.
-type mountEntry struct {
-	dev   string // major:minor of the file system
-	point string
-	typ   string
-}
-
 // mountTable is the mount table of a process, nil if it has ended.
-func mountTable(pid string) (table []mountEntry) {
-	b, _ := os.ReadFile("/proc/" + pid + "/mountinfo")
-	for line := range strings.Lines(string(b)) {
-		f := strings.Fields(line)
-		if end := slices.Index(f, "-"); end > 4 && end+1 < len(f) {
-			table = append(table, mountEntry{f[2], unescapeMount(f[4]), f[end+1]})
-		}
-	}
+func mountTable(pid string) []procfs.Mount {
+	table, _ := procfs.Mounts("/proc/" + pid)
 	return table
-}
-
-// unescapeMount decodes blanks and the like, which mount tables have as octal numbers.
-func unescapeMount(s string) string {
-	var out strings.Builder
-	for i := 0; i < len(s); i++ {
-		if s[i] == '\\' && i+3 < len(s) {
-			if c, err := strconv.ParseUint(s[i+1:i+4], 8, 8); err == nil {
-				out.WriteByte(byte(c))
-				i += 3
-				continue
-			}
-		}
-		out.WriteByte(s[i])
-	}
-	return out.String()
 }
 
 // mountUsers names what keeps a file system mounted: processes that have a file or directory of
@@ -127,10 +100,10 @@ func findUsers(dev string, yield func(string) bool) {
 
 // pointsOf returns the mount points of the file system with the number dev. After an unmount
 // another file system may get that number.
-func pointsOf(dev string, table []mountEntry) (points []string) {
+func pointsOf(dev string, table []procfs.Mount) (points []string) {
 	for _, m := range table {
-		if m.dev == dev && m.typ == volumeType {
-			points = append(points, m.point)
+		if m.Dev == dev && m.Type == volumeType {
+			points = append(points, m.Point)
 		}
 	}
 	return points
@@ -148,8 +121,8 @@ func mountsBelow(dev string) (users []string) {
 	table := mountTable("self")
 	points := pointsOf(dev, table)
 	for _, m := range table {
-		if m.dev != dev && isBelow(m.point, points) && !slices.Contains(points, m.point) {
-			users = append(users, "the mount on "+m.point)
+		if m.Dev != dev && isBelow(m.Point, points) && !slices.Contains(points, m.Point) {
+			users = append(users, "the mount on "+m.Point)
 		}
 	}
 	return users

@@ -3,13 +3,44 @@
 package procfs_test
 
 import (
+	"errors"
 	"os"
+	"slices"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/procfs"
 )
+
+func TestMounts(t *testing.T) {
+	dir := t.TempDir()
+	if _, err := procfs.Mounts(dir); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a process that has ended: %v", err)
+	}
+	const text = `22 1 259:1 / / rw,relatime - ext4 /dev/vda ro,discard
+30 22 0:50 / /a\040-\040b\011c\012d\134040 rw,idmapped shared:9 master:2 unbindable - fuse.a\040b /dev/x\040\043 rw
+31 22 0:51 /gone//deleted /bound ro shared:1 - tmpfs - rw
+not a mount
+32 31 0:52 / /no` + "\u00a0" + `break rw - tmpfs  rw,name=a b
+`
+	if err := os.WriteFile(dir+"/mountinfo", []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	want := []procfs.Mount{
+		{ID: "22", Parent: "1", Dev: "259:1", Point: "/", Options: "rw,relatime", Type: "ext4", Source: "/dev/vda", SuperOptions: "ro,discard"},
+		{ID: "30", Parent: "22", Dev: "0:50", Point: "/a - b\tc\nd\\040", Options: "rw,idmapped", Type: "fuse.a b", Source: "/dev/x #", SuperOptions: "rw"},
+		{ID: "31", Parent: "22", Dev: "0:51", Point: "/bound", Options: "ro", Type: "tmpfs", Source: "-", SuperOptions: "rw"},
+		{ID: "32", Parent: "31", Dev: "0:52", Point: "/no\u00a0break", Options: "rw", Type: "tmpfs", SuperOptions: "rw,name=a b"},
+	}
+	if got, err := procfs.Mounts(dir); err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v\nwant %q", got, err, want)
+	}
+	own, err := procfs.Mounts(procfs.Self)
+	if !slices.ContainsFunc(own, func(m procfs.Mount) bool { return m.Point == "/proc" && m.Type == "proc" }) {
+		t.Errorf("no /proc in %q, %v", own, err)
+	}
+}
 
 // TestOpenMountTable: each change of the mount table is reported.
 func TestOpenMountTable(t *testing.T) {

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package procfs reads the state of threads from /proc. A thread is named by its id in the pid
+// Package procfs reads threads, open files and mounts from /proc. A thread is named by its id in the pid
 // namespace of this process.
 package procfs
 
