@@ -21,13 +21,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/procfs"
 )
 
 // MaxWrite is the greatest payload of a READ or WRITE request, in bytes.
@@ -155,7 +156,7 @@ func Mount(dir string, o Options) (*Conn, error) {
 		}
 		attach = spec.mount
 	}
-	real, err := realPath(dir)
+	real, err := procfs.RealPath(dir)
 	if err != nil {
 		return nil, fmt.Errorf("mount point %s: %w", dir, err)
 	}
@@ -185,16 +186,6 @@ func Mount(dir string, o Options) (*Conn, error) {
 		c.log.Warn("fuse: if this process is killed, other daemons may be unable to end its mount: use scoutfs umount -f then", "dir", dir, "err", err)
 	}
 	return c, nil
-}
-
-// realPath is the absolute path of dir without symbolic links. It also works on a dead mount.
-func realPath(dir string) (string, error) {
-	fd, err := unix.Open(dir, unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return "", err
-	}
-	defer unix.Close(fd)
-	return os.Readlink(fmt.Sprint("/proc/self/fd/", fd))
 }
 
 // probeTime is how long a FUSE file system on a mount point may take to answer.

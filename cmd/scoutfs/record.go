@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/procfs"
 	"scoutfs/mount"
 )
 
@@ -53,12 +54,7 @@ func realDir(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	fd, err := unix.Open(abs, unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return abs, nil
-	}
-	defer unix.Close(fd)
-	if real, err := os.Readlink(fmt.Sprint("/proc/self/fd/", fd)); err == nil {
+	if real, err := procfs.RealPath(abs); err == nil {
 		return real, nil
 	}
 	return abs, nil

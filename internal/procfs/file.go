@@ -5,6 +5,7 @@ package procfs
 import (
 	"errors"
 	"io/fs"
+	"os"
 	"strconv"
 	"strings"
 	"syscall"
@@ -56,4 +57,15 @@ func OpenFile(tid int32, fd uint64) (f File, err error) {
 		f.Ino = st.Ino
 	}
 	return f, nil
+}
+
+// RealPath returns the absolute path of a file without symbolic links. It does not access a file system that
+// is mounted on path, so it also works on a dead mount.
+func RealPath(path string) (string, error) {
+	fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return "", err
+	}
+	defer unix.Close(fd)
+	return os.Readlink(Self + "/fd/" + strconv.Itoa(fd))
 }
