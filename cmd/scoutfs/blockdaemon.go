@@ -111,25 +111,21 @@ func (s *server) outliveDevices(served <-chan error) <-chan error {
 	ended := make(chan error, 1)
 	go func() {
 		err := <-served
-		for busy := s.blocks.Refuse(); busy != nil && !isClosed(s.m.Done()); busy = s.blocks.Refuse() {
+		defer func() { ended <- err }()
+		for busy := s.blocks.Refuse(); busy != nil; busy = s.blocks.Refuse() {
+			select {
+			case <-s.m.Done(): // it was aborted, and the devices wait for the next daemon
+				return
+			default:
+			}
 			s.log.Warn("unmounted, but the daemon stays for its block devices: end them with scoutfs block detach", "dir", s.args.dir)
 			select {
 			case <-busy:
-			case <-s.m.Done(): // it was aborted, and the devices wait for the next daemon
+			case <-s.m.Done():
 			}
 		}
-		ended <- err
 	}()
 	return ended
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 // checkNoDevices refuses to unmount while the daemon of r, which may be nil, serves block devices.
