@@ -13,9 +13,15 @@ import (
 
 // Operations of FUSE.
 const (
-	opRead      = 15
-	opWrite     = 16
-	opInterrupt = 36
+	opLookup      = 1
+	opForget      = 2
+	opGetAttr     = 3
+	opSetAttr     = 4
+	opRead        = 15
+	opWrite       = 16
+	opInterrupt   = 36
+	opNotifyReply = 41
+	opBatchForget = 42
 )
 
 const (
@@ -115,7 +121,6 @@ func interrupt(unique uint64) []byte {
 
 // getRootAttr makes a GETATTR request for the root.
 func getRootAttr(unique uint64) []byte {
-	const opGetAttr = 3
 	b := newRequest(opGetAttr, 16)
 	binary.LittleEndian.PutUint64(b[8:], unique)
 	binary.LittleEndian.PutUint64(b[16:], fuse.FUSE_ROOT_ID)

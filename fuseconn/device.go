@@ -39,7 +39,6 @@ func (c *Conn) startReaders() {
 const forgetPause = time.Millisecond
 
 func isForget(header []byte) bool {
-	const opForget, opBatchForget = 2, 42
 	op := binary.LittleEndian.Uint32(header[4:])
 	return op == opForget || op == opBatchForget
 }

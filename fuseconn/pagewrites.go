@@ -56,7 +56,6 @@ func pageWrite(in []byte) (node uint64) {
 
 // isToken reports whether a request is a token that SyncPages waits for, and tells it.
 func (c *Conn) isToken(in []byte) bool {
-	const opNotifyReply = 41
 	if binary.LittleEndian.Uint32(in[4:]) != opNotifyReply {
 		return false
 	}

@@ -82,13 +82,11 @@ func (h *heldRequest) Interrupt() {}
 
 // isAwaited reports whether a revocation or a handler may wait for the request.
 func (h *heldRequest) isAwaited() bool {
-	const opSetAttr = 4
 	return asksSize(h.opcode) || h.opcode == opWrite || h.opcode == opSetAttr
 }
 
 // asksSize reports whether a read of a program may end at the size in the reply.
 func asksSize(opcode uint32) bool {
-	const opGetAttr = 3
 	return opcode == opRead || opcode == opGetAttr
 }
 

@@ -86,7 +86,6 @@ func (a *anchor) hold(h Handler) {
 
 // answer answers the requests that are about the anchor.
 func (a *anchor) answer(e *entry) bool {
-	const opLookup = 1
 	if e.node() == anchorNode {
 		e.replyError(e.unique(), unix.ENODATA)
 		return true
