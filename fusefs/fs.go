@@ -116,8 +116,8 @@ func (f *FS) errno(err error) fuse.Status {
 	if err == nil {
 		return fuse.OK
 	}
-	if err == syscall.ENOENT || err == syscall.ENODATA { // part of each create and first write; errors.As allocates
-		return fuse.Status(err.(syscall.Errno))
+	if e, ok := err.(syscall.Errno); ok && e != 0 && e != syscall.EIO && e != syscall.ENOBUFS {
+		return fuse.Status(e) // part of each create and first write; errors.As allocates
 	}
 	if errors.Is(err, volume.ErrRestart) {
 		return fuseconn.Restart

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -55,6 +56,21 @@ func TestDeviceNumbers(t *testing.T) {
 			if want := uint32(unix.Mkdev(d.major, d.minor)); encodeDev(item) != want {
 				t.Errorf("%d:%d encodes to %#x, want %#x", d.major, d.minor, encodeDev(item), want)
 			}
+		}
+	}
+}
+
+// A bare errno has the result and the log line of a wrapped one. It allocates nothing if it stays as it is.
+func TestBareErrno(t *testing.T) {
+	for e := range unix.EHWPOISON + 1 {
+		var log strings.Builder
+		f := New(nil, Options{Log: slog.New(slog.NewTextHandler(&log, nil))})
+		got := f.errno(e)
+		if logged := log.Len() > 0; logged != (got == fuse.EIO) || got != f.errno(fmt.Errorf("wrapped: %w", e)) {
+			t.Errorf("errno %d becomes %v, log %q", e, got, &log)
+		}
+		if got != fuse.EIO && got == fuse.Status(e) && testing.AllocsPerRun(10, func() { f.errno(e) }) != 0 {
+			t.Errorf("errno %d allocates", e)
 		}
 	}
 }
