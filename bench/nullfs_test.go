@@ -5,24 +5,19 @@ package bench_test
 import (
 	"context"
 	"log/slog"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"scoutfs/bench"
 	"scoutfs/fuseconn"
+	"scoutfs/internal/testenv"
 )
 
 // All operations of the path engine run on the null file system, which measures the ceiling of
 // the transport.
 func TestNullFS(t *testing.T) {
-	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("needs root and /dev/fuse")
-		}
-		t.Skip("needs root and /dev/fuse")
-	}
+	testenv.NeedFUSE(t)
 	dir := t.TempDir()
 	ready, served := make(chan struct{}), make(chan error, 1)
 	go func() {

@@ -16,6 +16,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/block/blocktest"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/iouring"
 )
 
@@ -41,23 +42,12 @@ func open(t testing.TB, path string, o block.OpenOptions) *block.File {
 	return f
 }
 
-// needRoot skips where a root-only kernel feature cannot be had, except in CI.
-func needRoot(t *testing.T, why string) {
-	t.Helper()
-	if os.Getenv("CI") == "true" {
-		t.Fatal(why)
-	}
-	t.Skip(why)
-}
-
 func loopDevice(t *testing.T, size int64) string {
 	t.Helper()
-	if os.Getuid() != 0 {
-		needRoot(t, "loop devices need root")
-	}
+	testenv.NeedRoot(t)
 	out, err := exec.Command("losetup", "--direct-io=on", "--show", "-f", plainFile(t, size)).CombinedOutput()
 	if err != nil {
-		needRoot(t, fmt.Sprintf("losetup: %v: %s", err, out))
+		testenv.Missing(t, "losetup: %v: %s", err, out)
 	}
 	dev := strings.TrimSpace(string(out))
 	t.Cleanup(func() {
@@ -66,14 +56,6 @@ func loopDevice(t *testing.T, size int64) string {
 		}
 	})
 	return dev
-}
-
-func haveRing(t testing.TB) bool {
-	_, err := iouring.Probe()
-	if err != nil {
-		t.Logf("no ring here: %v", err)
-	}
-	return err == nil
 }
 
 func TestPlainFileConformance(t *testing.T) {
@@ -125,8 +107,8 @@ func TestEngineIsLogged(t *testing.T) {
 }
 
 func TestRingAndRegisteredBuffersAreUsed(t *testing.T) {
-	if !haveRing(t) {
-		return
+	if _, err := iouring.Probe(); err != nil {
+		testenv.Missing(t, "needs io_uring: %v", err)
 	}
 	f := open(t, plainFile(t, blocktest.MinSize), block.OpenOptions{})
 	defer f.Close()
@@ -148,12 +130,10 @@ func TestRingAndRegisteredBuffersAreUsed(t *testing.T) {
 }
 
 func TestFilesystemWithoutDirectIO(t *testing.T) {
-	if os.Getuid() != 0 {
-		needRoot(t, "mounting ramfs needs root")
-	}
+	testenv.NeedRoot(t)
 	dir := t.TempDir()
 	if out, err := exec.Command("mount", "-t", "ramfs", "none", dir).CombinedOutput(); err != nil {
-		needRoot(t, fmt.Sprintf("mount ramfs: %v: %s", err, out))
+		testenv.Missing(t, "mount ramfs: %v: %s", err, out)
 	}
 	t.Cleanup(func() {
 		if out, err := exec.Command("umount", dir).CombinedOutput(); err != nil {

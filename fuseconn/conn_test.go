@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/testenv"
 )
 
 // oneFile is a file system with one file, "f", whose READ and WRITE tests
@@ -114,12 +115,7 @@ func (o *oneFile) Init(*fuse.Server) {}
 
 // overBoth runs a test over each transport.
 func overBoth(t *testing.T, test func(t *testing.T, over fuseconn.Transport)) {
-	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("needs root and /dev/fuse")
-		}
-		t.Skip("needs root and /dev/fuse")
-	}
+	testenv.NeedFUSE(t)
 	t.Run("device", func(t *testing.T) { test(t, fuseconn.DeviceTransport) })
 	t.Run("ring", func(t *testing.T) {
 		needRing(t)

@@ -3,17 +3,16 @@
 package fuseconn
 
 import (
-	"os"
 	"slices"
 	"testing"
+
+	"scoutfs/internal/testenv"
 )
 
 // While numbers are held, the next file system gets the one that was asked for, or the next one
 // if that is in use.
 func TestHoldNumbers(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root")
-	}
+	testenv.NeedRoot(t)
 	const want = 900 // above what the host uses
 	for range 100 {  // anything on the host may be mounted at the wrong moment
 		first, second := nextHeld(t, want), nextHeld(t, want)

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"os"
 	"path/filepath"
 	"runtime"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/testenv"
 	"scoutfs/iouring"
 )
 
@@ -23,10 +23,7 @@ func newPool(t testing.TB, o iouring.Options) *iouring.Pool {
 	t.Helper()
 	p, err := iouring.NewPool(o)
 	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
+		testenv.Missing(t, "needs io_uring: %v", err)
 	}
 	t.Cleanup(p.Close)
 	return p

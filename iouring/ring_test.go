@@ -13,16 +13,15 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/testenv"
 )
 
 // need skips where the kernel has no usable io_uring, except in CI.
 func need(t *testing.T, err error) {
 	t.Helper()
-	if err != nil && os.Getenv("CI") == "true" {
-		t.Fatal(err)
-	}
 	if err != nil {
-		t.Skip(err)
+		testenv.Missing(t, "needs io_uring: %v", err)
 	}
 }
 

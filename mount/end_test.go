@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
+	"scoutfs/internal/testenv"
 	"scoutfs/mount"
 	"scoutfs/volume"
 )
@@ -209,12 +210,7 @@ func TestOfflineWriter(t *testing.T) {
 
 // TestReadOnlyDevice needs root for a read-only bind mount.
 func TestReadOnlyDevice(t *testing.T) {
-	if os.Getuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("not root")
-		}
-		t.Skip("needs root")
-	}
+	testenv.NeedRoot(t)
 	v := newVol(t, 1)
 	ro := filepath.Join(v.dir, "ro")
 	must(t, os.Mkdir(ro, 0o755))

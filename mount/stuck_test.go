@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/testenv"
 	"scoutfs/mount"
 )
 
@@ -59,12 +60,7 @@ func stuckChild(dir string) {
 // TestStuckDaemon: a killed daemon that waits for its own mount ends only after its connection
 // was cut. A running daemon is left alone.
 func TestStuckDaemon(t *testing.T) {
-	if _, err := os.Stat("/dev/fuse"); err != nil || os.Getuid() != 0 {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("needs root and /dev/fuse")
-		}
-		t.Skip("needs root and /dev/fuse")
-	}
+	testenv.NeedFUSE(t)
 	registry, dir := t.TempDir(), t.TempDir()
 	if _, err := fuseconn.MountID(dir); errors.Is(err, unix.EOPNOTSUPP) {
 		t.Skip(err) // before Linux 6.8

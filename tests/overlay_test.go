@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/testenv"
 )
 
 // awaitAsking waits until the kernel of a mount asks for each name.
@@ -66,8 +68,8 @@ func TestOverlay(t *testing.T) {
 }
 
 func overlay(t *testing.T, version int) {
-	if b, _ := os.ReadFile("/proc/filesystems"); !strings.Contains(string(b), "\toverlay\n") && os.Getenv("CI") != "true" {
-		t.Skip("this kernel has no overlay")
+	if b, _ := os.ReadFile("/proc/filesystems"); !strings.Contains(string(b), "\toverlay\n") {
+		testenv.Missing(t, "this kernel has no overlay")
 	}
 	nodes := formatCluster(t, 2, "127.0.0")
 	v, other := nodes[0], nodes[1]

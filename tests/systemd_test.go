@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/testenv"
 )
 
 // systemdHost is a container that acts as a separate host with this host's programs: systemd runs
@@ -28,7 +30,7 @@ type systemdHost struct {
 func newSystemdHost(v *volume) *systemdHost {
 	v.t.Helper()
 	if _, err := exec.LookPath("systemd-nspawn"); err != nil {
-		v.t.Skip("needs the package systemd-container")
+		testenv.Missing(v.t, "needs the package systemd-container")
 	}
 	c := &systemdHost{t: v.t, root: openDir(v.t)}
 	for _, dir := range []string{"etc/systemd/system", "mnt/archive", "root", "run", "tmp", "usr/sbin", "var", "volume"} {

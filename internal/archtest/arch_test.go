@@ -32,7 +32,7 @@ var floors = [][]string{
 }
 
 // testOnly packages may import anything and only tests may import them.
-var testOnly = []string{"internal/simdisk", "internal/simnet", "internal/testcluster", "internal/sim", "internal/archtest", "block/blocktest", "check/checktest", "tests", "tests/guest"}
+var testOnly = []string{"internal/simdisk", "internal/simnet", "internal/testcluster", "internal/testenv", "internal/sim", "internal/archtest", "block/blocktest", "check/checktest", "tests", "tests/guest"}
 
 // pure packages have no clock, socket or file of their own.
 var pure = map[string][]string{

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/procfs"
+	"scoutfs/internal/testenv"
 )
 
 func TestMounts(t *testing.T) {
@@ -44,9 +45,7 @@ not a mount
 
 // TestOpenMountTable: each change of the mount table is reported.
 func TestOpenMountTable(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount")
-	}
+	testenv.NeedRoot(t)
 	dir := t.TempDir()
 	if err := unix.Mount("none", dir, "tmpfs", 0, ""); err != nil {
 		t.Fatal(err)
