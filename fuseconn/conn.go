@@ -21,15 +21,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/procfs"
 )
 
 // MaxWrite is the greatest payload of a READ or WRITE request, in bytes.
@@ -157,7 +156,7 @@ func Mount(dir string, o Options) (*Conn, error) {
 		}
 		attach = spec.mount
 	}
-	real, err := realPath(dir)
+	real, err := procfs.RealPath(dir)
 	if err != nil {
 		return nil, fmt.Errorf("mount point %s: %w", dir, err)
 	}
@@ -187,16 +186,6 @@ func Mount(dir string, o Options) (*Conn, error) {
 		c.log.Warn("fuse: if this process is killed, other daemons may be unable to end its mount: use scoutfs umount -f then", "dir", dir, "err", err)
 	}
 	return c, nil
-}
-
-// realPath is the absolute path of dir without symbolic links. It also works on a dead mount.
-func realPath(dir string) (string, error) {
-	fd, err := unix.Open(dir, unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return "", err
-	}
-	defer unix.Close(fd)
-	return os.Readlink(fmt.Sprint("/proc/self/fd/", fd))
 }
 
 // probeTime is how long a FUSE file system on a mount point may take to answer.
@@ -263,34 +252,6 @@ func probe(dir string, limit time.Duration) error {
 	case <-time.After(limit):
 		return fmt.Errorf("what is mounted there does not answer: %w", unix.EBUSY)
 	}
-}
-
-// IsMounted reports whether /proc/self/mounts names dir as a mount point.
-func IsMounted(dir string) bool { return MountType(dir) != "" }
-
-// MountType is the type that /proc/self/mounts gives for what is mounted on dir, such
-// as fuse.scoutfs, or "" if nothing is.
-func MountType(dir string) (typ string) {
-	if types := mountTypes(dir); len(types) > 0 {
-		return types[len(types)-1] // the last one lies on top
-	}
-	return ""
-}
-
-// mountTypes lists the types of all mounts on dir.
-func mountTypes(dir string) (types []string) {
-	abs, err := filepath.Abs(dir)
-	if err != nil {
-		return nil
-	}
-	b, _ := os.ReadFile("/proc/self/mounts")
-	esc := escaped(abs)
-	for line := range strings.Lines(string(b)) {
-		if f := strings.Fields(line); len(f) > 2 && f[1] == esc {
-			types = append(types, f[2])
-		}
-	}
-	return types
 }
 
 // Serve answers requests through h until the file system is unmounted, and
