@@ -3,8 +3,8 @@
 package fusefs
 
 import (
+	"context"
 	"encoding/binary"
-	"errors"
 	"math"
 	"slices"
 	"syscall"
@@ -291,11 +291,7 @@ func (r *request) resizeDevices() (int, error) {
 	if r.f.opts.Resize == nil {
 		return 0, syscall.ENOTTY
 	}
-	err = r.f.opts.Resize(&r.caller, a)
-	if r.caller.Err() != nil && errors.Is(err, r.caller.Err()) {
-		err = syscall.EINTR
-	}
-	return 0, err
+	return 0, r.caller.Killable(func(ctx context.Context) error { return r.f.opts.Resize(ctx, a) })
 }
 
 func (r *request) readXattrTotals() (int, error) {

@@ -5,6 +5,7 @@
 package tests
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
 )
 
 // While a commit takes long, a signal that a program handles does not end its system calls, and a
@@ -52,4 +55,49 @@ func TestSignalsWhileWaiting(t *testing.T) {
 		}
 	}
 	v.umount()
+}
+
+// RESIZE_DEVICES waits for a commit of the server in the same way.
+func TestSignalsWhileResizing(t *testing.T) {
+	v := unformatted(t)
+	v.must("mkfs", "-A", "-d", "8G", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
+	v.damaged = true // the files change below it
+	r := newRecorder(t, [2]string{v.meta, v.data})
+	v.meta, v.data = r.path(0), r.path(1)
+	t.Cleanup(v.cleanup) // runs before the recorder ends
+	v.mount()
+	dir, err := os.Open(v.mnt)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.Close()
+	r.stall.Lock()
+	result := make(chan error)
+	go func() {
+		_, err := interrupted(func() (int, error) {
+			return ioctl(int(dir.Fd()), format.IocResizeDevices, &format.NetResize{DataBlocks: 9 << 18})
+		})
+		result <- err
+	}()
+	killed := exec.Command(bin, "resize-devices", "-p", v.mnt, "-d", "9G")
+	if err := killed.Start(); err != nil {
+		r.stall.Unlock()
+		t.Fatal(err)
+	}
+	time.Sleep(500 * time.Millisecond * slowness)
+	_ = killed.Process.Kill()
+	end := time.AfterFunc(10*time.Second*slowness, func() {
+		t.Error("a process that was killed still waits for the server")
+		r.stall.Unlock()
+	})
+	_ = killed.Wait()
+	if end.Stop() {
+		r.stall.Unlock()
+	}
+	if err := <-result; err != nil {
+		t.Errorf("a call that was interrupted: %v", err)
+	}
+	if got := v.total("total_data_blocks"); got != fmt.Sprint(9<<18) {
+		t.Errorf("the volume has %s data blocks", got)
+	}
 }

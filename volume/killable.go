@@ -21,6 +21,14 @@ type killableContext struct {
 	watch atomic.Pointer[watch] // nil: the call has not waited yet
 }
 
+// Killable calls fn with a context that ends when the caller is being killed, but not for a signal that it
+// handles. fn must not keep the context.
+func (c *Caller) Killable(fn func(context.Context) error) error {
+	ctx := killableContext{c: c}
+	defer ctx.end()
+	return fn(&ctx)
+}
+
 // watch checks a caller that waits.
 type watch struct {
 	done chan struct{} // closed when the caller is dying
