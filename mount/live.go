@@ -32,8 +32,8 @@ func (l *liveOptions) snapshot() *MountOptions { return l.o.Load() }
 // set parses a write to an option's file. It fails with EINVAL if the text is not a number in
 // range.
 func (l *liveOptions) set(n *numberOption, text string) error {
-	v, err := n.parse(fileNumber(text))
-	if err != nil {
+	v, ok := fileNumber(text)
+	if !ok || !n.inRange(v) {
 		return syscall.EINVAL
 	}
 	for {

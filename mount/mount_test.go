@@ -220,6 +220,13 @@ func writeOptions(t *testing.T, m *mount.Mount) {
 		err              error
 	}{
 		{"sysfs/mount_options/lock_idle_count", "0x20\n", "32", nil},
+		{"sysfs/mount_options/lock_idle_count", " +0100\r\n", "64", nil},
+		{"sysfs/mount_options/lock_idle_count", "089", "64", syscall.EINVAL},
+		{"sysfs/mount_options/lock_idle_count", "1_000", "64", syscall.EINVAL},
+		{"sysfs/mount_options/lock_idle_count", "0B1000001", "64", syscall.EINVAL},
+		{"sysfs/mount_options/lock_idle_count", "0o101", "64", syscall.EINVAL},
+		{"sysfs/mount_options/lock_idle_count", "-1", "64", syscall.EINVAL},
+		{"sysfs/mount_options/lock_idle_count", "32", "32", nil},
 		{"sysfs/mount_options/lock_idle_count", "31", "32", syscall.EINVAL},
 		{"sysfs/mount_options/quorum_heartbeat_timeout_ms", "2000", "2000", nil},
 		{"sysfs/mount_options/orphan_scan_delay_ms", "x", "10000", syscall.EINVAL},

@@ -298,28 +298,23 @@ func (o *MountOptions) parseOne(tok, name, val string, hasVal, again bool) error
 // parse reads a number and checks its range.
 func (n *numberOption) parse(s string) (uint64, error) {
 	v, err := parseNumber(s)
-	if err != nil {
-		return 0, err
+	switch {
+	case err != nil || n.inRange(v):
+		return v, err
+	case n.max == maxKeepalive && v < n.min:
+		return 0, fmt.Errorf("must be greater than %d", n.min-1)
 	}
-	if v < n.min || v > n.max {
-		if n.max == maxKeepalive && v < n.min {
-			return 0, fmt.Errorf("must be greater than %d", n.min-1)
-		}
-		return 0, fmt.Errorf("must be between %d and %d", n.min, n.max)
-	}
-	return v, nil
+	return 0, fmt.Errorf("must be between %d and %d", n.min, n.max)
 }
 
-// fileNumber returns what was written to a status file, with an octal number made decimal. Programs write these
-// files as they write the kernel's sysfs, where a leading zero means octal.
-func fileNumber(text string) string {
-	text = strings.TrimSpace(text)
-	if digits := strings.TrimPrefix(text, "+"); strings.HasPrefix(digits, "0") {
-		if v, err := strconv.ParseUint(digits, 8, 64); err == nil {
-			return strconv.FormatUint(v, 10)
-		}
-	}
-	return text
+func (n *numberOption) inRange(v uint64) bool { return n.min <= v && v <= n.max }
+
+// fileNumber parses a write to a status file. Programs write these files as they write the kernel's sysfs, where a
+// leading zero means octal.
+func fileNumber(text string) (v uint64, ok bool) {
+	digits := strings.ToLower(strings.TrimPrefix(strings.TrimSpace(text), "+"))
+	v, err := strconv.ParseUint(digits, 0, 64)
+	return v, err == nil && !strings.Contains(digits, "_") && !strings.HasPrefix(digits, "0b") && !strings.HasPrefix(digits, "0o") // forms of Go only
 }
 
 // parseNumber parses a decimal or hexadecimal number. Its errors are reasons of an [OptionError].

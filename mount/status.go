@@ -228,8 +228,8 @@ var compactDelayRange = numberOption{name: "compact_delay_ms", min: 1000, max: 6
 func (m *Mount) compactDelayNode() *Node {
 	o := &compactDelayRange
 	return file(o.name, func() string { return strconv.FormatUint(m.live.compactDelayMS.Load(), 10) }).writable(func(b []byte) error {
-		v, err := o.parse(fileNumber(string(b)))
-		if err != nil {
+		v, ok := fileNumber(string(b))
+		if !ok || !o.inRange(v) {
 			return syscall.EINVAL
 		}
 		m.live.compactDelayMS.Store(v)
@@ -269,12 +269,12 @@ func (m *Mount) writeZoneBlocks(b []byte) error {
 		_, err := call(m, rpc.CmdClearVolopt, opts)
 		return err
 	}
-	v, err := parseNumber(fileNumber(string(b)))
-	if err != nil {
+	v, ok := fileNumber(string(b))
+	if !ok {
 		return syscall.EINVAL
 	}
 	opts.Values[format.VolOptDataAllocZoneBlocks] = v
-	_, err = call(m, rpc.CmdSetVolopt, opts)
+	_, err := call(m, rpc.CmdSetVolopt, opts)
 	return err
 }
 

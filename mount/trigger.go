@@ -40,8 +40,8 @@ func (t *triggers) node() *Node {
 func (t *trigger) file(name string) *Node {
 	return file(name, func() string { return fmt.Sprintf("%d\n", boolNumber(t.armed.Load())) }).
 		writable(func(b []byte) error {
-			v, err := parseNumber(fileNumber(string(b)))
-			if err != nil {
+			v, ok := fileNumber(string(b))
+			if !ok {
 				return syscall.EINVAL
 			}
 			t.armed.Store(v != 0)
