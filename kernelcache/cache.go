@@ -3,6 +3,7 @@
 package kernelcache
 
 import (
+	"errors"
 	"log/slog"
 	"slices"
 	"sync/atomic"
@@ -216,7 +217,9 @@ func (k *Cache) Prune(inos []format.Ino) {
 		for _, ino := range part {
 			nodes = append(nodes, k.nodeID(ino))
 		}
-		if err := c.Prune(nodes); err != nil {
+		if err := c.Prune(nodes); errors.Is(err, unix.ENODEV) { // unmounted
+			return
+		} else if err != nil {
 			k.noPrune.Store(true)
 			k.log.Info("this kernel keeps inodes until it needs memory, so that other mounts delete files late (FUSE PRUNE, Linux 6.18)", "err", err)
 			return

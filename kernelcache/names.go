@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/volume"
@@ -114,7 +116,7 @@ func (k *Cache) incEpoch() bool {
 		return false
 	}
 	err := c.IncEpoch()
-	if err != nil {
+	if err != nil && !errors.Is(err, unix.ENODEV) { // other mounts still take locks after the unmount
 		k.noEpoch.Store(true)
 		k.log.Error("the kernel keeps names that other mounts change: unmount, and mount again", "err", err)
 	}

@@ -109,13 +109,18 @@ func TestLateUnmount(t *testing.T) {
 	nodes[0].umount()
 	v := nodes[1]
 	pid := v.pid()
+	v.sh("mkdir d; touch d/f; sync .")
 	if out := v.must("umount", v.mnt); !strings.Contains(out, "still waiting") || !strings.Contains(out, nodes[2].mnt) {
 		t.Errorf("umount says only %q", out)
 	}
 	if !strings.Contains(v.log(), "unmount the other members too") {
 		t.Error("the log does not say what to do")
 	}
+	nodes[2].sh("rm -r d") // takes locks from a mount whose kernel is gone
 	nodes[2].umount()
+	if log := v.log(); strings.Contains(log, "level=ERROR") || strings.Contains(log, "keeps inodes") {
+		t.Errorf("a clean unmount complains:\n%s", log)
+	}
 	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)); err == nil {
 		t.Error("a daemon runs after the last umount")
 	}
