@@ -7,6 +7,7 @@ package tests
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -14,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/fuseconn"
 )
 
 // lockedBuffer is the output of a command so far.
@@ -35,7 +38,7 @@ func (l *lockedBuffer) String() string {
 }
 
 // A process in another mount namespace keeps a volume mounted after its unmount here. umount
-// names the process.
+// names the process, and so does a second umount that finds the directory unmounted.
 func TestUmountNamesOtherNamespace(t *testing.T) {
 	v := newVolume(t).mount()
 	user := exec.Command("unshare", "-m", "--propagation", "private", "sleep", "1000")
@@ -48,23 +51,31 @@ func TestUmountNamesOtherNamespace(t *testing.T) {
 			break
 		}
 	}
-	c := exec.Command(bin, "umount", "--run-dir="+v.run, v.mnt)
-	var out lockedBuffer
-	c.Stdout, c.Stderr = &out, &out
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
+	var commands [2]*exec.Cmd
+	var out [2]lockedBuffer
+	for i := range commands {
+		commands[i] = exec.Command(bin, "umount", "--run-dir="+v.run, v.mnt)
+		commands[i].Stdout, commands[i].Stderr = &out[i], &out[i]
+		noError(t, "umount", commands[i].Start())
+		for end := time.Now().Add(limit); fuseconn.IsMounted(v.mnt) && time.Now().Before(end); {
+			time.Sleep(10 * time.Millisecond)
+		}
 	}
 	want := fmt.Sprintf("sleep (pid %d) in another mount namespace", user.Process.Pid)
-	for end := time.Now().Add(limit); !strings.Contains(out.String(), want); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("umount says %q, not %q", out.String(), want)
+	for i := range commands {
+		for end := time.Now().Add(limit); !strings.Contains(out[i].String(), want); time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatalf("umount %d says %q, not %q", i, out[i].String(), want)
+			}
 		}
 	}
 	if err := user.Process.Signal(unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Wait(); err != nil {
-		t.Errorf("umount: %v %s", err, out.String())
+	for i, c := range commands {
+		if err := c.Wait(); err != nil {
+			t.Errorf("umount %d: %v %s", i, err, out[i].String())
+		}
 	}
 }
 
@@ -141,4 +152,43 @@ func TestUmountDuringRestart(t *testing.T) {
 	}
 	v.prints("", "! grep ' "+v.mnt+" ' /proc/mounts")
 	mountAll(nodes)
+}
+
+// A daemon is dead before its parent has collected it, which the first process of a container may never do.
+// It counts for no majority, and its umount removes its status trees.
+func TestUmountWithZombie(t *testing.T) {
+	nodes := newCluster(t, 3)
+	dead := nodes[0]
+	dead.umount()
+	daemon := exec.Command(bin, append(dead.mountArgs(), "-f")...)
+	noError(t, "mount", daemon.Start())
+	defer func() { _ = daemon.Process.Kill(); _ = daemon.Wait() }()
+	for end := time.Now().Add(limit); dead.pid() != daemon.Process.Pid; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the daemon does not serve its mount")
+		}
+	}
+	rid := dead.total("rid")[:6]
+	noError(t, "kill", daemon.Process.Kill())
+	noError(t, "wait", unix.Waitid(unix.P_PID, daemon.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil))
+	if out := nodes[1].must("umount", nodes[1].mnt); !strings.HasSuffix(out, "unmount "+nodes[2].mnt+" too\n") {
+		t.Errorf("umount says %q", out)
+	}
+	dead.umount()
+	if table, _ := os.ReadFile("/proc/mounts"); strings.Contains(string(table), ".r."+rid) {
+		t.Errorf("a status tree of %s is still mounted", rid)
+	}
+}
+
+// A daemon that is killed while umount waits for it leaves no status trees.
+func TestUmountOfKilledDaemon(t *testing.T) {
+	v := newVolume(t).mount()
+	rid, pid := v.total("rid")[:6], v.pid()
+	noError(t, "stop", unix.Kill(pid, unix.SIGSTOP))
+	time.AfterFunc(time.Second, func() { _ = unix.Kill(pid, unix.SIGKILL) }) // sooner than umount does
+	v.must("umount", "-f", v.mnt)
+	if table, _ := os.ReadFile("/proc/mounts"); strings.Contains(string(table), ".r."+rid) {
+		t.Errorf("a status tree of %s is still mounted", rid)
+	}
+	v.mount()
 }

@@ -179,7 +179,7 @@ func (r *record) process() (pidfd int, err error) {
 	if err != nil {
 		return -1, syscall.ENOENT
 	}
-	if !p.Lives() {
+	if zombie, _ := waitProcess(fd, 0); zombie || !p.Lives() {
 		unix.Close(fd)
 		return -1, syscall.ENOENT
 	}

@@ -84,3 +84,17 @@ func TestRecordsOfAnyDirectory(t *testing.T) {
 		unix.Close(pidfd)
 	}
 }
+
+// The umount of a member that other hosts need says so.
+func TestExplainHeld(t *testing.T) {
+	run := t.TempDir()
+	r := &record{Dir: "/mnt/a", ID: "f.1.r.1", HeldBelow: 2}
+	if err := r.write(run, recordsMounted); err != nil {
+		t.Fatal(err)
+	}
+	var said strings.Builder
+	r.explainWait(run, "", false, &said)
+	if !strings.Contains(said.String(), "committed") || !strings.Contains(said.String(), "unmount the other hosts") {
+		t.Errorf("umount says %q", said.String())
+	}
+}

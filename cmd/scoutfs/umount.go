@@ -3,9 +3,11 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -118,7 +120,7 @@ func cleanUmount(runDir, dir string, lazy bool, say io.Writer) error {
 	if pidfd < 0 || lazy {
 		return nil
 	}
-	return r.awaitEnd(runDir, dev, pidfd, stopping, say)
+	return r.awaitEnd(runDir, cmp.Or(dev, r.Dev), pidfd, stopping, say)
 }
 
 // findBound returns the record of the volume that is bound to dir, with a handle on its daemon;
@@ -157,6 +159,7 @@ func (r *record) awaitEnd(runDir, dev string, pidfd int, stopping bool, say io.W
 			return err
 		}
 		if ended {
+			r.clearStatus(runDir)
 			return r.awaitHeld(runDir, say)
 		}
 		if dirs := r.heldFor(runDir); len(dirs) > 0 {
@@ -164,22 +167,32 @@ func (r *record) awaitEnd(runDir, dev string, pidfd int, stopping bool, say io.W
 			return nil
 		}
 		if wait == sayAfter {
-			explainWait(runDir, dir, dev, stopping, say)
+			r.explainWait(runDir, dev, stopping, say)
 		}
 	}
 }
 
+// clearStatus removes the status trees that a daemon has left because it was killed.
+func (r *record) clearStatus(runDir string) {
+	if fuseconn.IsMounted(filepath.Join(runDir, "sysfs", r.ID)) {
+		fusefs.ClearStatus(runDir)
+	}
+}
+
 // explainWait says why the daemon of an unmounted directory has not ended.
-func explainWait(runDir, dir, dev string, stopping bool, say io.Writer) {
-	if users := mountUsers(dev); stopping {
+func (r *record) explainWait(runDir, dev string, stopping bool, say io.Writer) {
+	dir := r.Dir
+	if now, err := readRecord(r.path); err == nil && now.ID == r.ID && now.HeldBelow > 0 {
+		fmt.Fprintf(say, "%s: unmounted and committed; still waiting for its daemon, which a quorum majority needs: unmount the other hosts too\n", dir)
+	} else if users := mountUsers(dev); stopping {
 		fmt.Fprintf(say, "%s: waiting until no program uses it any more%s\n", dir, strings.Join(append([]string{""}, users...), ", "))
 	} else if points := pointsOf(dev, mountTable("self")); len(points) > 0 {
 		fmt.Fprintf(say, "%s: the volume is still mounted on %s: unmount it there too\n", dir, strings.Join(points, ", "))
 	} else if len(users) > 0 {
 		fmt.Fprintf(say, "%s: the volume is still in use by %s: end that, or unmount the volume there\n", dir, strings.Join(users, ", "))
 	} else {
-		fmt.Fprintf(say, "%s: still waiting for its daemon. It commits, or may not leave yet, as %s says, or no server or device answers, of which `scoutfs quorum-status -p %[1]s` "+
-			"knows more\n", dir, logPath(runDir, dir))
+		fmt.Fprintf(say, "%s: still waiting for its daemon: see `scoutfs quorum-status -p %[1]s` and %s. "+
+			"If both show nothing, `findmnt -t nsfs` lists mount namespaces without processes, which may have the volume\n", dir, logPath(runDir, dir))
 	}
 }
 
@@ -206,6 +219,7 @@ func forceUmount(runDir, dir string) error {
 			return err
 		}
 		if ended {
+			r.clearStatus(runDir)
 			return r.detach()
 		}
 	}
