@@ -74,11 +74,15 @@ func TestArgumentErrors(t *testing.T) {
 		{[]string{"mkfs", "-Q", "1,10.0.0.1,5", "-Q", "1,10.0.0.2,5", "a", "b"}, "quorum slot 1 was given twice"},
 		{[]string{"mount", "--cache-size=010"}, "option '--cache-size' cannot be '010': '010' has a leading zero: write 10, or 8 if it is octal"},
 		{[]string{"mount", "--cache-size=-1"}, "option '--cache-size' cannot be '-1': write a number of MiB, or a size from 1M on, such as 16G"},
+		{[]string{"watch", "--interval=5"}, "option '--interval' cannot be '5': write a time such as 500ms, 90s or 10m"},
+		{[]string{"top", "-d", "2s"}, "option '--delay' cannot be '2s': write a number such as 2 or 0.5"},
+		{[]string{"top", "-n", "-1"}, "option '--iterations' cannot be '-1': write a whole number from 0 on, such as 12"},
 		{[]string{"ino-path", "0"}, "must provide an inode number that is not 0"},
 		{[]string{"walk-inodes", "meta_seq", "0", "-1"}, "invalid option -- '1'"},
 	} {
 		scoutfs(v.args...).check(t, 64, "", v.args[0]+": "+v.want+"\n"+strings.ReplaceAll(try, "CMD", v.args[0]))
 	}
+	scoutfs("block", "attach", "--sector-size=4k").check(t, 64, "", "block attach: accepts 1 arg(s), received 0\n"+strings.ReplaceAll(try, "CMD", "block attach"))
 }
 
 func TestHelpAndUsage(t *testing.T) {

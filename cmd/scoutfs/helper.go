@@ -35,6 +35,8 @@ func helperArgs(args []string) (out []string, namespace string) {
 			namespace = args[i]
 		case arg == "-t" && i+1 < len(args):
 			i++
+		case arg == "-h" || arg == "--help":
+			return []string{"mount", "--help"}, ""
 		case arg == "-f":
 			return nil, ""
 		case strings.HasPrefix(arg, "-") && arg != "-":

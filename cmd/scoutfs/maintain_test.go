@@ -143,3 +143,12 @@ func TestOfflineCommands(t *testing.T) {
 		}
 	}
 }
+
+func TestReleaseUnaligned(t *testing.T) {
+	file := fake(t, func(format.IoctlNr, []byte) (int, error) { return 0, syscall.EINVAL }) + "/file"
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	scoutfs("release", "-V", "1", "-l", "1k", file).check(t, 1, "",
+		"release ioctl failed on '"+file+"': offset and length must be multiples of 4096: invalid argument\nscoutfs: release failed: Invalid argument (22)\n")
+}

@@ -31,10 +31,11 @@ func TestParseMountOptions(t *testing.T) {
 
 func TestHelperArgs(t *testing.T) {
 	for in, want := range map[string]string{
-		"/dev/d /mnt -o rw,acl":                           "mount -o rw,acl /dev/d /mnt",
-		"/dev/d /mnt -s -n -v -o rw -t fuse.scoutfs":      "mount -o rw /dev/d /mnt",
-		"/dev/d /mnt -f -o rw":                            "",
-		"/dev/d /mnt -o rw -N /proc/1/ns/mnt":             "mount -o rw /dev/d /mnt in /proc/1/ns/mnt",
+		"/dev/d /mnt -o rw,acl":                      "mount -o rw,acl /dev/d /mnt",
+		"/dev/d /mnt -s -n -v -o rw -t fuse.scoutfs": "mount -o rw /dev/d /mnt",
+		"-h":                                  "mount --help",
+		"/dev/d /mnt -f -o rw":                "",
+		"/dev/d /mnt -o rw -N /proc/1/ns/mnt": "mount -o rw /dev/d /mnt in /proc/1/ns/mnt",
 		"/dev/d /mnt -o ro,remount,user_id=0,group_id=0 ": "mount -o ro,remount,user_id=0,group_id=0 /dev/d /mnt",
 	} {
 		args, namespace := helperArgs(strings.Fields(in))

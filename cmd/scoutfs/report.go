@@ -59,7 +59,7 @@ func report(w io.Writer, c *cobra.Command, err error) int {
 		}
 		return exitFailure
 	case errors.As(err, &usage):
-		fmt.Fprintf(w, "%s: %v\nTry `%[1]s --help' or `%[1]s --usage' for more information.\n", c.Name(), usage)
+		fmt.Fprintf(w, "%s: %v\nTry `%[1]s --help' or `%[1]s --usage' for more information.\n", strings.TrimPrefix(c.CommandPath(), "scoutfs "), usage)
 		return exitUsage
 	}
 	errno := errnoIn(err)
@@ -135,7 +135,7 @@ func flagMessage(err error) string {
 	case errors.As(err, &invalid) && errors.Is(err, syscall.EINVAL):
 		return fmt.Sprintf("option '--%s' cannot be '%s': %s", invalid.GetFlag().Name, invalid.GetValue(), withoutErrno(invalid.Unwrap()))
 	case errors.As(err, &invalid):
-		return fmt.Sprintf("option '--%s' cannot be '%s'", invalid.GetFlag().Name, invalid.GetValue())
+		return fmt.Sprintf("option '--%s' cannot be '%s': write %s", invalid.GetFlag().Name, invalid.GetValue(), valueForm(invalid.GetFlag()))
 	case errors.As(err, &missing) && missing.GetSpecifiedShortnames() != "":
 		return fmt.Sprintf("invalid option -- '%s'", missing.GetSpecifiedName())
 	case errors.As(err, &missing):
@@ -146,4 +146,19 @@ func flagMessage(err error) string {
 		return fmt.Sprintf("option '--%s' requires an argument", value.GetSpecifiedName())
 	}
 	return err.Error()
+}
+
+// valueForm describes the values of an option that pflag parses.
+func valueForm(f *pflag.Flag) string {
+	switch typ := f.Value.Type(); {
+	case typ == "bool":
+		return "true or false, or no value"
+	case typ == "duration":
+		return "a time such as 500ms, 90s or 10m"
+	case strings.HasPrefix(typ, "float"):
+		return "a number such as 2 or 0.5"
+	case strings.HasPrefix(typ, "uint"):
+		return "a whole number from 0 on, such as 12"
+	}
+	return "a whole number such as 12"
 }

@@ -88,6 +88,9 @@ func runRelease(c *cobra.Command, path string) error {
 		n = (uint64(st.Size) + format.SmallSize - 1) &^ (format.SmallSize - 1)
 	}
 	if _, err := t.ioctl(format.IocRelease, format.Bytes(&format.IocReleaseArgs{Offset: off, Length: n, DataVersion: version})); err != nil {
+		if errors.Is(err, syscall.EINVAL) && (off|n)%format.SmallSize != 0 {
+			err = fmt.Errorf("offset and length must be multiples of %d: %w", format.SmallSize, err)
+		}
 		return fmt.Errorf("release ioctl failed on '%s': %w", path, explainVersion(err, version))
 	}
 	return nil

@@ -74,6 +74,17 @@ func (v mebibytes) Set(s string) error {
 	return v.Value.Set(fmt.Sprint(n >> 20))
 }
 
+// byteCount is an integer option in bytes that also takes a unit.
+type byteCount struct{ pflag.Value }
+
+// Set implements [pflag.Value].
+func (v byteCount) Set(s string) error {
+	if n, err := userinput.Size(s); err == nil {
+		s = fmt.Sprint(n)
+	}
+	return v.Value.Set(s)
+}
+
 // base formats a number of bytes in the greatest unit that fits.
 func base(bytes uint64) string {
 	units := []string{"B", "KB", "MB", "GB", "TB", "PB", "EB"}
