@@ -125,7 +125,7 @@ func (d *fenced) serve(ctx context.Context, again <-chan os.Signal) {
 	defer d.wg.Wait()
 	d.log.Info("waiting for fence requests", "dir", filepath.Join(d.runDir, "sysfs"), "agent", d.config.run, "delay", d.config.delay)
 	if f, err := mount.AnnounceFenceDaemon(d.runDir); err != nil {
-		d.log.Warn("scoutfs health will not see that this daemon runs", "err", err)
+		d.log.Warn("scoutfs health will not see that this daemon runs: check the run directory", "err", err)
 	} else {
 		defer f.Close()
 	}
