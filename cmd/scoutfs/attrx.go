@@ -182,8 +182,8 @@ func newSetAttrXCommand() *cobra.Command {
 		Short: "set extra inode attributes",
 		Long: `Set attributes of FILE that other commands cannot set. The size and the data version can be set while a
 file has had no data. Attributes that the file system chooses itself are accepted and stay as they are.`,
-		Example: `  scoutfs set-attr-x --retention 1 FILE     FILE cannot be changed until this is 0 again
-  scoutfs set-attr-x --project_id 7 DIR     files that are created in DIR from now on belong to project 7`,
+		Example: `  scoutfs set-attr-x --retention 1 FILE  # no changes until it is 0 again
+  scoutfs set-attr-x --project_id 7 DIR  # new files in DIR inherit it`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error { return runSetAttrX(c, args[0]) },
 	}
@@ -242,7 +242,7 @@ func newSetattrCommand() *cobra.Command {
 		Short: "set attributes on file with no data",
 		Long: `Give FILE, which has had no data, the attributes of an archived one: both times, and a data version with a size,
 whose contents are a hole or, with --offline, released data that can be staged. A time that is not given becomes 0.`,
-		Example: `  scoutfs setattr -V 3 -s 10M --offline FILE`,
+		Example: `  touch FILE && scoutfs setattr -V 3 -s 10M --offline FILE`,
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(c *cobra.Command, args []string) error { return runSetattr(c, args[0]) },
 	}

@@ -83,7 +83,7 @@ func newDataWaitErrCommand() *cobra.Command {
 		Short: "return error from matching waiters",
 		Long: `End the waiting of programs for released data with an error, for instance since it cannot be staged: those of this
 mount that wait for COUNT bytes of INODE from OFFSET on with the operation OP.`,
-		Example: `  scoutfs data-wait-err -p /mnt/archive -I 1281 -V 1 -F 0 -C 1G -O read -E -5     5 is EIO`,
+		Example: `  scoutfs data-wait-err -p /mnt/archive -I 1281 -V 1 -F 0 -C 1G -O read -E -5  # EIO`,
 		Args:    cobra.NoArgs,
 		RunE:    runDataWaitErr,
 	}

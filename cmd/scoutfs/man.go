@@ -74,8 +74,16 @@ func writeManual(root *cobra.Command, dir string) error {
 	return nil
 }
 
+var (
+	roffText = regexp.MustCompile(`(?m)^[^.'\n].*`)
+	// plainGlyphs keeps groff from printing typographic forms, which a shell does not understand, and from
+	// breaking lines within options. Escapes that are there already stay.
+	plainGlyphs = strings.NewReplacer(`\\`, `\\`, `\-`, `\-`, "\\`", `\(ga`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`)
+)
+
 // writePage writes a page without hyphenation and justification, which garble options and paths.
 func writePage(dir, name string, page []byte) error {
+	page = []byte(roffText.ReplaceAllStringFunc(string(page), plainGlyphs.Replace))
 	page = bytes.Replace(page, []byte("\n.SH "), []byte("\n.nr HY 0\n.nh\n.ds AD l\n.ad l\n.SH "), 1)
 	return os.WriteFile(filepath.Join(dir, name), page, 0o644)
 }
@@ -130,10 +138,12 @@ func optionText(f *pflag.Flag) string {
 		term = "**-" + f.Shorthand + "**, " + term
 	}
 	if value != "" {
-		if value != strings.ToUpper(value) { // the name of a type
+		if strings.HasSuffix(f.Name, "-dir") {
+			value = "DIR"
+		} else if value != strings.ToUpper(value) && !strings.Contains(value, "|") { // the name of a type
 			value = "VALUE"
 		}
-		term += " *" + value + "*"
+		term += " *" + escapeMarkdown(value) + "*"
 	}
 	switch f.DefValue {
 	case "", "0", "0s", "false", "[]":

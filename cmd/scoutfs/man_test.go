@@ -3,7 +3,9 @@
 package main
 
 import (
+	"cmp"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -38,9 +40,46 @@ func TestMan(t *testing.T) {
 	has("scoutfs.8", sections...)
 	has("mount.scoutfs.8", sections...)
 	has("scoutfs-archive-run.8", "--once")
+	has("scoutfs-mount.8", `\fIauto|`, `\fIDIR\fP`)
+	if page, _ := os.ReadFile(filepath.Join(dir, "scoutfs-quota-del.8")); !strings.Contains(string(page), `\-r \(aq1 7,L,\- `) {
+		t.Errorf("quotes and dashes of an example are typographic:\n%s", page)
+	}
 	has("scoutfs-check.8", ".SH EXIT STATUS\n.TP\n\\fB0\\fP\nclean, or only known oddities")
 	for line := range strings.Lines(mount.OptionsHelp()) {
 		has("scoutfs.5", ".TP\n\\fB"+strings.Fields(line)[0])
 	}
 	scoutfs("man", dir+"/none").check(t, 1, "", "open "+dir+"/none/scoutfs.8: no such file or directory\nscoutfs: man failed: No such file or directory (2)\n")
+}
+
+// TestExamples runs each example in a shell whose programs only record their arguments. Those of scoutfs must
+// be accepted.
+func TestExamples(t *testing.T) {
+	dir := t.TempDir()
+	for name, script := range map[string]string{"scoutfs": `printf '%s\t' "$@" >>calls; echo >>calls; echo 1`,
+		"blockdev": "echo 1", "cp": "", "jq": "", "lvextend": "", "mkfs.xfs": "", "rules": "", "ssh": `shift; "$@"`, "sync": "", "touch": "", "truncate": ""} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	commands := documented(newRootCommand())
+	for _, c := range commands {
+		sh := exec.Command("/bin/sh", "-ec", c.Example)
+		sh.Dir, sh.Env = dir, []string{"PATH=" + dir}
+		if out, err := sh.CombinedOutput(); err != nil {
+			t.Errorf("example of %s: %v: %s", c.CommandPath(), err, out)
+		}
+	}
+	calls, err := os.ReadFile(filepath.Join(dir, "calls"))
+	if n := strings.Count(string(calls), "\n"); err != nil || n < len(commands) {
+		t.Fatalf("%d calls for %d commands: %v", n, len(commands), err)
+	}
+	for call := range strings.Lines(string(calls)) {
+		c, args, err := newRootCommand().Find(strings.Split(strings.TrimSuffix(call, "\t\n"), "\t"))
+		if err == nil {
+			err = cmp.Or(c.ParseFlags(args), c.ValidateArgs(c.Flags().Args()))
+		}
+		if err != nil || !c.HasParent() {
+			t.Errorf("scoutfs %q: %v", call, err)
+		}
+	}
 }

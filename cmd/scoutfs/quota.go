@@ -42,10 +42,10 @@ these takes effect after 15 seconds at the latest. The rules also apply to root.
 func newQuotaAddCommand() *cobra.Command {
 	return changeQuotaCommand("quota-add", "add a quota rule", format.IocAddQuotaRule, `Add a quota rule.
 
-`+ruleHelp, `  Users cannot create files while total 7.UID.0 has a sum of a million or more:
+`+ruleHelp, `  # A user cannot create files while total 7.UID.0 is a million or more:
   scoutfs quota-add -p /mnt/archive -r '1 7,L,- 0,U,- 0,L,- I 1000000 -'
 
-  User 1000 may write as long as total 7.1000.0 has less than 500 attributes:
+  # User 1000 can write while total 7.1000.0 has under 500 attributes:
   scoutfs quota-add -p /mnt/archive -r '9 7,L,- 1000,U,S 0,L,- D 500 C'`)
 }
 
@@ -101,7 +101,7 @@ func newQuotaWipeCommand() *cobra.Command {
 		}
 		return t.changeRules(format.IocDelQuotaRule, "delete", rules, out)
 	})
-	c.Example = "  scoutfs quota-list -p /mnt/archive > rules\n  scoutfs quota-wipe -p /mnt/archive"
+	c.Example = "  scoutfs quota-list -p /mnt/archive > rules &&\n    scoutfs quota-wipe -p /mnt/archive"
 	return c
 }
 

@@ -61,10 +61,13 @@ func newReleaseCommand() *cobra.Command {
 		Use:   "release -V VERSION [-o SIZE] [-l SIZE] FILE",
 		Short: "mark file region offline and free extents",
 		Long: `Free the space of FILE's data, of which an archive has a copy. Its size and times stay. Programs that
-read it wait until the data is staged. The command fails and changes nothing if FILE has another data version by now.`,
-		Example: `  v=$(scoutfs stat -s data_version FILE); cp FILE /archive/; scoutfs release -V $v FILE`,
-		Args:    cobra.ExactArgs(1),
-		RunE:    func(c *cobra.Command, args []string) error { return runRelease(c, args[0]) },
+read it wait until the data is staged. The command fails and changes nothing if FILE has another data version by now.
+Offset and length must be multiples of 4096. A length of 0 is the default, the size of FILE.`,
+		Example: `  v=$(scoutfs stat -s data_version FILE) &&
+    cp FILE /archive/ && sync /archive/FILE /archive &&
+    scoutfs release -V $v FILE`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error { return runRelease(c, args[0]) },
 	}
 	rangeOptions(c, "; default: all of FILE")
 	return withAttrsJSON(c)

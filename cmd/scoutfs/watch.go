@@ -42,7 +42,7 @@ To continue after an interruption, pass the last printed seq to --from. Lines of
 
 The volume keeps only the last change of an inode. So only the last of several changes in a short time is printed, and deletions
 are not printed: a removed file has no entry. Compare with a list of all files to find them.`,
-		Example: `  scoutfs watch -p /mnt/archive --once                 all inodes, with their last changes
+		Example: `  scoutfs watch -p /mnt/archive --once  # the last change of each inode
   scoutfs watch -p /mnt/archive --from 81230 | jq -r 'select(.changed == "data") | .path'`,
 		Args: cobra.NoArgs,
 		RunE: runWatch,
