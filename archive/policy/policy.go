@@ -5,6 +5,7 @@ package policy
 
 import (
 	"bytes"
+	"cmp"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"math"
 	"regexp"
 	"slices"
+	"sort"
 	"strings"
 	"syscall"
 	"time"
@@ -122,17 +124,53 @@ type invalid struct{ error }
 
 func (invalid) Is(target error) bool { return target == syscall.EINVAL }
 
+func (p *Policy) unmarshal(text []byte) error {
+	return toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(p)
+}
+
+// decode is unmarshal with errors that name the line, and no types of Go.
 func (p *Policy) decode(text []byte) error {
-	err := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(p)
+	err := p.unmarshal(text)
+	if err == nil {
+		return nil
+	}
 	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
 		line, _ := unknown.Errors[0].Position()
 		return fmt.Errorf("line %d: there is no setting %s", line, strings.Join(unknown.Errors[0].Key(), "."))
 	}
 	if syntax, ok := errors.AsType[*toml.DecodeError](err); ok {
 		line, _ := syntax.Position()
-		return fmt.Errorf("line %d: %s", line, strings.TrimPrefix(err.Error(), "toml: "))
+		return fmt.Errorf("line %d: %s", line, explainType(strings.TrimPrefix(err.Error(), "toml: ")))
 	}
-	return err
+	// The decoder gives no position for a refused value without quotes. It is in the shortest part of the text that has the error.
+	length := sort.Search(len(text), func(n int) bool {
+		found := new(Policy).unmarshal(text[:n])
+		return found != nil && found.Error() == err.Error()
+	})
+	return fmt.Errorf("line %d: %w", 1+bytes.Count(text[:length], []byte("\n")), err)
+}
+
+var wrongType = regexp.MustCompile(`^cannot decode TOML .* (\S+)$`)
+
+// valueForms describes the values of the types of settings.
+var valueForms = map[string]string{
+	"float64":         "a number without quotes, such as 85",
+	"int":             "a whole number without quotes",
+	"bool":            "true or false, without quotes",
+	"string":          "text in quotes",
+	"[]string":        `a list such as ["user"]`,
+	"[]policy.Copy":   `a list such as [{ to = "copy1", age = "4m" }]`,
+	"policy.Size":     `a size such as "256M"`,
+	"policy.Duration": `a time such as "10m"`,
+}
+
+// explainType replaces the decoder's message about a value of the wrong type.
+func explainType(message string) string {
+	m := wrongType.FindStringSubmatch(message)
+	if m == nil {
+		return message
+	}
+	return "the value must be " + cmp.Or(valueForms[m[1]], "of another type: see doc/archive.md")
 }
 
 var destinationName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,32}$`)
