@@ -31,6 +31,7 @@ const (
 	queueDir   = "queue"   // jobs
 	membersDir = "members" // a directory for each process that works on the archive, with its jobs
 	intentsDir = "writing" // objects whose copies are not recorded yet
+	countsDir  = "counts"  // of verifications; the first count makes it
 )
 
 // ErrNoArchive is the error for a volume without an archive.
@@ -57,6 +58,7 @@ type Archive struct {
 	mu           sync.Mutex
 	policyErr    error                      // +checklocks:mu; of the file
 	destinations map[[2]string]*destination // +checklocks:mu; by name and address
+	unsaved      map[countKey]uint64        // +checklocks:mu; verifications that countsDir lacks
 }
 
 func newArchive(path string, o Options) (*Archive, error) {

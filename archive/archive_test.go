@@ -282,3 +282,34 @@ func TestRangeWriter(t *testing.T) {
 		}
 	}
 }
+
+// TestCounts: processes that count at once lose nothing, and a failed save is repeated.
+func TestCounts(t *testing.T) {
+	a, _ := newUnmounted(t)
+	from := a.newFetcher(t.Context())
+	for _, err := range []error{nil, nil, &fetchError{unix.ENOENT, true}, &fetchError{unix.ETIMEDOUT, false}, &fetchError{objects.ErrCold, false}} {
+		from.countVerification("copy2", err)
+	}
+	if err := a.saveCounts(); !errors.Is(err, unix.ENOENT) {
+		t.Fatalf("saved without a state directory: %v", err)
+	}
+	must(t, os.Mkdir(a.path(), 0o700))
+	dir, err := os.Open(a.path())
+	must(t, err)
+	defer dir.Close()
+	a.m.fd = int(dir.Fd())
+	must(t, a.saveCounts())
+
+	key := countKey{"copy2", resultOK}
+	must(t, os.WriteFile(a.path(countsDir, "copy2.ok.0"), nil, 0o600)) // of a process that came late to the first count
+	parallel(make([]int, 200), func(int, int) {
+		if err := addCount(a.path(countsDir), key, 3); err != nil {
+			t.Error(err)
+		}
+	})
+	list, err := a.verifications()
+	must(t, err)
+	if got := fmt.Sprint(list); got != "[{copy1 ok 0} {copy1 damaged 0} {copy1 unreadable 0} {copy2 ok 602} {copy2 damaged 1} {copy2 unreadable 1}]" {
+		t.Error(got)
+	}
+}

@@ -306,6 +306,7 @@ func (a *Archive) verifyAll(ctx context.Context, list []check, w io.Writer, done
 	}
 	for _, c := range list {
 		err := from.readFile(w, c.file, c.copy)
+		from.countVerification(c.copy.Destination, err)
 		if err == nil {
 			err = a.markVerified(c.file, c.copy)
 		}

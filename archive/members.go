@@ -62,9 +62,13 @@ func (a *Archive) as(ctx context.Context, role string, fn func() error) error {
 	ctx, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { a.repeat(ctx, "heartbeat", heartbeat, beat) })
+	wg.Go(func() { a.repeat(ctx, "saving counts", heartbeat, a.saveCounts) })
 	err := fn()
 	stop()
 	wg.Wait()
+	if err := a.saveCounts(); err != nil {
+		a.o.Log.Warn("the metrics lack the last verifications: see 'scoutfs health'", "err", err)
+	}
 	return cmp.Or(err, a.reclaim(a.self), a.m.commit())
 }
 

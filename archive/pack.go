@@ -254,6 +254,7 @@ func (a *Archive) readBack(ctx context.Context, s store, at place, items []*item
 			if err = from.copyTo(io.Discard, it.copy); err == nil {
 				it.copy.Verified = time.Now().Unix()
 			}
+			from.countVerification(at.destination, err)
 		}
 	}
 	return err

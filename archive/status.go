@@ -31,6 +31,8 @@ type Status struct {
 	Agents    int          `json:"agents"`
 	Members   []Member     `json:"members"`
 	Tasks     []TaskStatus `json:"tasks"`
+
+	Verified []Verifications `json:"verified"` // since the archive began; up to 10 s old
 }
 
 // Total counts the files in a state.
@@ -67,7 +69,7 @@ func (a *Archive) Status() (*Status, error) {
 		s.PolicyError = a.policyErr.Error()
 	}
 	a.mu.Unlock()
-	var errs [5]error
+	var errs [6]error
 	var jobs []*job
 	var waiting []format.Ino
 	s.UsedBytes, s.TotalBytes, errs[0] = a.m.space()
@@ -75,6 +77,7 @@ func (a *Archive) Status() (*Status, error) {
 	s.Members, _, errs[2] = a.members()
 	jobs, errs[3] = a.allJobs(copyJob)
 	waiting, errs[4] = a.m.waiting()
+	s.Verified, errs[5] = a.verifications()
 	s.Waiting = len(waiting)
 	for _, j := range jobs {
 		if s.Queued += j.files; s.OldestDue.IsZero() || j.due.Before(s.OldestDue) {

@@ -197,6 +197,9 @@ func (s scrape) archive(a *archive.Status) {
 		s.gauge("archive_owner_bytes", "Size of the files of an owner.", float64(o.Bytes), "kind", o.Kind, "id", fmt.Sprint(o.ID))
 		s.gauge("archive_owner_online_bytes", "Online data of an owner.", float64(o.OnlineBytes), "kind", o.Kind, "id", fmt.Sprint(o.ID))
 	}
+	for _, v := range a.Verified {
+		s.counter("archive_copies_verified_total", "Copies that were read back or verified, on all hosts.", v.Copies, "destination", v.Destination, "result", v.Result)
+	}
 	s.gauge("archive_queued_inodes", "Inodes that agents have to look at.", float64(a.Queued))
 	s.timestamp("archive_oldest_pending", "When the first of the queued inodes is or was due.", a.OldestDue)
 	var queued int64

@@ -107,8 +107,9 @@ func TestNamedMetricsExist(t *testing.T) {
 	now := time.Now()
 	f := &Figures{Facts: healthy(), Counters: map[string]uint64{"x": 1}, Requests: map[string]fuseconn.Usage{"read": {}}, Archive: &archive.Status{
 		States: []archive.Total{{State: "damaged"}}, Owners: []archive.OwnerUse{{Kind: "user"}}, OldestDue: now,
-		Members: []archive.Member{{Failing: map[string]string{"s3": "down"}}, {Failing: map[string]string{"s3": "down"}}},
-		Tasks:   []archive.TaskStatus{{Name: "dump", Last: archive.Report{Time: now}, Due: now}},
+		Members:  []archive.Member{{Failing: map[string]string{"s3": "down"}}, {Failing: map[string]string{"s3": "down"}}},
+		Tasks:    []archive.TaskStatus{{Name: "dump", Last: archive.Report{Time: now}, Due: now}},
+		Verified: []archive.Verifications{{Destination: "s3", Result: "ok"}},
 	}}
 	req, resp := httptest.NewRequest("GET", "/metrics", nil), httptest.NewRecorder()
 	req.Header.Set("Accept", "application/openmetrics-text;version=1.0.0")

@@ -86,6 +86,7 @@ func TestHealth(t *testing.T) {
 }
 
 // TestMetricsAndTop: a mount whose port is taken works, and serves its metrics as soon as the port is free, also after an upgrade.
+// The counts of verifications outlast the commands and the daemon.
 func TestMetricsAndTop(t *testing.T) {
 	taken, err := net.Listen("tcp4", "127.0.0.1:0")
 	noError(t, "listen", err)
@@ -115,9 +116,15 @@ func TestMetricsAndTop(t *testing.T) {
 		b, _ := io.ReadAll(resp.Body)
 		return string(b)
 	}
+	verified := func(destination, result string, copies int) string {
+		return fmt.Sprintf(`^scoutfs_archive_copies_verified_total\{destination=%q,fsid="\w+",result=%q\} %d$`, destination, result, copies)
+	}
 	awaitText(t, scrape, `^scoutfs_health_status\S+ 0$`, `^scoutfs_written_bytes_total\S+ 1\.0\d+e\+06$`, `^scoutfs_commit_duration_seconds_count\S+ [1-9]`,
-		`^scoutfs_lock_wait_seconds_count\S+ [1-9]`, `^scoutfs_archive_agents\S+ 0$`, `^scoutfs_archive_policy_valid\S+ 1$`)
+		`^scoutfs_lock_wait_seconds_count\S+ [1-9]`, `^scoutfs_archive_agents\S+ 0$`, `^scoutfs_archive_policy_valid\S+ 1$`,
+		verified("copy1", "damaged", 0))
 
+	archiver{v}.do(`A run --once .; damage copy1 f; refuses '1 failure' A verify .`)
 	v.must("upgrade", v.mnt)
-	awaitText(t, scrape, `^scoutfs_health_status\S+ 0$`, `^scoutfs_read_bytes_total\S+ [1-9]`)
+	awaitText(t, scrape, `^scoutfs_health_status\S+ 0$`, `^scoutfs_read_bytes_total\S+ [1-9]`,
+		verified("copy1", "ok", 1), verified("copy1", "damaged", 1), verified("copy2", "ok", 2), verified("copy2", "damaged", 0))
 }
