@@ -44,11 +44,13 @@ type Finding struct {
 
 // Facts are what is known of one mount.
 type Facts struct {
-	Dir    string
-	Dead   bool          // the directory has a mount without a daemon
-	Silent error         // why a daemon that lives has not reported; else nil
-	Older  bool          // the daemon is of a release without vitals: only Vitals.Cluster is set
-	Vitals *mount.Vitals // nil if Dead or Silent
+	Dir        string
+	Meta, Data string        // its devices; "" if not known
+	StoppedPID int           // of a Silent daemon that a signal has stopped; else 0
+	Dead       bool          // the directory has a mount without a daemon
+	Silent     error         // why a daemon that lives has not reported; else nil
+	Older      bool          // the daemon is of a release without vitals: only Vitals.Cluster is set
+	Vitals     *mount.Vitals // nil if Dead or Silent
 }
 
 // Check is a condition with a name.
@@ -77,13 +79,13 @@ var Checks = []Check{
 	{"device_stalled", Critical, "a device has completed no request for 15 s", deviceStalled},
 	{"damage_seen", Critical, "this mount or its server has read damaged metadata", damageSeen},
 	{"no_leader", Critical, "this mount hears no leader", noLeader},
-	{"fence_waiting", Critical, "the server waits until a mount is fenced; seen on the leader's host", fenceWaiting},
+	{"fence_waiting", Critical, "the server waits until a mount returns or is fenced", fenceWaiting},
 	{"commits_failing", Critical, "this mount repeats a commit that failed", commitsFailing},
 	{"lease_ending", Critical, "no server has answered for 10 s; writes wait after 15 s", leaseEnding},
 	{"space_full", Critical, "a device is 98% full", spaceBetween(fullPercent, math.Inf(1))},
 	{"space_low", Warning, "a device is 90% full", spaceBetween(lowPercent, fullPercent)},
 	{"data_write_failed", Warning, "file data could not be written since this mount began", dataWriteFailed},
-	{"server_not_ready", Warning, "the server starts, stops, or waits for mounts to come back", serverNotReady},
+	{"server_not_ready", Warning, "the server starts, stops, waits for mounts to come back, or does not answer", serverNotReady},
 	{"member_unresponsive", Warning, "a quorum member does not answer", memberUnresponsive},
 	{"client_unresponsive", Warning, "a mount without a quorum slot does not answer", clientUnresponsive},
 	{"locks_late", Warning, "a mount keeps locks that others wait for; seen on the leader's host", locksLate},
@@ -107,13 +109,14 @@ func Judge(mounts ...Facts) (Severity, []Finding) {
 	return worst, list
 }
 
-// command is a command of this program with the mount's directory at its end, quoted for a shell.
-func (f *Facts) command(words string) string {
-	dir := f.Dir
-	if strings.Trim(strings.ToLower(dir), "abcdefghijklmnopqrstuvwxyz0123456789/._-") != "" {
-		dir = "'" + strings.ReplaceAll(dir, "'", `'\''`) + "'"
+// command is a command of this program with the mount's directory at its end.
+func (f *Facts) command(words string) string { return "scoutfs " + words + " " + shellQuoted(f.Dir) }
+
+func shellQuoted(path string) string {
+	if strings.Trim(strings.ToLower(path), "abcdefghijklmnopqrstuvwxyz0123456789/._-") == "" {
+		return path
 	}
-	return "scoutfs " + words + " " + dir
+	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
 func describe(p *mount.Peer) string {
@@ -122,13 +125,16 @@ func describe(p *mount.Peer) string {
 
 func deadMount(f *Facts, found report) {
 	if f.Dead {
-		found(f.command("umount"), "the daemon has ended, and programs get errors: read its log, then unmount and mount again")
+		found(f.command("umount"), "the daemon has ended, and programs get errors: read its log (journalctl -t scoutfs, syslog or /var/log/scoutfs.log), "+
+			"then unmount and mount again")
 	}
 }
 
 func daemonUnresponsive(f *Facts, found report) {
-	if f.Silent != nil {
-		found(f.command("umount -f"), "%v: if it is stopped, continue it; else end the mount, which loses uncommitted changes", f.Silent)
+	if f.StoppedPID != 0 {
+		found(fmt.Sprint("kill -CONT ", f.StoppedPID), "a signal has stopped the daemon, and programs wait: continue it")
+	} else if f.Silent != nil {
+		found(f.command("umount -f"), "%v: if that lasts, end the mount, which loses uncommitted changes", f.Silent)
 	}
 }
 
@@ -139,7 +145,8 @@ func deviceStalled(f *Facts, found report) {
 }
 
 func damageSeen(f *Facts, found report) {
-	const command, remedy = "scoutfs check --repair META DATA", "unmount everywhere, then repair the volume"
+	const remedy = "unmount everywhere, then repair the volume"
+	command := "scoutfs check --repair " + shellQuoted(cmp.Or(f.Meta, "META")) + " " + shellQuoted(cmp.Or(f.Data, "DATA"))
 	if v := f.Vitals; v.Cluster.Damage != "" {
 		found(command, "damage ended the server (%s): "+remedy, v.Cluster.Damage)
 	} else if v.Corrupt > 0 {
@@ -148,16 +155,49 @@ func damageSeen(f *Facts, found report) {
 }
 
 func noLeader(f *Facts, found report) {
-	if c := &f.Vitals.Cluster; c.Fsid != "" && c.LeaderSlot == nil {
-		why := fmt.Sprintf("an election needs %d of the %d members: mount them, and check the network", c.VotesNeeded, len(c.Slots))
-		found(f.command("quorum-status -p"), "no leader: %s", cmp.Or(c.ServerError, why))
+	c := &f.Vitals.Cluster
+	if c.Fsid == "" || c.LeaderSlot != nil {
+		return
 	}
+	up := 0
+	for _, s := range c.Slots {
+		if isSlotUp(f.Vitals, &s) {
+			up++
+		}
+	}
+	why := fmt.Sprintf("an election needs %d of the %d members: mount them, and check the network", c.VotesNeeded, len(c.Slots))
+	if up >= c.VotesNeeded { // else ServerError may be of a failure long ago
+		why = cmp.Or(c.ServerError, "enough members answer for an election: if none wins within a minute, read their logs")
+	}
+	found(f.command("quorum-status -p"), "no leader: %s", why)
 }
 
+// fenceWaiting also reports mounts without a fence request. While no agent answers, the request exists only half of the
+// time, and on another host after each election, but programs wait all the time and on all hosts.
 func fenceWaiting(f *Facts, found report) {
-	for _, r := range f.Vitals.Cluster.Fencing {
-		if !r.Fenced && !r.Answers {
-			found(r.Confirm, "mount %s of host %s is to be fenced since %d s (%s): confirm only when it cannot write any more", r.Rid, r.Address, r.Elapsed, r.Reason)
+	const remedy = "first switch that host off, or run scoutfs fence %[1]s there with success; only then confirm here"
+	v, known := f.Vitals, make(map[string]bool)
+	for _, r := range v.Cluster.Fencing {
+		if known[r.Rid] = true; !r.Fenced && !r.Answers {
+			found(r.Confirm, "mount %s of host %s has to be fenced (%s, %d s ago), and programs wait: "+remedy, r.Rid, r.Address, r.Reason, r.Elapsed)
+		}
+	}
+	var missing []mount.MissingState
+	if s := v.Cluster.Server; s != nil {
+		missing = s.Missing
+	}
+	leader := "the leader's host"
+	if i := slices.IndexFunc(v.Mounts, func(p mount.Peer) bool { return p.Role == mount.RoleLeader }); i >= 0 {
+		leader += ", " + cmp.Or(v.Mounts[i].Host, v.Mounts[i].Address)
+	}
+	for _, p := range v.Mounts {
+		if !p.Disconnected || known[p.Rid] {
+			continue
+		}
+		if i := slices.IndexFunc(missing, func(m mount.MissingState) bool { return m.Rid == p.Rid }); i >= 0 {
+			found(missing[i].Confirm, "mount %s of host %s has not come to the new server, and programs wait; if it does not return, "+remedy, p.Rid, p.Address)
+		} else {
+			found(f.command("quorum-status -p"), "the server has lost %s, and programs can wait until it returns or is fenced: check that host, and ask on %s", describe(&p), leader)
 		}
 	}
 }
@@ -170,20 +210,20 @@ func commitsFailing(f *Facts, found report) {
 
 func leaseEnding(f *Facts, found report) {
 	if left := f.Vitals.Lease; left != nil && *left < leaseSecs {
-		found(f.command("quorum-status -p"), "no server answers, and the lease has %.0f s left; without it writes wait: check the leader and the network", *left)
+		found(f.command("quorum-status -p"), "no server answers, and the lease has %.0f s left; without it writes wait: check the leader, its metadata device and the network", *left)
 	}
 }
 
 func spaceBetween(from, to float64) func(*Facts, report) {
 	return func(f *Facts, found report) {
-		check := func(name string, d mount.DeviceSpace) {
+		check := func(name string, d mount.DeviceSpace, remedy string) {
 			if used := 100 - 100*float64(d.Free)/float64(d.Size); used >= from && used < to {
-				found(f.command("df -h -p"), "the %s device is %d%% full: remove or release files, or grow it with scoutfs resize-devices", name, int(used))
+				found(f.command("df -h -p"), "the %s device is %d%% full%s, or grow it with scoutfs resize-devices", name, int(used), remedy)
 			}
 		}
 		if s := f.Vitals.Space; s != nil {
-			check("metadata", s.Meta)
-			check("data", s.Data)
+			check("metadata", s.Meta, ", with reserved blocks, which scoutfs df counts only on the leader's mount: remove files")
+			check("data", s.Data, ": remove or release files")
 		}
 	}
 }
@@ -196,11 +236,13 @@ func dataWriteFailed(f *Facts, found report) {
 
 func serverNotReady(f *Facts, found report) {
 	switch s := f.Vitals.Cluster.Server; {
-	case s == nil:
+	case s == nil || f.Vitals.Cluster.LeaderSlot == nil:
 	case s.State != "up":
 		found(f.command("quorum-status -p"), "the server is %s: ask on the leader's host what it waits for", s.State)
 	case len(s.Missing) > 0:
 		found(f.command("quorum-status -p"), "mounts that the new server waits for: %d", len(s.Missing))
+	case f.Vitals.Space == nil && !f.Older:
+		found(f.command("quorum-status -p"), "the server does not answer: check the host of slot %d, which leads, and the network", *f.Vitals.Cluster.LeaderSlot)
 	}
 }
 
@@ -269,7 +311,6 @@ func clocksApart(f *Facts, found report) {
 }
 
 func mixedVersions(f *Facts, found report) {
-	const remedy = "upgrade the older mounts, one at a time"
 	versions := make(map[string]bool)
 	for _, p := range f.Vitals.Mounts {
 		if p.Answers {
@@ -277,8 +318,9 @@ func mixedVersions(f *Facts, found report) {
 		}
 	}
 	if f.Older {
-		found("scoutfs --version", "the daemon is older than this command, and reports only the quorum: "+remedy)
+		found(f.command("umount"), "the daemon is older than this command, and reports only the quorum: unmount and mount again, one host at a time")
 	} else if len(versions) > 1 {
-		found(f.command("mounts -p"), "the mounts run the versions %s: "+remedy, strings.Join(slices.Sorted(maps.Keys(versions)), ", "))
+		found(f.command("mounts -p"), "the mounts run the versions %s: run scoutfs upgrade on the older ones, one at a time; unmount and mount again where it refuses",
+			strings.Join(slices.Sorted(maps.Keys(versions)), ", "))
 	}
 }

@@ -50,6 +50,10 @@ func TestCodes(t *testing.T) {
 		}},
 		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Fencing = []mount.FenceState{{Confirm: "confirm"}} }},
 		{"", func(_ *Facts, v v) { v.Cluster.Fencing = []mount.FenceState{{Fenced: true}, {Answers: true}} }},
+		{"fence_waiting", func(_ *Facts, v v) { v.Mounts[1].Disconnected = true }},
+		{"", func(_ *Facts, v v) {
+			v.Mounts[1].Disconnected, v.Cluster.Fencing = true, []mount.FenceState{{Rid: "2", Fenced: true}}
+		}},
 		{"commits_failing", func(_ *Facts, v v) { v.CommitsFailing = true }},
 		{"lease_ending", func(_ *Facts, v v) { *v.Lease = 4 }},
 		{"space_full", func(_ *Facts, v v) { v.Space.Data.Free = 0 }},
@@ -57,6 +61,7 @@ func TestCodes(t *testing.T) {
 		{"data_write_failed", func(_ *Facts, v v) { v.DataErrors = 1 }},
 		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.State = "starting" }},
 		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.Missing = []mount.MissingState{{}} }},
+		{"server_not_ready", func(_ *Facts, v v) { v.Space = nil }},
 		{"member_unresponsive", func(_ *Facts, v v) { v.Cluster.Slots[1].State, v.Mounts[1].Answers = mount.SlotSilent, false }},
 		{"member_unresponsive", func(_ *Facts, v v) { v.Cluster.Slots[1].State, v.Mounts[1].Answers = mount.SlotMounted, false }},
 		{"", func(_ *Facts, v v) { v.Cluster.Slots[1].State = mount.SlotSilent }}, // a follower of the original
@@ -90,6 +95,29 @@ func TestCodes(t *testing.T) {
 	}
 	if f := healthy(); f.command("df -p") != `scoutfs df -p '/mnt/it'\''s'` {
 		t.Errorf("not quoted: %s", f.command("df -p"))
+	}
+}
+
+// TestAdvice: message and command fit the cause.
+func TestAdvice(t *testing.T) {
+	type v = *mount.Vitals
+	for want, change := range map[string]func(*Facts, v){
+		"| kill -CONT 42": func(f *Facts, _ v) { f.Silent, f.StoppedPID, f.Vitals = errors.New("silent"), 42, nil },
+		"| scoutfs check --repair /dev/m '/dev/d 1'":    func(f *Facts, v v) { f.Meta, f.Data, v.Corrupt = "/dev/m", "/dev/d 1", 1 },
+		"the leader's host, h1 | scoutfs quorum-status": func(_ *Facts, v v) { v.Mounts[1].Disconnected = true },
+		"only then confirm here | confirm 2": func(_ *Facts, v v) {
+			v.Mounts[1].Disconnected, v.Cluster.Server.Missing = true, []mount.MissingState{{Rid: "2", Confirm: "confirm 2"}}
+		},
+		"no leader: port in use": func(_ *Facts, v v) { v.Cluster.LeaderSlot, v.Cluster.ServerError = nil, "port in use" },
+		"needs 2 of the 3 members": func(_ *Facts, v v) {
+			v.Cluster.LeaderSlot, v.Cluster.ServerError, v.Cluster.Slots[1].State, v.Mounts[1].Answers = nil, "long ago", mount.SlotSilent, false
+		},
+	} {
+		f := healthy()
+		change(&f, f.Vitals)
+		if _, found := Judge(f); len(found) == 0 || !strings.Contains(found[0].Message+" | "+found[0].Command, want) {
+			t.Errorf("no %q in %+v", want, found)
+		}
 	}
 }
 

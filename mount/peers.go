@@ -43,6 +43,8 @@ type Peer struct {
 	Lag        *float64 `json:"lag_secs"`          // until its answer was here
 	Clock      *float64 `json:"clock_offset_secs"` // how far its clock is ahead, within half of Lag
 	FenceAgent *bool    `json:"fence_agent"`       // a fence daemon runs on its host
+
+	Disconnected bool `json:"disconnected"` // the server has answered that it has no connection to the mount
 }
 
 // peerList asks the mounts of the volume about themselves.
@@ -142,7 +144,7 @@ func (m *Mount) askPeer(rid format.Rid) peerAnswer {
 
 // set adds what a mount has answered.
 func (p *Peer) set(a peerAnswer) {
-	if a.err != nil || a.resp.IsAbsent() {
+	if p.Disconnected = a.err == nil && a.resp.IsAbsent(); a.err != nil || p.Disconnected {
 		return
 	}
 	p.Answers, p.Lag = true, new(a.lag.Round(time.Microsecond).Seconds())

@@ -70,7 +70,8 @@ func TestHealth(t *testing.T) {
 	go func() { hung <- victim.outputOf("health", "--json")() }()
 	awaitText(t, other.outputOf("mounts"), ` member \d +unknown .* no answer`, ` leader .*ms`)
 	awaitText(t, other.outputOf("health"), `^warning member_unresponsive .*\n  run: scoutfs quorum-status`, `exit 1`)
-	if out := <-hung; !strings.Contains(out, `"code":"daemon_unresponsive"`) || !strings.HasSuffix(out, "exit 2") {
+	if out := <-hung; !strings.Contains(out, `"code":"daemon_unresponsive"`) || !strings.Contains(out, fmt.Sprint("kill -CONT ", pid)) ||
+		!strings.HasSuffix(out, "exit 2") {
 		t.Errorf("stopped daemon: %s", out)
 	}
 
@@ -83,6 +84,28 @@ func TestHealth(t *testing.T) {
 	victim.mount()
 	awaitText(t, other.outputOf("health"), `\ASCOUTFS OK`)
 	awaitText(t, (&volume{t: t, run: other.run, mnt: t.TempDir()}).outputOf("health"), `\ASCOUTFS UNKNOWN: .* is not in a mounted`, `exit 3`)
+}
+
+// TestHealthOfOtherHosts: each host reports a dead mount that no agent fences, also before there is a fence request.
+func TestHealthOfOtherHosts(t *testing.T) {
+	nodes := separate(t, newCluster(t, 3)).nodes
+	defer endAll(nodes) // before the directories of the hosts are removed
+	s := askQuorum(t, nodes[0].meta)
+	leader := s.leader()
+	if leader < 0 {
+		t.Fatal("no leader")
+	}
+	victim, other := nodes[(leader+1)%3], nodes[(leader+2)%3]
+	awaitText(t, func() string { return other.must("mounts", "--run-dir", other.run) }, `\A.*\n(.*ms.*\n?){3}\z`) // the only mount of its host
+	rid := regexp.MustCompile(`(\w{16})\*`).FindStringSubmatch(victim.outputOf("mounts")())[1]
+	victim.kill()
+	for _, v := range []*volume{nodes[leader], other} {
+		awaitText(t, v.outputOf("health"), `^critical fence_waiting .*mount `+rid, `exit 2`)
+	}
+	awaitText(t, other.outputOf("mounts"), `^`+rid+` .* disconnected`)
+	other.must("fence", "--confirm", "--registry-dir", nodes[leader].run, rid)
+	victim.mount()
+	awaitText(t, other.outputOf("health"), `\ASCOUTFS OK`)
 }
 
 // TestMetricsAndTop: a mount whose port is taken works, and serves its metrics as soon as the port is free, also after an upgrade.

@@ -72,7 +72,7 @@ type healthReport struct {
 
 func runHealth(c *cobra.Command, runDir string) (err error) {
 	path := targetPath(c)
-	if !c.Flags().Changed("path") && os.Getenv(mountPathEnv) == "" {
+	if !namesPath(c) {
 		path = ""
 	}
 	var facts []monitor.Facts
@@ -204,7 +204,7 @@ func deadOfVolume(all []*record, id string) (dead []monitor.Facts) {
 
 // askDaemon reads the vitals of a live daemon.
 func askDaemon(runDir string, r *record) monitor.Facts {
-	f := monitor.Facts{Dir: r.Dir}
+	f := monitor.Facts{Dir: r.Dir, Meta: r.Meta, Data: r.Data}
 	var err error
 	f.Vitals, err = readStatus[mount.Vitals](filepath.Join(statusTree(runDir, r.ID), mount.VitalsFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -214,11 +214,18 @@ func askDaemon(runDir string, r *record) monitor.Facts {
 			f.Vitals.Cluster = *s
 		}
 	}
-	if errors.Is(err, syscall.ETIMEDOUT) {
+	switch {
+	case err == nil:
+		return f
+	case errors.Is(err, syscall.ETIMEDOUT):
 		err = fmt.Errorf("no answer within %v", statusWait)
+	case fuseconn.IsDead(r.Dir): // a killed daemon stays a process until its last thread has ended
+		return monitor.Facts{Dir: r.Dir, Dead: true}
 	}
-	if err != nil {
-		return monitor.Facts{Dir: r.Dir, Silent: fmt.Errorf("the daemon (process %d) does not report its state (%w)", r.PID, err)}
+	f = monitor.Facts{Dir: r.Dir, Silent: fmt.Errorf("the daemon (process %d) does not report its state (%w)", r.PID, err)}
+	pid := r.daemon().LocalPID()
+	if status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)); strings.Contains(string(status), "\nState:\tT") {
+		f.StoppedPID = pid
 	}
 	return f
 }

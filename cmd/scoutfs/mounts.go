@@ -34,7 +34,8 @@ Columns, and the fields of --json, which are null where they are not known:
   ROLE     role: leader, member or client; quorum_slot_nr
   VERSION  version
   AGE      age_secs, since its daemon started
-  LAG      lag_secs, until its answer was here; answers is false without one
+  LAG      lag_secs, until its answer was here; answers is false without one,
+           and disconnected is true if the server has lost the mount
   CLOCK    clock_offset_secs, how far its clock is ahead of this host's
   AGENT    fence_agent, whether scoutfs fenced runs on its host
 
@@ -44,7 +45,7 @@ Exit codes: 0 success, 1 the list cannot be read, 64 wrong arguments.`,
 		Args: cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error { return runMounts(c, runDir) },
 	}
-	addPathOption(c)
+	addMountOption(c)
 	addJSONOption(c, "an array of JSON objects")
 	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
 	return c
@@ -60,26 +61,42 @@ func runMounts(c *cobra.Command, runDir string) error {
 			return err
 		}
 	}
-	r, err := liveRecordOf(runDir, targetPath(c))
+	r, err := liveRecordOf(c, runDir)
 	if err != nil {
 		return err
 	}
-	switch f := askDaemon(runDir, r); {
+	f := askDaemon(runDir, r)
+	switch {
+	case f.Dead:
+		return deadDaemon(r)
 	case f.Silent != nil:
 		return fmt.Errorf("%s: %w: try another host", r.Dir, f.Silent)
 	case f.Older:
 		return olderDaemon(r)
 	case f.Vitals.Mounts == nil:
 		return fmt.Errorf("%s: cannot read the list of mounts from %s: see scoutfs health: %w", r.Dir, r.Meta, syscall.EIO)
-	case wantsJSON(c):
-		return printJSON(c.OutOrStdout(), f.Vitals.Mounts)
-	default:
-		return printMounts(c.OutOrStdout(), f.Vitals.Mounts)
+	case f.Vitals.Space == nil:
+		fmt.Fprintf(c.ErrOrStderr(), "%s: no server answers, so the other mounts cannot be asked: see scoutfs health\n", r.Dir)
 	}
+	if wantsJSON(c) {
+		return printJSON(c.OutOrStdout(), f.Vitals.Mounts)
+	}
+	return printMounts(c.OutOrStdout(), f.Vitals.Mounts)
 }
 
-// liveRecordOf returns the mount that contains a path, if its daemon lives.
-func liveRecordOf(runDir, path string) (*record, error) {
+// addMountOption adds the -p of [liveRecordOf].
+func addMountOption(c *cobra.Command) {
+	c.Flags().StringP("path", "p", "", "any `PATH` in a mount, default $"+mountPathEnv+", the only mount of this host, or the current directory")
+}
+
+// liveRecordOf returns the mount that a command names, if its daemon lives.
+func liveRecordOf(c *cobra.Command, runDir string) (*record, error) {
+	path := targetPath(c)
+	if all := allRecords(runDir); !namesPath(c) && len(all) == 1 {
+		path = all[0].Dir
+	} else if !namesPath(c) && len(all) == 0 {
+		return nil, fmt.Errorf("no volume is mounted on this host: %w", syscall.EINVAL)
+	}
 	r, err := recordOf(runDir, path)
 	switch {
 	case err != nil:
@@ -87,9 +104,17 @@ func liveRecordOf(runDir, path string) (*record, error) {
 	case r == nil:
 		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s: %w", path, mountsHere(allRecords(runDir)), syscall.EINVAL)
 	case !r.lives():
-		return nil, fmt.Errorf("the daemon of %s is dead: unmount and mount again: %w", r.Dir, syscall.ENOTCONN)
+		return nil, deadDaemon(r)
 	}
 	return r, nil
+}
+
+func namesPath(c *cobra.Command) bool {
+	return c.Flags().Changed("path") || os.Getenv(mountPathEnv) != ""
+}
+
+func deadDaemon(r *record) error {
+	return fmt.Errorf("the daemon of %s is dead: unmount and mount again: %w", r.Dir, syscall.ENOTCONN)
 }
 
 func olderDaemon(r *record) error {
@@ -110,7 +135,9 @@ func printMounts(w io.Writer, peers []mount.Peer) error {
 		if p.Age != nil {
 			age = (time.Duration(*p.Age) * time.Second).String()
 		}
-		if p.Lag != nil {
+		if p.Disconnected {
+			lag = "disconnected"
+		} else if p.Lag != nil {
 			lag = fmt.Sprintf("%.1fms", *p.Lag*1000)
 		}
 		if p.Clock != nil {

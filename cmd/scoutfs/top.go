@@ -63,7 +63,7 @@ Exit codes: 0 success, 1 the daemon cannot be asked, 64 wrong arguments.`,
 		Args: cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error { return t.run(c) },
 	}
-	addPathOption(c)
+	addMountOption(c)
 	addJSONOption(c, "a JSON object for each interval")
 	c.Flags().StringVar(&t.by, "by", "op", "rows: op, user or program")
 	c.Flags().Float64VarP(&t.seconds, "delay", "d", 2, "`SECONDS` of an interval")
@@ -79,7 +79,7 @@ func (t *top) run(c *cobra.Command) (err error) {
 	if !(t.seconds >= 0.1 && t.seconds <= 86400) {
 		return usagef("option '--delay' takes seconds from 0.1 to 86400")
 	}
-	if t.r, err = liveRecordOf(t.runDir, targetPath(c)); err != nil {
+	if t.r, err = liveRecordOf(c, t.runDir); err != nil {
 		return err
 	}
 	before, err := t.read()
@@ -139,8 +139,8 @@ func (t *top) read() (map[string]fuseconn.Usage, error) {
 
 func (t *top) explain(err error) error {
 	switch {
-	case !t.r.lives():
-		return fmt.Errorf("the daemon of %s has ended: %w", t.r.Dir, syscall.ENOTCONN)
+	case !t.r.lives() || !errors.Is(err, syscall.ETIMEDOUT) && fuseconn.IsDead(t.r.Dir):
+		return fmt.Errorf("the daemon of %s has ended, see scoutfs health: %w", t.r.Dir, syscall.ENOTCONN)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("only root can see requests by %s: %w", t.by, syscall.EPERM)
 	case errors.Is(err, fs.ErrNotExist):
@@ -201,24 +201,39 @@ func newTopFrame(before, now map[string]fuseconn.Usage, interval time.Duration) 
 func (t *top) print(w io.Writer, f *topFrame) error {
 	var b strings.Builder
 	var sum topRow
-	rows := f.Rows
-	for _, r := range rows {
+	for _, r := range f.Rows {
 		sum.Requests, sum.Read, sum.Written = sum.Requests+r.Requests, sum.Read+r.Read, sum.Written+r.Written
-	}
-	if size, err := unix.IoctlGetWinsize(int(os.Stdout.Fd()), unix.TIOCGWINSZ); err == nil && isProgram && t.count != 1 && size.Row > 4 {
-		b.WriteString("\x1b[H\x1b[2J")
-		rows = rows[:min(len(rows), int(size.Row)-4)]
 	}
 	fmt.Fprintf(&b, "%s %s: %.0f requests/s, %s/s read, %s/s written\n", f.Time.Format(time.TimeOnly), t.r.Dir, sum.Requests, base(uint64(sum.Read)), base(uint64(sum.Written)))
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "%s\tREQ/S\tREAD/S\tWRITE/S\tMEAN\tP50\tP99\n", strings.ToUpper(t.by))
-	for _, r := range rows {
+	for _, r := range f.Rows {
 		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%s\t%s\t%s\n", quotedIfOdd(r.Name), r.Requests, base(uint64(r.Read)), base(uint64(r.Written)),
 			shortTime(r.Mean), shortTime(r.P50), shortTime(r.P99))
 	}
 	_ = table.Flush() // it writes to memory
-	_, err := fmt.Fprintln(w, b.String())
+	text := b.String() + "\n"
+	if size, err := unix.IoctlGetWinsize(int(os.Stdout.Fd()), unix.TIOCGWINSZ); err == nil && isProgram && t.count != 1 && size.Row > 1 && size.Col > 0 {
+		text = "\x1b[H\x1b[2J" + clip(b.String(), int(size.Row)-1, int(size.Col))
+	}
+	_, err := io.WriteString(w, text)
 	return err
+}
+
+// clip cuts a text to a window. A line that wrapped would scroll the heading away.
+func clip(text string, rows, columns int) string {
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		if rows--; rows >= 0 {
+			line = strings.TrimSuffix(line, "\n")
+			cut := fmt.Sprintf("%.*s", columns, line)
+			if i := strings.LastIndexByte(cut, ' '); i > 0 && cut != line && line[len(cut)] != ' ' {
+				cut = cut[:i] // a part of a figure would look like another figure
+			}
+			b.WriteString(cut + "\n")
+		}
+	}
+	return b.String()
 }
 
 func shortTime(seconds float64) string {

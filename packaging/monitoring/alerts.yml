@@ -10,19 +10,19 @@ groups:
           summary: "volume {{ $labels.fsid }} on {{ $labels.instance }} is in a critical state"
           description: "Run scoutfs health on that host."
       - alert: ScoutFSHealth
-        expr: scoutfs_health_status == 1
+        expr: scoutfs_health_status >= 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "volume {{ $labels.fsid }} on {{ $labels.instance }} needs attention"
           description: "Run scoutfs health on that host."
       - alert: ScoutFSOffline
-        expr: scoutfs_health_detail{code=~"no_leader|lease_ending|fence_waiting"} == 1
-        for: 1m
+        # Not "for": while a fence waits, each new server changes the code, or clears it for a moment.
+        expr: sum_over_time(max by (fsid, instance) (scoutfs_health_detail{code=~"no_leader|lease_ending|fence_waiting"})[2m:10s]) > 6
         labels: {severity: critical}
         annotations:
-          summary: "volume {{ $labels.fsid }} on {{ $labels.instance }} waits: {{ $labels.code }}"
-          description: "Run scoutfs quorum-status on the hosts of the members."
+          summary: "volume {{ $labels.fsid }} on {{ $labels.instance }} waits for a server or a fence"
+          description: "Run scoutfs health on that host."
       - alert: ScoutFSQuorumAtRisk
         expr: |-
           sum by (fsid) (max by (fsid, slot) (scoutfs_quorum_slot_up)) <= max by (fsid) (scoutfs_quorum_votes_needed)
@@ -87,6 +87,13 @@ groups:
         annotations:
           summary: "{{ $value }} files of volume {{ $labels.fsid }} have damaged copies"
           description: "Run scoutfs archive ls to find them, and check the destinations."
+      - alert: ScoutFSArchiveCopiesDamaged
+        # An agent replaces a damaged copy within seconds, so the rule above can miss a destination that loses data.
+        expr: max by (fsid, destination) (increase(scoutfs_archive_copies_verified_total{result="damaged"}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "copies of volume {{ $labels.fsid }} in {{ $labels.destination }} were found wrong or gone in the last hour"
+          description: "Read the agent's log, and check that destination."
       - alert: ScoutFSArchiveRequestWaiting
         expr: |-
           time() - min by (fsid) (scoutfs_archive_oldest_pending_timestamp_seconds) > 6 * 3600
