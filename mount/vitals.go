@@ -76,7 +76,7 @@ func (m *Mount) Vitals() *Vitals {
 	}
 	v.CommitsFailing = metricsOf(m.engine.Load(), (*txn.Engine).IsFailing)
 	c := m.LiveCounters()
-	v.DataErrors, v.Corrupt = c["txn_data_flush_fail"], c["block_cache_corrupt"]
+	v.DataErrors, v.Corrupt = c["txn_data_flush_fail"], c["block_cache_corrupt"]+c["txn_corrupt_reads"]
 	for name, n := range c {
 		if strings.HasPrefix(name, "corrupt_") {
 			v.Corrupt += n

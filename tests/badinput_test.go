@@ -242,6 +242,7 @@ func TestCorruptBtreeBlock(t *testing.T) {
 	if log := v.log(); !strings.Contains(log, fmt.Sprint(leaf)) {
 		t.Errorf("the log does not name block %d", leaf)
 	}
+	awaitText(t, v.outputOf("health"), `^critical damage_seen .*\n  run: scoutfs check --repair /`)
 	v.umount()
 	poke(t, v.meta, leaf<<16+100, good)
 	v.check()

@@ -152,6 +152,7 @@ func (e *Engine) withRoots(get func() (*snapshot, error), read func(*snapshot) e
 		seen := e.stats.stale.Add(1)
 		e.forest.snap.CompareAndSwap(s, nil)
 		if stale != nil && s.stale >= since && stale.roots.FSRoot == s.roots.FSRoot && stale.roots.LogsRoot == s.roots.LogsRoot {
+			e.stats.corrupt.Add(1)
 			return fmt.Errorf("%v, again with the same roots: %w", err, syscall.EIO)
 		}
 		stale, since = s, seen

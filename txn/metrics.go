@@ -20,6 +20,7 @@ type counters struct {
 	waits, undos         atomic.Int64
 	carried              atomic.Int64
 	misses, roots, stale atomic.Int64
+	corrupt              atomic.Int64
 	failing              atomic.Bool
 	times                latency.Histogram // of commits
 
@@ -112,9 +113,10 @@ type Metrics struct {
 	MetaRoomFreed int64  // and free
 	DataAvail     uint64 // data blocks, 4 KiB each
 
-	Misses     int64 // reads of the forest
-	Roots      int64 // times that the server was asked for roots
-	StaleReads int64 // reads that were repeated with newer roots
+	Misses       int64 // reads of the forest
+	Roots        int64 // times that the server was asked for roots
+	StaleReads   int64 // reads that were repeated with newer roots
+	CorruptReads int64 // reads that failed because a block stayed stale: its checksum or header is wrong
 }
 
 // Metrics returns a snapshot.
@@ -128,7 +130,7 @@ func (e *Engine) Metrics() Metrics {
 		CommitLast:   time.Duration(st.lastNs.Load()), CommitTotal: time.Duration(st.totalNs.Load()),
 		HoldWaits: st.waits.Load(), Undone: st.undos.Load(), CarriedOver: st.carried.Load(),
 		MetaRoomAvail: s.roomAvail.Load(), MetaRoomFreed: s.roomFreed.Load(), DataAvail: s.dataAvail.Load(),
-		Misses: st.misses.Load(), Roots: st.roots.Load(), StaleReads: st.stale.Load(),
+		Misses: st.misses.Load(), Roots: st.roots.Load(), StaleReads: st.stale.Load(), CorruptReads: st.corrupt.Load(),
 	}
 }
 

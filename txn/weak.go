@@ -41,7 +41,7 @@ type Weak struct {
 	mu    synctestlock.Mutex // held over reads of the super and the lists of trees, which concurrent callers share
 	last  *weakView          // +checklocks:mu
 
-	views, stale, totals atomic.Int64
+	views, stale, totals, corrupt atomic.Int64
 }
 
 // weakView is the trees of one super block. It is immutable.
@@ -71,14 +71,15 @@ func NewWeak(c *block.Cache) *Weak { return &Weak{cache: c} }
 
 // WeakMetrics is a snapshot of the counters of a [Weak].
 type WeakMetrics struct {
-	Views  int64 // times that the trees were looked up in the super block
-	Stale  int64 // reads that were repeated with newer trees
-	Totals int64 // items of totals read, of which there is one in each tree
+	Views   int64 // times that the trees were looked up in the super block
+	Stale   int64 // reads that were repeated with newer trees
+	Totals  int64 // items of totals read, of which there is one in each tree
+	Corrupt int64 // reads that failed because a block stayed stale
 }
 
 // Metrics returns a snapshot.
 func (w *Weak) Metrics() WeakMetrics {
-	return WeakMetrics{Views: w.views.Load(), Stale: w.stale.Load(), Totals: w.totals.Load()}
+	return WeakMetrics{Views: w.views.Load(), Stale: w.stale.Load(), Totals: w.totals.Load(), Corrupt: w.corrupt.Load()}
 }
 
 // Drop discards the current state: the next read sees all earlier commits.
@@ -106,6 +107,7 @@ func (w *Weak) Read(from, to *format.Key, out []WeakItem) (int, error) {
 		case v == nil || !errors.Is(err, syscall.ESTALE):
 			return 0, fmt.Errorf("txn: read committed items from %v: %w", *from, err)
 		case old != nil && old.roots == v.roots:
+			w.corrupt.Add(1)
 			return 0, fmt.Errorf("txn: read committed items from %v: %v, again with the same roots: %w", *from, err, syscall.EIO)
 		}
 		w.stale.Add(1)

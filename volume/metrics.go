@@ -60,6 +60,7 @@ type Metrics struct {
 	CorruptSymlinkInodeSize     int64
 	CorruptSymlinkMissingItem   int64
 	CorruptSymlinkNotNullTerm   int64
+	CorruptWeakReads            int64 // of totals and of the xattr index
 }
 
 // Metrics returns the current values of the counters.
@@ -97,6 +98,7 @@ func (v *Volume) Metrics() Metrics {
 		CorruptSymlinkInodeSize:     m.corruptSymlinkSize.Load(),
 		CorruptSymlinkMissingItem:   m.corruptSymlinkMissing.Load(),
 		CorruptSymlinkNotNullTerm:   m.corruptSymlinkTermination.Load(),
+		CorruptWeakReads:            weak.Corrupt,
 	}
 }
 
