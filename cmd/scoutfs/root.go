@@ -214,8 +214,14 @@ func ordered(root *cobra.Command) (list []*cobra.Command) {
 	return list
 }
 
-// version is what the go command recorded in the program.
+// packageVersion is set by packaging/build, through the linker.
+var packageVersion string
+
+// version is that of the package, or else what the go command recorded in the program.
 func version() string {
+	if packageVersion != "" {
+		return packageVersion
+	}
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
 		return info.Main.Version
 	}
