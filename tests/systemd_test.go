@@ -216,8 +216,10 @@ rm /etc/fstab; systemctl daemon-reload
 systemctl start scoutfs@mnt-archive
 upgrade mounted
 crash
+says 'Status: .the daemon has ended'
 works mounted
 unmount
+[ -z "$(journalctl -b -t scoutfs | grep 'umount failed')" ]
 `
 
 // systemd mounts again after the death of a daemon, from fstab and as a service, also if the
