@@ -8,7 +8,7 @@ FUZZTIME  ?= 30s
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down test race check lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover clean install packages packages-test
+.PHONY: help build up down test race check lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover clean install packages packages-test image-test
 
 # The daemons of tests stay out of the host's journal and /var/log.
 gateway campaign figures: export SCOUTFS_LOG_FILE = /dev/null
@@ -108,6 +108,9 @@ packages: build ## a deb and an rpm in dist/, of VERSION= and for ARCH=: the mod
 
 packages-test: build ## install, upgrade and remove both in a Debian root: root, debootstrap, minutes
 	GO="$(GO)" packaging/test
+
+image-test: ## build the Containerfile without a registry and run it: root, debootstrap, podman, minutes
+	GO="$(GO)" packaging/test-image
 
 clean: ## remove what the build made; never a volume
 	rm -rf bin dist coverage.out
