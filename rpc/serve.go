@@ -266,7 +266,7 @@ func (s *Server) converse(p *peer, l *link, h *format.NetHeader, g *format.NetGr
 		if cause := p.s.failure(); cause != nil {
 			err = cause
 		}
-		s.rare.Warn("lost "+ridString(p.rid), "rpc: connection to a client lost: check the network if it repeats", "rid", ridString(p.rid), "addr", l.addr.String(), "err", err)
+		s.rare.Warn("lost "+ridString(p.rid), "rpc: connection to a client lost: check its host and the network, unless that mount is being upgraded", "rid", ridString(p.rid), "addr", l.addr.String(), "err", err)
 	}
 	wg.Wait()
 }

@@ -190,7 +190,7 @@ func (m *members) fenceLocked(a membership.Action) (later func()) {
 func (m *members) beginFence(r *fencing) {
 	log := m.o.Log.With("rid", ridString(r.Rid), "address", r.Addr, "reason", r.Reason)
 	if m.state(r.Rid) == membership.Fenced || m.proven(r.Rid) {
-		log.Warn("mount is gone and can write nothing any more: mount it again on its host")
+		log.Warn("mount is gone and can write nothing any more: mount it again on its host, unless its supervisor does")
 		m.answered(r, true)
 		return
 	}

@@ -471,6 +471,9 @@ func TestWeakStale(t *testing.T) {
 	if n, err := weak.Read(&k, &to, out[:]); n != 0 || !errors.Is(err, syscall.EIO) {
 		t.Errorf("damaged: %d %v", n, err)
 	}
+	if damaged, stale := weak.Metrics().Corrupt, m.weak.Metrics().Corrupt; damaged != 1 || stale != 0 {
+		t.Errorf("%d reads of a damaged block and %d of a stale one count as corrupt, want 1 and 0", damaged, stale)
+	}
 }
 
 // BenchmarkWeakTotals reads a million totals, of which a part is changed in each

@@ -66,6 +66,7 @@ registry was lost, or the daemon cannot be ended. Then the host has to be switch
 				if err := mount.Confirm(registry, format.Rid(rid)); err != nil {
 					return fmt.Errorf("mount %s cannot be confirmed to be dead: %w", text, err)
 				}
+				fmt.Fprintln(c.ErrOrStderr(), "recorded for the servers of this host; if `scoutfs quorum-status` shows a leader on another host, confirm there too")
 				return nil
 			}
 			ctx, cancel := context.WithTimeoutCause(c.Context(), fenceLimit, fmt.Errorf("its daemon did not end in %v", fenceLimit))
