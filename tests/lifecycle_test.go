@@ -53,7 +53,7 @@ type lifecycle struct {
 // or may not have taken effect. Versions and block counts are compared after each step, the
 // index and the totals at the end.
 func TestArchiveLifecycle(t *testing.T) {
-	l := &lifecycle{t: t, nodes: newCluster(t, 3), archive: t.TempDir()}
+	l := &lifecycle{t: t, nodes: newCluster(t, 3, "orphan_scan_delay_ms=100"), archive: t.TempDir()}
 	for i := range 9 {
 		l.files = append(l.files, &archivedFile{name: fmt.Sprint("f", i)})
 		noError(t, "create", os.WriteFile(l.nodes[0].on(l.files[i].name), nil, 0o644))
@@ -139,23 +139,35 @@ func (l *lifecycle) compareIndexes() {
 		f.mu.Unlock()
 	}
 	slices.Sort(want)
-	for _, v := range l.nodes {
-		v.sh("touch .; sync .") // an open transaction holds the walk back
+	got := l.dataSeqIndex()
+	// The temporary file of a move whose daemon was killed is in the index until an orphan scan deletes it.
+	for end := time.Now().Add(time.Minute); len(got) > len(want) && time.Now().Before(end); {
+		time.Sleep(100 * time.Millisecond)
+		got = l.dataSeqIndex()
 	}
-	v := l.nodes[0]
-	var got []string
-	for line := range strings.Lines(v.must("walk-inodes", "--json", "-p", v.mnt, "--", "data_seq", "0", "-1")) {
-		var e struct{ Major, Ino uint64 }
-		noError(l.t, "walk-inodes", json.Unmarshal([]byte(line), &e))
-		got = append(got, fmt.Sprint(e.Major, " ", e.Ino))
-	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	if !slices.Equal(got, want) {
 		l.t.Errorf("the index has data_seq and inodes %q, want %q", got, want)
 	}
+	v := l.nodes[0]
 	v.dropWeak()
 	if got, want := v.must("read-xattr-totals", "-p", v.mnt), fmt.Sprintf("1.2.3 = %d, %d\n", sum, len(l.files)); got != want {
 		l.t.Errorf("totals %q, want %q", got, want)
 	}
+}
+
+// dataSeqIndex returns the entries of the index as sorted lines.
+func (l *lifecycle) dataSeqIndex() (entries []string) {
+	for _, v := range l.nodes {
+		v.sh("touch .; sync .") // an open transaction holds the walk back
+	}
+	v := l.nodes[0]
+	for line := range strings.Lines(v.must("walk-inodes", "--json", "-p", v.mnt, "--", "data_seq", "0", "-1")) {
+		var e struct{ Major, Ino uint64 }
+		noError(l.t, "walk-inodes", json.Unmarshal([]byte(line), &e))
+		entries = append(entries, fmt.Sprint(e.Major, " ", e.Ino))
+	}
+	slices.Sort(entries)
+	return entries
 }
 
 func closed(c <-chan struct{}) bool {

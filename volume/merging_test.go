@@ -171,7 +171,7 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	rng, begin := newRand(t), time.Now()
+	rng := newRand(t)
 	var stop atomic.Bool
 	var wg sync.WaitGroup
 	for i := range 9 {
@@ -192,9 +192,13 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 			}
 		})
 	}
-	for (counters.Snapshot().LogMergeComplete < merges || ms[2].eng.Metrics().StaleReads == 0) && !stop.Load() {
-		if time.Since(begin) > time.Minute {
-			t.Errorf("%d merges, %d stale reads", counters.Snapshot().LogMergeComplete, ms[2].eng.Metrics().StaleReads)
+	last, lastAt := counters.Snapshot().LogMergeComplete, time.Now()
+	for (last < merges || ms[2].eng.Metrics().StaleReads == 0) && !stop.Load() {
+		if done := counters.Snapshot().LogMergeComplete; done != last {
+			last, lastAt = done, time.Now()
+		}
+		if time.Since(lastAt) > time.Minute || last > 100*merges { // the limits are those of progress, not of the host's speed
+			t.Errorf("%d merges, %d stale reads", last, ms[2].eng.Metrics().StaleReads)
 			break
 		}
 		time.Sleep(time.Millisecond)

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
@@ -115,8 +116,10 @@ const lowMeta = 34681 + 3*4092
 
 // TestMetadataFull fills the metadata device until it is low: what may need more
 // fails with ENOSPC, all that gives some back works, also after a crash, and then
-// everything works again.
-func TestMetadataFull(t *testing.T) {
+// everything works again. Only in fake time does a quiet period prove that no commit or merge will make room.
+func TestMetadataFull(t *testing.T) { synctest.Test(t, testMetadataFull) }
+
+func testMetadataFull(t *testing.T) {
 	var merge atomic.Bool
 	w := newSized(t, 2, (lowMeta+2000)<<format.LargeShift, diskSize, func(o *server.Options) {
 		o.ForceMerge = func() bool { return merge.Swap(false) }
