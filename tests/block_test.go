@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -108,14 +109,14 @@ func TestBlockData(t *testing.T) {
 		put $T/a $d; blkdiscard -f -z $d; same $T/zero $d; cmp f $T/zero
 		[[ $(scoutfs block list --json) == *'"state":"live"'*'"size":4194304'* ]]
 		exec 7<$d; refused "in use by process" scoutfs block detach $d; exec 7<&-
-		refused "in use by $d" scoutfs umount $PWD; refused "serves block devices" scoutfs upgrade $PWD
+		refused "in use by $d" scoutfs umount $PWD
 		cat $T/b > $d; scoutfs block detach f; cmp f $T/b; [ ! -e $d ]
 		d=$(scoutfs block attach -r --number 7 f); [ $d = /dev/ublkb7 ]; same $T/b $d; refused "" put $T/a $d; scoutfs block detach $d
 		d=$(scoutfs block attach --sector-size 512 f)
 		for to in "$d oflag=direct" $T/b; do dd if=$T/a of=$to bs=512 seek=3 count=9 conv=notrunc status=none; done; same $T/b $d
 		scoutfs block detach $d
 		d=$(scoutfs block attach f); for from in a b a; do put $T/$from $d; same $T/$from $d; done; scoutfs block detach $d; cmp f $T/a
-		[ $(cat /run/scoutfs/sysfs/*/counters/data_pipelined) -gt 0 ]; scoutfs upgrade $PWD`)
+		[ $(cat /run/scoutfs/sysfs/*/counters/data_pipelined) -gt 0 ]`)
 	if strings.Contains(v.log(), "repeated with a copy") {
 		t.Error("transfers on the queue's ring fail")
 	}
@@ -197,6 +198,34 @@ func TestBlockRecovery(t *testing.T) {
 	v.must("block", "detach", dev)
 	for v.pid() != 0 {
 		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// Devices stay through upgrades, also through one that fails: under a load with more requests than tags, with a mounted file system, and
+// with a request that waits for archived data. Their files are protected all the time.
+func TestBlockUpgrade(t *testing.T) {
+	v := blockVolume(t)
+	out := v.blockSh(`head -c 1M /dev/urandom > $T/a; truncate -s 16M f e; cp $T/a r; mkdir $T/e
+		printf '#!/bin/sh\n[ $1 = upgrade ] && exec %s "$@"\nexec %s "$@" --no-such-option\n' ` + bin + " " + bin + ` > $T/bad; chmod +x $T/bad
+		f=$(scoutfs block attach --queues 1 f); e=$(scoutfs block attach e); mkfs.ext4 -q $e; mount -t ext4 $e $T/e
+		v=$(version r); scoutfs release r -V $v -o 512k -l 4k; r=$(scoutfs block attach --archived r)
+		same $T/a $r & waits=$!
+		(until [ -e $T/stop ]; do ` + fioVerify + ` --iodepth=128 --filename=$f >/dev/null; done) & load=$!
+		(until [ -e $T/stop ]; do refused busy rm f; cp $T/a $T/e; sync $T/e/a; done) & rm=$!
+		for round in 1 2 3; do sleep 1; scoutfs upgrade $PWD; done
+		refused "failed to take it over" scoutfs upgrade --program $T/bad $PWD
+		touch $T/stop; wait $load; wait $rm; kill -0 $waits
+		dd if=$T/a of=$T/part bs=4k skip=128 count=1 status=none; scoutfs stage $T/part r -V $v -o 512k; wait $waits
+		umount $T/e; e2fsck -fn $e >/dev/null 2>&1; for d in $e $f $r; do scoutfs block detach $d; done; rm e f r`)
+	t.Log(out)
+	pauses := regexp.MustCompile(`after a pause of (\S+)`).FindAllStringSubmatch(out, -1)
+	for _, m := range pauses {
+		if pause, err := time.ParseDuration(m[1]); err != nil || pause > 25*time.Second {
+			t.Errorf("a pause of %s: the driver has waited for the timeout of a request", m[1])
+		}
+	}
+	if len(pauses) != 3 {
+		t.Errorf("%d upgrades, want 3", len(pauses))
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/workgate"
 	"scoutfs/volume"
 )
 
@@ -26,8 +27,9 @@ const (
 	maxZero    = 1 << 30 // bytes of a discard
 
 	// quiesceWait is how long the driver may need to notice the death of a daemon. If all requests of a
-	// queue were under way, it takes their timeout of 30 s.
+	// queue were under way, it takes their timeout of 30 s: see reserveTag.
 	quiesceWait = 2 * time.Minute
+	quiescePoll = 5 * time.Millisecond // grows with the wait
 )
 
 // driver is the kernel's, or a simulated one.
@@ -56,6 +58,7 @@ type device struct {
 	info     deviceInfo
 	readOnly bool
 	size     atomic.Int64
+	requests *workgate.Gate // has those that are being served
 
 	stopping   chan struct{} // closed by stop
 	queues     sync.WaitGroup
@@ -110,20 +113,29 @@ func (d *device) start(sectorSize int) error {
 	return d.serveAfter(cmdStart)
 }
 
+// reserveTag keeps one tag of each queue idle. Older drivers notice the end of a daemon by the cancellation of an idle tag's
+// command, or else by the timeout of a request.
+func (d *device) reserveTag() error {
+	if d.info.Features&featureUpdateSize != 0 { // Linux 6.16
+		return nil
+	}
+	return os.WriteFile(fmt.Sprintf("/sys/block/ublkb%d/queue/nr_requests", d.info.ID), fmt.Appendln(nil, d.info.Depth-1), 0)
+}
+
 // resume serves a device whose daemon has died. The driver repeats the requests that had no answer.
 func (d *device) resume() error {
-	for end := time.Now().Add(quiesceWait); ; {
+	for began := time.Now(); ; {
 		err := d.driver.control(cmdStartRecovery, d.info.ID, 0, nil)
 		if err == nil {
 			return d.serveAfter(cmdEndRecovery)
 		}
-		if err != syscall.EBUSY || time.Now().After(end) {
+		if err != syscall.EBUSY || time.Since(began) > quiesceWait {
 			return fmt.Errorf("begin the recovery: %w", err)
 		}
 		select {
 		case <-d.stopping:
 			return syscall.EINTR
-		case <-time.After(50 * time.Millisecond):
+		case <-time.After(quiescePoll + time.Since(began)/32):
 		}
 	}
 }

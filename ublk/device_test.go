@@ -12,7 +12,9 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
+	"scoutfs/internal/workgate"
 	"scoutfs/iouring"
 	"scoutfs/volume"
 )
@@ -121,7 +123,7 @@ func (*simFile) DropPages()                                       {}
 
 func newDevice(t *testing.T, features uint64) (*device, *simDriver, *simFile) {
 	s, f := &simDriver{t: t, features: features, results: make(chan [2]int, 2*depth), fetched: make(chan int, depth)}, &simFile{}
-	d := &device{driver: s, file: f, log: slog.New(slog.DiscardHandler), stopping: make(chan struct{})}
+	d := &device{driver: s, file: f, log: slog.New(slog.DiscardHandler), stopping: make(chan struct{}), requests: new(workgate.Gate)}
 	d.size.Store(int64(len(f.data)))
 	ok(t, d.add(&Record{Number: -1, Queues: 4}))
 	return d, s, f
@@ -197,6 +199,35 @@ func TestResume(t *testing.T) {
 	if !slices.Equal(s.commands, want) || !slices.Equal(f.calls, []string{"sync"}) {
 		t.Errorf("commands %x after %q, want %x after a sync", s.commands, f.calls, want)
 	}
+}
+
+// A pause waits for requests that are being served. It keeps new ones, and those that were waiting for archived data.
+func TestPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, s, f := newDevice(t, 0)
+		ok(t, d.start(4096))
+		f.gate, f.err = make(chan struct{}), volume.ErrRestart
+		restarted := s.send(0, request{op: opFlush})
+		if synctest.Wait(); d.requests.Pause() {
+			t.Error("the pause does not wait for a request")
+		}
+		close(f.gate)
+		if synctest.Wait(); !d.requests.Pause() || len(restarted) > 0 {
+			t.Error("the pause waits for a request that was restarted, or that has an answer")
+		}
+		f.calls, f.err, f.gate = nil, nil, make(chan struct{})
+		kept := s.send(1, request{op: opWrite, n: 512})
+		if synctest.Wait(); len(f.calls) > 0 || len(kept) > 0 {
+			t.Errorf("a request was served during the pause: %q", f.calls)
+		}
+		d.requests.Resume()
+		written := <-kept
+		close(f.gate)
+		if flushed := <-restarted; written != 512 || flushed != 0 || !d.requests.Pause() {
+			t.Errorf("results %d and %d after the pause, want 512, 0 and no request left", written, flushed)
+		}
+		ok(t, d.stop())
+	})
 }
 
 func TestRecords(t *testing.T) {

@@ -88,12 +88,22 @@ func (q *queue) run(buffers []byte) {
 func (q *queue) begin(tag int) {
 	s := &q.slots[tag]
 	s.request = q.ring.request(tag)
+	if !q.d.requests.TryEnter() {
+		go q.serveAfterPause(tag)
+		return
+	}
 	plain := s.op == opRead || s.op == opWrite && s.flags&flagFUA == 0
 	if plain && q.d.check(&s.request) == nil && q.d.file.Start(&s.transfer, s.off, s.buf[:s.n], s.op == opWrite) {
 		q.ring.transfer(tag, s.transfer.FD, &s.transfer.Op)
 		return
 	}
 	go func() { q.answer(tag, q.serve(tag)) }()
+}
+
+// serveAfterPause keeps a request during a pause. If that ends with an exec, the driver gives the request to the new program.
+func (q *queue) serveAfterPause(tag int) {
+	q.d.requests.Enter(q.d.stopping)
+	q.answer(tag, q.serve(tag))
 }
 
 // serve performs a request by way of the tag's buffer, and may wait.
@@ -122,6 +132,7 @@ func (q *queue) finish(tag, res int) {
 	}
 	done, ended := s.transfer.TryFinish()
 	if done && (s.op == opRead || !q.d.file.HasPages()) {
+		q.d.requests.Leave()
 		q.ring.fetch(cmdCommit, tag, int32(s.n), s.buf)
 		return
 	}
@@ -147,7 +158,11 @@ func (q *queue) finishSlowly(tag int, done, ended bool) {
 // answer passes the result of a request to the queue's thread.
 func (q *queue) answer(tag int, err error) {
 	s := &q.slots[tag]
+	q.d.requests.Leave()
 	switch {
+	case errors.Is(err, volume.ErrRestart): // it was waiting for archived data when a pause began
+		go q.serveAfterPause(tag)
+		return
 	case errors.Is(err, syscall.ENOLINK), errors.Is(err, block.ErrShut): // the mount was aborted, and the driver gives the request to the next daemon
 		<-q.d.stopping
 		s.result = -int32(syscall.EIO)

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/workgate"
 	"scoutfs/volume"
 )
 
@@ -30,6 +31,9 @@ type Server struct {
 	Mount  string // id of the daemon
 	RunDir string
 	Log    *slog.Logger
+
+	changes  workgate.Gate // has the devices that start, grow or end
+	requests workgate.Gate // of all devices
 
 	mu      sync.Mutex
 	devices map[uint64]*attached // by token, also while they start and end; +checklocks:mu
@@ -55,15 +59,18 @@ type Request struct {
 	Archived bool // even if requests have to wait for the archive
 }
 
+var errRefused = fmt.Errorf("its mount is ending or being upgraded: %w", syscall.EAGAIN)
+
 func (s *Server) add(r Record) (*attached, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.refuses {
-		return nil, fmt.Errorf("its mount is ending or being upgraded: %w", syscall.EAGAIN)
+		return nil, errRefused
 	}
 	r.Fsid, r.Mount = s.Fsid, s.Mount
 	a := &attached{record: r, detach: make(chan chan error), ended: make(chan struct{})}
 	a.driver, a.log, a.readOnly, a.stopping = kernel{}, s.Log.With("file", r.File), r.ReadOnly, make(chan struct{})
+	a.requests = &s.requests
 	if len(s.devices) == 0 {
 		s.devices, s.idle = map[uint64]*attached{}, make(chan struct{})
 	}
@@ -87,7 +94,7 @@ func (s *Server) drop(a *attached, keep bool) {
 	}
 }
 
-// Refuse makes the server refuse new devices until Accept is called. If it has devices it does nothing, and returns a channel that is
+// Refuse makes the server refuse new devices. If it has devices it does nothing, and returns a channel that is
 // closed when they are gone.
 func (s *Server) Refuse() (busy <-chan struct{}) {
 	s.mu.Lock()
@@ -99,19 +106,16 @@ func (s *Server) Refuse() (busy <-chan struct{}) {
 	return nil
 }
 
-// Accept undoes Refuse.
-func (s *Server) Accept() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.refuses = false
-}
-
 // Attach makes a block device of a file.
 func (s *Server) Attach(r Request) (Record, error) {
 	r.Token, r.SectorSize, r.Queues = rand.Uint64(), cmp.Or(r.SectorSize, format.SmallSize), cmp.Or(r.Queues, min(runtime.NumCPU(), 4))
 	if r.SectorSize != 512 && r.SectorSize != format.SmallSize || r.Queues < 1 || r.Queues > 64 || r.Number < -1 || r.Number >= 1<<20 {
 		return Record{}, fmt.Errorf("sectors have 512 or 4096 bytes, a device has 1 to 64 queues and a number below 1048576: %w", syscall.EINVAL)
 	}
+	if !s.changes.TryEnter() {
+		return Record{}, errRefused
+	}
+	defer s.changes.Leave()
 	a, err := s.add(r.Record)
 	if err != nil {
 		return Record{}, err
@@ -185,66 +189,10 @@ func (s *Server) start(a *attached) (err error) {
 	if err != nil {
 		return errors.Join(err, a.stop())
 	}
+	if err := a.reserveTag(); err != nil {
+		a.log.Warn("an upgrade or a recovery under load can delay this device for 30 s: check that /sys is writable", "device", a.record.Device(), "err", err)
+	}
 	return nil
-}
-
-// Recover takes over, in the background, the devices of this volume whose daemon has died.
-func (s *Server) Recover() {
-	list, err := List(s.RunDir)
-	if err != nil {
-		s.Log.Warn("cannot look for block devices of an earlier daemon: check the run directory", "err", err)
-	}
-	for _, r := range list {
-		if r.Fsid != s.Fsid || r.Served {
-			continue
-		}
-		lock, err := r.lock(s.RunDir, 0)
-		if err != nil { // another mount was faster
-			continue
-		}
-		a, err := s.add(r)
-		if err != nil {
-			lock.Close()
-			continue
-		}
-		a.lock = lock
-		go s.recover(a)
-	}
-}
-
-func (s *Server) recover(a *attached) {
-	var err error
-	if a.info, err = a.record.find(a.driver); err != nil {
-		s.drop(a, err != syscall.ENODEV)
-		return
-	}
-	if a.info.State == stateDead { // its daemon died while it made or removed it
-		s.drop(a, a.stop() != nil)
-		return
-	}
-	a.attachment, err = s.Volume.Attach(&volume.Caller{Cancel: a.stopping}, a.record.Ino, a.record.Token, true)
-	if errors.Is(err, volume.ErrChanged) {
-		a.log.Error("removing a block device: unmount and check what was on it, then attach the file again", "device", a.record.Device(), "err", err)
-		s.drop(a, a.stop() != nil)
-		return
-	}
-	if err == nil {
-		a.file = a.attachment
-		a.size.Store(a.record.Size)
-		if err = a.record.write(a.lock); err == nil {
-			err = a.resume()
-		}
-		if err != nil {
-			err = errors.Join(err, a.stop(), a.attachment.Detach(&volume.Caller{}))
-		}
-	}
-	if err != nil {
-		a.log.Error("cannot recover a block device: end it with scoutfs block detach", "device", a.record.Device(), "err", err)
-		s.drop(a, true)
-		return
-	}
-	a.log.Info("recovered", "device", a.record.Device())
-	s.run(a)
 }
 
 // run follows the file until the device is detached, or another program stops it.
@@ -260,10 +208,15 @@ func (s *Server) run(a *attached) {
 		result := make(chan error, 1)
 		select {
 		case <-tick.C:
-			s.follow(a, &seen)
+			if s.changes.TryEnter() {
+				s.follow(a, &seen)
+				s.changes.Leave()
+			}
 			continue
 		case result = <-a.detach:
 		case <-stopped:
+			s.changes.Enter(nil)
+			defer s.changes.Leave()
 		}
 		err := a.stop()
 		if err == nil { // else requests may still come
@@ -305,6 +258,10 @@ func (s *Server) Detach(token uint64) error {
 	if a == nil {
 		return syscall.ENODEV
 	}
+	if !s.changes.TryEnter() {
+		return errRefused
+	}
+	defer s.changes.Leave()
 	result := make(chan error, 1)
 	select {
 	case a.detach <- result:

@@ -84,9 +84,7 @@ type Attachment struct {
 // continues the attachment with that token, whose mount has died, or fails with [ErrChanged]. c.Cancel also ends the waits of
 // later calls. EINVAL for what is no file, EBUSY if it is attached or open for writing on this mount.
 func (v *Volume) Attach(c *Caller, ino format.Ino, token uint64, resume bool) (*Attachment, error) {
-	a := &Attachment{v: v, ino: ino, token: token}
-	a.caller = Caller{Cancel: c.Cancel, Open: v.Opened(), attachment: a}
-	a.reads.Store(1) // the kernel may have pages already
+	a := v.newAttachment(c, ino, token)
 	err := a.edit(c, txn.Allocating, func(o *op, s *inodeEdit) error { return o.attachIn(s, a, resume) })
 	if resume && errors.Is(err, syscall.ESTALE) {
 		err = ErrChanged
@@ -99,6 +97,22 @@ func (v *Volume) Attach(c *Caller, ino format.Ino, token uint64, resume bool) (*
 		return nil, errors.Join(err, a.Detach(c))
 	}
 	return a, nil
+}
+
+func (v *Volume) newAttachment(c *Caller, ino format.Ino, token uint64) *Attachment {
+	a := &Attachment{v: v, ino: ino, token: token}
+	a.caller = Caller{Cancel: c.Cancel, Open: v.Opened(), attachment: a}
+	a.reads.Store(1) // the kernel may have pages already
+	return a
+}
+
+// AdoptAttachment continues an attachment of this mount's previous program, whose mark is committed. It waits for nothing, and
+// has to precede all calls that change files.
+func (v *Volume) AdoptAttachment(c *Caller, ino format.Ino, token uint64) *Attachment {
+	a := v.newAttachment(c, ino, token)
+	a.archived.Store(true) // not known
+	v.attached.byIno.Store(ino, a)
+	return a
 }
 
 // edit changes the inode in a transaction.

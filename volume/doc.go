@@ -52,7 +52,7 @@
 //	    quota rules (cluster)
 //	      orphans, totals, xattr index (cluster)
 //	        inode index (cluster), ascending by type and sequence
-//	          hold of the transaction
+//	          hold of the transaction, or an update of the kernel's sizes (growth.updates)
 //	            stripes (mutexes shared by inodes), ascending
 //	              tables: references, waiters, inode numbers (leaf mutexes)
 //

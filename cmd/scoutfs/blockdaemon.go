@@ -56,7 +56,6 @@ func askBlocks(runDir, id string, r blockRequest) (ublk.Record, error) {
 
 // serveBlocks recovers the block devices of an earlier daemon, and answers commands until stop is called.
 func (s *server) serveBlocks() (stop func()) {
-	s.blocks = &ublk.Server{Volume: s.m.Volume(), Fsid: s.m.Super().Hdr.Fsid, Mount: s.m.ID(), RunDir: s.args.runDir, Log: s.log}
 	s.blocks.Recover()
 	dir := blockSocketDir(s.args.runDir)
 	l, err := listenIn(dir, s.args.runDir, s.m.ID())

@@ -25,13 +25,17 @@ import (
 	"scoutfs/internal/workgate"
 	"scoutfs/kernelcache"
 	"scoutfs/mount"
+	"scoutfs/ublk"
 )
 
 // This file is the old program's part of an upgrade, successor.go the new one's. See doc/upgrade.md.
 
 // stateVersion has to change when a program could misread the handoverState of an earlier one, or needs other flags in the reply
-// to INIT. A new field whose zero value is right needs no change.
-const stateVersion = 1
+// to INIT. A new field whose zero value is right needs no change, unless earlier programs must not ignore it.
+const (
+	stateVersion       = 2
+	oldestStateVersion = 1 // that this program reads: it has no block devices
+)
 
 // handoverState is what the new program gets, encoded by package gob.
 type handoverState struct {
@@ -45,6 +49,7 @@ type handoverState struct {
 	FS     fusefs.State
 	Status []fusefs.StatusState
 	Mount  *mount.State
+	Blocks []ublk.State
 }
 
 // descriptors returns those that stay open across the exec.
@@ -52,6 +57,9 @@ func (h *handoverState) descriptors() []int {
 	fds := slices.Concat([]int{h.Reply, h.Program}, h.Conn.Descriptors(), h.Mount.Descriptors())
 	for _, s := range h.Status {
 		fds = append(append(fds, s.Lock), s.Conn.Descriptors()...)
+	}
+	for _, b := range h.Blocks {
+		fds = append(fds, b.Lock)
 	}
 	return fds
 }
@@ -191,10 +199,6 @@ func (s *server) checkProgram(ctx context.Context, program *os.File) error {
 
 // upgrade replaces this program. It returns only if the mount continues with it. ctx ends when a signal asks the daemon to end.
 func (s *server) upgrade(ctx context.Context, fs *fusefs.FS, r *upgradeRequest) error {
-	if s.blocks.Refuse() != nil {
-		return fmt.Errorf("it serves block devices: detach those that scoutfs block list shows: %w", syscall.EBUSY)
-	}
-	defer s.blocks.Accept()
 	live, stop := signal.NotifyContext(ctx, syscall.SIGUSR1, mount.FenceSignal)
 	defer stop()
 	previous, err := os.Open("/proc/self/exe")
@@ -209,6 +213,7 @@ func (s *server) upgrade(ctx context.Context, fs *fusefs.FS, r *upgradeRequest) 
 	file := os.NewFile(uintptr(fd), "state")
 	defer file.Close()
 	defer s.m.ResumeWork()
+	defer s.blocks.ResumeChanges()
 	for _, limit := range pauseLimits {
 		if err = s.prepareUpgrade(live); err != nil {
 			break
@@ -239,6 +244,9 @@ func (s *server) prepareUpgrade(ctx context.Context) (err error) {
 		}
 	}
 	if err == nil {
+		err = s.blocks.PauseChanges(ctx)
+	}
+	if err == nil {
 		err = s.m.PauseWork(ctx)
 	}
 	if err == nil {
@@ -255,8 +263,13 @@ func (s *server) whileAtRest(live context.Context, limit time.Duration, fs *fuse
 		return err
 	}
 	defer s.conn.Continue()
+	_ = s.blocks.PauseRequests() // isQuiet waits for those that run
+	defer s.blocks.ResumeRequests()
 	defer s.m.Volume().RestartWaits()()
 	isQuiet := func() error {
+		if err := s.blocks.PauseRequests(); err != nil {
+			return err
+		}
 		if s.kernel.IsPinning() {
 			return errors.New("the kernel is dropping names for a file system that was just mounted below")
 		}
@@ -287,7 +300,7 @@ func (s *server) whileAtRest(live context.Context, limit time.Duration, fs *fuse
 	if s.kernel.IsPinning() || live.Err() != nil {
 		return fuseconn.ErrNotServed
 	}
-	h.Status, h.Kernel, h.FS = status, s.kernel.State(), fs.State()
+	h.Status, h.Kernel, h.FS, h.Blocks = status, s.kernel.State(), fs.State(), s.blocks.State()
 	last()
 	return nil
 }

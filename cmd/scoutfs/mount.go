@@ -245,8 +245,10 @@ func (s *server) serve(ctx context.Context) error {
 	fs := fusefs.New(s.m.Volume(), fusefs.Options{
 		Log: s.log, NoACL: !s.opts.ACL, FormatVersion: super.FmtVers, Kernel: s.kernel, Resize: s.m.Resize,
 	})
+	s.blocks = &ublk.Server{Volume: s.m.Volume(), Fsid: super.Hdr.Fsid, Mount: s.m.ID(), RunDir: s.args.runDir, Log: s.log}
 	if successor != nil {
 		fs.Restore(&successor.state.FS)
+		successor.awaitBlocks = s.blocks.Adopt(successor.state.Blocks)
 	}
 	defer s.startMetrics()()
 	served := make(chan error, 1)

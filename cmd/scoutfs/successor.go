@@ -40,6 +40,8 @@ type succession struct {
 	ended     context.Context // by such a signal
 	state     *handoverState
 	committed bool // this program has changed what the state describes
+
+	awaitBlocks func() error // see ublk.Server.Adopt
 }
 
 // successor is nil unless this program takes a mount over.
@@ -153,14 +155,22 @@ func (s *server) announce() {
 	}
 	workgate.Await(context.Background(), s.conn.IsServed)
 	s.m.Continue()
-	pause := time.Since(n.state.Began).Round(time.Millisecond)
-	if n.Failed {
-		s.log.Error("the new program has failed, the previous one serves the mount again: see the lines above for the reason", "dir", s.args.dir, "pause", pause)
-		answer(n.state.Reply, fmt.Sprintf("%d %s is not upgraded and continues: the new program failed to take it over, the daemon's log says why", int(syscall.ENOEXEC), s.args.dir))
-	} else {
-		s.log.Info("upgraded", "dir", s.args.dir, "version", version(), "pause", pause)
-		answer(n.state.Reply, fmt.Sprintf("ok %s: upgraded to version %s after a pause of %v", s.args.dir, version(), pause))
-	}
-	unix.Close(n.state.Reply)
+	go s.reportUpgrade(n, n.state.Began, n.state.Reply) // a forced unmount must not wait for the block devices
 	n.state = nil
+}
+
+// reportUpgrade answers the command as soon as the block devices are served too.
+func (s *server) reportUpgrade(n *succession, began time.Time, reply int) {
+	defer unix.Close(reply)
+	err := n.awaitBlocks()
+	switch pause := time.Since(began).Round(time.Millisecond); {
+	case err != nil:
+		answer(reply, fmt.Sprintf("%d %s continues with version %s, but has lost block devices: unmount what is on them, and attach their files again: %v", int(syscall.EIO), s.args.dir, version(), err))
+	case n.Failed:
+		s.log.Error("the new program has failed, the previous one serves the mount again: see the lines above for the reason", "dir", s.args.dir, "pause", pause)
+		answer(reply, fmt.Sprintf("%d %s is not upgraded and continues: the new program failed to take it over, the daemon's log says why", int(syscall.ENOEXEC), s.args.dir))
+	default:
+		s.log.Info("upgraded", "dir", s.args.dir, "version", version(), "pause", pause)
+		answer(reply, fmt.Sprintf("ok %s: upgraded to version %s after a pause of %v", s.args.dir, version(), pause))
+	}
 }

@@ -30,8 +30,8 @@ func newUpgradeCommand() *cobra.Command {
 		Use:   "upgrade [--program FILE] DIR",
 		Short: "replace the program that serves a mount, without an unmount",
 		Long: `Make the daemon of the mount on DIR run this program, or FILE. Open files, locks,
-mappings and working directories stay, and programs that wait for archived data go
-on waiting. Programs see a short pause. The daemon keeps its process id.
+mappings, working directories and block devices stay, and programs that wait for
+archived data go on waiting. Programs see a short pause. The daemon keeps its process id.
 
 If the program cannot take the mount over, or the mount does not come to rest within
 some seconds, the command fails and the daemon goes on as before. Upgrade the mounts
@@ -66,8 +66,8 @@ const fitAnswer = "can take over\n"
 
 // checkSuccession is what a daemon has the new program run before it depends on it. args are those of the mount command.
 func checkSuccession(out io.Writer, version int, args []string) error {
-	if version != stateVersion {
-		return fmt.Errorf("it reads version %d of a mount's state, and the daemon writes version %d: %w", stateVersion, version, syscall.EPROTO)
+	if version < oldestStateVersion || version > stateVersion {
+		return fmt.Errorf("it reads versions %d to %d of a mount's state, and the daemon writes version %d: %w", oldestStateVersion, stateVersion, version, syscall.EPROTO)
 	}
 	c := newMountCommand()
 	if err := c.ParseFlags(args); err != nil {

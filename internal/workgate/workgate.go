@@ -35,6 +35,16 @@ func (g *Gate) Enter(done <-chan struct{}) {
 	}
 }
 
+// TryEnter is Enter unless the gate is paused, and reports whether it has entered.
+func (g *Gate) TryEnter() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.resumed == nil {
+		g.running++
+	}
+	return g.resumed == nil
+}
+
 // Leave ends a piece of work.
 func (g *Gate) Leave() {
 	g.mu.Lock()
