@@ -207,7 +207,8 @@ func (r *ring) complete(s uint16, res int32) {
 		errno = syscall.Errno(-res)
 	}
 	switch {
-	case errno == unix.EAGAIN || errno == unix.EINTR:
+	// The kernel cancels an operation when it cannot start a worker for it: on Linux 5.10 and 6.1 a signal is enough.
+	case errno == unix.EAGAIN || errno == unix.EINTR || errno == unix.ECANCELED:
 		r.repeat(s)
 		return
 	case errno != 0:

@@ -124,6 +124,7 @@ func TestResultTrouble(t *testing.T) {
 		"nothing":           func(n int, res int32) int32 { return min(res, 0) },
 		"EAGAIN sometimes":  func(n int, res int32) int32 { return pick(n%3 == 0, -int32(unix.EAGAIN), res) },
 		"EINTR sometimes":   func(n int, res int32) int32 { return pick(n%3 == 0, -int32(unix.EINTR), res) },
+		"always canceled":   func(int, int32) int32 { return -int32(unix.ECANCELED) },
 		"EAGAIN every time": func(int, int32) int32 { return -int32(unix.EAGAIN) },
 	}
 	for name, change := range trouble {
@@ -294,5 +295,28 @@ func TestOneThread(t *testing.T) {
 	}
 	if moved {
 		t.Error("a batch was submitted by several threads")
+	}
+}
+
+// TestSignalsWhileWorkersStart: a sync needs a worker thread of the kernel, and a signal can make the start of that worker fail.
+func TestSignalsWhileWorkersStart(t *testing.T) {
+	_, f, _ := hookedFile(t, nil)
+	for range 100 {
+		thread, result := make(chan int), make(chan error)
+		go func() {
+			runtime.LockOSThread() // the thread ends with the goroutine, so the next one has no worker
+			thread <- unix.Gettid()
+			result <- f.Sync(true)
+		}()
+		for tid, ended := <-thread, false; !ended; runtime.Gosched() {
+			_ = unix.Tgkill(os.Getpid(), tid, unix.SIGURG) // it may have ended
+			select {
+			case err := <-result:
+				if ended = true; err != nil {
+					t.Fatal(err)
+				}
+			default:
+			}
+		}
 	}
 }

@@ -52,8 +52,12 @@ func (kernel) control(cmd, id uint32, value uint64, arg any) error {
 		}
 		c.Data[0], c.Data[1] = c.Data[0]|uint64(n)<<48, address(buf)
 	}
-	r.Push(&c)
-	if _, res := r.Wait(); res < 0 {
+	res := -int(syscall.ECANCELED) // the kernel could not start a worker for the command, for instance because of a signal
+	for try := 0; try < 8 && res == -int(syscall.ECANCELED); try++ {
+		r.Push(&c)
+		_, res = r.Wait()
+	}
+	if res < 0 {
 		return syscall.Errno(-res)
 	}
 	if arg != nil {
