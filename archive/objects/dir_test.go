@@ -183,3 +183,37 @@ func TestSessionHangs(t *testing.T) {
 		cancel()
 	}
 }
+
+// A sweep can remove a new file before its writer has locked it. The writer then takes another one.
+func TestDirSweptBeforeLock(t *testing.T) {
+	dir, s := openTemp(t)
+	put(t, s, Marker, nil)
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	stop, stopped := make(chan struct{}), make(chan struct{})
+	defer func() { close(stop); <-stopped }()
+	go func() {
+		defer close(stopped)
+		for {
+			select {
+			case <-stop:
+				return
+			default:
+				sweep(root, time.Now())
+			}
+		}
+	}()
+	for range 3000 {
+		u := &upload{dir: s.(*directory), key: "a"}
+		err := u.create(0)
+		if err == nil {
+			_, err = root.Lstat(u.tmp)
+		}
+		if u.close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -102,8 +102,9 @@ func (u *upload) create(size int64) (err error) {
 		if err != nil {
 			return err
 		}
-		if lockErr := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); lockErr == unix.EWOULDBLOCK {
-			f.Close() // a sweep saw it before the lock, and removes it
+		lockErr := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+		if _, err := u.root.Lstat(u.tmp); lockErr == unix.EWOULDBLOCK || errors.Is(err, fs.ErrNotExist) {
+			f.Close() // a sweep saw it before the lock, and removes it or has removed it
 			continue
 		}
 		u.file = f
