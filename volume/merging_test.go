@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -189,15 +190,23 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 					t.Error(err)
 					stop.Store(true)
 				}
+				runtime.Gosched() // else, on one processor, each step of a merge waits for the time slices of all readers
 			}
 		})
 	}
 	last, lastAt := counters.Snapshot().LogMergeComplete, time.Now()
 	for (last < merges || ms[2].eng.Metrics().StaleReads == 0) && !stop.Load() {
 		if done := counters.Snapshot().LogMergeComplete; done != last {
+			if done >= merges && ms[2].eng.Metrics().StaleReads == 0 { // only a merge of its own log frees what that mount reads
+				for _, s := range still {
+					if err := s.advance(ms[2].v()); err != nil {
+						t.Error(err)
+					}
+				}
+			}
 			last, lastAt = done, time.Now()
 		}
-		if time.Since(lastAt) > time.Minute || last > 100*merges { // the limits are those of progress, not of the host's speed
+		if time.Since(lastAt) > time.Minute || last > 4*merges { // the limits are those of progress, not of the host's speed
 			t.Errorf("%d merges, %d stale reads", last, ms[2].eng.Metrics().StaleReads)
 			break
 		}
