@@ -36,6 +36,10 @@ func (f *FS) existing(c *volume.Caller, dir format.Ino, n string) (volume.Attr, 
 		f.vol.Forget(a.Ino, 1)
 		return a, syscall.ESTALE
 	}
+	if err == nil && f.kernel != nil {
+		// The kernel never ignores the size in this reply, and may know the file by another name.
+		f.kernel.InvalidateInode(a.Ino, true)
+	}
 	return a, err
 }
 

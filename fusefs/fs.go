@@ -195,6 +195,7 @@ func decodeDev(d uint32) uint32 {
 }
 
 func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
+	f.files.GuardSize(a.Ino)
 	out.NodeId = NodeID(a.Ino)
 	out.EntryValid = f.kernel.NameTimeout()
 	out.AttrValid = forever
@@ -232,7 +233,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 // Statx is statx with the time of birth, which GetAttr can't carry.
 func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
-	a, err := f.vol.Getattr(&c, Ino(in.NodeId))
+	a, err := f.files.Getattr(&c, in.Unique, Ino(in.NodeId), false)
 	if err != nil {
 		return f.errno(err)
 	}

@@ -37,16 +37,22 @@ func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bo
 	if err != nil {
 		return a, err
 	}
-	if c.Kernel == nil {
-		return a, nil
-	}
-	if _, ok := f.cache.transfers.bypassingWrite(a.Ino); ok {
-		// The size may include data of a write that has no reply yet and that the kernel's pages do not have.
-		// So the kernel must not use it.
-		f.cache.InvalidateInode(a.Ino, false)
-	}
+	f.GuardSize(a.Ino)
 	f.follow(unique, c, a.Ino)
 	return a, nil
+}
+
+// GuardSize must be called between reading the attributes of an inode and sending them to the
+// kernel, unless the kernel holds the inode's lock for the request. The size may include data of a
+// write that has no reply yet. If that write bypasses the kernel's pages, they do not have the
+// data, and a reader would find zeros there. GuardSize then makes the kernel ignore the attributes.
+func (f *Files) GuardSize(ino format.Ino) {
+	if f.cache == nil {
+		return
+	}
+	if _, ok := f.cache.transfers.bypassingWrite(ino); ok {
+		f.cache.InvalidateInode(ino, false)
+	}
 }
 
 // Read is a READ request.
