@@ -1,7 +1,10 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package testenv ends tests on a host that lacks what they need. Such a test is skipped, but fails
-// with CI=true: .ci/run provides for these needs, and must not pass without the test.
+// Package testenv gives tests what depends on how they are run: the seeds of random tests, their
+// size under -short, and the needs that the host must meet.
+//
+// A test on a host that lacks what it needs is skipped, but fails with CI=true: .ci/run provides
+// for these needs, and must not pass without the test.
 package testenv
 
 import (
