@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 func dataWorld(t *testing.T, xs ...span) (*world, *alloc.Data) {
@@ -89,7 +90,7 @@ func TestDataLast(t *testing.T) {
 // one place, and what was freed is not allocated again before the next
 // transaction.
 func TestDataModel(t *testing.T) {
-	for seed := range uint64(10) {
+	for _, seed := range testenv.Seeds(t, 10) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		t.Logf("seed %d", seed)
 		const total = 20000

@@ -4,7 +4,6 @@ package alloc_test
 
 import (
 	"errors"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -12,6 +11,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // span is an extent in expectations.
@@ -272,7 +272,7 @@ func TestMoveZones(t *testing.T) {
 
 // TestTouchedZones compares the zones of a tree with those of its extents.
 func TestTouchedZones(t *testing.T) {
-	r := newRand(t, rand.Uint64())
+	r := newRand(t, testenv.Seed(t))
 	for range 20 {
 		w := newWorld(t, 3000, 1024, nil)
 		var root format.AllocRoot

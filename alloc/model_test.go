@@ -14,6 +14,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 )
 
 // step does one random thing to the world.
@@ -96,11 +97,11 @@ func (w *world) free(r *rand.Rand, n int) {
 // of the device has exactly one owner, and no write hits what the last commit
 // refers to.
 func TestModel(t *testing.T) {
-	seeds := uint64(6)
+	seeds := 6
 	if invariants.Enabled {
 		seeds = 2 // these builds check so much that it takes long
 	}
-	for seed := range seeds {
+	for _, seed := range testenv.Seeds(t, seeds) {
 		r := newRand(t, seed)
 		w := newWorld(t, 6000, 1024, nil)
 		for range 250 {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 func TestAlignedBuf(t *testing.T) {
@@ -163,6 +164,7 @@ func allFree(want map[uintptr]bool) bool {
 // memory goes with it.
 func TestChunksMove(t *testing.T) {
 	var a arena
+	rng := testenv.Rand(t)
 	const total = 16 << 20
 	for class := range classes {
 		var bufs [][]byte
@@ -171,7 +173,7 @@ func TestChunksMove(t *testing.T) {
 			b[0], b[len(b)-1] = byte(class), byte(class)
 			bufs = append(bufs, b)
 		}
-		rand.Shuffle(len(bufs), func(i, j int) { bufs[i], bufs[j] = bufs[j], bufs[i] })
+		rng.Shuffle(len(bufs), func(i, j int) { bufs[i], bufs[j] = bufs[j], bufs[i] })
 		for _, b := range bufs {
 			if b[0] != byte(class) || b[len(b)-1] != byte(class) {
 				t.Fatalf("class %d: a buffer was used twice", class)
@@ -191,8 +193,7 @@ func TestChunksMove(t *testing.T) {
 
 // TestArenaModel gets and puts buffers of all sizes at random.
 func TestArenaModel(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 1))
 	var a arena
 	owner := make(map[uintptr]bool) // pages in use

@@ -18,6 +18,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 )
 
 const (
@@ -455,8 +456,7 @@ func TestHitDoesNotAllocate(t *testing.T) {
 // writer that replaces them, with a budget that evicts all the time.
 func TestProperty33_ReadersWritersAndEvictionDoNotDeadlock(t *testing.T) {
 	const blocks, readers = 64, 6
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	d := simdisk.New(diskSize, simdisk.Options{})
 	c := newCache(d, 16)
 	var current [blocks]atomic.Pointer[format.BlockRef]

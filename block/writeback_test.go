@@ -15,6 +15,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/block/blocktest"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 )
 
 func newWriteback(t *testing.T) (*block.Writeback, *simdisk.Disk) {
@@ -75,8 +76,7 @@ func TestWritebackJoinsNeighbours(t *testing.T) {
 
 // Goroutines with blocks of their own mix buffered and direct writes, reads and flushes.
 func TestWritebackModel(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := testenv.Seed(t)
 	w, disk := newWriteback(t)
 	const share = 600
 	model := make([]byte, 4*share)

@@ -5,7 +5,6 @@ package btree_test
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"syscall"
 	"testing"
 
@@ -19,8 +18,6 @@ const (
 	testFsid = 0x1122334455667788
 	diskSize = 256 << 20
 )
-
-func newRand(t testing.TB) *rand.Rand { return btree.NewRand(t) }
 
 // arena is an allocator that knows which blocks are in use.
 type arena struct {

@@ -14,6 +14,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 )
 
 var errAlloc = errors.New("allocator refuses")
@@ -132,7 +133,7 @@ func armRead(failures int) func(e *env, k int) func() bool {
 // TestFaults runs random operations. It repeats all that change the number of blocks,
 // and some of the rest, with every possible fault.
 func TestFaults(t *testing.T) {
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	e := newEnv(t)
 	faults, shapes := 0, 0
 	ops := 3000
@@ -283,7 +284,7 @@ func TestFaultsBulk(t *testing.T) {
 // TestCrash cuts the power at each write of a commit. The tree that was
 // committed before must be whole whatever reached the disk.
 func TestCrash(t *testing.T) {
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	e := filled(t, 2000, 100)
 	e.must(e.disk.Flush())
 	for round := range 5 {

@@ -8,6 +8,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // from returns a function that returns the items one by one.
@@ -43,7 +44,7 @@ func (m *model) merge(it btree.Item) {
 }
 
 func TestMergeModel(t *testing.T) {
-	r := &modelRun{env: newEnv(t), rng: newRand(t), p: profile{keys: 6000, maxVal: 300}}
+	r := &modelRun{env: newEnv(t), rng: testenv.Rand(t), p: profile{keys: 6000, maxVal: 300}}
 	for round := range 40 {
 		var batch model
 		deletes := 20 + 60*(round/10%2)

@@ -16,6 +16,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // model is a second, simple implementation: a sorted slice.
@@ -69,7 +70,7 @@ func TestModel(t *testing.T) {
 		"shrinks": {keys: 3000, maxVal: 500, ops: 9000, deletes: 55, sweep: 500, everyOps: 100},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &modelRun{env: newEnv(t), rng: newRand(t), p: p}
+			r := &modelRun{env: newEnv(t), rng: testenv.Rand(t), p: p}
 			for i := range p.ops {
 				r.step()
 				if i%p.everyOps == 0 {

@@ -11,6 +11,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
+	"scoutfs/internal/testenv"
 )
 
 // newTestNode returns an empty block of its own memory.
@@ -128,7 +129,7 @@ func removeSome(n *node, nr int) {
 }
 
 func TestNodeExercise(t *testing.T) {
-	rng := NewRand(t)
+	rng := testenv.Rand(t)
 	for i := range 200 {
 		n := fillNode(uint8(i%2), rng.IntN(1200), rng)
 		if n.nr() > 0 {
@@ -146,7 +147,7 @@ func TestNodeExercise(t *testing.T) {
 // TestMutations changes valid blocks at places that matter. What still passes
 // verification must be safe to use.
 func TestMutations(t *testing.T) {
-	rng := NewRand(t)
+	rng := testenv.Rand(t)
 	scratch := newTestNode(0)
 	defer scratch.freeForTest()
 	var passed, failed int

@@ -22,6 +22,7 @@ import (
 	"scoutfs/check/checktest"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/srch"
 )
 
@@ -63,8 +64,7 @@ func (v *vol) survive() *check.Report {
 
 // TestRandomDamage changes bytes everywhere, with and without their checksum.
 func TestRandomDamage(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	base := rich(t, 2)
 	startMerge(base)
@@ -136,8 +136,7 @@ func mutate(rng *rand.Rand, b []byte) {
 
 // TestSuperDamage changes bytes of both supers with their checksum.
 func TestSuperDamage(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 2))
 	base := rich(t, 2)
 	for range 100 {
@@ -244,8 +243,7 @@ func TestProgress(t *testing.T) {
 
 // TestCrashes cuts the power at each write of transactions.
 func TestCrashes(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 3))
 	v := rich(t, 2)
 	must(t, v.meta.Flush())

@@ -7,10 +7,10 @@ import (
 	"reflect"
 	"slices"
 	"testing"
-	"time"
 
 	"scoutfs/check"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // Digests suffice for a whole volume, and an exact reading has the same result.
@@ -29,8 +29,7 @@ func TestDigestsSuffice(t *testing.T) {
 
 // TestBlockSet compares the set with an array.
 func TestBlockSet(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	for range 200 {
 		blocks := 1 + rng.Uint64N(200000)

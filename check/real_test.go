@@ -20,6 +20,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/check/checktest"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/mkfs"
 	"scoutfs/mount"
 	"scoutfs/volume"
@@ -96,8 +97,7 @@ func TestRealVolumes(t *testing.T) {
 	for _, vers := range []uint64{1, 2} {
 		t.Run(fmt.Sprintf("version=%d", vers), func(t *testing.T) {
 			t.Parallel()
-			seed := uint64(time.Now().UnixNano())
-			t.Logf("seed %d", seed)
+			seed := testenv.Seed(t)
 			rng := rand.New(rand.NewPCG(seed, vers))
 			r := newReal(t, vers)
 			m := r.open()

@@ -18,6 +18,7 @@ import (
 	"scoutfs/dump"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/mkfs"
 )
 
@@ -355,8 +356,7 @@ func TestFullSrchBlock(t *testing.T) {
 
 // TestRandomDamage changes bytes anywhere in the blocks that are in use.
 func TestRandomDamage(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	good := newVolume(t)
 	var file format.SrchFile

@@ -8,10 +8,10 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"time"
 
 	"scoutfs/dump"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // line has the fields that all lines have.
@@ -126,8 +126,7 @@ func (v *volume) fill() {
 // TestJSONDamage prints a volume with random damage: it ends, all lines are objects, and there is
 // a fault for everything that the text calls corrupt.
 func TestJSONDamage(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	whole := newVolume(t)
 	whole.fill()

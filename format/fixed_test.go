@@ -16,12 +16,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 	"unsafe"
 
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write testdata/layout.golden anew; review the difference")
@@ -191,8 +191,7 @@ func alignedBytes(n int) []byte {
 }
 
 func TestFixedOracle(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for _, f := range allFixed {
 		t.Run(f.name, func(t *testing.T) {

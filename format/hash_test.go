@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // TestChecksum compares checksums with known ones, some from doc/format.md#checksums.
@@ -56,9 +57,10 @@ func TestKeyHash(t *testing.T) {
 			t.Errorf("%s: FNV64 %016x, want %016x", v.text, got, v.h64)
 		}
 	}
+	rng := testenv.Rand(t)
 	for range 10000 { // with zeros in all places
-		k := format.Key{First: rand.Uint64() & rand.Uint64() & rand.Uint64() << rand.IntN(64), Second: rand.Uint64() >> rand.IntN(64),
-			Third: rand.Uint64() & 0xff00ff0000ff0000, Fourth: uint8(rand.IntN(3)), Zone: uint8(rand.IntN(256)), Type: uint8(rand.IntN(2))}
+		k := format.Key{First: rng.Uint64() & rng.Uint64() & rng.Uint64() << rng.IntN(64), Second: rng.Uint64() >> rng.IntN(64),
+			Third: rng.Uint64() & 0xff00ff0000ff0000, Fourth: uint8(rng.IntN(3)), Zone: uint8(rng.IntN(256)), Type: uint8(rng.IntN(2))}
 		if got, want := k.Hash32(), format.Hash32(format.Bytes(&k)); got != want {
 			t.Fatalf("%v: FNV32 %08x, of its bytes %08x", &k, got, want)
 		}

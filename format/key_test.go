@@ -9,9 +9,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // big35 is the key as one number whose digits are its fields in comparison
@@ -48,8 +48,7 @@ func someKeys(rng *rand.Rand, n int) []format.Key {
 
 // TestKeyOrder compares Compare, Inc and Dec with big integers.
 func TestKeyOrder(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	keys := someKeys(rand.New(rand.NewPCG(seed, 0)), 300)
 	one, mod := big.NewInt(1), new(big.Int).Lsh(big.NewInt(1), 27*8)
 	for _, k := range keys {

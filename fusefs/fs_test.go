@@ -15,14 +15,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 func TestNodeID(t *testing.T) {
 	if NodeID(format.RootIno) != 1 {
 		t.Error("the root's node id is not 1")
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	inos := []format.Ino{1, 2, 1 << 32, 1<<32 + 1, 1 << 31, ^format.Ino(0)}
 	for range 10000 {

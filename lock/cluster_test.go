@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"sync"
 	"syscall"
 	"testing"
@@ -16,6 +14,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/lock"
 )
 
@@ -441,21 +440,6 @@ func (c *cluster) end() {
 	<-c.stopped
 }
 
-func seeds(t *testing.T, n int) []uint64 {
-	if s := os.Getenv("SEED"); s != "" {
-		v, err := strconv.ParseUint(s, 0, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return []uint64{v}
-	}
-	out := make([]uint64, n)
-	for i := range out {
-		out[i] = rand.Uint64()
-	}
-	return out
-}
-
 func runCluster(t *testing.T, seed uint64, failovers int) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, rand.New(rand.NewPCG(seed, 0)), 3)
@@ -478,14 +462,14 @@ func runCluster(t *testing.T, seed uint64, failovers int) {
 // TestProperty21_NoRequestIsLost: random requests of several mounts; exclusion and coherence hold
 // always, each request is granted, and each invalidation has one response.
 func TestProperty21_NoRequestIsLost(t *testing.T) {
-	for _, seed := range seeds(t, 20) {
+	for _, seed := range testenv.Seeds(t, 20) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { runCluster(t, seed, 0) })
 	}
 }
 
 // TestProperty19_NoGrantFindsStaleItems does the same while servers come and go.
 func TestProperty19_NoGrantFindsStaleItems(t *testing.T) {
-	for _, seed := range seeds(t, 20) {
+	for _, seed := range testenv.Seeds(t, 20) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { runCluster(t, seed, 6) })
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/mkfs"
 )
 
@@ -207,8 +208,7 @@ func verify(t *testing.T, meta, data block.Device) error {
 // TestCrash cuts the power after every write of a mkfs over an older volume:
 // either no metadata super is valid, or the whole new volume is there.
 func TestCrash(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	meta, data := disks(exampleMeta, exampleData)
 	if _, err := mkfs.Format(meta, data, exampleOptions(2)); err != nil {

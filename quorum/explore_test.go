@@ -7,14 +7,13 @@ import (
 	"fmt"
 	"hash/maphash"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // explore walks through all states, nearest first, and returns a shortest way to a
@@ -321,33 +320,20 @@ func TestEveryState(t *testing.T) {
 // how many there are.
 func TestWander(t *testing.T) {
 	const steps = 1000
-	first, runs := uint64(0), uint64(1000)
+	runs := 1000
 	if *campaign {
-		first, runs = rand.Uint64N(1e9), 200000
+		runs = 200000
 	}
-	runs = env(t, "RUNS", runs)
-	if os.Getenv("SEED") != "" {
-		first, runs = env(t, "SEED", 0), env(t, "RUNS", 1)
-	}
+	seeds := testenv.Seeds(t, runs)
 	began, taken := time.Now(), 0
-	for seed := first; seed < first+runs; seed++ {
+	for _, seed := range seeds {
 		x, trace, wrong := wander(seed, steps, rules{})
 		if wrong != "" {
 			t.Fatalf("SEED=%d: %s: %s\n%s", seed, x, wrong, x.text(x.shrink(trace)))
 		}
 		taken += len(trace)
 	}
-	t.Logf("campaign: random elections: seeds %d to %d, %d steps, %.0f a second", first, first+runs-1, taken, float64(taken)/time.Since(began).Seconds())
-}
-
-func env(t *testing.T, name string, n uint64) uint64 {
-	if v := os.Getenv(name); v != "" {
-		var err error
-		if n, err = strconv.ParseUint(v, 10, 64); err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-	}
-	return n
+	t.Logf("campaign: random elections: seeds %d to %d, %d steps, %.0f a second", seeds[0], seeds[len(seeds)-1], taken, float64(taken)/time.Since(began).Seconds())
 }
 
 // TestBrokenRules shows that the search finds what goes wrong without each rule, by a

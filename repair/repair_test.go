@@ -20,6 +20,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/mkfs"
 	"scoutfs/repair"
 	"scoutfs/server"
@@ -286,8 +287,7 @@ func repaired(t testing.TB, meta, data block.Device, r *check.Report) *check.Rep
 // TestPowerCut cuts the power at every write of a repair of all damages. The volume can be
 // checked afterwards, has no new damage, and a second repair completes the work.
 func TestPowerCut(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	for _, rebuild := range []bool{false, true} {
 		t.Run(fmt.Sprint("rebuild=", rebuild), func(t *testing.T) {
 			cutRepair(t, rand.New(rand.NewPCG(seed, 1)), rebuild)

@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -18,6 +16,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/rpc"
 )
 
@@ -25,14 +24,7 @@ import (
 // replace each other. On one server each request is processed once, each call
 // gets its own answer once, and no client that comes back is lost.
 func TestChaos(t *testing.T) {
-	n := 10
-	first := rand.Uint64()
-	if s := os.Getenv("SEED"); s != "" {
-		first, _ = strconv.ParseUint(s, 0, 64)
-		n = 1
-	}
-	for i := range n {
-		seed := first + uint64(i)
+	for _, seed := range testenv.Seeds(t, 10) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { chaos(t, seed) })
 		})

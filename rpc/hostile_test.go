@@ -4,7 +4,7 @@ package rpc_test
 
 import (
 	"context"
-	"crypto/rand"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"syscall"
@@ -25,7 +25,7 @@ func hello(rid format.Rid, term uint64) format.NetGreeting {
 // badMessages are what no peer may send.
 func badMessages() map[string][]byte {
 	noise := make([]byte, 5000)
-	_, _ = rand.Read(noise)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	hdr := func(f func(h *format.NetHeader)) []byte {
 		h := format.NetHeader{Seq: 2, ID: 2, Cmd: format.CmdGetVolopt}
 		f(&h)

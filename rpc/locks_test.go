@@ -8,15 +8,14 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 )
@@ -192,13 +191,7 @@ func (m *lockMount) work(t *testing.T, rng *rand.Rand, u *users) {
 // TestLocks runs the lock protocol between three mounts over connections that
 // break and servers that are replaced.
 func TestLocks(t *testing.T) {
-	n, first := 10, rand.Uint64()
-	if s := os.Getenv("SEED"); s != "" {
-		first, _ = strconv.ParseUint(s, 0, 64)
-		n = 1
-	}
-	for i := range n {
-		seed := first + uint64(i)
+	for _, seed := range testenv.Seeds(t, 10) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { locks(t, seed) })
 		})

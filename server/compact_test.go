@@ -7,8 +7,6 @@ import (
 	"flag"
 	"maps"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -21,6 +19,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/server"
 	"scoutfs/srch"
 )
@@ -47,17 +46,11 @@ type logWriter struct {
 
 func rotating(o *server.Options) { o.ForceRotate = func() bool { return true } }
 
-// logWriter makes a mount that writes what follows from a seed, or from SEED; the long forms
-// take others each time.
-func (v *volume) logWriter(s *server.Server, seed uint64) *logWriter {
+// logWriter makes a mount that writes what follows from the test's seed.
+func (v *volume) logWriter(s *server.Server, stream uint64) *logWriter {
 	v.t.Helper()
-	if n, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
-		seed = n
-	} else if *campaign {
-		seed = rand.Uint64N(1_000_000)
-	}
-	v.t.Logf("seed %d", seed)
-	return &logWriter{mount: v.mount(s, 50, 0, nil), r: rand.New(rand.NewPCG(seed, 0)), most: 12000, of: 3000, want: entries{}}
+	r := rand.New(rand.NewPCG(testenv.Seed(v.t), stream))
+	return &logWriter{mount: v.mount(s, 50, 0, nil), r: r, most: 12000, of: 3000, want: entries{}}
 }
 
 // write makes n log files.

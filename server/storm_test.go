@@ -17,6 +17,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/server"
 )
 
@@ -32,6 +33,7 @@ type storm struct {
 
 	mu      sync.Mutex
 	acked   map[format.Rid]uint64 // what each mount's last answered commit wrote
+	dice    *rand.Rand
 	commits int
 	deaths  int
 	leaves  int
@@ -44,8 +46,14 @@ func (st *storm) start(o *server.Options) {
 	}})
 	o.Counters = &st.counts
 	o.MergeWait = func() time.Duration { return 5 * time.Millisecond }
-	o.ForceMerge = func() bool { return rand.IntN(8) == 0 }
-	o.SkipFinalize = func() bool { return rand.IntN(8) == 0 }
+	o.ForceMerge, o.SkipFinalize = st.sometimes, st.sometimes
+}
+
+// sometimes is true for one call in eight.
+func (st *storm) sometimes() bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.dice.IntN(8) == 0
 }
 
 // client is a mount that goes from server to server.
@@ -143,14 +151,14 @@ func (st *storm) count(n *int) {
 // TestStorm lets everything happen at once, for a while; at the end every
 // block has one owner, and everything that was acknowledged is there.
 func TestStorm(t *testing.T) {
-	rounds, seeds := 30, uint64(3)
+	rounds, seeds := 30, 3
 	if invariants.Enabled {
 		rounds, seeds = 10, 1
 	}
-	for seed := range seeds {
+	for _, seed := range testenv.Seeds(t, seeds) {
 		t.Logf("seed %d", seed)
 		v := newVolumeOf(t, 1, 2*metaBlocks, 16<<20)
-		st := &storm{v: v, acked: map[format.Rid]uint64{}}
+		st := &storm{v: v, acked: map[format.Rid]uint64{}, dice: rand.New(rand.NewPCG(seed, 2))}
 		st.nextRid.Store(100)
 		st.srv.Store(v.start(st.start))
 		var wg sync.WaitGroup

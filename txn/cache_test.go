@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 func randKey(r *rand.Rand) format.Key {
@@ -300,7 +301,7 @@ func (x *index) each(fn func(*page)) {
 func TestCacheModel(t *testing.T) {
 	for _, budget := range []int64{1 << 30, 256 << 10, 20 << 10} {
 		t.Run(fmt.Sprint("budget=", budget), func(t *testing.T) {
-			m := newModel(t, rand.Uint64(), 20000, budget)
+			m := newModel(t, testenv.Seed(t), 20000, budget)
 			for i := range 15000 {
 				switch m.r.IntN(10) {
 				case 0, 1, 2:
@@ -399,7 +400,7 @@ func TestProperty28_CleanItemsCanBeDroppedUnderReaders(t *testing.T) {
 	}
 	var stop atomic.Bool
 	var wg sync.WaitGroup
-	for seed := range uint64(4) {
+	for _, seed := range testenv.Seeds(t, 4) {
 		wg.Go(func() {
 			r := rand.New(rand.NewPCG(seed, 28))
 			var buf [168]byte

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -20,8 +21,7 @@ import (
 // TestTwoMounts lets two mounts change the same items in turn, by stealing each
 // other's locks.
 func TestTwoMounts(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	c := newCluster(t, newDisks(t))
 	rot := 0
 	c.server.rotate = func() bool { rot++; return rot%5 == 0 }

@@ -18,6 +18,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -25,8 +26,7 @@ import (
 // TestCrash cuts the power at every device write and opens what is left: all that a
 // Sync returned for is there, and no commit is there in part.
 func TestCrash(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	c := newCluster(t, newDisks(t))
 	w := newWorld(t, c.mount(options{}), seed)

@@ -19,6 +19,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/txn"
 )
 
@@ -265,8 +266,7 @@ func TestProperty46_AllItemsOfAllInputsAreMerged(t *testing.T) {
 		"single part": {keys: 60000, log: 15, valLen: 896, blocks: 64, one: true, height: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			seed := rand.Uint64()
-			t.Logf("seed %d", seed)
+			seed := testenv.Seed(t)
 			r := rand.New(rand.NewPCG(seed, 6))
 			d := newDisks(t)
 			m := newMergeWorld(t, d.meta)

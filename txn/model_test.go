@@ -17,6 +17,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/lock"
 	"scoutfs/srch"
 	"scoutfs/txn"
@@ -387,7 +388,7 @@ func testModel(t *testing.T, budget int64, rotate int) {
 		n := 0
 		c.server.rotate = func() bool { n++; return n%rotate == 0 }
 	}
-	w := newWorld(t, c.mount(options{budget: budget}), rand.Uint64())
+	w := newWorld(t, c.mount(options{budget: budget}), testenv.Seed(t))
 	w.big = true
 	for i := range 2000 {
 		switch {

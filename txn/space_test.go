@@ -5,7 +5,6 @@ package txn_test
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -17,6 +16,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -123,7 +123,7 @@ func TestMetaRoom(t *testing.T) {
 func TestFewBlocks(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	c.server.low, c.server.target = 400, 400
-	w := newWorld(t, c.mount(options{}), rand.Uint64())
+	w := newWorld(t, c.mount(options{}), testenv.Seed(t))
 	w.inos, w.big = 200000, true
 	for range 2500 {
 		_ = w.operation()

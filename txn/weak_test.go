@@ -18,6 +18,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/txn"
 )
 
@@ -351,7 +352,7 @@ func (m *merging) check(after string) {
 // TestProperty52_TotalsAreExactDuringMerges reads totals and index in all states of log merges, those included
 // in which only some inputs of a merge are deleted.
 func TestProperty52_TotalsAreExactDuringMerges(t *testing.T) {
-	m := newMerging(t, rand.Uint64())
+	m := newMerging(t, testenv.Seed(t))
 	did := map[string]int{}
 	for range 600 {
 		step := m.step()
@@ -380,7 +381,7 @@ func (m *merging) fill(root *format.BtreeRoot, a uint64, n, step int) {
 // TestWeakMany reads more totals than are merged at once, with trees whose
 // keys are the same, apart and interleaved.
 func TestWeakMany(t *testing.T) {
-	m := newMerging(t, rand.Uint64())
+	m := newMerging(t, testenv.Seed(t))
 	m.fill(&m.s.next.FSRoot, 0, 20000, 3)
 	m.fill(&m.logs[0].ItemRoot, 1, 9000, 6)
 	m.fill(&m.logs[1].ItemRoot, 0, 10000, 6)

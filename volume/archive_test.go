@@ -8,11 +8,11 @@ import (
 	"math/rand/v2"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/volume"
 )
 
@@ -292,8 +292,7 @@ type archived struct {
 func TestArchiveModel(t *testing.T) {
 	w := newWorld(t, 2)
 	mounts := []*mount{w.mount(mountOptions{}), w.mount(mountOptions{})}
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	files := make([]*archived, 3)
 	for i := range files {

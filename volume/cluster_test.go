@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/volume"
 )
 
@@ -112,7 +113,7 @@ func TestStorm(t *testing.T) {
 			for i := range 3 {
 				dirs = append(dirs, must[volume.Attr](t)(ms[0].v().Mkdir(root, rootIno, fmt.Sprint("base", i), 0o755)).Ino)
 			}
-			rng := newRand(t)
+			rng := testenv.Rand(t)
 			var wg sync.WaitGroup
 			for _, m := range ms {
 				for range 3 {

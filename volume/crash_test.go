@@ -15,6 +15,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/volume"
 )
 
@@ -76,7 +77,7 @@ func checkRound(t *testing.T, m *mount, i, synced int) {
 
 // TestCrash cuts the power at random writes and mounts what is left.
 func TestCrash(t *testing.T) {
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	var mu sync.Mutex
 	var images []crashImage
 	w := newWorld(t, 2)
@@ -157,7 +158,7 @@ func (w *world) confirmDeath() (stop func()) {
 // TestStaleTail crashes after data was written in place behind the end that is
 // durable. When the file grows again that must be zeros.
 func TestStaleTail(t *testing.T) {
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})
 	v := m.v()
@@ -217,7 +218,7 @@ func TestCrashWhileFreeing(t *testing.T) {
 	}
 	ok(t, v.Fsync(root, cut))
 
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	var mu sync.Mutex
 	var images []crashImage // of all writes, each as likely as any other
 	writes := 0

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/lock"
 )
 
@@ -117,8 +118,7 @@ func loadAll(t *testing.T, o *op, f *fakeItems) []Extent {
 }
 
 func TestWindowAgainstBlockMap(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	o := &op{c: &Caller{}}
 	f := newFakeItems()

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/volume"
 )
 
@@ -21,15 +22,16 @@ func TestInjectedErrors(t *testing.T) {
 			// The server has openers of its own, which do not fail.
 			opts := mountOptions{budget: 1 << 18, cache: 1 << 20, meta: w.meta.Opener("mount"), data: w.data.Opener("mount")}
 			m := w.mount(opts)
-			f := &tester{t: t, rng: newRand(t), v: m.v(), c: &volume.Caller{}}
+			f := &tester{t: t, rng: testenv.Rand(t), v: m.v(), c: &volume.Caller{}}
 			a, err := f.v.Getattr(f.c, rootIno)
 			f.want(err, 0)
 			f.m = newModel(a)
 			var on atomic.Bool
 			f.faults = func(b bool) { on.Store(b) }
 			disk := map[string]*simdisk.Disk{"meta": w.meta, "data": w.data}[dev]
+			seed := f.rng.Uint64()
 			disk.SetFault(func(op simdisk.FaultOp) error {
-				if op.Opener == "mount" && on.Load() && rand.IntN(8) == 0 {
+				if op.Opener == "mount" && on.Load() && rand.NewPCG(seed, uint64(op.N)).Uint64()%8 == 0 {
 					return simdisk.ErrInjected
 				}
 				return nil

@@ -20,6 +20,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/server"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -172,7 +173,7 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	var stop atomic.Bool
 	var wg sync.WaitGroup
 	for i := range 9 {

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/volume"
 )
 
@@ -25,7 +26,7 @@ func TestWritersShareBlocks(t *testing.T) {
 	ms := []*mount{w.mount(mountOptions{}), w.mount(mountOptions{})}
 	f := must[volume.Attr](t)(ms[0].v().Create(root, rootIno, "f", 0o600)).Ino
 	want := make([]byte, part*parts)
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	var wg sync.WaitGroup
 	for i := range parts {
 		rng := rand.New(rand.NewPCG(rng.Uint64(), 1))

@@ -15,6 +15,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/volume"
 )
 
@@ -40,7 +41,7 @@ func (s sparse) clearRange(off, n int, keep bool) sparse {
 
 // TestFallocateModel compares writes, truncations and all modes of Fallocate with a slice. Two mounts take turns.
 func TestFallocateModel(t *testing.T) {
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	for _, vers := range []uint64{1, 2} {
 		w := newWorld(t, vers)
 		ms := []*mount{w.mount(mountOptions{}), w.mount(mountOptions{})}
@@ -242,7 +243,7 @@ func punchInTheMiddle(t *testing.T) (halfway int) {
 		m.write(t, f, int64(i)*4096, pattern(4096, byte(i)))
 	}
 	ok(t, v.Fsync(root, f))
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	const off = 3*4096 + 100
 	end := int64(blocks-5)*4096 + 200
 	images := m.cutWhile(t, rng, 6, func() {

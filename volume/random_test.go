@@ -4,27 +4,13 @@ package volume_test
 
 import (
 	"flag"
-	"math/rand/v2"
 	"testing"
 
+	"scoutfs/internal/testenv"
 	"scoutfs/volume"
 )
 
-var (
-	seedFlag  = flag.Uint64("seed", 0, "seed of random tests, 0: a new one")
-	stepsFlag = flag.Int("steps", 3000, "operations of random tests")
-)
-
-// newRand returns a generator whose seed the log shows.
-func newRand(t *testing.T) *rand.Rand {
-	t.Helper()
-	seed := *seedFlag
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("seed %d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
-}
+var stepsFlag = flag.Int("steps", 3000, "operations of random tests")
 
 // TestAgainstModel runs random operations with remounts, and with so small an
 // item cache that most reads go to the trees.
@@ -37,7 +23,7 @@ func TestAgainstModel(t *testing.T) {
 			}
 			w := newWorld(t, vers)
 			m := w.mount(opts)
-			f := &tester{t: t, rng: newRand(t), v: m.v(), c: &volume.Caller{}, v1: vers == 1}
+			f := &tester{t: t, rng: testenv.Rand(t), v: m.v(), c: &volume.Caller{}, v1: vers == 1}
 			a, err := f.v.Getattr(f.c, rootIno)
 			f.want(err, 0)
 			f.m = newModel(a)

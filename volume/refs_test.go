@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // plainRef is what the table knows of an inode.
@@ -17,8 +18,7 @@ type plainRef struct {
 
 // TestRefsModel compares the packed table with a map.
 func TestRefsModel(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	var r refs
 	model := make(map[format.Ino]plainRef)

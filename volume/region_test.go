@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/volume"
 )
 
@@ -16,7 +17,7 @@ func TestWritesWithRegionPreallocation(t *testing.T) {
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})
 	m.tun.RegionPrealloc.Store(true)
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	const blocks = 3000 // more than one region of the default size
 	for _, region := range []uint64{0, 1, 7, 64} {
 		m.tun.DataPreallocBlocks.Store(region)

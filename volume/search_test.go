@@ -18,6 +18,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/server"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -100,7 +101,7 @@ func TestProperty58_SearchesFindWhatIsCommitted(t *testing.T) {
 		o.CommitInterval, o.CompactDelay = 20*time.Millisecond, func() time.Duration { return time.Millisecond }
 	}}
 	ms := []*mount{w.mount(opts), w.mount(opts), w.mount(opts)}
-	s, rng := newSearched(t, ms[0], 300), newRand(t)
+	s, rng := newSearched(t, ms[0], 300), testenv.Rand(t)
 	var n txn.SrchCounts
 	count := func(m *mount) {
 		c := m.eng.Srch()
@@ -187,7 +188,7 @@ func TestProperty60_FailedCompactionsGiveTheirBlocksBack(t *testing.T) {
 	writer := w.mount(mountOptions{txn: func(o *txn.Options) {
 		o.CommitInterval, o.CompactDelay = time.Hour, func() time.Duration { return time.Hour }
 	}})
-	s, rng := newSearched(t, writer, 100), newRand(t)
+	s, rng := newSearched(t, writer, 100), testenv.Rand(t)
 	for range 17 {
 		if err := errors.Join(s.change(writer, rng, 40), writer.eng.Sync(context.Background())); err != nil {
 			t.Fatal(err)
@@ -238,7 +239,7 @@ func TestDamagedSearchFile(t *testing.T) {
 		o.CommitInterval, o.CompactDelay = time.Hour, func() time.Duration { return time.Hour }
 	}
 	writer := w.mount(mountOptions{txn: idle})
-	s, rng := newSearched(t, writer, 100), newRand(t)
+	s, rng := newSearched(t, writer, 100), testenv.Rand(t)
 	change := func() error { return errors.Join(s.change(writer, rng, 40), writer.eng.Sync(context.Background())) }
 	for range 12 {
 		ok(t, change())

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/server"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -376,7 +377,7 @@ func (m *mount) awaitFree(t *testing.T, before format.NetStatfs, merge *atomic.B
 // while log trees are merged. When all is deleted everything is free that was so at
 // the beginning.
 func TestNothingLeaks(t *testing.T) {
-	rng := newRand(t)
+	rng := testenv.Rand(t)
 	var merge atomic.Bool
 	w := newSized(t, 2, diskSize, diskSize, func(o *server.Options) {
 		o.ForceMerge = func() bool { return merge.Swap(false) }

@@ -130,9 +130,15 @@ type mountOptions struct {
 	meta, data block.Device // default: the world's disks
 }
 
+// mounts counts the mounts of the process.
+var mounts atomic.Uint64
+
+// newRid returns a rid that no other mount of the process has. Rids come in no order, like real ones.
+func newRid() format.Rid { return format.Rid(rand.NewPCG(mounts.Add(1), 0).Uint64() | 1) }
+
 func (w *world) mount(opts mountOptions) *mount {
 	w.t.Helper()
-	m := &mount{w: w, rid: format.Rid(rand.Uint64() | 1), tun: new(volume.Tunables)}
+	m := &mount{w: w, rid: newRid(), tun: new(volume.Tunables)}
 	if err := m.open(opts); err != nil {
 		w.t.Fatalf("mount: %v", err)
 	}

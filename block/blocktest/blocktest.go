@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"scoutfs/block"
+	"scoutfs/internal/testenv"
 )
 
 // MinSize is the least size in bytes of the devices that Run is given.
@@ -284,8 +285,7 @@ func concurrentWorker(t *testing.T, d block.Device, w, rounds int, bufs [][]byte
 // testRandomModel compares random batches with an array.
 func testRandomModel(t *testing.T, d block.Device) {
 	const sectors = 256
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	model := make([]byte, sectors*sector)
 	fill(model, seed)

@@ -20,6 +20,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 )
 
 var campaign = flag.Bool("campaign", false, "run the long form: every cut, several seeds")
@@ -38,20 +39,13 @@ func number(t testing.TB, name string, other uint64) uint64 {
 	return n
 }
 
-// seeds returns the seeds to run: SEED alone, or RUNS new ones.
-func seeds(t testing.TB, short, long uint64) (list []uint64) {
+// seeds returns the seeds of the short form, or with -campaign those of the long form.
+func seeds(t testing.TB, short, long int) []uint64 {
 	t.Helper()
-	if s := number(t, "SEED", 0); s != 0 {
-		return []uint64{s}
-	}
-	runs := short
 	if *campaign {
-		runs = long
+		return testenv.Seeds(t, long)
 	}
-	for range number(t, "RUNS", runs) {
-		list = append(list, 1+rand.Uint64N(1_000_000))
-	}
-	return list
+	return testenv.Seeds(t, short)
 }
 
 // few is how many cases a short form runs: less where everything is slow.
