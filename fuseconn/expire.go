@@ -31,6 +31,8 @@ func (c *Conn) ExpireEntry(parent uint64, name string) error {
 // reconfiguration of the file system that changes nothing. Names that are not there are forgotten too. It blocks
 // until programs' stores to mapped pages are written back, so requests must be served meanwhile.
 func (c *Conn) DropUnusedNames() error {
+	c.fdOpen.notifying.Add(1)
+	defer c.fdOpen.notifying.Add(-1)
 	c.fdOpen.mu.RLock() // as a notification: it must not run while the connection is frozen
 	defer c.fdOpen.mu.RUnlock()
 	fd, err := unix.Fspick(unix.AT_FDCWD, c.real, unix.FSPICK_CLOEXEC|unix.FSPICK_NO_AUTOMOUNT)

@@ -22,3 +22,6 @@ func (c *Conn) Started() uint64 { return c.started.Load() }
 
 // ForgetMountID makes the connection act as on a kernel that does not number mounts.
 func (c *Conn) ForgetMountID() { c.id = 0 }
+
+// SendToken sends a token over io_uring, as the transport does whenever a queue grows.
+func (c *Conn) SendToken() error { return c.uring.anchor.send(wakeToken) }

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -83,6 +84,10 @@ func (c *Conn) Prune(nodes []uint64) error {
 type fdGate struct {
 	mu     sync.RWMutex // held while the descriptor is used; a notification may wait in the kernel until the connection ends
 	closed bool         // +checklocks:mu
+
+	// notifying counts the users of mu that may wait in the kernel. A token never waits, and the
+	// transport sends tokens at any time, so they are not counted.
+	notifying atomic.Int32
 }
 
 func (g *fdGate) close(fd int) {
@@ -94,6 +99,13 @@ func (g *fdGate) close(fd int) {
 
 // send writes a message to the descriptor. ENODEV is what the kernel says of a connection that has ended.
 func (g *fdGate) send(fd int, msg [][]byte) error {
+	g.notifying.Add(1)
+	defer g.notifying.Add(-1)
+	return g.sendToken(fd, msg)
+}
+
+// sendToken is send for a message that cannot wait in the kernel.
+func (g *fdGate) sendToken(fd int, msg [][]byte) error {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	if g.closed {
@@ -108,10 +120,14 @@ func (g *fdGate) send(fd int, msg [][]byte) error {
 
 // notify sends one notification. The error is a bare errno.
 func (c *Conn) notify(code int32, body []byte) error {
+	return c.fdOpen.send(c.fd, notification(code, body))
+}
+
+func notification(code int32, body []byte) [][]byte {
 	msg := make([]byte, outHeaderSize, outHeaderSize+len(body))
 	binary.LittleEndian.PutUint32(msg[0:], uint32(outHeaderSize+len(body)))
 	binary.LittleEndian.PutUint32(msg[4:], uint32(code))
-	return c.fdOpen.send(c.fd, [][]byte{append(msg, body...)})
+	return [][]byte{append(msg, body...)}
 }
 
 func (c *Conn) notifyError(code int32, err error) error {

@@ -186,10 +186,9 @@ func (c *Conn) CanPause() error {
 	if !c.serving.Load() || c.ended.Load() || c.uring != nil && !c.uring.anchor.held.Load() {
 		return ErrNotServed
 	}
-	if !c.fdOpen.mu.TryLock() {
+	if c.fdOpen.notifying.Load() > 0 {
 		return ErrNotifying
 	}
-	c.fdOpen.mu.Unlock()
 	return nil
 }
 

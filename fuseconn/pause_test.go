@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/testenv"
 )
 
 // A pause that is undone after any of its steps loses no request, and a frozen connection serves none.
@@ -114,4 +116,28 @@ func TestPauseRefusedWhilePageIsLocked(t *testing.T) {
 		unix.Close(fd)
 		unmount(t, c, served, false)
 	})
+}
+
+// The tokens of the transport wait for no page, so they are no reason to refuse a pause.
+func TestPausePossibleWhileTokensAreSent(t *testing.T) {
+	testenv.NeedFUSE(t)
+	needRing(t)
+	_, c, served := mount(t, &oneFile{}, fuseconn.RingTransport)
+	eventually(t, "a pause is possible", func() bool { return c.CanPause() == nil })
+	sent := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; i < 2000 && err == nil; i++ {
+			err = c.SendToken()
+		}
+		sent <- err
+	}()
+	var refused error
+	for ; len(sent) == 0 && refused == nil; runtime.Gosched() {
+		refused = c.CanPause()
+	}
+	if err := errors.Join(refused, <-sent); err != nil {
+		t.Error(err)
+	}
+	unmount(t, c, served, false)
 }

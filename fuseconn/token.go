@@ -103,5 +103,5 @@ func (a *anchor) send(kind token) error {
 	var b [32]byte
 	binary.LittleEndian.PutUint64(b[0:], uint64(kind)|a.count.Add(1)<<1)
 	binary.LittleEndian.PutUint64(b[8:], anchorNode)
-	return a.c.notify(notifyRetrieve, b[:])
+	return a.c.fdOpen.sendToken(a.c.fd, notification(notifyRetrieve, b[:]))
 }
