@@ -19,8 +19,8 @@ import (
 // floors are the packages, lowest first. A package may import only packages of
 // lower floors.
 var floors = [][]string{
-	{"format", "iouring", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/userinput", "internal/fixedmem", "internal/workgate"},
-	{"block", "fuseconn", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
+	{"format", "iouring", "internal/timescale", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/userinput", "internal/fixedmem", "internal/workgate"},
+	{"block", "fuseconn", "internal/results", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
 	{"btree", "archive"},
 	{"alloc", "quorum", "rpc", "lock", "server/membership"},
 	{"srch", "mkfs", "internal/store"},
@@ -28,7 +28,7 @@ var floors = [][]string{
 	{"server", "volume"},
 	{"mount", "check", "dump", "kernelcache"},
 	{"fusefs", "ublk", "monitor", "bench", "repair"},
-	{"cmd/scoutfs", "cmd/scoutfs-bench"},
+	{"cmd/scoutfs", "cmd/scoutfs-bench", "internal/results/tables"},
 }
 
 // testOnly packages may import anything and only tests may import them.
