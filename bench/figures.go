@@ -15,6 +15,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"scoutfs/internal/results"
 )
 
 // FigureOptions control the measurements. Directory, Self and Scoutfs are required.
@@ -31,6 +33,9 @@ type FigureOptions struct {
 // Figures measures the ratios that the project promises. It measures the two sides of a ratio
 // alternately, and writes a table of medians. It needs root, fio and a loop device. It is no
 // test: a figure below its limit is a line of the table, not an error.
+//
+// If w is a [results.Sheet], as in scoutfs-bench, Figures takes the scale of the jobs from it and
+// adds the results to it.
 func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 	if o.Rounds <= 0 {
 		o.Rounds = 5
@@ -47,11 +52,16 @@ func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 		return fmt.Errorf("bench: figures compare with fio: %w", err)
 	}
 	f := &figures{FigureOptions: o}
+	if f.sheet, _ = w.(*results.Sheet); f.sheet == nil {
+		f.sheet = &results.Sheet{Scale: 1}
+	}
+	m := ThisMachine()
+	f.sheet.Machine, f.sheet.Load = results.Machine{CPU: m.CPU, Cores: m.Cores, Kernel: m.Kernel}, m.Load
 	if f.dir, err = os.MkdirTemp(o.Directory, "figures-"); err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(f.dir)) }()
-	if _, err := fmt.Fprintf(w, "%s, %s\n\n", time.Now().Format("2006-01-02 15:04"), ThisMachine()); err != nil {
+	if _, err := fmt.Fprintf(w, "%s, %s\n\n", time.Now().Format("2006-01-02 15:04"), m); err != nil {
 		return err
 	}
 	for _, s := range figureParts {
@@ -59,11 +69,25 @@ func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 			continue
 		}
 		o.Progress(s.name)
-		if err := s.run(f, ctx); err != nil {
+		if err := f.runPart(ctx, s.name, s.run); err != nil {
 			return errors.Join(fmt.Errorf("bench: figures of %s: %w", s.name, err), f.print(w))
 		}
 	}
 	return f.print(w)
+}
+
+// runPart measures a part, and adds it to the sheet if it runs to its end.
+func (f *figures) runPart(ctx context.Context, name string, run func(*figures, context.Context) error) error {
+	first := len(f.rows)
+	f.part = results.Part{Name: name, Rounds: f.Rounds}
+	if err := run(f, ctx); err != nil {
+		return err
+	}
+	for _, r := range f.rows[first:] {
+		f.part.Rows = append(f.part.Rows, r.page)
+	}
+	f.sheet.Parts = append(f.sheet.Parts, f.part)
+	return nil
 }
 
 var figureParts = []struct {
@@ -100,25 +124,54 @@ func (f *figures) wants(part, row string) bool {
 // figures is the state of a run.
 type figures struct {
 	FigureOptions
-	dir  string
-	rows []figureRow
+	dir   string
+	rows  []*figureRow
+	sheet *results.Sheet
+	part  results.Part // the one that is being measured
 }
 
-// figureRow is a line of the table.
+// size is the size of a job in this run: a multiple of its short size, so that it still divides
+// into whole directories and batches.
+func (f *figures) size(full, short int) int {
+	if f.Short {
+		return short
+	}
+	return short * max(1, int(math.Round(float64(full)*f.sheet.Scale/float64(short))))
+}
+
+// sizes adds a phrase to the sizes of the current part. The format has %s for each number.
+func (f *figures) sizes(format string, numbers ...int) {
+	var args []any
+	for _, n := range numbers {
+		args = append(args, results.Grouped(n))
+	}
+	if f.part.Sizes != "" {
+		f.part.Sizes += "; "
+	}
+	f.part.Sizes += fmt.Sprintf(format, args...)
+}
+
+// figureRow is a line of the text table, and the same figure as doc/performance.md shows it.
 type figureRow struct {
 	what         string
 	ours, theirs string
-	value        float64
-	limit        float64
-	atLeast      bool // limit is the least, otherwise the greatest value
 	unit         string
+	page         results.Row
 }
 
-func (r *figureRow) good() bool {
-	if r.atLeast {
-		return r.value >= r.limit
+// plain names a figure for the page. rounds has its value in each round.
+func (r *figureRow) plain(what, unit string, rounds ...float64) {
+	r.page.What, r.page.Unit, r.page.Rounds = what, unit, rounds
+}
+
+// ratio names a ratio for the page. ours and theirs have its two sides in each round.
+func (r *figureRow) ratio(what, of, unit string, ours, theirs []float64) {
+	rounds := make([]float64, len(ours))
+	for i := range ours {
+		rounds[i] = ours[i] / theirs[i]
 	}
-	return r.value <= r.limit
+	r.plain(what, "times "+of, rounds...)
+	r.page.Detail = results.Rounded(middle(ours)) + unit + " against " + results.Rounded(middle(theirs)) + unit
 }
 
 func (f *figures) print(w io.Writer) error {
@@ -126,13 +179,13 @@ func (f *figures) print(w io.Writer) error {
 	_, err := fmt.Fprintln(t, "figure\tours\tother\tvalue\tmust be\t")
 	for _, r := range f.rows {
 		verdict, sign := "", "<="
-		if !r.good() {
+		if !r.page.Met() {
 			verdict = "SHORT"
 		}
-		if r.atLeast {
+		if r.page.AtLeast {
 			sign = ">="
 		}
-		_, e := fmt.Fprintf(t, "%s\t%s\t%s\t%s%s\t%s %s%s\t%s\n", r.what, r.ours, r.theirs, number(r.value), r.unit, sign, number(r.limit), r.unit, verdict)
+		_, e := fmt.Fprintf(t, "%s\t%s\t%s\t%s%s\t%s %s%s\t%s\n", r.what, r.ours, r.theirs, number(r.page.Value), r.unit, sign, number(r.page.Goal), r.unit, verdict)
 		err = errors.Join(err, e)
 	}
 	return errors.Join(err, t.Flush())
@@ -152,13 +205,17 @@ func number(v float64) string {
 }
 
 // least adds a row whose value must not be less than limit.
-func (f *figures) least(what, ours, theirs string, value, limit float64, unit string) {
-	f.rows = append(f.rows, figureRow{what, ours, theirs, value, limit, true, unit})
+func (f *figures) least(what, ours, theirs string, value, limit float64, unit string) *figureRow {
+	r := f.most(what, ours, theirs, value, limit, unit)
+	r.page.AtLeast = true
+	return r
 }
 
 // most adds a row whose value must not be greater than limit.
-func (f *figures) most(what, ours, theirs string, value, limit float64, unit string) {
-	f.rows = append(f.rows, figureRow{what, ours, theirs, value, limit, false, unit})
+func (f *figures) most(what, ours, theirs string, value, limit float64, unit string) *figureRow {
+	r := &figureRow{what, ours, theirs, unit, results.Row{Value: value, Goal: limit}}
+	f.rows = append(f.rows, r)
+	return r
 }
 
 // sample is one measurement of one side.
@@ -212,12 +269,29 @@ func (s *sample) add(x sample, n float64) {
 	s.growth += x.growth / n
 }
 
-func median(s []sample, of func(sample) float64) float64 {
+// each is one figure of each sample.
+func each(s []sample, of func(sample) float64) []float64 {
 	v := make([]float64, len(s))
 	for i := range s {
 		v[i] = of(s[i])
 	}
-	slices.Sort(v)
+	return v
+}
+
+// added is the sum of one figure of two sides, for each round. The second side counts n times.
+func added(a, b []sample, n float64, of func(sample) float64) []float64 {
+	v := each(a, of)
+	for i := range v {
+		v[i] += n * of(b[i])
+	}
+	return v
+}
+
+func median(s []sample, of func(sample) float64) float64 { return middle(each(s, of)) }
+
+// middle is the median.
+func middle(values []float64) float64 {
+	v := slices.Sorted(slices.Values(values))
 	if len(v)%2 == 1 {
 		return v[len(v)/2]
 	}
@@ -259,10 +333,8 @@ func (f *figures) fio(args ...string) side {
 // ring compares the ring with fio's.
 func (f *figures) ring(ctx context.Context) (err error) {
 	file := filepath.Join(f.dir, "ring")
-	size := int64(1 << 30)
-	if f.Short {
-		size = 64 << 20
-	}
+	size := int64(f.size(1024, 64)) << 20
+	f.sizes("a file of %s MiB, and jobs of 1 s", int(size>>20))
 	if err := layout(&Job{Filename: file, Size: size}); err != nil {
 		return err
 	}
@@ -299,40 +371,56 @@ func (f *figures) ringOn(ctx context.Context, where, path string, size int64) er
 		if c.depth == 1 {
 			limit = 0.75
 		}
-		f.least(what+": rate", number(rates[0])+"/s", number(rates[1])+"/s", rates[0]/rates[1], limit, "")
+		title := fmt.Sprintf("%s, depth %d, %s", describeIO(c.rw, c.bs), c.depth, where)
+		f.least(what+": rate", number(rates[0])+"/s", number(rates[1])+"/s", rates[0]/rates[1], limit, "").
+			ratio(title, "the rate of fio", "/s", each(s[0], rateOf), each(s[1], rateOf))
 		if c.depth > 1 {
 			cpu := [2]float64{median(s[0], cpuOf), median(s[1], cpuOf)}
-			f.most(what+": CPU", number(cpu[0])+" us", number(cpu[1])+" us", cpu[0]/cpu[1], 1.25, "")
+			f.most(what+": CPU", number(cpu[0])+" us", number(cpu[1])+" us", cpu[0]/cpu[1], 1.25, "").
+				ratio(title, "the CPU time of fio", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
 		}
-		f.most(what+": allocations", number(median(s[0], allocsOf)), "", math.Round(median(s[0], allocsOf)*10)/10, 0, "")
+		f.most(what+": allocations", number(median(s[0], allocsOf)), "", math.Round(median(s[0], allocsOf)*10)/10, 0, "").
+			plain(title, "allocations for each request", each(s[0], allocsOf)...)
 	}
 	return nil
+}
+
+// describeIO puts fio's options rw and bs into words.
+func describeIO(rw, bs string) string {
+	order := "sequential "
+	if strings.HasPrefix(rw, "rand") {
+		order = "random "
+	}
+	return order + strings.TrimPrefix(rw, "rand") + "s of " + strings.NewReplacer("k", " KiB", "m", " MiB").Replace(bs)
 }
 
 // engine measures the file system without FUSE on one core.
 func (f *figures) engine(ctx context.Context) error {
 	one := []string{"env", "GOMAXPROCS=1", "taskset", "-c", "0"}
-	files := 1000000
-	if f.Short {
-		files = 20000
-	}
+	files := f.size(1_000_000, 20_000)
+	f.sizes("%s files are created, and 10,000 are looked up", files)
 	create := f.self(one, "--name=create", "--ioengine=volume", "--op=create", "--directory="+f.dir, fmt.Sprint("--nrfiles=", files))
 	s, err := f.interleave(ctx, "engine, create", 1, create)
 	if err != nil {
 		return err
 	}
 	top := best(s[0], rateOf)
-	f.least(fmt.Sprintf("engine, create %d files, one core, commits included, best", files), number(top)+"/s", "", top, 100000, "/s")
+	f.least(fmt.Sprintf("engine, create %d files, one core, commits included, best", files), number(top)+"/s", "", top, 100000, "/s").
+		plain("create, commits included, in the best round", "files a second", each(s[0], rateOf)...)
 	used := 1e6 / median(s[0], cpuOf)
-	f.least(fmt.Sprintf("engine, create %d files, by CPU time", files), number(used)+"/s", "", used, 100000, "/s")
+	f.least(fmt.Sprintf("engine, create %d files, by CPU time", files), number(used)+"/s", "", used, 100000, "/s").
+		plain("create, commits included", "files for each second of CPU time", each(s[0], func(s sample) float64 { return 1e6 / s.cpu })...)
 	growth := median(s[0], growthOf) // log trees are merged at both times
-	f.least(fmt.Sprintf("engine, rate of creates at %d files against that at %d", files, files/10), "", "", growth, 0.8, "")
+	f.least(fmt.Sprintf("engine, rate of creates at %d files against that at %d", files, files/10), "", "", growth, 0.8, "").
+		plain("create, the last tenth of the files", "times the rate of the second tenth", each(s[0], growthOf)...)
 	hit := f.self(one, "--name=hit", "--ioengine=volume", "--op=lookupgetattr", "--directory="+f.dir, "--nrfiles=10000", "--runtime=1", "--time_based")
 	if s, err = f.interleave(ctx, "engine, lookup+getattr", 1, hit); err != nil {
 		return err
 	}
 	lat := 1e3 * median(s[0], p50Of)
-	f.most("engine, lookup+getattr hit", number(lat)+" ns", "", lat, 1000, " ns")
-	f.most("engine, lookup+getattr hit: allocations", number(median(s[0], allocsOf)), "", math.Round(median(s[0], allocsOf)*10)/10, 0, "")
+	f.most("engine, lookup+getattr hit", number(lat)+" ns", "", lat, 1000, " ns").
+		plain("lookup and getattr of a cached file", "ns", each(s[0], func(s sample) float64 { return 1e3 * s.p50 })...)
+	f.most("engine, lookup+getattr hit: allocations", number(median(s[0], allocsOf)), "", math.Round(median(s[0], allocsOf)*10)/10, 0, "").
+		plain("lookup and getattr of a cached file", "allocations", each(s[0], allocsOf)...)
 	return nil
 }

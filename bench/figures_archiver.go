@@ -24,11 +24,11 @@ type archiver struct {
 func (f *figures) withArchiver(ctx context.Context, files int, fn func(*archiver) error) (err error) {
 	var undo cleanups
 	defer func() { err = errors.Join(err, undo.run()) }()
-	target, err := f.mountExt4(ctx, &undo)
+	target, err := f.mountExt4(ctx, &undo, sparseData)
 	if err != nil {
 		return err
 	}
-	d, err := f.loopVolume(ctx, &undo, files, defaultJob().DirFiles)
+	d, err := f.loopVolume(ctx, &undo, sparseData, files, defaultJob().DirFiles)
 	if err == nil {
 		err = d.mount(ctx, 0)
 	}
@@ -45,27 +45,30 @@ func (f *figures) withArchiver(ctx context.Context, files int, fn func(*archiver
 // archiver measures `scoutfs archive`.
 func (f *figures) archiver(ctx context.Context) error {
 	return f.withArchiver(ctx, 0, func(a *archiver) error {
+		f.sizes("5,000 small files, or 200 with one object for each; two large files of 256 MiB")
 		s, err := f.interleave(ctx, "archiver, small files", 1, a.ingest(5000, 4<<10, 50000), a.ingest(200, 4<<10, 1))
 		if err != nil {
 			return err
 		}
 		packed, single := median(s[0], rateOf), median(s[1], rateOf)
-		f.least("ingest of 4 KiB files against one object for each", number(packed)+"/s", number(single)+"/s", packed/single, 10, "")
+		f.least("ingest of 4 KiB files against one object for each", number(packed)+"/s", number(single)+"/s", packed/single, 10, "").
+			ratio("archive files of 4 KiB, packed into objects", "the rate with one object for each file", "/s", each(s[0], rateOf), each(s[1], rateOf))
 		if s, err = f.interleave(ctx, "archiver, large files", 1, a.ingest(2, 256<<20, 50000), a.cp(2, 256<<20)); err != nil {
 			return err
 		}
-		ours, cp := 256*median(s[0], rateOf), 256*median(s[1], rateOf)
-		f.least("ingest of large files, read back, against cp and sync", number(ours)+" MiB/s", number(cp)+" MiB/s", ours/cp, 0.8, "")
+		mib := func(s sample) float64 { return 256 * s.rate }
+		ours, cp := median(s[0], mib), median(s[1], mib)
+		f.least("ingest of large files, read back, against cp and sync", number(ours)+" MiB/s", number(cp)+" MiB/s", ours/cp, 0.8, "").
+			ratio("archive large files and read the copies back", "the rate of `cp` and `sync`", " MiB/s", each(s[0], mib), each(s[1], mib))
 		return a.firstByte(ctx)
 	})
 }
 
 // archiverMemory measures the greatest size of an agent that meets a million files at once.
 func (f *figures) archiverMemory(ctx context.Context) error {
-	files := 1_000_000
-	if f.Short {
-		files /= 10
-	}
+	files := f.size(1_000_000, 100_000)
+	f.sizes("%s empty files", files)
+	f.part.Rounds = 1
 	return f.withArchiver(ctx, files, func(a *archiver) error {
 		c := exec.CommandContext(ctx, f.Scoutfs, "archive", "run", "--now", a.dir)
 		if err := c.Start(); err != nil {
@@ -76,7 +79,8 @@ func (f *figures) archiverMemory(ctx context.Context) error {
 			peak = max(peak, n)
 			time.Sleep(100 * time.Millisecond)
 		}
-		f.most(fmt.Sprintf("memory of an agent that archives %d empty files", files), number(peak)+" MiB", "", peak, 200e6/(1<<20), " MiB")
+		f.most(fmt.Sprintf("memory of an agent that archives %d empty files", files), number(peak)+" MiB", "", peak, 200e6/(1<<20), " MiB").
+			plain("greatest memory of an agent that archives all files in one run", "MiB")
 		return c.Wait()
 	})
 }
@@ -136,6 +140,7 @@ func (a *archiver) firstByte(ctx context.Context) error {
 		}
 		return errors.Join(err, agent.Process.Signal(os.Interrupt), agent.Wait())
 	})
-	a.most("read of a released small file, the longest of 20", number(us(longest)/1e3)+" ms", "", us(longest)/1e3, 200, " ms")
+	a.most("read of a released small file, the longest of 20", number(us(longest)/1e3)+" ms", "", us(longest)/1e3, 200, " ms").
+		plain("read a small file that is offline, the slowest of 20", "ms")
 	return err
 }

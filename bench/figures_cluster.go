@@ -43,10 +43,8 @@ func (f *figures) cluster(ctx context.Context) error {
 // scaling compares two mounts that create files in separate directories, each with its program on
 // one core, with one of them.
 func (f *figures) scaling(ctx context.Context, server *daemon, nodes []*daemon) error {
-	files := 20000
-	if f.Short {
-		files = 1000
-	}
+	files := f.size(20000, 1000)
+	f.sizes("%s files for each mount in separate directories", files)
 	round := 0
 	create := func(cpu int) side {
 		return func(ctx context.Context) (sample, error) {
@@ -96,17 +94,16 @@ func (f *figures) scaling(ctx context.Context, server *daemon, nodes []*daemon) 
 	rates := [2]float64{median(s[0], rateOf), median(s[1], rateOf)}
 	what := fmt.Sprintf("cluster, creates of two mounts on a core each against one (server: %.1f us each)",
 		float64((after-before).Microseconds())/float64(3*files*f.Rounds))
-	f.least(what, number(rates[0])+"/s", number(rates[1])+"/s", rates[0]/rates[1], 1.6, "")
+	f.least(what, number(rates[0])+"/s", number(rates[1])+"/s", rates[0]/rates[1], 1.6, "").
+		ratio("two mounts create files in separate directories, on one core each", "the rate of one mount", "/s", each(s[0], rateOf), each(s[1], rateOf))
 	return nil
 }
 
 // contended compares alternating creates of two mounts in one directory with the sum of their
 // steps: a commit and a new transaction, and four lock messages.
 func (f *figures) contended(ctx context.Context, nodes []*daemon) error {
-	turns, slices := 40, 5
-	if f.Short {
-		turns = 4
-	}
+	turns, slices := f.size(40, 4), 5
+	f.sizes("%s files in the shared directory", turns*slices)
 	for _, d := range nodes {
 		if err := d.pin("0-1"); err != nil {
 			return err
@@ -145,7 +142,9 @@ func (f *figures) contended(ctx context.Context, nodes []*daemon) error {
 	}
 	ours, commit, ping := median(s[0], latOf), median(s[1], latOf), median(s[2], latOf)
 	f.most("cluster, create in a directory that mounts use in turn, against commit + lock messages",
-		number(ours)+" us", number(commit)+" + "+number(2*ping)+" us", ours/(commit+2*ping), 1.5, "")
+		number(ours)+" us", number(commit)+" + "+number(2*ping)+" us", ours/(commit+2*ping), 1.5, "").
+		ratio("two mounts take turns to create a file in one directory", "the time of one commit and four lock messages", " µs",
+			each(s[0], latOf), added(s[1], s[2], 2, latOf))
 	return nil
 }
 

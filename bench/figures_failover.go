@@ -12,66 +12,109 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
 
-// failover measures how long the other mounts wait when one of three is killed: until one has
-// created a file in a directory that the dead one had locked.
+// death is a way in which one of three mounts fails.
+type death struct {
+	what, title string  // in the text table and on the page
+	leader      bool    // the leader dies, otherwise a follower
+	apart       bool    // each mount has a host of its own, so a fence agent has to confirm the death
+	lost        bool    // the host answers nothing any more
+	options     string  // mount options that are not the default
+	limit       float64 // seconds; doc/fencing.md#how-long-a-failure-delays-other-mounts has the sums
+}
+
+var deaths = []death{
+	{what: "leader killed, on the same host", title: "the leader's daemon is killed, all mounts on one host", leader: true, limit: 1},
+	{what: "client killed, on the same host", title: "a follower's daemon is killed, all mounts on one host", limit: 1},
+	{
+		what:   "leader killed, on another host, heartbeat timeout 2 s",
+		title:  "the leader's daemon is killed on another host, with `quorum_heartbeat_timeout_ms=2000`",
+		leader: true, apart: true, options: ",quorum_heartbeat_timeout_ms=2000", limit: 4,
+	},
+	{what: "leader killed, on another host", title: "the leader's daemon is killed on another host", leader: true, apart: true, limit: 12},
+	{what: "client killed, on another host", title: "a follower's daemon is killed on another host", apart: true, limit: 20},
+	{what: "leader's host lost", title: "the leader's host is lost", leader: true, apart: true, lost: true, limit: 12},
+	{what: "client's host lost", title: "a follower's host is lost", apart: true, lost: true, limit: 45},
+}
+
+// failover measures how long the other mounts wait when one of three dies: until both have
+// created a file in a directory that the dead one had locked. The deaths on other hosts only wait
+// for timeouts, so they run at the same time, each in a cluster of its own.
 func (f *figures) failover(ctx context.Context) error {
-	for _, c := range []struct {
-		what   string
-		apart  bool // as on different hosts: a fence agent has to confirm the death
-		leader bool
-		limit  float64 // seconds
-	}{
-		{"leader killed, on the same host", false, true, 1},
-		{"client killed, on the same host", false, false, 1},
-		{"leader killed, on another host, heartbeat timeout 2 s", true, true, 4},
-	} {
-		took, err := f.deaths(ctx, c.apart, c.leader)
-		if err != nil {
-			return err
+	f.sizes("three mounts with quorum slots, and one death in each round")
+	took, errs := make([][]float64, len(deaths)), make([]error, len(deaths))
+	var wg sync.WaitGroup
+	for i, c := range deaths {
+		f.Progress("  failover, " + c.what)
+		run := func() {
+			if took[i], errs[i] = f.repeatDeath(ctx, &c); errs[i] != nil {
+				errs[i] = fmt.Errorf("%s: %w", c.what, errs[i])
+			}
 		}
-		slices.Sort(took)
-		worst := took[len(took)-1].Seconds()
-		f.most("failover, "+c.what+": next create, median and worst", number(took[len(took)/2].Seconds())+" s", number(worst)+" s", worst, c.limit, " s")
+		if c.apart {
+			wg.Go(run)
+		} else {
+			run()
+		}
+	}
+	wg.Wait()
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	for i, c := range deaths {
+		worst := slices.Max(took[i])
+		f.most("failover, "+c.what+": next create, median and worst", number(middle(took[i]))+" s", number(worst)+" s", worst, c.limit, " s").
+			plain(c.title, "s in the slowest round", took[i]...)
 	}
 	return nil
 }
 
-// deaths kills a mount in each round.
-func (f *figures) deaths(ctx context.Context, apart, leader bool) (took []time.Duration, err error) {
-	first, err := f.newCluster(3)
+// repeatDeath kills a mount in each round, and returns the seconds that the others have waited.
+func (f *figures) repeatDeath(ctx context.Context, c *death) (took []float64, err error) {
+	var undo cleanups
+	defer func() { err = errors.Join(err, undo.run()) }()
+	net, err := newNetwork(ctx, &undo, 3)
 	if err != nil {
 		return nil, err
 	}
-	nodes, err := first.members(3, apart)
+	first, err := f.newCluster(net.addrs, sparseData)
 	if err != nil {
 		return nil, err
 	}
-	if apart {
+	undo.add(first.remove)
+	nodes, err := first.members(net, c)
+	if err != nil {
+		return nil, err
+	}
+	if c.apart {
 		stop, err := first.fenced()
 		if err != nil {
 			return nil, err
 		}
-		defer func() { err = errors.Join(err, stop()) }()
+		undo.add(stop)
 	}
-	defer func() { err = errors.Join(err, atOnce(nodes, (*daemon).umount), first.remove()) }()
+	undo.add(func() error { return atOnce(nodes, (*daemon).umount) })
 	if err := atOnce(nodes, func(d *daemon) error { return d.mount(ctx, 0) }); err != nil {
 		return nil, err
 	}
 	for n := range f.Rounds {
 		waitIdle(ctx)
-		at := slices.IndexFunc(nodes, func(d *daemon) bool { return d.leads() == leader })
+		if c.lost { // the delay depends on the phase of the lease renewals, which are 5 s apart
+			time.Sleep(5 * time.Second * time.Duration(n) / time.Duration(f.Rounds))
+		}
+		at := slices.IndexFunc(nodes, func(d *daemon) bool { return d.leads() == c.leader })
 		if at < 0 {
 			return nil, errors.New("no mount to kill")
 		}
-		d, err := nodes[at].killed(nodes[(at+1)%len(nodes)], fmt.Sprint("locked", n))
+		d, err := killOne(ctx, net, nodes, at, c.lost, fmt.Sprint("locked", n))
 		if err != nil {
 			return nil, err
 		}
-		took = append(took, d)
+		took = append(took, d.Seconds())
 		if err := nodes[at].mount(ctx, 0); err != nil {
 			return nil, err
 		}
@@ -79,22 +122,21 @@ func (f *figures) deaths(ctx context.Context, apart, leader bool) (took []time.D
 	return took, nil
 }
 
-// members are n mounts with quorum slots, d first.
-func (d *daemon) members(n int, apart bool) (nodes []*daemon, err error) {
-	d.run = filepath.Join(filepath.Dir(d.meta), "run")
-	d.options = ",quorum_heartbeat_timeout_ms=2000"
-	for slot := range n {
+// members are the mounts of all hosts of the network, d first.
+func (d *daemon) members(net *network, c *death) (nodes []*daemon, err error) {
+	d.run, d.options = filepath.Join(filepath.Dir(d.meta), "run"), c.options
+	for slot := range net.hosts {
 		m := *d
-		m.slot = slot
+		m.slot, m.enter = slot, net.hosts[slot].enter()
 		if slot > 0 {
 			m.dir = fmt.Sprint(d.dir, slot)
 			err = errors.Join(err, os.Mkdir(m.dir, 0o755))
 		}
-		registry := filepath.Join(filepath.Dir(d.meta), "host0")
-		if apart {
-			registry = fmt.Sprint(registry[:len(registry)-1], slot)
+		registry := "host0"
+		if c.apart {
+			registry = fmt.Sprint("host", slot)
 		}
-		m.flags = []string{"--run-dir=" + d.run, "--registry-dir=" + registry}
+		m.flags = []string{"--run-dir=" + d.run, "--registry-dir=" + filepath.Join(filepath.Dir(d.meta), registry)}
 		nodes = append(nodes, &m)
 	}
 	return nodes, err
@@ -123,7 +165,7 @@ func (d *daemon) fenced() (stop func() error, err error) {
 	agent, conf := filepath.Join(dir, "agent"), filepath.Join(dir, "conf")
 	script := fmt.Sprintf("#!/bin/sh\nfor host in %s/host*; do %s fence --registry-dir $host && exit; done\nexit 1\n", dir, self)
 	err = errors.Join(os.WriteFile(agent, []byte(script), 0o755),
-		os.WriteFile(conf, []byte("SCOUTFS_FENCED_DELAY=0.5\nSCOUTFS_FENCED_RUN="+agent+"\n"), 0o644))
+		os.WriteFile(conf, []byte("SCOUTFS_FENCED_DELAY=1\nSCOUTFS_FENCED_RUN="+agent+"\n"), 0o644))
 	if err != nil {
 		return nil, err
 	}
@@ -147,26 +189,29 @@ func (d *daemon) leads() bool {
 	return false
 }
 
-// killed kills the mount and returns how long another one then needs to create a file in a
-// directory that this one had locked.
-func (d *daemon) killed(other *daemon, dir string) (time.Duration, error) {
-	if err := os.Mkdir(filepath.Join(d.dir, dir), 0o755); err != nil {
+// killOne kills the mount of a slot, and returns how long the other mounts then need to create a
+// file each in a directory that it had locked. If the host is to be lost, its link goes down first,
+// so that its kernel cannot close the connections.
+func killOne(ctx context.Context, net *network, nodes []*daemon, slot int, lost bool, dir string) (time.Duration, error) {
+	locked := filepath.Join(nodes[slot].dir, dir)
+	if err := os.Mkdir(locked, 0o755); err != nil {
 		return 0, err
 	}
-	durable, err := os.Open(filepath.Join(d.dir, dir))
-	if err != nil {
+	if err := errors.Join(syncAll(locked), os.WriteFile(filepath.Join(locked, "old"), nil, 0o644)); err != nil {
 		return 0, err
 	}
-	if err := errors.Join(durable.Sync(), durable.Close()); err != nil {
-		return 0, err
-	}
-	if err := os.WriteFile(filepath.Join(d.dir, dir, "old"), nil, 0o644); err != nil {
-		return 0, err
+	if lost {
+		if err := net.setPort(ctx, slot, "down"); err != nil {
+			return 0, err
+		}
 	}
 	start := time.Now()
-	if err := syscall.Kill(d.pid, syscall.SIGKILL); err != nil {
+	if err := syscall.Kill(nodes[slot].pid, syscall.SIGKILL); err != nil {
 		return 0, err
 	}
-	err = os.WriteFile(filepath.Join(other.dir, dir, "new"), nil, 0o644)
-	return time.Since(start), err
+	err := atOnce(slices.Delete(slices.Clone(nodes), slot, slot+1), func(d *daemon) error {
+		return os.WriteFile(filepath.Join(d.dir, dir, fmt.Sprint("new", d.slot)), nil, 0o644)
+	})
+	took := time.Since(start)
+	return took, errors.Join(err, net.setPort(ctx, slot, "up"))
 }

@@ -33,10 +33,8 @@ func (f *figures) withBoth(ctx context.Context, fn func(null *nullMount, d *daem
 // CPU: otherwise the scheduler chooses where it wakes up after each call, which costs more than
 // the measured difference.
 func (f *figures) fuse(ctx context.Context) error {
-	files := 20000
-	if f.Short {
-		files = 1000
-	}
+	files := f.size(20000, 1000)
+	f.sizes("three jobs of %s files in each round", files)
 	return f.withBoth(ctx, func(n *nullMount, d *daemon) error {
 		round := map[string]int{}
 		// Each round of create makes the files of a job in a new directory, which the other
@@ -58,7 +56,8 @@ func (f *figures) fuse(ctx context.Context) error {
 				return err
 			}
 			rates := [2]float64{median(s[0], rateOf), median(s[1], rateOf)}
-			f.least("FUSE, "+op+" against null", number(rates[0])+"/s", number(rates[1])+"/s", rates[0]/rates[1], 0.8, "")
+			f.least("FUSE, "+op+" against null", number(rates[0])+"/s", number(rates[1])+"/s", rates[0]/rates[1], 0.8, "").
+				ratio(op, "the rate of the null server", "/s", each(s[0], rateOf), each(s[1], rateOf))
 		}
 		return nil
 	})
@@ -68,10 +67,8 @@ func (f *figures) fuse(ctx context.Context) error {
 // device's.
 func (f *figures) data(ctx context.Context) error {
 	const runtime = "--runtime=1"
-	size := int64(1 << 30)
-	if f.Short {
-		size = 64 << 20
-	}
+	size := int64(f.size(1024, 64)) << 20
+	f.sizes("a file of %s MiB, and two jobs of 1 s in each round", int(size>>20))
 	device := filepath.Join(f.dir, "device")
 	if err := layout(&Job{Filename: device, Size: size}); err != nil {
 		return err
@@ -97,7 +94,8 @@ func (f *figures) data(ctx context.Context) error {
 				return err
 			}
 			ours, null, dev := median(s[0], latOf), median(s[1], latOf), median(s[2], latOf)
-			f.most(what+", time against null + device", number(ours)+" us", number(null)+" + "+number(dev)+" us", ours/(null+dev), 1.25, "")
+			f.most(what+", time against null + device", number(ours)+" us", number(null)+" + "+number(dev)+" us", ours/(null+dev), 1.25, "").
+				ratio(describeIO(c.op, c.bs), "the time of the null server and the device in series", " µs", each(s[0], latOf), added(s[1], s[2], 1, latOf))
 		}
 		return nil
 	}), os.Remove(device))
@@ -106,10 +104,9 @@ func (f *figures) data(ctx context.Context) error {
 // memory walks many files with small caches.
 func (f *figures) memory(ctx context.Context) error {
 	const budget = 64 // MiB
-	files := 1000000
-	if f.Short {
-		files = 20000
-	}
+	files := f.size(1_000_000, 20_000)
+	f.sizes("%s files, and `--cache-size=%s`", files, budget)
+	f.part.Rounds = 1
 	d, err := f.newVolume()
 	if err != nil {
 		return err
@@ -130,7 +127,8 @@ func (f *figures) walk(ctx context.Context, d *daemon, files int, budget float64
 	if err != nil {
 		return err
 	}
-	f.most("memory of an idle daemon", number(idle)+" MiB", "", idle, 80, " MiB")
+	f.most("memory of an idle daemon", number(idle)+" MiB", "", idle, 80, " MiB").
+		plain("memory of the daemon before the walk", "MiB")
 	for _, op := range []string{"readdir", "lookup"} {
 		f.Progress("  memory, " + op)
 		if _, err := f.self(nil, "--name="+op, "--ioengine=path", "--op="+op, "--directory="+d.dir, fmt.Sprint("--nrfiles=", files))(ctx); err != nil {
@@ -142,7 +140,8 @@ func (f *figures) walk(ctx context.Context, d *daemon, files int, budget float64
 		return err
 	}
 	f.most(fmt.Sprintf("memory after walking %d files with %g MiB of caches, less idle, against these", files, budget),
-		number(most-idle)+" MiB", number(budget)+" MiB", (most-idle)/budget, 1.2, "")
+		number(most-idle)+" MiB", number(budget)+" MiB", (most-idle)/budget, 1.2, "").
+		ratio("greatest growth of the daemon during the walk", "the size of the caches", " MiB", []float64{most - idle}, []float64{budget})
 	return nil
 }
 

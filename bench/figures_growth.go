@@ -55,14 +55,12 @@ func (p *population) scattered(l *loads) load {
 func (f *figures) growth(ctx context.Context) (err error) {
 	var undo cleanups
 	defer func() { err = errors.Join(err, undo.run()) }()
-	large, small := &population{files: 10_000_000}, &population{files: 100_000}
-	if f.Short {
-		large.files, small.files = 200_000, 10_000
-	}
+	large, small := &population{files: f.size(10_000_000, 200_000)}, &population{files: f.size(100_000, 10_000)}
+	f.sizes("a large volume with %s files, and a small one with %s", large.files, small.files)
 	both := []*population{large, small}
 	for _, p := range both {
 		p.dirFiles = max(small.files/max(2*f.Rounds, 10), 1)
-		if p.daemon, err = f.loopVolume(ctx, &undo, p.files, p.dirFiles); err != nil {
+		if p.daemon, err = f.loopVolume(ctx, &undo, sparseData, p.files, p.dirFiles); err != nil {
 			return err
 		}
 	}
@@ -93,7 +91,8 @@ func (f *figures) growth(ctx context.Context) (err error) {
 			return err
 		}
 		a, b := median(s[0], rateOf), median(s[1], rateOf)
-		f.least(fmt.Sprintf("growth, %s, %d files against %d", r.what, large.files, small.files), number(a)+"/s", number(b)+"/s", a/b, 0.9, "")
+		f.least(fmt.Sprintf("growth, %s, %d files against %d", r.what, large.files, small.files), number(a)+"/s", number(b)+"/s", a/b, 0.9, "").
+			ratio(r.what+", on the large volume", "the rate on the small volume", "/s", each(s[0], rateOf), each(s[1], rateOf))
 	}
 	return nil
 }
@@ -121,8 +120,9 @@ func (f *figures) inodeMemory(ctx context.Context, p *population) (err error) {
 		}
 	}
 	first, last := dirs/5, dirs-1
-	each := (mib[last] - mib[first]) * (1 << 20) / float64((last-first)*p.dirFiles)
-	f.most("growth, daemon's memory for an inode that the kernel caches", number(each)+" B", "", each, 400, " B")
+	perInode := (mib[last] - mib[first]) * (1 << 20) / float64((last-first)*p.dirFiles)
+	f.most("growth, daemon's memory for an inode that the kernel caches", number(perInode)+" B", "", perInode, 400, " B").
+		plain("memory of the daemon for each inode that the kernel caches", "bytes")
 	return nil
 }
 
@@ -147,7 +147,9 @@ func (f *figures) idleCost(ctx context.Context, p *population) error {
 	if err != nil {
 		return err
 	}
-	f.most("growth, idle daemon: memory", number(mib)+" MiB", "", mib, 60, " MiB")
-	f.most("growth, idle daemon: share of a CPU", number(100*share)+" %", "", 100*share, 0.5, " %")
+	f.most("growth, idle daemon: memory", number(mib)+" MiB", "", mib, 60, " MiB").
+		plain("memory of an idle leader of the large volume", "MiB")
+	f.most("growth, idle daemon: share of a CPU", number(100*share)+" %", "", 100*share, 0.5, " %").
+		plain("CPU time of an idle leader", "% of one core")
 	return nil
 }

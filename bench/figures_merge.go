@@ -19,11 +19,8 @@ import (
 // creates afterwards with that at the beginning, and single creates during merges with those
 // without a merge.
 func (f *figures) merge(ctx context.Context) error {
-	a := aging{part: 500_000, perMerge: 50_000}
-	files := 10_000_000
-	if f.Short {
-		a, files = aging{part: 20_000, perMerge: 10_000}, 200_000
-	}
+	a := aging{part: f.size(500_000, 20_000), perMerge: f.size(50_000, 10_000)}
+	files := f.size(10_000_000, 200_000)
 	j := defaultJob()
 	j.Directory = f.dir
 	v, err := newScratchVolume(ctx, &j)
@@ -35,11 +32,15 @@ func (f *figures) merge(ctx context.Context) error {
 	if err = errors.Join(err, v.close()); err != nil {
 		return err
 	}
+	f.sizes("%s files, and %s merges", files, int(a.ended))
+	f.part.Rounds = 1
 	f.least(fmt.Sprintf("merge, creates after %d files and %d merges against those on a new volume", files, a.ended),
-		number(aged)+"/s", number(fresh)+"/s", aged/fresh, 0.8, "")
+		number(aged)+"/s", number(fresh)+"/s", aged/fresh, 0.8, "").
+		ratio("create, after all merges", "the rate on the new volume", "/s", []float64{aged}, []float64{fresh})
 	idle, busy := a.lat[0].Percentile(99), a.lat[1].Percentile(99)
 	f.most("merge, 99th percentile of creates during merges against others",
-		number(us(busy))+" us", number(us(idle))+" us", us(busy)/us(idle), 2, "")
+		number(us(busy))+" us", number(us(idle))+" us", us(busy)/us(idle), 2, "").
+		ratio("99th percentile of the time of a create during a merge", "the percentile without a merge", " µs", []float64{us(busy)}, []float64{us(idle)})
 	return nil
 }
 

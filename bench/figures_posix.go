@@ -3,11 +3,11 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -40,6 +40,22 @@ func of(ratio float64, on ...string) []goal { return []goal{{ratio, on}} }
 // crowdRow names the row that compares a mount with itself.
 const crowdRow = "fsync100"
 
+// streamRow names the row that runs on devices of its own.
+const streamRow = "bufwrite"
+
+// posixTitles has the rows as doc/performance.md names them, where that differs from the text table.
+var posixTitles = map[string]string{
+	"fsync":      "append 4 KiB, then fsync",
+	"smallfiles": "create a file, write 4 KiB and close it",
+	"tar":        "extract small files with tar, then commit",
+	streamRow:    "buffered writes of 1 MiB to a new file, then fsync",
+	"bufread":    "buffered reads of one file that is not cached",
+	"create":     "create an empty file and close it",
+	"stathot":    "stat of a file that the kernel has cached",
+	"statcold":   "stat of a file that the kernel has not cached",
+	"readdir":    "list a directory that is not cached, and stat each file",
+}
+
 func posixRows(l *loads) []posixRow {
 	const ops, mib = "/s", " MiB/s"
 	ceiling := of(0.8, onNull, onExt4)
@@ -51,7 +67,7 @@ func posixRows(l *loads) []posixRow {
 		{"randread16", "4 KiB random direct reads, 16 threads", ops, l.direct("randread", "4k", 16), of(0.6, onExt4)},
 		{"randwrite4", "4 KiB random direct writes, 4 threads", ops, l.direct("randwrite", "4k", 4), of(0.6, onExt4)},
 		{"randwrite16", "4 KiB random direct writes, 16 threads", ops, l.direct("randwrite", "4k", 16), of(0.6, onExt4)},
-		{"bufwrite", "buffered writes of 1 MiB + fsync", mib, l.bufferedWrite, of(1, onExt4)},
+		{streamRow, "buffered writes of 1 MiB + fsync", mib, l.bufferedWrite, of(1, onExt4)},
 		{"bufread", "buffered cold read of one stream", mib, l.coldRead, of(0.8, onExt4)},
 		{"appends", "appends of 4 bytes", ops, l.tinyAppends, slices.Concat(of(0.5, onExt4), of(0.85, onNull))},
 		{"create", "create + close", ops, l.create(0), of(0.85, onNull)},
@@ -82,54 +98,104 @@ func (f *figures) posix(ctx context.Context) (err error) {
 		return err
 	}
 	undo.add(null.close)
-	ext4, err := f.mountExt4(ctx, &undo)
+	d, ext4, err := f.mountPair(ctx, &undo, sparseData)
 	if err != nil {
 		return err
 	}
-	d, err := f.loopVolume(ctx, &undo, 0, 0)
-	if err != nil {
-		return err
-	}
-	if err := d.mount(ctx, 0); err != nil {
-		return err
-	}
-	undo.add(d.umount)
-
 	roots := map[string]string{onOurs: d.dir, onExt4: ext4, onNull: null.dir}
 	l := f.newLoads(d)
+	f.sizes("%s files for calls on names, %s MiB for data, and %s ms for calls that are repeated", l.files, l.mib, int(l.runtime.Milliseconds()))
 	for _, r := range posixRows(l) {
-		if f.wants("posix", r.name) {
-			if err := f.posixRow(ctx, l, &r, roots); err != nil {
-				return err
-			}
+		switch {
+		case !f.wants("posix", r.name):
+			f.part.Partial = true
+		case r.name == streamRow:
+			err = f.stream(ctx, &r, l.mib)
+		default:
+			err = f.posixRow(ctx, l, &r, roots, 1)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	if !f.wants("posix", crowdRow) {
+		f.part.Partial = true
 		return nil
 	}
 	return f.fsyncCrowd(ctx, l, d.dir)
 }
 
-func (f *figures) posixRow(ctx context.Context, l *loads, r *posixRow, roots map[string]string) error {
+// stream measures a row that writes new blocks. On sparse devices it would also measure how the
+// layers below allocate them, so its devices are written beforehand. Each side runs twice in a
+// round, once before and once after the other side.
+func (f *figures) stream(ctx context.Context, r *posixRow, mib int) (err error) {
+	var undo cleanups
+	defer func() { err = errors.Join(err, undo.run()) }()
+	d, ext4, err := f.mountPair(ctx, &undo, func(path string) (int64, error) {
+		size := int64(max(4*mib, 512)) << 20
+		if err := layout(&Job{Filename: path, Size: size}); err != nil {
+			return 0, err
+		}
+		return size, dropPages(path) // otherwise the first direct writes would have to drop them
+	})
+	if err != nil {
+		return err
+	}
+	return f.posixRow(ctx, f.newLoads(d), r, map[string]string{onOurs: d.dir, onExt4: ext4}, 2)
+}
+
+// dataMaker makes the file behind a device for data, and returns its size in bytes.
+type dataMaker func(path string) (int64, error)
+
+func sparseData(path string) (int64, error) { return scratchData, sparse(path, scratchData) }
+
+// mountPair mounts a new volume and a new ext4 on devices of the same kind.
+func (f *figures) mountPair(ctx context.Context, undo *cleanups, data dataMaker) (d *daemon, ext4 string, err error) {
+	if ext4, err = f.mountExt4(ctx, undo, data); err != nil {
+		return nil, "", err
+	}
+	if d, err = f.loopVolume(ctx, undo, data, 0, 0); err != nil {
+		return nil, "", err
+	}
+	if err := d.mount(ctx, 0); err != nil {
+		return nil, "", err
+	}
+	undo.add(d.umount)
+	return d, ext4, nil
+}
+
+func (f *figures) posixRow(ctx context.Context, l *loads, r *posixRow, roots map[string]string, runs int) error {
 	sides := []side{l.on(roots[onOurs], r.load)}
 	for _, g := range r.goals {
 		for _, fs := range g.of {
 			sides = append(sides, l.on(roots[fs], r.load))
 		}
 	}
-	s, err := f.interleave(ctx, "posix/"+r.name, 1, sides...)
+	s, err := f.interleave(ctx, "posix/"+r.name, runs, sides...)
 	if err != nil {
 		return err
 	}
 	ours, others := median(s[0], rateOf), s[1:]
 	for _, g := range r.goals {
 		var seconds float64
+		theirs := make([]float64, f.Rounds)
 		for range g.of {
 			seconds += 1 / median(others[0], rateOf)
+			for i, x := range others[0] {
+				theirs[i] += 1 / x.rate
+			}
 			others = others[1:]
 		}
+		for i := range theirs {
+			theirs[i] = 1 / theirs[i]
+		}
+		against := strings.ReplaceAll(strings.Join(g.of, " and "), onNull, "the null server")
+		if len(g.of) > 1 {
+			against += " in series"
+		}
 		what := fmt.Sprintf("posix/%s: %s, against %s", r.name, r.what, strings.Join(g.of, " + "))
-		f.least(what, number(ours)+r.unit, number(1/seconds)+r.unit, ours*seconds, g.ratio, "")
+		f.least(what, number(ours)+r.unit, number(1/seconds)+r.unit, ours*seconds, g.ratio, "").
+			ratio(cmp.Or(posixTitles[r.name], r.what), "the rate of "+against, r.unit, each(s[0], rateOf), theirs)
 	}
 	return nil
 }
@@ -141,10 +207,12 @@ func (f *figures) fsyncCrowd(ctx context.Context, l *loads, root string) error {
 	if err != nil {
 		return err
 	}
-	crowd := 1e3 / median(s[0], rateOf)
+	ms := func(s sample) float64 { return 1e3 / s.rate }
+	crowd := median(s[0], ms)
 	for i, against := range []string{"the same appends", "one append"} {
-		one := 1e3 / median(s[1+i], rateOf)
-		f.most("posix/"+crowdRow+": 100 fsyncs at once, against a commit of "+against, number(crowd)+" ms", number(one)+" ms", crowd/one, 3, "")
+		one := median(s[1+i], ms)
+		f.most("posix/"+crowdRow+": 100 fsyncs at once, against a commit of "+against, number(crowd)+" ms", number(one)+" ms", crowd/one, 3, "").
+			ratio("100 fsyncs at once, each after an append", "the time of one commit of "+against, " ms", each(s[0], ms), each(s[1+i], ms))
 	}
 	return nil
 }
@@ -162,9 +230,12 @@ func (c *cleanups) run() (err error) {
 }
 
 // mountExt4 mounts a new ext4 on a loop device with direct I/O.
-func (f *figures) mountExt4(ctx context.Context, undo *cleanups) (dir string, err error) {
-	dir, image := filepath.Join(f.dir, "ext4"), filepath.Join(f.dir, "ext4.img")
-	if err := errors.Join(os.Mkdir(dir, 0o755), sparse(image, scratchData)); err != nil {
+func (f *figures) mountExt4(ctx context.Context, undo *cleanups, data dataMaker) (dir string, err error) {
+	if dir, err = os.MkdirTemp(f.dir, "ext4-"); err != nil {
+		return "", err
+	}
+	image := dir + ".img"
+	if _, err := data(image); err != nil {
 		return "", err
 	}
 	undo.add(func() error { return errors.Join(os.Remove(image), os.Remove(dir)) })
@@ -173,8 +244,9 @@ func (f *figures) mountExt4(ctx context.Context, undo *cleanups) (dir string, er
 		return "", err
 	}
 	undo.add(detach)
-	// Lazy initialization would write during the measurements.
-	if err := runCommand(ctx, "mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", dev); err != nil {
+	// Lazy initialization would write during the measurements, and a discard would make the image
+	// sparse.
+	if err := runCommand(ctx, "mkfs.ext4", "-q", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0", dev); err != nil {
 		return "", err
 	}
 	if err := unix.Mount(dev, dir, "ext4", 0, ""); err != nil {
@@ -186,8 +258,8 @@ func (f *figures) mountExt4(ctx context.Context, undo *cleanups) (dir string, er
 
 // loopVolume makes a volume with files, dirFiles in each directory, on loop devices with direct
 // I/O. The cleanup runs the checker: a figure of a mount that damages its volume is worthless.
-func (f *figures) loopVolume(ctx context.Context, undo *cleanups, files, dirFiles int) (*daemon, error) {
-	onFiles, err := f.newVolume()
+func (f *figures) loopVolume(ctx context.Context, undo *cleanups, data dataMaker, files, dirFiles int) (*daemon, error) {
+	onFiles, err := f.newCluster(nil, data)
 	if err != nil {
 		return nil, err
 	}

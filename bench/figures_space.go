@@ -34,6 +34,8 @@ func (f *figures) space(ctx context.Context) error {
 func (f *figures) refills(ctx context.Context) (err error) {
 	const rounds, compared = 10, 3
 	old, young := f.newRefill("old"), f.newRefill("new")
+	f.sizes("each filling has %s small files and %s MiB of data", old.files, int(old.size>>20))
+	f.part.Rounds = compared
 	defer func() { err = errors.Join(err, old.v.close(), young.v.close()) }()
 	if err := errors.Join(old.make(ctx), young.make(ctx)); err != nil {
 		return err
@@ -80,12 +82,15 @@ func (f *figures) refills(ctx context.Context) (err error) {
 	}
 	ratio := func(what string, list []float64) {
 		slices.Sort(list)
-		f.least("space, "+what+" in the last three of ten fillings against new volumes", number(list[0])+" to "+number(list[compared-1]), "1", list[compared/2], 0.9, "")
+		f.least("space, "+what+" in the last three of ten fillings against new volumes", number(list[0])+" to "+number(list[compared-1]), "1", list[compared/2], 0.9, "").
+			plain(what+" in the last three of ten fillings", "times the rate on a new volume", list...)
 	}
 	ratio("creates", creates)
 	ratio("writes", writes)
-	f.least("space, free metadata after ten fillings against before", fmt.Sprint(after.meta), fmt.Sprint(before.meta), float64(after.meta)/float64(before.meta), 0.9, "")
-	f.least("space, free data after ten fillings against before", fmt.Sprint(after.data), fmt.Sprint(before.data), float64(after.data)/float64(before.data), 0.9, "")
+	f.least("space, free metadata after ten fillings against before", fmt.Sprint(after.meta), fmt.Sprint(before.meta), float64(after.meta)/float64(before.meta), 0.9, "").
+		plain("free metadata blocks after ten fillings", "times those of the new volume")
+	f.least("space, free data after ten fillings against before", fmt.Sprint(after.data), fmt.Sprint(before.data), float64(after.data)/float64(before.data), 0.9, "").
+		plain("free data blocks after ten fillings", "times those of the new volume")
 	return nil
 }
 
@@ -116,11 +121,7 @@ func (r rates) String() string {
 }
 
 func (f *figures) newRefill(name string) *refill {
-	r := &refill{v: &scratchVolume{dir: filepath.Join(f.dir, name)}, size: 2 << 30, files: 100_000}
-	if f.Short {
-		r.size, r.files = 256<<20, 5000
-	}
-	return r
+	return &refill{v: &scratchVolume{dir: filepath.Join(f.dir, name)}, size: int64(f.size(2048, 256)) << 20, files: f.size(100_000, 5000)}
 }
 
 // make mounts a new volume on the same files.
@@ -132,7 +133,7 @@ func (r *refill) make(ctx context.Context) error {
 		}
 	}
 	j := defaultJob()
-	return errors.Join(makeVolume(meta, data, 1, scratchMeta, r.size), r.v.mount(ctx, &j, meta, data))
+	return errors.Join(makeVolume(meta, data, nil, scratchMeta, r.size), r.v.mount(ctx, &j, meta, data))
 }
 
 const (
@@ -254,16 +255,14 @@ func (r *refill) empty(ctx context.Context, before freeSpace, merge bool) (free 
 // died, each with a log tree, until it has made a file.
 func (f *figures) afterCrash(ctx context.Context) (err error) {
 	const metaSize, dataSize = 256 << 30, 1 << 40 // sparse, and large enough that space never runs low
-	mounts, files := 100, 1000
-	if f.Short {
-		mounts, files = 5, 10
-	}
+	mounts, files := f.size(100, 5), f.size(1000, 10)
+	f.sizes("%s mounts crash, with %s files each", mounts, files)
 	f.Progress(fmt.Sprintf("  space, %d mounts die", mounts))
 	j := defaultJob()
 	j.Budget, j.NoRing = 8<<20, true
 	v := &scratchVolume{dir: filepath.Join(f.dir, "crash")}
 	meta, data := filepath.Join(v.dir, "meta"), filepath.Join(v.dir, "data")
-	if err := errors.Join(os.Mkdir(v.dir, 0o755), makeVolume(meta, data, 1, metaSize, dataSize), v.mount(ctx, &j, meta, data)); err != nil {
+	if err := errors.Join(os.Mkdir(v.dir, 0o755), makeVolume(meta, data, nil, metaSize, dataSize), v.mount(ctx, &j, meta, data)); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, v.close()) }()
@@ -300,7 +299,8 @@ func (f *figures) afterCrash(ctx context.Context) (err error) {
 	}
 	took := time.Since(began)
 	f.most(fmt.Sprintf("space, mount and first commit after a crash with %d log trees", mounts), number(took.Seconds())+" s",
-		"mounted after "+number(opened.Seconds())+" s", took.Seconds(), 5, " s")
+		"mounted after "+number(opened.Seconds())+" s", took.Seconds(), 5, " s").
+		plain("mount and first commit after all mounts have crashed", "s")
 	return nil
 }
 

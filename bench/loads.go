@@ -34,10 +34,11 @@ type loads struct {
 }
 
 func (f *figures) newLoads(daemons ...*daemon) *loads {
+	l := &loads{f.dir, daemons, f.size(10000, 1000), f.size(512, 32), 700 * time.Millisecond}
 	if f.Short {
-		return &loads{f.dir, daemons, 1000, 32, 200 * time.Millisecond}
+		l.runtime = 200 * time.Millisecond
 	}
-	return &loads{f.dir, daemons, 10000, 512, 700 * time.Millisecond}
+	return l
 }
 
 // on makes a side of a load.
@@ -372,16 +373,11 @@ func (l *loads) writeStream(path string, mib []byte) error {
 	})
 }
 
-// bufferedWrite leaves its file in place: a file system that reused the blocks would spare its
-// sparse device the allocation.
+// bufferedWrite removes its file, so each run starts with the same free space and page cache.
 func (l *loads) bufferedWrite(_ context.Context, root string) (float64, error) {
-	dir, err := os.MkdirTemp(root, "stream")
-	if err != nil {
-		return 0, err
-	}
-	path, data := filepath.Join(dir, "data"), noise(1<<20)
+	path, data := filepath.Join(root, "stream"), noise(1<<20)
 	rate, err := measureRate(func() (int, error) { return l.mib, l.writeStream(path, data) })
-	return rate, errors.Join(err, dropPages(path))
+	return rate, errors.Join(err, os.Remove(path))
 }
 
 func dropPages(path string) error { return withFile(path, unix.O_RDONLY, dropPagesOf) }

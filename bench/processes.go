@@ -8,9 +8,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -125,20 +127,26 @@ type daemon struct {
 	slot       int
 	options    string   // more mount options
 	flags      []string // more flags of the mount command
+	enter      []string // a command that runs the mount command on its host
 	run        string   // run directory, "" for the default
 	pid        int
 }
 
 // newVolume makes a volume without mounting it, with one quorum slot.
-func (f *figures) newVolume() (*daemon, error) { return f.newCluster(1) }
+func (f *figures) newVolume() (*daemon, error) { return f.newCluster(nil, sparseData) }
 
-func (f *figures) newCluster(slots int) (*daemon, error) {
+// newCluster makes a volume with the quorum slots of addrs, or with one slot if addrs is nil.
+func (f *figures) newCluster(addrs map[int]netip.AddrPort, data dataMaker) (*daemon, error) {
 	dir, err := os.MkdirTemp(f.dir, "volume-")
 	if err != nil {
 		return nil, err
 	}
 	d := &daemon{f: f, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), dir: filepath.Join(dir, "mnt")}
-	return d, errors.Join(os.Mkdir(d.dir, 0o755), makeVolume(d.meta, d.data, slots, scratchMeta, scratchData))
+	size, err := data(d.data)
+	if err != nil {
+		return nil, err
+	}
+	return d, errors.Join(os.Mkdir(d.dir, 0o755), makeVolume(d.meta, d.data, addrs, scratchMeta, size))
 }
 
 // peer is another mount of the volume, without a quorum slot.
@@ -155,8 +163,9 @@ func (d *daemon) mount(ctx context.Context, cache int) error {
 	if !d.client {
 		options += fmt.Sprint(",quorum_slot_nr=", d.slot)
 	}
-	args := append([]string{"mount", fmt.Sprint("--cache-size=", cache), "-o", options + d.options}, d.flags...)
-	out, err := exec.CommandContext(ctx, d.f.Scoutfs, append(args, d.data, d.dir)...).CombinedOutput()
+	argv := slices.Concat(d.enter, []string{d.f.Scoutfs, "mount", fmt.Sprint("--cache-size=", cache), "-o", options + d.options},
+		d.flags, []string{d.data, d.dir})
+	out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("mount: %w: %s", err, out)
 	}

@@ -54,7 +54,7 @@ func newScratchVolume(ctx context.Context, j *Job) (v *scratchVolume, err error)
 
 func (v *scratchVolume) open(ctx context.Context, j *Job) error {
 	meta, data := filepath.Join(v.dir, "meta"), filepath.Join(v.dir, "data")
-	if err := makeVolume(meta, data, 1, scratchMeta, scratchData); err != nil {
+	if err := makeVolume(meta, data, nil, scratchMeta, scratchData); err != nil {
 		return err
 	}
 	return v.mount(ctx, j, meta, data)
@@ -75,15 +75,14 @@ func (v *scratchVolume) mountSlot(ctx context.Context, j *Job, meta, data string
 }
 
 // makeVolume makes an empty volume on two files, which are made sparse unless they
-// have their sizes in bytes. Its quorum slots have addresses that are free now.
-func makeVolume(meta, data string, slots int, metaSize, dataSize int64) error {
-	addrs := make(map[int]netip.AddrPort)
-	for slot := range slots {
+// have their sizes in bytes. If addrs is nil, it has one quorum slot, whose address is free now.
+func makeVolume(meta, data string, addrs map[int]netip.AddrPort, metaSize, dataSize int64) error {
+	if addrs == nil {
 		addr, err := freeAddr()
 		if err != nil {
 			return err
 		}
-		addrs[slot] = addr
+		addrs = map[int]netip.AddrPort{0: addr}
 	}
 	if err := errors.Join(sparse(meta, metaSize), sparse(data, dataSize)); err != nil {
 		return err

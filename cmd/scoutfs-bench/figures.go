@@ -3,6 +3,8 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -10,10 +12,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/bench"
+	"scoutfs/internal/results"
 )
 
 func newFiguresCommand() *cobra.Command {
 	var o bench.FigureOptions
+	var sheet results.Sheet
+	var jsonFile string
 	c := &cobra.Command{
 		Use:   "figures --directory=DIR --scoutfs=PROGRAM",
 		Short: "measure the ratios that the project promises, and print a table",
@@ -21,14 +26,28 @@ func newFiguresCommand() *cobra.Command {
 promises: the ring against fio, the file system without FUSE, metadata and data
 through FUSE against a file system that answers from memory and against ext4,
 memory, and growth to 10 million files.
-It takes half an hour, and needs root, fio, losetup, mkfs.ext4, tar and taskset.`,
+It takes half an hour, and needs root, fio, losetup, mkfs.ext4, tar, taskset,
+ip and nsenter.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
+			if !(sheet.Scale > 0 && sheet.Scale <= 100) {
+				return usageError{fmt.Errorf("--scale=%v: it must be above 0 and at most 100", sheet.Scale)}
+			}
 			if o.Self, err = os.Executable(); err != nil {
 				return err
 			}
 			o.Progress = func(s string) { fmt.Fprintln(c.ErrOrStderr(), s) }
-			return bench.Figures(c.Context(), c.OutOrStdout(), o)
+			sheet.Writer = c.OutOrStdout()
+			err = bench.Figures(c.Context(), &sheet, o)
+			if jsonFile == "" {
+				return err
+			}
+			// The parts that have ended are valid also if a later one has failed.
+			text, jsonErr := json.MarshalIndent(&sheet, "", "  ")
+			if jsonErr == nil {
+				jsonErr = os.WriteFile(jsonFile, append(text, '\n'), 0o644)
+			}
+			return errors.Join(err, jsonErr)
 		},
 	}
 	c.Flags().StringVar(&o.Directory, "directory", ".", "for scratch files, on ext4 with 20 GiB free")
@@ -36,5 +55,7 @@ It takes half an hour, and needs root, fio, losetup, mkfs.ext4, tar and taskset.
 	c.Flags().IntVar(&o.Rounds, "rounds", 5, "of each figure")
 	c.Flags().StringVar(&o.Only, "only", "", "comma separated parts or rows: "+strings.Join(bench.FigureNames(), ", "))
 	c.Flags().BoolVar(&o.Short, "short", false, "small jobs, to see whether everything works")
+	c.Flags().Float64Var(&sheet.Scale, "scale", 1, "multiplies the numbers of files and the sizes of data")
+	c.Flags().StringVar(&jsonFile, "json-file", "", "also write the results to this file, as JSON")
 	return c
 }

@@ -1,0 +1,55 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"scoutfs/internal/results"
+)
+
+// TestPageHasAllParts: a run must not find out at its end that the page has no place for a table.
+func TestPageHasAllParts(t *testing.T) {
+	page, err := os.ReadFile("../doc/performance.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var s results.Sheet
+	for _, p := range figureParts {
+		s.Parts = append(s.Parts, results.Part{Name: p.name})
+	}
+	if _, _, err := results.WriteFigures(string(page), &s, "abc1234"); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestRunPart: the sheet gets the rows of a part that runs to its end, and none of one that fails.
+func TestRunPart(t *testing.T) {
+	f := &figures{FigureOptions: FigureOptions{Rounds: 3}, sheet: &results.Sheet{Scale: 0.25}}
+	for _, want := range []error{os.ErrClosed, nil} {
+		err := f.runPart(t.Context(), "part", func(f *figures, _ context.Context) error {
+			f.sizes("%s files", f.size(10000, 1000))
+			f.least("text", "4/s", "8/s", 0.5, 0.8, "").ratio("page", "the rate of ext4", "/s", []float64{4, 2, 9}, []float64{8, 8, 3})
+			return want
+		})
+		if !errors.Is(err, want) {
+			t.Fatal(err)
+		}
+	}
+	parts := f.sheet.Parts
+	if len(parts) != 1 || len(parts[0].Rows) != 1 || parts[0].Sizes != "3,000 files" {
+		t.Fatalf("%+v", parts)
+	}
+	if r := parts[0].Rows[0]; r.Met() || r.Detail != "4.00/s against 8.00/s" || !slices.Equal(r.Rounds, []float64{0.5, 0.25, 3}) {
+		t.Errorf("%+v", r)
+	}
+	var text strings.Builder
+	if err := f.print(&text); err != nil || !strings.Contains(text.String(), "text    4/s   8/s    0.50   >= 0.80  SHORT\n") {
+		t.Errorf("%v\n%s", err, &text)
+	}
+}
