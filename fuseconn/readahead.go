@@ -8,11 +8,10 @@ import (
 	"path/filepath"
 )
 
-// setReadAhead lets the kernel read ahead by whole requests; FUSE's default of
-// 128 KiB makes eight requests of what fits in one. Buffered sequential reads
-// are 1.5 to 2 times as fast with it. The file system is not asked anything,
-// so this may run before requests are served, but not before INIT, whose reply
-// sets the default.
+// setReadAhead lets the kernel read ahead by whole requests; FUSE's default of 128 KiB makes eight
+// requests of what fits in one, which slows down buffered sequential reads. The file system is not
+// asked anything, so this may run before requests are served, but not before INIT, whose reply sets
+// the default.
 func (c *Conn) setReadAhead() {
 	m, err := topMount(c.real)
 	if err == nil {
