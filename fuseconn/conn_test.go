@@ -123,11 +123,14 @@ func overBoth(t *testing.T, test func(t *testing.T, over fuseconn.Transport)) {
 	})
 }
 
-// needRing skips a test where the kernel has no FUSE over io_uring.
+// needRing skips a test where this process cannot use FUSE over io_uring.
 func needRing(t *testing.T) {
 	t.Helper()
 	if _, err := os.Stat("/sys/module/fuse/parameters/enable_uring"); err != nil {
 		t.Skipf("this kernel has no FUSE over io_uring, only /dev/fuse is tested: %v", err)
+	}
+	if err := fuseconn.CheckCPUs(); err != nil {
+		t.Skipf("only /dev/fuse is tested: %v", err)
 	}
 }
 
@@ -290,6 +293,7 @@ func TestMountPointErrors(t *testing.T) {
 
 // A daemon that was killed leaves a mount that answers ENOTCONN.
 func TestDeadMountIsCleared(t *testing.T) {
+	testenv.NeedFUSE(t)
 	fs := &oneFile{}
 	dir, c, served := mount(t, fs, fuseconn.DeviceTransport)
 	if err := c.Unmount(true, true); err != nil {

@@ -17,12 +17,11 @@ import (
 // milliseconds, by file systems in memory that are mounted nowhere. They end with their
 // descriptors, also if this process is killed.
 
-const (
-	// maxMinor bounds how many numbers are held. Each costs some 50 us and a descriptor.
-	maxMinor = 1000
-	// numberLockWait is how long a mount waits for other mounts that hold numbers.
-	numberLockWait = 2 * time.Second
-)
+// maxMinor bounds how many numbers are held. Each costs some 50 us and a descriptor.
+const maxMinor = 1000
+
+// numberLockWait is how long a mount waits for other mounts that hold numbers. Tests raise it.
+var numberLockWait = 2 * time.Second
 
 // numberHolder is a file system in memory, which has a minor device number.
 type numberHolder struct {

@@ -12,7 +12,7 @@ import (
 // While numbers are held, the next file system gets the one that was asked for, or the next one
 // if that is in use.
 func TestHoldNumbers(t *testing.T) {
-	testenv.NeedRoot(t)
+	testenv.NeedFUSE(t)
 	const want = 900 // above what the host uses
 	for range 100 {  // anything on the host may be mounted at the wrong moment
 		first, second := nextHeld(t, want), nextHeld(t, want)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/testenv"
 )
 
 // cachedFile is oneFile with pages that the kernel caches.
@@ -42,58 +43,55 @@ func (s *slowWriter) HandleRequest(in, out [][]byte) (int, fuse.Status) {
 	return n, status
 }
 
-// Pages that the kernel writes back are with the handler when SyncPages returns.
+// Pages that the kernel writes back are with the handler when SyncPages returns. Kernels that have
+// io_uring wait by themselves, so only /dev/fuse is tested.
 func TestSyncPages(t *testing.T) {
+	testenv.NeedFUSE(t)
 	defer fuseconn.SetOwnPagesMinor(fuseconn.SetOwnPagesMinor(1000)) // as if this kernel were an old one
-	overBoth(t, func(t *testing.T, over fuseconn.Transport) {
-		if over != fuseconn.DeviceTransport {
-			t.Skip("kernels with io_uring wait by themselves")
-		}
-		fs := &cachedFile{}
-		fs.data = make([]byte, 4096)
-		s := &slowWriter{begun: make(chan struct{}, 1), let: make(chan struct{})}
-		dir, c, served := mountAs(t, &fs.oneFile, over, func(o *fuse.MountOptions) fuseconn.Handler {
-			s.Handler = fuse.NewProtocolServer(fs, o)
-			return s
-		})
-		fd, err := unix.Open(filepath.Join(dir, "f"), unix.O_RDWR, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		mem, err := unix.Mmap(fd, 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.SyncPages([]uint64{2}) // nothing to wait for
-		zero, err := unix.Open("/dev/zero", unix.O_RDONLY, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := unix.Read(zero, mem[:1]); err != nil { // a store by the kernel: the runtime must not wait for a page
-			t.Error(err)
-		}
-		unix.Close(zero)
-		if err := unix.SyncFileRange(fd, 0, 4096, unix.SYNC_FILE_RANGE_WRITE); err != nil {
-			t.Fatal(err)
-		}
-		<-s.begun
-		synced := make(chan bool, 1)
-		go func() {
-			c.SyncPages([]uint64{2})
-			synced <- s.written.Load()
-		}()
-		time.Sleep(50 * time.Millisecond) // time to return too early
-		close(s.let)
-		if !<-synced {
-			t.Error("SyncPages returned before a page was written")
-		}
-		if err := unix.Munmap(mem); err != nil {
-			t.Error(err)
-		}
-		unix.Close(fd)
-		if err := c.Unmount(false, false); err != nil {
-			t.Error(err)
-		}
-		<-served
+	fs := &cachedFile{}
+	fs.data = make([]byte, 4096)
+	s := &slowWriter{begun: make(chan struct{}, 1), let: make(chan struct{})}
+	dir, c, served := mountAs(t, &fs.oneFile, fuseconn.DeviceTransport, func(o *fuse.MountOptions) fuseconn.Handler {
+		s.Handler = fuse.NewProtocolServer(fs, o)
+		return s
 	})
+	fd, err := unix.Open(filepath.Join(dir, "f"), unix.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mem, err := unix.Mmap(fd, 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.SyncPages([]uint64{2}) // nothing to wait for
+	zero, err := unix.Open("/dev/zero", unix.O_RDONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := unix.Read(zero, mem[:1]); err != nil { // a store by the kernel: the runtime must not wait for a page
+		t.Error(err)
+	}
+	unix.Close(zero)
+	if err := unix.SyncFileRange(fd, 0, 4096, unix.SYNC_FILE_RANGE_WRITE); err != nil {
+		t.Fatal(err)
+	}
+	<-s.begun
+	synced := make(chan bool, 1)
+	go func() {
+		c.SyncPages([]uint64{2})
+		synced <- s.written.Load()
+	}()
+	time.Sleep(50 * time.Millisecond) // time to return too early
+	close(s.let)
+	if !<-synced {
+		t.Error("SyncPages returned before a page was written")
+	}
+	if err := unix.Munmap(mem); err != nil {
+		t.Error(err)
+	}
+	unix.Close(fd)
+	if err := c.Unmount(false, false); err != nil {
+		t.Error(err)
+	}
+	<-served
 }

@@ -55,7 +55,7 @@ func testPauseIsUndone(t *testing.T, over fuseconn.Transport) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	for round := range 30 {
+	for round := range testenv.Size(30, 6) {
 		before := size()
 		eventually(t, "writes continue", func() bool { return size() > before && c.CanPause() == nil })
 		if err := c.Hold(); err != nil {

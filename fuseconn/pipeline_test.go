@@ -109,7 +109,7 @@ func testPipeline(t *testing.T, over fuseconn.Transport) {
 	start := func(kind int64, times int) chan byte {
 		last := make(chan byte, 1)
 		reads += uint64(times)
-		go on(0, func() {
+		go onFirstCPU(func() {
 			var b [1]byte
 			for range times {
 				if n, err := unix.Pread(fd, b[:], kind); n != 1 {

@@ -65,9 +65,12 @@ func openTimeLimit(path string) (l timeLimit, err error) {
 	return l, nil
 }
 
+// lockTries is how often lockFile asks for a lock, 10 ms apart. Tests raise it.
+var lockTries = 100
+
 // lockFile waits for the lock of a file for a second at most.
 func lockFile(f *os.File) (err error) {
-	for range 100 {
+	for range lockTries {
 		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
 			return nil
 		}

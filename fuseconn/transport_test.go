@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/testenv"
 )
 
 // Ioctl answers with its input backwards.
@@ -37,12 +37,24 @@ func (o *oneFile) SetXAttr(_ <-chan struct{}, _ *fuse.SetXAttrIn, _ string, valu
 	return fuse.OK
 }
 
-// on runs fn on a thread of its own on one CPU.
-func on(cpu int, fn func()) {
+// firstCPU is the set of the first CPU on which this process may run.
+var firstCPU = func() (one unix.CPUSet) {
+	var all unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &all); err != nil {
+		panic(err)
+	}
+	cpu := 0
+	for !all.IsSet(cpu) {
+		cpu++
+	}
+	one.Set(cpu)
+	return one
+}()
+
+// onFirstCPU runs fn on a thread of its own on that CPU.
+func onFirstCPU(fn func()) {
 	runtime.LockOSThread() // the thread ends with its goroutine
-	var set unix.CPUSet
-	set.Set(cpu)
-	if err := unix.SchedSetaffinity(0, &set); err != nil {
+	if err := unix.SchedSetaffinity(0, &firstCPU); err != nil {
 		panic(err)
 	}
 	fn()
@@ -51,7 +63,7 @@ func on(cpu int, fn func()) {
 // eventually waits until cond holds.
 func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !cond(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(30 * time.Second); !cond(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("%s: not after half a minute", what)
 		}
@@ -78,17 +90,17 @@ func unmount(t *testing.T, c *fuseconn.Conn, served chan error, force bool) {
 func TestBlockedRequestsOfOneCPU(t *testing.T) { overBoth(t, testBlockedRequestsOfOneCPU) }
 
 func testBlockedRequestsOfOneCPU(t *testing.T, over fuseconn.Transport) {
-	for _, threads := range []int32{1000, 3} {
+	for _, threads := range testenv.Size([]int32{1000, 3}, []int32{3}) {
 		defer fuseconn.SetMaxThreads(fuseconn.SetMaxThreads(threads))
 		const readers = 150
 		fs := &oneFile{block: make(chan struct{}), waiting: make(chan struct{}, readers), deaf: true}
 		dir, c, served := mount(t, fs, over)
 		path := filepath.Join(dir, "f")
-		for range 2 {
+		for range testenv.Size(2, 1) {
 			var wg sync.WaitGroup
 			for range readers {
 				wg.Go(func() {
-					on(0, func() {
+					onFirstCPU(func() {
 						if err := readSome(path); err != nil {
 							t.Error(err)
 						}
@@ -99,7 +111,7 @@ func testBlockedRequestsOfOneCPU(t *testing.T, over fuseconn.Transport) {
 				<-fs.waiting
 			}
 			wg.Go(func() {
-				on(0, func() {
+				onFirstCPU(func() {
 					if _, err := os.Stat(path); err != nil {
 						t.Errorf("stat while %d reads wait: %v", readers, err)
 					}
@@ -119,7 +131,8 @@ func testBlockedRequestsOfOneCPU(t *testing.T, over fuseconn.Transport) {
 // Readers whose number is constant need no new workers, although that of their requests under way changes all the time.
 func TestSteadyLoadStartsNoWorkers(t *testing.T) {
 	overBoth(t, func(t *testing.T, over fuseconn.Transport) {
-		const readers, rounds = 16, 500
+		const readers = 16
+		rounds := testenv.Size(500, 100)
 		fs := &oneFile{data: make([]byte, 4096), pause: 100 * time.Microsecond}
 		dir, c, served := mount(t, fs, over)
 		var wg sync.WaitGroup
@@ -156,7 +169,8 @@ func TestKilledProcess(t *testing.T) { overBoth(t, testKilledProcess) }
 func testKilledProcess(t *testing.T, over fuseconn.Transport) {
 	fs := &oneFile{block: make(chan struct{}), waiting: make(chan struct{}, 1000)}
 	dir, c, served := mount(t, fs, over)
-	for i := range 100 {
+	rng := testenv.Rand(t)
+	for i := range testenv.Size(100, 12) {
 		cmd := exec.Command("head", "-c1", filepath.Join(dir, "f"))
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
@@ -164,7 +178,7 @@ func testKilledProcess(t *testing.T, over fuseconn.Transport) {
 		if i%2 == 0 {
 			<-fs.waiting
 		} else {
-			time.Sleep(time.Duration(rand.IntN(2000)) * time.Microsecond)
+			time.Sleep(time.Duration(rng.IntN(2000)) * time.Microsecond)
 		}
 		sig := []os.Signal{unix.SIGKILL, unix.SIGTERM}[i/2%2]
 		if err := cmd.Process.Signal(sig); err != nil {
@@ -250,7 +264,7 @@ func TestKilledServer(t *testing.T) { overBoth(t, testKilledServer) }
 
 func testKilledServer(t *testing.T, over fuseconn.Transport) {
 	dir := t.TempDir()
-	cmd := exec.Command(os.Args[0], "-test.run=^TestServer$")
+	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), serverEnv+"="+dir, fmt.Sprintf("%s_TRANSPORT=%s", serverEnv, &over))
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
@@ -260,6 +274,7 @@ func testKilledServer(t *testing.T, over fuseconn.Transport) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	defer cmd.Wait() // otherwise its SIGCHLD could interrupt a call of the next test
 	defer unix.Unmount(dir, unix.MNT_FORCE|unix.MNT_DETACH)
 	defer cmd.Process.Kill()
 	if _, err := out.Read(make([]byte, 1)); err != nil {
@@ -294,21 +309,17 @@ func testKilledServer(t *testing.T, over fuseconn.Transport) {
 
 const serverEnv = "FUSECONN_TEST_SERVER"
 
-// TestServer is the server of TestKilledServer: it says on standard output when it
+// serveUntilKilled is the server of TestKilledServer. It writes a byte to standard output when it
 // is ready, and when a READ starts to wait.
-func TestServer(t *testing.T) {
-	dir := os.Getenv(serverEnv)
-	if dir == "" {
-		t.Skip("only for TestKilledServer")
-	}
+func serveUntilKilled(dir string) error {
 	var over fuseconn.Transport
 	if err := over.Set(os.Getenv(serverEnv + "_TRANSPORT")); err != nil {
-		t.Fatal(err)
+		return err
 	}
 	fs := &oneFile{RawFileSystem: fuse.NewDefaultRawFileSystem(), block: make(chan struct{}), waiting: make(chan struct{}), deaf: true}
 	c, err := fuseconn.Mount(dir, fuseconn.Options{Transport: over})
 	if err != nil {
-		t.Fatal(err)
+		return err
 	}
 	go func() {
 		for {
@@ -316,5 +327,5 @@ func TestServer(t *testing.T) {
 			<-fs.waiting
 		}
 	}()
-	t.Fatal(c.Serve(fuse.NewProtocolServer(fs, &fuse.MountOptions{MaxWrite: fuseconn.MaxWrite})))
+	return c.Serve(fuse.NewProtocolServer(fs, &fuse.MountOptions{MaxWrite: fuseconn.MaxWrite}))
 }
