@@ -6,9 +6,11 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"os"
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -58,6 +60,20 @@ func mapped(t testing.TB, n int) []byte {
 	return b
 }
 
+// register adds a buffer to the pool, and reports whether the kernel has pinned it. All processes
+// of an ordinary user share one limit of locked memory, which the tests of other packages may have
+// used up. The pool must then work with the buffer as it is.
+func register(t *testing.T, p *iouring.Pool, buf []byte) bool {
+	t.Helper()
+	err := p.AddBuffer(buf)
+	if errors.Is(err, unix.ENOMEM) && os.Getuid() != 0 {
+		t.Logf("the buffer stays unregistered: %v", err)
+	} else if err != nil {
+		t.Error(err)
+	}
+	return err == nil
+}
+
 func fill(b []byte, seed byte) {
 	for i := range b {
 		b[i] = seed + byte(i/sector)*7 + byte(i)
@@ -94,11 +110,7 @@ func TestRoundTrip(t *testing.T) {
 		p := newPool(t, iouring.Options{Entries: 8}) // batches are longer than the ring
 		f := p.AddFile(tempFile(t, 1<<20))
 		buf := mapped(t, 1<<20)
-		if registered {
-			if err := p.AddBuffer(buf); err != nil {
-				t.Fatal(err)
-			}
-		}
+		registered = registered && register(t, p, buf)
 		for size := sector; size <= len(buf); size *= 2 {
 			roundTrip(t, f, buf, size, byte(size>>12))
 		}
@@ -116,11 +128,12 @@ func TestManyBuffersAndRings(t *testing.T) {
 	p := newPool(t, iouring.Options{Rings: 4, Entries: 4})
 	f := p.AddFile(tempFile(t, 1<<20))
 	var wg sync.WaitGroup
+	var registered atomic.Int64
 	for i := range 8 { // rings are made, and buffers registered, while other rings run
 		buf := mapped(t, 128<<10)
 		wg.Go(func() {
-			if err := p.AddBuffer(buf); err != nil {
-				t.Error(err)
+			if register(t, p, buf) {
+				registered.Add(1)
 			}
 			for range 20 {
 				ops := batch(buf, 2*sector, true)
@@ -142,7 +155,8 @@ func TestManyBuffersAndRings(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if m := p.Metrics(); m.Buffers != 8 || m.Rings > 4 || m.Pinned != 1<<20 {
+	m, n := p.Metrics(), registered.Load()
+	if int64(m.Buffers) != n || int64(m.Unfixed) != 8-n || m.Rings > 4 || int64(m.Pinned) != n*128<<10 {
 		t.Errorf("metrics %+v", m)
 	}
 }
@@ -247,9 +261,7 @@ func TestNoAllocations(t *testing.T) {
 	p := newPool(t, iouring.Options{})
 	f := p.AddFile(tempFile(t, 1<<20))
 	buf := mapped(t, 64*sector)
-	if err := p.AddBuffer(buf); err != nil {
-		t.Fatal(err)
-	}
+	register(t, p, buf)
 	ops := batch(buf, sector, true)
 	for _, n := range []int{1, len(ops)} {
 		got := testing.AllocsPerRun(50, func() {

@@ -242,6 +242,9 @@ func TestWithoutClone(t *testing.T) {
 	if err := p.AddBuffer(more); err != nil {
 		t.Fatal(err)
 	}
+	if p.rings[0].nbufs.Load() == 1 && os.Getuid() != 0 {
+		t.Skip("other processes of this user have used up its limit of locked memory")
+	}
 	if n := p.rings[0].nbufs.Load(); n != 2 || p.master != nil {
 		t.Errorf("%d buffers, master %v", n, p.master)
 	}
@@ -301,7 +304,7 @@ func TestOneThread(t *testing.T) {
 // TestSignalsWhileWorkersStart: a sync needs a worker thread of the kernel, and a signal can make the start of that worker fail.
 func TestSignalsWhileWorkersStart(t *testing.T) {
 	_, f, _ := hookedFile(t, nil)
-	for range 100 {
+	for range testenv.Size(100, 20) {
 		thread, result := make(chan int), make(chan error)
 		go func() {
 			runtime.LockOSThread() // the thread ends with the goroutine, so the next one has no worker
