@@ -3,6 +3,7 @@
 package kernelcache
 
 import (
+	"errors"
 	"os"
 	"runtime"
 	"syscall"
@@ -31,8 +32,15 @@ func TestRequestState(t *testing.T) {
 		r.Close()
 	}()
 	reader := int32(<-tid)
-	for procfs.IsRunnable(reader) {
-		time.Sleep(time.Millisecond)
+	// On its way to the read the thread can also sleep in the Go runtime, and wake again.
+	for ; ; time.Sleep(time.Millisecond) {
+		call, err := procfs.CurrentCall(reader)
+		if err != nil && !errors.Is(err, syscall.ESRCH) { // ESRCH: the thread runs
+			t.Skipf("this kernel does not tell the system calls of threads: %v", err)
+		}
+		if err == nil && call.Nr == syscall.SYS_READ {
+			break
+		}
 	}
 	if where, err := procfs.WaitChannel(reader); err != nil || where == "0" {
 		t.Skipf("this kernel does not tell where threads sleep: %q %v", where, err)
