@@ -13,7 +13,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"scoutfs/internal/testenv"
 )
 
 func openTemp(t *testing.T) (string, Store) {
@@ -157,8 +160,9 @@ func TestDirLinkNew(t *testing.T) {
 }
 
 // TestSessionHangs: a disk that hangs stops neither the caller nor, when it responds again, the cleanup.
-func TestSessionHangs(t *testing.T) {
-	shorten(t, &stallTime, 200*time.Millisecond)
+func TestSessionHangs(t *testing.T) { synctest.Test(t, testSessionHangs) }
+
+func testSessionHangs(t *testing.T) {
 	for _, want := range []error{syscall.ETIMEDOUT, context.Canceled} {
 		ctx, cancel := context.WithCancel(t.Context())
 		hang, cleaned := make(chan struct{}), make(chan struct{})
@@ -206,7 +210,7 @@ func TestDirSweptBeforeLock(t *testing.T) {
 			}
 		}
 	}()
-	for range 3000 {
+	for range testenv.Size(3000, 300) {
 		u := &upload{dir: s.(*directory), key: "a"}
 		err := u.create(0)
 		if err == nil {

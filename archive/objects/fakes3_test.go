@@ -49,8 +49,12 @@ type fakeUpload struct {
 	initiated time.Time
 }
 
+func emptyFakeS3() *fakeS3 {
+	return &fakeS3{requests: map[string]int{}, objects: map[string]*fakeObject{}, uploads: map[string]*fakeUpload{}}
+}
+
 func newFakeS3(t *testing.T) *fakeS3 {
-	f := &fakeS3{requests: map[string]int{}, objects: map[string]*fakeObject{}, uploads: map[string]*fakeUpload{}}
+	f := emptyFakeS3()
 	server := httptest.NewServer(f)
 	t.Cleanup(server.Close)
 	f.url = server.URL

@@ -33,9 +33,12 @@ import (
 var (
 	maxBackoff   = 20 * time.Second // between two attempts of a request; tests shorten it
 	maxAttempts  = 10               // of a request: a server may be away for a minute
-	silence      = time.Minute      // without a byte, after which an attempt failed; tests shorten it
+	silence      = time.Minute      // without a byte, after which an attempt failed
 	assemblyTime = 15 * time.Minute // the same while a server puts the parts of an object together
 )
+
+// dial connects to a server. Tests in fake time replace it.
+var dial = (&net.Dialer{Timeout: 10 * time.Second}).DialContext
 
 // s3Address is what an address says, see parseAddress.
 type s3Address struct {
@@ -231,11 +234,10 @@ func (r patientRetryer) IsErrorRetryable(err error) bool {
 // newHTTP makes an HTTP client whose connections fail after a time without progress. It follows no redirects: a
 // signature is for one host.
 func newHTTP(caFile string, silence time.Duration) (*http.Client, error) {
-	dialer := &net.Dialer{Timeout: 10 * time.Second}
 	t := &http.Transport{
 		Proxy: http.ProxyFromEnvironment,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			c, err := dialer.DialContext(ctx, network, addr)
+			c, err := dial(ctx, network, addr)
 			if err != nil {
 				return nil, err
 			}

@@ -73,54 +73,55 @@ const largeSize = 500_001 // three parts
 
 // TestS3Repeats: requests that failed are repeated until they succeed.
 func TestS3Repeats(t *testing.T) {
-	shorten(t, &silence, 500*time.Millisecond)
-	for name, fault := range map[string]func(http.ResponseWriter, *http.Request){"busy": busy, "broken": broken, "cut": cut, "silent": silent} {
+	for name, fault := range map[string]http.HandlerFunc{"busy": busy, "broken": broken, "cut": cut} {
 		t.Run(name, func(t *testing.T) {
-			repeat := int32(3)
-			if name == "silent" {
-				repeat = 1
-			}
 			f, s := newMarked(t)
-			for _, op := range []string{"HEAD", "PUT", "GET", "GET list-type", "DELETE"} {
-				f.before = times(repeat, op, fault)
-				b := content(1, 100_000)
-				put(t, s, "a", b)
-				if !bytes.Equal(get(t, s, "a", 0, -1), b) {
-					t.Error("other content came back")
-				}
-				if got := listed(t, s, "a"); len(got) != 1 {
-					t.Errorf("%q are there", got)
-				}
-				if err := s.Delete(t.Context(), "a"); err != nil {
-					t.Error(err)
-				}
-				if n := f.count(op); n <= int(repeat) {
-					t.Errorf("%d requests of %s", n, op)
-				}
-			}
-			for _, op := range []string{"POST uploads", "PUT uploadId", "POST uploadId"} {
-				if name == "silent" && op == "POST uploadId" {
-					continue // see TestS3SlowAssembly
-				}
-				f.before = times(repeat, op, fault)
-				b := content(1, largeSize)
-				put(t, s, op, b)
-				if !bytes.Equal(get(t, s, op, 0, -1), b) {
-					t.Error("other content came back")
-				}
-			}
+			testRepeats(t, f, s, fault, 3, "POST uploads", "PUT uploadId", "POST uploadId")
 		})
+	}
+	t.Run("silent", func(t *testing.T) {
+		inFakeTime(t, func(t *testing.T, f *fakeS3, s Store) {
+			testRepeats(t, f, s, silent, 1, "POST uploads", "PUT uploadId") // see TestS3SlowAssembly
+		})
+	})
+}
+
+// testRepeats fails the first requests of each plain operation, and of those of an upload in parts.
+func testRepeats(t *testing.T, f *fakeS3, s Store, fault http.HandlerFunc, repeat int32, inParts ...string) {
+	for _, op := range []string{"HEAD", "PUT", "GET", "GET list-type", "DELETE"} {
+		f.before = times(repeat, op, fault)
+		b := content(1, 100_000)
+		put(t, s, "a", b)
+		if !bytes.Equal(get(t, s, "a", 0, -1), b) {
+			t.Error("other content came back")
+		}
+		if got := listed(t, s, "a"); len(got) != 1 {
+			t.Errorf("%q are there", got)
+		}
+		if err := s.Delete(t.Context(), "a"); err != nil {
+			t.Error(err)
+		}
+		if n := f.count(op); n <= int(repeat) {
+			t.Errorf("%d requests of %s", n, op)
+		}
+	}
+	for _, op := range inParts {
+		f.before = times(repeat, op, fault)
+		b := content(1, largeSize)
+		put(t, s, op, b)
+		if !bytes.Equal(get(t, s, op, 0, -1), b) {
+			t.Error("other content came back")
+		}
 	}
 }
 
 // TestS3SlowAssembly: the last request of an upload may take long, and is not repeated if it takes too long.
-func TestS3SlowAssembly(t *testing.T) {
-	shorten(t, &silence, 500*time.Millisecond)
-	shorten(t, &assemblyTime, 2*time.Second)
-	f, s := newMarked(t)
+func TestS3SlowAssembly(t *testing.T) { inFakeTime(t, testS3SlowAssembly) }
+
+func testS3SlowAssembly(t *testing.T, f *fakeS3, s Store) {
 	f.before = func(_ http.ResponseWriter, r *http.Request) bool {
 		if operation(r) == "POST uploadId" {
-			time.Sleep(time.Second)
+			time.Sleep(2 * silence)
 		}
 		return false
 	}
@@ -186,18 +187,19 @@ func TestS3GivesUp(t *testing.T) {
 func TestS3Deadline(t *testing.T) {
 	shorten(t, &maxBackoff, time.Hour)
 	for _, fault := range []func(http.ResponseWriter, *http.Request){busy, silent} {
-		f, s := newMarked(t)
-		f.before = times(1<<30, "PUT uploadId", fault)
-		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-		defer cancel()
-		began := time.Now()
-		wantError(t, s.Put(ctx, "a", bytes.NewReader(content(1, largeSize)), largeSize), context.DeadlineExceeded)
-		if d := time.Since(began); d > 20*time.Second {
-			t.Errorf("it took %v", d)
-		}
-		if n := f.openUploads(); n != 0 {
-			t.Errorf("%d uploads are left", n)
-		}
+		inFakeTime(t, func(t *testing.T, f *fakeS3, s Store) {
+			f.before = times(1<<30, "PUT uploadId", fault)
+			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+			defer cancel()
+			began := time.Now()
+			wantError(t, s.Put(ctx, "a", bytes.NewReader(content(1, largeSize)), largeSize), context.DeadlineExceeded)
+			if d := time.Since(began); d > 20*time.Second {
+				t.Errorf("it took %v", d)
+			}
+			if n := f.openUploads(); n != 0 {
+				t.Errorf("%d uploads are left", n)
+			}
+		})
 	}
 }
 
