@@ -12,6 +12,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/check"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // newImages makes a small volume in two files.
@@ -78,6 +79,11 @@ func TestCheckCommandFailures(t *testing.T) {
 	scoutfs("check", "--frob", meta, data).check(t, check.ExitUsage, "", "check: unrecognized option '--frob'\n"+try)
 	scoutfs("check", meta, meta).check(t, check.ExitFailure, "", "'"+meta+"' and '"+meta+"' are the same device: invalid argument\n"+
 		"scoutfs: check failed: Invalid argument (22)\n")
+}
+
+func TestCheckCommandOnBusyDevice(t *testing.T) {
+	testenv.Slow(t) // the command waits 3 s for the lock
+	meta, data := newImages(t)
 	dev, err := block.Open(data, block.OpenOptions{})
 	if err != nil {
 		t.Fatal(err)

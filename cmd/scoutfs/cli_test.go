@@ -28,7 +28,8 @@ type result struct {
 
 func scoutfs(args ...string) result {
 	var out, errOut bytes.Buffer
-	code := run(args, &out, &errOut)
+	// With nil for the arguments cobra would read those of the test program.
+	code := run(append([]string{}, args...), &out, &errOut)
 	return result{code, out.String(), errOut.String()}
 }
 

@@ -22,10 +22,11 @@ type fenceHost struct {
 	t     *testing.T
 	dir   string
 	again chan os.Signal
+	limit time.Duration // for a call in a status tree
 }
 
 func newFenceHost(t *testing.T, config string) *fenceHost {
-	h := &fenceHost{t: t, dir: t.TempDir(), again: make(chan os.Signal)}
+	h := &fenceHost{t: t, dir: t.TempDir(), again: make(chan os.Signal), limit: time.Minute}
 	t.Setenv(fencedConfigEnv, filepath.Join(h.dir, "conf"))
 	h.write("conf", config, 0o644)
 	return h
@@ -61,7 +62,7 @@ func (h *fenceHost) serve() {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	d.limit = 50 * time.Millisecond
+	d.limit = h.limit
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); d.serve(ctx, h.again) }()
@@ -141,6 +142,7 @@ echo run >> DIR/$SCOUTFS_FENCED_REQ_RID
 // other mounts.
 func TestFencedStoppedMount(t *testing.T) {
 	h := newFenceHost(t, quick)
+	h.limit = 50 * time.Millisecond // the next poll repeats a call that was merely slow
 	h.write("agent", "#!/bin/sh", 0o755)
 	stuck := h.request("f.1.r.1", "0000000000000001")
 	if err := os.Remove(h.path(stuck + "/rid")); err != nil {
