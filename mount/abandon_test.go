@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/internal/testenv"
 	"scoutfs/mount"
 )
 
@@ -48,7 +49,7 @@ func (d hungDevice) Close() error {
 // TestMountOnHungDevice: a mount whose device never answers fails, names the device, and leaves
 // nothing behind once the device answers.
 func TestMountOnHungDevice(t *testing.T) {
-	defer mount.SetDeviceWait(time.Second)()
+	testenv.Slow(t)
 	v := newVol(t, 1)
 	for _, name := range []string{v.meta, v.data} {
 		var hang sync.RWMutex
@@ -61,7 +62,9 @@ func TestMountOnHungDevice(t *testing.T) {
 			}
 			return hungDevice{f, &hang, new(atomic.Int64)}, nil
 		}
+		restore := mount.SetDeviceWait(time.Second)
 		_, err := v.tryOpen(o)
+		restore() // the next mount may take as long as a busy disk needs
 		var refused *block.DeviceError
 		if !errors.Is(err, syscall.ETIMEDOUT) || !errors.As(err, &refused) || !strings.Contains(err.Error(), name+" does not answer") {
 			t.Errorf("mount on a device that hangs: %v", err)
@@ -75,6 +78,8 @@ func TestMountOnHungDevice(t *testing.T) {
 // TestAbortOnHungDevice: a forced unmount returns although a device does not answer. Its death is
 // proven only when the device has answered.
 func TestAbortOnHungDevice(t *testing.T) {
+	t.Parallel()
+	testenv.Slow(t)
 	v := newVol(t, 1)
 	var hang sync.RWMutex
 	var waits atomic.Int64

@@ -39,6 +39,7 @@ func states(s *mount.ClusterStatus) string {
 // TestClusterStatus compares the leader that members, a client and the device report, before,
 // during and after the life of a cluster.
 func TestClusterStatus(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 3)
 	device := func() mount.ClusterStatus {
 		t.Helper()
@@ -97,6 +98,7 @@ func TestClusterStatus(t *testing.T) {
 // TestLateMember: a member that has just started reports no other member as silent. Followers
 // send a heartbeat once a second.
 func TestLateMember(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 3)
 	members := v.openMembers(2)
 	opened := time.Now()

@@ -28,6 +28,7 @@ import (
 // heartbeat timeout, and continues its own work. The timeout is a minute, longer than the test
 // would wait.
 func TestLeaderAborts(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 2)
 	o := v.options(0)
 	o.QuorumHeartbeatMS = 60000
@@ -59,17 +60,18 @@ func TestLeaderAborts(t *testing.T) {
 // TestLeaderLeavesLast: the server answers the farewell of the only member when all other mounts
 // have left.
 func TestLeaderLeavesLast(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
 	b := v.open(v.options(mount.NoSlot))
 	mkfile(t, b, "b")
 	var wg sync.WaitGroup
 	wg.Go(func() { v.close(a) })
-	time.Sleep(100 * time.Millisecond)
+	await(t, "the member says farewell", a.IsLeaving)
 	select {
 	case <-a.Done():
 		t.Error("the last member left before the mounts that need it")
-	default:
+	case <-time.After(100 * time.Millisecond): // time to leave too early
 	}
 	// Changes of the other mounts stay visible meanwhile.
 	c, err := b.Volume().Create(&root, 1, "c", 0o644)
@@ -89,6 +91,7 @@ func TestLeaderLeavesLast(t *testing.T) {
 // TestCloseWithoutServer: a clean unmount that cannot reach a server ends when its context does,
 // like a forced one.
 func TestCloseWithoutServer(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
 	b := v.open(v.options(mount.NoSlot))
@@ -111,6 +114,7 @@ func TestCloseWithoutServer(t *testing.T) {
 
 // TestProperty17_AbortEndsAnUnmountThatWaits: a forced unmount ends a clean one that waits.
 func TestProperty17_AbortEndsAnUnmountThatWaits(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
 	b := v.open(v.options(mount.NoSlot))
@@ -120,7 +124,7 @@ func TestProperty17_AbortEndsAnUnmountThatWaits(t *testing.T) {
 			t.Error("Close succeeded")
 		}
 	})
-	time.Sleep(100 * time.Millisecond)
+	await(t, "the member says farewell", a.IsLeaving)
 	a.Abort()
 	wg.Wait()
 	b.Abort()
@@ -131,6 +135,7 @@ func TestProperty17_AbortEndsAnUnmountThatWaits(t *testing.T) {
 // TestRegistrySweep: entries of dead mounts are removed when they are no longer needed as proof;
 // those of live mounts stay.
 func TestRegistrySweep(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
 	dead := m.Rid()
@@ -142,16 +147,11 @@ func TestRegistrySweep(t *testing.T) {
 	if !exists(entry(uint64(dead))) {
 		t.Error("the entry of the dead mount is gone before the registry was cleaned")
 	}
-	for range 500 { // its reclaim and the record of the new leader take a moment
+	// The reclaim of the dead mount and the record of the new leader come first.
+	await(t, "the entry of the dead mount is removed", func() bool {
 		m.Sweep()
-		if !exists(entry(uint64(dead))) {
-			break
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	if exists(entry(uint64(dead))) {
-		t.Error("the entry of the dead mount stays")
-	}
+		return !exists(entry(uint64(dead)))
+	})
 	for _, x := range []*mount.Mount{m, b} {
 		if !exists(entry(uint64(x.Rid()))) {
 			t.Error("the entry of a living mount is gone")
@@ -165,6 +165,7 @@ func TestRegistrySweep(t *testing.T) {
 // before a server requests the fence. Mounts of this host cannot be confirmed, since they can be
 // ended.
 func TestConfirm(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 2)
 	o := v.options(0)
 	o.QuorumHeartbeatMS = 2000
@@ -232,6 +233,7 @@ func TestReadOnlyDevice(t *testing.T) {
 // TestThreeMembers: members that need a majority start together, lose their leader, continue, and
 // leave together.
 func TestThreeMembers(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 3)
 	members := v.openMembers(3)
 	var wg sync.WaitGroup

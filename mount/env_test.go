@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,15 +85,22 @@ func (v *vol) format(meta, data string, o mkfs.Options) {
 	}
 }
 
-// freePort is an address whose UDP and TCP ports were free a moment ago.
+// portsTaken counts the calls of freePort.
+var portsTaken atomic.Uint32
+
+// freePort returns an address that no other test takes, also while no mount listens on it. Each
+// process has a loopback address of its own, made from its id, and the ports lie below those that
+// the kernel picks for outgoing connections.
 func freePort(t *testing.T) netip.AddrPort {
 	t.Helper()
-	for range 100 {
-		u, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	pid := os.Getpid() // has 22 bits at most
+	addr := netip.AddrFrom4([4]byte{127, 128 | byte(pid>>16), byte(pid >> 8), byte(pid)})
+	for range 100 { // a service of the host may listen on a port of all addresses
+		ap := netip.AddrPortFrom(addr, uint16(10000+portsTaken.Add(1)%20000))
+		u, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(ap))
 		if err != nil {
-			t.Fatal(err)
+			continue
 		}
-		ap := u.LocalAddr().(*net.UDPAddr).AddrPort()
 		l, err := net.Listen("tcp4", ap.String())
 		_ = u.Close()
 		if err == nil {
@@ -100,8 +108,18 @@ func freePort(t *testing.T) netip.AddrPort {
 			return ap
 		}
 	}
-	t.Fatal("no free port")
+	t.Fatal("no free port on", addr)
 	return netip.AddrPort{}
+}
+
+// await waits until cond holds.
+func await(t *testing.T, what string, cond func() bool) {
+	t.Helper()
+	for end := time.Now().Add(waitAll); !cond(); time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%s: not after %v", what, waitAll)
+		}
+	}
 }
 
 // options are those of a mount of v; slot may be mount.NoSlot.

@@ -15,6 +15,9 @@ import (
 // Sweep cleans the registry now.
 func (m *Mount) Sweep() { m.sweep() }
 
+// IsLeaving reports whether Close has committed everything and turned to the farewell.
+func (m *Mount) IsLeaving() bool { return m.leaving.Load() }
+
 // Engine is the mount's transactions.
 func (m *Mount) Engine() *txn.Engine { return m.engine.Load() }
 

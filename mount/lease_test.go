@@ -18,6 +18,7 @@ import (
 // TestLease: the writes of a mount without a server wait; they continue with the next server, or
 // fail when the mount ends.
 func TestLease(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
 	b := v.open(v.options(mount.NoSlot))
@@ -73,6 +74,7 @@ func (v *vol) replaceLeader(m *mount.Mount) {
 // TestLeaseOfLeader: a leader does not rely on answers of its own server. Its writes wait as soon
 // as another leader was elected, before it receives a heartbeat of that one.
 func TestLeaseOfLeader(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 2)
 	m := v.open(v.options(0))
 	must(t, m.RewriteData())
@@ -96,6 +98,7 @@ func TestLeaseOfLeader(t *testing.T) {
 // TestReplacedLeaderCommitsNothing: a server that was replaced, and neither stopped nor fenced, writes no super block
 // from the moment at which the next leader may write.
 func TestReplacedLeaderCommitsNothing(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 2)
 	m := v.open(v.options(0))
 	a, err := m.Volume().Create(&root, format.RootIno, "f", 0o644)

@@ -6,12 +6,14 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -19,6 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/block"
+	"scoutfs/internal/testenv"
 	"scoutfs/mount"
 )
 
@@ -31,10 +34,14 @@ func TestMain(m *testing.M) {
 		stuckChild(dir)
 		return
 	}
+	// The tests mostly wait for elections and time limits, so many can run at once. Tests that start
+	// a process do not: until its exec a child holds the locks of all open devices.
+	exitOn(flag.Set("test.parallel", "6"))
 	os.Exit(m.Run())
 }
 
 func TestCreateCloseReopen(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
 	mkfile(t, m, "a")
@@ -69,6 +76,7 @@ func TestSlotInUse(t *testing.T) {
 // TestAbortAndRemount: the next mount of the slot finds the dead one, proves it dead, and
 // continues from what was committed.
 func TestAbortAndRemount(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	o := v.options(0)
 	o.QuorumHeartbeatMS = 60000 // a wait for the dead leader would exceed the test's limit
@@ -95,6 +103,7 @@ func TestAbortAndRemount(t *testing.T) {
 
 // TestTwoMounts: two mounts of one host see each other's changes.
 func TestTwoMounts(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
 	b := v.open(v.options(mount.NoSlot))
@@ -114,6 +123,7 @@ func TestTwoMounts(t *testing.T) {
 // TestClientAbort: a mount without a slot dies; the server reclaims it and the other mount
 // continues with what was committed.
 func TestClientAbort(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
 	b := v.open(v.options(mount.NoSlot))
@@ -128,6 +138,7 @@ func TestClientAbort(t *testing.T) {
 
 // TestFailover: the leader ends; another member takes over while a third mount keeps working.
 func TestFailover(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 2)
 	a := v.open(v.options(0))
 	b := v.open(v.options(1))
@@ -143,6 +154,7 @@ func TestFailover(t *testing.T) {
 // TestProperty17_MountWithoutServerEnds: a mount that waits for a server has a status tree, and
 // leaves nothing behind when it is aborted.
 func TestProperty17_MountWithoutServerEnds(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	o := v.options(mount.NoSlot)
@@ -161,6 +173,7 @@ func TestProperty17_MountWithoutServerEnds(t *testing.T) {
 }
 
 func TestStatusTree(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
 	defer v.close(m)
@@ -321,6 +334,7 @@ func TestKilledDaemon(t *testing.T) {
 // TestStoppedDaemon: a stopped leader is killed before its slot's successor
 // writes, and only then.
 func TestStoppedDaemon(t *testing.T) {
+	testenv.Slow(t)
 	v := newVol(t, 2)
 	c := v.startChild(0)
 	must(t, c.Process.Signal(syscall.SIGSTOP))
@@ -338,6 +352,7 @@ func TestStoppedDaemon(t *testing.T) {
 
 // TestUnprovenDeath: without proof the request waits for an agent's answer in the status tree.
 func TestUnprovenDeath(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
 	rid := m.Rid()
@@ -346,9 +361,11 @@ func TestUnprovenDeath(t *testing.T) {
 	m.Abort()
 	must(t, os.RemoveAll(filepath.Join(v.registry)))
 
+	var agent sync.WaitGroup
+	t.Cleanup(agent.Wait)
 	o := v.options(0)
 	o.OnStatus = func(_ string, tree *mount.Node) {
-		go func() {
+		agent.Go(func() {
 			for t.Context().Err() == nil {
 				time.Sleep(10 * time.Millisecond)
 				if n := tree.Find("sysfs/fence/" + hex(uint64(rid))); n != nil {
@@ -362,7 +379,7 @@ func TestUnprovenDeath(t *testing.T) {
 					}
 				}
 			}
-		}()
+		})
 	}
 	m = v.open(o)
 	if d := cmp.Diff([]string{"kept"}, names(t, m)); d != "" {

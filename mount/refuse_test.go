@@ -53,10 +53,11 @@ func (v *vol) patch(path string, change func(b []byte)) {
 // TestRefused mounts invalid devices: each gives an error of one line, and nothing is left
 // behind.
 func TestRefused(t *testing.T) {
+	t.Parallel()
 	tests := []struct {
 		name  string
 		set   func(v *vol, o *mount.Options)
-		want  string // with META and DATA for the paths, * for anything
+		want  string // with META and DATA for the paths, ADDR for the slot, * for anything
 		errno syscall.Errno
 	}{
 		{"missing metadata device", func(v *vol, o *mount.Options) { o.MetadevPath += "x" }, "metadata device METAx does not exist", syscall.ENOENT},
@@ -118,7 +119,7 @@ func TestRefused(t *testing.T) {
 			c, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(v.addrs[0]))
 			must(v.t, err)
 			v.t.Cleanup(func() { _ = c.Close() })
-		}, "address 127.0.0.1:* of quorum slot 0 cannot be used on this host: *address already in use", syscall.EADDRINUSE},
+		}, "address ADDR of quorum slot 0 cannot be used on this host: *address already in use", syscall.EADDRINUSE},
 		{"foreign address", func(v *vol, o *mount.Options) {
 			v.patchSuper(v.meta, func(s *format.Super) { s.Quorum.Slots[0].Addr = 0x08080808 })
 		}, "address 8.8.8.8:* of quorum slot 0 cannot be used on this host: *cannot assign requested address", syscall.EADDRNOTAVAIL},
@@ -133,7 +134,7 @@ func TestRefused(t *testing.T) {
 				m.Abort()
 				t.Fatal("mounted")
 			}
-			got := strings.NewReplacer(v.meta, "META", v.data, "DATA", v.dir, "DIR").Replace(err.Error())
+			got := strings.NewReplacer(v.meta, "META", v.data, "DATA", v.dir, "DIR", v.addrs[0].String(), "ADDR").Replace(err.Error())
 			if !glob(tt.want, got) || strings.Contains(got, "\n") {
 				t.Errorf("got  %s\nwant %s", got, tt.want)
 			}

@@ -47,6 +47,7 @@ func (c *stoppedConn) Close() error {
 
 // TestStoppedServer: a mount whose server is stopped, not gone, connects to the next one.
 func TestStoppedServer(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 3)
 	members := v.openMembers(3)
 	var stopped atomic.Bool

@@ -16,6 +16,7 @@ import (
 // TestSyncRequest lets the server request a commit while an operation is open: the answer does
 // not wait for the commit, which happens when the operation ends.
 func TestSyncRequest(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
 	ctx, cancel := context.WithTimeout(t.Context(), waitAll)
@@ -57,6 +58,7 @@ func TestEarlyInvalidation(t *testing.T) {
 
 // TestOrphanScanDelay shortens the delay while a scan waits for a minute.
 func TestOrphanScanDelay(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	o := v.options(0)
 	o.OrphanScanDelayMS = 60000

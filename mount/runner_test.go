@@ -30,6 +30,7 @@ func (l *logText) Write(p []byte) (int, error) {
 // TestServerThatNeverStarts: a member that cannot bind its address is elected again and again,
 // possibly for days. It logs that, but not each time.
 func TestServerThatNeverStarts(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	var text logText
 	var starts int

@@ -14,6 +14,7 @@ import (
 
 // TestServerStatus reads what the leader's mount shows of its server.
 func TestServerStatus(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
 	b := v.open(v.options(mount.NoSlot))
@@ -55,6 +56,7 @@ func TestServerStatus(t *testing.T) {
 // TestAllDie ends the leader and another mount without a farewell. The next leader has proof that
 // both are dead and does not wait for them to reconnect.
 func TestAllDie(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
 	b := v.open(v.options(mount.NoSlot))

@@ -4,7 +4,9 @@ package mount_test
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -16,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/testenv"
 	"scoutfs/mount"
 )
@@ -85,6 +88,12 @@ func TestStuckDaemon(t *testing.T) {
 	r.Release()
 	must(t, c.Process.Signal(unix.Signal(0)))
 	must(t, c.Process.Kill())
+	// While its first thread exits, a process shows neither the signal nor the state of a zombie.
+	await(t, "the first thread has exited, or is the one that waits", func() bool {
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.Process.Pid))
+		call, err := procfs.CurrentCall(int32(c.Process.Pid))
+		return bytes.Contains(stat, []byte(") Z ")) || err == nil && call.Nr == unix.SYS_PREAD64
+	})
 	ended := make(chan error, 1)
 	go func() { ended <- c.Wait() }()
 	select {

@@ -15,6 +15,7 @@ import (
 
 // TestTriggers arms triggers by their files. Each fires once.
 func TestTriggers(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
 	defer v.close(m)

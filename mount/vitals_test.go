@@ -28,6 +28,7 @@ func awaitVitals(t *testing.T, m *mount.Mount, what string, ok func(*mount.Vital
 
 // TestPeers: each mount learns what the other one is.
 func TestPeers(t *testing.T) {
+	t.Parallel()
 	v := newVol(t, 1)
 	lo, co := v.options(0), v.options(mount.NoSlot)
 	lo.Version, lo.RunDir, co.Version, co.RunDir = "v1", t.TempDir(), "v2", t.TempDir()
