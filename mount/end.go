@@ -14,15 +14,16 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/timescale"
 )
 
 // FenceSignal tells a mount's daemon to stop writing and to exit, since the server no longer
 // counts the mount as a member.
 const FenceSignal = unix.SIGUSR2
 
-const (
-	endGrace  = 3 * time.Second        // after FenceSignal, before the daemon is killed
-	killGrace = 200 * time.Millisecond // after SIGKILL, before the mount's connection to the kernel is cut
+var (
+	endGrace  = timescale.Of(3 * time.Second) // after FenceSignal, before the daemon is killed
+	killGrace = 200 * time.Millisecond        // after SIGKILL, before the mount's connection to the kernel is cut
 )
 
 // ErrUnknown says that a registry has no entry of a mount, so that this host can prove nothing

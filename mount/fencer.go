@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/timescale"
 	"scoutfs/quorum"
 	"scoutfs/server"
 )
@@ -24,7 +25,7 @@ const (
 
 // leaderEndTimeout is how long an earlier leader that still runs may take to notice that it lost
 // the election, and to stop by itself. A new leader waits 15 s for it.
-const leaderEndTimeout = 8 * time.Second
+var leaderEndTimeout = timescale.Of(8 * time.Second)
 
 // localFencer answers the fence requests of this mount's server for mounts of this host. It never
 // guesses: without proof a request waits for an answer of an agent or the administrator through

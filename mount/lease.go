@@ -13,6 +13,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/timescale"
 )
 
 // A server fences a mount 19 s after its last message, at the earliest. So a mount is not fenced
@@ -23,9 +24,12 @@ import (
 //
 // The server in the same process would always answer. While it runs, the mount and the server
 // instead rely on a leaderLease.
+var (
+	leaseTime    = timescale.Of(15 * time.Second)
+	leaseRenewal = timescale.Of(5 * time.Second)
+)
+
 const (
-	leaseTime    = 15 * time.Second
-	leaseRenewal = 5 * time.Second
 	freshTime    = time.Millisecond // a write relies on a check of this age
 	leaderTime   = 200 * time.Millisecond
 	replacedPoll = 10 * time.Millisecond // while a replaced server ends

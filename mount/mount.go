@@ -19,6 +19,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/sample"
+	"scoutfs/internal/timescale"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -165,6 +166,9 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.log = m.o.Log.With("mount", m.ID())
+	if f := timescale.Factor(); f != 1 {
+		m.log.Warn("the timeouts of the cluster are shortened, which is safe only in tests: unset "+timescale.Env+" and mount again", "factor", f)
+	}
 	m.cache = block.NewCache(m.dev.meta, block.CacheOptions{
 		Fsid: m.super.Hdr.Fsid, Budget: o.CacheBudget, Forget: m.triggers.blockRemoveStale.fire, Log: m.log})
 	m.revoker = revoker{engine: &m.engine, vol: &m.vol, await: m.awaitContinued}

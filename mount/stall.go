@@ -9,17 +9,18 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/timescale"
 	"scoutfs/quorum"
 )
 
 // A device that hangs returns no errors: its requests just do not end. So every mount checks
 // whether its devices complete any requests, see [block.Progress].
-const (
-	stallPoll   = 2 * time.Second  // also for killed daemons of this host, see releaseLoop
-	stallReport = 15 * time.Second // a stall of this length is logged and shown in the status
+var (
+	stallPoll   = timescale.Of(2 * time.Second)  // also for killed daemons of this host, see releaseLoop
+	stallReport = timescale.Of(15 * time.Second) // a stall of this length is logged and shown in the status
 	// leaderStall is how long the metadata device of a leader may hang before another member
 	// should lead. It equals the time that a leader survives a device that returns errors.
-	leaderStall = 20 * time.Second
+	leaderStall = timescale.Of(20 * time.Second)
 )
 
 // stalled is how long a device has had requests and completed none.

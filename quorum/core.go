@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/timescale"
 )
 
 // Timers of the election. See doc/protocol.md#constants.
@@ -25,10 +26,11 @@ const (
 	// to maxBackoff. It starts at minBackoff again after a server that ran for maxBackoff.
 	minBackoff = time.Second
 	maxBackoff = DefaultHeartbeatTimeout
-	// yieldTime is how long one of two partitioned members leaves the lead to the other one. That
-	// is enough for the other one's server to stop waiting for this mount and have it fenced.
-	yieldTime = 65 * time.Second
 )
+
+// yieldTime is how long one of two partitioned members leaves the lead to the other one. That
+// is enough for the other one's server to stop waiting for this mount and have it fenced.
+var yieldTime = timescale.Of(65 * time.Second)
 
 // Types of datagrams that only members of this implementation know. The original
 // drops them.

@@ -13,6 +13,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/store"
+	"scoutfs/internal/timescale"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
@@ -27,10 +28,10 @@ import (
 // A lock can be late for good reasons: much is to be written to a slow device, or the mount
 // waits for this server, for an archive or for a program. Such mounts report progress, or
 // nothing that hangs, and are left alone; so are those of the original, which report nothing.
-const (
-	latePeriod  = 5 * time.Second
-	lateReport  = 15 * time.Second // a lock is late
-	lateTimeout = time.Minute      // a mount with late locks whose devices hang is fenced
+var (
+	latePeriod  = timescale.Of(5 * time.Second)
+	lateReport  = 3 * latePeriod // a lock is late
+	lateTimeout = time.Minute    // a mount with late locks whose devices hang is fenced
 )
 
 // LateMount is a mount that has not given back locks in time.

@@ -12,20 +12,25 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/timescale"
 	"scoutfs/quorum"
 )
 
 // Times of the server. See doc/protocol.md#constants.
 const (
-	fenceWait       = 15 * time.Second // for all earlier leaders at start
-	fenceTimeout    = 30 * time.Second // for the answer to a request
-	recoveryTimeout = 30 * time.Second
-	reclaimPoll     = time.Second
-	reconnectWindow = 19 * time.Second // with a second for the fence agent a death delays others by 20 s
-	suspectPoll     = 100 * time.Millisecond
-	stopGrace       = 300 * time.Millisecond // for an earlier leader to stop by itself
-	proofPoll       = 100 * time.Millisecond
-	deviceTimeout   = 20 * time.Second // with a device that fails, before another member is to serve
+	reclaimPoll = time.Second
+	suspectPoll = 100 * time.Millisecond
+	stopGrace   = 300 * time.Millisecond // for an earlier leader to stop by itself
+	proofPoll   = 100 * time.Millisecond
+)
+
+// Timeouts of the server, which depend on those of the mounts.
+var (
+	fenceWait       = timescale.Of(15 * time.Second) // for all earlier leaders at start
+	fenceTimeout    = timescale.Of(30 * time.Second) // for the answer to a request
+	recoveryTimeout = timescale.Of(30 * time.Second)
+	reconnectWindow = timescale.Of(19 * time.Second)
+	deviceTimeout   = timescale.Of(20 * time.Second) // of a failing device, until the server stops
 )
 
 // Why a mount is to be fenced. See doc/fencing.md#fence-requests.
