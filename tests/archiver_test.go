@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -96,7 +95,6 @@ cd ..; cp -a t ../want
 `
 
 func TestArchiverRoundTrip(t *testing.T) {
-	t.Parallel()
 	a := newArchiver(newVolume(t).mount())
 	a.do(sampleTree + `
 		refuses 'it is pending' A release t
@@ -123,7 +121,6 @@ func TestArchiverRoundTrip(t *testing.T) {
 }
 
 func TestArchiverRestore(t *testing.T) {
-	t.Parallel()
 	for name, dump := range map[string]string{"objects": "", "dump": "echo gone > t/gone; A run --once .; rm t/gone; A dump ."} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -154,7 +151,6 @@ func TestArchiverRestore(t *testing.T) {
 }
 
 func TestArchiverDamage(t *testing.T) {
-	t.Parallel()
 	a := newArchiver(newVolume(t).mount())
 	a.do(sampleTree + `
 		A run --once .; says 'compared 66 files' A drill .; A release t
@@ -175,7 +171,6 @@ func TestArchiverDamage(t *testing.T) {
 }
 
 func TestArchiverUndeleteAndRepack(t *testing.T) {
-	t.Parallel()
 	newArchiver(newVolume(t).mount()).do(sampleTree + `
 		A run --once .; describe t > ../described; rm -r t
 		says 'deleted 0 objects' A repack .
@@ -191,7 +186,6 @@ func TestArchiverUndeleteAndRepack(t *testing.T) {
 }
 
 func TestArchiverPolicy(t *testing.T) {
-	t.Parallel()
 	v := newVolume(t).mount()
 	archiver{v}.do(`refuses 'has no archive' A status; refuses 'not in a mount' A status /; refuses 'volume itself' A init --to . .; test -z "$(ls -A)"`)
 	newArchiver(v).do(`
@@ -233,7 +227,6 @@ func (a archiver) lease(name string, kind int) (awaitBreak, release func()) {
 
 // A recall has chosen its copies when repacks move them and delete their objects.
 func TestArchiverRecallBesideRepack(t *testing.T) {
-	t.Parallel()
 	a := newArchiver(newVolume(t).mount())
 	a.do(`setting keep_deleted '"0"'; echo kept > f; random 1M ballast; A run --once .; A release f; rm ballast`)
 	awaitBreak, release := a.lease("f", unix.F_RDLCK) // stops the recall where it opens the file for writing
@@ -253,7 +246,6 @@ func TestArchiverRecallBesideRepack(t *testing.T) {
 
 // What users do with their files must neither cost data nor hold up other files.
 func TestArchiverOddFiles(t *testing.T) {
-	t.Parallel()
 	a := newArchiver(newVolume(t).mount())
 	a.do(`
 		rule 'path = "scratch"\nno_archive = true'; mkdir scratch; echo linked > scratch/f; ln scratch/f linked; ln scratch/f scratch/g
@@ -297,7 +289,6 @@ func TestArchiverOddFiles(t *testing.T) {
 
 // The volume is full of files that have no copies yet.
 func TestArchiverFullVolume(t *testing.T) {
-	t.Parallel()
 	v := newVolume(t, 32<<30, 64<<20)
 	v.options = "data_prealloc_blocks=1"
 	a := newArchiver(v.mount())
@@ -310,18 +301,18 @@ func TestArchiverFullVolume(t *testing.T) {
 
 // Agents of two mounts, repacks and a daemon are killed while files change and are released.
 func TestArchiverKills(t *testing.T) {
-	t.Parallel()
 	nodes := newCluster(t, 3)
 	a, b := newArchiver(nodes[0]), archiver{nodes[1]}
 	a.do(`setting files 7; setting keep_deleted '"0"'; mkdir t ../want`)
+	_, rng := seeded(t)
 	for round := range 4 {
 		kills := []func(){a.agent(), b.agent()}
-		a.do(`for i in $(seq 40); do f=f$((RANDOM % 60)); random $((RANDOM * 20 + 1)) ../want/$f; cp ../want/$f t/$f; done`)
+		a.do(fmt.Sprint("RANDOM=", rng.IntN(32768)) + `; for i in $(seq 40); do f=f$((RANDOM % 60)); random $((RANDOM * 20 + 1)) ../want/$f; cp ../want/$f t/$f; done`)
 		for _, command := range []string{"run --once .", "release t", "repack .", "stage t/f1*"} {
 			c := exec.Command("sh", "-c", "exec "+bin+" archive "+command)
 			c.Dir = a.mnt
 			noError(t, "start", c.Start())
-			for range 1 + rand.IntN(8) {
+			for range 1 + rng.IntN(8) {
 				commitAll(nodes)
 				time.Sleep(20 * time.Millisecond)
 			}

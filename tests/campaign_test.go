@@ -17,10 +17,12 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/testenv"
 )
 
 // number is an environment variable, or a default: SCOUTFS_ROUNDS is how often random tests
-// repeat, SEED their first seed.
+// repeat.
 func number(t *testing.T, name string, other uint64) uint64 {
 	t.Helper()
 	s := os.Getenv(name)
@@ -39,8 +41,7 @@ func rounds(t *testing.T) int { return int(number(t, "SCOUTFS_ROUNDS", 3)) }
 // seeded returns a generator, and logs how to repeat it.
 func seeded(t *testing.T) (uint64, *rand.Rand) {
 	t.Helper()
-	seed := number(t, "SEED", 1+rand.Uint64N(1_000_000))
-	t.Logf("repeat with SEED=%d SCOUTFS_ROUNDS=%d", seed, rounds(t))
+	seed := testenv.Seed(t)
 	return seed, rand.New(rand.NewPCG(seed, 0))
 }
 

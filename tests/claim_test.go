@@ -33,7 +33,7 @@ func (v *volume) keptFrom(when string, programs ...[]string) {
 func TestDevicesAreClaimed(t *testing.T) {
 	v := loopVolume(t)
 	v.mount()
-	v.sh("echo text > file; sync")
+	v.sh("echo text > file; sync file")
 	v.keptFrom("one mount", overwriters...)
 
 	dev := openDir(t)

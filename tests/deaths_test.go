@@ -32,15 +32,14 @@ func kill(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGKILL) }
 func stop(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGSTOP) }
 func wake(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGCONT) } // the daemon may have been fenced and ended
 
-// hostBlows are failures of separate hosts, where only the agent can prove a death. Those that
-// take long are at the end: a client may reconnect for 20 s, and for 30 s to a new server.
+// hostBlows are failures of separate hosts, where only the agent can prove a death.
 var hostBlows = []blow{
 	{name: "leader killed", leader: true, hit: kill},
 	{name: "leader stopped, fenced and continued", leader: true, hit: stop, heal: wake},
 	{name: "client stopped for a moment", clients: 1, hit: stop, heal: wake, lasts: 2 * time.Second},
-	{name: "client cut off for a moment", clients: 1, hit: (*rack).cut, heal: (*rack).join, lasts: 10 * time.Second},
-	{name: "leader cut off for a moment", leader: true, hit: (*rack).cut, heal: (*rack).join, lasts: 10 * time.Second, chance: true},
-	{name: "leader and client cut off for a moment", leader: true, clients: 1, hit: (*rack).cut, heal: (*rack).join, lasts: 8 * time.Second},
+	{name: "client cut off for a moment", clients: 1, hit: (*rack).cut, heal: (*rack).join, lasts: scaled(10 * time.Second)},
+	{name: "leader cut off for a moment", leader: true, hit: (*rack).cut, heal: (*rack).join, lasts: scaled(10 * time.Second), chance: true},
+	{name: "leader and client cut off for a moment", leader: true, clients: 1, hit: (*rack).cut, heal: (*rack).join, lasts: scaled(8 * time.Second)},
 	{name: "client killed", clients: 1, hit: kill},
 	{name: "both clients killed", clients: 2, hit: kill},
 	{name: "client cut off", clients: 1, hit: (*rack).cut, heal: (*rack).join},
@@ -72,14 +71,12 @@ done`
 
 // TestHosts causes failures of hosts under load; each needs a fence agent.
 func TestHosts(t *testing.T) {
-	t.Parallel()
 	deaths(t, hostBlows, storageAgent)
 }
 
 // TestContainers causes failures of mounts of one host, each with a network of its own, under
 // load.
 func TestContainers(t *testing.T) {
-	t.Parallel()
 	deaths(t, localBlows, "")
 }
 
@@ -87,12 +84,13 @@ func TestContainers(t *testing.T) {
 // with one.
 const checkEvery = 5
 
-// deaths runs rounds of failures.
+// deaths runs rounds of failures: each failure at least once.
 func deaths(t *testing.T, blows []blow, agent string) {
+	shortenTimeouts(t)
 	seed, rng := seeded(t)
 	d := &death{rack: newRack(t, 3, agent), rng: rng, took: make(map[string][]time.Duration)}
 	n := 0
-	for i := range rounds(t) {
+	for i := range max(rounds(t), len(blows)) {
 		b := &blows[i%len(blows)]
 		t.Run(b.name, func(t *testing.T) {
 			n++
@@ -113,7 +111,7 @@ func deaths(t *testing.T, blows []blow, agent string) {
 	for _, b := range blows {
 		if took := d.took[b.name]; len(took) > 0 {
 			slices.Sort(took)
-			t.Logf("campaign: %s, others went on after: median %v, worst %v of %d rounds", b.name, took[len(took)/2], took[len(took)-1], len(took))
+			t.Logf("%s, with shortened timeouts the others went on after: median %v, worst %v of %d rounds", b.name, took[len(took)/2], took[len(took)-1], len(took))
 		}
 	}
 	t.Logf("campaign: %s under load: seed %d, %d rounds, %d actions", t.Name(), seed, n, d.actions)

@@ -15,10 +15,22 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"scoutfs/internal/timescale"
 )
 
 // quickDeath makes servers detect a silent mount within seconds.
 const quickDeath = "quorum_heartbeat_timeout_ms=2000,tcp_keepalive_timeout_ms=3001"
+
+// timeScale is the factor of [shortenTimeouts].
+const timeScale = 0.4
+
+// shortenTimeouts scales the timeouts of the protocol in all programs that the test starts from
+// now on. TestFenceByAgent keeps the real ones.
+func shortenTimeouts(t *testing.T) { t.Setenv(timescale.Env, fmt.Sprint(timeScale)) }
+
+// scaled is a time of the protocol after [shortenTimeouts].
+func scaled(d time.Duration) time.Duration { return time.Duration(timeScale * float64(d)) }
 
 // fenceLimit limits how long other mounts may wait for locks of a dead or stopped mount.
 const fenceLimit = 100 * time.Second
@@ -38,7 +50,7 @@ var victims = []struct {
 // TestFenceByProof kills and stops mounts of a host whose registry proves that they
 // are dead.
 func TestFenceByProof(t *testing.T) {
-	t.Parallel()
+	shortenTimeouts(t)
 	nodes := newCluster(t, 3, quickDeath)
 	for _, v := range victims {
 		strike(t, nodes, v.name, v.leader, v.signal)
@@ -48,7 +60,6 @@ func TestFenceByProof(t *testing.T) {
 // TestFenceByAgent does the same with a separate registry for each mount, as on different hosts.
 // Only an agent can then confirm a death.
 func TestFenceByAgent(t *testing.T) {
-	t.Parallel()
 	nodes := newCluster(t, 3, quickDeath)
 	h := separate(t, nodes)
 	h.fenced(`for host in DIR/host*; do BIN fence --registry-dir $host && exit; done; exit 1`)
@@ -64,7 +75,7 @@ func TestFenceByAgent(t *testing.T) {
 // TestBackBeforeFenced stops a mount until the leader requests a fence, and there is no agent.
 // When the mount continues, the leader withdraws the request and stays.
 func TestBackBeforeFenced(t *testing.T) {
-	t.Parallel()
+	shortenTimeouts(t)
 	nodes := newCluster(t, 3, quickDeath)
 	separate(t, nodes)
 	l := leader(t, nodes)
@@ -91,6 +102,7 @@ func TestBackBeforeFenced(t *testing.T) {
 // When the mount continues it has pending writes, under a lock that another mount holds by now.
 // It detects the fence, writes nothing, and ends.
 func TestFenceByMistake(t *testing.T) {
+	shortenTimeouts(t)
 	for _, leads := range []bool{false, true} {
 		t.Run(fmt.Sprint("leader ", leads), func(t *testing.T) {
 			t.Parallel()

@@ -47,7 +47,7 @@ func TestHandlesOfTheOriginal(t *testing.T) {
 	} {
 		for _, cached := range []bool{true, false} {
 			if !cached {
-				v.sh("echo 2 >/proc/sys/vm/drop_caches")
+				noError(t, "drop the names and inodes", unix.Mount("", v.mnt, "", unix.MS_REMOUNT, ""))
 			}
 			fd, err := unix.OpenByHandleAt(top, tc.handle, unix.O_RDONLY)
 			if err == nil {

@@ -253,7 +253,7 @@ func (v *volume) quorumStatus(path string) string {
 // The devices of a mount hang while another mount waits for its lock: the log and the status of
 // the leader name the mount, and it is fenced. Its own host reports which device hangs.
 func TestHungDevices(t *testing.T) {
-	t.Parallel()
+	shortenTimeouts(t)
 	h := newHangingHosts(t, 3, quickDeath+",lock_revoke_timeout_ms=20000")
 	l := leader(t, h.nodes)
 	rest := others(h.nodes, l)
@@ -283,7 +283,7 @@ func TestHungDevices(t *testing.T) {
 
 // The devices of the leader hang: another member leads, and fences it.
 func TestHungLeader(t *testing.T) {
-	t.Parallel()
+	shortenTimeouts(t)
 	h := newHangingHosts(t, 3, quickDeath)
 	l := leader(t, h.nodes)
 	rest := others(h.nodes, l)
@@ -304,7 +304,6 @@ func TestHungLeader(t *testing.T) {
 // A device hangs permanently: all commands end, with the reason. When it answers again the volume
 // can be mounted.
 func TestCommandsEndOnHungDevice(t *testing.T) {
-	t.Parallel()
 	v, r := mountOverRoute(t)
 	v.sh("echo kept > f; sync f; echo lost > g")
 	r.hang()

@@ -21,44 +21,6 @@ import (
 	"time"
 )
 
-// bin is the program under test.
-var bin string
-
-// slowness is how much longer everything may take, in an emulated machine.
-var slowness time.Duration = 1
-
-func TestMain(m *testing.M) {
-	os.Exit(run(m))
-}
-
-func run(m *testing.M) int {
-	if os.Getuid() != 0 {
-		fmt.Fprintln(os.Stderr, "tests on real mounts need root")
-		return 1
-	}
-	if _, err := os.Stat("/dev/fuse"); err != nil {
-		fmt.Fprintln(os.Stderr, "tests on real mounts need /dev/fuse:", err)
-		return 1
-	}
-	dir, err := os.MkdirTemp("", "scoutfs-system")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	os.Setenv("SCOUTFS_LOG_FILE", os.DevNull)  // not the host's journal or /var/log
-	if bin = os.Getenv("SCOUTFS"); bin != "" { // in a guest, which has no compiler: see tests/guest
-		slowness = 10
-		return m.Run()
-	}
-	bin = filepath.Join(dir, "bin", "scoutfs")
-	if out, err := exec.Command("go", "build", "-o", bin, "../cmd/scoutfs").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
-		return 1
-	}
-	return m.Run()
-}
-
 // volume is a formatted pair of devices and one place to mount it.
 type volume struct {
 	t          *testing.T

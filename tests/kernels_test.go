@@ -106,7 +106,7 @@ func TestWriteToSetuid(t *testing.T) {
 // same. The kernel needs half a minute for that, so the test only runs in guests.
 func TestTimeLimitOfHost(t *testing.T) {
 	const limit = "/proc/sys/fs/fuse/max_request_timeout"
-	if _, err := os.Stat(limit); err != nil || slowness == 1 {
+	if _, err := os.Stat(limit); err != nil || !emulated {
 		t.Skip("no guest with Linux 6.15 or later: make kernels")
 	}
 	v := newVolume(t)
@@ -177,7 +177,7 @@ func TestPastThePages(t *testing.T) {
 // only runs in guests.
 func TestWithoutIOUring(t *testing.T) {
 	const forbid = "/proc/sys/kernel/io_uring_disabled"
-	if _, err := os.Stat(forbid); err != nil || slowness == 1 {
+	if _, err := os.Stat(forbid); err != nil || !emulated {
 		t.Skip("no guest with Linux 6.6 or later: make kernels")
 	}
 	if err := os.WriteFile(forbid, []byte("2"), 0); err != nil {

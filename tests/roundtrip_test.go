@@ -5,7 +5,6 @@
 package tests
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -71,19 +70,7 @@ func TestLinksAndSpecialFiles(t *testing.T) {
 
 // The same on block devices, with all kinds of changes over several mounts.
 func TestLoopDevices(t *testing.T) {
-	v := unformatted(t)
-	for _, p := range []*string{&v.meta, &v.data} {
-		out, err := command(limit, "losetup", "--direct-io=on", "--show", "-f", *p)
-		if err != nil {
-			t.Fatalf("losetup: %v %s", err, out)
-		}
-		*p = strings.TrimSpace(out)
-		dev := *p
-		t.Cleanup(func() { command(limit, "losetup", "-d", dev) })
-	}
-	t.Cleanup(v.cleanup) // runs before the devices are removed
-	v.must("mkfs", "-A", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
-	v.mount()
+	v := loopVolume(t).mount()
 	v.sh("cp -a " + filepath.Join(goRoot(t), "src/net") + " a; cp -a a b; rm -r a/http; mv b/http a/; find a -name '*_test.go' -delete")
 	for range 3 {
 		v.umount()

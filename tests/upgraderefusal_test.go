@@ -24,7 +24,6 @@ func (v *volume) refusesUpgrade(reason string) {
 
 // A new program would not know which open files have to report that the device lost their data.
 func TestUpgradeRefusedAfterLostData(t *testing.T) {
-	t.Parallel()
 	v, r := mountOverRoute(t)
 	f, err := os.Create(v.on("f"))
 	noError(t, "create", err)
@@ -40,7 +39,6 @@ func TestUpgradeRefusedAfterLostData(t *testing.T) {
 }
 
 func TestUpgradeRefusedOnHungDevice(t *testing.T) {
-	t.Parallel()
 	v, r := mountOverRoute(t)
 	v.sh("echo kept > f")
 	r.hang()
@@ -52,7 +50,6 @@ func TestUpgradeRefusedOnHungDevice(t *testing.T) {
 
 // The leader resigns for its upgrade, so it refuses while the members that answer could not elect the next one.
 func TestUpgradeRefusedWithoutMajority(t *testing.T) {
-	t.Parallel()
 	nodes := newCluster(t, 3)
 	l := leader(t, nodes)
 	rest := others(nodes, l)

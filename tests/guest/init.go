@@ -128,7 +128,7 @@ func runTest(out *os.File) (status int, err error) {
 		return 1, err
 	}
 	p, err := os.StartProcess(args[0], args, &os.ProcAttr{Dir: "/tmp", Files: []*os.File{null, out, out},
-		Env: []string{"PATH=/bin", "HOME=/tmp", "SCOUTFS=/bin/scoutfs"}})
+		Env: []string{"PATH=/bin", "HOME=/tmp", "SCOUTFS=/bin/scoutfs", "SCOUTFS_TEST_GUEST=1"}})
 	if err != nil {
 		return 1, err
 	}
