@@ -155,9 +155,10 @@ func TestSizesWhileFilesAreClosed(t *testing.T) {
 			})
 		}
 		wrong, n := 0, 0
+		_, rng := seeded(t)
 		buf := make([]byte, 1<<17)
 		for end := time.Now().Add(5 * time.Second); time.Now().Before(end); n++ {
-			size := rand.IntN(100_000)
+			size := rng.IntN(100_000)
 			noError(t, "truncate", os.Truncate(b.on("f"), int64(size)))
 			got, err := f.ReadAt(buf, 0)
 			if got != size || err != io.EOF {

@@ -89,9 +89,7 @@ func (w *worker) verify(t *testing.T) {
 }
 
 func TestKillUnderLoad(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	seed, rng := seeded(t)
 	v := newVolume(t).mount()
 	for round := range max(5/int(slowness), 2) {
 		var ws []*worker

@@ -117,9 +117,7 @@ func (s *stranger) floods() {
 func (s *stranger) connections() {
 	s.t.Helper()
 	noise := make([]byte, 3000)
-	for i := range noise {
-		noise[i] = byte(rand.Uint32())
-	}
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	_ = s.dial().Close() // a port scan
 	s.refused("noise", append(make([]byte, 32), noise...))
 	s.refused("HTTP", []byte("GET / HTTP/1.1\r\nHost: example.org\r\nAccept: */*\r\n\r\n"))

@@ -43,11 +43,12 @@ func TestSizesWhileLocksMove(t *testing.T) {
 			}
 		})
 		shorter, longer, n := 0, 0, 0
+		_, rng := seeded(t)
 		buf := make([]byte, 1<<17)
 		for end := time.Now().Add(10 * time.Second); time.Now().Before(end); n++ {
-			size := rand.IntN(100_000)
+			size := rng.IntN(100_000)
 			noError(t, "truncate", os.Truncate(b.on("f"), int64(size)))
-			off := rand.IntN(2) * rand.IntN(size+1)
+			off := rng.IntN(2) * rng.IntN(size+1)
 			got, err := unix.Pread(int(f.Fd()), buf, int64(off))
 			noError(t, "read", err)
 			if got > size-off {

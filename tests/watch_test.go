@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // statMore returns the attributes of a path that only the archive interface has, and its inode
@@ -116,12 +117,13 @@ func TestWatchMissesNothing(t *testing.T) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	var mu sync.Mutex
+	seed := testenv.Seed(t)
 	files := map[string]bool{}
 	inUse := map[*volume]*sync.Mutex{nodes[0]: {}, nodes[1]: {}, nodes[2]: {}} // a busy mount cannot be unmounted
 	within(t, nodes, 3*time.Minute, func() {
 		for n, v := range nodes {
 			wg.Go(func() {
-				rng := rand.New(rand.NewPCG(uint64(n), uint64(time.Now().UnixNano())))
+				rng := rand.New(rand.NewPCG(seed, uint64(n)))
 				for {
 					select {
 					case <-stop:
