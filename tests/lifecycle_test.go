@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // archivedFile is a file that programs change and an archive agent releases and stages, with its
@@ -36,6 +37,9 @@ type archivedFile struct {
 	ino  uint64                   // +checklocks:mu
 	stat format.IocStatMoreResult // +checklocks:mu; after the last step
 	torn bool                     // +checklocks:mu; a kill has interrupted the last change: data can be overwritten under the old version
+
+	changer *volume            // +checklocks:mu; the mount of the last change
+	seqFrom map[*volume]uint64 // +checklocks:mu; the last data_seq that each mount gave the file
 }
 
 // lifecycle is a cluster with files and a directory that serves as the archive.
@@ -55,12 +59,11 @@ type lifecycle struct {
 func TestArchiveLifecycle(t *testing.T) {
 	l := &lifecycle{t: t, nodes: newCluster(t, 3, "orphan_scan_delay_ms=100"), archive: t.TempDir()}
 	for i := range 9 {
-		l.files = append(l.files, &archivedFile{name: fmt.Sprint("f", i)})
+		l.files = append(l.files, &archivedFile{name: fmt.Sprint("f", i), seqFrom: map[*volume]uint64{}})
 		noError(t, "create", os.WriteFile(l.nodes[0].on(l.files[i].name), nil, 0o644))
 	}
 	l.nodes[0].sh("sync .")
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	within(t, l.nodes, 4*time.Minute, func() {
@@ -117,6 +120,9 @@ func (l *lifecycle) audit(rng *rand.Rand, f *archivedFile, rule versionRule) {
 	if s.DataVersion < old.DataVersion || rule == sameVersion && s.DataVersion != old.DataVersion || rule == newVersion && s.DataVersion == old.DataVersion {
 		l.t.Errorf("%s: data version %d after %d breaks rule %d", f.name, s.DataVersion, old.DataVersion, rule)
 	}
+	if old.DataSeq != 0 {
+		l.auditDataSeq(f, old.DataSeq, rule)
+	}
 	var all, nonzero uint64
 	for b := range slices.Chunk(f.want, 4096) {
 		if all++; len(bytes.Trim(b, "\x00")) > 0 {
@@ -125,6 +131,24 @@ func (l *lifecycle) audit(rng *rand.Rand, f *archivedFile, rule versionRule) {
 	}
 	if n := s.OnlineBlocks + s.OfflineBlocks; n < nonzero || n > all {
 		l.t.Errorf("%s: %d blocks online and %d offline, want %d to %d together", f.name, s.OnlineBlocks, s.OfflineBlocks, nonzero, all)
+	}
+}
+
+// auditDataSeq checks that data_seq changes with the contents and only with them, and that it grows
+// from one change of a mount to its next. It may fall when another mount makes a change, since each
+// mount uses the number of its own open transaction.
+func (l *lifecycle) auditDataSeq(f *archivedFile, old uint64, rule versionRule) {
+	seq := f.stat.DataSeq
+	switch {
+	case seq == old && rule == newVersion:
+		l.t.Errorf("%s: the contents changed, but data_seq stays %d", f.name, seq)
+	case seq == old:
+	case rule == sameVersion:
+		l.t.Errorf("%s: data_seq went from %d to %d without a change of the contents", f.name, old, seq)
+	case seq <= f.seqFrom[f.changer]:
+		l.t.Errorf("%s: %s gave it data_seq %d after %d", f.name, f.changer.mnt, seq, f.seqFrom[f.changer])
+	default:
+		f.seqFrom[f.changer] = seq
 	}
 }
 
@@ -378,7 +402,11 @@ func renameSync(v *volume, from, to string) error {
 // data that it needs. After a kill each block has the old or the new contents.
 func (l *lifecycle) change(rng *rand.Rand, f *archivedFile, next []byte, fn func(v *volume) error) {
 	l.stage(rng, f, false)
-	if f.torn = l.use(rng, fn); !f.torn {
+	f.torn = l.use(rng, func(v *volume) error {
+		f.changer = v
+		return fn(v)
+	})
+	if !f.torn {
 		f.want = next
 		return
 	}
