@@ -1,0 +1,167 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// released is a small module with each kind of declaration. A line "== PATH" starts a package.
+const released = `
+== m/p
+package p
+import "m/internal/count"
+const Limit = 5
+var Default Options
+var Hooks struct{ Before func() }
+type Options struct { Size int; base; count.Counts; secret int }
+type base struct{ Depth int }
+func (base) Walk() {}
+func (o Options) Valid() bool { return true }
+type Device interface{ Read() }
+type List[T any] struct{ Next *List[T] }
+type handle struct{}
+func (*handle) Close() {}
+func Open(name string) *handle { return nil }
+func Total() count.Sum { return 0 }
+== m/q
+package q
+func Run() {}
+== m/internal/count
+package count
+type Counts struct{ Hits int }
+type Sum int
+`
+
+// build checks the types of a module in that form.
+func build(t *testing.T, text string) module {
+	t.Helper()
+	s := &sources{text: map[string]string{}, done: map[string]*types.Package{}}
+	for _, part := range strings.Split(text, "\n== ")[1:] {
+		path, src, _ := strings.Cut(part, "\n")
+		s.text[path] = src
+	}
+	m := module{path: "m"}
+	for _, path := range slices.Sorted(maps.Keys(s.text)) {
+		p, err := s.Import(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.add(p)
+	}
+	return m
+}
+
+// sources is a [types.Importer].
+type sources struct {
+	text map[string]string
+	done map[string]*types.Package
+}
+
+func (s *sources) Import(path string) (*types.Package, error) {
+	if p := s.done[path]; p != nil {
+		return p, nil
+	}
+	files := token.NewFileSet()
+	f, err := parser.ParseFile(files, path, s.text[path], 0)
+	if err != nil {
+		return nil, err
+	}
+	s.done[path], err = (&types.Config{Importer: s}).Check(path, files, []*ast.File{f}, nil)
+	return s.done[path], err
+}
+
+// compareChanged replaces text in the released module, and compares the result with the
+// declarations that were written for the release.
+func compareChanged(t *testing.T, from, to, list string) findings {
+	t.Helper()
+	if !strings.Contains(released, from) {
+		t.Fatalf("the module has no %q", from)
+	}
+	files, err := declarations(build(t, released))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var text string
+	for path, src := range files {
+		text += "\n== " + path + "\n" + string(src)
+	}
+	return compare(build(t, text), build(t, strings.ReplaceAll(released, from, to)), list)
+}
+
+func TestBreaks(t *testing.T) {
+	for _, c := range []struct{ from, to, want string }{
+		{"== m/q\npackage q\nfunc Run() {}", "", "m/q: removed"},
+		{"== m/q", "== m/internal/q", "m/q: removed"},
+		{"func Run() {}", "", "Run: removed"},
+		{"name string", "name string, flags int", "Open: changed from"},
+		{"Limit = 5", "Limit = 6", "Limit: value changed"},
+		{"Default Options", "Default *Options", "Default: changed from"},
+		{"Size int;", "", "Options.Size: removed"},
+		{"Size int;", "Size int64;", "Options.Size: changed from"},
+		{"secret int", "secret []int", "old is comparable"},
+		{"Valid()", "valid()", "Valid: removed"},
+		{"(o Options)", "(o *Options)", "Valid: removed"},
+		{"Depth int", "", "Options.Depth: removed"},
+		{"Walk()", "walk()", "Walk"},
+		{"Hits int", "", "Options.Hits: removed"},
+		{"Close()", "close()", "Close: removed"},
+		{"Read()", "Read(); Write()", "Device.Write: added"},
+		{"[T any]", "[T comparable]", "List"},
+		{"Total() count.Sum", "Total() int", "Total: changed from"},
+	} {
+		f := compareChanged(t, c.from, c.to, "")
+		if !strings.Contains(strings.Join(f.broken, "\n"), c.want) {
+			t.Errorf("%q in place of %q: breaks are %q, want %q", c.to, c.from, f.broken, c.want)
+		}
+	}
+}
+
+func TestAdditions(t *testing.T) {
+	const run = "func Run() {}"
+	for _, c := range []struct{ from, to, want string }{
+		{run, run, ""},
+		{run, run + "; func helper() {}; type local struct{ Field int }", ""},
+		{run, run + "\n== m/internal/r\npackage r; func New() {}", ""},
+		{run, run + "\n== m/cmd/r\npackage main; func New() {}; func main() {}", ""},
+		{"internal/count", "internal/more/count", ""},
+		{"handle", "file", ""},
+		{run, run + "; func Stop() {}", "m/q.Stop"},
+		{run, run + "; const A = 1; var B int", "m/q.A m/q.B"},
+		{run, run + "; type T struct{ F int }; func (*T) M() {}", "m/q.T m/q.T.F m/q.T.M"},
+		{run, run + "\n== m/r\npackage r; func New() {}", "m/r m/r.New"},
+		{"Size int;", "Size, Count int;", "m/p.Options.Count"},
+		{"type Device", "func (*Options) Reset() {}; type Device", "m/p.Options.Reset"},
+		{"type Device", "func (base) Climb() {}; type Device", "m/p.Options.Climb"},
+		{"type Device", "func (*handle) Sync() {}; type Device", "m/p.Open.Sync"},
+		{"type Device", "type C = count.Counts; type Device", "m/p.C m/p.C.Hits"},
+		{"Hits int", "Hits, Misses int", "m/p.Options.Misses"},
+		{"Next *List[T]", "Next, Prev *List[T]", "m/p.List.Prev"},
+	} {
+		f := compareChanged(t, c.from, c.to, "")
+		if strings.Join(f.added, " ") != c.want || len(f.broken) > 0 {
+			t.Errorf("%q in place of %q: %+v, want the new names %q", c.to, c.from, f, c.want)
+		}
+	}
+}
+
+func TestList(t *testing.T) {
+	for list, want := range map[string]string{
+		"# a comment\n\nm/q.Stop: a reason\n":   "",
+		"m/q.Stop\n":                            "m/q.Stop has no reason",
+		"m/q.Stop: \n":                          "m/q.Stop has no reason",
+		"m/q.Stop: a reason\nm/q.Run: a reason": "m/q.Run is not a new exported name, or is listed twice",
+	} {
+		f := compareChanged(t, "func Run() {}", "func Run() {}; func Stop() {}", list)
+		if strings.Join(f.badLines, "\n") != want || len(f.added) > 0 {
+			t.Errorf("list %q: %+v, want %q", list, f, want)
+		}
+	}
+}
