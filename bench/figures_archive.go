@@ -64,11 +64,11 @@ func (f *figures) recalls(ctx context.Context, d *daemon) error {
 		}
 		rounds := func(step int) []float64 { return each(s[step], func(s sample) float64 { return 1e6 / s.lat }) }
 		f.least("stage against write, files "+c.what, number(rates[4])+"/s", number(rates[0])+"/s", rates[4]/rates[0], 0.8, "").
-			ratio("stage files "+c.what, "the rate of writing them", "/s", rounds(4), rounds(0))
+			ratio("stage files "+c.what, "the rate of writing them", " calls/s", rounds(4), rounds(0))
 		f.least("release against unlink, files "+c.what, number(rates[3])+"/s", number(rates[1])+"/s", rates[3]/rates[1], 0.8, "").
-			ratio("release files "+c.what+" that were just written", "the rate of unlink", "/s", rounds(3), rounds(1))
+			ratio("release files "+c.what+" that were just written", "the rate of unlink", " calls/s", rounds(3), rounds(1))
 		f.least("the same without pages in the kernel", number(rates[5])+"/s", number(rates[7])+"/s", rates[5]/rates[7], 0.8, "").
-			ratio("release files "+c.what+" without cached pages", "the rate of unlink", "/s", rounds(5), rounds(7))
+			ratio("release files "+c.what+" without cached pages", "the rate of unlink", " calls/s", rounds(5), rounds(7))
 	}
 	return nil
 }
