@@ -98,6 +98,15 @@ func (c *checker) store(f Finding) {
 	c.count(f.Severity, f.Rule)
 }
 
+// countMore counts n findings that the report has no room for. n may be negative, for none.
+func (c *checker) countMore(kind findingKind, n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for range n {
+		c.count(kind.sev, kind.rule)
+	}
+}
+
 // makeRoom drops a finding that is no error, to make room for an error.
 //
 // +checklocks:c.mu

@@ -69,10 +69,7 @@ func TestRandomDamage(t *testing.T) {
 	base := rich(t, 2)
 	startMerge(base)
 	blocks := base.usedBlocks()
-	rounds := 250
-	if testing.Short() {
-		rounds = 40
-	}
+	rounds := testenv.Size(250, 40)
 	var before runtime.MemStats
 	runtime.ReadMemStats(&before)
 	found := 0

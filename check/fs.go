@@ -33,8 +33,14 @@ type fsCheck struct {
 	toggles []format.SrchEntry // one more entry of each would repair the srch files
 	leaks   []format.Ino       // leaked inodes, ascending
 
-	held     []Finding // caused by missing items
-	heldMore int
+	held      []Finding           // caused by missing items; at most MaxFindings of each kind
+	heldCount map[findingKind]int // also those that held has no room for
+}
+
+// findingKind is what the report counts findings by.
+type findingKind struct {
+	rule int
+	sev  Severity
 }
 
 // indexItem is an item of zone 4.
@@ -85,7 +91,7 @@ func (j *joined[T]) rest(missed func(*T)) {
 }
 
 func newFsCheck(c *checker) *fsCheck {
-	f := &fsCheck{c: c, totals: map[format.Key]totals{}}
+	f := &fsCheck{c: c, totals: map[format.Key]totals{}, heldCount: map[findingKind]int{}}
 	f.metaSeqs.ino = func(x *indexItem) format.Ino { return x.ino }
 	f.dataSeqs.ino = f.metaSeqs.ino
 	f.orphans.ino = func(x *format.Ino) format.Ino { return *x }
@@ -96,8 +102,9 @@ func newFsCheck(c *checker) *fsCheck {
 
 // absent records a finding that is only valid if all item trees could be read.
 func (f *fsCheck) absent(sev Severity, rule int, p place, msg string, args ...any) {
-	if len(f.held) >= 100000 {
-		f.heldMore++
+	kind := findingKind{rule, sev}
+	f.heldCount[kind]++
+	if f.heldCount[kind] > f.c.o.MaxFindings {
 		return
 	}
 	x := Finding{Rule: rule, Severity: sev, Structure: p.name(), Message: fmt.Sprintf(msg, args...)}
@@ -202,21 +209,28 @@ func (f *fsCheck) finish() {
 // the reason.
 func (f *fsCheck) release() {
 	if f.c.fsLost.Load() {
-		f.c.report.Doubtful += len(f.held) + f.heldMore
+		for _, n := range f.heldCount {
+			f.c.report.Doubtful += n
+		}
 		return
 	}
 	f.releaseLeaks()
 	if !f.c.srchLost.Load() {
 		f.c.report.Plan.Srch = f.toggles
 	}
+	doubtful := func(rule int) bool { return rule == 37 && f.c.srchLost.Load() }
 	for _, x := range f.held {
-		if x.Rule == 37 && f.c.srchLost.Load() {
-			f.c.report.Doubtful++
-		} else {
+		if !doubtful(x.Rule) {
 			f.c.store(x)
 		}
 	}
-	f.c.report.Counts.Errors += f.heldMore
+	for kind, n := range f.heldCount {
+		if doubtful(kind.rule) {
+			f.c.report.Doubtful += n
+		} else {
+			f.c.countMore(kind, n-f.c.o.MaxFindings)
+		}
+	}
 }
 
 const inodeCount = "inode count"

@@ -317,7 +317,13 @@ func (s *entrySet) add(e *format.SrchEntry) {
 // cancelPairs sorts the set by inode, hash and id, and removes pairs.
 func (s *entrySet) cancelPairs() {
 	slices.SortFunc(s.all, func(a, b format.SrchEntry) int {
-		return cmp.Or(cmp.Compare(a.Ino, b.Ino), cmp.Compare(a.Hash, b.Hash), cmp.Compare(a.ID, b.ID))
+		switch { // cmp.Or would make all three comparisons
+		case a.Ino != b.Ino:
+			return cmp.Compare(a.Ino, b.Ino)
+		case a.Hash != b.Hash:
+			return cmp.Compare(a.Hash, b.Hash)
+		}
+		return cmp.Compare(a.ID, b.ID)
 	})
 	out := s.all[:0]
 	for i := range s.all {

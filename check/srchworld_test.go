@@ -8,6 +8,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/check"
 	"scoutfs/check/checktest"
 	"scoutfs/format"
 	"scoutfs/srch"
@@ -145,6 +146,30 @@ func TestDeletingCompaction(t *testing.T) {
 		if t.Failed() {
 			t.Fatalf("block %d position %d", c.blk, c.pos)
 		}
+	}
+}
+
+// TestManyWarnings has far more srch entries without an xattr than the report keeps. All of them
+// count as warnings, and an error that is found after them is still reported.
+func TestManyWarnings(t *testing.T) {
+	const lost = 100_500
+	v := newVol(t, 2)
+	v.tx(func(tx *btree.Tx, s *format.Super) {
+		entries := make([]format.SrchEntry, lost)
+		for i := range entries {
+			entries[i] = format.SrchEntry{Hash: uint64(i), Ino: 1, ID: 1}
+		}
+		var file format.SrchFile
+		must(t, srch.AppendLog(tx, &file, entries))
+		must(t, tx.Insert(&s.SrchRoot, ptr(format.KeySrchLog(file.Ref.Blkno)), format.Bytes(&file)))
+	})
+	r := v.run()
+	if r.Counts.Errors != 0 || r.Counts.Warnings != lost || r.ByRule[37] != lost || r.ExitCode() != check.ExitWarnings {
+		t.Errorf("counts %+v, %d of rule 37, exit code %d", r.Counts, r.ByRule[37], r.ExitCode())
+	}
+	v.setSuper(func(s *format.Super) { s.InodeCount++ })
+	if r = v.run(); r.Counts.Errors != 1 || r.Findings[0].Rule != 26 {
+		t.Errorf("with a wrong inode count: counts %+v, first finding %v", r.Counts, r.Findings[0])
 	}
 }
 
