@@ -69,8 +69,8 @@ func (w *world) use(n int) {
 	for range n {
 		b, err := w.pair.AllocBlock()
 		must(w.t, err)
-		if w.kept[b] != "" {
-			w.t.Fatalf("block %d of %s is allocated", b, w.kept[b])
+		if w.keeper(b) != "" {
+			w.t.Fatalf("block %d of %s is allocated", b, w.keeper(b))
 		}
 		if w.s.used[b] {
 			w.t.Fatalf("block %d is allocated twice", b)
@@ -377,7 +377,7 @@ func TestAllocatorFaults(t *testing.T) {
 					t.Errorf("%s: %v is no EIO", name, err)
 				}
 			} else {
-				owned := map[format.Blkno]string{}
+				owned := make(owners, w.blocks)
 				w.collect(w.c, w.now(), owned) // each block has one owner
 			}
 			w.reopen()

@@ -44,7 +44,7 @@ type world struct {
 	tx     *btree.Tx
 	s      *state // in memory
 	stable *state // as last committed
-	kept   map[format.Blkno]string
+	owned  owners // as last committed
 	active int
 	blocks int
 }
@@ -92,10 +92,10 @@ func newWorld(t testing.TB, blocks int, first uint32, free func(at format.Blkno)
 	if b.next > 500 {
 		t.Fatalf("first trees take %d blocks", b.next)
 	}
-	owned := map[format.Blkno]string{}
+	owned := make(owners, w.blocks)
 	w.collect(c, w.s, owned)
 	for f := format.Blkno(2); f < 500; f++ {
-		if owned[f] == "" {
+		if owned[f] == nil {
 			w.s.used[f] = true
 		}
 	}
@@ -120,25 +120,36 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// own notes an owner and fails if there is one already.
-func own(t testing.TB, owned map[format.Blkno]string, blkno format.Blkno, name string) {
-	t.Helper()
-	if other, ok := owned[blkno]; ok {
-		t.Fatalf("block %d belongs to %s and to %s", blkno, other, name)
-	}
-	owned[blkno] = name
+// owner is what a block belongs to.
+type owner struct {
+	name string
+	free bool // the block's contents do not matter
 }
 
-// collect notes the owners of all blocks that s refers to: names that begin
-// with "free" for those whose contents do not matter.
-func (w *world) collect(c *block.Cache, s *state, owned map[format.Blkno]string) {
+// owners has the owner of each block of the device, nil for a block without one.
+type owners []*owner
+
+// own notes an owner and fails if there is one already. It runs too often to call t.Helper.
+func own(t testing.TB, owned owners, blkno format.Blkno, o *owner) {
+	switch {
+	case blkno < 2 || blkno >= format.Blkno(len(owned)):
+		t.Fatalf("block %d of %s is outside of the device", blkno, o.name)
+	case owned[blkno] != nil:
+		t.Fatalf("block %d belongs to %s and to %s", blkno, owned[blkno].name, o.name)
+	}
+	owned[blkno] = o
+}
+
+// collect notes the owners of all blocks that s refers to.
+func (w *world) collect(c *block.Cache, s *state, owned owners) {
 	w.t.Helper()
 	tx := &btree.Tx{Cache: c}
 	for i := range s.meta {
 		var total uint64
+		tree, free := &owner{name: fmt.Sprint("tree ", i)}, &owner{name: fmt.Sprint("free in tree ", i), free: true}
 		must(w.t, alloc.WalkExtents(tx, &s.meta[i], func(start format.Blkno, n uint64) error {
 			for j := range n {
-				own(w.t, owned, start+format.Blkno(j), fmt.Sprint("free in tree ", i))
+				own(w.t, owned, start+format.Blkno(j), free)
 			}
 			total += n
 			return nil
@@ -148,7 +159,7 @@ func (w *world) collect(c *block.Cache, s *state, owned map[format.Blkno]string)
 		}
 		w.checkOrders(c, &s.meta[i])
 		must(w.t, btree.Blocks(c, &s.meta[i].Root, func(ref format.BlockRef, _ int) error {
-			own(w.t, owned, ref.Blkno, fmt.Sprint("tree ", i))
+			own(w.t, owned, ref.Blkno, tree)
 			return nil
 		}))
 		w.collectList(c, &s.avail[i], owned, fmt.Sprint("avail ", i))
@@ -157,17 +168,19 @@ func (w *world) collect(c *block.Cache, s *state, owned map[format.Blkno]string)
 	for i := range s.lists {
 		w.collectList(c, &s.lists[i], owned, fmt.Sprint("list ", i))
 	}
+	user := &owner{name: "user"}
 	for b := range s.used {
-		own(w.t, owned, b, "user")
+		own(w.t, owned, b, user)
 	}
 }
 
-func (w *world) collectList(c *block.Cache, l *format.AllocList, owned map[format.Blkno]string, name string) {
+func (w *world) collectList(c *block.Cache, l *format.AllocList, owned owners, name string) {
 	w.t.Helper()
+	list, free := &owner{name: name + " list block"}, &owner{name: "free in " + name, free: true}
 	must(w.t, alloc.WalkList(c, l, func(ref format.BlockRef, entries []uint64) error {
-		own(w.t, owned, ref.Blkno, name+" list block")
+		own(w.t, owned, ref.Blkno, list)
 		for _, e := range entries {
-			own(w.t, owned, format.Blkno(e), "free in "+name)
+			own(w.t, owned, format.Blkno(e), free)
 		}
 		return nil
 	}))
@@ -194,17 +207,14 @@ func (w *world) checkOrders(c *block.Cache, root *format.AllocRoot) {
 }
 
 // audit makes sure that every block of the device has exactly one owner.
-func (w *world) audit(c *block.Cache, s *state) map[format.Blkno]string {
+func (w *world) audit(c *block.Cache, s *state) owners {
 	w.t.Helper()
-	owned := map[format.Blkno]string{}
+	owned := make(owners, w.blocks)
 	w.collect(c, s, owned)
 	for b := format.Blkno(2); b < format.Blkno(w.blocks); b++ {
-		if owned[b] == "" {
+		if owned[b] == nil {
 			w.t.Fatalf("block %d has no owner", b)
 		}
-	}
-	if len(owned) != w.blocks-2 {
-		w.t.Fatalf("%d blocks are owned, the device has %d", len(owned), w.blocks-2)
 	}
 	return owned
 }
@@ -218,18 +228,21 @@ func (w *world) now() *state {
 
 func (w *world) saveStable() {
 	w.stable = w.now()
-	w.kept = map[format.Blkno]string{}
-	for b, name := range w.audit(w.c, w.stable) {
-		if name[:4] != "free" {
-			w.kept[b] = name
-		}
+	w.owned = w.audit(w.c, w.stable)
+}
+
+// keeper names what the last commit needs a block for, or is "".
+func (w *world) keeper(b format.Blkno) string {
+	if o := w.owned[b]; o != nil && !o.free {
+		return o.name
 	}
+	return ""
 }
 
 // checkWrite fails if a write hits what the last commit needs.
 func (w *world) checkWrite(op simdisk.FaultOp) {
 	b := format.Blkno(op.Off >> format.LargeShift)
-	if name, ok := w.kept[b]; ok {
+	if name := w.keeper(b); name != "" {
 		w.t.Errorf("block %d of %s is overwritten", b, name)
 	}
 }

@@ -41,22 +41,41 @@ type real struct {
 	missed                 int
 }
 
-func (w *world) clone() *world {
-	c := *w
-	table := *w.t
-	c.t, c.mounts = &table, slices.Clone(w.mounts)
-	table.mounts = make(map[format.Rid]*mount)
-	for rid, m := range w.t.mounts {
-		n := *m
-		n.replies = slices.Clone(m.replies)
-		table.mounts[rid] = &n
-	}
-	return &c
+// scratch is a world that is overwritten for each event, so that the search allocates only for
+// worlds that are new.
+type scratch struct {
+	world
+	table   Table
+	entries [3]mount // of the table; no model has more mounts
 }
 
-// key is all that has an effect on what may follow.
-func (w *world) key() string {
-	b := []byte{byte(w.completed), bits(w.held, w.failed, w.t.recovery)}
+// set makes the scratch world a copy of w.
+func (s *scratch) set(w *world) *world {
+	reals, entries := s.mounts[:0], s.table.mounts
+	if entries == nil {
+		entries = make(map[format.Rid]*mount)
+	}
+	s.world, s.table = *w, *w.t
+	s.t, s.mounts, s.table.mounts = &s.table, append(reals, w.mounts...), entries
+	for i := range w.mounts {
+		rid := format.Rid(i + 1)
+		m := w.t.mounts[rid]
+		if m == nil {
+			delete(entries, rid)
+			continue
+		}
+		s.entries[i] = *m
+		s.entries[i].replies = slices.Clip(m.replies)
+		entries[rid] = &s.entries[i]
+	}
+	return &s.world
+}
+
+func (w *world) clone() *world { return new(scratch).set(w) }
+
+// appendKey appends all that has an effect on what may follow.
+func (w *world) appendKey(b []byte) []byte {
+	b = append(b, byte(w.completed), bits(w.held, w.failed, w.t.recovery))
 	for i, r := range w.mounts {
 		b = append(b, bits(r.item, r.mustGreet, r.mustReport, r.asked, r.fenced, r.released, r.probed, r.watched),
 			bits(r.tried, r.silent, r.hung, r.seen, r.greeting), byte(r.waits), byte(r.missed), byte(r.link))
@@ -66,14 +85,16 @@ func (w *world) key() string {
 			continue
 		}
 		earlier := 0 // farewells that wait for longer
-		for _, o := range w.t.mounts {
-			if len(m.replies) > 0 && len(o.replies) > 0 && o.said < m.said {
-				earlier++
+		if len(m.replies) > 0 {
+			for _, o := range w.t.mounts {
+				if len(o.replies) > 0 && o.said < m.said {
+					earlier++
+				}
 			}
 		}
 		b = append(b, byte(m.state), byte(m.fence.Answer), bits(m.fence.Seen, m.fence.Stalled), byte(m.link), bits(m.member, m.greeted, m.asked, m.looked, m.probed, m.watched, m.retried), bits(m.greeting), byte(min(m.missed, MaxMissed+1)), byte(len(m.replies)), byte(earlier))
 	}
-	return string(b)
+	return b
 }
 
 func bits(list ...bool) (b byte) {
@@ -114,8 +135,8 @@ type event struct {
 	do   func(*world) string // returns what is wrong
 }
 
-// events are all that can happen in a world.
-func (x model) events(w *world) (list []event) {
+// appendEvents appends all that can happen in a world.
+func (x model) appendEvents(list []event, w *world) []event {
 	add := func(name string, arg int, do func(*world) string) { list = append(list, event{name, arg, do}) }
 	for i := range w.mounts {
 		rid, r := format.Rid(i+1), w.mounts[i]
@@ -153,10 +174,10 @@ func (x model) events(w *world) (list []event) {
 			})
 		}
 		if i < x.fences {
-			list = append(list, x.fenceEvents(w, i)...)
+			list = x.appendFenceEvents(list, i)
 		}
 		if x.liveness {
-			list = append(list, x.livenessEvents(w, i)...)
+			list = x.appendLivenessEvents(list, w, i)
 		}
 		add("responded", i+1, func(w *world) string {
 			w.mounts[i].responds()
@@ -202,14 +223,15 @@ func (w *world) greeted(i int) string {
 	return w.check(w.t.Greeted(format.Rid(i + 1)))
 }
 
-// fenceEvents are those of a mount's fence request.
-func (x model) fenceEvents(w *world, i int) (list []event) {
+// appendFenceEvents appends the events of a mount's fence request.
+func (x model) appendFenceEvents(list []event, i int) []event {
 	rid := format.Rid(i + 1)
 	add := func(name string, do func(*world, *real) string) {
 		list = append(list, event{name, i + 1, func(w *world) string { return do(w, &w.mounts[i]) }})
 	}
-	for _, harmless := range []bool{false, true} {
-		add(fmt.Sprint("lost, harmless: ", harmless), func(w *world, m *real) string {
+	for _, name := range []string{"lost", "lost, harmless"} {
+		harmless := name != "lost"
+		add(name, func(w *world, m *real) string {
 			if m.item && !m.fenced && m.link != up {
 				m.link = noLink
 				if !m.greeting {
@@ -262,8 +284,8 @@ func (x model) fenceEvents(w *world, i int) (list []event) {
 	return list
 }
 
-// livenessEvents are those of a mount's connection.
-func (x model) livenessEvents(w *world, i int) (list []event) {
+// appendLivenessEvents appends the events of a mount's connection.
+func (x model) appendLivenessEvents(list []event, w *world, i int) []event {
 	rid, r := format.Rid(i+1), w.mounts[i]
 	add := func(name string, do func(*world, *real) string) {
 		list = append(list, event{name, i + 1, func(w *world) string { return do(w, &w.mounts[i]) }})
@@ -463,13 +485,16 @@ func TestEveryOrder(t *testing.T) {
 			from int
 			by   event
 		}
+		var next scratch
+		var key []byte
+		var events []event
 		var todo []*world
 		var origins []origin
 		seen := make(map[string]bool)
 		push := func(w *world, o origin) {
-			if k := w.key(); !seen[k] {
-				seen[k] = true
-				todo, origins = append(todo, w), append(origins, o)
+			if key = w.appendKey(key[:0]); !seen[string(key)] {
+				seen[string(key)] = true
+				todo, origins = append(todo, w.clone()), append(origins, o)
 			}
 		}
 		for known := range 1 << x.mounts {
@@ -479,11 +504,14 @@ func TestEveryOrder(t *testing.T) {
 			if todo[at].failed {
 				continue
 			}
-			for _, e := range x.events(todo[at]) {
-				w := todo[at].clone()
+			events = x.appendEvents(events[:0], todo[at])
+			for _, e := range events {
+				w := next.set(todo[at])
 				wrong := e.do(w)
 				for i := range w.mounts {
-					found[todo[at].t.State(format.Rid(i+1))][w.t.State(format.Rid(i+1))] = true
+					if from, to := todo[at].t.State(format.Rid(i+1)), w.t.State(format.Rid(i+1)); from != to {
+						found[from][to] = true
+					}
 				}
 				if wrong == "" {
 					wrong = w.invariant()
@@ -504,7 +532,6 @@ func TestEveryOrder(t *testing.T) {
 		t.Logf("%+v: %d states", x, len(todo))
 	}
 	for from, to := range arrows {
-		delete(found[from], from)
 		if got := slices.Sorted(maps.Keys(found[from])); !slices.Equal(got, to) {
 			t.Errorf("a mount that is %s becomes %v, not %v", from, got, to)
 		}
