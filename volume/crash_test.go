@@ -197,14 +197,15 @@ func TestStaleTail(t *testing.T) {
 // one deleted. At each cut the volume must be right, and another mount must finish the work: the
 // truncation with the next write, the deletion with a scan.
 func TestCrashWhileFreeing(t *testing.T) {
+	testenv.Slow(t)
 	const kept = 10
-	crashes := 5
+	crashes := 4 // at random, beside the one that cutWhile adds
 	if invariants.Enabled {
 		crashes = 1
 	}
 	extents := uint64(fewer(10000))
 	w := newWorld(t, 2)
-	m := w.mount(mountOptions{})
+	m := w.mountToCut()
 	v := m.v()
 	m.tun.DataPreallocBlocks.Store(1)
 	cut := must[volume.Attr](t)(v.Create(root, rootIno, "cut", 0o600)).Ino
@@ -218,41 +219,14 @@ func TestCrashWhileFreeing(t *testing.T) {
 	}
 	ok(t, v.Fsync(root, cut))
 
-	rng := testenv.Rand(t)
-	var mu sync.Mutex
-	var images []crashImage // of all writes, each as likely as any other
-	writes := 0
-	w.meta.OnWrite(func(simdisk.FaultOp) {
-		mu.Lock()
-		defer mu.Unlock()
-		at := len(images)
-		if writes++; at == crashes {
-			at = rng.IntN(writes)
-		} else {
-			images = append(images, crashImage{})
-		}
-		if at < crashes {
-			images[at] = crashImage{meta: w.meta.Crash(rng, 50), data: w.data.Crash(rng, 100)}
-		}
+	images := m.cutWhile(t, testenv.Rand(t), crashes, func() {
+		ok(t, v.Unlink(root, rootIno, "dead"))
+		v.Forget(dead, 1)
+		must[volume.Attr](t)(v.Setattr(root, cut, &volume.SetAttr{Valid: volume.SetSize, Size: kept * 8192}))
+		eventually(t, "the end of the work", func() bool {
+			return !m.exists(dead) && must[volume.Attr](t)(v.Getattr(root, cut)).OnlineBlocks == kept
+		})
 	})
-	var wg sync.WaitGroup
-	var done atomic.Bool
-	wg.Go(func() {
-		for !done.Load() {
-			if err := v.Fsync(root, cut); err != nil {
-				t.Error(err)
-			}
-		}
-	})
-	ok(t, v.Unlink(root, rootIno, "dead"))
-	v.Forget(dead, 1)
-	must[volume.Attr](t)(v.Setattr(root, cut, &volume.SetAttr{Valid: volume.SetSize, Size: kept * 8192}))
-	eventually(t, "the end of the work", func() bool {
-		return !m.exists(dead) && must[volume.Attr](t)(v.Getattr(root, cut)).OnlineBlocks == kept
-	})
-	done.Store(true)
-	wg.Wait()
-	w.meta.OnWrite(nil)
 	m.close()
 	w.check()
 
@@ -284,7 +258,7 @@ func TestCrashWhileFreeing(t *testing.T) {
 			})
 		})
 	}
-	if halfway == 0 && crashes > 1 {
+	if halfway == 0 && !invariants.Enabled { // there the files are too small to force a commit
 		t.Errorf("none of %d crashes was in the middle of the work", len(images))
 	}
 }

@@ -136,15 +136,79 @@ func (s *scrubber) run() {
 	s.free = free
 }
 
-// TestProperty33_ReadsThatSpanMergesAreRight has three mounts look at files all the time while two change
-// them, and log trees are merged and freed. Freed blocks are overwritten at once, and
-// hardly anything stays in memory. The third mount commits only when the server
-// asks for it, and so goes on reading trees that were merged and freed since.
+// logRoot returns the root block of the open log tree of a mount.
+func (m *mount) logRoot(t *testing.T) (ref format.BlockRef) {
+	t.Helper()
+	super := readSuper(t, m.w.meta)
+	cache := block.NewCache(m.w.meta, block.CacheOptions{Fsid: super.Hdr.Fsid, Budget: 1 << 20})
+	from, to := format.KeyLogTrees(m.rid, 0), format.KeyLogTrees(m.rid, ^uint64(0))
+	ok(t, btree.Walk(cache, &super.LogsRoot, &from, &to, func(it *btree.Item) error {
+		lt, _ := format.Load[format.LogTrees](it.Val)
+		ref = lt.ItemRoot.Ref
+		return nil
+	}))
+	return ref
+}
+
+// isOverwritten reports whether the device no longer has the block that ref names.
+func isOverwritten(t *testing.T, d block.Device, ref format.BlockRef) bool {
+	t.Helper()
+	buf := block.AlignedBuf(format.SmallSize)
+	defer block.FreeBuf(buf)
+	ok(t, block.ReadAt(d, buf, int64(ref.Blkno)<<format.LargeShift))
+	hdr, _ := format.Load[format.BlockHeader](buf)
+	return hdr.Seq != ref.Seq
+}
+
+// readAcrossMerge holds a mount's read of the root block of another mount's log tree on the device
+// until that tree is merged and the block is overwritten. The read has to start again and find the
+// file. merge is called until then; no merge may run before. The reader's opener is "reader".
+func readAcrossMerge(t *testing.T, reader, writer *mount, merge func()) {
+	s := &slot{dir: must[volume.Attr](t)(writer.v().Mkdir(root, rootIno, "held", 0o700)).Ino, name: "file"}
+	ok(t, s.advance(writer.v()))
+	ok(t, writer.v().Fsync(root, rootIno))
+	disk, ref := reader.w.meta, writer.logRoot(t)
+	held, goOn := make(chan struct{}), make(chan struct{})
+	var began atomic.Bool
+	disk.SetFault(func(op simdisk.FaultOp) error {
+		if op.Opener == "reader" && !op.Write && op.Off == int64(ref.Blkno)<<format.LargeShift && !began.Swap(true) {
+			close(held)
+			<-goOn
+		}
+		return nil
+	})
+	defer disk.SetFault(nil)
+	before := reader.eng.Metrics().StaleReads
+	looked := make(chan error, 1)
+	go func() { looked <- s.look(reader.v()) }()
+	select {
+	case <-held:
+	case err := <-looked:
+		t.Fatalf("the mount did not read block %d of the log tree: %v", ref.Blkno, err)
+	}
+	func() {
+		defer close(goOn)
+		eventually(t, "the overwrite of the merged log tree", func() bool {
+			merge()
+			return isOverwritten(t, disk, ref)
+		})
+	}()
+	ok(t, <-looked)
+	if reader.eng.Metrics().StaleReads == before {
+		t.Error("the read of an overwritten block was not counted as stale")
+	}
+}
+
+// TestProperty33_ReadsThatSpanMergesAreRight first forces one read to span a merge. Then three
+// mounts look at files all the time while two change them, and log trees are merged and freed.
+// Freed blocks are overwritten at once, and hardly anything stays in memory. The third mount
+// commits only when the server asks for it, and so goes on reading trees that were merged and freed
+// since.
 func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 	const merges = 8
-	counters, asked := new(server.Counters), atomic.Int64{}
+	counters, asked, merging := new(server.Counters), atomic.Int64{}, atomic.Bool{}
 	w := newSized(t, 2, 3<<30, diskSize, func(o *server.Options) {
-		o.Counters, o.ForceMerge = counters, func() bool { return asked.Add(1)%12 == 0 }
+		o.Counters, o.ForceMerge = counters, func() bool { return merging.Load() && asked.Add(1)%12 == 0 }
 	})
 	opts := mountOptions{budget: 256 << 10, cache: 2 << 20, txn: func(o *txn.Options) {
 		o.MergePoll, o.CommitInterval, o.Service = time.Millisecond, 20*time.Millisecond, roomy{o.Service}
@@ -157,6 +221,7 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 	})
 	ms := []*mount{w.mount(opts), w.mount(opts)}
 	opts.txn = func(o *txn.Options) { o.CommitInterval, o.Service = time.Hour, roomy{o.Service} }
+	opts.meta, opts.data = w.meta.Opener("reader"), w.data
 	ms = append(ms, w.mount(opts))
 	var slots []*slot
 	for i := range 4 {
@@ -165,6 +230,11 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 			slots = append(slots, &slot{dir: dir, name: fmt.Sprint("file", j)})
 		}
 	}
+	readAcrossMerge(t, ms[2], ms[1], func() {
+		merging.Store(true)
+		ok(t, slots[0].advance(ms[0].v()))
+		ok(t, ms[0].v().Fsync(root, rootIno))
+	})
 	var still []*slot // never change, so that one mount keeps their locks
 	dir := must[volume.Attr](t)(ms[2].v().Mkdir(root, rootIno, "still", 0o700)).Ino
 	for i := range 3000 {
@@ -196,22 +266,14 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 		})
 	}
 	last, lastAt := counters.Snapshot().LogMergeComplete, time.Now()
-	for (last < merges || ms[2].eng.Metrics().StaleReads == 0) && !stop.Load() {
+	for goal := last + merges; last < goal && !stop.Load(); time.Sleep(time.Millisecond) {
 		if done := counters.Snapshot().LogMergeComplete; done != last {
-			if done >= merges && ms[2].eng.Metrics().StaleReads == 0 { // only a merge of its own log frees what that mount reads
-				for _, s := range still {
-					if err := s.advance(ms[2].v()); err != nil {
-						t.Error(err)
-					}
-				}
-			}
 			last, lastAt = done, time.Now()
 		}
-		if time.Since(lastAt) > time.Minute || last > 4*merges { // the limits are those of progress, not of the host's speed
-			t.Errorf("%d merges, %d stale reads", last, ms[2].eng.Metrics().StaleReads)
+		if time.Since(lastAt) > time.Minute { // a limit of progress, not of the host's speed
+			t.Errorf("no merge completes after %d", last)
 			break
 		}
-		time.Sleep(time.Millisecond)
 	}
 	stop.Store(true)
 	wg.Wait()

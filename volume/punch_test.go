@@ -4,8 +4,10 @@ package volume_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -16,6 +18,7 @@ import (
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
 	"scoutfs/internal/testenv"
+	"scoutfs/txn"
 	"scoutfs/volume"
 )
 
@@ -223,19 +226,10 @@ func TestPunchQuota(t *testing.T) {
 // TestCrashWhilePunching cuts the power at writes of a punched hole of many extents. A cut leaves each block
 // of the range either as it was or zeroed, and all others as they were.
 func TestCrashWhilePunching(t *testing.T) {
-	for range 5 { // on a busy machine all commits may come before or after the work
-		if punchInTheMiddle(t) > 0 || invariants.Enabled || t.Failed() {
-			return
-		}
-	}
-	t.Error("no cut was in the middle of the work")
-}
-
-// punchInTheMiddle cuts the power at some moments, and returns how many were in the middle of the work.
-func punchInTheMiddle(t *testing.T) (halfway int) {
-	blocks := fewer(20000)
+	testenv.Slow(t)
+	blocks, halfway := fewer(20000), 0
 	w := newWorld(t, 2)
-	m := w.mount(mountOptions{})
+	m := w.mountToCut()
 	v := m.v()
 	m.tun.DataPreallocBlocks.Store(1)
 	f := must[volume.Attr](t)(v.Create(root, rootIno, "f", 0o600)).Ino
@@ -246,7 +240,7 @@ func punchInTheMiddle(t *testing.T) (halfway int) {
 	rng := testenv.Rand(t)
 	const off = 3*4096 + 100
 	end := int64(blocks-5)*4096 + 200
-	images := m.cutWhile(t, rng, 6, func() {
+	images := m.cutWhile(t, rng, 5, func() {
 		ok(t, v.Fallocate(root, f, punch, off, end-off))
 		ok(t, v.Fsync(root, f))
 	})
@@ -284,14 +278,56 @@ func punchInTheMiddle(t *testing.T) (halfway int) {
 			})
 		})
 	}
-	return halfway
+	if halfway == 0 && !invariants.Enabled { // there the file is too small to force a commit
+		t.Error("no cut was in the middle of the work")
+	}
 }
 
-// cutWhile returns images of the disks at some of the metadata writes while fn runs and all is committed again
-// and again, each as likely as any other.
-func (m *mount) cutWhile(t *testing.T, rng *rand.Rand, most int, fn func()) (images []crashImage) {
+// cutMount is a mount whose power is cut while it frees many extents.
+type cutMount struct {
+	*mount
+	freed atomic.Pointer[func()] // called after the next commit that has freed file data
+}
+
+// mountToCut makes a mount with so small an item cache that it cannot free thousands of extents
+// in one transaction.
+func (w *world) mountToCut() *cutMount {
+	m := &cutMount{}
+	m.mount = w.mount(mountOptions{budget: 256 << 10, txn: func(o *txn.Options) { o.Service = cutService{o.Service, m} }})
+	return m
+}
+
+// cutService tells a cutMount of its commits.
+type cutService struct {
+	txn.Service
+	m *cutMount
+}
+
+func (s cutService) CommitLogTrees(ctx context.Context, lt *format.LogTrees) error {
+	err := s.Service.CommitLogTrees(ctx, lt)
+	if err == nil && lt.DataFreed.TotalLen > 0 {
+		if fn := s.m.freed.Swap(nil); fn != nil {
+			(*fn)()
+		}
+	}
+	return err
+}
+
+// cutWhile returns images of the disks while fn runs and all is committed again and again. Some are
+// from metadata writes, each as likely as any other. The last image is from right after the first
+// commit that has freed data, which is in the middle of the work.
+func (m *cutMount) cutWhile(t *testing.T, rng *rand.Rand, most int, fn func()) (images []crashImage) {
 	t.Helper()
 	var mu sync.Mutex
+	cut := func() crashImage {
+		return crashImage{meta: m.w.meta.Crash(rng, 50), data: m.w.data.Crash(rng, 100)}
+	}
+	first := make(chan crashImage, 1)
+	m.freed.Store(new(func() {
+		mu.Lock()
+		defer mu.Unlock()
+		first <- cut()
+	}))
 	writes := 0
 	m.w.meta.OnWrite(func(simdisk.FaultOp) {
 		mu.Lock()
@@ -303,7 +339,7 @@ func (m *mount) cutWhile(t *testing.T, rng *rand.Rand, most int, fn func()) (ima
 			images = append(images, crashImage{})
 		}
 		if at < most {
-			images[at] = crashImage{meta: m.w.meta.Crash(rng, 50), data: m.w.data.Crash(rng, 100)}
+			images[at] = cut()
 		}
 	})
 	var done atomic.Bool
@@ -318,6 +354,15 @@ func (m *mount) cutWhile(t *testing.T, rng *rand.Rand, most int, fn func()) (ima
 	fn()
 	done.Store(true)
 	wg.Wait()
+	ok(t, m.v().Fsync(root, rootIno))
 	m.w.meta.OnWrite(nil)
-	return images
+	mu.Lock()
+	defer mu.Unlock()
+	select {
+	case img := <-first:
+		return append(slices.Clone(images), img)
+	default:
+		t.Fatal("no commit has freed data")
+		return nil
+	}
 }
