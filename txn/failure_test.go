@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -288,7 +289,9 @@ func flushFaults(d *simdisk.Disk) *atomic.Int64 {
 }
 
 // TestDataFlushFails checks which calls report that file data may be lost.
-func TestDataFlushFails(t *testing.T) {
+func TestDataFlushFails(t *testing.T) { synctest.Test(t, testDataFlushFails) }
+
+func testDataFlushFails(t *testing.T) {
 	d := newDisks(t)
 	left := flushFaults(d.data)
 	m := newMount(t, d, options{})
@@ -313,7 +316,7 @@ func TestDataFlushFails(t *testing.T) {
 	for range 5 {
 		waiting.run(func() error { return m.engine.Sync(ctx) })
 	}
-	time.Sleep(5 * time.Millisecond)
+	synctest.Wait()
 	open.Done()
 	for _, err := range waiting.wait() {
 		if !errors.Is(err, syscall.EIO) {

@@ -408,6 +408,10 @@ func freedBlocks(t *testing.T, s *testServer) (sum uint64) {
 
 // TestProperty09_NoDeviceWriteAfterAbort ends everything that waits.
 func TestProperty09_NoDeviceWriteAfterAbort(t *testing.T) {
+	synctest.Test(t, testNoDeviceWriteAfterAbort)
+}
+
+func testNoDeviceWriteAfterAbort(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	m := c.mount(options{})
 	lk := m.lock(lock.InodeGroup(0), format.LockWrite)
@@ -434,7 +438,7 @@ func TestProperty09_NoDeviceWriteAfterAbort(t *testing.T) {
 		_, err := m.engine.Begin(ctx, txn.Allocating)
 		return err
 	})
-	time.Sleep(5 * time.Millisecond)
+	time.Sleep(5*time.Millisecond + time.Microsecond) // between two attempts of the commit
 	writes := c.disks.meta.Counters().Writes
 	m.engine.Abort()
 	for _, err := range waiting.wait() {
@@ -453,6 +457,7 @@ func TestProperty09_NoDeviceWriteAfterAbort(t *testing.T) {
 	if got := c.disks.meta.Counters().Writes; got != writes {
 		t.Errorf("%d writes after abort", got-writes)
 	}
+	m.locks.Close()
 }
 
 // sync3 collects the errors of calls that wait.
@@ -477,7 +482,9 @@ func (s *sync3) wait() (errs []error) {
 }
 
 // TestInterrupt ends waiting calls by their contexts.
-func TestInterrupt(t *testing.T) {
+func TestInterrupt(t *testing.T) { synctest.Test(t, testInterrupt) }
+
+func testInterrupt(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	m := c.mount(options{})
 	open := m.begin()
@@ -510,14 +517,16 @@ func TestInterrupt(t *testing.T) {
 }
 
 // TestSharedCommit checks that callers of Sync share commits.
-func TestSharedCommit(t *testing.T) {
+func TestSharedCommit(t *testing.T) { synctest.Test(t, testSharedCommit) }
+
+func testSharedCommit(t *testing.T) {
 	m := newMount(t, newDisks(t), options{})
 	open := m.begin()
 	var waiting sync3
 	for range 8 {
 		waiting.run(func() error { return m.engine.Sync(ctx) })
 	}
-	time.Sleep(2 * time.Millisecond)
+	synctest.Wait()
 	open.Done()
 	for _, err := range waiting.wait() {
 		if err != nil {

@@ -5,6 +5,7 @@ package volume_test
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
@@ -97,7 +98,9 @@ func TestRelatime(t *testing.T) {
 
 // TestReadCached: a file that is read without requests counts as read, unless its inode would have to be
 // read from the device for that.
-func TestReadCached(t *testing.T) {
+func TestReadCached(t *testing.T) { synctest.Test(t, testReadCached) }
+
+func testReadCached(t *testing.T) {
 	w := newWorld(t, 2)
 	var k clock
 	k.sec.Store(1000)

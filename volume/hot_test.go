@@ -5,14 +5,18 @@ package volume_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"scoutfs/block"
 	"scoutfs/internal/invariants"
 	"scoutfs/volume"
 )
 
-// TestHotPathsDoNotAllocate guards what runs for every request of the kernel.
-func TestHotPathsDoNotAllocate(t *testing.T) {
+// TestHotPathsDoNotAllocate guards what runs for every request of the kernel. It runs in fake
+// time, so that no timer starts a commit whose allocations would count.
+func TestHotPathsDoNotAllocate(t *testing.T) { synctest.Test(t, testHotPathsDoNotAllocate) }
+
+func testHotPathsDoNotAllocate(t *testing.T) {
 	if invariants.Enabled {
 		return // checks allocate
 	}

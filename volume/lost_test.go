@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
@@ -14,7 +15,9 @@ import (
 
 // TestLostData checks which open files report data that the device lost: fsync fails once for every
 // open file that had data in the transaction.
-func TestLostData(t *testing.T) {
+func TestLostData(t *testing.T) { synctest.Test(t, testLostData) }
+
+func testLostData(t *testing.T) {
 	w := newWorld(t, 2)
 	var fail atomic.Bool
 	w.data.SetFault(func(op simdisk.FaultOp) error {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -123,7 +124,9 @@ func TestProperty43_FsyncFailsInAForcedUnmount(t *testing.T) {
 
 // TestInterrupted has calls wait for a lock that another mount does not give
 // back, because one of its tasks uses it.
-func TestInterrupted(t *testing.T) {
+func TestInterrupted(t *testing.T) { synctest.Test(t, testInterrupted) }
+
+func testInterrupted(t *testing.T) {
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})
 	v := m.v()
@@ -139,7 +142,7 @@ func TestInterrupted(t *testing.T) {
 		cancel := make(chan struct{})
 		done := make(chan error, 1)
 		go func() { done <- call(&volume.Caller{Cancel: cancel}) }()
-		time.Sleep(time.Millisecond)
+		synctest.Wait()
 		close(cancel)
 		wantErr(t, fmt.Sprint(name, " interrupted"), <-done, syscall.EINTR)
 	}

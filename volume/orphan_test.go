@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
@@ -202,7 +203,9 @@ func TestSpaceComesBack(t *testing.T) {
 }
 
 // TestWaitForArchivedData reads, writes and truncates what is not there.
-func TestWaitForArchivedData(t *testing.T) {
+func TestWaitForArchivedData(t *testing.T) { synctest.Test(t, testWaitForArchivedData) }
+
+func testWaitForArchivedData(t *testing.T) {
 	m := one(t)
 	v := m.v()
 	mk := func(name string) format.Ino {
@@ -258,7 +261,7 @@ func TestWaitForArchivedData(t *testing.T) {
 		ino := mk(name)
 		done := make(chan error, 1)
 		go func() { done <- call(root, ino) }()
-		time.Sleep(5 * time.Millisecond)
+		synctest.Wait()
 		must[volume.Attr](t)(v.Setattr(root, ino, &volume.SetAttr{Valid: volume.SetSize, Size: 0}))
 		if err := <-done; err != nil {
 			t.Errorf("%s after the data was dropped: %v", name, err)
@@ -268,7 +271,7 @@ func TestWaitForArchivedData(t *testing.T) {
 	done := make(chan error, 1)
 	ino := mk("last")
 	go func() { done <- calls["read"](root, ino) }()
-	time.Sleep(5 * time.Millisecond)
+	synctest.Wait()
 	v.Abort()
 	wantErr(t, "read on a mount that is forced off", <-done, syscall.ENOLINK)
 	wantErr(t, "read after that", calls["read"](root, ino), syscall.ENOLINK)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
@@ -34,6 +35,10 @@ func count(r *format.QuotaRule) { r.RuleFlags = format.QuotaCount }
 
 // TestProperty32_QuotaRulesWaitForTheirReaders: another mount writes under the old rules while a new one comes.
 func TestProperty32_QuotaRulesWaitForTheirReaders(t *testing.T) {
+	synctest.Test(t, testQuotaRulesWaitForTheirReaders)
+}
+
+func testQuotaRulesWaitForTheirReaders(t *testing.T) {
 	w := newWorld(t, 2)
 	a, b := w.mount(mountOptions{}), w.mount(mountOptions{})
 	f := must[volume.Attr](t)(a.v().Create(root, rootIno, "f", 0o600)).Ino

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/block"
@@ -188,7 +189,9 @@ func (k *sizeCache) InvalidateInode(format.Ino, bool) (known bool) {
 
 // TestRevocationWaitsForAnswers makes sure that a kernel gets the size that it was told before
 // the attributes are invalidated, else it would ignore it.
-func TestRevocationWaitsForAnswers(t *testing.T) {
+func TestRevocationWaitsForAnswers(t *testing.T) { synctest.Test(t, testRevocationWaitsForAnswers) }
+
+func testRevocationWaitsForAnswers(t *testing.T) {
 	w := newWorld(t, 2)
 	k := &sizeCache{}
 	m1, m2 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
@@ -222,7 +225,7 @@ func TestRevocationWaitsForAnswers(t *testing.T) {
 					m2.write(t, f, 0, []byte("abcdef"))
 				}
 			})
-			time.Sleep(20 * time.Millisecond) // enough to see one that does not wait
+			synctest.Wait() // a revocation that does not wait has finished now
 			k.waiting.Store(0)
 			m1.v().Answered(c)
 			wg.Wait()
