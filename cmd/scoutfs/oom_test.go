@@ -3,6 +3,7 @@
 package main
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 )
@@ -14,6 +15,9 @@ func TestOOMScore(t *testing.T) {
 		t.Error(err)
 	}
 	oomFile = filepath.Join(t.TempDir(), "score")
+	if err := os.WriteFile(oomFile, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	expect := func(what string, want int) {
 		t.Helper()
 		if got, err := oomScore(); got != want || err != nil {
