@@ -1,0 +1,182 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// These tests open volumes and archives that releases have written. One archive is part of the
+// project. The larger ones lie beside it, and their tests are skipped where they are missing.
+const (
+	storedArchive   = "testdata/archive/"
+	released44ad158 = golden + "released-44ad158/"
+	releasedCe639c2 = golden + "released-ce639c2/"
+)
+
+func needReleased(t *testing.T, dir string) {
+	t.Helper()
+	if _, err := os.Stat(dir); err != nil {
+		t.Skipf("the volume of that release is not there: %v", err)
+	}
+}
+
+// unpackVolume unpacks a tar file, and returns the volume in its directory sub, not mounted. The
+// quorum slots keep their addresses, since each test has a network of its own.
+func unpackVolume(t *testing.T, file, sub string, members ...string) *volume {
+	t.Helper()
+	dir := t.TempDir()
+	if out, err := command(limit, "tar", append([]string{"--zstd", "-xSf", file, "-C", dir}, members...)...); err != nil {
+		t.Fatalf("unpack: %v\n%s", err, out)
+	}
+	dir = filepath.Join(dir, sub)
+	v := &volume{t: t, meta: dir + "/meta", data: dir + "/data", mnt: dir + "/mnt", port: freePort(t), run: runDir}
+	noError(t, "mkdir", os.Mkdir(v.mnt, 0o755))
+	t.Cleanup(v.cleanup)
+	return v
+}
+
+// beside returns the path of a name in the directory that holds the devices.
+func (v *volume) beside(name string) string { return filepath.Join(filepath.Dir(v.meta), name) }
+
+// openArchive mounts an unpacked volume, and points its policy to the unpacked destinations. It
+// switches the maintenance off, which would delete old objects from some date on.
+func openArchive(v *volume) archiver {
+	v.check()
+	a := archiver{v.mount()}
+	a.do(`
+		sed -Ei 's|^(copy[0-9]) = ".*/([a-z]+)"$|\1 = "` + v.beside(`\2`) + `"|' $policy
+		for task in dump repack drill verify; do setting ${task}_every '"0"'; done`)
+	return a
+}
+
+// restoreArchive makes a new volume in the place of an unpacked one, and restores it from the
+// destinations alone.
+func restoreArchive(v *volume, destinations ...string) archiver {
+	v.must("mkfs", "-f", "-A", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
+	a := archiver{v.mount()}
+	a.do(`A restore --from ../` + strings.Join(destinations, " --from ../") + ` .
+		for task in dump repack drill verify; do setting ${task}_every '"0"'; done`)
+	return a
+}
+
+// expectSaid compares a tree of the stored archive with what the release said of it.
+func expectSaid(a archiver, tree string) {
+	a.t.Helper()
+	say, err := filepath.Abs(storedArchive + "say")
+	noError(a.t, "path", err)
+	a.do(fmt.Sprintf(`SCOUTFS=scoutfs %q %s > ../now; diff -a ../said/%[2]s ../now`, say, tree))
+}
+
+// TestStoredArchive reads the marks, objects and dumps that the release ce639c2 has written.
+func TestStoredArchive(t *testing.T) {
+	a := openArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."))
+	a.do(`
+		same_states() { A ls kept | sed "s|$(pwd -P)/||" | diff -a ../said/states -; }
+		same_states
+		refuses '^1 failure, the first: kept/offline/damaged: the checksum is wrong' A verify .
+		same_states
+		A undelete gone; A stage gone`)
+	expectSaid(a, "gone")
+	a.agent()
+	expectSaid(a, "kept") // the agent recalls each file, and one of them from its second copy
+	a.do(`soon says '^releasable .* copy1,copy2 ' A ls kept/offline/damaged`)
+}
+
+// TestStoredArchiveRestore rebuilds the volume from the destinations that ce639c2 has written.
+func TestStoredArchiveRestore(t *testing.T) {
+	a := restoreArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."), "one", "two")
+	a.do(`test ! -e gone; says '^released ' A ls kept/online/file; says '^path = "kept/pinned"' cat $policy`)
+	a.agent()
+	expectSaid(a, "kept")
+}
+
+// TestReleasedArchive undeletes, verifies and recalls the files of a larger archive of ce639c2.
+func TestReleasedArchive(t *testing.T) {
+	needReleased(t, releasedCe639c2)
+	a := openArchive(unpackVolume(t, releasedCe639c2+"volume.tar.zst", "."))
+	a.do(`
+		A verify .; says '^released ' A ls released/sparse
+		A undelete gone; A stage gone; test "$(cat gone/file)" = 'deleted after its copy'`)
+	expectReleasedTrees(a)
+}
+
+// TestReleasedArchiveRestore rebuilds the volume of that archive from its destination.
+func TestReleasedArchiveRestore(t *testing.T) {
+	needReleased(t, releasedCe639c2)
+	expectReleasedTrees(restoreArchive(unpackVolume(t, releasedCe639c2+"volume.tar.zst", "."), "copies"))
+}
+
+func expectReleasedTrees(a archiver) {
+	a.agent()
+	m := readManifest(a.t, releasedCe639c2)
+	for _, tree := range []string{"released", "online"} {
+		a.expectTree(filepath.Join(a.mnt, tree), m[tree])
+	}
+}
+
+// TestReleasedVolume opens a volume that the release 44ad158 has unmounted.
+func TestReleasedVolume(t *testing.T) { testReleasedVolume(t, "clean") }
+
+// TestReleasedVolumeAfterKill recovers a volume whose two mounts of 44ad158 were killed.
+func TestReleasedVolumeAfterKill(t *testing.T) { testReleasedVolume(t, "killed") }
+
+func testReleasedVolume(t *testing.T, name string) {
+	needReleased(t, released44ad158)
+	v := unpackVolume(t, released44ad158+"volumes.tar.zst", name, name)
+	v.check()
+	m := readManifest(t, released44ad158)
+
+	// The killed mounts ran on another host, so an administrator has to confirm their death.
+	registry := v.beside("registry")
+	v.flags = []string{"--registry-dir=" + registry}
+	fsid := regexp.MustCompile(`fsid ([0-9a-f]+)`).FindStringSubmatch(v.must("print", v.meta))[1]
+	noError(t, "mkdir", os.MkdirAll(fmt.Sprintf("%s/%016s", registry, fsid), 0o755))
+	for _, line := range m["#rid"] {
+		if rid, ok := strings.CutPrefix(line, name+" "); ok {
+			v.must("fence", "--registry-dir="+registry, "--confirm", rid)
+		}
+	}
+	v.mount()
+	v.expectTree(v.mnt, m[name])
+	v.expectAnswers(m["cmd-"+name])
+}
+
+// expectAnswers compares what commands print with the lines of a manifest. Each answer follows a
+// line "# COMMAND", and has paths in the place of inode numbers.
+func (v *volume) expectAnswers(want []string) {
+	v.t.Helper()
+	var got []string
+	for _, line := range want {
+		asked, ok := strings.CutPrefix(line, "# ")
+		if !ok {
+			continue
+		}
+		args := strings.Fields(asked)
+		var answer []string
+		for line := range strings.Lines(v.must(append(args, "-p", v.mnt)...)) {
+			line = strings.TrimSuffix(line, "\n")
+			switch args[0] {
+			case "read-xattr-index":
+				key, ino, _ := strings.Cut(line, " = ")
+				line = key + " " + v.must("ino-path", "-p", v.mnt, ino)
+			case "search-xattrs":
+				line = v.must("ino-path", "-p", v.mnt, line)
+			}
+			answer = append(answer, strings.TrimSuffix(line, "\n"))
+		}
+		if args[0] == "search-xattrs" {
+			slices.Sort(answer)
+		}
+		got = slices.Concat(got, []string{line}, answer)
+	}
+	expectLines(v.t, "the answers of commands", want, got)
+}
