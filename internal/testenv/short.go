@@ -2,7 +2,11 @@
 
 package testenv
 
-import "testing"
+import (
+	"testing"
+
+	"scoutfs/internal/invariants"
+)
 
 // Slow skips the test under -short, which `make quick` uses. Prefer [Size] where a smaller form of
 // the test is still useful.
@@ -19,4 +23,14 @@ func Size[T any](full, short T) T {
 		return short
 	}
 	return full
+}
+
+// Bulk returns how often a test repeats one kind of random case: n, or a fifth of n under -short
+// and in builds with invariants or the race detector, where each repetition is slow. `make test`
+// runs all n.
+func Bulk(n int) int {
+	if invariants.Enabled || testing.Short() {
+		return max(1, n/5)
+	}
+	return n
 }
