@@ -5,7 +5,7 @@ package server_test
 import (
 	"errors"
 	"flag"
-	"maps"
+	"hash/maphash"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -73,10 +73,27 @@ func (w *logWriter) write(n int) {
 func (v *volume) checkSrch(want entries) {
 	v.t.Helper()
 	v.check(23)
-	got, c, sup := entries{}, v.newCache(), v.readSuper()
+	// A second entry cancels the first in this sum, as it does in the files.
+	var sum uint64
+	seed := maphash.MakeSeed()
+	v.eachSrchEntry(func(e *format.SrchEntry) { sum ^= maphash.Comparable(seed, *e) })
+	for e := range want {
+		sum ^= maphash.Comparable(seed, e)
+	}
+	if sum != 0 {
+		got := entries{}
+		v.eachSrchEntry(got.toggle)
+		v.t.Fatalf("the search files have other entries: %d, want %d", len(got), len(want))
+	}
+}
+
+// eachSrchEntry calls fn for the entries of all search files.
+func (v *volume) eachSrchEntry(fn func(*format.SrchEntry)) {
+	v.t.Helper()
+	c, sup := v.newCache(), v.readSuper()
 	add := func(f *format.SrchFile) {
 		must(v.t, srch.Walk(c, f, func(e *format.SrchEntry) error {
-			got.toggle(e)
+			fn(e)
 			return nil
 		}))
 	}
@@ -93,9 +110,6 @@ func (v *volume) checkSrch(want entries) {
 		add(&lt.SrchFile)
 		return nil
 	}))
-	if !maps.Equal(got, want) {
-		v.t.Fatalf("the search files have %d entries, want %d", len(got), len(want))
-	}
 }
 
 // thrifty is an allocator that lets only so many blocks be freed.
@@ -183,6 +197,7 @@ func (v *volume) compacted(want entries) {
 // TestCompaction compacts search files on one mount, with a check after each step; then
 // on three at once.
 func TestCompaction(t *testing.T) {
+	testenv.Slow(t)
 	v := newVolumeOf(t, 1, 2*metaBlocks, dataBlocks) // of half of that four mounts can leave too little for a compaction
 	s := v.start(rotating)
 	w := v.logWriter(s, 1)
@@ -230,6 +245,7 @@ func (v *volume) atWrites(clone func() *simdisk.Disk, fn func()) (disks []*simdi
 // TestCompactionCrash cuts the power at writes of a compaction. Whatever is left says
 // the same, and the next server and another mount end the work.
 func TestCompactionCrash(t *testing.T) {
+	testenv.Slow(t)
 	v := newVolume(t, 1)
 	s := v.start(rotating)
 	w := v.logWriter(s, 2)
@@ -265,6 +281,7 @@ func TestCompactionCrash(t *testing.T) {
 // TestCompactionOutlivesItsServer ends the server at each write for a mount that hands in a
 // result. The mount repeats it to the next server, which has it or takes it, and goes on.
 func TestCompactionOutlivesItsServer(t *testing.T) {
+	testenv.Slow(t)
 	v := newVolume(t, 1)
 	s := v.start(rotating)
 	w := v.logWriter(s, 5)
@@ -436,7 +453,8 @@ func TestProperty60_RepeatedResultsOfACompactionDoNothing(t *testing.T) {
 // TestCompactionForLong gives and takes the same xattrs again and again. There are always
 // few files, and they stay small.
 func TestCompactionForLong(t *testing.T) {
-	rounds := 16
+	testenv.Slow(t)
+	rounds := max(4, testenv.Bulk(16)) // each round makes a sorted file, and four are merged
 	if *campaign {
 		rounds = 1000
 	}
@@ -578,7 +596,6 @@ func (d *damaged) polls(long time.Duration) {
 	for end := time.Now().Add(long); time.Now().Before(end); time.Sleep(10 * time.Second) {
 		for _, m := range d.workers {
 			for failed := false; !failed; {
-				m.c = d.newCache()
 				given, err := m.l.GetSrchCompact(ctx)
 				if errors.Is(err, syscall.EINVAL) { // the server read the block; a stale one has no code on the wire
 					d.fails++
@@ -588,6 +605,7 @@ func (d *damaged) polls(long time.Duration) {
 				if given.Nr == 0 {
 					break
 				}
+				m.c = d.newCache()
 				c, err := m.compact(given, 0)
 				if failed = err != nil; failed {
 					c = given
@@ -614,6 +632,7 @@ func (d *damaged) othersGoOn(when string) {
 // TestDamagedFilesHoldUpNoOthers damages a block that a compaction reads, for so long that
 // all other files must be compacted without it, and heals it: then nothing is missing.
 func TestDamagedFilesHoldUpNoOthers(t *testing.T) {
+	testenv.Slow(t)
 	for name, phase := range map[string]uint8{
 		"log": format.SrchCompactLog, "sorted": format.SrchCompactSorted, "delete": format.SrchCompactDelete, "list": format.SrchCompactDelete,
 	} {

@@ -16,6 +16,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/quorum"
 	"scoutfs/server"
 )
@@ -44,6 +45,7 @@ func (m *mount) run(ctx context.Context, r *rand.Rand, n int) error {
 // for every block and everything that was acknowledged; and the next server
 // takes back what the mounts had.
 func TestProperty64_SuperComesAfterItsBlocks(t *testing.T) {
+	testenv.Slow(t)
 	t.Run("every write", func(t *testing.T) { crashRun{seed: 10, mounts: 1, transactions: 3, oneIn: 1, recover: 40}.test(t) })
 	t.Run("many transactions", func(t *testing.T) { crashRun{seed: 11, mounts: 3, transactions: 8, oneIn: 12, recover: 20}.test(t) })
 }
@@ -153,7 +155,7 @@ func (v *volume) recoverDead(counters map[format.Rid]uint64) {
 // commit that is answered with an error can be repeated; nothing is lost or
 // doubled, in memory or on disk.
 func TestProperty37_EveryBlockHasOneOwnerAfterErrors(t *testing.T) {
-	for seed := range uint64(8) {
+	for _, seed := range testenv.Seeds(t, testenv.Bulk(8)) {
 		t.Logf("seed %d", seed)
 		r := rand.New(rand.NewPCG(seed, 5))
 		v := newVolume(t, 1)

@@ -131,6 +131,10 @@ func TestHarmless(t *testing.T) {
 // TestHostIsShutDownWhileItLeaves: a member has to wait until others have left, and its host does not
 // wait for that. It needs no fence, since it had nothing more to write.
 func TestHostIsShutDownWhileItLeaves(t *testing.T) {
+	synctest.Test(t, testHostIsShutDownWhileItLeaves)
+}
+
+func testHostIsShutDownWhileItLeaves(t *testing.T) {
 	v := newVolume(t, 1)
 	s := v.start(func(o *server.Options) { o.ReconnectWindow = 10 * time.Millisecond })
 	c := v.cluster.Dial(testcluster.ClientOptions{Rid: 7, Quorum: true})

@@ -18,6 +18,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/rpc"
 	"scoutfs/server"
 )
@@ -367,6 +368,7 @@ func TestProperty25_LogTreesOfNobodyAreMerged(t *testing.T) {
 // TestCrashAtMergeStart cuts the power at every write of the server while a
 // merge is started. The mounts go on with the next server, where they left off.
 func TestCrashAtMergeStart(t *testing.T) {
+	testenv.Slow(t)
 	v := newVolume(t, 1)
 	var now mergeNow
 	s := v.start(now.options(time.Hour))

@@ -3,6 +3,7 @@
 package server_test
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
@@ -63,11 +64,16 @@ func readForest(t testing.TB, c *block.Cache, sup *format.Super) forest {
 		st, _ := format.Load[format.MergeStatus](it.Val)
 		merge = st.Seq
 	}
-	read := func(m versions, root *format.BtreeRoot) {
+	all := versions{} // but the totals, for which it matters in which tree they are
+	read := func(totals versions, root *format.BtreeRoot) {
 		var from format.Key
 		must(t, btree.Walk(c, root, &from, &format.KeyMax, func(it *btree.Item) error {
 			it.Val = digest(it.Val)
-			m.add(it)
+			if it.Key.Zone == format.ZoneTotl {
+				totals.add(it)
+			} else {
+				all.add(it)
+			}
 			return nil
 		}))
 	}
@@ -85,13 +91,9 @@ func readForest(t testing.TB, c *block.Cache, sup *format.Super) forest {
 		}
 		return nil
 	}))
-	f, all := forest{}, versions{}
+	f := make(forest, len(all))
 	for _, m := range []versions{fs, inputs, logs} {
-		for key, it := range m {
-			if key.Zone != format.ZoneTotl {
-				all.add(&it)
-				continue
-			}
+		for key := range m {
 			sum, seq, ok := fs.total(key)
 			in, inSeq, _ := inputs.total(key)
 			if ok && inSeq > seq || !ok && int64(in.Count) > 0 {
@@ -132,11 +134,14 @@ func (f forest) same(t testing.TB, want forest) {
 	}
 	bad := 0
 	for key, val := range want {
-		if got, ok := f[key]; got != val {
+		if got, ok := f[key]; !ok || got != val {
 			if bad++; bad < 5 {
 				t.Errorf("%v: %d bytes %.20x (%v), want %d bytes %.20x", key, len(got), got, ok, len(val), val)
 			}
 		}
+	}
+	if !t.Failed() {
+		return
 	}
 	for key := range f {
 		if _, ok := want[key]; !ok {
@@ -145,9 +150,7 @@ func (f forest) same(t testing.TB, want forest) {
 			}
 		}
 	}
-	if t.Failed() {
-		t.FailNow()
-	}
+	t.FailNow()
 }
 
 // checkMerge checks the volume's structure with a reader of its own, and its
@@ -251,9 +254,7 @@ func (m *mount) bloom() error {
 func fillBloom(b []byte) {
 	const bits = 523968
 	binary.LittleEndian.PutUint64(b[32:], bits)
-	for i := range bits / 8 {
-		b[40+i] = 0xff
-	}
+	copy(b[40:], bytes.Repeat([]byte{0xff}, bits/8))
 }
 
 // inputs reads the items of a merge request: of each key the newest version, or

@@ -13,6 +13,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
+	"scoutfs/internal/testenv"
 	"scoutfs/server"
 )
 
@@ -39,6 +40,7 @@ func commits(t *testing.T, s *server.Server, what string, fn func()) {
 // mount to the server, which has long extents as well, and when those are used up to
 // other mounts, in as many commits as that takes.
 func TestEverySecondDataBlock(t *testing.T) {
+	testenv.Slow(t)
 	const handedOut = 1 << 20 // blocks that a mount gets at once
 	n := fragments(t)
 	v := newVolumeOf(t, 1, 8*metaBlocks, int64(2*n+64+2*handedOut))
@@ -82,6 +84,7 @@ func TestEverySecondDataBlock(t *testing.T) {
 // TestEverySecondMetaBlock has only single free metadata blocks, and hardly any but
 // those of a tree that lists them.
 func TestEverySecondMetaBlock(t *testing.T) {
+	testenv.Slow(t)
 	n := fragments(t)
 	v := newVolumeOf(t, 1, int64(2*n+70000), 1<<20)
 	s := v.start()

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // TestFirstMount follows one mount from its greeting to its farewell.
@@ -114,6 +115,7 @@ func TestCommitChecks(t *testing.T) {
 
 // TestSrchRotation fills the srch log until the server takes the file.
 func TestSrchRotation(t *testing.T) {
+	testenv.Slow(t)
 	v := newVolume(t, 1)
 	s := v.start()
 	m := v.mount(s, 7, 0, nil)

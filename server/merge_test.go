@@ -16,6 +16,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/server"
 )
 
@@ -151,6 +152,7 @@ func (w *writer) tall(s *server.Server) {
 // TestProperty48_EveryItemIsMerged merges what mounts wrote into a tree so tall that several mounts work
 // on it at once. Now and then one stops early or fails.
 func TestProperty48_EveryItemIsMerged(t *testing.T) {
+	testenv.Slow(t)
 	v := newVolumeOf(t, 1, 2*metaBlocks, dataBlocks)
 	counts := new(server.Counters)
 	s := v.start(func(o *server.Options) { o.Counters = counts })

@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/server"
 )
 
@@ -30,6 +31,7 @@ import (
 // The output is the answer and what the volume says about the merge then. Of keys
 // only the inode is shown, with a + if the key is behind those of its items.
 func TestProperty47_MergeRequestsShareNoParentBlock(t *testing.T) {
+	testenv.Slow(t)
 	datadriven.Walk(t, "testdata/merge", func(t *testing.T, path string) {
 		s := &mergeScript{t: t}
 		datadriven.RunTest(t, path, s.run)

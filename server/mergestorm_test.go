@@ -15,6 +15,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/server"
 )
 
@@ -116,8 +117,9 @@ func (st *mergeStorm) merge(c *client, r *rand.Rand) (alive bool) {
 // and go and the disk has faults. At every moment the volume has the items that it
 // should have, and in the end they are all in fs_root.
 func TestMergeStorm(t *testing.T) {
-	t.Run("low", func(t *testing.T) { stormOfMerges(t, 10, 30, false) })
-	t.Run("tall", func(t *testing.T) { stormOfMerges(t, 11, 5, true) })
+	testenv.Slow(t)
+	t.Run("low", func(t *testing.T) { stormOfMerges(t, testenv.Seed(t), 30, false) })
+	t.Run("tall", func(t *testing.T) { stormOfMerges(t, testenv.Seed(t), 5, true) })
 }
 
 func stormOfMerges(t *testing.T, seed uint64, rounds int, tall bool) {
@@ -125,7 +127,7 @@ func stormOfMerges(t *testing.T, seed uint64, rounds int, tall bool) {
 		rounds /= 4
 	}
 	v := newVolumeOf(t, 1, 2*metaBlocks, 16<<20)
-	st := &mergeStorm{storm: &storm{v: v, acked: map[format.Rid]uint64{}}}
+	st := &mergeStorm{storm: &storm{v: v, acked: map[format.Rid]uint64{}, seed: seed}}
 	st.nextRid.Store(100)
 	counts := new(server.Counters)
 	start := func(o *server.Options) {

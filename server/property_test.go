@@ -18,6 +18,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
 	"scoutfs/internal/testcluster"
+	"scoutfs/internal/testenv"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -108,6 +109,7 @@ func TestProperty18_FarewellWaitsForLockRecovery(t *testing.T) {
 // TestProperty34_RepeatedToTheNextServer loses each answer with its server. The next one knows that the
 // transaction was committed, or opened, and that the search log was taken.
 func TestProperty34_RepeatedToTheNextServer(t *testing.T) {
+	testenv.Slow(t)
 	v := newVolume(t, 1)
 	s := v.start()
 	m := v.mount(s, 7, 0, nil)

@@ -30,10 +30,11 @@ type storm struct {
 	stop    atomic.Bool
 	nextRid atomic.Uint64
 	counts  server.Counters
+	seed    uint64
+	draws   atomic.Uint64 // calls of sometimes
 
 	mu      sync.Mutex
 	acked   map[format.Rid]uint64 // what each mount's last answered commit wrote
-	dice    *rand.Rand
 	commits int
 	deaths  int
 	leaves  int
@@ -51,9 +52,7 @@ func (st *storm) start(o *server.Options) {
 
 // sometimes is true for one call in eight.
 func (st *storm) sometimes() bool {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	return st.dice.IntN(8) == 0
+	return rand.NewPCG(st.seed, st.draws.Add(1)).Uint64()%8 == 0
 }
 
 // client is a mount that goes from server to server.
@@ -151,6 +150,7 @@ func (st *storm) count(n *int) {
 // TestStorm lets everything happen at once, for a while; at the end every
 // block has one owner, and everything that was acknowledged is there.
 func TestStorm(t *testing.T) {
+	testenv.Slow(t)
 	rounds, seeds := 30, 3
 	if invariants.Enabled {
 		rounds, seeds = 10, 1
@@ -158,7 +158,7 @@ func TestStorm(t *testing.T) {
 	for _, seed := range testenv.Seeds(t, seeds) {
 		t.Logf("seed %d", seed)
 		v := newVolumeOf(t, 1, 2*metaBlocks, 16<<20)
-		st := &storm{v: v, acked: map[format.Rid]uint64{}, dice: rand.New(rand.NewPCG(seed, 2))}
+		st := &storm{v: v, acked: map[format.Rid]uint64{}, seed: seed}
 		st.nextRid.Store(100)
 		st.srv.Store(v.start(st.start))
 		var wg sync.WaitGroup
@@ -180,7 +180,7 @@ func TestStorm(t *testing.T) {
 		c := st.counts.Snapshot()
 		t.Logf("%d commits, %d deaths, %d farewells, %d merges, %d waited in vain for one",
 			st.commits, st.deaths, st.leaves, c.LogMergeStart, c.LogMergeWaitTimeout)
-		if st.commits < 10 || c.LogMergeStart < 2 {
+		if !st.enough() {
 			t.Errorf("only %d commits, %d merges", st.commits, c.LogMergeStart)
 		}
 	}
@@ -200,7 +200,8 @@ func (st *storm) run(r *rand.Rand, rounds int) {
 		}
 		return nil
 	})
-	for range rounds {
+	// How much happens in a round depends on the scheduler, so there may have to be more rounds.
+	for i := 0; i < rounds || i < 20*rounds && !st.enough(); i++ {
 		mu.Lock()
 		rate = []int{0, 0, 300, 100}[r.IntN(4)]
 		mu.Unlock()
@@ -216,6 +217,11 @@ func (st *storm) run(r *rand.Rand, rounds int) {
 		}
 	}
 	v.meta.SetFault(nil)
+}
+
+// enough reports whether the storm has had the commits and merges that make it a test.
+func (st *storm) enough() bool {
+	return st.committed() >= 10 && st.counts.Snapshot().LogMergeStart >= 2
 }
 
 func (st *storm) committed() int {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 )
 
 // world is a table, and what is true of its mounts by other means. Mount i has the rid i+1.
@@ -476,6 +477,7 @@ var arrows = map[State][]State{
 
 // TestEveryOrder searches all orders of events.
 func TestEveryOrder(t *testing.T) {
+	testenv.Slow(t)
 	found := make(map[State]map[State]bool)
 	for s := range arrows {
 		found[s] = make(map[State]bool)
