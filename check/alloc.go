@@ -179,14 +179,10 @@ func (c *checker) checkListBlock(at place, b []byte, entries owner) (nr uint64, 
 		c.err(15, at, "entries %d to %d of %d", start, start+n, format.AllocListNr)
 		return 0, false
 	}
-	for i := start; i < start+n; i++ {
-		e := binary.LittleEndian.Uint64(b[56+8*i:])
-		if e < uint64(format.FirstMetaBlkno) || e >= c.total {
-			c.err(15, at, "entry %d is block %d, outside of blocks 2 to %d", i, e, c.total-1)
-			continue
-		}
-		switch prev := c.claimFree(e, entries); prev {
+	for _, x := range c.claimFree(b[56:], start, n, entries) {
+		switch i, e, prev := x.index, x.block, x.owner; prev {
 		case noOwner:
+			c.err(15, at, "entry %d is block %d, outside of blocks 2 to %d", i, e, c.total-1)
 		case entries:
 			c.err(15, at, "entry %d is block %d, for the second time", i, e)
 		default:

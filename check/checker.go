@@ -92,7 +92,7 @@ func (c *checker) store(f Finding) {
 	if _, known := set[f]; known {
 		return // a second read of a shared block repeats its findings
 	}
-	if len(set) < c.o.MaxFindings || f.Severity == Error && c.makeRoom(set) {
+	if len(set) < c.o.MaxFindings || f.Severity == Error && c.errors[f.Rule] < c.o.MaxFindings && c.makeRoom(set) {
 		set[f] = struct{}{}
 	}
 	c.count(f.Severity, f.Rule)

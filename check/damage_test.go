@@ -69,7 +69,7 @@ func TestRandomDamage(t *testing.T) {
 	base := rich(t, 2)
 	startMerge(base)
 	blocks := base.usedBlocks()
-	rounds := testenv.Size(250, 40)
+	rounds := testenv.Bulk(250)
 	var before runtime.MemStats
 	runtime.ReadMemStats(&before)
 	found := 0
@@ -136,7 +136,7 @@ func TestSuperDamage(t *testing.T) {
 	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 2))
 	base := rich(t, 2)
-	for range 100 {
+	for range testenv.Bulk(100) {
 		v := base.clone(t)
 		d := v.meta
 		if rng.IntN(5) == 0 {

@@ -4,6 +4,7 @@ package check
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 	"strings"
 
@@ -115,16 +116,29 @@ func ownerRule(names ...string) int {
 	return 17
 }
 
-// claimFree makes o the owner of a free block in a list. It returns the previous owner.
-func (c *checker) claimFree(b uint64, o owner) owner {
+// badEntry is an entry of a list block that could not be claimed.
+type badEntry struct {
+	index, block uint64
+	owner        owner // noOwner if the block is outside of the device
+}
+
+// claimFree makes o the owner of the free blocks in n entries of a list block, from start on. It
+// returns the entries whose blocks have an owner already or do not exist.
+func (c *checker) claimFree(entries []byte, start, n uint64, o owner) (bad []badEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	prev := c.owners.at(b)
-	if prev == noOwner {
-		c.owners.set(b, o)
-		c.owners.free++
+	for i := start; i < start+n; i++ {
+		b := binary.LittleEndian.Uint64(entries[8*i:])
+		if b < uint64(format.FirstMetaBlkno) || b >= c.total {
+			bad = append(bad, badEntry{i, b, noOwner})
+		} else if prev := c.owners.at(b); prev != noOwner {
+			bad = append(bad, badEntry{i, b, prev})
+		} else {
+			c.owners.set(b, o)
+			c.owners.free++
+		}
 	}
-	return prev
+	return bad
 }
 
 // claimSpan makes o the owner of a free extent, which lies inside the device.

@@ -39,7 +39,13 @@ type srchRef struct {
 }
 
 func compareEntries(a, b *format.SrchEntry) int {
-	return cmp.Or(cmp.Compare(a.Hash, b.Hash), cmp.Compare(a.Ino, b.Ino), cmp.Compare(a.ID, b.ID))
+	switch { // cmp.Or would make all three comparisons
+	case a.Hash != b.Hash:
+		return cmp.Compare(a.Hash, b.Hash)
+	case a.Ino != b.Ino:
+		return cmp.Compare(a.Ino, b.Ino)
+	}
+	return cmp.Compare(a.ID, b.ID)
 }
 
 // covers is how many data blocks a block of a level covers.

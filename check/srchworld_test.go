@@ -11,6 +11,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/check/checktest"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/srch"
 )
 
@@ -176,6 +177,7 @@ func TestManyWarnings(t *testing.T) {
 // TestSubtreeMerge has a completion that replaces one level 1 block of a tree of
 // height 3.
 func TestSubtreeMerge(t *testing.T) {
+	testenv.Slow(t)
 	v := newVol(t, 2)
 	v.tx(func(tx *btree.Tx, s *format.Super) {
 		must(t, alloc.FillList(tx, &s.ServerMetaAvail[1], &s.MetaAlloc[0], 800, 800))
