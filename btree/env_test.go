@@ -103,15 +103,28 @@ func (e *env) commit() {
 // returns its items.
 func (e *env) check() []btree.Item {
 	e.t.Helper()
-	items, err := e.tryCheck()
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	var items []btree.Item
+	e.must(e.checkEach(func(it *btree.Item) { items = append(items, cloneItem(it)) }))
 	return items
 }
 
-func (e *env) tryCheck() ([]btree.Item, error) {
-	var items []btree.Item
+// checkItems is check for a tree whose items are known. It copies none of them.
+func (e *env) checkItems(what string, want []btree.Item) {
+	e.t.Helper()
+	n := 0
+	err := e.checkEach(func(it *btree.Item) {
+		if n < len(want) && !equalItem(&want[n], it) {
+			e.t.Fatalf("%s: item %d is %+v, want %+v", what, n, *it, want[n])
+		}
+		n++
+	})
+	if err != nil || n != len(want) {
+		e.t.Fatalf("%s: %d items, want %d: %v", what, n, len(want), err)
+	}
+}
+
+// checkEach verifies the tree and its blocks, and calls fn for each item.
+func (e *env) checkEach(fn func(*btree.Item)) error {
 	blocks := map[format.Blkno]bool{}
 	err := btree.Check(e.cache, &e.root, btree.CheckOptions{
 		Block: func(ref format.BlockRef, _ int) error {
@@ -124,17 +137,17 @@ func (e *env) tryCheck() ([]btree.Item, error) {
 			return nil
 		},
 		Item: func(it *btree.Item) error {
-			items = append(items, cloneItem(it))
+			fn(it)
 			return nil
 		},
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if used := len(blocks) + len(e.tx.Spare()); used != len(e.alloc.live) {
-		return nil, fmt.Errorf("tree has %d blocks, %d are spare, but %d are in use", len(blocks), len(e.tx.Spare()), len(e.alloc.live))
+		return fmt.Errorf("tree has %d blocks, %d are spare, but %d are in use", len(blocks), len(e.tx.Spare()), len(e.alloc.live))
 	}
-	return items, nil
+	return nil
 }
 
 func cloneItem(it *btree.Item) btree.Item {
@@ -163,11 +176,19 @@ func key(n int) *format.Key {
 // value returns n bytes that depend on the key.
 func value(k, n int) []byte {
 	v := make([]byte, n)
-	for i := range v {
-		v[i] = byte(k + i)
+	for at := 0; at < n; {
+		at += copy(v[at:], counting[byte(k+at):])
 	}
 	return v
 }
+
+// counting has each byte at its own index. The race detector checks a copy from it as one access.
+var counting = func() (b [256]byte) {
+	for i := range b {
+		b[i] = byte(i)
+	}
+	return b
+}()
 
 func (e *env) must(err error) {
 	e.t.Helper()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -62,6 +63,9 @@ func failEach(t *testing.T, e *env, c change, failures int) (faults int) {
 			}
 			faults++
 			checkFailed(t, f, c, err, before, after)
+			if len(e.alloc.live) > 100 {
+				runtime.GC() // gives back what caches hold outside of the heap
+			}
 		}
 	}
 	return faults
@@ -80,10 +84,10 @@ func checkFailed(t *testing.T, f *env, c change, err error, before, after []btre
 	} else if c.name != "update" {
 		t.Fatalf("%s: a fault was swallowed", c.name)
 	}
-	sameItems(t, after, f.check())
+	f.checkItems(c.name, after)
 	f.commit()
 	f.reopen()
-	sameItems(t, after, f.check())
+	f.checkItems(c.name+": committed", after)
 }
 
 // checkUndone checks that a failed operation says why and changed no item.
@@ -92,11 +96,7 @@ func checkUndone(t *testing.T, f *env, c change, err error, before []btree.Item)
 	if !errors.Is(err, errAlloc) && !errors.Is(err, simdisk.ErrInjected) {
 		t.Fatalf("%s: error %v", c.name, err)
 	}
-	items, err := f.tryCheck()
-	if err != nil {
-		t.Fatalf("%s: after a fault: %v", c.name, err)
-	}
-	sameItems(t, before, items)
+	f.checkItems(c.name+": after a fault", before)
 }
 
 // armAlloc makes some calls of the allocator fail, from the k-th on.
@@ -133,6 +133,7 @@ func armRead(failures int) func(e *env, k int) func() bool {
 // TestFaults runs random operations. It repeats all that change the number of blocks,
 // and some of the rest, with every possible fault.
 func TestFaults(t *testing.T) {
+	testenv.Slow(t)
 	rng := testenv.Rand(t)
 	e := newEnv(t)
 	faults, shapes := 0, 0
@@ -191,6 +192,7 @@ func randomChange(rng *rand.Rand, growing bool, e *env) change {
 // grows a tree to height 3 and shrinks it again, with faults in the operations
 // that split and join the parents.
 func TestFaultsTall(t *testing.T) {
+	testenv.Slow(t)
 	e := newEnv(t)
 	n := e.putLong(0, 42500) // almost
 	if e.root.Height != 2 {

@@ -147,6 +147,7 @@ func TestNodeExercise(t *testing.T) {
 // TestMutations changes valid blocks at places that matter. What still passes
 // verification must be safe to use.
 func TestMutations(t *testing.T) {
+	testenv.Slow(t)
 	rng := testenv.Rand(t)
 	scratch := newTestNode(0)
 	defer scratch.freeForTest()

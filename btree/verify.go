@@ -3,10 +3,15 @@
 package btree
 
 import (
+	"encoding/binary"
 	"fmt"
 
 	"scoutfs/format"
 )
+
+// Builds with the race detector verify blocks after most changes. The loops over items and buckets
+// are not instrumented, because that would take a large part of the tests' time and find nothing:
+// blocks lie outside of the Go heap, where the detector and checkptr do not look.
 
 // VerifyBlock checks all that can be known of a btree block from its own bytes
 // alone: counts and bounds, the AVL tree, keys in order, values that do not
@@ -61,6 +66,9 @@ func (n *node) gapEnd() int {
 }
 
 // verifyItems checks each item but not how they are linked.
+//
+//go:norace
+//go:nocheckptr
 func (n *node) verifyItems() error {
 	h := n.hdr()
 	var used [format.LargeSize / 8 / 64]uint64 // one bit for 8 bytes of values
@@ -81,6 +89,8 @@ func (n *node) verifyItems() error {
 	return nil
 }
 
+//go:norace
+//go:nocheckptr
 func (n *node) verifyItem(i int, it *format.BtreeItem) error {
 	pad := format.AvlBase + int(slotOf(i)) + itemKeyOff + keyBytes
 	if [keyPad]byte(n[pad:]) != [keyPad]byte{} {
@@ -104,6 +114,8 @@ func (n *node) verifyItem(i int, it *format.BtreeItem) error {
 }
 
 // markUsed sets count bits from first on and reports whether all were clear.
+//
+//go:norace
 func markUsed(used *[format.LargeSize / 8 / 64]uint64, first, count int) bool {
 	for count > 0 {
 		in := min(count, 64-first%64)
@@ -163,6 +175,9 @@ func (n *node) isSlot(slot uint16) bool {
 
 // visit checks the subtree at slot, which is 0 or has a height of exactly
 // height.
+//
+//go:norace
+//go:nocheckptr
 func (w *avlWalk) visit(slot, parent uint16, height int) error {
 	if slot == 0 {
 		return nil
@@ -194,26 +209,27 @@ func (w *avlWalk) visit(slot, parent uint16, height int) error {
 
 // verifyHash checks that each item is in the table once, where a lookup for its
 // key finds it.
+//
+//go:norace
+//go:nocheckptr
 func (n *node) verifyHash() error {
-	used, empty := 0, 0
-	for i := range format.BtreeHashNr {
-		if n.bucket(i) != 0 {
-			used++
-		} else {
-			empty = i
-		}
+	used := 0
+	for i := n.nextUsed(0); i < format.BtreeHashNr; i = n.nextUsed(i + 1) {
+		used++
 	}
 	if used != n.nr() {
 		return fmt.Errorf("hash table has %d of %d items", used, n.nr())
 	}
 	var seen [(format.MaxLeafItems + 63) / 64]uint64
-	run := 0 // full buckets before this one
-	for i := after(empty); i != empty; i = after(i) {
-		off := n.bucket(i)
-		if off == 0 {
+	run, last := 0, -1                            // full buckets right before this one; the full bucket before this one
+	for n.bucket(format.BtreeHashNr-1-run) != 0 { // the table is a ring, and larger than a leaf has items
+		run++
+	}
+	for i := n.nextUsed(0); i < format.BtreeHashNr; last, i = i, n.nextUsed(i+1) {
+		if i != last+1 {
 			run = 0
-			continue
 		}
+		off := n.bucket(i)
 		slot := off - format.AvlBase
 		if off < format.AvlBase || !n.isSlot(slot) {
 			return fmt.Errorf("hash bucket %d is %d, no item", i, off)
@@ -227,4 +243,18 @@ func (n *node) verifyHash() error {
 		run++
 	}
 	return nil
+}
+
+// nextUsed returns the first bucket from i on that is not empty, or the number of buckets. Most
+// buckets are empty, so it skips four at a time.
+//
+//go:norace
+func (n *node) nextUsed(i int) int {
+	for i+4 <= format.BtreeHashNr && binary.LittleEndian.Uint64(n[format.BtreeHashOff+2*i:]) == 0 {
+		i += 4
+	}
+	for i < format.BtreeHashNr && n.bucket(i) == 0 {
+		i++
+	}
+	return i
 }
