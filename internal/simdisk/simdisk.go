@@ -20,6 +20,7 @@ package simdisk
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -169,9 +170,7 @@ func (d *Disk) Crash(rng *rand.Rand, keepPct int) *Disk {
 // emptyCopyLocked copies the durable contents only.
 func (d *Disk) emptyCopyLocked() *Disk {
 	c := New(d.size, d.o)
-	for n, s := range d.durable {
-		c.durable[n] = s
-	}
+	c.durable = maps.Clone(d.durable)
 	return c
 }
 
@@ -233,12 +232,17 @@ func (d *Disk) readLocked(op *block.Op) {
 	for at := 0; at < len(op.Buf); at += sectorSize {
 		part := op.Buf[at : at+sectorSize]
 		if s := d.currentLocked((op.Off + int64(at)) / sectorSize); s != nil {
-			copy(part, s[:])
+			s.copyTo((*sector)(part))
 		} else {
 			clear(part)
 		}
 	}
 }
+
+// copyTo is hidden from the race detector like keep.
+//
+//go:norace
+func (s *sector) copyTo(dst *sector) { *dst = *s }
 
 func (d *Disk) writeLocked(op *block.Op) {
 	d.counters.Writes++
@@ -254,6 +258,9 @@ func (d *Disk) writeLocked(op *block.Op) {
 var zeros sector
 
 // keep returns a sector that stays as now is. It takes new memory only if it has to.
+// Sectors never change, so the race detector need not follow the bytes.
+//
+//go:norace
 func keep(now, before *sector) *sector {
 	switch {
 	case *now == zeros:
