@@ -371,7 +371,7 @@ func TestRandomDamage(t *testing.T) {
 	good.super.LogsRoot = format.BtreeRoot{Height: 1, Ref: good.putTree(10, 0, kv{format.KeyLogTrees(5, 1), bytes.Clone(format.Bytes(&lt))})}
 	good.putSuper()
 	used := []int64{1 << 16, 2 << 16, 3 << 16, 9 << 16, 10 << 16, 1028 << 16, 1029 << 16, 1030 << 16}
-	for range 300 {
+	for range testenv.Bulk(300) {
 		v := *good
 		v.meta = good.meta.Clone()
 		base := used[rng.IntN(len(used))]

@@ -130,7 +130,7 @@ func TestJSONDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	whole := newVolume(t)
 	whole.fill()
-	for range 100 {
+	for range testenv.Bulk(100) {
 		v := *whole
 		v.meta = whole.meta.Clone()
 		for range 1 + rng.IntN(4) {

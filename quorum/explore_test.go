@@ -296,6 +296,7 @@ var campaign = flag.Bool("campaign", false, "walk through more states, and wande
 
 // TestEveryState walks through all states of small worlds.
 func TestEveryState(t *testing.T) {
+	testenv.Slow(t)
 	worlds := []*model{
 		{slots: 1, mounts: 2, terms: 3, faults: 1},
 		{slots: 2, mounts: 2, terms: 2},

@@ -20,6 +20,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/rpc"
 )
 
@@ -270,6 +271,7 @@ func conversation(t *testing.T, rounds int, wrap func(dial int, c net.Conn) net.
 // TestCutEverywhere breaks the first connection at each byte in turn, in each
 // direction, and another one later.
 func TestCutEverywhere(t *testing.T) {
+	testenv.Slow(t)
 	const rounds = 4
 	for _, dir := range []string{"read", "write"} {
 		t.Run(dir, func(t *testing.T) {

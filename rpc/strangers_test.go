@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/rpc"
 )
 
@@ -133,6 +134,7 @@ func TestStalledPeers(t *testing.T) {
 // TestHeldBytes: what a server keeps for a peer that asks without end is bounded in
 // bytes too, whether the requests are answered or not.
 func TestHeldBytes(t *testing.T) {
+	testenv.Slow(t)
 	const most = 96 << 20 // what is kept, and what sockets hold
 	var ev events
 	l := listenTCP(t)

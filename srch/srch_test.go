@@ -18,6 +18,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 	"scoutfs/srch"
 )
 
@@ -212,6 +213,7 @@ func TestAppend(t *testing.T) {
 // TestHeight3 grows a file beyond what one parent can refer to, and frees it. Its
 // blocks are made full by hand, which is quicker.
 func TestHeight3(t *testing.T) {
+	testenv.Slow(t)
 	v := newVolume(t)
 	var f format.SrchFile
 	e := []format.SrchEntry{{Hash: 1, Ino: 2, ID: 3}}

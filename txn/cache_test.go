@@ -302,7 +302,8 @@ func TestCacheModel(t *testing.T) {
 	for _, budget := range []int64{1 << 30, 256 << 10, 20 << 10} {
 		t.Run(fmt.Sprint("budget=", budget), func(t *testing.T) {
 			m := newModel(t, testenv.Seed(t), 20000, budget)
-			for i := range 15000 {
+			steps := testenv.Bulk(15000)
+			for i := range steps {
 				switch m.r.IntN(10) {
 				case 0, 1, 2:
 					m.lookup(m.key())
@@ -313,7 +314,7 @@ func TestCacheModel(t *testing.T) {
 				default:
 					m.step(&undoLog{})
 				}
-				if i%1500 == 0 {
+				if i%(steps/10) == 0 {
 					m.check()
 					m.commit()
 				}

@@ -27,6 +27,7 @@ import (
 // TestCrash cuts the power at every device write and opens what is left: all that a
 // Sync returned for is there, and no commit is there in part.
 func TestCrash(t *testing.T) {
+	testenv.Slow(t)
 	seed := testenv.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	c := newCluster(t, newDisks(t))
@@ -80,6 +81,7 @@ func TestCrash(t *testing.T) {
 
 // TestFaults lets single device operations fail, each of them once.
 func TestFaults(t *testing.T) {
+	testenv.Slow(t)
 	const seed = 5
 	total := 0
 	for n := 1; total == 0 || n <= total; n += 1 + n/12 {

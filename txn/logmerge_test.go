@@ -251,6 +251,7 @@ func randomTree(r *rand.Rand, fs contents, keys uint64, valLen int) {
 // TestProperty46_AllItemsOfAllInputsAreMerged merges random log trees into random filesystem trees, with few
 // blocks, many, and so that each piece ends after one item.
 func TestProperty46_AllItemsOfAllInputsAreMerged(t *testing.T) {
+	testenv.Slow(t)
 	for name, c := range map[string]struct {
 		keys, log uint64
 		valLen    int
@@ -318,6 +319,7 @@ func (m *mergeWorld) mergeAll(cache *block.Cache, blocks uint32, one bool, newer
 // TestMergeLogsFaults lets each device operation of a merge fail once. What the
 // server gets is then an error, with which nothing has happened, or right.
 func TestMergeLogsFaults(t *testing.T) {
+	testenv.Slow(t)
 	d := newDisks(t)
 	m := newMergeWorld(t, d.meta)
 	r := rand.New(rand.NewPCG(7, 7))

@@ -4,6 +4,7 @@ package volume_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"syscall"
@@ -27,11 +28,11 @@ func from(data []byte) func([]byte) error {
 }
 
 func random(rng *rand.Rand, n int) []byte {
-	b := make([]byte, n)
-	for i := range b {
-		b[i] = byte(rng.Uint32()) | 1 // not zero, so that a hole is told from data
+	b := make([]byte, (n+7)&^7)
+	for i := 0; i < n; i += 8 {
+		binary.LittleEndian.PutUint64(b[i:], rng.Uint64()|0x0101010101010101) // not zero, so that a hole is told from data
 	}
-	return b
+	return b[:n:n]
 }
 
 // create makes a file with data and returns its attributes.

@@ -77,6 +77,7 @@ func checkRound(t *testing.T, m *mount, i, synced int) {
 
 // TestCrash cuts the power at random writes and mounts what is left.
 func TestCrash(t *testing.T) {
+	testenv.Slow(t)
 	rng := testenv.Rand(t)
 	var mu sync.Mutex
 	var images []crashImage

@@ -132,7 +132,7 @@ func TestWindowAgainstBlockMap(t *testing.T) {
 	var m blockMap
 	var online, offline uint64
 	kinds := []Extent{{}, {Blkno: 1}, {Blkno: 1, Flags: format.ExtentUnwritten}, {Flags: format.ExtentOffline}, {Blkno: 1, Flags: format.ExtentOffline | format.ExtentUnwritten}}
-	for step := range 20000 {
+	for step := range testenv.Bulk(20000) {
 		x := kinds[rng.IntN(len(kinds))]
 		x.Iblock = rng.Uint64N(uint64(len(m)) - 20)
 		x.Blocks = 1 + rng.Uint64N(20)
@@ -168,11 +168,12 @@ func TestWindowAgainstBlockMap(t *testing.T) {
 				b.blkno = x.Blkno + format.Blkno(i)
 			}
 		}
-		if d := cmp.Diff(m.extents(), loadAll(t, o, f)); d != "" {
-			t.Fatalf("step %d: after %+v:\n%s", step, x, d)
+		want := m.extents()
+		if got := loadAll(t, o, f); !slices.Equal(want, got) {
+			t.Fatalf("step %d: after %+v:\n%s", step, x, cmp.Diff(want, got))
 		}
 		var wantOn, wantOff uint64
-		for _, e := range m.extents() {
+		for _, e := range want {
 			wantOn, wantOff = wantOn+e.online(), wantOff+e.offline()
 		}
 		if online != wantOn || offline != wantOff {

@@ -36,7 +36,7 @@ func TestInjectedErrors(t *testing.T) {
 				}
 				return nil
 			})
-			for i := range *stepsFlag / 2 {
+			for i := range testenv.Bulk(*stepsFlag / 2) {
 				f.step()
 				if i%300 == 299 {
 					f.compareAll()

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"testing"
 
+	"scoutfs/internal/testenv"
 	"scoutfs/volume"
 )
 
 // TestListingEnds renames all that a listing finds, on the mount that lists and on another one. The listing
 // has each entry once that was there when it began, and a new one has the new names.
 func TestListingEnds(t *testing.T) {
+	testenv.Slow(t)
 	w := newWorld(t, 2)
 	m, other := w.mount(mountOptions{}), w.mount(mountOptions{})
 	const files = 500 // more than one batch

@@ -205,6 +205,7 @@ func readAcrossMerge(t *testing.T, reader, writer *mount, merge func()) {
 // commits only when the server asks for it, and so goes on reading trees that were merged and freed
 // since.
 func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
+	testenv.Slow(t)
 	const merges = 8
 	counters, asked, merging := new(server.Counters), atomic.Int64{}, atomic.Bool{}
 	w := newSized(t, 2, 3<<30, diskSize, func(o *server.Options) {

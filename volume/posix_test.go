@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
+	"scoutfs/internal/testenv"
 	"scoutfs/lock"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -39,12 +40,12 @@ func one(t testing.TB) *mount {
 	return m
 }
 
-// fewer is n, or less where checks of invariants make each change slow.
+// fewer is n, or less under -short and where checks of invariants make each change slow.
 func fewer(n int) int {
 	if invariants.Enabled {
 		return n / 20
 	}
-	return n
+	return testenv.Size(n, n/20)
 }
 
 func must[T any](t testing.TB) func(v T, err error) T {
@@ -174,24 +175,14 @@ func TestNames(t *testing.T) {
 	wantErr(t, "link a directory", err, syscall.EPERM)
 }
 
-// collidingNames finds names with equal 32 bit hashes and fingerprints.
-func collidingNames() (a, b string) {
-	seen := map[uint64]string{}
-	for i := 0; ; i++ {
-		// Longer than 32 bits of the fingerprint, so that only FNV differs.
-		name := fmt.Sprintf("%s%08x", strings.Repeat("c", 200), i)
-		h := format.NameHash(name)
-		if other, ok := seen[h]; ok {
-			return other, name
-		}
-		seen[h] = name
-	}
-}
-
 func TestNameHashCollision(t *testing.T) {
 	m := one(t)
 	v := m.v()
-	n1, n2 := collidingNames()
+	// The names have equal 32 bit hashes, and differ only where the fingerprint does not look.
+	n1, n2 := strings.Repeat("c", 200)+"000289db", strings.Repeat("c", 200)+"00067828"
+	if format.NameHash(n1) != format.NameHash(n2) {
+		t.Fatal("the names do not collide")
+	}
 	a1 := must[volume.Attr](t)(v.Create(root, rootIno, n1, 0o600))
 	a2 := must[volume.Attr](t)(v.Create(root, rootIno, n2, 0o600))
 	for name, want := range map[string]format.Ino{n1: a1.Ino, n2: a2.Ino} {

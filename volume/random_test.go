@@ -27,12 +27,13 @@ func TestAgainstModel(t *testing.T) {
 			a, err := f.v.Getattr(f.c, rootIno)
 			f.want(err, 0)
 			f.m = newModel(a)
-			for range *stepsFlag {
+			steps := testenv.Bulk(*stepsFlag)
+			for range steps {
 				f.step()
-				if f.rng.IntN(300) == 0 {
+				if f.rng.IntN(min(300, 1+steps/4)) == 0 {
 					ok(t, f.v.Fsync(f.c, rootIno))
 				}
-				if f.rng.IntN(700) == 0 {
+				if f.rng.IntN(min(700, 1+steps/3)) == 0 {
 					f.compareAll()
 					f.forgetAll()
 					m.close()

@@ -29,7 +29,8 @@ func TestRefsModel(t *testing.T) {
 			model[ino] = e
 		}
 	}
-	for i := range 200000 {
+	steps := testenv.Bulk(200000)
+	for i := range steps {
 		// One group fills up, others have few.
 		ino := format.Ino(rng.IntN(2 * format.LockGroup))
 		if ino >= format.LockGroup {
@@ -37,7 +38,7 @@ func TestRefsModel(t *testing.T) {
 		}
 		e := model[ino]
 		switch k := rng.IntN(100); {
-		case k < 45 && i/40000%2 == 0 || k < 20:
+		case k < 45 && i/(steps/5)%2 == 0 || k < 20:
 			nlink := uint32(rng.IntN(2))
 			r.add(ino, &format.Inode{Nlink: nlink})
 			e.n++

@@ -118,7 +118,10 @@ const lowMeta = 34681 + 3*4092
 // TestMetadataFull fills the metadata device until it is low: what may need more
 // fails with ENOSPC, all that gives some back works, also after a crash, and then
 // everything works again. Only in fake time does a quiet period prove that no commit or merge will make room.
-func TestMetadataFull(t *testing.T) { synctest.Test(t, testMetadataFull) }
+func TestMetadataFull(t *testing.T) {
+	testenv.Slow(t)
+	synctest.Test(t, testMetadataFull)
+}
 
 func testMetadataFull(t *testing.T) {
 	var merge atomic.Bool
@@ -236,6 +239,7 @@ func (m *mount) mergesHelp(t *testing.T) bool {
 // TestDeletingSomeMakesRoom fills the metadata device and deletes a tenth: that is
 // enough for new files, though the mount and the server fill their lists of free blocks.
 func TestDeletingSomeMakesRoom(t *testing.T) {
+	testenv.Slow(t)
 	w := newSized(t, 2, (lowMeta+2000)<<format.LargeShift, diskSize)
 	m := w.mount(mountOptions{txn: func(o *txn.Options) { o.MergePoll = time.Millisecond }})
 	v, val := m.v(), pattern(60000, 3)

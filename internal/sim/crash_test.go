@@ -48,12 +48,12 @@ func seeds(t testing.TB, short, long int) []uint64 {
 	return testenv.Seeds(t, short)
 }
 
-// few is how many cases a short form runs: less where everything is slow.
+// few is how many cases a short form runs: fewer where everything is slow, and under -short.
 func few(n int) int {
 	if invariants.Enabled {
 		return n / 3
 	}
-	return n
+	return testenv.Size(n, n/4)
 }
 
 // stepsOf is how many operations a workload has.

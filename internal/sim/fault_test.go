@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 )
 
 // fault is what happens to one I/O.
@@ -327,6 +328,7 @@ func match(got snapshot, states []snapshot) (d string) {
 // TestEveryIO fails, shortens, delays and drops every read, write and flush of a
 // recovery, a workload and an unmount once. The short form takes some of them.
 func TestEveryIO(t *testing.T) {
+	testenv.Slow(t)
 	steps := stepsOf(t, 40, 70)
 	only := int64(number(t, "IO", 0))
 	for _, seed := range seeds(t, 1, 2) {

@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/simdisk"
+	"scoutfs/internal/testenv"
 )
 
 // guests are the mounts that a crash ends besides the one that runs the server.
@@ -223,6 +224,7 @@ func remove(t *testing.T, seed uint64) *history {
 // TestOneState cuts the power during work that changes nothing that has a name: after each cut
 // the volume must be as before, and nothing may be left of what was to go.
 func TestOneState(t *testing.T) {
+	testenv.Slow(t)
 	for _, x := range []struct {
 		name string
 		make func(t *testing.T, seed uint64) *history
