@@ -242,8 +242,8 @@ func (m *model) commit() {
 		}
 	}
 	m.c.clean()
-	if diff := cmp.Diff(m.now, m.tree); diff != "" {
-		m.t.Fatalf("tree after commit (-want +got):\n%s", diff)
+	if !maps.Equal(m.now, m.tree) {
+		m.t.Fatalf("tree after commit (-want +got):\n%s", cmp.Diff(m.now, m.tree))
 	}
 	m.check()
 }

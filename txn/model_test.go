@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"syscall"
 	"testing"
@@ -285,7 +286,7 @@ func (w *world) scan(lk *lock.Lock, k format.Key, limit int) error {
 	if k != lk.End {
 		k = k.Dec()
 	}
-	keys := make([]format.Key, limit)
+	keys := make([]format.Key, min(limit, len(got)+1)) // room for one key too many
 	n, err := w.m.engine.NextKeys(ctx, lk, &from, &k, keys)
 	if err != nil && w.fails != nil && w.fails(err) {
 		return err
@@ -300,8 +301,8 @@ func (w *world) scan(lk *lock.Lock, k format.Key, limit int) error {
 			want[key] = v
 		}
 	}
-	if diff := cmp.Diff(want, got); diff != "" && limit > 0 {
-		w.t.Fatalf("items from %v to %v (-want +got):\n%s", from, k, diff)
+	if limit > 0 && !maps.Equal(want, got) {
+		w.t.Fatalf("items from %v to %v (-want +got):\n%s", from, k, cmp.Diff(want, got))
 	}
 	return nil
 }
@@ -361,6 +362,9 @@ func (s *state) differs(o *state) string {
 	a, b := s.clone(), o.clone()
 	for _, m := range []map[format.Key]format.Totl{a.totals, b.totals} {
 		maps.DeleteFunc(m, func(_ format.Key, v format.Totl) bool { return v == format.Totl{} })
+	}
+	if reflect.DeepEqual(a, b) { // far faster than cmp
+		return ""
 	}
 	return cmp.Diff(a, b, cmp.AllowUnexported(state{}))
 }

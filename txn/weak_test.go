@@ -344,7 +344,8 @@ func (m *merging) check(after string) {
 	for _, it := range m.read(format.Key{Zone: format.ZoneXattrIndex}, 1+m.r.IntN(30)) {
 		index[it.Key] = true
 	}
-	if d := cmp.Diff(m.totals, totals) + cmp.Diff(m.index, index); d != "" {
+	if !maps.Equal(m.totals, totals) || !maps.Equal(m.index, index) {
+		d := cmp.Diff(m.totals, totals) + cmp.Diff(m.index, index)
 		m.t.Fatalf("after %s with merge %+v, ranges %v, %d requests, completions %+v: %s", after, m.status, m.ranges, len(m.requests), m.completes, d)
 	}
 }
