@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/server"
 )
 
@@ -88,7 +89,7 @@ func TestProperty41_FreedMetadataComesBack(t *testing.T) {
 			v := newVolumeOf(t, 1, c.blocks, 1<<20)
 			m := v.mount(v.start(), 7, 0, nil)
 			var taken []format.Blkno
-			for range 200 {
+			for range testenv.Bulk(200) {
 				must(t, m.open(t.Context()))
 				old := taken
 				taken = m.takeMeta(c.uses)

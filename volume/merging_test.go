@@ -206,7 +206,7 @@ func readAcrossMerge(t *testing.T, reader, writer *mount, merge func()) {
 // since.
 func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 	testenv.Slow(t)
-	const merges = 8
+	merges := uint64(max(2, testenv.Bulk(8)))
 	counters, asked, merging := new(server.Counters), atomic.Int64{}, atomic.Bool{}
 	w := newSized(t, 2, 3<<30, diskSize, func(o *server.Options) {
 		o.Counters, o.ForceMerge = counters, func() bool { return merging.Load() && asked.Add(1)%12 == 0 }
