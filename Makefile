@@ -1,6 +1,6 @@
 # Targets: plain `make` lists them.
 GO        ?= go
-STATICCHECK = $(GO) tool -modfile=tools/go.mod staticcheck
+TOOL       = $(GO) tool -modfile=tools/go.mod
 PREFIX    ?= /usr/local
 VOLUME    ?= scratch/volume
 MNT       ?= scratch/mnt
@@ -8,16 +8,22 @@ FUZZTIME  ?= 30s
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down test race check lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover clean install packages packages-test image-test
+.PHONY: help build up down quick test race check format lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover clean install packages packages-test image-test
+
+# Tests and linters compile like the programs that ship, so that they test the same code and share
+# one build cache.
+export CGO_ENABLED = 0
+export GOFLAGS += -trimpath
+export AWS_EC2_METADATA_DISABLED = true
 
 # The daemons of tests stay out of the host's journal and /var/log.
-gateway campaign figures: export SCOUTFS_LOG_FILE = /dev/null
+gateway: export SCOUTFS_LOG_FILE = /dev/null
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build static programs to bin/
-	CGO_ENABLED=0 $(GO) build -trimpath -o bin/ ./cmd/...
+	$(GO) build -o bin/ ./cmd/...
 
 up: build ## build, make a volume on two sparse files, mount it, print commands to try
 	@MNT=$(MNT) VOLUME=$(VOLUME) scripts/up
@@ -28,35 +34,51 @@ down: build ## unmount the volume of `make up`; its files stay
 # The longest come first, so that all processors have work until the end.
 PACKAGES = ./server ./volume ./txn ./check ./btree ./internal/sim ./...
 
-test: ## unit tests: minutes, no root needed
-	$(GO) test $(PACKAGES)
+# gotest is the command for one run of tests. With REPORTS=DIR the run takes no result from Go's
+# cache, and leaves its events in DIR/NAME.json for scripts/test-report. lint runs vet.
+ifdef REPORTS
+gotest = $(TOOL) gotestsum --jsonfile $(REPORTS)/$(1).json --format $(or $(2),pkgname) \
+	--format-hide-empty-pkg --format-icons text --hide-summary skipped -- -vet=off -count=1
+else
+gotest = $(GO) test -vet=off
+endif
+
+quick: format ## before a commit: format, vet, arch rules, short tests of what a change can break
+	@GO="$(GO)" scripts/quick
+
+test: ## unit tests: no root needed
+	$(call gotest,test) $(PACKAGES)
 
 # Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
 # one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
 CLUSTERS = ./server ./volume ./txn ./internal/sim
-RACE = $(GO) test -race -tags invariants -timeout 40m
+RACE = -race -tags invariants -timeout 20m
 
-race: ## the same with the race detector and invariants
-	$(RACE) -cpu 1 $(CLUSTERS)
-	$(RACE) $$($(GO) list ./... | grep -vxF $(CLUSTERS:./%=-e scoutfs/%))
+race: export CGO_ENABLED = 1
+race: ## the same with the race detector and invariants: a C compiler
+	$(call gotest,race1) $(RACE) -cpu 1 $(CLUSTERS)
+	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(CLUSTERS:./%=-e scoutfs/%))
 
-check: lint race ## all checks before a commit
+check: lint race ## the linters and the race detector on all packages
 
-lint: ## format, vet, staticcheck, go.mod tidy, arch rules
+format:
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "run gofmt -w on these"; exit 1; }
+
+lint: format ## format, vet, staticcheck, go.mod tidy, arch rules
 	$(GO) vet ./...
-	$(GO) vet -tags invariants,system ./...
-	$(STATICCHECK) ./...
-	$(STATICCHECK) -tags invariants,system,sim ./...
+	$(GO) vet -tags invariants,system,sim ./...
+	$(TOOL) staticcheck ./...
+	$(TOOL) staticcheck -tags invariants,system,sim ./...
 	$(GO) mod tidy -diff
-	$(GO) test ./internal/archtest
+	$(GO) test -vet=off ./internal/archtest
 	$(GO) vet -C tools ./...
 
-api: ## fail if the exported Go API breaks programs that were written for the release
+api: ## fail if the exported Go API breaks programs written for the release, or grows unlisted
 	@GO="$(GO)" scripts/api
 
-system: build ## tests on real mounts: root, /dev/fuse, loop devices
-	$(GO) test -tags system -count=1 -timeout 40m ./tests/...
+system: build ## tests of bin/scoutfs on real mounts, or those of RUN=: root, /dev/fuse, loop devices
+	SCOUTFS=$(CURDIR)/bin/scoutfs $(call gotest,system,testname) -tags system -count=1 -timeout 20m \
+	  $(if $(RUN),-v -run '$(RUN)') ./tests
 
 kernels: ## tests on real mounts with KERNELS of Debian, in emulated machines: root, minutes for each
 	@GO="$(GO)" scripts/kernels $(KERNELS)
@@ -74,9 +96,9 @@ bucket: ## archives in a bucket of a real S3 server on loopback: the module prox
 	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -tags system -count=1 -v -run '^TestArchiverBucket$$' ./tests
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
-	$(GO) test -count=1 -timeout 0 -v -tags sim ./internal/sim -run '^TestCluster$$' -campaign
+	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/sim -run '^TestCluster$$' -campaign
 
-campaign: ## the long forms of all fault campaigns, with a summary; root, about an hour
+campaign: ## fresh seeds, long runs and emulated kernels, into doc/campaigns.md: root, hours
 	GO="$(GO)" scripts/campaign
 
 fuzz: ## every fuzz target for FUZZTIME each
@@ -87,14 +109,15 @@ fuzz: ## every fuzz target for FUZZTIME each
 bench: ## Go benchmarks of all packages
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-figures: build ## measure the promised ratios against fio, ext4 and a null FUSE server; root, an hour
+figures: ## measure against fio, ext4 and a null FUSE server, into doc/performance.md: root, an hour
 	scripts/figures
 
 # iceber/iouring-go refers to private names of package syscall.
+peers: export CGO_ENABLED = 1
 peers: ## other rings and stores beside ours: the module proxy, a C compiler, ten minutes
 	$(GO) test -C bench/peers -ldflags=-checklinkname=0 -timeout 60m $(PEERS)
 
-perf-ci: ## is a hot operation slower than before? CPU time against the merge base, under a minute
+perf-ci: ## is a hot operation slower than before? CPU time against the merge base and the last release
 	GO="$(GO)" scripts/perf-ci
 
 cover: ## coverage of the unit tests
