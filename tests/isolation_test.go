@@ -36,7 +36,7 @@ const isolatedEnv = "SCOUTFS_TEST_ISOLATED"
 const testsPerCPU = 3
 
 // longTests start first, so that none of them is left to run alone at the end.
-var longTests = []string{"TestHosts", "TestFenceByAgent"}
+var longTests = []string{"TestHosts", "TestDifferential", "TestFenceByAgent", "TestDamagedMetadata", "TestPrograms"}
 
 // hostTests depend on state of the kernel that no namespace separates. They run one at a time,
 // after all others.
