@@ -86,9 +86,10 @@ func TestStoredArchive(t *testing.T) {
 		same_states
 		A undelete gone; A stage gone`)
 	expectSaid(a, "gone")
-	a.agent()
+	kill := a.agent()
 	expectSaid(a, "kept") // the agent recalls each file, and one of them from its second copy
-	a.do(`soon says '^releasable .* copy1,copy2 ' A ls kept/offline/damaged`)
+	kill()
+	a.do(`A run --now .; says '^releasable .* copy1,copy2 ' A ls kept/offline/damaged`)
 }
 
 // TestStoredArchiveRestore rebuilds the volume from the destinations that ce639c2 has written.
@@ -117,6 +118,8 @@ func TestReleasedArchiveRestore(t *testing.T) {
 
 func expectReleasedTrees(a archiver) {
 	a.agent()
+	// The agent looks for waiting readers every 50 ms, so a single reader would take long.
+	a.do(`find released online -type f -print0 | xargs -0 -P32 -n8 cat >/dev/null`)
 	m := readManifest(a.t, releasedCe639c2)
 	for _, tree := range []string{"released", "online"} {
 		a.expectTree(filepath.Join(a.mnt, tree), m[tree])
