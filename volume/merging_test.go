@@ -107,20 +107,36 @@ func (s *slot) read(v *volume.Volume) (int64, error) {
 // their trees of free extents, since the newer one is not known to readers yet.
 type scrubber struct {
 	t    *testing.T
-	disk block.Device         // another opener, since what it writes is no write of the volume
-	free map[format.Blkno]int // how many super blocks in a row say so
+	disk block.Device // another opener, since what it writes is no write of the volume
+	runs int32        // super blocks so far
+	free []freeRun    // by block
+}
+
+// freeRun is the first and the last of the latest super blocks in a row that have a block as free.
+type freeRun struct{ first, last int32 }
+
+// again notes that the latest super block has a block as free, and reports whether it is the second
+// in a row.
+func (s *scrubber) again(b format.Blkno) bool {
+	r := &s.free[b]
+	if r.first == 0 || r.last != s.runs-1 {
+		r.first = s.runs
+	}
+	r.last = s.runs
+	return r.first == s.runs-1
 }
 
 func (s *scrubber) run() {
 	super := readSuper(s.t, s.disk)
 	tx := btree.Tx{Cache: block.NewCache(s.disk, block.CacheOptions{Fsid: super.Hdr.Fsid, Budget: 1 << 20})}
-	free, zeros := map[format.Blkno]int{}, block.AlignedBuf(format.SmallSize)
+	s.runs++
+	zeros := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(zeros)
 	clear(zeros)
 	for i := range super.MetaAlloc {
 		err := alloc.WalkExtents(&tx, &super.MetaAlloc[i], func(start format.Blkno, n uint64) error {
 			for b := start; b < start+format.Blkno(n); b++ {
-				if free[b] = s.free[b] + 1; free[b] != 2 {
+				if !s.again(b) {
 					continue
 				}
 				if err := block.WriteAt(s.disk, zeros, int64(b)<<format.LargeShift); err != nil {
@@ -133,7 +149,6 @@ func (s *scrubber) run() {
 			s.t.Error(err)
 		}
 	}
-	s.free = free
 }
 
 // logRoot returns the root block of the open log tree of a mount.
@@ -214,7 +229,7 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 	opts := mountOptions{budget: 256 << 10, cache: 2 << 20, txn: func(o *txn.Options) {
 		o.MergePoll, o.CommitInterval, o.Service = time.Millisecond, 20*time.Millisecond, roomy{o.Service}
 	}}
-	scrub := scrubber{t: t, disk: w.meta.Opener("scrub")}
+	scrub := scrubber{t: t, disk: w.meta.Opener("scrub"), free: make([]freeRun, w.super.TotalMetaBlocks)}
 	w.meta.OnWrite(func(f simdisk.FaultOp) { // the server waits for it
 		if f.Opener == "meta" && f.Off == block.SuperOff {
 			scrub.run()
@@ -238,7 +253,7 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 	})
 	var still []*slot // never change, so that one mount keeps their locks
 	dir := must[volume.Attr](t)(ms[2].v().Mkdir(root, rootIno, "still", 0o700)).Ino
-	for i := range 3000 {
+	for i := range max(1000, testenv.Bulk(3000)) { // more than the item cache holds
 		still = append(still, &slot{dir: dir, name: fmt.Sprint("still", i)})
 		if err := still[i].advance(ms[2].v()); err != nil {
 			t.Fatal(err)

@@ -133,7 +133,7 @@ type mountOptions struct {
 // mounts counts the mounts of the process.
 var mounts atomic.Uint64
 
-// newRid returns a rid that no other mount of the process has. Rids come in no order, like real ones.
+// newRid returns a rid that no other mount of the process has. Like real rids, they have no order.
 func newRid() format.Rid { return format.Rid(rand.NewPCG(mounts.Add(1), 0).Uint64() | 1) }
 
 func (w *world) mount(opts mountOptions) *mount {
