@@ -39,7 +39,11 @@ func TestSeedsDiffer(t *testing.T) {
 	if first("TestA/x", "") == first("TestA/y", "") {
 		t.Error("two subtests have the same fixed seeds")
 	}
-	if s := first("TestA", "fresh"); s == first("TestA", "fresh") && s == first("TestA", "fresh") {
+	drawn := map[uint64]bool{}
+	for range 3 {
+		drawn[first("TestA", "fresh")] = true
+	}
+	if len(drawn) == 1 {
 		t.Error("fresh seeds repeat")
 	}
 }
