@@ -6,17 +6,16 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"scoutfs/block"
 	"scoutfs/check/checktest"
+	"scoutfs/internal/testenv"
 	"scoutfs/mkfs"
 	"scoutfs/mount"
 	"scoutfs/volume"
@@ -41,7 +40,7 @@ func newVol(t *testing.T, n int) *vol {
 	v := &vol{t: t, dir: dir, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), registry: filepath.Join(dir, "registry")}
 	slots := make(map[int]netip.AddrPort)
 	for i := range n {
-		v.addrs = append(v.addrs, freePort(t))
+		v.addrs = append(v.addrs, testenv.FreePort(t))
 		slots[i] = v.addrs[i]
 	}
 	v.sparse(v.meta, 16<<30)
@@ -83,33 +82,6 @@ func (v *vol) format(meta, data string, o mkfs.Options) {
 	if err := d.Close(); err != nil {
 		v.t.Fatal(err)
 	}
-}
-
-// portsTaken counts the calls of freePort.
-var portsTaken atomic.Uint32
-
-// freePort returns an address that no other test takes, also while no mount listens on it. Each
-// process has a loopback address of its own, made from its id, and the ports lie below those that
-// the kernel picks for outgoing connections.
-func freePort(t *testing.T) netip.AddrPort {
-	t.Helper()
-	pid := os.Getpid() // has 22 bits at most
-	addr := netip.AddrFrom4([4]byte{127, 128 | byte(pid>>16), byte(pid >> 8), byte(pid)})
-	for range 100 { // a service of the host may listen on a port of all addresses
-		ap := netip.AddrPortFrom(addr, uint16(10000+portsTaken.Add(1)%20000))
-		u, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(ap))
-		if err != nil {
-			continue
-		}
-		l, err := net.Listen("tcp4", ap.String())
-		_ = u.Close()
-		if err == nil {
-			_ = l.Close()
-			return ap
-		}
-	}
-	t.Fatal("no free port on", addr)
-	return netip.AddrPort{}
 }
 
 // await waits until cond holds.

@@ -3,6 +3,7 @@
 package quorum_test
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -21,6 +22,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/testenv"
 	"scoutfs/quorum"
 )
 
@@ -612,14 +614,8 @@ func TestValidate(t *testing.T) {
 func TestRealSocket(t *testing.T) {
 	dev, super := newDev(t), testSuper(2)
 	for i := range 2 {
-		conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		super.Quorum.Slots[i].Port = conn.LocalAddr().(*net.UDPAddr).AddrPort().Port()
-		if err := conn.Close(); err != nil {
-			t.Fatal(err)
-		}
+		addr, slot := testenv.FreePort(t), &super.Quorum.Slots[i]
+		slot.Addr, slot.Port = binary.BigEndian.Uint32(addr.Addr().AsSlice()), addr.Port()
 	}
 	srv := &fakeServer{}
 	a, err := quorum.Start(t.Context(), quorum.Options{Dev: dev, Super: super, Slot: 0, Rid: 1, Server: srv})
