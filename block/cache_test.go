@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
 	"scoutfs/internal/testenv"
 )
@@ -447,7 +448,7 @@ func TestHitDoesNotAllocate(t *testing.T) {
 			b.Release()
 		}
 	})
-	if n != 0 && !raceEnabled {
+	if n != 0 && !invariants.Enabled {
 		t.Errorf("%v allocations", n)
 	}
 }

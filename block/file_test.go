@@ -16,6 +16,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/block/blocktest"
 	"scoutfs/format"
+	"scoutfs/internal/invariants"
 	"scoutfs/internal/testenv"
 	"scoutfs/iouring"
 )
@@ -296,7 +297,7 @@ func TestNoAllocations(t *testing.T) {
 		}
 		var err error
 		check := func(what string, fn func()) {
-			if n := testing.AllocsPerRun(100, fn); n != 0 && !raceEnabled {
+			if n := testing.AllocsPerRun(100, fn); n != 0 && !invariants.Enabled {
 				t.Errorf("%s, noRing %t: %v allocations", what, noRing, n)
 			}
 			if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/invariants"
 	"scoutfs/internal/simdisk"
 	"scoutfs/mkfs"
 )
@@ -136,7 +137,7 @@ func TestCacheReadSuper(t *testing.T) {
 	if _, err := c.ReadSuper(); err != nil {
 		t.Fatal(err)
 	}
-	if n := testing.AllocsPerRun(100, func() { _, _ = c.ReadSuper() }); n > 1 && !raceEnabled {
+	if n := testing.AllocsPerRun(100, func() { _, _ = c.ReadSuper() }); n > 1 && !invariants.Enabled {
 		t.Errorf("%v allocations", n)
 	}
 	for _, c := range []*block.Cache{block.NewCache(meta, block.CacheOptions{Fsid: 8}), block.NewCache(data, block.CacheOptions{Fsid: 7})} {
