@@ -64,7 +64,19 @@ func (f *file) imports() (paths []string) {
 	return paths
 }
 
-func files(t *testing.T) (all []*file) {
+// parsed holds the result of files, which all tests share.
+var parsed []*file
+
+// files returns all Go files of the project. The caller must not change them.
+func files(t *testing.T) []*file {
+	t.Helper()
+	if parsed == nil {
+		parsed = parseFiles(t)
+	}
+	return parsed
+}
+
+func parseFiles(t *testing.T) (all []*file) {
 	t.Helper()
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
