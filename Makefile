@@ -16,6 +16,9 @@ export CGO_ENABLED = 0
 export GOFLAGS += -trimpath
 export AWS_EC2_METADATA_DISABLED = true
 
+# The compiler and the linters take a fifth less time if they collect garbage less often.
+build quick test race lint api system sim: export GOGC = 400
+
 # The daemons of tests stay out of the host's journal and /var/log.
 gateway: export SCOUTFS_LOG_FILE = /dev/null
 
@@ -47,16 +50,23 @@ quick: format ## before a commit: format, vet, arch rules, short tests of what a
 	@GO="$(GO)" scripts/quick
 
 test: ## unit tests: no root needed
-	$(call gotest,test) $(PACKAGES)
+	$(call gotest,test) -timeout 20m $(PACKAGES)
 
 # Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
 # one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
 CLUSTERS = ./server ./volume ./txn ./internal/sim
-RACE = -race -tags invariants -timeout 20m
+
+# The largest libraries compile in half the time without optimization.
+UNOPTIMIZED = github.com/aws github.com/prometheus google.golang.org/protobuf
+RACE = -race -tags invariants -timeout 20m $(UNOPTIMIZED:%=-gcflags='%/...=-N -l')
+
+# The checker judges each cluster after its test, which would take a third of the time under the race
+# detector. It is instrumented in the second run, which has its own tests.
+PLAIN_CHECKER = -gcflags='scoutfs/check=-race=false -d=checkptr=0'
 
 race: export CGO_ENABLED = 1
 race: ## the same with the race detector and invariants: a C compiler
-	$(call gotest,race1) $(RACE) -cpu 1 $(CLUSTERS)
+	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -cpu 1 $(CLUSTERS)
 	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(CLUSTERS:./%=-e scoutfs/%))
 
 check: lint race ## the linters and the race detector on all packages
@@ -67,7 +77,6 @@ format:
 # The tag system only adds files. The other tags replace files, so their packages are read twice.
 TAGGED = $(sort $(dir $(shell grep -rlE '^//go:build .*\b(invariants|sim)\b' --include='*.go' --exclude-dir=scratch .)))
 
-lint: export GOGC = 400
 lint: format ## format, vet, staticcheck, go.mod tidy, arch rules
 	$(GO) vet -tags system ./...
 	$(GO) vet -tags invariants,sim $(TAGGED)

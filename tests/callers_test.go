@@ -25,8 +25,8 @@ func TestCallers32(t *testing.T) {
 	caller, err := exec.LookPath("caller32")
 	if err != nil {
 		caller = filepath.Join(openDir(t), "caller32")
-		c := exec.Command("go", "build", "-o", caller, "./testdata/caller32")
-		c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOARCH=386")
+		c := exec.Command("go", "build", "-gcflags=all=-N -l", "-o", caller, "./testdata/caller32")
+		c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOARCH=386", "GOGC=400")
 		if out, err := c.CombinedOutput(); err != nil {
 			t.Fatalf("build: %v\n%s", err, out)
 		}

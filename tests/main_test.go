@@ -48,6 +48,7 @@ func runTests(m *testing.M) (passed bool, err error) {
 		return false, fmt.Errorf("they need FUSE: %w", err)
 	}
 	os.Setenv("SCOUTFS_LOG_FILE", os.DevNull) // not the host's journal or /var/log
+	os.Unsetenv("GOGC")                       // which make sets for the compiler
 	os.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	switch {
 	case emulated:

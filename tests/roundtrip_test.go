@@ -93,7 +93,7 @@ func TestPrograms(t *testing.T) {
 	})
 	t.Run("go build", func(t *testing.T) {
 		v.t = t
-		v.sh("cp -a " + filepath.Join(goRoot(t), "src/go/ast") + " .; mkdir hello; cd hello; printf 'package main\nfunc main() { println(42) }\n' > main.go; go mod init hello; GOCACHE=$PWD/cache go build -o hello .; ./hello 2>&1 | grep -x 42")
+		v.sh("cp -a " + filepath.Join(goRoot(t), "src/go/ast") + " .; mkdir hello; cd hello; printf 'package main\nfunc main() { println(42) }\n' > main.go; go mod init hello; GOGC=400 GOCACHE=$PWD/cache go build -gcflags='all=-N -l' -o hello .; ./hello 2>&1 | grep -x 42")
 	})
 	t.Run("sqlite", func(t *testing.T) {
 		v.t = t
