@@ -306,10 +306,15 @@ func best(s []sample, of func(sample) float64) float64 {
 	return m
 }
 
-func rateOf(s sample) float64   { return s.rate }
-func cpuOf(s sample) float64    { return s.cpu }
-func latOf(s sample) float64    { return s.lat }
-func p50Of(s sample) float64    { return s.p50 }
+func rateOf(s sample) float64 { return s.rate }
+func cpuOf(s sample) float64  { return s.cpu }
+func latOf(s sample) float64  { return s.lat }
+func p50Of(s sample) float64  { return s.p50 }
+
+// strayAllocs is how many allocations for each operation count as none: the count includes the
+// start of a job and the runtime's own work.
+const strayAllocs = 0.05
+
 func allocsOf(s sample) float64 { return s.allocs }
 func growthOf(s sample) float64 { return s.growth }
 
@@ -379,7 +384,7 @@ func (f *figures) ringOn(ctx context.Context, where, path string, size int64) er
 			f.most(what+": CPU", number(cpu[0])+" us", number(cpu[1])+" us", cpu[0]/cpu[1], 1.25, "").
 				ratio(title, "the CPU time of fio", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
 		}
-		f.most(what+": allocations", number(median(s[0], allocsOf)), "", math.Round(median(s[0], allocsOf)*10)/10, 0, "").
+		f.most(what+": allocations", number(median(s[0], allocsOf)), "", median(s[0], allocsOf), strayAllocs, "").
 			plain(title, "allocations for each request", each(s[0], allocsOf)...)
 	}
 	return nil
@@ -420,7 +425,7 @@ func (f *figures) engine(ctx context.Context) error {
 	lat := 1e3 * median(s[0], p50Of)
 	f.most("engine, lookup+getattr hit", number(lat)+" ns", "", lat, 1000, " ns").
 		plain("lookup and getattr of a cached file", "ns", each(s[0], func(s sample) float64 { return 1e3 * s.p50 })...)
-	f.most("engine, lookup+getattr hit: allocations", number(median(s[0], allocsOf)), "", math.Round(median(s[0], allocsOf)*10)/10, 0, "").
+	f.most("engine, lookup+getattr hit: allocations", number(median(s[0], allocsOf)), "", median(s[0], allocsOf), strayAllocs, "").
 		plain("lookup and getattr of a cached file", "allocations", each(s[0], allocsOf)...)
 	return nil
 }
