@@ -209,7 +209,7 @@ func (r *request) getAttrX() (int, error) {
 	if err := a.Check(r.f.opts.FormatVersion); err != nil {
 		return 0, err
 	}
-	in, err := r.f.vol.Getattr(&r.caller, r.ino)
+	in, err := r.f.vol.GetVersion(&r.caller, r.ino)
 	if err != nil {
 		return 0, err
 	}

@@ -172,7 +172,7 @@ func (r *request) inoPath() (int, error) {
 }
 
 func (r *request) statMore() (int, error) {
-	a, err := r.f.vol.Getattr(&r.caller, r.ino)
+	a, err := r.f.vol.GetVersion(&r.caller, r.ino)
 	if err != nil {
 		return 0, err
 	}
