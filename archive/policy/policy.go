@@ -28,6 +28,14 @@ import (
 //go:embed default.toml
 var defaults string
 
+// laterDefaults are the values of the settings that a new file only explains in comments: agents of
+// the first release refuse a file with a key that they do not know.
+const laterDefaults = `
+[maintenance]
+scrub_every = "180d"
+scrub_rate = "20M"
+`
+
 // MaxSize is the length of the longest policy file: the last good one is kept in an xattr.
 const MaxSize = 60000
 
@@ -58,6 +66,52 @@ type Policy struct {
 		VerifyEvery Duration `toml:"verify_every"`
 		VerifyRate  Size     `toml:"verify_rate"`
 	}
+	// These are scrub_every and scrub_rate of [maintenance]. A new field in Maintenance would change
+	// its unnamed type, and break programs that spell the type out.
+	ScrubEvery Duration `toml:"-"`
+	ScrubRate  Size     `toml:"-"`
+}
+
+// document is the layout of the file.
+type document struct {
+	Policy
+	Maintenance struct {
+		KeepDeleted keepTime `toml:"keep_deleted"`
+		DumpEvery   Duration `toml:"dump_every"`
+		RepackEvery Duration `toml:"repack_every"`
+		DrillEvery  Duration `toml:"drill_every"`
+		VerifyEvery Duration `toml:"verify_every"`
+		VerifyRate  Size     `toml:"verify_rate"`
+		ScrubEvery  Duration `toml:"scrub_every"`
+		ScrubRate   Size     `toml:"scrub_rate"`
+	}
+}
+
+func (d *document) policy() *Policy {
+	p, m := &d.Policy, &d.Maintenance
+	to := &p.Maintenance
+	to.KeepDeleted = Duration(m.KeepDeleted)
+	to.DumpEvery, to.RepackEvery, to.DrillEvery = m.DumpEvery, m.RepackEvery, m.DrillEvery
+	to.VerifyEvery, to.VerifyRate = m.VerifyEvery, m.VerifyRate
+	p.ScrubEvery, p.ScrubRate = m.ScrubEvery, m.ScrubRate
+	return p
+}
+
+// forever is the longest keep_deleted. It leaves room to add it to the time of day, or to add other
+// durations to it, without an overflow.
+const forever = 200 * 365 * 24 * time.Hour
+
+// keepTime is a Duration that may also be "forever".
+type keepTime struct{ time.Duration }
+
+func (k *keepTime) UnmarshalText(b []byte) error {
+	if strings.EqualFold(strings.TrimSpace(string(b)), "forever") {
+		k.Duration = forever
+		return nil
+	}
+	d, err := userinput.Duration(string(b))
+	k.Duration = min(d, forever)
+	return err
 }
 
 // Owners are the values of Quota.By, in the order of the sources of a quota rule.
@@ -94,6 +148,9 @@ func New(addresses []string) string {
 	fmt.Fprintf(&text, `
 # The first rule whose conditions all hold applies: path, name, min_size, max_size, user, group, min_age, max_age.
 # It has copies, or no_archive = true. With no_release = true its files stay online.
+# With copy_within = "1d" a file that never rests gets a copy anyway when it has lacked one for a day.
+# With verify_before_release = "30d" a release first reads the copies again, unless they were
+# verified in the last 30 days; "0" means always. Upgrade all agents before you use these two.
 #
 # [[rule]]
 # path = "scratch"
@@ -109,8 +166,9 @@ copies = [%s]
 // Parse reads a policy file. Errors match EINVAL, and name the line or the setting.
 func Parse(text []byte) (*Policy, error) {
 	text = userinput.Text(text)
-	p := &Policy{Text: string(text)}
-	err := errors.Join(p.decode([]byte(defaults)), p.decode(text))
+	d := &document{Policy: Policy{Text: string(text)}}
+	err := errors.Join(d.decode([]byte(defaults)), d.decode([]byte(laterDefaults)), d.decode(text))
+	p := d.policy()
 	if err == nil {
 		err = p.validate()
 	}
@@ -124,13 +182,13 @@ type invalid struct{ error }
 
 func (invalid) Is(target error) bool { return target == syscall.EINVAL }
 
-func (p *Policy) unmarshal(text []byte) error {
-	return toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(p)
+func (d *document) unmarshal(text []byte) error {
+	return toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(d)
 }
 
 // decode is unmarshal with errors that name the line, and no types of Go.
-func (p *Policy) decode(text []byte) error {
-	err := p.unmarshal(text)
+func (d *document) decode(text []byte) error {
+	err := d.unmarshal(text)
 	if err == nil {
 		return nil
 	}
@@ -144,7 +202,7 @@ func (p *Policy) decode(text []byte) error {
 	}
 	// The decoder gives no position for a refused value without quotes. It is in the shortest part of the text that has the error.
 	length := sort.Search(len(text), func(n int) bool {
-		found := new(Policy).unmarshal(text[:n])
+		found := new(document).unmarshal(text[:n])
 		return found != nil && found.Error() == err.Error()
 	})
 	return fmt.Errorf("line %d: %w", 1+bytes.Count(text[:length], []byte("\n")), err)
@@ -162,6 +220,7 @@ var valueForms = map[string]string{
 	"[]policy.Copy":   `a list such as [{ to = "copy1", age = "4m" }]`,
 	"policy.Size":     `a size such as "256M"`,
 	"policy.Duration": `a time such as "10m"`,
+	"policy.keepTime": `a time such as "30d", or "forever"`,
 }
 
 // explainType replaces the decoder's message about a value of the wrong type.

@@ -69,3 +69,41 @@ func TestErrors(t *testing.T) {
 		}
 	}
 }
+
+func TestLaterSettings(t *testing.T) {
+	const day = 24 * time.Hour
+	text := New([]string{"/a"})
+	p, err := load(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := p.Rules[0]
+	if p.ScrubEvery.Duration != 180*day || p.ScrubRate.Bytes != 20<<20 || r.CopyWithin != nil || r.VerifyBeforeRelease != nil {
+		t.Errorf("the defaults are %+v", p)
+	}
+	text = strings.NewReplacer(`# scrub_every = "180d"`, `scrub_every = "0"`, `# scrub_rate = "20M"`, "scrub_rate = 5").Replace(text)
+	if p, err = load(text + "copy_within = '1d'\nverify_before_release = '0'"); err != nil {
+		t.Fatal(err)
+	}
+	r = p.Rules[0]
+	if p.ScrubEvery.Duration != 0 || p.ScrubRate.Bytes != 5 || r.CopyWithin.Duration != day || r.VerifyBeforeRelease.Duration != 0 {
+		t.Errorf("the settings are %+v", p)
+	}
+	for _, key := range []string{"copy_within", "verify_before_release"} {
+		if _, err := load(text + "[[rule]]\nno_archive = true\n" + key + " = '1d'"); !errors.Is(err, syscall.EINVAL) {
+			t.Errorf("%s with no_archive: %v", key, err)
+		}
+	}
+}
+
+func TestKeepDeleted(t *testing.T) {
+	for value, want := range map[string]time.Duration{"0": 0, "1h": time.Hour, "forever": forever, "290y": forever} {
+		p, err := load(strings.Replace(New([]string{"/a"}), `"30d"`, `"`+value+`"`, 1))
+		if err != nil || p.Maintenance.KeepDeleted.Duration != want {
+			t.Errorf("%s: %+v, %v", value, p, err)
+		}
+	}
+	if _, err := load(strings.Replace(New([]string{"/a"}), `"7d"`, `"forever"`, 1)); err == nil {
+		t.Error("a task may run every forever")
+	}
+}

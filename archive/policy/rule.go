@@ -29,6 +29,13 @@ type Rule struct {
 	NoArchive bool   `toml:"no_archive"`
 	NoRelease bool   `toml:"no_release"`
 
+	// CopyWithin is how long a file that never rests for the age of a copy may lack a current copy.
+	// If it is nil, such a file gets no copy.
+	CopyWithin *Duration `toml:"copy_within"`
+	// VerifyBeforeRelease makes a release read the copies again, unless they were verified within
+	// this time. Zero means always, and nil never.
+	VerifyBeforeRelease *Duration `toml:"verify_before_release"`
+
 	conditions []condition
 }
 
@@ -68,6 +75,9 @@ func (r *Rule) when(name string, value any, holds func(*File) bool) {
 func (r *Rule) prepare(p *Policy) error {
 	if r.NoArchive == (len(r.Copies) > 0) {
 		return errors.New("it needs either copies or no_archive = true")
+	}
+	if r.NoArchive && (r.CopyWithin != nil || r.VerifyBeforeRelease != nil) {
+		return errors.New("copy_within and verify_before_release need copies: remove them, or no_archive")
 	}
 	for i, c := range r.Copies {
 		if p.Destinations[c.To] == "" {

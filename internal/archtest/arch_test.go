@@ -19,7 +19,7 @@ import (
 // floors are the packages, lowest first. A package may import only packages of
 // lower floors.
 var floors = [][]string{
-	{"format", "iouring", "internal/timescale", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/userinput", "internal/fixedmem", "internal/workgate"},
+	{"format", "iouring", "internal/timescale", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/userinput", "internal/fixedmem", "internal/workgate", "archive/internal/progress"},
 	{"block", "fuseconn", "internal/results", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
 	{"btree", "archive"},
 	{"alloc", "quorum", "rpc", "lock", "server/membership"},

@@ -1,0 +1,20 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package progress
+
+import (
+	"context"
+	"testing"
+)
+
+func TestReport(t *testing.T) {
+	var outerCalls, innerCalls int
+	outer := With(t.Context(), func() { outerCalls++ })
+	inner := With(outer, func() { innerCalls++ })
+	Report(t.Context())
+	Report(outer)
+	Report(context.WithoutCancel(inner))
+	if outerCalls != 2 || innerCalls != 1 {
+		t.Errorf("the outer function ran %d times and the inner one %d times, want 2 and 1", outerCalls, innerCalls)
+	}
+}
