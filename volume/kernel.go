@@ -23,8 +23,8 @@ import (
 //     written, under W.
 //
 // It follows that there are no pages to drop when R is taken, and none must be
-// tried: the kernel keeps a page locked while a write of a part of it waits for
-// the upgrade from R, and dropping that page would wait for the write.
+// tried: the kernel keeps a page locked while a read of it, or a write of a part of it, waits
+// for the upgrade from R, and dropping that page would wait for the request.
 type writers struct {
 	shards [writerShards]writerShard
 }
@@ -110,13 +110,17 @@ func (v *Volume) OpenToWrite(ino format.Ino, fresh bool) {
 // CloseWritable undoes [Volume.OpenForWriting].
 func (v *Volume) CloseWritable(ino format.Ino) { v.writers.shard(ino).add(ino, -1) }
 
-// readMode is the lock mode that a read of the file's data, or of the size that the
-// kernel goes by, needs.
-func (o *op) readMode(ino format.Ino) format.LockMode {
-	if (o.kernel.Pages || o.kernel.SizeReply) && o.v.writers.shard(ino).has(ino) {
-		return format.LockWrite
+// acquireToRead locks the group of ino for a read of the file's data, or of the size that the
+// kernel goes by. A read that needs W counts as a writable handle until it has the lock. Otherwise
+// the last handle could be closed meanwhile, and a revocation of R would wait for the page of the
+// read, while the server grants W only after that revocation.
+func (o *op) acquireToRead(ino format.Ino) (*lock.Lock, error) {
+	s := o.v.writers.shard(ino)
+	if (o.kernel.Pages || o.kernel.SizeReply) && s.another(ino) {
+		defer s.add(ino, -1)
+		return o.acquirePage(ino, format.LockWrite)
 	}
-	return format.LockRead
+	return o.acquirePage(ino, format.LockRead)
 }
 
 // keep leaves the last lock of the operation to the caller if it asked for it: see [KernelRequest.SizeReply].
