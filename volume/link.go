@@ -105,7 +105,7 @@ func (v *Volume) Unlink(c *Caller, dir format.Ino, name string) error {
 	return v.remove(c, dir, name, false)
 }
 
-// Rmdir removes an empty directory. ENOTDIR, ENOTEMPTY, ENOENT.
+// Rmdir removes an empty directory. ENOTDIR, ENOTEMPTY, ENOENT, EPERM for the archiver's state.
 func (v *Volume) Rmdir(c *Caller, dir format.Ino, name string) error {
 	return v.remove(c, dir, name, true)
 }
@@ -177,6 +177,9 @@ func againIfGone(err error) error {
 func (o *op) removeIn(dir, s *inodeEdit, name string, wantDir bool, orphans *lock.Lock) error {
 	d, err := o.expect(dir, s, name)
 	if err != nil {
+		return err
+	}
+	if err := o.checkArchiveState(dir, s, name); err != nil {
 		return err
 	}
 	switch {

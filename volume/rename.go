@@ -94,11 +94,22 @@ func (o *op) rename(r *renaming) error {
 		return err
 	}
 	return o.change(txn.Allocating, func() error {
+		if err := o.checkRenamedState(r); err != nil {
+			return err
+		}
 		if r.flags&RenameExchange != 0 {
 			return o.exchangeIn(r)
 		}
 		return o.renameIn(r)
 	})
+}
+
+// checkRenamedState refuses to move or replace the archiver's state directory.
+func (o *op) checkRenamedState(r *renaming) error {
+	if err := o.checkArchiveState(r.from, r.src, r.oname); err != nil || r.dst == nil {
+		return err
+	}
+	return o.checkArchiveState(r.to, r.dst, r.nname)
 }
 
 // checkLoop refuses to move a directory below itself, or over one of its
