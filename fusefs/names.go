@@ -138,7 +138,11 @@ func dirEntry(e *volume.DirEntry) fuse.DirEntry {
 }
 
 // FsyncDir commits. It stands for syncfs, which the kernel does not hand on, so it
-// reports lost data of all files.
+// reports lost data of all files. For the root it also stores times of last access, which the
+// programs that sync their own directories should not wait for.
 func (f *FS) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
+	if Ino(in.NodeId) == format.RootIno {
+		f.vol.StoreAtimes(&volume.Caller{Cancel: cancel})
+	}
 	return f.fsync(cancel, in, 0)
 }

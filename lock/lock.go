@@ -37,7 +37,7 @@ type Lock struct {
 	grant    *format.NetLock // +checklocks:mu; arrived while revoking: takes effect afterwards
 	open     bool            // +checklocks:mu; page users may still enter under old
 	late     []format.Ino    // +checklocks:mu; inodes of page users that entered since the revocation began
-	cleanSeq uint64          // +checklocks:mu; lastDirty when the mount got a mode that can read
+	cleanSeq uint64          // +checklocks:mu; lastDirty when the mount got a mode that can read, or of IgnoreChanges
 	drained  chan struct{}   // +checklocks:mu; non-nil: closed when all users fit the mode
 
 	swept uint64 // +checklocks:sweeper.mu; acquired when the idle sweep last passed

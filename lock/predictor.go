@@ -34,6 +34,16 @@ func (p *modePredictor) record(lk *Lock) {
 	}
 }
 
+// IgnoreChanges keeps what a user has changed in transaction transSeq out of the prediction: the
+// mount goes on reading, and must not request W for that. The user calls it before Release.
+func (l *Lock) IgnoreChanges(transSeq uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lastDirty.Load() <= l.cleanSeq { // otherwise other changes count
+		l.cleanSeq = max(l.cleanSeq, transSeq)
+	}
+}
+
 // predict returns the mode to request for a user that needs want, while the mount has the
 // lock in mode now.
 func (p *modePredictor) predict(lk *Lock, now, want format.LockMode) format.LockMode {

@@ -127,6 +127,25 @@ func TestAtimeOfHandles(t *testing.T) {
 	}
 }
 
+// TestAtimeOnOtherMounts: after a sync of the mount that has read files, another mount sees their
+// new atime and the old ctime.
+func TestAtimeOnOtherMounts(t *testing.T) {
+	nodes := newCluster(t, 2)
+	a, b := nodes[0], nodes[1]
+	a.sh("head -c 8192 /dev/zero | tee buffered direct >idle; touch -d @1000 buffered direct idle")
+	const others = "stat -c '%n %y %z' *"
+	before := a.sh(others)
+	b.sh("cat buffered >/dev/null; dd if=direct of=/dev/null bs=4k iflag=direct status=none; sync .")
+	for name, read := range map[string]bool{"buffered": true, "direct": true, "idle": false} {
+		if at := accessTime(t, a.on(name)); (at.Unix() != 1000) != read {
+			t.Errorf("the atime of %s is %v", name, at)
+		}
+	}
+	if after := a.sh(others); after != before {
+		t.Errorf("reads have changed\n%s\nto\n%s", before, after)
+	}
+}
+
 // TestSizesWhileFilesAreClosed: a program reads up to the end that another mount has just moved,
 // while other programs of its node read and close the file, which moves its atime.
 func TestSizesWhileFilesAreClosed(t *testing.T) {

@@ -29,18 +29,22 @@ const (
 	day         = 24 * 60 * 60          // seconds
 )
 
-// atimes are times of last access that the inodes' items do not have yet: a read is no reason to write.
-// The next change of an inode stores its time. Until then only this mount shows it. There are at most
-// 2^18; further ones replace any others.
+// atimes are times of last access that the inodes' items do not have yet: a read does not wait for
+// a write. The next change of an inode stores its time, and so does a batch if the time is pending
+// (atimestore.go). Until then only this mount shows it. There are at most 2^18; further ones
+// replace others.
 type atimes struct {
-	now    atomic.Int64 // seconds, as of the last timestamp: the clock would be the greater part of a check
-	n      atomic.Int64 // of all shards
-	shards [atimeShards]atimeShard
+	now     atomic.Int64  // seconds, as of the last timestamp: the clock would be the greater part of a check
+	n       atomic.Int64  // of all shards
+	pending atomic.Int64  // of all shards
+	many    chan struct{} // of capacity 1: pending has reached a multiple of atimeBatch
+	shards  [atimeShards]atimeShard
 }
 
 type atimeShard struct {
-	mu sync.Mutex
-	m  map[format.Ino]atime // +checklocks:mu
+	mu      sync.Mutex
+	m       map[format.Ino]atime    // +checklocks:mu
+	pending map[format.Ino]struct{} // those of m that a batch has to store; +checklocks:mu
 }
 
 // atime is the time of last access of an inode whose item has another one. It is void when that has changed.
@@ -64,24 +68,57 @@ func (a *atimes) get(ino format.Ino, item format.Timespec) format.Timespec {
 	return item
 }
 
-func (a *atimes) set(ino format.Ino, e atime) {
+// set notes a read. isFile is false if ino is known to be no regular file.
+func (a *atimes) set(ino format.Ino, e atime, isFile bool) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.m == nil {
-		s.m = make(map[format.Ino]atime)
+		s.m, s.pending = make(map[format.Ino]atime), make(map[format.Ino]struct{})
 	}
-	had := len(s.m)
+	if _, ok := s.m[ino]; !ok {
+		if len(s.m) >= maxAtimes {
+			a.evictLocked(s)
+		}
+		a.n.Add(1)
+	}
 	s.m[ino] = e
-	if len(s.m) > maxAtimes {
-		for other := range s.m {
-			if other != ino {
-				delete(s.m, other)
-				break
-			}
+	a.setPendingLocked(s, ino, isFile && e.isWorthStoring())
+}
+
+// evictTries is how many entries evictLocked examines at most.
+const evictTries = 32
+
+// evictLocked removes an entry, if possible one that is not pending.
+func (a *atimes) evictLocked(s *atimeShard) {
+	tries := 0
+	for ino := range s.m {
+		tries++
+		if _, pending := s.pending[ino]; !pending || tries == evictTries {
+			a.removeLocked(s, ino)
+			return
 		}
 	}
+}
+
+func (a *atimes) removeLocked(s *atimeShard, ino format.Ino) {
+	had := len(s.m)
+	delete(s.m, ino)
 	a.n.Add(int64(len(s.m) - had))
+	a.setPendingLocked(s, ino, false)
+}
+
+func (a *atimes) setPendingLocked(s *atimeShard, ino format.Ino, pending bool) {
+	switch _, was := s.pending[ino]; {
+	case pending && !was:
+		s.pending[ino] = struct{}{}
+		if a.pending.Add(1)%atimeBatch == 0 {
+			poke(a.many)
+		}
+	case was && !pending:
+		delete(s.pending, ino)
+		a.pending.Add(-1)
+	}
 }
 
 // forget makes the item's time count again.
@@ -92,9 +129,7 @@ func (a *atimes) forget(ino format.Ino) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	had := len(s.m)
-	delete(s.m, ino)
-	a.n.Add(int64(len(s.m) - had))
+	a.removeLocked(s, ino)
 }
 
 // compareTimes orders points in time.
@@ -115,7 +150,7 @@ func (v *Volume) accessed(c *Caller, ino format.Ino, in *format.Inode) (moved bo
 	if !isDue(in.Atime) || !isDue(v.atimes.get(ino, in.Atime)) {
 		return false
 	}
-	v.atimes.set(ino, atime{at: v.timestamp(), item: in.Atime})
+	v.atimes.set(ino, atime{at: v.timestamp(), item: in.Atime}, isReg(in))
 	return true
 }
 

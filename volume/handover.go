@@ -55,7 +55,8 @@ func (l *Listing) End() uint64 { return l.end.Load() }
 // SetEnd continues the listing of an earlier program.
 func (l *Listing) SetEnd(end uint64) { l.end.Store(end) }
 
-// PauseWork starts no more queued deletions and no updates of sizes until ResumeWork, and reports whether none runs.
+// PauseWork starts no more queued deletions, updates of sizes or batches of access times until
+// ResumeWork, and reports whether none runs.
 func (v *Volume) PauseWork() (idle bool) { return v.work.Pause() }
 
 // ResumeWork undoes PauseWork.
@@ -171,7 +172,7 @@ func (v *Volume) restore(s *State) {
 		v.writers.shard(ino).add(ino, n)
 	}
 	for _, a := range s.Atimes {
-		v.atimes.set(a.Ino, atime{a.At, a.Item})
+		v.atimes.set(a.Ino, atime{a.At, a.Item}, true)
 	}
 	for i := range v.inos {
 		p := &v.inos[i]

@@ -183,6 +183,12 @@ func testMetadataFull(t *testing.T) {
 		}
 	}
 	refused(v)
+	must[volume.Attr](t)(v.Setattr(root, file, &volume.SetAttr{Valid: volume.SetAtime}))
+	must[int](t)(v.Read(&volume.Caller{Atime: volume.AtimeRelative}, file, 0, make([]byte, 1)))
+	m.storeAtimes() // keeps the time in memory
+	if must[volume.Attr](t)(v.Getattr(root, file)).Atime.Sec == 0 {
+		t.Error("the time of a read is lost while metadata is low")
+	}
 	must[volume.Attr](t)(v.Setattr(root, file, &volume.SetAttr{Valid: volume.SetMode, Mode: 0o640}))
 	must[volume.Attr](t)(v.Setattr(root, file, &volume.SetAttr{Valid: volume.SetSize, Size: 4096}))
 	_, _, err := v.Write(&volume.Caller{Pages: true}, file, 0, []byte("stored through a mapping"), 0)

@@ -57,7 +57,7 @@ type Volume struct {
 
 	attached attachments
 
-	work      workgate.Gate // of deleteLoop and growLoop
+	work      workgate.Gate // of deleteLoop, growLoop and atimeLoop
 	inherited bool          // the kernel has inodes whose items this program never read
 
 	stop    context.CancelFunc // ends background work
@@ -90,6 +90,8 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	v.attached.isMounted = o.IsMounted
 	v.orphans.init()
 	v.growth.wake = make(chan struct{}, 1)
+	v.atimes.many = make(chan struct{}, 1)
+	v.timestamp() // sets atimes.now
 	if o.Inherit != nil {
 		v.restore(o.Inherit) // the root's lock may wait for a revocation, which needs the volume
 	} else if err := v.readRoot(ctx); err != nil {
@@ -97,6 +99,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 		return nil, fmt.Errorf("volume: open: read the root directory: %w", err)
 	}
 	v.bg.Go(func() { v.deleteLoop(bg) })
+	v.bg.Go(func() { v.atimeLoop(bg) })
 	if _, ok := v.kernel.(GrowingKernel); ok {
 		v.bg.Go(func() { v.growLoop(bg) })
 	}
@@ -112,11 +115,16 @@ func (v *Volume) readRoot(ctx context.Context) error {
 	return err
 }
 
-// Close treats all inodes as forgotten, deletes those without a link, and ends
+// Close stores times of last access, treats all inodes as forgotten, deletes those without a link, and ends
 // background work. It leaves deletions that take longer than [Options].DeleteWait to the
 // orphan scan of any mount, and also those that take longer than ctx, which is an error. The caller must then close the engine, which commits.
 func (v *Volume) Close(ctx context.Context) error {
 	v.waits.close(syscall.ESHUTDOWN)
+	select {
+	case <-v.stopped: // aborted
+	default:
+		v.StoreAtimes(ctx)
+	}
 	for _, ino := range v.refs.dropAll() {
 		v.orphans.push(ino)
 	}
