@@ -4,8 +4,6 @@
 package policy
 
 import (
-	"bytes"
-	"cmp"
 	_ "embed"
 	"errors"
 	"fmt"
@@ -13,12 +11,9 @@ import (
 	"math"
 	"regexp"
 	"slices"
-	"sort"
 	"strings"
 	"syscall"
 	"time"
-
-	"github.com/pelletier/go-toml/v2"
 
 	"scoutfs/internal/userinput"
 )
@@ -41,7 +36,7 @@ const MaxSize = 60000
 
 // Policy is a valid policy file.
 type Policy struct {
-	Text         string            `toml:"-"`
+	Text         string            `toml:"-"` // without the credentials that its comments may have
 	Destinations map[string]string // addresses by name
 	Rules        []Rule            `toml:"rule"`
 	Objects      struct {
@@ -70,48 +65,6 @@ type Policy struct {
 	// its unnamed type, and break programs that spell the type out.
 	ScrubEvery Duration `toml:"-"`
 	ScrubRate  Size     `toml:"-"`
-}
-
-// document is the layout of the file.
-type document struct {
-	Policy
-	Maintenance struct {
-		KeepDeleted keepTime `toml:"keep_deleted"`
-		DumpEvery   Duration `toml:"dump_every"`
-		RepackEvery Duration `toml:"repack_every"`
-		DrillEvery  Duration `toml:"drill_every"`
-		VerifyEvery Duration `toml:"verify_every"`
-		VerifyRate  Size     `toml:"verify_rate"`
-		ScrubEvery  Duration `toml:"scrub_every"`
-		ScrubRate   Size     `toml:"scrub_rate"`
-	}
-}
-
-func (d *document) policy() *Policy {
-	p, m := &d.Policy, &d.Maintenance
-	to := &p.Maintenance
-	to.KeepDeleted = Duration(m.KeepDeleted)
-	to.DumpEvery, to.RepackEvery, to.DrillEvery = m.DumpEvery, m.RepackEvery, m.DrillEvery
-	to.VerifyEvery, to.VerifyRate = m.VerifyEvery, m.VerifyRate
-	p.ScrubEvery, p.ScrubRate = m.ScrubEvery, m.ScrubRate
-	return p
-}
-
-// forever is the longest keep_deleted. It leaves room to add it to the time of day, or to add other
-// durations to it, without an overflow.
-const forever = 200 * 365 * 24 * time.Hour
-
-// keepTime is a Duration that may also be "forever".
-type keepTime struct{ time.Duration }
-
-func (k *keepTime) UnmarshalText(b []byte) error {
-	if strings.EqualFold(strings.TrimSpace(string(b)), "forever") {
-		k.Duration = forever
-		return nil
-	}
-	d, err := userinput.Duration(string(b))
-	k.Duration = min(d, forever)
-	return err
 }
 
 // Owners are the values of Quota.By, in the order of the sources of a quota rule.
@@ -164,80 +117,41 @@ copies = [%s]
 }
 
 // Parse reads a policy file. Errors match EINVAL, and name the line or the setting.
+// An address with credentials is an error, which does not show them: see [Redacted].
 func Parse(text []byte) (*Policy, error) {
-	text = userinput.Text(text)
-	d := &document{Policy: Policy{Text: string(text)}}
-	err := errors.Join(d.decode([]byte(defaults)), d.decode([]byte(laterDefaults)), d.decode(text))
-	p := d.policy()
-	if err == nil {
-		err = p.validate()
-	}
+	p, err := parse(text)
 	if err != nil {
 		return nil, invalid{err}
 	}
 	return p, nil
 }
 
+func parse(text []byte) (*Policy, error) {
+	if len(text) <= 4*MaxSize+2 { // UTF-16 with CRLF shrinks to a quarter at best
+		text = userinput.Text(text)
+	}
+	if len(text) > MaxSize {
+		return nil, fmt.Errorf("the file is longer than %d bytes", MaxSize)
+	}
+	var d document
+	for _, part := range [][]byte{[]byte(defaults), []byte(laterDefaults), text} {
+		if err := d.decode(part); err != nil {
+			return nil, err
+		}
+	}
+	p := d.policy()
+	p.Text = Redacted(string(text))
+	return p, p.validate()
+}
+
 type invalid struct{ error }
 
 func (invalid) Is(target error) bool { return target == syscall.EINVAL }
-
-func (d *document) unmarshal(text []byte) error {
-	return toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(d)
-}
-
-// decode is unmarshal with errors that name the line, and no types of Go.
-func (d *document) decode(text []byte) error {
-	err := d.unmarshal(text)
-	if err == nil {
-		return nil
-	}
-	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
-		line, _ := unknown.Errors[0].Position()
-		return fmt.Errorf("line %d: there is no setting %s", line, strings.Join(unknown.Errors[0].Key(), "."))
-	}
-	if syntax, ok := errors.AsType[*toml.DecodeError](err); ok {
-		line, _ := syntax.Position()
-		return fmt.Errorf("line %d: %s", line, explainType(strings.TrimPrefix(err.Error(), "toml: ")))
-	}
-	// The decoder gives no position for a refused value without quotes. It is in the shortest part of the text that has the error.
-	length := sort.Search(len(text), func(n int) bool {
-		found := new(document).unmarshal(text[:n])
-		return found != nil && found.Error() == err.Error()
-	})
-	return fmt.Errorf("line %d: %w", 1+bytes.Count(text[:length], []byte("\n")), err)
-}
-
-var wrongType = regexp.MustCompile(`^cannot decode TOML .* (\S+)$`)
-
-// valueForms describes the values of the types of settings.
-var valueForms = map[string]string{
-	"float64":         "a number without quotes, such as 85",
-	"int":             "a whole number without quotes",
-	"bool":            "true or false, without quotes",
-	"string":          "text in quotes",
-	"[]string":        `a list such as ["user"]`,
-	"[]policy.Copy":   `a list such as [{ to = "copy1", age = "4m" }]`,
-	"policy.Size":     `a size such as "256M"`,
-	"policy.Duration": `a time such as "10m"`,
-	"policy.keepTime": `a time such as "30d", or "forever"`,
-}
-
-// explainType replaces the decoder's message about a value of the wrong type.
-func explainType(message string) string {
-	m := wrongType.FindStringSubmatch(message)
-	if m == nil {
-		return message
-	}
-	return "the value must be " + cmp.Or(valueForms[m[1]], "of another type: see doc/archive.md")
-}
 
 var destinationName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,32}$`)
 
 func (p *Policy) validate() error {
 	switch r := &p.Release; {
-	case len(p.Text) > MaxSize:
-		return fmt.Errorf("the file is longer than %d bytes", MaxSize)
 	case len(p.Destinations) == 0:
 		return errors.New("[destinations] is missing or empty")
 	case len(p.Rules) == 0:
@@ -249,17 +163,22 @@ func (p *Policy) validate() error {
 	case !(0 <= r.Low && r.Low <= r.High && r.High <= 100):
 		return errors.New("release.low and release.high must be from 0 to 100, and low not above high")
 	}
-	for name, address := range p.Destinations {
+	for _, name := range p.Names() {
+		address := p.Destinations[name]
 		if !destinationName.MatchString(name) {
-			return fmt.Errorf("destination %q: a name has up to 32 letters, digits, - and _", name)
+			return fmt.Errorf("destination %q: a name has up to 32 letters, digits, - and _", hideAddress(name))
 		}
 		if !strings.HasPrefix(address, "/") && !strings.HasPrefix(address, "s3://") {
 			return fmt.Errorf("destination %s: the address must start with / or s3://", name)
 		}
+		if redactAddress(address) != address {
+			return fmt.Errorf("destination %s: write the address without user or password, and without keys, since dumps "+
+				"keep the policy: credentials come from the environment or ~/.aws/credentials", name)
+		}
 	}
 	for _, by := range p.Quota.By {
 		if !slices.Contains(Owners, by) {
-			return fmt.Errorf("quota.by: %q is not one of %s", by, strings.Join(Owners, ", "))
+			return fmt.Errorf("quota.by: %q is not one of %s", hideAddress(by), strings.Join(Owners, ", "))
 		}
 	}
 	for i := range p.Rules {
@@ -273,20 +192,3 @@ func (p *Policy) validate() error {
 
 // Names returns the names of the destinations, sorted.
 func (p *Policy) Names() []string { return slices.Sorted(maps.Keys(p.Destinations)) }
-
-// WithAddresses returns a policy in which destinations have other addresses, or are added. Comments stay.
-func WithAddresses(text string, addresses map[string]string) (string, error) {
-	for name, address := range addresses {
-		p, err := Parse([]byte(text))
-		if err != nil {
-			return "", err
-		}
-		old := regexp.QuoteMeta(p.Destinations[name])
-		find, with := regexp.QuoteMeta(name)+`\s*=\s*["']`+old+`["']`, fmt.Sprintf("%s = %q", name, address)
-		if old == "" {
-			find, with = `(?m)^\[destinations\].*`, "[destinations]\n"+with
-		}
-		text = regexp.MustCompile(find).ReplaceAllLiteralString(text, with)
-	}
-	return text, nil
-}

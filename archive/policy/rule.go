@@ -81,7 +81,7 @@ func (r *Rule) prepare(p *Policy) error {
 	}
 	for i, c := range r.Copies {
 		if p.Destinations[c.To] == "" {
-			return fmt.Errorf("there is no destination %q, only %s", c.To, strings.Join(p.Names(), ", "))
+			return fmt.Errorf("there is no destination %q, only %s", hideAddress(c.To), strings.Join(p.Names(), ", "))
 		}
 		if r.Rank(c.To) < i {
 			return fmt.Errorf("two copies go to %s", c.To)
@@ -90,9 +90,10 @@ func (r *Rule) prepare(p *Policy) error {
 	if !doublestar.ValidatePattern(r.Path) || !doublestar.ValidatePattern(r.Name) || strings.Contains(r.Name, "/") {
 		return errors.New("path or name is not a valid pattern: brackets must be closed, and a name has no /")
 	}
-	if top := path.Clean("/" + r.Path)[1:]; top != "" {
+	if top := r.cleanPath(); top != "" {
+		below := top + "/**"
 		r.when("path", r.Path, func(f *File) bool {
-			return doublestar.MatchUnvalidated(top, f.Path) || doublestar.MatchUnvalidated(top+"/**", f.Path)
+			return doublestar.MatchUnvalidated(top, f.Path) || doublestar.MatchUnvalidated(below, f.Path)
 		})
 	}
 	if r.Name != "" {
@@ -111,6 +112,23 @@ func (r *Rule) prepare(p *Policy) error {
 		r.when("max_age", r.MaxAge, func(f *File) bool { return f.Age <= r.MaxAge.Duration })
 	}
 	return nil
+}
+
+// cleanPath is the pattern that paths below the root of the volume are compared with.
+func (r *Rule) cleanPath() string { return path.Clean("/" + r.Path)[1:] }
+
+// Top returns the leading names of the rule's path that have no wildcards, as a path below the root
+// of the volume. All files of the rule are at or below it. It is empty if there are no such names.
+func (r *Rule) Top() string {
+	var names []string
+	for pattern := range strings.SplitSeq(r.cleanPath(), "/") {
+		name, ok := literal(pattern)
+		if !ok {
+			break
+		}
+		names = append(names, name)
+	}
+	return strings.Join(names, "/")
 }
 
 // LookupOwners resolves the users and groups of all rules on this host. A rule with an unknown one matches no file, and is
@@ -139,7 +157,7 @@ func (r *Rule) whenOwner(kind, number string, of func(*File) uint32) error {
 	id, err := strconv.ParseUint(number, 10, 32)
 	r.when(kind, number, func(f *File) bool { return err == nil && of(f) == uint32(id) })
 	if err != nil {
-		return invalid{fmt.Errorf("rule %d: this host knows no %s %q: use its number", r.Nr, kind, number)}
+		return invalid{fmt.Errorf("rule %d: this host knows no %s %q: use its number", r.Nr, kind, hideAddress(number))}
 	}
 	return nil
 }

@@ -1,0 +1,151 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package policy
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"scoutfs/internal/userinput"
+)
+
+// document is the layout of the file.
+type document struct {
+	Policy
+	Maintenance struct {
+		KeepDeleted keepTime `toml:"keep_deleted"`
+		DumpEvery   Duration `toml:"dump_every"`
+		RepackEvery Duration `toml:"repack_every"`
+		DrillEvery  Duration `toml:"drill_every"`
+		VerifyEvery Duration `toml:"verify_every"`
+		VerifyRate  Size     `toml:"verify_rate"`
+		ScrubEvery  Duration `toml:"scrub_every"`
+		ScrubRate   Size     `toml:"scrub_rate"`
+	}
+}
+
+func (d *document) policy() *Policy {
+	p, m := &d.Policy, &d.Maintenance
+	to := &p.Maintenance
+	to.KeepDeleted = Duration(m.KeepDeleted)
+	to.DumpEvery, to.RepackEvery, to.DrillEvery = m.DumpEvery, m.RepackEvery, m.DrillEvery
+	to.VerifyEvery, to.VerifyRate = m.VerifyEvery, m.VerifyRate
+	p.ScrubEvery, p.ScrubRate = m.ScrubEvery, m.ScrubRate
+	return p
+}
+
+// forever is the longest keep_deleted. It leaves room to add it to the time of day, or to add other
+// durations to it, without an overflow.
+const forever = 200 * 365 * 24 * time.Hour
+
+// keepTime is a Duration that may also be "forever".
+type keepTime struct{ time.Duration }
+
+func (k *keepTime) UnmarshalText(b []byte) error {
+	if strings.EqualFold(strings.TrimSpace(string(b)), "forever") {
+		k.Duration = forever
+		return nil
+	}
+	d, err := userinput.Duration(string(b))
+	k.Duration = min(d, forever)
+	return err
+}
+
+func (d *document) unmarshal(text []byte) error {
+	return toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(d)
+}
+
+// decode is unmarshal with errors that name the line, and no types of Go.
+func (d *document) decode(text []byte) error {
+	if err := checkKeys(text); err != nil {
+		return err
+	}
+	err := d.unmarshal(text)
+	if err == nil {
+		return nil
+	}
+	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
+		line, _ := unknown.Errors[0].Position()
+		return noSetting(line, unknown.Errors[0].Key())
+	}
+	if syntax, ok := errors.AsType[*toml.DecodeError](err); ok {
+		line, _ := syntax.Position()
+		return fmt.Errorf("line %d: %s", line, hideAddress(explainType(strings.TrimPrefix(err.Error(), "toml: "))))
+	}
+	// The decoder gives no position for a refused value without quotes. It is in the shortest part
+	// of the text that has the error.
+	length := sort.Search(len(text), func(n int) bool {
+		found := new(document).unmarshal(text[:n])
+		return found != nil && found.Error() == err.Error()
+	})
+	return fmt.Errorf("line %d: %s", lineAt(text, length), hideAddress(err.Error()))
+}
+
+func lineAt(text []byte, offset int) int { return 1 + bytes.Count(text[:offset], []byte("\n")) }
+
+func noSetting(line int, key []string) error {
+	return fmt.Errorf("line %d: there is no setting %s", line, hideAddress(strings.Join(key, ".")))
+}
+
+// checkKeys finds the first unknown key, and values that are nested too deeply. The decoder would
+// make a copy of the whole text for each unknown key.
+func checkKeys(text []byte) error {
+	return walk(text, func(e element) error {
+		if !isSetting(reflect.TypeFor[document](), e.key) {
+			return noSetting(lineAt(text, e.keyOffset), e.key)
+		}
+		return nil
+	})
+}
+
+// isSetting reports whether a key leads through the fields of t. Like the decoder it ignores case.
+func isSetting(t reflect.Type, key []string) bool {
+	if len(key) == 0 {
+		return true
+	}
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice:
+		return isSetting(t.Elem(), key)
+	case reflect.Struct:
+		lower := strings.ToLower(key[0])
+		return slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool {
+			name := cmp.Or(f.Tag.Get("toml"), f.Name)
+			return strings.ToLower(name) == lower && f.IsExported() && name != "-" && isSetting(f.Type, key[1:])
+		})
+	}
+	return true // a destination, or a table in place of a value, which the decoder refuses
+}
+
+var wrongType = regexp.MustCompile(`^cannot decode TOML .* (\S+)$`)
+
+// valueForms describes the values of the types of settings.
+var valueForms = map[string]string{
+	"float64":         "a number without quotes, such as 85",
+	"int":             "a whole number without quotes",
+	"bool":            "true or false, without quotes",
+	"string":          "text in quotes",
+	"[]string":        `a list such as ["user"]`,
+	"[]policy.Copy":   `a list such as [{ to = "copy1", age = "4m" }]`,
+	"policy.Size":     `a size such as "256M"`,
+	"policy.Duration": `a time such as "10m"`,
+	"policy.keepTime": `a time such as "30d", or "forever"`,
+}
+
+// explainType replaces the decoder's message about a value of the wrong type.
+func explainType(message string) string {
+	m := wrongType.FindStringSubmatch(message)
+	if m == nil {
+		return message
+	}
+	return "the value must be " + cmp.Or(valueForms[m[1]], "of another type: see doc/archive.md")
+}

@@ -1,0 +1,62 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package policy
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2/unstable"
+
+	"scoutfs/internal/userinput"
+)
+
+// WithAddresses returns a policy in which destinations have other addresses, or are added. Comments
+// stay, and credentials are removed as by [Redacted]. Errors match EINVAL.
+func WithAddresses(text string, addresses map[string]string) (string, error) {
+	text = Redacted(string(userinput.Text([]byte(text))))
+	for _, name := range slices.Sorted(maps.Keys(addresses)) {
+		if !destinationName.MatchString(name) {
+			return "", invalid{fmt.Errorf("%q is not the name of a destination", hideAddress(name))}
+		}
+		text = withAddress(text, name, quote(addresses[name]))
+		p, err := Parse([]byte(text))
+		if err != nil {
+			return "", fmt.Errorf("the policy is not valid with the new address of %s: %w", name, err)
+		}
+		if p.Destinations[name] != addresses[name] {
+			return "", invalid{fmt.Errorf("the address of %s cannot be changed: list it once, under [destinations]", name)}
+		}
+	}
+	return text, nil
+}
+
+// withAddress replaces or adds one address, in whichever way the text writes its destinations.
+func withAddress(text, name, quoted string) string {
+	var table, old *element
+	walk([]byte(text), func(e element) error {
+		switch {
+		case strings.ToLower(e.key[0]) != "destinations":
+		case len(e.key) == 2 && e.key[1] == name && e.kind == unstable.String:
+			old = &e
+		case table == nil:
+			table = &e
+		}
+		return nil
+	})
+	setting := name + " = " + quoted
+	switch {
+	case old != nil:
+		return text[:old.start] + quoted + text[old.end:]
+	case table == nil:
+		return text
+	case table.kind == unstable.InlineTable:
+		return text[:table.end] + " " + setting + "," + text[table.end:]
+	case table.kind == unstable.Table:
+		header, rest, _ := strings.Cut(text[table.end:], "\n")
+		return text[:table.end] + header + "\n" + setting + "\n" + rest
+	}
+	return text[:table.keyOffset] + table.key[0] + "." + setting + "\n" + text[table.keyOffset:]
+}
