@@ -77,7 +77,7 @@ func (o *op) setAttrX(s *inodeEdit, a *format.IocAttrX) error {
 	}
 	has := func(bit uint64) bool { return a.Mask&bit != 0 }
 	if has(format.IocAttrDataVersion) {
-		in.DataVersion = a.DataVersion
+		in.DataVersion, s.named = a.DataVersion, true
 	}
 	if has(format.IocAttrSize) {
 		in.Size = a.Size

@@ -6,8 +6,8 @@
 //
 // A [Volume] keeps no object for an inode. The truth is in items, which
 // [txn.Engine] caches under the cluster locks of [lock.Client]; beside them
-// there is only a table of how often the kernel refers to each inode, and a
-// fixed number of mutexes that inodes share.
+// there is only a table of how often the kernel refers to each inode, one of
+// the data versions that no program has seen, and a fixed number of mutexes that inodes share.
 //
 // Units: offsets and sizes of files are bytes; a block is 4 KiB; iblock is a
 // logical block of a file, blkno one of the data device.
@@ -31,6 +31,7 @@
 //
 // An operation too large for one transaction calls op.changeFull for each step; what one step leaves must be valid
 // by itself. op.changeItems is for changes without op.writeInode. A call that may meet archived data runs in op.await.
+// A step that overwrites data in place has to ask first whether a program can have seen its version: see version.go.
 //
 //	o := v.start(c)
 //	defer o.end()
@@ -51,10 +52,11 @@
 //	  inode groups (cluster), ascending by number, at most five
 //	    quota rules (cluster)
 //	      orphans, totals, xattr index (cluster)
-//	        inode index (cluster), ascending by type and sequence
-//	          hold of the transaction, or an update of the kernel's sizes (growth.updates)
-//	            stripes (mutexes shared by inodes), ascending
-//	              tables: references, waiters, inode numbers (leaf mutexes)
+//	        gate of a data version (versionGate)
+//	          inode index (cluster), ascending by type and sequence
+//	            hold of the transaction, or an update of the kernel's sizes (growth.updates)
+//	              stripes (mutexes shared by inodes), ascending
+//	                tables: references, waiters, inode numbers, versions (leaf mutexes)
 //
 // A cluster lock is never waited for with a hold, a stripe or a leaf mutex
 // held, and a hold never with a stripe held. So a commit waits at most for the

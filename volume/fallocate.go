@@ -157,6 +157,9 @@ func (o *op) fallocateStep(s *inodeEdit, f *fallocating) (zeroed bool, err error
 				if err := w.set(x); err != nil {
 					return false, err
 				}
+				if seq := o.tx.Seq(); !o.v.versions.isUnseen(s.ino, seq) {
+					o.v.versions.update(s, seq, func(c *fileChange) { c.isZeroed = true })
+				}
 			}
 			b = to
 			continue
@@ -227,7 +230,7 @@ func (f *fallocating) whole(size uint64) (first, last uint64) {
 	return blocksOf(f.off), f.end >> format.SmallShift
 }
 
-// zeroEdges zeroes the bytes of the range in blocks that it does not cover as a whole, where they are.
+// zeroEdges zeroes the bytes of the range in blocks that it does not cover as a whole.
 func (o *op) zeroEdges(s *inodeEdit, f *fallocating) (zeroed bool, err error) {
 	const in = format.SmallSize - 1
 	first, last := f.off>>format.SmallShift, f.end>>format.SmallShift
@@ -236,13 +239,13 @@ func (o *op) zeroEdges(s *inodeEdit, f *fallocating) (zeroed bool, err error) {
 		if first == last {
 			to = f.end & in
 		}
-		if zeroed, err = o.zeroBytes(s, first, f.off&in, to); err != nil {
+		if zeroed, err = o.zeroBytes(s, first, f.off&in, to, true); err != nil {
 			return false, err
 		}
 	}
 	if f.end&in == 0 || f.end >= s.in.Size || first == last && f.off&in != 0 {
 		return zeroed, nil
 	}
-	more, err := o.zeroBytes(s, last, 0, f.end&in)
+	more, err := o.zeroBytes(s, last, 0, f.end&in, true)
 	return zeroed || more, err
 }

@@ -202,6 +202,7 @@ func (o *op) storeMove(m *moving) error {
 		return err
 	}
 	o.addBlocks(m.from, &m.win)
+	o.v.versions.borrow(m.to, o.tx.Seq())
 	now := o.v.timestamp()
 	for _, s := range []*inodeEdit{m.from, m.to} {
 		if s.data {

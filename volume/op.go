@@ -49,6 +49,7 @@ type inodeEdit struct {
 	in    format.Inode // what it becomes
 	fresh bool         // created by this operation
 	data  bool         // data_seq is set to the transaction's
+	named bool         // the caller has named its data version, and so knows it
 
 	staged [2]uint64 // the blocks [0, 1) that this step staged; empty: waiters look at the whole file
 }
@@ -350,6 +351,15 @@ func (o *op) readInodes() error {
 // in part; change returns it. The inodes must be locked. Their cluster locks
 // stay held, so that change can be called again.
 func (o *op) change(kind txn.Kind, fn func() error) error {
+	err := o.changeOnce(kind, fn)
+	if e, ok := err.(*exposedError); ok {
+		return o.changeExposed(kind, fn, e)
+	}
+	return err
+}
+
+// changeOnce is change, but returns an exposedError of fn.
+func (o *op) changeOnce(kind txn.Kind, fn func() error) error {
 	for {
 		again, err := o.tryChange(kind, fn)
 		if !again {
@@ -408,6 +418,7 @@ func (o *op) inHold(indexed bool, fn func() error) (again bool, err error) {
 		return again, err
 	}
 	o.dirty = o.hold.Seq()
+	o.noteVersions()
 	o.hold.Done()
 	for i := range o.inodes[:o.ninodes] {
 		if s := &o.inodes[i]; s.in.OfflineBlocks < s.old.OfflineBlocks {

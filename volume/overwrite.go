@@ -26,15 +26,20 @@ func (o *op) overwrite(s *inodeEdit, w *writing) (done bool, err error) {
 		o.nindex = 0
 	}()
 	s.data = true
-	if err := o.lockIndexes(o.v.engine.Seq()); err != nil {
-		return false, err
-	}
-	if o.v.engine.BeginIn(&o.wait, kindOf(true), &o.hold) != nil {
-		return false, nil // the usual way knows what to do
-	}
 	defer o.hold.Undo() // nothing after Done
-	if o.hold.Seq() != o.seq {
-		return false, nil
+	for {
+		if err := o.lockIndexes(o.v.engine.Seq()); err != nil {
+			return false, err
+		}
+		if o.v.engine.BeginIn(&o.wait, kindOf(true), &o.hold) != nil {
+			return false, nil // the usual way knows what to do
+		}
+		if o.hold.Seq() == o.seq {
+			break
+		}
+		// A block device would commit after the usual way, and its next write would get here again.
+		o.hold.Undo()
+		o.releaseFrom(n)
 	}
 	st := &o.v.stripes[stripeOf(s.ino)]
 	st.RLock()
@@ -64,6 +69,9 @@ func (o *op) mapInPlace(s *inodeEdit, w *writing) (ok bool, err error) {
 	in, data := &s.in, w.data[w.done:]
 	pos := w.off + uint64(w.done)
 	if !isReg(in) || pos+uint64(len(data)) > in.Size || in.OfflineBlocks > 0 || in.Flags&(format.InodeRetention|format.InodeTruncate) != 0 {
+		return false, nil
+	}
+	if !o.v.versions.isUnseen(s.ino, o.seq) {
 		return false, nil
 	}
 	if in.NextXattrID != 0 {

@@ -199,8 +199,12 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 			return err
 		}
 	}
-	if size != in.Size {
-		if err := o.zeroTail(s, min(size, in.Size)); err != nil {
+	if size > in.Size {
+		if err := o.zeroTail(s, in.Size); err != nil {
+			return err
+		}
+	} else if size < in.Size {
+		if err := o.cutTail(s, size); err != nil {
 			return err
 		}
 	}
@@ -227,21 +231,36 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 }
 
 // zeroTail zeroes what the last block of a file of the given size holds behind
-// its end, if the block is written. Holes stay holes. It is for sizes that are
-// cut, and for an end that is about to be inside of the file: a crash may have
-// left data there that was written in place but never became part of the file.
+// its end, if the block is written. Holes stay holes. It is for an end that is
+// about to be inside of the file: a crash may have left data there that was written
+// in place but never became part of the file, and so may cutTail.
 func (o *op) zeroTail(s *inodeEdit, size uint64) error {
 	tail := size & (format.SmallSize - 1)
 	if tail == 0 {
 		return nil
 	}
-	_, err := o.zeroBytes(s, size>>format.SmallShift, tail, format.SmallSize)
+	_, err := o.zeroBytes(s, size>>format.SmallShift, tail, format.SmallSize, false)
 	return err
 }
 
-// zeroBytes zeroes the bytes [from, to) of block b of a file, in its place, if the block is written. It
-// reports whether that changed anything.
-func (o *op) zeroBytes(s *inodeEdit, b, from, to uint64) (changed bool, err error) {
+// cutTail is zeroTail for a size that a file is cut to. If the block is exposed and cannot be
+// relocated, it stays as it is. To commit a new version first would be wrong: after a crash the
+// archive could not stage the offline blocks that were to be cut off.
+func (o *op) cutTail(s *inodeEdit, size uint64) error {
+	tail := size & (format.SmallSize - 1)
+	if tail == 0 {
+		return nil
+	}
+	_, err := o.zeroBytes(s, size>>format.SmallShift, tail, format.SmallSize, true)
+	if _, ok := err.(*exposedError); ok {
+		return nil
+	}
+	return err
+}
+
+// zeroBytes zeroes the bytes [from, to) of block b of a file, if the block is written. It
+// reports whether that changed anything. mayMove lets it relocate the block, which uses o.win.
+func (o *op) zeroBytes(s *inodeEdit, b, from, to uint64, mayMove bool) (changed bool, err error) {
 	e, err := o.nextExtent(o.v.engine, s.lk, s.ino, b)
 	if notFound(err) {
 		return false, nil
@@ -261,6 +280,16 @@ func (o *op) zeroBytes(s *inodeEdit, b, from, to uint64) (changed bool, err erro
 	}
 	if isZero(buf[from:to]) {
 		return false, nil
+	}
+	if o.isExposed(s, b<<format.SmallShift+from) {
+		if !mayMove {
+			return false, s.exposed()
+		}
+		blkno, err := o.relocateBlock(s, p)
+		if err != nil {
+			return false, err
+		}
+		off = int64(blkno) << format.SmallShift
 	}
 	clear(buf[from:to])
 	return true, block.WriteAt(o.v.data, buf, off)

@@ -93,10 +93,13 @@ func (t *Transfer) cachedInode() bool {
 	return !t.Op.Write || s.in.MetaSeq == o.seq && s.in.DataSeq == o.seq
 }
 
-// isPlainOverwrite reports whether a write is known to be allowed, and to take no privileges off the file.
+// isPlainOverwrite reports whether a write is known to be allowed in place, and to take no privileges off the file.
 func (t *Transfer) isPlainOverwrite() bool {
 	o, s := t.o, t.s
 	if s.in.Flags&(format.InodeRetention|format.InodeTruncate) != 0 || s.in.Mode&(modeSUID|modeSGID) != 0 || o.mayBeAttached(&s.in) {
+		return false
+	}
+	if !o.v.versions.isUnseen(s.ino, o.seq) {
 		return false
 	}
 	if s.in.NextXattrID != 0 {

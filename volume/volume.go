@@ -56,6 +56,7 @@ type Volume struct {
 	m       counters
 
 	attached attachments
+	versions versions
 
 	work      workgate.Gate // of deleteLoop, growLoop and atimeLoop
 	inherited bool          // the kernel has inodes whose items this program never read
@@ -157,6 +158,9 @@ func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 	isInodes := lk.Start.Zone == format.ZoneFS
 	if isInodes {
 		v.revokeKernel(lk, old, new)
+	}
+	if isInodes && old == format.LockWrite {
+		defer v.versions.dropGroup(group(format.Ino(lk.Start.First))) // after the commit
 	}
 	if isInodes && new == format.LockNull {
 		grp := group(format.Ino(lk.Start.First))

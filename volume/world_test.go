@@ -115,6 +115,7 @@ type mount struct {
 	rid   format.Rid
 	local *testcluster.Client
 	cache *block.Cache
+	data  block.Device // with the write-back cache
 	eng   *txn.Engine
 	locks *lock.Client
 	vol   atomic.Pointer[volume.Volume]
@@ -192,6 +193,7 @@ func (m *mount) open(opts mountOptions) (err error) {
 		opts.meta, opts.data = w.meta, w.data
 	}
 	opts.data = block.NewWriteback(opts.data)
+	m.data = opts.data
 	m.cache = block.NewCache(opts.meta, block.CacheOptions{Fsid: w.super.Hdr.Fsid, Budget: opts.cache, Log: w.log})
 	eo := txn.Options{
 		Cache: m.cache, Data: opts.data, Service: m.local, Rid: m.rid, ItemBudget: opts.budget,

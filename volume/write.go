@@ -167,6 +167,13 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 	if p.end <= pos {
 		return syscall.ENOBUFS
 	}
+	protected := false
+	if !o.v.versions.isLastUnseen(s.ino) {
+		var err error
+		if protected, err = o.protect(s, &p); err != nil {
+			return err
+		}
+	}
 	n := int(p.end - pos)
 	if err := o.transfer(s, &p, w.data[w.done:][:n]); err != nil {
 		return err
@@ -183,6 +190,9 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 	if err := o.writeInode(s); err != nil {
 		return err
 	}
+	if protected {
+		o.noteRelocated(s, &p)
+	}
 	w.done += n
 	w.mapped = true
 	return nil
@@ -194,6 +204,7 @@ type piece struct {
 	first, last           uint64 // blocks
 	firstFresh, lastFresh bool   // the block had no data before
 	direct                bool   // it bypasses the write-back cache
+	relocated             uint64 // blocks
 }
 
 // mapBlocks gives all blocks of p a place on the device, in o.win. If space runs
@@ -312,7 +323,8 @@ func (o *op) fillBlock(s *inodeEdit, b uint64, fresh bool, buf []byte) error {
 		clear(buf)
 		return nil
 	}
-	e := o.win.at(b)
+	stored := window{cur: o.win.old} // the block may have been relocated
+	e := stored.at(b)
 	x := e.part(b, b+1)
 	if err := o.v.checkRange(&x); err != nil {
 		return err
