@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
+	"scoutfs/internal/ioctl"
 )
 
 // documented are the structures that doc/interfaces.md describes, in the order of the tables of each heading.
@@ -39,6 +40,7 @@ var documented = map[string][]any{
 	"PUNCH_OFFLINE":         {format.IocPunchOfflineArgs{}},
 	"INJECT_TOTL_DELTA":     {format.IocInjectTotlDeltaArgs{}},
 	"GET_EXTENTS":           {format.IocGetExtentsArgs{}, format.IocExtent{}},
+	"INODE_CALL":            {ioctl.InodeArgs{}, ioctl.XattrsHead{}},
 	"Quota rules":           {format.QuotaRule{}},
 }
 
@@ -48,7 +50,8 @@ func TestDocumentedIoctls(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, x := range append(format.Ioctls[:], format.IoctlInfo{Nr: format.IocGetExtents, Name: "GET_EXTENTS"}) {
+	ours := []format.IoctlInfo{{Nr: format.IocGetExtents, Name: "GET_EXTENTS"}, {Nr: ioctl.InodeCall, Name: "INODE_CALL"}}
+	for _, x := range append(format.Ioctls[:], ours...) {
 		if row := fmt.Sprintf("\n| [%s](#%s) | %#x | %d |", x.Name, strings.ToLower(x.Name), uint32(x.Nr), x.Nr.Size()); !strings.Contains(string(text), row) {
 			t.Errorf("the table of ioctls has no line that begins with%s", row)
 		}

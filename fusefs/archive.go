@@ -65,6 +65,10 @@ func (r *request) stage() (int, error) {
 	if r.flags&(syscall.O_APPEND|syscall.O_DIRECT|syscall.O_DSYNC) != 0 {
 		return 0, syscall.EINVAL
 	}
+	return r.stageBuffer(a)
+}
+
+func (r *request) stageBuffer(a format.IocStageArgs) (int, error) {
 	return r.f.vol.Stage(&r.caller, r.ino, a.DataVersion, a.Offset, int(a.Length), func(buf []byte) error {
 		err := r.mem.read(a.BufPtr, buf)
 		a.BufPtr += uint64(len(buf))

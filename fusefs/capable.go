@@ -18,8 +18,16 @@ import (
 // initial user namespace. FUSE hands over only user, group and thread id, so
 // the rest is read from /proc. A caller that cannot be looked at has none.
 func capable(c *volume.Caller, capability int) bool {
+	return capabilitiesOf(c)>>capability&1 != 0
+}
+
+// capabilitiesOf returns a bit for each capability of the thread that asks.
+func capabilitiesOf(c *volume.Caller) uint64 {
 	caps, err := strconv.ParseUint(status(c, "CapEff"), 16, 64)
-	return err == nil && caps>>capability&1 != 0
+	if err != nil {
+		return 0
+	}
+	return caps
 }
 
 // checkOwner refuses what only the owner of an inode may do. The kernel has checked that, but for

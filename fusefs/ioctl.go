@@ -12,6 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
+	"scoutfs/internal/ioctl"
 	"scoutfs/srch"
 	"scoutfs/volume"
 )
@@ -59,6 +60,7 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	format.IocAddQuotaRule:        (*request).addQuotaRule,
 	format.IocDelQuotaRule:        (*request).delQuotaRule,
 	format.IocGetExtents:          (*request).getExtents,
+	ioctl.InodeCall:               (*request).inodeCall,
 }
 
 // Ioctl serves the archive interface. See doc/interfaces.md#ioctls.
@@ -400,6 +402,10 @@ func (r *request) getExtents() (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	return r.storeExtents(a)
+}
+
+func (r *request) storeExtents(a format.IocGetExtentsArgs) (int, error) {
 	return storeAll(r, a.ExtentsPtr, a.NrExtents, func(limit int) (out []format.IocExtent, more bool, err error) {
 		es, err := r.f.vol.Extents(&r.caller, r.ino, a.Iblock, limit)
 		for _, e := range es {

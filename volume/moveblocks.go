@@ -221,6 +221,10 @@ func (o *op) storeMove(m *moving) error {
 // 4096 bytes, ESTALE for another data version, EINVAL where there is data that is not offline. After an error
 // a part may be done.
 func (v *Volume) PunchOffline(c *Caller, ino format.Ino, off, n, version uint64) error {
+	return v.punchOffline(c, ino, off, n, version, false)
+}
+
+func (v *Volume) punchOffline(c *Caller, ino format.Ino, off, n, version uint64, isStage bool) error {
 	if n == 0 {
 		return nil
 	}
@@ -234,7 +238,7 @@ func (v *Volume) PunchOffline(c *Caller, ino format.Ino, off, n, version uint64)
 	defer v.attrsChanged(ino)
 	for err == nil && b < end {
 		err = o.changeTruncated(txn.Freeing, func() error {
-			next, err := o.punchStep(s, b, end, version)
+			next, err := o.punchStep(s, b, end, version, isStage)
 			if err == nil {
 				b = next
 			}
@@ -250,7 +254,7 @@ func (v *Volume) PunchOffline(c *Caller, ino format.Ino, off, n, version uint64)
 // punchStep removes up to extentsPerPunch offline extents of the blocks [b, end) in the open transaction, and
 // returns the block from which on more may be there. Extents before one with data are removed.
 // See doc/semantics.md#punch-offline.
-func (o *op) punchStep(s *inodeEdit, b, end, version uint64) (uint64, error) {
+func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint64, error) {
 	in := &s.in
 	if !isReg(in) {
 		return 0, syscall.EINVAL
@@ -261,7 +265,7 @@ func (o *op) punchStep(s *inodeEdit, b, end, version uint64) (uint64, error) {
 	switch {
 	case in.DataVersion != version:
 		return 0, syscall.ESTALE
-	case in.Flags&format.InodeRetention != 0:
+	case in.Flags&format.InodeRetention != 0 && !isStage:
 		return 0, syscall.EPERM
 	}
 	if err := o.checkAttached(s); err != nil {

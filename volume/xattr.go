@@ -159,6 +159,8 @@ type xattrChange struct {
 	flags uint32
 	tags  tagged
 
+	keepCtime bool
+
 	totl, index *lock.Lock
 }
 
@@ -231,8 +233,10 @@ func (o *op) setXattrIn(s *inodeEdit, x *xattrChange) error {
 		return err
 	}
 	if !noop {
-		s.in.Ctime = o.v.timestamp()
 		s.in.Version++
+	}
+	if !noop && !x.keepCtime {
+		s.in.Ctime = o.v.timestamp()
 	}
 	return o.writeInode(s)
 }
@@ -311,7 +315,10 @@ func (o *op) storeParts(s *inodeEdit, x *xattrChange, id uint64, oldParts int) e
 // that. ERANGE if buf is too small. See doc/semantics.md#xattrs.
 func (v *Volume) Listxattr(c *Caller, ino format.Ino, buf []byte) (int, error) {
 	n := 0
-	err := v.walkXattrs(c, ino, 0, 0, func(_ uint32, _ uint64, name []byte) error {
+	err := v.walkXattrs(c, ino, 0, 0, func(_ uint32, _ uint64, name []byte, hidden bool) error {
+		if hidden {
+			return nil
+		}
 		if len(buf) > 0 {
 			if n+len(name)+1 > len(buf) {
 				return syscall.ERANGE
@@ -321,7 +328,7 @@ func (v *Volume) Listxattr(c *Caller, ino format.Ino, buf []byte) (int, error) {
 		}
 		n += len(name) + 1
 		return nil
-	}, 0)
+	})
 	if err != nil {
 		return 0, err
 	}
@@ -333,7 +340,10 @@ func (v *Volume) Listxattr(c *Caller, ino format.Ino, buf []byte) (int, error) {
 // next cursor. It stops at the first name that does not fit.
 func (v *Volume) ListHidden(c *Caller, ino format.Ino, hash uint32, id uint64, buf []byte) (n int, nextHash uint32, nextID uint64, err error) {
 	nextHash, nextID = hash, id
-	err = v.walkXattrs(c, ino, hash, id, func(hash uint32, id uint64, name []byte) error {
+	err = v.walkXattrs(c, ino, hash, id, func(hash uint32, id uint64, name []byte, hidden bool) error {
+		if !hidden {
+			return nil
+		}
 		if n+len(name)+1 > len(buf) {
 			return errStop
 		}
@@ -342,7 +352,7 @@ func (v *Volume) ListHidden(c *Caller, ino format.Ino, hash uint32, id uint64, b
 		n++
 		nextHash, nextID = hash, id+1
 		return nil
-	}, format.TagHide)
+	})
 	if err == errStop {
 		err = nil
 	}
@@ -352,9 +362,9 @@ func (v *Volume) ListHidden(c *Caller, ino format.Ino, hash uint32, id uint64, b
 // errStop ends a walk early.
 var errStop = errors.New("volume: stop")
 
-// walkXattrs calls fn for the names whose tag hide is as asked, in order of
-// (hash, id) from a position on. fn must not block.
-func (v *Volume) walkXattrs(c *Caller, ino format.Ino, hash uint32, id uint64, fn func(hash uint32, id uint64, name []byte) error, hide format.Tags) error {
+// walkXattrs calls fn for the names in order of (hash, id), from a position on. fn must not block.
+func (v *Volume) walkXattrs(c *Caller, ino format.Ino, hash uint32, id uint64,
+	fn func(hash uint32, id uint64, name []byte, hidden bool) error) error {
 	o := v.start(c)
 	defer o.end()
 	lk, err := o.lockRead(ino)
@@ -374,13 +384,8 @@ func (v *Volume) walkXattrs(c *Caller, ino format.Ino, hash uint32, id uint64, f
 			return err
 		}
 		tags, ok := format.ParseTags(string(name))
-		if !ok {
-			tags = 0
-		}
-		if tags&format.TagHide == hide {
-			if err := fn(uint32(key.Second), key.Third, name); err != nil {
-				return err
-			}
+		if err := fn(uint32(key.Second), key.Third, name, ok && tags&format.TagHide != 0); err != nil {
+			return err
 		}
 		if key, ok = afterXattr(key); !ok {
 			return nil

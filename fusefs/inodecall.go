@@ -1,0 +1,149 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fusefs
+
+import (
+	"encoding/binary"
+	"math"
+	"strings"
+	"syscall"
+
+	"scoutfs/block"
+	"scoutfs/format"
+	"scoutfs/internal/ioctl"
+	"scoutfs/volume"
+)
+
+// maxInodeRead bounds the memory of one read by inode number.
+const maxInodeRead = 4 << 20
+
+// inodeCall serves the operations on an inode that is named by its number. See
+// doc/interfaces.md#inode_call.
+func (r *request) inodeCall() (int, error) {
+	const needed = 1<<volume.CapSysAdmin | 1<<volume.CapDacOverride | 1<<volume.CapDacReadSearch
+	caps := capabilitiesOf(&r.caller)
+	if caps&needed != needed {
+		return 0, syscall.EPERM
+	}
+	r.caller.Capable = func(_ *volume.Caller, capability int) bool { return caps>>capability&1 != 0 }
+	var a ioctl.InodeArgs
+	if _, err := binary.Decode(r.in, binary.LittleEndian, &a); err != nil {
+		return 0, syscall.EFAULT
+	}
+	switch r.ino = a.Ino; a.Op {
+	case ioctl.OpStat:
+		return 0, r.statInode(&a)
+	case ioctl.OpXattrs:
+		return r.readXattrs(&a)
+	case ioctl.OpExtents:
+		room := a.Length / uint64(format.Size[format.IocExtent]())
+		return r.storeExtents(format.IocGetExtentsArgs{Iblock: a.Offset >> format.SmallShift, ExtentsPtr: a.Ptr, NrExtents: room})
+	case ioctl.OpRead:
+		return r.readOnline(&a)
+	case ioctl.OpSpaceWaiters:
+		return 0, nil
+	case ioctl.OpSetHidden, ioctl.OpRemoveHidden, ioctl.OpStage, ioctl.OpStageFrom, ioctl.OpStageHole:
+		return r.changeInode(&a)
+	}
+	return 0, syscall.EINVAL
+}
+
+func (r *request) statInode(a *ioctl.InodeArgs) (err error) {
+	if a.Length < uint64(format.Size[format.Inode]()) {
+		return syscall.EINVAL
+	}
+	var attr volume.Attr
+	if a.Flags&ioctl.StatVersion != 0 {
+		attr, err = r.f.vol.GetVersion(&r.caller, a.Ino)
+	} else {
+		attr, err = r.f.vol.Getattr(&r.caller, a.Ino)
+		attr.DataVersion = 0
+	}
+	if err != nil {
+		return err
+	}
+	return r.mem.write(a.Ptr, format.Bytes(&attr.Inode))
+}
+
+func (r *request) readXattrs(a *ioctl.InodeArgs) (int, error) {
+	if a.Length < ioctl.XattrsMinRoom {
+		return 0, syscall.EINVAL
+	}
+	room := int(min(a.Length, maxInodeRead))
+	b := make([]byte, ioctl.XattrsHeadSize, 1024)
+	want := func(name string) bool { return a.Flags&ioctl.XattrsNoUser == 0 || !strings.HasPrefix(name, "user.") }
+	hash, id, more, err := r.f.vol.ReadXattrs(&r.caller, a.Ino, uint32(a.Version), a.Offset, want,
+		func(name string, val []byte) bool {
+			longer := ioctl.AppendXattr(b, name, val)
+			if len(longer) > room {
+				return false
+			}
+			b = longer
+			return true
+		})
+	if err != nil {
+		return 0, err
+	}
+	head := ioctl.XattrsHead{ID: id, Hash: hash}
+	if more {
+		head.More = 1
+	}
+	if _, err := binary.Encode(b, binary.LittleEndian, &head); err != nil {
+		return 0, err
+	}
+	return len(b), r.mem.write(a.Ptr, b)
+}
+
+func (r *request) readOnline(a *ioctl.InodeArgs) (int, error) {
+	if a.Length == 0 || a.Length > maxInodeRead {
+		return 0, syscall.EINVAL
+	}
+	buf := block.AlignedBuf(int(a.Length+format.SmallSize-1) &^ (format.SmallSize - 1))
+	defer block.FreeBuf(buf)
+	n, err := r.f.vol.ReadOnline(&r.caller, a.Ino, a.Version, int64(a.Offset), buf[:a.Length])
+	if err != nil {
+		return 0, err
+	}
+	return n, r.mem.write(a.Ptr, buf[:n])
+}
+
+// changeInode pins the inodes: no open file keeps them from being deleted meanwhile.
+func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
+	if err := r.mayChange(); err != nil {
+		return 0, err
+	}
+	vol := r.f.vol
+	if err := vol.Pin(&r.caller, a.Ino); err != nil {
+		return 0, err
+	}
+	defer vol.Forget(a.Ino, 1)
+	switch a.Op {
+	case ioctl.OpStage:
+		if a.Length > math.MaxInt32 {
+			return 0, syscall.EINVAL
+		}
+		return r.stageBuffer(format.IocStageArgs{DataVersion: a.Version, BufPtr: a.Ptr, Offset: a.Offset, Length: int32(a.Length)})
+	case ioctl.OpStageFrom:
+		if err := vol.Pin(&r.caller, a.From); err != nil {
+			return 0, err
+		}
+		defer vol.Forget(a.From, 1)
+		return 0, vol.MoveBlocks(&r.caller, &volume.Move{
+			From: a.From, To: a.Ino, FromOff: a.Offset, ToOff: a.Offset, Len: a.Length, Stage: true, Version: a.Version,
+		})
+	case ioctl.OpStageHole:
+		return 0, vol.StageHole(&r.caller, a.Ino, a.Offset, a.Length, a.Version)
+	}
+	if a.NameLen > min(a.Length, format.MaxNameLen) || a.Length-a.NameLen > format.MaxXattrValue {
+		return 0, syscall.EINVAL
+	}
+	b := make([]byte, a.Length)
+	if err := r.mem.read(a.Ptr, b); err != nil {
+		return 0, err
+	}
+	val := b[a.NameLen:]
+	if a.Op == ioctl.OpRemoveHidden {
+		val = nil
+	}
+	return 0, vol.SetHiddenXattr(&r.caller, a.Ino, string(b[:a.NameLen]), val, a.Flags)
+}

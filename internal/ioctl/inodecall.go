@@ -1,0 +1,80 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package ioctl
+
+import (
+	"encoding/binary"
+
+	"scoutfs/format"
+)
+
+// InodeCall is the number of INODE_CALL. See doc/interfaces.md#inode_call.
+const InodeCall format.IoctlNr = 0x4040e881
+
+// InodeOp is what an INODE_CALL does.
+type InodeOp uint32
+
+// The operations of INODE_CALL.
+const (
+	OpStat InodeOp = iota + 1
+	OpXattrs
+	OpSetHidden
+	OpRemoveHidden
+	OpExtents
+	OpRead
+	OpStage
+	OpStageFrom
+	OpStageHole
+	OpSpaceWaiters
+)
+
+// Flags of [OpStat] and [OpXattrs]. [OpSetHidden] has those of setxattr(2).
+const (
+	StatVersion  = 1
+	XattrsNoUser = 1
+)
+
+// InodeArgs is the argument of INODE_CALL.
+type InodeArgs struct {
+	Ino     format.Ino
+	Op      InodeOp
+	Flags   uint32
+	Version uint64
+	Offset  uint64
+	Length  uint64
+	Ptr     uint64
+	From    format.Ino
+	NameLen uint64
+}
+
+// XattrsHead starts the result of [OpXattrs].
+type XattrsHead struct {
+	ID   uint64 // with Hash, where the next call continues
+	Hash uint32
+	More uint32
+}
+
+// Sizes of the result of [OpXattrs], in bytes.
+const (
+	XattrsHeadSize = 16
+	xattrHeadSize  = 3
+	XattrsMinRoom  = XattrsHeadSize + xattrHeadSize + format.MaxNameLen + format.MaxXattrValue
+)
+
+// AppendXattr appends an xattr to the result of [OpXattrs].
+func AppendXattr(b []byte, name string, value []byte) []byte {
+	b = binary.LittleEndian.AppendUint16(append(b, byte(len(name))), uint16(len(value)))
+	return append(append(b, name...), value...)
+}
+
+// NextXattr decodes the first xattr of b. The value shares memory with b.
+func NextXattr(b []byte) (name string, value, rest []byte, ok bool) {
+	if len(b) < xattrHeadSize {
+		return "", nil, nil, false
+	}
+	nameLen, valueLen := int(b[0]), int(binary.LittleEndian.Uint16(b[1:]))
+	if b = b[xattrHeadSize:]; len(b) < nameLen+valueLen {
+		return "", nil, nil, false
+	}
+	return string(b[:nameLen]), b[nameLen:][:valueLen], b[nameLen+valueLen:], true
+}

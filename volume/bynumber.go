@@ -1,0 +1,127 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"syscall"
+
+	"scoutfs/format"
+)
+
+// Calls for archive software that names an inode by its number and has not opened it.
+
+// Pin adds a reference to an inode, so that it is not deleted while the caller changes it.
+// [Volume.Forget] returns the reference. ESTALE if the inode has no link and is not in use on this
+// mount.
+func (v *Volume) Pin(c *Caller, ino format.Ino) error {
+	o := v.start(c)
+	defer o.end()
+	lk, err := o.lockRead(ino)
+	if err != nil {
+		return err
+	}
+	st := &v.stripes[stripeOf(ino)]
+	st.RLock()
+	defer st.RUnlock()
+	var in format.Inode
+	if err := o.readInode(lk, ino, &in); err != nil {
+		return err
+	}
+	if in.Nlink == 0 && !v.refs.used(ino) {
+		return syscall.ESTALE
+	}
+	v.refs.add(ino, &in)
+	return nil
+}
+
+// ReadXattrs calls fn with the xattrs whose names want accepts, hidden ones too, from the cursor
+// (hash, id) on. If fn refuses one, more is true and the next cursor is at that xattr. The value is
+// valid only during the call of fn.
+func (v *Volume) ReadXattrs(c *Caller, ino format.Ino, hash uint32, id uint64, want func(name string) bool,
+	fn func(name string, val []byte) bool) (nextHash uint32, nextID uint64, more bool, err error) {
+	type found struct {
+		hash uint32
+		id   uint64
+		name string
+	}
+	const batch = 64
+	val := make([]byte, format.MaxValue)
+	for err = errStop; err == errStop; {
+		var list []found
+		err = v.walkXattrs(c, ino, hash, id, func(h uint32, i uint64, name []byte, _ bool) error {
+			if hash, id = h, i; len(list) == batch {
+				return errStop
+			}
+			if want(string(name)) {
+				list = append(list, found{h, i, string(name)})
+			}
+			return nil
+		})
+		for _, x := range list {
+			n, err := v.Getxattr(c, ino, x.name, val)
+			if err == syscall.ERANGE {
+				val = make([]byte, format.MaxXattrValue)
+				n, err = v.Getxattr(c, ino, x.name, val)
+			}
+			switch {
+			case err == errNoAttr || err == syscall.EOPNOTSUPP: // it was removed, or is an ACL and these are off
+			case err != nil:
+				return 0, 0, false, err
+			case !fn(x.name, val[:n]):
+				return x.hash, x.id, true, nil
+			}
+		}
+	}
+	return 0, 0, false, err
+}
+
+// SetHiddenXattr is [Volume.Setxattr] for a name with the tag hide, or [Volume.Removexattr] if val
+// is nil. It leaves ctime alone, since programs cannot see the change. EINVAL for other names.
+func (v *Volume) SetHiddenXattr(c *Caller, ino format.Ino, name string, val []byte, flags uint32) error {
+	tags, ok := format.ParseTags(name)
+	switch {
+	case len(name) > format.MaxNameLen:
+		return syscall.ERANGE
+	case len(val) > format.MaxXattrValue:
+		return syscall.E2BIG
+	case !ok || tags&format.TagHide == 0 || flags != 0 && flags != XattrCreate && flags != XattrReplace:
+		return syscall.EINVAL
+	case val == nil:
+		flags = XattrReplace
+	}
+	return v.setXattr(c, ino, &xattrChange{name: name, val: val, flags: flags, keepCtime: true})
+}
+
+// ReadOnline is [Volume.Read] that never waits for offline data. ESTALE if it meets any, or if the
+// file does not have the data version afterwards. Version 0 stands for any.
+func (v *Volume) ReadOnline(c *Caller, ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
+	reader := *c
+	reader.Atime, reader.Kernel = AtimeNever, &KernelRequest{Readahead: true}
+	n, err := v.Read(&reader, ino, off, buf)
+	if err == syscall.EAGAIN {
+		return 0, syscall.ESTALE
+	}
+	if err != nil || version == 0 {
+		return n, err
+	}
+	o := v.start(c)
+	defer o.end()
+	lk, err := o.lockRead(ino)
+	if err != nil {
+		return 0, err
+	}
+	st := &v.stripes[stripeOf(ino)]
+	st.Lock() // a direct overwrite shares the stripe with reads, and moves the version at its end
+	defer st.Unlock()
+	var in format.Inode
+	if err := o.readInode(lk, ino, &in); err != nil {
+		return 0, err
+	}
+	return n, checkArchived(&in, version)
+}
+
+// StageHole is [Volume.PunchOffline] for a range in which the archived file has a hole. That brings
+// back what the file had, so retention allows it as it allows [Volume.Stage].
+func (v *Volume) StageHole(c *Caller, ino format.Ino, off, n, version uint64) error {
+	return v.punchOffline(c, ino, off, n, version, true)
+}
