@@ -19,7 +19,7 @@ import (
 // floors are the packages, lowest first. A package may import only packages of
 // lower floors.
 var floors = [][]string{
-	{"format", "iouring", "internal/timescale", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/userinput", "internal/fixedmem", "internal/workgate", "archive/internal/progress"},
+	{"format", "iouring", "internal/timescale", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/userinput", "internal/fixedmem", "internal/workgate", "archive/internal/progress", "archive/internal/sparse"},
 	{"block", "fuseconn", "internal/results", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
 	{"btree", "archive"},
 	{"alloc", "quorum", "rpc", "lock", "server/membership"},
@@ -31,8 +31,16 @@ var floors = [][]string{
 	{"cmd/scoutfs", "cmd/scoutfs-bench", "internal/results/tables"},
 }
 
+// archiveParts are the packages that share the floor of archive, lowest first. Each may import only
+// the earlier ones.
+var archiveParts = []string{
+	"internal/client", "archive/internal/env", "archive/internal/state", "archive/internal/queue", "archive/internal/destination",
+	"archive/internal/inode", "archive/internal/copier", "archive/internal/recall", "archive/internal/catalog",
+	"archive/internal/restore", "archive/internal/maintenance", "archive",
+}
+
 // testOnly packages may import anything and only tests may import them.
-var testOnly = []string{"internal/simdisk", "internal/simnet", "internal/testcluster", "internal/testenv", "internal/sim", "internal/archtest", "block/blocktest", "check/checktest", "tests", "tests/guest"}
+var testOnly = []string{"internal/simdisk", "internal/simnet", "internal/testcluster", "internal/testvolume", "internal/testenv", "internal/sim", "internal/archtest", "block/blocktest", "check/checktest", "tests", "tests/guest"}
 
 // pure packages have no clock, socket or file of their own.
 var pure = map[string][]string{
@@ -111,6 +119,9 @@ func parseFiles(t *testing.T) (all []*file) {
 }
 
 func floorOf(dir string) int {
+	if slices.Contains(archiveParts, dir) {
+		dir = "archive"
+	}
 	return slices.IndexFunc(floors, func(f []string) bool { return slices.Contains(f, dir) })
 }
 
@@ -131,6 +142,8 @@ func TestFloors(t *testing.T) {
 			}
 			if slices.Contains(testOnly, dir) {
 				t.Errorf("%s imports %s, which is for tests only", f.path(), im)
+			} else if part := slices.Index(archiveParts, dir); part >= 0 && part < slices.Index(archiveParts, f.dir) {
+				continue
 			} else if floorOf(dir) >= own {
 				t.Errorf("%s imports %s: floor %d must not import floor %d; declare what you need as an interface below", f.path(), im, own, floorOf(dir))
 			}

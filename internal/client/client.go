@@ -1,0 +1,180 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package client is what a program sees of a mount: a typed function for each system call and ioctl
+// that archive software needs. Inodes are named by their numbers, which a volume never uses twice,
+// so no call follows a path that a user can change. All calls need root.
+//
+// Errors are plain errnos. ESTALE says that the inode is gone, or has another data version.
+//
+// Calls on single inodes use INODE_CALL (inode.go). For a daemon of a release without it they open
+// the inode instead (opened.go), which can wait for a lease or for the kernel's lock of the inode.
+package client
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+	"scoutfs/internal/ioctl"
+)
+
+// Mount is the open root directory of a mount. Many goroutines may use it at once.
+type Mount struct {
+	fd       int
+	dir      string
+	dev      uint64
+	fsid     uint64
+	attrMask uint64
+	kept     []int
+
+	oldDaemon atomic.Bool // the last INODE_CALL was refused; an upgrade can change that
+}
+
+// Open opens the mount that has the path, or its nearest ancestor that exists.
+func Open(path string) (*Mount, error) {
+	dir, err := resolve(path)
+	if err != nil {
+		return nil, err
+	}
+	var st unix.Stat_t
+	for ; ; dir = filepath.Dir(dir) {
+		err := unix.Stat(dir, &st)
+		if err != nil && err != unix.ENOENT && err != unix.ENOTDIR {
+			return nil, fmt.Errorf("%s: %w", dir, err)
+		}
+		if err == nil && st.Ino == uint64(format.RootIno) || dir == "/" {
+			break
+		}
+	}
+	m := &Mount{dir: dir, dev: st.Dev, attrMask: format.IocAttrAll}
+	if m.fd, err = unix.Open(dir, unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil {
+		return nil, fmt.Errorf("%s: %w", dir, err)
+	}
+	s, err := statfs(m.fd)
+	if err != nil {
+		unix.Close(m.fd)
+		return nil, fmt.Errorf("'%s' is not in a mount of a whole ScoutFS volume: %w", path, err)
+	}
+	if _, err := m.attrX(m.fd); err == unix.EOPNOTSUPP {
+		m.attrMask &^= format.IocAttrBits | format.IocAttrProjectID
+	}
+	m.fsid = s.Fsid
+	return m, nil
+}
+
+// Close closes the mount.
+func (m *Mount) Close() {
+	for _, fd := range append(m.kept, m.fd) {
+		unix.Close(fd)
+	}
+}
+
+// Dir returns the mount point.
+func (m *Mount) Dir() string { return m.dir }
+
+// Fsid identifies the volume.
+func (m *Mount) Fsid() uint64 { return m.fsid }
+
+// AttrMask has the bits of SET_ATTR_X that the volume's format version knows.
+func (m *Mount) AttrMask() uint64 { return m.attrMask }
+
+// MayWait reports whether calls on a file can wait for a program that waits for its offline data.
+func (m *Mount) MayWait() bool { return m.oldDaemon.Load() }
+
+// Keep holds a directory open until Close. The kernel then finds the inodes below it without the
+// locks of the directories above. It must not be called beside other methods.
+func (m *Mount) Keep(dir format.Ino) error {
+	fd, err := m.open(dir, unix.O_PATH)
+	if err == nil {
+		m.kept = append(m.kept, fd)
+	}
+	return err
+}
+
+// Contains reports whether a directory of the host is in this volume, through any mount of it.
+func (m *Mount) Contains(dir string) bool {
+	for dir, _ = resolve(dir); dir != ""; dir = filepath.Dir(dir) {
+		fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+		if err == nil {
+			defer unix.Close(fd)
+			s, err := statfs(fd)
+			return err == nil && s.Fsid == m.fsid
+		}
+		if err != unix.ENOENT {
+			break
+		}
+	}
+	return false
+}
+
+// Relative returns a path of the host as a path from the root of the volume. It need not exist.
+func (m *Mount) Relative(path string) (string, error) {
+	real, err := resolve(path)
+	if err != nil {
+		return "", err
+	}
+	if rel, _ := filepath.Rel(m.dir, real); filepath.IsLocal(rel) {
+		return rel, nil
+	}
+	return "", fmt.Errorf("'%s' is not below %s: %w", path, m.dir, unix.EXDEV)
+}
+
+// resolve returns an absolute path without symbolic links. Its end need not exist.
+func resolve(path string) (string, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return "", err
+	}
+	real, err := filepath.EvalSymlinks(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		real, err = resolve(filepath.Dir(path))
+		real = filepath.Join(real, filepath.Base(path))
+	}
+	return real, err
+}
+
+// Commit makes all changes of this mount durable.
+func (m *Mount) Commit() error { return os.NewSyscallError("fsync of "+m.dir, unix.Fsync(m.fd)) }
+
+// FlushPages makes the kernel pass on what programs of this mount have stored to mappings.
+func (m *Mount) FlushPages() error { return os.NewSyscallError("syncfs of "+m.dir, unix.Syncfs(m.fd)) }
+
+func call[A format.Fixed](fd int, nr format.IoctlNr, arg *A) error {
+	_, err := ioctl.Do(fd, nr, format.Bytes(arg))
+	return err
+}
+
+func (m *Mount) open(ino format.Ino, flags int) (int, error) {
+	if ino == format.RootIno {
+		return unix.Openat(m.fd, ".", flags|unix.O_CLOEXEC, 0)
+	}
+	return ioctl.OpenInode(m.fd, ino, flags)
+}
+
+// with calls fn with an open inode, and again if a signal has interrupted it.
+func (m *Mount) with(ino format.Ino, flags int, fn func(fd int) error) error {
+	fd, err := m.open(ino, flags)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	for {
+		if err := fn(fd); err != unix.EINTR {
+			return err
+		}
+	}
+}
+
+// withPath calls fn with a path of an inode. It costs the mount no open and close.
+func (m *Mount) withPath(ino format.Ino, fn func(path string) error) error {
+	return m.with(ino, unix.O_PATH, func(fd int) error { return fn(pathOf(fd)) })
+}
+
+func pathOf(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }

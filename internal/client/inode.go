@@ -1,0 +1,221 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"encoding/binary"
+	"math"
+	"runtime"
+	"slices"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+	"scoutfs/internal/ioctl"
+)
+
+// Calls on one inode that pass the kernel's inode by.
+
+const scratchSize = 128 << 10
+
+var scratchPool = sync.Pool{New: func() any { return new([scratchSize]byte) }}
+
+// inodeCall sets the buffer of a, unless buf is nil. ENOTTY if the daemon lacks the ioctl.
+func (m *Mount) inodeCall(a *ioctl.InodeArgs, buf []byte) (int, error) {
+	var pin runtime.Pinner
+	defer pin.Unpin()
+	if buf != nil {
+		a.Ptr, a.Length = ioctl.Address(&pin, buf), uint64(len(buf))
+	}
+	arg, err := binary.Append(nil, binary.LittleEndian, a)
+	if err != nil {
+		return 0, err
+	}
+	n, err := ioctl.Do(m.fd, ioctl.InodeCall, arg)
+	m.oldDaemon.Store(err == unix.ENOTTY)
+	return n, err
+}
+
+func (m *Mount) item(ino format.Ino, flags uint32) (Attrs, error) {
+	in := new(format.Inode)
+	_, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStat, Flags: flags}, format.Bytes(in))
+	return AttrsOf(ino, in), err
+}
+
+// Stat is Attrs for a caller that needs no data version, which can cost a commit.
+func (m *Mount) Stat(ino format.Ino) (Stat, error) {
+	a, err := m.item(ino, 0)
+	if err == unix.ENOTTY {
+		return m.openedStat(ino)
+	}
+	return a.Stat, err
+}
+
+// Attrs returns the attributes of an inode. One without links may be on its way to deletion.
+func (m *Mount) Attrs(ino format.Ino) (Attrs, error) {
+	a, err := m.item(ino, ioctl.StatVersion)
+	if err == unix.ENOTTY {
+		return m.openedAttrs(ino)
+	}
+	return a, err
+}
+
+// Names calls fn for the entries that lead to an inode, until fn returns false.
+func (m *Mount) Names(ino format.Ino, fn func(Name) bool) error {
+	buf := scratchPool.Get().(*[scratchSize]byte)
+	defer scratchPool.Put(buf)
+	for arg := (format.IocGetReferringArgs{Ino: ino, EntriesBytes: scratchSize}); ; {
+		list, err := ioctl.WithArray(m.fd, format.IocGetReferringEntries, &arg, &arg.EntriesPtr, buf[:])
+		if len(list) == 0 {
+			return err
+		}
+		rest := buf[:]
+		for range len(list) { // the result counts entries
+			e, next, ok := format.ParseReferringEntry(rest)
+			if !ok {
+				return unix.EBADMSG
+			}
+			if !fn(Name{Dir: e.DirIno, Pos: e.DirPos, Name: string(e.Name)}) || e.Last {
+				return nil
+			}
+			rest, arg.DirIno, arg.DirPos = next, e.DirIno, e.DirPos+1
+		}
+	}
+}
+
+// Path returns the first path of an inode from the root. ENAMETOOLONG if it has about 64 KiB.
+func (m *Mount) Path(ino format.Ino) (string, error) {
+	buf := scratchPool.Get().(*[scratchSize]byte)
+	defer scratchPool.Put(buf)
+	arg := format.IocInoPathArgs{Ino: ino, ResultBytes: math.MaxUint16}
+	if _, err := ioctl.WithArray(m.fd, format.IocInoPath, &arg, &arg.ResultPtr, buf[:]); err != nil {
+		return "", err
+	}
+	r, _ := format.Load[format.IocInoPathResult](buf[:])
+	return string(buf[format.Size[format.IocInoPathResult]():][:r.PathBytes-1]), nil
+}
+
+// Xattrs calls fn for the xattrs of an inode, hidden ones too. It leaves out those of the name space
+// user if withUser is false, or as soon as fn has returned false.
+func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser bool)) error {
+	buf := scratchPool.Get().(*[scratchSize]byte)
+	defer scratchPool.Put(buf)
+	for head := (ioctl.XattrsHead{More: 1}); head.More != 0; {
+		a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpXattrs, Version: uint64(head.Hash), Offset: head.ID}
+		if !withUser {
+			a.Flags = ioctl.XattrsNoUser
+		}
+		n, err := m.inodeCall(&a, buf[:])
+		if err == unix.ENOTTY {
+			return m.openedXattrs(ino, withUser, fn)
+		}
+		if err != nil {
+			return err
+		}
+		if _, err := binary.Decode(buf[:n], binary.LittleEndian, &head); err != nil {
+			return err
+		}
+		for rest := buf[ioctl.XattrsHeadSize:n]; len(rest) > 0; {
+			name, value, next, ok := ioctl.NextXattr(rest)
+			if !ok {
+				return unix.EBADMSG
+			}
+			if rest = next; withUser || !IsUserXattr(name) {
+				withUser = fn(Xattr{name, slices.Clone(value)}) && withUser
+			}
+		}
+	}
+	return nil
+}
+
+// SetHidden sets an xattr with the tag hide, with the flags of setxattr(2). ctime stays.
+func (m *Mount) SetHidden(ino format.Ino, name, value string, flags int) error {
+	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpSetHidden, Flags: uint32(flags), NameLen: uint64(len(name))}
+	_, err := m.inodeCall(&a, []byte(name+value))
+	if err == unix.ENOTTY {
+		return m.withPath(ino, func(path string) error { return unix.Setxattr(path, name, []byte(value), flags) })
+	}
+	return err
+}
+
+// RemoveHidden removes an xattr with the tag hide. ctime stays.
+func (m *Mount) RemoveHidden(ino format.Ino, name string) error {
+	_, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpRemoveHidden, NameLen: uint64(len(name))}, []byte(name))
+	if err == unix.ENOTTY {
+		return m.RemoveXattr(ino, name)
+	}
+	return err
+}
+
+// Extents returns some of the extents that end after an offset, in order; none at the end.
+func (m *Mount) Extents(ino format.Ino, off int64) ([]Extent, error) {
+	size := format.Size[format.IocExtent]()
+	buf := make([]byte, 128*size)
+	n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpExtents, Offset: uint64(off)}, buf)
+	if err == unix.ENOTTY {
+		n, err = m.openedExtents(ino, off, buf)
+	}
+	list := make([]Extent, n)
+	for i := range list {
+		e, _ := format.Load[format.IocExtent](buf[i*size:])
+		list[i] = ExtentOf(e.Logical, e.Blocks, e.Flags)
+	}
+	return list, err
+}
+
+// ReadOnline reads up to 4 MiB from the data device. ESTALE if the range has offline data, or if the
+// file does not have the version afterwards. Version 0 stands for any.
+func (m *Mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
+	n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpRead, Version: version, Offset: uint64(off)}, buf)
+	if err == unix.ENOTTY {
+		return m.openedRead(ino, version, off, buf)
+	}
+	return n, err
+}
+
+// Stage writes bytes that an archive has of a version of a file. Version, size and times stay.
+func (m *Mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error {
+	for len(b) > 0 {
+		n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStage, Version: version, Offset: uint64(off)}, b)
+		if err == unix.ENOTTY {
+			n, err = m.openedStage(ino, version, off, b)
+		}
+		if err != nil {
+			return err
+		}
+		b, off = b[n:], off+int64(n)
+	}
+	return nil
+}
+
+// StageFrom moves the blocks of a range of another file into the same range of ino, which is offline.
+func (m *Mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) error {
+	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStageFrom, Version: version, Offset: uint64(off), Length: uint64(n), From: from}
+	_, err := m.inodeCall(&a, nil)
+	if err == unix.ENOTTY {
+		return m.openedStageFrom(&a)
+	}
+	return err
+}
+
+// StageHole makes an offline range a hole, up to the end of its last block.
+func (m *Mount) StageHole(ino format.Ino, version uint64, off, n int64) error {
+	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStageHole, Version: version, Offset: uint64(off), Length: wholeBlocks(n)}
+	_, err := m.inodeCall(&a, nil)
+	if err == unix.ENOTTY {
+		return m.openedStageHole(&a)
+	}
+	return err
+}
+
+func wholeBlocks(n int64) uint64 { return (uint64(n) + format.SmallSize - 1) &^ (format.SmallSize - 1) }
+
+// Release takes all data of a file offline. It opens the file, so that the kernel refuses a running
+// program with ETXTBSY, and a file with a lease with EWOULDBLOCK.
+func (m *Mount) Release(ino format.Ino, version uint64, size int64) error {
+	// Without O_DIRECT the open waits for direct writes, and these may wait for the space.
+	return m.with(ino, unix.O_WRONLY|unix.O_NONBLOCK|unix.O_DIRECT, func(fd int) error {
+		return call(fd, format.IocRelease, &format.IocReleaseArgs{Length: wholeBlocks(size), DataVersion: version})
+	})
+}
