@@ -32,6 +32,7 @@ const (
 	blockSize     = 512
 	tailSize      = 3 * blockSize // the trailer and tar's end
 	formatVersion = 1
+	maxIndexSize  = 1 << 30 // a reader keeps the index in memory
 )
 
 // ErrDamaged says that stored bytes are not those that were written.
@@ -56,6 +57,9 @@ type Writer struct {
 type member struct {
 	entry *Entry
 	copy  *Copy // nil without data
+
+	isListed bool // in the member for xxhsum
+	plain    Sum  // of all bytes, for that member
 }
 
 // counter keeps the position and the first error.
@@ -78,6 +82,9 @@ func NewWriter(w io.Writer, fsid uint64, destination, id string) *Writer {
 	return &Writer{out: counter{w: w}, fsid: fsid, destination: destination, id: id}
 }
 
+// Size returns how many bytes were written.
+func (w *Writer) Size() int64 { return w.out.n }
+
 // SizeOf returns the size of an object with one file. A store must know it in advance if that is huge.
 func SizeOf(destination, id string, e *Entry) (int64, error) {
 	w := NewWriter(io.Discard, 0, destination, id)
@@ -91,25 +98,39 @@ func SizeOf(destination, id string, e *Entry) (int64, error) {
 // Add adds an inode; e must not change until Close. data writes its e.Size bytes, and Add returns their copy. If data
 // is nil there is no copy, and a file that has data gets only an entry of the index.
 func (w *Writer) Add(e *Entry, data func(io.Writer) error) (*Copy, error) {
-	w.members = append(w.members, member{entry: e})
-	h := headerOf(e)
-	if h.Typeflag == 0 || data == nil && e.HasData() {
-		return nil, nil
+	added, h := member{entry: e}, headerOf(e)
+	if h.Typeflag != 0 && (data != nil || !e.HasData()) {
+		if data != nil {
+			h.Size = e.Size
+		}
+		off, sum, err := w.member(h, data)
+		if err == nil {
+			err = w.addLinks(h, e)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if data != nil {
+			added.copy, added.isListed, added.plain = w.copyOf(e, off, sum), true, sum
+		}
 	}
-	if data != nil {
-		h.Size = e.Size
-	}
-	off, sum, err := w.member(h, data)
-	for i := 1; i < len(e.Links) && err == nil; i++ {
+	w.members = append(w.members, added)
+	return added.copy, nil
+}
+
+func (w *Writer) copyOf(e *Entry, off int64, sum Sum) *Copy {
+	return &Copy{Destination: w.destination, Object: w.id, Version: e.Version, Offset: off, Size: e.Size, Sum: sum, Mtime: e.Mtime}
+}
+
+// addLinks writes the further names of an inode.
+func (w *Writer) addLinks(h *tar.Header, e *Entry) error {
+	for i := 1; i < len(e.Links); i++ {
 		h.Typeflag, h.Name, h.Linkname, h.Size, h.PAXRecords = tar.TypeLink, string(e.Links[i].Path), e.Path(), 0, nil
-		_, _, err = w.member(h, nil)
+		if _, _, err := w.member(h, nil); err != nil {
+			return err
+		}
 	}
-	if err != nil || data == nil {
-		return nil, err
-	}
-	c := &Copy{Destination: w.destination, Object: w.id, Version: e.Version, Offset: off, Size: e.Size, Sum: sum}
-	w.members[len(w.members)-1].copy = c
-	return c, nil
+	return nil
 }
 
 var zeros [2 * blockSize]byte
@@ -119,6 +140,11 @@ func (w *Writer) member(h *tar.Header, data func(io.Writer) error) (off int64, _
 	if err := tar.NewWriter(&w.out).WriteHeader(h); err != nil || data == nil {
 		return 0, 0, err
 	}
+	return w.contents(h, data)
+}
+
+// contents writes what follows a header.
+func (w *Writer) contents(h *tar.Header, data func(io.Writer) error) (off int64, _ Sum, err error) {
 	off, sum := w.out.n, xxhash.New()
 	if err := data(io.MultiWriter(sum, &w.out)); err != nil {
 		return 0, 0, err
@@ -165,14 +191,14 @@ var sumEscapes = strings.NewReplacer(`\`, `\\`, "\n", `\n`, "\r", `\r`)
 
 func (w *Writer) writeSums(out io.Writer) error {
 	for _, m := range w.members {
-		if m.copy == nil {
+		if !m.isListed {
 			continue
 		}
 		mark, name := "", sumEscapes.Replace(m.entry.Path())
 		if name != m.entry.Path() {
 			mark = `\`
 		}
-		if _, err := fmt.Fprintf(out, "%s%016x  %s\n", mark, uint64(m.copy.Sum), name); err != nil {
+		if _, err := fmt.Fprintf(out, "%s%016x  %s\n", mark, uint64(m.plain), name); err != nil {
 			return err
 		}
 	}
@@ -206,6 +232,9 @@ func ReadIndex(size int64, read func(off, n int64) ([]byte, error), fn func(fsid
 	}
 	if t.Format != formatVersion {
 		return fmt.Errorf("the object has format %d, which needs a newer scoutfs: %w", t.Format, syscall.EOPNOTSUPP)
+	}
+	if t.Size > maxIndexSize {
+		return fmt.Errorf("the index has %d bytes, and the limit is %d: %w", t.Size, maxIndexSize, syscall.EFBIG)
 	}
 	if b, err = read(t.Offset, t.Size); err != nil {
 		return err

@@ -5,13 +5,20 @@ package container
 import (
 	"archive/tar"
 	"bytes"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"scoutfs/archive/internal/sparse"
 )
 
 func readIndex(b []byte) (list []*Entry, err error) {
@@ -57,4 +64,52 @@ func TestObject(t *testing.T) {
 		}
 		b[i] ^= 1
 	}
+}
+
+// TestSparseMember: a standard reader gets the file back, whatever its name has in it.
+func TestSparseMember(t *testing.T) {
+	e := &Entry{Ino: 5, Mode: syscall.S_IFREG | 0o644, Size: 1 << 20, Version: 3, Links: []Link{{2, "d/1 GNU_sparse.x"}, {1, "second"}}}
+	m, want := sparse.Map{{Off: 8192, End: 16384}}, make([]byte, e.Size)
+	copy(want[12288:], "hello")
+	var out bytes.Buffer
+	w, sizer := NewWriter(&out, 9, "tape", "id"+SparseSuffix), NewWriter(io.Discard, 0, "tape", "id"+SparseSuffix)
+	c, err := w.AddSparse(e, m, func(w io.WriterAt) error { _, err := w.WriteAt(want[12288:16384], 12288); return err })
+	_, sizeErr := sizer.AddSparse(e, m, nil)
+	if err = errors.Join(err, sizeErr, w.Close(), sizer.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if !c.IsSparse() || c.Stored != 512+8192 || sizer.Size() != int64(out.Len()) {
+		t.Errorf("copy %+v; announced %d bytes, wrote %d", c, sizer.Size(), out.Len())
+	}
+	r := tar.NewReader(&out)
+	for _, member := range [][2]string{
+		{e.Path(), string(want)}, {"second", ""}, {Dir + "/id-sparse.xxh64", fmt.Sprintf("%016x  %s\n", xxhash.Sum64(want), e.Path())},
+	} {
+		h, err := r.Next()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := io.ReadAll(r); err != nil || h.Name != member[0] || string(got) != member[1] {
+			t.Fatalf("member %s has %d bytes, %v; want %s", h.Name, len(got), err, member[0])
+		}
+	}
+}
+
+// FuzzIndex gives the reader any index with a right checksum, and any end.
+func FuzzIndex(f *testing.F) {
+	f.Add([]byte(`{"ino":5,"links":[{"dir":1,"path":"a%FF"}],"mode":33188,"size":5,"copies":[{"xxh64":"26c7"}]}`+"\n"), []byte{})
+	f.Add([]byte("null\n"), []byte(`{"format":1,"index_offset":9223372036854775807,"index_size":1}`))
+	f.Fuzz(func(t *testing.T, index, end []byte) {
+		if len(end) == 0 {
+			end, _ = json.Marshal(trailer{Format: formatVersion, Size: int64(len(index)), Sum: Sum(xxhash.Sum64(index))})
+		}
+		list, _ := readIndex(fmt.Appendf(slices.Clip(index), "%-1536s", end))
+		for _, e := range list {
+			text, err := json.Marshal(e)
+			var again Entry
+			if err = errors.Join(err, json.Unmarshal(text, &again)); err != nil || !cmp.Equal(e, &again, cmpopts.EquateEmpty()) {
+				t.Fatalf("%+v comes back as %+v, %v", e, again, err)
+			}
+		}
+	})
 }

@@ -63,6 +63,10 @@ type Copy struct {
 	Verified    int64  `json:"verified,omitempty"` // when it was last read and found right, in seconds
 	Damaged     bool   `json:"damaged,omitempty"`
 
+	// Records of the first release lack these, and its agents drop them.
+	Mtime  Time  `json:"mtime,omitzero"`   // of the file when it had the version
+	Stored int64 `json:"stored,omitempty"` // bytes of a sparse copy in the object
+
 	// These have a meaning only in the volume that the file is in.
 	Metadata Sum    `json:"-"` // of the names and attributes that the destination knows
 	DataSeq  uint64 `json:"-"` // of the file when it had the version

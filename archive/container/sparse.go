@@ -1,0 +1,93 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package container
+
+import (
+	"archive/tar"
+	"bytes"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"scoutfs/archive/internal/sparse"
+)
+
+// SparseSuffix ends the names of the objects in which all files are sparse members. The name says so
+// because agents of the first release drop unknown fields when they rewrite the record of a copy.
+const SparseSuffix = "-sparse"
+
+// IsSparse reports whether the copy is a map and the data without the holes. Its checksum then leaves
+// out the blocks of zeros: see doc/archive.md#objects.
+func (c *Copy) IsSparse() bool { return strings.HasSuffix(c.Object, SparseSuffix) }
+
+// maxHashedHoles is how many bytes of holes are worth hashing so that xxhsum can check a file.
+const maxHashedHoles = 1 << 30
+
+// AddSparse is [Writer.Add] for an object with [SparseSuffix]. data writes the contents of the file,
+// which lie in the ranges of m. If data is nil, the call only adds to [Writer.Size].
+func (w *Writer) AddSparse(e *Entry, m sparse.Map, data func(io.WriterAt) error) (*Copy, error) {
+	text, sum, plain := m.Encode(e.Size), sparse.NewBlockSum(e.Size), (*sparse.Sum)(nil)
+	sums := io.WriterAt(sum)
+	if e.Size-m.Bytes() <= maxHashedHoles {
+		plain = sparse.NewPlainSum(e.Size)
+		sums = sparse.Tee(sum, plain)
+	}
+	h := headerOf(e)
+	h.Size = int64(len(text)) + m.Bytes()
+	if err := writeSparseHeader(&w.out, *h, e); err != nil {
+		return nil, err
+	}
+	off, _, err := w.contents(h, func(out io.Writer) error {
+		if _, err := out.Write(text); err != nil {
+			return err
+		}
+		if data == nil { // only the size is wanted
+			w.out.n += m.Bytes()
+			return nil
+		}
+		stream := sparse.NewStream(out, m)
+		if err := data(sparse.Tee(sums, stream)); err != nil {
+			return err
+		}
+		return stream.Fill(e.Size)
+	})
+	if err != nil {
+		return nil, err
+	}
+	c := w.copyOf(e, off, Sum(sum.Finish()))
+	c.Stored = h.Size
+	added := member{entry: e, copy: c, isListed: plain != nil}
+	if plain != nil && data != nil {
+		added.plain = Sum(plain.Finish())
+	}
+	w.members = append(w.members, added)
+	return c, w.addLinks(headerOf(e), e)
+}
+
+// writeSparseHeader writes the header of GNU tar's sparse format 1.0. archive/tar drops the records of
+// that format, so they get their names afterwards. They sort before all others.
+func writeSparseHeader(w io.Writer, h tar.Header, e *Entry) error {
+	const standIn, prefix = "GNU_sparse.", "GNU.sparse."
+	records := map[string]string{"major": "1", "minor": "0", "name": h.Name, "realsize": strconv.FormatInt(e.Size, 10)}
+	for key, value := range records {
+		h.PAXRecords[standIn+key] = value
+	}
+	h.Name = fmt.Sprint("GNUSparseFile.0/", e.Ino)
+	var b bytes.Buffer
+	if err := tar.NewWriter(&b).WriteHeader(&h); err != nil {
+		return err
+	}
+	rest := b.Bytes()[blockSize:]
+	for range records {
+		digits, record, _ := bytes.Cut(rest, []byte{' '})
+		n, err := strconv.Atoi(string(digits))
+		if err != nil || !bytes.HasPrefix(record, []byte(standIn)) {
+			return fmt.Errorf("archive/tar has written the records of %s in an unknown order", e.Path())
+		}
+		copy(record, prefix)
+		rest = rest[n:]
+	}
+	_, err := w.Write(b.Bytes())
+	return err
+}
