@@ -35,7 +35,7 @@ func openDir(ctx context.Context, name string) (Store, error) {
 		return nil, err
 	}
 	d := &directory{path: name}
-	if err := d.with(ctx, "open", "", func(*os.Root) error { return nil }); err != nil {
+	if err := d.with(ctx, "open", "", func(*os.Root, steps) error { return nil }); err != nil {
 		return nil, err
 	}
 	return d, nil
@@ -59,7 +59,7 @@ func errorOf(store Store, op, key string, err error) error {
 }
 
 // with runs one operation in the directory.
-func (d *directory) with(ctx context.Context, name, key string, op func(*os.Root) error) error {
+func (d *directory) with(ctx context.Context, name, key string, op func(*os.Root, steps) error) error {
 	s := newSession()
 	defer s.end(func() {})
 	return errorOf(d, name, key, s.do(ctx, func() error {
@@ -68,7 +68,7 @@ func (d *directory) with(ctx context.Context, name, key string, op func(*os.Root
 			return err
 		}
 		defer root.Close()
-		return op(root)
+		return op(root, s.steps)
 	}))
 }
 
@@ -94,11 +94,12 @@ func (d *directory) root(key string) (*os.Root, error) {
 	return nil, err
 }
 
-func (d *directory) Stat(ctx context.Context, key string) (info Info, err error) {
+func (d *directory) Stat(ctx context.Context, key string) (Info, error) {
+	var info Info // an operation that was left behind may still set it
 	if err := checkKey(key); err != nil {
 		return info, errorOf(d, "stat", key, err)
 	}
-	err = d.with(ctx, "stat", key, func(root *os.Root) error {
+	err := d.with(ctx, "stat", key, func(root *os.Root, _ steps) error {
 		st, err := statObject(root, key)
 		if err == nil {
 			info = infoOf(key, st)
@@ -133,7 +134,8 @@ func (d *directory) Delete(ctx context.Context, key string) error {
 	if err := checkKey(key); err != nil {
 		return errorOf(d, "delete", key, err)
 	}
-	return d.with(ctx, "delete", key, func(root *os.Root) error {
+	return d.with(ctx, "delete", key, func(root *os.Root, _ steps) error {
+		d.sweepIfDue(root) // a full disk may get no Put
 		if _, err := statObject(root, key); errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -174,8 +176,8 @@ func (d *directory) List(ctx context.Context, prefix string) iter.Seq2[Info, err
 // with a slash. It returns false when the listing is over.
 func (d *directory) walk(ctx context.Context, name, prefix string, yield func(Info, error) bool) bool {
 	var list []Info // directories have a key that ends with a slash
-	err := d.with(ctx, "list", path.Join(name, "*"), func(root *os.Root) (err error) {
-		list, err = readDir(root, name, prefix)
+	err := d.with(ctx, "list", path.Join(name, "*"), func(root *os.Root, s steps) (err error) {
+		list, err = readDir(root, name, prefix, s)
 		return err
 	})
 	if err != nil {
@@ -194,7 +196,7 @@ func (d *directory) walk(ctx context.Context, name, prefix string, yield func(In
 	return true
 }
 
-func readDir(root *os.Root, name, prefix string) (list []Info, err error) {
+func readDir(root *os.Root, name, prefix string, s steps) (list []Info, err error) {
 	f, err := root.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -204,6 +206,7 @@ func readDir(root *os.Root, name, prefix string) (list []Info, err error) {
 	defer f.Close()
 	entries, err := f.ReadDir(-1)
 	for _, e := range entries {
+		s.report()
 		key := path.Join(name, e.Name())
 		if strings.HasPrefix(e.Name(), ".") || key == "lost+found" {
 			continue

@@ -12,7 +12,6 @@ import (
 	"math"
 	"os"
 	"path"
-	"strings"
 	"syscall"
 	"time"
 
@@ -22,6 +21,7 @@ import (
 const (
 	chunkSize = 1 << 20   // one read or write of a file
 	syncSize  = 256 << 20 // bytes between two flushes, so that no flush takes minutes
+	window    = 32 << 20  // bytes that may be on their way to the disk
 	tmpDir    = ".tmp"    // objects that are not whole yet
 	sweepTime = time.Hour // between two searches for leftovers; and the age of those of other hosts
 )
@@ -35,14 +35,18 @@ type upload struct {
 	file      *os.File
 	tmp       string
 	next      int64 // offset of the next write
+	written   int64 // the bytes before it have left this host
+	paced     bool  // the filesystem can write and wait for ranges
 	published bool
+	steps     steps
 }
 
 func (d *directory) Put(ctx context.Context, key string, body io.Reader, size int64) error {
 	if err := checkKey(key); err != nil {
 		return errorOf(d, "put", key, err)
 	}
-	s, u := newSession(), &upload{dir: d, key: key}
+	s := newSession()
+	u := &upload{dir: d, key: key, steps: s.steps}
 	defer s.end(u.close)
 	err := s.do(ctx, func() error { return u.create(size) })
 	if err == nil {
@@ -51,8 +55,13 @@ func (d *directory) Put(ctx context.Context, key string, body io.Reader, size in
 	if err == nil {
 		err = s.do(ctx, u.publish)
 	}
+	if isFull(err) {
+		d.swept.Store(0) // the next call looks for leftovers
+	}
 	return errorOf(d, "put", key, err)
 }
+
+func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
 // copyChunks reads one chunk while the one before is written. The body is read on the caller's goroutine
 // only, and not after a return.
@@ -93,6 +102,17 @@ func (u *upload) create(size int64) (err error) {
 	if _, err := statObject(u.root, u.key); err == nil {
 		return u.exists()
 	}
+	u.dir.sweepIfDue(u.root)
+	if err = u.reserve(size); isFull(err) {
+		u.discard()
+		sweepNow(u.root)
+		err = u.reserve(size)
+	}
+	return err
+}
+
+// reserve makes the file, with room for size bytes.
+func (u *upload) reserve(size int64) error {
 	if err := u.root.Mkdir(tmpDir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -108,14 +128,6 @@ func (u *upload) create(size int64) (err error) {
 			continue
 		}
 		u.file = f
-	}
-	st, err := u.file.Stat()
-	if err != nil {
-		return err
-	}
-	if now := time.Now().Unix(); now-u.dir.swept.Load() >= int64(sweepTime/time.Second) {
-		u.dir.swept.Store(now)
-		sweep(u.root, st.ModTime())
 	}
 	var space unix.Statfs_t // a reservation that fails takes all space from other writers for a moment, and NFS may have none
 	if unix.Fstatfs(int(u.file.Fd()), &space) == nil && space.Blocks > 0 && space.Frsize > 0 && size/space.Frsize > int64(min(space.Bfree, math.MaxInt64)) {
@@ -142,19 +154,50 @@ func (u *upload) exists() error {
 func (u *upload) write(b []byte) error {
 	before := u.next / syncSize
 	n, err := u.file.WriteAt(b, u.next)
-	_ = unix.SyncFileRange(int(u.file.Fd()), u.next, int64(n), unix.SYNC_FILE_RANGE_WRITE) // the disk works meanwhile; Sync has the errors
-	u.next += int64(n)
-	if err == nil && u.next/syncSize != before {
-		err = u.file.Sync()
+	if err != nil {
+		return err
 	}
-	return err
+	// The disk works meanwhile. Errors of the disk come from drain or Sync.
+	u.paced = unix.SyncFileRange(int(u.file.Fd()), u.next, int64(n), unix.SYNC_FILE_RANGE_WRITE) == nil
+	u.next += int64(n)
+	if u.next/syncSize != before {
+		return u.sync()
+	}
+	return u.drain(u.next - window)
+}
+
+// drain waits chunk by chunk until the bytes before end are written. One wait for all of them would
+// look like a hang if the link to a file server is slow.
+func (u *upload) drain(end int64) error {
+	for u.paced && u.written < end {
+		n := min(chunkSize, end-u.written)
+		if err := awaitRange(u.file, u.written, n); err != nil {
+			return err // the kernel reports it only once, so Sync would succeed
+		}
+		u.written += n
+		u.steps.report()
+	}
+	return nil
+}
+
+// awaitRange waits for the writeback of a range. Tests replace it.
+var awaitRange = func(f *os.File, off, n int64) error {
+	return unix.SyncFileRange(int(f.Fd()), off, n, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
+}
+
+func (u *upload) sync() error {
+	if err := u.drain(u.next); err != nil {
+		return err
+	}
+	return u.file.Sync()
 }
 
 // publish gives the whole object its name.
 func (u *upload) publish() error {
-	if err := u.file.Sync(); err != nil {
+	if err := u.sync(); err != nil {
 		return err
 	}
+	u.steps.report()
 	unix.Fadvise(int(u.file.Fd()), 0, 0, unix.FADV_DONTNEED)
 	if err := u.root.MkdirAll(path.Dir(u.key), 0o700); err != nil {
 		return err
@@ -200,45 +243,20 @@ func linkNew(root *os.Root, from, to string) error {
 	return err
 }
 
-func (u *upload) close() {
+// discard closes the file, and removes it unless it has become the object.
+func (u *upload) discard() {
 	if u.file != nil {
 		if !u.published {
 			u.root.Remove(u.tmp)
 		}
 		u.file.Close()
+		u.file = nil
 	}
+}
+
+func (u *upload) close() {
+	u.discard()
 	if u.root != nil {
 		u.root.Close()
 	}
-}
-
-// sweep removes what killed writers left. now is the time by the clock of the filesystem. Errors can wait for the
-// next sweep. If a writer on another host comes back after an hour without progress, its Put fails.
-func sweep(root *os.Root, now time.Time) {
-	d, err := root.Open(tmpDir)
-	if err != nil {
-		return
-	}
-	defer d.Close()
-	list, _ := d.ReadDir(-1)
-	for _, e := range list {
-		name := path.Join(tmpDir, e.Name())
-		f, err := root.OpenFile(name, os.O_WRONLY, 0)
-		if err != nil {
-			continue
-		}
-		st, err := f.Stat()
-		lockErr := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		here := strings.HasPrefix(e.Name(), bootID()+".")
-		if err == nil && (here && lockErr == nil || lockErr != unix.EWOULDBLOCK && now.Sub(st.ModTime()) > sweepTime) {
-			root.Remove(name)
-		}
-		f.Close()
-	}
-}
-
-// bootID tells one boot of one host from all others, in containers too.
-func bootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(id))
 }

@@ -24,7 +24,8 @@ import (
 
 // Store keeps objects: whole files with a key such as "objects/3f/3f9a….tar" that are written once
 // and never changed. Its methods may be called at the same time. Errors wrap syscall.Errno values
-// where one fits, and name the store and the key.
+// where one fits, and name the store and the key. A call returns within a second or two of the end
+// of its context. It has no limit on its time as long as bytes move, however slowly.
 type Store interface {
 	// Put stores what body has, which must be size bytes; size -1 means not known yet. When it returns
 	// nil the object is durable and whole. Otherwise no object is there, unless the store stopped
@@ -86,6 +87,19 @@ func Open(ctx context.Context, address string) (Store, error) {
 		return openBucket(ctx, address)
 	}
 	return nil, errors.New("the address of a store must be a directory or start with s3://")
+}
+
+// cleanupTime is how long a call whose context has ended waits for the removal of what it has left.
+const cleanupTime = time.Second
+
+// ended is ctx.Err with the text of the cause. It does not wrap the cause, whose errno would seem to
+// be about the object.
+func ended(ctx context.Context) error {
+	err := ctx.Err()
+	if cause := context.Cause(ctx); err != nil && cause != err {
+		return fmt.Errorf("%v: %w", cause, err)
+	}
+	return err
 }
 
 const maxKey = 900 // S3 allows 1024 bytes, with the prefix of the address

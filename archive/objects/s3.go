@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"net/http"
 	"path"
 	"slices"
 	"strings"
@@ -25,11 +24,10 @@ const warmDays = 7
 // bucket is a Store in an S3 bucket, below a prefix.
 type bucket struct {
 	s3Address
-	client  *s3.Client
-	patient *http.Client // for requests that take the server long
-	marked  atomic.Bool  // the marker was there; looked for again when an object is missing
-	swept   atomic.Int64 // when leftovers were last looked for, Unix seconds
-	plain   atomic.Bool  // the server refuses conditional requests
+	client *s3.Client
+	marked atomic.Bool  // the marker was there; looked for again when an object is missing
+	swept  atomic.Int64 // when leftovers were last looked for, Unix seconds
+	plain  atomic.Bool  // the server refuses conditional requests
 }
 
 func openBucket(ctx context.Context, address string) (Store, error) {
@@ -42,7 +40,9 @@ func openBucket(ctx context.Context, address string) (Store, error) {
 		return nil, errorOf(b, "open", "", err)
 	}
 	// A listing, since the response to HEAD does not tell a missing bucket from a missing object.
-	out, err := b.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{Bucket: &b.bucket, Prefix: b.name(Marker), MaxKeys: aws.Int32(1)})
+	out, err := b.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{
+		Bucket: &b.bucket, Prefix: b.name(Marker), MaxKeys: aws.Int32(1),
+	}, withoutData)
 	if err != nil {
 		return nil, errorOf(b, "open", "", cause(ctx, err))
 	}
@@ -88,7 +88,7 @@ func (b *bucket) missing(ctx context.Context, key string, err error) error {
 }
 
 func (b *bucket) head(ctx context.Context, key string) (*s3.HeadObjectOutput, error) {
-	out, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.bucket, Key: b.name(key)})
+	out, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.bucket, Key: b.name(key)}, withoutData)
 	return out, cause(ctx, err)
 }
 
@@ -131,7 +131,9 @@ func (b *bucket) warm(ctx context.Context, key string) error {
 	if out.ArchiveStatus == "" { // else it moves to a readable class for good
 		request.Days = aws.Int32(warmDays)
 	}
-	_, err = b.client.RestoreObject(ctx, &s3.RestoreObjectInput{Bucket: &b.bucket, Key: b.name(key), RestoreRequest: request})
+	_, err = b.client.RestoreObject(ctx, &s3.RestoreObjectInput{
+		Bucket: &b.bucket, Key: b.name(key), RestoreRequest: request,
+	}, withoutData)
 	if hasCode(err, "RestoreAlreadyInProgress") {
 		return nil
 	}
@@ -146,7 +148,7 @@ func hasCode(err error, codes ...string) bool {
 func (b *bucket) Delete(ctx context.Context, key string) error {
 	err := b.check(ctx, key)
 	if err == nil {
-		_, err = b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.bucket, Key: b.name(key)})
+		_, err = b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.bucket, Key: b.name(key)}, withoutData)
 		if err = cause(ctx, err); errors.Is(err, syscall.ENOENT) {
 			err = nil
 		}
@@ -169,7 +171,7 @@ func (b *bucket) List(ctx context.Context, prefix string) iter.Seq2[Info, error]
 			OptionalObjectAttributes: []types.OptionalObjectAttributes{types.OptionalObjectAttributesRestoreStatus},
 		})
 		for pages.HasMorePages() {
-			page, err := pages.NextPage(ctx)
+			page, err := pages.NextPage(ctx, withoutData)
 			if err != nil {
 				yield(Info{}, errorOf(b, "list", prefix, cause(ctx, err)))
 				return

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	os.Setenv("HOME", filepath.Join(os.TempDir(), "no-such-home"))
 	os.Setenv("AWS_ACCESS_KEY_ID", "objects-test")
 	os.Setenv("AWS_SECRET_ACCESS_KEY", "objects-test-secret")
-	maxBackoff, partSize = 10*time.Millisecond, largeSize/2
+	maxBackoff, retryTime, partSize = 10*time.Millisecond, time.Hour, largeSize/2
 	// Requests for loopback bypass a proxy. Any other ends at this one, and fails the tests.
 	var strays atomic.Int32
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

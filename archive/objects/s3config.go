@@ -5,12 +5,8 @@ package objects
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"net/url"
 	"os"
 	"os/user"
@@ -22,23 +18,11 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/aws/ratelimit"
-	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"scoutfs/internal/userinput"
 )
-
-var (
-	maxBackoff   = 20 * time.Second // between two attempts of a request; tests shorten it
-	maxAttempts  = 10               // of a request: a server may be away for a minute
-	silence      = time.Minute      // without a byte, after which an attempt failed
-	assemblyTime = 15 * time.Minute // the same while a server puts the parts of an object together
-)
-
-// dial connects to a server. Tests in fake time replace it.
-var dial = (&net.Dialer{Timeout: 10 * time.Second}).DialContext
 
 // s3Address is what an address says, see parseAddress.
 type s3Address struct {
@@ -182,7 +166,7 @@ func (k *keys) read() (c aws.Credentials, err error) {
 	return c, nil
 }
 
-// connect makes the clients from the address, the environment and the files of AWS, in this order.
+// connect makes the client from the address, the environment and the files of AWS, in this order.
 func (b *bucket) connect() error {
 	a := b.s3Address
 	k := &keys{profile: a.profile}
@@ -197,23 +181,17 @@ func (b *bucket) connect() error {
 	if err := a.checkEndpoint(); err != nil {
 		return err
 	}
-	caFile := cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p["ca_bundle"])
-	web, err := newHTTP(caFile, silence)
-	if err == nil {
-		b.patient, err = newHTTP(caFile, assemblyTime)
-	}
+	web, err := newHTTP(cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p["ca_bundle"]))
 	if err != nil {
 		return err
 	}
 	o := s3.Options{
 		Region:                     cmp.Or(a.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p["region"], "us-east-1"),
 		Credentials:                aws.NewCredentialsCache(k),
-		HTTPClient:                 web,
+		HTTPClient:                 watchedClient{web, silence},
 		RequestChecksumCalculation: aws.RequestChecksumCalculationWhenRequired, // Put has its own
 		ResponseChecksumValidation: aws.ResponseChecksumValidationWhenRequired,
-		Retryer: retry.NewStandard(func(o *retry.StandardOptions) {
-			o.MaxAttempts, o.MaxBackoff, o.RateLimiter = maxAttempts, maxBackoff, ratelimit.None
-		}),
+		Retryer:                    standardRetryer, // each request has an option that replaces it
 		DisableLogOutputChecksumValidationSkipped: true,
 	}
 	if a.endpoint != "" {
@@ -222,58 +200,4 @@ func (b *bucket) connect() error {
 	o.UsePathStyle, _ = strconv.ParseBool(cmp.Or(a.pathStyle, strconv.FormatBool(a.endpoint != "")))
 	b.client = s3.New(o)
 	return nil
-}
-
-// patientRetryer does not repeat a request that the server worked on for assemblyTime.
-type patientRetryer struct{ aws.Retryer }
-
-func (r patientRetryer) IsErrorRetryable(err error) bool {
-	return !errors.Is(err, os.ErrDeadlineExceeded) && r.Retryer.IsErrorRetryable(err)
-}
-
-// newHTTP makes an HTTP client whose connections fail after a time without progress. It follows no redirects: a
-// signature is for one host.
-func newHTTP(caFile string, silence time.Duration) (*http.Client, error) {
-	t := &http.Transport{
-		Proxy: http.ProxyFromEnvironment,
-		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			c, err := dial(ctx, network, addr)
-			if err != nil {
-				return nil, err
-			}
-			return &conn{c, silence}, nil
-		},
-		TLSHandshakeTimeout: 10 * time.Second, ExpectContinueTimeout: time.Second,
-		MaxIdleConnsPerHost: uploads + 1, IdleConnTimeout: silence / 2,
-	}
-	if caFile != "" {
-		pem, err := os.ReadFile(caFile)
-		if err != nil {
-			return nil, err
-		}
-		t.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
-		if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%s has no certificate", caFile)
-		}
-	}
-	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}, nil
-}
-
-// conn is a connection on which some byte must move in each period of silence.
-type conn struct {
-	net.Conn
-	silence time.Duration
-}
-
-func (c *conn) Read(b []byte) (int, error) {
-	c.SetReadDeadline(time.Now().Add(c.silence))
-	return c.Conn.Read(b)
-}
-
-// Write extends the time for the answer too, which a Read awaits meanwhile.
-func (c *conn) Write(b []byte) (int, error) {
-	c.SetDeadline(time.Now().Add(c.silence))
-	n, err := c.Conn.Write(b)
-	c.SetDeadline(time.Now().Add(c.silence))
-	return n, err
 }

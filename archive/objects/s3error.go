@@ -38,7 +38,7 @@ func cause(ctx context.Context, err error) error {
 		return nil
 	}
 	if ctx.Err() != nil {
-		return ctx.Err()
+		return ended(ctx)
 	}
 	var tries *retry.MaxAttemptsError
 	if errors.As(err, &tries) {
@@ -50,8 +50,8 @@ func cause(ctx context.Context, err error) error {
 	switch errors.As(err, &response); {
 	case errors.As(err, &api):
 		return codeError(api, response)
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("the server did not respond: %w", syscall.ETIMEDOUT)
+	case errors.Is(err, errSilent), errors.Is(err, os.ErrDeadlineExceeded):
+		return errSilent
 	case errors.As(err, &web):
 		return web.Err
 	}

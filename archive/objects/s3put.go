@@ -115,7 +115,7 @@ func (u *s3Upload) whole(ctx context.Context, b []byte) error {
 		_, err := u.client.PutObject(ctx, &s3.PutObjectInput{
 			Bucket: &u.bucket.bucket, Key: u.name(u.key), Body: bytes.NewReader(b), ChecksumCRC32C: checksum(b),
 			IfNoneMatch: u.condition(), StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
-		})
+		}, wholeObject)
 		return err
 	})
 }
@@ -142,7 +142,7 @@ func (u *s3Upload) inParts(ctx context.Context, first []byte, body io.Reader) er
 	out, err := u.client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
 		Bucket: &u.bucket.bucket, Key: u.name(u.key), ChecksumAlgorithm: types.ChecksumAlgorithmCrc32c,
 		StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
-	})
+	}, withoutData)
 	if err != nil {
 		return cause(ctx, err)
 	}
@@ -207,7 +207,7 @@ func (u *s3Upload) sendPart(ctx context.Context, id *string, nr int32, b []byte)
 	sum := checksum(b)
 	out, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
 		Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: bytes.NewReader(b), ChecksumCRC32C: sum,
-	})
+	}, onePart)
 	if err != nil {
 		return types.CompletedPart{}, err
 	}
@@ -219,16 +219,21 @@ func (u *s3Upload) complete(ctx context.Context, id *string, parts []types.Compl
 		_, err := u.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
 			Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, IfNoneMatch: u.condition(),
 			MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
-		}, func(o *s3.Options) { o.HTTPClient, o.Retryer = u.patient, patientRetryer{o.Retryer} })
+		}, assembly)
 		return err
 	})
 }
 
-// abort removes the parts of an upload, also after the end of the context. If it fails, sweep does that later.
-func (b *bucket) abort(ctx context.Context, name, id *string) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), silence)
+// abort removes the parts of an upload, also for a moment after the end of the context. If it fails,
+// sweep does that later.
+func (b *bucket) abort(caller context.Context, name, id *string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(caller), silence)
 	defer cancel()
-	b.client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &b.bucket, Key: name, UploadId: id})
+	stop := context.AfterFunc(caller, func() { time.AfterFunc(cleanupTime, cancel) })
+	defer stop()
+	b.client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{
+		Bucket: &b.bucket, Key: name, UploadId: id,
+	}, withoutData)
 }
 
 // sweep removes uploads that killed writers left. Errors can wait for the next sweep.
@@ -239,7 +244,7 @@ func (b *bucket) sweep(ctx context.Context) {
 	}
 	pages := s3.NewListMultipartUploadsPaginator(b.client, &s3.ListMultipartUploadsInput{Bucket: &b.bucket, Prefix: &prefix})
 	for pages.HasMorePages() {
-		page, err := pages.NextPage(ctx)
+		page, err := pages.NextPage(ctx, withoutData)
 		if err != nil {
 			return
 		}
@@ -257,7 +262,7 @@ func (b *bucket) idle(ctx context.Context, u types.MultipartUpload) bool {
 	newest := aws.ToTime(u.Initiated)
 	pages := s3.NewListPartsPaginator(b.client, &s3.ListPartsInput{Bucket: &b.bucket, Key: u.Key, UploadId: u.UploadId})
 	for time.Since(newest) > idleTime && pages.HasMorePages() {
-		page, err := pages.NextPage(ctx)
+		page, err := pages.NextPage(ctx, withoutData)
 		if err != nil {
 			return false
 		}

@@ -27,7 +27,8 @@ type objectReader struct {
 	body     io.ReadCloser
 	next     int64
 	left     int64
-	attempts int // without a byte
+	attempts int      // without a byte
+	retryer  *retryer // of these attempts
 }
 
 func (b *bucket) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
@@ -74,7 +75,7 @@ func (r *objectReader) request() (*s3.GetObjectOutput, error) {
 	default:
 		in.ChecksumMode = types.ChecksumModeEnabled // the library compares it at the end
 	}
-	out, err := r.b.client.GetObject(r.ctx, in)
+	out, err := r.b.client.GetObject(r.ctx, in, withoutData)
 	if err != nil {
 		return nil, err
 	}
@@ -116,16 +117,19 @@ func (r *objectReader) Read(p []byte) (int, error) {
 
 // resume replaces a broken connection, unless the error is about the content.
 func (r *objectReader) resume(err error) error {
-	r.attempts++
-	if r.ctx.Err() != nil || r.left <= 0 || r.attempts >= maxAttempts || errors.Is(err, fs.ErrClosed) {
+	if r.attempts++; r.attempts == 1 {
+		r.retryer = quickRetryer(retryTime)
+	}
+	if r.ctx.Err() != nil || r.left <= 0 || r.attempts >= maxAttempts || errors.Is(err, fs.ErrClosed) ||
+		!r.retryer.persists(err) {
 		return cause(r.ctx, err)
 	}
 	r.body.Close()
-	delay, _ := r.b.client.Options().Retryer.RetryDelay(r.attempts, err)
+	delay, _ := r.retryer.RetryDelay(r.attempts, err)
 	select {
 	case <-time.After(delay):
 	case <-r.ctx.Done():
-		return r.ctx.Err()
+		return ended(r.ctx)
 	}
 	_, err = r.request()
 	return cause(r.ctx, err)

@@ -4,10 +4,13 @@ package objects
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"syscall"
 	"time"
+
+	"scoutfs/archive/internal/progress"
 )
 
 // stallTime is how long one operation of a disk or a request to a server may make no progress: more than
@@ -22,10 +25,22 @@ type session struct {
 	// err is why the caller does not wait any longer; no operation is started after it.
 	err   error
 	ended bool
+	steps steps
+	done  <-chan struct{} // of the context of the last operation
+}
+
+// steps lets a long operation say that it advances. The zero value ignores that.
+type steps chan struct{}
+
+func (s steps) report() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
 }
 
 func newSession() *session {
-	s := &session{jobs: make(chan func(), 2)}
+	s := &session{jobs: make(chan func(), 2), steps: make(steps, 1)}
 	go func() {
 		for job := range s.jobs {
 			job()
@@ -37,31 +52,41 @@ func newSession() *session {
 // start begins an operation. The returned function waits for it and must be called before the next start.
 func (s *session) start(ctx context.Context, op func() error) (wait func() error) {
 	if s.err == nil {
-		s.err = ctx.Err()
+		s.err, s.done = ended(ctx), ctx.Done()
 	}
 	if s.err != nil {
 		return func() error { return s.err }
 	}
 	done := make(chan error, 1)
 	s.jobs <- func() { done <- op() }
+	return func() error { return s.wait(ctx, done) }
+}
+
+// wait counts its time from now: the caller may have spent any time on other work since start.
+func (s *session) wait(ctx context.Context, done <-chan error) error {
 	timer := time.NewTimer(stallTime)
-	return func() error {
-		defer timer.Stop()
+	defer timer.Stop()
+	for s.err == nil {
 		select {
 		case err := <-done:
+			progress.Report(ctx)
 			return err
+		case <-s.steps:
+			progress.Report(ctx)
+			timer.Reset(stallTime)
 		case <-ctx.Done():
-			s.err = ctx.Err()
+			s.err = ended(ctx)
 		case <-timer.C:
 			s.err = fmt.Errorf("the disk or file server did not respond for %v: %w", stallTime, syscall.ETIMEDOUT)
 		}
-		return s.err
 	}
+	return s.err
 }
 
 func (s *session) do(ctx context.Context, op func() error) error { return s.start(ctx, op)() }
 
-// end runs cleanup after all other operations. If the disk responds, it waits for that.
+// end runs cleanup after all other operations. If the disk responds, it waits for that, but only
+// for a moment after the end of the context.
 func (s *session) end(cleanup func()) {
 	if s.ended {
 		return
@@ -70,14 +95,19 @@ func (s *session) end(cleanup func()) {
 	done := make(chan struct{})
 	s.jobs <- func() { cleanup(); close(done) }
 	close(s.jobs)
-	if s.err != nil {
+	if errors.Is(s.err, syscall.ETIMEDOUT) {
 		return
 	}
-	s.err = fs.ErrClosed
-	timer := time.NewTimer(stallTime)
-	defer timer.Stop()
+	if s.err == nil {
+		s.err = fs.ErrClosed
+	}
 	select {
 	case <-done:
-	case <-timer.C:
+	case <-time.After(stallTime):
+	case <-s.done:
+		select {
+		case <-done:
+		case <-time.After(cleanupTime):
+		}
 	}
 }

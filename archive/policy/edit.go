@@ -27,7 +27,7 @@ func WithAddresses(text string, addresses map[string]string) (string, error) {
 			return "", fmt.Errorf("the policy is not valid with the new address of %s: %w", name, err)
 		}
 		if p.Destinations[name] != addresses[name] {
-			return "", invalid{fmt.Errorf("the address of %s cannot be changed: list it once, under [destinations]", name)}
+			return "", invalid{fmt.Errorf("the address of %s cannot be set: list it under [destinations]", name)}
 		}
 	}
 	return text, nil

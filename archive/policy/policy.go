@@ -172,8 +172,8 @@ func (p *Policy) validate() error {
 			return fmt.Errorf("destination %s: the address must start with / or s3://", name)
 		}
 		if redactAddress(address) != address {
-			return fmt.Errorf("destination %s: write the address without user or password, and without keys, since dumps "+
-				"keep the policy: credentials come from the environment or ~/.aws/credentials", name)
+			return fmt.Errorf("destination %s: write the address without user or password, and without keys, "+
+				"since dumps keep the policy: credentials come from the environment or ~/.aws/credentials", name)
 		}
 	}
 	for _, by := range p.Quota.By {

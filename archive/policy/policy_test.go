@@ -78,15 +78,18 @@ func TestLaterSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := p.Rules[0]
-	if p.ScrubEvery.Duration != 180*day || p.ScrubRate.Bytes != 20<<20 || r.CopyWithin != nil || r.VerifyBeforeRelease != nil {
+	if p.ScrubEvery.Duration != 180*day || p.ScrubRate.Bytes != 20<<20 ||
+		r.CopyWithin != nil || r.VerifyBeforeRelease != nil {
 		t.Errorf("the defaults are %+v", p)
 	}
-	text = strings.NewReplacer(`# scrub_every = "180d"`, `scrub_every = "0"`, `# scrub_rate = "20M"`, "scrub_rate = 5").Replace(text)
+	text = strings.NewReplacer(`# scrub_every = "180d"`, `scrub_every = "0"`,
+		`# scrub_rate = "20M"`, "scrub_rate = 5").Replace(text)
 	if p, err = load(text + "copy_within = '1d'\nverify_before_release = '0'"); err != nil {
 		t.Fatal(err)
 	}
 	r = p.Rules[0]
-	if p.ScrubEvery.Duration != 0 || p.ScrubRate.Bytes != 5 || r.CopyWithin.Duration != day || r.VerifyBeforeRelease.Duration != 0 {
+	if p.ScrubEvery.Duration != 0 || p.ScrubRate.Bytes != 5 ||
+		r.CopyWithin.Duration != day || r.VerifyBeforeRelease.Duration != 0 {
 		t.Errorf("the settings are %+v", p)
 	}
 	for _, key := range []string{"copy_within", "verify_before_release"} {

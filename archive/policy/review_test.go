@@ -32,10 +32,12 @@ func TestReview(t *testing.T) {
 		before("path = '*/*'; " + none):         nil,
 		before("name = '*.*'; " + none):         nil,
 
-		before("path = ''; name = '*.o'; " + none):                     {`mistake: rule 1: path = "" matches every file`},
-		before("path = '/'; name = '*.o'; " + none):                    {`warning: rule 1: path = "/" matches every file`},
-		before("min_size = 2; max_size = 1; " + both):                  {"mistake: rule 1 can never apply, because min_size"},
-		before("min_age = '2d'; max_age = '1d'; " + both):              {"mistake: rule 1 can never apply, because min_age"},
+		before("path = ''; name = '*.o'; " + none):  {`mistake: rule 1: path = "" matches every file`},
+		before("path = '/'; name = '*.o'; " + none): {`warning: rule 1: path = "/" matches every file`},
+
+		before("min_size = 2; max_size = 1; " + both):     {"mistake: rule 1 can never apply, because min_size"},
+		before("min_age = '2d'; max_age = '1d'; " + both): {"mistake: rule 1 can never apply, because min_age"},
+
 		before("name = '" + strings.Repeat("{a,b}", 7) + "'; " + both): {"warning: rule 1: the braces"},
 
 		two("path = 'a'", "path = '/a/b*'"):               {shadowed},
@@ -65,8 +67,9 @@ func TestReview(t *testing.T) {
 		at("s3://b", "s3://b/p"):                  {"mistake: destination b is inside destination a"},
 		at("s3://b?endpoint=http://x", "s3://b?endpoint=http://y"): nil,
 	}
-	for _, condition := range []string{`path = ""`, `path = "/"`, `path = "."`, `path = "*"`, `path = "**"`, `path = ".."`,
-		`path = "**/*"`, `path = "{a,*}"`, `path = "a/.."`, `name = ""`, `name = "*"`, `name = "?*"`, `user = ""`} {
+	for _, condition := range []string{`path = ""`, `path = "/"`, `path = "."`, `path = "*"`, `path = "**"`,
+		`path = ".."`, `path = "**/*"`, `path = "{a,*}"`, `path = "a/.."`,
+		`name = ""`, `name = "*"`, `name = "?*"`, `user = ""`} {
 		cases[before(condition+"; "+none)] = []string{"mistake: rule 1: " + condition + " matches every file", shadowed,
 			"mistake: no rule that can apply"}
 	}
@@ -99,7 +102,8 @@ func TestTop(t *testing.T) {
 
 // TestDeepPaths would not finish if matching tried each way to divide a path among the ** of a pattern.
 func TestDeepPaths(t *testing.T) {
-	p, err := load("[destinations]\na = '/a'\n[[rule]]\nno_archive = true\npath = '**/a*/**/*a/**/{a*,b}/**/*a*a*/**/end'")
+	p, err := load("[destinations]\na = '/a'\n[[rule]]\nno_archive = true\n" +
+		"path = '**/a*/**/*a/**/{a*,b}/**/*a*a*/**/end'")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -50,8 +50,8 @@ func TestCredentials(t *testing.T) {
 		}
 	}
 	for _, address := range []string{
-		"/a:b@c?key=1", "s3://keys/user@host/a%40b", "s3://b?profile=secret-key@x&endpoint=http%3A%2F%2F[::1]:9000", "s3://b?typo=1",
-		"s3://b/a@b?endpoint=https://auth.example:443/",
+		"/a:b@c?key=1", "s3://keys/user@host/a%40b", "s3://b?profile=secret-key@x&endpoint=http%3A%2F%2F[::1]:9000",
+		"s3://b?typo=1", "s3://b/a@b?endpoint=https://auth.example:443/",
 	} {
 		text := New([]string{address})
 		if p, err := Parse([]byte(text)); err != nil || p.Text != text {
@@ -64,7 +64,8 @@ func TestCredentials(t *testing.T) {
 func TestMisplacedCredentials(t *testing.T) {
 	const address = "s3://KEY:HIDDEN@b"
 	for _, form := range []string{
-		"b = %s", `b = "%s`, `"%s" = "/b"`, `"%[1]s" = "/b"` + "\n" + `"%[1]s" = "/b"`, `b = ["%s"]`, `b = " %s"`, `["%s"]`,
+		"b = %s", `b = "%s`, `"%s" = "/b"`, `"%[1]s" = "/b"` + "\n" + `"%[1]s" = "/b"`,
+		`b = ["%s"]`, `b = " %s"`, `["%s"]`,
 		"[objects]\nsize = '%s'", "[objects]\nwait = '%s'", "[objects]\n'%s' = 1", "[quota]\nby = ['%s']",
 		"[[rule]]\ncopies = [{ to = '%s' }]", "[[rule]]\nno_archive = true\nuser = '%s'",
 	} {
@@ -94,11 +95,14 @@ func TestWithAddresses(t *testing.T) {
 		if err != nil {
 			t.Fatal(spelling, err)
 		}
-		if p, err := Parse([]byte(text)); err != nil || !maps.Equal(p.Destinations, want) || !strings.HasSuffix(text, "# stays") {
+		p, err := Parse([]byte(text))
+		if err != nil || !maps.Equal(p.Destinations, want) || !strings.HasSuffix(text, "# stays") {
 			t.Errorf("%s\nbecomes\n%s\n%v", spelling, text, err)
 		}
 	}
-	for name, address := range map[string]string{"a": "relative", "b": "/\xff", "c": "s3://KEY:HIDDEN@b", "d = '/d'\ne": "/e"} {
+	for name, address := range map[string]string{
+		"a": "relative", "b": "/\xff", "c": "s3://KEY:HIDDEN@b", "d = '/d'\ne": "/e",
+	} {
 		_, err := WithAddresses(spellings[0]+oneRule, map[string]string{name: address})
 		if !errors.Is(err, syscall.EINVAL) || strings.Contains(err.Error(), "HID") {
 			t.Errorf("%q = %q: %v", name, address, err)
@@ -130,7 +134,8 @@ func TestBounds(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add(New([]string{"/a", "s3://b/p?endpoint=http://h:1"}))
 	for _, spelling := range spellings {
-		f.Add(spelling + oneRule + "path = 'a/**/{b,[c-d]*}'\nname = '*.o'\nmin_size = '1k'\ncopy_within = '1d'" + oneRule)
+		f.Add(spelling + oneRule + "path = 'a/**/{b,[c-d]*}'\nname = '*.o'\n" +
+			"min_size = '1k'\ncopy_within = '1d'" + oneRule)
 	}
 	for address := range secrets {
 		f.Add("destinations.a = '" + address + "' # " + address + oneRule)
@@ -157,7 +162,8 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("%q has the top %q", r.Path, top)
 			}
 		}
-		if _, err := WithAddresses(text, map[string]string{p.Names()[0]: "/new", "added": "/added"}); err != nil && len(text) < MaxSize/2 {
+		_, err = WithAddresses(text, map[string]string{p.Names()[0]: "/new", "added": "/added"})
+		if err != nil && len(text) < MaxSize/2 {
 			t.Fatal(err)
 		}
 	})
