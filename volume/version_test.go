@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"fmt"
 	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -314,5 +316,44 @@ func testVersionWhileWriterWaits(t *testing.T) {
 		t.Errorf("version %d after a write to version %d", now, version)
 	}
 	f.m.close()
+	w.check()
+}
+
+// Writers of one file finish while programs on both mounts poll its version, and lose no block.
+func TestVersionPolled(t *testing.T) {
+	w := newWorld(t, 2)
+	a, b := w.quietMount(), w.quietMount()
+	f := w.newVersionFile(t, a, "f")
+	const writers, blocks, rounds = 4, 64, 3
+	var writing, polling sync.WaitGroup
+	var done atomic.Bool
+	for _, m := range []*mount{a, b} {
+		polling.Go(func() {
+			for n, last := 0, uint64(0); n < 200 && !done.Load(); n++ {
+				now, err := m.v().GetVersion(&volume.Caller{}, f.ino)
+				if err != nil || now.DataVersion < last {
+					t.Errorf("version %d after %d: %v", now.DataVersion, last, err)
+				}
+				last = now.DataVersion
+			}
+		})
+	}
+	for i := range writers {
+		writing.Go(func() {
+			for n := i; n < rounds*blocks; n += writers {
+				if _, err := writeBlock(a.v(), f.ino, n%blocks, byte(1+n/blocks)); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	writing.Wait()
+	done.Store(true)
+	polling.Wait()
+	want := pattern(versionFileSize, 1)
+	copy(want, bytes.Repeat([]byte{rounds}, blocks*blockSize))
+	b.holds(t, "overwritten", f.ino, want)
+	b.close()
+	a.close()
 	w.check()
 }

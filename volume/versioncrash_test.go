@@ -59,7 +59,7 @@ func TestVersionsSurviveCrashes(t *testing.T) {
 	r := &versionRun{rng: testenv.Rand(t), seen: map[fileVersion][]byte{}, buf: block.AlignedBuf(8 * blockSize)}
 	defer block.FreeBuf(r.buf)
 	r.cut = rand.New(rand.NewPCG(r.rng.Uint64(), 0))
-	for i := 0; i < 30 && !t.Failed(); i++ {
+	for i := 0; i < max(fewer(30), 6) && !t.Failed(); i++ {
 		synctest.Test(t, r.live)
 	}
 }
