@@ -13,7 +13,8 @@ import (
 // A request that waits for archived data may wait for hours, and the kernel keeps a page locked for it: the page that is
 // read, or the last page of a write that fills a part of it. An invalidation must not wait for that page: other
 // mounts need the lock of the inode, and the archive software opens the file to stage its data. So these pages are left
-// out. The request acquires the cluster lock again when it continues.
+// out. The request acquires the cluster lock again when it continues. A write that waits for free space counts as such a
+// request.
 //
 // The kernel also reads ahead in the background, with few requests at a time for a whole mount. Such a
 // read fails if the data is archived. The kernel then sends one READ for each page that a program needs:

@@ -25,6 +25,7 @@ func (l *liveOptions) store(o MountOptions) {
 	l.tunables.RegionPrealloc.Store(!o.DataPreallocContigOnly)
 	l.tunables.InoAllocPerLock.Store(o.InoAllocPerLock)
 	l.tunables.OrphanScanDelay.Store(int64(milliseconds(o.OrphanScanDelayMS)))
+	l.tunables.SpaceWait.Store(int64(milliseconds(o.ENOSPCWaitMS)))
 }
 
 func (l *liveOptions) snapshot() *MountOptions { return l.o.Load() }

@@ -22,6 +22,7 @@ type MountOptions struct {
 	ACL                    bool   // POSIX ACLs are on
 	DataPreallocBlocks     uint64 // 4 KiB blocks
 	DataPreallocContigOnly bool
+	ENOSPCWaitMS           uint64
 	InoAllocPerLock        uint64
 	LockIdleCount          uint64
 	LockRevokeMS           uint64
@@ -76,6 +77,10 @@ var numberOptions = []numberOption{
 		min: 0, max: 1, def: 1,
 		get: func(o *MountOptions) uint64 { return boolNumber(o.DataPreallocContigOnly) },
 		set: func(o *MountOptions, v uint64) { o.DataPreallocContigOnly = v == 1 }},
+	{name: "enospc_wait_ms", help: "wait of a writer for free data blocks before ENOSPC",
+		min: 0, max: 86400000, def: 0,
+		get: func(o *MountOptions) uint64 { return o.ENOSPCWaitMS },
+		set: func(o *MountOptions, v uint64) { o.ENOSPCWaitMS = v }},
 	{name: "ino_alloc_per_lock", help: "inodes that share a lock",
 		min: 1, max: format.LockGroup, def: 1024,
 		get: func(o *MountOptions) uint64 { return o.InoAllocPerLock },

@@ -101,6 +101,7 @@ func (m *Mount) sysfsChildren() []*Node {
 		file("format_version", func() string { return fmt.Sprintf("%d\n", m.super.FmtVers) }),
 		file("fsid", func() string { return hex16(m.super.Hdr.Fsid) + "\n" }),
 		file("rid", func() string { return hex16(uint64(m.rid)) + "\n" }),
+		file("space_waiters", func() string { return fmt.Sprintf("%d\n", m.spaceWaiters()) }),
 		dynamicDir("counters", m.counterNodes),
 		dir("mount_options", m.optionNodes()...),
 		dir("srch", m.compactDelayNode()),
@@ -128,6 +129,13 @@ func (m *Mount) debugfsChildren() []*Node {
 		dump("messages", m.dumpMessages),
 		m.triggers.node(),
 	}
+}
+
+func (m *Mount) spaceWaiters() int {
+	if v := m.vol.Load(); v != nil {
+		return v.SpaceWaiters()
+	}
+	return 0
 }
 
 // dropQuota makes the next quota checks read rules and totals again.

@@ -25,6 +25,7 @@ var liveOptions = []struct {
 }{
 	{"data_prealloc_blocks", 1, 1<<52 - 1, 2048},
 	{"data_prealloc_contig_only", 0, 1, 1},
+	{"enospc_wait_ms", 0, 86400000, 0},
 	{"ino_alloc_per_lock", 1, 1024, 1024},
 	{"lock_idle_count", 32, 100000, 10000},
 	{"lock_revoke_timeout_ms", 20000, 3600000, 60000},

@@ -17,7 +17,7 @@ import (
 
 // Caller is the thread that makes a call, and how the call is interrupted. *Caller is a
 // [context.Context] that is done when Cancel is closed. Then calls that wait for
-// archived data return EINTR; other waits end only if the
+// archived data or space return EINTR; other waits end only if the
 // caller is dying as well. It is used only during the call and must not be nil. The zero
 // value is root and cannot be interrupted.
 type Caller struct {
@@ -69,7 +69,7 @@ type KernelRequest struct {
 	// the kernel ignores the size if a revocation comes before the reply.
 	SizeReply bool
 
-	Sleeper Sleeper // is told of waits for archived data; may be nil
+	Sleeper Sleeper // is told of waits for archived data or space; may be nil
 }
 
 // kernelRequest returns c.Kernel, or what the deprecated fields say.
@@ -98,8 +98,8 @@ func (l *Listing) last(in *format.Inode, pos uint64) uint64 {
 	return min(max(end, 1)-1, lastPos)
 }
 
-// Sleeper is notified when a call begins to wait for archived data, without any lock, and when it
-// continues.
+// Sleeper is notified when a call begins to wait for archived data or space, without any lock, and
+// when it continues.
 type Sleeper interface{ Asleep(bool) }
 
 // Capabilities that this package asks for.
@@ -338,6 +338,7 @@ type Tunables struct {
 	RegionPrealloc     atomic.Bool   // true: data_prealloc_contig_only=0
 	InoAllocPerLock    atomic.Uint64 // 1..1024, default 1024
 	OrphanScanDelay    atomic.Int64  // nanoseconds, default 10 s
+	SpaceWait          atomic.Int64  // nanoseconds for which a call waits for data blocks, default 0
 }
 
 // Options of [Open]. All fields without a default are required.

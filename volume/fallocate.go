@@ -164,7 +164,7 @@ func (o *op) fallocateStep(s *inodeEdit, f *fallocating) (zeroed bool, err error
 			b = to
 			continue
 		}
-		blkno, got, err := o.tx.AllocData(min(to-b, maxFallocate))
+		blkno, got, err := o.allocData(min(to-b, maxFallocate))
 		if err != nil {
 			if b == f.b || !isSpace(err) {
 				return false, err

@@ -11,7 +11,8 @@ import (
 	"scoutfs/format"
 )
 
-// ErrRestart is the error of a call that met archived data during [Volume.RestartWaits]. The call can be repeated.
+// ErrRestart is the error of a call that would wait for archived data or space during
+// [Volume.RestartWaits]. The call can be repeated.
 var ErrRestart = errors.New("volume: the call has to be repeated")
 
 // PausingKernel is a [KernelCache] whose requests may be held back.
@@ -62,7 +63,8 @@ func (v *Volume) PauseWork() (idle bool) { return v.work.Pause() }
 // ResumeWork undoes PauseWork.
 func (v *Volume) ResumeWork() { v.work.Resume() }
 
-// RestartWaits makes calls that block for archived data fail with [ErrRestart], now and until stop is called. Deferred reads go on waiting.
+// RestartWaits makes calls that block for archived data or space fail with [ErrRestart], now and
+// until stop is called. Deferred reads go on waiting.
 func (v *Volume) RestartWaits() (stop func()) {
 	w := &v.waits
 	w.mu.Lock()
@@ -83,6 +85,11 @@ func (w *waiters) restarted(t *waiter) <-chan struct{} {
 	if t.op == waitPages { // another call ends that wait soon
 		return nil
 	}
+	return w.onRestart()
+}
+
+// onRestart returns a channel that RestartWaits closes.
+func (w *waiters) onRestart() <-chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.restart == nil {

@@ -154,6 +154,7 @@ func (v *Volume) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 		defer k.BeginRevocation()()
 	}
 	grp := group(format.Ino(lk.Start.First))
+	defer v.space.needPages(inodesOfGroup(grp))()
 	if new == format.LockNull && v.refs.hasDirs(grp) {
 		v.kernel.InvalidateNames()
 	}

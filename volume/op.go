@@ -65,6 +65,8 @@ type op struct {
 
 	wait killableContext // of all waits but those for archived data
 
+	noData bool // the last allocation of this attempt has found no data blocks
+
 	locks   [maxLocks]held
 	nlocks  int
 	nindex  int // locks from here on are those of index groups

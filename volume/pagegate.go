@@ -50,8 +50,7 @@ func (o *op) closePages() (open func()) {
 	o.gatePages(1)
 	if o.v.kernel != nil {
 		for i := range o.inodes[:o.ninodes] {
-			o.v.kernel.InvalidateInode(o.inodes[i].ino, true)
-			o.v.syncPages([]format.Ino{o.inodes[i].ino})
+			o.v.flushPages(o.inodes[i].ino)
 		}
 	}
 	return func() {
@@ -60,6 +59,14 @@ func (o *op) closePages() (open func()) {
 			o.v.waits.wakeIf(o.inodes[i].ino, func(w *waiter) bool { return w.op == waitPages })
 		}
 	}
+}
+
+// flushPages makes the kernel write back and drop the pages of an inode whose cluster lock the
+// caller holds.
+func (v *Volume) flushPages(ino format.Ino) {
+	defer v.space.needPages(inoRange{ino, ino})()
+	v.kernel.InvalidateInode(ino, true)
+	v.syncPages([]format.Ino{ino})
 }
 
 // gatePages changes the gate under the inodes' mutexes: a read has either looked at

@@ -93,7 +93,7 @@ func (v *Volume) stage(c *Caller, ino format.Ino, st *staging) error {
 		}
 	}
 	if st.replaced && v.kernel != nil {
-		v.kernel.InvalidateInode(ino, true)
+		v.flushPages(ino)
 	}
 	return err
 }

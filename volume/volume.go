@@ -49,6 +49,7 @@ type Volume struct {
 	writers writers
 	inos    [2]inoPool // directories, others
 	waits   waiters
+	space   spaceWaits
 	atimes  atimes
 	growth  growth
 	pages   pageGate
@@ -142,7 +143,7 @@ func (v *Volume) Close(ctx context.Context) error {
 }
 
 // Abort is for a forced unmount, beside aborting the engine: calls that wait
-// for archived data fail with ENOLINK, and background work ends. It does not
+// for archived data or space fail with ENOLINK, and background work ends. It does not
 // wait. Close must still be called.
 func (v *Volume) Abort() {
 	v.waits.close(syscall.ENOLINK)

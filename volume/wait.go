@@ -84,6 +84,13 @@ func (w *waiters) close(err error) {
 	}
 }
 
+// closedWith returns the error that close was given.
+func (w *waiters) closedWith() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.closed
+}
+
 // wakeAll makes all waiters of ino look again.
 func (w *waiters) wakeAll(ino format.Ino) {
 	w.mu.Lock()
@@ -187,18 +194,24 @@ type offlineError struct{ w *waiter }
 
 func (e *offlineError) Error() string { return "volume: data is archived" }
 
-// await repeats a call's attempts until one does not meet archived data. Between
-// attempts it holds nothing and waits for the data, or for the caller to be
-// interrupted, which gives EINTR.
-func (o *op) await(attempt func() error) error {
+// await repeats a call's attempts until one neither meets archived data nor may wait for data
+// blocks. Between attempts it holds nothing and waits, until the caller is interrupted, which gives
+// EINTR.
+func (o *op) await(attempt func() error) (err error) {
+	var space spaceWaiter
+	defer func() { o.endSpaceWait(&space, err) }()
 	for {
-		err := attempt()
-		off, ok := err.(*offlineError)
-		if !ok {
+		o.noData = false
+		err = attempt()
+		if off, ok := err.(*offlineError); ok {
+			o.unlock()
+			err = o.sleep(off.w)
+		} else if o.mayWaitForSpace(&space, err) {
+			err = o.sleepForSpace(&space)
+		} else {
 			return err
 		}
-		o.unlock()
-		if err := o.sleep(off.w); err != nil {
+		if err != nil {
 			return err
 		}
 	}

@@ -34,7 +34,7 @@ func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags 
 	if w.killed {
 		v.attrsChanged(ino)
 	}
-	if err != nil && (w.done == 0 || o.kernel.Pages) {
+	if err != nil && (w.done == 0 || o.kernel.Pages || err == ErrRestart && !w.add) {
 		return 0, Attr{}, err
 	}
 	if flags&WriteSync != 0 {
@@ -71,6 +71,9 @@ func (o *op) write(ino format.Ino, w *writing) error {
 	}
 	if err := o.readInode(s.lk, ino, &s.in); err != nil {
 		return err
+	}
+	if w.add && w.done > 0 && s.in.Size != w.off+uint64(w.done) {
+		return nil // the end has moved while the append waited: the count is short
 	}
 	if s.in.Flags&format.InodeRetention != 0 {
 		return syscall.EPERM
@@ -284,7 +287,7 @@ func (o *op) mapRun(w *window, pol policy, b, last, online uint64) (n uint64, fr
 		return n, true, w.set(x)
 	}
 	r := pol.plan(w, b, online)
-	blkno, got, err := o.tx.AllocData(r.want)
+	blkno, got, err := o.allocData(r.want)
 	if err != nil {
 		return 0, false, err
 	}

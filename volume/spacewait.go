@@ -1,0 +1,199 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"scoutfs/format"
+)
+
+// A call that finds no data blocks may wait for an archive to release some. The server does not
+// announce free blocks: a mount gets them with a commit, which each attempt causes. So only one of
+// the waiting calls tries again after each pause, and the others follow when it has found blocks.
+// See doc/semantics.md#waiting-for-space.
+
+const (
+	// spacePause is the time between two attempts of a mount's waiting calls.
+	spacePause = 250 * time.Millisecond
+	// maxWaitingWritebacks is how many write-backs of pages may wait. The kernel sends only 512
+	// background requests at once, and reads and revocations need some of them.
+	maxWaitingWritebacks = 192
+)
+
+// spaceWaits is what the calls share that wait for data blocks.
+type spaceWaits struct {
+	calls      atomic.Int64 // from their first wait until they return
+	writebacks atomic.Int64 // those of them that write pages back
+
+	mu      sync.Mutex
+	nextTry time.Time        // +checklocks:mu
+	found   chan struct{}    // closed when a call has found blocks; may be nil; +checklocks:mu
+	needed  map[inoRange]int // see needPages; +checklocks:mu
+	urged   chan struct{}    // closed when needed grows; may be nil; +checklocks:mu
+}
+
+// inoRange is the inodes from first to last.
+type inoRange struct{ first, last format.Ino }
+
+func inodesOfGroup(grp uint64) inoRange {
+	first := format.Ino(grp * format.LockGroup)
+	return inoRange{first, first + format.LockGroup - 1}
+}
+
+// SpaceWaiters returns how many calls of this mount wait for free data blocks.
+func (v *Volume) SpaceWaiters() int { return int(v.space.calls.Load()) }
+
+// subscribe returns the channel that the next broadcast closes.
+func subscribe(ch *chan struct{}) <-chan struct{} {
+	if *ch == nil {
+		*ch = make(chan struct{})
+	}
+	return *ch
+}
+
+func broadcast(ch *chan struct{}) {
+	if *ch != nil {
+		close(*ch)
+		*ch = nil
+	}
+}
+
+// needPages keeps write-backs of an inode or a group from waiting, until done is called. The kernel
+// cannot drop a page before it is written, and the archive may need the lock to free space.
+func (w *spaceWaits) needPages(r inoRange) (done func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.needed == nil {
+		w.needed = make(map[inoRange]int)
+	}
+	w.needed[r]++
+	broadcast(&w.urged)
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.needed[r]--; w.needed[r] == 0 {
+			delete(w.needed, r)
+		}
+	}
+}
+
+// arePagesNeeded reports whether needPages applies to ino. The channel is closed when it may begin to.
+func (w *spaceWaits) arePagesNeeded(ino format.Ino) (bool, <-chan struct{}) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.needed[inoRange{ino, ino}] > 0 || w.needed[inodesOfGroup(group(ino))] > 0, subscribe(&w.urged)
+}
+
+func (w *spaceWaits) onFound() <-chan struct{} {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return subscribe(&w.found)
+}
+
+func (w *spaceWaits) announceFound() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	broadcast(&w.found)
+}
+
+// takeTurn reports whether the caller is the one that tries again for this pause.
+func (w *spaceWaits) takeTurn() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := time.Now()
+	if now.Before(w.nextTry) {
+		return false
+	}
+	w.nextTry = now.Add(spacePause)
+	return true
+}
+
+// allocData is [txn.Tx.AllocData]. It notes a lack of data blocks, since low metadata is ENOSPC too.
+func (o *op) allocData(want uint64) (format.Blkno, uint64, error) {
+	blkno, got, err := o.tx.AllocData(want)
+	o.noData = errors.Is(err, syscall.ENOSPC)
+	return blkno, got, err
+}
+
+// spaceWaiter is one call's wait for data blocks. The zero value has not begun.
+type spaceWaiter struct {
+	since time.Time
+	last  bool // the wait is over, and the result of the next attempt counts
+}
+
+// mayWaitForSpace reports whether a call whose attempt has failed with err waits for data blocks.
+// The first time it counts the call, and endSpaceWait has to follow.
+func (o *op) mayWaitForSpace(w *spaceWaiter, err error) bool {
+	if !o.noData || !errors.Is(err, syscall.ENOSPC) || w.last || o.v.tun.SpaceWait.Load() == 0 {
+		return false
+	}
+	if !w.since.IsZero() {
+		return true
+	}
+	all := &o.v.space
+	if o.kernel.Pages && all.writebacks.Add(1) > maxWaitingWritebacks {
+		all.writebacks.Add(-1)
+		return false
+	}
+	all.calls.Add(1)
+	w.since = time.Now()
+	return true
+}
+
+// endSpaceWait follows the last attempt of a call, whose result is err.
+func (o *op) endSpaceWait(w *spaceWaiter, err error) {
+	if w.since.IsZero() {
+		return
+	}
+	all := &o.v.space
+	all.calls.Add(-1)
+	if o.kernel.Pages {
+		all.writebacks.Add(-1)
+	}
+	if err == nil {
+		all.announceFound()
+	}
+}
+
+// sleepForSpace releases the call's locks, and returns nil when it is time for the next attempt.
+func (o *op) sleepForSpace(w *spaceWaiter) error {
+	v, ino := o.v, o.inodes[0].ino
+	o.unlock()
+	if s := o.kernel.Sleeper; s != nil {
+		s.Asleep(true)
+		defer s.Asleep(false)
+	}
+	found, tick := v.space.onFound(), time.NewTicker(spacePause)
+	defer tick.Stop()
+	for {
+		var urged <-chan struct{}
+		if o.kernel.Pages {
+			w.last, urged = v.space.arePagesNeeded(ino)
+		}
+		left := time.Duration(v.tun.SpaceWait.Load()) - time.Since(w.since) // the option may change
+		if w.last = w.last || left <= 0; w.last {
+			return nil
+		}
+		select {
+		case <-tick.C:
+			if v.space.takeTurn() {
+				return nil
+			}
+		case <-found:
+			return nil
+		case <-time.After(left):
+		case <-urged:
+		case <-v.waits.onRestart():
+			return ErrRestart
+		case <-v.stopped:
+			return v.waits.closedWith()
+		case <-o.c.Done():
+			return syscall.EINTR
+		}
+	}
+}
