@@ -1,0 +1,124 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package env is all that the archiver knows of its surroundings: the volume, the object stores, the
+// clock and its own process. No other part makes a system call, so a test can run them all on
+// simulated disks in fake time.
+package env
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/objects"
+	"scoutfs/internal/ratelog"
+)
+
+// Env is shared by the parts of one archiver.
+type Env struct {
+	Volume    Volume
+	OpenStore func(ctx context.Context, address string) (objects.Store, error)
+	// Now is the time of day, which may jump and differ between hosts. Pauses and time limits use
+	// the timers of package time, which do not.
+	Now     func() time.Time
+	Process Process
+
+	Log      *slog.Logger
+	Rare     *ratelog.Log      // for what may repeat without end
+	Progress func(bytes int64) // is told of file data that was processed
+
+	reports sync.Mutex
+}
+
+// Process identifies a process to other archivers.
+type Process struct {
+	Host  string
+	PID   int
+	Space string // the same for all processes whose numbers mean the same
+	// Exists reports whether a process of the same Space is there.
+	Exists func(pid int) bool
+}
+
+// New returns the surroundings of this process. log and progress may be nil.
+func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	if progress == nil {
+		progress = func(int64) {}
+	}
+	host, _ := os.Hostname()
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	namespace, _ := os.Readlink("/proc/self/ns/pid")
+	self := Process{
+		Host: host, PID: os.Getpid(), Space: strings.TrimSpace(string(boot)) + " " + namespace,
+		Exists: func(pid int) bool { return unix.Kill(pid, 0) != unix.ESRCH },
+	}
+	return &Env{
+		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: ratelog.New(log), Progress: progress,
+	}
+}
+
+// Since returns how long ago a time of day is. It is negative if a clock was or is wrong.
+func (e *Env) Since(t time.Time) time.Duration { return e.Now().Sub(t) }
+
+const idLayout = "20060102-150405"
+
+// NewID returns a name for an object, a dump or a member. Names sort by the time of day.
+func (e *Env) NewID() string {
+	now := e.Now().UTC()
+	return fmt.Sprintf("%s-%06d-%s", now.Format(idLayout), now.Nanosecond()/1000, RandomName())
+}
+
+// TimeOf returns when an ID was made, or the zero time if it is none.
+func TimeOf(id string) time.Time {
+	t, _ := time.Parse(idLayout, id[:min(len(id), len(idLayout))])
+	return t
+}
+
+// RandomName returns ten letters and digits.
+func RandomName() string { return strings.ToLower(rand.Text()[:10]) }
+
+// Report is the outcome of a task.
+type Report struct {
+	Time    time.Time `json:"time"` // of its end
+	Files   int64     `json:"files"`
+	Bytes   int64     `json:"bytes"`
+	Objects int64     `json:"objects"`
+	Failed  int64     `json:"failed"`          // files or objects; the log names each
+	Error   string    `json:"error,omitempty"` // the first one
+}
+
+// Add adds the counts of part to a report. Many goroutines may call it and [Env.Fail] at once.
+func (e *Env) Add(r *Report, part Report) {
+	e.reports.Lock()
+	defer e.reports.Unlock()
+	r.Files, r.Objects, r.Failed = r.Files+part.Files, r.Objects+part.Objects, r.Failed+part.Failed
+	r.Bytes, r.Error = SumOf(r.Bytes, part.Bytes), cmp.Or(r.Error, part.Error)
+}
+
+// Count adds one file to a report.
+func (e *Env) Count(r *Report, size int64) { e.Add(r, Report{Files: 1, Bytes: size}) }
+
+// Fail counts and logs the failure of one entry, after which the task goes on.
+func (e *Env) Fail(r *Report, msg, what string, err error) {
+	e.Log.Error(msg+"; fix the cause and repeat the command, or let an agent repeat it", "name", what, "err", err)
+	e.Add(r, Report{Failed: 1, Error: fmt.Sprintf("%.1000s: %.1000s", what, err)})
+}
+
+// Repeat calls fn with a pause between the calls until ctx ends.
+func (e *Env) Repeat(ctx context.Context, what string, pause time.Duration, fn func() error) {
+	for ; ctx.Err() == nil; _ = Sleep(ctx, pause) {
+		if err := fn(); err != nil && ctx.Err() == nil {
+			e.Rare.Error(what, what+" failed, trying again: see 'scoutfs archive status'", "err", err)
+		}
+	}
+}

@@ -1,0 +1,76 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package env
+
+import (
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/internal/client"
+)
+
+// Volume is a mount of the volume. The methods of [client.Mount] say what each call does.
+type Volume interface {
+	Dir() string
+	Fsid() uint64
+	AttrMask() uint64
+	MayWait() bool
+	Keep(dir format.Ino) error
+	Contains(hostDir string) bool
+	Relative(hostPath string) (string, error)
+
+	// The whole volume.
+	Commit() error
+	FlushPages() error
+	StableSeq() (uint64, error)
+	Space() (client.Space, error)
+	SpaceWaiters() (int, error)
+	Changed(first format.IocWalkEntry, last uint64, n int) ([]format.IocWalkEntry, error)
+	Allocated(first format.Ino, n int) ([]format.Ino, error)
+	Search(name string, fn func([]format.Ino) error) error
+	Totals(from [3]uint64, n int) ([]format.IocXattrTotal, error)
+	QuotaRules() ([]format.QuotaRule, error)
+	Waiting() ([]format.Ino, error)
+	FailWaiters(ino format.Ino, errno syscall.Errno) error
+
+	// One inode. These calls wait for no program, unless MayWait says so.
+	Stat(ino format.Ino) (client.Stat, error)
+	Attrs(ino format.Ino) (client.Attrs, error)
+	Names(ino format.Ino, fn func(client.Name) bool) error
+	Path(ino format.Ino) (string, error)
+	Xattrs(ino format.Ino, withUser bool, fn func(client.Xattr) (withUser bool)) error
+	SetHidden(ino format.Ino, name, value string, flags int) error
+	RemoveHidden(ino format.Ino, name string) error
+	Extents(ino format.Ino, off int64) ([]client.Extent, error)
+	ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error)
+	Stage(ino format.Ino, version uint64, off int64, b []byte) error
+	StageFrom(ino, from format.Ino, version uint64, off, n int64) error
+	StageHole(ino format.Ino, version uint64, off, n int64) error
+
+	// These take the kernel's lock of an inode, or open it. A recall must not use them on a file of
+	// a user that a program waits for.
+	Release(ino format.Ino, version uint64, size int64) error
+	Lookup(dir format.Ino, name string) (client.Stat, error)
+	ReadDir(dir format.Ino, fn func(client.DirEntry) error) error
+	Mknod(dir format.Ino, name string, mode uint32, rdev uint64) (format.Ino, error)
+	Symlink(dir format.Ino, name, target string) (format.Ino, error)
+	Link(ino, dir format.Ino, name string) error
+	Rename(oldDir format.Ino, oldName string, newDir format.Ino, newName string) error
+	Remove(dir format.Ino, name string) error
+	Readlink(ino format.Ino) (string, error)
+	Chown(ino format.Ino, uid, gid uint32) error
+	Chmod(ino format.Ino, mode uint32) error
+	SetTimes(ino format.Ino, atime, mtime client.Time) error
+	SetAttrX(ino format.Ino, x format.IocAttrX) error
+	GetXattr(ino format.Ino, name string) ([]byte, error)
+	SetXattr(ino format.Ino, name string, value []byte) error
+	RemoveXattr(ino format.Ino, name string) error
+	ReadFile(dir format.Ino, name string, limit int64) ([]byte, error)
+	WriteAt(ino format.Ino, b []byte, off int64) error
+}
+
+// List returns the entries of a directory, in no order.
+func List(v Volume, dir format.Ino) (list []client.DirEntry, _ error) {
+	err := v.ReadDir(dir, func(e client.DirEntry) error { list = append(list, e); return nil })
+	return list, err
+}
