@@ -1,0 +1,105 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package state
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/policy"
+)
+
+// goodPolicyNote has the text of the last policy that was valid.
+const goodPolicyNote = NotePrefix + "policy"
+
+// Policy returns the policy that is in force.
+func (d *Dir) Policy() *policy.Policy { return d.policy.Load() }
+
+// UsePolicy puts a policy in force for this process alone.
+func (d *Dir) UsePolicy(p *policy.Policy) { d.policy.Store(p) }
+
+// PolicyError returns what was wrong with the file when it was last loaded.
+func (d *Dir) PolicyError() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.policyErr
+}
+
+// ParsePolicy parses the text of a file, and looks up its users and groups.
+func ParsePolicy(path string, text []byte) (*policy.Policy, error) {
+	p, err := policy.Parse(text)
+	if err == nil {
+		err = p.LookupOwners()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return p, nil
+}
+
+// MaxPolicyFile is how much of a policy file is read. UTF-16 takes up to twice the bytes.
+const MaxPolicyFile = 4 * policy.MaxSize
+
+// ReadPolicy reads the policy file.
+func (d *Dir) ReadPolicy() (*policy.Policy, error) {
+	text, err := []byte(nil), error(unix.ENOENT)
+	if d.ino != 0 {
+		text, err = d.env.Volume.ReadFile(d.ino, PolicyFile, MaxPolicyFile)
+	}
+	if err != nil {
+		return nil, env.Wrap(err, "read %s", d.Path(PolicyFile))
+	}
+	return ParsePolicy(d.Path(PolicyFile), text)
+}
+
+// LoadPolicy puts the policy file in force, or the last good one if it is faulty. It takes neither
+// from a directory that users can change.
+func (d *Dir) LoadPolicy() error {
+	st, err := d.env.Volume.Stat(d.ino)
+	if err != nil {
+		return env.Wrap(err, "%s", d.Path())
+	}
+	if err := d.checkOwner(&st); err != nil {
+		return err
+	}
+	p, fileErr := d.ReadPolicy()
+	d.mu.Lock()
+	d.policyErr = fileErr
+	d.mu.Unlock()
+	good, err := d.env.Volume.GetXattr(d.ino, goodPolicyNote)
+	switch {
+	case fileErr != nil && err != nil:
+		return fileErr
+	case fileErr != nil:
+		d.env.Rare.Error("policy", "the policy file is faulty, the last good one stays in force: correct it", "err", fileErr)
+		if p, err = policy.Parse(good); err != nil {
+			return fileErr
+		}
+		_ = p.LookupOwners() // they were known when it was good
+	case p.Text != string(good):
+		_ = d.env.Volume.SetXattr(d.ino, goodPolicyNote, []byte(p.Text)) // otherwise the next time, or on a mount that can write
+	}
+	d.policy.Store(p)
+	return nil
+}
+
+// writePolicyFile replaces a file that is missing or empty. The new one appears whole.
+func (d *Dir) writePolicyFile(text string) error {
+	v, tmp := d.env.Volume, PolicyFile+"."+env.RandomName()
+	ino, err := v.Mknod(d.ino, tmp, unix.S_IFREG|0o600, 0)
+	if err == nil {
+		err = v.WriteAt(ino, []byte(text), 0)
+	}
+	if err == nil {
+		err = env.Ignore(v.Remove(d.ino, PolicyFile), unix.ENOENT)
+	}
+	if err == nil {
+		err = v.Rename(d.ino, tmp, d.ino, PolicyFile)
+	}
+	if err != nil {
+		_ = v.Remove(d.ino, tmp)
+	}
+	return env.Wrap(err, "write %s", d.Path(PolicyFile))
+}
