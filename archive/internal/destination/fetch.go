@@ -1,0 +1,243 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package destination
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/objects"
+)
+
+const (
+	// maxGap is how many bytes between two copies are read and dropped, rather than starting
+	// another request.
+	maxGap    = 16 << 20
+	pieceSize = 1 << 20
+	toTheEnd  = math.MaxInt64
+)
+
+// Place is an object in a destination.
+type Place struct{ Destination, Object string }
+
+// PlaceOf returns the object of a copy.
+func PlaceOf(c *container.Copy) Place { return Place{c.Destination, c.Object} }
+
+// Compare orders copies as a [Fetcher] reads them best.
+func Compare(x, y *container.Copy) int {
+	return cmp.Or(cmp.Compare(x.Destination, y.Destination), cmp.Compare(x.Object, y.Object), cmp.Compare(x.Offset, y.Offset))
+}
+
+// StoredBytes returns how many bytes a copy takes in its object. It is 0 for a sparse copy whose
+// record an agent of the first release has rewritten.
+func StoredBytes(c *container.Copy) int64 {
+	if c.IsSparse() {
+		return c.Stored
+	}
+	return c.Size
+}
+
+// FetchError is the failure to read a copy, as opposed to the failure to write it somewhere.
+type FetchError struct {
+	Err  error
+	Lost bool // the copy is wrong or gone; otherwise the destination does not answer, or the object is cold
+}
+
+// Error implements error.
+func (e *FetchError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *FetchError) Unwrap() error { return e.Err }
+
+// IsLost reports whether err says that a copy is wrong or gone.
+func IsLost(err error) bool {
+	e, ok := errors.AsType[*FetchError](err)
+	return ok && e.Lost
+}
+
+// Fetcher reads copies and compares their checksums. Those that were announced and are read in the
+// order of [Compare] take one request for each object. One goroutine uses a fetcher.
+type Fetcher struct {
+	// Pace is called with the number of bytes of each read, also between copies. Its error ends the
+	// reading. It may be nil.
+	Pace func(n int) error
+
+	set  *Set
+	ends map[Place]int64 // of the last announced copy
+	errs map[Place]error // an object that has failed is not tried for each of its files
+
+	at       Place
+	pos, end int64
+	body     io.Reader
+	done     func()
+	buf      []byte
+}
+
+// NewFetcher returns a fetcher. The caller must close it.
+func (set *Set) NewFetcher() *Fetcher {
+	return &Fetcher{set: set, ends: make(map[Place]int64), errs: make(map[Place]error)}
+}
+
+// Announce says that a copy will be read.
+func (f *Fetcher) Announce(c *container.Copy) {
+	f.ends[PlaceOf(c)] = max(f.ends[PlaceOf(c)], endOf(c))
+}
+
+func endOf(c *container.Copy) int64 { return env.SumOf(c.Offset, cmp.Or(StoredBytes(c), toTheEnd)) }
+
+// Close ends the request that is open. The fetcher can still be used.
+func (f *Fetcher) Close() {
+	if f.body != nil {
+		f.done()
+		f.body = nil
+	}
+}
+
+// Read writes the contents of a copy to w, and returns the ranges that it has written. What w got is
+// right only if the error is nil.
+func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (sparse.Map, error) {
+	m, err := f.Layout(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	sum := NewSum(c)
+	for _, r := range m {
+		for off := r.Off; off < r.End; {
+			piece := f.buffer(r.End - off)
+			if err := f.fill(ctx, piece); err != nil {
+				return nil, err
+			}
+			if _, err := sparse.Tee(sum, w).WriteAt(piece, off); err != nil {
+				return nil, err
+			}
+			off += int64(len(piece))
+		}
+	}
+	f.set.Get(c.Destination).Reads.Note(nil)
+	if container.Sum(sum.Finish()) != c.Sum {
+		return nil, f.lost(ctx, container.ErrDamaged)
+	}
+	return m, nil
+}
+
+// NewSum returns the kind of checksum that a copy has.
+func NewSum(c *container.Copy) *sparse.Sum {
+	if c.IsSparse() {
+		return sparse.NewBlockSum(c.Size)
+	}
+	return sparse.NewPlainSum(c.Size)
+}
+
+// Layout returns the ranges of the file that a copy has, which no checksum has confirmed yet.
+func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (sparse.Map, error) {
+	if err := f.seek(ctx, c); err != nil {
+		return nil, err
+	}
+	if !c.IsSparse() {
+		return sparse.Whole(c.Size), nil
+	}
+	m, err := sparse.Decode(env.ReaderFunc(func(b []byte) (int, error) {
+		if err := f.fill(ctx, b); err != nil {
+			return 0, err
+		}
+		return len(b), nil
+	}), c.Size)
+	if err == sparse.ErrBadMap {
+		err = f.lost(ctx, fmt.Errorf("%w: %w", err, unix.EIO))
+	}
+	return m, err
+}
+
+// seek makes the next byte the first of a copy.
+func (f *Fetcher) seek(ctx context.Context, c *container.Copy) error {
+	at := PlaceOf(c)
+	if err := f.errs[at]; err != nil {
+		return err
+	}
+	if f.body != nil && f.at == at && c.Offset >= f.pos && c.Offset <= f.pos+maxGap && endOf(c) <= f.end {
+		var err error
+		for err == nil && f.pos < c.Offset {
+			err = f.fill(ctx, f.buffer(c.Offset-f.pos))
+		}
+		if !IsLost(err) || f.errs[at] != nil { // otherwise the damage is before this copy
+			return err
+		}
+	}
+	f.Close()
+	f.Announce(c)
+	f.at, f.pos, f.end = at, c.Offset, f.ends[at]
+	n := f.end - f.pos
+	if f.end == toTheEnd {
+		n = -1
+	}
+	s, err := f.set.Store(ctx, c.Destination)
+	if err == nil {
+		f.body, f.done, err = s.Open(ctx, ObjectKey(c.Object), f.pos, n)
+	}
+	if err != nil {
+		return f.failed(ctx, err)
+	}
+	return nil
+}
+
+func (f *Fetcher) buffer(n int64) []byte {
+	if n = min(n, pieceSize); int64(len(f.buf)) < n {
+		f.buf = make([]byte, min(2*n, pieceSize))
+	}
+	return f.buf[:n]
+}
+
+// fill reads the next bytes of the object.
+func (f *Fetcher) fill(ctx context.Context, b []byte) error {
+	for len(b) > 0 {
+		n, err := f.body.Read(b)
+		b, f.pos = b[n:], f.pos+int64(n)
+		if f.Pace != nil {
+			if err := f.Pace(n); err != nil {
+				return err
+			}
+		}
+		switch {
+		case err == nil || len(b) == 0:
+		case err == io.EOF:
+			return f.lost(ctx, fmt.Errorf("the object is too short: %w", unix.EIO))
+		case errors.Is(err, unix.EIO): // a bad sector: other copies in the object may be good
+			f.Close()
+			return f.lost(ctx, err)
+		default:
+			return f.failed(ctx, err)
+		}
+	}
+	return nil
+}
+
+// lost returns the error for a copy that is wrong or gone, unless the whole disk is another one.
+func (f *Fetcher) lost(ctx context.Context, why error) error {
+	if _, err := f.set.Checked(ctx, f.at.Destination); err != nil {
+		return f.failed(ctx, fmt.Errorf("destination %s: %v", f.at.Destination, err))
+	}
+	return &FetchError{why, true}
+}
+
+// failed returns the error for an object that cannot be read.
+func (f *Fetcher) failed(ctx context.Context, err error) error {
+	f.Close()
+	if errors.Is(err, unix.ENOENT) {
+		f.errs[f.at] = f.lost(ctx, err)
+		return f.errs[f.at]
+	}
+	if !errors.Is(err, objects.ErrCold) && ctx.Err() == nil {
+		f.set.Get(f.at.Destination).Reads.Note(err)
+	}
+	f.errs[f.at] = &FetchError{err, false}
+	return f.errs[f.at]
+}

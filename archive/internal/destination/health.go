@@ -1,0 +1,54 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package destination
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	minBackoff = time.Second
+	maxBackoff = 10 * time.Minute
+)
+
+// Health is how the last uses of a destination went.
+type Health struct {
+	mu      sync.Mutex
+	failure error         // +checklocks:mu
+	backoff time.Duration // +checklocks:mu
+	retry   time.Time     // +checklocks:mu
+}
+
+// Note records the outcome of a use.
+func (h *Health) Note(err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.failure = err; err == nil {
+		h.backoff, h.retry = 0, time.Time{}
+	} else if !time.Now().Before(h.retry) {
+		h.backoff = min(max(2*h.backoff, minBackoff), maxBackoff)
+		h.retry = time.Now().Add(h.backoff)
+	}
+}
+
+// Err returns the error of the last use.
+func (h *Health) Err() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.failure
+}
+
+// Pause returns how long it takes until another use is worth a try.
+func (h *Health) Pause() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return max(time.Until(h.retry), 0)
+}
+
+// IsSuspect reports whether the last use has failed, and is not long ago.
+func (h *Health) IsSuspect() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.failure != nil && time.Since(h.retry) < maxBackoff
+}

@@ -1,0 +1,233 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package destination
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/progress"
+	"scoutfs/archive/objects"
+)
+
+// Keys of a destination.
+const (
+	ObjectsPrefix = "objects/"
+	DumpsPrefix   = objects.Readable + "dumps/"
+	OwnersPrefix  = objects.Readable + "owners/" // numbered; the last one counts
+)
+
+// ObjectKey returns the key of an object.
+func ObjectKey(id string) string { return fmt.Sprintf("%s%.8s/%s.tar", ObjectsPrefix, id, id) }
+
+// ObjectID undoes [ObjectKey].
+func ObjectID(key string) string { return strings.TrimSuffix(filepath.Base(key), ".tar") }
+
+const (
+	// stallTime is how long a call to a store may make no progress, unless its context says otherwise.
+	stallTime = 5 * time.Minute
+	// maxJSON bounds what is read of a marker, an owner or the summary of a dump, which lists objects.
+	maxJSON = 1 << 30
+)
+
+// ErrStalled says that a call to a store was given up.
+var ErrStalled = fmt.Errorf("the destination makes no progress: %w", unix.ETIMEDOUT)
+
+type stallKey struct{}
+
+// Hasty returns a context whose calls to stores fail after 10 s without progress. It is for a caller
+// that has another destination to turn to.
+func Hasty(ctx context.Context) context.Context {
+	return context.WithValue(ctx, stallKey{}, 10*time.Second)
+}
+
+// watchdog ends its context when the store has reported no progress for too long.
+type watchdog struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	timer  *time.Timer
+	limit  time.Duration
+
+	mu      sync.Mutex
+	allowed time.Duration // +checklocks:mu; after each report, 0 during a pause
+}
+
+func newWatchdog(ctx context.Context) *watchdog {
+	limit, ok := ctx.Value(stallKey{}).(time.Duration)
+	if !ok {
+		limit = stallTime
+	}
+	w := &watchdog{limit: limit, allowed: limit}
+	ctx, w.cancel = context.WithCancelCause(ctx)
+	w.timer = time.AfterFunc(limit, func() { w.cancel(ErrStalled) })
+	w.ctx = progress.With(ctx, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if w.allowed > 0 {
+			w.timer.Reset(w.allowed)
+		}
+	})
+	return w
+}
+
+// restart allows the limit and some extra time from now on.
+func (w *watchdog) restart(extra time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.allowed = w.limit + extra
+	w.timer.Reset(w.allowed)
+}
+
+// pause is for the time in which the store waits for its caller.
+func (w *watchdog) pause() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.allowed = 0
+	w.timer.Stop()
+}
+
+func (w *watchdog) stop() {
+	w.pause()
+	w.cancel(nil)
+}
+
+// explain replaces the error of a call that the watchdog has ended.
+func (w *watchdog) explain(s Store, err error) error {
+	if err != nil && err != io.EOF && context.Cause(w.ctx) == ErrStalled {
+		return fmt.Errorf("%v: for %v: %w", s, w.limit, ErrStalled)
+	}
+	return err
+}
+
+// Store adds time limits to a store, so that one that hangs fails.
+type Store struct{ raw objects.Store }
+
+// String returns the address, without secrets.
+func (s Store) String() string { return s.raw.String() }
+
+// List returns the objects whose keys start with prefix, sorted by key.
+func (s Store) List(ctx context.Context, prefix string) (list []objects.Info, _ error) {
+	dog := newWatchdog(ctx)
+	defer dog.stop()
+	for info, err := range s.raw.List(dog.ctx, prefix) {
+		if err != nil {
+			return nil, dog.explain(s, err)
+		}
+		list = append(list, info)
+		dog.restart(0)
+	}
+	return list, nil
+}
+
+// Stat describes an object.
+func (s Store) Stat(ctx context.Context, key string) (objects.Info, error) {
+	dog := newWatchdog(ctx)
+	defer dog.stop()
+	info, err := s.raw.Stat(dog.ctx, key)
+	return info, dog.explain(s, err)
+}
+
+// Delete removes an object.
+func (s Store) Delete(ctx context.Context, key string) error {
+	dog := newWatchdog(ctx)
+	defer dog.stop()
+	return dog.explain(s, s.raw.Delete(dog.ctx, key))
+}
+
+// Open reads n bytes of an object, or up to its end if n is -1. It asks for an object that is cold.
+func (s Store) Open(ctx context.Context, key string, off, n int64) (_ io.Reader, done func(), _ error) {
+	dog := newWatchdog(ctx)
+	body, err := s.raw.Open(dog.ctx, key, off, n)
+	if errors.Is(err, objects.ErrCold) {
+		err = env.First(s.raw.Warm(dog.ctx, key), err)
+	}
+	if err != nil {
+		defer dog.stop()
+		return nil, nil, dog.explain(s, err)
+	}
+	dog.pause()
+	return env.ReaderFunc(func(b []byte) (int, error) {
+		dog.restart(0)
+		defer dog.pause()
+		n, err := body.Read(b)
+		return n, dog.explain(s, err)
+	}), func() { body.Close(); dog.stop() }, nil
+}
+
+// get reads at most n bytes of an object. It expects about size of them.
+func (s Store) get(ctx context.Context, key string, off, n, size int64) ([]byte, error) {
+	r, done, err := s.Open(ctx, key, off, n)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	b := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
+	_, err = b.ReadFrom(r)
+	return b.Bytes(), err
+}
+
+// GetJSON decodes an object. The error matches [container.ErrDamaged] if that is not possible.
+func (s Store) GetJSON(ctx context.Context, key string, v any) error {
+	b, err := s.get(ctx, key, 0, maxJSON, 0)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(b, v); err != nil {
+		return fmt.Errorf("%v: %s is damaged, %v: %w", s, key, err, container.ErrDamaged)
+	}
+	return nil
+}
+
+// ReadIndex calls fn for the entries of an object.
+func (s Store) ReadIndex(ctx context.Context, o objects.Info, fn func(fsid uint64, e *container.Entry) error) error {
+	return container.ReadIndex(o.Size, func(off, n int64) ([]byte, error) { return s.get(ctx, o.Key, off, n, n) }, fn)
+}
+
+// Create starts an object, of unknown size if that is -1. end stores the object if it gets nil, and
+// otherwise drops it.
+func (s Store) Create(ctx context.Context, key string, size int64) (_ io.Writer, end func(error) error) {
+	dog := newWatchdog(ctx)
+	r, w := io.Pipe()
+	stored := make(chan error, 1)
+	go func() {
+		defer dog.stop()
+		read := int64(0)
+		err := s.raw.Put(dog.ctx, key, env.ReaderFunc(func(b []byte) (int, error) {
+			dog.pause()
+			n, err := r.Read(b)
+			read += int64(n)
+			dog.restart(time.Duration(read) * 10) // a server may assemble parts at 100 MB/s
+			return n, err
+		}), size)
+		err = dog.explain(s, err)
+		r.CloseWithError(err)
+		stored <- err
+	}()
+	buffered := bufio.NewWriterSize(w, 256<<10)
+	return buffered, func(err error) error {
+		if err == nil {
+			err = buffered.Flush()
+		}
+		w.CloseWithError(env.Wrap(err, "abandoned")) // never io.EOF
+		return env.First(err, <-stored)
+	}
+}
+
+// PutJSON stores a value as an object.
+func (s Store) PutJSON(ctx context.Context, key string, v any) error {
+	w, end := s.Create(ctx, key, -1)
+	return end(json.NewEncoder(w).Encode(v))
+}
