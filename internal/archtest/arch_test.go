@@ -40,7 +40,7 @@ var archiveParts = []string{
 }
 
 // testOnly packages may import anything and only tests may import them.
-var testOnly = []string{"internal/simdisk", "internal/simnet", "internal/testcluster", "internal/testvolume", "internal/testenv", "internal/sim", "internal/archtest", "block/blocktest", "check/checktest", "tests", "tests/guest"}
+var testOnly = []string{"internal/simdisk", "internal/simnet", "internal/testcluster", "internal/testvolume", "archive/internal/simtest", "internal/testenv", "internal/sim", "internal/archtest", "block/blocktest", "check/checktest", "tests", "tests/guest"}
 
 // pure packages have no clock, socket or file of their own.
 var pure = map[string][]string{

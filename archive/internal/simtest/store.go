@@ -1,0 +1,300 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package simtest
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/progress"
+	"scoutfs/archive/objects"
+)
+
+// Store is the contents and the condition of a destination. Its methods are for the test: they take
+// no time, and work while the store is down.
+type Store struct {
+	mu        sync.Mutex
+	objects   map[string]object // +checklocks:mu
+	condition Condition         // +checklocks:mu
+	changed   chan struct{}     // +checklocks:mu; closed when the condition changes
+}
+
+// Condition says how a store behaves. The zero value is a healthy one without limits.
+type Condition struct {
+	Capacity  int64         // bytes; a Put beyond it fails with ENOSPC
+	Bandwidth int64         // bytes a second, for each transfer
+	Cold      time.Duration // how long Warm takes; with 0 no object is cold
+	Down      bool          // calls fail with ECONNREFUSED
+	Hung      bool          // calls wait until that changes, or their context is done
+}
+
+type object struct {
+	data     []byte // never changed in place
+	modified time.Time
+	asked    time.Time // by Warm
+}
+
+func newStore() *Store {
+	return &Store{objects: make(map[string]object), changed: make(chan struct{})}
+}
+
+// Set changes the condition, also for the calls that run.
+func (s *Store) Set(c Condition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.condition = c
+	close(s.changed)
+	s.changed = make(chan struct{})
+}
+
+// Keys returns the sorted keys that start with prefix.
+func (s *Store) Keys(prefix string) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keysLocked(prefix)
+}
+
+func (s *Store) keysLocked(prefix string) []string {
+	all := slices.Sorted(maps.Keys(s.objects))
+	return slices.DeleteFunc(all, func(key string) bool { return !strings.HasPrefix(key, prefix) })
+}
+
+// Bytes returns a copy of an object, or nil.
+func (s *Store) Bytes(key string) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.objects[key].data)
+}
+
+// SetBytes makes or replaces an object.
+func (s *Store) SetBytes(key string, data []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	o, ok := s.objects[key]
+	if !ok {
+		o.modified = time.Now()
+	}
+	o.data = slices.Clone(data)
+	s.objects[key] = o
+}
+
+// Remove loses an object.
+func (s *Store) Remove(key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.objects, key)
+}
+
+// Rot inverts the first byte of part in each object that contains it, and returns their keys.
+func (s *Store) Rot(part []byte) (keys []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, key := range s.keysLocked("") {
+		o := s.objects[key]
+		if i := bytes.Index(o.data, part); i >= 0 {
+			o.data = slices.Clone(o.data)
+			o.data[i] ^= 0xff
+			s.objects[key], keys = o, append(keys, key)
+		}
+	}
+	return keys
+}
+
+// Clone returns a healthy store with the objects that s has now.
+func (s *Store) Clone() *Store {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return &Store{objects: maps.Clone(s.objects), changed: make(chan struct{})}
+}
+
+// reach waits while the store hangs, and returns its condition.
+func (s *Store) reach(ctx context.Context) (Condition, error) {
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		c, changed := s.condition, s.changed
+		s.mu.Unlock()
+		if c.Down {
+			return c, syscall.ECONNREFUSED
+		}
+		if !c.Hung {
+			return c, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return Condition{}, ctx.Err()
+}
+
+// transfer reads from r at the speed of the store.
+func (s *Store) transfer(ctx context.Context, r io.Reader, b []byte) (int, error) {
+	c, err := s.reach(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if c.Bandwidth > 0 {
+		b = b[:min(int64(len(b)), c.Bandwidth)]
+	}
+	n, err := r.Read(b)
+	if c.Bandwidth > 0 {
+		err = env.First(env.Sleep(ctx, time.Duration(n)*time.Second/time.Duration(c.Bandwidth)), err)
+	}
+	progress.Report(ctx)
+	return n, err
+}
+
+// locked calls fn with the lock, if the store can be reached and is in use.
+func (s *Store) locked(ctx context.Context, key string, fn func() error) error {
+	if _, err := s.reach(ctx); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, ok := s.objects[objects.Marker]; !ok && key != objects.Marker {
+		return objects.ErrNoMarker
+	}
+	return fn()
+}
+
+func (s *Store) infoLocked(key string) (objects.Info, error) {
+	o, ok := s.objects[key]
+	if !ok {
+		return objects.Info{}, syscall.ENOENT
+	}
+	cold := s.condition.Cold > 0 && key != objects.Marker && !strings.HasPrefix(key, objects.Readable) &&
+		(o.asked.IsZero() || time.Since(o.asked) < s.condition.Cold)
+	return objects.Info{Key: key, Size: int64(len(o.data)), Modified: o.modified, Cold: cold}, nil
+}
+
+func (s *Store) putLocked(key string, data []byte) error {
+	if _, ok := s.objects[key]; ok {
+		return syscall.EEXIST
+	}
+	if room := s.condition.Capacity; room > 0 {
+		for _, o := range s.objects {
+			room -= int64(len(o.data))
+		}
+		if room < int64(len(data)) {
+			return syscall.ENOSPC
+		}
+	}
+	s.objects[key] = object{data: data, modified: time.Now()}
+	return nil
+}
+
+// storeClient is the [objects.Store] of a process.
+type storeClient struct {
+	p       *Process
+	address string
+}
+
+func (c storeClient) String() string { return c.address }
+
+func (c storeClient) store() *Store { return c.p.Host.site.Store(c.address) }
+
+func (c storeClient) call(op, key string, fn func() error) error {
+	err := c.p.call(Call{Op: "store." + op, Name: key, Store: c.address}, fn)
+	if err == io.EOF {
+		return err
+	}
+	return env.Wrap(err, "%s: %s %s", c.address, strings.ToLower(op), key)
+}
+
+func (c storeClient) locked(ctx context.Context, op, key string, fn func(s *Store) error) error {
+	return c.call(op, key, func() error {
+		s := c.store()
+		return s.locked(ctx, key, func() error { return fn(s) })
+	})
+}
+
+// Put is one call for the hook, after the body was read: the call that makes the object appear.
+func (c storeClient) Put(ctx context.Context, key string, body io.Reader, size int64) error {
+	s := c.store()
+	data, err := io.ReadAll(env.ReaderFunc(func(b []byte) (int, error) { return s.transfer(ctx, body, b) }))
+	if err == nil && size >= 0 && int64(len(data)) != size {
+		err = errors.New("the body does not have the size that was announced")
+	}
+	if err != nil {
+		return fmt.Errorf("%s: put %s: %w", c.address, key, err)
+	}
+	return c.locked(ctx, "Put", key, func(s *Store) error { return s.putLocked(key, data) })
+}
+
+func (c storeClient) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+	var data []byte
+	err := c.locked(ctx, "Open", key, func(s *Store) error {
+		info, err := s.infoLocked(key)
+		switch {
+		case off < 0 || n < -1:
+			return syscall.EINVAL
+		case info.Cold:
+			return objects.ErrCold
+		}
+		if data = s.objects[key].data[min(off, info.Size):]; n >= 0 {
+			data = data[:min(n, int64(len(data)))]
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	s, r := c.store(), bytes.NewReader(data)
+	return io.NopCloser(env.ReaderFunc(func(b []byte) (n int, _ error) {
+		err := c.call("Read", key, func() (err error) { n, err = s.transfer(ctx, r, b); return err })
+		return n, err
+	})), nil
+}
+
+func (c storeClient) Stat(ctx context.Context, key string) (info objects.Info, _ error) {
+	err := c.locked(ctx, "Stat", key, func(s *Store) (err error) { info, err = s.infoLocked(key); return err })
+	return info, err
+}
+
+func (c storeClient) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
+	return func(yield func(objects.Info, error) bool) {
+		var list []objects.Info
+		err := c.locked(ctx, "List", prefix, func(s *Store) error {
+			for _, key := range s.keysLocked(prefix) {
+				info, _ := s.infoLocked(key)
+				list = append(list, info)
+			}
+			return nil
+		})
+		if err != nil {
+			yield(objects.Info{}, err)
+			return
+		}
+		for _, info := range list {
+			if !yield(info, nil) {
+				return
+			}
+		}
+	}
+}
+
+func (c storeClient) Delete(ctx context.Context, key string) error {
+	return c.locked(ctx, "Delete", key, func(s *Store) error { delete(s.objects, key); return nil })
+}
+
+func (c storeClient) Warm(ctx context.Context, key string) error {
+	return c.locked(ctx, "Warm", key, func(s *Store) error {
+		info, err := s.infoLocked(key)
+		if o := s.objects[key]; info.Cold && o.asked.IsZero() {
+			o.asked = time.Now()
+			s.objects[key] = o
+		}
+		return err
+	})
+}
