@@ -1,0 +1,195 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package inode
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/sparse"
+	"scoutfs/internal/client"
+)
+
+const (
+	readSize = 1 << 20
+	// MinHoles is how many bytes of holes make a file sparse.
+	MinHoles = 64 << 10
+	// maxJoined is the largest hole that counts as data if a file has too many ranges.
+	maxJoined = 16 << 20
+)
+
+var (
+	// ErrDiffers says that online data does not have the checksum of its version.
+	ErrDiffers = fmt.Errorf("its online data differs from its copies, 'scoutfs archive scrub' heals it: %w", unix.EIO)
+	// ErrNoCopy says that data is needed that only a copy can have.
+	ErrNoCopy = fmt.Errorf("the file is released and has no good copy: %w", unix.EIO)
+)
+
+// EachExtent calls fn for the extents of a file, cut at its size.
+func (t *Table) EachExtent(f *File, fn func(client.Extent) error) error {
+	for off := int64(0); off < f.Size; {
+		list, err := t.env.Volume.Extents(f.Ino, off)
+		if len(list) == 0 {
+			return err
+		}
+		for _, e := range list {
+			e.Off, off = max(e.Off, off), e.End
+			if e.End = min(e.End, f.Size); e.Off >= e.End {
+				continue
+			}
+			if err := fn(e); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Layout returns ranges that have all data of an online file. Preallocated blocks count as holes.
+func (t *Table) Layout(f *File) (sparse.Map, error) {
+	if f.Online > f.Size-MinHoles {
+		return sparse.Whole(f.Size), nil
+	}
+	m, gap := sparse.Map{}, int64(0)
+	err := t.EachExtent(f, func(e client.Extent) error {
+		if !e.Unwritten {
+			m = m.Add(sparse.Range{Off: e.Off, End: e.End}, gap)
+		}
+		for len(m) > sparse.MaxRanges {
+			if gap = max(2*gap, sparse.BlockSize); gap > maxJoined {
+				return fmt.Errorf("it has more than %d ranges of data between large holes: %w", sparse.MaxRanges, unix.EFBIG)
+			}
+			joined := m[:0]
+			for _, r := range m {
+				joined = joined.Add(r, gap)
+			}
+			m = joined
+		}
+		return nil
+	})
+	return m, err
+}
+
+// ReadOnline writes the ranges of an online file to w, past the page cache. It fails with ESTALE if
+// the file is not as it was examined, unless anyVersion is set. It fails with ErrDiffers if the data
+// lacks the checksum of a copy of its version.
+func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m sparse.Map, anyVersion bool) error {
+	version := f.DataVersion
+	if anyVersion {
+		version = 0
+	}
+	want, sums, writers := map[bool]container.Sum{}, map[bool]*sparse.Sum{}, []io.WriterAt{w} // by IsSparse
+	for i := range f.Copies {
+		if c := &f.Copies[i]; c.Version == f.DataVersion && c.Size == f.Size && sums[c.IsSparse()] == nil && !Dissents(&f.Entry, c) {
+			want[c.IsSparse()], sums[c.IsSparse()] = c.Sum, destination.NewSum(c)
+			writers = append(writers, sums[c.IsSparse()])
+		}
+	}
+	buf, all := make([]byte, min(m.Bytes(), readSize)), sparse.Tee(writers...)
+	for _, r := range m {
+		for off := r.Off; off < r.End; {
+			piece := buf[:min(r.End-off, readSize)]
+			n, err := t.env.Volume.ReadOnline(f.Ino, version, off, piece)
+			if err == nil && n < len(piece) {
+				err = unix.ESTALE
+			}
+			if err := env.First(ctx.Err(), err); err != nil {
+				return err
+			}
+			if _, err := all.WriteAt(piece, off); err != nil {
+				return err
+			}
+			off += int64(n)
+			t.env.Progress(int64(n))
+		}
+	}
+	var verdict error
+	for isSparse, sum := range sums {
+		if container.Sum(sum.Finish()) != want[isSparse] {
+			verdict = ErrDiffers
+		}
+	}
+	if verdict != nil || len(m) == 0 && !anyVersion { // no read has confirmed the version
+		if _, err := t.env.Volume.ReadOnline(f.Ino, f.DataVersion, 0, make([]byte, 1)); err != nil {
+			return err
+		}
+	}
+	return verdict
+}
+
+// Sources returns the copies of the file's data in the order in which to try them. Damaged ones come
+// last: the administrator may have put the object back.
+func (t *Table) Sources(f *File) (list []*container.Copy) {
+	costs := make(map[*container.Copy]int)
+	for i := range f.Copies {
+		c := &f.Copies[i]
+		if c.Version != f.Version || c.Size > f.Size || Dissents(&f.Entry, c) {
+			continue
+		}
+		list, costs[c] = append(list, c), int(uint8(f.Rule.Rank(c.Destination))) // -1 is last
+		if t.destinations.Get(c.Destination).Reads.IsSuspect() {
+			costs[c] += 1 << 8
+		}
+		if c.Damaged {
+			costs[c] += 1 << 9
+		}
+	}
+	slices.SortStableFunc(list, func(x, y *container.Copy) int { return cmp.Compare(costs[x], costs[y]) })
+	return list
+}
+
+// Check is one of the copies of a file.
+type Check struct {
+	File *File
+	Copy *container.Copy
+}
+
+// Verify reads copies object by object, and records what it finds. pace is [destination.Fetcher.Pace].
+func (t *Table) Verify(ctx context.Context, list []Check, pace func(n int) error, done func(Check, error)) {
+	slices.SortFunc(list, func(x, y Check) int { return destination.Compare(x.Copy, y.Copy) })
+	from := t.destinations.NewFetcher()
+	defer from.Close()
+	from.Pace = pace
+	for _, c := range list {
+		from.Announce(c.Copy)
+	}
+	for _, c := range list {
+		_, err := from.Read(ctx, sparse.Discard, c.Copy)
+		if ctx.Err() != nil {
+			return
+		}
+		t.destinations.CountVerification(c.Copy.Destination, err)
+		if destination.IsLost(err) {
+			t.MarkDamaged(c.File, c.Copy, err)
+		} else if err == nil {
+			err = t.MarkVerified(c.File, c.Copy)
+		}
+		done(c, err)
+	}
+}
+
+// Padded adds zeros to the last block of a copy, as far as a file of the given size reaches. The file
+// is longer than its copy if fallocate has extended it: see adoptGrowth.
+func Padded(w io.WriterAt, size int64) io.WriterAt {
+	return sparse.WriterFunc(func(b []byte, off int64) error {
+		end := off + int64(len(b))
+		_, err := w.WriteAt(append(slices.Clip(b), make([]byte, min(-end&(sparse.BlockSize-1), size-end))...), off)
+		return err
+	})
+}
+
+// PaddedMap returns the ranges that [Padded] writes.
+func PaddedMap(m sparse.Map, size int64) sparse.Map {
+	if n := len(m) - 1; n >= 0 {
+		m[n].End += min(-m[n].End&(sparse.BlockSize-1), size-m[n].End)
+	}
+	return m
+}

@@ -1,0 +1,239 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package inode
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/state"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+)
+
+// Table reads and marks the inodes of the volume.
+type Table struct {
+	env          *env.Env
+	dir          *state.Dir
+	destinations *destination.Set
+	settling     [64]env.Lock
+}
+
+// NewTable returns the inodes of an archive's volume.
+func NewTable(e *env.Env, dir *state.Dir, destinations *destination.Set) *Table {
+	t := &Table{env: e, dir: dir, destinations: destinations}
+	for i := range t.settling {
+		t.settling[i] = env.NewLock(1)
+	}
+	return t
+}
+
+// Detail says how much of an inode is read.
+type Detail int
+
+const (
+	// Brief leaves out the xattrs of users and the targets of symbolic links.
+	Brief Detail = iota
+	// Whole is for entries that are written to a destination, or compared with one.
+	Whole
+)
+
+const (
+	batchSize = 256
+	// MaxMetadata is how many bytes of its names, and of its user.* xattrs, are kept of an inode.
+	MaxMetadata = 16 << 20
+	// lightMetadata is the same for the inodes of a batch. Those with more are read one at a time.
+	lightMetadata = 64 << 10
+	itemOverhead  = 64 // bytes that a name or an xattr takes beside its text
+)
+
+// Examine reads an inode. It returns nil if that is deleted, or in the state directory.
+func (t *Table) Examine(ino format.Ino, d Detail) (*File, error) {
+	f, err := t.examine(ino, d, t.newPaths())
+	if err != nil {
+		return nil, env.Ignore(err, unix.ESTALE)
+	}
+	return f, nil
+}
+
+func (t *Table) examine(ino format.Ino, d Detail, p *paths) (*File, error) {
+	f, names, err := t.read(ino, d, MaxMetadata)
+	if err != nil {
+		return nil, err
+	}
+	if f.IsPartial && d == Whole {
+		t.env.Rare.Warn("partial", "an inode has more than 16 MiB of names or of xattrs: the archive leaves the rest out; tell its owner",
+			"ino", ino, "uid", f.UID)
+	}
+	return f, t.name(f, names, p)
+}
+
+// Nameless reads an inode that is open but has no name, or none that can be read.
+func (t *Table) Nameless(ino format.Ino) (*File, error) {
+	f, err := t.readAttrs(ino)
+	if err != nil {
+		return nil, err
+	}
+	err = t.readXattrs(f, 0)
+	f.adoptGrowth()
+	return f, err
+}
+
+// Each examines inodes, many at a time and with bounded memory. It leaves out those for which
+// Examine returns nil. With an error comes a file that has only its number.
+func (t *Table) Each(inos []format.Ino, d Detail) iter.Seq2[*File, error] {
+	type result struct {
+		file  *File
+		names []client.Name
+		err   error
+	}
+	return func(yield func(*File, error) bool) {
+		for batch := range slices.Chunk(inos, batchSize) {
+			seq, seqErr := t.env.Volume.StableSeq()
+			results, p := make([]result, len(batch)), t.newPaths()
+			env.Parallel(batch, func(i int, ino format.Ino) {
+				r := &results[i]
+				if r.err = seqErr; r.err == nil {
+					r.file, r.names, r.err = t.read(ino, d, lightMetadata)
+				}
+			})
+			for i, r := range results {
+				if r.err == nil && r.file.IsPartial {
+					r.file, r.err = t.examine(batch[i], d, p)
+				} else if r.err == nil {
+					r.err = t.name(r.file, r.names, p)
+				}
+				if r.err == unix.ESTALE {
+					continue
+				}
+				if r.err != nil {
+					r.file = &File{Entry: container.Entry{Ino: batch[i]}}
+				}
+				if r.file.Seq = seq; !yield(r.file, r.err) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Refresh gives a file the attributes that it has now. It does nothing, and reports false, unless
+// the file has data and all of it is online.
+func (t *Table) Refresh(f *File) bool {
+	now, err := t.readAttrs(f.Ino)
+	if err != nil || now.Offline > 0 || !now.HasData() {
+		return false
+	}
+	f.Size, f.Mtime, f.ctime, f.Online, f.Offline = now.Size, now.Mtime, now.ctime, now.Online, 0
+	f.Version, f.DataVersion, f.DataSeq = now.Version, now.DataVersion, now.DataSeq
+	return true
+}
+
+func (t *Table) readAttrs(ino format.Ino) (*File, error) {
+	seen := t.env.Now().UnixNano()
+	a, err := t.env.Volume.Attrs(ino)
+	if err != nil {
+		return nil, err
+	}
+	f := &File{ctime: a.Ctime[0], Entry: container.Entry{
+		Ino: ino, Seen: seen, Mode: a.Mode, UID: a.UID, GID: a.GID, Rdev: a.Rdev, Atime: a.Atime, Mtime: a.Mtime,
+	}}
+	if f.Type() == unix.S_IFREG || f.Type() == unix.S_IFDIR {
+		f.Crtime, f.Project = a.Crtime, a.Project
+	}
+	if f.Type() == unix.S_IFREG {
+		f.Size, f.Version, f.DataVersion, f.DataSeq = a.Size, a.Version, a.Version, a.DataSeq
+		f.Online, f.Offline, f.Retention = a.Online, a.Offline, a.Retention
+	}
+	return f, nil
+}
+
+// read reads all of an inode but its paths, with up to limit bytes of names and of user.* xattrs.
+func (t *Table) read(ino format.Ino, d Detail, limit int) (f *File, names []client.Name, err error) {
+	v := t.env.Volume
+	if f, err = t.readAttrs(ino); err != nil {
+		return nil, nil, err
+	}
+	size := 0
+	err = v.Names(ino, func(n client.Name) bool {
+		if size += len(n.Name) + itemOverhead; size > limit {
+			f.IsPartial = true
+			return false
+		}
+		names = append(names, n)
+		return true
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(names) == 0 && ino != format.RootIno {
+		return nil, nil, unix.ESTALE
+	}
+	if d == Brief {
+		limit = 0
+	} else if f.Type() == unix.S_IFLNK {
+		target, err := v.Readlink(ino)
+		if err != nil {
+			return nil, nil, err
+		}
+		f.Target = container.Name(target)
+	}
+	return f, names, t.readXattrs(f, limit)
+}
+
+func (t *Table) readXattrs(f *File, limit int) error {
+	var list []client.Xattr
+	size := 0
+	err := t.env.Volume.Xattrs(f.Ino, limit > 0, func(x client.Xattr) bool {
+		n := len(x.Name) + len(x.Value) + itemOverhead
+		if client.IsUserXattr(x.Name) {
+			if size += n; size > limit {
+				f.IsPartial = true
+				return false
+			}
+		}
+		list, f.weight = append(list, x), f.weight+n
+		return true
+	})
+	slices.SortFunc(list, func(x, y client.Xattr) int { return cmp.Compare(x.Name, y.Name) })
+	for _, x := range list {
+		if !f.takeMark(x.Name, string(x.Value)) {
+			f.Xattrs = append(f.Xattrs, container.Xattr{Name: container.Name(x.Name), Value: x.Value})
+		}
+	}
+	return err
+}
+
+// name gives a file its links and its rule. ESTALE if it has no name outside of the state directory.
+func (t *Table) name(f *File, names []client.Name, p *paths) error {
+	for try := 0; ; try++ {
+		isMoving, err := p.addLinks(f, names)
+		if err != nil {
+			return err
+		}
+		if !isMoving {
+			break
+		}
+		if try == 10 {
+			return unix.ELOOP
+		}
+		// A directory is gone since the names were read, so the inode has left it.
+		again, newNames, err := t.read(f.Ino, Brief, MaxMetadata)
+		if err != nil {
+			return err
+		}
+		names, f.IsPartial = newNames, f.IsPartial || again.IsPartial
+	}
+	if len(f.Links) == 0 && f.Ino != format.RootIno {
+		return unix.ESTALE
+	}
+	f.adoptGrowth()
+	f.Rule = f.RuleAt(t.dir.Policy(), t.env.Now())
+	return nil
+}

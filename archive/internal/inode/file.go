@@ -1,0 +1,213 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package inode is what the archive knows of an inode of the volume: its attributes, the marks in
+// which it records its copies, and the state that follows from them and from its rule.
+package inode
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/policy"
+)
+
+// State is what the archive has done with a file that has data.
+type State int
+
+// States of files. The numbers are parts of xattr names.
+const (
+	Pending    State = iota + 1 // a required copy is missing or not verified
+	Releasable                  // online, with all copies
+	Pinned                      // the same, but its rule keeps it online
+	Released                    // offline, with all copies
+	NoArchive                   // its rule excludes it
+	Unmatched                   // there is no rule for it
+	Damaged                     // its online data or a required copy is damaged, or it is offline without a good copy
+)
+
+// String returns the name that commands print.
+func (s State) String() string {
+	return [...]string{"nodata", "pending", "releasable", "pinned", "released", "noarchive", "unmatched", "damaged"}[s]
+}
+
+// File is an inode of any type as it was at one moment.
+type File struct {
+	container.Entry
+	Marks
+	DataVersion     uint64 // for calls of the volume; Entry.Version may be older, see adoptGrowth
+	DataSeq         uint64
+	Online, Offline int64 // bytes
+	Rule            *policy.Rule
+	// Pos is the position of the first name in its directory. Each rename changes it.
+	Pos uint64
+	// IsPartial says that some names or xattrs of users are left out.
+	IsPartial bool
+
+	ctime     int64
+	rulePaths []string // of Links, which have a shorter one where a path is very deep
+	weight    int
+}
+
+// Weight is about how many bytes the names and xattrs take in memory.
+func (f *File) Weight() int { return f.weight }
+
+// RuleAt returns the rule that the file has at a time, if it does not change. It is that of the first
+// name that gets copies: a link in a scratch directory must not exclude a file.
+func (f *File) RuleAt(p *policy.Policy, t time.Time) (first *policy.Rule) {
+	for i, path := range f.rulePaths {
+		r := p.Match(&policy.File{Path: path, Size: f.Size, UID: f.UID, GID: f.GID, Age: t.Sub(time.Unix(f.Mtime[0], 0))})
+		if r != nil && !r.NoArchive {
+			return r
+		}
+		if i == 0 {
+			first = r
+		}
+	}
+	return first
+}
+
+// adoptGrowth keeps the copies of a released file valid that fallocate has made longer. That is the
+// only call which changes the data version without waiting for the data. It adds zeros, and leaves
+// data_seq alone. A truncate to the present size moves data_seq, so the state that an agent has last
+// seen counts too. A copy that was made since has the zeros.
+func (f *File) adoptGrowth() {
+	if f.Offline == 0 || len(f.Copies) == 0 {
+		return
+	}
+	c := slices.MaxFunc(f.Copies, func(x, y container.Copy) int { return cmp.Compare(x.Version, y.Version) })
+	untouched := c.DataSeq == f.DataSeq || f.Online == 0 && f.totals[StateMark(Released)] != ""
+	if c.Version < f.Version && c.Size <= f.Size && untouched {
+		f.Version = c.Version
+	}
+}
+
+// Changed is when the contents last changed. Programs set mtime to any time, so it counts only within
+// the inode's life.
+func (f *File) Changed() time.Time { return time.Unix(min(max(f.Mtime[0], f.Crtime[0]), f.ctime), 0) }
+
+// Trust is how far a copy can be relied on.
+type Trust int
+
+// Degrees of trust.
+const (
+	Missing Trust = iota
+	Bad           // damaged, or it dissents
+	Unverified
+	Verified
+)
+
+// TrustIn returns the trust in one of the copies of e, which may be nil.
+func TrustIn(e *container.Entry, c *container.Copy) Trust {
+	switch {
+	case c == nil:
+		return Missing
+	case c.Damaged || Dissents(e, c):
+		return Bad
+	case c.Verified == 0:
+		return Unverified
+	}
+	return Verified
+}
+
+// Dissents reports whether a copy has other contents than the oldest copy of its version. The first
+// release made such copies from online data that had rotted. They are kept, and never used.
+func Dissents(e *container.Entry, c *container.Copy) bool {
+	return isRejected(e, c) || slices.ContainsFunc(e.Copies, func(o container.Copy) bool {
+		isComparable := o.Version == c.Version && o.Size == c.Size && o.IsSparse() == c.IsSparse()
+		return isComparable && o.Sum != c.Sum && o.Object < c.Object && !isRejected(e, &o)
+	})
+}
+
+// CopyAt returns the best copy of the present data in a destination, or nil. All agents choose the same.
+func CopyAt(e *container.Entry, destination string) (best *container.Copy) {
+	for i := range e.Copies {
+		c := &e.Copies[i]
+		if c.Destination == destination && c.Version == e.Version &&
+			(best == nil || cmp.Or(cmp.Compare(TrustIn(e, c), TrustIn(e, best)), cmp.Compare(c.Object, best.Object)) > 0) {
+			best = c
+		}
+	}
+	return best
+}
+
+// CopyAt is the function [CopyAt].
+func (f *File) CopyAt(destination string) *container.Copy { return CopyAt(&f.Entry, destination) }
+
+// Trust is [TrustIn].
+func (f *File) Trust(c *container.Copy) Trust { return TrustIn(&f.Entry, c) }
+
+// Differs reports whether the online data was found to differ from the copies of its version.
+func (f *File) Differs() bool { return f.Online > 0 && f.differs != 0 && f.differs == f.DataVersion }
+
+// State returns 0 for an inode without data.
+func (f *File) State() State {
+	isGood := func(c container.Copy) bool { return c.Version == f.Version && f.Trust(&c) != Bad }
+	switch {
+	case !f.HasData():
+		return 0
+	case f.Differs(), f.Offline > 0 && !slices.ContainsFunc(f.Copies, isGood):
+		return Damaged
+	case f.Rule == nil:
+		return Unmatched
+	case f.Rule.NoArchive:
+		return NoArchive
+	}
+	complete := true
+	for _, want := range f.Rule.Copies {
+		t := f.Trust(f.CopyAt(want.To))
+		if t == Bad {
+			return Damaged
+		}
+		complete = complete && t == Verified
+	}
+	switch {
+	case !complete:
+		return Pending
+	case f.Offline > 0 && f.Online == 0:
+		return Released
+	case f.Rule.NoRelease:
+		return Pinned
+	}
+	return Releasable
+}
+
+// isObsolete reports whether the file need not record c any more. The copy of an older version stays
+// until a verified one replaces it: it is what a restore has.
+func (f *File) isObsolete(c *container.Copy) bool {
+	best := f.CopyAt(c.Destination)
+	switch {
+	case c.Version > f.Version: // f is out of date
+		return false
+	case c.Version == f.Version:
+		isReplaced := f.Trust(best) == Verified && c.Object != best.Object && (c.Damaged || c.Object < best.Object)
+		return isReplaced && !Dissents(&f.Entry, c)
+	case f.Offline == 0 && (!f.HasData() || f.Rule.Rank(c.Destination) < 0):
+		return true
+	}
+	return slices.ContainsFunc(f.Copies, func(o container.Copy) bool {
+		return o.Destination == c.Destination && c.Version < o.Version && o.Version <= f.Version && f.Trust(&o) == Verified
+	})
+}
+
+// Owners returns the file's values for [policy.Owners].
+func (f *File) Owners() [3]uint64 { return [3]uint64{f.Project, uint64(f.UID), uint64(f.GID)} }
+
+// MetadataSum changes with the names and attributes that a restore needs. The rename of a directory
+// above leaves it alone.
+func MetadataSum(fsid uint64, e *container.Entry) container.Sum {
+	sum := xxhash.New()
+	fmt.Fprintln(sum, fsid, e.Ino, e.Mode, e.UID, e.GID, e.Size, e.Mtime, e.Project, e.Retention)
+	for _, l := range e.Links {
+		fmt.Fprintf(sum, "%d %q", l.Dir, filepath.Base(string(l.Path)))
+	}
+	for _, x := range e.Xattrs {
+		fmt.Fprintf(sum, "%q %x", x.Name, x.Value)
+	}
+	return container.Sum(sum.Sum64())
+}

@@ -1,0 +1,303 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package inode
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/policy"
+	"scoutfs/format"
+)
+
+// Marks are the hidden xattrs in which a file records its copies and its state. See
+// doc/archive.md#xattrs.
+const (
+	copyMark    = "scoutfs.hide.archive.copy."    // + VERSION.DESTINATION.OBJECT
+	damagedMark = "scoutfs.hide.archive.damaged." // the same; apart, so that a late update of the copy does not clear it
+	differsMark = damagedMark + "online"          // the version whose online data differs from its copies
+	errorMark   = "scoutfs.hide.archive.error"    // why the last recall failed
+	recallMark  = "scoutfs.hide.archive.recalled" // when the last recall succeeded
+	stateMark   = "scoutfs.hide.srch.totl.archive."
+	usageMark   = "scoutfs.hide.totl.archive."
+
+	// rejectedMark + VERSION.CHECKSUM names contents that a version never had. It counts as an
+	// ordinary xattr, so that dumps and restores keep it.
+	rejectedMark = "scoutfs.hide.archive.rejected."
+
+	// PlaceMark on a directory says where the directory was when its entries were last queued.
+	PlaceMark = "scoutfs.hide.archive.place"
+
+	copyValue = "offset=%d size=%d xxh64=%016x verified=%d metadata=%016x data_seq=%d"
+	copyMore  = " mtime=%d.%d stored=%d" // the first release ignores these
+)
+
+// First parts of the names of totals. The volume keeps them right when files are deleted.
+const (
+	StateTotal  = 7700 // .STATE.0
+	OnlineTotal = 7701 // .KIND.OWNER
+	SizeTotal   = 7702 // the same
+)
+
+// maxCountedHoles is how many bytes of a file's holes the totals count. Any user can make files of
+// nearly 2^63 bytes, and two of these would wrap a total.
+const maxCountedHoles = 1 << 40
+
+// Marks are the decoded marks other than the copies.
+type Marks struct {
+	RecallError string
+	Recalled    time.Time
+	Place       string
+
+	differs uint64
+	totals  map[string]string // the xattrs with the tag totl
+}
+
+// StateMark returns the xattr of the files in a state, which the volume can search for.
+func StateMark(s State) string { return fmt.Sprintf("%s%d.%d.0", stateMark, StateTotal, int(s)) }
+
+func copyName(c *container.Copy) string {
+	return fmt.Sprint(c.Version, ".", c.Destination, ".", c.Object)
+}
+
+func rejectedName(c *container.Copy) string {
+	return fmt.Sprintf("%s%d.%016x", rejectedMark, c.Version, uint64(c.Sum))
+}
+
+func isRejected(e *container.Entry, c *container.Copy) bool {
+	return slices.ContainsFunc(e.Xattrs, func(x container.Xattr) bool {
+		return strings.HasPrefix(string(x.Name), rejectedMark) && string(x.Name) == rejectedName(c)
+	})
+}
+
+// IsMark reports whether an xattr is a mark, which has a meaning only in its own volume. Entries that
+// the first release has written have the marks that it does not know among their xattrs.
+func IsMark(name string) bool { return new(File).takeMark(name, "") }
+
+func encodeCopy(c *container.Copy) string {
+	return fmt.Sprintf(copyValue+copyMore, c.Offset, c.Size, uint64(c.Sum), c.Verified, uint64(c.Metadata), c.DataSeq,
+		c.Mtime[0], c.Mtime[1], c.Stored)
+}
+
+func decodeCopy(name, value string) (c container.Copy, ok bool) {
+	text := strings.NewReader(strings.ReplaceAll(name, ".", " ") + " " + value)
+	_, err := fmt.Fscanf(text, "%d %s %s "+copyValue, &c.Version, &c.Destination, &c.Object,
+		&c.Offset, &c.Size, &c.Sum, &c.Verified, &c.Metadata, &c.DataSeq)
+	if _, err := fmt.Fscanf(text, copyMore, &c.Mtime[0], &c.Mtime[1], &c.Stored); err != nil {
+		c.Mtime, c.Stored = container.Time{}, 0
+	}
+	return c, err == nil && c.Offset >= 0 && c.Size > 0 && c.Stored >= 0 && copyName(&c) == name
+}
+
+// takeMark decodes an xattr and reports whether it is a mark. One that cannot be decoded counts as no
+// copy. Copies must come before their marks of damage, as they do by name.
+func (f *File) takeMark(name, value string) bool {
+	switch {
+	case strings.HasPrefix(name, copyMark):
+		if c, ok := decodeCopy(name[len(copyMark):], value); ok {
+			f.Copies = append(f.Copies, c)
+		}
+	case name == differsMark:
+		f.differs, _ = strconv.ParseUint(value, 10, 64)
+	case strings.HasPrefix(name, damagedMark):
+		for i := range f.Copies {
+			if c := &f.Copies[i]; damagedMark+copyName(c) == name {
+				c.Damaged = true
+			}
+		}
+	case name == errorMark:
+		f.RecallError = value
+	case name == recallMark:
+		seconds, _ := strconv.ParseInt(value, 10, 64)
+		f.Recalled = time.Unix(seconds, 0)
+	case name == PlaceMark:
+		f.Place = value
+	case strings.HasPrefix(name, stateMark), strings.HasPrefix(name, usageMark):
+		if f.totals == nil {
+			f.totals = make(map[string]string)
+		}
+		f.totals[name] = value
+	default:
+		return false
+	}
+	return true
+}
+
+// set changes a mark, unless the inode is deleted.
+func (t *Table) set(ino format.Ino, name, value string, flags int) error {
+	err := t.env.Volume.SetHidden(ino, name, value, flags)
+	return env.Wrap(env.Ignore(err, unix.ESTALE, unix.ENODATA), "change the xattrs of the archive")
+}
+
+func (t *Table) remove(ino format.Ino, name string) error {
+	err := t.env.Volume.RemoveHidden(ino, name)
+	return env.Wrap(env.Ignore(err, unix.ESTALE, unix.ENODATA), "change the xattrs of the archive")
+}
+
+// AddCopy records a copy, and that it is damaged if it says so.
+func (t *Table) AddCopy(ino format.Ino, c *container.Copy) error {
+	if c.Damaged {
+		if err := t.set(ino, damagedMark+copyName(c), "", 0); err != nil {
+			return err
+		}
+	}
+	return t.set(ino, copyMark+copyName(c), encodeCopy(c), 0)
+}
+
+// ChangeCopy rewrites the record of a copy. It does not bring back a record that was removed.
+func (t *Table) ChangeCopy(ino format.Ino, c *container.Copy) error {
+	return t.set(ino, copyMark+copyName(c), encodeCopy(c), unix.XATTR_REPLACE)
+}
+
+// MarkVerified records that one of f.Copies was read and is right.
+func (t *Table) MarkVerified(f *File, c *container.Copy) error {
+	c.Verified = t.env.Now().Unix()
+	if err := t.ChangeCopy(f.Ino, c); err != nil || !c.Damaged {
+		return err
+	}
+	c.Damaged = false
+	return t.remove(f.Ino, damagedMark+copyName(c))
+}
+
+// MarkDamaged records that one of f.Copies is wrong or gone. The change puts the file into the index,
+// so an agent replaces the copy.
+func (t *Table) MarkDamaged(f *File, c *container.Copy, why error) {
+	if c.Damaged {
+		return
+	}
+	c.Damaged = true
+	err := t.set(f.Ino, damagedMark+copyName(c), fmt.Sprintf("%.1000s", why), 0)
+	t.env.Log.Error("a copy is damaged: it is made again from the file or another copy; check the destination",
+		"path", f.Path(), "destination", c.Destination, "object", c.Object, "err", errors.Join(why, err))
+}
+
+// MarkDiffers records whether the online data differs from the copies of its version.
+func (t *Table) MarkDiffers(f *File, differs bool) error {
+	switch {
+	case differs == f.Differs():
+		return nil
+	case differs:
+		f.differs = f.DataVersion
+		return t.set(f.Ino, differsMark, fmt.Sprint(f.DataVersion), 0)
+	}
+	f.differs = 0
+	return t.remove(f.Ino, differsMark)
+}
+
+// MarkRecall records the outcome of a recall.
+func (t *Table) MarkRecall(f *File, outcome error) error {
+	if outcome == nil {
+		return t.set(f.Ino, recallMark, fmt.Sprint(t.env.Now().Unix()), 0)
+	}
+	if text := fmt.Sprintf("%.1000s", outcome); text != f.RecallError {
+		return t.set(f.Ino, errorMark, text, 0)
+	}
+	return nil
+}
+
+// RejectDissent records which copies dissent. It must precede a new copy: that may replace the oldest.
+func (t *Table) RejectDissent(f *File) error {
+	for i := range f.Copies {
+		if c := &f.Copies[i]; c.Version == f.Version && !isRejected(&f.Entry, c) && Dissents(&f.Entry, c) {
+			if err := t.set(f.Ino, rejectedName(c), "", 0); err != nil {
+				return err
+			}
+			f.Xattrs = append(slices.Clip(f.Xattrs), container.Xattr{Name: container.Name(rejectedName(c))})
+			t.env.Log.Error("a copy has other contents than an older one of the same version: it is kept, and not used; see doc/archive.md",
+				"path", f.Path(), "destination", c.Destination, "object", c.Object)
+		}
+	}
+	return nil
+}
+
+// wantedTotals returns the xattrs with the tag totl that f should have.
+func (t *Table) wantedTotals(f *File) map[string]string {
+	if !f.HasData() {
+		return nil
+	}
+	size := strconv.FormatInt(min(f.Size, env.SumOf(min(f.Online+f.Offline, 1<<50), maxCountedHoles)), 10)
+	want := map[string]string{StateMark(f.State()): size}
+	for i, id := range f.Owners() {
+		if slices.Contains(t.dir.Policy().Quota.By, policy.Owners[i]) {
+			want[fmt.Sprintf("%s%d.%d.%d", usageMark, OnlineTotal, i+1, id)] = strconv.FormatInt(f.Online, 10)
+			want[fmt.Sprintf("%s%d.%d.%d", usageMark, SizeTotal, i+1, id)] = size
+		}
+	}
+	return want
+}
+
+// HasStaleTotals reports whether the state of a file has changed since an agent has seen it.
+func (t *Table) HasStaleTotals(f *File) bool {
+	return f.totals != nil && !maps.Equal(f.totals, t.wantedTotals(f))
+}
+
+// obsoleteMarks returns the marks other than totals that f need not have.
+func (f *File) obsoleteMarks() (names []string) {
+	for i := range f.Copies {
+		if c := &f.Copies[i]; f.isObsolete(c) {
+			names = append(names, copyMark+copyName(c))
+			if c.Damaged {
+				names = append(names, damagedMark+copyName(c))
+			}
+			if isRejected(&f.Entry, c) && c.Version < f.Version {
+				names = append(names, rejectedName(c))
+			}
+		}
+	}
+	if f.RecallError != "" && f.Offline == 0 {
+		names = append(names, errorMark)
+	}
+	if f.differs != 0 && f.differs <= f.DataVersion && !f.Differs() {
+		names = append(names, differsMark)
+	}
+	return names
+}
+
+// Update makes the totals of a file follow its state, and forgets obsolete copies. It changes nothing
+// if they are right, and each change brings the file back through the index. So the marks become
+// right although f may be out of date.
+func (t *Table) Update(f *File) error {
+	if err := t.RejectDissent(f); err != nil {
+		return err
+	}
+	want, remove := t.wantedTotals(f), f.obsoleteMarks()
+	for name := range f.totals {
+		if _, ok := want[name]; !ok {
+			remove = append(remove, name)
+		}
+	}
+	for _, name := range remove {
+		if err := t.remove(f.Ino, name); err != nil {
+			return err
+		}
+	}
+	for name, value := range want {
+		if f.totals[name] != value {
+			if err := t.set(f.Ino, name, value, 0); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Settle is Update with the marks that the file has now. The workers of several destinations record
+// their copies of a file at the same time, and the last one must leave the right state.
+func (t *Table) Settle(f *File) error {
+	defer t.settling[uint64(f.Ino)%uint64(len(t.settling))].Acquire()()
+	now := *f
+	now.Copies, now.Xattrs, now.Marks = nil, nil, Marks{}
+	if err := t.readXattrs(&now, 0); err != nil {
+		return env.IgnoreGone(err)
+	}
+	return t.Update(&now)
+}

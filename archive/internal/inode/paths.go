@@ -1,0 +1,137 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package inode
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/env"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+)
+
+// LostDir takes inodes that cannot have their own path.
+const LostDir = "lost+found"
+
+// An entry with a longer path gets LostDir/DIRECTORY-INODE/NAME instead, so that the bytes of a chain of
+// directories grow with their number and not with its square. A restore goes by the directory, so
+// it finds the real place.
+const (
+	maxEntryPath   = unix.PathMax - 1
+	maxEntryLevels = 256
+)
+
+// maxRulePath is how much of the path of a directory the rules see.
+const maxRulePath = 64 << 10
+
+// IsBelow reports whether a path is dir or lies below it.
+func IsBelow(path, dir string) bool {
+	rest, ok := strings.CutPrefix(path, dir)
+	return dir == "." || ok && (rest == "" || rest[0] == '/')
+}
+
+// paths remembers the paths of directories for one batch of inodes. That of the root is empty, and
+// the others end with a slash.
+type paths struct {
+	volume env.Volume
+	dirs   map[format.Ino]string
+	bytes  int
+}
+
+func (t *Table) newPaths() *paths {
+	return &paths{volume: t.env.Volume, dirs: map[format.Ino]string{format.RootIno: ""}}
+}
+
+func (p *paths) remember(dir format.Ino, path string) {
+	if p.bytes += len(path); p.bytes > MaxMetadata {
+		p.dirs, p.bytes = map[format.Ino]string{format.RootIno: ""}, 0
+	}
+	p.dirs[dir] = path
+}
+
+func subdir(parent, name string) string {
+	if len(parent) > maxRulePath {
+		return parent
+	}
+	return parent + name + "/"
+}
+
+// of returns the path of a directory. ENOENT if it is gone.
+func (p *paths) of(dir format.Ino) (string, error) {
+	if path, ok := p.dirs[dir]; ok {
+		return path, nil
+	}
+	path, err := p.volume.Path(dir)
+	if path += "/"; err == unix.ENAMETOOLONG {
+		path, err = p.climb(dir)
+	}
+	if err != nil {
+		return "", err
+	}
+	p.remember(dir, path)
+	return path, nil
+}
+
+// climb is of for a path that is too long for the volume to tell.
+func (p *paths) climb(dir format.Ino) (string, error) {
+	var names []string
+	seen := make(map[format.Ino]bool)
+	top, isKnown := p.dirs[dir]
+	for ; !isKnown; top, isKnown = p.dirs[dir] {
+		var up client.Name
+		if err := p.volume.Names(dir, func(n client.Name) bool { up = n; return false }); err != nil {
+			return "", err
+		}
+		if seen[dir] = true; up.Dir == 0 || seen[up.Dir] { // it was removed or moved meanwhile
+			return "", unix.ENOENT
+		}
+		names, dir = append(names, up.Name), up.Dir
+	}
+	path := []byte(top)
+	for _, name := range slices.Backward(names) {
+		if len(path) <= maxRulePath {
+			path = append(append(path, name...), '/')
+		}
+	}
+	return string(path), nil
+}
+
+// addLinks sets the links of a file, except those in the state directory. It reports whether the
+// names are out of date.
+func (p *paths) addLinks(f *File, names []client.Name) (isMoving bool, _ error) {
+	f.Links, f.rulePaths = nil, nil
+	size := 0
+	for _, n := range names {
+		dir, err := p.of(n.Dir)
+		if env.Is(err, unix.ENOENT, unix.ESTALE, unix.ELOOP) {
+			return true, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		if f.Type() == unix.S_IFDIR {
+			p.remember(f.Ino, subdir(dir, n.Name))
+		}
+		path := dir + n.Name
+		if IsBelow(path, container.Dir) {
+			continue
+		}
+		if len(f.Links) == 0 {
+			f.Pos = n.Pos
+		}
+		if size += len(path); size <= MaxMetadata {
+			f.rulePaths = append(f.rulePaths, path)
+		}
+		if size > MaxMetadata || len(path) > maxEntryPath || strings.Count(path, "/") >= maxEntryLevels {
+			path = fmt.Sprintf("%s/%d/%s", LostDir, n.Dir, n.Name)
+		}
+		f.Links = append(f.Links, container.Link{Dir: n.Dir, Path: container.Name(path)})
+	}
+	f.weight += min(size, MaxMetadata) + len(f.Links)*itemOverhead
+	return false, nil
+}
