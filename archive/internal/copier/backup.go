@@ -1,0 +1,159 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package copier
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/format"
+)
+
+// backup is one call of [Copier.Backup].
+type backup struct {
+	anyAge bool
+	start  uint64              // the stable sequence number before the jobs were listed
+	listed map[format.Ino]bool // directories whose entries it has queued
+}
+
+// mayMiss reports whether the entries of a directory with a mark of that sequence number may be in a
+// job that an agent has made after the backup listed the jobs.
+func (b *backup) mayMiss(dir format.Ino, seq uint64) bool {
+	return b.anyAge && seq >= b.start && !b.listed[dir]
+}
+
+// Backup does the copy work that is due for all that has changed before the call. With anyAge it does
+// all other work too, also that which other members have claimed: they may be slow, paused or dead.
+// Each file then has its copies, or the report has a failure.
+func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
+	if err := c.env.Volume.FlushPages(); err != nil {
+		return err
+	}
+	if err := c.worker.CatchUp(ctx); err != nil {
+		return err
+	}
+	if err := c.Scan(ctx); err != nil {
+		return err
+	}
+	b := &backup{anyAge: anyAge, listed: make(map[format.Ino]bool)}
+	var err error
+	if b.start, err = c.env.Volume.StableSeq(); err != nil {
+		return err
+	}
+	jobs, err := c.takeJobs(ctx, anyAge)
+	if err != nil {
+		return err
+	}
+	byDestination, err := c.dispatchAll(ctx, jobs, b, r)
+	if err != nil {
+		return err
+	}
+	var wg sync.WaitGroup
+	names := c.dir.Policy().Names()
+	errs := make([]error, len(names))
+	for i, to := range names {
+		wg.Go(func() { errs[i] = c.backUpTo(ctx, to, byDestination[to], anyAge, r) })
+	}
+	wg.Wait()
+	if err := env.First(errs...); err != nil {
+		return err
+	}
+	return c.env.Volume.Commit()
+}
+
+// backUpTo does the jobs of one destination, which this worker has.
+func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*queue.Job, anyAge bool, report *env.Report) error {
+	if err := c.AdoptOrphans(ctx, to); err != nil {
+		return err
+	}
+	newRound := func() *round {
+		r := c.newRound(to, report)
+		r.anyAge = anyAge
+		return r
+	}
+	for len(jobs) > 0 {
+		n := c.firstBatch(jobs)
+		err := c.worker.Do(jobs[:n], func(_ []*queue.Job, inos []format.Ino) error { return c.copyNow(ctx, inos, newRound) })
+		if jobs = jobs[n:]; err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// takeJobs returns jobs of this worker with all inodes that a backup has to look at.
+func (c *Copier) takeJobs(ctx context.Context, anyAge bool) (own []*queue.Job, _ error) {
+	hold := func(inos []format.Ino) error {
+		jobs, err := c.worker.Hold(queue.Spec{Kind: queue.Copy, Group: dueGroup, Due: c.env.Now()}, inos)
+		own = append(own, jobs...)
+		return err
+	}
+	jobs, err := c.worker.Snapshot(ctx, queue.Copy)
+	if err != nil {
+		return nil, err
+	}
+	for _, j := range jobs {
+		if !anyAge && !c.isDue(j) && -c.env.Since(j.Due) > c.dir.Policy().Objects.Wait.Duration {
+			continue
+		}
+		isOwn, err := c.worker.Claim(j)
+		if err != nil {
+			return nil, err
+		}
+		if isOwn {
+			own = append(own, j)
+		} else if anyAge {
+			inos, err := c.worker.Inodes(j)
+			if err == nil {
+				err = hold(inos)
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	if anyAge { // a file that no agent can help is in no job
+		err = c.env.Volume.Search(inode.StateMark(inode.Damaged), hold)
+	}
+	return own, err
+}
+
+// dispatchAll dispatches jobs of this worker, and those for the entries of directories that have
+// moved. It returns the jobs of each destination.
+func (c *Copier) dispatchAll(ctx context.Context, jobs []*queue.Job, b *backup, r *env.Report) (map[string][]*queue.Job, error) {
+	byDestination := make(map[string][]*queue.Job)
+	for len(jobs) > 0 {
+		// A job of one destination is dispatched too: the file may have another rule by now.
+		n := c.firstBatch(jobs)
+		batch := jobs[:n]
+		jobs = slices.Clip(jobs[n:])
+		err := c.worker.Do(batch, func(_ []*queue.Job, inos []format.Ino) error {
+			d := dispatch{Copier: c, report: r, group: dueGroup, backup: b}
+			held, err := d.run(ctx, inos)
+			for _, j := range held {
+				if j.Destination == "" {
+					jobs = append(jobs, j)
+				} else {
+					byDestination[j.Destination] = append(byDestination[j.Destination], j)
+				}
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return byDestination, nil
+}
+
+// firstBatch returns how many of the jobs are done together.
+func (c *Copier) firstBatch(jobs []*queue.Job) (n int) {
+	for files := int64(0); n < len(jobs) && files < int64(c.batch()); n++ {
+		files += jobs[n].Files
+	}
+	return n
+}

@@ -1,0 +1,223 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package copier gives inodes the copies that their rules ask for.
+//
+//	meta_seq index -> scan -> job -> dispatch -> a job for each destination -> object -> read back -> marks
+//
+// Each destination has its own jobs and its own worker, so one that is slow or down delays no other.
+package copier
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
+	"scoutfs/format"
+)
+
+// Groups of copy jobs.
+const (
+	changedGroup = "changed" // files wait until an object is full
+	dueGroup     = "due"     // they have waited
+)
+
+const (
+	minBatch  = 256              // inodes
+	retryFile = 10 * time.Minute // after the failure of a file, or while its object is cold
+)
+
+// Copier does the copy jobs of one member.
+type Copier struct {
+	env          *env.Env
+	dir          *state.Dir
+	worker       *queue.Worker
+	destinations *destination.Set
+	inodes       *inode.Table
+}
+
+// New returns the copier of a member.
+func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Copier {
+	return &Copier{e, dir, w, destinations, inodes}
+}
+
+// Cursor is how far the index has been put into the queue.
+type Cursor struct {
+	Seq    uint64
+	Ino    format.Ino
+	MaxIno format.Ino // no file with a greater number has a copy
+	Policy uint64     // checksum of its text: another one needs all files again
+	// Watched says that the queue was marked as intact. Agents of the first release drop it.
+	Watched bool `json:",omitempty"`
+}
+
+// ReadCursor returns the cursor of an archive.
+func ReadCursor(dir *state.Dir) (c Cursor, _ error) {
+	err := dir.Note("cursor", &c)
+	return c, err
+}
+
+// Scan queues the inodes that have changed. It queues all inodes after a change of the policy, and
+// after another program has emptied the queue.
+func (c *Copier) Scan(ctx context.Context) error {
+	stable, err := c.env.Volume.StableSeq()
+	if err != nil {
+		return err
+	}
+	at, err := c.startOfScan()
+	if err != nil {
+		return err
+	}
+	for at.Seq <= stable && ctx.Err() == nil {
+		list, err := c.env.Volume.Changed(format.IocWalkEntry{Major: at.Seq, Ino: at.Ino}, stable, c.batch())
+		if err != nil {
+			return fmt.Errorf("read the index: %w", err)
+		}
+		at.Seq, at.Ino = stable+1, 0
+		var inos []format.Ino
+		for _, e := range list {
+			inos, at.Seq, at.Ino, at.MaxIno = append(inos, e.Ino), e.Major, e.Ino+1, max(at.MaxIno, e.Ino)
+		}
+		if err := c.Queue(inos); err != nil {
+			return err
+		}
+		if err := c.dir.SetNote("cursor", &at); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func (c *Copier) startOfScan() (Cursor, error) {
+	isIntact, err := c.worker.IsIntact()
+	if err != nil {
+		return Cursor{}, err
+	}
+	at, err := ReadCursor(c.dir)
+	if err != nil {
+		return at, err
+	}
+	if sum := xxhash.Sum64String(c.dir.Policy().Text); at.Policy != sum || at.Watched && !isIntact {
+		at = Cursor{MaxIno: at.MaxIno, Policy: sum}
+		if err := c.dir.SetNote("cursor", &at); err != nil {
+			return at, err
+		}
+	}
+	if at.Watched = true; !isIntact {
+		err = c.worker.MarkIntact()
+	}
+	return at, err
+}
+
+// Queue has inodes examined.
+func (c *Copier) Queue(inos []format.Ino) error {
+	return c.worker.Add(queue.Spec{Kind: queue.Copy, Group: changedGroup, Due: c.env.Now()}, inos)
+}
+
+// batch is how many inodes are taken from the queue at once.
+func (c *Copier) batch() int { return max(c.dir.Policy().Objects.Files, minBatch) }
+
+// isDue also accepts jobs that a wrong clock has put further off than any rule can.
+func (c *Copier) isDue(j *queue.Job) bool {
+	ahead := -c.env.Since(j.Due)
+	return ahead <= 0 || j.Group == changedGroup || ahead > horizon(c.dir.Policy())
+}
+
+// isForDispatch reports whether a job is for no destination, or for one that the policy has lost.
+func (c *Copier) isForDispatch(j *queue.Job) bool {
+	return c.dir.Policy().Destinations[j.Destination] == ""
+}
+
+// DispatchDue divides the inodes of the jobs that are due among the destinations.
+func (c *Copier) DispatchDue(ctx context.Context) error {
+	for ctx.Err() == nil {
+		wanted := func(j *queue.Job) bool { return c.isForDispatch(j) && c.isDue(j) }
+		more, err := c.worker.Work(queue.Copy, c.batch(), wanted, func(jobs []*queue.Job, inos []format.Ino) error {
+			d := dispatch{Copier: c, report: new(env.Report), group: groupOf(jobs)}
+			held, err := d.run(ctx, inos)
+			return env.First(err, c.worker.Publish(held...))
+		})
+		if !more || err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func groupOf(jobs []*queue.Job) string {
+	for _, j := range jobs {
+		if j.Group == dueGroup {
+			return dueGroup
+		}
+	}
+	return changedGroup
+}
+
+// CopyDue does the jobs of one destination that are due. While the destination fails they stay queued.
+func (c *Copier) CopyDue(ctx context.Context, to string) error {
+	for ctx.Err() == nil && c.destinations.Get(to).Writes.Pause() == 0 {
+		var report env.Report
+		limits := c.dir.Policy().Objects
+		wanted := func(j *queue.Job) bool { return j.Destination == to && c.isDue(j) }
+		more, err := c.worker.Work(queue.Copy, limits.Files, wanted, func(jobs []*queue.Job, inos []format.Ino) error {
+			r := c.newRound(to, &report)
+			// With so many inodes some need no work, so waiting would not fill an object either.
+			r.flush = limits.Wait.Duration == 0 || groupOf(jobs) == dueGroup || len(inos) >= limits.Files
+			rest := r.gather(ctx, inos)
+			if err := c.worker.Add(queue.Spec{Kind: queue.Copy, Group: dueGroup, Due: jobs[0].Due, Destination: to}, rest); err != nil {
+				return err
+			}
+			return r.run(ctx) // a file that has changed comes again through the index
+		})
+		if report.Objects > 0 {
+			c.env.Log.Info("copied", "destination", to, "files", report.Files, "bytes", report.Bytes, "objects", report.Objects)
+		}
+		if !more || err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// Rewrite gives new copies in a destination to those of the files for which wanted is true.
+func (c *Copier) Rewrite(ctx context.Context, to string, inos []format.Ino, wanted func(*inode.File) bool, report *env.Report) error {
+	return c.copyNow(ctx, inos, func() *round {
+		r := c.newRound(to, report)
+		r.rewrite = wanted
+		return r
+	})
+}
+
+// maxTries is how often a command reads a file that changes, or whose source is found damaged.
+const maxTries = 3
+
+var errBusy = fmt.Errorf("it changes while it is read; with copy_within its rule allows a copy all the same: %w", unix.EBUSY)
+
+// copyNow does all work that inodes need in one destination, without waiting for objects to fill.
+func (c *Copier) copyNow(ctx context.Context, inos []format.Ino, newRound func() *round) error {
+	for try := 1; len(inos) > 0 && try <= maxTries; try++ {
+		var again []format.Ino
+		for len(inos) > 0 {
+			r := newRound()
+			r.flush = true
+			inos = r.gather(ctx, inos)
+			if err := r.run(ctx); err != nil {
+				return err
+			}
+			for _, it := range r.again {
+				if again = append(again, it.Ino); try == maxTries && r.anyAge {
+					c.env.Fail(r.report, "cannot copy a file", it.Path(), env.First(env.Ignore(it.err, unix.ESTALE), errBusy))
+				}
+			}
+		}
+		inos = again
+	}
+	return nil
+}

@@ -1,0 +1,167 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package copier
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/policy"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+)
+
+// dispatch finds out which destinations some inodes need. It calls no destination.
+type dispatch struct {
+	*Copier
+	report *env.Report
+	group  string  // of the jobs that it makes
+	backup *backup // nil in an agent
+
+	now    map[string][]format.Ino // by destination; "" has the entries of directories that have moved
+	later  agenda
+	held   []*queue.Job
+	places map[format.Ino]string // of directories, as far as they are known
+	moved  []format.Ino
+}
+
+// run returns the jobs that are due now, which the worker holds. It queues the others.
+func (d *dispatch) run(ctx context.Context, inos []format.Ino) ([]*queue.Job, error) {
+	d.now, d.later, d.places = make(map[string][]format.Ino), agenda{}, map[format.Ino]string{format.RootIno: ""}
+	var seen []*inode.File
+	weight := 0
+	for f, err := range d.inodes.Each(inos, inode.Whole) {
+		if ctx.Err() != nil {
+			return d.held, ctx.Err()
+		}
+		if err == nil {
+			err = d.followMove(f)
+		}
+		if err != nil {
+			d.inodes.Report(d.report, f.Ino, err)
+			d.later.postpone(d.dir.Policy(), "", d.env.Now().Add(retryFile), f.Ino)
+			continue
+		}
+		// A backup does the work at once, and its rounds mark the file afterwards.
+		if hasWork := d.plan(f); !hasWork || d.backup == nil {
+			seen, weight = append(seen, f), weight+f.Weight()
+		}
+		if len(seen) >= minBatch || weight > roundMemory {
+			d.mark(seen, d.inodes.Update, d.report)
+			seen, weight = nil, 0
+		}
+	}
+	d.mark(seen, d.inodes.Update, d.report)
+	for to := range d.now {
+		if err := d.hold(to); err != nil {
+			return d.held, err
+		}
+	}
+	if err := d.later.publish(d.worker); err != nil {
+		return d.held, err
+	}
+	return d.held, d.markPlaces()
+}
+
+func (c *Copier) mark(files []*inode.File, update func(*inode.File) error, r *env.Report) {
+	env.Parallel(files, func(_ int, f *inode.File) {
+		if err := update(f); err != nil {
+			c.env.Fail(r, "cannot record the state of a file: the next dump tries again", f.Path(), err)
+		}
+	})
+}
+
+// plan reports whether a destination has work to do now.
+func (d *dispatch) plan(f *inode.File) (hasWork bool) {
+	p, anyAge := d.dir.Policy(), d.backup != nil && d.backup.anyAge
+	for _, want := range WantedCopies(p, f) {
+		switch action, until := actionFor(d.env, f, want, anyAge); action {
+		case noAction:
+		case awaitAge:
+			d.later.postpone(p, want.To, until, f.Ino)
+		default:
+			d.now[want.To], hasWork = append(d.now[want.To], f.Ino), true
+		}
+	}
+	if at, ok := nextRule(d.env, p, f); ok {
+		d.later.postpone(p, "", at, f.Ino)
+	}
+	if anyAge && f.Differs() && !hasWork {
+		d.env.Fail(d.report, "a file is damaged", f.Path(), inode.ErrDiffers)
+	}
+	return hasWork
+}
+
+func (d *dispatch) hold(to string) error {
+	jobs, err := d.worker.Hold(queue.Spec{Kind: queue.Copy, Group: d.group, Due: d.env.Now(), Destination: to}, d.now[to])
+	d.held, d.now[to] = append(d.held, jobs...), nil
+	return err
+}
+
+// followMove queues the entries of a directory that has moved, since rules with a path may treat them
+// differently now. The index has only the directory itself.
+//
+// The place of a directory is a checksum of its entry and of its parent's place, so it changes with
+// each rename of the directory or of one above. The mark has the place, and the stable sequence number
+// at a moment after the entries were put into a job.
+func (d *dispatch) followMove(f *inode.File) error {
+	hasPath := func(r policy.Rule) bool { return r.Path != "" }
+	if f.Type() != unix.S_IFDIR || len(f.Links) == 0 || !slices.ContainsFunc(d.dir.Policy().Rules, hasPath) {
+		return nil
+	}
+	parent := f.Links[0].Dir
+	if _, ok := d.places[parent]; !ok {
+		mark, err := d.env.Volume.GetXattr(parent, inode.PlaceMark)
+		if env.Ignore(err, unix.ENODATA, unix.ESTALE) != nil {
+			return err
+		}
+		d.places[parent], _, _ = strings.Cut(string(mark), " ")
+	}
+	place := fmt.Sprintf("%016x", xxhash.Sum64String(fmt.Sprintln(d.places[parent], parent, f.Pos)))
+	marked, seqText, _ := strings.Cut(f.Place, " ")
+	seq, _ := strconv.ParseUint(seqText, 10, 64)
+	if marked == place && (d.backup == nil || !d.backup.mayMiss(f.Ino, seq)) {
+		return nil
+	}
+	err := d.env.Volume.ReadDir(f.Ino, func(e client.DirEntry) error {
+		if d.now[""] = append(d.now[""], e.Ino); len(d.now[""]) >= d.batch() {
+			return d.hold("")
+		}
+		return nil
+	})
+	if err != nil {
+		return env.IgnoreGone(err)
+	}
+	if d.places[f.Ino] = place; marked != place {
+		d.moved = append(d.moved, f.Ino)
+	}
+	if d.backup != nil {
+		d.backup.listed[f.Ino] = true
+	}
+	return nil
+}
+
+func (d *dispatch) markPlaces() error {
+	if len(d.moved) == 0 {
+		return nil
+	}
+	seq, err := d.env.Volume.StableSeq()
+	if err != nil {
+		return err
+	}
+	for _, ino := range d.moved {
+		if err := env.IgnoreGone(d.env.Volume.SetHidden(ino, inode.PlaceMark, fmt.Sprint(d.places[ino], " ", seq), 0)); err != nil {
+			return fmt.Errorf("mark directory %d: %w", ino, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,206 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package copier
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/state"
+	"scoutfs/archive/objects"
+	"scoutfs/format"
+)
+
+// intent is an empty file MEMBER.DESTINATION.OBJECT in [state.IntentsDir]. It protects an object from
+// a repack until the files have recorded their copies.
+type intent struct {
+	destination.Place
+	dir    format.Ino
+	member string
+}
+
+func (in intent) name() string { return in.member + "." + in.Destination + "." + in.Object }
+
+// pack writes an object, reads it back, and records the copies. Items that fail get their err and are
+// left out; the result is about the destination or the volume.
+func (r *round) pack(ctx context.Context, items []*item) error {
+	v := r.env.Volume
+	s, err := r.destinations.Own(ctx, r.to)
+	if err != nil {
+		return err
+	}
+	in := intent{Place: destination.Place{Destination: r.to, Object: r.env.NewID()}, member: r.worker.Name}
+	if items[0].isSparse {
+		in.Object += container.SparseSuffix
+	}
+	if in.dir, err = r.dir.Sub(state.IntentsDir); err != nil {
+		return err
+	}
+	if _, err := v.Mknod(in.dir, in.name(), unix.S_IFREG|0o600, 0); err != nil {
+		return fmt.Errorf("create %s: %w", r.dir.Path(state.IntentsDir, in.name()), err)
+	}
+	// If this attempt fails, the object may be there all the same. Any member finishes an intent
+	// that has no member.
+	defer func() { _ = v.Rename(in.dir, in.name(), in.dir, intent{Place: in.Place, member: "none"}.name()) }()
+	if err := v.Commit(); err != nil {
+		return err
+	}
+	for err = errLeftOut; err == errLeftOut; {
+		if items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.err != nil }); len(items) == 0 {
+			return env.IgnoreGone(v.Remove(in.dir, in.name()))
+		}
+		err = r.writeObject(ctx, s, in.Place, items)
+	}
+	if isHuge := items[0].weight() >= r.dir.Policy().Objects.Size.Bytes; isHuge && env.Is(err, unix.ENOSPC, unix.EDQUOT, unix.EFBIG) {
+		items[0].err = err // the destination may have room for all others, so it must not count as failing
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return r.record(ctx, s, in, items, r.report)
+}
+
+// record reads a new object back, writes its copies into the xattrs of the files, and removes the
+// intent. Copies in a cold object stay unverified.
+func (c *Copier) record(ctx context.Context, s destination.Store, in intent, items []*item, r *env.Report) error {
+	v := c.env.Volume
+	if err := env.Ignore(c.readBack(ctx, s, in.Place, items), objects.ErrCold); err != nil {
+		return fmt.Errorf("read back %s from %v: %w", destination.ObjectKey(in.Object), s, err)
+	}
+	if _, err := v.Lookup(in.dir, in.name()); err != nil { // nothing protects the object
+		return fmt.Errorf("another process has removed %s: %w", c.dir.Path(state.IntentsDir, in.name()), err)
+	}
+	env.Parallel(items, func(_ int, it *item) {
+		known, store := it.copy, c.inodes.AddCopy
+		if known == nil {
+			known, store = it.CopyAt(in.Destination), c.inodes.ChangeCopy
+		}
+		if it.err != nil || known == nil {
+			return
+		}
+		known.Metadata, known.DataSeq, known.Mtime = inode.MetadataSum(v.Fsid(), &it.Entry), it.DataSeq, it.Mtime
+		if it.err = store(it.Ino, known); it.err == nil && it.copy != nil {
+			c.env.Count(r, it.Size)
+		}
+	})
+	c.env.Add(r, env.Report{Objects: 1})
+	return env.IgnoreGone(v.Remove(in.dir, in.name()))
+}
+
+func (c *Copier) readBack(ctx context.Context, s destination.Store, at destination.Place, items []*item) error {
+	info, err := s.Stat(ctx, destination.ObjectKey(at.Object))
+	if err != nil {
+		return err
+	}
+	// The first entry comes after the checksum of all was compared.
+	if err := s.ReadIndex(ctx, info, func(uint64, *container.Entry) error { return fs.SkipAll }); env.Ignore(err, fs.SkipAll) != nil {
+		return err
+	}
+	items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.err != nil || it.copy == nil })
+	from := c.destinations.NewFetcher()
+	defer from.Close()
+	for _, it := range items {
+		from.Announce(it.copy)
+	}
+	for _, it := range items {
+		_, err := from.Read(ctx, sparse.Discard, it.copy)
+		if ctx.Err() == nil {
+			c.destinations.CountVerification(at.Destination, err)
+		}
+		if err != nil {
+			return err
+		}
+		it.copy.Verified = c.env.Now().Unix()
+	}
+	return nil
+}
+
+func listIntents(dir *state.Dir) (intents []intent, _ error) {
+	ino, list, err := dir.List(state.IntentsDir)
+	for _, e := range list {
+		if parts := strings.Split(e.Name, "."); len(parts) == 3 {
+			intents = append(intents, intent{destination.Place{Destination: parts[1], Object: parts[2]}, ino, parts[0]})
+		}
+	}
+	return intents, err
+}
+
+// Unrecorded returns the objects whose copies the files may not have recorded yet.
+func Unrecorded(dir *state.Dir) (map[destination.Place]bool, error) {
+	places := make(map[destination.Place]bool)
+	for range 2 { // one listing may miss an intent that its writer gives up
+		intents, err := listIntents(dir)
+		if err != nil {
+			return nil, err
+		}
+		for _, in := range intents {
+			places[in.Place] = true
+		}
+	}
+	return places, nil
+}
+
+// AdoptOrphans finishes the objects of a destination whose writers died or gave up. It also drops the
+// intents of destinations that the policy has lost.
+func (c *Copier) AdoptOrphans(ctx context.Context, to string) error {
+	intents, err := listIntents(c.dir)
+	if len(intents) == 0 {
+		return err
+	}
+	alive, _, err := c.worker.Members()
+	if err != nil {
+		return err
+	}
+	for _, in := range intents {
+		d := c.destinations.Get(in.Destination)
+		isWritten := slices.ContainsFunc(alive, func(m queue.Note) bool { return m.Name == in.member })
+		if isWritten || d.Address != "" && (in.Destination != to || d.Writes.Pause() > 0) {
+			continue
+		}
+		err := c.adopt(ctx, in)
+		if err == nil || env.Is(err, unix.ENOENT, container.ErrDamaged, objects.ErrCold) || destination.IsLost(err) || d.Address == "" {
+			_ = c.env.Volume.Remove(in.dir, in.name()) // the job is done again, and a repack deletes what is of no use
+		} else {
+			d.Writes.Note(err)
+		}
+	}
+	return nil
+}
+
+func (c *Copier) adopt(ctx context.Context, in intent) error {
+	s, err := c.destinations.Own(ctx, in.Destination)
+	if err != nil {
+		return err
+	}
+	info, err := s.Stat(ctx, destination.ObjectKey(in.Object))
+	if err != nil {
+		return err
+	}
+	var items []*item
+	err = s.ReadIndex(ctx, info, func(_ uint64, e *container.Entry) error {
+		n := len(e.Copies) - 1
+		if n < 0 || destination.PlaceOf(&e.Copies[n]) != in.Place {
+			return nil
+		}
+		if attrs, err := c.env.Volume.Attrs(e.Ino); err == nil && attrs.Version == e.Version {
+			items = append(items, &item{File: &inode.File{Entry: *e, DataSeq: attrs.DataSeq}, copy: &e.Copies[n]})
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return c.record(ctx, s, in, items, new(env.Report))
+}

@@ -1,0 +1,154 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package copier
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/sparse"
+)
+
+const (
+	smallFile = 256 << 10 // such files are read ahead, several at a time
+	readAhead = 64        // files
+	maxData   = 1 << 59   // sizes of objects, and the times to write them, must not overflow
+)
+
+// errLeftOut says that a file failed after its start was written. An object has no wrong members, so
+// it is written again.
+var errLeftOut = errors.New("a file is left out")
+
+// writeObject stores the items that have no error, and sets their copies.
+func (r *round) writeObject(ctx context.Context, s destination.Store, at destination.Place, items []*item) (err error) {
+	size := int64(-1)
+	if it := items[0]; len(items) == 1 && it.withData && it.Size > smallFile {
+		if size, it.err = sizeOf(at, it); it.err != nil {
+			return errLeftOut
+		}
+	}
+	out, end := s.Create(ctx, destination.ObjectKey(at.Object), size)
+	defer func() { err = end(err) }()
+	var storeErr error
+	w := container.NewWriter(env.WriterFunc(func(b []byte) (n int, _ error) {
+		n, storeErr = out.Write(b)
+		return n, storeErr
+	}), r.env.Volume.Fsid(), at.Destination, at.Object)
+	from := r.destinations.NewFetcher()
+	defer from.Close()
+	for _, it := range items {
+		if it.source != nil {
+			from.Announce(it.source)
+		}
+	}
+	for group := range slices.Chunk(items, readAhead) {
+		r.readSmall(ctx, from, group)
+		for _, it := range group {
+			if it.err != nil {
+				continue
+			}
+			it.copy, err = add(w, it, func(w io.WriterAt) error { return r.read(ctx, from, it, w) })
+			if it.data = nil; storeErr != nil || ctx.Err() != nil {
+				return env.First(ctx.Err(), storeErr)
+			}
+			if it.err = err; err != nil {
+				return errLeftOut
+			}
+		}
+	}
+	if !slices.ContainsFunc(items, func(it *item) bool { return it.err == nil }) {
+		return errLeftOut
+	}
+	return w.Close()
+}
+
+// sizeOf returns the size of an object with one file. A store must know it in advance if that is huge.
+func sizeOf(at destination.Place, it *item) (int64, error) {
+	switch {
+	case it.layout.Bytes() > maxData:
+		return 0, unix.EFBIG
+	case !it.isSparse:
+		return container.SizeOf(at.Destination, at.Object, &it.Entry)
+	}
+	w := container.NewWriter(io.Discard, 0, at.Destination, at.Object)
+	_, err := w.AddSparse(&it.Entry, it.layout, nil)
+	if err == nil {
+		err = w.Close()
+	}
+	return w.Size(), err
+}
+
+func add(w *container.Writer, it *item, read func(io.WriterAt) error) (*container.Copy, error) {
+	switch {
+	case !it.withData:
+		return w.Add(&it.Entry, nil)
+	case it.isSparse:
+		return w.AddSparse(&it.Entry, it.layout, read)
+	}
+	return w.Add(&it.Entry, func(w io.Writer) error {
+		stream := sparse.NewStream(w, sparse.Whole(it.Size))
+		if err := read(stream); err != nil {
+			return err
+		}
+		return stream.Fill(it.Size)
+	})
+}
+
+// readSmall reads the small files of a group, so that one that fails or changes costs nothing.
+func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group []*item) {
+	read := func(it *item) {
+		b := make([]byte, it.Size)
+		it.err = r.read(ctx, from, it, sparse.WriterFunc(func(piece []byte, off int64) error { copy(b[off:], piece); return nil }))
+		if it.err == nil {
+			it.data = b
+		}
+	}
+	isSmall := func(it *item) bool { return it.withData && it.Size <= smallFile }
+	env.Parallel(group, func(_ int, it *item) {
+		if !isSmall(it) || it.source != nil {
+			return
+		}
+		// A backup should not miss a log file because a line was added since it was examined.
+		read(it)
+		for try := 1; it.err == unix.ESTALE && r.anyAge && !it.isSparse && try < maxTries; try++ {
+			if !r.inodes.Refresh(it.File) || !isSmall(it) {
+				return
+			}
+			it.layout = sparse.Whole(it.Size)
+			read(it)
+		}
+	})
+	for _, it := range group {
+		if isSmall(it) && it.source != nil {
+			read(it)
+		}
+	}
+}
+
+// read writes the contents of an item. It fails unless they have the checksum of their version.
+func (r *round) read(ctx context.Context, from *destination.Fetcher, it *item, w io.WriterAt) error {
+	switch {
+	case it.data != nil:
+		for _, part := range it.layout {
+			if _, err := w.WriteAt(it.data[part.Off:part.End], part.Off); err != nil {
+				return err
+			}
+		}
+		return nil
+	case it.source == nil:
+		return r.inodes.ReadOnline(ctx, w, it.File, it.layout, it.anyVersion)
+	}
+	if it.source.Destination != r.to { // another destination must not hold this one up
+		ctx = destination.Hasty(ctx)
+	}
+	_, err := from.Read(ctx, inode.Padded(w, it.Size), it.source)
+	return err
+}

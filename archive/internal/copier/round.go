@@ -1,0 +1,266 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package copier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/objects"
+	"scoutfs/archive/policy"
+	"scoutfs/format"
+)
+
+const (
+	roundObjects = 4        // a round takes data for so many objects, and leaves the rest to other agents
+	roundMemory  = 32 << 20 // and so many bytes of names, xattrs and maps
+
+	// MemberBytes is about what a file takes in an object beside its data: headers, padding and
+	// its entry.
+	MemberBytes = 2560
+
+	// maxStoredHoles is how many bytes of holes are stored as zeros for the sake of an old agent.
+	maxStoredHoles = 64 << 30
+)
+
+// item is an inode on its way into an object.
+type item struct {
+	*inode.File
+	withData   bool
+	anyVersion bool            // the file may change while it is read
+	source     *container.Copy // of the data; nil: the file itself
+	layout     sparse.Map      // the ranges that have data
+	isSparse   bool            // the object gets only these
+	data       []byte          // of the ranges, if they were read ahead
+	copy       *container.Copy // that the object has
+	err        error           // why it is left out; ESTALE: the file has changed
+}
+
+// weight is about how many bytes the item takes in an object.
+func (it *item) weight() int64 {
+	switch {
+	case it.isSparse:
+		return min(it.layout.Bytes(), 1<<50) + MemberBytes
+	case it.withData:
+		return min(it.Size, 1<<50) + MemberBytes
+	}
+	return 512
+}
+
+// round is the work of one destination on as many inodes as fit in memory.
+type round struct {
+	*Copier
+	to      string
+	report  *env.Report
+	flush   bool                   // write objects that are not full, too
+	anyAge  bool                   // and report each file that gets no copy
+	rewrite func(*inode.File) bool // if set, these files get a new copy and no others do
+
+	files  []*inode.File
+	items  []*item
+	checks []inode.Check
+	later  agenda
+	again  []*item // another try may help them at once
+
+	bytes       int64 // of items
+	memory      int
+	hasOldAgent *bool // nil until it matters
+}
+
+func (c *Copier) newRound(to string, report *env.Report) *round {
+	return &round{Copier: c, to: to, report: report, later: agenda{}}
+}
+
+func (r *round) postpone(pause time.Duration, ino format.Ino) {
+	r.later.postpone(r.dir.Policy(), r.to, r.env.Now().Add(pause), ino)
+}
+
+// gather plans the work for as many inodes as a round has room for, and returns the others. The
+// inodes are sorted.
+func (r *round) gather(ctx context.Context, inos []format.Ino) (rest []format.Ino) {
+	slices.Sort(inos)
+	from := r.destinations.NewFetcher()
+	defer from.Close()
+	for f, err := range r.inodes.Each(inos, inode.Whole) {
+		if err != nil {
+			r.inodes.Report(r.report, f.Ino, err)
+			r.postpone(retryFile, f.Ino)
+		} else {
+			r.plan(ctx, from, f)
+		}
+		if r.bytes >= roundObjects*r.dir.Policy().Objects.Size.Bytes || r.memory > roundMemory || len(r.files) >= r.batch() || ctx.Err() != nil {
+			n, _ := slices.BinarySearch(inos, f.Ino+1)
+			return inos[n:]
+		}
+	}
+	return nil
+}
+
+func (r *round) plan(ctx context.Context, from *destination.Fetcher, f *inode.File) {
+	wanted := WantedCopies(r.dir.Policy(), f)
+	action, until := noAction, time.Time{}
+	if r.rewrite != nil {
+		if !r.rewrite(f) {
+			return
+		}
+		action = writeData
+	} else if i := slices.IndexFunc(wanted, func(c policy.Copy) bool { return c.To == r.to }); i >= 0 {
+		action, until = actionFor(r.env, f, wanted[i], r.anyAge)
+	}
+	r.files, r.memory = append(r.files, f), r.memory+f.Weight()
+	switch action {
+	case awaitAge:
+		r.later.postpone(r.dir.Policy(), r.to, until, f.Ino)
+	case verifyCopy:
+		r.checks = append(r.checks, inode.Check{File: f, Copy: f.CopyAt(r.to)})
+	case writeEntry, writeData:
+		it := &item{File: f, withData: action == writeData}
+		if it.withData {
+			it.err = r.chooseSource(ctx, from, it)
+		}
+		if it.err != nil {
+			r.failed(it)
+			return
+		}
+		r.items, r.bytes, r.memory = append(r.items, it), r.bytes+it.weight(), r.memory+16*len(it.layout)
+	}
+}
+
+// chooseSource finds where the data of an item is, and how to store it.
+func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it *item) (err error) {
+	if err := r.inodes.RejectDissent(it.File); err != nil {
+		return err
+	}
+	if it.Offline == 0 && !it.Differs() {
+		latest, ok := latestCopy(it.File, r.to)
+		it.anyVersion = ok && (r.anyAge || r.env.Since(latest) >= 0)
+		it.layout, err = r.inodes.Layout(it.File)
+	} else if list := r.inodes.Sources(it.File); len(list) == 0 || list[0].Damaged {
+		return inode.ErrNoCopy
+	} else if it.source, it.layout = list[0], sparse.Whole(it.Size); it.source.IsSparse() {
+		it.layout, err = from.Layout(destination.Hasty(ctx), it.source)
+		it.layout = inode.PaddedMap(it.layout, it.Size)
+	}
+	holes := it.Size - it.layout.Bytes()
+	if err != nil || holes < inode.MinHoles {
+		return err
+	}
+	if r.hasOldAgent == nil {
+		has, err := r.worker.HasOldAgent()
+		if err != nil {
+			return err
+		}
+		r.hasOldAgent = &has
+	}
+	it.isSparse = !*r.hasOldAgent || holes > maxStoredHoles
+	return nil
+}
+
+func (r *round) run(ctx context.Context) error {
+	r.inodes.Verify(ctx, r.checks, nil, func(c inode.Check, err error) {
+		if errors.Is(err, objects.ErrCold) {
+			r.postpone(retryFile, c.File.Ino)
+		} else if err != nil {
+			r.failed(&item{File: c.File, err: err})
+		}
+	})
+	batches := r.split()
+	errs := make([]error, len(batches))
+	env.Parallel(batches, func(i int, items []*item) { errs[i] = r.write(ctx, items) })
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	for i, items := range batches {
+		for _, it := range items {
+			if errs[i] != nil {
+				r.postpone(r.destinations.Get(r.to).Writes.Pause(), it.Ino)
+			} else if it.err != nil {
+				r.failed(it)
+			}
+		}
+	}
+	r.mark(r.files, r.inodes.Settle, r.report)
+	if r.rewrite != nil { // the next repack tries again
+		return env.First(errs...)
+	}
+	return r.later.publish(r.worker)
+}
+
+// split sorts the items by path and divides them into objects. It postpones those that fill none,
+// unless the round flushes.
+func (r *round) split() (batches [][]*item) {
+	limits := r.dir.Policy().Objects
+	slices.SortFunc(r.items, func(x, y *item) int { return cmp.Compare(x.Path(), y.Path()) })
+	for _, isSparse := range []bool{false, true} {
+		var last []*item
+		size := int64(0)
+		for _, it := range r.items {
+			switch {
+			case it.isSparse != isSparse:
+			case it.weight() >= limits.Size.Bytes:
+				batches = append(batches, []*item{it})
+			default:
+				if last, size = append(last, it), size+it.weight(); size >= limits.Size.Bytes || len(last) >= limits.Files {
+					batches, last, size = append(batches, last), nil, 0
+				}
+			}
+		}
+		if r.flush && last != nil {
+			batches, last = append(batches, last), nil
+		}
+		for _, it := range last {
+			r.postpone(0, it.Ino)
+		}
+	}
+	return batches
+}
+
+// write makes one object, unless the destination has just failed.
+func (r *round) write(ctx context.Context, items []*item) error {
+	health := &r.destinations.Get(r.to).Writes
+	err := health.Err()
+	if health.Pause() == 0 || err == nil {
+		err = r.pack(ctx, items)
+		health.Note(err)
+	}
+	if err != nil && ctx.Err() == nil && r.rewrite == nil {
+		r.env.Fail(r.report, "cannot write an object: its files stay pending until the destination works", r.to, err)
+	}
+	return err
+}
+
+// failed decides what becomes of an item that has got no copy.
+func (r *round) failed(it *item) {
+	switch {
+	case it.err == inode.ErrDiffers: // the next try takes the data from a copy
+		r.env.Fail(r.report, "a file is damaged", it.Path(), env.First(r.inodes.MarkDiffers(it.File, true), it.err))
+		r.again = append(r.again, it)
+	case destination.IsLost(it.err):
+		if it.source != nil {
+			r.inodes.MarkDamaged(it.File, it.source, it.err)
+		}
+		r.again = append(r.again, it)
+	case it.err == unix.ESTALE:
+		r.again = append(r.again, it)
+	case it.err == inode.ErrNoCopy && it.Differs():
+		r.env.Fail(r.report, "a file differs from its copies, and none of these is good: put an object back, or write the file again",
+			it.Path(), inode.ErrDiffers)
+	case it.err == inode.ErrNoCopy:
+		r.env.Fail(r.report, "the data of a file is lost: put its object back and run 'scoutfs archive verify', or remove the file",
+			it.Path(), it.err)
+	default:
+		if r.postpone(retryFile, it.Ino); r.anyAge || !errors.Is(it.err, objects.ErrCold) {
+			r.env.Fail(r.report, "cannot copy a file: it is tried again later", it.Path(), it.err)
+		}
+	}
+}
