@@ -41,7 +41,7 @@ func (r *request) inodeCall() (int, error) {
 	case ioctl.OpRead:
 		return r.readOnline(&a)
 	case ioctl.OpSpaceWaiters:
-		return 0, nil
+		return r.f.vol.SpaceWaiters(), nil
 	case ioctl.OpSetHidden, ioctl.OpRemoveHidden, ioctl.OpStage, ioctl.OpStageFrom, ioctl.OpStageHole:
 		return r.changeInode(&a)
 	}

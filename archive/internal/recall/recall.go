@@ -1,0 +1,318 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package recall moves data between online and offline. It stages files for waiting programs and for
+// requests, and it releases files.
+//
+// A program that waits for offline data may hold the kernel's lock of its inode, or a lease. So on
+// the way to stage a file or to fail its waiters, this package uses only those calls of [env.Volume]
+// on that file which wait for no program.
+package recall
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
+	"scoutfs/archive/objects"
+	"scoutfs/format"
+)
+
+const (
+	waiterPoll  = 50 * time.Millisecond
+	recallSlots = 8 // objects of a destination that are read at once for waiting programs
+)
+
+// Recaller stages files for one member.
+type Recaller struct {
+	env          *env.Env
+	dir          *state.Dir
+	worker       *queue.Worker
+	destinations *destination.Set
+	inodes       *inode.Table
+	releaser     *Releaser
+	quota        *quotaLedger
+
+	mu    sync.Mutex
+	slots map[string]env.Lock // +checklocks:mu; by destination
+
+	marking sync.Map // inodes whose marks wait for the kernel's lock
+}
+
+// New returns the recaller of a member.
+func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Recaller {
+	return &Recaller{
+		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
+		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e), slots: make(map[string]env.Lock),
+	}
+}
+
+// outcome is how a recall has ended.
+type outcome int
+
+const (
+	staged      outcome = iota
+	failed              // waiting programs get the error
+	changed             // the file or its copies have changed, or another member stages it
+	unreachable         // no destination with a good copy answers
+	cold                // the store fetches the object
+)
+
+// pause returns when the next attempt is due, and 0 if there is none.
+func (o outcome) pause() time.Duration {
+	return [...]time.Duration{changed: waiterPoll, unreachable: 5 * time.Second, cold: time.Minute}[o]
+}
+
+// source is a copy to try.
+type source struct {
+	*container.Copy
+	isPatient bool // it has been given up once for the sake of another copy
+}
+
+// recall is a released file on its way back.
+type recall struct {
+	*inode.File
+	sources []source // that were not tried yet
+	outcome outcome
+	err     error
+	lost    map[*container.Copy]error
+	used    *container.Copy
+}
+
+// bestPlace returns the object that a recall tries first, which is zero if there is none.
+func bestPlace(inodes *inode.Table, f *inode.File) (at destination.Place) {
+	if list := inodes.Sources(f); len(list) > 0 {
+		at = destination.PlaceOf(list[0])
+	}
+	return at
+}
+
+// byObject groups the released files by the object of their best copy.
+func (r *Recaller) byObject(files []*inode.File) map[destination.Place][]*inode.File {
+	groups := make(map[destination.Place][]*inode.File)
+	for _, f := range files {
+		if at := bestPlace(r.inodes, f); f.Offline > 0 {
+			groups[at] = append(groups[at], f)
+		}
+	}
+	return groups
+}
+
+func (r *Recaller) slotsOf(name string) env.Lock {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.slots[name] == nil {
+		r.slots[name] = env.NewLock(recallSlots)
+	}
+	return r.slots[name]
+}
+
+// ServeWaiters recalls what programs of this mount wait for, until ctx or the mount ends.
+func (r *Recaller) ServeWaiters(ctx context.Context) error {
+	ctx, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	var active sync.Map // inodes
+	serve := func(at destination.Place, files []*inode.File) {
+		defer r.slotsOf(at.Destination).Acquire()()
+		r.recallAll(ctx, files, func(int) error { return nil }, func(rc *recall) {
+			time.AfterFunc(rc.outcome.pause(), func() { active.Delete(rc.Ino) })
+		})
+	}
+	for env.Sleep(ctx, waiterPoll) == nil {
+		inos, err := r.env.Volume.Waiting()
+		if err != nil {
+			return fmt.Errorf("%s does not answer: %w", r.env.Volume.Dir(), err)
+		}
+		inos = slices.DeleteFunc(inos, func(ino format.Ino) bool { _, was := active.LoadOrStore(ino, nil); return was })
+		if len(inos) == 0 {
+			continue
+		}
+		wg.Go(func() {
+			var files []*inode.File
+			for _, ino := range inos {
+				if f := r.admit(ino); f != nil && f.Offline > 0 {
+					files = append(files, f)
+				} else {
+					active.Delete(ino)
+				}
+			}
+			for at, group := range r.byObject(files) {
+				wg.Go(func() { serve(at, group) })
+			}
+		})
+	}
+	return nil
+}
+
+// admit returns a file that may be recalled for waiting programs. Otherwise these get an error.
+func (r *Recaller) admit(ino format.Ino) *inode.File {
+	if !r.dir.Policy().Recall.OnAccess {
+		r.failWaiters(ino, unix.ENODATA)
+		return nil
+	}
+	f, err := r.inodes.Examine(ino, inode.Brief)
+	if f == nil {
+		f, err = r.inodes.Nameless(ino)
+	}
+	if err != nil {
+		r.env.Rare.Error("waiter", "cannot read an inode that a program waits for: it gets EIO; see the log of the mount", "ino", ino, "err", err)
+		r.failWaiters(ino, unix.EIO)
+		return nil
+	}
+	return f
+}
+
+// failWaiters needs no result: programs that still wait are listed again.
+func (r *Recaller) failWaiters(ino format.Ino, errno syscall.Errno) {
+	_ = r.env.Volume.FailWaiters(ino, errno)
+}
+
+// recallAll stages files in the order of their objects, then those whose copy failed from their next
+// one. pace is [destination.Fetcher.Pace]; the call ends if that fails.
+func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, pace func(int) error, done func(*recall)) {
+	var list []*recall
+	for _, f := range files {
+		rc := &recall{File: f, outcome: failed, err: inode.ErrNoCopy, lost: make(map[*container.Copy]error)}
+		for _, c := range r.inodes.Sources(f) {
+			rc.sources = append(rc.sources, source{Copy: c})
+		}
+		if len(rc.sources) > 0 {
+			list = append(list, rc)
+			continue
+		}
+		r.finish(rc)
+		done(rc)
+	}
+	for len(list) > 0 {
+		from := r.destinations.NewFetcher()
+		from.Pace = func(n int) error { r.env.Progress(int64(n)); return pace(n) }
+		slices.SortFunc(list, func(x, y *recall) int { return destination.Compare(x.sources[0].Copy, y.sources[0].Copy) })
+		for _, rc := range list {
+			from.Announce(rc.sources[0].Copy)
+		}
+		var next []*recall
+		for _, rc := range list {
+			err := r.stage(rc.context(ctx), from, rc.File, rc.sources[0].Copy)
+			if ctx.Err() != nil || pace(0) != nil {
+				from.Close()
+				return
+			}
+			if rc.tried(err); len(rc.sources) > 0 {
+				next = append(next, rc)
+				continue
+			}
+			r.finish(rc)
+			done(rc)
+		}
+		from.Close()
+		list = next
+	}
+}
+
+// isHasty reports whether the first source should be given up soon, since there is another good one.
+func (rc *recall) isHasty() bool {
+	first := rc.sources[0]
+	return !first.isPatient && slices.ContainsFunc(rc.sources, func(s source) bool { return s.Destination != first.Destination && !s.Damaged })
+}
+
+func (rc *recall) context(ctx context.Context) context.Context {
+	if rc.isHasty() {
+		return destination.Hasty(ctx)
+	}
+	return ctx
+}
+
+// tried records the outcome for the first source. It leaves no sources if another one would not help.
+func (rc *recall) tried(err error) {
+	first, wasHasty := rc.sources[0], rc.isHasty()
+	rc.sources = rc.sources[1:]
+	_, isFetch := errors.AsType[*destination.FetchError](err)
+	switch {
+	case err == nil:
+		rc.outcome, rc.err, rc.sources, rc.used = staged, nil, nil, first.Copy
+	case !isFetch && errors.Is(err, unix.ESTALE):
+		rc.outcome, rc.err, rc.sources = changed, err, nil
+	case !isFetch:
+		rc.outcome, rc.err, rc.sources = failed, err, nil
+	case destination.IsLost(err):
+		rc.lost[first.Copy] = err
+	case first.Damaged: // not worth waiting for
+	case errors.Is(err, objects.ErrCold):
+		if rc.outcome != unreachable {
+			rc.outcome, rc.err = cold, err
+		}
+	default:
+		if rc.outcome, rc.err = unreachable, err; wasHasty && errors.Is(err, destination.ErrStalled) {
+			rc.sources = append(rc.sources, source{first.Copy, true})
+		}
+	}
+}
+
+// finish tells the file, its waiters and the log how a recall has ended.
+func (r *Recaller) finish(rc *recall) {
+	if rc.err == inode.ErrNoCopy && r.hasNewCopy(rc.File) {
+		rc.outcome = changed
+	}
+	if rc.outcome != staged && r.env.Volume.MayWait() { // the marks wait until the waiters have left
+		if _, was := r.marking.LoadOrStore(rc.Ino, nil); !was {
+			go func() { defer r.marking.Delete(rc.Ino); r.mark(rc) }()
+		}
+	} else {
+		r.mark(rc)
+	}
+	switch rc.outcome {
+	case unreachable, cold:
+		r.env.Rare.Warn("recall", "a recall waits for its destination: check that this host can reach it", "path", rc.Path(), "err", rc.err)
+	case failed:
+		r.env.Rare.Error("recall failed", "a recall failed, programs get an error: see 'scoutfs archive ls'", "path", rc.Path(), "err", rc.err)
+		errno, ok := errors.AsType[syscall.Errno](rc.err)
+		if !ok {
+			errno = unix.EIO
+		}
+		r.failWaiters(rc.Ino, errno)
+	}
+}
+
+// mark ignores errors: the log has the outcome too, and the index brings the file to an agent.
+func (r *Recaller) mark(rc *recall) {
+	f := *rc.File
+	for c, why := range rc.lost {
+		r.inodes.MarkDamaged(&f, c, why)
+	}
+	if rc.outcome == changed {
+		return
+	}
+	if _ = r.inodes.MarkRecall(&f, rc.err); rc.outcome == staged {
+		if f.Trust(rc.used) != inode.Verified {
+			_ = r.inodes.MarkVerified(&f, rc.used)
+		}
+		if !r.inodes.Refresh(&f) {
+			return
+		}
+	}
+	if len(f.Links) > 0 {
+		_ = r.inodes.Settle(&f)
+	}
+}
+
+// hasNewCopy reports whether a repack or an agent has made a good copy since f was examined.
+func (r *Recaller) hasNewCopy(f *inode.File) bool {
+	now, err := r.inodes.Nameless(f.Ino)
+	return err == nil && slices.ContainsFunc(r.inodes.Sources(now), func(c *container.Copy) bool {
+		isKnown := slices.ContainsFunc(f.Copies, func(old container.Copy) bool { return destination.PlaceOf(&old) == destination.PlaceOf(c) })
+		return !c.Damaged && !isKnown
+	})
+}

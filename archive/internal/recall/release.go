@@ -1,0 +1,227 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/state"
+	"scoutfs/format"
+)
+
+// maxCandidates is how many files one search for space keeps.
+const maxCandidates = 200_000
+
+// Releaser frees the space of files whose copies are all there.
+type Releaser struct {
+	env          *env.Env
+	dir          *state.Dir
+	destinations *destination.Set
+	inodes       *inode.Table
+}
+
+// NewReleaser returns the releaser of an archive.
+func NewReleaser(e *env.Env, dir *state.Dir, destinations *destination.Set, inodes *inode.Table) *Releaser {
+	return &Releaser{e, dir, destinations, inodes}
+}
+
+// pass is the release of some files. It asks once for each destination and each object.
+type pass struct {
+	*Releaser
+	report env.Report
+	stores map[string]destination.Store
+	errs   map[string]error // of destinations
+	sizes  map[destination.Place]int64
+}
+
+func (r *Releaser) newPass() *pass {
+	return &pass{Releaser: r, stores: map[string]destination.Store{}, errs: map[string]error{}, sizes: map[destination.Place]int64{}}
+}
+
+// objectSize returns 0 for an object that is gone.
+func (p *pass) objectSize(ctx context.Context, at destination.Place) (int64, error) {
+	name := at.Destination
+	if _, ok := p.stores[name]; !ok {
+		p.stores[name], p.errs[name] = p.destinations.Own(ctx, name)
+	}
+	if size, ok := p.sizes[at]; ok || p.errs[name] != nil {
+		return size, p.errs[name]
+	}
+	info, err := p.stores[name].Stat(ctx, destination.ObjectKey(at.Object))
+	if env.Is(err, destination.ErrStalled) {
+		p.errs[name] = err
+	}
+	if err = env.Ignore(err, unix.ENOENT); err == nil {
+		p.sizes[at] = info.Size
+	}
+	return info.Size, err
+}
+
+// checkCopies fails unless the required copies are there, and were verified as recently as the rule asks.
+func (p *pass) checkCopies(ctx context.Context, f *inode.File) error {
+	var stale []inode.Check
+	for _, want := range f.Rule.Copies {
+		c := f.CopyAt(want.To)
+		size, err := p.objectSize(ctx, destination.PlaceOf(c))
+		if err == nil && size-c.Offset < max(destination.StoredBytes(c), 1) {
+			err = fmt.Errorf("its object in %s is gone or too short: %w", want.To, unix.EIO)
+			p.inodes.MarkDamaged(f, c, err)
+		}
+		if err != nil {
+			return err
+		}
+		if limit := f.Rule.VerifyBeforeRelease; limit != nil && p.env.Since(time.Unix(c.Verified, 0)).Abs() >= limit.Duration {
+			stale = append(stale, inode.Check{File: f, Copy: c})
+		}
+	}
+	var failure error
+	p.inodes.Verify(ctx, stale, nil, func(c inode.Check, err error) {
+		failure = env.First(failure, env.Wrap(err, "verify its copy in %s", c.Copy.Destination))
+	})
+	return env.First(ctx.Err(), failure)
+}
+
+func (p *pass) release(ctx context.Context, f *inode.File) error {
+	if s := f.State(); s != inode.Releasable {
+		return fmt.Errorf("it is %v, see 'scoutfs archive check': %w", s, unix.EBUSY)
+	}
+	if err := p.checkCopies(ctx, f); err != nil {
+		return err
+	}
+	if err := p.env.Volume.Release(f.Ino, f.DataVersion, f.Size); err != nil {
+		return err
+	}
+	p.env.Count(&p.report, f.Online)
+	p.env.Progress(f.Online)
+	f.Online, f.Offline = 0, f.Offline+f.Online
+	return p.inodes.Update(f)
+}
+
+// Release frees the space of the files at and below the paths. Those that their rule keeps online are
+// left out; those that lack a verified copy count as failed.
+func (r *Releaser) Release(ctx context.Context, paths []string) (env.Report, error) {
+	p := r.newPass()
+	err := r.inodes.Walk(ctx, paths, inode.Brief, &p.report, func(path string, f *inode.File) error {
+		if s := f.State(); f.Online > 0 && s != inode.NoArchive && s != inode.Pinned {
+			if err := p.release(ctx, f); err != nil {
+				r.env.Fail(&p.report, "cannot release a file", path, err)
+			}
+		}
+		return nil
+	})
+	p.report.Time = r.env.Now()
+	return p.report, env.First(err, r.env.Volume.Commit())
+}
+
+// ToWatermark releases down to the low watermark if the high one is reached. It reports whether there
+// were enough files.
+func (r *Releaser) ToWatermark(ctx context.Context) (enough bool, _ error) {
+	marks := r.dir.Policy().Release
+	space, err := r.env.Volume.Space()
+	if err != nil || float64(space.Used) < marks.High/100*float64(space.Total) {
+		return true, err
+	}
+	return r.freeAll(ctx, space.Used-int64(marks.Low/100*float64(space.Total)))
+}
+
+// ForWriters releases a hundredth of the volume if programs of this mount wait for space, whatever the
+// watermarks say. It reports whether there were enough files.
+func (r *Releaser) ForWriters(ctx context.Context) (enough bool, _ error) {
+	if n, err := r.env.Volume.SpaceWaiters(); n == 0 {
+		return true, err
+	}
+	space, err := r.env.Volume.Space()
+	if err != nil {
+		return true, err
+	}
+	return r.freeAll(ctx, space.Total/100)
+}
+
+func (r *Releaser) freeAll(ctx context.Context, excess int64) (enough bool, _ error) {
+	for excess > 0 {
+		report, err := r.Free(ctx, excess)
+		if err != nil {
+			return false, err
+		}
+		if report.Files == 0 {
+			r.env.Rare.Warn("watermark", "the volume is above its watermark, and no file can be released: see 'scoutfs archive status'",
+				"excess_bytes", excess)
+			return false, nil
+		}
+		r.env.Log.Info("released", "files", report.Files, "bytes", report.Bytes)
+		excess -= report.Bytes
+	}
+	return true, nil
+}
+
+type candidate struct {
+	ino   format.Ino
+	small int // 0 or 1
+	score float64
+}
+
+// isRecent reports whether a time lies within the policy's min_age. One from a clock that was far
+// ahead does not.
+func (r *Releaser) isRecent(t time.Time) bool {
+	return r.env.Since(t).Abs() < r.dir.Policy().Release.MinAge.Duration
+}
+
+// candidates returns releasable files by size times time without use, small files last.
+func (r *Releaser) candidates(ctx context.Context) (best []candidate, _ error) {
+	v := r.env.Volume
+	err := v.Search(inode.StateMark(inode.Releasable), func(inos []format.Ino) error {
+		for _, ino := range inos {
+			st, err := v.Stat(ino)
+			if err != nil || r.isRecent(time.Unix(st.Ctime[0], 0)) {
+				continue
+			}
+			idle := max(float64(r.env.Now().Unix())-float64(max(st.Atime[0], st.Mtime[0])), 0)
+			c := candidate{ino: ino, score: float64(st.Allocated) * (idle + 60)}
+			if st.Size <= r.dir.Policy().Release.Small.Bytes {
+				c.small = 1
+			}
+			best = append(best, c)
+		}
+		slices.SortFunc(best, func(x, y candidate) int { return cmp.Or(x.small-y.small, cmp.Compare(y.score, x.score)) })
+		best = best[:min(len(best), maxCandidates)]
+		return ctx.Err()
+	})
+	return best, err
+}
+
+// Free releases about n bytes. It passes over the files of a destination that hangs.
+func (r *Releaser) Free(ctx context.Context, n int64) (env.Report, error) {
+	best, err := r.candidates(ctx)
+	p := r.newPass()
+	for _, c := range best {
+		if p.report.Bytes >= n || ctx.Err() != nil {
+			break
+		}
+		f, err := r.inodes.Examine(c.ino, inode.Brief)
+		// A program may wait for a file that is partly offline, and then the call would wait too.
+		if f != nil && f.Online > 0 && f.State() == inode.Releasable && !r.isRecent(f.Recalled) && !r.isWaitedFor(f) {
+			err = p.release(destination.Hasty(ctx), f)
+		}
+		if env.Ignore(err, unix.ESTALE, unix.ETXTBSY, unix.EWOULDBLOCK) != nil { // a file with a lease is in use
+			r.env.Rare.Error("release", "cannot release a file, going on with others: see 'scoutfs archive ls'", "ino", c.ino, "err", err)
+		}
+	}
+	return p.report, env.First(err, r.env.Volume.Commit())
+}
+
+func (r *Releaser) isWaitedFor(f *inode.File) bool {
+	if f.Offline == 0 {
+		return false
+	}
+	inos, err := r.env.Volume.Waiting()
+	return err != nil || slices.Contains(inos, f.Ino)
+}

@@ -1,0 +1,263 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/format"
+)
+
+// Batch is the released files of a bulk recall, by object.
+type Batch map[destination.Place][]format.Ino
+
+// Find returns the released files at and below the paths, and counts them.
+func Find(ctx context.Context, e *env.Env, inodes *inode.Table, paths []string, r *env.Report) (Batch, error) {
+	b := Batch{}
+	err := inodes.Walk(ctx, paths, inode.Brief, r, func(_ string, f *inode.File) error {
+		if at := bestPlace(inodes, f); f.Offline > 0 {
+			b[at] = append(b[at], f.Ino)
+			e.Count(r, f.Size)
+		}
+		return nil
+	})
+	r.Objects = int64(len(b))
+	return b, err
+}
+
+// Cold returns how many of the objects a store must fetch first.
+func (b Batch) Cold(ctx context.Context, destinations *destination.Set) (n int) {
+	unreachable := make(map[string]bool)
+	for at := range b {
+		if unreachable[at.Destination] {
+			continue
+		}
+		s, err := destinations.Store(destination.Hasty(ctx), at.Destination)
+		if err == nil {
+			info, statErr := s.Stat(destination.Hasty(ctx), destination.ObjectKey(at.Object))
+			if err = env.Ignore(statErr, unix.ENOENT); info.Cold {
+				n++
+			}
+		}
+		unreachable[at.Destination] = err != nil
+	}
+	return n
+}
+
+// RateNote has the speed of the last bulk recall, as its [Cost] in a second.
+const RateNote = "recall_rate"
+
+// Cost estimates a recall by its bytes, with an equivalent for each file and object.
+func Cost(r *env.Report) float64 {
+	const fileBytes, objectBytes = 64 << 10, 4 << 20
+	return float64(r.Bytes) + float64(r.Files*fileBytes+r.Objects*objectBytes)
+}
+
+// Submit queues a request, as a job for each object.
+func (r *Recaller) Submit(request string, b Batch) error {
+	for _, at := range slices.SortedFunc(maps.Keys(b), func(x, y destination.Place) int { return cmp.Compare(x.Object, y.Object) }) {
+		spec := queue.Spec{Kind: queue.Recall, Group: request, Due: r.env.Now(), Destination: at.Destination}
+		if err := r.worker.Add(spec, b[at]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Await waits for a request, and reports the files that are online then. While no agent runs it does
+// the work itself. It tells progress how many files are left.
+func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *env.Report, progress func(left int64)) error {
+	for {
+		worked := false
+		if r.worker.Coordinator() == "" {
+			err := r.worker.ReclaimDead()
+			if err == nil {
+				worked, err = r.recallSome(ctx, func(j *queue.Job) bool { return j.Group == request && r.isDue(j) })
+			}
+			if err != nil {
+				return err
+			}
+		}
+		left, err := r.filesLeft(ctx, request)
+		if err != nil {
+			return err
+		}
+		if left == 0 {
+			break
+		}
+		if progress(left); !worked {
+			_ = env.Sleep(ctx, queue.Poll/4)
+		}
+	}
+	for _, inos := range b {
+		for f, err := range r.inodes.Each(inos, inode.Brief) {
+			switch {
+			case err != nil:
+				r.inodes.Report(report, f.Ino, err)
+			case f.Offline == 0:
+				r.env.Count(report, f.Size)
+			default:
+				why := cmp.Or(f.RecallError, "the request was cancelled, or the file released again")
+				r.env.Fail(report, "a file is still released", f.Path(), errors.New(why))
+			}
+		}
+	}
+	return nil
+}
+
+func (r *Recaller) filesLeft(ctx context.Context, request string) (left int64, _ error) {
+	count := func(jobs []*queue.Job, err error) error {
+		for _, j := range jobs {
+			if j.Group == request {
+				left += j.Files
+			}
+		}
+		return env.First(err, ctx.Err())
+	}
+	if err := count(r.worker.All(queue.Recall)); err != nil || left > 0 {
+		return left, err
+	}
+	err := count(r.worker.Snapshot(ctx, queue.Recall)) // the first look may miss a job that moves
+	return left, err
+}
+
+// isDue also accepts jobs that a wrong clock has put off.
+func (r *Recaller) isDue(j *queue.Job) bool {
+	ahead := -r.env.Since(j.Due)
+	return ahead <= 0 || ahead > 2*cold.pause()
+}
+
+// RecallDue does the jobs that are due and read from a destination. With an empty name it does those
+// that name no destination of the policy.
+func (r *Recaller) RecallDue(ctx context.Context, from string) error {
+	wanted := func(j *queue.Job) bool {
+		return r.isDue(j) && (j.Destination == from || from == "" && r.dir.Policy().Destinations[j.Destination] == "")
+	}
+	for ctx.Err() == nil {
+		if more, err := r.recallSome(ctx, wanted); !more || err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+const (
+	// maxYield is how long a bulk recall pauses for waiting programs before its next piece, so that
+	// it never stands still.
+	maxYield   = time.Second
+	yieldBytes = 1 << 20
+)
+
+// recallSome does one recall job, and reports whether there was one.
+func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool) (bool, error) {
+	return r.worker.Work(queue.Recall, 1, wanted, func(jobs []*queue.Job, inos []format.Ino) error {
+		start, j := time.Now(), jobs[len(jobs)-1]
+		var done env.Report
+		var files []*inode.File
+		for f, err := range r.inodes.Each(inos, inode.Brief) {
+			if err != nil {
+				r.inodes.Report(&done, f.Ino, err)
+			} else {
+				files = append(files, f)
+			}
+		}
+		var again []format.Ino
+		var pause time.Duration
+		for at, group := range r.byObject(files) {
+			done.Objects++
+			r.recallAll(ctx, group, r.yielding(ctx, j, r.slotsOf(at.Destination)), func(rc *recall) {
+				if rc.outcome == staged {
+					r.env.Count(&done, rc.Size)
+				} else if rc.outcome != failed {
+					again, pause = append(again, rc.Ino), max(pause, rc.outcome.pause())
+				}
+			})
+		}
+		if err := env.First(ctx.Err(), r.worker.Exists(j)); err != nil {
+			return env.Ignore(err, unix.ENOENT)
+		}
+		if seconds := time.Since(start).Seconds(); done.Files > 0 && again == nil && seconds > 0 {
+			return r.dir.SetNote(RateNote, Cost(&done)/seconds)
+		}
+		spec := j.Spec
+		spec.Due = r.env.Now().Add(pause)
+		return r.worker.Add(spec, again)
+	})
+}
+
+// yielding returns the pace of a job. It gives way to the programs that wait for the same destination,
+// and fails once the job is cancelled.
+func (r *Recaller) yielding(ctx context.Context, j *queue.Job, urgent env.Lock) func(int) error {
+	bytes := 0
+	return func(n int) error {
+		if bytes += n; n > 0 && bytes < yieldBytes {
+			return nil
+		}
+		bytes = 0
+		for since := time.Now(); len(urgent) > 0 && time.Since(since) < maxYield && ctx.Err() == nil; {
+			time.Sleep(5 * time.Millisecond)
+		}
+		if err := r.worker.Exists(j); err == unix.ENOENT {
+			return err
+		}
+		return ctx.Err()
+	}
+}
+
+// Request is what is left of a bulk recall.
+type Request struct {
+	ID       string    `json:"id"`
+	Files    int64     `json:"files"`
+	Position int       `json:"position"` // of its first object in the queue, from 1
+	Due      time.Time `json:"due"`
+}
+
+// Requests returns the bulk recalls that are not done.
+func Requests(q *queue.Queue) ([]Request, error) {
+	list := []Request{}
+	jobs, err := q.All(queue.Recall)
+	for n, j := range jobs {
+		i := slices.IndexFunc(list, func(r Request) bool { return r.ID == j.Group })
+		if i < 0 {
+			i, list = len(list), append(list, Request{ID: j.Group, Position: n + 1, Due: j.Due})
+		}
+		list[i].Files += j.Files
+	}
+	return list, err
+}
+
+// Cancel ends a bulk recall, or each if request is "all". Files that are back stay.
+func Cancel(e *env.Env, q *queue.Queue, request string) (env.Report, error) {
+	r := env.Report{Time: e.Now()}
+	for idle := 0; idle < 2; idle++ { // one look may miss a job that moves
+		jobs, err := q.All(queue.Recall)
+		if err != nil {
+			return r, err
+		}
+		for _, j := range jobs {
+			if request != "all" && request != j.Group {
+				continue
+			}
+			if err := q.Remove(j); err != nil {
+				return r, err
+			}
+			idle, r.Files, r.Objects = 0, r.Files+j.Files, r.Objects+1
+		}
+	}
+	if r.Objects == 0 && request != "all" {
+		return r, fmt.Errorf("there is no request %s, 'scoutfs archive status' lists them: %w", request, unix.ENOENT)
+	}
+	return r, e.Volume.Commit()
+}

@@ -1,0 +1,162 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/sparse"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+)
+
+// memoryFile is the size up to which a file is compared in memory. A larger one is compared in a
+// temporary file, whose blocks then move.
+const memoryFile = 4 << 20
+
+// stage brings a file back from a copy. If the volume is full it releases other files.
+func (r *Recaller) stage(ctx context.Context, from *destination.Fetcher, f *inode.File, c *container.Copy) error {
+	// After a restore the holes of a sparse file count as offline.
+	need := min(f.Offline, cmp.Or(destination.StoredBytes(c), f.Offline)+sparse.BlockSize)
+	undo, err := r.quota.charge(f, need)
+	if err != nil {
+		return err
+	}
+	for {
+		if err = r.stageOnce(ctx, from, f, c); !errors.Is(err, unix.ENOSPC) {
+			break
+		}
+		if released, _ := r.releaser.Free(ctx, need); released.Files == 0 {
+			break
+		}
+	}
+	if err != nil {
+		undo()
+	}
+	return err
+}
+
+// stageOnce lets programs see no byte before the checksum of all was compared. Holes stay holes.
+func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *inode.File, c *container.Copy) error {
+	v := r.env.Volume
+	var offline sparse.Map
+	err := r.inodes.EachExtent(f, func(e client.Extent) error {
+		if e.Offline {
+			offline = append(offline, sparse.Range{Off: e.Off, End: e.End})
+		}
+		return nil
+	})
+	if err != nil || len(offline) == 0 {
+		return err
+	}
+	buffer, err := r.newBuffer(f, offline)
+	if err != nil {
+		return err
+	}
+	defer buffer.drop()
+	has, err := from.Read(ctx, inode.Padded(buffer, f.Size), c)
+	if err != nil {
+		return err
+	}
+	data, holes := offline.Split(inode.PaddedMap(has, f.Size))
+	for _, part := range holes {
+		if err := v.StageHole(f.Ino, f.DataVersion, part.Off, part.End-part.Off); err != nil {
+			return staleIfStaged(err)
+		}
+	}
+	for _, part := range data {
+		if err := buffer.stage(part); err != nil {
+			return staleIfStaged(err)
+		}
+	}
+	return nil
+}
+
+// staleIfStaged converts the errors for a range that is not all offline any more.
+func staleIfStaged(err error) error {
+	if err == unix.EINVAL || err == unix.ENOENT {
+		return unix.ESTALE
+	}
+	return err
+}
+
+// buffer keeps the contents of a file until they are known to be right.
+type buffer interface {
+	io.WriterAt
+	stage(sparse.Range) error
+	drop()
+}
+
+func (r *Recaller) newBuffer(f *inode.File, offline sparse.Map) (buffer, error) {
+	v := r.env.Volume
+	if f.Size <= memoryFile {
+		return &memoryBuffer{v, f, make([]byte, f.Size)}, nil
+	}
+	home, err := r.worker.Home()
+	if err != nil {
+		return nil, err
+	}
+	b := &fileBuffer{volume: v, file: f, wanted: offline, dir: home, name: "stage-" + env.RandomName()}
+	if b.ino, err = v.Mknod(home, b.name, unix.S_IFREG|0o600, 0); err != nil {
+		return nil, staleIfStaged(err)
+	}
+	x := format.IocAttrX{Mask: format.IocAttrSize | format.IocAttrDataVersion, Size: uint64(f.Size), DataVersion: bufferVersion}
+	if err := v.SetAttrX(b.ino, x); err != nil {
+		b.drop()
+		return nil, err
+	}
+	return b, nil
+}
+
+type memoryBuffer struct {
+	volume env.Volume
+	file   *inode.File
+	bytes  []byte
+}
+
+func (b *memoryBuffer) WriteAt(p []byte, off int64) (int, error) { return copy(b.bytes[off:], p), nil }
+
+func (b *memoryBuffer) stage(r sparse.Range) error {
+	return b.volume.Stage(b.file.Ino, b.file.DataVersion, r.Off, b.bytes[r.Off:r.End])
+}
+
+func (b *memoryBuffer) drop() {}
+
+const bufferVersion = 1
+
+// fileBuffer is a temporary file. It is staged and not written, since a write would count against the
+// quota of root. It takes only the ranges that are offline, so that holes need no space.
+type fileBuffer struct {
+	volume   env.Volume
+	file     *inode.File
+	wanted   sparse.Map
+	dir, ino format.Ino
+	name     string
+}
+
+func (b *fileBuffer) WriteAt(p []byte, off int64) (int, error) {
+	first, _ := slices.BinarySearchFunc(b.wanted, off+1, func(r sparse.Range, off int64) int { return cmp.Compare(r.End, off) })
+	parts, _ := sparse.Map{{Off: off, End: off + int64(len(p))}}.Split(b.wanted[first:])
+	for _, r := range parts {
+		if err := b.volume.Stage(b.ino, bufferVersion, r.Off, p[r.Off-off:r.End-off]); err != nil {
+			return 0, err
+		}
+	}
+	return len(p), nil
+}
+
+func (b *fileBuffer) stage(r sparse.Range) error {
+	return b.volume.StageFrom(b.file.Ino, b.ino, b.file.DataVersion, r.Off, r.End-r.Off)
+}
+
+func (b *fileBuffer) drop() { _ = b.volume.Remove(b.dir, b.name) } // otherwise when the member exits
