@@ -3,13 +3,13 @@
 package archive
 
 import (
-	"cmp"
-	"context"
-	"fmt"
-	"slices"
+	"math"
 	"time"
 
-	"scoutfs/archive/container"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/maintenance"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/recall"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
 )
@@ -62,140 +62,82 @@ const maxOwners = 10_000
 
 // Status asks no destination, and takes the same time for any number of files.
 func (a *Archive) Status() (*Status, error) {
-	p := a.policy.Load()
+	p := a.dir.Policy()
 	s := &Status{High: p.Release.High, Low: p.Release.Low}
-	a.mu.Lock()
-	if a.policyErr != nil {
-		s.PolicyError = a.policyErr.Error()
+	if err := a.dir.PolicyError(); err != nil {
+		s.PolicyError = err.Error()
 	}
-	a.mu.Unlock()
-	var errs [6]error
-	var jobs []*job
-	var waiting []format.Ino
-	s.UsedBytes, s.TotalBytes, errs[0] = a.m.space()
-	s.Requests, errs[1] = a.requests()
-	s.Members, _, errs[2] = a.members()
-	jobs, errs[3] = a.allJobs(copyJob)
-	waiting, errs[4] = a.m.waiting()
-	s.Verified, errs[5] = a.verifications()
-	s.Waiting = len(waiting)
-	for _, j := range jobs {
-		if s.Queued += j.files; s.OldestDue.IsZero() || j.due.Before(s.OldestDue) {
-			s.OldestDue = j.due
+	for _, add := range []func(*Status) error{a.addWork, a.addTasks, a.addTotals} {
+		if err := add(s); err != nil {
+			return nil, err
 		}
 	}
-	for _, m := range s.Members {
-		if m.Role == agentRole {
+	return s, nil
+}
+
+func (a *Archive) addWork(s *Status) (err error) {
+	if s.Requests, err = recall.Requests(a.queue); err != nil {
+		return err
+	}
+	members, _, err := a.queue.Members()
+	if err != nil {
+		return err
+	}
+	for _, m := range members {
+		if s.Members = append(s.Members, m.Member); m.Role == queue.AgentRole {
 			s.Agents++
 		}
 	}
-	for _, name := range Tasks {
-		last, due, err := a.lastRun(name)
-		if err != nil {
-			return nil, err
+	jobs, err := a.queue.All(queue.Copy)
+	if err != nil {
+		return err
+	}
+	for _, j := range jobs {
+		if s.Queued += j.Files; s.OldestDue.IsZero() || j.Due.Before(s.OldestDue) {
+			s.OldestDue = j.Due
 		}
-		if a.interval(name) == 0 {
-			due = time.Time{}
+	}
+	waiting, err := a.env.Volume.Waiting()
+	s.Waiting = len(waiting)
+	return err
+}
+
+func (a *Archive) addTasks(s *Status) (err error) {
+	for _, name := range maintenance.Names {
+		last, due, err := maintenance.LastRun(a.dir, name)
+		if err != nil {
+			return err
 		}
 		s.Tasks = append(s.Tasks, TaskStatus{name, last, due})
 	}
-	return s, cmp.Or(cmp.Or(errs[:]...), a.addTotals(s))
+	s.Verified, err = a.destinations.Verifications()
+	return err
 }
 
 func (a *Archive) addTotals(s *Status) error {
+	space, err := a.env.Volume.Space()
+	if err != nil {
+		return err
+	}
+	s.UsedBytes, s.TotalBytes = space.Used, space.Total
 	totals := make(map[[3]uint64]format.IocXattrTotal)
-	for _, first := range []uint64{stateTotal, onlineTotal, sizeTotal} {
-		list, err := a.m.totals([3]uint64{first}, maxOwners)
+	bytesOf := func(name [3]uint64) int64 { return int64(min(totals[name].Total, math.MaxInt64)) }
+	for _, first := range []uint64{inode.StateTotal, inode.OnlineTotal, inode.SizeTotal} {
+		list, err := a.env.Volume.Totals([3]uint64{first}, maxOwners)
 		if err != nil {
 			return err
 		}
 		for _, t := range list {
 			totals[t.Name] = t
-			if kind, id := t.Name[1], t.Name[2]; first == sizeTotal && kind-1 < uint64(len(policy.Owners)) && t.Count > 0 {
-				s.Owners = append(s.Owners, OwnerUse{policy.Owners[kind-1], id, int64(totals[[3]uint64{onlineTotal, kind, id}].Total), int64(t.Total)})
+			kind, id := t.Name[1], t.Name[2]
+			if first == inode.SizeTotal && t.Name[0] == first && kind-1 < uint64(len(policy.Owners)) && t.Count > 0 {
+				s.Owners = append(s.Owners, OwnerUse{policy.Owners[kind-1], id, bytesOf([3]uint64{inode.OnlineTotal, kind, id}), bytesOf(t.Name)})
 			}
 		}
 	}
 	for state := Pending; state <= Damaged; state++ {
-		t := totals[[3]uint64{stateTotal, uint64(state)}]
-		s.States = append(s.States, Total{state.String(), int64(t.Count), int64(t.Total)})
+		name := [3]uint64{inode.StateTotal, uint64(state)}
+		s.States = append(s.States, Total{state.String(), int64(totals[name].Count), bytesOf(name)})
 	}
 	return nil
-}
-
-// FileStatus is the state of a regular file.
-type FileStatus struct {
-	Path     string           `json:"path"`
-	Size     int64            `json:"size"`
-	State    string           `json:"state"`
-	Offline  bool             `json:"offline"`
-	Version  uint64           `json:"version"`
-	Copies   []container.Copy `json:"copies"` // stale if they have another version
-	Position int              `json:"queue_position,omitempty"`
-	Error    string           `json:"recall_error,omitempty"`
-	Rule     string           `json:"rule"`
-	Next     []string         `json:"next"` // what agents will do
-}
-
-// UsePolicy lets List explain another policy file, or the volume's if path is "". It fails if that is faulty.
-func (a *Archive) UsePolicy(path string) error {
-	p, err := readPolicy(cmp.Or(path, a.PolicyFile()))
-	if err == nil {
-		a.policy.Store(p)
-	}
-	return err
-}
-
-// List describes the regular files at and below the paths.
-func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus) error) (r Report, _ error) {
-	jobs, err := a.allJobs(recallJob)
-	if err != nil {
-		return r, err
-	}
-	positions := make(map[format.Ino]int)
-	for i, j := range slices.Backward(jobs) {
-		inos, _ := j.inodes() // it is done meanwhile
-		for _, ino := range inos {
-			positions[ino] = i + 1
-		}
-	}
-	err = a.walk(ctx, paths, &r, func(path string, f *file) error {
-		s := &FileStatus{
-			Path: path, Size: f.Size, State: f.state().String(), Offline: f.offline > 0, Version: f.Version,
-			Copies: append([]container.Copy{}, f.Copies...), Rule: f.rule.String(), Next: a.explain(f),
-		}
-		if s.Offline {
-			s.Position, s.Error = positions[f.Ino], f.recallError
-		}
-		return fn(s)
-	})
-	return r, err
-}
-
-func (a *Archive) explain(f *file) (next []string) {
-	for _, want := range a.wantedCopies(f) {
-		switch a.actionFor(f, want) {
-		case awaitAge:
-			next = append(next, fmt.Sprintf("copy to %s in %v, at the age of %v", want.To, time.Until(f.changed().Add(want.Age.Duration)).Round(time.Second), want.Age))
-		case writeData:
-			next = append(next, "copy to "+want.To+" now")
-		case verifyCopy:
-			next = append(next, "verify the copy in "+want.To)
-		case writeEntry:
-			next = append(next, "keep names and attributes in "+want.To)
-		}
-	}
-	switch p := a.policy.Load(); {
-	case len(a.wantedCopies(f)) == 0:
-		next = append(next, "never copy or release")
-	case f.offline > 0 && p.Recall.OnAccess:
-		next = append(next, "recall on access")
-	case f.offline > 0:
-		next = append(next, "recall by 'scoutfs archive stage' only")
-	case f.rule.NoRelease:
-		next = append(next, "never release")
-	case f.HasData():
-		next = append(next, fmt.Sprintf("release when the volume is %v%% full", p.Release.High))
-	}
-	return next
 }

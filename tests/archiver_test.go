@@ -98,13 +98,13 @@ func TestArchiverRoundTrip(t *testing.T) {
 	a := newArchiver(newVolume(t).mount())
 	a.do(sampleTree + `
 		refuses 'it is pending' A release t
-		says 'copied 66 files.* 2 objects' A run --once .
+		says 'copied 66 files.* 4 objects' A run --once .
 		says 'copied 0 files.* 0 objects' A run --once .
-		mkdir ../plain; tar -C ../plain --xattrs --xattrs-include='*' --acls --delay-directory-restore -xpf ../one/objects/*/*.tar
+		mkdir ../plain; cat ../one/objects/*/*.tar | tar -C ../plain --xattrs --xattrs-include='*' --acls --delay-directory-restore -ixp
 		diff -r ../want ../plain/t; diff <(describe t) <(cd ../plain; describe t)
-		(cd ../plain; grep -av '^\\' .scoutfs-archive/*.xxh64 | xxhsum -c --quiet)
+		(cd ../plain; grep -hav '^\\' .scoutfs-archive/*.xxh64 | xxhsum -c --quiet)
 		says 'released 33 files' A release t; all released t/d
-		says '33 released files.* in 1 object' A stage -n t; all released t/d
+		says '33 released files.* in 2 objects' A stage -n t; all released t/d
 		says 'staged 30 files' A stage t/d; all releasable t/d
 		A stage --no-wait t; says 'position 1' A ls t/big; says '3 files left' A status
 		says 'cancelled 3 files' A cancel . all; refuses 'no request' A cancel . none
@@ -250,18 +250,15 @@ func TestArchiverOddFiles(t *testing.T) {
 	a.do(`
 		rule 'path = "scratch"\nno_archive = true'; mkdir scratch; echo linked > scratch/f; ln scratch/f linked; ln scratch/f scratch/g
 		truncate -s 1P huge; for f in grown cut leased; do random 5000 $f; cp $f ..; done
-		refuses '2 failures, the first: huge' A run --once .; all releasable linked grown; rm huge
+		A run --once .; all releasable linked grown huge; test $(du -sm ../one | cut -f1) = 1; rm huge
 
 		A release grown cut; damage copy1 grown; for f in {.,..}/{grown,cut}; do fallocate -l 9000 $f; done; truncate -s 9000 cut
 		refuses '1 failure' A verify .; A run --once .; A run --once .; rm $(object copy2 grown); A verify . || true; A run --once .
 		all released grown cut; A stage grown cut; cmp grown ../grown; cmp cut ../cut; A run --once .`)
 
-	awaitBreak, release := a.lease("leased", unix.F_WRLCK)
-	var wg sync.WaitGroup
-	wg.Go(func() { awaitBreak(); release() }) // as a file server does
-	defer wg.Wait()
-	defer release()
-	a.do(`A dump .`)
+	_, release := a.lease("leased", unix.F_WRLCK)
+	a.do(`timeout 40 scoutfs archive dump .`) // the kernel would take the lease away after 45 s
+	release()
 
 	dir, err := os.OpenRoot(a.mnt)
 	for range 260 { // a path of more than 64 KiB

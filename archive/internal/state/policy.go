@@ -74,7 +74,7 @@ func (d *Dir) LoadPolicy() error {
 		return fileErr
 	case fileErr != nil:
 		d.env.Rare.Error("policy", "the policy file is faulty, the last good one stays in force: correct it", "err", fileErr)
-		if p, err = policy.Parse(good); err != nil {
+		if p, err = policy.Parse([]byte(policy.Redacted(string(good)))); err != nil {
 			return fileErr
 		}
 		_ = p.LookupOwners() // they were known when it was good

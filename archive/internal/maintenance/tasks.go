@@ -1,0 +1,103 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package maintenance has the tasks that look at all files or all objects: dump, verify, drill and repack.
+package maintenance
+
+import (
+	"context"
+	"time"
+
+	"scoutfs/archive/internal/copier"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
+	"scoutfs/archive/policy"
+)
+
+// Names are the tasks that agents do from time to time.
+var Names = []string{"dump", "verify", "drill", "repack"}
+
+const retryTask = time.Hour
+
+// Options are the settings of a task. The zero value is the default.
+type Options struct {
+	Paths     []string      // verify: only these files and trees
+	OlderThan time.Duration // verify: leave out copies that were verified since
+	Rate      int64         // verify: bytes a second; default: the policy's
+	Sample    int           // drill: files; default 100
+	Dir       string        // drill: where files are restored; default: the temporary directory
+}
+
+// Tasks does the maintenance as one member.
+type Tasks struct {
+	env          *env.Env
+	dir          *state.Dir
+	worker       *queue.Worker
+	destinations *destination.Set
+	inodes       *inode.Table
+	copier       *copier.Copier
+}
+
+// New returns the maintenance of a member.
+func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Tasks {
+	return &Tasks{e, dir, w, destinations, inodes, copier.New(e, dir, w, destinations, inodes)}
+}
+
+// interval returns how often a policy wants a task, 0 for never.
+func interval(p *policy.Policy, task string) time.Duration {
+	m := p.Maintenance
+	return map[string]time.Duration{
+		"dump": m.DumpEvery.Duration, "verify": m.VerifyEvery.Duration, "drill": m.DrillEvery.Duration, "repack": m.RepackEvery.Duration,
+	}[task]
+}
+
+// LastRun returns the last report of a task, and when the next is due. That time is zero if the task
+// is switched off.
+func LastRun(dir *state.Dir, task string) (last env.Report, due time.Time, _ error) {
+	every := interval(dir.Policy(), task)
+	if err := dir.Note(task, &last); err != nil || every == 0 {
+		return last, due, err
+	}
+	switch {
+	case last.Time.IsZero():
+		err := dir.Note("since", &due)
+		return last, due.Add(every), err
+	case last.Error != "" && (last.Failed == 0 || task == "dump"): // it did not come to its end
+		every = min(every, retryTask)
+	}
+	return last, last.Time.Add(every), nil
+}
+
+// RunIfDue does a task if the policy wants it now.
+func (m *Tasks) RunIfDue(ctx context.Context, task string) error {
+	_, due, err := LastRun(m.dir, task)
+	if err != nil || due.IsZero() || m.env.Since(due) < 0 {
+		return err
+	}
+	r, err := m.Run(ctx, task, Options{OlderThan: interval(m.dir.Policy(), "verify") / 2}) // so that it resumes
+	m.env.Log.Info(task+" has ended", "files", r.Files, "bytes", r.Bytes, "objects", r.Objects, "failed", r.Failed)
+	return err
+}
+
+// Run does a task and publishes its report.
+func (m *Tasks) Run(ctx context.Context, task string, o Options) (r env.Report, err error) {
+	switch task {
+	case "dump":
+		_, err = m.dump(ctx, &r)
+	case "verify":
+		err = m.verify(ctx, o, &r)
+	case "drill":
+		err = m.drill(ctx, o, &r)
+	case "repack":
+		err = m.worker.Exclusively(func(func() error) error { return m.repack(ctx, &r) })
+	}
+	if r.Time = m.env.Now(); ctx.Err() != nil || len(o.Paths) > 0 {
+		return r, env.First(err, ctx.Err())
+	}
+	if err != nil {
+		r.Error = err.Error()
+	}
+	return r, env.First(err, m.dir.SetNote(task, &r))
+}

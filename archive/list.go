@@ -1,0 +1,86 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"io"
+	"os"
+	"slices"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/copier"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
+	"scoutfs/archive/policy"
+	"scoutfs/format"
+)
+
+// FileStatus is the state of a regular file.
+type FileStatus struct {
+	Path     string           `json:"path"`
+	Size     int64            `json:"size"`
+	State    string           `json:"state"`
+	Offline  bool             `json:"offline"`
+	Version  uint64           `json:"version"`
+	Copies   []container.Copy `json:"copies"` // stale if they have another version
+	Position int              `json:"queue_position,omitempty"`
+	Error    string           `json:"recall_error,omitempty"`
+	Rule     string           `json:"rule"`
+	Next     []string         `json:"next"` // what agents will do
+}
+
+// UsePolicy lets List explain another policy file, or the volume's if path is "". It fails if that is faulty.
+func (a *Archive) UsePolicy(path string) error {
+	p, err := a.readPolicy(path)
+	if err == nil {
+		a.dir.UsePolicy(p)
+	}
+	return err
+}
+
+func (a *Archive) readPolicy(path string) (*policy.Policy, error) {
+	if path == "" {
+		return a.dir.ReadPolicy()
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, state.MaxPolicyFile))
+	if err != nil {
+		return nil, err
+	}
+	return state.ParsePolicy(path, text)
+}
+
+// List describes the regular files at and below the paths.
+func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus) error) (r Report, _ error) {
+	jobs, err := a.queue.All(queue.Recall)
+	if err != nil {
+		return r, err
+	}
+	positions := make(map[format.Ino]int)
+	for i, j := range slices.Backward(jobs) {
+		inos, _ := a.queue.Inodes(j) // it is done meanwhile
+		for _, ino := range inos {
+			positions[ino] = i + 1
+		}
+	}
+	err = a.inodes.Walk(ctx, paths, inode.Whole, &r, func(path string, f *inode.File) error {
+		s := &FileStatus{
+			Path: path, Size: f.Size, State: f.State().String(), Offline: f.Offline > 0, Version: f.Version,
+			Copies: append([]container.Copy{}, f.Copies...), Rule: f.Rule.String(), Next: copier.Explain(a.env, a.dir.Policy(), f),
+		}
+		for i := range s.Copies {
+			s.Copies[i].Damaged = f.Trust(&f.Copies[i]) == inode.Bad
+		}
+		if s.Offline {
+			s.Position, s.Error = positions[f.Ino], f.RecallError
+		}
+		return fn(s)
+	})
+	return r, err
+}
