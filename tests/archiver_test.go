@@ -145,7 +145,7 @@ func TestArchiverRestore(t *testing.T) {
 					A stage .; diff -r --no-dereference -x fifo -x null ../want t; test -s lost+found/*/f14
 					says 'project_id: 5' scoutfs get-attr-x t/e/f10; refuses 'not permitted' rm t/e/f10`)
 			}
-			a.do(`mkdir ../one; A init .; A verify . || true; A run --once .; A run --once .; A verify .; A release t`)
+			a.do(`mkdir ../one; A init .; A verify . || true; A run --now .; A verify .; A release t`)
 		})
 	}
 }
