@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -23,18 +22,6 @@ const (
 	SummarySuffix = ".json"
 )
 
-// Summary describes a dump.
-type Summary struct {
-	ID      string                      `json:"id"`
-	Fsid    container.Sum               `json:"fsid"`
-	Seq     uint64                      `json:"seq"` // stable at its start
-	Start   time.Time                   `json:"start"`
-	Entries int64                       `json:"entries"`
-	Missing int64                       `json:"missing"` // inodes that could not be read
-	Policy  string                      `json:"policy"`
-	Live    map[string]map[string]int64 `json:"live"` // bytes that entries refer to, by destination and object
-}
-
 // Dumps returns the IDs of a store's dumps, the oldest first.
 func Dumps(ctx context.Context, s destination.Store) (ids []string, _ error) {
 	list, err := s.List(ctx, destination.DumpsPrefix)
@@ -44,12 +31,6 @@ func Dumps(ctx context.Context, s destination.Store) (ids []string, _ error) {
 		}
 	}
 	return ids, err
-}
-
-// ReadSummary returns the summary of a dump.
-func ReadSummary(ctx context.Context, s destination.Store, id string) (*Summary, error) {
-	sum := new(Summary)
-	return sum, s.GetJSON(ctx, destination.DumpsPrefix+id+SummarySuffix, sum)
 }
 
 // ReadDump calls fn for each entry. The checksum is at the end, so the entries are right only if the result is nil.

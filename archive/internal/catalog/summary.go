@@ -1,0 +1,134 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/format"
+)
+
+// Summary describes a dump. The first release neither writes nor reads Covered and Unreadable.
+type Summary struct {
+	ID      string        `json:"id"`
+	Fsid    container.Sum `json:"fsid"`
+	Seq     uint64        `json:"seq"`   // stable at its start
+	Start   time.Time     `json:"start"` // by a clock that may be wrong, so it orders nothing
+	Entries int64         `json:"entries"`
+	Missing int64         `json:"missing"` // failures to read an inode or a range of inodes
+	Policy  string        `json:"policy"`
+
+	// Live has the bytes that entries refer to, by destination and object.
+	Live map[string]map[string]int64 `json:"live"`
+
+	// Covered has, by destination, the IDs of the objects whose indexes say nothing newer than the
+	// dump. The writer lists the objects, then leaves out those that have an intent, and only then
+	// reads Seq. A restore reads the indexes of all other objects. A destination that could not be
+	// listed has no key.
+	//
+	// If a file of the dump has no copy in a destination, a restore searches that destination for
+	// the file that had the name before. It goes back through the dumps, and through the objects
+	// that each covers first, until it finds such a file or a dump that does not have the name.
+	Covered map[string][]string `json:"covered,omitempty"`
+
+	// Unreadable has the numbers of all inodes that the dump may lack because they could not be
+	// read. A restore takes these from older dumps, back to one that could read them, and from the
+	// objects which that dump does not cover. Missing is above 0 if there are any.
+	Unreadable []Range `json:"unreadable,omitempty"`
+}
+
+// Range is the inode numbers from First to Last, with both.
+type Range struct {
+	First format.Ino `json:"first"`
+	Last  format.Ino `json:"last"`
+}
+
+// AddUnreadable notes one failure to read inodes. Calls must come in the order of the numbers.
+func (s *Summary) AddUnreadable(first, last format.Ino) {
+	s.Missing++
+	if n := len(s.Unreadable) - 1; n >= 0 && first <= s.Unreadable[n].Last+1 {
+		s.Unreadable[n].Last = max(s.Unreadable[n].Last, last)
+		return
+	}
+	s.Unreadable = append(s.Unreadable, Range{first, last})
+}
+
+// MayLack reports whether the dump may lack an inode that existed. A dump of the first release does
+// not say which inodes it could not read.
+func (s *Summary) MayLack(ino format.Ino) bool {
+	if len(s.Unreadable) == 0 {
+		return s.Missing > 0
+	}
+	i, _ := slices.BinarySearchFunc(s.Unreadable, ino, func(r Range, ino format.Ino) int {
+		return cmp.Compare(r.Last, ino)
+	})
+	return i < len(s.Unreadable) && s.Unreadable[i].First <= ino
+}
+
+func (s *Summary) isValid() bool {
+	for i, r := range s.Unreadable {
+		if r.First > r.Last || i > 0 && r.First <= s.Unreadable[i-1].Last {
+			return false
+		}
+	}
+	return s.Fsid != 0 && s.Entries >= 0 && s.Missing >= 0
+}
+
+// OldestFirst orders the dumps of one volume. Dumps with the same Seq began with the same inodes, so
+// their IDs only make the order the same for all readers.
+func OldestFirst(x, y *Summary) int { return cmp.Or(cmp.Compare(x.Seq, y.Seq), cmp.Compare(x.ID, y.ID)) }
+
+// ReadSummary returns the summary of a dump. The error matches [container.ErrDamaged] if the
+// destination has answered with something else.
+func ReadSummary(ctx context.Context, s destination.Store, id string) (*Summary, error) {
+	sum, key := new(Summary), destination.DumpsPrefix+id+SummarySuffix
+	if err := s.GetJSON(ctx, key, sum); err != nil {
+		return nil, err
+	}
+	if !sum.isValid() {
+		return nil, fmt.Errorf("%v: %s is not the summary of a dump: %w", s, key, container.ErrDamaged)
+	}
+	sum.ID = id // the entries are beside the summary, whatever that says
+	return sum, nil
+}
+
+// History is the dumps of one store.
+type History struct {
+	// Volumes has the dumps of each volume by its fsid, ordered by [OldestFirst]. Sequence numbers
+	// of different volumes cannot be compared.
+	Volumes map[uint64][]*Summary
+	// Damaged says, by the ID of a dump, what is wrong with its summary.
+	Damaged map[string]error
+}
+
+// ReadHistory reads the summaries of all dumps of a store. It fails only if the store does not answer.
+func ReadHistory(ctx context.Context, s destination.Store) (History, error) {
+	ids, err := Dumps(ctx, s)
+	if err != nil {
+		return History{}, err
+	}
+	h := History{Volumes: make(map[uint64][]*Summary), Damaged: make(map[string]error)}
+	for _, id := range ids {
+		switch sum, err := ReadSummary(ctx, s, id); {
+		case err == nil:
+			h.Volumes[uint64(sum.Fsid)] = append(h.Volumes[uint64(sum.Fsid)], sum)
+		case errors.Is(err, container.ErrDamaged):
+			h.Damaged[id] = err
+		case !errors.Is(err, unix.ENOENT): // a repack has deleted it since the listing
+			return History{}, err
+		}
+	}
+	for _, dumps := range h.Volumes {
+		slices.SortFunc(dumps, OldestFirst)
+	}
+	return h, nil
+}
