@@ -85,7 +85,9 @@ func (s *Summary) isValid() bool {
 
 // OldestFirst orders the dumps of one volume. Dumps with the same Seq began with the same inodes, so
 // their IDs only make the order the same for all readers.
-func OldestFirst(x, y *Summary) int { return cmp.Or(cmp.Compare(x.Seq, y.Seq), cmp.Compare(x.ID, y.ID)) }
+func OldestFirst(x, y *Summary) int {
+	return cmp.Or(cmp.Compare(x.Seq, y.Seq), cmp.Compare(x.ID, y.ID))
+}
 
 // ReadSummary returns the summary of a dump. The error matches [container.ErrDamaged] if the
 // destination has answered with something else.
