@@ -8,7 +8,7 @@ FUZZTIME  ?= 30s
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test race check format lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover clean install packages packages-test image-test
+.PHONY: help build up down quick test race check format lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover cover-archive clean install packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -54,7 +54,7 @@ test: ## unit tests: no root needed
 
 # Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
 # one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
-CLUSTERS = ./server ./volume ./txn ./internal/sim
+CLUSTERS = ./server ./volume ./txn ./internal/sim ./internal/testvolume ./archive ./archive/internal/simtest
 
 # The largest libraries compile in half the time without optimization.
 UNOPTIMIZED = github.com/aws github.com/prometheus google.golang.org/protobuf
@@ -135,6 +135,10 @@ perf-ci: ## is a hot operation slower than before? CPU time against the merge ba
 
 cover: ## coverage of the unit tests
 	$(GO) test -coverprofile=coverage.out ./... && $(GO) tool cover -func=coverage.out | tail -1
+
+cover-archive: ## coverage of the archiver by its own unit tests
+	$(GO) test -coverprofile=coverage.out -coverpkg=$$($(GO) list ./archive/... | grep -v /simtest | paste -sd,) ./archive/... >/dev/null
+	@$(GO) tool cover -func=coverage.out | tail -1
 
 install: build ## install programs, mount helpers, units and manual pages under PREFIX
 	DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" packaging/install

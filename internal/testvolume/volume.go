@@ -51,6 +51,7 @@ type Volume struct {
 	term    format.Term
 	rids    uint64
 	crashed bool
+	closed  bool
 
 	mu     sync.Mutex
 	mounts []*Mount // +checklocks:mu; those that run
@@ -59,26 +60,35 @@ type Volume struct {
 // New formats a volume and starts its server.
 func New(t testing.TB, o Options) *Volume {
 	t.Helper()
-	v := &Volume{
-		t:    t,
-		Meta: simdisk.New(metaSize, simdisk.Options{Name: "meta"}),
-		Data: simdisk.New(cmp.Or(o.DataSize, 24<<30), simdisk.Options{Name: "data"}),
-		log:  slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError})),
-	}
+	v := onDisks(t, simdisk.New(metaSize, simdisk.Options{Name: "meta"}),
+		simdisk.New(cmp.Or(o.DataSize, 24<<30), simdisk.Options{Name: "data"}))
 	_, err := mkfs.Format(v.Meta, v.Data, mkfs.Options{
 		Slots:   map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:12345")},
 		Version: cmp.Or(o.Version, 2), AllowSmall: true, Force: true,
 	})
 	v.must("format", err)
 	v.start()
-	t.Cleanup(func() {
-		for _, m := range v.running() {
-			m.Unmount()
-		}
-		v.server.Stop()
-		v.Check()
-	})
+	t.Cleanup(v.Close)
 	return v
+}
+
+func onDisks(t testing.TB, meta, data *simdisk.Disk) *Volume {
+	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelError}))
+	return &Volume{Meta: meta, Data: data, t: t, log: log}
+}
+
+// Close unmounts and checks a volume before the test finishes, so that it costs no more CPU time.
+func (v *Volume) Close() {
+	v.t.Helper()
+	if v.closed {
+		return
+	}
+	v.closed = true
+	for _, m := range v.running() {
+		m.Unmount()
+	}
+	v.server.Stop()
+	v.Check()
 }
 
 func (v *Volume) must(what string, err error) {
@@ -139,12 +149,32 @@ func (v *Volume) PowerCut() {
 	for _, m := range dead {
 		m.cutOff()
 	}
-	rng := rand.New(rand.NewPCG(uint64(v.term), 0))
-	v.Meta, v.Data, v.crashed = v.Meta.Crash(rng, 0), v.Data.Crash(rng, 0), true
+	v.Meta, v.Data = durable(v.Meta), durable(v.Data)
 	for _, m := range dead {
 		m.abort()
 	}
 	v.server.Stop()
+	v.recover(dead)
+}
+
+func durable(d *simdisk.Disk) *simdisk.Disk { return d.Crash(rand.New(rand.NewPCG(0, 0)), 0) }
+
+// Snapshot keeps what a power cut would leave now, so the volume must be idle: see synctest.Wait.
+// boot starts a server on that copy, once. The recovery takes 30 s.
+func (v *Volume) Snapshot() (boot func() *Volume) {
+	c, dead := onDisks(v.t, durable(v.Meta), durable(v.Data)), v.running()
+	c.term, c.rids = v.term, v.rids
+	return func() *Volume {
+		c.t.Helper()
+		c.recover(dead)
+		c.t.Cleanup(c.Close)
+		return c
+	}
+}
+
+func (v *Volume) recover(dead []*Mount) {
+	v.t.Helper()
+	v.crashed = true
 	v.start()
 	var wg sync.WaitGroup
 	for _, m := range dead {
