@@ -14,7 +14,10 @@ import (
 	"scoutfs/archive/internal/queue"
 )
 
-const releasePoll = 5 * time.Second
+const (
+	releasePoll = 5 * time.Second
+	healPoll    = 20 * time.Second
+)
 
 // Tasks are the names of the maintenance that agents do from time to time.
 var Tasks = slices.Clone(maintenance.Names)
@@ -73,6 +76,9 @@ func (g *agent) start(ctx context.Context) {
 	g.loop(ctx, "staging", queue.Poll, func() error { return g.recaller.RecallDue(ctx, "") })
 	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.releaser.ToWatermark) })
 	g.loop(ctx, "releasing for writers", queue.Poll, func() error { return sparingly(ctx, g.releaser.ForWriters) })
+	g.lead(ctx, "healing files", healPoll, func() error {
+		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.tasks.HealMarked(ctx) })
+	})
 	for _, name := range maintenance.Names {
 		g.lead(ctx, name, releasePoll, func() error { return g.tasks.RunIfDue(ctx, name) })
 	}
@@ -93,10 +99,10 @@ func (g *agent) serve(ctx context.Context, name string) {
 	g.loop(ctx, "staging from "+name, queue.Poll, whileListed(g.recaller.RecallDue))
 }
 
-// sparingly spends at most a tenth of the time on searches for files to release that find too few.
-func sparingly(ctx context.Context, release func(context.Context) (enough bool, _ error)) error {
+// sparingly spends at most a tenth of the time on searches that find too little.
+func sparingly(ctx context.Context, search func(context.Context) (enough bool, _ error)) error {
 	start := time.Now()
-	enough, err := release(ctx)
+	enough, err := search(ctx)
 	if !enough {
 		_ = env.Sleep(ctx, 10*time.Since(start))
 	}
@@ -116,6 +122,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 		if err := a.queue.ReclaimDead(); err != nil {
 			return err
 		}
+		healErr := m.tasks.HealMarked(ctx)
 		if err := m.copier.Backup(ctx, anyAge, &r); err != nil {
 			return err
 		}
@@ -126,7 +133,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 		for _, name := range maintenance.Names {
 			err = env.First(err, m.tasks.RunIfDue(ctx, name))
 		}
-		return err
+		return env.First(err, healErr)
 	})
 	r.Time = a.env.Now()
 	return r, err

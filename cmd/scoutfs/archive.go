@@ -39,6 +39,7 @@ They exit with 1 if a file or an object failed, after they have done the rest.`,
 	for _, sub := range []*cobra.Command{
 		newArchiveInit(), newArchiveRun(), newArchiveStatus(), newArchiveLs(), newArchiveCheck(), newArchiveStage(), newArchiveCancel(),
 		newArchiveRelease(), newArchiveVerify(), newArchiveDrill(), newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(),
+		newArchiveScrub(),
 	} {
 		addJSONOption(sub, "JSON, an object on each line")
 		prepare(sub)

@@ -21,53 +21,6 @@ import (
 	"scoutfs/format"
 )
 
-// eachFile calls fn for all inodes. It goes by number: a walk of directories or of the index misses
-// what moves meanwhile.
-func (m *Tasks) eachFile(ctx context.Context, d inode.Detail, r *env.Report, fn func(*inode.File) error) error {
-	last, err := m.lastInode()
-	if err != nil {
-		return err
-	}
-	for first := format.Ino(0); first <= last; first += format.LockGroup {
-		inos, err := m.env.Volume.Allocated(first, format.LockGroup)
-		if err != nil {
-			return err
-		}
-		for f, err := range m.inodes.Each(inos, d) {
-			if err != nil {
-				m.inodes.Report(r, f.Ino, err)
-			} else if err := env.First(fn(f), ctx.Err()); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// lastInode returns a number that no inode is above. A mount takes numbers in ranges, and a new inode
-// may not be in the index yet: the cursor covers those that agents have copied, the note those that
-// were restored.
-func (m *Tasks) lastInode() (last format.Ino, _ error) {
-	c, err := copier.ReadCursor(m.dir)
-	if err != nil {
-		return 0, err
-	}
-	if err := m.dir.Note("restored", &last); err != nil {
-		return 0, err
-	}
-	stable, err := m.env.Volume.StableSeq()
-	for next := (format.IocWalkEntry{Major: c.Seq}); err == nil; {
-		var list []format.IocWalkEntry
-		if list, err = m.env.Volume.Changed(next, stable, 1<<14); len(list) == 0 {
-			break
-		}
-		for _, e := range list {
-			last, next.Major, next.Ino = max(last, e.Ino), e.Major, e.Ino+1
-		}
-	}
-	return max(last, c.MaxIno), err
-}
-
 // dump writes all names and attributes to each destination that works. It also queues files whose rule has changed without
 // a change of their own: by their age, or by the rename of a directory.
 func (m *Tasks) dump(ctx context.Context, r *env.Report) (*catalog.Summary, error) {
@@ -126,7 +79,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, sum *catalog.Summ
 	}
 	lines, before := json.NewEncoder(z), r.Failed
 	var stale []format.Ino
-	err = m.eachFile(ctx, inode.Whole, r, func(f *inode.File) error {
+	err = walk{Tasks: m, detail: inode.Whole, report: r, visit: func(f *inode.File) error {
 		if m.inodes.HasStaleTotals(f) {
 			stale = append(stale, f.Ino)
 		}
@@ -144,7 +97,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, sum *catalog.Summ
 		m.env.Count(r, f.Size)
 		m.env.Progress(f.Size)
 		return lines.Encode(&f.Entry)
-	})
+	}}.run(ctx)
 	sum.Missing = r.Failed - before
 	return env.First(err, z.Close(), m.copier.Queue(stale))
 }

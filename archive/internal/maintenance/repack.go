@@ -133,7 +133,7 @@ func (m *Tasks) evacuate(ctx context.Context, halfEmpty map[destination.Place]bo
 		c := f.CopyAt(name)
 		return c != nil && halfEmpty[destination.PlaceOf(c)]
 	}
-	err := m.eachFile(ctx, inode.Brief, r, func(f *inode.File) error {
+	err := m.eachFile(ctx, nil, r, func(f *inode.File) error {
 		for _, name := range m.dir.Policy().Names() {
 			if isToMove(f, name) {
 				inos[name] = append(inos[name], f.Ino)

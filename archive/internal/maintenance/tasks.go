@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package maintenance has the tasks that look at all files or all objects: dump, verify, drill and repack.
+// Package maintenance has the tasks that look at all files or all objects: dump, verify, drill,
+// repack and scrub.
 package maintenance
 
 import (
@@ -14,18 +15,19 @@ import (
 	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
+	"scoutfs/format"
 )
 
 // Names are the tasks that agents do from time to time.
-var Names = []string{"dump", "verify", "drill", "repack"}
+var Names = []string{"dump", "verify", "drill", "repack", "scrub"}
 
 const retryTask = time.Hour
 
 // Options are the settings of a task. The zero value is the default.
 type Options struct {
-	Paths     []string      // verify: only these files and trees
+	Paths     []string      // verify, scrub: only these files and trees
 	OlderThan time.Duration // verify: leave out copies that were verified since
-	Rate      int64         // verify: bytes a second; default: the policy's
+	Rate      int64         // verify, scrub: bytes a second; default: the policy's
 	Sample    int           // drill: files; default 100
 	Dir       string        // drill: where files are restored; default: the temporary directory
 }
@@ -38,18 +40,24 @@ type Tasks struct {
 	destinations *destination.Set
 	inodes       *inode.Table
 	copier       *copier.Copier
+
+	retries map[format.Ino]time.Time // when HealMarked tries a file again
 }
 
 // New returns the maintenance of a member.
 func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Tasks {
-	return &Tasks{e, dir, w, destinations, inodes, copier.New(e, dir, w, destinations, inodes)}
+	return &Tasks{
+		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
+		copier: copier.New(e, dir, w, destinations, inodes),
+	}
 }
 
 // interval returns how often a policy wants a task, 0 for never.
 func interval(p *policy.Policy, task string) time.Duration {
 	m := p.Maintenance
 	return map[string]time.Duration{
-		"dump": m.DumpEvery.Duration, "verify": m.VerifyEvery.Duration, "drill": m.DrillEvery.Duration, "repack": m.RepackEvery.Duration,
+		"dump": m.DumpEvery.Duration, "verify": m.VerifyEvery.Duration, "drill": m.DrillEvery.Duration,
+		"repack": m.RepackEvery.Duration, "scrub": p.ScrubEvery.Duration,
 	}[task]
 }
 
@@ -76,14 +84,20 @@ func (m *Tasks) RunIfDue(ctx context.Context, task string) error {
 	if err != nil || due.IsZero() || m.env.Since(due) < 0 {
 		return err
 	}
-	r, err := m.Run(ctx, task, Options{OlderThan: interval(m.dir.Policy(), "verify") / 2}) // so that it resumes
+	r, err := m.run(ctx, task, Options{OlderThan: interval(m.dir.Policy(), "verify") / 2}, true) // so that it resumes
 	m.env.Log.Info(task+" has ended", "files", r.Files, "bytes", r.Bytes, "objects", r.Objects, "failed", r.Failed)
 	return err
 }
 
 // Run does a task and publishes its report.
-func (m *Tasks) Run(ctx context.Context, task string, o Options) (r env.Report, err error) {
+func (m *Tasks) Run(ctx context.Context, task string, o Options) (env.Report, error) {
+	return m.run(ctx, task, o, false)
+}
+
+func (m *Tasks) run(ctx context.Context, task string, o Options, resume bool) (r env.Report, err error) {
 	switch task {
+	case "scrub":
+		err = m.scrub(ctx, o, resume, &r)
 	case "dump":
 		_, err = m.dump(ctx, &r)
 	case "verify":

@@ -53,12 +53,7 @@ func (m *Tasks) verify(ctx context.Context, o Options, r *env.Report) error {
 		}
 		return nil
 	}
-	var err error
-	if len(o.Paths) > 0 {
-		err = m.inodes.Walk(ctx, o.Paths, inode.Brief, r, func(_ string, f *inode.File) error { return add(f) })
-	} else {
-		err = m.eachFile(ctx, inode.Brief, r, add)
-	}
+	err := m.eachFile(ctx, o.Paths, r, add)
 	flush()
 	if r.Objects = int64(len(seen)); err == nil && cold > 0 {
 		err = fmt.Errorf("%d copies were requested, verify again later: %w", cold, objects.ErrCold)

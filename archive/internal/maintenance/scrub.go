@@ -1,0 +1,167 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package maintenance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/objects"
+	"scoutfs/format"
+)
+
+const (
+	// attachedMark is the xattr of a file that is a block device. See doc/block.md#the-mark.
+	attachedMark = "scoutfs.hide.block"
+
+	positionNote = "scrub-position"
+	savePosition = time.Minute
+
+	retryHeal  = 10 * time.Minute
+	maxRetries = 100_000 // files whose next try an agent remembers
+)
+
+// pacer returns a function that waits until n more bytes, at most 1 MiB, may be read. A rate of 0 is
+// no limit.
+func pacer(ctx context.Context, bytesPerSecond int64) func(n int) error {
+	limiter := rate.NewLimiter(cmp.Or(rate.Limit(bytesPerSecond), rate.Inf), pieceSize)
+	return func(n int) error { return limiter.WaitN(ctx, n) }
+}
+
+// position is how far a scrub of all files has come.
+type position struct {
+	Next   format.Ino
+	Report env.Report
+}
+
+// scrub compares online files with the checksums of their copies, and heals those that differ. The
+// report has the files that were compared, and as objects those that were healed.
+func (m *Tasks) scrub(ctx context.Context, o Options, resume bool, r *env.Report) error {
+	pace := pacer(ctx, cmp.Or(o.Rate, m.dir.Policy().ScrubRate.Bytes))
+	visit := func(f *inode.File) error { return m.scrubFile(ctx, f, pace, r) }
+	if len(o.Paths) > 0 {
+		return m.eachFile(ctx, o.Paths, r, visit)
+	}
+	var at position
+	if resume {
+		if err := m.dir.Note(positionNote, &at); err != nil {
+			return err
+		}
+		*r = at.Report
+	}
+	saved := time.Now()
+	err := walk{Tasks: m, first: at.Next, report: r, visit: func(f *inode.File) error {
+		if err := visit(f); err != nil {
+			return err
+		}
+		if at = (position{f.Ino + 1, *r}); !resume || time.Since(saved) < savePosition {
+			return nil
+		}
+		saved = time.Now()
+		return m.dir.SetNote(positionNote, &at)
+	}}.run(ctx)
+	if err == nil {
+		at = position{}
+	} else if !resume {
+		return err
+	}
+	return env.First(err, m.dir.SetNote(positionNote, &at))
+}
+
+// canScrub reports whether all data of a file is online, and has a checksum to compare it with.
+func (m *Tasks) canScrub(f *inode.File) bool {
+	return f.HasData() && f.Offline == 0 && len(m.sources(f)) > 0 &&
+		!slices.ContainsFunc(f.Xattrs, func(x container.Xattr) bool { return x.Name == attachedMark })
+}
+
+func (m *Tasks) sources(f *inode.File) []*container.Copy {
+	return slices.DeleteFunc(m.inodes.Sources(f), func(c *container.Copy) bool { return c.Size != f.Size })
+}
+
+// scrubFile reports what is wrong with a file. It returns only the error of ctx.
+func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) error, r *env.Report) error {
+	if !m.canScrub(f) {
+		return nil
+	}
+	err := m.compareOnline(ctx, f, pace)
+	if errors.Is(err, unix.EIO) && ctx.Err() == nil { // the data differs, or the device cannot read it
+		// The mark keeps the file from being released, and has an agent continue after a kill.
+		if err = m.markDiffers(f, true); err == nil {
+			err = m.heal(ctx, f, pace, r)
+		}
+	}
+	if err == nil {
+		err = m.markDiffers(f, false)
+	}
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err == nil:
+		m.env.Count(r, f.Size)
+	case err == unix.ESTALE: // the file has another version by now, or is released or deleted
+	case errors.Is(err, objects.ErrCold):
+		m.env.Fail(r, "a damaged file is healed when the store has fetched its copy", f.Path(), err)
+	default:
+		m.env.Fail(r, "cannot scrub a file", f.Path(), err)
+	}
+	return nil
+}
+
+// compareOnline fails with [inode.ErrDiffers] unless the online data has the checksum of its copies.
+func (m *Tasks) compareOnline(ctx context.Context, f *inode.File, pace func(int) error) error {
+	layout, err := m.inodes.Layout(f)
+	if err != nil {
+		return err
+	}
+	paced := sparse.WriterFunc(func(b []byte, _ int64) error { return pace(len(b)) })
+	return m.inodes.ReadOnline(ctx, paced, f, layout, false)
+}
+
+// markDiffers also sets the state of the file, by which agents find it.
+func (m *Tasks) markDiffers(f *inode.File, differs bool) error {
+	if differs == f.Differs() {
+		return nil
+	}
+	if err := m.inodes.MarkDiffers(f, differs); err != nil {
+		return err
+	}
+	return m.inodes.Settle(f)
+}
+
+// HealMarked scrubs the files whose online data was found to differ from their copies, unless the
+// policy switches scrubs off. One goroutine may call it.
+func (m *Tasks) HealMarked(ctx context.Context) error {
+	if err := m.forgetFindings(); err != nil || interval(m.dir.Policy(), "scrub") == 0 {
+		return err
+	}
+	pace, retries := pacer(ctx, m.dir.Policy().ScrubRate.Bytes), make(map[format.Ino]time.Time)
+	defer func() { m.retries = retries }()
+	return m.env.Volume.Search(inode.StateMark(inode.Damaged), func(inos []format.Ino) error {
+		for f, err := range m.inodes.Each(inos, inode.Brief) {
+			if err != nil || !f.Differs() { // the dump reports inodes that cannot be read
+				continue
+			}
+			next := m.retries[f.Ino]
+			if start := time.Now(); !start.Before(next) {
+				if err := m.scrubFile(ctx, f, pace, new(env.Report)); err != nil {
+					return err
+				}
+				next = time.Now().Add(max(retryHeal, 10*time.Since(start)))
+			}
+			if f.Differs() && len(retries) < maxRetries {
+				retries[f.Ino] = next
+			}
+		}
+		return ctx.Err()
+	})
+}

@@ -1,0 +1,125 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package maintenance
+
+import (
+	"context"
+	"math"
+
+	"scoutfs/archive/internal/copier"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/format"
+)
+
+// blindGroups is how many empty groups in a row end a walk that does not know the last inode. A mount
+// leaves a few groups unused when it unmounts.
+const blindGroups = 256
+
+// walk visits inodes by number: a walk of directories or of the index misses what moves meanwhile.
+// It reports the inodes that it cannot read, and goes on.
+type walk struct {
+	*Tasks
+	first  format.Ino
+	detail inode.Detail
+	report *env.Report
+	visit  func(*inode.File) error
+	// missed is told of the numbers that may have an inode which was not visited, in ascending order.
+	// It may be nil.
+	missed func(first, last format.Ino)
+}
+
+func (w walk) run(ctx context.Context) error {
+	if w.missed == nil {
+		w.missed = func(_, _ format.Ino) {}
+	}
+	last, indexErr, err := w.lastInode()
+	if err != nil {
+		return err
+	}
+	at := max(w.first, format.RootIno)
+	for empty := 0; at <= last || indexErr != nil && empty < blindGroups; {
+		end := at - at%format.LockGroup + format.LockGroup
+		found, err := w.group(ctx, at, end)
+		if err != nil {
+			return err
+		}
+		if empty++; found || at <= last {
+			empty = 0
+		}
+		at = end
+	}
+	if indexErr != nil {
+		w.env.Fail(w.report, "new files may be left out: see the log of the mount", "the index of changed inodes", indexErr)
+		w.missed(at, math.MaxUint64)
+	}
+	return nil
+}
+
+// group visits the inodes from first up to, and without, end. It reports whether it could read any.
+func (w walk) group(ctx context.Context, first, end format.Ino) (found bool, _ error) {
+	inos, err := w.env.Volume.Allocated(first, int(end-first))
+	if err != nil { // one damaged block fails the list of the whole group
+		inos = nil
+		for ino := first; ino < end; ino++ {
+			inos = append(inos, ino)
+		}
+	}
+	for f, err := range w.inodes.Each(inos, w.detail) {
+		if err == nil {
+			found, err = true, w.visit(f)
+		} else {
+			err = w.skip(f.Ino, err)
+		}
+		if err := env.First(err, ctx.Err()); err != nil {
+			return found, err
+		}
+	}
+	return found, ctx.Err()
+}
+
+// skip reports an inode that cannot be read. It fails if the whole mount does.
+func (w walk) skip(ino format.Ino, why error) error {
+	if _, err := w.env.Volume.StableSeq(); err != nil {
+		return err
+	}
+	w.inodes.Report(w.report, ino, why)
+	w.missed(ino, ino)
+	return nil
+}
+
+// lastInode returns a number that no inode is above, unless the index cannot be read. A mount takes
+// numbers in ranges, and a new inode may not be in the index yet: the cursor covers those that agents
+// have copied, the note those that were restored.
+func (m *Tasks) lastInode() (last format.Ino, indexErr, _ error) {
+	c, err := copier.ReadCursor(m.dir)
+	if err != nil {
+		return 0, nil, err
+	}
+	if err := m.dir.Note("restored", &last); err != nil {
+		return 0, nil, err
+	}
+	stable, err := m.env.Volume.StableSeq()
+	if err != nil {
+		return 0, nil, err
+	}
+	last = max(last, c.MaxIno)
+	for next := (format.IocWalkEntry{Major: c.Seq}); ; {
+		list, err := m.env.Volume.Changed(next, stable, 1<<14)
+		if len(list) == 0 {
+			return last, err, nil
+		}
+		for _, e := range list {
+			last, next.Major, next.Ino = max(last, e.Ino), e.Major, e.Ino+1
+		}
+	}
+}
+
+// eachFile calls fn for the regular files at and below paths of the host, or for all inodes if there
+// are no paths.
+func (m *Tasks) eachFile(ctx context.Context, paths []string, r *env.Report, fn func(*inode.File) error) error {
+	if len(paths) == 0 {
+		return walk{Tasks: m, report: r, visit: fn}.run(ctx)
+	}
+	return m.inodes.Walk(ctx, paths, inode.Brief, r, func(_ string, f *inode.File) error { return fn(f) })
+}

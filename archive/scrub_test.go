@@ -1,0 +1,257 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"scoutfs/archive/internal/maintenance"
+	"scoutfs/archive/internal/simtest"
+)
+
+func (h *host) findings() (list []maintenance.Finding) {
+	h.t.Helper()
+	h.run(func(_ context.Context, a *Archive) (_ Report, err error) {
+		list, err = maintenance.Findings(a.env, a.dir)
+		return Report{}, err
+	})
+	return list
+}
+
+// withRotten returns data as it is after [simtest.User.Rot].
+func withRotten(data []byte, offsets ...int) []byte {
+	data = slices.Clone(data)
+	for _, off := range offsets {
+		data[off] ^= 0xff
+	}
+	return data
+}
+
+// archiveAndRot makes a file with copies, whose online data then rots. It returns the good data.
+func (h *host) archiveAndRot(name string, size int, offsets ...int) []byte {
+	h.t.Helper()
+	data := contents(name, size)
+	h.Write(name, data)
+	h.run(runNow)
+	for _, off := range offsets {
+		h.Rot(name, int64(off))
+	}
+	return data
+}
+
+func TestScrubHealsInPlace(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.Write("sound", contents("sound", 5000))
+		offsets := []int{7, 4096, 1<<20 + 5000}
+		data := w.archiveAndRot("f", 1<<20+5001, offsets...)
+		w.store1.Rot(data[900_000:][:32]) // the first copy is bad after blocks that differ
+		before := w.Stat("f")
+		if r := w.run(task("scrub")); r.Files != 2 || r.Objects != 1 {
+			t.Errorf("report: %+v", r)
+		}
+		after := w.Stat("f")
+		if after.Version != before.Version || after.Mtime != before.Mtime || after.Ctime != before.Ctime {
+			t.Errorf("the file was %+v, and is %+v", before, after)
+		}
+		w.vol.PowerCut()
+		h := w.another("second")
+		h.expectData("f", data)
+		list := h.findings()
+		if len(list) != 1 || list[0].Path != "f" || !strings.HasPrefix(list[0].Kept, "lost+found/scrub-") {
+			t.Fatalf("findings: %+v", list)
+		}
+		h.expectData(list[0].Kept, withRotten(data, offsets...))
+		if dir := h.Stat("lost+found"); dir.Mode&0o777 != 0o700 || dir.UID != 0 {
+			t.Errorf("lost+found: %+v", dir)
+		}
+		h.Remove(list[0].Kept)
+		if list := h.findings(); len(list) != 0 {
+			t.Errorf("findings after the removal: %+v", list)
+		}
+	})
+}
+
+func TestScrubHealsSparseAndUnreadableFiles(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		const far = 1<<63 - 1<<20
+		data := contents("data", 20_000)
+		w.Write("sparse", data)
+		w.WriteAt("sparse", data, far)
+		w.Write("bad", data)
+		w.run(runNow)
+		w.Rot("sparse", far+19_999)
+		w.Rot("bad", 9000)
+		p, bad := w.Process(), w.Stat("bad").Ino
+		var isRewritten atomic.Bool
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Ino == bad && c.Op == "Stage" {
+				isRewritten.Store(true)
+			} else if c.Ino == bad && c.Op == "ReadOnline" && !isRewritten.Load() {
+				return syscall.EIO
+			}
+			return do()
+		})
+		if r, err := runIn(p, task("scrub")); failureOf(r, err) != nil || r.Objects != 2 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		w.expectData("bad", data)
+		if !bytes.Equal(w.ReadAt("sparse", far, 20_000), data) || w.Stat("sparse").Online != 10*4096 {
+			t.Errorf("the sparse file is wrong, or has lost its holes: %+v", w.Stat("sparse"))
+		}
+	})
+}
+
+func TestScrubWithoutGoodCopy(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := w.archiveAndRot("f", 9000, 100)
+		good := w.store2.Clone()
+		w.store1.Rot(data[8000:8032])
+		w.store2.Rot(data[8000:8032])
+		if r, err := w.try(task("scrub")); err != nil || r.Failed != 1 || !strings.Contains(r.Error, "no copy is good") {
+			t.Errorf("%+v, %v", r, err)
+		}
+		w.expectData("f", withRotten(data, 100))
+		w.expectState(Damaged, "f")
+
+		w.site.SetStore(store2, good)
+		good.Set(simtest.Condition{Cold: time.Minute})
+		if r, _ := w.try(task("scrub")); !strings.Contains(r.Error, "cold") {
+			t.Errorf("with a cold copy: %+v", r)
+		}
+		time.Sleep(time.Minute)
+		w.run(task("scrub"))
+		w.expectData("f", data)
+	})
+}
+
+func TestScrubLeavesOtherWritersAlone(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		attached := w.archiveAndRot("attached", 9000, 100)
+		data := w.archiveAndRot("f", 9000, 100)
+		p, ino := w.Process(), w.Stat("f").Ino
+		if err := p.Env.Volume.SetHidden(w.Stat("attached").Ino, "scoutfs.hide.block", "", 0); err != nil {
+			t.Fatal(err)
+		}
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Ino == ino && c.Op == "Stage" {
+				w.WriteAt("f", []byte("new"), 0)
+			}
+			return do()
+		})
+		if r, err := runIn(p, task("scrub")); failureOf(r, err) != nil || r.Objects != 0 {
+			t.Errorf("%+v, %v", r, err)
+		}
+		w.expectData("f", append([]byte("new"), withRotten(data, 100)[3:]...))
+		w.expectData("attached", withRotten(attached, 100))
+	})
+}
+
+func TestScrubKeepsBytesFromUsers(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.archiveAndRot("f", 100)
+		w.Mkdir("theirs")
+		w.Chmod("theirs", 0o700)
+		for i, c := range []struct {
+			plant func()
+			want  string
+		}{
+			{func() { w.Symlink("theirs", "lost+found") }, ".scoutfs-archive/lost+found/"},
+			{func() { w.Remove("lost+found"); w.Mkdir("lost+found"); w.Chown("lost+found", 7, 7) }, ".scoutfs-archive/lost+found/"},
+			{func() { w.Chown("lost+found", 0, 0); w.Chmod("lost+found", 0o755) }, "lost+found/scrub/"},
+		} {
+			c.plant()
+			w.Rot("f", 1)
+			time.Sleep(time.Second)
+			w.run(task("scrub"))
+			if list := w.findings(); len(list) != i+1 || !strings.HasPrefix(list[i].Kept, c.want) {
+				t.Errorf("case %d: %+v", i, list)
+			}
+		}
+	})
+}
+
+// The process is killed before each call that changes something, and the next scrub finishes the work.
+func TestScrubSurvivesKills(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := w.archiveAndRot("f", 20_000)
+		changes := []string{"SetHidden", "RemoveHidden", "Stage", "Rename", "SetXattr", "Commit"}
+		for n, wasKilled := int64(1), true; wasKilled; n++ {
+			w.Rot("f", 1)
+			w.Rot("f", 10_000)
+			p := w.Process()
+			var calls atomic.Int64
+			p.SetHook(func(c simtest.Call, do func() error) error {
+				if slices.Contains(changes, c.Op) && calls.Add(1) == n {
+					p.Kill()
+				}
+				return do()
+			})
+			_, err := runIn(p, task("scrub"))
+			wasKilled = err != nil
+			w.run(task("scrub"))
+			w.expectData("f", data)
+			isKept := false
+			for _, f := range w.findings() {
+				isKept = isKept || bytes.Equal(w.Read(f.Kept), withRotten(data, 1, 10_000))
+				w.Remove(f.Kept)
+			}
+			if !isKept {
+				t.Fatalf("after a kill at call %d the replaced bytes are lost", n)
+			}
+		}
+	})
+}
+
+func TestAgentHealsWhatTheCopierFinds(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := w.archiveAndRot("f", 9000, 100)
+		w.store1.Rot(data[:32])
+		if r, _ := w.try(task("verify")); r.Failed != 1 {
+			t.Fatalf("verify: %+v", r)
+		}
+		w.EditPolicy(`wait = "5m"`, `wait = "1s"`)
+		w.startAgent()
+		w.await("the heal", 2*time.Minute, func() bool { return bytes.Equal(w.Read("f"), data) })
+	})
+}
+
+func TestScrubResumes(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		for _, name := range []string{"a", "b", "c"} {
+			w.Write(name, contents(name, 600_000))
+		}
+		w.EditPolicy(`# scrub_rate = "20M"`, `scrub_rate = "2K"`, `# scrub_every = "180d"`, `scrub_every = "1h"`)
+		w.run(runNow)
+		time.Sleep(time.Hour)
+		a, c := w.Stat("a").Ino, w.Stat("c").Ino
+		first, second := w.Process(), w.Process()
+		first.SetHook(func(call simtest.Call, do func() error) error {
+			if call.Op == "ReadOnline" && call.Ino == c {
+				first.Kill()
+			}
+			return do()
+		})
+		second.SetHook(func(call simtest.Call, do func() error) error {
+			if call.Op == "ReadOnline" && call.Ino == a {
+				t.Error("the scrub starts again")
+			}
+			return do()
+		})
+		if _, err := runIn(first, runOnce); err == nil {
+			t.Fatal("the first run was not killed")
+		}
+		if err := failureOf(runIn(second, runOnce)); err != nil {
+			t.Fatal(err)
+		}
+		if last := w.status().Tasks[slices.Index(Tasks, "scrub")].Last; last.Files != 3 {
+			t.Errorf("report: %+v", last)
+		}
+	})
+}
