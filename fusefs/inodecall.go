@@ -107,16 +107,11 @@ func (r *request) readOnline(a *ioctl.InodeArgs) (int, error) {
 	return n, r.mem.write(a.Ptr, buf[:n])
 }
 
-// changeInode pins the inodes: no open file keeps them from being deleted meanwhile.
 func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
 	if err := r.mayChange(); err != nil {
 		return 0, err
 	}
 	vol := r.f.vol
-	if err := vol.Pin(&r.caller, a.Ino); err != nil {
-		return 0, err
-	}
-	defer vol.Forget(a.Ino, 1)
 	switch a.Op {
 	case ioctl.OpStage:
 		if a.Length > math.MaxInt32 {
@@ -124,10 +119,6 @@ func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
 		}
 		return r.stageBuffer(format.IocStageArgs{DataVersion: a.Version, BufPtr: a.Ptr, Offset: a.Offset, Length: int32(a.Length)})
 	case ioctl.OpStageFrom:
-		if err := vol.Pin(&r.caller, a.From); err != nil {
-			return 0, err
-		}
-		defer vol.Forget(a.From, 1)
 		return 0, vol.MoveBlocks(&r.caller, &volume.Move{
 			From: a.From, To: a.Ino, FromOff: a.Offset, ToOff: a.Offset, Len: a.Length, Stage: true, Version: a.Version,
 		})

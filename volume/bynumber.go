@@ -10,27 +10,12 @@ import (
 
 // Calls for archive software that names an inode by its number and has not opened it.
 
-// Pin adds a reference to an inode, so that it is not deleted while the caller changes it.
-// [Volume.Forget] returns the reference. ESTALE if the inode has no link and is not in use on this
-// mount.
-func (v *Volume) Pin(c *Caller, ino format.Ino) error {
-	o := v.start(c)
-	defer o.end()
-	lk, err := o.lockRead(ino)
-	if err != nil {
-		return err
-	}
-	st := &v.stripes[stripeOf(ino)]
-	st.RLock()
-	defer st.RUnlock()
-	var in format.Inode
-	if err := o.readInode(lk, ino, &in); err != nil {
-		return err
-	}
-	if in.Nlink == 0 && !v.refs.used(ino) {
+// checkAlive refuses to change an inode that a deletion may have begun with: what the change adds would
+// stay behind. Each step has to check, since no open file protects such a caller.
+func (o *op) checkAlive(s *inodeEdit) error {
+	if s.in.Nlink == 0 && !o.v.refs.used(s.ino) {
 		return syscall.ESTALE
 	}
-	v.refs.add(ino, &in)
 	return nil
 }
 

@@ -95,6 +95,9 @@ func (o *op) checkMove(m *moving) error {
 		return syscall.EINVAL
 	}
 	for _, s := range []*inodeEdit{m.from, m.to} {
+		if err := o.checkAlive(s); err != nil {
+			return err
+		}
 		if err := o.access(s, mayWrite); err != nil {
 			return err
 		}
@@ -258,6 +261,9 @@ func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint
 	in := &s.in
 	if !isReg(in) {
 		return 0, syscall.EINVAL
+	}
+	if err := o.checkAlive(s); err != nil {
+		return 0, err
 	}
 	if err := o.access(s, mayWrite); err != nil {
 		return 0, err

@@ -104,6 +104,9 @@ func (o *op) stageStep(s *inodeEdit, st *staging) error {
 	if err := st.check(in); err != nil {
 		return err
 	}
+	if err := o.checkAlive(s); err != nil {
+		return err
+	}
 	end := st.off + uint64(len(st.data))
 	p := piece{pos: st.off, end: end, first: st.off >> format.SmallShift, last: (end - 1) >> format.SmallShift}
 	if err := o.mapBlocks(s, &p); err != nil {

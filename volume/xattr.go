@@ -220,6 +220,9 @@ func (o *op) lockTags(x *xattrChange) (err error) {
 
 // setXattrIn makes all changes in the open transaction.
 func (o *op) setXattrIn(s *inodeEdit, x *xattrChange) error {
+	if err := o.checkAlive(s); err != nil {
+		return err
+	}
 	if s.in.Flags&format.InodeRetention != 0 && strings.HasPrefix(x.name, "user.") {
 		return syscall.EPERM
 	}

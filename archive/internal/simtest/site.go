@@ -121,11 +121,11 @@ func (h *Host) syscall(ctx context.Context, c volume.Caller, fn func(r *request)
 	return syscall.EIO
 }
 
-// pin keeps an inode from being deleted until the call returns.
+// pin finds an inode as open_by_handle_at does: one without a link only if the kernel has it.
 func (r *request) pin(ino format.Ino) error {
-	err := r.Pin(r.c, ino)
-	if err == nil {
-		r.refs = append(r.refs, ino)
+	_, err := r.entry(r.Lookup(r.c, ino, "."))
+	if bit := ino % format.LockGroup; err == syscall.ESTALE && r.OpenMap(uint64(ino / format.LockGroup))[bit/64]>>(bit%64)&1 != 0 {
+		_, err = r.Getattr(r.c, ino)
 	}
 	return err
 }

@@ -214,24 +214,14 @@ func (v mount) Xattrs(ino format.Ino, withUser bool, fn func(client.Xattr) bool)
 	return err
 }
 
-// change is call for an INODE_CALL that changes an inode.
-func (v mount) change(op string, ino format.Ino, name string, fn func(r *request) error) error {
-	return v.call(op, ino, name, func(r *request) error {
-		if err := r.pin(ino); err != nil {
-			return err
-		}
-		return fn(r)
-	})
-}
-
 func (v mount) SetHidden(ino format.Ino, name, value string, flags int) error {
-	return v.change("SetHidden", ino, name, func(r *request) error {
+	return v.call("SetHidden", ino, name, func(r *request) error {
 		return r.SetHiddenXattr(r.c, ino, name, append([]byte{}, value...), uint32(flags))
 	})
 }
 
 func (v mount) RemoveHidden(ino format.Ino, name string) error {
-	return v.change("RemoveHidden", ino, name, func(r *request) error { return r.SetHiddenXattr(r.c, ino, name, nil, 0) })
+	return v.call("RemoveHidden", ino, name, func(r *request) error { return r.SetHiddenXattr(r.c, ino, name, nil, 0) })
 }
 
 func (v mount) Extents(ino format.Ino, off int64) ([]client.Extent, error) {
@@ -256,7 +246,7 @@ func (v mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte)
 }
 
 func (v mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error {
-	return v.change("Stage", ino, "", func(r *request) error {
+	return v.call("Stage", ino, "", func(r *request) error {
 		for b, off := b, off; len(b) > 0; {
 			rest := b
 			n, err := r.Stage(r.c, ino, version, uint64(off), len(b), func(buf []byte) error {
@@ -273,10 +263,7 @@ func (v mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error 
 }
 
 func (v mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) error {
-	return v.change("StageFrom", ino, "", func(r *request) error {
-		if err := r.pin(from); err != nil {
-			return err
-		}
+	return v.call("StageFrom", ino, "", func(r *request) error {
 		return r.MoveBlocks(r.c, &volume.Move{
 			From: from, To: ino, FromOff: uint64(off), ToOff: uint64(off), Len: uint64(n), Stage: true, Version: version,
 		})
@@ -286,7 +273,7 @@ func (v mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) err
 func wholeBlocks(n int64) uint64 { return (uint64(n) + format.SmallSize - 1) &^ (format.SmallSize - 1) }
 
 func (v mount) StageHole(ino format.Ino, version uint64, off, n int64) error {
-	return v.change("StageHole", ino, "", func(r *request) error {
+	return v.call("StageHole", ino, "", func(r *request) error {
 		return r.StageHole(r.c, ino, uint64(off), wholeBlocks(n), version)
 	})
 }
