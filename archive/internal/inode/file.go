@@ -118,10 +118,15 @@ func TrustIn(e *container.Entry, c *container.Copy) Trust {
 // Dissents reports whether a copy has other contents than the oldest copy of its version. The first
 // release made such copies from online data that had rotted. They are kept, and never used.
 func Dissents(e *container.Entry, c *container.Copy) bool {
-	return isRejected(e, c) || slices.ContainsFunc(e.Copies, func(o container.Copy) bool {
+	oldest := c
+	for i := range e.Copies {
+		o := &e.Copies[i]
 		isComparable := o.Version == c.Version && o.Size == c.Size && o.IsSparse() == c.IsSparse()
-		return isComparable && o.Sum != c.Sum && o.Object < c.Object && !isRejected(e, &o)
-	})
+		if isComparable && o.Object < oldest.Object && !isRejected(e, o) {
+			oldest = o
+		}
+	}
+	return oldest.Sum != c.Sum || isRejected(e, c)
 }
 
 // CopyAt returns the best copy of the present data in a destination, or nil. All agents choose the same.

@@ -67,8 +67,11 @@ func Cost(r *env.Report) float64 {
 
 // Submit queues a request, as a job for each object.
 func (r *Recaller) Submit(request string, b Batch) error {
-	for _, at := range slices.SortedFunc(maps.Keys(b), func(x, y destination.Place) int { return cmp.Compare(x.Object, y.Object) }) {
-		spec := queue.Spec{Kind: queue.Recall, Group: request, Due: r.env.Now(), Destination: at.Destination}
+	places := slices.SortedFunc(maps.Keys(b), func(x, y destination.Place) int { return cmp.Compare(x.Object, y.Object) })
+	now := r.env.Now()
+	for i, at := range places {
+		due := now.Add(time.Duration(i-len(places)) * time.Microsecond) // it orders the jobs
+		spec := queue.Spec{Kind: queue.Recall, Group: request, Due: due, Destination: at.Destination}
 		if err := r.worker.Add(spec, b[at]); err != nil {
 			return err
 		}
