@@ -101,8 +101,8 @@ func TestArchiverRoundTrip(t *testing.T) {
 		says 'copied 66 files.* 4 objects' A run --once .
 		says 'copied 0 files.* 0 objects' A run --once .
 		mkdir ../plain; cat ../one/objects/*/*.tar | tar -C ../plain --xattrs --xattrs-include='*' --acls --delay-directory-restore -ixp
+		(cd ../plain; grep -hav '^\\' .scoutfs-archive/*.xxh64 | xxhsum -c --quiet; rm -r .scoutfs-archive)
 		diff -r ../want ../plain/t; diff <(describe t) <(cd ../plain; describe t)
-		(cd ../plain; grep -hav '^\\' .scoutfs-archive/*.xxh64 | xxhsum -c --quiet)
 		says 'released 33 files' A release t; all released t/d
 		says '33 released files.* in 2 objects' A stage -n t; all released t/d
 		says 'staged 30 files' A stage t/d; all releasable t/d

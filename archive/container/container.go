@@ -3,6 +3,7 @@
 // Package container is the format of an archive's objects: a POSIX tar file that ends with its own index.
 //
 //	files, directories, links ...      sorted by path
+//	.scoutfs-archive/inodes/...        a hard link to each file with data, see [Writer.SetTree]
 //	.scoutfs-archive/ID.xxh64          a checksum for each file, for xxhsum -c
 //	.scoutfs-archive/ID.index          an [Entry] in JSON on each line
 //	.scoutfs-archive/ID.end            512 bytes of JSON: the volume, and place and checksum of the index
@@ -52,11 +53,18 @@ type Writer struct {
 	fsid            uint64
 	destination, id string
 	members         []member
+
+	tree         Tree
+	open         []openDir         // from the top down
+	anchors      map[string]string // that are still to write, by the name of the data member
+	hasAnchorDir bool
+	dirBytes     int64 // of the directories that were written for the present inode
 }
 
 type member struct {
 	entry *Entry
-	copy  *Copy // nil without data
+	copy  *Copy  // nil without data
+	name  string // of the member with the data
 
 	isListed bool // in the member for xxhsum
 	plain    Sum  // of all bytes, for that member
@@ -88,56 +96,48 @@ func (w *Writer) Size() int64 { return w.out.n }
 // SizeOf returns the size of an object with one file. A store must know it in advance if that is huge.
 func SizeOf(destination, id string, e *Entry) (int64, error) {
 	w := NewWriter(io.Discard, 0, destination, id)
-	_, err := w.Add(e, func(io.Writer) error { w.out.n += e.Size; return nil })
+	err := w.Reserve(e)
 	if err == nil {
 		err = w.Close()
 	}
 	return w.out.n, err
 }
 
+// Reserve is [Writer.Add] for a writer that only finds the size of an object: it writes no data.
+func (w *Writer) Reserve(e *Entry) error {
+	_, err := w.Add(e, func(io.Writer) error { w.out.n += e.Size; return nil })
+	return err
+}
+
 // Add adds an inode; e must not change until Close. data writes its e.Size bytes, and Add returns their copy. If data
-// is nil there is no copy, and a file that has data gets only an entry of the index.
+// is nil there is no copy, and the inode gets the members of [Writer.AddNames].
 func (w *Writer) Add(e *Entry, data func(io.Writer) error) (*Copy, error) {
-	added, h := member{entry: e}, headerOf(e)
-	if h.Typeflag != 0 && (data != nil || !e.HasData()) {
-		if data != nil {
-			h.Size = e.Size
-		}
-		off, sum, err := w.member(h, data)
-		if err == nil {
-			err = w.addLinks(h, e)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if data != nil {
-			added.copy, added.isListed, added.plain = w.copyOf(e, off, sum), true, sum
-		}
+	if data == nil {
+		w.members = append(w.members, member{entry: e})
+		return nil, w.AddNames(e)
 	}
-	w.members = append(w.members, added)
-	return added.copy, nil
+	h, err := w.start(e)
+	if err != nil {
+		return nil, err
+	}
+	h.Size = e.Size
+	off, sum, err := w.member(h, data)
+	if err != nil {
+		return nil, err
+	}
+	c := w.copyOf(e, off, sum)
+	return c, w.finish(member{entry: e, copy: c, isListed: true, plain: sum}, h.Name)
 }
 
 func (w *Writer) copyOf(e *Entry, off int64, sum Sum) *Copy {
 	return &Copy{Destination: w.destination, Object: w.id, Version: e.Version, Offset: off, Size: e.Size, Sum: sum, Mtime: e.Mtime}
 }
 
-// addLinks writes the further names of an inode.
-func (w *Writer) addLinks(h *tar.Header, e *Entry) error {
-	for i := 1; i < len(e.Links); i++ {
-		h.Typeflag, h.Name, h.Linkname, h.Size, h.PAXRecords = tar.TypeLink, string(e.Links[i].Path), e.Path(), 0, nil
-		if _, _, err := w.member(h, nil); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 var zeros [2 * blockSize]byte
 
 // member writes a header and its data, and returns their place and checksum.
 func (w *Writer) member(h *tar.Header, data func(io.Writer) error) (off int64, _ Sum, err error) {
-	if err := tar.NewWriter(&w.out).WriteHeader(h); err != nil || data == nil {
+	if err := writeHeader(&w.out, h); err != nil {
 		return 0, 0, err
 	}
 	return w.contents(h, data)
@@ -169,6 +169,9 @@ func (w *Writer) describe(suffix string, data func(io.Writer) error) (t trailer,
 
 // Close writes the index and the end.
 func (w *Writer) Close() error {
+	if err := w.writeAnchors(); err != nil {
+		return err
+	}
 	if _, err := w.describe(".xxh64", w.writeSums); err != nil {
 		return err
 	}
@@ -194,8 +197,8 @@ func (w *Writer) writeSums(out io.Writer) error {
 		if !m.isListed {
 			continue
 		}
-		mark, name := "", sumEscapes.Replace(m.entry.Path())
-		if name != m.entry.Path() {
+		mark, name := "", sumEscapes.Replace(m.name)
+		if name != m.name {
 			mark = `\`
 		}
 		if _, err := fmt.Fprintf(out, "%s%016x  %s\n", mark, uint64(m.plain), name); err != nil {

@@ -66,6 +66,10 @@ type Copy struct {
 	// Records of the first release lack these, and its agents drop them.
 	Mtime  Time  `json:"mtime,omitzero"`   // of the file when it had the version
 	Stored int64 `json:"stored,omitempty"` // bytes of a sparse copy in the object
+	// Anchor names a hard link to the data in the object, below .scoutfs-archive/inodes/.
+	Anchor string `json:"anchor,omitempty"`
+	// Overhead is the bytes of that link, and of the directories that the object has for this file.
+	Overhead int64 `json:"overhead,omitempty"`
 
 	// These have a meaning only in the volume that the file is in.
 	Metadata Sum    `json:"-"` // of the names and attributes that the destination knows

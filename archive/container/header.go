@@ -6,9 +6,12 @@ import (
 	"archive/tar"
 	"encoding/binary"
 	"fmt"
+	"io"
+	"io/fs"
 	"strings"
 	"syscall"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 )
@@ -44,6 +47,39 @@ func headerOf(e *Entry) *tar.Header {
 		}
 	}
 	return h
+}
+
+func writeHeader(w io.Writer, h *tar.Header) error {
+	declareCharset(h)
+	return tar.NewWriter(w).WriteHeader(h)
+}
+
+// declareCharset says so if a header has names that are not UTF-8. bsdtar fails otherwise.
+func declareCharset(h *tar.Header) {
+	isText := utf8.ValidString(h.Name) && utf8.ValidString(h.Linkname)
+	for key := range h.PAXRecords {
+		isText = isText && utf8.ValidString(key)
+	}
+	if isText {
+		return
+	}
+	if h.PAXRecords == nil {
+		h.PAXRecords = make(map[string]string)
+	}
+	h.PAXRecords["hdrcharset"] = "BINARY"
+}
+
+const (
+	accessACL  = "SCHILY.acl.access"
+	defaultACL = "SCHILY.acl.default"
+)
+
+// stateACL gives a header without an ACL the one that equals its mode.
+func stateACL(h *tar.Header) {
+	if h.PAXRecords[accessACL] == "" {
+		mode := fs.FileMode(h.Mode).Perm().String()
+		h.PAXRecords[accessACL] = fmt.Sprintf("user::%s\ngroup::%s\nother::%s\n", mode[1:4], mode[4:7], mode[7:])
+	}
 }
 
 // aclText converts an ACL from the form of its xattr to that of getfacl -n.

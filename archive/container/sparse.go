@@ -33,7 +33,10 @@ func (w *Writer) AddSparse(e *Entry, m sparse.Map, data func(io.WriterAt) error)
 		plain = sparse.NewPlainSum(e.Size)
 		sums = sparse.Tee(sum, plain)
 	}
-	h := headerOf(e)
+	h, err := w.start(e)
+	if err != nil {
+		return nil, err
+	}
 	h.Size = int64(len(text)) + m.Bytes()
 	if err := writeSparseHeader(&w.out, *h, e); err != nil {
 		return nil, err
@@ -61,8 +64,7 @@ func (w *Writer) AddSparse(e *Entry, m sparse.Map, data func(io.WriterAt) error)
 	if plain != nil && data != nil {
 		added.plain = Sum(plain.Finish())
 	}
-	w.members = append(w.members, added)
-	return c, w.addLinks(headerOf(e), e)
+	return c, w.finish(added, h.Name)
 }
 
 // writeSparseHeader writes the header of GNU tar's sparse format 1.0. archive/tar drops the records of
@@ -73,9 +75,10 @@ func writeSparseHeader(w io.Writer, h tar.Header, e *Entry) error {
 	for key, value := range records {
 		h.PAXRecords[standIn+key] = value
 	}
+	declareCharset(&h)
 	h.Name = fmt.Sprint("GNUSparseFile.0/", e.Ino)
 	var b bytes.Buffer
-	if err := tar.NewWriter(&b).WriteHeader(&h); err != nil {
+	if err := writeHeader(&b, &h); err != nil {
 		return err
 	}
 	rest := b.Bytes()[blockSize:]

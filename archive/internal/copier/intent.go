@@ -56,11 +56,12 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 	if err := v.Commit(); err != nil {
 		return err
 	}
+	l := r.newLayout(r.to)
 	for err = errLeftOut; err == errLeftOut; {
 		if items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.err != nil }); len(items) == 0 {
 			return env.IgnoreGone(v.Remove(in.dir, in.name()))
 		}
-		err = r.writeObject(ctx, s, in.Place, items)
+		err = r.writeObject(ctx, s, l, in.Place, items)
 	}
 	if isHuge := items[0].weight() >= r.dir.Policy().Objects.Size.Bytes; isHuge && env.Is(err, unix.ENOSPC, unix.EDQUOT, unix.EFBIG) {
 		items[0].err = err // the destination may have room for all others, so it must not count as failing
@@ -69,7 +70,11 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 	if err != nil {
 		return err
 	}
-	return r.record(ctx, s, in, items, r.report)
+	if err := r.record(ctx, s, in, items, r.report); err != nil {
+		return err
+	}
+	l.followMoves(ctx, s, r.report)
+	return nil
 }
 
 // record reads a new object back, writes its copies into the xattrs of the files, and removes the

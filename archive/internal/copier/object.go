@@ -28,10 +28,10 @@ const (
 var errLeftOut = errors.New("a file is left out")
 
 // writeObject stores the items that have no error, and sets their copies.
-func (r *round) writeObject(ctx context.Context, s destination.Store, at destination.Place, items []*item) (err error) {
+func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout, at destination.Place, items []*item) (err error) {
 	size := int64(-1)
 	if it := items[0]; len(items) == 1 && it.withData && it.Size > smallFile {
-		if size, it.err = sizeOf(at, it); it.err != nil {
+		if size, it.err = l.sizeOf(at, it); it.err != nil {
 			return errLeftOut
 		}
 	}
@@ -42,6 +42,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, at destina
 		n, storeErr = out.Write(b)
 		return n, storeErr
 	}), r.env.Volume.Fsid(), at.Destination, at.Object)
+	w.SetTree(l)
 	from := r.destinations.NewFetcher()
 	defer from.Close()
 	for _, it := range items {
@@ -54,6 +55,9 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, at destina
 		for _, it := range group {
 			if it.err != nil {
 				continue
+			}
+			if it.Type() == unix.S_IFDIR && !inode.IsBelow(it.Path(), inode.LostDir) {
+				l.lastPath(it.Ino, it.Path())
 			}
 			it.copy, err = add(w, it, func(w io.WriterAt) error { return r.read(ctx, from, it, w) })
 			if it.data = nil; storeErr != nil || ctx.Err() != nil {
@@ -71,15 +75,18 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, at destina
 }
 
 // sizeOf returns the size of an object with one file. A store must know it in advance if that is huge.
-func sizeOf(at destination.Place, it *item) (int64, error) {
-	switch {
-	case it.layout.Bytes() > maxData:
+func (l *layout) sizeOf(at destination.Place, it *item) (int64, error) {
+	if it.layout.Bytes() > maxData {
 		return 0, unix.EFBIG
-	case !it.isSparse:
-		return container.SizeOf(at.Destination, at.Object, &it.Entry)
 	}
 	w := container.NewWriter(io.Discard, 0, at.Destination, at.Object)
-	_, err := w.AddSparse(&it.Entry, it.layout, nil)
+	w.SetTree(l)
+	var err error
+	if it.isSparse {
+		_, err = w.AddSparse(&it.Entry, it.layout, nil)
+	} else {
+		err = w.Reserve(&it.Entry)
+	}
 	if err == nil {
 		err = w.Close()
 	}

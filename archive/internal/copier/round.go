@@ -41,6 +41,7 @@ type item struct {
 	source     *container.Copy // of the data; nil: the file itself
 	layout     sparse.Map      // the ranges that have data
 	isSparse   bool            // the object gets only these
+	isLinked   bool            // its names are hard links to an earlier object, see tree.go
 	data       []byte          // of the ranges, if they were read ahead
 	copy       *container.Copy // that the object has
 	err        error           // why it is left out; ESTALE: the file has changed
@@ -124,7 +125,8 @@ func (r *round) plan(ctx context.Context, from *destination.Fetcher, f *inode.Fi
 	case verifyCopy:
 		r.checks = append(r.checks, inode.Check{File: f, Copy: f.CopyAt(r.to)})
 	case writeEntry, writeData:
-		it := &item{File: f, withData: action == writeData}
+		it := &item{File: f, withData: action == writeData || needsAnchor(f, r.to)}
+		it.isLinked = !it.withData && f.HasData() && hasAnchor(f, r.to)
 		if it.withData {
 			it.err = r.chooseSource(ctx, from, it)
 		}
@@ -201,12 +203,12 @@ func (r *round) run(ctx context.Context) error {
 func (r *round) split() (batches [][]*item) {
 	limits := r.dir.Policy().Objects
 	slices.SortFunc(r.items, func(x, y *item) int { return cmp.Compare(x.Path(), y.Path()) })
-	for _, isSparse := range []bool{false, true} {
+	for _, kind := range []struct{ isSparse, isLinked bool }{{}, {isSparse: true}, {isLinked: true}} {
 		var last []*item
 		size := int64(0)
 		for _, it := range r.items {
 			switch {
-			case it.isSparse != isSparse:
+			case it.isSparse != kind.isSparse || it.isLinked != kind.isLinked:
 			case it.weight() >= limits.Size.Bytes:
 				batches = append(batches, []*item{it})
 			default:

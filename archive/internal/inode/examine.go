@@ -175,6 +175,9 @@ func (t *Table) read(ino format.Ino, d Detail, limit int) (f *File, names []clie
 	if len(names) == 0 && ino != format.RootIno {
 		return nil, nil, unix.ESTALE
 	}
+	if len(names) == 1 && names[0].Dir == t.dir.Ino() { // it may have millions of xattrs
+		return nil, nil, unix.ESTALE
+	}
 	if d == Brief {
 		limit = 0
 	} else if f.Type() == unix.S_IFLNK {

@@ -39,6 +39,7 @@ const (
 
 	copyValue = "offset=%d size=%d xxh64=%016x verified=%d metadata=%016x data_seq=%d"
 	copyMore  = " mtime=%d.%d stored=%d" // the first release ignores these
+	copyTar   = " overhead=%d anchor=%s"
 )
 
 // First parts of the names of totals. The volume keeps them right when files are deleted.
@@ -84,8 +85,12 @@ func isRejected(e *container.Entry, c *container.Copy) bool {
 func IsMark(name string) bool { return new(File).takeMark(name, "") }
 
 func encodeCopy(c *container.Copy) string {
-	return fmt.Sprintf(copyValue+copyMore, c.Offset, c.Size, uint64(c.Sum), c.Verified, uint64(c.Metadata), c.DataSeq,
+	text := fmt.Sprintf(copyValue+copyMore, c.Offset, c.Size, uint64(c.Sum), c.Verified, uint64(c.Metadata), c.DataSeq,
 		c.Mtime[0], c.Mtime[1], c.Stored)
+	if c.Anchor != "" {
+		text += fmt.Sprintf(copyTar, c.Overhead, c.Anchor)
+	}
+	return text
 }
 
 func decodeCopy(name, value string) (c container.Copy, ok bool) {
@@ -94,6 +99,9 @@ func decodeCopy(name, value string) (c container.Copy, ok bool) {
 		&c.Offset, &c.Size, &c.Sum, &c.Verified, &c.Metadata, &c.DataSeq)
 	if _, err := fmt.Fscanf(text, copyMore, &c.Mtime[0], &c.Mtime[1], &c.Stored); err != nil {
 		c.Mtime, c.Stored = container.Time{}, 0
+	}
+	if _, err := fmt.Fscanf(text, copyTar, &c.Overhead, &c.Anchor); err != nil || c.Overhead < 0 {
+		c.Overhead, c.Anchor = 0, ""
 	}
 	return c, err == nil && c.Offset >= 0 && c.Size > 0 && c.Stored >= 0 && copyName(&c) == name
 }

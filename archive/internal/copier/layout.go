@@ -1,0 +1,135 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package copier
+
+import (
+	"fmt"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/format"
+)
+
+// directoriesFile is in the state directory. Its xattrs say where the objects have directories with
+// members. They cannot be marks of the directories: a path outlives its inode, and a mark would bring
+// the directory back through the index.
+const directoriesFile = "directories"
+
+func pathSum(path string) string { return fmt.Sprintf("%016x", xxhash.Sum64String(path)) }
+
+// usedNote exists if an object has members below a path.
+func usedNote(path string) string { return "scoutfs.hide.archive.used." + pathSum(path) }
+
+// pathNote has the checksum of the path below which a destination has the entries of a directory.
+func pathNote(to string, dir format.Ino) string {
+	return fmt.Sprintf("scoutfs.hide.archive.path.%s.%d", to, dir)
+}
+
+// maxRemembered bounds each cache of a layout.
+const maxRemembered = 4096
+
+// layout is the [container.Tree] of one object. Its failures must not keep a file from its copy, so
+// it only logs them.
+type layout struct {
+	*Copier
+	to    string
+	notes format.Ino // 0 if there is no such file
+
+	dirs  map[string]*container.Entry // by path
+	used  map[string]bool
+	moved map[format.Ino]string // directories whose entries the destination has below another path
+}
+
+func (c *Copier) newLayout(to string) *layout {
+	l := &layout{Copier: c, to: to, dirs: map[string]*container.Entry{}, used: map[string]bool{}, moved: map[format.Ino]string{}}
+	v := c.env.Volume
+	st, err := v.Lookup(c.dir.Ino(), directoriesFile)
+	if err == unix.ENOENT {
+		if _, err = v.Mknod(c.dir.Ino(), directoriesFile, unix.S_IFREG|0o600, 0); err == nil || err == unix.EEXIST {
+			st, err = v.Lookup(c.dir.Ino(), directoriesFile)
+		}
+	}
+	if l.warn(err); err == nil {
+		l.notes = st.Ino
+	}
+	return l
+}
+
+func (l *layout) warn(err error) {
+	if err != nil {
+		l.env.Rare.Warn("layout", "cannot look up a directory for an object: tar may not put its files in place; see the log of the mount",
+			"err", err)
+	}
+}
+
+func (l *layout) note(name string) string {
+	if l.notes == 0 {
+		return ""
+	}
+	value, err := l.env.Volume.GetXattr(l.notes, name)
+	l.warn(env.Ignore(err, unix.ENODATA))
+	return string(value)
+}
+
+func (l *layout) setNote(name, value string) {
+	if l.notes != 0 {
+		l.warn(l.env.Volume.SetHidden(l.notes, name, value, 0))
+	}
+}
+
+func remember[V any](cache map[string]V, path string, v V) {
+	if len(cache) >= maxRemembered {
+		clear(cache)
+	}
+	cache[path] = v
+}
+
+// Directory implements [container.Tree].
+func (l *layout) Directory(ino format.Ino, path string) (e *container.Entry) {
+	if e, ok := l.dirs[path]; ok {
+		return e
+	}
+	if ino != 0 {
+		f, err := l.inodes.Examine(ino, inode.Brief)
+		if l.warn(err); f != nil {
+			e = &f.Entry
+		}
+	}
+	isTracked := e != nil && !inode.IsBelow(path, inode.LostDir) // there a directory has two paths
+	last := ""
+	if isTracked {
+		last = l.lastPath(ino, path)
+	}
+	if last != pathSum(path) && !l.WasDirectory(path) {
+		l.setNote(usedNote(path), "1")
+	}
+	if isTracked && last == "" {
+		l.setNote(pathNote(l.to, ino), pathSum(path))
+	}
+	remember(l.dirs, path, e)
+	remember(l.used, path, true)
+	return e
+}
+
+// lastPath returns the path note of a directory that is now at path, and notices if it has moved.
+func (l *layout) lastPath(dir format.Ino, path string) string {
+	last := l.note(pathNote(l.to, dir))
+	if last != "" && last != pathSum(path) {
+		l.moved[dir] = path
+	}
+	return last
+}
+
+// WasDirectory implements [container.Tree].
+func (l *layout) WasDirectory(path string) bool {
+	was, ok := l.used[path]
+	if !ok {
+		was = l.note(usedNote(path)) != ""
+		remember(l.used, path, was)
+	}
+	return was
+}

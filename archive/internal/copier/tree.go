@@ -1,0 +1,169 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package copier
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/objects"
+	"scoutfs/archive/policy"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+)
+
+// A tree object has members for all names at and below some directories. It has no data and an empty
+// index, so only tar takes notice of it.
+//
+// Its hard links need earlier objects, and so do those of renamed files. Such links never share an
+// object with data. A repack therefore deletes them as soon as they are older than the oldest dump, and
+// until then a dump or their own age keeps the objects that they need.
+
+// treeSuffix ends the name of a tree object that has the whole volume.
+const treeSuffix = "-tree"
+
+// IsTree reports whether an object is from [Copier.WriteTree].
+func IsTree(id string) bool { return strings.HasSuffix(id, treeSuffix) }
+
+// WriteTree writes a tree object of the whole volume to the destination to, and returns its ID.
+func (c *Copier) WriteTree(ctx context.Context, s destination.Store, to string) (string, error) {
+	id := c.env.NewID() + treeSuffix
+	return id, c.newLayout(to).writeTree(ctx, s, id, []format.Ino{format.RootIno})
+}
+
+// followMoves writes a tree object of the directories that have moved, since the objects with their
+// files have the old paths. After a failure, the next object with one of them tries again.
+func (l *layout) followMoves(ctx context.Context, s destination.Store, r *env.Report) {
+	if len(l.moved) == 0 {
+		return
+	}
+	moved := maps.Clone(l.moved)
+	isMoved := make(map[string]bool)
+	for _, p := range moved {
+		isMoved[p] = true
+	}
+	tops := slices.DeleteFunc(slices.Sorted(maps.Keys(moved)), func(dir format.Ino) bool {
+		p := path.Dir(moved[dir])
+		for p != "." && !isMoved[p] {
+			p = path.Dir(p)
+		}
+		return p != "."
+	})
+	if err := l.writeTree(ctx, s, l.env.NewID(), tops); err != nil {
+		if ctx.Err() == nil {
+			l.env.Rare.Warn("moved", "cannot write the new paths of a renamed directory: tar uses the old ones; check the destination",
+				"destination", l.to, "path", moved[tops[0]], "err", err)
+		}
+		return
+	}
+	l.env.Add(r, env.Report{Objects: 1})
+	for _, dir := range tops {
+		l.Directory(dir, moved[dir]) // a path in a note must count as used
+		l.setNote(pathNote(l.to, dir), pathSum(moved[dir]))
+	}
+}
+
+func (l *layout) writeTree(ctx context.Context, s destination.Store, id string, tops []format.Ino) error {
+	key, written, read := destination.ObjectKey(id), xxhash.New(), xxhash.New()
+	out, end := s.Create(ctx, key, -1)
+	w := container.NewWriter(io.MultiWriter(written, out), l.env.Volume.Fsid(), l.to, id)
+	w.SetTree(l)
+	var err error
+	for _, top := range tops {
+		if err == nil {
+			err = l.walk(ctx, w, top)
+		}
+	}
+	if err == nil {
+		err = w.Close()
+	}
+	if err := end(err); err != nil {
+		return err
+	}
+	body, done, err := s.Open(ctx, key, 0, -1)
+	if err != nil {
+		return env.Ignore(err, objects.ErrCold)
+	}
+	defer done()
+	if _, err = io.Copy(read, body); err == nil && read.Sum64() != written.Sum64() {
+		err = env.First(s.Delete(ctx, key), container.ErrDamaged)
+	}
+	return env.Wrap(err, "read back %s from %v", key, s)
+}
+
+// walk writes the members of a directory and of all below it. It keeps only the numbers of the
+// directories that are still to do. What moves meanwhile gets members in another object.
+func (l *layout) walk(ctx context.Context, w *container.Writer, top format.Ino) error {
+	for todo := []format.Ino{top}; len(todo) > 0; {
+		dir := todo[len(todo)-1]
+		todo = todo[:len(todo)-1]
+		batch := []format.Ino{dir}
+		err := l.env.Volume.ReadDir(dir, func(e client.DirEntry) (err error) {
+			if e.Type != unix.S_IFDIR {
+				batch = append(batch, e.Ino)
+			} else if e.Ino != l.dir.Ino() {
+				todo = append(todo, e.Ino)
+			}
+			if len(batch) >= minBatch {
+				batch, err = nil, l.addNames(ctx, w, batch)
+			}
+			return err
+		})
+		if env.IgnoreGone(err) != nil {
+			return fmt.Errorf("list directory %d: %w", dir, err)
+		}
+		if err := l.addNames(ctx, w, batch); err != nil {
+			return err
+		}
+		if dir == top {
+			continue
+		}
+		if p, ok := l.moved[dir]; ok && top != format.RootIno {
+			l.setNote(pathNote(l.to, dir), pathSum(p))
+		}
+		delete(l.moved, dir)
+	}
+	return nil
+}
+
+func (l *layout) addNames(ctx context.Context, w *container.Writer, inos []format.Ino) error {
+	isHere := func(c policy.Copy) bool { return c.To == l.to }
+	for f, err := range l.inodes.Each(inos, inode.Whole) {
+		if err != nil {
+			return fmt.Errorf("read inode %d: %w", f.Ino, err)
+		}
+		if f.HasData() || slices.ContainsFunc(WantedCopies(l.dir.Policy(), f), isHere) {
+			if err := w.AddNames(&f.Entry); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// hasAnchor reports whether tar can give new names to the data that a destination has of a file.
+func hasAnchor(f *inode.File, to string) bool {
+	return slices.ContainsFunc(f.Copies, func(c container.Copy) bool {
+		return c.Destination == to && c.Version == f.Version && c.Anchor != ""
+	})
+}
+
+// maxCopiedAgain is the size up to which an online file without an anchor is copied again when its
+// names or attributes change.
+const maxCopiedAgain = 64 << 20
+
+func needsAnchor(f *inode.File, to string) bool {
+	return f.HasData() && !hasAnchor(f, to) && f.Offline == 0 && f.Size <= maxCopiedAgain
+}
