@@ -286,14 +286,20 @@ func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint
 		if e.end() <= b || e.Iblock >= next {
 			continue
 		}
-		if e.mapped() && n == 0 {
+		hasData := e.mapped() && !(isStage && e.offline() > 0) // an earlier stage may have preallocated blocks
+		if hasData && n == 0 {
 			return 0, syscall.EINVAL
 		}
-		if n++; e.mapped() || n > extentsPerPunch {
+		if n++; hasData || n > extentsPerPunch {
 			next = e.Iblock
 			break
 		}
 		p := e.part(max(e.Iblock, b), min(e.end(), end))
+		if p.mapped() {
+			if err := o.tx.FreeData(p.Blkno, p.Blocks); err != nil {
+				return 0, err
+			}
+		}
 		if err := w.set(Extent{Iblock: p.Iblock, Blocks: p.Blocks}); err != nil {
 			return 0, err
 		}

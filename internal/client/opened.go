@@ -156,6 +156,10 @@ func (m *Mount) openedStageFrom(a *ioctl.InodeArgs) error {
 
 func (m *Mount) openedStageHole(a *ioctl.InodeArgs) error {
 	return m.with(a.Ino, writeFlags|unix.O_DIRECT, func(fd int) error {
+		// PUNCH_OFFLINE refuses the blocks that an earlier stage has preallocated.
+		if err := call(fd, format.IocRelease, &format.IocReleaseArgs{Offset: a.Offset, Length: a.Length, DataVersion: a.Version}); err != nil {
+			return err
+		}
 		return call(fd, format.IocPunchOffline, &format.IocPunchOfflineArgs{Offset: a.Offset, Len: a.Length, DataVersion: a.Version})
 	})
 }
