@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -88,6 +89,39 @@ func TestAnotherDiskDamagesNoCopy(t *testing.T) {
 		if got := w.goodCopies("second"); got != "copy1 copy2" {
 			t.Errorf("good copies: %s", got)
 		}
+	})
+}
+
+// TestRecallBesideRepack: a recall has chosen its copies when repacks move them and delete their objects.
+func TestRecallBesideRepack(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
+		w.Write("f", contents("f", 100))
+		w.Write("ballast", contents("ballast", 100_000))
+		w.run(runNow, release("f"))
+		w.Remove("ballast")
+		old := destination.ObjectKey(w.ls("f").Copies[0].Object)
+		p, chosen, resume := w.Process(), make(chan struct{}), make(chan struct{})
+		arrive := sync.OnceFunc(func() { close(chosen) })
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "store.Open" && c.Name == old {
+				arrive()
+				<-resume
+			}
+			return do()
+		})
+		w.startAgentIn(p)
+		read := w.Go(func(u simtest.User) { u.Read("f") })
+		<-chosen
+		for i := 0; w.store1.Bytes(old) != nil && i < 4; i++ {
+			time.Sleep(time.Second)
+			w.run(task("repack"))
+		}
+		close(resume)
+		if err := <-read; err != nil || w.store1.Bytes(old) != nil {
+			t.Fatalf("the read returns %v, or the object is still there", err)
+		}
+		w.expectData("f", contents("f", 100))
 	})
 }
 

@@ -205,45 +205,6 @@ func TestArchiverPolicy(t *testing.T) {
 		refuses '1 failure.*user 500 would have more than 250000 bytes online' A stage q`)
 }
 
-// lease takes a lease on a file. awaitBreak returns when another program's open conflicts with it, or after release.
-func (a archiver) lease(name string, kind int) (awaitBreak, release func()) {
-	f, err := os.Open(a.on(name))
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	raw, _ := f.SyscallConn()
-	fcntl := func(cmd, arg int) (n int, err error) {
-		closed := raw.Control(func(fd uintptr) { n, err = unix.FcntlInt(fd, cmd, arg) })
-		return n, errors.Join(closed, err)
-	}
-	_, err = fcntl(unix.F_SETLEASE, kind)
-	noError(a.t, "lease", err)
-	return func() {
-		for n, err := kind, error(nil); n == kind && err == nil; n, err = fcntl(unix.F_GETLEASE, 0) {
-			time.Sleep(50 * time.Millisecond)
-		}
-	}, func() { f.Close() }
-}
-
-// A recall has chosen its copies when repacks move them and delete their objects.
-func TestArchiverRecallBesideRepack(t *testing.T) {
-	a := newArchiver(newVolume(t).mount())
-	a.do(`setting keep_deleted '"0"'; echo kept > f; random 1M ballast; A run --once .; A release f; rm ballast`)
-	awaitBreak, release := a.lease("f", unix.F_RDLCK) // stops the recall where it opens the file for writing
-	defer release()
-	var out string
-	var err error
-	var wg sync.WaitGroup
-	wg.Go(func() { out, err = command(limit, bin, "archive", "stage", a.on("f")); release() })
-	awaitBreak()
-	a.do(`says 'moved 2 files' A repack .; says 'deleted 2 objects' A repack .`)
-	release()
-	if wg.Wait(); err != nil {
-		t.Fatalf("stage: %v\n%s", err, out)
-	}
-	a.do(`all releasable f; says kept cat f`)
-}
-
 // What users do with their files must neither cost data nor hold up other files.
 func TestArchiverOddFiles(t *testing.T) {
 	a := newArchiver(newVolume(t).mount())
@@ -256,9 +217,16 @@ func TestArchiverOddFiles(t *testing.T) {
 		refuses '1 failure' A verify .; A run --once .; A run --once .; rm $(object copy2 grown); A verify . || true; A run --once .
 		all released grown cut; A stage grown cut; cmp grown ../grown; cmp cut ../cut; A run --once .`)
 
-	_, release := a.lease("leased", unix.F_WRLCK)
-	a.do(`timeout 40 scoutfs archive dump .`) // the kernel would take the lease away after 45 s
-	release()
+	noError(t, "a lease", withFile(a.on("leased"), unix.O_RDONLY, func(fd int) error {
+		if _, err := unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, unix.F_WRLCK); err != nil {
+			return err
+		}
+		a.do(`A dump .`)
+		if kind, err := unix.FcntlInt(uintptr(fd), unix.F_GETLEASE, 0); kind != unix.F_WRLCK {
+			t.Errorf("the dump has broken the lease: %d, %v", kind, err)
+		}
+		return nil
+	}))
 
 	dir, err := os.OpenRoot(a.mnt)
 	for range 260 { // a path of more than 64 KiB

@@ -27,6 +27,9 @@ import (
 
 // Mount is the open root directory of a mount. Many goroutines may use it at once.
 type Mount struct {
+	// OpenInodes makes the calls do as for a daemon without INODE_CALL, so that a test can compare both.
+	OpenInodes bool
+
 	fd       int
 	dir      string
 	dev      uint64

@@ -23,6 +23,9 @@ var scratchPool = sync.Pool{New: func() any { return new([scratchSize]byte) }}
 
 // inodeCall sets the buffer of a, unless buf is nil. ENOTTY if the daemon lacks the ioctl.
 func (m *Mount) inodeCall(a *ioctl.InodeArgs, buf []byte) (int, error) {
+	if m.OpenInodes {
+		return 0, unix.ENOTTY
+	}
 	var pin runtime.Pinner
 	defer pin.Unpin()
 	if buf != nil {
