@@ -456,8 +456,12 @@ func (o *op) deleteRest(s *inodeEdit) (done bool, err error) {
 	}
 	err = o.changeDead(s, func() error {
 		if isReg(&s.in) {
-			if next, err := o.removeExtents(s, 0, endOfBlocks); next < endOfBlocks || err != nil {
-				return cmp.Or(err, o.updateCounts(s))
+			next, err := o.removeExtents(s, 0, endOfBlocks)
+			if err != nil {
+				return err
+			}
+			if next < endOfBlocks {
+				return o.updateCounts(s)
 			}
 		}
 		done = true

@@ -8,9 +8,11 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -277,6 +279,25 @@ func TestNoPrinting(t *testing.T) {
 			}
 			if x.Name == "log" && slices.Contains(f.imports(), "log") && s.Sel.Name != "Logger" || x.Name == "fmt" && (s.Sel.Name == "Print" || s.Sel.Name == "Println" || s.Sel.Name == "Printf") {
 				t.Errorf("%s: %s.%s: log through the *slog.Logger of the Options", f.path(), x.Name, s.Sel.Name)
+			}
+			return true
+		})
+	}
+}
+
+// TestNoStepsInOr: cmp.Or(err, step()) reads as if it stopped at the first error, but Go makes the call.
+func TestNoStepsInOr(t *testing.T) {
+	harmless := regexp.MustCompile(`^(error|fmt\.Errorf|errors\.New|.*\.Err)$`)
+	for _, f := range files(t) {
+		ast.Inspect(f.ast, func(n ast.Node) bool {
+			or, ok := n.(*ast.CallExpr)
+			if !ok || types.ExprString(or.Fun) != "cmp.Or" || !strings.HasSuffix(strings.ToLower(types.ExprString(or.Args[0])), "err") {
+				return true
+			}
+			for _, arg := range or.Args[1:] {
+				if call, ok := arg.(*ast.CallExpr); ok && !harmless.MatchString(types.ExprString(call.Fun)) {
+					t.Errorf("%s: cmp.Or calls %s even after an error: write if err != nil", f.fset.Position(call.Pos()), types.ExprString(call.Fun))
+				}
 			}
 			return true
 		})
