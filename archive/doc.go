@@ -1,26 +1,32 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package archive is the manager behind `scoutfs archive`: it copies files to directories and buckets, releases and
-// recalls their data, and rebuilds a volume from the copies. It uses only the calls of doc/interfaces.md, all in calls.go.
+// Package archive is the manager behind `scoutfs archive`: it copies files to directories and buckets,
+// releases and recalls their data, and rebuilds a volume from the copies. It wires the parts that
+// doc/architecture.md#the-archiver lists.
 //
-//	meta_seq index -> scan -> queue -> examine -> pack -> read back -> record in xattrs -> release
+//	meta_seq index -> scan -> queue -> examine -> write an object -> read back -> record in xattrs -> release
 //	DATA_WAITING, stage requests -> sort by object -> fetch -> compare -> stage
 //	all inodes -> dump;  newest dump + indexes of newer objects -> restore
 //
-// There is no database. A file's copies are in its xattrs (marks.go), work is in a queue in the volume (queue.go), and
+// There is no database. A file's copies are in its xattrs, work is in a queue in the volume, and
 // objects describe themselves (package container).
 //
 // # Why nothing is lost
 //
-// Agents divide the work, but a paused agent may go on after another one took over, so no rule depends on exclusion:
+// Agents divide the work, but a paused agent may go on after another one took over, so no rule depends
+// on exclusion:
 //
-//   - Each copy has an xattr of its own, whose name has the data version. A late agent cannot overwrite a newer record.
-//   - A release names the version that the verified copies have, and follows their records in the same inode, so no
-//     commit has the release without them.
-//   - An intent is committed before its object is written, and removed after the records. Any agent can finish an intent.
-//   - An object is deleted only if it has no intent, is older than the oldest dump, and no dump refers to it, including
-//     one that began after the intents were listed.
+//   - Each copy has an xattr of its own, whose name has the data version. A late agent cannot overwrite
+//     a newer record.
+//   - A release names the version that the verified copies have, and follows their records in the same
+//     inode, so no commit has the release without them.
+//   - An intent is committed before its object is written, and removed after the records. Any agent
+//     can finish an intent.
+//   - An object is deleted only if it has no intent, is older than the oldest dump, and no dump refers
+//     to it, including one that began after the intents were listed.
 //   - Only the volume that owns a destination writes to it or deletes from it.
-//
-// Agents keep their state in names and xattrs. They need no data blocks, so they work on a full volume.
+//   - One version of a file has one checksum. Online data that lacks the checksum of its copies is
+//     neither copied nor released.
+//   - On its way to stage a file or to fail its waiters, an agent makes no call that can wait for a
+//     waiter or for a lease.
 package archive
