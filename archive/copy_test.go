@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -225,6 +226,24 @@ func TestBackupFollowsMoves(t *testing.T) {
 		w.startAgent()
 		w.Rename("scratch/later", "results/later")
 		w.await("an agent's copies", time.Minute, func() bool { return w.goodCopies("results/later/sub/h") == "copy1 copy2" })
+	})
+}
+
+// TestAgentAsksForNoVersion: a version that a program has seen makes the next overwrite dearer.
+func TestAgentAsksForNoVersion(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.addRule("name = \"excluded\"\nno_archive = true")
+		w.Write("excluded", []byte("data"))
+		w.Write("young", []byte("data"))
+		inos, p := []format.Ino{w.Stat("excluded").Ino, w.Stat("young").Ino}, w.Process()
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "Attrs" && slices.Contains(inos, c.Ino) {
+				t.Errorf("the agent has asked for the version of inode %d", c.Ino)
+			}
+			return do()
+		})
+		w.startAgentIn(p)
+		w.await("the states", time.Minute, func() bool { s := w.status().States; return s[NoArchive-1].Files+s[Pending-1].Files == 2 })
 	})
 }
 
@@ -456,7 +475,7 @@ func TestCallsForEachFile(t *testing.T) {
 			command command
 			want    string
 		}{
-			{runNow, "map[Attrs:2 Names:2 ReadOnline:1 SetHidden:2 Xattrs:3 store.Open:3 store.Put:1 store.Stat:1]"},
+			{runNow, "map[Attrs:1 Names:2 Peek:1 ReadOnline:1 SetHidden:2 Xattrs:3 store.Open:3 store.Put:1 store.Stat:1]"},
 			{release("."), "map[Attrs:1 Names:1 Release:1 RemoveHidden:1 SetHidden:1 Xattrs:1 store.Stat:1]"},
 			{stage("."), "map[Attrs:4 Extents:1 Names:3 RemoveHidden:1 SetHidden:2 Stage:1 Xattrs:4 store.Open:1 store.Stat:1]"},
 		} {

@@ -57,7 +57,7 @@ func (r *request) statInode(a *ioctl.InodeArgs) (err error) {
 		attr, err = r.f.vol.GetVersion(&r.caller, a.Ino)
 	} else {
 		attr, err = r.f.vol.Getattr(&r.caller, a.Ino)
-		attr.DataVersion = 0
+		attr.DataVersion = min(attr.DataVersion, 1)
 	}
 	if err != nil {
 		return err

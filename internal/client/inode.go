@@ -46,7 +46,7 @@ func (m *Mount) item(ino format.Ino, flags uint32) (Attrs, error) {
 	return AttrsOf(ino, in), err
 }
 
-// Stat is Attrs for a caller that needs no data version, which can cost a commit.
+// Stat returns the attributes that all inodes have.
 func (m *Mount) Stat(ino format.Ino) (Stat, error) {
 	a, err := m.item(ino, 0)
 	if err == unix.ENOTTY {
@@ -55,7 +55,18 @@ func (m *Mount) Stat(ino format.Ino) (Stat, error) {
 	return a.Stat, err
 }
 
-// Attrs returns the attributes of an inode. One without links may be on its way to deletion.
+// Peek is Attrs whose Version says only whether the file has ever had data.
+func (m *Mount) Peek(ino format.Ino) (Attrs, error) {
+	a, err := m.item(ino, 0)
+	if err == unix.ENOTTY {
+		a, err = m.openedAttrs(ino)
+		a.Version = min(a.Version, 1)
+	}
+	return a, err
+}
+
+// Attrs returns the attributes of an inode. One without links may be on its way to deletion. Showing
+// the data version can cost a commit, now or at the next overwrite.
 func (m *Mount) Attrs(ino format.Ino) (Attrs, error) {
 	a, err := m.item(ino, ioctl.StatVersion)
 	if err == unix.ENOTTY {

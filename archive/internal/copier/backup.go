@@ -92,7 +92,10 @@ func (c *Copier) takeJobs(ctx context.Context, anyAge bool) (own []*queue.Job, _
 		own = append(own, jobs...)
 		return err
 	}
-	jobs, err := c.worker.Snapshot(ctx, queue.Copy)
+	jobs, err := c.worker.Queued(queue.Copy)
+	if err == nil && anyAge {
+		jobs, err = c.worker.Snapshot(ctx, queue.Copy)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ func (d *dispatch) run(ctx context.Context, inos []format.Ino) ([]*queue.Job, er
 	d.now, d.later, d.places = make(map[string][]format.Ino), agenda{}, map[format.Ino]string{format.RootIno: ""}
 	var seen []*inode.File
 	weight := 0
-	for f, err := range d.inodes.Each(inos, inode.Whole) {
+	for f, err := range d.inodes.Each(inos, inode.Planning) {
 		if ctx.Err() != nil {
 			return d.held, ctx.Err()
 		}

@@ -35,6 +35,7 @@ type Volume interface {
 
 	// One inode. These calls wait for no program, unless MayWait says so.
 	Stat(ino format.Ino) (client.Stat, error)
+	Peek(ino format.Ino) (client.Attrs, error)
 	Attrs(ino format.Ino) (client.Attrs, error)
 	Names(ino format.Ino, fn func(client.Name) bool) error
 	Path(ino format.Ino) (string, error)

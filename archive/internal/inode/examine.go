@@ -42,6 +42,9 @@ const (
 	Brief Detail = iota
 	// Whole is for entries that are written to a destination, or compared with one.
 	Whole
+	// Planning is Whole for a caller that only decides what a file needs. A file without copies gets
+	// the version 1: the volume pays for each version that it shows, and most such files are busy.
+	Planning
 )
 
 const (
@@ -67,7 +70,7 @@ func (t *Table) examine(ino format.Ino, d Detail, p *paths) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f.IsPartial && d == Whole {
+	if f.IsPartial && d != Brief {
 		t.env.Rare.Warn("partial", "an inode has more than 16 MiB of names or of xattrs: the archive leaves the rest out; tell its owner",
 			"ino", ino, "uid", f.UID)
 	}
@@ -76,11 +79,11 @@ func (t *Table) examine(ino format.Ino, d Detail, p *paths) (*File, error) {
 
 // Nameless reads an inode that is open but has no name, or none that can be read.
 func (t *Table) Nameless(ino format.Ino) (*File, error) {
-	f, err := t.readAttrs(ino)
-	if err != nil {
+	f := &File{Entry: container.Entry{Ino: ino}}
+	if err := t.setAttrs(f, t.env.Volume.Attrs); err != nil {
 		return nil, err
 	}
-	err = t.readXattrs(f, 0)
+	err := t.readXattrs(f, 0)
 	f.adoptGrowth()
 	return f, err
 }
@@ -126,24 +129,22 @@ func (t *Table) Each(inos []format.Ino, d Detail) iter.Seq2[*File, error] {
 // Refresh gives a file the attributes that it has now. It does nothing, and reports false, unless
 // the file has data and all of it is online.
 func (t *Table) Refresh(f *File) bool {
-	now, err := t.readAttrs(f.Ino)
-	if err != nil || now.Offline > 0 || !now.HasData() {
+	now := *f
+	if err := t.setAttrs(&now, t.env.Volume.Attrs); err != nil || now.Offline > 0 || !now.HasData() {
 		return false
 	}
-	f.Size, f.Mtime, f.ctime, f.Online, f.Offline = now.Size, now.Mtime, now.ctime, now.Online, 0
-	f.Version, f.DataVersion, f.DataSeq = now.Version, now.DataVersion, now.DataSeq
+	*f = now
 	return true
 }
 
-func (t *Table) readAttrs(ino format.Ino) (*File, error) {
+func (t *Table) setAttrs(f *File, get func(format.Ino) (client.Attrs, error)) error {
 	seen := t.env.Now().UnixNano()
-	a, err := t.env.Volume.Attrs(ino)
+	a, err := get(f.Ino)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	f := &File{ctime: a.Ctime[0], Entry: container.Entry{
-		Ino: ino, Seen: seen, Mode: a.Mode, UID: a.UID, GID: a.GID, Rdev: a.Rdev, Atime: a.Atime, Mtime: a.Mtime,
-	}}
+	f.Seen, f.Mode, f.UID, f.GID, f.Rdev = seen, a.Mode, a.UID, a.GID, a.Rdev
+	f.Atime, f.Mtime, f.ctime = a.Atime, a.Mtime, a.Ctime[0]
 	if f.Type() == unix.S_IFREG || f.Type() == unix.S_IFDIR {
 		f.Crtime, f.Project = a.Crtime, a.Project
 	}
@@ -151,13 +152,18 @@ func (t *Table) readAttrs(ino format.Ino) (*File, error) {
 		f.Size, f.Version, f.DataVersion, f.DataSeq = a.Size, a.Version, a.Version, a.DataSeq
 		f.Online, f.Offline, f.Retention = a.Online, a.Offline, a.Retention
 	}
-	return f, nil
+	return nil
 }
 
 // read reads all of an inode but its paths, with up to limit bytes of names and of user.* xattrs.
 func (t *Table) read(ino format.Ino, d Detail, limit int) (f *File, names []client.Name, err error) {
 	v := t.env.Volume
-	if f, err = t.readAttrs(ino); err != nil {
+	get := v.Attrs
+	if d == Planning {
+		get = v.Peek
+	}
+	f = &File{Entry: container.Entry{Ino: ino}}
+	if err := t.setAttrs(f, get); err != nil {
 		return nil, nil, err
 	}
 	size := 0
@@ -187,7 +193,10 @@ func (t *Table) read(ino format.Ino, d Detail, limit int) (f *File, names []clie
 		}
 		f.Target = container.Name(target)
 	}
-	return f, names, t.readXattrs(f, limit)
+	if err = t.readXattrs(f, limit); err == nil && d == Planning && (len(f.Copies) > 0 || f.differs != 0) {
+		err = t.setAttrs(f, v.Attrs)
+	}
+	return f, names, err
 }
 
 func (t *Table) readXattrs(f *File, limit int) error {

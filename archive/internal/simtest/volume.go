@@ -168,6 +168,12 @@ func (v mount) Stat(ino format.Ino) (client.Stat, error) {
 	return a.Stat, err
 }
 
+func (v mount) Peek(ino format.Ino) (client.Attrs, error) {
+	a, err := get(v, "Peek", ino, "", func(r *request) (client.Attrs, error) { return attrsOf(r.Getattr(r.c, ino)) })
+	a.Version = min(a.Version, 1)
+	return a, err
+}
+
 func (v mount) Attrs(ino format.Ino) (client.Attrs, error) {
 	return get(v, "Attrs", ino, "", func(r *request) (client.Attrs, error) { return attrsOf(r.GetVersion(r.c, ino)) })
 }
