@@ -3,7 +3,9 @@
 package state
 
 import (
+	"bytes"
 	"fmt"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -51,7 +53,24 @@ func (d *Dir) ReadPolicy() (*policy.Policy, error) {
 	if err != nil {
 		return nil, env.Wrap(err, "read %s", d.Path(PolicyFile))
 	}
-	return ParsePolicy(d.Path(PolicyFile), text)
+	if last := d.parsed.Load(); last != nil && bytes.Equal(text, last.text) && time.Since(last.at) < ownersLife {
+		return last.policy, nil
+	}
+	p, err := ParsePolicy(d.Path(PolicyFile), text)
+	if err == nil {
+		d.parsed.Store(&parsedPolicy{text, p, time.Now()})
+	}
+	return p, err
+}
+
+// ownersLife is how long the numbers of the users and groups in an unchanged policy are kept.
+const ownersLife = time.Minute
+
+// parsedPolicy spares an agent the parsing of the same file each second.
+type parsedPolicy struct {
+	text   []byte
+	policy *policy.Policy
+	at     time.Time
 }
 
 // LoadPolicy puts the policy file in force, or the last good one if it is faulty. It takes neither

@@ -45,6 +45,7 @@ type Dir struct {
 	env    *env.Env
 	ino    format.Ino // 0 until the directory exists
 	policy atomic.Pointer[policy.Policy]
+	parsed atomic.Pointer[parsedPolicy]
 
 	mu        sync.Mutex
 	policyErr error // +checklocks:mu; of the file
