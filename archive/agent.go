@@ -72,6 +72,7 @@ func (g *agent) start(ctx context.Context) {
 		return err
 	})
 	g.lead(ctx, "finding changed files", queue.Poll, func() error { return env.First(g.queue.ReclaimDead(), g.copier.Scan(ctx)) })
+	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.FindRestless(ctx) })
 	g.loop(ctx, "examining files", queue.Poll, func() error { return g.copier.DispatchDue(ctx) })
 	g.loop(ctx, "staging", queue.Poll, func() error { return g.recaller.RecallDue(ctx, "") })
 	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.releaser.ToWatermark) })

@@ -42,10 +42,25 @@ func (r *request) inodeCall() (int, error) {
 		return r.readOnline(&a)
 	case ioctl.OpSpaceWaiters:
 		return r.f.vol.SpaceWaiters(), nil
+	case ioctl.OpUnstable:
+		return r.walkUnstable(&a)
 	case ioctl.OpSetHidden, ioctl.OpRemoveHidden, ioctl.OpStage, ioctl.OpStageFrom, ioctl.OpStageHole:
 		return r.changeInode(&a)
 	}
 	return 0, syscall.EINVAL
+}
+
+func (r *request) walkUnstable(a *ioctl.InodeArgs) (int, error) {
+	room := min(a.Length, maxInodeRead) / uint64(format.Size[format.IocWalkEntry]())
+	list, err := r.f.vol.WalkUnstable(&r.caller, volume.WalkEntry{Major: a.Offset, Ino: a.Ino}, int(room))
+	if err != nil {
+		return 0, err
+	}
+	var b []byte
+	for _, e := range list {
+		b = append(b, format.Bytes(&format.IocWalkEntry{Major: e.Major, Ino: e.Ino})...)
+	}
+	return len(list), r.mem.write(a.Ptr, b)
 }
 
 func (r *request) statInode(a *ioctl.InodeArgs) (err error) {

@@ -39,6 +39,13 @@ func TestCallsByNumber(t *testing.T) {
 			return st.Ino
 		}
 		ino, from := inoOf("file"), inoOf("from")
+		if opens {
+			noError(t, "commit", m.Commit()) // such a daemon shows only what is stable
+		}
+		recent, err := m.Unstable(format.IocWalkEntry{}, 100)
+		if !slices.ContainsFunc(recent, func(e format.IocWalkEntry) bool { return e.Ino == from }) {
+			t.Errorf("the index lacks the new inode %d: %v, %v", from, recent, err)
+		}
 		checkXattrsByNumber(t, m, ino)
 
 		a, err := m.Attrs(ino)

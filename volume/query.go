@@ -92,27 +92,46 @@ func (v *Volume) WalkInodes(c *Caller, index int, first, last WalkEntry, limit i
 	default:
 		return nil, syscall.EINVAL
 	}
+	return swallow(v.walkIndex(c, typ, first, &last, limit))
+}
+
+// WalkUnstable is [Volume.WalkInodes] of IndexMetaSeq up to its end. It so finds the inodes that change
+// all the time, which are never at a stable sequence number. An inode that two mounts change during
+// the walk may move to a place that the walk has passed.
+func (v *Volume) WalkUnstable(c *Caller, first WalkEntry, limit int) ([]WalkEntry, error) {
+	return v.walkIndex(c, format.TypeMetaSeq, first, nil, limit)
+}
+
+// walkIndex stops at the stable sequence number, unless until is nil.
+func (v *Volume) walkIndex(c *Caller, typ uint8, first WalkEntry, until *WalkEntry, limit int) ([]WalkEntry, error) {
 	o := v.start(c)
 	defer o.end()
 	stable, err := v.service.GetLastSeq(&o.wait)
 	if err != nil {
 		return nil, err
 	}
-	if last.Major > stable {
-		last = WalkEntry{stable, format.Ino(format.MaxKeyU64)}
+	last := WalkEntry{format.MaxKeyU64, format.Ino(format.MaxKeyU64)}
+	if until != nil && until.Major > stable {
+		last.Major = stable
+	} else if until != nil {
+		last = *until
 	}
 	key, end := indexKey(typ, first.Major, first.Ino), indexKey(typ, last.Major, last.Ino)
 	var out []WalkEntry
 	for limit > 0 && !end.Less(&key) {
 		next, err := o.walkGroup(&out, typ, key, end, limit)
 		if err != nil || len(out) >= limit {
-			return swallow(out, err)
+			return out, err
+		}
+		if until == nil && key.Second <= stable+1 { // no hint knows the items of open transactions
+			key = next
+			continue
 		}
 		if next, err = v.engine.NextHint(&o.wait, &next); err != nil {
 			if notFound(err) {
 				err = nil
 			}
-			return swallow(out, err)
+			return out, err
 		}
 		if next.Zone != format.ZoneInodeIndex || next.Type != typ {
 			break

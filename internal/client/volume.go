@@ -65,6 +65,25 @@ func (m *Mount) Changed(first format.IocWalkEntry, last uint64, n int) ([]format
 	return ioctl.WithArray(m.fd, format.IocWalkInodes, &arg, &arg.EntriesPtr, make([]format.IocWalkEntry, n))
 }
 
+// Unstable is Changed up to the end of the index, where the inodes are that change all the time. A
+// daemon without INODE_CALL stops at the stable sequence number.
+func (m *Mount) Unstable(first format.IocWalkEntry, n int) ([]format.IocWalkEntry, error) {
+	size := format.Size[format.IocWalkEntry]()
+	buf := make([]byte, n*size)
+	found, err := m.inodeCall(&ioctl.InodeArgs{Op: ioctl.OpUnstable, Offset: first.Major, Ino: first.Ino}, buf)
+	if err == unix.ENOTTY {
+		return m.Changed(first, math.MaxUint64, n)
+	}
+	if err != nil {
+		return nil, err
+	}
+	list := make([]format.IocWalkEntry, found)
+	for i := range list {
+		list[i], _ = format.Load[format.IocWalkEntry](buf[i*size:])
+	}
+	return list, nil
+}
+
 // Allocated returns up to n numbers of inodes, from first on and within its lock group.
 func (m *Mount) Allocated(first format.Ino, n int) ([]format.Ino, error) {
 	arg := format.IocGetAllocatedInosArgs{StartIno: first, InosBytes: 8 * uint64(n)}

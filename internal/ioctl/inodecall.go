@@ -26,6 +26,7 @@ const (
 	OpStageFrom
 	OpStageHole
 	OpSpaceWaiters
+	OpUnstable
 )
 
 // Flags of [OpStat] and [OpXattrs]. [OpSetHidden] has those of setxattr(2).

@@ -36,7 +36,7 @@ func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 	if err := c.worker.CatchUp(ctx); err != nil {
 		return err
 	}
-	if err := c.Scan(ctx); err != nil {
+	if err := c.ScanAll(ctx); err != nil {
 		return err
 	}
 	b := &backup{anyAge: anyAge, listed: make(map[format.Ino]bool)}

@@ -10,6 +10,8 @@ package copier
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -20,6 +22,7 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/policy"
 	"scoutfs/format"
 )
 
@@ -30,8 +33,9 @@ const (
 )
 
 const (
-	minBatch  = 256              // inodes
-	retryFile = 10 * time.Minute // after the failure of a file, or while its object is cold
+	minBatch      = 256              // inodes
+	unstableBatch = 1 << 16          // entries of the index
+	retryFile     = 10 * time.Minute // after the failure of a file, or while its object is cold
 )
 
 // Copier does the copy jobs of one member.
@@ -93,6 +97,41 @@ func (c *Copier) Scan(ctx context.Context) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// ScanAll is Scan that also queues the inodes whose last change is not stable yet. Each change moves an
+// inode to the end of the index, so Scan may never see a file that does not rest.
+func (c *Copier) ScanAll(ctx context.Context) error {
+	stable, err := c.env.Volume.StableSeq()
+	if err != nil {
+		return err
+	}
+	if err := c.Scan(ctx); err != nil {
+		return err
+	}
+	found := make(map[format.Ino]bool)
+	for range 2 { // one walk may miss an inode that another mount takes over
+		// A short batch is the end. Otherwise the walk would follow a busy file for ever.
+		for next, isFull := (format.IocWalkEntry{Major: stable + 1}), true; isFull && ctx.Err() == nil; {
+			list, err := c.env.Volume.Unstable(next, unstableBatch)
+			if err != nil {
+				return fmt.Errorf("read the index: %w", err)
+			}
+			for _, e := range list {
+				found[e.Ino], next.Major, next.Ino = true, e.Major, e.Ino+1
+			}
+			isFull = len(list) == unstableBatch
+		}
+	}
+	return env.First(c.Queue(slices.Sorted(maps.Keys(found))), ctx.Err())
+}
+
+// FindRestless is ScanAll if a rule asks for copies of files that never rest.
+func (c *Copier) FindRestless(ctx context.Context) error {
+	if !slices.ContainsFunc(c.dir.Policy().Rules, func(r policy.Rule) bool { return r.CopyWithin != nil }) {
+		return nil
+	}
+	return c.ScanAll(ctx)
 }
 
 func (c *Copier) startOfScan() (Cursor, error) {

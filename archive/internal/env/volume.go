@@ -26,6 +26,7 @@ type Volume interface {
 	Space() (client.Space, error)
 	SpaceWaiters() (int, error)
 	Changed(first format.IocWalkEntry, last uint64, n int) ([]format.IocWalkEntry, error)
+	Unstable(first format.IocWalkEntry, n int) ([]format.IocWalkEntry, error)
 	Allocated(first format.Ino, n int) ([]format.Ino, error)
 	Search(name string, fn func([]format.Ino) error) error
 	Totals(from [3]uint64, n int) ([]format.IocXattrTotal, error)

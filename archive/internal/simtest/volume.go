@@ -98,14 +98,23 @@ func (v mount) SpaceWaiters() (int, error) {
 }
 
 func (v mount) Changed(first format.IocWalkEntry, last uint64, n int) ([]format.IocWalkEntry, error) {
-	return get(v, "Changed", 0, "", func(r *request) (list []format.IocWalkEntry, _ error) {
+	return get(v, "Changed", 0, "", func(r *request) ([]format.IocWalkEntry, error) {
 		from, to := volume.WalkEntry{Major: first.Major, Ino: first.Ino}, volume.WalkEntry{Major: last, Ino: math.MaxUint64}
-		found, err := r.WalkInodes(r.c, volume.IndexMetaSeq, from, to, n)
-		for _, e := range found {
-			list = append(list, format.IocWalkEntry{Major: e.Major, Ino: e.Ino})
-		}
-		return list, err
+		return walkEntries(r.WalkInodes(r.c, volume.IndexMetaSeq, from, to, n))
 	})
+}
+
+func (v mount) Unstable(first format.IocWalkEntry, n int) ([]format.IocWalkEntry, error) {
+	return get(v, "Unstable", 0, "", func(r *request) ([]format.IocWalkEntry, error) {
+		return walkEntries(r.WalkUnstable(r.c, volume.WalkEntry{Major: first.Major, Ino: first.Ino}, n))
+	})
+}
+
+func walkEntries(found []volume.WalkEntry, err error) (list []format.IocWalkEntry, _ error) {
+	for _, e := range found {
+		list = append(list, format.IocWalkEntry{Major: e.Major, Ino: e.Ino})
+	}
+	return list, err
 }
 
 func (v mount) Allocated(first format.Ino, n int) ([]format.Ino, error) {
