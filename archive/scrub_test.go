@@ -227,9 +227,9 @@ func TestScrubResumes(t *testing.T) {
 		for _, name := range []string{"a", "b", "c"} {
 			w.Write(name, contents(name, 600_000))
 		}
-		w.EditPolicy(`# scrub_rate = "20M"`, `scrub_rate = "2K"`, `# scrub_every = "180d"`, `scrub_every = "1h"`)
+		w.EditPolicy(`# scrub_rate = "20M"`, `scrub_rate = "2K"`, `# scrub_every = "180d"`, `scrub_every = "1m"`)
 		w.run(runNow)
-		time.Sleep(time.Hour)
+		time.Sleep(time.Minute)
 		a, c := w.Stat("a").Ino, w.Stat("c").Ino
 		first, second := w.Process(), w.Process()
 		first.SetHook(func(call simtest.Call, do func() error) error {

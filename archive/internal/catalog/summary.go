@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/format"
 )
 
@@ -26,6 +27,10 @@ type Summary struct {
 	Entries int64         `json:"entries"`
 	Missing int64         `json:"missing"` // failures to read an inode or a range of inodes
 	Policy  string        `json:"policy"`
+
+	// Uptime is of the writer's host at the end of the dump. It tells a repack the age of the dump
+	// even if the time of day has jumped. The first release does not write it.
+	Uptime env.Uptime `json:"uptime,omitzero"`
 
 	// Live has the bytes that entries refer to, by destination and object.
 	Live map[string]map[string]int64 `json:"live"`

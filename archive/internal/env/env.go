@@ -29,6 +29,7 @@ type Env struct {
 	// Now is the time of day, which may jump and differ between hosts. Pauses and time limits use
 	// the timers of package time, which do not.
 	Now     func() time.Time
+	Uptime  func() Uptime
 	Process Process
 
 	Log      *slog.Logger
@@ -47,6 +48,13 @@ type Process struct {
 	Exists func(pid int) bool
 }
 
+// Uptime is the reading of a clock that never jumps. Readings with the same Boot can be compared,
+// also those of different processes.
+type Uptime struct {
+	Boot    string        `json:"boot"` // empty if it is unknown
+	Elapsed time.Duration `json:"elapsed"`
+}
+
 // New returns the surroundings of this process. log and progress may be nil.
 func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 	if log == nil {
@@ -62,7 +70,15 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 		Host: host, PID: os.Getpid(), Space: strings.TrimSpace(string(boot)) + " " + namespace,
 		Exists: func(pid int) bool { return unix.Kill(pid, 0) != unix.ESRCH },
 	}
+	uptime := func() Uptime {
+		var ts unix.Timespec
+		if unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts) != nil || len(boot) == 0 {
+			return Uptime{}
+		}
+		return Uptime{self.Space, time.Duration(ts.Nano())}
+	}
 	return &Env{
+		Uptime: uptime,
 		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: ratelog.New(log), Progress: progress,
 	}
 }

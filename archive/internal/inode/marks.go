@@ -243,6 +243,9 @@ func (t *Table) wantedTotals(f *File) map[string]string {
 	return want
 }
 
+// HasTotals reports whether an agent has recorded a state of the file.
+func (f *File) HasTotals() bool { return f.totals != nil }
+
 // HasStaleTotals reports whether the state of a file has changed since an agent has seen it.
 func (t *Table) HasStaleTotals(f *File) bool {
 	return f.totals != nil && !maps.Equal(f.totals, t.wantedTotals(f))

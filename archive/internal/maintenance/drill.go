@@ -7,13 +7,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
-
-	"math/rand/v2"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
@@ -31,28 +30,40 @@ func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	m.eachDestination(func(i int, name string) {
+		m.drillFrom(ctx, name, filepath.Join(dir, fmt.Sprint("file", i)), cmp.Or(o.Sample, 100), r)
+	})
+	return nil
+}
+
+// drillFrom restores n files from one destination, one after the other, to path.
+func (m *Tasks) drillFrom(ctx context.Context, name, path string, n int, r *env.Report) {
+	sample, err := m.sample(ctx, name, n, r)
+	if err != nil {
+		m.env.Fail(r, "a restore from a destination would fail", name, err)
+	}
 	from := m.destinations.NewFetcher()
 	defer from.Close()
-	read := make(map[destination.Place]bool)
-	for _, name := range m.dir.Policy().Names() {
-		sample, err := m.sample(ctx, name, cmp.Or(o.Sample, 100), r)
-		if err != nil {
-			m.env.Fail(r, "a restore from a destination would fail", name, err)
+	read := make(map[string]bool)
+	for _, e := range sample {
+		read[e.Copies[0].Object] = true
+		err := m.drillFile(ctx, from, path, e)
+		switch {
+		case err == nil:
+			m.env.Count(r, e.Size)
+		case errors.Is(err, objects.ErrCold), err == errNoRoom:
+			m.env.Rare.Warn("drill", "the drill leaves out a file: check it with 'scoutfs archive verify'",
+				"path", e.Path(), "err", err)
+		case err == inode.ErrDiffers:
+			m.env.Fail(r, "a file is damaged", e.Path(), err)
+		case ctx.Err() == nil:
+			m.env.Fail(r, "a restore from "+name+" would not bring a file back: run 'scoutfs archive verify'", e.Path(), err)
 		}
-		for _, e := range sample {
-			read[destination.PlaceOf(&e.Copies[0])] = true
-			switch err := m.drillFile(ctx, from, filepath.Join(dir, "file"), e); {
-			case err == nil:
-				m.env.Count(r, e.Size)
-			case errors.Is(err, objects.ErrCold), err == errNoRoom:
-				m.env.Rare.Warn("drill", "the drill leaves out a file: check it with 'scoutfs archive verify'", "path", e.Path(), "err", err)
-			case ctx.Err() == nil:
-				m.env.Fail(r, "a restore from "+name+" would not bring a file back: run 'scoutfs archive verify'", e.Path(), err)
-			}
+		if ctx.Err() != nil || errors.Is(err, destination.ErrStalled) {
+			break
 		}
 	}
-	r.Objects = int64(len(read))
-	return nil
+	m.env.Add(r, env.Report{Objects: int64(len(read))})
 }
 
 // sample chooses n of the files that a destination should have. Each entry has one copy.
@@ -71,7 +82,8 @@ func (m *Tasks) sample(ctx context.Context, name string, n int, r *env.Report) (
 		if best == nil {
 			return nil
 		}
-		e.Copies = []container.Copy{*best}
+		e.Copies, e.Xattrs = []container.Copy{*best}, nil // xattrs may take 16 MiB
+		e.Links = slices.Clone(e.Links[:min(len(e.Links), 1)])
 		if seen++; len(sample) < n {
 			sample = append(sample, e)
 		} else if i := rand.IntN(seen); i < n {
@@ -83,32 +95,40 @@ func (m *Tasks) sample(ctx context.Context, name string, n int, r *env.Report) (
 	return sample, err
 }
 
-var errNoRoom = fmt.Errorf("it would take more than half of the free space: %w", unix.ENOSPC)
+var errNoRoom = fmt.Errorf("it would take too much of the free space: %w", unix.ENOSPC)
 
-// drillFile restores a file to path, and compares it with its checksum and, if that is online and unchanged, with the original.
+// drillFile restores a file to path and compares it with its checksum. If the original is online and
+// unchanged, it compares that too, and marks it if it differs.
 func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, path string, e *container.Entry) error {
 	out, err := os.Create(path)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
+	c := &e.Copies[0]
 	var st unix.Statfs_t
-	if unix.Statfs(path, &st) == nil && destination.StoredBytes(&e.Copies[0])/st.Bsize > int64(st.Bavail/2) {
+	shares := uint64(2 * max(len(m.dir.Policy().Destinations), 1)) // all destinations together take half
+	if unix.Statfs(path, &st) == nil && destination.StoredBytes(c)/st.Bsize > int64(st.Bavail/shares) {
 		return errNoRoom
 	}
-	c := &e.Copies[0]
-	if _, err := from.Read(ctx, out, c); err != nil {
+	// The ranges of a sparse file go one after the other: the file system may not allow its size.
+	packed := sparse.WriterFunc(func(b []byte, _ int64) error { _, err := out.Write(b); return err })
+	if _, err := from.Read(ctx, packed, c); err != nil {
 		return err
 	}
 	m.env.Progress(c.Size)
 	f, err := m.inodes.Examine(e.Ino, inode.Brief)
-	if f == nil || f.Offline > 0 || f.Version != c.Version || f.Size != c.Size {
+	if f == nil || f.Version != c.Version || f.Size != c.Size || !m.canScrub(f) {
 		return err
 	}
-	layout, err := m.inodes.Layout(f)
-	if err == nil {
-		f.Copies = e.Copies
-		err = m.inodes.ReadOnline(ctx, sparse.Discard, f, layout, false)
+	for _, known := range m.sources(f) {
+		if known.IsSparse() == c.IsSparse() && known.Sum != c.Sum {
+			return errDissents
+		}
+	}
+	err = m.compareOnline(ctx, f, func(int) error { return nil })
+	if errors.Is(err, unix.EIO) {
+		return env.First(m.markDiffers(f, true), inode.ErrDiffers)
 	}
 	return env.Ignore(err, unix.ESTALE)
 }

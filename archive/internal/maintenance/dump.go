@@ -8,7 +8,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
+	"path"
+	"slices"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sys/unix"
 
@@ -18,27 +22,125 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/objects"
+	"scoutfs/archive/policy"
 	"scoutfs/format"
 )
 
-// dump writes all names and attributes to each destination that works. It also queues files whose rule has changed without
-// a change of their own: by their age, or by the rename of a directory.
-func (m *Tasks) dump(ctx context.Context, r *env.Report) (*catalog.Summary, error) {
-	stores := make(map[string]destination.Store)
-	for _, name := range m.dir.Policy().Names() {
-		if s, err := m.destinations.Own(ctx, name); err != nil {
-			m.env.Fail(r, "a destination gets no dump", name, err)
-		} else {
-			stores[name] = s
-		}
-	}
-	return m.dumpTo(ctx, stores, r)
+// Bounds of the lists of a dump.
+const (
+	maxStale      = 10_000  // inodes that are queued at once
+	maxUnreadable = 10_000  // ranges; the last one then grows
+	maxUncopied   = 1 << 20 // names for each destination
+)
+
+// target is a destination that gets a dump.
+type target struct {
+	name  string
+	store destination.Store
+	// covered are its objects whose copies the files had recorded before the dump began.
+	covered []objects.Info
 }
 
-func (m *Tasks) dumpTo(ctx context.Context, stores map[string]destination.Store, r *env.Report) (*catalog.Summary, error) {
-	if len(stores) == 0 {
-		return nil, fmt.Errorf("no destination can take a dump: %w", unix.EIO)
+// list must precede a dump. The order is the proof: an object that is listed, and has no intent
+// afterwards, has all its records.
+func (m *Tasks) list(ctx context.Context, t *target) error {
+	list, err := t.store.List(ctx, destination.ObjectsPrefix)
+	if err != nil {
+		return err
 	}
+	intents, err := copier.Unrecorded(m.dir)
+	if err != nil {
+		return err
+	}
+	t.covered = slices.DeleteFunc(list, func(o objects.Info) bool {
+		id := destination.ObjectID(o.Key)
+		return intents[destination.Place{Destination: t.name, Object: id}] || destination.ObjectKey(id) != o.Key
+	})
+	return nil
+}
+
+// survey is what one walk has found, whether or not a destination has stored it as a dump.
+type survey struct {
+	*catalog.Summary
+	// uncopied has, by destination, checksums of the last names of the files that lack a copy there.
+	uncopied map[string]map[uint64]bool
+}
+
+func nameSum(l container.Link) uint64 { return xxhash.Sum64String(path.Base(string(l.Path))) }
+
+// mayBeUncopied reports whether a file with the name may lack its copy in a destination.
+func (s *survey) mayBeUncopied(to string, l container.Link) bool {
+	return len(s.uncopied[to]) >= maxUncopied || s.uncopied[to][nameSum(l)]
+}
+
+// isUncopied reports whether the rule of a file wants a copy in a destination, and that has no verified
+// one of any version.
+func isUncopied(f *inode.File, to string) bool {
+	return f.HasData() && f.Rule.Rank(to) >= 0 && !slices.ContainsFunc(f.Copies, func(c container.Copy) bool {
+		return c.Destination == to && f.Trust(&c) == inode.Verified
+	})
+}
+
+func (s *survey) add(f *inode.File, wanted []policy.Copy) {
+	s.Entries++
+	for _, c := range f.Copies {
+		if s.Live[c.Destination] == nil {
+			s.Live[c.Destination] = make(map[string]int64)
+		}
+		live := s.Live[c.Destination]
+		live[c.Object] = env.SumOf(live[c.Object], liveBytes(&f.Entry, &c))
+	}
+	for _, want := range wanted {
+		names := s.uncopied[want.To]
+		if names == nil || !isUncopied(f, want.To) {
+			continue
+		}
+		for _, l := range f.Links {
+			if len(names) < maxUncopied {
+				names[nameSum(l)] = true
+			}
+		}
+	}
+}
+
+// liveBytes is about what a copy takes in its object.
+func liveBytes(e *container.Entry, c *container.Copy) int64 {
+	return env.SumOf(cmp.Or(destination.StoredBytes(c), c.Size), overhead(e))
+}
+
+// overhead is [copier.MemberBytes] with the names and xattrs, which stand in headers, checksums and
+// index. If it were too low, each repack would move the file again.
+func overhead(e *container.Entry) int64 {
+	n := copier.MemberBytes * max(len(e.Links), 1)
+	for _, l := range e.Links {
+		n += 3 * len(l.Path)
+	}
+	for _, x := range e.Xattrs {
+		n += 2 * (len(x.Name) + len(x.Value) + 32)
+	}
+	return int64(n)
+}
+
+// dump writes all names and attributes to each destination that works.
+func (m *Tasks) dump(ctx context.Context, r *env.Report) error {
+	return m.dumpTo(ctx, m.dir.Policy().Names(), m.destinations.Own, r)
+}
+
+func (m *Tasks) dumpTo(ctx context.Context, names []string, open opener, r *env.Report) error {
+	walked, err := m.dumpEach(ctx, names, open, r, func(t *target, d outcome) {
+		if d.err != nil {
+			m.env.Fail(r, "a destination gets no dump", t.name, d.err)
+		} else {
+			m.env.Add(r, env.Report{Objects: 1})
+		}
+	})
+	m.env.Add(r, walked)
+	return err
+}
+
+// begin returns the empty survey of a dump for targets that were listed.
+func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 	if err := m.worker.CatchUp(ctx); err != nil {
 		return nil, err
 	}
@@ -46,67 +148,68 @@ func (m *Tasks) dumpTo(ctx context.Context, stores map[string]destination.Store,
 	if err != nil {
 		return nil, err
 	}
-	sum := &catalog.Summary{ID: m.env.NewID(), Fsid: container.Sum(m.env.Volume.Fsid()), Seq: seq, Start: m.env.Now(), Policy: m.dir.Policy().Text, Live: map[string]map[string]int64{}}
-	var outs []io.Writer
-	ends := make(map[string]func(error) error)
-	for name, s := range stores {
-		w, end := s.Create(ctx, destination.DumpsPrefix+sum.ID+catalog.EntriesSuffix, -1)
-		ends[name] = end
-		outs = append(outs, env.WriterFunc(func(b []byte) (int, error) { _, _ = w.Write(b); return len(b), nil })) // end has the error
+	s := &survey{uncopied: make(map[string]map[uint64]bool), Summary: &catalog.Summary{
+		ID: m.env.NewID(), Fsid: container.Sum(m.env.Volume.Fsid()), Seq: seq, Start: m.env.Now(),
+		Policy: m.dir.Policy().Text, Live: make(map[string]map[string]int64), Covered: make(map[string][]string),
+	}}
+	for _, t := range targets {
+		ids := make([]string, len(t.covered))
+		for i, o := range t.covered {
+			ids[i] = destination.ObjectID(o.Key)
+		}
+		s.Covered[t.name], s.uncopied[t.name] = ids, make(map[uint64]bool)
 	}
-	err = m.writeEntries(ctx, io.MultiWriter(outs...), sum, r)
-	for name, s := range stores {
-		failure := ends[name](err)
-		if failure == nil { // a repack deletes older dumps, and objects with names, on the strength of this one
-			failure = catalog.ReadDump(ctx, s, sum, func(*container.Entry) error { return nil })
-		}
-		if failure == nil {
-			failure = s.PutJSON(ctx, destination.DumpsPrefix+sum.ID+catalog.SummarySuffix, sum)
-		}
-		if failure == nil {
-			r.Objects++
-		} else if err == nil {
-			m.env.Fail(r, "a destination gets no dump", name, failure)
-		}
-	}
-	return sum, err
+	return s, nil
 }
 
-func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, sum *catalog.Summary, r *env.Report) error {
+// writeEntries walks the volume. It also queues the files whose state is not the one that they record:
+// their rule has changed by their age or by the rename of a directory, or no agent has seen them.
+func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env.Report) error {
 	z, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
 	if err != nil {
 		return err
 	}
-	lines, before := json.NewEncoder(z), r.Failed
+	lines := json.NewEncoder(z)
 	var stale []format.Ino
-	err = walk{Tasks: m, detail: inode.Whole, report: r, visit: func(f *inode.File) error {
-		if m.inodes.HasStaleTotals(f) {
-			stale = append(stale, f.Ino)
+	queueStale := func() {
+		if err := m.copier.Queue(stale); err != nil {
+			m.env.Fail(r, "cannot queue files", "the queue", err)
 		}
-		if len(f.Copies) == 0 && len(copier.WantedCopies(m.dir.Policy(), f)) == 0 {
+		stale = nil
+	}
+	visit := func(f *inode.File) error {
+		if m.inodes.HasStaleTotals(f) || f.State() == inode.Pending && !f.HasTotals() {
+			if stale = append(stale, f.Ino); len(stale) == maxStale {
+				queueStale()
+			}
+		}
+		wanted := copier.WantedCopies(m.dir.Policy(), f)
+		if len(f.Copies) == 0 && len(wanted) == 0 {
 			return nil
 		}
-		for _, c := range f.Copies {
-			if sum.Live[c.Destination] == nil {
-				sum.Live[c.Destination] = make(map[string]int64)
-			}
-			live := sum.Live[c.Destination]
-			live[c.Object] = env.SumOf(live[c.Object], env.SumOf(cmp.Or(destination.StoredBytes(&c), c.Size), overhead(&f.Entry)))
-		}
-		sum.Entries++
+		s.add(f, wanted)
 		m.env.Count(r, f.Size)
 		m.env.Progress(f.Size)
 		return lines.Encode(&f.Entry)
-	}}.run(ctx)
-	sum.Missing = r.Failed - before
-	return env.First(err, z.Close(), m.copier.Queue(stale))
+	}
+	missed := func(first, last format.Ino) {
+		if len(s.Unreadable) == maxUnreadable {
+			first = s.Unreadable[maxUnreadable-1].Last
+		}
+		s.AddUnreadable(first, last)
+	}
+	err = walk{Tasks: m, detail: inode.Whole, report: r, visit: visit, missed: missed}.run(ctx)
+	queueStale()
+	s.Uptime = m.env.Uptime()
+	return env.First(err, z.Close())
 }
 
 // TakeOver makes this volume the owner of destinations. They get its dump first, so that a restore
 // finds a whole volume at any time.
 func (m *Tasks) TakeOver(ctx context.Context, stores map[string]destination.Store) error {
 	var r env.Report
-	if _, err := m.dumpTo(ctx, stores, &r); err != nil {
+	open := func(_ context.Context, name string) (destination.Store, error) { return stores[name], nil }
+	if err := m.dumpTo(ctx, slices.Sorted(maps.Keys(stores)), open, &r); err != nil {
 		return err
 	}
 	if r.Failed > 0 {

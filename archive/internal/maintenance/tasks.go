@@ -72,19 +72,25 @@ func LastRun(dir *state.Dir, task string) (last env.Report, due time.Time, _ err
 	case last.Time.IsZero():
 		err := dir.Note("since", &due)
 		return last, due.Add(every), err
-	case last.Error != "" && (last.Failed == 0 || task == "dump"): // it did not come to its end
+	case last.Error != "" && last.Failed == 0, // it did not come to its end
+		last.Error != "" && task == "dump" && last.Objects < int64(len(dir.Policy().Destinations)):
 		every = min(every, retryTask)
 	}
 	return last, last.Time.Add(every), nil
 }
 
-// RunIfDue does a task if the policy wants it now.
+// RunIfDue does a task if the policy wants it now, or if a wrong clock has put it further off than the
+// policy can.
 func (m *Tasks) RunIfDue(ctx context.Context, task string) error {
 	_, due, err := LastRun(m.dir, task)
-	if err != nil || due.IsZero() || m.env.Since(due) < 0 {
+	if err != nil || due.IsZero() {
 		return err
 	}
-	r, err := m.run(ctx, task, Options{OlderThan: interval(m.dir.Policy(), "verify") / 2}, true) // so that it resumes
+	if ahead := due.Sub(m.env.Now()); ahead > 0 && ahead-maxSkew <= interval(m.dir.Policy(), task) {
+		return nil
+	}
+	o := Options{OlderThan: interval(m.dir.Policy(), "verify") / 2} // so that a verification resumes
+	r, err := m.run(ctx, task, o, true)
 	m.env.Log.Info(task+" has ended", "files", r.Files, "bytes", r.Bytes, "objects", r.Objects, "failed", r.Failed)
 	return err
 }
@@ -99,13 +105,13 @@ func (m *Tasks) run(ctx context.Context, task string, o Options, resume bool) (r
 	case "scrub":
 		err = m.scrub(ctx, o, resume, &r)
 	case "dump":
-		_, err = m.dump(ctx, &r)
+		err = m.dump(ctx, &r)
 	case "verify":
 		err = m.verify(ctx, o, &r)
 	case "drill":
 		err = m.drill(ctx, o, &r)
 	case "repack":
-		err = m.worker.Exclusively(func(func() error) error { return m.repack(ctx, &r) })
+		err = m.worker.Exclusively(func(isStill func() error) error { return m.repack(ctx, isStill, &r) })
 	}
 	if r.Time = m.env.Now(); ctx.Err() != nil || len(o.Paths) > 0 {
 		return r, env.First(err, ctx.Err())

@@ -7,9 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
+	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
@@ -17,46 +19,116 @@ import (
 	"scoutfs/archive/objects"
 )
 
-// verifyBatch is how many copies are sorted by object at a time.
-const verifyBatch = 20_000
+// A verification sorts so many copies by object at a time, with so many bytes of names and xattrs.
+const (
+	verifyBatch  = 20_000
+	verifyMemory = 32 << 20
+)
 
-// verify reads the copies that files record, so it also finds objects that are gone.
-func (m *Tasks) verify(ctx context.Context, o Options, r *env.Report) error {
-	limiter := rate.NewLimiter(cmp.Or(rate.Limit(cmp.Or(o.Rate, m.dir.Policy().Maintenance.VerifyRate.Bytes)), rate.Inf), 1<<20)
-	pace := func(n int) error {
-		m.env.Progress(int64(n))
-		return limiter.WaitN(ctx, n)
+var errDissents = fmt.Errorf("it has other contents than an older copy of the same version, and is never used: %w", unix.EIO)
+
+// eachDestination calls fn for all destinations at once, so that none delays another.
+func (m *Tasks) eachDestination(fn func(i int, name string)) {
+	var wg sync.WaitGroup
+	for i, name := range m.dir.Policy().Names() {
+		wg.Go(func() { fn(i, name) })
 	}
-	var list []inode.Check
-	seen, cold := make(map[destination.Place]bool), 0
-	flush := func() {
-		m.inodes.Verify(ctx, list, pace, func(c inode.Check, err error) {
-			switch seen[destination.PlaceOf(c.Copy)] = true; {
-			case err == nil:
-				m.env.Count(r, c.File.Size)
-			case errors.Is(err, objects.ErrCold):
-				cold++
-			default:
-				m.env.Fail(r, "a copy in "+c.Copy.Destination+" cannot be verified", c.File.Path(), err)
-			}
-		})
-		list = nil
-	}
-	add := func(f *inode.File) error {
-		for _, c := range m.inodes.Sources(f) {
-			if m.destinations.Get(c.Destination).Address != "" && (c.Damaged || m.env.Since(time.Unix(c.Verified, 0)).Abs() >= o.OlderThan) {
-				list = append(list, inode.Check{File: f, Copy: c})
-			}
+	wg.Wait()
+}
+
+// verify reads the copies that files record, so it also finds objects that are gone. Each destination
+// has a walk of its own, and all share the rate.
+func (m *Tasks) verify(ctx context.Context, o Options, r *env.Report) (err error) {
+	pace := pacer(ctx, cmp.Or(o.Rate, m.dir.Policy().Maintenance.VerifyRate.Bytes))
+	var cold atomic.Int64
+	var once sync.Once
+	m.eachDestination(func(_ int, name string) {
+		v := &verifier{Tasks: m, name: name, olderThan: o.OlderThan, report: r, seen: make(map[string]bool)}
+		v.pace = func(n int) error {
+			m.env.Progress(int64(n))
+			return pace(n)
 		}
-		if len(list) >= verifyBatch {
-			flush()
+		var walked env.Report
+		walkErr := v.run(ctx, o.Paths, &walked)
+		cold.Add(v.cold)
+		m.env.Add(r, env.Report{Objects: int64(len(v.seen))})
+		if errors.Is(walkErr, destination.ErrStalled) {
+			m.env.Fail(r, "the other copies in a destination are not verified", name, walkErr)
+			return
 		}
-		return nil
-	}
-	err := m.eachFile(ctx, o.Paths, r, add)
-	flush()
-	if r.Objects = int64(len(seen)); err == nil && cold > 0 {
-		err = fmt.Errorf("%d copies were requested, verify again later: %w", cold, objects.ErrCold)
+		once.Do(func() { m.env.Add(r, walked); err = walkErr }) // all walks meet the same inodes
+	})
+	if err == nil && cold.Load() > 0 {
+		err = fmt.Errorf("%d copies were requested, verify again later: %w", cold.Load(), objects.ErrCold)
 	}
 	return err
+}
+
+// verifier verifies the copies in one destination.
+type verifier struct {
+	*Tasks
+	name      string
+	olderThan time.Duration
+	pace      func(int) error
+	report    *env.Report
+
+	checks []inode.Check
+	memory int
+	seen   map[string]bool // objects
+	cold   int64           // copies
+}
+
+func (v *verifier) run(ctx context.Context, paths []string, walked *env.Report) error {
+	err := v.eachFile(ctx, paths, walked, func(f *inode.File) error {
+		if v.add(f); len(v.checks) < verifyBatch && v.memory < verifyMemory {
+			return nil
+		}
+		return v.flush(ctx)
+	})
+	return env.First(err, v.flush(ctx))
+}
+
+func (v *verifier) add(f *inode.File) {
+	for i := range f.Copies {
+		if c := &f.Copies[i]; c.Destination == v.name && c.Version == f.Version && inode.Dissents(&f.Entry, c) {
+			v.reportDissent(f, c.Object)
+		}
+	}
+	for _, c := range v.inodes.Sources(f) {
+		if c.Destination == v.name && (c.Damaged || v.env.Since(time.Unix(c.Verified, 0)).Abs() >= v.olderThan) {
+			v.checks, v.memory = append(v.checks, inode.Check{File: f, Copy: c}), v.memory+f.Weight()
+		}
+	}
+}
+
+// reportDissent counts a dissenting copy as a failure until the destination has a good one beside it.
+func (v *verifier) reportDissent(f *inode.File, object string) {
+	err := fmt.Errorf("object %s: %w", object, errDissents)
+	if f.Trust(f.CopyAt(v.name)) == inode.Verified {
+		v.env.Log.Warn("a copy in "+v.name+" dissents, and a good one has replaced it", "path", f.Path(), "err", err)
+		return
+	}
+	// The change of its marks brings the file to an agent, which makes a good copy.
+	v.env.Fail(v.report, "a copy in "+v.name+" dissents", f.Path(), env.First(v.inodes.Settle(f), err))
+}
+
+// flush verifies the copies that were added. It fails if the destination hangs, since each further object
+// would take minutes.
+func (v *verifier) flush(ctx context.Context) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	v.inodes.Verify(ctx, v.checks, v.pace, func(c inode.Check, err error) {
+		switch v.seen[c.Copy.Object] = true; {
+		case err == nil:
+			v.env.Count(v.report, c.File.Size)
+		case errors.Is(err, objects.ErrCold):
+			v.cold++
+		case errors.Is(err, destination.ErrStalled):
+			stop(err)
+		default:
+			v.env.Fail(v.report, "a copy in "+v.name+" cannot be verified", c.File.Path(), err)
+		}
+	})
+	v.checks, v.memory = nil, 0
+	return context.Cause(ctx)
 }

@@ -1,0 +1,114 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package maintenance
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/state"
+)
+
+const (
+	// tombstonesDir in the state directory has an empty file DESTINATION.OBJECT for each object that a
+	// repack is about to delete. A repack may pause between its last check and the deletion for so
+	// long that it is taken for dead, so an undelete must not use such an object.
+	tombstonesDir = "deleting"
+	deleteBatch   = 256
+)
+
+// Condemned returns the objects that a repack may delete at any moment. The caller must have called
+// [queue.Worker.Exclusively] before, and must not give these objects to a file.
+func Condemned(dir *state.Dir) (map[destination.Place]bool, error) {
+	_, list, err := dir.List(tombstonesDir)
+	places := make(map[destination.Place]bool)
+	for _, e := range list {
+		name, object, _ := strings.Cut(e.Name, ".")
+		places[destination.Place{Destination: name, Object: object}] = true
+	}
+	return places, err
+}
+
+// delete deletes the dumps first, so that none is left that refers to a deleted object.
+func (p *repacker) delete(ctx context.Context, d *doomed) error {
+	for _, id := range slices.Sorted(maps.Keys(d.dumps)) {
+		if err := p.mayDelete(ctx); err != nil {
+			return err
+		}
+		if err := deleteDump(ctx, p.store, id); err != nil {
+			return err
+		}
+	}
+	for batch := range slices.Chunk(slices.Sorted(maps.Keys(d.objects)), deleteBatch) {
+		if err := p.deleteObjects(ctx, batch, d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayDelete fails if another volume has taken the destination, or another process the repack.
+func (p *repacker) mayDelete(ctx context.Context) error {
+	if _, err := p.destinations.Own(ctx, p.name); err != nil {
+		return err
+	}
+	return p.isStill()
+}
+
+func (p *repacker) deleteObjects(ctx context.Context, ids []string, d *doomed) error {
+	v := p.env.Volume
+	dir, err := p.dir.Sub(tombstonesDir)
+	if err != nil {
+		return err
+	}
+	isOwn := make(map[string]bool) // the other tombstones are from a repack that may still delete
+	defer func() {
+		for id := range isOwn {
+			_ = v.Remove(dir, p.name+"."+id) // otherwise when the object is gone
+		}
+	}()
+	for _, id := range ids {
+		if _, err := v.Mknod(dir, p.name+"."+id, unix.S_IFREG|0o600, 0); err == nil {
+			isOwn[id] = true
+		} else if err != unix.EEXIST {
+			return env.Wrap(err, "write to %s", p.dir.Path(tombstonesDir))
+		}
+	}
+	if err := v.Commit(); err != nil {
+		return err
+	}
+	if err := p.mayDelete(ctx); err != nil {
+		return err
+	}
+	for _, id := range ids {
+		if err := p.isStill(); err != nil {
+			return err
+		}
+		if err := p.store.Delete(ctx, d.objects[id].Key); err != nil {
+			delete(isOwn, id) // the request may still arrive
+			return err
+		}
+		isOwn[id] = true
+		p.env.Add(p.report, env.Report{Objects: 1, Bytes: d.objects[id].Size})
+	}
+	return nil
+}
+
+// forgetTombstones removes those that an interrupted repack has left for objects which are gone.
+func (p *repacker) forgetTombstones(ctx context.Context) error {
+	dir, list, err := p.dir.List(tombstonesDir)
+	for _, e := range list {
+		if id, ok := strings.CutPrefix(e.Name, p.name+"."); ok {
+			if _, err := p.store.Stat(ctx, destination.ObjectKey(id)); env.Is(err, unix.ENOENT) {
+				_ = p.env.Volume.Remove(dir, e.Name) // otherwise the next time
+			}
+		}
+	}
+	return err
+}

@@ -1,0 +1,196 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/objects"
+)
+
+// leftoverAge is how long the part of a dump stays that has no readable summary.
+const leftoverAge = 24 * time.Hour
+
+// history is the dumps of a destination.
+type history struct {
+	own     []*catalog.Summary      // the oldest first
+	foreign []*catalog.Summary      // of the volumes that owned the destination before
+	parts   map[string]objects.Info // by key
+}
+
+func (p *repacker) readHistory(ctx context.Context) (*history, error) {
+	parts, err := p.store.List(ctx, destination.DumpsPrefix)
+	if err != nil {
+		return nil, err
+	}
+	all, err := catalog.ReadHistory(ctx, p.store)
+	if err != nil {
+		return nil, err
+	}
+	for id, err := range all.Damaged {
+		p.env.Log.Warn("a dump is damaged and of no use: check the destination", "destination", p.name, "dump", id, "err", err)
+	}
+	h := &history{parts: make(map[string]objects.Info)}
+	for fsid, dumps := range all.Volumes {
+		if fsid == p.env.Volume.Fsid() {
+			h.own = dumps
+		} else {
+			h.foreign = append(h.foreign, dumps...)
+		}
+	}
+	for _, o := range parts {
+		h.parts[o.Key] = o
+	}
+	return h, nil
+}
+
+// stored returns when a dump was stored, by the clock of the destination.
+func (h *history) stored(d *catalog.Summary) time.Time {
+	return h.parts[destination.DumpsPrefix+d.ID+catalog.SummarySuffix].Modified
+}
+
+// present returns the moment of the survey.
+func (p *repacker) present(h *history) moment {
+	m := moment{p.now.Start, h.stored(p.now.Summary), p.now.Uptime}
+	if m.Store.IsZero() {
+		m.Store = m.Host
+	}
+	return m
+}
+
+// usualGap is the longest time between two dumps that is no sign of a wrong clock.
+func (p *repacker) usualGap() time.Duration {
+	return 2 * min(p.dir.Policy().Maintenance.DumpEvery.Duration, 30*24*time.Hour)
+}
+
+func (p *repacker) keepDeleted() time.Duration {
+	return p.dir.Policy().Maintenance.KeepDeleted.Duration
+}
+
+// findBase returns the index in h.own of the newest good dump that is older than keep_deleted, or -1.
+// A file that was deleted since is in that dump, or in an object that it does not cover.
+func (p *repacker) findBase(ctx context.Context, h *history) (int, error) {
+	var moments []moment
+	for _, d := range h.own {
+		if d.ID == p.now.ID || d.Seq > p.now.Seq {
+			break
+		}
+		moments = append(moments, moment{d.Start, h.stored(d), d.Uptime})
+	}
+	for i, age := range slices.Backward(ages(append(moments, p.present(h)), p.usualGap())) {
+		if i == len(moments) { // the survey
+			if p.keepDeleted() == 0 && p.isStored && i < len(h.own) && h.own[i].ID == p.now.ID {
+				return i, nil
+			}
+			continue
+		}
+		d := h.own[i]
+		if max(age, 0) < p.keepDeleted() || d.Missing > 0 && len(d.Unreadable) == 0 {
+			continue
+		}
+		err := checkDump(ctx, p.store, d)
+		if err == nil || ctx.Err() != nil || errors.Is(err, destination.ErrStalled) {
+			return i, err
+		}
+		p.env.Log.Warn("cannot read a dump, so an older one stays: check the destination",
+			"destination", p.name, "dump", d.ID, "err", err)
+	}
+	return -1, nil
+}
+
+// doomed is what a repack is about to delete from a destination.
+type doomed struct {
+	dumps   map[string]*catalog.Summary // by ID
+	objects map[string]objects.Info     // by ID
+}
+
+// unused returns the objects that the survey covers, and that neither it nor one of the dumps refers to.
+func (p *repacker) unused(dumps []*catalog.Summary) map[string]objects.Info {
+	list := make(map[string]objects.Info)
+	for _, o := range p.covered {
+		list[destination.ObjectID(o.Key)] = o
+	}
+	for _, d := range append(slices.Clip(dumps), p.now.Summary) {
+		for id := range d.Live[p.name] {
+			delete(list, id)
+		}
+	}
+	return list
+}
+
+// expire deletes the dumps before the base, and the objects that the base covers and no later dump needs.
+func (p *repacker) expire(ctx context.Context) error {
+	h, err := p.readHistory(ctx)
+	if err != nil {
+		return err
+	}
+	i, err := p.findBase(ctx, h)
+	if err != nil {
+		return err
+	}
+	if err := p.deleteLeftovers(ctx, h); err != nil || i < 0 {
+		return err
+	}
+	base, older := h.own[i], slices.Concat(h.foreign, h.own[:i])
+	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: p.unused(h.own[i:])}
+	for _, dump := range older {
+		d.dumps[dump.ID] = dump
+	}
+	covers := p.coverage(ctx, h, base)
+	maps.DeleteFunc(d.objects, func(_ string, o objects.Info) bool { return !covers(o) })
+	if err := p.rescue(ctx, d, base, h.own[:i]); err != nil {
+		return err
+	}
+	return p.delete(ctx, d)
+}
+
+// coverage returns a function that reports whether an object is older than a dump.
+func (p *repacker) coverage(ctx context.Context, h *history, d *catalog.Summary) func(objects.Info) bool {
+	if ids, ok := d.Covered[p.name]; ok {
+		ids = slices.Sorted(slices.Values(ids))
+		return func(o objects.Info) bool {
+			_, found := slices.BinarySearch(ids, destination.ObjectID(o.Key))
+			return found
+		}
+	}
+	// A dump of the first release does not say, so both clocks and the index must agree.
+	return func(o objects.Info) bool {
+		isOlder := destination.ObjectID(o.Key) < d.ID && !o.Modified.After(h.stored(d))
+		if !isOlder || o.Cold {
+			return isOlder
+		}
+		err := p.store.ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
+			isOlder = isOlder && (fsid != uint64(d.Fsid) || e.Seq <= d.Seq)
+			return nil
+		})
+		return isOlder && env.Ignore(err, container.ErrDamaged) == nil
+	}
+}
+
+// deleteLeftovers deletes the parts of dumps that were interrupted or are damaged.
+func (p *repacker) deleteLeftovers(ctx context.Context, h *history) error {
+	isKnown := make(map[string]bool)
+	for _, d := range slices.Concat(h.own, h.foreign) {
+		isKnown[d.ID] = true
+	}
+	d := &doomed{dumps: make(map[string]*catalog.Summary)}
+	for key, o := range h.parts {
+		id, ok := strings.CutSuffix(strings.TrimPrefix(key, destination.DumpsPrefix), catalog.EntriesSuffix)
+		if !ok {
+			id, ok = strings.CutSuffix(id, catalog.SummarySuffix)
+		}
+		if ok && !isKnown[id] && p.present(h).Store.Sub(o.Modified).Abs() > max(leftoverAge, p.keepDeleted()) {
+			d.dumps[id] = nil
+		}
+	}
+	return p.delete(ctx, d)
+}

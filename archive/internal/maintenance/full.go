@@ -1,0 +1,162 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package maintenance
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/objects"
+)
+
+// maxIdle is how many objects fit in a note.
+const maxIdle = 500
+
+// idleNote stands in for the dumps that a full destination could not take. It says for how long
+// surveys have found no use for its largest objects.
+type idleNote struct {
+	At      moment
+	Seq     uint64
+	Objects map[string]time.Duration
+}
+
+// loss is what a restore lacks between the deletion of an unused object and the next dump.
+type loss int
+
+const (
+	losesNothing     loss = iota // but files that are deleted
+	losesDirectories             // their owners, modes and new names
+	losesFiles                   // links, empty files, or new names and attributes
+)
+
+// makeRoom deletes objects from a destination that is too full for a dump, until it takes one. The dumps
+// that it has may refer to these objects, but only for files that were deleted or have newer copies.
+// The object with the only entry of a live file stays. full is returned if nothing helps.
+func (p *repacker) makeRoom(ctx context.Context, full error) error {
+	h, err := p.readHistory(ctx)
+	if err != nil {
+		return err
+	}
+	d := &doomed{}
+	if d.objects, err = p.idleObjects(h); err != nil {
+		return err
+	}
+	if err := p.rescue(ctx, d, p.now.Summary, h.own); err != nil {
+		return err
+	}
+	isCovered := func(objects.Info) bool { return false }
+	for _, dump := range slices.Backward(h.own) {
+		if dump.Missing == 0 && checkDump(ctx, p.store, dump) == nil {
+			isCovered = p.coverage(ctx, h, dump)
+			break
+		}
+	}
+	byLoss := make(map[loss]map[string]objects.Info)
+	for id, o := range d.objects {
+		l := losesNothing
+		if !isCovered(o) {
+			l = p.lossOf(ctx, o)
+		}
+		if byLoss[l] == nil {
+			byLoss[l] = make(map[string]objects.Info)
+		}
+		byLoss[l][id] = o
+	}
+	for _, l := range []loss{losesNothing, losesDirectories} {
+		if len(byLoss[l]) == 0 {
+			continue
+		}
+		if err := p.delete(ctx, &doomed{objects: byLoss[l]}); err != nil {
+			return err
+		}
+		if err := p.list(ctx, p.target); err != nil {
+			return err
+		}
+		again := p.dumpAlone(ctx, p.target)
+		if again.survey == nil {
+			return again.err
+		}
+		if p.now, p.isStored, full = again.survey, again.err == nil, again.err; !isFull(full) {
+			break
+		}
+	}
+	return full
+}
+
+// idleObjects returns the objects that no file has used for keep_deleted, and notes the others.
+func (p *repacker) idleObjects(h *history) (map[string]objects.Info, error) {
+	unused := p.unused(nil)
+	if p.keepDeleted() == 0 {
+		return unused, nil
+	}
+	var old idleNote
+	name := "idle." + p.name
+	if err := p.dir.Note(name, &old); err != nil {
+		return nil, err
+	}
+	for _, d := range h.own {
+		if d.Seq > old.Seq { // an undelete may have used an object meanwhile
+			maps.DeleteFunc(old.Objects, func(id string, _ time.Duration) bool { return d.Live[p.name][id] > 0 })
+		}
+	}
+	note := idleNote{At: p.present(h), Seq: p.now.Seq, Objects: make(map[string]time.Duration)}
+	usual := max(p.usualGap(), 2*min(p.dir.Policy().Maintenance.RepackEvery.Duration, 30*24*time.Hour))
+	passed := max(ages([]moment{old.At, note.At}, usual)[0], 0)
+	largest := slices.SortedFunc(maps.Keys(unused), func(x, y string) int {
+		return cmp.Or(cmp.Compare(unused[y].Size, unused[x].Size), cmp.Compare(x, y))
+	})
+	idle := make(map[string]objects.Info)
+	for _, id := range largest[:min(len(largest), maxIdle)] {
+		age, ok := old.Objects[id]
+		if ok {
+			age += passed
+		}
+		if note.Objects[id] = age; age >= p.keepDeleted() {
+			idle[id] = unused[id]
+		}
+	}
+	return idle, p.dir.SetNote(name, &note)
+}
+
+// lossOf looks at the entries of an unused object that no dump covers.
+func (p *repacker) lossOf(ctx context.Context, o objects.Info) (l loss) {
+	if o.Cold {
+		return losesFiles
+	}
+	err := p.store.ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
+		if fsid == p.env.Volume.Fsid() {
+			l = max(l, p.lossOfEntry(e))
+		}
+		return nil
+	})
+	if env.Ignore(err, container.ErrDamaged) != nil {
+		return losesFiles
+	}
+	return l
+}
+
+func (p *repacker) lossOfEntry(e *container.Entry) loss {
+	f, err := p.inodes.Examine(e.Ino, inode.Brief)
+	switch {
+	case err != nil:
+		return losesFiles
+	case f == nil:
+		return losesNothing
+	case f.Type() == unix.S_IFDIR:
+		return losesDirectories
+	}
+	// The object with a newer copy has a newer entry.
+	c := f.CopyAt(p.name)
+	if c != nil && !slices.ContainsFunc(e.Copies, func(o container.Copy) bool { return o.Object == c.Object }) {
+		return losesNothing
+	}
+	return losesFiles
+}
