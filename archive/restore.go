@@ -48,11 +48,8 @@ func restoreVolume(ctx context.Context, e *env.Env, addresses []string, takeOver
 	if err != nil {
 		return r, err
 	}
-	text := from.owner.Policy
-	if c.Dump != nil {
-		text = c.Dump.Policy
-	}
-	if text, err = policy.WithAddresses(text, from.addresses); err != nil {
+	text, err := from.policy(e, c.Dump)
+	if err != nil {
 		return r, err
 	}
 	if err := a.dir.SetUp(from.id, text); err != nil {
@@ -66,7 +63,8 @@ func restoreVolume(ctx context.Context, e *env.Env, addresses []string, takeOver
 			return err
 		}
 		if r.Failed > 0 { // a repack would delete what is missing here
-			e.Log.Warn("this volume only recalls until it owns the destinations: repeat the restore, or accept it with 'scoutfs archive init --take-over'")
+			e.Log.Warn("this volume only recalls until it owns the destinations: repeat the restore, " +
+				"or accept it with 'scoutfs archive init --take-over'")
 			return nil
 		}
 		return m.tasks.TakeOver(ctx, from.stores)
@@ -83,7 +81,8 @@ func (a *Archive) checkEmpty() error {
 	}
 	list, err := env.List(a.env.Volume, format.RootIno)
 	if err == nil && slices.ContainsFunc(list, func(e client.DirEntry) bool { return e.Name != container.Dir }) {
-		err = fmt.Errorf("%s has files: restore into a new volume, or use 'scoutfs archive undelete': %w", a.env.Volume.Dir(), unix.ENOTEMPTY)
+		err = fmt.Errorf("%s has files: restore into a new volume, or use 'scoutfs archive undelete': %w",
+			a.env.Volume.Dir(), unix.ENOTEMPTY)
 	}
 	return err
 }
@@ -96,8 +95,22 @@ type sources struct {
 	owner     destination.Owner // the last one
 }
 
-func (a *Archive) openSources(ctx context.Context, addresses []string) (*sources, error) {
-	from := &sources{id: a.dir.ID, stores: make(map[string]destination.Store), addresses: make(map[string]string)}
+// policy returns the last policy with the present addresses, and without the passwords that the first
+// release may have stored.
+func (from *sources) policy(e *env.Env, dump *catalog.Summary) (string, error) {
+	if dump != nil {
+		text, err := policy.WithAddresses(dump.Policy, from.addresses)
+		if err == nil {
+			return text, nil
+		}
+		e.Log.Warn("the policy of the dump is faulty: using the one with which the volume got the destination; check it",
+			"dump", dump.ID, "err", err)
+	}
+	return policy.WithAddresses(from.owner.Policy, from.addresses)
+}
+
+func (a *Archive) openSources(ctx context.Context, addresses []string) (_ *sources, err error) {
+	from := &sources{id: a.dir.ID, stores: map[string]destination.Store{}, addresses: map[string]string{}}
 	for _, address := range addresses {
 		s, m, err := destination.Open(ctx, a.env, address)
 		if err != nil {
@@ -110,23 +123,15 @@ func (a *Archive) openSources(ctx context.Context, addresses []string) (*sources
 		if err := s.CheckMarker(m, destination.Marker{Archive: from.id, Destination: m.Destination}); err != nil {
 			return nil, err
 		}
-		o, _, err := s.Owner(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if from.stores[m.Destination], from.addresses[m.Destination] = s, address; !o.Since.Before(from.owner.Since) {
-			from.owner = o
-		}
+		from.stores[m.Destination], from.addresses[m.Destination] = s, address
 	}
-	if from.owner.Fsid == 0 {
-		return nil, fmt.Errorf("no destination has a record in %s: name another one, or unpack the objects with tar: %w",
-			destination.OwnersPrefix, unix.ENOENT)
-	}
-	return from, nil
+	from.owner, err = catalog.LastOwner(ctx, from.stores)
+	return from, err
 }
 
 // Undelete brings back what was deleted at and below a path, with released data, and tells found of
-// each. It leaves out inodes whose name is taken. With dryRun it changes nothing.
+// each. It leaves out inodes whose name is taken, and those whose directory another user has made
+// again. With dryRun it changes nothing.
 func (a *Archive) Undelete(ctx context.Context, path string, dryRun bool, found func(path string)) (r Report, _ error) {
 	top, err := a.env.Volume.Relative(path)
 	if err != nil {

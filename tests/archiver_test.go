@@ -172,10 +172,11 @@ func TestArchiverDamage(t *testing.T) {
 
 func TestArchiverUndeleteAndRepack(t *testing.T) {
 	newArchiver(newVolume(t).mount()).do(sampleTree + `
-		A run --once .; describe t > ../described; rm -r t
+		A run --once .; describe t | sed 's/ f 4750 / f 750 /' > ../described; rm -r t
 		says 'deleted 0 objects' A repack .
 		says 't/soft' A undelete -n t; test ! -e t
-		A undelete t; diff -a ../described <(describe t); refuses 'nothing deleted' A undelete t
+		says 'without its set-user-id.*t/d/f3' A undelete t
+		diff -a ../described <(describe t); refuses 'nothing deleted' A undelete t
 		A stage t; diff -r ../want t; A run --once .; A release t/d
 		rm t/d/f2; mv t/d t/e; A run --once .; A undelete t/e/f2; mv t/e t/d
 		A dump .; old=$(object copy1 t/big); rm {t,../want}/{big,sparse}

@@ -318,7 +318,9 @@ interrupted, run it again.
 func newArchiveUndelete() *cobra.Command {
 	c := &cobra.Command{
 		Use: "undelete [--dry-run] PATH", Short: "bring deleted files and trees back", Args: cobra.ExactArgs(1),
-		Long:    "Make what was deleted at and below PATH again, with released data. Nothing is overwritten: move a newer file away first.",
+		Long: `Make what was deleted at and below PATH again, with released data. Nothing is overwritten: move a newer file away first.
+Files go only into the directory that they were in, or into one that this command or the same owner has made again. They lose
+set-user-id and set-group-id bits and capabilities. The log names each such file, and all that is left out.`,
 		Example: "  scoutfs archive undelete -n /mnt/archive/home/kim/thesis",
 	}
 	dryRun := c.Flags().BoolP("dry-run", "n", false, "only list it")

@@ -3,8 +3,11 @@
 package catalog
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -14,15 +17,28 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/format"
 )
 
-// A dump is two objects: ID.jsonl.zst with an entry for each inode, then ID.json, the summary. It counts once both are there.
+// A dump is two objects: ID.jsonl.zst with an entry for each inode, then ID.json, the summary. It
+// counts once both are there.
 const (
 	EntriesSuffix = ".jsonl.zst"
 	SummarySuffix = ".json"
 )
 
-// Dumps returns the IDs of a store's dumps, the oldest first.
+// A few compressed bytes can stand for any amount of memory, so a reader has limits. The first
+// release wrote all xattrs of an inode, and 125 MiB of them take 167 MiB in a line.
+const (
+	maxWindow = 32 << 20 // bytes; writers use 1 MiB
+	maxLine   = 256 << 20
+	maxValues = 4 << 20 // in a line; an xattr or a name has two
+	maxCopies = 4096    // of an entry
+)
+
+var errHugeEntry = errors.New("the entry is too large")
+
+// Dumps returns the IDs of a store's dumps. Their order means nothing: see [ReadHistory].
 func Dumps(ctx context.Context, s destination.Store) (ids []string, _ error) {
 	list, err := s.List(ctx, destination.DumpsPrefix)
 	for _, o := range list {
@@ -33,27 +49,112 @@ func Dumps(ctx context.Context, s destination.Store) (ids []string, _ error) {
 	return ids, err
 }
 
-// ReadDump calls fn for each entry. The checksum is at the end, so the entries are right only if the result is nil.
+// ReadDump calls fn for each entry, and fails if one cannot be decoded. The checksum is at the end, so
+// the entries are right only if the result is nil.
 func ReadDump(ctx context.Context, s destination.Store, sum *Summary, fn func(*container.Entry) error) error {
+	return readDump(ctx, s, sum, func(e *container.Entry, err error) error {
+		if err != nil {
+			return fmt.Errorf("%v: dump %s, inode %d: %w", s, sum.ID, e.Ino, err)
+		}
+		return fn(e)
+	})
+}
+
+// readDump is [DecodeDump] for a dump in a store. It returns an error of fn as it is.
+func readDump(ctx context.Context, s destination.Store, sum *Summary, fn func(*container.Entry, error) error) error {
 	r, done, err := s.Open(ctx, destination.DumpsPrefix+sum.ID+EntriesSuffix, 0, -1)
 	if err != nil {
 		return err
 	}
 	defer done()
-	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1))
+	var stop error
+	err = DecodeDump(ctx, r, sum.Entries, func(e *container.Entry, err error) error {
+		stop = fn(e, err)
+		return stop
+	})
+	return env.First(stop, env.Wrap(err, "%v: dump %s", s, sum.ID))
+}
+
+// DecodeDump calls fn for the entries of a dump, of which there must be count. If a line cannot be
+// decoded, fn gets the reason, and an entry that has at most the number of the inode.
+func DecodeDump(ctx context.Context, r io.Reader, count int64, fn func(*container.Entry, error) error) error {
+	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 	if err != nil {
 		return err
 	}
 	defer z.Close()
-	for lines, n := json.NewDecoder(z), int64(0); ; n++ {
-		e := new(container.Entry)
-		if err := lines.Decode(e); err == io.EOF && n == sum.Entries {
+	lines := bufio.NewReaderSize(z, 64<<10)
+	for n := int64(0); ; n++ {
+		line, isWhole, err := readLine(ctx, lines)
+		switch {
+		case err == io.EOF && n == count:
 			return nil
-		} else if err != nil {
-			return fmt.Errorf("%v: dump %s, entry %d: %w", s, sum.ID, n+1, err)
+		case err == io.EOF, err == nil && n == count:
+			return fmt.Errorf("it does not have the %d entries of its summary: %w", count, container.ErrDamaged)
+		case err != nil:
+			return fmt.Errorf("entry %d: %w", n+1, err)
 		}
-		if err := env.First(fn(e), ctx.Err()); err != nil {
+		if err := fn(decodeEntry(line, isWhole)); err != nil {
 			return err
 		}
 	}
+}
+
+// readLine returns the next line, or only the start of one that is too long.
+func readLine(ctx context.Context, r *bufio.Reader) (line []byte, isWhole bool, _ error) {
+	var pieces [][]byte // appending to one slice would allocate several times the line
+	for size := 0; ctx.Err() == nil; {
+		piece, err := r.ReadSlice('\n')
+		size += len(piece)
+		switch {
+		case err == bufio.ErrBufferFull:
+			if size <= maxLine {
+				pieces = append(pieces, bytes.Clone(piece))
+			}
+		case err != nil && (err != io.EOF || size == 0):
+			return nil, false, err
+		case size > maxLine:
+			return pieces[0], false, nil
+		case pieces == nil:
+			return piece, true, nil
+		default:
+			return bytes.Join(append(pieces, piece), nil), true, nil
+		}
+	}
+	return nil, false, ctx.Err()
+}
+
+func decodeEntry(line []byte, isWhole bool) (*container.Entry, error) {
+	e, err := new(container.Entry), errHugeEntry
+	if isWhole && (len(line) <= maxValues || countValues(line) <= maxValues) {
+		err = json.Unmarshal(line, e)
+	}
+	switch {
+	case err != nil:
+	case len(e.Copies) > maxCopies:
+		err = errHugeEntry
+	case e.Ino == 0 || e.Size < 0:
+		err = errors.New("the entry describes no inode")
+	default:
+		return e, nil
+	}
+	var ino uint64
+	_, _ = fmt.Sscanf(string(line[:min(len(line), 32)]), `{"ino":%d,`, &ino)
+	return &container.Entry{Ino: format.Ino(ino)}, err
+}
+
+// countValues counts the commas of JSON that are not in strings.
+func countValues(line []byte) (n int) {
+	isString := false
+	for i := 0; i < len(line); i++ {
+		switch c := line[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			isString = !isString
+		case c == ',' && !isString:
+			n++
+		}
+	}
+	return n
 }

@@ -18,7 +18,7 @@ import (
 	"scoutfs/format"
 )
 
-// Summary describes a dump. The first release neither writes nor reads Covered and Unreadable.
+// Summary describes a dump. The first release neither writes nor reads the fields after Live.
 type Summary struct {
 	ID      string        `json:"id"`
 	Fsid    container.Sum `json:"fsid"`
@@ -49,6 +49,11 @@ type Summary struct {
 	// read. A restore takes these from older dumps, back to one that could read them, and from the
 	// objects which that dump does not cover. Missing is above 0 if there are any.
 	Unreadable []Range `json:"unreadable,omitempty"`
+
+	// HasEarlier says that each destination had a dump already. If this dump is now the oldest, a
+	// repack has given up what was deleted before it, so an undelete need not read the objects
+	// that it covers.
+	HasEarlier bool `json:"has_earlier,omitempty"`
 }
 
 // Range is the inode numbers from First to Last, with both.

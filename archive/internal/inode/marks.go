@@ -37,6 +37,9 @@ const (
 	// PlaceMark on a directory says where the directory was when its entries were last queued.
 	PlaceMark = "scoutfs.hide.archive.place"
 
+	// RemadeMark on a directory that an undelete has made has the inode number of the deleted one.
+	RemadeMark = "scoutfs.hide.srch.archive.remade"
+
 	copyValue = "offset=%d size=%d xxh64=%016x verified=%d metadata=%016x data_seq=%d"
 	copyMore  = " mtime=%d.%d stored=%d" // the first release ignores these
 	copyTar   = " overhead=%d anchor=%s"
@@ -129,6 +132,7 @@ func (f *File) takeMark(name, value string) bool {
 		f.Recalled = time.Unix(seconds, 0)
 	case name == PlaceMark:
 		f.Place = value
+	case name == RemadeMark:
 	case strings.HasPrefix(name, stateMark), strings.HasPrefix(name, usageMark):
 		if f.totals == nil {
 			f.totals = make(map[string]string)

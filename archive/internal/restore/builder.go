@@ -1,174 +1,175 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
+// Package restore makes inodes again from what destinations know: all of a lost volume, or deleted ones.
+//
+// It runs as root among directories that users own and may change at any time. So it names each
+// directory by its inode, and puts a file only where no other user can reach it than before.
 package restore
 
 import (
-	"fmt"
+	"context"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 )
 
-// builder makes inodes from entries. It prepares each in the member's directory and then renames it,
-// so that an inode appears whole or not at all, and never replaces another.
+// Restorer makes inodes as one member.
+type Restorer struct {
+	env          *env.Env
+	state        *state.Dir
+	worker       *queue.Worker
+	destinations *destination.Set
+	inodes       *inode.Table
+}
+
+// New returns the restorer of a member.
+func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Restorer {
+	return &Restorer{e, dir, w, destinations, inodes}
+}
+
+// builder is what a restore and an undelete share.
 type builder struct {
 	*Restorer
-	last format.Ino // the greatest that it has made
+	ctx    context.Context
+	source *catalog.Source
+	report *env.Report
+	root   *dir
+	prefix string // of the paths in messages
+
+	isStill func() error          // fails if a repack may have begun; nil if none can
+	planned map[spotKey]*occupant // nil except in a dry run
+	fatal   error                 // would make all other inodes fail too
+
+	last     format.Ino // that the note "restored" is known to cover
+	prepared int
 }
 
-// create makes an inode with the given paths; its data is released. The error is EEXIST if the first
-// path is taken.
-func (b *builder) create(e *container.Entry, paths []string) error {
-	const tmp = "new"
-	v := b.env.Volume
-	home, err := b.worker.Home()
-	if err != nil {
-		return err
-	}
-	var ino format.Ino
-	if e.Type() == unix.S_IFLNK {
-		ino, err = v.Symlink(home, tmp, string(e.Target))
-	} else {
-		ino, err = v.Mknod(home, tmp, e.Type()|0o600, e.Rdev)
-	}
-	if err != nil {
-		return err
-	}
-	if err = b.fill(ino, e); err == nil {
-		err = b.inParent(paths[0], func(dir format.Ino, name string) error { return v.Rename(home, tmp, dir, name) })
-	}
-	if err != nil {
-		_ = v.Remove(home, tmp)
-		return err
-	}
-	return b.finish(e, paths)
+func (m *Restorer) newBuilder(ctx context.Context, s *catalog.Source, r *env.Report) *builder {
+	return &builder{Restorer: m, ctx: ctx, source: s, report: r, root: &dir{ino: format.RootIno, path: "."}}
 }
 
-// isOther reports whether e has data, and a path has an inode that was not made from e.
-func (b *builder) isOther(path string, e *container.Entry) bool {
-	st, err := inode.Resolve(b.env.Volume, path)
-	if !e.HasData() || err != nil {
+// stopped returns why no more inodes can be made.
+func (b *builder) stopped() error { return env.First(b.ctx.Err(), b.fatal) }
+
+// mayPublish must precede each rename that gives objects a new file. A repack does not see a file
+// that is being prepared, and would delete its objects.
+func (b *builder) mayPublish() error {
+	if b.isStill != nil && b.fatal == nil {
+		b.fatal = b.isStill()
+	}
+	return b.stopped()
+}
+
+func (b *builder) shown(path string) string {
+	if b.prefix == "" {
+		return path
+	}
+	return filepath.Join(b.prefix, path)
+}
+
+func (b *builder) warn(msg, path string, args ...any) {
+	b.env.Log.Warn(msg, append([]any{"path", b.shown(path)}, args...)...)
+}
+
+func (b *builder) fail(msg, path string, err error) {
+	if b.stopped() != nil {
+		return
+	}
+	b.env.Fail(b.report, msg, b.shown(path), err)
+	if env.Is(err, unix.ENOSPC, unix.ENOTCONN, unix.EROFS) {
+		b.fatal = err
+	}
+}
+
+func (b *builder) count(e *container.Entry) {
+	b.env.Count(b.report, e.Size)
+	b.env.Progress(e.Size)
+}
+
+// isMadeFrom reports whether an earlier run has made an inode from e. Only root can set crtime.
+func (b *builder) isMadeFrom(o *occupant, e *container.Entry) bool {
+	if o.ino == 0 || o.mode&unix.S_IFMT != e.Type() || o.uid != e.UID {
 		return false
 	}
-	attrs, err := b.env.Volume.Attrs(st.Ino)
-	return err != nil || attrs.Crtime != e.Crtime
+	attrs, err := b.env.Volume.Attrs(o.ino)
+	if e.Type() == unix.S_IFREG || isDir(e) {
+		return err == nil && attrs.Crtime == e.Crtime
+	}
+	return err == nil && attrs.Mtime == e.Mtime
 }
 
-// finish does what must follow the rename. It can be repeated.
-func (b *builder) finish(e *container.Entry, paths []string) error {
-	if len(paths) == 1 && !e.Retention {
+// survey sorts out the names of a file. ino is its inode if an earlier run has made it.
+func (b *builder) survey(e *container.Entry, names []spot) (ino format.Ino, free, taken []spot) {
+	for _, at := range names {
+		switch o, err := b.look(at); {
+		case err != nil:
+			b.fail("cannot look up a name", at.path(), err)
+		case o == nil:
+			free = append(free, at)
+		case o.ino != 0 && o.ino == ino:
+		case ino == 0 && b.isMadeFrom(o, e):
+			ino = o.ino
+		default:
+			taken = append(taken, at)
+		}
+	}
+	return ino, free, taken
+}
+
+// makeFile gives free names to an inode that is not a directory, and makes it first if ino is 0. Its
+// data is released. With isHarmless it loses its privileges.
+func (b *builder) makeFile(e *container.Entry, ino format.Ino, free []spot, isHarmless bool) error {
+	if ino == 0 {
+		isOlder, err := b.source.ChooseVersion(b.ctx, e)
+		if err != nil {
+			return err
+		}
+		var dropped []string
+		mode := e.Mode & 0o7777
+		if isHarmless {
+			dropped = dropPrivileges(e)
+		}
+		if ino, err = b.put(e, free[0], nil); err != nil {
+			return err
+		}
+		if isOlder {
+			b.warn("a file has older contents: its last change was not copied; tell its owner", free[0].path())
+		}
+		if dropped != nil {
+			b.warn("a file comes back without its "+strings.Join(dropped, " and ")+": add them again if it is safe",
+				free[0].path(), "old_mode", octal(mode))
+		}
+		free = free[1:]
+	}
+	for _, at := range free {
+		if b.planned != nil {
+			b.planned[at.key()] = &occupant{access: accessOf(e)}
+		} else if err := b.env.Volume.Link(ino, at.dir.ino, at.name); err != nil {
+			b.fail("cannot make a hard link", at.path(), err)
+		}
+	}
+	if b.planned != nil {
 		return nil
 	}
-	v := b.env.Volume
-	st, err := inode.Resolve(v, paths[0])
-	if err != nil {
-		return err
-	}
-	for _, path := range paths[1:] {
-		if err := b.inParent(path, func(dir format.Ino, name string) error { return env.Ignore(v.Link(st.Ino, dir, name), unix.EEXIST) }); err != nil {
-			return err
-		}
-	}
-	if !e.Retention {
-		return nil
-	}
-	if attrs, err := v.Attrs(st.Ino); err != nil || attrs.Retention {
-		return err
-	}
-	return env.Wrap(v.SetAttrX(st.Ino, format.IocAttrX{Mask: format.IocAttrBits, Bits: format.IocAttrRetention}), "set retention")
+	return b.retain(ino, e)
 }
 
-// fill gives an inode the attributes and copies of e.
-func (b *builder) fill(ino format.Ino, e *container.Entry) error {
-	v := b.env.Volume
-	if e.Type() == unix.S_IFREG || e.Type() == unix.S_IFDIR {
-		if err := b.setData(ino, e); err != nil {
-			return err
-		}
-	}
-	if err := v.Chown(ino, e.UID, e.GID); err != nil { // first: it clears set-user-id and capabilities
-		return err
-	}
-	if e.Type() != unix.S_IFLNK {
-		if err := v.Chmod(ino, e.Mode&0o7777); err != nil {
-			return err
-		}
-	}
-	for _, x := range e.Xattrs {
-		if inode.IsMark(string(x.Name)) {
-			continue
-		}
-		if err := v.SetXattr(ino, string(x.Name), x.Value); err != nil {
-			return fmt.Errorf("set xattr %s: %w", x.Name, err)
-		}
-	}
-	return v.SetTimes(ino, e.Atime, e.Mtime)
-}
+func octal(mode uint32) string { return strconv.FormatUint(uint64(mode), 8) }
 
-func (b *builder) setData(ino format.Ino, e *container.Entry) error {
-	v := b.env.Volume
-	x := format.IocAttrX{
-		Mask: (format.IocAttrCrtime | format.IocAttrProjectID) & v.AttrMask(), CrtimeSec: uint64(e.Crtime[0]), CrtimeNsec: uint32(e.Crtime[1]),
-		ProjectID: e.Project, DataVersion: max(e.Version, 1), Size: uint64(e.Size),
+// setTimes gives a directory its times again, after its entries were made.
+func (b *builder) setTimes(d *dir, e *container.Entry) {
+	if err := env.IgnoreGone(b.env.Volume.SetTimes(d.ino, e.Atime, e.Mtime)); err != nil {
+		b.fail("cannot set the times of a directory", d.path, err)
 	}
-	if e.Size > 0 {
-		x.Mask |= format.IocAttrDataVersion | format.IocAttrSize
-	}
-	if e.HasData() {
-		x.Flags = format.IocAttrSizeOffline
-	}
-	if err := v.SetAttrX(ino, x); err != nil || !e.HasData() {
-		return err
-	}
-	attrs, err := v.Attrs(ino)
-	if err != nil {
-		return err
-	}
-	if ino > b.last { // a dump must not stop below this inode
-		if err := b.dir.Note("restored", &b.last); err != nil {
-			return err
-		}
-		b.last = max(b.last, ino|(format.LockGroup-1))
-		if err := b.dir.SetNote("restored", b.last); err != nil {
-			return err
-		}
-	}
-	for _, c := range e.Copies {
-		c.DataSeq = attrs.DataSeq
-		if err := b.inodes.AddCopy(ino, &c); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// inParent calls fn with the directory and the last name of a path, and makes directories that are
-// missing. It follows no symbolic links: users own these directories, and must not lead root elsewhere.
-func (b *builder) inParent(path string, fn func(dir format.Ino, name string) error) (err error) {
-	if path = filepath.Clean(path); !filepath.IsLocal(path) || inode.IsBelow(path, container.Dir) {
-		return fmt.Errorf("the path leaves the volume's files: %w", unix.EINVAL)
-	}
-	names, dir := strings.Split(path, "/"), format.RootIno
-	for _, name := range names[:len(names)-1] {
-		if dir, err = state.MakeDir(b.env.Volume, dir, name); err != nil {
-			return err
-		}
-	}
-	return fn(dir, names[len(names)-1])
-}
-
-// setTimes sets the times of a directory again, after its entries were made.
-func (b *builder) setTimes(path string, e *container.Entry) error {
-	st, err := inode.Resolve(b.env.Volume, path)
-	if err != nil {
-		return err
-	}
-	return b.env.Volume.SetTimes(st.Ino, e.Atime, e.Mtime)
 }

@@ -5,112 +5,209 @@ package restore
 import (
 	"context"
 	"fmt"
-	"path/filepath"
+	"maps"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
-	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
 	"scoutfs/format"
 )
 
+// revival is one undelete.
+type revival struct {
+	*builder
+	*locator
+	dirs       map[format.Ino]outcome // by their numbers in entries
+	unfinished map[format.Ino]*dir    // the same; these still need their times
+	made       []string
+}
+
+// outcome is the directory that takes the files of an old one, or why there is none.
+type outcome struct {
+	dir *dir
+	err error
+}
+
 // Undelete brings back what was deleted at and below a path from the root, with released data, and
-// tells found of each. It leaves out inodes whose name is taken. With dryRun it changes nothing.
-func (m *Restorer) Undelete(ctx context.Context, top string, dryRun bool, r *env.Report, found func(path string)) error {
-	return m.worker.Exclusively(func(func() error) error {
-		c, err := m.loadDeleted(ctx, top, r)
-		if err == nil {
-			m.undelete(c, top, dryRun, r, found)
+// then tells found of each. The log says what it leaves out. With dryRun it changes nothing.
+func (m *Restorer) Undelete(ctx context.Context, top string, dryRun bool, r *env.Report, found func(string)) error {
+	return m.worker.Exclusively(func(isStill func() error) error {
+		t, err := newLocator(m.env.Volume, top)
+		if err != nil {
+			return err
+		}
+		u := &revival{builder: m.newBuilder(ctx, m.openSource(ctx, r), r), locator: t}
+		u.dirs, u.unfinished = map[format.Ino]outcome{format.RootIno: {dir: u.root}}, make(map[format.Ino]*dir)
+		if u.prefix, u.isStill = m.env.Volume.Dir(), isStill; dryRun {
+			u.planned = make(map[spotKey]*occupant)
+		}
+		err = u.run()
+		slices.Sort(u.made)
+		for _, path := range u.made {
+			found(u.shown(path))
 		}
 		return err
 	})
 }
 
-// loadDeleted reads all dumps and the objects since the oldest. It keeps directories, and the deleted inodes below top.
-func (m *Restorer) loadDeleted(ctx context.Context, top string, r *env.Report) (*catalog.Catalog, error) {
-	stores := make(map[string]destination.Store)
-	for _, name := range m.dir.Policy().Names() {
-		if s, err := m.destinations.Store(ctx, name); err != nil {
+func (m *Restorer) openSource(ctx context.Context, r *env.Report) *catalog.Source {
+	source := catalog.NewSource(m.env, m.env.Volume.Fsid(), r)
+	for _, name := range m.state.Policy().Names() {
+		s, err := m.destinations.Store(ctx, name)
+		if err == nil {
+			err = source.AddStore(ctx, name, s)
+		}
+		if err != nil {
 			m.env.Fail(r, "cannot search a destination", name, err)
-		} else {
-			stores[name] = s
 		}
 	}
-	c, dumps, err := catalog.New(ctx, stores)
+	return source
+}
+
+func (u *revival) run() (err error) {
+	// Directories come first, since they say where a file was.
+	u.deleted, err = u.source.Search(u.ctx, func(e *container.Entry) bool {
+		return isDir(e) && u.present(e.Ino) != e.Ino
+	})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	dumps = slices.CompactFunc(dumps, func(x, y catalog.StoredDump) bool { return x.ID == y.ID })
-	t := &tree{entries: c.Entries, dirs: make(map[format.Ino]string)}
-	// Directories first: they say where a file was last.
-	for _, keep := range []func(*container.Entry) bool{isDir, func(e *container.Entry) bool {
-		return !isDir(e) && slices.ContainsFunc(t.paths(e), func(path string) bool { return inode.IsBelow(path, top) }) && m.isDeleted(e.Ino)
-	}} {
-		add := func(fsid uint64, e *container.Entry) {
-			if fsid == m.env.Volume.Fsid() && keep(e) {
-				c.Add(e)
-			}
-		}
-		var since time.Time
-		for _, d := range dumps {
-			sum, err := catalog.ReadSummary(ctx, d.From, d.ID)
-			if err == nil {
-				err = catalog.ReadDump(ctx, d.From, sum, func(e *container.Entry) error { add(uint64(sum.Fsid), e); return nil })
-			}
-			if err != nil {
-				return nil, fmt.Errorf("%w: if the dump is damaged, remove it", err)
-			}
-			if m.env.Since(sum.Start) >= m.dir.Policy().Maintenance.KeepDeleted.Duration {
-				since = sum.Start.Add(-catalog.RecordLag)
-			}
-		}
-		c.ReadIndexes(ctx, m.env, since, r, add)
+	isInside := func(e *container.Entry) bool { return slices.ContainsFunc(e.Links, u.isInside) }
+	wanted, err := u.source.Search(u.ctx, func(e *container.Entry) bool {
+		return !isDir(e) && isInside(e) && u.isDeleted(e.Ino)
+	})
+	if err != nil {
+		return err
 	}
-	return c, ctx.Err()
+	for ino, e := range u.deleted {
+		if isInside(e) {
+			wanted[ino] = e
+		}
+	}
+	for _, e := range wanted.Sorted() { // of the inodes that had a name, the last one gets it
+		if err := u.stopped(); err != nil {
+			return err
+		}
+		if isDir(e) {
+			u.dirOf(container.Link{Dir: e.Ino})
+		} else {
+			u.undeleteFile(e)
+		}
+	}
+	if u.planned != nil || u.stopped() != nil {
+		return u.stopped()
+	}
+	for _, old := range slices.Sorted(maps.Keys(u.unfinished)) {
+		d := u.unfinished[old]
+		u.setTimes(d, u.deleted[old])
+		if err := env.IgnoreGone(remade{d.ino, true}.mark(u.volume, old)); err != nil {
+			return err
+		}
+	}
+	return env.First(u.stopped(), u.volume.Commit())
 }
 
-func (m *Restorer) isDeleted(ino format.Ino) bool {
-	st, err := m.env.Volume.Stat(ino)
-	return err == unix.ESTALE || err == nil && st.Nlink == 0
+// dirOf returns the directory for a link, and makes it and those above if they were deleted.
+func (u *revival) dirOf(l container.Link) outcome {
+	o, isKnown := u.dirs[l.Dir]
+	if isKnown && o.err != errLoop {
+		return o
+	}
+	e, ino := u.deleted[l.Dir], u.present(l.Dir)
+	switch {
+	case ino != 0:
+		o = outcome{dir: &dir{ino: ino, path: fmt.Sprint("(inode ", ino, ")")}}
+		if p := u.ofDir(l.Dir); p != nil {
+			o.dir.path, o.dir.depth = p.path, p.depth
+		}
+		if e != nil && !u.remade[l.Dir].isFinished {
+			u.unfinished[l.Dir] = o.dir
+		}
+	case isKnown || e == nil || len(e.Links) == 0:
+		o.dir, o.err = u.standIn(l)
+	default:
+		u.dirs[l.Dir] = outcome{err: errLoop}
+		o = u.undeleteDir(e)
+	}
+	u.dirs[l.Dir] = o
+	return o
 }
 
-func (m *Restorer) undelete(c *catalog.Catalog, top string, dryRun bool, r *env.Report, found func(string)) {
-	b, t := &builder{Restorer: m}, &tree{entries: c.Entries, dirs: make(map[format.Ino]string)}
-	inside := func(e *container.Entry) []string {
-		return slices.DeleteFunc(t.paths(e), func(path string) bool { return !inode.IsBelow(path, top) })
+func (u *revival) spotOf(l container.Link) (spot, error) {
+	o := u.dirOf(l)
+	if o.err != nil {
+		return spot{}, o.err
 	}
-	list := t.sorted(func(e *container.Entry) bool { return len(inside(e)) > 0 && m.isDeleted(e.Ino) })
-	if len(list) > 0 {
-		above := t.sorted(func(e *container.Entry) bool { return isDir(e) && inode.IsBelow(filepath.Dir(top), t.paths(e)[0]) })
-		list = append(above, list...)
+	return spotIn(o.dir, baseOf(l))
+}
+
+func (u *revival) undeleteDir(e *container.Entry) outcome {
+	path := u.of(e.Links[0]).path
+	at, err := u.spotOf(e.Links[0])
+	if err != nil {
+		u.fail("cannot undelete a directory", path, err)
+		return outcome{err: err}
 	}
-	made := make(map[string]*container.Entry)
-	for _, e := range list {
-		paths := t.paths(e)
-		if !isDir(e) {
-			paths = inside(e)
-		}
-		path := filepath.Join(m.env.Volume.Dir(), paths[0])
-		if _, err := inode.Resolve(m.env.Volume, paths[0]); err == nil || made[paths[0]] != nil {
-			continue
-		}
-		if dryRun {
-			m.env.Count(r, e.Size)
-		} else if err := b.restore(c, e, paths, r); err != nil {
-			m.env.Fail(r, "cannot undelete a file", path, err)
-			continue
-		}
-		made[paths[0]] = e
-		found(path)
+	d, isNew, err := u.makeDir(e, at,
+		func(ino format.Ino) error { return remade{ino: ino}.mark(u.volume, e.Ino) },
+		func(o *occupant) error { return o.mayStandIn(accessOf(e)) })
+	switch {
+	case env.Is(err, unix.EEXIST):
+		u.warn("a directory is left out: to get it, move away what has its name", path, "why", err)
+	case err != nil:
+		u.fail("cannot undelete a directory", path, err)
+	case isNew:
+		u.unfinished[e.Ino] = d
+		u.done(e, at)
 	}
-	for path, e := range made {
-		if isDir(e) && !dryRun {
-			_ = b.setTimes(path, e) // a user may have removed it already
+	return outcome{d, env.Wrap(err, "directory %s", u.shown(path))}
+}
+
+func (u *revival) undeleteFile(e *container.Entry) {
+	links := slices.DeleteFunc(slices.Clone(e.Links), func(l container.Link) bool { return !u.isInside(l) })
+	if !u.source.CanRestore(e) {
+		// No directory is made for it, and it is no failure if its name is in use anyway.
+		if path := u.of(links[0]).path; !u.source.IsExpired(e) && !u.isInUse(links[0]) {
+			u.fail("cannot undelete a file", path, catalog.ErrNotArchived)
+		}
+		return
+	}
+	var names []spot
+	for _, l := range links {
+		if at, err := u.spotOf(l); err != nil {
+			u.fail("cannot undelete a file", u.of(l).path, err)
+		} else {
+			names = append(names, at)
 		}
 	}
+	ino, free, taken := u.survey(e, names)
+	for _, at := range taken {
+		u.warn("a file is left out, since its name is taken: to get it, move the other file away", at.path())
+	}
+	if free == nil {
+		return
+	}
+	if err := u.makeFile(e, ino, free, true); err != nil {
+		u.fail("cannot undelete a file", free[0].path(), err)
+		return
+	}
+	u.done(e, free[0])
+}
+
+// isInUse reports whether a name exists, without making its directory.
+func (u *revival) isInUse(l container.Link) bool {
+	d := u.dirs[l.Dir].dir
+	if d == nil {
+		d = &dir{ino: u.present(l.Dir)}
+	}
+	o, err := u.look(spot{d, baseOf(l)})
+	return err == nil && o != nil
+}
+
+func (u *revival) done(e *container.Entry, at spot) {
+	u.count(e)
+	u.made = append(u.made, at.path())
 }

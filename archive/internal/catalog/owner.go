@@ -1,0 +1,115 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+)
+
+// lineage is the volumes that have owned a destination.
+type lineage struct {
+	name    string
+	store   destination.Store
+	last    destination.Owner
+	nr      int
+	earlier []container.Sum
+}
+
+// LastOwner returns the volume that has owned the destinations last. They differ if a restore has
+// taken over only some of them.
+func LastOwner(ctx context.Context, stores map[string]destination.Store) (none destination.Owner, _ error) {
+	var all []*lineage
+	for _, name := range slices.Sorted(maps.Keys(stores)) {
+		o, nr, err := stores[name].Owner(ctx)
+		if err != nil {
+			return none, err
+		}
+		if o.Fsid != 0 {
+			all = append(all, &lineage{name: name, store: stores[name], last: o, nr: nr})
+		}
+	}
+	if all == nil {
+		return none, fmt.Errorf("no destination has a record in %s: name another one, or unpack the objects with tar: %w",
+			destination.OwnersPrefix, unix.ENOENT)
+	}
+	if !slices.ContainsFunc(all, func(l *lineage) bool { return l.last.Fsid != all[0].last.Fsid }) {
+		return all[0].last, nil
+	}
+	for _, l := range all {
+		if err := l.readEarlier(ctx); err != nil {
+			return none, err
+		}
+	}
+	replaced := make(map[container.Sum]bool)
+	for _, x := range all {
+		for _, y := range all {
+			ok, err := x.follows(ctx, y)
+			if err != nil {
+				return none, err
+			}
+			replaced[y.last.Fsid] = replaced[y.last.Fsid] || ok
+		}
+	}
+	left := slices.DeleteFunc(slices.Clone(all), func(l *lineage) bool { return replaced[l.last.Fsid] })
+	if len(left) == 0 || slices.ContainsFunc(left, func(l *lineage) bool { return l.last.Fsid != left[0].last.Fsid }) {
+		text := ""
+		for _, l := range all {
+			text += fmt.Sprintf(", %v to %016x", l.store, uint64(l.last.Fsid))
+		}
+		return none, fmt.Errorf("the destinations belong to volumes of which none has replaced the others%s: "+
+			"name only those of one volume: %w", text, unix.EINVAL)
+	}
+	return left[0].last, nil
+}
+
+func (l *lineage) readEarlier(ctx context.Context) error {
+	list, err := l.store.List(ctx, destination.OwnersPrefix)
+	if err != nil {
+		return err
+	}
+	for _, info := range list {
+		var o destination.Owner
+		if err := l.store.GetJSON(ctx, info.Key, &o); env.Ignore(err, container.ErrDamaged) != nil {
+			return err
+		}
+		l.earlier = append(l.earlier, o.Fsid)
+	}
+	return nil
+}
+
+// follows reports whether the last owner of l has come after that of other.
+func (l *lineage) follows(ctx context.Context, other *lineage) (bool, error) {
+	took, gave := slices.Contains(l.earlier, other.last.Fsid), slices.Contains(other.earlier, l.last.Fsid)
+	switch {
+	case l.last.Fsid == other.last.Fsid:
+		return false, nil
+	case took && gave: // a volume has taken its destination back
+		return l.nr > other.nr, nil
+	case took || gave:
+		return took, nil
+	}
+	// The destination was added after a restore. Its volume has never written to the other one, so
+	// it knows an object there only if it descends from that one's owner.
+	h, err := ReadHistory(ctx, l.store)
+	if err != nil {
+		return false, err
+	}
+	list, err := other.store.List(ctx, destination.ObjectsPrefix)
+	for _, sum := range h.Volumes[uint64(l.last.Fsid)] {
+		for _, o := range list {
+			if sum.Live[other.name][destination.ObjectID(o.Key)] > 0 {
+				return true, nil
+			}
+		}
+	}
+	return false, err
+}

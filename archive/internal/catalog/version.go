@@ -1,0 +1,110 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/inode"
+)
+
+// ErrNotArchived says that a file cannot be restored.
+var ErrNotArchived = fmt.Errorf("these destinations have no copy of its data: %w", unix.ENODATA)
+
+// withMtimes gives the copies of the present version the mtime that records of the first release lack.
+func withMtimes(e *container.Entry) *container.Entry {
+	for i := range e.Copies {
+		if c := &e.Copies[i]; c.Version == e.Version && c.Mtime == (container.Time{}) {
+			c.Mtime = e.Mtime
+		}
+	}
+	return e
+}
+
+func (s *Source) has(c *container.Copy) bool {
+	_, ok := s.Objects[destination.PlaceOf(c)]
+	return ok
+}
+
+// bestCopy returns a copy of the newest version that the stores have, or nil.
+func (s *Source) bestCopy(e *container.Entry) (best *container.Copy) {
+	for i := range e.Copies {
+		if c := &e.Copies[i]; (best == nil || c.Version > best.Version) && s.has(c) && !inode.Dissents(e, c) {
+			best = c
+		}
+	}
+	return best
+}
+
+// CanRestore reports whether the stores have some version of an inode's data, or it needs none.
+func (s *Source) CanRestore(e *container.Entry) bool { return !e.HasData() || s.bestCopy(e) != nil }
+
+// ChooseVersion makes e the newest version that the stores have, and reports whether that is older
+// than the last known one. Copies in other destinations stay, since these may come back.
+func (s *Source) ChooseVersion(ctx context.Context, e *container.Entry) (isOlder bool, _ error) {
+	if !e.HasData() {
+		e.Copies = nil
+		return false, nil
+	}
+	best := s.bestCopy(e)
+	if best == nil {
+		return false, ErrNotArchived
+	}
+	if isOlder = best.Version < e.Version; best.Version != e.Version {
+		e.Version, e.Size, e.Mtime = best.Version, best.Size, s.mtimeOf(ctx, e, best)
+	}
+	// A copy may dissent from one that is gone, so all are judged before any is dropped.
+	e.Copies = slices.DeleteFunc(slices.Clone(e.Copies), func(c container.Copy) bool {
+		_, isListed := s.stores[c.Destination]
+		return c.Version != e.Version || isListed && !s.has(&c) || inode.Dissents(e, &c)
+	})
+	withMtimes(e)
+	return isOlder, nil
+}
+
+// mtimeCache has the mtimes of the files of some objects, by the offsets of their data.
+type mtimeCache struct {
+	of    map[destination.Place]map[int64]container.Time
+	files int
+}
+
+const maxCachedMtimes = 1 << 20
+
+// mtimeOf returns the mtime that a file had with the version of a copy.
+func (s *Source) mtimeOf(ctx context.Context, e *container.Entry, c *container.Copy) container.Time {
+	for _, o := range e.Copies {
+		if o.Version == c.Version && o.Mtime != (container.Time{}) {
+			return o.Mtime
+		}
+	}
+	at := destination.PlaceOf(c)
+	if s.mtimes.of == nil || s.mtimes.files > maxCachedMtimes {
+		s.mtimes = mtimeCache{of: make(map[destination.Place]map[int64]container.Time)}
+	}
+	if s.mtimes.of[at] == nil {
+		// The object may be of an earlier volume, with other inode numbers, so offsets are the keys.
+		times := make(map[int64]container.Time)
+		err := s.stores[at.Destination].ReadIndex(ctx, s.Objects[at], func(_ uint64, e *container.Entry) error {
+			if n := len(e.Copies) - 1; n >= 0 && destination.PlaceOf(&e.Copies[n]) == at {
+				times[e.Copies[n].Offset] = e.Mtime
+			}
+			return nil
+		})
+		if err != nil {
+			s.env.Log.Warn("cannot read the index of an object: its older contents get an estimated mtime",
+				"destination", at.Destination, "object", at.Object, "err", err)
+		}
+		s.mtimes.of[at], s.mtimes.files = times, s.mtimes.files+len(times)
+	}
+	if t, ok := s.mtimes.of[at][c.Offset]; ok {
+		return t
+	}
+	// With the mtime of the last change, rsync would take the older contents for the newer ones.
+	return container.Time{min(e.Crtime[0], e.Mtime[0]-1), 0}
+}

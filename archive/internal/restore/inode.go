@@ -1,0 +1,212 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package restore
+
+import (
+	"fmt"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/format"
+)
+
+const (
+	accessACL    = "system.posix_acl_access"
+	defaultACL   = "system.posix_acl_default"
+	capabilities = "security.capability"
+
+	// deepLevels is the depth from which a directory is prepared in its parent. To move one from
+	// elsewhere, the volume and the kernel visit all directories above.
+	deepLevels = 32
+)
+
+// create makes an inode. It prepares the inode under another name and then renames it, so that it
+// appears whole or not at all, and never replaces another. mark may be nil, and runs before the rename.
+func (b *builder) create(e *container.Entry, at spot, mark func(format.Ino) error) (format.Ino, error) {
+	v := b.env.Volume
+	home, tmp, ino, err := b.prepare(e, at.dir)
+	if err != nil {
+		return 0, err
+	}
+	lost, err := b.fill(ino, e)
+	if err == nil && mark != nil {
+		err = mark(ino)
+	}
+	if err == nil {
+		err = b.mayPublish()
+	}
+	if err == nil {
+		err = v.Rename(home, tmp, at.dir.ino, at.name)
+	}
+	if err != nil {
+		_ = v.Remove(home, tmp)
+		return 0, err
+	}
+	b.reportXattrs(at.path(), lost)
+	return ino, nil
+}
+
+func (b *builder) reportXattrs(path string, lost error) {
+	if lost != nil {
+		b.fail("a file is back without some of its xattrs", path, lost)
+	}
+}
+
+// prepare makes an empty inode that only root can use.
+func (b *builder) prepare(e *container.Entry, parent *dir) (home format.Ino, tmp string, ino format.Ino, err error) {
+	v := b.env.Volume
+	if isDir(e) && parent.depth >= deepLevels {
+		tmp = fmt.Sprint(".scoutfs-restore-", e.Ino)
+		ino, err = b.prepareInPlace(parent.ino, tmp)
+		return parent.ino, tmp, ino, err
+	}
+	if home, err = b.worker.Home(); err != nil {
+		return 0, "", 0, err
+	}
+	b.prepared++ // a name that could not be removed must not stop the next inode
+	if tmp = fmt.Sprint("new-", b.prepared); e.Type() == unix.S_IFLNK {
+		ino, err = v.Symlink(home, tmp, string(e.Target))
+	} else {
+		ino, err = v.Mknod(home, tmp, e.Type()|0o600, e.Rdev)
+	}
+	return home, tmp, ino, err
+}
+
+// prepareInPlace makes a directory in a parent that a user may change at any time.
+func (b *builder) prepareInPlace(parent format.Ino, name string) (format.Ino, error) {
+	v := b.env.Volume
+	ino, err := v.Mknod(parent, name, unix.S_IFDIR|0o700, 0)
+	if err == unix.EEXIST { // an interrupted run has left it
+		if st, _ := v.Lookup(parent, name); st.Type() == unix.S_IFDIR && v.Remove(parent, name) == nil {
+			ino, err = v.Mknod(parent, name, unix.S_IFDIR|0o700, 0)
+		}
+	}
+	if err != nil {
+		return 0, err
+	}
+	st, err := v.Stat(ino)
+	if err != nil {
+		return 0, err
+	}
+	if list, err := env.List(v, ino); err != nil || len(list) > 0 || st.UID != 0 || st.Mode&0o77 != 0 {
+		return 0, fmt.Errorf("another program has replaced the new directory: %w", unix.EAGAIN)
+	}
+	for _, inherited := range []string{accessACL, defaultACL} {
+		if err := env.Ignore(v.RemoveXattr(ino, inherited), unix.ENODATA, unix.EOPNOTSUPP); err != nil {
+			return 0, err
+		}
+	}
+	return ino, nil
+}
+
+// fill gives an inode the attributes and copies of e. lost is about the first xattr that it cannot have.
+func (b *builder) fill(ino format.Ino, e *container.Entry) (lost, _ error) {
+	v := b.env.Volume
+	if e.Type() == unix.S_IFREG || isDir(e) {
+		if err := b.setData(ino, e); err != nil {
+			return nil, err
+		}
+	}
+	if err := v.Chown(ino, e.UID, e.GID); err != nil { // first: it clears set-user-id and capabilities
+		return nil, err
+	}
+	mode := e.Mode & 0o7777
+	if xattrOf(e, accessACL) != nil {
+		mode &^= 0o77 // the ACL brings them back; without it they would admit other users than it does
+	}
+	if e.Type() != unix.S_IFLNK {
+		if err := v.Chmod(ino, mode); err != nil {
+			return nil, err
+		}
+	}
+	for _, x := range e.Xattrs {
+		if inode.IsMark(string(x.Name)) {
+			continue
+		}
+		if err := v.SetXattr(ino, string(x.Name), x.Value); err != nil && lost == nil {
+			lost = fmt.Errorf("set xattr %.255q: %v", x.Name, err) // its ENOSPC need not stop other files
+		}
+	}
+	return lost, v.SetTimes(ino, e.Atime, e.Mtime)
+}
+
+func xattrOf(e *container.Entry, name container.Name) []byte {
+	if i := slices.IndexFunc(e.Xattrs, func(x container.Xattr) bool { return x.Name == name }); i >= 0 {
+		return e.Xattrs[i].Value
+	}
+	return nil
+}
+
+func (b *builder) setData(ino format.Ino, e *container.Entry) error {
+	v := b.env.Volume
+	x := format.IocAttrX{
+		Mask:      (format.IocAttrCrtime | format.IocAttrProjectID) & v.AttrMask(),
+		CrtimeSec: uint64(e.Crtime[0]), CrtimeNsec: uint32(e.Crtime[1]),
+		ProjectID: e.Project, DataVersion: max(e.Version, 1), Size: uint64(e.Size),
+	}
+	if e.Size > 0 && !isDir(e) {
+		x.Mask |= format.IocAttrDataVersion | format.IocAttrSize
+	}
+	if e.HasData() {
+		x.Flags = format.IocAttrSizeOffline
+	}
+	if err := v.SetAttrX(ino, x); err != nil || !e.HasData() {
+		return err
+	}
+	attrs, err := v.Attrs(ino)
+	if err != nil {
+		return err
+	}
+	if ino > b.last { // a dump must not stop below this inode
+		var last format.Ino
+		if err := b.state.Note("restored", &last); err != nil {
+			return err
+		}
+		last = max(last, ino|(format.LockGroup-1))
+		if err := b.state.SetNote("restored", last); err != nil {
+			return err
+		}
+		b.last = last
+	}
+	for _, c := range e.Copies {
+		c.DataSeq = attrs.DataSeq
+		if err := b.inodes.AddCopy(ino, &c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// retain comes last, since a file under retention cannot get names. It can be repeated.
+func (b *builder) retain(ino format.Ino, e *container.Entry) error {
+	v := b.env.Volume
+	if !e.Retention {
+		return nil
+	}
+	if attrs, err := v.Attrs(ino); err != nil || attrs.Retention {
+		return err
+	}
+	x := format.IocAttrX{Mask: format.IocAttrBits, Bits: format.IocAttrRetention}
+	return env.Wrap(v.SetAttrX(ino, x), "set retention")
+}
+
+// dropPrivileges takes from a file what would give its users the rights of others, and says what that
+// was. The file may have been removed because it was dangerous.
+func dropPrivileges(e *container.Entry) (dropped []string) {
+	if e.Mode&unix.S_ISUID != 0 {
+		dropped = append(dropped, "set-user-id")
+	}
+	if e.Mode&unix.S_ISGID != 0 {
+		dropped = append(dropped, "set-group-id")
+	}
+	if xattrOf(e, capabilities) != nil {
+		dropped = append(dropped, "capabilities")
+	}
+	e.Mode &^= unix.S_ISUID | unix.S_ISGID
+	e.Xattrs = slices.DeleteFunc(e.Xattrs, func(x container.Xattr) bool { return x.Name == capabilities })
+	return dropped
+}

@@ -1,0 +1,141 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package restore
+
+import (
+	"fmt"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+)
+
+// position is where a name is now, or will be when its directories are back.
+type position struct {
+	path    string
+	depth   int
+	matched int // how many names of the path to undelete it starts with; -1 if it has left that path
+}
+
+// locator finds the positions of names. It visits each directory once.
+type locator struct {
+	volume    env.Volume
+	top       []string        // the path to undelete
+	deleted   catalog.Entries // directories
+	remade    map[format.Ino]remade
+	alive     map[format.Ino]bool      // of directories
+	positions map[format.Ino]*position // of directories; nil if that is not known
+}
+
+// remade is a directory that an undelete has made in the place of a deleted one.
+type remade struct {
+	ino        format.Ino
+	isFinished bool // it has got its times
+}
+
+func (r remade) mark(v env.Volume, old format.Ino) error {
+	return v.SetHidden(r.ino, inode.RemadeMark, fmt.Sprint(old, r.isFinished), 0)
+}
+
+func newLocator(v env.Volume, top string) (*locator, error) {
+	t := &locator{
+		volume: v, remade: make(map[format.Ino]remade), alive: make(map[format.Ino]bool),
+		positions: map[format.Ino]*position{format.RootIno: {path: "."}},
+	}
+	if top != "." {
+		t.top = strings.Split(top, "/")
+	}
+	if err := env.Ignore(v.Commit(), unix.EROFS); err != nil { // a search finds only what is committed
+		return nil, err
+	}
+	return t, v.Search(inode.RemadeMark, func(inos []format.Ino) error {
+		for _, ino := range inos {
+			if t.isDeleted(ino) {
+				continue
+			}
+			// If the mark cannot be read, the directory counts as one that its owner has made.
+			_ = v.Xattrs(ino, false, func(x client.Xattr) bool {
+				old, r := format.Ino(0), remade{ino: ino}
+				if _, err := fmt.Sscan(string(x.Value), &old, &r.isFinished); x.Name == inode.RemadeMark && err == nil {
+					t.remade[old] = r
+				}
+				return false
+			})
+		}
+		return nil
+	})
+}
+
+func (t *locator) isDeleted(ino format.Ino) bool {
+	st, err := t.volume.Stat(ino)
+	return env.IsGone(err) || err == nil && st.Nlink == 0
+}
+
+// present returns the inode that is a directory of the archive's entries today, or 0.
+func (t *locator) present(old format.Ino) format.Ino {
+	if r, ok := t.remade[old]; ok {
+		return r.ino
+	}
+	isAlive, ok := t.alive[old]
+	if !ok {
+		isAlive = !t.isDeleted(old)
+		t.alive[old] = isAlive
+	}
+	if isAlive {
+		return old
+	}
+	return 0
+}
+
+func (t *locator) step(p position, name string) position {
+	next := position{join(p.path, name), p.depth + 1, p.matched}
+	switch {
+	case p.depth == 0 && name == container.Dir:
+		next.matched = -1
+	case p.matched < 0, p.matched == len(t.top):
+	case name == t.top[p.matched]:
+		next.matched++
+	default:
+		next.matched = -1
+	}
+	return next
+}
+
+// of returns the position of a link. If its directory cannot be found, the recorded path counts.
+func (t *locator) of(l container.Link) position {
+	if p := t.ofDir(l.Dir); p != nil {
+		return t.step(*p, baseOf(l))
+	}
+	p := position{path: "."}
+	for name := range strings.SplitSeq(string(l.Path), "/") {
+		p = t.step(p, name)
+	}
+	return p
+}
+
+func (t *locator) ofDir(old format.Ino) *position {
+	if p, ok := t.positions[old]; ok {
+		return p
+	}
+	t.positions[old] = nil // entries of different times may form a loop
+	if ino := t.present(old); ino != 0 {
+		var up client.Name
+		if t.volume.Names(ino, func(n client.Name) bool { up = n; return false }) == nil && up.Dir != 0 {
+			if parent := t.ofDir(up.Dir); parent != nil {
+				t.positions[old] = new(t.step(*parent, up.Name))
+			}
+		}
+	} else if e := t.deleted[old]; e != nil && len(e.Links) > 0 {
+		t.positions[old] = new(t.of(e.Links[0]))
+	}
+	return t.positions[old]
+}
+
+// isInside reports whether a link is at or below the path to undelete.
+func (t *locator) isInside(l container.Link) bool { return t.of(l).matched == len(t.top) }
