@@ -96,6 +96,8 @@ func (l *lineage) follows(ctx context.Context, other *lineage) (bool, error) {
 		return l.nr > other.nr, nil
 	case took || gave:
 		return took, nil
+	case slices.ContainsFunc(l.earlier, func(fsid container.Sum) bool { return slices.Contains(other.earlier, fsid) }):
+		return false, nil // both were restored from one volume
 	}
 	// The destination was added after a restore. Its volume has never written to the other one, so
 	// it knows an object there only if it descends from that one's owner.

@@ -22,66 +22,99 @@ func NameOf(l container.Link) Name {
 	return Name{l.Dir, string(l.Path[strings.LastIndexByte(string(l.Path), '/')+1:])}
 }
 
+// search is the state of [Catalog.Predecessors].
+type search struct {
+	*Catalog
+	wanted  map[Name]bool
+	isHeld  map[Name]bool // by any inode of the dump that was read last
+	found   Entries
+	holders map[Name][]holder
+}
+
+// holder says that an inode had a name when an entry was made.
+type holder struct {
+	entry *container.Entry
+	link  container.Link
+}
+
 // Predecessors returns, for names whose files have no data in the stores, the last files that had
 // these names and have data there. The links of each are the names that it is the answer for.
 //
 // It goes back one dump at a time. A dump that lacks a name ends the search for it, so a file that is
 // merely new costs only the dumps since it was made.
 func (c *Catalog) Predecessors(ctx context.Context, names []Name) (Entries, error) {
-	wanted := make(map[Name]bool)
+	s := &search{c, make(map[Name]bool), make(map[Name]bool), make(Entries), make(map[Name][]holder)}
 	for _, name := range names {
-		wanted[name] = true
+		s.wanted[name] = true
 	}
-	found := make(Entries)
-	holders := make(map[Name]*container.Entry)
-	links := make(map[Name]container.Link)
-	isHeld := make(map[Name]bool)
-	isCandidate := func(e *container.Entry) (ok bool) {
-		for _, l := range e.Links {
-			if wanted[NameOf(l)] {
-				isHeld[NameOf(l)], ok = true, true
-			}
-		}
-		return ok && e.HasData() && c.CanRestore(e)
-	}
-	add := func(e *container.Entry) {
-		for _, l := range e.Links {
-			if name := NameOf(l); wanted[name] && (holders[name] == nil || NewestFirst(e, holders[name]) < 0) {
-				holders[name], links[name] = e, l
-			}
-		}
-		found.add(e)
-	}
-	for i, last := c.base, uncovered; i >= -1 && len(wanted) > 0; i, last = i-1, i {
-		list := c.objectsOf(i+1, last)
-		if i < 0 {
-			list = c.withoutOldCold(list)
-		}
-		c.readIndexes(ctx, list, func(e *container.Entry) {
-			if isCandidate(e) {
-				add(e)
-			}
+	for i, last := c.base, uncovered; i >= -1 && len(s.wanted) > 0; i, last = i-1, i {
+		isWhole := s.read(ctx, i, last)
+		maps.DeleteFunc(s.wanted, func(name Name, _ bool) bool {
+			return s.lastHolder(name) != nil || isWhole && !s.isHeld[name]
 		})
-		clear(isHeld)
-		isWhole := false
-		if i >= 0 {
-			entries, ok := c.collect(ctx, c.dumps[i], isCandidate)
-			for _, e := range entries {
-				add(e)
-			}
-			isWhole = ok && !c.dumps[i].isPartial()
-		}
-		maps.DeleteFunc(wanted, func(name Name, _ bool) bool { return holders[name] != nil || isWhole && !isHeld[name] })
 	}
-	for _, e := range found {
-		e.Links = nil
-	}
+	answers := make(Entries)
 	for _, name := range names {
-		if e := holders[name]; e != nil {
-			found[e.Ino].Links = append(found[e.Ino].Links, links[name])
-			delete(holders, name)
+		if h := s.lastHolder(name); h != nil {
+			ino := h.entry.Ino
+			if answers[ino] == nil {
+				answers[ino] = new(*s.found[ino])
+				answers[ino].Links = nil
+			}
+			answers[ino].Links = append(answers[ino].Links, h.link)
+			delete(s.holders, name)
 		}
 	}
-	maps.DeleteFunc(found, func(_ format.Ino, e *container.Entry) bool { return e.Links == nil })
-	return found, ctx.Err()
+	return answers, ctx.Err()
+}
+
+// read reads dump i, unless i is -1, and the objects after it up to a generation. It reports whether
+// the dump had all inodes.
+func (s *search) read(ctx context.Context, i, last int) bool {
+	list := s.objectsOf(i+1, last)
+	if i < 0 {
+		list = s.withoutOldCold(list)
+	}
+	s.readIndexes(ctx, list, func(e *container.Entry) {
+		if s.isCandidate(e) {
+			s.add(e)
+		}
+	})
+	if i < 0 {
+		return false
+	}
+	clear(s.isHeld)
+	entries, ok := s.collect(ctx, s.dumps[i], s.isCandidate)
+	for _, e := range entries {
+		s.add(e)
+	}
+	return ok && !s.dumps[i].isPartial()
+}
+
+func (s *search) isCandidate(e *container.Entry) (ok bool) {
+	for _, l := range e.Links {
+		if s.wanted[NameOf(l)] {
+			s.isHeld[NameOf(l)], ok = true, true
+		}
+	}
+	return ok && e.HasData() && len(e.Copies) > 0
+}
+
+func (s *search) add(e *container.Entry) {
+	for _, l := range e.Links {
+		if name := NameOf(l); s.wanted[name] {
+			s.holders[name] = append(s.holders[name], holder{e, l})
+		}
+	}
+	s.found.add(e)
+}
+
+// lastHolder judges each inode by all its entries: an old one does not know that its copy dissents.
+func (s *search) lastHolder(name Name) (last *holder) {
+	for _, h := range s.holders[name] {
+		if (last == nil || NewestFirst(h.entry, last.entry) < 0) && s.CanRestore(s.found[h.entry.Ino]) {
+			last = &h
+		}
+	}
+	return last
 }

@@ -84,7 +84,8 @@ func (s *Summary) MayLack(ino format.Ino) bool {
 	return i < len(s.Unreadable) && s.Unreadable[i].First <= ino
 }
 
-func (s *Summary) isValid() bool {
+// IsValid reports whether a summary that was decoded makes sense.
+func (s *Summary) IsValid() bool {
 	for i, r := range s.Unreadable {
 		if r.First > r.Last || i > 0 && r.First <= s.Unreadable[i-1].Last {
 			return false
@@ -106,7 +107,7 @@ func ReadSummary(ctx context.Context, s destination.Store, id string) (*Summary,
 	if err := s.GetJSON(ctx, key, sum); err != nil {
 		return nil, err
 	}
-	if !sum.isValid() {
+	if !sum.IsValid() {
 		return nil, fmt.Errorf("%v: %s is not the summary of a dump: %w", s, key, container.ErrDamaged)
 	}
 	sum.ID = id // the entries are beside the summary, whatever that says

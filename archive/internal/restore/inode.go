@@ -19,8 +19,8 @@ const (
 	defaultACL   = "system.posix_acl_default"
 	capabilities = "security.capability"
 
-	// deepLevels is the depth from which a directory is prepared in its parent. To move one from
-	// elsewhere, the volume and the kernel visit all directories above.
+	// deepLevels is the depth from which directories are prepared in their parents, and files are
+	// linked there. For a rename from elsewhere, the volume and the kernel visit all directories above.
 	deepLevels = 32
 )
 
@@ -39,11 +39,16 @@ func (b *builder) create(e *container.Entry, at spot, mark func(format.Ino) erro
 	if err == nil {
 		err = b.mayPublish()
 	}
-	if err == nil {
+	isLinked := !isDir(e) && at.dir.depth >= deepLevels
+	if err == nil && isLinked {
+		err = v.Link(ino, at.dir.ino, at.name)
+	} else if err == nil {
 		err = v.Rename(home, tmp, at.dir.ino, at.name)
 	}
+	if err != nil || isLinked {
+		_ = v.Remove(home, tmp) // otherwise when this member exits
+	}
 	if err != nil {
-		_ = v.Remove(home, tmp)
 		return 0, err
 	}
 	b.reportXattrs(at.path(), lost)

@@ -1,0 +1,287 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/format"
+)
+
+func (h *host) watchUndelete(name string, hook func(*simtest.Process, simtest.Call) error) *restoreRun {
+	return watched(h, hook, func(p *simtest.Process) (Report, error) { return runIn(p, undelete(name)) })
+}
+
+// undeleteList returns what an undelete prints.
+func (h *host) undeleteList(name string, dryRun bool) (paths []string) {
+	h.t.Helper()
+	h.run(func(ctx context.Context, a *Archive) (Report, error) {
+		return a.Undelete(ctx, mounted(name), dryRun, func(path string) { paths = append(paths, path) })
+	})
+	return paths
+}
+
+// aclFor returns an ACL of mode 750 in which one more user may read and search.
+func aclFor(uid uint32) string {
+	b := binary.LittleEndian.AppendUint32(nil, 2)
+	for _, e := range [][3]uint32{{1, 7, 1<<32 - 1}, {2, 5, uid}, {4, 0, 1<<32 - 1}, {0x10, 5, 1<<32 - 1}, {0x20, 0, 1<<32 - 1}} {
+		b = binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(b, e[0]|e[1]<<16), e[2])
+	}
+	return string(b)
+}
+
+const (
+	accessACLName  = "system.posix_acl_access"
+	defaultACLName = "system.posix_acl_default"
+)
+
+func TestUndeleteRestoresDirectoriesOfAllNames(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		u := w.As(5, 6)
+		u.Write("t/a/sub/f", []byte("data"))
+		u.Link("t/a/sub/f", "t/b/sub/f")
+		w.Chmod("t/b", 0o2750)
+		w.SetXattr("t/b/sub", accessACLName, aclFor(9))
+		w.Touch("t/b/sub", time.Unix(1e9, 5))
+		w.run(runNow)
+		w.Remove("t")
+		planned := w.undeleteList("t", true)
+		w.expectNames(".", "")
+		if made := w.undeleteList("t", false); len(made) != 6 || !slices.Equal(made, planned) {
+			t.Errorf("made %v, and the dry run says %v", made, planned)
+		}
+		w.expectAccess("t/b", 0o2750, 5, 6)
+		w.expectAccess("t/b/sub", 0o750, 5, 6)
+		if w.Xattrs("t/b/sub")[accessACLName] != aclFor(9) || w.Stat("t/b/sub").Mtime != [2]int64{1e9, 5} ||
+			w.Stat("t/b/sub/f").Ino != w.Stat("t/a/sub/f").Ino {
+			t.Error("an ACL, a time or a link is lost")
+		}
+		if _, err := w.try(undelete("t")); !errors.Is(err, syscall.ENOENT) {
+			t.Errorf("the second undelete: %v", err)
+		}
+
+		w.run(runNow)
+		w.Remove("t")
+		w.run(undelete("t/b/sub/f"))
+		w.expectNames("t", "b")
+		w.expectAccess("t/b", 0o2750, 5, 6)
+		w.expectTexts("t/b/sub/f", "data")
+	})
+}
+
+func TestUndeleteJudgesNewDirectories(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		remake := func(uid, gid, mode uint32) func(string) {
+			return func(dir string) { w.As(uid, gid).Mkdir(dir); w.Chmod(dir, mode) }
+		}
+		cases := map[string]struct {
+			mode   uint32
+			change func(dir string)
+			isUsed bool
+		}{
+			"same":        {0o750, remake(1, 1, 0o750), true},
+			"closed":      {0o750, remake(1, 2, 0o700), true},
+			"stranger":    {0o755, remake(2, 1, 0o700), false},
+			"open":        {0o700, remake(1, 1, 0o711), false},
+			"other group": {0o750, remake(1, 2, 0o750), false},
+			"not sticky":  {0o1777, remake(1, 1, 0o777), false},
+			"acl":         {0o750, func(dir string) { remake(1, 1, 0o750)(dir); w.SetXattr(dir, accessACLName, aclFor(2)) }, false},
+			"symlink":     {0o755, func(dir string) { w.As(1, 1).Symlink("same", dir) }, false},
+		}
+		for dir, c := range cases {
+			w.As(1, 1).Write(dir+"/sub/f", []byte(dir))
+			w.Chmod(dir, c.mode)
+		}
+		w.run(runNow)
+		for dir, c := range cases {
+			w.Remove(dir)
+			c.change(dir)
+		}
+		r := w.watchUndelete(".", nil).expectFailures(12)
+		for dir, c := range cases {
+			if w.Exists(dir+"/sub") != c.isUsed {
+				t.Errorf("%s: used is %v", dir, !c.isUsed)
+			}
+		}
+		r.expectLogged("user 2 has made a directory", "/mnt/stranger/sub/f")
+		w.expectTexts("same/sub/f", "same")
+	})
+}
+
+func TestUndeleteFollowsDirectories(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		for _, name := range []string{"home/f", "home/sub/g", "home/sub/h"} {
+			w.As(1, 1).Write(name, []byte(name))
+		}
+		w.Touch("home/sub", time.Unix(1e9, 0))
+		w.run(runNow)
+		w.Remove("home/f")
+		w.Remove("home/sub")
+		w.Rename("home", "moved")
+		w.As(2, 2).Mkdir("home")
+		if _, err := w.try(undelete("home")); !errors.Is(err, syscall.ENOENT) {
+			t.Errorf("an undelete in the new directory: %v", err)
+		}
+
+		// The directory that the undelete has made moves away during that run, which then dies.
+		var files atomic.Int64
+		w.watchUndelete("moved/sub", func(p *simtest.Process, c simtest.Call) error {
+			if c.Op == "Lookup" && (c.Name == "g" || c.Name == "h") {
+				if files.Add(1) == 1 {
+					w.Rename("moved/sub", "moved/renamed")
+					w.As(2, 2).Mkdir("moved/sub")
+				} else {
+					p.Kill()
+				}
+			}
+			return nil
+		})
+		if names := w.List("moved/renamed"); len(names) != 1 {
+			t.Fatalf("the first run has made %v", names)
+		}
+		w.watchUndelete("moved", nil).expectFailures(0)
+		w.expectNames("home", "")
+		w.expectNames("moved/sub", "")
+		w.expectTexts("moved/f", "home/f", "moved/renamed/g", "home/sub/g", "moved/renamed/h", "home/sub/h")
+		if got := w.Stat("moved/renamed").Mtime; got != [2]int64{1e9, 0} {
+			t.Errorf("the directory has the mtime %v", got)
+		}
+	})
+}
+
+func TestUndeleteDropsPrivileges(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		for name, mode := range map[string]uint32{"uid": 0o4755, "gid": 0o2755, "caps": 0o755} {
+			w.writeText(name, name)
+			w.Chmod(name, mode)
+		}
+		w.SetXattr("caps", "security.capability", "\x01\x00\x00\x02\x00\x20"+strings.Repeat("\x00", 14))
+		w.run(runNow)
+		restored := w.restore(false, store1)
+		restored.expectAccess("uid", 0o4755, 0, 0)
+		says := map[string]string{"uid": "set-user-id", "gid": "set-group-id", "caps": "capabilities"}
+		for name := range says {
+			w.Remove(name)
+		}
+		r := w.watchUndelete(".", nil).expectFailures(0)
+		for name, text := range says {
+			w.expectAccess(name, 0o755, 0, 0)
+			r.expectLogged("without its "+text, "/mnt/"+name)
+		}
+		if w.Xattrs("caps")["security.capability"] != "" || restored.Xattrs("caps")["security.capability"] == "" {
+			t.Error("only a restore should bring capabilities back")
+		}
+	})
+}
+
+func TestUndeleteStopsWhenTakenForDead(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.writeText("f", "data")
+		w.run(runNow)
+		w.Remove("f")
+		var isRecorded atomic.Bool
+		r := w.watchUndelete("f", func(_ *simtest.Process, c simtest.Call) error {
+			if c.Op == "SetHidden" {
+				isRecorded.Store(true)
+			}
+			if c.Op == "Lookup" && c.Name == "exclusive" && isRecorded.Load() {
+				return syscall.ENOENT
+			}
+			return nil
+		})
+		if !errors.Is(r.err, syscall.EBUSY) || w.Exists("f") {
+			t.Errorf("the undelete goes on although a repack may run: %v", r.err)
+		}
+	})
+}
+
+func TestUndeleteReportsWhatItLeavesOut(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		for _, name := range []string{"good", "taken", "bare/f", "a/b/f"} {
+			w.writeText(name, name)
+		}
+		w.run(runNow)
+		w.writeText("never copied", "x")
+		w.run(dumpLater, dumpLater)
+		w.store2.Set(simtest.Condition{Down: true})
+		rewriteDump(t, w.store1, func(d *storedDump) {
+			for _, e := range d.entries {
+				e.Seq++
+			}
+			d.entry("a").Links[0].Dir = d.entry("a/b").Ino
+			d.entry("bare/f").Links[0].Dir = 1 << 40
+		})
+		w.store1.SetBytes(w.store1.Keys(destination.DumpsPrefix)[1], []byte("rot"))
+		for _, name := range []string{"good", "never copied", "bare", "a"} {
+			w.Remove(name)
+		}
+		w.replaceText("taken", "new")
+		r := w.watchUndelete(".", nil)
+		r.expectLogged("cannot search a destination", "copy2")
+		r.expectLogged("files that only it has are left out", "cannot read a dump")
+		r.expectLogged("no copy of its data", "never copied")
+		r.expectLogged("its name is taken", "/mnt/taken")
+		w.expectTexts("good", "good", "taken", "new")
+	})
+}
+
+// A chain of directories takes a fixed number of calls for each, and none that climbs the chain.
+func TestDeepDirectoriesTakeLinearTime(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		const levels, name = 100, "a directory with a name that makes the paths longer than the limit"
+		w.run(runNow, dumpLater)
+		rewriteDump(t, w.store1, func(d *storedDump) {
+			parent := format.RootIno
+			for i := range format.Ino(levels) {
+				e := &container.Entry{Ino: 1<<40 + i, Seq: d.Seq, Mode: syscall.S_IFDIR | 0o755, UID: 3, GID: 4}
+				e.Links = []container.Link{{Dir: parent, Path: container.Name(fmt.Sprint("lost+found/", parent, "/", name))}}
+				if i == levels-2 {
+					e.Xattrs = []container.Xattr{{Name: defaultACLName, Value: []byte(aclFor(9))}}
+				}
+				d.entries, parent = append(d.entries, e), e.Ino
+			}
+			d.entries = append(d.entries, &container.Entry{Ino: 1 << 41, Seq: d.Seq, Mode: syscall.S_IFIFO | 0o600,
+				Links: []container.Link{{Dir: parent, Path: "fifo"}}})
+		})
+		var calls, moves atomic.Int64
+		count := func(_ *simtest.Process, c simtest.Call) error {
+			if calls.Add(1); c.Op == "Rename" && strings.HasPrefix(c.Name, "new-") {
+				moves.Add(1)
+			}
+			return nil
+		}
+		if n := len(w.undeleteList(".", true)); n != levels+1 {
+			t.Errorf("the dry run finds %d inodes", n)
+		}
+		for _, run := range []func() *restoreRun{
+			func() *restoreRun { return restoreInto(w.emptyVolume("restored"), count, store1) },
+			func() *restoreRun { return w.watchUndelete(".", count) },
+		} {
+			r := run().expectFailures(0)
+			if n, m := calls.Swap(0), moves.Swap(0); n > 20*levels || m != 32 {
+				t.Errorf("%s: %d calls, and %d inodes were moved", r.Name, n, m)
+			}
+			last := strings.Repeat(name+"/", levels)
+			r.expectAccess(last, 0o755, 3, 4)
+			if n := r.Stat(last + "fifo").Nlink; n != 1 {
+				t.Errorf("the file has %d links", n)
+			}
+			if got := r.Xattrs(last); got[accessACLName]+got[defaultACLName] != "" {
+				t.Errorf("the last directory has inherited %v", slices.Collect(maps.Keys(got)))
+			}
+		}
+	})
+}
