@@ -408,6 +408,24 @@ func TestRestoreBringsBackPredecessors(t *testing.T) {
 	}
 }
 
+func TestRestoreBringsBackFilesOfReplacedDirectories(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.As(1, 1).Write("d/own", []byte("old"))
+		w.As(2, 2).Write("d/other", []byte("old"))
+		w.run(runNow)
+		w.lagging()
+		w.As(1, 1).Write("new/own", []byte("new"))
+		w.As(1, 1).Write("new/other", []byte("new"))
+		w.Remove("d")
+		w.Rename("new", "d")
+		w.run(runOnce, dumpLater)
+		r := w.trialRestore(store2).expectFailures(1)
+		r.expectNames("d", "own")
+		r.expectAccess("d/own", 0o600, 1, 1)
+		r.expectTexts("d/own", "old")
+	})
+}
+
 func TestRestoreTakesUnreadableInodesFromEarlier(t *testing.T) {
 	for _, isFirstRelease := range []bool{false, true} {
 		simulate(t, func(t *testing.T, w *world) {

@@ -75,7 +75,7 @@ func spotIn(d *dir, name string) (spot, error) {
 	return spot{d, name}, nil
 }
 
-// access says who may use an inode.
+// access says which users may use an inode.
 type access struct {
 	mode, uid, gid uint32
 	acl            []byte
@@ -183,7 +183,7 @@ func dirNames(l container.Link) []string {
 }
 
 // standIn returns a directory for a link whose own directory has no entry, at the path that the link
-// recalls. Nothing says who could use the old directory, so only root can use this one.
+// recalls. The old permissions are not known, so only root can use this one.
 func (b *builder) standIn(l container.Link) (d *dir, err error) {
 	names := dirNames(l)
 	if len(names) == 0 || len(l.Path) > 1<<20 {

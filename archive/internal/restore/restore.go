@@ -53,7 +53,8 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 		case c.CanRestore(e):
 			b.restoreFile(e, false)
 		default:
-			b.lacking = append(b.lacking, &container.Entry{Ino: e.Ino, Seq: e.Seq, Seen: e.Seen, Links: e.Links})
+			brief := &container.Entry{Ino: e.Ino, Seq: e.Seq, Seen: e.Seen, UID: e.UID, Links: e.Links}
+			b.lacking = append(b.lacking, brief)
 		}
 		return b.stopped()
 	})
@@ -232,22 +233,23 @@ func (b *rebuild) restorePredecessors() error {
 		o, err := b.look(spot{d, baseOf(l)})
 		return err == nil && o != nil && o.mode&unix.S_IFMT == unix.S_IFREG
 	}
-	var free []catalog.Name
+	var free []*container.Entry
 	for _, e := range b.lacking {
-		for _, l := range e.Links {
-			if !isFilled(l) {
-				free = append(free, catalog.NameOf(l))
-			}
-		}
+		free = append(free, &container.Entry{UID: e.UID, Links: slices.DeleteFunc(slices.Clone(e.Links), isFilled)})
 	}
 	found, err := b.catalog.Predecessors(b.ctx, free)
 	if err != nil {
 		return err
 	}
-	for _, e := range found.Sorted() {
-		if b.stopped() == nil {
-			b.restoreFile(e, true)
+	for _, p := range found {
+		if err := b.stopped(); err != nil {
+			return err
 		}
+		if p.IsElsewhere {
+			makePrivate(p.Entry)
+			b.warn("older contents come from a directory that was replaced: only their owner can use them", p.Path())
+		}
+		b.restoreFile(p.Entry, true)
 	}
 	for _, e := range b.lacking {
 		var left []string
