@@ -223,6 +223,38 @@ func TestRestoreIgnoresClocks(t *testing.T) {
 	}
 }
 
+func TestOnlyUncoveredIndexesAreRead(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
+		w.writeText("old", "old")
+		w.run(runNow, dumpLater, task("repack"))
+		covered := w.store1.Keys(destination.ObjectsPrefix)
+		w.writeText("new", "new")
+		w.run(runNow)
+		want := slices.DeleteFunc(w.store1.Keys(destination.ObjectsPrefix), func(key string) bool {
+			return slices.Contains(covered, key)
+		})
+		if r := w.trialRestore(store1).expectFailures(0); !slices.Equal(r.indexes, want) {
+			t.Errorf("the restore has read %v, want %v", r.indexes, want)
+		}
+		w.Remove("old")
+		r := w.watchUndelete("old", nil).expectFailures(0)
+		if slices.ContainsFunc(r.indexes, func(key string) bool { return slices.Contains(covered, key) }) {
+			t.Errorf("the undelete has read %v", r.indexes)
+		}
+
+		// The search for what a new file may have replaced fetches no cold object with live files.
+		w.run(runNow)
+		w.lagging()
+		w.writeText("pending", "x")
+		w.run(runOnce, task("repack"))
+		w.store2.Set(simtest.Condition{Cold: time.Hour})
+		if r := w.trialRestore(store2).expectFailures(1); len(r.indexes) > 0 {
+			t.Errorf("the restore has asked for %v", r.indexes)
+		}
+	})
+}
+
 func TestRestoreReadsObjectsThatOldDumpsMayLack(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("a", "a")
@@ -338,8 +370,9 @@ func TestRestoreGivesOlderContentsTheirTime(t *testing.T) {
 			r.expectLogged("older contents", "path=f")
 			r.expectTexts("f", "old")
 			rewriteDump(t, w.store2, func(d *storedDump) {
+				covered := d.Covered // so that the index is read only for the mtime
 				d.asFirstRelease()
-				d.Covered = map[string][]string{"copy2": {destination.ObjectID(w.store2.Keys(destination.ObjectsPrefix)[0])}}
+				d.Covered = covered
 			})
 		}
 	})

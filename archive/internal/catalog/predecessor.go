@@ -27,7 +27,7 @@ type search struct {
 	*Catalog
 	wanted  map[Name]bool
 	byPath  map[ownedPath]container.Link // the wanted names again, since a directory may have been replaced too
-	isHeld  map[Name]bool // by any inode of the dump that was read last
+	isHeld  map[Name]bool                // by any inode of the dump that was read last
 	found   Entries
 	holders map[Name][]holder
 }

@@ -40,6 +40,7 @@ type target struct {
 	store destination.Store
 	// covered are its objects whose copies the files had recorded before the dump began.
 	covered []objects.Info
+	hasDump bool
 }
 
 // list must precede a dump. The order is the proof: an object that is listed, and has no intent
@@ -53,6 +54,11 @@ func (m *Tasks) list(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
+	dumps, err := catalog.Dumps(ctx, t.store)
+	if err != nil {
+		return err
+	}
+	t.hasDump = len(dumps) > 0
 	t.covered = slices.DeleteFunc(list, func(o objects.Info) bool {
 		id := destination.ObjectID(o.Key)
 		return intents[destination.Place{Destination: t.name, Object: id}] || destination.ObjectKey(id) != o.Key
@@ -152,6 +158,7 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 		ID: m.env.NewID(), Fsid: container.Sum(m.env.Volume.Fsid()), Seq: seq, Start: m.env.Now(),
 		Policy: m.dir.Policy().Text, Live: make(map[string]map[string]int64), Covered: make(map[string][]string),
 	}}
+	s.HasEarlier = !slices.ContainsFunc(targets, func(t *target) bool { return !t.hasDump })
 	for _, t := range targets {
 		ids := make([]string, len(t.covered))
 		for i, o := range t.covered {
