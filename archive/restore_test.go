@@ -313,27 +313,25 @@ func TestRestorePassesOverDamagedDumps(t *testing.T) {
 
 func TestRestoreFindsLastOwner(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		const store3 = "/store3"
 		w.writeText("old", "old")
-		w.run(runNow)
+		w.run(runNow, dumpLater)
 		second := w.emptyVolume("second")
 		second.Mount.JumpClock(-1000 * time.Hour)
 		if err := failureOf(second.tryRestore(true, store2)); err != nil {
 			t.Fatal(err)
 		}
-		second.EditPolicy(`copy1 = "/store1"`, `copy1 = "/store3"`)
+		second.Mkdir("new")
+		_, _ = second.try(dumpLater) // fails for copy1, which the first volume still owns
+		w.trialRestore(store2, store1).expectFailures(0).expectNames(".", "new old")
+
+		// A destination that the second volume has set up does not know the first.
+		second.EditPolicy(store1, "/store3", store2, "/store4")
 		p := second.Process()
 		if _, err := initialize(p.Ctx, p.Env, nil, false); err != nil {
 			t.Fatal(err)
 		}
-		second.writeText("new", "new")
-		second.run(runNow, dumpLater)
-		w.trialRestore(store2, store1).expectFailures(0).expectNames(".", "new old")
-
-		// A destination that the second volume has added does not know the first.
-		marker := bytes.Replace(w.site.Store(store3).Bytes("scoutfs-archive"), []byte("copy1"), []byte("copy2"), 1)
-		w.site.Store(store3).SetBytes("scoutfs-archive", marker)
-		w.trialRestore(store1, store3).expectFailures(1).expectNames(".", "old")
+		second.run(dumpLater)
+		w.trialRestore(store1, "/store4").expectFailures(0).expectNames(".", "new old")
 
 		w.restore(true, store1)
 		if r := w.trialRestore(store1, store2); r.err == nil || !strings.Contains(r.err.Error(), "name only those of one") {
