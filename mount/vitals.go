@@ -35,6 +35,10 @@ type Vitals struct {
 	CommitsFailing bool     `json:"commits_failing"` // the last attempt has failed
 	DataErrors     uint64   `json:"data_errors"`     // commits that could not write or flush file data
 	Corrupt        uint64   `json:"corrupt"`         // reads that found damaged metadata
+
+	// LongestWait has the seconds for which a program of this mount has waited by now, for offline
+	// "data" and for free "space". It lacks the key if no program waits.
+	LongestWait map[string]float64 `json:"longest_wait_secs,omitempty"`
 }
 
 // Space is the space of a volume.
@@ -75,6 +79,7 @@ func (m *Mount) Vitals() *Vitals {
 		v.Lease = new(max(time.Duration(until)-m.lease.now(), 0).Round(time.Millisecond).Seconds())
 	}
 	v.CommitsFailing = metricsOf(m.engine.Load(), (*txn.Engine).IsFailing)
+	v.LongestWait = metricsOf(m.vol.Load(), longestWaits)
 	c := m.LiveCounters()
 	v.DataErrors, v.Corrupt = c["txn_data_flush_fail"], c["block_cache_corrupt"]+c["txn_corrupt_reads"]
 	for name, n := range c {
@@ -83,6 +88,17 @@ func (m *Mount) Vitals() *Vitals {
 		}
 	}
 	return v
+}
+
+func longestWaits(v *volume.Volume) map[string]float64 {
+	secs := make(map[string]float64)
+	data, space := v.LongestWaits()
+	for what, d := range map[string]time.Duration{"data": data, "space": space} {
+		if d > 0 {
+			secs[what] = d.Round(time.Millisecond).Seconds()
+		}
+	}
+	return secs
 }
 
 // addSlots adds what the quorum blocks say of the mounts, also of those that do not answer.

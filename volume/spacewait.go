@@ -31,10 +31,11 @@ type spaceWaits struct {
 	writebacks atomic.Int64 // those of them that write pages back
 
 	mu      sync.Mutex
-	nextTry time.Time        // +checklocks:mu
-	found   chan struct{}    // closed when a call has found blocks; may be nil; +checklocks:mu
-	needed  map[inoRange]int // see needPages; +checklocks:mu
-	urged   chan struct{}    // closed when needed grows; may be nil; +checklocks:mu
+	starts  map[time.Time]int // how many of the calls have waited since each time; +checklocks:mu
+	nextTry time.Time         // +checklocks:mu
+	found   chan struct{}     // closed when a call has found blocks; may be nil; +checklocks:mu
+	needed  map[inoRange]int  // see needPages; +checklocks:mu
+	urged   chan struct{}     // closed when needed grows; may be nil; +checklocks:mu
 }
 
 // inoRange is the inodes from first to last.
@@ -142,6 +143,7 @@ func (o *op) mayWaitForSpace(w *spaceWaiter, err error) bool {
 	}
 	all.calls.Add(1)
 	w.since = time.Now()
+	all.countStart(w.since, 1)
 	return true
 }
 
@@ -152,6 +154,7 @@ func (o *op) endSpaceWait(w *spaceWaiter, err error) {
 	}
 	all := &o.v.space
 	all.calls.Add(-1)
+	all.countStart(w.since, -1)
 	if o.kernel.Pages {
 		all.writebacks.Add(-1)
 	}

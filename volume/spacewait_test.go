@@ -60,6 +60,9 @@ func (f *fullVolume) wantWaiters(n int) {
 	if got := f.a.v().SpaceWaiters(); got != n {
 		f.t.Errorf("%d calls wait for space, want %d", got, n)
 	}
+	if _, longest := f.a.v().LongestWaits(); n == 0 && longest != 0 {
+		f.t.Errorf("no call waits, but the longest wait is %v", longest)
+	}
 }
 
 // start makes a call, and returns when it has waited for a second.
@@ -69,6 +72,9 @@ func (f *fullVolume) start(call func() error) <-chan error {
 	go func() { done <- call() }()
 	time.Sleep(time.Second)
 	f.wantWaiters(before + 1)
+	if _, longest := f.a.v().LongestWaits(); longest <= time.Duration(before)*time.Second {
+		f.t.Errorf("the first of %d calls has waited for %v", before+1, longest)
+	}
 	return done
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"scoutfs/format"
 )
@@ -29,7 +30,8 @@ type waiter struct {
 	op     uint8  // waitRead ...
 
 	// The mutex of the waiters guards the rest.
-	hidden bool // perhaps no program waits: it is not listed
+	since  time.Time // see [waitStarts]
+	hidden bool      // perhaps no program waits: it is not listed
 	ended  bool
 	err    error       // what its call returns, nil: look again; set before ended
 	then   func(error) // is called with err at the end, and does not block; nil: the call does not wait yet
@@ -49,6 +51,7 @@ type waiters struct {
 	m       map[format.Ino][]*waiter // +checklocks:mu
 	closed  error                    // what all waits end with; +checklocks:mu
 	restart chan struct{}            // see restarted; +checklocks:mu
+	woken   waitStarts               // +checklocks:mu
 }
 
 // add registers a waiter. The caller still holds the locks under which it saw
@@ -64,6 +67,7 @@ func (w *waiters) add(t *waiter) *waiter {
 		t.end()
 		return t
 	}
+	t.since = w.woken.startOf(t)
 	w.m[t.ino] = append(w.m[t.ino], t)
 	return t
 }
@@ -132,6 +136,7 @@ func (w *waiters) wakeIf(ino format.Ino, match func(*waiter) bool) {
 
 func (w *waiters) wakeLocked(ino format.Ino) {
 	for _, t := range w.m[ino] {
+		w.woken.keep(t)
 		t.end()
 	}
 	delete(w.m, ino)
@@ -306,7 +311,7 @@ func (v *Volume) DataWaiting(ino format.Ino, iblock uint64, limit int) []Waiting
 	for _, list := range v.waits.m {
 		for _, t := range list {
 			e := Waiting{t.ino, t.iblock, t.op}
-			if t.op == waitPages || t.hidden || compareWaiting(e, after) <= 0 {
+			if !t.isListed() || compareWaiting(e, after) <= 0 {
 				continue
 			}
 			if len(first) == limit && (limit == 0 || compareWaiting(e, first[limit-1]) > 0) {
