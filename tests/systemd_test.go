@@ -212,7 +212,7 @@ await "umount $dir"
 await '[ -z "$(left "scoutfs*")" ]'
 mv /volume/away /volume/meta
 
-rm /etc/fstab; systemctl daemon-reload
+mv /etc/fstab /etc/fstab.away; systemctl daemon-reload
 systemctl start scoutfs@mnt-archive
 upgrade mounted
 crash
@@ -220,16 +220,49 @@ says 'Status: .the daemon has ended'
 works mounted
 unmount
 [ -z "$(journalctl -b -t scoutfs | grep 'umount failed')" ]
+
+# The agent follows its mount.
+agent=scoutfs-archive@mnt-archive
+serves() { await "scoutfs archive status $dir | grep '^agent .*process'"; }
+systemctl start scoutfs@mnt-archive
+mkdir /volume/copies; scoutfs archive init --to /volume/copies $dir; sync $dir
+systemctl enable --now $agent; serves
+systemctl stop scoutfs@mnt-archive
+[ -z "$(findmnt $dir)" ]
+systemctl start scoutfs@mnt-archive; serves
+crash; works mounted; serves
+systemctl stop scoutfs@mnt-archive
+await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
+
+scoutfs mount -o metadev_path=/volume/meta,quorum_slot_nr=0 /volume/data $dir; serves
+systemctl stop mnt-archive.mount
+await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
+
+mv /etc/fstab.away /etc/fstab; systemctl daemon-reload
+systemctl start $agent
+await "journalctl -b -u $agent | grep 'is not in a mount'"
+[ -z "$(findmnt $dir)" ]
+systemctl stop $agent
+systemctl start mnt-archive.mount; serves
+systemctl stop mnt-archive.mount
+await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
 `
 
 // systemd mounts again after the death of a daemon, from fstab and as a service, also if the
 // first attempt fails, and after an upgrade. After umount no unit remains, whether the mount was dead or not.
+// The archive agent stops and starts with a mount of each kind, and never mounts a volume itself.
 func TestSystemdRestarts(t *testing.T) {
 	v := newVolume(t)
 	c := newSystemdHost(v)
 	out, err := command(limit, "env", "-C", "..", "DESTDIR="+c.root, "PREFIX=/opt", "PROGRAM="+bin, "packaging/install")
 	noError(t, out, err)
-	c.symlink("/opt/lib/systemd/system/scoutfs@.service", "etc/systemd/system/scoutfs@.service")
+	for _, unit := range []string{"scoutfs@.service", "scoutfs-archive@.service"} {
+		c.symlink("/opt/lib/systemd/system/"+unit, "etc/systemd/system/"+unit)
+	}
+	if err := os.Mkdir(filepath.Join(c.root, "etc/systemd/system/service.d"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	c.write("etc/systemd/system/service.d/soon.conf", "[Service]\nRestartSec=1\n")
 	const options = "metadev_path=/volume/meta,quorum_slot_nr=0"
 	c.write("etc/fstab", "/volume/data /mnt/archive scoutfs "+options+",nosuid,_netdev 0 0\n")
 	c.write("etc/scoutfs/mnt-archive.conf", "DATA=/volume/data\nDIR=/mnt/archive\nOPTIONS="+options+"\n")
