@@ -28,6 +28,7 @@ type agent struct {
 	*member
 	loops  sync.WaitGroup
 	leads  atomic.Bool     // it is the coordinator
+	isLost atomic.Bool     // its state directory fails [state.Dir.Check]
 	served map[string]bool // destinations that have their loops
 }
 
@@ -44,9 +45,17 @@ func (a *Archive) Run(ctx context.Context) error {
 	})
 }
 
-// loop starts work that all agents share.
+// loop starts work that all agents share. It rests while the state directory is lost: users could
+// forge jobs, and a repack would not see the intents of agents that have another directory.
 func (g *agent) loop(ctx context.Context, what string, pause time.Duration, fn func() error) {
-	g.loops.Go(func() { g.env.Repeat(ctx, what, pause, fn) })
+	g.loops.Go(func() {
+		g.env.Repeat(ctx, what, pause, func() error {
+			if g.isLost.Load() {
+				return nil
+			}
+			return fn()
+		})
+	})
 }
 
 // lead starts work that only the coordinator does.
@@ -59,18 +68,34 @@ func (g *agent) lead(ctx context.Context, what string, pause time.Duration, fn f
 	})
 }
 
-func (g *agent) start(ctx context.Context) {
-	g.loop(ctx, "reading the policy", queue.Poll, func() error {
-		g.leads.Store(g.queue.Coordinator() == g.worker.Name)
-		err := g.dir.LoadPolicy()
-		for _, name := range g.dir.Policy().Names() {
-			if !g.served[name] {
-				g.served[name] = true
-				g.serve(ctx, name)
-			}
+// followPolicy puts the policy file in force, and starts the loops of new destinations.
+func (g *agent) followPolicy(ctx context.Context) error {
+	err := g.dir.LoadPolicy()
+	if err != nil && g.dir.Check() != nil {
+		g.isLost.Store(true)
+		g.env.Rare.Error("state", "this agent cannot use its state directory, and only recalls for waiting programs", "err", err)
+		return nil
+	}
+	g.leads.Store(g.queue.Coordinator() == g.worker.Name)
+	if g.isLost.Swap(false) {
+		g.env.Log.Info("this agent can use its state directory again")
+	}
+	for _, name := range g.dir.Policy().Names() {
+		if !g.served[name] {
+			g.served[name] = true
+			g.serve(ctx, name)
 		}
-		return err
+	}
+	return err
+}
+
+func (g *agent) start(ctx context.Context) {
+	g.loops.Go(func() {
+		g.env.Repeat(ctx, "reading the policy", queue.Poll, func() error { return g.followPolicy(ctx) })
 	})
+	g.loop(ctx, "writing the policy file again", queue.Poll, func() error { return g.dir.RestorePolicyFile(ctx) })
+	var last reviewed
+	g.loop(ctx, "reviewing the policy", queue.Poll, func() error { return g.review(ctx, &last) })
 	g.lead(ctx, "finding changed files", queue.Poll, func() error { return env.First(g.queue.ReclaimDead(), g.copier.Scan(ctx)) })
 	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.FindRestless(ctx) })
 	g.loop(ctx, "examining files", queue.Poll, func() error { return g.copier.DispatchDue(ctx) })
@@ -95,6 +120,17 @@ func (g *agent) serve(ctx context.Context, name string) {
 			return fn(ctx, name)
 		}
 	}
+	g.loops.Go(func() {
+		g.destinations.Watch(ctx, name, func(err error) {
+			if err != nil {
+				g.env.Log.Error("a destination cannot be used: check it, and its name and address in the policy",
+					"destination", name, "err", err)
+			} else {
+				g.env.Log.Info("a destination can be used again", "destination", name)
+			}
+			_ = g.worker.Announce() // otherwise with the next heartbeat
+		})
+	})
 	g.lead(ctx, "finishing objects in "+name, queue.Poll, whileListed(g.copier.AdoptOrphans))
 	g.loop(ctx, "copying to "+name, queue.Poll, whileListed(g.copier.CopyDue))
 	g.loop(ctx, "staging from "+name, queue.Poll, whileListed(g.recaller.RecallDue))
@@ -122,6 +158,9 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 		wg.Go(func() { _ = m.recaller.ServeWaiters(ctx) }) // the calls below fail too if the mount does
 		if err := a.queue.ReclaimDead(); err != nil {
 			return err
+		}
+		if err := a.dir.RestorePolicyFile(ctx); err != nil {
+			a.env.Log.Warn("cannot write the policy file again: the last good policy stays in force", "err", err)
 		}
 		healErr := m.tasks.HealMarked(ctx)
 		if err := m.copier.Backup(ctx, anyAge, &r); err != nil {

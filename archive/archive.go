@@ -113,7 +113,9 @@ func open(e *env.Env) (*Archive, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = ErrNoArchive; a.dir.ID != "" {
+	if a.dir.ID == "" {
+		err = whyNoArchive(e)
+	} else {
 		err = a.dir.LoadPolicy()
 	}
 	if err != nil {

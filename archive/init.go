@@ -3,12 +3,12 @@
 package archive
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -22,6 +22,8 @@ import (
 // Init gives the volume at path an archive that copies all files to each address, and returns its
 // policy file. Without addresses it prepares the destinations that were added to the policy. takeOver
 // makes this volume the owner of destinations that it was restored from. Init can be repeated.
+//
+// If the volume has lost its state directory, Init takes up the archive that is at the addresses.
 func Init(ctx context.Context, path string, addresses []string, takeOver bool, o Options) (string, error) {
 	e, close, err := onHost(path, o)
 	if err != nil {
@@ -31,25 +33,39 @@ func Init(ctx context.Context, path string, addresses []string, takeOver bool, o
 	return initialize(ctx, e, absolute(addresses), takeOver)
 }
 
+// setup is what Init makes of a volume.
+type setup struct {
+	id     string
+	policy *policy.Policy
+	names  []string // of the destinations to prepare
+}
+
 func initialize(ctx context.Context, e *env.Env, addresses []string, takeOver bool) (string, error) {
 	a, err := newArchive(e)
 	if err != nil {
 		return "", err
 	}
-	p, err := a.policyFor(addresses)
+	var s *setup
+	if a.dir.ID == "" {
+		s, err = a.firstSetup(ctx, addresses, takeOver)
+	} else {
+		s, err = a.nextSetup(addresses)
+	}
 	if err != nil {
 		return "", err
 	}
-	id, stores := cmp.Or(a.dir.ID, env.RandomName()), make(map[string]destination.Store)
-	for name, address := range p.Destinations { // all are checked before anything is written
-		if stores[name], err = a.checkAddress(ctx, destination.Marker{Archive: id, Destination: name}, address); err != nil {
+	stores := make(map[string]destination.Store)
+	for _, name := range s.names { // all are checked before anything is written
+		want := destination.Marker{Archive: s.id, Destination: name}
+		if stores[name], err = a.checkAddress(ctx, want, s.policy.Destinations[name]); err != nil {
 			return "", err
 		}
 	}
-	if err := a.dir.SetUp(id, p.Text); err != nil {
+	if err := a.dir.SetUp(s.id, s.policy.Text); err != nil {
 		return "", err
 	}
-	for _, name := range p.Names() {
+	a.dir.UsePolicy(s.policy) // a policy file that was there may have other addresses
+	for _, name := range s.names {
 		if err := a.destinations.Claim(ctx, name, stores[name], false); err != nil && !(takeOver && errors.Is(err, unix.EPERM)) {
 			return "", err
 		}
@@ -60,23 +76,55 @@ func initialize(ctx context.Context, e *env.Env, addresses []string, takeOver bo
 	return a.PolicyFile(), err
 }
 
-// policyFor returns the policy that Init puts in force.
-func (a *Archive) policyFor(addresses []string) (*policy.Policy, error) {
-	old, err := a.dir.ReadPolicy()
-	if len(addresses) == 0 {
-		if errors.Is(err, unix.ENOENT) {
-			err = ErrNoArchive
+// firstSetup is for a volume that does not know an archive.
+func (a *Archive) firstSetup(ctx context.Context, addresses []string, takeOver bool) (*setup, error) {
+	var p *policy.Policy
+	var err error
+	if len(addresses) > 0 {
+		p, err = policy.Parse([]byte(policy.New(addresses)))
+	} else if p, err = a.dir.ReadPolicy(); errors.Is(err, unix.ENOENT) {
+		err = whyNoArchive(a.env)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if s, err := a.adopt(ctx, p); s != nil || err != nil {
+		return s, err
+	}
+	if err := whyNoArchive(a.env); err != ErrNoArchive {
+		if !takeOver || len(addresses) == 0 {
+			return nil, fmt.Errorf("no address is a destination of this volume (if all those are lost, "+
+				"--take-over begins a new archive): %w", err)
 		}
-		return old, err
+		if p, err = policyWithNewNames(addresses); err != nil {
+			return nil, err
+		}
 	}
-	p, err := policy.Parse([]byte(policy.New(addresses)))
-	switch {
-	case err != nil || a.dir.ID == "":
-		return p, err
-	case old == nil || !maps.Equal(old.Destinations, p.Destinations):
-		return nil, fmt.Errorf("the volume has an archive: add destinations to %s, then run init without --to: %w", a.PolicyFile(), unix.EEXIST)
+	return &setup{env.RandomName(), p, p.Names()}, nil
+}
+
+// nextSetup is for a volume that has an archive.
+func (a *Archive) nextSetup(addresses []string) (*setup, error) {
+	p, err := a.dir.ReadPolicy()
+	if errors.Is(err, unix.ENOENT) {
+		if good, goodErr := a.dir.GoodPolicy(); goodErr == nil {
+			p, err = good, nil
+		}
 	}
-	return old, nil
+	if err != nil {
+		return nil, err
+	}
+	s := &setup{a.dir.ID, p, p.Names()}
+	if len(addresses) == 0 {
+		return s, nil
+	}
+	known := slices.Collect(maps.Values(p.Destinations))
+	if slices.ContainsFunc(addresses, func(address string) bool { return !slices.Contains(known, address) }) {
+		return nil, fmt.Errorf("the volume has an archive: add destinations to %s, then run init without --to: %w",
+			a.PolicyFile(), unix.EEXIST)
+	}
+	s.names = slices.DeleteFunc(s.names, func(name string) bool { return !slices.Contains(addresses, p.Destinations[name]) })
+	return s, nil
 }
 
 func absolute(addresses []string) (list []string) {
@@ -94,8 +142,8 @@ func (a *Archive) checkAddress(ctx context.Context, want destination.Marker, add
 	if err != nil {
 		return s, err
 	}
-	if filepath.IsAbs(address) && a.env.Volume.Contains(address) {
-		return s, fmt.Errorf("%s is in the volume itself: choose another disk: %w", address, unix.EINVAL)
+	if err := destination.CheckOutside(a.env, address); err != nil {
+		return s, err
 	}
 	return s, env.Ignore(s.CheckMarker(has, want), objects.ErrNoMarker)
 }

@@ -11,12 +11,14 @@
 package client
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -84,6 +86,15 @@ func (m *Mount) Dir() string { return m.dir }
 
 // Fsid identifies the volume.
 func (m *Mount) Fsid() uint64 { return m.fsid }
+
+// MountID tells this mount from all others that exist, on any host. Bind mounts and other mount
+// namespaces share it, as they share the programs that wait.
+func (m *Mount) MountID() string { return fmt.Sprintf("%s %d", bootID(), m.dev) }
+
+var bootID = sync.OnceValue(func() []byte {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // all calls need /proc
+	return bytes.TrimSpace(id)
+})
 
 // AttrMask has the bits of SET_ATTR_X that the volume's format version knows.
 func (m *Mount) AttrMask() uint64 { return m.attrMask }

@@ -167,6 +167,9 @@ func (set *Set) Own(ctx context.Context, name string) (Store, error) {
 	if err != nil {
 		return s, err
 	}
+	if err := CheckOutside(set.env, s.String()); err != nil {
+		return s, err
+	}
 	o, _, err := s.Owner(ctx)
 	if v := set.env.Volume; err == nil && uint64(o.Fsid) != v.Fsid() {
 		err = fmt.Errorf("%v belongs to volume %016x; if that is lost, run 'scoutfs archive init --take-over %s': %w",

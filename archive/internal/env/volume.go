@@ -13,6 +13,7 @@ import (
 type Volume interface {
 	Dir() string
 	Fsid() uint64
+	MountID() string
 	AttrMask() uint64
 	MayWait() bool
 	Keep(dir format.Ino) error

@@ -90,7 +90,7 @@ func (w walk) skip(ino format.Ino, why error) error {
 
 // lastInode returns a number that no inode is above, unless the index cannot be read. A mount takes
 // numbers in ranges, and a new inode may not be in the index yet: the cursor covers those that agents
-// have copied, the note those that were restored.
+// have copied, the note those that were restored, and their marks cover them if both were lost.
 func (m *Tasks) lastInode() (last format.Ino, indexErr, _ error) {
 	c, err := copier.ReadCursor(m.dir)
 	if err != nil {
@@ -103,7 +103,8 @@ func (m *Tasks) lastInode() (last format.Ino, indexErr, _ error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	last = max(last, c.MaxIno)
+	marked, _ := inode.LastMarked(m.env.Volume) // a damaged search file must not spoil a dump
+	last = max(last, c.MaxIno, marked)
 	for next := (format.IocWalkEntry{Major: c.Seq}); ; {
 		list, err := m.env.Volume.Changed(next, stable, 1<<14)
 		if len(list) == 0 {

@@ -41,7 +41,8 @@ type Member struct {
 // Note is what a member says of itself.
 type Note struct {
 	Member
-	Level int `json:"level,omitempty"`
+	Level   int    `json:"level,omitempty"`
+	MountID string `json:"mount_id,omitempty"` // the first release has none
 
 	home format.Ino
 }
@@ -50,6 +51,14 @@ type Note struct {
 func (q *Queue) isAlive(m *Member) bool {
 	self := &q.env.Process
 	return q.env.Since(m.Seen).Abs() < memberLease && (m.PIDs != self.Space || self.Exists(m.PID))
+}
+
+// IsHere reports whether a member works on the mount of this process.
+func (q *Queue) IsHere(n *Note) bool {
+	if n.MountID == "" {
+		return n.Host == q.env.Process.Host && n.Mount == q.env.Volume.Dir()
+	}
+	return n.MountID == q.env.Volume.MountID()
 }
 
 // Members returns the members, the oldest first.

@@ -24,18 +24,19 @@ type Worker struct {
 
 	role    string
 	failing func() map[string]string
+	beating env.Lock // so that an older note does not replace a newer one
 }
 
 // Join runs fn with this process as a member. Jobs that it still has afterwards go back to the queue.
 // failing gives the value of [Member.Failing].
 func (q *Queue) Join(ctx context.Context, role string, failing func() map[string]string, fn func(*Worker) error) error {
-	w := &Worker{Queue: q, Name: q.env.NewID(), role: role, failing: failing}
+	w := &Worker{Queue: q, Name: q.env.NewID(), role: role, failing: failing, beating: env.NewLock(1)}
 	if _, err := w.beat(); err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	wg.Go(func() { q.env.Repeat(ctx, "heartbeat", Heartbeat, func() error { _, err := w.beat(); return err }) })
+	wg.Go(func() { q.env.Repeat(ctx, "heartbeat", Heartbeat, w.Announce) })
 	err := fn(w)
 	stop()
 	wg.Wait()
@@ -48,18 +49,25 @@ func (q *Queue) Join(ctx context.Context, role string, failing func() map[string
 
 // beat renews the member's note, and makes its directory again if it was taken for dead.
 func (w *Worker) beat() (home format.Ino, _ error) {
+	defer w.beating.Acquire()()
 	members, err := w.dir.Sub(state.MembersDir)
 	if err != nil {
 		return 0, err
 	}
 	v, self := w.env.Volume, &w.env.Process
 	if home, err = state.MakeDir(v, members, w.Name); err == nil {
-		err = state.WriteNote(v, home, "member", &Note{Level: level, Member: Member{
+		err = state.WriteNote(v, home, "member", &Note{Level: level, MountID: v.MountID(), Member: Member{
 			Name: w.Name, Role: w.role, Host: self.Host, Mount: v.Dir(), PID: self.PID, PIDs: self.Space,
 			Seen: w.env.Now(), Failing: w.failing(),
 		}})
 	}
 	return home, env.Wrap(err, "write %s", w.dir.Path(state.MembersDir, w.Name))
+}
+
+// Announce renews the member's note before the next heartbeat.
+func (w *Worker) Announce() error {
+	_, err := w.beat()
+	return err
 }
 
 // Home returns the directory of this member. What the member leaves there is removed when it exits.

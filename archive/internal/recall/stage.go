@@ -102,12 +102,14 @@ func (r *Recaller) newBuffer(f *inode.File, offline sparse.Map) (buffer, error) 
 	if f.Size <= memoryFile {
 		return &memoryBuffer{v, f, make([]byte, f.Size)}, nil
 	}
-	home, err := r.worker.Home()
-	if err != nil {
+	b := &fileBuffer{volume: v, file: f, wanted: offline, name: "stage-" + env.RandomName()}
+	var err error
+	if r.dir.Check() != nil { // programs must get their data without the state directory too
+		b.dir, b.name = format.RootIno, container.Dir+"-"+b.name
+	} else if b.dir, err = r.worker.Home(); err != nil {
 		return nil, err
 	}
-	b := &fileBuffer{volume: v, file: f, wanted: offline, dir: home, name: "stage-" + env.RandomName()}
-	if b.ino, err = v.Mknod(home, b.name, unix.S_IFREG|0o600, 0); err != nil {
+	if b.ino, err = v.Mknod(b.dir, b.name, unix.S_IFREG|0o600, 0); err != nil {
 		return nil, staleIfStaged(err)
 	}
 	x := format.IocAttrX{Mask: format.IocAttrSize | format.IocAttrDataVersion, Size: uint64(f.Size), DataVersion: bufferVersion}

@@ -40,6 +40,8 @@ func (v mount) Dir() string   { return MountPoint }
 func (v mount) Fsid() uint64  { return v.super().Hdr.Fsid }
 func (v mount) MayWait() bool { return false }
 
+func (v mount) MountID() string { return fmt.Sprint(v.p.Host.Mount.Rid) }
+
 func (v mount) AttrMask() uint64 {
 	if v.super().FmtVers < 2 {
 		return format.IocAttrAll &^ (format.IocAttrBits | format.IocAttrProjectID)

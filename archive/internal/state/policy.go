@@ -4,6 +4,8 @@ package state
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -50,6 +52,10 @@ func (d *Dir) ReadPolicy() (*policy.Policy, error) {
 	if d.ino != 0 {
 		text, err = d.env.Volume.ReadFile(d.ino, PolicyFile, MaxPolicyFile)
 	}
+	if err == unix.ENOENT && d.ID != "" {
+		return nil, fmt.Errorf("%s is missing: an agent or 'scoutfs archive init %s' writes the last good one again: %w",
+			d.Path(PolicyFile), d.env.Volume.Dir(), err)
+	}
 	if err != nil {
 		return nil, env.Wrap(err, "read %s", d.Path(PolicyFile))
 	}
@@ -74,37 +80,85 @@ type parsedPolicy struct {
 }
 
 // LoadPolicy puts the policy file in force, or the last good one if it is faulty. It takes neither
-// from a directory that users can change.
+// from a directory that fails [Dir.Check].
 func (d *Dir) LoadPolicy() error {
-	st, err := d.env.Volume.Stat(d.ino)
-	if err != nil {
-		return env.Wrap(err, "%s", d.Path())
-	}
-	if err := d.checkOwner(&st); err != nil {
+	if err := d.Check(); err != nil {
 		return err
 	}
 	p, fileErr := d.ReadPolicy()
 	d.mu.Lock()
 	d.policyErr = fileErr
 	d.mu.Unlock()
-	good, err := d.env.Volume.GetXattr(d.ino, goodPolicyNote)
-	switch {
-	case fileErr != nil && err != nil:
-		return fileErr
-	case fileErr != nil:
-		d.env.Rare.Error("policy", "the policy file is faulty, the last good one stays in force: correct it", "err", fileErr)
-		if p, err = policy.Parse([]byte(policy.Redacted(string(good)))); err != nil {
+	if fileErr != nil {
+		var err error
+		if p, err = d.GoodPolicy(); err != nil {
 			return fileErr
 		}
-		_ = p.LookupOwners() // they were known when it was good
-	case p.Text != string(good):
-		_ = d.env.Volume.SetXattr(d.ino, goodPolicyNote, []byte(p.Text)) // otherwise the next time, or on a mount that can write
+		d.env.Rare.Error("policy", "the policy file is faulty, the last good one stays in force: correct it", "err", fileErr)
+	} else if good, _ := d.env.Volume.GetXattr(d.ino, goodPolicyNote); p.Text != string(good) {
+		_ = d.setGoodPolicy(p.Text) // otherwise the next time, or on a mount that can write
 	}
 	d.policy.Store(p)
 	return nil
 }
 
-// writePolicyFile replaces a file that is missing or empty. The new one appears whole.
+// GoodPolicy returns the last policy that was valid.
+func (d *Dir) GoodPolicy() (*policy.Policy, error) {
+	text, err := d.env.Volume.GetXattr(d.ino, goodPolicyNote)
+	if err != nil {
+		return nil, err
+	}
+	p, err := policy.Parse([]byte(policy.Redacted(string(text))))
+	if err == nil {
+		_ = p.LookupOwners() // they were known when it was good
+	}
+	return p, err
+}
+
+func (d *Dir) setGoodPolicy(text string) error {
+	if old, err := d.GoodPolicy(); err == nil && old.Text != text {
+		if err := d.SetUses(Unknown, old.Names()...); err != nil {
+			return err
+		}
+	}
+	return d.env.Volume.SetXattr(d.ino, goodPolicyNote, []byte(text))
+}
+
+// editTime is how long the policy file must be missing. Editors rename it away while they save it.
+const editTime = 5 * time.Second
+
+// RestorePolicyFile writes the last good policy again if the file is missing, and stays so for a while.
+func (d *Dir) RestorePolicyFile(ctx context.Context) error {
+	if !errors.Is(d.PolicyError(), unix.ENOENT) {
+		return nil
+	}
+	for start := time.Now(); ; {
+		if _, err := d.env.Volume.Lookup(d.ino, PolicyFile); err != unix.ENOENT {
+			return err
+		}
+		if time.Since(start) >= editTime {
+			break
+		}
+		if err := env.Sleep(ctx, editTime/10); err != nil {
+			return err
+		}
+	}
+	if err := d.Check(); err != nil {
+		return err
+	}
+	p, err := d.GoodPolicy()
+	if err != nil {
+		return env.Wrap(err, "read the last good policy of %s", d.Path())
+	}
+	if err := d.writePolicyFile(p.Text); err != nil {
+		return env.Ignore(err, unix.EEXIST) // the editor or another agent was first
+	}
+	d.env.Log.Warn("the policy file was removed, and is back as it last was: keep tools such as rsync --delete away from it",
+		"path", d.Path(PolicyFile))
+	return nil
+}
+
+// writePolicyFile makes the file appear whole, also after a crash. EEXIST if there is one.
 func (d *Dir) writePolicyFile(text string) error {
 	v, tmp := d.env.Volume, PolicyFile+"."+env.RandomName()
 	ino, err := v.Mknod(d.ino, tmp, unix.S_IFREG|0o600, 0)
@@ -112,7 +166,7 @@ func (d *Dir) writePolicyFile(text string) error {
 		err = v.WriteAt(ino, []byte(text), 0)
 	}
 	if err == nil {
-		err = env.Ignore(v.Remove(d.ino, PolicyFile), unix.ENOENT)
+		err = v.Commit()
 	}
 	if err == nil {
 		err = v.Rename(d.ino, tmp, d.ino, PolicyFile)

@@ -36,6 +36,9 @@ const (
 // NotePrefix starts the names of notes, which are JSON in xattrs. A note is replaced atomically.
 const NotePrefix = "trusted.archive."
 
+// ErrUntrusted is the error for a state directory that users can change.
+var ErrUntrusted = fmt.Errorf("%w", unix.EPERM)
+
 // Dir is the state directory.
 type Dir struct {
 	// ID names the archive. It is the same in all destinations, and after a restore. It is empty if
@@ -74,9 +77,32 @@ func (d *Dir) find() error {
 
 func (d *Dir) checkOwner(st *client.Stat) error {
 	if st.UID != 0 || st.Mode&(unix.S_IFMT|0o022) != unix.S_IFDIR {
-		return fmt.Errorf("%s must be a directory that only root can change: %w", d.Path(), unix.EPERM)
+		return fmt.Errorf("%s must be a directory that only root can change: correct its owner and mode if it is "+
+			"the archive's, and otherwise move it away: %w", d.Path(), ErrUntrusted)
 	}
 	return nil
+}
+
+// Check fails if the directory that was found is not the state directory any more, or if users can
+// change it. It does not look into the root directory, whose lock all mounts need.
+func (d *Dir) Check() error {
+	v, isInPlace := d.env.Volume, false
+	err := v.Names(d.ino, func(n client.Name) bool {
+		isInPlace = n.Dir == format.RootIno && n.Name == container.Dir
+		return false
+	})
+	if env.IgnoreGone(err) != nil {
+		return env.Wrap(err, "%s", d.Path())
+	}
+	if !isInPlace {
+		return fmt.Errorf("%s was removed or renamed: move it back, or run 'scoutfs archive init --to ADDRESS %s' "+
+			"with the old destinations and restart the agents: %w", d.Path(), v.Dir(), unix.ENOENT)
+	}
+	st, err := v.Stat(d.ino)
+	if err != nil {
+		return env.Wrap(err, "%s", d.Path())
+	}
+	return d.checkOwner(&st)
 }
 
 // Ino returns the inode of the directory, or 0.
@@ -166,15 +192,20 @@ func (d *Dir) SetUp(id, text string) error {
 			return err
 		}
 	}
-	if old, _ := v.ReadFile(d.ino, PolicyFile, 1); len(old) == 0 {
+	if d.ID == "" {
 		if err := d.SetNote("since", d.env.Now()); err != nil {
 			return err
+		}
+	}
+	if old, _ := v.ReadFile(d.ino, PolicyFile, 1); len(old) == 0 {
+		if err := env.Ignore(v.Remove(d.ino, PolicyFile), unix.ENOENT); err != nil {
+			return env.Wrap(err, "replace %s", d.Path(PolicyFile))
 		}
 		if err := d.writePolicyFile(text); err != nil {
 			return err
 		}
 	}
-	if err := v.SetXattr(d.ino, goodPolicyNote, []byte(text)); err != nil {
+	if err := d.setGoodPolicy(text); err != nil {
 		return env.Wrap(err, "store the policy in %s", d.Path())
 	}
 	if err := d.SetNote("id", id); err != nil {

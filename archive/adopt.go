@@ -1,0 +1,135 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/policy"
+)
+
+var errStateLost = fmt.Errorf("files have copies in an archive, but %s is missing, so none can be recalled: "+
+	"run 'scoutfs archive init --to ADDRESS MOUNT' with the addresses of the old destinations: %w", container.Dir, unix.ENOENT)
+
+// whyNoArchive returns the error for a volume that has no state directory.
+func whyNoArchive(e *env.Env) error {
+	isMarked, err := inode.AnyMarked(e.Volume)
+	switch {
+	case err != nil:
+		return env.Wrap(err, "look for files with marks of an archive")
+	case isMarked:
+		return errStateLost
+	}
+	return ErrNoArchive
+}
+
+// storedPolicy is a policy that a destination keeps.
+type storedPolicy struct {
+	text string
+	time time.Time
+}
+
+// adopt returns the archive that this volume has had at the addresses of a policy. It returns nil if
+// none of them belongs to this volume.
+func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, error) {
+	s, addresses := new(setup), make(map[string]string)
+	var stores []destination.Store
+	var owners []storedPolicy
+	var stranger string
+	for _, name := range given.Names() {
+		address := given.Destinations[name]
+		store, m, err := destination.Open(ctx, a.env, address)
+		var o destination.Owner
+		if err == nil && m.Archive != "" {
+			o, _, err = store.Owner(ctx)
+		}
+		switch {
+		case err != nil:
+			return nil, err
+		case uint64(o.Fsid) != a.env.Volume.Fsid():
+			stranger = address
+			continue
+		case s.id != "" && s.id != m.Archive:
+			return nil, fmt.Errorf("%v and %v are of different archives: name only those of the last one: %w",
+				stores[0], store, unix.EEXIST)
+		case addresses[m.Destination] != "":
+			return nil, fmt.Errorf("%s and %v are both destination %s: name one of them: %w",
+				addresses[m.Destination], store, m.Destination, unix.EEXIST)
+		}
+		s.id, s.names, addresses[m.Destination] = m.Archive, append(s.names, m.Destination), address
+		stores, owners = append(stores, store), append(owners, storedPolicy{o.Policy, o.Since})
+	}
+	if s.id == "" {
+		return nil, nil
+	}
+	if stranger != "" { // it may be the mount point of an old destination
+		return nil, fmt.Errorf("%v is a destination of this volume, but %s is not: mount its disk, or leave it out "+
+			"and add it to the policy afterwards: %w", stores[0], stranger, unix.EEXIST)
+	}
+	stored, err := a.newestPolicy(ctx, stores, owners)
+	if err != nil {
+		return nil, err
+	}
+	text, err := policy.WithAddresses(stored.text, addresses)
+	if err == nil {
+		s.policy, err = policy.Parse([]byte(text))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the policy that the destinations keep cannot be used: %w", err)
+	}
+	a.env.Log.Warn("taking up the archive of this volume with the policy that it has stored: repeat later changes "+
+		"of the policy, and restart the agents", "stored", stored.time, "policy", a.PolicyFile())
+	return s, nil
+}
+
+// newestPolicy returns the policy of the last dump. An owner's record has the policy of the day on which
+// its destination was added, which may be later.
+func (a *Archive) newestPolicy(ctx context.Context, stores []destination.Store, owners []storedPolicy) (storedPolicy, error) {
+	var dumps []*catalog.Summary
+	for _, s := range stores {
+		h, err := catalog.ReadHistory(ctx, s)
+		if err != nil {
+			return storedPolicy{}, err
+		}
+		dumps = append(dumps, h.Volumes[a.env.Volume.Fsid()]...)
+	}
+	owner := slices.MaxFunc(owners, func(x, y storedPolicy) int { return x.time.Compare(y.time) })
+	if len(dumps) == 0 {
+		return owner, nil
+	}
+	dump := slices.MaxFunc(dumps, catalog.OldestFirst)
+	if lacksDestinations(dump.Policy, owner.text) && owner.time.After(dump.Start) {
+		return owner, nil
+	}
+	return storedPolicy{dump.Policy, dump.Start}, nil
+}
+
+// lacksDestinations reports whether a stored policy lacks a destination of another one. Clocks may be
+// wrong, so a later time alone does not show that an owner's record is newer than a dump.
+func lacksDestinations(text, other string) bool {
+	p, err := policy.Parse([]byte(policy.Redacted(text)))
+	if err != nil {
+		return true
+	}
+	q, err := policy.Parse([]byte(policy.Redacted(other)))
+	return err == nil && slices.ContainsFunc(q.Names(), func(name string) bool { return p.Destinations[name] == "" })
+}
+
+// policyWithNewNames is the first policy of a volume whose files record copies in a lost archive. With
+// the usual names those copies would seem to be in the new destinations.
+func policyWithNewNames(addresses []string) (*policy.Policy, error) {
+	name := env.RandomName() + "-"
+	text := strings.NewReplacer("\ncopy", "\n"+name, `{ to = "copy`, `{ to = "`+name).Replace(policy.New(addresses))
+	return policy.Parse([]byte(text))
+}

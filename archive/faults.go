@@ -1,0 +1,214 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/maintenance"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
+	"scoutfs/format"
+)
+
+// Fault is something that keeps an archive from protecting or recalling files.
+type Fault struct {
+	Code    string `json:"code"`             // of `scoutfs health`, see doc/monitoring.md#health
+	Message string `json:"message"`          // says what to do; any user may see it
+	Detail  string `json:"detail,omitempty"` // may have paths and addresses, so it is only for root
+}
+
+const (
+	quickProbe = 2 * time.Second
+	// silentAgent is how old the heartbeat of an agent may be.
+	silentAgent = 3 * queue.Heartbeat
+	// maxNamed is how many damaged files are named.
+	maxNamed = 20
+	// A dump is overdue after one more of its intervals, within these limits.
+	minDumpDelay, maxDumpDelay = 30 * time.Second, 6 * time.Hour
+)
+
+// Faults returns what is wrong with the archive of the mount that has the path, and with the agent of
+// that mount. It asks no bucket, and waits for directories only for a moment. The error is
+// [ErrNoArchive] if the volume shows no sign of an archive.
+func Faults(ctx context.Context, path string) ([]Fault, error) {
+	e, close, err := onHost(path, Options{})
+	if err != nil {
+		return nil, err
+	}
+	defer close()
+	return faultsOf(ctx, e)
+}
+
+func faultsOf(ctx context.Context, e *env.Env) ([]Fault, error) {
+	a, err := newArchive(e)
+	if errors.Is(err, state.ErrUntrusted) {
+		if !hasID(e) && whyNoArchive(e) == ErrNoArchive {
+			return nil, ErrNoArchive // any user may have made the name
+		}
+		return []Fault{{Code: "archive_state_lost", Message: err.Error()}}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if a.dir.ID == "" {
+		if err := whyNoArchive(e); err != errStateLost {
+			return nil, err
+		}
+		return []Fault{{Code: "archive_state_lost", Message: errStateLost.Error()}}, nil
+	}
+	if err := a.dir.LoadPolicy(); err != nil {
+		return []Fault{{"archive_policy_faulty", "no policy can be put in force: correct the policy file", err.Error()}}, nil
+	}
+	s := survey{Archive: a}
+	for _, look := range []func(context.Context) error{s.agents, s.policy, s.damage, s.healed, s.dumps} {
+		if err := look(ctx); err != nil {
+			s.add("archive_unchecked", "a part of the archive's state cannot be read: read the log of the mount", "%v", err)
+		}
+	}
+	return s.faults, nil
+}
+
+// hasID reports whether root has once made the state directory, whatever its owner is now.
+func hasID(e *env.Env) bool {
+	var id string
+	st, err := e.Volume.Lookup(format.RootIno, container.Dir)
+	return err == nil && state.ReadNote(e.Volume, st.Ino, "id", &id) == nil && id != ""
+}
+
+// survey collects the faults of an archive whose policy is in force.
+type survey struct {
+	*Archive
+	faults []Fault
+}
+
+func (s *survey) add(code, message, detail string, args ...any) {
+	s.faults = append(s.faults, Fault{code, message, fmt.Sprintf(detail, args...)})
+}
+
+// agents looks for the agent of this mount, and for the destinations that fail any member.
+func (s *survey) agents(ctx context.Context) error {
+	members, _, err := s.queue.Members()
+	if err != nil {
+		return err
+	}
+	p, failing := s.dir.Policy(), make(map[string]string)
+	var silent string
+	var hasAgent, isProbed bool
+	for _, m := range members {
+		if m.Role == queue.AgentRole && s.queue.IsHere(&m) {
+			if age := s.env.Since(m.Seen); age > silentAgent {
+				silent = fmt.Sprintf("process %d has given no sign of life for %v", m.PID, age.Round(time.Second))
+			} else {
+				hasAgent, isProbed = true, isProbed || m.MountID != ""
+			}
+		}
+		for name, why := range m.Failing {
+			if p.Destinations[name] != "" {
+				failing[name] = fmt.Sprintf("on %s: %s", m.Host, why)
+			}
+		}
+	}
+	if !hasAgent {
+		s.add("archive_no_agent", "no agent serves this mount, so programs wait for released files: start one", "%s", silent)
+	}
+	if !isProbed {
+		directories := slices.DeleteFunc(p.Names(), func(name string) bool { return !destination.IsDirectory(p.Destinations[name]) })
+		for _, f := range s.probe(ctx, directories, quickProbe) {
+			failing[f.name] = f.err.Error()
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(failing)) {
+		s.add("archive_destination_failing", "destination "+name+" fails: check it, and its address in the policy", "%s", failing[name])
+	}
+	return nil
+}
+
+func (s *survey) policy(context.Context) error {
+	const code, mistake = "archive_policy_faulty", "the policy has a mistake that switches protection off: correct it"
+	if err := s.dir.PolicyError(); err != nil {
+		s.add(code, "the policy file is faulty, and the last good one is in force: correct it", "%v", err)
+	}
+	p := s.dir.Policy()
+	for _, f := range p.Review(s.env.Volume.Dir()) {
+		if !f.Warning {
+			s.add(code, mistake, "%s", f.Text)
+		}
+	}
+	uses, err := s.dir.Uses()
+	for _, name := range slices.Sorted(maps.Keys(uses)) {
+		if uses[name] == state.Needed && p.Destinations[name] == "" {
+			s.add(code, mistake, "destination %s was renamed or removed, but files have their only copy there", name)
+		}
+	}
+	return err
+}
+
+func (s *survey) damage(context.Context) error {
+	const code = "archive_damaged"
+	var inos []format.Ino
+	err := s.env.Volume.Search(inode.StateMark(Damaged), func(found []format.Ino) error {
+		inos = append(inos, found...)
+		return filepath.SkipAll // one batch is more than enough
+	})
+	if env.Ignore(err, filepath.SkipAll) != nil {
+		return err
+	}
+	named := inos[:min(len(inos), maxNamed)]
+	for f, err := range s.inodes.Each(named, inode.Brief) {
+		switch {
+		case err != nil:
+			return env.Wrap(err, "inode %d", f.Ino)
+		case f.State() != Damaged: // it was repaired since the last commit
+		case f.Differs():
+			s.add(code, "the online data of a file differs from its copies: scrub it", "%q", s.hostPath(f.Path()))
+		case f.Offline > 0 && !slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return f.Trust(f.CopyAt(c.Destination)) > inode.Bad }):
+			s.add(code, "a released file has no good copy: repair its destination and verify it", "%q", s.hostPath(f.Path()))
+		default:
+			s.add(code, "a copy of a file is damaged, and is not replaced yet: check its destination", "%q", s.hostPath(f.Path()))
+		}
+	}
+	if more := len(inos) - len(named); more > 0 {
+		s.add(code, "more files are damaged than are named here: list them", "at least %d more", more)
+	}
+	return nil
+}
+
+func (s *survey) hostPath(path string) string { return filepath.Join(s.env.Volume.Dir(), path) }
+
+func (s *survey) healed(context.Context) error {
+	list, err := maintenance.Findings(s.env, s.dir)
+	for _, f := range list {
+		s.add("archive_file_healed", "a scrub has healed a file: check the data device, then remove the bytes that it has kept",
+			"%q, kept in %q", s.hostPath(f.Path), s.hostPath(f.Kept))
+	}
+	if len(list) == maintenance.MaxFindings {
+		s.add("archive_file_healed", "more files may be healed than are named here: see lost+found", "")
+	}
+	return err
+}
+
+func (s *survey) dumps(context.Context) error {
+	const code = "archive_dump_overdue"
+	last, due, err := maintenance.LastRun(s.dir, "dump")
+	if err != nil || due.IsZero() {
+		return err
+	}
+	allowed := min(max(s.dir.Policy().Maintenance.DumpEvery.Duration, minDumpDelay), maxDumpDelay)
+	if last.Error != "" {
+		s.add(code, "the last dump has failed, so a restore would miss changes: fix the cause, and dump again", "%q", last.Error)
+	} else if late := s.env.Since(due); late > allowed {
+		s.add(code, "a dump is overdue, so a restore would miss changes: check the agents", "it was due %v ago", late.Round(time.Second))
+	}
+	return nil
+}
