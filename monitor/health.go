@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"scoutfs/archive"
 	"scoutfs/mount"
 )
 
@@ -51,6 +52,9 @@ type Facts struct {
 	Silent     error         // why a daemon that lives has not reported; else nil
 	Older      bool          // the daemon is of a release without vitals: only Vitals.Cluster is set
 	Vitals     *mount.Vitals // nil if Dead or Silent
+
+	HasArchive    bool            // the volume is known to have one, or to have had one
+	ArchiveFaults []archive.Fault // with the code archive_unchecked if the archive's state is not known
 }
 
 // Check is a condition with a name.
@@ -83,6 +87,10 @@ var Checks = []Check{
 	{"commits_failing", Critical, "this mount repeats a commit that failed", commitsFailing},
 	{"lease_ending", Critical, "no server has answered for 10 s; writes wait after 15 s", leaseEnding},
 	{"space_full", Critical, "a device is 98% full", spaceBetween(fullPercent, math.Inf(1))},
+	{"archive_state_lost", Critical, "the archive's state directory is missing, or users can change it",
+		archiveFault("archive_state_lost", "archive status")},
+	{"archive_not_serving", Critical, "a program has waited for 10 s, and this mount has no agent", archiveNotServing},
+	{"archive_damaged", Critical, "files or their copies are damaged", archiveFault("archive_damaged", "archive ls")},
 	{"space_low", Warning, "a device is 90% full", spaceBetween(lowPercent, fullPercent)},
 	{"data_write_failed", Warning, "file data could not be written since this mount began", dataWriteFailed},
 	{"server_not_ready", Warning, "the server starts, stops, waits for mounts to come back, or does not answer", serverNotReady},
@@ -92,6 +100,17 @@ var Checks = []Check{
 	{"no_fence_agent", Warning, "mounts are on several hosts, and a member's host runs no fence daemon", noFenceAgent},
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
+	{"archive_no_agent", Warning, "no archive agent serves this mount", archiveFault("archive_no_agent", "archive run")},
+	{"archive_destination_failing", Warning, "a destination of the archive cannot be used",
+		archiveFault("archive_destination_failing", "archive status")},
+	{"archive_wait_long", Warning, "a program has waited for a minute for offline data or for space", archiveWaitLong},
+	{"archive_policy_faulty", Warning, "the archive's policy has an error, or switches protection off",
+		archiveFault("archive_policy_faulty", "archive check")},
+	{"archive_dump_overdue", Warning, "the last dump has failed, or the next one is late",
+		archiveFault("archive_dump_overdue", "archive dump")},
+	{"archive_file_healed", Warning, "a scrub has healed a file, and keeps the bytes that it has replaced",
+		archiveFault("archive_file_healed", "archive status")},
+	{"archive_unchecked", Warning, "the state of the archive cannot be read", archiveFault("archive_unchecked", "archive status")},
 }
 
 // Judge returns what is wrong with some mounts, the gravest first, and the severity of that.

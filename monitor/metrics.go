@@ -162,6 +162,10 @@ func (s scrape) work(f *Figures) {
 		s.histogram("fuse_request_duration_seconds", "Time of requests in the daemon.", u.Counts, "op", op)
 	}
 	s.gauge("fuse_requests_waiting", "Requests that wait for offline data.", float64(f.Waiting))
+	for _, what := range []string{"data", "space"} {
+		s.gauge("longest_wait_seconds", "How long a program has waited by now for offline data or for free space.",
+			f.Vitals.LongestWait[what], "resource", what)
+	}
 	s.counter("read_bytes_total", "File data that the kernel has read from the daemon.", all.Read)
 	s.counter("written_bytes_total", "File data that the kernel has written to the daemon.", all.Written)
 	s.histogram("commit_duration_seconds", "Time of the mount's commits.", f.Commits)

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,6 +31,12 @@ func healthy() Facts {
 		Space:  &mount.Space{Meta: mount.DeviceSpace{Size: 100, Free: 11}, Data: mount.DeviceSpace{Size: 100, Free: 50}},
 		Lease:  new(10.0),
 	}}
+}
+
+func faulty(code string) func(*Facts, *mount.Vitals) {
+	return func(f *Facts, _ *mount.Vitals) {
+		f.HasArchive, f.ArchiveFaults = true, []archive.Fault{{Code: code, Message: "100% wrong", Detail: "/a"}}
+	}
 }
 
 func TestCodes(t *testing.T) {
@@ -76,12 +83,31 @@ func TestCodes(t *testing.T) {
 		{"", func(_ *Facts, v v) { *v.Mounts[1].Clock, *v.Mounts[1].Lag = 2.1, 1 }},
 		{"mixed_versions", func(_ *Facts, v v) { v.Mounts[2].Version = mount.UnknownVersion }},
 		{"mixed_versions", func(f *Facts, v v) { f.Older, f.Vitals = true, &mount.Vitals{Cluster: v.Cluster} }},
+		{"archive_state_lost", faulty("archive_state_lost")},
+		{"archive_damaged", faulty("archive_damaged")},
+		{"archive_no_agent", faulty("archive_no_agent")},
+		{"archive_destination_failing", faulty("archive_destination_failing")},
+		{"archive_policy_faulty", faulty("archive_policy_faulty")},
+		{"archive_dump_overdue", faulty("archive_dump_overdue")},
+		{"archive_file_healed", faulty("archive_file_healed")},
+		{"archive_unchecked", faulty("archive_unchecked")},
+		{"archive_not_serving", func(f *Facts, v v) {
+			faulty("archive_no_agent")(f, v)
+			v.LongestWait = map[string]float64{"data": 10}
+		}},
+		{"archive_wait_long", func(f *Facts, v v) { f.HasArchive, v.LongestWait = true, map[string]float64{"data": 60} }},
+		{"archive_wait_long", func(f *Facts, v v) { f.HasArchive, v.LongestWait = true, map[string]float64{"space": 60} }},
+		{"", func(f *Facts, v v) { f.HasArchive, v.LongestWait = true, map[string]float64{"data": 59} }},
+		{"", func(_ *Facts, v v) { v.LongestWait = map[string]float64{"data": 3600} }}, // other archive software
 	} {
 		f := healthy()
 		c.change(&f, f.Vitals)
 		worst, found := Judge(f)
 		if covered[c.code] = true; c.code == "" && worst == OK && len(found) == 0 {
 			continue
+		}
+		if c.code == "archive_not_serving" { // its cause is a finding too
+			found = slices.DeleteFunc(found, func(f Finding) bool { return f.Code == "archive_no_agent" })
 		}
 		if len(found) != 1 || found[0].Code != c.code || found[0].Severity != worst || found[0].Command == "" || strings.Contains(found[0].Message, "%!") {
 			t.Errorf("case %d: want only %q, got %v: %+v", i, c.code, worst, found)

@@ -194,6 +194,8 @@ func TestArchiverPolicy(t *testing.T) {
 		rule 'path = "scratch"\nno_archive = true'; rule 'name = "*.keep"\nno_release = true\ncopies = [{to = "copy2"}]'
 		rule 'name = "young"\ncopies = [{to = "copy1"}, {to = "copy2", age = "1h"}]'
 		says 'noarchive by rule 1 \(path = scratch\): never' A check scratch; says 'copy to copy1 now; copy to copy2 in ' A check young
+		says '^warning: rule [0-9]: .*"scratc".*matches nothing' A check --policy <(sed 's/"scratch"$/"scratc"/' $policy) young
+		refuses '"path":.*"findings":.*"severity":"mistake"' A check --json --policy <(sed s/copy2/other/ $policy) young
 		cp $policy ../good; echo 'colour = 1' >> $policy
 		refuses 'line [0-9]+: there is no setting' A check; says FAULTY A status
 		says 'copied 2 files' A run --once .; all noarchive scratch; all pinned b.keep; all pending young

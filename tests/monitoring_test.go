@@ -142,12 +142,21 @@ func TestMetricsAndTop(t *testing.T) {
 	verified := func(destination, result string, copies int) string {
 		return fmt.Sprintf(`^scoutfs_archive_copies_verified_total\{destination=%q,fsid="\w+",result=%q\} %d$`, destination, result, copies)
 	}
-	awaitText(t, scrape, `^scoutfs_health_status\S+ 0$`, `^scoutfs_written_bytes_total\S+ 1\.0\d+e\+06$`, `^scoutfs_commit_duration_seconds_count\S+ [1-9]`,
+	const noAgent = `^scoutfs_health_detail\{code="archive_no_agent"\S+ 1$`
+	awaitText(t, scrape, `^scoutfs_health_status\S+ 1$`, noAgent, `^scoutfs_written_bytes_total\S+ 1\.0\d+e\+06$`, `^scoutfs_commit_duration_seconds_count\S+ [1-9]`,
 		`^scoutfs_lock_wait_seconds_count\S+ [1-9]`, `^scoutfs_archive_agents\S+ 0$`, `^scoutfs_archive_policy_valid\S+ 1$`,
 		verified("copy1", "damaged", 0))
 
 	archiver{v}.do(`A run --once .; damage copy1 f; refuses '1 failure' A verify .`)
 	v.must("upgrade", v.mnt)
-	awaitText(t, scrape, `^scoutfs_health_status\S+ 0$`, `^scoutfs_read_bytes_total\S+ [1-9]`,
+	awaitText(t, scrape, `^scoutfs_health_status\S+ 2$`, `^scoutfs_health_detail\{code="archive_damaged"\S+ 1$`, `^scoutfs_read_bytes_total\S+ [1-9]`,
 		verified("copy1", "ok", 1), verified("copy1", "damaged", 1), verified("copy2", "ok", 2), verified("copy2", "damaged", 0))
+
+	// Root sees the name of the file, and the daemon tells all users the rest.
+	awaitText(t, v.outputOf("health"), `^critical archive_damaged .*/f"\)$`, `^warning archive_no_agent `, `exit 2`)
+	public := func() string { return v.sh("cat " + v.run + "/sysfs/*/archive_health.json") }
+	awaitText(t, public, `\A\{"has_archive":true,"faults":\[\{"code":"archive_no_agent","message":"[^"]*"\},`+
+		`\{"code":"archive_damaged","message":"[^"]*"\}\]\}$`)
+	defer archiver{v}.agent()()
+	awaitText(t, v.outputOf("health"), `\ASCOUTFS OK`)
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,17 +18,25 @@ import (
 )
 
 func newArchiveStatus() *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: "status [MOUNT]", Short: "show totals, agents, queues and maintenance", Args: cobra.MaximumNArgs(1),
 		Example: "  scoutfs archive status /mnt/archive",
-		RunE: onArchive(func(a *archiveCall) error {
+	}
+	faults := c.Flags().Bool(faultsFlag, false, "print what a daemon needs to judge the archive's health")
+	_ = c.Flags().MarkHidden(faultsFlag)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if *faults && len(args) == 1 {
+			return printJSON(c.OutOrStdout(), surveyArchive(args[0]))
+		}
+		return onArchive(func(a *archiveCall) error {
 			s, err := a.Status()
 			if err == nil {
 				a.print(s, "%s", strings.TrimSuffix(describeArchive(s), "\n"))
 			}
 			return err
-		}),
+		})(c, args)
 	}
+	return c
 }
 
 func describeArchive(s *archive.Status) string {
@@ -78,15 +87,32 @@ func describeArchive(s *archive.Status) string {
 	return text.String()
 }
 
+// listedFile is a line of --json. Programs expect a file on each line, so the findings of a check are a
+// field of the first one.
+type listedFile struct {
+	*archive.FileStatus
+	Raw      []byte          `json:"path_base64,omitempty"`
+	Findings []policyFinding `json:"findings,omitempty"`
+}
+
+type policyFinding struct {
+	Severity string `json:"severity"` // mistake or warning
+	Message  string `json:"message"`
+}
+
+func isMistake(f policyFinding) bool { return f.Severity == "mistake" }
+
 // list prints a line for each file of the arguments.
-func (a *archiveCall) list(describe func(*archive.FileStatus) string) error {
-	return failures(a.List(a.ctx, a.args, func(s *archive.FileStatus) error {
-		a.print(struct {
-			*archive.FileStatus
-			Raw []byte `json:"path_base64,omitempty"`
-		}{s, notText([]byte(s.Path))}, "%s", describe(s))
+func (a *archiveCall) list(findings []policyFinding, describe func(*archive.FileStatus) string) error {
+	err := failures(a.List(a.ctx, a.args, func(s *archive.FileStatus) error {
+		a.print(listedFile{s, notText([]byte(s.Path)), findings}, "%s", describe(s))
+		findings = nil
 		return nil
 	}))
+	if wantsJSON(a.c) && slices.ContainsFunc(findings, isMistake) { // there is no file, and the command fails anyway
+		a.print(listedFile{Findings: findings}, "")
+	}
+	return err
 }
 
 // quotedIfOdd keeps names that users chose from controlling the administrator's terminal.
@@ -102,7 +128,7 @@ func newArchiveLs() *cobra.Command {
 		Use: "ls [PATH...]", Short: "show the state and the copies of files",
 		Example: "  scoutfs archive ls /mnt/archive/projects",
 		Long:    "Print state, size, copies and path of the files at and below each PATH, and their place in the queue of recalls. --json adds\nthe object, offset and checksum of each copy.",
-		RunE:    onArchive(func(a *archiveCall) error { return a.list(describeFile) }),
+		RunE:    onArchive(func(a *archiveCall) error { return a.list(nil, describeFile) }),
 	}
 }
 
@@ -132,7 +158,10 @@ func describeFile(s *archive.FileStatus) string {
 func newArchiveCheck() *cobra.Command {
 	c := &cobra.Command{
 		Use: "check [--policy FILE] [PATH...]", Short: "say what the policy does with files, and why",
-		Long:    "Check the policy file, then print the rule and the next steps for the files at and below each PATH. Nothing is copied or released.",
+		Long: `Check the policy file, then print the rule and the next steps for the files at and below each PATH. Nothing is copied or released.
+
+Mistakes that switch protection off, and warnings, go to standard error. With --json the first object also has them, as 'findings'
+with severity and message. The command exits with 1 if there is a mistake.`,
 		Example: "  scoutfs archive check --policy new.toml /mnt/archive/projects",
 	}
 	file := c.Flags().String("policy", "", "try `FILE` instead of the volume's policy")
@@ -140,9 +169,31 @@ func newArchiveCheck() *cobra.Command {
 		if err := a.UsePolicy(*file); err != nil {
 			return err
 		}
-		return a.list(func(s *archive.FileStatus) string {
-			return fmt.Sprintf("%s: %s by %s: %s", quotedIfOdd(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
-		})
+		return a.checkPolicy()
 	})
 	return c
+}
+
+func (a *archiveCall) checkPolicy() error {
+	review, reviewErr := a.Review(a.ctx)
+	var findings []policyFinding
+	mistakes := int64(0)
+	for _, r := range review {
+		f := policyFinding{"warning", r.Text}
+		if !r.Warning {
+			f.Severity, mistakes = "mistake", mistakes+1
+		}
+		findings = append(findings, f)
+		fmt.Fprintf(a.c.ErrOrStderr(), "%s: %s\n", f.Severity, quotedIfOdd(f.Message))
+	}
+	err := a.list(findings, func(s *archive.FileStatus) string {
+		return fmt.Sprintf("%s: %s by %s: %s", quotedIfOdd(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
+	})
+	switch {
+	case err != nil:
+		return err
+	case mistakes > 0 && reviewErr == nil:
+		return fmt.Errorf("the policy has %s: correct what the lines above name", plural(mistakes, "mistake"))
+	}
+	return reviewErr
 }

@@ -30,7 +30,7 @@ func newHealthCommand() *cobra.Command {
 	var runDir string
 	var codes strings.Builder
 	for _, c := range monitor.Checks {
-		fmt.Fprintf(&codes, "  %-19s  %-8s  %s\n", c.Code, c.Severity, c.Summary)
+		fmt.Fprintf(&codes, "  %-27s  %-8s  %s\n", c.Code, c.Severity, c.Summary)
 	}
 	c := &cobra.Command{
 		Use:   "health [-p PATH] [--json]",
@@ -38,6 +38,7 @@ func newHealthCommand() *cobra.Command {
 		Long: `Check the mount that has PATH, or all mounts of this host. The first line is the
 result; each finding follows with its code, its severity and a command that helps.
 The command ends within ` + healthLimit.String() + `, also if a mount hangs or its daemon is dead.
+It needs no root, but only root sees the files and addresses of an archive's faults.
 
 Codes:
 
@@ -144,12 +145,19 @@ func gatherFacts(runDir, path string) (facts []monitor.Facts, err error) {
 		}
 	}
 	var wg sync.WaitGroup
+	deadline := time.Now().Add(healthLimit - 2*time.Second)
 	found := make([]monitor.Facts, len(asked)+len(dead))
 	for i, r := range asked {
 		wg.Go(func() {
-			if found[i] = askDaemon(runDir, r); path != "" && found[i].Vitals != nil {
-				addLeadersView(runDir, &found[i].Vitals.Cluster)
+			f := &found[i]
+			if *f = askDaemon(runDir, r); f.Vitals == nil {
+				return
 			}
+			answer := askArchive(runDir, r, f, deadline)
+			if path != "" {
+				addLeadersView(runDir, &f.Vitals.Cluster)
+			}
+			answer().addTo(f)
 		})
 	}
 	for i, m := range dead {

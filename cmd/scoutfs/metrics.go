@@ -102,6 +102,13 @@ func (e *exporter) figures() *monitor.Figures {
 	if f.Vitals.Space != nil { // else the command would wait for a server
 		state, _ := e.archive.Get(archiveAge, archiveWait, e.readArchive)
 		f.Archive, f.ArchiveFailed = state.status, state.failed
+		if f.Archive != nil || f.ArchiveFailed {
+			health, fresh := s.faults.Get(archiveAge, archiveWait, s.readArchiveHealth)
+			if !fresh && !health.HasArchive {
+				health = silentArchive()
+			}
+			health.addTo(&f.Facts)
+		}
 	}
 	return f
 }
@@ -111,25 +118,35 @@ type archiveState struct {
 	failed bool
 }
 
-// readArchive asks in a process of its own. A daemon must not use its own mount: if it died
-// during such a call, the call would wait for it, and it could never exit.
-func (e *exporter) readArchive() archiveState {
-	ctx, cancel := context.WithTimeout(e.ctx, archiveLimit)
+// archiveStatus decodes what `archive status` prints with a flag. It asks in a process of its own. A
+// daemon must not use its own mount: if it died during such a call, the call would wait for it, and it
+// could never exit.
+func (s *server) archiveStatus(ctx context.Context, flag string, v any) error {
+	ctx, cancel := context.WithTimeout(ctx, archiveLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "/proc/self/exe", "archive", "status", "--json", e.s.args.dir)
+	cmd := exec.CommandContext(ctx, "/proc/self/exe", "archive", "status", flag, s.args.dir)
 	cmd.Args[0], cmd.Env, cmd.WaitDelay = "scoutfs", []string{}, time.Second
 	out, err := cmd.Output()
-	status := new(archive.Status)
 	if exit := new(exec.ExitError); errors.As(err, &exit) {
 		if bytes.Contains(exit.Stderr, []byte(archive.ErrNoArchive.Error())) {
-			return archiveState{}
+			return archive.ErrNoArchive
 		}
-		err = fmt.Errorf("%w: %s", err, strings.Join(strings.Fields(string(exit.Stderr)), " "))
-	} else if err == nil {
-		err = json.Unmarshal(out, status)
+		return fmt.Errorf("%w: %s", err, strings.Join(strings.Fields(string(exit.Stderr)), " "))
 	}
-	if err == nil {
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(out, v)
+}
+
+func (e *exporter) readArchive() archiveState {
+	status := new(archive.Status)
+	err := e.s.archiveStatus(e.ctx, "--json", status)
+	switch err {
+	case nil:
 		return archiveState{status: status}
+	case archive.ErrNoArchive:
+		return archiveState{}
 	}
 	if e.ctx.Err() == nil {
 		e.rare.Error("archive", "metrics lack the archive, since its state cannot be read: try scoutfs archive status", "err", err)

@@ -19,6 +19,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/sample"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 	"scoutfs/ublk"
@@ -135,6 +136,7 @@ type server struct {
 	conn   *fuseconn.Conn
 	use    useMonitor
 	stats  fuseconn.Stats
+	faults sample.Value[archiveHealth]
 
 	blocks    *ublk.Server
 	detaching atomic.Int32 // commands that wait for their answer
@@ -231,7 +233,7 @@ func (s *server) showStatus(id string, root *mount.Node) {
 	if s.rec, err = addRecord(s.args, s.opts, id); err != nil {
 		s.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
 	}
-	status, err := s.mountStatus(id, monitor.WithRequests(root, &s.stats))
+	status, err := s.mountStatus(id, s.withArchiveHealth(monitor.WithRequests(root, &s.stats)))
 	if err != nil {
 		s.log.Error("cannot mount the status tree: check the run directory, then unmount and mount again", "err", err)
 		return

@@ -73,12 +73,47 @@ groups:
         annotations:
           summary: "no archive agent is known to run for volume {{ $labels.fsid }}"
           description: "Run scoutfs archive status, and start scoutfs archive run."
+      - alert: ScoutFSArchiveMountWithoutAgent
+        expr: scoutfs_health_detail{code="archive_no_agent"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "no archive agent serves the mount of volume {{ $labels.fsid }} on {{ $labels.instance }}"
+          description: "Start scoutfs-archive@.service or scoutfs archive run for that mount."
+      - alert: ScoutFSArchiveStateLost
+        expr: max by (fsid) (scoutfs_health_detail{code="archive_state_lost"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the archive's state directory of volume {{ $labels.fsid }} is missing, or users can change it"
+          description: "Run scoutfs archive status, which says what to do."
+      - alert: ScoutFSArchiveDestinationFailing
+        expr: scoutfs_health_detail{code="archive_destination_failing"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "a destination of volume {{ $labels.fsid }} cannot be used"
+          description: "Run scoutfs health as root on {{ $labels.instance }}, and check that destination."
+      - alert: ScoutFSProgramWaiting
+        expr: scoutfs_longest_wait_seconds > 900 and on (fsid, instance) scoutfs_health_detail{code="archive_wait_long"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "a program on {{ $labels.instance }} has waited for {{ $labels.resource }} for {{ $value | humanizeDuration }}"
+          description: "Run scoutfs archive status on that host."
+      - alert: ScoutFSArchiveFileHealed
+        expr: max by (fsid) (scoutfs_health_detail{code="archive_file_healed"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "a scrub has healed files of volume {{ $labels.fsid }} whose online data was damaged"
+          description: "Run scoutfs health as root, check the data device, and remove the kept bytes."
       - alert: ScoutFSArchivePolicyInvalid
-        expr: min by (fsid) (scoutfs_archive_policy_valid) == 0
+        expr: |-
+          min by (fsid) (scoutfs_archive_policy_valid) == 0
+          or max by (fsid) (scoutfs_health_detail{code="archive_policy_faulty"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the policy file of volume {{ $labels.fsid }} is faulty, and the last good one is in force"
+          summary: "the policy file of volume {{ $labels.fsid }} is faulty, or switches protection off"
           description: "Run scoutfs archive check, and correct the file."
       - alert: ScoutFSArchiveCopiesDamaged
         expr: max by (fsid) (scoutfs_archive_files{state="damaged"}) > 0

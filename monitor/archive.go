@@ -1,0 +1,55 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"slices"
+
+	"scoutfs/archive"
+)
+
+// How long a program may wait for the archive.
+const (
+	unservedSecs = 10 // an agent's unit needs 5 s to restart
+	longWaitSecs = 60
+)
+
+// waitedFor describes the keys of [mount.Vitals.LongestWait].
+var waitedFor = [][2]string{{"data", "offline data"}, {"space", "free space"}}
+
+// archiveFault reports the faults with a code, which package archive has found.
+func archiveFault(code, command string) func(*Facts, report) {
+	return func(f *Facts, found report) {
+		for _, fault := range f.ArchiveFaults {
+			switch {
+			case fault.Code != code:
+			case fault.Detail == "":
+				found(f.command(command), "%s", fault.Message)
+			default:
+				found(f.command(command), "%s (%s)", fault.Message, fault.Detail)
+			}
+		}
+	}
+}
+
+func archiveNotServing(f *Facts, found report) {
+	if !slices.ContainsFunc(f.ArchiveFaults, func(x archive.Fault) bool { return x.Code == "archive_no_agent" }) {
+		return
+	}
+	for _, what := range waitedFor {
+		if secs := f.Vitals.LongestWait[what[0]]; secs >= unservedSecs {
+			found(f.command("archive run"), "a program has waited for %s for %.0f s, and goes on waiting until this mount "+
+				"has an agent: start one", what[1], secs)
+		}
+	}
+}
+
+// archiveWaitLong leaves other archive software alone, which may need hours for a tape.
+func archiveWaitLong(f *Facts, found report) {
+	for _, what := range waitedFor {
+		if secs := f.Vitals.LongestWait[what[0]]; f.HasArchive && secs >= longWaitSecs {
+			found(f.command("archive status"), "a program has waited for %s for %.0f s: check the agent and the destinations",
+				what[1], secs)
+		}
+	}
+}
