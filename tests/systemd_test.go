@@ -87,6 +87,7 @@ func (c *systemdHost) write(name, text string) {
 func (c *systemdHost) boot(unit string) (shutdown func()) {
 	c.t.Helper()
 	args := append([]string{"-q", "-D", c.root, "--register=no", "--keep-unit", "--private-network", "--capability=all", "--console=pipe",
+		"--system-call-filter=open_by_handle_at", // the archiver opens inodes by number
 		"--kill-signal=SIGRTMIN+4"}, c.binds...)
 	cmd := exec.Command("systemd-nspawn", append(args, "/usr/lib/systemd/systemd", "--unit="+unit, "--log-target=console", "--show-status=no")...)
 	var out lockedBuffer
@@ -235,6 +236,7 @@ systemctl stop scoutfs@mnt-archive
 await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
 
 scoutfs mount -o metadev_path=/volume/meta,quorum_slot_nr=0 /volume/data $dir; serves
+await "systemctl is-active mnt-archive.mount"
 systemctl stop mnt-archive.mount
 await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
 

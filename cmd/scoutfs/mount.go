@@ -274,6 +274,7 @@ func (s *server) serve(ctx context.Context) error {
 	upgrades, stopUpgrades := s.listenForUpgrades()
 	defer stopUpgrades()
 	s.startSupervisor()
+	s.startAgentUnit()
 	if !s.ready.done() {
 		return s.takeBack(served)
 	}
