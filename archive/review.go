@@ -21,6 +21,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/maintenance"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
@@ -188,25 +189,16 @@ func (a *Archive) formerDestinations(ctx context.Context, p *policy.Policy) (lis
 
 // findUses looks at files until it knows that all open destinations are needed.
 func (a *Archive) findUses(ctx context.Context, p *policy.Policy, open map[string]*former) error {
-	for next := (format.IocWalkEntry{}); len(open) > 0; {
-		changed, err := a.env.Volume.Changed(next, math.MaxUint64, 1024)
-		if len(changed) == 0 {
-			return err
-		}
-		var inos []format.Ino
-		for _, e := range changed {
-			inos, next.Major, next.Ino = append(inos, e.Ino), e.Major, e.Ino+1
-		}
-		for f, err := range a.inodes.Each(inos, inode.Brief) {
-			if err == nil { // dumps report the inodes that cannot be read
-				noteUses(p, f, open)
-			}
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-		}
+	if len(open) == 0 {
+		return nil
 	}
-	return nil
+	err := maintenance.EachInode(ctx, a.env, a.dir, a.inodes, func(f *inode.File) error {
+		if noteUses(p, f, open); len(open) == 0 {
+			return filepath.SkipAll
+		}
+		return nil
+	})
+	return env.Ignore(err, filepath.SkipAll)
 }
 
 func noteUses(p *policy.Policy, f *inode.File, open map[string]*former) {

@@ -127,6 +127,7 @@ func (v *verifier) flush(ctx context.Context) error {
 			stop(err)
 		default:
 			v.env.Fail(v.report, "a copy in "+v.name+" cannot be verified", c.File.Path(), err)
+			_ = v.inodes.Settle(c.File) // so that health names the file; otherwise an agent does it
 		}
 	})
 	v.checks, v.memory = nil, 0

@@ -9,6 +9,7 @@ import (
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 )
 
@@ -114,6 +115,12 @@ func (m *Tasks) lastInode() (last format.Ino, indexErr, _ error) {
 			last, next.Major, next.Ino = max(last, e.Ino), e.Major, e.Ino+1
 		}
 	}
+}
+
+// EachInode calls fn for all inodes, in a process that need not be a member. It logs those that it
+// cannot read.
+func EachInode(ctx context.Context, e *env.Env, dir *state.Dir, inodes *inode.Table, fn func(*inode.File) error) error {
+	return walk{Tasks: &Tasks{env: e, dir: dir, inodes: inodes}, report: new(env.Report), visit: fn}.run(ctx)
 }
 
 // eachFile calls fn for the regular files at and below paths of the host, or for all inodes if there
