@@ -4,6 +4,8 @@ package archive
 
 import (
 	"bytes"
+	"context"
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
@@ -13,13 +15,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/internal/testenv"
 )
@@ -158,7 +164,9 @@ func TestTarAfterRandomHistory(t *testing.T) {
 				for _, name := range namesBelow(w, ".") {
 					wasDir[path.Dir(name)] = true
 				}
-				runLater(w, runNow)
+				if runLater(w, runNow); round > 5 && round%2 == 1 {
+					runLater(w, task("repack"))
+				}
 				if round == 5 || round == 11 {
 					expectUnpacked(t, w, wasDir)
 				}
@@ -220,5 +228,152 @@ func TestTarReadsUnusualMembers(t *testing.T) {
 				t.Errorf("%s: other users can reach the anchors: %v, %v", program, info, err)
 			}
 		})
+	})
+}
+
+func treesIn(s *simtest.Store) (ids []string) {
+	for _, key := range s.Keys(destination.ObjectsPrefix) {
+		if id := destination.ObjectID(key); copier.IsTree(id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// TestTarAfterRepack also shows that repacks come to an end if directories take more than the data.
+func TestTarAfterRepack(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
+		deep := strings.Repeat("d/", 20) + "f"
+		w.Write(deep, []byte("deep"))
+		w.Write("junk", contents("junk", 200_000))
+		runLater(w, runNow)
+		w.Remove("junk")
+		w.Rename(deep, deep+"2")
+		w.Symlink("d", "link")
+		w.Write("empty", nil)
+		w.Mkdir("hollow")
+		w.Chown("hollow", 1234, 5)
+		runLater(w, runNow, task("repack"), task("repack"))
+		keys, trees := w.store1.Keys(destination.ObjectsPrefix), treesIn(w.store1)
+		if len(keys) != 2 || len(trees) != 1 {
+			t.Fatalf("the objects are %q, want one with data and one tree", keys)
+		}
+		runLater(w, task("repack"))
+		if now := w.store1.Keys(destination.ObjectsPrefix); !slices.Equal(now, keys) {
+			t.Errorf("another repack has changed the objects from %q to %q", keys, now)
+		}
+		expectUnpacked(t, w, nil)
+
+		var sum catalog.Summary
+		dumps := w.store1.Keys(destination.DumpsPrefix)
+		if err := json.Unmarshal(w.store1.Bytes(dumps[len(dumps)-2]), &sum); err != nil || sum.Live["copy1"][trees[0]] == 0 {
+			t.Errorf("the last dump does not keep the tree: %v, %v", sum.Live, err)
+		}
+		if got, want := namesBelow(&world{host: w.restore(false, store1)}, "."), namesBelow(w, "."); !slices.Equal(got, want) {
+			t.Errorf("restored %q, want %q", got, want)
+		}
+	})
+}
+
+func TestTarTreeFollowsWhenThereIsRoom(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
+		w.Symlink("nowhere", "link")
+		w.Write("junk", contents("junk", 10_000))
+		runLater(w, runNow)
+		w.Remove("junk")
+		time.Sleep(time.Second)
+		p := w.Process()
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "store.Put" && copier.IsTree(destination.ObjectID(c.Name)) {
+				return unix.ENOSPC
+			}
+			return do()
+		})
+		r, err := runIn(p, task("repack"))
+		if keys := w.store1.Keys(destination.ObjectsPrefix); failureOf(r, err) == nil || len(keys) > 0 {
+			t.Fatalf("a repack without room for the tree leaves %q and reports %v", keys, failureOf(r, err))
+		}
+		runLater(w, task("repack"))
+		expectUnpacked(t, w, nil)
+	})
+}
+
+func TestTarLayoutRequests(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		// In each destination a name takes a read. A directory takes one, and when it is new one more
+		// and two writes, of which the destinations share one. Only the second run is free of that race.
+		const files, dirs = 10, 2
+		var reads, writes atomic.Int64
+		for round := range 2 {
+			for i := range files {
+				w.Write(fmt.Sprint("a/b/", i), []byte(fmt.Sprint(round)))
+			}
+			reads.Store(0)
+			writes.Store(0)
+			p := w.Process()
+			p.SetHook(func(c simtest.Call, do func() error) error {
+				if strings.Contains(c.Name, ".archive.used.") || strings.Contains(c.Name, ".archive.path.") {
+					map[string]*atomic.Int64{"GetXattr": &reads, "SetHidden": &writes}[c.Op].Add(1)
+				}
+				return do()
+			})
+			if err := failureOf(runIn(p, runNow)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if reads.Load() != 2*(files+dirs) || writes.Load() != 0 {
+			t.Errorf("%d reads and %d writes of notes for %d files in %d known directories", reads.Load(), writes.Load(), files, dirs)
+		}
+	})
+}
+
+func TestTarGetsAnchorForOldCopy(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.Write("f", []byte("first"))
+		runLater(w, runNow, func(_ context.Context, a *Archive) (Report, error) {
+			f, err := a.inodes.Examine(w.Stat("f").Ino, inode.Brief)
+			for i := 0; err == nil && i < len(f.Copies); i++ {
+				f.Copies[i].Anchor = "" // as in the records of the first release
+				err = a.inodes.ChangeCopy(f.Ino, &f.Copies[i])
+			}
+			return Report{}, err
+		})
+		w.Rename("f", "g")
+		if r := runLater(w, runNow); r.Files != 2 {
+			t.Errorf("made %d copies of the renamed file, want one in each destination", r.Files)
+		}
+		expectUnpacked(t, w, nil)
+	})
+}
+
+// TestTarDirectoryGoneMeanwhile: the directories above one that is removed during a copy keep their owners.
+func TestTarDirectoryGoneMeanwhile(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.Write("home/tmp/old", []byte("old"))
+		w.Chmod("home", 0o751)
+		runLater(w, runNow)
+		w.Symlink("old", "home/tmp/link")
+		time.Sleep(time.Second)
+		// Both destinations have examined the inodes when they make their intents.
+		var arrived atomic.Int64
+		gone, p := make(chan struct{}), w.Process()
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "Mknod" && (strings.Contains(c.Name, ".copy1.2") || strings.Contains(c.Name, ".copy2.2")) {
+				if arrived.Add(1) == 2 {
+					for _, name := range []string{"home/tmp/link", "home/tmp/old", "home/tmp"} {
+						w.Remove(name)
+					}
+					close(gone)
+				}
+				<-gone
+			}
+			return do()
+		})
+		if err := failureOf(runIn(p, runNow)); err != nil || w.Exists("home/tmp") {
+			t.Fatalf("the run has not met the removal: %v", err)
+		}
+		expectUnpacked(t, w, nil)
 	})
 }

@@ -307,7 +307,7 @@ func TestArchiverKills(t *testing.T) {
 		}
 	})
 	a.do(`A run --now .; A run --now .; A release t; A verify --rate 1G .; A repack .; A repack .; test -z "$(ls .scoutfs-archive/writing)"
-		diff <(A ls --json t | grep -o '"object":"[^"]*' | cut -d'"' -f4 | sort -u) <(basename -s .tar ../{one,two}/objects/*/* | sort)
+		diff <(A ls --json t | grep -o '"object":"[^"]*' | cut -d'"' -f4 | sort -u) <(basename -s .tar ../{one,two}/objects/*/* | grep -v -e -tree | sort)
 		A stage t; diff -r ../want t`)
 }
 

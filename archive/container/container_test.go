@@ -19,6 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"scoutfs/archive/internal/sparse"
+	"scoutfs/format"
 )
 
 func readIndex(b []byte) (list []*Entry, err error) {
@@ -112,4 +113,40 @@ func FuzzIndex(f *testing.F) {
 			}
 		}
 	})
+}
+
+// flatTree has directories without attributes.
+type flatTree map[string]bool
+
+func (t flatTree) Directory(_ format.Ino, path string) *Entry { t[path] = true; return nil }
+func (t flatTree) WasDirectory(path string) bool              { return t[path] }
+
+// TestEntriesOfDifferentMoments: names of one object contradict each other, and no member gets lost or
+// lies below a symbolic link.
+func TestEntriesOfDifferentMoments(t *testing.T) {
+	var out bytes.Buffer
+	w := NewWriter(&out, 9, "tape", "id")
+	w.SetTree(flatTree{})
+	for i, name := range []Name{"a", "a", "a/x", "b", "b/y", "b"} {
+		e := &Entry{Ino: format.Ino(10 + i), Mode: syscall.S_IFREG, Size: 1, Version: 1, Links: []Link{{2, name}}}
+		data := func(w io.Writer) error { _, err := w.Write([]byte{1}); return err }
+		if name == "b" {
+			e.Mode, e.Size, e.Target, data = syscall.S_IFLNK, 0, "/etc", nil
+		}
+		if _, err := w.Add(e, data); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	const anchor = "1 " + anchorDir + "0000000000000009/0/"
+	r := tar.NewReader(&out)
+	for _, want := range []string{
+		"0 a", "5 " + Dir, anchor + "10", "0 a", anchor + "11", "5 a", "0 a/x", "2 b", "5 b", "0 b/y", "2 b.~15~", anchor + "12", anchor + "14",
+	} {
+		if h, err := r.Next(); err != nil || fmt.Sprintf("%c %s", h.Typeflag, h.Name) != want {
+			t.Fatalf("member %+v, %v; want %s", h, err, want)
+		}
+	}
 }

@@ -61,7 +61,7 @@ func (c *Copier) newLayout(to string) *layout {
 
 func (l *layout) warn(err error) {
 	if err != nil {
-		l.env.Rare.Warn("layout", "cannot look up a directory for an object: tar may not put its files in place; see the log of the mount",
+		l.env.Rare.Warn("layout", "cannot read an inode for an object: tar may not put all files in place; see the log of the mount",
 			"err", err)
 	}
 }
@@ -93,12 +93,7 @@ func (l *layout) Directory(ino format.Ino, path string) (e *container.Entry) {
 	if e, ok := l.dirs[path]; ok {
 		return e
 	}
-	if ino != 0 {
-		f, err := l.inodes.Examine(ino, inode.Brief)
-		if l.warn(err); f != nil {
-			e = &f.Entry
-		}
-	}
+	e = l.examine(ino)
 	isTracked := e != nil && !inode.IsBelow(path, inode.LostDir) // there a directory has two paths
 	last := ""
 	if isTracked {
@@ -110,9 +105,27 @@ func (l *layout) Directory(ino format.Ino, path string) (e *container.Entry) {
 	if isTracked && last == "" {
 		l.setNote(pathNote(l.to, ino), pathSum(path))
 	}
+	// A directory that was removed or moved since its entry was read must not pass its attributes, or
+	// the lack of them, to those that are at its old path and above.
+	if e == nil || isTracked && e.Path() != path {
+		if st, err := inode.Resolve(l.env.Volume, path); err == nil && st.Type() == unix.S_IFDIR {
+			e = l.examine(st.Ino)
+		}
+	}
 	remember(l.dirs, path, e)
 	remember(l.used, path, true)
 	return e
+}
+
+func (l *layout) examine(ino format.Ino) *container.Entry {
+	if ino == 0 {
+		return nil
+	}
+	f, err := l.inodes.Examine(ino, inode.Brief)
+	if l.warn(err); f == nil {
+		return nil
+	}
+	return &f.Entry
 }
 
 // lastPath returns the path note of a directory that is now at path, and notices if it has moved.

@@ -4,7 +4,6 @@ package copier
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"maps"
 	"path"
@@ -28,8 +27,8 @@ import (
 // index, so only tar takes notice of it.
 //
 // Its hard links need earlier objects, and so do those of renamed files. Such links never share an
-// object with data. A repack therefore deletes them as soon as they are older than the oldest dump, and
-// until then a dump or their own age keeps the objects that they need.
+// object with data. A repack therefore deletes them as soon as the oldest dump covers them, and until
+// then it keeps the objects that they need: a dump refers to these, or does not cover them either.
 
 // treeSuffix ends the name of a tree object that has the whole volume.
 const treeSuffix = "-tree"
@@ -110,19 +109,23 @@ func (l *layout) walk(ctx context.Context, w *container.Writer, top format.Ino) 
 		dir := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
 		batch := []format.Ino{dir}
-		err := l.env.Volume.ReadDir(dir, func(e client.DirEntry) (err error) {
+		var failure error // of the object
+		err := l.env.Volume.ReadDir(dir, func(e client.DirEntry) error {
 			if e.Type != unix.S_IFDIR {
 				batch = append(batch, e.Ino)
 			} else if e.Ino != l.dir.Ino() {
 				todo = append(todo, e.Ino)
 			}
 			if len(batch) >= minBatch {
-				batch, err = nil, l.addNames(ctx, w, batch)
+				batch, failure = nil, l.addNames(ctx, w, batch)
 			}
-			return err
+			return failure
 		})
-		if env.IgnoreGone(err) != nil {
-			return fmt.Errorf("list directory %d: %w", dir, err)
+		if failure != nil {
+			return failure
+		}
+		if err := l.skipDamaged(env.IgnoreGone(err), dir); err != nil {
+			return err
 		}
 		if err := l.addNames(ctx, w, batch); err != nil {
 			return err
@@ -142,15 +145,26 @@ func (l *layout) addNames(ctx context.Context, w *container.Writer, inos []forma
 	isHere := func(c policy.Copy) bool { return c.To == l.to }
 	for f, err := range l.inodes.Each(inos, inode.Whole) {
 		if err != nil {
-			return fmt.Errorf("read inode %d: %w", f.Ino, err)
-		}
-		if f.HasData() || slices.ContainsFunc(WantedCopies(l.dir.Policy(), f), isHere) {
+			if err := l.skipDamaged(err, f.Ino); err != nil {
+				return err
+			}
+		} else if f.HasData() || slices.ContainsFunc(WantedCopies(l.dir.Policy(), f), isHere) {
 			if err := w.AddNames(&f.Entry); err != nil {
 				return err
 			}
 		}
 	}
 	return ctx.Err()
+}
+
+// skipDamaged lets a walk go on after an inode that is damaged. A repack keeps the objects that
+// describe it.
+func (l *layout) skipDamaged(err error, ino format.Ino) error {
+	if err = env.Wrap(err, "read inode %d", ino); !env.Is(err, unix.EIO, unix.EUCLEAN, unix.EBADMSG, unix.ELOOP) {
+		return err
+	}
+	l.warn(err)
+	return nil
 }
 
 // hasAnchor reports whether tar can give new names to the data that a destination has of a file.

@@ -45,6 +45,9 @@ func (p *repacker) delete(ctx context.Context, d *doomed) error {
 			return err
 		}
 	}
+	if err := p.prepareTree(ctx, d); err != nil {
+		return err
+	}
 	for batch := range slices.Chunk(slices.Sorted(maps.Keys(d.objects)), deleteBatch) {
 		if err := p.deleteObjects(ctx, batch, d); err != nil {
 			return err

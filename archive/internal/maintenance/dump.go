@@ -112,7 +112,7 @@ func (s *survey) add(f *inode.File, wanted []policy.Copy) {
 
 // liveBytes is about what a copy takes in its object.
 func liveBytes(e *container.Entry, c *container.Copy) int64 {
-	return env.SumOf(cmp.Or(destination.StoredBytes(c), c.Size), overhead(e))
+	return env.SumOf(cmp.Or(destination.StoredBytes(c), c.Size), env.SumOf(c.Overhead, overhead(e)))
 }
 
 // overhead is [copier.MemberBytes] with the names and xattrs, which stand in headers, checksums and
@@ -165,6 +165,9 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 			ids[i] = destination.ObjectID(o.Key)
 		}
 		s.Covered[t.name], s.uncopied[t.name] = ids, make(map[uint64]bool)
+	}
+	if err := m.listTrees(s.Summary); err != nil {
+		return nil, err
 	}
 	return s, nil
 }

@@ -65,7 +65,10 @@ func (p *repacker) run(ctx context.Context, dumpErr error) error {
 			return err
 		}
 	}
-	return p.evacuate(ctx)
+	if err := p.evacuate(ctx); err != nil {
+		return err
+	}
+	return p.catchUpTree(ctx)
 }
 
 // isHalfEmpty reports whether an object is in use, but more than half empty.
