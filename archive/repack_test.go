@@ -223,6 +223,7 @@ func TestRepackAlwaysLeavesAWayBack(t *testing.T) {
 		var mu sync.Mutex
 		var moments []*simtest.Store
 		for range 2 {
+			time.Sleep(time.Second) // of two copies, the one with the later name counts
 			p := w.Process()
 			p.SetHook(func(c simtest.Call, do func() error) error {
 				err := do()
