@@ -231,6 +231,24 @@ func TestTarReadsUnusualMembers(t *testing.T) {
 	})
 }
 
+func TestTarKeepsModesInDeepTree(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		dir := strings.Repeat("d/", 256) + "d"
+		w.Write(dir+"/f", []byte("deep"))
+		w.Chmod(dir, 0o710)
+		runLater(w, runNow)
+		unpackAll(t, w.store1, func(program, out string) {
+			lost := filepath.Join(out, "lost+found", fmt.Sprint(w.Stat(dir).Ino))
+			if data, err := os.ReadFile(lost + "/f"); string(data) != "deep" {
+				t.Fatalf("%s: the file has %q, %v", program, data, err)
+			}
+			if info, err := os.Stat(lost); err != nil || info.Mode().Perm() != 0o710 {
+				t.Errorf("%s: the directory is %v, %v", program, info, err)
+			}
+		})
+	})
+}
+
 func treesIn(s *simtest.Store) (ids []string) {
 	for _, key := range s.Keys(destination.ObjectsPrefix) {
 		if id := destination.ObjectID(key); copier.IsTree(id) {
@@ -302,8 +320,8 @@ func TestTarTreeFollowsWhenThereIsRoom(t *testing.T) {
 
 func TestTarLayoutRequests(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		// In each destination a name takes a read. A directory takes one, and when it is new one more
-		// and two writes, of which the destinations share one. Only the second run is free of that race.
+		// In each destination a name takes one read, and so does a known directory. Only the second run
+		// is counted: in the first one the destinations race to note the new directories.
 		const files, dirs = 10, 2
 		var reads, writes atomic.Int64
 		for round := range 2 {

@@ -164,12 +164,13 @@ func (w *Writer) enter(dir string, ino format.Ino) error {
 		return nil
 	}
 	h := privateDir(dir)
-	if e != nil && len(e.Links) > 0 {
-		h, parent = headerOf(e), e.Links[0].Dir
+	if e != nil {
+		h = headerOf(e)
 		if h.Name = dir; dir == fmt.Sprintf("%s/%d", lostDir, ino) {
 			// Each level of a very deep tree has such a member, so it goes without a pax header.
-			h.ModTime, h.AccessTime, parent = h.ModTime.Truncate(time.Second), time.Time{}, 0
-		} else {
+			h.ModTime, h.AccessTime = h.ModTime.Truncate(time.Second), time.Time{}
+		} else if len(e.Links) > 0 {
+			parent = e.Links[0].Dir
 			stateACL(h)
 		}
 	}

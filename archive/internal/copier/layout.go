@@ -93,7 +93,11 @@ func (l *layout) Directory(ino format.Ino, path string) (e *container.Entry) {
 	if e, ok := l.dirs[path]; ok {
 		return e
 	}
-	e = l.examine(ino)
+	if path != fmt.Sprintf("%s/%d", inode.LostDir, ino) {
+		e = l.examine(ino)
+	} else if f, err := l.inodes.Nameless(ino); err == nil { // its real path is long, and of no use
+		e = &f.Entry
+	}
 	isTracked := e != nil && !inode.IsBelow(path, inode.LostDir) // there a directory has two paths
 	last := ""
 	if isTracked {
