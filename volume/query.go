@@ -124,7 +124,7 @@ func (v *Volume) walkIndex(c *Caller, typ uint8, first WalkEntry, until *WalkEnt
 			return out, err
 		}
 		if until == nil && key.Second <= stable+1 { // no hint knows the items of open transactions
-			key = next
+			key = indexKey(typ, (key.Second/format.LockGroup+1)*format.LockGroup, 0)
 			continue
 		}
 		if next, err = v.engine.NextHint(&o.wait, &next); err != nil {
