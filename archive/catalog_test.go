@@ -76,7 +76,7 @@ func FuzzDump(f *testing.F) {
 
 func FuzzSummary(f *testing.F) {
 	f.Add([]byte(`{"id":"a","fsid":"01","seq":4,"entries":1,"missing":1,"live":{"d":{"o":1}}}`))
-	f.Add([]byte(`{"fsid":"01","missing":2,"covered":{"d":["o"]},"unreadable":[{"first":2,"last":3},{"first":9,"last":9}]}`))
+	f.Add([]byte(`{"fsid":"01","covered":{"d":["o"]},"unreadable":[{"first":2,"last":3},{"first":9,"last":9}]}`))
 	f.Add([]byte(`{"fsid":"01","missing":2,"unreadable":[{"first":9,"last":9},{"first":2,"last":3}]}`))
 	f.Add([]byte(`null`))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -86,7 +86,9 @@ func FuzzSummary(f *testing.F) {
 		}
 		for _, r := range sum.Unreadable {
 			for _, ino := range []format.Ino{r.First - 1, r.First, r.Last, r.Last + 1} {
-				want := slices.ContainsFunc(sum.Unreadable, func(r catalog.Range) bool { return r.First <= ino && ino <= r.Last })
+				want := slices.ContainsFunc(sum.Unreadable, func(r catalog.Range) bool {
+					return r.First <= ino && ino <= r.Last
+				})
 				if sum.MayLack(ino) != want {
 					t.Errorf("inode %d: want %v", ino, want)
 				}

@@ -103,7 +103,7 @@ func (from *sources) policy(e *env.Env, dump *catalog.Summary) (string, error) {
 		if err == nil {
 			return text, nil
 		}
-		e.Log.Warn("the policy of the dump is faulty: using the one with which the volume got the destination; check it",
+		e.Log.Warn("the policy of the dump is faulty: using the first policy of the volume; check it",
 			"dump", dump.ID, "err", err)
 	}
 	return policy.WithAddresses(from.owner.Policy, from.addresses)

@@ -106,8 +106,11 @@ type restoreRun struct {
 	indexes []string // the keys of the objects that were opened
 }
 
+// beforeCall sees each call of a process, and can fail it.
+type beforeCall func(*simtest.Process, simtest.Call) error
+
 // watched runs fn in a process. The hook may be nil.
-func watched(h *host, hook func(*simtest.Process, simtest.Call) error, fn func(*simtest.Process) (Report, error)) *restoreRun {
+func watched(h *host, hook beforeCall, fn func(*simtest.Process) (Report, error)) *restoreRun {
 	p, run := h.Process(), &restoreRun{host: h}
 	defer p.Kill()
 	var mu sync.Mutex
@@ -130,8 +133,10 @@ func watched(h *host, hook func(*simtest.Process, simtest.Call) error, fn func(*
 	return run
 }
 
-func restoreInto(h *host, hook func(*simtest.Process, simtest.Call) error, addresses ...string) *restoreRun {
-	return watched(h, hook, func(p *simtest.Process) (Report, error) { return restoreVolume(p.Ctx, p.Env, addresses, false) })
+func restoreInto(h *host, hook beforeCall, addresses ...string) *restoreRun {
+	return watched(h, hook, func(p *simtest.Process) (Report, error) {
+		return restoreVolume(p.Ctx, p.Env, addresses, false)
+	})
 }
 
 func (w *world) trialRestore(addresses ...string) *restoreRun {
@@ -167,7 +172,8 @@ func (h *host) expectNames(dir, want string) {
 func (h *host) expectAccess(name string, mode, uid, gid uint32) {
 	h.t.Helper()
 	if st := h.Stat(name); st.Mode&0o7777 != mode || st.UID != uid || st.GID != gid {
-		h.t.Errorf("%s has mode %o and owner %d:%d, want %o and %d:%d", name, st.Mode&0o7777, st.UID, st.GID, mode, uid, gid)
+		h.t.Errorf("%s has mode %o and owner %d:%d, want %o and %d:%d",
+			name, st.Mode&0o7777, st.UID, st.GID, mode, uid, gid)
 	}
 }
 
@@ -334,14 +340,16 @@ func TestRestoreFindsLastOwner(t *testing.T) {
 		w.trialRestore(store1, "/store4").expectFailures(0).expectNames(".", "new old")
 
 		w.restore(true, store1)
-		if r := w.trialRestore(store1, store2); r.err == nil || !strings.Contains(r.err.Error(), "name only those of one") {
+		r := w.trialRestore(store1, store2)
+		if r.err == nil || !strings.Contains(r.err.Error(), "name only those of one") {
 			t.Errorf("a restore from two volumes that have the same ancestor: %v", r.err)
 		}
 	})
 }
 
 func TestEntriesOfOneCommitAreOrderedByVersion(t *testing.T) {
-	older, newer := &container.Entry{Ino: 5, Seq: 7, Version: 1, Seen: 9}, &container.Entry{Ino: 5, Seq: 7, Version: 2, Seen: 1}
+	older := &container.Entry{Ino: 5, Seq: 7, Version: 1, Seen: 9}
+	newer := &container.Entry{Ino: 5, Seq: 7, Version: 2, Seen: 1}
 	if catalog.NewestFirst(newer, older) >= 0 {
 		t.Error("the clock counts more than the data version")
 	}
@@ -495,7 +503,7 @@ func TestRestoreTakesUnreadableInodesFromEarlier(t *testing.T) {
 
 func TestNoEntrySpoilsRestore(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		for _, name := range []string{"good", "xattr", "acl", "line", "a/b/f", "bare/f", "dots", "state", "twin", "twin2"} {
+		for _, name := range strings.Fields("good xattr acl line a/b/f bare/f dots state twin twin2") {
 			w.writeText(name, name)
 		}
 		w.Truncate("huge", 1<<63-1)
@@ -527,7 +535,9 @@ func TestNoEntrySpoilsRestore(t *testing.T) {
 		h.expectAccess("acl", 0o600, 0, 0)
 		h.expectAccess("bare", 0o700, 0, 0)
 		lost := func(old, name string) string { return fmt.Sprint("lost+found.1/", w.Stat(old).Ino, "/", name) }
-		for _, name := range []string{lost("a/b", "b/a"), lost("a/b", "b/f"), lost("dots", "unnamed"), lost("state", container.Dir)} {
+		for _, name := range []string{
+			lost("a/b", "b/a"), lost("a/b", "b/f"), lost("dots", "unnamed"), lost("state", container.Dir),
+		} {
 			if !h.Exists(name) {
 				t.Errorf("%s is missing", name)
 			}
@@ -578,8 +588,8 @@ func TestHolesSurviveRestoreAndUndelete(t *testing.T) {
 			h.run(stage("."))
 			for _, name := range []string{"image", "second name"} {
 				st := h.Stat(name)
-				if st.Online != format.SmallSize || st.Offline != 0 || st.Size != 1<<40 || st.Retention != (name != "image") ||
-					!bytes.Equal(h.ReadAt(name, 1<<30, format.SmallSize), data) {
+				if st.Online != format.SmallSize || st.Offline != 0 || st.Size != 1<<40 ||
+					st.Retention != (name != "image") || !bytes.Equal(h.ReadAt(name, 1<<30, format.SmallSize), data) {
 					t.Errorf("%s on %s: %+v", name, h.Name, st)
 				}
 			}
@@ -594,7 +604,8 @@ func TestRestoreDropsStoredPasswords(t *testing.T) {
 			d.Policy = strings.Replace(d.Policy, store2, "s3://kim:hunter2@bucket/archive", 1)
 		})
 		r := w.trialRestore(store1).expectFailures(0)
-		if text := string(r.Read(simtest.PolicyFile)); strings.Contains(text+r.log, "hunter2") || !strings.Contains(text, "bucket") {
+		text := string(r.Read(simtest.PolicyFile))
+		if strings.Contains(text+r.log, "hunter2") || !strings.Contains(text, "bucket") {
 			t.Errorf("the policy is:\n%s", text)
 		}
 	})

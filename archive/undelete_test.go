@@ -21,7 +21,7 @@ import (
 	"scoutfs/format"
 )
 
-func (h *host) watchUndelete(name string, hook func(*simtest.Process, simtest.Call) error) *restoreRun {
+func (h *host) watchUndelete(name string, hook beforeCall) *restoreRun {
 	return watched(h, hook, func(p *simtest.Process) (Report, error) { return runIn(p, undelete(name)) })
 }
 
@@ -37,7 +37,8 @@ func (h *host) undeleteList(name string, dryRun bool) (paths []string) {
 // aclFor returns an ACL of mode 750 in which one more user may read and search.
 func aclFor(uid uint32) string {
 	b := binary.LittleEndian.AppendUint32(nil, 2)
-	for _, e := range [][3]uint32{{1, 7, 1<<32 - 1}, {2, 5, uid}, {4, 0, 1<<32 - 1}, {0x10, 5, 1<<32 - 1}, {0x20, 0, 1<<32 - 1}} {
+	const none = 1<<32 - 1
+	for _, e := range [][3]uint32{{1, 7, none}, {2, 5, uid}, {4, 0, none}, {0x10, 5, none}, {0x20, 0, none}} {
 		b = binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(b, e[0]|e[1]<<16), e[2])
 	}
 	return string(b)
@@ -87,6 +88,7 @@ func TestUndeleteJudgesNewDirectories(t *testing.T) {
 		remake := func(uid, gid, mode uint32) func(string) {
 			return func(dir string) { w.As(uid, gid).Mkdir(dir); w.Chmod(dir, mode) }
 		}
+		withACL := func(dir string) { remake(1, 1, 0o750)(dir); w.SetXattr(dir, accessACLName, aclFor(2)) }
 		cases := map[string]struct {
 			mode   uint32
 			change func(dir string)
@@ -98,7 +100,7 @@ func TestUndeleteJudgesNewDirectories(t *testing.T) {
 			"open":        {0o700, remake(1, 1, 0o711), false},
 			"other group": {0o750, remake(1, 2, 0o750), false},
 			"not sticky":  {0o1777, remake(1, 1, 0o777), false},
-			"acl":         {0o750, func(dir string) { remake(1, 1, 0o750)(dir); w.SetXattr(dir, accessACLName, aclFor(2)) }, false},
+			"acl":         {0o750, withACL, false},
 			"symlink":     {0o755, func(dir string) { w.As(1, 1).Symlink("same", dir) }, false},
 		}
 		for dir, c := range cases {
@@ -247,7 +249,8 @@ func TestDeepDirectoriesTakeLinearTime(t *testing.T) {
 			parent := format.RootIno
 			for i := range format.Ino(levels) {
 				e := &container.Entry{Ino: 1<<40 + i, Seq: d.Seq, Mode: syscall.S_IFDIR | 0o755, UID: 3, GID: 4}
-				e.Links = []container.Link{{Dir: parent, Path: container.Name(fmt.Sprint("lost+found/", parent, "/", name))}}
+				path := fmt.Sprint("lost+found/", parent, "/", name)
+				e.Links = []container.Link{{Dir: parent, Path: container.Name(path)}}
 				if i == levels-2 {
 					e.Xattrs = []container.Xattr{{Name: defaultACLName, Value: []byte(aclFor(9))}}
 				}

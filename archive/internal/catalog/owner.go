@@ -38,8 +38,8 @@ func LastOwner(ctx context.Context, stores map[string]destination.Store) (none d
 		}
 	}
 	if all == nil {
-		return none, fmt.Errorf("no destination has a record in %s: name another one, or unpack the objects with tar: %w",
-			destination.OwnersPrefix, unix.ENOENT)
+		return none, fmt.Errorf("no destination has a record in %s: name another one, "+
+			"or unpack the objects with tar: %w", destination.OwnersPrefix, unix.ENOENT)
 	}
 	if !slices.ContainsFunc(all, func(l *lineage) bool { return l.last.Fsid != all[0].last.Fsid }) {
 		return all[0].last, nil

@@ -177,7 +177,7 @@ func (s *Source) readIndexes(ctx context.Context, list []destination.Place, fn f
 
 // collect returns the entries of a dump that keep accepts, from the first store that has it whole.
 // keep may also see entries of a damaged one.
-func (s *Source) collect(ctx context.Context, d *dump, keep func(*container.Entry) bool) (_ []*container.Entry, ok bool) {
+func (s *Source) collect(ctx context.Context, d *dump, keep func(*container.Entry) bool) ([]*container.Entry, bool) {
 	for ; len(d.from) > 0; d.from = d.from[1:] {
 		var list []*container.Entry
 		skipped := make(map[format.Ino]error)

@@ -65,7 +65,8 @@ var (
 )
 
 func isValidName(name string) bool {
-	return name != "" && name != "." && name != ".." && len(name) <= unix.NAME_MAX && !strings.ContainsAny(name, "/\x00")
+	return name != "" && name != "." && name != ".." && len(name) <= unix.NAME_MAX &&
+		!strings.ContainsAny(name, "/\x00")
 }
 
 func spotIn(d *dir, name string) (spot, error) {
@@ -92,11 +93,12 @@ func (now access) mayStandIn(old access) error {
 	case now.mode&unix.S_IFMT != unix.S_IFDIR:
 		return errTaken
 	case now.uid != old.uid:
-		return fmt.Errorf("user %d has made a directory in the place of that of user %d: %w", now.uid, old.uid, unix.EEXIST)
+		return fmt.Errorf("user %d has made a directory in the place of that of user %d: %w",
+			now.uid, old.uid, unix.EEXIST)
 	case now.mode&others == 0:
 		return nil
 	case now.mode&^old.mode&others != 0, now.gid != old.gid, !bytes.Equal(now.acl, old.acl), isLessSticky:
-		return fmt.Errorf("the directory in its place may admit other users than the old one, of mode %o and group %d: %w",
+		return fmt.Errorf("the directory in its place may be more open than the old one, of mode %o and group %d: %w",
 			old.mode&0o7777, old.gid, unix.EEXIST)
 	}
 	return nil
