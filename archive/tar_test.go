@@ -182,17 +182,19 @@ func TestTarFollowsRenames(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		outside := t.TempDir()
 		w.Write("old/sub/f", []byte("first"))
+		w.Write("lost+found/x/f", []byte("a user's"))
 		w.Write("results", []byte("2025"))
 		w.Symlink(outside, "trap")
 		w.Link("trap", "trap2")
 		runLater(w, runNow)
 		w.Rename("old", "new")
+		w.Rename("lost+found/x", "lost+found/y")
 		w.Symlink("new", "old")
 		w.Rename("results", "results.2025")
 		w.Write("results", []byte("2026"))
 		w.Remove("trap")
 		w.Write("trap/f", []byte("inside"))
-		// Each destination gets the data, the renamed file and the renamed directory.
+		// Each destination gets the data, the renamed file and the renamed directories.
 		if r := runLater(w, runNow); r.Files != 2*2 || r.Objects != 2*3 {
 			t.Errorf("copied %d files in %d objects", r.Files, r.Objects)
 		}

@@ -4,6 +4,7 @@ package copier
 
 import (
 	"fmt"
+	"path/filepath"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
@@ -93,12 +94,12 @@ func (l *layout) Directory(ino format.Ino, path string) (e *container.Entry) {
 	if e, ok := l.dirs[path]; ok {
 		return e
 	}
-	if path != fmt.Sprintf("%s/%d", inode.LostDir, ino) {
+	if !isStandIn(path, ino) {
 		e = l.examine(ino)
 	} else if f, err := l.inodes.Nameless(ino); err == nil { // its real path is long, and of no use
 		e = &f.Entry
 	}
-	isTracked := e != nil && !inode.IsBelow(path, inode.LostDir) // there a directory has two paths
+	isTracked := e != nil && !isStandIn(path, ino)
 	last := ""
 	if isTracked {
 		last = l.lastPath(ino, path)
@@ -119,6 +120,18 @@ func (l *layout) Directory(ino format.Ino, path string) (e *container.Entry) {
 	remember(l.dirs, path, e)
 	remember(l.used, path, true)
 	return e
+}
+
+// isStandIn reports whether a path stands for a directory that is too deep to have its own.
+func isStandIn(path string, dir format.Ino) bool {
+	return path == fmt.Sprintf("%s/%d", inode.LostDir, dir)
+}
+
+// noticeMove looks at the entry of an inode, which may be a directory that has moved.
+func (l *layout) noticeMove(e *container.Entry) {
+	if e.Type() == unix.S_IFDIR && len(e.Links) > 0 && !isStandIn(filepath.Dir(e.Path()), e.Links[0].Dir) {
+		l.lastPath(e.Ino, e.Path())
+	}
 }
 
 func (l *layout) examine(ino format.Ino) *container.Entry {

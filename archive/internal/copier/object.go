@@ -56,9 +56,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout,
 			if it.err != nil {
 				continue
 			}
-			if it.Type() == unix.S_IFDIR && !inode.IsBelow(it.Path(), inode.LostDir) {
-				l.lastPath(it.Ino, it.Path())
-			}
+			l.noticeMove(&it.Entry)
 			it.copy, err = add(w, it, func(w io.WriterAt) error { return r.read(ctx, from, it, w) })
 			if it.data = nil; storeErr != nil || ctx.Err() != nil {
 				return env.First(ctx.Err(), storeErr)
