@@ -317,6 +317,27 @@ func TestMaintenanceGoesOnWithoutAnInode(t *testing.T) {
 	})
 }
 
+func TestDumpHasTheFilesBelowADamagedDirectory(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := w.archiveAlone("dir/f", 1000)
+		w.run(task("dump"))
+		w.Rename("dir/f", "dir/renamed")
+		p, dir := w.Process(), w.Stat("dir").Ino
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Ino == dir {
+				return syscall.EIO
+			}
+			return do()
+		})
+		if r, err := runIn(p, task("dump")); err != nil || r.Files != 2 || r.Failed != 1 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		h := w.restore(false, store1)
+		h.run(stage("dir"))
+		h.expectData("dir/renamed", data)
+	})
+}
+
 func TestDumpWithoutTheIndex(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.Write("dir/f", contents("f", 100))

@@ -4,6 +4,7 @@ package inode
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"slices"
 
@@ -86,6 +87,26 @@ func (t *Table) Nameless(ino format.Ino) (*File, error) {
 	err := t.readXattrs(f, 0)
 	f.adoptGrowth()
 	return f, err
+}
+
+// Pathless reads an inode below a directory that cannot be read. Its links have the true directories
+// and paths in [LostDir], and its rule is unknown.
+func (t *Table) Pathless(ino format.Ino, d Detail) (*File, error) {
+	seq, err := t.env.Volume.StableSeq()
+	if err != nil {
+		return nil, err
+	}
+	f, names, err := t.read(ino, d, MaxMetadata)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range names {
+		path := fmt.Sprintf("%s/%d/%s", LostDir, n.Dir, n.Name)
+		f.Links = append(f.Links, container.Link{Dir: n.Dir, Path: container.Name(path)})
+	}
+	f.Seq, f.IsPathless = seq, true
+	f.adoptGrowth()
+	return f, nil
 }
 
 // Each examines inodes, many at a time and with bounded memory. It leaves out those for which

@@ -48,6 +48,8 @@ type File struct {
 	Pos uint64
 	// IsPartial says that some names or xattrs of users are left out.
 	IsPartial bool
+	// IsPathless says that the file is from [Table.Pathless], so its state is unknown.
+	IsPathless bool
 
 	ctime     int64
 	rulePaths []string // of Links, which have a shorter one where a path is very deep

@@ -252,7 +252,7 @@ func (f *File) HasTotals() bool { return f.totals != nil }
 
 // HasStaleTotals reports whether the state of a file has changed since an agent has seen it.
 func (t *Table) HasStaleTotals(f *File) bool {
-	return f.totals != nil && !maps.Equal(f.totals, t.wantedTotals(f))
+	return f.totals != nil && !f.IsPathless && !maps.Equal(f.totals, t.wantedTotals(f))
 }
 
 // obsoleteMarks returns the marks other than totals that f need not have.
@@ -281,7 +281,7 @@ func (f *File) obsoleteMarks() (names []string) {
 // if they are right, and each change brings the file back through the index. So the marks become
 // right although f may be out of date.
 func (t *Table) Update(f *File) error {
-	if err := t.RejectDissent(f); err != nil {
+	if err := t.RejectDissent(f); err != nil || f.IsPathless {
 		return err
 	}
 	want, remove := t.wantedTotals(f), f.obsoleteMarks()

@@ -194,7 +194,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 			}
 		}
 		wanted := copier.WantedCopies(m.dir.Policy(), f)
-		if len(f.Copies) == 0 && len(wanted) == 0 {
+		if len(f.Copies) == 0 && len(wanted) == 0 && !f.IsPathless {
 			return nil
 		}
 		s.add(f, wanted)

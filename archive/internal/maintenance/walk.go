@@ -4,7 +4,10 @@ package maintenance
 
 import (
 	"context"
+	"errors"
 	"math"
+
+	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/env"
@@ -67,16 +70,36 @@ func (w walk) group(ctx context.Context, first, end format.Ino) (found bool, _ e
 		}
 	}
 	for f, err := range w.inodes.Each(inos, w.detail) {
-		if err == nil {
+		ino := f.Ino
+		if errors.Is(err, unix.EIO) {
+			f, err = w.examineAgain(ino)
+		}
+		if err != nil {
+			err = w.skip(ino, err)
+		} else if f != nil {
 			found, err = true, w.visit(f)
-		} else {
-			err = w.skip(f.Ino, err)
 		}
 		if err := env.First(err, ctx.Err()); err != nil {
 			return found, err
 		}
 	}
 	return found, ctx.Err()
+}
+
+// examineAgain reads an inode without its paths if only these fail, so that one damaged directory does not
+// hide all that is below it. It returns nil if the inode is deleted.
+func (w walk) examineAgain(ino format.Ino) (*inode.File, error) {
+	for f, err := range w.inodes.Each([]format.Ino{ino}, w.detail) {
+		if err == nil {
+			return f, nil
+		}
+		// Without its rule, it is unknown whether a file lacks a copy.
+		if f, _ := w.inodes.Pathless(ino, w.detail); f != nil && (!f.HasData() || len(f.Copies) > 0) {
+			return f, nil
+		}
+		return nil, err
+	}
+	return nil, nil
 }
 
 // skip reports an inode that cannot be read. It fails if the whole mount does.
