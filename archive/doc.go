@@ -22,8 +22,11 @@
 //     inode, so no commit has the release without them.
 //   - An intent is committed before its object is written, and removed after the records. Any agent
 //     can finish an intent.
-//   - An object is deleted only if it has no intent, is older than the oldest dump, and no dump refers
-//     to it, including one that began after the intents were listed.
+//   - An object is deleted only if it had no intent before a walk of all inodes began, and that walk
+//     has found no use for it. It must also be covered by a dump that is older than keep_deleted,
+//     and be unused in that dump and all later ones, unless the destination is too full for a dump.
+//   - A repack records the objects that it is about to delete before it checks for an undelete, and
+//     an undelete gives no such object to a file.
 //   - Only the volume that owns a destination writes to it or deletes from it.
 //   - One version of a file has one checksum. Online data that lacks the checksum of its copies is
 //     neither copied nor released.

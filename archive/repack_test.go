@@ -68,7 +68,8 @@ func failInodes(p *simtest.Process, inos ...format.Ino) *simtest.Process {
 	return p
 }
 
-// Without oneBoot each task runs on a host that has just started, so only the times of day tell ages.
+// Without oneBoot each task runs on a host that has just started, so only the times of day tell
+// ages.
 func TestRepackUnderWrongClocks(t *testing.T) {
 	for name, c := range map[string]struct {
 		dump, repack time.Duration
@@ -173,7 +174,8 @@ func TestRepackOfAFullDestination(t *testing.T) {
 					fillUp(w.store1, 0)
 					w.Remove("junk")
 					if keep != "0" {
-						if r, _ := w.try(task("repack")); !strings.Contains(r.Error, "too full") || !storeHolds(w.store1, junk) {
+						r, _ := w.try(task("repack"))
+						if !strings.Contains(r.Error, "too full") || !storeHolds(w.store1, junk) {
 							t.Fatalf("within keep_deleted: %+v", r)
 						}
 						time.Sleep(time.Minute)
@@ -307,11 +309,13 @@ func TestMaintenanceGoesOnWithoutAnInode(t *testing.T) {
 			task  string
 			files int64
 		}{{"dump", 2}, {"verify", 2}, {"scrub", 1}, {"repack", 0}, {"repack", 0}} {
-			if r, err := runIn(failInodes(w.Process(), bad...), task(c.task)); err != nil || r.Failed != 2 || r.Files != c.files {
+			r, err := runIn(failInodes(w.Process(), bad...), task(c.task))
+			if err != nil || r.Failed != 2 || r.Files != c.files {
 				t.Errorf("%s: %+v, %v", c.task, r, err)
 			}
 		}
-		if !storeHolds(w.store1, dumped) || !storeHolds(w.store1, recent) || storeHolds(w.store1, junk) || dumpCount(w.store1) != 2 {
+		if !storeHolds(w.store1, dumped) || !storeHolds(w.store1, recent) || storeHolds(w.store1, junk) ||
+			dumpCount(w.store1) != 2 {
 			t.Errorf("the destination has %q", w.store1.Keys(""))
 		}
 	})
@@ -359,18 +363,20 @@ func TestDumpWithoutTheIndex(t *testing.T) {
 
 // The repack pauses just before a call, until an undelete has taken it for dead.
 func TestPausedRepackBesideUndelete(t *testing.T) {
-	for _, pausesAt := range []string{destination.DumpsPrefix} {
+	for _, pausesAt := range []string{destination.DumpsPrefix, destination.ObjectsPrefix} {
 		simulate(t, func(t *testing.T, w *world) {
 			w.keepDeletedFor("0")
 			data := w.archiveAlone("f", 1000)
-			w.run(task("dump"))
+			if pausesAt == destination.DumpsPrefix {
+				w.run(task("dump"))
+			}
 			w.Remove("f")
 			w.store2.Set(simtest.Condition{Down: true})
 			p, paused, done := w.Process(), make(chan struct{}), make(chan struct{})
 			var once sync.Once
 			p.SetHook(func(c simtest.Call, do func() error) error {
-				if c.Op == "store.Delete" && strings.HasPrefix(c.Name, pausesAt) && bytes.Contains(w.store1.Bytes(c.Name), data) ==
-					(pausesAt == destination.ObjectsPrefix) {
+				isWanted := pausesAt == destination.DumpsPrefix || bytes.Contains(w.store1.Bytes(c.Name), data)
+				if c.Op == "store.Delete" && strings.HasPrefix(c.Name, pausesAt) && isWanted {
 					once.Do(func() { p.Pause(4 * time.Minute); close(paused) })
 				}
 				return do()
@@ -380,8 +386,9 @@ func TestPausedRepackBesideUndelete(t *testing.T) {
 			time.Sleep(3 * time.Minute)
 			_, _ = w.try(undelete("f"))
 			<-done
-			if w.Exists("f") != storeHolds(w.store1, data) || w.Exists("f") != (pausesAt == destination.DumpsPrefix) {
-				t.Errorf("pause at %s: the file exists: %v; its copy: %v", pausesAt, w.Exists("f"), storeHolds(w.store1, data))
+			exists, hasCopy := w.Exists("f"), storeHolds(w.store1, data)
+			if exists != hasCopy || exists != (pausesAt == destination.DumpsPrefix) {
+				t.Errorf("pause at %s: the file exists: %v; its copy: %v", pausesAt, exists, hasCopy)
 			}
 		})
 	}
@@ -454,11 +461,14 @@ func TestVerifyReportsDissent(t *testing.T) {
 			if err != nil {
 				return Report{}, err
 			}
-			newer := slices.MaxFunc(f.Copies, func(x, y container.Copy) int { return strings.Compare(x.Object, y.Object) })
+			newer := slices.MaxFunc(f.Copies, func(x, y container.Copy) int {
+				return strings.Compare(x.Object, y.Object)
+			})
 			newer.Sum++
 			return Report{}, a.inodes.ChangeCopy(f.Ino, &newer)
 		})
-		if r, err := w.try(task("verify")); err != nil || r.Failed != 1 || !strings.Contains(r.Error, "other contents") {
+		r, err := w.try(task("verify"))
+		if err != nil || r.Failed != 1 || !strings.Contains(r.Error, "other contents") {
 			t.Errorf("%+v, %v", r, err)
 		}
 		w.run(runNow, task("verify"))

@@ -114,7 +114,8 @@ func TestScrubWithoutGoodCopy(t *testing.T) {
 		good := w.store2.Clone()
 		w.store1.Rot(data[8000:8032])
 		w.store2.Rot(data[8000:8032])
-		if r, err := w.try(task("scrub")); err != nil || r.Failed != 1 || !strings.Contains(r.Error, "no copy is good") {
+		r, err := w.try(task("scrub"))
+		if err != nil || r.Failed != 1 || !strings.Contains(r.Error, "no copy is good") {
 			t.Errorf("%+v, %v", r, err)
 		}
 		w.expectData("f", withRotten(data, 100))
@@ -163,7 +164,11 @@ func TestScrubKeepsBytesFromUsers(t *testing.T) {
 			want  string
 		}{
 			{func() { w.Symlink("theirs", "lost+found") }, ".scoutfs-archive/lost+found/"},
-			{func() { w.Remove("lost+found"); w.Mkdir("lost+found"); w.Chown("lost+found", 7, 7) }, ".scoutfs-archive/lost+found/"},
+			{func() {
+				w.Remove("lost+found")
+				w.Mkdir("lost+found")
+				w.Chown("lost+found", 7, 7)
+			}, ".scoutfs-archive/lost+found/"},
 			{func() { w.Chown("lost+found", 0, 0); w.Chmod("lost+found", 0o755) }, "lost+found/scrub/"},
 		} {
 			c.plant()
@@ -177,7 +182,8 @@ func TestScrubKeepsBytesFromUsers(t *testing.T) {
 	})
 }
 
-// The process is killed before each call that changes something, and the next scrub finishes the work.
+// The process is killed before each call that changes something, and the next scrub finishes the
+// work.
 func TestScrubSurvivesKills(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		data := w.archiveAndRot("f", 20_000)

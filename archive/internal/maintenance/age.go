@@ -27,12 +27,12 @@ func (m moment) since(earlier moment) (_ time.Duration, isCertain bool) {
 	return min(m.Host.Sub(earlier.Host), m.Store.Sub(earlier.Store)), false
 }
 
-// ages returns how long before the last one each of the moments was at least. They are in their true
-// order, and usually at most the given time apart.
+// ages returns how long before the last one each of the moments was at least. They are in their
+// true order, and usually at most the given time apart.
 //
-// A longer gap may be the jump of a clock. The longest one does not count, and one more for each step
-// backwards, which undoes a jump or is undone by one. So a wrong clock delays an expiry and does not
-// hasten it, while each further moment makes the older ones age.
+// A longer gap may be the jump of a clock. The longest one does not count, and one more for each
+// step backwards, which undoes a jump or is undone by one. So a wrong clock delays an expiry and
+// does not hasten it, while each further moment makes the older ones age.
 func ages(moments []moment, usual time.Duration) []time.Duration {
 	jumps := 1
 	for i := 1; i < len(moments); i++ {

@@ -12,28 +12,10 @@ import (
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/state"
 )
 
-const (
-	// tombstonesDir in the state directory has an empty file DESTINATION.OBJECT for each object that a
-	// repack is about to delete. A repack may pause between its last check and the deletion for so
-	// long that it is taken for dead, so an undelete must not use such an object.
-	tombstonesDir = "deleting"
-	deleteBatch   = 256
-)
-
-// Condemned returns the objects that a repack may delete at any moment. The caller must have called
-// [queue.Worker.Exclusively] before, and must not give these objects to a file.
-func Condemned(dir *state.Dir) (map[destination.Place]bool, error) {
-	_, list, err := dir.List(tombstonesDir)
-	places := make(map[destination.Place]bool)
-	for _, e := range list {
-		name, object, _ := strings.Cut(e.Name, ".")
-		places[destination.Place{Destination: name, Object: object}] = true
-	}
-	return places, err
-}
+// deleteBatch is how many objects share a commit of their tombstones.
+const deleteBatch = 256
 
 // delete deletes the dumps first, so that none is left that refers to a deleted object.
 func (p *repacker) delete(ctx context.Context, d *doomed) error {
@@ -66,7 +48,7 @@ func (p *repacker) mayDelete(ctx context.Context) error {
 
 func (p *repacker) deleteObjects(ctx context.Context, ids []string, d *doomed) error {
 	v := p.env.Volume
-	dir, err := p.dir.Sub(tombstonesDir)
+	dir, err := p.dir.Sub(destination.TombstonesDir)
 	if err != nil {
 		return err
 	}
@@ -80,7 +62,7 @@ func (p *repacker) deleteObjects(ctx context.Context, ids []string, d *doomed) e
 		if _, err := v.Mknod(dir, p.name+"."+id, unix.S_IFREG|0o600, 0); err == nil {
 			isOwn[id] = true
 		} else if err != unix.EEXIST {
-			return env.Wrap(err, "write to %s", p.dir.Path(tombstonesDir))
+			return env.Wrap(err, "write to %s", p.dir.Path(destination.TombstonesDir))
 		}
 	}
 	if err := v.Commit(); err != nil {
@@ -105,7 +87,7 @@ func (p *repacker) deleteObjects(ctx context.Context, ids []string, d *doomed) e
 
 // forgetTombstones removes those that an interrupted repack has left for objects which are gone.
 func (p *repacker) forgetTombstones(ctx context.Context) error {
-	dir, list, err := p.dir.List(tombstonesDir)
+	dir, list, err := p.dir.List(destination.TombstonesDir)
 	for _, e := range list {
 		if id, ok := strings.CutPrefix(e.Name, p.name+"."); ok {
 			if _, err := p.store.Stat(ctx, destination.ObjectKey(id)); env.Is(err, unix.ENOENT) {

@@ -57,7 +57,8 @@ func (m *Tasks) drillFrom(ctx context.Context, name, path string, n int, r *env.
 		case err == inode.ErrDiffers:
 			m.env.Fail(r, "a file is damaged", e.Path(), err)
 		case ctx.Err() == nil:
-			m.env.Fail(r, "a restore from "+name+" would not bring a file back: run 'scoutfs archive verify'", e.Path(), err)
+			m.env.Fail(r, "a restore from "+name+" would not bring a file back: run 'scoutfs archive verify'",
+				e.Path(), err)
 		}
 		if ctx.Err() != nil || errors.Is(err, destination.ErrStalled) {
 			break
@@ -97,8 +98,8 @@ func (m *Tasks) sample(ctx context.Context, name string, n int, r *env.Report) (
 
 var errNoRoom = fmt.Errorf("it would take too much of the free space: %w", unix.ENOSPC)
 
-// drillFile restores a file to path and compares it with its checksum. If the original is online and
-// unchanged, it compares that too, and marks it if it differs.
+// drillFile restores a file to path and compares it with its checksum. If the original is online
+// and unchanged, it compares that too, and marks it if it differs.
 func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, path string, e *container.Entry) error {
 	out, err := os.Create(path)
 	if err != nil {

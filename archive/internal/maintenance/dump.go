@@ -69,7 +69,8 @@ func (m *Tasks) list(ctx context.Context, t *target) error {
 // survey is what one walk has found, whether or not a destination has stored it as a dump.
 type survey struct {
 	*catalog.Summary
-	// uncopied has, by destination, checksums of the last names of the files that lack a copy there.
+	// uncopied has, by destination, checksums of the last names of the files that lack a copy
+	// there.
 	uncopied map[string]map[uint64]bool
 }
 
@@ -80,8 +81,8 @@ func (s *survey) mayBeUncopied(to string, l container.Link) bool {
 	return len(s.uncopied[to]) >= maxUncopied || s.uncopied[to][nameSum(l)]
 }
 
-// isUncopied reports whether the rule of a file wants a copy in a destination, and that has no verified
-// one of any version.
+// isUncopied reports whether the rule of a file wants a copy in a destination, and that has no
+// verified one of any version.
 func isUncopied(f *inode.File, to string) bool {
 	return f.HasData() && f.Rule.Rank(to) >= 0 && !slices.ContainsFunc(f.Copies, func(c container.Copy) bool {
 		return c.Destination == to && f.Trust(&c) == inode.Verified
@@ -172,8 +173,9 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 	return s, nil
 }
 
-// writeEntries walks the volume. It also queues the files whose state is not the one that they record:
-// their rule has changed by their age or by the rename of a directory, or no agent has seen them.
+// writeEntries walks the volume. It also queues the files whose state is not the one that they
+// record: their rule has changed by their age or by the rename of a directory, or no agent has seen
+// them.
 func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env.Report) error {
 	z, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
 	if err != nil {

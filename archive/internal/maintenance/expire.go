@@ -37,7 +37,8 @@ func (p *repacker) readHistory(ctx context.Context) (*history, error) {
 		return nil, err
 	}
 	for id, err := range all.Damaged {
-		p.env.Log.Warn("a dump is damaged and of no use: check the destination", "destination", p.name, "dump", id, "err", err)
+		p.env.Log.Warn("a dump is damaged and of no use: check the destination",
+			"destination", p.name, "dump", id, "err", err)
 	}
 	h := &history{parts: make(map[string]objects.Info)}
 	for fsid, dumps := range all.Volumes {
@@ -76,8 +77,8 @@ func (p *repacker) keepDeleted() time.Duration {
 	return p.dir.Policy().Maintenance.KeepDeleted.Duration
 }
 
-// findBase returns the index in h.own of the newest good dump that is older than keep_deleted, or -1.
-// A file that was deleted since is in that dump, or in an object that it does not cover.
+// findBase returns the index in h.own of the newest good dump that is older than keep_deleted, or
+// -1. A file that was deleted since is in that dump, or in an object that it does not cover.
 func (p *repacker) findBase(ctx context.Context, h *history) (int, error) {
 	var moments []moment
 	for _, d := range h.own {
@@ -113,7 +114,8 @@ type doomed struct {
 	objects map[string]objects.Info     // by ID
 }
 
-// unused returns the objects that the survey covers, and that neither it nor one of the dumps refers to.
+// unused returns the objects that the survey covers, and that neither it nor one of the dumps
+// refers to.
 func (p *repacker) unused(dumps []*catalog.Summary) map[string]objects.Info {
 	list := make(map[string]objects.Info)
 	for _, o := range p.covered {
@@ -127,7 +129,8 @@ func (p *repacker) unused(dumps []*catalog.Summary) map[string]objects.Info {
 	return list
 }
 
-// expire deletes the dumps before the base, and the objects that the base covers and no later dump needs.
+// expire deletes the dumps before the base, and the objects that the base covers and no later dump
+// needs.
 func (p *repacker) expire(ctx context.Context) error {
 	h, err := p.readHistory(ctx)
 	if err != nil {

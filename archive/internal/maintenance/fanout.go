@@ -18,8 +18,8 @@ import (
 	"scoutfs/archive/internal/env"
 )
 
-// Destinations share one walk of the volume, since that is most of the cost of a dump. One that would
-// hold the others up gets a walk of its own.
+// Destinations share one walk of the volume, since that is most of the cost of a dump. One that
+// would hold the others up gets a walk of its own.
 const (
 	// patience is how long the shared walk waits for a destination: before it starts, and in all
 	// while it runs.
@@ -57,9 +57,12 @@ func (f *feed) end(err error) {
 	close(f.chunks)
 }
 
-// dumpEach writes a dump to each destination, and then calls done on the goroutine of that destination.
-// It returns the report of the shared walk. It reports to r the destinations that cannot be listed.
-func (m *Tasks) dumpEach(ctx context.Context, names []string, open opener, r *env.Report, done func(*target, outcome)) (env.Report, error) {
+// dumpEach writes a dump to each destination, and then calls done on the goroutine of that
+// destination. It returns the report of the shared walk. It reports to r the destinations that
+// cannot be listed.
+func (m *Tasks) dumpEach(
+	ctx context.Context, names []string, open opener, r *env.Report, done func(*target, outcome),
+) (env.Report, error) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ready, started := make(chan *feed), make(chan struct{})
@@ -101,7 +104,8 @@ func (m *Tasks) dumpEach(ctx context.Context, names []string, open opener, r *en
 	return walked, err
 }
 
-// gather waits for n destinations, but not long after the first one. nil stands for one that has failed.
+// gather waits for n destinations, but not long after the first one. nil stands for one that has
+// failed.
 func gather(ready <-chan *feed, n int) (feeds []*feed) {
 	var late <-chan time.Time
 	for range n {
@@ -175,8 +179,8 @@ func passOn(feeds []*feed, chunk []byte) (kept []*feed) {
 	return kept
 }
 
-// receive stores the dump of a feed. It takes all chunks even if the destination fails: a repack of a
-// full destination needs the survey.
+// receive stores the dump of a feed. It takes all chunks even if the destination fails: a repack of
+// a full destination needs the survey.
 func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 	s := <-f.begun
 	if s == nil {

@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	// findingsDir in the state directory has an empty file with a note for each finding. Its name is
-	// the inode number of the kept bytes.
+	// findingsDir in the state directory has an empty file with a note for each finding. Its name
+	// is the inode number of the kept bytes.
 	findingsDir = "healed"
 	findingNote = "finding"
 
@@ -39,8 +39,8 @@ type Finding struct {
 	Time time.Time  `json:"time"`
 }
 
-// Findings returns the files that were healed and whose kept bytes the administrator has not removed
-// yet, the oldest first. It asks no destination and changes nothing.
+// Findings returns the files that were healed and whose kept bytes the administrator has not
+// removed yet, the oldest first. It asks no destination and changes nothing.
 func Findings(e *env.Env, dir *state.Dir) (list []Finding, _ error) {
 	err := eachFinding(e, dir, func(_ format.Ino, record client.DirEntry, kept string) error {
 		var f Finding
@@ -60,7 +60,8 @@ func Findings(e *env.Env, dir *state.Dir) (list []Finding, _ error) {
 	return list, env.Ignore(err, fs.SkipAll)
 }
 
-// eachFinding calls fn for the records, with the path of their kept bytes, or "" if these are removed.
+// eachFinding calls fn for the records, with the path of their kept bytes, or "" if these are
+// removed.
 func eachFinding(e *env.Env, dir *state.Dir, fn func(dir format.Ino, record client.DirEntry, kept string) error) error {
 	if dir.Ino() == 0 {
 		return nil
@@ -94,8 +95,8 @@ func (m *Tasks) forgetFindings() error {
 	})
 }
 
-// addFinding moves the kept bytes of a file to lost+found and records them. Both are durable when it
-// returns their path.
+// addFinding moves the kept bytes of a file to lost+found and records them. Both are durable when
+// it returns their path.
 func (m *Tasks) addFinding(f *inode.File, kept *scratch) (string, error) {
 	v, now := m.env.Volume, m.env.Now()
 	dir, err := m.lostAndFound()
@@ -123,9 +124,9 @@ func (m *Tasks) addFinding(f *inode.File, kept *scratch) (string, error) {
 	return filepath.Join(v.Dir(), path), err
 }
 
-// lostAndFound returns a directory that only root can enter. It is used by its number, so the owner of
-// the root directory cannot redirect it. If a user has taken the name, the directory is
-// in the state directory.
+// lostAndFound returns a directory that only root can enter. It is used by its number, so the owner
+// of the root directory cannot redirect it. If a user has taken the name, the directory is in the
+// state directory.
 func (m *Tasks) lostAndFound() (format.Ino, error) {
 	v := m.env.Volume
 	if _, err := v.Lookup(format.RootIno, inode.LostDir); err == unix.ENOENT {

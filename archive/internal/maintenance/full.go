@@ -37,9 +37,9 @@ const (
 	losesFiles                   // links, empty files, or new names and attributes
 )
 
-// makeRoom deletes objects from a destination that is too full for a dump, until it takes one. The dumps
-// that it has may refer to these objects, but only for files that were deleted or have newer copies.
-// The object with the only entry of a live file stays. full is returned if nothing helps.
+// makeRoom deletes objects from a destination that is too full for a dump, until it takes one. The
+// dumps that it has may refer to these objects, but only for files that were deleted or have newer
+// copies. The object with the only entry of a live file stays. full is returned if nothing helps.
 func (p *repacker) makeRoom(ctx context.Context, full error) error {
 	h, err := p.readHistory(ctx)
 	if err != nil {

@@ -22,13 +22,13 @@ import (
 
 const (
 	pieceSize = 1 << 20
-	// keepWhole is the size up to which all data of a damaged file is kept. Of a larger file, or on a
-	// full volume, only the blocks that are replaced are kept.
+	// keepWhole is the size up to which all data of a damaged file is kept. Of a larger file, or on
+	// a full volume, only the blocks that are replaced are kept.
 	keepWhole = 256 << 20
 )
 
-var errNoGoodCopy = fmt.Errorf("its online data is damaged and no copy is good; put an object back, or write the file again: %w",
-	unix.EIO)
+var errNoGoodCopy = fmt.Errorf(
+	"its online data is damaged and no copy is good; put an object back, or write the file again: %w", unix.EIO)
 
 // heal makes the online data of a file equal to a good copy. The order makes a kill harmless:
 //
@@ -110,14 +110,18 @@ func (m *Tasks) findPatch(ctx context.Context, f *inode.File, pace func(int) err
 		case destination.IsLost(err):
 			m.inodes.MarkDamaged(f, c, err)
 		case unreached == nil || errors.Is(err, objects.ErrCold):
-			unreached = fmt.Errorf("its online data is damaged, and its copy in %s cannot be read now: %w", c.Destination, err)
+			unreached = fmt.Errorf("its online data is damaged, and its copy in %s cannot be read now: %w",
+				c.Destination, err)
 		}
 	}
 	return nil, env.First(unreached, errNoGoodCopy)
 }
 
-// fillPatch stores the blocks of a copy that the file does not have, or that cannot be read from it.
-func (m *Tasks) fillPatch(ctx context.Context, patch *scratch, f *inode.File, c *container.Copy, pace func(int) error) error {
+// fillPatch stores the blocks of a copy that the file does not have, or that cannot be read from
+// it.
+func (m *Tasks) fillPatch(
+	ctx context.Context, patch *scratch, f *inode.File, c *container.Copy, pace func(int) error,
+) error {
 	layout, err := m.inodes.Layout(f)
 	if err != nil {
 		return err
@@ -195,7 +199,8 @@ func eachPiece(ctx context.Context, ranges sparse.Map, fn func(sparse.Range) err
 	return nil
 }
 
-// keep saves the online bytes that a patch will replace, and returns the path of the file that has them.
+// keep saves the online bytes that a patch will replace, and returns the path of the file that has
+// them.
 func (m *Tasks) keep(ctx context.Context, f *inode.File, patch *scratch) (string, error) {
 	if f.Online <= keepWhole {
 		layout, err := m.inodes.Layout(f)
@@ -226,8 +231,9 @@ func (m *Tasks) keepRanges(f *inode.File, each func(func(sparse.Range) error) er
 
 const scratchVersion = 1
 
-// scratch is a sparse file in the directory of this member. It is staged and not written, since a write
-// would count against the quota of root. Its extents say which blocks it has, so these take no memory.
+// scratch is a sparse file in the directory of this member. It is staged and not written, since a
+// write would count against the quota of root. Its extents say which blocks it has, so these take
+// no memory.
 type scratch struct {
 	*Tasks
 	dir, ino format.Ino
@@ -243,8 +249,9 @@ func (m *Tasks) newScratch(size int64) (*scratch, error) {
 	}
 	s := &scratch{Tasks: m, dir: home, name: "scrub-" + env.RandomName(), size: size, isEmpty: true}
 	if s.ino, err = m.env.Volume.Mknod(home, s.name, unix.S_IFREG|0o600, 0); err == nil {
-		x := format.IocAttrX{Mask: format.IocAttrSize | format.IocAttrDataVersion, Size: uint64(size), DataVersion: scratchVersion}
-		err = m.env.Volume.SetAttrX(s.ino, x)
+		err = m.env.Volume.SetAttrX(s.ino, format.IocAttrX{
+			Mask: format.IocAttrSize | format.IocAttrDataVersion, Size: uint64(size), DataVersion: scratchVersion,
+		})
 	}
 	if err != nil {
 		s.remove()
@@ -263,7 +270,8 @@ func (s *scratch) write(b []byte, off int64) error {
 
 // each calls fn for the pieces that were written.
 func (s *scratch) each(ctx context.Context, fn func(sparse.Range) error) error {
-	return s.inodes.EachExtent(&inode.File{Entry: container.Entry{Ino: s.ino, Size: s.size}}, func(e client.Extent) error {
+	f := &inode.File{Entry: container.Entry{Ino: s.ino, Size: s.size}}
+	return s.inodes.EachExtent(f, func(e client.Extent) error {
 		if e.Unwritten {
 			return nil
 		}

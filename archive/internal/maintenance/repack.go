@@ -29,9 +29,10 @@ type repacker struct {
 	report   *env.Report
 }
 
-// repack deletes the dumps and objects that are not needed any more, and copies the files of objects that
-// are more than half empty into new ones. These objects go in a later run, when no dump refers to them.
-// The report has the files that were moved, and the objects that were deleted with their bytes.
+// repack deletes the dumps and objects that are not needed any more, and copies the files of
+// objects that are more than half empty into new ones. These objects go in a later run, when no
+// dump refers to them. The report has the files that were moved, and the objects that were deleted
+// with their bytes.
 func (m *Tasks) repack(ctx context.Context, isStill func() error, r *env.Report) error {
 	walked, err := m.dumpEach(ctx, m.dir.Policy().Names(), m.destinations.Own, r, func(t *target, d outcome) {
 		p := &repacker{Tasks: m, target: t, now: d.survey, isStored: d.err == nil, isStill: isStill, report: r}
@@ -56,7 +57,7 @@ func (p *repacker) run(ctx context.Context, dumpErr error) error {
 	if !p.isStored {
 		err := p.makeRoom(ctx, dumpErr)
 		if isFull(err) {
-			return fmt.Errorf("it is too full for a dump, and has nothing more to delete: add space, or lower keep_deleted: %w", err)
+			return fmt.Errorf("it is too full for a dump, and nothing more can go: add space, or lower keep_deleted: %w", err)
 		}
 		if err != nil {
 			return err
@@ -103,8 +104,8 @@ func (p *repacker) evacuate(ctx context.Context) error {
 	return p.move(ctx, byObject)
 }
 
-// move moves the files of several objects together. If the destination has no room for that, it moves
-// those objects that fit, the emptiest first.
+// move moves the files of several objects together. If the destination has no room for that, it
+// moves those objects that fit, the emptiest first.
 func (p *repacker) move(ctx context.Context, byObject map[string][]format.Ino) error {
 	live := p.now.Live[p.name]
 	ids := slices.SortedFunc(maps.Keys(byObject), func(x, y string) int {

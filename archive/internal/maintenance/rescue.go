@@ -20,7 +20,8 @@ import (
 	"scoutfs/format"
 )
 
-// maxWitnesses bounds the memory of a rescue. Beyond it all entries that fit stay, not only the newest.
+// maxWitnesses bounds the memory of a rescue. Beyond it all entries that fit stay, not only the
+// newest.
 const maxWitnesses = 1 << 18
 
 // witness is an entry that a restore needs, and what must stay for it.
@@ -57,7 +58,10 @@ func (p *repacker) rescue(ctx context.Context, d *doomed, base *catalog.Summary,
 	}
 	isDescribed := make(map[string]bool) // objects whose indexes add nothing about unreadable inodes
 	for _, dump := range slices.Backward(older) {
-		err := catalog.ReadDump(ctx, p.store, dump, func(e *container.Entry) error { r.see(e, dump.ID, ""); return nil })
+		err := catalog.ReadDump(ctx, p.store, dump, func(e *container.Entry) error {
+			r.see(e, dump.ID, "")
+			return nil
+		})
 		if ctx.Err() != nil || errors.Is(err, destination.ErrStalled) {
 			return err
 		}
@@ -140,8 +144,8 @@ func (r *rescuer) see(e *container.Entry, dump, object string) {
 	}
 }
 
-// offer keeps the newest witness for an inode, so that a file which is replaced each hour does not keep
-// all its predecessors.
+// offer keeps the newest witness for an inode, so that a file which is replaced each hour does not
+// keep all its predecessors.
 func (r *rescuer) offer(ino format.Ino, w witness) {
 	old, ok := r.newest[ino]
 	switch {

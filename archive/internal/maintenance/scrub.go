@@ -31,8 +31,8 @@ const (
 	maxRetries = 100_000 // files whose next try an agent remembers
 )
 
-// pacer returns a function that waits until n more bytes, at most 1 MiB, may be read. A rate of 0 is
-// no limit.
+// pacer returns a function that waits until n more bytes, at most 1 MiB, may be read. A rate of 0
+// is no limit.
 func pacer(ctx context.Context, bytesPerSecond int64) func(n int) error {
 	limiter := rate.NewLimiter(cmp.Or(rate.Limit(bytesPerSecond), rate.Inf), pieceSize)
 	return func(n int) error { return limiter.WaitN(ctx, n) }
@@ -117,7 +117,8 @@ func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) err
 	return nil
 }
 
-// compareOnline fails with [inode.ErrDiffers] unless the online data has the checksum of its copies.
+// compareOnline fails with [inode.ErrDiffers] unless the online data has the checksum of its
+// copies.
 func (m *Tasks) compareOnline(ctx context.Context, f *inode.File, pace func(int) error) error {
 	layout, err := m.inodes.Layout(f)
 	if err != nil {

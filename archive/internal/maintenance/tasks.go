@@ -61,8 +61,8 @@ func interval(p *policy.Policy, task string) time.Duration {
 	}[task]
 }
 
-// LastRun returns the last report of a task, and when the next is due. That time is zero if the task
-// is switched off.
+// LastRun returns the last report of a task, and when the next is due. That time is zero if the
+// task is switched off.
 func LastRun(dir *state.Dir, task string) (last env.Report, due time.Time, _ error) {
 	every := interval(dir.Policy(), task)
 	if err := dir.Note(task, &last); err != nil || every == 0 {
@@ -79,8 +79,8 @@ func LastRun(dir *state.Dir, task string) (last env.Report, due time.Time, _ err
 	return last, last.Time.Add(every), nil
 }
 
-// RunIfDue does a task if the policy wants it now, or if a wrong clock has put it further off than the
-// policy can.
+// RunIfDue does a task if the policy wants it now, or if a wrong clock has put it further off than
+// the policy can.
 func (m *Tasks) RunIfDue(ctx context.Context, task string) error {
 	_, due, err := LastRun(m.dir, task)
 	if err != nil || due.IsZero() {

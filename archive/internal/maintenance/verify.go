@@ -25,7 +25,7 @@ const (
 	verifyMemory = 32 << 20
 )
 
-var errDissents = fmt.Errorf("it has other contents than an older copy of the same version, and is never used: %w", unix.EIO)
+var errDissents = fmt.Errorf("it has other contents than an older copy of the same version: %w", unix.EIO)
 
 // eachDestination calls fn for all destinations at once, so that none delays another.
 func (m *Tasks) eachDestination(fn func(i int, name string)) {
@@ -36,8 +36,8 @@ func (m *Tasks) eachDestination(fn func(i int, name string)) {
 	wg.Wait()
 }
 
-// verify reads the copies that files record, so it also finds objects that are gone. Each destination
-// has a walk of its own, and all share the rate.
+// verify reads the copies that files record, so it also finds objects that are gone. Each
+// destination has a walk of its own, and all share the rate.
 func (m *Tasks) verify(ctx context.Context, o Options, r *env.Report) (err error) {
 	pace := pacer(ctx, cmp.Or(o.Rate, m.dir.Policy().Maintenance.VerifyRate.Bytes))
 	var cold atomic.Int64
@@ -101,7 +101,8 @@ func (v *verifier) add(f *inode.File) {
 	}
 }
 
-// reportDissent counts a dissenting copy as a failure until the destination has a good one beside it.
+// reportDissent counts a dissenting copy as a failure until the destination has a good one beside
+// it.
 func (v *verifier) reportDissent(f *inode.File, object string) {
 	err := fmt.Errorf("object %s: %w", object, errDissents)
 	if f.Trust(f.CopyAt(v.name)) == inode.Verified {
@@ -112,8 +113,8 @@ func (v *verifier) reportDissent(f *inode.File, object string) {
 	v.env.Fail(v.report, "a copy in "+v.name+" dissents", f.Path(), env.First(v.inodes.Settle(f), err))
 }
 
-// flush verifies the copies that were added. It fails if the destination hangs, since each further object
-// would take minutes.
+// flush verifies the copies that were added. It fails if the destination hangs, since each further
+// object would take minutes.
 func (v *verifier) flush(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)

@@ -16,8 +16,8 @@ import (
 	"scoutfs/format"
 )
 
-// blindGroups is how many empty groups in a row end a walk that does not know the last inode. A mount
-// leaves a few groups unused when it unmounts.
+// blindGroups is how many empty groups in a row end a walk that does not know the last inode. A
+// mount leaves a few groups unused when it unmounts.
 const blindGroups = 256
 
 // walk visits inodes by number: a walk of directories or of the index misses what moves meanwhile.
@@ -28,8 +28,8 @@ type walk struct {
 	detail inode.Detail
 	report *env.Report
 	visit  func(*inode.File) error
-	// missed is told of the numbers that may have an inode which was not visited, in ascending order.
-	// It may be nil.
+	// missed is told of the numbers that may have an inode which was not visited, in ascending
+	// order. It may be nil.
 	missed func(first, last format.Ino)
 }
 
@@ -54,7 +54,7 @@ func (w walk) run(ctx context.Context) error {
 		at = end
 	}
 	if indexErr != nil {
-		w.env.Fail(w.report, "new files may be left out: see the log of the mount", "the index of changed inodes", indexErr)
+		w.env.Fail(w.report, "new files may be left out: see the log of the mount", "the meta_seq index", indexErr)
 		w.missed(at, math.MaxUint64)
 	}
 	return nil
@@ -86,8 +86,8 @@ func (w walk) group(ctx context.Context, first, end format.Ino) (found bool, _ e
 	return found, ctx.Err()
 }
 
-// examineAgain reads an inode without its paths if only these fail, so that one damaged directory does not
-// hide all that is below it. It returns nil if the inode is deleted.
+// examineAgain reads an inode without its paths if only these fail, so that one damaged directory
+// does not hide all that is below it. It returns nil if the inode is deleted.
 func (w walk) examineAgain(ino format.Ino) (*inode.File, error) {
 	for f, err := range w.inodes.Each([]format.Ino{ino}, w.detail) {
 		if err == nil {
@@ -113,8 +113,9 @@ func (w walk) skip(ino format.Ino, why error) error {
 }
 
 // lastInode returns a number that no inode is above, unless the index cannot be read. A mount takes
-// numbers in ranges, and a new inode may not be in the index yet: the cursor covers those that agents
-// have copied, the note those that were restored, and their marks cover them if both were lost.
+// numbers in ranges, and a new inode may not be in the index yet: the cursor covers those that
+// agents have copied, the note those that were restored, and their marks cover them if both were
+// lost.
 func (m *Tasks) lastInode() (last format.Ino, indexErr, _ error) {
 	c, err := copier.ReadCursor(m.dir)
 	if err != nil {
@@ -146,8 +147,8 @@ func EachInode(ctx context.Context, e *env.Env, dir *state.Dir, inodes *inode.Ta
 	return walk{Tasks: &Tasks{env: e, dir: dir, inodes: inodes}, report: new(env.Report), visit: fn}.run(ctx)
 }
 
-// eachFile calls fn for the regular files at and below paths of the host, or for all inodes if there
-// are no paths.
+// eachFile calls fn for the regular files at and below paths of the host, or for all inodes if
+// there are no paths.
 func (m *Tasks) eachFile(ctx context.Context, paths []string, r *env.Report, fn func(*inode.File) error) error {
 	if len(paths) == 0 {
 		return walk{Tasks: m, report: r, visit: fn}.run(ctx)

@@ -39,7 +39,16 @@ func (m *Restorer) Undelete(ctx context.Context, top string, dryRun bool, r *env
 		if err != nil {
 			return err
 		}
-		u := &revival{builder: m.newBuilder(ctx, m.openSource(ctx, r), r), locator: t}
+		// Read before the objects are listed: the record goes when its object is gone.
+		condemned, err := m.destinations.Condemned()
+		if err != nil {
+			return err
+		}
+		source := m.openSource(ctx, r)
+		for at := range condemned {
+			delete(source.Objects, at)
+		}
+		u := &revival{builder: m.newBuilder(ctx, source, r), locator: t}
 		u.dirs, u.unfinished = map[format.Ino]outcome{format.RootIno: {dir: u.root}}, make(map[format.Ino]*dir)
 		if u.prefix, u.isStill = m.env.Volume.Dir(), isStill; dryRun {
 			u.planned = make(map[spotKey]*occupant)
