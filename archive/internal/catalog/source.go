@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/objects"
@@ -121,14 +122,15 @@ func (s *Source) findGenerations() {
 	}
 }
 
-// objectsOf returns the objects of the generations from first to last.
+// objectsOf returns the objects of the generations from first to last. It leaves out tree objects,
+// whose indexes are empty.
 func (s *Source) objectsOf(first, last int) (list []destination.Place) {
 	for at := range s.Objects {
 		g, ok := s.generations[at]
 		if !ok {
 			g = uncovered
 		}
-		if first <= g && g <= last {
+		if first <= g && g <= last && !copier.IsTree(at.Object) {
 			list = append(list, at)
 		}
 	}
