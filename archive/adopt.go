@@ -19,8 +19,10 @@ import (
 	"scoutfs/archive/policy"
 )
 
-var errStateLost = fmt.Errorf("files have copies in an archive, but %s is missing, so none can be recalled: "+
-	"run 'scoutfs archive init --to ADDRESS MOUNT' with the addresses of the old destinations: %w", container.Dir, unix.ENOENT)
+const stateLost = "files have copies in an archive, but " + container.Dir + " is missing, so none can be recalled: " +
+	"run 'scoutfs archive init --to ADDRESS MOUNT' with the addresses of the old destinations"
+
+var errStateLost = fmt.Errorf("%s: %w", stateLost, unix.ENOENT)
 
 // whyNoArchive returns the error for a volume that has no state directory.
 func whyNoArchive(e *env.Env) error {
@@ -95,7 +97,8 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 
 // newestPolicy returns the policy of the last dump. An owner's record has the policy of the day on which
 // its destination was added, which may be later.
-func (a *Archive) newestPolicy(ctx context.Context, stores []destination.Store, owners []storedPolicy) (storedPolicy, error) {
+func (a *Archive) newestPolicy(ctx context.Context, stores []destination.Store, owners []storedPolicy) (storedPolicy,
+	error) {
 	var dumps []*catalog.Summary
 	for _, s := range stores {
 		h, err := catalog.ReadHistory(ctx, s)

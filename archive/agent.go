@@ -73,7 +73,8 @@ func (g *agent) followPolicy(ctx context.Context) error {
 	err := g.dir.LoadPolicy()
 	if err != nil && g.dir.Check() != nil {
 		g.isLost.Store(true)
-		g.env.Rare.Error("state", "this agent cannot use its state directory, and only recalls for waiting programs", "err", err)
+		g.env.Rare.Error("state", "this agent cannot use its state directory, and only recalls for waiting programs",
+			"err", err)
 		return nil
 	}
 	g.leads.Store(g.queue.Coordinator() == g.worker.Name)
@@ -96,7 +97,8 @@ func (g *agent) start(ctx context.Context) {
 	g.loop(ctx, "writing the policy file again", queue.Poll, func() error { return g.dir.RestorePolicyFile(ctx) })
 	var last reviewed
 	g.loop(ctx, "reviewing the policy", queue.Poll, func() error { return g.review(ctx, &last) })
-	g.lead(ctx, "finding changed files", queue.Poll, func() error { return env.First(g.queue.ReclaimDead(), g.copier.Scan(ctx)) })
+	g.lead(ctx, "finding changed files", queue.Poll,
+		func() error { return env.First(g.queue.ReclaimDead(), g.copier.Scan(ctx)) })
 	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.FindRestless(ctx) })
 	g.loop(ctx, "examining files", queue.Poll, func() error { return g.copier.DispatchDue(ctx) })
 	g.loop(ctx, "staging", queue.Poll, func() error { return g.recaller.RecallDue(ctx, "") })

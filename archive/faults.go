@@ -65,15 +65,17 @@ func faultsOf(ctx context.Context, e *env.Env) ([]Fault, error) {
 		if err := whyNoArchive(e); err != errStateLost {
 			return nil, err
 		}
-		return []Fault{{Code: "archive_state_lost", Message: errStateLost.Error()}}, nil
+		return []Fault{{Code: "archive_state_lost", Message: stateLost}}, nil
 	}
 	if err := a.dir.LoadPolicy(); err != nil {
-		return []Fault{{"archive_policy_faulty", "no policy can be put in force: correct the policy file", err.Error()}}, nil
+		return []Fault{{"archive_policy_faulty", "no policy can be put in force: correct the policy file",
+			err.Error()}}, nil
 	}
 	s := survey{Archive: a}
 	for _, look := range []func(context.Context) error{s.agents, s.policy, s.damage, s.healed, s.dumps} {
 		if err := look(ctx); err != nil {
-			s.add("archive_unchecked", "a part of the archive's state cannot be read: read the log of the mount", "%v", err)
+			s.add("archive_unchecked", "a part of the archive's state cannot be read: read the log of the mount", "%v",
+				err)
 		}
 	}
 	return s.faults, nil
@@ -120,16 +122,18 @@ func (s *survey) agents(ctx context.Context) error {
 		}
 	}
 	if !hasAgent {
-		s.add("archive_no_agent", "no agent serves this mount, so programs wait for released files: start one", "%s", silent)
+		s.add("archive_no_agent", "no agent serves this mount, so programs wait for released files: start one", "%s",
+			silent)
 	}
 	if !isProbed {
-		directories := slices.DeleteFunc(p.Names(), func(name string) bool { return !destination.IsDirectory(p.Destinations[name]) })
-		for _, f := range s.probe(ctx, directories, quickProbe) {
+		isBucket := func(name string) bool { return !destination.IsDirectory(p.Destinations[name]) }
+		for _, f := range s.probe(ctx, slices.DeleteFunc(p.Names(), isBucket), quickProbe) {
 			failing[f.name] = f.err.Error()
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(failing)) {
-		s.add("archive_destination_failing", "destination "+name+" fails: check it, and its address in the policy", "%s", failing[name])
+		s.add("archive_destination_failing", "destination "+name+" fails: check it, and its address in the policy",
+			"%s", failing[name])
 	}
 	return nil
 }
@@ -166,16 +170,19 @@ func (s *survey) damage(context.Context) error {
 	}
 	named := inos[:min(len(inos), maxNamed)]
 	for f, err := range s.inodes.Each(named, inode.Brief) {
+		isGood := func(c container.Copy) bool { return f.Trust(f.CopyAt(c.Destination)) > inode.Bad }
 		switch {
 		case err != nil:
 			return env.Wrap(err, "inode %d", f.Ino)
 		case f.State() != Damaged: // it was repaired since the last commit
 		case f.Differs():
 			s.add(code, "the online data of a file differs from its copies: scrub it", "%q", s.hostPath(f.Path()))
-		case f.Offline > 0 && !slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return f.Trust(f.CopyAt(c.Destination)) > inode.Bad }):
-			s.add(code, "a released file has no good copy: repair its destination and verify it", "%q", s.hostPath(f.Path()))
+		case f.Offline > 0 && !slices.ContainsFunc(f.Copies, isGood):
+			s.add(code, "a released file has no good copy: repair its destination and verify it", "%q",
+				s.hostPath(f.Path()))
 		default:
-			s.add(code, "a copy of a file is damaged, and is not replaced yet: check its destination", "%q", s.hostPath(f.Path()))
+			s.add(code, "a copy of a file is damaged, and is not replaced yet: check its destination", "%q",
+				s.hostPath(f.Path()))
 		}
 	}
 	if more := len(inos) - len(named); more > 0 {
@@ -189,7 +196,8 @@ func (s *survey) hostPath(path string) string { return filepath.Join(s.env.Volum
 func (s *survey) healed(context.Context) error {
 	list, err := maintenance.Findings(s.env, s.dir)
 	for _, f := range list {
-		s.add("archive_file_healed", "a scrub has healed a file: check the data device, then remove the bytes that it has kept",
+		s.add("archive_file_healed",
+			"a scrub has healed a file: check the data device, then remove the bytes that it has kept",
 			"%q, kept in %q", s.hostPath(f.Path), s.hostPath(f.Kept))
 	}
 	if len(list) == maintenance.MaxFindings {
@@ -206,9 +214,11 @@ func (s *survey) dumps(context.Context) error {
 	}
 	allowed := min(max(s.dir.Policy().Maintenance.DumpEvery.Duration, minDumpDelay), maxDumpDelay)
 	if last.Error != "" {
-		s.add(code, "the last dump has failed, so a restore would miss changes: fix the cause, and dump again", "%q", last.Error)
+		s.add(code, "the last dump has failed, so a restore would miss changes: fix the cause, and dump again", "%q",
+			last.Error)
 	} else if late := s.env.Since(due); late > allowed {
-		s.add(code, "a dump is overdue, so a restore would miss changes: check the agents", "it was due %v ago", late.Round(time.Second))
+		s.add(code, "a dump is overdue, so a restore would miss changes: check the agents", "it was due %v ago",
+			late.Round(time.Second))
 	}
 	return nil
 }

@@ -66,7 +66,8 @@ func initialize(ctx context.Context, e *env.Env, addresses []string, takeOver bo
 	}
 	a.dir.UsePolicy(s.policy) // a policy file that was there may have other addresses
 	for _, name := range s.names {
-		if err := a.destinations.Claim(ctx, name, stores[name], false); err != nil && !(takeOver && errors.Is(err, unix.EPERM)) {
+		err := a.destinations.Claim(ctx, name, stores[name], false)
+		if err != nil && !(takeOver && errors.Is(err, unix.EPERM)) {
 			return "", err
 		}
 	}
@@ -123,7 +124,9 @@ func (a *Archive) nextSetup(addresses []string) (*setup, error) {
 		return nil, fmt.Errorf("the volume has an archive: add destinations to %s, then run init without --to: %w",
 			a.PolicyFile(), unix.EEXIST)
 	}
-	s.names = slices.DeleteFunc(s.names, func(name string) bool { return !slices.Contains(addresses, p.Destinations[name]) })
+	s.names = slices.DeleteFunc(s.names, func(name string) bool {
+		return !slices.Contains(addresses, p.Destinations[name])
+	})
 	return s, nil
 }
 
@@ -137,7 +140,8 @@ func absolute(addresses []string) (list []string) {
 	return list
 }
 
-func (a *Archive) checkAddress(ctx context.Context, want destination.Marker, address string) (destination.Store, error) {
+func (a *Archive) checkAddress(ctx context.Context, want destination.Marker, address string) (destination.Store,
+	error) {
 	s, has, err := destination.Open(ctx, a.env, address)
 	if err != nil {
 		return s, err

@@ -65,7 +65,8 @@ func (h *host) faults() (lines []string) {
 // linesMatch wants one line for each text, in order. The line has the parts of the text, which * separates.
 func linesMatch(lines []string, want ...string) bool {
 	return slices.EqualFunc(lines, want, func(line, text string) bool {
-		return !slices.ContainsFunc(strings.Split(text, "*"), func(part string) bool { return !strings.Contains(line, part) })
+		return !slices.ContainsFunc(strings.Split(text, "*"),
+			func(part string) bool { return !strings.Contains(line, part) })
 	})
 }
 
@@ -168,7 +169,8 @@ func TestInitAdopts(t *testing.T) {
 				}
 			}
 			p := w.policyInForce()
-			if want := map[string]string{"copy1": store1, "copy2": c.second}; !maps.Equal(p.Destinations, want) || p.Release.High != 87 {
+			if want := map[string]string{"copy1": store1, "copy2": c.second}; !maps.Equal(p.Destinations, want) ||
+				p.Release.High != 87 {
 				t.Fatalf("init --to %v gives %v and high = %v", c.given, p.Destinations, p.Release.High)
 			}
 		}
@@ -212,7 +214,8 @@ func TestInitRefusesToAdopt(t *testing.T) {
 			"mount its disk":                {store1, "/empty"},
 			"are both destination copy1":    {store1, "/clone"},
 		} {
-			if err := w.tryInit(false, addresses...); err == nil || !strings.Contains(err.Error(), want) || w.Exists(container.Dir) {
+			if err := w.tryInit(false, addresses...); err == nil || !strings.Contains(err.Error(), want) ||
+				w.Exists(container.Dir) {
 				t.Errorf("init --to %v: %v, want %q", addresses, err, want)
 			}
 		}
@@ -225,7 +228,8 @@ func TestInitRefusesToAdopt(t *testing.T) {
 			t.Errorf("the new archive has copied %d files", r.Files)
 		}
 		w.loseState()
-		if err := w.tryInit(false, store1, "/empty"); err == nil || !strings.Contains(err.Error(), "different archives") {
+		if err := w.tryInit(false, store1, "/empty"); err == nil ||
+			!strings.Contains(err.Error(), "different archives") {
 			t.Errorf("two archives: %v", err)
 		}
 	})
@@ -266,7 +270,8 @@ func TestAgentWithoutItsDirectory(t *testing.T) {
 		"replaced": func(h *host) {
 			h.RemoveXattr(container.Dir, state.NotePrefix+"id")
 			h.Rename(container.Dir, "old")
-			h.As(1000, 100).Write(policyPath, []byte(strings.Replace(policy.New([]string{store1}), "on_access = true", "on_access = false", 1)))
+			h.As(1000, 100).Write(policyPath,
+				[]byte(strings.Replace(policy.New([]string{store1}), "on_access = true", "on_access = false", 1)))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -346,7 +351,8 @@ func TestReview(t *testing.T) {
 			{[]string{store2, "/foreign"}, []string{"mistake*of archive other"}},
 			{[]string{store2, "/hung"}, []string{"mistake*does not answer"}},
 			{[]string{store2, "/mnt/inside"}, []string{"mistake*volume itself"}},
-			{[]string{store1, store2, store2, store1}, []string{"mistake*is destination copy2", "mistake*is destination copy1"}},
+			{[]string{store1, store2, store2, store1},
+				[]string{"mistake*is destination copy2", "mistake*is destination copy1"}},
 			{withoutSecond, []string{"warning*single copy", "warning: destination copy2 was renamed or removed"}},
 			{[]string{"copy1", "a", "copy2", "b"}, []string{"destination a", "destination b",
 				"mistake: destination copy1*home/kim/tmp/f", "mistake: destination copy2*only copy"}},
@@ -371,8 +377,10 @@ func TestAgentReviewsPolicy(t *testing.T) {
 		w.EditPolicy(`copy1 = "/store1"`, "", `to = "copy1"`, `to = "copy2"`, store2, "/mnt/inside")
 		w.awaitLog(g, "destination copy1 was renamed or removed")
 		w.awaitLog(g, "volume itself")
-		w.awaitFaults(15*time.Second, "archive_destination_failing*volume itself", "archive_policy_faulty*copy1*only copy")
-		if failureOf(w.try(runNow)) == nil || failureOf(w.try(task("dump"))) == nil || !slices.Equal(w.store2.Keys(""), keys) {
+		w.awaitFaults(15*time.Second, "archive_destination_failing*volume itself",
+			"archive_policy_faulty*copy1*only copy")
+		if failureOf(w.try(runNow)) == nil || failureOf(w.try(task("dump"))) == nil ||
+			!slices.Equal(w.store2.Keys(""), keys) {
 			t.Errorf("the destination in the volume is used: %q", w.store2.Keys(""))
 		}
 
@@ -465,7 +473,8 @@ func TestFaultsOfFilesAndDumps(t *testing.T) {
 		w.run(task("dump"))
 
 		w.EditPolicy("# A copy is made", "[[rule]]\npath = ''\nno_archive = true\n#")
-		if got := w.faults(); !slices.ContainsFunc(got, func(s string) bool { return strings.Contains(s, "matches every file") }) {
+		if got := w.faults(); !slices.ContainsFunc(got,
+			func(s string) bool { return strings.Contains(s, "matches every file") }) {
 			t.Errorf("a policy that excludes all files has the faults %q", got)
 		}
 	})
@@ -478,7 +487,8 @@ func TestLongestWait(t *testing.T) {
 		w.run(runNow, release("f"))
 		second := w.another("second")
 		longest := func() (data time.Duration) {
-			w.Do(".", func(v *volume.Volume, _ *volume.Caller, _ format.Ino) error { data, _ = v.LongestWaits(); return nil })
+			w.Do(".",
+				func(v *volume.Volume, _ *volume.Caller, _ format.Ino) error { data, _ = v.LongestWaits(); return nil })
 			return data
 		}
 		done := w.Go(func(u simtest.User) { u.Read("f") })

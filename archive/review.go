@@ -141,11 +141,12 @@ type former struct {
 func (f *former) findings() []policy.Finding {
 	switch f.use {
 	case state.Needed:
-		return []policy.Finding{{Text: fmt.Sprintf("destination %s was renamed or removed, but files such as %q have their "+
-			"only copy there: list it under its old name again", f.name, f.example)}}
+		return []policy.Finding{{Text: fmt.Sprintf("destination %s was renamed or removed, but files such as %q "+
+			"have their only copy there: list it under its old name again", f.name, f.example)}}
 	case state.Spare:
-		return []policy.Finding{{Warning: true, Text: fmt.Sprintf("destination %s was renamed or removed, so files have "+
-			"lost their copies there, and depend on their others: list it under its old name again, unless you meant that", f.name)}}
+		return []policy.Finding{{Warning: true, Text: fmt.Sprintf("destination %s was renamed or removed, so "+
+			"files have lost their copies there, and depend on their others: list it under its old name again, "+
+			"unless you meant that", f.name)}}
 	}
 	return nil
 }

@@ -38,8 +38,8 @@ func archiveNotServing(f *Facts, found report) {
 	}
 	for _, what := range waitedFor {
 		if secs := f.Vitals.LongestWait[what[0]]; secs >= unservedSecs {
-			found(f.command("archive run"), "a program has waited for %s for %.0f s, and goes on waiting until this mount "+
-				"has an agent: start one", what[1], secs)
+			found(f.command("archive run"), "a program has waited for %s for %.0f s, and goes on waiting until "+
+				"this mount has an agent: start one", what[1], secs)
 		}
 	}
 }
@@ -48,7 +48,8 @@ func archiveNotServing(f *Facts, found report) {
 func archiveWaitLong(f *Facts, found report) {
 	for _, what := range waitedFor {
 		if secs := f.Vitals.LongestWait[what[0]]; f.HasArchive && secs >= longWaitSecs {
-			found(f.command("archive status"), "a program has waited for %s for %.0f s: check the agent and the destinations",
+			found(f.command("archive status"),
+				"a program has waited for %s for %.0f s: check the agent and the destinations",
 				what[1], secs)
 		}
 	}

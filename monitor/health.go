@@ -100,7 +100,8 @@ var Checks = []Check{
 	{"no_fence_agent", Warning, "mounts are on several hosts, and a member's host runs no fence daemon", noFenceAgent},
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
-	{"archive_no_agent", Warning, "no archive agent serves this mount", archiveFault("archive_no_agent", "archive run")},
+	{"archive_no_agent", Warning, "no archive agent serves this mount",
+		archiveFault("archive_no_agent", "archive run")},
 	{"archive_destination_failing", Warning, "a destination of the archive cannot be used",
 		archiveFault("archive_destination_failing", "archive status")},
 	{"archive_wait_long", Warning, "a program has waited for a minute for offline data or for space", archiveWaitLong},
@@ -110,7 +111,8 @@ var Checks = []Check{
 		archiveFault("archive_dump_overdue", "archive dump")},
 	{"archive_file_healed", Warning, "a scrub has healed a file, and keeps the bytes that it has replaced",
 		archiveFault("archive_file_healed", "archive status")},
-	{"archive_unchecked", Warning, "the state of the archive cannot be read", archiveFault("archive_unchecked", "archive status")},
+	{"archive_unchecked", Warning, "the state of the archive cannot be read",
+		archiveFault("archive_unchecked", "archive status")},
 }
 
 // Judge returns what is wrong with some mounts, the gravest first, and the severity of that.

@@ -107,6 +107,9 @@ func askArchive(runDir string, r *record, f *monitor.Facts, deadline time.Time) 
 	answer, late := make(chan archiveHealth, 1), time.After(min(faultsWait, time.Until(deadline)))
 	go func() { answer <- lookAtArchive(runDir, r) }()
 	return func() archiveHealth {
+		if len(answer) > 0 { // the caller may be late itself
+			return <-answer
+		}
 		select {
 		case h := <-answer:
 			return h

@@ -94,7 +94,8 @@ func (d *Dir) LoadPolicy() error {
 		if p, err = d.GoodPolicy(); err != nil {
 			return fileErr
 		}
-		d.env.Rare.Error("policy", "the policy file is faulty, the last good one stays in force: correct it", "err", fileErr)
+		d.env.Rare.Error("policy", "the policy file is faulty, the last good one stays in force: correct it", "err",
+			fileErr)
 	} else if good, _ := d.env.Volume.GetXattr(d.ino, goodPolicyNote); p.Text != string(good) {
 		_ = d.setGoodPolicy(p.Text) // otherwise the next time, or on a mount that can write
 	}
@@ -153,7 +154,7 @@ func (d *Dir) RestorePolicyFile(ctx context.Context) error {
 	if err := d.writePolicyFile(p.Text); err != nil {
 		return env.Ignore(err, unix.EEXIST) // the editor or another agent was first
 	}
-	d.env.Log.Warn("the policy file was removed, and is back as it last was: keep tools such as rsync --delete away from it",
+	d.env.Log.Warn("the policy file was removed, and is back as it last was: keep rsync --delete away from it",
 		"path", d.Path(PolicyFile))
 	return nil
 }
