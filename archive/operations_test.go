@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -502,6 +504,41 @@ func TestLongestWait(t *testing.T) {
 		w.startAgent()
 		if err := <-done; err != nil || longest() != 0 {
 			t.Errorf("after the recall: %v, and a wait of %v", err, longest())
+		}
+	})
+}
+
+func TestStatusAndAnotherPolicy(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "new.toml")
+	if err := os.WriteFile(file, []byte("[destinations]\na = '/a'\n[[rule]]\nno_archive = true"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	simulate(t, func(t *testing.T, w *world) {
+		w.EditPolicy("by = []", `by = ["user"]`)
+		w.As(1000, 100).Write("f", contents("f", 100))
+		w.run(runNow, release("f"))
+		w.EditPolicy("high = 85", "colour = 85")
+		w.startAgent()
+		w.await("the totals", time.Minute, func() bool {
+			s := w.status()
+			return s.Agents == 1 && slices.Contains(s.States, Total{"released", 1, 100})
+		})
+		s := w.status()
+		if !strings.Contains(s.PolicyError, "colour") || !slices.Equal(s.Owners, []OwnerUse{{"user", 1000, 0, 100}}) {
+			t.Errorf("the status is %+v", s)
+		}
+		var got string
+		w.run(func(ctx context.Context, a *Archive) (Report, error) {
+			if a.UsePolicy("") == nil || a.UsePolicy(file+".missing") == nil {
+				t.Error("a faulty or missing policy is accepted")
+			}
+			if err := a.UsePolicy(file); err != nil {
+				return Report{}, err
+			}
+			return a.List(ctx, []string{mounted("f")}, func(f *FileStatus) error { got = f.State; return nil })
+		})
+		if got != "noarchive" {
+			t.Errorf("with the other policy the file is %q", got)
 		}
 	})
 }
