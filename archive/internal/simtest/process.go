@@ -66,7 +66,7 @@ func (h *Host) Process() *Process {
 	log := slog.New(slog.NewTextHandler(env.WriterFunc(p.writeLog), nil))
 	p.Env = &env.Env{
 		Volume: mount{p}, OpenStore: p.openStore, Log: log, Rare: ratelog.New(log), Progress: func(int64) {},
-		Now: func() time.Time { return h.Mount.Now().Add(time.Duration(p.offset.Load())) },
+		Now: func() time.Time { return h.Mount.Now().Add(time.Duration(p.offset.Load()) + s.tick()) },
 		Uptime: func() env.Uptime {
 			return env.Uptime{Boot: fmt.Sprint(h.Mount.Rid), Elapsed: time.Duration(time.Now().UnixNano())}
 		},

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/testvolume"
@@ -27,6 +28,20 @@ type Site struct {
 	mu     sync.Mutex
 	stores map[string]*Store // +checklocks:mu
 	pids   int               // +checklocks:mu
+
+	instant time.Time     // +checklocks:mu; of the last tick
+	ticks   time.Duration // +checklocks:mu; in that instant
+}
+
+// tick makes clocks move on within one instant of fake time, as real ones do. Otherwise objects of
+// the same instant would sort by the random part of their names.
+func (s *Site) tick() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	s.ticks = max(s.ticks-now.Sub(s.instant), 0) + time.Microsecond
+	s.instant = now
+	return s.ticks
 }
 
 // NewSite returns a site without stores and hosts.
