@@ -165,7 +165,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 			a.env.Log.Warn("cannot write the policy file again: the last good policy stays in force", "err", err)
 		}
 		healErr := m.tasks.HealMarked(ctx)
-		if err := m.copier.Backup(ctx, anyAge, &r); err != nil {
+		if err := m.copier.Backup(ctx, anyAge, r.counts()); err != nil {
 			return err
 		}
 		_, err := a.releaser.ToWatermark(ctx)
@@ -184,7 +184,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 // Task does one of [Tasks] now.
 func (a *Archive) Task(ctx context.Context, task string, o TaskOptions) (r Report, err error) {
 	err = a.as(ctx, task, func(m *member) error {
-		r, err = m.tasks.Run(ctx, task, o)
+		r, err = reported(m.tasks.Run(ctx, task, maintenance.Options(o)))
 		return err
 	})
 	return r, err

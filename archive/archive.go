@@ -32,32 +32,6 @@ type Options struct {
 	Progress func(bytes int64) // is told of file data that was processed, by any goroutine; may be nil
 }
 
-type (
-	// Report is the outcome of a task.
-	Report = env.Report
-	// Member is a process that works on the archive.
-	Member = queue.Member
-	// Request is what is left of a bulk recall.
-	Request = recall.Request
-	// Verifications counts the copies that were read back or verified.
-	Verifications = destination.Verifications
-	// TaskOptions are the settings of [Archive.Task]. The zero value is the default.
-	TaskOptions = maintenance.Options
-	// State is what the archive has done with a file that has data.
-	State = inode.State
-)
-
-// States of files. See doc/archive.md#states.
-const (
-	Pending    = inode.Pending
-	Releasable = inode.Releasable
-	Pinned     = inode.Pinned
-	Released   = inode.Released
-	NoArchive  = inode.NoArchive
-	Unmatched  = inode.Unmatched
-	Damaged    = inode.Damaged
-)
-
 // Archive is the archive of a mounted volume. Its exported methods run one at a time.
 type Archive struct {
 	env          *env.Env

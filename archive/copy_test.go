@@ -58,7 +58,7 @@ func (h *host) expectFailure(c command, text string) {
 
 // backUpOnly is runNow without the maintenance, which would heal files.
 func backUpOnly(ctx context.Context, a *Archive) (r Report, _ error) {
-	err := a.as(ctx, "test", func(m *member) error { return m.copier.Backup(ctx, true, &r) })
+	err := a.as(ctx, "test", func(m *member) error { return m.copier.Backup(ctx, true, r.counts()) })
 	return r, err
 }
 

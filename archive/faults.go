@@ -161,7 +161,7 @@ func (s *survey) policy(context.Context) error {
 func (s *survey) damage(context.Context) error {
 	const code = "archive_damaged"
 	var inos []format.Ino
-	err := s.env.Volume.Search(inode.StateMark(Damaged), func(found []format.Ino) error {
+	err := s.env.Volume.Search(inode.StateMark(inode.Damaged), func(found []format.Ino) error {
 		inos = append(inos, found...)
 		return filepath.SkipAll // one batch is more than enough
 	})
@@ -174,7 +174,7 @@ func (s *survey) damage(context.Context) error {
 		switch {
 		case err != nil:
 			return env.Wrap(err, "inode %d", f.Ino)
-		case f.State() != Damaged: // it was repaired since the last commit
+		case f.State() != inode.Damaged: // it was repaired since the last commit
 		case f.Differs():
 			s.add(code, "the online data of a file differs from its copies: scrub it", "%q", s.hostPath(f.Path()))
 		case f.Offline > 0 && !slices.ContainsFunc(f.Copies, isGood):

@@ -44,7 +44,7 @@ func restoreVolume(ctx context.Context, e *env.Env, addresses []string, takeOver
 	if err != nil {
 		return r, err
 	}
-	c, err := catalog.Load(ctx, e, from.stores, uint64(from.owner.Fsid), &r)
+	c, err := catalog.Load(ctx, e, from.stores, uint64(from.owner.Fsid), r.counts())
 	if err != nil {
 		return r, err
 	}
@@ -59,7 +59,7 @@ func restoreVolume(ctx context.Context, e *env.Env, addresses []string, takeOver
 		return r, err
 	}
 	err = a.as(ctx, "restore", func(m *member) error {
-		if err := m.restorer.Rebuild(ctx, c, &r); err != nil || !takeOver {
+		if err := m.restorer.Rebuild(ctx, c, r.counts()); err != nil || !takeOver {
 			return err
 		}
 		if r.Failed > 0 { // a repack would delete what is missing here
@@ -137,7 +137,7 @@ func (a *Archive) Undelete(ctx context.Context, path string, dryRun bool, found 
 	if err != nil {
 		return r, err
 	}
-	err = a.as(ctx, "undelete", func(m *member) error { return m.restorer.Undelete(ctx, top, dryRun, &r, found) })
+	err = a.as(ctx, "undelete", func(m *member) error { return m.restorer.Undelete(ctx, top, dryRun, r.counts(), found) })
 	if r.Time = a.env.Now(); err == nil && r.Files+r.Failed == 0 {
 		err = fmt.Errorf("the archive knows nothing deleted at %s whose name is free: %w", path, unix.ENOENT)
 	}

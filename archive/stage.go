@@ -27,13 +27,13 @@ const guessedRate = 100e6
 // PlanStage finds the released files at and below the paths. It changes nothing.
 func (a *Archive) PlanStage(ctx context.Context, paths []string) (_ *Plan, err error) {
 	p := new(Plan)
-	if p.inodes, err = recall.Find(ctx, a.env, a.inodes, paths, &p.Report); err != nil {
+	if p.inodes, err = recall.Find(ctx, a.env, a.inodes, paths, p.counts()); err != nil {
 		return p, err
 	}
 	rate := 0.0
 	err = a.dir.Note(recall.RateNote, &rate)
 	p.Time, p.Cold, p.Measured = a.env.Now(), p.inodes.Cold(ctx, a.destinations), rate > 0
-	p.Seconds = recall.Cost(&p.Report) / cmp.Or(rate, guessedRate)
+	p.Seconds = recall.Cost(p.counts()) / cmp.Or(rate, guessedRate)
 	return p, err
 }
 
@@ -47,18 +47,18 @@ func (a *Archive) Submit(ctx context.Context, p *Plan) error {
 // agent runs it does the work itself. It tells progress how many files are left.
 func (a *Archive) Await(ctx context.Context, p *Plan, progress func(left int64)) (Report, error) {
 	r := Report{Objects: p.Objects, Failed: p.Failed, Error: p.Error}
-	err := a.as(ctx, "stage", func(m *member) error { return m.recaller.Await(ctx, p.Request, p.inodes, &r, progress) })
+	err := a.as(ctx, "stage", func(m *member) error { return m.recaller.Await(ctx, p.Request, p.inodes, r.counts(), progress) })
 	r.Time = a.env.Now()
 	return r, err
 }
 
 // Cancel ends a bulk recall, or each if request is "all". Files that are back stay.
 func (a *Archive) Cancel(request string) (Report, error) {
-	return recall.Cancel(a.env, a.queue, request)
+	return reported(recall.Cancel(a.env, a.queue, request))
 }
 
 // Release frees the space of the files at and below the paths. Those that their rule keeps online are
 // left out; those that lack a verified copy count as failed.
 func (a *Archive) Release(ctx context.Context, paths []string) (Report, error) {
-	return a.releaser.Release(ctx, paths)
+	return reported(a.releaser.Release(ctx, paths))
 }

@@ -75,16 +75,21 @@ func (a *Archive) Status() (*Status, error) {
 	return s, nil
 }
 
-func (a *Archive) addWork(s *Status) (err error) {
-	if s.Requests, err = recall.Requests(a.queue); err != nil {
+func (a *Archive) addWork(s *Status) error {
+	requests, err := recall.Requests(a.queue)
+	if err != nil {
 		return err
+	}
+	s.Requests = make([]Request, len(requests))
+	for i, r := range requests {
+		s.Requests[i] = Request(r)
 	}
 	members, _, err := a.queue.Members()
 	if err != nil {
 		return err
 	}
 	for _, m := range members {
-		if s.Members = append(s.Members, m.Member); m.Role == queue.AgentRole {
+		if s.Members = append(s.Members, Member(m.Member)); m.Role == queue.AgentRole {
 			s.Agents++
 		}
 	}
@@ -102,15 +107,18 @@ func (a *Archive) addWork(s *Status) (err error) {
 	return err
 }
 
-func (a *Archive) addTasks(s *Status) (err error) {
+func (a *Archive) addTasks(s *Status) error {
 	for _, name := range maintenance.Names {
 		last, due, err := maintenance.LastRun(a.dir, name)
 		if err != nil {
 			return err
 		}
-		s.Tasks = append(s.Tasks, TaskStatus{name, last, due})
+		s.Tasks = append(s.Tasks, TaskStatus{name, Report(last), due})
 	}
-	s.Verified, err = a.destinations.Verifications()
+	counts, err := a.destinations.Verifications()
+	for _, c := range counts {
+		s.Verified = append(s.Verified, Verifications(c))
+	}
 	return err
 }
 

@@ -3,6 +3,7 @@
 package monitor
 
 import (
+	"cmp"
 	"slices"
 
 	"scoutfs/archive"
@@ -20,7 +21,7 @@ var waitedFor = [][2]string{{"data", "offline data"}, {"space", "free space"}}
 // archiveFault reports the faults with a code, which package archive has found.
 func archiveFault(code, command string) func(*Facts, report) {
 	return func(f *Facts, found report) {
-		for _, fault := range f.ArchiveFaults {
+		for _, fault := range f.archiveHealth().Faults {
 			switch {
 			case fault.Code != code:
 			case fault.Detail == "":
@@ -33,7 +34,7 @@ func archiveFault(code, command string) func(*Facts, report) {
 }
 
 func archiveNotServing(f *Facts, found report) {
-	if !slices.ContainsFunc(f.ArchiveFaults, func(x archive.Fault) bool { return x.Code == "archive_no_agent" }) {
+	if !slices.ContainsFunc(f.archiveHealth().Faults, func(x archive.Fault) bool { return x.Code == "archive_no_agent" }) {
 		return
 	}
 	for _, what := range waitedFor {
@@ -47,10 +48,18 @@ func archiveNotServing(f *Facts, found report) {
 // archiveWaitLong leaves other archive software alone, which may need hours for a tape.
 func archiveWaitLong(f *Facts, found report) {
 	for _, what := range waitedFor {
-		if secs := f.Vitals.LongestWait[what[0]]; f.HasArchive && secs >= longWaitSecs {
+		if secs := f.Vitals.LongestWait[what[0]]; f.archiveHealth().HasArchive && secs >= longWaitSecs {
 			found(f.command("archive status"),
 				"a program has waited for %s for %.0f s: check the agent and the destinations",
 				what[1], secs)
 		}
 	}
 }
+
+// ArchiveHealth is what is known of the archive of a mount.
+type ArchiveHealth struct {
+	HasArchive bool            // the volume is known to have one, or to have had one
+	Faults     []archive.Fault // with the code archive_unchecked if the archive's state is not known
+}
+
+func (f *Facts) archiveHealth() *ArchiveHealth { return cmp.Or(f.ArchiveHealth, &ArchiveHealth{}) }

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"scoutfs/archive"
 	"scoutfs/mount"
 )
 
@@ -53,8 +52,7 @@ type Facts struct {
 	Older      bool          // the daemon is of a release without vitals: only Vitals.Cluster is set
 	Vitals     *mount.Vitals // nil if Dead or Silent
 
-	HasArchive    bool            // the volume is known to have one, or to have had one
-	ArchiveFaults []archive.Fault // with the code archive_unchecked if the archive's state is not known
+	ArchiveHealth *ArchiveHealth // nil if the archive was not looked at
 }
 
 // Check is a condition with a name.

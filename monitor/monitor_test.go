@@ -35,7 +35,7 @@ func healthy() Facts {
 
 func faulty(code string) func(*Facts, *mount.Vitals) {
 	return func(f *Facts, _ *mount.Vitals) {
-		f.HasArchive, f.ArchiveFaults = true, []archive.Fault{{Code: code, Message: "100% wrong", Detail: "/a"}}
+		f.ArchiveHealth = &ArchiveHealth{true, []archive.Fault{{Code: code, Message: "100% wrong", Detail: "/a"}}}
 	}
 }
 
@@ -95,9 +95,15 @@ func TestCodes(t *testing.T) {
 			faulty("archive_no_agent")(f, v)
 			v.LongestWait = map[string]float64{"data": 10}
 		}},
-		{"archive_wait_long", func(f *Facts, v v) { f.HasArchive, v.LongestWait = true, map[string]float64{"data": 60} }},
-		{"archive_wait_long", func(f *Facts, v v) { f.HasArchive, v.LongestWait = true, map[string]float64{"space": 60} }},
-		{"", func(f *Facts, v v) { f.HasArchive, v.LongestWait = true, map[string]float64{"data": 59} }},
+		{"archive_wait_long", func(f *Facts, v v) {
+			f.ArchiveHealth, v.LongestWait = &ArchiveHealth{HasArchive: true}, map[string]float64{"data": 60}
+		}},
+		{"archive_wait_long", func(f *Facts, v v) {
+			f.ArchiveHealth, v.LongestWait = &ArchiveHealth{HasArchive: true}, map[string]float64{"space": 60}
+		}},
+		{"", func(f *Facts, v v) {
+			f.ArchiveHealth, v.LongestWait = &ArchiveHealth{HasArchive: true}, map[string]float64{"data": 59}
+		}},
 		{"", func(_ *Facts, v v) { v.LongestWait = map[string]float64{"data": 3600} }}, // other archive software
 	} {
 		f := healthy()

@@ -47,7 +47,7 @@ func silentArchive() archiveHealth {
 // nothing about an archive that the volume may not even have.
 func (h archiveHealth) addTo(f *monitor.Facts) {
 	if worst, _ := monitor.Judge(*f); h.HasArchive || worst == monitor.OK {
-		f.HasArchive, f.ArchiveFaults = h.HasArchive, h.Faults
+		f.ArchiveHealth = &monitor.ArchiveHealth{HasArchive: h.HasArchive, Faults: h.Faults}
 	}
 }
 

@@ -221,10 +221,10 @@ func (r *Recaller) yielding(ctx context.Context, j *queue.Job, urgent env.Lock) 
 
 // Request is what is left of a bulk recall.
 type Request struct {
-	ID       string    `json:"id"`
-	Files    int64     `json:"files"`
-	Position int       `json:"position"` // of its first object in the queue, from 1
-	Due      time.Time `json:"due"`
+	ID       string
+	Files    int64
+	Position int // of its first object in the queue, from 1
+	Due      time.Time
 }
 
 // Requests returns the bulk recalls that are not done.
