@@ -130,7 +130,7 @@ func (s *Source) objectsOf(first, last int) (list []destination.Place) {
 		if !ok {
 			g = uncovered
 		}
-		if first <= g && g <= last && !copier.IsTree(at.Object) {
+		if first <= g && g <= last && !copier.HasEmptyIndex(at.Object) {
 			list = append(list, at)
 		}
 	}

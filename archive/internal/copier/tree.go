@@ -33,6 +33,12 @@ import (
 // treeSuffix ends the name of a tree object that has the whole volume.
 const treeSuffix = "-tree"
 
+// movedSuffix ends the name of a tree object that has only the directories that have moved.
+const movedSuffix = "-moved"
+
+// HasEmptyIndex reports whether an object is only for tar, so that a restore need not read it.
+func HasEmptyIndex(id string) bool { return IsTree(id) || strings.HasSuffix(id, movedSuffix) }
+
 // IsTree reports whether an object is from [Copier.WriteTree].
 func IsTree(id string) bool { return strings.HasSuffix(id, treeSuffix) }
 
@@ -60,7 +66,7 @@ func (l *layout) followMoves(ctx context.Context, s destination.Store, r *env.Re
 		}
 		return p != "."
 	})
-	if err := l.writeTree(ctx, s, l.env.NewID(), tops); err != nil {
+	if err := l.writeTree(ctx, s, l.env.NewID()+movedSuffix, tops); err != nil {
 		if ctx.Err() == nil {
 			l.env.Rare.Warn("moved", "cannot write the new paths of a renamed directory: tar uses the old ones; check the destination",
 				"destination", l.to, "path", moved[tops[0]], "err", err)
