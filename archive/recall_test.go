@@ -208,7 +208,7 @@ func TestWatermark(t *testing.T) {
 			return err
 		})
 		time.Sleep(2 * time.Minute)
-		w.run(func(ctx context.Context, a *Archive) (Report, error) { return a.releaser.Free(ctx, 1) })
+		w.run(func(ctx context.Context, a *Archive) (Report, error) { return reported(a.releaser.Free(ctx, 1)) })
 		w.expectState(Released, "idle")
 		w.expectState(Releasable, "read", "recalled")
 		w.EditPolicy("high = 85", "high = 0", "low = 80", "low = 0")

@@ -19,7 +19,6 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/maintenance"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/format"
 )
@@ -444,7 +443,7 @@ func TestDrillMarksAFileThatDiffers(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.archiveAndRot("f", 1000, 5)
 		drill := func(ctx context.Context, a *Archive) (Report, error) {
-			return a.Task(ctx, "drill", maintenance.Options{Dir: t.TempDir()})
+			return a.Task(ctx, "drill", TaskOptions{Dir: t.TempDir()})
 		}
 		if r, err := w.try(drill); err != nil || !strings.Contains(r.Error, "differs") {
 			t.Errorf("%+v, %v", r, err)
