@@ -162,8 +162,8 @@ func (p *Process) openStore(_ context.Context, address string) (objects.Store, e
 	return storeClient{p, address}, p.proceed()
 }
 
-// Callers returns the innermost n functions of the archiver that have led to the call that a hook
-// sees, with their lines, as in "queue.(*Queue).reclaim:120 < queue.(*Queue).ReclaimDead:104".
+// Callers returns the innermost n lines of the archiver that have led to the call that a hook sees, as
+// in "queue/members.go:120 < queue/members.go:104".
 func Callers(n int) string {
 	var pcs [32]uintptr
 	var list []string
@@ -171,10 +171,10 @@ func Callers(n int) string {
 	for more := true; more && len(list) < n; {
 		var f runtime.Frame
 		f, more = frames.Next()
-		name := path.Base(f.Function)
-		isRig := strings.HasPrefix(name, "simtest.") || strings.HasPrefix(name, "env.") || strings.HasSuffix(f.File, "_test.go")
+		dir, file := path.Base(path.Dir(f.File)), path.Base(f.File)
+		isRig := dir == "simtest" || dir == "env" || strings.HasSuffix(file, "_test.go")
 		if strings.HasPrefix(f.Function, "scoutfs/archive") && !isRig {
-			list = append(list, fmt.Sprintf("%s:%d", name, f.Line))
+			list = append(list, fmt.Sprintf("%s/%s:%d", dir, file, f.Line))
 		}
 	}
 	return strings.Join(list, " < ")

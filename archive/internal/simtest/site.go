@@ -45,7 +45,11 @@ func (s *Site) tick() time.Duration {
 }
 
 // NewSite returns a site without stores and hosts.
-func NewSite(t testing.TB) *Site { return &Site{t: t, stores: make(map[string]*Store)} }
+func NewSite(t testing.TB) *Site {
+	// No process waits for its probes, and one that sleeps in a hook must finish before time stops.
+	t.Cleanup(func() { time.Sleep(10 * time.Second) })
+	return &Site{t: t, stores: make(map[string]*Store)}
+}
 
 // Store returns the store at an address. Each address has one, which is empty at first.
 func (s *Site) Store(address string) *Store {

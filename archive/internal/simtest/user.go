@@ -3,6 +3,7 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -27,6 +28,7 @@ const Patience = time.Hour
 type User struct {
 	host     *Host
 	uid, gid uint32
+	patience time.Duration // 0: Patience
 	t        interface {
 		Helper()
 		Fatal(...any)
@@ -36,6 +38,12 @@ type User struct {
 // As returns a user whose new files have this owner.
 func (u User) As(uid, gid uint32) User {
 	u.uid, u.gid = uid, gid
+	return u
+}
+
+// Within returns a user whose calls wait no longer than d.
+func (u User) Within(d time.Duration) User {
+	u.patience = d
 	return u
 }
 
@@ -65,7 +73,7 @@ func (u User) Try(fn func(u User)) error { return <-u.Go(fn) }
 
 func (u User) do(op, name string, fn func(r *request) error) {
 	u.t.Helper()
-	ctx, cancel := context.WithTimeout(u.host.ctx, Patience)
+	ctx, cancel := context.WithTimeout(u.host.ctx, cmp.Or(u.patience, Patience))
 	defer cancel()
 	if err := u.host.syscall(ctx, volume.Caller{UID: u.uid, GID: u.gid, Atime: volume.AtimeRelative}, fn); err != nil {
 		u.t.Fatal(fmt.Errorf("%s %s on %s: %w", op, name, u.host.Name, err))

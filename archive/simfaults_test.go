@@ -1,0 +1,252 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/internal/state"
+	"scoutfs/format"
+)
+
+// simBlow is what happens at a call.
+type simBlow string
+
+const (
+	killBefore  simBlow = "kill-before"
+	killAfter   simBlow = "kill-after"
+	failBefore  simBlow = "fail-before"
+	failAfter   simBlow = "fail-after" // the call takes effect, and reports an error
+	shortPause  simBlow = "pause"      // beyond the lease, and into the step after the next
+	longPause   simBlow = "long-pause" // until the agents have to settle
+	crashHost   simBlow = "crash"      // after the call; the volume is mounted again
+	clockAhead  simBlow = "clock-ahead"
+	clockBehind simBlow = "clock-behind"
+	overtake    simBlow = "overtake" // the call waits while the owner overwrites the file, or all files
+	outrun      simBlow = "outrun"   // and until an agent has copied the new version
+)
+
+var simBlows = []simBlow{
+	killBefore, killAfter, failBefore, failAfter, shortPause, longPause, crashHost, clockAhead, clockBehind,
+	overtake, outrun,
+}
+
+// simPlace names a call. Calls are concurrent, so it counts only those of one site.
+type simPlace struct {
+	step string
+	site string // or its start: "ROLE OP NAME CALLERS"
+	n    int    // of the matching calls from the start of the step on, from 1
+}
+
+// simFault is a blow at a place.
+type simFault struct {
+	blow simBlow
+	simPlace
+}
+
+func (f simFault) String() string { return fmt.Sprintf("%s,%s,%d,%s", f.blow, f.step, f.n, f.site) }
+
+// siteOf leaves out the part of a name that differs between runs.
+func siteOf(role string, c simtest.Call) string {
+	name := c.Name
+	if i := strings.IndexAny(name, "0123456789-"); i >= 0 {
+		name = name[:i]
+	}
+	return role + " " + c.Op + " " + name + " "
+}
+
+// matches looks at the stack only if it has to.
+func (p *simPlace) matches(site string) bool {
+	return strings.HasPrefix(site, p.site) || strings.HasPrefix(p.site, site) && p.site == site+simtest.Callers(2)
+}
+
+// slowCalls take some time, so that the calls of users and of other processes fall between them. An
+// idle agent makes none of these.
+var slowCalls = []string{"ReadOnline", "SetHidden", "Release", "Stage", "store.Put", "store.Open", "store.Delete"}
+
+// simWatch is the hook of one process.
+type simWatch struct {
+	*simRun
+	p       *simtest.Process
+	role    string
+	machine *simMachine // nil on another volume
+	isLate  bool        // the process began after its volume lost the destinations
+
+	mu          sync.Mutex
+	intents     map[string]bool // objects whose intents it has made, and whether they are committed
+	unprotected []string        // objects that it has written without a committed intent
+}
+
+func (w *simWatch) hook(c simtest.Call, do func() error) error {
+	if slices.Contains(slowCalls, c.Op) {
+		time.Sleep(30 * time.Millisecond)
+	}
+	checked := func() error { return w.checkRules(c, do) }
+	switch w.blowAt(w.role, c) {
+	case killBefore:
+		w.p.Kill()
+	case killAfter:
+		defer w.p.Kill()
+	case failBefore:
+		return syscall.EIO
+	case failAfter:
+		_ = checked()
+		return syscall.EIO
+	case shortPause:
+		w.pause(w, 2)
+	case longPause:
+		w.pause(w, len(simSteps))
+	case crashHost:
+		defer w.crash()
+	case clockAhead:
+		w.jumpClock(w.p.Host, 400*24*time.Hour)
+	case clockBehind:
+		w.jumpClock(w.p.Host, -400*24*time.Hour)
+	case overtake:
+		w.overtake(c, 100*time.Millisecond)
+	case outrun:
+		w.overtake(c, 8*time.Second)
+	}
+	return checked()
+}
+
+// blowAt counts a call, and returns the blow that is due at it, if any.
+func (r *simRun) blowAt(role string, c simtest.Call) simBlow {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	site := siteOf(role, c)
+	if r.census != nil {
+		r.census[simPlace{step: simSteps[r.step].name, site: site + simtest.Callers(2)}]++
+	}
+	for i := range r.armed {
+		f := &r.armed[i]
+		if f.n <= 0 || !f.matches(site) {
+			continue
+		}
+		if f.n--; f.n == 0 {
+			r.fired++
+			r.notef("%s at %s %d %s", f.blow, site+simtest.Callers(4), c.Ino, c.Name)
+			return f.blow
+		}
+	}
+	return ""
+}
+
+func (w *simWatch) crash() {
+	if w.machine == nil {
+		w.p.Kill()
+		return
+	}
+	defer w.mounting.Acquire()()
+	if old := w.machine.host(); old.Host == w.p.Host {
+		old.Crash()
+		w.machine.now.Store(old.another(old.Name))
+	}
+}
+
+func (r *simRun) jumpClock(h *simtest.Host, d time.Duration) {
+	h.Mount.JumpClock(d)
+	r.locked(func() { r.keepsDeleted = false })
+}
+
+// pause stops a process for some steps. Another agent serves the programs of its mount meanwhile.
+func (r *simRun) pause(w *simWatch, steps int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.step >= simStepOf("settle") {
+		w.p.Pause(simLease)
+		return
+	}
+	w.p.Pause(commandLimit)
+	r.paused[w.p], r.pausedAt = min(r.step+steps, simStepOf("settle")), time.Now()
+	if w.role == "agent" {
+		r.agents.Go(func() { r.keepAgent(w.machine, func() bool { return r.isPaused(w.p) }) })
+	}
+}
+
+func (r *simRun) isPaused(p *simtest.Process) (is bool) {
+	r.locked(func() { _, is = r.paused[p] })
+	return is
+}
+
+func (r *simRun) overtake(c simtest.Call, wait time.Duration) {
+	r.mu.Lock()
+	isOfFile := slices.ContainsFunc(r.files, func(f *simFile) bool { return f.ino == c.Ino })
+	if r.step < simStepOf("settle") {
+		for _, w := range r.writers {
+			r.commands.Go(func() {
+				w.each(func(f *simFile) {
+					if !f.isRotten && (f.ino == c.Ino || !isOfFile) {
+						w.overwrite(f)
+					}
+				})
+			})
+		}
+	}
+	r.mu.Unlock()
+	time.Sleep(wait)
+}
+
+// checkRules makes a call, and reports it if it breaks a rule of the package comment. Such a call
+// loses data only together with other faults, so the checks of the contents may not show it.
+func (w *simWatch) checkRules(c simtest.Call, do func() error) error {
+	object, isObject := destination.ObjectID(c.Name), strings.HasPrefix(c.Name, destination.ObjectsPrefix)
+	if w.isLate && (c.Op == "store.Put" || c.Op == "store.Delete") {
+		w.problem("a volume that is not the owner changes a destination: %s %s", c.Op, c.Name)
+	}
+	if c.Op == "SetHidden" && c.Name == "scoutfs.hide.archive.damaged.online" && w.isHealthy(c.Ino) {
+		w.problem("healthy data of inode %d is taken for damaged", c.Ino)
+	}
+	var made []string
+	w.mu.Lock()
+	switch {
+	case c.Op == "store.Put" && isObject && !w.intents[object]: // harmless if it has only names
+		w.unprotected = append(w.unprotected, object)
+	case c.Op == "SetHidden" && slices.Contains(w.unprotected, c.Name[strings.LastIndex(c.Name, ".")+1:]):
+		w.problem("an object is written before its intent is committed: %s", c.Name)
+	case c.Op == "Commit":
+		for object := range w.intents {
+			made = append(made, object)
+		}
+	}
+	w.mu.Unlock()
+	if c.Op == "store.Delete" && isObject && w.hasIntent(object) {
+		w.problem("an object is deleted although it has an intent: %s", c.Name)
+	}
+	if err := do(); err != nil {
+		return err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if parts := strings.Split(c.Name, "."); c.Op == "Mknod" && len(parts) == 3 {
+		w.intents[parts[2]] = false
+	}
+	for _, object := range made {
+		w.intents[object] = true
+	}
+	return nil
+}
+
+// isHealthy reports whether nothing can have made the online data of a file look damaged.
+func (r *simRun) isHealthy(ino format.Ino) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !slices.ContainsFunc(r.faults, func(f simFault) bool { return f.blow == failBefore || f.blow == failAfter }) &&
+		slices.ContainsFunc(r.files, func(f *simFile) bool { return f.ino == ino && !f.isRotten })
+}
+
+const simIntents = ".scoutfs-archive/" + state.IntentsDir
+
+func (w *simWatch) hasIntent(object string) (has bool) {
+	_ = w.p.Host.Try(func(u simtest.User) { // a host that has crashed deletes nothing
+		has = slices.ContainsFunc(u.List(simIntents), func(name string) bool { return strings.HasSuffix(name, "."+object) })
+	})
+	return has
+}

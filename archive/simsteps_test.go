@@ -1,0 +1,225 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/simtest"
+)
+
+type simStep struct {
+	name string
+	run  func(*simRun)
+}
+
+// simSteps is what the administrator does. The agents run all the time.
+var simSteps []simStep
+
+func init() { // the steps refer to the list
+	simSteps = []simStep{
+		{"copy", (*simRun).copyStep},
+		{"backup", func(r *simRun) { r.together(3, r.backup(r.a)) }},
+		{"release", func(r *simRun) {
+			r.together(2, r.try("release", r.b, release("."), nil), r.must("dump", r.a, task("dump")))
+		}},
+		{"recall", (*simRun).recallStep},
+		{"undelete", (*simRun).undeleteStep},
+		{"expire", (*simRun).expireStep},
+		{"rot", (*simRun).rotStep},
+		{"repack", (*simRun).repackStep},
+		{"settle", (*simRun).settleStep},
+		{"take-over", (*simRun).takeOverStep},
+	}
+}
+
+func simStepOf(name string) int {
+	return slices.IndexFunc(simSteps, func(s simStep) bool { return s.name == name })
+}
+
+// eachWriter returns a job for each writer.
+func (r *simRun) eachWriter(fn func(w *simWriter)) (jobs []simJob) {
+	for _, w := range r.writers {
+		jobs = append(jobs, func(func()) { fn(w) })
+	}
+	return jobs
+}
+
+// copyStep has the agents copy the first files. One is so large that a recall needs a temporary file.
+func (r *simRun) copyStep() {
+	r.together(0, r.eachWriter(func(w *simWriter) {
+		w.alone(func() {
+			for range 3 {
+				w.create(1 + w.rng.IntN(30_000))
+			}
+			if w == r.writers[0] {
+				w.write(w.create(5000), 4<<20, 5000)
+			}
+		})
+	})...)
+	for _, m := range []*simMachine{r.a, r.b} { // so that the index shows the files soon
+		_ = m.host().Try(simtest.User.Sync)
+	}
+	time.Sleep(5 * time.Second)
+	r.together(2)
+}
+
+// pick returns a file of the writer whose present contents are acknowledged, or nil.
+func (w *simWriter) pick() (found *simFile) {
+	w.locked(func() {
+		for _, f := range w.own {
+			if f.acked == len(f.versions)-1 && len(f.names) == 1 && len(f.data) > 100 && !f.sharesName && !f.isRotten {
+				found = f
+			}
+		}
+	})
+	return found
+}
+
+// recallStep recalls for readers and for a request. The first destination has lost some bytes.
+func (r *simRun) recallStep() {
+	for _, w := range r.writers {
+		w.alone(func() {
+			if f := w.pick(); f != nil && slices.Max(f.data[:32]) > 0 {
+				r.world.store1.Rot(f.data[:32])
+			}
+		})
+	}
+	readers := r.eachWriter(func(w *simWriter) { w.each(w.read) })
+	r.together(2, append(readers[1:], r.try("stage", r.b, stage("w0"), nil))...)
+	w := r.writers[0]
+	w.each(func(f *simFile) {
+		if len(f.data) > 1<<20 { // it would slow down all later checks
+			w.truncate(f, 200_000)
+		}
+	})
+}
+
+// lose returns a job in which a writer deletes a file, and the administrator undeletes it.
+func (r *simRun) lose(w *simWriter, m *simMachine) simJob {
+	return func(leave func()) {
+		var f *simFile
+		var name string
+		w.alone(func() {
+			if f = w.pick(); f != nil {
+				name = f.names[0]
+				w.remove(f)
+				r.locked(func() { f.isRevived = true })
+			}
+		})
+		if f != nil {
+			r.try("undelete", m, undelete(name), nil)(leave)
+		}
+	}
+}
+
+// undeleteStep undeletes and verifies. The first destination has lost an object.
+func (r *simRun) undeleteStep() {
+	if keys := r.world.store1.Keys(destination.ObjectsPrefix); len(keys) > 0 {
+		r.world.store1.Remove(keys[len(keys)/2])
+	}
+	r.together(2, r.lose(r.writers[1], r.b), inTurn(r.try("verify", r.a, task("verify"), nil), r.backup(r.b)))
+}
+
+// expireStep lets repacks delete all that they may, beside an undelete. The agents release all files.
+func (r *simRun) expireStep() {
+	r.locked(func() { r.keepsDeleted = false })
+	r.editPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`, "high = 85", "high = 0.0", "low = 80", "low = 0.0")
+	r.together(4, r.lose(r.writers[2], r.a), r.try("repack", r.b, task("repack"), nil), r.backup(r.a))
+	time.Sleep(5 * time.Second)
+	r.together(1, r.must("repack", r.a, task("repack")))
+	r.editPolicy("high = 0.0", "high = 85", "low = 0.0", "low = 80")
+}
+
+// rotStep lets online data rot, and then has copies made again: the first destination loses its own.
+func (r *simRun) rotStep() {
+	r.together(0, r.backup(r.b))
+	for _, w := range r.writers[:2] {
+		w.alone(func() {
+			if f := w.pick(); f != nil && slices.Max(f.data[:32]) > 0 {
+				w.read(f)
+				r.locked(func() { f.isRotten = true })
+				_ = w.machine.host().Try(func(u simtest.User) { u.Rot(f.names[0], 0) }) // it may be offline again
+				r.world.store1.Rot(f.data[:32])
+			}
+		})
+	}
+	r.together(2, inTurn(
+		r.try("verify", r.b, task("verify"), nil), r.try("repack", r.a, task("repack"), nil), r.backup(r.a),
+		r.try("scrub", r.b, task("scrub"), nil)))
+}
+
+// repackStep deletes the objects that the last repack has emptied.
+func (r *simRun) repackStep() {
+	for _, w := range r.writers {
+		w.each(func(f *simFile) {
+			for f.isRotten && len(f.names) > 0 {
+				w.remove(f)
+			}
+		})
+	}
+	r.together(2, r.backup(r.b), inTurn(r.must("repack", r.a, task("repack")), r.try("drill", r.b, task("drill"), nil)))
+}
+
+// settleStep puts the clocks right. The agents must then give each file its copies without help.
+func (r *simRun) settleStep() {
+	r.commands.Wait()
+	for _, m := range []*simMachine{r.a, r.b} {
+		mount := m.host().Mount
+		mount.JumpClock(time.Since(mount.Now()))
+	}
+	r.together(1)
+	for start, pause := time.Now(), 3*time.Second; ; pause += pause / 4 {
+		time.Sleep(pause)
+		var behind *FileStatus
+		_, err := r.a.host().try(func(ctx context.Context, a *Archive) (Report, error) {
+			return a.List(ctx, []string{mounted(".")}, func(f *FileStatus) error {
+				if f.State == Pending.String() || f.State == Damaged.String() {
+					behind = f
+				}
+				return nil
+			})
+		})
+		if err == nil && behind == nil {
+			break
+		}
+		if time.Since(start) > 20*time.Minute {
+			r.problem("the agents leave a file behind: %+v, %v", behind, err)
+			return
+		}
+	}
+	r.together(0, r.backup(r.b))
+}
+
+// takeOverStep restores the volume while it still runs. The old volume must then do no harm.
+func (r *simRun) takeOverStep() {
+	expected, heir := r.snapshot(), r.world.emptyVolume("heir")
+	defer heir.vol.Close()
+	var report Report
+	var err error
+	for before := -1; before < r.countFired() && (before < 0 || failureOf(report, err) != nil); {
+		before = r.countFired()
+		p := r.process("restore", nil, heir)
+		report, err = restoreVolume(p.Ctx, p.Env, []string{store1, store2}, true)
+		p.Kill()
+		r.locked(func() { r.notef("restore: %v", failureOf(report, err)) })
+	}
+	if err == nil && report.Failed > 0 { // a dump can have a file that was deleted before it got a copy
+		p := heir.Process()
+		_, err = initialize(p.Ctx, p.Env, nil, true)
+		p.Kill()
+	}
+	if err != nil {
+		r.problem("the take-over fails: %v", err)
+		return
+	}
+	r.locked(func() { r.isDisowned = true })
+	for _, w := range r.writers[1:] {
+		w.each(w.remove)
+	}
+	r.together(1, inTurn(r.try("backup", r.a, runNow, nil), r.try("repack", r.a, task("repack"), nil)))
+	expected.checkRestored("the take-over", heir)
+}
