@@ -47,7 +47,9 @@ func (a *Archive) Submit(ctx context.Context, p *Plan) error {
 // agent runs it does the work itself. It tells progress how many files are left.
 func (a *Archive) Await(ctx context.Context, p *Plan, progress func(left int64)) (Report, error) {
 	r := Report{Objects: p.Objects, Failed: p.Failed, Error: p.Error}
-	err := a.as(ctx, "stage", func(m *member) error { return m.recaller.Await(ctx, p.Request, p.inodes, r.counts(), progress) })
+	err := a.as(ctx, "stage", func(m *member) error {
+		return m.recaller.Await(ctx, p.Request, p.inodes, r.counts(), progress)
+	})
 	r.Time = a.env.Now()
 	return r, err
 }

@@ -37,7 +37,8 @@ func (r *request) inodeCall() (int, error) {
 		return r.readXattrs(&a)
 	case ioctl.OpExtents:
 		room := a.Length / uint64(format.Size[format.IocExtent]())
-		return r.storeExtents(format.IocGetExtentsArgs{Iblock: a.Offset >> format.SmallShift, ExtentsPtr: a.Ptr, NrExtents: room})
+		return r.storeExtents(format.IocGetExtentsArgs{Iblock: a.Offset >> format.SmallShift, ExtentsPtr: a.Ptr,
+			NrExtents: room})
 	case ioctl.OpRead:
 		return r.readOnline(&a)
 	case ioctl.OpSpaceWaiters:
@@ -132,7 +133,8 @@ func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
 		if a.Length > math.MaxInt32 {
 			return 0, syscall.EINVAL
 		}
-		return r.stageBuffer(format.IocStageArgs{DataVersion: a.Version, BufPtr: a.Ptr, Offset: a.Offset, Length: int32(a.Length)})
+		return r.stageBuffer(format.IocStageArgs{DataVersion: a.Version, BufPtr: a.Ptr, Offset: a.Offset,
+			Length: int32(a.Length)})
 	case ioctl.OpStageFrom:
 		return 0, vol.MoveBlocks(&r.caller, &volume.Move{
 			From: a.From, To: a.Ino, FromOff: a.Offset, ToOff: a.Offset, Len: a.Length, Stage: true, Version: a.Version,

@@ -130,7 +130,8 @@ func (w *Writer) Add(e *Entry, data func(io.Writer) error) (*Copy, error) {
 }
 
 func (w *Writer) copyOf(e *Entry, off int64, sum Sum) *Copy {
-	return &Copy{Destination: w.destination, Object: w.id, Version: e.Version, Offset: off, Size: e.Size, Sum: sum, Mtime: e.Mtime}
+	return &Copy{Destination: w.destination, Object: w.id, Version: e.Version, Offset: off, Size: e.Size, Sum: sum,
+		Mtime: e.Mtime}
 }
 
 var zeros [2 * blockSize]byte

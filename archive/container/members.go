@@ -206,7 +206,8 @@ func (w *Writer) finish(m member, name string) error {
 }
 
 func anchorHeader(name, anchor string) *tar.Header {
-	return &tar.Header{Format: tar.FormatPAX, Typeflag: tar.TypeLink, Name: anchorDir + anchor, Linkname: name, Mode: 0o600}
+	return &tar.Header{Format: tar.FormatPAX, Typeflag: tar.TypeLink, Name: anchorDir + anchor, Linkname: name,
+		Mode: 0o600}
 }
 
 // writeAnchor writes the anchor of the data member with a name, if that is still to do. Anchors wait

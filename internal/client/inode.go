@@ -205,7 +205,8 @@ func (m *Mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error
 
 // StageFrom moves the blocks of a range of another file into the same range of ino, which is offline.
 func (m *Mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) error {
-	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStageFrom, Version: version, Offset: uint64(off), Length: uint64(n), From: from}
+	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStageFrom, Version: version, Offset: uint64(off), Length: uint64(n),
+		From: from}
 	_, err := m.inodeCall(&a, nil)
 	if err == unix.ENOTTY {
 		return m.openedStageFrom(&a)

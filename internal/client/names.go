@@ -87,7 +87,9 @@ func (m *Mount) Link(ino, dir format.Ino, name string) error {
 // Rename moves a name. EEXIST if the new name is taken.
 func (m *Mount) Rename(oldDir format.Ino, oldName string, newDir format.Ino, newName string) error {
 	return m.inDir(oldDir, func(from int) error {
-		return m.inDir(newDir, func(to int) error { return unix.Renameat2(from, oldName, to, newName, unix.RENAME_NOREPLACE) })
+		return m.inDir(newDir, func(to int) error {
+			return unix.Renameat2(from, oldName, to, newName, unix.RENAME_NOREPLACE)
+		})
 	})
 }
 

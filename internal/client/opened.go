@@ -28,7 +28,8 @@ func statOf(st *unix.Stat_t) Stat {
 	return Stat{
 		Ino: format.Ino(st.Ino), Mode: st.Mode, Nlink: uint32(st.Nlink), UID: st.Uid, GID: st.Gid, Rdev: st.Rdev,
 		Size: st.Size, Allocated: blockBytes(uint64(st.Blocks) / (format.SmallSize / 512)),
-		Atime: Time{st.Atim.Sec, st.Atim.Nsec}, Mtime: Time{st.Mtim.Sec, st.Mtim.Nsec}, Ctime: Time{st.Ctim.Sec, st.Ctim.Nsec},
+		Atime: Time{st.Atim.Sec, st.Atim.Nsec}, Mtime: Time{st.Mtim.Sec, st.Mtim.Nsec},
+		Ctime: Time{st.Ctim.Sec, st.Ctim.Nsec},
 	}
 }
 
@@ -157,9 +158,11 @@ func (m *Mount) openedStageFrom(a *ioctl.InodeArgs) error {
 func (m *Mount) openedStageHole(a *ioctl.InodeArgs) error {
 	return m.with(a.Ino, writeFlags|unix.O_DIRECT, func(fd int) error {
 		// PUNCH_OFFLINE refuses the blocks that an earlier stage has preallocated.
-		if err := call(fd, format.IocRelease, &format.IocReleaseArgs{Offset: a.Offset, Length: a.Length, DataVersion: a.Version}); err != nil {
+		release := format.IocReleaseArgs{Offset: a.Offset, Length: a.Length, DataVersion: a.Version}
+		if err := call(fd, format.IocRelease, &release); err != nil {
 			return err
 		}
-		return call(fd, format.IocPunchOffline, &format.IocPunchOfflineArgs{Offset: a.Offset, Len: a.Length, DataVersion: a.Version})
+		return call(fd, format.IocPunchOffline, &format.IocPunchOfflineArgs{Offset: a.Offset, Len: a.Length,
+			DataVersion: a.Version})
 	})
 }

@@ -35,7 +35,8 @@ func (m *Mount) Space() (Space, error) {
 	}
 	for room := uint64(256); ; room *= 4 {
 		arg := format.IocAllocDetailArgs{EntriesNr: room}
-		list, err := ioctl.WithArray(m.fd, format.IocAllocDetail, &arg, &arg.EntriesPtr, make([]format.IocAllocDetailEntry, room))
+		list, err := ioctl.WithArray(m.fd, format.IocAllocDetail, &arg, &arg.EntriesPtr,
+			make([]format.IocAllocDetailEntry, room))
 		if err == unix.EOVERFLOW {
 			continue
 		}
@@ -61,7 +62,8 @@ func (m *Mount) SpaceWaiters() (int, error) {
 // Changed returns up to n entries of the meta_seq index, from first on and up to the sequence
 // number last.
 func (m *Mount) Changed(first format.IocWalkEntry, last uint64, n int) ([]format.IocWalkEntry, error) {
-	arg := format.IocWalkInodesArgs{First: first, Last: format.IocWalkEntry{Major: last, Ino: math.MaxUint64}, NrEntries: uint32(n)}
+	arg := format.IocWalkInodesArgs{First: first, Last: format.IocWalkEntry{Major: last, Ino: math.MaxUint64},
+		NrEntries: uint32(n)}
 	return ioctl.WithArray(m.fd, format.IocWalkInodes, &arg, &arg.EntriesPtr, make([]format.IocWalkEntry, n))
 }
 
@@ -96,7 +98,8 @@ func (m *Mount) Search(name string, fn func([]format.Ino) error) error {
 	defer pin.Unpin()
 	buf := make([]format.Ino, 1<<16)
 	arg := format.IocSearchXattrsArgs{
-		LastIno: math.MaxUint64, NamePtr: ioctl.Address(&pin, []byte(name)), NameBytes: uint16(len(name)), NrInodes: uint64(len(buf)),
+		LastIno: math.MaxUint64, NamePtr: ioctl.Address(&pin, []byte(name)), NameBytes: uint16(len(name)),
+		NrInodes: uint64(len(buf)),
 	}
 	for arg.OutputFlags&format.IocSearchXattrsEnd == 0 {
 		list, err := ioctl.WithArray(m.fd, format.IocSearchXattrs, &arg, &arg.InodesPtr, buf)
@@ -128,7 +131,8 @@ func (m *Mount) Waiting() (inos []format.Ino, _ error) {
 // FailWaiters gives an error to the programs of this mount that wait for an inode.
 func (m *Mount) FailWaiters(ino format.Ino, errno syscall.Errno) error {
 	const all = format.IocDataWaitRead | format.IocDataWaitWrite | format.IocDataWaitChangeSize
-	return call(m.fd, format.IocDataWaitErr, &format.IocDataWaitErrArgs{Ino: ino, Count: math.MaxInt64, Op: all, Err: -int64(errno)})
+	return call(m.fd, format.IocDataWaitErr, &format.IocDataWaitErrArgs{Ino: ino, Count: math.MaxInt64, Op: all,
+		Err: -int64(errno)})
 }
 
 // Totals returns up to n totals from a name on.
@@ -140,7 +144,8 @@ func (m *Mount) Totals(from [3]uint64, n int) ([]format.IocXattrTotal, error) {
 // QuotaRules returns all rules. EOPNOTSUPP with format version 1.
 func (m *Mount) QuotaRules() (all []format.QuotaRule, _ error) {
 	for arg := (format.IocGetQuotaRulesArgs{RulesNr: 256}); ; {
-		list, err := ioctl.WithArray(m.fd, format.IocGetQuotaRules, &arg, &arg.RulesPtr, make([]format.QuotaRule, arg.RulesNr))
+		list, err := ioctl.WithArray(m.fd, format.IocGetQuotaRules, &arg, &arg.RulesPtr,
+			make([]format.QuotaRule, arg.RulesNr))
 		if len(list) == 0 {
 			return all, err
 		}

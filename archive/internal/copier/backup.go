@@ -127,7 +127,8 @@ func (c *Copier) takeJobs(ctx context.Context, anyAge bool) (own []*queue.Job, _
 
 // dispatchAll dispatches jobs of this worker, and those for the entries of directories that have
 // moved. It returns the jobs of each destination.
-func (c *Copier) dispatchAll(ctx context.Context, jobs []*queue.Job, b *backup, r *env.Report) (map[string][]*queue.Job, error) {
+func (c *Copier) dispatchAll(ctx context.Context, jobs []*queue.Job, b *backup,
+	r *env.Report) (map[string][]*queue.Job, error) {
 	byDestination := make(map[string][]*queue.Job)
 	for len(jobs) > 0 {
 		// A job of one destination is dispatched too: the file may have another rule by now.

@@ -210,7 +210,8 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 			// With so many inodes some need no work, so waiting would not fill an object either.
 			r.flush = limits.Wait.Duration == 0 || groupOf(jobs) == dueGroup || len(inos) >= limits.Files
 			rest := r.gather(ctx, inos)
-			if err := c.worker.Add(queue.Spec{Kind: queue.Copy, Group: dueGroup, Due: jobs[0].Due, Destination: to}, rest); err != nil {
+			spec := queue.Spec{Kind: queue.Copy, Group: dueGroup, Due: jobs[0].Due, Destination: to}
+			if err := c.worker.Add(spec, rest); err != nil {
 				return err
 			}
 			return r.run(ctx) // a file that has changed comes again through the index
@@ -226,7 +227,8 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 }
 
 // Rewrite gives new copies in a destination to those of the files for which wanted is true.
-func (c *Copier) Rewrite(ctx context.Context, to string, inos []format.Ino, wanted func(*inode.File) bool, report *env.Report) error {
+func (c *Copier) Rewrite(ctx context.Context, to string, inos []format.Ino, wanted func(*inode.File) bool,
+	report *env.Report) error {
 	return c.copyNow(ctx, inos, func() *round {
 		r := c.newRound(to, report)
 		r.rewrite = wanted
@@ -237,7 +239,8 @@ func (c *Copier) Rewrite(ctx context.Context, to string, inos []format.Ino, want
 // maxTries is how often a command reads a file that changes, or whose source is found damaged.
 const maxTries = 3
 
-var errBusy = fmt.Errorf("it changes while it is read; with copy_within its rule allows a copy all the same: %w", unix.EBUSY)
+var errBusy = fmt.Errorf("it changes while it is read; with copy_within its rule allows a copy all the same: %w",
+	unix.EBUSY)
 
 // copyNow does all work that inodes need in one destination, without waiting for objects to fill.
 func (c *Copier) copyNow(ctx context.Context, inos []format.Ino, newRound func() *round) error {

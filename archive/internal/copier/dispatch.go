@@ -159,7 +159,8 @@ func (d *dispatch) markPlaces() error {
 		return err
 	}
 	for _, ino := range d.moved {
-		if err := env.IgnoreGone(d.env.Volume.SetHidden(ino, inode.PlaceMark, fmt.Sprint(d.places[ino], " ", seq), 0)); err != nil {
+		mark := fmt.Sprint(d.places[ino], " ", seq)
+		if err := env.IgnoreGone(d.env.Volume.SetHidden(ino, inode.PlaceMark, mark, 0)); err != nil {
 			return fmt.Errorf("mark directory %d: %w", ino, err)
 		}
 	}

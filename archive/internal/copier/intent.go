@@ -63,7 +63,8 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 		}
 		err = r.writeObject(ctx, s, l, in.Place, items)
 	}
-	if isHuge := items[0].weight() >= r.dir.Policy().Objects.Size.Bytes; isHuge && env.Is(err, unix.ENOSPC, unix.EDQUOT, unix.EFBIG) {
+	isHuge := items[0].weight() >= r.dir.Policy().Objects.Size.Bytes
+	if isHuge && env.Is(err, unix.ENOSPC, unix.EDQUOT, unix.EFBIG) {
 		items[0].err = err // the destination may have room for all others, so it must not count as failing
 		return nil
 	}
@@ -110,7 +111,8 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 		return err
 	}
 	// The first entry comes after the checksum of all was compared.
-	if err := s.ReadIndex(ctx, info, func(uint64, *container.Entry) error { return fs.SkipAll }); env.Ignore(err, fs.SkipAll) != nil {
+	err = s.ReadIndex(ctx, info, func(uint64, *container.Entry) error { return fs.SkipAll })
+	if env.Ignore(err, fs.SkipAll) != nil {
 		return err
 	}
 	items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.err != nil || it.copy == nil })
@@ -175,7 +177,8 @@ func (c *Copier) AdoptOrphans(ctx context.Context, to string) error {
 			continue
 		}
 		err := c.adopt(ctx, in)
-		if err == nil || env.Is(err, unix.ENOENT, container.ErrDamaged, objects.ErrCold) || destination.IsLost(err) || d.Address == "" {
+		if err == nil || env.Is(err, unix.ENOENT, container.ErrDamaged, objects.ErrCold) || destination.IsLost(err) ||
+			d.Address == "" {
 			_ = c.env.Volume.Remove(in.dir, in.name()) // the job is done again, and a repack deletes what is of no use
 		} else {
 			d.Writes.Note(err)

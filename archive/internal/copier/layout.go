@@ -46,7 +46,8 @@ type layout struct {
 }
 
 func (c *Copier) newLayout(to string) *layout {
-	l := &layout{Copier: c, to: to, dirs: map[string]*container.Entry{}, used: map[string]bool{}, moved: map[format.Ino]string{}}
+	l := &layout{Copier: c, to: to, dirs: map[string]*container.Entry{}, used: map[string]bool{},
+		moved: map[format.Ino]string{}}
 	v := c.env.Volume
 	st, err := v.Lookup(c.dir.Ino(), directoriesFile)
 	if err == unix.ENOENT {

@@ -28,7 +28,8 @@ const (
 var errLeftOut = errors.New("a file is left out")
 
 // writeObject stores the items that have no error, and sets their copies.
-func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout, at destination.Place, items []*item) (err error) {
+func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout, at destination.Place,
+	items []*item) (err error) {
 	size := int64(-1)
 	if it := items[0]; len(items) == 1 && it.withData && it.Size > smallFile {
 		if size, it.err = l.sizeOf(at, it); it.err != nil {
@@ -111,7 +112,10 @@ func add(w *container.Writer, it *item, read func(io.WriterAt) error) (*containe
 func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group []*item) {
 	read := func(it *item) {
 		b := make([]byte, it.Size)
-		it.err = r.read(ctx, from, it, sparse.WriterFunc(func(piece []byte, off int64) error { copy(b[off:], piece); return nil }))
+		it.err = r.read(ctx, from, it, sparse.WriterFunc(func(piece []byte, off int64) error {
+			copy(b[off:], piece)
+			return nil
+		}))
 		if it.err == nil {
 			it.data = b
 		}

@@ -131,7 +131,8 @@ func Explain(e *env.Env, p *policy.Policy, f *inode.File) (next []string) {
 	for _, want := range wanted {
 		switch action, until := actionFor(e, f, want, false); action {
 		case awaitAge:
-			next = append(next, fmt.Sprintf("copy to %s in %v, at the age of %v", want.To, -e.Since(until).Round(time.Second), want.Age))
+			next = append(next, fmt.Sprintf("copy to %s in %v, at the age of %v", want.To,
+				-e.Since(until).Round(time.Second), want.Age))
 		case writeData:
 			next = append(next, "copy to "+want.To+" now")
 		case verifyCopy:

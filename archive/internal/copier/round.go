@@ -99,7 +99,8 @@ func (r *round) gather(ctx context.Context, inos []format.Ino) (rest []format.In
 		} else {
 			r.plan(ctx, from, f)
 		}
-		if r.bytes >= roundObjects*r.dir.Policy().Objects.Size.Bytes || r.memory > roundMemory || len(r.files) >= r.batch() || ctx.Err() != nil {
+		if r.bytes >= roundObjects*r.dir.Policy().Objects.Size.Bytes || r.memory > roundMemory ||
+			len(r.files) >= r.batch() || ctx.Err() != nil {
 			n, _ := slices.BinarySearch(inos, f.Ino+1)
 			return inos[n:]
 		}

@@ -34,7 +34,8 @@ func PlaceOf(c *container.Copy) Place { return Place{c.Destination, c.Object} }
 
 // Compare orders copies as a [Fetcher] reads them best.
 func Compare(x, y *container.Copy) int {
-	return cmp.Or(cmp.Compare(x.Destination, y.Destination), cmp.Compare(x.Object, y.Object), cmp.Compare(x.Offset, y.Offset))
+	return cmp.Or(cmp.Compare(x.Destination, y.Destination), cmp.Compare(x.Object, y.Object),
+		cmp.Compare(x.Offset, y.Offset))
 }
 
 // StoredBytes returns how many bytes a copy takes in its object. It is 0 for a sparse copy whose

@@ -79,7 +79,8 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 	}
 	return &Env{
 		Uptime: uptime,
-		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: ratelog.New(log), Progress: progress,
+		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: ratelog.New(log),
+		Progress: progress,
 	}
 }
 

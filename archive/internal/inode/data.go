@@ -88,7 +88,8 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m sparse
 	}
 	want, sums, writers := map[bool]container.Sum{}, map[bool]*sparse.Sum{}, []io.WriterAt{w} // by IsSparse
 	for i := range f.Copies {
-		if c := &f.Copies[i]; c.Version == f.DataVersion && c.Size == f.Size && sums[c.IsSparse()] == nil && !Dissents(&f.Entry, c) {
+		if c := &f.Copies[i]; c.Version == f.DataVersion && c.Size == f.Size && sums[c.IsSparse()] == nil &&
+			!Dissents(&f.Entry, c) {
 			want[c.IsSparse()], sums[c.IsSparse()] = c.Sum, destination.NewSum(c)
 			writers = append(writers, sums[c.IsSparse()])
 		}

@@ -29,7 +29,8 @@ func Resolve(v env.Volume, path string) (client.Stat, error) {
 
 // Walk calls fn for the regular files at and below paths of the host, once for each inode. It
 // reports what it cannot read, and goes on.
-func (t *Table) Walk(ctx context.Context, hostPaths []string, d Detail, r *env.Report, fn func(path string, f *File) error) error {
+func (t *Table) Walk(ctx context.Context, hostPaths []string, d Detail, r *env.Report,
+	fn func(path string, f *File) error) error {
 	w := walker{Table: t, detail: d, report: r, fn: fn, linked: make(map[format.Ino]bool)}
 	v := t.env.Volume
 	for _, path := range hostPaths {

@@ -133,7 +133,8 @@ func (w *Worker) Claim(j *Job) (bool, error) {
 
 // Work claims jobs that are wanted, with about limit inodes together, and calls [Worker.Do]. It
 // reports whether there were any.
-func (w *Worker) Work(kind string, limit int, wanted func(*Job) bool, fn func([]*Job, []format.Ino) error) (bool, error) {
+func (w *Worker) Work(kind string, limit int, wanted func(*Job) bool,
+	fn func([]*Job, []format.Ino) error) (bool, error) {
 	jobs, err := w.Queued(kind)
 	if err != nil {
 		return false, err

@@ -168,7 +168,8 @@ func (r *Recaller) admit(ino format.Ino) *inode.File {
 		f, err = r.inodes.Nameless(ino)
 	}
 	if err != nil {
-		r.env.Rare.Error("waiter", "cannot read an inode that a program waits for: it gets EIO; see the log of the mount", "ino", ino, "err", err)
+		r.env.Rare.Error("waiter", "cannot read an inode that a program waits for: it gets EIO; see the log of the mount",
+			"ino", ino, "err", err)
 		r.failWaiters(ino, unix.EIO)
 		return nil
 	}
@@ -225,7 +226,8 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, pace func
 // isHasty reports whether the first source should be given up soon, since there is another good one.
 func (rc *recall) isHasty() bool {
 	first := rc.sources[0]
-	return !first.isPatient && slices.ContainsFunc(rc.sources, func(s source) bool { return s.Destination != first.Destination && !s.Damaged })
+	return !first.isPatient && slices.ContainsFunc(rc.sources,
+		func(s source) bool { return s.Destination != first.Destination && !s.Damaged })
 }
 
 func (rc *recall) context(ctx context.Context) context.Context {
@@ -275,9 +277,11 @@ func (r *Recaller) finish(rc *recall) {
 	}
 	switch rc.outcome {
 	case unreachable, cold:
-		r.env.Rare.Warn("recall", "a recall waits for its destination: check that this host can reach it", "path", rc.Path(), "err", rc.err)
+		r.env.Rare.Warn("recall", "a recall waits for its destination: check that this host can reach it",
+			"path", rc.Path(), "err", rc.err)
 	case failed:
-		r.env.Rare.Error("recall failed", "a recall failed, programs get an error: see 'scoutfs archive ls'", "path", rc.Path(), "err", rc.err)
+		r.env.Rare.Error("recall failed", "a recall failed, programs get an error: see 'scoutfs archive ls'",
+			"path", rc.Path(), "err", rc.err)
 		errno, ok := errors.AsType[syscall.Errno](rc.err)
 		if !ok {
 			errno = unix.EIO
@@ -312,7 +316,9 @@ func (r *Recaller) mark(rc *recall) {
 func (r *Recaller) hasNewCopy(f *inode.File) bool {
 	now, err := r.inodes.Nameless(f.Ino)
 	return err == nil && slices.ContainsFunc(r.inodes.Sources(now), func(c *container.Copy) bool {
-		isKnown := slices.ContainsFunc(f.Copies, func(old container.Copy) bool { return destination.PlaceOf(&old) == destination.PlaceOf(c) })
+		isKnown := slices.ContainsFunc(f.Copies, func(old container.Copy) bool {
+			return destination.PlaceOf(&old) == destination.PlaceOf(c)
+		})
 		return !c.Damaged && !isKnown
 	})
 }

@@ -44,7 +44,8 @@ type pass struct {
 }
 
 func (r *Releaser) newPass() *pass {
-	return &pass{Releaser: r, stores: map[string]destination.Store{}, errs: map[string]error{}, sizes: map[destination.Place]int64{}}
+	return &pass{Releaser: r, stores: map[string]destination.Store{}, errs: map[string]error{},
+		sizes: map[destination.Place]int64{}}
 }
 
 // objectSize returns 0 for an object that is gone.
@@ -79,7 +80,8 @@ func (p *pass) checkCopies(ctx context.Context, f *inode.File) error {
 		if err != nil {
 			return err
 		}
-		if limit := f.Rule.VerifyBeforeRelease; limit != nil && p.env.Since(time.Unix(c.Verified, 0)).Abs() >= limit.Duration {
+		if limit := f.Rule.VerifyBeforeRelease; limit != nil &&
+			p.env.Since(time.Unix(c.Verified, 0)).Abs() >= limit.Duration {
 			stale = append(stale, inode.Check{File: f, Copy: c})
 		}
 	}
@@ -212,7 +214,8 @@ func (r *Releaser) Free(ctx context.Context, n int64) (env.Report, error) {
 			err = p.release(destination.Hasty(ctx), f)
 		}
 		if env.Ignore(err, unix.ESTALE, unix.ETXTBSY, unix.EWOULDBLOCK) != nil { // a file with a lease is in use
-			r.env.Rare.Error("release", "cannot release a file, going on with others: see 'scoutfs archive ls'", "ino", c.ino, "err", err)
+			r.env.Rare.Error("release", "cannot release a file, going on with others: see 'scoutfs archive ls'",
+				"ino", c.ino, "err", err)
 		}
 	}
 	return p.report, env.First(err, r.env.Volume.Commit())

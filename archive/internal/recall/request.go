@@ -81,7 +81,8 @@ func (r *Recaller) Submit(request string, b Batch) error {
 
 // Await waits for a request, and reports the files that are online then. While no agent runs it does
 // the work itself. It tells progress how many files are left.
-func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *env.Report, progress func(left int64)) error {
+func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *env.Report,
+	progress func(left int64)) error {
 	for {
 		worked := false
 		if r.worker.Coordinator() == "" {

@@ -112,7 +112,8 @@ func (r *Recaller) newBuffer(f *inode.File, offline sparse.Map) (buffer, error) 
 	if b.ino, err = v.Mknod(b.dir, b.name, unix.S_IFREG|0o600, 0); err != nil {
 		return nil, staleIfStaged(err)
 	}
-	x := format.IocAttrX{Mask: format.IocAttrSize | format.IocAttrDataVersion, Size: uint64(f.Size), DataVersion: bufferVersion}
+	x := format.IocAttrX{Mask: format.IocAttrSize | format.IocAttrDataVersion, Size: uint64(f.Size),
+		DataVersion: bufferVersion}
 	if err := v.SetAttrX(b.ino, x); err != nil {
 		b.drop()
 		return nil, err
@@ -147,7 +148,8 @@ type fileBuffer struct {
 }
 
 func (b *fileBuffer) WriteAt(p []byte, off int64) (int, error) {
-	first, _ := slices.BinarySearchFunc(b.wanted, off+1, func(r sparse.Range, off int64) int { return cmp.Compare(r.End, off) })
+	first, _ := slices.BinarySearchFunc(b.wanted, off+1,
+		func(r sparse.Range, off int64) int { return cmp.Compare(r.End, off) })
 	parts, _ := sparse.Map{{Off: off, End: off + int64(len(p))}}.Split(b.wanted[first:])
 	for _, r := range parts {
 		if err := b.volume.Stage(b.ino, bufferVersion, r.Off, p[r.Off-off:r.End-off]); err != nil {

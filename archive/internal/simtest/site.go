@@ -143,7 +143,8 @@ func (h *Host) syscall(ctx context.Context, c volume.Caller, fn func(r *request)
 // pin finds an inode as open_by_handle_at does: one without a link only if the kernel has it.
 func (r *request) pin(ino format.Ino) error {
 	_, err := r.entry(r.Lookup(r.c, ino, "."))
-	if bit := ino % format.LockGroup; err == syscall.ESTALE && r.OpenMap(uint64(ino / format.LockGroup))[bit/64]>>(bit%64)&1 != 0 {
+	if bit := ino % format.LockGroup; err == syscall.ESTALE &&
+		r.OpenMap(uint64(ino / format.LockGroup))[bit/64]>>(bit%64)&1 != 0 {
 		_, err = r.Getattr(r.c, ino)
 	}
 	return err

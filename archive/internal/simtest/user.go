@@ -174,7 +174,9 @@ func (u User) WriteAt(name string, data []byte, off int64) {
 // Append writes at the end. It makes what is missing, as Write does.
 func (u User) Append(name string, data []byte) {
 	u.t.Helper()
-	u.toFile("append to", name, func(r *request, a volume.Attr) error { return r.write(a.Ino, data, 0, volume.WriteAppend) })
+	u.toFile("append to", name, func(r *request, a volume.Attr) error {
+		return r.write(a.Ino, data, 0, volume.WriteAppend)
+	})
 }
 
 // Truncate sets the size. It makes what is missing, as Write does.
@@ -218,7 +220,10 @@ func (u User) Symlink(target, name string) {
 // Readlink returns the target of a symbolic link.
 func (u User) Readlink(name string) (target string) {
 	u.t.Helper()
-	u.on("readlink", name, func(r *request, a volume.Attr) (err error) { target, err = r.Readlink(r.c, a.Ino); return err })
+	u.on("readlink", name, func(r *request, a volume.Attr) (err error) {
+		target, err = r.Readlink(r.c, a.Ino)
+		return err
+	})
 	return target
 }
 
