@@ -20,8 +20,8 @@
 //     a newer record.
 //   - A release names the version that the verified copies have, and follows their records in the same
 //     inode, so no commit has the release without them.
-//   - An intent is committed before its object is written, and removed after the records. Any agent
-//     can finish an intent.
+//   - An intent is committed before an object with entries is written, and removed after the records.
+//     Any agent can finish an intent.
 //   - An object is deleted only if it had no intent before a walk of all inodes began, and that walk
 //     has found no use for it. It must also be covered by a dump that is older than keep_deleted,
 //     and be unused in that dump and all later ones, unless the destination is too full for a dump.

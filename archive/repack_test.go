@@ -361,8 +361,11 @@ func TestDumpWithoutTheIndex(t *testing.T) {
 }
 
 // The repack pauses just before a call, until an undelete has taken it for dead.
+// TestPausedRepackBesideUndelete also plants a fault: a repack that records nothing before it deletes
+// must leave the undeleted file without a copy.
 func TestPausedRepackBesideUndelete(t *testing.T) {
-	for _, pausesAt := range []string{destination.DumpsPrefix, destination.ObjectsPrefix} {
+	for i, pausesAt := range []string{destination.DumpsPrefix, destination.ObjectsPrefix, destination.ObjectsPrefix} {
+		isPlanted := i == 2
 		simulate(t, func(t *testing.T, w *world) {
 			w.keepDeletedFor("0")
 			data := w.archiveAlone("f", 1000)
@@ -378,6 +381,9 @@ func TestPausedRepackBesideUndelete(t *testing.T) {
 				if c.Op == "store.Delete" && strings.HasPrefix(c.Name, pausesAt) && isWanted {
 					once.Do(func() { p.Pause(4 * time.Minute); close(paused) })
 				}
+				if isPlanted && c.Op == "Mknod" && strings.HasPrefix(c.Name, "copy1.") {
+					return nil
+				}
 				return do()
 			})
 			go func() { defer close(done); _, _ = runIn(p, task("repack")) }()
@@ -386,7 +392,7 @@ func TestPausedRepackBesideUndelete(t *testing.T) {
 			_, _ = w.try(undelete("f"))
 			<-done
 			exists, hasCopy := w.Exists("f"), storeHolds(w.store1, data)
-			if exists != hasCopy || exists != (pausesAt == destination.DumpsPrefix) {
+			if hasCopy != (pausesAt == destination.DumpsPrefix) || exists != (hasCopy || isPlanted) {
 				t.Errorf("pause at %s: the file exists: %v; its copy: %v", pausesAt, exists, hasCopy)
 			}
 		})
