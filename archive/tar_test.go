@@ -42,6 +42,9 @@ func unpackAll(t *testing.T, s *simtest.Store, check func(program, out string)) 
 		}
 	}
 	for _, recipe := range tarRecipes {
+		if _, err := exec.LookPath(recipe[0]); err != nil { // bsdtar comes last
+			testenv.Missing(t, "needs %s", recipe[0])
+		}
 		out := t.TempDir()
 		for _, key := range keys {
 			c := exec.Command(recipe[0], append(slices.Clone(recipe[1:]), filepath.Join(in, path.Base(key)))...)
