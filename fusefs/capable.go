@@ -7,7 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
 	"scoutfs/internal/procfs"
@@ -16,18 +19,18 @@ import (
 
 // capable reports whether the thread that asks has a capability in the
 // initial user namespace. FUSE hands over only user, group and thread id, so
-// the rest is read from /proc. A caller that cannot be looked at has none.
+// the kernel is asked for the rest. A caller that cannot be looked at has none.
 func capable(c *volume.Caller, capability int) bool {
 	return capabilitiesOf(c)>>capability&1 != 0
 }
 
 // capabilitiesOf returns a bit for each capability of the thread that asks.
 func capabilitiesOf(c *volume.Caller) uint64 {
-	caps, err := strconv.ParseUint(status(c, "CapEff"), 16, 64)
-	if err != nil {
+	head, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3, Pid: c.PID}, [2]unix.CapUserData{}
+	if c.PID == 0 || unix.Capget(&head, &sets[0]) != nil || !sameUserNamespace(procOf(c)) {
 		return 0
 	}
-	return caps
+	return uint64(sets[1].Effective)<<32 | uint64(sets[0].Effective)
 }
 
 // checkOwner refuses what only the owner of an inode may do. The kernel has checked that, but for
@@ -77,8 +80,10 @@ func procStatus(c *volume.Caller, name string) string {
 
 func procOf(c *volume.Caller) string { return procfs.Dir(c.PID) }
 
+var ownUserNamespace = sync.OnceValues(func() (string, error) { return os.Readlink("/proc/self/ns/user") })
+
 func sameUserNamespace(dir string) bool {
-	ours, err := os.Readlink("/proc/self/ns/user")
+	ours, err := ownUserNamespace()
 	if err != nil {
 		return false
 	}

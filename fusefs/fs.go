@@ -68,6 +68,8 @@ type FS struct {
 	mu           sync.Mutex
 	complained   string    // +checklocks:mu; last error that was logged
 	complainedAt time.Time // +checklocks:mu
+
+	writers recentWriters // of INODE_CALL
 }
 
 var _ fuse.RawFileSystem = (*FS)(nil)

@@ -6,7 +6,9 @@ import (
 	"encoding/binary"
 	"math"
 	"strings"
+	"sync"
 	"syscall"
+	"time"
 
 	"scoutfs/block"
 	"scoutfs/format"
@@ -124,7 +126,7 @@ func (r *request) readOnline(a *ioctl.InodeArgs) (int, error) {
 }
 
 func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
-	if err := r.mayChange(); err != nil {
+	if err := r.f.writers.check(r.caller.PID, r.mayChange); err != nil {
 		return 0, err
 	}
 	vol := r.f.vol
@@ -154,4 +156,34 @@ func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
 		val = nil
 	}
 	return 0, vol.SetHiddenXattr(&r.caller, a.Ino, string(b[:a.NameLen]), val, a.Flags)
+}
+
+// writerAge is how long a thread may go on after its mount has become read-only.
+const writerAge = 100 * time.Millisecond
+
+// recentWriters remembers the threads that see the mount as writable. Reading their mount table for
+// each call would cost more than the change itself.
+type recentWriters struct {
+	mu      sync.Mutex
+	until   time.Time      // +checklocks:mu
+	threads map[int32]bool // +checklocks:mu
+}
+
+// check calls mayChange, unless that has just succeeded for the thread.
+func (w *recentWriters) check(thread int32, mayChange func() error) error {
+	w.mu.Lock()
+	if now := time.Now(); now.After(w.until) {
+		w.until, w.threads = now.Add(writerAge), make(map[int32]bool)
+	}
+	threads := w.threads
+	isKnown := threads[thread]
+	w.mu.Unlock()
+	if isKnown {
+		return nil
+	}
+	err := mayChange()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	threads[thread] = err == nil
+	return err
 }
