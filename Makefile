@@ -64,10 +64,13 @@ RACE = -race -tags invariants -timeout 20m $(UNOPTIMIZED:%=-gcflags='%/...=-N -l
 # detector. It is instrumented in the second run, which has its own tests.
 PLAIN_CHECKER = -gcflags='scoutfs/check=-race=false -d=checkptr=0'
 
+# These start no goroutine and have no invariants, so the run would repeat that of `make test`.
+SEQUENTIAL = ./server/membership ./internal/archtest
+
 race: export CGO_ENABLED = 1
 race: ## the same with the race detector and invariants: a C compiler
 	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -cpu 1 $(CLUSTERS)
-	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(CLUSTERS:./%=-e scoutfs/%))
+	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(patsubst ./%,-e scoutfs/%,$(CLUSTERS) $(SEQUENTIAL)))
 
 check: lint race ## the linters and the race detector on all packages
 
