@@ -92,7 +92,8 @@ func TestRepackUnderWrongClocks(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				w.keepDeletedFor("3m")
+				// Not a whole number of steps: each reading of a simulated clock moves it by a microsecond.
+				w.keepDeletedFor("150s")
 				w.EditPolicy(`dump_every = "1d"`, `dump_every = "400d"`, `repack_every = "7d"`, `repack_every = "0"`)
 				data := contents("f", 1000)
 				w.Write("f", data)

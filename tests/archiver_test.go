@@ -106,7 +106,9 @@ func TestArchiverRoundTrip(t *testing.T) {
 		says 'released 33 files' A release t; all released t/d
 		says '33 released files.* in 2 objects' A stage -n t; all released t/d
 		says 'staged 30 files' A stage t/d; all releasable t/d
-		A stage --no-wait t; says 'position 1' A ls t/big; says '3 files left' A status
+		A stage --no-wait t; says '3 files left' A status
+		# Their two objects were written at the same time, so either can be the first.
+		says 'position 1' A ls t/big t/sparse; says 'position 2' A ls t/big t/sparse
 		says 'cancelled 3 files' A cancel . all; refuses 'no request' A cancel . none
 		fallocate -l 10M t/big; fallocate -l 10M ../want/big`)
 	a.agent()
