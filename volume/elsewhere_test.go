@@ -27,10 +27,14 @@ func TestRemovedElsewhere(t *testing.T) {
 	wantErr(t, "rename into it", here.Rename(root, rootIno, "g", d, "g", 0), syscall.ENOENT)
 	_, err := here.Link(root, f, rootIno, "h")
 	wantErr(t, "link", err, syscall.ENOENT)
+	must[volume.Attr](t)(here.Getattr(root, f)) // the kernel may discard the answer
+	_, err = here.Link(root, f, rootIno, "h")
+	wantErr(t, "link after stat", err, syscall.ENOENT)
 	_, err = here.Lookup(root, d, strings.Repeat("x", 256))
 	wantErr(t, "look a long name up", err, syscall.ENOENT)
 
 	tmp := must[volume.Attr](t)(here.Tmpfile(root, rootIno, 0o600)).Ino
+	must[volume.Attr](t)(here.Getattr(root, tmp))
 	must[volume.Attr](t)(here.Link(root, tmp, rootIno, "tmp"))
 	m1.close()
 	m2.close()

@@ -163,7 +163,7 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 	}
 	a.Atime = v.atimes.get(ino, a.Atime)
 	if a.Nlink == 0 {
-		v.refs.unlinked(ino)
+		v.refs.foundUnlinked(ino)
 	}
 	o.keep()
 	return a, nil

@@ -25,7 +25,7 @@ func (o *op) again(try func() error) error {
 }
 
 // Link gives ino another name and adds a reference. An inode without links
-// must be in use, and have had none when the kernel last heard of it: ENOENT else.
+// must be in use, and must not have lost its last one on another mount: ENOENT else.
 // EPERM for directories, EMLINK, EEXIST.
 func (v *Volume) Link(c *Caller, ino, dir format.Ino, name string) (Attr, error) {
 	if err := checkName(name); err != nil {

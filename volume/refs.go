@@ -37,6 +37,7 @@ type refShard struct {
 	mu     sync.Mutex
 	groups map[uint64]*refGroup  // by number, those that are not empty; +checklocks:mu
 	many   map[format.Ino]uint64 // counts that do not fit in a word; +checklocks:mu
+	lost   map[format.Ino]bool   // in use here, and another mount has removed their last link; +checklocks:mu
 	spare  *refGroup             // an empty one that is not in groups, so that a use and its end do not allocate; +checklocks:mu
 }
 
@@ -190,6 +191,9 @@ func (e ref) word() refWord {
 // set stores the entry of ino, was being what get returned. The mutex is held.
 func (s *refShard) set(g *refGroup, ino format.Ino, was, e ref) {
 	w := e.word()
+	if w == 0 && len(s.lost) > 0 {
+		delete(s.lost, ino)
+	}
 	if g == nil {
 		if w == 0 {
 			return
@@ -276,6 +280,26 @@ func (r *refs) unlinked(ino format.Ino) (unused bool) {
 	return unused
 }
 
+// foundUnlinked notes that a read of ino has found no link. If that is news, another mount has
+// removed the last one. The kernel may never learn of it, because it discards attributes that
+// arrive together with an invalidation.
+func (r *refs) foundUnlinked(ino format.Ino) {
+	s := r.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	g := s.groups[group(ino)]
+	was := s.get(g, ino)
+	if was.n > 0 && was.flags&refGone == 0 {
+		if s.lost == nil {
+			s.lost = make(map[format.Ino]bool)
+		}
+		s.lost[ino] = true
+	}
+	e := was
+	e.flags |= refGone
+	s.set(g, ino, was, e)
+}
+
 // claim begins a deletion of ino. ok is false if it is in use, or if another
 // deletion works on it, which will then report that it must be repeated.
 func (r *refs) claim(ino format.Ino) (ok bool) {
@@ -316,7 +340,7 @@ func (r *refs) nameless(ino format.Ino) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.get(s.groups[group(ino)], ino)
-	return e.n > 0 && e.flags&refGone != 0
+	return e.n > 0 && e.flags&refGone != 0 && !s.lost[ino]
 }
 
 // bits returns which inodes of a group are in use.
@@ -375,6 +399,7 @@ func (r *refs) dropAll() (gone []format.Ino) {
 			}
 		}
 		clear(s.many)
+		clear(s.lost)
 		s.mu.Unlock()
 	}
 	return gone

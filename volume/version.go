@@ -54,7 +54,7 @@ func (o *op) showVersion(ino format.Ino) (a Attr, durable bool, err error) {
 	o.countPreallocated(lk, &a)
 	a.Atime = v.atimes.get(ino, a.Atime)
 	if a.Nlink == 0 {
-		v.refs.unlinked(ino)
+		v.refs.foundUnlinked(ino)
 	}
 	return a, !isReg(&a.Inode) || v.versions.see(ino, &a.Inode, v.engine.Seq()), nil
 }
