@@ -20,12 +20,29 @@ func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, n string, out *fu
 	a, err := f.vol.Create(&c, dir, name(n), in.Mode)
 	fresh := err == nil
 	if err == syscall.EEXIST && in.Flags&syscall.O_EXCL == 0 {
+		if ino, ok := f.openAhead(&c, dir, n, in.Flags); ok {
+			defer f.vol.CloseWritable(ino)
+		}
 		a, err = f.existing(&c, dir, n)
 	}
 	if err == nil {
 		err = f.enteredAndOpened(&c, &a, in.Flags, fresh, &out.OpenOut)
 	}
 	return f.entry(&a, err, &out.EntryOut)
+}
+
+// openAhead counts a writable handle of an existing file before the reply has a reference to it.
+// The first one waits for the write lock, and a revocation in its way would wait for that reply.
+func (f *FS) openAhead(c *volume.Caller, dir format.Ino, n string, flags uint32) (ino format.Ino, ok bool) {
+	if !writable(flags) {
+		return 0, false
+	}
+	a, err := f.vol.Lookup(c, dir, n)
+	if err != nil {
+		return 0, false // the caller meets the error too
+	}
+	f.vol.Forget(a.Ino, 1)
+	return a.Ino, f.vol.OpenForWriting(c, a.Ino, false) == nil
 }
 
 // existing finds a file that was created after this kernel's lookup. If it is not a

@@ -100,11 +100,15 @@ func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 	return f.listed(err, n)
 }
 
+// partialList lets a list end early: the kernel asks for the rest.
+var partialList = volume.KernelRequest{Partial: true}
+
 // ReadDirPlus lists names with attributes. Each entry but "." and ".." counts
 // as a lookup.
 func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
 	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
+	c.Kernel = &partialList
 	n := 0
 	err := f.vol.ReadDirPlus(&c, Ino(in.NodeId), in.Offset, func(e *volume.DirEntry, a *volume.Attr) bool {
 		n++

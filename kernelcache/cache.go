@@ -43,6 +43,7 @@ type Cache struct {
 var (
 	_ volume.GrowingKernel = (*Cache)(nil)
 	_ volume.SyncingKernel = (*Cache)(nil)
+	_ volume.RangeKernel   = (*Cache)(nil)
 	_ volume.PausingKernel = (*Cache)(nil)
 )
 
@@ -93,6 +94,11 @@ func (k *Cache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	}
 	k.awaitReaders(ino)
 	return k.notifyInval(ino, -1, 0)
+}
+
+// InvalidateRange implements [volume.RangeKernel].
+func (k *Cache) InvalidateRange(ino format.Ino, from, to int64) {
+	k.invalidatePages(ino, byteRange{from, to}, nil)
 }
 
 // WasInvalidated reports whether the kernel may have attributes of an inode from an earlier time, since they were

@@ -153,7 +153,7 @@ func (f *Files) write(c *volume.Caller, w *Write, data []byte) (int, volume.Attr
 	}
 	isAppend := w.Bypass && w.Flags&volume.WriteAppend != 0
 	t := k.transfers.begin(transfer{ino: w.Ino, write: true, bypass: w.Bypass, append: isAppend}, off, int64(len(data)))
-	t.request.Sleeper = t
+	t.request.Sleeper, t.request.Buffered = t, !w.Bypass && !w.Direct
 	c.Kernel = &t.request
 	defer func() {
 		c.Kernel = nil

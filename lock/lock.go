@@ -5,6 +5,7 @@ package lock
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"scoutfs/format"
 )
@@ -31,6 +32,7 @@ type Lock struct {
 	request  bool            // +checklocks:mu; a request of this mount is pending
 	shrink   bool            // +checklocks:mu; that request gives the lock back
 	invs     []invalidation  // +checklocks:mu
+	gated    time.Time       // +checklocks:mu; when the revoke gate was closed
 	revoking bool            // +checklocks:mu; current is being worked on
 	current  invalidation    // +checklocks:mu; valid while revoking
 	old      format.LockMode // +checklocks:mu; mode before current
@@ -52,10 +54,11 @@ type invalidation struct {
 
 // waiter is a task that waits in Acquire.
 type waiter struct {
-	mode format.LockMode
-	page bool
-	done chan struct{} // closed once err is set, or the task is a user
-	err  error
+	mode     format.LockMode
+	page     format.Ino    // of a page user; else 0
+	patience time.Duration // how long it waits at the revoke gate
+	done     chan struct{} // closed once err is set, or the task is a user
+	err      error
 }
 
 // Mode is the mode that the lock is held in, which may change at once unless

@@ -4,6 +4,7 @@ package lock
 
 import (
 	"sync"
+	"time"
 
 	"scoutfs/format"
 )
@@ -54,6 +55,9 @@ func (c *Client) startLocked(lk *Lock, a *actions) bool {
 	}
 	old := lk.mode()
 	to := reduce(old, inv.net.NewMode)
+	if word(lk.state.Load())&revokeGateBit == 0 {
+		lk.gated = time.Now()
+	}
 	n := lk.change(func(w word) word {
 		if !w.fits(to) {
 			return w.withGate(to)
@@ -118,7 +122,7 @@ func (c *Client) revoke(lk *Lock, r Revoker) {
 // enterPageLocked adds a page user, also while the revoke gate is closed or a revocation
 // runs.
 func (l *Lock) enterPageLocked(mode format.LockMode, ino format.Ino) bool {
-	if l.enterGated(mode) {
+	if l.pagePauseLocked() == 0 && l.enterGated(mode) {
 		return true
 	}
 	if !l.revoking || !l.open || !serves(l.old, mode) {

@@ -56,7 +56,10 @@ func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page f
 		lk.mu.Unlock()
 		return nil, err
 	}
-	w := &waiter{mode: mode, page: page != 0, done: make(chan struct{})}
+	w := &waiter{mode: mode, page: page, patience: c.o.GateWait, done: make(chan struct{})}
+	if page != 0 {
+		w.patience = min(w.patience, lk.pagePauseLocked())
+	}
 	lk.waiters = append(lk.waiters, w)
 	gated := serves(lk.mode(), mode)
 	var a actions
@@ -74,7 +77,7 @@ func (c *Client) wait(ctx context.Context, lk *Lock, w *waiter, gated bool) (*Lo
 	defer func() { c.count.waitTimes.Observe(time.Since(start)) }()
 	var late <-chan time.Time
 	if gated {
-		t := time.NewTimer(c.o.GateWait)
+		t := time.NewTimer(w.patience)
 		defer t.Stop()
 		late = t.C
 	}
@@ -138,7 +141,7 @@ func (c *Client) giveUp(ctx context.Context, lk *Lock, w *waiter) (*Lock, error)
 func (c *Client) serveLocked(lk *Lock, granted bool) {
 	left := lk.waiters[:0]
 	for _, w := range lk.waiters {
-		if lk.enter(w.mode) || (granted || w.page) && lk.enterGated(w.mode) {
+		if lk.enter(w.mode) || granted && lk.enterGated(w.mode) || w.page != 0 && lk.enterPageLocked(w.mode, w.page) {
 			close(w.done)
 		} else {
 			left = append(left, w)

@@ -59,6 +59,8 @@ type KernelRequest struct {
 	Readahead bool // a Read may be of more than a program needs: it fails with EAGAIN where it would wait for archived data
 	Defer     bool // a Read that would wait for archived data fails with [*Deferred] instead
 	Mapped    bool // a Read is for a mapping that programs can store to: it waits for all of the file's archived data
+	Buffered  bool // the data of a Write is also in the kernel's pages
+	Partial   bool // ReadDirPlus may fail with EINTR after some entries, if a revocation waits for the reply
 
 	// IsFault is Mapped for a Read of pages that may be for a mapping or not: it reports what the state of the caller
 	// says. It is called only if the file has archived data. nil: Mapped alone decides.

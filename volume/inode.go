@@ -145,7 +145,7 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 	defer o.end()
 	// Like a page request, so that the answer does not come after the invalidation of a
 	// revocation: the kernel would not take over the size, and read too little.
-	lk, err := o.acquireToRead(ino)
+	lk, err := o.acquireToRead(ino, useInode)
 	if err != nil {
 		return a, err
 	}

@@ -3,8 +3,8 @@
 package volume
 
 import (
+	"slices"
 	"sync"
-	"time"
 
 	"scoutfs/format"
 	"scoutfs/lock"
@@ -114,13 +114,18 @@ func (v *Volume) CloseWritable(ino format.Ino) { v.writers.shard(ino).add(ino, -
 // kernel goes by. A read that needs W counts as a writable handle until it has the lock. Otherwise
 // the last handle could be closed meanwhile, and a revocation of R would wait for the page of the
 // read, while the server grants W only after that revocation.
-func (o *op) acquireToRead(ino format.Ino) (*lock.Lock, error) {
+func (o *op) acquireToRead(ino format.Ino, use pageUse) (*lock.Lock, error) {
+	if o.kernel.Pages {
+		use = useFill
+	} else if o.kernel.SizeReply {
+		use = useSize
+	}
 	s := o.v.writers.shard(ino)
 	if (o.kernel.Pages || o.kernel.SizeReply) && s.another(ino) {
 		defer s.add(ino, -1)
-		return o.acquirePage(ino, format.LockWrite)
+		return o.acquirePage(ino, format.LockWrite, use)
 	}
-	return o.acquirePage(ino, format.LockRead)
+	return o.acquirePage(ino, format.LockRead, use)
 }
 
 // keep leaves the last lock of the operation to the caller if it asked for it: see [KernelRequest.SizeReply].
@@ -143,7 +148,7 @@ func (v *Volume) Answered(c *Caller) {
 
 // revokeKernel drops what the kernel has cached of a group of inodes and may not
 // keep under the new mode. It repeats this for what the kernel was sent meanwhile, until there is
-// nothing new. Then it admits no more requests for pages.
+// nothing new, which [revocation] sees to. Then it admits no more requests for pages.
 func (v *Volume) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	if v.kernel == nil {
 		for len(v.locks.CloseAdmission(lk)) > 0 {
@@ -162,19 +167,13 @@ func (v *Volume) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	if grp == group(format.RootIno) {
 		all = append(all, format.RootIno) // which the kernel has without a reference
 	}
-	for inos := v.refs.cached(all); ; {
-		if new == format.LockNull {
-			v.dropInodes(inos, old)
-		} else {
-			v.dropWritten(inos)
-		}
-		if old == format.LockWrite {
-			v.syncPages(inos)
-		}
-		if inos = v.locks.CloseAdmission(lk); len(inos) == 0 {
-			break
-		}
+	r := v.beginRevocation(lk, old, new)
+	r.drop(slices.Clone(v.refs.cached(all)))
+	for late := v.locks.CloseAdmission(lk); len(late) > 0; late = v.locks.CloseAdmission(lk) {
+		slices.Sort(late)
+		r.drop(slices.Compact(late))
 	}
+	r.end()
 	if new == format.LockNull && len(all) > 0 {
 		v.kernel.Prune(all)
 	}
@@ -221,8 +220,8 @@ func (v *Volume) dropInodes(inos []format.Ino, old format.LockMode) {
 			unknown = append(unknown, ino)
 		}
 	}
-	for _, ino := range unknown {
-		v.dropLate(ino, old)
+	if len(unknown) > 0 {
+		v.dropLate(unknown, old)
 	}
 }
 
@@ -232,23 +231,6 @@ func (v *Volume) dropInode(ino format.Ino, old format.LockMode) (known bool) {
 		return v.kernel.InvalidateInode(ino, true)
 	}
 	return v.kernel.InvalidateInode(ino, !v.writers.shard(ino).has(ino))
-}
-
-// lateTime bounds the wait for a kernel to take note of a reply.
-const lateTime = time.Second
-
-// dropLate drops an inode that the kernel refers to but does not know: it is
-// reading the reply that brings the inode, with attributes of the old mode, or it
-// has forgotten it and the message is on its way.
-func (v *Volume) dropLate(ino format.Ino, old format.LockMode) {
-	pause := 20 * time.Microsecond
-	for end := time.Now().Add(lateTime); v.refs.used(ino) && !v.dropInode(ino, old); pause *= 2 {
-		if time.Now().After(end) {
-			v.log.Warn("volume: the kernel has references to an inode that it does not know: report this as a bug", "ino", uint64(ino))
-			return
-		}
-		time.Sleep(pause)
-	}
 }
 
 // attrsChanged makes the kernel ask for the attributes of ino again, after a change that it does not know of.

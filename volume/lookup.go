@@ -192,7 +192,7 @@ func (o *op) takeAll(b *batch, part []entry) (n int, err error) {
 		}
 		if lk == nil || group(e.ino) != locked {
 			o.releaseFrom(base)
-			if lk, err = o.lockRead(e.ino); err != nil {
+			if lk, err = o.lockListed(e.ino); err != nil {
 				return n, err
 			}
 			locked = group(e.ino)
@@ -203,6 +203,8 @@ func (o *op) takeAll(b *batch, part []entry) (n int, err error) {
 			if !notFound(err) && !e.unread {
 				return n, err
 			}
+		} else {
+			o.hasRefs = true
 		}
 	}
 	return n, nil
@@ -259,7 +261,7 @@ func (o *op) readDir(dir format.Ino, pos uint64, fn func(e *DirEntry) bool) erro
 // where to go on unless done.
 func (o *op) collect(b *batch, dir format.Ino, pos uint64) (next uint64, done bool, err error) {
 	b.entries, b.names = b.entries[:0], b.names[:0]
-	lk, err := o.lockRead(dir)
+	lk, err := o.lockListed(dir)
 	if err != nil {
 		return 0, false, err
 	}

@@ -65,6 +65,10 @@ type op struct {
 
 	wait killableContext // of all waits but those for archived data
 
+	reply   replyContext // of lockListed
+	hasRefs bool         // a listing has taken references for its reply
+	shut    *revocation  // the call uses the lock of an inode that this revocation has shut
+
 	noData bool // the last allocation of this attempt has found no data blocks
 
 	locks   [maxLocks]held
@@ -102,14 +106,14 @@ func (v *Volume) start(c *Caller) *op {
 func (o *op) end() {
 	o.unlock()
 	o.wait.end()
-	o.v, o.c, o.kernel = nil, nil, KernelRequest{}
+	o.v, o.c, o.kernel, o.hasRefs = nil, nil, KernelRequest{}, false
 	opPool.Put(o)
 }
 
 // unlock releases all cluster locks and forgets the inodes.
 func (o *op) unlock() {
 	o.releaseFrom(0)
-	o.nindex, o.ninodes, o.dirty = 0, 0, 0
+	o.nindex, o.ninodes, o.dirty, o.shut = 0, 0, 0, nil
 }
 
 // releaseFrom releases the cluster locks from number n on.
@@ -147,13 +151,20 @@ func (o *op) acquireInode(ino format.Ino, mode format.LockMode) (*lock.Lock, err
 
 // acquirePage locks the group of ino for requests that the kernel holds a page locked for:
 // they are served even while the lock is being taken away.
-func (o *op) acquirePage(ino format.Ino, mode format.LockMode) (*lock.Lock, error) {
+func (o *op) acquirePage(ino format.Ino, mode format.LockMode, use pageUse) (*lock.Lock, error) {
+	shut, err := o.admit(ino, mode, use)
+	if err != nil {
+		return nil, err
+	}
 	lk, err := o.v.locks.AcquirePage(&o.wait, ino, mode)
 	if err != nil {
 		return nil, o.lockError(err)
 	}
 	o.push(lk, mode)
 	o.locks[o.nlocks-1].page = ino
+	if shut != nil && shut.entered(ino, mode) {
+		o.shut = shut
+	}
 	return lk, nil
 }
 
@@ -225,9 +236,9 @@ func (o *op) lockInode(ino format.Ino) (*inodeEdit, error) {
 
 // lockInodePage is lockInode for requests that the kernel keeps pages from being read or
 // written for: see acquirePage.
-func (o *op) lockInodePage(ino format.Ino) (*inodeEdit, error) {
+func (o *op) lockInodePage(ino format.Ino, use pageUse) (*inodeEdit, error) {
 	s := &o.inodes[o.addInode(ino)]
-	lk, err := o.acquirePage(ino, format.LockWrite)
+	lk, err := o.acquirePage(ino, format.LockWrite, use)
 	s.lk = lk
 	return s, err
 }

@@ -39,11 +39,13 @@ func (v *Volume) Setattr(c *Caller, ino format.Ino, s *SetAttr) (a Attr, err err
 
 // setattr is one attempt. See doc/semantics.md#setattr.
 func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
-	lockInode := o.lockInode
+	var s *inodeEdit
+	var err error
 	if set.Valid&SetSize != 0 { // until the reply the kernel writes no pages back, also none that a revocation drops
-		lockInode = o.lockInodePage
+		s, err = o.lockInodePage(ino, useInode)
+	} else {
+		s, err = o.lockInode(ino)
 	}
-	s, err := lockInode(ino)
 	if err != nil {
 		return Attr{}, err
 	}

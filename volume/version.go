@@ -37,7 +37,7 @@ func (v *Volume) GetVersion(c *Caller, ino format.Ino) (Attr, error) {
 // showVersion reads the attributes of ino and notes that a program sees the version.
 func (o *op) showVersion(ino format.Ino) (a Attr, durable bool, err error) {
 	v := o.v
-	lk, err := o.acquirePage(ino, format.LockRead)
+	lk, err := o.acquirePage(ino, format.LockRead, useInode)
 	if err != nil {
 		return a, false, err
 	}

@@ -56,6 +56,9 @@ type Volume struct {
 	orphans orphanWork
 	m       counters
 
+	revocations revocations
+	late        lateReplies
+
 	attached attachments
 	versions versions
 

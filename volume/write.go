@@ -31,6 +31,9 @@ func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags 
 	defer o.end()
 	w := writing{off: uint64(off), data: data, add: flags&WriteAppend != 0, kill: flags&WriteKillPriv != 0, direct: flags&WriteDirect != 0}
 	err := o.await(func() error { return o.write(ino, &w) })
+	if o.shut != nil && o.kernel.Buffered {
+		o.shut.dropBuffered(ino, off, len(data))
+	}
 	if w.killed {
 		v.attrsChanged(ino)
 	}
@@ -65,7 +68,11 @@ type writing struct {
 
 // write is one attempt. See doc/semantics.md#write.
 func (o *op) write(ino format.Ino, w *writing) error {
-	s, err := o.lockInodePage(ino)
+	use := useBackground
+	if o.kernel.Buffered {
+		use = useBuffered
+	}
+	s, err := o.lockInodePage(ino, use)
 	if err != nil {
 		return err
 	}
