@@ -33,6 +33,7 @@ type MountInfo struct {
 	FenceAgent bool          // a fence daemon runs on its host
 	Version    string        // of its program; the first 48 bytes are sent
 	Host       string        // the first 56 bytes are sent
+	FileLocks  uint8         // 0 to 3, where its file locks hold: see doc/protocol.md#open_ino_map
 }
 
 // SetInfo encodes i in a response.
@@ -41,6 +42,7 @@ func (m *NetOpenInoMap) SetInfo(i MountInfo) {
 	if i.FenceAgent {
 		m.Bits[2] |= 1 << 40
 	}
+	m.Bits[2] |= uint64(i.FileLocks&3) << 48
 	putText(m.Bits[3:9], i.Version)
 	putText(m.Bits[9:], i.Host)
 }
@@ -53,7 +55,7 @@ func (m *NetOpenInoMap) Info() (i MountInfo, ok bool) {
 	w := m.Bits[2]
 	return MountInfo{
 		Clock: time.Unix(0, int64(m.Bits[1])), Age: time.Duration(uint32(w)) * time.Second, Slot: int(int8(w >> 32)), FenceAgent: w>>40&1 != 0,
-		Version: printableText(m.Bits[3:9]), Host: printableText(m.Bits[9:]),
+		Version: printableText(m.Bits[3:9]), Host: printableText(m.Bits[9:]), FileLocks: uint8(w >> 48 & 3),
 	}, true
 }
 

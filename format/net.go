@@ -68,6 +68,10 @@ const (
 	CmdNr
 )
 
+// CmdFileLock is a command of our own, far from those that the original may add. A mount sends it
+// only to a server whose greeting has [NetGreetingFileLocks].
+const CmdFileLock NetCmd = 128
+
 var cmdNames = [CmdNr]string{
 	"GREETING", "ALLOC_INODES", "GET_LOG_TREES", "COMMIT_LOG_TREES", "SYNC_LOG_TREES", "GET_ROOTS", "GET_LAST_SEQ",
 	"LOCK", "LOCK_RECOVER", "SRCH_GET_COMPACT", "SRCH_COMMIT_COMPACT", "GET_LOG_MERGE", "COMMIT_LOG_MERGE",
@@ -78,6 +82,9 @@ var cmdNames = [CmdNr]string{
 func (c NetCmd) String() string {
 	if c < CmdNr {
 		return cmdNames[c]
+	}
+	if c == CmdFileLock {
+		return "FILE_LOCK"
 	}
 	return "UNKNOWN"
 }
@@ -103,7 +110,7 @@ type NetGreeting struct {
 	FmtVers    uint64
 	ServerTerm uint64 // last known, 0 at first contact
 	Rid        Rid
-	Flags      uint64 // NetGreetingFarewell, NetGreetingQuorum, NetGreetingReopen
+	Flags      uint64 // NetGreetingFarewell ...
 }
 
 // Flags of [NetGreeting].
@@ -111,6 +118,8 @@ const (
 	NetGreetingFarewell = 1
 	NetGreetingQuorum   = 2
 	NetGreetingReopen   = 4 // COMMIT_LOG_TREES may open the next transaction
+
+	NetGreetingFileLocks = 8 // the mount wants [CmdFileLock]; in the response: the server has it
 )
 
 // NetInoRange is the response to ALLOC_INODES. Nr 0 means that there are no more.

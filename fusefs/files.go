@@ -133,16 +133,15 @@ func (f *FS) handle(flags uint32) uint64 { return uint64(f.vol.Opened())<<32 | u
 
 // Release closes a file.
 func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
+	if locks := f.opts.FileLocks; locks != nil {
+		locks.Released(Ino(in.NodeId), in.Fh)
+	}
 	if writable(uint32(in.Fh)) {
 		f.vol.CloseWritable(Ino(in.NodeId))
 		return
 	}
 	f.closedAfterReading(in.Fh, in.Flags, in.NodeId)
 }
-
-// Flush has nothing to do, since close promises no durability and cluster locks keep mounts coherent. Its answer makes
-// the kernel ask no more.
-func (f *FS) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.ENOSYS }
 
 // filled is the result of a read that is in the reply's buffer already.
 type filled int

@@ -28,6 +28,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
+	"scoutfs/internal/filelock"
 	"scoutfs/kernelcache"
 	"scoutfs/volume"
 )
@@ -51,6 +52,9 @@ type Options struct {
 
 	// Resize makes the volume use more of its devices. nil: that cannot be asked for.
 	Resize func(ctx context.Context, r format.NetResize) error
+
+	// FileLocks takes the calls of flock and fcntl. nil: the kernel keeps these locks.
+	FileLocks *filelock.Client
 }
 
 // FS answers FUSE requests from a volume.
@@ -64,6 +68,7 @@ type FS struct {
 	holders            holders
 	listings           listings
 	asked              asked
+	lockCalls          lockCalls
 
 	mu           sync.Mutex
 	complained   string    // +checklocks:mu; last error that was logged

@@ -39,6 +39,7 @@ func (f *FS) Handler() fuseconn.Handler {
 		MaxWrite:                 fuseconn.MaxWrite,
 		MaxBackground:            maxBackground,
 		ExtraCapabilities:        capabilities,
+		EnableLocks:              f.opts.FileLocks != nil,
 		EnableAcl:                !f.opts.NoACL,
 		IDMappedMount:            true, // from Linux 6.12 on, see identify
 		EnableSymlinkCaching:     true,

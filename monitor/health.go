@@ -98,6 +98,7 @@ var Checks = []Check{
 	{"no_fence_agent", Warning, "mounts are on several hosts, and a member's host runs no fence daemon", noFenceAgent},
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
+	{"file_locks_local", Warning, "file locks do not hold between all mounts", fileLocksLocal},
 	{"archive_no_agent", Warning, "no archive agent serves this mount",
 		archiveFault("archive_no_agent", "archive run")},
 	{"archive_destination_failing", Warning, "a destination of the archive cannot be used",

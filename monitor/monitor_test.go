@@ -83,6 +83,12 @@ func TestCodes(t *testing.T) {
 		{"", func(_ *Facts, v v) { *v.Mounts[1].Clock, *v.Mounts[1].Lag = 2.1, 1 }},
 		{"mixed_versions", func(_ *Facts, v v) { v.Mounts[2].Version = mount.UnknownVersion }},
 		{"mixed_versions", func(f *Facts, v v) { f.Older, f.Vitals = true, &mount.Vitals{Cluster: v.Cluster} }},
+		{"file_locks_local", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[1].FileLocks = true, "limited" }},
+		{"file_locks_local", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[2].FileLocks = true, "unsupported" }},
+		{"", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[2].FileLocks = true, "local" }},
+		{"", func(_ *Facts, v v) {
+			v.Mounts[1].Self, v.Mounts[1].FileLocks, v.Mounts[2].FileLocks = true, "local", "unsupported"
+		}},
 		{"archive_state_lost", faulty("archive_state_lost")},
 		{"archive_damaged", faulty("archive_damaged")},
 		{"archive_no_agent", faulty("archive_no_agent")},

@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/filelock"
 	"scoutfs/internal/workgate"
 	"scoutfs/rpc"
 	"scoutfs/txn"
@@ -35,6 +36,7 @@ type State struct {
 	LastOpened     uint32
 	Session        *rpc.Session
 	Locks          []format.NetLock
+	FileLocks      *filelock.State // nil if the kernel keeps them
 	Volume         *volume.State
 }
 
@@ -141,6 +143,9 @@ func (m *Mount) Suspend(ctx context.Context) (*State, error) {
 		return nil, errNotQuiet
 	}
 	s.Volume = m.vol.Load().State()
+	if m.fileLocks != nil {
+		s.FileLocks = m.fileLocks.State()
+	}
 	var err error
 	s.Live, err = json.Marshal(m.live.snapshot())
 	return s, err

@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/filelock"
 	"scoutfs/internal/sample"
 	"scoutfs/internal/timescale"
 	"scoutfs/lock"
@@ -86,6 +87,7 @@ type Mount struct {
 	slots      sample.Value[slotBlocks]
 	statfs     sample.Value[*format.NetStatfs]
 	peerList   peerList
+	fileLocks  *filelock.Client              // nil if the kernel keeps them
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
 	found      atomic.Pointer[quorum.Leader] // the same server
@@ -172,6 +174,7 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	m.cache = block.NewCache(m.dev.meta, block.CacheOptions{
 		Fsid: m.super.Hdr.Fsid, Budget: o.CacheBudget, Forget: m.triggers.blockRemoveStale.fire, Log: m.log})
 	m.revoker = revoker{engine: &m.engine, vol: &m.vol, await: m.awaitContinued}
+	m.fileLocks = m.newFileLocks()
 	m.runner = newServerRunner(m)
 	m.root = m.statusRoot()
 	m.lease.init(m.o.Host.SinceBoot)
@@ -397,6 +400,7 @@ func (m *Mount) leave(ctx context.Context) error {
 	if err := m.vol.Load().Close(ctx); err != nil {
 		return fmt.Errorf("mount: close volume: %w", err)
 	}
+	m.closeFileLocks()
 	m.locks.Load().Shutdown()
 	if err := m.engine.Load().Close(ctx); err != nil {
 		return fmt.Errorf("mount: last commit: %w", err)
@@ -446,6 +450,7 @@ func (m *Mount) shutOff() {
 	if c := m.client.Load(); c != nil {
 		c.Abort()
 	}
+	m.closeFileLocks()
 	if e := m.engine.Load(); e != nil {
 		e.Abort()
 	}

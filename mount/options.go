@@ -26,6 +26,7 @@ type MountOptions struct {
 	InoAllocPerLock        uint64
 	LockIdleCount          uint64
 	LockRevokeMS           uint64
+	Locks                  string // where file locks hold: auto, cluster or local
 	LogMergeWaitMS         uint64
 	MetadevPath            string
 	MetricsAddr            string // HOST:PORT; empty: no metrics are served
@@ -43,7 +44,7 @@ const noSlotNumber = math.MaxUint64
 
 // DefaultOptions returns the options of a mount that is given none.
 func DefaultOptions() MountOptions {
-	o := MountOptions{ACL: true}
+	o := MountOptions{ACL: true, Locks: locksAuto}
 	for i := range numberOptions {
 		numberOptions[i].set(&o, numberOptions[i].def)
 	}
@@ -124,6 +125,7 @@ func OptionsHelp() string {
 	line := func(option, help string) { fmt.Fprintf(&b, "  %-30s  %s\n", option, help) }
 	line("metadev_path=META", "metadata device; required")
 	line("acl | noacl", "POSIX ACLs (acl)")
+	line("locks=auto|cluster|local", "flock and fcntl on all mounts: if possible, always, never (auto)")
 	line("metrics_addr=[HOST]:PORT", "serve metrics for Prometheus there")
 	for _, n := range numberOptions {
 		text := fmt.Sprintf("%s; %d to %d", n.help, n.min, n.max)
@@ -271,6 +273,12 @@ func (o *MountOptions) parseOne(tok, name, val string, hasVal, again bool) error
 			return &OptionError{Option: tok, Reason: "needs the path of the metadata device"}
 		}
 		o.MetadevPath = val
+		return nil
+	case name == "locks":
+		if val != locksAuto && val != locksCluster && val != locksLocal {
+			return &OptionError{Option: tok, Reason: "must be auto, cluster or local"}
+		}
+		o.Locks = val
 		return nil
 	case name == "metrics_addr":
 		_, port, _ := net.SplitHostPort(val)

@@ -25,6 +25,7 @@ func TestParseOptions(t *testing.T) {
 	}{
 		{"metadev_path=/dev/m", with(func(*mount.MountOptions) {})},
 		{"noacl,,metadev_path=/dev/m,", with(func(o *mount.MountOptions) { o.ACL = false })},
+		{"locks=cluster,metadev_path=/dev/m", with(func(o *mount.MountOptions) { o.Locks = "cluster" })},
 		{"noacl,acl,metadev_path=/dev/x,metadev_path=/dev/m", with(func(*mount.MountOptions) {})},
 		{"metadev_path=/dev/m,quorum_slot_nr=0x0e", with(func(o *mount.MountOptions) { o.QuorumSlot = 14 })},
 		{"metadev_path=/dev/m,quorum_slot_nr=07", with(func(o *mount.MountOptions) { o.QuorumSlot = 7 })},
@@ -56,6 +57,7 @@ func TestParseOptionsErrors(t *testing.T) {
 		{"noacl", "mount options: metadev_path is required"},
 		{"metadev_path=", `mount option "metadev_path=": needs the path of the metadata device`},
 		{"metadev_path", `mount option "metadev_path": needs the path of the metadata device`},
+		{"locks=all", `mount option "locks=all": must be auto, cluster or local`},
 		{"bogus", `mount option "bogus": unknown option`},
 		{"acl=1", `mount option "acl=1": unknown option`},
 		{"quorum_slot_nr", `mount option "quorum_slot_nr": needs a number`},

@@ -44,6 +44,10 @@ type Peer struct {
 	Clock      *float64 `json:"clock_offset_secs"` // how far its clock is ahead, within half of Lag
 	FenceAgent *bool    `json:"fence_agent"`       // a fence daemon runs on its host
 
+	// FileLocks says where its file locks hold: "cluster"; "local" by its option; "limited" because
+	// the leader lacks them; "unsupported" by its program or since it was mounted; "" if not known.
+	FileLocks string `json:"file_locks"`
+
 	Disconnected bool `json:"disconnected"` // the server has answered that it has no connection to the mount
 }
 
@@ -149,6 +153,7 @@ func (p *Peer) set(a peerAnswer) {
 	}
 	p.Answers, p.Lag = true, new(a.lag.Round(time.Microsecond).Seconds())
 	info, ok := a.resp.Info()
+	p.FileLocks = lockScopes[info.FileLocks]
 	if !ok {
 		return
 	}
@@ -164,7 +169,7 @@ func (m *Mount) info() format.MountInfo {
 	host, _ := os.Hostname()
 	return format.MountInfo{
 		Clock: time.Now(), Age: time.Since(began), Slot: m.o.QuorumSlot, FenceAgent: fenceDaemonRuns(m.o.RunDir),
-		Version: cmp.Or(m.o.Version, UnknownVersion), Host: host,
+		Version: cmp.Or(m.o.Version, UnknownVersion), Host: host, FileLocks: m.lockScope(),
 	}
 }
 

@@ -123,6 +123,7 @@ func (m *Mount) debugfsChildren() []*Node {
 		{Name: "drop_weak_item_cache", Mode: 0o400, Read: func() ([]byte, error) { return nil, nil }, Write: m.dropWeak},
 		{Name: "drop_quota_check_cache", Mode: 0o400, Read: func() ([]byte, error) { return nil, nil }, Write: m.dropQuota},
 		dump("client_locks", m.dumpClientLocks),
+		dump("file_locks", m.dumpFileLocks),
 		dump("server_locks", m.runner.dump((*server.Server).DumpLocks)),
 		dump("server_lock_stats", m.runner.dump((*server.Server).DumpLockStats)),
 		dump("connections", m.dumpConnections),
@@ -200,6 +201,9 @@ func (m *Mount) optionNodes() []*Node {
 	nodes := []*Node{
 		file("metadev_path", func() string { return m.o.MetadevPath }),
 		file("quorum_slot_nr", func() string { return fmt.Sprintf("%d\n", m.o.QuorumSlot) }),
+	}
+	if m.o.Locks == locksCluster || m.o.Locks == locksLocal {
+		nodes = append(nodes, file("locks", func() string { return m.o.Locks }))
 	}
 	if m.o.MetricsAddr != "" {
 		nodes = append(nodes, file("metrics_addr", func() string { return m.o.MetricsAddr }))

@@ -77,6 +77,9 @@ type ClientOptions struct {
 	// OnNewServer, if set, is called when another server has accepted the greeting,
 	// before any other message is exchanged with it.
 	OnNewServer func(term uint64)
+	// OnFileLocks, if set, makes the client ask for FILE_LOCK. It is called like OnNewServer, and
+	// learns whether the server has that command. See [Client.Withdraw].
+	OnFileLocks func(offered bool)
 	// Session, if set, is continued. The client connects after [Client.Resume].
 	Session *Session
 	// Log defaults to discarding.
@@ -187,6 +190,19 @@ func (c *Client) Send(cmd format.NetCmd, req []byte, cb func(resp []byte, err er
 	}
 	if _, err := c.s.request(cmd, req, cb); err != nil {
 		cb(nil, callError(cmd, err))
+	}
+}
+
+// Withdraw drops all requests with the command that have no response. Their callbacks are not
+// called. A server closes the connection if it gets a command that it lacks.
+func (c *Client) Withdraw(cmd format.NetCmd) {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	for k, m := range c.s.pending {
+		if k.cmd == cmd {
+			delete(c.s.pending, k)
+			m.unlink()
+		}
 	}
 }
 

@@ -107,6 +107,9 @@ func (c *Client) greet(l *link) error {
 	if c.o.Reopen {
 		g.Flags |= format.NetGreetingReopen
 	}
+	if c.o.OnFileLocks != nil {
+		g.Flags |= format.NetGreetingFileLocks
+	}
 	c.greeted = true
 	c.mu.Unlock()
 	h := c.s.greeting(true)
@@ -133,12 +136,12 @@ func (c *Client) greet(l *link) error {
 	if answer.Fsid != g.Fsid || answer.FmtVers != g.FmtVers {
 		return badMessage("greeting of volume %016x version %d", answer.Fsid, answer.FmtVers)
 	}
-	c.setTerm(l, answer.ServerTerm)
+	c.setTerm(l, answer.ServerTerm, answer.Flags)
 	return nil
 }
 
 // setTerm records the server's term. It resets the session for a new server.
-func (c *Client) setTerm(l *link, term uint64) {
+func (c *Client) setTerm(l *link, term, flags uint64) {
 	c.mu.Lock()
 	newServer := c.term != term
 	c.term = term
@@ -148,6 +151,9 @@ func (c *Client) setTerm(l *link, term uint64) {
 		return
 	}
 	c.s.newServer()
+	if c.o.OnFileLocks != nil {
+		c.o.OnFileLocks(flags&format.NetGreetingFileLocks != 0)
+	}
 	if c.o.OnNewServer != nil {
 		c.o.OnNewServer(term)
 	}

@@ -165,7 +165,11 @@ func (s *Server) answerGreeting(l *link, r *format.NetHeader, g *format.NetGreet
 	r.Cmd, r.Flags, r.Error = format.CmdGreeting, format.NetFlagResponse, code
 	var data []byte
 	if code == format.NetOK {
-		data = format.Bytes(&format.NetGreeting{Fsid: s.o.Fsid, FmtVers: s.o.FmtVers, ServerTerm: s.o.Term, Rid: g.Rid})
+		answer := format.NetGreeting{Fsid: s.o.Fsid, FmtVers: s.o.FmtVers, ServerTerm: s.o.Term, Rid: g.Rid}
+		if s.o.Handle[format.CmdFileLock] != nil {
+			answer.Flags = g.Flags & format.NetGreetingFileLocks
+		}
+		data = format.Bytes(&answer)
 	}
 	_ = l.conn.SetWriteDeadline(time.Now().Add(s.o.GreetTimeout))
 	return l.send(r, data)
@@ -364,7 +368,7 @@ func (s *Server) handle(p *peer, l *link, k call, data []byte) {
 	f := func() {
 		s.o.Handle[k.cmd](s.ctx, p.rid, k.id, data, func(resp []byte, err error) { s.reply(p, l, k, resp, err) })
 	}
-	if k.cmd == format.CmdLock || k.cmd == format.CmdGetRoots {
+	if k.cmd == format.CmdLock || k.cmd == format.CmdGetRoots || k.cmd == format.CmdFileLock {
 		f()
 		return
 	}

@@ -26,8 +26,8 @@ import (
 // when the server closes. The handler owns req.
 //
 // Each request runs once, also if connections break. Handlers run concurrently, except for
-// LOCK and GET_ROOTS, whose handlers run in receive order on the receiving goroutine, as do
-// the callbacks of [Server.Send], and must not block.
+// LOCK, FILE_LOCK and GET_ROOTS, whose handlers run in receive order on the receiving goroutine, as
+// do the callbacks of [Server.Send], and must not block.
 type ServerHandler func(ctx context.Context, rid format.Rid, reqID uint64, req []byte, reply func(resp []byte, err error))
 
 // ServerOptions configure a server. Functions may be nil.

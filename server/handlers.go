@@ -33,6 +33,7 @@ func (s *Server) table() map[format.NetCmd]rpc.ServerHandler {
 		rpc.CmdResizeDevices.Serve(noResponse(s.volume.resize)),
 		rpc.CmdStatfs.Serve(noRequest(s.volume.statfs)),
 		rpc.CmdFarewell.ServeAsync(s.handleFarewell),
+		{Cmd: format.CmdFileLock, Handler: s.handleFileLock},
 	}
 	t := make(map[format.NetCmd]rpc.ServerHandler)
 	for _, r := range routes {
@@ -94,5 +95,6 @@ func (s *Server) handleOpenInoMap(_ context.Context, rid format.Rid, _ uint64, a
 }
 
 func (s *Server) handleFarewell(_ context.Context, rid format.Rid, _ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
+	s.fileLocks.remove(rid) // it has committed all changes, and may have to wait for other members
 	s.farewell(rid, func() { reply(rpc.Empty{}, nil) })
 }

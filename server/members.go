@@ -117,6 +117,7 @@ func (s *Server) carryOut(do []membership.Action) {
 			s.locks.ask(a.Rid, format.Key{})
 		case membership.FinishLocks:
 			s.locks.finishRecovery(a.Rid)
+			s.fileLocks.finishRecovery(a.Rid)
 		case membership.AllGreeted:
 			s.opens.release()
 		case membership.RecoveryComplete:

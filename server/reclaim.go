@@ -109,6 +109,7 @@ func (s *Server) reclaim(ctx context.Context, rids ...format.Rid) error {
 	for _, rid := range rids {
 		s.opens.remove(rid)
 		s.locks.remove(rid)
+		s.fileLocks.remove(rid)
 		s.space.transactionOpened(rid, 0)
 	}
 	return nil

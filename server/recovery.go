@@ -20,6 +20,7 @@ func (s *Server) startRecovery() {
 		return
 	}
 	s.locks.startRecovery(rids)
+	s.fileLocks.startRecovery(rids)
 	s.wg.Go(s.limitRecovery)
 }
 

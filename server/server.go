@@ -41,6 +41,8 @@ type Server struct {
 	count   counts
 	failing time.Time // since when all commits failed; zero: the last one did not. Used by committed alone
 
+	fileLocks fileLocks
+
 	locks   lockService
 	opens   openMap
 	volume  volume
@@ -106,6 +108,7 @@ func newServer(o Options) *Server {
 	s.members.init(o.Rid, votesNeeded(o.Super))
 	s.initParts()
 	s.locks.init(s)
+	s.fileLocks.init()
 	s.opens.init(s)
 	s.late.init(s)
 	return s

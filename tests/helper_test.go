@@ -22,6 +22,7 @@ const roleEnv = "SCOUTFS_TEST_ROLE"
 // roles are the possible roles of such a process. It ends when its function returns.
 var roles = map[string]func(in *gob.Decoder, out *gob.Encoder) error{
 	"hand":        serveHand,
+	"locker":      serveLocker,
 	"quorum info": serveQuorumInfo,
 	"readers":     serveReaders,
 	"stage":       serveStage,

@@ -5,7 +5,9 @@
 package tests
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
 	"testing"
 	"unsafe"
 
@@ -23,7 +25,7 @@ func TestKernelLimits(t *testing.T) {
 			defer func() { noError(t, "continue the daemon", unix.Kill(pid, unix.SIGCONT)) }()
 			within(t, nodes, coherenceLimit, func() { noError(t, "syncfs without a daemon", unix.Syncfs(here)) })
 		},
-		"locks": testLocalLocks, "chown": testEmptyChown, "RWF_APPEND": testAppendFlag, "sendfile": testSendfileEnd, "extents": testNoExtentCalls,
+		"locks": testDirectoryLocks, "chown": testEmptyChown, "RWF_APPEND": testAppendFlag, "sendfile": testSendfileEnd, "extents": testNoExtentCalls,
 	} {
 		t.Run(name, func(t *testing.T) {
 			write(t, nodes[0].on(name), "first")
@@ -41,10 +43,14 @@ func TestKernelLimits(t *testing.T) {
 	}
 }
 
-func testLocalLocks(t *testing.T, here, there int) {
+func testDirectoryLocks(t *testing.T, here, there int) {
 	for _, fd := range []int{here, there} {
-		noError(t, "flock", unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB))
-		noError(t, "record lock", unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
+		path, err := os.Readlink(fmt.Sprint("/proc/self/fd/", fd))
+		noError(t, "name of the file", err)
+		dir, err := os.Open(filepath.Dir(path))
+		noError(t, "open", err)
+		defer dir.Close()
+		noError(t, "flock", unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB))
 	}
 }
 

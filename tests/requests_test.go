@@ -27,14 +27,14 @@ var requestsOf = []struct {
 	what, want string
 	call       func(c *requester, name string)
 }{
-	{"create", "1 CREATE, [1 GETATTR, ]1 LOOKUP", (*requester).create},
+	{"create", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 LOOKUP", (*requester).create},
 	{"unlink", "[1 GETATTR, ]1 UNLINK", (*requester).unlink},
-	{"create and write", "1 CREATE, [1 GETATTR, ]1 GETXATTR, 1 LOOKUP, 1 WRITE", (*requester).write},
-	{"a file of tar -x", "1 CREATE, [1 GETATTR, ]2 GETXATTR, 1 LOOKUP, 3 SETATTR, 1 WRITE", (*requester).extract},
+	{"create and write", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 GETXATTR, 1 LOOKUP, 1 WRITE", (*requester).write},
+	{"a file of tar -x", "1 CREATE, 1 FLUSH, [1 GETATTR, ]2 GETXATTR, 1 LOOKUP, 3 SETATTR, 1 WRITE", (*requester).extract},
 	{"stat", "", (*requester).stat},
-	{"open and read of a cached file", "1 OPEN", (*requester).read},
+	{"open and read of a cached file", "1 FLUSH, 1 OPEN", (*requester).read},
 	{"ls -l of 100 cached files", "100 GETXATTR, 1 OPENDIR, 3 READDIRPLUS", (*requester).list},
-	{"release of a written file", "1 IOCTL, 1 OPEN", (*requester).release},
+	{"release of a written file", "1 FLUSH, 1 IOCTL, 1 OPEN", (*requester).release},
 	{"append and fsync", "1 FSYNC, 1 WRITE", (*requester).sync},
 	{"100 appends and fsyncs at once", "100 FSYNC, 100 WRITE", (*requester).crowd},
 	{"fstat after another mount took the lock", "1 GETATTR", (*requester).handOver},
@@ -48,8 +48,14 @@ func TestRequests(t *testing.T) {
 	if olderThan(t, 6, 18) {
 		t.Skip("the table is for Linux 6.18 and later")
 	}
+	t.Run("default", func(t *testing.T) { countRequests(t, "locks=auto", "1 FLUSH, ") })
+	t.Run("local locks", func(t *testing.T) { countRequests(t, "locks=local", "") })
+}
+
+// countRequests checks the table. flush is what a close adds: only file locks need that request.
+func countRequests(t *testing.T, options, flush string) {
 	trace := newRequestTrace(t)
-	nodes := newCluster(t, 2)
+	nodes := newCluster(t, 2, options)
 	c := &requester{t: t, dir: nodes[0].on("dir") + "/", elsewhere: nodes[1].on("dir") + "/", page: make([]byte, 4096)}
 	c.ok(os.MkdirAll(c.dir+"many", 0o755))
 	for i := range 100 {
@@ -59,6 +65,7 @@ func TestRequests(t *testing.T) {
 	}
 	trace.follow(c.dir)
 	for _, row := range requestsOf {
+		row.want = strings.Replace(row.want, "1 FLUSH, ", flush, 1)
 		var least map[string]int
 		for i := range 7 {
 			got := trace.count(func() { row.call(c, fmt.Sprint(i)) })

@@ -33,9 +33,19 @@ import (
 // stateVersion has to change when a program could misread the handoverState of an earlier one, or needs other flags in the reply
 // to INIT. A new field whose zero value is right needs no change, unless earlier programs must not ignore it.
 const (
-	stateVersion       = 2
+	stateVersion       = 3
+	kernelLocksVersion = 2 // suffices if the kernel keeps the file locks
 	oldestStateVersion = 1 // that this program reads: it has no block devices
 )
+
+// stateVersion is the oldest version that describes this mount. The kernel cannot take file locks
+// back from a daemon, so a program without them would fail every call of flock.
+func (s *server) stateVersion() int {
+	if s.m.FileLocks() == nil {
+		return kernelLocksVersion
+	}
+	return stateVersion
+}
 
 // handoverState is what the new program gets, encoded by package gob.
 type handoverState struct {
@@ -182,7 +192,7 @@ func acceptUpgrade(l *net.UnixListener) (*upgradeRequest, error) {
 func (s *server) checkProgram(ctx context.Context, program *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, checkWait)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", append([]string{"upgrade", fmt.Sprint("--check-state=", stateVersion), "--"}, s.args.commandLine()[1:]...)...)
+	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", append([]string{"upgrade", fmt.Sprint("--check-state=", s.stateVersion()), "--"}, s.args.commandLine()[1:]...)...)
 	cmd.Args[0], cmd.ExtraFiles, cmd.WaitDelay = "scoutfs", []*os.File{program}, time.Second
 	out, err := cmd.CombinedOutput()
 	if err == nil && string(out) == fitAnswer {
@@ -263,6 +273,10 @@ func (s *server) whileAtRest(live context.Context, limit time.Duration, fs *fuse
 		return err
 	}
 	defer s.conn.Continue()
+	if locks := s.m.FileLocks(); locks != nil {
+		locks.Pause()
+		defer locks.Resume()
+	}
 	_ = s.blocks.PauseRequests() // isQuiet waits for those that run
 	defer s.blocks.ResumeRequests()
 	defer s.m.Volume().RestartWaits()()

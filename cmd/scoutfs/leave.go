@@ -91,8 +91,8 @@ func fromKernel(opcode uint32) bool {
 	switch opcode {
 	case 2, 42, // FORGET, BATCH_FORGET
 		15, 16, // READ, WRITE: an open file keeps the mount busy
-		17,     // STATFS
-		18, 29, // RELEASE, RELEASEDIR
+		17,         // STATFS
+		18, 25, 29, // RELEASE, FLUSH, RELEASEDIR
 		36, 38, 41, 50: // INTERRUPT, DESTROY, NOTIFY_REPLY, SYNCFS
 		return true
 	}

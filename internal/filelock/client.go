@@ -1,0 +1,233 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package filelock
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"scoutfs/format"
+)
+
+// The limits count locked ranges, and calls that have not returned.
+const (
+	UserLimit  = 1 << 16 // for one user on one mount
+	MountLimit = 1 << 18 // for all users of one mount
+)
+
+// Link is the connection to the leader. Its methods must not block.
+type Link interface {
+	// Send sends a request after all earlier ones. It calls reply later, on another goroutine and
+	// in the order of the answers, unless the mount ends. An error is an empty answer.
+	Send(request []byte, reply func(answer []byte))
+	// Withdraw drops all requests that have no answer, so that no other leader gets them.
+	Withdraw()
+}
+
+// Client has the file locks of one mount. Its methods may be called from any goroutine.
+type Client struct {
+	link   Link
+	strict bool
+	inUse  atomic.Int32 // len(files), so that a close needs no mutex while there are no locks
+
+	mu     sync.Mutex
+	files  map[format.Ino]holders // +checklocks:mu
+	calls  map[uint64]*Call       // +checklocks:mu; by ticket, until the server has answered
+	ticket uint64                 // +checklocks:mu; the last one
+	used   map[uint32]int         // +checklocks:mu; what the limits count, by user
+	total  int                    // +checklocks:mu; the sum of used
+	own    *Server                // +checklocks:mu; nil while the leader has file locks
+	inbox  []func()               // +checklocks:mu; passes the answers of own on
+	era    int                    // +checklocks:mu; counts servers
+	grants uint64                 // +checklocks:mu; that have come from the present server
+	paused bool                   // +checklocks:mu
+	closed bool                   // +checklocks:mu
+}
+
+// holders has the locks of a mount in one file.
+type holders map[Owner]*holder
+
+// holder has the locks of one owner in one file.
+type holder struct {
+	Spans    spans
+	PID, UID uint32 // of the process that took the first lock
+	Closed   bool   // that process has closed a descriptor through which a lock was taken
+}
+
+// NewClient returns the client of a mount that knows no leader yet. While the leader has no file
+// locks, a strict client refuses new locks with ENOLCK, and another one grants them by itself.
+func NewClient(link Link, strict bool) *Client {
+	return &Client{
+		link: link, strict: strict, own: NewServer(),
+		files: map[format.Ino]holders{}, calls: map[uint64]*Call{}, used: map[uint32]int{},
+	}
+}
+
+// unlock releases the mutex. Before that it takes the answers of the client's own server, which
+// must not be called from its replies.
+func (c *Client) unlock() {
+	for i := 0; i < len(c.inbox); i++ {
+		c.inbox[i]()
+	}
+	c.inbox = nil
+	c.inUse.Store(int32(len(c.files)))
+	c.mu.Unlock()
+}
+
+// send sends a request to the present server. then runs under the mutex, unless that server was
+// replaced meanwhile.
+func (c *Client) send(m message, then func(message)) {
+	era := c.era
+	m.grants = c.grants
+	take := func(b []byte) {
+		answer, err := decode(b)
+		if err != nil {
+			answer = message{verb: refused}
+		}
+		if era == c.era && then != nil {
+			then(answer)
+		}
+	}
+	if c.own == nil {
+		c.link.Send(m.encode(), func(b []byte) {
+			c.mu.Lock()
+			defer c.unlock()
+			take(b)
+		})
+		return
+	}
+	queue := func(b []byte) { c.inbox = append(c.inbox, func() { take(b) }) }
+	if c.own.Handle(0, m.encode(), queue) != nil {
+		queue(nil)
+	}
+}
+
+// report has the server record locks. then runs when it has recorded all; it may be nil.
+func (c *Client) report(locks []Lock, then func(message)) {
+	for ; len(locks) > maxBatch; locks = locks[maxBatch:] {
+		c.send(message{verb: set, locks: locks[:maxBatch]}, nil)
+	}
+	if len(locks) > 0 {
+		c.send(message{verb: set, locks: locks}, then)
+	}
+}
+
+// NewLeader reports all locks to a new leader, and repeats the calls that wait. It must be called
+// before that leader gets any message of the mount. offers says whether it has file locks.
+func (c *Client) NewLeader(offers bool) {
+	c.mu.Lock()
+	defer c.unlock()
+	c.link.Withdraw()
+	c.era++
+	c.own, c.grants = nil, 0
+	if !offers {
+		c.own = NewServer()
+	}
+	c.report(c.locks(), nil)
+	for _, k := range c.callsInOrder() {
+		if k.sent = false; k.ended || k.settling {
+			k.finish(k.err) // the new server knows nothing that the call has given up
+		} else {
+			k.submit()
+		}
+	}
+}
+
+// locks returns all locks of the mount.
+func (c *Client) locks() (locks []Lock) {
+	for ino, f := range c.files {
+		for owner, h := range f {
+			for _, x := range h.Spans {
+				locks = append(locks, Lock{Ino: ino, Owner: owner, Range: x.Range, Mode: x.Mode, PID: h.PID})
+			}
+		}
+	}
+	return locks
+}
+
+func (c *Client) callsInOrder() []*Call {
+	calls := make([]*Call, 0, len(c.calls))
+	for _, ticket := range slices.Sorted(maps.Keys(c.calls)) {
+		calls = append(calls, c.calls[ticket])
+	}
+	return calls
+}
+
+// IsClusterWide reports whether the last leader that the mount met has file locks.
+func (c *Client) IsClusterWide() bool {
+	c.mu.Lock()
+	defer c.unlock()
+	return c.own == nil
+}
+
+// Close ends all calls with ENOLCK. It sends nothing: the server releases the locks when the mount
+// has left or is fenced.
+func (c *Client) Close() {
+	c.mu.Lock()
+	defer c.unlock()
+	c.closed = true
+	c.era++
+	for _, k := range c.calls {
+		k.finish(syscall.ENOLCK)
+	}
+	clear(c.files)
+}
+
+// held returns the locks of an owner in a file.
+func (c *Client) held(ino format.Ino, owner Owner) spans {
+	if h := c.files[ino][owner]; h != nil {
+		return h.Spans
+	}
+	return nil
+}
+
+// change records the lock of a request in the mount's table.
+func (c *Client) change(r *Request) {
+	h := c.files[r.Ino][r.Owner]
+	if h == nil {
+		h = &holder{PID: r.PID, UID: r.UID}
+	}
+	c.replace(r.Ino, r.Owner, h, func(s spans) spans { return s.with(span{r.Range, r.Mode, r.Handle}) })
+}
+
+// replace changes the spans of a holder, and counts them.
+func (c *Client) replace(ino format.Ino, owner Owner, h *holder, edit func(spans) spans) {
+	before := len(h.Spans)
+	h.Spans = edit(h.Spans)
+	c.charge(h.UID, len(h.Spans)-before)
+	if c.files[ino] == nil {
+		c.files[ino] = holders{}
+	}
+	if c.files[ino][owner] = h; len(h.Spans) == 0 {
+		delete(c.files[ino], owner)
+	}
+	if len(c.files[ino]) == 0 {
+		delete(c.files, ino)
+	}
+}
+
+func (c *Client) charge(uid uint32, n int) {
+	c.total += n
+	if c.used[uid] += n; c.used[uid] == 0 {
+		delete(c.used, uid)
+	}
+}
+
+// isFull reports whether a request may not add ranges. Those of a holder count for its first user.
+func (c *Client) isFull(r *Request) bool {
+	if h := c.files[r.Ino][r.Owner]; h != nil {
+		r.UID = h.UID
+	}
+	return c.used[r.UID] >= UserLimit || c.total >= MountLimit
+}
+
+// excess returns the reports that reduce the server's record of an owner in r to that of the mount.
+func (c *Client) excess(ino format.Ino, owner Owner, r Range) (locks []Lock) {
+	for _, x := range c.held(ino, owner).weaker(r, Exclusive) {
+		locks = append(locks, Lock{Ino: ino, Owner: owner, Range: x.Range, Mode: x.Mode})
+	}
+	return locks
+}
