@@ -15,11 +15,11 @@
 // Using a lock that is already granted takes one compare-and-swap and no
 // mutex; it sends nothing and allocates nothing.
 //
-// Fairness. The server is strictly first come, first served. On a mount, a
-// revocation that waits for users blocks new ones at the revoke gate, so a busy mount
-// cannot starve other mounts. A new user waits at the gate for a bounded time
-// only, because a task that acquires a lock twice would otherwise wait for
-// itself; such tasks should use [Client.Again].
+// Fairness. The server is strictly first come, first served. A mount keeps a busy lock for a
+// bounded turn (turn.go). After that, a revocation that waits for users blocks new ones at the
+// revoke gate, so a busy mount cannot starve other mounts. A new user waits at the gate for a
+// bounded time only, because a task that acquires a lock twice would otherwise wait for itself;
+// such tasks should use [Client.Again].
 //
 // Lock order: Lock.mu, then Client.mu or sweeper.mu or pool.mu. No mutex is held
 // over a call of a function in [ClientOptions].
@@ -75,6 +75,10 @@ type ClientOptions struct {
 	// GateWait is how long a new user waits for a revocation before it
 	// enters anyway. Default 1 s.
 	GateWait time.Duration
+	// Turn is how long after a grant an invalidation may wait while the mount keeps using the
+	// lock. Slow devices make a turn longer, and many waiting mounts make it shorter, by a factor
+	// of ten at most. Default 0: no turns.
+	Turn func() time.Duration
 	// Log defaults to discarding.
 	Log *slog.Logger
 }
@@ -82,6 +86,9 @@ type ClientOptions struct {
 func (o ClientOptions) withDefaults() ClientOptions {
 	if o.IdleCount == nil {
 		o.IdleCount = func() int { return 10000 }
+	}
+	if o.Turn == nil {
+		o.Turn = func() time.Duration { return 0 }
 	}
 	if o.Workers <= 0 {
 		o.Workers = 64
@@ -117,6 +124,7 @@ type Client struct {
 	pool       pool
 	recovery   recovery
 	predictor  modePredictor
+	turns      turns
 }
 
 // NewClient returns a client that holds no locks. Close ends it.
@@ -306,13 +314,13 @@ func (c *Client) all() []*Lock {
 func (c *Client) Shutdown() {
 	c.down.Store(true)
 	for _, lk := range c.all() {
-		c.with(lk, func(*actions) {
+		c.with(lk, func(a *actions) {
 			for _, w := range lk.waiters {
 				w.err = fmt.Errorf("lock: acquire: %w", syscall.ESHUTDOWN)
 				close(w.done)
 			}
 			lk.waiters = nil
-			c.forgetLocked(lk)
+			c.advanceLocked(lk, a) // ends the turn
 		})
 	}
 }

@@ -97,6 +97,7 @@ func newCluster(t *testing.T, rng *rand.Rand, rids int) *cluster {
 			trans: 1, idle: 4 + i*1000}
 		n.cl = lock.NewClient(lock.ClientOptions{
 			Send: n.send, Respond: n.respond, Revoker: n, IdleCount: func() int { return n.idle }, Workers: 4,
+			Turn: func() time.Duration { return time.Duration(i%2) * 2 * time.Millisecond },
 		})
 		c.nodes[n.rid] = n
 	}

@@ -42,6 +42,10 @@ type Lock struct {
 	cleanSeq uint64          // +checklocks:mu; lastDirty when the mount got a mode that can read, or of IgnoreChanges
 	drained  chan struct{}   // +checklocks:mu; non-nil: closed when all users fit the mode
 
+	asked    time.Time // +checklocks:mu; when the pending or last request was made
+	turn     turn      // +checklocks:mu
+	fullTurn bool      // +checklocks:mu; the mount has changed items until the end of its last turn
+
 	swept uint64 // +checklocks:sweeper.mu; acquired when the idle sweep last passed
 	index int    // +checklocks:sweeper.mu; place in sweeper.ring
 }

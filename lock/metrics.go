@@ -17,7 +17,7 @@ type counters struct {
 	allocs, frees, retired, waits, errors, again atomic.Uint64
 	requests, grants                             atomic.Uint64
 	invRequests, invResponses, invWork           atomic.Uint64
-	shrinks, recovers                            atomic.Uint64
+	shrinks, recovers, turns                     atomic.Uint64
 	waitTimes                                    latency.Histogram
 }
 
@@ -41,6 +41,7 @@ type ClientMetrics struct {
 	InvalidateWork     uint64
 	ShrinkAttempted    uint64
 	RecoverRequest     uint64
+	Turn               uint64 // turns for which an invalidation has waited
 }
 
 // Metrics returns a snapshot. It looks at every lock.
@@ -52,7 +53,7 @@ func (c *Client) Metrics() ClientMetrics {
 		GrantRequest: c.count.requests.Load(), GrantResponse: c.count.grants.Load(),
 		InvalidateRequest: c.count.invRequests.Load(), InvalidateResponse: c.count.invResponses.Load(),
 		InvalidateWork: c.count.invWork.Load(), ShrinkAttempted: c.count.shrinks.Load(),
-		RecoverRequest: c.count.recovers.Load(),
+		RecoverRequest: c.count.recovers.Load(), Turn: c.count.turns.Load(),
 	}
 	var users uint64
 	for _, lk := range c.all() {

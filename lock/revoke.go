@@ -32,7 +32,7 @@ func (c *Client) HandleInvalidate(id uint64, l format.NetLock) {
 
 // advanceLocked starts the next revocation if the users allow it, and admits waiters.
 func (c *Client) advanceLocked(lk *Lock, a *actions) {
-	for !lk.revoking && len(lk.invs) > 0 && c.startLocked(lk, a) {
+	for !lk.revoking && len(lk.invs) > 0 && !c.keepsLocked(lk) && c.startLocked(lk, a) {
 	}
 	if lk.drained != nil && word(lk.state.Load()).fits(lk.mode()) {
 		close(lk.drained)
@@ -91,6 +91,7 @@ func (l *Lock) popLocked() {
 // Close, it only changes the mode.
 func (c *Client) revoke(lk *Lock, r Revoker) {
 	c.count.invWork.Add(1)
+	began := time.Now()
 	for {
 		lk.mu.Lock()
 		old, to := lk.old, lk.mode()
@@ -108,7 +109,10 @@ func (c *Client) revoke(lk *Lock, r Revoker) {
 		}
 	}
 	c.with(lk, func(a *actions) {
-		lk.revoking = false
+		if lk.fullTurn {
+			c.turns.noteHandover(time.Since(began))
+		}
+		lk.revoking, lk.fullTurn = false, false
 		a.respond = append(a.respond, lk.current)
 		if lk.grant != nil {
 			c.grantLocked(lk, lk.grant)

@@ -64,6 +64,12 @@ func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page f
 	gated := serves(lk.mode(), mode)
 	var a actions
 	c.requestLocked(lk, &a)
+	if lk.turn.timer != nil {
+		c.advanceLocked(lk, &a) // ends the turn
+	}
+	if lk.revoking && serves(lk.old, mode) {
+		c.turns.outcomeOf(lk).wanted()
+	}
 	lk.mu.Unlock()
 	c.do(lk, &a)
 	return c.wait(ctx, lk, w, gated)
@@ -160,7 +166,7 @@ func (c *Client) requestLocked(lk *Lock, a *actions) {
 	mode := lk.mode()
 	for _, w := range lk.waiters {
 		if !serves(mode, w.mode) {
-			lk.request = true
+			lk.request, lk.asked = true, time.Now()
 			a.send = &format.NetLock{Key: lk.Start, OldMode: mode, NewMode: c.predictor.predict(lk, mode, w.mode)}
 			return
 		}
@@ -199,6 +205,9 @@ func (c *Client) grantLocked(lk *Lock, l *format.NetLock) {
 	if canRead(l.NewMode) && (!canRead(lk.mode()) || !canRead(l.OldMode)) {
 		lk.refreshGen.Store(c.refreshGen.Add(1))
 		lk.cleanSeq = lk.lastDirty.Load()
+	}
+	if l.NewMode != format.LockNull {
+		c.beginTurnLocked(lk)
 	}
 	lk.writeSeq.Store(l.WriteSeq)
 	lk.change(func(w word) word { return w.withMode(l.NewMode) })

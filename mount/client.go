@@ -135,7 +135,7 @@ func (m *Mount) startClient() {
 	m.locks.Store(lock.NewClient(lock.ClientOptions{
 		Send:    m.sendLock,
 		Respond: m.respondLock,
-		Revoker: &m.revoker, IdleCount: m.live.idleLocks, Log: m.log,
+		Revoker: &m.revoker, IdleCount: m.live.idleLocks, Turn: m.live.lockTurn, Log: m.log,
 	}))
 	var session *rpc.Session
 	if s := m.o.Inherit; s != nil {

@@ -60,5 +60,8 @@ func (l *liveOptions) revokeTimeout() time.Duration { return milliseconds(l.snap
 
 func (l *liveOptions) idleLocks() int { return int(l.snapshot().LockIdleCount) }
 
+// lockTurn is how long the mount keeps a busy lock that another mount wants.
+func (l *liveOptions) lockTurn() time.Duration { return milliseconds(l.snapshot().LockTurnMS) }
+
 // compactDelay is the time between requests for compaction of srch files.
 func (l *liveOptions) compactDelay() time.Duration { return milliseconds(l.compactDelayMS.Load()) }

@@ -26,6 +26,7 @@ type MountOptions struct {
 	InoAllocPerLock        uint64
 	LockIdleCount          uint64
 	LockRevokeMS           uint64
+	LockTurnMS             uint64
 	Locks                  string // where file locks hold: auto, cluster or local
 	LogMergeWaitMS         uint64
 	MetadevPath            string
@@ -94,6 +95,10 @@ var numberOptions = []numberOption{
 		min: 20000, max: 3600000, def: 60000,
 		get: func(o *MountOptions) uint64 { return o.LockRevokeMS },
 		set: func(o *MountOptions, v uint64) { o.LockRevokeMS = v }},
+	{name: "lock_turn_ms", help: "time to keep a busy lock that another mount wants",
+		min: 0, max: 1000, def: 100,
+		get: func(o *MountOptions) uint64 { return o.LockTurnMS },
+		set: func(o *MountOptions, v uint64) { o.LockTurnMS = v }},
 	{name: "log_merge_wait_timeout_ms", help: "wait of the mounts for each other before a log merge",
 		min: 100, max: 60000, def: 500,
 		get: func(o *MountOptions) uint64 { return o.LogMergeWaitMS },
