@@ -4,6 +4,7 @@ package volume
 
 import (
 	"context"
+	"sync/atomic"
 	"syscall"
 
 	"scoutfs/format"
@@ -17,39 +18,96 @@ type inoPool struct {
 	n    uint64     // numbers left; +checklocks:mu
 }
 
-// newIno returns a number that no inode ever had. Directories have numbers of
-// their own, so that they and files are in different lock groups. It asks the
-// server once in 10240 calls, and then blocks. See doc/semantics.md#inode-numbers.
+// dirLanes is the number of lock groups that new directories are spread over.
+const dirLanes = 64
+
+// lanes deal numbers for directories from several lock groups in turn. Directories that one mount
+// has made then have separate locks, so that other mounts can fill them at the same time.
+type lanes struct {
+	// next has the next number of each lane, or 0 if the lane needs a new group.
+	next [dirLanes]atomic.Uint64
+	turn int // the lane of the next directory; under the mutex of the pool of directories
+}
+
+// abandon keeps new directories out of a group, because another mount changes those in it.
+func (l *lanes) abandon(grp uint64) {
+	for i := range l.next {
+		if ino := l.next[i].Load(); ino != 0 && group(format.Ino(ino)) == grp {
+			l.next[i].CompareAndSwap(ino, 0)
+		}
+	}
+}
+
+// newIno returns a number that no inode ever had. Directories have numbers of their own, so that
+// they and files are in different lock groups. It blocks when it has to ask the server for a
+// batch. See doc/semantics.md#inode-numbers.
 func (v *Volume) newIno(c context.Context, dir bool) (format.Ino, error) {
 	perLock := v.tun.inoAllocPerLock()
-	p := &v.inos[1]
 	if dir && perLock == format.LockGroup {
-		p = &v.inos[0]
+		return v.newDirIno(c)
 	}
+	p := &v.inos[1]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.n == 0 {
-		r, err := v.service.AllocInodes(c, format.InoBatch)
-		if err != nil {
-			if c.Err() != nil {
-				return 0, syscall.EINTR
-			}
-			return 0, err
-		}
-		if r.Nr == 0 {
-			return 0, syscall.ENOSPC
-		}
-		p.next, p.n = r.Ino, r.Nr
+	if err := v.refill(c, p); err != nil {
+		return 0, err
 	}
 	ino := p.next
 	p.next++
 	p.n--
-	if low := uint64(p.next) % format.LockGroup; low >= perLock {
-		skip := min(format.LockGroup-low, p.n)
-		p.next += format.Ino(skip)
-		p.n -= skip
+	if uint64(p.next)%format.LockGroup >= perLock {
+		p.skipGroup()
 	}
 	return ino, nil
+}
+
+func (v *Volume) newDirIno(c context.Context) (format.Ino, error) {
+	p := &v.inos[0]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	lane := &v.lanes.next[v.lanes.turn]
+	ino := format.Ino(lane.Swap(0))
+	more := true
+	if ino == 0 {
+		if err := v.refill(c, p); err != nil {
+			return 0, err
+		}
+		ino = p.next
+		more = p.skipGroup() // otherwise the rest of the group may belong to another mount
+	}
+	if more && (ino+1)%format.LockGroup != 0 {
+		lane.Store(uint64(ino + 1))
+	}
+	v.lanes.turn = (v.lanes.turn + 1) % dirLanes
+	return ino, nil
+}
+
+// refill gets a batch from the server if the pool is empty. The caller holds the pool's mutex.
+func (v *Volume) refill(c context.Context, p *inoPool) error {
+	if p.n > 0 {
+		return nil
+	}
+	r, err := v.service.AllocInodes(c, format.InoBatch)
+	switch {
+	case err != nil && c.Err() != nil:
+		return syscall.EINTR
+	case err != nil:
+		return err
+	case r.Nr == 0:
+		return syscall.ENOSPC
+	}
+	p.next, p.n = r.Ino, r.Nr
+	return nil
+}
+
+// skipGroup takes the rest of the next number's group out of the pool, and reports whether the
+// pool had all of it. The caller holds the mutex.
+func (p *inoPool) skipGroup() (whole bool) {
+	rest := format.LockGroup - uint64(p.next)%format.LockGroup
+	skip := min(rest, p.n)
+	p.next += format.Ino(skip)
+	p.n -= skip
+	return skip == rest
 }
 
 // Defaults of [Tunables].

@@ -48,6 +48,7 @@ type Volume struct {
 	refs    refs
 	writers writers
 	inos    [2]inoPool // directories, others
+	lanes   lanes
 	waits   waiters
 	space   spaceWaits
 	atimes  atimes
@@ -172,6 +173,7 @@ func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 		v.refs.markStale(grp, true)
 		v.watchSizes(lk)
 		v.orphans.forgetMap(grp)
+		v.lanes.abandon(grp)
 	}
 	if lk.Start.Zone == format.ZoneQuota && new != format.LockRead {
 		v.DropQuota()
