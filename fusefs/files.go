@@ -17,6 +17,7 @@ func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, n string, out *fu
 	c := f.caller(&in.InHeader, cancel)
 	c.Umask = in.Umask
 	dir := Ino(in.NodeId)
+	names := f.kernel.NamesIn(dir)
 	a, err := f.vol.Create(&c, dir, name(n), in.Mode)
 	fresh := err == nil
 	if err == syscall.EEXIST && in.Flags&syscall.O_EXCL == 0 {
@@ -28,7 +29,7 @@ func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, n string, out *fu
 	if err == nil {
 		err = f.enteredAndOpened(&c, &a, in.Flags, fresh, &out.OpenOut)
 	}
-	return f.entry(&a, err, &out.EntryOut)
+	return f.entry(names, &a, err, &out.EntryOut)
 }
 
 // openAhead counts a writable handle of an existing file before the reply has a reference to it.
@@ -68,7 +69,7 @@ func (f *FS) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.Create
 	if err == nil {
 		err = f.enteredAndOpened(&c, &a, in.Flags, true, &out.OpenOut)
 	}
-	return f.entry(&a, err, &out.EntryOut)
+	return f.entry(f.kernel.NamesIn(Ino(in.NodeId)), &a, err, &out.EntryOut)
 }
 
 // Open opens a file. Its pages stay cached: the cluster lock covers them.

@@ -204,17 +204,17 @@ func decodeDev(d uint32) uint32 {
 func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
 	f.files.GuardSize(a.Ino)
 	out.NodeId = NodeID(a.Ino)
-	out.EntryValid = f.kernel.NameTimeout()
 	out.AttrValid = forever
 	fillAttr(a, &out.Attr)
 }
 
 // entry answers a request that made or found an inode.
-func (f *FS) entry(a *volume.Attr, err error, out *fuse.EntryOut) fuse.Status {
+func (f *FS) entry(names kernelcache.Names, a *volume.Attr, err error, out *fuse.EntryOut) fuse.Status {
 	if err != nil {
 		return f.errno(err)
 	}
 	f.fillEntry(a, out)
+	out.EntryValid = names.Timeout()
 	return fuse.OK
 }
 

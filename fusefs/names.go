@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
 	"scoutfs/volume"
@@ -14,36 +15,39 @@ import (
 // Lookup finds a name. If it does not exist, the kernel gets an
 // entry without inode, which it caches as well.
 func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fuse.EntryOut) fuse.Status {
-	c := f.caller(h, cancel)
+	c, names := f.caller(h, cancel), f.kernel.NamesIn(Ino(h.NodeId))
 	a, err := f.vol.Lookup(&c, Ino(h.NodeId), n)
 	if err == syscall.ENOENT {
-		out.EntryValid = f.kernel.NameTimeout()
+		out.EntryValid = names.Timeout()
 		return fuse.OK
 	}
-	return f.entry(&a, err, out)
+	if err == nil && a.Mode&syscall.S_IFMT == syscall.S_IFDIR {
+		names.Walked()
+	}
+	return f.entry(names, &a, err, out)
 }
 
 // Mknod makes files of any type but directories.
 func (f *FS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, n string, out *fuse.EntryOut) fuse.Status {
-	c := f.caller(&in.InHeader, cancel)
+	c, names := f.caller(&in.InHeader, cancel), f.kernel.NamesIn(Ino(in.NodeId))
 	c.Umask = in.Umask
 	a, err := f.vol.Mknod(&c, Ino(in.NodeId), name(n), in.Mode, decodeDev(in.Rdev))
-	return f.entry(&a, err, out)
+	return f.entry(names, &a, err, out)
 }
 
 // Mkdir makes a directory.
 func (f *FS) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, n string, out *fuse.EntryOut) fuse.Status {
-	c := f.caller(&in.InHeader, cancel)
+	c, names := f.caller(&in.InHeader, cancel), f.kernel.NamesIn(Ino(in.NodeId))
 	c.Umask = in.Umask
 	a, err := f.vol.Mkdir(&c, Ino(in.NodeId), name(n), in.Mode)
-	return f.entry(&a, err, out)
+	return f.entry(names, &a, err, out)
 }
 
 // Symlink makes a symbolic link.
 func (f *FS) Symlink(cancel <-chan struct{}, h *fuse.InHeader, target, n string, out *fuse.EntryOut) fuse.Status {
-	c := f.caller(h, cancel)
+	c, names := f.caller(h, cancel), f.kernel.NamesIn(Ino(h.NodeId))
 	a, err := f.vol.Symlink(&c, Ino(h.NodeId), name(n), name(target))
-	return f.entry(&a, err, out)
+	return f.entry(names, &a, err, out)
 }
 
 // Readlink reads a symbolic link.
@@ -56,9 +60,9 @@ func (f *FS) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.St
 
 // Link gives an inode another name.
 func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, n string, out *fuse.EntryOut) fuse.Status {
-	c := f.caller(&in.InHeader, cancel)
+	c, names := f.caller(&in.InHeader, cancel), f.kernel.NamesIn(Ino(in.NodeId))
 	a, err := f.vol.Link(&c, Ino(in.Oldnodeid), Ino(in.NodeId), name(n))
-	return f.entry(&a, err, out)
+	return f.entry(names, &a, err, out)
 }
 
 // Unlink removes a name that is not a directory's.
@@ -76,6 +80,10 @@ func (f *FS) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Stat
 // Rename moves a name.
 func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
+	f.kernel.Moving(Ino(in.NodeId), Ino(in.Newdir))
+	if in.Flags&unix.RENAME_EXCHANGE != 0 {
+		f.kernel.Moving(Ino(in.Newdir), Ino(in.NodeId))
+	}
 	return f.errno(f.vol.Rename(&c, Ino(in.NodeId), from, Ino(in.Newdir), name(to), in.Flags))
 }
 
@@ -109,7 +117,8 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 	c := f.caller(&in.InHeader, cancel)
 	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
 	c.Kernel = &partialList
-	n := 0
+	names, n := f.kernel.NamesIn(Ino(in.NodeId)), 0
+	given := make([]*fuse.EntryOut, 0, 256)
 	err := f.vol.ReadDirPlus(&c, Ino(in.NodeId), in.Offset, func(e *volume.DirEntry, a *volume.Attr) bool {
 		n++
 		eo := out.AddDirLookupEntry(dirEntry(e))
@@ -118,11 +127,16 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 		}
 		if e.Pos >= format.FirstReaddirPos && a != nil {
 			f.fillEntry(a, eo)
+			given = append(given, eo)
 		}
 		return true
 	})
 	if f.kernel != nil {
 		f.kernel.Listed()
+	}
+	timeout := names.Timeout()
+	for _, eo := range given {
+		eo.EntryValid = timeout
 	}
 	return f.listed(err, n)
 }

@@ -25,11 +25,13 @@ type Cache struct {
 	log    *slog.Logger
 	nodeID func(format.Ino) uint64
 
-	noEpoch   atomic.Bool  // the kernel refused INC_EPOCH
-	noPrune   atomic.Bool  // the kernel does not know PRUNE
-	listed    atomic.Int64 // when a list with attributes was last sent, in nanoseconds
-	dropAgain atomic.Bool  // names will be dropped once more
+	noEpoch   atomic.Bool   // the kernel refused INC_EPOCH
+	noPrune   atomic.Bool   // the kernel does not know PRUNE
+	listed    atomic.Int64  // when a list with attributes was last sent, in nanoseconds
+	dropAgain atomic.Bool   // names will be dropped once more
+	drops     atomic.Uint64 // how often all names were dropped
 	pinned    pinnedNames
+	contended contendedGroups
 
 	mountFlags atomic.Uint64 // of mount(2)
 

@@ -27,7 +27,8 @@
 //   - Deferred reads (deferredread.go). A READ that waits for archived data keeps no goroutine. It is served
 //     again from its start when the data is there.
 //   - Names (names.go). The kernel drops all names at once. Where a mount point or an overlay depends on a
-//     name, the kernel is given no names to keep and looks each one up again.
+//     name, the kernel is given no names to keep and looks each one up again. The same holds
+//     for the names in directories whose lock other mounts take again and again (contended.go).
 //
 // Lock order: the methods of Cache that invalidate wait for requests that are being served. Their callers must not hold
 // anything that a request for pages of the inode needs. All mutexes here are leaf mutexes.

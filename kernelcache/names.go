@@ -93,11 +93,62 @@ func (k *Cache) Listed() { k.listed.Store(time.Now().UnixNano()) }
 // which it sent the LOOKUP, but names of a list with the epoch in which the program reads the
 // list. So if a list was sent just before, names are dropped once more a little later.
 func (k *Cache) InvalidateNames() {
+	k.drops.Add(1)
 	if !k.incEpoch() {
 		return
 	}
 	if time.Since(time.Unix(0, k.listed.Load())) < listTime {
 		k.dropNamesLater()
+	}
+}
+
+// InvalidateGroupNames drops the names in the directories of the lock group of ino, and all others
+// with them. It does nothing if the kernel was given no name there to keep.
+func (k *Cache) InvalidateGroupNames(ino format.Ino) {
+	if k.contended.lose(ino) {
+		k.InvalidateNames()
+	}
+}
+
+// Names says whether the kernel may keep the names in the reply to one request.
+type Names struct {
+	k     *Cache
+	dir   format.Ino
+	keep  bool
+	drops uint64
+}
+
+// NamesIn must be called before a request that finds or makes names in dir takes its lock. Then
+// each later loss of the lock drops what the reply lets the kernel keep. k may be nil.
+func (k *Cache) NamesIn(dir format.Ino) Names {
+	if k == nil {
+		return Names{keep: true}
+	}
+	drops := k.drops.Load()
+	return Names{k: k, dir: dir, keep: k.contended.mayKeep(dir), drops: drops}
+}
+
+// Timeout returns how long the kernel may keep the names, in seconds. For a list it must be asked
+// again after [Cache.Listed], because a drop does not reach a list that the kernel has yet to get.
+func (n Names) Timeout() uint64 {
+	if !n.keep || n.k != nil && n.k.drops.Load() != n.drops {
+		return 0
+	}
+	return n.k.NameTimeout()
+}
+
+// Walked notes that a lookup has found a directory, through which a path probably leads.
+func (n Names) Walked() {
+	if !n.keep {
+		n.k.contended.walked(n.dir)
+	}
+}
+
+// Moving must be called before a name moves between directories: the kernel keeps it in the new
+// one for as long as it would have in the old one. k may be nil.
+func (k *Cache) Moving(from, to format.Ino) {
+	if k != nil && from/format.LockGroup != to/format.LockGroup {
+		k.contended.named(to)
 	}
 }
 

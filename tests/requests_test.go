@@ -38,6 +38,7 @@ var requestsOf = []struct {
 	{"append and fsync", "1 FSYNC, 1 WRITE", (*requester).sync},
 	{"100 appends and fsyncs at once", "100 FSYNC, 100 WRITE", (*requester).crowd},
 	{"fstat after another mount took the lock", "1 GETATTR", (*requester).handOver},
+	{"stat beside a create in a directory that mounts use in turn", "1 CREATE, 1 GETATTR, 1 LOOKUP", (*requester).contend},
 }
 
 var brackets = regexp.MustCompile(`\[(.*)\]`)
@@ -62,6 +63,13 @@ func countRequests(t *testing.T, options, flush string) {
 		fd := c.open(fmt.Sprint("many/", i), unix.O_CREAT|unix.O_WRONLY|unix.O_APPEND)
 		defer unix.Close(fd)
 		c.files = append(c.files, fd)
+	}
+	c.ok(os.Mkdir(nodes[0].on("shared"), 0o755))
+	for i, v := range nodes {
+		fd, err := unix.Open(v.on("shared"), unix.O_PATH|unix.O_CLOEXEC, 0)
+		c.ok(err)
+		defer unix.Close(fd)
+		c.shared[i] = fd
 	}
 	trace.follow(c.dir)
 	for _, row := range requestsOf {
@@ -95,6 +103,7 @@ type requester struct {
 	t              *testing.T
 	dir, elsewhere string // one directory through two mounts
 	files          []int
+	shared         [2]int // another directory, open on both mounts
 	page           []byte
 }
 
@@ -178,6 +187,16 @@ func (c *requester) crowd(string) {
 func (c *requester) handOver(string) {
 	c.ok(unix.Chmod(c.elsewhere+"many/0", 0o600))
 	c.ok(unix.Fstat(c.files[0], new(unix.Stat_t)))
+}
+
+// contend shows that the loss of one directory's lock leaves the kernel the names in others.
+func (c *requester) contend(name string) {
+	for i, dir := range c.shared {
+		fd, err := unix.Openat(dir, fmt.Sprint(name, ".", i), openNew, 0o644)
+		c.ok(err)
+		c.ok(unix.Close(fd))
+	}
+	c.stat(name)
 }
 
 // requestTrace is a trace buffer of the test's own.

@@ -161,7 +161,7 @@ func (v *Volume) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	grp := group(format.Ino(lk.Start.First))
 	defer v.space.needPages(inodesOfGroup(grp))()
 	if new == format.LockNull && v.refs.hasDirs(grp) {
-		v.kernel.InvalidateNames()
+		v.dropNames(grp)
 	}
 	all := v.refs.list(grp)
 	if grp == group(format.RootIno) {
