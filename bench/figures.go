@@ -97,7 +97,7 @@ var figureParts = []struct {
 	{"ring", (*figures).ring}, {"engine", (*figures).engine}, {"fuse", (*figures).fuse}, {"data", (*figures).data},
 	{"memory", (*figures).memory}, {"cluster", (*figures).cluster}, {"failover", (*figures).failover}, {"merge", (*figures).merge},
 	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix}, {"growth", (*figures).growth},
-	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
+	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory}, {"contention", (*figures).contention},
 }
 
 // FigureNames returns the parts and single rows that [FigureOptions.Only] can select.
@@ -107,6 +107,9 @@ func FigureNames() (names []string) {
 	}
 	for _, row := range posixRowNames() {
 		names = append(names, "posix/"+row)
+	}
+	for _, row := range contentionRows {
+		names = append(names, "contention/"+row.name)
 	}
 	return names
 }
@@ -226,6 +229,9 @@ type sample struct {
 	p50    float64 // the same, median
 	allocs float64 // of an operation
 	growth float64 // of the rate of creates, from the second tenth of the files to the last
+
+	commits float64 // for 1000 operations
+	longest float64 // microseconds of the longest operation
 }
 
 // side measures once.
@@ -267,6 +273,8 @@ func (s *sample) add(x sample, n float64) {
 	s.p50 += x.p50 / n
 	s.allocs += x.allocs / n
 	s.growth += x.growth / n
+	s.commits += x.commits / n
+	s.longest = max(s.longest, x.longest)
 }
 
 // each is one figure of each sample.

@@ -142,18 +142,6 @@ func (d *daemon) members(net *network, c *death) (nodes []*daemon, err error) {
 	return nodes, err
 }
 
-// atOnce does the same with all mounts in parallel, since a majority must be mounted.
-func atOnce(nodes []*daemon, do func(d *daemon) error) (err error) {
-	errs := make(chan error)
-	for _, d := range nodes {
-		go func() { errs <- do(d) }()
-	}
-	for range nodes {
-		err = errors.Join(err, <-errs)
-	}
-	return err
-}
-
 // fenced runs the fence daemon for the mounts of a run directory, with an agent that
 // reaches all their hosts.
 func (d *daemon) fenced() (stop func() error, err error) {

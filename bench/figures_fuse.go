@@ -13,7 +13,7 @@ import (
 )
 
 // withBoth mounts the null file system and a new volume, and runs fn.
-func (f *figures) withBoth(ctx context.Context, fn func(null *nullMount, d *daemon) error) (err error) {
+func (f *figures) withBoth(ctx context.Context, fn func(null *servedMount, d *daemon) error) (err error) {
 	n, err := f.mountNull()
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (f *figures) withBoth(ctx context.Context, fn func(null *nullMount, d *daem
 func (f *figures) fuse(ctx context.Context) error {
 	files := f.size(20000, 1000)
 	f.sizes("three jobs of %s files in each round", files)
-	return f.withBoth(ctx, func(n *nullMount, d *daemon) error {
+	return f.withBoth(ctx, func(n *servedMount, d *daemon) error {
 		round := map[string]int{}
 		// Each round of create makes the files of a job in a new directory, which the other
 		// operations then use.
@@ -73,7 +73,7 @@ func (f *figures) data(ctx context.Context) error {
 	if err := layout(&Job{Filename: device, Size: size}); err != nil {
 		return err
 	}
-	return errors.Join(f.withBoth(ctx, func(n *nullMount, d *daemon) error {
+	return errors.Join(f.withBoth(ctx, func(n *servedMount, d *daemon) error {
 		// fio is the client of both mounts: the scheduler of a Go program would add time to long
 		// system calls, but not to short ones.
 		client := []string{"fio", "--ioengine=psync", "--direct=1", "--thread", "--output-format=json"}

@@ -88,18 +88,23 @@ func attachLoop(file string) (dev string, detach func() error, err error) {
 	return dev, func() error { return exec.Command("losetup", "--detach", dev).Run() }, nil
 }
 
-// nullMount is the null file system in a process of its own.
-type nullMount struct {
+// servedMount is a file system that this program serves in a process of its own.
+type servedMount struct {
 	dir string
 	cmd *exec.Cmd
 }
 
-func (f *figures) mountNull() (*nullMount, error) {
-	n := &nullMount{dir: filepath.Join(f.dir, "null")}
+func (f *figures) mountNull() (*servedMount, error) {
+	return f.serve(filepath.Join(f.dir, "null"), "null")
+}
+
+// serve starts a command of this program that mounts a file system on dir.
+func (f *figures) serve(dir, command string, args ...string) (*servedMount, error) {
+	n := &servedMount{dir: dir}
 	if err := os.MkdirAll(n.dir, 0o755); err != nil {
 		return nil, err
 	}
-	n.cmd = exec.Command(f.Self, "null", n.dir)
+	n.cmd = exec.Command(f.Self, append([]string{command, dir}, args...)...)
 	n.cmd.Stderr = os.Stderr
 	out, err := n.cmd.StdoutPipe()
 	if err != nil {
@@ -109,12 +114,12 @@ func (f *figures) mountNull() (*nullMount, error) {
 		return nil, err
 	}
 	if _, err := out.Read(make([]byte, 64)); err != nil {
-		return nil, errors.Join(fmt.Errorf("the null file system did not start: %w", err), n.cmd.Wait())
+		return nil, errors.Join(fmt.Errorf("the file system %s did not start: %w", command, err), n.cmd.Wait())
 	}
 	return n, nil
 }
 
-func (n *nullMount) close() error {
+func (n *servedMount) close() error {
 	return errors.Join(fuseconn.Unmount(n.dir, false, true), n.cmd.Wait())
 }
 

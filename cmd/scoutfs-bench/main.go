@@ -86,7 +86,7 @@ JOBFILE is a job file of fio: its jobs run at the same time, up to one with ston
 		Args:               cobra.ArbitraryArgs,
 		RunE:               func(c *cobra.Command, args []string) error { return runJobs(c, args) },
 	}
-	root.AddCommand(newNullCommand(), newFiguresCommand(), newCompareCommand())
+	root.AddCommand(newNullCommand(), newSlowdiskCommand(), newFiguresCommand(), newCompareCommand())
 	return root
 }
 

@@ -1,0 +1,106 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// slowCluster mounts a new volume so many times, on devices with 0.2 ms of latency. The first mount
+// is the leader. The volume is checked at the end.
+func (f *figures) slowCluster(ctx context.Context, undo *cleanups, mounts int) ([]*daemon, error) {
+	leader, err := f.newVolume()
+	if err != nil {
+		return nil, err
+	}
+	home := filepath.Dir(leader.meta)
+	undo.add(func() error { return os.RemoveAll(home) })
+	disks, err := f.serve(filepath.Join(home, "slow"), "slowdisk", leader.meta, leader.data)
+	if err != nil {
+		return nil, err
+	}
+	undo.add(disks.close)
+	for _, path := range []*string{&leader.meta, &leader.data} {
+		dev, detach, err := attachLoop(filepath.Join(disks.dir, filepath.Base(*path)))
+		if err != nil {
+			return nil, err
+		}
+		undo.add(detach)
+		*path = dev
+	}
+	undo.add(func() error { return runCommand(ctx, f.Scoutfs, "check", "--no-progress", leader.meta, leader.data) })
+	var all []*daemon
+	for i := range mounts {
+		d := *leader
+		d.dir, d.run, d.client = filepath.Join(home, fmt.Sprint("mnt", i)), filepath.Join(home, fmt.Sprint("run", i)), i > 0
+		d.flags = []string{"--run-dir=" + d.run}
+		if err := os.Mkdir(d.dir, 0o755); err != nil {
+			return nil, err
+		}
+		if err := d.mount(ctx, 0); err != nil {
+			return nil, err
+		}
+		undo.add(d.umount)
+		all = append(all, &d)
+	}
+	return all, nil
+}
+
+// statusFile is the path of a status file of a daemon that has a run directory of its own.
+func (d *daemon) statusFile(name string) (string, error) {
+	found, err := filepath.Glob(filepath.Join(d.run, "sysfs", "f.*", name))
+	if err == nil && len(found) != 1 {
+		err = fmt.Errorf("%d status files %s below %s", len(found), name, d.run)
+	}
+	if err != nil {
+		return "", err
+	}
+	return found[0], nil
+}
+
+// commitsOf is the number of commits that the daemons have written.
+func commitsOf(daemons []*daemon) (sum int, err error) {
+	for _, d := range daemons {
+		path, err := d.statusFile("counters/trans_commit_written")
+		if err != nil {
+			return 0, err
+		}
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return 0, err
+		}
+		n, err := strconv.Atoi(strings.TrimSpace(string(text)))
+		if err != nil {
+			return 0, err
+		}
+		sum += n
+	}
+	return sum, nil
+}
+
+// withOption runs fn while a mount option of the daemons has another value.
+func withOption(daemons []*daemon, name, value string, fn func() error) (err error) {
+	var undo cleanups
+	defer func() { err = errors.Join(err, undo.run()) }()
+	for _, d := range daemons {
+		path, err := d.statusFile("mount_options/" + name)
+		if err != nil {
+			return err
+		}
+		old, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		undo.add(func() error { return os.WriteFile(path, old, 0) })
+		if err := os.WriteFile(path, []byte(value), 0); err != nil {
+			return err
+		}
+	}
+	return fn()
+}

@@ -1,0 +1,121 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package slowdisk serves files as disks with latency and a deep queue, for measurements. Each read,
+// write and flush is answered after a fixed delay, any number of them at once. Nothing is durable.
+package slowdisk
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+)
+
+// firstNode is the node id of the first disk. The root has 1.
+const firstNode = 2
+
+// forever is how long the kernel may cache names and attributes, in seconds.
+const forever = 1 << 30
+
+// disks is a directory with a file for each disk.
+type disks struct {
+	fuse.RawFileSystem // answers ENOSYS to what is not here
+
+	files []*os.File
+	delay unix.Timespec
+}
+
+// Serve mounts a directory on dir that has each of the files under its base name, and serves it
+// until it is unmounted. It calls ready once the directory can be used, and needs root.
+func Serve(dir string, paths []string, delay time.Duration, ready func()) error {
+	d := &disks{RawFileSystem: fuse.NewDefaultRawFileSystem(), delay: unix.NsecToTimespec(int64(delay))}
+	for _, path := range paths {
+		f, err := os.OpenFile(path, os.O_RDWR, 0)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		d.files = append(d.files, f)
+	}
+	s, err := fuse.NewServer(d, dir, &fuse.MountOptions{
+		Name: "slowdisk", DirectMountStrict: true, MaxWrite: 1 << 20, MaxBackground: 1024,
+		ExtraCapabilities: fuse.CAP_ASYNC_DIO, DisableSplice: true,
+	})
+	if err != nil {
+		return fmt.Errorf("mount slow disks on %s: %w", dir, err)
+	}
+	ready()
+	s.Serve()
+	return nil
+}
+
+// wait takes the delay. The timers of Go are too coarse for it.
+func (d *disks) wait() {
+	for left := d.delay; unix.Nanosleep(&left, &left) == unix.EINTR; {
+	}
+}
+
+func (d *disks) attr(node uint64, out *fuse.Attr) fuse.Status {
+	*out = fuse.Attr{Ino: node, Mode: syscall.S_IFDIR | 0o700, Nlink: 1, Blksize: 4096}
+	if node < firstNode {
+		return fuse.OK
+	}
+	st, err := d.files[node-firstNode].Stat()
+	if err == nil {
+		out.Mode, out.Size = syscall.S_IFREG|0o600, uint64(st.Size())
+	}
+	return fuse.ToStatus(err)
+}
+
+// Lookup finds a disk.
+func (d *disks) Lookup(_ <-chan struct{}, _ *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
+	i := slices.IndexFunc(d.files, func(f *os.File) bool { return filepath.Base(f.Name()) == name })
+	if i < 0 {
+		return fuse.ENOENT
+	}
+	out.NodeId, out.EntryValid, out.AttrValid = uint64(firstNode+i), forever, forever
+	return d.attr(out.NodeId, &out.Attr)
+}
+
+// GetAttr gives the size of a disk.
+func (d *disks) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	out.AttrValid = forever
+	return d.attr(in.NodeId, &out.Attr)
+}
+
+// StatFs gives the block size, which a loop device asks for.
+func (d *disks) StatFs(_ <-chan struct{}, _ *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
+	out.Bsize, out.Frsize = 4096, 4096
+	return fuse.OK
+}
+
+// Open keeps the kernel from caching a disk, and from sending its writes one at a time.
+func (d *disks) Open(_ <-chan struct{}, _ *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	out.OpenFlags = fuse.FOPEN_DIRECT_IO | fuse.FOPEN_PARALLEL_DIRECT_WRITES
+	return fuse.OK
+}
+
+// Read answers after the delay.
+func (d *disks) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
+	d.wait()
+	n, err := unix.Pread(int(d.files[in.NodeId-firstNode].Fd()), buf[:in.Size], int64(in.Offset))
+	return fuse.ReadResultData(buf[:max(n, 0)]), fuse.ToStatus(err)
+}
+
+// Write answers after the delay.
+func (d *disks) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
+	d.wait()
+	n, err := d.files[in.NodeId-firstNode].WriteAt(data, int64(in.Offset))
+	return uint32(n), fuse.ToStatus(err)
+}
+
+// Fsync only takes the delay.
+func (d *disks) Fsync(<-chan struct{}, *fuse.FsyncIn) fuse.Status {
+	d.wait()
+	return fuse.OK
+}
