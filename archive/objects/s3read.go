@@ -88,6 +88,9 @@ func (r *objectReader) request() (*s3.GetObjectOutput, error) {
 }
 
 func (r *objectReader) Read(p []byte) (int, error) {
+	if err := r.ctx.Err(); err != nil { // the connection learns of it only a little later
+		return 0, errorOf(r.b, "read", r.key, cause(r.ctx, err))
+	}
 	for {
 		n, err := r.body.Read(p)
 		r.next += int64(n)
