@@ -48,6 +48,7 @@ func TestRemovedDirectory(t *testing.T) {
 		dir := b.Stat("d/f/..").Ino
 		b.Stat("d/f")
 		a.Remove("d")
+		synctest.Wait() // the inode is deleted in the background
 		for h, want := range map[*Host]error{a: syscall.ESTALE, b: syscall.ENOENT} {
 			if _, err := h.Process().Env.Volume.Mknod(dir, "g", syscall.S_IFREG, 0); err != want {
 				t.Errorf("on %s: %v, want %v", h.Name, err, want)
