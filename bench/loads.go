@@ -200,7 +200,7 @@ func (l *loads) coldDir(ctx context.Context, root string) (dir string, names []s
 }
 
 func (l *loads) dropNames(ctx context.Context, root string) error {
-	return errors.Join(dropNameCaches(), l.quiesce(ctx, root))
+	return errors.Join(dropNameCaches(root), l.quiesce(ctx, root))
 }
 
 func (l *loads) unlink(ctx context.Context, root string) (float64, error) {

@@ -56,7 +56,7 @@ func openPath(_ context.Context, j *Job) (*engine, error) {
 		e.workers = append(e.workers, w)
 	}
 	if err == nil && (j.Op == "lookup" || j.Op == "readdir") {
-		err = dropNameCaches()
+		err = dropNameCaches(j.Directory)
 	}
 	if err != nil {
 		return nil, errors.Join(err, p.close())
@@ -74,8 +74,11 @@ func (p *pathJob) data() bool {
 }
 
 // dropNameCaches makes the kernel drop all names and inodes that it can, also those of other file systems.
-func dropNameCaches() error {
-	unix.Sync()
+// It syncs only that of dir, since any other one may hang.
+func dropNameCaches(dir string) error {
+	if err := withFile(dir, unix.O_RDONLY, unix.Syncfs); err != nil {
+		return err
+	}
 	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("2\n"), 0); err != nil {
 		return fmt.Errorf("only root can measure what is not cached: %w", err)
 	}
