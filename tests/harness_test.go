@@ -9,7 +9,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +18,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"scoutfs/internal/testenv"
 )
 
 // volume is a formatted pair of devices and one place to mount it.
@@ -83,25 +84,8 @@ func openDir(t *testing.T) string {
 	return dir
 }
 
-// freePort finds a port that is free for TCP and UDP.
-func freePort(t *testing.T) int {
-	t.Helper()
-	for range 100 {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		port := l.Addr().(*net.TCPAddr).Port
-		u, err := net.ListenPacket("udp", l.Addr().String())
-		l.Close()
-		if err == nil {
-			u.Close()
-			return port
-		}
-	}
-	t.Fatal("no free port")
-	return 0
-}
+// freePort returns a port that is free on all addresses, since each test has its own network.
+func freePort(t *testing.T) int { return int(testenv.FreePort(t).Port()) }
 
 // command runs the program with a time limit, so that a hang fails the test.
 func command(limit time.Duration, name string, args ...string) (string, error) {
