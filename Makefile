@@ -93,7 +93,8 @@ api: ## fail if the exported Go API breaks programs written for the release, or 
 	@GO="$(GO)" scripts/api
 
 system: build ## tests of bin/scoutfs on real mounts, or those of RUN=: root, /dev/fuse, loop devices
-	SCOUTFS=$(CURDIR)/bin/scoutfs $(call gotest,system,testname) -tags system -count=1 -timeout 20m \
+	SCOUTFS_RELEASE=$$(GO="$(GO)" scripts/release-program) && export SCOUTFS_RELEASE && \
+	  SCOUTFS=$(CURDIR)/bin/scoutfs $(call gotest,system,testname) -tags system -count=1 -timeout 20m \
 	  $(if $(RUN),-v -run '$(RUN)') ./tests
 
 kernels: ## tests on real mounts with KERNELS of Debian, in emulated machines: root, minutes for each
