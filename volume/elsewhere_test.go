@@ -30,6 +30,10 @@ func TestRemovedElsewhere(t *testing.T) {
 	must[volume.Attr](t)(here.Getattr(root, f)) // the kernel may discard the answer
 	_, err = here.Link(root, f, rootIno, "h")
 	wantErr(t, "link after stat", err, syscall.ENOENT)
+	next := w.mount(mountOptions{vol: func(o *volume.Options) { o.Inherit = here.State() }})
+	_, err = next.v().Link(root, f, rootIno, "h")
+	wantErr(t, "link after an upgrade", err, syscall.ENOENT)
+	next.close()
 	_, err = here.Lookup(root, d, strings.Repeat("x", 256))
 	wantErr(t, "look a long name up", err, syscall.ENOENT)
 

@@ -26,6 +26,7 @@ type PausingKernel interface {
 type State struct {
 	Groups  []GroupState
 	Many    map[format.Ino]uint64 // counts that do not fit in a word
+	Lost    []format.Ino          // in use, and another mount has removed their last link
 	Writers map[format.Ino]int    // writable handles
 
 	Queued, Postponed []format.Ino // to be deleted or truncated
@@ -139,6 +140,7 @@ func (s *refShard) save(to *State) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.Copy(to.Many, s.many)
+	to.Lost = slices.AppendSeq(to.Lost, maps.Keys(s.lost))
 	for nr, g := range s.groups {
 		words := make([]uint32, 0, g.n)
 		g.each(func(nr uint32, w refWord) {
@@ -174,6 +176,12 @@ func (v *Volume) restore(s *State) {
 	for i := range s.Groups {
 		v.refs.shard(format.Ino(s.Groups[i].Nr*format.LockGroup)).restore(&s.Groups[i], s.Many)
 		v.refs.markStale(s.Groups[i].Nr, false)
+	}
+	for _, ino := range s.Lost {
+		v.refs.update(ino, func(e ref) ref {
+			v.refs.shard(ino).loseLocked(ino)
+			return e
+		})
 	}
 	for ino, n := range s.Writers {
 		v.writers.shard(ino).add(ino, n)

@@ -284,20 +284,20 @@ func (r *refs) unlinked(ino format.Ino) (unused bool) {
 // removed the last one. The kernel may never learn of it, because it discards attributes that
 // arrive together with an invalidation.
 func (r *refs) foundUnlinked(ino format.Ino) {
-	s := r.shard(ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	g := s.groups[group(ino)]
-	was := s.get(g, ino)
-	if was.n > 0 && was.flags&refGone == 0 {
-		if s.lost == nil {
-			s.lost = make(map[format.Ino]bool)
+	r.update(ino, func(e ref) ref {
+		if e.n > 0 && e.flags&refGone == 0 {
+			r.shard(ino).loseLocked(ino)
 		}
-		s.lost[ino] = true
+		e.flags |= refGone
+		return e
+	})
+}
+
+func (s *refShard) loseLocked(ino format.Ino) {
+	if s.lost == nil {
+		s.lost = make(map[format.Ino]bool)
 	}
-	e := was
-	e.flags |= refGone
-	s.set(g, ino, was, e)
+	s.lost[ino] = true
 }
 
 // claim begins a deletion of ino. ok is false if it is in use, or if another
