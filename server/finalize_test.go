@@ -5,7 +5,11 @@ package server_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -348,7 +352,12 @@ func TestProperty25_LogTreesOfNobodyAreMerged(t *testing.T) {
 	v := newVolume(t, 1)
 	var skip atomic.Bool
 	skip.Store(true)
-	s := v.start(func(o *server.Options) { o.SkipFinalize = func() bool { return skip.Swap(false) } })
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	must(t, err)
+	defer log.Close()
+	s := v.start(func(o *server.Options) {
+		o.SkipFinalize, o.Log = func() bool { return skip.Swap(false) }, slog.New(slog.NewTextHandler(log, nil))
+	})
 	m := v.mount(s, 7, 0, nil)
 	must(t, m.open(t.Context()))
 	must(t, m.write(9, 9))
@@ -362,6 +371,9 @@ func TestProperty25_LogTreesOfNobodyAreMerged(t *testing.T) {
 	_, trees := v.audit()
 	if st, running := v.mergeStatus(); !running || len(trees) != 2 || trees[0].FinalizeSeq == 0 || trees[0].FinalizeSeq >= st.Seq {
 		t.Errorf("merge status %+v, log trees %+v", st, trees)
+	}
+	if text, _ := os.ReadFile(log.Name()); !regexp.MustCompile(`orphan log.*rid=0+7\b`).Match(text) {
+		t.Errorf("the log does not name the repair:\n%s", text)
 	}
 }
 

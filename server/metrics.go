@@ -57,6 +57,7 @@ type CounterValues struct {
 	SrchRotateLog     uint64
 	AllocAllocMeta    uint64 // metadata blocks that handlers took
 	AllocFreeMeta     uint64 // metadata blocks that handlers freed
+	AllocFreedFill    uint64 // lists of freed blocks that a trigger has filled
 	AllocMove         uint64 // moves of data extents between the server and mounts
 	AllocListAvailLo  uint64 // commits made for want of blocks to allocate
 	AllocListFreedHi  uint64 // commits made for want of room for freed blocks
@@ -70,6 +71,7 @@ func (c *Counters) Snapshot() CounterValues {
 		QuorumFenceLeader: c.fenceLeader.Load(), QuorumFenceError: c.fenceError.Load(),
 		ReclaimedOpenLogs: c.openLogs.Load(), SrchRotateLog: c.rotateLog.Load(),
 		AllocAllocMeta: c.store.AllocMeta.Load(), AllocFreeMeta: c.store.FreeMeta.Load(), AllocMove: c.store.AllocMove.Load(),
+		AllocFreedFill:   c.store.FreedFill.Load(),
 		AllocListAvailLo: c.store.AvailLow.Load(), AllocListFreedHi: c.store.FreedHigh.Load(), LogMergeComplete: c.mergeComplete.Load(),
 	}
 }

@@ -40,7 +40,7 @@ type CompactOptions struct {
 
 	// For tests; each says whether to do it now, once. Default: never.
 	PadLogs   func() bool // make entries of a data block longer, so that one starts at the last offset at which it may; of log files
-	StopMerge func() bool // end the piece before such an entry; of sorted files
+	StopMerge func() bool // end the piece before such an entry, or before the last one of a file of one block; of sorted files
 }
 
 // Order is the size class of a sorted file of so many blocks. Files of one class
@@ -139,7 +139,7 @@ func compactLogs(t *btree.Tx, c *format.SrchCompact, o *CompactOptions) error {
 	}
 	slices.SortFunc(all, func(a, b format.SrchEntry) int { return Compare(&a, &b) })
 	o.Counts.CompactEntry += int64(len(all))
-	w := sortedWriter{t: t, f: &c.Out, o: o, logs: true}
+	w := sortedWriter{t: t, f: &c.Out, o: o, padding: o.PadLogs(), few: len(all) < fewEntries}
 	defer w.close()
 	for i := range all {
 		if err := w.add(&all[i]); err != nil {
@@ -180,7 +180,7 @@ func mergeSorted(t *btree.Tx, c *format.SrchCompact, o *CompactOptions) (done bo
 				return false, nil
 			}
 		}
-		if w.b != nil && !w.held && least.in.Pos == format.SrchMaxStart && o.StopMerge() {
+		if w.b != nil && !w.held && least.atStop() && o.StopMerge() {
 			return false, nil
 		}
 		o.Counts.CompactEntry++

@@ -446,3 +446,31 @@ func TestCompactFailures(t *testing.T) {
 		t.Errorf("without room: %v", err)
 	}
 }
+
+// TestTriggersOnSmallFiles pads files that cannot reach the last offset, and stops their merge.
+func TestTriggersOnSmallFiles(t *testing.T) {
+	v, asked := newVolume(t), 0
+	yes := func() bool { asked++; return true }
+	merge := format.SrchCompact{Flags: format.SrchCompactSorted, Nr: 2}
+	var all []format.SrchEntry
+	for i := range merge.Nr {
+		add := []format.SrchEntry{{Hash: uint64(i), Ino: 1}, {Hash: uint64(i), Ino: 2}, {Hash: uint64(i), Ino: 3}}
+		all = append(all, add...)
+		c := format.SrchCompact{Flags: format.SrchCompactLog, Nr: 1}
+		must(t, srch.AppendLog(v.tx, &c.In[0].File, add))
+		_, err := srch.Compact(v.tx, &c, srch.CompactOptions{PadLogs: yes})
+		must(t, err)
+		check(t, v.c, &c.Out, add)
+		merge.In[i].File = c.Out
+	}
+	pieces := 0
+	for done := false; !done; pieces++ {
+		var err error
+		done, err = srch.Compact(v.tx, &merge, srch.CompactOptions{StopMerge: yes})
+		must(t, err)
+	}
+	check(t, v.c, &merge.Out, all)
+	if asked != 4 || pieces != 3 {
+		t.Errorf("the triggers fired %d times, and the merge took %d pieces", asked, pieces)
+	}
+}

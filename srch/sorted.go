@@ -19,8 +19,8 @@ type sortedWriter struct {
 	last format.SrchEntry // not written yet, because an equal one may follow
 	held bool             // last is valid
 
-	logs    bool // the entries are of log files
 	padding bool // a block is to get an entry at the last offset
+	few     bool // without padding the entries may not get that far
 }
 
 // add takes the next entry.
@@ -50,9 +50,7 @@ func (w *sortedWriter) flush() error {
 	at := int(overlayBlock(w.b).EntryBytes)
 	put(w.b, w.f, &w.last)
 	w.held = false
-	if w.logs {
-		w.pad(at)
-	}
+	w.pad(at)
 	return nil
 }
 

@@ -160,6 +160,7 @@ func (s *Store) turnListsLocked() error {
 		if err := alloc.FillList(t, freed, s.metaAvailLocked(), format.AllocListNr, format.AllocListNr); err != nil && !errors.Is(err, alloc.ErrNoSpace) {
 			return fmt.Errorf("server: commit: %w", err)
 		}
+		s.o.Counters.FreedFill.Add(1)
 	}
 	return nil
 }

@@ -84,6 +84,7 @@ type Counters struct {
 	Commits             atomic.Uint64 // commits that were made, or failed
 	AllocMeta, FreeMeta atomic.Uint64 // metadata blocks that changes allocated, and freed
 	AllocMove           atomic.Uint64 // moves of data extents
+	FreedFill           atomic.Uint64 // lists of freed blocks that Options.FillFreed has filled
 	AvailLow, FreedHigh atomic.Uint64 // commits made for want of blocks to allocate, and of room for freed blocks
 }
 
