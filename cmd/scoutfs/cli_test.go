@@ -79,7 +79,7 @@ func TestArgumentErrors(t *testing.T) {
 		{[]string{"top", "-d", "2s"}, "option '--delay' cannot be '2s': write a number such as 2 or 0.5"},
 		{[]string{"top", "-n", "-1"}, "option '--iterations' cannot be '-1': write a whole number from 0 on, such as 12"},
 		{[]string{"ino-path", "0"}, "must provide an inode number that is not 0"},
-		{[]string{"walk-inodes", "meta_seq", "0", "-1"}, "invalid option -- '1'"},
+		{[]string{"ino-path", "-1"}, "invalid option -- '1'"},
 	} {
 		scoutfs(v.args...).check(t, 64, "", v.args[0]+": "+v.want+"\n"+strings.ReplaceAll(try, "CMD", v.args[0]))
 	}

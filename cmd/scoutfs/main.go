@@ -57,7 +57,7 @@ func main() {
 // code.
 func run(args []string, stdout, stderr io.Writer) int {
 	root, out := newRootCommand(), &output{w: stdout}
-	root.SetArgs(args)
+	root.SetArgs(protectNegatives(root, args))
 	root.SetOut(out)
 	root.SetErr(stderr)
 	c, err := root.ExecuteC()

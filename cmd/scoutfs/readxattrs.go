@@ -86,9 +86,9 @@ without a walk through the whole volume. NAME may be anything. An inode
 is printed once for each MAJOR.MINOR.
 
 FIRST and LAST are MAJOR.MINOR.INO and belong to the range; the default is all
-inodes. -1 is the greatest number and needs -- before the arguments:
+inodes. -1 is the greatest number:
 
-  scoutfs read-xattr-index -p /mnt/archive -- 7.0.0 7.-1.-1
+  scoutfs read-xattr-index -p /mnt/archive 7.0.0 7.-1.-1
 
 Changes appear at most 5 seconds after they were committed. A mount commits
 every 10 seconds, or at once for sync FILE. Needs CAP_SYS_ADMIN.`,

@@ -21,15 +21,17 @@ const (
 
 func newWalkInodesCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "walk-inodes [-p PATH] {meta_seq|data_seq} FIRST LAST",
+		Use:   "walk-inodes [-p PATH] {meta_seq|data_seq} FIRST LAST [PATH]",
 		Short: "print range of indexed inodes",
 		Long: `Print inodes in the order of the last change of their metadata (meta_seq) or
 contents (data_seq). FIRST and LAST are major[.minor[.ino]]; -1 is the greatest
-number and needs -- before the arguments, as in
+number. PATH may also be the last argument:
 
-  scoutfs walk-inodes -p /mnt/archive -- meta_seq 0 -1`,
+  scoutfs walk-inodes meta_seq 0 -1 /mnt/archive
+
+Changes appear when they are committed, for example by sync.`,
 		Example: "  scoutfs walk-inodes -p /mnt/archive -- data_seq 81230 -1",
-		Args:    cobra.ExactArgs(3),
+		Args:    argsThenPath(3),
 		RunE:    func(c *cobra.Command, args []string) error { return runWalkInodes(c, args[0], args[1], args[2]) },
 	}
 	addPathOption(c)
