@@ -73,6 +73,7 @@ type Options struct {
 	// one. Kernels before 5.2 may assign another number. Any number if 0.
 	Minor     uint32
 	Transport Transport
+	Sync      SyncMode
 	Log       *slog.Logger // slog.Default() if nil
 
 	// Buffer gives page aligned memory of n bytes for data, and Free takes it
@@ -109,6 +110,8 @@ type Conn struct {
 	tokens  sync.Map      // of SyncPages: chan struct{} by identity
 	count   atomic.Uint64 // of these
 
+	syncs syncs
+
 	onFlags func(flags uintptr) // see OnFlags
 
 	idle    atomic.Int32   // loops that wait for a request on /dev/fuse
@@ -140,7 +143,11 @@ func Mount(dir string, o Options) (*Conn, error) {
 		return nil, fmt.Errorf("mount %s: %w", dir, err)
 	}
 	spec := mountSpec{source: cmp.Or(o.Source, "scoutfs"), subtype: cmp.Or(o.Subtype, "scoutfs"), flags: flags,
-		options: append([]string{"rootmode=40000", "user_id=0", "group_id=0", fmt.Sprint("max_read=", MaxWrite)}, o.FuseOptions...)}
+		options: append(append(ownerOptions(), fmt.Sprint("max_read=", MaxWrite)), o.FuseOptions...)}
+	if o.Sync == BlockSync { // the loop device gives the mount its number
+		spec.loop, o.Minor = volumeLoops+o.Minor, 0
+		spec.options = append(spec.options, "blksize=4096")
+	}
 	replaces := spec.replaceDead(dir)
 	var numbers heldNumbers
 	defer numbers.release()
@@ -175,8 +182,10 @@ func Mount(dir string, o Options) (*Conn, error) {
 	if c.transport != DeviceTransport {
 		c.offer = makeOffer()
 	}
+	c.syncs.prepare(o.Sync)
 	numbers.holdFreed()
 	if err := attach(dir, fd); err != nil {
+		c.syncs.close()
 		c.offer.withdraw()
 		unix.Close(fd)
 		return nil, fmt.Errorf("mount %s: %w", dir, explain(err, o.FuseOptions))
@@ -274,8 +283,11 @@ func (c *Conn) Serve(h Handler) error {
 	u := c.uring
 	if adopted {
 		c.takeOver(h)
-	} else if u != nil {
-		u.start()
+	} else {
+		c.serveRelay()
+		if u != nil {
+			u.start()
+		}
 	}
 	c.startReaders()
 	c.serving.Store(true)
@@ -311,6 +323,7 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 	c.setMinor(b.minor())
 	in := b.request(n)
 	n, _ = h.HandleRequest(in, b.outs[:])
+	c.syncs.negotiate(in[0], b.out.b)
 	c.keepInit(in[0], b.out.b)
 	limits, err := openTimeLimits()
 	defer func() { restoreTimeLimits(limits) }()

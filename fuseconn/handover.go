@@ -22,6 +22,9 @@ type State struct {
 	FD             int
 	Init           []byte // the INIT request, with only the flags that its reply had
 	Tokens         uint64 // of SyncPages, so far
+	// Syncfs says that the kernel sends SYNCFS to the mount. A program that does not know the field
+	// drops it, and its answer ENOSYS makes the kernel stop sending.
+	Syncfs bool
 
 	Queues       int // 0 over /dev/fuse
 	Marks        int // the descriptor that holds the anchor
@@ -69,6 +72,7 @@ func (c *Conn) keepInit(request, reply []byte) {
 
 func (c *Conn) state() *State {
 	s := &State{Dir: c.dir, Real: c.real, Dev: c.dev, MountID: c.id, FD: c.fd, Init: c.initRequest, Tokens: c.count.Load()}
+	s.Syncfs = c.syncs.direct.Load()
 	c.mu.Lock()
 	for _, a := range c.waiting {
 		s.Requests = append(s.Requests, a.kept())
@@ -101,12 +105,14 @@ func (e *entry) kept() KeptRequest {
 
 // Adopt continues a connection that this process has frozen before an exec. It has to be called before anything else maps memory
 // through package fixedmem. It changes nothing in the kernel, so after an error another program can adopt the same state. Of o only
-// MinIdle, Log, Buffer and Free count.
+// MinIdle, Log, Sync, Buffer and Free count.
 func Adopt(s *State, o Options) (*Conn, error) {
 	c := &Conn{dir: s.Dir, real: s.Real, dev: s.Dev, id: s.MountID, fd: s.FD, minIdle: int32(cmp.Or(o.MinIdle, 2)), log: cmp.Or(o.Log, slog.Default()),
 		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{}, stopped: make(chan struct{}),
 		initRequest: s.Init, adopted: s}
 	c.count.Store(s.Tokens)
+	c.syncs.direct.Store(s.Syncfs)
+	c.syncs.prepare(o.Sync)
 	c.setMinor(binary.LittleEndian.Uint32(s.Init[inHeaderSize+4:]))
 	if s.Queues == 0 {
 		return c, nil
@@ -166,6 +172,7 @@ func (u *uring) adoptEntry(r *KeptRequest, pages map[uint64][]byte) (err error) 
 func (c *Conn) takeOver(h Handler) {
 	h.HandleRequest([][]byte{c.initRequest}, [][]byte{make([]byte, page)})
 	c.pause.holding.Store(true)
+	c.serveRelay()
 	if u := c.uring; u != nil {
 		u.setHandler(h)
 		for _, e := range u.adopted {

@@ -14,6 +14,9 @@ import (
 // the default.
 func (c *Conn) setReadAhead() {
 	m, err := topMount(c.real)
+	if c.syncs.mode == BlockSync {
+		m.Dev += "-fuseblk"
+	}
 	if err == nil {
 		err = os.WriteFile(filepath.Join("/sys/class/bdi", m.Dev, "read_ahead_kb"), fmt.Appendln(nil, MaxWrite>>10), 0)
 	}

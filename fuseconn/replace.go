@@ -22,10 +22,17 @@ type mountSpec struct {
 	source, subtype string
 	flags           uintptr // of mount(2)
 	options         []string
+	loop            uint32 // not 0: the type is fuseblk, on the first free loop device from that number on
 }
+
+// ownerOptions are the options that the kernel demands of each mount.
+func ownerOptions() []string { return []string{"rootmode=40000", "user_id=0", "group_id=0"} }
 
 // mount mounts on dir, above what is there.
 func (s *mountSpec) mount(dir string, fd int) error {
+	if s.loop != 0 {
+		return s.attach(dir, fd, unix.MOVE_MOUNT_T_SYMLINKS)
+	}
 	return unix.Mount(s.source, dir, "fuse."+s.subtype, s.flags, fmt.Sprintf("fd=%d,%s", fd, strings.Join(s.options, ",")))
 }
 
@@ -42,23 +49,50 @@ func (s *mountSpec) replaceDead(dir string) bool {
 		return false
 	}
 	defer unix.Close(fd)
-	return s.replace(dir, fd) == nil
+	plain := *s
+	plain.loop = 0
+	return plain.replace(dir, fd) == nil
 }
 
 // replace mounts in the place of the top mount on dir. The directory below stays covered.
 func (s *mountSpec) replace(dir string, fd int) error {
-	mnt, err := s.detached(fd)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(mnt)
-	if err := unix.MoveMount(mnt, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH|moveMountBeneath); err != nil {
+	if err := s.attach(dir, fd, moveMountBeneath); err != nil {
 		return fmt.Errorf("attach beneath the dead mount: %w", err)
 	}
 	if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
 		return fmt.Errorf("detach the dead mount: %w", err)
 	}
 	return nil
+}
+
+// attach makes a mount and moves it to dir, with flags of move_mount(2).
+func (s *mountSpec) attach(dir string, fd, flags int) (err error) {
+	var mnt int
+	if s.loop == 0 {
+		mnt, err = s.detached("fuse", fd)
+	} else {
+		done := make(chan struct{})
+		goOnOwnThread(func() {
+			defer close(done)
+			mnt, err = s.detachedOnLoop(fd)
+		})
+		<-done
+	}
+	if err != nil {
+		return err
+	}
+	defer unix.Close(mnt)
+	return unix.MoveMount(mnt, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH|flags)
+}
+
+// detachedOnLoop is detached for the type fuseblk. The mount table shows s.source, not the loop
+// device: mount(8) compares the source with /etc/fstab. See [withLoopDevice] for the thread.
+func (s *mountSpec) detachedOnLoop(fd int) (mnt int, err error) {
+	err = withLoopDevice(s.loop, s.source, func() error {
+		mnt, err = s.detached("fuseblk", fd)
+		return err
+	})
+	return mnt, err
 }
 
 // superFlags are the flags of mount(2) that fsconfig(2) takes by name.
@@ -74,8 +108,8 @@ var mountAttrs = map[uintptr]int{
 }
 
 // detached returns the descriptor of a mount that is attached nowhere.
-func (s *mountSpec) detached(fd int) (mnt int, err error) {
-	ctx, err := unix.Fsopen("fuse", unix.FSOPEN_CLOEXEC)
+func (s *mountSpec) detached(typ string, fd int) (mnt int, err error) {
+	ctx, err := unix.Fsopen(typ, unix.FSOPEN_CLOEXEC)
 	if err != nil {
 		return -1, fmt.Errorf("fsopen: %w", err)
 	}

@@ -12,55 +12,6 @@ import (
 	"scoutfs/volume"
 )
 
-// Create makes and opens a file.
-func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, n string, out *fuse.CreateOut) fuse.Status {
-	c := f.caller(&in.InHeader, cancel)
-	c.Umask = in.Umask
-	dir := Ino(in.NodeId)
-	names := f.kernel.NamesIn(dir)
-	a, err := f.vol.Create(&c, dir, name(n), in.Mode)
-	fresh := err == nil
-	if err == syscall.EEXIST && in.Flags&syscall.O_EXCL == 0 {
-		if ino, ok := f.openAhead(&c, dir, n, in.Flags); ok {
-			defer f.vol.CloseWritable(ino)
-		}
-		a, err = f.existing(&c, dir, n)
-	}
-	if err == nil {
-		err = f.enteredAndOpened(&c, &a, in.Flags, fresh, &out.OpenOut)
-	}
-	return f.entry(names, &a, err, &out.EntryOut)
-}
-
-// openAhead counts a writable handle of an existing file before the reply has a reference to it.
-// The first one waits for the write lock, and a revocation in its way would wait for that reply.
-func (f *FS) openAhead(c *volume.Caller, dir format.Ino, n string, flags uint32) (ino format.Ino, ok bool) {
-	if !writable(flags) {
-		return 0, false
-	}
-	a, err := f.vol.Lookup(c, dir, n)
-	if err != nil {
-		return 0, false // the caller meets the error too
-	}
-	f.vol.Forget(a.Ino, 1)
-	return a.Ino, f.vol.OpenForWriting(c, a.Ino, false) == nil
-}
-
-// existing finds a file that was created after this kernel's lookup. If it is not a
-// regular file, the kernel has to open it in another way: ESTALE makes it look up the name again.
-func (f *FS) existing(c *volume.Caller, dir format.Ino, n string) (volume.Attr, error) {
-	a, err := f.vol.Lookup(c, dir, n)
-	if err == nil && a.Mode&syscall.S_IFMT != syscall.S_IFREG {
-		f.vol.Forget(a.Ino, 1)
-		return a, syscall.ESTALE
-	}
-	if err == nil && f.kernel != nil {
-		// The kernel never ignores the size in this reply, and may know the file by another name.
-		f.kernel.InvalidateInode(a.Ino, true)
-	}
-	return a, err
-}
-
 // Tmpfile makes and opens a file without a name.
 func (f *FS) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
@@ -112,9 +63,13 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 		// The kernel still sends one after the other what appends or lies behind the end.
 		out.OpenFlags |= fuse.FOPEN_PARALLEL_DIRECT_WRITES
 	}
-	if writable(flags) {
-		return f.vol.OpenForWriting(c, a.Ino, fresh)
+	if !writable(flags) {
+		return nil
 	}
+	if err := f.vol.OpenForWriting(c, a.Ino, fresh); err != nil {
+		return err
+	}
+	f.mappable.add(out.Fh, a.Ino)
 	return nil
 }
 
@@ -138,6 +93,7 @@ func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 		locks.Released(Ino(in.NodeId), in.Fh)
 	}
 	if writable(uint32(in.Fh)) {
+		f.mappable.remove(in.Fh)
 		f.vol.CloseWritable(Ino(in.NodeId))
 		return
 	}

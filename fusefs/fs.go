@@ -69,6 +69,8 @@ type FS struct {
 	listings           listings
 	asked              asked
 	lockCalls          lockCalls
+	retries            retries
+	mappable           mappable
 
 	mu           sync.Mutex
 	complained   string    // +checklocks:mu; last error that was logged

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/mount"
 )
@@ -16,11 +17,15 @@ import (
 type State struct {
 	Listings map[uint64]uint64 // their ends, by handle
 	Asked    []uint64
+
+	Mappable    map[uint64]format.Ino // files that are open for reading and writing, by handle
+	AllMappable bool                  // Mappable is complete
 }
 
 // State returns the state of a file system that serves no request.
 func (f *FS) State() State {
 	s := State{Listings: map[uint64]uint64{}}
+	s.Mappable, s.AllMappable = f.mappable.state()
 	f.listings.mu.Lock()
 	for handle, l := range f.listings.open {
 		s.Listings[handle] = l.End()
@@ -34,6 +39,7 @@ func (f *FS) State() State {
 
 // Restore continues from the state of the last program, before requests are served.
 func (f *FS) Restore(s *State) {
+	f.mappable.restore(s.Mappable, s.AllMappable)
 	for handle, end := range s.Listings {
 		f.listings.of(handle).SetEnd(end)
 	}

@@ -21,6 +21,7 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fus
 		out.EntryValid = names.Timeout()
 		return fuse.OK
 	}
+	f.retries.end(h, n)
 	if err == nil && a.Mode&syscall.S_IFMT == syscall.S_IFDIR {
 		names.Walked()
 	}
@@ -100,11 +101,18 @@ func (f *FS) ReleaseDir(in *fuse.ReleaseIn) { f.listings.end(in.Fh) }
 func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
 	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
-	n := 0
+	n, fits := 0, true
+	var last volume.DirEntry // waits until the position of the next entry is known
 	err := f.vol.ReadDir(&c, Ino(in.NodeId), in.Offset, func(e *volume.DirEntry) bool {
-		n++
-		return out.AddDirEntry(dirEntry(e))
+		if n++; n > 1 {
+			fits = out.AddDirEntry(dirEntry(&last, e.Pos))
+		}
+		last = volume.DirEntry{Ino: e.Ino, Pos: e.Pos, Type: e.Type, Name: append(last.Name[:0], e.Name...)}
+		return fits
 	})
+	if n > 0 && fits {
+		out.AddDirEntry(dirEntry(&last, last.Pos+1))
+	}
 	return f.listed(err, n)
 }
 
@@ -119,10 +127,12 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 	c.Kernel = &partialList
 	names, n := f.kernel.NamesIn(Ino(in.NodeId)), 0
 	given := make([]*fuse.EntryOut, 0, 256)
+	var eo *fuse.EntryOut
 	err := f.vol.ReadDirPlus(&c, Ino(in.NodeId), in.Offset, func(e *volume.DirEntry, a *volume.Attr) bool {
-		n++
-		eo := out.AddDirLookupEntry(dirEntry(e))
-		if eo == nil {
+		if n++; eo != nil {
+			setNextOffset(eo, e.Pos)
+		}
+		if eo = out.AddDirLookupEntry(dirEntry(e, e.Pos+1)); eo == nil {
 			return false
 		}
 		if e.Pos >= format.FirstReaddirPos && a != nil {
@@ -150,15 +160,19 @@ func (f *FS) listed(err error, n int) fuse.Status {
 	return f.errno(err)
 }
 
-// dirEntry describes e for the reply, into which the name is copied at once.
-func dirEntry(e *volume.DirEntry) fuse.DirEntry {
-	return fuse.DirEntry{Ino: uint64(e.Ino), Off: e.Pos + 1, Mode: uint32(e.Type) << 12, Name: shared(e.Name)}
+// dirEntry describes e for the reply, into which the name is copied at once. next is the position
+// from which a listing continues after e. See doc/semantics.md#readdir.
+func dirEntry(e *volume.DirEntry, next uint64) fuse.DirEntry {
+	return fuse.DirEntry{Ino: uint64(e.Ino), Off: next, Mode: uint32(e.Type) << 12, Name: shared(e.Name)}
 }
 
-// FsyncDir commits. It stands for syncfs, which the kernel does not hand on, so it
+// FsyncDir commits. It stands for syncfs where the kernel does not hand that on, so it
 // reports lost data of all files. For the root it also stores times of last access, which the
 // programs that sync their own directories should not wait for.
 func (f *FS) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
+	if in.FsyncFlags == wholeMount {
+		return f.syncAll(cancel, &in.InHeader)
+	}
 	if Ino(in.NodeId) == format.RootIno {
 		f.vol.StoreAtimes(&volume.Caller{Cancel: cancel})
 	}

@@ -33,6 +33,11 @@ var (
 	_ fuseconn.Deferrer = handler{}
 )
 
+// HandleRequest implements [fuseconn.Handler].
+func (h handler) HandleRequest(in, out [][]byte) (int, fuse.Status) {
+	return h.Handler.HandleRequest(translateSyncfs(in), out)
+}
+
 // Handler answers the requests of one mount: pass it to [fuseconn.Conn.Serve].
 func (f *FS) Handler() fuseconn.Handler {
 	return handler{fs: f, Files: f.files, Handler: fuse.NewProtocolServer(f, &fuse.MountOptions{

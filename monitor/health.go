@@ -52,6 +52,8 @@ type Facts struct {
 	Older      bool          // the daemon is of a release without vitals: only Vitals.Cluster is set
 	Vitals     *mount.Vitals // nil if Dead or Silent
 
+	SyncProblem string // why the call that the option durable names does not commit; else ""
+
 	ArchiveHealth *ArchiveHealth // nil if the archive was not looked at
 }
 
@@ -99,6 +101,7 @@ var Checks = []Check{
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
 	{"file_locks_local", Warning, "file locks do not hold between all mounts", fileLocksLocal},
+	{"sync_not_durable", Warning, "the call that the mount option durable names does not commit", syncNotDurable},
 	{"archive_no_agent", Warning, "no archive agent serves this mount",
 		archiveFault("archive_no_agent", "archive run")},
 	{"archive_destination_failing", Warning, "a destination of the archive cannot be used",
@@ -342,5 +345,12 @@ func mixedVersions(f *Facts, found report) {
 	} else if len(versions) > 1 {
 		found(f.command("mounts -p"), "the mounts run the versions %s: run scoutfs upgrade on the older ones, one at a time; unmount and mount again where it refuses",
 			strings.Join(slices.Sorted(maps.Keys(versions)), ", "))
+	}
+}
+
+func syncNotDurable(f *Facts, found report) {
+	if f.SyncProblem != "" {
+		found("sync "+shellQuoted(f.Dir), "%s: until the mount is made on a host that allows it, "+
+			"programs have to call fsync, as this command does", f.SyncProblem)
 	}
 }

@@ -20,7 +20,7 @@ import (
 // unusedCounters are counters of the original that have no meaning in this implementation, by
 // prefix. They exist as files and stay 0. See doc/interfaces.md#counters.
 var unusedCounters = map[string]string{
-	"alloc": "alloc_data free_data freed_fill moved_extent stale_list_block",
+	"alloc": "alloc_data free_data moved_extent stale_list_block",
 	"block_cache": "access_update alloc_failure alloc_page_order alloc_virt end_io_error isolate_removed isolate_rotate isolate_skip forget free " +
 		"free_work count_objects scan_objects",
 	"btree": "compact_values compact_values_enomem delete dirty force join insert leaf_item_hash_search lookup next prev split stale_read update " +
@@ -34,9 +34,8 @@ var unusedCounters = map[string]string{
 		"mark_dirty next page_accessed page_alloc page_clear_dirty page_compact page_free page_lru_add page_lru_remove page_mark_dirty " +
 		"page_rbtree_walk page_split pcpu_add_replaced pcpu_page_hit pcpu_page_miss pcpu_page_miss_keys read_pages_barrier read_pages_retry " +
 		"read_pages_split shrink_page shrink_page_dirty shrink_page_trylock update write_dirty",
-	"lock":       "invalidate_coverage invalidate_inode invalidate_sync shrink_request_failed",
+	"lock":       "shrink_request_failed",
 	"quota_info": "count_objects scan_objects",
-	"trans":      "commit_data_alloc_low commit_dirty_meta_full commit_fsync commit_meta_alloc_low commit_sync_fs commit_timer",
 	"wkic":       "count_objects scan_objects",
 }
 
@@ -115,6 +114,7 @@ func (m *Mount) collect(c counters) {
 	commits := metricsOf(engine, (*txn.Engine).Metrics)
 	c.add("txn_", commits)
 	c["trans_commit_written"] += uint64(commits.Commits)
+	c.add("", metricsOf(engine, (*txn.Engine).Causes))
 	c.add("btree_", metricsOf(engine, (*txn.Engine).Merges))
 	c.add("srch_", metricsOf(engine, (*txn.Engine).Srch))
 	c.add("net_", metricsOf(m.client.Load(), (*rpc.Client).Metrics))

@@ -22,6 +22,7 @@ type MountOptions struct {
 	ACL                    bool   // POSIX ACLs are on
 	DataPreallocBlocks     uint64 // 4 KiB blocks
 	DataPreallocContigOnly bool
+	Durable                string // fsync, sync or syncfs, see doc/sync.md; empty: sync where the host allows it
 	ENOSPCWaitMS           uint64
 	InoAllocPerLock        uint64
 	LockIdleCount          uint64
@@ -131,6 +132,7 @@ func OptionsHelp() string {
 	line("metadev_path=META", "metadata device; required")
 	line("acl | noacl", "POSIX ACLs (acl)")
 	line("locks=auto|cluster|local", "flock and fcntl on all mounts: if possible, always, never (auto)")
+	line("durable=fsync|sync|syncfs", "the calls that commit, up to this one; syncfs changes the mount's type (sync)")
 	line("metrics_addr=[HOST]:PORT", "serve metrics for Prometheus there")
 	for _, n := range numberOptions {
 		text := fmt.Sprintf("%s; %d to %d", n.help, n.min, n.max)
@@ -284,6 +286,12 @@ func (o *MountOptions) parseOne(tok, name, val string, hasVal, again bool) error
 			return &OptionError{Option: tok, Reason: "must be auto, cluster or local"}
 		}
 		o.Locks = val
+		return nil
+	case name == "durable":
+		if val != "fsync" && val != "sync" && val != "syncfs" {
+			return &OptionError{Option: tok, Reason: "must be fsync, sync or syncfs"}
+		}
+		o.Durable = val
 		return nil
 	case name == "metrics_addr":
 		_, port, _ := net.SplitHostPort(val)

@@ -148,3 +148,49 @@ func lockCount(t *testing.T, m *mount.Mount) int {
 	}
 	return n
 }
+
+// TestTriggersOfSmallVolumes: the triggers also fire where there is little to work on, and counters
+// show that they did.
+func TestTriggersOfSmallVolumes(t *testing.T) {
+	t.Parallel()
+	v := newVol(t, 1)
+	m := v.open(v.options(0))
+	arm := func(name string) { must(t, m.Status().Find("debugfs/trigger/"+name).Write([]byte("1"))) }
+	must(t, m.Status().Find("sysfs/srch/compact_delay_ms").Write([]byte("1000")))
+	names := []string{"alloc_fill_freed_list", "srch_compact_logs_pad_safe"}
+	for _, name := range names {
+		arm(name)
+	}
+	const logs = 4
+	for i := range logs {
+		must(t, m.Volume().Setxattr(&root, 1, fmt.Sprint("scoutfs.srch.", i), nil, 0))
+		arm("srch_force_log_rotate")
+		must(t, m.Volume().Fsync(&root, 1))
+	}
+	for _, name := range names {
+		await(t, name, func() bool {
+			b, _ := m.Status().Find("debugfs/trigger/" + name).Read()
+			return string(b) == "0\n"
+		})
+	}
+	if c := m.Counters(); c["alloc_freed_fill"] != 2 || c["trans_commit_fsync"] != logs {
+		t.Errorf("%d lists were filled, and %d calls of fsync were counted", c["alloc_freed_fill"], c["trans_commit_fsync"])
+	}
+	v.close(m)
+	v.check()
+}
+
+// TestRevocationCounters: a writer on another mount makes a mount commit and drop its items.
+func TestRevocationCounters(t *testing.T) {
+	t.Parallel()
+	v := newVol(t, 1)
+	m, other := v.open(v.options(0)), v.open(v.options(mount.NoSlot))
+	must(t, m.Volume().Setxattr(&root, 1, "user.a", nil, 0))
+	must(t, other.Volume().Setxattr(&root, 1, "user.b", nil, 0))
+	if c := m.Counters(); c["lock_invalidate_sync"]+c["trans_commit_timer"] == 0 || c["lock_invalidate_coverage"] == 0 {
+		t.Errorf("counters %v", c)
+	}
+	v.close(other)
+	v.close(m)
+	v.check()
+}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"unsafe"
 
@@ -20,6 +21,9 @@ func TestKernelLimits(t *testing.T) {
 	nodes := newCluster(t, 2)
 	for name, test := range map[string]func(t *testing.T, here, there int){
 		"syncfs": func(t *testing.T, here, _ int) {
+			if strings.Contains(nodes[0].sh("cat "+nodes[0].status("sync.json")), `"syncfs":true`) {
+				return // the kernel offers FUSE_HAS_SYNCFS
+			}
 			pid := nodes[0].pid()
 			noError(t, "stop the daemon", unix.Kill(pid, unix.SIGSTOP))
 			defer func() { noError(t, "continue the daemon", unix.Kill(pid, unix.SIGCONT)) }()

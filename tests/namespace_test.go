@@ -31,6 +31,8 @@ ln -s "$BIN" "$DIR/sbin/mount.scoutfs"
 ln -s "$BIN" "$DIR/sbin/mount.fuse.scoutfs"
 ln -s "$UMOUNT" "$DIR/sbin/umount.fuse"
 ln -s "$UMOUNT" "$DIR/sbin/umount.fuse.scoutfs"
+ln -s "$BIN" "$DIR/sbin/mount.fuseblk.scoutfs"
+ln -s "$UMOUNT" "$DIR/sbin/umount.fuseblk.scoutfs"
 for f; do ln -s "$f" "$DIR/sbin/${f##*/}"; done
 mount --bind "$DIR/sbin" "$sbin"
 umount -i -l -a -t fuse.scoutfs,fuse.scoutfs-status # these copies would keep them in use

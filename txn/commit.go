@@ -92,6 +92,7 @@ func (e *Engine) commitLoop() {
 		select {
 		case <-e.admission.kick:
 		case <-timer.C:
+			e.stats.causes.timer.Add(1)
 		case <-e.ctx.Done():
 			return
 		}

@@ -21,6 +21,7 @@ type counters struct {
 	carried              atomic.Int64
 	misses, roots, stale atomic.Int64
 	corrupt              atomic.Int64
+	causes               causes
 	failing              atomic.Bool
 	times                latency.Histogram // of commits
 

@@ -43,14 +43,18 @@ const opShare = 32
 // tight reports whether a new operation must wait for the next transaction, given the
 // number of holders.
 func (e *Engine) tight(holders int) bool {
-	s, c := &e.space, e.cache
+	s, c, n := &e.space, e.cache, &e.stats.causes
 	switch {
 	case s.spent.Load(), e.short(opShare * holders):
-		return true
+		n.metaLow.Add(1)
 	case s.dataAvail.Load() < minDataAvail && !s.dataLow.Load():
-		return true
+		n.dataLow.Add(1)
+	case c.dirtyBytes.Load() > c.budget/2 || c.dirtyNr.Load() > max(c.budget/maxFrame*3/4, 4):
+		n.dirtyFull.Add(1)
+	default:
+		return false
 	}
-	return c.dirtyBytes.Load() > c.budget/2 || c.dirtyNr.Load() > max(c.budget/maxFrame*3/4, 4)
+	return true
 }
 
 // publishLocked stores the space that is left in the atomic fields.

@@ -14,6 +14,32 @@ const (
 	mayRead  = 4
 )
 
+// Access fails with EACCES unless the mode or the ACL of an inode lets the caller read and write as
+// asked. It is for the rare open that the kernel does not check.
+func (v *Volume) Access(c *Caller, ino format.Ino, read, write bool) error {
+	o := v.start(c)
+	defer o.end()
+	lk, err := o.lockRead(ino)
+	if err != nil {
+		return err
+	}
+	st := &v.stripes[stripeOf(ino)]
+	st.RLock()
+	defer st.RUnlock()
+	s := &inodeEdit{ino: ino, lk: lk}
+	if err := o.readInode(lk, ino, &s.in); err != nil {
+		return err
+	}
+	var want uint16
+	if read {
+		want |= mayRead
+	}
+	if write {
+		want |= mayWrite
+	}
+	return o.access(s, want)
+}
+
 // access fails with EACCES unless the caller may use s.in as want says. The kernel checks this for ordinary
 // calls; those of the archive interface are ours to check. The inode's lock and mutex are held.
 func (o *op) access(s *inodeEdit, want uint16) error {
@@ -27,15 +53,15 @@ func (o *op) access(s *inodeEdit, want uint16) error {
 			return err
 		}
 	}
-	if o.granted(&s.in, a)&want != want {
+	if o.granted(&s.in, a, want)&want != want {
 		return syscall.EACCES
 	}
 	return nil
 }
 
-// granted returns the permissions that the mode, or the ACL if there is one, gives to the caller. Each
-// of several groups can grant on its own, which matters only to callers that ask for more than one bit.
-func (o *op) granted(in *format.Inode, a acl) uint16 {
+// granted returns the permissions that the mode, or the ACL if there is one, gives to the caller. Of
+// several groups, one must grant all of want.
+func (o *op) granted(in *format.Inode, a acl, want uint16) uint16 {
 	if o.c.UID == in.UID {
 		return uint16(in.Mode >> 6 & 7)
 	}
@@ -56,7 +82,9 @@ func (o *op) granted(in *format.Inode, a acl) uint16 {
 		case e.tag == aclUser && e.id == o.c.UID:
 			return e.perm & mask
 		case e.tag == aclGroupObj && o.c.in(in.GID), e.tag == aclGroup && o.c.in(e.id):
-			group, member = group|e.perm, true
+			if member = true; e.perm&want == want {
+				group = e.perm
+			}
 		case e.tag == aclOther:
 			other = e.perm
 		}

@@ -174,6 +174,7 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 // may be lost because its device could not be flushed. Each open file, which
 // c.Open names, reports the error once. ino 0 stands for all files.
 func (v *Volume) Fsync(c *Caller, ino format.Ino) error {
+	v.m.fsync.Add(1)
 	o := v.start(c)
 	defer o.end()
 	return v.engine.SyncFile(&o.wait, ino, c.Open)

@@ -214,6 +214,7 @@ func (v *Volume) dropWritten(inos []format.Ino) {
 
 // dropInodes drops attributes and pages that were cached under mode old.
 func (v *Volume) dropInodes(inos []format.Ino, old format.LockMode) {
+	v.m.revokedInodes.Add(int64(len(inos)))
 	var unknown []format.Ino
 	for _, ino := range inos {
 		if !v.dropInode(ino, old) {

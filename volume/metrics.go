@@ -17,6 +17,7 @@ type counters struct {
 	backrefRetries, inodeDeleted                     atomic.Int64
 	scans, scanAttempts, scanCached, scanEmpty       atomic.Int64
 	scanError, scanItem, scanMapSet, statfs          atomic.Int64
+	fsync, syncAll, revokedInodes                    atomic.Int64
 	totalsCopied                                     atomic.Int64
 	searches, searchEmpty, searchStale               atomic.Int64
 	searchLog, searchLogBlock                        atomic.Int64
@@ -33,6 +34,7 @@ type Metrics struct {
 	DataWriteBeginENOBUFSRetry int64
 	DirBackrefExcessiveRetries int64
 	InodeDeleted               int64
+	LockInvalidateInode        int64 // inodes that the kernel had to drop for a revocation
 	OrphanScan                 int64
 	OrphanScanAttempts         int64
 	OrphanScanCached           int64
@@ -50,6 +52,8 @@ type Metrics struct {
 	Statfs                     int64
 	TotlReadCopied             int64
 	TotlReadItem               int64
+	TransCommitFsync           int64 // calls, also those that find nothing to commit
+	TransCommitSyncFs          int64 // the same
 	WkicStale                  int64 // not in the original: reads that were repeated
 	WkicViews                  int64 // and times that the trees were looked up
 
@@ -71,6 +75,7 @@ func (v *Volume) Metrics() Metrics {
 		DataWriteBeginENOBUFSRetry: m.writeBeginRetry.Load(),
 		DirBackrefExcessiveRetries: m.backrefRetries.Load(),
 		InodeDeleted:               m.inodeDeleted.Load(),
+		LockInvalidateInode:        m.revokedInodes.Load(),
 		OrphanScan:                 m.scans.Load(),
 		OrphanScanAttempts:         m.scanAttempts.Load(),
 		OrphanScanCached:           m.scanCached.Load(),
@@ -88,6 +93,8 @@ func (v *Volume) Metrics() Metrics {
 		Statfs:                     m.statfs.Load(),
 		TotlReadCopied:             m.totalsCopied.Load(),
 		TotlReadItem:               weak.Totals,
+		TransCommitFsync:           m.fsync.Load(),
+		TransCommitSyncFs:          m.syncAll.Load(),
 		WkicStale:                  weak.Stale,
 		WkicViews:                  weak.Views,
 

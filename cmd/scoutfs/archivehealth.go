@@ -78,12 +78,16 @@ func (s *server) readArchiveHealth() (h archiveHealth) {
 
 // withArchiveHealth returns a status tree with archiveHealthFile added.
 func (s *server) withArchiveHealth(root *mount.Node) *mount.Node {
-	file := mount.JSONNode(archiveHealthFile, func() any {
+	return withSysfsFile(root, mount.JSONNode(archiveHealthFile, func() any {
 		if h, fresh := s.faults.Get(faultsAge, faultsWait, s.readArchiveHealth); fresh {
 			return h
 		}
 		return silentArchive()
-	})
+	}))
+}
+
+// withSysfsFile returns a status tree with a file added to sysfs.
+func withSysfsFile(root, file *mount.Node) *mount.Node {
 	tree := *root
 	tree.Children = func() (dirs []*mount.Node) {
 		for _, d := range root.Children() {
@@ -127,7 +131,7 @@ func lookAtArchive(runDir string, r *record) archiveHealth {
 			top = m
 		}
 	}
-	isVisible := top.Type == volumeType && (r.Dev == "" || r.Dev == top.Dev)
+	isVisible := isVolumeType(top.Type) && (r.Dev == "" || r.Dev == top.Dev)
 	if isVisible && os.Geteuid() == 0 {
 		if h := surveyArchive(r.Dir); h.HasArchive || h.Faults == nil {
 			return h

@@ -192,7 +192,7 @@ func resolveOutside(path string, dead []procfs.Mount, all []*record) (string, er
 // that was fenced removes its record, but leaves its mount.
 func unservedMounts(all []*record) []procfs.Mount {
 	return slices.DeleteFunc(mountTable("self"), func(m procfs.Mount) bool {
-		return m.Type != volumeType || slices.ContainsFunc(all, func(r *record) bool {
+		return !isVolumeType(m.Type) || slices.ContainsFunc(all, func(r *record) bool {
 			return (r.Dev == m.Dev || r.Dev == "" && r.Dir == m.Point && !r.waiting()) && r.lives() // earlier releases record no device
 		})
 	})
@@ -224,6 +224,7 @@ func askDaemon(runDir string, r *record) monitor.Facts {
 	}
 	switch {
 	case err == nil:
+		f.SyncProblem = askSyncProblem(runDir, r)
 		return f
 	case errors.Is(err, syscall.ETIMEDOUT):
 		err = fmt.Errorf("no answer within %v", statusWait)

@@ -13,10 +13,10 @@ import (
 )
 
 // isMountHelper reports whether mount(8) runs the program for the type scoutfs, or for
-// fuse.scoutfs, the type in the mount table. Without a helper of that name mount(8) would run
+// one of the types in the mount table. Without a helper of that name mount(8) would run
 // libfuse's, which cannot mount volumes.
 func isMountHelper(argv0 string) bool {
-	return slices.Contains([]string{"mount.scoutfs", "mount.fuse.scoutfs"}, filepath.Base(argv0))
+	return slices.Contains([]string{"mount.scoutfs", "mount.fuse.scoutfs", "mount.fuseblk.scoutfs"}, filepath.Base(argv0))
 }
 
 // helperArgs turns the arguments of mount(8), DATA DIR [-sfnv] [-N namespace] [-o options] [-t

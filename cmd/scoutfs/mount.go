@@ -139,7 +139,8 @@ type server struct {
 	faults sample.Value[archiveHealth]
 
 	blocks    *ublk.Server
-	detaching atomic.Int32 // commands that wait for their answer
+	served    atomic.Pointer[fuseconn.Conn] // conn, for the status tree
+	detaching atomic.Int32                  // commands that wait for their answer
 }
 
 // serveMount runs a mount's daemon. It returns after the unmount.
@@ -192,7 +193,7 @@ func serveMount(a *mountArgs, ready *readiness) error {
 	}
 	s.conn, err = fuseconn.Mount(a.dir, fuseconn.Options{
 		Source: sourceName(a.data), Flags: o.flags, FuseOptions: append(fusefs.MountOptions(), o.security...), Log: log, Transport: a.transport,
-		Buffer: block.AlignedBuf, Free: block.FreeBuf, Minor: deviceMinor(s.m.Super().Hdr.Fsid),
+		Buffer: block.AlignedBuf, Free: block.FreeBuf, Minor: deviceMinor(s.m.Super().Hdr.Fsid), Sync: syncMode(s.opts.Durable),
 	})
 	if err != nil {
 		return errors.Join(err, s.close())
@@ -233,7 +234,7 @@ func (s *server) showStatus(id string, root *mount.Node) {
 	if s.rec, err = addRecord(s.args, s.opts, id); err != nil {
 		s.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
 	}
-	status, err := s.mountStatus(id, s.withArchiveHealth(monitor.WithRequests(root, &s.stats)))
+	status, err := s.mountStatus(id, s.withSyncStatus(s.withArchiveHealth(monitor.WithRequests(root, &s.stats))))
 	if err != nil {
 		s.log.Error("cannot mount the status tree: check the run directory, then unmount and mount again", "err", err)
 		return
@@ -276,6 +277,7 @@ func (s *server) serve(ctx context.Context) error {
 	defer stopUpgrades()
 	s.startSupervisor()
 	s.startAgentUnit()
+	s.noteSyncs()
 	if !s.ready.done() {
 		return s.takeBack(served)
 	}
@@ -343,6 +345,12 @@ func (s *server) close() error {
 	defer stop()
 	notifyManager("STATUS=unmounted, committing and leaving the cluster")
 	start := time.Now()
+	if s.conn != nil {
+		go func() { // sync waits for the last commit, but not for other members to leave
+			_ = s.m.Commit(ctx) // Close reports its error
+			s.conn.EndSyncs()
+		}()
+	}
 	err := s.m.Close(ctx)
 	if err != nil {
 		return fmt.Errorf("unmount %s: %w", s.args.dir, err)

@@ -61,7 +61,7 @@ func isForUserspace(opt string) bool {
 			return true
 		}
 	}
-	shown := append(fusefs.MountOptions(), "user_id=0", "group_id=0", fmt.Sprint("max_read=", fuseconn.MaxWrite))
+	shown := append(fusefs.MountOptions(), "user_id=0", "group_id=0", "blksize=4096", fmt.Sprint("max_read=", fuseconn.MaxWrite))
 	return slices.Contains(shown, opt)
 }
 

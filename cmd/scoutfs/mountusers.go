@@ -16,10 +16,13 @@ import (
 )
 
 const (
-	volumeType   = "fuse.scoutfs"
 	namedUsers   = 5               // how many users of a mount a message names
 	findUsersFor = 2 * time.Second // limits the search for them
 )
+
+// isVolumeType reports whether a type of the mount table is that of a volume. The second one is
+// that of the option durable=syncfs.
+func isVolumeType(typ string) bool { return typ == "fuse.scoutfs" || typ == "fuseblk.scoutfs" }
 
 // mountTable is the mount table of a process, nil if it has ended.
 func mountTable(pid string) []procfs.Mount {
@@ -102,7 +105,7 @@ func findUsers(dev string, yield func(string) bool) {
 // another file system may get that number.
 func pointsOf(dev string, table []procfs.Mount) (points []string) {
 	for _, m := range table {
-		if m.Dev == dev && m.Type == volumeType {
+		if m.Dev == dev && isVolumeType(m.Type) {
 			points = append(points, m.Point)
 		}
 	}

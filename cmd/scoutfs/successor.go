@@ -110,7 +110,8 @@ func (s *server) inherit(n *succession) (err error) {
 		return fmt.Errorf("read the state of the previous program: %w", err)
 	}
 	n.state, s.opts.MetadevPath, s.ready.c = h, h.Meta, n.ended
-	if s.conn, err = fuseconn.Adopt(h.Conn, fuseconn.Options{Log: s.log, Buffer: block.AlignedBuf, Free: block.FreeBuf}); err != nil {
+	o := fuseconn.Options{Log: s.log, Sync: syncMode(s.opts.Durable), Buffer: block.AlignedBuf, Free: block.FreeBuf}
+	if s.conn, err = fuseconn.Adopt(h.Conn, o); err != nil {
 		return err
 	}
 	s.kernel.Attach(s.conn)

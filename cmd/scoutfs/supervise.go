@@ -144,7 +144,7 @@ func awaitDaemon(a *mountArgs, log *slog.Logger) error {
 
 // isDeadVolume reports whether dir has the mount of a daemon that has ended.
 func isDeadVolume(dir string) bool {
-	if fuseconn.MountType(dir) != volumeType {
+	if !isVolumeType(fuseconn.MountType(dir)) {
 		return false
 	}
 	dead, _ := fuseconn.UsableMountPoint(dir)

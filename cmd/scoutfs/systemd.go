@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/godbus/dbus/v5"
+
+	"scoutfs/fuseconn"
 )
 
 // systemd ends the processes of a login session or service with it, and at shutdown it stops all
@@ -209,7 +211,7 @@ func noteNetwork(source, dir string, log *slog.Logger) (forget func()) {
 		}
 	}
 	if successor == nil { // else the note is there
-		run("/bin/mount", "-i", "--fake", "--no-canonicalize", "-t", "fuse.scoutfs", "-o", "_netdev", source, dir)
+		run("/bin/mount", "-i", "--fake", "--no-canonicalize", "-t", fuseconn.MountType(dir), "-o", "_netdev", source, dir)
 	}
 	return func() { run("/bin/umount", "-i", "--fake", "--no-canonicalize", dir) }
 }

@@ -65,10 +65,10 @@ state the mount is in.`,
 
 // unmount unmounts the volume that is mounted on dir.
 func unmount(runDir, dir string, force, lazy bool) error {
-	switch typ := fuseconn.MountType(dir); typ {
-	case "fuse.scoutfs":
+	switch typ := fuseconn.MountType(dir); {
+	case isVolumeType(typ):
 		return fuseconn.Unmount(dir, force, lazy)
-	case "":
+	case typ == "":
 		return fmt.Errorf("nothing is mounted on %s: %w%s", dir, syscall.EINVAL, livingMounts(runDir, func(r *record) bool { return r.Dir == dir }))
 	default:
 		return fmt.Errorf("%s is a mount of type %s, not a volume; umount is for that: %w", dir, typ, syscall.EINVAL)
@@ -233,7 +233,7 @@ func forceUmount(runDir, dir string) error {
 // detach removes the mount that a forced unmount has left. It leaves other file systems alone.
 func (r *record) detach() error {
 	typ := fuseconn.MountType(r.Dir)
-	if typ == volumeType {
+	if isVolumeType(typ) {
 		return fuseconn.Unmount(r.Dir, true, true)
 	}
 	if slices.Contains(pointsOf(r.Dev, mountTable("self")), r.Dir) {
@@ -245,7 +245,7 @@ func (r *record) detach() error {
 // forceOff ends the daemon's connection to the kernel, and unmounts unless another file system
 // has the directory.
 func (s *server) forceOff() error {
-	if fuseconn.MountType(s.args.dir) != volumeType {
+	if !isVolumeType(fuseconn.MountType(s.args.dir)) {
 		return s.conn.Abort()
 	}
 	return s.conn.Unmount(true, true)

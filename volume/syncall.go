@@ -1,0 +1,65 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"syscall"
+
+	"scoutfs/format"
+)
+
+// noFile is the number of no inode, so no commit has lost its data.
+const noFile format.Ino = math.MaxUint64
+
+// SyncAll is sync(2) and syncfs(2): it commits all changes, including what programs have stored
+// through mappings of the files for which mayBeMapped is true. Data that an earlier commit has lost
+// is reported only once, so a caller that cannot pass the error on sets reportLost to false.
+func (v *Volume) SyncAll(c *Caller, mayBeMapped func(format.Ino) bool, reportLost bool) error {
+	v.m.syncAll.Add(1)
+	v.StoreAtimes(&Caller{Cancel: c.Cancel})
+	o := v.start(c)
+	defer o.end()
+	if err := v.writeMappedPages(&o.wait, mayBeMapped); err != nil {
+		return err
+	}
+	if reportLost {
+		return v.engine.SyncFile(&o.wait, 0, 0)
+	}
+	return v.engine.SyncFile(&o.wait, noFile, 0)
+}
+
+// writeMappedPages makes the kernel hand dirty pages over. It has at most begun to write them back,
+// and the only way to wait for them is to drop them. Pages that wait for free space go on waiting.
+func (v *Volume) writeMappedPages(ctx context.Context, mayBeMapped func(format.Ino) bool) error {
+	inos := slices.DeleteFunc(v.writers.list(), func(ino format.Ino) bool { return !mayBeMapped(ino) })
+	if v.kernel == nil || len(inos) == 0 {
+		return nil
+	}
+	done := make(chan struct{})
+	go func() { // a notification cannot be interrupted
+		defer close(done)
+		v.dropWritten(inos)
+		v.syncPages(inos)
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return syscall.EINTR
+	}
+}
+
+// list returns the inodes that have a writable handle.
+func (w *writers) list() (inos []format.Ino) {
+	for i := range w.shards {
+		s := &w.shards[i]
+		s.mu.Lock()
+		inos = slices.AppendSeq(inos, maps.Keys(s.n))
+		s.mu.Unlock()
+	}
+	return inos
+}
