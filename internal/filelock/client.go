@@ -73,7 +73,6 @@ func (c *Client) unlock() {
 		c.inbox[i]()
 	}
 	c.inbox = nil
-	c.inUse.Store(int32(len(c.files)))
 	c.mu.Unlock()
 }
 
@@ -207,6 +206,7 @@ func (c *Client) replace(ino format.Ino, owner Owner, h *holder, edit func(spans
 	if len(c.files[ino]) == 0 {
 		delete(c.files, ino)
 	}
+	c.inUse.Store(int32(len(c.files))) // before the call ends: its program may close the file at once
 }
 
 func (c *Client) charge(uid uint32, n int) {

@@ -77,6 +77,17 @@ func TestCloseWithoutLocksAllocatesNothing(t *testing.T) {
 	}
 }
 
+// A close that follows a grant at once must not take the mount for one without locks.
+func TestLockCountsBeforeItsCallEnds(t *testing.T) {
+	w := newWorld(t, 1, false)
+	a, files := w.mounts[0], int32(0)
+	k := a.Set(flock(1, Exclusive))
+	k.Then(func() { files = a.inUse.Load() })
+	if w.want(k, nil); files != 1 {
+		t.Errorf("%d files have locks", files)
+	}
+}
+
 func TestInterrupt(t *testing.T) {
 	twoMounts(t, func(w *world, a, b *testMount) {
 		w.want(a.Set(whole(1, Exclusive)), nil)
