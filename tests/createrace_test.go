@@ -5,6 +5,7 @@
 package tests
 
 import (
+	"bytes"
 	"os"
 	"runtime"
 	"strings"
@@ -35,7 +36,10 @@ func TestCreateMeetsOtherMount(t *testing.T) {
 		{"directory", "mkdir new", unix.O_RDONLY, unix.EISDIR, ""},
 	} {
 		there.sh("chmod 777 .; " + c.make)
-		err := openWhileRenamed(t, here, there, c.name, c.flags)
+		raced, err := openWhileRenamed(t, here, there, c.name, c.flags)
+		for ; !raced; raced, err = openWhileRenamed(t, here, there, c.name, c.flags) {
+			noError(t, "remove", os.Remove(there.on(c.name)))
+		}
 		left, _ := os.ReadFile(there.on(c.name))
 		if err != c.want || string(left) != c.left {
 			t.Errorf("%s: open returns %v and leaves %q, want %v and %q", c.name, err, left, c.want, c.left)
@@ -44,29 +48,50 @@ func TestCreateMeetsOtherMount(t *testing.T) {
 }
 
 // openWhileRenamed opens a name with O_CREAT as an ordinary user. The kernel believes that the name
-// is missing, but the leader's mount gets the lock first, and renames "new" to it.
-func openWhileRenamed(t *testing.T, here, leader *volume, name string, flags int) error {
-	_, err := os.Stat(here.on(name))
-	wantErr(t, "stat", err, unix.ENOENT)
-	pid, asked := here.pid(), leader.counters("lock_wait")[0]
+// is missing, but the leader's mount gets the lock first, and renames "new" to it. raced is false
+// if the open has overtaken the rename.
+func openWhileRenamed(t *testing.T, here, leader *volume, name string, flags int) (raced bool, err error) {
+	looked := make(chan error)
+	goAsUser(func() { // the kernel then has all that it needs before the create, including ACLs
+		_ = unix.Stat(here.on(name), new(unix.Stat_t))
+		looked <- unix.Stat(here.on(name), new(unix.Stat_t))
+	})
+	wantErr(t, "stat", <-looked, unix.ENOENT)
+	pid, waits := here.pid(), leader.status("counters/lock_wait")
+	asked, err := os.ReadFile(waits)
+	noError(t, "counter", err)
 	noError(t, "stop", unix.Kill(pid, unix.SIGSTOP))
 	noError(t, "stop", until(func() bool { return isStopped(pid) }))
 	renamed, opened, thread := make(chan error, 1), make(chan error, 1), make(chan int, 1)
-	go func() { renamed <- unix.Rename(leader.on("new"), leader.on(name)) }()
-	noError(t, "rename waits", until(func() bool { return leader.counters("lock_wait")[0] > asked || len(renamed) > 0 }))
 	go func() {
-		runtime.LockOSThread() // so the thread exits with its ids
-		_, _ = unix.SetfsuidRetUid(1234)
+		renamed <- unix.Renameat2(0, leader.on("new"), 0, leader.on(name), unix.RENAME_NOREPLACE)
+	}()
+	noError(t, "rename waits", until(func() bool {
+		now, _ := os.ReadFile(waits)
+		return !bytes.Equal(now, asked) || len(renamed) > 0
+	}))
+	goAsUser(func() {
 		thread <- unix.Gettid()
 		fd, err := unix.Open(here.on(name), flags|unix.O_CREAT|unix.O_CLOEXEC, 0o666)
 		if err == nil {
 			unix.Close(fd)
 		}
 		opened <- err
-	}()
+	})
 	tid := <-thread
 	noError(t, "open waits", until(func() bool { return waitsIn(tid, unix.SYS_OPENAT) }))
 	noError(t, "continue", unix.Kill(pid, unix.SIGCONT))
-	noError(t, "rename", <-renamed)
-	return <-opened
+	if err = <-renamed; err != unix.EEXIST {
+		noError(t, "rename", err)
+	}
+	return err != unix.EEXIST, <-opened
+}
+
+// goAsUser runs fn on a thread that uses files as an ordinary user, and exits afterwards.
+func goAsUser(fn func()) {
+	go func() {
+		runtime.LockOSThread()
+		_ = unix.Setfsuid(1234) // the call reports no failure
+		fn()
+	}()
 }
