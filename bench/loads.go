@@ -62,7 +62,7 @@ func (l *loads) quiesce(ctx context.Context, root string) error {
 	return err
 }
 
-// syncAll makes a whole file system durable. syncfs does not reach a FUSE server, the fsync does.
+// syncAll makes a whole file system durable. syncfs may not reach a FUSE server, the fsync does.
 func syncAll(root string) error {
 	return withFile(root, unix.O_RDONLY, func(fd int) error { return errors.Join(unix.Syncfs(fd), unix.Fsync(fd)) })
 }

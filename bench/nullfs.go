@@ -210,8 +210,8 @@ func nullOpenFlags(flags uint32) uint32 {
 // Release closes a file.
 func (n *NullFS) Release(<-chan struct{}, *fuse.ReleaseIn) {}
 
-// Flush does nothing; its answer makes the kernel ask no more.
-func (n *NullFS) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.ENOSYS }
+// Flush does nothing. The real file system needs this request for file locks.
+func (n *NullFS) Flush(<-chan struct{}, *fuse.FlushIn) fuse.Status { return fuse.OK }
 
 // Fsync does nothing.
 func (n *NullFS) Fsync(<-chan struct{}, *fuse.FsyncIn) fuse.Status { return fuse.OK }

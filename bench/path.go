@@ -74,7 +74,7 @@ func (p *pathJob) data() bool {
 }
 
 // dropNameCaches makes the kernel drop all names and inodes that it can, also those of other file systems.
-// It syncs only that of dir, since any other one may hang.
+// It cleans only those of dir first: sync(2) would commit all volumes of the host, and wait for them.
 func dropNameCaches(dir string) error {
 	if err := withFile(dir, unix.O_RDONLY, unix.Syncfs); err != nil {
 		return err
