@@ -40,7 +40,7 @@ var longTests = []string{"TestHosts", "TestDifferential", "TestFenceByAgent", "T
 
 // hostTests depend on state of the kernel that no namespace separates. They run one at a time,
 // after all others.
-var hostTests = []string{"TestSync", "TestSyncOnHungDevice", "TestDeviceNumber"}
+var hostTests = []string{"TestSync", "TestSyncBesideRelease", "TestSyncOnHungDevice", "TestDeviceNumber"}
 
 // runIsolated runs the tests that the flags select, prints the output of each when it has
 // finished, and reports whether all have passed. The tests get directories in dir.

@@ -164,6 +164,31 @@ func TestSync(t *testing.T) {
 	v.mount()
 }
 
+// TestSyncBesideRelease: the last release leaves no relay that sync would wait for, and the next
+// upgrade makes a new one. That also covers mappings of files that the release has opened.
+func TestSyncBesideRelease(t *testing.T) {
+	old, v := releaseProgram(t), newVolume(t)
+	if out, err := command(limit, old, v.mountArgs()...); err != nil {
+		t.Fatalf("mount: %v\n%s", err, out)
+	}
+	upgrade := func(program string) {
+		if out, err := v.upgrade("--program", program); err != nil {
+			t.Fatalf("upgrade to %s: %v %s", program, err, out)
+		}
+	}
+	upgrade(bin)
+	if !v.wantSyncStatus(`"sync":true`) {
+		return
+	}
+	upgrade(old)
+	v.sh("sync")
+	survives(t, func() {
+		upgrade(bin)
+		v.sh("touch after; sync")
+	}, v)
+	v.sh("test -e after")
+}
+
 type syncProcess struct {
 	*os.Process
 	ended <-chan error
