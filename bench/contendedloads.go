@@ -101,6 +101,31 @@ func createInOrder(c *contention, undo *cleanups, mounts int) ([]program, error)
 	return []program{{call: func(n int) error { return all[n%mounts].call(n) }}}, err
 }
 
+// createAfterPolling is createInOrder for mounts that learn of the last file only by asking for it
+// again and again.
+func createAfterPolling(c *contention, undo *cleanups, mounts int) (programs []program, err error) {
+	dirs, err := c.newDirs(mounts, true)
+	if err != nil {
+		return nil, err
+	}
+	for i, dir := range dirs {
+		var end time.Time // after which the mount before makes no more files
+		programs = append(programs, program{call: func(n int) error {
+			if n == 0 {
+				end = time.Now().Add(c.runtime)
+			}
+			n = n*mounts + i
+			for n > 0 && statAt(unix.AT_FDCWD, filepath.Join(dir, fmt.Sprint(n-1))) == unix.ENOENT {
+				if time.Now().After(end) {
+					return nil
+				}
+			}
+			return createAt(nil)(unix.AT_FDCWD, filepath.Join(dir, fmt.Sprint(n)))
+		}})
+	}
+	return programs, nil
+}
+
 // createAndList has the first mount create files, and the others list them again and again.
 func createAndList(c *contention, undo *cleanups, mounts int) ([]program, error) {
 	programs, err := createTogether(c, undo, mounts)

@@ -33,7 +33,8 @@ var contentionRows = []struct {
 	{"shared", pattern{"create files in one directory", 0.4, true, createTogether}.measure},
 	{"ls", pattern{"one creates files while the others run `ls -l` there", 0.4, true, createAndList}.measure},
 	{"direct", pattern{"write directly to separate parts of one file", 0.8, false, writeParts}.measure},
-	{"answers", (*contention).answers},
+	{"answers", answers{"wait for each other, one create at a time", createInOrder}.measure},
+	{"polls", answers{"poll for each other's file, one create at a time", createAfterPolling}.measure},
 	{"elsewhere", (*contention).elsewhere},
 	{"agent", (*contention).agent},
 }
@@ -181,16 +182,21 @@ func (c *contention) untar(ctx context.Context, mounts int) error {
 	return err
 }
 
-// answers measures what turns cost mounts that gain nothing by them.
-func (c *contention) answers(ctx context.Context, mounts int) error {
-	with := c.run(mounts, createInOrder)
+// answers is a load that gains nothing by turns. Its rate is compared with that without them.
+type answers struct {
+	what    string
+	prepare preparation
+}
+
+func (a answers) measure(c *contention, ctx context.Context, mounts int) error {
+	with := c.run(mounts, a.prepare)
 	without := func(ctx context.Context) (s sample, err error) {
 		return s, withOption(c.mounts, "lock_turn_ms", "0", func() error {
 			s, err = with(ctx)
 			return err
 		})
 	}
-	what := fmt.Sprintf("%d mounts: answer each other, one create at a time", mounts)
+	what := fmt.Sprintf("%d mounts: %s", mounts, a.what)
 	s, err := c.interleave(ctx, what, 1, with, without)
 	if err == nil {
 		c.rateRow(what, "the rate with `lock_turn_ms=0`", 0.85, s[0], s[1])

@@ -23,6 +23,7 @@ type Lock struct {
 	next       atomic.Pointer[Lock] // in the client's index
 	state      atomic.Uint64        // a word
 	acquired   atomic.Uint64        // how often it was acquired
+	watched    atomic.Bool          // an invalidation waits for the turn
 	writeSeq   atomic.Uint64
 	refreshGen atomic.Uint64
 	lastDirty  atomic.Uint64 // greatest transaction seq that dirtied under it

@@ -3,14 +3,16 @@
 package lock
 
 import (
+	"hash/maphash"
 	"sync/atomic"
 	"time"
+
+	"scoutfs/format"
 )
 
 const (
-	// quietTime is the shortest pause of the users after which a turn ends. Users that have been
-	// busy for longer may pause for a quarter of that time, and for maxQuietTime at most, because
-	// a busy host takes the processor away from a program now and then.
+	// quietTime is the shortest pause of the users after which a turn ends. A busy host takes the
+	// processor away from a program now and then, so they may earn a pause of up to maxQuietTime.
 	quietTime    = time.Millisecond
 	maxQuietTime = 8 * time.Millisecond
 
@@ -18,20 +20,24 @@ const (
 	// turn may differ from [ClientOptions.Turn], in both directions.
 	turnFactor = 10
 
-	// maxSkipShift bounds the grants without a turn after futile ones, as a power of two.
+	// maxSkipShift bounds how often a [bet] is skipped, as a power of two.
 	maxSkipShift = 6
 )
 
 // turn is the time after a grant in which an invalidation waits while the mount keeps using the
-// lock. The zero value is no turn. See doc/locking.md#turns.
+// lock for new work. The zero value is no turn. See doc/locking.md#turns.
 type turn struct {
 	began, ends time.Time
+	patient     bool // the users may pause for maxQuietTime from the beginning
 
 	// The rest is set while an invalidation waits.
-	timer  *time.Timer
-	seen   uint64    // Lock.acquired at the last look
-	busy   time.Time // when the lock was last seen in use
-	useful bool      // a new user has entered meanwhile
+	timer    *time.Timer
+	reads    map[uint64]struct{} // hashes of what users have read
+	repeats  uint64              // users that have read something again
+	acquired uint64              // Lock.acquired at the last look
+	work     uint64              // the greatest value of Lock.acquired minus repeats
+	busy     time.Time           // when work was last seen
+	useful   bool                // there was new work
 }
 
 // turns decides how long turns are.
@@ -41,33 +47,54 @@ type turns struct {
 	// written, and a longer turn would only make them slower.
 	handover atomic.Int64
 
-	// outcomes are shared by locks; a wrong one only costs time.
-	outcomes [1 << predictorBits]outcome
+	// histories are shared by locks; a wrong one only costs time.
+	histories [1 << predictorBits]history
 }
 
-// outcome is how the last turns of a lock went. Mounts that wait for each other gain nothing by
-// turns, and would lose quietTime in each.
-type outcome struct {
-	futile atomic.Int32 // turns in a row in which no new user entered
-	skip   atomic.Int32 // grants that get no turn
+// history is how the last turns of a lock went. Mounts that wait for each other gain nothing by a
+// turn, and would lose the pause at its end each time.
+type history struct {
+	turn     bet         // that new work comes within quietTime
+	patience bet         // that new work comes after a longer pause
+	wanted   atomic.Bool // a user came during the last revocation
 }
 
-func (ts *turns) outcomeOf(lk *Lock) *outcome {
-	return &ts.outcomes[(lk.r.nr^lk.r.kind<<48)*0x9e3779b97f4a7c15>>(64-predictorBits)]
+// bet is a wait that may be in vain. From the second loss in a row, it is skipped ever more often.
+type bet struct {
+	losses atomic.Int32
+	skip   atomic.Int32
 }
 
-// wanted notes that the mount has work for the lock while another mount waits for it.
-func (o *outcome) wanted() {
-	o.futile.Store(0)
-	o.skip.Store(0)
-}
-
-// unwanted notes a futile turn. From the second in a row, ever more grants get none.
-func (o *outcome) unwanted() {
-	if n := o.futile.Load(); n > 0 {
-		o.skip.Store(1 << n)
+func (b *bet) take() bool {
+	if b.skip.Load() <= 0 {
+		return true
 	}
-	o.futile.Store(min(o.futile.Load()+1, maxSkipShift))
+	b.skip.Add(-1)
+	return false
+}
+
+func (b *bet) won() {
+	b.losses.Store(0)
+	b.skip.Store(0)
+}
+
+func (b *bet) lost() {
+	n := b.losses.Load()
+	if n > 0 {
+		b.skip.Store(1 << n)
+	}
+	b.losses.Store(min(n+1, maxSkipShift))
+}
+
+func (ts *turns) historyOf(lk *Lock) *history {
+	return &ts.histories[(lk.r.nr^lk.r.kind<<48)*0x9e3779b97f4a7c15>>(64-predictorBits)]
+}
+
+// noteWanted notes that the mount had more work for a lock that is being revoked.
+func (ts *turns) noteWanted(lk *Lock) {
+	h := ts.historyOf(lk)
+	h.turn.won()
+	h.wanted.Store(true)
 }
 
 // length returns the length of a turn for which the mount has waited so long. A long wait shows
@@ -88,27 +115,48 @@ func (ts *turns) noteHandover(d time.Duration) {
 	}
 }
 
+var readSeed = maphash.MakeSeed()
+
+// NoteRead says what a user reads, at most once for each use: an inode, and a name or a position in
+// it. To read something again is no work for which the mount keeps the lock. A program that does so
+// probably waits for a change, which another mount can only make with this lock.
+func (l *Lock) NoteRead(ino format.Ino, name string, pos uint64) {
+	if l.watched.Load() {
+		l.noteRead(maphash.String(readSeed, name) ^ maphash.Comparable(readSeed, [2]uint64{uint64(ino), pos}))
+	}
+}
+
+func (l *Lock) noteRead(hash uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, again := l.turn.reads[hash]; again {
+		l.turn.repeats++
+	} else if l.turn.reads != nil {
+		l.turn.reads[hash] = struct{}{}
+	}
+}
+
 // beginTurnLocked starts a turn for a grant that the mount has asked for.
 func (c *Client) beginTurnLocked(lk *Lock) {
 	if len(lk.invs) > 0 { // of an earlier server
 		return
 	}
 	lk.stopTurnLocked()
-	longest := c.o.Turn()
-	if longest <= 0 || lk.asked.IsZero() {
-		return
-	}
-	if o := c.turns.outcomeOf(lk); o.skip.Load() > 0 {
-		o.skip.Add(-1)
+	longest, h := c.o.Turn(), c.turns.historyOf(lk)
+	if longest <= 0 || lk.asked.IsZero() || !h.turn.take() {
 		return
 	}
 	now := time.Now()
-	lk.turn = turn{began: now, ends: now.Add(c.turns.length(longest, now.Sub(lk.asked)))}
+	lk.turn = turn{
+		began: now, ends: now.Add(c.turns.length(longest, now.Sub(lk.asked))),
+		patient: h.wanted.Swap(false) && h.patience.take(),
+	}
 }
 
 func (l *Lock) stopTurnLocked() {
 	if l.turn.timer != nil {
 		l.turn.timer.Stop()
+		l.watched.Store(false)
 	}
 	l.turn = turn{}
 }
@@ -121,14 +169,19 @@ func (c *Client) keepsLocked(lk *Lock) bool {
 		return false
 	}
 	now := time.Now()
-	if lk.request || c.down.Load() || !now.Before(t.ends) {
-		lk.fullTurn = t.useful && !now.Before(t.ends) && lk.lastDirty.Load() > lk.cleanSeq
+	if isOver := !now.Before(t.ends); isOver || lk.request || c.down.Load() {
+		if isOver && t.useful {
+			lk.fullTurn = lk.lastDirty.Load() > lk.cleanSeq
+			c.turns.historyOf(lk).patience.won()
+		}
 		lk.stopTurnLocked()
 		return false
 	}
 	if t.timer == nil {
 		c.count.turns.Add(1)
-		t.seen, t.busy = lk.acquired.Load(), now
+		t.acquired, t.busy, t.reads = lk.acquired.Load(), now, map[uint64]struct{}{}
+		t.work = t.acquired
+		lk.watched.Store(true)
 		t.timer = time.AfterFunc(min(quietTime, t.ends.Sub(now)), func() {
 			c.with(lk, func(a *actions) { c.watchTurnLocked(lk, a) })
 		})
@@ -142,11 +195,31 @@ func (c *Client) watchTurnLocked(lk *Lock, a *actions) {
 	if t.timer == nil { // the turn has ended meanwhile
 		return
 	}
-	now, o := time.Now(), c.turns.outcomeOf(lk)
-	if n := lk.acquired.Load(); n != t.seen {
-		t.seen, t.busy, t.useful = n, now, true
-		o.wanted()
-	} else if !word(lk.state.Load()).idle() {
+	now, h := time.Now(), c.turns.historyOf(lk)
+	t.look(lk.acquired.Load(), !word(lk.state.Load()).idle(), now)
+	if t.useful {
+		h.turn.won()
+	}
+	if now.Sub(t.busy) < t.pause() {
+		t.timer.Reset(min(quietTime, t.ends.Sub(now)))
+	} else {
+		if !t.useful {
+			h.turn.lost()
+		}
+		if t.patient {
+			h.patience.lost()
+		}
+		lk.stopTurnLocked()
+	}
+	c.advanceLocked(lk, a)
+}
+
+// look notes what the users have done since the last look.
+func (t *turn) look(acquired uint64, inUse bool, now time.Time) {
+	switch work := acquired - t.repeats; {
+	case work > t.work:
+		t.work, t.busy, t.useful = work, now, true
+	case inUse && acquired == t.acquired: // a long call
 		t.busy = now
 		if !t.useful {
 			// The first call reads the items again, from the log trees of all mounts. That belongs
@@ -154,17 +227,16 @@ func (c *Client) watchTurnLocked(lk *Lock, a *actions) {
 			t.began, t.ends = now, now.Add(t.ends.Sub(t.began))
 		}
 	}
-	patience := quietTime
-	if t.useful {
-		patience = min(max(t.busy.Sub(t.began)/4, quietTime), maxQuietTime)
+	t.acquired = acquired
+}
+
+// pause is how long the users may pause: a quarter of the time for which they were busy.
+func (t *turn) pause() time.Duration {
+	switch {
+	case t.patient:
+		return maxQuietTime
+	case t.useful:
+		return min(max(t.busy.Sub(t.began)/4, quietTime), maxQuietTime)
 	}
-	if now.Sub(t.busy) < patience {
-		t.timer.Reset(min(quietTime, t.ends.Sub(now)))
-	} else {
-		if !t.useful {
-			o.unwanted()
-		}
-		lk.stopTurnLocked()
-	}
-	c.advanceLocked(lk, a)
+	return quietTime
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -88,6 +89,20 @@ func (r *ring) call(mount int, mode format.LockMode) time.Duration {
 	return waited
 }
 
+// read has mount 0 read so many things in a circle.
+func (r *ring) read(last time.Duration, things uint64) {
+	for i, end := uint64(0), time.Now().Add(last); time.Now().Before(end); i++ {
+		lk, err := r.mounts[0].Acquire(context.Background(), group(1), read)
+		if err != nil {
+			r.t.Error(err)
+			return
+		}
+		lk.NoteRead(1024, "name", i%things)
+		r.mounts[0].Release(lk, read, 0)
+		time.Sleep(callTime)
+	}
+}
+
 // callTime is how often a busy mount uses the lock.
 const callTime = 200*time.Microsecond + 13
 
@@ -98,13 +113,13 @@ type outcome struct {
 	Longest          time.Duration // wait, in whole milliseconds
 }
 
-func (r *ring) contend(last time.Duration) (o outcome) {
+func (r *ring) contend(last, pause time.Duration) (o outcome) {
 	calls, longest := make([]int, len(r.mounts)), make([]time.Duration, len(r.mounts))
 	end := time.Now().Add(last)
 	var wg sync.WaitGroup
 	for i := range r.mounts {
 		wg.Go(func() {
-			for time.Sleep(time.Duration(i) * 1009); time.Now().Before(end); time.Sleep(callTime) {
+			for time.Sleep(time.Duration(i) * 1009); time.Now().Before(end); time.Sleep(pause) {
 				longest[i] = max(longest[i], r.call(i, write))
 				calls[i]++
 			}
@@ -141,7 +156,7 @@ func TestTurnsOfManyMounts(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("mounts=%d/turn=%v/handover=%v", tc.mounts, tc.turn, tc.handover), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				if got := newRing(t, tc.mounts, tc.turn, tc.handover+3).contend(2 * time.Second); got != tc.want {
+				if got := newRing(t, tc.mounts, tc.turn, tc.handover+3).contend(2*time.Second, callTime); got != tc.want {
 					t.Errorf("got %+v, want %+v", got, tc.want)
 				}
 			})
@@ -171,6 +186,8 @@ func TestEndOfTurn(t *testing.T) {
 			r.mounts[0].Release(lk, read, 0)
 			busy(r, time.Second)
 		}, 399 * time.Millisecond},
+		{"reads new things", func(r *ring) { r.read(time.Second, 1<<30) }, testTurn},
+		{"reads the same 20 things again and again", func(r *ring) { r.read(time.Second, 20) }, 7 * time.Millisecond},
 		{"needs W after 10 ms", func(r *ring) { busy(r, 10*time.Millisecond); r.call(0, write) }, 10 * time.Millisecond},
 		{"shuts down after 10 ms", func(r *ring) { busy(r, 10*time.Millisecond); r.mounts[0].Shutdown() }, 10 * time.Millisecond},
 	} {
@@ -216,6 +233,42 @@ func TestFutileTurns(t *testing.T) {
 		}
 		equal(t, "turns in 1000 calls", r.mounts[0].Metrics().Turn, 21)
 		r.handovers = 0
-		equal(t, "handovers of busy mounts in a second", r.contend(time.Second).Handovers, 18)
+		equal(t, "handovers of busy mounts in a second", r.contend(time.Second, callTime).Handovers, 18)
+	})
+}
+
+// Programs on a busy host pause for longer than quietTurn. They get whole turns all the same, once
+// they have come back during a revocation.
+func TestPatientTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRing(t, 2, testTurn, 5*time.Millisecond+3)
+		equal(t, "handovers in a second", r.contend(time.Second, 3*time.Millisecond+13).Handovers, 17)
+	})
+}
+
+// Mounts that ask once for each other's answer during a revocation, and then find it in the kernel's
+// cache, soon get almost no long pauses.
+func TestFutilePatience(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const handover = 5*time.Millisecond + 3
+		r := newRing(t, 2, testTurn, handover)
+		var long atomic.Int32
+		var wg sync.WaitGroup
+		end := time.Now().Add(5 * time.Second)
+		for i, cl := range r.mounts {
+			wg.Go(func() {
+				for time.Sleep(time.Duration(i) * 1009); time.Now().Before(end); {
+					revoked := cl.Metrics().InvalidateWork
+					if r.call(i, write) > 3*handover {
+						long.Add(1)
+					}
+					for cl.Metrics().InvalidateWork == revoked && time.Now().Before(end) {
+						time.Sleep(5 * callTime)
+					}
+				}
+			})
+		}
+		wg.Wait()
+		equal(t, "long waits and handovers", []int{int(long.Load()), r.handovers}, []int{22, 783})
 	})
 }

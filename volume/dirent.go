@@ -125,6 +125,7 @@ func (o *op) resolve(dir format.Ino, name string) (format.Ino, error) {
 	if err != nil {
 		return 0, err
 	}
+	lk.NoteRead(dir, name, 0)
 	st := &o.v.stripes[stripeOf(dir)]
 	st.RLock()
 	d, err := o.findName(lk, dir, name)

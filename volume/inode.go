@@ -149,6 +149,7 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 	if err != nil {
 		return a, err
 	}
+	lk.NoteRead(ino, "", 0)
 	if o.kernel.SizeReply && v.refs.hasStaleSize(ino) {
 		o.refreshSize(lk, ino)
 	}

@@ -64,6 +64,7 @@ func (v *Volume) Lookup(c *Caller, dir format.Ino, name string) (a Attr, err err
 func (o *op) take(ino format.Ino, a *Attr) error {
 	lk, err := o.lockRead(ino)
 	if err == nil {
+		lk.NoteRead(ino, "", 0)
 		err = o.takeLocked(lk, ino, a)
 		o.releaseFrom(o.nlocks - 1)
 	}
@@ -196,6 +197,7 @@ func (o *op) takeAll(b *batch, part []entry) (n int, err error) {
 				return n, err
 			}
 			locked = group(e.ino)
+			lk.NoteRead(e.ino, "", 0)
 		}
 		if err := o.takeLocked(lk, e.ino, &b.attrs[n]); err != nil {
 			b.attrs[n].Ino = 0
@@ -266,6 +268,7 @@ func (o *op) collect(b *batch, dir format.Ino, pos uint64) (next uint64, done bo
 		return 0, false, err
 	}
 	defer o.releaseFrom(o.nlocks - 1)
+	lk.NoteRead(dir, "", pos+1)
 	st := &o.v.stripes[stripeOf(dir)]
 	st.RLock()
 	defer st.RUnlock()

@@ -51,6 +51,7 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	lk.NoteRead(ino, "", off+1)
 	defer o.releaseFrom(o.nlocks - 1)
 	st := &o.v.stripes[stripeOf(ino)]
 	st.RLock()

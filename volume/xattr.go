@@ -104,6 +104,7 @@ func (v *Volume) Getxattr(c *Caller, ino format.Ino, name string, buf []byte) (i
 	if err != nil {
 		return 0, err
 	}
+	lk.NoteRead(ino, name, 1)
 	st := &v.stripes[stripeOf(ino)]
 	st.RLock()
 	defer st.RUnlock()
