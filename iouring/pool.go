@@ -202,8 +202,12 @@ func (p *Pool) AddBuffer(mem []byte) error {
 		return err
 	}
 	p.slabs = append(p.slabs, mem)
+	// A lent ring may be blocked in a device that hangs. A change of its tables would wait for that
+	// device, and so would all users of the pool.
 	for _, r := range p.rings {
-		p.setBuffersLocked(r)
+		if r.behind = !slices.Contains(p.idle, r); !r.behind {
+			p.setBuffersLocked(r)
+		}
 	}
 	ranges := append(slices.Clone(*p.bufs.Load()), bufRange{address(mem), address(mem) + uintptr(len(mem)), len(p.slabs) - 1})
 	slices.SortFunc(ranges, func(x, y bufRange) int {
@@ -351,6 +355,10 @@ func (p *Pool) giveBack(r *ring) {
 		p.rings = slices.DeleteFunc(p.rings, func(x *ring) bool { return x == r })
 		r.close()
 	} else {
+		if r.behind {
+			r.behind = false
+			p.setBuffersLocked(r)
+		}
 		p.idle = append(p.idle, r)
 	}
 	p.freed.Signal()

@@ -323,3 +323,24 @@ func TestSignalsWhileWorkersStart(t *testing.T) {
 		}
 	}
 }
+
+// A ring that is lent may be blocked in a device, so it gets new buffers only when it is back.
+func TestLentRingIsLeftAlone(t *testing.T) {
+	p, f, buf := hookedFile(t, nil)
+	r := p.borrow(false)
+	before := r.nbufs.Load()
+	mem, err := unix.Mmap(-1, 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = unix.Munmap(mem) }()
+	err = p.AddBuffer(mem) // fails if no more memory may be pinned
+	if n := r.nbufs.Load(); n != before {
+		t.Errorf("the lent ring has %d buffers, and had %d", n, before)
+	}
+	p.giveBack(r)
+	if n := int(r.nbufs.Load()); err == nil && p.master != nil && n != len(p.slabs) {
+		t.Errorf("the returned ring has %d of %d buffers", n, len(p.slabs))
+	}
+	transfer(t, f, buf)
+}
