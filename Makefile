@@ -114,6 +114,7 @@ bucket: ## archives in a bucket of a real S3 server on loopback: the module prox
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
 	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/sim -run '^TestCluster$$' -campaign
+	$(call gotest,sim-devices) -count=1 -tags sim ./internal/sim -run '^Test(BadDevice|StorageHiccup)$$'
 
 campaign: ## fresh seeds, long runs and emulated kernels, into doc/campaigns.md: root, hours
 	GO="$(GO)" scripts/campaign

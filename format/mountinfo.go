@@ -34,6 +34,10 @@ type MountInfo struct {
 	Version    string        // of its program; the first 48 bytes are sent
 	Host       string        // the first 56 bytes are sent
 	FileLocks  uint8         // 0 to 3, where its file locks hold: see doc/protocol.md#open_ino_map
+
+	AgentRefused bool          // the fence daemon of its host does not trust its agent
+	Stalled      time.Duration // as in [Health], in whole seconds; at most 16383 s are sent
+	DataStalled  bool          // Stalled is of the data device, not of the metadata device
 }
 
 // SetInfo encodes i in a response.
@@ -43,6 +47,13 @@ func (m *NetOpenInoMap) SetInfo(i MountInfo) {
 		m.Bits[2] |= 1 << 40
 	}
 	m.Bits[2] |= uint64(i.FileLocks&3) << 48
+	if i.AgentRefused {
+		m.Bits[2] |= 1 << 41
+	}
+	if i.DataStalled {
+		m.Bits[2] |= 1 << 42
+	}
+	m.Bits[2] |= uint64(min(i.Stalled/time.Second, 1<<14-1)) << 50
 	putText(m.Bits[3:9], i.Version)
 	putText(m.Bits[9:], i.Host)
 }
@@ -56,6 +67,7 @@ func (m *NetOpenInoMap) Info() (i MountInfo, ok bool) {
 	return MountInfo{
 		Clock: time.Unix(0, int64(m.Bits[1])), Age: time.Duration(uint32(w)) * time.Second, Slot: int(int8(w >> 32)), FenceAgent: w>>40&1 != 0,
 		Version: printableText(m.Bits[3:9]), Host: printableText(m.Bits[9:]), FileLocks: uint8(w >> 48 & 3),
+		AgentRefused: w>>41&1 != 0, DataStalled: w>>42&1 != 0, Stalled: time.Duration(w>>50) * time.Second,
 	}, true
 }
 

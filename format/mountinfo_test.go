@@ -14,6 +14,7 @@ func TestMountInfo(t *testing.T) {
 		t.Errorf("zeros in group %#x are taken for an answer", m.Args.Group)
 	}
 	want := MountInfo{Clock: time.Unix(1e9, 5), Age: time.Hour, Slot: -1, FenceAgent: true, FileLocks: 3, Version: "v1\x1b", Host: strings.Repeat("h", 64)}
+	want.AgentRefused, want.DataStalled, want.Stalled = true, true, 4*time.Hour
 	m.SetInfo(want)
 	want.Version, want.Host = "v1?", want.Host[:56]
 	if got, ok := m.Info(); !ok || got != want {

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"scoutfs/internal/fenceagent"
 	"scoutfs/mount"
 )
 
@@ -81,6 +82,7 @@ var Checks = []Check{
 	{"dead_mount", Critical, "a mount of this host has no daemon: it died, or was fenced", deadMount},
 	{"daemon_unresponsive", Critical, "the daemon lives, but does not answer", daemonUnresponsive},
 	{"device_stalled", Critical, "a device has completed no request for 15 s", deviceStalled},
+	{"other_mount_stalled", Critical, "a device of another mount has hung or failed for 15 s", otherMountStalled},
 	{"damage_seen", Critical, "this mount or its server has read damaged metadata", damageSeen},
 	{"no_leader", Critical, "this mount hears no leader", noLeader},
 	{"fence_waiting", Critical, "the server waits until a mount returns or is fenced", fenceWaiting},
@@ -98,6 +100,7 @@ var Checks = []Check{
 	{"client_unresponsive", Warning, "a mount without a quorum slot does not answer", clientUnresponsive},
 	{"locks_late", Warning, "a mount keeps locks that others wait for; seen on the leader's host", locksLate},
 	{"no_fence_agent", Warning, "mounts are on several hosts, and a member's host runs no fence daemon", noFenceAgent},
+	{"fence_agent_refused", Warning, "a fence daemon does not trust its agent", fenceAgentRefused},
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
 	{"file_locks_local", Warning, "file locks do not hold between all mounts", fileLocksLocal},
@@ -163,7 +166,16 @@ func daemonUnresponsive(f *Facts, found report) {
 
 func deviceStalled(f *Facts, found report) {
 	for _, d := range f.Vitals.Cluster.Stalled {
-		found("dmesg", "device %s has completed no request for %d s: check the path to it", d.Device, d.Secs)
+		found("dmesg", "device %s has completed no request for %d s: it hangs or fails; check the path to it", d.Device, d.Secs)
+	}
+}
+
+func otherMountStalled(f *Facts, found report) {
+	for _, p := range f.Vitals.Mounts {
+		if d := p.Stalled; d != nil && !p.Self {
+			found(f.command("mounts -p"), "the %s device of %s has hung or failed for %d s: check the path on that host; "+
+				"the server has the mount fenced if other mounts wait for its locks", d.Device, describe(&p), d.Secs)
+		}
 	}
 }
 
@@ -212,6 +224,13 @@ func fenceWaiting(f *Facts, found report) {
 	leader := "the leader's host"
 	if i := slices.IndexFunc(v.Mounts, func(p mount.Peer) bool { return p.Role == mount.RoleLeader }); i >= 0 {
 		leader += ", " + cmp.Or(v.Mounts[i].Host, v.Mounts[i].Address)
+	}
+	for _, s := range v.Cluster.Slots {
+		if slices.Contains(v.Cluster.Unstopped, s.Slot) && !known[s.Rid] {
+			known[s.Rid] = true
+			found(f.command("quorum-status -p"), "the earlier leader of slot %d at %s, last used by mount %s, has not stopped, "+
+				"and programs wait until it does or is fenced: check that host and its devices", s.Slot, s.Address, s.Rid)
+		}
 	}
 	for _, p := range v.Mounts {
 		if !p.Disconnected || known[p.Rid] {
@@ -322,6 +341,19 @@ func noFenceAgent(f *Facts, found report) {
 	if hosts != nil {
 		found("systemctl enable --now scoutfs-fenced", "no fence daemon runs on %s: with the leader there, the death of another host stops the volume "+
 			"until an administrator confirms it; name an agent in /etc/scoutfs/scoutfs-fenced.conf there", strings.Join(slices.Compact(hosts), ", "))
+	}
+}
+
+func fenceAgentRefused(f *Facts, found report) {
+	var hosts []string
+	for _, p := range f.Vitals.Mounts {
+		if p.AgentRefused {
+			hosts = append(hosts, cmp.Or(p.Host, p.Address))
+		}
+	}
+	if hosts != nil {
+		found("journalctl -u scoutfs-fenced", "the fence daemon on %s refuses its agent, since %s: %s",
+			strings.Join(slices.Compact(hosts), ", "), fenceagent.Why, fenceagent.Remedy)
 	}
 }
 

@@ -50,6 +50,13 @@ func TestCodes(t *testing.T) {
 		{"dead_mount", func(f *Facts, _ v) { f.Dead, f.Vitals = true, nil }},
 		{"daemon_unresponsive", func(f *Facts, _ v) { f.Silent, f.Vitals = errors.New("stopped"), nil }},
 		{"device_stalled", func(_ *Facts, v v) { v.Cluster.Stalled = []mount.DeviceState{{Device: "d", Secs: 20}} }},
+		{"other_mount_stalled", func(_ *Facts, v v) { v.Mounts[1].Stalled = &mount.DeviceState{Device: "data", Secs: 20} }},
+		{"", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[1].Stalled = true, &mount.DeviceState{} }},
+		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Unstopped = []int{1} }},
+		{"fence_waiting", func(_ *Facts, v v) {
+			v.Cluster.Unstopped, v.Cluster.Fencing = []int{1}, []mount.FenceState{{Rid: "2", Confirm: "confirm"}}
+		}},
+		{"fence_agent_refused", func(_ *Facts, v v) { v.Mounts[1].AgentRefused = true }},
 		{"damage_seen", func(_ *Facts, v v) { v.Corrupt = 1 }},
 		{"damage_seen", func(_ *Facts, v v) { v.Cluster.Damage = "block 7" }},
 		{"no_leader", func(_ *Facts, v v) {

@@ -273,7 +273,7 @@ func (s service) Statfs(ctx context.Context) (format.NetStatfs, error) {
 	if s.m.triggers.statfsLockPurge.fire() {
 		s.m.locks.Load().PurgeIdle()
 	}
-	return s.Client.Statfs(ctx)
+	return retryServer(ctx, s.m, s.Client.Statfs)
 }
 
 // revoker passes revocations to the volume once it is open. Before that only the transaction

@@ -38,6 +38,9 @@ type ClusterStatus struct {
 	Stalled []DeviceState `json:"stalled_devices,omitempty"`
 	// Damage is the error of the last server of this mount that found damage.
 	Damage string `json:"damage,omitempty"`
+	// Unstopped lists the slots of earlier leaders that have neither stopped nor been fenced. No
+	// server starts before.
+	Unstopped []int `json:"unstopped_slots,omitempty"`
 }
 
 // ServerState is the state of the leader's server.
@@ -183,7 +186,31 @@ func (v *view) status() ClusterStatus {
 		}
 	}
 	s.VotesNeeded = quorum.VotesNeeded(len(s.Slots))
+	if !v.old {
+		s.Unstopped = v.blocks.unstopped()
+	}
 	return s
+}
+
+// unstopped returns the slots of the earlier leaders that the last one has to wait for.
+func (b *slotBlocks) unstopped() (slots []int) {
+	var elected, fenced format.Term
+	for _, qb := range b {
+		if qb != nil {
+			elected = max(elected, qb.Events[format.QuorumElect].Term)
+			fenced = max(fenced, qb.Events[format.QuorumFence].Term)
+		}
+	}
+	for slot, qb := range b {
+		if qb == nil {
+			continue
+		}
+		elect := qb.Events[format.QuorumElect]
+		if elect.Term > qb.Events[format.QuorumStop].Term && elect.Term >= fenced && elect.Term < elected {
+			slots = append(slots, slot)
+		}
+	}
+	return slots
 }
 
 // slot returns the state of one slot.

@@ -15,6 +15,8 @@ type fencedDevice struct {
 	block.Device
 	shut      atomic.Bool
 	progress  *block.Progress
+	flushes   *block.Progress // of flushes alone: writes may complete while they hang
+	failures  failures
 	pipelined atomic.Uint64 // operations that BeginOp has let through
 
 	// beforeWrite is called before a batch that writes. It may block, or refuse the batch. It is
@@ -25,7 +27,7 @@ type fencedDevice struct {
 }
 
 func newFencedDevice(d block.Device) *fencedDevice {
-	return &fencedDevice{Device: d, progress: block.NewProgress(d)}
+	return &fencedDevice{Device: d, progress: block.NewProgress(d), flushes: block.NewProgress(d)}
 }
 
 // Do refuses all operations once the device is shut off. The operations of a batch are all reads
@@ -43,6 +45,7 @@ func (g *fencedDevice) Do(ops []block.Op) error {
 	g.progress.Begin(write)
 	err := g.Device.Do(ops)
 	g.progress.End(write, err)
+	g.failures.of(write).note(err != nil)
 	return err
 }
 
@@ -61,6 +64,7 @@ func (g *fencedDevice) BeginOp(op *block.Op) (fd int, ok bool) {
 // EndOp implements [block.Submitter].
 func (g *fencedDevice) EndOp(op *block.Op) {
 	g.progress.End(op.Write, op.Err)
+	g.failures.of(op.Write).note(op.Err != nil)
 	block.EndOp(g.Device, op)
 }
 
@@ -77,13 +81,18 @@ func (g *fencedDevice) Flush() error {
 		return block.ErrShut
 	}
 	g.progress.Begin(true)
+	g.flushes.Begin(true)
 	err := g.Device.Flush()
+	g.flushes.End(true, nil) // see failures
 	g.progress.End(true, err)
+	g.failures.flushes.note(err != nil)
 	return err
 }
 
 // Stalled implements [block.Staller].
-func (g *fencedDevice) Stalled() time.Duration { return g.progress.Stalled() }
+func (g *fencedDevice) Stalled() time.Duration {
+	return max(g.progress.Stalled(), g.flushes.Stalled(), g.failures.longest())
+}
 
 // Resize makes the present size of the device usable and returns it, in bytes. The server calls
 // it when it is asked to grow the volume.

@@ -318,6 +318,7 @@ func (m *Mount) startQuorum(ctx context.Context) error {
 	agent, err := quorum.Start(ctx, quorum.Options{
 		Conn: conn, Dev: m.dev.meta, Super: &m.super, Slot: m.o.QuorumSlot, Rid: m.rid, HeartbeatTimeout: m.live.heartbeatTimeout,
 		Server: m.runner, Dead: m.provenDead, OnHeartbeat: m.leaderHeartbeat, Log: m.log,
+		OnResignation: m.runner.noteResignation,
 	})
 	if errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, syscall.EADDRNOTAVAIL) {
 		addr, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)

@@ -93,7 +93,7 @@ var numberOptions = []numberOption{
 		get: func(o *MountOptions) uint64 { return o.LockIdleCount },
 		set: func(o *MountOptions, v uint64) { o.LockIdleCount = v }},
 	{name: "lock_revoke_timeout_ms", help: "until a mount with hanging devices is fenced for its locks",
-		min: 20000, max: 3600000, def: 60000,
+		min: 20000, max: 3600000, def: 25000,
 		get: func(o *MountOptions) uint64 { return o.LockRevokeMS },
 		set: func(o *MountOptions, v uint64) { o.LockRevokeMS = v }},
 	{name: "lock_turn_ms", help: "time to keep a busy lock that another mount wants",

@@ -5,15 +5,13 @@ package mount
 import (
 	"cmp"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/fenceagent"
 	"scoutfs/internal/sample"
 	"scoutfs/rpc"
 )
@@ -49,6 +47,11 @@ type Peer struct {
 	FileLocks string `json:"file_locks"`
 
 	Disconnected bool `json:"disconnected"` // the server has answered that it has no connection to the mount
+
+	// AgentRefused says that the fence daemon of its host does not trust its agent.
+	AgentRefused bool `json:"fence_agent_refused,omitempty"`
+	// Stalled is a device of the mount that hangs or fails, by the name "metadata" or "data".
+	Stalled *DeviceState `json:"stalled_device,omitempty"`
 }
 
 // peerList asks the mounts of the volume about themselves.
@@ -162,42 +165,25 @@ func (p *Peer) set(a peerAnswer) {
 	if info.Slot != NoSlot {
 		p.Slot = &info.Slot
 	}
+	p.AgentRefused = info.AgentRefused
+	if info.Stalled >= stallReport {
+		p.Stalled = &DeviceState{Device: "metadata", Secs: int(info.Stalled.Seconds())}
+		if info.DataStalled {
+			p.Stalled.Device = "data"
+		}
+	}
 }
 
 // info is what this mount reports to others.
 func (m *Mount) info() format.MountInfo {
 	host, _ := os.Hostname()
+	meta, data := m.dev.meta.Stalled(), m.dev.data.Stalled()
 	return format.MountInfo{
-		Clock: time.Now(), Age: time.Since(began), Slot: m.o.QuorumSlot, FenceAgent: fenceDaemonRuns(m.o.RunDir),
-		Version: cmp.Or(m.o.Version, UnknownVersion), Host: host, FileLocks: m.lockScope(),
+		Clock: time.Now(), Age: time.Since(began), Slot: m.o.QuorumSlot, FenceAgent: fenceagent.Runs.IsSet(m.o.RunDir),
+		Version: cmp.Or(m.o.Version, UnknownVersion), Host: host, AgentRefused: fenceagent.Refused.IsSet(m.o.RunDir),
+		Stalled: max(meta, data), DataStalled: data > meta, FileLocks: m.lockScope(),
 	}
 }
-
-// fenceDaemonFile in the run directory is locked while a fence daemon runs.
-const fenceDaemonFile = "fenced.lock"
 
 // AnnounceFenceDaemon shows the mounts of this host that a fence daemon runs, until the file is closed.
-func AnnounceFenceDaemon(runDir string) (*os.File, error) {
-	if err := os.MkdirAll(runDir, 0o755); err != nil {
-		return nil, err
-	}
-	f, err := os.OpenFile(filepath.Join(runDir, fenceDaemonFile), os.O_RDONLY|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	if err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}); err != nil {
-		f.Close()
-		return nil, &os.PathError{Op: "lock", Path: f.Name(), Err: err}
-	}
-	return f, nil
-}
-
-func fenceDaemonRuns(runDir string) bool {
-	f, err := os.Open(filepath.Join(runDir, fenceDaemonFile))
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	lock := unix.Flock_t{Type: unix.F_WRLCK}
-	return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lock) == nil && lock.Type != unix.F_UNLCK
-}
+func AnnounceFenceDaemon(runDir string) (*os.File, error) { return fenceagent.Runs.Set(runDir) }

@@ -31,6 +31,8 @@ type serverRunner struct {
 	failure    atomic.Pointer[error]              // the error that ended the last server, until the next one is up
 	cancelOpen atomic.Pointer[context.CancelFunc] // ends the opening of the mount; nil once it is open
 
+	resigned [format.QuorumSlots]atomic.Uint64 // the last term whose leadership each slot has given up
+
 	mu     sync.Mutex
 	st     quorum.State       // +checklocks:mu
 	cancel context.CancelFunc // +checklocks:mu; ends the current run
@@ -127,7 +129,22 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	}
 	s.mu.Unlock()
 	srv.Stop()
+	select {
+	case <-srv.Done():
+	default: // the heartbeats of this member must not prevent an election meanwhile
+		s.change(quorum.Stuck, srv)
+		<-srv.Done()
+	}
 	s.m.lease.expire()
+}
+
+// noteResignation records that the leader of a term lives, but wants to stop.
+func (s *serverRunner) noteResignation(slot int, term format.Term) {
+	s.resigned[slot].Store(uint64(term))
+}
+
+func (s *serverRunner) hasResigned(q quorum.Suspect) bool {
+	return s.resigned[q.Slot].Load() == uint64(q.Term)
 }
 
 // serverFailed records the error that ended a server.
@@ -169,7 +186,7 @@ func (s *serverRunner) start(ctx context.Context, term format.Term) (*server.Ser
 	s.mu.Unlock()
 	return server.Start(ctx, server.Options{
 		Meta: m.dev.meta, Data: m.dev.data, Super: &m.super, Rid: m.rid, Term: term,
-		Listen: s.listen, Cache: m.cache, Fences: s.fences, Counters: &s.counts,
+		Listen: s.listen, Cache: m.cache, Fences: s.fences, Counters: &s.counts, Resigned: s.hasResigned,
 		Check: lease.check, MergeWait: m.live.mergeWait, LateTimeout: m.live.revokeTimeout,
 		ForceMerge: m.triggers.forceFinalizeOurs.fire, SkipFinalize: m.triggers.reclaimSkipFinalize.fire,
 		ForceRotate: m.triggers.forceLogRotate.fire, FillFreed: m.triggers.fillFreedList.fire,

@@ -14,13 +14,14 @@ import (
 )
 
 // A device that hangs returns no errors: its requests just do not end. So every mount checks
-// whether its devices complete any requests, see [block.Progress].
+// whether its devices complete any requests, see [block.Progress]. A device that keeps failing
+// counts as stalled too, see [failures].
 var (
 	stallPoll   = timescale.Of(2 * time.Second)  // also for killed daemons of this host, see releaseLoop
 	stallReport = timescale.Of(15 * time.Second) // a stall of this length is logged and shown in the status
-	// leaderStall is how long the metadata device of a leader may hang before another member
-	// should lead. It equals the time that a leader survives a device that returns errors.
-	leaderStall = timescale.Of(20 * time.Second)
+	// leaderStall is how long the metadata device of a leader may be stalled before another member
+	// should lead. That one waits 10 s more before it has this mount fenced.
+	leaderStall = timescale.Of(12 * time.Second)
 )
 
 // stalled is how long a device has had requests and completed none.
@@ -43,6 +44,7 @@ func (m *Mount) stallLoop(ctx context.Context) {
 		default:
 		}
 		for _, d := range []*fencedDevice{m.dev.meta, m.dev.data} {
+			m.watchFailures(d)
 			since := d.Stalled()
 			switch {
 			case since >= stallReport && !reported[d]:

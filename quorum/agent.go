@@ -47,8 +47,11 @@ type Options struct {
 	// OnHeartbeat is called for each heartbeat of another member. It must not block.
 	// May be nil.
 	OnHeartbeat func(term format.Term)
-	Rand        *rand.Rand // spreads the election timeouts; nil: seeded by the system
-	Log         *slog.Logger
+	// OnResignation is called when another member says that its leadership of a term is over.
+	// It must not block. May be nil.
+	OnResignation func(slot int, term format.Term)
+	Rand          *rand.Rand // spreads the election timeouts; nil: seeded by the system
+	Log           *slog.Logger
 }
 
 // Metrics are monotonic counts named as the counters of the status tree.
@@ -512,6 +515,9 @@ func (a *Agent) step(m Msg, got received) {
 	}
 	if m.Type == format.QuorumMsgHeartbeat && a.o.OnHeartbeat != nil {
 		a.o.OnHeartbeat(m.Term)
+	}
+	if m.Type == format.QuorumMsgResignation && a.o.OnResignation != nil {
+		a.o.OnResignation(m.From, m.Term)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/store"
 	"scoutfs/internal/timescale"
 	"scoutfs/lock"
 	"scoutfs/rpc"
@@ -29,10 +28,19 @@ import (
 // waits for this server, for an archive or for a program. Such mounts report progress, or
 // nothing that hangs, and are left alone; so are those of the original, which report nothing.
 var (
-	latePeriod  = timescale.Of(5 * time.Second)
-	lateReport  = 3 * latePeriod // a lock is late
-	lateTimeout = time.Minute    // a mount with late locks whose devices hang is fenced
+	latePeriod  = timescale.Of(time.Second)
+	lateFresh   = 5 * latePeriod  // the answer of a mount or of a device counts for that long
+	lateReport  = 15 * latePeriod // a lock is late
+	lateTimeout = time.Minute     // a mount whose devices hang is fenced for its locks
+	fenceRetry  = 60 * latePeriod // after such a request has failed
+	// ownStall is how long the data device of the leader may hang while other mounts wait for
+	// its locks. It is short because the next leader then needs blameTime, and an election ends
+	// no mount.
+	ownStall = 10 * latePeriod
 )
+
+// lateWatch is for how many periods a lock is awaited before its mount is asked about its devices.
+const lateWatch = 2
 
 // LateMount is a mount that has not given back locks in time.
 type LateMount struct {
@@ -46,19 +54,21 @@ type LateMount struct {
 	Stalled time.Duration   // since a device of the mount answered; 0 if they work
 }
 
-// lateMounts has the mounts with late locks.
+// lateMounts has the mounts whose locks have been awaited for lateWatch periods or longer.
 type lateMounts struct {
-	s *Server
+	s     *Server
+	probe deviceProbe
 
 	mu     sync.Mutex
 	mounts map[format.Rid]*lateMount // +checklocks:mu
-	probed bool                      // +checklocks:mu; the server's own devices have answered in this period
-	probes bool                      // +checklocks:mu; they are being asked
 }
 
 type lateMount struct {
 	LateMount
-	fresh bool // Stalled was reported in this period
+	logged   bool
+	asking   bool      // a question about its devices has no answer yet
+	reported time.Time // when it reported Stalled
+	spared   time.Time // there is no new fence request before
 }
 
 func (l *lateMounts) init(s *Server) {
@@ -85,7 +95,7 @@ func (k *lockService) late() []lock.Late {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.state.Tick()
-	return k.state.Late(int(lateReport / latePeriod))
+	return k.state.Late(lateWatch)
 }
 
 // judge takes over which mounts are late now, and has those fenced whose time is over.
@@ -95,35 +105,28 @@ func (l *lateMounts) judge(list []lock.Late) {
 	for rid, m := range l.mounts {
 		if !slices.ContainsFunc(list, func(x lock.Late) bool { return x.Rid == rid }) {
 			delete(l.mounts, rid)
-			if l.s.knows(rid) { // else it was fenced, or has left
+			if m.logged && l.s.knows(rid) { // else it was fenced, or has left
 				l.s.o.Log.Info("mount has given back its late locks", "rid", ridString(rid), "address", m.Addr)
 			}
 			l.s.members.eventOf(rid, (*membership.Table).DevicesRespond)
 		}
 	}
-	hangs := false
 	for i := range list {
 		l.judgeLocked(&list[i])
-		hangs = hangs || l.mounts[list[i].Rid].Stalled > 0
-	}
-	l.probed = false
-	if hangs && !l.probes {
-		l.probes = true
-		l.s.wg.Go(l.probeDevices)
 	}
 }
 
 // judgeLocked does that for one mount.
 func (l *lateMounts) judgeLocked(x *lock.Late) {
 	m := l.mounts[x.Rid]
-	first := m == nil
-	if first {
+	if m == nil {
 		m = &lateMount{LateMount: LateMount{Rid: x.Rid}}
 		l.mounts[x.Rid] = m
 	}
 	m.Addr, m.Locks, m.Lock, m.Mode = l.s.members.addr(x.Rid), x.Locks, lock.Describe(x.Key), x.Mode
 	m.Waited = time.Duration(x.Periods) * latePeriod
-	if first {
+	if m.Waited >= lateReport && !m.logged {
+		m.logged = true
 		l.s.o.Log.Warn("mount does not give back a lock that other mounts wait for: see scoutfs quorum-status for the reason", "rid", ridString(x.Rid), "address", m.Addr,
 			"lock", m.Lock, "mode", m.Mode, "locks", m.Locks, "waited", m.Waited)
 	}
@@ -131,44 +134,54 @@ func (l *lateMounts) judgeLocked(x *lock.Late) {
 		l.judgeOwn(m)
 		return
 	}
-	limit := l.s.o.LateTimeout()
-	hung := limit - lateReport
-	periods := int(hung / latePeriod)
-	if m.Waited < limit || m.Stalled < hung {
-		periods = math.MaxInt
-	}
-	hangs := m.fresh && m.Stalled > 0 && l.probed
-	l.s.members.event(func(t *membership.Table) []membership.Action { return t.Hung(x.Rid, hangs, periods) })
-	m.fresh = false
-	if query(l.s.members, x.Rid, (*membership.Table).IsConnected) {
-		l.askHealth(x.Rid)
+	l.judgeOther(m)
+	if !m.asking && query(l.s.members, x.Rid, (*membership.Table).IsConnected) {
+		m.asking = l.askHealth(m)
 	}
 }
 
-// askHealth asks a mount whether its devices answer.
-func (l *lateMounts) askHealth(rid format.Rid) {
+// judgeOther has a mount fenced whose devices have hung for the whole timeout, if the devices of
+// the server worked for the last part of it. The hang may be older than this server.
+func (l *lateMounts) judgeOther(m *lateMount) {
+	limit, age := l.s.o.LateTimeout(), time.Since(m.reported)
+	hangs := m.Stalled > 0 && age < lateFresh
+	if hangs {
+		l.probe.start(l.s)
+	}
+	periods := int(max(limit-lateReport, blameTime) / latePeriod)
+	if query(l.s.members, m.Rid, (*membership.Table).Fence).Answer != membership.NoRequest {
+		m.spared = time.Now().Add(fenceRetry)
+	}
+	if m.Stalled+age < limit || time.Now().Before(m.spared) {
+		periods = math.MaxInt
+	}
+	hangs = hangs && l.probe.succeededWithin(lateFresh)
+	l.s.members.event(func(t *membership.Table) []membership.Action { return t.Hung(m.Rid, hangs, periods) })
+}
+
+// askHealth asks a mount whether its devices answer. It reports whether an answer is to come.
+func (l *lateMounts) askHealth(m *lateMount) bool {
 	args := format.NetOpenInoMapArgs{Group: format.HealthGroup}
-	err := rpc.MountOpenInoMap.Send(l.s.net(), rid, args, func(r format.NetOpenInoMap, err error) {
-		if err != nil && !malformed(err) {
-			return
-		}
-		h, ok := r.Health()
+	err := rpc.MountOpenInoMap.Send(l.s.net(), m.Rid, args, func(r format.NetOpenInoMap, err error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if m := l.mounts[rid]; m != nil {
-			m.fresh, m.Reports, m.Stalled = true, ok, h.Stalled
+		if m.asking = false; err == nil || malformed(err) {
+			h, ok := r.Health()
+			m.reported, m.Reports, m.Stalled = time.Now(), ok, h.Stalled
 		}
 	})
 	if err != nil {
-		l.s.o.Log.Debug("mount cannot be asked for its devices", "rid", ridString(rid), "err", err)
+		l.s.o.Log.Debug("mount cannot be asked for its devices", "rid", ridString(m.Rid), "err", err)
 	}
+	return err == nil
 }
 
 // judgeOwn looks at the mount of this very process. No server can have its own mount fenced, so
 // another member has to serve if there is one.
 func (l *lateMounts) judgeOwn(m *lateMount) {
-	m.Reports, m.Stalled = true, max(block.Stalled(l.s.o.Meta), block.Stalled(l.s.o.Data))
-	if m.Stalled >= deviceTimeout && l.s.OtherMembers() > 0 {
+	meta, data := block.Stalled(l.s.o.Meta), block.Stalled(l.s.o.Data)
+	m.Reports, m.Stalled = true, max(meta, data)
+	if (meta >= deviceTimeout || data >= ownStall) && l.s.OtherMembers() > 0 {
 		l.s.fail(fmt.Errorf("server: a device of this host has completed no requests for %v and other mounts wait for the locks of its mount: another member has to serve",
 			m.Stalled.Round(time.Second)))
 	}
@@ -178,29 +191,14 @@ func (l *lateMounts) judgeOwn(m *lateMount) {
 // not wait for a commit.
 func (s *Server) OtherMembers() int { return queryAll(s.members, (*membership.Table).OtherMembers) }
 
-// probeDevices makes sure that the server's own devices answer, also to writes: if all hosts have lost
-// them, no mount is to blame. It ends when they do.
-func (l *lateMounts) probeDevices() {
-	buf := block.AlignedBuf(format.SmallSize)
-	defer block.FreeBuf(buf)
-	err := l.s.store.Update(l.s.ctx, func(*store.Hold) error { return nil })
-	if err == nil {
-		err = block.ReadAt(l.s.o.Data, buf, block.SuperOff)
-	}
-	if err == nil {
-		err = l.s.o.Data.Flush()
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.probes, l.probed = false, err == nil
-}
-
 // LateMounts returns the mounts that have not given back locks in time.
 func (s *Server) LateMounts() (list []LateMount) {
 	s.late.mu.Lock()
 	defer s.late.mu.Unlock()
 	for _, m := range s.late.mounts {
-		list = append(list, m.LateMount)
+		if m.Waited >= lateReport {
+			list = append(list, m.LateMount)
+		}
 	}
 	slices.SortFunc(list, func(a, b LateMount) int { return int(b.Waited - a.Waited) })
 	return list

@@ -15,30 +15,39 @@ import (
 // fenceLeaders makes sure that no earlier leader writes any more.
 // See doc/protocol.md#earlier-leaders.
 func (s *Server) fenceLeaders(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, fenceWait,
-		fmt.Errorf("server: earlier leaders were not fenced within %s: %w", fenceWait, context.DeadlineExceeded))
-	defer cancel()
-	began := time.Now()
+	limit := time.NewTimer(fenceWait)
+	defer limit.Stop()
+	var waited time.Duration
 	for {
-		changed := s.o.Fences.Changed()
-		wait, err := s.suspects(time.Since(began) >= stopGrace)
+		began, changed := time.Now(), s.o.Fences.Changed()
+		wait, err := s.suspects(func(q quorum.Suspect) bool {
+			if waited < blameTime && s.o.Resigned(q) {
+				limit.Reset(fenceWait) // the agent gets its full time
+				return false
+			}
+			return waited >= stopGrace
+		})
 		if err != nil || !wait {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
+		case <-limit.C:
+			return fmt.Errorf("server: earlier leaders were not fenced within %s: %w", fenceWait, context.DeadlineExceeded)
 		case <-changed:
 		case <-time.After(suspectPoll):
 			s.members.prove()
 		}
+		// While the device hangs for this host, it may also hang for an earlier leader.
+		waited += min(time.Since(began), time.Second)
 	}
 }
 
-// suspects makes fence requests for earlier leaders that may still run, and
-// takes back those of leaders that stopped meanwhile. Unless ask is set, only those
-// that are known to be dead get one. wait is true if any is not answered yet.
-func (s *Server) suspects(ask bool) (wait bool, err error) {
+// suspects makes fence requests for earlier leaders that may still run, and takes back those of
+// leaders that stopped meanwhile. A leader gets a request if it is overdue or known to be dead.
+// wait is true if any is not answered yet.
+func (s *Server) suspects(overdue func(quorum.Suspect) bool) (wait bool, err error) {
 	list, greater, err := s.o.Suspects()
 	if err != nil {
 		return false, fmt.Errorf("server: look for earlier leaders: %w", err)
@@ -50,7 +59,7 @@ func (s *Server) suspects(ask bool) (wait bool, err error) {
 	for _, q := range list {
 		alive[q.Rid] = q
 		switch {
-		case !ask && !s.members.proven(q.Rid):
+		case !overdue(q) && !s.members.proven(q.Rid):
 			wait = true
 			continue
 		case query(s.members, q.Rid, (*membership.Table).Fence).Answer == membership.NoRequest:

@@ -22,6 +22,8 @@ const (
 	suspectPoll = 100 * time.Millisecond
 	stopGrace   = 300 * time.Millisecond // for an earlier leader to stop by itself
 	proofPoll   = 100 * time.Millisecond
+	stopPoll    = 500 * time.Millisecond
+	stopStall   = 2 * time.Second // of a device, until Stop returns without it
 )
 
 // Timeouts of the server, which depend on those of the mounts.
@@ -31,6 +33,10 @@ var (
 	recoveryTimeout = timescale.Of(30 * time.Second)
 	reconnectWindow = timescale.Of(19 * time.Second)
 	deviceTimeout   = timescale.Of(20 * time.Second) // of a failing device, until the server stops
+	// blameTime is how long the devices of this host must work while those of another mount do
+	// not, before that mount is fenced. After a failure of all paths, hosts get theirs back at
+	// different times.
+	blameTime = timescale.Of(10 * time.Second)
 )
 
 // Why a mount is to be fenced. See doc/fencing.md#fence-requests.
@@ -63,7 +69,7 @@ type Fencer interface {
 // required.
 type Options struct {
 	Meta  block.Device
-	Data  block.Device  // only its size is used, and whether it answers
+	Data  block.Device  // for its size, and to test whether it works
 	Super *format.Super // as read at mount: identity and slots
 	Rid   format.Rid    // of the mount that was elected
 	Term  format.Term
@@ -87,6 +93,10 @@ type Options struct {
 	// Suspects lists earlier leaders that may still be writing; nil: package
 	// quorum's. It is asked again while they are being fenced.
 	Suspects func() (list []quorum.Suspect, greaterTerm bool, err error)
+
+	// Resigned reports whether an earlier leader has said that it resigns. It is alive then, and
+	// gets more time to record that it has stopped. nil: none has.
+	Resigned func(quorum.Suspect) bool
 
 	// Check is asked before the blocks and before the super block of each commit are
 	// written; an error stops the server. It may wait the first time. nil: not asked.
@@ -144,6 +154,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.OnError == nil {
 		o.OnError = func(error) {}
+	}
+	if o.Resigned == nil {
+		o.Resigned = func(quorum.Suspect) bool { return false }
 	}
 	never := func() bool { return false }
 	if o.ForceMerge == nil {

@@ -55,8 +55,8 @@ type Server struct {
 	rpc     *rpc.Server   // see net
 }
 
-// Start runs a server: it waits until earlier leaders are fenced, at most 15
-// seconds, reads the volume and begins to serve. ctx only bounds Start. The
+// Start runs a server: it waits until earlier leaders are fenced, at most 15 seconds
+// after the request, reads the volume and begins to serve. ctx only bounds Start. The
 // server runs until Stop, or until it fails, which Done tells.
 // See doc/protocol.md#server-start.
 func Start(ctx context.Context, o Options) (*Server, error) {
@@ -283,20 +283,37 @@ func (s *Server) fail(err error) {
 	}
 }
 
-// Stop ends the server and waits until it will write nothing any more. What
-// was not committed is dropped. It is idempotent. See doc/protocol.md#server-stop.
+// Stop ends the server and waits until it will write nothing any more. What was not committed is
+// dropped. It is idempotent. See doc/protocol.md#server-stop.
+//
+// Stop does not wait while a device reports a hang, see [block.Staller]. Writes of the server can
+// then still reach the metadata device, until Done is closed.
 func (s *Server) Stop() {
 	if !s.ending.Swap(true) {
 		s.cancel()
 		s.store.Shut()
-		s.net().Close()
-		s.wg.Wait()
-		s.store.Close()
-		s.o.Fences.clear()
-		s.o.Log.Info("server is down", "term", s.o.Term)
-		close(s.done)
+		go s.drain()
 	}
-	<-s.done
+	for {
+		select {
+		case <-s.done:
+			return
+		case <-time.After(stopPoll):
+		}
+		if max(block.Stalled(s.o.Meta), block.Stalled(s.o.Data)) >= stopStall {
+			return
+		}
+	}
+}
+
+// drain closes the connections, and waits for all work on the metadata device.
+func (s *Server) drain() {
+	s.net().Close()
+	s.wg.Wait()
+	s.store.Close()
+	s.o.Fences.clear()
+	s.o.Log.Info("server is down", "term", s.o.Term)
+	close(s.done)
 }
 
 // Fences is the table of fence requests.

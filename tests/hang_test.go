@@ -33,7 +33,8 @@ type route struct {
 	hung chan struct{} // closed when the path works again; nil while it does
 	off  bool          // the host was switched off: no request reaches the devices any more
 
-	failFlush atomic.Bool // the next flush of the data device fails
+	failFlush atomic.Bool                // the next flush of the data device fails
+	fault     atomic.Pointer[routeFault] // nil: a hang hits all requests
 }
 
 // newRoute moves a node to a path of its own.
@@ -117,10 +118,26 @@ func (p *route) switchOff() {
 	p.release()
 }
 
-func (p *route) pass() syscall.Errno {
+// routeFault limits a hang to some requests, or makes them fail instead.
+type routeFault struct {
+	device string // meta or data
+	kind   string // all, reads, writes or flushes
+	fails  bool
+}
+
+// pass decides about a request of a kind.
+func (f *routeFile) pass(kind string) syscall.Errno {
+	p := f.p
 	p.mu.Lock()
 	hung := p.hung
 	p.mu.Unlock()
+	if fault := p.fault.Load(); fault != nil && hung != nil {
+		if name, _ := f.Parent(); name != fault.device || fault.kind != "all" && fault.kind != kind {
+			hung = nil
+		} else if fault.fails {
+			return syscall.EIO
+		}
+	}
 	if hung != nil {
 		<-hung
 	}
@@ -151,7 +168,7 @@ func (f *routeFile) Open(context.Context, uint32) (fs.FileHandle, uint32, syscal
 }
 
 func (f *routeFile) Read(_ context.Context, _ fs.FileHandle, b []byte, off int64) (fuse.ReadResult, syscall.Errno) {
-	if e := f.p.pass(); e != 0 {
+	if e := f.pass("reads"); e != 0 {
 		return nil, e
 	}
 	n, err := syscall.Pread(int(f.f.Fd()), b, off)
@@ -159,7 +176,7 @@ func (f *routeFile) Read(_ context.Context, _ fs.FileHandle, b []byte, off int64
 }
 
 func (f *routeFile) Write(_ context.Context, _ fs.FileHandle, b []byte, off int64) (uint32, syscall.Errno) {
-	if e := f.p.pass(); e != 0 {
+	if e := f.pass("writes"); e != 0 {
 		return 0, e
 	}
 	n, err := syscall.Pwrite(int(f.f.Fd()), b, off)
@@ -167,7 +184,7 @@ func (f *routeFile) Write(_ context.Context, _ fs.FileHandle, b []byte, off int6
 }
 
 func (f *routeFile) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
-	if e := f.p.pass(); e != 0 {
+	if e := f.pass("flushes"); e != 0 {
 		return e
 	}
 	if name, _ := f.Parent(); name == "data" && f.p.failFlush.Swap(false) {

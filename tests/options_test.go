@@ -28,7 +28,7 @@ var liveOptions = []struct {
 	{"enospc_wait_ms", 0, 86400000, 0},
 	{"ino_alloc_per_lock", 1, 1024, 1024},
 	{"lock_idle_count", 32, 100000, 10000},
-	{"lock_revoke_timeout_ms", 20000, 3600000, 60000},
+	{"lock_revoke_timeout_ms", 20000, 3600000, 25000},
 	{"lock_turn_ms", 0, 1000, 100},
 	{"log_merge_wait_timeout_ms", 100, 60000, 500},
 	{"orphan_scan_delay_ms", 100, 60000, 10000},

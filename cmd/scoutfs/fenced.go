@@ -48,6 +48,7 @@ the file that SCOUTFS_FENCED_CONFIG_FILE names. It sets:
   SCOUTFS_FENCED_RUN_ARGS  its arguments
   SCOUTFS_FENCED_DELAY     seconds between checks for requests (` + fencedDelay + `); mounts of this
                            implementation also call when they have one
+  SCOUTFS_FENCED_TRUST     1: trust the agent although it looks in /sys/fs/scoutfs
 
 and exports other variables that the agent needs. SIGHUP reads it again. The agent gets in its
 environment:
@@ -59,7 +60,10 @@ It must exit with 0 only if that mount cannot write any more: it was unmounted o
 or its host is off or cut off from the devices, now or already before. Any other exit code
 means that it failed; then another leader tries. The agent should take much less than 30
 seconds. It may run for several mounts at the same time, for several leaders, and again for
-the same mount.`,
+the same mount.
+
+An agent of the kernel module looks for the mount in /sys/fs/scoutfs, finds none, and reports
+success. The daemon refuses such an agent, and says so in its log and in scoutfs health.`,
 		Example: "  SCOUTFS_FENCED_CONFIG_FILE=./trial.conf scoutfs fenced",
 		Args:    cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -95,8 +99,9 @@ type fenced struct {
 	wg    sync.WaitGroup // running agents and system calls
 	slots chan struct{}  // one for each running agent
 
-	mu    sync.Mutex
-	state map[string]agentState // +checklocks:mu; by rid
+	mu      sync.Mutex
+	state   map[string]agentState // +checklocks:mu; by rid
+	refused *os.File              // +checklocks:mu; open while the agent is refused
 }
 
 // agentState is the state of the agent for one mount.
@@ -122,6 +127,7 @@ func newFenced(runDir string, log *slog.Logger) (*fenced, error) {
 // serve handles requests until ctx is done, and then waits for running agents. A signal on again
 // makes it read the configuration.
 func (d *fenced) serve(ctx context.Context, again <-chan os.Signal) {
+	defer d.announceRefusal(false)
 	defer d.wg.Wait()
 	d.log.Info("waiting for fence requests", "dir", filepath.Join(d.runDir, "sysfs"), "agent", d.config.run, "delay", d.config.delay)
 	if f, err := mount.AnnounceFenceDaemon(d.runDir); err != nil {
@@ -129,6 +135,7 @@ func (d *fenced) serve(ctx context.Context, again <-chan os.Signal) {
 	} else {
 		defer f.Close()
 	}
+	d.inspectAgent()
 	called := d.calls(ctx)
 	for {
 		for _, r := range d.requests() {
@@ -146,6 +153,7 @@ func (d *fenced) serve(ctx context.Context, again <-chan os.Signal) {
 			}
 			d.config = config
 			d.log.Info("read the configuration again", "agent", config.run, "delay", config.delay)
+			d.inspectAgent()
 		case <-time.After(d.config.delay):
 		}
 	}
@@ -263,6 +271,9 @@ func (d *fenced) fence(ctx context.Context, config *fencedConfig, r request) age
 	log := d.log.With("rid", r.rid, "ip", r.ip, "reason", r.reason)
 	log.Warn("fencing a mount: check its host, and mount again there", "agent", config.run)
 	err := config.runAgent(ctx, r, d.out)
+	if _, refused := errors.AsType[*refusedError](err); refused || err == nil {
+		d.announceRefusal(refused)
+	}
 	if err == nil {
 		log.Info("the mount is fenced")
 		d.answer(r, nil)

@@ -35,6 +35,7 @@ type fencedConfig struct {
 	delay time.Duration
 	run   []string // the agent and its arguments
 	env   []string // the daemon's environment and the variables that the configuration exports
+	watch bool     // the programs that the agent runs are checked
 }
 
 // sourceConfig runs a configuration and prints the result: delay, agent and its arguments, an
@@ -43,6 +44,7 @@ type fencedConfig struct {
 const sourceConfig = `. "${2:-$1}" >&2 </dev/null
 unset IFS
 set -f
+export ` + trustEnv + `
 printf '%s\000' "$SCOUTFS_FENCED_DELAY" "$SCOUTFS_FENCED_RUN" $SCOUTFS_FENCED_RUN_ARGS ''
 exec env -0`
 
@@ -117,7 +119,7 @@ func parseFencedConfig(fields []string) (*fencedConfig, error) {
 	if err != nil {
 		return nil, fmt.Errorf("SCOUTFS_FENCED_RUN: %w", err)
 	}
-	c := &fencedConfig{delay: time.Duration(seconds * float64(time.Second)), run: []string{agent}}
+	c := &fencedConfig{delay: time.Duration(seconds * float64(time.Second)), run: []string{agent}, watch: mayWatch()}
 	for i, arg := range rest {
 		if arg == "" {
 			c.env = rest[i+1:]
@@ -137,16 +139,18 @@ func parseFencedConfig(fields []string) (*fencedConfig, error) {
 func (c *fencedConfig) runAgent(ctx context.Context, r request, out io.Writer) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, agentLimit, fmt.Errorf("it did not end within %v and was killed", agentLimit))
 	defer cancel()
-	cmd := exec.CommandContext(ctx, c.run[0], c.run[1:]...)
-	cmd.Env = append(c.env[:len(c.env):len(c.env)], reqRidEnv+"="+r.rid, reqIPEnv+"="+r.ip)
-	cmd.Stdout, cmd.Stderr = out, out
-	cmd.WaitDelay = agentOutputWait
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	err := unprotected(cmd.Start)
-	if err == nil {
-		err = cmd.Wait()
+	if err := c.inspect(); err != nil {
+		return err
 	}
+	err := c.runWatched(func() *exec.Cmd {
+		cmd := exec.CommandContext(ctx, c.run[0], c.run[1:]...)
+		cmd.Env = append(c.env[:len(c.env):len(c.env)], reqRidEnv+"="+r.rid, reqIPEnv+"="+r.ip)
+		cmd.Stdout, cmd.Stderr = out, out
+		cmd.WaitDelay = agentOutputWait
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+		cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+		return cmd
+	})
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("%s: %w", c.run[0], cmp.Or(context.Cause(ctx), err))
 	}

@@ -39,6 +39,9 @@ Columns, and the fields of --json, which are null where they are not known:
   CLOCK    clock_offset_secs, how far its clock is ahead of this host's
   AGENT    fence_agent, whether scoutfs fenced runs on its host
 
+Two more fields are present only if something is wrong: fence_agent_refused, and
+stalled_device with device (metadata or data) and secs.
+
 Exit codes: 0 success, 1 the list cannot be read, 64 wrong arguments.`,
 		Example: `  scoutfs mounts -p /mnt/archive
   scoutfs mounts -p /mnt/archive --json | jq -r '.[].version'`,

@@ -85,6 +85,8 @@ With --json one object is printed. Numbers that are not known are null:
                        hosts without the leader
   stalled_devices      of this mount that complete no requests: device, secs; absent
                        without
+  unstopped_slots      of earlier leaders that have neither stopped nor been fenced;
+                       absent without
 
 Exit codes: 0 there is a leader, 2 there is none, 1 the state cannot be read,
 64 wrong arguments.`,

@@ -21,7 +21,7 @@ import (
 // floors are the packages, lowest first. A package may import only packages of
 // lower floors.
 var floors = [][]string{
-	{"format", "iouring", "internal/timescale", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/slowdisk", "internal/userinput", "internal/fixedmem", "internal/workgate", "archive/internal/progress", "archive/internal/sparse"},
+	{"format", "iouring", "internal/timescale", "internal/fenceagent", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/slowdisk", "internal/userinput", "internal/fixedmem", "internal/workgate", "archive/internal/progress", "archive/internal/sparse"},
 	{"block", "fuseconn", "internal/filelock", "internal/results", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
 	{"btree", "archive"},
 	{"alloc", "quorum", "rpc", "lock", "server/membership"},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 
 	"scoutfs/block"
 	"scoutfs/format"
@@ -28,6 +29,9 @@ type opener struct {
 	s    *shared
 	p    *process
 	term format.Term // the newest that it has recorded to be elected for
+
+	// fault is asked before each request. It may wait, and its error is the result.
+	fault atomic.Pointer[func(simdisk.FaultOp) error]
 
 	life sync.RWMutex // held for reading by everything that reaches the disk
 }
@@ -76,6 +80,10 @@ func (o *opener) Do(ops []block.Op) (first error) {
 
 // one does one operation, or makes it fail.
 func (o *opener) one(op []block.Op) error {
+	if err := o.ask(simdisk.FaultOp{Write: op[0].Write, Off: op[0].Off}); err != nil {
+		op[0].Err = block.OpError(o.Name(), &op[0], err)
+		return op[0].Err
+	}
 	o.life.RLock()
 	defer o.life.RUnlock()
 	lost, unheard := o.p.h.fails()
@@ -89,6 +97,13 @@ func (o *opener) one(op []block.Op) error {
 		err = op[0].Err
 	}
 	return err
+}
+
+func (o *opener) ask(op simdisk.FaultOp) error {
+	if fault := o.fault.Load(); fault != nil {
+		return (*fault)(op)
+	}
+	return nil
 }
 
 // watched does one operation and looks at it if it writes a quorum or super block.
@@ -114,6 +129,9 @@ func (o *opener) watched(op []block.Op) error {
 func (o *opener) Flush() error {
 	o.p.travel()
 	defer o.p.travel()
+	if err := o.ask(simdisk.FaultOp{Flush: true}); err != nil {
+		return block.FlushError(o.Name(), err)
+	}
 	o.life.RLock()
 	defer o.life.RUnlock()
 	lost, unheard := o.p.h.fails()

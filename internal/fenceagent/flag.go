@@ -1,0 +1,47 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fenceagent
+
+import (
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+// Flag is a fact that the fence daemon shows to the mounts of its host. It is a lock on a file of
+// the run directory, so that it ends with the daemon.
+type Flag string
+
+// The flags, by the names of their files.
+const (
+	Runs    Flag = "fenced.lock"         // a fence daemon runs
+	Refused Flag = "fenced-refused.lock" // it does not trust its agent
+)
+
+// Set sets the flag until the file is closed.
+func (f Flag) Set(runDir string) (*os.File, error) {
+	if err := os.MkdirAll(runDir, 0o755); err != nil {
+		return nil, err
+	}
+	file, err := os.OpenFile(filepath.Join(runDir, string(f)), os.O_RDONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.FcntlFlock(file.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}); err != nil {
+		file.Close()
+		return nil, &os.PathError{Op: "lock", Path: file.Name(), Err: err}
+	}
+	return file, nil
+}
+
+// IsSet reports whether a process has set the flag.
+func (f Flag) IsSet(runDir string) bool {
+	file, err := os.Open(filepath.Join(runDir, string(f)))
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	lock := unix.Flock_t{Type: unix.F_WRLCK}
+	return unix.FcntlFlock(file.Fd(), unix.F_OFD_GETLK, &lock) == nil && lock.Type != unix.F_UNLCK
+}
