@@ -52,6 +52,7 @@ func TestAgents(t *testing.T) {
 		{"builtins only", true, true, files{"agent": `d=/sys/fs; for f in $d/scoutfs/*/rid; do [ -e $f ] && exit 1; done; :`}},
 		{"any file system", true, true, files{"agent": `! grep -qs x /sys/fs/*/*/rid`}},
 		{"after cd", true, true, files{"agent": `cd /sys; [ ! -d fs/scoutfs ]`}},
+		{"joined from its parts", true, true, files{"agent": `: 'os.path.join("/sys", "fs", "scoutfs")'`}},
 		{"wrapped twice", true, true, files{"agent": "timeout 60 DIR/second", "second": "exec DIR/third", "third": look}},
 		{"sourced", true, true, files{"agent": `. "$(dirname "$0")/lib.sh"`, "lib.sh": look}},
 		{"wrapped by a computed name", false, true, files{"agent": `n=ir; "${0%/*}/th${n}d" & wait`, "third": look}},

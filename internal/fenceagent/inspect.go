@@ -25,7 +25,7 @@ var ownProgram = []byte(strings.Join([]string{"run a program that looks for", "/
 var (
 	comment = regexp.MustCompile(`(?m)(^|[ \t])#[^\n'"]*$|^[ \t]*#.*$`)
 	// named matches the directory, and otherDir the directory of any other file system.
-	named    = regexp.MustCompile(`(^|[^\w.-]|sys/+)fs/+scoutfs|/sys/+fs/+scout`)
+	named    = regexp.MustCompile(`(^|[^\w.-]|sys/+)fs/+scoutfs|/sys/+fs/+scout|["']fs["'][\s,/+]+["']scoutfs["']`)
 	otherDir = regexp.MustCompile(`^/+[a-z]`)
 	// absolute and sourced match the names of files that a script may run.
 	absolute = regexp.MustCompile(`(?:^|[\s"'=(;&|` + "`" + `]|:[-=])(/[\w./+@-]+)`)
