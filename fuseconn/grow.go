@@ -39,3 +39,17 @@ func (c *Conn) Grow(node uint64, size int64) error {
 	}
 	return c.notifyError(notifyStore, err)
 }
+
+// Refresh makes the kernel ask for the attributes of a file of this mount that is open as fd. It blocks
+// until the request is served and, if the file has become shorter, while pages behind its end are locked.
+func (c *Conn) Refresh(fd int) error {
+	c.fdOpen.notifying.Add(1)
+	defer c.fdOpen.notifying.Add(-1)
+	c.fdOpen.mu.RLock() // as a notification: it must not run while the connection is frozen
+	defer c.fdOpen.mu.RUnlock()
+	err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE, new(unix.Statx_t))
+	if err != nil {
+		return fmt.Errorf("fuse: stat a file of %s: %w", c.dir, err)
+	}
+	return nil
+}

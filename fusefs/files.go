@@ -50,7 +50,10 @@ func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fr
 // the file to that size, unless the handle says that nothing is cached; keepSize helps
 // if the write was asynchronous. Writes that wait for archived data must keep no page locked either.
 func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
-	flags &^= archived
+	flags &^= archived | uncached
+	if f.opts.NoPageCache && f.kernel.MapsBypassing() {
+		flags |= uncached
+	}
 	if writable(flags) && a.OfflineBlocks > 0 {
 		flags |= archived
 	}
@@ -75,10 +78,15 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 
 // bypass reports whether what goes through a handle that was opened with the flags bypasses the
 // kernel's pages.
-func bypass(flags uint32) bool { return flags&(syscall.O_APPEND|syscall.O_DIRECT|archived) != 0 }
+func bypass(flags uint32) bool {
+	return flags&(syscall.O_APPEND|syscall.O_DIRECT|archived|uncached) != 0
+}
 
 // archived is a flag of our own: the file can be written, and had archived data when it was opened.
 const archived = 1 << 31
+
+// uncached is a flag of our own: the mount has [Options].NoPageCache.
+const uncached = 1 << 30
 
 // writable reports whether a file that was opened with the flags can be written.
 func writable(flags uint32) bool { return flags&syscall.O_ACCMODE != syscall.O_RDONLY }

@@ -47,6 +47,7 @@ func NewKernel(log *slog.Logger) *Kernel { return &Kernel{kernelcache.New(log, N
 type Options struct {
 	Log           *slog.Logger // slog.Default() if nil
 	NoACL         bool         // POSIX ACLs are neither checked nor changed
+	NoPageCache   bool         // reads and writes bypass the kernel's pages; only mappings use them
 	FormatVersion uint64       // the volume's, 1 or 2
 	Kernel        *Kernel      // is told what changes behind the kernel's back; may be nil
 
@@ -204,7 +205,9 @@ func decodeDev(d uint32) uint32 {
 }
 
 func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
-	f.files.GuardSize(a.Ino)
+	if a.Size > 0 && a.Mode&syscall.S_IFMT == syscall.S_IFREG { // so never for a new inode
+		f.files.GuardSize(a.Ino)
+	}
 	out.NodeId = NodeID(a.Ino)
 	out.AttrValid = forever
 	fillAttr(a, &out.Attr)

@@ -43,7 +43,7 @@ type Cache struct {
 }
 
 var (
-	_ volume.GrowingKernel = (*Cache)(nil)
+	_ volume.SizingKernel  = (*Cache)(nil)
 	_ volume.SyncingKernel = (*Cache)(nil)
 	_ volume.RangeKernel   = (*Cache)(nil)
 	_ volume.PausingKernel = (*Cache)(nil)
@@ -147,11 +147,16 @@ func (k *Cache) notifyInval(ino format.Ino, off, n int64) (known bool) {
 // Grow tells the kernel that an inode has at least size bytes, unless its last page is locked for a request that waits for
 // archived data.
 func (k *Cache) Grow(ino format.Ino, size uint64) {
-	if from, ok := k.transfers.bypassingWrite(ino); ok && from < int64(size) {
+	from, ok := k.transfers.bypassingWrite(ino)
+	if stale, is := k.transfers.writeAtEnd(ino, int64(size)); is {
+		from, ok = min(from, stale), true
+	}
+	if ok && from < int64(size) {
 		// The size may include data of that write, which the kernel's pages do not have.
 		k.invalidatePages(ino, byteRange{from, maxOffset}, nil)
+		k.awaitReaders(ino)
 	}
-	if k.transfers.isUnlocked(ino, int64(size)-1) {
+	if k.transfers.awaitUnlocked(ino, int64(size)-1) {
 		k.notifyGrow(ino, size)
 	}
 }

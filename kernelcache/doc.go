@@ -20,6 +20,8 @@
 //   - Sizes (sizereply.go). A read ends at the size that the kernel knows, and the kernel ignores a size that was
 //     sent before an invalidation. So the cluster lock of such a reply stays in use until the kernel has the reply, and an
 //     invalidation waits until the thread that asked has continued.
+//   - Corrected sizes (resize.go). The kernel may still ignore a size, and asks for none before a page fault. So
+//     the mount raises the kernel's size by a notification, and lowers it by a stat of its own.
 //   - Appends (appendorder.go). The kernel splits a long append into several WRITEs and may send them all at
 //     once. They are written in the order of their offsets, at the end that the file has in the cluster.
 //   - Readahead (pagewait.go). A READ ahead of the program must not wait for archived data, but one that a

@@ -24,6 +24,7 @@ func NewFiles(v *volume.Volume, k *Cache) *Files { return &Files{vol: v, cache: 
 // Requests that need no memory of their own.
 var (
 	sizeRequest = volume.KernelRequest{SizeReply: true}
+	statRequest = volume.KernelRequest{Stat: true}
 	directRead  = volume.KernelRequest{Defer: true}
 	writeback   = volume.KernelRequest{Pages: true}
 )
@@ -32,10 +33,15 @@ var (
 func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bool) (volume.Attr, error) {
 	if open && f.cache != nil {
 		c.Kernel = &sizeRequest
+	} else {
+		c.Kernel = &statRequest
 	}
 	a, err := f.vol.Getattr(c, ino)
 	if err != nil {
 		return a, err
+	}
+	if !open && f.cache != nil {
+		f.cache.dropOldEnd(a.Ino, a.Size)
 	}
 	f.GuardSize(a.Ino)
 	f.follow(unique, c, a.Ino)

@@ -92,10 +92,16 @@ func (a *transfers) unlocked(ino format.Ino, ranges []byteRange) (free, continue
 	return free, continued, s.changed
 }
 
-// isUnlocked reports whether the page at off is not locked for a request that waits or has waited for archived data.
-func (a *transfers) isUnlocked(ino format.Ino, off int64) bool {
-	free, _, _ := a.unlocked(ino, []byteRange{{off, off + 1}})
-	return len(free) > 0
+// awaitUnlocked reports whether the page at off is not locked for a request that waits. If the
+// request has continued, it waits until that ends or waits again.
+func (a *transfers) awaitUnlocked(ino format.Ino, off int64) bool {
+	for {
+		free, continued, changed := a.unlocked(ino, []byteRange{{off, off + 1}})
+		if len(continued) == 0 {
+			return len(free) > 0
+		}
+		<-changed
+	}
 }
 
 // dropPages invalidates the attributes of an inode and its pages in x, except those that are locked for requests that wait for

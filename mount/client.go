@@ -14,6 +14,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/sizenews"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -210,7 +211,7 @@ func (m *Mount) handleSync(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) 
 }
 
 // handleOpenMap answers which inodes of a group this mount has in use, whether its devices
-// respond, or what it is.
+// respond, or what it is. It also takes the new size of a file.
 func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
 	resp := format.NetOpenInoMap{Args: args}
 	if args.Group == format.HealthGroup {
@@ -220,9 +221,19 @@ func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply fun
 	} else if !m.awaitContinued() {
 		return // the mount ends
 	} else if v := m.vol.Load(); v != nil && !format.IsInfoGroup(args.Group) {
-		resp.Bits = v.OpenMap(args.Group)
+		if news, ok := sizenews.Parse(args); ok {
+			resp.Bits = v.Grown(news.Ino, news.Size)
+		} else {
+			resp.Bits = v.OpenMap(args.Group)
+		}
 	}
 	reply(resp, nil)
+}
+
+// announceSize is [volume.Options].AnnounceSize.
+func (m *Mount) announceSize(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error) {
+	resp, err := rpc.CmdOpenInoMap.Call(ctx, m.client.Load(), sizenews.News{Ino: ino, Size: size, Again: again}.Args())
+	return resp.Bits, err
 }
 
 // call sends a request on behalf of the status tree. It fails when the mount ends.

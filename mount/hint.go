@@ -12,7 +12,8 @@ import (
 
 // hint returns the known option that is most similar to an unknown one, or "".
 func hint(name string) string {
-	known := append([]string{"acl", "noacl", "durable", "locks", "metadev_path", "metrics_addr"}, fuseconn.MountFlags()...)
+	known := []string{"acl", "noacl", "durable", "locks", "metadev_path", "metrics_addr", "pagecache", "nopagecache"}
+	known = append(known, fuseconn.MountFlags()...)
 	for i := range numberOptions {
 		known = append(known, numberOptions[i].name)
 	}

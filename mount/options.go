@@ -32,6 +32,7 @@ type MountOptions struct {
 	LogMergeWaitMS         uint64
 	MetadevPath            string
 	MetricsAddr            string // HOST:PORT; empty: no metrics are served
+	NoPageCache            bool   // reads and writes bypass the kernel's page cache
 	OrphanScanDelayMS      uint64
 	QuorumHeartbeatMS      uint64
 	QuorumSlot             int // -1: not a member
@@ -133,6 +134,7 @@ func OptionsHelp() string {
 	line("acl | noacl", "POSIX ACLs (acl)")
 	line("locks=auto|cluster|local", "flock and fcntl on all mounts: if possible, always, never (auto)")
 	line("durable=fsync|sync|syncfs", "the calls that commit, up to this one; syncfs changes the mount's type (sync)")
+	line("pagecache | nopagecache", "read and write through the kernel's page cache (pagecache)")
 	line("metrics_addr=[HOST]:PORT", "serve metrics for Prometheus there")
 	for _, n := range numberOptions {
 		text := fmt.Sprintf("%s; %d to %d", n.help, n.min, n.max)
@@ -275,6 +277,9 @@ func (o *MountOptions) parseOne(tok, name, val string, hasVal, again bool) error
 	case tok == "acl" || tok == "noacl":
 		o.ACL = tok == "acl"
 		return nil
+	case tok == "pagecache" || tok == "nopagecache":
+		o.NoPageCache = tok == "nopagecache"
+		return nil
 	case name == "metadev_path":
 		if val == "" {
 			return &OptionError{Option: tok, Reason: "needs the path of the metadata device"}
@@ -368,6 +373,9 @@ func (o *MountOptions) TableText() string {
 	fmt.Fprintf(&b, ",metadev_path=%s", o.MetadevPath)
 	if !o.ACL {
 		b.WriteString(",noacl")
+	}
+	if o.NoPageCache {
+		b.WriteString(",nopagecache")
 	}
 	fmt.Fprintf(&b, ",orphan_scan_delay_ms=%d", o.OrphanScanDelayMS)
 	if o.QuorumSlot != NoSlot {

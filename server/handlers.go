@@ -9,6 +9,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/sizenews"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 )
@@ -89,6 +90,10 @@ func (s *Server) handleLock(_ context.Context, rid format.Rid, id uint64, l form
 func (s *Server) handleOpenInoMap(_ context.Context, rid format.Rid, _ uint64, args format.NetOpenInoMapArgs, reply openMapFunc) {
 	if format.IsInfoGroup(args.Group) {
 		s.passInfoRequest(args, reply)
+		return
+	}
+	if news, ok := sizenews.Parse(args); ok {
+		s.passSize(rid, news, reply)
 		return
 	}
 	s.opens.request(rid, args, reply)

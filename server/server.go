@@ -44,6 +44,7 @@ type Server struct {
 	fileLocks fileLocks
 
 	locks   lockService
+	sizes   sizeRelay
 	opens   openMap
 	volume  volume
 	compact compactor

@@ -106,3 +106,38 @@ func TestReadOvertakenByRevocation(t *testing.T) {
 		}
 	})
 }
+
+// A program has read the start of a file, and another mount truncates it. The kernel ignores the size
+// in the reply to a READ of the rest if an invalidation overtakes that request, and must still not
+// return the zeros behind the end.
+func TestReadOfTruncatedEndIsOvertaken(t *testing.T) {
+	nodes := newCluster(t, 3)
+	writer := leader(t, nodes)
+	v := others(nodes, writer)[0]
+	const size, cut, from = 1 << 20, 900_000, 899_000
+	write(t, writer.on("near"), "") // it shares the lock of the file
+	pid := v.pid()
+	within(t, nodes, limit, func() {
+		for round := range 8 {
+			noError(t, "write", os.WriteFile(writer.on("file"), bytes.Repeat([]byte{'x'}, size), 0o600))
+			reader, err := os.Open(v.on("file"))
+			noError(t, "open", err)
+			noError(t, "truncate", os.Truncate(writer.on("file"), cut))
+			got := make([]byte, 3000)
+			_, err = reader.ReadAt(got, 0)
+			noError(t, "read the start", err)
+			noError(t, "stop", syscall.Kill(pid, syscall.SIGSTOP))
+			var wg sync.WaitGroup
+			wg.Go(func() {
+				if n, _ := reader.ReadAt(got, from); n != cut-from {
+					t.Errorf("round %d: read %d bytes, want %d", round, n, cut-from)
+				}
+			})
+			wg.Go(func() { noError(t, "revoke the lock", os.Truncate(writer.on("near"), int64(round))) })
+			time.Sleep(10 * time.Millisecond)
+			noError(t, "continue", syscall.Kill(pid, syscall.SIGCONT))
+			wg.Wait()
+			noError(t, "close", reader.Close())
+		}
+	})
+}

@@ -60,6 +60,7 @@ type KernelRequest struct {
 	Defer     bool // a Read that would wait for archived data fails with [*Deferred] instead
 	Mapped    bool // a Read is for a mapping that programs can store to: it waits for all of the file's archived data
 	Buffered  bool // the data of a Write is also in the kernel's pages
+	Stat      bool // a program gets the size that a Getattr returns, and may map as much
 	Partial   bool // ReadDirPlus may fail with EINTR after some entries, if a revocation waits for the reply
 
 	// IsFault is Mapped for a Read of pages that may be for a mapping or not: it reports what the state of the caller
@@ -345,6 +346,10 @@ type Tunables struct {
 
 // Options of [Open]. All fields without a default are required.
 type Options struct {
+	// AnnounceSize has [Volume.Grown] called on the other mounts, and combines their results. With again,
+	// those may be left out that returned nothing for this group last time. Default: they are not told.
+	AnnounceSize func(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error)
+
 	Engine  *txn.Engine
 	Locks   *lock.Client
 	Service Service

@@ -13,10 +13,10 @@ import (
 )
 
 // The kernel looks at the size that it knows before it reads a page for a mapping, and sends no request: behind that
-// size a program gets SIGBUS. Another mount can make a file longer only after it has taken the lock. So this
-// mount acquires the lock again for files that are in use here, and tells the kernel the new sizes. That costs
-// the other mount a commit, so only the first time is immediate: the pause doubles while the other mount
-// keeps writing.
+// size a program gets SIGBUS. Other mounts announce new sizes, but not those of the original or of earlier
+// releases, and an announcement can be missed. So this mount also acquires the lock again for files that are in use
+// here, and tells the kernel the new sizes. That costs the other mount a commit, so only the first time is
+// immediate: the pause doubles while the other mount keeps writing.
 //
 // A read beyond that size sends GETATTR, but the kernel ignores the reply if the inode was invalidated, or a write
 // has extended it, since the read began. The daemon cannot know when that was. So the first such request after
@@ -185,7 +185,7 @@ func (v *Volume) tellGrown(ctx context.Context, sizes map[format.Ino]uint64) {
 	}
 }
 
-// refreshSize tells the kernel the size of a file that another mount may have extended.
+// refreshSize tells the kernel the size of a file that another mount or thread may have extended.
 func (o *op) refreshSize(lk *lock.Lock, ino format.Ino) {
 	v := o.v
 	if _, ok := v.kernel.(GrowingKernel); !ok {
@@ -195,13 +195,21 @@ func (o *op) refreshSize(lk *lock.Lock, ino format.Ino) {
 	mu.Lock()
 	defer mu.Unlock()
 	var in format.Inode
-	if !v.refs.hasStaleSize(ino) || o.readInode(lk, ino, &in) != nil { // the caller meets the error too
+	if o.readInode(lk, ino, &in) != nil || !o.mayKnowLess(ino, in.Size) { // the caller has met the error too
 		return
 	}
-	if isReg(&in) {
+	k, sizing := v.kernel.(SizingKernel)
+	switch {
+	case !isReg(&in):
+		v.refs.clearStaleSize(ino)
+	case sizing && !o.kernel.SizeReply && lk.Mode() != format.LockWrite:
+		k.GrowUnlocked(ino, in.Size) // the request that has the last page may wait for the upgrade
+		v.refs.clearMorePages(ino)
+	default:
 		v.tellSizes(map[format.Ino]uint64{ino: in.Size}, maxSizeWait)
+		v.refs.clearStaleSize(ino)
 	}
-	v.refs.clearStaleSize(ino)
+	v.resizes.told.set(ino, blocksOf(in.Size))
 }
 
 // tellSizes calls Grow, and waits for at most wait. The kernel sets a size before it waits for a page.

@@ -56,6 +56,7 @@ func (o *op) readInode(lk *lock.Lock, ino format.Ino, in *format.Inode) error {
 // writeInode stores s.in as the inode of the open transaction, with its index
 // items. It sets meta_seq, and data_seq if s.data. See doc/semantics.md#inode-fields.
 func (o *op) writeInode(s *inodeEdit) error {
+	o.noteResize(s)
 	seq := o.tx.Seq()
 	s.in.MetaSeq = seq
 	if s.data {
@@ -150,9 +151,6 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 		return a, err
 	}
 	lk.NoteRead(ino, "", 0)
-	if o.kernel.SizeReply && v.refs.hasStaleSize(ino) {
-		o.refreshSize(lk, ino)
-	}
 	a.Ino = ino
 	if err = o.readInode(lk, ino, &a.Inode); err != nil {
 		return a, err
@@ -161,6 +159,9 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 		if err = o.readWithExtents(lk, &a); err != nil {
 			return a, err
 		}
+	}
+	if o.mayKnowLess(ino, a.Size) {
+		o.refreshSize(lk, ino)
 	}
 	a.Atime = v.atimes.get(ino, a.Atime)
 	if a.Nlink == 0 {

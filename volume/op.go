@@ -69,6 +69,9 @@ type op struct {
 	hasRefs bool         // a listing has taken references for its reply
 	shut    *revocation  // the call uses the lock of an inode that this revocation has shut
 
+	grown     format.Ino // a file that has got another page, of which other mounts do not know yet; else 0
+	grownSize uint64
+
 	noData bool // the last allocation of this attempt has found no data blocks
 
 	locks   [maxLocks]held
@@ -112,6 +115,10 @@ func (o *op) end() {
 
 // unlock releases all cluster locks and forgets the inodes.
 func (o *op) unlock() {
+	if o.grown != 0 {
+		o.v.announce(o.grown, o.grownSize)
+		o.grown = 0
+	}
 	o.releaseFrom(0)
 	o.nindex, o.ninodes, o.dirty, o.shut = 0, 0, 0, nil
 }
@@ -432,6 +439,7 @@ func (o *op) inHold(indexed bool, fn func() error) (again bool, err error) {
 	}
 	o.dirty = o.hold.Seq()
 	o.noteVersions()
+	o.noteGrowth()
 	o.hold.Done()
 	for i := range o.inodes[:o.ninodes] {
 		if s := &o.inodes[i]; s.in.OfflineBlocks < s.old.OfflineBlocks {

@@ -42,6 +42,9 @@ func (v *Volume) Read(c *Caller, ino format.Ino, off int64, buf []byte) (n int, 
 		n, err = o.read(ino, uint64(off), buf)
 		return err
 	})
+	if err == nil && c.Kept() {
+		o.confirmEnd(ino)
+	}
 	return n, err
 }
 

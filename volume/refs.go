@@ -236,7 +236,9 @@ func (r *refs) update(ino format.Ino, fn func(e ref) ref) {
 // add counts one more reference to an inode. The caller holds at least R on
 // its group, so that other mounts learn of it before they can delete it.
 func (r *refs) add(ino format.Ino, in *format.Inode) {
+	first := false
 	r.update(ino, func(e ref) ref {
+		first = e.n == 0
 		e.n++
 		e.flags &^= refGone
 		if in.Nlink == 0 {
@@ -245,7 +247,11 @@ func (r *refs) add(ino format.Ino, in *format.Inode) {
 		e.dir = isDir(in)
 		return e
 	})
-	r.markCached(ino)
+	if first {
+		r.markNew(ino)
+	} else {
+		r.markCached(ino)
+	}
 }
 
 // hasDirs reports whether directories of the group are in use, or were.

@@ -15,6 +15,10 @@ type staleGroup struct {
 	uncached groupBits
 	// sizes are inodes that may be longer than the kernel knows.
 	sizes groupBits
+	// pages are those of them that may have more pages than the kernel knows.
+	pages groupBits
+	// cuts are inodes that may be shorter than the kernel knows.
+	cuts groupBits
 }
 
 // withStale calls fn if the group of ino has a staleGroup. On a mount that never lost a lock it costs one load.
@@ -33,6 +37,7 @@ func (r *refs) withStale(ino format.Ino, fn func(*staleGroup)) {
 // markStale notes that other mounts may change the inodes of a group that are in use. invalidated says that the kernel caches nothing of them.
 func (r *refs) markStale(grp uint64, invalidated bool) {
 	stale := &staleGroup{sizes: r.bits(grp)}
+	stale.pages, stale.cuts = stale.sizes, stale.sizes
 	if invalidated {
 		stale.uncached = stale.sizes
 	}
@@ -64,5 +69,36 @@ func (r *refs) hasStaleSize(ino format.Ino) (has bool) {
 }
 
 func (r *refs) clearStaleSize(ino format.Ino) {
-	r.withStale(ino, func(s *staleGroup) { s.sizes.clear(ino) })
+	r.withStale(ino, func(s *staleGroup) {
+		s.sizes.clear(ino)
+		s.pages.clear(ino)
+	})
+}
+
+func (r *refs) mayHaveMorePages(ino format.Ino) (may bool) {
+	r.withStale(ino, func(s *staleGroup) { may = s.pages.has(ino) })
+	return may
+}
+
+func (r *refs) clearMorePages(ino format.Ino) {
+	r.withStale(ino, func(s *staleGroup) { s.pages.clear(ino) })
+}
+
+func (r *refs) mayBeCut(ino format.Ino) (may bool) {
+	r.withStale(ino, func(s *staleGroup) { may = s.cuts.has(ino) })
+	return may
+}
+
+func (r *refs) clearCut(ino format.Ino) {
+	r.withStale(ino, func(s *staleGroup) { s.cuts.clear(ino) })
+}
+
+// markNew is markCached for an inode that the kernel has forgotten: it takes the size from the reply.
+func (r *refs) markNew(ino format.Ino) {
+	r.withStale(ino, func(s *staleGroup) {
+		s.uncached.clear(ino)
+		s.sizes.clear(ino)
+		s.pages.clear(ino)
+		s.cuts.clear(ino)
+	})
 }

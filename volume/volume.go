@@ -57,6 +57,8 @@ type Volume struct {
 	orphans orphanWork
 	m       counters
 
+	announcer   announcer
+	resizes     resizes
 	revocations revocations
 	late        lateReplies
 
@@ -94,6 +96,9 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	bg, stop := context.WithCancel(context.Background())
 	v.stop, v.stopped = stop, bg.Done()
 	v.attached.isMounted = o.IsMounted
+	if o.Kernel != nil {
+		v.announcer.send, v.announcer.ctx = o.AnnounceSize, bg
+	}
 	v.orphans.init()
 	v.growth.wake = make(chan struct{}, 1)
 	v.atimes.many = make(chan struct{}, 1)
@@ -165,6 +170,7 @@ func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 		v.revokeKernel(lk, old, new)
 	}
 	if isInodes && old == format.LockWrite {
+		v.announcer.forget(group(format.Ino(lk.Start.First)))
 		defer v.versions.dropGroup(group(format.Ino(lk.Start.First))) // after the commit
 	}
 	if isInodes && new == format.LockNull {

@@ -31,6 +31,9 @@ func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags 
 	defer o.end()
 	w := writing{off: uint64(off), data: data, add: flags&WriteAppend != 0, kill: flags&WriteKillPriv != 0, direct: flags&WriteDirect != 0}
 	err := o.await(func() error { return o.write(ino, &w) })
+	if w.add && w.done > 0 && w.off < uint64(off) { // the kernel is about to count the data behind its own end
+		v.resizes.cutters.set(ino, 0)
+	}
 	if o.shut != nil && o.kernel.Buffered {
 		o.shut.dropBuffered(ino, off, len(data))
 	}

@@ -247,7 +247,7 @@ func (s *server) serve(ctx context.Context) error {
 	super := s.m.Super()
 	fs := fusefs.New(s.m.Volume(), fusefs.Options{
 		Log: s.log, NoACL: !s.opts.ACL, FormatVersion: super.FmtVers, Kernel: s.kernel, Resize: s.m.Resize,
-		FileLocks: s.m.FileLocks(),
+		FileLocks: s.m.FileLocks(), NoPageCache: s.opts.NoPageCache,
 	})
 	s.blocks = &ublk.Server{Volume: s.m.Volume(), Fsid: super.Hdr.Fsid, Mount: s.m.ID(), RunDir: s.args.runDir, Log: s.log}
 	if successor != nil {

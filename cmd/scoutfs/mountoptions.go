@@ -43,7 +43,7 @@ func parseMountOptions(given []string) (o mountOptions, err error) {
 			o.flags = append(o.flags, word)
 		case fuseconn.IsSecurityOption(opt):
 			o.security = append(o.security, opt)
-		case word == "acl" || word == "noacl":
+		case word == "acl" || word == "noacl" || word == "pagecache" || word == "nopagecache":
 			ours = append(ours, word)
 		case !isForUserspace(opt):
 			ours = append(ours, opt)

@@ -22,7 +22,7 @@ import (
 // lower floors.
 var floors = [][]string{
 	{"format", "iouring", "internal/timescale", "internal/fenceagent", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/slowdisk", "internal/userinput", "internal/fixedmem", "internal/workgate", "archive/internal/progress", "archive/internal/sparse"},
-	{"block", "fuseconn", "internal/filelock", "internal/results", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
+	{"block", "fuseconn", "internal/filelock", "internal/sizenews", "internal/results", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
 	{"btree", "archive"},
 	{"alloc", "quorum", "rpc", "lock", "server/membership"},
 	{"srch", "mkfs", "internal/store"},

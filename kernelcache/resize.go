@@ -1,0 +1,152 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package kernelcache
+
+import (
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+	"scoutfs/internal/procfs"
+)
+
+const (
+	// maxResizeWait bounds the waits for the kernel to take a size, which needs microseconds.
+	maxResizeWait = time.Second
+	resizePoll    = 50 * time.Microsecond
+)
+
+// GrowUnlocked implements [volume.SizingKernel]. The kernel sets the size before it locks the last
+// page. A request that has this page locked waits for the cluster lock, whose holder waits for us.
+func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
+	last := int64(size) - 1
+	if read, _ := k.transfers.covering(ino, last); read || last < 0 { // so the kernel's size reaches that page
+		return
+	}
+	k.awaitReaders(ino) // a thread that still has a dropped last page would read behind its end
+	done, left := make(chan struct{}), make(chan struct{})
+	defer close(left)
+	go func() {
+		defer close(done)
+		k.notifyGrow(ino, size)
+		select {
+		case <-left:
+		default:
+			k.notifyInval(ino, last, 1) // an empty page stays behind, and would interrupt readahead
+		}
+	}()
+	for end := time.Now().Add(maxResizeWait); time.Now().Before(end); {
+		select {
+		case <-done:
+			return
+		case <-time.After(lockedTime):
+		}
+		if read, written := k.transfers.covering(ino, last); read || written {
+			return
+		}
+	}
+}
+
+// dropOldEnd is called before a program is given the size of a file. That may include
+// data of a write which the kernel's pages do not have, and which has not dropped them yet. A
+// mapping would show zeros there.
+func (k *Cache) dropOldEnd(ino format.Ino, size uint64) {
+	if from, ok := k.transfers.writeAtEnd(ino, int64(size)); ok && k.mayHavePages(ino) {
+		k.invalidatePages(ino, byteRange{from, maxOffset}, nil)
+	}
+}
+
+// writeAtEnd returns the first page of the writes that may have given a file its size, and whose
+// pages may be stale.
+func (a *transfers) writeAtEnd(ino format.Ino, size int64) (from int64, ok bool) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	from = maxOffset
+	for _, t := range s.list {
+		stale := t.bypass || t.readDuring.to > 0 || t.readBefore.to > 0
+		if t.ino == ino && stale && !t.waiting && t.off < size && (t.append || t.off+t.n >= size) {
+			from, ok = min(from, t.from), true
+		}
+	}
+	return from, ok
+}
+
+// covering reports whether the page at off is locked for a READ, or for a WRITE.
+func (a *transfers) covering(ino format.Ino, off int64) (read, written bool) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	has := func(write bool) bool {
+		return slices.ContainsFunc(s.list, func(t *transfer) bool {
+			l := t.locked()
+			return t.ino == ino && t.write == write && l.from <= off && off < l.to
+		})
+	}
+	return has(false), has(true)
+}
+
+// Shrink implements [volume.SizingKernel]. No notification makes a file shorter, but stat does. So
+// the daemon calls it, through a descriptor of the thread that reads.
+func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool {
+	c := k.conn.Load()
+	if c == nil {
+		return false
+	}
+	fd, ok := procfs.ReopenFile(thread, c.Dev(), uint64(ino))
+	if !ok {
+		return false
+	}
+	defer unix.Close(fd)
+	var asked chan struct{} // closed when the last stat has returned
+	for began := time.Now(); time.Since(began) < maxResizeWait; time.Sleep(resizePoll) {
+		known, err := procfs.CachedSize(fd)
+		if err != nil {
+			return false
+		}
+		want := size()
+		if known <= want {
+			return true
+		}
+		if _, writing := k.transfers.bypassingWrite(ino); writing && time.Since(began) > lockedTime {
+			return false // the kernel takes no size during this write, which may wait for the page of the READ
+		}
+		if asked != nil && !isClosed(asked) {
+			continue
+		}
+		own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
+		if err != nil {
+			return false
+		}
+		tooLong()
+		asked = make(chan struct{})
+		go k.stat(ino, own, want, asked)
+	}
+	return false
+}
+
+// stat makes the kernel ask for the size of a file, and closes fd and done. If the size changes,
+// the call returns only after the reply to the READ: it waits for that page, to clear what lies
+// behind the end. The file may have grown again by then, so these pages are dropped.
+func (k *Cache) stat(ino format.Ino, fd int, size uint64, done chan<- struct{}) {
+	defer close(done)
+	defer unix.Close(fd)
+	before, _ := procfs.CachedSize(fd)
+	if err := k.conn.Load().Refresh(fd); err != nil {
+		k.log.Debug("kernel cache: cannot update the size of an inode", "ino", uint64(ino), "err", err)
+	}
+	if after, _ := procfs.CachedSize(fd); after != before {
+		k.invalidatePages(ino, byteRange{int64(size), maxOffset}, nil)
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,128 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"sync"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/internal/sizenews"
+	"scoutfs/rpc"
+	"scoutfs/server/membership"
+)
+
+// sizeRelay passes the new size of a file from the mount that writes to the others.
+// See doc/protocol.md#new-sizes.
+type sizeRelay struct {
+	mu       sync.Mutex
+	watchers [256]watchers           // by group; a lost entry costs a request to all; +checklocks:mu
+	silent   map[format.Rid]struct{} // mounts whose answer is overdue; +checklocks:mu
+}
+
+// watchers are the mounts that used inodes of a group when they were last told a size.
+type watchers struct {
+	sender format.Rid
+	group  uint64
+	rids   []format.Rid
+}
+
+// relayed is one request and the answers so far. The mutex of the relay guards it.
+type relayed struct {
+	watchers
+	resp    format.NetOpenInoMap
+	waiting map[format.Rid]struct{} // nil after the reply
+	timer   *time.Timer
+	reply   openMapFunc
+}
+
+// everyInode is the answer of a mount that gives none.
+var everyInode = func() (bits [16]uint64) {
+	for i := range bits {
+		bits[i] = ^uint64(0)
+	}
+	return bits
+}()
+
+func (r *relayed) add(rid format.Rid, bits [16]uint64) {
+	if bits != [16]uint64{} {
+		r.rids = append(r.rids, rid)
+	}
+	for i, b := range bits {
+		r.resp.Bits[i] |= b
+	}
+}
+
+// passSize takes a request. It does not block.
+func (s *Server) passSize(sender format.Rid, news sizenews.News, reply openMapFunc) {
+	r := &relayed{
+		watchers: watchers{sender: sender, group: uint64(news.Ino) / format.LockGroup},
+		resp:     format.NetOpenInoMap{Args: news.Args()}, waiting: make(map[format.Rid]struct{}), reply: reply,
+	}
+	l := &s.sizes
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	known := l.watchers[r.group%uint64(len(l.watchers))]
+	rids := known.rids
+	if !news.Again || known.sender != sender || known.group != r.group {
+		rids = queryAll(s.members, (*membership.Table).Greeters)
+	}
+	for _, rid := range rids {
+		if rid == sender || !s.knows(rid) {
+			continue
+		}
+		answered := func(m format.NetOpenInoMap, err error) { l.answered(r, rid, m.Bits, err) }
+		if _, silent := l.silent[rid]; !silent && query(s.members, rid, (*membership.Table).IsConnected) &&
+			rpc.MountOpenInoMap.Send(s.net(), rid, news.Args(), answered) == nil {
+			r.waiting[rid] = struct{}{}
+		} else {
+			r.add(rid, everyInode)
+		}
+	}
+	if len(r.waiting) == 0 {
+		l.finishLocked(r)
+	} else {
+		r.timer = time.AfterFunc(sizenews.ServerWait, func() { l.expire(r) })
+	}
+}
+
+func (l *sizeRelay) answered(r *relayed, rid format.Rid, bits [16]uint64, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.silent, rid)
+	if r.waiting == nil {
+		return
+	}
+	if err != nil {
+		bits = everyInode
+	}
+	r.add(rid, bits)
+	if delete(r.waiting, rid); len(r.waiting) == 0 {
+		r.timer.Stop()
+		l.finishLocked(r)
+	}
+}
+
+// expire replies without the mounts that have not answered. They are told nothing more until they
+// do, so a mount that hangs delays a writer only once.
+func (l *sizeRelay) expire(r *relayed) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if r.waiting == nil {
+		return
+	}
+	if l.silent == nil {
+		l.silent = make(map[format.Rid]struct{})
+	}
+	for rid := range r.waiting {
+		l.silent[rid] = struct{}{}
+		r.add(rid, everyInode)
+	}
+	l.finishLocked(r)
+}
+
+func (l *sizeRelay) finishLocked(r *relayed) {
+	r.waiting = nil
+	l.watchers[r.group%uint64(len(l.watchers))] = r.watchers
+	r.reply(r.resp, nil)
+}

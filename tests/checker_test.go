@@ -1,0 +1,384 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// The coherence checker counts what programs on the mounts of a volume see, and a single file
+// would never show them. A writer publishes in memory what it has finished. A reader takes that
+// figure before its call, so the call has to see at least as much.
+
+// Kinds of violations.
+const (
+	failedCall  = "a call failed"
+	falseZeros  = "zeros that the file never had"
+	racingZeros = "zeros while the size changes"
+	wrongBytes  = "wrong bytes"
+	oldSize     = "an old size"
+	oldData     = "old data"
+	busError    = "SIGBUS inside of the file"
+)
+
+// checker is one run of a workload on one file.
+type checker struct {
+	dirs    []string // three places of one directory
+	name    string
+	planted bool // each writer publishes a last change that it does not make, or makes wrongly
+
+	writers []func(wrong bool)
+	readers []func()
+	atEnd   []func()
+
+	reads, writes atomic.Int64
+
+	mu    sync.Mutex
+	found map[string]int
+	first map[string]string
+}
+
+// workloads add the writers and readers of a run. finds is the violation of the planted fault.
+var workloads = []struct {
+	name, finds string
+	add         func(*checker)
+}{
+	{"append", oldSize, func(c *checker) { c.appends(1, unix.O_APPEND) }},
+	{"append-from-all", oldSize, func(c *checker) { c.appends(3, unix.O_APPEND) }},
+	{"extend", oldSize, func(c *checker) { c.appends(1, 0) }},
+	{"truncate", falseZeros, (*checker).truncations},
+	{"overwrite", oldData, func(c *checker) { c.overwrites(false) }},
+	{"store", oldData, func(c *checker) { c.overwrites(true) }},
+	{"map-the-end", busError, (*checker).mappedEnds},
+	{"rename", oldData, (*checker).renames},
+}
+
+// run repeats the steps of all writers and readers for some time, and until each writer has made
+// some changes. Each reader also takes a step after the last write.
+func (c *checker) run(least time.Duration, writes int) {
+	end := time.Now().Add(least)
+	var writers, readers sync.WaitGroup
+	var written atomic.Bool
+	for _, step := range c.writers {
+		writers.Go(func() {
+			for n := 0; n < writes || time.Now().Before(end); n++ {
+				step(false)
+				c.writes.Add(1)
+				time.Sleep(rand.N(2 * time.Millisecond))
+			}
+			step(c.planted)
+		})
+	}
+	for _, step := range c.readers {
+		readers.Go(func() {
+			for last := false; !last; c.reads.Add(1) {
+				last = written.Load()
+				step()
+				if rand.N(4) == 0 { // a thread that wakes up takes the CPU from another one at any point
+					pause := unix.NsecToTimespec(rand.Int64N(200_000))
+					_ = unix.Nanosleep(&pause, nil)
+				}
+			}
+		})
+	}
+	writers.Wait()
+	written.Store(true)
+	readers.Wait()
+	for _, undo := range c.atEnd {
+		undo()
+	}
+	c.ok("remove", os.Remove(c.path(0)))
+}
+
+func (c *checker) violation(kind, format string, args ...any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.found == nil {
+		c.found, c.first = map[string]int{}, map[string]string{}
+	}
+	if c.found[kind]++; c.found[kind] == 1 {
+		c.first[kind] = fmt.Sprintf(format, args...)
+	}
+}
+
+func (c *checker) ok(what string, err error) bool {
+	if err != nil {
+		c.violation(failedCall, "%s: %v", what, err)
+	}
+	return err == nil
+}
+
+func (c *checker) path(m int) string { return filepath.Join(c.dirs[m%len(c.dirs)], c.name) }
+
+// closeAtEnd returns the descriptor of a call that has opened it.
+func (c *checker) closeAtEnd(fd int, err error) int {
+	if c.ok("open", err) {
+		c.atEnd = append(c.atEnd, func() { c.ok("close", unix.Close(fd)) })
+	}
+	return fd
+}
+
+func (c *checker) open(m, flags int) int {
+	return c.closeAtEnd(unix.Open(c.path(m), flags|unix.O_CREAT|unix.O_CLOEXEC, 0o644))
+}
+
+// memory copies to and from mappings by system calls. A bus error is EFAULT there, and a goroutine
+// that waits in a page fault of its own would stop the Go runtime.
+type memory int
+
+func (c *checker) memory() memory {
+	return memory(c.closeAtEnd(unix.MemfdCreate("copy", unix.MFD_CLOEXEC)))
+}
+
+func (m memory) copy(to, from []byte) error {
+	_, err := unix.Pwrite(int(m), from, 0)
+	if err == nil {
+		_, err = unix.Pread(int(m), to, 0)
+	}
+	return err
+}
+
+// read is pread of a file that never has a zero. After zeros it returns false.
+func (c *checker) read(m, fd int, buf []byte, off int64, changed func() bool) (n int, ok bool) {
+	n, err := unix.Pread(fd, buf, off)
+	if !c.ok("read", err) {
+		return 0, false
+	}
+	at := bytes.IndexByte(buf[:n], 0)
+	if at < 0 {
+		return n, true
+	}
+	kind := falseZeros
+	if changed() {
+		kind = racingZeros
+	}
+	c.violation(kind, "mount %d: %d zeros from %d, in %d bytes at %d",
+		m, bytes.Count(buf[:n], []byte{0}), off+int64(at), n, off)
+	return n, false
+}
+
+// appends has writers on the first n mounts, and on each mount two programs that follow the file.
+func (c *checker) appends(n, flags int) {
+	const size = 64 // of a record
+	var begun, done atomic.Int64
+	counts := make([]int, n)
+	for w := range n {
+		fd := c.open(w, unix.O_WRONLY|flags)
+		c.writers = append(c.writers, func(wrong bool) {
+			var b []byte
+			for range 3 { // some appends cross the end of a page
+				b = append(b, record(w, 0, counts[w])...)
+				counts[w]++
+			}
+			begun.Add(3 * size)
+			if !wrong {
+				_, err := unix.Write(fd, b)
+				c.ok("append", err)
+			}
+			done.Add(3 * size)
+		})
+	}
+	for i := range 2 * len(c.dirs) {
+		m := i % len(c.dirs)
+		fd, buf, at, next := c.open(m, unix.O_RDONLY), make([]byte, 64<<10), int64(0), make([]int, n)
+		c.readers = append(c.readers, func() {
+			var st unix.Stat_t
+			if want := done.Load(); rand.N(8) == 0 && c.ok("fstat", unix.Fstat(fd, &st)) && st.Size < want {
+				c.violation(oldSize, "mount %d: fstat says %d of %d bytes", m, st.Size, want)
+			}
+			for got := len(buf); got == len(buf); {
+				want, ok := done.Load(), false
+				if got, ok = c.read(m, fd, buf, at, func() bool { return begun.Load() != want }); !ok {
+					return
+				}
+				if end := at + int64(got); got < len(buf) && end < want {
+					c.violation(oldSize, "mount %d: a read ends at %d of %d bytes", m, end, want)
+				}
+				for b := buf[:got]; len(b) >= size; b, at = b[size:], at+size {
+					w := 0
+					for w < n && !bytes.Equal(b[:size], record(w, 0, next[w])) {
+						w++
+					}
+					if w == n {
+						c.violation(wrongBytes, "mount %d: %q at %d after the records %v", m, b[:size], at, next)
+						return
+					}
+					next[w]++
+				}
+			}
+		})
+	}
+}
+
+// truncations has one writer that cuts a file and extends it again, and two readers on each mount.
+func (c *checker) truncations() {
+	var begun, done, size atomic.Int64
+	w, fill := c.open(0, unix.O_WRONLY), bytes.Repeat([]byte{'x'}, 40000)
+	c.writers = append(c.writers, func(wrong bool) {
+		n := size.Load()
+		begun.Add(1)
+		switch {
+		case wrong:
+			c.ok("truncate", unix.Ftruncate(w, 0))
+			n = 1 << 20
+			c.ok("truncate", unix.Ftruncate(w, n))
+		case n > 20000:
+			n = rand.Int64N(n)
+			c.ok("truncate", unix.Ftruncate(w, n))
+		default:
+			written, err := unix.Pwrite(w, fill[:1+rand.N(len(fill))], n)
+			c.ok("write", err)
+			n += int64(written)
+		}
+		size.Store(n)
+		done.Add(1)
+	})
+	for i := range 2 * len(c.dirs) {
+		m := i % len(c.dirs)
+		fd, buf := c.open(m, unix.O_RDONLY), make([]byte, 64<<10)
+		c.readers = append(c.readers, func() {
+			version := done.Load()
+			want, off, b := size.Load(), 4096*rand.Int64N(6), buf[:4096<<rand.N(5)]
+			changed := func() bool { return begun.Load() != version }
+			n, ok := c.read(m, fd, b, off, changed)
+			if ok && !changed() && int64(n) != min(int64(len(b)), max(0, want-off)) {
+				c.violation(oldSize, "mount %d: %d of %d bytes at %d of %d", m, n, len(b), off, want)
+			}
+		})
+	}
+}
+
+// overwrites has each mount count in its own byte of one page, by writes or by stores. A byte
+// cannot be read in part. All read in both ways.
+func (c *checker) overwrites(mapped bool) {
+	const places = 1000 // of each mount: one for each count, until they are used again
+	c.ok("write", os.WriteFile(c.path(0), make([]byte, 4096), 0o644))
+	place := func(m int, n int64) (at int, value byte) { return m*places + int(n%places), byte(1 + n/places) }
+	done := make([]atomic.Int64, len(c.dirs))
+	for m := range c.dirs {
+		w, r, writer, reader := c.open(m, unix.O_RDWR), c.open(m, unix.O_RDONLY), c.memory(), c.memory()
+		page, err := unix.Mmap(w, 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+		if !c.ok("mmap", err) {
+			return
+		}
+		c.atEnd = append(c.atEnd, func() { c.ok("munmap", unix.Munmap(page)) })
+		c.writers = append(c.writers, func(wrong bool) {
+			at, value := place(m, done[m].Load()+1)
+			if !wrong && mapped {
+				c.ok("store", writer.copy(page[at:at+1], []byte{value}))
+			} else if !wrong {
+				_, err := unix.Pwrite(w, []byte{value}, int64(at))
+				c.ok("write", err)
+			}
+			done[m].Add(1)
+		})
+		c.readers = append(c.readers, func() {
+			from, got := rand.N(len(done)), []byte{0}
+			n := done[from].Load()
+			at, want := place(from, n)
+			var err error
+			if rand.N(2) == 0 {
+				err = reader.copy(got, page[at:at+1])
+			} else {
+				_, err = unix.Pread(r, got, int64(at))
+			}
+			if c.ok("read", err) && n > 0 && got[0] != want && done[from].Load() < n+places-1 {
+				c.violation(oldData, "mount %d: byte %d is %d, not %d", m, at, got[0], want)
+			}
+		})
+	}
+}
+
+// mappedEnds has one writer that extends a file in all ways. On each mount, one reader maps the end
+// that fstat reports, and one the end that the writer has published.
+func (c *checker) mappedEnds() {
+	const step = 3000
+	var done atomic.Int64
+	w, appender, fill := c.open(0, unix.O_WRONLY), c.open(0, unix.O_WRONLY|unix.O_APPEND), bytes.Repeat([]byte{'x'}, step)
+	const ways = 4
+	c.writers = append(c.writers, func(wrong bool) {
+		var err error
+		switch size := done.Load(); {
+		case wrong:
+			done.Add(step)
+		case size/step%ways == 0:
+			_, err = unix.Pwrite(w, fill, size)
+		case size/step%ways == 1:
+			_, err = unix.Write(appender, fill)
+		case size/step%ways == 2:
+			err = unix.Ftruncate(w, size+step)
+		default:
+			err = unix.Fallocate(w, 0, size, step)
+		}
+		c.ok("extend", err)
+		done.Add(step)
+	})
+	for i := range 2 * len(c.dirs) {
+		m, asks := i/2, i%2 == 0
+		fd, reader := c.open(m, unix.O_RDONLY), c.memory()
+		c.readers = append(c.readers, func() {
+			finished := done.Load()
+			st := unix.Stat_t{Size: finished}
+			if asks && !c.ok("fstat", unix.Fstat(fd, &st)) || st.Size == 0 {
+				return
+			}
+			last, got := st.Size-1, []byte{0}
+			page, err := unix.Mmap(fd, last&^4095, 4096, unix.PROT_READ, unix.MAP_SHARED)
+			if !c.ok("mmap", err) {
+				return
+			}
+			if err := reader.copy(got, page[last%4096:][:1]); err != nil {
+				c.violation(busError, "mount %d: byte %d, after fstat: %t: %v", m, last, asks, err)
+			} else if isData := last/step%ways < 2; isData != (got[0] == 'x') {
+				c.violation(wrongBytes, "mount %d: byte %d is %d, after fstat: %t, with %d finished", m, last, got[0], asks, finished)
+			}
+			c.ok("munmap", unix.Munmap(page))
+		})
+	}
+}
+
+// renames replaces a file from each mount in turn. It always exists, and is whole.
+func (c *checker) renames() {
+	var done atomic.Uint64
+	body := func(v uint64) []byte { return bytes.Repeat(binary.LittleEndian.AppendUint64(nil, v), 1+int(v%700)) }
+	c.ok("write", os.WriteFile(c.path(0), body(0), 0o644))
+	c.writers = append(c.writers, func(wrong bool) {
+		v := done.Load() + 1
+		if path := c.path(int(v / 4)); !wrong && c.ok("write", os.WriteFile(path+".new", body(v), 0o644)) {
+			c.ok("rename", unix.Rename(path+".new", path))
+		}
+		done.Store(v)
+	})
+	for m := range c.dirs {
+		buf := make([]byte, 8192)
+		c.readers = append(c.readers, func() {
+			want := done.Load()
+			fd, err := unix.Open(c.path(m), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+			if !c.ok("open", err) {
+				return
+			}
+			defer unix.Close(fd)
+			n, err := unix.Read(fd, buf)
+			if !c.ok("read", err) {
+				return
+			}
+			if v := binary.LittleEndian.Uint64(buf); !bytes.Equal(buf[:n], body(v)) {
+				c.violation(wrongBytes, "mount %d: %d bytes of version %d", m, n, v)
+			} else if v < want {
+				c.violation(oldData, "mount %d: version %d after %d", m, v, want)
+			}
+		})
+	}
+}

@@ -1,0 +1,94 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+)
+
+// TestExactBytes runs the coherence checker on one mount and on three, with and without the page
+// cache. With SCOUTFS_READS, the workloads take turns until each of the two forms has made so many
+// reads. WORKLOADS chooses workloads.
+func TestExactBytes(t *testing.T) {
+	for _, option := range []string{"pagecache", "nopagecache"} {
+		t.Run(option, func(t *testing.T) { checkBytes(t, option) })
+	}
+}
+
+// checked is what the runs of a workload have counted.
+type checked struct{ reads, writes, racing, violations int64 }
+
+func checkBytes(t *testing.T, option string) {
+	reads, chosen := int64(number(t, "SCOUTFS_READS", 0)), regexp.MustCompile(os.Getenv("WORKLOADS"))
+	turn := min(time.Duration(reads)*time.Microsecond, 2*time.Second)
+	nodes := newCluster(t, 3, option)
+	var all checked
+	each := map[string]*checked{}
+	for again := true; again; again = all.reads > 0 && all.reads < reads {
+		for _, mounts := range []int{1, 3} {
+			for _, w := range workloads {
+				c := &checker{name: fmt.Sprint(w.name, "-", mounts)}
+				if !chosen.MatchString(c.name) {
+					continue
+				}
+				for i := range nodes {
+					c.dirs = append(c.dirs, nodes[i%mounts].mnt)
+				}
+				within(t, nodes, limit, func() {
+					w.add(c)
+					c.run(turn, 8)
+				})
+				if each[c.name] == nil {
+					each[c.name] = new(checked)
+				}
+				judge(t, c, option, each[c.name], &all)
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(each)) {
+		t.Logf("%s: %+v", name, *each[name])
+	}
+	t.Logf("campaign: %s: %d reads, %d writes, %d reads with %s, %d other violations",
+		option, all.reads, all.writes, all.racing, racingZeros, all.violations)
+}
+
+// judge reports the violations of a run, and adds it to some sums. The page cache may give zeros
+// while the size changes: see doc/locking.md#what-the-page-cache-cannot-promise.
+func judge(t *testing.T, c *checker, option string, sums ...*checked) {
+	var racing, others int64
+	for kind, n := range c.found {
+		report := t.Errorf
+		if kind != racingZeros {
+			others += int64(n)
+		} else if racing = int64(n); option == "pagecache" {
+			report = t.Logf
+		}
+		report("%s: %s: %d times; first: %s", c.name, kind, n, c.first[kind])
+	}
+	for _, s := range sums {
+		*s = checked{s.reads + c.reads.Load(), s.writes + c.writes.Load(), s.racing + racing, s.violations + others}
+	}
+}
+
+// The checker finds a change that its writer has lost, in each workload.
+func TestCheckerFindsPlantedFaults(t *testing.T) {
+	v := newVolume(t).mount()
+	for _, w := range workloads {
+		c := &checker{dirs: []string{v.mnt, v.mnt, v.mnt}, name: w.name, planted: true}
+		within(t, []*volume{v}, limit, func() {
+			w.add(c)
+			c.run(0, 2)
+		})
+		if c.found[w.finds] == 0 || c.found[failedCall] > 0 {
+			t.Errorf("%s: found %v, want %q", w.name, c.first, w.finds)
+		}
+	}
+}
