@@ -3,6 +3,7 @@
 package fusefs
 
 import (
+	"errors"
 	"os"
 	"strconv"
 	"strings"
@@ -26,6 +27,8 @@ import (
 // maxCreateAttempts bounds how often a name may come and go during one CREATE.
 const maxCreateAttempts = 1000
 
+var errNotRegular = errors.New("only the kernel can follow a link, or open a device or a fifo")
+
 // Create makes and opens a file.
 func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, n string, out *fuse.CreateOut) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
@@ -41,8 +44,11 @@ func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, n string, out *fu
 			f.retries.begin(&in.InHeader, n)
 			err = syscall.ESTALE
 		default:
-			if a, err = f.openExisting(&c, in, n, &out.OpenOut); err == syscall.ENOENT {
-				continue // the name was removed again
+			a, err = f.openExisting(&c, in, n, &out.OpenOut)
+			if err == errNotRegular {
+				err = syscall.ESTALE
+			} else if err == syscall.ENOENT || errors.Is(err, syscall.ESTALE) {
+				continue // the name was removed again, or the file is deleted already
 			}
 		}
 		return f.entry(names, &a, err, &out.EntryOut)
@@ -101,7 +107,7 @@ func (f *FS) checkOpen(c volume.Caller, dir format.Ino, a *volume.Attr, flags ui
 	case syscall.S_IFDIR:
 		return syscall.EISDIR
 	default:
-		return syscall.ESTALE // only the kernel can follow a link, or open a device or a fifo
+		return errNotRegular
 	}
 	parent, err := f.vol.Getattr(&c, dir)
 	if err != nil {
@@ -136,11 +142,13 @@ func isProtected(uid uint32, dir, file *volume.Attr, level int) bool {
 	return level >= 1 && dir.Mode&syscall.S_IWOTH != 0 || level >= 2 && dir.Mode&syscall.S_IWGRP != 0
 }
 
-// retries are the calls of open that the kernel repeats after ESTALE.
+// retries are the calls of open that the kernel repeats after ESTALE. A repetition may look the name
+// up several times, and ends with OPEN or CREATE. If the kernel refuses it, its entry stays, and the
+// daemon does the checks of the thread's next CREATE of that name.
 type retries struct {
 	any   atomic.Bool // calls is not empty
 	mu    sync.Mutex
-	calls map[retry]bool // +checklocks:mu
+	calls map[retry]retry // by [retry.key]; +checklocks:mu
 }
 
 type retry struct {
@@ -149,20 +157,29 @@ type retry struct {
 	name   string
 }
 
-// maxRetries bounds the entries of calls whose repetition has failed before it reached the name.
+// key is the thread, which makes one call at a time. All threads of other PID namespaces are 0.
+func (r retry) key() retry {
+	if r.thread == 0 {
+		return r
+	}
+	return retry{thread: r.thread}
+}
+
+// maxRetries bounds the entries that stay.
 const maxRetries = 4096
 
 func (r *retries) begin(h *fuse.InHeader, n string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.calls == nil || len(r.calls) >= maxRetries {
-		r.calls = make(map[retry]bool)
+		r.calls = make(map[retry]retry)
 	}
-	r.calls[retry{h.Pid, h.NodeId, name(n)}] = true
+	call := retry{h.Pid, h.NodeId, name(n)}
+	r.calls[call.key()] = call
 	r.any.Store(true)
 }
 
-// end reports whether a request belongs to a repeated call, and forgets that call.
+// end forgets the call of a thread that opens a file, and reports whether a CREATE of n repeats it.
 func (r *retries) end(h *fuse.InHeader, n string) bool {
 	if !r.any.Load() {
 		return false
@@ -170,8 +187,8 @@ func (r *retries) end(h *fuse.InHeader, n string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	call := retry{h.Pid, h.NodeId, n}
-	found := r.calls[call]
-	delete(r.calls, call)
+	found := r.calls[call.key()] == call
+	delete(r.calls, call.key())
 	r.any.Store(len(r.calls) > 0)
 	return found
 }

@@ -33,6 +33,9 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// noThread is above all thread ids, so it has no capabilities.
+const noThread = 1 << 30
+
 // splitACL lets the owning group read, and group 7 write.
 func splitACL() (b []byte) {
 	b = binary.LittleEndian.AppendUint32(b, 2)
@@ -66,11 +69,15 @@ func TestCreateOfExistingName(t *testing.T) {
 				must(t, err)
 			}
 			in := &fuse.CreateIn{Flags: c.flags | syscall.O_CREAT, Mode: 0o666}
-			in.NodeId, in.Uid, in.Gid = 1, 1000, 1000
+			in.NodeId, in.Uid, in.Gid, in.Pid = 1, 1000, 1000, noThread
 			create := func() syscall.Errno { return syscall.Errno(f.Create(nil, in, c.name, new(fuse.CreateOut))) }
 			first := create()
-			f.Lookup(nil, &in.InHeader, c.name, new(fuse.EntryOut)) // that call ends with an ordinary open
-			got := []syscall.Errno{first, create(), create()}
+			open := &fuse.OpenIn{InHeader: in.InHeader}
+			open.NodeId = NodeID(a.Ino)
+			f.Open(nil, open, new(fuse.OpenOut)) // which ends that call
+			second := create()
+			f.Lookup(nil, &in.InHeader, c.name, new(fuse.EntryOut)) // the name may go again after this
+			got := []syscall.Errno{first, second, create()}
 			a, err = f.vol.Getattr(root, a.Ino)
 			must(t, err)
 			if !slices.Equal(got, []syscall.Errno{syscall.ESTALE, syscall.ESTALE, c.want}) || a.Size != c.size || a.Mode&syscall.S_ISUID != 0 {

@@ -26,6 +26,7 @@ func (f *FS) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.Create
 // Open opens a file. Its pages stay cached: the cluster lock covers them.
 func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	a, c := volume.Attr{Ino: Ino(in.NodeId)}, f.caller(&in.InHeader, cancel)
+	f.retries.end(&in.InHeader, "")
 	if writable(in.Flags) {
 		var err error
 		if a, err = f.vol.Getattr(&c, a.Ino); err != nil {

@@ -21,7 +21,6 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fus
 		out.EntryValid = names.Timeout()
 		return fuse.OK
 	}
-	f.retries.end(h, n)
 	if err == nil && a.Mode&syscall.S_IFMT == syscall.S_IFDIR {
 		names.Walked()
 	}
