@@ -180,7 +180,7 @@ func Mount(dir string, o Options) (*Conn, error) {
 		c.log = slog.Default()
 	}
 	if c.transport != DeviceTransport {
-		c.offer = makeOffer()
+		c.offer = makeOffer(ringParameter)
 	}
 	c.syncs.prepare(o.Sync)
 	numbers.holdFreed()

@@ -66,9 +66,9 @@ func openTimeLimit(path string) (l timeLimit, err error) {
 }
 
 // lockTries is how often lockFile asks for a lock, 10 ms apart. Tests raise it.
-var lockTries = 100
+var lockTries = 500
 
-// lockFile waits for the lock of a file for a second at most.
+// lockFile waits for the lock of a file for five seconds at most.
 func lockFile(f *os.File) (err error) {
 	for range lockTries {
 		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {

@@ -47,14 +47,19 @@ func (t *Transport) Type() string { return strings.Join(transports, "|") }
 // mounts that are made now.
 type offer struct {
 	file *os.File // nil: it stays as it is
+	// contested says that another process has the lock. If that switches the parameter off before
+	// the kernel has the reply to INIT, the mount gets no requests at all.
+	contested bool
 }
+
+const ringParameter = "/sys/module/fuse/parameters/enable_uring"
 
 // makeOffer switches the parameter on until withdraw is called, which is after the
 // reply to INIT: it is off by default, and should stay so for other programs. A
 // lock on the file keeps mounts from restoring each other's value. Where this
 // fails INIT tells.
-func makeOffer() (o offer) {
-	f, err := os.OpenFile("/sys/module/fuse/parameters/enable_uring", os.O_RDWR, 0)
+func makeOffer(parameter string) (o offer) {
+	f, err := os.OpenFile(parameter, os.O_RDWR, 0)
 	if err != nil {
 		return o
 	}
@@ -62,9 +67,10 @@ func makeOffer() (o offer) {
 	if err = lockFile(f); err == nil {
 		_, err = f.ReadAt(value, 0)
 	}
+	o.contested = err == unix.EWOULDBLOCK
 	if err == nil && value[0] == 'N' {
 		if _, err := f.WriteAt([]byte("Y"), 0); err == nil {
-			return offer{f}
+			return offer{file: f}
 		}
 	}
 	f.Close()
@@ -89,6 +95,9 @@ func (c *Conn) prepareRing(h Handler, b *buffers) (*uring, error) {
 	minor, ask, err := b.ringOffer()
 	if err != nil {
 		return nil, err
+	}
+	if c.offer.contested {
+		return nil, errors.New("another process keeps enable_uring of the module fuse locked")
 	}
 	if minor < trustedMinor && c.offer.file != nil && c.transport != RingTransport {
 		return nil, errors.New("before Linux 6.18 it must be switched on: enable_uring of the module fuse")
