@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -92,7 +91,9 @@ func (k *Cache) HasEnded() bool {
 func (k *Cache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	k.invalidated.add(ino)
 	if pages {
-		return k.invalidatePages(ino, byteRange{0, maxOffset}, nil)
+		k.transfers.beginDrop(ino)
+		defer k.transfers.endDrop(ino)
+		return k.invalidatePages(ino, byteRange{0, maxOffset})
 	}
 	k.awaitReaders(ino)
 	return k.notifyInval(ino, -1, 0)
@@ -100,7 +101,7 @@ func (k *Cache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 
 // InvalidateRange implements [volume.RangeKernel].
 func (k *Cache) InvalidateRange(ino format.Ino, from, to int64) {
-	k.invalidatePages(ino, byteRange{from, to}, nil)
+	k.invalidatePages(ino, byteRange{from, to})
 }
 
 // WasInvalidated reports whether the kernel may have attributes of an inode from an earlier time, since they were
@@ -110,25 +111,25 @@ func (k *Cache) WasInvalidated(ino format.Ino) bool { return k.invalidated.mayHa
 // DroppedRecently reports whether pages of an inode were dropped a moment ago.
 func (k *Cache) DroppedRecently(ino format.Ino) bool { return k.transfers.droppedRecently(ino) }
 
-// lockedTime is after which pages that are not dropped count as locked.
-const lockedTime = 5 * time.Millisecond
-
 // tryInvalidate is invalidatePages, but does not wait for pages that may be locked until the caller
 // continues: they are dropped then.
 func (k *Cache) tryInvalidate(ino format.Ino, x byteRange) {
-	timeout := time.NewTimer(lockedTime)
-	defer timeout.Stop()
-	k.invalidatePages(ino, x, timeout.C)
+	k.awaitReaders(ino)
+	k.transfers.noteDrop(ino)
+	free, _, _ := k.transfers.unlocked(ino, []byteRange{x})
+	for _, x := range free {
+		k.dropOrBlock(ino, x)
+	}
 }
 
-// invalidatePages drops attributes of an inode and its pages in x. It waits for locked pages until timeout fires.
-func (k *Cache) invalidatePages(ino format.Ino, x byteRange, timeout <-chan time.Time) (known bool) {
+// invalidatePages drops attributes of an inode and its pages in x. It waits for locked pages.
+func (k *Cache) invalidatePages(ino format.Ino, x byteRange) (known bool) {
 	if k.conn.Load() == nil {
 		return false
 	}
 	k.awaitReaders(ino)
 	k.transfers.noteDrop(ino)
-	return k.dropPages(ino, x, timeout)
+	return k.dropPages(ino, x)
 }
 
 // notifyInval is [fuseconn.Conn.InvalInode].
@@ -153,7 +154,7 @@ func (k *Cache) Grow(ino format.Ino, size uint64) {
 	}
 	if ok && from < int64(size) {
 		// The size may include data of that write, which the kernel's pages do not have.
-		k.invalidatePages(ino, byteRange{from, maxOffset}, nil)
+		k.invalidatePages(ino, byteRange{from, maxOffset})
 		k.awaitReaders(ino)
 	}
 	if k.transfers.awaitUnlocked(ino, int64(size)-1) {

@@ -66,7 +66,7 @@ func (d *direct) Finish() bool {
 		d.done = d.vol.Finish()
 	}
 	if w := d.write; d.hasStalePages() {
-		d.cache.invalidatePages(w.ino, byteRange{w.from, w.to}, nil)
+		d.cache.invalidatePages(w.ino, byteRange{w.from, w.to})
 		d.cache.awaitReaders(w.ino)
 	}
 	return d.done

@@ -183,7 +183,7 @@ func (f *Files) write(c *volume.Caller, w *Write, data []byte) (int, volume.Attr
 		k.tryInvalidate(w.Ino, before)
 	}
 	if during.to > 0 {
-		k.invalidatePages(w.Ino, during, nil)
+		k.invalidatePages(w.Ino, during)
 		k.awaitReaders(w.Ino) // a thread that already has such a page uses the size that is known then
 	}
 	return n, a, err

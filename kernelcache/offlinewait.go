@@ -105,9 +105,9 @@ func (a *transfers) awaitUnlocked(ino format.Ino, off int64) bool {
 }
 
 // dropPages invalidates the attributes of an inode and its pages in x, except those that are locked for requests that wait for
-// archived data. It waits for other locked pages until timeout fires. A notification that waits in the kernel cannot
+// archived data. It waits for other locked pages. A notification that waits in the kernel cannot
 // be cancelled, so none is sent for pages of requests that may wait again.
-func (k *Cache) dropPages(ino format.Ino, x byteRange, timeout <-chan time.Time) (known bool) {
+func (k *Cache) dropPages(ino format.Ino, x byteRange) (known bool) {
 	for todo := []byteRange{x}; ; {
 		free, continued, changed := k.transfers.unlocked(ino, todo)
 		done := make(chan bool, 1)
@@ -117,20 +117,14 @@ func (k *Cache) dropPages(ino format.Ino, x byteRange, timeout <-chan time.Time)
 			if todo = continued; len(todo) == 0 {
 				return known
 			}
-			select {
-			case <-changed:
-				time.Sleep(changePause)
-			case <-timeout:
-				return known
-			}
+			<-changed
+			time.Sleep(changePause)
 		case <-changed: // perhaps for a page that dropRanges waits for
 			select {
 			case known = <-done:
 				todo = continued
 			case <-time.After(changePause):
 			}
-		case <-timeout:
-			return true
 		}
 		if len(todo) == 0 {
 			return known

@@ -15,6 +15,7 @@ import (
 const (
 	// maxResizeWait bounds the waits for the kernel to take a size, which needs microseconds.
 	maxResizeWait = time.Second
+	maxWriteWait  = 5 * time.Millisecond // of a READ for a WRITE that may wait for it
 	resizePoll    = 50 * time.Microsecond
 )
 
@@ -28,7 +29,8 @@ func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
 	k.awaitReaders(ino) // a thread that still has a dropped last page would read behind its end
 	done, left := make(chan struct{}), make(chan struct{})
 	defer close(left)
-	go func() {
+	var n notifier
+	go n.run(func() {
 		defer close(done)
 		k.notifyGrow(ino, size)
 		select {
@@ -36,14 +38,14 @@ func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
 		default:
 			k.notifyInval(ino, last, 1) // an empty page stays behind, and would interrupt readahead
 		}
-	}()
+	})
 	for end := time.Now().Add(maxResizeWait); time.Now().Before(end); {
 		select {
 		case <-done:
 			return
-		case <-time.After(lockedTime):
+		case <-time.After(changePause):
 		}
-		if read, written := k.transfers.covering(ino, last); read || written {
+		if read, written := k.transfers.covering(ino, last); (read || written) && n.isBlocked() {
 			return
 		}
 	}
@@ -54,7 +56,7 @@ func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
 // mapping would show zeros there.
 func (k *Cache) dropOldEnd(ino format.Ino, size uint64) {
 	if from, ok := k.transfers.writeAtEnd(ino, int64(size)); ok && k.mayHavePages(ino) {
-		k.invalidatePages(ino, byteRange{from, maxOffset}, nil)
+		k.invalidatePages(ino, byteRange{from, maxOffset})
 	}
 }
 
@@ -110,7 +112,7 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 		if known <= want {
 			return true
 		}
-		if _, writing := k.transfers.bypassingWrite(ino); writing && time.Since(began) > lockedTime {
+		if _, writing := k.transfers.bypassingWrite(ino); writing && time.Since(began) > maxWriteWait {
 			return false // the kernel takes no size during this write, which may wait for the page of the READ
 		}
 		if asked != nil && !isClosed(asked) {
@@ -138,7 +140,7 @@ func (k *Cache) stat(ino format.Ino, fd int, size uint64, done chan<- struct{}) 
 		k.log.Debug("kernel cache: cannot update the size of an inode", "ino", uint64(ino), "err", err)
 	}
 	if after, _ := procfs.CachedSize(fd); after != before {
-		k.invalidatePages(ino, byteRange{int64(size), maxOffset}, nil)
+		k.invalidatePages(ino, byteRange{int64(size), maxOffset})
 	}
 }
 

@@ -63,10 +63,12 @@ type transferShard struct {
 	dropped, read atomic.Int64 // when pages were last dropped and read, in nanoseconds
 
 	mu          sync.Mutex
-	list        []*transfer   // +checklocks:mu
-	changed     chan struct{} // closed by notifyLocked; nil if no task waits; +checklocks:mu
-	recentReads []transfer    // reads that ended soon after pages were dropped; +checklocks:mu
-	nextAppend  filePos       // where the kernel expects the next append; +checklocks:mu
+	list        []*transfer           // +checklocks:mu
+	changed     chan struct{}         // closed by notifyLocked; nil if no task waits; +checklocks:mu
+	recentReads []transfer            // reads that ended soon after pages were dropped; +checklocks:mu
+	rereads     map[format.Ino]reread // +checklocks:mu
+	swept       time.Time             // when old rereads were last removed; +checklocks:mu
+	nextAppend  filePos               // where the kernel expects the next append; +checklocks:mu
 }
 
 // isRecent reports whether a request that the kernel sent before the time at, in nanoseconds, may still be on its way.
@@ -102,6 +104,7 @@ func (a *transfers) begin(x transfer, off, n int64) *transfer {
 			t.addStale(&s.recentReads[i], &t.readBefore)
 		}
 	}
+	s.addRereadLocked(t)
 	s.list = append(s.list, t)
 	return t
 }
@@ -125,6 +128,7 @@ func (t *transfer) end() {
 	last := len(s.list) - 1
 	s.list[i], s.list[last] = s.list[last], nil
 	s.list = s.list[:last]
+	s.noteEndLocked(t)
 	if t.waited {
 		s.notifyLocked()
 	}
