@@ -3,12 +3,14 @@
 package kernelcache
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/procfs"
 	"scoutfs/volume"
 )
 
@@ -135,7 +137,11 @@ func (d *deferredRead) end(err error) {
 // check ends a read that no thread waits for: the kernel read ahead, or the thread was interrupted. The read is listed
 // for the archive only when a thread was found waiting.
 func (d *deferredRead) check() {
-	switch state := d.thread.state(); {
+	state := d.thread.state()
+	if d.crowdsOutWriteback(state) {
+		state = threadElsewhere
+	}
+	switch {
 	case state == threadRuns && d.runs < maxRuns:
 		d.runs++
 		d.timer.Reset(runCheck)
@@ -146,6 +152,26 @@ func (d *deferredRead) check() {
 	case d.wait.Cancel():
 		d.end(syscall.EAGAIN)
 	}
+}
+
+// maxRevokedReads is how many reads may wait for a revocation, which needs room for writeback among
+// the kernel's 512 background requests.
+const maxRevokedReads = 256
+
+// crowdsOutWriteback reports whether a read has to fail although its thread was not found elsewhere.
+// A thread waits for only one of its reads, so one that has several of so many is reading ahead. If
+// it seems to wait for a reply, and not for room for its next request, it is given a second.
+func (d *deferredRead) crowdsOutWriteback(state threadState) bool {
+	w := d.thread
+	if !d.wait.IsBrief() || d.all.n.Load() < maxRevokedReads {
+		return false
+	}
+	if !w.transfers.isReading(w.ino, w.tid, byteRange{0, w.off}) &&
+		!w.transfers.isReading(w.ino, w.tid, byteRange{w.off + pageSize, maxOffset}) {
+		return false
+	}
+	where, _ := procfs.WaitChannel(w.tid)
+	return state == threadRuns || strings.Contains(where, "get_req") || d.pause > firstCheck
 }
 
 func (d *deferredRead) hasEnded() bool {

@@ -5,6 +5,7 @@ package kernelcache
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"scoutfs/format"
@@ -108,43 +109,84 @@ func (a *transfers) awaitUnlocked(ino format.Ino, off int64) bool {
 // archived data. It waits for other locked pages. A notification that waits in the kernel cannot
 // be cancelled, so none is sent for pages of requests that may wait again.
 func (k *Cache) dropPages(ino format.Ino, x byteRange) (known bool) {
+	ended, left := make(chan *dropAttempt), make(chan struct{})
+	defer close(left)
 	for todo := []byteRange{x}; ; {
-		free, continued, changed := k.transfers.unlocked(ino, todo)
-		done := make(chan bool, 1)
-		go func() { done <- k.dropRanges(ino, free) }()
-		select {
-		case known = <-done:
-			if todo = continued; len(todo) == 0 {
-				return known
-			}
-			<-changed
-			time.Sleep(changePause)
-		case <-changed: // perhaps for a page that dropRanges waits for
+		a := new(dropAttempt)
+		a.free, a.continued, a.changed = k.transfers.unlocked(ino, todo)
+		go func() {
+			k.dropRanges(ino, a, left)
 			select {
-			case known = <-done:
-				todo = continued
-			case <-time.After(changePause):
+			case ended <- a:
+			case <-left:
 			}
-		}
-		if len(todo) == 0 {
-			return known
+		}()
+		if done := k.awaitAttempt(ino, a, ended); done == nil {
+			todo = append(slices.Clone(a.free[a.at.Load():]), a.continued...)
+			slices.SortFunc(todo, func(a, b byteRange) int { return cmp.Compare(a.from, b.from) })
+		} else if todo = done.continued; len(todo) == 0 {
+			return done.known
+		} else {
+			<-done.changed
+			time.Sleep(changePause)
 		}
 	}
+}
+
+// dropAttempt is the notifications for the ranges that were free at one moment.
+type dropAttempt struct {
+	free, continued []byteRange
+	changed         <-chan struct{}
+	at              atomic.Int32 // index in free of the notification that is under way
+	known           bool         // the result
 }
 
 // changePause is how long dropPages lets requests continue or begin to wait before it looks again.
 const changePause = time.Millisecond
 
-func (k *Cache) dropRanges(ino format.Ino, ranges []byteRange) (known bool) {
-	if len(ranges) == 0 {
-		return k.notifyInval(ino, -1, 0)
+// maxAttemptPause bounds the pause before another attempt. Each blocked one occupies a thread.
+const maxAttemptPause = 16 * time.Millisecond
+
+// awaitAttempt returns a or an earlier attempt when that has ended, or nil if a may be blocked by a
+// request that has begun to wait.
+func (k *Cache) awaitAttempt(ino format.Ino, a *dropAttempt, ended <-chan *dropAttempt) *dropAttempt {
+	for changed := a.changed; ; {
+		select {
+		case done := <-ended:
+			return done
+		case <-changed:
+		}
+		select {
+		case done := <-ended:
+			return done
+		case <-time.After(min(time.Duration(len(a.free))*changePause, maxAttemptPause)):
+		}
+		if len(a.free) == 0 {
+			changed = nil
+			continue
+		}
+		rest := a.free[a.at.Load():]
+		var free []byteRange
+		if free, _, changed = k.transfers.unlocked(ino, rest); !slices.Equal(free, rest) {
+			return nil
+		}
 	}
-	for _, x := range ranges {
+}
+
+// dropRanges sends the notifications of an attempt, until no caller is left that waits for them.
+func (k *Cache) dropRanges(ino format.Ino, a *dropAttempt, left <-chan struct{}) {
+	if len(a.free) == 0 {
+		a.known = k.notifyInval(ino, -1, 0)
+	}
+	for i, x := range a.free {
+		if isClosed(left) {
+			return
+		}
 		n := x.to - x.from
 		if x.to == maxOffset {
 			n = 0
 		}
-		known = k.notifyInval(ino, x.from, n)
+		a.at.Store(int32(i))
+		a.known = k.notifyInval(ino, x.from, n)
 	}
-	return known
 }

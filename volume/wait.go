@@ -184,6 +184,9 @@ func (d *Deferred) Error() string { return "volume: the read waits for archived 
 // block, and may be called before Then returns.
 func (d *Deferred) Then(done func(error)) { d.all.onEnd(d.w, done) }
 
+// IsBrief reports whether the read waits for the end of a revocation, and not for archived data.
+func (d *Deferred) IsBrief() bool { return d.w.op == waitPages }
+
 // List has [Volume.DataWaiting] show the wait, which it does not before.
 func (d *Deferred) List() {
 	d.all.mu.Lock()
