@@ -303,6 +303,9 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	if err != nil {
 		return f.errno(err)
 	}
+	if s.Valid&volume.SetSize != 0 {
+		f.files.Truncated(a.Ino, a.Size)
+	}
 	out.AttrValid = forever
 	fillAttr(&a, &out.Attr)
 	return fuse.OK

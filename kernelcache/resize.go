@@ -51,6 +51,15 @@ func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
 	}
 }
 
+// Truncated must be called before the reply to a truncation. The kernel then clears the last page
+// behind the new end, while a thread that has seen the old size may still copy from it. So that page
+// is dropped first if the file is being read.
+func (f *Files) Truncated(ino format.Ino, size uint64) {
+	if k, end := f.cache, int64(size); k != nil && end%pageSize != 0 && k.transfers.readRecently(ino) {
+		k.tryInvalidate(ino, byteRange{end - 1, end}) // a dirty page is not written before the reply
+	}
+}
+
 // dropOldEnd is called before a program is given the size of a file. That may include
 // data of a write which the kernel's pages do not have, and which has not dropped them yet. A
 // mapping would show zeros there.
