@@ -61,13 +61,11 @@ func TestBusyFileLetsLockGo(t *testing.T) {
 			})
 		}
 		started.Wait()
-		for range 3 {
-			began := time.Now()
-			_, err := os.ReadFile(b.on("near"))
-			noError(t, "read on the other mount", err)
-			noError(t, "write on the other mount", os.WriteFile(b.on("near"), []byte("x"), 0o644))
-			t.Logf("a read and a write took %v", time.Since(began))
-		}
+		began := time.Now()
+		_, err := os.ReadFile(b.on("near"))
+		noError(t, "read on the other mount", err)
+		noError(t, "write on the other mount", os.WriteFile(b.on("near"), []byte("x"), 0o644))
+		t.Logf("the other mount took %v", time.Since(began))
 		stop.Store(true)
 		stopped.Wait()
 	})

@@ -342,7 +342,8 @@ func (c *checker) mappedEnds() {
 			if err := reader.copy(got, page[last%4096:][:1]); err != nil {
 				c.violation(busError, "mount %d: byte %d, after fstat: %t: %v", m, last, asks, err)
 			} else if isData := last/step%ways < 2; isData != (got[0] == 'x') {
-				c.violation(wrongBytes, "mount %d: byte %d is %d, after fstat: %t, with %d finished", m, last, got[0], asks, finished)
+				c.violation(wrongBytes, "mount %d: byte %d is %d, after fstat: %t, with %d finished",
+					m, last, got[0], asks, finished)
 			}
 			c.ok("munmap", unix.Munmap(page))
 		})
