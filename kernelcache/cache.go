@@ -158,7 +158,7 @@ func (k *Cache) Grow(ino format.Ino, size uint64) {
 		k.awaitReaders(ino)
 	}
 	if k.transfers.awaitUnlocked(ino, int64(size)-1) {
-		k.notifyGrow(ino, size)
+		k.growOrBlock(ino, size)
 	}
 }
 

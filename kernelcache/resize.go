@@ -15,6 +15,8 @@ import (
 const (
 	// maxResizeWait bounds the waits for the kernel to take a size, which needs microseconds.
 	maxResizeWait = time.Second
+	// maxShrinkWait is longer than any wait for the READ's page that may delay the kernel's size.
+	maxShrinkWait = 3 * maxResizeWait
 	maxWriteWait  = 5 * time.Millisecond // of a READ for a WRITE that may wait for it
 	resizePoll    = 50 * time.Microsecond
 )
@@ -46,6 +48,27 @@ func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
 		case <-time.After(changePause):
 		}
 		if read, written := k.transfers.covering(ino, last); (read || written) && n.isBlocked() {
+			return
+		}
+	}
+}
+
+// growOrBlock is notifyGrow, but does not wait for a READ of the last page: that may wait for a
+// truncation, and the truncation for the caller. The kernel has set the size by then.
+func (k *Cache) growOrBlock(ino format.Ino, size uint64) {
+	var n notifier
+	done := make(chan struct{})
+	go n.run(func() {
+		defer close(done)
+		k.notifyGrow(ino, size)
+	})
+	for {
+		select {
+		case <-done:
+			return
+		case <-time.After(changePause):
+		}
+		if read, _ := k.transfers.covering(ino, int64(size)-1); read && n.isBlocked() {
 			return
 		}
 	}
@@ -112,7 +135,7 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 	}
 	defer unix.Close(fd)
 	var asked chan struct{} // closed when the last stat has returned
-	for began := time.Now(); time.Since(began) < maxResizeWait; time.Sleep(resizePoll) {
+	for began := time.Now(); time.Since(began) < maxShrinkWait; time.Sleep(resizePoll) {
 		known, err := procfs.CachedSize(fd)
 		if err != nil {
 			return false
