@@ -38,7 +38,7 @@ var requestsOf = []struct {
 	{"append and fsync", "1 FSYNC, 1 WRITE", (*requester).sync},
 	{"100 appends and fsyncs at once", "100 FSYNC, 100 WRITE", (*requester).crowd},
 	{"fstat after another mount took the lock", "1 GETATTR", (*requester).handOver},
-	{"stat beside a create in a directory that mounts use in turn", "1 CREATE, 1 GETATTR, 1 LOOKUP", (*requester).contend},
+	{"stat beside a create in a directory that mounts use in turn", "1 CREATE, 1 FLUSH, 1 GETATTR, 1 LOOKUP", (*requester).contend},
 }
 
 var brackets = regexp.MustCompile(`\[(.*)\]`)
