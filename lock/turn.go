@@ -20,8 +20,12 @@ const (
 	// turn may differ from [ClientOptions.Turn], in both directions.
 	turnFactor = 10
 
+	// minWork is how many uses a turn must serve to be worth the pause at its end. It is more than
+	// one file needs.
+	minWork = 16
+
 	// maxSkipShift bounds how often a [bet] is skipped, as a power of two.
-	maxSkipShift = 6
+	maxSkipShift = 5
 )
 
 // turn is the time after a grant in which an invalidation waits while the mount keeps using the
@@ -36,8 +40,8 @@ type turn struct {
 	repeats  uint64              // users that have read something again
 	acquired uint64              // Lock.acquired at the last look
 	work     uint64              // the greatest value of Lock.acquired minus repeats
+	done     uint64              // by how much work has grown
 	busy     time.Time           // when work was last seen
-	useful   bool                // there was new work
 }
 
 // turns decides how long turns are.
@@ -54,7 +58,7 @@ type turns struct {
 // history is how the last turns of a lock went. Mounts that wait for each other gain nothing by a
 // turn, and would lose the pause at its end each time.
 type history struct {
-	turn     bet         // that new work comes within quietTime
+	turn     bet         // that minWork is done
 	patience bet         // that new work comes after a longer pause
 	wanted   atomic.Bool // a user came during the last revocation
 }
@@ -88,13 +92,6 @@ func (b *bet) lost() {
 
 func (ts *turns) historyOf(lk *Lock) *history {
 	return &ts.histories[(lk.r.nr^lk.r.kind<<48)*0x9e3779b97f4a7c15>>(64-predictorBits)]
-}
-
-// noteWanted notes that the mount had more work for a lock that is being revoked.
-func (ts *turns) noteWanted(lk *Lock) {
-	h := ts.historyOf(lk)
-	h.turn.won()
-	h.wanted.Store(true)
 }
 
 // length returns the length of a turn for which the mount has waited so long. A long wait shows
@@ -143,13 +140,14 @@ func (c *Client) beginTurnLocked(lk *Lock) {
 	}
 	lk.stopTurnLocked()
 	longest, h := c.o.Turn(), c.turns.historyOf(lk)
+	wanted := h.wanted.Swap(false)
 	if longest <= 0 || lk.asked.IsZero() || !h.turn.take() {
 		return
 	}
 	now := time.Now()
 	lk.turn = turn{
 		began: now, ends: now.Add(c.turns.length(longest, now.Sub(lk.asked))),
-		patient: h.wanted.Swap(false) && h.patience.take(),
+		patient: wanted && h.patience.take(),
 	}
 }
 
@@ -170,8 +168,9 @@ func (c *Client) keepsLocked(lk *Lock) bool {
 	}
 	now := time.Now()
 	if isOver := !now.Before(t.ends); isOver || lk.request || c.down.Load() {
-		if isOver && t.useful {
+		if isOver && t.done > 0 {
 			lk.fullTurn = lk.lastDirty.Load() > lk.cleanSeq
+			c.turns.historyOf(lk).turn.won()
 			c.turns.historyOf(lk).patience.won()
 		}
 		lk.stopTurnLocked()
@@ -197,13 +196,13 @@ func (c *Client) watchTurnLocked(lk *Lock, a *actions) {
 	}
 	now, h := time.Now(), c.turns.historyOf(lk)
 	t.look(lk.acquired.Load(), !word(lk.state.Load()).idle(), now)
-	if t.useful {
+	if t.done >= minWork {
 		h.turn.won()
 	}
 	if now.Sub(t.busy) < t.pause() {
 		t.timer.Reset(min(quietTime, t.ends.Sub(now)))
 	} else {
-		if !t.useful {
+		if t.done < minWork {
 			h.turn.lost()
 		}
 		if t.patient {
@@ -218,10 +217,10 @@ func (c *Client) watchTurnLocked(lk *Lock, a *actions) {
 func (t *turn) look(acquired uint64, inUse bool, now time.Time) {
 	switch work := acquired - t.repeats; {
 	case work > t.work:
-		t.work, t.busy, t.useful = work, now, true
+		t.work, t.done, t.busy = work, t.done+work-t.work, now
 	case inUse && acquired == t.acquired: // a long call
 		t.busy = now
-		if !t.useful {
+		if t.done == 0 {
 			// The first call reads the items again, from the log trees of all mounts. That belongs
 			// to the handover, and no revocation could begin before its end.
 			t.began, t.ends = now, now.Add(t.ends.Sub(t.began))
@@ -235,7 +234,7 @@ func (t *turn) pause() time.Duration {
 	switch {
 	case t.patient:
 		return maxQuietTime
-	case t.useful:
+	case t.done > 0:
 		return min(max(t.busy.Sub(t.began)/4, quietTime), maxQuietTime)
 	}
 	return quietTime

@@ -231,9 +231,11 @@ func TestFutileTurns(t *testing.T) {
 		for i := range 2000 {
 			r.call(i%2, write)
 		}
-		equal(t, "turns in 1000 calls", r.mounts[0].Metrics().Turn, 21)
+		equal(t, "turns in 1000 calls", r.mounts[0].Metrics().Turn, 35)
 		r.handovers = 0
-		equal(t, "handovers of busy mounts in a second", r.contend(time.Second, callTime).Handovers, 18)
+		equal(t, "handovers of busy mounts in a second", r.contend(time.Second, callTime).Handovers, 63)
+		r.handovers = 0
+		equal(t, "handovers in the next second", r.contend(time.Second, callTime).Handovers, 16)
 	})
 }
 
@@ -269,6 +271,6 @@ func TestFutilePatience(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		equal(t, "long waits and handovers", []int{int(long.Load()), r.handovers}, []int{22, 783})
+		equal(t, "long waits and handovers", []int{int(long.Load()), r.handovers}, []int{8, 945})
 	})
 }

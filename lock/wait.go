@@ -68,7 +68,7 @@ func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page f
 		c.advanceLocked(lk, &a) // ends the turn
 	}
 	if lk.revoking && serves(lk.old, mode) {
-		c.turns.noteWanted(lk)
+		c.turns.historyOf(lk).wanted.Store(true)
 	}
 	lk.mu.Unlock()
 	c.do(lk, &a)
