@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // releaseProgram is the path of scoutfs of the last release.
@@ -71,6 +73,21 @@ func TestTurnsBesideRelease(t *testing.T) {
 					}
 				}
 			})
+		})
+	}
+}
+
+// TestFileLocksBesideRelease: file locks exclude programs of our mount from each other, but not
+// those of the release's mount, and health says so.
+func TestFileLocksBesideRelease(t *testing.T) {
+	for _, releaseLeads := range []bool{false, true} {
+		t.Run(fmt.Sprint("release leads=", releaseLeads), func(t *testing.T) {
+			ours, theirs := mountBesideRelease(t, releaseLeads)
+			a, b := newLocker(t, ours), newLocker(t, theirs)
+			a.do(flockCall(a.open("f"), tryExclusive), 0)
+			a.do(flockCall(a.open("f"), tryExclusive), unix.EAGAIN)
+			b.do(flockCall(b.open("f"), tryExclusive), 0)
+			awaitText(t, ours.outputOf("health"), `(?m)^warning file_locks_local `)
 		})
 	}
 }
