@@ -149,7 +149,7 @@ func TestAtimeOnOtherMounts(t *testing.T) {
 // TestSizesWhileFilesAreClosed: a program reads up to the end that another mount has just moved,
 // while other programs of its node read and close the file, which moves its atime.
 func TestSizesWhileFilesAreClosed(t *testing.T) {
-	nodes := newCluster(t, 2)
+	nodes := newCluster(t, 2, noTurns)
 	a, b := nodes[0], nodes[1]
 	noError(t, "write", os.WriteFile(a.on("f"), nil, 0o644))
 	f, err := os.Open(a.on("f"))

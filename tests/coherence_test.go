@@ -27,6 +27,9 @@ import (
 
 const coherenceLimit = 20 * time.Second
 
+// noTurns makes a busy mount give a lock up at once, for tests that need many revocations.
+const noTurns = "lock_turn_ms=0"
+
 // on is the path of a file on a node.
 func (v *volume) on(name string) string { return filepath.Join(v.mnt, name) }
 
@@ -81,7 +84,11 @@ func TestSeenAtOnce(t *testing.T) {
 // Writers of the other mount take a lock away while lookups and reads wait for replies all the
 // time.
 func TestRevokedUnderLookupsAndReads(t *testing.T) {
-	nodes := newCluster(t, 2)
+	t.Run("at once", func(t *testing.T) { revokeUnderLookupsAndReads(t, newCluster(t, 2, noTurns), 100) })
+	t.Run("after turns", func(t *testing.T) { revokeUnderLookupsAndReads(t, newCluster(t, 2), 10) })
+}
+
+func revokeUnderLookupsAndReads(t *testing.T, nodes []*volume, rounds int) {
 	a, b := nodes[0], nodes[1]
 	a.sh("mkdir d; for i in $(seq 50); do echo $i > d/$i; done")
 	within(t, nodes, coherenceLimit, func() {
@@ -106,7 +113,7 @@ func TestRevokedUnderLookupsAndReads(t *testing.T) {
 				}
 			})
 		}
-		for i := range 100 {
+		for i := range rounds {
 			want := fmt.Sprint("version ", i)
 			noError(t, "write", os.WriteFile(b.on(fmt.Sprint("d/", 1+i%50)), []byte(want), 0o644))
 			noError(t, "write", os.WriteFile(b.on(fmt.Sprint("d/new", i)), []byte(want), 0o644))
@@ -122,7 +129,7 @@ func TestRevokedUnderLookupsAndReads(t *testing.T) {
 // A write clears the set-user-id bit, which another mount keeps setting. The kernel has a page
 // locked then, and the other mount requests the lock.
 func TestPrivilegesGoWhileRevoked(t *testing.T) {
-	nodes := newCluster(t, 2)
+	nodes := newCluster(t, 2, noTurns)
 	a, b := nodes[0], nodes[1]
 	noError(t, "write", os.WriteFile(a.on("f"), make([]byte, 4096), 0o666))
 	within(t, nodes, coherenceLimit, func() {
@@ -365,7 +372,7 @@ func TestTruncatedWhileMapped(t *testing.T) {
 // another mount takes the lock away. The kernel then drops pages that a write has changed and
 // that are not written to the file yet.
 func TestOwnWritesWhileRevoked(t *testing.T) {
-	nodes := newCluster(t, 2)
+	nodes := newCluster(t, 2, noTurns)
 	a, b := nodes[0], nodes[1]
 	noError(t, "write", os.WriteFile(a.on("f"), make([]byte, 4*4096), 0o644))
 	within(t, nodes, coherenceLimit, func() {

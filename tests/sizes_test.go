@@ -18,7 +18,7 @@ import (
 // size. Meanwhile a third mount takes the lock away again and again, so that the kernel distrusts
 // the answers with the new size.
 func TestSizesWhileLocksMove(t *testing.T) {
-	nodes := newCluster(t, 3)
+	nodes := newCluster(t, 3, noTurns)
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	noError(t, "write", os.WriteFile(a.on("f"), nil, 0o644))
 	noError(t, "write", os.WriteFile(a.on("other"), nil, 0o644))
