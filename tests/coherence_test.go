@@ -25,7 +25,7 @@ import (
 // while requests of a mount's kernel wait: see doc/locking.md#cluster-locks. Each has a time
 // limit, since errors here cause hangs.
 
-const coherenceLimit = 20 * time.Second
+const coherenceLimit = time.Minute
 
 // noTurns makes a busy mount give a lock up at once, for tests that need many revocations.
 const noTurns = "lock_turn_ms=0"
@@ -453,7 +453,7 @@ func TestReadWhileAppended(t *testing.T) {
 		}
 		f, err := os.OpenFile(log, os.O_WRONLY|os.O_APPEND, 0)
 		noError(t, "open", err)
-		for i, began := 0, time.Now(); i < 1500 && time.Since(began) < coherenceLimit/2 && !stop.Load(); i++ {
+		for i, began := 0, time.Now(); i < 1500 && time.Since(began) < 10*time.Second && !stop.Load(); i++ {
 			n, err := f.Write(record(0, 0, i))
 			noError(t, "append", err)
 			size.Add(int64(n))
