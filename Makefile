@@ -35,7 +35,7 @@ down: build ## unmount the volume of `make up`; its files stay
 	@bin/scoutfs umount $(MNT)
 
 # The longest come first, so that all processors have work until the end.
-PACKAGES = ./server ./volume ./txn ./check ./btree ./internal/sim ./...
+PACKAGES = ./server ./volume ./txn ./check ./btree ./internal/test/sim ./...
 
 # gotest is the command for one run of tests. With REPORTS=DIR the run takes no result from Go's
 # cache, and leaves its events in DIR/NAME.json for scripts/test-report. lint runs vet.
@@ -54,7 +54,7 @@ test: ## unit tests: no root needed
 
 # Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
 # one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
-CLUSTERS = ./server ./volume ./txn ./internal/sim ./internal/testvolume ./archive ./archive/internal/simtest
+CLUSTERS = ./server ./volume ./txn ./internal/test/sim ./internal/test/testvolume ./archive ./archive/internal/simtest
 
 # The largest libraries compile in half the time without optimization.
 UNOPTIMIZED = github.com/aws github.com/prometheus google.golang.org/protobuf
@@ -65,7 +65,7 @@ RACE = -race -tags invariants -timeout 20m $(UNOPTIMIZED:%=-gcflags='%/...=-N -l
 PLAIN_CHECKER = -gcflags='scoutfs/check=-race=false -d=checkptr=0'
 
 # These start no goroutine and have no invariants, so the run would repeat that of `make test`.
-SEQUENTIAL = ./server/membership ./internal/archtest
+SEQUENTIAL = ./server/membership ./internal/test/archtest
 
 race: export CGO_ENABLED = 1
 race: ## the same with the race detector and invariants: a C compiler
@@ -86,7 +86,7 @@ lint: format ## format, vet, staticcheck, go.mod tidy, arch rules
 	$(TOOL) staticcheck -tags system ./...
 	$(TOOL) staticcheck -tags invariants,sim $(TAGGED)
 	$(GO) mod tidy -diff
-	$(GO) test -vet=off ./internal/archtest
+	$(GO) test -vet=off ./internal/test/archtest
 	$(GO) vet -C tools ./...
 
 api: ## fail if the exported Go API breaks programs written for the release, or grows unlisted
@@ -113,8 +113,8 @@ bucket: ## archives in a bucket of a real S3 server on loopback: the module prox
 	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -tags system -count=1 -v -run '^TestArchiverBucket$$' ./tests
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
-	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/sim -run '^TestCluster$$' -campaign
-	$(call gotest,sim-devices) -count=1 -tags sim ./internal/sim -run '^Test(BadDevice|StorageHiccup)$$'
+	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^TestCluster$$' -campaign
+	$(call gotest,sim-devices) -count=1 -tags sim ./internal/test/sim -run '^Test(BadDevice|StorageHiccup)$$'
 
 campaign: ## fresh seeds, long runs and emulated kernels, into doc/campaigns.md: root, hours
 	GO="$(GO)" scripts/campaign

@@ -10,7 +10,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 func dataWorld(t *testing.T, xs ...span) (*world, *alloc.Data) {

@@ -11,7 +11,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // span is an extent in expectations.

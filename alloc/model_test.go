@@ -13,8 +13,8 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
 )
 
 // step does one random thing to the world.

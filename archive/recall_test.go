@@ -14,7 +14,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/format"
-	"scoutfs/internal/testvolume"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 

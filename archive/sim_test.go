@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // The simulation of the archiver: see doc/testing.md#the-archiver.

@@ -14,7 +14,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/format"
-	"scoutfs/internal/testvolume"
+	"scoutfs/internal/test/testvolume"
 )
 
 // simSnapshot is the volume as a power cut would leave it after a step, the destinations, and the

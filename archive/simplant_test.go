@@ -17,7 +17,7 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/client"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // idleCommit does not commit.

@@ -16,7 +16,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/simtest"
-	"scoutfs/internal/testvolume"
+	"scoutfs/internal/test/testvolume"
 )
 
 // simLease is a little more than the time after which a silent member counts as dead.

@@ -27,7 +27,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/simtest"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 var tarRecipes = [][]string{{"tar", "--xattrs", "--xattrs-include=*", "--acls", "-xpf"}, {"bsdtar", "-xpf"}}

@@ -15,7 +15,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"scoutfs/archive/internal/simtest"
-	"scoutfs/internal/testvolume"
+	"scoutfs/internal/test/testvolume"
 )
 
 // The addresses of the destinations copy1 and copy2.

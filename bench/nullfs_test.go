@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/bench"
 	"scoutfs/fuseconn"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // All operations of the path engine run on the null file system, which measures the ceiling of

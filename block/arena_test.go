@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 func TestAlignedBuf(t *testing.T) {

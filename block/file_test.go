@@ -17,7 +17,7 @@ import (
 	"scoutfs/block/blocktest"
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/iouring"
 )
 

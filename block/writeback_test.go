@@ -14,8 +14,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/block/blocktest"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
 )
 
 func newWriteback(t *testing.T) (*block.Writeback, *simdisk.Disk) {

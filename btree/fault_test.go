@@ -14,8 +14,8 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
 )
 
 var errAlloc = errors.New("allocator refuses")

@@ -21,8 +21,8 @@ import (
 	"scoutfs/check"
 	"scoutfs/check/checktest"
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/srch"
 )
 

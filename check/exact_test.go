@@ -10,7 +10,7 @@ import (
 
 	"scoutfs/check"
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // Digests suffice for a whole volume, and an exact reading has the same result.

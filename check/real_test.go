@@ -20,7 +20,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/check/checktest"
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mkfs"
 	"scoutfs/mount"
 	"scoutfs/volume"

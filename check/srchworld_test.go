@@ -11,7 +11,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/check/checktest"
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/srch"
 )
 

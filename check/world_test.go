@@ -16,7 +16,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/check"
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/mkfs"
 	"scoutfs/srch"
 )

@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/dump"
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // line has the fields that all lines have.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // TestChecksum compares checksums with known ones, some from doc/format.md#checksums.

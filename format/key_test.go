@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // big35 is the key as one number whose digits are its fields in comparison

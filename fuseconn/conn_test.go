@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // oneFile is a file system with one file, "f", whose READ and WRITE tests

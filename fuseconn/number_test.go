@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // While numbers are held, the next file system gets the one that was asked for, or the next one

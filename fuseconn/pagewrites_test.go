@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // cachedFile is oneFile with pages that the kernel caches.

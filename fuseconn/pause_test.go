@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // A pause that is undone after any of its steps loses no request, and a frozen connection serves none.

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // Ioctl answers with its input backwards.

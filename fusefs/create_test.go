@@ -12,7 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
-	"scoutfs/internal/testvolume"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 

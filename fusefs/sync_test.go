@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testvolume"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 

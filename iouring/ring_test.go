@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // need skips where the kernel has no usable io_uring, except in CI.

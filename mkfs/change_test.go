@@ -17,7 +17,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/check/checktest"
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/mkfs"
 )
 

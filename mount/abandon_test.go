@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"scoutfs/block"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 )
 

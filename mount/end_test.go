@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 	"scoutfs/volume"
 )

@@ -15,7 +15,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/check/checktest"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mkfs"
 	"scoutfs/mount"
 	"scoutfs/volume"

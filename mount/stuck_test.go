@@ -19,7 +19,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/internal/procfs"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // explore walks through all states, nearest first, and returns a shortest way to a

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/rpc"
 )
 

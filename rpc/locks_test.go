@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 )

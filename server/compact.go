@@ -14,7 +14,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 	"scoutfs/srch"
 )
 

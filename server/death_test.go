@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testcluster"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testcluster"
 	"scoutfs/server"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // probeOff is the last block of the data device before those of files. Nothing is stored there.

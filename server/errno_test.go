@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 )
 
 // TestLostPath lets the server's device report what disks say that lost their path, or

@@ -9,8 +9,8 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/store"
 	"scoutfs/rpc"
+	"scoutfs/server/internal/store"
 	"scoutfs/txn"
 )
 

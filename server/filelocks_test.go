@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/filelock"
-	"scoutfs/internal/testcluster"
+	"scoutfs/internal/test/testcluster"
 )
 
 // lockingMount is a mount with file locks. It is their link.

@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // A log merge may begin when no mount has a transaction open and all log trees

@@ -21,8 +21,8 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/rpc"
 	"scoutfs/server"
 )

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 
 	"scoutfs/block"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/server"
 )
 

@@ -13,7 +13,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/server"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/testcluster"
+	"scoutfs/internal/test/testcluster"
 	"scoutfs/rpc"
 )
 

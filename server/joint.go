@@ -5,7 +5,7 @@ package server
 import (
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // CommitJointly is COMMIT_LOG_TREES for a mount of this process whose transaction is not durable yet. The server

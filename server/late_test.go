@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/rpc"
 	"scoutfs/server"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/store"
 	"scoutfs/rpc"
+	"scoutfs/server/internal/store"
 	"scoutfs/server/membership"
 )
 

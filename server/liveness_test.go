@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/testcluster"
+	"scoutfs/internal/test/testcluster"
 	"scoutfs/rpc"
 	"scoutfs/server"
 )

@@ -16,7 +16,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/ratelog"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // logTrees opens and commits the transactions of mounts. Each mount writes its transactions to

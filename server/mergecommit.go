@@ -10,7 +10,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // commit records the result of a mount's request. It fails with ENOENT if the mount does

@@ -11,8 +11,8 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/store"
 	"scoutfs/internal/synctestlock"
+	"scoutfs/server/internal/store"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // TestProperty47_RangesAreChosenByTheirWholeKey stores ranges whose starts differ only in their zones.

@@ -13,7 +13,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/server"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // spliceRoom is what a hold must have left for one step of splicing: a path of

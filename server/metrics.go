@@ -5,7 +5,7 @@ package server
 import (
 	"sync/atomic"
 
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // Metrics is a snapshot of what one server has done.

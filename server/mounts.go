@@ -11,8 +11,8 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/store"
 	"scoutfs/quorum"
+	"scoutfs/server/internal/store"
 	"scoutfs/server/membership"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/testcluster"
+	"scoutfs/internal/test/testcluster"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"

@@ -6,7 +6,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // Offline changes an unmounted volume, for tools: its commits are those of a server, so

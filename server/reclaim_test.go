@@ -15,9 +15,9 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/store"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/mkfs"
+	"scoutfs/server/internal/store"
 	"scoutfs/server/membership"
 )
 

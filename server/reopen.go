@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // COMMIT_LOG_TREES also opens the next transaction if that takes no blocks from the volume and

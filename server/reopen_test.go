@@ -12,7 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/rpc"
 	"scoutfs/server"
 )

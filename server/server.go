@@ -16,8 +16,8 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/ratelog"
-	"scoutfs/internal/store"
 	"scoutfs/rpc"
+	"scoutfs/server/internal/store"
 	"scoutfs/server/membership"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // Blocks of a mount's transaction. See doc/protocol.md#block-flow.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"scoutfs/block"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/server"
 )
 

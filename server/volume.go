@@ -11,8 +11,8 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/store"
 	"scoutfs/internal/synctestlock"
+	"scoutfs/server/internal/store"
 )
 
 // volume serves requests about the volume as a whole.

@@ -17,8 +17,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testcluster"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testcluster"
 	"scoutfs/mkfs"
 	"scoutfs/server"
 )

@@ -5,7 +5,7 @@ package server
 import (
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/store"
+	"scoutfs/server/internal/store"
 )
 
 // zoneBlocks is the volume option data_alloc_zone_blocks, 0 if not set.

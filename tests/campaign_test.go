@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // number is an environment variable, or a default: SCOUTFS_ROUNDS is how often random tests

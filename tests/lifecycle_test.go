@@ -24,7 +24,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // archivedFile is a file that programs change and an archive agent releases and stages, with its

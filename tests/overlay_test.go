@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // awaitAsking waits until the kernel of a mount asks for each name.

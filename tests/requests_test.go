@@ -21,7 +21,7 @@ import (
 )
 
 // requestsOf has the FUSE requests that common calls wait for. Each costs more than all the work in the daemon, so a change that adds
-// one has to change a row here. TestCounts in internal/sim has messages, device I/O and allocations.
+// one has to change a row here. TestCounts in internal/test/sim has messages, device I/O and allocations.
 // Requests in brackets are for the directory that the last call changed: Linux 6.18 sends them, 7.3 does not.
 var requestsOf = []struct {
 	what, want string

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // statMore returns the attributes of a path that only the archive interface has, and its inode

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )

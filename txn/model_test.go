@@ -17,8 +17,8 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/lock"
 	"scoutfs/srch"
 	"scoutfs/txn"

@@ -16,7 +16,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )

@@ -14,8 +14,8 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 

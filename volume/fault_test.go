@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/volume"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 

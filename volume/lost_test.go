@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/volume"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/volume"
 )
 

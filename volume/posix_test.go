@@ -18,7 +18,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/invariants"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/lock"
 	"scoutfs/txn"
 	"scoutfs/volume"

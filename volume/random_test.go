@@ -6,7 +6,7 @@ import (
 	"flag"
 	"testing"
 
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 

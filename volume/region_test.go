@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/server"
 	"scoutfs/txn"
 	"scoutfs/volume"

@@ -14,8 +14,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/simdisk"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 func openTemp(t *testing.T) (string, Store) {

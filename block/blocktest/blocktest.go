@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"scoutfs/block"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // MinSize is the least size in bytes of the devices that Run is given.

@@ -16,7 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"scoutfs/block"
-	"scoutfs/internal/simdisk"
+	"scoutfs/internal/test/simdisk"
 )
 
 // GoldenDir, as seen from a package, holds a volume that the original wrote, with the output of

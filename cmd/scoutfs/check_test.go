@@ -12,7 +12,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/check"
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // newImages makes a small volume in two files.

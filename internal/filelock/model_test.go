@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 const (

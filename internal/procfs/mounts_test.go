@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/procfs"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 func TestMounts(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/testenv"
+	"scoutfs/internal/test/testenv"
 )
 
 // world is a table, and what is true of its mounts by other means. Mount i has the rid i+1.

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Command api guards the exported Go API of a module. scripts/api runs it; see
-// testdata/api/README.md.
+// tools/api/testdata/release/README.md.
 //
 //	api write SOURCE DIR
 //	api check RELEASE SOURCE LIST

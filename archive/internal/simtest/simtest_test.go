@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/testvolume"
+	"scoutfs/internal/test/testvolume"
 )
 
 func TestWaitingWriterHoldsTheKernelsLock(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/testvolume"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 

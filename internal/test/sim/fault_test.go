@@ -1,0 +1,374 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package sim_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/block"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
+)
+
+// fault is what happens to one I/O.
+type fault string
+
+const (
+	failed  fault = "failed"  // nothing is done, the error is EIO
+	short   fault = "short"   // the first half is done, then EIO
+	done    fault = "done"    // all is done, but reported as EIO
+	dropped fault = "dropped" // a flush fails and what it should have saved is gone; another I/O fails
+	delayed fault = "delayed" // it takes long
+)
+
+// injector makes one fault, at I/O number at of both disks.
+type injector struct {
+	at    int64
+	kind  fault
+	n     atomic.Int64
+	fired atomic.Pointer[string] // what was hit
+	lost  atomic.Bool            // file data may be lost
+}
+
+// hit counts an I/O and reports whether it is the one.
+func (f *injector) hit(what func() string) bool {
+	if f.n.Add(1) != f.at {
+		return false
+	}
+	s := what()
+	f.fired.Store(&s)
+	if f.kind == delayed {
+		_ = unix.Nanosleep(&unix.Timespec{Nsec: 3e6}, nil) // real time, while other goroutines continue
+	}
+	return f.kind != delayed
+}
+
+// faulty is a disk with a fault.
+type faulty struct {
+	*simdisk.Disk
+	f    *injector
+	disk int
+}
+
+// Do does one operation after the other.
+func (d *faulty) Do(ops []block.Op) (first error) {
+	for i := range ops {
+		op := &ops[i]
+		if op.Err = d.one(op); first == nil {
+			first = op.Err
+		}
+	}
+	return first
+}
+
+func (d *faulty) one(op *block.Op) error {
+	what := func() string {
+		return fmt.Sprintf("%s: write %v, %d bytes at %d", d.Name(), op.Write, len(op.Buf), op.Off)
+	}
+	if !d.f.hit(what) {
+		return d.Disk.Do([]block.Op{*op})
+	}
+	part := *op
+	switch d.f.kind {
+	case short:
+		part.Buf = op.Buf[:len(op.Buf)/2&^(sectorSize-1)]
+	case done:
+	default:
+		part.Buf = nil
+	}
+	if len(part.Buf) > 0 {
+		if err := d.Disk.Do([]block.Op{part}); err != nil {
+			return err
+		}
+	}
+	return block.OpError(d.Name(), op, simdisk.ErrInjected)
+}
+
+func (d *faulty) Flush() error {
+	if !d.f.hit(func() string { return d.Name() + ": flush" }) {
+		return d.Disk.Flush()
+	}
+	switch d.f.kind {
+	case done:
+		if err := d.Disk.Flush(); err != nil {
+			return err
+		}
+	case dropped:
+		d.f.lost.Store(d.disk == dataDisk)
+		d.Disk.Drop()
+	}
+	return fmt.Errorf("block: flush %s: %w", d.Name(), simdisk.ErrInjected)
+}
+
+// faultRun is one run of a workload with one fault.
+type faultRun struct {
+	t      *testing.T
+	what   string
+	f      *injector
+	d      [2]*simdisk.Disk
+	w      *workload
+	states []snapshot // at the start those that the volume may be in
+	synced int        // the newest state that a sync has made durable
+	errs   int        // operations that failed
+	told   bool       // by a sync or another operation that failed
+	merged uint64
+}
+
+func (r *faultRun) fail(f string, args ...any) {
+	r.t.Helper()
+	hit := "nothing yet"
+	if s := r.f.fired.Load(); s != nil {
+		hit = *s
+	}
+	trace := ""
+	if r.w != nil {
+		trace = r.w.last(len(r.w.trace))
+	}
+	r.t.Errorf("%s: %s\n  hit %s\n  %s", r.what, fmt.Sprintf(f, args...), hit, trace)
+}
+
+// lost reports whether file data may be lost: a flush of the data device
+// failed, and a sync has said so.
+func (r *faultRun) lost() bool { return r.f.lost.Load() && r.told }
+
+// again calls fn once more if the fault hit it.
+func again(fn func() error) error {
+	err := fn()
+	if isIO(err) {
+		err = fn()
+	}
+	return err
+}
+
+// run does everything. It returns how many I/Os there were.
+func (r *faultRun) run(base [2]*simdisk.Disk, steps int, seed uint64) int64 {
+	r.d = [2]*simdisk.Disk{base[0].Clone(), base[1].Clone()}
+	rng := rand.New(rand.NewPCG(seed, 7))
+	n, err := startNode(r.t, disks{&faulty{r.d[0], r.f, metaDisk}, &faulty{r.d[1], r.f, dataDisk}}, rng)
+	if err != nil {
+		if !isIO(err) || r.f.fired.Load() == nil {
+			r.fail("start: %v", err)
+		}
+		r.restart(r.states)
+		return r.f.n.Load()
+	}
+	if r.work(n, steps, rng) && r.end(n) {
+		r.states, r.synced = r.states[len(r.states)-1:], 0
+		checkDisks(r.t, r.what+": at the end", disks{r.d[0], r.d[1]})
+	} else {
+		r.died(n)
+	}
+	r.restart(r.states)
+	return r.f.n.Load()
+}
+
+// work runs the operations. ok is false if the node ended.
+func (r *faultRun) work(n *node, steps int, rng *rand.Rand) (ok bool) {
+	var err error
+	if err = again(func() error { r.w, err = newWorkload(n, rng); return err }); err != nil {
+		if n.alive() {
+			r.fail("read everything at the start: %v", err)
+		}
+		return false
+	}
+	r.states = []snapshot{r.w.m.snap()}
+	if err := again(func() error { return n.v().ScanOrphans(context.Background()) }); err != nil && n.alive() {
+		r.fail("delete what dead mounts had open: %v", err)
+	}
+	n.merge.Store(true) // the faults come at every I/O of a merge too
+	defer func() { r.merged = n.merged() }()
+	for i := range steps {
+		sync, err := r.w.step()
+		if i == steps-1 && err == nil {
+			sync, err = true, r.sync(n)
+		}
+		if !n.alive() {
+			r.states = append(r.states, r.w.m.snap()) // perhaps
+			return false
+		}
+		if err != nil && !r.excuse(err) {
+			return true
+		}
+		r.states = append(r.states, r.w.m.snap())
+		if sync && err == nil {
+			r.synced = len(r.states) - 1
+		}
+	}
+	time.Sleep(time.Minute) // a merge ends
+	if err := again(r.w.verify); err != nil && n.alive() && !r.lost() {
+		r.fail("at the end: %v", err)
+	}
+	return n.alive()
+}
+
+// sync is a sync that is repeated if it fails.
+func (r *faultRun) sync(n *node) error {
+	return again(func() error {
+		err := n.v().Fsync(root, 0)
+		r.told = r.told || isIO(err)
+		return err
+	})
+}
+
+// excuse looks at a failed operation. Only the fault can be the reason, and only data of the
+// file may have changed.
+func (r *faultRun) excuse(err error) bool {
+	r.errs++
+	r.told = true
+	if !isIO(err) || r.f.fired.Load() == nil || r.errs > 2 {
+		r.fail("operation: %v", err)
+		return false
+	}
+	synctest.Wait()
+	if n := r.w.part; n != nil {
+		if err := r.adopt(n); err != nil {
+			r.fail("after the operation failed: %v", err)
+			return false
+		}
+	} else if err := r.w.note(); err != nil {
+		r.fail("after the operation failed: %v", err)
+		return false
+	}
+	if err := r.w.verify(); err != nil && !r.lost() {
+		r.fail("after the operation failed (%v): %v", r.errs, err)
+		return false
+	}
+	return true
+}
+
+// adopt takes over a file that an operation may have changed in part: its
+// size is the old or the new one or between, and before the place where the
+// operation began it is as before.
+func (r *faultRun) adopt(n *inode) error {
+	s, err := readState(r.w.n.v(), n.attr.Ino)
+	if err != nil {
+		return err
+	}
+	same := min(len(n.data), len(s.data))
+	for same > 0 && !bytes.Equal(s.data[:same], n.data[:same]) {
+		same -= min(same, sectorSize) // the rest may be new, or zeroed
+	}
+	if s.attr.Nlink != n.attr.Nlink || s.attr.Mode != n.attr.Mode || s.attr.UID != n.attr.UID {
+		return fmt.Errorf("inode %d has other attributes: %+v, had %+v", s.attr.Ino, s.attr, n.attr)
+	}
+	n.change(func(old *state) { old.attr, old.data = s.attr, s.data })
+	return nil
+}
+
+// end unmounts. ok is false if the node ended before.
+func (r *faultRun) end(n *node) (ok bool) {
+	r.w.forgetAll()
+	r.states = append(r.states, r.w.m.snap())
+	err := n.close()
+	if err != nil && n.alive() {
+		r.fail("unmount: %v", err)
+	}
+	return err == nil
+}
+
+// died takes down a node that ended by itself, which it must have a reason for.
+func (r *faultRun) died(n *node) {
+	if n.alive() {
+		n.kill()
+		return
+	}
+	if err := n.srv.Err(); err == nil || !isIO(err) {
+		r.fail("the node ended without a reason: %v", err)
+	}
+	n.kill()
+}
+
+// restart starts a node without a fault on what is there, and compares.
+func (r *faultRun) restart(states []snapshot) {
+	checkDisks(r.t, r.what+": before the restart", disks{r.d[0], r.d[1]})
+	if s := superSizes(r.t, r.d[metaDisk]); r.w != nil && s != r.w.sizes && s != r.w.next {
+		r.fail("the super block says %+v, not %+v or %+v", s, r.w.sizes, r.w.next)
+	}
+	n, err := startNode(r.t, disks{r.d[0], r.d[1]}, rand.New(rand.NewPCG(1, 1)))
+	if err != nil {
+		r.fail("restart: %v", err)
+		return
+	}
+	if !n.awaitReclaim() {
+		r.fail("dead mounts are not reclaimed after the restart: %v", n.srv.Err())
+	}
+	got, err := readVolume(n.v())
+	if err != nil {
+		r.fail("read everything after the restart: %v", err)
+	} else if d := match(got, states[r.synced:]); d != "" && !r.lost() {
+		r.fail("after the restart: %s", d)
+	}
+	useNode(r.t, n, r.what+": after the restart")
+	if err := n.close(); err != nil {
+		r.fail("unmount after the restart: %v", err)
+	}
+	checkRest(r.t, r.what+": after the restart", disks{r.d[0], r.d[1]}, len(got))
+}
+
+// match returns "" if the volume is in one of the states, else how it differs from the first.
+func match(got snapshot, states []snapshot) (d string) {
+	for k := len(states) - 1; k >= 0; k-- {
+		if d = compare(got, states, k, len(states)-1); d == "" {
+			return ""
+		}
+	}
+	return d
+}
+
+// TestEveryIO fails, shortens, delays and drops every read, write and flush of a
+// recovery, a workload and an unmount once. The short form takes some of them.
+func TestEveryIO(t *testing.T) {
+	testenv.Slow(t)
+	steps := stepsOf(t, 40, 70)
+	only := int64(number(t, "IO", 0))
+	for _, seed := range seeds(t, 1, 2) {
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
+			var base [2]*simdisk.Disk
+			var states []snapshot
+			var total int64
+			var merged uint64
+			synctest.Test(t, func(t *testing.T) {
+				base, states = crashed(t, seed, int(seed%2)*20, 60)
+				r := &faultRun{t: t, what: "without a fault", f: &injector{}, states: states}
+				total = r.run(base, steps, seed)
+				if merged = r.merged; merged == 0 {
+					t.Errorf("seed %d: no log trees were merged", seed)
+				}
+			})
+			stride := int64(1)
+			if !*campaign {
+				stride = max(1, total/int64(few(25)))
+			}
+			runs, missed := 0, 0
+			for at := int64(1); at <= total && !t.Failed(); at++ {
+				if only != 0 && at != only || only == 0 && at%stride != 0 {
+					continue
+				}
+				for _, kind := range []fault{failed, short, done, dropped, delayed} {
+					r := &faultRun{states: states, f: &injector{at: at, kind: kind}, what: fmt.Sprintf("repeat with SEED=%d STEPS=%d IO=%d: %s", seed, steps, at, kind)}
+					synctest.Test(t, func(t *testing.T) {
+						r.t = t
+						r.run(base, steps, seed)
+					})
+					if r.f.fired.Load() == nil {
+						missed++
+					}
+					if runs++; runs%50 == 0 {
+						runtime.GC() // gives back what caches hold outside of the heap
+					}
+				}
+			}
+			t.Logf("campaign: every I/O: seed %d, %d operations, %d log merges, %d I/Os, %d runs, %d without a fault", seed, steps, merged, total, runs, missed)
+		})
+	}
+}
