@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package archtest checks the floors of the project and conventions that no linter checks: see
+// Package archtest checks the groups of packages and conventions that no linter checks: see
 // doc/architecture.md.
 package archtest
 
@@ -17,40 +17,6 @@ import (
 	"strings"
 	"testing"
 )
-
-// floors are the packages, lowest first. A package may import only packages of
-// lower floors.
-var floors = [][]string{
-	{"format", "iouring", "internal/timescale", "internal/fenceagent", "internal/invariants", "internal/ratelog", "internal/synctestlock", "internal/procfs", "internal/latency", "internal/sample", "internal/slowdisk", "internal/userinput", "internal/fixedmem", "internal/workgate", "archive/internal/progress", "archive/internal/sparse"},
-	{"block", "fuseconn", "internal/filelock", "internal/sizenews", "internal/results", "internal/ioctl", "archive/policy", "archive/container", "archive/objects"},
-	{"btree", "archive"},
-	{"alloc", "quorum", "rpc", "lock", "server/membership"},
-	{"srch", "mkfs", "server/internal/store"},
-	{"txn"},
-	{"server", "volume"},
-	{"mount", "check", "dump", "kernelcache"},
-	{"fusefs", "ublk", "monitor", "bench", "repair"},
-	{"cmd/scoutfs", "cmd/scoutfs-bench", "internal/results/tables"},
-}
-
-// archiveParts are the packages that share the floor of archive, lowest first. Each may import only
-// the earlier ones.
-var archiveParts = []string{
-	"internal/client", "archive/internal/env", "archive/internal/state", "archive/internal/queue", "archive/internal/destination",
-	"archive/internal/inode", "archive/internal/copier", "archive/internal/recall", "archive/internal/catalog",
-	"archive/internal/restore", "archive/internal/maintenance", "archive",
-}
-
-// testOnly packages may import anything and only tests may import them.
-var testOnly = []string{"internal/test/simdisk", "internal/test/simnet", "internal/test/testcluster", "internal/test/testvolume", "archive/internal/simtest", "internal/test/testenv", "internal/test/sim", "internal/test/archtest", "block/blocktest", "check/checktest", "tests", "tests/guest"}
-
-// pure packages have no clock, socket or file of their own.
-var pure = map[string][]string{
-	"format":            {"os", "net", "golang.org/x/sys/unix"},
-	"btree":             {"os", "net", "time", "golang.org/x/sys/unix"},
-	"alloc":             {"os", "net", "time", "golang.org/x/sys/unix"},
-	"server/membership": {"os", "net", "time", "sync", "golang.org/x/sys/unix"},
-}
 
 // overlayUsers may look at verified blocks in place.
 var overlayUsers = []string{"format", "block", "btree", "alloc", "srch"}
@@ -120,44 +86,6 @@ func parseFiles(t *testing.T) (all []*file) {
 	return all
 }
 
-func floorOf(dir string) int {
-	if slices.Contains(archiveParts, dir) {
-		dir = "archive"
-	}
-	return slices.IndexFunc(floors, func(f []string) bool { return slices.Contains(f, dir) })
-}
-
-func TestFloors(t *testing.T) {
-	for _, f := range files(t) {
-		if slices.Contains(testOnly, f.dir) || f.test() {
-			continue
-		}
-		own := floorOf(f.dir)
-		if own < 0 {
-			t.Errorf("%s: package %s has no floor: add it to the table in this test and to doc/architecture.md, if it is deep enough", f.path(), f.dir)
-			continue
-		}
-		for _, im := range f.imports() {
-			dir, ours := strings.CutPrefix(im, "scoutfs/")
-			if !ours {
-				continue
-			}
-			if slices.Contains(testOnly, dir) {
-				t.Errorf("%s imports %s, which is for tests only", f.path(), im)
-			} else if part := slices.Index(archiveParts, dir); part >= 0 && part < slices.Index(archiveParts, f.dir) {
-				continue
-			} else if floorOf(dir) >= own {
-				t.Errorf("%s imports %s: floor %d must not import floor %d; declare what you need as an interface below", f.path(), im, own, floorOf(dir))
-			}
-		}
-		for _, im := range f.imports() {
-			if slices.Contains(pure[f.dir], im) {
-				t.Errorf("%s imports %s: package %s has no clock, socket or file; they are passed in", f.path(), im, f.dir)
-			}
-		}
-	}
-}
-
 func TestUnsafe(t *testing.T) {
 	for _, f := range files(t) {
 		if f.test() || strings.HasSuffix(f.name, "_unsafe.go") {
@@ -171,7 +99,7 @@ func TestUnsafe(t *testing.T) {
 
 func TestOverlayUsers(t *testing.T) {
 	for _, f := range files(t) {
-		if f.test() || slices.Contains(overlayUsers, f.dir) || slices.Contains(testOnly, f.dir) {
+		if f.test() || slices.Contains(overlayUsers, f.dir) || testOnly(f.dir) {
 			continue
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
@@ -265,7 +193,7 @@ func exportedReceiver(d *ast.FuncDecl) bool {
 // Packages other than commands never print; they log through their Options.
 func TestNoPrinting(t *testing.T) {
 	for _, f := range files(t) {
-		if f.test() || strings.HasPrefix(f.dir, "cmd/") || slices.Contains(testOnly, f.dir) {
+		if f.test() || strings.HasPrefix(f.dir, "cmd/") || testOnly(f.dir) {
 			continue
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
