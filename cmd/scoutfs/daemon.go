@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +17,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"scoutfs/internal/systemd"
 
 	"golang.org/x/sys/unix"
 )
@@ -202,18 +203,8 @@ func (r *readiness) done() bool {
 		r.socket.Close()
 		return n == 1 && err == nil
 	}
-	notifyManager("READY=1") // systemd then starts the units that need the mount
+	systemd.Notify("READY=1") // systemd then starts the units that need the mount
 	return true
-}
-
-// notifyManager reports the state of this daemon to the service manager, if there is one.
-func notifyManager(state string) {
-	if socket := os.Getenv("NOTIFY_SOCKET"); socket != "" {
-		if c, err := net.Dial("unixgram", socket); err == nil {
-			_, _ = c.Write([]byte(state))
-			c.Close()
-		}
-	}
 }
 
 func (r *readiness) failed(err error) {

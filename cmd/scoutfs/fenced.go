@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/daemonlog"
 	"scoutfs/mount"
 )
 
@@ -73,7 +74,7 @@ success. The daemon refuses such an agent, and says so in its log and in scoutfs
 			if err != nil {
 				return err
 			}
-			d.out = agentOutput{out}
+			d.out = daemonlog.AgentOutput{Output: out}
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGTERM, syscall.SIGINT)
 			defer stop()
 			again := make(chan os.Signal, 1)

@@ -22,6 +22,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/daemonlog"
 	"scoutfs/internal/workgate"
 	"scoutfs/kernelcache"
 	"scoutfs/mount"
@@ -347,7 +348,7 @@ func (s *server) execute(ctx context.Context, h *handoverState, file *os.File, p
 
 // flushLog writes the lines that are still queued, which an exec would lose.
 func (s *server) flushLog() {
-	if log, ok := s.args.say.(*logOutput); ok {
-		log.flush()
+	if log, ok := s.args.say.(*daemonlog.Output); ok {
+		log.Flush()
 	}
 }

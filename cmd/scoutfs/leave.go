@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/systemd"
 )
 
 // A daemon that gets SIGTERM ends when no program uses its mount any more. If it unmounted
@@ -139,7 +140,7 @@ func (s *server) leaveWhenFree(ctx context.Context) {
 			what = "unmounted, but another mount namespace still has the volume; stop the programs there"
 		}
 		s.log.Warn(what, "dir", s.args.dir, "users", s.users(dev))
-		notifyManager("STATUS=" + what)
+		systemd.Notify("STATUS=" + what)
 	}
 }
 

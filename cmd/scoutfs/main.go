@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/check"
+	"scoutfs/internal/daemonlog"
 )
 
 func init() { runtime.LockOSThread() } // main stays on the first thread
@@ -61,8 +62,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 	root.SetOut(out)
 	root.SetErr(stderr)
 	c, err := root.ExecuteC()
-	if log, ok := root.ErrOrStderr().(*logOutput); ok {
-		defer log.flush()
+	if log, ok := root.ErrOrStderr().(*daemonlog.Output); ok {
+		defer log.Flush()
 	}
 	return report(root.ErrOrStderr(), c, out.lost(c, err))
 }
@@ -93,4 +94,14 @@ func (o *output) lost(c *cobra.Command, err error) error {
 		return &exitError{check.ExitFailure, err}
 	}
 	return err
+}
+
+// newDaemonLog returns the log of a daemon on w, with a copy in the system's log unless w is a
+// terminal. source names the daemon there.
+func newDaemonLog(w io.Writer, source ...string) *daemonlog.Output {
+	o := daemonlog.New(w)
+	if isProgram && !isTerminal(w) {
+		o.CopyToSystem(source...)
+	}
+	return o
 }

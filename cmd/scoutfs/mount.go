@@ -16,10 +16,12 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
 	"scoutfs/block"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
 	"scoutfs/internal/sample"
+	"scoutfs/internal/systemd"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 	"scoutfs/ublk"
@@ -173,7 +175,7 @@ func serveMount(a *mountArgs, ready *readiness) error {
 		s.rec.remove()
 	}()
 	late := time.AfterFunc(sayAfter, func() {
-		notifyManager("STATUS=waiting for the volume: see scoutfs quorum-status -p " + a.dir)
+		systemd.Notify("STATUS=waiting for the volume: see scoutfs quorum-status -p " + a.dir)
 		log.Warn("still waiting for the volume; the command shows the reason", "command", "scoutfs quorum-status -p "+a.dir)
 	})
 	s.m, err = openMount(ctx, mount.Options{
@@ -219,7 +221,7 @@ func (s *server) prepareHost() error {
 		return err
 	}
 	if !s.args.foreground {
-		joinScope(s.args.dir, s.log)
+		systemd.JoinScope(s.args.dir, s.log)
 	}
 	return nil
 }
@@ -272,7 +274,10 @@ func (s *server) serve(ctx context.Context) error {
 	if err != nil {
 		s.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
 	}
-	forget := noteNetwork(s.args.data, s.args.dir, s.log)
+	if successor == nil { // otherwise the note is there
+		systemd.NoteNetwork(s.args.data, s.args.dir, s.log)
+	}
+	forget := func() { systemd.ForgetNetwork(s.args.dir, s.log) }
 	upgrades, stopUpgrades := s.listenForUpgrades()
 	defer stopUpgrades()
 	s.startSupervisor()
@@ -281,7 +286,7 @@ func (s *server) serve(ctx context.Context) error {
 	if !s.ready.done() {
 		return s.takeBack(served)
 	}
-	notifyManager("STATUS=mounted")
+	systemd.Notify("STATUS=mounted")
 	s.announce()
 
 	ended := s.outliveDevices(served)
@@ -343,7 +348,7 @@ func lastRequests(served <-chan error) error {
 func (s *server) close() error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGUSR1, mount.FenceSignal)
 	defer stop()
-	notifyManager("STATUS=unmounted, committing and leaving the cluster")
+	systemd.Notify("STATUS=unmounted, committing and leaving the cluster")
 	start := time.Now()
 	if s.conn != nil {
 		go func() { // sync waits for the last commit, but not for other members to leave

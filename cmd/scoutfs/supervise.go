@@ -3,20 +3,17 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
-	"github.com/godbus/dbus/v5"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/systemd"
 	"scoutfs/mount"
 )
 
@@ -34,58 +31,16 @@ const (
 
 // startSupervisor starts the supervisor of this daemon, if fstab or a unit file defines its mount.
 func (s *server) startSupervisor() {
-	if _, err := os.Stat(systemdRunning); err != nil || s.args.foreground || s.rec == nil || successor != nil {
+	if !systemd.Running() || s.args.foreground || s.rec == nil || successor != nil {
 		return
 	}
 	if ns, _ := os.Readlink("/proc/1/ns/mnt"); ns != mountNamespace() {
 		return // the directory is not the one that systemd knows
 	}
-	if err := startSupervisorUnit(s.args, s.rec.ID); err != nil {
+	args := append(s.args.commandLine(), "--supervise="+s.rec.ID)
+	if err := systemd.StartSupervisor(s.args.dir, args, restartDelay); err != nil {
 		s.log.Warn("systemd will not restart this daemon: mount again by hand if it dies", "dir", s.args.dir, "err", err)
 	}
-}
-
-func startSupervisorUnit(a *mountArgs, id string) error {
-	exe, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
-	defer cancel()
-	conn, err := connectSystemd(ctx)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	unit := mountUnit(a.dir)
-	if file, _ := unitDefinition(ctx, conn, unit); file == "" {
-		return nil
-	}
-	type command struct {
-		Path          string
-		Args          []string
-		IgnoreFailure bool
-	}
-	args := slices.Concat([]string{exe}, a.commandLine(), []string{"--supervise=" + id})
-	for i := range args {
-		args[i] = strings.ReplaceAll(args[i], "$", "$$") // systemd expands variables
-	}
-	err = startUnit(ctx, conn, daemonUnit(a.dir, "service"), []unitProperty{
-		{"Description", dbus.MakeVariant("ScoutFS supervisor of " + a.dir)},
-		{"ExecStart", dbus.MakeVariant([]command{{exe, args, false}})},
-		{"After", dbus.MakeVariant([]string{unit})},
-		{"NotifyAccess", dbus.MakeVariant("main")},
-		{"Restart", dbus.MakeVariant("on-failure")},
-		{"RestartUSec", dbus.MakeVariant(uint64(restartDelay / time.Microsecond))},
-		{"StartLimitIntervalUSec", dbus.MakeVariant(uint64(0))},
-		{"KillMode", dbus.MakeVariant("process")}, // the new daemon may not be in its scope yet
-		{"OOMScoreAdjust", dbus.MakeVariant(int32(-900))},
-		{"CollectMode", dbus.MakeVariant("inactive-or-failed")},
-	})
-	if e := new(dbus.Error); errors.As(err, e) && e.Name == systemdName+".UnitExists" {
-		return nil // this process has started it before an exec
-	}
-	return err
 }
 
 // supervise runs the supervisor of the mount with the ID a.supervise.
@@ -94,7 +49,7 @@ func supervise(a *mountArgs) error {
 	if err := awaitDaemon(a, log); err != nil || !isDeadVolume(a.dir) {
 		return err
 	}
-	notifyManager("STATUS=the daemon has died, mounting again")
+	systemd.Notify("STATUS=the daemon has died, mounting again")
 	time.Sleep(restartDelay)
 	if !isDeadVolume(a.dir) {
 		return nil
@@ -132,7 +87,7 @@ func awaitDaemon(a *mountArgs, log *slog.Logger) error {
 	if r.ID != a.supervise {
 		return nil
 	}
-	notifyManager(fmt.Sprintf("STATUS=daemon %d runs", r.PID))
+	systemd.Notify(fmt.Sprintf("STATUS=daemon %d runs", r.PID))
 	releaser := mount.Releaser{Dir: a.registryDir, Log: log}
 	for {
 		if ended, err := waitProcess(pidfd, stuckPoll); ended || err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/systemd"
 	"scoutfs/mount"
 )
 
@@ -90,7 +91,7 @@ func cleanUmount(runDir, dir string, lazy bool, say io.Writer) error {
 		}
 	}
 	dev := fuseconn.MountDev(dir)
-	stopping := r != nil && !lazy && hostStops()
+	stopping := r != nil && !lazy && systemd.HostStops()
 	if err := checkNoDevices(runDir, r); err != nil && !lazy && !stopping {
 		return err
 	}

@@ -33,6 +33,7 @@ var utilities = []string{
 	"internal/fenceagent",
 	"internal/slowdisk",
 	"internal/results",
+	"internal/daemonlog",
 }
 
 // groups are the six groups of doc/architecture.md, and the commands that wire them together.
@@ -95,6 +96,7 @@ var groups = []group{
 		"bench",
 	}},
 	{"commands", []string{"disk", "cluster", "file system", "kernel", "offline", "programs on a mount"}, []string{
+		"internal/systemd",
 		"internal/results/tables",
 		"cmd/scoutfs-bench",
 		"cmd/scoutfs",

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package systemd
 
 import "testing"
 
@@ -13,7 +13,7 @@ func TestMountUnit(t *testing.T) {
 		"/.hidden/.x_1:2": `\x2ehidden-.x_1:2.mount`,
 		"/mnt/größe":      `mnt-gr\xc3\xb6\xc3\x9fe.mount`,
 	} {
-		if got := mountUnit(dir); got != want {
+		if got := MountUnit(dir); got != want {
 			t.Errorf("%s: %s, should be %s", dir, got, want)
 		}
 	}

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemonlog
 
 import (
 	"fmt"
@@ -19,7 +19,7 @@ func TestLogReaderStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	o := newLogOutput(w)
+	o := New(w)
 	o.wait = time.Millisecond
 	line := strings.Repeat("x", 999) + "\n"
 	const lines = 1000 // a pipe holds 64 KiB
@@ -58,7 +58,7 @@ const logsToNoReader = "SCOUTFS_TEST_NO_READER"
 // A daemon outlives the reader of its standard error. Programs that it starts still get SIGPIPE.
 func TestLogReaderGone(t *testing.T) {
 	if os.Getenv(logsToNoReader) != "" {
-		o := newLogOutput(os.Stderr)
+		o := New(os.Stderr)
 		for range 100 {
 			fmt.Fprintln(o, "line")
 		}

@@ -1,6 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+// Package daemonlog is the log of a daemon. It writes to standard error and to the system's log,
+// and never lets the daemon wait long for either of them.
+package daemonlog
 
 import (
 	"bytes"
@@ -27,9 +29,9 @@ const (
 	logChunk = 4096
 )
 
-// logOutput is the log of a daemon. The daemon must outlive the reader of its log and must not
+// Output is the log of a daemon. The daemon must outlive the reader of its log and must not
 // wait for it: lines that a pipe, socket or terminal does not accept are counted and dropped.
-type logOutput struct {
+type Output struct {
 	w    io.Writer
 	fd   int           // of w, -1 if it is no file
 	wait time.Duration // logWait
@@ -43,13 +45,13 @@ type logOutput struct {
 	cut  bool // +checklocks:mu; the last line ends in the middle
 }
 
-// newLogOutput returns the log output on w. From then on a write to standard output or error
+// New returns the log output on w. From then on a write to standard output or error
 // without a reader does not end the process.
-func newLogOutput(w io.Writer) *logOutput {
+func New(w io.Writer) *Output {
 	// The Go runtime ends the program by SIGPIPE unless a channel receives it. An ignored signal
 	// would also be ignored in the programs that a daemon starts.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	o := &logOutput{w: w, fd: -1, wait: logWait}
+	o := &Output{w: w, fd: -1, wait: logWait}
 	if f, ok := w.(*os.File); ok {
 		o.fd = int(f.Fd())
 		var st unix.Stat_t
@@ -65,34 +67,32 @@ func newLogOutput(w io.Writer) *logOutput {
 	return o
 }
 
-// newDaemonLog is newLogOutput with a copy in the system's log, unless w is the journal or a
-// terminal. source names the daemon there.
-func newDaemonLog(w io.Writer, source ...string) *logOutput {
-	o := newLogOutput(w)
-	if isProgram && !o.journal && !isTerminal(w) {
+// CopyToSystem sends a copy of each later line to the system's log, unless the output is the
+// journal already. source names the daemon there. The trace of a crash goes to the log file.
+func (o *Output) CopyToSystem(source ...string) {
+	if !o.journal {
 		o.system = newLogQueue(newSystemLog(strings.Join(source, " ")).write)
 	}
-	return o
 }
 
 // Write implements [io.Writer]. It always reports success. Text without a level is the error
 // with which a daemon ends.
-func (o *logOutput) Write(b []byte) (int, error) {
+func (o *Output) Write(b []byte) (int, error) {
 	o.log(b, syslog.LOG_ERR)
 	return len(b), nil
 }
 
-// agentOutput is the log for the output of another program.
-type agentOutput struct{ *logOutput }
+// AgentOutput is the log for the output of another program.
+type AgentOutput struct{ *Output }
 
 // Write implements [io.Writer].
-func (o agentOutput) Write(b []byte) (int, error) {
+func (o AgentOutput) Write(b []byte) (int, error) {
 	o.log(b, syslog.LOG_NOTICE)
 	return len(b), nil
 }
 
 // log writes lines. Those without a level get the priority plain.
-func (o *logOutput) log(b []byte, plain syslog.Priority) {
+func (o *Output) log(b []byte, plain syslog.Priority) {
 	for line := range bytes.Lines(b) {
 		p, _ := linePriority(line, plain)
 		if o.system != nil {
@@ -106,8 +106,8 @@ func (o *logOutput) log(b []byte, plain syslog.Priority) {
 	}
 }
 
-// flush gives the last lines of a daemon a moment to arrive.
-func (o *logOutput) flush() {
+// Flush gives the last lines of a daemon a moment to arrive.
+func (o *Output) Flush() {
 	for _, q := range []*logQueue{o.system, o.file} {
 		if q != nil {
 			q.flush(o.wait)
@@ -116,7 +116,7 @@ func (o *logOutput) flush() {
 }
 
 // decorate gives a line the form in which the journal reads its priority.
-func (o *logOutput) decorate(p syslog.Priority, line []byte) []byte {
+func (o *Output) decorate(p syslog.Priority, line []byte) []byte {
 	if !o.journal {
 		return line
 	}
@@ -125,7 +125,7 @@ func (o *logOutput) decorate(p syslog.Priority, line []byte) []byte {
 }
 
 // stream writes a line to a pipe, socket or terminal.
-func (o *logOutput) stream(p syslog.Priority, line []byte) {
+func (o *Output) stream(p syslog.Priority, line []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	text, wait := o.decorate(p, line), o.wait
@@ -150,7 +150,7 @@ func (o *logOutput) stream(p syslog.Priority, line []byte) {
 }
 
 // writable reports whether a write of logChunk bytes returns at once.
-func (o *logOutput) writable(wait time.Duration) bool {
+func (o *Output) writable(wait time.Duration) bool {
 	if o.fd < 0 {
 		return true
 	}

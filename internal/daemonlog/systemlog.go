@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemonlog
 
 import (
 	"bytes"
@@ -118,13 +118,14 @@ type systemLog struct {
 	sockets []string
 	path    string
 	max     int64 // logFileMax
+	crashes bool  // the file also gets the trace of a crash
 
 	syslog  *syslog.Writer // nil while there is no connection
 	started bool
 }
 
 func newSystemLog(source string) *systemLog {
-	l := &systemLog{source: source, path: cmp.Or(os.Getenv(logFileEnv), logFile), max: logFileMax}
+	l := &systemLog{source: source, path: cmp.Or(os.Getenv(logFileEnv), logFile), max: logFileMax, crashes: true}
 	if os.Getenv(logFileEnv) == "" {
 		l.sockets = []string{"/run/systemd/journal/dev-log", "/dev/log"}
 	}
@@ -178,7 +179,7 @@ func (l *systemLog) appendFile(line []byte) error {
 		return err
 	}
 	defer f.Close()
-	if isProgram {
+	if l.crashes {
 		_ = debug.SetCrashOutput(f, debug.CrashOptions{})
 	}
 	_, err = f.Write(line)

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemonlog
 
 import (
 	"fmt"
@@ -35,12 +35,12 @@ func TestJournalStream(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("JOURNAL_STREAM", fmt.Sprintf("%d:%d", st.Dev, st.Ino))
-	o := newLogOutput(w)
+	o := New(w)
 	log := slog.New(slog.NewTextHandler(o, nil))
 	log.Info("a")
 	log.Warn("b")
 	log.Error("c")
-	fmt.Fprint(agentOutput{o}, "d\ne")
+	fmt.Fprint(AgentOutput{o}, "d\ne")
 	fmt.Fprintln(o, "f")
 	w.Close()
 	got, _ := io.ReadAll(r)
@@ -86,11 +86,11 @@ func TestLogHangsOrIsFull(t *testing.T) {
 		got.Write(line)
 		return nil
 	})
-	o := &logOutput{file: q, wait: time.Millisecond}
+	o := &Output{file: q, wait: time.Millisecond}
 	for range 2 * logBacklog {
 		fmt.Fprintln(o, "lost")
 	}
-	o.flush()
+	o.Flush()
 	close(hang)
 	q.flush(time.Hour)
 	full = false

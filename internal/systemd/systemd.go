@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+// Package systemd places the daemon of a mount among the units of systemd.
+package systemd
 
 import (
 	"context"
@@ -43,8 +44,8 @@ var storageUnits = []string{
 	"nvmf-autoconnect.service", "nvmefc-boot-connections.service", "rbdmap.service",
 }
 
-// mountUnit is systemd's name for the unit of a mount point.
-func mountUnit(dir string) string {
+// MountUnit is systemd's name for the unit of a mount point.
+func MountUnit(dir string) string {
 	path := strings.Trim(dir, "/")
 	if path == "" {
 		return "-.mount"
@@ -63,9 +64,15 @@ func mountUnit(dir string) string {
 	return name.String() + ".mount"
 }
 
-// joinScope moves this process to a scope of its own if systemd runs. The mount works without it.
-func joinScope(dir string, log *slog.Logger) {
-	if _, err := os.Stat(systemdRunning); err != nil {
+// Running reports whether systemd is the init process.
+func Running() bool {
+	_, err := os.Stat(systemdRunning)
+	return err == nil
+}
+
+// JoinScope moves this process to a scope of its own if systemd runs. The mount works without it.
+func JoinScope(dir string, log *slog.Logger) {
+	if !Running() {
 		return
 	}
 	if err := startScope(dir); err != nil {
@@ -83,7 +90,7 @@ func startScope(dir string) error {
 		return err
 	}
 	defer conn.Close()
-	unit := mountUnit(dir)
+	unit := MountUnit(dir)
 	after := storageUnits
 	if isLocalUnit(ctx, conn, unit) {
 		after = nil // the network starts after such a mount: that would be a cycle
@@ -103,7 +110,7 @@ func startScope(dir string) error {
 
 // daemonUnit names the scope or the service that belongs to this daemon.
 func daemonUnit(dir, kind string) string {
-	return fmt.Sprintf("scoutfs-%s-%d.%s", strings.TrimSuffix(mountUnit(dir), ".mount"), os.Getpid(), kind)
+	return fmt.Sprintf("scoutfs-%s-%d.%s", strings.TrimSuffix(MountUnit(dir), ".mount"), os.Getpid(), kind)
 }
 
 type unitProperty struct {
@@ -180,10 +187,10 @@ func unitDefinition(ctx context.Context, conn *dbus.Conn, unit string) (file str
 	return file, after
 }
 
-// hostStops reports whether systemd is shutting the host down. Programs in units without an
+// HostStops reports whether systemd is shutting the host down. Programs in units without an
 // ordering against the mount may still end then.
-func hostStops() bool {
-	if _, err := os.Stat(systemdRunning); err != nil {
+func HostStops() bool {
+	if !Running() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
@@ -198,20 +205,22 @@ func hostStops() bool {
 	return err == nil && state == "stopping"
 }
 
-// noteNetwork records for libmount that the mount on dir needs the network, like _netdev in
-// fstab, so that it is unmounted before the network ends. forget removes the record.
-func noteNetwork(source, dir string, log *slog.Logger) (forget func()) {
-	run := func(name string, args ...string) {
-		ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
-		defer cancel()
-		cmd := exec.CommandContext(ctx, name, args...)
-		cmd.WaitDelay = time.Second
-		if out, err := cmd.CombinedOutput(); err != nil {
-			log.Debug("libmount has no note that the mount needs the network", "command", name, "err", err, "output", string(out))
-		}
+// NoteNetwork records for libmount that the mount on dir needs the network, like _netdev in
+// fstab, so that it is unmounted before the network stops.
+func NoteNetwork(source, dir string, log *slog.Logger) {
+	libmount(log, "/bin/mount", "-t", fuseconn.MountType(dir), "-o", "_netdev", source, dir)
+}
+
+// ForgetNetwork removes the record of [NoteNetwork].
+func ForgetNetwork(dir string, log *slog.Logger) { libmount(log, "/bin/umount", dir) }
+
+// libmount runs mount(8) or umount(8) so that it changes only its own records.
+func libmount(log *slog.Logger, name string, args ...string) {
+	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, name, append([]string{"-i", "--fake", "--no-canonicalize"}, args...)...)
+	cmd.WaitDelay = time.Second
+	if out, err := cmd.CombinedOutput(); err != nil {
+		log.Debug("libmount has no note that the mount needs the network", "command", name, "err", err, "output", string(out))
 	}
-	if successor == nil { // else the note is there
-		run("/bin/mount", "-i", "--fake", "--no-canonicalize", "-t", fuseconn.MountType(dir), "-o", "_netdev", source, dir)
-	}
-	return func() { run("/bin/umount", "-i", "--fake", "--no-canonicalize", dir) }
 }
