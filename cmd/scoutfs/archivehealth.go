@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/internal/procfs"
+	"scoutfs/internal/rundir"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 )
@@ -25,7 +26,7 @@ const (
 	faultsFlag        = "faults"
 
 	faultsAge  = time.Second     // an answer serves all readers for that long
-	faultsWait = 4 * time.Second // less than statusWait
+	faultsWait = 4 * time.Second // less than rundir.StatusWait
 )
 
 // archiveHealth is the contents of archiveHealthFile.
@@ -104,7 +105,7 @@ func withSysfsFile(root, file *mount.Node) *mount.Node {
 
 // askArchive starts to look at the archive of a mount whose daemon answers. The result waits for the
 // answer, but not past the deadline.
-func askArchive(runDir string, r *record, f *monitor.Facts, deadline time.Time) func() archiveHealth {
+func askArchive(runDir string, r *rundir.Record, f *monitor.Facts, deadline time.Time) func() archiveHealth {
 	if f.Vitals.Space == nil { // calls would wait for a server, and health says so
 		return func() archiveHealth { return archiveHealth{} }
 	}
@@ -123,21 +124,21 @@ func askArchive(runDir string, r *record, f *monitor.Facts, deadline time.Time) 
 	}
 }
 
-func lookAtArchive(runDir string, r *record) archiveHealth {
+func lookAtArchive(runDir string, r *rundir.Record) archiveHealth {
 	// The daemon may be of another mount namespace, or another mount may cover its directory.
 	var top procfs.Mount
-	for _, m := range mountTable("self") {
+	for _, m := range rundir.MountTable("self") {
 		if m.Point == r.Dir {
 			top = m
 		}
 	}
-	isVisible := isVolumeType(top.Type) && (r.Dev == "" || r.Dev == top.Dev)
+	isVisible := rundir.IsVolumeType(top.Type) && (r.Dev == "" || r.Dev == top.Dev)
 	if isVisible && os.Geteuid() == 0 {
 		if h := surveyArchive(r.Dir); h.HasArchive || h.Faults == nil {
 			return h
 		} // root of a container may lack the capabilities
 	}
-	h, err := readStatus[archiveHealth](filepath.Join(statusTree(runDir, r.ID), archiveHealthFile))
+	h, err := rundir.ReadStatus[archiveHealth](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID), archiveHealthFile))
 	switch {
 	case err == nil:
 		return *h

@@ -5,6 +5,7 @@ package main
 import (
 	"os"
 
+	"scoutfs/internal/rundir"
 	"scoutfs/internal/systemd"
 )
 
@@ -14,7 +15,7 @@ func (s *server) startAgentUnit() {
 	if !systemd.Running() || successor != nil {
 		return
 	}
-	if ns, _ := os.Readlink("/proc/1/ns/mnt"); ns != mountNamespace() {
+	if ns, _ := os.Readlink("/proc/1/ns/mnt"); ns != rundir.MountNamespace() {
 		return // the directory is not the one that systemd knows
 	}
 	unit := systemd.AgentUnit(s.args.dir)

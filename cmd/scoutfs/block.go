@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 	"scoutfs/ublk"
 )
@@ -113,12 +114,12 @@ func attachBlock(runDir, path string, r ublk.Request) (ublk.Record, error) {
 	if err := errors.Join(unix.Fstat(fd, &st), unix.Fstatfs(fd, &fs)); err != nil {
 		return ublk.Record{}, err
 	}
-	if r.File, err = realDir(path); err != nil {
+	if r.File, err = rundir.RealDir(path); err != nil {
 		return ublk.Record{}, err
 	}
 	r.Ino = format.Ino(st.Ino)
-	for _, m := range allRecords(runDir) {
-		if m.Dev != fmt.Sprintf("%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev)) || m.HeldBelow > 0 || !m.lives() || !hasRid(path, m.ID) {
+	for _, m := range rundir.Dir(runDir).Records() {
+		if m.Dev != fmt.Sprintf("%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev)) || m.HeldBelow > 0 || !m.Lives() || !hasRid(path, m.ID) {
 			continue
 		}
 		if fs.Flags&unix.ST_RDONLY != 0 {
@@ -171,7 +172,7 @@ func detachBlock(runDir, name string, force bool) (*ublk.Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	if name, err = realDir(name); err != nil {
+	if name, err = rundir.RealDir(name); err != nil {
 		return nil, err
 	}
 	for _, d := range list {

@@ -7,14 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"scoutfs/internal/rundir"
 	"scoutfs/ublk"
 )
 
@@ -31,13 +28,10 @@ type blockReply struct {
 	Errno  syscall.Errno
 }
 
-// blockSocketDir has the sockets of the daemons, named by their IDs.
-func blockSocketDir(runDir string) string { return filepath.Join(runDir, "sockets", "attach") }
-
 // askBlocks sends a request to the daemon with an ID.
 func askBlocks(runDir, id string, r blockRequest) (ublk.Record, error) {
 	var reply blockReply
-	socket, err := daemonSocket(blockSocketDir(runDir), id, unix.Connect)
+	socket, err := rundir.Dir(runDir).Dial(rundir.Blocks, id)
 	if errors.Is(err, syscall.ENOENT) {
 		return reply.Record, fmt.Errorf("its daemon offers no block devices: upgrade it, or mount again: %w", syscall.EOPNOTSUPP)
 	}
@@ -57,8 +51,7 @@ func askBlocks(runDir, id string, r blockRequest) (ublk.Record, error) {
 // serveBlocks recovers the block devices of an earlier daemon, and answers commands until stop is called.
 func (s *server) serveBlocks() (stop func()) {
 	s.blocks.Recover()
-	dir := blockSocketDir(s.args.runDir)
-	l, err := listenIn(dir, s.args.runDir, s.m.ID())
+	l, err := rundir.Dir(s.args.runDir).Listen(rundir.Blocks, s.m.ID())
 	if err != nil {
 		s.log.Warn("scoutfs block will not reach this daemon: check the run directory", "err", err)
 		return func() {}
@@ -78,7 +71,6 @@ func (s *server) serveBlocks() (stop func()) {
 	}()
 	return func() {
 		l.Close()
-		_ = os.Remove(filepath.Join(dir, s.m.ID()))
 		for i := 0; i < 10 && s.detaching.Load() > 0; i++ { // the command that detached the last device gets its answer
 			time.Sleep(retryPause)
 		}
@@ -128,7 +120,7 @@ func (s *server) outliveDevices(served <-chan error) <-chan error {
 }
 
 // checkNoDevices refuses to unmount while the daemon of r, which may be nil, serves block devices.
-func checkNoDevices(runDir string, r *record) error {
+func checkNoDevices(runDir string, r *rundir.Record) error {
 	list, _ := ublk.List(runDir) // without it the daemon waits for them
 	for _, d := range list {
 		if r != nil && d.Served && d.Mount == r.ID {

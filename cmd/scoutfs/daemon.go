@@ -11,16 +11,16 @@ import (
 	"math"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
-	"scoutfs/internal/systemd"
-
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/rundir"
+	"scoutfs/internal/systemd"
 )
 
 // A mount's daemon is this program again with the same arguments, in a session of its own. It
@@ -49,7 +49,7 @@ func startDaemon(a *mountArgs) error {
 	}
 	defer ours.Close()
 	defer theirs.Close()
-	log, err := daemonOutput(a)
+	log, err := rundir.Dir(a.runDir).OpenLog(a.dir)
 	if err != nil {
 		return err
 	}
@@ -145,20 +145,6 @@ func parseFailure(line string) error {
 	return &daemonError{text: text, errno: syscall.Errno(n)}
 }
 
-// logPath is the log file of the daemon that serves a directory.
-func logPath(runDir, dir string) string {
-	return filepath.Join(runDir, "log", escapePath(dir)+".log")
-}
-
-// daemonOutput opens the daemon's log file.
-func daemonOutput(a *mountArgs) (*os.File, error) {
-	path := logPath(a.runDir, a.dir)
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return nil, err
-	}
-	return os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-}
-
 // readiness reports the result of the mount to the command that started the daemon. A mount in
 // the foreground has no such command.
 type readiness struct {
@@ -217,5 +203,16 @@ func (r *readiness) report(line string) {
 	// Set the flag first: the command may exit as soon as it has the line.
 	if !r.reported.Swap(true) && r.socket != nil {
 		_, _ = r.socket.WriteString(line + "\n")
+	}
+}
+
+// closeOnExec keeps programs that this process starts from inheriting its open files, as
+// CLOSE_RANGE_CLOEXEC does since Linux 5.11.
+func closeOnExec() {
+	list, _ := os.ReadDir("/proc/self/fd")
+	for _, e := range list {
+		if fd, err := strconv.Atoi(e.Name()); err == nil && fd > 2 {
+			unix.CloseOnExec(fd)
+		}
 	}
 }

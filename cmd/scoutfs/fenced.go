@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/daemonlog"
+	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
 
@@ -120,7 +121,7 @@ func newFenced(runDir string, log *slog.Logger) (*fenced, error) {
 		return nil, err
 	}
 	return &fenced{
-		runDir: runDir, log: log, out: os.Stderr, config: config, trees: make(map[string]*tree), limit: statusWait, slots: make(chan struct{}, agentsMax),
+		runDir: runDir, log: log, out: os.Stderr, config: config, trees: make(map[string]*tree), limit: rundir.StatusWait, slots: make(chan struct{}, agentsMax),
 		state: make(map[string]agentState),
 	}, nil
 }
@@ -228,7 +229,7 @@ func (d *fenced) requests() (open []request) {
 	for _, name := range names {
 		t := d.trees[name.Name()]
 		if t == nil {
-			t = &tree{dir: filepath.Join(statusTree(d.runDir, name.Name()), "fence"), limit: d.limit}
+			t = &tree{dir: filepath.Join(rundir.Dir(d.runDir).StatusTree(name.Name()), "fence"), limit: d.limit}
 		}
 		seen[name.Name()] = t
 		open = append(open, t.open()...)

@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -23,6 +22,7 @@ import (
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
 	"scoutfs/internal/daemonlog"
+	"scoutfs/internal/rundir"
 	"scoutfs/internal/workgate"
 	"scoutfs/kernelcache"
 	"scoutfs/mount"
@@ -103,8 +103,7 @@ func answer(fd int, line string) {
 
 // listenForUpgrades returns the requests of commands until stop is called.
 func (s *server) listenForUpgrades() (requests <-chan *upgradeRequest, stop func()) {
-	dir := upgradeDir(s.args.runDir)
-	l, err := listenIn(dir, s.args.runDir, s.m.ID())
+	l, err := rundir.Dir(s.args.runDir).Listen(rundir.Upgrades, s.m.ID())
 	if err != nil {
 		s.log.Warn("scoutfs upgrade will not reach this daemon: check the run directory", "err", err)
 		return nil, func() {}
@@ -113,7 +112,7 @@ func (s *server) listenForUpgrades() (requests <-chan *upgradeRequest, stop func
 	checked := make(chan *upgradeRequest)
 	go func() {
 		for ctx.Err() == nil {
-			r, err := acceptUpgrade(l)
+			r, err := acceptUpgrade(l.UnixListener)
 			if err != nil {
 				time.Sleep(retryPause)
 			} else if err := s.checkProgram(ctx, r.program); err != nil {
@@ -130,35 +129,7 @@ func (s *server) listenForUpgrades() (requests <-chan *upgradeRequest, stop func
 	return checked, func() {
 		cancel()
 		l.Close()
-		_ = os.Remove(filepath.Join(dir, s.m.ID()))
 	}
-}
-
-// listenIn makes the socket of a daemon. It removes those of the previous program and of killed daemons.
-func listenIn(dir, runDir, id string) (*net.UnixListener, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	sockets, _ := os.ReadDir(dir)
-	records := allRecords(runDir)
-	for _, e := range sockets {
-		if e.Name() == id || !slices.ContainsFunc(records, func(r *record) bool { return r.ID == e.Name() }) {
-			_ = os.Remove(filepath.Join(dir, e.Name()))
-		}
-	}
-	f, err := daemonSocket(dir, id, unix.Bind)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	if err := unix.Listen(int(f.Fd()), 8); err != nil {
-		return nil, err
-	}
-	l, err := net.FileListener(f)
-	if err != nil {
-		return nil, err
-	}
-	return l.(*net.UnixListener), nil
 }
 
 func acceptUpgrade(l *net.UnixListener) (*upgradeRequest, error) {

@@ -19,6 +19,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/internal/procfs"
+	"scoutfs/internal/rundir"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 )
@@ -130,18 +131,18 @@ func (r *healthReport) print(w io.Writer) error {
 
 // gatherFacts asks the mount that has the path, or all mounts if it is "".
 func gatherFacts(runDir, path string) (facts []monitor.Facts, err error) {
-	all := allRecords(runDir)
-	asked := slices.DeleteFunc(slices.Clone(all), func(r *record) bool { return !r.lives() })
+	all := rundir.Dir(runDir).Records()
+	asked := slices.DeleteFunc(slices.Clone(all), func(r *rundir.Record) bool { return !r.Lives() })
 	dead := unservedMounts(all)
 	if path != "" {
 		abs, err := resolveOutside(path, dead, all)
 		if err != nil {
 			return nil, err
 		}
-		dead = slices.DeleteFunc(dead, func(m procfs.Mount) bool { return !isBelow(abs, []string{m.Point}) })
-		r := longest(asked, abs)
+		dead = slices.DeleteFunc(dead, func(m procfs.Mount) bool { return !rundir.IsBelow(abs, []string{m.Point}) })
+		r := rundir.Longest(asked, abs)
 		if asked = nil; r != nil {
-			asked, facts = []*record{r}, deadOfVolume(all, r.ID)
+			asked, facts = []*rundir.Record{r}, deadOfVolume(all, r.ID)
 		}
 	}
 	var wg sync.WaitGroup
@@ -175,35 +176,37 @@ func gatherFacts(runDir, path string) (facts []monitor.Facts, err error) {
 	case path == "":
 		return nil, errors.New("no volume is mounted on this host")
 	}
-	return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s", path, mountsHere(all))
+	return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s", path, rundir.MountsHere(all))
 }
 
 // resolveOutside makes a path absolute. It follows symbolic links only if the text of the path
 // does not lead into a mount, which may hang.
-func resolveOutside(path string, dead []procfs.Mount, all []*record) (string, error) {
-	abs, err := absolute(path)
-	if err != nil || longest(all, abs) != nil || slices.ContainsFunc(dead, func(m procfs.Mount) bool { return isBelow(abs, []string{m.Point}) }) {
+func resolveOutside(path string, dead []procfs.Mount, all []*rundir.Record) (string, error) {
+	abs, err := rundir.Absolute(path)
+	if err != nil || rundir.Longest(all, abs) != nil || slices.ContainsFunc(dead, func(m procfs.Mount) bool { return rundir.IsBelow(abs, []string{m.Point}) }) {
 		return abs, err
 	}
-	return realDir(abs)
+	return rundir.RealDir(abs)
 }
 
 // unservedMounts returns the mounts of volumes that no live daemon of the records serves. A daemon
 // that was fenced removes its record, but leaves its mount.
-func unservedMounts(all []*record) []procfs.Mount {
-	return slices.DeleteFunc(mountTable("self"), func(m procfs.Mount) bool {
-		return !isVolumeType(m.Type) || slices.ContainsFunc(all, func(r *record) bool {
-			return (r.Dev == m.Dev || r.Dev == "" && r.Dir == m.Point && !r.waiting()) && r.lives() // earlier releases record no device
+func unservedMounts(all []*rundir.Record) []procfs.Mount {
+	return slices.DeleteFunc(rundir.MountTable("self"), func(m procfs.Mount) bool {
+		return !rundir.IsVolumeType(m.Type) || slices.ContainsFunc(all, func(r *rundir.Record) bool {
+			return (r.Dev == m.Dev || r.Dev == "" && r.Dir == m.Point && !r.Waiting()) && r.Lives() // earlier releases record no device
 		})
 	})
 }
 
 // deadOfVolume returns the mounts that killed daemons have left of the volume of the status tree
 // id. It accesses no mount.
-func deadOfVolume(all []*record, id string) (dead []monitor.Facts) {
+func deadOfVolume(all []*rundir.Record, id string) (dead []monitor.Facts) {
 	volume, _, _ := strings.Cut(id, ".r.")
 	for _, m := range unservedMounts(all) {
-		if slices.ContainsFunc(all, func(r *record) bool { return r.Dir == m.Point && r.Dev == m.Dev && strings.HasPrefix(r.ID, volume) }) {
+		if slices.ContainsFunc(all, func(r *rundir.Record) bool {
+			return r.Dir == m.Point && r.Dev == m.Dev && strings.HasPrefix(r.ID, volume)
+		}) {
 			dead = append(dead, monitor.Facts{Dir: m.Point, Dead: true})
 		}
 	}
@@ -211,14 +214,14 @@ func deadOfVolume(all []*record, id string) (dead []monitor.Facts) {
 }
 
 // askDaemon reads the vitals of a live daemon.
-func askDaemon(runDir string, r *record) monitor.Facts {
+func askDaemon(runDir string, r *rundir.Record) monitor.Facts {
 	f := monitor.Facts{Dir: r.Dir, Meta: r.Meta, Data: r.Data}
 	var err error
-	f.Vitals, err = readStatus[mount.Vitals](filepath.Join(statusTree(runDir, r.ID), mount.VitalsFile))
+	f.Vitals, err = rundir.ReadStatus[mount.Vitals](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID), mount.VitalsFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		f.Vitals, f.Older = &mount.Vitals{}, true
 		var s *mount.ClusterStatus
-		if s, err = readCluster(runDir, r.ID); err == nil {
+		if s, err = rundir.Dir(runDir).Cluster(r.ID); err == nil {
 			f.Vitals.Cluster = *s
 		}
 	}
@@ -227,12 +230,12 @@ func askDaemon(runDir string, r *record) monitor.Facts {
 		f.SyncProblem = askSyncProblem(runDir, r)
 		return f
 	case errors.Is(err, syscall.ETIMEDOUT):
-		err = fmt.Errorf("no answer within %v", statusWait)
+		err = fmt.Errorf("no answer within %v", rundir.StatusWait)
 	case fuseconn.IsDead(r.Dir): // a killed daemon stays a process until its last thread has ended
 		return monitor.Facts{Dir: r.Dir, Dead: true}
 	}
 	f = monitor.Facts{Dir: r.Dir, Silent: fmt.Errorf("the daemon (process %d) does not report its state (%w)", r.PID, err)}
-	pid := r.daemon().LocalPID()
+	pid := r.LocalPID()
 	if status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)); strings.Contains(string(status), "\nState:\tT") {
 		f.StoppedPID = pid
 	}
@@ -246,7 +249,7 @@ const leaderWait = 2 * time.Second
 func addLeadersView(runDir string, s *mount.ClusterStatus) {
 	done, view := make(chan struct{}), *s
 	go func() {
-		askLeader(runDir, &view)
+		rundir.Dir(runDir).AskLeader(&view)
 		close(done)
 	}()
 	select {

@@ -9,26 +9,28 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"scoutfs/internal/rundir"
 )
 
-// mountProgram is a handle on the mount(8) that runs this program as its helper, or -1. It is
+// mountProgram is a handle on the mount(8) that runs this program as its helper, or nil. It is
 // opened as early as possible: a parent that has exited cannot be found.
 var mountProgram = openMountProgram()
 
-func openMountProgram() (pidfd int) {
+func openMountProgram() *rundir.Process {
 	if !isMountHelper(os.Args[0]) {
-		return -1
+		return nil
 	}
 	parent := os.Getppid()
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", parent))
 	if err != nil || strings.TrimSpace(string(name)) != "mount" {
-		return -1 // a script may call the helper itself, and exit while it works
+		return nil // a script may call the helper itself, and exit while it works
 	}
-	pidfd, err = openProcess(parent)
+	proc, err := rundir.OpenProcess(parent)
 	if err != nil {
-		return -1
+		return nil
 	}
-	return pidfd
+	return proc
 }
 
 // onInterrupt calls fn once when the user or the system wants this command to end: by a signal,
@@ -37,9 +39,9 @@ func openMountProgram() (pidfd int) {
 func onInterrupt(fn func()) (stop func()) {
 	signals, ended := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-	if mountProgram >= 0 {
+	if mountProgram != nil {
 		go func() {
-			if _, err := waitProcess(mountProgram, -1); err == nil {
+			if _, err := mountProgram.Wait(-1); err == nil {
 				signals <- syscall.SIGTERM
 			}
 		}()

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/rundir"
 	"scoutfs/internal/systemd"
 )
 
@@ -146,7 +147,7 @@ func (s *server) leaveWhenFree(ctx context.Context) {
 
 // users names the processes that keep the mount busy, or else the process that used it last.
 func (s *server) users(dev string) []string {
-	users := mountUsers(dev)
+	users := rundir.Users(dev)
 	if thread := s.use.thread.Load(); len(users) == 0 && thread != 0 {
 		comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", thread))
 		if err == nil {

@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/internal/ratelog"
+	"scoutfs/internal/rundir"
 	"scoutfs/internal/sample"
 	"scoutfs/monitor"
 )
@@ -98,7 +99,7 @@ func (e *exporter) figures() *monitor.Figures {
 		Counters: s.m.LiveCounters(), Requests: s.stats.Operations(), Waiting: s.conn.Waiting(),
 	}
 	f.Commits, f.LockWaits = s.m.Latencies()
-	f.DeadMounts = deadOfVolume(allRecords(s.args.runDir), s.m.ID())
+	f.DeadMounts = deadOfVolume(rundir.Dir(s.args.runDir).Records(), s.m.ID())
 	if f.Vitals.Space != nil { // else the command would wait for a server
 		state, _ := e.archive.Get(archiveAge, archiveWait, e.readArchive)
 		f.Archive, f.ArchiveFailed = state.status, state.failed

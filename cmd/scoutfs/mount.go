@@ -20,6 +20,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/rundir"
 	"scoutfs/internal/sample"
 	"scoutfs/internal/systemd"
 	"scoutfs/monitor"
@@ -90,7 +91,7 @@ Numbers in parentheses are defaults. Values with commas need double quotes. Inst
 }
 
 func runMount(a *mountArgs) (err error) {
-	if a.dir, err = realDir(a.dir); err != nil {
+	if a.dir, err = rundir.RealDir(a.dir); err != nil {
 		return err
 	}
 	if a.supervise != "" {
@@ -133,7 +134,7 @@ type server struct {
 	log    *slog.Logger
 	kernel *fusefs.Kernel
 	status *fusefs.StatusMount // nil if there is none
-	rec    *record             // nil if there is none
+	rec    *rundir.Record      // nil if there is none
 	m      *mount.Mount
 	conn   *fuseconn.Conn
 	use    useMonitor
@@ -172,7 +173,7 @@ func serveMount(a *mountArgs, ready *readiness) error {
 		if s.status != nil {
 			s.status.Close()
 		}
-		s.rec.remove()
+		s.rec.Remove()
 	}()
 	late := time.AfterFunc(sayAfter, func() {
 		systemd.Notify("STATUS=waiting for the volume: see scoutfs quorum-status -p " + a.dir)
@@ -185,7 +186,7 @@ func serveMount(a *mountArgs, ready *readiness) error {
 	})
 	late.Stop()
 	if errors.Is(err, block.ErrBusy) {
-		return fmt.Errorf("%w%s", err, livingMounts(a.runDir, func(r *record) bool { return sourceName(r.Meta) == sourceName(s.opts.MetadevPath) }))
+		return fmt.Errorf("%w%s", err, rundir.Dir(a.runDir).LivingMounts(func(r *rundir.Record) bool { return rundir.SourceName(r.Meta) == rundir.SourceName(s.opts.MetadevPath) }))
 	}
 	if err != nil {
 		return err
@@ -194,7 +195,7 @@ func serveMount(a *mountArgs, ready *readiness) error {
 		return s.serve(ctx)
 	}
 	s.conn, err = fuseconn.Mount(a.dir, fuseconn.Options{
-		Source: sourceName(a.data), Flags: o.flags, FuseOptions: append(fusefs.MountOptions(), o.security...), Log: log, Transport: a.transport,
+		Source: rundir.SourceName(a.data), Flags: o.flags, FuseOptions: append(fusefs.MountOptions(), o.security...), Log: log, Transport: a.transport,
 		Buffer: block.AlignedBuf, Free: block.FreeBuf, Minor: deviceMinor(s.m.Super().Hdr.Fsid), Sync: syncMode(s.opts.Durable),
 	})
 	if err != nil {
@@ -233,7 +234,7 @@ func deviceMinor(fsid uint64) uint32 { return 256 + uint32(fsid%500) }
 // showStatus mounts the status tree and records its place. A mount works without both.
 func (s *server) showStatus(id string, root *mount.Node) {
 	var err error
-	if s.rec, err = addRecord(s.args, s.opts, id); err != nil {
+	if s.rec, err = rundir.Dir(s.args.runDir).Add(id, s.args.data, s.args.dir, s.opts); err != nil {
 		s.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
 	}
 	status, err := s.mountStatus(id, s.withSyncStatus(s.withArchiveHealth(monitor.WithRequests(root, &s.stats))))
@@ -270,7 +271,7 @@ func (s *server) serve(ctx context.Context) error {
 	signal.Notify(force, syscall.SIGUSR1) // umount -f sends it as soon as the record exists
 	signal.Notify(fenced, mount.FenceSignal)
 	defer s.serveBlocks()()
-	err := s.rec.mounted(s.args.runDir)
+	err := s.rec.MarkMounted()
 	if err != nil {
 		s.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
 
@@ -67,12 +68,12 @@ func isForUserspace(opt string) bool {
 
 // remount changes generic options, such as ro.
 func remount(a *mountArgs, o mountOptions) error {
-	r, pidfd, err := findRecord(a.runDir, a.dir)
+	r, proc, err := rundir.Dir(a.runDir).Find(a.dir)
 	if err != nil {
 		return fmt.Errorf("remount: no volume is mounted on %s: %w", a.dir, syscall.EINVAL)
 	}
-	unix.Close(pidfd)
-	if err := checkRemount(filepath.Join(a.runDir, "sysfs", r.ID, "mount_options"), r, o.ours); err != nil {
+	proc.Close()
+	if err := checkRemount(filepath.Join(r.StatusTree(), "mount_options"), r, o.ours); err != nil {
 		return fmt.Errorf("remount of %s: %w", a.dir, err)
 	}
 	flags := o.flags
@@ -90,7 +91,7 @@ func remount(a *mountArgs, o mountOptions) error {
 
 // checkRemount returns an error for changes of the volume's options. It accepts those that the
 // mount was given, even if one was changed since through its file in dir.
-func checkRemount(dir string, r *record, ours string) error {
+func checkRemount(dir string, r *rundir.Record, ours string) error {
 	given, earlier := r.Options, r.Options.MetadevPath == ""
 	if earlier { // daemons of earlier releases do not record the options: one without a file counts as unchanged
 		var err error
@@ -137,20 +138,4 @@ func commit(dir string) error {
 		return fmt.Errorf("commit what was written to %s: %w", dir, err)
 	}
 	return nil
-}
-
-// sourceName is the name of a device as mount(8) resolves it: without symbolic links, and with
-// the name of a device-mapper device. mount(8) compares it with /etc/fstab to see whether an
-// entry is mounted.
-func sourceName(path string) string {
-	real, err := filepath.EvalSymlinks(path)
-	if err != nil {
-		return path
-	}
-	if nr, isDM := strings.CutPrefix(real, "/dev/dm-"); isDM {
-		if name, err := os.ReadFile("/sys/block/dm-" + nr + "/dm/name"); err == nil {
-			return "/dev/mapper/" + strings.TrimSpace(string(name))
-		}
-	}
-	return real
 }

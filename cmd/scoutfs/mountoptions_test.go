@@ -3,8 +3,6 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -46,26 +44,5 @@ func TestHelperArgs(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: %s, want %s", in, got, want)
 		}
-	}
-}
-
-// The mount table names a device as /etc/fstab does after mount(8) has resolved it.
-func TestSourceName(t *testing.T) {
-	dir, err := filepath.EvalSymlinks(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	device, link := filepath.Join(dir, "device"), filepath.Join(dir, "link")
-	if err := os.WriteFile(device, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Symlink("device", link); err != nil {
-		t.Fatal(err)
-	}
-	if got := sourceName(link); got != device {
-		t.Errorf("%s, want %s", got, device)
-	}
-	if got := sourceName(dir + "/missing"); got != dir+"/missing" {
-		t.Errorf("a missing device: %s", got)
 	}
 }

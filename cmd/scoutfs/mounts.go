@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
 
@@ -93,20 +94,20 @@ func addMountOption(c *cobra.Command) {
 }
 
 // liveRecordOf returns the mount that a command names, if its daemon lives.
-func liveRecordOf(c *cobra.Command, runDir string) (*record, error) {
+func liveRecordOf(c *cobra.Command, runDir string) (*rundir.Record, error) {
 	path := targetPath(c)
-	if all := allRecords(runDir); !namesPath(c) && len(all) == 1 {
+	if all := rundir.Dir(runDir).Records(); !namesPath(c) && len(all) == 1 {
 		path = all[0].Dir
 	} else if !namesPath(c) && len(all) == 0 {
 		return nil, fmt.Errorf("no volume is mounted on this host: %w", syscall.EINVAL)
 	}
-	r, err := recordOf(runDir, path)
+	r, err := rundir.Dir(runDir).RecordOf(path)
 	switch {
 	case err != nil:
 		return nil, err
 	case r == nil:
-		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s: %w", path, mountsHere(allRecords(runDir)), syscall.EINVAL)
-	case !r.lives():
+		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s: %w", path, rundir.MountsHere(rundir.Dir(runDir).Records()), syscall.EINVAL)
+	case !r.Lives():
 		return nil, deadDaemon(r)
 	}
 	return r, nil
@@ -116,11 +117,11 @@ func namesPath(c *cobra.Command) bool {
 	return c.Flags().Changed("path") || os.Getenv(mountPathEnv) != ""
 }
 
-func deadDaemon(r *record) error {
+func deadDaemon(r *rundir.Record) error {
 	return fmt.Errorf("the daemon of %s is dead: unmount and mount again: %w", r.Dir, syscall.ENOTCONN)
 }
 
-func olderDaemon(r *record) error {
+func olderDaemon(r *rundir.Record) error {
 	return fmt.Errorf("the daemon of %s is of a release without this command: unmount and mount again: %w", r.Dir, syscall.EOPNOTSUPP)
 }
 

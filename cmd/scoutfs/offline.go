@@ -10,10 +10,10 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/rundir"
 	"scoutfs/mkfs"
 	"scoutfs/mount"
 )
@@ -29,9 +29,9 @@ func offline(fn func(devs []*block.File) error, paths ...string) error {
 	if !errors.Is(err, block.ErrBusy) {
 		return err
 	}
-	for _, r := range allRecords(mount.DefaultRunDir) {
-		if pidfd, dead := r.process(); dead == nil {
-			unix.Close(pidfd)
+	for _, r := range rundir.Dir(mount.DefaultRunDir).Records() {
+		if proc, dead := r.Process(); dead == nil {
+			proc.Close()
 			for _, path := range paths {
 				if sameDevice(path, r.Meta) || sameDevice(path, r.Data) {
 					return fmt.Errorf("'%s' is in use: it is mounted on %s by process %d, run 'scoutfs umount %s' first: %w", path, r.Dir, r.PID, r.Dir, syscall.EBUSY)

@@ -4,13 +4,11 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -18,17 +16,13 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
 
 // exitNoLeader is the exit code of quorum-status without a leader.
 const exitNoLeader = 2
-
-// statusWait is how long a daemon may take to report its state. It reads the quorum blocks for
-// that, and a broken device can delay the read.
-const statusWait = 5 * time.Second
 
 // statusLimit is how long the command may take in total.
 const statusLimit = 15 * time.Second
@@ -116,7 +110,7 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 	if err != nil {
 		return err
 	}
-	askLeader(runDir, s)
+	rundir.Dir(runDir).AskLeader(s)
 	if wantsJSON(c) {
 		err = printJSON(c.OutOrStdout(), s)
 	} else {
@@ -133,8 +127,8 @@ const startLimit = 5 * time.Second
 
 // noStatus returns an error that names what has not answered within [statusLimit].
 func noStatus(runDir, path string) error {
-	abs, err := absolute(path)
-	if r := longest(allRecords(runDir), abs); err == nil && r != nil {
+	abs, err := rundir.Absolute(path)
+	if r := rundir.Longest(rundir.Dir(runDir).Records(), abs); err == nil && r != nil {
 		return fmt.Errorf("the daemon of %s (process %d) does not answer within %v: it is stopped, or a device that it needs hangs: %w",
 			r.Dir, r.PID, statusLimit, syscall.ETIMEDOUT)
 	}
@@ -143,23 +137,23 @@ func noStatus(runDir, path string) error {
 
 // clusterStatus asks the daemon of a mount, or reads the metadata device.
 func clusterStatus(c *cobra.Command, runDir, path string) (*mount.ClusterStatus, error) {
-	r, err := recordOf(runDir, path)
+	r, err := rundir.Dir(runDir).RecordOf(path)
 	if err != nil {
 		return nil, err
 	}
 	if r == nil {
 		return deviceStatus(path)
 	}
-	pidfd, err := r.process()
+	proc, err := r.Process()
 	if err != nil {
 		fmt.Fprintf(c.ErrOrStderr(), "the daemon of %s is dead; this is read from %s\n", r.Dir, r.Meta)
 		return deviceStatus(r.Meta)
 	}
-	unix.Close(pidfd)
-	s, err := readCluster(runDir, r.ID)
+	proc.Close()
+	s, err := rundir.Dir(runDir).Cluster(r.ID)
 	for begun := time.Now(); errors.Is(err, fs.ErrNotExist) && time.Since(begun) < startLimit; {
 		time.Sleep(20 * time.Millisecond)
-		s, err = readCluster(runDir, r.ID)
+		s, err = rundir.Dir(runDir).Cluster(r.ID)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the daemon of %s (process %d) does not report its state: %w", r.Dir, r.PID, err)
@@ -170,131 +164,6 @@ func clusterStatus(c *cobra.Command, runDir, path string) (*mount.ClusterStatus,
 func deviceStatus(path string) (*mount.ClusterStatus, error) {
 	s, err := mount.DeviceStatus(context.Background(), path)
 	return &s, err
-}
-
-// recordOf returns the mount that contains a path, or nil if the path is a device. The mount may
-// hang, so the function accesses nothing in it: it only uses the path's text and the targets of
-// its symbolic links.
-func recordOf(runDir, path string) (*record, error) {
-	abs, err := absolute(path)
-	if err != nil {
-		return nil, err
-	}
-	all := allRecords(runDir)
-	if r := longest(all, abs); r != nil {
-		return r, nil
-	}
-	fd, err := unix.Open(abs, unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, fmt.Errorf("failed to open '%s': %w", path, err)
-	}
-	defer unix.Close(fd)
-	if real, err := os.Readlink(fmt.Sprint("/proc/self/fd/", fd)); err == nil {
-		if r := longest(all, real); r != nil {
-			return r, nil
-		}
-	}
-	var st unix.Stat_t
-	if err := unix.Fstat(fd, &st); err != nil || st.Mode&unix.S_IFMT == unix.S_IFDIR {
-		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s: %w", path, mountsHere(all), syscall.EINVAL)
-	}
-	return nil, nil
-}
-
-// absolute is filepath.Abs, but does not access the working directory itself.
-func absolute(path string) (string, error) {
-	if filepath.IsAbs(path) {
-		return filepath.Clean(path), nil
-	}
-	buf := make([]byte, unix.PathMax)
-	n, err := unix.Getcwd(buf)
-	if err != nil {
-		return "", fmt.Errorf("working directory: %w", err)
-	}
-	return filepath.Join(string(buf[:n-1]), path), nil
-}
-
-// longest returns the mount with the longest directory above a path.
-func longest(all []*record, path string) (best *record) {
-	for _, r := range all {
-		in := path == r.Dir || strings.HasPrefix(path, strings.TrimSuffix(r.Dir, "/")+"/")
-		if in && (best == nil || len(r.Dir) > len(best.Dir) || r.Dir == best.Dir && (!best.lives() || !best.here() && r.here() && r.lives())) {
-			best = r
-		}
-	}
-	return best
-}
-
-// lives reports whether the mount's daemon runs. After its death a later mount of the directory
-// may wait for a server.
-func (r *record) lives() bool {
-	pidfd, err := r.process()
-	if err != nil {
-		return false
-	}
-	unix.Close(pidfd)
-	return true
-}
-
-// mountsHere lists the live mounts, for the error about a path outside of them.
-func mountsHere(all []*record) string {
-	var dirs []string
-	for _, r := range all {
-		if r.lives() {
-			dirs = append(dirs, r.Dir)
-		}
-	}
-	if dirs == nil {
-		return ""
-	}
-	return " (on this host are " + strings.Join(dirs, ", ") + ")"
-}
-
-// readCluster reads the status from a daemon, within a time limit.
-func readCluster(runDir, id string) (*mount.ClusterStatus, error) {
-	return readStatus[mount.ClusterStatus](filepath.Join(statusTree(runDir, id), "quorum_status.json"))
-}
-
-// readStatus reads a status file with JSON, within a time limit.
-func readStatus[T any](path string) (*T, error) {
-	type result struct {
-		b   []byte
-		err error
-	}
-	done := make(chan result, 1)
-	go func() {
-		b, err := os.ReadFile(path)
-		done <- result{b, err}
-	}()
-	select {
-	case r := <-done:
-		if r.err != nil {
-			return nil, r.err
-		}
-		s := new(T)
-		return s, json.Unmarshal(r.b, s)
-	case <-time.After(statusWait):
-		return nil, syscall.ETIMEDOUT
-	}
-}
-
-// askLeader adds the fields that only the leader's mount has, if that is on this host. For a
-// mount that is no member it also copies the leader's view of the slots.
-func askLeader(runDir string, s *mount.ClusterStatus) {
-	if s.LeaderSlot == nil || s.Fencing != nil {
-		return
-	}
-	ids, _ := filepath.Glob(filepath.Join(runDir, "sysfs", "f."+s.Fsid[:6]+".r.*"))
-	for _, id := range ids {
-		l, err := readCluster(runDir, filepath.Base(id))
-		if err == nil && l.Fsid == s.Fsid && l.Fencing != nil && l.Slot != nil && *l.Slot == *s.LeaderSlot {
-			s.Server, s.Fencing, s.Late = l.Server, l.Fencing, l.Late
-			if s.Slot == nil {
-				s.Slots = l.Slots
-			}
-			return
-		}
-	}
 }
 
 // printCluster prints a status for people.

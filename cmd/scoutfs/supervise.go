@@ -10,9 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"scoutfs/fuseconn"
+	"scoutfs/internal/rundir"
 	"scoutfs/internal/systemd"
 	"scoutfs/mount"
 )
@@ -34,7 +33,7 @@ func (s *server) startSupervisor() {
 	if !systemd.Running() || s.args.foreground || s.rec == nil || successor != nil {
 		return
 	}
-	if ns, _ := os.Readlink("/proc/1/ns/mnt"); ns != mountNamespace() {
+	if ns, _ := os.Readlink("/proc/1/ns/mnt"); ns != rundir.MountNamespace() {
 		return // the directory is not the one that systemd knows
 	}
 	args := append(s.args.commandLine(), "--supervise="+s.rec.ID)
@@ -46,19 +45,19 @@ func (s *server) startSupervisor() {
 // supervise runs the supervisor of the mount with the ID a.supervise.
 func supervise(a *mountArgs) error {
 	log := slog.New(slog.NewTextHandler(a.say, nil))
-	if err := awaitDaemon(a, log); err != nil || !isDeadVolume(a.dir) {
+	if err := awaitDaemon(a, log); err != nil || !rundir.IsDeadVolume(a.dir) {
 		return err
 	}
 	systemd.Notify("STATUS=the daemon has died, mounting again")
 	time.Sleep(restartDelay)
-	if !isDeadVolume(a.dir) {
+	if !rundir.IsDeadVolume(a.dir) {
 		return nil
 	}
-	if r, pidfd, err := findRecord(a.runDir, a.dir); err == nil {
-		unix.Close(pidfd)
+	if r, proc, err := rundir.Dir(a.runDir).Find(a.dir); err == nil {
+		proc.Close()
 		return fmt.Errorf("process %d is already mounting %s: %w", r.PID, a.dir, syscall.EBUSY)
 	}
-	log.Error("the daemon has died, mounting again: restart the programs that had files open", "dir", a.dir, "log", logPath(a.runDir, a.dir))
+	log.Error("the daemon has died, mounting again: restart the programs that had files open", "dir", a.dir, "log", rundir.Dir(a.runDir).Log(a.dir))
 	o, err := parseMountOptions(a.options)
 	if err != nil {
 		return err
@@ -79,29 +78,20 @@ func supervise(a *mountArgs) error {
 
 // awaitDaemon returns when the supervised daemon has ended.
 func awaitDaemon(a *mountArgs, log *slog.Logger) error {
-	r, pidfd, err := findRecord(a.runDir, a.dir)
+	r, proc, err := rundir.Dir(a.runDir).Find(a.dir)
 	if err != nil {
 		return nil
 	}
-	defer unix.Close(pidfd)
+	defer proc.Close()
 	if r.ID != a.supervise {
 		return nil
 	}
 	systemd.Notify(fmt.Sprintf("STATUS=daemon %d runs", r.PID))
 	releaser := mount.Releaser{Dir: a.registryDir, Log: log}
 	for {
-		if ended, err := waitProcess(pidfd, stuckPoll); ended || err != nil {
+		if ended, err := proc.Wait(stuckPoll); ended || err != nil {
 			return err
 		}
 		releaser.Release()
 	}
-}
-
-// isDeadVolume reports whether dir has the mount of a daemon that has ended.
-func isDeadVolume(dir string) bool {
-	if !isVolumeType(fuseconn.MountType(dir)) {
-		return false
-	}
-	dead, _ := fuseconn.UsableMountPoint(dir)
-	return dead
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/rundir"
 	"scoutfs/internal/workgate"
 	"scoutfs/mount"
 )
@@ -63,11 +64,11 @@ func (s *server) noteSyncs() {
 
 // askSyncProblem returns why a call does not commit that the mount's options ask for, or "".
 // Without the option a mount takes what the host allows.
-func askSyncProblem(runDir string, r *record) string {
+func askSyncProblem(runDir string, r *rundir.Record) string {
 	if r.Options.Durable == "" || r.Options.Durable == "fsync" {
 		return ""
 	}
-	s, err := readStatus[syncStatus](filepath.Join(statusTree(runDir, r.ID), syncFile))
+	s, err := rundir.ReadStatus[syncStatus](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID), syncFile))
 	if err != nil || s.Sync || s.Reason == syncStarting {
 		return ""
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
 
@@ -56,7 +57,7 @@ func runSysfsBind(runDir string, args []string) error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return fmt.Errorf("separate the mounts of the new namespace: %w", err)
 	}
-	if err := bindStatus(filepath.Join(runDir, "sysfs")); err != nil {
+	if err := bindStatus(rundir.Dir(runDir).StatusTrees()); err != nil {
 		return err
 	}
 	return fmt.Errorf("run %s: %w", path, unix.Exec(path, args, os.Environ()))

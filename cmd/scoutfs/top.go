@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/rundir"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 )
@@ -30,7 +31,7 @@ type top struct {
 	runDir, by string
 	seconds    float64
 	count      uint
-	r          *record
+	r          *rundir.Record
 	users      map[int64]string
 }
 
@@ -110,15 +111,15 @@ func (t *top) readAt(end time.Time) (map[string]fuseconn.Usage, error) {
 
 // read returns the totals by the name of their row.
 func (t *top) read() (map[string]fuseconn.Usage, error) {
-	tree := statusTree(t.runDir, t.r.ID)
+	tree := rundir.Dir(t.runDir).StatusTree(t.r.ID)
 	if t.by == "op" {
-		rows, err := readStatus[map[string]fuseconn.Usage](filepath.Join(tree, monitor.RequestsFile))
+		rows, err := rundir.ReadStatus[map[string]fuseconn.Usage](filepath.Join(tree, monitor.RequestsFile))
 		if err != nil {
 			return nil, t.explain(err)
 		}
 		return *rows, nil
 	}
-	callers, err := readStatus[[]fuseconn.CallerUsage](filepath.Join(tree, "../../debugfs", t.r.ID, monitor.CallersFile))
+	callers, err := rundir.ReadStatus[[]fuseconn.CallerUsage](filepath.Join(rundir.Dir(t.runDir).DebugTree(t.r.ID), monitor.CallersFile))
 	if err != nil {
 		return nil, t.explain(err)
 	}
@@ -139,7 +140,7 @@ func (t *top) read() (map[string]fuseconn.Usage, error) {
 
 func (t *top) explain(err error) error {
 	switch {
-	case !t.r.lives() || !errors.Is(err, syscall.ETIMEDOUT) && fuseconn.IsDead(t.r.Dir):
+	case !t.r.Lives() || !errors.Is(err, syscall.ETIMEDOUT) && fuseconn.IsDead(t.r.Dir):
 		return fmt.Errorf("the daemon of %s has ended, see scoutfs health: %w", t.r.Dir, syscall.ENOTCONN)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("only root can see requests by %s: %w", t.by, syscall.EPERM)

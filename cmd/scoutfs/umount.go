@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -18,6 +17,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/rundir"
 	"scoutfs/internal/systemd"
 	"scoutfs/mount"
 )
@@ -48,7 +48,7 @@ state the mount is in.`,
 		Example: "  scoutfs umount /mnt/archive",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			dir, err := realDir(args[0])
+			dir, err := rundir.RealDir(args[0])
 			if err != nil {
 				return err
 			}
@@ -67,27 +67,27 @@ state the mount is in.`,
 // unmount unmounts the volume that is mounted on dir.
 func unmount(runDir, dir string, force, lazy bool) error {
 	switch typ := fuseconn.MountType(dir); {
-	case isVolumeType(typ):
+	case rundir.IsVolumeType(typ):
 		return fuseconn.Unmount(dir, force, lazy)
 	case typ == "":
-		return fmt.Errorf("nothing is mounted on %s: %w%s", dir, syscall.EINVAL, livingMounts(runDir, func(r *record) bool { return r.Dir == dir }))
+		return fmt.Errorf("nothing is mounted on %s: %w%s", dir, syscall.EINVAL, rundir.Dir(runDir).LivingMounts(func(r *rundir.Record) bool { return r.Dir == dir }))
 	default:
 		return fmt.Errorf("%s is a mount of type %s, not a volume; umount is for that: %w", dir, typ, syscall.EINVAL)
 	}
 }
 
 func cleanUmount(runDir, dir string, lazy bool, say io.Writer) error {
-	r, pidfd, err := findRecord(runDir, dir)
+	r, proc, err := rundir.Dir(runDir).Find(dir)
 	if err != nil && !errors.Is(err, syscall.ENOENT) {
 		return err
 	}
-	if pidfd >= 0 {
-		defer unix.Close(pidfd)
+	if proc != nil {
+		defer proc.Close()
 	}
 	if r == nil && !lazy {
-		if r, pidfd := findBound(runDir, dir); r != nil {
-			defer unix.Close(pidfd)
-			return umountBound(runDir, dir, r, pidfd, say)
+		if r, proc := findBound(runDir, dir); r != nil {
+			defer proc.Close()
+			return umountBound(runDir, dir, r, proc, say)
 		}
 	}
 	dev := fuseconn.MountDev(dir)
@@ -95,110 +95,103 @@ func cleanUmount(runDir, dir string, lazy bool, say io.Writer) error {
 	if err := checkNoDevices(runDir, r); err != nil && !lazy && !stopping {
 		return err
 	}
-	if r != nil && r.waiting() && isDeadVolume(dir) { // the daemon was about to replace this mount
+	if r != nil && r.Waiting() && rundir.IsDeadVolume(dir) { // the daemon was about to replace this mount
 		if err = unmount(runDir, dir, false, lazy); err == nil {
-			_ = r.signal(pidfd, unix.SIGTERM) // it may have failed meanwhile
+			_ = proc.Signal(unix.SIGTERM) // it may have failed meanwhile
 		}
-	} else if r != nil && (r.waiting() || stopping) {
-		err = r.signal(pidfd, unix.SIGTERM) // it unmounts when no program uses the mount
+	} else if r != nil && (r.Waiting() || stopping) {
+		err = proc.Signal(unix.SIGTERM) // it unmounts when no program uses the mount
 	} else {
 		err = unmount(runDir, dir, false, lazy)
 	}
 	if errors.Is(err, syscall.EBUSY) {
-		if users := mountUsers(dev); len(users) > 0 {
+		if users := rundir.Users(dev); len(users) > 0 {
 			return fmt.Errorf("%s is in use by %s: %w", dir, strings.Join(users, ", "), syscall.EBUSY)
 		}
 	}
 	if err != nil {
-		if pidfd < 0 || !errors.Is(err, syscall.EINVAL) {
+		if proc == nil || !errors.Is(err, syscall.EINVAL) {
 			return err
 		}
 		// The directory is already unmounted and the daemon is ending.
 	}
-	if pidfd < 0 { // the daemon was killed and has left its status tree behind
+	if proc == nil { // the daemon was killed and has left its status tree behind
 		fusefs.ClearStatus(runDir)
 	}
-	if pidfd < 0 || lazy {
+	if proc == nil || lazy {
 		return nil
 	}
-	return r.awaitEnd(runDir, cmp.Or(dev, r.Dev), pidfd, stopping, say)
+	return awaitEnd(r, runDir, cmp.Or(dev, r.Dev), proc, stopping, say)
 }
 
 // findBound returns the record of the volume that is bound to dir, with a handle on its daemon;
 // nil if there is none.
-func findBound(runDir, dir string) (*record, int) {
+func findBound(runDir, dir string) (*rundir.Record, *rundir.Process) {
 	dev := fuseconn.MountDev(dir)
-	for _, r := range allRecords(runDir) {
+	for _, r := range rundir.Dir(runDir).Records() {
 		if dev == "" || r.Dev != dev || r.HeldBelow > 0 { // a later mount may have the number of a member that waits to leave
 			continue
 		}
-		if pidfd, err := r.process(); err == nil {
-			return r, pidfd
+		if proc, err := r.Process(); err == nil {
+			return r, proc
 		}
 	}
-	return nil, -1
+	return nil, nil
 }
 
 // umountBound unmounts a bind mount. It waits for the daemon only if neither this mount namespace
 // nor the daemon's has another mount of the volume.
-func umountBound(runDir, dir string, r *record, pidfd int, say io.Writer) error {
+func umountBound(runDir, dir string, r *rundir.Record, proc *rundir.Process, say io.Writer) error {
 	if err := unmount(runDir, dir, false, false); err != nil {
 		return err
 	}
-	if len(pointsOf(r.Dev, append(mountTable("self"), mountTable(fmt.Sprint(r.daemon().LocalPID()))...))) > 0 {
+	if len(rundir.PointsOf(r.Dev, append(rundir.MountTable("self"), rundir.MountTable(fmt.Sprint(r.LocalPID()))...))) > 0 {
 		return nil
 	}
-	return r.awaitEnd(runDir, r.Dev, pidfd, false, say)
+	return awaitEnd(r, runDir, r.Dev, proc, false, say)
 }
 
 // awaitEnd waits for the daemon of a mount that was unmounted.
-func (r *record) awaitEnd(runDir, dev string, pidfd int, stopping bool, say io.Writer) error {
+func awaitEnd(r *rundir.Record, runDir, dev string, proc *rundir.Process, stopping bool, say io.Writer) error {
 	dir := r.Dir
 	for wait := sayAfter; ; wait = leavePoll {
-		ended, err := waitProcess(pidfd, wait)
+		ended, err := proc.Wait(wait)
 		if err != nil {
 			return err
 		}
 		if ended {
-			r.clearStatus(runDir)
-			return r.awaitHeld(runDir, say)
+			r.ClearStatus()
+			return awaitHeld(r, runDir, say)
 		}
-		if dirs := r.heldFor(runDir); len(dirs) > 0 {
+		if dirs := r.HeldFor(); len(dirs) > 0 {
 			fmt.Fprintf(say, "%s: unmounted and committed; its daemon is still waiting, since a quorum majority needs it: unmount %s too\n", dir, strings.Join(dirs, ", "))
 			return nil
 		}
 		if wait == sayAfter {
-			r.explainWait(runDir, dev, stopping, say)
+			explainWait(r, runDir, dev, stopping, say)
 		}
 	}
 }
 
-// clearStatus removes the status trees that a daemon has left because it was killed.
-func (r *record) clearStatus(runDir string) {
-	if fuseconn.IsMounted(filepath.Join(runDir, "sysfs", r.ID)) {
-		fusefs.ClearStatus(runDir)
-	}
-}
-
 // explainWait says why the daemon of an unmounted directory has not ended.
-func (r *record) explainWait(runDir, dev string, stopping bool, say io.Writer) {
+func explainWait(r *rundir.Record, runDir, dev string, stopping bool, say io.Writer) {
 	dir := r.Dir
-	if now, err := readRecord(r.path); err == nil && now.ID == r.ID && now.HeldBelow > 0 {
+	if r.IsHeld() {
 		fmt.Fprintf(say, "%s: unmounted and committed; still waiting for its daemon, which a quorum majority needs: unmount the other hosts too\n", dir)
-	} else if users := mountUsers(dev); stopping {
+	} else if users := rundir.Users(dev); stopping {
 		fmt.Fprintf(say, "%s: waiting until no program uses it any more%s\n", dir, strings.Join(append([]string{""}, users...), ", "))
-	} else if points := pointsOf(dev, mountTable("self")); len(points) > 0 {
+	} else if points := rundir.PointsOf(dev, rundir.MountTable("self")); len(points) > 0 {
 		fmt.Fprintf(say, "%s: the volume is still mounted on %s: unmount it there too\n", dir, strings.Join(points, ", "))
 	} else if len(users) > 0 {
 		fmt.Fprintf(say, "%s: the volume is still in use by %s: end that, or unmount the volume there\n", dir, strings.Join(users, ", "))
 	} else {
 		fmt.Fprintf(say, "%s: still waiting for its daemon: see `scoutfs quorum-status -p %[1]s` and %s. "+
-			"If both show nothing, `findmnt -t nsfs` lists mount namespaces without processes, which may have the volume\n", dir, logPath(runDir, dir))
+			"If both show nothing, `findmnt -t nsfs` lists mount namespaces without processes, which may have the volume\n", dir, rundir.Dir(runDir).Log(dir))
 	}
 }
 
 func forceUmount(runDir, dir string) error {
-	r, pidfd, err := findRecord(runDir, dir)
+	r, proc, err := rundir.Dir(runDir).Find(dir)
 	if errors.Is(err, syscall.ENOENT) {
 		defer fusefs.ClearStatus(runDir)
 		return unmount(runDir, dir, true, true)
@@ -206,25 +199,25 @@ func forceUmount(runDir, dir string) error {
 	if err != nil {
 		return err
 	}
-	defer unix.Close(pidfd)
+	defer proc.Close()
 	first := unix.SIGUSR1
-	if r.waiting() {
+	if r.Waiting() {
 		first = unix.SIGTERM // there is nothing to lose yet
 	}
 	for _, sig := range []unix.Signal{first, unix.SIGKILL} {
-		if err := r.signal(pidfd, sig); err != nil && !errors.Is(err, unix.ESRCH) {
+		if err := proc.Signal(sig); err != nil && !errors.Is(err, unix.ESRCH) {
 			return fmt.Errorf("signal daemon %d: %w", r.PID, err)
 		}
-		ended, err := waitProcess(pidfd, forceWait)
+		ended, err := proc.Wait(forceWait)
 		if err != nil {
 			return err
 		}
 		if ended {
-			r.clearStatus(runDir)
-			return r.detach()
+			r.ClearStatus()
+			return detach(r)
 		}
 	}
-	if err := r.detach(); err != nil {
+	if err := detach(r); err != nil {
 		return err
 	}
 	return fmt.Errorf("%s is unmounted, but its daemon %d does not end, not even after SIGKILL: it waits for a device that does not answer. "+
@@ -232,12 +225,12 @@ func forceUmount(runDir, dir string) error {
 }
 
 // detach removes the mount that a forced unmount has left. It leaves other file systems alone.
-func (r *record) detach() error {
+func detach(r *rundir.Record) error {
 	typ := fuseconn.MountType(r.Dir)
-	if isVolumeType(typ) {
+	if rundir.IsVolumeType(typ) {
 		return fuseconn.Unmount(r.Dir, true, true)
 	}
-	if slices.Contains(pointsOf(r.Dev, mountTable("self")), r.Dir) {
+	if slices.Contains(rundir.PointsOf(r.Dev, rundir.MountTable("self")), r.Dir) {
 		return fmt.Errorf("the daemon of %s was ended, but a mount of type %s hides its dead mount: unmount that, then run this again: %w", r.Dir, typ, syscall.EBUSY)
 	}
 	return nil
@@ -246,7 +239,7 @@ func (r *record) detach() error {
 // forceOff ends the daemon's connection to the kernel, and unmounts unless another file system
 // has the directory.
 func (s *server) forceOff() error {
-	if !isVolumeType(fuseconn.MountType(s.args.dir)) {
+	if !rundir.IsVolumeType(fuseconn.MountType(s.args.dir)) {
 		return s.conn.Abort()
 	}
 	return s.conn.Unmount(true, true)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
 
@@ -47,7 +47,7 @@ of a cluster one after the other, the leader last.`,
 			if check != 0 {
 				return checkSuccession(c.OutOrStdout(), check, args)
 			}
-			dir, err := realDir(args[0])
+			dir, err := rundir.RealDir(args[0])
 			if err != nil {
 				return err
 			}
@@ -89,12 +89,12 @@ func runUpgrade(runDir, dir, program string, out, say io.Writer) error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("only root can upgrade a mount: %w", syscall.EPERM)
 	}
-	r, pidfd, err := findRecord(runDir, dir)
+	r, proc, err := rundir.Dir(runDir).Find(dir)
 	if err != nil {
-		return fmt.Errorf("no daemon serves %s: %w%s", dir, err, livingMounts(runDir, func(r *record) bool { return r.Dir == dir }))
+		return fmt.Errorf("no daemon serves %s: %w%s", dir, err, rundir.Dir(runDir).LivingMounts(func(r *rundir.Record) bool { return r.Dir == dir }))
 	}
-	unix.Close(pidfd)
-	if r.waiting() {
+	proc.Close()
+	if r.Waiting() {
 		return fmt.Errorf("%s is not mounted yet, its daemon waits for the volume: %w", dir, syscall.EAGAIN)
 	}
 	file, err := openProgram(program, r)
@@ -102,7 +102,7 @@ func runUpgrade(runDir, dir, program string, out, say io.Writer) error {
 		return err
 	}
 	defer file.Close()
-	socket, err := daemonSocket(upgradeDir(runDir), r.ID, unix.Connect)
+	socket, err := rundir.Dir(runDir).Dial(rundir.Upgrades, r.ID)
 	if errors.Is(err, syscall.ENOENT) {
 		return fmt.Errorf("the daemon of %s does not offer upgrades: unmount, and mount with the new program: %w", dir, syscall.EOPNOTSUPP)
 	}
@@ -130,7 +130,7 @@ func runUpgrade(runDir, dir, program string, out, say io.Writer) error {
 }
 
 // openProgram opens the new program of r's daemon.
-func openProgram(path string, r *record) (*os.File, error) {
+func openProgram(path string, r *rundir.Record) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -149,25 +149,4 @@ func openProgram(path string, r *record) (*os.File, error) {
 		return nil, err
 	}
 	return f, nil
-}
-
-// upgradeDir has the sockets of the daemons, named by their IDs. It lies two levels down, since scripts take RUNDIR/*/ID for status trees.
-func upgradeDir(runDir string) string { return filepath.Join(runDir, "sockets", "upgrade") }
-
-// daemonSocket makes a socket, and binds or connects it to a daemon's address in path. That leads through a descriptor, since an address has 108 bytes.
-func daemonSocket(path, id string, attach func(int, unix.Sockaddr) error) (*os.File, error) {
-	dir, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer dir.Close()
-	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return nil, err
-	}
-	if err := attach(fd, &unix.SockaddrUnix{Name: fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), id)}); err != nil {
-		unix.Close(fd)
-		return nil, err
-	}
-	return os.NewFile(uintptr(fd), id), nil
 }

@@ -97,6 +97,7 @@ var groups = []group{
 	}},
 	{"commands", []string{"disk", "cluster", "file system", "kernel", "offline", "programs on a mount"}, []string{
 		"internal/systemd",
+		"internal/rundir",
 		"internal/results/tables",
 		"cmd/scoutfs-bench",
 		"cmd/scoutfs",

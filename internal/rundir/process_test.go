@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package rundir
 
 import (
 	"errors"
@@ -32,28 +32,28 @@ func TestProcess(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r := &record{PID: p.PID, Start: p.Start}
-			fd, err := r.process()
+			r := &Record{PID: p.PID, Start: p.Start}
+			fd, err := r.Process()
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer unix.Close(fd)
-			if ended, err := waitProcess(fd, 50*time.Millisecond); ended || err != nil {
+			defer fd.Close()
+			if ended, err := fd.Wait(50 * time.Millisecond); ended || err != nil {
 				t.Errorf("a process that runs: ended %v, %v", ended, err)
 			}
-			if err := r.signal(fd, unix.SIGTERM); err != nil {
+			if err := fd.Signal(unix.SIGTERM); err != nil {
 				t.Error(err)
 			}
 			for range 2 { // first it waits for its parent, then it is gone
-				if ended, err := waitProcess(fd, time.Minute); !ended || err != nil {
+				if ended, err := fd.Wait(time.Minute); !ended || err != nil {
 					t.Errorf("a process after SIGTERM: ended %v, %v", ended, err)
 				}
 				_ = c.Wait()
 			}
-			if err := r.signal(fd, unix.SIGTERM); !errors.Is(err, unix.ESRCH) {
+			if err := fd.Signal(unix.SIGTERM); !errors.Is(err, unix.ESRCH) {
 				t.Errorf("signal to a process that is gone: %v", err)
 			}
-			if _, err := r.process(); !errors.Is(err, unix.ENOENT) {
+			if _, err := r.Process(); !errors.Is(err, unix.ENOENT) {
 				t.Errorf("the record of a process that is gone: %v", err)
 			}
 		})

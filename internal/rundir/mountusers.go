@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package rundir
 
 import (
 	"bufio"
@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"scoutfs/fuseconn"
 	"scoutfs/internal/procfs"
 )
 
@@ -20,22 +21,22 @@ const (
 	findUsersFor = 2 * time.Second // limits the search for them
 )
 
-// isVolumeType reports whether a type of the mount table is that of a volume. The second one is
+// IsVolumeType reports whether a type of the mount table is that of a volume. The second one is
 // that of the option durable=syncfs.
-func isVolumeType(typ string) bool { return typ == "fuse.scoutfs" || typ == "fuseblk.scoutfs" }
+func IsVolumeType(typ string) bool { return typ == "fuse.scoutfs" || typ == "fuseblk.scoutfs" }
 
-// mountTable is the mount table of a process, nil if it has ended.
-func mountTable(pid string) []procfs.Mount {
+// MountTable is the mount table of a process, nil if it has ended.
+func MountTable(pid string) []procfs.Mount {
 	table, _ := procfs.Mounts("/proc/" + pid)
 	return table
 }
 
-// mountUsers names what keeps a file system mounted: processes that have a file or directory of
+// Users names what keeps a file system mounted: processes that have a file or directory of
 // it open, in any mount namespace; loop devices; mounts below it; and after the unmount here, one
 // process of each namespace that still has it. dev is that of [fuseconn.MountDev]. The list is
 // limited, and lacks processes that cannot be inspected. It blocks for findUsersFor at most,
 // since the files of a process can hang with another file system.
-func mountUsers(dev string) []string {
+func Users(dev string) []string {
 	found, done := make(chan string), make(chan struct{})
 	defer close(done)
 	go func() {
@@ -64,10 +65,10 @@ func mountUsers(dev string) []string {
 	return append(users, "...")
 }
 
-// findUsers yields the result of [mountUsers].
+// findUsers yields the result of [Users].
 func findUsers(dev string, yield func(string) bool) {
 	own, _ := os.Readlink("/proc/self/ns/mnt")
-	points := map[string][]string{own: pointsOf(dev, mountTable("self"))}
+	points := map[string][]string{own: PointsOf(dev, MountTable("self"))}
 	for _, user := range slices.Concat(mountsBelow(dev), loopsBelow(points[own])) {
 		if !yield(user) {
 			return
@@ -82,7 +83,7 @@ func findUsers(dev string, yield func(string) bool) {
 		}
 		in, known := points[ns]
 		if !known {
-			in = pointsOf(dev, mountTable(pid))
+			in = PointsOf(dev, MountTable(pid))
 			points[ns] = in
 		}
 		// Services have copies of all mounts, which end with the mount here.
@@ -101,19 +102,19 @@ func findUsers(dev string, yield func(string) bool) {
 	}
 }
 
-// pointsOf returns the mount points of the file system with the number dev. After an unmount
+// PointsOf returns the mount points of the file system with the number dev. After an unmount
 // another file system may get that number.
-func pointsOf(dev string, table []procfs.Mount) (points []string) {
+func PointsOf(dev string, table []procfs.Mount) (points []string) {
 	for _, m := range table {
-		if m.Dev == dev && isVolumeType(m.Type) {
+		if m.Dev == dev && IsVolumeType(m.Type) {
 			points = append(points, m.Point)
 		}
 	}
 	return points
 }
 
-// isBelow reports whether path is one of the directories, or below one.
-func isBelow(path string, dirs []string) bool {
+// IsBelow reports whether path is one of the directories, or below one.
+func IsBelow(path string, dirs []string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool {
 		return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
 	})
@@ -121,10 +122,10 @@ func isBelow(path string, dirs []string) bool {
 
 // mountsBelow names the mounts on directories of the file system dev.
 func mountsBelow(dev string) (users []string) {
-	table := mountTable("self")
-	points := pointsOf(dev, table)
+	table := MountTable("self")
+	points := PointsOf(dev, table)
 	for _, m := range table {
-		if m.Dev != dev && isBelow(m.Point, points) && !slices.Contains(points, m.Point) {
+		if m.Dev != dev && IsBelow(m.Point, points) && !slices.Contains(points, m.Point) {
 			users = append(users, "the mount on "+m.Point)
 		}
 	}
@@ -135,7 +136,7 @@ func mountsBelow(dev string) (users []string) {
 func loopsBelow(dirs []string) (users []string) {
 	files, _ := filepath.Glob("/sys/block/loop*/loop/backing_file")
 	for _, f := range files {
-		if b, err := os.ReadFile(f); err == nil && isBelow(strings.TrimSpace(string(b)), dirs) {
+		if b, err := os.ReadFile(f); err == nil && IsBelow(strings.TrimSpace(string(b)), dirs) {
 			users = append(users, "/dev/"+strings.Split(f, "/")[3])
 		}
 	}
@@ -148,7 +149,7 @@ func loopsBelow(dirs []string) (users []string) {
 func usesMount(p, dev string, points []string) bool {
 	links, _ := filepath.Glob(p + "/fd/*")
 	for _, l := range append(links, p+"/cwd", p+"/root") {
-		if to, err := os.Readlink(l); err == nil && isBelow(to, points) {
+		if to, err := os.Readlink(l); err == nil && IsBelow(to, points) {
 			return true
 		}
 	}
@@ -168,4 +169,13 @@ func usesMount(p, dev string, points []string) bool {
 		}
 	}
 	return false
+}
+
+// IsDeadVolume reports whether dir has the mount of a daemon that has ended.
+func IsDeadVolume(dir string) bool {
+	if !IsVolumeType(fuseconn.MountType(dir)) {
+		return false
+	}
+	dead, _ := fuseconn.UsableMountPoint(dir)
+	return dead
 }

@@ -1,21 +1,20 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package rundir
 
 import (
 	"errors"
 	"fmt"
-	"os"
-	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// A process is identified by a descriptor, which cannot refer to a later process with the same
+// Process identifies a process by a descriptor, which cannot refer to a later process with the same
 // number. It is a pidfd, or the directory /proc/PID where there are none: before Linux 5.3, and
 // in sandboxes that refuse it.
+type Process struct{ fd, pid int }
 
 // pidfdOpen is replaced by tests.
 var pidfdOpen = unix.PidfdOpen
@@ -23,29 +22,36 @@ var pidfdOpen = unix.PidfdOpen
 // processPoll is how often a process without a pidfd is checked.
 const processPoll = 20 * time.Millisecond
 
-func openProcess(pid int) (fd int, err error) {
-	fd, err = pidfdOpen(pid, 0)
+// OpenProcess returns a handle on the process with a number.
+func OpenProcess(pid int) (*Process, error) {
+	fd, err := pidfdOpen(pid, 0)
 	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) {
 		fd, err = unix.Open(fmt.Sprint("/proc/", pid), unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	}
-	return fd, err
+	if err != nil {
+		return nil, err
+	}
+	return &Process{fd, pid}, nil
 }
 
-// signal sends a signal to the daemon, whose process fd refers to.
-func (r *record) signal(fd int, sig unix.Signal) error {
-	if !isProcDir(fd) {
-		return unix.PidfdSendSignal(fd, sig, nil, 0)
+// Close releases the handle.
+func (p *Process) Close() { unix.Close(p.fd) }
+
+// Signal sends a signal to the process.
+func (p *Process) Signal(sig unix.Signal) error {
+	if !isProcDir(p.fd) {
+		return unix.PidfdSendSignal(p.fd, sig, nil, 0)
 	}
-	if hasEnded(fd) {
+	if hasEnded(p.fd) {
 		return unix.ESRCH
 	}
-	return unix.Kill(r.daemon().LocalPID(), sig)
+	return unix.Kill(p.pid, sig)
 }
 
-// waitProcess waits until a process has ended; d < 0: without limit.
-func waitProcess(fd int, d time.Duration) (ended bool, err error) {
-	if isProcDir(fd) {
-		for start := time.Now(); !hasEnded(fd); time.Sleep(processPoll) {
+// Wait waits until the process has exited; d < 0: without limit.
+func (p *Process) Wait(d time.Duration) (ended bool, err error) {
+	if isProcDir(p.fd) {
+		for start := time.Now(); !hasEnded(p.fd); time.Sleep(processPoll) {
 			if d >= 0 && time.Since(start) >= d {
 				return false, nil
 			}
@@ -57,22 +63,11 @@ func waitProcess(fd int, d time.Duration) (ended bool, err error) {
 		ms = int(d / time.Millisecond)
 	}
 	for {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, ms)
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(p.fd), Events: unix.POLLIN}}, ms)
 		if errors.Is(err, unix.EINTR) {
 			continue
 		}
 		return n > 0, err
-	}
-}
-
-// closeOnExec keeps programs that this process starts from inheriting its open files, as
-// CLOSE_RANGE_CLOEXEC does since Linux 5.11.
-func closeOnExec() {
-	list, _ := os.ReadDir("/proc/self/fd")
-	for _, e := range list {
-		if fd, err := strconv.Atoi(e.Name()); err == nil && fd > 2 {
-			unix.CloseOnExec(fd)
-		}
 	}
 }
 

@@ -1,0 +1,97 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package rundir
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"scoutfs/fuseconn"
+	"scoutfs/fusefs"
+	"scoutfs/mount"
+)
+
+// StatusWait is how long a daemon may take to report its state. It reads the quorum blocks for
+// that, and a broken device can delay the read.
+const StatusWait = 5 * time.Second
+
+// StatusTree is the path of a mount's status tree. A daemon of another mount namespace has
+// mounted it in that namespace.
+func (d Dir) StatusTree(id string) string {
+	dir := filepath.Join(d.StatusTrees(), id)
+	for _, r := range d.Records() {
+		if r.ID == id && !r.Here() && r.Lives() {
+			if abs, err := filepath.Abs(dir); err == nil {
+				return fmt.Sprintf("/proc/%d/root%s", r.LocalPID(), abs)
+			}
+		}
+	}
+	return dir
+}
+
+// ReadStatus reads a status file with JSON, within a time limit.
+func ReadStatus[T any](path string) (*T, error) {
+	type result struct {
+		b   []byte
+		err error
+	}
+	done := make(chan result, 1)
+	go func() {
+		b, err := os.ReadFile(path)
+		done <- result{b, err}
+	}()
+	select {
+	case r := <-done:
+		if r.err != nil {
+			return nil, r.err
+		}
+		s := new(T)
+		return s, json.Unmarshal(r.b, s)
+	case <-time.After(StatusWait):
+		return nil, syscall.ETIMEDOUT
+	}
+}
+
+// Cluster reads the status from a daemon, within a time limit.
+func (d Dir) Cluster(id string) (*mount.ClusterStatus, error) {
+	return ReadStatus[mount.ClusterStatus](filepath.Join(d.StatusTree(id), "quorum_status.json"))
+}
+
+// AskLeader adds the fields that only the leader's mount has, if that is on this host. For a
+// mount that is no member it also copies the leader's view of the slots.
+func (d Dir) AskLeader(s *mount.ClusterStatus) {
+	if s.LeaderSlot == nil || s.Fencing != nil {
+		return
+	}
+	ids, _ := filepath.Glob(filepath.Join(d.StatusTrees(), "f."+s.Fsid[:6]+".r.*"))
+	for _, id := range ids {
+		l, err := d.Cluster(filepath.Base(id))
+		if err == nil && l.Fsid == s.Fsid && l.Fencing != nil && l.Slot != nil && *l.Slot == *s.LeaderSlot {
+			s.Server, s.Fencing, s.Late = l.Server, l.Fencing, l.Late
+			if s.Slot == nil {
+				s.Slots = l.Slots
+			}
+			return
+		}
+	}
+}
+
+// ClearStatus removes the status trees that a daemon has left because it was killed.
+func (r *Record) ClearStatus() {
+	if fuseconn.IsMounted(filepath.Join(r.run.StatusTrees(), r.ID)) {
+		r.run.ClearStatus()
+	}
+}
+
+// ClearStatus removes the status trees that killed daemons have left.
+func (d Dir) ClearStatus() { fusefs.ClearStatus(string(d)) }
+
+// DebugTree is like [Dir.StatusTree], for the files that the original has in debugfs.
+func (d Dir) DebugTree(id string) string { return filepath.Join(d.StatusTree(id), "../../debugfs", id) }
+
+// StatusTree is the path of the mount's status tree.
+func (r *Record) StatusTree() string { return r.run.StatusTree(r.ID) }
