@@ -227,7 +227,7 @@ func (c *Client) refuse(mode format.LockMode) error {
 
 // list is the head of the list of the index that a range belongs to.
 func (c *Client) list(r Range) *atomic.Pointer[Lock] {
-	return &c.index[(r.nr^r.kind)*0x9e3779b97f4a7c15>>(64-indexBits)]
+	return &c.index[r.hash()>>(64-indexBits)]
 }
 
 func (c *Client) lookup(r Range) *Lock {

@@ -19,7 +19,7 @@ const predictorBits = 10
 
 // entry returns the place of a lock's entry, and the tag that identifies the lock there.
 func (p *modePredictor) entry(lk *Lock) (at *atomic.Uint32, tag uint32) {
-	x := (lk.Start.First ^ uint64(lk.Start.Zone)<<56) * 0x9e3779b97f4a7c15
+	x := lk.r.hash()
 	return &p[x>>(64-predictorBits)], uint32(x) | 1
 }
 

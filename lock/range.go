@@ -16,6 +16,9 @@ type Range struct {
 
 func kind(zone, typ uint8) uint64 { return uint64(zone)<<8 | uint64(typ) }
 
+// hash spreads ranges over the top bits of its result.
+func (r Range) hash() uint64 { return (r.nr ^ r.kind<<48) * 0x9e3779b97f4a7c15 }
+
 // InodeGroup covers the items of the 1024 inode numbers around ino.
 func InodeGroup(ino format.Ino) Range {
 	return Range{kind(format.ZoneFS, 0), uint64(ino) / format.LockGroup}

@@ -91,7 +91,7 @@ func (b *bet) lost() {
 }
 
 func (ts *turns) historyOf(lk *Lock) *history {
-	return &ts.histories[(lk.r.nr^lk.r.kind<<48)*0x9e3779b97f4a7c15>>(64-predictorBits)]
+	return &ts.histories[lk.r.hash()>>(64-predictorBits)]
 }
 
 // length returns the length of a turn for which the mount has waited so long. A long wait shows
