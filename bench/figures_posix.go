@@ -270,7 +270,11 @@ func (f *figures) loopVolume(ctx context.Context, undo *cleanups, data dataMaker
 			return nil, err
 		}
 	}
-	d := *onFiles
+	return f.onLoops(ctx, undo, *onFiles)
+}
+
+// onLoops returns d with loop devices in place of its files. The cleanup runs the checker.
+func (f *figures) onLoops(ctx context.Context, undo *cleanups, d daemon) (*daemon, error) {
 	for _, path := range []*string{&d.meta, &d.data} {
 		dev, detach, err := attachLoop(*path)
 		if err != nil {

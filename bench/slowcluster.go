@@ -26,15 +26,11 @@ func (f *figures) slowCluster(ctx context.Context, undo *cleanups, mounts int) (
 		return nil, err
 	}
 	undo.add(disks.close)
-	for _, path := range []*string{&leader.meta, &leader.data} {
-		dev, detach, err := attachLoop(filepath.Join(disks.dir, filepath.Base(*path)))
-		if err != nil {
-			return nil, err
-		}
-		undo.add(detach)
-		*path = dev
+	leader.meta = filepath.Join(disks.dir, filepath.Base(leader.meta))
+	leader.data = filepath.Join(disks.dir, filepath.Base(leader.data))
+	if leader, err = f.onLoops(ctx, undo, *leader); err != nil {
+		return nil, err
 	}
-	undo.add(func() error { return runCommand(ctx, f.Scoutfs, "check", "--no-progress", leader.meta, leader.data) })
 	var all []*daemon
 	for i := range mounts {
 		d := *leader
