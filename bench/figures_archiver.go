@@ -75,7 +75,7 @@ func (f *figures) archiverMemory(ctx context.Context) error {
 			return err
 		}
 		peak := 0.0
-		for n, err := 0.0, error(nil); err == nil; n, err = resident(c.Process.Pid, "VmHWM") {
+		for n, err := 0.0, error(nil); err == nil; n, err = peakResident(c.Process.Pid) {
 			peak = max(peak, n)
 			time.Sleep(100 * time.Millisecond)
 		}

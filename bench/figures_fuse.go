@@ -123,7 +123,7 @@ func (f *figures) memory(ctx context.Context) error {
 
 func (f *figures) walk(ctx context.Context, d *daemon, files int, budget float64) error {
 	waitIdle(ctx)
-	idle, err := resident(d.pid, "VmRSS")
+	idle, err := resident(d.pid)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (f *figures) walk(ctx context.Context, d *daemon, files int, budget float64
 			return err
 		}
 	}
-	most, err := resident(d.pid, "VmHWM")
+	most, err := peakResident(d.pid)
 	if err != nil {
 		return err
 	}

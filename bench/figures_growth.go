@@ -115,7 +115,7 @@ func (f *figures) inodeMemory(ctx context.Context, p *population) (err error) {
 		if _, err := p.rateIn(n, statAt); err != nil {
 			return err
 		}
-		if mib[n], err = resident(p.pid, "VmRSS"); err != nil {
+		if mib[n], err = resident(p.pid); err != nil {
 			return err
 		}
 	}
@@ -143,7 +143,7 @@ func (f *figures) idleCost(ctx context.Context, p *population) error {
 	if err != nil {
 		return err
 	}
-	mib, err := resident(p.pid, "VmRSS")
+	mib, err := resident(p.pid)
 	if err != nil {
 		return err
 	}

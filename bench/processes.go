@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/procfs"
 )
 
 // runForJSON runs a command that prints a report in fio's format, and adds up its jobs.
@@ -180,16 +181,14 @@ func (d *daemon) mount(ctx context.Context, cache int) error {
 
 // pidOf finds the daemon by the argument that is its mount point.
 func pidOf(dir string) (int, error) {
-	procs, err := filepath.Glob("/proc/[0-9]*/cmdline")
+	all, err := procfs.All()
 	if err != nil {
 		return 0, err
 	}
-	for _, p := range procs {
-		b, err := os.ReadFile(p)
-		if err != nil || !bytes.HasSuffix(b, []byte("\x00"+dir+"\x00")) || !bytes.Contains(b, []byte("\x00mount\x00")) {
-			continue
+	for _, p := range all {
+		if args, _ := p.Args(); len(args) > 2 && args[len(args)-1] == dir && slices.Contains(args[1:], "mount") {
+			return int(p), nil
 		}
-		return strconv.Atoi(filepath.Base(filepath.Dir(p)))
 	}
 	return 0, fmt.Errorf("no process serves %s", dir)
 }
@@ -252,19 +251,24 @@ func (d *daemon) umount() error {
 // remove deletes the volume, which is not mounted.
 func (d *daemon) remove() error { return os.RemoveAll(filepath.Dir(d.meta)) }
 
-// resident is the resident size of a process in MiB: the present or the greatest one.
-func resident(pid int, key string) (float64, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return 0, err
+// resident is the resident size of a process in MiB.
+func resident(pid int) (float64, error) {
+	s, err := memoryOf(pid)
+	return float64(s.Resident) / (1 << 20), err
+}
+
+// peakResident is the greatest resident size that a process has had, in MiB.
+func peakResident(pid int) (float64, error) {
+	s, err := memoryOf(pid)
+	return float64(s.PeakResident) / (1 << 20), err
+}
+
+func memoryOf(pid int) (procfs.Status, error) {
+	s, err := procfs.Process(pid).Status()
+	if err == nil && s.PeakResident == 0 {
+		err = fmt.Errorf("process %d has no memory: it has exited", pid)
 	}
-	for line := range strings.Lines(string(b)) {
-		if v, ok := strings.CutPrefix(line, key+":"); ok {
-			kb, err := strconv.ParseFloat(strings.Fields(v)[0], 64)
-			return kb / 1024, err
-		}
-	}
-	return 0, fmt.Errorf("process %d has no %s", pid, key)
+	return s, err
 }
 
 // waitIdle waits until a daemon that was just started uses no CPU time.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -63,7 +63,7 @@ func blockDeviceName(name string) string {
 
 // mountsOf says where a device is mounted, as this mount namespace shows it.
 func mountsOf(number string) (uses []string) {
-	table, _ := procfs.Mounts(procfs.Self)
+	table, _ := procfs.Current.Mounts()
 	for _, m := range table {
 		// Some file systems, like btrfs, have a number of their own.
 		if m.Dev == number || !strings.HasPrefix(m.Type, "fuse") && strings.HasPrefix(m.Source, "/dev/") && numberOf(m.Source) == number {
@@ -74,9 +74,9 @@ func mountsOf(number string) (uses []string) {
 }
 
 func swapsOf(number string) []string {
-	text, _ := os.ReadFile("/proc/swaps")
-	for line := range strings.Lines(string(text)) {
-		if f := strings.Fields(line); len(f) > 1 && f[1] == "partition" && numberOf(f[0]) == number {
+	swaps, _ := procfs.SwapDevices()
+	for _, path := range swaps {
+		if numberOf(path) == number {
 			return []string{"used as swap"}
 		}
 	}
@@ -86,16 +86,17 @@ func swapsOf(number string) []string {
 // processesWith names other processes that have a device open. Nothing but nodes of devices
 // is looked at: a file may lie on a mount that hangs.
 func processesWith(dev uint64) (uses []string) {
-	fds, _ := filepath.Glob("/proc/[0-9]*/fd/*")
-	seen := map[string]bool{strconv.Itoa(os.Getpid()): true}
-	for _, fd := range fds {
-		pid := strings.Split(fd, "/")[2]
-		if seen[pid] {
+	all, _ := procfs.All()
+	for _, p := range all {
+		if int(p) == os.Getpid() {
 			continue
 		}
-		if to, err := os.Readlink(fd); err == nil && strings.HasPrefix(to, "/dev/") && numberOf(fd) == devNumber(dev) {
-			seen[pid] = true
-			uses = append(uses, fmt.Sprintf("open in process %s (%s)", pid, readLine("/proc/"+pid+"/comm")))
+		open, _ := p.Descriptors()
+		if slices.ContainsFunc(open, func(d procfs.Descriptor) bool {
+			return strings.HasPrefix(d.Target, "/dev/") && numberOf(p.Path(fmt.Sprint("fd/", d.FD))) == devNumber(dev)
+		}) {
+			name, _ := p.Name()
+			uses = append(uses, fmt.Sprintf("open in process %d (%s)", p, name))
 		}
 	}
 	return uses

@@ -3,12 +3,11 @@
 package fuseconn
 
 import (
-	"fmt"
-	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"scoutfs/internal/procfs"
 )
 
 const (
@@ -104,20 +103,13 @@ func callerOf(thread uint32) Caller {
 	if thread == 0 {
 		return kernelCaller
 	}
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
-	field := func(name string) []string {
-		_, v, _ := strings.Cut(string(status), "\n"+name+":")
-		v, _, _ = strings.Cut(v, "\n")
-		return strings.Fields(v)
-	}
-	process, uids := field("Tgid"), field("Uid")
-	if len(process) != 1 || len(uids) != 4 {
-		return goneCaller
-	}
-	name, err := os.ReadFile("/proc/" + process[0] + "/comm")
+	status, err := procfs.Process(thread).Status()
 	if err != nil {
 		return goneCaller
 	}
-	uid, _ := strconv.ParseInt(uids[3], 10, 64) // the one for file systems: a file server acts for its users
-	return Caller{uid, strings.ToValidUTF8(strings.TrimSuffix(string(name), "\n"), "?")}
+	name, err := status.Leader.Name()
+	if err != nil {
+		return goneCaller
+	}
+	return Caller{int64(status.FileUID), strings.ToValidUTF8(name, "?")} // a file server acts for its users
 }

@@ -41,6 +41,6 @@ func topMount(dir string) (procfs.Mount, error) {
 
 // mountsOn returns all mounts on dir, a clean absolute path without symbolic links.
 func mountsOn(dir string) ([]procfs.Mount, error) {
-	table, err := procfs.Mounts(procfs.Self)
+	table, err := procfs.Current.Mounts()
 	return slices.DeleteFunc(table, func(m procfs.Mount) bool { return m.Point != dir }), err
 }

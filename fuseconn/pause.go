@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"os"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/workgate"
 )
 
@@ -289,11 +289,9 @@ func (c *Conn) stopReaders(wake bool) bool {
 		}
 	}
 	c.mu.Unlock()
-	threads, _ := os.ReadDir("/proc/self/task")
-	for _, t := range threads {
-		if tid, err := strconv.Atoi(t.Name()); err == nil {
-			_ = unix.Tgkill(os.Getpid(), tid, unix.SIGURG) // it may have ended
-		}
+	threads, _ := procfs.Current.Threads()
+	for _, tid := range threads {
+		_ = unix.Tgkill(os.Getpid(), int(tid), unix.SIGURG) // it may have exited
 	}
 	return false
 }

@@ -8,10 +8,11 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"strconv"
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/procfs"
 )
 
 // relay is a file system of the type fuseblk that is attached to no directory, so that no mount
@@ -82,17 +83,14 @@ func ownDescriptors(keep int) error {
 	if err := unix.Unshare(unix.CLONE_FILES); err != nil {
 		return fmt.Errorf("unshare: %w", err)
 	}
-	const dir = "/proc/thread-self/fd/"
-	open, err := os.ReadDir(dir)
+	open, err := procfs.ThreadDescriptors()
 	if err != nil {
 		return err
 	}
 	poller := []string{"anon_inode:[eventpoll]", "anon_inode:[eventfd]"}
-	for _, e := range open {
-		fd, _ := strconv.Atoi(e.Name())
-		what, err := os.Readlink(dir + e.Name())
-		if err == nil && fd != keep && fd != unix.Stderr && !slices.Contains(poller, what) {
-			unix.Close(fd)
+	for _, d := range open {
+		if d.FD != keep && d.FD != unix.Stderr && !slices.Contains(poller, d.Target) {
+			unix.Close(d.FD)
 		}
 	}
 	return nil

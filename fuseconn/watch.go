@@ -3,13 +3,11 @@
 package fuseconn
 
 import (
-	"bytes"
 	"encoding/binary"
-	"fmt"
-	"os"
-	"strconv"
 	"sync/atomic"
 	"time"
+
+	"scoutfs/internal/procfs"
 )
 
 const (
@@ -152,28 +150,9 @@ func (c *Conn) inspect() (uniques []uint64) {
 	}
 	c.mu.Unlock()
 	for _, l := range all {
-		if signalled(l.thread) {
+		if procfs.SleepsWithSignal(int32(l.thread)) {
 			uniques = append(uniques, l.unique)
 		}
 	}
 	return uniques
-}
-
-// signalled reports whether a thread sleeps without a look at signals, and has
-// one to deal with.
-func signalled(thread uint32) bool {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", thread))
-	if err != nil {
-		return false
-	}
-	field := func(name string) []byte {
-		_, v, _ := bytes.Cut(b, []byte("\n"+name+":\t"))
-		v, _, _ = bytes.Cut(v, []byte("\n"))
-		return v
-	}
-	mask := func(name string) uint64 {
-		v, _ := strconv.ParseUint(string(field(name)), 16, 64)
-		return v
-	}
-	return bytes.HasPrefix(field("State"), []byte("D")) && (mask("SigPnd")|mask("ShdPnd"))&^(mask("SigBlk")|mask("SigIgn")) != 0
 }

@@ -3,10 +3,6 @@
 package fusefs
 
 import (
-	"os"
-	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -27,7 +23,7 @@ func capable(c *volume.Caller, capability int) bool {
 // capabilitiesOf returns a bit for each capability of the thread that asks.
 func capabilitiesOf(c *volume.Caller) uint64 {
 	head, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3, Pid: c.PID}, [2]unix.CapUserData{}
-	if c.PID == 0 || unix.Capget(&head, &sets[0]) != nil || !sameUserNamespace(procOf(c)) {
+	if c.PID == 0 || unix.Capget(&head, &sets[0]) != nil || !sameUserNamespace(c) {
 		return 0
 	}
 	return uint64(sets[1].Effective)<<32 | uint64(sets[0].Effective)
@@ -46,7 +42,7 @@ func (f *FS) checkOwner(c *volume.Caller, ino format.Ino) error {
 		return nil
 	}
 	a, err := f.vol.Getattr(c, ino)
-	if err != nil || a.UID == c.UID || c.Has(volume.CapFowner) || c.Has(volume.CapChown) || !sameUserNamespace(procOf(c)) || f.idmapped(c) {
+	if err != nil || a.UID == c.UID || c.Has(volume.CapFowner) || c.Has(volume.CapChown) || !sameUserNamespace(c) || f.idmapped(c) {
 		return err
 	}
 	return syscall.EPERM
@@ -55,38 +51,12 @@ func (f *FS) checkOwner(c *volume.Caller, ino format.Ino) error {
 // member reports whether the thread that asks has a group.
 func member(c *volume.Caller, gid uint32) bool {
 	identify(c)
-	return c.GID == gid || slices.Contains(strings.Fields(status(c, "Groups")), strconv.FormatUint(uint64(gid), 10))
+	return c.GID == gid || c.PID != 0 && sameUserNamespace(c) && procfs.HasGroup(c.PID, gid)
 }
 
-// status is a line of the status of the thread that asks, or empty if it is of another user
-// namespace.
-func status(c *volume.Caller, name string) string {
-	if c.PID == 0 || !sameUserNamespace(procOf(c)) {
-		return ""
-	}
-	return procStatus(c, name)
-}
+var ownUserNamespace = sync.OnceValue(func() string { return procfs.Current.Namespace("user") })
 
-// procStatus is a line of the status of the thread that asks, or empty.
-func procStatus(c *volume.Caller, name string) string {
-	b, err := procfs.ReadFile(procOf(c) + "/status")
-	if err != nil {
-		return ""
-	}
-	_, rest, _ := strings.Cut(string(b), "\n"+name+":")
-	line, _, _ := strings.Cut(rest, "\n")
-	return strings.TrimSpace(line)
-}
-
-func procOf(c *volume.Caller) string { return procfs.Dir(c.PID) }
-
-var ownUserNamespace = sync.OnceValues(func() (string, error) { return os.Readlink("/proc/self/ns/user") })
-
-func sameUserNamespace(dir string) bool {
-	ours, err := ownUserNamespace()
-	if err != nil {
-		return false
-	}
-	theirs, err := os.Readlink(dir + "/ns/user")
-	return err == nil && ours == theirs
+func sameUserNamespace(c *volume.Caller) bool {
+	ours := ownUserNamespace()
+	return ours != "" && procfs.Process(c.PID).Namespace("user") == ours
 }

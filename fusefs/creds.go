@@ -4,8 +4,6 @@ package fusefs
 
 import (
 	"slices"
-	"strconv"
-	"strings"
 
 	"scoutfs/internal/procfs"
 	"scoutfs/volume"
@@ -28,20 +26,11 @@ func identify(c *volume.Caller) {
 		c.UID, c.GID = uid, gid
 		return
 	}
-	c.UID, c.GID = fsID(c, "Uid"), fsID(c, "Gid")
-}
-
-// fsID reads the id by which a caller uses files: the last of the four in its status.
-func fsID(c *volume.Caller, name string) uint32 {
-	ids := strings.Fields(procStatus(c, name))
-	if len(ids) != 4 {
-		return unknownID
+	if uid, gid, err := procfs.FileIDs(c.PID); err == nil {
+		c.UID, c.GID = uid, gid
+		return
 	}
-	id, err := strconv.ParseUint(ids[3], 10, 32)
-	if err != nil {
-		return unknownID
-	}
-	return uint32(id)
+	c.GID = unknownID
 }
 
 // idmapped reports whether the caller sees an idmapped mount of this file system. Its

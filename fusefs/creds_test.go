@@ -6,6 +6,7 @@ import (
 	"os"
 	"testing"
 
+	"scoutfs/internal/procfs"
 	"scoutfs/volume"
 )
 
@@ -19,7 +20,7 @@ func TestIdentify(t *testing.T) {
 	if identify(&c); c.UID != us || c.GID != uint32(os.Getegid()) {
 		t.Errorf("this process has %d:%d", c.UID, c.GID)
 	}
-	if uid := fsID(&c, "Uid"); uid != us { // for kernels that cannot be asked otherwise
+	if uid, _, _ := procfs.FileIDs(c.PID); uid != us { // for kernels that cannot be asked otherwise
 		t.Errorf("/proc says %d", uid)
 	}
 	unseen := volume.Caller{UID: unknownID, GID: unknownID}

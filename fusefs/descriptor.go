@@ -35,7 +35,7 @@ func descriptorOf(c *volume.Caller, nr uint64) (d descriptor, err error) {
 
 // mountsOf returns what is mounted where the caller can see it, nil if the caller cannot be inspected.
 func mountsOf(c *volume.Caller) []procfs.Mount {
-	table, _ := procfs.Mounts(procOf(c))
+	table, _ := procfs.Process(c.PID).Mounts()
 	return table
 }
 

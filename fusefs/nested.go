@@ -60,7 +60,7 @@ func (f *FS) awaitHolder(wake *os.File) (why string, err error) {
 	}
 	defer unix.Close(table)
 	for {
-		mounts, err := procfs.Mounts(procfs.Self)
+		mounts, err := procfs.Current.Mounts()
 		if err != nil {
 			return "", err
 		}

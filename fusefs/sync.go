@@ -5,9 +5,6 @@ package fusefs
 import (
 	"encoding/binary"
 	"maps"
-	"os"
-	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -15,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/procfs"
 )
 
 const (
@@ -52,8 +50,8 @@ func (f *FS) syncAll(cancel <-chan struct{}, h *fuse.InHeader) fuse.Status {
 
 // callsSync reports whether a thread is known to wait in sync(2).
 func callsSync(thread uint32) bool {
-	b, _ := os.ReadFile("/proc/" + strconv.Itoa(int(thread)) + "/syscall")
-	return strings.HasPrefix(string(b), strconv.Itoa(unix.SYS_SYNC)+" ")
+	call, err := procfs.CurrentCall(int32(thread))
+	return err == nil && call.Nr == unix.SYS_SYNC
 }
 
 // mappable has the handles that are open for reading and writing. Only these allow a mapping that

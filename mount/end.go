@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/timescale"
 )
 
@@ -194,7 +195,7 @@ func (r *Releaser) Release() {
 
 // find returns the entries of killed daemons that still have a mount.
 func (r *Releaser) find() (stuck []Entry) {
-	boot, err := bootID()
+	boot, err := procfs.BootID()
 	if err != nil {
 		return nil
 	}

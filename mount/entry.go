@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/procfs"
 )
 
 // Entry describes a mount in the [Registry].
@@ -113,11 +114,11 @@ func (e *Entry) localize() bool {
 
 // living returns the state of the process that still holds the entry's lock.
 func (e *Entry) living() Verdict {
-	st, err := processStat(e.PID)
+	st, err := procfs.Process(e.PID).State()
 	switch {
-	case err != nil || st.start != e.StartTime || st.killed || st.ended:
+	case err != nil || st.Start != e.StartTime || st.Killed || st.Exited:
 		return Dying
-	case st.state == 'T':
+	case st.Stopped:
 		return Suspended
 	}
 	return Alive
@@ -125,8 +126,8 @@ func (e *Entry) living() Verdict {
 
 // stuck reports whether the process was killed and has not ended.
 func (e *Entry) stuck() bool {
-	st, err := processStat(e.PID)
-	return err == nil && st.start == e.StartTime && st.killed
+	st, err := procfs.Process(e.PID).State()
+	return err == nil && st.Start == e.StartTime && st.Killed
 }
 
 // signal sends a signal to the entry's process, but not to a later process with the same number.
@@ -145,7 +146,7 @@ func (e *Entry) signal(sig unix.Signal) error {
 	default:
 		return fmt.Errorf("mount: signal process %d: %w", e.PID, err)
 	}
-	if st, err := processStat(e.PID); err != nil || st.start != e.StartTime {
+	if st, err := procfs.Process(e.PID).State(); err != nil || st.Start != e.StartTime {
 		return fmt.Errorf("mount: signal process %d: %w", e.PID, unix.ESRCH)
 	}
 	if err := send(); err != nil {

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"scoutfs/format"
+	"scoutfs/internal/procfs"
 )
 
 // DefaultRegistryDir is where mounts of this host are registered.
@@ -46,17 +47,11 @@ func OpenRegistry(dir string, fsid uint64) (*Registry, error) {
 }
 
 func registryAt(dir string) (*Registry, error) {
-	boot, err := bootID()
+	boot, err := procfs.BootID()
 	if err != nil {
 		return nil, fmt.Errorf("mount: registry: %w", err)
 	}
 	return &Registry{dir: dir, host: hostID(), boot: boot}, nil
-}
-
-// bootID identifies a boot of a host.
-func bootID() (string, error) {
-	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(b)), err
 }
 
 func hex16(v uint64) string { return fmt.Sprintf("%016x", v) }

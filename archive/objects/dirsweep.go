@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/procfs"
 )
 
 func (d *directory) sweepIfDue(root *os.Root) {
@@ -59,6 +61,6 @@ func sweep(root *os.Root, now time.Time) {
 
 // bootID tells one boot of one host from all others, in containers too.
 func bootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(id))
+	id, _ := procfs.BootID()
+	return id
 }

@@ -11,7 +11,6 @@
 package client
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,6 +24,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/ioctl"
+	"scoutfs/internal/procfs"
 )
 
 // Mount is the open root directory of a mount. Many goroutines may use it at once.
@@ -91,9 +91,9 @@ func (m *Mount) Fsid() uint64 { return m.fsid }
 // namespaces share it, as they share the programs that wait.
 func (m *Mount) MountID() string { return fmt.Sprintf("%s %d", bootID(), m.dev) }
 
-var bootID = sync.OnceValue(func() []byte {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // all calls need /proc
-	return bytes.TrimSpace(id)
+var bootID = sync.OnceValue(func() string {
+	id, _ := procfs.BootID() // all calls need /proc
+	return id
 })
 
 // AttrMask has the bits of SET_ATTR_X that the volume's format version knows.

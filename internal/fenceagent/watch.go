@@ -3,10 +3,8 @@
 package fenceagent
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -14,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/procfs"
 )
 
 // interpreter matches the names of programs whose arguments name scripts.
@@ -114,21 +114,21 @@ func trace(agent int, exited chan<- result) {
 
 // process looks at a program that is about to start: its arguments, its file and its script.
 func (s *scan) process(pid int) (where string) {
-	dir := fmt.Sprintf("/proc/%d/", pid)
-	line, _ := os.ReadFile(dir + "cmdline")
-	exe, _ := os.Readlink(dir + "exe")
-	args := strings.Split(string(line), "\x00")[1:]
-	if looks(withoutComments(bytes.ReplaceAll(line, []byte{0}, []byte{'\n'}))) {
+	p := procfs.Process(pid)
+	line, _ := p.Args()
+	exe, _ := p.Executable()
+	args := line[min(1, len(line)):]
+	if looks(withoutComments([]byte(strings.Join(line, "\n") + "\n"))) {
 		return "the arguments of " + exe
 	}
-	files := []string{dir + "exe"}
+	files := []string{p.Path("exe")}
 	if name := filepath.Base(exe); interpreter.MatchString(name) || name == "ssh" {
-		files = append(files, dir+"fd/0")
+		files = append(files, p.Path("fd/0"))
 	}
 	for _, arg := range args {
 		if arg != "" && arg[0] != '-' && interpreter.MatchString(filepath.Base(exe)) {
 			if !filepath.IsAbs(arg) {
-				arg = dir + "cwd/" + arg
+				arg = p.Path("cwd/" + arg)
 			}
 			files = append(files, arg)
 			break // later arguments are those of the script

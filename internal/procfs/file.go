@@ -26,7 +26,7 @@ func OpenFile(tid int32, fd uint64) (f File, err error) {
 	if tid == 0 || fd > 1<<31-1 {
 		return f, syscall.EBADF
 	}
-	b, err := ReadFile(Dir(tid) + "/fdinfo/" + strconv.FormatUint(fd, 10))
+	b, err := readFile(threadDir(tid) + "/fdinfo/" + strconv.FormatUint(fd, 10))
 	if errors.Is(err, fs.ErrNotExist) {
 		return f, syscall.EBADF
 	}
@@ -51,7 +51,7 @@ func OpenFile(tid int32, fd uint64) (f File, err error) {
 	}
 	if f.Ino == 0 { // before Linux 5.14
 		var st unix.Stat_t
-		if err := unix.Stat(Dir(tid)+"/fd/"+strconv.FormatUint(fd, 10), &st); err != nil {
+		if err := unix.Stat(threadDir(tid)+"/fd/"+strconv.FormatUint(fd, 10), &st); err != nil {
 			return f, syscall.EBADF
 		}
 		f.Ino = st.Ino

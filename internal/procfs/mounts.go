@@ -3,9 +3,12 @@
 package procfs
 
 import (
+	"bufio"
+	"bytes"
 	"os"
-	"strings"
+	"strconv"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -19,7 +22,7 @@ type Mount struct {
 	Point        string
 	Options      string // of the mount, separated by commas
 	Type, Source string
-	SuperOptions string // of the file system
+	SuperOptions string // of the file system, up to the first space
 }
 
 // Mounts returns the mount table of the process or thread with the directory dir, such as [Self]. It does
@@ -29,27 +32,24 @@ func Mounts(dir string) (table []Mount, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for line := range strings.SplitSeq(string(b), "\n") {
-		// 36 35 98:0 /root /point rw,noatime master:1 - ext3 /dev/root rw,errors=continue
-		// The source may be empty, and paths may contain white space that the kernel does not escape.
-		mount, super, _ := strings.Cut(line, " - ")
-		m, s := strings.Split(mount, " "), strings.SplitN(super, " ", 3)
-		if len(m) >= 6 && len(s) == 3 {
-			table = append(table, Mount{ID: m[0], Parent: m[1], Dev: m[2], Point: unescape(m[4]), Options: m[5],
-				Type: unescape(s[0]), Source: unescape(s[1]), SuperOptions: s[2]})
+	// The library gives up at a line that it cannot parse, so it gets one line at a time: another
+	// file system's odd options must not hide our mounts.
+	r := bufio.NewReader(nil)
+	for line := range bytes.Lines(b) {
+		r.Reset(bytes.NewReader(line))
+		parsed, _ := mountinfo.GetMountsFromReader(r, nil)
+		for _, m := range parsed {
+			table = append(table, Mount{
+				ID: strconv.Itoa(m.ID), Parent: strconv.Itoa(m.Parent), Dev: devName(m.Major, m.Minor),
+				Point: m.Mountpoint, Options: m.Options, Type: m.FSType, Source: m.Source, SuperOptions: m.VFSOptions,
+			})
 		}
 	}
 	return table, nil
 }
 
-var escapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`, `\043`, "#")
-
-func unescape(s string) string {
-	if !strings.Contains(s, `\`) {
-		return s // Replace allocates
-	}
-	return escapes.Replace(s)
-}
+// Mounts returns the mount table that the process sees.
+func (p Process) Mounts() ([]Mount, error) { return Mounts(p.Path(".")) }
 
 // OpenMountTable opens the mount table of this process for poll(2), which reports each change with POLLPRI once for an open file.
 // [os.Open] would add the file to the poller of Go's runtime, which then takes about half of the reports.

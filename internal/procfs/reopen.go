@@ -3,7 +3,6 @@
 package procfs
 
 import (
-	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -20,7 +19,7 @@ func ReopenFile(tid int32, dev string, ino uint64) (fd int, ok bool) {
 	if tid == 0 {
 		return -1, false
 	}
-	dir := Dir(tid) + "/fd/"
+	dir := threadDir(tid) + "/fd/"
 	if call, err := CurrentCall(tid); err == nil {
 		if fd, ok := reopen(dir+strconv.FormatUint(call.Args[0], 10), dev, ino); ok {
 			return fd, true
@@ -50,7 +49,7 @@ func reopen(link, dev string, ino uint64) (fd int, ok bool) {
 	if err != nil {
 		return -1, false
 	}
-	if st, err := cachedStat(fd); err != nil || st.Ino != ino || fmt.Sprintf("%d:%d", st.Dev_major, st.Dev_minor) != dev {
+	if st, err := cachedStat(fd); err != nil || st.Ino != ino || devName(st.Dev_major, st.Dev_minor) != dev {
 		unix.Close(fd)
 		return -1, false
 	}
@@ -60,7 +59,7 @@ func reopen(link, dev string, ino uint64) (fd int, ok bool) {
 // hasIno reports whether the descriptor of a link has the inode number. It is true before
 // Linux 5.14, which does not tell.
 func hasIno(link string, ino uint64) bool {
-	b, err := ReadFile(strings.Replace(link, "/fd/", "/fdinfo/", 1))
+	b, err := readFile(strings.Replace(link, "/fd/", "/fdinfo/", 1))
 	_, rest, tells := strings.Cut(string(b), "\nino:\t")
 	return err == nil && (!tells || strings.HasPrefix(rest, strconv.FormatUint(ino, 10)+"\n"))
 }

@@ -1,13 +1,15 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package procfs reads threads, open files and mounts from /proc. A thread is named by its id in the pid
-// namespace of this process.
+// Package procfs is the one reader of processes, threads, open files and mounts in /proc. A thread
+// is named by its id in the pid namespace of this process.
+//
+// The methods of [Process] use libraries. The functions that take a thread serve FUSE requests,
+// and are written by hand: doc/dependencies.md says why.
 package procfs
 
 import (
 	"bytes"
 	"errors"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -15,23 +17,33 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Dir returns the directory of a single thread. Files of /proc/ID itself cover all threads of a process, and reading them
+// threadDir returns the directory of a single thread. Files of /proc/ID itself cover all threads of a process, and reading them
 // takes longer the more there are.
-func Dir(tid int32) string {
+func threadDir(tid int32) string {
 	id := strconv.Itoa(int(tid))
 	return "/proc/" + id + "/task/" + id
 }
 
-// ReadFile reads a file of at most 4 KiB in one piece.
-func ReadFile(path string) ([]byte, error) {
-	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+func readFile(path string) ([]byte, error) { return readFileAt(unix.AT_FDCWD, path) }
+
+// readFileAt reads a file that the kernel formats in one piece, so that a short read is its end.
+// Nearly all such files take one read. A status with many groups takes several.
+func readFileAt(dir int, path string) (text []byte, err error) {
+	fd, err := unix.Openat(dir, path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer unix.Close(fd)
 	var b [4096]byte
-	n, err := unix.Read(fd, b[:])
-	return slices.Clone(b[:max(n, 0)]), err
+	for {
+		n, err := unix.Read(fd, b[:])
+		if err != nil {
+			return nil, err
+		}
+		if text = append(text, b[:n]...); n < len(b) {
+			return text, nil
+		}
+	}
 }
 
 // IsRunnable reports whether a thread has a CPU or waits for one.
@@ -41,7 +53,7 @@ func IsRunnable(tid int32) bool {
 }
 
 func readRunnable(tid int32) (bool, error) {
-	b, err := ReadFile(Dir(tid) + "/stat")
+	b, err := readFile(threadDir(tid) + "/stat")
 	if err != nil {
 		return false, err
 	}
@@ -52,7 +64,7 @@ func readRunnable(tid int32) (bool, error) {
 // WaitChannel returns the function of the kernel in which a thread sleeps, "0" if it does not sleep or the kernel
 // hides it.
 func WaitChannel(tid int32) (string, error) {
-	b, err := ReadFile(Dir(tid) + "/wchan")
+	b, err := readFile(threadDir(tid) + "/wchan")
 	return string(b), err
 }
 
@@ -65,7 +77,7 @@ func RunStats(tid int32) (stats string, ok bool) {
 	if runnable, err := readRunnable(tid); err != nil || !runnable {
 		return "", true
 	}
-	b, err := ReadFile(Dir(tid) + "/schedstat")
+	b, err := readFile(threadDir(tid) + "/schedstat")
 	return string(b), err == nil
 }
 
@@ -77,7 +89,7 @@ type SystemCall struct {
 
 // CurrentCall returns the system call in which a thread sleeps. It fails for a kernel thread and for a thread that runs.
 func CurrentCall(tid int32) (s SystemCall, err error) {
-	b, err := ReadFile(Dir(tid) + "/syscall")
+	b, err := readFile(threadDir(tid) + "/syscall")
 	if err != nil {
 		return s, err
 	}

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/objects"
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/ratelog"
 )
 
@@ -64,15 +65,14 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 		progress = func(int64) {}
 	}
 	host, _ := os.Hostname()
-	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	namespace, _ := os.Readlink("/proc/self/ns/pid")
+	boot, _ := procfs.BootID()
 	self := Process{
-		Host: host, PID: os.Getpid(), Space: strings.TrimSpace(string(boot)) + " " + namespace,
+		Host: host, PID: os.Getpid(), Space: boot + " " + procfs.Current.Namespace("pid"),
 		Exists: func(pid int) bool { return unix.Kill(pid, 0) != unix.ESRCH },
 	}
 	uptime := func() Uptime {
 		var ts unix.Timespec
-		if unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts) != nil || len(boot) == 0 {
+		if unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts) != nil || boot == "" {
 			return Uptime{}
 		}
 		return Uptime{self.Space, time.Duration(ts.Nano())}
