@@ -18,16 +18,15 @@ package fuseconn
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/procfs"
 )
 
@@ -138,30 +137,32 @@ type Conn struct {
 // request is answered before [Conn.Serve] is called. Errors name dir and what
 // to do; they match the errno of the failure. A dead FUSE mount on dir is replaced.
 func Mount(dir string, o Options) (*Conn, error) {
-	flags, err := flagsOf(o.Flags)
+	flags, err := mountpoint.FlagBits(o.Flags)
 	if err != nil {
 		return nil, fmt.Errorf("mount %s: %w", dir, err)
 	}
-	spec := mountSpec{source: cmp.Or(o.Source, "scoutfs"), subtype: cmp.Or(o.Subtype, "scoutfs"), flags: flags,
-		options: append(append(ownerOptions(), fmt.Sprint("max_read=", MaxWrite)), o.FuseOptions...)}
-	if o.Sync == BlockSync { // the loop device gives the mount its number
-		spec.loop, o.Minor = volumeLoops+o.Minor, 0
-		spec.options = append(spec.options, "blksize=4096")
+	spec := mountpoint.Spec{
+		Source: cmp.Or(o.Source, "scoutfs"), Subtype: cmp.Or(o.Subtype, "scoutfs"), Flags: flags,
+		Options: append(append(mountpoint.OwnerOptions(), fmt.Sprint("max_read=", MaxWrite)), o.FuseOptions...),
 	}
-	replaces := spec.replaceDead(dir)
-	var numbers heldNumbers
-	defer numbers.release()
+	if o.Sync == BlockSync { // the loop device gives the mount its number
+		spec.Loop, o.Minor = mountpoint.VolumeLoops+o.Minor, 0
+		spec.Options = append(spec.Options, "blksize=4096")
+	}
+	replaces := spec.ReplaceDead(dir)
+	var numbers mountpoint.HeldNumbers
+	defer numbers.Release()
 	if o.Minor != 0 {
-		if err := numbers.hold(o.Minor); err != nil && o.Log != nil {
+		if err := numbers.Hold(o.Minor); err != nil && o.Log != nil {
 			o.Log.Debug("fuse: the mount gets any device number", "dir", dir, "err", err)
 		}
 	}
-	attach := spec.replace
+	attach := spec.Replace
 	if !replaces {
 		if err := CheckMountPoint(dir); err != nil {
 			return nil, err
 		}
-		attach = spec.mount
+		attach = spec.Mount
 	}
 	real, err := procfs.RealPath(dir)
 	if err != nil {
@@ -183,84 +184,18 @@ func Mount(dir string, o Options) (*Conn, error) {
 		c.offer = makeOffer(ringParameter)
 	}
 	c.syncs.prepare(o.Sync)
-	numbers.holdFreed()
+	numbers.HoldFreed()
 	if err := attach(dir, fd); err != nil {
 		c.syncs.close()
 		c.offer.withdraw()
 		unix.Close(fd)
-		return nil, fmt.Errorf("mount %s: %w", dir, explain(err, o.FuseOptions))
+		return nil, fmt.Errorf("mount %s: %w", dir, mountpoint.Explain(err, o.FuseOptions))
 	}
 	c.dev = MountDev(real)
 	if c.id, err = MountID(dir); err != nil {
 		c.log.Warn("fuse: if this process is killed, other daemons may be unable to end its mount: use scoutfs umount -f then", "dir", dir, "err", err)
 	}
 	return c, nil
-}
-
-// probeTime is how long a FUSE file system on a mount point may take to answer.
-const probeTime = 5 * time.Second
-
-// CheckMountPoint says why dir can't be mounted on. A dead FUSE mount of an
-// earlier daemon on dir, which answers ENOTCONN, is unmounted. It blocks for
-// some seconds if something is mounted there that does not answer.
-func CheckMountPoint(dir string) error {
-	for range 8 { // dead mounts can be stacked
-		dead, err := UsableMountPoint(dir)
-		if !dead {
-			return err
-		}
-		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
-			return fmt.Errorf("mount point %s holds a dead FUSE mount that can't be unmounted: %w (try umount -l %s)", dir, err, dir)
-		}
-	}
-	return fmt.Errorf("mount point %s holds too many dead FUSE mounts: %w (try umount -l %[1]s)", dir, unix.EBUSY)
-}
-
-// UsableMountPoint is [CheckMountPoint] without a change: dead reports that a dead FUSE mount is
-// on dir. It keeps programs from writing to the directory below until another one takes its place.
-func UsableMountPoint(dir string) (dead bool, err error) {
-	if err := probe(dir, probeTime); isDead(err) {
-		return true, nil
-	} else if err != nil {
-		return false, fmt.Errorf("mount point %s: %w", dir, err)
-	}
-	if IsMounted(dir) {
-		return false, fmt.Errorf("mount point %s is already a mount point: %w", dir, unix.EBUSY)
-	}
-	return false, nil
-}
-
-// IsDead reports that the daemon of what is mounted on dir has ended. One that is
-// stopped does not respond; the check takes a second at most.
-func IsDead(dir string) bool { return isDead(probe(dir, time.Second)) }
-
-func isDead(err error) bool {
-	return errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.ECONNABORTED)
-}
-
-// probe asks what is mounted on dir, which for FUSE is a question to its
-// daemon: attributes may be cached and prove nothing.
-func probe(dir string, limit time.Duration) error {
-	answer := make(chan error, 1)
-	go func() {
-		var fs unix.Statfs_t
-		if err := unix.Statfs(dir, &fs); err != nil {
-			answer <- err
-			return
-		}
-		var st unix.Stat_t
-		err := unix.Stat(dir, &st)
-		if err == nil && st.Mode&unix.S_IFMT != unix.S_IFDIR {
-			err = unix.ENOTDIR
-		}
-		answer <- err
-	}()
-	select {
-	case err := <-answer:
-		return err
-	case <-time.After(limit):
-		return fmt.Errorf("what is mounted there does not answer: %w", unix.EBUSY)
-	}
 }
 
 // Serve answers requests through h until the file system is unmounted, and
@@ -325,8 +260,8 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 	n, _ = h.HandleRequest(in, b.outs[:])
 	c.syncs.negotiate(in[0], b.out.b)
 	c.keepInit(in[0], b.out.b)
-	limits, err := openTimeLimits()
-	defer func() { restoreTimeLimits(limits) }()
+	limits, err := mountpoint.OpenTimeLimits()
+	defer func() { mountpoint.RestoreTimeLimits(limits) }()
 	if err != nil {
 		c.log.Warn("fuse: the kernel ends this mount when a request waits long: set fs.fuse.default_request_timeout and max_request_timeout to 0, and mount again", "dir", c.dir, "because", err)
 	}
@@ -344,9 +279,9 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 		}
 	}
 	for _, l := range limits {
-		c.log.Info("fuse: a time limit of this host does not apply to the mount, whose requests may wait for hours", "dir", c.dir, "limit", l.file.Name())
+		c.log.Info("fuse: a time limit of this host does not apply to the mount, whose requests may wait for hours", "dir", c.dir, "limit", l.Path())
 	}
-	liftTimeLimits(limits)
+	mountpoint.LiftTimeLimits(limits)
 	if done = c.write(c.fd, b, n); done && u != nil {
 		u.close()
 	}
@@ -388,7 +323,7 @@ func (c *Conn) Unmount(force, lazy bool) error { return Unmount(c.dir, force, la
 // directory, which is EBUSY. It tries once. EINVAL says that nothing is mounted there.
 func (c *Conn) TryUnmount() error {
 	if IsMounted(c.real) && !c.isOnTop() {
-		return fmt.Errorf("unmount %s: %w: %w", c.dir, errOtherMount, unix.EBUSY)
+		return fmt.Errorf("unmount %s: %w: %w", c.dir, mountpoint.ErrOtherMount, unix.EBUSY)
 	}
 	if err := unix.Unmount(c.dir, unix.UMOUNT_NOFOLLOW); err != nil {
 		return fmt.Errorf("unmount %s: %w", c.dir, err)
@@ -412,9 +347,9 @@ func (c *Conn) Abort() error {
 	fd, err := unix.Open(c.real, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err == nil {
 		defer unix.Close(fd)
-		err = errOtherMount
+		err = mountpoint.ErrOtherMount
 		if c.isOnTop() {
-			err = abortOpen(fd)
+			err = mountpoint.AbortOpen(fd)
 		}
 	}
 	if err != nil {
@@ -432,26 +367,3 @@ func (c *Conn) MountID() uint64 { return c.id }
 
 // Dev is the number, MAJOR:MINOR, of the device that stat shows for the files of the mount.
 func (c *Conn) Dev() string { return c.dev }
-
-// Unmount unmounts whatever is mounted on dir.
-func Unmount(dir string, force, lazy bool) error {
-	flags := 0
-	if force {
-		flags |= unix.MNT_FORCE
-	}
-	if lazy {
-		flags |= unix.MNT_DETACH
-	}
-	for range 50 {
-		err := unix.Unmount(dir, flags)
-		if err == nil {
-			return nil
-		}
-		// The kernel itself may still hold a file for a moment.
-		if !errors.Is(err, unix.EBUSY) || force || lazy {
-			return fmt.Errorf("unmount %s: %w", dir, err)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-	return fmt.Errorf("unmount %s: %w (a file on it is open, or a process has its working directory there)", dir, unix.EBUSY)
-}

@@ -2,8 +2,6 @@
 
 package fuseconn
 
-import "time"
-
 // SetMaxThreads changes how many workers may have a thread of their own.
 func SetMaxThreads(n int32) (old int32) {
 	old, maxThreads = maxThreads, n
@@ -27,10 +25,6 @@ func (c *Conn) ForgetMountID() { c.id = 0 }
 
 // SendToken sends a token over io_uring, as the transport does whenever a queue grows.
 func (c *Conn) SendToken() error { return c.uring.anchor.send(wakeToken) }
-
-// WaitForHostLocks makes mounts wait for the locks that all mounts of a host share, where they
-// would otherwise soon go on without io_uring or without their device number.
-func WaitForHostLocks() { lockTries, numberLockWait = 6000, time.Minute }
 
 // CheckCPUs returns an error if this process may not run on all CPUs, as io_uring requires.
 func CheckCPUs() error { return new(uring).findCPUs() }

@@ -11,11 +11,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/fuseconn"
+	"scoutfs/internal/mountpoint"
 )
 
 func TestMain(m *testing.M) {
-	fuseconn.WaitForHostLocks()
+	mountpoint.WaitForHostLocks()
 	slog.SetLogLoggerLevel(slog.LevelWarn)
 	var err error
 	if dir := os.Getenv(serverEnv); dir != "" {

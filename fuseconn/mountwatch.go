@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/procfs"
 )
 
@@ -65,10 +66,10 @@ func (c *Conn) watchFlags() (stop func()) {
 
 // tellFlags leaves the options as they are if something else is mounted on the directory.
 func (c *Conn) tellFlags() {
-	if m, err := topMount(c.real); err != nil || m.Dev != c.dev {
+	if m, err := mountpoint.Top(c.real); err != nil || m.Dev != c.dev {
 		return
 	}
-	if flags, err := flagsOf(CurrentFlags(c.real)); err == nil {
+	if flags, err := mountpoint.FlagBits(CurrentFlags(c.real)); err == nil {
 		c.onFlags(flags)
 	}
 }

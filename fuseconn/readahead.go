@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"scoutfs/internal/mountpoint"
 )
 
 // setReadAhead lets the kernel read ahead by whole requests; FUSE's default of 128 KiB makes eight
@@ -13,7 +15,7 @@ import (
 // asked anything, so this may run before requests are served, but not before INIT, whose reply sets
 // the default.
 func (c *Conn) setReadAhead() {
-	m, err := topMount(c.real)
+	m, err := mountpoint.Top(c.real)
 	if c.syncs.mode == BlockSync {
 		m.Dev += "-fuseblk"
 	}

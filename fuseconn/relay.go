@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/procfs"
 )
 
@@ -45,7 +45,7 @@ func startRelay() (*relay, error) {
 		ready:  make(chan error, 1), answered: make(chan struct{}), ended: make(chan struct{}),
 	}
 	separate := make(chan error)
-	goOnOwnThread(func() {
+	mountpoint.GoOnOwnThread(func() {
 		defer close(r.ended)
 		err := ownDescriptors(fds[1])
 		if separate <- err; err == nil {
@@ -59,22 +59,6 @@ func startRelay() (*relay, error) {
 		return nil, err
 	}
 	return r, nil
-}
-
-// goOnOwnThread runs fn on a thread that exits afterwards, so fn may change the thread's state.
-func goOnOwnThread(fn func()) {
-	go func() {
-		runtime.LockOSThread()
-		if unix.Gettid() != os.Getpid() {
-			fn()
-			return
-		}
-		// The first thread never exits, and /proc/self shows its state.
-		started := make(chan struct{})
-		goOnOwnThread(func() { close(started); fn() })
-		<-started
-		runtime.UnlockOSThread()
-	}()
 }
 
 // ownDescriptors gives the calling thread a table of descriptors of its own. That has only keep,
@@ -104,8 +88,10 @@ func (r *relay) run(socket int) {
 		r.ready <- fmt.Errorf("open /dev/fuse: %w", err)
 		return
 	}
-	spec := mountSpec{source: "/scoutfs-sync", subtype: "scoutfs-sync", options: ownerOptions(), loop: relayLoops}
-	mnt, err := spec.detachedOnLoop(device)
+	spec := mountpoint.Spec{
+		Source: "/scoutfs-sync", Subtype: "scoutfs-sync", Options: mountpoint.OwnerOptions(), Loop: mountpoint.RelayLoops,
+	}
+	mnt, err := spec.DetachedOnLoop(device)
 	if r.ready <- err; err != nil {
 		unix.Close(device)
 		return

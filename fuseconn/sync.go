@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/mountpoint"
 )
 
 // SyncMode says which system calls a mount wants to get as the request SYNCFS. A kernel that offers
@@ -140,9 +142,9 @@ func (r *relay) init() error {
 	if _, err := r.socket.Read(in); err != nil {
 		return fmt.Errorf("read INIT: %w", err)
 	}
-	limits, _ := openTimeLimits() // the mount's own INIT has warned of an error
-	defer restoreTimeLimits(limits)
-	liftTimeLimits(limits)
+	limits, _ := mountpoint.OpenTimeLimits() // the mount's own INIT has warned of an error
+	defer mountpoint.RestoreTimeLimits(limits)
+	mountpoint.LiftTimeLimits(limits)
 	version := make([]byte, 64) // a fuse_init_out that asks for nothing
 	binary.LittleEndian.PutUint32(version, 7)
 	binary.LittleEndian.PutUint32(version[4:], blockSyncsMinor)

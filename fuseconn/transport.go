@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/mountpoint"
 	"scoutfs/iouring"
 )
 
@@ -64,7 +65,7 @@ func makeOffer(parameter string) (o offer) {
 		return o
 	}
 	value := make([]byte, 1)
-	if err = lockFile(f); err == nil {
+	if err = mountpoint.LockFile(f); err == nil {
 		_, err = f.ReadAt(value, 0)
 	}
 	o.contested = err == unix.EWOULDBLOCK

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/fuseconn"
+	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/procfs"
 )
 
@@ -28,7 +28,7 @@ type Entry struct {
 	// process that opened the same inodes: another node of the same device has locks of its own.
 	Inodes  []string
 	Dir     string // where it is mounted; empty until then
-	MountID uint64 // of the mount on Dir, see [fuseconn.MountID]; 0 if not known
+	MountID uint64 // of the mount on Dir, see [mountpoint.ID]; 0 if not known
 }
 
 // text is the entry's file: a line for each field, a word and the value. Readers
@@ -161,5 +161,5 @@ func (e *Entry) cut() error {
 	if e.MountID == 0 {
 		return errors.New("mount: the registry does not say where it is mounted")
 	}
-	return fuseconn.Abort(e.Dir, e.MountID)
+	return mountpoint.Abort(e.Dir, e.MountID)
 }

@@ -7,13 +7,13 @@ import (
 	"os"
 	"strings"
 
-	"scoutfs/fuseconn"
+	"scoutfs/internal/mountpoint"
 )
 
 // hint returns the known option that is most similar to an unknown one, or "".
 func hint(name string) string {
 	known := []string{"acl", "noacl", "durable", "locks", "metadev_path", "metrics_addr", "pagecache", "nopagecache"}
-	known = append(known, fuseconn.MountFlags()...)
+	known = append(known, mountpoint.FlagNames()...)
 	for i := range numberOptions {
 		known = append(known, numberOptions[i].name)
 	}

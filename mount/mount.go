@@ -218,7 +218,7 @@ func (m *Mount) register() error {
 }
 
 // MountedOn records in the registry which FUSE mount serves this one, so that another process can
-// end its connection if this process is killed and cannot exit. id is that of [fuseconn.MountID].
+// end its connection if this process is killed and cannot exit. id is that of [scoutfs/fuseconn.MountID].
 func (m *Mount) MountedOn(dir string, id uint64) error {
 	e := m.entry
 	e.Dir, e.MountID = dir, id

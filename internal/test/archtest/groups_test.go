@@ -25,6 +25,7 @@ var utilities = []string{
 	"internal/ratelog",
 	"internal/synctestlock",
 	"internal/procfs",
+	"internal/mountpoint",
 	"internal/latency",
 	"internal/sample",
 	"internal/userinput",
@@ -104,9 +105,6 @@ var groups = []group{
 	}},
 }
 
-// exceptions are the imports that go against the groups.
-var exceptions = map[string]string{"mount": "fuseconn"}
-
 // pure packages have no clock, socket or file of their own.
 var pure = map[string][]string{
 	"format":            {"os", "net", "golang.org/x/sys/unix"},
@@ -140,7 +138,7 @@ func mayImport(dir, other string) bool {
 		return false
 	case own.name == theirs.name:
 		return slices.Index(own.packages, other) < slices.Index(own.packages, dir)
-	case slices.Contains(utilities, other), exceptions[dir] == other:
+	case slices.Contains(utilities, other):
 		return true
 	case strings.HasPrefix(dir, "archive"):
 		return other == "format" // the archiver sees a volume only through its mount
@@ -172,7 +170,7 @@ func TestGroups(t *testing.T) {
 func TestGroupsForbid(t *testing.T) {
 	for _, c := range [][2]string{
 		{"txn", "archive"}, {"btree", "alloc"}, {"server", "txn"}, {"volume", "fusefs"}, {"archive", "volume"},
-		{"check", "fuseconn"}, {"internal/procfs", "format"}, {"mount", "internal/test/simdisk"},
+		{"check", "fuseconn"}, {"mount", "fuseconn"}, {"internal/procfs", "format"}, {"mount", "internal/test/simdisk"},
 	} {
 		if mayImport(c[0], c[1]) {
 			t.Errorf("%s may import %s", c[0], c[1])

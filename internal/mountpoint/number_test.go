@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fuseconn
+package mountpoint
 
 import (
 	"slices"
@@ -13,6 +13,7 @@ import (
 // if that is in use.
 func TestHoldNumbers(t *testing.T) {
 	testenv.NeedFUSE(t)
+	WaitForHostLocks()
 	const want = 900 // above what the host uses
 	for range 100 {  // anything on the host may be mounted at the wrong moment
 		first, second := nextHeld(t, want), nextHeld(t, want)
@@ -35,14 +36,14 @@ func nextHeld(t *testing.T, minor uint32) *numberHolder {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var numbers heldNumbers
-	err = numbers.hold(minor)
+	var numbers HeldNumbers
+	err = numbers.Hold(minor)
 	other.close()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer numbers.release()
-	numbers.holdFreed()
+	defer numbers.Release()
+	numbers.HoldFreed()
 	h, err := newNumberHolder()
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +55,7 @@ func nextHeld(t *testing.T, minor uint32) *numberHolder {
 }
 
 func TestHoldTooManyNumbers(t *testing.T) {
-	if err := new(heldNumbers).hold(maxMinor + 1); err == nil {
+	if err := new(HeldNumbers).Hold(maxMinor + 1); err == nil {
 		t.Error("held more than the limit")
 	}
 }

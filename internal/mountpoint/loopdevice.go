@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fuseconn
+package mountpoint
 
 import (
 	"errors"
@@ -17,8 +17,8 @@ import (
 // The numbers of these loop devices lie above those that losetup hands out. A container may have
 // nodes for only a few of those.
 const (
-	relayLoops  = 1000 // the first for relays
-	volumeLoops = 2000 // the first for mounts, to which Options.Minor is added
+	RelayLoops  = 1000 // the first for relays
+	VolumeLoops = 2000 // the first for mounts, to which the wanted minor number is added
 	loopTries   = 1000
 )
 

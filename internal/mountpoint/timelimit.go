@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fuseconn
+package mountpoint
 
 import (
 	"bytes"
@@ -22,19 +22,22 @@ var timeLimits = []string{"/proc/sys/fs/fuse/default_request_timeout", "/proc/sy
 
 var noLimit = []byte("0\n")
 
-// timeLimit is one that is set.
-type timeLimit struct {
+// TimeLimit is one that is set.
+type TimeLimit struct {
 	file  *os.File
 	value []byte
 }
 
-// openTimeLimits returns those that are set, after it has made sure that they can be changed. They are locked
-// until restoreTimeLimits, or mounts would restore each other's zero.
-func openTimeLimits() (set []timeLimit, err error) {
+// Path is the file of the sysctl.
+func (l TimeLimit) Path() string { return l.file.Name() }
+
+// OpenTimeLimits returns those that are set, after it has made sure that they can be changed. They are locked
+// until RestoreTimeLimits, or mounts would restore each other's zero.
+func OpenTimeLimits() (set []TimeLimit, err error) {
 	for _, path := range timeLimits {
 		l, err := openTimeLimit(path)
 		if err != nil {
-			restoreTimeLimits(set)
+			RestoreTimeLimits(set)
 			return nil, err
 		}
 		if l.file != nil {
@@ -44,16 +47,16 @@ func openTimeLimits() (set []timeLimit, err error) {
 	return set, nil
 }
 
-// openTimeLimit is openTimeLimits for one. It has no file if there is no limit.
-func openTimeLimit(path string) (l timeLimit, err error) {
+// openTimeLimit is OpenTimeLimits for one. It has no file if there is no limit.
+func openTimeLimit(path string) (l TimeLimit, err error) {
 	l.file, err = os.OpenFile(path, os.O_RDWR, 0)
 	if err == nil {
-		err = lockFile(l.file)
+		err = LockFile(l.file)
 	}
 	var readErr error
 	if l.value, readErr = os.ReadFile(path); readErr != nil || bytes.Equal(l.value, noLimit) {
 		l.file.Close()
-		return timeLimit{}, nil // also on older kernels
+		return TimeLimit{}, nil // also on older kernels
 	}
 	if err == nil {
 		_, err = l.file.WriteAt(l.value, 0)
@@ -65,11 +68,15 @@ func openTimeLimit(path string) (l timeLimit, err error) {
 	return l, nil
 }
 
-// lockTries is how often lockFile asks for a lock, 10 ms apart. Tests raise it.
+// lockTries is how often LockFile asks for a lock, 10 ms apart. Tests raise it.
 var lockTries = 500
 
-// lockFile waits for the lock of a file for five seconds at most.
-func lockFile(f *os.File) (err error) {
+// WaitForHostLocks makes mounts wait for the locks that all mounts of a host share, where they
+// would otherwise soon go on without io_uring or without their device number. It is for tests.
+func WaitForHostLocks() { lockTries, numberLockWait = 6000, time.Minute }
+
+// LockFile waits for the lock of a file for five seconds at most.
+func LockFile(f *os.File) (err error) {
 	for range lockTries {
 		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
 			return nil
@@ -79,25 +86,26 @@ func lockFile(f *os.File) (err error) {
 	return err
 }
 
-// liftTimeLimits switches the limits off until restoreTimeLimits.
-func liftTimeLimits(set []timeLimit) {
+// LiftTimeLimits switches the limits off until RestoreTimeLimits.
+func LiftTimeLimits(set []TimeLimit) {
 	for _, l := range set {
 		_, _ = l.file.WriteAt(noLimit, 0) // it took its old value just now
 	}
 }
 
-func restoreTimeLimits(set []timeLimit) {
+// RestoreTimeLimits gives the limits their old values, and unlocks them.
+func RestoreTimeLimits(set []TimeLimit) {
 	for _, l := range set {
 		_, _ = l.file.WriteAt(l.value, 0)
 		l.file.Close()
 	}
 }
 
-// TimeLimit is an error that says what to do if the kernel ends mounts whose requests take long, and
-// [Mount] cannot prevent that.
-func TimeLimit() error {
-	set, err := openTimeLimits()
-	restoreTimeLimits(set)
+// CheckTimeLimits is an error that says what to do if the kernel ends mounts whose requests take long, and
+// a mount cannot prevent that.
+func CheckTimeLimits() error {
+	set, err := OpenTimeLimits()
+	RestoreTimeLimits(set)
 	if err != nil {
 		return fmt.Errorf("%w: the kernel ends the mount when a request waits longer, for archived data, a lock or a leader; set it to 0 before you mount", err)
 	}

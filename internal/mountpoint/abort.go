@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fuseconn
+package mountpoint
 
 import (
 	"errors"
@@ -13,13 +13,13 @@ import (
 // daemon's own mount does not end: the thread waits for a reply that will not
 // come. Another process has to end the connection.
 
-// errOtherMount says that something else is mounted there by now.
-var errOtherMount = errors.New("fuse: another mount is there")
+// ErrOtherMount says that something else is mounted there by now.
+var ErrOtherMount = errors.New("fuse: another mount is there")
 
-// MountID is the number of what is mounted on dir. The kernel uses none twice
+// ID is the number of what is mounted on dir. The kernel uses none twice
 // until the next boot. Kernels before 6.8 have no such numbers, which is an error.
 // It asks the mount's daemon nothing.
-func MountID(dir string) (uint64, error) {
+func ID(dir string) (uint64, error) {
 	fd, id, err := openMount(dir)
 	if err == nil {
 		unix.Close(fd)
@@ -56,16 +56,16 @@ func Abort(dir string, id uint64) error {
 	}
 	defer unix.Close(fd)
 	if is != id {
-		return fmt.Errorf("abort mount %d on %s: %w", id, dir, errOtherMount)
+		return fmt.Errorf("abort mount %d on %s: %w", id, dir, ErrOtherMount)
 	}
-	if err := abortOpen(fd); err != nil {
+	if err := AbortOpen(fd); err != nil {
 		return fmt.Errorf("abort mount %d on %s: %w", id, dir, err)
 	}
 	return nil
 }
 
-// abortOpen ends the connection of the mount whose root is open as fd.
-func abortOpen(fd int) error {
+// AbortOpen ends the connection of the mount whose root is open as fd.
+func AbortOpen(fd int) error {
 	// The kernel ends the connection first, and then finds the mount in use by fd.
 	if err := unix.Unmount(fmt.Sprint("/proc/self/fd/", fd), unix.MNT_FORCE); err != unix.EBUSY {
 		return err

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fuseconn
+package mountpoint
 
 import (
 	"fmt"
@@ -64,16 +64,16 @@ func (h *numberHolder) close() {
 	}
 }
 
-// heldNumbers are the free minor device numbers below minor. The zero value holds none.
-type heldNumbers struct {
+// HeldNumbers are the free minor device numbers below minor. The zero value holds none.
+type HeldNumbers struct {
 	minor uint32
 	lock  *os.File // see lockNumbers
 	held  []*numberHolder
 }
 
-// hold holds all free numbers below minor until release is called, which must be soon. It holds
+// Hold holds all free numbers below minor until Release is called, which must be soon. It holds
 // none after an error.
-func (n *heldNumbers) hold(minor uint32) (err error) {
+func (n *HeldNumbers) Hold(minor uint32) (err error) {
 	if minor > maxMinor {
 		return fmt.Errorf("device number %d: %w", minor, unix.ERANGE)
 	}
@@ -84,7 +84,7 @@ func (n *heldNumbers) hold(minor uint32) (err error) {
 	n.minor, n.lock = minor, os.NewFile(uintptr(lock), "/dev/fuse")
 	defer func() {
 		if err != nil {
-			n.release()
+			n.Release()
 		}
 	}()
 	for next := uint32(0); next < minor; next++ {
@@ -114,9 +114,9 @@ func (n *heldNumbers) hold(minor uint32) (err error) {
 	return err
 }
 
-// holdFreed also holds the numbers that unmounts have freed since hold began, as they often do
+// HoldFreed also holds the numbers that unmounts have freed since Hold began, as they often do
 // while a host boots. It is called just before the mount.
-func (n *heldNumbers) holdFreed() {
+func (n *HeldNumbers) HoldFreed() {
 	for range n.minor {
 		h, err := newNumberHolder()
 		if err != nil {
@@ -130,12 +130,13 @@ func (n *heldNumbers) holdFreed() {
 	}
 }
 
-func (n *heldNumbers) release() {
+// Release frees the numbers.
+func (n *HeldNumbers) Release() {
 	for _, h := range n.held {
 		h.close()
 	}
 	n.lock.Close()
-	*n = heldNumbers{}
+	*n = HeldNumbers{}
 }
 
 // lockNumbers keeps other mounts of this host from holding numbers until the descriptor is closed.

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fuseconn
+package mountpoint
 
 import (
 	"errors"
@@ -39,15 +39,14 @@ var mountFlags = map[string]struct {
 	"user": {}, "nouser": {}, "users": {}, "nousers": {}, "owner": {}, "noowner": {}, "group": {}, "nogroup": {},
 }
 
-// IsMountFlag reports whether opt is a generic option that [Options.Flags]
-// takes.
-func IsMountFlag(opt string) bool {
+// IsFlag reports whether opt is a generic option of mount(8).
+func IsFlag(opt string) bool {
 	_, ok := mountFlags[opt]
 	return ok
 }
 
-// MountFlags are all options for which [IsMountFlag] is true, in order.
-func MountFlags() []string { return slices.Sorted(maps.Keys(mountFlags)) }
+// FlagNames are all options for which [IsFlag] is true, in order.
+func FlagNames() []string { return slices.Sorted(maps.Keys(mountFlags)) }
 
 // IsSecurityOption reports whether opt is for SELinux or Smack, which take it out of
 // the options of any file system.
@@ -59,9 +58,9 @@ func IsSecurityOption(opt string) bool {
 	}, name) || opt == "seclabel"
 }
 
-// explain adds what the kernel does not say: FUSE refuses options that no security
+// Explain adds what the kernel does not say: FUSE refuses options that no security
 // module has taken.
-func explain(err error, options []string) error {
+func Explain(err error, options []string) error {
 	i := slices.IndexFunc(options, IsSecurityOption)
 	if i < 0 || !errors.Is(err, unix.EINVAL) {
 		return err
@@ -72,9 +71,9 @@ func explain(err error, options []string) error {
 	return fmt.Errorf("%w (the kernel's log says whether %s is the reason)", err, options[i])
 }
 
-// flagsOf converts generic options to flags of mount(2). The last one of several contradicting
+// FlagBits converts generic options to flags of mount(2). The last one of several contradicting
 // options counts.
-func flagsOf(options []string) (flags uintptr, err error) {
+func FlagBits(options []string) (flags uintptr, err error) {
 	for _, o := range options {
 		m, ok := mountFlags[o]
 		if !ok {
@@ -85,10 +84,10 @@ func flagsOf(options []string) (flags uintptr, err error) {
 	return flags, nil
 }
 
-// Remount gives what is mounted on dir other generic options, those of [Options.Flags].
+// Remount gives what is mounted on dir other generic options; see [IsFlag].
 // It loses those that are not given again; see [CurrentFlags].
 func Remount(dir string, options []string) error {
-	flags, err := flagsOf(options)
+	flags, err := FlagBits(options)
 	if err == nil {
 		err = unix.Mount("", dir, "", unix.MS_REMOUNT|flags, "")
 	}
@@ -104,9 +103,9 @@ func Remount(dir string, options []string) error {
 // CurrentFlags are the generic options of what is mounted on dir, a path without
 // symbolic links.
 func CurrentFlags(dir string) (options []string) {
-	m, _ := topMount(dir)
+	m, _ := Top(dir)
 	for o := range strings.SplitSeq(m.Options+","+m.SuperOptions, ",") {
-		if IsMountFlag(o) && o != "rw" { // the mount may be read-only and the file system not, or the reverse
+		if IsFlag(o) && o != "rw" { // the mount may be read-only and the file system not, or the reverse
 			options = append(options, o)
 		}
 	}

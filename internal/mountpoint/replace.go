@@ -1,10 +1,12 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fuseconn
+package mountpoint
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -17,29 +19,29 @@ import (
 // moveMountBeneath is a flag of move_mount(2).
 const moveMountBeneath = 0x200
 
-// mountSpec has the arguments of a FUSE mount, except for its descriptor.
-type mountSpec struct {
-	source, subtype string
-	flags           uintptr // of mount(2)
-	options         []string
-	loop            uint32 // not 0: the type is fuseblk, on the first free loop device from that number on
+// Spec has the arguments of a FUSE mount, except for its descriptor.
+type Spec struct {
+	Source, Subtype string
+	Flags           uintptr // of mount(2)
+	Options         []string
+	Loop            uint32 // not 0: the type is fuseblk, on the first free loop device from that number on
 }
 
-// ownerOptions are the options that the kernel demands of each mount.
-func ownerOptions() []string { return []string{"rootmode=40000", "user_id=0", "group_id=0"} }
+// OwnerOptions are the options that the kernel demands of each mount.
+func OwnerOptions() []string { return []string{"rootmode=40000", "user_id=0", "group_id=0"} }
 
-// mount mounts on dir, above what is there.
-func (s *mountSpec) mount(dir string, fd int) error {
-	if s.loop != 0 {
+// Mount mounts on dir, above what is there.
+func (s *Spec) Mount(dir string, fd int) error {
+	if s.Loop != 0 {
 		return s.attach(dir, fd, unix.MOVE_MOUNT_T_SYMLINKS)
 	}
-	return unix.Mount(s.source, dir, "fuse."+s.subtype, s.flags, fmt.Sprintf("fd=%d,%s", fd, strings.Join(s.options, ",")))
+	return unix.Mount(s.Source, dir, "fuse."+s.Subtype, s.Flags, fmt.Sprintf("fd=%d,%s", fd, strings.Join(s.Options, ",")))
 }
 
-// replaceDead replaces the only mount on dir, if it is dead, by another dead one, and reports
+// ReplaceDead replaces the only mount on dir, if it is dead, by another dead one, and reports
 // whether it did. That frees the device number for the successor, and proves that
-// [mountSpec.replace] works here.
-func (s *mountSpec) replaceDead(dir string) bool {
+// [Spec.Replace] works here.
+func (s *Spec) ReplaceDead(dir string) bool {
 	abs, _ := filepath.Abs(dir)
 	if mounts, _ := mountsOn(abs); len(mounts) != 1 || !IsDead(dir) {
 		return false
@@ -50,12 +52,12 @@ func (s *mountSpec) replaceDead(dir string) bool {
 	}
 	defer unix.Close(fd)
 	plain := *s
-	plain.loop = 0
-	return plain.replace(dir, fd) == nil
+	plain.Loop = 0
+	return plain.Replace(dir, fd) == nil
 }
 
-// replace mounts in the place of the top mount on dir. The directory below stays covered.
-func (s *mountSpec) replace(dir string, fd int) error {
+// Replace mounts in the place of the top mount on dir. The directory below stays covered.
+func (s *Spec) Replace(dir string, fd int) error {
 	if err := s.attach(dir, fd, moveMountBeneath); err != nil {
 		return fmt.Errorf("attach beneath the dead mount: %w", err)
 	}
@@ -66,15 +68,15 @@ func (s *mountSpec) replace(dir string, fd int) error {
 }
 
 // attach makes a mount and moves it to dir, with flags of move_mount(2).
-func (s *mountSpec) attach(dir string, fd, flags int) (err error) {
+func (s *Spec) attach(dir string, fd, flags int) (err error) {
 	var mnt int
-	if s.loop == 0 {
+	if s.Loop == 0 {
 		mnt, err = s.detached("fuse", fd)
 	} else {
 		done := make(chan struct{})
-		goOnOwnThread(func() {
+		GoOnOwnThread(func() {
 			defer close(done)
-			mnt, err = s.detachedOnLoop(fd)
+			mnt, err = s.DetachedOnLoop(fd)
 		})
 		<-done
 	}
@@ -85,10 +87,10 @@ func (s *mountSpec) attach(dir string, fd, flags int) (err error) {
 	return unix.MoveMount(mnt, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH|flags)
 }
 
-// detachedOnLoop is detached for the type fuseblk. The mount table shows s.source, not the loop
+// DetachedOnLoop is detached for the type fuseblk. The mount table shows s.Source, not the loop
 // device: mount(8) compares the source with /etc/fstab. See [withLoopDevice] for the thread.
-func (s *mountSpec) detachedOnLoop(fd int) (mnt int, err error) {
-	err = withLoopDevice(s.loop, s.source, func() error {
+func (s *Spec) DetachedOnLoop(fd int) (mnt int, err error) {
+	err = withLoopDevice(s.Loop, s.Source, func() error {
 		mnt, err = s.detached("fuseblk", fd)
 		return err
 	})
@@ -108,18 +110,18 @@ var mountAttrs = map[uintptr]int{
 }
 
 // detached returns the descriptor of a mount that is attached nowhere.
-func (s *mountSpec) detached(typ string, fd int) (mnt int, err error) {
+func (s *Spec) detached(typ string, fd int) (mnt int, err error) {
 	ctx, err := unix.Fsopen(typ, unix.FSOPEN_CLOEXEC)
 	if err != nil {
 		return -1, fmt.Errorf("fsopen: %w", err)
 	}
 	defer unix.Close(ctx)
-	options := []string{"source=" + s.source, "subtype=" + s.subtype, fmt.Sprint("fd=", fd)}
-	for _, o := range s.options {
+	options := []string{"source=" + s.Source, "subtype=" + s.Subtype, fmt.Sprint("fd=", fd)}
+	for _, o := range s.Options {
 		options = append(options, strings.ReplaceAll(o, `"`, "")) // quotes only protect commas from mount(2)
 	}
 	for flag, name := range superFlags {
-		if s.flags&flag != 0 {
+		if s.Flags&flag != 0 {
 			options = append(options, name)
 		}
 	}
@@ -138,7 +140,7 @@ func (s *mountSpec) detached(typ string, fd int) (mnt int, err error) {
 	}
 	attrs := 0
 	for flag, attr := range mountAttrs {
-		if s.flags&flag != 0 {
+		if s.Flags&flag != 0 {
 			attrs |= attr
 		}
 	}
@@ -146,4 +148,20 @@ func (s *mountSpec) detached(typ string, fd int) (mnt int, err error) {
 		return -1, fmt.Errorf("fsmount: %w", err)
 	}
 	return mnt, nil
+}
+
+// GoOnOwnThread runs fn on a thread that exits afterwards, so fn may change the thread's state.
+func GoOnOwnThread(fn func()) {
+	go func() {
+		runtime.LockOSThread()
+		if unix.Gettid() != os.Getpid() {
+			fn()
+			return
+		}
+		// The first thread never exits, and /proc/self shows its state.
+		started := make(chan struct{})
+		GoOnOwnThread(func() { close(started); fn() })
+		<-started
+		runtime.UnlockOSThread()
+	}()
 }

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fuseconn
+package mountpoint
 
 import (
 	"cmp"
@@ -13,25 +13,25 @@ import (
 )
 
 // IsMounted reports whether the mount table names dir as a mount point.
-func IsMounted(dir string) bool { return MountType(dir) != "" }
+func IsMounted(dir string) bool { return Type(dir) != "" }
 
-// MountType is the type that the mount table gives for what is mounted on dir, such
+// Type is the type that the mount table gives for what is mounted on dir, such
 // as fuse.scoutfs, or "" if nothing is.
-func MountType(dir string) (typ string) {
+func Type(dir string) (typ string) {
 	abs, _ := filepath.Abs(dir)
-	m, _ := topMount(abs)
+	m, _ := Top(abs)
 	return m.Type
 }
 
-// MountDev is the number, MAJOR:MINOR, of the file system that is mounted on dir, a path
+// Dev is the number, MAJOR:MINOR, of the file system that is mounted on dir, a path
 // without symbolic links, or "" if nothing is. It is the same in all mount namespaces.
-func MountDev(dir string) string {
-	m, _ := topMount(dir)
+func Dev(dir string) string {
+	m, _ := Top(dir)
 	return m.Dev
 }
 
-// topMount returns what was last mounted on dir.
-func topMount(dir string) (procfs.Mount, error) {
+// Top returns what was last mounted on dir.
+func Top(dir string) (procfs.Mount, error) {
 	mounts, err := mountsOn(dir)
 	if len(mounts) == 0 {
 		return procfs.Mount{}, cmp.Or(err, fmt.Errorf("%s is no mount point: %w", dir, os.ErrNotExist))

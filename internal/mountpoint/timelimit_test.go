@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fuseconn
+package mountpoint
 
 import (
 	"os"
@@ -24,16 +24,16 @@ func TestTimeLimits(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			set, err := openTimeLimits()
+			set, err := OpenTimeLimits()
 			if err != nil || len(set) != 1 {
 				t.Errorf("%d limits are set, want 1: %v", len(set), err)
 				return
 			}
-			liftTimeLimits(set)
+			LiftTimeLimits(set)
 			if v, err := os.ReadFile(timeLimits[1]); err != nil || !strings.HasPrefix(string(v), "0\n") {
 				t.Errorf("the limit for the moment of a mount is %q: %v", v, err)
 			}
-			restoreTimeLimits(set)
+			RestoreTimeLimits(set)
 		})
 	}
 	wg.Wait()
@@ -42,11 +42,11 @@ func TestTimeLimits(t *testing.T) {
 			t.Errorf("limit %d is %q afterwards, want %q: %v", i, got, v, err)
 		}
 	}
-	if err := TimeLimit(); err != nil {
+	if err := CheckTimeLimits(); err != nil {
 		t.Error(err)
 	}
 	timeLimits[1] = "/proc/version" // which is read-only
-	if err := TimeLimit(); err == nil || !strings.Contains(err.Error(), "set it to 0") {
+	if err := CheckTimeLimits(); err == nil || !strings.Contains(err.Error(), "set it to 0") {
 		t.Errorf("a limit that cannot be switched off: %v", err)
 	}
 }
