@@ -11,14 +11,14 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/timescale"
+	"scoutfs/mount/internal/registry"
 	"scoutfs/quorum"
 	"scoutfs/server"
 )
 
-// How often the local fencer looks for proof, how long it waits before it logs what an
-// administrator has to do, and how often the registry is cleaned.
+// How long the local fencer waits before it logs what an administrator has to do, and how often the
+// registry is cleaned.
 const (
-	fencePoll     = 50 * time.Millisecond
 	fenceTimeout  = 2 * time.Second
 	registrySweep = time.Minute
 )
@@ -51,11 +51,11 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 		endTimeout = leaderEndTimeout
 	}
 	for {
-		err := f.m.registry.End(ctx, r.Rid, EndOptions{Patience: endTimeout, Log: log}, f.m.dev.metaFile, f.m.dev.dataFile)
-		if errors.Is(err, ErrUnknown) { // the mount may have opened the devices by other device nodes
-			err = EndMount(ctx, f.m.o.RegistryDir, r.Rid, log)
+		err := f.m.registry.End(ctx, r.Rid, registry.EndOptions{Patience: endTimeout, Log: log}, f.m.dev.metaFile, f.m.dev.dataFile)
+		if errors.Is(err, registry.ErrUnknown) { // the mount may have opened the devices by other device nodes
+			err = registry.EndMount(ctx, f.m.o.RegistryDir, r.Rid, log)
 		}
-		if !errors.Is(err, ErrUnknown) {
+		if !errors.Is(err, registry.ErrUnknown) {
 			return err
 		}
 		f.m.o.OnFence()
@@ -69,7 +69,7 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 
 // logRequest logs what a fence request waits for, and what the administrator can do.
 func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
-	if v, e := f.m.registry.Judge(r.Rid, f.m.dev.metaFile, f.m.dev.dataFile); v != Unknown {
+	if v, e := f.m.registry.Judge(r.Rid, f.m.dev.metaFile, f.m.dev.dataFile); v != registry.Unknown {
 		log.Warn("a mount of this host still has to be ended: if its process stays, check the devices (dmesg, multipath -ll)", "pid", e.PID, "dir", e.Dir)
 		return
 	}
@@ -160,4 +160,21 @@ func (m *Mount) proofNeeded(rid format.Rid) bool {
 		}
 	}
 	return false
+}
+
+// releaseLoop lets killed daemons of this host exit, see [Releaser], and takes over their claims
+// of the devices.
+func (m *Mount) releaseLoop(ctx context.Context) {
+	r := registry.Releaser{Dir: m.o.RegistryDir, Log: m.log}
+	for n := 0; ; n++ {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.release:
+			if m.dev.stalled() == 0 { // else the open may hang too
+				m.dev.takeOver(n, m.log)
+			}
+			r.Release()
+		}
+	}
 }

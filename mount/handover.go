@@ -13,6 +13,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/filelock"
 	"scoutfs/internal/workgate"
+	"scoutfs/mount/internal/registry"
 	"scoutfs/rpc"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -195,7 +196,7 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	if m.dataMajMin, err = majMin(m.o.Device); err != nil {
 		return err
 	}
-	if m.registry, err = OpenRegistry(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
+	if m.registry, err = registry.Open(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
 		return err
 	}
 	m.entry, _ = m.registry.Get(m.rid) // only MountedOn needs it

@@ -22,6 +22,7 @@ import (
 	"scoutfs/internal/sample"
 	"scoutfs/internal/timescale"
 	"scoutfs/lock"
+	"scoutfs/mount/internal/registry"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/txn"
@@ -77,8 +78,8 @@ type Mount struct {
 	super      format.Super
 	rid        format.Rid
 	dataMajMin string
-	registry   *Registry
-	entry      Entry // as it was first registered
+	registry   *registry.Registry
+	entry      registry.Entry // as it was first registered
 	root       *Node
 	runner     *serverRunner
 	revoker    revoker
@@ -204,7 +205,7 @@ func (m *Mount) register() error {
 	if m.dataMajMin, err = majMin(m.dev.dataFile.Name()); err != nil {
 		return err
 	}
-	if m.registry, err = OpenRegistry(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
+	if m.registry, err = registry.Open(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
 		return err
 	}
 	if m.entry.Meta, err = filepath.Abs(m.dev.metaFile.Name()); err != nil {
@@ -213,7 +214,7 @@ func (m *Mount) register() error {
 	if m.entry.Data, err = filepath.Abs(m.dev.dataFile.Name()); err != nil {
 		return fmt.Errorf("mount: %w", err)
 	}
-	m.entry.Inodes = []string{inodeOf(m.entry.Meta), inodeOf(m.entry.Data)}
+	m.entry.Inodes = []string{registry.InodeOf(m.entry.Meta), registry.InodeOf(m.entry.Data)}
 	return m.registry.Add(m.rid, m.entry)
 }
 

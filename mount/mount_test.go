@@ -30,10 +30,6 @@ func TestMain(m *testing.M) {
 		child()
 		return
 	}
-	if dir := os.Getenv("MOUNT_TEST_STUCK"); dir != "" {
-		stuckChild(dir)
-		return
-	}
 	// The tests mostly wait for elections and time limits, so many can run at once. Tests that start
 	// a process do not: until its exec a child holds the locks of all open devices.
 	exitOn(flag.Set("test.parallel", "6"))

@@ -62,6 +62,8 @@ func StatusID(fsid uint64, rid format.Rid) string {
 	return fmt.Sprintf("f.%s.r.%s", hex16(fsid)[:6], hex16(uint64(rid))[:6])
 }
 
+func hex16(v uint64) string { return fmt.Sprintf("%016x", v) }
+
 func dir(name string, children ...*Node) *Node {
 	return dynamicDir(name, func() []*Node { return children })
 }

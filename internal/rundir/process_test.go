@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/mount"
+	"scoutfs/internal/procfs"
 )
 
 // A command that ends a daemon waits for it on every kernel.
@@ -28,11 +28,11 @@ func TestProcess(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Process.Kill()
-			p, err := mount.ProcessOf(c.Process.Pid)
+			p, err := procfs.Process(c.Process.Pid).State()
 			if err != nil {
 				t.Fatal(err)
 			}
-			r := &Record{PID: p.PID, Start: p.Start}
+			r := &Record{PID: c.Process.Pid, Start: p.Start}
 			fd, err := r.Process()
 			if err != nil {
 				t.Fatal(err)

@@ -61,6 +61,7 @@ var groups = []group{
 	{"file system", []string{"disk", "cluster"}, []string{
 		"txn",
 		"volume",
+		"mount/internal/registry",
 		"mount",
 	}},
 	{"kernel", []string{"disk", "cluster", "file system"}, []string{

@@ -1,6 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package mount
+// Package registry lists the mounts of this host in a durable directory, proves that one of them
+// is dead, and ends a mount that has to be fenced. See doc/fencing.md.
+package registry
 
 import (
 	"errors"
@@ -16,8 +18,8 @@ import (
 	"scoutfs/internal/procfs"
 )
 
-// DefaultRegistryDir is where mounts of this host are registered.
-const DefaultRegistryDir = "/var/lib/scoutfs"
+// DefaultDir is where mounts of this host are registered.
+const DefaultDir = "/var/lib/scoutfs"
 
 // Registry is the directory with one file, DIR/FSID/RID, for each mount of a volume on this host
 // that is live or did not end cleanly. It is durable. An entry, together with the byte range lock
@@ -28,14 +30,14 @@ type Registry struct {
 	boot string
 }
 
-// lockTester tests whether a live opener of a device holds a rid's lock.
-type lockTester interface {
+// Device tests whether a live opener of a device holds a rid's lock.
+type Device interface {
 	Name() string
 	TestRid(rid format.Rid) (held bool, err error)
 }
 
-// OpenRegistry opens the volume's directory below dir and creates it if needed.
-func OpenRegistry(dir string, fsid uint64) (*Registry, error) {
+// Open opens the volume's directory below dir and creates it if needed.
+func Open(dir string, fsid uint64) (*Registry, error) {
 	r, err := registryAt(filepath.Join(dir, hex16(fsid)))
 	if err != nil {
 		return nil, err
@@ -153,7 +155,7 @@ const (
 // Unknown if the mount opened its devices by other device nodes, whose locks are not visible
 // here, or if it lives in a PID namespace that is not visible. The absence of a process alone
 // proves nothing. Judge blocks only for system calls.
-func (r *Registry) Judge(rid format.Rid, devices ...lockTester) (Verdict, Entry) {
+func (r *Registry) Judge(rid format.Rid, devices ...Device) (Verdict, Entry) {
 	e, err := r.Get(rid)
 	if err != nil || e.Host != r.host {
 		return Unknown, e
@@ -162,7 +164,7 @@ func (r *Registry) Judge(rid format.Rid, devices ...lockTester) (Verdict, Entry)
 		return Dead, e
 	}
 	for _, d := range devices {
-		if len(e.Inodes) > 0 && !slices.Contains(e.Inodes, inodeOf(d.Name())) {
+		if len(e.Inodes) > 0 && !slices.Contains(e.Inodes, InodeOf(d.Name())) {
 			return Unknown, e
 		}
 		held, err := d.TestRid(rid)
@@ -180,7 +182,7 @@ func (r *Registry) Judge(rid format.Rid, devices ...lockTester) (Verdict, Entry)
 }
 
 // ProvenDead reports whether Judge returns Dead.
-func (r *Registry) ProvenDead(rid format.Rid, devices ...lockTester) bool {
+func (r *Registry) ProvenDead(rid format.Rid, devices ...Device) bool {
 	v, _ := r.Judge(rid, devices...)
 	return v == Dead
 }

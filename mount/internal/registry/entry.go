@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package mount
+package registry
 
 import (
 	"errors"
@@ -24,7 +24,7 @@ type Entry struct {
 	StartTime uint64 // of the process, in clock ticks since boot
 
 	Meta, Data string // absolute paths of its devices
-	// Inodes are those of Meta and Data, see [inodeOf]. A mount's locks are visible only to a
+	// Inodes are those of Meta and Data, see [InodeOf]. A mount's locks are visible only to a
 	// process that opened the same inodes: another node of the same device has locks of its own.
 	Inodes  []string
 	Dir     string // where it is mounted; empty until then
@@ -91,9 +91,9 @@ func (e *Entry) set(name, val string) (err error) {
 	return err
 }
 
-// inodeOf identifies a file, also across mount namespaces. It is empty in simulations, which have
+// InodeOf identifies a file, also across mount namespaces. It is empty in simulations, which have
 // no files.
-func inodeOf(path string) string {
+func InodeOf(path string) string {
 	var st unix.Stat_t
 	if err := unix.Stat(path, &st); err != nil {
 		return ""

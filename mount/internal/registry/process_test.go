@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package mount_test
+package registry_test
 
 import (
 	"errors"
@@ -10,12 +10,13 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/mount"
+	"scoutfs/internal/procfs"
+	"scoutfs/mount/internal/registry"
 )
 
 // A process of another PID namespace is found by the number that it has there.
 func TestProcessOfNamespace(t *testing.T) {
-	us, err := mount.ThisProcess()
+	us, err := registry.ThisProcess()
 	if err != nil || us.LocalPID() != os.Getpid() || !us.Lives() {
 		t.Fatalf("this process: %+v %v", us, err)
 	}
@@ -38,11 +39,11 @@ func TestProcessOfNamespace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := mount.ProcessOf(c.Process.Pid)
+	st, err := procfs.Process(c.Process.Pid).State()
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.PID, p.Namespace = 1, ns
+	p := registry.Process{PID: 1, Namespace: ns, Start: st.Start}
 	if got := p.LocalPID(); got != c.Process.Pid || !p.Lives() {
 		t.Errorf("process 1 of %s is %d here, want %d", ns, got, c.Process.Pid)
 	}

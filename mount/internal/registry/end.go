@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package mount
+package registry
 
 import (
 	"context"
@@ -22,6 +22,9 @@ import (
 // counts the mount as a member.
 const FenceSignal = unix.SIGUSR2
 
+// endPoll is how often End looks for proof.
+const endPoll = 50 * time.Millisecond
+
 var (
 	endGrace  = timescale.Of(3 * time.Second) // after FenceSignal, before the daemon is killed
 	killGrace = 200 * time.Millisecond        // after SIGKILL, before the mount's connection to the kernel is cut
@@ -41,8 +44,8 @@ type EndOptions struct {
 // when that is proven, see [Registry.Judge]; otherwise ErrUnknown or ctx's error. A stopped
 // process is killed at once: it might wake and write. A running process gets FenceSignal, and is
 // killed a little later. If a killed process hangs, End cuts its connection to the kernel.
-func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, devices ...lockTester) error {
-	tick := time.NewTicker(fencePoll)
+func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, devices ...Device) error {
+	tick := time.NewTicker(endPoll)
 	defer tick.Stop()
 	began := time.Now()
 	told, killed, cut := false, false, false
@@ -86,7 +89,7 @@ func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, device
 // is the registry of the host, "" for the default.
 func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger) (err error) {
 	if dir == "" {
-		dir = DefaultRegistryDir
+		dir = DefaultDir
 	}
 	paths, _ := filepath.Glob(filepath.Join(dir, "*", hex16(uint64(rid))))
 	if len(paths) == 0 {
@@ -103,7 +106,7 @@ func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger)
 	if e.Host == r.host && e.BootID != r.boot {
 		return nil // this is proof enough, and its devices may not exist any more
 	}
-	var devices []lockTester
+	var devices []Device
 	for _, path := range []string{e.Meta, e.Data} {
 		f, err := block.Open(path, block.OpenOptions{ReadOnly: true, NoRing: true})
 		if err != nil {
@@ -120,7 +123,7 @@ func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger)
 // [EndMount]. It fails for a mount of this host, which can be ended instead.
 func Confirm(dir string, rid format.Rid) error {
 	if dir == "" {
-		dir = DefaultRegistryDir
+		dir = DefaultDir
 	}
 	volumes, _ := filepath.Glob(filepath.Join(dir, "????????????????"))
 	if len(volumes) == 0 {
@@ -145,23 +148,6 @@ func Confirm(dir string, rid format.Rid) error {
 
 // confirmed is the boot id in the entries that Confirm makes; it never equals a real one.
 const confirmed = "confirmed"
-
-// releaseLoop lets killed daemons of this host exit, see [Releaser], and takes over their claims
-// of the devices.
-func (m *Mount) releaseLoop(ctx context.Context) {
-	r := Releaser{Dir: m.o.RegistryDir, Log: m.log}
-	for n := 0; ; n++ {
-		select {
-		case <-ctx.Done():
-			return
-		case <-m.release:
-			if m.dev.stalled() == 0 { // else the open may hang too
-				m.dev.takeOver(n, m.log)
-			}
-			r.Release()
-		}
-	}
-}
 
 // Releaser finds killed daemons of this host that cannot exit, since one of their threads waits
 // in the kernel for an answer of the daemon itself. The kernel keeps their devices, connections

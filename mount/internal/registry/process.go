@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package mount
+package registry
 
 import (
 	"os"
@@ -22,15 +22,6 @@ func ThisProcess() (Process, error) {
 		return Process{}, err
 	}
 	return Process{PID: os.Getpid(), Namespace: procfs.Current.Namespace("pid"), Start: st.Start}, nil
-}
-
-// ProcessOf identifies the process that has a number in the PID namespace of the caller.
-func ProcessOf(pid int) (Process, error) {
-	st, err := procfs.Process(pid).State()
-	if err != nil {
-		return Process{}, err
-	}
-	return Process{PID: pid, Namespace: procfs.Current.Namespace("pid"), Start: st.Start}, nil
 }
 
 // LocalPID is the number that the process has in the PID namespace of the caller, or 0 if it is

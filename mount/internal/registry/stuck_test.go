@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package mount_test
+package registry_test
 
 import (
 	"bufio"
@@ -20,8 +20,23 @@ import (
 	"scoutfs/fuseconn"
 	"scoutfs/internal/procfs"
 	"scoutfs/internal/test/testenv"
-	"scoutfs/mount"
+	"scoutfs/mount/internal/registry"
 )
+
+func TestMain(m *testing.M) {
+	if dir := os.Getenv("MOUNT_TEST_STUCK"); dir != "" {
+		stuckChild(dir)
+		return
+	}
+	os.Exit(m.Run())
+}
+
+func exitOn(err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
 
 // trap is a FUSE file system with files that never answer a READ.
 type trap struct{ fuse.RawFileSystem }
@@ -46,11 +61,11 @@ func (trap) Read(<-chan struct{}, *fuse.ReadIn, []byte) (fuse.ReadResult, fuse.S
 
 // stuckChild is a daemon with a thread that waits for the daemon's own mount.
 func stuckChild(dir string) {
-	r, err := mount.OpenRegistry(os.Getenv("MOUNT_TEST_REGISTRY"), 5)
+	r, err := registry.Open(os.Getenv("MOUNT_TEST_REGISTRY"), 5)
 	exitOn(err)
 	c, err := fuseconn.Mount(dir, fuseconn.Options{Transport: fuseconn.DeviceTransport})
 	exitOn(err)
-	exitOn(r.Add(9, mount.Entry{Dir: dir, MountID: c.MountID()}))
+	exitOn(r.Add(9, registry.Entry{Dir: dir, MountID: c.MountID()}))
 	go func() {
 		exitOn(c.Serve(fuse.NewProtocolServer(trap{fuse.NewDefaultRawFileSystem()}, &fuse.MountOptions{MaxWrite: 1 << 20})))
 	}()
@@ -64,14 +79,14 @@ func stuckChild(dir string) {
 // was cut. A running daemon is left alone.
 func TestStuckDaemon(t *testing.T) {
 	testenv.NeedFUSE(t)
-	registry, dir := t.TempDir(), t.TempDir()
+	root, dir := t.TempDir(), t.TempDir()
 	if _, err := fuseconn.MountID(dir); errors.Is(err, unix.EOPNOTSUPP) {
 		t.Skip(err) // before Linux 6.8
 	} else if err != nil {
 		t.Fatal(err)
 	}
 	c := exec.Command(os.Args[0])
-	c.Env = append(os.Environ(), "MOUNT_TEST_STUCK="+dir, "MOUNT_TEST_REGISTRY="+registry)
+	c.Env = append(os.Environ(), "MOUNT_TEST_STUCK="+dir, "MOUNT_TEST_REGISTRY="+root)
 	c.Stderr = os.Stderr
 	out, err := c.StdoutPipe()
 	must(t, err)
@@ -84,12 +99,12 @@ func TestStuckDaemon(t *testing.T) {
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
 		t.Fatalf("child said %q, %v", line, err)
 	}
-	r := mount.Releaser{Dir: registry, Log: slog.New(slog.DiscardHandler)}
+	r := registry.Releaser{Dir: root, Log: slog.New(slog.DiscardHandler)}
 	r.Release()
 	must(t, c.Process.Signal(unix.Signal(0)))
 	must(t, c.Process.Kill())
 	// While its first thread exits, a process shows neither the signal nor the state of a zombie.
-	await(t, "the first thread has exited, or is the one that waits", func() bool {
+	testenv.Await(t, "the first thread has exited, or is the one that waits", func() bool {
 		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.Process.Pid))
 		call, err := procfs.CurrentCall(int32(c.Process.Pid))
 		return bytes.Contains(stat, []byte(") Z ")) || err == nil && call.Nr == unix.SYS_PREAD64
@@ -104,7 +119,7 @@ func TestStuckDaemon(t *testing.T) {
 	r.Release()
 	select {
 	case <-ended:
-	case <-time.After(waitAll):
+	case <-time.After(testenv.Patience):
 		t.Fatal("the child is still stuck")
 	}
 	if !fuseconn.IsMounted(dir) {

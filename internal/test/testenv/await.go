@@ -1,0 +1,34 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package testenv
+
+import (
+	"testing"
+	"time"
+)
+
+// Patience is how long a test waits for an event that must come. It is long, so that an overloaded
+// machine does not fail a test.
+const Patience = 2 * time.Minute
+
+// Await waits until holds returns true, and fails the test if that takes longer than [Patience].
+// what describes the event. It works in real and in fake time.
+func Await(t testing.TB, what string, holds func() bool) {
+	t.Helper()
+	if !Until(Patience, holds) {
+		t.Fatalf("%s: not after %v", what, Patience)
+	}
+}
+
+// Until waits until holds returns true, and reports whether it did so within the limit. The pause
+// between two calls grows from 1 to 20 ms: a near event is seen soon, and a far one costs little.
+func Until(limit time.Duration, holds func() bool) bool {
+	for start := time.Now(); !holds(); {
+		waited := time.Since(start)
+		if waited > limit {
+			return false
+		}
+		time.Sleep(min(max(waited/16, time.Millisecond), 20*time.Millisecond))
+	}
+	return true
+}

@@ -1,0 +1,103 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"context"
+	"scoutfs/format"
+	"scoutfs/internal/procfs"
+	"scoutfs/mount/internal/registry"
+)
+
+// Registry is the directory in which the mounts of a volume on this host are registered.
+//
+// Deprecated: A [Mount] registers itself. Use [EndMount] and [Confirm] for other mounts.
+type Registry struct{ r registry.Registry }
+
+type lockTester interface{ registry.Device }
+
+// OpenRegistry opens the volume's directory below dir and creates it if needed.
+//
+// Deprecated: See [Registry].
+func OpenRegistry(dir string, fsid uint64) (*Registry, error) {
+	r, err := registry.Open(dir, fsid)
+	if err != nil {
+		return nil, err
+	}
+	return &Registry{*r}, nil
+}
+
+// Add registers a mount of this process, or replaces its entry.
+func (r *Registry) Add(rid format.Rid, e Entry) error { return r.r.Add(rid, registry.Entry(e)) }
+
+// Remove removes a mount from the registry.
+func (r *Registry) Remove(rid format.Rid) error { return r.r.Remove(rid) }
+
+// Get reads an entry.
+func (r *Registry) Get(rid format.Rid) (Entry, error) {
+	e, err := r.r.Get(rid)
+	return Entry(e), err
+}
+
+// List returns the rids of all entries.
+func (r *Registry) List() ([]format.Rid, error) { return r.r.List() }
+
+// Judge returns whether a mount that was registered on this host can still write.
+func (r *Registry) Judge(rid format.Rid, devices ...lockTester) (Verdict, Entry) {
+	v, e := r.r.Judge(rid, registryDevices(devices)...)
+	return Verdict(v), Entry(e)
+}
+
+// ProvenDead reports whether Judge returns Dead.
+func (r *Registry) ProvenDead(rid format.Rid, devices ...lockTester) bool {
+	return r.r.ProvenDead(rid, registryDevices(devices)...)
+}
+
+// End makes sure that a mount of this host writes to none of the devices any more.
+func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, devices ...lockTester) error {
+	return r.r.End(ctx, rid, registry.EndOptions(o), registryDevices(devices)...)
+}
+
+func registryDevices(devices []lockTester) (list []registry.Device) {
+	for _, d := range devices {
+		list = append(list, d)
+	}
+	return list
+}
+
+// Entry describes a mount in the registry.
+//
+// Deprecated: See [Registry].
+type Entry registry.Entry
+
+// EndOptions control how a mount is ended.
+//
+// Deprecated: Use [EndMount].
+type EndOptions registry.EndOptions
+
+// Verdict is the state of a mount as far as the registry can prove it.
+//
+// Deprecated: See [Registry].
+type Verdict registry.Verdict
+
+// Verdicts. Only Dead is a proof.
+//
+// Deprecated: See [Registry].
+const (
+	Unknown   = Verdict(registry.Unknown)
+	Alive     = Verdict(registry.Alive)
+	Suspended = Verdict(registry.Suspended)
+	Dying     = Verdict(registry.Dying)
+	Dead      = Verdict(registry.Dead)
+)
+
+// ProcessOf identifies the process that has a number in the PID namespace of the caller.
+//
+// Deprecated: Let the process identify itself with [ThisProcess].
+func ProcessOf(pid int) (Process, error) {
+	st, err := procfs.Process(pid).State()
+	if err != nil {
+		return Process{}, err
+	}
+	return Process{PID: pid, Namespace: procfs.Current.Namespace("pid"), Start: st.Start}, nil
+}
