@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/client"
 )
 
 // archiveWorker does the work of archive software on a mount of a ScoutFS volume: it writes,
@@ -112,7 +113,7 @@ func (w *archiveWorker) put() (n int, err error) {
 	if w.j.Op == "write" {
 		n, err = unix.Pwrite(w.fd, b, w.at)
 	} else {
-		n, err = stageBlock(w.fd, b, w.at)
+		n, err = w.stage(b)
 	}
 	if err == nil && n != len(b) {
 		err = io.ErrShortWrite
@@ -124,6 +125,16 @@ func (w *archiveWorker) put() (n int, err error) {
 	return n, err
 }
 
+// stage brings the next block of an offline file back.
+func (w *archiveWorker) stage(b []byte) (int, error) {
+	f := client.File{Fd: w.fd}
+	st, err := f.StatMore()
+	if err != nil {
+		return 0, err
+	}
+	return f.Stage(st.DataVersion, uint64(w.at), b)
+}
+
 // release opens, releases and closes the next file. It returns the time that it took to ask for the data version, which is no
 // part of a release: an agent passes the version of its copy.
 func (w *archiveWorker) release() (untimed time.Duration, err error) {
@@ -131,11 +142,11 @@ func (w *archiveWorker) release() (untimed time.Duration, err error) {
 		return 0, err
 	}
 	start := time.Now()
-	version, err := dataVersion(w.fd)
+	f := client.File{Fd: w.fd}
+	st, err := f.StatMore()
 	untimed = time.Since(start)
 	if err == nil {
-		a := format.IocReleaseArgs{Length: uint64(w.j.Size+format.SmallSize-1) &^ (format.SmallSize - 1), DataVersion: version}
-		_, err = ioctl(w.fd, format.IocRelease, &a)
+		err = f.Release(st.DataVersion, 0, client.WholeBlocks(w.j.Size))
 	}
 	w.n++
 	return untimed, errors.Join(err, w.closeFile())
@@ -156,4 +167,14 @@ func (w *archiveWorker) walk() (step, error) {
 		return step{}, nil
 	}
 	return step{ops: n, took: time.Since(start) / time.Duration(n)}, nil
+}
+
+// walkChanged fills found with entries of the index of changed contents, from *next on, and moves *next
+// behind them.
+func walkChanged(fd int, next *format.IocWalkEntry, found []format.IocWalkEntry) (int, error) {
+	found, err := client.File{Fd: fd}.WalkInodes(client.DataSeq, *next, client.EndOfIndex, found)
+	if len(found) > 0 {
+		*next, _ = client.NextWalkEntry(found[len(found)-1]) // no inode has the greatest number
+	}
+	return len(found), err
 }

@@ -4,14 +4,11 @@ package main
 
 import (
 	"bufio"
-	"encoding/binary"
 	"fmt"
-	"runtime"
 
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
 )
 
 func newAllocatedInosCommand() *cobra.Command {
@@ -40,17 +37,12 @@ func runAllocatedInos(c *cobra.Command, _ []string) error {
 	text, _ := c.Flags().GetString("ino")
 	single, _ := c.Flags().GetBool("single")
 	return forIno(c, text, func(t *target, first format.Ino, out *bufio.Writer) error {
-		buf := make([]byte, 8*format.LockGroup)
-		var pin runtime.Pinner
-		defer pin.Unpin()
-		args := format.IocGetAllocatedInosArgs{StartIno: first, InosPtr: ioctl.Address(&pin, buf), InosBytes: uint64(len(buf))}
-		n, err := t.ioctl(format.IocGetAllocatedInos, format.Bytes(&args))
+		inos, err := t.AllocatedInos(first, format.LockGroup)
 		if err != nil {
-			return fmt.Errorf("get_allocated_inos ioctl failed: %w", err)
+			return t.failed("get_allocated_inos", err)
 		}
-		for b := buf[:8*min(n, format.LockGroup)]; len(b) > 0; b = b[8:] {
-			ino := binary.LittleEndian.Uint64(b)
-			if single && ino != uint64(first) {
+		for _, ino := range inos {
+			if single && ino != first {
 				break
 			}
 			if err := printIno(out, ino, wantsJSON(c)); err != nil {
@@ -62,12 +54,12 @@ func runAllocatedInos(c *cobra.Command, _ []string) error {
 }
 
 // printIno prints the number of an inode.
-func printIno(out *bufio.Writer, ino uint64, json bool) (err error) {
+func printIno(out *bufio.Writer, ino format.Ino, json bool) (err error) {
 	if json {
 		return printJSON(out, struct {
 			Ino uint64 `json:"ino"`
-		}{ino})
+		}{uint64(ino)})
 	}
-	_, err = fmt.Fprintln(out, ino)
+	_, err = fmt.Fprintln(out, uint64(ino))
 	return err
 }

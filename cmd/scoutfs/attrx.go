@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"scoutfs/format"
+	"scoutfs/internal/client"
 )
 
 // attrX is an attribute of get-attr-x and set-attr-x.
@@ -126,8 +128,10 @@ func withAttrsJSON(c *cobra.Command) *cobra.Command {
 			return err
 		}
 		path := args[len(args)-1]
-		a := format.IocAttrX{Mask: format.IocAttrSize | format.IocAttrDataVersion | format.IocAttrOnlineBlocks | format.IocAttrOfflineBlocks}
-		if err := attrXIoctl(path, format.IocGetAttrX, &a); err != nil {
+		const mask = format.IocAttrSize | format.IocAttrDataVersion | format.IocAttrOnlineBlocks |
+			format.IocAttrOfflineBlocks
+		a, err := getAttrX(path, mask)
+		if err != nil {
 			return err
 		}
 		return printJSON(c.OutOrStdout(), map[string]any{
@@ -138,16 +142,14 @@ func withAttrsJSON(c *cobra.Command) *cobra.Command {
 }
 
 func runGetAttrX(c *cobra.Command, path string) error {
-	a := format.IocAttrX{}
+	var mask uint64
 	for _, x := range attrsX {
 		if on, _ := c.Flags().GetBool(x.long); on {
-			a.Mask |= x.mask
+			mask |= x.mask
 		}
 	}
-	if a.Mask == 0 {
-		a.Mask = format.IocAttrAll
-	}
-	if err := attrXIoctl(path, format.IocGetAttrX, &a); err != nil {
+	a, err := getAttrX(path, cmp.Or(mask, format.IocAttrAll))
+	if err != nil {
 		return err
 	}
 	var fields []field
@@ -158,11 +160,7 @@ func runGetAttrX(c *cobra.Command, path string) error {
 	}
 	out := c.OutOrStdout()
 	if wantsJSON(c) {
-		object := map[string]any{}
-		for _, f := range fields {
-			object[f.name] = f.value
-		}
-		return printJSON(out, object)
+		return printFieldsJSON(out, fields)
 	}
 	if len(fields) == 1 {
 		_, err := fmt.Fprintln(out, fields[0].value)
@@ -212,7 +210,7 @@ func runSetAttrX(c *cobra.Command, path string) error {
 	if a.Mask == 0 {
 		return nil
 	}
-	return attrXIoctl(path, format.IocSetAttrX, &a)
+	return onAttrX(path, func(f client.File) error { return f.SetAttrX(a) })
 }
 
 func (x *attrX) parse(a *format.IocAttrX, flag *pflag.Flag) error {
@@ -223,17 +221,26 @@ func (x *attrX) parse(a *format.IocAttrX, flag *pflag.Flag) error {
 	return x.set(a, flag.Value.String())
 }
 
-func attrXIoctl(path string, nr format.IoctlNr, a *format.IocAttrX) error {
-	t, err := openTarget(path)
+// onAttrX opens a file for fn, which gets or sets its attributes.
+func onAttrX(path string, fn func(f client.File) error) error {
+	t, err := openTarget(path, syscall.O_RDONLY)
 	if err != nil {
 		return err
 	}
 	defer t.close()
-	if _, err := t.ioctl(nr, format.Bytes(a)); err != nil {
+	if err := fn(t.File); err != nil {
 		errno := errnoIn(err)
-		return fmt.Errorf("attr_x ioctl failed on '%s': %s (%d): %w", path, errnoText(errno), int(errno), err)
+		return fmt.Errorf("attr_x ioctl failed on '%s': %s (%d): %w", path, errnoText(errno), int(errno), t.explain(err))
 	}
 	return nil
+}
+
+func getAttrX(path string, mask uint64) (a format.IocAttrX, err error) {
+	err = onAttrX(path, func(f client.File) (err error) {
+		a, err = f.GetAttrX(mask)
+		return err
+	})
+	return a, err
 }
 
 func newSetattrCommand() *cobra.Command {
@@ -288,13 +295,10 @@ func runSetattr(c *cobra.Command, path string) (err error) {
 	case a.Flags != 0 && a.Size == 0:
 		return usagef("--offline needs a --size")
 	}
-	t, err := openArchived(path, syscall.O_WRONLY)
+	t, err := openTarget(path, syscall.O_WRONLY)
 	if err != nil {
 		return err
 	}
 	defer t.close()
-	if _, err := t.ioctl(format.IocSetattrMore, format.Bytes(&a)); err != nil {
-		return fmt.Errorf("setattr_more ioctl failed on '%s': %w", path, err)
-	}
-	return nil
+	return t.failedOn("setattr_more", t.SetattrMore(a))
 }

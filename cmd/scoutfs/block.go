@@ -133,13 +133,12 @@ func attachBlock(runDir, path string, r ublk.Request) (ublk.Record, error) {
 // hasRid reports whether path lies in the mount with an ID. A daemon that stays for its devices after an unmount
 // has left its device number to the next mount, which may be of another volume.
 func hasRid(path, id string) bool {
-	t, err := openTarget(path)
+	t, err := openTarget(path, syscall.O_RDONLY)
 	if err != nil {
 		return false
 	}
 	defer t.close()
-	var more format.IocStatfsMoreResult
-	_, err = t.ioctl(format.IocStatfsMore, format.Bytes(&more))
+	more, err := t.StatfsMore()
 	return err == nil && mount.StatusID(more.Fsid, format.Rid(more.Rid)) == id
 }
 

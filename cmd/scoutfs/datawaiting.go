@@ -51,17 +51,9 @@ func runDataWaiting(c *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	const room = 1024
 	return onMount(c, func(t *target, out *bufio.Writer) error {
-		args := format.IocDataWaitingArgs{AfterIno: format.Ino(ino), AfterIblock: block, EntsNr: room}
-		next := func(ptr uint64, last *format.IocDataWaitingEntry) []byte {
-			args.EntsPtr = ptr
-			if last != nil {
-				args.AfterIno, args.AfterIblock = last.Ino, last.Iblock
-			}
-			return format.Bytes(&args)
-		}
-		return eachEntry(t, format.IocDataWaiting, room, next, func(e *format.IocDataWaitingEntry) error {
+		waiting := t.DataWaiting(format.Ino(ino), block)
+		return printEach(t, "data_waiting", waiting, func(e format.IocDataWaitingEntry) error {
 			var ops []string
 			for bit, name := range waitOps {
 				if e.Op>>bit&1 != 0 {
@@ -105,12 +97,12 @@ func runDataWaitErr(c *cobra.Command, _ []string) error {
 		return err
 	}
 	return onMount(c, func(t *target, out *bufio.Writer) error {
-		n, err := t.ioctl(format.IocDataWaitErr, format.Bytes(&a))
+		n, err := t.DataWaitErr(a)
 		if errors.Is(err, syscall.ESTALE) {
 			return fmt.Errorf("no program of this mount uses inode %d: %w", a.Ino, syscall.EIO)
 		}
 		if err != nil { // the error number that the original returns for all errors
-			return fmt.Errorf("data_wait_err ioctl failed: %v: %w", err, syscall.EIO)
+			return fmt.Errorf("data_wait_err ioctl failed: %v: %w", t.explain(err), syscall.EIO)
 		}
 		if wantsJSON(c) {
 			return printJSON(out, map[string]any{"waiters": n})

@@ -4,17 +4,14 @@ package main
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/client"
 )
 
 func newDfCommand() *cobra.Command {
@@ -44,13 +41,13 @@ type usage struct {
 }
 
 func showUsage(t *target, out io.Writer, human, json bool) error {
-	var s format.IocStatfsMoreResult
-	if _, err := t.ioctl(format.IocStatfsMore, format.Bytes(&s)); err != nil {
-		return fmt.Errorf("statfs_more ioctl failed: %w", err)
-	}
-	entries, err := allocDetail(t)
+	s, err := t.StatfsMore()
 	if err != nil {
-		return fmt.Errorf("alloc_detail ioctl failed: %w", err)
+		return t.failed("statfs_more", err)
+	}
+	entries, err := t.AllocDetail()
+	if err != nil {
+		return t.failed("alloc_detail", err)
 	}
 	lines := usageOf(&s, entries)
 	if json {
@@ -59,52 +56,13 @@ func showUsage(t *target, out io.Writer, human, json bool) error {
 	return printDf(out, lines, human)
 }
 
-// usageOf sums the allocators of a volume. See doc/interfaces.md#scoutfs-df.
+// usageOf returns the lines for the metadata and the data device.
 func usageOf(s *format.IocStatfsMoreResult, entries []format.IocAllocDetailEntry) []usage {
-	var meta, data uint64
-	for i := range entries {
-		if entries[i].Bits&format.IocAllocMeta != 0 {
-			meta += entries[i].Blocks
-		} else {
-			data += entries[i].Blocks
-		}
-	}
-	meta -= min(meta, s.ReservedMetaBlocks)
+	meta, data := client.FreeBlocks(s, entries)
 	return []usage{
 		{"MetaData", format.LargeSize, s.TotalMetaBlocks, s.TotalMetaBlocks - min(meta, s.TotalMetaBlocks), meta},
 		{"Data", format.SmallSize, s.TotalDataBlocks, s.TotalDataBlocks - min(data, s.TotalDataBlocks), data},
 	}
-}
-
-// allocDetail reads all allocators. It starts with a buffer for 170 entries and adds a quarter
-// until all fit.
-func allocDetail(t *target) ([]format.IocAllocDetailEntry, error) {
-	size := format.Size[format.IocAllocDetailEntry]()
-	for nr := 170; ; nr += nr / 4 {
-		buf := make([]byte, nr*size)
-		var pin runtime.Pinner
-		args := format.IocAllocDetailArgs{EntriesPtr: ioctl.Address(&pin, buf), EntriesNr: uint64(nr)}
-		n, err := t.ioctl(format.IocAllocDetail, format.Bytes(&args))
-		pin.Unpin()
-		if errors.Is(err, syscall.EOVERFLOW) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		return loadAll[format.IocAllocDetailEntry](buf, n), nil
-	}
-}
-
-// loadAll decodes n values, but not more than buf holds.
-func loadAll[T format.Fixed](buf []byte, n int) []T {
-	size := format.Size[T]()
-	list := make([]T, 0, max(min(n, len(buf)/size), 0))
-	for i := range cap(list) {
-		v, _ := format.Load[T](buf[i*size:])
-		list = append(list, v)
-	}
-	return list
 }
 
 func printDf(w io.Writer, lines []usage, human bool) error {

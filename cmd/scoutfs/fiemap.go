@@ -5,12 +5,11 @@ package main
 import (
 	"bufio"
 	"fmt"
-	"runtime"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
 )
 
 // extentFlags are the flags of an extent, with their letters and their names in JSON.
@@ -44,16 +43,9 @@ blocks of 4096 bytes. filefrag(8) cannot ask mounts that use FUSE.`,
 			if c.Flags().Changed("logical") && c.Flags().Changed("physical") {
 				return usagef("--logical and --physical exclude each other")
 			}
-			t, err := openTarget(args[0])
-			if err != nil {
-				return err
-			}
-			defer t.close()
-			out := bufio.NewWriter(c.OutOrStdout())
-			if err := printExtents(c, t, out); err != nil {
-				return err
-			}
-			return out.Flush()
+			return onFile(c, args[0], syscall.O_RDONLY, func(t *target, out *bufio.Writer) error {
+				return printExtents(c, t, out)
+			})
 		},
 	}
 	c.Flags().BoolP("logical", "L", false, "print only where extents begin in the file")
@@ -92,42 +84,20 @@ func printExtents(c *cobra.Command, t *target, out *bufio.Writer) error {
 		nr++
 		return err
 	}
-	if err := eachExtent(t, show); err != nil || wantsJSON(c) {
+	var before *format.IocExtent
+	err := printEach(t, "get_extents", t.Extents(), func(e format.IocExtent) (err error) {
+		if before != nil {
+			err = show(before, false)
+		}
+		before = &e
+		return err
+	})
+	if err == nil && before != nil {
+		err = show(before, true)
+	}
+	if err != nil || wantsJSON(c) {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "extents: %d\n", nr)
+	_, err = fmt.Fprintf(out, "extents: %d\n", nr)
 	return err
-}
-
-// eachExtent calls fn for each extent of a file.
-func eachExtent(t *target, fn func(e *format.IocExtent, last bool) error) error {
-	const room = 4096
-	buf := make([]byte, room*format.Size[format.IocExtent]())
-	var pin runtime.Pinner
-	defer pin.Unpin()
-	args := format.IocGetExtentsArgs{ExtentsPtr: ioctl.Address(&pin, buf), NrExtents: room}
-	var before *format.IocExtent
-	for {
-		n, err := t.ioctl(format.IocGetExtents, format.Bytes(&args))
-		if err != nil {
-			return fmt.Errorf("get_extents ioctl failed: %w", err)
-		}
-		list := loadAll[format.IocExtent](buf, n)
-		for i := range list {
-			if before != nil {
-				if err := fn(before, false); err != nil {
-					return err
-				}
-			}
-			before = &list[i]
-		}
-		if len(list) == 0 {
-			break
-		}
-		args.Iblock = before.Logical + before.Blocks
-	}
-	if before == nil {
-		return nil
-	}
-	return fn(before, true)
 }

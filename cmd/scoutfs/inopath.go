@@ -4,16 +4,12 @@ package main
 
 import (
 	"bufio"
-	"bytes"
-	"errors"
 	"fmt"
-	"runtime"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/client"
 )
 
 func newInoPathCommand() *cobra.Command {
@@ -25,16 +21,16 @@ func newInoPathCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			return forIno(c, args[0], func(t *target, ino format.Ino, out *bufio.Writer) error {
 				json := wantsJSON(c)
-				return inoPaths(t, ino, func(r *format.IocInoPathResult, path []byte) error {
+				return printEach(t, "ino_path", t.Paths(ino), func(p client.Path) error {
 					if json {
 						return printJSON(out, struct {
 							DirIno uint64 `json:"dir_ino"`
 							DirPos uint64 `json:"dir_pos"`
 							Path   string `json:"path"`
 							Raw    []byte `json:"path_base64,omitempty"`
-						}{uint64(r.DirIno), r.DirPos, string(path), notText(path)})
+						}{uint64(p.Dir), p.Pos, string(p.Path), notText(p.Path)})
 					}
-					_, err := fmt.Fprintf(out, "%s\n", path)
+					_, err := fmt.Fprintf(out, "%s\n", p.Path)
 					return err
 				})
 			})
@@ -55,40 +51,4 @@ func forIno(c *cobra.Command, arg string, fn func(t *target, ino format.Ino, out
 		return usagef("must provide an inode number that is not 0")
 	}
 	return onMount(c, func(t *target, out *bufio.Writer) error { return fn(t, format.Ino(ino), out) })
-}
-
-// inoPaths calls fn for every path to an inode, without leading slash.
-func inoPaths(t *target, ino format.Ino, fn func(r *format.IocInoPathResult, path []byte) error) error {
-	const most = 65535 &^ 7 // limit of a result in bytes
-	buf := make([]byte, most)
-	var pin runtime.Pinner
-	defer pin.Unpin()
-	args := format.IocInoPathArgs{Ino: ino, ResultPtr: ioctl.Address(&pin, buf), ResultBytes: most}
-	for {
-		_, err := t.ioctl(format.IocInoPath, format.Bytes(&args))
-		if errors.Is(err, syscall.ENOENT) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("ino_path ioctl failed: %w", err)
-		}
-		r, _ := format.Load[format.IocInoPathResult](buf)
-		path := buf[format.Size[format.IocInoPathResult]():]
-		path, _, _ = bytes.Cut(path[:min(int(r.PathBytes), len(path))], []byte{0})
-		if err := fn(&r, path); err != nil {
-			return err
-		}
-		var ok bool
-		if args.DirIno, args.DirPos, ok = nextEntry(r.DirIno, r.DirPos); !ok {
-			return nil
-		}
-	}
-}
-
-// nextEntry is the directory position after another; ok is false at the end.
-func nextEntry(dir format.Ino, pos uint64) (_ format.Ino, _ uint64, ok bool) {
-	if pos++; pos == 0 {
-		dir++
-	}
-	return dir, pos, dir != 0 || pos != 0
 }

@@ -11,6 +11,7 @@ import (
 	"unsafe"
 
 	"scoutfs/format"
+	"scoutfs/internal/client"
 )
 
 // memory is n bytes at the address that an ioctl's argument carries. Inlined,
@@ -24,14 +25,13 @@ func memory(ptr uint64, n int) []byte {
 // fake answers ioctls for a test.
 func fake(t *testing.T, fn func(nr format.IoctlNr, arg []byte) (int, error)) string {
 	t.Helper()
-	real := sysIoctl
-	sysIoctl = func(_ int, nr format.IoctlNr, arg []byte) (int, error) {
+	fakeKernel = func(nr format.IoctlNr, arg []byte) (int, error) {
 		if len(arg) != nr.Size() {
 			t.Errorf("ioctl %08x with %d bytes", uint32(nr), len(arg))
 		}
 		return fn(nr, arg)
 	}
-	t.Cleanup(func() { sysIoctl = real })
+	t.Cleanup(func() { fakeKernel = nil })
 	return t.TempDir()
 }
 
@@ -89,7 +89,7 @@ func TestDf(t *testing.T) {
 	scoutfs("df", "-p", dir).check(t, 0, "    Type  Size    Total   Used     Free  Use%  \n"+
 		"MetaData  64KB   196608  34707   161901    17  \n"+
 		"    Data   4KB  1048576   9122  1039454     0  \n", "")
-	if calls != 4 { // room for 170, 212, 265, 331
+	if calls != 2 { // room for 256 and 1024
 		t.Errorf("%d calls", calls)
 	}
 	scoutfs("df", "-h", "-p", dir).check(t, 0, "    Type  Size    Total     Used    Free  Use%  \n"+
@@ -154,7 +154,7 @@ func TestWalkInodes(t *testing.T) {
 			t.Errorf("%q is accepted", s)
 		}
 	}
-	if _, ok := nextWalkEntry(format.IocWalkEntry{Major: ^uint64(0), Minor: ^uint32(0), Ino: ^format.Ino(0)}); ok {
+	if _, ok := client.NextWalkEntry(format.IocWalkEntry{Major: ^uint64(0), Minor: ^uint32(0), Ino: ^format.Ino(0)}); ok {
 		t.Error("there is something after the last position")
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -94,21 +93,6 @@ func TestQuotaCommands(t *testing.T) {
 	stdin(t, "  1 7,L,- 0,U,- 0,L,- D 1000000 C")
 	scoutfs("quota-restore", "-p", dir).check(t, 1, "add rule:   1 7,L,- 0,U,- 0,L,- D 1000000 C\n",
 		"the volume has this rule already: file exists\nscoutfs: quota-restore failed: File exists (17)\n")
-}
-
-func TestRulesAsSaved(t *testing.T) {
-	const text = "# users\n1 7,L,- 0,U,- 0,L,- D 1T - # each\n\n2\t7,L,- 0,G,- 0,L,- D 1.5gib -"
-	utf16 := "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
-	for _, in := range []string{text, "\xef\xbb\xbf" + text, utf16, strings.ReplaceAll(text, "\n", "\r\n"), strings.ReplaceAll(text, "\n", "\r")} {
-		if r, err := readRules(strings.NewReader(in)); err != nil || len(r) != 2 || r[0].Limit != 1<<40 || r[1].Limit != 3<<29 {
-			t.Errorf("%q: %+v, %v", in, r, err)
-		}
-	}
-	for in, want := range map[string]string{utf16[2:]: "save them as UTF-8", text + "\nx": "line 5: "} {
-		if _, err := readRules(strings.NewReader(in)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v", in, err)
-		}
-	}
 }
 
 func TestQuotaOfVersion1(t *testing.T) {

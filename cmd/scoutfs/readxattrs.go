@@ -14,9 +14,6 @@ import (
 	"scoutfs/format"
 )
 
-// readBatch is how many totals or places of the xattr index one call returns.
-const readBatch = 16384
-
 func newReadXattrTotalsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "read-xattr-totals [-p PATH]",
@@ -47,18 +44,7 @@ every 10 seconds, or at once for sync FILE. Needs CAP_SYS_ADMIN.`,
 // readXattrTotals prints all totals.
 func readXattrTotals(json bool) func(t *target, out *bufio.Writer) error {
 	return func(t *target, out *bufio.Writer) error {
-		args := format.IocReadXattrTotalsArgs{TotalsBytes: readBatch * uint64(format.Size[format.IocXattrTotal]())}
-		next := func(ptr uint64, last *format.IocXattrTotal) []byte {
-			if last != nil {
-				var ok bool
-				if args.PosName, ok = last.Next(); !ok {
-					return nil
-				}
-			}
-			args.TotalsPtr = ptr
-			return format.Bytes(&args)
-		}
-		return eachEntry(t, format.IocReadXattrTotals, readBatch, next, func(e *format.IocXattrTotal) error {
+		return printEach(t, "read_xattr_totals", t.XattrTotals(), func(e format.IocXattrTotal) error {
 			name := fmt.Sprintf("%d.%d.%d", e.Name[0], e.Name[1], e.Name[2])
 			if json {
 				return printJSON(out, struct {
@@ -102,31 +88,21 @@ every 10 seconds, or at once for sync FILE. Needs CAP_SYS_ADMIN.`,
 }
 
 func runReadXattrIndex(c *cobra.Command, given []string) (err error) {
-	args := format.IocReadXattrIndexArgs{EntriesNr: readBatch}
-	args.Last = format.IocXattrIndexEntry{Major: math.MaxUint8, Minor: math.MaxUint64, Ino: math.MaxUint64}
-	for i, e := range []*format.IocXattrIndexEntry{&args.First, &args.Last} {
+	var first format.IocXattrIndexEntry
+	last := format.IocXattrIndexEntry{Major: math.MaxUint8, Minor: math.MaxUint64, Ino: math.MaxUint64}
+	for i, e := range []*format.IocXattrIndexEntry{&first, &last} {
 		if i < len(given) {
 			if *e, err = parseIndexPlace(given[i]); err != nil {
 				return err
 			}
 		}
 	}
-	if args.Last.Less(&args.First) {
+	if last.Less(&first) {
 		return fmt.Errorf("first place '%s' is behind the last one '%s': %w", given[0], given[len(given)-1], syscall.EINVAL)
-	}
-	next := func(ptr uint64, last *format.IocXattrIndexEntry) []byte {
-		if last != nil {
-			var ok bool
-			if args.First, ok = last.Next(); !ok || args.Last.Less(&args.First) {
-				return nil
-			}
-		}
-		args.EntriesPtr = ptr
-		return format.Bytes(&args)
 	}
 	json := wantsJSON(c)
 	return onMount(c, func(t *target, out *bufio.Writer) error {
-		return eachEntry(t, format.IocReadXattrIndex, readBatch, next, func(e *format.IocXattrIndexEntry) error {
+		return printEach(t, "read_xattr_index", t.XattrIndex(first, last), func(e format.IocXattrIndexEntry) error {
 			if json {
 				return printJSON(out, struct {
 					Major uint8  `json:"major"`

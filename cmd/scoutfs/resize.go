@@ -46,18 +46,15 @@ func runResize(c *cobra.Command) error {
 	if r.DataBlocks, err = newBlocks(c, "data-size", format.SmallShift); err != nil {
 		return err
 	}
-	t, err := openTarget(targetPath(c))
+	t, err := openTarget(targetPath(c), syscall.O_RDONLY)
 	if err != nil {
 		return err
 	}
 	defer t.close()
-	if _, err = t.ioctl(format.IocResizeDevices, format.Bytes(&r)); errors.Is(err, syscall.EINVAL) {
+	if err = t.ResizeDevices(r); errors.Is(err, syscall.EINVAL) {
 		return whyNotResized(t, &r)
 	}
-	if err != nil {
-		return fmt.Errorf("resize_devices ioctl failed: %w", err)
-	}
-	return nil
+	return t.failed("resize_devices", err)
 }
 
 // newBlocks returns the size of an option in blocks. 0, the value without the option, leaves the
@@ -83,8 +80,8 @@ func newBlocks(c *cobra.Command, option string, shift uint) (uint64, error) {
 
 // whyNotResized explains EINVAL, the only error number that the leader returns.
 func whyNotResized(t *target, r *format.NetResize) error {
-	var s format.IocStatfsMoreResult
-	if _, err := t.ioctl(format.IocStatfsMore, format.Bytes(&s)); err != nil {
+	s, err := t.StatfsMore()
+	if err != nil {
 		return fmt.Errorf("the volume's leader refuses the new sizes: %w", syscall.EINVAL)
 	}
 	for _, d := range []struct {

@@ -5,23 +5,15 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
-	"runtime"
 	"syscall"
 
 	"github.com/spf13/cobra"
-
-	"scoutfs/format"
-	"scoutfs/internal/ioctl"
 )
 
-const (
-	searchBatch = 1_000_000 // inodes of one call
-	hiddenBytes = 64 << 10  // names of one call
-)
+// searchBatch is how many inodes one call returns at most.
+const searchBatch = 1_000_000
 
 func newSearchXattrsCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -55,36 +47,20 @@ with scoutfs ino-path and getfattr. Needs CAP_SYS_ADMIN.`,
 
 // searchXattrs prints the inodes that a search finds.
 func searchXattrs(t *target, out *bufio.Writer, name string, json bool) error {
-	if len(name) > math.MaxUint16 {
-		name = name[:math.MaxUint16] // also too long
-	}
-	buf := make([]byte, 8*searchBatch)
-	var pin runtime.Pinner
-	defer pin.Unpin()
-	args := format.IocSearchXattrsArgs{
-		LastIno: math.MaxUint64, InodesPtr: ioctl.Address(&pin, buf), NrInodes: searchBatch,
-		NamePtr: ioctl.Address(&pin, append([]byte(name), 0)), NameBytes: uint16(len(name)),
-	}
-	for {
-		n, err := t.ioctl(format.IocSearchXattrs, format.Bytes(&args))
+	for inos, err := range t.SearchXattrs(name, searchBatch) {
 		if errors.Is(err, syscall.EINVAL) {
 			return fmt.Errorf("'%s' is no name with the tag srch, such as scoutfs.srch.NAME: %w", name, syscall.EINVAL)
 		}
 		if err != nil {
-			return fmt.Errorf("search_xattrs ioctl failed: %w", err)
+			return t.failed("search_xattrs", err)
 		}
-		var ino uint64
-		for i := range min(n, searchBatch) {
-			ino = binary.LittleEndian.Uint64(buf[8*i:])
+		for _, ino := range inos {
 			if err := printIno(out, ino, json); err != nil {
 				return err
 			}
 		}
-		if n <= 0 || args.OutputFlags&format.IocSearchXattrsEnd != 0 || ino == math.MaxUint64 {
-			return nil
-		}
-		args.NextIno = format.Ino(ino + 1)
 	}
+	return nil
 }
 
 func newListHiddenCommand() *cobra.Command {
@@ -105,38 +81,18 @@ getfattr -n.`,
 
 // listHidden prints the names of a file's hidden xattrs.
 func listHidden(c *cobra.Command, path string) error {
-	t, err := openTarget(path)
-	if err != nil {
-		return err
-	}
-	defer t.close()
-	buf := make([]byte, hiddenBytes)
-	var pin runtime.Pinner
-	defer pin.Unpin()
-	args := format.IocListxattrHiddenArgs{BufPtr: ioctl.Address(&pin, buf), BufBytes: hiddenBytes}
-	for {
-		n, err := t.ioctl(format.IocListxattrHidden, format.Bytes(&args))
-		if err != nil {
-			return fmt.Errorf("listxattr_hidden ioctl failed: %w", err)
-		}
-		if n == 0 {
-			return nil
-		}
-		names := bytes.TrimSuffix(buf[:min(n, len(buf))], []byte{0})
-		for name := range bytes.SplitSeq(names, []byte{0}) {
+	return onFile(c, path, syscall.O_RDONLY, func(t *target, out *bufio.Writer) error {
+		return printEach(t, "listxattr_hidden", t.HiddenXattrs(), func(name []byte) error {
 			if wantsJSON(c) {
-				err = printJSON(c.OutOrStdout(), struct {
+				return printJSON(out, struct {
 					Name string `json:"name"`
 					Raw  []byte `json:"name_base64,omitempty"`
 				}{string(name), notText(name)})
-			} else {
-				_, err = fmt.Fprintln(c.OutOrStdout(), printable(name))
 			}
-			if err != nil {
-				return err
-			}
-		}
-	}
+			_, err := fmt.Fprintln(out, printable(name))
+			return err
+		})
+	})
 }
 
 // printable returns b with a question mark for each byte that is not printable ASCII.

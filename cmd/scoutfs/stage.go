@@ -5,29 +5,15 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"runtime"
 	"syscall"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/client"
 )
-
-// stagePiece is how much of an archived file is read and staged at once.
-const stagePiece = 1 << 20
-
-// openArchived opens a file to exchange its data with an archive.
-func openArchived(path string, mode int) (*target, error) {
-	fd, err := unix.Open(path, mode|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, fmt.Errorf("failed to open '%s': %w", path, err)
-	}
-	return &target{fd: fd, path: path}, nil
-}
 
 // rangeOptions adds the options that name a range of a file and its data version.
 func rangeOptions(c *cobra.Command, length string) {
@@ -78,25 +64,23 @@ func runRelease(c *cobra.Command, path string) error {
 	if err != nil {
 		return err
 	}
-	t, err := openArchived(path, unix.O_RDWR)
+	t, err := openTarget(path, unix.O_RDWR)
 	if err != nil {
 		return err
 	}
 	defer t.close()
 	if n == 0 {
 		var st unix.Stat_t
-		if err := unix.Fstat(t.fd, &st); err != nil {
+		if err := unix.Fstat(t.Fd, &st); err != nil {
 			return fmt.Errorf("stat '%s': %w", path, err)
 		}
-		n = (uint64(st.Size) + format.SmallSize - 1) &^ (format.SmallSize - 1)
+		n = client.WholeBlocks(st.Size)
 	}
-	if _, err := t.ioctl(format.IocRelease, format.Bytes(&format.IocReleaseArgs{Offset: off, Length: n, DataVersion: version})); err != nil {
-		if errors.Is(err, syscall.EINVAL) && (off|n)%format.SmallSize != 0 {
-			err = fmt.Errorf("offset and length must be multiples of %d: %w", format.SmallSize, err)
-		}
-		return fmt.Errorf("release ioctl failed on '%s': %w", path, explainVersion(err, version))
+	err = t.Release(version, off, n)
+	if errors.Is(err, syscall.EINVAL) && (off|n)%format.SmallSize != 0 {
+		err = fmt.Errorf("offset and length must be multiples of %d: %w", format.SmallSize, err)
 	}
-	return nil
+	return t.failedOn("release", explainVersion(err, version))
 }
 
 // explainVersion explains an error of an exchange with an archive.
@@ -140,7 +124,7 @@ func runStage(c *cobra.Command, archive, path string) error {
 		}
 		n = uint64(info.Size())
 	}
-	t, err := openArchived(path, unix.O_RDWR)
+	t, err := openTarget(path, unix.O_RDWR)
 	if err != nil {
 		return err
 	}
@@ -151,8 +135,8 @@ func runStage(c *cobra.Command, archive, path string) error {
 		defer func() { _ = bar.Clear() }()
 		show = func(done uint64) { _ = bar.Set64(int64(done)) }
 	}
-	if err := t.stageAll(from, version, off, n, show); err != nil {
-		return err
+	if err := t.StageAll(from, version, off, n, show); err != nil {
+		return t.stageFailed(err, version)
 	}
 	if wantsJSON(c) {
 		return printJSON(c.OutOrStdout(), map[string]any{"file": path, "offset": off, "bytes": n, "data_version": version})
@@ -160,28 +144,18 @@ func runStage(c *cobra.Command, archive, path string) error {
 	return nil
 }
 
-// stageAll reads n bytes from an archived copy and stages them. It reports the progress to show.
-func (t *target) stageAll(from io.Reader, version, off, n uint64, show func(done uint64)) error {
-	buf := make([]byte, min(n, stagePiece))
-	var pin runtime.Pinner
-	defer pin.Unpin()
-	for done := uint64(0); done < n; {
-		piece := buf[:min(n-done, uint64(len(buf)))]
-		if _, err := io.ReadFull(from, piece); err != nil {
-			return fmt.Errorf("the archived copy ends after %d bytes of %d, or cannot be read: %w: %w", done, n, err, syscall.EIO)
-		}
-		a := format.IocStageArgs{DataVersion: version, BufPtr: ioctl.Address(&pin, piece), Offset: off + done, Length: int32(len(piece))}
-		staged, err := t.ioctl(format.IocStage, format.Bytes(&a))
-		if err != nil {
-			return fmt.Errorf("stage ioctl failed on '%s' at offset %d: %w", t.path, off+done, explainVersion(err, version))
-		}
-		if staged != len(piece) {
-			return fmt.Errorf("only %d of %d bytes of '%s' were staged at offset %d: %w", staged, len(piece), t.path, off+done, syscall.EIO)
-		}
-		done += uint64(staged)
-		show(done)
+// stageFailed words an error of [client.File.StageAll].
+func (t *target) stageFailed(err error, version uint64) error {
+	e, refused := errors.AsType[*client.StageError](err)
+	switch {
+	case !refused:
+		return err
+	case e.Err == nil:
+		return fmt.Errorf("only %d of %d bytes of '%s' were staged at offset %d: %w",
+			e.Staged, e.Size, t.path, e.Offset, syscall.EIO)
 	}
-	return nil
+	return fmt.Errorf("stage ioctl failed on '%s' at offset %d: %w",
+		t.path, e.Offset, explainVersion(t.explain(e.Err), version))
 }
 
 func newMoveBlocksCommand() *cobra.Command {
@@ -219,19 +193,18 @@ func runMoveBlocks(c *cobra.Command, from, to string) (err error) {
 	if a.ToOff, err = parseSize("--to-offset", text("to-offset")); err != nil {
 		return err
 	}
-	src, err := openArchived(from, unix.O_RDWR)
+	src, err := openTarget(from, unix.O_RDWR)
 	if err != nil {
 		return err
 	}
 	defer src.close()
-	dst, err := openArchived(to, unix.O_RDWR)
+	dst, err := openTarget(to, unix.O_RDWR)
 	if err != nil {
 		return err
 	}
 	defer dst.close()
-	a.FromFd = uint64(src.fd)
-	if _, err := dst.ioctl(format.IocMoveBlocks, format.Bytes(&a)); err != nil {
-		return fmt.Errorf("move_blocks ioctl failed from '%s' to '%s': %w", from, to, err)
+	if err := dst.MoveBlocks(src.File, a); err != nil {
+		return fmt.Errorf("move_blocks ioctl failed from '%s' to '%s': %w", from, to, dst.explain(err))
 	}
 	return nil
 }
@@ -259,13 +232,10 @@ func runPunchOffline(c *cobra.Command, path string) error {
 	if err != nil {
 		return err
 	}
-	t, err := openArchived(path, unix.O_RDWR)
+	t, err := openTarget(path, unix.O_RDWR)
 	if err != nil {
 		return err
 	}
 	defer t.close()
-	if _, err := t.ioctl(format.IocPunchOffline, format.Bytes(&format.IocPunchOfflineArgs{Offset: off, Len: n, DataVersion: version})); err != nil {
-		return fmt.Errorf("punch_offline ioctl failed on '%s': %w", path, explainVersion(err, version))
-	}
-	return nil
+	return t.failedOn("punch_offline", explainVersion(t.PunchOffline(version, off, n), version))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/client"
 )
 
 // field is a name and its value: a uint64, or a string.
@@ -26,7 +27,7 @@ func newStatCommand() *cobra.Command {
 		Example: "  scoutfs stat -s data_version /mnt/archive/file",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return showFields(c, args[0], format.IocStatMore, func(s *format.IocStatMoreResult) []field {
+			return showFields(c, args[0], client.File.StatMore, func(s *format.IocStatMoreResult) []field {
 				return []field{
 					{"meta_seq", s.MetaSeq}, {"data_seq", s.DataSeq}, {"data_version", s.DataVersion},
 					{"online_blocks", s.OnlineBlocks}, {"offline_blocks", s.OfflineBlocks},
@@ -46,7 +47,7 @@ func newStatfsCommand() *cobra.Command {
 		Example: "  scoutfs statfs -s fsid -p /mnt/archive",
 		Args:    cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return showFields(c, targetPath(c), format.IocStatfsMore, func(s *format.IocStatfsMoreResult) []field {
+			return showFields(c, targetPath(c), client.File.StatfsMore, func(s *format.IocStatfsMoreResult) []field {
 				return []field{
 					{"fsid", fmt.Sprintf("%016x", s.Fsid)}, {"rid", fmt.Sprintf("%016x", uint64(s.Rid))}, {"committed_seq", s.CommittedSeq},
 					{"total_meta_blocks", s.TotalMetaBlocks}, {"total_data_blocks", s.TotalDataBlocks},
@@ -65,16 +66,16 @@ func addFieldOptions(c *cobra.Command) {
 }
 
 // showFields prints the fields that an ioctl returns for a path.
-func showFields[T format.Fixed](c *cobra.Command, path string, nr format.IoctlNr, fields func(*T) []field) error {
-	t, err := openTarget(path)
+func showFields[T any](c *cobra.Command, path string, get func(client.File) (T, error), fields func(*T) []field) error {
+	t, err := openTarget(path, syscall.O_RDONLY)
 	if err != nil {
 		return err
 	}
 	defer t.close()
-	var v T
-	if _, err := t.ioctl(nr, format.Bytes(&v)); err != nil {
+	v, err := get(t.File)
+	if err != nil {
 		errno := errnoIn(err)
-		return fmt.Errorf("ioctl failed: %s (%d): %w", errnoText(errno), int(errno), err) // like the original
+		return fmt.Errorf("ioctl failed: %s (%d): %w", errnoText(errno), int(errno), t.explain(err)) // like the original
 	}
 	return printFields(c, fields(&v))
 }
@@ -93,11 +94,7 @@ func printFields(c *cobra.Command, fields []field) error {
 		return fmt.Errorf("unknown field '%s': %w", name, syscall.EINVAL)
 	}
 	if wantsJSON(c) {
-		object := map[string]any{}
-		for _, f := range fields {
-			object[f.name] = f.value
-		}
-		return printJSON(w, object)
+		return printFieldsJSON(w, fields)
 	}
 	var out strings.Builder
 	for _, f := range fields {
@@ -105,4 +102,12 @@ func printFields(c *cobra.Command, fields []field) error {
 	}
 	_, err := io.WriteString(w, out.String())
 	return err
+}
+
+func printFieldsJSON(w io.Writer, fields []field) error {
+	object := map[string]any{}
+	for _, f := range fields {
+		object[f.name] = f.value
+	}
+	return printJSON(w, object)
 }

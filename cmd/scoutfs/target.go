@@ -8,9 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"os"
-	"runtime"
-	"strings"
 	"syscall"
 	"unicode/utf8"
 
@@ -18,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/client"
 )
 
 // mountPathEnv names a path in the mount that commands use without -p.
@@ -63,22 +62,31 @@ func targetPath(c *cobra.Command) string {
 
 // target is an open file or directory of a mount.
 type target struct {
-	fd   int
+	client.File
 	path string
 }
 
-func openTarget(path string) (*target, error) {
+// fakeKernel answers the ioctls of all commands in tests.
+var fakeKernel func(nr format.IoctlNr, arg []byte) (int, error)
+
+// openTarget opens a file with an access mode of open(2).
+func openTarget(path string, mode int) (*target, error) {
 	// Without O_NONBLOCK the open of a fifo would wait for a writer.
-	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	fd, err := unix.Open(path, mode|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, fmt.Errorf("failed to open '%s': %w", path, err)
 	}
-	return &target{fd: fd, path: path}, nil
+	return &target{client.File{Fd: fd, Kernel: fakeKernel}, path}, nil
 }
 
-// onMount opens the mount that -p names and calls fn, which prints to out.
+// onMount is onFile for the path of the option -p.
 func onMount(c *cobra.Command, fn func(t *target, out *bufio.Writer) error) error {
-	t, err := openTarget(targetPath(c))
+	return onFile(c, targetPath(c), unix.O_RDONLY, fn)
+}
+
+// onFile opens a file and calls fn, which prints to out.
+func onFile(c *cobra.Command, path string, mode int, fn func(t *target, out *bufio.Writer) error) error {
+	t, err := openTarget(path, mode)
 	if err != nil {
 		return err
 	}
@@ -91,43 +99,41 @@ func onMount(c *cobra.Command, fn func(t *target, out *bufio.Writer) error) erro
 	return err
 }
 
-func (t *target) close() { unix.Close(t.fd) }
+func (t *target) close() { unix.Close(t.Fd) }
 
-// sysIoctl is a variable so that tests can replace it.
-var sysIoctl = ioctl.Do
-
-// ioctl performs an ioctl with the argument in place.
-func (t *target) ioctl(nr format.IoctlNr, arg []byte) (int, error) {
-	n, err := sysIoctl(t.fd, nr, arg)
+// explain adds a sentence to the error with which other file systems refuse an ioctl.
+func (t *target) explain(err error) error {
 	if errors.Is(err, syscall.ENOTTY) {
-		return 0, fmt.Errorf("'%s' is not in a mounted ScoutFS file system: %w", t.path, err)
+		return fmt.Errorf("'%s' is not in a mounted ScoutFS file system: %w", t.path, err)
 	}
-	return n, err
+	return err
 }
 
-// eachEntry performs an ioctl that stores entries, at most room of them, until there are no more,
-// and calls fn for each. next returns the argument for the entries after last, which is nil at
-// first; the kernel stores them at ptr. next returns nil if there can be no more.
-func eachEntry[T format.Fixed](t *target, nr format.IoctlNr, room int, next func(ptr uint64, last *T) []byte, fn func(*T) error) error {
-	buf := make([]byte, room*format.Size[T]())
-	var pin runtime.Pinner
-	defer pin.Unpin()
-	ptr := ioctl.Address(&pin, buf)
-	for arg := next(ptr, nil); arg != nil; {
-		n, err := t.ioctl(nr, arg)
+// failed words the error of an ioctl like the original. It returns nil for nil.
+func (t *target) failed(ioctl string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s ioctl failed: %w", ioctl, t.explain(err))
+}
+
+// failedOn is failed with the name of the file.
+func (t *target) failedOn(ioctl string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s ioctl failed on '%s': %w", ioctl, t.path, t.explain(err))
+}
+
+// printEach calls show for each element of the list that an ioctl returns.
+func printEach[T any](t *target, ioctl string, list iter.Seq2[T, error], show func(T) error) error {
+	for e, err := range list {
 		if err != nil {
-			return fmt.Errorf("%s ioctl failed: %w", strings.ToLower(format.Ioctls[uint8(nr)-1].Name), err)
+			return t.failed(ioctl, err)
 		}
-		entries := loadAll[T](buf, n)
-		if len(entries) == 0 {
-			return nil
+		if err := show(e); err != nil {
+			return err
 		}
-		for i := range entries {
-			if err := fn(&entries[i]); err != nil {
-				return err
-			}
-		}
-		arg = next(ptr, &entries[len(entries)-1])
 	}
 	return nil
 }

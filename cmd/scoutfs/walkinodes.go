@@ -12,12 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/client"
 )
 
-const (
-	walkBatch  = 128 // entries of one call
-	walkHeader = 25  // lines between headers
-)
+// walkHeader is the number of lines between headers.
+const walkHeader = 25
 
 func newWalkInodesCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -39,21 +38,22 @@ Changes appear when they are committed, for example by sync.`,
 	return c
 }
 
-func runWalkInodes(c *cobra.Command, index, from, to string) error {
-	var args format.IocWalkInodesArgs
-	var err error
-	if args.Index, err = parseIndex(index); err != nil {
+func runWalkInodes(c *cobra.Command, name, from, to string) error {
+	index, err := parseIndex(name)
+	if err != nil {
 		return err
 	}
-	if args.First, err = parseWalkEntry("first", from); err != nil {
+	first, err := parseWalkEntry("first", from)
+	if err != nil {
 		return err
 	}
-	if args.Last, err = parseWalkEntry("last", to); err != nil {
+	last, err := parseWalkEntry("last", to)
+	if err != nil {
 		return err
 	}
 	return onMount(c, func(t *target, out *bufio.Writer) error {
 		nr, json := 0, wantsJSON(c)
-		return walkInodes(t, args, func(e *format.IocWalkEntry) error {
+		return printEach(t, "walk_inodes", t.Inodes(index, first, last), func(e format.IocWalkEntry) error {
 			defer func() { nr++ }()
 			if json {
 				return printJSON(out, struct {
@@ -71,39 +71,12 @@ func runWalkInodes(c *cobra.Command, index, from, to string) error {
 	})
 }
 
-// walkInodes calls fn for every entry from args.First to args.Last.
-func walkInodes(t *target, args format.IocWalkInodesArgs, fn func(*format.IocWalkEntry) error) error {
-	return eachEntry(t, format.IocWalkInodes, walkBatch, func(ptr uint64, last *format.IocWalkEntry) []byte {
-		if last != nil {
-			next, ok := nextWalkEntry(*last)
-			if !ok {
-				return nil
-			}
-			args.First = next
-		}
-		args.EntriesPtr, args.NrEntries = ptr, walkBatch
-		return format.Bytes(&args)
-	}, fn)
-}
-
-// nextWalkEntry is the position after e; ok is false if there is none.
-func nextWalkEntry(e format.IocWalkEntry) (_ format.IocWalkEntry, ok bool) {
-	if e.Ino++; e.Ino == 0 {
-		if e.Minor++; e.Minor == 0 {
-			if e.Major++; e.Major == 0 {
-				return e, false
-			}
-		}
-	}
-	return e, true
-}
-
-func parseIndex(s string) (uint8, error) {
+func parseIndex(s string) (client.Index, error) {
 	switch strings.ToLower(s) {
 	case "meta_seq":
-		return 0, nil
+		return client.MetaSeq, nil
 	case "data_seq":
-		return 1, nil
+		return client.DataSeq, nil
 	}
 	return 0, fmt.Errorf("unknown index '%s', there are meta_seq and data_seq: %w", s, syscall.EINVAL)
 }

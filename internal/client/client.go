@@ -1,13 +1,16 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package client is what a program sees of a mount: a typed function for each system call and ioctl
-// that archive software needs. Inodes are named by their numbers, which a volume never uses twice,
-// so no call follows a path that a user can change. All calls need root.
+// Package client is what a program sees of a mount. It is the only wrapper of the ioctls.
+//
+// A [File] has a typed method for each ioctl, and iterators for those that return a list in pages.
+//
+// A [Mount] builds on these, and has all that archive software needs. It names inodes by their
+// numbers, which a volume never uses twice, so no call follows a path that a user can change. All its
+// calls need root. Those on single inodes use INODE_CALL (inode.go). For a daemon of a release without
+// it they open the inode instead (opened.go), which can wait for a lease or for the kernel's lock of
+// the inode.
 //
 // Errors are plain errnos. ESTALE says that the inode is gone, or has another data version.
-//
-// Calls on single inodes use INODE_CALL (inode.go). For a daemon of a release without it they open
-// the inode instead (opened.go), which can wait for a lease or for the kernel's lock of the inode.
 package client
 
 import (
@@ -23,7 +26,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
 	"scoutfs/internal/procfs"
 )
 
@@ -32,7 +34,7 @@ type Mount struct {
 	// OpenInodes makes the calls do as for a daemon without INODE_CALL, so that a test can compare both.
 	OpenInodes bool
 
-	fd       int
+	root     File
 	dir      string
 	dev      uint64
 	fsid     uint64
@@ -59,15 +61,15 @@ func Open(path string) (*Mount, error) {
 		}
 	}
 	m := &Mount{dir: dir, dev: st.Dev, attrMask: format.IocAttrAll}
-	if m.fd, err = unix.Open(dir, unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil {
+	if m.root.Fd, err = unix.Open(dir, unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil {
 		return nil, fmt.Errorf("%s: %w", dir, err)
 	}
-	s, err := statfs(m.fd)
+	s, err := m.root.StatfsMore()
 	if err != nil {
-		unix.Close(m.fd)
+		unix.Close(m.root.Fd)
 		return nil, fmt.Errorf("'%s' is not in a mount of a whole ScoutFS volume: %w", path, err)
 	}
-	if _, err := m.attrX(m.fd); err == unix.EOPNOTSUPP {
+	if _, err := m.root.GetAttrX(m.attrMask); err == unix.EOPNOTSUPP {
 		m.attrMask &^= format.IocAttrBits | format.IocAttrProjectID
 	}
 	m.fsid = s.Fsid
@@ -76,7 +78,7 @@ func Open(path string) (*Mount, error) {
 
 // Close closes the mount.
 func (m *Mount) Close() {
-	for _, fd := range append(m.kept, m.fd) {
+	for _, fd := range append(m.kept, m.root.Fd) {
 		unix.Close(fd)
 	}
 }
@@ -118,7 +120,7 @@ func (m *Mount) Contains(dir string) bool {
 		fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		if err == nil {
 			defer unix.Close(fd)
-			s, err := statfs(fd)
+			s, err := File{Fd: fd}.StatfsMore()
 			return err == nil && s.Fsid == m.fsid
 		}
 		if err != unix.ENOENT {
@@ -155,21 +157,18 @@ func resolve(path string) (string, error) {
 }
 
 // Commit makes all changes of this mount durable.
-func (m *Mount) Commit() error { return os.NewSyscallError("fsync of "+m.dir, unix.Fsync(m.fd)) }
+func (m *Mount) Commit() error { return os.NewSyscallError("fsync of "+m.dir, unix.Fsync(m.root.Fd)) }
 
 // FlushPages makes the kernel pass on what programs of this mount have stored to mappings.
-func (m *Mount) FlushPages() error { return os.NewSyscallError("syncfs of "+m.dir, unix.Syncfs(m.fd)) }
-
-func call[A format.Fixed](fd int, nr format.IoctlNr, arg *A) error {
-	_, err := ioctl.Do(fd, nr, format.Bytes(arg))
-	return err
+func (m *Mount) FlushPages() error {
+	return os.NewSyscallError("syncfs of "+m.dir, unix.Syncfs(m.root.Fd))
 }
 
 func (m *Mount) open(ino format.Ino, flags int) (int, error) {
 	if ino == format.RootIno {
-		return unix.Openat(m.fd, ".", flags|unix.O_CLOEXEC, 0)
+		return unix.Openat(m.root.Fd, ".", flags|unix.O_CLOEXEC, 0)
 	}
-	return ioctl.OpenInode(m.fd, ino, flags)
+	return m.root.openInode(ino, flags)
 }
 
 // with calls fn with an open inode, and again if a signal has interrupted it.
@@ -184,6 +183,11 @@ func (m *Mount) with(ino format.Ino, flags int, fn func(fd int) error) error {
 			return err
 		}
 	}
+}
+
+// withFile is [Mount.with] for ioctls.
+func (m *Mount) withFile(ino format.Ino, flags int, fn func(f File) error) error {
+	return m.with(ino, flags, func(fd int) error { return fn(File{Fd: fd}) })
 }
 
 // withPath calls fn with a path of an inode. It costs the mount no open and close.

@@ -4,7 +4,6 @@ package client
 
 import (
 	"encoding/binary"
-	"math"
 	"runtime"
 	"slices"
 	"sync"
@@ -29,13 +28,13 @@ func (m *Mount) inodeCall(a *ioctl.InodeArgs, buf []byte) (int, error) {
 	var pin runtime.Pinner
 	defer pin.Unpin()
 	if buf != nil {
-		a.Ptr, a.Length = ioctl.Address(&pin, buf), uint64(len(buf))
+		a.Ptr, a.Length = address(&pin, buf), uint64(len(buf))
 	}
 	arg, err := binary.Append(nil, binary.LittleEndian, a)
 	if err != nil {
 		return 0, err
 	}
-	n, err := ioctl.Do(m.fd, ioctl.InodeCall, arg)
+	n, err := m.root.ioctl(ioctl.InodeCall, arg)
 	m.oldDaemon.Store(err == unix.ENOTTY)
 	return n, err
 }
@@ -77,37 +76,20 @@ func (m *Mount) Attrs(ino format.Ino) (Attrs, error) {
 
 // Names calls fn for the entries that lead to an inode, until fn returns false.
 func (m *Mount) Names(ino format.Ino, fn func(Name) bool) error {
-	buf := scratchPool.Get().(*[scratchSize]byte)
-	defer scratchPool.Put(buf)
-	for arg := (format.IocGetReferringArgs{Ino: ino, EntriesBytes: scratchSize}); ; {
-		list, err := ioctl.WithArray(m.fd, format.IocGetReferringEntries, &arg, &arg.EntriesPtr, buf[:])
-		if len(list) == 0 {
+	for e, err := range m.root.ReferringEntries(ino) {
+		if err != nil || !fn(Name{Dir: e.DirIno, Pos: e.DirPos, Name: string(e.Name)}) {
 			return err
 		}
-		rest := buf[:]
-		for range len(list) { // the result counts entries
-			e, next, ok := format.ParseReferringEntry(rest)
-			if !ok {
-				return unix.EBADMSG
-			}
-			if !fn(Name{Dir: e.DirIno, Pos: e.DirPos, Name: string(e.Name)}) || e.Last {
-				return nil
-			}
-			rest, arg.DirIno, arg.DirPos = next, e.DirIno, e.DirPos+1
-		}
 	}
+	return nil
 }
 
 // Path returns the first path of an inode from the root. ENAMETOOLONG if it has about 64 KiB.
 func (m *Mount) Path(ino format.Ino) (string, error) {
-	buf := scratchPool.Get().(*[scratchSize]byte)
-	defer scratchPool.Put(buf)
-	arg := format.IocInoPathArgs{Ino: ino, ResultBytes: math.MaxUint16}
-	if _, err := ioctl.WithArray(m.fd, format.IocInoPath, &arg, &arg.ResultPtr, buf[:]); err != nil {
-		return "", err
+	for p, err := range m.root.Paths(ino) {
+		return string(p.Path), err
 	}
-	r, _ := format.Load[format.IocInoPathResult](buf[:])
-	return string(buf[format.Size[format.IocInoPathResult]():][:r.PathBytes-1]), nil
+	return "", unix.ENOENT
 }
 
 // Xattrs calls fn for the xattrs of an inode, hidden ones too. It leaves out those of the name space
@@ -162,13 +144,16 @@ func (m *Mount) RemoveHidden(ino format.Ino, name string) error {
 	return err
 }
 
+// someExtents is how many extents [Mount.Extents] returns at most.
+const someExtents = 128
+
 // Extents returns some of the extents that end after an offset, in order; none at the end.
 func (m *Mount) Extents(ino format.Ino, off int64) ([]Extent, error) {
 	size := format.Size[format.IocExtent]()
-	buf := make([]byte, 128*size)
+	buf := make([]byte, someExtents*size)
 	n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpExtents, Offset: uint64(off)}, buf)
 	if err == unix.ENOTTY {
-		n, err = m.openedExtents(ino, off, buf)
+		return m.openedExtents(ino, off)
 	}
 	list := make([]Extent, n)
 	for i := range list {
@@ -216,7 +201,7 @@ func (m *Mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) er
 
 // StageHole makes an offline range a hole, up to the end of its last block.
 func (m *Mount) StageHole(ino format.Ino, version uint64, off, n int64) error {
-	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStageHole, Version: version, Offset: uint64(off), Length: wholeBlocks(n)}
+	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStageHole, Version: version, Offset: uint64(off), Length: WholeBlocks(n)}
 	_, err := m.inodeCall(&a, nil)
 	if err == unix.ENOTTY {
 		return m.openedStageHole(&a)
@@ -224,13 +209,14 @@ func (m *Mount) StageHole(ino format.Ino, version uint64, off, n int64) error {
 	return err
 }
 
-func wholeBlocks(n int64) uint64 { return (uint64(n) + format.SmallSize - 1) &^ (format.SmallSize - 1) }
+// WholeBlocks rounds a number of bytes up to whole data blocks.
+func WholeBlocks(n int64) uint64 { return (uint64(n) + format.SmallSize - 1) &^ (format.SmallSize - 1) }
 
 // Release takes all data of a file offline. It opens the file, so that the kernel refuses a running
 // program with ETXTBSY, and a file with a lease with EWOULDBLOCK.
 func (m *Mount) Release(ino format.Ino, version uint64, size int64) error {
 	// Without O_DIRECT the open waits for direct writes, and these may wait for the space.
-	return m.with(ino, unix.O_WRONLY|unix.O_NONBLOCK|unix.O_DIRECT, func(fd int) error {
-		return call(fd, format.IocRelease, &format.IocReleaseArgs{Length: wholeBlocks(size), DataVersion: version})
+	return m.withFile(ino, unix.O_WRONLY|unix.O_NONBLOCK|unix.O_DIRECT, func(f File) error {
+		return f.Release(version, 0, WholeBlocks(size))
 	})
 }

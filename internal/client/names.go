@@ -134,7 +134,7 @@ func (m *Mount) SetTimes(ino format.Ino, atime, mtime Time) error {
 
 // SetAttrX is the ioctl SET_ATTR_X, for a file or a directory.
 func (m *Mount) SetAttrX(ino format.Ino, x format.IocAttrX) error {
-	return m.with(ino, readFlags|unix.O_NONBLOCK, func(fd int) error { return call(fd, format.IocSetAttrX, &x) })
+	return m.withFile(ino, readFlags|unix.O_NONBLOCK, func(f File) error { return f.SetAttrX(x) })
 }
 
 // GetXattr returns the value of an xattr.

@@ -18,12 +18,6 @@ const (
 	writeFlags = unix.O_RDWR | unix.O_NOATIME
 )
 
-func (m *Mount) attrX(fd int) (format.IocAttrX, error) {
-	x := format.IocAttrX{Mask: m.attrMask}
-	err := call(fd, format.IocGetAttrX, &x)
-	return x, err
-}
-
 func statOf(st *unix.Stat_t) Stat {
 	return Stat{
 		Ino: format.Ino(st.Ino), Mode: st.Mode, Nlink: uint32(st.Nlink), UID: st.Uid, GID: st.Gid, Rdev: st.Rdev,
@@ -40,21 +34,21 @@ func (m *Mount) openedStat(ino format.Ino) (Stat, error) {
 }
 
 // withIoctl opens a file or a directory for an ioctl, and does nothing for other inodes.
-func (m *Mount) withIoctl(ino format.Ino, fn func(fd int) error) (Stat, error) {
+func (m *Mount) withIoctl(ino format.Ino, fn func(f File) error) (Stat, error) {
 	st, err := m.openedStat(ino)
 	switch {
 	case err != nil:
 	case st.Type() == unix.S_IFREG:
-		err = m.with(ino, readFlags|unix.O_DIRECT, fn) // another open waits for direct writes
+		err = m.withFile(ino, readFlags|unix.O_DIRECT, fn) // another open waits for direct writes
 	case st.Type() == unix.S_IFDIR:
-		err = m.with(ino, readFlags, fn)
+		err = m.withFile(ino, readFlags, fn)
 	}
 	return st, err
 }
 
 func (m *Mount) openedAttrs(ino format.Ino) (Attrs, error) {
 	var x format.IocAttrX
-	st, err := m.withIoctl(ino, func(fd int) (err error) { x, err = m.attrX(fd); return err })
+	st, err := m.withIoctl(ino, func(f File) (err error) { x, err = f.GetAttrX(m.attrMask); return err })
 	if st.Type() == unix.S_IFREG {
 		st.Size = int64(x.Size) // of the same moment as the version
 	}
@@ -70,15 +64,14 @@ func IsUserXattr(name string) bool { return strings.HasPrefix(name, "user.") }
 
 func (m *Mount) openedXattrs(ino format.Ino, withUser bool, fn func(Xattr) bool) error {
 	var names []byte
-	_, err := m.withIoctl(ino, func(fd int) error {
-		buf := make([]byte, 4096)
-		for arg := (format.IocListxattrHiddenArgs{BufBytes: uint32(len(buf))}); ; {
-			b, err := ioctl.WithArray(fd, format.IocListxattrHidden, &arg, &arg.BufPtr, buf)
-			if len(b) == 0 {
+	_, err := m.withIoctl(ino, func(f File) error {
+		for name, err := range f.HiddenXattrs() {
+			if err != nil {
 				return err
 			}
-			names = append(names, b...)
+			names = append(append(names, name...), 0)
 		}
+		return nil
 	})
 	if err != nil {
 		return err
@@ -103,21 +96,21 @@ func (m *Mount) openedXattrs(ino format.Ino, withUser bool, fn func(Xattr) bool)
 	})
 }
 
-func (m *Mount) openedExtents(ino format.Ino, off int64, buf []byte) (n int, err error) {
-	err = m.with(ino, readFlags|unix.O_DIRECT, func(fd int) error {
-		room := len(buf) / format.Size[format.IocExtent]()
-		arg := format.IocGetExtentsArgs{Iblock: uint64(off) >> format.SmallShift, NrExtents: uint64(room)}
-		list, err := ioctl.WithArray(fd, format.IocGetExtents, &arg, &arg.ExtentsPtr, buf)
-		n = len(list)
+func (m *Mount) openedExtents(ino format.Ino, off int64) (list []Extent, err error) {
+	err = m.withFile(ino, readFlags|unix.O_DIRECT, func(f File) error {
+		page, err := f.getExtents(uint64(off)>>format.SmallShift, make([]format.IocExtent, someExtents))
+		for _, e := range page {
+			list = append(list, ExtentOf(e.Logical, e.Blocks, e.Flags))
+		}
 		return err
 	})
-	return n, err
+	return list, err
 }
 
 func (m *Mount) openedRead(ino format.Ino, version uint64, off int64, buf []byte) (n int, err error) {
 	err = m.with(ino, readFlags|unix.O_DIRECT, func(fd int) error {
 		check := func() error {
-			x, err := m.attrX(fd)
+			x, err := File{Fd: fd}.GetAttrX(m.attrMask)
 			if err == nil && (x.OfflineBlocks > 0 || version != 0 && x.DataVersion != version) {
 				err = unix.ESTALE
 			}
@@ -135,20 +128,18 @@ func (m *Mount) openedRead(ino format.Ino, version uint64, off int64, buf []byte
 }
 
 func (m *Mount) openedStage(ino format.Ino, version uint64, off int64, b []byte) (n int, err error) {
-	err = m.with(ino, writeFlags, func(fd int) error {
-		arg := format.IocStageArgs{DataVersion: version, Offset: uint64(off), Length: int32(len(b))}
-		done, err := ioctl.WithArray(fd, format.IocStage, &arg, &arg.BufPtr, b)
-		n = len(done)
+	err = m.withFile(ino, writeFlags, func(f File) (err error) {
+		n, err = f.Stage(version, uint64(off), b)
 		return err
 	})
 	return n, err
 }
 
 func (m *Mount) openedStageFrom(a *ioctl.InodeArgs) error {
-	return m.with(a.From, writeFlags, func(from int) error {
-		return m.with(a.Ino, writeFlags|unix.O_DIRECT, func(fd int) error {
-			return call(fd, format.IocMoveBlocks, &format.IocMoveBlocksArgs{
-				FromFd: uint64(from), FromOff: a.Offset, ToOff: a.Offset, Len: a.Length, DataVersion: a.Version,
+	return m.withFile(a.From, writeFlags, func(from File) error {
+		return m.withFile(a.Ino, writeFlags|unix.O_DIRECT, func(f File) error {
+			return f.MoveBlocks(from, format.IocMoveBlocksArgs{
+				FromOff: a.Offset, ToOff: a.Offset, Len: a.Length, DataVersion: a.Version,
 				Flags: format.IocMoveBlocksStage,
 			})
 		})
@@ -156,13 +147,11 @@ func (m *Mount) openedStageFrom(a *ioctl.InodeArgs) error {
 }
 
 func (m *Mount) openedStageHole(a *ioctl.InodeArgs) error {
-	return m.with(a.Ino, writeFlags|unix.O_DIRECT, func(fd int) error {
+	return m.withFile(a.Ino, writeFlags|unix.O_DIRECT, func(f File) error {
 		// PUNCH_OFFLINE refuses the blocks that an earlier stage has preallocated.
-		release := format.IocReleaseArgs{Offset: a.Offset, Length: a.Length, DataVersion: a.Version}
-		if err := call(fd, format.IocRelease, &release); err != nil {
+		if err := f.Release(a.Version, a.Offset, a.Length); err != nil {
 			return err
 		}
-		return call(fd, format.IocPunchOffline, &format.IocPunchOfflineArgs{Offset: a.Offset, Len: a.Length,
-			DataVersion: a.Version})
+		return f.PunchOffline(a.Version, a.Offset, a.Length)
 	})
 }

@@ -4,7 +4,6 @@ package client
 
 import (
 	"math"
-	"runtime"
 	"slices"
 	"syscall"
 
@@ -16,38 +15,22 @@ import (
 
 // Calls about the whole volume.
 
-func statfs(fd int) (s format.IocStatfsMoreResult, err error) {
-	err = call(fd, format.IocStatfsMore, &s)
-	return s, err
-}
-
 // StableSeq returns the sequence number up to which all mounts have committed.
 func (m *Mount) StableSeq() (uint64, error) {
-	s, err := statfs(m.fd)
+	s, err := m.root.StatfsMore()
 	return s.CommittedSeq, err
 }
 
 // Space returns how full the data device is.
 func (m *Mount) Space() (Space, error) {
-	s, err := statfs(m.fd)
+	s, err := m.root.StatfsMore()
 	if err != nil {
 		return Space{}, err
 	}
-	for room := uint64(256); ; room *= 4 {
-		arg := format.IocAllocDetailArgs{EntriesNr: room}
-		list, err := ioctl.WithArray(m.fd, format.IocAllocDetail, &arg, &arg.EntriesPtr,
-			make([]format.IocAllocDetailEntry, room))
-		if err == unix.EOVERFLOW {
-			continue
-		}
-		blocks := s.TotalDataBlocks
-		for _, e := range list {
-			if e.Bits&format.IocAllocMeta == 0 {
-				blocks -= min(blocks, e.Blocks)
-			}
-		}
-		return Space{Used: blockBytes(blocks), Total: blockBytes(s.TotalDataBlocks)}, err
-	}
+	allocators, err := m.root.AllocDetail()
+	_, free := FreeBlocks(&s, allocators)
+	used := s.TotalDataBlocks - min(free, s.TotalDataBlocks)
+	return Space{Used: blockBytes(used), Total: blockBytes(s.TotalDataBlocks)}, err
 }
 
 // SpaceWaiters returns how many programs of this mount wait for free data blocks.
@@ -62,9 +45,8 @@ func (m *Mount) SpaceWaiters() (int, error) {
 // Changed returns up to n entries of the meta_seq index, from first on and up to the sequence
 // number last.
 func (m *Mount) Changed(first format.IocWalkEntry, last uint64, n int) ([]format.IocWalkEntry, error) {
-	arg := format.IocWalkInodesArgs{First: first, Last: format.IocWalkEntry{Major: last, Ino: math.MaxUint64},
-		NrEntries: uint32(n)}
-	return ioctl.WithArray(m.fd, format.IocWalkInodes, &arg, &arg.EntriesPtr, make([]format.IocWalkEntry, n))
+	end := format.IocWalkEntry{Major: last, Ino: math.MaxUint64}
+	return m.root.WalkInodes(MetaSeq, first, end, make([]format.IocWalkEntry, n))
 }
 
 // Unstable is Changed up to the end of the index, where the inodes are that change all the time. A
@@ -88,26 +70,16 @@ func (m *Mount) Unstable(first format.IocWalkEntry, n int) ([]format.IocWalkEntr
 
 // Allocated returns up to n numbers of inodes, from first on and within its lock group.
 func (m *Mount) Allocated(first format.Ino, n int) ([]format.Ino, error) {
-	arg := format.IocGetAllocatedInosArgs{StartIno: first, InosBytes: 8 * uint64(n)}
-	return ioctl.WithArray(m.fd, format.IocGetAllocatedInos, &arg, &arg.InosPtr, make([]format.Ino, n))
+	return m.root.AllocatedInos(first, n)
 }
 
 // Search calls fn with batches of the inodes that had an xattr at the last commit.
 func (m *Mount) Search(name string, fn func([]format.Ino) error) error {
-	var pin runtime.Pinner
-	defer pin.Unpin()
-	buf := make([]format.Ino, 1<<16)
-	arg := format.IocSearchXattrsArgs{
-		LastIno: math.MaxUint64, NamePtr: ioctl.Address(&pin, []byte(name)), NameBytes: uint16(len(name)),
-		NrInodes: uint64(len(buf)),
-	}
-	for arg.OutputFlags&format.IocSearchXattrsEnd == 0 {
-		list, err := ioctl.WithArray(m.fd, format.IocSearchXattrs, &arg, &arg.InodesPtr, buf)
-		if len(list) == 0 {
+	for page, err := range m.root.SearchXattrs(name, 1<<16) {
+		if err != nil {
 			return err
 		}
-		arg.NextIno = list[len(list)-1] + 1
-		if err := fn(list); err != nil {
+		if err := fn(page); err != nil {
 			return err
 		}
 	}
@@ -116,39 +88,26 @@ func (m *Mount) Search(name string, fn func([]format.Ino) error) error {
 
 // Waiting returns the inodes for whose data programs of this mount wait.
 func (m *Mount) Waiting() (inos []format.Ino, _ error) {
-	buf := make([]format.IocDataWaitingEntry, 256)
-	for arg := (format.IocDataWaitingArgs{EntsNr: uint16(len(buf))}); ; {
-		list, err := ioctl.WithArray(m.fd, format.IocDataWaiting, &arg, &arg.EntsPtr, buf)
-		if len(list) == 0 {
+	for e, err := range m.root.DataWaiting(0, 0) {
+		if err != nil {
 			return slices.Compact(inos), err
 		}
-		for _, e := range list {
-			inos, arg.AfterIno, arg.AfterIblock = append(inos, e.Ino), e.Ino, e.Iblock
-		}
+		inos = append(inos, e.Ino)
 	}
+	return slices.Compact(inos), nil
 }
 
 // FailWaiters gives an error to the programs of this mount that wait for an inode.
 func (m *Mount) FailWaiters(ino format.Ino, errno syscall.Errno) error {
 	const all = format.IocDataWaitRead | format.IocDataWaitWrite | format.IocDataWaitChangeSize
-	return call(m.fd, format.IocDataWaitErr, &format.IocDataWaitErrArgs{Ino: ino, Count: math.MaxInt64, Op: all,
-		Err: -int64(errno)})
+	_, err := m.root.DataWaitErr(format.IocDataWaitErrArgs{Ino: ino, Count: math.MaxInt64, Op: all, Err: -int64(errno)})
+	return err
 }
 
 // Totals returns up to n totals from a name on.
 func (m *Mount) Totals(from [3]uint64, n int) ([]format.IocXattrTotal, error) {
-	arg := format.IocReadXattrTotalsArgs{PosName: from, TotalsBytes: uint64(n * format.Size[format.IocXattrTotal]())}
-	return ioctl.WithArray(m.fd, format.IocReadXattrTotals, &arg, &arg.TotalsPtr, make([]format.IocXattrTotal, n))
+	return m.root.readTotals(from, make([]format.IocXattrTotal, n))
 }
 
 // QuotaRules returns all rules. EOPNOTSUPP with format version 1.
-func (m *Mount) QuotaRules() (all []format.QuotaRule, _ error) {
-	for arg := (format.IocGetQuotaRulesArgs{RulesNr: 256}); ; {
-		list, err := ioctl.WithArray(m.fd, format.IocGetQuotaRules, &arg, &arg.RulesPtr,
-			make([]format.QuotaRule, arg.RulesNr))
-		if len(list) == 0 {
-			return all, err
-		}
-		all = append(all, list...)
-	}
-}
+func (m *Mount) QuotaRules() ([]format.QuotaRule, error) { return m.root.QuotaRules() }

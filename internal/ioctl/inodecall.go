@@ -1,5 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
+// Package ioctl has the number, the argument and the results of INODE_CALL, which package fusefs
+// answers and package client calls. The other ioctls are defined in package format.
 package ioctl
 
 import (

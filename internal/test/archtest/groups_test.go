@@ -78,6 +78,8 @@ var groups = []group{
 	}},
 	{"programs on a mount", []string{"disk", "file system", "kernel", "offline"}, []string{
 		"internal/client",
+		"internal/changes",
+		"internal/quotarule",
 		"archive/internal/progress",
 		"archive/internal/sparse",
 		"archive/policy",
