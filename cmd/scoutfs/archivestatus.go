@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/internal/health"
 )
 
 func newArchiveStatus() *cobra.Command {
@@ -23,11 +24,11 @@ func newArchiveStatus() *cobra.Command {
 		Use: "status [MOUNT]", Short: "show totals, agents, queues and maintenance", Args: cobra.MaximumNArgs(1),
 		Example: "  scoutfs archive status /mnt/archive",
 	}
-	faults := c.Flags().Bool(faultsFlag, false, "print what a daemon needs to judge the archive's health")
-	_ = c.Flags().MarkHidden(faultsFlag)
+	faults := c.Flags().Bool(health.FaultsFlag, false, "print what a daemon needs to judge the archive's health")
+	_ = c.Flags().MarkHidden(health.FaultsFlag)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *faults && len(args) == 1 {
-			return printJSON(c.OutOrStdout(), surveyArchive(args[0]))
+			return printJSON(c.OutOrStdout(), health.SurveyArchive(args[0]))
 		}
 		return onArchive(func(a *archiveCall) error {
 			s, err := a.Status()

@@ -13,13 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/fenced"
 	"scoutfs/mount"
-)
-
-// Environment variables of a fence agent. See doc/interfaces.md#fence-agents.
-const (
-	reqRidEnv = "SCOUTFS_FENCED_REQ_RID"
-	reqIPEnv  = "SCOUTFS_FENCED_REQ_IP"
 )
 
 // fenceLimit is how long the fence command tries. A server waits for 30 s.
@@ -45,7 +40,7 @@ be ended from here, is dead. Switch that host off first, or cut it off from both
 devices; if it can still write, it damages the volume. Run the command on the leader's
 host, which quorum-status names. Later servers of this host rely on it too.
 
-The command is meant for fence agents, here or through ssh, and takes ` + reqRidEnv + `
+The command is meant for fence agents, here or through ssh, and takes ` + fenced.RidEnv + `
 if no RID is given.
 
 Exit codes: 0 the mount cannot write any more, also if it had ended before, or the host
@@ -54,7 +49,7 @@ registry was lost, or the daemon cannot be ended. Then the host has to be switch
 		Example: "  ssh root@10.0.0.7 scoutfs fence 5f0c1e88a4d97b32",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			text := os.Getenv(reqRidEnv)
+			text := os.Getenv(fenced.RidEnv)
 			if len(args) > 0 {
 				text = args[0]
 			}

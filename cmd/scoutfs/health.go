@@ -6,20 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/fuseconn"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/health"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 )
@@ -85,7 +79,7 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 	case err == nil || errors.As(err, &exit):
 		return err
 	case errors.Is(err, errNoChild):
-		facts, err = gatherFacts(runDir, path)
+		facts, err = health.Gather(runDir, path, healthLimit-2*time.Second)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = fmt.Errorf("no answer within %v: a file system on the way to the mount hangs, or this host is overloaded", healthLimit)
 	default:
@@ -127,134 +121,4 @@ func (r *healthReport) print(w io.Writer) error {
 	}
 	_, err := fmt.Fprintf(w, "SCOUTFS %s: %s\n%s", strings.ToUpper(r.Status.String()), summary, details.String())
 	return err
-}
-
-// gatherFacts asks the mount that has the path, or all mounts if it is "".
-func gatherFacts(runDir, path string) (facts []monitor.Facts, err error) {
-	all := rundir.Dir(runDir).Records()
-	asked := slices.DeleteFunc(slices.Clone(all), func(r *rundir.Record) bool { return !r.Lives() })
-	dead := unservedMounts(all)
-	if path != "" {
-		abs, err := resolveOutside(path, dead, all)
-		if err != nil {
-			return nil, err
-		}
-		dead = slices.DeleteFunc(dead, func(m procfs.Mount) bool { return !rundir.IsBelow(abs, []string{m.Point}) })
-		r := rundir.Longest(asked, abs)
-		if asked = nil; r != nil {
-			asked, facts = []*rundir.Record{r}, deadOfVolume(all, r.ID)
-		}
-	}
-	var wg sync.WaitGroup
-	deadline := time.Now().Add(healthLimit - 2*time.Second)
-	found := make([]monitor.Facts, len(asked)+len(dead))
-	for i, r := range asked {
-		wg.Go(func() {
-			f := &found[i]
-			if *f = askDaemon(runDir, r); f.Vitals == nil {
-				return
-			}
-			answer := askArchive(runDir, r, f, deadline)
-			if path != "" {
-				addLeadersView(runDir, &f.Vitals.Cluster)
-			}
-			answer().addTo(f)
-		})
-	}
-	for i, m := range dead {
-		wg.Go(func() { // its daemon may live, with another run directory
-			if fuseconn.IsDead(m.Point) && !slices.ContainsFunc(facts, func(f monitor.Facts) bool { return f.Dir == m.Point }) {
-				found[len(asked)+i] = monitor.Facts{Dir: m.Point, Dead: true}
-			}
-		})
-	}
-	wg.Wait()
-	facts = append(slices.DeleteFunc(found, func(f monitor.Facts) bool { return f.Dir == "" }), facts...)
-	switch {
-	case len(facts) > 0:
-		return facts, nil
-	case path == "":
-		return nil, errors.New("no volume is mounted on this host")
-	}
-	return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s", path, rundir.MountsHere(all))
-}
-
-// resolveOutside makes a path absolute. It follows symbolic links only if the text of the path
-// does not lead into a mount, which may hang.
-func resolveOutside(path string, dead []procfs.Mount, all []*rundir.Record) (string, error) {
-	abs, err := rundir.Absolute(path)
-	if err != nil || rundir.Longest(all, abs) != nil || slices.ContainsFunc(dead, func(m procfs.Mount) bool { return rundir.IsBelow(abs, []string{m.Point}) }) {
-		return abs, err
-	}
-	return rundir.RealDir(abs)
-}
-
-// unservedMounts returns the mounts of volumes that no live daemon of the records serves. A daemon
-// that was fenced removes its record, but leaves its mount.
-func unservedMounts(all []*rundir.Record) []procfs.Mount {
-	return slices.DeleteFunc(rundir.MountTable("self"), func(m procfs.Mount) bool {
-		return !rundir.IsVolumeType(m.Type) || slices.ContainsFunc(all, func(r *rundir.Record) bool {
-			return (r.Dev == m.Dev || r.Dev == "" && r.Dir == m.Point && !r.Waiting()) && r.Lives() // earlier releases record no device
-		})
-	})
-}
-
-// deadOfVolume returns the mounts that killed daemons have left of the volume of the status tree
-// id. It accesses no mount.
-func deadOfVolume(all []*rundir.Record, id string) (dead []monitor.Facts) {
-	volume, _, _ := strings.Cut(id, ".r.")
-	for _, m := range unservedMounts(all) {
-		if slices.ContainsFunc(all, func(r *rundir.Record) bool {
-			return r.Dir == m.Point && r.Dev == m.Dev && strings.HasPrefix(r.ID, volume)
-		}) {
-			dead = append(dead, monitor.Facts{Dir: m.Point, Dead: true})
-		}
-	}
-	return dead
-}
-
-// askDaemon reads the vitals of a live daemon.
-func askDaemon(runDir string, r *rundir.Record) monitor.Facts {
-	f := monitor.Facts{Dir: r.Dir, Meta: r.Meta, Data: r.Data}
-	var err error
-	f.Vitals, err = rundir.ReadStatus[mount.Vitals](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID), mount.VitalsFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		f.Vitals, f.Older = &mount.Vitals{}, true
-		var s *mount.ClusterStatus
-		if s, err = rundir.Dir(runDir).Cluster(r.ID); err == nil {
-			f.Vitals.Cluster = *s
-		}
-	}
-	switch {
-	case err == nil:
-		f.SyncProblem = askSyncProblem(runDir, r)
-		return f
-	case errors.Is(err, syscall.ETIMEDOUT):
-		err = fmt.Errorf("no answer within %v", rundir.StatusWait)
-	case fuseconn.IsDead(r.Dir): // a killed daemon stays a process until its last thread has ended
-		return monitor.Facts{Dir: r.Dir, Dead: true}
-	}
-	f = monitor.Facts{Dir: r.Dir, Silent: fmt.Errorf("the daemon (process %d) does not report its state (%w)", r.PID, err)}
-	pid := r.LocalPID()
-	if status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)); strings.Contains(string(status), "\nState:\tT") {
-		f.StoppedPID = pid
-	}
-	return f
-}
-
-// leaderWait limits the wait for the other mounts of this host, which may hang.
-const leaderWait = 2 * time.Second
-
-// addLeadersView adds what only the leader's mount knows, if that is on this host.
-func addLeadersView(runDir string, s *mount.ClusterStatus) {
-	done, view := make(chan struct{}), *s
-	go func() {
-		rundir.Dir(runDir).AskLeader(&view)
-		close(done)
-	}()
-	select {
-	case <-done:
-		*s = view
-	case <-time.After(leaderWait):
-	}
 }

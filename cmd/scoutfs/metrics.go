@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"scoutfs/archive"
+	"scoutfs/internal/health"
 	"scoutfs/internal/ratelog"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/sample"
@@ -99,16 +100,16 @@ func (e *exporter) figures() *monitor.Figures {
 		Counters: s.m.LiveCounters(), Requests: s.stats.Operations(), Waiting: s.conn.Waiting(),
 	}
 	f.Commits, f.LockWaits = s.m.Latencies()
-	f.DeadMounts = deadOfVolume(rundir.Dir(s.args.runDir).Records(), s.m.ID())
+	f.DeadMounts = health.DeadOfVolume(rundir.Dir(s.args.runDir).Records(), s.m.ID())
 	if f.Vitals.Space != nil { // else the command would wait for a server
 		state, _ := e.archive.Get(archiveAge, archiveWait, e.readArchive)
 		f.Archive, f.ArchiveFailed = state.status, state.failed
 		if f.Archive != nil || f.ArchiveFailed {
-			health, fresh := s.faults.Get(archiveAge, archiveWait, s.readArchiveHealth)
-			if !fresh && !health.HasArchive {
-				health = silentArchive()
+			faults, fresh := s.faults.Get(archiveAge, archiveWait, s.readArchiveHealth)
+			if !fresh && !faults.HasArchive {
+				faults = health.SilentArchive()
 			}
-			health.addTo(&f.Facts)
+			faults.AddTo(&f.Facts)
 		}
 	}
 	return f

@@ -20,6 +20,8 @@ import (
 	"scoutfs/block"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/fenced"
+	"scoutfs/internal/health"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/sample"
 	"scoutfs/internal/systemd"
@@ -139,7 +141,7 @@ type server struct {
 	conn   *fuseconn.Conn
 	use    useMonitor
 	stats  fuseconn.Stats
-	faults sample.Value[archiveHealth]
+	faults sample.Value[health.Archive]
 
 	blocks    *ublk.Server
 	served    atomic.Pointer[fuseconn.Conn] // conn, for the status tree
@@ -181,7 +183,7 @@ func serveMount(a *mountArgs, ready *readiness) error {
 	})
 	s.m, err = openMount(ctx, mount.Options{
 		Device: a.data, MountOptions: s.opts, RunDir: a.runDir, RegistryDir: a.registryDir, Kernel: s.kernel, OnStatus: s.showStatus,
-		OnFence: func() { callFenced(a.runDir, log) }, OnHeld: s.recordDeparture, Log: log,
+		OnFence: func() { fenced.Call(a.runDir, log) }, OnHeld: s.recordDeparture, Log: log,
 		CacheBudget: a.cacheBudget(), ItemBudget: a.cacheBudget(), Version: version(),
 	})
 	late.Stop()

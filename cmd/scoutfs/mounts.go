@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/internal/health"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -69,7 +70,7 @@ func runMounts(c *cobra.Command, runDir string) error {
 	if err != nil {
 		return err
 	}
-	f := askDaemon(runDir, r)
+	f := health.AskDaemon(runDir, r)
 	switch {
 	case f.Dead:
 		return deadDaemon(r)

@@ -27,8 +27,8 @@ func changeSuper(t *testing.T, meta string, fn func(s *format.Super)) {
 	}
 }
 
-// client changes the item of a mount.
-func client(t *testing.T, meta string, fn func(tx *btree.Tx, s *format.Super, key *format.Key) error) {
+// changeClient changes the item of a mount.
+func changeClient(t *testing.T, meta string, fn func(tx *btree.Tx, s *format.Super, key *format.Key) error) {
 	t.Helper()
 	dev, err := block.Open(meta, block.OpenOptions{})
 	if err != nil {
@@ -66,7 +66,7 @@ func TestRepairCommand(t *testing.T) {
 		t.Errorf("--yes alone: %+v", r)
 	}
 
-	client(t, meta, func(tx *btree.Tx, s *format.Super, key *format.Key) error {
+	changeClient(t, meta, func(tx *btree.Tx, s *format.Super, key *format.Key) error {
 		return tx.Insert(&s.MountedClients, key, format.Bytes(&format.MountedClient{}))
 	})
 	if r := scoutfs("check", "--repair", "--yes", meta, data); r.code != check.ExitFailure || !strings.Contains(r.errOut, "in use by mount 0000000000000009") {
@@ -75,7 +75,7 @@ func TestRepairCommand(t *testing.T) {
 	if r := scoutfs("check", meta, data); r.code != check.ExitErrors || !strings.HasPrefix(r.errOut, "these findings may be changes of a live mount: ") {
 		t.Errorf("check beside a mount: %+v", r)
 	}
-	client(t, meta, func(tx *btree.Tx, s *format.Super, key *format.Key) error { return tx.Delete(&s.MountedClients, key) })
+	changeClient(t, meta, func(tx *btree.Tx, s *format.Super, key *format.Key) error { return tx.Delete(&s.MountedClients, key) })
 	if r := scoutfs("check", "--repair", "--yes", meta, data); r.code != 0 || !strings.Contains(r.out, "repair: "+step) || !strings.Contains(r.out, ": clean, ") {
 		t.Errorf("repair: %+v", r)
 	}

@@ -102,6 +102,8 @@ var groups = []group{
 	{"commands", []string{"disk", "cluster", "file system", "kernel", "offline", "programs on a mount"}, []string{
 		"internal/systemd",
 		"internal/rundir",
+		"internal/health",
+		"internal/fenced",
 		"internal/results/tables",
 		"cmd/scoutfs-bench",
 		"cmd/scoutfs",

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package fenced
 
 import (
 	"bytes"
@@ -23,15 +23,21 @@ import (
 )
 
 const (
-	fencedConfigEnv  = "SCOUTFS_FENCED_CONFIG_FILE"
-	fencedConfigFile = "/etc/scoutfs/scoutfs-fenced.conf"
-	fencedDelay      = "2"              // seconds
-	configLimit      = 10 * time.Second // the script may do anything, even hang
-	agentOutputWait  = time.Second      // for output of processes that an agent leaves running, such as a shared ssh connection
+	ConfigEnv       = "SCOUTFS_FENCED_CONFIG_FILE"
+	configFile      = "/etc/scoutfs/scoutfs-fenced.conf"
+	DefaultDelay    = "2"              // seconds
+	configLimit     = 10 * time.Second // the script may do anything, even hang
+	agentOutputWait = time.Second      // for output of processes that an agent leaves running, such as a shared ssh connection
 )
 
-// fencedConfig is the configuration of the fence daemon.
-type fencedConfig struct {
+// Environment variables of a fence agent. See doc/interfaces.md#fence-agents.
+const (
+	RidEnv = "SCOUTFS_FENCED_REQ_RID"
+	IPEnv  = "SCOUTFS_FENCED_REQ_IP"
+)
+
+// configuration is the configuration of the fence daemon.
+type configuration struct {
 	delay time.Duration
 	run   []string // the agent and its arguments
 	env   []string // the daemon's environment and the variables that the configuration exports
@@ -48,11 +54,11 @@ export ` + trustEnv + `
 printf '%s\000' "$SCOUTFS_FENCED_DELAY" "$SCOUTFS_FENCED_RUN" $SCOUTFS_FENCED_RUN_ARGS ''
 exec env -0`
 
-// readFencedConfig runs the configuration in the shell. Errors name the file.
-func readFencedConfig() (*fencedConfig, error) {
-	path := os.Getenv(fencedConfigEnv)
+// readConfig runs the configuration in the shell. Errors name the file.
+func readConfig() (*configuration, error) {
+	path := os.Getenv(ConfigEnv)
 	if path == "" {
-		path = fencedConfigFile
+		path = configFile
 	}
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -79,7 +85,7 @@ func readFencedConfig() (*fencedConfig, error) {
 	if err != nil {
 		return nil, fmt.Errorf("configuration %s: the shell says: %w %s", path, cmp.Or(context.Cause(ctx), err), strings.Join(strings.Fields(complaint.String()), " "))
 	}
-	c, err := parseFencedConfig(strings.Split(string(out), "\x00"))
+	c, err := parseConfig(strings.Split(string(out), "\x00"))
 	if err != nil {
 		return nil, fmt.Errorf("configuration %s: %w", path, err)
 	}
@@ -100,13 +106,13 @@ func memoryFile(text []byte) (*os.File, error) {
 	return f, nil
 }
 
-func parseFencedConfig(fields []string) (*fencedConfig, error) {
+func parseConfig(fields []string) (*configuration, error) {
 	if len(fields) < 3 {
 		return nil, fmt.Errorf("it ends the shell: %w", syscall.EINVAL)
 	}
 	delay, run, rest := fields[0], fields[1], fields[2:]
 	if delay == "" {
-		delay = fencedDelay
+		delay = DefaultDelay
 	}
 	seconds, err := strconv.ParseFloat(delay, 64)
 	if err != nil || !(seconds >= 0.01 && seconds <= 3600) {
@@ -119,7 +125,7 @@ func parseFencedConfig(fields []string) (*fencedConfig, error) {
 	if err != nil {
 		return nil, fmt.Errorf("SCOUTFS_FENCED_RUN: %w", err)
 	}
-	c := &fencedConfig{delay: time.Duration(seconds * float64(time.Second)), run: []string{agent}, watch: mayWatch()}
+	c := &configuration{delay: time.Duration(seconds * float64(time.Second)), run: []string{agent}, watch: mayWatch()}
 	for i, arg := range rest {
 		if arg == "" {
 			c.env = rest[i+1:]
@@ -136,15 +142,15 @@ func parseFencedConfig(fields []string) (*fencedConfig, error) {
 // runAgent runs the agent for a request. It returns nil if the mount is fenced. When ctx ends, or
 // the agent takes too long, it kills the agent and all processes that the agent started. out
 // receives their output.
-func (c *fencedConfig) runAgent(ctx context.Context, r request, out io.Writer) error {
+func (c *configuration) runAgent(ctx context.Context, r request, out io.Writer, start func(func() error) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, agentLimit, fmt.Errorf("it did not end within %v and was killed", agentLimit))
 	defer cancel()
 	if err := c.inspect(); err != nil {
 		return err
 	}
-	err := c.runWatched(func() *exec.Cmd {
+	err := c.runWatched(start, func() *exec.Cmd {
 		cmd := exec.CommandContext(ctx, c.run[0], c.run[1:]...)
-		cmd.Env = append(c.env[:len(c.env):len(c.env)], reqRidEnv+"="+r.rid, reqIPEnv+"="+r.ip)
+		cmd.Env = append(c.env[:len(c.env):len(c.env)], RidEnv+"="+r.rid, IPEnv+"="+r.ip)
 		cmd.Stdout, cmd.Stderr = out, out
 		cmd.WaitDelay = agentOutputWait
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package fenced
 
 import (
 	"errors"
@@ -34,10 +34,10 @@ func refusal(where string) error {
 	return &refusedError{where}
 }
 
-func (c *fencedConfig) trusted() bool { return slices.Contains(c.env, trustEnv+"=1") }
+func (c *configuration) trusted() bool { return slices.Contains(c.env, trustEnv+"=1") }
 
 // inspect returns a *refusedError if the files of the agent show that it cannot be trusted.
-func (c *fencedConfig) inspect() error {
+func (c *configuration) inspect() error {
 	if c.trusted() {
 		return nil
 	}
@@ -53,10 +53,10 @@ func (c *fencedConfig) inspect() error {
 
 // runWatched runs the command that newCmd makes. It returns a *refusedError if a program of the
 // agent has looked for mounts of the kernel module.
-func (c *fencedConfig) runWatched(newCmd func() *exec.Cmd) error {
+func (c *configuration) runWatched(start func(func() error) error, newCmd func() *exec.Cmd) error {
 	if c.watch && !c.trusted() {
 		cmd := newCmd()
-		where, err := fenceagent.Watch(cmd, func() error { return unprotected(cmd.Start) })
+		where, err := fenceagent.Watch(cmd, func() error { return start(cmd.Start) })
 		if where != "" {
 			return refusal(where)
 		}
@@ -65,7 +65,7 @@ func (c *fencedConfig) runWatched(newCmd func() *exec.Cmd) error {
 		}
 	}
 	cmd := newCmd()
-	if err := unprotected(cmd.Start); err != nil {
+	if err := start(cmd.Start); err != nil {
 		return err
 	}
 	return cmd.Wait()
@@ -76,7 +76,7 @@ func (c *fencedConfig) runWatched(newCmd func() *exec.Cmd) error {
 var mayWatch = func() bool { return os.Geteuid() == 0 }
 
 // inspectAgent looks at the agent of a new configuration, so that a refusal is known before a mount fails.
-func (d *fenced) inspectAgent() {
+func (d *Daemon) inspectAgent() {
 	err := d.config.inspect()
 	if err != nil {
 		d.log.Error("no mount of another host can be fenced from this host", "err", err)
@@ -85,7 +85,7 @@ func (d *fenced) inspectAgent() {
 }
 
 // announceRefusal shows scoutfs health whether the agent is refused.
-func (d *fenced) announceRefusal(refused bool) {
+func (d *Daemon) announceRefusal(refused bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var err error

@@ -1,9 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package fenced
 
 import (
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -40,15 +39,7 @@ func TestFencedRefusesKernelAgent(t *testing.T) {
 	}
 }
 
-// The help of this program names the directory, and agents run this program.
-func TestFencedTrustsThisProgram(t *testing.T) {
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if where := fenceagent.Inspect([]string{self}, nil); where != "" {
-		t.Errorf("found in %s", where)
-	}
+func TestRefusalNamesRemedies(t *testing.T) {
 	text := refusal("/a/b").Error()
 	for _, want := range []string{"/a/b", "scoutfs-fence-ssh", trustEnv} {
 		if !strings.Contains(text, want) {
