@@ -27,7 +27,7 @@ type Tree interface {
 	WasDirectory(path string) bool
 }
 
-// SetTree makes the object fit for recovery with tar, as doc/archive.md#objects describes it. It must
+// SetTree makes the object fit for recovery with tar, as doc/archive-design.md#members-for-tar describes it. It must
 // precede the first member.
 func (w *Writer) SetTree(t Tree) { w.tree, w.anchors = t, make(map[string]string) }
 

@@ -20,7 +20,7 @@ import (
 )
 
 // Marks are the hidden xattrs in which a file records its copies and its state. See
-// doc/archive.md#xattrs.
+// doc/archive-design.md#xattrs.
 const (
 	copyMark    = "scoutfs.hide.archive.copy."    // + VERSION.DESTINATION.OBJECT
 	damagedMark = "scoutfs.hide.archive.damaged." // the same; apart, so that a late update of the copy does not clear it
