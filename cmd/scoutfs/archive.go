@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/internal/daemon"
 	"scoutfs/internal/userinput"
 )
 
@@ -63,7 +64,7 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 	return func(c *cobra.Command, args []string) error {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		defer onInterrupt(cancel)()
+		defer daemon.OnInterrupt(cancel)()
 		call := &archiveCall{c: c, ctx: ctx, args: args, endProgress: func() {}}
 		log := c.ErrOrStderr()
 		terminal := isTerminal(log)

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/check"
+	"scoutfs/internal/daemon"
 	"scoutfs/internal/daemonlog"
 )
 
@@ -26,13 +27,13 @@ func init() { runtime.LockOSThread() } // main stays on the first thread
 func main() {
 	args := os.Args[1:]
 	switch {
-	case isMountHelper(os.Args[0]):
+	case daemon.IsMountHelper(os.Args[0]):
 		var namespace string
 		if args, namespace = helperArgs(args); args == nil {
 			return
 		}
 		if namespace != "" {
-			fmt.Fprintln(os.Stderr, enterNamespace(namespace, args[1:]))
+			fmt.Fprintln(os.Stderr, daemon.EnterNamespace(namespace, args[1:]))
 			os.Exit(1)
 		}
 	case filepath.Base(os.Args[0]) == "scoutfs-fenced":
@@ -42,16 +43,7 @@ func main() {
 	if inChild() {
 		os.Exit(runChild(args))
 	}
-	// The kernel delivers signals to the first thread. If that thread waited for a mount that
-	// does not answer, the program could not even be interrupted.
-	go func() {
-		code := run(args, os.Stdout, os.Stderr)
-		successor.giveBack()
-		os.Exit(code)
-	}()
-	for fn := range firstThread {
-		fn()
-	}
+	daemon.Main(func() int { return run(args, os.Stdout, os.Stderr) })
 }
 
 // run executes a command line without the program's name and returns the exit

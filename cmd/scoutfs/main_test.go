@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"os"
 	"testing"
+
+	"scoutfs/internal/daemon"
 )
 
 // TestMain exits at once where a test has made the mount command start its daemon: the daemon is
 // the test binary, and would run all tests again.
 func TestMain(m *testing.M) {
-	if isDaemon() {
+	if daemon.IsDaemon() {
 		fmt.Fprintln(os.Stderr, "a test started a daemon")
 		os.Exit(1)
 	}

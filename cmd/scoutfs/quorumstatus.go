@@ -3,11 +3,9 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -106,7 +104,7 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 			return err
 		}
 	}
-	s, err := clusterStatus(c, runDir, targetPath(c))
+	s, err := rundir.Dir(runDir).ClusterOf(targetPath(c), c.ErrOrStderr())
 	if err != nil {
 		return err
 	}
@@ -122,9 +120,6 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 	return err
 }
 
-// startLimit is how long after its record a starting daemon may take to create its status files.
-const startLimit = 5 * time.Second
-
 // noStatus returns an error that names what has not answered within [statusLimit].
 func noStatus(runDir, path string) error {
 	abs, err := rundir.Absolute(path)
@@ -133,37 +128,6 @@ func noStatus(runDir, path string) error {
 			r.Dir, r.PID, statusLimit, syscall.ETIMEDOUT)
 	}
 	return fmt.Errorf("'%s' does not answer within %v: check the path to this device, or run the command on another host: %w", path, statusLimit, syscall.ETIMEDOUT)
-}
-
-// clusterStatus asks the daemon of a mount, or reads the metadata device.
-func clusterStatus(c *cobra.Command, runDir, path string) (*mount.ClusterStatus, error) {
-	r, err := rundir.Dir(runDir).RecordOf(path)
-	if err != nil {
-		return nil, err
-	}
-	if r == nil {
-		return deviceStatus(path)
-	}
-	proc, err := r.Process()
-	if err != nil {
-		fmt.Fprintf(c.ErrOrStderr(), "the daemon of %s is dead; this is read from %s\n", r.Dir, r.Meta)
-		return deviceStatus(r.Meta)
-	}
-	proc.Close()
-	s, err := rundir.Dir(runDir).Cluster(r.ID)
-	for begun := time.Now(); errors.Is(err, fs.ErrNotExist) && time.Since(begun) < startLimit; {
-		time.Sleep(20 * time.Millisecond)
-		s, err = rundir.Dir(runDir).Cluster(r.ID)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("the daemon of %s (process %d) does not report its state: %w", r.Dir, r.PID, err)
-	}
-	return s, nil
-}
-
-func deviceStatus(path string) (*mount.ClusterStatus, error) {
-	s, err := mount.DeviceStatus(context.Background(), path)
-	return &s, err
 }
 
 // printCluster prints a status for people.

@@ -33,6 +33,9 @@ type unknownCommandError struct{ name string }
 
 func (e *unknownCommandError) Error() string { return "unrecognized command: '" + e.name + "'" }
 
+// errReported is an error that has already been printed.
+var errReported = errors.New("reported")
+
 // errUsageShown ends a command that only had to print its usage.
 var errUsageShown = errors.New("usage shown")
 

@@ -3,22 +3,11 @@
 package main
 
 import (
-	"errors"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"runtime"
-
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
-
-// sysFS is where the kernel's file systems have their status. Programs must not make directories there.
-const sysFS = "/sys/fs"
 
 func newSysfsBindCommand() *cobra.Command {
 	var runDir string
@@ -30,68 +19,9 @@ them: archive software and S3 gateways read the format version and the quorum st
 namespace of its own, so that other programs see /sys as before.`,
 		Example: "  scoutfs sysfs-bind versitygw --access KEY --secret SECRET scoutfs /mnt/archive",
 		Args:    cobra.MinimumNArgs(1),
-		RunE:    func(_ *cobra.Command, args []string) error { return runSysfsBind(runDir, args) },
+		RunE:    func(_ *cobra.Command, args []string) error { return rundir.Dir(runDir).ExecWithSysfs(args) },
 	}
 	c.Flags().SetInterspersed(false) // COMMAND has options of its own
 	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
 	return c
-}
-
-// runSysfsBind replaces this program by the command. It returns only if that fails.
-func runSysfsBind(runDir string, args []string) error {
-	path, err := exec.LookPath(args[0])
-	if errors.Is(err, exec.ErrNotFound) {
-		return fmt.Errorf("'%s' is not in $PATH: %w", args[0], unix.ENOENT)
-	}
-	if err != nil {
-		return err
-	}
-	if runDir, err = filepath.Abs(runDir); err != nil {
-		return err
-	}
-	runtime.LockOSThread() // which enters the new namespace, and then runs the command
-	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-		return fmt.Errorf("only root can make a mount namespace: %w", err)
-	}
-	// This namespace sees later mounts of the host, but the host sees none of this one.
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
-		return fmt.Errorf("separate the mounts of the new namespace: %w", err)
-	}
-	if err := bindStatus(rundir.Dir(runDir).StatusTrees()); err != nil {
-		return err
-	}
-	return fmt.Errorf("run %s: %w", path, unix.Exec(path, args, os.Environ()))
-}
-
-// bindStatus mounts on [sysFS] a directory with the same contents, and scoutfs as a link to dir.
-func bindStatus(dir string) error {
-	entries, err := os.ReadDir(sysFS)
-	if err != nil {
-		return fmt.Errorf("sysfs is not mounted: %w", err)
-	}
-	before := map[string]int{}
-	for _, e := range entries {
-		if !e.IsDir() || e.Name() == "scoutfs" {
-			continue
-		}
-		fd, err := unix.Open(filepath.Join(sysFS, e.Name()), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-		if err != nil {
-			return fmt.Errorf("open %s/%s: %w", sysFS, e.Name(), err)
-		}
-		defer unix.Close(fd)
-		before[e.Name()] = fd
-	}
-	if err := unix.Mount("scoutfs-sysfs", sysFS, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "mode=755,size=64k"); err != nil {
-		return fmt.Errorf("mount on %s: %w", sysFS, err)
-	}
-	for name, fd := range before {
-		path := filepath.Join(sysFS, name)
-		if err := os.Mkdir(path, 0o755); err != nil {
-			return err
-		}
-		if err := unix.Mount(fmt.Sprint("/proc/self/fd/", fd), path, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
-			return fmt.Errorf("bind %s: %w", path, err)
-		}
-	}
-	return os.Symlink(dir, filepath.Join(sysFS, "scoutfs"))
 }

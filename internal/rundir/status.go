@@ -3,8 +3,12 @@
 package rundir
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -95,3 +99,38 @@ func (d Dir) DebugTree(id string) string { return filepath.Join(d.StatusTree(id)
 
 // StatusTree is the path of the mount's status tree.
 func (r *Record) StatusTree() string { return r.run.StatusTree(r.ID) }
+
+// startLimit is how long after its record a starting daemon may take to create its status files.
+const startLimit = 5 * time.Second
+
+// ClusterOf asks the daemon of the mount that has path, or reads the metadata device with that
+// path. If the daemon is dead, it says so and reads the device.
+func (d Dir) ClusterOf(path string, say io.Writer) (*mount.ClusterStatus, error) {
+	r, err := d.RecordOf(path)
+	if err != nil {
+		return nil, err
+	}
+	if r == nil {
+		return deviceStatus(path)
+	}
+	proc, err := r.Process()
+	if err != nil {
+		fmt.Fprintf(say, "the daemon of %s is dead; this is read from %s\n", r.Dir, r.Meta)
+		return deviceStatus(r.Meta)
+	}
+	proc.Close()
+	s, err := d.Cluster(r.ID)
+	for begun := time.Now(); errors.Is(err, fs.ErrNotExist) && time.Since(begun) < startLimit; {
+		time.Sleep(20 * time.Millisecond)
+		s, err = d.Cluster(r.ID)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the daemon of %s (process %d) does not report its state: %w", r.Dir, r.PID, err)
+	}
+	return s, nil
+}
+
+func deviceStatus(path string) (*mount.ClusterStatus, error) {
+	s, err := mount.DeviceStatus(context.Background(), path)
+	return &s, err
+}

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"bufio"
@@ -104,18 +104,18 @@ func (fd descriptorReader) ReadAt(b []byte, off int64) (int, error) {
 }
 
 // inherit reads the state and adopts the kernel's connection.
-func (s *server) inherit(n *succession) (err error) {
+func (d *Daemon) inherit(n *succession) (err error) {
 	h := new(handoverState)
 	if err := gob.NewDecoder(bufio.NewReader(io.NewSectionReader(descriptorReader(n.State), 0, math.MaxInt64))).Decode(h); err != nil {
 		return fmt.Errorf("read the state of the previous program: %w", err)
 	}
-	n.state, s.opts.MetadevPath, s.ready.c = h, h.Meta, n.ended
-	o := fuseconn.Options{Log: s.log, Sync: syncMode(s.opts.Durable), Buffer: block.AlignedBuf, Free: block.FreeBuf}
-	if s.conn, err = fuseconn.Adopt(h.Conn, o); err != nil {
+	n.state, d.opts.MetadevPath, d.ready.c = h, h.Meta, n.ended
+	o := fuseconn.Options{Log: d.log, Sync: syncMode(d.opts.Durable), Buffer: block.AlignedBuf, Free: block.FreeBuf}
+	if d.conn, err = fuseconn.Adopt(h.Conn, o); err != nil {
 		return err
 	}
-	s.kernel.Attach(s.conn)
-	s.kernel.Restore(&h.Kernel)
+	d.kernel.Attach(d.conn)
+	d.kernel.Restore(&h.Kernel)
 	return nil
 }
 
@@ -131,10 +131,10 @@ func openMount(ctx context.Context, o mount.Options) (*mount.Mount, error) {
 }
 
 // mountStatus mounts the status tree, or adopts it. That is the first change of what the state describes.
-func (s *server) mountStatus(id string, root *mount.Node) (*fusefs.StatusMount, error) {
+func (d *Daemon) mountStatus(id string, root *mount.Node) (*fusefs.StatusMount, error) {
 	n := successor
 	if n == nil {
-		return fusefs.MountStatus(s.args.runDir, id, root, s.log)
+		return fusefs.MountStatus(d.args.RunDir, id, root, d.log)
 	}
 	n.committed = true
 	for _, fd := range n.state.descriptors() {
@@ -144,34 +144,48 @@ func (s *server) mountStatus(id string, root *mount.Node) (*fusefs.StatusMount, 
 		unix.Close(fd)
 	}
 	_ = os.WriteFile("/proc/self/comm", []byte(filepath.Base(os.Args[0])), 0) // the exec has made it the descriptor's number
-	return fusefs.AdoptStatus(n.state.Status, root, s.log)
+	return fusefs.AdoptStatus(n.state.Status, root, d.log)
 }
 
 // announce reports that the mount is served. After an upgrade it also lets other mounts take locks again.
-func (s *server) announce() {
+func (d *Daemon) announce() {
 	n := successor
 	if n == nil {
-		s.log.Info("mounted", "dir", s.args.dir, "data", s.args.data, "id", s.m.ID())
+		d.log.Info("mounted", "dir", d.args.Dir, "data", d.args.Data, "id", d.m.ID())
 		return
 	}
-	workgate.Await(context.Background(), s.conn.IsServed)
-	s.m.Continue()
-	go s.reportUpgrade(n, n.state.Began, n.state.Reply) // a forced unmount must not wait for the block devices
+	workgate.Await(context.Background(), d.conn.IsServed)
+	d.m.Continue()
+	go d.reportUpgrade(n, n.state.Began, n.state.Reply) // a forced unmount must not wait for the block devices
 	n.state = nil
 }
 
 // reportUpgrade answers the command as soon as the block devices are served too.
-func (s *server) reportUpgrade(n *succession, began time.Time, reply int) {
+func (d *Daemon) reportUpgrade(n *succession, began time.Time, reply int) {
 	defer unix.Close(reply)
 	err := n.awaitBlocks()
 	switch pause := time.Since(began).Round(time.Millisecond); {
 	case err != nil:
-		answer(reply, fmt.Sprintf("%d %s continues with version %s, but has lost block devices: unmount what is on them, and attach their files again: %v", int(syscall.EIO), s.args.dir, version(), err))
+		answer(reply, fmt.Sprintf("%d %s continues with version %s, but has lost block devices: unmount what is on them, and attach their files again: %v", int(syscall.EIO), d.args.Dir, d.args.Version, err))
 	case n.Failed:
-		s.log.Error("the new program has failed, the previous one serves the mount again: see the lines above for the reason", "dir", s.args.dir, "pause", pause)
-		answer(reply, fmt.Sprintf("%d %s is not upgraded and continues: the new program failed to take it over, the daemon's log says why", int(syscall.ENOEXEC), s.args.dir))
+		d.log.Error("the new program has failed, the previous one serves the mount again: see the lines above for the reason", "dir", d.args.Dir, "pause", pause)
+		answer(reply, fmt.Sprintf("%d %s is not upgraded and continues: the new program failed to take it over, the daemon's log says why", int(syscall.ENOEXEC), d.args.Dir))
 	default:
-		s.log.Info("upgraded", "dir", s.args.dir, "version", version(), "pause", pause)
-		answer(reply, fmt.Sprintf("ok %s: upgraded to version %s after a pause of %v", s.args.dir, version(), pause))
+		d.log.Info("upgraded", "dir", d.args.Dir, "version", d.args.Version, "pause", pause)
+		answer(reply, fmt.Sprintf("ok %s: upgraded to version %s after a pause of %v", d.args.Dir, d.args.Version, pause))
+	}
+}
+
+// Main calls run and exits with its result. It must be called on the first thread.
+func Main(run func() int) {
+	// The kernel delivers signals to the first thread. If that thread waited for a mount that
+	// does not answer, the program could not even be interrupted.
+	go func() {
+		code := run()
+		successor.giveBack()
+		os.Exit(code)
+	}()
+	for fn := range firstThread {
+		fn()
 	}
 }

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"fmt"
@@ -18,18 +18,18 @@ import (
 // host; the last umount waits for all of them.
 
 // recordDeparture notes in a member's record that it has committed and waits to leave.
-func (s *server) recordDeparture() {
-	if s.rec == nil || s.opts.QuorumSlot == mount.NoSlot {
+func (d *Daemon) recordDeparture() {
+	if d.rec == nil || d.opts.QuorumSlot == mount.NoSlot {
 		return
 	}
-	super, slots := s.m.Super(), 0
+	super, slots := d.m.Super(), 0
 	for slot := range format.QuorumSlots {
 		if _, ok := quorum.SlotAddr(&super.Quorum, slot); ok {
 			slots++
 		}
 	}
-	if err := s.rec.MarkHeld(quorum.VotesNeeded(slots)); err != nil {
-		s.log.Warn("cannot record the last commit: umount waits until this daemon has ended; check the run directory", "err", err)
+	if err := d.rec.MarkHeld(quorum.VotesNeeded(slots)); err != nil {
+		d.log.Warn("cannot record the last commit: umount waits until this daemon has ended; check the run directory", "err", err)
 	}
 }
 

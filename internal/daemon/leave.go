@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"context"
@@ -112,11 +112,11 @@ func endSignals() []os.Signal {
 
 // leaveWhenFree unmounts when no program uses the mount any more. ctx ends when the kernel has
 // closed the connection, after the last mount namespace has dropped the mount.
-func (s *server) leaveWhenFree(ctx context.Context) {
-	dev := fuseconn.MountDev(s.args.dir)
+func (d *Daemon) leaveWhenFree(ctx context.Context) {
+	dev := fuseconn.MountDev(d.args.Dir)
 	began := time.Now()
-	s.use.last.Store(began.UnixNano())
-	s.use.on.Store(true)
+	d.use.last.Store(began.UnixNano())
+	d.use.on.Store(true)
 	tick := time.NewTicker(leavePoll)
 	defer tick.Stop()
 	for reported, gone := false, false; ; {
@@ -125,8 +125,8 @@ func (s *server) leaveWhenFree(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if !gone && time.Since(time.Unix(0, s.use.last.Load())) >= quietTime {
-			err := s.conn.TryUnmount()
+		if !gone && time.Since(time.Unix(0, d.use.last.Load())) >= quietTime {
+			err := d.conn.TryUnmount()
 			gone = err == nil || errors.Is(err, unix.EINVAL)
 			if gone {
 				began, reported = time.Now(), false
@@ -140,15 +140,15 @@ func (s *server) leaveWhenFree(ctx context.Context) {
 		if gone {
 			what = "unmounted, but another mount namespace still has the volume; stop the programs there"
 		}
-		s.log.Warn(what, "dir", s.args.dir, "users", s.users(dev))
+		d.log.Warn(what, "dir", d.args.Dir, "users", d.users(dev))
 		systemd.Notify("STATUS=" + what)
 	}
 }
 
 // users names the processes that keep the mount busy, or else the process that used it last.
-func (s *server) users(dev string) []string {
+func (d *Daemon) users(dev string) []string {
 	users := rundir.Users(dev)
-	if thread := s.use.thread.Load(); len(users) == 0 && thread != 0 {
+	if thread := d.use.thread.Load(); len(users) == 0 && thread != 0 {
 		comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", thread))
 		if err == nil {
 			users = append(users, fmt.Sprintf("%s (pid %d)", strings.TrimSpace(string(comm)), thread))

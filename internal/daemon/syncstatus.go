@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"context"
@@ -23,12 +23,12 @@ func syncMode(durable string) fuseconn.SyncMode {
 }
 
 // withSyncStatus returns a status tree with health.SyncFile added.
-func (s *server) withSyncStatus(root *mount.Node) *mount.Node {
-	return withSysfsFile(root, mount.JSONNode(health.SyncFile, func() any { return s.syncStatus() }))
+func (d *Daemon) withSyncStatus(root *mount.Node) *mount.Node {
+	return withSysfsFile(root, mount.JSONNode(health.SyncFile, func() any { return d.syncStatus() }))
 }
 
-func (s *server) syncStatus() health.Sync {
-	conn := s.served.Load()
+func (d *Daemon) syncStatus() health.Sync {
+	conn := d.served.Load()
 	if conn == nil {
 		return health.Sync{Reason: health.SyncStarting}
 	}
@@ -40,10 +40,10 @@ func (s *server) syncStatus() health.Sync {
 }
 
 // noteSyncs waits until the connection knows which calls commit, and publishes that.
-func (s *server) noteSyncs() {
-	workgate.Await(context.Background(), s.conn.IsServed)
-	s.served.Store(s.conn)
-	if status := s.syncStatus(); !status.Sync && s.opts.Durable != "fsync" {
-		s.log.Info("sync does not commit on this host: call fsync, or sync with a path", "dir", s.args.dir, "because", status.Reason)
+func (d *Daemon) noteSyncs() {
+	workgate.Await(context.Background(), d.conn.IsServed)
+	d.served.Store(d.conn)
+	if status := d.syncStatus(); !status.Sync && d.opts.Durable != "fsync" {
+		d.log.Info("sync does not commit on this host: call fsync, or sync with a path", "dir", d.args.Dir, "because", status.Reason)
 	}
 }

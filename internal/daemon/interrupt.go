@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"fmt"
@@ -18,7 +18,7 @@ import (
 var mountProgram = openMountProgram()
 
 func openMountProgram() *rundir.Process {
-	if !isMountHelper(os.Args[0]) {
+	if !IsMountHelper(os.Args[0]) {
 		return nil
 	}
 	parent := os.Getppid()
@@ -33,10 +33,10 @@ func openMountProgram() *rundir.Process {
 	return proc
 }
 
-// onInterrupt calls fn once when the user or the system wants this command to end: by a signal,
+// OnInterrupt calls fn once when the user or the system wants this command to end: by a signal,
 // or by killing the mount(8) that waits for it. A second signal has its default effect. The
 // returned function stop restores the signals; fn is not called after it has returned.
-func onInterrupt(fn func()) (stop func()) {
+func OnInterrupt(fn func()) (stop func()) {
 	signals, ended := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	if mountProgram != nil {

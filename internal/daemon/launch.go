@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"bufio"
@@ -32,13 +32,14 @@ import (
 // readyEnv names the descriptor of the socket in the daemon's environment.
 const readyEnv = "SCOUTFS_READY_FD"
 
-func isDaemon() bool { return os.Getenv(readyEnv) != "" || successor != nil && !successor.Foreground }
+// IsDaemon reports whether this process is a daemon in the background.
+func IsDaemon() bool { return os.Getenv(readyEnv) != "" || successor != nil && !successor.Foreground }
 
-// errReported is an error that has already been printed.
-var errReported = errors.New("reported")
+// ErrReported is an error that has already been printed.
+var ErrReported = errors.New("reported")
 
 // startDaemon starts the daemon and waits until it serves or has failed.
-func startDaemon(a *mountArgs) error {
+func startDaemon(a *Args) error {
 	exe, err := os.Executable()
 	if err != nil {
 		return err
@@ -49,7 +50,7 @@ func startDaemon(a *mountArgs) error {
 	}
 	defer ours.Close()
 	defer theirs.Close()
-	log, err := rundir.Dir(a.runDir).OpenLog(a.dir)
+	log, err := rundir.Dir(a.RunDir).OpenLog(a.Dir)
 	if err != nil {
 		return err
 	}
@@ -64,13 +65,13 @@ func startDaemon(a *mountArgs) error {
 	if unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) != nil {
 		closeOnExec()
 	}
-	defer onInterrupt(func() { _ = ours.SetReadDeadline(time.Now()) })()
+	defer OnInterrupt(func() { _ = ours.SetReadDeadline(time.Now()) })()
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the daemon: %w", err)
 	}
 	theirs.Close()
 	late := time.AfterFunc(sayAfter, func() {
-		fmt.Fprintf(a.say, "%s: still waiting for the volume; `scoutfs quorum-status -p %[1]s` shows the reason\n", a.dir)
+		fmt.Fprintf(a.Say, "%s: still waiting for the volume; `scoutfs quorum-status -p %[1]s` shows the reason\n", a.Dir)
 	})
 	defer late.Stop()
 	line, err := bufio.NewReader(ours).ReadString('\n')
@@ -86,7 +87,7 @@ func startDaemon(a *mountArgs) error {
 		late.Stop()
 		ours.Close() // the daemon notices it
 		waitChild(cmd)
-		return fmt.Errorf("mount on %s: %w", a.dir, syscall.EINTR)
+		return fmt.Errorf("mount on %s: %w", a.Dir, syscall.EINTR)
 	}
 	if errors.Is(err, io.EOF) {
 		err = cmd.Wait()
@@ -116,15 +117,15 @@ func socketPair() (ours, theirs *os.File, err error) {
 }
 
 // commandLine returns the mount command with these arguments.
-func (a *mountArgs) commandLine() []string {
+func (a *Args) commandLine() []string {
 	args := []string{"mount"}
-	for _, o := range a.options {
+	for _, o := range a.Options {
 		args = append(args, "-o", o)
 	}
-	if a.verbose {
+	if a.Verbose {
 		args = append(args, "-v")
 	}
-	return append(args, fmt.Sprint("--cache-size=", a.cacheMiB), "--run-dir="+a.runDir, "--registry-dir="+a.registryDir, "--transport="+a.transport.String(), a.data, a.dir)
+	return append(args, fmt.Sprint("--cache-size=", a.CacheMiB), "--run-dir="+a.RunDir, "--registry-dir="+a.RegistryDir, "--transport="+a.Transport.String(), a.Data, a.Dir)
 }
 
 // daemonError is an error that the daemon sent through the socket.
@@ -155,7 +156,7 @@ type readiness struct {
 
 func reporter() *readiness {
 	r := &readiness{c: context.Background()}
-	if isDaemon() && successor == nil {
+	if IsDaemon() && successor == nil {
 		var cancel context.CancelFunc
 		r.c, cancel = context.WithCancel(r.c)
 		r.socket = os.NewFile(3, "ready")

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"fmt"
@@ -29,65 +29,65 @@ const (
 )
 
 // startSupervisor starts the supervisor of this daemon, if fstab or a unit file defines its mount.
-func (s *server) startSupervisor() {
-	if !systemd.Running() || s.args.foreground || s.rec == nil || successor != nil {
+func (d *Daemon) startSupervisor() {
+	if !systemd.Running() || d.args.Foreground || d.rec == nil || successor != nil {
 		return
 	}
 	if ns, _ := os.Readlink("/proc/1/ns/mnt"); ns != rundir.MountNamespace() {
 		return // the directory is not the one that systemd knows
 	}
-	args := append(s.args.commandLine(), "--supervise="+s.rec.ID)
-	if err := systemd.StartSupervisor(s.args.dir, args, restartDelay); err != nil {
-		s.log.Warn("systemd will not restart this daemon: mount again by hand if it dies", "dir", s.args.dir, "err", err)
+	args := append(d.args.commandLine(), "--supervise="+d.rec.ID)
+	if err := systemd.StartSupervisor(d.args.Dir, args, restartDelay); err != nil {
+		d.log.Warn("systemd will not restart this daemon: mount again by hand if it dies", "dir", d.args.Dir, "err", err)
 	}
 }
 
-// supervise runs the supervisor of the mount with the ID a.supervise.
-func supervise(a *mountArgs) error {
-	log := slog.New(slog.NewTextHandler(a.say, nil))
-	if err := awaitDaemon(a, log); err != nil || !rundir.IsDeadVolume(a.dir) {
+// supervise runs the supervisor of the mount with the ID a.Supervise.
+func supervise(a *Args) error {
+	log := slog.New(slog.NewTextHandler(a.Say, nil))
+	if err := awaitDaemon(a, log); err != nil || !rundir.IsDeadVolume(a.Dir) {
 		return err
 	}
 	systemd.Notify("STATUS=the daemon has died, mounting again")
 	time.Sleep(restartDelay)
-	if !rundir.IsDeadVolume(a.dir) {
+	if !rundir.IsDeadVolume(a.Dir) {
 		return nil
 	}
-	if r, proc, err := rundir.Dir(a.runDir).Find(a.dir); err == nil {
+	if r, proc, err := rundir.Dir(a.RunDir).Find(a.Dir); err == nil {
 		proc.Close()
-		return fmt.Errorf("process %d is already mounting %s: %w", r.PID, a.dir, syscall.EBUSY)
+		return fmt.Errorf("process %d is already mounting %s: %w", r.PID, a.Dir, syscall.EBUSY)
 	}
-	log.Error("the daemon has died, mounting again: restart the programs that had files open", "dir", a.dir, "log", rundir.Dir(a.runDir).Log(a.dir))
-	o, err := parseMountOptions(a.options)
+	log.Error("the daemon has died, mounting again: restart the programs that had files open", "dir", a.Dir, "log", rundir.Dir(a.RunDir).Log(a.Dir))
+	o, err := parseMountOptions(a.Options)
 	if err != nil {
 		return err
 	}
 	// A remount may have changed the generic options, for example to ro.
-	flags := fuseconn.CurrentFlags(a.dir)
+	flags := fuseconn.CurrentFlags(a.Dir)
 	if !slices.Contains(flags, "relatime") && !slices.Contains(flags, "noatime") {
 		flags = append(flags, "strictatime") // the mount table has no word for it
 	}
-	a.options = slices.Concat([]string{o.ours}, o.security, flags)
-	if err := startDaemon(a); err != nil && fuseconn.IsMounted(a.dir) {
+	a.Options = slices.Concat([]string{o.ours}, o.security, flags)
+	if err := startDaemon(a); err != nil && fuseconn.IsMounted(a.Dir) {
 		return err
 	} else if err != nil {
-		log.Warn("the directory is unmounted, giving up: mount it by hand if it is needed", "dir", a.dir, "err", err)
+		log.Warn("the directory is unmounted, giving up: mount it by hand if it is needed", "dir", a.Dir, "err", err)
 	}
 	return nil
 }
 
 // awaitDaemon returns when the supervised daemon has ended.
-func awaitDaemon(a *mountArgs, log *slog.Logger) error {
-	r, proc, err := rundir.Dir(a.runDir).Find(a.dir)
+func awaitDaemon(a *Args, log *slog.Logger) error {
+	r, proc, err := rundir.Dir(a.RunDir).Find(a.Dir)
 	if err != nil {
 		return nil
 	}
 	defer proc.Close()
-	if r.ID != a.supervise {
+	if r.ID != a.Supervise {
 		return nil
 	}
 	systemd.Notify(fmt.Sprintf("STATUS=daemon %d runs", r.PID))
-	releaser := mount.Releaser{Dir: a.registryDir, Log: log}
+	releaser := mount.Releaser{Dir: a.RegistryDir, Log: log}
 	for {
 		if ended, err := proc.Wait(stuckPoll); ended || err != nil {
 			return err

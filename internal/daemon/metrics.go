@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"bytes"
@@ -33,15 +33,15 @@ const (
 )
 
 // startMetrics has requests timed, and serves metrics_addr. It is called before the connection is served.
-func (s *server) startMetrics() (stop func()) {
-	s.conn.Measure(&s.stats)
-	if s.opts.MetricsAddr == "" {
+func (d *Daemon) startMetrics() (stop func()) {
+	d.conn.Measure(&d.stats)
+	if d.opts.MetricsAddr == "" {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	e := &exporter{s: s, ctx: ctx, rare: ratelog.New(s.log)}
+	e := &exporter{d: d, ctx: ctx, rare: ratelog.New(d.log)}
 	web := &http.Server{
-		Addr: s.opts.MetricsAddr, Handler: monitor.Handler(e.figures), ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+		Addr: d.opts.MetricsAddr, Handler: monitor.Handler(e.figures), ErrorLog: slog.NewLogLogger(d.log.Handler(), slog.LevelDebug),
 		ReadTimeout: scrapeLimit, WriteTimeout: scrapeLimit, IdleTimeout: 5 * time.Minute, MaxHeaderBytes: 16 << 10,
 	}
 	go e.listenLoop(web)
@@ -53,7 +53,7 @@ func (s *server) startMetrics() (stop func()) {
 
 // exporter serves the metrics of a daemon.
 type exporter struct {
-	s       *server
+	d       *Daemon
 	ctx     context.Context
 	rare    *ratelog.Log
 	archive sample.Value[archiveState]
@@ -68,7 +68,7 @@ func (e *exporter) listenLoop(web *http.Server) {
 			return
 		}
 		if !reported {
-			e.s.log.Error("cannot serve metrics, trying again: free the port, or mount with another metrics_addr", "addr", web.Addr, "err", err)
+			e.d.log.Error("cannot serve metrics, trying again: free the port, or mount with another metrics_addr", "addr", web.Addr, "err", err)
 		}
 		time.Sleep(listenPause)
 	}
@@ -94,18 +94,18 @@ func limitedServe(ctx context.Context, web *http.Server) error {
 }
 
 func (e *exporter) figures() *monitor.Figures {
-	s := e.s
+	d := e.d
 	f := &monitor.Figures{
-		Facts: monitor.Facts{Dir: s.args.dir, Vitals: s.m.Vitals()}, Version: version(), Format: uint64(s.m.Super().FmtVers),
-		Counters: s.m.LiveCounters(), Requests: s.stats.Operations(), Waiting: s.conn.Waiting(),
+		Facts: monitor.Facts{Dir: d.args.Dir, Vitals: d.m.Vitals()}, Version: d.args.Version, Format: uint64(d.m.Super().FmtVers),
+		Counters: d.m.LiveCounters(), Requests: d.stats.Operations(), Waiting: d.conn.Waiting(),
 	}
-	f.Commits, f.LockWaits = s.m.Latencies()
-	f.DeadMounts = health.DeadOfVolume(rundir.Dir(s.args.runDir).Records(), s.m.ID())
+	f.Commits, f.LockWaits = d.m.Latencies()
+	f.DeadMounts = health.DeadOfVolume(rundir.Dir(d.args.RunDir).Records(), d.m.ID())
 	if f.Vitals.Space != nil { // else the command would wait for a server
 		state, _ := e.archive.Get(archiveAge, archiveWait, e.readArchive)
 		f.Archive, f.ArchiveFailed = state.status, state.failed
 		if f.Archive != nil || f.ArchiveFailed {
-			faults, fresh := s.faults.Get(archiveAge, archiveWait, s.readArchiveHealth)
+			faults, fresh := d.faults.Get(archiveAge, archiveWait, d.readArchiveHealth)
 			if !fresh && !faults.HasArchive {
 				faults = health.SilentArchive()
 			}
@@ -123,10 +123,10 @@ type archiveState struct {
 // archiveStatus decodes what `archive status` prints with a flag. It asks in a process of its own. A
 // daemon must not use its own mount: if it died during such a call, the call would wait for it, and it
 // could never exit.
-func (s *server) archiveStatus(ctx context.Context, flag string, v any) error {
+func (d *Daemon) archiveStatus(ctx context.Context, flag string, v any) error {
 	ctx, cancel := context.WithTimeout(ctx, archiveLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "/proc/self/exe", "archive", "status", flag, s.args.dir)
+	cmd := exec.CommandContext(ctx, "/proc/self/exe", "archive", "status", flag, d.args.Dir)
 	cmd.Args[0], cmd.Env, cmd.WaitDelay = "scoutfs", []string{}, time.Second
 	out, err := cmd.Output()
 	if exit := new(exec.ExitError); errors.As(err, &exit) {
@@ -143,7 +143,7 @@ func (s *server) archiveStatus(ctx context.Context, flag string, v any) error {
 
 func (e *exporter) readArchive() archiveState {
 	status := new(archive.Status)
-	err := e.s.archiveStatus(e.ctx, "--json", status)
+	err := e.d.archiveStatus(e.ctx, "--json", status)
 	switch err {
 	case nil:
 		return archiveState{status: status}

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"errors"
@@ -67,24 +67,24 @@ func isForUserspace(opt string) bool {
 }
 
 // remount changes generic options, such as ro.
-func remount(a *mountArgs, o mountOptions) error {
-	r, proc, err := rundir.Dir(a.runDir).Find(a.dir)
+func remount(a *Args, o mountOptions) error {
+	r, proc, err := rundir.Dir(a.RunDir).Find(a.Dir)
 	if err != nil {
-		return fmt.Errorf("remount: no volume is mounted on %s: %w", a.dir, syscall.EINVAL)
+		return fmt.Errorf("remount: no volume is mounted on %s: %w", a.Dir, syscall.EINVAL)
 	}
 	proc.Close()
 	if err := checkRemount(filepath.Join(r.StatusTree(), "mount_options"), r, o.ours); err != nil {
-		return fmt.Errorf("remount of %s: %w", a.dir, err)
+		return fmt.Errorf("remount of %s: %w", a.Dir, err)
 	}
 	flags := o.flags
-	if !isMountHelper(os.Args[0]) { // mount(8) passes the complete list
-		flags = append(fuseconn.CurrentFlags(a.dir), flags...)
+	if !IsMountHelper(os.Args[0]) { // mount(8) passes the complete list
+		flags = append(fuseconn.CurrentFlags(a.Dir), flags...)
 	}
-	if err := fuseconn.Remount(a.dir, flags); err != nil {
+	if err := fuseconn.Remount(a.Dir, flags); err != nil {
 		return err
 	}
-	if slices.Contains(fuseconn.CurrentFlags(a.dir), "ro") {
-		return commit(a.dir)
+	if slices.Contains(fuseconn.CurrentFlags(a.Dir), "ro") {
+		return commit(a.Dir)
 	}
 	return nil
 }

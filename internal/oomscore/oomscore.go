@@ -1,6 +1,9 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+// Package oomscore protects a daemon when memory is short. The kernel then kills the process with
+// the highest score. If it kills a mount's daemon, all applications on the mount fail, and the
+// cluster has to fence the mount.
+package oomscore
 
 import (
 	"os"
@@ -8,9 +11,6 @@ import (
 	"strings"
 	"sync"
 )
-
-// When memory is short the kernel kills the process with the highest score. If it kills a mount's
-// daemon, all programs on the mount fail, and the cluster has to fence the mount.
 
 var oomFile = "/proc/self/oom_score_adj" // replaced by tests: lowering the score is a privilege
 
@@ -31,8 +31,8 @@ func oomScore() (int, error) {
 
 func setOOMScore(score int) error { return os.WriteFile(oomFile, []byte(strconv.Itoa(score)), 0) }
 
-// protectFromOOM lowers the score of this daemon, unless its service has set a low one.
-func protectFromOOM() error {
+// Protect lowers the score of this daemon, unless its service has set a low one.
+func Protect() error {
 	score, err := oomScore()
 	if err != nil || score < oomDefault {
 		return err
@@ -40,9 +40,9 @@ func protectFromOOM() error {
 	return setOOMScore(oomDaemon)
 }
 
-// unprotected calls start, which starts a program, with the default score, so that the program
+// Unprotected calls start, which starts a program, with the default score, so that the program
 // does not inherit the low one.
-func unprotected(start func() error) error {
+func Unprotected(start func() error) error {
 	oomMu.Lock()
 	defer oomMu.Unlock()
 	if score, err := oomScore(); err == nil && score < oomDefault && setOOMScore(oomDefault) == nil {

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package oomscore
 
 import (
 	"os"
@@ -28,11 +28,11 @@ func TestOOMScore(t *testing.T) {
 		if err := setOOMScore(from); err != nil {
 			t.Fatal(err)
 		}
-		if err := protectFromOOM(); err != nil {
+		if err := Protect(); err != nil {
 			t.Fatal(err)
 		}
 		expect("daemon", want)
-		if err := unprotected(func() error { expect("program", oomDefault); return nil }); err != nil {
+		if err := Unprotected(func() error { expect("program", oomDefault); return nil }); err != nil {
 			t.Fatal(err)
 		}
 		expect("after starting a program", want)

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"context"
@@ -15,8 +15,8 @@ import (
 // faultsAge is how long an answer about the archive serves all readers.
 const faultsAge = time.Second
 
-func (s *server) readArchiveHealth() (h health.Archive) {
-	if err := s.archiveStatus(context.Background(), "--"+health.FaultsFlag, &h); err != nil {
+func (d *Daemon) readArchiveHealth() (h health.Archive) {
+	if err := d.archiveStatus(context.Background(), "--"+health.FaultsFlag, &h); err != nil {
 		h = health.UncheckedArchive("the daemon cannot read its state, ask as root", "")
 	}
 	var faults []archive.Fault
@@ -29,9 +29,9 @@ func (s *server) readArchiveHealth() (h health.Archive) {
 }
 
 // withArchiveHealth returns a status tree with health.ArchiveFile added.
-func (s *server) withArchiveHealth(root *mount.Node) *mount.Node {
+func (d *Daemon) withArchiveHealth(root *mount.Node) *mount.Node {
 	return withSysfsFile(root, mount.JSONNode(health.ArchiveFile, func() any {
-		if h, fresh := s.faults.Get(faultsAge, health.ArchiveWait, s.readArchiveHealth); fresh {
+		if h, fresh := d.faults.Get(faultsAge, health.ArchiveWait, d.readArchiveHealth); fresh {
 			return h
 		}
 		return health.SilentArchive()

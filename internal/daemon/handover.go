@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"bufio"
@@ -41,8 +41,8 @@ const (
 
 // stateVersion is the oldest version that describes this mount. The kernel cannot take file locks
 // back from a daemon, so a program without them would fail every call of flock.
-func (s *server) stateVersion() int {
-	if s.m.FileLocks() == nil {
+func (d *Daemon) stateVersion() int {
+	if d.m.FileLocks() == nil {
 		return kernelLocksVersion
 	}
 	return stateVersion
@@ -87,11 +87,11 @@ var pauseLimits = []time.Duration{400 * time.Millisecond, 400 * time.Millisecond
 // upgradeRequest is a command that waits, with a program that has passed the check.
 type upgradeRequest struct{ reply, program *os.File }
 
-func (r *upgradeRequest) refuse(s *server, err error) {
-	s.log.Warn("refused an upgrade, and the mount continues unchanged: remove the cause, then try again", "dir", s.args.dir, "err", err)
+func (r *upgradeRequest) refuse(d *Daemon, err error) {
+	d.log.Warn("refused an upgrade, and the mount continues unchanged: remove the cause, then try again", "dir", d.args.Dir, "err", err)
 	errno := syscall.EBUSY
 	errors.As(err, &errno)
-	answer(int(r.reply.Fd()), fmt.Sprintf("%d %s is not upgraded and continues: %v", int(errno), s.args.dir, err))
+	answer(int(r.reply.Fd()), fmt.Sprintf("%d %s is not upgraded and continues: %v", int(errno), d.args.Dir, err))
 	r.reply.Close()
 	r.program.Close()
 }
@@ -102,10 +102,10 @@ func answer(fd int, line string) {
 }
 
 // listenForUpgrades returns the requests of commands until stop is called.
-func (s *server) listenForUpgrades() (requests <-chan *upgradeRequest, stop func()) {
-	l, err := rundir.Dir(s.args.runDir).Listen(rundir.Upgrades, s.m.ID())
+func (d *Daemon) listenForUpgrades() (requests <-chan *upgradeRequest, stop func()) {
+	l, err := rundir.Dir(d.args.RunDir).Listen(rundir.Upgrades, d.m.ID())
 	if err != nil {
-		s.log.Warn("scoutfs upgrade will not reach this daemon: check the run directory", "err", err)
+		d.log.Warn("scoutfs upgrade will not reach this daemon: check the run directory", "err", err)
 		return nil, func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -115,13 +115,13 @@ func (s *server) listenForUpgrades() (requests <-chan *upgradeRequest, stop func
 			r, err := acceptUpgrade(l.UnixListener)
 			if err != nil {
 				time.Sleep(retryPause)
-			} else if err := s.checkProgram(ctx, r.program); err != nil {
-				r.refuse(s, err)
+			} else if err := d.checkProgram(ctx, r.program); err != nil {
+				r.refuse(d, err)
 			} else {
 				select {
 				case checked <- r:
 				case <-ctx.Done():
-					r.refuse(s, fuseconn.ErrNotServed)
+					r.refuse(d, fuseconn.ErrNotServed)
 				}
 			}
 		}
@@ -161,10 +161,10 @@ func acceptUpgrade(l *net.UnixListener) (*upgradeRequest, error) {
 }
 
 // checkProgram runs the new program once: it has to start, and to understand the state and the arguments of this daemon.
-func (s *server) checkProgram(ctx context.Context, program *os.File) error {
+func (d *Daemon) checkProgram(ctx context.Context, program *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, checkWait)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", append([]string{"upgrade", fmt.Sprint("--check-state=", s.stateVersion()), "--"}, s.args.commandLine()[1:]...)...)
+	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", append([]string{"upgrade", fmt.Sprint("--check-state=", d.stateVersion()), "--"}, d.args.commandLine()[1:]...)...)
 	cmd.Args[0], cmd.ExtraFiles, cmd.WaitDelay = "scoutfs", []*os.File{program}, time.Second
 	out, err := cmd.CombinedOutput()
 	if err == nil && string(out) == fitAnswer {
@@ -180,7 +180,7 @@ func (s *server) checkProgram(ctx context.Context, program *os.File) error {
 }
 
 // upgrade replaces this program. It returns only if the mount continues with it. ctx ends when a signal asks the daemon to end.
-func (s *server) upgrade(ctx context.Context, fs *fusefs.FS, r *upgradeRequest) error {
+func (d *Daemon) upgrade(ctx context.Context, fs *fusefs.FS, r *upgradeRequest) error {
 	live, stop := signal.NotifyContext(ctx, syscall.SIGUSR1, mount.FenceSignal)
 	defer stop()
 	previous, err := os.Open("/proc/self/exe")
@@ -194,17 +194,17 @@ func (s *server) upgrade(ctx context.Context, fs *fusefs.FS, r *upgradeRequest) 
 	}
 	file := os.NewFile(uintptr(fd), "state")
 	defer file.Close()
-	defer s.m.ResumeWork()
-	defer s.blocks.ResumeChanges()
+	defer d.m.ResumeWork()
+	defer d.blocks.ResumeChanges()
 	for _, limit := range pauseLimits {
-		if err = s.prepareUpgrade(live); err != nil {
+		if err = d.prepareUpgrade(live); err != nil {
 			break
 		}
-		h := &handoverState{Began: time.Now(), Reply: int(r.reply.Fd()), Program: int(r.program.Fd()), Meta: s.opts.MetadevPath}
-		if err = s.whileAtRest(live, limit, fs, h, func() { s.execute(ctx, h, file, int(previous.Fd())) }); live.Err() != nil {
+		h := &handoverState{Began: time.Now(), Reply: int(r.reply.Fd()), Program: int(r.program.Fd()), Meta: d.opts.MetadevPath}
+		if err = d.whileAtRest(live, limit, fs, h, func() { d.execute(ctx, h, file, int(previous.Fd())) }); live.Err() != nil {
 			break
 		}
-		s.log.Info("the mount did not come to rest for an upgrade", "paused", time.Since(h.Began).Round(time.Millisecond), "reason", err)
+		d.log.Info("the mount did not come to rest for an upgrade", "paused", time.Since(h.Began).Round(time.Millisecond), "reason", err)
 		time.Sleep(retryPause)
 	}
 	if live.Err() != nil {
@@ -214,112 +214,112 @@ func (s *server) upgrade(ctx context.Context, fs *fusefs.FS, r *upgradeRequest) 
 }
 
 // prepareUpgrade does what needs no pause. Its commit leaves little to the one in the pause.
-func (s *server) prepareUpgrade(ctx context.Context) (err error) {
+func (d *Daemon) prepareUpgrade(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, prepareWait)
 	defer cancel()
 	for ; ; time.Sleep(10 * time.Millisecond) {
-		if err = s.m.CanHandOver(); err == nil {
-			workgate.Await(ctx, func() bool { err = s.conn.CanPause(); return err == nil })
+		if err = d.m.CanHandOver(); err == nil {
+			workgate.Await(ctx, func() bool { err = d.conn.CanPause(); return err == nil })
 		}
 		if err == nil || ctx.Err() != nil {
 			break
 		}
 	}
 	if err == nil {
-		err = s.blocks.PauseChanges(ctx)
+		err = d.blocks.PauseChanges(ctx)
 	}
 	if err == nil {
-		err = s.m.PauseWork(ctx)
+		err = d.m.PauseWork(ctx)
 	}
 	if err == nil {
-		err = s.m.Commit(ctx)
+		err = d.m.Commit(ctx)
 	}
 	return err
 }
 
 // whileAtRest stops the mount, fills h and calls last. After an error the mount continues.
-func (s *server) whileAtRest(live context.Context, limit time.Duration, fs *fusefs.FS, h *handoverState, last func()) (err error) {
+func (d *Daemon) whileAtRest(live context.Context, limit time.Duration, fs *fusefs.FS, h *handoverState, last func()) (err error) {
 	ctx, cancel := context.WithTimeout(live, limit)
 	defer cancel()
-	if err := s.conn.Hold(); err != nil {
+	if err := d.conn.Hold(); err != nil {
 		return err
 	}
-	defer s.conn.Continue()
-	if locks := s.m.FileLocks(); locks != nil {
+	defer d.conn.Continue()
+	if locks := d.m.FileLocks(); locks != nil {
 		locks.Pause()
 		defer locks.Resume()
 	}
-	_ = s.blocks.PauseRequests() // isQuiet waits for those that run
-	defer s.blocks.ResumeRequests()
-	defer s.m.Volume().RestartWaits()()
+	_ = d.blocks.PauseRequests() // isQuiet waits for those that run
+	defer d.blocks.ResumeRequests()
+	defer d.m.Volume().RestartWaits()()
 	isQuiet := func() error {
-		if err := s.blocks.PauseRequests(); err != nil {
+		if err := d.blocks.PauseRequests(); err != nil {
 			return err
 		}
-		if s.kernel.IsPinning() {
+		if d.kernel.IsPinning() {
 			return errors.New("the kernel is dropping names for a file system that was just mounted below")
 		}
-		return s.m.IsQuiet()
+		return d.m.IsQuiet()
 	}
 	// A revocation may need requests to be served. So the commit comes before the freeze, and leaves little time for one to begin.
-	if err := s.conn.Drain(ctx, isQuiet); err != nil {
+	if err := d.conn.Drain(ctx, isQuiet); err != nil {
 		return err
 	}
-	if err := s.m.Commit(ctx); err != nil {
+	if err := d.m.Commit(ctx); err != nil {
 		return err
 	}
-	status, resume, err := s.status.Freeze(ctx)
+	status, resume, err := d.status.Freeze(ctx)
 	defer resume()
 	if err != nil {
 		return fmt.Errorf("status tree: %w", err)
 	}
-	if err := s.conn.Drain(ctx, isQuiet); err != nil {
+	if err := d.conn.Drain(ctx, isQuiet); err != nil {
 		return err
 	}
-	if h.Conn, err = s.conn.Freeze(ctx); err != nil {
+	if h.Conn, err = d.conn.Freeze(ctx); err != nil {
 		return err
 	}
-	defer s.m.Reconnect()
-	if h.Mount, err = s.m.Suspend(ctx); err != nil {
+	defer d.m.Reconnect()
+	if h.Mount, err = d.m.Suspend(ctx); err != nil {
 		return err
 	}
-	if s.kernel.IsPinning() || live.Err() != nil {
+	if d.kernel.IsPinning() || live.Err() != nil {
 		return fuseconn.ErrNotServed
 	}
-	h.Status, h.Kernel, h.FS, h.Blocks = status, s.kernel.State(), fs.State(), s.blocks.State()
+	h.Status, h.Kernel, h.FS, h.Blocks = status, d.kernel.State(), fs.State(), d.blocks.State()
 	last()
 	return nil
 }
 
 // execute ends this program. If neither the new program nor this one can be started, the daemon ends as in a crash, after its commit.
-func (s *server) execute(ctx context.Context, h *handoverState, file *os.File, previous int) {
-	s.m.HandOver(h.Mount)
-	s.flushLog()
+func (d *Daemon) execute(ctx context.Context, h *handoverState, file *os.File, previous int) {
+	d.m.HandOver(h.Mount)
+	d.flushLog()
 	w := bufio.NewWriter(file)
 	err := errors.Join(gob.NewEncoder(w).Encode(h), w.Flush())
 	if err == nil {
-		args := s.args.commandLine()
-		if s.args.foreground {
+		args := d.args.commandLine()
+		if d.args.Foreground {
 			args = slices.Insert(args, 1, "-f")
 		}
 		syscall.ForkLock.Lock() // no child may get the descriptors
 		for _, fd := range append(h.descriptors(), int(file.Fd()), previous) {
 			_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0) // fails only for one that is not open
 		}
-		next := succession{State: int(file.Fd()), Previous: previous, Args: args, Foreground: s.args.foreground, Leave: ctx.Err() != nil}
-		s.log.Error("cannot start the new program, starting the previous one: check the program's file", "err", next.exec(h.Program))
-		s.flushLog()
+		next := succession{State: int(file.Fd()), Previous: previous, Args: args, Foreground: d.args.Foreground, Leave: ctx.Err() != nil}
+		d.log.Error("cannot start the new program, starting the previous one: check the program's file", "err", next.exec(h.Program))
+		d.flushLog()
 		next.Failed = true
 		err = next.exec(previous)
 	}
-	s.log.Error("the upgrade failed and the daemon ends: all changes are committed, mount again", "dir", s.args.dir, "err", err)
-	s.flushLog()
-	os.Exit(exitFailure)
+	d.log.Error("the upgrade failed and the daemon ends: all changes are committed, mount again", "dir", d.args.Dir, "err", err)
+	d.flushLog()
+	os.Exit(1)
 }
 
 // flushLog writes the lines that are still queued, which an exec would lose.
-func (s *server) flushLog() {
-	if log, ok := s.args.say.(*daemonlog.Output); ok {
+func (d *Daemon) flushLog() {
+	if log, ok := d.args.Say.(*daemonlog.Output); ok {
 		log.Flush()
 	}
 }

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package daemon
 
 import (
 	"encoding/json"
@@ -49,11 +49,11 @@ func askBlocks(runDir, id string, r blockRequest) (ublk.Record, error) {
 }
 
 // serveBlocks recovers the block devices of an earlier daemon, and answers commands until stop is called.
-func (s *server) serveBlocks() (stop func()) {
-	s.blocks.Recover()
-	l, err := rundir.Dir(s.args.runDir).Listen(rundir.Blocks, s.m.ID())
+func (d *Daemon) serveBlocks() (stop func()) {
+	d.blocks.Recover()
+	l, err := rundir.Dir(d.args.RunDir).Listen(rundir.Blocks, d.m.ID())
 	if err != nil {
-		s.log.Warn("scoutfs block will not reach this daemon: check the run directory", "err", err)
+		d.log.Warn("scoutfs block will not reach this daemon: check the run directory", "err", err)
 		return func() {}
 	}
 	go func() {
@@ -66,29 +66,29 @@ func (s *server) serveBlocks() (stop func()) {
 				time.Sleep(retryPause)
 				continue
 			}
-			go s.answerBlock(c)
+			go d.answerBlock(c)
 		}
 	}()
 	return func() {
 		l.Close()
-		for i := 0; i < 10 && s.detaching.Load() > 0; i++ { // the command that detached the last device gets its answer
+		for i := 0; i < 10 && d.detaching.Load() > 0; i++ { // the command that detached the last device gets its answer
 			time.Sleep(retryPause)
 		}
 	}
 }
 
-func (s *server) answerBlock(c net.Conn) {
+func (d *Daemon) answerBlock(c net.Conn) {
 	defer c.Close()
 	var r blockRequest
 	_ = c.SetReadDeadline(time.Now().Add(checkWait))
 	err := json.NewDecoder(c).Decode(&r)
 	var reply blockReply
 	if err == nil && r.Attach != nil {
-		reply.Record, err = s.blocks.Attach(*r.Attach)
+		reply.Record, err = d.blocks.Attach(*r.Attach)
 	} else if err == nil {
-		s.detaching.Add(1)
-		defer s.detaching.Add(-1)
-		err = s.blocks.Detach(r.Detach)
+		d.detaching.Add(1)
+		defer d.detaching.Add(-1)
+		err = d.blocks.Detach(r.Detach)
 	}
 	if err != nil {
 		reply.Error, reply.Errno = strings.ReplaceAll(err.Error(), "\n", "; "), syscall.EIO
@@ -98,21 +98,21 @@ func (s *server) answerBlock(c net.Conn) {
 }
 
 // outliveDevices passes the end of the FUSE connection on when no block device is attached any more.
-func (s *server) outliveDevices(served <-chan error) <-chan error {
+func (d *Daemon) outliveDevices(served <-chan error) <-chan error {
 	ended := make(chan error, 1)
 	go func() {
 		err := <-served
 		defer func() { ended <- err }()
-		for busy := s.blocks.Refuse(); busy != nil; busy = s.blocks.Refuse() {
+		for busy := d.blocks.Refuse(); busy != nil; busy = d.blocks.Refuse() {
 			select {
-			case <-s.m.Done(): // it was aborted, and the devices wait for the next daemon
+			case <-d.m.Done(): // it was aborted, and the devices wait for the next daemon
 				return
 			default:
 			}
-			s.log.Warn("unmounted, but the daemon stays for its block devices: end them with scoutfs block detach", "dir", s.args.dir)
+			d.log.Warn("unmounted, but the daemon stays for its block devices: end them with scoutfs block detach", "dir", d.args.Dir)
 			select {
 			case <-busy:
-			case <-s.m.Done():
+			case <-d.m.Done():
 			}
 		}
 	}()

@@ -1,0 +1,39 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+)
+
+// IsMountHelper reports whether mount(8) runs the program for the type scoutfs, or for
+// one of the types in the mount table. Without a helper of that name mount(8) would run
+// libfuse's, which cannot mount volumes.
+func IsMountHelper(argv0 string) bool {
+	return slices.Contains([]string{"mount.scoutfs", "mount.fuse.scoutfs", "mount.fuseblk.scoutfs"}, filepath.Base(argv0))
+}
+
+// EnterNamespace enters a mount namespace and runs the program again there, as the mount command
+// with args. It returns only after an error, and must be called on the first thread.
+func EnterNamespace(file string, args []string) error {
+	exe, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	fd, err := unix.Open(file, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err == nil {
+		err = unix.Unshare(unix.CLONE_FS) // otherwise the kernel refuses a process with threads
+	}
+	if err == nil {
+		err = unix.Setns(fd, unix.CLONE_NEWNS)
+	}
+	if err != nil {
+		return fmt.Errorf("enter mount namespace %s: %w", file, err)
+	}
+	return fmt.Errorf("run %s in mount namespace %s: %w", exe, file, unix.Exec(exe, append(os.Args[:1:1], args...), os.Environ()))
+}
