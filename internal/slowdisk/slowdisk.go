@@ -27,13 +27,13 @@ type disks struct {
 	fuse.RawFileSystem // answers ENOSYS to what is not here
 
 	files []*os.File
-	delay unix.Timespec
+	delay time.Duration
 }
 
 // Serve mounts a directory on dir that has each of the files under its base name, and serves it
 // until it is unmounted. It calls ready once the directory can be used, and needs root.
 func Serve(dir string, paths []string, delay time.Duration, ready func()) error {
-	d := &disks{RawFileSystem: fuse.NewDefaultRawFileSystem(), delay: unix.NsecToTimespec(int64(delay))}
+	d := &disks{RawFileSystem: fuse.NewDefaultRawFileSystem(), delay: delay}
 	for _, path := range paths {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if err != nil {
@@ -54,9 +54,13 @@ func Serve(dir string, paths []string, delay time.Duration, ready func()) error 
 	return nil
 }
 
-// wait takes the delay. The timers of Go are too coarse for it.
-func (d *disks) wait() {
-	for left := d.delay; unix.Nanosleep(&left, &left) == unix.EINTR; {
+// wait returns when the delay has passed since start. The work on the file thus counts as part of
+// the delay: the first write to a place of a sparse file costs more than later ones, which is not so
+// on a disk. The timers of Go are too coarse for this.
+func (d *disks) wait(start time.Time) {
+	for left := d.delay - time.Since(start); left > 0; left = d.delay - time.Since(start) {
+		pause := unix.NsecToTimespec(int64(left))
+		_ = unix.Nanosleep(&pause, nil) // the loop takes care of a signal
 	}
 }
 
@@ -102,20 +106,20 @@ func (d *disks) Open(_ <-chan struct{}, _ *fuse.OpenIn, out *fuse.OpenOut) fuse.
 
 // Read answers after the delay.
 func (d *disks) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
-	d.wait()
+	defer d.wait(time.Now())
 	n, err := unix.Pread(int(d.files[in.NodeId-firstNode].Fd()), buf[:in.Size], int64(in.Offset))
 	return fuse.ReadResultData(buf[:max(n, 0)]), fuse.ToStatus(err)
 }
 
 // Write answers after the delay.
 func (d *disks) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
-	d.wait()
+	defer d.wait(time.Now())
 	n, err := d.files[in.NodeId-firstNode].WriteAt(data, int64(in.Offset))
 	return uint32(n), fuse.ToStatus(err)
 }
 
 // Fsync only takes the delay.
 func (d *disks) Fsync(<-chan struct{}, *fuse.FsyncIn) fuse.Status {
-	d.wait()
+	d.wait(time.Now())
 	return fuse.OK
 }
