@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/journal"
 	"golang.org/x/sys/unix"
 )
 
@@ -54,10 +55,10 @@ func New(w io.Writer) *Output {
 	o := &Output{w: w, fd: -1, wait: logWait}
 	if f, ok := w.(*os.File); ok {
 		o.fd = int(f.Fd())
-		var st unix.Stat_t
-		_ = unix.Fstat(o.fd, &st)
-		o.journal = os.Getenv("JOURNAL_STREAM") == fmt.Sprintf("%d:%d", st.Dev, st.Ino)
-		if st.Mode&unix.S_IFMT == unix.S_IFREG {
+		if o.fd == unix.Stderr {
+			o.journal, _ = journal.StderrIsJournalStream() // a malformed variable names no journal
+		}
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
 			o.file = newLogQueue(func(_ syslog.Priority, line []byte) error {
 				_, err := f.Write(line)
 				return err

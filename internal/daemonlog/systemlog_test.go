@@ -9,6 +9,7 @@ import (
 	"log/syslog"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -24,27 +25,44 @@ func wantMatch(t *testing.T, got []byte, pattern string) {
 	}
 }
 
+const logsToJournal = "SCOUTFS_TEST_JOURNAL"
+
+// Lines get a priority instead of a time if standard error is the stream that systemd has named.
 func TestJournalStream(t *testing.T) {
-	r, w, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
+	if os.Getenv(logsToJournal) != "" {
+		o := New(os.Stderr)
+		log := slog.New(slog.NewTextHandler(o, nil))
+		log.Info("a")
+		log.Warn("b")
+		log.Error("c")
+		fmt.Fprint(AgentOutput{o}, "d\ne")
+		fmt.Fprintln(o, "f")
+		os.Exit(0)
 	}
-	defer r.Close()
-	var st syscall.Stat_t
-	if err := syscall.Fstat(int(w.Fd()), &st); err != nil {
-		t.Fatal(err)
+	for otherStream, want := range []string{
+		`^<6>level=INFO msg=a\n<4>level=WARN msg=b\n<3>level=ERROR msg=c\n<5>d\n<5>e\n<3>f\n$`,
+		`^time=\S+ level=INFO msg=a\n`,
+	} {
+		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		var st syscall.Stat_t
+		if err := syscall.Fstat(int(w.Fd()), &st); err != nil {
+			t.Fatal(err)
+		}
+		c := exec.Command(os.Args[0], "-test.run=^TestJournalStream$")
+		c.Env = append(os.Environ(), logsToJournal+"=1", "GOCOVERDIR="+t.TempDir(),
+			fmt.Sprintf("JOURNAL_STREAM=%d:%d", st.Dev, st.Ino+uint64(otherStream)))
+		c.Stderr = w
+		if err := c.Run(); err != nil {
+			t.Fatal(err)
+		}
+		w.Close()
+		got, _ := io.ReadAll(r)
+		wantMatch(t, got, want)
 	}
-	t.Setenv("JOURNAL_STREAM", fmt.Sprintf("%d:%d", st.Dev, st.Ino))
-	o := New(w)
-	log := slog.New(slog.NewTextHandler(o, nil))
-	log.Info("a")
-	log.Warn("b")
-	log.Error("c")
-	fmt.Fprint(AgentOutput{o}, "d\ne")
-	fmt.Fprintln(o, "f")
-	w.Close()
-	got, _ := io.ReadAll(r)
-	wantMatch(t, got, `^<6>level=INFO msg=a\n<4>level=WARN msg=b\n<3>level=ERROR msg=c\n<5>d\n<5>e\n<3>f\n$`)
 }
 
 // The log is a file of limited size while there is no syslog.

@@ -5,22 +5,17 @@ package systemd
 import (
 	"context"
 	"errors"
-	"net"
 	"os"
 	"strings"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/godbus/dbus/v5"
 )
 
 // Notify reports the state of this daemon to the service manager, if there is one.
 func Notify(state string) {
-	if socket := os.Getenv("NOTIFY_SOCKET"); socket != "" {
-		if c, err := net.Dial("unixgram", socket); err == nil {
-			_, _ = c.Write([]byte(state))
-			c.Close()
-		}
-	}
+	_, _ = daemon.SdNotify(false, state) // the daemon works without a manager
 }
 
 // StartSupervisor starts a service that runs this program with the given arguments, if fstab or a

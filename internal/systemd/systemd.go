@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/unit"
 	"github.com/godbus/dbus/v5"
 
 	"scoutfs/fuseconn"
@@ -46,22 +47,16 @@ var storageUnits = []string{
 
 // MountUnit is systemd's name for the unit of a mount point.
 func MountUnit(dir string) string {
-	path := strings.Trim(dir, "/")
-	if path == "" {
-		return "-.mount"
-	}
-	var name strings.Builder
-	for i, c := range []byte(path) {
-		switch {
-		case c == '/':
-			name.WriteByte('-')
-		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9', c == ':', c == '_', c == '.' && i > 0:
-			name.WriteByte(c)
-		default:
-			fmt.Fprintf(&name, `\x%02x`, c)
+	// The library writes a byte below 0x10 with one digit, and systemd with two. Such a byte passes
+	// the library as NUL, which no path has, and a byte with the same second digit.
+	var marked []byte
+	for _, c := range []byte(dir) {
+		if c < 0x10 {
+			marked, c = append(marked, 0), c|0x10
 		}
+		marked = append(marked, c)
 	}
-	return name.String() + ".mount"
+	return strings.ReplaceAll(unit.UnitNamePathEscape(string(marked)), `\x0\x1`, `\x0`) + ".mount"
 }
 
 // Running reports whether systemd is the init process.
@@ -90,16 +85,16 @@ func startScope(dir string) error {
 		return err
 	}
 	defer conn.Close()
-	unit := MountUnit(dir)
+	name := MountUnit(dir)
 	after := storageUnits
-	if isLocalUnit(ctx, conn, unit) {
+	if isLocalUnit(ctx, conn, name) {
 		after = nil // the network starts after such a mount: that would be a cycle
 	}
 	return startUnit(ctx, conn, daemonUnit(dir, "scope"), []unitProperty{
 		{"Description", dbus.MakeVariant("ScoutFS daemon of " + dir)},
 		{"Slice", dbus.MakeVariant("system.slice")},
 		{"PIDs", dbus.MakeVariant([]uint32{0})}, // the caller, in any PID namespace
-		{"Before", dbus.MakeVariant([]string{unit})},
+		{"Before", dbus.MakeVariant([]string{name})},
 		{"After", dbus.MakeVariant(after)},
 		{"TimeoutStopUSec", dbus.MakeVariant(uint64(scopeStopTime / time.Microsecond))},
 		{"SendSIGKILL", dbus.MakeVariant(false)}, // a mount that is still in use gets more time at the end of the shutdown
@@ -168,19 +163,19 @@ func ping(ctx context.Context, conn *dbus.Conn) error {
 
 // isLocalUnit reports whether the mount unit is defined by a file, usually generated from fstab,
 // as one that does not need the network.
-func isLocalUnit(ctx context.Context, conn *dbus.Conn, unit string) bool {
-	file, after := unitDefinition(ctx, conn, unit)
+func isLocalUnit(ctx context.Context, conn *dbus.Conn, name string) bool {
+	file, after := unitDefinition(ctx, conn, name)
 	return file != "" && !slices.Contains(after, "remote-fs-pre.target")
 }
 
 // unitDefinition returns the file that defines a unit, if any, and the units that it starts after.
-func unitDefinition(ctx context.Context, conn *dbus.Conn, unit string) (file string, after []string) {
+func unitDefinition(ctx context.Context, conn *dbus.Conn, name string) (file string, after []string) {
 	var path dbus.ObjectPath
-	if conn.Object(systemdName, "/org/freedesktop/systemd1").CallWithContext(ctx, systemdManager+".LoadUnit", 0, unit).Store(&path) != nil {
+	if conn.Object(systemdName, "/org/freedesktop/systemd1").CallWithContext(ctx, systemdManager+".LoadUnit", 0, name).Store(&path) != nil {
 		return "", nil
 	}
-	for name, to := range map[string]any{"FragmentPath": &file, "After": &after} {
-		if conn.Object(systemdName, path).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, systemdName+".Unit", name).Store(to) != nil {
+	for property, to := range map[string]any{"FragmentPath": &file, "After": &after} {
+		if conn.Object(systemdName, path).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, systemdName+".Unit", property).Store(to) != nil {
 			return "", nil
 		}
 	}
