@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -132,7 +131,7 @@ func AskDaemon(runDir string, r *rundir.Record) monitor.Facts {
 	}
 	f = monitor.Facts{Dir: r.Dir, Silent: fmt.Errorf("the daemon (process %d) does not report its state (%w)", r.PID, err)}
 	pid := r.LocalPID()
-	if status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)); strings.Contains(string(status), "\nState:\tT") {
+	if state, err := procfs.Process(pid).State(); err == nil && state.Stopped {
 		f.StoppedPID = pid
 	}
 	return f
