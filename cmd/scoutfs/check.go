@@ -19,6 +19,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/check"
 	"scoutfs/format"
+	"scoutfs/internal/devices"
 	"scoutfs/mkfs"
 )
 
@@ -145,22 +146,13 @@ func withVolume(ctx context.Context, metaPath, dataPath string, fn func(context.
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := differ(metaPath, dataPath); err != nil {
+	meta, data, err := devices.OpenUnused(metaPath, dataPath)
+	if err != nil {
 		return &exitError{check.ExitFailure, err}
 	}
-	v := &checkedVolume{}
-	for _, d := range []struct {
-		path string
-		dev  **block.File
-	}{{metaPath, &v.meta}, {dataPath, &v.data}} {
-		dev, err := openUnused(d.path)
-		if err != nil {
-			return &exitError{check.ExitFailure, err}
-		}
-		defer dev.Close()
-		*d.dev = dev
-	}
-	return fn(ctx, v)
+	defer meta.Close()
+	defer data.Close()
+	return fn(ctx, &checkedVolume{meta: meta, data: data})
 }
 
 func (v *checkedVolume) check(ctx context.Context) (*check.Report, error) {
@@ -176,7 +168,7 @@ func (v *checkedVolume) check(ctx context.Context) (*check.Report, error) {
 func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, error) {
 	if a.yes {
 		for _, d := range []*block.File{v.meta, v.data} {
-			free, err := exclusive(d.Name())
+			free, err := devices.Exclusive(d.Name())
 			if err != nil {
 				return nil, err
 			}
@@ -211,40 +203,6 @@ func interrupted(ctx context.Context, err error) error {
 		return fmt.Errorf("%w: %w", err, syscall.EINTR)
 	}
 	return err
-}
-
-// openUnused opens a device that no mount of this host uses. It opens the device for writing
-// because only then locks keep mounts from starting meanwhile. A device that can only be read
-// cannot be mounted on this host either, but another host may have mounted it.
-func openUnused(path string) (*block.File, error) {
-	dev, err := block.Open(path, block.OpenOptions{})
-	switch {
-	case err == nil:
-		err = block.LockSoon(dev.LockWhole)
-	case errors.Is(err, syscall.EACCES), errors.Is(err, syscall.EROFS), errors.Is(err, syscall.EPERM):
-		if dev, err = block.Open(path, block.OpenOptions{ReadOnly: true}); err == nil {
-			err = testSlots(dev)
-		}
-	}
-	if errors.Is(err, block.ErrBusy) {
-		err = fmt.Errorf("'%s' is in use: unmount the volume first: %w", path, syscall.EBUSY)
-	}
-	if err != nil {
-		if dev != nil {
-			_ = dev.Close()
-		}
-		return nil, err
-	}
-	return dev, nil
-}
-
-func testSlots(dev *block.File) error {
-	for slot := range format.QuorumSlots {
-		if held, err := dev.TestSlot(slot); err != nil || held {
-			return errors.Join(err, block.ErrBusy)
-		}
-	}
-	return nil
 }
 
 // reportPrinter prints the findings of a check.

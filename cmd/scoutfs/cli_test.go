@@ -181,8 +181,8 @@ func TestNumbers(t *testing.T) {
 	}
 }
 
-// devices makes two sparse files.
-func devices(t *testing.T, metaSize, dataSize int64) (meta, data string) {
+// sparseDevices makes two sparse files.
+func sparseDevices(t *testing.T, metaSize, dataSize int64) (meta, data string) {
 	t.Helper()
 	dir := t.TempDir()
 	meta, data = filepath.Join(dir, "meta"), filepath.Join(dir, "data")
@@ -198,7 +198,7 @@ func devices(t *testing.T, metaSize, dataSize int64) (meta, data string) {
 }
 
 func TestMkfsAndPrint(t *testing.T) {
-	meta, data := devices(t, 256<<20, 1<<30)
+	meta, data := sparseDevices(t, 256<<20, 1<<30)
 	r := scoutfs("mkfs", "-A", "-Q", "0,127.0.0.1,53000", "--quorum=4,10.0.0.1,0x", meta, data)
 	r.check(t, 1, "", "quorum slot '4,10.0.0.1,0x': PORT must be 1 to 65534: invalid argument\nscoutfs: mkfs failed: Invalid argument (22)\n")
 	r = scoutfs("mkfs", meta, "-A", "-Q", "3", data, "-m128M", "-V", "1")
@@ -237,7 +237,7 @@ func TestMkfsAndPrint(t *testing.T) {
 }
 
 func TestMkfsRefusals(t *testing.T) {
-	meta, data := devices(t, 256<<20, 1<<30)
+	meta, data := sparseDevices(t, 256<<20, 1<<30)
 	slot := []string{"mkfs", "-A", "-Q", "0,127.0.0.1,53000"}
 	link := meta + ".link"
 	if err := os.Symlink(meta, link); err != nil {

@@ -3,20 +3,12 @@
 package main
 
 import (
-	"bytes"
-	"cmp"
 	"embed"
-	"fmt"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 
-	"github.com/cpuguy83/go-md2man/v2/md2man"
 	"github.com/spf13/cobra"
-	"github.com/spf13/cobra/doc"
-	"github.com/spf13/pflag"
 
+	"scoutfs/internal/manpage"
 	"scoutfs/mount"
 )
 
@@ -44,144 +36,18 @@ func newManCommand() *cobra.Command {
 func writeManual(root *cobra.Command, dir string) error {
 	var list strings.Builder
 	for _, g := range groups {
-		fmt.Fprintf(&list, "### %s\n", strings.TrimSuffix(g.Title, ":"))
-		for _, c := range ordered(root) {
-			if c.GroupID == g.ID && hasPage(c) {
-				list.WriteString(definition("**"+pageName(c)+"**(8)", c.Short))
-			}
-		}
+		list.WriteString(manpage.GroupList(g, ordered(root)))
 	}
-	fill := strings.NewReplacer("@COMMANDS@", list.String(), "@OPTIONS@", markdown(mount.OptionsHelp()), "@EXIT@", markdown(exitHelp))
+	fill := strings.NewReplacer("@COMMANDS@", list.String(), "@OPTIONS@", manpage.Markdown(mount.OptionsHelp()),
+		"@EXIT@", manpage.Markdown(exitHelp))
 	for _, name := range []string{"scoutfs.8", "scoutfs.5", "mount.scoutfs.8"} {
 		text, err := pages.ReadFile("man/" + name + ".md")
-		if err == nil {
-			err = writePage(dir, name, md2man.Render([]byte(fill.Replace(string(text)))))
-		}
 		if err != nil {
 			return err
 		}
-	}
-	for _, c := range documented(root) {
-		var page bytes.Buffer
-		err := doc.GenMan(pageCommand(c), &doc.GenManHeader{Title: strings.ToUpper(pageName(c)), Section: "8", Source: "ScoutFS"}, &page)
-		if err == nil {
-			err = writePage(dir, pageName(c)+".8", page.Bytes())
-		}
-		if err != nil {
+		if err := manpage.WriteMarkdown(dir, name, fill.Replace(string(text))); err != nil {
 			return err
 		}
 	}
-	return nil
+	return manpage.WriteCommands(dir, root, exitHelp)
 }
-
-var (
-	roffText = regexp.MustCompile(`(?m)^[^.'\n].*`)
-	// plainGlyphs keeps groff from printing typographic forms, which a shell does not understand, and from
-	// breaking lines within options. Escapes that are there already stay.
-	plainGlyphs = strings.NewReplacer(`\\`, `\\`, `\-`, `\-`, "\\`", `\(ga`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`)
-)
-
-// writePage writes a page without hyphenation and justification, which garble options and paths.
-func writePage(dir, name string, page []byte) error {
-	page = []byte(roffText.ReplaceAllStringFunc(string(page), plainGlyphs.Replace))
-	page = bytes.Replace(page, []byte("\n.SH "), []byte("\n.nr HY 0\n.nh\n.ds AD l\n.ad l\n.SH "), 1)
-	return os.WriteFile(filepath.Join(dir, name), page, 0o644)
-}
-
-func hasPage(c *cobra.Command) bool { return c.IsAvailableCommand() && c.Name() != "completion" }
-
-func pageName(c *cobra.Command) string { return strings.ReplaceAll(c.CommandPath(), " ", "-") }
-
-// documented returns the commands below parent that have a page.
-func documented(parent *cobra.Command) (list []*cobra.Command) {
-	for _, c := range parent.Commands() {
-		if hasPage(c) {
-			list = append(append(list, c), documented(c)...)
-		}
-	}
-	return list
-}
-
-// pageCommand returns a stand-in for c whose texts are Markdown, as cobra/doc wants them. Options
-// are part of the description: cobra/doc omits the names of their values, and has no section for
-// the exit status.
-func pageCommand(c *cobra.Command) *cobra.Command {
-	long, exit := cmp.Or(c.Long, strings.ToUpper(c.Short[:1])+c.Short[1:]+"."), exitHelp
-	if before, rest, ok := strings.Cut(long, "Exit codes:"); ok {
-		codes, after, _ := strings.Cut(rest, "\n\n")
-		long, exit = before+after, strings.TrimPrefix(codes, " ")
-	}
-	text := markdown(long) + "# OPTIONS\n"
-	c.Flags().VisitAll(func(f *pflag.Flag) { text += optionText(f) })
-	page := &cobra.Command{
-		Use: escapeMarkdown(c.Use), Short: escapeMarkdown(c.Short), Long: text + "# EXIT STATUS\n" + markdown(exit), Example: unindent(c.Example),
-		DisableAutoGenTag: true, DisableFlagsInUseLine: true,
-	}
-	page.Flags().Bool("help", false, "")
-	page.Flags().Lookup("help").Hidden = true // otherwise cobra/doc adds a second list of options
-	for _, sub := range c.Commands() {
-		page.AddCommand(&cobra.Command{Use: sub.Name(), Hidden: !hasPage(sub), RunE: sub.RunE})
-	}
-	for child, p := page, c.Parent(); p != nil; child, p = child.Parent(), p.Parent() {
-		(&cobra.Command{Use: p.Name()}).AddCommand(child)
-	}
-	return page
-}
-
-func optionText(f *pflag.Flag) string {
-	if f.Hidden {
-		return ""
-	}
-	value, help := pflag.UnquoteUsage(f)
-	term := "**--" + escapeMarkdown(f.Name) + "**"
-	if f.Shorthand != "" {
-		term = "**-" + f.Shorthand + "**, " + term
-	}
-	if value != "" {
-		if strings.HasSuffix(f.Name, "-dir") {
-			value = "DIR"
-		} else if value != strings.ToUpper(value) && !strings.Contains(value, "|") { // the name of a type
-			value = "VALUE"
-		}
-		term += " *" + escapeMarkdown(value) + "*"
-	}
-	switch f.DefValue {
-	case "", "0", "0s", "false", "[]":
-	default:
-		help += " (default " + f.DefValue + ")"
-	}
-	return definition(term, help)
-}
-
-func definition(term, text string) string { return term + "\n: " + escapeMarkdown(text) + "\n\n" }
-
-var (
-	// helpBlock is a run of indented lines, or of other lines.
-	helpBlock = regexp.MustCompile(`(?m)(?:^  .*\n)+|(?:^ ?\S.*\n)+`)
-	// helpRow is a row of a table: a term and its text, with further lines that are indented more.
-	helpRow = regexp.MustCompile(`(?m)^ {2,3}(\S+(?: \S+)*)  +(\S.*\n(?: {4,}\S+(?: \S+)*\n)*)`)
-
-	escapeMarkdown = strings.NewReplacer(`\`, `\\`, "*", `\*`, "_", `\_`, "`", "\\`", "[", `\[`, "]", `\]`, "<", `\<`, "|", `\|`, "#", `\#`).Replace
-)
-
-// markdown converts a help text. Indented lines are a table if all fit [helpRow], else they stay as they are.
-func markdown(help string) string {
-	var out strings.Builder
-	for _, block := range helpBlock.FindAllString(help+"\n", -1) {
-		switch {
-		case !strings.HasPrefix(block, "  "):
-			out.WriteString(escapeMarkdown(oneLine(block)) + "\n\n")
-		case helpRow.ReplaceAllString(block, "") == "" && !strings.HasPrefix(block, "  /"): // a line of fstab has columns too
-			for _, row := range helpRow.FindAllStringSubmatch(block, -1) {
-				out.WriteString(definition("**"+escapeMarkdown(row[1])+"**", oneLine(row[2])))
-			}
-		default:
-			out.WriteString("```\n" + unindent(block) + "```\n\n")
-		}
-	}
-	return out.String()
-}
-
-func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
-
-func unindent(s string) string { return strings.TrimPrefix(strings.ReplaceAll(s, "\n  ", "\n"), "  ") }

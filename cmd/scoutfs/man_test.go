@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"scoutfs/internal/manpage"
 	"scoutfs/mount"
 )
 
@@ -30,9 +31,9 @@ func TestMan(t *testing.T) {
 		}
 	}
 	sections := []string{".SH SYNOPSIS\n", ".SH DESCRIPTION\n", ".SH OPTIONS\n", ".SH EXIT STATUS\n", ".SH EXAMPLE\n"}
-	for _, c := range documented(newRootCommand()) {
-		has(pageName(c)+".8", sections...)
-		has(pageName(c.Parent())+".8", pageName(c))
+	for _, c := range manpage.Documented(newRootCommand()) {
+		has(manpage.Name(c)+".8", sections...)
+		has(manpage.Name(c.Parent())+".8", manpage.Name(c))
 		if !strings.Contains(c.Example, c.CommandPath()) {
 			t.Errorf("%s has no Example", c.CommandPath())
 		}
@@ -61,7 +62,7 @@ func TestExamples(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	commands := documented(newRootCommand())
+	commands := manpage.Documented(newRootCommand())
 	for _, c := range commands {
 		sh := exec.Command("/bin/sh", "-ec", c.Example)
 		sh.Dir, sh.Env = dir, []string{"PATH=" + dir}

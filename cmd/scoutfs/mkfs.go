@@ -3,17 +3,14 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"net/netip"
-	"os"
 	"strconv"
 	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
 	"scoutfs/format"
@@ -166,84 +163,6 @@ func parseSlot(s string) (nr int, addr netip.AddrPort, err error) {
 		return bad("PORT must be 1 to 65534") // mounts reject the last one
 	}
 	return nr, netip.AddrPortFrom(ip, uint16(port)), nil
-}
-
-// openAlone opens at most two different devices for exclusive use; release closes them.
-func openAlone(paths ...string) (devs []*block.File, release func(), err error) {
-	var undo []func() error
-	closeAll := func() {
-		for i := len(undo) - 1; i >= 0; i-- {
-			_ = undo[i]()
-		}
-	}
-	defer func() {
-		if err != nil {
-			closeAll()
-		}
-	}()
-	if len(paths) > 1 {
-		if err := differ(paths[0], paths[1]); err != nil {
-			return nil, nil, err
-		}
-	}
-	for _, path := range paths {
-		free, err := exclusive(path)
-		if err != nil {
-			return nil, nil, err
-		}
-		undo = append(undo, free)
-		d, err := block.Open(path, block.OpenOptions{})
-		if err != nil {
-			return nil, nil, err
-		}
-		undo, devs = append(undo, d.Close), append(devs, d)
-	}
-	return devs, closeAll, nil
-}
-
-// differ returns an error for two names of one device.
-func differ(metaPath, dataPath string) error {
-	var st [2]unix.Stat_t
-	for i, path := range []string{metaPath, dataPath} {
-		if err := statDevice(path, &st[i]); err != nil {
-			return err
-		}
-	}
-	a, b := &st[0], &st[1]
-	blk := a.Mode&unix.S_IFMT == unix.S_IFBLK && b.Mode&unix.S_IFMT == unix.S_IFBLK
-	if blk && a.Rdev == b.Rdev || !blk && a.Dev == b.Dev && a.Ino == b.Ino {
-		return fmt.Errorf("'%s' and '%s' are the same device: %w", metaPath, dataPath, syscall.EINVAL)
-	}
-	return nil
-}
-
-// statDevice returns an error if the file cannot be a device, before it is opened: the open of a
-// fifo would wait for a writer.
-func statDevice(path string, st *unix.Stat_t) error {
-	if err := unix.Stat(path, st); err != nil {
-		return fmt.Errorf("failed to open '%s': %w", path, err)
-	}
-	switch st.Mode & unix.S_IFMT {
-	case unix.S_IFBLK, unix.S_IFREG:
-		return nil
-	}
-	return fmt.Errorf("'%s' is neither a block device nor a plain file: %w", path, syscall.EINVAL)
-}
-
-// exclusive takes exclusive use of a block device, which fails if a mounted file system, a volume
-// manager or swap has it, and keeps them from taking it. Plain files have no exclusive use.
-func exclusive(path string) (free func() error, err error) {
-	if err := statDevice(path, new(unix.Stat_t)); err != nil {
-		return nil, err
-	}
-	fd, err := unix.Open(path, unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0)
-	if errors.Is(err, syscall.EBUSY) {
-		return nil, block.ExplainBusy(path)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("failed to open '%s': %w", path, err)
-	}
-	return os.NewFile(uintptr(fd), path).Close, nil
 }
 
 // volumeJSON is the summary of a volume for scripts.

@@ -6,14 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/devices"
 	"scoutfs/mkfs"
 	"scoutfs/mount"
 )
@@ -21,32 +20,7 @@ import (
 // offline opens devices that no mount of this host uses, keeps mounts from opening them, and
 // calls fn.
 func offline(fn func(devs []*block.File) error, paths ...string) error {
-	devs, release, err := openAlone(paths...)
-	if err == nil {
-		defer release()
-		err = fn(devs)
-	}
-	if !errors.Is(err, block.ErrBusy) {
-		return err
-	}
-	for _, r := range rundir.Dir(mount.DefaultRunDir).Records() {
-		if proc, dead := r.Process(); dead == nil {
-			proc.Close()
-			for _, path := range paths {
-				if sameDevice(path, r.Meta) || sameDevice(path, r.Data) {
-					return fmt.Errorf("'%s' is in use: it is mounted on %s by process %d, run 'scoutfs umount %s' first: %w", path, r.Dir, r.PID, r.Dir, syscall.EBUSY)
-				}
-			}
-		}
-	}
-	return err
-}
-
-// sameDevice reports whether two paths lead to one device or file.
-func sameDevice(a, b string) bool {
-	sa, erra := os.Stat(a)
-	sb, errb := os.Stat(b)
-	return erra == nil && errb == nil && os.SameFile(sa, sb)
+	return devices.WithAlone(mount.DefaultRunDir, fn, paths...)
 }
 
 // addOfflineOption adds -F, by which the caller states that the volume is not mounted.

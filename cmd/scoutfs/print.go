@@ -4,10 +4,9 @@ package main
 
 import (
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
-	"scoutfs/block"
 	"scoutfs/dump"
+	"scoutfs/internal/devices"
 )
 
 func newPrintCommand() *cobra.Command {
@@ -31,10 +30,7 @@ be read.`,
 		Example: "  scoutfs print -S /dev/vg/meta",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := statDevice(args[0], new(unix.Stat_t)); err != nil {
-				return err
-			}
-			dev, err := block.Open(args[0], block.OpenOptions{ReadOnly: true})
+			dev, err := devices.OpenReadOnly(args[0])
 			if err != nil {
 				return err
 			}

@@ -3,14 +3,11 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"os/user"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -22,21 +19,20 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/internal/rundir"
-	"scoutfs/monitor"
+	"scoutfs/internal/top"
 	"scoutfs/mount"
 )
 
-// top is a run of the command.
-type top struct {
+// topCall is a run of the command.
+type topCall struct {
 	runDir, by string
 	seconds    float64
 	count      uint
 	r          *rundir.Record
-	users      map[int64]string
 }
 
 func newTopCommand() *cobra.Command {
-	t := &top{users: make(map[int64]string)}
+	t := &topCall{}
 	c := &cobra.Command{
 		Use:   "top [-p PATH] [--by op|user|program] [-d SECONDS] [-n COUNT] [--json]",
 		Short: "show live rates and latencies of a mount",
@@ -73,8 +69,8 @@ Exit codes: 0 success, 1 the daemon cannot be asked, 64 wrong arguments.`,
 	return c
 }
 
-func (t *top) run(c *cobra.Command) (err error) {
-	if !slices.Contains([]string{"op", "user", "program"}, t.by) {
+func (t *topCall) run(c *cobra.Command) (err error) {
+	if !slices.Contains([]top.Grouping{top.ByOperation, top.ByUser, top.ByProgram}, top.Grouping(t.by)) {
 		return usagef("option '--by' takes op, user or program, not '%s'", t.by)
 	}
 	if !(t.seconds >= 0.1 && t.seconds <= 86400) {
@@ -83,62 +79,25 @@ func (t *top) run(c *cobra.Command) (err error) {
 	if t.r, err = liveRecordOf(c, t.runDir); err != nil {
 		return err
 	}
-	before, err := t.read()
-	for n, begun := uint(0), time.Now(); err == nil && (t.count == 0 || n < t.count); n++ {
-		var now map[string]fuseconn.Usage
-		if now, err = t.readAt(begun.Add(time.Duration(t.seconds * float64(time.Second)))); err != nil {
-			break
-		}
-		frame := newTopFrame(before, now, time.Since(begun))
-		if before, begun = now, frame.Time; wantsJSON(c) {
+	read := top.Reader(rundir.Dir(t.runDir), t.r.ID, top.Grouping(t.by))
+	shown := uint(0)
+	for frame, err := range top.Frames(read, time.Duration(t.seconds*float64(time.Second))) {
+		switch {
+		case err != nil:
+			return t.explain(err)
+		case wantsJSON(c):
 			err = printJSON(c.OutOrStdout(), frame)
-		} else {
+		default:
 			err = t.print(c.OutOrStdout(), frame)
 		}
-	}
-	return err
-}
-
-// readAt reads at the end of an interval, and often enough before it that the daemon goes on counting.
-func (t *top) readAt(end time.Time) (map[string]fuseconn.Usage, error) {
-	for {
-		time.Sleep(min(time.Until(end), fuseconn.CallersTime/3))
-		if rows, err := t.read(); err != nil || !time.Now().Before(end) {
-			return rows, err
+		if shown++; err != nil || shown == t.count {
+			return err
 		}
 	}
+	return nil
 }
 
-// read returns the totals by the name of their row.
-func (t *top) read() (map[string]fuseconn.Usage, error) {
-	tree := rundir.Dir(t.runDir).StatusTree(t.r.ID)
-	if t.by == "op" {
-		rows, err := rundir.ReadStatus[map[string]fuseconn.Usage](filepath.Join(tree, monitor.RequestsFile))
-		if err != nil {
-			return nil, t.explain(err)
-		}
-		return *rows, nil
-	}
-	callers, err := rundir.ReadStatus[[]fuseconn.CallerUsage](filepath.Join(rundir.Dir(t.runDir).DebugTree(t.r.ID), monitor.CallersFile))
-	if err != nil {
-		return nil, t.explain(err)
-	}
-	rows := make(map[string]fuseconn.Usage)
-	for _, c := range *callers {
-		name := c.Program
-		if c.UID >= 0 {
-			if name = t.userName(c.UID); t.by == "program" {
-				name += "/" + c.Program
-			}
-		}
-		sum := rows[name]
-		sum.Add(c.Usage)
-		rows[name] = sum
-	}
-	return rows, nil
-}
-
-func (t *top) explain(err error) error {
+func (t *topCall) explain(err error) error {
 	switch {
 	case !t.r.Lives() || !errors.Is(err, syscall.ETIMEDOUT) && fuseconn.IsDead(t.r.Dir):
 		return fmt.Errorf("the daemon of %s has ended, see scoutfs health: %w", t.r.Dir, syscall.ENOTCONN)
@@ -150,58 +109,10 @@ func (t *top) explain(err error) error {
 	return fmt.Errorf("the daemon of %s (process %d) does not report its requests, see scoutfs health: %w", t.r.Dir, t.r.PID, err)
 }
 
-func (t *top) userName(uid int64) string {
-	if t.users[uid] == "" {
-		t.users[uid] = fmt.Sprint(uid)
-		if u, err := user.LookupId(t.users[uid]); err == nil {
-			t.users[uid] = u.Username
-		}
-	}
-	return t.users[uid]
-}
-
-// topFrame is one interval.
-type topFrame struct {
-	Time     time.Time `json:"time"` // of its end
-	Interval float64   `json:"interval_secs"`
-	Rows     []topRow  `json:"rows"`
-}
-
-type topRow struct {
-	Name     string  `json:"name"`
-	Requests float64 `json:"requests_per_sec"`
-	Read     float64 `json:"read_bytes_per_sec"`
-	Written  float64 `json:"written_bytes_per_sec"`
-	Mean     float64 `json:"mean_secs"`
-	P50      float64 `json:"p50_secs"`
-	P99      float64 `json:"p99_secs"`
-}
-
-func newTopFrame(before, now map[string]fuseconn.Usage, interval time.Duration) *topFrame {
-	f := &topFrame{Time: time.Now(), Interval: interval.Seconds(), Rows: []topRow{}}
-	rate := func(now, before uint64) float64 {
-		if now >= before { // else the daemon has begun to count anew
-			now -= before
-		}
-		return float64(now) / f.Interval
-	}
-	for name, u := range now {
-		old := before[name]
-		if c := u.Since(old.Counts); c.Count() > 0 {
-			f.Rows = append(f.Rows, topRow{name, rate(c.Count(), 0), rate(u.Read, old.Read), rate(u.Written, old.Written),
-				float64(c.Micros) / 1e6 / float64(c.Count()), c.Quantile(0.5).Seconds(), c.Quantile(0.99).Seconds()})
-		}
-	}
-	slices.SortFunc(f.Rows, func(a, b topRow) int {
-		return cmp.Or(cmp.Compare(b.Mean*b.Requests, a.Mean*a.Requests), cmp.Compare(a.Name, b.Name))
-	})
-	return f
-}
-
 // print shows an interval. On a terminal it replaces the last one.
-func (t *top) print(w io.Writer, f *topFrame) error {
+func (t *topCall) print(w io.Writer, f *top.Frame) error {
 	var b strings.Builder
-	var sum topRow
+	var sum top.Row
 	for _, r := range f.Rows {
 		sum.Requests, sum.Read, sum.Written = sum.Requests+r.Requests, sum.Read+r.Read, sum.Written+r.Written
 	}
