@@ -8,7 +8,7 @@ FUZZTIME  ?= 30s
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test race check format lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover cover-archive clean install packages packages-test image-test
+.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover cover-archive clean install packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -17,7 +17,7 @@ export GOFLAGS += -trimpath
 export AWS_EC2_METADATA_DISABLED = true
 
 # The compiler and the linters take a fifth less time if they collect garbage less often.
-build quick test race lint api system sim: export GOGC = 400
+build quick test race-clusters race-others lint api system sim: export GOGC = 400
 
 # The daemons of tests stay out of the host's journal and /var/log.
 gateway: export SCOUTFS_LOG_FILE = /dev/null
@@ -67,9 +67,13 @@ PLAIN_CHECKER = -gcflags='scoutfs/check=-race=false -d=checkptr=0'
 # These start no goroutine and have no invariants, so the run would repeat that of `make test`.
 SEQUENTIAL = ./server/membership ./internal/test/archtest
 
-race: export CGO_ENABLED = 1
-race: ## the same with the race detector and invariants: a C compiler
+race: race-clusters race-others ## the same with the race detector and invariants: a C compiler
+
+race-clusters race-others: export CGO_ENABLED = 1
+race-clusters:
 	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -cpu 1 $(CLUSTERS)
+
+race-others:
 	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(patsubst ./%,-e scoutfs/%,$(CLUSTERS) $(SEQUENTIAL)))
 
 check: lint race ## the linters and the race detector on all packages
