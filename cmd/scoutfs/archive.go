@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/daemon"
 	"scoutfs/internal/userinput"
 )
 
@@ -64,7 +63,7 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 	return func(c *cobra.Command, args []string) error {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		defer daemon.OnInterrupt(cancel)()
+		defer programOf(c).OnInterrupt(cancel)()
 		call := &archiveCall{c: c, ctx: ctx, args: args, endProgress: func() {}}
 		log := c.ErrOrStderr()
 		terminal := isTerminal(log)

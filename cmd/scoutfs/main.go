@@ -8,6 +8,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -25,6 +26,7 @@ import (
 func init() { runtime.LockOSThread() } // main stays on the first thread
 
 func main() {
+	program := daemon.ThisProgram()
 	args := os.Args[1:]
 	switch {
 	case daemon.IsMountHelper(os.Args[0]):
@@ -43,17 +45,29 @@ func main() {
 	if inChild() {
 		os.Exit(runChild(args))
 	}
-	daemon.Main(func() int { return run(args, os.Stdout, os.Stderr) })
+	program.Main(func() int { return runAs(program, args, os.Stdout, os.Stderr) })
 }
 
 // run executes a command line without the program's name and returns the exit
 // code.
 func run(args []string, stdout, stderr io.Writer) int {
+	return runAs(new(daemon.Program), args, stdout, stderr)
+}
+
+// programKey finds the program in the context of a command.
+type programKey struct{}
+
+func programOf(c *cobra.Command) *daemon.Program {
+	return c.Context().Value(programKey{}).(*daemon.Program)
+}
+
+// runAs is run for a program that may be a daemon.
+func runAs(program *daemon.Program, args []string, stdout, stderr io.Writer) int {
 	root, out := newRootCommand(), &output{w: stdout}
 	root.SetArgs(protectNegatives(root, args))
 	root.SetOut(out)
 	root.SetErr(stderr)
-	c, err := root.ExecuteC()
+	c, err := root.ExecuteContextC(context.WithValue(context.Background(), programKey{}, program))
 	if log, ok := root.ErrOrStderr().(*daemonlog.Output); ok {
 		defer log.Flush()
 	}

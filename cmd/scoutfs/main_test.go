@@ -13,7 +13,7 @@ import (
 // TestMain exits at once where a test has made the mount command start its daemon: the daemon is
 // the test binary, and would run all tests again.
 func TestMain(m *testing.M) {
-	if daemon.IsDaemon() {
+	if daemon.ThisProgram().IsDaemon() {
 		fmt.Fprintln(os.Stderr, "a test started a daemon")
 		os.Exit(1)
 	}

@@ -34,11 +34,11 @@ Numbers in parentheses are defaults. Values with commas need double quotes. Inst
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			a.Data, a.Dir, a.Say = args[0], args[1], c.ErrOrStderr()
-			if a.Foreground || daemon.IsDaemon() || a.Supervise != "" {
+			if a.Foreground || programOf(c).IsDaemon() || a.Supervise != "" {
 				a.Say = newDaemonLog(a.Say, "mount", a.Dir)
 				c.Root().SetErr(a.Say)
 			}
-			if err := daemon.Mount(&a); err != daemon.ErrReported {
+			if err := programOf(c).Mount(a); err != daemon.ErrReported {
 				return err
 			}
 			return errReported

@@ -5,8 +5,7 @@ package daemon
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -15,6 +14,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 	"scoutfs/ublk"
@@ -114,10 +114,11 @@ func flushUnused(device string) error {
 
 // deviceUser names a process that has a device or one of its partitions open.
 func deviceUser(device string) string {
-	fds, _ := filepath.Glob("/proc/[0-9]*/fd/*")
-	for _, fd := range fds {
-		if to, _ := os.Readlink(fd); to == device || strings.HasPrefix(to, device+"p") {
-			return "process " + strings.Split(fd, "/")[2]
+	all, _ := procfs.All()
+	for _, p := range all {
+		isOpen := func(path string) bool { return path == device || strings.HasPrefix(path, device+"p") }
+		if slices.ContainsFunc(p.PathsInUse(), isOpen) {
+			return fmt.Sprint("process ", p)
 		}
 	}
 	return ""

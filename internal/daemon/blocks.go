@@ -51,7 +51,7 @@ func askBlocks(runDir, id string, r blockRequest) (ublk.Record, error) {
 // serveBlocks recovers the block devices of an earlier daemon, and answers commands until stop is called.
 func (d *Daemon) serveBlocks() (stop func()) {
 	d.blocks.Recover()
-	l, err := rundir.Dir(d.args.RunDir).Listen(rundir.Blocks, d.m.ID())
+	l, err := d.args.runDir().Listen(rundir.Blocks, d.m.ID())
 	if err != nil {
 		d.log.Warn("scoutfs block will not reach this daemon: check the run directory", "err", err)
 		return func() {}
@@ -97,26 +97,21 @@ func (d *Daemon) answerBlock(c net.Conn) {
 	_ = json.NewEncoder(c).Encode(reply) // fails if the command has ended
 }
 
-// outliveDevices passes the end of the FUSE connection on when no block device is attached any more.
-func (d *Daemon) outliveDevices(served <-chan error) <-chan error {
-	ended := make(chan error, 1)
-	go func() {
-		err := <-served
-		defer func() { ended <- err }()
-		for busy := d.blocks.Refuse(); busy != nil; busy = d.blocks.Refuse() {
-			select {
-			case <-d.m.Done(): // it was aborted, and the devices wait for the next daemon
-				return
-			default:
-			}
-			d.log.Warn("unmounted, but the daemon stays for its block devices: end them with scoutfs block detach", "dir", d.args.Dir)
-			select {
-			case <-busy:
-			case <-d.m.Done():
-			}
+// awaitDevices returns when no block device is attached any more, and none can be.
+func (d *Daemon) awaitDevices() {
+	for busy := d.blocks.Refuse(); busy != nil; busy = d.blocks.Refuse() {
+		select {
+		case <-d.m.Done(): // it was aborted, and the devices wait for the next daemon
+			return
+		default:
 		}
-	}()
-	return ended
+		d.log.Warn("unmounted, but the daemon stays for its block devices: end them with scoutfs block detach",
+			"dir", d.args.Dir)
+		select {
+		case <-busy:
+		case <-d.m.Done():
+		}
+	}
 }
 
 // checkNoDevices refuses to unmount while the daemon of r, which may be nil, serves block devices.

@@ -6,32 +6,13 @@ import (
 	"fmt"
 	"io"
 
-	"scoutfs/format"
 	"scoutfs/internal/rundir"
-	"scoutfs/mount"
-	"scoutfs/quorum"
 )
 
 // The last majority of quorum members leaves together, after all other mounts. A script that
 // unmounts several mounts of a volume in turn, as `umount -a` does, would wait for itself. So
 // umount does not wait for a member that has committed and is held for another mount of this
 // host; the last umount waits for all of them.
-
-// recordDeparture notes in a member's record that it has committed and waits to leave.
-func (d *Daemon) recordDeparture() {
-	if d.rec == nil || d.opts.QuorumSlot == mount.NoSlot {
-		return
-	}
-	super, slots := d.m.Super(), 0
-	for slot := range format.QuorumSlots {
-		if _, ok := quorum.SlotAddr(&super.Quorum, slot); ok {
-			slots++
-		}
-	}
-	if err := d.rec.MarkHeld(quorum.VotesNeeded(slots)); err != nil {
-		d.log.Warn("cannot record the last commit: umount waits until this daemon has ended; check the run directory", "err", err)
-	}
-}
 
 // awaitHeld waits for the members that earlier commands left running, if r was the last mount of
 // its volume here.

@@ -8,12 +8,8 @@ import (
 	"encoding/gob"
 	"errors"
 	"fmt"
-	"net"
 	"os"
-	"os/exec"
-	"os/signal"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -22,7 +18,7 @@ import (
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
 	"scoutfs/internal/daemonlog"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/workgate"
 	"scoutfs/kernelcache"
 	"scoutfs/mount"
@@ -84,131 +80,50 @@ const (
 // pauseLimits are how long each attempt may hold programs until the mount is at rest.
 var pauseLimits = []time.Duration{400 * time.Millisecond, 400 * time.Millisecond, time.Second, 3 * time.Second}
 
-// upgradeRequest is a command that waits, with a program that has passed the check.
-type upgradeRequest struct{ reply, program *os.File }
+// upgrade is a command that waits, with a program that has passed the check.
+type upgrade struct {
+	reply, program *os.File
 
-func (r *upgradeRequest) refuse(d *Daemon, err error) {
-	d.log.Warn("refused an upgrade, and the mount continues unchanged: remove the cause, then try again", "dir", d.args.Dir, "err", err)
-	errno := syscall.EBUSY
-	errors.As(err, &errno)
-	answer(int(r.reply.Fd()), fmt.Sprintf("%d %s is not upgraded and continues: %v", int(errno), d.args.Dir, err))
-	r.reply.Close()
-	r.program.Close()
+	// bringToRest fills in the others.
+	previous *os.File // this program
+	file     *os.File // in memory, for the state
+	state    *handoverState
 }
 
-// answer sends the command its line, unless it has ended.
-func answer(fd int, line string) {
-	_ = unix.Send(fd, []byte(strings.ReplaceAll(line, "\n", "; ")+"\n"), unix.MSG_NOSIGNAL)
-}
-
-// listenForUpgrades returns the requests of commands until stop is called.
-func (d *Daemon) listenForUpgrades() (requests <-chan *upgradeRequest, stop func()) {
-	l, err := rundir.Dir(d.args.RunDir).Listen(rundir.Upgrades, d.m.ID())
-	if err != nil {
-		d.log.Warn("scoutfs upgrade will not reach this daemon: check the run directory", "err", err)
-		return nil, func() {}
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	checked := make(chan *upgradeRequest)
-	go func() {
-		for ctx.Err() == nil {
-			r, err := acceptUpgrade(l.UnixListener)
-			if err != nil {
-				time.Sleep(retryPause)
-			} else if err := d.checkProgram(ctx, r.program); err != nil {
-				r.refuse(d, err)
-			} else {
-				select {
-				case checked <- r:
-				case <-ctx.Done():
-					r.refuse(d, fuseconn.ErrNotServed)
-				}
-			}
-		}
-	}()
-	return checked, func() {
-		cancel()
-		l.Close()
-	}
-}
-
-func acceptUpgrade(l *net.UnixListener) (*upgradeRequest, error) {
-	c, err := l.AcceptUnix()
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(sayAfter))
-	control := make([]byte, unix.CmsgSpace(4))
-	_, n, _, _, err := c.ReadMsgUnix(make([]byte, 1), control)
-	if err != nil {
-		return nil, err
-	}
-	messages, err := unix.ParseSocketControlMessage(control[:n])
-	if err != nil || len(messages) != 1 {
-		return nil, syscall.EPROTO
-	}
-	fds, err := unix.ParseUnixRights(&messages[0])
-	if err != nil || len(fds) == 0 {
-		return nil, syscall.EPROTO
-	}
-	r := &upgradeRequest{program: os.NewFile(uintptr(fds[0]), "program")}
-	if r.reply, err = c.File(); err != nil {
-		r.program.Close()
-		return nil, err
-	}
-	return r, nil
-}
-
-// checkProgram runs the new program once: it has to start, and to understand the state and the arguments of this daemon.
-func (d *Daemon) checkProgram(ctx context.Context, program *os.File) error {
-	ctx, cancel := context.WithTimeout(ctx, checkWait)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", append([]string{"upgrade", fmt.Sprint("--check-state=", d.stateVersion()), "--"}, d.args.commandLine()[1:]...)...)
-	cmd.Args[0], cmd.ExtraFiles, cmd.WaitDelay = "scoutfs", []*os.File{program}, time.Second
-	out, err := cmd.CombinedOutput()
-	if err == nil && string(out) == fitAnswer {
-		return nil
-	}
-	why, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
-	if cause := errors.Unwrap(err); why == "" && cause != nil {
-		why = cause.Error()
-	} else if why == "" && err != nil {
-		why = err.Error()
-	}
-	return fmt.Errorf("the new program cannot take a mount over (it answers %.200q): %w", why, syscall.ENOEXEC)
-}
-
-// upgrade replaces this program. It returns only if the mount continues with it. ctx ends when a signal asks the daemon to end.
-func (d *Daemon) upgrade(ctx context.Context, fs *fusefs.FS, r *upgradeRequest) error {
-	live, stop := signal.NotifyContext(ctx, syscall.SIGUSR1, mount.FenceSignal)
-	defer stop()
-	previous, err := os.Open("/proc/self/exe")
-	if err != nil {
+// bringToRest implements [steps]. It makes one attempt for each of the pauseLimits.
+func (d *Daemon) bringToRest(ctx context.Context, u *upgrade, atRest func()) (err error) {
+	if u.previous, err = os.Open(procfs.Current.Path("exe")); err != nil {
 		return err
 	}
-	defer previous.Close()
+	defer u.previous.Close()
 	fd, err := unix.MemfdCreate("scoutfs-handover", unix.MFD_CLOEXEC)
 	if err != nil {
 		return fmt.Errorf("memory for the mount's state: %w", err)
 	}
-	file := os.NewFile(uintptr(fd), "state")
-	defer file.Close()
+	u.file = os.NewFile(uintptr(fd), "state")
+	defer u.file.Close()
 	defer d.m.ResumeWork()
 	defer d.blocks.ResumeChanges()
 	for _, limit := range pauseLimits {
-		if err = d.prepareUpgrade(live); err != nil {
+		if err = d.prepareUpgrade(ctx); err != nil {
 			break
 		}
-		h := &handoverState{Began: time.Now(), Reply: int(r.reply.Fd()), Program: int(r.program.Fd()), Meta: d.opts.MetadevPath}
-		if err = d.whileAtRest(live, limit, fs, h, func() { d.execute(ctx, h, file, int(previous.Fd())) }); live.Err() != nil {
+		u.state = &handoverState{
+			Began: time.Now(), Reply: int(u.reply.Fd()), Program: int(u.program.Fd()), Meta: d.opts.MetadevPath,
+		}
+		err = d.whileAtRest(ctx, limit, u.state, func() {
+			atRest()
+			<-ctx.Done()
+		})
+		if ctx.Err() != nil {
 			break
 		}
-		d.log.Info("the mount did not come to rest for an upgrade", "paused", time.Since(h.Began).Round(time.Millisecond), "reason", err)
+		d.log.Info("the mount did not come to rest for an upgrade",
+			"paused", time.Since(u.state.Began).Round(time.Millisecond), "reason", err)
 		time.Sleep(retryPause)
 	}
-	if live.Err() != nil {
-		return errors.New("its daemon was told to end")
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
 	}
 	return err
 }
@@ -237,8 +152,8 @@ func (d *Daemon) prepareUpgrade(ctx context.Context) (err error) {
 	return err
 }
 
-// whileAtRest stops the mount, fills h and calls last. After an error the mount continues.
-func (d *Daemon) whileAtRest(live context.Context, limit time.Duration, fs *fusefs.FS, h *handoverState, last func()) (err error) {
+// whileAtRest stops the mount, fills h and calls last. When it returns, the mount continues.
+func (d *Daemon) whileAtRest(live context.Context, limit time.Duration, h *handoverState, last func()) (err error) {
 	ctx, cancel := context.WithTimeout(live, limit)
 	defer cancel()
 	if err := d.conn.Hold(); err != nil {
@@ -286,33 +201,45 @@ func (d *Daemon) whileAtRest(live context.Context, limit time.Duration, fs *fuse
 	if d.kernel.IsPinning() || live.Err() != nil {
 		return fuseconn.ErrNotServed
 	}
-	h.Status, h.Kernel, h.FS, h.Blocks = status, d.kernel.State(), fs.State(), d.blocks.State()
+	h.Status, h.Kernel, h.FS, h.Blocks = status, d.kernel.State(), d.fs.State(), d.blocks.State()
 	last()
 	return nil
 }
 
-// execute ends this program. If neither the new program nor this one can be started, the daemon ends as in a crash, after its commit.
-func (d *Daemon) execute(ctx context.Context, h *handoverState, file *os.File, previous int) {
-	d.m.HandOver(h.Mount)
-	d.flushLog()
-	w := bufio.NewWriter(file)
-	err := errors.Join(gob.NewEncoder(w).Encode(h), w.Flush())
-	if err == nil {
-		args := d.args.commandLine()
-		if d.args.Foreground {
-			args = slices.Insert(args, 1, "-f")
-		}
-		syscall.ForkLock.Lock() // no child may get the descriptors
-		for _, fd := range append(h.descriptors(), int(file.Fd()), previous) {
-			_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0) // fails only for one that is not open
-		}
-		next := succession{State: int(file.Fd()), Previous: previous, Args: args, Foreground: d.args.Foreground, Leave: ctx.Err() != nil}
-		d.log.Error("cannot start the new program, starting the previous one: check the program's file", "err", next.exec(h.Program))
-		d.flushLog()
-		next.Failed = true
-		err = next.exec(previous)
+// save stops all I/O of a mount that is at rest, and writes its state. That cannot be undone.
+func (d *Daemon) save(u *upgrade) {
+	d.m.HandOver(u.state.Mount)
+	w := bufio.NewWriter(u.file)
+	if err := errors.Join(gob.NewEncoder(w).Encode(u.state), w.Flush()); err != nil {
+		d.quit(err)
 	}
-	d.log.Error("the upgrade failed and the daemon ends: all changes are committed, mount again", "dir", d.args.Dir, "err", err)
+	d.flushLog()
+}
+
+// exec replaces this program by the new one, or by itself if the new one cannot be started.
+func (d *Daemon) exec(u *upgrade, leave bool) {
+	next := &succession{
+		State: int(u.file.Fd()), Previous: int(u.previous.Fd()),
+		Args: d.args.commandLine(), Foreground: d.args.Foreground, Leave: leave,
+	}
+	if next.Foreground {
+		next.Args = slices.Insert(next.Args, 1, "-f")
+	}
+	syscall.ForkLock.Lock() // no child may get the descriptors
+	for _, fd := range append(u.state.descriptors(), next.State, next.Previous) {
+		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0) // fails only for one that is not open
+	}
+	err := d.program.exec(u.state.Program, next)
+	d.log.Error("cannot start the new program, starting the previous one: check the program's file", "err", err)
+	d.flushLog()
+	next.Failed = true
+	d.quit(d.program.exec(next.Previous, next))
+}
+
+// quit exits after save. The mount is dead then as after a crash, but all changes are committed.
+func (d *Daemon) quit(why error) {
+	d.log.Error("the upgrade failed and the daemon ends: all changes are committed, mount again",
+		"dir", d.args.Dir, "err", why)
 	d.flushLog()
 	os.Exit(1)
 }

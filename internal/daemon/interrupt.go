@@ -3,27 +3,22 @@
 package daemon
 
 import (
-	"fmt"
 	"os"
 	"os/signal"
-	"strings"
 	"sync"
 	"syscall"
 
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/rundir"
 )
 
-// mountProgram is a handle on the mount(8) that runs this program as its helper, or nil. It is
-// opened as early as possible: a parent that has exited cannot be found.
-var mountProgram = openMountProgram()
-
+// openMountProgram returns a handle on the mount(8) that runs this program as its helper, or nil.
 func openMountProgram() *rundir.Process {
 	if !IsMountHelper(os.Args[0]) {
 		return nil
 	}
 	parent := os.Getppid()
-	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", parent))
-	if err != nil || strings.TrimSpace(string(name)) != "mount" {
+	if name, err := procfs.Process(parent).Name(); err != nil || name != "mount" {
 		return nil // a script may call the helper itself, and exit while it works
 	}
 	proc, err := rundir.OpenProcess(parent)
@@ -36,12 +31,12 @@ func openMountProgram() *rundir.Process {
 // OnInterrupt calls fn once when the user or the system wants this command to end: by a signal,
 // or by killing the mount(8) that waits for it. A second signal has its default effect. The
 // returned function stop restores the signals; fn is not called after it has returned.
-func OnInterrupt(fn func()) (stop func()) {
+func (p *Program) OnInterrupt(fn func()) (stop func()) {
 	signals, ended := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-	if mountProgram != nil {
+	if p.caller != nil {
 		go func() {
-			if _, err := mountProgram.Wait(-1); err == nil {
+			if _, err := p.caller.Wait(-1); err == nil {
 				signals <- syscall.SIGTERM
 			}
 		}()

@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/systemd"
 )
 
@@ -32,14 +32,8 @@ import (
 // readyEnv names the descriptor of the socket in the daemon's environment.
 const readyEnv = "SCOUTFS_READY_FD"
 
-// IsDaemon reports whether this process is a daemon in the background.
-func IsDaemon() bool { return os.Getenv(readyEnv) != "" || successor != nil && !successor.Foreground }
-
-// ErrReported is an error that has already been printed.
-var ErrReported = errors.New("reported")
-
-// startDaemon starts the daemon and waits until it serves or has failed.
-func startDaemon(a *Args) error {
+// launch starts the daemon and waits until it serves or has failed.
+func (p *Program) launch(a *Args) error {
 	exe, err := os.Executable()
 	if err != nil {
 		return err
@@ -50,7 +44,7 @@ func startDaemon(a *Args) error {
 	}
 	defer ours.Close()
 	defer theirs.Close()
-	log, err := rundir.Dir(a.RunDir).OpenLog(a.Dir)
+	log, err := a.runDir().OpenLog(a.Dir)
 	if err != nil {
 		return err
 	}
@@ -65,7 +59,7 @@ func startDaemon(a *Args) error {
 	if unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) != nil {
 		closeOnExec()
 	}
-	defer OnInterrupt(func() { _ = ours.SetReadDeadline(time.Now()) })()
+	defer p.OnInterrupt(func() { _ = ours.SetReadDeadline(time.Now()) })()
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the daemon: %w", err)
 	}
@@ -116,18 +110,6 @@ func socketPair() (ours, theirs *os.File, err error) {
 	return os.NewFile(uintptr(fds[0]), "daemon"), os.NewFile(uintptr(fds[1]), "command"), nil
 }
 
-// commandLine returns the mount command with these arguments.
-func (a *Args) commandLine() []string {
-	args := []string{"mount"}
-	for _, o := range a.Options {
-		args = append(args, "-o", o)
-	}
-	if a.Verbose {
-		args = append(args, "-v")
-	}
-	return append(args, fmt.Sprint("--cache-size=", a.CacheMiB), "--run-dir="+a.RunDir, "--registry-dir="+a.RegistryDir, "--transport="+a.Transport.String(), a.Data, a.Dir)
-}
-
 // daemonError is an error that the daemon sent through the socket.
 type daemonError struct {
 	text  string
@@ -154,9 +136,11 @@ type readiness struct {
 	c        context.Context
 }
 
-func reporter() *readiness {
+func (p *Program) readiness() *readiness {
 	r := &readiness{c: context.Background()}
-	if IsDaemon() && successor == nil {
+	if p.successor != nil {
+		r.c = p.successor.ended
+	} else if p.launched {
 		var cancel context.CancelFunc
 		r.c, cancel = context.WithCancel(r.c)
 		r.socket = os.NewFile(3, "ready")
@@ -168,7 +152,8 @@ func reporter() *readiness {
 	return r
 }
 
-// ctx ends when the command has died before the mount was usable.
+// ctx is done when the command has died before the mount was usable. In a program that takes a
+// mount over, it is done when a signal to terminate has arrived since the upgrade began.
 func (r *readiness) ctx() context.Context { return r.c }
 
 // watch calls cancel when the command closes its socket before the report.
@@ -210,10 +195,10 @@ func (r *readiness) report(line string) {
 // closeOnExec keeps programs that this process starts from inheriting its open files, as
 // CLOSE_RANGE_CLOEXEC does since Linux 5.11.
 func closeOnExec() {
-	list, _ := os.ReadDir("/proc/self/fd")
-	for _, e := range list {
-		if fd, err := strconv.Atoi(e.Name()); err == nil && fd > 2 {
-			unix.CloseOnExec(fd)
+	open, _ := procfs.Current.Descriptors()
+	for _, d := range open {
+		if d.FD > 2 {
+			unix.CloseOnExec(d.FD)
 		}
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/systemd"
 )
@@ -149,9 +149,8 @@ func (d *Daemon) leaveWhenFree(ctx context.Context) {
 func (d *Daemon) users(dev string) []string {
 	users := rundir.Users(dev)
 	if thread := d.use.thread.Load(); len(users) == 0 && thread != 0 {
-		comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", thread))
-		if err == nil {
-			users = append(users, fmt.Sprintf("%s (pid %d)", strings.TrimSpace(string(comm)), thread))
+		if name, err := procfs.Process(thread).Name(); err == nil {
+			users = append(users, fmt.Sprintf("%s (pid %d)", name, thread))
 		}
 	}
 	return users

@@ -44,9 +44,7 @@ type succession struct {
 	awaitBlocks func() error // see ublk.Server.Adopt
 }
 
-// successor is nil unless this program takes a mount over.
-var successor = findSuccession()
-
+// findSuccession returns nil unless this program takes a mount over.
 func findSuccession() *succession {
 	text := os.Getenv(successionEnv)
 	os.Unsetenv(successionEnv)
@@ -61,12 +59,8 @@ func findSuccession() *succession {
 	return n
 }
 
-// firstThread takes functions that main runs. An exec by another thread would kill the first one, and for
-// that moment other daemons would take this one for killed.
-var firstThread = make(chan func())
-
 // exec runs the program that is open as fd in this process. It returns only if that fails.
-func (n *succession) exec(fd int) error {
+func (p *Program) exec(fd int, n *succession) error {
 	text, err := json.Marshal(n)
 	if err != nil {
 		return err
@@ -77,17 +71,17 @@ func (n *succession) exec(fd int) error {
 		name = "scoutfs" // other names select other commands
 	}
 	failed := make(chan error)
-	firstThread <- func() {
+	p.firstThread <- func() {
 		failed <- syscall.Exec(path, append([]string{name}, n.Args...), append(os.Environ(), successionEnv+"="+string(text)))
 	}
 	return <-failed
 }
 
-// giveBack runs the previous program again if this one has failed before it changed anything. n may be nil.
-func (n *succession) giveBack() {
-	if n != nil && !n.committed && !n.Failed {
+// giveBack runs the previous program again if this one has failed before it changed anything.
+func (p *Program) giveBack() {
+	if n := p.successor; n != nil && !n.committed && !n.Failed {
 		n.Failed, n.Leave = true, n.ended.Err() != nil
-		fmt.Fprintln(os.Stderr, "cannot start the previous program:", n.exec(n.Previous))
+		fmt.Fprintln(os.Stderr, "cannot start the previous program:", p.exec(n.Previous, n))
 	}
 }
 
@@ -109,7 +103,7 @@ func (d *Daemon) inherit(n *succession) (err error) {
 	if err := gob.NewDecoder(bufio.NewReader(io.NewSectionReader(descriptorReader(n.State), 0, math.MaxInt64))).Decode(h); err != nil {
 		return fmt.Errorf("read the state of the previous program: %w", err)
 	}
-	n.state, d.opts.MetadevPath, d.ready.c = h, h.Meta, n.ended
+	n.state, d.opts.MetadevPath = h, h.Meta
 	o := fuseconn.Options{Log: d.log, Sync: syncMode(d.opts.Durable), Buffer: block.AlignedBuf, Free: block.FreeBuf}
 	if d.conn, err = fuseconn.Adopt(h.Conn, o); err != nil {
 		return err
@@ -119,20 +113,9 @@ func (d *Daemon) inherit(n *succession) (err error) {
 	return nil
 }
 
-// openMount is [mount.Open]. A mount that is inherited has users, so only a forced unmount or a fence ends its wait for the server.
-func openMount(ctx context.Context, o mount.Options) (*mount.Mount, error) {
-	if successor == nil {
-		return mount.Open(ctx, o)
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGUSR1, mount.FenceSignal)
-	defer stop()
-	o.Inherit = successor.state.Mount
-	return mount.Open(ctx, o)
-}
-
 // mountStatus mounts the status tree, or adopts it. That is the first change of what the state describes.
 func (d *Daemon) mountStatus(id string, root *mount.Node) (*fusefs.StatusMount, error) {
-	n := successor
+	n := d.successor
 	if n == nil {
 		return fusefs.MountStatus(d.args.RunDir, id, root, d.log)
 	}
@@ -149,7 +132,7 @@ func (d *Daemon) mountStatus(id string, root *mount.Node) (*fusefs.StatusMount, 
 
 // announce reports that the mount is served. After an upgrade it also lets other mounts take locks again.
 func (d *Daemon) announce() {
-	n := successor
+	n := d.successor
 	if n == nil {
 		d.log.Info("mounted", "dir", d.args.Dir, "data", d.args.Data, "id", d.m.ID())
 		return
@@ -173,19 +156,5 @@ func (d *Daemon) reportUpgrade(n *succession, began time.Time, reply int) {
 	default:
 		d.log.Info("upgraded", "dir", d.args.Dir, "version", d.args.Version, "pause", pause)
 		answer(reply, fmt.Sprintf("ok %s: upgraded to version %s after a pause of %v", d.args.Dir, d.args.Version, pause))
-	}
-}
-
-// Main calls run and exits with its result. It must be called on the first thread.
-func Main(run func() int) {
-	// The kernel delivers signals to the first thread. If that thread waited for a mount that
-	// does not answer, the program could not even be interrupted.
-	go func() {
-		code := run()
-		successor.giveBack()
-		os.Exit(code)
-	}()
-	for fn := range firstThread {
-		fn()
 	}
 }

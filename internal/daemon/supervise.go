@@ -5,7 +5,6 @@ package daemon
 import (
 	"fmt"
 	"log/slog"
-	"os"
 	"slices"
 	"syscall"
 	"time"
@@ -28,22 +27,8 @@ const (
 	stuckPoll = 5 * time.Second
 )
 
-// startSupervisor starts the supervisor of this daemon, if fstab or a unit file defines its mount.
-func (d *Daemon) startSupervisor() {
-	if !systemd.Running() || d.args.Foreground || d.rec == nil || successor != nil {
-		return
-	}
-	if ns, _ := os.Readlink("/proc/1/ns/mnt"); ns != rundir.MountNamespace() {
-		return // the directory is not the one that systemd knows
-	}
-	args := append(d.args.commandLine(), "--supervise="+d.rec.ID)
-	if err := systemd.StartSupervisor(d.args.Dir, args, restartDelay); err != nil {
-		d.log.Warn("systemd will not restart this daemon: mount again by hand if it dies", "dir", d.args.Dir, "err", err)
-	}
-}
-
 // supervise runs the supervisor of the mount with the ID a.Supervise.
-func supervise(a *Args) error {
+func (p *Program) supervise(a *Args) error {
 	log := slog.New(slog.NewTextHandler(a.Say, nil))
 	if err := awaitDaemon(a, log); err != nil || !rundir.IsDeadVolume(a.Dir) {
 		return err
@@ -53,11 +38,11 @@ func supervise(a *Args) error {
 	if !rundir.IsDeadVolume(a.Dir) {
 		return nil
 	}
-	if r, proc, err := rundir.Dir(a.RunDir).Find(a.Dir); err == nil {
+	if r, proc, err := a.runDir().Find(a.Dir); err == nil {
 		proc.Close()
 		return fmt.Errorf("process %d is already mounting %s: %w", r.PID, a.Dir, syscall.EBUSY)
 	}
-	log.Error("the daemon has died, mounting again: restart the programs that had files open", "dir", a.Dir, "log", rundir.Dir(a.RunDir).Log(a.Dir))
+	log.Error("the daemon has died, mounting again: restart the programs that had files open", "dir", a.Dir, "log", a.runDir().Log(a.Dir))
 	o, err := parseMountOptions(a.Options)
 	if err != nil {
 		return err
@@ -68,7 +53,7 @@ func supervise(a *Args) error {
 		flags = append(flags, "strictatime") // the mount table has no word for it
 	}
 	a.Options = slices.Concat([]string{o.ours}, o.security, flags)
-	if err := startDaemon(a); err != nil && fuseconn.IsMounted(a.Dir) {
+	if err := p.launch(a); err != nil && fuseconn.IsMounted(a.Dir) {
 		return err
 	} else if err != nil {
 		log.Warn("the directory is unmounted, giving up: mount it by hand if it is needed", "dir", a.Dir, "err", err)
@@ -78,7 +63,7 @@ func supervise(a *Args) error {
 
 // awaitDaemon returns when the supervised daemon has ended.
 func awaitDaemon(a *Args, log *slog.Logger) error {
-	r, proc, err := rundir.Dir(a.RunDir).Find(a.Dir)
+	r, proc, err := a.runDir().Find(a.Dir)
 	if err != nil {
 		return nil
 	}

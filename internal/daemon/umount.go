@@ -16,6 +16,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/systemd"
 )
@@ -108,7 +109,7 @@ func umountBound(runDir, dir string, r *rundir.Record, proc *rundir.Process, say
 	if err := unmount(runDir, dir, false, false); err != nil {
 		return err
 	}
-	if len(rundir.PointsOf(r.Dev, append(rundir.MountTable("self"), rundir.MountTable(fmt.Sprint(r.LocalPID()))...))) > 0 {
+	if len(rundir.PointsOf(r.Dev, append(rundir.MountTable(procfs.Current), rundir.MountTable(procfs.Process(r.LocalPID()))...))) > 0 {
 		return nil
 	}
 	return awaitEnd(r, runDir, r.Dev, proc, false, say)
@@ -143,7 +144,7 @@ func explainWait(r *rundir.Record, runDir, dev string, stopping bool, say io.Wri
 		fmt.Fprintf(say, "%s: unmounted and committed; still waiting for its daemon, which a quorum majority needs: unmount the other hosts too\n", dir)
 	} else if users := rundir.Users(dev); stopping {
 		fmt.Fprintf(say, "%s: waiting until no program uses it any more%s\n", dir, strings.Join(append([]string{""}, users...), ", "))
-	} else if points := rundir.PointsOf(dev, rundir.MountTable("self")); len(points) > 0 {
+	} else if points := rundir.PointsOf(dev, rundir.MountTable(procfs.Current)); len(points) > 0 {
 		fmt.Fprintf(say, "%s: the volume is still mounted on %s: unmount it there too\n", dir, strings.Join(points, ", "))
 	} else if len(users) > 0 {
 		fmt.Fprintf(say, "%s: the volume is still in use by %s: end that, or unmount the volume there\n", dir, strings.Join(users, ", "))
@@ -164,7 +165,7 @@ func ForceUnmount(runDir, dir string) error {
 		return err
 	}
 	defer proc.Close()
-	first := unix.SIGUSR1
+	first := forceSignal
 	if r.Waiting() {
 		first = unix.SIGTERM // there is nothing to lose yet
 	}
@@ -194,17 +195,8 @@ func detach(r *rundir.Record) error {
 	if rundir.IsVolumeType(typ) {
 		return fuseconn.Unmount(r.Dir, true, true)
 	}
-	if slices.Contains(rundir.PointsOf(r.Dev, rundir.MountTable("self")), r.Dir) {
+	if slices.Contains(rundir.PointsOf(r.Dev, rundir.MountTable(procfs.Current)), r.Dir) {
 		return fmt.Errorf("the daemon of %s was ended, but a mount of type %s hides its dead mount: unmount that, then run this again: %w", r.Dir, typ, syscall.EBUSY)
 	}
 	return nil
-}
-
-// forceOff ends the daemon's connection to the kernel, and unmounts unless another file system
-// has the directory.
-func (d *Daemon) forceOff() error {
-	if !rundir.IsVolumeType(fuseconn.MountType(d.args.Dir)) {
-		return d.conn.Abort()
-	}
-	return d.conn.Unmount(true, true)
 }

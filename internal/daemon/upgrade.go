@@ -4,16 +4,21 @@ package daemon
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
+	"os/exec"
 	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/fuseconn"
+	"scoutfs/internal/daemon/lifecycle"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -106,4 +111,100 @@ func openProgram(path string, r *rundir.Record) (*os.File, error) {
 		return nil, err
 	}
 	return f, nil
+}
+
+// listenForUpgrades makes the socket. Commands that connect wait there for offerUpgrades.
+func (d *Daemon) listenForUpgrades() {
+	l, err := d.args.runDir().Listen(rundir.Upgrades, d.m.ID())
+	if err != nil {
+		d.log.Warn("scoutfs upgrade will not reach this daemon: check the run directory", "err", err)
+		return
+	}
+	d.upgrades = l
+	d.atExit = append(d.atExit, func() { l.Close() })
+}
+
+func (d *Daemon) offerUpgrades() {
+	if d.upgrades != nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		d.atExit = append(d.atExit, cancel)
+		go d.acceptLoop(ctx, d.upgrades)
+	}
+}
+
+// acceptLoop checks the program of each command, and passes the request to the daemon's loop.
+func (d *Daemon) acceptLoop(ctx context.Context, l *rundir.Listener) {
+	for ctx.Err() == nil {
+		u, err := acceptUpgrade(l.UnixListener)
+		if err != nil {
+			time.Sleep(retryPause)
+		} else if err := d.checkProgram(ctx, u.program); err != nil {
+			d.refuse(u, err)
+		} else if !d.loop.post(event{kind: lifecycle.Upgrade, upgrade: u}) {
+			d.refuse(u, fuseconn.ErrNotServed)
+		}
+	}
+}
+
+// refuse tells a command that the mount continues with this program.
+func (d *Daemon) refuse(u *upgrade, why error) {
+	d.log.Warn("refused an upgrade, and the mount continues unchanged: remove the cause, then try again",
+		"dir", d.args.Dir, "err", why)
+	errno := syscall.EBUSY
+	errors.As(why, &errno)
+	answer(int(u.reply.Fd()), fmt.Sprintf("%d %s is not upgraded and continues: %v", int(errno), d.args.Dir, why))
+	u.reply.Close()
+	u.program.Close()
+}
+
+// answer sends the command its line, unless it has ended.
+func answer(fd int, line string) {
+	_ = unix.Send(fd, []byte(strings.ReplaceAll(line, "\n", "; ")+"\n"), unix.MSG_NOSIGNAL)
+}
+
+func acceptUpgrade(l *net.UnixListener) (*upgrade, error) {
+	c, err := l.AcceptUnix()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(sayAfter))
+	control := make([]byte, unix.CmsgSpace(4))
+	_, n, _, _, err := c.ReadMsgUnix(make([]byte, 1), control)
+	if err != nil {
+		return nil, err
+	}
+	messages, err := unix.ParseSocketControlMessage(control[:n])
+	if err != nil || len(messages) != 1 {
+		return nil, syscall.EPROTO
+	}
+	fds, err := unix.ParseUnixRights(&messages[0])
+	if err != nil || len(fds) == 0 {
+		return nil, syscall.EPROTO
+	}
+	r := &upgrade{program: os.NewFile(uintptr(fds[0]), "program")}
+	if r.reply, err = c.File(); err != nil {
+		r.program.Close()
+		return nil, err
+	}
+	return r, nil
+}
+
+// checkProgram runs the new program once: it has to start, and to understand the state and the arguments of this daemon.
+func (d *Daemon) checkProgram(ctx context.Context, program *os.File) error {
+	ctx, cancel := context.WithTimeout(ctx, checkWait)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", append([]string{"upgrade", fmt.Sprint("--check-state=", d.stateVersion()), "--"}, d.args.commandLine()[1:]...)...)
+	cmd.Args[0], cmd.ExtraFiles, cmd.WaitDelay = "scoutfs", []*os.File{program}, time.Second
+	out, err := cmd.CombinedOutput()
+	if err == nil && string(out) == fitAnswer {
+		return nil
+	}
+	why, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
+	if cause := errors.Unwrap(err); why == "" && cause != nil {
+		why = cause.Error()
+	} else if why == "" && err != nil {
+		why = err.Error()
+	}
+	return fmt.Errorf("the new program cannot take a mount over (it answers %.200q): %w", why, syscall.ENOEXEC)
 }

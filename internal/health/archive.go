@@ -87,7 +87,7 @@ func askArchive(runDir string, r *rundir.Record, f *monitor.Facts, deadline time
 func lookAtArchive(runDir string, r *rundir.Record) Archive {
 	// The daemon may be of another mount namespace, or another mount may cover its directory.
 	var top procfs.Mount
-	for _, m := range rundir.MountTable("self") {
+	for _, m := range rundir.MountTable(procfs.Current) {
 		if m.Point == r.Dir {
 			top = m
 		}

@@ -87,7 +87,7 @@ func resolveOutside(path string, dead []procfs.Mount, all []*rundir.Record) (str
 // unservedMounts returns the mounts of volumes that no live daemon of the records serves. A daemon
 // that was fenced removes its record, but leaves its mount.
 func unservedMounts(all []*rundir.Record) []procfs.Mount {
-	return slices.DeleteFunc(rundir.MountTable("self"), func(m procfs.Mount) bool {
+	return slices.DeleteFunc(rundir.MountTable(procfs.Current), func(m procfs.Mount) bool {
 		return !rundir.IsVolumeType(m.Type) || slices.ContainsFunc(all, func(r *rundir.Record) bool {
 			return (r.Dev == m.Dev || r.Dev == "" && r.Dir == m.Point && !r.Waiting()) && r.Lives() // earlier releases record no device
 		})

@@ -3,12 +3,10 @@
 package rundir
 
 import (
-	"bufio"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -26,8 +24,8 @@ const (
 func IsVolumeType(typ string) bool { return typ == "fuse.scoutfs" || typ == "fuseblk.scoutfs" }
 
 // MountTable is the mount table of a process, nil if it has ended.
-func MountTable(pid string) []procfs.Mount {
-	table, _ := procfs.Mounts("/proc/" + pid)
+func MountTable(p procfs.Process) []procfs.Mount {
+	table, _ := p.Mounts()
 	return table
 }
 
@@ -67,23 +65,22 @@ func Users(dev string) []string {
 
 // findUsers yields the result of [Users].
 func findUsers(dev string, yield func(string) bool) {
-	own, _ := os.Readlink("/proc/self/ns/mnt")
-	points := map[string][]string{own: PointsOf(dev, MountTable("self"))}
+	own := mountNamespace()
+	points := map[string][]string{own: PointsOf(dev, MountTable(procfs.Current))}
 	for _, user := range slices.Concat(mountsBelow(dev), loopsBelow(points[own])) {
 		if !yield(user) {
 			return
 		}
 	}
-	pids, _ := filepath.Glob("/proc/[0-9]*")
-	for _, p := range pids {
-		pid := filepath.Base(p)
-		ns, err := os.Readlink(p + "/ns/mnt")
-		if err != nil || pid == strconv.Itoa(os.Getpid()) {
+	all, _ := procfs.All()
+	for _, p := range all {
+		ns := p.Namespace("mnt")
+		if ns == "" || int(p) == os.Getpid() {
 			continue
 		}
 		in, known := points[ns]
 		if !known {
-			in = PointsOf(dev, MountTable(pid))
+			in = PointsOf(dev, MountTable(p))
 			points[ns] = in
 		}
 		// Services have copies of all mounts, which end with the mount here.
@@ -91,8 +88,8 @@ func findUsers(dev string, yield func(string) bool) {
 		if !elsewhere && !usesMount(p, dev, in) {
 			continue
 		}
-		comm, _ := os.ReadFile(p + "/comm")
-		user := fmt.Sprintf("%s (pid %s)", strings.TrimSpace(string(comm)), pid)
+		name, _ := p.Name()
+		user := fmt.Sprintf("%s (pid %d)", name, p)
 		if ns != own {
 			user += " in another mount namespace"
 		}
@@ -122,7 +119,7 @@ func IsBelow(path string, dirs []string) bool {
 
 // mountsBelow names the mounts on directories of the file system dev.
 func mountsBelow(dev string) (users []string) {
-	table := MountTable("self")
+	table := MountTable(procfs.Current)
 	points := PointsOf(dev, table)
 	for _, m := range table {
 		if m.Dev != dev && IsBelow(m.Point, points) && !slices.Contains(points, m.Point) {
@@ -143,32 +140,11 @@ func loopsBelow(dirs []string) (users []string) {
 	return users
 }
 
-// usesMount reports whether the process with the directory p in /proc has a file open below one
-// of the mount points, or maps a file of the file system dev. Reading the links does not access
-// any file system.
-func usesMount(p, dev string, points []string) bool {
-	links, _ := filepath.Glob(p + "/fd/*")
-	for _, l := range append(links, p+"/cwd", p+"/root") {
-		if to, err := os.Readlink(l); err == nil && IsBelow(to, points) {
-			return true
-		}
-	}
-	var major, minor uint
-	if _, err := fmt.Sscanf(dev, "%d:%d", &major, &minor); err != nil {
-		return false
-	}
-	f, err := os.Open(p + "/maps")
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	want := fmt.Sprintf("%02x:%02x", major, minor)
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		if m := strings.Fields(lines.Text()); len(m) > 3 && m[3] == want {
-			return true
-		}
-	}
-	return false
+// usesMount reports whether a process has a file open below one of the mount points, or maps a file
+// of the file system dev.
+func usesMount(p procfs.Process, dev string, points []string) bool {
+	return slices.ContainsFunc(p.PathsInUse(), func(path string) bool { return IsBelow(path, points) }) ||
+		p.MapsFileOf(dev)
 }
 
 // IsDeadVolume reports whether dir has the mount of a daemon that has ended.

@@ -4,11 +4,11 @@ package rundir
 
 import (
 	"errors"
-	"fmt"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/procfs"
 )
 
 // Process identifies a process by a descriptor, which cannot refer to a later process with the same
@@ -26,7 +26,7 @@ const processPoll = 20 * time.Millisecond
 func OpenProcess(pid int) (*Process, error) {
 	fd, err := pidfdOpen(pid, 0)
 	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) {
-		fd, err = unix.Open(fmt.Sprint("/proc/", pid), unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+		fd, err = unix.Open(procfs.Process(pid).Path("."), unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	}
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func (p *Process) Signal(sig unix.Signal) error {
 	if !isProcDir(p.fd) {
 		return unix.PidfdSendSignal(p.fd, sig, nil, 0)
 	}
-	if hasEnded(p.fd) {
+	if procfs.HasExited(p.fd) {
 		return unix.ESRCH
 	}
 	return unix.Kill(p.pid, sig)
@@ -51,7 +51,7 @@ func (p *Process) Signal(sig unix.Signal) error {
 // Wait waits until the process has exited; d < 0: without limit.
 func (p *Process) Wait(d time.Duration) (ended bool, err error) {
 	if isProcDir(p.fd) {
-		for start := time.Now(); !hasEnded(p.fd); time.Sleep(processPoll) {
+		for start := time.Now(); !procfs.HasExited(p.fd); time.Sleep(processPoll) {
 			if d >= 0 && time.Since(start) >= d {
 				return false, nil
 			}
@@ -74,21 +74,4 @@ func (p *Process) Wait(d time.Duration) (ended bool, err error) {
 func isProcDir(fd int) bool {
 	var st unix.Stat_t
 	return unix.Fstat(fd, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR
-}
-
-// hasEnded reports whether the process of a directory of /proc is gone or a zombie.
-func hasEnded(dir int) bool {
-	fd, err := unix.Openat(dir, "stat", unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return true
-	}
-	defer unix.Close(fd)
-	b := make([]byte, 4096)
-	n, err := unix.Read(fd, b)
-	if err != nil {
-		return true
-	}
-	// PID (NAME) STATE ..., of the first thread; field 20 counts the threads.
-	f := strings.Fields(string(b[strings.LastIndexByte(string(b[:n]), ')')+1 : n]))
-	return len(f) > 17 && (f[0] == "Z" || f[0] == "X") && (f[17] == "0" || f[17] == "1")
 }

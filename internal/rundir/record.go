@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/procfs"
 	"scoutfs/mount"
 )
 
@@ -68,7 +69,7 @@ func (d Dir) Add(id, data, dir string, o mount.MountOptions) (*Record, error) {
 		return nil, err
 	}
 	r := &Record{
-		PID: p.PID, PIDNS: p.Namespace, Start: p.Start, NS: MountNamespace(),
+		PID: p.PID, PIDNS: p.Namespace, Start: p.Start, NS: mountNamespace(),
 		Dir: dir, Data: data, Meta: o.MetadevPath, Options: o, ID: id, run: d,
 	}
 	if err := r.write(recordsWaiting); err != nil {
@@ -117,19 +118,13 @@ func (r *Record) write(kind string) error {
 	return nil
 }
 
-// MountNamespace names the mount namespace of this process, empty if it is not known.
-func MountNamespace() string {
-	ns, err := os.Readlink("/proc/self/ns/mnt")
-	if err != nil {
-		return ""
-	}
-	return ns
-}
+// mountNamespace names the mount namespace of this process, empty if it is not known.
+func mountNamespace() string { return procfs.Current.Namespace("mnt") }
 
 // Here reports whether this process sees the daemon's mount on the record's directory: it is in
 // the daemon's mount namespace, or in one with a copy of the mount.
 func (r *Record) Here() bool {
-	return r.NS == "" || r.NS == MountNamespace() || r.Dev != "" && r.Dev == fuseconn.MountDev(r.Dir)
+	return r.NS == "" || r.NS == mountNamespace() || r.Dev != "" && r.Dev == fuseconn.MountDev(r.Dir)
 }
 
 // Remove deletes the record, unless a later mount has replaced it.

@@ -16,6 +16,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/procfs"
 	"scoutfs/mount"
 )
 
@@ -30,7 +31,7 @@ func (d Dir) StatusTree(id string) string {
 	for _, r := range d.Records() {
 		if r.ID == id && !r.Here() && r.Lives() {
 			if abs, err := filepath.Abs(dir); err == nil {
-				return fmt.Sprintf("/proc/%d/root%s", r.LocalPID(), abs)
+				return procfs.Process(r.LocalPID()).Path("root" + abs)
 			}
 		}
 	}

@@ -105,6 +105,7 @@ var groups = []group{
 		"internal/rundir",
 		"internal/health",
 		"internal/fenced",
+		"internal/daemon/lifecycle",
 		"internal/daemon",
 		"internal/devices",
 		"internal/top",
@@ -117,10 +118,11 @@ var groups = []group{
 
 // pure packages have no clock, socket or file of their own.
 var pure = map[string][]string{
-	"format":            {"os", "net", "golang.org/x/sys/unix"},
-	"btree":             {"os", "net", "time", "golang.org/x/sys/unix"},
-	"alloc":             {"os", "net", "time", "golang.org/x/sys/unix"},
-	"server/membership": {"os", "net", "time", "sync", "golang.org/x/sys/unix"},
+	"format":                    {"os", "net", "golang.org/x/sys/unix"},
+	"btree":                     {"os", "net", "time", "golang.org/x/sys/unix"},
+	"alloc":                     {"os", "net", "time", "golang.org/x/sys/unix"},
+	"internal/daemon/lifecycle": {"os", "net", "time", "sync", "golang.org/x/sys/unix"},
+	"server/membership":         {"os", "net", "time", "sync", "golang.org/x/sys/unix"},
 }
 
 // testOnly reports whether only tests may import the package. It may import anything.

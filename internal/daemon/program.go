@@ -1,0 +1,99 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+
+	"scoutfs/fuseconn"
+	"scoutfs/internal/rundir"
+	"scoutfs/mount"
+)
+
+// Program is what this run of the program has got from the one that started it. The zero value is
+// a program that has got nothing, and that cannot be upgraded.
+type Program struct {
+	successor *succession     // nil unless this program takes a mount over
+	launched  bool            // by a mount command, which waits for the result on descriptor 3
+	caller    *rundir.Process // the mount(8) that runs this program as its helper, or nil
+
+	// firstThread takes functions that Main runs. An exec by another thread would kill the first
+	// one, and for that moment other daemons would take this one for killed.
+	firstThread chan func()
+}
+
+// ThisProgram reads what this program has got, and can be called only once. The call has to come as
+// early as possible: until then a signal kills a daemon that is being upgraded, and a parent that
+// has exited cannot be found.
+func ThisProgram() *Program {
+	return &Program{
+		successor: findSuccession(), launched: os.Getenv(readyEnv) != "", caller: openMountProgram(),
+		firstThread: make(chan func()),
+	}
+}
+
+// IsDaemon reports whether this process is a daemon in the background.
+func (p *Program) IsDaemon() bool { return p.launched || p.successor != nil && !p.successor.Foreground }
+
+// Main calls run and exits with its result. If this program was to take a mount over and has failed
+// early enough, Main runs the previous program instead. It must be called on the first thread.
+func (p *Program) Main(run func() (exitCode int)) {
+	// The kernel delivers signals to the first thread. If that thread waited for a mount that
+	// does not answer, the program could not even be interrupted.
+	go func() {
+		code := run()
+		p.giveBack()
+		os.Exit(code)
+	}()
+	for fn := range p.firstThread {
+		fn()
+	}
+}
+
+// ErrReported stands for an error that a daemon has logged and sent to its mount command.
+var ErrReported = errors.New("reported")
+
+// Mount runs the mount command. A daemon and a mount in the foreground return after the unmount.
+// Otherwise Mount starts a daemon, and returns when the volume can be used.
+func (p *Program) Mount(a Args) (err error) {
+	if a.Dir, err = rundir.RealDir(a.Dir); err != nil {
+		return err
+	}
+	switch {
+	case a.Supervise != "":
+		return p.supervise(&a)
+	case !a.Foreground && !p.IsDaemon():
+		return p.mountInBackground(&a)
+	}
+	d := newDaemon(p, &a)
+	err = d.run()
+	if err != nil && d.ready.socket != nil {
+		d.log.Error("the daemon ends with an error: fix the cause and mount again", "dir", a.Dir, "err", err)
+		d.ready.failed(err)
+		return ErrReported
+	}
+	return err
+}
+
+func (p *Program) mountInBackground(a *Args) error {
+	o, err := parseMountOptions(a.Options)
+	if err != nil {
+		return err
+	}
+	if o.remount {
+		return remount(a, o)
+	}
+	if _, err := mount.ParseOptions(o.ours); err != nil {
+		return err
+	}
+	if os.Geteuid() != 0 {
+		return fmt.Errorf("only root can mount a volume: %w", syscall.EPERM)
+	}
+	if err := fuseconn.TimeLimit(); err != nil {
+		fmt.Fprintf(a.Say, "%s: %v\n", a.Dir, err)
+	}
+	return p.launch(a)
+}

@@ -1,0 +1,176 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"scoutfs/block"
+	"scoutfs/fuseconn"
+	"scoutfs/fusefs"
+	"scoutfs/internal/daemon/lifecycle"
+	"scoutfs/internal/fenced"
+	"scoutfs/internal/procfs"
+	"scoutfs/internal/rundir"
+	"scoutfs/internal/systemd"
+	"scoutfs/monitor"
+	"scoutfs/mount"
+	"scoutfs/ublk"
+)
+
+// start opens the volume, serves it, and reports that to the command that waits.
+func (d *Daemon) start(ctx context.Context) (lifecycle.Event, error) {
+	if err := d.open(ctx); err != nil {
+		return lifecycle.StartFailed, err
+	}
+	if d.successor == nil {
+		if err := d.mountOnDirectory(); err != nil {
+			return lifecycle.Unwanted, err
+		}
+	}
+	d.serve()
+	d.publish()
+	if !d.ready.done() {
+		return lifecycle.Unwanted, nil
+	}
+	systemd.Notify("STATUS=mounted")
+	d.announce()
+	return lifecycle.Ready, nil
+}
+
+// open waits for a server and opens the volume.
+func (d *Daemon) open(ctx context.Context) (err error) {
+	a := d.args
+	late := time.AfterFunc(sayAfter, func() {
+		command := "scoutfs quorum-status -p " + a.Dir
+		systemd.Notify("STATUS=waiting for the volume: see " + command)
+		d.log.Warn("still waiting for the volume; the command shows the reason", "command", command)
+	})
+	defer late.Stop()
+	o := mount.Options{
+		Device: a.Data, MountOptions: d.opts, RunDir: a.RunDir, RegistryDir: a.RegistryDir, Kernel: d.kernel,
+		OnStatus: d.showStatus, OnFence: d.callFenced, OnHeld: d.recordDeparture, Log: d.log,
+		CacheBudget: a.cacheBudget(), ItemBudget: a.cacheBudget(), Version: a.Version,
+	}
+	if d.successor != nil {
+		o.Inherit = d.successor.state.Mount
+	}
+	d.m, err = mount.Open(ctx, o)
+	if errors.Is(err, block.ErrBusy) {
+		meta := rundir.SourceName(d.opts.MetadevPath)
+		sameVolume := func(r *rundir.Record) bool { return rundir.SourceName(r.Meta) == meta }
+		return fmt.Errorf("%w%s", err, a.runDir().LivingMounts(sameVolume))
+	}
+	return err
+}
+
+// showStatus mounts the status tree and records its place. A mount works without both.
+func (d *Daemon) showStatus(id string, root *mount.Node) {
+	var err error
+	if d.rec, err = d.args.runDir().Add(id, d.args.Data, d.args.Dir, d.opts); err != nil {
+		d.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
+	}
+	status, err := d.mountStatus(id, d.withSyncStatus(d.withArchiveHealth(monitor.WithRequests(root, &d.stats))))
+	if err != nil {
+		d.log.Error("cannot mount the status tree: check the run directory, then unmount and mount again", "err", err)
+		return
+	}
+	d.status = status
+}
+
+func (d *Daemon) callFenced() { fenced.Call(d.args.RunDir, d.log) }
+
+// mountOnDirectory makes the kernel's mount.
+func (d *Daemon) mountOnDirectory() error {
+	a := d.args
+	conn, err := fuseconn.Mount(a.Dir, fuseconn.Options{
+		Source: rundir.SourceName(a.Data), Flags: d.options.flags, Log: d.log, Transport: a.Transport,
+		FuseOptions: append(fusefs.MountOptions(), d.options.security...), Sync: syncMode(d.opts.Durable),
+		Buffer: block.AlignedBuf, Free: block.FreeBuf, Minor: deviceMinor(d.m.Super().Hdr.Fsid),
+	})
+	if err != nil {
+		return err
+	}
+	d.conn = conn
+	d.kernel.Attach(conn)
+	if err := d.m.MountedOn(a.Dir, conn.MountID()); err != nil {
+		d.log.Warn("cannot record the mount: if this daemon is killed, other processes may not be able to end it; "+
+			"check the registry directory", "err", err)
+	}
+	return nil
+}
+
+// deviceMinor is the preferred device number of a volume, the same on all hosts and at every
+// mount: above those that a host uses for other mounts, and low enough to be free at once.
+func deviceMinor(fsid uint64) uint32 { return 256 + uint32(fsid%500) }
+
+// serve begins to answer the kernel's requests. The loop learns when the kernel or the cluster has
+// dropped the mount.
+func (d *Daemon) serve() {
+	super := d.m.Super()
+	d.fs = fusefs.New(d.m.Volume(), fusefs.Options{
+		Log: d.log, NoACL: !d.opts.ACL, FormatVersion: super.FmtVers, Kernel: d.kernel, Resize: d.m.Resize,
+		FileLocks: d.m.FileLocks(), NoPageCache: d.opts.NoPageCache,
+	})
+	d.blocks = &ublk.Server{
+		Volume: d.m.Volume(), Fsid: super.Hdr.Fsid, Mount: d.m.ID(), RunDir: d.args.RunDir, Log: d.log,
+	}
+	if n := d.successor; n != nil {
+		d.fs.Restore(&n.state.FS)
+		n.awaitBlocks = d.blocks.Adopt(n.state.Blocks)
+	}
+	d.atExit = append(d.atExit, d.startMetrics())
+	d.use.Handler = d.fs.Handler()
+	unwatch := d.fs.WatchHolders()
+	go func() {
+		d.serveErr = d.conn.Serve(&d.use)
+		unwatch()
+		close(d.unserved)
+		d.loop.post(event{kind: lifecycle.Unmounted})
+	}()
+	go func() {
+		select {
+		case <-d.m.Fenced():
+			d.loop.post(event{kind: lifecycle.FoundFenced})
+		case <-d.loop.exited:
+		}
+	}()
+}
+
+// publish lets commands, libmount and systemd find the mount.
+func (d *Daemon) publish() {
+	d.atExit = append(d.atExit, d.serveBlocks())
+	if err := d.rec.MarkMounted(); err != nil {
+		d.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
+	}
+	d.listenForUpgrades()
+	if d.successor == nil { // otherwise the first program of the process has done it
+		systemd.NoteNetwork(d.args.Data, d.args.Dir, d.log)
+		d.startUnits()
+	}
+	d.noteSyncs()
+}
+
+// startUnits starts the supervisor of a mount that fstab or a unit file defines, and the archive
+// agent if its unit is enabled. The links of the agent's unit do not suffice: systemd ignores them
+// for a mount that no file defines.
+func (d *Daemon) startUnits() {
+	// In another mount namespace the directory is not the one that systemd knows.
+	if !systemd.Running() || procfs.Process(1).Namespace("mnt") != procfs.Current.Namespace("mnt") {
+		return
+	}
+	dir := d.args.Dir
+	if !d.args.Foreground && d.rec != nil {
+		args := append(d.args.commandLine(), "--supervise="+d.rec.ID)
+		if err := systemd.StartSupervisor(dir, args, restartDelay); err != nil {
+			d.log.Warn("systemd will not restart this daemon: mount again by hand if it dies", "dir", dir, "err", err)
+		}
+	}
+	unit := systemd.AgentUnit(dir)
+	if err := systemd.StartIfEnabled(unit); err != nil {
+		d.log.Warn("cannot start the archive agent: start its unit by hand", "unit", unit, "err", err)
+	}
+}
