@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
+	"scoutfs/internal/cmdline"
 )
 
 // attrX is an attribute of get-attr-x and set-attr-x.
@@ -57,14 +58,14 @@ var attrsX = []attrX{
 	{
 		"s", "size", "size in bytes", format.IocAttrSize, func(a *format.IocAttrX) any { return a.Size },
 		func(a *format.IocAttrX, text string) (err error) {
-			a.Size, err = parseSize("--size", text)
+			a.Size, err = cmdline.Size("--size", text)
 			return err
 		},
 	},
 	{
 		"t", "retention", "1 if the file cannot be changed, else 0", format.IocAttrBits, func(a *format.IocAttrX) any { return a.Bits & format.IocAttrRetention },
 		func(a *format.IocAttrX, text string) error {
-			on, err := parseU64("--retention", text)
+			on, err := cmdline.Number("--retention", text)
 			if on != 0 {
 				a.Bits = format.IocAttrRetention
 			}
@@ -74,7 +75,7 @@ var attrsX = []attrX{
 	{
 		"p", "project_id", "project for totals and quota", format.IocAttrProjectID, func(a *format.IocAttrX) any { return a.ProjectID },
 		func(a *format.IocAttrX, text string) (err error) {
-			a.ProjectID, err = parseU64("--project_id", text)
+			a.ProjectID, err = cmdline.Number("--project_id", text)
 			return err
 		},
 	},
@@ -82,7 +83,7 @@ var attrsX = []attrX{
 
 // parseVersion decodes a data version, which is never 0 for a file with data.
 func parseVersion(text string) (uint64, error) {
-	v, err := parseU64("data version", text)
+	v, err := cmdline.Number("data version", text)
 	if err == nil && v == 0 {
 		err = usagef("data version 0 is that of a file without data")
 	}
@@ -94,7 +95,7 @@ func parseTime(what, text string) (sec uint64, nsec uint32, err error) {
 	s, ns, ok := strings.Cut(text, ".")
 	n, err := strconv.ParseUint(ns, 10, 32)
 	if err == nil && s != "" {
-		sec, err = parseSigned(what, s)
+		sec, err = cmdline.Signed(what, s)
 	}
 	if !ok || err != nil || n > 1e9 {
 		return 0, 0, fmt.Errorf("%s '%s' is not SECS.NSECS, a number of seconds since 1970 and one of nanoseconds: %w", what, text, syscall.EINVAL)
@@ -215,7 +216,7 @@ func runSetAttrX(c *cobra.Command, path string) error {
 
 func (x *attrX) parse(a *format.IocAttrX, flag *pflag.Flag) error {
 	if x.set == nil {
-		_, err := parseU64("--"+x.long, flag.Value.String())
+		_, err := cmdline.Number("--"+x.long, flag.Value.String())
 		return err
 	}
 	return x.set(a, flag.Value.String())
@@ -282,7 +283,7 @@ func runSetattr(c *cobra.Command, path string) (err error) {
 		}
 	}
 	if f.Changed("size") {
-		if a.Size, err = parseSize("--size", text("size")); err != nil {
+		if a.Size, err = cmdline.Size("--size", text("size")); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
 	"scoutfs/mount"
 	"scoutfs/ublk"
@@ -91,7 +92,7 @@ dies, requests wait until the volume is mounted again on this host.`,
 	c.Flags().BoolVarP(&r.ReadOnly, "read-only", "r", false, "refuse writes")
 	c.Flags().IntVar(&r.Number, "number", -1, "`N` of /dev/ublkbN; -1 takes a free one")
 	c.Flags().IntVar(&r.SectorSize, "sector-size", format.SmallSize, "`BYTES` of a logical sector, 512 or 4096")
-	c.Flag("sector-size").Value = byteCount{c.Flag("sector-size").Value}
+	c.Flag("sector-size").Value = cmdline.ByteCount{Value: c.Flag("sector-size").Value}
 	c.Flags().IntVar(&r.Queues, "queues", 0, "`NUMBER` of queues (default one for each CPU, at most 4)")
 	c.Flags().BoolVar(&r.Sparse, "sparse", false, "accept a file whose holes are larger than the volume's free space")
 	c.Flags().BoolVar(&r.Archived, "archived", false, "accept a file with archived data, for which requests wait")

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/cmdline"
 )
 
 // waitOps are the names of operations that wait for offline data, by bit.
@@ -43,11 +44,11 @@ func runDataWaiting(c *cobra.Command, _ []string) error {
 			return usagef("must provide --%s, 0 for the first", name)
 		}
 	}
-	ino, err := parseSigned("--inode", f.Lookup("inode").Value.String())
+	ino, err := cmdline.Signed("--inode", f.Lookup("inode").Value.String())
 	if err != nil {
 		return err
 	}
-	block, err := parseSigned("--block", f.Lookup("block").Value.String())
+	block, err := cmdline.Signed("--block", f.Lookup("block").Value.String())
 	if err != nil {
 		return err
 	}
@@ -121,18 +122,18 @@ func waitErrArgs(c *cobra.Command) (a format.IocDataWaitErrArgs, err error) {
 		}
 		text[name] = f.Lookup(name).Value.String()
 	}
-	ino, err := parseU64("--inode", text["inode"])
+	ino, err := cmdline.Number("--inode", text["inode"])
 	if err != nil {
 		return a, err
 	}
 	a.Ino = format.Ino(ino)
-	if a.DataVersion, err = parseU64("--version", text["version"]); err != nil {
+	if a.DataVersion, err = cmdline.Number("--version", text["version"]); err != nil {
 		return a, err
 	}
-	if a.Offset, err = parseSize("--offset", text["offset"]); err != nil {
+	if a.Offset, err = cmdline.Size("--offset", text["offset"]); err != nil {
 		return a, err
 	}
-	if a.Count, err = parseSize("--count", text["count"]); err != nil {
+	if a.Count, err = cmdline.Size("--count", text["count"]); err != nil {
 		return a, err
 	}
 	op := slices.Index(waitOps, text["op"])
@@ -140,7 +141,7 @@ func waitErrArgs(c *cobra.Command) (a format.IocDataWaitErrArgs, err error) {
 		return a, fmt.Errorf("--op '%s' is none of %s: %w", text["op"], strings.Join(waitOps, ", "), syscall.EINVAL)
 	}
 	a.Op = 1 << op
-	errno, err := parseSigned("--err", text["err"])
+	errno, err := cmdline.Signed("--err", text["err"])
 	if a.Err = int64(errno); err == nil && (a.Err > -1 || a.Err < -4095) {
 		err = fmt.Errorf("--err '%s' is not from -4095 to -1: %w", text["err"], syscall.EINVAL)
 	}

@@ -94,3 +94,14 @@ func printDf(w io.Writer, lines []usage, human bool) error {
 	_, err := io.WriteString(w, out.String())
 	return err
 }
+
+// base formats a number of bytes in the greatest unit that fits.
+func base(bytes uint64) string {
+	units := []string{"B", "KB", "MB", "GB", "TB", "PB", "EB"}
+	v := float64(bytes)
+	i := 0
+	for ; v >= 1024 && i < len(units)-1; i++ {
+		v /= 1024
+	}
+	return fmt.Sprintf("%.2f%s", v, units[i])
+}

@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/internal/daemonlog"
 	"scoutfs/internal/fenced"
-	"scoutfs/internal/oomscore"
 	"scoutfs/mount"
 )
 
@@ -56,7 +55,7 @@ success. The daemon refuses such an agent, and says so in its log and in scoutfs
 			c.Root().SetErr(out)
 			d, err := fenced.New(fenced.Options{
 				RunDir: runDir, Log: slog.New(slog.NewTextHandler(out, nil)),
-				Output: daemonlog.AgentOutput{Output: out}, Start: oomscore.Unprotected,
+				Output: daemonlog.AgentOutput{Output: out},
 			})
 			if err != nil {
 				return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/internal/child"
 	"scoutfs/internal/health"
 	"scoutfs/monitor"
 	"scoutfs/mount"
@@ -72,13 +73,13 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 		path = ""
 	}
 	var facts []monitor.Facts
-	if err = errNoChild; !inChild() {
+	if err = child.ErrNoChild; !inChild() {
 		err = bounded(c, healthLimit)
 	}
 	switch exit := new(exitError); {
 	case err == nil || errors.As(err, &exit):
 		return err
-	case errors.Is(err, errNoChild):
+	case errors.Is(err, child.ErrNoChild):
 		facts, err = health.Gather(runDir, path, healthLimit-2*time.Second)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = fmt.Errorf("no answer within %v: a file system on the way to the mount hangs, or this host is overloaded", healthLimit)

@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
+	"scoutfs/internal/cmdline"
 )
 
 func newInoPathCommand() *cobra.Command {
@@ -43,7 +44,7 @@ func newInoPathCommand() *cobra.Command {
 
 // forIno parses an inode number, opens the mount and calls fn.
 func forIno(c *cobra.Command, arg string, fn func(t *target, ino format.Ino, out *bufio.Writer) error) error {
-	ino, err := parseU64("inode number", arg)
+	ino, err := cmdline.Number("inode number", arg)
 	if err != nil {
 		return err
 	}

@@ -15,10 +15,14 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"scoutfs/check"
+	"scoutfs/internal/child"
+	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
 	"scoutfs/internal/daemonlog"
 )
@@ -42,8 +46,8 @@ func main() {
 		args = append([]string{"fenced"}, args...)
 	}
 	isProgram = true
-	if inChild() {
-		os.Exit(runChild(args))
+	if child.Is() {
+		os.Exit(child.Answer(func(stdout, stderr io.Writer) int { return run(args, stdout, stderr) }))
 	}
 	program.Main(func() int { return runAs(program, args, os.Stdout, os.Stderr) })
 }
@@ -64,7 +68,10 @@ func programOf(c *cobra.Command) *daemon.Program {
 // runAs is run for a program that may be a daemon.
 func runAs(program *daemon.Program, args []string, stdout, stderr io.Writer) int {
 	root, out := newRootCommand(), &output{w: stdout}
-	root.SetArgs(protectNegatives(root, args))
+	if len(args) > 0 && slices.Contains(takesNegatives, args[0]) {
+		args = cmdline.ProtectNegatives(root, args)
+	}
+	root.SetArgs(args)
 	root.SetOut(out)
 	root.SetErr(stderr)
 	c, err := root.ExecuteContextC(context.WithValue(context.Background(), programKey{}, program))
@@ -110,4 +117,26 @@ func newDaemonLog(w io.Writer, source ...string) *daemonlog.Output {
 		o.CopyToSystem(source...)
 	}
 	return o
+}
+
+// isProgram is set by main. Tests run commands in their own process, which cannot be started
+// again as a child.
+var isProgram bool
+
+// inChild reports whether the caller may block on a device or daemon that hangs.
+func inChild() bool { return !isProgram || child.Is() }
+
+// bounded runs the program's own command line in a child and prints the child's output. It returns the
+// errors of [child.Run].
+func bounded(c *cobra.Command, limit time.Duration) error {
+	r, err := child.Run(os.Args, limit)
+	if err != nil {
+		return err
+	}
+	_, outErr := c.OutOrStdout().Write(r.Stdout)
+	_, errErr := c.ErrOrStderr().Write(r.Stderr)
+	if err = errors.Join(outErr, errErr); err == nil && r.Code != exitOK {
+		return &exitError{code: r.Code}
+	}
+	return err
 }

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/cmdline"
 	"scoutfs/mkfs"
 )
 
@@ -82,10 +83,10 @@ func mkfsOptions(c *cobra.Command) (o mkfs.Options, err error) {
 		parse func(what, s string) (uint64, error)
 		to    *uint64
 	}{
-		{"max-meta-size", parseSize, &o.MaxMetaSize},
-		{"max-data-size", parseSize, &o.MaxDataSize},
-		{"data-alloc-zone-blocks", parseU64, &o.ZoneBlocks},
-		{"format-version", parseU64, &o.Version},
+		{"max-meta-size", cmdline.Size, &o.MaxMetaSize},
+		{"max-data-size", cmdline.Size, &o.MaxDataSize},
+		{"data-alloc-zone-blocks", cmdline.Number, &o.ZoneBlocks},
+		{"format-version", cmdline.Number, &o.Version},
 	} {
 		s, _ := f.GetString(v.name)
 		if !f.Changed(v.name) {
@@ -107,7 +108,7 @@ func mkfsSlots(given []string, note func(string)) (map[int]netip.AddrPort, error
 	if len(given) != 1 || strings.Contains(given[0], ",") {
 		return parseSlots(given)
 	}
-	count, err := parseU64("quorum slot count", given[0])
+	count, err := cmdline.Number("quorum slot count", given[0])
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/block"
+	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
 	"scoutfs/mount"
 )
@@ -50,7 +51,7 @@ Numbers in parentheses are defaults. Values with commas need double quotes. Inst
 	addRegistryOption(c, &a.RegistryDir)
 	c.Flags().BoolVarP(&a.Verbose, "verbose", "v", false, "log more")
 	c.Flags().Uint32Var(&a.CacheMiB, "cache-size", 0, fmt.Sprintf("memory for caches: `SIZE` in MiB or with a unit, half for metadata blocks, half for items (default %d)", 2*block.DefaultBudget>>20))
-	c.Flag("cache-size").Value = mebibytes{c.Flag("cache-size").Value}
+	c.Flag("cache-size").Value = cmdline.Mebibytes{Value: c.Flag("cache-size").Value}
 	c.Flags().Var(&a.Transport, "transport", "how requests come from the kernel")
 	c.Flags().StringVar(&a.Supervise, "supervise", "", "mount only after the daemon with this ID has died")
 	c.Flags().Lookup("supervise").Hidden = true

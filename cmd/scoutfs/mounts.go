@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/internal/child"
 	"scoutfs/internal/health"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
@@ -62,7 +63,7 @@ func runMounts(c *cobra.Command, runDir string) error {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return noStatus(runDir, targetPath(c))
 		}
-		if !errors.Is(err, errNoChild) {
+		if !errors.Is(err, child.ErrNoChild) {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/cmdline"
 	"scoutfs/internal/devices"
 	"scoutfs/mkfs"
 	"scoutfs/mount"
@@ -74,7 +75,7 @@ func runChangeVersion(c *cobra.Command, args []string) error {
 	if c.Flags().Changed("format-version") {
 		text, _ := c.Flags().GetString("format-version")
 		var err error
-		if vers, err = parseU64("--format-version", text); err != nil {
+		if vers, err = cmdline.Number("--format-version", text); err != nil {
 			return err
 		}
 	}

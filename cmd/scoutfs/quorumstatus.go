@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/internal/child"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -100,7 +101,7 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return noStatus(runDir, targetPath(c))
 		}
-		if !errors.Is(err, errNoChild) {
+		if !errors.Is(err, child.ErrNoChild) {
 			return err
 		}
 	}

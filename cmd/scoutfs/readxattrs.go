@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/cmdline"
 )
 
 func newReadXattrTotalsCommand() *cobra.Command {
@@ -124,7 +125,7 @@ func parseIndexPlace(s string) (e format.IocXattrIndexEntry, err error) {
 	}
 	var v [3]uint64
 	for i, part := range parts {
-		if v[i], err = parseSigned("place in the index", part); err != nil {
+		if v[i], err = cmdline.Signed("place in the index", part); err != nil {
 			return e, err
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 
+	"scoutfs/internal/cmdline"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -90,11 +92,6 @@ func nearCommands(c *cobra.Command, name string) string {
 	return "Did you mean " + strings.Join(near[:min(len(near), 6)], ", ") + "? "
 }
 
-// withoutErrno is the text of err without that of the error number at its end.
-func withoutErrno(err error) string {
-	return strings.TrimSuffix(err.Error(), ": "+errnoIn(err).Error())
-}
-
 // errnoIn returns the error number of err.
 func errnoIn(err error) syscall.Errno {
 	var e syscall.Errno
@@ -126,42 +123,5 @@ func flagError(_ *cobra.Command, err error) error {
 	if errors.Is(err, pflag.ErrHelp) {
 		return err
 	}
-	return &usageError{flagMessage(err)}
-}
-
-// flagMessage words an error of pflag like getopt.
-func flagMessage(err error) string {
-	var missing *pflag.NotExistError
-	var value *pflag.ValueRequiredError
-	var invalid *pflag.InvalidValueError
-	switch {
-	case errors.As(err, &invalid) && errors.Is(err, syscall.EINVAL):
-		return fmt.Sprintf("option '--%s' cannot be '%s': %s", invalid.GetFlag().Name, invalid.GetValue(), withoutErrno(invalid.Unwrap()))
-	case errors.As(err, &invalid):
-		return fmt.Sprintf("option '--%s' cannot be '%s': write %s", invalid.GetFlag().Name, invalid.GetValue(), valueForm(invalid.GetFlag()))
-	case errors.As(err, &missing) && missing.GetSpecifiedShortnames() != "":
-		return fmt.Sprintf("invalid option -- '%s'", missing.GetSpecifiedName())
-	case errors.As(err, &missing):
-		return fmt.Sprintf("unrecognized option '--%s'", missing.GetSpecifiedName())
-	case errors.As(err, &value) && value.GetSpecifiedShortnames() != "":
-		return fmt.Sprintf("option requires an argument -- '%s'", value.GetSpecifiedName())
-	case errors.As(err, &value):
-		return fmt.Sprintf("option '--%s' requires an argument", value.GetSpecifiedName())
-	}
-	return err.Error()
-}
-
-// valueForm describes the values of an option that pflag parses.
-func valueForm(f *pflag.Flag) string {
-	switch typ := f.Value.Type(); {
-	case typ == "bool":
-		return "true or false, or no value"
-	case typ == "duration":
-		return "a time such as 500ms, 90s or 10m"
-	case strings.HasPrefix(typ, "float"):
-		return "a number such as 2 or 0.5"
-	case strings.HasPrefix(typ, "uint"):
-		return "a whole number from 0 on, such as 12"
-	}
-	return "a whole number such as 12"
+	return &usageError{cmdline.FlagMessage(err)}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/cmdline"
 )
 
 func newResizeCommand() *cobra.Command {
@@ -64,7 +65,7 @@ func newBlocks(c *cobra.Command, option string, shift uint) (uint64, error) {
 		return 0, nil
 	}
 	text, _ := c.Flags().GetString(option)
-	size, err := parseSize("--"+option, text)
+	size, err := cmdline.Size("--"+option, text)
 	if err != nil {
 		return 0, err
 	}

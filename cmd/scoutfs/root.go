@@ -3,16 +3,15 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"scoutfs/format"
+	"scoutfs/internal/cmdline"
 )
 
 // Groups of the list of commands.
@@ -132,8 +131,8 @@ func prepare(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolP("help", "?", false, "give this help list")
 	f.Bool("usage", false, "give a short usage message")
-	f.VisitAll(refuseOctal)
-	f.SetNormalizeFunc(abbreviations(f))
+	f.VisitAll(cmdline.RefuseOctal)
+	f.SetNormalizeFunc(cmdline.Abbreviations(f))
 	c.DisableFlagsInUseLine = true
 	args := c.Args
 	c.Args = func(c *cobra.Command, given []string) error {
@@ -148,27 +147,6 @@ func prepare(c *cobra.Command) {
 			return &usageError{err.Error()}
 		}
 		return nil
-	}
-}
-
-// abbreviations accepts an unambiguous prefix of a long option, as GNU programs do.
-func abbreviations(f *pflag.FlagSet) func(*pflag.FlagSet, string) pflag.NormalizedName {
-	var names []string
-	f.VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })
-	return func(_ *pflag.FlagSet, given string) pflag.NormalizedName {
-		match := ""
-		for _, name := range names {
-			switch {
-			case name == given:
-				return pflag.NormalizedName(given)
-			case !strings.HasPrefix(name, given):
-			case match == "":
-				match = name
-			default:
-				return pflag.NormalizedName(given) // ambiguous
-			}
-		}
-		return pflag.NormalizedName(cmp.Or(match, given))
 	}
 }
 
@@ -227,3 +205,6 @@ func version() string {
 	}
 	return "unknown"
 }
+
+// takesNegatives are the commands whose arguments may be negative numbers.
+var takesNegatives = []string{"walk-inodes", "read-xattr-index"}

@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
+	"scoutfs/internal/cmdline"
 )
 
 // rangeOptions adds the options that name a range of a file and its data version.
@@ -30,14 +31,14 @@ func archivedRange(c *cobra.Command) (version, off, n uint64, err error) {
 	if !f.Changed("data-version") {
 		return 0, 0, 0, usagef("must provide --data-version (scoutfs stat -s data_version FILE)")
 	}
-	if version, err = parseU64("--data-version", text("data-version")); err != nil {
+	if version, err = cmdline.Number("--data-version", text("data-version")); err != nil {
 		return 0, 0, 0, err
 	}
-	if off, err = parseSize("--offset", text("offset")); err != nil {
+	if off, err = cmdline.Size("--offset", text("offset")); err != nil {
 		return 0, 0, 0, err
 	}
 	if f.Changed("length") {
-		n, err = parseSize("--length", text("length"))
+		n, err = cmdline.Size("--length", text("length"))
 	}
 	return version, off, n, err
 }
@@ -184,13 +185,13 @@ func runMoveBlocks(c *cobra.Command, from, to string) (err error) {
 	}
 	text := func(name string) string { return f.Lookup(name).Value.String() }
 	var a format.IocMoveBlocksArgs
-	if a.FromOff, err = parseSize("--from-offset", text("from-offset")); err != nil {
+	if a.FromOff, err = cmdline.Size("--from-offset", text("from-offset")); err != nil {
 		return err
 	}
-	if a.Len, err = parseSize("--length", text("length")); err != nil {
+	if a.Len, err = cmdline.Size("--length", text("length")); err != nil {
 		return err
 	}
-	if a.ToOff, err = parseSize("--to-offset", text("to-offset")); err != nil {
+	if a.ToOff, err = cmdline.Size("--to-offset", text("to-offset")); err != nil {
 		return err
 	}
 	src, err := openTarget(from, unix.O_RDWR)

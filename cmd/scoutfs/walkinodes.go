@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
+	"scoutfs/internal/cmdline"
 )
 
 // walkHeader is the number of lines between headers.
@@ -89,7 +91,7 @@ func parseWalkEntry(what, s string) (e format.IocWalkEntry, err error) {
 	}
 	var v [3]uint64
 	for i, part := range parts {
-		if v[i], err = parseSigned(what+" entry", part); err != nil {
+		if v[i], err = cmdline.Signed(what+" entry", part); err != nil {
 			return e, err
 		}
 	}
@@ -100,4 +102,17 @@ func parseWalkEntry(what, s string) (e format.IocWalkEntry, err error) {
 		return e, fmt.Errorf("%s entry '%s': minor is above %d: %w", what, s, uint32(math.MaxUint32), syscall.ERANGE)
 	}
 	return format.IocWalkEntry{Major: v[0], Minor: uint32(v[1]), Ino: format.Ino(v[2])}, nil
+}
+
+// argsThenPath accepts n arguments, which the value of -p may follow.
+func argsThenPath(n int) cobra.PositionalArgs {
+	return func(c *cobra.Command, args []string) error {
+		if len(args) != n+1 {
+			return cobra.ExactArgs(n)(c, args)
+		}
+		if c.Flags().Changed("path") {
+			return errors.New("the path is given twice, with -p and as the last argument")
+		}
+		return c.Flags().Set("path", args[n])
+	}
 }

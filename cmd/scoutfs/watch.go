@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"scoutfs/internal/changes"
+	"scoutfs/internal/cmdline"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -48,7 +49,7 @@ are not printed: a removed file has no entry. Compare with a list of all files t
 }
 
 func runWatch(c *cobra.Command, _ []string) error {
-	from, err := parseSigned("--from", c.Flags().Lookup("from").Value.String())
+	from, err := cmdline.Signed("--from", c.Flags().Lookup("from").Value.String())
 	if err != nil {
 		return err
 	}

@@ -38,9 +38,6 @@ type Options struct {
 	RunDir string
 	Log    *slog.Logger
 	Output io.Writer // of the agents
-	// Start calls a function that starts an agent, so that the caller can keep the agent from
-	// inheriting settings of this process. It may be nil.
-	Start func(start func() error) error
 }
 
 // Daemon is the fence daemon.
@@ -48,7 +45,6 @@ type Daemon struct {
 	runDir string
 	log    *slog.Logger
 	out    io.Writer // output of the agents
-	start  func(func() error) error
 	config *configuration
 	trees  map[string]*tree // status trees by name
 	limit  time.Duration    // for a system call in one of them
@@ -76,11 +72,8 @@ func New(o Options) (*Daemon, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Start == nil {
-		o.Start = func(start func() error) error { return start() }
-	}
 	return &Daemon{
-		runDir: o.RunDir, log: o.Log, out: o.Output, start: o.Start, config: config, trees: make(map[string]*tree),
+		runDir: o.RunDir, log: o.Log, out: o.Output, config: config, trees: make(map[string]*tree),
 		limit: rundir.StatusWait, slots: make(chan struct{}, agentsMax), state: make(map[string]agentState),
 	}, nil
 }
@@ -219,7 +212,7 @@ func (d *Daemon) setState(rid string, state agentState) {
 func (d *Daemon) fence(ctx context.Context, config *configuration, r request) agentState {
 	log := d.log.With("rid", r.rid, "ip", r.ip, "reason", r.reason)
 	log.Warn("fencing a mount: check its host, and mount again there", "agent", config.run)
-	err := config.runAgent(ctx, r, d.out, d.start)
+	err := config.runAgent(ctx, r, d.out)
 	if _, refused := errors.AsType[*refusedError](err); refused || err == nil {
 		d.announceRefusal(refused)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/internal/fenceagent"
+	"scoutfs/internal/oomscore"
 )
 
 // trustEnv is the variable of the configuration by which an administrator vouches for an agent.
@@ -53,10 +54,10 @@ func (c *configuration) inspect() error {
 
 // runWatched runs the command that newCmd makes. It returns a *refusedError if a program of the
 // agent has looked for mounts of the kernel module.
-func (c *configuration) runWatched(start func(func() error) error, newCmd func() *exec.Cmd) error {
+func (c *configuration) runWatched(newCmd func() *exec.Cmd) error {
 	if c.watch && !c.trusted() {
 		cmd := newCmd()
-		where, err := fenceagent.Watch(cmd, func() error { return start(cmd.Start) })
+		where, err := fenceagent.Watch(cmd, func() error { return oomscore.Unprotected(cmd.Start) })
 		if where != "" {
 			return refusal(where)
 		}
@@ -65,7 +66,7 @@ func (c *configuration) runWatched(start func(func() error) error, newCmd func()
 		}
 	}
 	cmd := newCmd()
-	if err := start(cmd.Start); err != nil {
+	if err := oomscore.Unprotected(cmd.Start); err != nil {
 		return err
 	}
 	return cmd.Wait()

@@ -36,6 +36,8 @@ var utilities = []string{
 	"internal/slowdisk",
 	"internal/results",
 	"internal/daemonlog",
+	"internal/cmdline",
+	"internal/child",
 }
 
 // groups are the six groups of doc/architecture.md, and the commands that wire them together.

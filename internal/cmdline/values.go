@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package cmdline
 
 import (
 	"fmt"
@@ -13,8 +13,8 @@ import (
 	"scoutfs/internal/userinput"
 )
 
-// parseU64 decodes a count or an id. See doc/interfaces.md#numbers-in-arguments.
-func parseU64(what, s string) (uint64, error) {
+// Number decodes a count or an id. See doc/interfaces.md#numbers-in-arguments.
+func Number(what, s string) (uint64, error) {
 	v, err := userinput.Number(s)
 	if err != nil {
 		return 0, fmt.Errorf("%s %w", what, err)
@@ -22,18 +22,18 @@ func parseU64(what, s string) (uint64, error) {
 	return v, nil
 }
 
-// parseSigned decodes a position in an index, a time or an error number. A minus wraps the number,
+// Signed decodes a position in an index, a time or an error number. A minus wraps the number,
 // so that -1 is the greatest position.
-func parseSigned(what, s string) (uint64, error) {
+func Signed(what, s string) (uint64, error) {
 	digits, negative := strings.CutPrefix(strings.TrimSpace(s), "-")
 	if v, err := userinput.Number(digits); negative && err == nil {
 		return -v, nil
 	}
-	return parseU64(what, s)
+	return Number(what, s)
 }
 
-// parseSize decodes a number of bytes, with or without a unit.
-func parseSize(what, s string) (uint64, error) {
+// Size decodes a number of bytes, with or without a unit.
+func Size(what, s string) (uint64, error) {
 	v, err := userinput.Size(s)
 	if err != nil {
 		return 0, fmt.Errorf("%s %w", what, err)
@@ -41,8 +41,8 @@ func parseSize(what, s string) (uint64, error) {
 	return v, nil
 }
 
-// refuseOctal makes the integer options of pflag refuse 010, which they would read as eight.
-func refuseOctal(f *pflag.Flag) {
+// RefuseOctal makes the integer options of pflag refuse 010, which they would read as eight.
+func RefuseOctal(f *pflag.Flag) {
 	switch f.Value.Type() {
 	case "int", "int32", "int64", "uint", "uint16", "uint32", "uint64":
 		f.Value = notOctal{f.Value}
@@ -59,11 +59,11 @@ func (v notOctal) Set(s string) error {
 	return v.Value.Set(s)
 }
 
-// mebibytes is an integer option in MiB that also takes a size with a unit.
-type mebibytes struct{ pflag.Value }
+// Mebibytes is an integer option in MiB that also takes a size with a unit.
+type Mebibytes struct{ pflag.Value }
 
 // Set implements [pflag.Value].
-func (v mebibytes) Set(s string) error {
+func (v Mebibytes) Set(s string) error {
 	if v.Value.Set(s) == nil {
 		return nil
 	}
@@ -74,24 +74,13 @@ func (v mebibytes) Set(s string) error {
 	return v.Value.Set(fmt.Sprint(n >> 20))
 }
 
-// byteCount is an integer option in bytes that also takes a unit.
-type byteCount struct{ pflag.Value }
+// ByteCount is an integer option in bytes that also takes a unit.
+type ByteCount struct{ pflag.Value }
 
 // Set implements [pflag.Value].
-func (v byteCount) Set(s string) error {
+func (v ByteCount) Set(s string) error {
 	if n, err := userinput.Size(s); err == nil {
 		s = fmt.Sprint(n)
 	}
 	return v.Value.Set(s)
-}
-
-// base formats a number of bytes in the greatest unit that fits.
-func base(bytes uint64) string {
-	units := []string{"B", "KB", "MB", "GB", "TB", "PB", "EB"}
-	v := float64(bytes)
-	i := 0
-	for ; v >= 1024 && i < len(units)-1; i++ {
-		v /= 1024
-	}
-	return fmt.Sprintf("%.2f%s", v, units[i])
 }

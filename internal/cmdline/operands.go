@@ -1,9 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package main
+package cmdline
 
 import (
-	"errors"
 	"regexp"
 	"slices"
 	"strings"
@@ -11,28 +10,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// argsThenPath accepts n arguments, which the value of -p may follow.
-func argsThenPath(n int) cobra.PositionalArgs {
-	return func(c *cobra.Command, args []string) error {
-		if len(args) != n+1 {
-			return cobra.ExactArgs(n)(c, args)
-		}
-		if c.Flags().Changed("path") {
-			return errors.New("the path is given twice, with -p and as the last argument")
-		}
-		return c.Flags().Set("path", args[n])
-	}
-}
-
-// takesNegatives are the commands whose arguments may be negative numbers.
-var takesNegatives = []string{"walk-inodes", "read-xattr-index"}
-
 var negative = regexp.MustCompile(`^-[0-9]`)
 
-// protectNegatives rewrites a command line so that arguments such as -1 are not taken for options:
+// ProtectNegatives rewrites a command line so that arguments such as -1 are not taken for options:
 // the options come first, then --, then the arguments in their order.
-func protectNegatives(root *cobra.Command, line []string) []string {
-	if len(line) == 0 || !slices.Contains(takesNegatives, line[0]) || !slices.ContainsFunc(line, negative.MatchString) {
+func ProtectNegatives(root *cobra.Command, line []string) []string {
+	if len(line) == 0 || !slices.ContainsFunc(line, negative.MatchString) {
 		return line
 	}
 	c, _, err := root.Find(line[:1])
