@@ -3,6 +3,7 @@
 package mount
 
 import (
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -13,6 +14,7 @@ import (
 // liveOptions are the options that can be changed while the volume is mounted.
 // All its methods may be called at any time.
 type liveOptions struct {
+	mu       sync.Mutex // held while an option changes, so that no change undoes another
 	o        atomic.Pointer[MountOptions]
 	tunables volume.Tunables
 
@@ -37,15 +39,12 @@ func (l *liveOptions) set(n *numberOption, text string) error {
 	if !ok || !n.inRange(v) {
 		return syscall.EINVAL
 	}
-	for {
-		old := l.o.Load()
-		o := *old
-		n.set(&o, v)
-		if l.o.CompareAndSwap(old, &o) {
-			l.store(o)
-			return nil
-		}
-	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	o := *l.snapshot()
+	n.set(&o, v)
+	l.store(o)
+	return nil
 }
 
 func (l *liveOptions) heartbeatTimeout() time.Duration {

@@ -1,0 +1,31 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"strconv"
+	"sync"
+	"testing"
+)
+
+// Writes to the files of different options at the same time all hold, also for the volume.
+func TestLiveOptionsAtOnce(t *testing.T) {
+	var l liveOptions
+	l.store(DefaultOptions())
+	var wg sync.WaitGroup
+	for name, read := range map[string]func() uint64{
+		"lock_idle_count":        func() uint64 { return l.snapshot().LockIdleCount },
+		"data_prealloc_blocks":   l.tunables.DataPreallocBlocks.Load,
+		"lock_revoke_timeout_ms": func() uint64 { return l.snapshot().LockRevokeMS },
+	} {
+		wg.Go(func() {
+			for v := uint64(20000); v < 70000; v++ {
+				if err := l.set(findNumber(name), strconv.FormatUint(v, 10)); err != nil || read() != v {
+					t.Errorf("%s: wrote %d, read %d: %v", name, v, read(), err)
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+}
