@@ -37,6 +37,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/defaults"
 	"scoutfs/internal/invariants"
 )
 
@@ -67,7 +68,7 @@ type ClientOptions struct {
 	// Revoker must be set.
 	Revoker Revoker
 	// IdleCount is the number of locks above which idle ones are given back.
-	// Default 10000.
+	// Default: that of the mount option lock_idle_count.
 	IdleCount func() int
 	// Workers is the greatest number of revocations at once. Default 64:
 	// revocations that wait for a commit share one.
@@ -85,7 +86,7 @@ type ClientOptions struct {
 
 func (o ClientOptions) withDefaults() ClientOptions {
 	if o.IdleCount == nil {
-		o.IdleCount = func() int { return 10000 }
+		o.IdleCount = func() int { return defaults.LockIdleCount }
 	}
 	if o.Turn == nil {
 		o.Turn = func() time.Duration { return 0 }

@@ -4,9 +4,11 @@ package mount
 
 import (
 	"context"
+	"fmt"
 	"scoutfs/format"
 	"scoutfs/internal/procfs"
 	"scoutfs/mount/internal/registry"
+	"strings"
 )
 
 // Registry is the directory in which the mounts of a volume on this host are registered.
@@ -100,4 +102,31 @@ func ProcessOf(pid int) (Process, error) {
 		return Process{}, err
 	}
 	return Process{PID: pid, Namespace: procfs.Current.Namespace("pid"), Start: st.Start}, nil
+}
+
+// TableText is the text of the options in the mount table, after the generic ones: each starts
+// with a comma.
+//
+// Deprecated: The kernel shows no option of a FUSE daemon. Read mount_options/ of the status tree.
+func (o *MountOptions) TableText() string {
+	var b strings.Builder
+	if o.ACL {
+		b.WriteString(",acl")
+	}
+	fmt.Fprintf(&b, ",data_prealloc_blocks=%d", o.DataPreallocBlocks)
+	fmt.Fprintf(&b, ",data_prealloc_contig_only=%d", boolNumber(o.DataPreallocContigOnly))
+	fmt.Fprintf(&b, ",ino_alloc_per_lock=%d", o.InoAllocPerLock)
+	fmt.Fprintf(&b, ",metadev_path=%s", o.MetadevPath)
+	if !o.ACL {
+		b.WriteString(",noacl")
+	}
+	if o.NoPageCache {
+		b.WriteString(",nopagecache")
+	}
+	fmt.Fprintf(&b, ",orphan_scan_delay_ms=%d", o.OrphanScanDelayMS)
+	if o.QuorumSlot != NoSlot {
+		fmt.Fprintf(&b, ",quorum_slot_nr=%d", o.QuorumSlot)
+	}
+	fmt.Fprintf(&b, ",tcp_keepalive_timeout_ms=%d", o.TCPKeepaliveMS)
+	return b.String()
 }

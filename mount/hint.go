@@ -12,11 +12,11 @@ import (
 
 // hint returns the known option that is most similar to an unknown one, or "".
 func hint(name string) string {
-	known := []string{"acl", "noacl", "durable", "locks", "metadev_path", "metrics_addr", "pagecache", "nopagecache"}
-	known = append(known, mountpoint.FlagNames()...)
-	for i := range numberOptions {
-		known = append(known, numberOptions[i].name)
+	var known []string
+	for i := range optionTable {
+		known = append(known, optionTable[i].words()...)
 	}
+	known = append(known, mountpoint.FlagNames()...)
 	best, least := "", max(len(name)/3, 1)
 	for _, k := range known {
 		d := distance(strings.ToLower(name), k)

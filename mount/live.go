@@ -21,28 +21,30 @@ type liveOptions struct {
 	compactDelayMS atomic.Uint64 // a file of its own, no mount option
 }
 
+// store replaces all options. The caller holds mu, or no other goroutine knows the options yet.
 func (l *liveOptions) store(o MountOptions) {
 	l.o.Store(&o)
-	l.tunables.DataPreallocBlocks.Store(o.DataPreallocBlocks)
-	l.tunables.RegionPrealloc.Store(!o.DataPreallocContigOnly)
-	l.tunables.InoAllocPerLock.Store(o.InoAllocPerLock)
-	l.tunables.OrphanScanDelay.Store(int64(milliseconds(o.OrphanScanDelayMS)))
-	l.tunables.SpaceWait.Store(int64(milliseconds(o.ENOSPCWaitMS)))
+	for i := range optionTable {
+		if apply := optionTable[i].apply; apply != nil {
+			apply(&l.tunables, &o)
+		}
+	}
 }
 
 func (l *liveOptions) snapshot() *MountOptions { return l.o.Load() }
 
 // set parses a write to an option's file. It fails with EINVAL if the text is not a number in
 // range.
-func (l *liveOptions) set(n *numberOption, text string) error {
+func (l *liveOptions) set(opt *option, text string) error {
+	n := opt.kind.(number)
 	v, ok := fileNumber(text)
-	if !ok || !n.inRange(v) {
+	if !ok || !n.contains(v) {
 		return syscall.EINVAL
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o := *l.snapshot()
-	n.set(&o, v)
+	n.store(opt.field(&o), v)
 	l.store(o)
 	return nil
 }

@@ -20,7 +20,7 @@ func TestLiveOptionsAtOnce(t *testing.T) {
 	} {
 		wg.Go(func() {
 			for v := uint64(20000); v < 70000; v++ {
-				if err := l.set(findNumber(name), strconv.FormatUint(v, 10)); err != nil || read() != v {
+				if err := l.set(findOption(name), strconv.FormatUint(v, 10)); err != nil || read() != v {
 					t.Errorf("%s: wrote %d, read %d: %v", name, v, read(), err)
 					return
 				}

@@ -153,7 +153,7 @@ func (o Options) withDefaults() Options {
 func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount, err error) {
 	m = &Mount{o: o.withDefaults(), done: make(chan struct{}), fenced: make(chan struct{}), release: make(chan struct{}, 1)}
 	m.live.store(o.MountOptions)
-	m.live.compactDelayMS.Store(compactDelayRange.def)
+	m.live.compactDelayMS.Store(defaultCompactDelayMS)
 	how := block.OpenOptions{NoRing: o.NoRing, Log: m.o.Log}
 	if o.Inherit != nil {
 		next(o.MetadevPath)

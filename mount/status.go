@@ -198,52 +198,47 @@ func (m *Mount) dumpMessages(w io.Writer) error {
 	return m.runner.dump((*server.Server).DumpMessages)(w)
 }
 
-// optionNodes are the files of mount_options. Values have no newline, except that of the slot.
-func (m *Mount) optionNodes() []*Node {
-	nodes := []*Node{
-		file("metadev_path", func() string { return m.o.MetadevPath }),
-		file("quorum_slot_nr", func() string { return fmt.Sprintf("%d\n", m.o.QuorumSlot) }),
-	}
-	if m.o.Locks == locksCluster || m.o.Locks == locksLocal {
-		nodes = append(nodes, file("locks", func() string { return m.o.Locks }))
-	}
-	if m.o.MetricsAddr != "" {
-		nodes = append(nodes, file("metrics_addr", func() string { return m.o.MetricsAddr }))
-	}
-	for i := range numberOptions {
-		n := &numberOptions[i]
-		if n.name == "quorum_slot_nr" || n.name == "tcp_keepalive_timeout_ms" {
-			continue
+// optionNodes are the files of mount_options.
+func (m *Mount) optionNodes() (nodes []*Node) {
+	for i := range optionTable {
+		opt := &optionTable[i]
+		given := opt.value(&m.o.MountOptions)
+		switch {
+		case opt.file == liveFile:
+			nodes = append(nodes, file(opt.name, func() string { return opt.value(m.live.snapshot()) }).
+				writable(func(b []byte) error { return m.setOption(opt, b) }))
+		case opt.file == fileWithNewline:
+			nodes = append(nodes, file(opt.name, func() string { return given + "\n" }))
+		case opt.file == fileIfGiven && given != "" && given != opt.shownDefault():
+			nodes = append(nodes, file(opt.name, func() string { return given }))
 		}
-		nodes = append(nodes, file(n.name, func() string {
-			return strconv.FormatUint(n.get(m.live.snapshot()), 10)
-		}).writable(func(b []byte) error { return m.setOption(n, b) }))
 	}
 	return nodes
 }
 
-// setOption handles a write to an option's file. A new delay of the orphan scan also applies to a
-// scan that already waits.
-func (m *Mount) setOption(n *numberOption, b []byte) error {
-	if err := m.live.set(n, string(b)); err != nil {
+// setOption handles a write to an option's file.
+func (m *Mount) setOption(opt *option, b []byte) error {
+	if err := m.live.set(opt, string(b)); err != nil {
 		return err
 	}
-	if v := m.vol.Load(); v != nil && n.name == orphanScanDelay {
-		v.RescheduleScan()
+	if v := m.vol.Load(); v != nil && opt.changed != nil {
+		opt.changed(v)
 	}
 	return nil
 }
 
-// compactDelayRange is what srch/compact_delay_ms can be. See doc/interfaces.md#status-tree.
-var compactDelayRange = numberOption{name: "compact_delay_ms", min: 1000, max: 60000, def: 10000}
+// The range and the default of srch/compact_delay_ms. See doc/interfaces.md#status-tree.
+var compactDelayRange = number{1000, 60000}
+
+const defaultCompactDelayMS = 10000
 
 // compactDelayNode is the delay between requests for compaction of srch files. A new delay
 // applies at once.
 func (m *Mount) compactDelayNode() *Node {
-	o := &compactDelayRange
-	return file(o.name, func() string { return strconv.FormatUint(m.live.compactDelayMS.Load(), 10) }).writable(func(b []byte) error {
+	read := func() string { return strconv.FormatUint(m.live.compactDelayMS.Load(), 10) }
+	return file("compact_delay_ms", read).writable(func(b []byte) error {
 		v, ok := fileNumber(string(b))
-		if !ok || !o.inRange(v) {
+		if !ok || !compactDelayRange.contains(v) {
 			return syscall.EINVAL
 		}
 		m.live.compactDelayMS.Store(v)

@@ -335,13 +335,13 @@ type KernelCache interface {
 }
 
 // Tunables can be changed while the volume is in use. A zero field stands for
-// its default.
+// the default of the mount option.
 type Tunables struct {
-	DataPreallocBlocks atomic.Uint64 // blocks, default 2048
+	DataPreallocBlocks atomic.Uint64 // blocks
 	RegionPrealloc     atomic.Bool   // true: data_prealloc_contig_only=0
-	InoAllocPerLock    atomic.Uint64 // 1..1024, default 1024
-	OrphanScanDelay    atomic.Int64  // nanoseconds, default 10 s
-	SpaceWait          atomic.Int64  // nanoseconds for which a call waits for data blocks, default 0
+	InoAllocPerLock    atomic.Uint64 // 1..1024
+	OrphanScanDelay    atomic.Int64  // nanoseconds
+	SpaceWait          atomic.Int64  // nanoseconds for which a call waits for data blocks
 }
 
 // Options of [Open]. All fields without a default are required.

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/defaults"
 	"scoutfs/internal/synctestlock"
 )
 
@@ -110,12 +111,6 @@ func (p *inoPool) skipGroup() (whole bool) {
 	return skip == rest
 }
 
-// Defaults of [Tunables].
-const (
-	defaultPrealloc        = 2048
-	defaultOrphanScanDelay = 10e9
-)
-
 func (t *Tunables) inoAllocPerLock() uint64 {
 	if n := t.InoAllocPerLock.Load(); n > 0 && n < format.LockGroup {
 		return n
@@ -124,7 +119,7 @@ func (t *Tunables) inoAllocPerLock() uint64 {
 }
 
 func (t *Tunables) policy() policy {
-	p := policy{blocks: defaultPrealloc, regions: t.RegionPrealloc.Load()}
+	p := policy{blocks: defaults.DataPreallocBlocks, regions: t.RegionPrealloc.Load()}
 	if n := t.DataPreallocBlocks.Load(); n > 0 {
 		p.blocks = n
 	}

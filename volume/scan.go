@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/defaults"
 )
 
 // scanLoop scans for orphans every orphan_scan_delay_ms, 20 percent more or less.
@@ -20,7 +21,7 @@ func (v *Volume) scanLoop(ctx context.Context) {
 		v.timestamp() // for reads, which do not look at the clock
 		d := v.tun.OrphanScanDelay.Load()
 		if d <= 0 {
-			d = defaultOrphanScanDelay
+			d = int64(defaults.OrphanScanDelayMS * time.Millisecond)
 		}
 		t := time.NewTimer(time.Duration(d - d/5 + rand.Int64N(2*d/5+1)))
 		select {

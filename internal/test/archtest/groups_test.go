@@ -24,6 +24,7 @@ var utilities = []string{
 	"internal/invariants",
 	"internal/ratelog",
 	"internal/synctestlock",
+	"internal/defaults",
 	"internal/procfs",
 	"internal/mountpoint",
 	"internal/latency",

@@ -1,0 +1,134 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"errors"
+	"net"
+	"strconv"
+
+	"scoutfs/format"
+	"scoutfs/internal/defaults"
+	"scoutfs/volume"
+)
+
+// maxKeepalive is the longest timeout that a socket accepts.
+const maxKeepalive = 1<<31 - 1
+
+// optionTable has all mount options, in the order of the help and of
+// doc/interfaces.md#mount-options.
+var optionTable = []option{
+	{
+		name: "metadev_path", help: "metadata device", required: true,
+		kind: text{"META", checkMetadev}, file: fileIfGiven,
+		field: func(o *MountOptions) any { return &o.MetadevPath },
+	},
+	{
+		name: "acl", help: "POSIX ACLs",
+		kind: flag{sets: "acl", clears: "noacl"}, def: "acl",
+		field: func(o *MountOptions) any { return &o.ACL },
+	},
+	{
+		name: "locks", help: "flock and fcntl on all mounts: if possible, always, never",
+		kind: choice{locksAuto, locksCluster, locksLocal}, def: locksAuto, file: fileIfGiven,
+		field: func(o *MountOptions) any { return &o.Locks },
+	},
+	{
+		name: "durable", help: "the calls that commit, up to this one; syncfs changes the mount's type",
+		kind: choice{"fsync", "sync", "syncfs"}, implied: "sync",
+		field: func(o *MountOptions) any { return &o.Durable },
+	},
+	{
+		name: "pagecache", help: "read and write through the kernel's page cache",
+		kind: flag{sets: "nopagecache", clears: "pagecache"}, def: "pagecache",
+		field: func(o *MountOptions) any { return &o.NoPageCache },
+	},
+	{
+		name: "metrics_addr", help: "serve metrics for Prometheus there",
+		kind: text{"[HOST]:PORT", checkAddress}, file: fileIfGiven,
+		field: func(o *MountOptions) any { return &o.MetricsAddr },
+	},
+	{
+		name: "data_prealloc_blocks", help: "blocks of 4 KiB to allocate ahead of a writer",
+		kind: number{1, format.MaxIblock}, def: defaults.DataPreallocBlocks, file: liveFile,
+		field: func(o *MountOptions) any { return &o.DataPreallocBlocks },
+		apply: func(t *volume.Tunables, o *MountOptions) { t.DataPreallocBlocks.Store(o.DataPreallocBlocks) },
+	},
+	{
+		name: "data_prealloc_contig_only", help: "1: only for files written from their start",
+		kind: number{0, 1}, def: 1, file: liveFile,
+		field: func(o *MountOptions) any { return &o.DataPreallocContigOnly },
+		apply: func(t *volume.Tunables, o *MountOptions) { t.RegionPrealloc.Store(!o.DataPreallocContigOnly) },
+	},
+	{
+		name: "enospc_wait_ms", help: "wait of a writer for free data blocks before ENOSPC",
+		kind: number{0, 86400000}, def: 0, file: liveFile,
+		field: func(o *MountOptions) any { return &o.ENOSPCWaitMS },
+		apply: func(t *volume.Tunables, o *MountOptions) { t.SpaceWait.Store(int64(milliseconds(o.ENOSPCWaitMS))) },
+	},
+	{
+		name: "ino_alloc_per_lock", help: "inodes that share a lock",
+		kind: number{1, format.LockGroup}, def: format.LockGroup, file: liveFile,
+		field: func(o *MountOptions) any { return &o.InoAllocPerLock },
+		apply: func(t *volume.Tunables, o *MountOptions) { t.InoAllocPerLock.Store(o.InoAllocPerLock) },
+	},
+	{
+		name: "lock_idle_count", help: "unused locks to keep",
+		kind: number{32, 100000}, def: defaults.LockIdleCount, file: liveFile,
+		field: func(o *MountOptions) any { return &o.LockIdleCount },
+	},
+	{
+		name: "lock_revoke_timeout_ms", help: "until a mount with hanging devices is fenced for its locks",
+		kind: number{20000, 3600000}, def: 25000, file: liveFile,
+		field: func(o *MountOptions) any { return &o.LockRevokeMS },
+	},
+	{
+		name: "lock_turn_ms", help: "time to keep a busy lock that another mount wants",
+		kind: number{0, 1000}, def: 100, file: liveFile,
+		field: func(o *MountOptions) any { return &o.LockTurnMS },
+	},
+	{
+		name: "log_merge_wait_timeout_ms", help: "wait of the mounts for each other before a log merge",
+		kind: number{100, 60000}, def: 500, file: liveFile,
+		field: func(o *MountOptions) any { return &o.LogMergeWaitMS },
+	},
+	{
+		name: "orphan_scan_delay_ms", help: "pause between searches for removed files without users",
+		kind: number{100, 60000}, def: defaults.OrphanScanDelayMS, once: true, file: liveFile,
+		field: func(o *MountOptions) any { return &o.OrphanScanDelayMS },
+		apply: func(t *volume.Tunables, o *MountOptions) {
+			t.OrphanScanDelay.Store(int64(milliseconds(o.OrphanScanDelayMS)))
+		},
+		changed: (*volume.Volume).RescheduleScan,
+	},
+	{
+		name: "quorum_heartbeat_timeout_ms", help: "silence of the leader before an election",
+		kind: number{2000, 60000}, def: 10000, file: liveFile,
+		field: func(o *MountOptions) any { return &o.QuorumHeartbeatMS },
+	},
+	{
+		name: "quorum_slot_nr", help: "quorum slot of a mount that may vote and lead",
+		kind: number{0, format.QuorumSlots - 1}, once: true, file: fileWithNewline,
+		field: func(o *MountOptions) any { return &o.QuorumSlot },
+	},
+	{
+		name: "tcp_keepalive_timeout_ms", help: "silence of a connection before it counts as broken",
+		kind: number{3001, maxKeepalive}, def: 24000,
+		field: func(o *MountOptions) any { return &o.TCPKeepaliveMS },
+	},
+}
+
+func checkMetadev(path string) error {
+	if path == "" {
+		return errors.New("needs the path of the metadata device")
+	}
+	return nil
+}
+
+func checkAddress(addr string) error {
+	_, port, _ := net.SplitHostPort(addr)
+	if nr, err := strconv.ParseUint(port, 10, 16); err != nil || nr == 0 {
+		return errors.New("needs an address and a port, such as 127.0.0.1:9469")
+	}
+	return nil
+}
