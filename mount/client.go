@@ -217,7 +217,7 @@ func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply fun
 	if args.Group == format.HealthGroup {
 		resp.SetHealth(format.Health{Stalled: m.dev.stalled()})
 	} else if args.Group == format.InfoGroup(m.rid) {
-		resp.SetInfo(m.info())
+		resp.SetInfo(m.status.info())
 	} else if !m.awaitContinued() {
 		return // the mount ends
 	} else if v := m.vol.Load(); v != nil && !format.IsInfoGroup(args.Group) {
@@ -281,7 +281,7 @@ func (s service) GetLogTrees(ctx context.Context) (format.LogTrees, error) {
 
 // Statfs asks for the space of the volume.
 func (s service) Statfs(ctx context.Context) (format.NetStatfs, error) {
-	if s.m.triggers.statfsLockPurge.fire() {
+	if s.m.status.triggers.statfsLockPurge.fire() {
 		s.m.locks.Load().PurgeIdle()
 	}
 	return retryServer(ctx, s.m, s.Client.Statfs)

@@ -264,49 +264,52 @@ func (v *view) addHeartbeat(s *SlotState) {
 const slotWait = time.Second
 
 // clusterStatus returns the cluster's state as seen from this mount.
-func (m *Mount) clusterStatus() ClusterStatus {
-	v := &view{super: &m.super, found: m.found.Load()}
-	blocks, fresh := m.slots.Get(0, slotWait, func() slotBlocks { return readSlots(m.dev.meta, &m.super) })
+func (t *statusTree) clusterStatus() ClusterStatus {
+	v := &view{super: &t.m.super, found: t.m.found.Load()}
+	blocks, fresh := t.slots.Get(0, slotWait, func() slotBlocks { return readSlots(t.m.dev.meta, &t.m.super) })
 	v.blocks, v.old = blocks, !fresh
-	if a := m.agent.Load(); a != nil {
+	if a := t.m.agent.Load(); a != nil {
 		st := a.Status()
 		v.member = &st
 	}
-	if c := m.client.Load(); c != nil && c.Connected() {
+	if c := t.m.client.Load(); c != nil && c.Connected() {
 		v.server = format.Term(c.Term())
 	}
 	s := v.status()
-	s.Rid, s.Stalled = hex16(uint64(m.rid)), m.stalledDevices()
-	if err := m.runner.damage.Load(); err != nil {
+	s.Rid, s.Stalled = hex16(uint64(t.m.rid)), t.m.stalledDevices()
+	if err := t.m.runner.damage.Load(); err != nil {
 		s.Damage = (*err).Error()
-	} else if err := m.runner.failure.Load(); err != nil && s.LeaderSlot == nil {
+	} else if err := t.m.runner.failure.Load(); err != nil && s.LeaderSlot == nil {
 		s.ServerError = (*err).Error()
 	}
 	if v.member == nil || v.member.Role != quorum.RoleLeader {
 		return s
 	}
-	s.Server.State = m.runner.State().String()
-	if srv := m.runner.running(); srv != nil {
+	s.Server.State = t.m.runner.State().String()
+	if srv := t.m.runner.running(); srv != nil {
 		mounts, missing := srv.Metrics().Mounts, srv.Missing()
 		recovering := len(missing)
 		s.Server.Mounts, s.Server.Recovering = &mounts, &recovering
 		for _, x := range missing {
-			s.Server.Missing = append(s.Server.Missing, MissingState{Rid: hex16(uint64(x.Rid)), Address: dotted(x.Addr), Confirm: m.confirmCommand(x.Rid)})
+			s.Server.Missing = append(s.Server.Missing, MissingState{
+				Rid: hex16(uint64(x.Rid)), Address: dotted(x.Addr), Confirm: t.m.confirmCommand(x.Rid),
+			})
 		}
 	}
-	s.Late = m.lateLocks()
+	s.Late = t.lateLocks()
 	s.Fencing = []FenceState{}
-	for _, r := range m.runner.fences.List() {
+	for _, r := range t.m.runner.fences.List() {
 		s.Fencing = append(s.Fencing, FenceState{
-			Rid: hex16(uint64(r.Rid)), Address: dotted(r.Addr), Reason: r.Reason, Elapsed: int(time.Since(r.Created).Seconds()),
-			Fenced: r.Fenced, Error: r.Error, Answers: r.Answers, File: m.requestFile(r.Rid), Confirm: m.confirmCommand(r.Rid),
+			Rid: hex16(uint64(r.Rid)), Address: dotted(r.Addr), Reason: r.Reason,
+			Elapsed: int(time.Since(r.Created).Seconds()), Fenced: r.Fenced, Error: r.Error, Answers: r.Answers,
+			File: t.m.requestFile(r.Rid), Confirm: t.m.confirmCommand(r.Rid),
 		})
 	}
 	return s
 }
 
-func (m *Mount) lateLocks() (list []LateState) {
-	srv := m.runner.running()
+func (t *statusTree) lateLocks() (list []LateState) {
+	srv := t.m.runner.running()
 	if srv == nil {
 		return nil
 	}
@@ -322,8 +325,8 @@ func (m *Mount) lateLocks() (list []LateState) {
 }
 
 // clusterNode is the file with the mount's [ClusterStatus].
-func (m *Mount) clusterNode() *Node {
-	return JSONNode("quorum_status.json", func() any { return m.clusterStatus() })
+func (t *statusTree) clusterNode() *Node {
+	return JSONNode("quorum_status.json", func() any { return t.clusterStatus() })
 }
 
 // DeviceStatus returns the state of a volume's cluster on a host without a mount of it: from the

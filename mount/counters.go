@@ -76,51 +76,51 @@ func snake(s string) string {
 	return b.String()
 }
 
-// Counters returns all counters of the mount by name: the documented ones and any others that the
-// packages count. See doc/interfaces.md#counters.
-func (m *Mount) Counters() map[string]uint64 {
-	c := make(counters)
+// allCounters is [Mount.Counters].
+func (t *statusTree) allCounters() counters {
+	c := t.liveCounters()
 	for prefix, names := range unusedCounters {
 		for _, n := range strings.Fields(names) {
 			c[prefix+"_"+n] = 0
 		}
 	}
-	m.collect(c)
 	return c
 }
 
 // counterNodes makes one file of each counter.
-func (m *Mount) counterNodes() []*Node {
-	all := m.Counters()
+func (t *statusTree) counterNodes() []*Node {
+	all := t.allCounters()
 	nodes := make([]*Node, 0, len(all))
 	for name := range all {
-		nodes = append(nodes, file(name, func() string { return strconv.FormatUint(m.Counters()[name], 10) + "\n" }))
+		nodes = append(nodes, file(name, func() string { return strconv.FormatUint(t.allCounters()[name], 10) + "\n" }))
 	}
 	slices.SortFunc(nodes, func(a, b *Node) int { return strings.Compare(a.Name, b.Name) })
 	return nodes
 }
 
-// collect adds the counters of all parts of the mount.
-func (m *Mount) collect(c counters) {
-	cache := m.cache.Metrics()
+// liveCounters collects the counters of all parts of the mount.
+func (t *statusTree) liveCounters() counters {
+	c := make(counters)
+	cache := t.m.cache.Metrics()
 	c.add("block_cache_", cache)
 	c["block_cache_remove_stale"] += cache.Stale
-	c["data_pipelined"] += m.dev.data.pipelined.Load()
-	c.add("quorum_", metricsOf(m.agent.Load(), (*quorum.Agent).Metrics))
-	locks := metricsOf(m.locks.Load(), (*lock.Client).Metrics)
+	c["data_pipelined"] += t.m.dev.data.pipelined.Load()
+	c.add("quorum_", metricsOf(t.m.agent.Load(), (*quorum.Agent).Metrics))
+	locks := metricsOf(t.m.locks.Load(), (*lock.Client).Metrics)
 	c.add("lock_", locks)
 	c["lock_lock_error"] += locks.Error
-	engine := m.engine.Load()
+	engine := t.m.engine.Load()
 	commits := metricsOf(engine, (*txn.Engine).Metrics)
 	c.add("txn_", commits)
 	c["trans_commit_written"] += uint64(commits.Commits)
 	c.add("", metricsOf(engine, (*txn.Engine).Causes))
 	c.add("btree_", metricsOf(engine, (*txn.Engine).Merges))
 	c.add("srch_", metricsOf(engine, (*txn.Engine).Srch))
-	c.add("net_", metricsOf(m.client.Load(), (*rpc.Client).Metrics))
-	c.add("", metricsOf(m.vol.Load(), (*volume.Volume).Metrics))
-	c.add("", m.runner.counts.Snapshot())
-	c.add("server_", metricsOf(m.runner.running(), (*server.Server).Metrics))
+	c.add("net_", metricsOf(t.m.client.Load(), (*rpc.Client).Metrics))
+	c.add("", metricsOf(t.m.vol.Load(), (*volume.Volume).Metrics))
+	c.add("", t.m.runner.counts.Snapshot())
+	c.add("server_", metricsOf(t.m.runner.running(), (*server.Server).Metrics))
+	return c
 }
 
 // metricsOf returns the counters of a part of the mount. They are 0 while the part does not exist,

@@ -11,6 +11,9 @@
 // A mount that ends without Close stays in the volume until a server has proof that it cannot
 // write any more. On its own host that proof is built in: see [registry.Registry].
 //
+// The mount options stand in [optionTable]. A [statusTree] makes all that the mount reports of
+// itself.
+//
 // Lock order: Mount.mu, then serverRunner.mu; neither is held during I/O or
 // while another package is called, except for atomic reads.
 //

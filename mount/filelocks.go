@@ -4,7 +4,6 @@ package mount
 
 import (
 	"errors"
-	"io"
 	"syscall"
 
 	"scoutfs/format"
@@ -65,13 +64,6 @@ func (m *Mount) closeFileLocks() {
 	if m.fileLocks != nil {
 		m.fileLocks.Close()
 	}
-}
-
-func (m *Mount) dumpFileLocks(w io.Writer) error {
-	if m.fileLocks == nil {
-		return nil
-	}
-	return m.fileLocks.Dump(w)
 }
 
 func (m *Mount) lockScope() uint8 {

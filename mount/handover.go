@@ -71,7 +71,7 @@ func (m *Mount) CanHandOver() error {
 	if !m.isLeader() {
 		return nil
 	}
-	s, voters := m.clusterStatus(), 0
+	s, voters := m.status.clusterStatus(), 0
 	for _, slot := range s.Slots {
 		if slot.State == SlotLeader || slot.State == SlotFollower {
 			voters++

@@ -19,7 +19,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/filelock"
-	"scoutfs/internal/sample"
+	"scoutfs/internal/latency"
 	"scoutfs/internal/timescale"
 	"scoutfs/lock"
 	"scoutfs/mount/internal/registry"
@@ -73,21 +73,17 @@ type Mount struct {
 	o          Options
 	log        *slog.Logger
 	live       liveOptions
-	triggers   triggers
 	dev        *devices
 	super      format.Super
 	rid        format.Rid
 	dataMajMin string
 	registry   *registry.Registry
 	entry      registry.Entry // as it was first registered
-	root       *Node
+	status     *statusTree
 	runner     *serverRunner
 	revoker    revoker
 	cache      *block.Cache
 	lease      lease
-	slots      sample.Value[slotBlocks]
-	statfs     sample.Value[*format.NetStatfs]
-	peerList   peerList
 	fileLocks  *filelock.Client              // nil if the kernel keeps them
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
@@ -172,12 +168,12 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	if f := timescale.Factor(); f != 1 {
 		m.log.Warn("the timeouts of the cluster are shortened, which is safe only in tests: unset "+timescale.Env+" and mount again", "factor", f)
 	}
+	m.status = newStatusTree(m)
 	m.cache = block.NewCache(m.dev.meta, block.CacheOptions{
-		Fsid: m.super.Hdr.Fsid, Budget: o.CacheBudget, Forget: m.triggers.blockRemoveStale.fire, Log: m.log})
+		Fsid: m.super.Hdr.Fsid, Budget: o.CacheBudget, Forget: m.status.triggers.blockRemoveStale.fire, Log: m.log})
 	m.revoker = revoker{engine: &m.engine, vol: &m.vol, await: m.awaitContinued}
 	m.fileLocks = m.newFileLocks()
 	m.runner = newServerRunner(m)
-	m.root = m.statusRoot()
 	m.lease.init(m.o.Host.SinceBoot)
 	m.dev.meta.beforeWrite, m.dev.data.beforeWrite = m.mayWrite, m.mayWrite
 	m.dev.data.hasLease = m.hasLease
@@ -243,7 +239,7 @@ func majMin(path string) (string, error) {
 // bringUp starts the parts that communicate with other nodes, and waits for a server.
 func (m *Mount) bringUp(ctx context.Context) error {
 	if m.o.OnStatus != nil {
-		m.o.OnStatus(m.ID(), m.root)
+		m.o.OnStatus(m.ID(), m.status.root)
 	}
 	m.loops.Go(func() { m.stallLoop(m.ctx) })
 	if m.o.QuorumSlot != NoSlot {
@@ -288,8 +284,8 @@ func (m *Mount) openVolume(ctx context.Context) error {
 	m.loops.Go(m.leaseLoop)
 	engine, err := txn.Open(ctx, txn.Options{
 		Cache: m.cache, Data: m.dev.writeback, Service: service{m.client.Load(), m}, Rid: m.rid, ItemBudget: m.o.ItemBudget,
-		MergeOne: m.triggers.forcePartial.fire, CompactDelay: m.live.compactDelay, Log: m.log,
-		PadLogs: m.triggers.compactLogsPad.fire, StopMerge: m.triggers.srchMergeStop.fire,
+		MergeOne: m.status.triggers.forcePartial.fire, CompactDelay: m.live.compactDelay, Log: m.log,
+		PadLogs: m.status.triggers.compactLogsPad.fire, StopMerge: m.status.triggers.srchMergeStop.fire,
 	})
 	if err != nil {
 		return fmt.Errorf("mount: open the first transaction: %w", err)
@@ -334,6 +330,11 @@ func (m *Mount) startQuorum(ctx context.Context) error {
 	return nil
 }
 
+func (m *Mount) isLeader() bool {
+	a := m.agent.Load()
+	return a != nil && a.IsLeader()
+}
+
 // provenDead reports whether a mount of this host is proven unable to write.
 func (m *Mount) provenDead(rid format.Rid) bool {
 	return rid != m.rid && m.registry.ProvenDead(rid, m.dev.metaFile, m.dev.dataFile)
@@ -353,7 +354,21 @@ func (m *Mount) Volume() *volume.Volume { return m.vol.Load() }
 
 // Status is the root of the status tree, with the directories sysfs and
 // debugfs.
-func (m *Mount) Status() *Node { return m.root }
+func (m *Mount) Status() *Node { return m.status.root }
+
+// Vitals returns within some seconds, also if devices, the server or other mounts hang.
+func (m *Mount) Vitals() *Vitals { return m.status.vitals() }
+
+// Counters returns all counters of the mount by name. See doc/interfaces.md#counters.
+func (m *Mount) Counters() map[string]uint64 { return m.status.allCounters() }
+
+// LiveCounters are [Mount.Counters] without those that only exist for programs of the original.
+func (m *Mount) LiveCounters() map[string]uint64 { return m.status.liveCounters() }
+
+// Latencies returns the durations of the mount's commits, and of its waits for cluster locks.
+func (m *Mount) Latencies() (commits, lockWaits latency.Counts) {
+	return metricsOf(m.engine.Load(), (*txn.Engine).CommitTimes), metricsOf(m.locks.Load(), (*lock.Client).WaitTimes)
+}
 
 // Done is closed when the mount is down, after Close or Abort.
 func (m *Mount) Done() <-chan struct{} { return m.done }

@@ -76,29 +76,34 @@ type peerAnswer struct {
 
 // peers returns the mounts of the volume, nil if the list cannot be read. It waits for the device
 // and for the mounts up to sampleWait each.
-func (m *Mount) peers() []Peer {
-	listed, _ := m.peerList.listed.Get(0, sampleWait, m.listMounts)
+func (t *statusTree) peers() []Peer {
+	listed, _ := t.peerList.listed.Get(0, sampleWait, t.listMounts)
 	if listed == nil {
 		return nil
 	}
-	peers, answers := make([]Peer, len(listed)), m.peerList.track(listed)
+	peers, answers := make([]Peer, len(listed)), t.peerList.track(listed)
 	var wg sync.WaitGroup
 	for i, l := range listed {
 		p := &peers[i]
-		*p = Peer{Rid: hex16(uint64(l.rid)), Address: dotted(l.Addr.AddrPort().Addr()), Role: RoleClient, Self: l.rid == m.rid, Version: UnknownVersion}
+		*p = Peer{
+			Rid: hex16(uint64(l.rid)), Address: dotted(l.Addr.AddrPort().Addr()), Role: RoleClient,
+			Self: l.rid == t.m.rid, Version: UnknownVersion,
+		}
 		if l.Flags&format.MountedClientQuorum != 0 {
 			p.Role = RoleMember
 		}
 		if p.Self {
-			own := peerAnswer{resp: format.NetOpenInoMap{Args: format.NetOpenInoMapArgs{Group: format.InfoGroup(m.rid)}}}
-			info := m.info()
+			var own peerAnswer
+			own.resp.Args.Group = format.InfoGroup(t.m.rid)
+			info := t.info()
 			own.sent = info.Clock
 			own.resp.SetInfo(info) // so that its texts are cut like those of the others
 			p.set(own)
 			continue
 		}
 		wg.Go(func() {
-			if a, fresh := answers[l.rid].Get(sampleAge, sampleWait, func() peerAnswer { return m.askPeer(l.rid) }); fresh {
+			ask := func() peerAnswer { return t.askPeer(l.rid) }
+			if a, fresh := answers[l.rid].Get(sampleAge, sampleWait, ask); fresh {
 				p.set(a)
 			}
 		})
@@ -122,15 +127,15 @@ func (p *peerList) track(listed []listedMount) map[format.Rid]*sample.Value[peer
 
 // listMounts reads the committed list of mounts, nil if that fails. A read may meet a stale block
 // while the server commits.
-func (m *Mount) listMounts() []listedMount {
+func (t *statusTree) listMounts() []listedMount {
 	first, last := format.KeyMountedClient(0), format.KeyMountedClient(^format.Rid(0))
 	for range 5 {
-		super, err := m.cache.ReadSuper()
+		super, err := t.m.cache.ReadSuper()
 		if err != nil {
 			return nil
 		}
 		list := []listedMount{}
-		err = btree.Walk(m.cache, &super.MountedClients, &first, &last, func(it *btree.Item) error {
+		err = btree.Walk(t.m.cache, &super.MountedClients, &first, &last, func(it *btree.Item) error {
 			mc, _ := format.Load[format.MountedClient](it.Val)
 			list = append(list, listedMount{format.Rid(it.Key.First), mc})
 			return nil
@@ -142,9 +147,9 @@ func (m *Mount) listMounts() []listedMount {
 	return nil
 }
 
-func (m *Mount) askPeer(rid format.Rid) peerAnswer {
+func (t *statusTree) askPeer(rid format.Rid) peerAnswer {
 	a := peerAnswer{sent: time.Now()}
-	a.resp, a.err = call(m, rpc.CmdOpenInoMap, format.NetOpenInoMapArgs{Group: format.InfoGroup(rid)})
+	a.resp, a.err = call(t.m, rpc.CmdOpenInoMap, format.NetOpenInoMapArgs{Group: format.InfoGroup(rid)})
 	a.lag = time.Since(a.sent)
 	return a
 }
@@ -175,13 +180,14 @@ func (p *Peer) set(a peerAnswer) {
 }
 
 // info is what this mount reports to others.
-func (m *Mount) info() format.MountInfo {
+func (t *statusTree) info() format.MountInfo {
 	host, _ := os.Hostname()
-	meta, data := m.dev.meta.Stalled(), m.dev.data.Stalled()
+	meta, data := t.m.dev.meta.Stalled(), t.m.dev.data.Stalled()
 	return format.MountInfo{
-		Clock: time.Now(), Age: time.Since(began), Slot: m.o.QuorumSlot, FenceAgent: fenceagent.Runs.IsSet(m.o.RunDir),
-		Version: cmp.Or(m.o.Version, UnknownVersion), Host: host, AgentRefused: fenceagent.Refused.IsSet(m.o.RunDir),
-		Stalled: max(meta, data), DataStalled: data > meta, FileLocks: m.lockScope(),
+		Clock: time.Now(), Age: time.Since(began), Slot: t.m.o.QuorumSlot,
+		Version: cmp.Or(t.m.o.Version, UnknownVersion), Host: host,
+		FenceAgent: fenceagent.Runs.IsSet(t.m.o.RunDir), AgentRefused: fenceagent.Refused.IsSet(t.m.o.RunDir),
+		Stalled: max(meta, data), DataStalled: data > meta, FileLocks: t.m.lockScope(),
 	}
 }
 

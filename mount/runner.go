@@ -188,8 +188,8 @@ func (s *serverRunner) start(ctx context.Context, term format.Term) (*server.Ser
 		Meta: m.dev.meta, Data: m.dev.data, Super: &m.super, Rid: m.rid, Term: term,
 		Listen: s.listen, Cache: m.cache, Fences: s.fences, Counters: &s.counts, Resigned: s.hasResigned,
 		Check: lease.check, MergeWait: m.live.mergeWait, LateTimeout: m.live.revokeTimeout,
-		ForceMerge: m.triggers.forceFinalizeOurs.fire, SkipFinalize: m.triggers.reclaimSkipFinalize.fire,
-		ForceRotate: m.triggers.forceLogRotate.fire, FillFreed: m.triggers.fillFreedList.fire,
+		ForceMerge: m.status.triggers.forceFinalizeOurs.fire, SkipFinalize: m.status.triggers.reclaimSkipFinalize.fire,
+		ForceRotate: m.status.triggers.forceLogRotate.fire, FillFreed: m.status.triggers.fillFreedList.fire,
 		KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), OnError: s.recordOpeningDamage, Log: m.log,
 	})
 }

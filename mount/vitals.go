@@ -3,14 +3,11 @@
 package mount
 
 import (
-	"encoding/json"
 	"strings"
 	"sync"
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/latency"
-	"scoutfs/lock"
 	"scoutfs/rpc"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -54,15 +51,15 @@ type DeviceSpace struct {
 	Free uint64 `json:"free_bytes"`
 }
 
-// Vitals returns within some seconds, also if devices, the server or other mounts hang.
-func (m *Mount) Vitals() *Vitals {
+// vitals is [Mount.Vitals].
+func (t *statusTree) vitals() *Vitals {
 	v := &Vitals{}
 	var space *format.NetStatfs
 	var wg sync.WaitGroup
-	wg.Go(func() { v.Cluster = m.clusterStatus() })
-	wg.Go(func() { v.Mounts = m.peers() })
+	wg.Go(func() { v.Cluster = t.clusterStatus() })
+	wg.Go(func() { v.Mounts = t.peers() })
 	wg.Go(func() {
-		if n, fresh := m.statfs.Get(sampleAge, sampleWait, m.askStatfs); fresh {
+		if n, fresh := t.statfs.Get(sampleAge, sampleWait, t.askStatfs); fresh {
 			space = n
 		}
 	})
@@ -75,12 +72,12 @@ func (m *Mount) Vitals() *Vitals {
 		}
 	}
 	v.addSlots()
-	if until := m.lease.until.Load(); until != 0 {
-		v.Lease = new(max(time.Duration(until)-m.lease.now(), 0).Round(time.Millisecond).Seconds())
+	if until := t.m.lease.until.Load(); until != 0 {
+		v.Lease = new(max(time.Duration(until)-t.m.lease.now(), 0).Round(time.Millisecond).Seconds())
 	}
-	v.CommitsFailing = metricsOf(m.engine.Load(), (*txn.Engine).IsFailing)
-	v.LongestWait = metricsOf(m.vol.Load(), longestWaits)
-	c := m.LiveCounters()
+	v.CommitsFailing = metricsOf(t.m.engine.Load(), (*txn.Engine).IsFailing)
+	v.LongestWait = metricsOf(t.m.vol.Load(), longestWaits)
+	c := t.liveCounters()
 	v.DataErrors, v.Corrupt = c["txn_data_flush_fail"], c["block_cache_corrupt"]+c["txn_corrupt_reads"]
 	for name, n := range c {
 		if strings.HasPrefix(name, "corrupt_") {
@@ -114,32 +111,14 @@ func (v *Vitals) addSlots() {
 	}
 }
 
-func (m *Mount) askStatfs() *format.NetStatfs {
-	n, err := call(m, rpc.CmdStatfs, rpc.Empty{})
+func (t *statusTree) askStatfs() *format.NetStatfs {
+	n, err := call(t.m, rpc.CmdStatfs, rpc.Empty{})
 	if err != nil {
 		return nil
 	}
 	return &n
 }
 
-func (m *Mount) vitalsNode() *Node { return JSONNode(VitalsFile, func() any { return m.Vitals() }) }
-
-// JSONNode is a file for all users with the JSON of a value, which is made when the file is read.
-func JSONNode(name string, value func() any) *Node {
-	return &Node{Name: name, Mode: 0o444, Read: func() ([]byte, error) {
-		b, err := json.Marshal(value())
-		return append(b, '\n'), err
-	}}
-}
-
-// LiveCounters are [Mount.Counters] without those that only exist for programs of the original.
-func (m *Mount) LiveCounters() map[string]uint64 {
-	c := make(counters)
-	m.collect(c)
-	return c
-}
-
-// Latencies returns the durations of the mount's commits, and of its waits for cluster locks.
-func (m *Mount) Latencies() (commits, lockWaits latency.Counts) {
-	return metricsOf(m.engine.Load(), (*txn.Engine).CommitTimes), metricsOf(m.locks.Load(), (*lock.Client).WaitTimes)
+func (t *statusTree) vitalsNode() *Node {
+	return JSONNode(VitalsFile, func() any { return t.vitals() })
 }
