@@ -196,7 +196,7 @@ func VerifyQuorumBlock(b []byte, device string, fsid uint64, slot int) (*QuorumB
 }
 
 // InUse reports whether a member that owns this slot has started and not
-// ended: offline writers must leave the volume alone. See doc/format.md#offline-changes.
+// ended: offline writers must leave the volume alone. See doc/format.md#changes-to-unmounted-volumes.
 func (q *QuorumBlock) InUse() bool {
 	return q.Events[QuorumBegin].WriteNr > q.Events[QuorumEnd].WriteNr
 }
