@@ -239,7 +239,7 @@ func replace(t *btree.Tx, root *format.AllocRoot, x, part extent) error {
 }
 
 // RemoveExtent removes n blocks from start on from the tree. They must lie in
-// one free extent, else it returns a CorruptError. It returns ErrAgain if the
+// one free extent. Otherwise it returns a CorruptError. It returns ErrAgain if the
 // transaction may lack room. On error nothing has changed.
 func RemoveExtent(t *btree.Tx, root *format.AllocRoot, start format.Blkno, n uint64) error {
 	part := extent{start, n}

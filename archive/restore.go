@@ -129,7 +129,7 @@ func (a *Archive) openSources(ctx context.Context, addresses []string) (_ *sourc
 	return from, err
 }
 
-// Undelete brings back what was deleted at and below a path, with released data, and tells found of
+// Undelete brings back what was deleted at and below a path, with offline data, and tells found of
 // each. It leaves out inodes whose name is taken, and those whose directory another user has made
 // again. With dryRun it changes nothing.
 func (a *Archive) Undelete(ctx context.Context, path string, dryRun bool, found func(path string)) (r Report, _ error) {

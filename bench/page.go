@@ -83,7 +83,7 @@ func ratePlot(rates []float64) *plot {
 	return p
 }
 
-// costPlots have a line for each kind of job: against the block size if it moves data, else
+// costPlots have a line for each kind of job: against the block size if it moves data, otherwise
 // against the number of files.
 func costPlots(results []*Result) []*plot {
 	cost := axis{Title: "CPU time of an operation", base: 10, label: nanosLabel}

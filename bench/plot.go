@@ -27,7 +27,7 @@ type plotLine struct {
 // axis is linear from zero, or logarithmic.
 type axis struct {
 	Title     string
-	base      float64 // of a logarithmic axis, else 0
+	base      float64 // of a logarithmic axis, otherwise 0
 	label     func(float64) string
 	low, high float64 // of the values
 }

@@ -78,7 +78,7 @@ func TestClaim(t *testing.T) {
 	}
 	free()
 	if !third.TakeOver() {
-		t.Error("not taken after the foreign program has ended")
+		t.Error("not taken after the foreign program has exited")
 	}
 }
 

@@ -46,7 +46,7 @@ func (f *File) TestSlot(slot int) (held bool, err error) { return f.test(lockBas
 
 // TestRid reports whether another opener holds the lock of rid. What f itself
 // holds does not count. The kernel drops the lock of a killed process after the last I/O
-// request of that process has ended, a little later than the process itself. Without the
+// request of that process has finished, a little later than the process itself. Without the
 // lock none of its writes can reach the device any more.
 func (f *File) TestRid(rid format.Rid) (held bool, err error) { return f.test(ridOff(rid)) }
 

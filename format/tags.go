@@ -62,7 +62,7 @@ func tagOf(s string) Tags {
 const maxNumberLen = 23
 
 // ParseNumber decodes a number as names of totl and indx xattrs and values of
-// totl xattrs hold it: 1 to 23 characters, 0x hexadecimal, 0 octal, else
+// totl xattrs hold it: 1 to 23 characters, 0x hexadecimal, 0 octal, otherwise
 // decimal, no sign, at most 64 bits. See doc/interfaces.md#xattr-tags.
 func ParseNumber[T string | []byte](s T) (v uint64, ok bool) {
 	if len(s) == 0 || len(s) > maxNumberLen {

@@ -49,7 +49,7 @@ func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fr
 // goes by the size that it has cached, which another mount may have changed, so appends
 // must not pass through its pages. After an O_DIRECT write that failed it even truncates
 // the file to that size, unless the handle says that nothing is cached; keepSize helps
-// if the write was asynchronous. Writes that wait for archived data must keep no page locked either.
+// if the write was asynchronous. Writes that wait for offline data must keep no page locked either.
 func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
 	flags &^= archived | uncached
 	if f.opts.NoPageCache && f.kernel.MapsBypassing() {
@@ -83,7 +83,7 @@ func bypass(flags uint32) bool {
 	return flags&(syscall.O_APPEND|syscall.O_DIRECT|archived|uncached) != 0
 }
 
-// archived is a flag of our own: the file can be written, and had archived data when it was opened.
+// archived is a flag of our own: the file can be written, and had offline data when it was opened.
 const archived = 1 << 31
 
 // uncached is a flag of our own: the mount has [Options].NoPageCache.

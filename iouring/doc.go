@@ -16,7 +16,7 @@
 // [Pool.AddBuffer]. An operation uses the registration if its buffer lies in registered
 // memory. Registered memory is pinned. Where the kernel can clone a table of buffers
 // (6.13), one ring that does no I/O has the registration and all other rings share it;
-// else each ring registers by itself. Files and memory that cannot be registered are used
+// otherwise each ring registers by itself. Files and memory that cannot be registered are used
 // by descriptor and address.
 //
 // No operation is lost if the kernel refuses a ring at some point: the pool waits for the

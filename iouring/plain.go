@@ -15,7 +15,7 @@ const (
 
 // Plain performs op with pread or pwrite, however many calls that takes, and
 // sets and returns its Err: io.ErrUnexpectedEOF or io.ErrShortWrite at the
-// file's end, else a bare errno. It blocks.
+// file's end, otherwise a bare errno. It blocks.
 func Plain(fd int, op *Op) error {
 	op.Err = plain(fd, op, 0)
 	return op.Err

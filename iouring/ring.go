@@ -157,7 +157,7 @@ func opcode(write, fixed bool) uint8 {
 }
 
 // submit passes the queue to the kernel and waits: for all requests if the whole batch
-// is under way, else until half of the ring is free. It submits a short batch in growing
+// is under way, otherwise until half of the ring is free. It submits a short batch in growing
 // pieces: the device works on the first while the kernel prepares the rest, which makes
 // random reads an eighth faster. A long batch keeps the device busy anyway.
 func (r *ring) submit() (int, syscall.Errno) {

@@ -181,7 +181,7 @@ func (c *Client) Again(lk *Lock, mode format.LockMode) {
 
 // Release ends one use of lk. mode is the mode that was acquired. transSeq is
 // the seq of the open transaction if the caller dirtied anything under W or WO,
-// else 0.
+// otherwise 0.
 func (c *Client) Release(lk *Lock, mode format.LockMode, transSeq uint64) {
 	if transSeq != 0 {
 		raise(&lk.lastDirty, transSeq)

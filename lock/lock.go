@@ -60,7 +60,7 @@ type invalidation struct {
 // waiter is a task that waits in Acquire.
 type waiter struct {
 	mode     format.LockMode
-	page     format.Ino    // of a page user; else 0
+	page     format.Ino    // of a page user; otherwise 0
 	patience time.Duration // how long it waits at the revoke gate
 	done     chan struct{} // closed once err is set, or the task is a user
 	err      error

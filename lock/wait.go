@@ -41,7 +41,7 @@ func (c *Client) do(lk *Lock, a *actions) {
 	}
 }
 
-// slow is Acquire when the fast path fails. page is the inode of a page user, else 0.
+// slow is Acquire when the fast path fails. page is the inode of a page user, otherwise 0.
 func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page format.Ino) (*Lock, error) {
 	if err := c.refuse(mode); err != nil {
 		return nil, err

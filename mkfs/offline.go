@@ -30,7 +30,7 @@ type User struct {
 	Rid   format.Rid
 	Slot  int            // quorum slot; -1: none
 	Addr  netip.AddrPort // of the slot, or where the mount is connected from
-	Known bool           // the volume has space and locks of it; else only its slot's record is there
+	Known bool           // the volume has space and locks of it; otherwise only its slot's record is there
 }
 
 // Error is one line: the mounts, and how to end their use.

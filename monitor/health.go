@@ -47,13 +47,13 @@ type Finding struct {
 type Facts struct {
 	Dir        string
 	Meta, Data string        // its devices; "" if not known
-	StoppedPID int           // of a Silent daemon that a signal has stopped; else 0
+	StoppedPID int           // of a Silent daemon that a signal has stopped; otherwise 0
 	Dead       bool          // the directory has a mount without a daemon
-	Silent     error         // why a daemon that lives has not reported; else nil
+	Silent     error         // why a daemon that lives has not reported; otherwise nil
 	Older      bool          // the daemon is of a release without vitals: only Vitals.Cluster is set
 	Vitals     *mount.Vitals // nil if Dead or Silent
 
-	SyncProblem string // why the call that the option durable names does not commit; else ""
+	SyncProblem string // why the call that the option durable names does not commit; otherwise ""
 
 	ArchiveHealth *ArchiveHealth // nil if the archive was not looked at
 }

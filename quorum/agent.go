@@ -205,7 +205,7 @@ func (a *Agent) Abort() {
 	<-a.done
 }
 
-// Done is closed when the agent ended, for whatever reason.
+// Done is closed when the agent has stopped, for whatever reason.
 func (a *Agent) Done() <-chan struct{} { return a.done }
 
 // Kick makes the agent check the state of its server at once.
@@ -252,7 +252,7 @@ func (a *Agent) wake() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.kicked = true
-	_ = a.conn.SetReadDeadline(time.Unix(1, 0)) // fails only if the agent has ended
+	_ = a.conn.SetReadDeadline(time.Unix(1, 0)) // fails only if the agent has stopped
 }
 
 // electionLoop is the agent's goroutine, started by Start and joined by Close

@@ -67,7 +67,7 @@ type mount struct {
 	ballot
 	slot    int8
 	life    life
-	gone    bool // the agent ended because of an error
+	gone    bool // the agent stopped because of an error
 	acts    [maxActs]act
 	srv     phase
 	srvTerm uint16

@@ -34,7 +34,7 @@
 //	log trees go with one commit, their blocks are freed in the background
 //
 // Search files are compacted by mounts too. Each compaction is an item, busy while a
-// mount works on a piece, else pending, which says what was read, made and freed so far:
+// mount works on a piece, otherwise pending, which says what was read, made and freed so far:
 //
 //	SRCH_GET_COMPACT -> pending, or 4 files that no compaction has -> busy, with blocks
 //	SRCH_COMMIT_COMPACT -> pending, until the new file takes the place of the old ones

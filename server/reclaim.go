@@ -162,7 +162,7 @@ func (s *Server) takeBackLocked(h *store.Hold, open, rids []format.Rid) (done bo
 	return true, nil
 }
 
-// undone returns cause if taking a change back succeeded, else that the trees
+// undone returns cause if taking a change back succeeded, otherwise that the trees
 // are broken.
 func undone(cause, undo error) error {
 	if undo != nil {

@@ -133,7 +133,7 @@ func (v *volume) changeOptions(ctx context.Context, o *format.VolumeOptions, cha
 	if o.SetBits&^(1<<format.VolOptDataAllocZoneBlocks) != 0 {
 		return fmt.Errorf("server: volume options %x: %w", o.SetBits, syscall.EINVAL)
 	}
-	// One after the other, else a change that fails could restore options that
+	// One after the other. Otherwise a change that fails could restore options that
 	// another one has set and failed to commit.
 	v.changing.Lock()
 	defer v.changing.Unlock()

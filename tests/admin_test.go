@@ -47,7 +47,7 @@ func TestMountThroughSymlink(t *testing.T) {
 	}
 	v.umount()
 	if v.pid() != 0 {
-		t.Error("umount returned before the daemon had ended")
+		t.Error("umount returned before the daemon had exited")
 	}
 }
 

@@ -28,7 +28,7 @@ func archivedPair(t *testing.T) (a, b *volume) {
 	return a.mount(), b.mount()
 }
 
-// offlineWait starts a command on v that needs archived data, and returns when the command waits.
+// offlineWait starts a command on v that needs offline data, and returns when the command waits.
 // The command is ended with the test.
 func (v *volume) offlineWait(script string) (ended <-chan error) {
 	v.t.Helper()
@@ -48,7 +48,7 @@ func (v *volume) offlineWait(script string) (ended <-chan error) {
 	})
 	select {
 	case err := <-end:
-		v.t.Fatalf("%s did not wait for archived data: %v", script, err)
+		v.t.Fatalf("%s did not wait for offline data: %v", script, err)
 	case <-time.After(300 * time.Millisecond):
 	}
 	return end
@@ -65,7 +65,7 @@ func TestOnlineParts(t *testing.T) {
 	})
 }
 
-// TestOfflineWaitersDelayNoOthers lets programs wait for archived data, and performs all other
+// TestOfflineWaitersDelayNoOthers lets programs wait for offline data, and performs all other
 // operations on the same files and on files of the same lock group, on both mounts. Only a change
 // of a file waits for another waiting change of the same file on the same mount: the kernel
 // serializes them.
@@ -88,7 +88,7 @@ func TestOfflineWaitersDelayNoOthers(t *testing.T) {
 	a.sh(": > hsm/released") // so that no data is left to wait for
 }
 
-// TestSignalEndsWait interrupts a thread that reads archived data with a signal that it handles.
+// TestSignalEndsWait interrupts a thread that reads offline data with a signal that it handles.
 func TestSignalEndsWait(t *testing.T) {
 	a, _ := archivedPair(t)
 	f, err := os.Open(a.on("hsm/released"))
@@ -119,7 +119,7 @@ func TestSignalEndsWait(t *testing.T) {
 	})
 }
 
-// TestOfflineWaitersAndUmount: an unmount fails while a program waits for archived data, and a forced
+// TestOfflineWaitersAndUmount: an unmount fails while a program waits for offline data, and a forced
 // unmount ends the wait.
 func TestOfflineWaitersAndUmount(t *testing.T) {
 	v := storedVolume(t).mount()

@@ -65,7 +65,7 @@ mount --bind mnt bound; scoutfs umount bound
 mount --bind mnt bound; umount -i mnt
 seq 100000 >bound/file; scoutfs umount bound`)
 	if !strings.Contains(v.log(), "msg=unmounted") {
-		t.Error("umount returned before the daemon had ended")
+		t.Error("umount returned before the daemon had exited")
 	}
 }
 

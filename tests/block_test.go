@@ -202,7 +202,7 @@ func TestBlockRecovery(t *testing.T) {
 }
 
 // Devices stay through upgrades, also through one that fails: under a load with more requests than tags, with a mounted file system, and
-// with a request that waits for archived data. Their files are protected all the time.
+// with a request that waits for offline data. Their files are protected all the time.
 func TestBlockUpgrade(t *testing.T) {
 	v := blockVolume(t)
 	out := v.blockSh(`head -c 1M /dev/urandom > $T/a; truncate -s 16M f e; cp $T/a r; mkdir $T/e

@@ -75,7 +75,7 @@ func serveStage(*gob.Decoder, *gob.Encoder) error {
 	return err
 }
 
-// TestLongStage: a signal that kills a program ends its call, with a part of the data staged. A
+// TestLongStage: a signal that kills a program interrupts its call, with a part of the data staged. A
 // signal that the program handles does not shorten the count, which callers would take for an
 // error.
 func TestLongStage(t *testing.T) {

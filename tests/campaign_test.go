@@ -250,7 +250,7 @@ func TestKillRounds(t *testing.T) {
 }
 
 // TestSignalRounds ends the daemon by signals under load. The mount stays until the programs have
-// ended, without an error for them, and the effects of all completed system calls are there
+// exited, without an error for them, and the effects of all completed system calls are there
 // afterwards.
 func TestSignalRounds(t *testing.T) {
 	seed, rng := seeded(t)
@@ -338,7 +338,7 @@ func TestUmountRounds(t *testing.T) {
 		}
 		stop.Stop()
 		if running(pid) {
-			t.Error("umount returned before the daemon had ended")
+			t.Error("umount returned before the daemon had exited")
 		}
 		l.waitEnded()
 		v.check()

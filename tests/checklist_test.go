@@ -116,7 +116,7 @@ func (c *checklist) archive(path string, blocks int) (copied, version string) {
 	return copied, version
 }
 
-// waiter starts a program that needs archived data, and returns when data-waiting prints the line for it.
+// waiter starts a program that needs offline data, and returns when data-waiting prints the line for it.
 func (c *checklist) waiter(line, name string, args ...string) (*exec.Cmd, <-chan error) {
 	c.Helper()
 	cmd := exec.Command(name, args...)

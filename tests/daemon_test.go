@@ -43,7 +43,7 @@ func TestCommandLine(t *testing.T) {
 	}
 	v.umount()
 	if v.pid() != 0 {
-		t.Error("umount returned before the daemon had ended")
+		t.Error("umount returned before the daemon had exited")
 	}
 }
 
@@ -84,7 +84,7 @@ func TestStatusTree(t *testing.T) {
 }
 
 // A mount without a quorum slot waits for a server. It has a status tree meanwhile, and
-// interrupting the command ends everything.
+// an interrupt of the command stops everything.
 func TestWaitingMount(t *testing.T) {
 	v := newVolume(t)
 	before, _ := filepath.Glob("/run/scoutfs/sysfs/*/rid")

@@ -59,7 +59,7 @@ var localBlows = []blow{
 }
 
 // storageAgent removes the host's paths to the devices, like a storage switch, and waits for
-// pending requests. The mount continues but can write to neither device. If its daemon has ended,
+// pending requests. The mount continues but can write to neither device. If its daemon has exited,
 // the host may have another mount, which must not be affected.
 const storageAgent = `host=DIR/$SCOUTFS_FENCED_REQ_IP
 pid=$(sed -n 's/^pid //p' $host/*/$SCOUTFS_FENCED_REQ_RID)
@@ -211,7 +211,7 @@ func (d *death) createOn(b *blow, rest []*volume, locked string, began time.Time
 	d.t.Logf("%s: the others went on after %v, all of them after %v", b.name, first, time.Since(began).Round(time.Millisecond))
 }
 
-// revive mounts a host again after its daemon has ended.
+// revive mounts a host again after its daemon has exited.
 func (d *death) revive(v *volume, l *load) {
 	l.wait()
 	d.enable(v)

@@ -533,7 +533,7 @@ func (l *lifecycle) compare(rng *rand.Rand, f *archivedFile, want []byte) {
 			return err
 		})
 	}()
-	for !closed(read) && !l.t.Failed() { // otherwise the agent has ended, and the reader may wait for ever
+	for !closed(read) && !l.t.Failed() { // otherwise the agent has exited, and the reader may wait for ever
 		l.stage(rng, f, false)
 		select {
 		case <-read:

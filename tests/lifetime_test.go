@@ -83,7 +83,7 @@ func (v *volume) terminate(answer string) (pid int) {
 }
 
 // After SIGTERM a mount with an open file continues, and its log names the process. When the
-// process ends, the daemon commits everything and ends.
+// process exits, the daemon commits everything and exits.
 func TestTerminateBusy(t *testing.T) {
 	v := newVolume(t).mount()
 	user := exec.Command("sh", "-c", "read line; echo $line > late")

@@ -71,7 +71,7 @@ func testMountForms(t *testing.T, v *volume) {
 		v.refuses("mount -o remount,noatme "+v.mnt, "noatme", "did you mean noatime?")
 		v.prints("", "umount "+v.mnt)
 		if v.pid() != 0 {
-			t.Error("umount(8) returned before the daemon had ended")
+			t.Error("umount(8) returned before the daemon had exited")
 		}
 	}
 	v.prints("", fmt.Sprintf("mount -t scoutfs -o '%s,lazytime,iversion,nosymfollow,strictatime,mand,nofail,X-x,x-x=y,comment=a b' %s %s", own, v.data, v.mnt))
@@ -105,7 +105,7 @@ func TestFstab(t *testing.T) {
 		v.prints("", "echo 16 > $(echo /run/scoutfs/sysfs/*/mount_options/data_prealloc_blocks)")
 		v.prints("", fmt.Sprintf("mount -T %s -o remount,ro %s && umount -a -t fuse.scoutfs", fstab, v.mnt))
 		if v.pid() != 0 {
-			t.Error("umount(8) returned before the daemon had ended")
+			t.Error("umount(8) returned before the daemon had exited")
 		}
 	}
 }

@@ -224,7 +224,7 @@ func TestPipelineKilled(t *testing.T) {
 		t.Error("the lock has ended while the device has requests")
 	}
 	r.release()
-	eventually(t, "the daemon ends", func() bool { return !isLocked() && unix.Kill(pid, 0) != nil })
+	eventually(t, "the daemon exits", func() bool { return !isLocked() && unix.Kill(pid, 0) != nil })
 	l.threads.Wait()
 	l.verify(v.mount())
 }

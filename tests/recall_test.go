@@ -146,7 +146,7 @@ func copied(mem []byte) ([]byte, error) {
 	return got, err
 }
 
-// TestRecallForClosedDescriptor closes a descriptor while a thread reads archived data through
+// TestRecallForClosedDescriptor closes a descriptor while a thread reads offline data through
 // it, and gives its number to another file. The read continues.
 func TestRecallForClosedDescriptor(t *testing.T) {
 	v := newVolume(t).mount()

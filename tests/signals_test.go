@@ -18,7 +18,7 @@ import (
 )
 
 // While a commit takes long, a signal that a program handles does not end its system calls, and a
-// killed program ends at once.
+// killed program exits at once.
 func TestSignalsWhileWaiting(t *testing.T) {
 	v := newVolume(t)
 	v.damaged = true // the files change below it

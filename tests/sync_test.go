@@ -274,7 +274,7 @@ func TestSyncfsHelpers(t *testing.T) {
 	v.prints("fuseblk.scoutfs", fmt.Sprintf("mount -t scoutfs -o metadev_path=%s,quorum_slot_nr=0,durable=syncfs %s %s && "+
 		"touch %[3]s/f && mount -o remount,ro %[3]s && findmnt -n -O ro -o FSTYPE %[3]s && umount %[3]s", v.meta, v.data, v.mnt))
 	if v.pid() != 0 {
-		t.Error("umount returned before the daemon had ended")
+		t.Error("umount returned before the daemon had exited")
 	}
 }
 

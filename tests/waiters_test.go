@@ -73,7 +73,7 @@ func serveReaders(in *gob.Decoder, out *gob.Encoder) error {
 	return out.Encode(ends)
 }
 
-// TestManyWaiters has 10,000 programs wait for archived data: the memory of the mount's daemon
+// TestManyWaiters has 10,000 programs wait for offline data: the memory of the mount's daemon
 // stays small, and each program continues soon after its part is staged.
 func TestManyWaiters(t *testing.T) {
 	v := newVolume(t).mount()

@@ -79,7 +79,7 @@ func (c *itemCache) filesWritten(seq uint64) []format.Ino {
 }
 
 // hasData reports whether a dirty item of a file shows that data was written in
-// transaction seq. The inode shows it by its sequence number. Bringing archived data
+// transaction seq. The inode shows it by its sequence number. Bringing offline data
 // back changes only extents.
 func (it *item) hasData(typ uint8, seq uint64) bool {
 	switch {

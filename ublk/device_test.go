@@ -201,7 +201,7 @@ func TestResume(t *testing.T) {
 	}
 }
 
-// A pause waits for requests that are being served. It keeps new ones, and those that were waiting for archived data.
+// A pause waits for requests that are being served. It keeps new ones, and those that were waiting for offline data.
 func TestPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, s, f := newDevice(t, 0)

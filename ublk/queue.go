@@ -160,7 +160,7 @@ func (q *queue) answer(tag int, err error) {
 	s := &q.slots[tag]
 	q.d.requests.Leave()
 	switch {
-	case errors.Is(err, volume.ErrRestart): // it was waiting for archived data when a pause began
+	case errors.Is(err, volume.ErrRestart): // it was waiting for offline data when a pause began
 		go q.serveAfterPause(tag)
 		return
 	case errors.Is(err, syscall.ENOLINK), errors.Is(err, block.ErrShut): // the mount was aborted, and the driver gives the request to the next daemon

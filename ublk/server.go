@@ -138,7 +138,7 @@ func (s *Server) Attach(r Request) (Record, error) {
 	return record, nil
 }
 
-// attachFile marks the file. The kernel reports the close of a file some time after the program has ended, so it tries for a second.
+// attachFile marks the file. The kernel reports the close of a file some time after the program has exited, so it tries for a second.
 func (s *Server) attachFile(a *attached) (err error) {
 	for range 10 {
 		if a.attachment, err = s.Volume.Attach(&volume.Caller{Cancel: a.stopping}, a.record.Ino, a.record.Token, false); !errors.Is(err, syscall.EBUSY) {

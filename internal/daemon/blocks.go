@@ -94,7 +94,7 @@ func (d *Daemon) answerBlock(c net.Conn) {
 		reply.Error, reply.Errno = strings.ReplaceAll(err.Error(), "\n", "; "), syscall.EIO
 		errors.As(err, &reply.Errno)
 	}
-	_ = json.NewEncoder(c).Encode(reply) // fails if the command has ended
+	_ = json.NewEncoder(c).Encode(reply) // fails if the command has exited
 }
 
 // awaitDevices returns when no block device is attached any more, and none can be.

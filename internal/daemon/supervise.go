@@ -61,7 +61,7 @@ func (p *Program) supervise(a *Args) error {
 	return nil
 }
 
-// awaitDaemon returns when the supervised daemon has ended.
+// awaitDaemon returns when the supervised daemon has exited.
 func awaitDaemon(a *Args, log *slog.Logger) error {
 	r, proc, err := a.runDir().Find(a.Dir)
 	if err != nil {

@@ -38,7 +38,7 @@ type Output struct {
 	wait time.Duration // logWait
 
 	journal bool      // w is a stream to the journal
-	file    *logQueue // writes to w if that is a plain file, which poll cannot watch; else nil
+	file    *logQueue // writes to w if that is a plain file, which poll cannot watch; otherwise nil
 	system  *logQueue // gets a copy of each line; may be nil
 
 	mu   sync.Mutex
@@ -77,7 +77,7 @@ func (o *Output) CopyToSystem(source ...string) {
 }
 
 // Write implements [io.Writer]. It always reports success. Text without a level is the error
-// with which a daemon ends.
+// with which a daemon exits.
 func (o *Output) Write(b []byte) (int, error) {
 	o.log(b, syslog.LOG_ERR)
 	return len(b), nil

@@ -13,7 +13,7 @@ import (
 )
 
 // Linux 6.15 and later can limit how long a daemon may take for a request, and end its whole connection when
-// one takes longer. A request here may rightly wait for hours: for archived data, a lock or a leader. The limits are
+// one takes longer. A request here may rightly wait for hours: for offline data, a lock or a leader. The limits are
 // read when the reply to INIT arrives, and then hold for as long as the connection does, so they are
 // switched off for that moment.
 

@@ -156,7 +156,7 @@ func (r *Record) daemon() mount.Process {
 // LocalPID returns the number of the daemon in the PID namespace of this process.
 func (r *Record) LocalPID() int { return r.daemon().LocalPID() }
 
-// Process returns a handle on the daemon. It fails with ENOENT if the daemon has ended, or is in
+// Process returns a handle on the daemon. It fails with ENOENT if the daemon has exited, or is in
 // a PID namespace that is not visible from here.
 func (r *Record) Process() (*Process, error) {
 	p, err := OpenProcess(r.LocalPID())

@@ -31,7 +31,7 @@ type outcome struct {
 	err error
 }
 
-// Undelete brings back what was deleted at and below a path from the root, with released data, and
+// Undelete brings back what was deleted at and below a path from the root, with offline data, and
 // then tells found of each. The log says what it leaves out. With dryRun it changes nothing.
 func (m *Restorer) Undelete(ctx context.Context, top string, dryRun bool, r *env.Report, found func(string)) error {
 	return m.worker.Exclusively(func(isStill func() error) error {

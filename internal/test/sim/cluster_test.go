@@ -159,7 +159,7 @@ func (h *host) live(rng *rand.Rand) {
 			h.c.errorf("host %s does not mount: %v", h.addr, err)
 			return
 		} else if errors.Is(err, syscall.ETIMEDOUT) {
-			p.kill() // the command ends and leaves its I/O behind
+			p.kill() // the command exits and leaves its I/O behind
 		}
 		select {
 		case <-h.c.leave:

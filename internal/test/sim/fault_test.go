@@ -315,7 +315,7 @@ func (r *faultRun) restart(states []snapshot) {
 	checkRest(r.t, r.what+": after the restart", disks{r.d[0], r.d[1]}, len(got))
 }
 
-// match returns "" if the volume is in one of the states, else how it differs from the first.
+// match returns "" if the volume is in one of the states, otherwise how it differs from the first.
 func match(got snapshot, states []snapshot) (d string) {
 	for k := len(states) - 1; k >= 0; k-- {
 		if d = compare(got, states, k, len(states)-1); d == "" {

@@ -144,7 +144,7 @@ func (d *Disk) Clone() *Disk {
 
 // Crash returns a copy as a power cut would leave it. Each sector that was written since
 // the last flush has, with a chance of keepPct in 100, one of the versions written
-// since, most often the last one; else it has its durable contents. All
+// since, most often the last one; otherwise it has its durable contents. All
 // of the copy is durable. The same rng state gives the same copy.
 func (d *Disk) Crash(rng *rand.Rand, keepPct int) *Disk {
 	d.mu.Lock()
