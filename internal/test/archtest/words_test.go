@@ -22,3 +22,45 @@ func TestCommentsNameActors(t *testing.T) {
 		}
 	}
 }
+
+// bannedWords are the words for which the project uses another one. See doc/glossary.md.
+var bannedWords = []struct {
+	pattern *regexp.Regexp
+	advice  string
+}{
+	{regexp.MustCompile(`(?i)\bmend(s|ed|ing)?\b`), `write "fix"`},
+	{regexp.MustCompile(`(?i)\b(archived|released)\s+(data|blocks?|extents?|bytes|ranges?|pages?|parts?)\b`),
+		`data that is not on the device is "offline"`},
+	{regexp.MustCompile(`[,;]\s+else\b`), `write "otherwise"`},
+	{regexp.MustCompile(`(?i)\b(daemon|process|command|program|supervisor)(e?s)?\s+((has|have|had)\s+)?(ends|ended)\b`),
+		`a process "exits" or "finishes"`},
+}
+
+// uncheckedWords are the trees and pages that TestOneWordForEachThing does not read.
+var uncheckedWords = regexp.MustCompile(
+	`^(cmd/scoutfs|mount|fuseconn|kernelcache|volume|internal/coherence|doc/locking.md)(/|$)`)
+
+// TestOneWordForEachThing checks pages and comments. Messages are left out, since scripts may
+// depend on those that a release has printed.
+func TestOneWordForEachThing(t *testing.T) {
+	check := func(where, text string) {
+		for _, banned := range bannedWords {
+			for _, found := range banned.pattern.FindAllString(text, -1) {
+				t.Errorf("%s has %q: %s", where, found, banned.advice)
+			}
+		}
+	}
+	for name, text := range markdownPages(t) {
+		if !uncheckedWords.MatchString(name) {
+			check(name, text)
+		}
+	}
+	for _, f := range files(t) {
+		if uncheckedWords.MatchString(f.dir) {
+			continue
+		}
+		for _, group := range f.ast.Comments {
+			check(f.fset.Position(group.Pos()).String(), group.Text())
+		}
+	}
+}
