@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -195,8 +194,8 @@ func (a *archiveCall) checkPolicy() error {
 	case err != nil:
 		return err
 	case mistakes > 0 && reviewErr == nil:
-		return fmt.Errorf("the policy has %s: correct what the lines above name: %w",
-			plural(mistakes, "mistake"), syscall.EINVAL)
+		return fmt.Errorf("the policy has %s: correct what the lines above name",
+			plural(mistakes, "mistake"))
 	}
 	return reviewErr
 }

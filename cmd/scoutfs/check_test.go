@@ -77,8 +77,7 @@ func TestCheckCommandFailures(t *testing.T) {
 	const try = "Try `check --help' or `check --usage' for more information.\n"
 	scoutfs("check", meta).check(t, check.ExitUsage, "", "check: accepts 2 arg(s), received 1\n"+try)
 	scoutfs("check", "--frob", meta, data).check(t, check.ExitUsage, "", "check: unrecognized option '--frob'\n"+try)
-	scoutfs("check", meta, meta).check(t, check.ExitFailure, "", "'"+meta+"' and '"+meta+"' are the same device: invalid argument\n"+
-		"scoutfs: check failed: Invalid argument (22)\n")
+	scoutfs("check", meta, meta).check(t, check.ExitFailure, "", "'"+meta+"' and '"+meta+"' are the same device: invalid argument\n")
 }
 
 func TestCheckCommandOnBusyDevice(t *testing.T) {
@@ -92,6 +91,5 @@ func TestCheckCommandOnBusyDevice(t *testing.T) {
 	if err := dev.LockRid(format.Rid(7)); err != nil {
 		t.Fatal(err)
 	}
-	scoutfs("check", meta, data).check(t, check.ExitFailure, "", "'"+data+"' is in use: unmount the volume first: device or resource busy\n"+
-		"scoutfs: check failed: Device or resource busy (16)\n")
+	scoutfs("check", meta, data).check(t, check.ExitFailure, "", "'"+data+"' is in use: unmount the volume first: device or resource busy\n")
 }

@@ -97,7 +97,7 @@ func TestHelpAndUsage(t *testing.T) {
 		scoutfs(name, "-h").check(t, 0, scoutfs(name, "--help").out, "")
 	}
 	scoutfs("stat", "--usage").check(t, 0, "Usage: scoutfs stat [-s FIELD] FILE\n", "")
-	scoutfs("mount", "a", "b").check(t, 1, "", "mount options: metadev_path is required\nscoutfs: mount failed: Invalid argument (22)\n")
+	scoutfs("mount", "a", "b").check(t, 1, "", "mount options: metadev_path is required\n")
 	if r := scoutfs("completion", "bash"); r.code != 0 || !strings.Contains(r.out, "complete") {
 		t.Errorf("completion: %+v", r)
 	}

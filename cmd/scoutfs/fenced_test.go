@@ -62,8 +62,7 @@ func TestFenceUnknown(t *testing.T) {
 
 func TestFencedWithoutConfig(t *testing.T) {
 	t.Setenv(fenced.ConfigEnv, "/nothing")
-	scoutfs("fenced").check(t, 1, "", "configuration of the fence daemon: open /nothing: no such file or directory\n"+
-		"scoutfs: fenced failed: No such file or directory (2)\n")
+	scoutfs("fenced").check(t, 1, "", "configuration of the fence daemon: open /nothing: no such file or directory\n")
 }
 
 // The help of this program names the directory, and agents run this program.

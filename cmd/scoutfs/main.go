@@ -3,8 +3,7 @@
 // Command scoutfs creates, mounts, checks and inspects ScoutFS volumes. Each subcommand has its
 // own file with a newXCommand function; the table in root.go lists them.
 //
-// Exit codes: 0 success; 1 failure, with a line that has the error number, or an unknown command;
-// 64 invalid arguments.
+// Exit codes: 0 success; 1 failure or an unknown command; 64 invalid arguments.
 package main
 
 import (

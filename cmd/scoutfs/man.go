@@ -19,7 +19,7 @@ var pages embed.FS
 
 // exitHelp is the exit status of a command whose help has no paragraph "Exit codes".
 const exitHelp = `  0  success
-  1  failure; the last line on standard error has the error number
+  1  failure; standard error says why
   64  arguments that cannot be understood`
 
 // newManCommand makes the manual pages that `make install` installs.

@@ -49,7 +49,7 @@ func TestMan(t *testing.T) {
 	for line := range strings.Lines(mount.OptionsHelp()) {
 		has("scoutfs.5", ".TP\n\\fB"+strings.Fields(line)[0])
 	}
-	scoutfs("man", dir+"/none").check(t, 1, "", "open "+dir+"/none/scoutfs.8: no such file or directory\nscoutfs: man failed: No such file or directory (2)\n")
+	scoutfs("man", dir+"/none").check(t, 1, "", "open "+dir+"/none/scoutfs.8: no such file or directory\n")
 }
 
 // TestExamples runs each example in a shell whose programs only record their arguments. Those of scoutfs must

@@ -101,14 +101,14 @@ func liveRecordOf(c *cobra.Command, runDir string) (*rundir.Record, error) {
 	if all := rundir.Dir(runDir).Records(); !namesPath(c) && len(all) == 1 {
 		path = all[0].Dir
 	} else if !namesPath(c) && len(all) == 0 {
-		return nil, fmt.Errorf("no volume is mounted on this host: %w", syscall.EINVAL)
+		return nil, errors.New("no volume is mounted on this host")
 	}
 	r, err := rundir.Dir(runDir).RecordOf(path)
 	switch {
 	case err != nil:
 		return nil, err
 	case r == nil:
-		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s: %w", path, rundir.MountsHere(rundir.Dir(runDir).Records()), syscall.EINVAL)
+		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s", path, rundir.MountsHere(rundir.Dir(runDir).Records()))
 	case !r.Lives():
 		return nil, deadDaemon(r)
 	}

@@ -67,12 +67,30 @@ func report(w io.Writer, c *cobra.Command, err error) int {
 		fmt.Fprintf(w, "%s: %v\nTry `%[1]s --help' or `%[1]s --usage' for more information.\n", strings.TrimPrefix(c.CommandPath(), "scoutfs "), usage)
 		return exitUsage
 	}
+	if !isOriginal(c) {
+		fmt.Fprintln(w, strings.ReplaceAll(err.Error(), "\n", "; "))
+		return exitFailure
+	}
 	errno := errnoIn(err)
 	if _, bare := err.(syscall.Errno); !bare {
 		fmt.Fprintln(w, err)
 	}
 	fmt.Fprintf(w, "scoutfs: %s failed: %s (%d)\n", c.Name(), errnoText(errno), int(errno))
 	return exitFailure
+}
+
+// originalCommands are the commands that the original has too. Scripts may read the line with the
+// error number that ends their errors.
+var originalCommands = []string{
+	"change-format-version", "change-quorum-config", "counters", "data-wait-err", "data-waiting", "df",
+	"get-allocated-inos", "get-attr-x", "get-fiemap", "get-referring-entries", "ino-path", "list-hidden-xattrs", "mkfs",
+	"move-blocks", "prepare-empty-data-device", "print", "punch-offline", "quota-add", "quota-del", "quota-list",
+	"quota-restore", "quota-wipe", "read-xattr-index", "read-xattr-totals", "release", "resize-devices",
+	"search-xattrs", "set-attr-x", "setattr", "stage", "stat", "statfs", "walk-inodes",
+}
+
+func isOriginal(c *cobra.Command) bool {
+	return slices.Contains(originalCommands, strings.TrimPrefix(c.CommandPath(), "scoutfs "))
 }
 
 // nearCommands asks whether the user has meant a subcommand of c that resembles name.

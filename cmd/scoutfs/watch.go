@@ -5,6 +5,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os/signal"
@@ -56,7 +57,7 @@ func runWatch(c *cobra.Command, _ []string) error {
 	once, _ := c.Flags().GetBool("once")
 	interval, _ := c.Flags().GetDuration("interval")
 	if interval <= 0 {
-		return fmt.Errorf("--interval %v is not positive: %w", interval, syscall.EINVAL)
+		return fmt.Errorf("--interval %v is not positive", interval)
 	}
 	ctx := c.Context()
 	if ctx == nil {
@@ -68,8 +69,12 @@ func runWatch(c *cobra.Command, _ []string) error {
 		feed := changes.NewFeed(t.File, from)
 		show := func(c changes.Change) error { return printChange(out, c) }
 		for {
-			if err := feed.CatchUp(ctx, show, out.Flush); err != nil || once {
-				return t.explain(err)
+			err := feed.CatchUp(ctx, show, out.Flush)
+			if errors.Is(err, syscall.ENOTTY) {
+				return fmt.Errorf("'%s' is not in a mounted ScoutFS file system", t.path)
+			}
+			if err != nil || once {
+				return err
 			}
 			select {
 			case <-ctx.Done():

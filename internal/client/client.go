@@ -67,7 +67,10 @@ func Open(path string) (*Mount, error) {
 	s, err := m.root.StatfsMore()
 	if err != nil {
 		unix.Close(m.root.Fd)
-		return nil, fmt.Errorf("'%s' is not in a mount of a whole ScoutFS volume: %w", path, err)
+		if err == unix.ENOTTY {
+			return nil, notVolumeError(path)
+		}
+		return nil, fmt.Errorf("%v: %w", notVolumeError(path), err)
 	}
 	if _, err := m.root.GetAttrX(m.attrMask); err == unix.EOPNOTSUPP {
 		m.attrMask &^= format.IocAttrBits | format.IocAttrProjectID
@@ -75,6 +78,15 @@ func Open(path string) (*Mount, error) {
 	m.fsid = s.Fsid
 	return m, nil
 }
+
+// notVolumeError has a path of another file system. It matches ENOTTY, whose text explains nothing.
+type notVolumeError string
+
+func (path notVolumeError) Error() string {
+	return fmt.Sprintf("'%s' is not in a mount of a whole ScoutFS volume", string(path))
+}
+
+func (notVolumeError) Unwrap() error { return unix.ENOTTY }
 
 // Close closes the mount.
 func (m *Mount) Close() {

@@ -45,7 +45,7 @@ func AttachBlock(runDir, path string, r ublk.Request) (ublk.Record, error) {
 		}
 		return askBlocks(runDir, m.ID, blockRequest{Attach: &r})
 	}
-	return ublk.Record{}, fmt.Errorf("it is not in a mounted ScoutFS file system: %w", syscall.ENOTTY)
+	return ublk.Record{}, errors.New("it is not in a mounted ScoutFS file system")
 }
 
 // hasRid reports whether path lies in the mount with an ID. A daemon that stays for its devices after an unmount

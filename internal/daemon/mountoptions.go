@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -70,7 +69,7 @@ func isForUserspace(opt string) bool {
 func remount(a *Args, o mountOptions) error {
 	r, proc, err := rundir.Dir(a.RunDir).Find(a.Dir)
 	if err != nil {
-		return fmt.Errorf("remount: no volume is mounted on %s: %w", a.Dir, syscall.EINVAL)
+		return fmt.Errorf("remount: no volume is mounted on %s", a.Dir)
 	}
 	proc.Close()
 	if err := checkRemount(filepath.Join(r.StatusTree(), "mount_options"), r, o.ours); err != nil {

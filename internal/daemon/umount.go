@@ -33,9 +33,9 @@ func unmount(runDir, dir string, force, lazy bool) error {
 	case rundir.IsVolumeType(typ):
 		return fuseconn.Unmount(dir, force, lazy)
 	case typ == "":
-		return fmt.Errorf("nothing is mounted on %s: %w%s", dir, syscall.EINVAL, rundir.Dir(runDir).LivingMounts(func(r *rundir.Record) bool { return r.Dir == dir }))
+		return fmt.Errorf("nothing is mounted on %s%s", dir, rundir.Dir(runDir).LivingMounts(func(r *rundir.Record) bool { return r.Dir == dir }))
 	default:
-		return fmt.Errorf("%s is a mount of type %s, not a volume; umount is for that: %w", dir, typ, syscall.EINVAL)
+		return fmt.Errorf("%s is a mount of type %s, not a volume; umount is for that", dir, typ)
 	}
 }
 

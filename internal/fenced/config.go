@@ -108,7 +108,7 @@ func memoryFile(text []byte) (*os.File, error) {
 
 func parseConfig(fields []string) (*configuration, error) {
 	if len(fields) < 3 {
-		return nil, fmt.Errorf("it ends the shell: %w", syscall.EINVAL)
+		return nil, errors.New("it ends the shell")
 	}
 	delay, run, rest := fields[0], fields[1], fields[2:]
 	if delay == "" {
@@ -116,10 +116,10 @@ func parseConfig(fields []string) (*configuration, error) {
 	}
 	seconds, err := strconv.ParseFloat(delay, 64)
 	if err != nil || !(seconds >= 0.01 && seconds <= 3600) {
-		return nil, fmt.Errorf("SCOUTFS_FENCED_DELAY is %q, not a number of seconds from 0.01 to 3600: %w", delay, syscall.EINVAL)
+		return nil, fmt.Errorf("SCOUTFS_FENCED_DELAY is %q, not a number of seconds from 0.01 to 3600", delay)
 	}
 	if run == "" {
-		return nil, fmt.Errorf("it does not set SCOUTFS_FENCED_RUN, the program that fences: %w", syscall.EINVAL)
+		return nil, errors.New("it does not set SCOUTFS_FENCED_RUN, the program that fences")
 	}
 	agent, err := exec.LookPath(run)
 	if err != nil {

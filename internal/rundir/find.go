@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -35,7 +34,7 @@ func (d Dir) RecordOf(path string) (*Record, error) {
 	}
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil || st.Mode&unix.S_IFMT == unix.S_IFDIR {
-		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s: %w", path, MountsHere(all), syscall.EINVAL)
+		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s", path, MountsHere(all))
 	}
 	return nil, nil
 }
