@@ -15,15 +15,15 @@ func newAllocatedInosCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "get-allocated-inos -i INO [-s] [-p PATH]",
 		Short: "print allocated inode numbers",
-		Long: `Print the numbers of the inodes that have metadata, from INO on, one on each line.
-Numbers are managed in groups of 1024, and only those in the group of INO are
-printed. The list includes removed files that are still open or not
-deleted yet. Needs CAP_SYS_ADMIN.`,
+		Long: `Print the numbers of the inodes that have metadata, from INO on, one on each line. Numbers
+are managed in groups of 1024, and only those in the group of INO are printed. The list
+includes removed files that are still open or not deleted yet. The command needs
+CAP_SYS_ADMIN.`,
 		Example: "  scoutfs get-allocated-inos -p /mnt/archive -i 1024",
 		Args:    cobra.ExactArgs(0),
 		RunE:    runAllocatedInos,
 	}
-	c.Flags().StringP("ino", "i", "", "first inode number `INO`; must be given")
+	c.Flags().StringP("ino", "i", "", "first inode number `INO`; required")
 	c.Flags().BoolP("single", "s", false, "print only INO, if it is allocated")
 	addPathOption(c)
 	addJSONOption(c, "a JSON object for each inode")

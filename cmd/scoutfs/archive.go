@@ -23,10 +23,11 @@ func newArchiveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "archive COMMAND",
 		Short: "copy files to directories or S3, free their space, and bring them back",
-		Long: `Keep copies of the volume's files in other directories or in S3 buckets, release their data when the volume fills,
-recall it when programs read it, and rebuild a lost volume from the copies. All commands need root.
+		Long: `Keep copies of the volume's files in other directories or in S3 buckets, release their
+data when the volume fills, recall it when applications read it, and rebuild a lost volume
+from the copies. All commands need root.
 
-They exit with 1 if a file or an object failed, after they have done the rest.`,
+If a file or an object fails, a command does the rest of its work and then exits with 1.`,
 		Example: `  scoutfs archive init --to /mnt/nas/archive --to s3://bucket/archive /mnt/archive
   scoutfs archive run /mnt/archive`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -67,7 +68,7 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 		call := &archiveCall{c: c, ctx: ctx, args: args, endProgress: func() {}}
 		log := c.ErrOrStderr()
 		terminal := isTerminal(log)
-		if c.Name() == "run" { // programs depend on the agent, not on its log
+		if c.Name() == "run" { // applications depend on the agent, not on its log
 			log = newDaemonLog(log, "archive", args[0])
 			if !terminal {
 				c.Root().SetErr(log)
@@ -100,7 +101,7 @@ func onArchive(fn func(*archiveCall) error) func(*cobra.Command, []string) error
 	})
 }
 
-// print prints v if JSON is wanted, else a line of text.
+// print prints v if JSON is wanted, otherwise a line of text.
 func (a *archiveCall) print(v any, text string, args ...any) {
 	if a.endProgress(); wantsJSON(a.c) {
 		_ = printJSON(a.c.OutOrStdout(), v) // the output keeps the error
@@ -128,15 +129,17 @@ func failures(r archive.Report, err error) error {
 	return err
 }
 
-const addressHelp = `An ADDRESS is a directory that exists, or s3://BUCKET/PREFIX. Options follow a question mark, joined by &: endpoint=URL,
-region=, profile=, class=, path-style=. Keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws.`
+const addressHelp = `An ADDRESS is a directory that exists, or s3://BUCKET/PREFIX. The options endpoint=URL,
+region=, profile=, class= and path-style= follow a question mark and are joined by &. The
+keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws.`
 
 func newArchiveInit() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "init [--to ADDRESS]... MOUNT",
 		Short: "set up an archive",
-		Long: `Write a policy that copies all files to each ADDRESS, and mark these as destinations of this volume. Without --to, mark the
-destinations that were added to the policy.
+		Long: `Write a policy that copies all files to each ADDRESS, and mark these addresses as
+destinations of this volume. Without --to, mark the destinations that were added to the
+policy.
 
 ` + addressHelp,
 		Example: "  scoutfs archive init --to /mnt/nas/archive --to 's3://bucket/archive?region=eu-west-1' /mnt/archive",
@@ -157,14 +160,16 @@ destinations that were added to the policy.
 func newArchiveRun() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "run [--once] [--now] MOUNT",
-		Short: "be an agent: copy, release, recall and maintain",
-		Long: `Do what the policy says until SIGINT or SIGTERM. Agents on several mounts share the work, and any may die. Each recalls for
-the programs of its own mount, so each mount needs one. The unit scoutfs-archive@.service runs it.`,
+		Short: "run an agent: copy, release, recall and maintain",
+		Long: `Start an agent, which does what the policy says until it receives SIGINT or SIGTERM.
+Agents on several mounts share the work. If an agent dies, the other agents take over its
+work. An agent recalls files only for the applications of its own mount, so each mount
+needs one. The unit scoutfs-archive@.service runs this command.`,
 		Example: "  scoutfs archive run --now /mnt/archive",
 		Args:    cobra.ExactArgs(1),
 	}
-	once := c.Flags().Bool("once", false, "do what is due, then end")
-	now := c.Flags().Bool("now", false, "as --once, and copy files of any age")
+	once := c.Flags().Bool("once", false, "do the work that is due, then exit")
+	now := c.Flags().Bool("now", false, "like --once, but ignore the minimum ages of the policy")
 	c.RunE = onArchive(func(a *archiveCall) error {
 		debug.SetGCPercent(50) // the files of a whole object are in memory
 		if *once || *now {
@@ -179,13 +184,15 @@ func newArchiveStage() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "stage [--dry-run] [--no-wait] PATH...",
 		Short: "recall files and trees",
-		Long: `Say what the recall of the released files at and below each PATH needs, queue it, and wait for it. Each object is read once,
-and waiting programs come first. The request survives this command and restarts; 'cancel' ends it.`,
+		Long: `Recall the offline files at and below each PATH. The command prints what the recall needs,
+queues a request, and waits for it. Each object is read only once, and files for which
+applications wait come first. The request stays in the queue if this command is
+interrupted or an agent restarts. Use 'scoutfs archive cancel' to remove it.`,
 		Example: "  scoutfs archive stage -n /mnt/archive/projects/2019",
 		Args:    cobra.MinimumNArgs(1),
 	}
-	dryRun := c.Flags().BoolP("dry-run", "n", false, "only say what it needs")
-	noWait := c.Flags().Bool("no-wait", false, "leave it to the agents")
+	dryRun := c.Flags().BoolP("dry-run", "n", false, "only print what the recall needs")
+	noWait := c.Flags().Bool("no-wait", false, "queue the request for the agents, and exit")
 	c.RunE = onArchive(func(a *archiveCall) error {
 		p, err := a.PlanStage(a.ctx, a.args)
 		if err == nil && !*dryRun && p.Files > 0 {
@@ -225,7 +232,7 @@ func describePlan(p *archive.Plan) string {
 
 func newArchiveCancel() *cobra.Command {
 	return &cobra.Command{
-		Use: "cancel MOUNT {REQUEST|all}", Short: "end a recall that 'stage' has queued", Args: cobra.ExactArgs(2),
+		Use: "cancel MOUNT {REQUEST|all}", Short: "cancel a recall that 'stage' has queued", Args: cobra.ExactArgs(2),
 		Example: "  scoutfs archive cancel /mnt/archive all",
 		RunE:    onArchive(func(a *archiveCall) error { return a.report("cancelled FILES in OBJECTS")(a.Cancel(a.args[1])) }),
 	}
@@ -235,18 +242,21 @@ func newArchiveRelease() *cobra.Command {
 	return &cobra.Command{
 		Use: "release PATH...", Short: "free the space of files and trees now", Args: cobra.MinimumNArgs(1),
 		Example: "  scoutfs archive release /mnt/archive/projects/2019",
-		Long:    "Release the files at and below each PATH whose required copies are all verified and still there. Files under no_archive or\nno_release are left out.",
-		RunE:    onArchive(func(a *archiveCall) error { return a.report("released FILES, BYTES")(a.Release(a.ctx, a.args)) }),
+		Long: `Take the data of the files at and below each PATH offline. A file is released only if all
+the copies that it requires are verified and still exist. Files that match no_archive or
+no_release are left out.`,
+		RunE: onArchive(func(a *archiveCall) error { return a.report("released FILES, BYTES")(a.Release(a.ctx, a.args)) }),
 	}
 }
 
 func newArchiveVerify() *cobra.Command {
 	c := &cobra.Command{
 		Use: "verify [--rate SIZE] [--older-than TIME] MOUNT [PATH...]", Short: "read copies and compare their checksums", Args: cobra.MinimumNArgs(1),
-		Long:    "Read the copies of all files, or of those at and below each PATH. Agents replace copies that are wrong or gone.",
+		Long: `Read the copies of all files, or of those at and below each PATH. Agents replace copies
+that are damaged or missing.`,
 		Example: "  scoutfs archive verify --rate 200M --older-than 30d /mnt/archive",
 	}
-	rate := c.Flags().String("rate", "0", "read `SIZE` bytes a second, instead of the policy's rate")
+	rate := c.Flags().String("rate", "0", "read `SIZE` bytes per second, instead of the policy's rate")
 	age := c.Flags().String("older-than", "0", "leave out copies that were verified within `TIME`")
 	c.RunE = onArchive(func(a *archiveCall) error {
 		n, err := userinput.Size(*rate)
@@ -263,9 +273,11 @@ func newArchiveDrill() *cobra.Command {
 	c := &cobra.Command{
 		Use: "drill [--sample N] [--dir DIR] MOUNT", Short: "rehearse a restore", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive drill --sample 20 /mnt/archive",
-		Long:    "Restore random files from each destination alone, one at a time, and compare them with their checksums and with the files\nthat are online. 'status' shows the result.",
+		Long: `Test each destination by restoring random files from that destination alone, one file at a
+time. Each restored file is compared with its checksum, and with the file in the volume if
+that is online. 'scoutfs archive status' shows the result.`,
 	}
-	n := c.Flags().Uint32("sample", 100, "`N` files of each destination")
+	n := c.Flags().Uint32("sample", 100, "restore `N` files from each destination")
 	dir := c.Flags().String("dir", "", "restore into `DIR`, instead of the temporary directory")
 	c.RunE = onArchive(func(a *archiveCall) error {
 		return a.report("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", archive.TaskOptions{Sample: int(*n), Dir: *dir}))
@@ -285,9 +297,10 @@ func newArchiveDump() *cobra.Command {
 
 func newArchiveRepack() *cobra.Command {
 	return &cobra.Command{
-		Use: "repack MOUNT", Short: "give space in the destinations back", Args: cobra.ExactArgs(1),
+		Use: "repack MOUNT", Short: "free unused space in the destinations", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive repack /mnt/archive",
-		Long:    "Delete dumps and objects that no file has needed for the policy's keep_deleted, and move the files of objects that are more\nthan half empty into new ones.",
+		Long: `Delete dumps and objects that no file has needed for the policy's keep_deleted, and move
+the files of objects that are more than half empty into new objects.`,
 		RunE: onArchive(func(a *archiveCall) error {
 			return a.report("moved FILES; deleted OBJECTS, BYTES")(a.Task(a.ctx, "repack", archive.TaskOptions{}))
 		}),
@@ -297,9 +310,10 @@ func newArchiveRepack() *cobra.Command {
 func newArchiveRestore() *cobra.Command {
 	c := &cobra.Command{
 		Use: "restore --from ADDRESS... [--read-only] MOUNT", Short: "rebuild a lost volume", Args: cobra.ExactArgs(1),
-		Long: `Make all names and attributes again in the new, empty volume at MOUNT. Files are released, and come back on access or with
-'stage'. Name all destinations that you still have. They then belong to the new volume, and refuse the old one. If the command is
-interrupted, run it again.
+		Long: `Restore all names and attributes into the new, empty volume at MOUNT. The restored files
+are offline. Their data is recalled when an application reads it, or by 'scoutfs archive
+stage'. Name all destinations that you still have. The destinations then belong to the new
+volume, and refuse the old volume. If the command is interrupted, run it again.
 
 ` + addressHelp,
 		Example: "  scoutfs archive restore --from /mnt/nas/archive --from s3://bucket/archive /mnt/new",
@@ -318,12 +332,16 @@ interrupted, run it again.
 func newArchiveUndelete() *cobra.Command {
 	c := &cobra.Command{
 		Use: "undelete [--dry-run] PATH", Short: "bring deleted files and trees back", Args: cobra.ExactArgs(1),
-		Long: `Make what was deleted at and below PATH again, with released data. Nothing is overwritten: move a newer file away first.
-Files go only into the directory that they were in, or into one that this command or the same owner has made again. They lose
-set-user-id and set-group-id bits and capabilities. The log names each such file, and all that is left out.`,
+		Long: `Restore the files and directories that were deleted at and below PATH. The restored files
+are offline. Nothing is overwritten, so move a newer file of the same name away first.
+
+A file is restored only into the directory that it was in, or into a directory that this
+command or the same owner has created again. Restored files lose their set-user-id and
+set-group-id bits and their capabilities. The log names each file that loses them, and
+each file that is left out.`,
 		Example: "  scoutfs archive undelete -n /mnt/archive/home/kim/thesis",
 	}
-	dryRun := c.Flags().BoolP("dry-run", "n", false, "only list it")
+	dryRun := c.Flags().BoolP("dry-run", "n", false, "only list the files")
 	c.RunE = onArchive(func(a *archiveCall) error {
 		return a.report("FILES, BYTES")(a.Undelete(a.ctx, a.args[0], *dryRun, func(path string) {
 			a.print(struct {

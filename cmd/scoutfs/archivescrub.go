@@ -15,13 +15,14 @@ func newArchiveScrub() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "scrub [--rate SIZE] MOUNT [PATH...]",
 		Short: "compare online files with their copies, and heal them",
-		Long: `Read all online files, or those at and below each PATH, and compare them with the checksums of their
-copies. A file that differs or cannot be read is healed in place from a good copy, and keeps its times. The bytes
-that it had are kept in lost+found, and 'scoutfs health' names the file until you remove them.`,
+		Long: `Read all online files, or those at and below each PATH, and compare them with the
+checksums of their copies. A file that differs or cannot be read is healed in place from a
+good copy, and keeps its times. Its previous contents are kept in lost+found, and 'scoutfs
+health' names the file until you remove them.`,
 		Example: "  scoutfs archive scrub --rate 200M /mnt/archive",
 		Args:    cobra.MinimumNArgs(1),
 	}
-	rate := c.Flags().String("rate", "0", "read `SIZE` bytes a second, instead of the policy's rate")
+	rate := c.Flags().String("rate", "0", "read `SIZE` bytes per second, instead of the policy's rate")
 	c.RunE = onArchive(func(a *archiveCall) error {
 		n, err := userinput.Size(*rate)
 		if err != nil {

@@ -128,8 +128,10 @@ func newArchiveLs() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls [PATH...]", Short: "show the state and the copies of files",
 		Example: "  scoutfs archive ls /mnt/archive/projects",
-		Long:    "Print state, size, copies and path of the files at and below each PATH, and their place in the queue of recalls. --json adds\nthe object, offset and checksum of each copy.",
-		RunE:    onArchive(func(a *archiveCall) error { return a.list(nil, describeFile) }),
+		Long: `Print the state, the size, the copies and the path of the files at and below each PATH,
+and their position in the queue of recalls. The option --json adds the object, offset and
+checksum of each copy.`,
+		RunE: onArchive(func(a *archiveCall) error { return a.list(nil, describeFile) }),
 	}
 }
 
@@ -159,10 +161,12 @@ func describeFile(s *archive.FileStatus) string {
 func newArchiveCheck() *cobra.Command {
 	c := &cobra.Command{
 		Use: "check [--policy FILE] [PATH...]", Short: "say what the policy does with files, and why",
-		Long: `Check the policy file, then print the rule and the next steps for the files at and below each PATH. Nothing is copied or released.
+		Long: `Check the policy file, then print the rule and the next steps for the files at and below
+each PATH. Nothing is copied or released.
 
-Mistakes that switch protection off, and warnings, go to standard error. With --json the first object also has them, as 'findings'
-with severity and message. The command exits with 1 if there is a mistake.`,
+Warnings, and mistakes that leave files unprotected, are printed on standard error. With
+--json the first object also has them, as 'findings' with severity and message. The
+command exits with 1 if there is a mistake.`,
 		Example: "  scoutfs archive check --policy new.toml /mnt/archive/projects",
 	}
 	file := c.Flags().String("policy", "", "try `FILE` instead of the volume's policy")

@@ -37,8 +37,8 @@ var attrsX = []attrX{
 			return err
 		},
 	},
-	{"n", "online_blocks", "blocks of 4096 bytes that are here", format.IocAttrOnlineBlocks, func(a *format.IocAttrX) any { return a.OnlineBlocks }, nil},
-	{"f", "offline_blocks", "blocks that were released", format.IocAttrOfflineBlocks, func(a *format.IocAttrX) any { return a.OfflineBlocks }, nil},
+	{"n", "online_blocks", "online blocks of 4096 bytes", format.IocAttrOnlineBlocks, func(a *format.IocAttrX) any { return a.OnlineBlocks }, nil},
+	{"f", "offline_blocks", "offline blocks of 4096 bytes", format.IocAttrOfflineBlocks, func(a *format.IocAttrX) any { return a.OfflineBlocks }, nil},
 	{
 		"c", "ctime", "time of the last change of the inode", format.IocAttrCtime,
 		func(a *format.IocAttrX) any { return fmt.Sprintf("%d.%d", int64(a.CtimeSec), a.CtimeNsec) },
@@ -63,7 +63,7 @@ var attrsX = []attrX{
 		},
 	},
 	{
-		"t", "retention", "1 if the file cannot be changed, else 0", format.IocAttrBits, func(a *format.IocAttrX) any { return a.Bits & format.IocAttrRetention },
+		"t", "retention", "1 if the file cannot be changed, otherwise 0", format.IocAttrBits, func(a *format.IocAttrX) any { return a.Bits & format.IocAttrRetention },
 		func(a *format.IocAttrX, text string) error {
 			on, err := cmdline.Number("--retention", text)
 			if on != 0 {
@@ -107,8 +107,9 @@ func newGetAttrXCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "get-attr-x [-mdvnfcrstp] FILE",
 		Short: "get extra inode attributes",
-		Long: `Print attributes of FILE that stat(1) does not have: those that options name, else all. A single
-one is printed without its name. Retention and project need format version 2.`,
+		Long: `Print the attributes of FILE that stat(1) does not show. The options select attributes.
+Without an option, all attributes are printed. A single attribute is printed without its
+name. Retention and the project need format version 2.`,
 		Example: "  scoutfs get-attr-x --offline_blocks /mnt/archive/file",
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(c *cobra.Command, args []string) error { return runGetAttrX(c, args[0]) },
@@ -179,8 +180,9 @@ func newSetAttrXCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set-attr-x [-vcrstp VALUE] FILE",
 		Short: "set extra inode attributes",
-		Long: `Set attributes of FILE that other commands cannot set. The size and the data version can be set while a
-file has had no data. Attributes that the file system chooses itself are accepted and stay as they are.`,
+		Long: `Set attributes of FILE that other commands cannot set. The size and the data version can
+be set only if the file has never had data. The options for attributes that the file
+system maintains itself are accepted and ignored.`,
 		Example: `  scoutfs set-attr-x --retention 1 FILE  # no changes until it is 0 again
   scoutfs set-attr-x --project_id 7 DIR  # new files in DIR inherit it`,
 		Args: cobra.ExactArgs(1),
@@ -248,8 +250,9 @@ func newSetattrCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "setattr [-t SECS.NSECS] [-r SECS.NSECS] [-V VERSION [-s SIZE [-o]]] FILE",
 		Short: "set attributes on file with no data",
-		Long: `Give FILE, which has had no data, the attributes of an archived one: both times, and a data version with a size,
-whose contents are a hole or, with --offline, released data that can be staged. A time that is not given becomes 0.`,
+		Long: `Give FILE the attributes of an archived file: ctime, crtime, the data version and the
+size. FILE must never have had data. Its contents become a hole or, with --offline,
+offline data that can be staged. A time that is not given becomes 0.`,
 		Example: `  touch FILE && scoutfs setattr -V 3 -s 10M --offline FILE`,
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(c *cobra.Command, args []string) error { return runSetattr(c, args[0]) },
@@ -259,7 +262,7 @@ whose contents are a hole or, with --offline, released data that can be staged. 
 	f.StringP("crtime", "r", "", "`SECS.NSECS` of the creation")
 	f.StringP("data-version", "V", "", "`VERSION` of the data, not 0")
 	f.StringP("size", "s", "", "`SIZE` in bytes, or with a unit as in 16G")
-	f.BoolP("offline", "o", false, "the data is in an archive")
+	f.BoolP("offline", "o", false, "mark the data as offline")
 	return withAttrsJSON(c)
 }
 

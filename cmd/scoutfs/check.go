@@ -50,32 +50,32 @@ func newCheckCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check [--json] [-q] [-v] [--no-progress] [--repair [--yes [--dead] [--data-super]]] META DATA",
 		Short: "check and repair an unmounted volume",
-		Long: `Read all metadata of the volume on META and DATA and print violations of the format,
-one line for each finding. Nothing is written. The volume must not be mounted on any
-host: changes by other mounts during the check look like damage, and a line says if
-that is possible. A bar shows the progress, the rate, and the time left.
+		Long: `Read all metadata of the volume on META and DATA and print violations of the format, one
+line for each finding. Nothing is written. The volume must not be mounted on any host:
+changes by other mounts during the check look like damage, and the command warns if that
+may have happened. A bar shows the progress, the rate, and the time left.
 
-With --repair it also prints the repairs that it would make, and what to do about the
-other findings. It writes only with --yes. It repairs only damage with a single possible
-fix: it frees space that nothing owns, rebuilds damaged records of free space and search
-files, corrects wrong lengths and counts, and deletes inodes without a name, which the
-original leaves now and then. It refuses to repair while a mount uses the volume, or if
-a mount died and no server has reclaimed it: mount and unmount the volume first. If the
-volume cannot be mounted any more, --dead says that those mounts are dead. Be sure that
-they cannot write to the devices. If the repair is interrupted, even by a power failure,
-the volume is no worse than before: run it again.
+With --repair the command also prints the repairs that it would make, and what to do about
+the other findings. It writes only with --yes. It repairs only damage with a single
+possible fix: it frees space that nothing owns, rebuilds damaged records of free space and
+search files, corrects wrong lengths and counts, and deletes inodes without a name, which
+the original sometimes leaves behind. It refuses to repair while a mount uses the volume,
+or if a mount died and no server has reclaimed it: mount and unmount the volume first. If
+the volume cannot be mounted any more, use --dead to state that those mounts are dead. Be
+sure that they cannot write to the devices. If the repair is interrupted, even by a power
+failure, the volume is no worse than before: run it again.
 
-A volume cannot be mounted if DATA has lost its super block. --data-super writes the
-block again, but nothing proves that DATA is the right device: on a wrong one files have
+A volume cannot be mounted if DATA has lost its super block. --data-super writes the block
+again, but nothing proves that DATA is the right device: on a wrong device, files have
 wrong contents.
 
-A line names the severity, the number of the rule in the format's description, the
-structure, its block and the item's key. Known oddities, which volumes of the
-original implementation have, are listed only with -v. The last line sums up.
+Each finding names its severity, the number of the rule in the format's description, the
+structure, its block and the item's key. Known oddities, which volumes of the original
+have, are listed only with -v. The last line is a summary.
 
 With --json the report is an object on one line: "findings" with rule, severity,
-structure, block, key, message and repairable, their "counts" by severity, the "plan"
-of --repair with counters, leaked_inodes and extents of meta and data to make free, and
+structure, block, key, message and repairable, their "counts" by severity, the "plan" of
+--repair with counters, leaked_inodes and extents of meta and data to make free, and
 numbers such as inodes, meta_used and data_used.
 
 Exit codes:
@@ -85,7 +85,7 @@ Exit codes:
    8  the check or the repair could not be made, because a device cannot be read
       or written, or is in use
   16  wrong arguments
-After a repair they describe the repaired volume.`,
+After a repair, the exit code describes the repaired volume.`,
 		SuggestFor: []string{"fsck", "repair"},
 		Example:    "  scoutfs check /dev/vg/meta /dev/vg/data\n  scoutfs check --repair --yes /dev/vg/meta /dev/vg/data",
 		Args:       cobra.ArbitraryArgs,
@@ -102,9 +102,9 @@ After a repair they describe the repaired volume.`,
 	c.Flags().BoolVar(&a.noProgress, "no-progress", false, "show no progress, not even on a terminal")
 	c.Flags().BoolVar(&a.repair, "repair", false, "print what can be repaired, and what to do about the rest")
 	c.Flags().BoolVar(&a.yes, "yes", false, "with --repair: write the repairs")
-	c.Flags().BoolVar(&a.dead, "dead", false, "with --repair --yes: mounts that have not ended are dead, their hosts are off or rebooted")
+	c.Flags().BoolVar(&a.dead, "dead", false, "with --repair --yes: the mounts that did not unmount are dead, and their hosts are off or rebooted")
 	c.Flags().BoolVar(&a.dataSuper, "data-super", false, "with --repair --yes: first write the lost super block of DATA again")
-	addJSONOption(c, "the report as a JSON object; after repairs further ones")
+	addJSONOption(c, "the report as a JSON object; another one follows each repair")
 	return c
 }
 

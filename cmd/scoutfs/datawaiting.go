@@ -23,17 +23,18 @@ func newDataWaitingCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "data-waiting -I INODE -B BLOCK [-p PATH]",
 		Short: "print operations waiting for data blocks",
-		Long: `Print where programs wait for released data: a line for each inode and block of 4096 bytes, in order, with the
-operations of the programs. The list begins after INODE and BLOCK; 0 and 0 list all. A mount lists only its own
-programs, so an archive asks each mount.`,
+		Long: `Print the offline blocks for which applications wait. Each line has an inode, a block of
+4096 bytes, and the operations that wait for it. The list is sorted and begins after INODE
+and BLOCK. Give 0 for both to list all blocks. A mount lists only its own applications, so
+archive software has to ask each mount.`,
 		Example: "  scoutfs data-waiting -p /mnt/archive -I 0 -B 0",
 		Args:    cobra.NoArgs,
 		RunE:    runDataWaiting,
 	}
-	c.Flags().StringP("inode", "I", "", "begin behind this `INODE` number")
-	c.Flags().StringP("block", "B", "", "and this `BLOCK` of it")
+	c.Flags().StringP("inode", "I", "", "begin after this `INODE` number")
+	c.Flags().StringP("block", "B", "", "begin after this `BLOCK` of that inode")
 	addPathOption(c)
-	addJSONOption(c, "a JSON object for each place")
+	addJSONOption(c, "a JSON object for each block")
 	return c
 }
 
@@ -74,8 +75,9 @@ func newDataWaitErrCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "data-wait-err -I INODE -V VERSION -F SIZE -C SIZE -O OP -E ERRNO [-p PATH]",
 		Short: "return error from matching waiters",
-		Long: `End the waiting of programs for released data with an error, for instance since it cannot be staged: those of this
-mount that wait for COUNT bytes of INODE from OFFSET on with the operation OP.`,
+		Long: `Return an error to applications that wait for offline data, for example because the data
+cannot be staged. The error goes to the applications of this mount whose operation OP
+waits for a range of INODE. The options --offset and --count give the range.`,
 		Example: `  scoutfs data-wait-err -p /mnt/archive -I 1281 -V 1 -F 0 -C 1G -O read -E -5  # EIO`,
 		Args:    cobra.NoArgs,
 		RunE:    runDataWaitErr,
@@ -83,12 +85,12 @@ mount that wait for COUNT bytes of INODE from OFFSET on with the operation OP.`,
 	f := c.Flags()
 	f.StringP("inode", "I", "", "`INODE` number of the file")
 	f.StringP("version", "V", "", "data `VERSION` of the file")
-	f.StringP("offset", "F", "", "where the data begins: `SIZE` in bytes, or with a unit as in 16G")
-	f.StringP("count", "C", "", "how much: `SIZE`")
+	f.StringP("offset", "F", "", "start of the range: `SIZE` in bytes, or with a unit as in 16G")
+	f.StringP("count", "C", "", "length of the range: `SIZE`")
 	f.StringP("op", "O", "", "`OP` that waits: "+strings.Join(waitOps, ", "))
-	f.StringP("err", "E", "", "`ERRNO` that programs get, negative")
+	f.StringP("err", "E", "", "`ERRNO` that the applications get, negative")
 	addPathOption(c)
-	addJSONOption(c, "a JSON object with how many there were")
+	addJSONOption(c, "a JSON object with the number of waiters")
 	return c
 }
 

@@ -20,13 +20,13 @@ func newFencedCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "fenced",
 		Short: "run the fence agent for mounts that the server has to fence",
-		Long: `Watch the fence requests of all mounts on this host, and run a program for each:
-the fence agent. The agent must make sure that one mount can write to neither device any
-more. Run this on every host that has a mount with a quorum slot. Mounts of the leader's
-own host need no agent while that host runs.
+		Long: `Watch the fence requests of all mounts on this host, and run a program for each: the fence
+agent. The agent must make sure that one mount can write to neither device any more. Run
+this daemon on every host that has a mount with a quorum slot. Mounts of the leader's own
+host need no agent while that host runs.
 
-The configuration is a piece of shell script, /etc/scoutfs/scoutfs-fenced.conf or
-the file that SCOUTFS_FENCED_CONFIG_FILE names. It sets:
+The configuration is a piece of shell script, /etc/scoutfs/scoutfs-fenced.conf or the file
+that SCOUTFS_FENCED_CONFIG_FILE names. It sets:
 
   SCOUTFS_FENCED_RUN       the agent, required
   SCOUTFS_FENCED_RUN_ARGS  its arguments
@@ -34,17 +34,17 @@ the file that SCOUTFS_FENCED_CONFIG_FILE names. It sets:
                            implementation also call when they have one
   SCOUTFS_FENCED_TRUST     1: trust the agent although it looks in /sys/fs/scoutfs
 
-and exports other variables that the agent needs. SIGHUP reads it again. The agent gets in its
-environment:
+The configuration may export other variables that the agent needs. On SIGHUP the daemon
+reads it again. The agent gets these variables in its environment:
 
   SCOUTFS_FENCED_REQ_RID   id of the mount, 16 hexadecimal digits
   SCOUTFS_FENCED_REQ_IP    address of its host
 
-It must exit with 0 only if that mount cannot write any more: it was unmounted or killed,
-or its host is off or cut off from the devices, now or already before. Any other exit code
-means that it failed; then another leader tries. The agent should take much less than 30
-seconds. It may run for several mounts at the same time, for several leaders, and again for
-the same mount.
+The agent must exit with 0 only if that mount cannot write any more: the mount was
+unmounted or killed, or its host is off or cut off from the devices. It does not matter
+whether the agent caused that. Any other exit code means that the agent failed, and another
+leader tries. The agent should take much less than 30 seconds. It may run for several
+mounts at the same time, for several leaders, and again for the same mount.
 
 An agent of the kernel module looks for the mount in /sys/fs/scoutfs, finds none, and reports
 success. The daemon refuses such an agent, and says so in its log and in scoutfs health.`,

@@ -34,9 +34,10 @@ func newFiemapCommand() *cobra.Command {
 		Use:   "get-fiemap [-L | -P] [-b] FILE",
 		Short: "print the extents of a file",
 		Long: `Print a line for each extent of FILE: its number, its offsets in the file and on the data
-device, its length, and three flags or dots: O for released data, which is on no device, U
-for space that was never written, L for the last extent. All amounts are
-blocks of 4096 bytes. filefrag(8) cannot ask mounts that use FUSE.`,
+device, its length, and three flags or dots: O for offline data, which is on no device, U
+for space that was never written, L for the last extent. All amounts are blocks of 4096
+bytes. Use this command instead of filefrag(8), which does not work on mounts that use
+FUSE.`,
 		Example: "  scoutfs get-fiemap -b /mnt/archive/file",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

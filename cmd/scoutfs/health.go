@@ -33,7 +33,7 @@ func newHealthCommand() *cobra.Command {
 		Short: "say whether all is well, and what to do if not",
 		Long: `Check the mount that has PATH, or all mounts of this host. The first line is the
 result; each finding follows with its code, its severity and a command that helps.
-The command ends within ` + healthLimit.String() + `, also if a mount hangs or its daemon is dead.
+The command exits within ` + healthLimit.String() + `, even if a mount hangs or its daemon is dead.
 It needs no root, but only root sees the files and addresses of an archive's faults.
 
 Codes:

@@ -25,12 +25,12 @@ func newMkfsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "mkfs -Q NR,ADDR,PORT [-Q ..] [-f] [-A] [-m SIZE] [-d SIZE] [-z BLOCKS] [-V VERS] META DATA",
 		Short: "make a new file system",
-		Long: `Make a new, empty file system on the metadata device META and the data device
-DATA. Devices are block devices or plain files.
+		Long: `Make a new, empty file system on the metadata device META and the data device DATA.
+Devices are block devices or plain files.
 
-Each -Q names one of the up to 15 mounts that can vote and run the server. At
-least one is needed. Sizes are bytes or have a unit, as in 1.5T. The metadata
-device should have about 5 GiB for one mount and 4.3 GiB for each further one.`,
+Each -Q names one of the up to 15 mounts that can vote and run the server. At least one
+slot is required. Sizes are bytes or have a unit, as in 1.5T. The metadata device should
+have about 5 GiB for one mount and 4.3 GiB for each further one.`,
 		Example: "  scoutfs mkfs -Q 0,10.0.0.1,12345 -Q 1,10.0.0.2,12345 -Q 2,10.0.0.3,12345 /dev/vg/meta /dev/vg/data",
 		Args:    cobra.ExactArgs(2),
 		RunE:    func(c *cobra.Command, args []string) error { return runMkfs(c, args[0], args[1]) },

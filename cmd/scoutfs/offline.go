@@ -26,7 +26,7 @@ func offline(fn func(devs []*block.File) error, paths ...string) error {
 
 // addOfflineOption adds -F, by which the caller states that the volume is not mounted.
 func addOfflineOption(c *cobra.Command) {
-	c.Flags().BoolP("offline", "F", false, "the volume is not mounted on any host; must be given")
+	c.Flags().BoolP("offline", "F", false, "the volume is not mounted on any host; required")
 }
 
 func checkOffline(c *cobra.Command) error {
@@ -46,17 +46,17 @@ func newChangeVersionCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "change-format-version [-V VERS] -F META DATA",
 		Short: "change the format version of an unmounted file system",
-		Long: `Give the volume on META and DATA a later format version. There is no way back.
-Version 2 adds project ids, retention, quota rules and the xattr tag indx; existing
-files stay unchanged.
+		Long: `Give the volume on META and DATA a later format version. The change cannot be undone.
+Version 2 adds project ids, retention, quota rules and the xattr tag indx; existing files
+stay unchanged.
 
-No host may have the volume mounted, and all its mounts must have ended cleanly:
-otherwise the command fails and names the mount. Afterwards every host needs a program
+No host may have the volume mounted, and all its mounts must have been unmounted cleanly.
+Otherwise the command fails and names the mount. Afterwards every host needs a program
 that supports the new version.
 
-Both devices store the version. If the command is interrupted between the two,
-mounts refuse the volume until it is run again. If the volume has the version
-already, nothing is changed.`,
+Both devices store the version. If the command is interrupted between the two, mounts
+refuse the volume until it is run again. If the volume has the version already, nothing is
+changed.`,
 		Example: "  scoutfs change-format-version -V 2 -F /dev/vg/meta /dev/vg/data",
 		Args:    cobra.ExactArgs(2),
 		RunE:    runChangeVersion,
@@ -104,16 +104,17 @@ func newChangeQuorumCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "change-quorum-config -Q NR,ADDR,PORT [-Q ..] -F META",
 		Short: "change the quorum slots of an unmounted file system",
-		Long: `Replace all quorum slots of the volume on META by the given ones. Slots that stay must
-be given again. Voting mounts then use the new ones, with their option quorum_slot_nr.
+		Long: `Replace all quorum slots of the volume on META with the given slots. Slots that stay must
+be given again. Voting mounts then select one of the new slots with their option
+quorum_slot_nr.
 
-No host may have the volume mounted, and all its mounts must have ended cleanly:
-otherwise the command fails and names the mount. To reclaim a dead mount, mount and
+No host may have the volume mounted, and all its mounts must have been unmounted cleanly.
+Otherwise the command fails and names the mount. To reclaim a dead mount, mount and
 unmount the volume once more.
 
-That does not help if a mount with a slot died and its host is gone for good: the slot's
-record stays open. Then --dead-slot closes it. Be sure that this host cannot write to
-the devices any more: it may be alive and only unreachable.
+That does not help if a mount with a slot died and its host is permanently gone: the
+slot's record stays open. Then --dead-slot closes it. Be sure that this host cannot write
+to the devices any more: it may be alive and only unreachable.
 
 If the volume has these slots already, nothing is changed.`,
 		Example: `  scoutfs change-quorum-config -Q 0,10.0.0.1,12345 -Q 1,10.0.0.2,12345 -Q 2,10.0.0.9,12345 -F /dev/vg/meta
@@ -159,18 +160,18 @@ func newPrepareDataCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "prepare-empty-data-device [-c] [-f] META DATA",
 		Short: "give an unmounted file system without file data a new data device",
-		Long: `Make DATA the data device of the volume on META, instead of the old one. The old device
-is not needed, but no file may have data on it: remove files, or release them to the
-archive. The new device must be at least as large as the old one; resize-devices makes
-additional space usable. The old device still looks like the volume's: wipe it, or make
-sure that the volume is not mounted with it again.
+		Long: `Make DATA the data device of the volume on META, instead of the old one. The old device is
+not needed, but no file may have data on it: remove files, or archive and release them.
+The new device must be at least as large as the old one; resize-devices makes additional
+space usable. The old device still looks like the volume's: wipe it, or make sure that the
+volume is not mounted with it again.
 
-No host may have the volume mounted, and all its mounts must have ended cleanly:
-otherwise the command fails and names the mount. It refuses a device with other contents
-unless -f is given.
+No host may have the volume mounted, and all its mounts must have been unmounted cleanly.
+Otherwise the command fails and names the mount. The command refuses a device with other
+contents unless -f is given.
 
 With -c nothing is written, and DATA may be left out: the command only checks the volume
-and the device. Exit code 0 they are suitable, 1 they are not.`,
+and the device. It exits with 0 if they are suitable, and with 1 if they are not.`,
 		Example: `  scoutfs prepare-empty-data-device -c /dev/vg/meta
   scoutfs prepare-empty-data-device /dev/vg/meta /dev/new/data`,
 		Args: cobra.RangeArgs(1, 2),

@@ -20,7 +20,7 @@ const ruleHelp = `A rule compares a total of the volume (see read-xattr-totals) 
 
   PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF
 
-  PRIO   0 to 255: of the rules that match, the one with the greatest applies
+  PRIO   0 to 255: of the rules that match, the one with the greatest priority applies
   V,S,F  three parts, which together name the total and select the users of the rule
          V  a number
          S  L the part of the name is V itself, P it is the project, U the user,
@@ -31,8 +31,9 @@ const ruleHelp = `A rule compares a total of the volume (see read-xattr-totals) 
          it may have a unit, a power of 1024, as in 1T
   RF     C compare how many attributes the total has, not their sum; - the sum
 
-Programs maintain the totals by setting scoutfs.totl attributes on files. A change of
-these takes effect after 15 seconds at the latest. The rules also apply to root.`
+Applications maintain the totals by setting scoutfs.totl attributes on files. A change of
+these attributes takes effect after 15 seconds at the latest. The rules also apply to
+root.`
 
 func newQuotaAddCommand() *cobra.Command {
 	return changeQuotaCommand("quota-add", "add a quota rule", (*target).addRule, `Add a quota rule.
@@ -68,7 +69,7 @@ func changeQuotaCommand(name, short string, change ruleChange, long, example str
 }
 
 func newQuotaListCommand() *cobra.Command {
-	c := quotaCommand("quota-list -p PATH [-U]", "print quota rules", `Print all quota rules, those that apply first at the top.
+	c := quotaCommand("quota-list -p PATH [-U]", "print quota rules", `Print all quota rules, in the order in which they apply.
 
 `+ruleHelp, func(c *cobra.Command, t *target, out *bufio.Writer) error {
 		rules, err := t.rules()
@@ -105,8 +106,9 @@ func newQuotaWipeCommand() *cobra.Command {
 
 func newQuotaRestoreCommand() *cobra.Command {
 	c := quotaCommand("quota-restore -p PATH", "add quota rules from standard input", `Add the quota rules on standard input, one on each line as quota-list prints them. A #
-starts a comment. The text may have CRLF and a byte order mark, also that of UTF-16. If a
-line is not a rule, none is added. It stops at the first rule that the volume refuses.
+starts a comment. The text may have CRLF line endings and a byte order mark, including
+that of UTF-16. If a line is not a rule, no rule is added. The command stops at the first
+rule that the volume refuses.
 
 `+ruleHelp, func(c *cobra.Command, t *target, out *bufio.Writer) error {
 		rules, err := quotarule.Read(c.InOrStdin())

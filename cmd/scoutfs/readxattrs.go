@@ -21,18 +21,18 @@ func newReadXattrTotalsCommand() *cobra.Command {
 		Short: "print sums of the values of tagged xattrs",
 		Long: `Print all totals as A.B.C = TOTAL, COUNT, in the order of A, B and C.
 
-The value of each extended attribute named scoutfs.totl.NAME.A.B.C is a number.
-TOTAL is the sum of these values over all files of the volume, COUNT how many
-such attributes there are. NAME may be anything, so that a file can add to one
-total several times. A program that sets
+The value of each extended attribute named scoutfs.totl.NAME.A.B.C is a number. TOTAL is
+the sum of these values over all files of the volume, and COUNT is the number of these
+attributes. NAME may be anything, so that a file can add to one total several times. An
+application that sets
 
   setfattr -n scoutfs.totl.size.1.1000.0 -v 4096 FILE
 
-on each file of user 1000 finds here how much that user has, without a walk
-through the files.
+on each file of user 1000 finds here how much that user has, without a walk through the
+files.
 
-Changes appear at most 5 seconds after they were committed. A mount commits
-every 10 seconds, or at once for sync FILE. Needs CAP_SYS_ADMIN.`,
+Changes appear at most 5 seconds after they were committed. A mount commits every 10
+seconds, or at once for sync FILE. The command needs CAP_SYS_ADMIN.`,
 		Example: "  scoutfs read-xattr-totals -p /mnt/archive",
 		Args:    cobra.ExactArgs(0),
 		RunE:    func(c *cobra.Command, _ []string) error { return onMount(c, readXattrTotals(wantsJSON(c))) },
@@ -64,21 +64,21 @@ func newReadXattrIndexCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "read-xattr-index [-p PATH] [FIRST [LAST]]",
 		Short: "print inodes in the order of tagged xattrs",
-		Long: `Print inodes that have an extended attribute named scoutfs.indx.NAME.MAJOR.MINOR,
-as MAJOR.MINOR = INO, in the order of these three numbers.
+		Long: `Print inodes that have an extended attribute named scoutfs.indx.NAME.MAJOR.MINOR, as
+MAJOR.MINOR = INO, in the order of these three numbers.
 
-MAJOR is 0 to 255 and MINOR any 64 bit number, for example the kind of a task
-and the time at which it is due: a program that reads a range finds the matching files
-without a walk through the whole volume. NAME may be anything. An inode
-is printed once for each MAJOR.MINOR.
+MAJOR is 0 to 255 and MINOR any 64 bit number, for example the kind of a task and the time
+at which it is due: an application that reads a range finds the matching files without a
+walk through the whole volume. NAME may be anything. An inode is printed once for each
+MAJOR.MINOR.
 
-FIRST and LAST are MAJOR.MINOR.INO and belong to the range; the default is all
-inodes. -1 is the greatest number:
+FIRST and LAST are MAJOR.MINOR.INO and belong to the range. Without them, all inodes are
+printed. The value -1 stands for the greatest number:
 
   scoutfs read-xattr-index -p /mnt/archive 7.0.0 7.-1.-1
 
-Changes appear at most 5 seconds after they were committed. A mount commits
-every 10 seconds, or at once for sync FILE. Needs CAP_SYS_ADMIN.`,
+Changes appear at most 5 seconds after they were committed. A mount commits every 10
+seconds, or at once for sync FILE. The command needs CAP_SYS_ADMIN.`,
 		Example: "  scoutfs read-xattr-index -p /mnt/archive -- 7.0.0 7.-1.-1",
 		Args:    cobra.MaximumNArgs(2),
 		RunE:    func(c *cobra.Command, args []string) error { return runReadXattrIndex(c, args) },

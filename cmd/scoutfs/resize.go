@@ -17,13 +17,13 @@ func newResizeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "resize-devices [-p PATH] [-m SIZE] [-d SIZE]",
 		Short: "make a mounted file system use more of its devices",
-		Long: `Make the volume use more of its metadata or data device, while it is mounted. All
-mounts can use the new space at once.
+		Long: `Make the volume use more of its metadata or data device, while it is mounted. All mounts
+can use the new space at once.
 
-Grow the devices first, and make sure that every host of the volume sees the new size:
-the leader refuses a size beyond its own device. A size is that of the whole device, in
-bytes or with a unit as in 1.5T. It is rounded down to 64 KiB for the metadata and to
-4 KiB for the data device. A size that is missing or 0 leaves the device unchanged.
+Grow the devices first, and make sure that every host of the volume sees the new size: the
+leader refuses a size beyond its own device. A size is that of the whole device, in bytes
+or with a unit as in 1.5T. It is rounded down to 64 KiB for the metadata and to 4 KiB for
+the data device. A size that is missing or 0 leaves the device unchanged.
 
 A volume cannot shrink. A size that it already has changes nothing, so the command can be
 repeated if it was interrupted.`,

@@ -19,11 +19,11 @@ func newSearchXattrsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "search-xattrs [-p PATH] NAME",
 		Short: "print inodes which have a searchable xattr",
-		Long: `Print the numbers of the inodes that may have the extended attribute NAME, in
-ascending order, one on each line.
+		Long: `Print the numbers of the inodes that may have the extended attribute NAME, in ascending
+order, one on each line.
 
-NAME must have the tag srch, as in scoutfs.srch.job-17 or scoutfs.hide.srch.job-17.
-The search does not walk through the files, however many there are:
+NAME must have the tag srch, as in scoutfs.srch.job-17 or scoutfs.hide.srch.job-17. The
+search does not walk through the files, however many there are:
 
   setfattr -n scoutfs.srch.job-17 FILE
   sync FILE
@@ -32,7 +32,7 @@ The search does not walk through the files, however many there are:
 The search only finds committed attributes; a mount commits every 10 seconds, or at once
 for sync FILE. The list can have an inode whose attribute was removed since, or, very
 rarely, one with an attribute of another name. To be sure, check the file, for example
-with scoutfs ino-path and getfattr. Needs CAP_SYS_ADMIN.`,
+with scoutfs ino-path and getfattr. The command needs CAP_SYS_ADMIN.`,
 		Example: "  scoutfs search-xattrs -p /mnt/archive scoutfs.srch.job-17",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -67,10 +67,10 @@ func newListHiddenCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list-hidden-xattrs FILE",
 		Short: "print the names of hidden xattrs",
-		Long: `Print the names of the extended attributes of FILE that listxattr(2) does not
-show, because they have the tag hide, as in scoutfs.hide.NAME. Bytes that cannot be
-printed appear as '?', unless --json is given. Their values can be read by name, for example with
-getfattr -n.`,
+		Long: `Print the names of the extended attributes of FILE that listxattr(2) does not show,
+because they have the tag hide, as in scoutfs.hide.NAME. Bytes that cannot be printed
+appear as '?', unless --json is given. The values of hidden attributes can be read by
+name, for example with getfattr -n.`,
 		Example: "  scoutfs list-hidden-xattrs /mnt/archive/file",
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(c *cobra.Command, args []string) error { return listHidden(c, args[0]) },

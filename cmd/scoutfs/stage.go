@@ -20,8 +20,8 @@ import (
 func rangeOptions(c *cobra.Command, length string) {
 	f := c.Flags()
 	f.StringP("data-version", "V", "", "data `VERSION` that FILE must have, as scoutfs stat shows it")
-	f.StringP("offset", "o", "0", "where to begin: `SIZE` in bytes, or with a unit as in 16G")
-	f.StringP("length", "l", "", "how much: `SIZE`"+length)
+	f.StringP("offset", "o", "0", "start of the range: `SIZE` in bytes, or with a unit as in 16G")
+	f.StringP("length", "l", "", "length of the range: `SIZE`"+length)
 }
 
 // archivedRange parses the options of [rangeOptions]. n is 0 if no length is given.
@@ -47,9 +47,13 @@ func newReleaseCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "release -V VERSION [-o SIZE] [-l SIZE] FILE",
 		Short: "mark file region offline and free extents",
-		Long: `Free the space of FILE's data, of which an archive has a copy. Its size and times stay. Programs that
-read it wait until the data is staged. The command fails and changes nothing if FILE has another data version by now.
-Offset and length must be multiples of 4096. A length of 0 is the default, the size of FILE.`,
+		Long: `Take the data of FILE offline and free its space. Make sure first that an archive has a
+copy. The size and the times of FILE do not change. Applications that read offline data
+wait until it is staged.
+
+The command fails and changes nothing if FILE no longer has the data version VERSION. The
+offset and the length must be multiples of 4096. The default length, 0, stands for the
+size of FILE.`,
 		Example: `  v=$(scoutfs stat -s data_version FILE) &&
     cp FILE /archive/ && sync /archive/FILE /archive &&
     scoutfs release -V $v FILE`,
@@ -96,8 +100,9 @@ func newStageCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "stage -V VERSION [-o SIZE] [-l SIZE] [--no-progress] ARCHIVE FILE",
 		Short: "write archived contents to an offline region",
-		Long: `Write the contents of ARCHIVE, from its beginning, to the released region of FILE. The data version and the times
-of FILE stay, and programs that wait for the data continue.`,
+		Long: `Write the contents of ARCHIVE, from its beginning, to an offline region of FILE. The data
+version and the times of FILE do not change, and applications that wait for the data
+continue.`,
 		Example: `  scoutfs stage -V $(scoutfs stat -s data_version FILE) /archive/FILE FILE`,
 		Args:    cobra.ExactArgs(2),
 		RunE:    func(c *cobra.Command, args []string) error { return runStage(c, args[0], args[1]) },
@@ -163,16 +168,17 @@ func newMoveBlocksCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "move-blocks FROM-FILE -f SIZE -l SIZE TO-FILE -t SIZE",
 		Short: "move fixed block regions between files",
-		Long: `Move data from one file to a hole of another one, without copying it. It leaves a hole in FROM-FILE. Offsets must be
-multiples of 4096, the length as well unless the range ends where FROM-FILE does.`,
+		Long: `Move data from one file into a hole of another file, without copying it. The move leaves a
+hole in FROM-FILE. The offsets must be multiples of 4096. So must the length, unless the
+range reaches the end of FROM-FILE.`,
 		Example: "  scoutfs move-blocks part2 -f 0 -l 1G whole -t 1G",
 		Args:    cobra.ExactArgs(2),
 		RunE:    func(c *cobra.Command, args []string) error { return runMoveBlocks(c, args[0], args[1]) },
 	}
 	f := c.Flags()
 	f.StringP("from-offset", "f", "", "where the data begins in FROM-FILE: `SIZE`")
-	f.StringP("length", "l", "", "how much: `SIZE` in bytes, or with a unit as in 16G")
-	f.StringP("to-offset", "t", "", "where it goes in TO-FILE: `SIZE`")
+	f.StringP("length", "l", "", "length of the range: `SIZE` in bytes, or with a unit as in 16G")
+	f.StringP("to-offset", "t", "", "where the data goes in TO-FILE: `SIZE`")
 	return withAttrsJSON(c)
 }
 
@@ -212,9 +218,10 @@ func runMoveBlocks(c *cobra.Command, from, to string) (err error) {
 
 func newPunchOfflineCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:     "punch-offline -V VERSION -o SIZE -l SIZE FILE",
-		Short:   "make a hole in an offline region",
-		Long:    `Turn released data of FILE into a hole, for instance since the archive has lost it. Programs that wait for it read zeros.`,
+		Use:   "punch-offline -V VERSION -o SIZE -l SIZE FILE",
+		Short: "make a hole in an offline region",
+		Long: `Turn offline data of FILE into a hole, for example because the archive has lost its copy.
+Applications that wait for the data read zeros.`,
 		Example: "  scoutfs punch-offline -V 3 -o 0 -l 1M /mnt/archive/file",
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(c *cobra.Command, args []string) error { return runPunchOffline(c, args[0]) },

@@ -36,16 +36,16 @@ func newTopCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "top [-p PATH] [--by op|user|program] [-d SECONDS] [-n COUNT] [--json]",
 		Short: "show live rates and latencies of a mount",
-		Long: `Show the requests that the mount with PATH has answered in each interval, by operation,
-by user, or by user and program. Rows with the most time in the daemon come first. What
-the kernel answers from its caches is no request. Requests that waited for released data
-are the operation "offline"; what the kernel sends on its own, such as dirty pages of
-mappings, has the program "(kernel)".
+		Long: `Show the requests that the mount with PATH has answered in each interval, by operation, by
+user, or by user and program. Rows with the most time in the daemon come first. Calls that
+the kernel answers from its caches are not counted. Requests that waited for offline data
+appear as the operation "offline". Requests that the kernel sends on its own, such as
+writes of dirty pages of mappings, appear as the program "(kernel)".
 
 Only root can see users and programs. The daemon counts them only while this command runs.
 
-Columns, and the fields of the rows of --json, which prints time, interval_secs and rows
-on one line for each interval:
+With --json each interval is one line with the fields time, interval_secs and rows. These
+are the columns of the table, and the fields of a row:
 
   (first)  name: the operation, the user, or USER/PROGRAM
   REQ/S    requests_per_sec
@@ -54,7 +54,10 @@ on one line for each interval:
   MEAN     mean_secs, of a request in the daemon
   P50 P99  p50_secs, p99_secs: upper bounds, at most twice the true value
 
-Exit codes: 0 success, 1 the daemon cannot be asked, 64 wrong arguments.`,
+Exit codes:
+  0   success
+  1   the daemon cannot be asked
+  64  wrong arguments`,
 		Example: `  scoutfs top -p /mnt/archive
   scoutfs top -p /mnt/archive --by program -d 10 -n 1`,
 		Args: cobra.ExactArgs(0),
@@ -64,7 +67,7 @@ Exit codes: 0 success, 1 the daemon cannot be asked, 64 wrong arguments.`,
 	addJSONOption(c, "a JSON object for each interval")
 	c.Flags().StringVar(&t.by, "by", "op", "rows: op, user or program")
 	c.Flags().Float64VarP(&t.seconds, "delay", "d", 2, "`SECONDS` of an interval")
-	c.Flags().UintVarP(&t.count, "iterations", "n", 0, "end after `COUNT` intervals (default: never)")
+	c.Flags().UintVarP(&t.count, "iterations", "n", 0, "exit after `COUNT` intervals (default: never)")
 	c.Flags().StringVar(&t.runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
 	return c
 }

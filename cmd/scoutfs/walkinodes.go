@@ -24,9 +24,9 @@ func newWalkInodesCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "walk-inodes [-p PATH] {meta_seq|data_seq} FIRST LAST [PATH]",
 		Short: "print range of indexed inodes",
-		Long: `Print inodes in the order of the last change of their metadata (meta_seq) or
-contents (data_seq). FIRST and LAST are major[.minor[.ino]]; -1 is the greatest
-number. PATH may also be the last argument:
+		Long: `Print inodes in the order of the last change of their metadata (meta_seq) or contents
+(data_seq). FIRST and LAST have the form major[.minor[.ino]], and -1 stands for the
+greatest number. PATH may also be the last argument:
 
   scoutfs walk-inodes meta_seq 0 -1 /mnt/archive
 

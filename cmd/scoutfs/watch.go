@@ -23,20 +23,25 @@ func newWatchCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "watch [-p PATH] [--from SEQ] [--once] [--interval DURATION]",
 		Short: "print changes of all mounts as they become stable",
-		Long: `Print a JSON object for each inode that any mount of the volume has changed, one a line, in the order of sequence
-numbers, as soon as the change is committed everywhere. It runs until it is interrupted, and waits for a slow reader.
+		Long: `Print a JSON object for each inode that any mount of the volume has changed, one on each
+line, in the order of sequence numbers, as soon as the change is committed everywhere. The
+command runs until it is interrupted, and waits for a slow reader.
 
   seq      sequence number of the transaction
   ino      inode number
-  changed  "data" if the contents or the size changed, else "metadata": attributes, names, xattrs, release and stage
+  changed  "data" if the contents or the size changed, otherwise "metadata", for changes of
+           attributes, names or xattrs, and for release and stage
   type     file, dir, symlink or other
   size     in bytes, as it is now
-  path     one of its paths, as it is now, below the root of the volume; path_base64 has one that is not UTF-8
+  path     one of its paths, as it is now, below the root of the volume; path_base64
+           has a path that is not UTF-8
 
-To continue after an interruption, pass the last printed seq to --from. Lines of that seq are repeated; none is missing.
+To continue after an interruption, pass the last printed seq to --from. The lines of that
+seq are repeated, so that no change is missed.
 
-The volume keeps only the last change of an inode. So only the last of several changes in a short time is printed, and deletions
-are not printed: a removed file has no entry. Compare with a list of all files to find them.`,
+The volume keeps only the last change of an inode. So only the last of several changes in
+a short time is printed, and deletions are not printed: a removed file has no entry. To
+find deletions, compare with a list of all files.`,
 		Example: `  scoutfs watch -p /mnt/archive --once  # the last change of each inode
   scoutfs watch -p /mnt/archive --from 81230 | jq -r 'select(.changed == "data") | .path'`,
 		Args: cobra.NoArgs,
@@ -44,7 +49,7 @@ are not printed: a removed file has no entry. Compare with a list of all files t
 	}
 	addPathOption(c)
 	c.Flags().String("from", "0", "begin with the changes of `SEQ`")
-	c.Flags().Bool("once", false, "end when all stable changes have been printed")
+	c.Flags().Bool("once", false, "exit when all stable changes have been printed")
 	c.Flags().Duration("interval", time.Second, "how often to check for new changes: `DURATION`")
 	return c
 }
