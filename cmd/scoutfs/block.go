@@ -14,6 +14,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
+	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 	"scoutfs/ublk"
 )
@@ -48,7 +49,7 @@ kernel's ublk driver. All commands need root.`,
 	return c
 }
 
-func runDirOf(c *cobra.Command) string { return c.Flag("run-dir").Value.String() }
+func runDirOf(c *cobra.Command) rundir.Dir { return rundir.Dir(c.Flag("run-dir").Value.String()) }
 
 // blockJSON is a device as --json prints it.
 type blockJSON struct {
@@ -119,7 +120,8 @@ the device is mounted or open. FILE is the name that scoutfs block list shows.`,
 			return nil
 		},
 	}
-	c.Flags().BoolVarP(&force, "force", "f", false, "also if it is in use or has no daemon: its users get errors and lose what they have not written")
+	c.Flags().BoolVarP(&force, "force", "f", false,
+		"also if it is in use or has no daemon: its users get errors and lose what they have not written")
 	return c
 }
 
@@ -131,7 +133,7 @@ func newBlockList() *cobra.Command {
 		Example: "  scoutfs block list --json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			list, err := ublk.List(runDirOf(c))
+			list, err := ublk.List(string(runDirOf(c)))
 			if err != nil {
 				return err
 			}

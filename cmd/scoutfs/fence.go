@@ -21,7 +21,8 @@ import (
 const fenceLimit = 25 * time.Second
 
 func addRegistryOption(c *cobra.Command, dir *string) {
-	c.Flags().StringVar(dir, "registry-dir", mount.DefaultRegistryDir, "directory where this host's mounts are registered")
+	c.Flags().StringVar(dir, "registry-dir", mount.DefaultRegistryDir,
+		"directory where this host's mounts are registered")
 }
 
 func newFenceCommand() *cobra.Command {
@@ -61,10 +62,12 @@ registry was lost, or the daemon cannot be ended. Then the host has to be switch
 				if err := mount.Confirm(registry, format.Rid(rid)); err != nil {
 					return fmt.Errorf("mount %s cannot be confirmed to be dead: %w", text, err)
 				}
-				fmt.Fprintln(c.ErrOrStderr(), "recorded for the servers of this host; if `scoutfs quorum-status` shows a leader on another host, confirm there too")
+				fmt.Fprintln(c.ErrOrStderr(), "recorded for the servers of this host; "+
+					"if `scoutfs quorum-status` shows a leader on another host, confirm there too")
 				return nil
 			}
-			ctx, cancel := context.WithTimeoutCause(c.Context(), fenceLimit, fmt.Errorf("its daemon did not end in %v", fenceLimit))
+			late := fmt.Errorf("its daemon did not end in %v", fenceLimit)
+			ctx, cancel := context.WithTimeoutCause(c.Context(), fenceLimit, late)
 			defer cancel()
 			log := slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil))
 			if err := mount.EndMount(ctx, registry, format.Rid(rid), log); err != nil {

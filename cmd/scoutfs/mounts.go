@@ -80,9 +80,11 @@ func runMounts(c *cobra.Command, runDir string) error {
 	case f.Older:
 		return olderDaemon(r)
 	case f.Vitals.Mounts == nil:
-		return fmt.Errorf("%s: cannot read the list of mounts from %s: see scoutfs health: %w", r.Dir, r.Meta, syscall.EIO)
+		return fmt.Errorf("%s: cannot read the list of mounts from %s: see scoutfs health: %w",
+			r.Dir, r.Meta, syscall.EIO)
 	case f.Vitals.Space == nil:
-		fmt.Fprintf(c.ErrOrStderr(), "%s: no server answers, so the other mounts cannot be asked: see scoutfs health\n", r.Dir)
+		fmt.Fprintf(c.ErrOrStderr(), "%s: no server answers, so the other mounts cannot be asked: see scoutfs health\n",
+			r.Dir)
 	}
 	if wantsJSON(c) {
 		return printJSON(c.OutOrStdout(), f.Vitals.Mounts)
@@ -92,7 +94,8 @@ func runMounts(c *cobra.Command, runDir string) error {
 
 // addMountOption adds the -p of [liveRecordOf].
 func addMountOption(c *cobra.Command) {
-	c.Flags().StringP("path", "p", "", "any `PATH` in a mount, default $"+mountPathEnv+", the only mount of this host, or the current directory")
+	c.Flags().StringP("path", "p", "",
+		"any `PATH` in a mount, default $"+mountPathEnv+", the only mount of this host, or the current directory")
 }
 
 // liveRecordOf returns the mount that a command names, if its daemon lives.
@@ -108,7 +111,8 @@ func liveRecordOf(c *cobra.Command, runDir string) (*rundir.Record, error) {
 	case err != nil:
 		return nil, err
 	case r == nil:
-		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s", path, rundir.MountsHere(rundir.Dir(runDir).Records()))
+		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s",
+			path, rundir.MountsHere(rundir.Dir(runDir).Records()))
 	case !r.Lives():
 		return nil, deadDaemon(r)
 	}
@@ -124,7 +128,8 @@ func deadDaemon(r *rundir.Record) error {
 }
 
 func olderDaemon(r *rundir.Record) error {
-	return fmt.Errorf("the daemon of %s is of a release without this command: unmount and mount again: %w", r.Dir, syscall.EOPNOTSUPP)
+	return fmt.Errorf("the daemon of %s is of a release without this command: unmount and mount again: %w",
+		r.Dir, syscall.EOPNOTSUPP)
 }
 
 func printMounts(w io.Writer, peers []mount.Peer) error {
@@ -152,7 +157,8 @@ func printMounts(w io.Writer, peers []mount.Peer) error {
 		if p.FenceAgent != nil {
 			agent = map[bool]string{true: "runs", false: "none"}[*p.FenceAgent]
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", p.Rid, cmp.Or(p.Host, "-"), p.Address, p.Role, p.Version, age, lag, clock, agent)
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			p.Rid, cmp.Or(p.Host, "-"), p.Address, p.Role, p.Version, age, lag, clock, agent)
 	}
 	return table.Flush()
 }

@@ -125,10 +125,12 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 func noStatus(runDir, path string) error {
 	abs, err := rundir.Absolute(path)
 	if r := rundir.Longest(rundir.Dir(runDir).Records(), abs); err == nil && r != nil {
-		return fmt.Errorf("the daemon of %s (process %d) does not answer within %v: it is stopped, or a device that it needs hangs: %w",
+		return fmt.Errorf("the daemon of %s (process %d) does not answer within %v: it is stopped, "+
+			"or a device that it needs hangs: %w",
 			r.Dir, r.PID, statusLimit, syscall.ETIMEDOUT)
 	}
-	return fmt.Errorf("'%s' does not answer within %v: check the path to this device, or run the command on another host: %w", path, statusLimit, syscall.ETIMEDOUT)
+	return fmt.Errorf("'%s' does not answer within %v: check the path to this device, "+
+		"or run the command on another host: %w", path, statusLimit, syscall.ETIMEDOUT)
 }
 
 // printCluster prints a status for people.
@@ -158,7 +160,8 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 			if slices.ContainsFunc(s.Fencing, func(f mount.FenceState) bool { return f.Rid == m.Rid }) {
 				continue // printed below
 			}
-			fmt.Fprintf(&b, "not back yet: mount %s of host %s\n  if you are sure that it cannot write any more, run here: %s\n", m.Rid, m.Address, m.Confirm)
+			fmt.Fprintf(&b, "not back yet: mount %s of host %s\n"+
+				"  if you are sure that it cannot write any more, run here: %s\n", m.Rid, m.Address, m.Confirm)
 		}
 	}
 	printDelays(&b, s)
@@ -167,16 +170,20 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 		case f.Fenced:
 			fmt.Fprintf(&b, "fenced: mount %s of host %s, its space is being taken back\n", f.Rid, f.Address)
 		case f.Error:
-			fmt.Fprintf(&b, "not fenced: mount %s of host %s; the server stops and another one tries\n", f.Rid, f.Address)
+			fmt.Fprintf(&b, "not fenced: mount %s of host %s; the server stops and another one tries\n",
+				f.Rid, f.Address)
 		case f.Answers:
-			fmt.Fprintf(&b, "answers again: mount %s of host %s; it goes on unless the fence agent, which may have begun, succeeds\n", f.Rid, f.Address)
+			fmt.Fprintf(&b, "answers again: mount %s of host %s; it goes on unless the fence agent, "+
+				"which may have begun, succeeds\n", f.Rid, f.Address)
 		default:
-			fmt.Fprintf(&b, "to be fenced since %d s: mount %s of host %s (%s)\n  make sure that it cannot write any more, then run here: %s\n",
+			fmt.Fprintf(&b, "to be fenced since %d s: mount %s of host %s (%s)\n"+
+				"  make sure that it cannot write any more, then run here: %s\n",
 				f.Elapsed, f.Rid, f.Address, f.Reason, f.Confirm)
 		}
 	}
 	if s.Damage != "" {
-		fmt.Fprintf(&b, "damage ended the server of this mount: %s\n  unmount everywhere, with -f where that hangs, then run: scoutfs check --repair META DATA\n", s.Damage)
+		fmt.Fprintf(&b, "damage ended the server of this mount: %s\n"+
+			"  unmount everywhere, with -f where that hangs, then run: scoutfs check --repair META DATA\n", s.Damage)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
@@ -196,7 +203,8 @@ func printDelays(w io.Writer, s *mount.ClusterStatus) {
 		case l.Stalled != nil:
 			why = "its devices work, so it writes many changes, or waits for a program, an archive or the server"
 		}
-		fmt.Fprintf(w, "late: mount %s of host %s does not give back %s that other mounts wait for, for %d s the one of %s (%s)\n  %s\n",
+		fmt.Fprintf(w, "late: mount %s of host %s does not give back %s that other mounts wait for, "+
+			"for %d s the one of %s (%s)\n  %s\n",
 			l.Rid, l.Address, counted(l.Locks, "lock", "locks"), l.Waited, l.Lock, l.Mode, why)
 	}
 }
@@ -216,7 +224,8 @@ func headline(s *mount.ClusterStatus) string {
 		if alive >= s.VotesNeeded {
 			return "no leader can be heard from here"
 		}
-		return fmt.Sprintf("no leader; %d of the %s needed can be heard", alive, counted(s.VotesNeeded, "vote", "votes"))
+		return fmt.Sprintf("no leader; %d of the %s needed can be heard",
+			alive, counted(s.VotesNeeded, "vote", "votes"))
 	}
 	text := fmt.Sprintf("slot %d leads, its server is %s", *s.LeaderSlot, s.Server.State)
 	if s.Server.Mounts != nil {

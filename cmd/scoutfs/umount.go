@@ -35,9 +35,9 @@ state the mount is in.`,
 				return err
 			}
 			if force {
-				return daemon.ForceUnmount(runDir, dir)
+				return daemon.ForceUnmount(rundir.Dir(runDir), dir)
 			}
-			return daemon.Unmount(runDir, dir, lazy, c.ErrOrStderr())
+			return daemon.Unmount(rundir.Dir(runDir), dir, lazy, c.ErrOrStderr())
 		},
 	}
 	c.Flags().BoolVarP(&force, "force", "f", false, "forced unmount: lose uncommitted changes")

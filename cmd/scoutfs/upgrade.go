@@ -40,12 +40,13 @@ of a cluster one after the other, the leader last.`,
 			if err != nil {
 				return err
 			}
-			return daemon.Upgrade(runDir, dir, program, c.OutOrStdout(), c.ErrOrStderr())
+			return daemon.Upgrade(rundir.Dir(runDir), dir, program, c.OutOrStdout(), c.ErrOrStderr())
 		},
 	}
 	c.Flags().StringVar(&program, "program", "/proc/self/exe", "the new program")
 	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
-	c.Flags().IntVar(&check, "check-state", 0, "only say whether this program continues a mount command from this version of the state")
+	c.Flags().IntVar(&check, "check-state", 0,
+		"only say whether this program continues a mount command from this version of the state")
 	c.Flags().Lookup("check-state").Hidden = true
 	return c
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // AttachBlock makes the file at path a block device.
-func AttachBlock(runDir, path string, r ublk.Request) (ublk.Record, error) {
+func AttachBlock(run rundir.Dir, path string, r ublk.Request) (ublk.Record, error) {
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return ublk.Record{}, err
@@ -36,16 +36,22 @@ func AttachBlock(runDir, path string, r ublk.Request) (ublk.Record, error) {
 		return ublk.Record{}, err
 	}
 	r.Ino = format.Ino(st.Ino)
-	for _, m := range rundir.Dir(runDir).Records() {
-		if m.Dev != fmt.Sprintf("%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev)) || m.HeldBelow > 0 || !m.Lives() || !hasRid(path, m.ID) {
+	for _, m := range run.Records() {
+		if m.Dev != devOf(&st) || m.HeldBelow > 0 || !m.Lives() || !hasRid(path, m.ID) {
 			continue
 		}
 		if fs.Flags&unix.ST_RDONLY != 0 {
-			return ublk.Record{}, fmt.Errorf("its mount is read-only, and so cannot mark it as attached: %w", syscall.EROFS)
+			return ublk.Record{}, fmt.Errorf("its mount is read-only, and so cannot mark it as attached: %w",
+				syscall.EROFS)
 		}
-		return askBlocks(runDir, m.ID, blockRequest{Attach: &r})
+		return askBlocks(run, m.ID, blockRequest{Attach: &r})
 	}
-	return ublk.Record{}, errors.New("it is not in a mounted ScoutFS file system")
+	return ublk.Record{}, refusal(syscall.ENOTTY, "it is not in a mounted ScoutFS file system")
+}
+
+// devOf returns the number of the file system that has a file, as a record has it.
+func devOf(st *unix.Stat_t) string {
+	return fmt.Sprintf("%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev))
 }
 
 // hasRid reports whether path lies in the mount with an ID. A daemon that stays for its devices after an unmount
@@ -61,8 +67,8 @@ func hasRid(path, id string) bool {
 }
 
 // DetachBlock removes the block device with a name, or the one of the file with that name.
-func DetachBlock(runDir, name string, force bool) (*ublk.Record, error) {
-	list, err := ublk.List(runDir)
+func DetachBlock(run rundir.Dir, name string, force bool) (*ublk.Record, error) {
+	list, err := ublk.List(string(run))
 	if err != nil {
 		return nil, err
 	}
@@ -74,18 +80,19 @@ func DetachBlock(runDir, name string, force bool) (*ublk.Record, error) {
 		case d.Device() != name && d.File != name:
 			continue
 		case !d.Served && force:
-			return &d, d.Abandon(runDir)
+			return &d, d.Abandon(string(run))
 		case !d.Served:
-			return nil, fmt.Errorf("its daemon has died: mount the volume again, or make its requests fail with --force: %w", syscall.ENOTCONN)
+			return nil, fmt.Errorf("its daemon has died: mount the volume again, "+
+				"or make its requests fail with --force: %w", syscall.ENOTCONN)
 		case !force:
 			if err := flushUnused(d.Device()); err != nil {
 				return nil, err
 			}
 		}
-		_, err := askBlocks(runDir, d.Mount, blockRequest{Detach: d.Token})
+		_, err := askBlocks(run, d.Mount, blockRequest{Detach: d.Token})
 		return &d, err
 	}
-	return nil, fmt.Errorf("it is not attached, see scoutfs block list: %w", syscall.ENODEV)
+	return nil, refusal(syscall.ENODEV, "it is not attached, see scoutfs block list")
 }
 
 // flushUnused writes the kernel's cache of a device that no program or mount uses. It waits a second for users like udev.

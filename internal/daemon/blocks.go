@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"syscall"
 	"time"
 
@@ -29,11 +28,12 @@ type blockReply struct {
 }
 
 // askBlocks sends a request to the daemon with an ID.
-func askBlocks(runDir, id string, r blockRequest) (ublk.Record, error) {
+func askBlocks(run rundir.Dir, id string, r blockRequest) (ublk.Record, error) {
 	var reply blockReply
-	socket, err := rundir.Dir(runDir).Dial(rundir.Blocks, id)
+	socket, err := run.Dial(rundir.Blocks, id)
 	if errors.Is(err, syscall.ENOENT) {
-		return reply.Record, fmt.Errorf("its daemon offers no block devices: upgrade it, or mount again: %w", syscall.EOPNOTSUPP)
+		return reply.Record, fmt.Errorf("its daemon offers no block devices: upgrade it, or mount again: %w",
+			syscall.EOPNOTSUPP)
 	}
 	if err != nil {
 		return reply.Record, fmt.Errorf("cannot reach its daemon: %w", err)
@@ -56,24 +56,27 @@ func (d *Daemon) serveBlocks() (stop func()) {
 		d.log.Warn("scoutfs block will not reach this daemon: check the run directory", "err", err)
 		return func() {}
 	}
-	go func() {
-		for {
-			c, err := l.Accept()
-			if errors.Is(err, net.ErrClosed) {
-				return
-			}
-			if err != nil {
-				time.Sleep(retryPause)
-				continue
-			}
-			go d.answerBlock(c)
-		}
-	}()
+	go d.acceptBlocks(l)
 	return func() {
 		l.Close()
 		for i := 0; i < 10 && d.detaching.Load() > 0; i++ { // the command that detached the last device gets its answer
 			time.Sleep(retryPause)
 		}
+	}
+}
+
+// acceptBlocks answers commands until l is closed.
+func (d *Daemon) acceptBlocks(l net.Listener) {
+	for {
+		c, err := l.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			time.Sleep(retryPause)
+			continue
+		}
+		go d.answerBlock(c)
 	}
 }
 
@@ -91,8 +94,7 @@ func (d *Daemon) answerBlock(c net.Conn) {
 		err = d.blocks.Detach(r.Detach)
 	}
 	if err != nil {
-		reply.Error, reply.Errno = strings.ReplaceAll(err.Error(), "\n", "; "), syscall.EIO
-		errors.As(err, &reply.Errno)
+		reply.Error, reply.Errno = oneLine(err.Error()), errnoOf(err, syscall.EIO)
 	}
 	_ = json.NewEncoder(c).Encode(reply) // fails if the command has exited
 }
@@ -114,12 +116,13 @@ func (d *Daemon) awaitDevices() {
 	}
 }
 
-// checkNoDevices refuses to unmount while the daemon of r, which may be nil, serves block devices.
-func checkNoDevices(runDir string, r *rundir.Record) error {
-	list, _ := ublk.List(runDir) // without it the daemon waits for them
+// checkNoDevices refuses to unmount while the daemon of r serves block devices.
+func checkNoDevices(run rundir.Dir, r *rundir.Record) error {
+	list, _ := ublk.List(string(run)) // without it the daemon waits for them
 	for _, d := range list {
-		if r != nil && d.Served && d.Mount == r.ID {
-			return fmt.Errorf("%s is in use by %s: run scoutfs block detach first: %w", r.Dir, d.Device(), syscall.EBUSY)
+		if d.Served && d.Mount == r.ID {
+			return fmt.Errorf("%s is in use by %s: run scoutfs block detach first: %w",
+				r.Dir, d.Device(), syscall.EBUSY)
 		}
 	}
 	return nil

@@ -15,7 +15,8 @@ import (
 // one of the types in the mount table. Without a helper of that name mount(8) would run
 // libfuse's, which cannot mount volumes.
 func IsMountHelper(argv0 string) bool {
-	return slices.Contains([]string{"mount.scoutfs", "mount.fuse.scoutfs", "mount.fuseblk.scoutfs"}, filepath.Base(argv0))
+	names := []string{"mount.scoutfs", "mount.fuse.scoutfs", "mount.fuseblk.scoutfs"}
+	return slices.Contains(names, filepath.Base(argv0))
 }
 
 // EnterNamespace enters a mount namespace and runs the program again there, as the mount command
@@ -35,5 +36,6 @@ func EnterNamespace(file string, args []string) error {
 	if err != nil {
 		return fmt.Errorf("enter mount namespace %s: %w", file, err)
 	}
-	return fmt.Errorf("run %s in mount namespace %s: %w", exe, file, unix.Exec(exe, append(os.Args[:1:1], args...), os.Environ()))
+	err = unix.Exec(exe, append(os.Args[:1:1], args...), os.Environ())
+	return fmt.Errorf("run %s in mount namespace %s: %w", exe, file, err)
 }

@@ -11,7 +11,6 @@ import (
 	"math"
 	"os"
 	"os/exec"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -65,7 +64,8 @@ func (p *Program) launch(a *Args) error {
 	}
 	theirs.Close()
 	late := time.AfterFunc(sayAfter, func() {
-		fmt.Fprintf(a.Say, "%s: still waiting for the volume; `scoutfs quorum-status -p %[1]s` shows the reason\n", a.Dir)
+		fmt.Fprintf(a.Say, "%s: still waiting for the volume; `scoutfs quorum-status -p %[1]s` shows the reason\n",
+			a.Dir)
 	})
 	defer late.Stop()
 	line, err := bufio.NewReader(ours).ReadString('\n')
@@ -108,24 +108,6 @@ func socketPair() (ours, theirs *os.File, err error) {
 	}
 	_ = unix.SetNonblock(fds[0], true)
 	return os.NewFile(uintptr(fds[0]), "daemon"), os.NewFile(uintptr(fds[1]), "command"), nil
-}
-
-// daemonError is an error that the daemon sent through the socket.
-type daemonError struct {
-	text  string
-	errno syscall.Errno
-}
-
-func (e *daemonError) Error() string { return e.text }
-func (e *daemonError) Unwrap() error { return e.errno }
-
-func parseFailure(line string) error {
-	nr, text, ok := strings.Cut(line, " ")
-	n, err := strconv.Atoi(nr)
-	if !ok || err != nil {
-		return errors.New(line)
-	}
-	return &daemonError{text: text, errno: syscall.Errno(n)}
 }
 
 // readiness reports the result of the mount to the command that started the daemon. A mount in
@@ -179,11 +161,7 @@ func (r *readiness) done() bool {
 	return true
 }
 
-func (r *readiness) failed(err error) {
-	errno := syscall.EIO
-	errors.As(err, &errno)
-	r.report(fmt.Sprintf("%d %s", int(errno), strings.ReplaceAll(err.Error(), "\n", "; ")))
-}
+func (r *readiness) failed(err error) { r.report(failureLine(errnoOf(err, syscall.EIO), err.Error())) }
 
 func (r *readiness) report(line string) {
 	// Set the flag first: the command may exit as soon as it has the line.

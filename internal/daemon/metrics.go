@@ -19,7 +19,6 @@ import (
 	"scoutfs/archive"
 	"scoutfs/internal/health"
 	"scoutfs/internal/ratelog"
-	"scoutfs/internal/rundir"
 	"scoutfs/internal/sample"
 	"scoutfs/monitor"
 )
@@ -41,7 +40,8 @@ func (d *Daemon) startMetrics() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	e := &exporter{d: d, ctx: ctx, rare: ratelog.New(d.log)}
 	web := &http.Server{
-		Addr: d.opts.MetricsAddr, Handler: monitor.Handler(e.figures), ErrorLog: slog.NewLogLogger(d.log.Handler(), slog.LevelDebug),
+		Addr: d.opts.MetricsAddr, Handler: monitor.Handler(e.figures),
+		ErrorLog:    slog.NewLogLogger(d.log.Handler(), slog.LevelDebug),
 		ReadTimeout: scrapeLimit, WriteTimeout: scrapeLimit, IdleTimeout: 5 * time.Minute, MaxHeaderBytes: 16 << 10,
 	}
 	go e.listenLoop(web)
@@ -68,7 +68,8 @@ func (e *exporter) listenLoop(web *http.Server) {
 			return
 		}
 		if !reported {
-			e.d.log.Error("cannot serve metrics, trying again: free the port, or mount with another metrics_addr", "addr", web.Addr, "err", err)
+			e.d.log.Error("cannot serve metrics, trying again: free the port, or mount with another metrics_addr",
+				"addr", web.Addr, "err", err)
 		}
 		time.Sleep(listenPause)
 	}
@@ -96,11 +97,12 @@ func limitedServe(ctx context.Context, web *http.Server) error {
 func (e *exporter) figures() *monitor.Figures {
 	d := e.d
 	f := &monitor.Figures{
-		Facts: monitor.Facts{Dir: d.args.Dir, Vitals: d.m.Vitals()}, Version: d.args.Version, Format: uint64(d.m.Super().FmtVers),
+		Facts:   monitor.Facts{Dir: d.args.Dir, Vitals: d.m.Vitals()},
+		Version: d.args.Version, Format: uint64(d.m.Super().FmtVers),
 		Counters: d.m.LiveCounters(), Requests: d.stats.Operations(), Waiting: d.conn.Waiting(),
 	}
 	f.Commits, f.LockWaits = d.m.Latencies()
-	f.DeadMounts = health.DeadOfVolume(rundir.Dir(d.args.RunDir).Records(), d.m.ID())
+	f.DeadMounts = health.DeadOfVolume(d.args.runDir().Records(), d.m.ID())
 	if f.Vitals.Space != nil { // else the command would wait for a server
 		state, _ := e.archive.Get(archiveAge, archiveWait, e.readArchive)
 		f.Archive, f.ArchiveFailed = state.status, state.failed
@@ -151,7 +153,8 @@ func (e *exporter) readArchive() archiveState {
 		return archiveState{}
 	}
 	if e.ctx.Err() == nil {
-		e.rare.Error("archive", "metrics lack the archive, since its state cannot be read: try scoutfs archive status", "err", err)
+		e.rare.Error("archive", "metrics lack the archive, since its state cannot be read: try scoutfs archive status",
+			"err", err)
 	}
 	return archiveState{failed: true}
 }

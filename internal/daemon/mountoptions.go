@@ -61,13 +61,14 @@ func isForUserspace(opt string) bool {
 			return true
 		}
 	}
-	shown := append(fusefs.MountOptions(), "user_id=0", "group_id=0", "blksize=4096", fmt.Sprint("max_read=", fuseconn.MaxWrite))
+	shown := append(fusefs.MountOptions(),
+		"user_id=0", "group_id=0", "blksize=4096", fmt.Sprint("max_read=", fuseconn.MaxWrite))
 	return slices.Contains(shown, opt)
 }
 
 // remount changes generic options, such as ro.
 func remount(a *Args, o mountOptions) error {
-	r, proc, err := rundir.Dir(a.RunDir).Find(a.Dir)
+	r, proc, err := a.runDir().Find(a.Dir)
 	if err != nil {
 		return fmt.Errorf("remount: no volume is mounted on %s", a.Dir)
 	}
@@ -120,7 +121,8 @@ func checkRemount(dir string, r *rundir.Record, ours string) error {
 		name, _, _ := strings.Cut(wrong.Option, "=")
 		file := filepath.Join(dir, filepath.Base(name))
 		if value, rerr := os.ReadFile(file); rerr == nil {
-			return fmt.Errorf("%w: it is %s; write to %s if that can be written, or unmount and mount again", err, strings.TrimSpace(string(value)), file)
+			return fmt.Errorf("%w: it is %s; write to %s if that can be written, or unmount and mount again",
+				err, strings.TrimSpace(string(value)), file)
 		}
 	}
 	return err

@@ -54,7 +54,8 @@ func (d *Daemon) takeBack(ctx context.Context) error {
 // forceOff stops the mount without a commit and closes its connection to the kernel. It unmounts
 // unless another file system has the directory.
 func (d *Daemon) forceOff() error {
-	d.log.Warn("forced unmount: uncommitted changes are lost; check the files that were written last", "dir", d.args.Dir)
+	d.log.Warn("forced unmount: uncommitted changes are lost; check the files that were written last",
+		"dir", d.args.Dir)
 	d.m.Abort()
 	switch {
 	case d.conn == nil:

@@ -22,6 +22,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/procfs"
 	"scoutfs/internal/workgate"
 	"scoutfs/mount"
 )
@@ -70,10 +71,8 @@ func (p *Program) exec(fd int, n *succession) error {
 	if name = strings.TrimSuffix(name, " (deleted)"); !strings.HasSuffix(name, "/scoutfs") {
 		name = "scoutfs" // other names select other commands
 	}
-	failed := make(chan error)
-	p.firstThread <- func() {
-		failed <- syscall.Exec(path, append([]string{name}, n.Args...), append(os.Environ(), successionEnv+"="+string(text)))
-	}
+	env, failed := append(os.Environ(), successionEnv+"="+string(text)), make(chan error)
+	p.firstThread <- func() { failed <- syscall.Exec(path, append([]string{name}, n.Args...), env) }
 	return <-failed
 }
 
@@ -100,7 +99,8 @@ func (fd descriptorReader) ReadAt(b []byte, off int64) (int, error) {
 // inherit reads the state and adopts the kernel's connection.
 func (d *Daemon) inherit(n *succession) (err error) {
 	h := new(handoverState)
-	if err := gob.NewDecoder(bufio.NewReader(io.NewSectionReader(descriptorReader(n.State), 0, math.MaxInt64))).Decode(h); err != nil {
+	state := io.NewSectionReader(descriptorReader(n.State), 0, math.MaxInt64)
+	if err := gob.NewDecoder(bufio.NewReader(state)).Decode(h); err != nil {
 		return fmt.Errorf("read the state of the previous program: %w", err)
 	}
 	n.state, d.opts.MetadevPath = h, h.Meta
@@ -126,7 +126,8 @@ func (d *Daemon) mountStatus(id string, root *mount.Node) (*fusefs.StatusMount, 
 	for _, fd := range []int{n.State, n.Previous, n.state.Program} {
 		unix.Close(fd)
 	}
-	_ = os.WriteFile("/proc/self/comm", []byte(filepath.Base(os.Args[0])), 0) // the exec has made it the descriptor's number
+	// The exec has named the process after the number of the descriptor.
+	_ = os.WriteFile(procfs.Current.Path("comm"), []byte(filepath.Base(os.Args[0])), 0)
 	return fusefs.AdoptStatus(n.state.Status, root, d.log)
 }
 
@@ -149,12 +150,16 @@ func (d *Daemon) reportUpgrade(n *succession, began time.Time, reply int) {
 	err := n.awaitBlocks()
 	switch pause := time.Since(began).Round(time.Millisecond); {
 	case err != nil:
-		answer(reply, fmt.Sprintf("%d %s continues with version %s, but has lost block devices: unmount what is on them, and attach their files again: %v", int(syscall.EIO), d.args.Dir, d.args.Version, err))
+		answer(reply, failureLine(syscall.EIO, fmt.Sprintf("%s continues with version %s, but has lost block devices: "+
+			"unmount what is on them, and attach their files again: %v", d.args.Dir, d.args.Version, err)))
 	case n.Failed:
-		d.log.Error("the new program has failed, the previous one serves the mount again: see the lines above for the reason", "dir", d.args.Dir, "pause", pause)
-		answer(reply, fmt.Sprintf("%d %s is not upgraded and continues: the new program failed to take it over, the daemon's log says why", int(syscall.ENOEXEC), d.args.Dir))
+		d.log.Error("the new program has failed, the previous one serves the mount again: "+
+			"see the lines above for the reason", "dir", d.args.Dir, "pause", pause)
+		answer(reply, failureLine(syscall.ENOEXEC, d.args.Dir+" is not upgraded and continues: "+
+			"the new program failed to take it over, the daemon's log says why"))
 	default:
 		d.log.Info("upgraded", "dir", d.args.Dir, "version", d.args.Version, "pause", pause)
-		answer(reply, fmt.Sprintf("ok %s: upgraded to version %s after a pause of %v", d.args.Dir, d.args.Version, pause))
+		answer(reply, fmt.Sprintf("ok %s: upgraded to version %s after a pause of %v",
+			d.args.Dir, d.args.Version, pause))
 	}
 }

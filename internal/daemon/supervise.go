@@ -42,7 +42,8 @@ func (p *Program) supervise(a *Args) error {
 		proc.Close()
 		return fmt.Errorf("process %d is already mounting %s: %w", r.PID, a.Dir, syscall.EBUSY)
 	}
-	log.Error("the daemon has died, mounting again: restart the programs that had files open", "dir", a.Dir, "log", a.runDir().Log(a.Dir))
+	log.Error("the daemon has died, mounting again: restart the programs that had files open",
+		"dir", a.Dir, "log", a.runDir().Log(a.Dir))
 	o, err := parseMountOptions(a.Options)
 	if err != nil {
 		return err

@@ -44,6 +44,7 @@ func (d *Daemon) noteSyncs() {
 	workgate.Await(context.Background(), d.conn.IsServed)
 	d.served.Store(d.conn)
 	if status := d.syncStatus(); !status.Sync && d.opts.Durable != "fsync" {
-		d.log.Info("sync does not commit on this host: call fsync, or sync with a path", "dir", d.args.Dir, "because", status.Reason)
+		d.log.Info("sync does not commit on this host: call fsync, or sync with a path",
+			"dir", d.args.Dir, "because", status.Reason)
 	}
 }

@@ -15,85 +15,120 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/fusefs"
 	"scoutfs/internal/procfs"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/systemd"
 )
 
-// forceWait is how long a forced unmount waits for the daemon to end by itself.
+// forceWait is how long a forced unmount waits for the daemon to exit by itself.
 const forceWait = 10 * time.Second
 
 // sayAfter is how long a command waits before it prints what it waits for.
 const sayAfter = 5 * time.Second
 
-// unmount unmounts the volume that is mounted on dir.
-func unmount(runDir, dir string, force, lazy bool) error {
+// unmounter is a clean unmount of a directory.
+//
+// The last majority of quorum members leaves together, after all other mounts. A script that
+// unmounts several mounts of a volume in turn, as `umount -a` does, would wait for itself. So
+// umount does not wait for a member that has committed and is held for another mount of this
+// host; the last umount waits for all of them.
+type unmounter struct {
+	run       rundir.Dir
+	dir       string
+	lazy      bool
+	say       io.Writer
+	hostStops func() bool
+}
+
+// Unmount unmounts the volume on dir. Unless lazy is set, it waits until the daemon has exited, and
+// says why if that takes long.
+func Unmount(run rundir.Dir, dir string, lazy bool, say io.Writer) error {
+	u := unmounter{run: run, dir: dir, lazy: lazy, say: say, hostStops: systemd.HostStops}
+	return u.unmount()
+}
+
+func (u *unmounter) unmount() error {
+	if r, proc, err := u.run.Find(u.dir); err == nil {
+		defer proc.Close()
+		return u.stopDaemon(r, proc)
+	}
+	dev := fuseconn.MountDev(u.dir)
+	if r, proc := u.findBound(dev); r != nil {
+		defer proc.Close()
+		return u.unmountBound(r, proc)
+	}
+	if err := unmountVolume(u.run, u.dir, false, u.lazy); err != nil {
+		return u.withUsers(err, dev)
+	}
+	u.run.ClearStatus() // the daemon was killed and has left its status tree behind
+	return nil
+}
+
+// unmountVolume unmounts the volume that is mounted on dir. It fails with EINVAL if there is none.
+func unmountVolume(run rundir.Dir, dir string, force, lazy bool) error {
 	switch typ := fuseconn.MountType(dir); {
 	case rundir.IsVolumeType(typ):
 		return fuseconn.Unmount(dir, force, lazy)
 	case typ == "":
-		return fmt.Errorf("nothing is mounted on %s%s", dir, rundir.Dir(runDir).LivingMounts(func(r *rundir.Record) bool { return r.Dir == dir }))
+		return refusal(syscall.EINVAL, "nothing is mounted on %s%s", dir, daemonsOf(run, dir))
 	default:
-		return fmt.Errorf("%s is a mount of type %s, not a volume; umount is for that", dir, typ)
+		return refusal(syscall.EINVAL, "%s is a mount of type %s, not a volume; umount is for that", dir, typ)
 	}
 }
 
-// Unmount unmounts the volume on dir, and unless lazy is set waits until its daemon has exited.
-func Unmount(runDir, dir string, lazy bool, say io.Writer) error {
-	r, proc, err := rundir.Dir(runDir).Find(dir)
-	if err != nil && !errors.Is(err, syscall.ENOENT) {
-		return err
-	}
-	if proc != nil {
-		defer proc.Close()
-	}
-	if r == nil && !lazy {
-		if r, proc := findBound(runDir, dir); r != nil {
-			defer proc.Close()
-			return umountBound(runDir, dir, r, proc, say)
-		}
-	}
-	dev := fuseconn.MountDev(dir)
-	stopping := r != nil && !lazy && systemd.HostStops()
-	if err := checkNoDevices(runDir, r); err != nil && !lazy && !stopping {
-		return err
-	}
-	if r != nil && r.Waiting() && rundir.IsDeadVolume(dir) { // the daemon was about to replace this mount
-		if err = unmount(runDir, dir, false, lazy); err == nil {
-			_ = proc.Signal(unix.SIGTERM) // it may have failed meanwhile
-		}
-	} else if r != nil && (r.Waiting() || stopping) {
-		err = proc.Signal(unix.SIGTERM) // it unmounts when no program uses the mount
-	} else {
-		err = unmount(runDir, dir, false, lazy)
-	}
+// daemonsOf names, for an error message, the daemons that serve dir in any mount namespace.
+func daemonsOf(run rundir.Dir, dir string) string {
+	return run.LivingMounts(func(r *rundir.Record) bool { return r.Dir == dir })
+}
+
+// withUsers names the users of the file system dev in an error that says that it is busy.
+func (u *unmounter) withUsers(err error, dev string) error {
 	if errors.Is(err, syscall.EBUSY) {
 		if users := rundir.Users(dev); len(users) > 0 {
-			return fmt.Errorf("%s is in use by %s: %w", dir, strings.Join(users, ", "), syscall.EBUSY)
+			return fmt.Errorf("%s is in use by %s: %w", u.dir, strings.Join(users, ", "), syscall.EBUSY)
 		}
 	}
-	if err != nil {
-		if proc == nil || !errors.Is(err, syscall.EINVAL) {
-			return err
-		}
-		// The directory is already unmounted and the daemon is ending.
-	}
-	if proc == nil { // the daemon was killed and has left its status tree behind
-		fusefs.ClearStatus(runDir)
-	}
-	if proc == nil || lazy {
-		return nil
-	}
-	return awaitEnd(r, runDir, cmp.Or(dev, r.Dev), proc, stopping, say)
+	return err
 }
 
-// findBound returns the record of the volume that is bound to dir, with a handle on its daemon;
-// nil if there is none.
-func findBound(runDir, dir string) (*rundir.Record, *rundir.Process) {
-	dev := fuseconn.MountDev(dir)
-	for _, r := range rundir.Dir(runDir).Records() {
-		if dev == "" || r.Dev != dev || r.HeldBelow > 0 { // a later mount may have the number of a member that waits to leave
+// stopDaemon unmounts a directory that has a live daemon.
+func (u *unmounter) stopDaemon(r *rundir.Record, proc *rundir.Process) error {
+	dev := fuseconn.MountDev(u.dir)
+	stopping := !u.lazy && u.hostStops()
+	if !u.lazy && !stopping {
+		if err := checkNoDevices(u.run, r); err != nil {
+			return err
+		}
+	}
+	var err error
+	switch {
+	case r.Waiting() && rundir.IsDeadVolume(u.dir): // the daemon was about to replace this mount
+		if err = unmountVolume(u.run, u.dir, false, u.lazy); err == nil {
+			_ = proc.Signal(unix.SIGTERM) // it may have failed meanwhile
+		}
+	case r.Waiting() || stopping:
+		err = proc.Signal(unix.SIGTERM) // it unmounts when no application uses the mount
+	default:
+		err = unmountVolume(u.run, u.dir, false, u.lazy)
+	}
+	// After EINVAL the directory is already unmounted, and the daemon is about to exit.
+	if err != nil && !errors.Is(err, syscall.EINVAL) {
+		return u.withUsers(err, dev)
+	}
+	if u.lazy {
+		return nil
+	}
+	return u.awaitExit(r, proc, cmp.Or(dev, r.Dev), stopping)
+}
+
+// findBound returns the record of the volume dev that is bound to the directory, with a handle on
+// its daemon. It returns nil if there is none, or if the unmount does not wait anyway.
+func (u *unmounter) findBound(dev string) (*rundir.Record, *rundir.Process) {
+	if u.lazy || dev == "" {
+		return nil, nil
+	}
+	for _, r := range u.run.Records() {
+		if r.Dev != dev || r.HeldBelow > 0 { // a later mount may have the number of a held member
 			continue
 		}
 		if proc, err := r.Process(); err == nil {
@@ -103,66 +138,93 @@ func findBound(runDir, dir string) (*rundir.Record, *rundir.Process) {
 	return nil, nil
 }
 
-// umountBound unmounts a bind mount. It waits for the daemon only if neither this mount namespace
+// unmountBound unmounts a bind mount. It waits for the daemon only if neither this mount namespace
 // nor the daemon's has another mount of the volume.
-func umountBound(runDir, dir string, r *rundir.Record, proc *rundir.Process, say io.Writer) error {
-	if err := unmount(runDir, dir, false, false); err != nil {
+func (u *unmounter) unmountBound(r *rundir.Record, proc *rundir.Process) error {
+	if err := unmountVolume(u.run, u.dir, false, false); err != nil {
 		return err
 	}
-	if len(rundir.PointsOf(r.Dev, append(rundir.MountTable(procfs.Current), rundir.MountTable(procfs.Process(r.LocalPID()))...))) > 0 {
+	mounts := append(rundir.MountTable(procfs.Current), rundir.MountTable(procfs.Process(r.LocalPID()))...)
+	if len(rundir.PointsOf(r.Dev, mounts)) > 0 {
 		return nil
 	}
-	return awaitEnd(r, runDir, r.Dev, proc, false, say)
+	return u.awaitExit(r, proc, r.Dev, false)
 }
 
-// awaitEnd waits for the daemon of a mount that was unmounted.
-func awaitEnd(r *rundir.Record, runDir, dev string, proc *rundir.Process, stopping bool, say io.Writer) error {
-	dir := r.Dir
+// awaitExit waits for the daemon of a mount that was unmounted.
+func (u *unmounter) awaitExit(r *rundir.Record, proc *rundir.Process, dev string, stopping bool) error {
 	for wait := sayAfter; ; wait = leavePoll {
-		ended, err := proc.Wait(wait)
+		exited, err := proc.Wait(wait)
 		if err != nil {
 			return err
 		}
-		if ended {
+		if exited {
 			r.ClearStatus()
-			return awaitHeld(r, runDir, say)
+			return u.awaitHeld(r)
 		}
 		if dirs := r.HeldFor(); len(dirs) > 0 {
-			fmt.Fprintf(say, "%s: unmounted and committed; its daemon is still waiting, since a quorum majority needs it: unmount %s too\n", dir, strings.Join(dirs, ", "))
+			fmt.Fprintf(u.say, "%s: unmounted and committed; its daemon is still waiting, "+
+				"since a quorum majority needs it: unmount %s too\n", r.Dir, strings.Join(dirs, ", "))
 			return nil
 		}
 		if wait == sayAfter {
-			explainWait(r, runDir, dev, stopping, say)
+			fmt.Fprintf(u.say, "%s: %s\n", r.Dir, u.explainWait(r, dev, stopping))
 		}
 	}
 }
 
-// explainWait says why the daemon of an unmounted directory has not ended.
-func explainWait(r *rundir.Record, runDir, dev string, stopping bool, say io.Writer) {
-	dir := r.Dir
+// explainWait says why the daemon of an unmounted directory has not exited.
+func (u *unmounter) explainWait(r *rundir.Record, dev string, stopping bool) string {
 	if r.IsHeld() {
-		fmt.Fprintf(say, "%s: unmounted and committed; still waiting for its daemon, which a quorum majority needs: unmount the other hosts too\n", dir)
-	} else if users := rundir.Users(dev); stopping {
-		fmt.Fprintf(say, "%s: waiting until no program uses it any more%s\n", dir, strings.Join(append([]string{""}, users...), ", "))
-	} else if points := rundir.PointsOf(dev, rundir.MountTable(procfs.Current)); len(points) > 0 {
-		fmt.Fprintf(say, "%s: the volume is still mounted on %s: unmount it there too\n", dir, strings.Join(points, ", "))
-	} else if len(users) > 0 {
-		fmt.Fprintf(say, "%s: the volume is still in use by %s: end that, or unmount the volume there\n", dir, strings.Join(users, ", "))
-	} else {
-		fmt.Fprintf(say, "%s: still waiting for its daemon: see `scoutfs quorum-status -p %[1]s` and %s. "+
-			"If both show nothing, `findmnt -t nsfs` lists mount namespaces without processes, which may have the volume\n", dir, rundir.Dir(runDir).Log(dir))
+		return "unmounted and committed; still waiting for its daemon, which a quorum majority needs: " +
+			"unmount the other hosts too"
 	}
+	users := rundir.Users(dev)
+	switch points := rundir.PointsOf(dev, rundir.MountTable(procfs.Current)); {
+	case stopping:
+		return strings.Join(append([]string{"waiting until no program uses it any more"}, users...), ", ")
+	case len(points) > 0:
+		return "the volume is still mounted on " + strings.Join(points, ", ") + ": unmount it there too"
+	case len(users) > 0:
+		return "the volume is still in use by " + strings.Join(users, ", ") + ": end that, or unmount the volume there"
+	}
+	return fmt.Sprintf("still waiting for its daemon: see `scoutfs quorum-status -p %s` and %s. "+
+		"If both show nothing, `findmnt -t nsfs` lists mount namespaces without processes, which may have the volume",
+		r.Dir, u.run.Log(r.Dir))
+}
+
+// awaitHeld waits for the members that earlier commands left running, if r was the last mount of
+// its volume here.
+func (u *unmounter) awaitHeld(r *rundir.Record) error {
+	mounted, held := r.Siblings()
+	if len(mounted) > 0 {
+		return nil
+	}
+	for _, o := range held {
+		proc, err := o.Process()
+		if err != nil {
+			continue
+		}
+		exited, err := proc.Wait(sayAfter)
+		if !exited && err == nil {
+			fmt.Fprintf(u.say, "%s: still waiting for the daemon of %s, which a quorum majority needs: "+
+				"unmount the other hosts too\n", r.Dir, o.Dir)
+			_, err = proc.Wait(-1)
+		}
+		proc.Close()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // ForceUnmount stops the daemon of dir without a commit, and unmounts the volume.
-func ForceUnmount(runDir, dir string) error {
-	r, proc, err := rundir.Dir(runDir).Find(dir)
-	if errors.Is(err, syscall.ENOENT) {
-		defer fusefs.ClearStatus(runDir)
-		return unmount(runDir, dir, true, true)
-	}
+func ForceUnmount(run rundir.Dir, dir string) error {
+	r, proc, err := run.Find(dir)
 	if err != nil {
-		return err
+		defer run.ClearStatus()
+		return unmountVolume(run, dir, true, true)
 	}
 	defer proc.Close()
 	first := forceSignal
@@ -173,11 +235,11 @@ func ForceUnmount(runDir, dir string) error {
 		if err := proc.Signal(sig); err != nil && !errors.Is(err, unix.ESRCH) {
 			return fmt.Errorf("signal daemon %d: %w", r.PID, err)
 		}
-		ended, err := proc.Wait(forceWait)
+		exited, err := proc.Wait(forceWait)
 		if err != nil {
 			return err
 		}
-		if ended {
+		if exited {
 			r.ClearStatus()
 			return detach(r)
 		}
@@ -185,8 +247,9 @@ func ForceUnmount(runDir, dir string) error {
 	if err := detach(r); err != nil {
 		return err
 	}
-	return fmt.Errorf("%s is unmounted, but its daemon %d does not end, not even after SIGKILL: it waits for a device that does not answer. "+
-		"What it was writing may still arrive, so the volume treats this mount as alive until its host is fenced: %w", dir, r.PID, syscall.EBUSY)
+	return fmt.Errorf("%s is unmounted, but its daemon %d does not end, not even after SIGKILL: "+
+		"it waits for a device that does not answer. What it was writing may still arrive, "+
+		"so the volume treats this mount as alive until its host is fenced: %w", dir, r.PID, syscall.EBUSY)
 }
 
 // detach removes the mount that a forced unmount has left. It leaves other file systems alone.
@@ -196,7 +259,8 @@ func detach(r *rundir.Record) error {
 		return fuseconn.Unmount(r.Dir, true, true)
 	}
 	if slices.Contains(rundir.PointsOf(r.Dev, rundir.MountTable(procfs.Current)), r.Dir) {
-		return fmt.Errorf("the daemon of %s was ended, but a mount of type %s hides its dead mount: unmount that, then run this again: %w", r.Dir, typ, syscall.EBUSY)
+		return fmt.Errorf("the daemon of %s was ended, but a mount of type %s hides its dead mount: "+
+			"unmount that, then run this again: %w", r.Dir, typ, syscall.EBUSY)
 	}
 	return nil
 }

@@ -33,7 +33,8 @@ const fitAnswer = "can take over\n"
 // CheckSuccession is what a daemon has the new program run before it depends on it. options are those of the mount command.
 func CheckSuccession(out io.Writer, version int, options []string) error {
 	if version < oldestStateVersion || version > stateVersion {
-		return fmt.Errorf("it reads versions %d to %d of a mount's state, and the daemon writes version %d: %w", oldestStateVersion, stateVersion, version, syscall.EPROTO)
+		return fmt.Errorf("it reads versions %d to %d of a mount's state, and the daemon writes version %d: %w",
+			oldestStateVersion, stateVersion, version, syscall.EPROTO)
 	}
 	o, err := parseMountOptions(options)
 	if err != nil {
@@ -47,13 +48,17 @@ func CheckSuccession(out io.Writer, version int, options []string) error {
 }
 
 // Upgrade makes the daemon of dir run another program.
-func Upgrade(runDir, dir, program string, out, say io.Writer) error {
+func Upgrade(run rundir.Dir, dir, program string, out, say io.Writer) error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("only root can upgrade a mount: %w", syscall.EPERM)
 	}
-	r, proc, err := rundir.Dir(runDir).Find(dir)
+	return askUpgrade(run, dir, program, out, say)
+}
+
+func askUpgrade(run rundir.Dir, dir, program string, out, say io.Writer) error {
+	r, proc, err := run.Find(dir)
 	if err != nil {
-		return fmt.Errorf("no daemon serves %s: %w%s", dir, err, rundir.Dir(runDir).LivingMounts(func(r *rundir.Record) bool { return r.Dir == dir }))
+		return refusal(syscall.ENOENT, "no daemon serves %s%s", dir, daemonsOf(run, dir))
 	}
 	proc.Close()
 	if r.Waiting() {
@@ -64,9 +69,10 @@ func Upgrade(runDir, dir, program string, out, say io.Writer) error {
 		return err
 	}
 	defer file.Close()
-	socket, err := rundir.Dir(runDir).Dial(rundir.Upgrades, r.ID)
+	socket, err := run.Dial(rundir.Upgrades, r.ID)
 	if errors.Is(err, syscall.ENOENT) {
-		return fmt.Errorf("the daemon of %s does not offer upgrades: unmount, and mount with the new program: %w", dir, syscall.EOPNOTSUPP)
+		return fmt.Errorf("the daemon of %s does not offer upgrades: unmount, and mount with the new program: %w",
+			dir, syscall.EOPNOTSUPP)
 	}
 	if err == nil {
 		defer socket.Close()
@@ -76,12 +82,14 @@ func Upgrade(runDir, dir, program string, out, say io.Writer) error {
 		return fmt.Errorf("cannot reach the daemon of %s, which may be ending or in another upgrade: %w", dir, err)
 	}
 	late := time.AfterFunc(3*sayAfter, func() {
-		fmt.Fprintf(say, "%s: still waiting for its daemon; `scoutfs quorum-status -p %[1]s` may show the reason\n", dir)
+		fmt.Fprintf(say, "%s: still waiting for its daemon; `scoutfs quorum-status -p %[1]s` may show the reason\n",
+			dir)
 	})
 	defer late.Stop()
 	line, err := bufio.NewReader(socket).ReadString('\n')
 	if err != nil {
-		return fmt.Errorf("the daemon of %s ended or was replaced without an answer: see its log, and mount again if the mount is dead: %w", dir, syscall.ECONNRESET)
+		return fmt.Errorf("the daemon of %s ended or was replaced without an answer: see its log, "+
+			"and mount again if the mount is dead: %w", dir, syscall.ECONNRESET)
 	}
 	text, ok := strings.CutPrefix(line, "ok ")
 	if !ok {
@@ -103,8 +111,9 @@ func openProgram(path string, r *rundir.Record) (*os.File, error) {
 	case err != nil:
 	case st.Mode&unix.S_IFMT != unix.S_IFREG || st.Mode&0o111 == 0:
 		err = fmt.Errorf("%s is not an executable file: %w", path, syscall.ENOEXEC)
-	case fmt.Sprintf("%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev)) == r.Dev:
-		err = fmt.Errorf("the new program lies on %s, which it has to serve: copy it elsewhere: %w", r.Dir, syscall.EDEADLK)
+	case devOf(&st) == r.Dev:
+		err = fmt.Errorf("the new program lies on %s, which it has to serve: copy it elsewhere: %w",
+			r.Dir, syscall.EDEADLK)
 	}
 	if err != nil {
 		f.Close()
@@ -128,17 +137,18 @@ func (d *Daemon) offerUpgrades() {
 	if d.upgrades != nil {
 		ctx, cancel := context.WithCancel(context.Background())
 		d.atExit = append(d.atExit, cancel)
-		go d.acceptLoop(ctx, d.upgrades)
+		go d.acceptLoop(ctx, d.stateVersion())
 	}
 }
 
 // acceptLoop checks the program of each command, and passes the request to the daemon's loop.
-func (d *Daemon) acceptLoop(ctx context.Context, l *rundir.Listener) {
+// version is that of the state that this daemon would write.
+func (d *Daemon) acceptLoop(ctx context.Context, version int) {
 	for ctx.Err() == nil {
-		u, err := acceptUpgrade(l.UnixListener)
+		u, err := acceptUpgrade(d.upgrades.UnixListener)
 		if err != nil {
 			time.Sleep(retryPause)
-		} else if err := d.checkProgram(ctx, u.program); err != nil {
+		} else if err := d.checkProgram(ctx, u.program, version); err != nil {
 			d.refuse(u, err)
 		} else if !d.loop.post(event{kind: lifecycle.Upgrade, upgrade: u}) {
 			d.refuse(u, fuseconn.ErrNotServed)
@@ -150,16 +160,10 @@ func (d *Daemon) acceptLoop(ctx context.Context, l *rundir.Listener) {
 func (d *Daemon) refuse(u *upgrade, why error) {
 	d.log.Warn("refused an upgrade, and the mount continues unchanged: remove the cause, then try again",
 		"dir", d.args.Dir, "err", why)
-	errno := syscall.EBUSY
-	errors.As(why, &errno)
-	answer(int(u.reply.Fd()), fmt.Sprintf("%d %s is not upgraded and continues: %v", int(errno), d.args.Dir, why))
+	text := fmt.Sprintf("%s is not upgraded and continues: %v", d.args.Dir, why)
+	answer(int(u.reply.Fd()), failureLine(errnoOf(why, syscall.EBUSY), text))
 	u.reply.Close()
 	u.program.Close()
-}
-
-// answer sends the command its line, unless it has ended.
-func answer(fd int, line string) {
-	_ = unix.Send(fd, []byte(strings.ReplaceAll(line, "\n", "; ")+"\n"), unix.MSG_NOSIGNAL)
 }
 
 func acceptUpgrade(l *net.UnixListener) (*upgrade, error) {
@@ -191,10 +195,11 @@ func acceptUpgrade(l *net.UnixListener) (*upgrade, error) {
 }
 
 // checkProgram runs the new program once: it has to start, and to understand the state and the arguments of this daemon.
-func (d *Daemon) checkProgram(ctx context.Context, program *os.File) error {
+func (d *Daemon) checkProgram(ctx context.Context, program *os.File, version int) error {
 	ctx, cancel := context.WithTimeout(ctx, checkWait)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", append([]string{"upgrade", fmt.Sprint("--check-state=", d.stateVersion()), "--"}, d.args.commandLine()[1:]...)...)
+	args := append([]string{"upgrade", fmt.Sprint("--check-state=", version), "--"}, d.args.commandLine()[1:]...)
+	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", args...)
 	cmd.Args[0], cmd.ExtraFiles, cmd.WaitDelay = "scoutfs", []*os.File{program}, time.Second
 	out, err := cmd.CombinedOutput()
 	if err == nil && string(out) == fitAnswer {

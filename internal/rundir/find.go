@@ -39,11 +39,15 @@ func (d Dir) RecordOf(path string) (*Record, error) {
 	return nil, nil
 }
 
-// Longest returns the mount with the longest directory above a path.
+// Longest returns the mount with the longest directory above a path. Of several mounts of one
+// directory it prefers one whose daemon lives, and then one of this mount namespace.
 func Longest(all []*Record, path string) (best *Record) {
 	for _, r := range all {
-		in := path == r.Dir || strings.HasPrefix(path, strings.TrimSuffix(r.Dir, "/")+"/")
-		if in && (best == nil || len(r.Dir) > len(best.Dir) || r.Dir == best.Dir && (!best.Lives() || !best.Here() && r.Here() && r.Lives())) {
+		switch {
+		case !IsBelow(path, []string{r.Dir}):
+		case best == nil || len(r.Dir) > len(best.Dir):
+			best = r
+		case r.Dir == best.Dir && (!best.Lives() || !best.Here() && r.Here() && r.Lives()):
 			best = r
 		}
 	}

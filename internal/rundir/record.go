@@ -31,7 +31,7 @@ type Record struct {
 	Meta  string `json:"meta"`
 	ID    string `json:"id"`     // of the status tree
 	NS    string `json:"mnt_ns"` // mount namespace of the daemon
-	Dev   string `json:"dev"`    // number of the mounted file system, the same in all namespaces; empty until the mount is served
+	Dev   string `json:"dev"`    // number of the file system in all namespaces; empty until it is served
 	path  string
 	run   Dir
 

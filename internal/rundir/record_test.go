@@ -42,7 +42,8 @@ func TestRecordsOfNamespaces(t *testing.T) {
 	if r := Longest(run.Records(), "/mnt/a_b/c"); r == nil || r.Data != "near" {
 		t.Errorf("of two mounts on one path the status is that of %+v", r)
 	}
-	if got, want := run.StatusTree(far.ID), fmt.Sprintf("/proc/%d/root%s/sysfs/f.1.r.1", os.Getpid(), run); got != want {
+	want := fmt.Sprintf("/proc/%d/root%s/sysfs/f.1.r.1", os.Getpid(), run)
+	if got := run.StatusTree(far.ID); got != want {
 		t.Errorf("the status tree of the other namespace is %s, want %s", got, want)
 	}
 	if got, want := run.StatusTree(near.ID), string(run)+"/sysfs/f.1.r.2"; got != want {

@@ -62,7 +62,8 @@ func bindStatus(dir string) error {
 		defer unix.Close(fd)
 		before[e.Name()] = fd
 	}
-	if err := unix.Mount("scoutfs-sysfs", sysFS, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "mode=755,size=64k"); err != nil {
+	const flags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
+	if err := unix.Mount("scoutfs-sysfs", sysFS, "tmpfs", flags, "mode=755,size=64k"); err != nil {
 		return fmt.Errorf("mount on %s: %w", sysFS, err)
 	}
 	for name, fd := range before {
