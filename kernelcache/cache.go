@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
+	"scoutfs/internal/coherence"
 	"scoutfs/volume"
 )
 
@@ -24,21 +25,14 @@ type Cache struct {
 	log    *slog.Logger
 	nodeID func(format.Ino) uint64
 
-	noEpoch   atomic.Bool   // the kernel refused INC_EPOCH
-	noPrune   atomic.Bool   // the kernel does not know PRUNE
-	listed    atomic.Int64  // when a list with attributes was last sent, in nanoseconds
-	dropAgain atomic.Bool   // names will be dropped once more
-	drops     atomic.Uint64 // how often all names were dropped
-	pinned    pinnedNames
-	contended contendedGroups
+	noEpoch atomic.Bool // the kernel refused INC_EPOCH
+	noPrune atomic.Bool // the kernel does not know PRUNE
+	pinned  pinnedNames
 
 	mountFlags atomic.Uint64 // of mount(2)
 
-	sizes     [sizeShards]sizeShard // by inode number
-	continued continuedThreads
-	transfers transfers
-
-	invalidated inodeFilter // inodes whose attributes the kernel may have from an earlier time
+	threads threads
+	rules   coherence.Cache
 }
 
 var (
@@ -51,6 +45,7 @@ var (
 // New returns an empty cache. nodeID returns the FUSE node id of an inode.
 func New(log *slog.Logger, nodeID func(format.Ino) uint64) *Cache {
 	k := &Cache{log: log, nodeID: nodeID, pinned: pinnedNames{done: make(chan struct{})}}
+	k.rules.Init((*connection)(k), &k.threads, coherence.Goroutines{})
 	k.setMountFlags(unix.MS_RELATIME)
 	return k
 }
@@ -58,7 +53,7 @@ func New(log *slog.Logger, nodeID func(format.Ino) uint64) *Cache {
 // Attach sets the connection of the kernel that caches.
 func (k *Cache) Attach(c *fuseconn.Conn) {
 	c.OnFlags(k.setMountFlags)
-	c.OnDelay(k.transfers.noteDelay)
+	c.OnDelay(k.rules.NoteDelay)
 	k.conn.Store(c)
 }
 
@@ -89,88 +84,31 @@ func (k *Cache) HasEnded() bool {
 
 // InvalidateInode drops attributes of an inode, with pages also its pages.
 func (k *Cache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
-	k.invalidated.add(ino)
-	if pages {
-		k.transfers.beginDrop(ino)
-		defer k.transfers.endDrop(ino)
-		return k.invalidatePages(ino, byteRange{0, maxOffset})
-	}
-	k.awaitReaders(ino)
-	return k.notifyInval(ino, -1, 0)
+	return k.rules.InvalidateInode(ino, pages)
 }
 
 // InvalidateRange implements [volume.RangeKernel].
 func (k *Cache) InvalidateRange(ino format.Ino, from, to int64) {
-	k.invalidatePages(ino, byteRange{from, to})
+	k.rules.InvalidateRange(ino, from, to)
 }
 
 // WasInvalidated reports whether the kernel may have attributes of an inode from an earlier time, since they were
 // invalidated at least once. It may be true for other inodes too.
-func (k *Cache) WasInvalidated(ino format.Ino) bool { return k.invalidated.mayHave(ino) }
+func (k *Cache) WasInvalidated(ino format.Ino) bool { return k.rules.WasInvalidated(ino) }
 
 // DroppedRecently reports whether pages of an inode were dropped a moment ago.
-func (k *Cache) DroppedRecently(ino format.Ino) bool { return k.transfers.droppedRecently(ino) }
+func (k *Cache) DroppedRecently(ino format.Ino) bool { return k.rules.DroppedRecently(ino) }
 
-// tryInvalidate is invalidatePages, but does not wait for pages that may be locked until the caller
-// continues: they are dropped then.
-func (k *Cache) tryInvalidate(ino format.Ino, x byteRange) {
-	k.awaitReaders(ino)
-	k.transfers.noteDrop(ino)
-	free, _, _ := k.transfers.unlocked(ino, []byteRange{x})
-	for _, x := range free {
-		k.dropOrBlock(ino, x)
-	}
-}
+// Grow tells the kernel that an inode has at least size bytes, unless its last page is locked for a
+// request that waits for offline data.
+func (k *Cache) Grow(ino format.Ino, size uint64) { k.rules.Grow(ino, size) }
 
-// invalidatePages drops attributes of an inode and its pages in x. It waits for locked pages.
-func (k *Cache) invalidatePages(ino format.Ino, x byteRange) (known bool) {
-	if k.conn.Load() == nil {
-		return false
-	}
-	k.awaitReaders(ino)
-	k.transfers.noteDrop(ino)
-	return k.dropPages(ino, x)
-}
+// GrowUnlocked implements [volume.SizingKernel].
+func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) { k.rules.GrowUnlocked(ino, size) }
 
-// notifyInval is [fuseconn.Conn.InvalInode].
-func (k *Cache) notifyInval(ino format.Ino, off, n int64) (known bool) {
-	c := k.conn.Load()
-	if c == nil {
-		return false
-	}
-	known, err := c.InvalInode(k.nodeID(ino), off, n)
-	if err != nil {
-		k.log.Debug("kernel cache: cannot invalidate an inode", "ino", uint64(ino), "err", err)
-	}
-	return known
-}
-
-// Grow tells the kernel that an inode has at least size bytes, unless its last page is locked for a request that waits for
-// archived data.
-func (k *Cache) Grow(ino format.Ino, size uint64) {
-	from, ok := k.transfers.bypassingWrite(ino)
-	if stale, is := k.transfers.writeAtEnd(ino, int64(size)); is {
-		from, ok = min(from, stale), true
-	}
-	if ok && from < int64(size) {
-		// The size may include data of that write, which the kernel's pages do not have.
-		k.invalidatePages(ino, byteRange{from, maxOffset})
-		k.awaitReaders(ino)
-	}
-	if k.transfers.awaitUnlocked(ino, int64(size)-1) {
-		k.growOrBlock(ino, size)
-	}
-}
-
-// notifyGrow is [fuseconn.Conn.Grow].
-func (k *Cache) notifyGrow(ino format.Ino, size uint64) {
-	c := k.conn.Load()
-	if c == nil {
-		return
-	}
-	if err := c.Grow(k.nodeID(ino), int64(size)); err != nil {
-		k.log.Debug("kernel cache: cannot update the size of an inode", "ino", uint64(ino), "err", err)
-	}
+// Shrink implements [volume.SizingKernel].
+func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool {
+	return k.rules.Shrink(ino, thread, size, tooLong)
 }
 
 // Grown is [Cache.Grow]; the last byte is not needed.
@@ -181,7 +119,7 @@ func (k *Cache) Grown(ino format.Ino, size uint64, _ []byte) { k.Grow(ino, size)
 // Sized does what [Files] does after a reply with the size of a file.
 //
 // Deprecated: use Files.
-func (k *Cache) Sized(ino format.Ino, thread uint32) { k.noteSize(ino, thread) }
+func (k *Cache) Sized(ino format.Ino, thread uint32) { k.threads.noteSize(ino, thread) }
 
 // SyncPages waits until the kernel has written pages of open files that it dropped while they were dirty.
 func (k *Cache) SyncPages(inos []format.Ino) {

@@ -3,6 +3,7 @@
 package kernelcache
 
 import (
+	"math"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -166,8 +167,8 @@ func (d *deferredRead) crowdsOutWriteback(state threadState) bool {
 	if !d.wait.IsBrief() || d.all.n.Load() < maxRevokedReads {
 		return false
 	}
-	if !w.transfers.isReading(w.ino, w.tid, byteRange{0, w.off}) &&
-		!w.transfers.isReading(w.ino, w.tid, byteRange{w.off + pageSize, maxOffset}) {
+	if !w.rules.IsReading(w.ino, w.tid, 0, w.off) &&
+		!w.rules.IsReading(w.ino, w.tid, w.off+pageSize, math.MaxInt64) {
 		return false
 	}
 	where, _ := procfs.WaitChannel(w.tid)

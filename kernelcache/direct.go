@@ -7,6 +7,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
+	"scoutfs/internal/coherence"
 	"scoutfs/volume"
 )
 
@@ -15,7 +16,8 @@ type direct struct {
 	cache  *Cache
 	caller volume.Caller
 	vol    volume.Transfer
-	write  *transfer // nil for a read
+	write  bool
+	pages  coherence.Transfer // of a write
 
 	ended, done bool // what vol has returned
 }
@@ -26,24 +28,19 @@ var directPool = sync.Pool{New: func() any { return new(direct) }}
 // one operation of the device.
 func (f *Files) StartDirect(c volume.Caller, ino format.Ino, off int64, buf []byte, write bool) fuseconn.Transfer {
 	k := f.cache
-	if k == nil || write && k.mayHavePages(ino) {
+	if k == nil || write && k.rules.MayHavePages(ino) {
 		return nil
 	}
 	d := directPool.Get().(*direct)
-	*d = direct{cache: k, caller: c}
+	*d = direct{cache: k, caller: c, write: write}
 	if !f.vol.StartTransfer(&d.vol, &d.caller, ino, off, buf, write) {
 		directPool.Put(d)
 		return nil
 	}
 	if write {
-		d.write = k.transfers.begin(transfer{ino: ino, write: true, bypass: true}, off, int64(len(buf)))
+		k.rules.BeginWrite(&d.pages, coherence.Write{Ino: ino, Off: off, N: int64(len(buf)), Bypass: true})
 	}
 	return d
-}
-
-// mayHavePages reports whether the kernel may have pages of the range of a write that bypasses them.
-func (k *Cache) mayHavePages(ino format.Ino) bool {
-	return k.IsOlder(bypassMinor) || k.transfers.readRecently(ino)
 }
 
 // Target implements [fuseconn.Transfer].
@@ -52,7 +49,7 @@ func (d *direct) Target() (fd int, off int64) { return d.vol.FD, d.vol.Op.Off }
 // TryFinish implements [fuseconn.Transfer].
 func (d *direct) TryFinish(err error) bool {
 	d.vol.Op.Err = err
-	if d.done, d.ended = d.vol.TryFinish(); !d.done || d.hasStalePages() {
+	if d.done, d.ended = d.vol.TryFinish(); !d.done || d.write && d.cache.rules.HasStalePages(&d.pages) {
 		return false
 	}
 	d.free()
@@ -65,25 +62,15 @@ func (d *direct) Finish() bool {
 	if !d.ended {
 		d.done = d.vol.Finish()
 	}
-	if w := d.write; d.hasStalePages() {
-		d.cache.invalidatePages(w.ino, byteRange{w.from, w.to})
-		d.cache.awaitReaders(w.ino)
+	if d.write {
+		d.cache.rules.DropStalePages(&d.pages)
 	}
 	return d.done
 }
 
-// hasStalePages reports whether the kernel may have read pages before the data of a write was in the file.
-func (d *direct) hasStalePages() bool {
-	if d.write == nil {
-		return false
-	}
-	during, before := d.write.stale()
-	return during.to > 0 || before.to > 0 || d.cache.mayHavePages(d.write.ino)
-}
-
 func (d *direct) free() {
-	if d.write != nil {
-		d.write.end()
+	if d.write {
+		d.pages.End()
 	}
 	directPool.Put(d)
 }

@@ -3,9 +3,11 @@
 package kernelcache
 
 import (
+	"sync"
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/volume"
 )
 
@@ -40,10 +42,9 @@ func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bo
 	if err != nil {
 		return a, err
 	}
-	if !open && f.cache != nil {
-		f.cache.dropOldEnd(a.Ino, a.Size)
+	if f.cache != nil {
+		f.cache.rules.GuardAttributes(a.Ino, a.Size, open)
 	}
-	f.GuardSize(a.Ino)
 	f.follow(unique, c, a.Ino)
 	return a, nil
 }
@@ -53,12 +54,32 @@ func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bo
 // write that has no reply yet. If that write bypasses the kernel's pages, they do not have the
 // data, and a reader would find zeros there. GuardSize then makes the kernel ignore the attributes.
 func (f *Files) GuardSize(ino format.Ino) {
-	if f.cache == nil {
-		return
+	if f.cache != nil {
+		f.cache.rules.GuardSize(ino)
 	}
-	if _, ok := f.cache.transfers.bypassingWrite(ino); ok {
-		f.cache.InvalidateInode(ino, false)
+}
+
+// Truncated must be called before the reply to a truncation. It drops the last page of a file that is
+// being read, which the kernel would otherwise clear while a thread copies from it.
+func (f *Files) Truncated(ino format.Ino, size uint64) {
+	if f.cache != nil {
+		f.cache.rules.Truncated(ino, size)
 	}
+}
+
+// transfer is the memory of a READ of pages or a WRITE that is being served.
+type transfer struct {
+	coherence.Transfer
+	request volume.KernelRequest
+}
+
+var transferPool = sync.Pool{New: func() any { return new(transfer) }}
+
+// end finishes t and frees its memory.
+func (t *transfer) end() {
+	t.End()
+	t.request = volume.KernelRequest{}
+	transferPool.Put(t)
 }
 
 // Read is a READ request.
@@ -79,14 +100,15 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 		return 0, err
 	}
 	if t == nil && r.Pages && f.cache != nil {
-		t = f.cache.transfers.begin(transfer{ino: r.Ino, tid: c.PID}, r.Off, int64(len(buf)))
+		t = transferPool.Get().(*transfer)
+		f.cache.rules.BeginRead(&t.Transfer, r.Ino, c.PID, r.Off, int64(len(buf)))
 	}
 	c.Kernel = r.request(t)
 	defer func() { c.Kernel = nil }() // it may be memory of t
 	n, err := f.vol.Read(c, r.Ino, r.Off, buf)
 	var thread *pageWait
 	if err == syscall.EAGAIN && t != nil && len(buf) <= pageSize {
-		thread = &pageWait{transfers: &f.cache.transfers, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1)}
+		thread = &pageWait{rules: &f.cache.rules, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1)}
 		t.request.Readahead = false
 		n, err = f.vol.Read(c, r.Ino, r.Off, buf)
 	}
@@ -142,50 +164,41 @@ func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 	if n < len(data) && err != volume.ErrRestart && (w.Direct || w.Bypass) {
 		f.keepSize(c, w.Ino)
 	}
-	if n > 0 && w.Flags&volume.WriteAppend != 0 && int64(a.Size)-int64(n) != w.Off {
-		f.correctEnd(&a, w.Bypass)
+	if f.cache != nil {
+		f.cache.rules.CorrectEnd(w.describe(data), n, a.Size)
 	}
 	return n, err
 }
 
+// describe returns what the rules have to know of w.
+func (w *Write) describe(data []byte) coherence.Write {
+	return coherence.Write{
+		Ino: w.Ino, Off: w.Off, N: int64(len(data)), Bypass: w.Bypass, Append: w.Flags&volume.WriteAppend != 0,
+	}
+}
+
 // write writes, and drops pages that the kernel may have read before the data was in the file.
 func (f *Files) write(c *volume.Caller, w *Write, data []byte) (int, volume.Attr, error) {
-	k, off := f.cache, w.Off
 	if w.Pages {
 		c.Kernel = &writeback
 	}
-	if k == nil || w.Pages {
-		return f.vol.Write(c, w.Ino, off, data, w.Flags)
+	if f.cache == nil || w.Pages {
+		return f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
 	}
-	isAppend := w.Bypass && w.Flags&volume.WriteAppend != 0
-	t := k.transfers.begin(transfer{ino: w.Ino, write: true, bypass: w.Bypass, append: isAppend}, off, int64(len(data)))
+	k, t := &f.cache.rules, transferPool.Get().(*transfer)
+	k.BeginWrite(&t.Transfer, w.describe(data))
 	t.request.Sleeper, t.request.Buffered = t, !w.Bypass && !w.Direct
 	c.Kernel = &t.request
 	defer func() {
 		c.Kernel = nil
 		t.end()
 	}()
-	if isAppend {
-		f.awaitPrevious(c, w.Ino, off)
-	}
-	n, a, err := f.vol.Write(c, w.Ino, off, data, w.Flags)
-	if isAppend && n > 0 {
-		k.transfers.setNextAppend(filePos{w.Ino, off + int64(n)})
-	}
-	during, before := t.stale()
-	switch {
-	case w.Bypass && (k.IsOlder(bypassMinor) || k.transfers.readRecently(w.Ino)):
-		if isAppend && n > 0 {
-			off = int64(a.Size) - int64(n)
-		}
-		during = byteRange{off, off + int64(len(data))}
-	case before.to > 0:
-		k.tryInvalidate(w.Ino, before)
-	}
-	if during.to > 0 {
-		k.invalidatePages(w.Ino, during)
-		k.awaitReaders(w.Ino) // a thread that already has such a page uses the size that is known then
-	}
+	k.AwaitTurn(&t.Transfer, func() (uint64, error) {
+		a, err := f.vol.Getattr(c, w.Ino)
+		return a.Size, err
+	})
+	n, a, err := f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
+	k.Written(&t.Transfer, n, a.Size)
 	return n, a, err
 }
 
@@ -194,29 +207,6 @@ func (f *Files) write(c *volume.Caller, w *Write, data []byte) (int, volume.Attr
 // knows, and what another mount has written since would be lost.
 func (f *Files) keepSize(c *volume.Caller, ino format.Ino) {
 	if a, err := f.vol.Getattr(c, ino); err == nil && f.cache != nil {
-		f.cache.notifyGrow(ino, a.Size)
-	}
-}
-
-// correctEnd updates the kernel after an append that did not go where the kernel expected. What
-// it has cached there, and of the last page, is wrong, and the size that it knows is too small. It would
-// learn the size from the next GETATTR, but ignores the reply if another mount appends
-// meanwhile, and the program would not find its own data. If the write came through the
-// page cache, because O_APPEND was set on an open file, the kernel may keep a page locked
-// until it has the reply.
-func (f *Files) correctEnd(a *volume.Attr, bypass bool) {
-	k := f.cache
-	if k == nil {
-		return
-	}
-	ino, size := a.Ino, a.Size
-	correct := func() {
-		k.Grow(ino, size)
-		k.InvalidateInode(ino, true)
-	}
-	if bypass {
-		correct()
-	} else {
-		go correct()
+		(*connection)(f.cache).Grow(ino, a.Size)
 	}
 }

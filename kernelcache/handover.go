@@ -2,7 +2,7 @@
 
 package kernelcache
 
-import "time"
+import "scoutfs/internal/coherence"
 
 // State is what a new program has to know of the kernel's caches.
 type State struct {
@@ -33,37 +33,20 @@ func (k *Cache) BeginRevocation() (end func()) {
 
 // State returns the state of a cache whose connection is frozen.
 func (k *Cache) State() State {
-	s := State{NoEpoch: k.noEpoch.Load(), NoPrune: k.noPrune.Load(), Pinned: k.pinned.started.Load(), Listed: k.listed.Load()}
-	s.DropNames = k.dropAgain.Load()
-	for i := range k.invalidated {
-		s.Invalidated = append(s.Invalidated, k.invalidated[i].Load())
+	s := k.rules.State()
+	return State{
+		NoEpoch: k.noEpoch.Load(), NoPrune: k.noPrune.Load(), Pinned: k.pinned.started.Load(),
+		DropNames: s.DropNames, Listed: s.Listed, Invalidated: s.Invalidated,
 	}
-	return s
 }
 
 // Restore continues from a state. It follows [Cache.Attach].
 func (k *Cache) Restore(s *State) {
 	k.noEpoch.Store(s.NoEpoch)
 	k.noPrune.Store(s.NoPrune)
-	k.listed.Store(s.Listed)
 	if s.Pinned {
 		k.pinned.started.Store(true)
 		close(k.pinned.done)
 	}
-	for i := range k.invalidated {
-		k.invalidated[i].Store(s.Invalidated[i])
-	}
-	if s.DropNames {
-		k.dropNamesLater()
-	}
-}
-
-// noteDelay is called before requests are served that a pause has kept for longer than deliveryTime. Pages of any
-// inode may have been dropped or read since the kernel sent them.
-func (a *transfers) noteDelay() {
-	now := time.Now().UnixNano()
-	for i := range a {
-		a[i].dropped.Store(now)
-		a[i].read.Store(now)
-	}
+	k.rules.Restore(coherence.CacheState{DropNames: s.DropNames, Listed: s.Listed, Invalidated: s.Invalidated})
 }

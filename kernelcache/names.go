@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
+	"scoutfs/internal/coherence"
 	"scoutfs/volume"
 )
 
@@ -53,7 +54,7 @@ func (k *Cache) looksUpNames() bool {
 func (k *Cache) PinNames(ctx context.Context, v *volume.Volume, reason string) {
 	if k.NameTimeout() != 0 { // else it looks them up anyway
 		k.pinned.started.Store(true)
-		time.Sleep(listTime) // for replies that are on their way
+		time.Sleep(coherence.ListTime) // for replies that are on their way
 		if err := expireNames(ctx, v, k.conn.Load(), k.nodeID); err != nil {
 			k.pinned.started.Store(false)
 			k.log.Warn("when another mount changes names, the kernel may unmount what is mounted below this one, and overlays may fail with ESTALE: mount those elsewhere",
@@ -82,56 +83,35 @@ func expireNames(ctx context.Context, v *volume.Volume, c *fuseconn.Conn, nodeID
 	return errors.Join(err, failed)
 }
 
-// listTime is how long a program may take to turn a list of entries that it was sent into
-// names.
-const listTime = 100 * time.Millisecond
-
 // Listed records that a list of names with attributes is being sent.
-func (k *Cache) Listed() { k.listed.Store(time.Now().UnixNano()) }
+func (k *Cache) Listed() { k.rules.Listed() }
 
-// InvalidateNames drops all names. The kernel stamps a name with the epoch in
-// which it sent the LOOKUP, but names of a list with the epoch in which the program reads the
-// list. So if a list was sent just before, names are dropped once more a little later.
-func (k *Cache) InvalidateNames() {
-	k.drops.Add(1)
-	if !k.incEpoch() {
-		return
-	}
-	if time.Since(time.Unix(0, k.listed.Load())) < listTime {
-		k.dropNamesLater()
-	}
-}
+// InvalidateNames drops all names.
+func (k *Cache) InvalidateNames() { k.rules.InvalidateNames() }
 
 // InvalidateGroupNames drops the names in the directories of the lock group of ino, and all others
 // with them. It does nothing if the kernel was given no name there to keep.
-func (k *Cache) InvalidateGroupNames(ino format.Ino) {
-	if k.contended.lose(ino) {
-		k.InvalidateNames()
-	}
-}
+func (k *Cache) InvalidateGroupNames(ino format.Ino) { k.rules.InvalidateGroupNames(ino) }
 
 // Names says whether the kernel may keep the names in the reply to one request.
 type Names struct {
-	k     *Cache
-	dir   format.Ino
-	keep  bool
-	drops uint64
+	k     *Cache // nil: the kernel caches nothing
+	names coherence.Names
 }
 
 // NamesIn must be called before a request that finds or makes names in dir takes its lock. Then
 // each later loss of the lock drops what the reply lets the kernel keep. k may be nil.
 func (k *Cache) NamesIn(dir format.Ino) Names {
 	if k == nil {
-		return Names{keep: true}
+		return Names{}
 	}
-	drops := k.drops.Load()
-	return Names{k: k, dir: dir, keep: k.contended.mayKeep(dir), drops: drops}
+	return Names{k: k, names: k.rules.NamesIn(dir)}
 }
 
 // Timeout returns how long the kernel may keep the names, in seconds. For a list it must be asked
 // again after [Cache.Listed], because a drop does not reach a list that the kernel has yet to get.
 func (n Names) Timeout() uint64 {
-	if !n.keep || n.k != nil && n.k.drops.Load() != n.drops {
+	if n.k != nil && !n.k.rules.MayKeep(n.names) {
 		return 0
 	}
 	return n.k.NameTimeout()
@@ -139,25 +119,16 @@ func (n Names) Timeout() uint64 {
 
 // Walked notes that a lookup has found a directory, through which a path probably leads.
 func (n Names) Walked() {
-	if !n.keep {
-		n.k.contended.walked(n.dir)
+	if n.k != nil {
+		n.k.rules.Walked(n.names)
 	}
 }
 
 // Moving must be called before a name moves between directories: the kernel keeps it in the new
 // one for as long as it would have in the old one. k may be nil.
 func (k *Cache) Moving(from, to format.Ino) {
-	if k != nil && from/format.LockGroup != to/format.LockGroup {
-		k.contended.named(to)
-	}
-}
-
-func (k *Cache) dropNamesLater() {
-	if k.dropAgain.CompareAndSwap(false, true) {
-		time.AfterFunc(listTime, func() {
-			k.dropAgain.Store(false)
-			k.incEpoch()
-		})
+	if k != nil {
+		k.rules.Moving(from, to)
 	}
 }
 

@@ -4,12 +4,12 @@ package kernelcache
 
 import (
 	"math"
-	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/internal/procfs"
 	"scoutfs/volume"
 )
@@ -19,12 +19,17 @@ import (
 // and would make the archive stage data that no program reads. So such a read has to fail. A read that a thread waits for
 // must not fail: the program would get the error. The state of the thread tells them apart.
 
+const pageSize = format.SmallSize
+
+// byteRange is the bytes [from, to) of a file.
+type byteRange struct{ from, to int64 }
+
 // pageWait is a read of a page and the thread that may wait for it.
 type pageWait struct {
-	transfers *transfers
-	tid       int32
-	ino       format.Ino
-	off       int64
+	rules *coherence.Cache
+	tid   int32
+	ino   format.Ino
+	off   int64
 }
 
 // threadState is what a thread does that may wait for a read.
@@ -54,20 +59,10 @@ func (w *pageWait) state() threadState {
 		x.to = w.off
 	}
 	// The descriptor alone proves nothing: another thread may have closed it and opened another file with its number.
-	if w.transfers.isReading(ino, w.tid, x) {
+	if w.rules.IsReading(ino, w.tid, x.from, x.to) {
 		return threadElsewhere
 	}
 	return threadWaits
-}
-
-// isReading reports whether pages in x are being read for a thread.
-func (a *transfers) isReading(ino format.Ino, tid int32, x byteRange) bool {
-	s := a.shard(ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.list, func(t *transfer) bool {
-		return t.ino == ino && t.tid == tid && !t.write && t.to > x.from && t.from < x.to
-	})
 }
 
 // requestState returns whether a thread waits for the reply to a FUSE request.

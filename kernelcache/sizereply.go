@@ -6,11 +6,9 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
-	"scoutfs/internal/procfs"
 	"scoutfs/volume"
 )
 
@@ -70,7 +68,7 @@ func (f *Files) Follow(unique uint64) fuseconn.Replied {
 // Replied implements [fuseconn.Replied].
 func (s *sizeReply) Replied() {
 	if s.open != 0 {
-		s.f.cache.noteSize(s.open, uint32(s.c.PID))
+		s.f.cache.threads.noteSize(s.open, uint32(s.c.PID))
 	}
 	s.f.vol.Answered(s.c)
 	*s = sizeReply{}
@@ -86,146 +84,4 @@ func (f *Files) follow(unique uint64, c *volume.Caller, open format.Ino) {
 		*s = sizeReply{f: f, c: c, unique: unique, open: open}
 		f.sizes.add(s)
 	}
-}
-
-const (
-	// blindWait is how long a thread may take to continue after the kernel was sent the size of a
-	// file, if its state cannot be read.
-	blindWait = 2 * time.Millisecond
-	// maxCPUWait is how long a thread may wait for a CPU.
-	maxCPUWait = 100 * time.Millisecond
-	// cpuStep is how long a thread that got a CPU needs at most to take the size over.
-	cpuStep = 100 * time.Microsecond
-)
-
-const (
-	sizeShards  = 64
-	sizeReaders = 8
-)
-
-// sizeShard has the last threads that were sent the size of an open file, for the inodes of a shard.
-type sizeShard struct {
-	readers [sizeReaders]sizeReader
-	next    atomic.Uint32
-}
-
-type sizeReader struct {
-	tid atomic.Uint32
-	ino atomic.Uint64
-	at  atomic.Int64 // when the size was sent, in nanoseconds
-}
-
-// noteSize records that the kernel was just sent the size of an open file, for a thread that reads up to the end. If the
-// attributes are invalidated before the thread has continued, the kernel ignores them, and the
-// read ends at the old end of the file. If pages are dropped, the thread may already have one that ends there
-// too.
-func (k *Cache) noteSize(ino format.Ino, tid uint32) {
-	s := &k.sizes[ino%sizeShards]
-	t := &s.readers[s.next.Add(1)%sizeReaders]
-	for i := range s.readers {
-		if s.readers[i].tid.Load() == tid {
-			t = &s.readers[i]
-		}
-	}
-	t.tid.Store(tid)
-	t.ino.Store(uint64(ino))
-	t.at.Store(time.Now().UnixNano())
-}
-
-// awaitReaders waits until the threads that were sent the size of a file have continued: they sleep in another place, or
-// have had a CPU since. It looks at a thread again even if it has continued before: it may take the next size from the
-// reply to another thread.
-func (k *Cache) awaitReaders(ino format.Ino) {
-	s := &k.sizes[ino%sizeShards]
-	var waiting [sizeReaders]runState
-	n := 0
-	for i := range s.readers {
-		t := &s.readers[i]
-		r := runState{tid: int32(t.tid.Load()), same: t.ino.Load() == uint64(ino), sent: time.Unix(0, t.at.Load())}
-		if k.continued.look(&r) {
-			waiting[n] = r
-			n++
-		}
-	}
-	for n > 0 {
-		time.Sleep(cpuStep)
-		still := 0
-		for _, r := range waiting[:n] {
-			if k.continued.lookAgain(&r) {
-				waiting[still] = r
-				still++
-			}
-		}
-		n = still
-	}
-}
-
-// runState is a thread that has to continue.
-type runState struct {
-	tid     int32
-	sent    time.Time // when it was last sent a size
-	same    bool      // that of the file that is invalidated, not of another one
-	seen    time.Time // when first was read
-	first   string    // see [procfs.RunStats]
-	changed bool      // it has had a CPU since
-}
-
-// continuedTime is how long a thread that has continued counts as running. A revocation of many files waits once for the threads
-// that read them, not once for each file.
-const continuedTime = 5 * time.Millisecond
-
-// continuedThreads are the last threads that have continued, by thread id.
-type continuedThreads struct {
-	mu   sync.Mutex
-	last [sizeShards]struct {
-		tid int32
-		at  time.Time
-	} // +checklocks:mu
-}
-
-// look reports whether the caller has to wait for a thread, and call lookAgain.
-func (t *continuedThreads) look(r *runState) bool {
-	now := time.Now()
-	if now.Sub(r.sent) >= maxCPUWait || t.has(r, now) {
-		return false
-	}
-	var ok bool
-	r.seen = now
-	if r.first, ok = procfs.RunStats(r.tid); !ok {
-		time.Sleep(blindWait - time.Since(r.sent))
-		return false
-	}
-	if r.first == "" {
-		t.add(r)
-	}
-	return r.first != ""
-}
-
-// lookAgain does the same after cpuStep.
-func (t *continuedThreads) lookAgain(r *runState) bool {
-	if r.changed { // it had a CPU before the last step, not just now
-		t.add(r)
-		return false
-	}
-	now, _ := procfs.RunStats(r.tid)
-	if now == "" {
-		t.add(r)
-		return false
-	}
-	r.changed = now != r.first
-	return time.Since(r.sent) < maxCPUWait
-}
-
-func (t *continuedThreads) has(r *runState, now time.Time) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	c := &t.last[r.tid%sizeShards]
-	return c.tid == r.tid && (!r.same || c.at.After(r.sent)) && now.Sub(c.at) < continuedTime
-}
-
-func (t *continuedThreads) add(r *runState) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	c := &t.last[r.tid%sizeShards]
-	c.tid, c.at = r.tid, r.seen
 }

@@ -147,7 +147,7 @@ func (o *op) attachIn(s *inodeEdit, a *Attachment, resume bool) error {
 	case resume:
 	case s.in.Nlink == 0:
 		return syscall.ENOENT
-	case o.v.writers.shard(s.ino).has(s.ino):
+	case o.v.rules.IsWritable(s.ino):
 		return fmt.Errorf("a program has it open for writing: %w", syscall.EBUSY)
 	default:
 		if err := o.checkAttached(s); err == syscall.ETXTBSY {
@@ -306,7 +306,7 @@ func (a *Attachment) sync(c *Caller) error {
 }
 
 // ShowAttributes lets stat show the times and blocks that writes have left.
-func (a *Attachment) ShowAttributes() { a.v.attrsChanged(a.ino) }
+func (a *Attachment) ShowAttributes() { a.v.rules.DropAttributes(a.ino) }
 
 // Read fills buf. It waits for archived data.
 func (a *Attachment) Read(off int64, buf []byte) error {
@@ -352,13 +352,15 @@ func (a *Attachment) Start(t *Transfer, off int64, buf []byte, write bool) bool 
 }
 
 // HasPages reports whether DropPages has anything to do.
-func (a *Attachment) HasPages() bool { return a.v.kernel != nil && a.dropped.Load() < a.reads.Load() }
+func (a *Attachment) HasPages() bool {
+	return a.v.rules.HasKernel() && a.dropped.Load() < a.reads.Load()
+}
 
 // DropPages drops what the kernel has read of the file through the mount. A read that it does not count began after
 // the writes that have ended.
 func (a *Attachment) DropPages() {
 	if n := a.reads.Load(); a.HasPages() {
-		a.v.kernel.InvalidateInode(a.ino, true)
+		a.v.rules.DropPages(a.ino)
 		a.dropped.Store(n) // a smaller number than another caller's only costs one more drop
 	}
 }

@@ -33,7 +33,7 @@ func (v *Volume) SetAttrX(c *Caller, ino format.Ino, a *format.IocAttrX) error {
 	if err := o.changeTruncated(txn.Allocating, func() error { return o.setAttrX(s, a) }); err != nil {
 		return err
 	}
-	v.attrsChanged(ino)
+	v.rules.DropAttributes(ino)
 	return nil
 }
 

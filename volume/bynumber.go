@@ -13,7 +13,7 @@ import (
 // checkAlive refuses to change an inode that a deletion may have begun with: what the change adds would
 // stay behind. Each step has to check, since no open file protects such a caller.
 func (o *op) checkAlive(s *inodeEdit) error {
-	if s.in.Nlink == 0 && !o.v.refs.used(s.ino) {
+	if s.in.Nlink == 0 && !o.v.refs.Used(s.ino) {
 		return syscall.ESTALE
 	}
 	return nil

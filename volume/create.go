@@ -146,7 +146,7 @@ func (o *op) createIn(dir, s *inodeEdit, n *newInode, orphans *lock.Lock) error 
 		return err
 	}
 	o.tx.AddInodes(1)
-	o.v.refs.add(s.ino, &s.in)
+	o.v.refs.Add(s.ino, s.in.Nlink, isDir(&s.in))
 	return nil
 }
 
@@ -209,7 +209,7 @@ func (o *op) storeSymlink(s *inodeEdit, target string) error {
 func (v *Volume) Readlink(c *Caller, ino format.Ino) (string, error) {
 	o := v.start(c)
 	defer o.end()
-	lk, err := o.acquirePage(ino, format.LockRead, useInode) // the kernel caches targets in pages
+	lk, err := o.acquirePage(ino, format.LockRead) // the kernel caches targets in pages
 	if err != nil {
 		return "", err
 	}

@@ -26,7 +26,7 @@
 //     more: op.again, in which such an operation runs, repeats it. Change the fields of in, change other items through op.tx, and store every changed
 //     inode with op.writeInode, which also updates its index items. An error undoes all changes.
 //  5. Update the reference table (refs) last, in the same function: a deletion on this mount then sees all of the
-//     operation or nothing. An inode that the reply gives to the kernel needs one refs.add, and the kernel returns it through
+//     operation or nothing. An inode that the reply gives to the kernel needs one refs.Add, and the kernel returns it through
 //     [Volume.Forget]. An inode that lost its last link goes to op.unlinked.
 //
 // An operation too large for one transaction calls op.changeFull for each step; what one step leaves must be valid
@@ -54,7 +54,7 @@
 //	      orphans, totals, xattr index (cluster)
 //	        gate of a data version (versionGate)
 //	          inode index (cluster), ascending by type and sequence
-//	            hold of the transaction, or an update of the kernel's sizes (growth.updates)
+//	            hold of the transaction, or an update of the kernel's sizes
 //	              stripes (mutexes shared by inodes), ascending
 //	                tables: references, waiters, inode numbers, versions (leaf mutexes)
 //

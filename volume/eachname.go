@@ -2,12 +2,7 @@
 
 package volume
 
-import (
-	"maps"
-	"slices"
-
-	"scoutfs/format"
-)
+import "scoutfs/format"
 
 // namesAtOnce is how many names of an inode [Volume.EachName] reads under its lock.
 const namesAtOnce = 100
@@ -15,12 +10,10 @@ const namesAtOnce = 100
 // EachName calls fn, without any lock, for each name of the inodes that the kernel refers to.
 // EINTR if the caller is interrupted.
 func (v *Volume) EachName(c *Caller, fn func(dir format.Ino, name string)) error {
-	for i := range v.refs.shards {
-		for _, grp := range v.refs.shards[i].all() {
-			for _, ino := range v.refs.list(grp) {
-				if err := v.eachNameOf(c, ino, fn); err != nil {
-					return err
-				}
+	for _, grp := range v.refs.Groups() {
+		for _, ino := range v.refs.List(grp) {
+			if err := v.eachNameOf(c, ino, fn); err != nil {
+				return err
 			}
 		}
 	}
@@ -39,11 +32,4 @@ func (v *Volume) eachNameOf(c *Caller, ino format.Ino, fn func(dir format.Ino, n
 		}
 		at.DirPos++ // no position is the greatest number
 	}
-}
-
-// all is the numbers of the groups with inodes in use, in order.
-func (s *refShard) all() []uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Sorted(maps.Keys(s.groups))
 }

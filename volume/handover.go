@@ -4,23 +4,15 @@ package volume
 
 import (
 	"errors"
-	"maps"
 	"slices"
-	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 )
 
 // ErrRestart is the error of a call that would wait for archived data or space during
 // [Volume.RestartWaits]. The call can be repeated.
 var ErrRestart = errors.New("volume: the call has to be repeated")
-
-// PausingKernel is a [KernelCache] whose requests may be held back.
-type PausingKernel interface {
-	KernelCache
-	// BeginRevocation lets requests for pages and sizes be served before the invalidations, and until end is called.
-	BeginRevocation() (end func())
-}
 
 // State is what a volume knows beyond its committed items: a new program needs it to serve the same kernel.
 type State struct {
@@ -41,7 +33,7 @@ type State struct {
 // GroupState has the kernel's references to the inodes of a group.
 type GroupState struct {
 	Nr    uint64
-	Words []uint32 // as the list of a refGroup
+	Words []uint32 // an inode's number in the group, 16 bits up, with its count and flags
 	Dirs  bool
 }
 
@@ -101,15 +93,10 @@ func (w *waiters) onRestart() <-chan struct{} {
 
 // State returns the state of a volume that serves no call, and whose work is paused.
 func (v *Volume) State() *State {
-	s := &State{Many: map[format.Ino]uint64{}, Writers: map[format.Ino]int{}, Growing: map[format.Ino]uint64{}}
-	for i := range v.refs.shards {
-		v.refs.shards[i].save(s)
-	}
-	for i := range v.writers.shards {
-		w := &v.writers.shards[i]
-		w.mu.Lock()
-		maps.Copy(s.Writers, w.n)
-		w.mu.Unlock()
+	k := v.rules.State()
+	s := &State{Many: k.Many, Lost: k.Lost, Writers: k.Writers, Growing: k.Growing}
+	for _, g := range k.Groups {
+		s.Groups = append(s.Groups, GroupState(g))
 	}
 	for i := range v.atimes.shards {
 		a := &v.atimes.shards[i]
@@ -128,64 +115,16 @@ func (v *Volume) State() *State {
 	v.orphans.mu.Lock()
 	s.Queued, s.Postponed = slices.Clone(v.orphans.queue), slices.Clone(v.orphans.later)
 	v.orphans.mu.Unlock()
-	v.growth.mu.Lock()
-	defer v.growth.mu.Unlock()
-	for _, g := range v.growth.groups {
-		maps.Copy(s.Growing, g.sizes)
-	}
 	return s
-}
-
-func (s *refShard) save(to *State) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.Copy(to.Many, s.many)
-	to.Lost = slices.AppendSeq(to.Lost, maps.Keys(s.lost))
-	for nr, g := range s.groups {
-		words := make([]uint32, 0, g.n)
-		g.each(func(nr uint32, w refWord) {
-			if w >= refOne {
-				words = append(words, nr<<refNrShift|uint32(w&^(refBusy|refAgain)))
-			}
-		})
-		if len(words) > 0 {
-			to.Groups = append(to.Groups, GroupState{nr, words, g.dirs})
-		}
-	}
-}
-
-func (s *refShard) restore(from *GroupState, many map[format.Ino]uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.groups == nil {
-		s.groups, s.many = make(map[uint64]*refGroup), make(map[format.Ino]uint64)
-	}
-	g := &refGroup{dirs: from.Dirs}
-	for _, x := range from.Words {
-		g.set(x>>refNrShift, refWord(x))
-		if ino := format.Ino(from.Nr*format.LockGroup + uint64(x>>refNrShift)); refWord(x)>>refShift == refMany {
-			s.many[ino] = many[ino]
-		}
-	}
-	s.groups[from.Nr] = g
 }
 
 // restore continues from a state, before the background work begins.
 func (v *Volume) restore(s *State) {
-	v.inherited = true
-	for i := range s.Groups {
-		v.refs.shard(format.Ino(s.Groups[i].Nr*format.LockGroup)).restore(&s.Groups[i], s.Many)
-		v.refs.markStale(s.Groups[i].Nr, false)
+	k := coherence.State{Many: s.Many, Lost: s.Lost, Writers: s.Writers, Growing: s.Growing}
+	for _, g := range s.Groups {
+		k.Groups = append(k.Groups, coherence.GroupState(g))
 	}
-	for _, ino := range s.Lost {
-		v.refs.update(ino, func(e ref) ref {
-			v.refs.shard(ino).loseLocked(ino)
-			return e
-		})
-	}
-	for ino, n := range s.Writers {
-		v.writers.shard(ino).add(ino, n)
-	}
+	v.rules.Restore(&k)
 	for _, a := range s.Atimes {
 		v.atimes.set(a.Ino, atime{a.At, a.Item}, true)
 	}
@@ -199,14 +138,4 @@ func (v *Volume) restore(s *State) {
 		v.orphans.push(ino)
 	}
 	v.orphans.postpone(s.Postponed...)
-	g := &v.growth
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.groups = make(map[uint64]*growing)
-	for ino, size := range s.Growing {
-		if g.groups[group(ino)] == nil {
-			g.groups[group(ino)] = &growing{sizes: map[format.Ino]uint64{}, due: time.Now()}
-		}
-		g.groups[group(ino)].sizes[ino] = size
-	}
 }

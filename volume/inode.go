@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/internal/invariants"
 	"scoutfs/lock"
 )
@@ -56,7 +57,9 @@ func (o *op) readInode(lk *lock.Lock, ino format.Ino, in *format.Inode) error {
 // writeInode stores s.in as the inode of the open transaction, with its index
 // items. It sets meta_seq, and data_seq if s.data. See doc/semantics.md#inode-fields.
 func (o *op) writeInode(s *inodeEdit) error {
-	o.noteResize(s)
+	if !s.fresh && isReg(&s.in) {
+		o.call.Resizing(s.ino, s.old.Size, s.in.Size)
+	}
 	seq := o.tx.Seq()
 	s.in.MetaSeq = seq
 	if s.data {
@@ -146,7 +149,7 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 	defer o.end()
 	// Like a page request, so that the answer does not come after the invalidation of a
 	// revocation: the kernel would not take over the size, and read too little.
-	lk, err := o.acquireToRead(ino, useInode)
+	lk, err := o.acquireToRead(ino, coherence.UseInode)
 	if err != nil {
 		return a, err
 	}
@@ -160,12 +163,10 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 			return a, err
 		}
 	}
-	if o.mayKnowLess(ino, a.Size) {
-		o.refreshSize(lk, ino)
-	}
+	o.call.ConfirmSize(lk, ino, a.Size)
 	a.Atime = v.atimes.get(ino, a.Atime)
 	if a.Nlink == 0 {
-		v.refs.foundUnlinked(ino)
+		v.refs.FoundUnlinked(ino)
 	}
 	o.keep()
 	return a, nil

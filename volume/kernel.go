@@ -3,98 +3,86 @@
 package volume
 
 import (
-	"slices"
-	"sync"
+	"context"
+	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/lock"
 )
 
-// writers counts the handles through which this mount's kernel may write to an
-// inode. A mapping keeps its handle.
-//
-// Stores to a mapped page are seen here only when the kernel writes the page
-// back. So this must hold: while an inode has a writable handle, the kernel has
-// pages of it only while this mount holds the lock of its group for writing.
-//
-//   - Reads of its pages take W.
-//   - The first handle is opened under W.
-//   - Before W is reduced or taken, the pages are dropped, and dirty ones are
-//     written, under W.
-//
-// It follows that there are no pages to drop when R is taken, and none must be
-// tried: the kernel keeps a page locked while a read of it, or a write of a part of it, waits
-// for the upgrade from R, and dropping that page would wait for the request.
-type writers struct {
-	shards [writerShards]writerShard
-}
+// Package coherence has the rules for the kernel's caches. This file connects the volume to them.
 
-const writerShards = 64
-
-type writerShard struct {
-	mu sync.Mutex
-	n  map[format.Ino]int // handles; +checklocks:mu
-}
-
-func (w *writers) shard(ino format.Ino) *writerShard {
-	return &w.shards[uint64(ino)*0x9e3779b97f4a7c15>>58]
-}
-
-// add counts one more handle, or one less.
-func (s *writerShard) add(ino format.Ino, n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.addLocked(ino, n)
-}
-
-func (s *writerShard) addLocked(ino format.Ino, n int) {
-	if s.n == nil {
-		s.n = make(map[format.Ino]int)
+// initRules gives the rules their surroundings. ctx is that of the background work.
+func (v *Volume) initRules(ctx context.Context, o *Options) {
+	opts := coherence.Options{Locks: v.locks, Volume: (*cachedVolume)(v), Tasks: coherence.Goroutines{}, Log: v.log}
+	if o.Kernel != nil {
+		opts.Kernel = adaptKernel(o.Kernel)
 	}
-	n += s.n[ino]
-	if n > 0 {
-		s.n[ino] = n
-	} else {
-		delete(s.n, ino)
+	if send := o.AnnounceSize; send != nil {
+		opts.Announce = func(ino format.Ino, size uint64, again bool) (coherence.GroupBits, error) {
+			return send(ctx, ino, size, again)
+		}
 	}
+	v.rules.Init(opts)
+	v.refs = &v.rules.Refs
 }
 
-// another counts one more handle if there is one already.
-func (s *writerShard) another(ino format.Ino) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.n[ino] == 0 {
+// cachedVolume implements [coherence.Volume].
+type cachedVolume Volume
+
+func (v *cachedVolume) CachedInode(lk *lock.Lock, ino format.Ino) (coherence.Inode, bool) {
+	key := format.KeyInode(ino)
+	var in format.Inode
+	_, ok := v.engine.Cached(lk, &key, format.Bytes(&in))
+	return coherence.Inode{Size: in.Size, Regular: isReg(&in)}, ok
+}
+
+func (v *cachedVolume) Mode(lk *lock.Lock) format.LockMode { return lk.Mode() }
+
+func (v *cachedVolume) NeedPages(first, last format.Ino) (done func()) {
+	return v.space.needPages(inoRange{first, last})
+}
+
+func (v *cachedVolume) WakePages(ino format.Ino) {
+	v.waits.wakeIf(ino, func(w *waiter) bool { return w.op == waitPages })
+}
+
+func (v *cachedVolume) CountRevoked(n int) { v.m.revokedInodes.Add(int64(n)) }
+
+func (v *cachedVolume) IsAlone() bool {
+	if v.clients == nil {
 		return false
 	}
-	s.addLocked(ino, 1)
-	return true
+	n, leads := v.clients()
+	return leads && n == 1
 }
 
-func (s *writerShard) has(ino format.Ino) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.n[ino] > 0
+// Inode implements [coherence.Operation].
+func (o *op) Inode(lk *lock.Lock, ino format.Ino) (coherence.Inode, error) {
+	var in format.Inode
+	err := o.readInode(lk, ino, &in)
+	return coherence.Inode{Size: in.Size, Regular: isReg(&in)}, err
 }
 
-// OpenForWriting must be called before the kernel gets a handle that it can write
-// to ino through, and CloseWritable after that has gone. fresh says that the
-// inode was just created, so that the kernel has no pages of it. It waits for the lock rather than for the
-// pages: reads that have them locked may need the lock themselves.
+// WaitForPages implements [coherence.Operation]. See [op.await].
+func (o *op) WaitForPages(ino format.Ino, crowded bool) error {
+	w := o.v.waits.add(&waiter{ino: ino, op: waitPages})
+	if o.kernel.Defer && crowded {
+		return &Deferred{&o.v.waits, w}
+	}
+	return &offlineError{w}
+}
+
+// OpenForWriting must be called before the kernel gets a handle that it can write to ino through,
+// and CloseWritable after that has gone. fresh says that the inode was just created, so that the
+// kernel has no pages of it.
 func (v *Volume) OpenForWriting(c *Caller, ino format.Ino, fresh bool) error {
-	s := v.writers.shard(ino)
-	if v.kernel == nil || fresh {
-		s.add(ino, 1)
-		return nil
-	}
-	if s.another(ino) {
-		return nil
-	}
 	o := v.start(c)
 	defer o.end()
-	if _, err := o.acquireInode(ino, format.LockWrite); err != nil {
-		return err
+	if err := o.call.OpenForWriting(ino, fresh); err != nil {
+		return o.lockError(err)
 	}
-	s.add(ino, 1)
 	return nil
 }
 
@@ -103,30 +91,12 @@ func (v *Volume) OpenForWriting(c *Caller, ino format.Ino, fresh bool) error {
 // Deprecated: use OpenForWriting, which can fail.
 func (v *Volume) OpenToWrite(ino format.Ino, fresh bool) {
 	if v.OpenForWriting(&Caller{}, ino, fresh) != nil { // the mount ends
-		v.writers.shard(ino).add(ino, 1)
+		_ = v.OpenForWriting(&Caller{}, ino, true) // takes no lock, and so cannot fail
 	}
 }
 
 // CloseWritable undoes [Volume.OpenForWriting].
-func (v *Volume) CloseWritable(ino format.Ino) { v.writers.shard(ino).add(ino, -1) }
-
-// acquireToRead locks the group of ino for a read of the file's data, or of the size that the
-// kernel goes by. A read that needs W counts as a writable handle until it has the lock. Otherwise
-// the last handle could be closed meanwhile, and a revocation of R would wait for the page of the
-// read, while the server grants W only after that revocation.
-func (o *op) acquireToRead(ino format.Ino, use pageUse) (*lock.Lock, error) {
-	if o.kernel.Pages {
-		use = useFill
-	} else if o.kernel.SizeReply {
-		use = useSize
-	}
-	s := o.v.writers.shard(ino)
-	if (o.kernel.Pages || o.kernel.SizeReply) && s.another(ino) {
-		defer s.add(ino, -1)
-		return o.acquirePage(ino, format.LockWrite, use)
-	}
-	return o.acquirePage(ino, format.LockRead, use)
-}
+func (v *Volume) CloseWritable(ino format.Ino) { v.rules.CloseWritable(ino) }
 
 // keep leaves the last lock of the operation to the caller if it asked for it: see [KernelRequest.SizeReply].
 func (o *op) keep() {
@@ -146,97 +116,87 @@ func (v *Volume) Answered(c *Caller) {
 	}
 }
 
-// revokeKernel drops what the kernel has cached of a group of inodes and may not
-// keep under the new mode. It repeats this for what the kernel was sent meanwhile, until there is
-// nothing new, which [revocation] sees to. Then it admits no more requests for pages.
-func (v *Volume) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
-	if v.kernel == nil {
-		for len(v.locks.CloseAdmission(lk)) > 0 {
-		}
-		return
-	}
-	if k, ok := v.kernel.(PausingKernel); ok {
-		defer k.BeginRevocation()()
-	}
-	grp := group(format.Ino(lk.Start.First))
-	defer v.space.needPages(inodesOfGroup(grp))()
-	if new == format.LockNull && v.refs.hasDirs(grp) {
-		v.dropNames(grp)
-	}
-	all := v.refs.list(grp)
-	if grp == group(format.RootIno) {
-		all = append(all, format.RootIno) // which the kernel has without a reference
-	}
-	r := v.beginRevocation(lk, old, new)
-	r.drop(slices.Clone(v.refs.cached(all)))
-	for late := v.locks.CloseAdmission(lk); len(late) > 0; late = v.locks.CloseAdmission(lk) {
-		slices.Sort(late)
-		r.drop(slices.Compact(late))
-	}
-	r.end()
-	if new == format.LockNull && len(all) > 0 {
-		v.kernel.Prune(all)
+// closePages makes the kernel write back and drop the pages of the operation's inodes, and keeps new
+// ones out until open is called. Applications store to mapped pages without a request, so only an
+// inode without pages has all stores in its data version. The inodes are locked for writing.
+func (o *op) closePages() (open func()) {
+	// Under the inodes' mutexes, a read either sees the change, or has looked before and has its
+	// page locked.
+	o.lockStripes()
+	o.eachInode(o.v.rules.ClosePages)
+	o.unlockStripes()
+	o.eachInode(o.v.rules.FlushPages)
+	return func() {
+		o.lockStripes()
+		defer o.unlockStripes()
+		o.eachInode(o.v.rules.OpenPages)
 	}
 }
 
-// SyncingKernel is a [KernelCache] that may have dropped pages which are still on their way to the file system.
-type SyncingKernel interface {
-	KernelCache
-	// SyncPages waits until dropped pages of the inodes, which have writable handles, are written.
-	SyncPages(inos []format.Ino)
-}
-
-// syncPages waits for what programs have stored through mappings.
-func (v *Volume) syncPages(inos []format.Ino) {
-	k, ok := v.kernel.(SyncingKernel)
-	if !ok {
-		return
-	}
-	var open []format.Ino
-	for _, ino := range inos {
-		if v.writers.shard(ino).has(ino) {
-			open = append(open, ino)
-		}
-	}
-	if len(open) > 0 {
-		k.SyncPages(open)
+func (o *op) eachInode(fn func(format.Ino)) {
+	for i := range o.inodes[:o.ninodes] {
+		fn(o.inodes[i].ino)
 	}
 }
 
-// dropWritten drops pages that programs may store to.
-func (v *Volume) dropWritten(inos []format.Ino) {
-	for _, ino := range inos {
-		if v.writers.shard(ino).has(ino) {
-			v.kernel.InvalidateInode(ino, true)
+// noteGrowth follows a change of the operation's inodes that is kept.
+func (o *op) noteGrowth() {
+	for i := range o.inodes[:o.ninodes] {
+		if s := &o.inodes[i]; s.fresh {
+			o.v.rules.Created(s.ino)
+		} else if isReg(&s.in) {
+			o.call.Resized(s.ino, s.old.Size, s.in.Size)
 		}
 	}
 }
 
-// dropInodes drops attributes and pages that were cached under mode old.
-func (v *Volume) dropInodes(inos []format.Ino, old format.LockMode) {
-	v.m.revokedInodes.Add(int64(len(inos)))
-	var unknown []format.Ino
-	for _, ino := range inos {
-		if !v.dropInode(ino, old) {
-			unknown = append(unknown, ino)
+// Grown tells the kernel that another mount, which has the write lock, has made a file longer. It
+// returns the inodes of that group whose sizes this mount wants to be told.
+func (v *Volume) Grown(ino format.Ino, size uint64) (bits [16]uint64) {
+	return v.rules.Grown(ino, size)
+}
+
+// growLoop tells the kernel how long files have become on other mounts.
+func (v *Volume) growLoop(ctx context.Context) {
+	for ctx.Err() == nil {
+		v.work.Enter(ctx.Done())
+		sizes, wait, wake := v.rules.NextGrowth()
+		if sizes != nil {
+			o := v.start(&Caller{Cancel: ctx.Done()})
+			o.call.TellGrown(sizes)
+			o.end()
+		}
+		v.work.Leave()
+		if sizes != nil {
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-wake:
+		case <-time.After(wait):
 		}
 	}
-	if len(unknown) > 0 {
-		v.dropLate(unknown, old)
-	}
 }
 
-// dropInode is dropInodes for one that the kernel may know.
-func (v *Volume) dropInode(ino format.Ino, old format.LockMode) (known bool) {
-	if old != format.LockRead {
-		return v.kernel.InvalidateInode(ino, true)
+// OpenMap returns a bit for each of the 1024 inodes from group*1024 that is in
+// use on this mount. The server requests it with OPEN_INO_MAP when a mount wants
+// to delete one of them. So the kernel is made to forget those that it only caches, which
+// the next response shows. While this mount deletes inodes of the group, all bits are set, so that
+// scans of other mounts skip the group instead of taking its lock.
+func (v *Volume) OpenMap(group uint64) (bits [16]uint64) {
+	if v.orphans.marked(group) == v.engine.Seq() {
+		for i := range bits {
+			bits[i] = ^uint64(0)
+		}
+		return bits
 	}
-	return v.kernel.InvalidateInode(ino, !v.writers.shard(ino).has(ino))
+	return v.rules.InUse(group)
 }
 
-// attrsChanged makes the kernel ask for the attributes of ino again, after a change that it does not know of.
-func (v *Volume) attrsChanged(ino format.Ino) {
-	if v.kernel != nil {
-		v.kernel.InvalidateInode(ino, false)
+// Forget takes n references of the kernel away. An inode without links is
+// deleted after the last one, in the background. It never blocks.
+func (v *Volume) Forget(ino format.Ino, n uint64) {
+	if v.refs.Drop(ino, n) {
+		v.orphans.push(ino)
 	}
 }

@@ -4,76 +4,17 @@ package volume
 
 import (
 	"context"
-	"sync"
-	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/lock"
 )
-
-// An invalidation does not find an inode that the kernel is about to learn from a reply. So a
-// revocation waits for that reply, and a call that has taken a reference for its reply must not
-// wait for a revocation.
-
-// lateTime bounds the wait of a revocation for a kernel to take note of replies.
-const lateTime = time.Second
-
-// lateReplies tells calls that a revocation waits for a reply.
-type lateReplies struct {
-	mu      sync.Mutex
-	waiting int                // revocations; +checklocks:mu
-	ctx     context.Context    // done while one waits; nil until it is needed; +checklocks:mu
-	cancel  context.CancelFunc // +checklocks:mu
-}
-
-// add counts revocations that wait.
-func (l *lateReplies) add(n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.ctx != nil {
-		l.cancel()
-		l.ctx = nil
-	}
-	l.waiting += n
-}
-
-// awaited returns a context that is done as soon as a revocation waits.
-func (l *lateReplies) awaited() context.Context {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.ctx == nil {
-		l.ctx, l.cancel = context.WithCancel(context.Background())
-	}
-	if l.waiting > 0 {
-		l.cancel()
-	}
-	return l.ctx
-}
-
-// dropLate drops inodes that the kernel refers to but does not know: it is reading the reply that
-// brings an inode, with attributes of the old mode, or it has forgotten it and the message is on
-// its way.
-func (v *Volume) dropLate(inos []format.Ino, old format.LockMode) {
-	v.late.add(1)
-	defer v.late.add(-1)
-	end := time.Now().Add(lateTime)
-	for _, ino := range inos {
-		for pause := 20 * time.Microsecond; v.refs.used(ino) && !v.dropInode(ino, old); pause *= 2 {
-			if time.Now().After(end) {
-				v.log.Warn("volume: the kernel has references to an inode that it does not know: report this as a bug",
-					"ino", uint64(ino))
-				break
-			}
-			time.Sleep(pause)
-		}
-	}
-}
 
 // replyContext is the context of a call that has references for its reply. It is also done when a
 // revocation waits for a reply.
 type replyContext struct {
 	*killableContext
-	late *lateReplies
+	rules *coherence.Rules
 
 	done chan struct{} // nil: the call has not waited yet
 	stop chan struct{}
@@ -82,7 +23,7 @@ type replyContext struct {
 // Done implements [context.Context].
 func (c *replyContext) Done() <-chan struct{} {
 	if c.done == nil {
-		done, stop, killed, late := make(chan struct{}), make(chan struct{}), c.killableContext.Done(), c.late.awaited()
+		done, stop, killed, late := make(chan struct{}), make(chan struct{}), c.killableContext.Done(), c.rules.ReplyAwaited()
 		c.done, c.stop = done, stop
 		go func() {
 			defer close(done)
@@ -112,7 +53,7 @@ func (o *op) lockListed(ino format.Ino) (*lock.Lock, error) {
 	if !o.hasRefs || !o.kernel.Partial {
 		return o.lockRead(ino)
 	}
-	o.reply = replyContext{killableContext: &o.wait, late: &o.v.late}
+	o.reply = replyContext{killableContext: &o.wait, rules: &o.v.rules}
 	lk, err := o.v.locks.Acquire(&o.reply, lock.InodeGroup(ino), format.LockRead)
 	if o.reply.stop != nil {
 		close(o.reply.stop)
@@ -121,6 +62,6 @@ func (o *op) lockListed(ino format.Ino) (*lock.Lock, error) {
 		return nil, err
 	}
 	o.push(lk, format.LockRead)
-	o.v.refs.markCached(ino)
+	o.v.refs.MarkCached(ino)
 	return lk, nil
 }

@@ -71,7 +71,7 @@ func (o *op) linkIn(dir, s *inodeEdit, name string, orphans *lock.Lock) error {
 		return syscall.EMLINK
 	}
 	if s.in.Nlink == 0 {
-		if orphans == nil || !o.v.refs.nameless(s.ino) {
+		if orphans == nil || !o.v.refs.Nameless(s.ino) {
 			return syscall.ENOENT
 		}
 		key := format.KeyOrphan(s.ino)
@@ -95,7 +95,7 @@ func (o *op) linkIn(dir, s *inodeEdit, name string, orphans *lock.Lock) error {
 	if err := o.writeInode(dir); err != nil {
 		return err
 	}
-	o.v.refs.add(s.ino, &s.in)
+	o.v.refs.Add(s.ino, s.in.Nlink, isDir(&s.in))
 	return nil
 }
 
@@ -238,7 +238,7 @@ func (o *op) dropLink(s *inodeEdit, orphans *lock.Lock) error {
 // unlinked lets s be deleted if it has no link. It is the last step of a
 // change; the deletion waits for the stripe.
 func (o *op) unlinked(s *inodeEdit) {
-	if s.in.Nlink == 0 && o.v.refs.unlinked(s.ino) {
+	if s.in.Nlink == 0 && o.v.refs.Unlinked(s.ino) {
 		o.v.orphans.push(s.ino)
 	}
 }

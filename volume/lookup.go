@@ -84,7 +84,7 @@ func (o *op) takeLocked(lk *lock.Lock, ino format.Ino, a *Attr) error {
 	case err == nil:
 		o.countPreallocated(lk, a)
 		a.Atime = o.v.atimes.get(ino, a.Atime)
-		o.v.refs.add(ino, &a.Inode)
+		o.v.refs.Add(ino, a.Inode.Nlink, isDir(&a.Inode))
 	}
 	st.RUnlock()
 	return err

@@ -53,8 +53,8 @@ func (v *Volume) MoveBlocks(c *Caller, m *Move) error {
 		return err
 	}
 	defer o.closePages()()
-	defer v.attrsChanged(m.From)
-	defer v.attrsChanged(m.To)
+	defer v.rules.DropAttributes(m.From)
+	defer v.rules.DropAttributes(m.To)
 	for {
 		err := o.changeTruncated(txn.Freeing, func() error { return o.moveStep(&mv) })
 		if err != nil || mv.done {
@@ -238,7 +238,7 @@ func (v *Volume) punchOffline(c *Caller, ino format.Ino, off, n, version uint64,
 	o := v.start(c)
 	defer o.end()
 	s, err := o.lockInode(ino)
-	defer v.attrsChanged(ino)
+	defer v.rules.DropAttributes(ino)
 	for err == nil && b < end {
 		err = o.changeTruncated(txn.Freeing, func() error {
 			next, err := o.punchStep(s, b, end, version, isStage)

@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -31,13 +32,13 @@ type held struct {
 	page format.Ino // of acquirePage; else 0
 }
 
-// release ends the use of a lock. A page request marks its inode only now: a revocation that has begun must not invalidate
-// the inode before the kernel has the reply.
+// release ends the use of a lock.
 func (v *Volume) release(h *held, dirty uint64) {
 	if h.page != 0 {
-		v.refs.markCached(h.page)
+		v.rules.Release(h.lk, h.page, h.mode, dirty)
+	} else {
+		v.locks.Release(h.lk, h.mode, dirty)
 	}
-	v.locks.Release(h.lk, h.mode, dirty)
 	*h = held{}
 }
 
@@ -62,15 +63,12 @@ type op struct {
 	c *Caller
 
 	kernel KernelRequest // of c
+	call   coherence.Call
 
 	wait killableContext // of all waits but those for archived data
 
 	reply   replyContext // of lockListed
 	hasRefs bool         // a listing has taken references for its reply
-	shut    *revocation  // the call uses the lock of an inode that this revocation has shut
-
-	grown     format.Ino // a file that has got another page, of which other mounts do not know yet; else 0
-	grownSize uint64
 
 	noData bool // the last allocation of this attempt has found no data blocks
 
@@ -95,13 +93,22 @@ type op struct {
 	entry           DirEntry // what a callback sees
 }
 
-var opPool = sync.Pool{New: func() any { return new(op) }}
+var opPool = sync.Pool{New: func() any {
+	o := new(op)
+	o.call.Context, o.call.Operation = &o.wait, o
+	return o
+}}
 
 // start begins a call.
 func (v *Volume) start(c *Caller) *op {
 	o := opPool.Get().(*op)
 	o.v, o.c, o.wait.c = v, c, c
 	o.kernel = c.kernelRequest()
+	k := &o.kernel
+	o.call.Rules = &v.rules
+	o.call.Request = coherence.Request{
+		Thread: c.PID, Pages: k.Pages, Readahead: k.Readahead, Buffered: k.Buffered, Stat: k.Stat, SizeReply: k.SizeReply,
+	}
 	return o
 }
 
@@ -110,17 +117,15 @@ func (o *op) end() {
 	o.unlock()
 	o.wait.end()
 	o.v, o.c, o.kernel, o.hasRefs = nil, nil, KernelRequest{}, false
+	o.call.Rules = nil
 	opPool.Put(o)
 }
 
 // unlock releases all cluster locks and forgets the inodes.
 func (o *op) unlock() {
-	if o.grown != 0 {
-		o.v.announce(o.grown, o.grownSize)
-		o.grown = 0
-	}
+	o.call.Unlocking()
 	o.releaseFrom(0)
-	o.nindex, o.ninodes, o.dirty, o.shut = 0, 0, 0, nil
+	o.nindex, o.ninodes, o.dirty = 0, 0, 0
 }
 
 // releaseFrom releases the cluster locks from number n on.
@@ -151,28 +156,35 @@ func (o *op) acquire(r lock.Range, mode format.LockMode) (*lock.Lock, error) {
 func (o *op) acquireInode(ino format.Ino, mode format.LockMode) (*lock.Lock, error) {
 	lk, err := o.acquire(lock.InodeGroup(ino), mode)
 	if err == nil {
-		o.v.refs.markCached(ino)
+		o.v.refs.MarkCached(ino)
 	}
 	return lk, err
 }
 
 // acquirePage locks the group of ino for requests that the kernel holds a page locked for:
 // they are served even while the lock is being taken away.
-func (o *op) acquirePage(ino format.Ino, mode format.LockMode, use pageUse) (*lock.Lock, error) {
-	shut, err := o.admit(ino, mode, use)
-	if err != nil {
-		return nil, err
+func (o *op) acquirePage(ino format.Ino, mode format.LockMode) (*lock.Lock, error) {
+	lk, err := o.call.Acquire(ino, mode, coherence.UseInode)
+	return lk, o.pushPage(lk, ino, mode, err)
+}
+
+// acquireToRead is acquirePage for a read of a file's data or size.
+func (o *op) acquireToRead(ino format.Ino, use coherence.Use) (*lock.Lock, error) {
+	lk, mode, err := o.call.AcquireToRead(ino, use)
+	return lk, o.pushPage(lk, ino, mode, err)
+}
+
+// pushPage takes over the result of [coherence.Call.Acquire].
+func (o *op) pushPage(lk *lock.Lock, ino format.Ino, mode format.LockMode, err error) error {
+	switch err.(type) {
+	case nil:
+		o.push(lk, mode)
+		o.locks[o.nlocks-1].page = ino
+		return nil
+	case *offlineError, *Deferred: // a waiter is registered
+		return err
 	}
-	lk, err := o.v.locks.AcquirePage(&o.wait, ino, mode)
-	if err != nil {
-		return nil, o.lockError(err)
-	}
-	o.push(lk, mode)
-	o.locks[o.nlocks-1].page = ino
-	if shut != nil && shut.entered(ino, mode) {
-		o.shut = shut
-	}
-	return lk, nil
+	return o.lockError(err)
 }
 
 func (o *op) push(lk *lock.Lock, mode format.LockMode) {
@@ -223,7 +235,7 @@ func (o *op) lockInodes() error {
 		s := &o.inodes[i]
 		if prev != nil && group(prev.ino) == group(s.ino) {
 			s.lk = prev.lk
-			o.v.refs.markCached(s.ino)
+			o.v.refs.MarkCached(s.ino)
 			continue
 		}
 		lk, err := o.acquireInode(s.ino, format.LockWrite)
@@ -241,13 +253,18 @@ func (o *op) lockInode(ino format.Ino) (*inodeEdit, error) {
 	return s, o.lockInodes()
 }
 
-// lockInodePage is lockInode for requests that the kernel keeps pages from being read or
-// written for: see acquirePage.
-func (o *op) lockInodePage(ino format.Ino, use pageUse) (*inodeEdit, error) {
-	s := &o.inodes[o.addInode(ino)]
-	lk, err := o.acquirePage(ino, format.LockWrite, use)
-	s.lk = lk
+// lockToTruncate is lockInode for a request during which the kernel writes no pages back.
+func (o *op) lockToTruncate(ino format.Ino) (s *inodeEdit, err error) {
+	s = &o.inodes[o.addInode(ino)]
+	s.lk, err = o.acquirePage(ino, format.LockWrite)
 	return s, err
+}
+
+// lockToWrite is lockInode for a write of data, for which the kernel may have locked a page.
+func (o *op) lockToWrite(ino format.Ino) (s *inodeEdit, err error) {
+	s = &o.inodes[o.addInode(ino)]
+	s.lk, err = o.call.AcquireToWrite(ino)
+	return s, o.pushPage(s.lk, ino, format.LockWrite, err)
 }
 
 // indexRange is an inode index lock that an operation needs.
@@ -325,6 +342,14 @@ func (o *op) covered() bool {
 		}
 	}
 	return true
+}
+
+// stripeBits is the logarithm of the number of mutexes that inodes share.
+const stripeBits = 10
+
+// stripeOf returns the number of the mutex that ino shares with other inodes.
+func stripeOf(ino format.Ino) uint16 {
+	return uint16(uint64(ino) * 0x9e3779b97f4a7c15 >> (64 - stripeBits))
 }
 
 // lockStripes locks the mutexes of all declared inodes.

@@ -312,10 +312,10 @@ func (v *Volume) deleteGroup(c *Caller, inos []format.Ino, done func(ino format.
 
 // tryDelete is deleteGroup for one inode. steps counts transactions.
 func (o *op) tryDelete(ino format.Ino, steps *int) error {
-	claimed := o.v.refs.claim(ino)
+	claimed := o.v.refs.Claim(ino)
 	if claimed {
 		defer func() {
-			if o.v.refs.unclaim(ino) {
+			if o.v.refs.Unclaim(ino) {
 				o.v.orphans.push(ino)
 			}
 		}()
@@ -359,7 +359,7 @@ func (o *op) deleteStep(s *inodeEdit, claimed bool) (done bool, err error) {
 	case s.in.Nlink > 0 && s.in.Flags&format.InodeTruncate != 0:
 		done, err := o.truncateStep(s)
 		if done {
-			o.v.attrsChanged(s.ino)
+			o.v.rules.DropAttributes(s.ino)
 		}
 		return done, err
 	case s.in.Nlink > 0 || !claimed:
@@ -389,7 +389,7 @@ func (o *op) whenGone(s *inodeEdit, err error) error {
 // if this mount uses it. The caller holds W on the group, so no other mount can begin to use it,
 // and the server's answer is good for the grant.
 func (o *op) checkUnused(s *inodeEdit) error {
-	if o.v.refs.used(s.ino) {
+	if o.v.refs.Used(s.ino) {
 		return syscall.EAGAIN
 	}
 	w, grp := &o.v.orphans, group(s.ino)
@@ -420,7 +420,7 @@ func (o *op) checkUnused(s *inodeEdit) error {
 func (o *op) changeDead(s *inodeEdit, fn func() error) error {
 	for {
 		err := o.changeItems(txn.Freeing, func() error {
-			if o.v.refs.used(s.ino) || s.in.Nlink > 0 {
+			if o.v.refs.Used(s.ino) || s.in.Nlink > 0 {
 				return syscall.EAGAIN
 			}
 			return fn()

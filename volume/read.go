@@ -8,6 +8,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/lock"
 )
 
@@ -43,14 +44,14 @@ func (v *Volume) Read(c *Caller, ino format.Ino, off int64, buf []byte) (n int, 
 		return err
 	})
 	if err == nil && c.Kept() {
-		o.confirmEnd(ino)
+		o.call.ConfirmEnd(c.kept.lk, ino)
 	}
 	return n, err
 }
 
 // read is one attempt. See doc/semantics.md#read.
 func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
-	lk, err := o.acquireToRead(ino, useBackground)
+	lk, err := o.acquireToRead(ino, coherence.UseBackground)
 	if err != nil {
 		return 0, err
 	}
@@ -70,7 +71,7 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		return 0, syscall.EINVAL
 	}
 	o.notePages(ino, &in)
-	if o.kernel.Pages && o.v.pages.isClosed(ino) {
+	if o.kernel.Pages && o.v.rules.PagesClosed(ino) {
 		if o.kernel.Readahead {
 			return 0, syscall.EAGAIN
 		}

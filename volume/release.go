@@ -55,7 +55,7 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 	blocks := s.in.OnlineBlocks + s.in.OfflineBlocks
 	defer func() { // st_blocks is the only attribute that can change, and only with preallocation
 		if s.in.OnlineBlocks+s.in.OfflineBlocks != blocks {
-			v.attrsChanged(ino)
+			v.rules.DropAttributes(ino)
 		}
 	}()
 	for r := (releasing{next: first, end: end, version: version}); r.next < r.end; {

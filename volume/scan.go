@@ -130,7 +130,7 @@ func (s *orphanScan) delete(inos []format.Ino) (used, rest []format.Ino, err err
 		var try []format.Ino
 		for _, ino := range run {
 			switch {
-			case s.v.refs.used(ino):
+			case s.v.refs.Used(ino):
 				s.v.m.scanCached.Add(1)
 				used = append(used, ino)
 			case hasBit(&bits, ino):

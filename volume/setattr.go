@@ -32,7 +32,7 @@ func (v *Volume) Setattr(c *Caller, ino format.Ino, s *SetAttr) (a Attr, err err
 		return err
 	})
 	if s.Valid&SetSize != 0 {
-		v.growth.awaitUpdates(ino)
+		v.rules.Truncated(ino)
 	}
 	return a, err
 }
@@ -42,7 +42,7 @@ func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
 	var s *inodeEdit
 	var err error
 	if set.Valid&SetSize != 0 { // until the reply the kernel writes no pages back, also none that a revocation drops
-		s, err = o.lockInodePage(ino, useInode)
+		s, err = o.lockToTruncate(ino)
 	} else {
 		s, err = o.lockInode(ino)
 	}

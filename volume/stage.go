@@ -92,8 +92,8 @@ func (v *Volume) stage(c *Caller, ino format.Ino, st *staging) error {
 			break
 		}
 	}
-	if st.replaced && v.kernel != nil {
-		v.flushPages(ino)
+	if st.replaced {
+		v.rules.FlushPages(ino)
 	}
 	return err
 }

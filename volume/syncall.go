@@ -4,7 +4,6 @@ package volume
 
 import (
 	"context"
-	"maps"
 	"math"
 	"slices"
 	"syscall"
@@ -35,15 +34,14 @@ func (v *Volume) SyncAll(c *Caller, mayBeMapped func(format.Ino) bool, reportLos
 // writeMappedPages makes the kernel hand dirty pages over. It has at most begun to write them back,
 // and the only way to wait for them is to drop them. Pages that wait for free space go on waiting.
 func (v *Volume) writeMappedPages(ctx context.Context, mayBeMapped func(format.Ino) bool) error {
-	inos := slices.DeleteFunc(v.writers.list(), func(ino format.Ino) bool { return !mayBeMapped(ino) })
-	if v.kernel == nil || len(inos) == 0 {
+	inos := slices.DeleteFunc(v.rules.Writable(), func(ino format.Ino) bool { return !mayBeMapped(ino) })
+	if !v.rules.HasKernel() || len(inos) == 0 {
 		return nil
 	}
 	done := make(chan struct{})
 	go func() { // a notification cannot be interrupted
 		defer close(done)
-		v.dropWritten(inos)
-		v.syncPages(inos)
+		v.rules.WriteMapped(inos)
 	}()
 	select {
 	case <-done:
@@ -51,15 +49,4 @@ func (v *Volume) writeMappedPages(ctx context.Context, mayBeMapped func(format.I
 	case <-ctx.Done():
 		return syscall.EINTR
 	}
-}
-
-// list returns the inodes that have a writable handle.
-func (w *writers) list() (inos []format.Ino) {
-	for i := range w.shards {
-		s := &w.shards[i]
-		s.mu.Lock()
-		inos = slices.AppendSeq(inos, maps.Keys(s.n))
-		s.mu.Unlock()
-	}
-	return inos
 }

@@ -63,7 +63,7 @@ func (t *Transfer) tryLock() bool {
 	if s.lk = o.tryAcquire(lock.InodeGroup(s.ino), mode); s.lk == nil {
 		return false
 	}
-	o.v.refs.markCached(s.ino)
+	o.v.refs.MarkCached(s.ino)
 	if t.Op.Write {
 		if o.v.vers >= 2 && o.tryAcquire(lock.Quota(), format.LockRead) == nil || !o.v.engine.TryBeginIn(&o.wait, kindOf(true), &o.hold) {
 			return false

@@ -37,7 +37,7 @@ func (v *Volume) GetVersion(c *Caller, ino format.Ino) (Attr, error) {
 // showVersion reads the attributes of ino and notes that a program sees the version.
 func (o *op) showVersion(ino format.Ino) (a Attr, durable bool, err error) {
 	v := o.v
-	lk, err := o.acquirePage(ino, format.LockRead, useInode)
+	lk, err := o.acquirePage(ino, format.LockRead)
 	if err != nil {
 		return a, false, err
 	}
@@ -54,7 +54,7 @@ func (o *op) showVersion(ino format.Ino) (a Attr, durable bool, err error) {
 	o.countPreallocated(lk, &a)
 	a.Atime = v.atimes.get(ino, a.Atime)
 	if a.Nlink == 0 {
-		v.refs.foundUnlinked(ino)
+		v.refs.FoundUnlinked(ino)
 	}
 	return a, !isReg(&a.Inode) || v.versions.see(ino, &a.Inode, v.engine.Seq()), nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/internal/synctestlock"
 )
 
@@ -33,8 +34,8 @@ type versionShard struct {
 }
 
 type versionGroup struct {
-	unseen     groupBits
-	created    groupBits // in transaction createdSeq: a crash before its commit leaves no such file
+	unseen     coherence.GroupBits
+	created    coherence.GroupBits // in transaction createdSeq: a crash before its commit leaves no such file
 	createdSeq uint64
 }
 
@@ -52,8 +53,6 @@ type fileChange struct {
 	runs, blocks uint64 // that were relocated
 }
 
-func (b *groupBits) set(ino format.Ino) { b[ino%format.LockGroup/64] |= 1 << (ino % 64) }
-
 // lock locks the shard of a group, and settles the changes of transactions before seq.
 func (t *versions) lock(grp, seq uint64) *versionShard {
 	h := &t.shards[grp*0x9e3779b97f4a7c15>>58]
@@ -61,7 +60,7 @@ func (t *versions) lock(grp, seq uint64) *versionShard {
 	if seq > h.seq {
 		for ino, c := range h.changes {
 			if c.isUnseen {
-				h.groupLocked(ino).unseen.set(ino)
+				h.groupLocked(ino).unseen.Set(ino)
 			}
 		}
 		h.seq, h.changes = seq, nil
@@ -83,7 +82,7 @@ func (h *versionShard) groupLocked(ino format.Ino) *versionGroup {
 
 func (h *versionShard) isCreatedLocked(ino format.Ino, seq uint64) bool {
 	g := h.groups[group(ino)]
-	return g != nil && g.createdSeq == seq && g.created.has(ino)
+	return g != nil && g.createdSeq == seq && g.created.Has(ino)
 }
 
 func (h *versionShard) changeLocked(s *inodeEdit) fileChange {
@@ -107,7 +106,7 @@ func (t *versions) isLastUnseen(ino format.Ino) bool {
 
 func (t *versions) isUnseenLocked(h *versionShard, ino format.Ino) bool {
 	g := h.groups[group(ino)]
-	if g == nil || !g.unseen.has(ino) {
+	if g == nil || !g.unseen.Has(ino) {
 		return false
 	}
 	t.lastUnseen[stripeOf(ino)].Store(uint64(ino))
@@ -116,7 +115,7 @@ func (t *versions) isUnseenLocked(h *versionShard, ino format.Ino) bool {
 
 func (t *versions) clearUnseenLocked(h *versionShard, ino format.Ino) {
 	if g := h.groups[group(ino)]; g != nil {
-		g.unseen.clear(ino)
+		g.unseen.Clear(ino)
 		t.lastUnseen[stripeOf(ino)].CompareAndSwap(uint64(ino), 0)
 	}
 }
@@ -157,10 +156,10 @@ func (t *versions) create(ino format.Ino, seq uint64) {
 	defer h.mu.Unlock()
 	g := h.groupLocked(ino)
 	if g.createdSeq != seq {
-		g.created, g.createdSeq = groupBits{}, seq
+		g.created, g.createdSeq = coherence.GroupBits{}, seq
 	}
-	g.created.set(ino)
-	g.unseen.set(ino)
+	g.created.Set(ino)
+	g.unseen.Set(ino)
 }
 
 // raise notes that a step which cannot fail any more has given a file a new version.
@@ -173,7 +172,7 @@ func (t *versions) raise(s *inodeEdit, seq uint64) {
 	defer h.mu.Unlock()
 	c := h.changeLocked(s)
 	if !c.isBorrowed && h.isCreatedLocked(s.ino, seq) {
-		h.groupLocked(s.ino).unseen.set(s.ino)
+		h.groupLocked(s.ino).unseen.Set(s.ino)
 		return
 	}
 	if inItem && t.isUnseenLocked(h, s.ino) {

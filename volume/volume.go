@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/internal/synctestlock"
 	"scoutfs/internal/workgate"
 	"scoutfs/lock"
@@ -35,7 +36,6 @@ type Volume struct {
 	rid     format.Rid
 	tun     *Tunables
 	acls    bool
-	kernel  KernelCache
 	clients func() (int, bool)
 	now     func() time.Time
 	log     *slog.Logger
@@ -45,28 +45,21 @@ type Volume struct {
 	stripes [1 << stripeBits]synctestlock.RWMutex // the only truth on order between changes of an inode and reads of several of its items
 	edits   [64]synctestlock.Mutex                // taken last, by tasks that change an inode with its stripe locked for reading
 	quota   atomic.Pointer[quotaSet]
-	refs    refs
-	writers writers
 	inos    [2]inoPool // directories, others
 	lanes   lanes
 	waits   waiters
 	space   spaceWaits
 	atimes  atimes
-	growth  growth
-	pages   pageGate
 	orphans orphanWork
 	m       counters
 
-	announcer   announcer
-	resizes     resizes
-	revocations revocations
-	late        lateReplies
+	rules coherence.Rules // for the kernel's caches
+	refs  *coherence.Refs // of rules
 
 	attached attachments
 	versions versions
 
-	work      workgate.Gate // of deleteLoop, growLoop and atimeLoop
-	inherited bool          // the kernel has inodes whose items this program never read
+	work workgate.Gate // of deleteLoop, growLoop and atimeLoop
 
 	stop    context.CancelFunc // ends background work
 	stopped <-chan struct{}    // closed by stop
@@ -82,7 +75,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	v := &Volume{
 		engine: o.Engine, locks: o.Locks, service: o.Service, cache: o.Cache, weak: txn.NewWeak(o.Cache), data: o.Data,
 		super: o.Super, vers: o.Super.FmtVers, rid: o.Rid, tun: o.Tunables, acls: !o.NoACL,
-		kernel: o.Kernel, clients: o.ServerClients, now: o.Now, log: o.Log, deleteWait: cmp.Or(o.DeleteWait, 3*time.Second),
+		clients: o.ServerClients, now: o.Now, log: o.Log, deleteWait: cmp.Or(o.DeleteWait, 3*time.Second),
 	}
 	if v.tun == nil {
 		v.tun = new(Tunables)
@@ -96,11 +89,8 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	bg, stop := context.WithCancel(context.Background())
 	v.stop, v.stopped = stop, bg.Done()
 	v.attached.isMounted = o.IsMounted
-	if o.Kernel != nil {
-		v.announcer.send, v.announcer.ctx = o.AnnounceSize, bg
-	}
+	v.initRules(bg, &o)
 	v.orphans.init()
-	v.growth.wake = make(chan struct{}, 1)
 	v.atimes.many = make(chan struct{}, 1)
 	v.timestamp() // sets atimes.now
 	if o.Inherit != nil {
@@ -111,7 +101,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	}
 	v.bg.Go(func() { v.deleteLoop(bg) })
 	v.bg.Go(func() { v.atimeLoop(bg) })
-	if _, ok := v.kernel.(GrowingKernel); ok {
+	if v.rules.HasKernel() {
 		v.bg.Go(func() { v.growLoop(bg) })
 	}
 	if !o.NoOrphanScan {
@@ -136,7 +126,7 @@ func (v *Volume) Close(ctx context.Context) error {
 	default:
 		v.StoreAtimes(ctx)
 	}
-	for _, ino := range v.refs.dropAll() {
+	for _, ino := range v.refs.DropAll() {
 		v.orphans.push(ino)
 	}
 	limited, cancel := context.WithTimeout(ctx, v.deleteWait)
@@ -148,6 +138,7 @@ func (v *Volume) Close(ctx context.Context) error {
 	}
 	v.stop()
 	v.bg.Wait()
+	v.rules.Close()
 	return err
 }
 
@@ -167,17 +158,14 @@ func (v *Volume) Abort() {
 func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint64) error {
 	isInodes := lk.Start.Zone == format.ZoneFS
 	if isInodes {
-		v.revokeKernel(lk, old, new)
+		v.rules.Revoke(lk, old, new)
 	}
 	if isInodes && old == format.LockWrite {
-		v.announcer.forget(group(format.Ino(lk.Start.First)))
 		defer v.versions.dropGroup(group(format.Ino(lk.Start.First))) // after the commit
 	}
 	if isInodes && new == format.LockNull {
 		grp := group(format.Ino(lk.Start.First))
 		defer v.waits.wakeGroup(grp)
-		v.refs.markStale(grp, true)
-		v.watchSizes(lk)
 		v.orphans.forgetMap(grp)
 		v.lanes.abandon(grp)
 	}

@@ -19,7 +19,7 @@ const (
 	waitWrite      = 2
 	waitChangeSize = 4
 
-	// waitPages waits until the kernel may read pages of the inode again, see [pageGate]. It is not listed.
+	// waitPages waits until the kernel may read pages of the inode again. It is not listed.
 	waitPages = 0
 )
 
@@ -334,7 +334,7 @@ func (v *Volume) DataWaiting(ino format.Ino, iblock uint64, limit int) []Waiting
 // FailWaiting makes the programs of this mount fail with err that wait for the given blocks of ino with one of the
 // operations, and returns how many there were. ESTALE if no program of this mount uses ino, EINVAL if it is no file.
 func (v *Volume) FailWaiting(c *Caller, ino format.Ino, first, end uint64, ops uint8, err error) (int, error) {
-	if ino != format.RootIno && !v.refs.used(ino) {
+	if ino != format.RootIno && !v.refs.Used(ino) {
 		return 0, syscall.ESTALE
 	}
 	a, aerr := v.Getattr(c, ino)

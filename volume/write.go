@@ -31,14 +31,12 @@ func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags 
 	defer o.end()
 	w := writing{off: uint64(off), data: data, add: flags&WriteAppend != 0, kill: flags&WriteKillPriv != 0, direct: flags&WriteDirect != 0}
 	err := o.await(func() error { return o.write(ino, &w) })
-	if w.add && w.done > 0 && w.off < uint64(off) { // the kernel is about to count the data behind its own end
-		v.resizes.cutters.set(ino, 0)
+	if w.add && w.done > 0 && w.off < uint64(off) {
+		v.rules.AppendedEarly(ino)
 	}
-	if o.shut != nil && o.kernel.Buffered {
-		o.shut.dropBuffered(ino, off, len(data))
-	}
+	o.call.Wrote(ino, off, len(data))
 	if w.killed {
-		v.attrsChanged(ino)
+		v.rules.DropAttributes(ino)
 	}
 	if err != nil && (w.done == 0 || o.kernel.Pages || err == ErrRestart && !w.add) {
 		return 0, Attr{}, err
@@ -71,11 +69,7 @@ type writing struct {
 
 // write is one attempt. See doc/semantics.md#write.
 func (o *op) write(ino format.Ino, w *writing) error {
-	use := useBackground
-	if o.kernel.Buffered {
-		use = useBuffered
-	}
-	s, err := o.lockInodePage(ino, use)
+	s, err := o.lockToWrite(ino)
 	if err != nil {
 		return err
 	}

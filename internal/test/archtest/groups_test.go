@@ -64,6 +64,7 @@ var groups = []group{
 	}},
 	{"file system", []string{"disk", "cluster"}, []string{
 		"txn",
+		"internal/coherence",
 		"volume",
 		"mount/internal/registry",
 		"mount",

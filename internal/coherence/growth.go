@@ -1,14 +1,12 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package volume
+package coherence
 
 import (
-	"context"
 	"sync"
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/synctestlock"
 	"scoutfs/lock"
 )
 
@@ -21,15 +19,6 @@ import (
 // A read beyond that size sends GETATTR, but the kernel ignores the reply if the inode was invalidated, or a write
 // has extended it, since the read began. The daemon cannot know when that was. So the first such request after
 // another mount has had the lock also tells the size with Grow, which the kernel never ignores.
-
-// GrowingKernel is a [KernelCache] that can be told that files have become longer.
-type GrowingKernel interface {
-	KernelCache
-	// Grow tells that an inode has at least size bytes. It may wait for requests for pages.
-	Grow(ino format.Ino, size uint64)
-	// Prunes reports whether Prune works: then the inodes that the kernel still refers to are in use.
-	Prunes() bool
-}
 
 const (
 	growDelay    = 5 * time.Millisecond // until the kernel has forgotten what it does not use
@@ -45,20 +34,21 @@ type growth struct {
 	groups map[uint64]*growing // +checklocks:mu
 	wake   chan struct{}       // of capacity 1
 
-	updates [64]synctestlock.Mutex // by group; held from reading a size until the kernel has it
+	updates [64]turns // by group; a turn lasts from reading a size until the kernel has it
 }
 
-func (g *growth) updateMutex(ino format.Ino) *synctestlock.Mutex {
+func (g *growth) updatesOf(ino format.Ino) *turns {
 	return &g.updates[group(ino)%uint64(len(g.updates))]
 }
 
-// awaitUpdates follows a truncation. A size that was read before it must reach the kernel before its reply does: else
-// the file would be longer there, and its last page would show zeros behind the end.
-func (g *growth) awaitUpdates(ino format.Ino) {
-	mu := g.updateMutex(ino)
-	mu.Lock()
-	defer mu.Unlock()
+// beginUpdate waits for other updates of sizes in the group of ino. Closing the result ends this one.
+func (r *Rules) beginUpdate(ino format.Ino) chan<- struct{} {
+	return r.growth.updatesOf(ino).take(r.tasks)
 }
+
+// Truncated follows a truncation. A size that was read before it must reach the kernel before its
+// reply does. Otherwise the file would be longer there, and would show zeros behind its end.
+func (r *Rules) Truncated(ino format.Ino) { r.growth.updatesOf(ino).await(r.tasks) }
 
 // growing is the files of a group.
 type growing struct {
@@ -68,25 +58,23 @@ type growing struct {
 }
 
 // watchSizes notes the sizes of files that are in use here before the lock of their group goes.
-func (v *Volume) watchSizes(lk *lock.Lock) {
-	if k, ok := v.kernel.(GrowingKernel); !ok || !k.Prunes() {
+func (r *Rules) watchSizes(lk *lock.Lock) {
+	if r.sizing == NoSizes || !r.kernel.Prunes() {
 		return
 	}
 	grp := group(format.Ino(lk.Start.First))
 	sizes := make(map[format.Ino]uint64)
-	for _, ino := range v.refs.list(grp) {
-		key := format.KeyInode(ino)
-		var in format.Inode
-		if _, ok := v.engine.Cached(lk, &key, format.Bytes(&in)); ok && isReg(&in) {
-			sizes[ino] = in.Size
-		} else if !ok && v.inherited {
+	for _, ino := range r.Refs.List(grp) {
+		if f, ok := r.volume.CachedInode(lk, ino); ok && f.Regular {
+			sizes[ino] = f.Size
+		} else if !ok && r.inherited {
 			sizes[ino] = 0 // unknown
 		}
 	}
 	if len(sizes) == 0 {
 		return
 	}
-	g := &v.growth
+	g := &r.growth
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.groups == nil {
@@ -131,98 +119,83 @@ func (g *growth) next() (sizes map[format.Ino]uint64, wait time.Duration) {
 	return nil, wait
 }
 
-// growLoop tells the kernel how long files have become on other mounts.
-func (v *Volume) growLoop(ctx context.Context) {
-	for ctx.Err() == nil {
-		v.work.Enter(ctx.Done())
-		sizes, wait := v.growth.next()
-		if sizes != nil {
-			v.tellGrown(ctx, sizes)
-		}
-		v.work.Leave()
-		if sizes != nil {
-			continue
-		}
-		select {
-		case <-ctx.Done():
-		case <-v.growth.wake:
-		case <-time.After(wait):
-		}
-	}
+// NextGrowth returns the files of a group whose sizes are due for [Call.TellGrown]. If there are
+// none, it returns how long to wait. The channel ends that wait early.
+func (r *Rules) NextGrowth() (sizes map[format.Ino]uint64, wait time.Duration, wake <-chan struct{}) {
+	sizes, wait = r.growth.next()
+	return sizes, wait, r.growth.wake
 }
 
-// tellGrown reads the sizes of files of one group again, and tells the kernel those that have grown. If none is
+// TellGrown reads the sizes of files of one group again, and tells the kernel those that have grown. If none is
 // in use any more, it does not ask for the lock. It keeps the lock until the kernel knows: else another mount could
 // change a size again, and the kernel doubts an answer with the new one that it gets at this moment.
-func (v *Volume) tellGrown(ctx context.Context, sizes map[format.Ino]uint64) {
+func (c *Call) TellGrown(sizes map[format.Ino]uint64) {
+	r := c.Rules
 	var used []format.Ino
 	for ino := range sizes {
-		if v.refs.used(ino) {
+		if r.Refs.Used(ino) {
 			used = append(used, ino)
 		}
 	}
 	if len(used) == 0 {
 		return
 	}
-	o := v.start(&Caller{Cancel: ctx.Done()})
-	defer o.end()
-	lk, err := o.acquire(lock.InodeGroup(used[0]), format.LockRead) // a size is nothing to invalidate
+	lk, err := r.locks.Acquire(c.Context, lock.InodeGroup(used[0]), format.LockRead) // a size is nothing to invalidate
 	if err != nil {
 		return
 	}
-	mu := v.growth.updateMutex(used[0])
-	mu.Lock()
-	defer mu.Unlock()
+	defer r.locks.Release(lk, format.LockRead, 0)
+	defer close(r.beginUpdate(used[0]))
 	grown := make(map[format.Ino]uint64)
 	for _, ino := range used {
-		var in format.Inode
-		if o.readInode(lk, ino, &in) == nil && isReg(&in) && blocksOf(in.Size) > blocksOf(sizes[ino]) { // the kernel looks at whole pages
-			grown[ino] = in.Size
+		f, err := c.Operation.Inode(lk, ino)
+		if err == nil && f.Regular && pagesOf(f.Size) > pagesOf(sizes[ino]) { // the kernel looks at whole pages
+			grown[ino] = f.Size
 		}
 	}
 	if len(grown) > 0 {
-		v.tellSizes(grown, maxGrowWait)
+		r.tellSizes(grown, maxGrowWait)
 	}
 }
 
-// refreshSize tells the kernel the size of a file that another mount or thread may have extended.
-func (o *op) refreshSize(lk *lock.Lock, ino format.Ino) {
-	v := o.v
-	if _, ok := v.kernel.(GrowingKernel); !ok {
+// ConfirmSize precedes the reply to a GETATTR that has read size. It tells the kernel the size of a
+// file that another mount or thread may have extended.
+func (c *Call) ConfirmSize(lk *lock.Lock, ino format.Ino, size uint64) {
+	if c.mayKnowLess(ino, size) && c.Rules.sizing != NoSizes {
+		c.refreshSize(lk, ino)
+	}
+}
+
+func (c *Call) refreshSize(lk *lock.Lock, ino format.Ino) {
+	r := c.Rules
+	defer close(r.beginUpdate(ino))
+	f, err := c.Operation.Inode(lk, ino)
+	if err != nil || !c.mayKnowLess(ino, f.Size) { // the caller has met the error too
 		return
 	}
-	mu := v.growth.updateMutex(ino)
-	mu.Lock()
-	defer mu.Unlock()
-	var in format.Inode
-	if o.readInode(lk, ino, &in) != nil || !o.mayKnowLess(ino, in.Size) { // the caller has met the error too
-		return
-	}
-	k, sizing := v.kernel.(SizingKernel)
 	switch {
-	case !isReg(&in):
-		v.refs.clearStaleSize(ino)
-	case sizing && !o.kernel.SizeReply && lk.Mode() != format.LockWrite:
-		k.GrowUnlocked(ino, in.Size) // the request that has the last page may wait for the upgrade
-		v.refs.clearMorePages(ino)
+	case !f.Regular:
+		r.Refs.clearStaleSize(ino)
+	case r.sizing == AllSizes && !c.SizeReply && r.volume.Mode(lk) != format.LockWrite:
+		r.kernel.GrowUnlocked(ino, f.Size) // the request that has the last page may wait for the upgrade
+		r.Refs.clearMorePages(ino)
 	default:
-		v.tellSizes(map[format.Ino]uint64{ino: in.Size}, maxSizeWait)
-		v.refs.clearStaleSize(ino)
+		r.tellSizes(map[format.Ino]uint64{ino: f.Size}, maxSizeWait)
+		r.Refs.clearStaleSize(ino)
 	}
-	v.resizes.told.set(ino, blocksOf(in.Size))
+	r.resizes.told.set(ino, pagesOf(f.Size))
 }
 
 // tellSizes calls Grow, and waits for at most wait. The kernel sets a size before it waits for a page.
-func (v *Volume) tellSizes(sizes map[format.Ino]uint64, wait time.Duration) {
+func (r *Rules) tellSizes(sizes map[format.Ino]uint64, wait time.Duration) {
 	told := make(chan struct{})
-	v.bg.Go(func() {
+	r.telling.Add(1)
+	r.tasks.Go(func() {
+		defer r.telling.Done()
 		defer close(told)
 		for ino, size := range sizes {
-			v.kernel.(GrowingKernel).Grow(ino, size)
+			r.kernel.Grow(ino, size)
 		}
 	})
-	select {
-	case <-told:
-	case <-time.After(wait):
-	}
+	r.tasks.Wait(wait, told, nil)
 }

@@ -1,10 +1,11 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package kernelcache
+package coherence
 
 import (
 	"cmp"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,8 +22,8 @@ import (
 // read fails if the data is archived. The kernel then sends one READ for each page that a program needs:
 // FUSE has no larger units there, as of Linux 6.18.
 
-// Asleep implements [volume.Sleeper].
-func (t *transfer) Asleep(is bool) {
+// Asleep is called when the request begins to wait, without any lock, and when it continues.
+func (t *Transfer) Asleep(is bool) {
 	s := t.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,7 +42,7 @@ func (s *transferShard) notifyLocked() {
 }
 
 // locked returns the pages that the kernel keeps locked for t.
-func (t *transfer) locked() byteRange {
+func (t *Transfer) locked() byteRange {
 	switch {
 	case !t.write:
 		return byteRange{t.from, t.to}
@@ -64,13 +65,13 @@ func (a *transfers) unlocked(ino format.Ino, ranges []byteRange) (free, continue
 	if s.changed == nil {
 		s.changed = make(chan struct{})
 	}
-	var waited []*transfer
+	var waited []*Transfer
 	for _, t := range s.list {
 		if t.ino == ino && t.waited && t.locked().to > 0 {
 			waited = append(waited, t)
 		}
 	}
-	slices.SortFunc(waited, func(a, b *transfer) int { return cmp.Compare(a.locked().from, b.locked().from) })
+	slices.SortFunc(waited, func(a, b *Transfer) int { return cmp.Compare(a.locked().from, b.locked().from) })
 	for _, x := range ranges {
 		for len(waited) > 0 && waited[0].locked().from < x.to {
 			l, waiting := waited[0].locked(), waited[0].waiting
@@ -95,13 +96,13 @@ func (a *transfers) unlocked(ino format.Ino, ranges []byteRange) (free, continue
 
 // awaitUnlocked reports whether the page at off is not locked for a request that waits. If the
 // request has continued, it waits until that ends or waits again.
-func (a *transfers) awaitUnlocked(ino format.Ino, off int64) bool {
+func (k *Cache) awaitUnlocked(ino format.Ino, off int64) bool {
 	for {
-		free, continued, changed := a.unlocked(ino, []byteRange{{off, off + 1}})
+		free, continued, changed := k.transfers.unlocked(ino, []byteRange{{off, off + 1}})
 		if len(continued) == 0 {
 			return len(free) > 0
 		}
-		<-changed
+		k.tasks.Wait(noLimit, changed, nil)
 	}
 }
 
@@ -109,26 +110,23 @@ func (a *transfers) awaitUnlocked(ino format.Ino, off int64) bool {
 // archived data. It waits for other locked pages. A notification that waits in the kernel cannot
 // be cancelled, so none is sent for pages of requests that may wait again.
 func (k *Cache) dropPages(ino format.Ino, x byteRange) (known bool) {
-	ended, left := make(chan *dropAttempt), make(chan struct{})
+	ended, left := new(endedAttempts), make(chan struct{})
 	defer close(left)
 	for todo := []byteRange{x}; ; {
 		a := new(dropAttempt)
 		a.free, a.continued, a.changed = k.transfers.unlocked(ino, todo)
-		go func() {
+		k.tasks.Go(func() {
 			k.dropRanges(ino, a, left)
-			select {
-			case ended <- a:
-			case <-left:
-			}
-		}()
+			ended.add(a)
+		})
 		if done := k.awaitAttempt(ino, a, ended); done == nil {
 			todo = append(slices.Clone(a.free[a.at.Load():]), a.continued...)
 			slices.SortFunc(todo, func(a, b byteRange) int { return cmp.Compare(a.from, b.from) })
 		} else if todo = done.continued; len(todo) == 0 {
 			return done.known
 		} else {
-			<-done.changed
-			time.Sleep(changePause)
+			k.tasks.Wait(noLimit, done.changed, nil)
+			k.tasks.Wait(changePause, nil, nil)
 		}
 	}
 }
@@ -141,6 +139,46 @@ type dropAttempt struct {
 	known           bool         // the result
 }
 
+// endedAttempts are the attempts that have finished, and whose results are still to be taken.
+type endedAttempts struct {
+	mu    sync.Mutex
+	list  []*dropAttempt // +checklocks:mu
+	added chan struct{}  // closed by add; nil if no task waits; +checklocks:mu
+}
+
+func (e *endedAttempts) add(a *dropAttempt) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.list = append(e.list, a)
+	if e.added != nil {
+		close(e.added)
+		e.added = nil
+	}
+}
+
+// take removes the first attempt. If there is none, it returns a channel that the next one closes.
+func (e *endedAttempts) take() (*dropAttempt, <-chan struct{}) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.list) == 0 {
+		e.added = make(chan struct{})
+		return nil, e.added
+	}
+	a := e.list[0]
+	e.list = e.list[1:]
+	return a, nil
+}
+
+// await is take, but waits for an attempt until limit has passed or changed is closed.
+func (e *endedAttempts) await(tasks Tasks, limit time.Duration, changed <-chan struct{}) *dropAttempt {
+	a, added := e.take()
+	if a == nil {
+		tasks.Wait(limit, added, changed)
+		a, _ = e.take()
+	}
+	return a
+}
+
 // changePause is how long dropPages lets requests continue or begin to wait before it looks again.
 const changePause = time.Millisecond
 
@@ -149,17 +187,14 @@ const maxAttemptPause = 16 * time.Millisecond
 
 // awaitAttempt returns a or an earlier attempt when that has ended, or nil if a may be blocked by a
 // request that has begun to wait.
-func (k *Cache) awaitAttempt(ino format.Ino, a *dropAttempt, ended <-chan *dropAttempt) *dropAttempt {
+func (k *Cache) awaitAttempt(ino format.Ino, a *dropAttempt, ended *endedAttempts) *dropAttempt {
 	for changed := a.changed; ; {
-		select {
-		case done := <-ended:
+		if done := ended.await(k.tasks, noLimit, changed); done != nil {
 			return done
-		case <-changed:
 		}
-		select {
-		case done := <-ended:
+		pause := min(time.Duration(len(a.free))*changePause, maxAttemptPause)
+		if done := ended.await(k.tasks, pause, nil); done != nil {
 			return done
-		case <-time.After(min(time.Duration(len(a.free))*changePause, maxAttemptPause)):
 		}
 		if len(a.free) == 0 {
 			changed = nil
@@ -176,7 +211,7 @@ func (k *Cache) awaitAttempt(ino format.Ino, a *dropAttempt, ended <-chan *dropA
 // dropRanges sends the notifications of an attempt, until no caller is left that waits for them.
 func (k *Cache) dropRanges(ino format.Ino, a *dropAttempt, left <-chan struct{}) {
 	if len(a.free) == 0 {
-		a.known = k.notifyInval(ino, -1, 0)
+		a.known = k.conn.InvalInode(ino, -1, 0)
 	}
 	for i, x := range a.free {
 		if isClosed(left) {
@@ -187,6 +222,6 @@ func (k *Cache) dropRanges(ino format.Ino, a *dropAttempt, left <-chan struct{})
 			n = 0
 		}
 		a.at.Store(int32(i))
-		a.known = k.notifyInval(ino, x.from, n)
+		a.known = k.conn.InvalInode(ino, x.from, n)
 	}
 }

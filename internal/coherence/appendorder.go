@@ -1,13 +1,12 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package kernelcache
+package coherence
 
 import (
 	"slices"
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/volume"
 )
 
 // The kernel splits a long append into several WRITEs. It sends those of an asynchronous append (libaio, io_uring) all at
@@ -29,11 +28,11 @@ const (
 )
 
 // awaitPrevious waits until the WRITEs are done that precede an append at off.
-func (f *Files) awaitPrevious(c *volume.Caller, ino format.Ino, off int64) {
-	at := &f.cache.transfers
-	for start := time.Now(); !at.isNextAppend(filePos{ino, off}); time.Sleep(orderPoll) {
-		a, err := f.vol.Getattr(c, ino)
-		waited, size := time.Since(start), int64(a.Size)
+func (k *Cache) awaitPrevious(ino format.Ino, off int64, fileSize func() (uint64, error)) {
+	at := &k.transfers
+	for start := time.Now(); !at.isNextAppend(filePos{ino, off}); k.tasks.Wait(orderPoll, nil, nil) {
+		n, err := fileSize()
+		waited, size := time.Since(start), int64(n)
 		switch {
 		case err != nil || size == off:
 			return
@@ -64,5 +63,5 @@ func (a *transfers) hasAppendBefore(p filePos) bool {
 	s := a.shard(p.ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.list, func(t *transfer) bool { return t.append && t.ino == p.ino && t.off < p.off })
+	return slices.ContainsFunc(s.list, func(t *Transfer) bool { return t.append && t.ino == p.ino && t.off < p.off })
 }

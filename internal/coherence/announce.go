@@ -1,9 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package volume
+package coherence
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,8 +21,7 @@ const announceWait = sizenews.ServerWait + time.Second
 // announcer knows which files other mounts may use. They cannot begin to use one while this mount
 // has the write lock of its group.
 type announcer struct {
-	send func(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error)
-	ctx  context.Context // of the volume's background work
+	send func(ino format.Ino, size uint64, again bool) (GroupBits, error)
 
 	// fresh has the last inodes that were created under the present write lock of their group: the
 	// number of the first one, freshShift bits up, and how many follow it.
@@ -31,7 +29,7 @@ type announcer struct {
 	overdue atomic.Int32 // requests that have taken too long, and still have no answer
 
 	mu   sync.Mutex
-	used map[uint64]groupBits // by group, under its present write lock; +checklocks:mu
+	used map[uint64]GroupBits // by group, under its present write lock; +checklocks:mu
 }
 
 const (
@@ -41,9 +39,9 @@ const (
 
 func (a *announcer) freshOf(grp uint64) *atomic.Uint64 { return &a.fresh[grp%uint64(len(a.fresh))] }
 
-// created notes an inode that no other mount can know. The caller holds the write lock.
-func (a *announcer) created(ino format.Ino) {
-	slot, n := a.freshOf(group(ino)), uint64(ino)
+// Created notes an inode that no other mount can know. The caller holds the write lock.
+func (r *Rules) Created(ino format.Ino) {
+	slot, n := r.announcer.freshOf(group(ino)), uint64(ino)
 	if run := slot.Load(); n%format.LockGroup != 0 && run>>freshShift+run&freshMask+1 == n {
 		slot.CompareAndSwap(run, run+1)
 	} else if n<<freshShift>>freshShift == n {
@@ -68,33 +66,37 @@ func (a *announcer) usedElsewhere(ino format.Ino) (used, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	bits, known := a.used[group(ino)]
-	return bits.has(ino), known
+	return bits.Has(ino), known
 }
 
-func (a *announcer) setUsed(grp uint64, bits groupBits) {
+func (a *announcer) setUsed(grp uint64, bits GroupBits) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.used == nil {
-		a.used = make(map[uint64]groupBits)
+		a.used = make(map[uint64]GroupBits)
 	}
 	a.used[grp] = bits
 }
 
-// noteGrowth follows a change of the operation's inodes that is kept.
-func (o *op) noteGrowth() {
-	for i := range o.inodes[:o.ninodes] {
-		if s := &o.inodes[i]; s.fresh {
-			o.v.announcer.created(s.ino)
-		} else if s.addsPage() {
-			o.grown, o.grownSize = s.ino, s.in.Size
-		}
+// Resized follows a change of a file's size from old to new that is kept.
+func (c *Call) Resized(ino format.Ino, old, new uint64) {
+	if pagesOf(new) > pagesOf(old) {
+		c.grown, c.grownSize = ino, new
 	}
+}
+
+// Unlocking must be called before a call releases its cluster locks.
+func (c *Call) Unlocking() {
+	if c.grown != 0 {
+		c.Rules.announce(c.grown, c.grownSize)
+	}
+	c.grown, c.shut = 0, nil
 }
 
 // announce tells the mounts that use a file its new size. The caller holds the write lock, so no
 // later size can overtake this one.
-func (v *Volume) announce(ino format.Ino, size uint64) {
-	a := &v.announcer
+func (r *Rules) announce(ino format.Ino, size uint64) {
+	a := &r.announcer
 	if a.send == nil || a.isFresh(ino) || ino > sizenews.MaxIno || a.overdue.Load() > 0 {
 		return
 	}
@@ -102,42 +104,36 @@ func (v *Volume) announce(ino format.Ino, size uint64) {
 	if known && !used {
 		return
 	}
-	if !known && v.clients != nil {
-		if n, leads := v.clients(); leads && n == 1 {
-			return
-		}
+	if !known && r.volume.IsAlone() {
+		return
 	}
-	answer := make(chan groupBits, 1)
-	go func() {
-		defer close(answer)
-		if bits, err := a.send(a.ctx, ino, size, known); err == nil { // otherwise the mount ends
-			answer <- bits
-		}
-	}()
-	select {
-	case bits, ok := <-answer:
-		if ok {
-			a.setUsed(group(ino), bits)
-		}
-	case <-time.After(announceWait):
+	var bits GroupBits
+	var err error
+	answered := make(chan struct{})
+	r.tasks.Go(func() {
+		defer close(answered)
+		bits, err = a.send(ino, size, known)
+	})
+	if r.tasks.Wait(announceWait, answered, nil); !isClosed(answered) {
 		a.overdue.Add(1)
-		go func() {
-			<-answer
+		r.tasks.Go(func() {
+			r.tasks.Wait(noLimit, answered, nil)
 			a.overdue.Add(-1)
-		}()
+		})
+	} else if err == nil { // otherwise the mount is about to exit
+		a.setUsed(group(ino), bits)
 	}
 }
 
 // Grown tells the kernel that another mount, which has the write lock, has made a file longer. It
 // returns the inodes of that group whose sizes this mount wants to be told.
-func (v *Volume) Grown(ino format.Ino, size uint64) (bits [16]uint64) {
-	k, ok := v.kernel.(SizingKernel)
-	if !ok || !k.Prunes() { // its references do not say which files are in use
+func (r *Rules) Grown(ino format.Ino, size uint64) (bits GroupBits) {
+	if r.sizing != AllSizes || !r.kernel.Prunes() { // its references do not say which files are in use
 		return bits
 	}
-	if v.refs.used(ino) && v.refs.hasStaleSize(ino) { // otherwise the news is late: this mount has had the lock since
-		k.Prune([]format.Ino{ino})
-		k.GrowUnlocked(ino, size)
+	if r.Refs.Used(ino) && r.Refs.hasStaleSize(ino) { // otherwise the news is late: this mount has had the lock since
+		r.kernel.Prune([]format.Ino{ino})
+		r.kernel.GrowUnlocked(ino, size)
 	}
-	return v.refs.bits(group(ino))
+	return r.Refs.Bits(group(ino))
 }

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package kernelcache
+package coherence
 
 import (
 	"testing"
@@ -14,12 +14,12 @@ func TestLateWriteDropsRereadPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var a transfers
 		const ino = 7
-		read := func(page int64) { a.begin(transfer{ino: ino}, page*pageSize, pageSize).end() }
+		read := func(page int64) { a.begin(&Transfer{ino: ino}, page*pageSize, pageSize).End() }
 		write := func(what string, want byteRange) {
 			t.Helper()
 			time.Sleep(10 * deliveryTime)
-			w := a.begin(transfer{ino: ino, write: true}, 0, 4*pageSize)
-			defer w.end()
+			w := a.begin(&Transfer{ino: ino, write: true}, 0, 4*pageSize)
+			defer w.End()
 			if _, before := w.stale(); before != want {
 				t.Errorf("%s drops %v, want %v", what, before, want)
 			}

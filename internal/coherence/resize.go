@@ -1,15 +1,12 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package kernelcache
+package coherence
 
 import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"scoutfs/format"
-	"scoutfs/internal/procfs"
 )
 
 const (
@@ -21,64 +18,41 @@ const (
 	resizePoll    = 50 * time.Microsecond
 )
 
-// GrowUnlocked implements [volume.SizingKernel]. The kernel sets the size before it locks the last
+// GrowUnlocked implements [Kernel]. The kernel sets the size before it locks the last
 // page. A request that has this page locked waits for the cluster lock, whose holder waits for us.
 func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
 	last := int64(size) - 1
 	if read, _ := k.transfers.covering(ino, last); read || last < 0 { // so the kernel's size reaches that page
 		return
 	}
-	k.awaitReaders(ino) // a thread that still has a dropped last page would read behind its end
-	done, left := make(chan struct{}), make(chan struct{})
+	k.threads.AwaitReaders(ino) // a thread that still has a dropped last page would read behind its end
+	left := make(chan struct{})
 	defer close(left)
-	var n notifier
-	go n.run(func() {
-		defer close(done)
-		k.notifyGrow(ino, size)
-		select {
-		case <-left:
-		default:
-			k.notifyInval(ino, last, 1) // an empty page stays behind, and would interrupt readahead
+	k.threads.Notify(maxResizeWait, func() {
+		k.conn.Grow(ino, size)
+		if !isClosed(left) {
+			k.conn.InvalInode(ino, last, 1) // an empty page stays behind, and would interrupt readahead
 		}
+	}, func() bool {
+		read, written := k.transfers.covering(ino, last)
+		return read || written
 	})
-	for end := time.Now().Add(maxResizeWait); time.Now().Before(end); {
-		select {
-		case <-done:
-			return
-		case <-time.After(changePause):
-		}
-		if read, written := k.transfers.covering(ino, last); (read || written) && n.isBlocked() {
-			return
-		}
-	}
 }
 
-// growOrBlock is notifyGrow, but does not wait for a READ of the last page: that may wait for a
+// growOrBlock is [Conn].Grow, but does not wait for a READ of the last page: that may wait for a
 // truncation, and the truncation for the caller. The kernel has set the size by then.
 func (k *Cache) growOrBlock(ino format.Ino, size uint64) {
-	var n notifier
-	done := make(chan struct{})
-	go n.run(func() {
-		defer close(done)
-		k.notifyGrow(ino, size)
+	k.threads.Notify(noLimit, func() { k.conn.Grow(ino, size) }, func() bool {
+		read, _ := k.transfers.covering(ino, int64(size)-1)
+		return read
 	})
-	for {
-		select {
-		case <-done:
-			return
-		case <-time.After(changePause):
-		}
-		if read, _ := k.transfers.covering(ino, int64(size)-1); read && n.isBlocked() {
-			return
-		}
-	}
 }
 
 // Truncated must be called before the reply to a truncation. The kernel then clears the last page
 // behind the new end, while a thread that has seen the old size may still copy from it. So that page
 // is dropped first if the file is being read.
-func (f *Files) Truncated(ino format.Ino, size uint64) {
-	if k, end := f.cache, int64(size); k != nil && end%pageSize != 0 && k.transfers.readRecently(ino) {
+func (k *Cache) Truncated(ino format.Ino, size uint64) {
+	if end := int64(size); end%pageSize != 0 && k.transfers.readRecently(ino) {
 		k.tryInvalidate(ino, byteRange{end - 1, end}) // a dirty page is not written before the reply
 	}
 }
@@ -87,7 +61,7 @@ func (f *Files) Truncated(ino format.Ino, size uint64) {
 // data of a write which the kernel's pages do not have, and which has not dropped them yet. A
 // mapping would show zeros there.
 func (k *Cache) dropOldEnd(ino format.Ino, size uint64) {
-	if from, ok := k.transfers.writeAtEnd(ino, int64(size)); ok && k.mayHavePages(ino) {
+	if from, ok := k.transfers.writeAtEnd(ino, int64(size)); ok && k.MayHavePages(ino) {
 		k.invalidatePages(ino, byteRange{from, maxOffset})
 	}
 }
@@ -114,7 +88,7 @@ func (a *transfers) covering(ino format.Ino, off int64) (read, written bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	has := func(write bool) bool {
-		return slices.ContainsFunc(s.list, func(t *transfer) bool {
+		return slices.ContainsFunc(s.list, func(t *Transfer) bool {
 			l := t.locked()
 			return t.ino == ino && t.write == write && l.from <= off && off < l.to
 		})
@@ -122,21 +96,17 @@ func (a *transfers) covering(ino format.Ino, off int64) (read, written bool) {
 	return has(false), has(true)
 }
 
-// Shrink implements [volume.SizingKernel]. No notification makes a file shorter, but stat does. So
+// Shrink implements [Kernel]. No notification makes a file shorter, but stat does. So
 // the daemon calls it, through a descriptor of the thread that reads.
 func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool {
-	c := k.conn.Load()
-	if c == nil {
-		return false
-	}
-	fd, ok := procfs.ReopenFile(thread, c.Dev(), uint64(ino))
+	file, ok := k.conn.Reopen(thread, ino)
 	if !ok {
 		return false
 	}
-	defer unix.Close(fd)
+	defer file.Close()
 	var asked chan struct{} // closed when the last stat has returned
-	for began := time.Now(); time.Since(began) < maxShrinkWait; time.Sleep(resizePoll) {
-		known, err := procfs.CachedSize(fd)
+	for began := time.Now(); time.Since(began) < maxShrinkWait; k.tasks.Wait(resizePoll, nil, nil) {
+		known, err := file.CachedSize()
 		if err != nil {
 			return false
 		}
@@ -150,37 +120,27 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 		if asked != nil && !isClosed(asked) {
 			continue
 		}
-		own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
+		own, err := file.Dup()
 		if err != nil {
 			return false
 		}
 		tooLong()
-		asked = make(chan struct{})
-		go k.stat(ino, own, want, asked)
+		done := make(chan struct{})
+		asked = done
+		k.tasks.Go(func() { k.stat(ino, own, want, done) })
 	}
 	return false
 }
 
-// stat makes the kernel ask for the size of a file, and closes fd and done. If the size changes,
+// stat makes the kernel ask for the size of a file, and closes file and done. If the size changes,
 // the call returns only after the reply to the READ: it waits for that page, to clear what lies
 // behind the end. The file may have grown again by then, so these pages are dropped.
-func (k *Cache) stat(ino format.Ino, fd int, size uint64, done chan<- struct{}) {
+func (k *Cache) stat(ino format.Ino, file File, size uint64, done chan<- struct{}) {
 	defer close(done)
-	defer unix.Close(fd)
-	before, _ := procfs.CachedSize(fd)
-	if err := k.conn.Load().Refresh(fd); err != nil {
-		k.log.Debug("kernel cache: cannot update the size of an inode", "ino", uint64(ino), "err", err)
-	}
-	if after, _ := procfs.CachedSize(fd); after != before {
+	defer file.Close()
+	before, _ := file.CachedSize()
+	file.Refresh()
+	if after, _ := file.CachedSize(); after != before {
 		k.invalidatePages(ino, byteRange{int64(size), maxOffset})
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }

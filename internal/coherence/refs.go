@@ -1,8 +1,9 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package volume
+package coherence
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,24 +11,16 @@ import (
 	"scoutfs/format"
 )
 
-const (
-	refShards  = 256 // of the reference table; all inodes of a group are in one
-	stripeBits = 10
-)
+const refShards = 256 // of the reference table; all inodes of a group are in one
 
-// stripeOf returns the number of the mutex that ino shares with other inodes.
-func stripeOf(ino format.Ino) uint16 {
-	return uint16(uint64(ino) * 0x9e3779b97f4a7c15 >> (64 - stripeBits))
-}
-
-// refs counts how often the kernel refers to each inode. Inodes without an
+// Refs counts how often the kernel refers to each inode. Inodes without an
 // entry are not in use here. Other mounts must not delete those that are; they
 // ask with the open map.
 //
 // A kernel with much memory keeps millions of inodes, so entries are packed:
 // those of a group of 1024 inodes are a sorted list of words, and, when there
 // are many, one word for each inode. Words hold no pointers.
-type refs struct {
+type Refs struct {
 	shards [refShards]refShard
 }
 
@@ -72,7 +65,7 @@ type ref struct {
 	dir   bool    // it is known to be a directory; only for set
 }
 
-func (r *refs) shard(ino format.Ino) *refShard {
+func (r *Refs) shard(ino format.Ino) *refShard {
 	return &r.shards[group(ino)*0x9e3779b97f4a7c15>>56]
 }
 
@@ -224,7 +217,7 @@ func (s *refShard) set(g *refGroup, ino format.Ino, was, e ref) {
 }
 
 // update replaces the entry of ino by what fn makes of it.
-func (r *refs) update(ino format.Ino, fn func(e ref) ref) {
+func (r *Refs) update(ino format.Ino, fn func(e ref) ref) {
 	s := r.shard(ino)
 	s.mu.Lock()
 	g := s.groups[group(ino)]
@@ -233,29 +226,29 @@ func (r *refs) update(ino format.Ino, fn func(e ref) ref) {
 	s.mu.Unlock()
 }
 
-// add counts one more reference to an inode. The caller holds at least R on
+// Add counts one more reference to an inode. The caller holds at least R on
 // its group, so that other mounts learn of it before they can delete it.
-func (r *refs) add(ino format.Ino, in *format.Inode) {
+func (r *Refs) Add(ino format.Ino, nlink uint32, dir bool) {
 	first := false
 	r.update(ino, func(e ref) ref {
 		first = e.n == 0
 		e.n++
 		e.flags &^= refGone
-		if in.Nlink == 0 {
+		if nlink == 0 {
 			e.flags |= refGone
 		}
-		e.dir = isDir(in)
+		e.dir = dir
 		return e
 	})
 	if first {
 		r.markNew(ino)
 	} else {
-		r.markCached(ino)
+		r.MarkCached(ino)
 	}
 }
 
 // hasDirs reports whether directories of the group are in use, or were.
-func (r *refs) hasDirs(grp uint64) bool {
+func (r *Refs) hasDirs(grp uint64) bool {
 	s := r.shard(format.Ino(grp * format.LockGroup))
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -263,9 +256,9 @@ func (r *refs) hasDirs(grp uint64) bool {
 	return grp == group(format.RootIno) || g != nil && g.dirs // the kernel has the root without asking
 }
 
-// drop takes n references away. last says that none is left and that the
+// Drop takes n references away. last says that none is left and that the
 // inode has no link.
-func (r *refs) drop(ino format.Ino, n uint64) (last bool) {
+func (r *Refs) Drop(ino format.Ino, n uint64) (last bool) {
 	r.update(ino, func(e ref) ref {
 		had := e.n > 0
 		e.n -= min(n, e.n)
@@ -275,9 +268,9 @@ func (r *refs) drop(ino format.Ino, n uint64) (last bool) {
 	return last
 }
 
-// unlinked notes that ino has no link. It reports whether ino is not in use,
+// Unlinked notes that ino has no link. It reports whether ino is not in use,
 // so that it can be deleted at once.
-func (r *refs) unlinked(ino format.Ino) (unused bool) {
+func (r *Refs) Unlinked(ino format.Ino) (unused bool) {
 	r.update(ino, func(e ref) ref {
 		e.flags |= refGone
 		unused = e.n == 0
@@ -286,10 +279,10 @@ func (r *refs) unlinked(ino format.Ino) (unused bool) {
 	return unused
 }
 
-// foundUnlinked notes that a read of ino has found no link. If that is news, another mount has
+// FoundUnlinked notes that a read of ino has found no link. If that is news, another mount has
 // removed the last one. The kernel may never learn of it, because it discards attributes that
 // arrive together with an invalidation.
-func (r *refs) foundUnlinked(ino format.Ino) {
+func (r *Refs) FoundUnlinked(ino format.Ino) {
 	r.update(ino, func(e ref) ref {
 		if e.n > 0 && e.flags&refGone == 0 {
 			r.shard(ino).loseLocked(ino)
@@ -306,9 +299,9 @@ func (s *refShard) loseLocked(ino format.Ino) {
 	s.lost[ino] = true
 }
 
-// claim begins a deletion of ino. ok is false if it is in use, or if another
+// Claim begins a deletion of ino. ok is false if it is in use, or if another
 // deletion works on it, which will then report that it must be repeated.
-func (r *refs) claim(ino format.Ino) (ok bool) {
+func (r *Refs) Claim(ino format.Ino) (ok bool) {
 	r.update(ino, func(e ref) ref {
 		switch {
 		case e.flags&refBusy != 0:
@@ -322,8 +315,8 @@ func (r *refs) claim(ino format.Ino) (ok bool) {
 	return ok
 }
 
-// unclaim ends a deletion.
-func (r *refs) unclaim(ino format.Ino) (again bool) {
+// Unclaim ends a deletion.
+func (r *Refs) Unclaim(ino format.Ino) (again bool) {
 	r.update(ino, func(e ref) ref {
 		again = e.flags&refAgain != 0
 		e.flags &^= refBusy | refAgain
@@ -332,16 +325,16 @@ func (r *refs) unclaim(ino format.Ino) (again bool) {
 	return again
 }
 
-// used reports whether the kernel refers to ino.
-func (r *refs) used(ino format.Ino) bool {
+// Used reports whether the kernel refers to ino.
+func (r *Refs) Used(ino format.Ino) bool {
 	s := r.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.get(s.groups[group(ino)], ino).n > 0
 }
 
-// nameless reports whether the kernel refers to ino and knows that it has no link.
-func (r *refs) nameless(ino format.Ino) bool {
+// Nameless reports whether the kernel refers to ino and knows that it has no link.
+func (r *Refs) Nameless(ino format.Ino) bool {
 	s := r.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -349,8 +342,8 @@ func (r *refs) nameless(ino format.Ino) bool {
 	return e.n > 0 && e.flags&refGone != 0 && !s.lost[ino]
 }
 
-// bits returns which inodes of a group are in use.
-func (r *refs) bits(grp uint64) (bits groupBits) {
+// Bits returns which inodes of a group are in use.
+func (r *Refs) Bits(grp uint64) (bits GroupBits) {
 	s := r.shard(format.Ino(grp * format.LockGroup))
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -364,29 +357,14 @@ func (r *refs) bits(grp uint64) (bits groupBits) {
 	return bits
 }
 
-// list returns the inodes of a group that are in use.
-func (r *refs) list(grp uint64) []format.Ino {
-	bits := r.bits(grp)
+// List returns the inodes of a group that are in use.
+func (r *Refs) List(grp uint64) []format.Ino {
+	bits := r.Bits(grp)
 	return bits.list(grp)
 }
 
-// groupBits has a bit for each inode of a group.
-type groupBits [format.LockGroup / 64]uint64
-
-func (b *groupBits) has(ino format.Ino) bool { return b[ino%format.LockGroup/64]>>(ino%64)&1 != 0 }
-func (b *groupBits) clear(ino format.Ino)    { b[ino%format.LockGroup/64] &^= 1 << (ino % 64) }
-
-func (b *groupBits) list(grp uint64) (inos []format.Ino) {
-	for i := range format.Ino(format.LockGroup) {
-		if b.has(i) {
-			inos = append(inos, format.Ino(grp*format.LockGroup)+i)
-		}
-	}
-	return inos
-}
-
-// dropAll takes all references away and returns the inodes without a link.
-func (r *refs) dropAll() (gone []format.Ino) {
+// DropAll takes all references away and returns the inodes without a link.
+func (r *Refs) DropAll() (gone []format.Ino) {
 	for i := range r.shards {
 		s := &r.shards[i]
 		s.mu.Lock()
@@ -411,30 +389,13 @@ func (r *refs) dropAll() (gone []format.Ino) {
 	return gone
 }
 
-// OpenMap returns a bit for each of the 1024 inodes from group*1024 that is in
-// use on this mount. The server requests it with OPEN_INO_MAP when a mount wants
-// to delete one of them. So the kernel is made to forget those that it only caches, which
-// the next response shows. While this mount deletes inodes of the group, all bits are set, so that
-// scans of other mounts skip the group instead of taking its lock.
-func (v *Volume) OpenMap(group uint64) (bits [16]uint64) {
-	if v.orphans.marked(group) == v.engine.Seq() {
-		for i := range bits {
-			bits[i] = ^uint64(0)
-		}
-		return bits
+// Groups returns the numbers of the groups with inodes in use.
+func (r *Refs) Groups() (groups []uint64) {
+	for i := range r.shards {
+		s := &r.shards[i]
+		s.mu.Lock()
+		groups = append(groups, slices.Sorted(maps.Keys(s.groups))...)
+		s.mu.Unlock()
 	}
-	if v.kernel != nil {
-		if inos := v.refs.list(group); len(inos) > 0 {
-			v.kernel.Prune(inos)
-		}
-	}
-	return v.refs.bits(group)
-}
-
-// Forget takes n references of the kernel away. An inode without links is
-// deleted after the last one, in the background. It never blocks.
-func (v *Volume) Forget(ino format.Ino, n uint64) {
-	if v.refs.drop(ino, n) {
-		v.orphans.push(ino)
-	}
+	return groups
 }

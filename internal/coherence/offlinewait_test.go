@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package kernelcache
+package coherence
 
 import (
 	"slices"
@@ -12,21 +12,21 @@ import (
 func TestUnlocked(t *testing.T) {
 	var a transfers
 	const page = pageSize
-	var last *transfer
+	var last *Transfer
 	for _, x := range []struct {
-		transfer
+		Transfer
 		off, n int64
 	}{
-		{transfer{ino: 5}, 8 * page, page},
-		{transfer{ino: 5}, 2 * page, page},
-		{transfer{ino: 69}, 5 * page, page}, // in the same shard
-		{transfer{ino: 5, write: true}, 9*page + 10, 2 * page},
-		{transfer{ino: 5, write: true}, 12 * page, 2 * page},
-		{transfer{ino: 5, write: true, bypass: true}, 14 * page, 10},
-		{transfer{ino: 5}, 4 * page, page},
+		{Transfer{ino: 5}, 8 * page, page},
+		{Transfer{ino: 5}, 2 * page, page},
+		{Transfer{ino: 69}, 5 * page, page}, // in the same shard
+		{Transfer{ino: 5, write: true}, 9*page + 10, 2 * page},
+		{Transfer{ino: 5, write: true}, 12 * page, 2 * page},
+		{Transfer{ino: 5, write: true, bypass: true}, 14 * page, 10},
+		{Transfer{ino: 5}, 4 * page, page},
 	} {
 		_, _, changed := a.unlocked(5, nil)
-		last = a.begin(x.transfer, x.off, x.n)
+		last = a.begin(&x.Transfer, x.off, x.n)
 		last.Asleep(true)
 		select {
 		case <-changed:
@@ -46,7 +46,7 @@ func TestUnlocked(t *testing.T) {
 		}
 	}
 	_, _, changed := a.unlocked(5, all)
-	last.end()
+	last.End()
 	<-changed
 	if free, continued, _ := a.unlocked(5, []byteRange{{4 * page, 5 * page}}); len(free) != 1 || len(continued) != 0 {
 		t.Errorf("a page is not free after its request has ended: %v, %v", free, continued)

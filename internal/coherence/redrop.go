@@ -1,17 +1,12 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package kernelcache
+package coherence
 
 import (
 	"maps"
-	"runtime"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"scoutfs/format"
-	"scoutfs/internal/procfs"
 )
 
 // On a busy host a WRITE may be on its way for longer than deliveryTime. If a revocation drops its
@@ -65,15 +60,15 @@ func (r reread) all() byteRange {
 }
 
 // addRereadLocked marks the pages of a buffered WRITE that were read since the last drop.
-func (s *transferShard) addRereadLocked(w *transfer) {
+func (s *transferShard) addRereadLocked(w *Transfer) {
 	if r, ok := s.rereads[w.ino]; ok && w.write && !w.bypass {
 		x := r.all()
-		w.addStale(&transfer{ino: w.ino, from: x.from, to: x.to}, &w.readBefore)
+		w.addStale(&Transfer{ino: w.ino, from: x.from, to: x.to}, &w.readBefore)
 	}
 }
 
 // noteEndLocked records a READ that has ended, and forgets a drop that a buffered WRITE has followed.
-func (s *transferShard) noteEndLocked(t *transfer) {
+func (s *transferShard) noteEndLocked(t *Transfer) {
 	switch r, ok := s.rereads[t.ino]; {
 	case !ok:
 	case !t.write:
@@ -84,48 +79,12 @@ func (s *transferShard) noteEndLocked(t *transfer) {
 	}
 }
 
-// notifier is a goroutine that sends notifications, and whose state can be read.
-type notifier struct{ tid atomic.Int32 }
-
-// run calls send on a thread of its own.
-func (n *notifier) run(send func()) {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	n.tid.Store(int32(unix.Gettid()))
-	defer n.tid.Store(0)
-	send()
-}
-
-// isBlocked reports whether the notifier sleeps in the kernel, and does not just lack a CPU.
-func (n *notifier) isBlocked() bool {
-	tid := n.tid.Load()
-	if tid == 0 {
-		return false
-	}
-	call, err := procfs.CurrentCall(tid)
-	return err == nil && call.Nr == unix.SYS_WRITEV
-}
-
-// maxCPULack is how long the caller of a notifier waits if it never finds it blocked.
+// maxCPULack is how long to wait for a notification that is never found blocked.
 const maxCPULack = time.Second
 
 // dropOrBlock drops the pages in x. It returns early if the kernel has one of them locked, and has
 // dropped those before it.
 func (k *Cache) dropOrBlock(ino format.Ino, x byteRange) {
-	var n notifier
-	done := make(chan struct{})
-	go n.run(func() {
-		defer close(done)
-		k.notifyInval(ino, x.from, x.to-x.from)
-	})
-	for began := time.Now(); time.Since(began) < maxCPULack; {
-		select {
-		case <-done:
-			return
-		case <-time.After(changePause):
-		}
-		if n.isBlocked() {
-			return
-		}
-	}
+	send := func() { k.conn.InvalInode(ino, x.from, x.to-x.from) }
+	k.threads.Notify(maxCPULack, send, func() bool { return true })
 }

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package volume
+package coherence
 
 import (
 	"math/rand/v2"
@@ -20,7 +20,7 @@ type plainRef struct {
 func TestRefsModel(t *testing.T) {
 	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	var r refs
+	var r Refs
 	model := make(map[format.Ino]plainRef)
 	put := func(ino format.Ino, e plainRef) {
 		if e.n == 0 && !e.busy {
@@ -40,30 +40,30 @@ func TestRefsModel(t *testing.T) {
 		switch k := rng.IntN(100); {
 		case k < 45 && i/(steps/5)%2 == 0 || k < 20:
 			nlink := uint32(rng.IntN(2))
-			r.add(ino, &format.Inode{Nlink: nlink})
+			r.Add(ino, nlink, false)
 			e.n++
 			e.gone = nlink == 0
 		case k < 80:
 			n := rng.Uint64N(3) + 1
 			had := e.n > 0
 			e.n -= min(n, e.n)
-			if got, want := r.drop(ino, n), had && e.n == 0 && e.gone; got != want {
+			if got, want := r.Drop(ino, n), had && e.n == 0 && e.gone; got != want {
 				t.Fatalf("drop of %d: last %t, want %t", ino, got, want)
 			}
 		case k < 85:
 			e.gone = true
-			if got := r.unlinked(ino); got != (e.n == 0) {
+			if got := r.Unlinked(ino); got != (e.n == 0) {
 				t.Fatalf("unlinked %d: %t with %d references", ino, got, e.n)
 			}
 		case k < 90:
 			want := e.n == 0 && !e.busy
 			e.again = e.busy
 			e.busy = e.busy || want
-			if got := r.claim(ino); got != want {
+			if got := r.Claim(ino); got != want {
 				t.Fatalf("claim of %d: %t, want %t", ino, got, want)
 			}
 		case k < 95:
-			if got := r.unclaim(ino); got != e.again {
+			if got := r.Unclaim(ino); got != e.again {
 				t.Fatalf("unclaim of %d: %t, want %t", ino, got, e.again)
 			}
 			e.busy, e.again = false, false
@@ -72,18 +72,18 @@ func TestRefsModel(t *testing.T) {
 				if k < 99 || e.n > 20000 {
 					break
 				}
-				r.add(ino, &format.Inode{Nlink: 1})
+				r.Add(ino, 1, false)
 				e.n++
 				e.gone = false
 			}
 		}
 		put(ino, e)
-		if got := r.used(ino); got != (e.n > 0) {
+		if got := r.Used(ino); got != (e.n > 0) {
 			t.Fatalf("used %d: %t with %d references", ino, got, e.n)
 		}
 	}
 	for grp := range uint64(64 * 17) {
-		bits := r.bits(grp)
+		bits := r.Bits(grp)
 		for i := range uint64(format.LockGroup) {
 			want := model[format.Ino(grp*format.LockGroup+i)].n > 0
 			if got := bits[i/64]>>(i%64)&1 != 0; got != want {
@@ -97,11 +97,11 @@ func TestRefsModel(t *testing.T) {
 			gone++
 		}
 	}
-	if got := len(r.dropAll()); got != gone {
+	if got := len(r.DropAll()); got != gone {
 		t.Errorf("%d inodes without a link, want %d", got, gone)
 	}
 	for ino, e := range model {
-		if r.used(ino) {
+		if r.Used(ino) {
 			t.Fatalf("inode %d is used after dropAll", ino)
 		}
 		e.n = 0

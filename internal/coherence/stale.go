@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package volume
+package coherence
 
 import (
 	"slices"
@@ -12,17 +12,17 @@ import (
 type staleGroup struct {
 	// uncached are inodes that no call has used since they were invalidated. A revocation leaves them alone: its invalidation would
 	// drop nothing, but would make the kernel ignore the size in the reply to a request that is on its way.
-	uncached groupBits
+	uncached GroupBits
 	// sizes are inodes that may be longer than the kernel knows.
-	sizes groupBits
+	sizes GroupBits
 	// pages are those of them that may have more pages than the kernel knows.
-	pages groupBits
+	pages GroupBits
 	// cuts are inodes that may be shorter than the kernel knows.
-	cuts groupBits
+	cuts GroupBits
 }
 
 // withStale calls fn if the group of ino has a staleGroup. On a mount that never lost a lock it costs one load.
-func (r *refs) withStale(ino format.Ino, fn func(*staleGroup)) {
+func (r *Refs) withStale(ino format.Ino, fn func(*staleGroup)) {
 	s := r.shard(ino)
 	if !s.hasStale.Load() {
 		return
@@ -35,8 +35,8 @@ func (r *refs) withStale(ino format.Ino, fn func(*staleGroup)) {
 }
 
 // markStale notes that other mounts may change the inodes of a group that are in use. invalidated says that the kernel caches nothing of them.
-func (r *refs) markStale(grp uint64, invalidated bool) {
-	stale := &staleGroup{sizes: r.bits(grp)}
+func (r *Refs) markStale(grp uint64, invalidated bool) {
+	stale := &staleGroup{sizes: r.Bits(grp)}
 	stale.pages, stale.cuts = stale.sizes, stale.sizes
 	if invalidated {
 		stale.uncached = stale.sizes
@@ -50,55 +50,55 @@ func (r *refs) markStale(grp uint64, invalidated bool) {
 	}
 }
 
-// markCached notes that a reply may give the kernel something of ino to cache. The caller holds the lock of its group.
-func (r *refs) markCached(ino format.Ino) {
-	r.withStale(ino, func(s *staleGroup) { s.uncached.clear(ino) })
+// MarkCached notes that a reply may give the kernel something of ino to cache. The caller holds the lock of its group.
+func (r *Refs) MarkCached(ino format.Ino) {
+	r.withStale(ino, func(s *staleGroup) { s.uncached.Clear(ino) })
 }
 
 // cached returns those of inos, which are of one group, of which the kernel may cache something.
-func (r *refs) cached(inos []format.Ino) []format.Ino {
+func (r *Refs) cached(inos []format.Ino) []format.Ino {
 	if len(inos) > 0 {
-		r.withStale(inos[0], func(s *staleGroup) { inos = slices.DeleteFunc(slices.Clone(inos), s.uncached.has) })
+		r.withStale(inos[0], func(s *staleGroup) { inos = slices.DeleteFunc(slices.Clone(inos), s.uncached.Has) })
 	}
 	return inos
 }
 
-func (r *refs) hasStaleSize(ino format.Ino) (has bool) {
-	r.withStale(ino, func(s *staleGroup) { has = s.sizes.has(ino) })
+func (r *Refs) hasStaleSize(ino format.Ino) (has bool) {
+	r.withStale(ino, func(s *staleGroup) { has = s.sizes.Has(ino) })
 	return has
 }
 
-func (r *refs) clearStaleSize(ino format.Ino) {
+func (r *Refs) clearStaleSize(ino format.Ino) {
 	r.withStale(ino, func(s *staleGroup) {
-		s.sizes.clear(ino)
-		s.pages.clear(ino)
+		s.sizes.Clear(ino)
+		s.pages.Clear(ino)
 	})
 }
 
-func (r *refs) mayHaveMorePages(ino format.Ino) (may bool) {
-	r.withStale(ino, func(s *staleGroup) { may = s.pages.has(ino) })
+func (r *Refs) mayHaveMorePages(ino format.Ino) (may bool) {
+	r.withStale(ino, func(s *staleGroup) { may = s.pages.Has(ino) })
 	return may
 }
 
-func (r *refs) clearMorePages(ino format.Ino) {
-	r.withStale(ino, func(s *staleGroup) { s.pages.clear(ino) })
+func (r *Refs) clearMorePages(ino format.Ino) {
+	r.withStale(ino, func(s *staleGroup) { s.pages.Clear(ino) })
 }
 
-func (r *refs) mayBeCut(ino format.Ino) (may bool) {
-	r.withStale(ino, func(s *staleGroup) { may = s.cuts.has(ino) })
+func (r *Refs) mayBeCut(ino format.Ino) (may bool) {
+	r.withStale(ino, func(s *staleGroup) { may = s.cuts.Has(ino) })
 	return may
 }
 
-func (r *refs) clearCut(ino format.Ino) {
-	r.withStale(ino, func(s *staleGroup) { s.cuts.clear(ino) })
+func (r *Refs) clearCut(ino format.Ino) {
+	r.withStale(ino, func(s *staleGroup) { s.cuts.Clear(ino) })
 }
 
-// markNew is markCached for an inode that the kernel has forgotten: it takes the size from the reply.
-func (r *refs) markNew(ino format.Ino) {
+// markNew is MarkCached for an inode that the kernel has forgotten: it takes the size from the reply.
+func (r *Refs) markNew(ino format.Ino) {
 	r.withStale(ino, func(s *staleGroup) {
-		s.uncached.clear(ino)
-		s.sizes.clear(ino)
-		s.pages.clear(ino)
-		s.cuts.clear(ino)
+		s.uncached.Clear(ino)
+		s.sizes.Clear(ino)
+		s.pages.Clear(ino)
+		s.cuts.Clear(ino)
 	})
 }

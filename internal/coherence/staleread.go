@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package kernelcache
+package coherence
 
 import (
 	"slices"
@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/volume"
 )
 
 // The kernel does not lock pages for a WRITE: it has stored the data in them before, or has dropped them if the handle
@@ -24,14 +23,13 @@ const deliveryTime = 50 * time.Millisecond
 
 const pageSize = format.SmallSize
 
-// transfer is a READ of pages or a WRITE that is being served.
-type transfer struct {
+// Transfer is a READ of pages or a WRITE that is being served. The caller provides its memory.
+type Transfer struct {
 	shard    *transferShard
 	ino      format.Ino
-	tid      int32                // the thread that sent it
-	off, n   int64                // as the kernel sent them
-	from, to int64                // rounded to whole pages
-	request  volume.KernelRequest // memory for the caller of the volume
+	tid      int32 // the thread that sent it
+	off, n   int64 // as the kernel sent them
+	from, to int64 // rounded to whole pages
 	write    bool
 	bypass   bool      // a write that bypasses the kernel's pages
 	append   bool      // a write with bypass that goes to the end of the file
@@ -63,9 +61,9 @@ type transferShard struct {
 	dropped, read atomic.Int64 // when pages were last dropped and read, in nanoseconds
 
 	mu          sync.Mutex
-	list        []*transfer           // +checklocks:mu
+	list        []*Transfer           // +checklocks:mu
 	changed     chan struct{}         // closed by notifyLocked; nil if no task waits; +checklocks:mu
-	recentReads []transfer            // reads that ended soon after pages were dropped; +checklocks:mu
+	recentReads []Transfer            // reads that ended soon after pages were dropped; +checklocks:mu
 	rereads     map[format.Ino]reread // +checklocks:mu
 	swept       time.Time             // when old rereads were last removed; +checklocks:mu
 	nextAppend  filePos               // where the kernel expects the next append; +checklocks:mu
@@ -79,12 +77,14 @@ func (a *transfers) noteDrop(ino format.Ino) {
 	a.shard(ino).dropped.Store(time.Now().UnixNano())
 }
 
-var transferPool = sync.Pool{New: func() any { return new(transfer) }}
+// BeginRead notes a READ of pages, before it asks for the cluster lock.
+func (k *Cache) BeginRead(t *Transfer, ino format.Ino, thread int32, off, n int64) {
+	*t = Transfer{ino: ino, tid: thread}
+	k.transfers.begin(t, off, n)
+}
 
-// begin adds a copy of x for n bytes at off. Its memory is valid until end.
-func (a *transfers) begin(x transfer, off, n int64) *transfer {
-	t := transferPool.Get().(*transfer)
-	*t = x
+// begin adds t for n bytes at off, and returns it.
+func (a *transfers) begin(t *Transfer, off, n int64) *Transfer {
 	t.off, t.n = off, n
 	t.from, t.to = off&^(pageSize-1), (off+n+pageSize-1)&^(pageSize-1)
 	s := a.shard(t.ino)
@@ -99,7 +99,7 @@ func (a *transfers) begin(x transfer, off, n int64) *transfer {
 		}
 	}
 	if len(s.recentReads) > 0 {
-		s.recentReads = slices.DeleteFunc(s.recentReads, func(x transfer) bool { return time.Since(x.ended) > deliveryTime })
+		s.recentReads = slices.DeleteFunc(s.recentReads, func(x Transfer) bool { return time.Since(x.ended) > deliveryTime })
 		for i := range s.recentReads {
 			t.addStale(&s.recentReads[i], &t.readBefore)
 		}
@@ -110,17 +110,15 @@ func (a *transfers) begin(x transfer, off, n int64) *transfer {
 }
 
 // addStale extends stale by the pages that w writes and r reads.
-func (w *transfer) addStale(r *transfer, stale *byteRange) {
+func (w *Transfer) addStale(r *Transfer, stale *byteRange) {
 	x := byteRange{max(w.from, r.from), min(w.to, r.to)}
 	if w.ino == r.ino && w.write && !r.write && x.from < x.to {
 		stale.extend(x)
 	}
 }
 
-// end removes t and frees its memory.
-func (t *transfer) end() {
-	defer transferPool.Put(t)
-	t.request = volume.KernelRequest{}
+// End must be called before the reply. The memory of t is free afterwards.
+func (t *Transfer) End() {
 	s := t.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,7 +147,7 @@ func (a *transfers) readRecently(ino format.Ino) bool { return isRecent(&a.shard
 func (a *transfers) droppedRecently(ino format.Ino) bool { return isRecent(&a.shard(ino).dropped) }
 
 // stale returns the pages of a write that were read since it began, and just before.
-func (t *transfer) stale() (during, before byteRange) {
+func (t *Transfer) stale() (during, before byteRange) {
 	t.shard.mu.Lock()
 	defer t.shard.mu.Unlock()
 	if l := t.locked(); t.waited && l.to > 0 { // invalidations have left that page out
@@ -170,4 +168,14 @@ func (a *transfers) bypassingWrite(ino format.Ino) (from int64, ok bool) {
 		}
 	}
 	return from, ok
+}
+
+// IsReading reports whether pages of the bytes [from, to) are being read for a thread.
+func (k *Cache) IsReading(ino format.Ino, thread int32, from, to int64) bool {
+	s := k.transfers.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.list, func(t *Transfer) bool {
+		return t.ino == ino && t.tid == thread && !t.write && t.to > from && t.from < to
+	})
 }

@@ -1,0 +1,56 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package coherence has the rules that keep the kernel's caches of one mount coherent with the rest
+// of the cluster.
+//
+// The kernel caches pages, attributes and names without a time limit, and a cluster lock covers
+// them. [Rules] decides what the kernel has to drop or to be told. Package volume calls it, through
+// one [Call] for each operation. [Cache] carries these decisions out while requests are under way,
+// and package kernelcache calls it for each of them. Neither makes a system call:
+//
+//	volume ---> Rules ---Kernel---> Cache ---Conn, Threads---> the kernel
+//	                                  ^                            |
+//	                                  '------- kernelcache <-------' requests
+//
+// # Invariants
+//
+//  1. A reader sees only bytes that the file had during its call.
+//  2. After a revocation, the kernel uses no page, attribute or name that the lock covered.
+//  3. A mapping gives no SIGBUS inside a size that a finished call has made or reported.
+//  4. No store to a mapped page is lost.
+//  5. No notification waits for a request that waits for the notification.
+//  6. Every revocation finishes, whatever applications do.
+//
+// doc/locking.md#what-the-page-cache-cannot-promise lists the exceptions that the kernel imposes.
+//
+// # Rules
+//
+//   - Known inodes (refs.go, stale.go, latereply.go). Each reply that gives the kernel an inode
+//     adds a reference under the lock. A revocation invalidates the inodes with references that a
+//     call has used since the last one, and repeats that until the kernel has taken the reply.
+//   - Order (revocation.go). A revocation drops names, then attributes and pages, and then waits
+//     for writeback. It serves requests for pages under the old mode, and drops what they brought.
+//     After too many of them it shuts and seals the inode, and further requests wait.
+//   - Writable pages (writers.go). While an inode has a writable handle, the kernel has pages of it
+//     only under W. So a revocation of R drops no pages of such an inode.
+//   - Locked pages (offlinewait.go, pagegate.go). An invalidation waits for locked pages, except for
+//     those of requests that wait without a lock. Such a request acquires the lock again.
+//   - Stale pages (staleread.go, redrop.go, write.go). The kernel does not lock the pages of a WRITE.
+//     So pages that were read while it was under way are dropped before its reply, and until then
+//     the kernel must not learn the size that it gives the file.
+//   - Greater sizes (announce.go, growth.go, sizes.go). The kernel may ignore the size in a reply,
+//     and asks for none before a page fault. So a notification raises its size before a call that
+//     adds a page returns on another mount, and before a reply on which a read or a mapping relies.
+//   - Smaller sizes (sizes.go, resize.go). Before a READ ends early, the daemon lowers the kernel's
+//     size by a stat of its own. A truncation waits for older sizes that are on their way.
+//   - Appends (appendorder.go). The WRITEs of one append go to the end that the file has in the
+//     cluster, in the order of their offsets.
+//   - Names (names.go, contended.go). The kernel can only drop all names at once. It may keep the
+//     names of a reply only if no drop came after the request, and none in a contended group.
+//
+// The tests have a model of the kernel's side. They run this code in all orders of events, and check
+// the invariants.
+//
+// Lock order: a turn of a revocation's drops or of a group's updates of sizes is held while the
+// kernel blocks. All mutexes are leaf mutexes.
+package coherence

@@ -1,0 +1,146 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"scoutfs/format"
+)
+
+// State is what a new daemon needs of [Rules] to serve the same kernel.
+type State struct {
+	Groups  []GroupState
+	Many    map[format.Ino]uint64 // counts that do not fit in a word
+	Lost    []format.Ino          // in use, and another mount has removed their last link
+	Writers map[format.Ino]int    // writable handles
+	Growing map[format.Ino]uint64 // the kernel's sizes of files that other mounts may extend
+}
+
+// GroupState has the kernel's references to the inodes of a group.
+type GroupState struct {
+	Nr    uint64
+	Words []uint32 // as the list of a refGroup
+	Dirs  bool
+}
+
+// State returns the state of a mount that serves no call.
+func (r *Rules) State() *State {
+	s := &State{Many: map[format.Ino]uint64{}, Writers: map[format.Ino]int{}, Growing: map[format.Ino]uint64{}}
+	for i := range r.Refs.shards {
+		r.Refs.shards[i].save(s)
+	}
+	for i := range r.writers.shards {
+		w := &r.writers.shards[i]
+		w.mu.Lock()
+		maps.Copy(s.Writers, w.n)
+		w.mu.Unlock()
+	}
+	r.growth.mu.Lock()
+	defer r.growth.mu.Unlock()
+	for _, g := range r.growth.groups {
+		maps.Copy(s.Growing, g.sizes)
+	}
+	return s
+}
+
+func (s *refShard) save(to *State) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.Copy(to.Many, s.many)
+	to.Lost = slices.AppendSeq(to.Lost, maps.Keys(s.lost))
+	for nr, g := range s.groups {
+		words := make([]uint32, 0, g.n)
+		g.each(func(nr uint32, w refWord) {
+			if w >= refOne {
+				words = append(words, nr<<refNrShift|uint32(w&^(refBusy|refAgain)))
+			}
+		})
+		if len(words) > 0 {
+			to.Groups = append(to.Groups, GroupState{nr, words, g.dirs})
+		}
+	}
+}
+
+func (s *refShard) restore(from *GroupState, many map[format.Ino]uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.groups == nil {
+		s.groups, s.many = make(map[uint64]*refGroup), make(map[format.Ino]uint64)
+	}
+	g := &refGroup{dirs: from.Dirs}
+	for _, x := range from.Words {
+		g.set(x>>refNrShift, refWord(x))
+		if ino := format.Ino(from.Nr*format.LockGroup + uint64(x>>refNrShift)); refWord(x)>>refShift == refMany {
+			s.many[ino] = many[ino]
+		}
+	}
+	s.groups[from.Nr] = g
+}
+
+// Restore continues from a state, before the first call.
+func (r *Rules) Restore(s *State) {
+	r.inherited = true
+	for i := range s.Groups {
+		r.Refs.shard(format.Ino(s.Groups[i].Nr*format.LockGroup)).restore(&s.Groups[i], s.Many)
+		r.Refs.markStale(s.Groups[i].Nr, false)
+	}
+	for _, ino := range s.Lost {
+		r.Refs.update(ino, func(e ref) ref {
+			r.Refs.shard(ino).loseLocked(ino)
+			return e
+		})
+	}
+	for ino, n := range s.Writers {
+		r.writers.shard(ino).add(ino, n)
+	}
+	g := &r.growth
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.groups = make(map[uint64]*growing)
+	for ino, size := range s.Growing {
+		if g.groups[group(ino)] == nil {
+			g.groups[group(ino)] = &growing{sizes: map[format.Ino]uint64{}, due: time.Now()}
+		}
+		g.groups[group(ino)].sizes[ino] = size
+	}
+}
+
+// CacheState is what a new daemon needs of a [Cache].
+type CacheState struct {
+	DropNames   bool // names have to be dropped once more
+	Listed      int64
+	Invalidated []uint64
+}
+
+// State returns the state of a cache whose connection is frozen.
+func (k *Cache) State() CacheState {
+	s := CacheState{DropNames: k.dropAgain.Load(), Listed: k.listed.Load()}
+	for i := range k.invalidated {
+		s.Invalidated = append(s.Invalidated, k.invalidated[i].Load())
+	}
+	return s
+}
+
+// Restore continues from a state.
+func (k *Cache) Restore(s CacheState) {
+	k.listed.Store(s.Listed)
+	for i := range k.invalidated {
+		k.invalidated[i].Store(s.Invalidated[i])
+	}
+	if s.DropNames {
+		k.dropNamesLater()
+	}
+}
+
+// NoteDelay is called before requests are served that a pause has kept for longer than deliveryTime.
+// Pages of any inode may have been dropped or read since the kernel sent them.
+func (k *Cache) NoteDelay() {
+	now := time.Now().UnixNano()
+	for i := range k.transfers {
+		k.transfers[i].dropped.Store(now)
+		k.transfers[i].read.Store(now)
+	}
+}

@@ -1,0 +1,198 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+
+	"scoutfs/format"
+	"scoutfs/lock"
+)
+
+// Kernel is the kernel's caches as [Rules] sees them. Its methods must not call the volume. A
+// [Cache] has those that need rules of their own.
+type Kernel interface {
+	// InvalidateInode drops the attributes of ino. With pages it also drops its pages, and waits for
+	// the requests that have locked them. It reports whether the kernel knows the inode.
+	InvalidateInode(ino format.Ino, pages bool) (known bool)
+	// InvalidateRange is InvalidateInode for the pages of the bytes [from, to).
+	InvalidateRange(ino format.Ino, from, to int64)
+	// InvalidateGroupNames drops at least the names in the directories of the lock group of ino.
+	InvalidateGroupNames(ino format.Ino)
+	// SyncPages waits until dropped pages of the inodes, which have writable handles, are written.
+	SyncPages(inos []format.Ino)
+	// BeginRevocation has requests for pages and sizes served without delay until end is called.
+	BeginRevocation() (end func())
+	// Prune makes the kernel forget those of the inodes that no application uses.
+	Prune(inos []format.Ino)
+	// Prunes reports whether Prune works. Then the inodes that the kernel refers to are in use.
+	Prunes() bool
+
+	// Sizing says which of the following methods have an effect. The result never changes.
+	Sizing() Sizing
+	// Grow tells the kernel that an inode has at least size bytes. It may wait for requests.
+	Grow(ino format.Ino, size uint64)
+	// GrowUnlocked is Grow for a mount without the write lock. It does not wait for requests.
+	GrowUnlocked(ino format.Ino, size uint64)
+	// Shrink makes sure that the kernel's size of a file is at most what size returns, and reports
+	// whether it could. A READ of the thread waits meanwhile. If the kernel's size is greater,
+	// Shrink calls tooLong and makes the kernel send GETATTR.
+	Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool
+}
+
+// Sizing is how far the sizes in a [Kernel] can be corrected.
+type Sizing uint8
+
+// The degrees of [Sizing].
+const (
+	NoSizes      Sizing = iota
+	GreaterSizes        // by Grow
+	AllSizes            // also by GrowUnlocked and Shrink
+)
+
+// Locks is the methods of [lock.Client] that the rules use.
+type Locks interface {
+	Acquire(ctx context.Context, r lock.Range, mode format.LockMode) (*lock.Lock, error)
+	AcquirePage(ctx context.Context, ino format.Ino, mode format.LockMode) (*lock.Lock, error)
+	Again(lk *lock.Lock, mode format.LockMode)
+	Release(lk *lock.Lock, mode format.LockMode, transSeq uint64)
+	CloseAdmission(lk *lock.Lock) (late []format.Ino)
+}
+
+// Inode is what the rules need to know of an inode.
+type Inode struct {
+	Size    uint64 // bytes
+	Regular bool
+}
+
+// Volume is the file system whose inodes the kernel caches.
+type Volume interface {
+	// CachedInode returns an inode if that needs no I/O.
+	CachedInode(lk *lock.Lock, ino format.Ino) (Inode, bool)
+	// Mode returns the mode in which the mount has a lock now.
+	Mode(lk *lock.Lock) format.LockMode
+	// NeedPages keeps writeback of the inodes from first to last from waiting for free space, until
+	// done is called.
+	NeedPages(first, last format.Ino) (done func())
+	// WakePages ends the waits that [Operation].WaitForPages has begun.
+	WakePages(ino format.Ino)
+	// CountRevoked counts inodes that a revocation invalidates.
+	CountRevoked(n int)
+	// IsAlone reports whether the volume is known to have no other mount.
+	IsAlone() bool
+}
+
+// Options are the surroundings of [Rules].
+type Options struct {
+	Kernel Kernel // nil: nothing is cached
+	Locks  Locks
+	Volume Volume
+	Tasks  Tasks
+	Log    *slog.Logger
+
+	// Announce has [Rules.Grown] called on the other mounts, and combines their results. With again,
+	// it may leave out those that returned nothing for this group last time. nil: they are not told.
+	Announce func(ino format.Ino, size uint64, again bool) (GroupBits, error)
+}
+
+// Rules decides what the kernel of one mount may cache under the cluster locks, and what it has to
+// drop or to be told. Its methods may be called by many goroutines at once.
+type Rules struct {
+	Refs Refs
+
+	kernel Kernel
+	sizing Sizing
+	locks  Locks
+	volume Volume
+	tasks  Tasks
+	log    *slog.Logger
+
+	lateRequests uint8 // see maxLateRequests; small worlds of the search need a smaller number
+	inherited    bool  // the kernel has inodes whose items this daemon never read
+
+	writers     writers
+	pages       pageGate
+	revocations revocations
+	late        lateReplies
+	growth      growth
+	announcer   announcer
+	resizes     resizes
+	telling     sync.WaitGroup // tasks of tellSizes
+}
+
+// Init must precede all other methods.
+func (r *Rules) Init(o Options) {
+	r.kernel, r.locks, r.volume, r.tasks, r.log = o.Kernel, o.Locks, o.Volume, o.Tasks, o.Log
+	r.lateRequests = maxLateRequests
+	r.growth.wake = make(chan struct{}, 1)
+	if o.Kernel != nil {
+		r.sizing = o.Kernel.Sizing()
+		r.announcer.send = o.Announce
+	}
+}
+
+// Close waits until the kernel has the sizes that are being sent to it.
+func (r *Rules) Close() { r.telling.Wait() }
+
+// HasKernel reports whether a kernel caches the volume.
+func (r *Rules) HasKernel() bool { return r.kernel != nil }
+
+// DropAttributes makes the kernel ask for the attributes of ino again, after a change that it does
+// not know of.
+func (r *Rules) DropAttributes(ino format.Ino) {
+	if r.kernel != nil {
+		r.kernel.InvalidateInode(ino, false)
+	}
+}
+
+// DropPages makes the kernel drop the pages of ino, after a write that it does not know of.
+func (r *Rules) DropPages(ino format.Ino) {
+	if r.kernel != nil {
+		r.kernel.InvalidateInode(ino, true)
+	}
+}
+
+// InUse returns the inodes of a group that the kernel refers to. It also makes the kernel forget
+// those that it only caches, which a later result shows.
+func (r *Rules) InUse(grp uint64) GroupBits {
+	if r.kernel != nil {
+		if inos := r.Refs.List(grp); len(inos) > 0 {
+			r.kernel.Prune(inos)
+		}
+	}
+	return r.Refs.Bits(grp)
+}
+
+// Request says how a call takes part in the kernel's caches.
+type Request struct {
+	Thread    int32 // that has caused it
+	Pages     bool  // a read fills pages, or a write writes them back
+	Readahead bool  // a read of pages fails with EAGAIN where it would have to wait
+	Buffered  bool  // the data of a write is also in the kernel's pages
+	Stat      bool  // an application gets the size in the reply, and may map as much
+	SizeReply bool  // a read goes by the size in the reply
+}
+
+// Operation is the volume's side of a [Call].
+type Operation interface {
+	// Inode reads an inode under the lock of its group.
+	Inode(lk *lock.Lock, ino format.Ino) (Inode, error)
+	// WaitForPages returns the error that makes a read of pages release its locks, wait for
+	// [Volume].WakePages and begin again. crowded says that many reads wait like that.
+	WaitForPages(ino format.Ino, crowded bool) error
+}
+
+// Call is what the rules know of one call of the volume. It can be used again after
+// [Call.Unlocking].
+type Call struct {
+	Request
+	Rules     *Rules
+	Context   context.Context // of its waits
+	Operation Operation
+
+	shut      *revocation // the call uses the lock of an inode that this revocation has shut
+	grown     format.Ino  // a file that has got a page of which other mounts do not know yet, or 0
+	grownSize uint64
+}

@@ -1,0 +1,82 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"sync"
+	"time"
+)
+
+// Tasks starts and blocks the goroutines of this package. All waits go through it, so that the
+// search of the tests can choose the order in which they end.
+type Tasks interface {
+	// Go calls fn in a new task.
+	Go(fn func())
+	// Wait returns when a or b is closed, or after limit. The channels may be nil.
+	Wait(limit time.Duration, a, b <-chan struct{})
+}
+
+// noLimit is the limit of a wait that only its channels can end.
+const noLimit time.Duration = -1
+
+// Goroutines are the [Tasks] of a real mount.
+type Goroutines struct{}
+
+// Go implements [Tasks].
+func (Goroutines) Go(fn func()) { go fn() }
+
+// Wait implements [Tasks].
+func (Goroutines) Wait(limit time.Duration, a, b <-chan struct{}) {
+	var late <-chan time.Time
+	if limit != noLimit {
+		timer := time.NewTimer(limit)
+		defer timer.Stop()
+		late = timer.C
+	}
+	select {
+	case <-a:
+	case <-b:
+	case <-late:
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// turns is a mutex that may be held while the kernel blocks. Tasks get it in the order in which
+// they ask for it.
+type turns struct {
+	mu   sync.Mutex
+	last chan struct{} // closed when the last turn has finished; +checklocks:mu
+}
+
+// take waits for the earlier turns. Closing the result finishes this one.
+func (t *turns) take(tasks Tasks) chan<- struct{} {
+	own := make(chan struct{})
+	t.mu.Lock()
+	previous := t.last
+	t.last = own
+	t.mu.Unlock()
+	awaitTurn(tasks, previous)
+	return own
+}
+
+// await waits until the turns that were taken until now have finished.
+func (t *turns) await(tasks Tasks) {
+	t.mu.Lock()
+	last := t.last
+	t.mu.Unlock()
+	awaitTurn(tasks, last)
+}
+
+func awaitTurn(tasks Tasks, turn <-chan struct{}) {
+	if turn != nil && !isClosed(turn) {
+		tasks.Wait(noLimit, turn, nil)
+	}
+}

@@ -1,0 +1,73 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package kernelcache
+
+import (
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+	"scoutfs/internal/coherence"
+	"scoutfs/internal/procfs"
+)
+
+// connection implements [coherence.Conn] with the methods of [fuseconn.Conn].
+type connection Cache
+
+func (k *connection) IsAttached() bool    { return k.conn.Load() != nil }
+func (k *connection) IncEpoch() bool      { return (*Cache)(k).incEpoch() }
+func (k *connection) DropsBypassed() bool { return !(*Cache)(k).IsOlder(bypassMinor) }
+
+func (k *connection) InvalInode(ino format.Ino, off, n int64) (known bool) {
+	c := k.conn.Load()
+	if c == nil {
+		return false
+	}
+	known, err := c.InvalInode(k.nodeID(ino), off, n)
+	if err != nil {
+		k.log.Debug("kernel cache: cannot invalidate an inode", "ino", uint64(ino), "err", err)
+	}
+	return known
+}
+
+func (k *connection) Grow(ino format.Ino, size uint64) {
+	if c := k.conn.Load(); c != nil {
+		k.logSizeError(ino, c.Grow(k.nodeID(ino), int64(size)))
+	}
+}
+
+func (k *connection) logSizeError(ino format.Ino, err error) {
+	if err != nil {
+		k.log.Debug("kernel cache: cannot update the size of an inode", "ino", uint64(ino), "err", err)
+	}
+}
+
+func (k *connection) Reopen(thread int32, ino format.Ino) (coherence.File, bool) {
+	c := k.conn.Load()
+	if c == nil {
+		return nil, false
+	}
+	fd, ok := procfs.ReopenFile(thread, c.Dev(), uint64(ino))
+	if !ok {
+		return nil, false
+	}
+	return openFile{k, ino, fd}, true
+}
+
+// openFile implements [coherence.File].
+type openFile struct {
+	k   *connection
+	ino format.Ino
+	fd  int
+}
+
+func (f openFile) CachedSize() (uint64, error) { return procfs.CachedSize(f.fd) }
+func (f openFile) Refresh()                    { f.k.logSizeError(f.ino, f.k.conn.Load().Refresh(f.fd)) }
+func (f openFile) Close()                      { unix.Close(f.fd) }
+
+func (f openFile) Dup() (coherence.File, error) {
+	fd, err := unix.FcntlInt(uintptr(f.fd), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	return openFile{f.k, f.ino, fd}, nil
+}
