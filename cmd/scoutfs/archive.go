@@ -38,9 +38,9 @@ If a file or an object fails, a command does the rest of its work and then exits
 		},
 	}
 	for _, sub := range []*cobra.Command{
-		newArchiveInit(), newArchiveRun(), newArchiveStatus(), newArchiveLs(), newArchiveCheck(), newArchiveStage(), newArchiveCancel(),
-		newArchiveRelease(), newArchiveVerify(), newArchiveDrill(), newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(),
-		newArchiveScrub(),
+		newArchiveInit(), newArchiveRun(), newArchiveStatus(), newArchiveLs(), newArchiveCheck(),
+		newArchiveStage(), newArchiveCancel(), newArchiveRelease(), newArchiveVerify(), newArchiveDrill(),
+		newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(), newArchiveScrub(),
 	} {
 		addJSONOption(sub, "JSON, an object on each line")
 		prepare(sub)
@@ -114,7 +114,8 @@ func (a *archiveCall) print(v any, text string, args ...any) {
 func (a *archiveCall) report(text string) func(archive.Report, error) error {
 	return func(r archive.Report, err error) error {
 		if err == nil {
-			a.print(r, "%s", strings.NewReplacer("FILES", plural(r.Files, "file"), "BYTES", base(uint64(r.Bytes)), "OBJECTS", plural(r.Objects, "object")).Replace(text))
+			a.print(r, "%s", strings.NewReplacer("FILES", plural(r.Files, "file"), "BYTES", base(uint64(r.Bytes)),
+				"OBJECTS", plural(r.Objects, "object")).Replace(text))
 		}
 		return failures(r, err)
 	}
@@ -142,15 +143,18 @@ destinations of this volume. Without --to, mark the destinations that were added
 policy.
 
 ` + addressHelp,
-		Example: "  scoutfs archive init --to /mnt/nas/archive --to 's3://bucket/archive?region=eu-west-1' /mnt/archive",
-		Args:    cobra.ExactArgs(1),
+		Example: `  scoutfs archive init --to /mnt/nas/archive \
+    --to 's3://bucket/archive?region=eu-west-1' /mnt/archive`,
+		Args: cobra.ExactArgs(1),
 	}
 	to := c.Flags().StringArray("to", nil, "keep a copy at `ADDRESS`")
-	takeOver := c.Flags().Bool("take-over", false, "after a restore: take the destinations from the volume that was lost")
+	takeOver := c.Flags().Bool("take-over", false,
+		"after a restore: take the destinations from the volume that was lost")
 	c.RunE = archiveRun(func(a *archiveCall) error {
 		path, err := archive.Init(a.ctx, a.args[0], *to, *takeOver, a.options)
 		if err == nil {
-			a.print(map[string]string{"policy": path}, "The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", path, a.args[0])
+			a.print(map[string]string{"policy": path},
+				"The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", path, a.args[0])
 		}
 		return err
 	})
@@ -208,7 +212,8 @@ interrupted or an agent restarts. Use 'scoutfs archive cancel' to remove it.`,
 		progress := func(int64) {}
 		if isTerminal(c.ErrOrStderr()) {
 			bar := newByteBar(c.ErrOrStderr(), p.Bytes, "stage")
-			progress, a.endProgress = func(left int64) { _ = bar.Set64(p.Bytes / p.Files * (p.Files - left)) }, func() { _ = bar.Clear() }
+			progress = func(left int64) { _ = bar.Set64(p.Bytes / p.Files * (p.Files - left)) }
+			a.endProgress = func() { _ = bar.Clear() }
 		}
 		return a.report("staged FILES, BYTES")(a.Await(a.ctx, p, progress))
 	})
@@ -216,8 +221,8 @@ interrupted or an agent restarts. Use 'scoutfs archive cancel' to remove it.`,
 }
 
 func describePlan(p *archive.Plan) string {
-	text := fmt.Sprintf("%s, %s, in %s: about %v", plural(p.Files, "released file"), base(uint64(p.Bytes)), plural(p.Objects, "object"),
-		time.Duration(math.Ceil(p.Seconds))*time.Second)
+	text := fmt.Sprintf("%s, %s, in %s: about %v", plural(p.Files, "released file"), base(uint64(p.Bytes)),
+		plural(p.Objects, "object"), time.Duration(math.Ceil(p.Seconds))*time.Second)
 	if !p.Measured {
 		text += " at a guessed speed"
 	}
@@ -234,7 +239,9 @@ func newArchiveCancel() *cobra.Command {
 	return &cobra.Command{
 		Use: "cancel MOUNT {REQUEST|all}", Short: "cancel a recall that 'stage' has queued", Args: cobra.ExactArgs(2),
 		Example: "  scoutfs archive cancel /mnt/archive all",
-		RunE:    onArchive(func(a *archiveCall) error { return a.report("cancelled FILES in OBJECTS")(a.Cancel(a.args[1])) }),
+		RunE: onArchive(func(a *archiveCall) error {
+			return a.report("cancelled FILES in OBJECTS")(a.Cancel(a.args[1]))
+		}),
 	}
 }
 
@@ -245,13 +252,16 @@ func newArchiveRelease() *cobra.Command {
 		Long: `Take the data of the files at and below each PATH offline. A file is released only if all
 the copies that it requires are verified and still exist. Files that match no_archive or
 no_release are left out.`,
-		RunE: onArchive(func(a *archiveCall) error { return a.report("released FILES, BYTES")(a.Release(a.ctx, a.args)) }),
+		RunE: onArchive(func(a *archiveCall) error {
+			return a.report("released FILES, BYTES")(a.Release(a.ctx, a.args))
+		}),
 	}
 }
 
 func newArchiveVerify() *cobra.Command {
 	c := &cobra.Command{
-		Use: "verify [--rate SIZE] [--older-than TIME] MOUNT [PATH...]", Short: "read copies and compare their checksums", Args: cobra.MinimumNArgs(1),
+		Use:   "verify [--rate SIZE] [--older-than TIME] MOUNT [PATH...]",
+		Short: "read copies and compare their checksums", Args: cobra.MinimumNArgs(1),
 		Long: `Read the copies of all files, or of those at and below each PATH. Agents replace copies
 that are damaged or missing.`,
 		Example: "  scoutfs archive verify --rate 200M --older-than 30d /mnt/archive",
@@ -264,7 +274,8 @@ that are damaged or missing.`,
 		if err = cmp.Or(err, ageErr); err != nil {
 			return usagef("%v", err)
 		}
-		return a.report("verified copies of FILES, BYTES, in OBJECTS")(a.Task(a.ctx, "verify", archive.TaskOptions{Paths: a.args[1:], Rate: int64(min(n, math.MaxInt64)), OlderThan: d}))
+		o := archive.TaskOptions{Paths: a.args[1:], Rate: int64(min(n, math.MaxInt64)), OlderThan: d}
+		return a.report("verified copies of FILES, BYTES, in OBJECTS")(a.Task(a.ctx, "verify", o))
 	})
 	return c
 }
@@ -280,7 +291,8 @@ that is online. 'scoutfs archive status' shows the result.`,
 	n := c.Flags().Uint32("sample", 100, "restore `N` files from each destination")
 	dir := c.Flags().String("dir", "", "restore into `DIR`, instead of the temporary directory")
 	c.RunE = onArchive(func(a *archiveCall) error {
-		return a.report("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", archive.TaskOptions{Sample: int(*n), Dir: *dir}))
+		o := archive.TaskOptions{Sample: int(*n), Dir: *dir}
+		return a.report("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", o))
 	})
 	return c
 }
@@ -319,12 +331,14 @@ volume, and refuse the old volume. If the command is interrupted, run it again.
 		Example: "  scoutfs archive restore --from /mnt/nas/archive --from s3://bucket/archive /mnt/new",
 	}
 	from := c.Flags().StringArray("from", nil, "read the destination at `ADDRESS`")
-	readOnly := c.Flags().Bool("read-only", false, "leave the destinations to the old volume: the new one can only recall")
+	readOnly := c.Flags().Bool("read-only", false,
+		"leave the destinations to the old volume: the new one can only recall")
 	c.RunE = archiveRun(func(a *archiveCall) error {
 		if len(*from) == 0 {
 			return usagef("--from is missing")
 		}
-		return a.report("restored FILES, BYTES, from OBJECTS")(archive.Restore(a.ctx, a.args[0], *from, !*readOnly, a.options))
+		r, err := archive.Restore(a.ctx, a.args[0], *from, !*readOnly, a.options)
+		return a.report("restored FILES, BYTES, from OBJECTS")(r, err)
 	})
 	return c
 }

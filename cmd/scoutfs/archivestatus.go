@@ -58,8 +58,8 @@ func describeArchive(s *archive.Status) string {
 			line("", "%s FAILS: %s", name, err)
 		}
 	}
-	line("space", "%s of %s used, %.0f%%; release from %v%% down to %v%%", base(uint64(s.UsedBytes)), base(uint64(s.TotalBytes)),
-		100*float64(s.UsedBytes)/float64(s.TotalBytes), s.High, s.Low)
+	line("space", "%s of %s used, %.0f%%; release from %v%% down to %v%%", base(uint64(s.UsedBytes)),
+		base(uint64(s.TotalBytes)), 100*float64(s.UsedBytes)/float64(s.TotalBytes), s.High, s.Low)
 	for _, t := range s.States {
 		line(t.State, "%s, %s", plural(t.Files, "file"), base(uint64(t.Bytes)))
 	}
@@ -148,7 +148,8 @@ func describeFile(s *archive.FileStatus) string {
 		}
 		copies = append(copies, c.Destination)
 	}
-	text := fmt.Sprintf("%-10s %9s  %-11s  %s", s.State, base(uint64(s.Size)), cmp.Or(strings.Join(copies, ","), "-"), quotedIfOdd(s.Path))
+	text := fmt.Sprintf("%-10s %9s  %-11s  %s", s.State, base(uint64(s.Size)), cmp.Or(strings.Join(copies, ","), "-"),
+		quotedIfOdd(s.Path))
 	if s.Position > 0 {
 		text += fmt.Sprintf("  (position %d in the queue)", s.Position)
 	}

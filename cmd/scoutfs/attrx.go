@@ -28,17 +28,22 @@ type attrX struct {
 
 // attrsX are in the order in which get-attr-x prints them. See doc/interfaces.md#command-output.
 var attrsX = []attrX{
-	{"m", "meta_seq", "sequence number of the last change", format.IocAttrMetaSeq, func(a *format.IocAttrX) any { return a.MetaSeq }, nil},
-	{"d", "data_seq", "sequence number of the last change of data", format.IocAttrDataSeq, func(a *format.IocAttrX) any { return a.DataSeq }, nil},
+	{"m", "meta_seq", "sequence number of the last change", format.IocAttrMetaSeq,
+		func(a *format.IocAttrX) any { return a.MetaSeq }, nil},
+	{"d", "data_seq", "sequence number of the last change of data", format.IocAttrDataSeq,
+		func(a *format.IocAttrX) any { return a.DataSeq }, nil},
 	{
-		"v", "data_version", "version of the data", format.IocAttrDataVersion, func(a *format.IocAttrX) any { return a.DataVersion },
+		"v", "data_version", "version of the data", format.IocAttrDataVersion,
+		func(a *format.IocAttrX) any { return a.DataVersion },
 		func(a *format.IocAttrX, text string) (err error) {
 			a.DataVersion, err = parseVersion(text)
 			return err
 		},
 	},
-	{"n", "online_blocks", "online blocks of 4096 bytes", format.IocAttrOnlineBlocks, func(a *format.IocAttrX) any { return a.OnlineBlocks }, nil},
-	{"f", "offline_blocks", "offline blocks of 4096 bytes", format.IocAttrOfflineBlocks, func(a *format.IocAttrX) any { return a.OfflineBlocks }, nil},
+	{"n", "online_blocks", "online blocks of 4096 bytes", format.IocAttrOnlineBlocks,
+		func(a *format.IocAttrX) any { return a.OnlineBlocks }, nil},
+	{"f", "offline_blocks", "offline blocks of 4096 bytes", format.IocAttrOfflineBlocks,
+		func(a *format.IocAttrX) any { return a.OfflineBlocks }, nil},
 	{
 		"c", "ctime", "time of the last change of the inode", format.IocAttrCtime,
 		func(a *format.IocAttrX) any { return fmt.Sprintf("%d.%d", int64(a.CtimeSec), a.CtimeNsec) },
@@ -63,7 +68,8 @@ var attrsX = []attrX{
 		},
 	},
 	{
-		"t", "retention", "1 if the file cannot be changed, otherwise 0", format.IocAttrBits, func(a *format.IocAttrX) any { return a.Bits & format.IocAttrRetention },
+		"t", "retention", "1 if the file cannot be changed, otherwise 0", format.IocAttrBits,
+		func(a *format.IocAttrX) any { return a.Bits & format.IocAttrRetention },
 		func(a *format.IocAttrX, text string) error {
 			on, err := cmdline.Number("--retention", text)
 			if on != 0 {
@@ -73,7 +79,8 @@ var attrsX = []attrX{
 		},
 	},
 	{
-		"p", "project_id", "project for totals and quota", format.IocAttrProjectID, func(a *format.IocAttrX) any { return a.ProjectID },
+		"p", "project_id", "project for totals and quota", format.IocAttrProjectID,
+		func(a *format.IocAttrX) any { return a.ProjectID },
 		func(a *format.IocAttrX, text string) (err error) {
 			a.ProjectID, err = cmdline.Number("--project_id", text)
 			return err
@@ -98,7 +105,8 @@ func parseTime(what, text string) (sec uint64, nsec uint32, err error) {
 		sec, err = cmdline.Signed(what, s)
 	}
 	if !ok || err != nil || n > 1e9 {
-		return 0, 0, fmt.Errorf("%s '%s' is not SECS.NSECS, a number of seconds since 1970 and one of nanoseconds: %w", what, text, syscall.EINVAL)
+		return 0, 0, fmt.Errorf("%s '%s' is not SECS.NSECS, a number of seconds since 1970 and one of nanoseconds: %w",
+			what, text, syscall.EINVAL)
 	}
 	return sec + n/1e9, uint32(n % 1e9), nil
 }
@@ -137,7 +145,8 @@ func withAttrsJSON(c *cobra.Command) *cobra.Command {
 			return err
 		}
 		return printJSON(c.OutOrStdout(), map[string]any{
-			"file": path, "size": a.Size, "data_version": a.DataVersion, "online_blocks": a.OnlineBlocks, "offline_blocks": a.OfflineBlocks,
+			"file": path, "size": a.Size, "data_version": a.DataVersion,
+			"online_blocks": a.OnlineBlocks, "offline_blocks": a.OfflineBlocks,
 		})
 	}
 	return c
@@ -233,7 +242,8 @@ func onAttrX(path string, fn func(f client.File) error) error {
 	defer t.close()
 	if err := fn(t.File); err != nil {
 		errno := errnoIn(err)
-		return fmt.Errorf("attr_x ioctl failed on '%s': %s (%d): %w", path, errnoText(errno), int(errno), t.explain(err))
+		return fmt.Errorf("attr_x ioctl failed on '%s': %s (%d): %w", path, errnoText(errno), int(errno),
+			t.explain(err))
 	}
 	return nil
 }

@@ -87,9 +87,10 @@ Exit codes:
   16  wrong arguments
 After a repair, the exit code describes the repaired volume.`,
 		SuggestFor: []string{"fsck", "repair"},
-		Example:    "  scoutfs check /dev/vg/meta /dev/vg/data\n  scoutfs check --repair --yes /dev/vg/meta /dev/vg/data",
-		Args:       cobra.ArbitraryArgs,
-		RunE:       func(c *cobra.Command, args []string) error { return runCheck(c, args, a) },
+		Example: `  scoutfs check /dev/vg/meta /dev/vg/data
+  scoutfs check --repair --yes /dev/vg/meta /dev/vg/data`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(c *cobra.Command, args []string) error { return runCheck(c, args, a) },
 	}
 	c.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		if errors.Is(err, pflag.ErrHelp) {
@@ -102,8 +103,10 @@ After a repair, the exit code describes the repaired volume.`,
 	c.Flags().BoolVar(&a.noProgress, "no-progress", false, "show no progress, not even on a terminal")
 	c.Flags().BoolVar(&a.repair, "repair", false, "print what can be repaired, and what to do about the rest")
 	c.Flags().BoolVar(&a.yes, "yes", false, "with --repair: write the repairs")
-	c.Flags().BoolVar(&a.dead, "dead", false, "with --repair --yes: the mounts that did not unmount are dead, and their hosts are off or rebooted")
-	c.Flags().BoolVar(&a.dataSuper, "data-super", false, "with --repair --yes: first write the lost super block of DATA again")
+	c.Flags().BoolVar(&a.dead, "dead", false,
+		"with --repair --yes: the mounts that did not unmount are dead, and their hosts are off or rebooted")
+	c.Flags().BoolVar(&a.dataSuper, "data-super", false,
+		"with --repair --yes: first write the lost super block of DATA again")
 	addJSONOption(c, "the report as a JSON object; another one follows each repair")
 	return c
 }
@@ -236,8 +239,8 @@ func (p *reportPrinter) summary(name string, r *check.Report) {
 func summary(r *check.Report) string {
 	s := "clean"
 	if !r.Clean() {
-		s = counted(r.Counts.Errors, "error", "errors") + ", " + counted(r.Counts.Warnings, "warning", "warnings") + ", " +
-			counted(r.Counts.Leaks, "leak", "leaks")
+		s = counted(r.Counts.Errors, "error", "errors") + ", " +
+			counted(r.Counts.Warnings, "warning", "warnings") + ", " + counted(r.Counts.Leaks, "leak", "leaks")
 	}
 	if r.Counts.Oddities > 0 {
 		s += ", " + counted(r.Counts.Oddities, "known oddity", "known oddities")

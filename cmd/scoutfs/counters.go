@@ -69,7 +69,8 @@ func readCounters(dir string) (list []counter, err error) {
 		}
 		value, whole := strings.CutSuffix(string(b), "\n")
 		if _, err := strconv.ParseUint(value, 10, 64); err != nil || !whole {
-			return nil, fmt.Errorf("'%s' does not hold one number and a newline: %w", filepath.Join(dir, f.Name()), syscall.EIO)
+			return nil, fmt.Errorf("'%s' does not hold one number and a newline: %w", filepath.Join(dir, f.Name()),
+				syscall.EIO)
 		}
 		list = append(list, counter{f.Name(), value})
 	}

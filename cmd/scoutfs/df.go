@@ -22,7 +22,9 @@ func newDfCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			human, _ := c.Flags().GetBool("human-readable")
-			return onMount(c, func(t *target, out *bufio.Writer) error { return showUsage(t, out, human, wantsJSON(c)) })
+			return onMount(c, func(t *target, out *bufio.Writer) error {
+				return showUsage(t, out, human, wantsJSON(c))
+			})
 		},
 	}
 	c.Flags().BoolP("human-readable", "h", false, "print amounts of bytes with a unit")
@@ -78,7 +80,8 @@ func printDf(w io.Writer, lines []usage, human bool) error {
 		if l.Total > 0 {
 			percent = l.Used * 100 / l.Total
 		}
-		rows = append(rows, []string{l.Type, fmt.Sprintf("%dKB", l.BlockSize>>10), amount(l.Total), amount(l.Used), amount(l.Free), fmt.Sprint(percent)})
+		rows = append(rows, []string{l.Type, fmt.Sprintf("%dKB", l.BlockSize>>10), amount(l.Total), amount(l.Used),
+			amount(l.Free), fmt.Sprint(percent)})
 	}
 	var out strings.Builder
 	for _, row := range rows {

@@ -82,7 +82,8 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 	case errors.Is(err, child.ErrNoChild):
 		facts, err = health.Gather(runDir, path, healthLimit-2*time.Second)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		err = fmt.Errorf("no answer within %v: a file system on the way to the mount hangs, or this host is overloaded", healthLimit)
+		err = fmt.Errorf("no answer within %v: a file system on the way to the mount hangs, or this host is overloaded",
+			healthLimit)
 	default:
 		err = fmt.Errorf("the process that asks the mounts has failed, try again: %w", err)
 	}

@@ -42,7 +42,8 @@ have about 5 GiB for one mount and 4.3 GiB for each further one.`,
 	f.StringP("max-meta-size", "m", "", "use at most `SIZE` of the metadata device")
 	f.StringP("max-data-size", "d", "", "use at most `SIZE` of the data device")
 	f.StringP("data-alloc-zone-blocks", "z", "", "volume option: size of data allocation zones in 4 KiB `BLOCKS`")
-	f.StringP("format-version", "V", "", fmt.Sprintf("format `VERSION` %d or %d, default %[2]d", format.MinVersion, format.MaxVersion))
+	f.StringP("format-version", "V", "",
+		fmt.Sprintf("format `VERSION` %d or %d, default %[2]d", format.MinVersion, format.MaxVersion))
 	addJSONOption(c, "the new volume as a JSON object")
 	return c
 }

@@ -82,7 +82,8 @@ func runChangeVersion(c *cobra.Command, args []string) error {
 	return offline(func(devs []*block.File) error {
 		s, changed, err := mkfs.ChangeVersion(devs[0], devs[1], vers)
 		switch {
-		case errors.Is(err, syscall.EPERM), errors.Is(err, syscall.EINVAL): // like the original, which prints the reason on stdout
+		// like the original, which prints the reason on stdout
+		case errors.Is(err, syscall.EPERM), errors.Is(err, syscall.EINVAL):
 			fmt.Fprintln(c.OutOrStdout(), err)
 			return errnoIn(err)
 		case err != nil:
@@ -90,7 +91,8 @@ func runChangeVersion(c *cobra.Command, args []string) error {
 		case wantsJSON(c):
 			return printJSON(c.OutOrStdout(), volumeJSON(args[0], args[1], s))
 		case !changed:
-			_, err := fmt.Fprintf(c.OutOrStdout(), "both devices have format version %d already, nothing was changed\n", vers)
+			_, err := fmt.Fprintf(c.OutOrStdout(), "both devices have format version %d already, nothing was changed\n",
+				vers)
 			return err
 		}
 		return printLines(c, "Successfully updated format version", 22, []mkfs.Line{
@@ -117,14 +119,17 @@ slot's record stays open. Then --dead-slot closes it. Be sure that this host can
 to the devices any more: it may be alive and only unreachable.
 
 If the volume has these slots already, nothing is changed.`,
-		Example: `  scoutfs change-quorum-config -Q 0,10.0.0.1,12345 -Q 1,10.0.0.2,12345 -Q 2,10.0.0.9,12345 -F /dev/vg/meta
+		Example: `  scoutfs change-quorum-config -Q 0,10.0.0.1,12345 -Q 1,10.0.0.2,12345 \
+    -Q 2,10.0.0.9,12345 -F /dev/vg/meta
   scoutfs change-quorum-config --dead-slot 2 -Q 0,10.0.0.1,12345 -F /dev/vg/meta`,
 		Args: cobra.ExactArgs(1),
 		RunE: runChangeQuorum,
 	}
 	addOfflineOption(c)
-	c.Flags().StringArrayP("quorum-slot", "Q", nil, "address of quorum slot NR 0..14, as `NR,ADDR,PORT`; may be repeated")
-	c.Flags().IntSlice("dead-slot", nil, "the last mount of slot `NR` died on a host that is switched off or fenced; may be repeated")
+	c.Flags().StringArrayP("quorum-slot", "Q", nil,
+		"address of quorum slot NR 0..14, as `NR,ADDR,PORT`; may be repeated")
+	c.Flags().IntSlice("dead-slot", nil,
+		"the last mount of slot `NR` died on a host that is switched off or fenced; may be repeated")
 	addJSONOption(c, "the new slots as a JSON object")
 	return c
 }
@@ -147,11 +152,13 @@ func runChangeQuorum(c *cobra.Command, args []string) error {
 		case wantsJSON(c):
 			return printJSON(c.OutOrStdout(), volumeJSON(args[0], "", s))
 		case !changed:
-			_, err := fmt.Fprintf(c.OutOrStdout(), "quorum config version %d has these slots already, nothing was changed\n", s.Quorum.Version)
+			_, err := fmt.Fprintf(c.OutOrStdout(),
+				"quorum config version %d has these slots already, nothing was changed\n", s.Quorum.Version)
 			return err
 		}
 		return printLines(c, "Successfully changed quorum config", 24, append([]mkfs.Line{
-			{"meta device path:", args[0]}, {"fsid:", fmt.Sprintf("%x", s.Hdr.Fsid)}, {"uuid:", format.UUIDString(s.UUID)},
+			{"meta device path:", args[0]}, {"fsid:", fmt.Sprintf("%x", s.Hdr.Fsid)},
+			{"uuid:", format.UUIDString(s.UUID)},
 		}, mkfs.QuorumLines(s)...))
 	}, args...)
 }

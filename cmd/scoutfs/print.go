@@ -38,7 +38,8 @@ Exit codes:
 			return dump.Print(c.OutOrStdout(), dev, o)
 		},
 	}
-	c.Flags().BoolVarP(&o.SkipLarge, "skip-likely-huge", "S", false, "leave out allocators, search files and file system items")
+	c.Flags().BoolVarP(&o.SkipLarge, "skip-likely-huge", "S", false,
+		"leave out allocators, search files and file system items")
 	c.Flags().BoolVar(&o.JSON, "json", false, "print a JSON object for each structure, one on each line")
 	return c
 }

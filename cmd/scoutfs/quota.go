@@ -46,7 +46,8 @@ func newQuotaAddCommand() *cobra.Command {
 }
 
 func newQuotaDelCommand() *cobra.Command {
-	return changeQuotaCommand("quota-del", "delete a quota rule", (*target).deleteRule, `Delete the quota rule that equals RULE in all fields, as quota-list prints it.
+	return changeQuotaCommand("quota-del", "delete a quota rule", (*target).deleteRule,
+		`Delete the quota rule that equals RULE in all fields, as quota-list prints it.
 
 `+ruleHelp, "  scoutfs quota-del -p /mnt/archive -r '1 7,L,- 0,U,- 0,L,- I 1000000 -'")
 }
@@ -69,62 +70,71 @@ func changeQuotaCommand(name, short string, change ruleChange, long, example str
 }
 
 func newQuotaListCommand() *cobra.Command {
-	c := quotaCommand("quota-list -p PATH [-U]", "print quota rules", `Print all quota rules, in the order in which they apply.
+	c := quotaCommand("quota-list -p PATH [-U]", "print quota rules",
+		`Print all quota rules, in the order in which they apply.
 
-`+ruleHelp, func(c *cobra.Command, t *target, out *bufio.Writer) error {
-		rules, err := t.rules()
-		if err != nil {
-			return err
-		}
-		if unsorted, _ := c.Flags().GetBool("unsorted"); !unsorted {
-			quotarule.Sort(rules)
-		}
-		for i := range rules {
-			if err := printRule(out, &rules[i], wantsJSON(c)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+`+ruleHelp, listRules)
 	c.Example = "  scoutfs quota-list -p /mnt/archive > rules"
 	c.Flags().BoolP("unsorted", "U", false, "print the rules in the order in which they are stored")
 	addJSONOption(c, "a JSON object for each rule")
 	return c
 }
 
-func newQuotaWipeCommand() *cobra.Command {
-	c := quotaCommand("quota-wipe -p PATH", "delete all quota rules", "Delete all quota rules. To restore them later, save them first.", func(_ *cobra.Command, t *target, out *bufio.Writer) error {
-		rules, err := t.rules()
-		if err != nil {
+func listRules(c *cobra.Command, t *target, out *bufio.Writer) error {
+	rules, err := t.rules()
+	if err != nil {
+		return err
+	}
+	if unsorted, _ := c.Flags().GetBool("unsorted"); !unsorted {
+		quotarule.Sort(rules)
+	}
+	for i := range rules {
+		if err := printRule(out, &rules[i], wantsJSON(c)); err != nil {
 			return err
 		}
-		return t.changeRules((*target).deleteRule, "delete", rules, out)
-	})
+	}
+	return nil
+}
+
+func newQuotaWipeCommand() *cobra.Command {
+	c := quotaCommand("quota-wipe -p PATH", "delete all quota rules",
+		"Delete all quota rules. To restore them later, save them first.", wipeRules)
 	c.Example = "  scoutfs quota-list -p /mnt/archive > rules &&\n    scoutfs quota-wipe -p /mnt/archive"
 	return c
 }
 
+func wipeRules(_ *cobra.Command, t *target, out *bufio.Writer) error {
+	rules, err := t.rules()
+	if err != nil {
+		return err
+	}
+	return t.changeRules((*target).deleteRule, "delete", rules, out)
+}
+
 func newQuotaRestoreCommand() *cobra.Command {
-	c := quotaCommand("quota-restore -p PATH", "add quota rules from standard input", `Add the quota rules on standard input, one on each line as quota-list prints them. A #
+	c := quotaCommand("quota-restore -p PATH", "add quota rules from standard input",
+		`Add the quota rules on standard input, one on each line as quota-list prints them. A #
 starts a comment. The text may have CRLF line endings and a byte order mark, including
 that of UTF-16. If a line is not a rule, no rule is added. The command stops at the first
 rule that the volume refuses.
 
-`+ruleHelp, func(c *cobra.Command, t *target, out *bufio.Writer) error {
-		rules, err := quotarule.Read(c.InOrStdin())
-		if err != nil {
-			return err
-		}
-		quotarule.Sort(rules)
-		return t.changeRules((*target).addRule, "add", rules, out)
-	})
+`+ruleHelp, restoreRules)
 	c.Example = "  scoutfs quota-restore -p /mnt/archive < rules"
 	return c
 }
 
+func restoreRules(c *cobra.Command, t *target, out *bufio.Writer) error {
+	rules, err := quotarule.Read(c.InOrStdin())
+	if err != nil {
+		return err
+	}
+	quotarule.Sort(rules)
+	return t.changeRules((*target).addRule, "add", rules, out)
+}
+
 // quotaCommand makes a command with the option for the mount and, if it takes one, the option for
 // the rule. Both are required.
-func quotaCommand(use, short, long string, fn func(c *cobra.Command, t *target, out *bufio.Writer) error) *cobra.Command {
+func quotaCommand(use, short, long string, fn func(*cobra.Command, *target, *bufio.Writer) error) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short, Long: long, Args: cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -99,7 +99,8 @@ func runReadXattrIndex(c *cobra.Command, given []string) (err error) {
 		}
 	}
 	if last.Less(&first) {
-		return fmt.Errorf("first place '%s' is behind the last one '%s': %w", given[0], given[len(given)-1], syscall.EINVAL)
+		return fmt.Errorf("first place '%s' is behind the last one '%s': %w", given[0], given[len(given)-1],
+			syscall.EINVAL)
 	}
 	json := wantsJSON(c)
 	return onMount(c, func(t *target, out *bufio.Writer) error {

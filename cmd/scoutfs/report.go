@@ -60,11 +60,13 @@ func report(w io.Writer, c *cobra.Command, err error) int {
 		if unknown.name == "" {
 			printUsage(w, c.Root())
 		} else {
-			fmt.Fprintf(w, "scoutfs: %v\n%s`%s --help' lists all commands.\n", unknown, nearCommands(c, unknown.name), c.CommandPath())
+			fmt.Fprintf(w, "scoutfs: %v\n%s`%s --help' lists all commands.\n", unknown, nearCommands(c, unknown.name),
+				c.CommandPath())
 		}
 		return exitFailure
 	case errors.As(err, &usage):
-		fmt.Fprintf(w, "%s: %v\nTry `%[1]s --help' or `%[1]s --usage' for more information.\n", strings.TrimPrefix(c.CommandPath(), "scoutfs "), usage)
+		fmt.Fprintf(w, "%s: %v\nTry `%[1]s --help' or `%[1]s --usage' for more information.\n",
+			strings.TrimPrefix(c.CommandPath(), "scoutfs "), usage)
 		return exitUsage
 	}
 	if !isOriginal(c) {
@@ -117,8 +119,8 @@ func errnoIn(err error) syscall.Errno {
 		return e
 	}
 	// Errors of this program match error numbers without wrapping them.
-	for _, e := range []syscall.Errno{syscall.ESTALE, syscall.EIO, syscall.EINVAL, syscall.EBUSY, syscall.ENOSPC, syscall.ENOENT,
-		syscall.EEXIST, syscall.EPERM, syscall.EINTR, syscall.ENOLINK} {
+	for _, e := range []syscall.Errno{syscall.ESTALE, syscall.EIO, syscall.EINVAL, syscall.EBUSY, syscall.ENOSPC,
+		syscall.ENOENT, syscall.EEXIST, syscall.EPERM, syscall.EINTR, syscall.ENOLINK} {
 		if errors.Is(err, e) {
 			return e
 		}

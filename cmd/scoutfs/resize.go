@@ -74,7 +74,8 @@ func newBlocks(c *cobra.Command, option string, shift uint) (uint64, error) {
 		return 0, fmt.Errorf("--%s '%s' is less than a block of %d bytes: %w", option, text, 1<<shift, syscall.EINVAL)
 	}
 	if size != blocks<<shift {
-		fmt.Fprintf(c.OutOrStdout(), "--%s %d is not a multiple of %d bytes, using %d\n", option, size, 1<<shift, blocks<<shift)
+		fmt.Fprintf(c.OutOrStdout(), "--%s %d is not a multiple of %d bytes, using %d\n", option, size, 1<<shift,
+			blocks<<shift)
 	}
 	return blocks, nil
 }
@@ -94,7 +95,8 @@ func whyNotResized(t *target, r *format.NetResize) error {
 		{"data", r.DataBlocks, s.TotalDataBlocks, format.SmallShift},
 	} {
 		if d.want != 0 && d.want < d.now {
-			return fmt.Errorf("the %s device cannot shrink from %d to %d bytes: %w", d.what, d.now<<d.shift, d.want<<d.shift, syscall.EINVAL)
+			return fmt.Errorf("the %s device cannot shrink from %d to %d bytes: %w", d.what, d.now<<d.shift,
+				d.want<<d.shift, syscall.EINVAL)
 		}
 	}
 	return fmt.Errorf("a device is smaller than the new size on the host of the volume's leader: grow it there first "+

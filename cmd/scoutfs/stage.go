@@ -145,7 +145,8 @@ func runStage(c *cobra.Command, archive, path string) error {
 		return t.stageFailed(err, version)
 	}
 	if wantsJSON(c) {
-		return printJSON(c.OutOrStdout(), map[string]any{"file": path, "offset": off, "bytes": n, "data_version": version})
+		return printJSON(c.OutOrStdout(),
+			map[string]any{"file": path, "offset": off, "bytes": n, "data_version": version})
 	}
 	return nil
 }

@@ -49,7 +49,8 @@ func newStatfsCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error {
 			return showFields(c, targetPath(c), client.File.StatfsMore, func(s *format.IocStatfsMoreResult) []field {
 				return []field{
-					{"fsid", fmt.Sprintf("%016x", s.Fsid)}, {"rid", fmt.Sprintf("%016x", uint64(s.Rid))}, {"committed_seq", s.CommittedSeq},
+					{"fsid", fmt.Sprintf("%016x", s.Fsid)}, {"rid", fmt.Sprintf("%016x", uint64(s.Rid))},
+					{"committed_seq", s.CommittedSeq},
 					{"total_meta_blocks", s.TotalMetaBlocks}, {"total_data_blocks", s.TotalDataBlocks},
 				}
 			})
@@ -75,7 +76,8 @@ func showFields[T any](c *cobra.Command, path string, get func(client.File) (T, 
 	v, err := get(t.File)
 	if err != nil {
 		errno := errnoIn(err)
-		return fmt.Errorf("ioctl failed: %s (%d): %w", errnoText(errno), int(errno), t.explain(err)) // like the original
+		// like the original
+		return fmt.Errorf("ioctl failed: %s (%d): %w", errnoText(errno), int(errno), t.explain(err))
 	}
 	return printFields(c, fields(&v))
 }

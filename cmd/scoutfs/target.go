@@ -25,7 +25,8 @@ const mountPathEnv = "SCOUTFS_MOUNT_PATH"
 
 // addPathOption adds -p. Use targetPath to get its value.
 func addPathOption(c *cobra.Command) {
-	c.Flags().StringP("path", "p", "", "any `PATH` in the mounted file system, default $"+mountPathEnv+" or the current directory")
+	c.Flags().StringP("path", "p", "",
+		"any `PATH` in the mounted file system, default $"+mountPathEnv+" or the current directory")
 }
 
 // addJSONOption adds --json.

@@ -125,7 +125,8 @@ func (f File) DelQuotaRule(r format.QuotaRule) error { return call(f, format.Ioc
 func (f File) AllocDetail() ([]format.IocAllocDetailEntry, error) {
 	for room := uint64(256); ; room *= 4 {
 		arg := format.IocAllocDetailArgs{EntriesNr: room}
-		list, err := withArray(f, format.IocAllocDetail, &arg, &arg.EntriesPtr, make([]format.IocAllocDetailEntry, room))
+		list, err := withArray(f, format.IocAllocDetail, &arg, &arg.EntriesPtr,
+			make([]format.IocAllocDetailEntry, room))
 		if err != unix.EOVERFLOW {
 			return list, err
 		}

@@ -137,7 +137,8 @@ func (m *Mount) SetHidden(ino format.Ino, name, value string, flags int) error {
 
 // RemoveHidden removes an xattr with the tag hide. ctime stays.
 func (m *Mount) RemoveHidden(ino format.Ino, name string) error {
-	_, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpRemoveHidden, NameLen: uint64(len(name))}, []byte(name))
+	_, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpRemoveHidden, NameLen: uint64(len(name))},
+		[]byte(name))
 	if err == unix.ENOTTY {
 		return m.RemoveXattr(ino, name)
 	}

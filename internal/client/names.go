@@ -41,7 +41,8 @@ func (m *Mount) ReadDir(dir format.Ino, fn func(DirEntry) error) error {
 			}
 			for b := buf[:n]; len(b) > 0; b = b[binary.NativeEndian.Uint16(b[16:]):] { // struct linux_dirent64
 				name, _, _ := bytes.Cut(b[19:], []byte{0})
-				e := DirEntry{Name: string(name), Ino: format.Ino(binary.NativeEndian.Uint64(b)), Type: uint32(b[18]) << 12}
+				e := DirEntry{Name: string(name), Ino: format.Ino(binary.NativeEndian.Uint64(b)),
+					Type: uint32(b[18]) << 12}
 				if e.Name == "." || e.Name == ".." {
 					continue
 				}

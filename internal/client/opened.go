@@ -54,7 +54,8 @@ func (m *Mount) openedAttrs(ino format.Ino) (Attrs, error) {
 	}
 	return Attrs{
 		Stat: st, Crtime: Time{int64(x.CrtimeSec), int64(x.CrtimeNsec)},
-		Online: blockBytes(x.OnlineBlocks), Offline: blockBytes(x.OfflineBlocks), MetaSeq: x.MetaSeq, DataSeq: x.DataSeq,
+		Online: blockBytes(x.OnlineBlocks), Offline: blockBytes(x.OfflineBlocks),
+		MetaSeq: x.MetaSeq, DataSeq: x.DataSeq,
 		Version: x.DataVersion, Project: x.ProjectID, Retention: x.Bits&format.IocAttrRetention != 0,
 	}, err
 }

@@ -45,7 +45,8 @@ func FlagMessage(err error) string {
 		why := strings.TrimSuffix(invalid.Unwrap().Error(), ": "+syscall.EINVAL.Error())
 		return fmt.Sprintf("option '--%s' cannot be '%s': %s", invalid.GetFlag().Name, invalid.GetValue(), why)
 	case errors.As(err, &invalid):
-		return fmt.Sprintf("option '--%s' cannot be '%s': write %s", invalid.GetFlag().Name, invalid.GetValue(), valueForm(invalid.GetFlag()))
+		return fmt.Sprintf("option '--%s' cannot be '%s': write %s", invalid.GetFlag().Name, invalid.GetValue(),
+			valueForm(invalid.GetFlag()))
 	case errors.As(err, &missing) && missing.GetSpecifiedShortnames() != "":
 		return fmt.Sprintf("invalid option -- '%s'", missing.GetSpecifiedName())
 	case errors.As(err, &missing):

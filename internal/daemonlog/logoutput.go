@@ -156,7 +156,8 @@ func (o *Output) writable(wait time.Duration) bool {
 		return true
 	}
 	for end := time.Now().Add(wait); ; {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(o.fd), Events: unix.POLLOUT}}, max(0, int(time.Until(end).Milliseconds())))
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(o.fd), Events: unix.POLLOUT}},
+			max(0, int(time.Until(end).Milliseconds())))
 		if err != unix.EINTR {
 			return n != 0 || err != nil
 		}

@@ -26,7 +26,8 @@ const (
 
 var (
 	lineHead   = regexp.MustCompile(`^time=\S+ level=(DEBUG|INFO|WARN|ERROR)`)
-	priorities = map[string]syslog.Priority{"DEBUG": syslog.LOG_DEBUG, "INFO": syslog.LOG_INFO, "WARN": syslog.LOG_WARNING, "ERROR": syslog.LOG_ERR}
+	priorities = map[string]syslog.Priority{"DEBUG": syslog.LOG_DEBUG, "INFO": syslog.LOG_INFO,
+		"WARN": syslog.LOG_WARNING, "ERROR": syslog.LOG_ERR}
 )
 
 // linePriority returns the priority of a line of slog, and the line without its time. Other lines
@@ -40,7 +41,8 @@ func linePriority(line []byte, plain syslog.Priority) (syslog.Priority, []byte) 
 }
 
 func droppedLine(n int) []byte {
-	return fmt.Appendf(nil, "time=%s level=WARN msg=\"dropped lines of this log while its reader was stopped\" lines=%d remedy=%q\n",
+	return fmt.Appendf(nil,
+		"time=%s level=WARN msg=\"dropped lines of this log while its reader was stopped\" lines=%d remedy=%q\n",
 		time.Now().Format(logTime), n, "check the reader, or the disk of the log")
 }
 
@@ -183,7 +185,8 @@ func (l *systemLog) appendFile(line []byte) error {
 		_ = debug.SetCrashOutput(f, debug.CrashOptions{})
 	}
 	_, err = f.Write(line)
-	if info, statErr := f.Stat(); statErr == nil && info.Size() >= l.max && unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
+	if info, statErr := f.Stat(); statErr == nil && info.Size() >= l.max &&
+		unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
 		if now, statErr := os.Stat(l.path); statErr == nil && os.SameFile(info, now) {
 			_ = os.Rename(l.path, l.path+".1")
 		}

@@ -31,8 +31,8 @@ func WithAlone(runDir rundir.Dir, fn func(devs []*block.File) error, paths ...st
 	for _, r := range runDir.Records() {
 		for _, path := range paths {
 			if r.Lives() && (sameDevice(path, r.Meta) || sameDevice(path, r.Data)) {
-				return fmt.Errorf("'%s' is in use: it is mounted on %s by process %d, run 'scoutfs umount %s' first: %w",
-					path, r.Dir, r.PID, r.Dir, syscall.EBUSY)
+				return fmt.Errorf("'%s' is in use: it is mounted on %s by process %d, "+
+					"run 'scoutfs umount %s' first: %w", path, r.Dir, r.PID, r.Dir, syscall.EBUSY)
 			}
 		}
 	}

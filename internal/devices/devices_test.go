@@ -63,7 +63,8 @@ func TestBusyDeviceNamesItsMount(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := WithAlone(runDir, lock, meta, data)
-	if !errors.Is(err, syscall.EBUSY) || !strings.HasPrefix(err.Error(), "'"+data+"' is in use: it is mounted on /mnt/a") {
+	if !errors.Is(err, syscall.EBUSY) ||
+		!strings.HasPrefix(err.Error(), "'"+data+"' is in use: it is mounted on /mnt/a") {
 		t.Errorf("with a mount: %v", err)
 	}
 }

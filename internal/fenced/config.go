@@ -23,11 +23,12 @@ import (
 )
 
 const (
-	ConfigEnv       = "SCOUTFS_FENCED_CONFIG_FILE"
-	configFile      = "/etc/scoutfs/scoutfs-fenced.conf"
-	DefaultDelay    = "2"              // seconds
-	configLimit     = 10 * time.Second // the script may do anything, even hang
-	agentOutputWait = time.Second      // for output of processes that an agent leaves running, such as a shared ssh connection
+	ConfigEnv    = "SCOUTFS_FENCED_CONFIG_FILE"
+	configFile   = "/etc/scoutfs/scoutfs-fenced.conf"
+	DefaultDelay = "2"              // seconds
+	configLimit  = 10 * time.Second // the script may do anything, even hang
+	// for output of processes that an agent leaves running, such as a shared ssh connection
+	agentOutputWait = time.Second
 )
 
 // Environment variables of a fence agent. See doc/interfaces.md#fence-agents.
@@ -68,7 +69,8 @@ func readConfig() (*configuration, error) {
 	if err != nil {
 		return nil, fmt.Errorf("configuration of the fence daemon: %w", err)
 	}
-	ctx, cancel := context.WithTimeoutCause(context.Background(), configLimit, fmt.Errorf("it did not end within %v", configLimit))
+	ctx, cancel := context.WithTimeoutCause(context.Background(), configLimit,
+		fmt.Errorf("it did not end within %v", configLimit))
 	defer cancel()
 	sh := exec.CommandContext(ctx, "/bin/sh", "-c", sourceConfig, "sh", path)
 	if text := userinput.Text(saved); !bytes.Equal(text, saved) { // the shell would take CR for a part of each value
@@ -83,7 +85,8 @@ func readConfig() (*configuration, error) {
 	sh.Stderr, sh.WaitDelay = &complaint, time.Second
 	out, err := sh.Output()
 	if err != nil {
-		return nil, fmt.Errorf("configuration %s: the shell says: %w %s", path, cmp.Or(context.Cause(ctx), err), strings.Join(strings.Fields(complaint.String()), " "))
+		return nil, fmt.Errorf("configuration %s: the shell says: %w %s", path, cmp.Or(context.Cause(ctx), err),
+			strings.Join(strings.Fields(complaint.String()), " "))
 	}
 	c, err := parseConfig(strings.Split(string(out), "\x00"))
 	if err != nil {
@@ -143,7 +146,8 @@ func parseConfig(fields []string) (*configuration, error) {
 // the agent takes too long, it kills the agent and all processes that the agent started. out
 // receives their output.
 func (c *configuration) runAgent(ctx context.Context, r request, out io.Writer) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, agentLimit, fmt.Errorf("it did not end within %v and was killed", agentLimit))
+	ctx, cancel := context.WithTimeoutCause(ctx, agentLimit,
+		fmt.Errorf("it did not end within %v and was killed", agentLimit))
 	defer cancel()
 	if err := c.inspect(); err != nil {
 		return err

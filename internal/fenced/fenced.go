@@ -83,7 +83,8 @@ func New(o Options) (*Daemon, error) {
 func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
 	defer d.announceRefusal(false)
 	defer d.wg.Wait()
-	d.log.Info("waiting for fence requests", "dir", rundir.Dir(d.runDir).StatusTrees(), "agent", d.config.run, "delay", d.config.delay)
+	d.log.Info("waiting for fence requests", "dir", rundir.Dir(d.runDir).StatusTrees(), "agent", d.config.run,
+		"delay", d.config.delay)
 	if f, err := mount.AnnounceFenceDaemon(d.runDir); err != nil {
 		d.log.Warn("scoutfs health will not see that this daemon runs: check the run directory", "err", err)
 	} else {
@@ -118,7 +119,8 @@ func (d *Daemon) calls(ctx context.Context) <-chan struct{} {
 	called := make(chan struct{}, 1)
 	f, err := watchDir(d.runDir)
 	if err != nil {
-		d.log.Warn("cannot watch for fence requests, polling instead: check the limits in /proc/sys/fs/inotify", "delay", d.config.delay, "err", err)
+		d.log.Warn("cannot watch for fence requests, polling instead: check the limits in /proc/sys/fs/inotify",
+			"delay", d.config.delay, "err", err)
 		return called
 	}
 	context.AfterFunc(ctx, func() { f.Close() })
@@ -221,7 +223,8 @@ func (d *Daemon) fence(ctx context.Context, config *configuration, r request) ag
 		d.answer(r, nil)
 		return agentSuccess
 	}
-	log.Error("the mount could not be fenced: switch its host off, then run scoutfs fence --confirm RID here", "err", err)
+	log.Error("the mount could not be fenced: switch its host off, then run scoutfs fence --confirm RID here",
+		"err", err)
 	if ctx.Err() == nil { // otherwise the agent was killed at exit: the next daemon tries again
 		d.answer(r, err)
 	}

@@ -25,7 +25,8 @@ type refusedError struct{ where string }
 
 func (e *refusedError) Error() string {
 	return fmt.Sprintf("the fence agent is refused, since %s (found in %s): %s; "+
-		"or set %s=1 there if the agent cuts the host off whatever it finds", fenceagent.Why, e.where, fenceagent.Remedy, trustEnv)
+		"or set %s=1 there if the agent cuts the host off whatever it finds",
+		fenceagent.Why, e.where, fenceagent.Remedy, trustEnv)
 }
 
 func refusal(where string) error {

@@ -58,7 +58,8 @@ func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, er
 	}
 	for i, m := range dead {
 		wg.Go(func() { // its daemon may live, with another run directory
-			if fuseconn.IsDead(m.Point) && !slices.ContainsFunc(facts, func(f monitor.Facts) bool { return f.Dir == m.Point }) {
+			if fuseconn.IsDead(m.Point) &&
+				!slices.ContainsFunc(facts, func(f monitor.Facts) bool { return f.Dir == m.Point }) {
 				found[len(asked)+i] = monitor.Facts{Dir: m.Point, Dead: true}
 			}
 		})
@@ -78,7 +79,8 @@ func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, er
 // does not lead into a mount, which may hang.
 func resolveOutside(path string, dead []procfs.Mount, all []*rundir.Record) (string, error) {
 	abs, err := rundir.Absolute(path)
-	if err != nil || rundir.Longest(all, abs) != nil || slices.ContainsFunc(dead, func(m procfs.Mount) bool { return rundir.IsBelow(abs, []string{m.Point}) }) {
+	if err != nil || rundir.Longest(all, abs) != nil ||
+		slices.ContainsFunc(dead, func(m procfs.Mount) bool { return rundir.IsBelow(abs, []string{m.Point}) }) {
 		return abs, err
 	}
 	return rundir.RealDir(abs)
@@ -89,7 +91,8 @@ func resolveOutside(path string, dead []procfs.Mount, all []*rundir.Record) (str
 func unservedMounts(all []*rundir.Record) []procfs.Mount {
 	return slices.DeleteFunc(rundir.MountTable(procfs.Current), func(m procfs.Mount) bool {
 		return !rundir.IsVolumeType(m.Type) || slices.ContainsFunc(all, func(r *rundir.Record) bool {
-			return (r.Dev == m.Dev || r.Dev == "" && r.Dir == m.Point && !r.Waiting()) && r.Lives() // earlier releases record no device
+			// earlier releases record no device
+			return (r.Dev == m.Dev || r.Dev == "" && r.Dir == m.Point && !r.Waiting()) && r.Lives()
 		})
 	})
 }
@@ -112,7 +115,8 @@ func DeadOfVolume(all []*rundir.Record, id string) (dead []monitor.Facts) {
 func AskDaemon(runDir string, r *rundir.Record) monitor.Facts {
 	f := monitor.Facts{Dir: r.Dir, Meta: r.Meta, Data: r.Data}
 	var err error
-	f.Vitals, err = rundir.ReadStatus[mount.Vitals](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID), mount.VitalsFile))
+	f.Vitals, err = rundir.ReadStatus[mount.Vitals](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID),
+		mount.VitalsFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		f.Vitals, f.Older = &mount.Vitals{}, true
 		var s *mount.ClusterStatus
@@ -129,7 +133,8 @@ func AskDaemon(runDir string, r *rundir.Record) monitor.Facts {
 	case fuseconn.IsDead(r.Dir): // a killed daemon stays a process until its last thread has ended
 		return monitor.Facts{Dir: r.Dir, Dead: true}
 	}
-	f = monitor.Facts{Dir: r.Dir, Silent: fmt.Errorf("the daemon (process %d) does not report its state (%w)", r.PID, err)}
+	f = monitor.Facts{Dir: r.Dir,
+		Silent: fmt.Errorf("the daemon (process %d) does not report its state (%w)", r.PID, err)}
 	pid := r.LocalPID()
 	if state, err := procfs.Process(pid).State(); err == nil && state.Stopped {
 		f.StoppedPID = pid

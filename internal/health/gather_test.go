@@ -54,7 +54,8 @@ func testAskDaemon(t *testing.T) {
 	f := AskDaemon(h.runDir, h.mount("f.1.r.1", mount.MountOptions{Durable: "syncfs"}, map[string]any{
 		mount.VitalsFile: mount.Vitals{Cluster: cluster}, "sync.json": map[string]any{"reason": "no driver"},
 	}))
-	if f.Older || f.Vitals == nil || f.Vitals.Cluster.Term != 7 || f.SyncProblem != "syncfs does not commit (no driver)" {
+	if f.Older || f.Vitals == nil || f.Vitals.Cluster.Term != 7 ||
+		f.SyncProblem != "syncfs does not commit (no driver)" {
 		t.Errorf("a daemon of this release: %+v", f)
 	}
 	f = AskDaemon(h.runDir, h.mount("f.1.r.2", mount.MountOptions{}, map[string]any{"quorum_status.json": cluster}))

@@ -55,7 +55,8 @@ var (
 	roffText = regexp.MustCompile(`(?m)^[^.'\n].*`)
 	// plainGlyphs keeps groff from printing typographic forms, which a shell does not understand, and from
 	// breaking lines within options. Escapes that are there already stay.
-	plainGlyphs = strings.NewReplacer(`\\`, `\\`, `\-`, `\-`, "\\`", `\(ga`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`)
+	plainGlyphs = strings.NewReplacer(`\\`, `\\`, `\-`, `\-`, "\\`", `\(ga`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~",
+		`\(ti`)
 )
 
 // writePage writes a page without hyphenation and justification, which garble options and paths.
@@ -92,7 +93,8 @@ func pageCommand(c *cobra.Command, exitHelp string) *cobra.Command {
 	text := Markdown(long) + "# OPTIONS\n"
 	c.Flags().VisitAll(func(f *pflag.Flag) { text += optionText(f) })
 	page := &cobra.Command{
-		Use: escapeMarkdown(c.Use), Short: escapeMarkdown(c.Short), Long: text + "# EXIT STATUS\n" + Markdown(exit), Example: unindent(c.Example),
+		Use: escapeMarkdown(c.Use), Short: escapeMarkdown(c.Short), Example: unindent(c.Example),
+		Long:              text + "# EXIT STATUS\n" + Markdown(exit),
 		DisableAutoGenTag: true, DisableFlagsInUseLine: true,
 	}
 	page.Flags().Bool("help", false, "")
@@ -139,7 +141,8 @@ var (
 	// helpRow is a row of a table: a term and its text, with further lines that are indented more.
 	helpRow = regexp.MustCompile(`(?m)^ {2,3}(\S+(?: \S+)*)  +(\S.*\n(?: {4,}\S+(?: \S+)*\n)*)`)
 
-	escapeMarkdown = strings.NewReplacer(`\`, `\\`, "*", `\*`, "_", `\_`, "`", "\\`", "[", `\[`, "]", `\]`, "<", `\<`, "|", `\|`, "#", `\#`).Replace
+	escapeMarkdown = strings.NewReplacer(`\`, `\\`, "*", `\*`, "_", `\_`, "`", "\\`", "[", `\[`,
+		"]", `\]`, "<", `\<`, "|", `\|`, "#", `\#`).Replace
 )
 
 // Markdown converts a help text. Indented lines are a table if all fit [helpRow], otherwise they stay as they are.
@@ -149,7 +152,8 @@ func Markdown(help string) string {
 		switch {
 		case !strings.HasPrefix(block, "  "):
 			out.WriteString(escapeMarkdown(oneLine(block)) + "\n\n")
-		case helpRow.ReplaceAllString(block, "") == "" && !strings.HasPrefix(block, "  /"): // a line of fstab has columns too
+		// a line of fstab has columns too
+		case helpRow.ReplaceAllString(block, "") == "" && !strings.HasPrefix(block, "  /"):
 			for _, row := range helpRow.FindAllStringSubmatch(block, -1) {
 				out.WriteString(definition("**"+escapeMarkdown(row[1])+"**", oneLine(row[2])))
 			}

@@ -54,7 +54,8 @@ func Parse(s string) (r format.QuotaRule, err error) {
 	}
 	f := strings.Fields(s)
 	if len(f) != 7 {
-		return r, fmt.Errorf("rule '%s' has %d fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: %w", s, len(f), syscall.EINVAL)
+		return r, fmt.Errorf("rule '%s' has %d fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: %w", s,
+			len(f), syscall.EINVAL)
 	}
 	prio, err := userinput.Number(f[0])
 	if err != nil {
@@ -92,7 +93,8 @@ func Parse(s string) (r format.QuotaRule, err error) {
 		return r, bad("flag (C or -)", f[6])
 	}
 	if !r.Valid() {
-		return r, fmt.Errorf("rule '%s': S needs the source P, U or G, and one value for each of them: %w", s, syscall.EINVAL)
+		return r, fmt.Errorf("rule '%s': S needs the source P, U or G, and one value for each of them: %w", s,
+			syscall.EINVAL)
 	}
 	return r, nil
 }
@@ -115,7 +117,8 @@ func Read(in io.Reader) (rules []format.QuotaRule, err error) {
 	}
 	text := string(userinput.Text(b))
 	if strings.Contains(text, "\x00") {
-		return nil, fmt.Errorf("the rules have zero bytes, as UTF-16 without a byte order mark has: save them as UTF-8: %w", syscall.EINVAL)
+		return nil, fmt.Errorf("the rules have zero bytes, as UTF-16 without a byte order mark has: save them "+
+			"as UTF-8: %w", syscall.EINVAL)
 	}
 	// A comment must not swallow the rules of a file whose lines end with CR.
 	for i, line := range strings.Split(strings.ReplaceAll(text, "\r", "\n"), "\n") {

@@ -12,8 +12,10 @@ import (
 func TestRulesAsSaved(t *testing.T) {
 	const text = "# users\n1 7,L,- 0,U,- 0,L,- D 1T - # each\n\n2\t7,L,- 0,G,- 0,L,- D 1.5gib -"
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
-	for _, in := range []string{text, "\xef\xbb\xbf" + text, utf16, strings.ReplaceAll(text, "\n", "\r\n"), strings.ReplaceAll(text, "\n", "\r")} {
-		if r, err := Read(strings.NewReader(in)); err != nil || len(r) != 2 || r[0].Limit != 1<<40 || r[1].Limit != 3<<29 {
+	for _, in := range []string{text, "\xef\xbb\xbf" + text, utf16, strings.ReplaceAll(text, "\n", "\r\n"),
+		strings.ReplaceAll(text, "\n", "\r")} {
+		if r, err := Read(strings.NewReader(in)); err != nil || len(r) != 2 || r[0].Limit != 1<<40 ||
+			r[1].Limit != 3<<29 {
 			t.Errorf("%q: %+v, %v", in, r, err)
 		}
 	}

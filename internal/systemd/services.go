@@ -77,7 +77,7 @@ func StartIfEnabled(unit string) error {
 		return nil // most volumes have no such unit, and JoinScope says that systemd does not answer
 	}
 	defer conn.Close()
-	manager, state := conn.Object(systemdName, "/org/freedesktop/systemd1"), ""
+	manager, state := managerOf(conn), ""
 	err = manager.CallWithContext(ctx, systemdManager+".GetUnitFileState", 0, unit).Store(&state)
 	if err != nil || !strings.HasPrefix(state, "enabled") { // it fails if the unit is not installed
 		return nil

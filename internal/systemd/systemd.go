@@ -71,7 +71,8 @@ func JoinScope(dir string, log *slog.Logger) {
 		return
 	}
 	if err := startScope(dir); err != nil {
-		log.Warn("this daemon stays in the session or service that ran the mount command, and may be ended with it: mount from fstab or with scoutfs@.service", "err", err)
+		log.Warn("this daemon stays in the session or service that ran the mount command, and may be ended with "+
+			"it: mount from fstab or with scoutfs@.service", "err", err)
 	}
 }
 
@@ -97,7 +98,8 @@ func startScope(dir string) error {
 		{"Before", dbus.MakeVariant([]string{name})},
 		{"After", dbus.MakeVariant(after)},
 		{"TimeoutStopUSec", dbus.MakeVariant(uint64(scopeStopTime / time.Microsecond))},
-		{"SendSIGKILL", dbus.MakeVariant(false)}, // a mount that is still in use gets more time at the end of the shutdown
+		// a mount that is still in use gets more time at the end of the shutdown
+		{"SendSIGKILL", dbus.MakeVariant(false)},
 		{"TasksMax", dbus.MakeVariant(^uint64(0))},
 		{"CollectMode", dbus.MakeVariant("inactive-or-failed")},
 	})
@@ -120,7 +122,7 @@ func startUnit(ctx context.Context, conn *dbus.Conn, name string, properties []u
 		Properties []unitProperty
 	}
 	var job dbus.ObjectPath
-	err := conn.Object(systemdName, "/org/freedesktop/systemd1").CallWithContext(ctx, systemdManager+".StartTransientUnit", 0,
+	err := managerOf(conn).CallWithContext(ctx, systemdManager+".StartTransientUnit", 0,
 		name, "fail", properties, []auxiliary{}).Store(&job)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
@@ -153,7 +155,7 @@ func connectSystemd(ctx context.Context) (*dbus.Conn, error) {
 func ping(ctx context.Context, conn *dbus.Conn) error {
 	for wait := 10 * time.Millisecond; ; wait *= 2 {
 		call, cancel := context.WithTimeout(ctx, wait)
-		err := conn.Object(systemdName, "/org/freedesktop/systemd1").CallWithContext(call, "org.freedesktop.DBus.Peer.Ping", 0).Err
+		err := managerOf(conn).CallWithContext(call, "org.freedesktop.DBus.Peer.Ping", 0).Err
 		cancel()
 		if err == nil || ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
 			return err
@@ -171,11 +173,12 @@ func isLocalUnit(ctx context.Context, conn *dbus.Conn, name string) bool {
 // unitDefinition returns the file that defines a unit, if any, and the units that it starts after.
 func unitDefinition(ctx context.Context, conn *dbus.Conn, name string) (file string, after []string) {
 	var path dbus.ObjectPath
-	if conn.Object(systemdName, "/org/freedesktop/systemd1").CallWithContext(ctx, systemdManager+".LoadUnit", 0, name).Store(&path) != nil {
+	if managerOf(conn).CallWithContext(ctx, systemdManager+".LoadUnit", 0, name).Store(&path) != nil {
 		return "", nil
 	}
 	for property, to := range map[string]any{"FragmentPath": &file, "After": &after} {
-		if conn.Object(systemdName, path).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, systemdName+".Unit", property).Store(to) != nil {
+		if conn.Object(systemdName, path).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0,
+			systemdName+".Unit", property).Store(to) != nil {
 			return "", nil
 		}
 	}
@@ -196,7 +199,8 @@ func HostStops() bool {
 	}
 	defer conn.Close()
 	var state string
-	err = conn.Object(systemdName, "/org/freedesktop/systemd1").CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, systemdManager, "SystemState").Store(&state)
+	err = managerOf(conn).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, systemdManager,
+		"SystemState").Store(&state)
 	return err == nil && state == "stopping"
 }
 
@@ -216,6 +220,11 @@ func libmount(log *slog.Logger, name string, args ...string) {
 	cmd := exec.CommandContext(ctx, name, append([]string{"-i", "--fake", "--no-canonicalize"}, args...)...)
 	cmd.WaitDelay = time.Second
 	if out, err := cmd.CombinedOutput(); err != nil {
-		log.Debug("libmount has no note that the mount needs the network", "command", name, "err", err, "output", string(out))
+		log.Debug("libmount has no note that the mount needs the network", "command", name, "err", err,
+			"output", string(out))
 	}
+}
+
+func managerOf(conn *dbus.Conn) dbus.BusObject {
+	return conn.Object(systemdName, "/org/freedesktop/systemd1")
 }

@@ -59,7 +59,8 @@ func TestFrames(t *testing.T) {
 				return
 			}
 			frames++
-			if f.Time.Sub(start) != time.Duration(frames)*interval || f.Interval != interval.Seconds() || len(f.Rows) != 2 {
+			if f.Time.Sub(start) != time.Duration(frames)*interval || f.Interval != interval.Seconds() ||
+				len(f.Rows) != 2 {
 				t.Fatalf("frame %d: %+v", frames, f)
 			}
 			slow, fast := f.Rows[0], f.Rows[1]
@@ -78,7 +79,8 @@ func TestReader(t *testing.T) {
 		c.UID, c.Program, c.Read = uid, program, read
 		return c
 	}
-	b, err := json.Marshal([]fuseconn.CallerUsage{caller(uid, "cp", 1), caller(uid, "dd", 2), caller(-1, "(kernel)", 4)})
+	b, err := json.Marshal([]fuseconn.CallerUsage{caller(uid, "cp", 1), caller(uid, "dd", 2),
+		caller(-1, "(kernel)", 4)})
 	if err != nil {
 		t.Fatal(err)
 	}
