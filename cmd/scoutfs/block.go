@@ -23,8 +23,8 @@ func newBlockCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "block COMMAND",
 		Short: "use files as block devices",
-		Long: `Make files of a mounted volume block devices, which the mount's daemon serves through the
-kernel's ublk driver. All commands need root.`,
+		Long: `Use files of a mounted volume as block devices, which the mount's daemon serves through
+the kernel's ublk driver. All commands need root.`,
 		Example: `  scoutfs block attach /mnt/archive/disk.img
   scoutfs block detach /dev/ublkb0`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -73,9 +73,9 @@ func newBlockAttach() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "attach [--read-only] [--number N] FILE",
 		Short: "make a file a block device, and print its name",
-		Long: `Make FILE the block device /dev/ublkbN. Until it is detached, programs on all mounts can
-read the file, but get ETXTBSY if they try to change, release or remove it. If the daemon
-dies, requests wait until the volume is mounted again on this host.`,
+		Long: `Attach FILE as the block device /dev/ublkbN. Until it is detached, applications on all
+mounts can read the file, but get ETXTBSY if they try to change, release or remove it. If
+the daemon dies, requests wait until the volume is mounted again on this host.`,
 		Example: "  truncate -s 100G /mnt/archive/disk.img\n  mkfs.xfs $(scoutfs block attach /mnt/archive/disk.img)",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -105,8 +105,9 @@ func newBlockDetach() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "detach [-f] DEVICE|FILE",
 		Short: "remove a block device",
-		Long: `Write what the kernel has cached of the device, commit, and remove it. The command fails if
-the device is mounted or open. FILE is the name that scoutfs block list shows.`,
+		Long: `Write back the data that the kernel has cached for the device, commit it, and remove the
+device. The command fails if the device is mounted or open. FILE is the name that scoutfs
+block list shows.`,
 		Example: "  scoutfs block detach /dev/ublkb0",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -127,9 +128,10 @@ the device is mounted or open. FILE is the name that scoutfs block list shows.`,
 
 func newBlockList() *cobra.Command {
 	return &cobra.Command{
-		Use:     "list [--json]",
-		Short:   "list the block devices of this host",
-		Long:    `List the block devices of all mounts of this host. A device is live, or waiting if its daemon has died.`,
+		Use:   "list [--json]",
+		Short: "list the block devices of this host",
+		Long: `List the block devices of all mounts of this host. The state of a device is live, or
+waiting if its daemon has died.`,
 		Example: "  scoutfs block list --json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -31,22 +31,23 @@ func newFenceCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "fence [--confirm] [RID]",
 		Short: "make sure that a mount of this host cannot write any more",
-		Long: `End the mount with the id RID, 16 hexadecimal digits, on the host where this is
-run, and prove that it can write to neither device any more. The command asks the daemon
-to end, and kills it if it does not; uncommitted changes are lost. The host and its
-other mounts continue.
+		Long: `Stop the mount of this host that has the id RID, 16 hexadecimal digits, and prove that it
+can write to neither device any more. The command asks the daemon to exit, and kills it if
+it does not. Uncommitted changes are lost. The host and its other mounts continue.
 
-With --confirm it ends nothing: you confirm that a mount of another host, which cannot
-be ended from here, is dead. Switch that host off first, or cut it off from both
+With --confirm the command stops nothing: you confirm that a mount of another host, which
+cannot be stopped from here, is dead. Switch that host off first, or cut it off from both
 devices; if it can still write, it damages the volume. Run the command on the leader's
 host, which quorum-status names. Later servers of this host rely on it too.
 
 The command is meant for fence agents, here or through ssh, and takes ` + fenced.RidEnv + `
 if no RID is given.
 
-Exit codes: 0 the mount cannot write any more, also if it had ended before, or the host
-has been booted since; 1 there is no proof: the mount was never on this host, the
-registry was lost, or the daemon cannot be ended. Then the host has to be switched off.`,
+Exit codes:
+  0  the mount cannot write any more, also if its daemon had exited before, or the host
+     has been booted since
+  1  there is no proof, so the host has to be switched off: the mount was never on this
+     host, the registry was lost, or the daemon cannot be killed`,
 		Example: "  ssh root@10.0.0.7 scoutfs fence 5f0c1e88a4d97b32",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,17 +19,18 @@ func newMountCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "mount [-f] -o metadev_path=META[,quorum_slot_nr=N][,OPTION...] DATA DIR",
 		Short: "mount a volume on a directory",
-		Long: `Mount the volume whose data device is DATA on the directory DIR. The command
-returns when the volume can be used; a daemon then serves it until it is
-unmounted. Devices are block devices or plain files.
+		Long: `Mount the volume whose data device is DATA on the directory DIR. The command returns when
+the volume can be used; a daemon then serves it until it is unmounted. Devices are block
+devices or plain files.
 
-Without quorum_slot_nr the mount is a plain client, and waits until a mount
-with a slot runs the server. Options:
+Without quorum_slot_nr the mount is a plain client, and waits until a mount with a slot
+runs the server. Options:
 
 ` + mount.OptionsHelp() + `  ro, nosuid, nodev, noexec, ...  the generic options of mount(8), also with remount
   context=... and similar         for SELinux
 
-Numbers in parentheses are defaults. Values with commas need double quotes. Installed as /sbin/mount.scoutfs it serves mount(8) and /etc/fstab:
+Numbers in parentheses are defaults. Values with commas need double quotes. If this
+program is installed as /sbin/mount.scoutfs, mount(8) and /etc/fstab can use it:
 
   /dev/vg/data  /mnt/archive  scoutfs  metadev_path=/dev/vg/meta,quorum_slot_nr=0,_netdev  0 0`,
 		Example: "  scoutfs mount -o metadev_path=/dev/vg/meta,quorum_slot_nr=0 /dev/vg/data /mnt/archive",
@@ -57,4 +59,33 @@ Numbers in parentheses are defaults. Values with commas need double quotes. Inst
 	c.Flags().StringVar(&a.Supervise, "supervise", "", "mount only after the daemon with this ID has died")
 	c.Flags().Lookup("supervise").Hidden = true
 	return c
+}
+
+// helperArgs turns the arguments of mount(8), DATA DIR [-sfnv] [-N namespace] [-o options] [-t
+// type], into those of the mount command. They are nil if mount(8) only pretends to mount.
+// namespace is the file of the mount namespace for the mount; empty for the current one.
+func helperArgs(args []string) (out []string, namespace string) {
+	out = []string{"mount"}
+	var operands []string
+	for i := 0; i < len(args); i++ {
+		switch arg := args[i]; {
+		case arg == "-o" && i+1 < len(args):
+			i++
+			out = append(out, "-o", args[i])
+		case arg == "-N" && i+1 < len(args):
+			i++
+			namespace = args[i]
+		case arg == "-t" && i+1 < len(args):
+			i++
+		case arg == "-h" || arg == "--help":
+			return []string{"mount", "--help"}, ""
+		case arg == "-f":
+			return nil, ""
+		case strings.HasPrefix(arg, "-") && arg != "-":
+			// -s sloppy, -n no mtab and -v verbose have no effect.
+		default:
+			operands = append(operands, arg)
+		}
+	}
+	return append(out, operands...), namespace
 }

@@ -25,11 +25,11 @@ func newMountsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "mounts [-p PATH] [--json]",
 		Short: "list the mounts of a volume on all hosts",
-		Long: `List all mounts of the volume that has PATH. The list is read from the metadata
-device, and each mount is asked about itself through the server. A mount that does not
-answer, or runs the original or an earlier release, has the version "unknown".
+		Long: `List all mounts of the volume that has PATH. The list is read from the metadata device,
+and each mount is asked about itself through the server. A mount that does not answer, or
+runs the original or an earlier release, has the version "unknown".
 
-Columns, and the fields of --json, which are null where they are not known:
+These are the columns, and the fields of --json. A field that is not known is null.
 
   RID      rid; self is true for the mount that was asked, marked with *
   HOST     host
@@ -45,7 +45,10 @@ Columns, and the fields of --json, which are null where they are not known:
 Two more fields are present only if something is wrong: fence_agent_refused, and
 stalled_device with device (metadata or data) and secs.
 
-Exit codes: 0 success, 1 the list cannot be read, 64 wrong arguments.`,
+Exit codes:
+  0   success
+  1   the list cannot be read
+  64  wrong arguments`,
 		Example: `  scoutfs mounts -p /mnt/archive
   scoutfs mounts -p /mnt/archive --json | jq -r '.[].version'`,
 		Args: cobra.ExactArgs(0),

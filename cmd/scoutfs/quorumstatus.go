@@ -48,10 +48,10 @@ States of a slot:
   candidate   this mount; it stands for election, since it hears no leader
   silent      is in use by its quorum block, but was not heard for 3 seconds:
               its host or the network is down, or its mount died (members that
-              run the original implementation are heard only while they vote)
+              run the original are heard only while they vote)
   mounted     is in use by its quorum block; only members hear whether it lives,
               3 seconds after their mount
-  unmounted   its last mount ended cleanly, or there was none
+  unmounted   its last mount was unmounted cleanly, or there was none
   unreadable  its quorum block is damaged: no new leader can start
 
 With --json one object is printed. Numbers that are not known are null:
@@ -81,8 +81,11 @@ With --json one object is printed. Numbers that are not known are null:
   unstopped_slots      of earlier leaders that have neither stopped nor been fenced;
                        absent without
 
-Exit codes: 0 there is a leader, 2 there is none, 1 the state cannot be read,
-64 wrong arguments.`,
+Exit codes:
+  0   there is a leader
+  1   the state cannot be read
+  2   there is no leader
+  64  wrong arguments`,
 		Example: `  scoutfs quorum-status -p /mnt/archive
   scoutfs quorum-status -p /dev/vg/meta
   scoutfs quorum-status -p /mnt/archive --json | jq .leader_slot`,

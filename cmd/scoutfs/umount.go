@@ -16,17 +16,18 @@ func newUmountCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "umount [-f] DIR",
 		Short: "unmount a volume and wait until its daemon has ended",
-		Long: `Unmount the volume on DIR. The command returns when the mount's daemon has
-committed all changes, left the cluster, and ended. A mount that still waits for a
-server is abandoned. If programs use the volume, the command fails and names them.
+		Long: `Unmount the volume on DIR. The command returns when the mount's daemon has committed all
+changes, left the cluster, and exited. A mount that still waits for a server is abandoned.
+If applications use the volume, the command fails and names them.
 
 Quorum members that a majority needs can only leave together: unmount all hosts at the
 same time, otherwise the last ones wait for each other. If another mount of this host
-needs the member, the command returns after the commit, and the last one waits for both.
+needs the member, the command returns after the commit, and the unmount of the last mount
+waits for both daemons.
 
 With -f the unmount is forced: the mount writes nothing more, uncommitted changes are lost
-as in a crash, and the cluster's server fences the mount. It always ends soon, whatever
-state the mount is in.`,
+as in a crash, and the cluster's server fences the mount. A forced unmount always finishes
+soon, whatever state the mount is in.`,
 		Example: "  scoutfs umount /mnt/archive",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -19,12 +19,13 @@ func newUpgradeCommand() *cobra.Command {
 		Use:   "upgrade [--program FILE] DIR",
 		Short: "replace the program that serves a mount, without an unmount",
 		Long: `Make the daemon of the mount on DIR run this program, or FILE. Open files, locks,
-mappings, working directories and block devices stay, and programs that wait for
-archived data go on waiting. Programs see a short pause. The daemon keeps its process id.
+mappings, working directories and block devices are kept, and applications that wait for
+offline data continue to wait. Applications see a short pause. The daemon keeps its
+process id.
 
-If the program cannot take the mount over, or the mount does not come to rest within
-some seconds, the command fails and the daemon goes on as before. Upgrade the mounts
-of a cluster one after the other, the leader last.`,
+If the program cannot take the mount over, or the mount cannot be paused within a few
+seconds, the command fails and the daemon continues as before. Upgrade the mounts of a
+cluster one after the other, the leader last.`,
 		Example: "  scoutfs upgrade /mnt/archive",
 		Args: func(c *cobra.Command, args []string) error {
 			if check != 0 {
