@@ -120,7 +120,7 @@ type Client struct {
 	shrinking  atomic.Int64  // of them, locks that are being given back
 	refreshGen atomic.Uint64 // last value that a lock got
 	down       atomic.Bool   // Shutdown was called
-	count      counters
+	count      liveCounters
 	sweeper    sweeper
 	pool       pool
 	recovery   recovery
@@ -165,7 +165,7 @@ func (c *Client) TryAcquire(r Range, mode format.LockMode) (*Lock, error) {
 	if err := c.refuse(mode); err != nil {
 		return nil, err
 	}
-	c.count.again.Add(1)
+	c.count.NonblockEagain.Add(1)
 	return nil, syscall.EAGAIN
 }
 
@@ -220,7 +220,7 @@ func (c *Client) refuse(mode format.LockMode) error {
 		return fmt.Errorf("lock: acquire in mode %d: %w", mode, syscall.EINVAL)
 	}
 	if c.down.Load() {
-		c.count.errors.Add(1)
+		c.count.Error.Add(1)
 		return fmt.Errorf("lock: acquire: %w", syscall.ESHUTDOWN)
 	}
 	return nil
@@ -274,7 +274,7 @@ func (c *Client) insert(r Range) *Lock {
 		head.Store(lk)
 		c.sweeper.add(lk)
 		c.nr.Add(1)
-		c.count.allocs.Add(1)
+		c.count.Alloc.Add(1)
 	}
 	return lk
 }
@@ -294,7 +294,7 @@ func (c *Client) forgetLocked(lk *Lock) {
 	c.mu.Unlock()
 	c.sweeper.remove(lk)
 	c.nr.Add(-1)
-	c.count.frees.Add(1)
+	c.count.Free.Add(1)
 	c.count.retired.Add(lk.acquired.Load())
 }
 

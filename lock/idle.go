@@ -64,7 +64,7 @@ func (s *sweeper) candidate() *Lock {
 // too many, which paces the traffic.
 func (c *Client) trim() {
 	if lk := c.sweeper.candidate(); lk != nil {
-		c.count.shrinks.Add(1)
+		c.count.ShrinkAttempted.Add(1)
 		c.giveBack(lk)
 	}
 }

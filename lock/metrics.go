@@ -9,16 +9,15 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
+	"scoutfs/internal/counters"
 	"scoutfs/internal/latency"
 )
 
-// counters of a client; they only grow.
-type counters struct {
-	allocs, frees, retired, waits, errors, again atomic.Uint64
-	requests, grants                             atomic.Uint64
-	invRequests, invResponses, invWork           atomic.Uint64
-	shrinks, recovers, turns                     atomic.Uint64
-	waitTimes                                    latency.Histogram
+// liveCounters of a client; they only grow.
+type liveCounters struct {
+	counterTable[atomic.Uint64]
+	retired   atomic.Uint64 // users of locks that were freed since
+	waitTimes latency.Histogram
 }
 
 // WaitTimes returns how long callers have waited for locks. Locks that were there at once do not count.
@@ -26,35 +25,32 @@ func (c *Client) WaitTimes() latency.Counts { return c.count.waitTimes.Counts() 
 
 // ClientMetrics is a snapshot. The counters have their names in
 // doc/interfaces.md#counters, without the prefix "lock_".
-type ClientMetrics struct {
+type ClientMetrics counterTable[uint64]
+
+// counterTable lists the counters. N is a number, or an atomic one for the live values.
+type counterTable[N any] struct {
 	Locks     int64 // known now
 	Shrinking int64 // of them, being given back
 
-	Alloc, Free        uint64
-	Lock, Unlock       uint64 // users that came and went
-	Wait, Error        uint64
-	NonblockEagain     uint64
-	GrantRequest       uint64 // sent
-	GrantResponse      uint64 // received
-	InvalidateRequest  uint64 // received
-	InvalidateResponse uint64 // sent
-	InvalidateWork     uint64
-	ShrinkAttempted    uint64
-	RecoverRequest     uint64
-	Turn               uint64 // turns for which an invalidation has waited
+	Alloc, Free        N
+	Lock, Unlock       N // users that came and went
+	Wait, Error        N
+	NonblockEagain     N
+	GrantRequest       N // sent
+	GrantResponse      N // received
+	InvalidateRequest  N // received
+	InvalidateResponse N // sent
+	InvalidateWork     N
+	ShrinkAttempted    N
+	RecoverRequest     N
+	Turn               N // turns for which an invalidation has waited
 }
 
 // Metrics returns a snapshot. It looks at every lock.
 func (c *Client) Metrics() ClientMetrics {
-	m := ClientMetrics{
-		Locks: c.nr.Load(), Shrinking: c.shrinking.Load(),
-		Alloc: c.count.allocs.Load(), Free: c.count.frees.Load(), Lock: c.count.retired.Load(),
-		Wait: c.count.waits.Load(), Error: c.count.errors.Load(), NonblockEagain: c.count.again.Load(),
-		GrantRequest: c.count.requests.Load(), GrantResponse: c.count.grants.Load(),
-		InvalidateRequest: c.count.invRequests.Load(), InvalidateResponse: c.count.invResponses.Load(),
-		InvalidateWork: c.count.invWork.Load(), ShrinkAttempted: c.count.shrinks.Load(),
-		RecoverRequest: c.count.recovers.Load(), Turn: c.count.turns.Load(),
-	}
+	m := ClientMetrics{Locks: c.nr.Load(), Shrinking: c.shrinking.Load()}
+	counters.Fill(&m, &c.count)
+	m.Lock = c.count.retired.Load()
 	var users uint64
 	for _, lk := range c.all() {
 		w := word(lk.state.Load())

@@ -22,7 +22,7 @@ type recovery struct {
 // reports the mode before, because there are still dirty items. It does not block.
 // See doc/protocol.md#lock-recovery.
 func (c *Client) Recover(from format.Key) []format.NetLock {
-	c.count.recovers.Add(1)
+	c.count.RecoverRequest.Add(1)
 	r := &c.recovery
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 // Respond once for each, with the id, by which the caller finds the request. HandleInvalidate
 // does not block: a worker revokes the lock.
 func (c *Client) HandleInvalidate(id uint64, l format.NetLock) {
-	c.count.invRequests.Add(1)
+	c.count.InvalidateRequest.Add(1)
 	inv := invalidation{id: id, net: l}
 	lk := c.named(&l.Key)
 	if lk == nil {
@@ -90,7 +90,7 @@ func (l *Lock) popLocked() {
 // revoke performs the current invalidation and responds to it. Without a Revoker, after
 // Close, it only changes the mode.
 func (c *Client) revoke(lk *Lock, r Revoker) {
-	c.count.invWork.Add(1)
+	c.count.InvalidateWork.Add(1)
 	began := time.Now()
 	for {
 		lk.mu.Lock()
@@ -98,7 +98,7 @@ func (c *Client) revoke(lk *Lock, r Revoker) {
 		lk.mu.Unlock()
 		if r != nil {
 			if err := r.Revoke(lk, old, to, lk.lastDirty.Load()); err != nil {
-				c.count.errors.Add(1)
+				c.count.Error.Add(1)
 				c.o.Log.Error("lock: revocation failed, the lock stays with this mount: if other mounts wait, end this one with scoutfs umount -f",
 					"key", lk.Start.String(), "old", old.String(), "new", to.String(), "err", err)
 				return // Recover still reports the old mode

@@ -177,7 +177,7 @@ func (c *Client) keepsLocked(lk *Lock) bool {
 		return false
 	}
 	if t.timer == nil {
-		c.count.turns.Add(1)
+		c.count.Turn.Add(1)
 		t.acquired, t.busy, t.reads = lk.acquired.Load(), now, map[uint64]struct{}{}
 		t.work = t.acquired
 		lk.watched.Store(true)

@@ -29,11 +29,11 @@ func (c *Client) with(lk *Lock, f func(*actions)) {
 
 func (c *Client) do(lk *Lock, a *actions) {
 	for _, inv := range a.respond {
-		c.count.invResponses.Add(1)
+		c.count.InvalidateResponse.Add(1)
 		c.o.Respond(inv.id, inv.net)
 	}
 	if a.send != nil {
-		c.count.requests.Add(1)
+		c.count.GrantRequest.Add(1)
 		c.o.Send(*a.send)
 	}
 	if a.revoke {
@@ -78,7 +78,7 @@ func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page f
 // wait blocks until the waiter is a user, fails, or ctx is done. A gated waiter waits only
 // for a revocation, for GateWait at most.
 func (c *Client) wait(ctx context.Context, lk *Lock, w *waiter, gated bool) (*Lock, error) {
-	c.count.waits.Add(1)
+	c.count.Wait.Add(1)
 	start := time.Now()
 	defer func() { c.count.waitTimes.Observe(time.Since(start)) }()
 	var late <-chan time.Time
@@ -138,7 +138,7 @@ func (c *Client) giveUp(ctx context.Context, lk *Lock, w *waiter) (*Lock, error)
 	}
 	lk.removeLocked(w)
 	c.forgetLocked(lk)
-	c.count.errors.Add(1)
+	c.count.Error.Add(1)
 	return nil, fmt.Errorf("lock: acquire %v %s: %w: %w", lk.Start, w.mode, context.Cause(ctx), syscall.EINTR)
 }
 
@@ -175,7 +175,7 @@ func (c *Client) requestLocked(lk *Lock, a *actions) {
 
 // HandleGrant handles the server's response to a request. It does not block.
 func (c *Client) HandleGrant(l format.NetLock) {
-	c.count.grants.Add(1)
+	c.count.GrantResponse.Add(1)
 	lk := c.named(&l.Key)
 	if lk == nil || l.NewMode >= format.LockModes || l.OldMode >= format.LockModes {
 		c.o.Log.Error("lock: unexpected grant: report this as a bug", "key", l.Key.String(), "old", l.OldMode, "new", l.NewMode)

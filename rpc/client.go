@@ -101,7 +101,7 @@ func (o ClientOptions) withDefaults() ClientOptions {
 type Client struct {
 	o      ClientOptions
 	s      session
-	count  counters
+	count  liveCounters
 	run    runner
 	ctx    context.Context // done when the client is closed
 	cancel context.CancelFunc

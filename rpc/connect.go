@@ -165,7 +165,7 @@ func (c *Client) take(l *link, h *format.NetHeader, data []byte) error {
 		return badMessage("second greeting")
 	}
 	if !isResponse(h) && (c.o.Handle[h.Cmd] == nil || h.ID >= 1<<idBits) {
-		c.count.unknown.Add(1)
+		c.count.UnknownRequest.Add(1)
 		return badMessage("request %s %d", h.Cmd, h.ID)
 	}
 	m, k, fresh, err := c.s.receive(l, h)

@@ -102,7 +102,7 @@ func (l *link) writeLoop(s *session) {
 			return
 		}
 		if _, err := l.conn.Write(b); err != nil {
-			s.count.sendErrors.Add(1)
+			s.count.SendError.Add(1)
 			_ = l.conn.Close()
 			return
 		}
@@ -123,17 +123,17 @@ func (l *link) writeNow(b []byte) (rest []byte) {
 }
 
 // readLoop hands messages to take until that or the socket fails.
-func (l *link) readLoop(c *counters, take func(h *format.NetHeader, data []byte) error) error {
+func (l *link) readLoop(c *liveCounters, take func(h *format.NetHeader, data []byte) error) error {
 	for {
 		h, data, err := l.frames.next()
 		if err != nil {
-			c.recvErrors.Add(1)
+			c.RecvError.Add(1)
 			return err
 		}
-		c.recvMessages.Add(1)
-		c.recvBytes.Add(uint64(headerSize + len(data)))
+		c.RecvMessages.Add(1)
+		c.RecvBytes.Add(uint64(headerSize + len(data)))
 		if err := take(&h, data); err != nil {
-			c.invalid.Add(1)
+			c.RecvInvalidMessage.Add(1)
 			return err
 		}
 	}

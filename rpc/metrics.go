@@ -8,34 +8,30 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
+	"scoutfs/internal/counters"
 )
 
-// counters only grow.
-type counters struct {
-	sentMessages, sentBytes, sendErrors         atomic.Uint64
-	recvMessages, recvBytes, recvErrors         atomic.Uint64
-	duplicates, strays, invalid, unknown, drops atomic.Uint64
-}
+// liveCounters only grow.
+type liveCounters counterTable[atomic.Uint64]
 
 // Metrics is a snapshot of counters. They have their names in
 // doc/interfaces.md#counters, without the prefix "net_".
-type Metrics struct {
-	SendMessages, SendBytes, SendError uint64
-	RecvMessages, RecvBytes, RecvError uint64
-	RecvDroppedDuplicate               uint64
-	RecvInvalidMessage                 uint64
-	DroppedResponse                    uint64 // had no request
-	UnknownRequest                     uint64
-	Ungreeted                          uint64 // connections dropped before a good greeting
+type Metrics counterTable[uint64]
+
+// counterTable lists the counters. N is a number, or an atomic one for the live values.
+type counterTable[N any] struct {
+	SendMessages, SendBytes, SendError N
+	RecvMessages, RecvBytes, RecvError N
+	RecvDroppedDuplicate               N
+	RecvInvalidMessage                 N
+	DroppedResponse                    N // had no request
+	UnknownRequest                     N
+	Ungreeted                          N // connections dropped before a good greeting
 }
 
-func (c *counters) snapshot() Metrics {
-	return Metrics{
-		SendMessages: c.sentMessages.Load(), SendBytes: c.sentBytes.Load(), SendError: c.sendErrors.Load(),
-		RecvMessages: c.recvMessages.Load(), RecvBytes: c.recvBytes.Load(), RecvError: c.recvErrors.Load(),
-		RecvDroppedDuplicate: c.duplicates.Load(), RecvInvalidMessage: c.invalid.Load(),
-		DroppedResponse: c.strays.Load(), UnknownRequest: c.unknown.Load(), Ungreeted: c.drops.Load(),
-	}
+func (c *liveCounters) snapshot() (m Metrics) {
+	counters.Fill(&m, c)
+	return m
 }
 
 // dumpConnection writes one line about a session.

@@ -77,13 +77,13 @@ func (s *Server) serveLoop(l *link) {
 	}()
 	h, g, err := s.readGreeting(l)
 	if err != nil {
-		s.count.drops.Add(1)
+		s.count.Ungreeted.Add(1)
 		s.logRefused(l, err)
 		return
 	}
 	p, err := s.admit(l, &h, &g)
 	if err != nil {
-		s.count.drops.Add(1)
+		s.count.Ungreeted.Add(1)
 		s.rare.Warn("refused "+ridString(g.Rid), "rpc: client refused: see the log of that mount", "rid", ridString(g.Rid), "addr", l.addr.String(), "err", err)
 		if !errors.Is(err, errSilent) {
 			_ = s.answerGreeting(l, &format.NetHeader{Seq: 1, ID: h.ID}, &g, ToWire(err))
@@ -348,7 +348,7 @@ func (s *Server) take(p *peer, l *link, h *format.NetHeader, data []byte) error 
 		return badMessage("second greeting")
 	}
 	if !isResponse(h) && s.o.Handle[h.Cmd] == nil {
-		s.count.unknown.Add(1)
+		s.count.UnknownRequest.Add(1)
 		return badMessage("request %s %d", h.Cmd, h.ID)
 	}
 	m, k, fresh, err := p.s.receive(l, h)

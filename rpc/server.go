@@ -102,7 +102,7 @@ type ClientInfo struct {
 // may be called from any goroutine.
 type Server struct {
 	o      ServerOptions
-	count  counters
+	count  liveCounters
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup

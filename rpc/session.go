@@ -88,7 +88,7 @@ type call struct {
 // The mutex is never held while a callback runs or while a socket is read or
 // written. Nothing else is locked under it.
 type session struct {
-	count   *counters
+	count   *liveCounters
 	backlog int
 
 	mu      sync.Mutex
@@ -109,7 +109,7 @@ type session struct {
 	openBytes int               // +checklocks:mu; sum of open
 }
 
-func (s *session) init(c *counters, backlog int) {
+func (s *session) init(c *liveCounters, backlog int) {
 	s.count, s.backlog = c, backlog
 	s.wake = sync.NewCond(&s.mu)
 	s.pending = make(map[call]*message)
@@ -146,7 +146,7 @@ func (s *session) send() {
 	}
 	l.busy = true
 	b := s.encodeLocked(l.buf[:0])
-	s.count.sentBytes.Add(uint64(len(b)))
+	s.count.SendBytes.Add(uint64(len(b)))
 	s.mu.Unlock()
 	s.wrote(l, l.writeNow(b))
 }
@@ -255,7 +255,7 @@ func (s *session) receive(l *link, h *format.NetHeader) (m *message, k call, fre
 	// A server without state of this client responds to a repeated farewell with a low seq.
 	// The response is new because the request is pending.
 	if h.Seq <= s.recvSeq && (h.Cmd != format.CmdFarewell || !isResponse(h)) {
-		s.count.duplicates.Add(1)
+		s.count.RecvDroppedDuplicate.Add(1)
 		return nil, k, false, nil
 	}
 	s.recvSeq = max(s.recvSeq, h.Seq)
@@ -267,7 +267,7 @@ func (s *session) receive(l *link, h *format.NetHeader) (m *message, k call, fre
 		k = call{id: h.ID, cmd: h.Cmd}
 		m = s.pending[k]
 		if m == nil {
-			s.count.strays.Add(1)
+			s.count.DroppedResponse.Add(1)
 			return nil, k, true, nil
 		}
 		delete(s.pending, k)
@@ -365,7 +365,7 @@ func (s *session) batch(l *link) []byte {
 		buf := l.rest
 		if len(buf) == 0 {
 			buf = s.encodeLocked(l.buf[:0])
-			s.count.sentBytes.Add(uint64(len(buf)))
+			s.count.SendBytes.Add(uint64(len(buf)))
 		}
 		if len(buf) > 0 {
 			l.busy = true
@@ -388,7 +388,7 @@ func (s *session) encodeLocked(buf []byte) []byte {
 		} else {
 			s.requests.push(m)
 		}
-		s.count.sentMessages.Add(1)
+		s.count.SendMessages.Add(1)
 	}
 	return buf
 }

@@ -13,7 +13,7 @@ import (
 // for nothing, because the peer sends it again on the new one.
 func TestReplacedLink(t *testing.T) {
 	var s session
-	s.init(&counters{}, 100)
+	s.init(&liveCounters{}, 100)
 	here, _ := net.Pipe()
 	old, now := &link{conn: here}, &link{conn: here}
 	if s.attach(old) != nil || !s.detach(old) || s.attach(now) != nil || s.detach(old) {

@@ -124,7 +124,7 @@ func (l *logTrees) mergeDue(f *forest, lt *format.LogTrees) bool {
 		g.forced, g.next = true, time.Time{}
 	}
 	if !f.final && !g.forced && !worthMerging(lt) && !time.Now().Before(g.until) {
-		l.counters.noFinalized.Add(1)
+		l.counters.live.LogMergeNoFinalized.Add(1)
 		return false
 	}
 	return true
@@ -172,7 +172,7 @@ func (l *logTrees) quiesceOrSkip(m *quiesceWait, open []format.LogTrees) (done b
 		return true, nil
 	case !m.until.IsZero() && !now.Before(m.until):
 		m.over = true
-		l.counters.mergeTimeout.Add(1)
+		l.counters.live.LogMergeWaitTimeout.Add(1)
 		return true, nil
 	case now.Before(g.until):
 	case now.Before(g.next) || l.anyAway(open):
@@ -254,7 +254,7 @@ func (l *logTrees) finalize(h *store.Hold, rid format.Rid) (done bool, err error
 	if done && err == nil {
 		lt.CommitTransSeq = lt.GetTransSeq
 		l.makeFinal(&lt)
-		l.counters.openLogs.Add(1)
+		l.counters.live.ReclaimedOpenLogs.Add(1)
 	}
 	return done, h.StoreLogTrees(&lt, err)
 }
@@ -284,7 +284,7 @@ func (l *logTrees) startMerge(h *store.Hold) error {
 	if err := l.merge.start(h); err != nil {
 		return err
 	}
-	l.counters.mergeStart.Add(1)
+	l.counters.live.LogMergeStart.Add(1)
 	g := &l.quiesce
 	if g.started != nil {
 		close(g.started)

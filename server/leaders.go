@@ -63,7 +63,7 @@ func (s *Server) suspects(overdue func(quorum.Suspect) bool) (wait bool, err err
 			wait = true
 			continue
 		case query(s.members, q.Rid, (*membership.Table).Fence).Answer == membership.NoRequest:
-			s.o.Counters.fenceLeader.Add(1)
+			s.o.Counters.live.QuorumFenceLeader.Add(1)
 		}
 		s.members.event(func(t *membership.Table) []membership.Action { return t.SuspectLeader(q.Rid, q.Addr.Addr()) })
 	}

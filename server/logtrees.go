@@ -285,7 +285,7 @@ func (l *logTrees) srchDue(lt *format.LogTrees) bool {
 // srchRotated records that a search log was rotated.
 func (l *logTrees) srchRotated() {
 	l.forceRotate.Store(false)
-	l.counters.rotateLog.Add(1)
+	l.counters.live.SrchRotateLog.Add(1)
 }
 
 // rotateSrch moves the log file of an item to the tree of srch files. On

@@ -5,6 +5,7 @@ package server
 import (
 	"sync/atomic"
 
+	"scoutfs/internal/counters"
 	"scoutfs/server/internal/store"
 )
 
@@ -32,46 +33,41 @@ func (s *Server) Metrics() Metrics {
 // Counters count what all servers of a mount have done. They only grow. The
 // zero value is ready; all methods are safe for concurrent use.
 type Counters struct {
-	store                                 store.Counters
-	mergeStart, noFinalized, mergeTimeout atomic.Uint64
-	fenceLeader, fenceError               atomic.Uint64
-	openLogs, rotateLog                   atomic.Uint64
-	mergeComplete                         atomic.Uint64
+	live  counterTable[atomic.Uint64]
+	store store.Counters // has some of them instead
 }
 
 // CounterValues is a snapshot of Counters. The fields have the names of
 // counters, see doc/interfaces.md#counters.
-type CounterValues struct {
-	ServerCommitHold   uint64 // handlers that entered a commit
-	ServerCommitQueue  uint64 // handlers that waited for the end of one
-	ServerCommitWorker uint64 // commits that were made, or failed
+type CounterValues counterTable[uint64]
 
-	LogMergeStart       uint64
-	LogMergeComplete    uint64 // log merges that ended
-	LogMergeNoFinalized uint64 // transactions opened without a reason for a merge
-	LogMergeWaitTimeout uint64 // those opened after the wait for a merge start timed out
+// counterTable lists the counters. N is a number, or an atomic one for the live values.
+type counterTable[N any] struct {
+	ServerCommitHold   N // handlers that entered a commit
+	ServerCommitQueue  N // handlers that waited for the end of one
+	ServerCommitWorker N // commits that were made, or failed
 
-	QuorumFenceLeader uint64 // requests to fence an earlier leader
-	QuorumFenceError  uint64 // starts that ended because of earlier leaders
-	ReclaimedOpenLogs uint64 // open log trees of mounts that left or were fenced
-	SrchRotateLog     uint64
-	AllocAllocMeta    uint64 // metadata blocks that handlers took
-	AllocFreeMeta     uint64 // metadata blocks that handlers freed
-	AllocFreedFill    uint64 // lists of freed blocks that a trigger has filled
-	AllocMove         uint64 // moves of data extents between the server and mounts
-	AllocListAvailLo  uint64 // commits made for want of blocks to allocate
-	AllocListFreedHi  uint64 // commits made for want of room for freed blocks
+	LogMergeStart       N
+	LogMergeComplete    N // log merges that ended
+	LogMergeNoFinalized N // transactions opened without a reason for a merge
+	LogMergeWaitTimeout N // those opened after the wait for a merge start timed out
+
+	QuorumFenceLeader N // requests to fence an earlier leader
+	QuorumFenceError  N // starts that ended because of earlier leaders
+	ReclaimedOpenLogs N // open log trees of mounts that left or were fenced
+	SrchRotateLog     N
+	AllocAllocMeta    N // metadata blocks that handlers took
+	AllocFreeMeta     N // metadata blocks that handlers freed
+	AllocFreedFill    N // lists of freed blocks that a trigger has filled
+	AllocMove         N // moves of data extents between the server and mounts
+	AllocListAvailLo  N // commits made for want of blocks to allocate
+	AllocListFreedHi  N // commits made for want of room for freed blocks
 }
 
 // Snapshot returns the values.
 func (c *Counters) Snapshot() CounterValues {
-	return CounterValues{
-		ServerCommitHold: c.store.Holds.Load(), ServerCommitQueue: c.store.Waits.Load(), ServerCommitWorker: c.store.Commits.Load(),
-		LogMergeStart: c.mergeStart.Load(), LogMergeNoFinalized: c.noFinalized.Load(), LogMergeWaitTimeout: c.mergeTimeout.Load(),
-		QuorumFenceLeader: c.fenceLeader.Load(), QuorumFenceError: c.fenceError.Load(),
-		ReclaimedOpenLogs: c.openLogs.Load(), SrchRotateLog: c.rotateLog.Load(),
-		AllocAllocMeta: c.store.AllocMeta.Load(), AllocFreeMeta: c.store.FreeMeta.Load(), AllocMove: c.store.AllocMove.Load(),
-		AllocFreedFill:   c.store.FreedFill.Load(),
-		AllocListAvailLo: c.store.AvailLow.Load(), AllocListFreedHi: c.store.FreedHigh.Load(), LogMergeComplete: c.mergeComplete.Load(),
-	}
+	var v CounterValues
+	counters.Fill(&v, &c.live)
+	counters.Fill(&v, &c.store)
+	return v
 }

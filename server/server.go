@@ -80,7 +80,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 func (s *Server) prepare(ctx context.Context) error {
 	if err := s.fenceLeaders(ctx); err != nil {
 		if !errors.Is(err, context.Canceled) {
-			s.o.Counters.fenceError.Add(1)
+			s.o.Counters.live.QuorumFenceError.Add(1)
 		}
 		return err
 	}
@@ -123,7 +123,10 @@ func (s *Server) initParts() {
 	}
 	s.volume.store, s.volume.meta, s.volume.data = s.store, s.o.Meta, s.o.Data
 	s.compact = compactor{store: s.store, log: s.o.Log, mayWrite: s.checkWriterLocked}
-	s.merge = merger{store: s.store, ctx: s.ctx, log: s.o.Log, ended: &s.o.Counters.mergeComplete, mayWrite: s.checkWriterLocked}
+	s.merge = merger{
+		store: s.store, ctx: s.ctx, log: s.o.Log, mayWrite: s.checkWriterLocked,
+		ended: &s.o.Counters.live.LogMergeComplete,
+	}
 	s.merge.freeing.init()
 	s.space = space{
 		store: s.store, ctx: s.ctx, timeout: s.o.ShareWait, leaving: s.members.leaving, askCommit: askCommit, mounted: s.mounted,

@@ -2,34 +2,28 @@
 
 package txn
 
-import "sync/atomic"
-
-// causes are the live values of [Causes].
-type causes struct {
-	timer, metaLow, dataLow, dirtyFull atomic.Int64
-	revokeSync, revokeDrop             atomic.Int64
-}
+import "scoutfs/internal/counters"
 
 // Causes counts why the engine has committed or dropped items. The fields have the names of
 // counters, see doc/interfaces.md#counters.
-type Causes struct {
-	TransCommitTimer int64 // commits after CommitInterval
+type Causes causeTable[int64]
+
+// causeTable lists the counters. N is a number, or an atomic one for the live values.
+type causeTable[N any] struct {
+	TransCommitTimer N // commits after CommitInterval
 
 	// These count operations that asked for a commit because the transaction had too little room.
-	TransCommitMetaAllocLow  int64
-	TransCommitDataAllocLow  int64
-	TransCommitDirtyMetaFull int64
+	TransCommitMetaAllocLow  N
+	TransCommitDataAllocLow  N
+	TransCommitDirtyMetaFull N
 
-	LockInvalidateSync     int64 // revocations that needed a commit
-	LockInvalidateCoverage int64 // revocations that dropped the cached items of their range
+	LockInvalidateSync     N // revocations that needed a commit
+	LockInvalidateCoverage N // revocations that dropped the cached items of their range
 }
 
 // Causes returns a snapshot.
 func (e *Engine) Causes() Causes {
-	c := &e.stats.causes
-	return Causes{
-		TransCommitTimer: c.timer.Load(), TransCommitMetaAllocLow: c.metaLow.Load(),
-		TransCommitDataAllocLow: c.dataLow.Load(), TransCommitDirtyMetaFull: c.dirtyFull.Load(),
-		LockInvalidateSync: c.revokeSync.Load(), LockInvalidateCoverage: c.revokeDrop.Load(),
-	}
+	var c Causes
+	counters.Fill(&c, &e.stats.causes)
+	return c
 }

@@ -92,7 +92,7 @@ func (e *Engine) commitLoop() {
 		select {
 		case <-e.admission.kick:
 		case <-timer.C:
-			e.stats.causes.timer.Add(1)
+			e.stats.causes.TransCommitTimer.Add(1)
 		case <-e.ctx.Done():
 			return
 		}
@@ -281,7 +281,7 @@ func (e *Engine) stepSrch(*attempt) error {
 func (e *Engine) carry(what string, n int) {
 	avail, freed := e.space.pair.Room()
 	invariants.Check(false, "no room for %d %s in the transaction: %d blocks to allocate, %d to free", n, what, avail, freed)
-	e.stats.carried.Add(int64(n))
+	e.stats.CarriedOver.Add(int64(n))
 	e.o.Log.Error("the transaction has no room for some of its changes, moving them to the next one: check free metadata with scoutfs df", "what", what, "nr", n, "seq", e.Seq())
 }
 
@@ -415,10 +415,10 @@ func (e *Engine) stepReturn(a *attempt) error {
 // failure all metadata blocks are written again; file data cannot be.
 func (e *Engine) stepWrite(a *attempt) error {
 	w := e.space.tree.Writer
-	e.stats.blocks.Add(int64(w.DirtyBlocks()))
+	e.stats.CommitBlocks.Add(int64(w.DirtyBlocks()))
 	merr, err := e.writeDevices(a, w)
 	if err != nil && !e.dead.Load() && !errors.Is(err, block.ErrShut) {
-		e.stats.dataFlush.Add(1)
+		e.stats.DataFlushFail.Add(1)
 		if first, used := e.admission.dataFlushFailed(); used {
 			if first {
 				e.writeErrs.add(e.cache.filesWritten(e.Seq()))

@@ -93,12 +93,12 @@ func (e *Engine) snapshot(ctx context.Context, gen uint64) (*snapshot, error) {
 // ask gets a new snapshot from the server. The result has the roots also if
 // reading the list of log trees fails.
 func (e *Engine) ask(ctx context.Context) (*snapshot, error) {
-	s := &snapshot{gen: e.forest.gen.Load(), stale: e.stats.stale.Load(), barrier: e.cache.barrier.Load()}
+	s := &snapshot{gen: e.forest.gen.Load(), stale: e.stats.StaleReads.Load(), barrier: e.cache.barrier.Load()}
 	var err error
 	if s.roots, err = e.o.Service.GetRoots(ctx); err != nil {
 		return nil, cmp.Or(e.over(ctx), fmt.Errorf("txn: get roots: %w", err))
 	}
-	e.stats.roots.Add(1)
+	e.stats.Roots.Add(1)
 	err = walkLogTrees(e.o.Cache, &s.roots.LogsRoot, func(lt *format.LogTrees) {
 		if !lt.BloomRef.IsNull() {
 			s.logs = append(s.logs, logTree{root: lt.ItemRoot, bloom: lt.BloomRef})
@@ -149,10 +149,10 @@ func (e *Engine) withRoots(get func() (*snapshot, error), read func(*snapshot) e
 		case s == nil || !errors.Is(err, syscall.ESTALE):
 			return err
 		}
-		seen := e.stats.stale.Add(1)
+		seen := e.stats.StaleReads.Add(1)
 		e.forest.snap.CompareAndSwap(s, nil)
 		if stale != nil && s.stale >= since && stale.roots.FSRoot == s.roots.FSRoot && stale.roots.LogsRoot == s.roots.LogsRoot {
-			e.stats.corrupt.Add(1)
+			e.stats.CorruptReads.Add(1)
 			return fmt.Errorf("%v, again with the same roots: %w", err, syscall.EIO)
 		}
 		stale, since = s, seen
@@ -165,7 +165,7 @@ func (e *Engine) load(ctx context.Context, lk *lock.Lock, k pkey) error {
 	if e.dead.Load() {
 		return syscall.ENOLINK
 	}
-	e.stats.misses.Add(1)
+	e.stats.Misses.Add(1)
 	m := newMerge(packKey(&lk.Start), packKey(&lk.End))
 	defer m.free()
 	key := k.unpack()

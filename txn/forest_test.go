@@ -23,7 +23,7 @@ func TestStaleRoots(t *testing.T) {
 	e, n := new(Engine), 0
 	err := e.withRoots(func() (*snapshot, error) {
 		if n++; n == 3 {
-			return &snapshot{roots: newer, stale: e.stats.stale.Load()}, nil
+			return &snapshot{roots: newer, stale: e.stats.StaleReads.Load()}, nil
 		}
 		return new(snapshot), nil // asked for before all of this
 	}, read)
@@ -33,7 +33,7 @@ func TestStaleRoots(t *testing.T) {
 	n = 0
 	err = e.withRoots(func() (*snapshot, error) {
 		n++
-		return &snapshot{stale: e.stats.stale.Load()}, nil
+		return &snapshot{stale: e.stats.StaleReads.Load()}, nil
 	}, read)
 	if !errors.Is(err, syscall.EIO) || n != 2 {
 		t.Errorf("the same roots again: %v after %d", err, n)

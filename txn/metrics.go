@@ -8,22 +8,17 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/internal/counters"
 	"scoutfs/internal/latency"
 	"scoutfs/srch"
 )
 
-// counters are the counters of an engine.
-type counters struct {
-	commits, failures    atomic.Int64
-	blocks, dataFlush    atomic.Int64
-	lastNs, totalNs      atomic.Int64
-	waits, undos         atomic.Int64
-	carried              atomic.Int64
-	misses, roots, stale atomic.Int64
-	corrupt              atomic.Int64
-	causes               causes
-	failing              atomic.Bool
-	times                latency.Histogram // of commits
+// liveCounters are the counters of an engine.
+type liveCounters struct {
+	counterTable[atomic.Int64, atomic.Int64]
+	causes  causeTable[atomic.Int64]
+	failing atomic.Bool
+	times   latency.Histogram // of commits
 
 	mu       sync.Mutex
 	merges   MergeCounts        // +checklocks:mu
@@ -32,7 +27,7 @@ type counters struct {
 }
 
 // merged adds what was done for one merge request.
-func (c *counters) merged(n *MergeCounts) {
+func (c *liveCounters) merged(n *MergeCounts) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	addCounts(&c.merges, n)
@@ -54,7 +49,7 @@ func (e *Engine) Merges() MergeCounts {
 }
 
 // compacted adds what was done for one piece of work on srch files.
-func (c *counters) compacted(n *srch.CompactCounts) {
+func (c *liveCounters) compacted(n *srch.CompactCounts) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	addCounts(&c.compacts, n)
@@ -73,16 +68,16 @@ func (e *Engine) Srch() SrchCounts {
 	return SrchCounts{AddEntry: e.stats.srchs.Load(), CompactCounts: e.stats.compacts}
 }
 
-func (c *counters) committed(d time.Duration) {
-	c.commits.Add(1)
-	c.lastNs.Store(int64(d))
-	c.totalNs.Add(int64(d))
+func (c *liveCounters) committed(d time.Duration) {
+	c.Commits.Add(1)
+	c.CommitLast.Store(int64(d))
+	c.CommitTotal.Add(int64(d))
 	c.times.Observe(d)
 	c.failing.Store(false)
 }
 
-func (c *counters) failed() {
-	c.failures.Add(1)
+func (c *liveCounters) failed() {
+	c.CommitFailed.Add(1)
 	c.failing.Store(true)
 }
 
@@ -93,7 +88,11 @@ func (e *Engine) IsFailing() bool { return e.stats.failing.Load() }
 func (e *Engine) CommitTimes() latency.Counts { return e.stats.times.Counts() }
 
 // Metrics is a snapshot of an engine's counters. Counts are since Open.
-type Metrics struct {
+type Metrics counterTable[int64, time.Duration]
+
+// counterTable lists the counters. N is a number and D a duration. For the live values both are
+// atomic.
+type counterTable[N, D any] struct {
 	ItemBudget   int64 // bytes that cached items may use
 	ItemBytes    int64 // bytes that they use
 	ItemPages    int64 // ranges of items
@@ -101,38 +100,35 @@ type Metrics struct {
 	DirtyPages   int64 // ranges with items to be committed
 	DirtyBytes   int64 // of these items
 
-	Commits       int64
-	CommitFailed  int64         // attempts, and attempts to open a transaction
-	DataFlushFail int64         // flushes of the data device that failed
-	CommitBlocks  int64         // metadata blocks written, 64 KiB each
-	CommitLast    time.Duration // from the last operation's end to durability
-	CommitTotal   time.Duration
-	HoldWaits     int64  // operations that waited for the next transaction
-	Undone        int64  // operations taken back
-	CarriedOver   int64  // freed extents and search entries that had to wait for another transaction; a crash loses them
+	Commits       N
+	CommitFailed  N // attempts, and attempts to open a transaction
+	DataFlushFail N // flushes of the data device that failed
+	CommitBlocks  N // metadata blocks written, 64 KiB each
+	CommitLast    D // from the last operation's end to durability
+	CommitTotal   D
+	HoldWaits     N      // operations that waited for the next transaction
+	Undone        N      // operations taken back
+	CarriedOver   N      // freed extents and search entries that had to wait for another transaction; a crash loses them
 	MetaRoomAvail int64  // metadata blocks that the transaction can allocate
 	MetaRoomFreed int64  // and free
 	DataAvail     uint64 // data blocks, 4 KiB each
 
-	Misses       int64 // reads of the forest
-	Roots        int64 // times that the server was asked for roots
-	StaleReads   int64 // reads that were repeated with newer roots
-	CorruptReads int64 // reads that failed because a block stayed stale: its checksum or header is wrong
+	Misses       N // reads of the forest
+	Roots        N // times that the server was asked for roots
+	StaleReads   N // reads that were repeated with newer roots
+	CorruptReads N // reads that failed because a block stayed stale: its checksum or header is wrong
 }
 
 // Metrics returns a snapshot.
 func (e *Engine) Metrics() Metrics {
-	c, s, st := e.cache, &e.space, &e.stats
-	return Metrics{
+	c, s := e.cache, &e.space
+	m := Metrics{
 		ItemBudget: c.budget, ItemBytes: c.bytes.Load(), ItemPages: c.pages(), ItemsEvicted: c.evicted.Load(),
 		DirtyPages: c.dirtyNr.Load(), DirtyBytes: c.dirtyBytes.Load(),
-		Commits: st.commits.Load(), CommitFailed: st.failures.Load(), DataFlushFail: st.dataFlush.Load(),
-		CommitBlocks: st.blocks.Load(),
-		CommitLast:   time.Duration(st.lastNs.Load()), CommitTotal: time.Duration(st.totalNs.Load()),
-		HoldWaits: st.waits.Load(), Undone: st.undos.Load(), CarriedOver: st.carried.Load(),
 		MetaRoomAvail: s.roomAvail.Load(), MetaRoomFreed: s.roomFreed.Load(), DataAvail: s.dataAvail.Load(),
-		Misses: st.misses.Load(), Roots: st.roots.Load(), StaleReads: st.stale.Load(), CorruptReads: st.corrupt.Load(),
 	}
+	counters.Fill(&m, &e.stats)
+	return m
 }
 
 func (c *itemCache) pages() int64 {

@@ -109,7 +109,7 @@ func (e *Engine) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 	start, end := packKey(&lk.Start), packKey(&lk.End)
 	if old == format.LockWrite || old == format.LockWriteOnly {
 		if lastDirty != 0 && lastDirty >= e.Seq() {
-			e.stats.causes.revokeSync.Add(1)
+			e.stats.causes.LockInvalidateSync.Add(1)
 			if err := e.Commit(e.ctx); err != nil {
 				return err
 			}
@@ -123,7 +123,7 @@ func (e *Engine) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 	if old == format.LockWrite && new == format.LockRead {
 		return nil
 	}
-	e.stats.causes.revokeDrop.Add(1)
+	e.stats.causes.LockInvalidateCoverage.Add(1)
 	e.cache.drop(start, end)
 	return nil
 }

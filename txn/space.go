@@ -46,11 +46,11 @@ func (e *Engine) tight(holders int) bool {
 	s, c, n := &e.space, e.cache, &e.stats.causes
 	switch {
 	case s.spent.Load(), e.short(opShare * holders):
-		n.metaLow.Add(1)
+		n.TransCommitMetaAllocLow.Add(1)
 	case s.dataAvail.Load() < minDataAvail && !s.dataLow.Load():
-		n.dataLow.Add(1)
+		n.TransCommitDataAllocLow.Add(1)
 	case c.dirtyBytes.Load() > c.budget/2 || c.dirtyNr.Load() > max(c.budget/maxFrame*3/4, 4):
-		n.dirtyFull.Add(1)
+		n.TransCommitDirtyMetaFull.Add(1)
 	default:
 		return false
 	}

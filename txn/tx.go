@@ -75,7 +75,7 @@ func (e *Engine) BeginIn(ctx context.Context, k Kind, t *Tx) error {
 			t.e, t.ctx, t.seq, t.open = e, ctx, e.seq.Load(), true
 			return nil
 		}
-		e.stats.waits.Add(1)
+		e.stats.HoldWaits.Add(1)
 		if err := e.wait(ctx, queue.opened); err != nil {
 			e.admission.giveUp(queue)
 			return err
@@ -308,7 +308,7 @@ func (t *Tx) Undo() {
 	if len(t.allocs) > 0 || len(t.frees) > 0 {
 		t.e.space.takeBack(t)
 	}
-	t.e.stats.undos.Add(1)
+	t.e.stats.Undone.Add(1)
 	t.end()
 }
 

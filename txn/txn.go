@@ -112,7 +112,7 @@ type Engine struct {
 	blooms  []format.Key // +checklocks:bloomMu; lock start keys whose bits have yet to be set
 
 	space space
-	stats counters
+	stats liveCounters
 }
 
 // space has the log tree and the allocators of the open transaction.

@@ -45,7 +45,7 @@ func (o *op) findName(lk *lock.Lock, dir format.Ino, name string) (format.Dirent
 		}
 		d, got, ok := format.ParseDirent(o.buf[:min(n, len(o.buf))])
 		if !ok {
-			return d, o.badName(&o.v.m.corruptName, "SC_DIRENT_NAME_LEN", key, n)
+			return d, o.badName(&o.v.m.CorruptDirentNameLen, "SC_DIRENT_NAME_LEN", key, n)
 		}
 		if string(got) == name {
 			return d, nil
@@ -69,7 +69,7 @@ func (o *op) firstBackref(lk *lock.Lock, ino, dir format.Ino, pos uint64) (d for
 	}
 	d, name, ok := format.ParseDirent(o.buf[:min(n, len(o.buf))])
 	if !ok {
-		return d, 0, nil, o.badName(&o.v.m.corruptBackref, "SC_DIRENT_BACKREF_NAME_LEN", key, n)
+		return d, 0, nil, o.badName(&o.v.m.CorruptDirentBackrefNameLen, "SC_DIRENT_BACKREF_NAME_LEN", key, n)
 	}
 	d.Pos = key.Third
 	return d, format.Ino(key.Second), name, nil

@@ -74,7 +74,7 @@ func (o *op) fallocate(ino format.Ino, f *fallocating) error {
 		}
 		for n := 0; n < stepsPerLock; n++ {
 			s.data = f.zero || f.punch
-			err := o.changeFull(&o.v.m.fallocateRetry, kind, func() error {
+			err := o.changeFull(&o.v.m.DataFallocateENOBUFSRetry, kind, func() error {
 				next := *f
 				err := o.fallocateIn(s, &next, step)
 				if err == nil {

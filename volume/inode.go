@@ -131,7 +131,7 @@ func (o *op) addBlocks(s *inodeEdit, w *window) {
 	online, offline := w.counts()
 	on, off := in.OnlineBlocks+online, in.OfflineBlocks+offline
 	if int64(on) < 0 || int64(off) < 0 {
-		o.v.m.corruptBlockCounts.Add(1)
+		o.v.m.CorruptInodeBlockCounts.Add(1)
 		o.v.log.Error("volume: SC_INODE_BLOCK_COUNTS: block counts below zero: unmount everywhere and run scoutfs check", "ino", s.ino,
 			"online", in.OnlineBlocks, "online_delta", int64(online), "offline", in.OfflineBlocks, "offline_delta", int64(offline))
 		on, off = uint64(max(0, int64(on))), uint64(max(0, int64(off)))
@@ -177,7 +177,7 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 // may be lost because its device could not be flushed. Each open file, which
 // c.Open names, reports the error once. ino 0 stands for all files.
 func (v *Volume) Fsync(c *Caller, ino format.Ino) error {
-	v.m.fsync.Add(1)
+	v.m.TransCommitFsync.Add(1)
 	o := v.start(c)
 	defer o.end()
 	return v.engine.SyncFile(&o.wait, ino, c.Open)

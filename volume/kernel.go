@@ -48,7 +48,7 @@ func (v *cachedVolume) WakePages(ino format.Ino) {
 	v.waits.wakeIf(ino, func(w *waiter) bool { return w.op == waitPages })
 }
 
-func (v *cachedVolume) CountRevoked(n int) { v.m.revokedInodes.Add(int64(n)) }
+func (v *cachedVolume) CountRevoked(n int) { v.m.LockInvalidateInode.Add(int64(n)) }
 
 func (v *cachedVolume) IsAlone() bool {
 	if v.clients == nil {

@@ -298,7 +298,7 @@ func (o *op) collect(b *batch, dir format.Ino, pos uint64) (next uint64, done bo
 		}
 		d, name, ok := format.ParseDirent(o.buf[:min(n, len(o.buf))])
 		if !ok {
-			return 0, false, o.badName(&o.v.m.corruptReaddir, "SC_DIRENT_READDIR_NAME_LEN", key, n)
+			return 0, false, o.badName(&o.v.m.CorruptDirentReaddirNameLen, "SC_DIRENT_READDIR_NAME_LEN", key, n)
 		}
 		b.add(d.Ino, key.Second, format.DirentDT(d.Type), name)
 		pos = key.Second + 1

@@ -469,7 +469,7 @@ func (o *op) deleteRest(s *inodeEdit) (done bool, err error) {
 	})
 	if done = done && err == nil; done {
 		o.v.orphans.mark(group(s.ino), o.dirty)
-		o.v.m.inodeDeleted.Add(1)
+		o.v.m.InodeDeleted.Add(1)
 	}
 	return done, err
 }

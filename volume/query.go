@@ -15,7 +15,7 @@ import (
 // counts both devices; available is only what files can take. It
 // waits for a server. See doc/semantics.md#statfs.
 func (v *Volume) Statfs(c *Caller) (Statfs, error) {
-	v.m.statfs.Add(1)
+	v.m.Statfs.Add(1)
 	o := v.start(c)
 	defer o.end()
 	n, err := v.service.Statfs(&o.wait)
@@ -194,7 +194,7 @@ func (v *Volume) InoPath(c *Caller, ino, dir format.Ino, pos uint64, limit int) 
 			return p, err
 		}
 	}
-	v.m.backrefRetries.Add(1)
+	v.m.DirBackrefExcessiveRetries.Add(1)
 	return Path{}, syscall.ELOOP
 }
 

@@ -156,7 +156,7 @@ func (o *op) ancestors(dir format.Ino) ([]format.Ino, error) {
 			return nil, syscall.ENOENT
 		}
 	}
-	o.v.m.backrefRetries.Add(1)
+	o.v.m.DirBackrefExcessiveRetries.Add(1)
 	return nil, syscall.ELOOP
 }
 

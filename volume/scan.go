@@ -50,7 +50,7 @@ func (v *Volume) RescheduleScan() { poke(v.orphans.resched) }
 // same time: each leaves out the lock groups that another one deletes in.
 // See doc/semantics.md#deletion.
 func (v *Volume) ScanOrphans(ctx context.Context) error {
-	v.m.scans.Add(1)
+	v.m.OrphanScan.Add(1)
 	s := orphanScan{
 		v: v, c: &Caller{Cancel: ctx.Done()}, from: format.KeyOrphan(0),
 		items: make(map[format.Ino]orphanItem), gone: make(map[format.Ino]struct{}),
@@ -58,9 +58,9 @@ func (v *Volume) ScanOrphans(ctx context.Context) error {
 	err := s.run()
 	switch {
 	case err != nil:
-		v.m.scanError.Add(1)
+		v.m.OrphanScanError.Add(1)
 	case !s.found:
-		v.m.scanEmpty.Add(1)
+		v.m.OrphanScanEmpty.Add(1)
 	}
 	return err
 }
@@ -126,21 +126,21 @@ func (s *orphanScan) delete(inos []format.Ino) (used, rest []format.Ino, err err
 			return used, inos[len(inos)-left:], err
 		}
 		left -= len(run)
-		s.v.m.scanItem.Add(int64(len(run)))
+		s.v.m.OrphanScanItem.Add(int64(len(run)))
 		var try []format.Ino
 		for _, ino := range run {
 			switch {
 			case s.v.refs.Used(ino):
-				s.v.m.scanCached.Add(1)
+				s.v.m.OrphanScanCached.Add(1)
 				used = append(used, ino)
 			case hasBit(&bits, ino):
-				s.v.m.scanMapSet.Add(1)
+				s.v.m.OrphanScanOmapSet.Add(1)
 				used = append(used, ino)
 			default:
 				try = append(try, ino)
 			}
 		}
-		s.v.m.scanAttempts.Add(int64(len(try)))
+		s.v.m.OrphanScanAttempts.Add(int64(len(try)))
 		late := false
 		s.v.deleteGroup(s.c, try, func(ino format.Ino, err error) {
 			switch err {

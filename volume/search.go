@@ -24,7 +24,7 @@ func (v *Volume) SearchXattrs(c *Caller, name string, first, last format.Ino, li
 	if t, ok := format.ParseTags(name); !ok || t&format.TagSrch == 0 {
 		return nil, false, syscall.EINVAL
 	}
-	v.m.searches.Add(1)
+	v.m.SrchSearchXattrs.Add(1)
 	o := v.start(c)
 	defer o.end()
 	s := srch.NewSearch(v.cache, format.Hash64(name), first, last, limit)
@@ -33,7 +33,7 @@ func (v *Volume) SearchXattrs(c *Caller, name string, first, last format.Ino, li
 			return nil, false, fmt.Errorf("volume: search for xattrs: %w", err)
 		}
 		if inos, cut = s.Found(); cut && len(inos) == 0 {
-			v.m.searchEmpty.Add(1)
+			v.m.SrchSearchRetryEmpty.Add(1)
 			s.Continue()
 		}
 		end = !cut
@@ -60,7 +60,7 @@ func (v *Volume) search(c context.Context, s *srch.Search) error {
 		if !errors.As(err, &stale) {
 			return err
 		}
-		v.m.searchStale.Add(1)
+		v.m.SrchReadStale.Add(1)
 		if before != nil && before.Ref == stale.Ref {
 			return errors.Join(syscall.EIO, err)
 		}

@@ -88,7 +88,8 @@ func (v *Volume) stage(c *Caller, ino format.Ino, st *staging) error {
 		return err
 	}
 	for st.replaced = false; len(st.data) > 0; {
-		if err = o.changeFull(&v.m.writeBeginRetry, txn.Allocating, func() error { return o.stageStep(s, st) }); err != nil {
+		step := func() error { return o.stageStep(s, st) }
+		if err = o.changeFull(&v.m.DataWriteBeginENOBUFSRetry, txn.Allocating, step); err != nil {
 			break
 		}
 	}

@@ -18,7 +18,7 @@ const noFile format.Ino = math.MaxUint64
 // through mappings of the files for which mayBeMapped is true. Data that an earlier commit has lost
 // is reported only once, so a caller that cannot pass the error on sets reportLost to false.
 func (v *Volume) SyncAll(c *Caller, mayBeMapped func(format.Ino) bool, reportLost bool) error {
-	v.m.syncAll.Add(1)
+	v.m.TransCommitSyncFs.Add(1)
 	v.StoreAtimes(&Caller{Cancel: c.Cancel})
 	o := v.start(c)
 	defer o.end()

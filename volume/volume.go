@@ -51,7 +51,7 @@ type Volume struct {
 	space   spaceWaits
 	atimes  atimes
 	orphans orphanWork
-	m       counters
+	m       liveCounters
 
 	rules coherence.Rules // for the kernel's caches
 	refs  *coherence.Refs // of rules

@@ -96,7 +96,7 @@ func (o *op) write(ino format.Ino, w *writing) error {
 		return err
 	}
 	for {
-		err := o.changeFull(&o.v.m.writeBeginRetry, kind, func() error { return o.writeStep(s, w) })
+		err := o.changeFull(&o.v.m.DataWriteBeginENOBUFSRetry, kind, func() error { return o.writeStep(s, w) })
 		if err != nil {
 			return err
 		}

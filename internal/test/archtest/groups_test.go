@@ -25,6 +25,7 @@ var utilities = []string{
 	"internal/ratelog",
 	"internal/synctestlock",
 	"internal/defaults",
+	"internal/counters",
 	"internal/procfs",
 	"internal/mountpoint",
 	"internal/latency",

@@ -31,7 +31,7 @@ const (
 func (s *Store) Run() {
 	defer s.commits.abandon()
 	for s.commits.next() {
-		s.o.Counters.Commits.Add(1)
+		s.o.Counters.ServerCommitWorker.Add(1)
 		err := s.commit()
 		s.o.OnCommit(err)
 		s.commits.finish(s.room(), err)
@@ -160,7 +160,7 @@ func (s *Store) turnListsLocked() error {
 		if err := alloc.FillList(t, freed, s.metaAvailLocked(), format.AllocListNr, format.AllocListNr); err != nil && !errors.Is(err, alloc.ErrNoSpace) {
 			return fmt.Errorf("server: commit: %w", err)
 		}
-		s.o.Counters.FreedFill.Add(1)
+		s.o.Counters.AllocFreedFill.Add(1)
 	}
 	return nil
 }

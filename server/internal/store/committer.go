@@ -104,7 +104,7 @@ func (c *committer) admitLocked() bool {
 	c.budget = need
 	c.holders++
 	c.rotations = 0
-	c.count.Holds.Add(1)
+	c.count.ServerCommitHold.Add(1)
 	return true
 }
 
@@ -139,9 +139,9 @@ func (c *committer) pumpLocked(err error) {
 			c.rotations++
 			c.rotate = true
 			if c.first.avail < c.first.freed {
-				c.count.AvailLow.Add(1)
+				c.count.AllocListAvailLo.Add(1)
 			} else {
-				c.count.FreedHigh.Add(1)
+				c.count.AllocListFreedHi.Add(1)
 			}
 			c.wakeLocked()
 			return
@@ -169,7 +169,7 @@ func (c *committer) leave(r room, err error) error {
 	b := c.batch
 	if err == nil {
 		c.waiting++
-		c.count.Waits.Add(1)
+		c.count.ServerCommitQueue.Add(1)
 	}
 	if c.holders == 0 {
 		if c.waiting == 0 {

@@ -84,14 +84,14 @@ func (h *Hold) Super() *format.Super { return &h.s.super }
 // AllocBlock allocates a metadata block.
 func (h *Hold) AllocBlock() (format.Blkno, error) {
 	h.avail++
-	h.s.o.Counters.AllocMeta.Add(1)
+	h.s.o.Counters.AllocAllocMeta.Add(1)
 	return h.s.pair.AllocBlock()
 }
 
 // FreeBlock frees a metadata block.
 func (h *Hold) FreeBlock(b format.Blkno) error {
 	h.used++
-	h.s.o.Counters.FreeMeta.Add(1)
+	h.s.o.Counters.AllocFreeMeta.Add(1)
 	return h.s.pair.FreeBlock(b)
 }
 

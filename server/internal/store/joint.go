@@ -38,9 +38,9 @@ func (s *Store) CommitJointly(w *block.Writer, ready func() bool, fn func(h *Hol
 	r := s.roomLocked()
 	s.mu.Unlock()
 	if !errors.Is(err, errDeclined) {
-		s.o.Counters.Holds.Add(1)
-		s.o.Counters.Waits.Add(1)
-		s.o.Counters.Commits.Add(1)
+		s.o.Counters.ServerCommitHold.Add(1)
+		s.o.Counters.ServerCommitQueue.Add(1)
+		s.o.Counters.ServerCommitWorker.Add(1)
 		s.o.OnCommit(err)
 	}
 	s.commits.finish(r, nil)

@@ -77,15 +77,12 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Counters only grow. The zero value is ready.
+// Counters only grow. The zero value is ready. Package server explains the fields, which have the
+// same names in its snapshot.
 type Counters struct {
-	Holds               atomic.Uint64 // changes that entered a commit
-	Waits               atomic.Uint64 // changes that waited for the end of a commit
-	Commits             atomic.Uint64 // commits that were made, or failed
-	AllocMeta, FreeMeta atomic.Uint64 // metadata blocks that changes allocated, and freed
-	AllocMove           atomic.Uint64 // moves of data extents
-	FreedFill           atomic.Uint64 // lists of freed blocks that Options.FillFreed has filled
-	AvailLow, FreedHigh atomic.Uint64 // commits made for want of blocks to allocate, and of room for freed blocks
+	ServerCommitHold, ServerCommitQueue, ServerCommitWorker atomic.Uint64
+	AllocAllocMeta, AllocFreeMeta, AllocMove                atomic.Uint64
+	AllocFreedFill, AllocListAvailLo, AllocListFreedHi      atomic.Uint64
 }
 
 // Store is the server's part of a volume. All methods are safe for concurrent use.
