@@ -114,6 +114,7 @@ func (d *Data) Unalloc(start format.Blkno, n uint64) {
 // committed. They are not allocated again before that. It returns ErrAgain if
 // the transaction may lack room.
 func (d *Data) Free(t *btree.Tx, start format.Blkno, n uint64) error {
+	t.Cache.Events().AllocFreeData.Add(1)
 	return InsertExtent(t, &d.freed, start, n)
 }
 

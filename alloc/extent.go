@@ -43,11 +43,13 @@ func begin(t *btree.Tx, root *format.AllocRoot) (*edit, error) {
 // insert adds both items of x. New extents are added before old ones are
 // removed, so that a tree of one extent does not lose its only block.
 func (e *edit) insert(x extent) error {
+	e.t.Cache.Events().ExtOpInsert.Add(1)
 	return e.both(x, false)
 }
 
 // remove deletes both items of x.
 func (e *edit) remove(x extent) error {
+	e.t.Cache.Events().ExtOpRemove.Add(1)
 	return e.both(x, true)
 }
 
@@ -101,6 +103,7 @@ func largest(t *btree.Tx, root *format.AllocRoot) (x extent, ok bool, err error)
 }
 
 func lookup(t *btree.Tx, root *format.AllocRoot, from *format.Key, zone uint8) (x extent, ok bool, err error) {
+	t.Cache.Events().ExtOpNext.Add(1)
 	it, err := btree.Next(t.Cache, &root.Root, from, nil)
 	if errors.Is(err, btree.ErrNotFound) {
 		return x, false, nil

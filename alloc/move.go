@@ -154,6 +154,7 @@ func moveOne(t *btree.Tx, dst, src *format.AllocRoot, p *picker, want uint64) (u
 		}
 		return 0, err
 	}
+	t.Cache.Events().AllocMovedExtent.Add(1)
 	return part.n, nil
 }
 

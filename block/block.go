@@ -67,6 +67,7 @@ func (b *Block) free() {
 	buf := b.buf
 	b.buf = nil
 	b.c.frames.put(buf)
+	b.c.events.BlockCacheFree.Add(1)
 }
 
 // newBlock returns a block with the references of the index and of the caller.

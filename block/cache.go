@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
+	"scoutfs/internal/counters"
 	"scoutfs/internal/invariants"
 )
 
@@ -75,6 +76,7 @@ type Cache struct {
 	clock  clock
 	frames *frames
 	stats  struct{ hits, misses, stale, corrupt, evicted, written, blocks, dirty atomic.Int64 }
+	events counters.Events
 }
 
 // shard is a part of the index.
@@ -121,6 +123,9 @@ func (c *Cache) Device() Device { return c.dev }
 // Fsid is the volume's.
 func (c *Cache) Fsid() uint64 { return c.o.Fsid }
 
+// Events are the counters of the work on the blocks of this cache, to which higher packages add.
+func (c *Cache) Events() *counters.Events { return &c.events }
+
 // Metrics returns a snapshot.
 func (c *Cache) Metrics() Metrics {
 	s := &c.stats
@@ -145,7 +150,7 @@ func (c *Cache) Metrics() Metrics {
 func (c *Cache) Read(ref format.BlockRef, k *Kind) (*Block, error) {
 	b, own, err := c.lookup(ref, k)
 	if err != nil {
-		return nil, c.countError(err)
+		return nil, c.countError(err, k)
 	}
 	if own {
 		c.load(b)
@@ -165,7 +170,7 @@ func (c *Cache) ReadBatch(refs []format.BlockRef, k *Kind, out []*Block) error {
 	for i, ref := range refs {
 		b, own, err := c.lookup(ref, k)
 		if err != nil {
-			first = c.countError(err)
+			first = c.countError(err, k)
 			break
 		}
 		out[i] = b
@@ -250,6 +255,7 @@ func (c *Cache) forgets(b *Block) bool {
 func (c *Cache) hit(b *Block) {
 	if !b.used.Load() { // no write to a shared cache line if it is known
 		b.used.Store(true)
+		c.events.BlockCacheAccessUpdate.Add(1)
 	}
 	if b.ready.Load() {
 		c.stats.hits.Add(1)
@@ -282,24 +288,13 @@ func (c *Cache) waitLoaded(b *Block, k *Kind) (*Block, error) {
 	}
 	if err != nil {
 		b.Release()
-		return nil, c.countError(err)
+		return nil, c.countError(err, k)
 	}
 	return b, nil
 }
 
 func (c *Cache) corrupt(ref format.BlockRef, reason string) error {
 	return &format.CorruptError{Device: c.dev.Name(), Blkno: ref.Blkno, Reason: reason}
-}
-
-// countError counts a read that ends with err.
-func (c *Cache) countError(err error) error {
-	switch err.(type) {
-	case *format.StaleError:
-		c.stats.stale.Add(1)
-	case *format.CorruptError:
-		c.stats.corrupt.Add(1)
-	}
-	return err
 }
 
 func (c *Cache) shardOf(ref format.BlockRef) *shard {
@@ -385,10 +380,15 @@ func (k *clock) findLocked(c *Cache) *Block {
 			k.hand = 0
 		}
 		b := k.ring[k.hand]
-		if !b.used.Swap(false) && c.unindex(b) {
+		switch {
+		case b.used.Swap(false):
+			c.events.BlockCacheIsolateRotate.Add(1)
+		case c.unindex(b):
 			k.dropLocked(b)
 			k.hand++ // past the newest block, which took the place
 			return b
+		default:
+			c.events.BlockCacheIsolateSkip.Add(1)
 		}
 		k.hand++
 	}

@@ -18,7 +18,7 @@ func (c *Cache) load(blocks ...*Block) {
 	for i, b := range blocks {
 		ops[i] = Op{Off: blockOff(b.ref.Blkno), Buf: b.buf}
 	}
-	_ = c.dev.Do(ops) // each block has its own error
+	_ = c.do(ops) // each block has its own error
 	for i, b := range blocks {
 		c.finish(b, ops[i].Err)
 	}
@@ -42,6 +42,7 @@ func (c *Cache) verify(b *Block) error {
 	reason := c.mismatch(b)
 	if reason != "" { // a write that was in flight may have torn it
 		if err := ReadAt(c.dev, b.buf, blockOff(b.ref.Blkno)); err != nil {
+			c.events.BlockCacheEndIOError.Add(1)
 			return err
 		}
 		reason = c.mismatch(b)
@@ -80,3 +81,37 @@ func (c *Cache) mismatch(b *Block) string {
 
 // blockOff is where a metadata block lies, in bytes.
 func blockOff(b format.Blkno) int64 { return int64(b) << format.LargeShift }
+
+// countError counts a read of a block of kind k that ends with err.
+func (c *Cache) countError(err error, k *Kind) error {
+	switch err.(type) {
+	case *format.StaleError:
+		c.stats.stale.Add(1)
+		c.countStale(k)
+	case *format.CorruptError:
+		c.stats.corrupt.Add(1)
+	}
+	return err
+}
+
+func (c *Cache) countStale(k *Kind) {
+	switch k.Magic {
+	case format.MagicBtree:
+		c.events.BtreeStaleRead.Add(1)
+	case format.MagicBloom:
+		c.events.ForestBloomStale.Add(1)
+	case format.MagicAllocList:
+		c.events.AllocStaleListBlock.Add(1)
+	}
+}
+
+// do carries out reads or writes of blocks, and counts those that fail.
+func (c *Cache) do(ops []Op) error {
+	err := c.dev.Do(ops)
+	for i := 0; err != nil && i < len(ops); i++ {
+		if ops[i].Err != nil {
+			c.events.BlockCacheEndIOError.Add(1)
+		}
+	}
+	return err
+}

@@ -88,6 +88,7 @@ func (w *Writer) Forget(b *Block) {
 		return
 	}
 	delete(w.dirty, b)
+	w.c.events.BlockCacheForget.Add(1)
 	w.c.stats.dirty.Add(-1)
 	b.owner.Store(nil)
 	w.c.remove(b)
@@ -167,7 +168,7 @@ func (w *Writer) write(other *Writer) error {
 		format.Overlay[format.BlockHeader](b.buf).CRC = format.Checksum(b.buf)
 		ops[i] = Op{Write: true, Off: blockOff(b.ref.Blkno), Buf: b.buf}
 	}
-	return w.c.dev.Do(ops)
+	return w.c.do(ops)
 }
 
 // clean makes all dirty blocks, which have been written, evictable, and drops

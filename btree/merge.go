@@ -44,7 +44,7 @@ func partOf(c *block.Cache, root *format.BtreeRoot, key *format.Key) (ref format
 		slot := n.ge(key)
 		if slot == 0 {
 			b.Release()
-			return ref, s, corrupt(c, ref, "no child for key %v", *key)
+			return ref, s, noChild(c, ref, *key)
 		}
 		n.narrow(slot, &s)
 		ref = *n.child(slot)
@@ -117,7 +117,7 @@ func (t *Tx) Splice(root *format.BtreeRoot, key *format.Key, sub *format.BtreeRo
 		slot := n.ge(key)
 		if slot == 0 {
 			b.Release()
-			return corrupt(t.Cache, b.Ref(), "no child for key %v", *key)
+			return noChild(t.Cache, b.Ref(), *key)
 		}
 		n.narrow(slot, &s)
 		ref = n.child(slot)
@@ -246,7 +246,7 @@ func (m *merger) fits(it *Item) bool {
 	}
 	n := nodeOf(m.leaf)
 	isLow := m.root.Height > 1 && int(n.hdr().TotalItemBytes) < format.BtreeLowWater
-	return !isLow && n.makeRoom(len(it.Val))
+	return !isLow && n.makeRoom(m.t.Cache, len(it.Val))
 }
 
 // seek sets leaf to the leaf that covers the item.
@@ -330,7 +330,7 @@ func (f *freeing) run() (done bool, err error) {
 		slot := n.ge(f.key)
 		if slot == 0 {
 			b.Release()
-			return false, corrupt(f.t.Cache, ref, "no child for key %v", *f.key)
+			return false, noChild(f.t.Cache, ref, *f.key)
 		}
 		f.path[level], f.last[level] = ref, n.next(slot) == 0
 		if level == 1 {

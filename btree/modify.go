@@ -33,12 +33,14 @@ const maxRestarts = 8 * format.MaxHeight
 // See doc/format.md#splits-and-joins.
 func (t *Tx) descend(root *format.BtreeRoot, key *format.Key, w intent) (*block.Block, format.Key, error) {
 	t.freeSpare()
+	t.Cache.Events().BtreeWalk.Add(1)
 	for range maxRestarts {
 		d := descent{t: t, root: root, key: *key, intent: w, span: span{hi: format.KeyMax}}
 		leaf, err := d.run()
 		if leaf != nil || err != nil {
 			return leaf, d.hi, err
 		}
+		t.Cache.Events().BtreeWalkRestart.Add(1)
 	}
 	return nil, format.Key{}, corrupt(t.Cache, root.Ref, "splits and joins do not end")
 }
@@ -74,7 +76,7 @@ func (d *descent) run() (leaf *block.Block, err error) {
 		n := nodeOf(d.cur)
 		slot := n.ge(&d.key)
 		if slot == 0 {
-			return nil, corrupt(d.t.Cache, d.cur.Ref(), "no child for key %v", d.key)
+			return nil, noChild(d.t.Cache, d.cur.Ref(), d.key)
 		}
 		n.narrow(slot, &d.span)
 		if d.par != nil {
@@ -99,14 +101,16 @@ func (d *descent) release(keep *block.Block) {
 // sibling if it is too empty. It reports whether it changed the shape of the tree.
 func (d *descent) reshape(level int) (changed bool, err error) {
 	n := nodeOf(d.cur)
-	if d.fixed && d.par == nil && (int(n.hdr().TotalItemBytes) < format.BtreeLowWater || !n.makeRoom(format.Size[format.BlockRef]())) {
-		return false, errRemain
+	if d.fixed && d.par == nil {
+		if int(n.hdr().TotalItemBytes) < format.BtreeLowWater || !n.makeRoom(d.t.Cache, format.Size[format.BlockRef]()) {
+			return false, errRemain
+		}
 	}
 	room := d.room
 	if level > 0 {
 		room = format.Size[format.BlockRef]()
 	}
-	if d.room >= 0 && !n.makeRoom(room) {
+	if d.room >= 0 && !n.makeRoom(d.t.Cache, room) {
 		return true, d.split()
 	}
 	if d.join && d.par != nil && int(n.hdr().TotalItemBytes) < format.BtreeLowWater {
@@ -117,7 +121,7 @@ func (d *descent) reshape(level int) (changed bool, err error) {
 
 // makeRoom reports whether the block has room for another value of size bytes,
 // perhaps after compacting it. If not, it is to be split.
-func (n *node) makeRoom(size int) bool {
+func (n *node) makeRoom(c *block.Cache, size int) bool {
 	if n.hasRoom(size) {
 		return true
 	}
@@ -125,6 +129,7 @@ func (n *node) makeRoom(size int) bool {
 		return false
 	}
 	n.compact()
+	c.Events().BtreeCompactValues.Add(1)
 	return true
 }
 
@@ -215,6 +220,7 @@ func (t *Tx) leafFor(root *format.BtreeRoot, key *format.Key, w intent) (*block.
 // Insert adds an item with seq and flags 0. It fails with [ErrExist], and with
 // [ErrInvalid] if val is too long. val is copied.
 func (t *Tx) Insert(root *format.BtreeRoot, key *format.Key, val []byte) error {
+	t.Cache.Events().BtreeInsert.Add(1)
 	leaf, _, err := t.leafFor(root, key, intent{room: len(val)})
 	if err != nil {
 		return err
@@ -234,6 +240,7 @@ func (t *Tx) Insert(root *format.BtreeRoot, key *format.Key, val []byte) error {
 // keeps its seq and flags. It fails with [ErrInvalid] if val is too long. val is
 // copied.
 func (t *Tx) Force(root *format.BtreeRoot, key *format.Key, val []byte) error {
+	t.Cache.Events().BtreeForce.Add(1)
 	leaf, _, err := t.leafFor(root, key, intent{room: len(val)})
 	if err != nil {
 		return err
@@ -254,6 +261,7 @@ func (t *Tx) Force(root *format.BtreeRoot, key *format.Key, val []byte) error {
 // copied. After [Tx.Dirty] in the same transaction an Update with a value of the
 // old one's length cannot fail.
 func (t *Tx) Update(root *format.BtreeRoot, key *format.Key, val []byte) error {
+	t.Cache.Events().BtreeUpdate.Add(1)
 	if empty, err := checkRoot(t.Cache, root); empty || err != nil {
 		return orNotFound(err)
 	}
@@ -322,6 +330,7 @@ func (t *Tx) dirtyLeaf(root *format.BtreeRoot, key *format.Key) (*block.Block, e
 
 // Delete removes an item. It fails with [ErrNotFound].
 func (t *Tx) Delete(root *format.BtreeRoot, key *format.Key) error {
+	t.Cache.Events().BtreeDelete.Add(1)
 	if empty, err := checkRoot(t.Cache, root); empty || err != nil {
 		return orNotFound(err)
 	}
@@ -357,6 +366,7 @@ func (t *Tx) freeLast(root *format.BtreeRoot, leaf *block.Block) error {
 // so that a later [Tx.Update] with a value of the same length neither reads nor
 // allocates. It fails with [ErrNotFound].
 func (t *Tx) Dirty(root *format.BtreeRoot, key *format.Key) error {
+	t.Cache.Events().BtreeDirty.Add(1)
 	it, err := Lookup(t.Cache, root, key, nil)
 	if err != nil {
 		return err

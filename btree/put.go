@@ -61,7 +61,7 @@ func (p *putter) put(it *Item) error {
 	if err != nil {
 		return err
 	}
-	if !p.covers(&it.Key) || !nodeOf(p.leaf).makeRoom(len(it.Val)) {
+	if !p.covers(&it.Key) || !nodeOf(p.leaf).makeRoom(p.t.Cache, len(it.Val)) {
 		if err := p.seek(it); err != nil {
 			return err
 		}

@@ -18,6 +18,18 @@ func corrupt(c *block.Cache, ref format.BlockRef, msg string, args ...any) error
 	return &format.CorruptError{Device: c.Device().Name(), Blkno: ref.Blkno, Reason: "btree: " + fmt.Sprintf(msg, args...)}
 }
 
+// wrongLevel counts a block that has another level than its place demands, and returns the error.
+func wrongLevel(c *block.Cache, ref format.BlockRef, got, want int) error {
+	c.Events().CorruptBtreeBlockLevel.Add(1)
+	return corrupt(c, ref, "level %d instead of %d", got, want)
+}
+
+// noChild counts a parent that lacks a child for a key of its range, and returns the error.
+func noChild(c *block.Cache, ref format.BlockRef, key format.Key) error {
+	c.Events().CorruptBtreeNoChildRef.Add(1)
+	return corrupt(c, ref, "no child for key %v", key)
+}
+
 // readNode returns the pinned block of ref, which has the level.
 func readNode(c *block.Cache, ref format.BlockRef, level int) (*block.Block, error) {
 	b, err := c.Read(ref, Kind)
@@ -26,7 +38,7 @@ func readNode(c *block.Cache, ref format.BlockRef, level int) (*block.Block, err
 	}
 	if got := int(nodeOf(b).hdr().Level); got != level {
 		b.Release()
-		return nil, corrupt(c, ref, "level %d instead of %d", got, level)
+		return nil, wrongLevel(c, ref, got, level)
 	}
 	return b, nil
 }
@@ -43,6 +55,7 @@ func checkRoot(c *block.Cache, root *format.BtreeRoot) (empty bool, err error) {
 // keys; s may be nil. If the whole tree ends before key the leaf is nil and s does not
 // change. The root must not be empty.
 func findLeaf(c *block.Cache, root *format.BtreeRoot, key *format.Key, s *span) (*block.Block, error) {
+	c.Events().BtreeWalk.Add(1)
 	ref := root.Ref
 	top := int(root.Height) - 1
 	for level := top; ; level-- {
@@ -60,7 +73,7 @@ func findLeaf(c *block.Cache, root *format.BtreeRoot, key *format.Key, s *span) 
 			if level == top {
 				return nil, nil
 			}
-			return nil, corrupt(c, ref, "no child for key %v", *key)
+			return nil, noChild(c, ref, *key)
 		}
 		if s != nil {
 			n.narrow(slot, s)
@@ -94,6 +107,7 @@ func (n *node) view(slot uint16, out *Item) {
 // may be nil. It does not allocate if buf is large enough. It fails with
 // [ErrNotFound], or as Cache.Read does.
 func Lookup(c *block.Cache, root *format.BtreeRoot, key *format.Key, buf []byte) (Item, error) {
+	c.Events().BtreeLookup.Add(1)
 	if empty, err := checkRoot(c, root); empty || err != nil {
 		return Item{}, orNotFound(err)
 	}
@@ -102,7 +116,7 @@ func Lookup(c *block.Cache, root *format.BtreeRoot, key *format.Key, buf []byte)
 		return Item{}, err
 	}
 	if b == nil {
-		return Item{}, corrupt(c, root.Ref, "no child for key %v", *key)
+		return Item{}, noChild(c, root.Ref, *key)
 	}
 	defer b.Release()
 	n := nodeOf(b)
@@ -123,6 +137,7 @@ func orNotFound(err error) error {
 // Next returns the item with the smallest key that is not less than key, with
 // buf and errors as Lookup.
 func Next(c *block.Cache, root *format.BtreeRoot, key *format.Key, buf []byte) (Item, error) {
+	c.Events().BtreeNext.Add(1)
 	if empty, err := checkRoot(c, root); empty || err != nil {
 		return Item{}, orNotFound(err)
 	}
@@ -149,6 +164,7 @@ func Next(c *block.Cache, root *format.BtreeRoot, key *format.Key, buf []byte) (
 // Prev returns the item with the greatest key that is not greater than key,
 // with buf and errors as Lookup.
 func Prev(c *block.Cache, root *format.BtreeRoot, key *format.Key, buf []byte) (Item, error) {
+	c.Events().BtreePrev.Add(1)
 	if empty, err := checkRoot(c, root); empty || err != nil {
 		return Item{}, orNotFound(err)
 	}
@@ -203,7 +219,7 @@ func ReadLeaf(c *block.Cache, root *format.BtreeRoot, key *format.Key, fn func(*
 		return format.Key{}, format.Key{}, err
 	}
 	if b == nil {
-		return format.Key{}, format.Key{}, corrupt(c, root.Ref, "no child for key %v", *key)
+		return format.Key{}, format.Key{}, noChild(c, root.Ref, *key)
 	}
 	defer b.Release()
 	n := nodeOf(b)

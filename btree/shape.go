@@ -39,6 +39,7 @@ func (d *descent) split() error {
 		left, cur = b.Ref(), n
 	}
 	p.create(&cur.item(cur.last()).Key, 0, 0, format.Bytes(&left))
+	t.Cache.Events().BtreeSplit.Add(1)
 	return nil
 }
 
@@ -101,6 +102,7 @@ func (d *descent) joinSibling() (changed bool, err error) {
 		d.t.Writer.Forget(sib)
 	}
 	d.pull(sib, sibSlot, isLeft, all)
+	d.t.Cache.Events().BtreeJoin.Add(1)
 	if p.nr() == 1 {
 		_, err = d.collapse()
 	}
@@ -130,6 +132,7 @@ func (d *descent) pull(sib *block.Block, sibSlot uint16, isLeft, all bool) {
 	}
 	if int(b.hdr().MidFreeLen) < amount+itemBytes(format.MaxValue) {
 		b.compact()
+		d.t.Cache.Events().BtreeCompactValues.Add(1)
 	}
 	b.moveItems(s, amount, isLeft)
 	if !isLeft {

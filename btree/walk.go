@@ -60,6 +60,7 @@ func Walk(c *block.Cache, root *format.BtreeRoot, from, to *format.Key, fn func(
 // gather fills refs and his from the level 1 block that covers key. None means
 // that the tree ends before key.
 func (w *walker) gather(key *format.Key) (int, error) {
+	w.c.Events().BtreeWalk.Add(1)
 	if w.root.Height == 1 {
 		w.refs[0], w.his[0] = w.root.Ref, format.KeyMax
 		return 1, nil
@@ -78,7 +79,7 @@ func (w *walker) gather(key *format.Key) (int, error) {
 			return 0, nil
 		case slot == 0:
 			b.Release()
-			return 0, corrupt(w.c, ref, "no child for key %v", *key)
+			return 0, noChild(w.c, ref, *key)
 		case level == 1:
 			nr := w.collect(n, slot)
 			b.Release()
@@ -128,7 +129,7 @@ func (w *walker) leaves(key *format.Key, nr int) error {
 func (w *walker) leaf(b *block.Block, s *span) error {
 	n := nodeOf(b)
 	if level := n.hdr().Level; level != 0 {
-		return corrupt(w.c, b.Ref(), "level %d instead of 0", level)
+		return wrongLevel(w.c, b.Ref(), int(level), 0)
 	}
 	if last := n.last(); last != 0 && s.hi.Less(&n.item(last).Key) {
 		return corrupt(w.c, b.Ref(), "key %v beyond %v", n.item(last).Key, s.hi)

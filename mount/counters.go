@@ -17,34 +17,36 @@ import (
 	"scoutfs/volume"
 )
 
-// unusedCounters are counters of the original that have no meaning in this implementation, by
-// prefix. They exist as files and stay 0. See doc/interfaces.md#counters.
+// unusedCounters are counters of the original that stay 0, by prefix. They exist as files.
+// doc/interfaces.md#counters says why nothing adds to them.
 var unusedCounters = map[string]string{
-	"alloc": "alloc_data free_data moved_extent stale_list_block",
-	"block_cache": "access_update alloc_failure alloc_page_order alloc_virt end_io_error isolate_removed isolate_rotate isolate_skip forget free " +
-		"free_work count_objects scan_objects",
-	"btree": "compact_values compact_values_enomem delete dirty force join insert leaf_item_hash_search lookup next prev split stale_read update " +
-		"walk walk_restart",
-	"client":  "farewell_error",
-	"corrupt": "btree_block_level btree_no_child_ref",
-	"dentry":  "revalidate_error revalidate_invalid revalidate_rcu revalidate_root revalidate_valid",
-	"ext":     "op_insert op_next op_remove",
-	"forest":  "bloom_fail bloom_pass bloom_stale read_items roots_next_hint set_bloom_bits",
-	"item": "cache_count_objects cache_scan_objects clear_dirty create delete delta delta_written dirty invalidate invalidate_page lookup " +
-		"mark_dirty next page_accessed page_alloc page_clear_dirty page_compact page_free page_lru_add page_lru_remove page_mark_dirty " +
-		"page_rbtree_walk page_split pcpu_add_replaced pcpu_page_hit pcpu_page_miss pcpu_page_miss_keys read_pages_barrier read_pages_retry " +
-		"read_pages_split shrink_page shrink_page_dirty shrink_page_trylock update write_dirty",
+	"block_cache": "alloc_failure alloc_page_order alloc_virt count_objects free_work scan_objects",
+	"btree":       "compact_values_enomem leaf_item_hash_search",
+	"dentry":      "revalidate_error revalidate_invalid revalidate_rcu revalidate_root revalidate_valid",
+	"item": "cache_count_objects cache_scan_objects dirty mark_dirty page_accessed page_lru_add page_lru_remove " +
+		"page_rbtree_walk pcpu_add_replaced pcpu_page_hit pcpu_page_miss pcpu_page_miss_keys shrink_page_trylock",
 	"lock":       "shrink_request_failed",
 	"quota_info": "count_objects scan_objects",
 	"wkic":       "count_objects scan_objects",
 }
 
-// counters collects values by name.
-type counters map[string]uint64
+// unusedNames returns the full names of the unused counters, in order.
+func unusedNames() (all []string) {
+	for prefix, names := range unusedCounters {
+		for name := range strings.FieldsSeq(names) {
+			all = append(all, prefix+"_"+name)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// counterValues collects values by name.
+type counterValues map[string]uint64
 
 // add takes every integer field of a snapshot: field FooBar of prefix x is counter x_foo_bar.
 // Embedded structs are flattened.
-func (c counters) add(prefix string, snapshot any) {
+func (c counterValues) add(prefix string, snapshot any) {
 	v := reflect.ValueOf(snapshot)
 	for i := range v.NumField() {
 		f, val := v.Type().Field(i), v.Field(i)
@@ -77,12 +79,10 @@ func snake(s string) string {
 }
 
 // allCounters is [Mount.Counters].
-func (t *statusTree) allCounters() counters {
+func (t *statusTree) allCounters() counterValues {
 	c := t.liveCounters()
-	for prefix, names := range unusedCounters {
-		for _, n := range strings.Fields(names) {
-			c[prefix+"_"+n] = 0
-		}
+	for _, name := range unusedNames() {
+		c[name] = 0
 	}
 	return c
 }
@@ -99,11 +99,15 @@ func (t *statusTree) counterNodes() []*Node {
 }
 
 // liveCounters collects the counters of all parts of the mount.
-func (t *statusTree) liveCounters() counters {
-	c := make(counters)
+func (t *statusTree) liveCounters() counterValues {
+	c := make(counterValues)
 	cache := t.m.cache.Metrics()
 	c.add("block_cache_", cache)
 	c["block_cache_remove_stale"] += cache.Stale
+	c["block_cache_isolate_removed"] += cache.Evicted
+	for name, n := range t.m.cache.Events().Values() {
+		c[snake(name)] += n
+	}
 	c["data_pipelined"] += t.m.dev.data.pipelined.Load()
 	c.add("quorum_", metricsOf(t.m.agent.Load(), (*quorum.Agent).Metrics))
 	locks := metricsOf(t.m.locks.Load(), (*lock.Client).Metrics)

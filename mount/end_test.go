@@ -127,6 +127,7 @@ func TestProperty17_AbortEndsAnUnmountThatWaits(t *testing.T) {
 	await(t, "the member says farewell", a.IsLeaving)
 	a.Abort()
 	wg.Wait()
+	testenv.WantCounts(t, a.Counters(), map[string]uint64{"client_farewell_error": 1})
 	b.Abort()
 	b.Abort()
 	v.close(v.open(v.options(0)))

@@ -62,3 +62,6 @@ func SetDeviceWait(d time.Duration) (restore func()) {
 	deviceWait = d
 	return func() { deviceWait = old }
 }
+
+// UnusedCounters are the counters that stay 0, in order.
+func UnusedCounters() []string { return unusedNames() }

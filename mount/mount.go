@@ -432,6 +432,7 @@ func (m *Mount) leave(ctx context.Context) error {
 	})
 	defer late.Stop()
 	if err := m.client.Load().Farewell(ctx, m.isForgotten); err != nil {
+		m.cache.Events().ClientFarewellError.Add(1)
 		return fmt.Errorf("mount: farewell: %w", err)
 	}
 	if !stop() {

@@ -8,19 +8,21 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
+	"scoutfs/internal/counters"
 	"scoutfs/internal/invariants"
 )
 
 // itemCache is a set of key ranges with all their items. It does not check cluster
 // locks: callers hold the one that covers the keys.
 type itemCache struct {
-	budget int64 // bytes
-
 	// mu is held for reading while a page or its frame is used, and for writing
 	// while pages come, go, split, or change their range. It is never held over I/O.
-	mu   sync.RWMutex
-	idx  index // +checklocks:mu
-	hand pkey  // +checklocks:mu; of the eviction clock
+	mu    sync.RWMutex
+	count counters.Items // directly behind mu, see there
+	idx   index          // +checklocks:mu
+	hand  pkey           // +checklocks:mu; of the eviction clock
+
+	budget int64 // bytes
 
 	// barrier counts commits. It rises before the committed items are made
 	// clean, so that ranges that were read from older roots are not added.
@@ -33,7 +35,6 @@ type itemCache struct {
 	bytes      atomic.Int64 // frames and page overheads
 	dirtyNr    atomic.Int64 // pages with dirty items
 	dirtyBytes atomic.Int64 // dirty items
-	evicted    atomic.Int64 // pages, ever
 }
 
 // outcome is the result of a cache operation.
@@ -284,7 +285,11 @@ func (c *itemCache) ready(p *page, pos int, replace bool, size int) bool {
 	if replace && size <= p.sizeAt(pos) {
 		return true
 	}
+	isTight := len(p.buf) > 0 && !p.room(size)
 	ok, grown := p.makeRoom(size)
+	if ok && isTight {
+		c.count.ItemPageCompact.Add(1)
+	}
 	c.bytes.Add(int64(grown))
 	return ok
 }
@@ -312,6 +317,7 @@ func (c *itemCache) account(p *page, nr, bytes int) {
 	if p.dirty > 0 {
 		p.dirtyIdx = len(c.dirtyPages)
 		c.dirtyPages = append(c.dirtyPages, p)
+		c.count.ItemPageMarkDirty.Add(1)
 	} else {
 		last := len(c.dirtyPages) - 1
 		c.dirtyPages[p.dirtyIdx] = c.dirtyPages[last]
@@ -319,6 +325,7 @@ func (c *itemCache) account(p *page, nr, bytes int) {
 		c.dirtyPages[last] = nil
 		c.dirtyPages = c.dirtyPages[:last]
 		p.dirtyIdx = -1
+		c.count.ItemPageClearDirty.Add(1)
 	}
 	c.dirtyNr.Store(int64(len(c.dirtyPages)))
 }
@@ -339,6 +346,8 @@ func (c *itemCache) splitPage(p *page, k *pkey) {
 	nr, bytes := p.dirty, p.bytes
 	right, grown := p.splitAt(pos, at)
 	c.idx.add(right)
+	c.count.ItemPageAlloc.Add(1)
+	c.count.ItemPageSplit.Add(1)
 	c.bytes.Add(int64(grown + pageOverhead))
 	c.account(p, nr, bytes)
 	c.account(right, 0, 0)

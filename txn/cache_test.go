@@ -389,6 +389,9 @@ func TestProperty27_ItemsReadFromOldRootsAreNotCached(t *testing.T) {
 	if !c.addRange(pkeyMin, pkeyMax, nil, c.barrier.Load()) {
 		t.Error("range was refused")
 	}
+	if n := c.count.ItemReadPagesBarrier.Load(); n != 1 {
+		t.Errorf("%d discarded reads were counted", n)
+	}
 }
 
 // TestProperty28_CleanItemsCanBeDroppedUnderReaders drops clean items while goroutines read without a pause.
@@ -478,4 +481,38 @@ func BenchmarkCacheCreate(b *testing.B) {
 			b.ReportMetric(float64(c.bytes.Load())/float64(b.N), "B/item")
 		})
 	}
+}
+
+// The counters of pages agree with what the cache holds, through splits and evictions.
+func TestPageEvents(t *testing.T) {
+	c := &itemCache{budget: 1 << 20}
+	c.addEmpty(&pkeyMin, pkeyMin, pkeyMax)
+	var undo undoLog
+	for n := range uint64(2000) {
+		it := item{key: mkey(n), val: make([]byte, 500)}
+		for c.change(opCreate, &it, &undo) == full {
+			c.split(&it.key)
+		}
+	}
+	n, pages := &c.count, uint64(c.pages())
+	if n.ItemPageSplit.Load() != pages-1 || n.ItemPageAlloc.Load() != pages || n.ItemPageCompact.Load() == 0 {
+		t.Errorf("%d splits and %d allocations for %d pages", n.ItemPageSplit.Load(), n.ItemPageAlloc.Load(), pages)
+	}
+	if c.evictSome(0); n.ItemShrinkPageDirty.Load() != pages || n.ItemShrinkPage.Load() != 0 {
+		t.Errorf("%d of %d dirty pages were spared", n.ItemShrinkPageDirty.Load(), pages)
+	}
+	c.clean()
+	c.evictSome(0) // it clears the marks of use
+	if c.evictSome(0); n.ItemShrinkPage.Load() != pages || n.ItemPageFree.Load() != pages {
+		t.Errorf("%d of %d clean pages were evicted", n.ItemShrinkPage.Load(), pages)
+	}
+	items := make([]item, 100)
+	for i := range items {
+		items[i] = item{key: mkey(uint64(i)), val: make([]byte, 500)}
+	}
+	c.addRange(pkeyMin, pkeyMax, items, c.barrier.Load())
+	if got := n.ItemReadPagesSplit.Load(); got == 0 || int64(got) != c.pages()-1 {
+		t.Errorf("%d further pages were counted for a range of %d pages", got, c.pages())
+	}
+	c.drop(pkeyMin, pkeyMax)
 }

@@ -359,6 +359,7 @@ func bloomSet(b []byte, keys []format.Key) {
 
 // stepItems writes the dirty items to the log tree.
 func (e *Engine) stepItems(a *attempt) error {
+	e.cache.count.ItemWriteDirty.Add(1)
 	dirty := e.cache.dirtyItems()
 	var cur pkey
 	var have bool
@@ -375,6 +376,9 @@ func (e *Engine) stepItems(a *attempt) error {
 			out = btree.Item{Key: it.key.unpack(), Seq: it.seq, Val: it.val}
 			if it.flags&itemDeletion != 0 {
 				out.Flags = format.ItemFlagDeletion
+			}
+			if it.flags&itemDelta != 0 {
+				e.cache.count.ItemDeltaWritten.Add(1)
 			}
 			return &out, true
 		}

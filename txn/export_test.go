@@ -7,3 +7,6 @@ var MergeLogs = mergeLogs
 
 // Ending reports whether Close or Abort has stopped the merges.
 func (e *Engine) Ending() bool { return e.working.Err() != nil }
+
+// Events are the counters that the engine shares with its block cache.
+func (e *Engine) Events() map[string]uint64 { return e.o.Cache.Events().Values() }

@@ -172,7 +172,11 @@ func (e *Engine) load(ctx context.Context, lk *lock.Lock, k pkey) error {
 	gen := lk.RefreshGen()
 	e.forest.want(gen)
 	get := func() (*snapshot, error) { return e.snapshot(ctx, gen) }
+	tries := 0
 	return e.withRoots(get, func(s *snapshot) error {
+		if tries++; tries > 1 {
+			e.cache.count.ItemReadPagesRetry.Add(1)
+		}
 		m.reset(packKey(&lk.Start), packKey(&lk.End))
 		if err := e.readForest(s, &lk.Start, &key, m); err != nil {
 			return fmt.Errorf("txn: read items at %v: %w", key, err)
@@ -187,6 +191,7 @@ func (e *Engine) load(ctx context.Context, lk *lock.Lock, k pkey) error {
 
 // readForest feeds the leaves of all trees that may have items of the lock.
 func (e *Engine) readForest(s *snapshot, lockStart, key *format.Key, m *merge) error {
+	e.o.Cache.Events().ForestReadItems.Add(1)
 	logs, err := e.matching(s, lockStart)
 	if err != nil {
 		return err
@@ -225,6 +230,8 @@ func (e *Engine) matching(s *snapshot, lockStart *format.Key) ([]logTree, error)
 			logs = append(logs, s.logs[i])
 		}
 	}
+	e.o.Cache.Events().ForestBloomPass.Add(uint64(len(logs)))
+	e.o.Cache.Events().ForestBloomFail.Add(uint64(len(blooms) - len(logs)))
 	return logs, nil
 }
 
@@ -261,6 +268,7 @@ func (e *Engine) NextHint(ctx context.Context, key *format.Key) (format.Key, err
 	if e.dead.Load() {
 		return format.Key{}, syscall.ENOLINK
 	}
+	e.o.Cache.Events().ForestRootsNextHint.Add(1)
 	from := *key
 	best, found := format.Key{}, false
 	get := func() (*snapshot, error) { return e.ask(ctx) } // other mounts may have committed

@@ -123,8 +123,9 @@ type counterTable[N, D any] struct {
 func (e *Engine) Metrics() Metrics {
 	c, s := e.cache, &e.space
 	m := Metrics{
-		ItemBudget: c.budget, ItemBytes: c.bytes.Load(), ItemPages: c.pages(), ItemsEvicted: c.evicted.Load(),
-		DirtyPages: c.dirtyNr.Load(), DirtyBytes: c.dirtyBytes.Load(),
+		ItemBudget: c.budget, ItemBytes: c.bytes.Load(), ItemPages: c.pages(),
+		ItemsEvicted: int64(c.count.ItemShrinkPage.Load()),
+		DirtyPages:   c.dirtyNr.Load(), DirtyBytes: c.dirtyBytes.Load(),
 		MetaRoomAvail: s.roomAvail.Load(), MetaRoomFreed: s.roomFreed.Load(), DataAvail: s.dataAvail.Load(),
 	}
 	counters.Fill(&m, &e.stats)

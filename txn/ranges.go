@@ -34,6 +34,7 @@ func (c *itemCache) addRange(start, end pkey, items []item, barrier uint64) bool
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.barrier.Load() != barrier {
+		c.count.ItemReadPagesBarrier.Add(1)
 		return false
 	}
 	for k := start; ; k = k.inc() {
@@ -80,10 +81,12 @@ func (c *itemCache) build(start, end pkey, items []item) {
 			p.insert(i, &it)
 		}
 		c.idx.add(p)
+		c.count.ItemPageAlloc.Add(1)
 		c.bytes.Add(int64(size + pageOverhead))
 		if n == len(items) {
 			return
 		}
+		c.count.ItemReadPagesSplit.Add(1)
 		start, items = items[n].key, items[n:]
 	}
 }
@@ -118,6 +121,7 @@ func fit(items []item) (n, size int) {
 
 // drop forgets everything cached in [start, end], which must be clean.
 func (c *itemCache) drop(start, end pkey) {
+	c.count.ItemInvalidate.Add(1)
 	for !c.dropSome(start, end) {
 	}
 }
@@ -140,6 +144,7 @@ func (c *itemCache) dropSome(start, end pkey) bool {
 			return true // never discard changes, even if the caller is wrong
 		}
 		c.freeLocked(at)
+		c.count.ItemInvalidatePage.Add(1)
 	}
 	return false
 }
@@ -151,6 +156,7 @@ func (c *itemCache) freeLocked(at cursor) (next cursor, ok bool) {
 	c.bytes.Add(-int64(len(p.buf) + pageOverhead))
 	block.FreeBuf(p.buf)
 	p.buf = nil
+	c.count.ItemPageFree.Add(1)
 	return c.idx.remove(at)
 }
 
@@ -194,11 +200,14 @@ func (c *itemCache) evictSome(target int64) (lap bool) {
 	defer c.mu.Unlock()
 	at, ok := c.idx.from(&c.hand)
 	for n := 0; ok && n < evictBatch && c.bytes.Load() > target; n++ {
-		if p := c.idx.page(at); p.dirty > 0 || p.used.Swap(false) {
+		if p := c.idx.page(at); p.dirty > 0 {
+			at, ok = c.idx.next(at)
+			c.count.ItemShrinkPageDirty.Add(1)
+		} else if p.used.Swap(false) {
 			at, ok = c.idx.next(at)
 		} else {
 			at, ok = c.freeLocked(at)
-			c.evicted.Add(1)
+			c.count.ItemShrinkPage.Add(1)
 		}
 	}
 	if !ok {
@@ -223,6 +232,7 @@ func (c *itemCache) clean() {
 		p.dirtyIdx = -1
 	}
 	c.dirtyPages = nil
+	c.count.ItemPageClearDirty.Add(uint64(len(pages)))
 	c.dirtyNr.Store(0)
 	c.dirtyBytes.Store(0)
 }
@@ -239,6 +249,7 @@ func (c *itemCache) cleanPage(p *page) {
 	defer c.mu.RUnlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	c.count.ItemClearDirty.Add(uint64(p.dirty))
 	c.bytes.Add(-int64(p.markClean()))
 }
 

@@ -21,6 +21,7 @@ func (e *Engine) Lookup(ctx context.Context, lk *lock.Lock, key *format.Key, buf
 	if err := e.readable(lk, key); err != nil {
 		return 0, err
 	}
+	e.cache.count.ItemLookup.Add(1)
 	k := packKey(key)
 	for {
 		n, res := e.cache.lookup(&k, buf)
@@ -46,6 +47,7 @@ func (e *Engine) Next(ctx context.Context, lk *lock.Lock, key, last *format.Key,
 	if last == nil || lk.End.Less(last) {
 		last = &lk.End
 	}
+	e.cache.count.ItemNext.Add(1)
 	k, end := packKey(key), packKey(last)
 	for {
 		n, res := e.cache.next(&k, end, buf)
@@ -71,6 +73,7 @@ func (e *Engine) NextKeys(ctx context.Context, lk *lock.Lock, key, last *format.
 	if lk.End.Less(last) {
 		last = &lk.End
 	}
+	e.cache.count.ItemNext.Add(1)
 	k, end := packKey(key), packKey(last)
 	for {
 		got, res := e.cache.nextKeys(&k, end, keys[n:])

@@ -90,35 +90,41 @@ func (t *Tx) Seq() uint64 { return t.seq }
 // with EEXIST, EINVAL for a wrong lock or a value that is too long, or as
 // [Engine.Lookup] does.
 func (t *Tx) Create(lk *lock.Lock, key *format.Key, val []byte) error {
+	t.e.cache.count.ItemCreate.Add(1)
 	return t.changeRead(opCreate, lk, key, val)
 }
 
 // Update replaces the value of an item; lk is held W. It may read, and fails
 // with ENOENT, EINVAL, or as [Engine.Lookup] does.
 func (t *Tx) Update(lk *lock.Lock, key *format.Key, val []byte) error {
+	t.e.cache.count.ItemUpdate.Add(1)
 	return t.changeRead(opUpdate, lk, key, val)
 }
 
 // Delete removes an item; lk is held W. Errors are those of Update.
 func (t *Tx) Delete(lk *lock.Lock, key *format.Key) error {
+	t.e.cache.count.ItemDelete.Add(1)
 	return t.changeRead(opDelete, lk, key, nil)
 }
 
 // CreateForce adds an item or replaces it, without a read; lk is held WO.
 // primary is the W lock that orders the writers of the key, or nil.
 func (t *Tx) CreateForce(lk *lock.Lock, key *format.Key, val []byte, primary *lock.Lock) error {
+	t.e.cache.count.ItemCreate.Add(1)
 	return t.changeBlind(opForce, lk, key, val, primary)
 }
 
 // DeleteForce removes an item whether there is one or not, without a read; lk
 // is held WO. primary is as in CreateForce.
 func (t *Tx) DeleteForce(lk *lock.Lock, key *format.Key, primary *lock.Lock) error {
+	t.e.cache.count.ItemDelete.Add(1)
 	return t.changeBlind(opDeleteForce, lk, key, nil, primary)
 }
 
 // Delta adds to a total, modulo 2^64; lk is held WO. It fails with EINVAL for a
 // key that is not a total's.
 func (t *Tx) Delta(lk *lock.Lock, key *format.Key, total, count uint64) error {
+	t.e.cache.count.ItemDelta.Add(1)
 	if key.Zone != format.ZoneTotl {
 		return syscall.EINVAL
 	}
@@ -215,6 +221,7 @@ func (e *Engine) mark(lk *lock.Lock) {
 	e.blooms = append(e.blooms, lk.Start)
 	e.bloomMu.Unlock()
 	lk.TxnState.Store(nr)
+	e.o.Cache.Events().ForestSetBloomBits.Add(1)
 }
 
 // AllocData allocates between 1 and want data blocks for the operation. It
@@ -239,6 +246,7 @@ func (t *Tx) AllocData(want uint64) (format.Blkno, uint64, error) {
 	s.publishLocked()
 	switch {
 	case err == nil:
+		t.e.o.Cache.Events().AllocAllocData.Add(1)
 		t.allocs = append(t.allocs, extent{start, n})
 		return start, n, nil
 	case errors.Is(err, alloc.ErrAgain), errors.Is(err, alloc.ErrNoSpace) && s.retry.request():

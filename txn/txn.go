@@ -152,6 +152,7 @@ type extent struct {
 func Open(ctx context.Context, o Options) (*Engine, error) {
 	o = o.withDefaults()
 	e := &Engine{o: o, rare: ratelog.New(o.Log), cache: &itemCache{budget: o.ItemBudget}}
+	o.Cache.Events().Items.Store(&e.cache.count)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.working, e.stopWork = context.WithCancel(e.ctx)
 	e.mergeDue, e.compactDue = make(chan struct{}, 1), make(chan struct{}, 1)

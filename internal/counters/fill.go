@@ -16,15 +16,15 @@ import (
 // struct *snapshot, which must exist. It leaves all other fields as they are.
 func Fill(snapshot, live any) {
 	to := reflect.ValueOf(snapshot).Elem()
-	Each(live, func(name string, n uint64) {
+	each(live, func(name string, n uint64) {
 		field := to.FieldByName(name)
 		field.Set(reflect.ValueOf(n).Convert(field.Type()))
 	})
 }
 
-// Each calls fn with the name and the value of each exported atomic integer of the struct *live,
+// each calls fn with the name and the value of each exported atomic integer of the struct *live,
 // also of those in embedded structs.
-func Each(live any, fn func(name string, n uint64)) {
+func each(live any, fn func(name string, n uint64)) {
 	v := reflect.ValueOf(live).Elem()
 	for _, f := range reflect.VisibleFields(v.Type()) {
 		if !f.IsExported() {
