@@ -552,9 +552,9 @@ func (m *Mount) endQuorum(how ending) error {
 // to fence it. See doc/protocol.md#mount-and-unmount.
 func (m *Mount) unwind() {
 	m.begin()
-	greeted := false
+	greeted := m.o.Inherit != nil // by the previous program
 	if c := m.client.Load(); c != nil {
-		greeted = c.Term() != 0
+		greeted = greeted || c.Term() != 0
 		c.Abort()
 	}
 	if e := m.engine.Load(); e != nil {
