@@ -80,7 +80,7 @@ const (
 // pauseLimits are how long each attempt may hold programs until the mount is at rest.
 var pauseLimits = []time.Duration{400 * time.Millisecond, 400 * time.Millisecond, time.Second, 3 * time.Second}
 
-// upgrade is a command that waits, with a program that has passed the check.
+// upgrade is a command that waits, with the new program.
 type upgrade struct {
 	reply, program *os.File
 
@@ -90,8 +90,12 @@ type upgrade struct {
 	state    *handoverState
 }
 
-// bringToRest implements [steps]. It makes one attempt for each of the pauseLimits.
+// bringToRest implements [steps]. It checks the new program, and then makes one attempt for each of
+// the pauseLimits.
 func (d *Daemon) bringToRest(ctx context.Context, u *upgrade, atRest func()) (err error) {
+	if err := d.checkProgram(ctx, u.program, d.stateVersion()); err != nil {
+		return err
+	}
 	if u.previous, err = os.Open(procfs.Current.Path("exe")); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ package daemon
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -137,19 +138,16 @@ func (d *Daemon) offerUpgrades() {
 	if d.upgrades != nil {
 		ctx, cancel := context.WithCancel(context.Background())
 		d.atExit = append(d.atExit, cancel)
-		go d.acceptLoop(ctx, d.stateVersion())
+		go d.acceptLoop(ctx)
 	}
 }
 
-// acceptLoop checks the program of each command, and passes the request to the daemon's loop.
-// version is that of the state that this daemon would write.
-func (d *Daemon) acceptLoop(ctx context.Context, version int) {
+// acceptLoop passes the requests of commands to the daemon's loop.
+func (d *Daemon) acceptLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		u, err := acceptUpgrade(d.upgrades.UnixListener)
 		if err != nil {
 			time.Sleep(retryPause)
-		} else if err := d.checkProgram(ctx, u.program, version); err != nil {
-			d.refuse(u, err)
 		} else if !d.loop.post(event{kind: lifecycle.Upgrade, upgrade: u}) {
 			d.refuse(u, fuseconn.ErrNotServed)
 		}
@@ -194,8 +192,28 @@ func acceptUpgrade(l *net.UnixListener) (*upgrade, error) {
 	return r, nil
 }
 
-// checkProgram runs the new program once: it has to start, and to understand the state and the arguments of this daemon.
+// checkProgram runs the new program once: it has to start, and to understand the arguments of this
+// daemon and a version of the state. The program's file may lie on a device that hangs, so the
+// check is abandoned when ctx is done.
 func (d *Daemon) checkProgram(ctx context.Context, program *os.File, version int) error {
+	fd, err := unix.FcntlInt(program.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("descriptor for the new program: %w", err)
+	}
+	result := make(chan error, 1)
+	go func() {
+		own := os.NewFile(uintptr(fd), "program")
+		defer own.Close()
+		result <- d.runCheck(ctx, own, version)
+	}()
+	select {
+	case err = <-result:
+	case <-ctx.Done():
+	}
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+func (d *Daemon) runCheck(ctx context.Context, program *os.File, version int) error {
 	ctx, cancel := context.WithTimeout(ctx, checkWait)
 	defer cancel()
 	args := append([]string{"upgrade", fmt.Sprint("--check-state=", version), "--"}, d.args.commandLine()[1:]...)

@@ -81,7 +81,7 @@ func TestUpgradeSocket(t *testing.T) {
 	defer d.upgrades.Close()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	go d.acceptLoop(ctx, 2)
+	go d.acceptLoop(ctx)
 	var out strings.Builder
 	ask := func(program string, loop func(*upgrade)) error {
 		result := make(chan error, 1)
@@ -94,12 +94,16 @@ func TestUpgradeSocket(t *testing.T) {
 			return err
 		}
 	}
-	unexpected := func(u *upgrade) { d.refuse(u, errors.New("the request has reached the loop")) }
-
-	err = ask(script(t, `echo "$1 $2 $3 $4 $5"`), unexpected)
+	check := func(u *upgrade) { d.refuse(u, d.checkProgram(ctx, u.program, 2)) }
+	err = ask(script(t, `echo "$1 $2 $3 $4 $5"`), check)
 	expectError(t, err, syscall.ENOEXEC, `it answers "upgrade --check-state=2 -- -o acl"`)
-	err = ask(script(t, "echo can take over; exit 1"), unexpected)
-	expectError(t, err, syscall.ENOEXEC, "cannot take a mount over")
+	expectError(t, ask(script(t, "echo can take over; exit 1"), check), syscall.ENOEXEC, "cannot take a mount over")
+	err = ask(script(t, "exec sleep 1000"), func(u *upgrade) {
+		stopped, stop := context.WithCancelCause(ctx)
+		go stop(errStopping)
+		d.refuse(u, d.checkProgram(stopped, u.program, 2))
+	})
+	expectError(t, err, syscall.EBUSY, "told to end")
 
 	fit := script(t, "echo can take over")
 	err = ask(fit, func(u *upgrade) { d.refuse(u, errors.Join(errors.New("one"), errors.New("two"))) })
@@ -109,6 +113,9 @@ func TestUpgradeSocket(t *testing.T) {
 	err = ask(fit, func(u *upgrade) {
 		defer u.program.Close()
 		defer u.reply.Close()
+		if err := d.checkProgram(ctx, u.program, 2); err != nil {
+			t.Error(err)
+		}
 		answer(int(u.reply.Fd()), "ok upgraded")
 	})
 	if err != nil || out.String() != "upgraded\n" {

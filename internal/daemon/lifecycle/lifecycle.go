@@ -10,7 +10,7 @@ const (
 	Starting    State = iota // it waits for a server, and mounts the volume
 	Resuming                 // it takes a mount over from the previous program of its process
 	Serving                  // it answers requests
-	Upgrading                // it brings the mount to rest, which can be undone
+	Upgrading                // it checks a program and brings the mount to rest, which can be undone
 	HandingOver              // it saves the mount's state, and cannot serve the mount again
 	Replaced                 // the process runs the next program
 	Leaving                  // it answers requests, and unmounts as soon as the mount is free
@@ -41,7 +41,7 @@ const (
 	Fence             // a signal says that the mount is to be fenced
 	FoundFenced       // the mount has found out that it was fenced, and has stopped its I/O
 
-	Upgrade // a command asks for an upgrade, and its program has passed the check
+	Upgrade // a command asks for an upgrade
 
 	Ready         // the start is complete
 	Unwanted      // the volume is open, but mount(2) has failed or the mount command no longer waits
