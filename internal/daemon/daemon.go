@@ -3,11 +3,9 @@
 package daemon
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -74,15 +72,15 @@ func (d *Daemon) run() error {
 	if err := d.prepare(); err != nil { // it may hang, so signals still have their default effect
 		return err
 	}
-	terminated, stop := signal.NotifyContext(d.ready.ctx(), endSignals()...)
-	defer stop()
-	forced, stop := signal.NotifyContext(context.Background(), forceSignal)
-	defer stop()
-	fenced, stop := signal.NotifyContext(context.Background(), mount.FenceSignal)
-	defer stop()
-	d.loop.postWhen(terminated, lifecycle.Terminate)
-	d.loop.postWhen(forced, lifecycle.Force)
-	d.loop.postWhen(fenced, lifecycle.Fence)
+	var s signals
+	if d.successor != nil {
+		s = d.successor.signals
+	} else {
+		s = catchSignals(d.ready.abandoned)
+	}
+	d.loop.postWhen(s.terminated, lifecycle.Terminate)
+	d.loop.postWhen(s.forced, lifecycle.Force)
+	d.loop.postWhen(s.fenced, lifecycle.Fence)
 	err := d.loop.run()
 	for _, fn := range slices.Backward(d.atExit) {
 		fn()

@@ -113,18 +113,16 @@ func socketPair() (ours, theirs *os.File, err error) {
 // readiness reports the result of the mount to the command that started the daemon. A mount in
 // the foreground has no such command.
 type readiness struct {
-	socket   *os.File // to the command
-	reported atomic.Bool
-	c        context.Context
+	socket    *os.File // to the command
+	reported  atomic.Bool
+	abandoned context.Context // done when the command has died before the mount was usable
 }
 
 func (p *Program) readiness() *readiness {
-	r := &readiness{c: context.Background()}
-	if p.successor != nil {
-		r.c = p.successor.ended
-	} else if p.launched {
+	r := &readiness{abandoned: context.Background()}
+	if p.launched && p.successor == nil {
 		var cancel context.CancelFunc
-		r.c, cancel = context.WithCancel(r.c)
+		r.abandoned, cancel = context.WithCancel(r.abandoned)
 		r.socket = os.NewFile(3, "ready")
 		syscall.CloseOnExec(3)
 		os.Unsetenv(readyEnv)
@@ -133,10 +131,6 @@ func (p *Program) readiness() *readiness {
 	}
 	return r
 }
-
-// ctx is done when the command has died before the mount was usable. In a program that takes a
-// mount over, it is done when a signal to terminate has arrived since the upgrade began.
-func (r *readiness) ctx() context.Context { return r.c }
 
 // watch calls cancel when the command closes its socket before the report.
 func (r *readiness) watch(cancel context.CancelFunc) {

@@ -7,10 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -99,15 +96,6 @@ func fromKernel(opcode uint32) bool {
 		return true
 	}
 	return false
-}
-
-// endSignals are the signals that end a daemon. SIGHUP is not among them if it is ignored, as
-// under nohup.
-func endSignals() []os.Signal {
-	if signal.Ignored(syscall.SIGHUP) {
-		return []os.Signal{syscall.SIGTERM, syscall.SIGINT}
-	}
-	return []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP}
 }
 
 // leaveWhenFree unmounts when no program uses the mount any more. ctx ends when the kernel has

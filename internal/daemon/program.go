@@ -26,8 +26,8 @@ type Program struct {
 }
 
 // ThisProgram reads what this program has got, and can be called only once. The call has to come as
-// early as possible: until then a signal kills a daemon that is being upgraded, and a parent that
-// has exited cannot be found.
+// early as possible: until then a signal to a daemon that is being upgraded kills it or is lost,
+// and a parent that has exited cannot be found.
 func ThisProgram() *Program {
 	return &Program{
 		successor: findSuccession(), launched: os.Getenv(readyEnv) != "", caller: openMountProgram(),

@@ -17,9 +17,6 @@ import (
 	"scoutfs/quorum"
 )
 
-// forceSignal asks a daemon for a forced unmount.
-const forceSignal = syscall.SIGUSR1
-
 // close commits and leaves the cluster, after the kernel has closed the connection. If ctx is
 // cancelled, it stops waiting for the server and for other mounts.
 func (d *Daemon) close(ctx context.Context) error {

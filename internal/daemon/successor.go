@@ -11,7 +11,6 @@ import (
 	"io"
 	"math"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -38,7 +37,7 @@ type succession struct {
 	Leave           bool // a signal has asked the daemon to end
 	Failed          bool // the new program has given the mount back
 
-	ended     context.Context // by such a signal
+	signals   signals // since the start of this program
 	state     *handoverState
 	committed bool // this program has changed what the state describes
 
@@ -53,10 +52,13 @@ func findSuccession() *succession {
 	if text == "" || json.Unmarshal([]byte(text), n) != nil {
 		return nil
 	}
-	var end context.CancelFunc
-	if n.ended, end = signal.NotifyContext(context.Background(), endSignals()...); n.Leave {
-		end()
+	terminate := context.Background()
+	if n.Leave {
+		var cancel context.CancelFunc
+		terminate, cancel = context.WithCancel(terminate)
+		cancel()
 	}
+	n.signals = catchSignals(terminate)
 	return n
 }
 
@@ -79,7 +81,7 @@ func (p *Program) exec(fd int, n *succession) error {
 // giveBack runs the previous program again if this one has failed before it changed anything.
 func (p *Program) giveBack() {
 	if n := p.successor; n != nil && !n.committed && !n.Failed {
-		n.Failed, n.Leave = true, n.ended.Err() != nil
+		n.Failed, n.Leave = true, n.signals.terminated.Err() != nil
 		fmt.Fprintln(os.Stderr, "cannot start the previous program:", p.exec(n.Previous, n))
 	}
 }
