@@ -318,8 +318,8 @@ func TestUpgradeFails(t *testing.T) {
 		{program(openDir(t), checked+"exec "+bin+` "$@" --no-such-option`), "failed to take it over"},
 	} {
 		out, err := v.upgrade("--program=" + c.program)
-		if err == nil || !strings.Contains(out, c.want) || strings.Count(out, "\n") != 2 {
-			t.Errorf("%s: %v, want the error number and one line with %q: %s", c.program, err, c.want, out)
+		if err == nil || !strings.Contains(out, c.want) || strings.Count(out, "\n") != 1 {
+			t.Errorf("%s: %v, want one line with %q: %s", c.program, err, c.want, out)
 		}
 		_, err = f.WriteString("x")
 		noError(t, "write after a failed upgrade", err)
