@@ -118,12 +118,6 @@ func (d *Data) Free(t *btree.Tx, start format.Blkno, n uint64) error {
 	return InsertExtent(t, &d.freed, start, n)
 }
 
-// Unfree reverts a Free of this transaction. Unlike [Data.Unalloc] it changes a tree and
-// can fail.
-func (d *Data) Unfree(t *btree.Tx, start format.Blkno, n uint64) error {
-	return RemoveExtent(t, &d.freed, start, n)
-}
-
 // Return puts the blocks in memory back into the tree, before a commit. It returns
 // ErrAgain if the transaction's room does not suffice. After an error another call
 // continues.

@@ -60,14 +60,6 @@ func (p *Pair) Avail() format.AllocList { return p.avail }
 // Freed is the current head of the list of freed blocks.
 func (p *Pair) Freed() format.AllocList { return p.freed }
 
-// SetLow sets or clears the LOW flag of the avail list.
-func (p *Pair) SetLow(low bool) {
-	p.avail.Flags &^= format.AllocFlagLow
-	if low {
-		p.avail.Flags |= format.AllocFlagLow
-	}
-}
-
 // Dirty reports whether anything was allocated or freed since the last write
 // of the writer's blocks.
 func (p *Pair) Dirty() bool { return p.ab != nil && p.w.IsDirty(p.ab) }

@@ -20,13 +20,3 @@ var sharedPool = sync.OnceValues(func() (*iouring.Pool, error) {
 	})
 	return p, nil
 })
-
-// RingMetrics returns what the process's rings have done; zero if there are
-// none.
-func RingMetrics() iouring.Metrics {
-	p, err := sharedPool()
-	if err != nil {
-		return iouring.Metrics{}
-	}
-	return p.Metrics()
-}

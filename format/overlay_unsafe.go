@@ -59,14 +59,6 @@ func Overlay[T Fixed](b []byte) *T {
 	return (*T)(unsafe.Pointer(unsafe.SliceData(b)))
 }
 
-// OverlaySlice returns b's start as n consecutive T that share b's memory,
-// with the rules of [Overlay].
-func OverlaySlice[T Fixed](b []byte, n int) []T {
-	var v T
-	_ = b[:n*int(unsafe.Sizeof(v))]
-	return unsafe.Slice((*T)(unsafe.Pointer(unsafe.SliceData(b))), n)
-}
-
 // stringBytes is s without a copy, for reading only.
 func stringBytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 

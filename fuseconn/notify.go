@@ -40,20 +40,6 @@ func (c *Conn) InvalInode(node uint64, off, n int64) (known bool, err error) {
 	return err == nil, c.notifyError(notifyInvalInode, err)
 }
 
-// InvalEntry makes the kernel forget one name. It blocks while a LOOKUP in
-// the directory waits for a reply, so it must not be used by revocations.
-func (c *Conn) InvalEntry(parent uint64, name string) error {
-	b := make([]byte, 16, 16+len(name)+1)
-	binary.LittleEndian.PutUint64(b[0:], parent)
-	binary.LittleEndian.PutUint32(b[8:], uint32(len(name)))
-	b = append(b, name...)
-	err := c.notify(notifyInvalEntry, append(b, 0))
-	if err == unix.ENOENT {
-		return nil
-	}
-	return c.notifyError(notifyInvalEntry, err)
-}
-
 // Store puts data into the kernel's pages of an inode, which grows in the kernel's eyes if they
 // end behind its end. It blocks as InvalInode does.
 func (c *Conn) Store(node uint64, off int64, data []byte) error {

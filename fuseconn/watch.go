@@ -67,13 +67,6 @@ func (c *Conn) leave(a *activity) {
 	delete(c.active, a)
 }
 
-// Loops is how many loops exist, idle or handling a request.
-func (c *Conn) Loops() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.active)
-}
-
 // watchLoop interrupts requests that no thread waits for any more. Before the connection ends, these are
 // requests whose interrupt was lost. Afterwards it interrupts all of them, repeatedly, since a
 // request may just be starting.

@@ -11,6 +11,8 @@ import (
 )
 
 // PipeOptions describe a client in the server's own process.
+//
+// Deprecated: Connect a [Client] to the listener in [ServerOptions].
 type PipeOptions struct {
 	Rid    format.Rid
 	Flags  uint64                    // of the greeting
@@ -21,6 +23,8 @@ type PipeOptions struct {
 
 // Pipe returns a client on a connection in memory, and a channel that receives why that ended, or why
 // the greeting was refused. The client does not reconnect: it is aborted then.
+//
+// Deprecated: Connect a [Client] to the listener in [ServerOptions].
 func (s *Server) Pipe(o PipeOptions) (*Client, <-chan error) {
 	near, far := net.Pipe()
 	s.accept(pipeConn{far, o.Addr})

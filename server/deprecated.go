@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/lock"
 	"scoutfs/rpc"
 )
 
@@ -75,4 +76,13 @@ func (l *Local) Farewell(ctx context.Context) error {
 		l.Close()
 	}
 	return err
+}
+
+// LockStats returns what the lock service has done.
+//
+// Deprecated: Use [Server.DumpLockStats].
+func (s *Server) LockStats() lock.ServerStats {
+	s.locks.mu.Lock()
+	defer s.locks.mu.Unlock()
+	return s.locks.state.Stats()
 }

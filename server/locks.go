@@ -145,13 +145,6 @@ func (k *lockService) recovered(rid format.Rid, locks []format.NetLock, err erro
 	}
 }
 
-// LockStats returns what the lock service has done.
-func (s *Server) LockStats() lock.ServerStats {
-	s.locks.mu.Lock()
-	defer s.locks.mu.Unlock()
-	return s.locks.state.Stats()
-}
-
 // DumpLocks writes the locks for the status tree.
 func (s *Server) DumpLocks(w io.Writer) error {
 	s.locks.mu.Lock()

@@ -10,6 +10,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/test/freeextents"
 	"scoutfs/server"
 )
 
@@ -28,7 +29,7 @@ func (m *mount) setZones(blocks uint64) {
 // name.
 func (m *mount) zones(size uint64) (set alloc.ZoneSet) {
 	m.t.Helper()
-	must(m.t, alloc.WalkExtents(&btree.Tx{Cache: m.c}, &m.lt.DataAvail, func(start format.Blkno, n uint64) error {
+	must(m.t, freeextents.Walk(m.c, &m.lt.DataAvail, func(start format.Blkno, n uint64) error {
 		set.AddExtent(size, start, n)
 		return nil
 	}))

@@ -12,10 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/alloc"
 	"scoutfs/block"
-	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/test/freeextents"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/lock"
 	"scoutfs/txn"
@@ -394,8 +393,7 @@ func (m *mount) exhaust(t *testing.T) {
 // freedBlocks is how many data blocks the stored log trees list as freed.
 func freedBlocks(t *testing.T, s *testServer) (sum uint64) {
 	for _, lt := range s.logTrees(t) {
-		tx := btree.Tx{Cache: s.cache}
-		err := alloc.WalkExtents(&tx, &lt.DataFreed, func(_ format.Blkno, n uint64) error {
+		err := freeextents.Walk(s.cache, &lt.DataFreed, func(_ format.Blkno, n uint64) error {
 			sum += n
 			return nil
 		})

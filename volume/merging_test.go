@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/test/freeextents"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/server"
@@ -128,13 +128,13 @@ func (s *scrubber) again(b format.Blkno) bool {
 
 func (s *scrubber) run() {
 	super := readSuper(s.t, s.disk)
-	tx := btree.Tx{Cache: block.NewCache(s.disk, block.CacheOptions{Fsid: super.Hdr.Fsid, Budget: 1 << 20})}
+	cache := block.NewCache(s.disk, block.CacheOptions{Fsid: super.Hdr.Fsid, Budget: 1 << 20})
 	s.runs++
 	zeros := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(zeros)
 	clear(zeros)
 	for i := range super.MetaAlloc {
-		err := alloc.WalkExtents(&tx, &super.MetaAlloc[i], func(start format.Blkno, n uint64) error {
+		err := freeextents.Walk(cache, &super.MetaAlloc[i], func(start format.Blkno, n uint64) error {
 			for b := start; b < start+format.Blkno(n); b++ {
 				if !s.again(b) {
 					continue
