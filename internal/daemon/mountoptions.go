@@ -43,7 +43,7 @@ func parseMountOptions(given []string) (o mountOptions, err error) {
 			o.flags = append(o.flags, word)
 		case fuseconn.IsSecurityOption(opt):
 			o.security = append(o.security, opt)
-		case word == "acl" || word == "noacl" || word == "pagecache" || word == "nopagecache":
+		case isOurFlag(word):
 			ours = append(ours, word)
 		case !isForUserspace(opt):
 			ours = append(ours, opt)
@@ -51,6 +51,13 @@ func parseMountOptions(given []string) (o mountOptions, err error) {
 	}
 	o.ours = strings.Join(ours, ",")
 	return o, nil
+}
+
+// isOurFlag reports whether a word is a complete option of package mount, such as noacl. Like the
+// generic flags, such a word may be given in capitals.
+func isOurFlag(word string) bool {
+	_, err := mount.DefaultOptions().With(word)
+	return err == nil && !strings.ContainsAny(word, `="`)
 }
 
 // isForUserspace reports whether a file system ignores an option: mount(8) defines it for

@@ -67,5 +67,8 @@ func RealPath(path string) (string, error) {
 		return "", err
 	}
 	defer unix.Close(fd)
-	return os.Readlink(Self + "/fd/" + strconv.Itoa(fd))
+	return PathOf(fd)
 }
+
+// PathOf returns the path of a file that this process has open, without symbolic links.
+func PathOf(fd int) (string, error) { return os.Readlink(Current.Path("fd/" + strconv.Itoa(fd))) }

@@ -12,9 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Self is the directory of this process.
-const Self = "/proc/self"
-
 // Mount is a line of a mount table.
 type Mount struct {
 	ID, Parent   string // numbers of the mount, and of the mount that it lies on
@@ -25,10 +22,12 @@ type Mount struct {
 	SuperOptions string // of the file system, up to the first space
 }
 
-// Mounts returns the mount table of the process or thread with the directory dir, such as [Self]. It does
-// not access the mounts, which may hang.
-func Mounts(dir string) (table []Mount, err error) {
-	b, err := os.ReadFile(dir + "/mountinfo")
+// Mounts returns the mount table that the process sees. It does not access the mounts, which may
+// hang.
+func (p Process) Mounts() ([]Mount, error) { return readMounts(p.Path("mountinfo")) }
+
+func readMounts(path string) (table []Mount, err error) {
+	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
@@ -48,11 +47,8 @@ func Mounts(dir string) (table []Mount, err error) {
 	return table, nil
 }
 
-// Mounts returns the mount table that the process sees.
-func (p Process) Mounts() ([]Mount, error) { return Mounts(p.Path(".")) }
-
 // OpenMountTable opens the mount table of this process for poll(2), which reports each change with POLLPRI once for an open file.
 // [os.Open] would add the file to the poller of Go's runtime, which then takes about half of the reports.
 func OpenMountTable() (fd int, err error) {
-	return unix.Open(Self+"/mountinfo", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	return unix.Open(Current.Path("mountinfo"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 }

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package procfs_test
+package procfs
 
 import (
 	"errors"
@@ -10,13 +10,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/procfs"
 	"scoutfs/internal/test/testenv"
 )
 
 func TestMounts(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := procfs.Mounts(dir); !errors.Is(err, os.ErrNotExist) {
+	if _, err := readMounts(dir + "/mountinfo"); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a process that has ended: %v", err)
 	}
 	const text = `22 1 259:1 / / rw,relatime - ext4 /dev/vda ro,discard
@@ -28,17 +27,17 @@ not a mount
 	if err := os.WriteFile(dir+"/mountinfo", []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	want := []procfs.Mount{
+	want := []Mount{
 		{ID: "22", Parent: "1", Dev: "259:1", Point: "/", Options: "rw,relatime", Type: "ext4", Source: "/dev/vda", SuperOptions: "ro,discard"},
 		{ID: "30", Parent: "22", Dev: "0:50", Point: "/a - b\tc\nd\\040", Options: "rw,idmapped", Type: "fuse.a b", Source: "/dev/x #", SuperOptions: "rw"},
 		{ID: "31", Parent: "22", Dev: "0:51", Point: "/bound", Options: "ro", Type: "tmpfs", Source: "-", SuperOptions: "rw"},
 		{ID: "32", Parent: "31", Dev: "0:52", Point: "/no\u00a0break", Options: "rw", Type: "tmpfs", SuperOptions: "rw,name=a"},
 	}
-	if got, err := procfs.Mounts(dir); err != nil || !slices.Equal(got, want) {
+	if got, err := readMounts(dir + "/mountinfo"); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v\nwant %q", got, err, want)
 	}
-	own, err := procfs.Mounts(procfs.Self)
-	if !slices.ContainsFunc(own, func(m procfs.Mount) bool { return m.Point == "/proc" && m.Type == "proc" }) {
+	own, err := Current.Mounts()
+	if !slices.ContainsFunc(own, func(m Mount) bool { return m.Point == "/proc" && m.Type == "proc" }) {
 		t.Errorf("no /proc in %q, %v", own, err)
 	}
 }
@@ -55,7 +54,7 @@ func TestOpenMountTable(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	fd, err := procfs.OpenMountTable()
+	fd, err := OpenMountTable()
 	if err != nil {
 		t.Fatal(err)
 	}

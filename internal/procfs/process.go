@@ -35,7 +35,7 @@ func numbers(procs procfs.Procs) []Process {
 // Path returns the path of a file in the directory of the process, such as "root" or "fd/3".
 func (p Process) Path(name string) string {
 	if p == Current {
-		return Self + "/" + name
+		return "/proc/self/" + name
 	}
 	return "/proc/" + strconv.Itoa(int(p)) + "/" + name
 }

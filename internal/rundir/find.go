@@ -4,10 +4,11 @@ package rundir
 
 import (
 	"fmt"
-	"os"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/procfs"
 )
 
 // RecordOf returns the mount that contains a path, or nil if the path is a device. The mount may
@@ -27,7 +28,7 @@ func (d Dir) RecordOf(path string) (*Record, error) {
 		return nil, fmt.Errorf("failed to open '%s': %w", path, err)
 	}
 	defer unix.Close(fd)
-	if real, err := os.Readlink(fmt.Sprint("/proc/self/fd/", fd)); err == nil {
+	if real, err := procfs.PathOf(fd); err == nil {
 		if r := Longest(all, real); r != nil {
 			return r, nil
 		}
