@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/test/testenv"
 )
 
 // lateFile is a file whose READs and WRITEs are deferred, each once.
@@ -161,8 +162,8 @@ func testDeferred(t *testing.T, over fuseconn.Transport) {
 			})
 		}
 		if !write {
-			eventually(t, "all requests wait", func() bool { return f.waiting() == programs })
-			eventually(t, "waiting requests need no loops", func() bool { return c.Loops() < 20 })
+			testenv.Await(t, "all requests wait", func() bool { return f.waiting() == programs })
+			testenv.Await(t, "waiting requests need no loops", func() bool { return c.Loops() < 20 })
 		}
 		var st unix.Stat_t
 		if err := unix.Stat(path, &st); err != nil {
@@ -170,7 +171,7 @@ func testDeferred(t *testing.T, over fuseconn.Transport) {
 		}
 		ended := make(chan struct{})
 		go func() { wg.Wait(); close(ended) }()
-		eventually(t, "all requests end", func() bool { // the kernel sends one WRITE after the other
+		testenv.Await(t, "all requests end", func() bool { // the kernel sends one WRITE after the other
 			f.endAll()
 			select {
 			case <-ended:
@@ -200,7 +201,7 @@ func testDeferredEnds(t *testing.T, over fuseconn.Transport) {
 		}
 		cmds = append(cmds, cmd)
 	}
-	eventually(t, "all requests wait", func() bool { return f.waiting() == programs })
+	testenv.Await(t, "all requests wait", func() bool { return f.waiting() == programs })
 	kill := func(cmds []*exec.Cmd, signal func(*exec.Cmd) error) {
 		ended := make(chan error, len(cmds))
 		for _, cmd := range cmds {
@@ -221,7 +222,7 @@ func testDeferredEnds(t *testing.T, over fuseconn.Transport) {
 		}
 	}
 	kill(cmds[:programs/2], func(cmd *exec.Cmd) error { return cmd.Process.Kill() })
-	eventually(t, "their requests end", func() bool { return f.waiting() == programs/2 })
+	testenv.Await(t, "their requests end", func() bool { return f.waiting() == programs/2 })
 	unmount(t, c, served, true)
 	kill(cmds[programs/2:], func(*exec.Cmd) error { return nil })
 }

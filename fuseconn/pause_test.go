@@ -57,7 +57,7 @@ func testPauseIsUndone(t *testing.T, over fuseconn.Transport) {
 	defer cancel()
 	for round := range testenv.Size(30, 6) {
 		before := size()
-		eventually(t, "writes continue", func() bool { return size() > before && c.CanPause() == nil })
+		testenv.Await(t, "writes continue", func() bool { return size() > before && c.CanPause() == nil })
 		if err := c.Hold(); err != nil {
 			t.Fatal(err)
 		}
@@ -94,7 +94,7 @@ func TestPauseRefusedWhilePageIsLocked(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "a pause is possible", func() bool { return c.CanPause() == nil })
+		testenv.Await(t, "a pause is possible", func() bool { return c.CanPause() == nil })
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			if err := unix.Fadvise(fd, 0, 4096, unix.FADV_WILLNEED); err != nil {
@@ -107,7 +107,7 @@ func TestPauseRefusedWhilePageIsLocked(t *testing.T) {
 				t.Errorf("invalidation: %v", err)
 			}
 		})
-		eventually(t, "a pause is refused", func() bool { return errors.Is(c.CanPause(), fuseconn.ErrNotifying) })
+		testenv.Await(t, "a pause is refused", func() bool { return errors.Is(c.CanPause(), fuseconn.ErrNotifying) })
 		close(fs.block)
 		wg.Wait()
 		if err := c.CanPause(); err != nil {
@@ -123,7 +123,7 @@ func TestPausePossibleWhileTokensAreSent(t *testing.T) {
 	testenv.NeedFUSE(t)
 	needRing(t)
 	_, c, served := mount(t, &oneFile{}, fuseconn.RingTransport)
-	eventually(t, "a pause is possible", func() bool { return c.CanPause() == nil })
+	testenv.Await(t, "a pause is possible", func() bool { return c.CanPause() == nil })
 	sent := make(chan error, 1)
 	go func() {
 		var err error

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/test/testenv"
 )
 
 // What a READ of one byte does, by its offset. The device has 'd' everywhere, the handler 'h'.
@@ -126,13 +127,13 @@ func testPipeline(t *testing.T, over fuseconn.Transport) {
 		}
 		return
 	}
-	streak := func() { eventually(t, "reads are transfers", func() bool { return <-start(readPlain, 100) == 'd' }) }
+	streak := func() { testenv.Await(t, "reads are transfers", func() bool { return <-start(readPlain, 100) == 'd' }) }
 	const blocked = 8
 	var wg sync.WaitGroup
 	for n := int32(0); n < blocked; {
 		streak()
 		got := start(readSlow+int64(n%2), 1)
-		eventually(t, "the read arrives", func() bool { return h.open.Load() > n || len(got) > 0 })
+		testenv.Await(t, "the read arrives", func() bool { return h.open.Load() > n || len(got) > 0 })
 		if len(got) > 0 { // a token has ended the streak
 			continue
 		}

@@ -60,16 +60,6 @@ func onFirstCPU(fn func()) {
 	fn()
 }
 
-// eventually waits until cond holds.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%s: not after half a minute", what)
-		}
-	}
-}
-
 func unmount(t *testing.T, c *fuseconn.Conn, served chan error, force bool) {
 	t.Helper()
 	if err := c.Unmount(force, force); err != nil {
@@ -122,7 +112,7 @@ func testBlockedRequestsOfOneCPU(t *testing.T, over fuseconn.Transport) {
 			fs.block = make(chan struct{})
 			fs.mu.Unlock()
 			wg.Wait()
-			eventually(t, "idle loops end", func() bool { return c.Loops() < 20 })
+			testenv.Await(t, "idle loops end", func() bool { return c.Loops() < 20 })
 		}
 		unmount(t, c, served, false)
 	}
@@ -195,7 +185,7 @@ func testKilledProcess(t *testing.T, over fuseconn.Transport) {
 			t.Fatalf("process %d outlives signal %v", i, sig)
 		}
 	}
-	eventually(t, "all requests end", func() bool { return c.Busy() == 0 })
+	testenv.Await(t, "all requests end", func() bool { return c.Busy() == 0 })
 	unmount(t, c, served, false)
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 )
 
@@ -60,12 +61,10 @@ func TestClusterStatus(t *testing.T) {
 	want := []string{"follower*", "follower*", "unmounted"}
 	want[leader] = "leader*"
 	for i, m := range members {
-		s := clusterStatus(t, m)
-		for began := time.Now(); states(&s) != strings.Join(want, " "); s = clusterStatus(t, m) {
-			if time.Since(began) > waitAll {
-				t.Fatalf("slot %d tells %q, want %q", i, states(&s), want)
-			}
-			time.Sleep(time.Millisecond)
+		var s mount.ClusterStatus
+		settled := func() bool { s = clusterStatus(t, m); return states(&s) == strings.Join(want, " ") }
+		if !testenv.Until(waitAll, settled) {
+			t.Fatalf("slot %d tells %q, want %q", i, states(&s), want)
 		}
 		if s.LeaderSlot == nil || *s.LeaderSlot != leader || s.Slot == nil || *s.Slot != i || s.Server.State != "up" || s.Slots[i].Rid != s.Rid {
 			t.Errorf("slot %d tells %+v", i, s)

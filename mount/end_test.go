@@ -67,7 +67,7 @@ func TestLeaderLeavesLast(t *testing.T) {
 	mkfile(t, b, "b")
 	var wg sync.WaitGroup
 	wg.Go(func() { v.close(a) })
-	await(t, "the member says farewell", a.IsLeaving)
+	testenv.Await(t, "the member says farewell", a.IsLeaving)
 	select {
 	case <-a.Done():
 		t.Error("the last member left before the mounts that need it")
@@ -124,7 +124,7 @@ func TestProperty17_AbortEndsAnUnmountThatWaits(t *testing.T) {
 			t.Error("Close succeeded")
 		}
 	})
-	await(t, "the member says farewell", a.IsLeaving)
+	testenv.Await(t, "the member says farewell", a.IsLeaving)
 	a.Abort()
 	wg.Wait()
 	testenv.WantCounts(t, a.Counters(), map[string]uint64{"client_farewell_error": 1})
@@ -149,7 +149,7 @@ func TestRegistrySweep(t *testing.T) {
 		t.Error("the entry of the dead mount is gone before the registry was cleaned")
 	}
 	// The reclaim of the dead mount and the record of the new leader come first.
-	await(t, "the entry of the dead mount is removed", func() bool {
+	testenv.Await(t, "the entry of the dead mount is removed", func() bool {
 		m.Sweep()
 		return !exists(entry(uint64(dead)))
 	})

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"time"
 
 	"scoutfs/block"
 	"scoutfs/check/checktest"
@@ -22,7 +21,7 @@ import (
 )
 
 // waitAll limits every wait of a test. Only a hang reaches it.
-const waitAll = 2 * time.Minute
+const waitAll = testenv.Patience
 
 // vol is a volume in two sparse files.
 type vol struct {
@@ -81,16 +80,6 @@ func (v *vol) format(meta, data string, o mkfs.Options) {
 	}
 	if err := d.Close(); err != nil {
 		v.t.Fatal(err)
-	}
-}
-
-// await waits until cond holds.
-func await(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(waitAll); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%s: not after %v", what, waitAll)
-		}
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 	"scoutfs/rpc"
 	"scoutfs/txn"
@@ -70,10 +71,8 @@ func TestOrphanScanDelay(t *testing.T) {
 	if err := file.Write([]byte("100\n")); err != nil {
 		t.Fatal(err)
 	}
-	for start := time.Now(); m.Volume().Metrics().OrphanScan == 0; time.Sleep(time.Millisecond) {
-		if time.Since(start) > 30*time.Second {
-			t.Fatal("the scan goes on waiting")
-		}
+	if !testenv.Until(30*time.Second, func() bool { return m.Volume().Metrics().OrphanScan > 0 }) {
+		t.Fatal("the scan goes on waiting")
 	}
 	v.close(m)
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 )
 
@@ -69,11 +70,7 @@ func TestTriggers(t *testing.T) {
 	if _, err := m.Volume().Statfs(&root); err != nil {
 		t.Error(err)
 	}
-	for end := time.Now().Add(waitAll); lockCount(t, m) >= held; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%d locks are held after the purge, %d before", lockCount(t, m), held)
-		}
-	}
+	testenv.Await(t, "the purge frees locks", func() bool { return lockCount(t, m) < held })
 	mkfile(t, m, "d")
 	if got := names(t, other); len(got) != 4 {
 		t.Errorf("files %q", got)
@@ -93,15 +90,11 @@ func TestSrchTriggers(t *testing.T) {
 		}
 	}
 	wait := func(name string) {
-		for end := time.Now().Add(waitAll); ; time.Sleep(10 * time.Millisecond) {
-			if b, err := m.Status().Find("debugfs/trigger/" + name).Read(); err != nil || string(b) == "0\n" {
-				must(t, err)
-				return
-			}
-			if time.Now().After(end) {
-				t.Fatalf("%s does not fire: %v", name, m.Counters())
-			}
-		}
+		testenv.Await(t, name+" fires", func() bool {
+			b, err := m.Status().Find("debugfs/trigger/" + name).Read()
+			must(t, err)
+			return string(b) == "0\n"
+		})
 	}
 	write("sysfs/srch/compact_delay_ms")
 	write("debugfs/trigger/srch_compact_logs_pad_safe")
@@ -119,11 +112,7 @@ func TestSrchTriggers(t *testing.T) {
 	wait("srch_merge_stop_safe")
 	// Logs become four files, these one in two pieces, and after each time the old ones are deleted.
 	const pieces = logs/4*2 + 3
-	for end := time.Now().Add(waitAll); m.Counters()["srch_compact_flush"] < pieces; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("the merge does not go on: %v", m.Counters())
-		}
-	}
+	testenv.Await(t, "the merge goes on", func() bool { return m.Counters()["srch_compact_flush"] >= pieces })
 	for i := 0; i < perLog*logs; i += 100 {
 		if inos, _, err := m.Volume().SearchXattrs(&root, name(i), 1, 1, 2); err != nil || len(inos) != 1 {
 			t.Fatalf("search for %s: %v, %v", name(i), inos, err)
@@ -168,7 +157,7 @@ func TestTriggersOfSmallVolumes(t *testing.T) {
 		must(t, m.Volume().Fsync(&root, 1))
 	}
 	for _, name := range names {
-		await(t, name, func() bool {
+		testenv.Await(t, name, func() bool {
 			b, _ := m.Status().Find("debugfs/trigger/" + name).Read()
 			return string(b) == "0\n"
 		})

@@ -7,23 +7,19 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 )
 
 // awaitVitals repeats the question: on a busy machine answers come too late.
 func awaitVitals(t *testing.T, m *mount.Mount, what string, ok func(*mount.Vitals) bool) *mount.Vitals {
 	t.Helper()
-	for begun := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		v := m.Vitals()
-		if ok(v) {
-			return v
-		}
-		if time.Since(begun) > waitAll {
-			t.Fatalf("not %s: %+v", what, v)
-		}
+	var v *mount.Vitals
+	if !testenv.Until(waitAll, func() bool { v = m.Vitals(); return ok(v) }) {
+		t.Fatalf("not %s: %+v", what, v)
 	}
+	return v
 }
 
 // TestPeers: each mount learns what the other one is.

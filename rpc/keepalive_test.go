@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/internal/test/testenv"
 	"scoutfs/rpc"
 )
 
@@ -33,11 +34,7 @@ func TestLongKeepaliveTimeout(t *testing.T) {
 			return c, err
 		}})
 	defer c.Close()
-	for end := time.Now().Add(30 * time.Second); !c.Connected(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("no connection")
-		}
-	}
+	testenv.Await(t, "the client connects", c.Connected)
 	checkOptions(t, <-conns, 32767, longest)
 	checkOptions(t, <-l.conns, 32767, longest)
 }

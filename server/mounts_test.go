@@ -17,23 +17,16 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/test/testcluster"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/server"
 )
 
-// waitFor polls until ok. It ends the test after a time that is only reached
-// if something hangs.
 func waitFor(t testing.TB, ok func() bool) {
 	t.Helper()
-	for range 60000 {
-		if ok() {
-			return
-		}
-		time.Sleep(time.Millisecond)
-	}
-	t.Fatal("waited for too long")
+	testenv.Await(t, "the expected state", ok)
 }
 
 // TestProperty26_MembersLeaveInAnyOrder lets members and others leave: the last majority stays

@@ -19,6 +19,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // An archive in a real S3 server, behind a proxy that makes it slow, busy, full or cold, cuts connections, and returns wrong data.
@@ -35,7 +37,7 @@ func TestArchiverBucket(t *testing.T) {
 	server := exec.Command(program, "--port", addr, "--access", "test", "--secret", "test-secret", "posix", dir+"/s3")
 	noError(t, "start the server", server.Start())
 	t.Cleanup(func() { _, _ = server.Process.Kill(), server.Wait() })
-	eventually(t, "the server listens", func() bool {
+	testenv.Await(t, "the server listens", func() bool {
 		c, err := net.Dial("tcp", addr)
 		return err == nil && c.Close() == nil
 	})

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 )
 
 // TestArchiveLimits exchanges data with an archive under retention and over a quota. Neither may
@@ -25,7 +26,7 @@ func TestArchiveLimits(t *testing.T) {
 	over := func(name string) error {
 		return withFile(v.on(name), unix.O_WRONLY, func(fd int) error { return pwrite(fd, []byte("x"), 0) })
 	}
-	eventually(t, "writes fail", func() bool {
+	testenv.Await(t, "writes fail", func() bool {
 		v.dropWeak()
 		return over("to") == unix.EDQUOT
 	})

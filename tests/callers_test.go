@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 )
 
 // TestCallers32 makes ioctls from a program of 32 bits. Guests have no compiler, but can have the program.
@@ -94,7 +95,7 @@ func TestLongStage(t *testing.T) {
 	c := exec.Command(os.Args[0])
 	c.Env = append(os.Environ(), roleEnv+"=stage", stageEnv+"="+path)
 	noError(t, "start", c.Start())
-	eventually(t, "staging has begun", func() bool { return online() > 0 })
+	testenv.Await(t, "staging has begun", func() bool { return online() > 0 })
 	noError(t, "kill", c.Process.Kill())
 	within(t, []*volume{v}, limit, func() { _ = c.Wait() })
 	t.Logf("%d blocks were staged before the kill", online())

@@ -296,11 +296,7 @@ func running(pid int) bool {
 
 func waitGone(t *testing.T, pid int, what string) {
 	t.Helper()
-	for start := time.Now(); running(pid); time.Sleep(10 * time.Millisecond) {
-		if time.Since(start) > 2*time.Minute {
-			t.Fatalf("the daemon does not end after %s", what)
-		}
-	}
+	testenv.Await(t, "the daemon exits after "+what, func() bool { return !running(pid) })
 }
 
 // waitEnded is wait for a mount that was unmounted: the directories of the actors do not exist

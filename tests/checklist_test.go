@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 )
 
 // checklist is the acceptance checklist of the interfaces that archive software uses, on two mounts of
@@ -123,7 +124,7 @@ func (c *checklist) waiter(line, name string, args ...string) (*exec.Cmd, <-chan
 	cmd.Dir = c.a.mnt
 	noError(c.T, name, cmd.Start())
 	ended := endOf(cmd)
-	eventually(c.T, line, func() bool {
+	testenv.Await(c.T, line, func() bool {
 		return c.a.must("data-waiting", "-p", c.a.mnt, "-I", "0", "-B", "0") == line+"\n"
 	})
 	return cmd, ended
@@ -207,7 +208,9 @@ func (c *checklist) waitErr() {
 	cmd, ended := c.waiter("ino "+ino+" iblock 0 ops read", "cat", "lost")
 	noError(c.T, "kill", cmd.Process.Kill())
 	<-ended
-	eventually(c.T, "no waiter is left behind", func() bool { return c.a.must("data-waiting", "-p", c.a.mnt, "-I", "0", "-B", "0") == "" })
+	testenv.Await(c.T, "no waiter is left behind", func() bool {
+		return c.a.must("data-waiting", "-p", c.a.mnt, "-I", "0", "-B", "0") == ""
+	})
 	_, ended = c.waiter("ino "+ino+" iblock 0 ops read", "sh", "-c", "cat lost 2>&1 | grep -q 'Input/output error'")
 	out := c.a.must("data-wait-err", "-p", c.a.mnt, "-I", ino, "-V", version, "-F", "0", "-C", "4K", "-O", "read", "-E", "-5")
 	c.same("data-wait-err", out, "data_wait_err found 1 waiters.\n")
@@ -289,7 +292,7 @@ func (c *checklist) quota() {
 	const rule = "7 0,L,- 0,L,- 0,L,- I 1 C"
 	c.a.sh("touch counted; setfattr -n scoutfs.totl.files.0.0.0 -v 1 counted; sync .")
 	c.a.must("quota-add", "-p", c.a.mnt, "-r", rule)
-	eventually(c.T, "create fails with EDQUOT", func() bool {
+	testenv.Await(c.T, "create fails with EDQUOT", func() bool {
 		c.b.dropWeak() // otherwise the data could be 10 s old
 		f, err := os.CreateTemp(c.b.mnt, "new")
 		if err == nil {
@@ -334,7 +337,8 @@ func (c *checklist) names() {
 
 func (c *checklist) walk() {
 	walk := func(v *volume) string { return v.must("walk-inodes", "-p", v.mnt, "--", "meta_seq", "0", "-1") }
-	eventually(c.T, "both mounts list the same inodes", func() bool { // previously removed files may vanish meanwhile
+	testenv.Await(c.T, "both mounts list the same inodes", func() bool {
+		// previously removed files may vanish meanwhile
 		c.a.sh("touch walked; sync .")
 		c.b.sh("touch three; sync .") // a transaction without changes is committed only after 10 s, and holds the walk back
 		out := walk(c.a)
@@ -384,7 +388,7 @@ func (c *checklist) orphan() {
 	noError(c.T, "read", err)
 	c.same("contents", string(b[:n]), "open\n")
 	f.Close()
-	eventually(c.T, "the inode is deleted", func() bool {
+	testenv.Await(c.T, "the inode is deleted", func() bool {
 		for _, v := range []*volume{c.a, c.b} { // one of them leads
 			_ = v.arm("log_merge_force_finalize_ours")
 			v.sh("touch t1; sync .")
@@ -394,7 +398,8 @@ func (c *checklist) orphan() {
 }
 
 func (c *checklist) diskFree() {
-	eventually(c.T, "free space falls by what a file has", func() bool { // blocks of removed files may become free meanwhile
+	testenv.Await(c.T, "free space falls by what a file has", func() bool {
+		// blocks of removed files may become free meanwhile
 		c.a.sh("sync .")
 		before := c.a.df()
 		c.a.sh("head -c 16M /dev/zero > $(mktemp bigXXXXXXXX); sync .")

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // overwriters are programs that request exclusive use of a device and then destroy its contents.
@@ -56,14 +58,14 @@ func TestDevicesAreClaimed(t *testing.T) {
 
 	v.kill()
 	began := time.Now()
-	eventually(t, "the second mount keeps the devices", func() bool {
+	testenv.Await(t, "the second mount keeps the devices", func() bool {
 		return strings.Count(far.log(), "keeps other programs from the device") == 2
 	})
 	t.Logf("taken over after %v", time.Since(began))
 	v.keptFrom("after the first daemon was killed", overwriters...)
 	v.mount()
 	far.umount()
-	eventually(t, "the first mount keeps the devices", func() bool {
+	testenv.Await(t, "the first mount keeps the devices", func() bool {
 		return strings.Count(v.log(), "keeps other programs from the device") == 2
 	})
 	v.keptFrom("after the second mount has left", overwriters...)

@@ -20,6 +20,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	client "github.com/versity/scoutfs-go"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // goClient makes the calls of the original's Go client, unchanged, on one mount.
@@ -252,7 +254,7 @@ func (c *goClient) waiters() {
 	}
 	all := []client.DataWaitingEntry{{Ino: ino, Op: client.DATAWAITOPREAD}, {Ino: ino, Iblock: 2, Op: client.DATAWAITOPREAD}}
 	w := client.NewWaiters(c.root)
-	eventually(c.T, "two readers wait", func() bool {
+	testenv.Await(c.T, "two readers wait", func() bool {
 		w.Reset()
 		got, err := w.Next()
 		return err == nil && cmp.Equal(got, all)

@@ -19,6 +19,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // route is a host's path to the devices, which can hang: a FUSE file system that forwards all
@@ -282,10 +284,10 @@ func TestHungDevices(t *testing.T) {
 		out, err := waits.trySh("cat f; ls")
 		done <- fmt.Sprint(out, err)
 	}()
-	eventually(t, "the leader names the mount", func() bool {
+	testenv.Await(t, "the leader names the mount", func() bool {
 		return strings.Contains(l.quorumStatus(l.mnt), "does not give back") && strings.Contains(l.log(), "does not give back a lock")
 	})
-	eventually(t, "its host names the device", func() bool {
+	testenv.Await(t, "its host names the device", func() bool {
 		return strings.Contains(x.quorumStatus(x.mnt), x.meta+" has completed no requests") || strings.Contains(x.quorumStatus(x.mnt), x.data+" has completed no requests")
 	})
 	select {

@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // idOffset is the difference between ids outside and inside of the container.
@@ -131,7 +133,7 @@ func TestIdmappedMount(t *testing.T) {
 
 	v.sh("touch counted; setfattr -n scoutfs.totl.files.7.1000.0 -v 1 counted")
 	v.must("quota-add", "-p", v.mnt, "-r", "9 7,L,- 1000,U,S 0,L,- I 1 C")
-	eventually(t, "creates of one user fail", func() bool {
+	testenv.Await(t, "creates of one user fail", func() bool {
 		out, err := c.as(1000, "mkdir $(mktemp -u open/XXXXXXXX)")
 		return err != nil && strings.Contains(out, "quota exceeded")
 	})

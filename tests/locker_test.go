@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // lockCall is a system call of a locker, and its result.
@@ -106,7 +108,7 @@ func rangeCall(fd, cmd int, kind int16, start, length int64) lockCall {
 func (v *volume) awaitLockWaiters(n int) {
 	v.t.Helper()
 	path := strings.Replace(v.status("file_locks"), "/sysfs/", "/debugfs/", 1)
-	eventually(v.t, "calls wait for file locks", func() bool {
+	testenv.Await(v.t, "calls wait for file locks", func() bool {
 		b, err := os.ReadFile(path)
 		return err == nil && strings.Count(string(b), " waits ") == n
 	})

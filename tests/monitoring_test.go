@@ -12,28 +12,27 @@ import (
 	"net/http"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // awaitText repeats get until its text has all patterns.
 func awaitText(t *testing.T, get func() string, patterns ...string) {
 	t.Helper()
-	for begun := time.Now(); ; time.Sleep(100 * time.Millisecond) {
-		text, missing := get(), ""
-		for _, p := range patterns {
-			if !regexp.MustCompile("(?m)" + p).MatchString(text) {
-				missing = p
-			}
-		}
-		if missing == "" {
-			return
-		}
-		if time.Since(begun) > time.Minute {
-			t.Fatalf("no %q in:\n%s", missing, text)
-		}
+	var text string
+	var missing int
+	if !testenv.Until(time.Minute, func() bool {
+		text = get()
+		lacks := func(p string) bool { return !regexp.MustCompile("(?m)" + p).MatchString(text) }
+		missing = slices.IndexFunc(patterns, lacks)
+		return missing < 0
+	}) {
+		t.Fatalf("no %q in:\n%s", patterns[missing], text)
 	}
 }
 

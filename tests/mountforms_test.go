@@ -11,7 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // newHost is a mount namespace with or without fuse3, and a volume that is mounted there.
@@ -84,11 +85,7 @@ func testMountForms(t *testing.T, v *volume) {
 // awaitEnd waits until the daemon of v has ended by itself.
 func awaitEnd(t *testing.T, v *volume) {
 	t.Helper()
-	for began := time.Now(); v.pid() != 0; time.Sleep(10 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
-			t.Fatal("the daemon does not end")
-		}
-	}
+	testenv.Await(t, "the daemon exits", func() bool { return v.pid() == 0 })
 }
 
 // mount(8) mounts an entry of /etc/fstab once, even if it was mounted by other means.

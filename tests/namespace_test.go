@@ -18,6 +18,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // helpersOf is a script that replaces the mount helpers for FUSE in /sbin by those of ScoutFS and
@@ -161,14 +163,12 @@ func TestKilledMember(t *testing.T) {
 // awaitGone waits until none of the files exists.
 func awaitGone(t *testing.T, files []string) {
 	t.Helper()
-	for began := time.Now(); len(files) > 0; time.Sleep(10 * time.Millisecond) {
-		files = slices.DeleteFunc(files, func(p string) bool {
-			_, err := os.Lstat(p)
-			return errors.Is(err, os.ErrNotExist)
-		})
-		if time.Since(began) > time.Minute {
-			t.Fatalf("still there: %q", files)
-		}
+	isGone := func(path string) bool {
+		_, err := os.Lstat(path)
+		return errors.Is(err, os.ErrNotExist)
+	}
+	if !testenv.Until(time.Minute, func() bool { files = slices.DeleteFunc(files, isGone); return len(files) == 0 }) {
+		t.Fatalf("still there: %q", files)
 	}
 }
 

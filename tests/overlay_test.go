@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -20,11 +19,9 @@ import (
 // awaitAsking waits until the kernel of a mount asks for each name.
 func (v *volume) awaitAsking() {
 	v.t.Helper()
-	for end := time.Now().Add(limit); !strings.Contains(v.log(), "asks for each name"); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			v.t.Fatal("the kernel is to keep names on which something is mounted")
-		}
-	}
+	testenv.Await(v.t, "the kernel asks for each name", func() bool {
+		return strings.Contains(v.log(), "asks for each name")
+	})
 }
 
 // TestNestedMounts: file systems that are mounted below a mount stay when another node changes

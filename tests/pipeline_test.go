@@ -21,6 +21,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 )
 
 const (
@@ -79,7 +80,9 @@ func (l *directLoad) run(i int) error {
 func (l *directLoad) awaitPipeline() {
 	l.v.t.Helper()
 	goal := l.v.counters("data_pipelined")[0] + 500
-	eventually(l.v.t, "requests go through a pipeline", func() bool { return l.v.counters("data_pipelined")[0] > goal })
+	testenv.Await(l.v.t, "requests go through a pipeline", func() bool {
+		return l.v.counters("data_pipelined")[0] > goal
+	})
 }
 
 func (l *directLoad) stop() error {
@@ -152,7 +155,7 @@ func routedData(t *testing.T) (*volume, *route) {
 // hang makes the data device hang, and waits until it has a request of the load.
 func (l *directLoad) hang(r *route) {
 	r.hang()
-	eventually(l.v.t, "the device has requests", l.isInFlight)
+	testenv.Await(l.v.t, "the device has requests", l.isInFlight)
 }
 
 func (l *directLoad) isInFlight() bool {
@@ -224,7 +227,7 @@ func TestPipelineKilled(t *testing.T) {
 		t.Error("the lock has ended while the device has requests")
 	}
 	r.release()
-	eventually(t, "the daemon exits", func() bool { return !isLocked() && unix.Kill(pid, 0) != nil })
+	testenv.Await(t, "the daemon exits", func() bool { return !isLocked() && unix.Kill(pid, 0) != nil })
 	l.threads.Wait()
 	l.verify(v.mount())
 }

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // quorumStatus is the part of `quorum-status --json` that scripts use.
@@ -74,16 +76,12 @@ func askQuorum(t *testing.T, path string) (s quorumStatus) {
 // awaitQuorum repeats the command until the test accepts the answer.
 func awaitQuorum(t *testing.T, path, what string, ok func(s *quorumStatus) bool) quorumStatus {
 	t.Helper()
-	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		s := askQuorum(t, path)
-		if ok(&s) {
-			return s
-		}
-		if time.Since(began) > time.Minute {
-			out, _ := command(limit, bin, "quorum-status", "-p", path)
-			t.Fatalf("%s: not %s:\n%s", path, what, out)
-		}
+	var s quorumStatus
+	if !testenv.Until(time.Minute, func() bool { s = askQuorum(t, path); return ok(&s) }) {
+		out, _ := command(limit, bin, "quorum-status", "-p", path)
+		t.Fatalf("%s: not %s:\n%s", path, what, out)
 	}
+	return s
 }
 
 // TestQuorumStatus: the leader's host dies without proof, and quorum-status shows the new leader,

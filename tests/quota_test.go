@@ -7,6 +7,8 @@ package tests
 import (
 	"strings"
 	"testing"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // TestQuotaOnMounts limits the number of files on one mount. Another mount applies the rule as
@@ -22,7 +24,7 @@ func TestQuotaOnMounts(t *testing.T) {
 		t.Errorf("rules on the other mount: %q", got)
 	}
 	for _, v := range nodes {
-		eventually(t, "creates fail", func() bool {
+		testenv.Await(t, "creates fail", func() bool {
 			out, err := v.trySh("mkdir $(mktemp -u dXXXXXXXX)")
 			return err != nil && strings.Contains(out+err.Error(), "Disk quota exceeded")
 		})
@@ -31,12 +33,12 @@ func TestQuotaOnMounts(t *testing.T) {
 	a.must("quota-wipe", "-p", a.mnt)
 	b.sh("mkdir after; touch after/file")
 	a.must("quota-add", "-p", a.mnt, "-r", strings.Replace(rule, "I", "D", 1))
-	eventually(t, "writes fail", func() bool {
+	testenv.Await(t, "writes fail", func() bool {
 		out, err := b.trySh("echo more >> counted")
 		return err != nil && strings.Contains(out+err.Error(), "Disk quota exceeded")
 	})
 	a.sh("touch empty; setfattr -x scoutfs.totl.files.0.0.0 counted")
-	eventually(t, "writes work again", func() bool {
+	testenv.Await(t, "writes work again", func() bool {
 		_, err := b.trySh("echo more >> counted")
 		return err == nil
 	})

@@ -18,6 +18,8 @@ import (
 
 	client "github.com/versity/scoutfs-go"
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // recalled is an archived file that an agent stages on request.
@@ -172,7 +174,9 @@ func TestRecallForClosedDescriptor(t *testing.T) {
 		noError(t, "unblock signals", unix.PthreadSigmask(unix.SIG_SETMASK, &old, nil))
 		read <- err
 	}()
-	eventually(t, "the reader waits", func() bool { return v.must("data-waiting", "-p", v.mnt, "-I", "0", "-B", "0") != "" })
+	testenv.Await(t, "the reader waits", func() bool {
+		return v.must("data-waiting", "-p", v.mnt, "-I", "0", "-B", "0") != ""
+	})
 	other, err := unix.Open(v.on("other"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	noError(t, "open", err)
 	defer unix.Close(other)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 )
 
 // counter reads a counter of the mount.
@@ -64,13 +65,15 @@ func TestSearchXattrs(t *testing.T) {
 		}
 	}
 	sum := func(counter string) int { return a.counter(counter) + b.counter(counter) }
-	eventually(t, "compactions", func() bool { return sum("srch_compact_flush") >= 8 && sum("srch_compact_removed_entry") > 0 })
+	testenv.Await(t, "compactions", func() bool {
+		return sum("srch_compact_flush") >= 8 && sum("srch_compact_removed_entry") > 0
+	})
 	if n := sum("srch_compact_error"); n > 0 {
 		t.Errorf("%d compactions failed", n)
 	}
 	want("f1", "f2")
 	b.sh("rm f1")
-	eventually(t, "the deleted inode is not found", func() bool {
+	testenv.Await(t, "the deleted inode is not found", func() bool {
 		a.sh("sync .")
 		b.sh("sync .")
 		return a.must("search-xattrs", "-p", a.mnt, name) == inode(t, a, "f2")+"\n"

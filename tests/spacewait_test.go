@@ -11,9 +11,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // fillAndWait fills the volume, 1 GiB of it with the file ballast, and lets later writers wait.
@@ -32,15 +33,14 @@ func (v *volume) fillAndWait() (waiters string) {
 // awaitCount waits until a status file has a number from least to most.
 func awaitCount(t *testing.T, path string, least, most int) {
 	t.Helper()
-	for end := time.Now().Add(limit); ; time.Sleep(5 * time.Millisecond) {
-		text, err := os.ReadFile(path)
+	var text []byte
+	var err error
+	if !testenv.Until(limit, func() bool {
+		text, err = os.ReadFile(path)
 		n, nerr := strconv.Atoi(strings.TrimSuffix(string(text), "\n"))
-		if nerr == nil && least <= n && n <= most {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("%s has %q, want %d to %d: %v", path, text, least, most, err)
-		}
+		return nerr == nil && least <= n && n <= most
+	}) {
+		t.Fatalf("%s has %q, want %d to %d: %v", path, text, least, most, err)
 	}
 }
 

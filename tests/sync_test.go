@@ -11,17 +11,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // until waits for a condition.
 func until(holds func() bool) error {
-	for end := time.Now().Add(limit); !holds(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			return os.ErrDeadlineExceeded
-		}
+	if !testenv.Until(limit, holds) {
+		return os.ErrDeadlineExceeded
 	}
 	return nil
 }

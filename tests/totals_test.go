@@ -10,12 +10,12 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 )
 
 // dropWeak makes the next reads of totals and index see the newest commits.
@@ -23,16 +23,6 @@ func (v *volume) dropWeak() {
 	v.t.Helper()
 	if err := os.WriteFile(strings.Replace(v.status("drop_weak_item_cache"), "/sysfs/", "/debugfs/", 1), []byte("1"), 0); err != nil {
 		v.t.Fatal(err)
-	}
-}
-
-// eventually waits until a condition is true.
-func eventually(t *testing.T, what string, is func() bool) {
-	t.Helper()
-	for began := time.Now(); !is(); time.Sleep(100 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
-			t.Fatalf("not within a minute: %s", what)
-		}
 	}
 }
 
@@ -60,7 +50,7 @@ func TestTotalsAndIndex(t *testing.T) {
 	a.sh("for i in $(seq 5); do touch a$i; setfattr -n scoutfs.totl.t.1.2.3 -v $i a$i; setfattr -n scoutfs.indx.i.7.$i a$i; done")
 	b.sh(`for i in $(seq 5); do touch b$i; setfattr -n scoutfs.totl.t.1.2.$i -v 16 b$i; done; setfattr -n scoutfs.indx.i.7.0 b1
 		setfattr -n scoutfs.totl.t.1.2.3 -v 100 a1; setfattr -x scoutfs.totl.t.1.2.3 a5; setfattr -x scoutfs.indx.i.7.5 a5; rm a4`)
-	eventually(t, "the inode of a4 is deleted", func() bool {
+	testenv.Await(t, "the inode of a4 is deleted", func() bool {
 		a.sh("sync .")
 		b.sh("sync .")
 		a.dropWeak()
@@ -74,7 +64,7 @@ func TestTotalsAndIndex(t *testing.T) {
 	want(totals, index)
 	// Without a sync, the values appear after the next commit, when the cached ones expire.
 	a.sh("setfattr -n scoutfs.totl.t.9.9.9 -v 1 a1")
-	eventually(t, "a new total appears by itself", func() bool {
+	testenv.Await(t, "a new total appears by itself", func() bool {
 		return strings.Contains(a.must("read-xattr-totals", "-p", a.mnt), "9.9.9 = 1, 1\n")
 	})
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // refusesUpgrade checks that the command fails with a reason that matches a regular expression.
@@ -44,7 +46,7 @@ func TestUpgradeRefusedOnHungDevice(t *testing.T) {
 	r.hang()
 	v.refusesUpgrade("the commit does not end|does not answer")
 	r.release()
-	eventually(t, "an upgrade succeeds", func() bool { _, err := v.upgrade(); return err == nil })
+	testenv.Await(t, "an upgrade succeeds", func() bool { _, err := v.upgrade(); return err == nil })
 	v.sh("[ $(cat f) = kept ]")
 }
 
@@ -57,9 +59,11 @@ func TestUpgradeRefusedWithoutMajority(t *testing.T) {
 	rest[0].umount()
 	pid := rest[1].pid()
 	noError(t, "stop", syscall.Kill(pid, syscall.SIGSTOP))
-	eventually(t, "the leader misses the member", func() bool { return strings.Contains(l.quorumStatus(l.mnt), "silent") })
+	testenv.Await(t, "the leader misses the member", func() bool {
+		return strings.Contains(l.quorumStatus(l.mnt), "silent")
+	})
 	l.refusesUpgrade("members that the next election needs|has no server")
 	noError(t, "continue", syscall.Kill(pid, syscall.SIGCONT))
-	eventually(t, "an upgrade succeeds", func() bool { _, err := l.upgrade(); return err == nil })
+	testenv.Await(t, "an upgrade succeeds", func() bool { _, err := l.upgrade(); return err == nil })
 	rest[1].sh("[ $(cat f) = kept ]")
 }

@@ -460,11 +460,7 @@ func TestMergeLoop(t *testing.T) {
 		defer w.mu.Unlock()
 		return h.over
 	}
-	for end := time.Now().Add(time.Minute); !ended(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the merge does not end")
-		}
-	}
+	testenv.Await(t, "the merge ends", ended)
 	m.closeOnly()
 	if diff := merged(fs, logs).differs(w.items(&w.super.FSRoot)); diff != "" {
 		t.Error(diff)

@@ -77,7 +77,7 @@ func TestReleaseAndStage(t *testing.T) {
 		}
 		read <- err
 	}()
-	eventually(t, "the reader", func() bool { return len(v.DataWaiting(0, 0, 10)) == 1 })
+	testenv.Await(t, "the reader", func() bool { return len(v.DataWaiting(0, 0, 10)) == 1 })
 	if d := cmp.Diff([]volume.Waiting{{Ino: a.Ino, Op: 1}}, v.DataWaiting(0, 0, 10)); d != "" {
 		t.Error(d)
 	}
@@ -151,7 +151,7 @@ func TestFailWaiting(t *testing.T) {
 		errs <- err
 	}()
 	want := []volume.Waiting{{a.Ino, 0, 3}, {a.Ino, 4, 1}}
-	eventually(t, "all that wait", func() bool { return cmp.Equal(want, v.DataWaiting(0, 0, 10)) })
+	testenv.Await(t, "all that wait", func() bool { return cmp.Equal(want, v.DataWaiting(0, 0, 10)) })
 	if got := v.DataWaiting(a.Ino, 0, 10); !cmp.Equal(got, want[1:]) {
 		t.Errorf("behind the first: %v", got)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )
@@ -201,7 +202,7 @@ func TestAtimesOfChangedFiles(t *testing.T) {
 		deleted, touched, retained, written := r.files[0].Ino, r.files[1].Ino, r.files[2].Ino, r.files[3].Ino
 		ok(t, v.Unlink(root, rootIno, "0"))
 		v.Forget(deleted, 1)
-		eventually(t, "the deletion", func() bool { return !r.a.exists(deleted) })
+		testenv.Await(t, "the deletion", func() bool { return !r.a.exists(deleted) })
 		set := format.Timespec{Sec: 77}
 		must[volume.Attr](t)(v.Setattr(root, touched, &volume.SetAttr{Valid: volume.SetAtime, Atime: set}))
 		r.a.edit(t, retained, func(in *format.Inode) { in.Flags |= format.InodeRetention })

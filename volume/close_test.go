@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 
@@ -27,7 +28,9 @@ func TestCloseLeavesDeletions(t *testing.T) {
 	w.check()
 	next := w.mount(mountOptions{})
 	ok(t, next.v().ScanOrphans(context.Background()))
-	eventually(t, "the deletion", func() bool { return v.Metrics().InodeDeleted+next.v().Metrics().InodeDeleted == 1 })
+	testenv.Await(t, "the deletion", func() bool {
+		return v.Metrics().InodeDeleted+next.v().Metrics().InodeDeleted == 1
+	})
 	next.close()
 	w.check()
 }

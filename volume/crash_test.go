@@ -224,7 +224,7 @@ func TestCrashWhileFreeing(t *testing.T) {
 		ok(t, v.Unlink(root, rootIno, "dead"))
 		v.Forget(dead, 1)
 		must[volume.Attr](t)(v.Setattr(root, cut, &volume.SetAttr{Valid: volume.SetSize, Size: kept * 8192}))
-		eventually(t, "the end of the work", func() bool {
+		testenv.Await(t, "the end of the work", func() bool {
 			return !m.exists(dead) && must[volume.Attr](t)(v.Getattr(root, cut)).OnlineBlocks == kept
 		})
 	})
@@ -253,7 +253,7 @@ func TestCrashWhileFreeing(t *testing.T) {
 				}
 				ok(t, v.ScanOrphans(context.Background()))
 				_, err := v.Lookup(root, rootIno, "dead")
-				eventually(t, "the deletion", func() bool { return err == nil || !m.exists(dead) })
+				testenv.Await(t, "the deletion", func() bool { return err == nil || !m.exists(dead) })
 				m.close()
 				w.check()
 			})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 
@@ -74,7 +75,7 @@ func TestKernelHearsOfGrowth(t *testing.T) {
 	for _, size := range []int{3000, 50000, 400000} {
 		other.write(t, inos[unused], 0, make([]byte, size))
 		other.write(t, inos[used], 0, make([]byte, size))
-		eventually(t, "the kernel to hear of the size", func() bool { return k.told(inos[used]) == uint64(size) })
+		testenv.Await(t, "the kernel to hear of the size", func() bool { return k.told(inos[used]) == uint64(size) })
 	}
 	if n := k.told(inos[unused]) + k.told(inos[dir]); n != 0 {
 		t.Errorf("the kernel was told %d bytes of what is not in use", n)

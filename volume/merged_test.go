@@ -14,6 +14,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 
@@ -132,7 +133,7 @@ func TestProperty54_EachOrphanIsDeletedOnce(t *testing.T) {
 	wg.Wait()
 	// Each mount may have left inodes to the other one, so that some are not deleted yet. When all is committed the
 	// items are still in fs_root, but deleted in log trees.
-	eventually(t, "a scan that finds nothing", func() bool {
+	testenv.Await(t, "a scan that finds nothing", func() bool {
 		for _, m := range mounts {
 			ok(t, m.v().Fsync(root, rootIno))
 		}

@@ -203,7 +203,7 @@ func readAcrossMerge(t *testing.T, reader, writer *mount, merge func()) {
 	}
 	func() {
 		defer close(goOn)
-		eventually(t, "the overwrite of the merged log tree", func() bool {
+		testenv.Await(t, "the overwrite of the merged log tree", func() bool {
 			merge()
 			return isOverwritten(t, disk, ref)
 		})

@@ -97,7 +97,7 @@ func TestScanLoop(t *testing.T) {
 	v := m.v()
 	m.tun.OrphanScanDelay.Store(int64(100 * time.Microsecond))
 	v.RescheduleScan()
-	eventually(t, "a scan", func() bool { return v.Metrics().OrphanScanEmpty > 2 })
+	testenv.Await(t, "a scan", func() bool { return v.Metrics().OrphanScanEmpty > 2 })
 	m.close()
 	w.check()
 }

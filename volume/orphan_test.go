@@ -12,20 +12,9 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
-
-// eventually waits until fn is true. It fails the test after a long time only.
-func eventually(t testing.TB, what string, fn func() bool) {
-	t.Helper()
-	for range 10000 {
-		if fn() {
-			return
-		}
-		time.Sleep(time.Millisecond)
-	}
-	t.Fatalf("%s never happened", what)
-}
 
 func (m *mount) exists(ino format.Ino) bool {
 	_, err := m.v().Getattr(root, ino)
@@ -60,8 +49,8 @@ func TestProperty57_NoHandleOpensADeletedFile(t *testing.T) {
 		t.Fatal("deleted with a reference left")
 	}
 	v.Forget(f.Ino, 1)
-	eventually(t, "the deletion", func() bool { return !m.exists(f.Ino) })
-	eventually(t, "the count", func() bool { return v.Metrics().InodeDeleted == 1 })
+	testenv.Await(t, "the deletion", func() bool { return !m.exists(f.Ino) })
+	testenv.Await(t, "the count", func() bool { return v.Metrics().InodeDeleted == 1 })
 }
 
 func TestTmpfile(t *testing.T) {
@@ -77,7 +66,7 @@ func TestTmpfile(t *testing.T) {
 	}
 	v.Forget(a.Ino, 2)
 	v.Forget(b.Ino, 1)
-	eventually(t, "the deletion", func() bool { return !m.exists(b.Ino) })
+	testenv.Await(t, "the deletion", func() bool { return !m.exists(b.Ino) })
 	if got := must[volume.Attr](t)(v.Lookup(root, rootIno, "named")); got.Ino != a.Ino {
 		t.Errorf("named is %d", got.Ino)
 	}
@@ -91,7 +80,7 @@ func TestUnlinkDeletesWhatNobodyUses(t *testing.T) {
 	a := must[volume.Attr](t)(v.Mkdir(root, rootIno, "d", 0o755))
 	v.Forget(a.Ino, 1)
 	ok(t, v.Rmdir(root, rootIno, "d"))
-	eventually(t, "the deletion", func() bool { return !m.exists(a.Ino) })
+	testenv.Await(t, "the deletion", func() bool { return !m.exists(a.Ino) })
 }
 
 // TestProperty55_OpenFilesStayUntilTheLastMountForgetsThem unlinks on one mount what another one uses: it must stay
@@ -113,7 +102,7 @@ func TestProperty55_OpenFilesStayUntilTheLastMountForgetsThem(t *testing.T) {
 		t.Errorf("other mount reads %q", got)
 	}
 	m2.v().Forget(a.Ino, 1)
-	eventually(t, "the deletion", func() bool { return !m2.exists(a.Ino) })
+	testenv.Await(t, "the deletion", func() bool { return !m2.exists(a.Ino) })
 	m1.close()
 	m2.close()
 	w.check()
@@ -183,7 +172,7 @@ func TestSpaceComesBack(t *testing.T) {
 	}
 	ok(t, v.Unlink(root, rootIno, "dead"))
 	v.Forget(inos[1], 1)
-	eventually(t, "free space", func() bool {
+	testenv.Await(t, "free space", func() bool {
 		ok(t, v.Fsync(root, rootIno))
 		return must[format.NetStatfs](t)(m.local.Statfs(ctx)).FreeData == before.FreeData-1
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 
@@ -50,7 +51,7 @@ func TestProperty29_RevocationDoesNotWaitForEviction(t *testing.T) {
 		inos = append(inos, a.Ino)
 	}
 	for _, ino := range inos {
-		eventually(t, "the deletion", func() bool {
+		testenv.Await(t, "the deletion", func() bool {
 			ok(t, m2.v().ScanOrphans(t.Context()))
 			return !m2.exists(ino)
 		})

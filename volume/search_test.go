@@ -202,7 +202,7 @@ func TestProperty60_FailedCompactionsGiveTheirBlocksBack(t *testing.T) {
 		o.Service, o.CommitInterval, o.CompactDelay = f, time.Hour, func() time.Duration { return time.Millisecond }
 	}})
 	// Four times log files, once sorted ones, and what is left of them.
-	eventually(t, "the end of compactions", func() bool { return f.pieces.Load() == 10 })
+	testenv.Await(t, "the end of compactions", func() bool { return f.pieces.Load() == 10 })
 	w.meta.SetFault(nil)
 	if n := worker.eng.Srch(); n.CompactError < 20 {
 		t.Errorf("counters %+v", n)
@@ -265,12 +265,14 @@ func TestDamagedSearchFile(t *testing.T) {
 	})
 	_, _, err := worker.v().SearchXattrs(root, s.names[0], 0, ^format.Ino(0), 50)
 	wantErr(t, "search", err, syscall.EIO)
-	eventually(t, "the compaction of the other logs", func() bool { return len(logs()) < 8 && worker.eng.Srch().CompactError > 5 })
+	testenv.Await(t, "the compaction of the other logs", func() bool {
+		return len(logs()) < 8 && worker.eng.Srch().CompactError > 5
+	})
 	if text := log.String(); strings.Count(text, "scoutfs check") != 1 || !strings.Contains(text, fmt.Sprintf("block=%d ", damaged)) {
 		t.Errorf("damaged is block %d; the log says:\n%s", damaged, text)
 	}
 	invert()
-	eventually(t, "the compaction of all logs", func() bool { return len(logs()) < 4 })
+	testenv.Await(t, "the compaction of all logs", func() bool { return len(logs()) < 4 })
 	s.compare(writer)
 	worker.close()
 	writer.close()

@@ -75,7 +75,9 @@ func TestMountsShareSpace(t *testing.T) {
 	wg.Wait()
 	full("two mounts wrote")
 	b.empty(t, rootIno)
-	eventually(t, "all data blocks free", func() bool { return a.statfs(t).FreeData+b.statfs(t).FreeData == 2*total })
+	testenv.Await(t, "all data blocks free", func() bool {
+		return a.statfs(t).FreeData+b.statfs(t).FreeData == 2*total
+	})
 	for _, m := range ms {
 		m.close()
 	}
@@ -106,7 +108,7 @@ func TestDataFullAfterCrash(t *testing.T) {
 	m.write(t, g, 0, make([]byte, 1<<20))
 	v.Forget(g, 1)
 	m.empty(t, rootIno)
-	eventually(t, "all data blocks free", func() bool { return m.statfs(t).FreeData == total })
+	testenv.Await(t, "all data blocks free", func() bool { return m.statfs(t).FreeData == total })
 	m.close()
 	w.check()
 }
@@ -207,7 +209,7 @@ func testMetadataFull(t *testing.T) {
 	for _, name := range names {
 		ok(t, v.Unlink(root, rootIno, name))
 	}
-	eventually(t, "room for a new file", func() bool {
+	testenv.Await(t, "room for a new file", func() bool {
 		ok(t, v.Fsync(root, rootIno))
 		a, err := v.Create(root, d, "new", 0o600)
 		if err == nil {
@@ -274,7 +276,7 @@ func TestDeletingSomeMakesRoom(t *testing.T) {
 			}
 			first++
 		}
-		eventually(t, "room for a new file", func() bool {
+		testenv.Await(t, "room for a new file", func() bool {
 			ok(t, v.Fsync(root, rootIno))
 			next++
 			return create(next) == nil

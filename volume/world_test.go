@@ -17,6 +17,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testcluster"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/lock"
 	"scoutfs/mkfs"
 	"scoutfs/quorum"
@@ -248,8 +249,8 @@ func (m *mount) kill() {
 	m.eng.Abort()
 	_ = m.v().Close(context.Background())
 	m.locks.Close()
-	eventually(m.w.t, "the fence request", func() bool { return m.w.srv.Fences().MarkFenced(m.rid) == nil })
-	eventually(m.w.t, "the reclaim", func() bool { return len(m.w.srv.Fences().List()) == 0 })
+	testenv.Await(m.w.t, "the fence request", func() bool { return m.w.srv.Fences().MarkFenced(m.rid) == nil })
+	testenv.Await(m.w.t, "the reclaim", func() bool { return len(m.w.srv.Fences().List()) == 0 })
 }
 
 // check runs the offline checker; no mount may be changing the volume.

@@ -21,14 +21,19 @@ func Await(t testing.TB, what string, holds func() bool) {
 }
 
 // Until waits until holds returns true, and reports whether it did so within the limit. The pause
-// between two calls grows from 1 to 20 ms: a near event is seen soon, and a far one costs little.
+// between two calls grows from 1 to 20 ms, so that a near event is seen soon and a far one costs
+// little. After a slow call, such as one that runs a command, the pause is up to 100 ms.
 func Until(limit time.Duration, holds func() bool) bool {
-	for start := time.Now(); !holds(); {
+	for start := time.Now(); ; {
+		called := time.Now()
+		if holds() {
+			return true
+		}
 		waited := time.Since(start)
 		if waited > limit {
 			return false
 		}
-		time.Sleep(min(max(waited/16, time.Millisecond), 20*time.Millisecond))
+		pause := min(waited/16, 20*time.Millisecond)
+		time.Sleep(max(time.Millisecond, pause, min(8*time.Since(called), 100*time.Millisecond)))
 	}
-	return true
 }
