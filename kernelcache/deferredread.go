@@ -90,8 +90,8 @@ func (r *deferredReads) add(unique uint64, wait *volume.Deferred, t *transfer, t
 	wait.Then(d.end)
 }
 
-// take removes a READ that was deferred and is served again. It returns its transfer, or the error that the request ends
-// with. Both are nil for other requests.
+// take removes a READ that was deferred and is served again. It returns its transfer, and the error that the request ends
+// with, if any. Both are nil for other requests.
 func (r *deferredReads) take(unique uint64) (*transfer, error) {
 	d := r.get(unique)
 	if d == nil {
@@ -106,9 +106,6 @@ func (r *deferredReads) take(unique uint64) (*transfer, error) {
 	}
 	if d.t != nil {
 		d.t.Asleep(false)
-		if d.err != nil {
-			d.t.end()
-		}
 	}
 	return d.t, d.err
 }

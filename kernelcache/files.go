@@ -45,7 +45,7 @@ func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bo
 	if f.cache != nil {
 		f.cache.rules.GuardAttributes(a.Ino, a.Size, open)
 	}
-	f.follow(unique, c, a.Ino)
+	f.follow(unique, c, a.Ino, nil)
 	return a, nil
 }
 
@@ -75,9 +75,16 @@ type transfer struct {
 
 var transferPool = sync.Pool{New: func() any { return new(transfer) }}
 
-// end finishes t and frees its memory.
-func (t *transfer) end() {
-	t.End()
+// end finishes t. It returns t if that is needed until the kernel has the reply, and otherwise nil.
+func (t *transfer) end() *transfer {
+	if t.End() {
+		return t
+	}
+	t.free()
+	return nil
+}
+
+func (t *transfer) free() {
 	t.request = volume.KernelRequest{}
 	transferPool.Put(t)
 }
@@ -97,6 +104,7 @@ type Read struct {
 func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	t, err := f.deferred.take(r.Unique)
 	if err != nil {
+		f.endRead(c, r, t)
 		return 0, err
 	}
 	if t == nil && r.Pages && f.cache != nil {
@@ -116,14 +124,19 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 		f.deferred.add(r.Unique, wait, t, thread)
 		return 0, err
 	}
-	if t != nil {
-		defer t.end()
-	}
+	f.endRead(c, r, t)
 	if err != nil {
 		return 0, err
 	}
-	f.follow(r.Unique, c, r.Ino)
 	return n, nil
+}
+
+// endRead precedes the reply to r. t is its transfer, nil if there is none.
+func (f *Files) endRead(c *volume.Caller, r *Read, t *transfer) {
+	if t != nil {
+		t = t.end()
+	}
+	f.follow(r.Unique, c, r.Ino, t)
 }
 
 // request returns what the volume has to know of r. t is its transfer, nil if there is none.

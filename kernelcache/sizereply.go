@@ -17,12 +17,14 @@ import (
 // inode was invalidated after it sent the request. So the cluster lock of such a reply stays in use until the kernel has
 // the reply: a revocation, which invalidates, comes later.
 
-// sizeReply is a reply that tells the kernel the size of a file. It implements [fuseconn.Replied].
+// sizeReply is a reply that tells the kernel the size of a file, or unlocks pages that a WRITE may
+// have to drop. It implements [fuseconn.Replied].
 type sizeReply struct {
 	f      *Files
 	c      *volume.Caller
 	unique uint64
 	open   format.Ino // the file if it is open: the thread takes the size over when it continues; else 0
+	read   *transfer  // a READ that the rules follow until its reply, or nil
 }
 
 // sizeReplies are the replies that the kernel does not have yet.
@@ -70,6 +72,10 @@ func (s *sizeReply) Replied() {
 	if s.open != 0 {
 		s.f.cache.threads.noteSize(s.open, uint32(s.c.PID))
 	}
+	if s.read != nil {
+		s.read.Replied()
+		s.read.free()
+	}
 	s.f.vol.Answered(s.c)
 	*s = sizeReply{}
 	sizeReplyPool.Put(s)
@@ -77,11 +83,12 @@ func (s *sizeReply) Replied() {
 
 var sizeReplyPool = sync.Pool{New: func() any { return new(sizeReply) }}
 
-// follow keeps the cluster lock of c, if it has one, until the kernel has the reply to a request.
-func (f *Files) follow(unique uint64, c *volume.Caller, open format.Ino) {
-	if c.Kept() {
+// follow keeps the cluster lock of c, if it has one, and read, if that is not nil, until the
+// kernel has the reply to a request.
+func (f *Files) follow(unique uint64, c *volume.Caller, open format.Ino, read *transfer) {
+	if c.Kept() || read != nil {
 		s := sizeReplyPool.Get().(*sizeReply)
-		*s = sizeReply{f: f, c: c, unique: unique, open: open}
+		*s = sizeReply{f: f, c: c, unique: unique, open: open, read: read}
 		f.sizes.add(s)
 	}
 }

@@ -94,11 +94,23 @@ func (k *Cache) DroppedRecently(ino format.Ino) bool { return k.transfers.droppe
 // tryInvalidate is invalidatePages, but does not wait for pages that may be locked until the caller
 // continues: they are dropped then.
 func (k *Cache) tryInvalidate(ino format.Ino, x byteRange) {
+	k.awaitReplies(ino, x)
 	k.threads.AwaitReaders(ino)
 	k.transfers.noteDrop(ino)
 	free, _, _ := k.transfers.unlocked(ino, []byteRange{x})
 	for _, x := range free {
 		k.dropOrBlock(ino, x)
+	}
+}
+
+// awaitReplies waits until the kernel has the replies to the READs of pages in x that have ended.
+func (k *Cache) awaitReplies(ino format.Ino, x byteRange) {
+	for began := time.Now(); time.Since(began) < maxCPULack; {
+		replied := k.transfers.nextReply(ino, x)
+		if replied == nil {
+			return
+		}
+		k.tasks.Wait(maxCPULack, replied, nil)
 	}
 }
 

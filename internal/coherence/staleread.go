@@ -17,6 +17,7 @@ import (
 // if the WRITE bypasses them. So pages that were read while the WRITE was under way are dropped before its reply. The
 // kernel cannot have locked them for the WRITE, since it could read them. This is not certain for pages
 // that were read just before the WRITE arrived: if dropping them takes long, the kernel waits for the reply.
+// A READ that has ended also keeps its pages locked until its own reply, so the WRITE first waits for that.
 
 // deliveryTime is how long a request may take from the kernel's page cache to its handler.
 const deliveryTime = 50 * time.Millisecond
@@ -64,6 +65,8 @@ type transferShard struct {
 	list        []*Transfer           // +checklocks:mu
 	changed     chan struct{}         // closed by notifyLocked; nil if no task waits; +checklocks:mu
 	recentReads []Transfer            // reads that ended soon after pages were dropped; +checklocks:mu
+	replying    []*Transfer           // such reads, whose replies the kernel does not have yet; +checklocks:mu
+	replied     chan struct{}         // closed when one of them has it; nil if no task waits; +checklocks:mu
 	rereads     map[format.Ino]reread // +checklocks:mu
 	swept       time.Time             // when old rereads were last removed; +checklocks:mu
 	nextAppend  filePos               // where the kernel expects the next append; +checklocks:mu
@@ -117,8 +120,9 @@ func (w *Transfer) addStale(r *Transfer, stale *byteRange) {
 	}
 }
 
-// End must be called before the reply. The memory of t is free afterwards.
-func (t *Transfer) End() {
+// End must be called before the reply. If it returns true, [Transfer.Replied] must follow when the
+// kernel has the reply. The memory of t is free afterwards.
+func (t *Transfer) End() (follow bool) {
 	s := t.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,13 +135,44 @@ func (t *Transfer) End() {
 		s.notifyLocked()
 	}
 	if t.write {
-		return
+		return false
 	}
 	s.read.Store(time.Now().UnixNano())
 	if isRecent(&s.dropped) {
 		t.ended = time.Now()
 		s.recentReads = append(s.recentReads, *t)
+	} else if r, ok := s.rereads[t.ino]; !ok || time.Since(r.at) > rereadTime {
+		return false
 	}
+	s.replying = append(s.replying, t)
+	return true
+}
+
+// Replied follows the reply to a READ if [Transfer.End] has asked for that.
+func (t *Transfer) Replied() {
+	s := t.shard
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.replying = slices.DeleteFunc(s.replying, func(x *Transfer) bool { return x == t })
+	if s.replied != nil {
+		close(s.replied)
+		s.replied = nil
+	}
+}
+
+// nextReply returns a channel that is closed by the next reply, or nil if no READ of pages in x is
+// about to send its reply.
+func (a *transfers) nextReply(ino format.Ino, x byteRange) <-chan struct{} {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.ContainsFunc(s.replying, func(t *Transfer) bool { return t.ino == ino && t.to > x.from && t.from < x.to }) {
+		return nil
+	}
+	if s.replied == nil {
+		s.replied = make(chan struct{})
+	}
+	return s.replied
 }
 
 // readRecently reports whether pages of an inode were read a moment ago.
