@@ -299,12 +299,9 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 			return f.errno(err)
 		}
 	}
-	a, err := f.vol.Setattr(&c, Ino(in.NodeId), &s)
+	a, err := f.files.Setattr(&c, in.Unique, Ino(in.NodeId), &s)
 	if err != nil {
 		return f.errno(err)
-	}
-	if s.Valid&volume.SetSize != 0 {
-		f.files.Truncated(a.Ino, a.Size)
 	}
 	out.AttrValid = forever
 	fillAttr(&a, &out.Attr)

@@ -59,12 +59,21 @@ func (f *Files) GuardSize(ino format.Ino) {
 	}
 }
 
-// Truncated must be called before the reply to a truncation. It drops the last page of a file that is
-// being read, which the kernel would otherwise clear while a thread copies from it.
-func (f *Files) Truncated(ino format.Ino, size uint64) {
-	if f.cache != nil {
-		f.cache.rules.Truncated(ino, size)
+// Setattr is [volume.Volume.Setattr] for the request unique. The kernel takes the size of a
+// truncation when the thread continues, even if it has been told a newer one since. So the cluster
+// lock stays in use until then.
+func (f *Files) Setattr(c *volume.Caller, unique uint64, ino format.Ino, s *volume.SetAttr) (volume.Attr, error) {
+	if f.cache == nil || s.Valid&volume.SetSize == 0 {
+		return f.vol.Setattr(c, ino, s)
 	}
+	c.Kernel = &sizeRequest
+	a, err := f.vol.Setattr(c, ino, s)
+	if err != nil {
+		return a, err
+	}
+	f.cache.rules.Truncated(ino, a.Size)
+	f.follow(unique, c, ino, nil)
+	return a, nil
 }
 
 // transfer is the memory of a READ of pages or a WRITE that is being served.

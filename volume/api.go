@@ -52,7 +52,7 @@ type Caller struct {
 	Sized                bool    // Deprecated: use Kernel.
 }
 
-// KernelRequest says how a Read, Write or Getattr takes part in the kernel's caches. Calls only read it, so that several can
+// KernelRequest says how a Read, Write, Getattr or Setattr takes part in the kernel's caches. Calls only read it, so that several can
 // share one.
 type KernelRequest struct {
 	Pages     bool // a Read fills pages that the kernel will cache, a Write writes them back
@@ -67,7 +67,7 @@ type KernelRequest struct {
 	// says. It is called only if the file has archived data. nil: Mapped alone decides.
 	IsFault func(c *Caller) bool
 
-	// SizeReply says that the kernel will use the size in the reply. Getattr, and a Read that
+	// SizeReply says that the kernel will use the size in the reply. Getattr, a truncation, and a Read that
 	// reaches the end of the file, then leave the inode's lock in use until [Volume.Answered]:
 	// the kernel ignores the size if a revocation comes before the reply.
 	SizeReply bool
