@@ -3,15 +3,12 @@
 package kernelcache
 
 import (
-	"math"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/procfs"
 	"scoutfs/volume"
 )
 
@@ -156,20 +153,10 @@ func (d *deferredRead) check() {
 // the kernel's 512 background requests.
 const maxRevokedReads = 256
 
-// crowdsOutWriteback reports whether a read has to fail although its thread was not found elsewhere.
-// A thread waits for only one of its reads, so one that has several of so many is reading ahead. If
-// it seems to wait for a reply, and not for room for its next request, it is given a second.
+// crowdsOutWriteback reports whether a read is one of too many, and can fail without an error for
+// its thread.
 func (d *deferredRead) crowdsOutWriteback(state threadState) bool {
-	w := d.thread
-	if !d.wait.IsBrief() || d.all.n.Load() < maxRevokedReads {
-		return false
-	}
-	if !w.rules.IsReading(w.ino, w.tid, 0, w.off) &&
-		!w.rules.IsReading(w.ino, w.tid, w.off+pageSize, math.MaxInt64) {
-		return false
-	}
-	where, _ := procfs.WaitChannel(w.tid)
-	return state == threadRuns || strings.Contains(where, "get_req") || d.pause > firstCheck
+	return d.wait.IsBrief() && d.all.n.Load() >= maxRevokedReads && d.thread.isReadAhead(state, d.pause > firstCheck)
 }
 
 func (d *deferredRead) hasEnded() bool {

@@ -118,14 +118,16 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	}
 	if t == nil && r.Pages && f.cache != nil {
 		t = transferPool.Get().(*transfer)
-		f.cache.rules.BeginRead(&t.Transfer, r.Ino, c.PID, r.Off, int64(len(buf)))
+		f.cache.rules.BeginRead(&t.Transfer, coherence.Read{
+			Unique: r.Unique, Ino: r.Ino, Thread: c.PID, Off: r.Off, N: int64(len(buf)),
+		})
 	}
 	c.Kernel = r.request(t)
 	defer func() { c.Kernel = nil }() // it may be memory of t
 	n, err := f.vol.Read(c, r.Ino, r.Off, buf)
 	var thread *pageWait
 	if err == syscall.EAGAIN && t != nil && len(buf) <= pageSize {
-		thread = &pageWait{rules: &f.cache.rules, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1)}
+		thread = &pageWait{rules: &f.cache.rules, unique: r.Unique, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1)}
 		t.request.Readahead = false
 		n, err = f.vol.Read(c, r.Ino, r.Off, buf)
 	}

@@ -26,10 +26,11 @@ type byteRange struct{ from, to int64 }
 
 // pageWait is a read of a page and the thread that may wait for it.
 type pageWait struct {
-	rules *coherence.Cache
-	tid   int32
-	ino   format.Ino
-	off   int64
+	rules  *coherence.Cache
+	unique uint64
+	tid    int32
+	ino    format.Ino
+	off    int64
 }
 
 // threadState is what a thread does that may wait for a read.
@@ -63,6 +64,17 @@ func (w *pageWait) state() threadState {
 		return threadElsewhere
 	}
 	return threadWaits
+}
+
+// isReadAhead reports whether the read may fail although its thread was not found elsewhere. A thread
+// sends nothing while it waits for a reply, so it can only wait for its last read. A background
+// request may get its number late, so an earlier read of a thread that seems to wait is spared
+// until waitedLong.
+func (w *pageWait) isReadAhead(state threadState, waitedLong bool) bool {
+	if where, _ := procfs.WaitChannel(w.tid); strings.Contains(where, "get_req") {
+		return true // the thread waits for room for its next request
+	}
+	return (state == threadRuns || waitedLong) && w.rules.HasLaterRead(w.ino, w.tid, w.unique)
 }
 
 // requestState returns whether a thread waits for the reply to a FUSE request.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/internal/coherence"
 	"scoutfs/internal/procfs"
 )
 
@@ -50,5 +51,30 @@ func TestRequestState(t *testing.T) {
 	}
 	if requestState(-1) != threadWaits {
 		t.Error("a thread whose state cannot be read does not count as waiting for a request")
+	}
+}
+
+// In a flood of reads, the last one of a thread must not fail: the thread may wait for its reply.
+func TestLastReadOfThreadIsNoReadahead(t *testing.T) {
+	const thread, other = -1, -2 // their states cannot be read
+	rules := &New(nil, nil).rules
+	begin := func(unique uint64, tid int32, page int64) *pageWait {
+		r := coherence.Read{Unique: unique, Ino: 5, Thread: tid, Off: page * pageSize, N: pageSize}
+		rules.BeginRead(new(coherence.Transfer), r)
+		return &pageWait{rules: rules, unique: unique, tid: tid, ino: r.Ino, off: r.Off}
+	}
+	ahead, last := begin(10, thread, 7), begin(12, thread, 3)
+	begin(14, other, 9)
+	for _, c := range []struct {
+		state      threadState
+		waitedLong bool
+		aheadFails bool
+	}{{threadRuns, false, true}, {threadWaits, false, false}, {threadWaits, true, true}} {
+		if got := ahead.isReadAhead(c.state, c.waitedLong); got != c.aheadFails {
+			t.Errorf("%+v: the earlier read may fail: %t", c, got)
+		}
+		if last.isReadAhead(c.state, c.waitedLong) {
+			t.Errorf("%+v: the last read may fail", c)
+		}
 	}
 }

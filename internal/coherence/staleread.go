@@ -28,9 +28,10 @@ const pageSize = format.SmallSize
 type Transfer struct {
 	shard    *transferShard
 	ino      format.Ino
-	tid      int32 // the thread that sent it
-	off, n   int64 // as the kernel sent them
-	from, to int64 // rounded to whole pages
+	tid      int32  // the thread that sent it
+	unique   uint64 // of a read: the kernel's number of the request
+	off, n   int64  // as the kernel sent them
+	from, to int64  // rounded to whole pages
 	write    bool
 	bypass   bool      // a write that bypasses the kernel's pages
 	append   bool      // a write with bypass that goes to the end of the file
@@ -80,10 +81,18 @@ func (a *transfers) noteDrop(ino format.Ino) {
 	a.shard(ino).dropped.Store(time.Now().UnixNano())
 }
 
+// Read is a READ request for pages.
+type Read struct {
+	Unique uint64 // the kernel numbers its requests in ascending order
+	Ino    format.Ino
+	Thread int32
+	Off, N int64 // bytes
+}
+
 // BeginRead notes a READ of pages, before it asks for the cluster lock.
-func (k *Cache) BeginRead(t *Transfer, ino format.Ino, thread int32, off, n int64) {
-	*t = Transfer{ino: ino, tid: thread}
-	k.transfers.begin(t, off, n)
+func (k *Cache) BeginRead(t *Transfer, r Read) {
+	*t = Transfer{ino: r.Ino, tid: r.Thread, unique: r.Unique}
+	k.transfers.begin(t, r.Off, r.N)
 }
 
 // begin adds t for n bytes at off, and returns it.
@@ -213,4 +222,12 @@ func (k *Cache) IsReading(ino format.Ino, thread int32, from, to int64) bool {
 	return slices.ContainsFunc(s.list, func(t *Transfer) bool {
 		return t.ino == ino && t.tid == thread && !t.write && t.to > from && t.from < to
 	})
+}
+
+// HasLaterRead reports whether a READ is being served that a thread has sent after the request unique.
+func (k *Cache) HasLaterRead(ino format.Ino, thread int32, unique uint64) bool {
+	s := k.transfers.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.list, func(t *Transfer) bool { return t.ino == ino && t.tid == thread && t.unique > unique })
 }

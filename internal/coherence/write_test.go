@@ -9,11 +9,11 @@ func TestDirectWriteNoticesReads(t *testing.T) {
 	k := &Cache{conn: newKernel{}}
 	var write, other, same Transfer
 	k.BeginWrite(&write, Write{Ino: 5, N: pageSize, Bypass: true})
-	k.BeginRead(&other, 5, 1, pageSize, pageSize)
+	k.BeginRead(&other, Read{Ino: 5, Off: pageSize, N: pageSize})
 	if k.HasStalePages(&write) {
 		t.Error("a read of another page counts")
 	}
-	k.BeginRead(&same, 5, 1, 0, pageSize)
+	k.BeginRead(&same, Read{Ino: 5, N: pageSize})
 	if !k.HasStalePages(&write) {
 		t.Error("a read of the same page does not count")
 	}
