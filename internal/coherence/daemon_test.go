@@ -1,0 +1,454 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"syscall"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/lock"
+)
+
+// This file stands for the packages around the rules. It calls them as volume, kernelcache and fusefs
+// do, and has no rule of its own. The lock is a model of that of package lock.
+
+const daemonThread = 99
+
+// mount is a kernel and its daemon.
+type mount struct {
+	kernel
+	rules Rules
+	cache Cache
+	lock  groupLock
+
+	w     *world
+	nr    int
+	name  string
+	quiet bool // it runs one call at a time, so only the start of a call is an event
+	wakes int  // calls of WakePages
+}
+
+var (
+	theLock = &lock.Lock{Start: lock.InodeGroup(theFile).Start()}
+	noLog   = slog.New(slog.DiscardHandler)
+	errWait = errors.New("the read waits for pages")
+)
+
+func (m *mount) init(w *world, nr int) {
+	*m = mount{w: w, nr: nr, name: "AB"[nr : nr+1]}
+	m.cache.Init(connection{m}, connection{m}, w)
+	o := Options{Kernel: caches{&m.cache, m}, Locks: m, Volume: m, Tasks: w, Log: noLog, Announce: m.announce}
+	if w.plant.options != nil {
+		w.plant.options(&o)
+	}
+	if w.noAnnouncements {
+		o.Announce = nil
+	}
+	m.rules.Init(o)
+	m.rules.lateRequests = max(2, w.plant.lateRequests)
+}
+
+func (m *mount) peer() *mount { return &m.w.mounts[1-m.nr] }
+
+// caches implements [Kernel].
+type caches struct {
+	*Cache
+	m *mount
+}
+
+func (caches) SyncPages([]format.Ino)  {} // this kernel waits for a dirty page when it drops it
+func (caches) BeginRevocation() func() { return func() {} }
+func (caches) Prunes() bool            { return true }
+func (caches) Sizing() Sizing          { return AllSizes }
+func (c caches) Prune([]format.Ino)    { c.m.prune() }
+
+func (m *mount) announce(ino format.Ino, size uint64, _ bool) (GroupBits, error) {
+	m.w.current.m = m.peer()
+	m.w.logf("hears of size %d", int(size/cellSize))
+	return m.peer().rules.Grown(ino, size), nil
+}
+
+// The next methods implement [Volume] and [Operation].
+
+func (m *mount) Mode(*lock.Lock) format.LockMode     { return m.lock.mode }
+func (m *mount) NeedPages(_, _ format.Ino) func()    { return func() {} }
+func (m *mount) WakePages(format.Ino)                { m.wakes++ }
+func (m *mount) CountRevoked(int)                    {}
+func (m *mount) IsAlone() bool                       { return false }
+func (m *mount) WaitForPages(format.Ino, bool) error { return errWait }
+
+func (m *mount) Inode(*lock.Lock, format.Ino) (Inode, error) {
+	m.w.note(m.w.file.size)
+	return Inode{Size: uint64(m.w.file.size) * cellSize, Regular: true}, nil
+}
+
+func (m *mount) CachedInode(*lock.Lock, format.Ino) (Inode, bool) {
+	return Inode{Size: uint64(m.w.file.size) * cellSize, Regular: true}, true
+}
+
+func (m *mount) call(r Request) *Call {
+	return &Call{Request: r, Rules: &m.rules, Context: context.Background(), Operation: m}
+}
+
+func (m *mount) serve(q *request) {
+	m.w.step("arrives")
+	switch q.op {
+	case opGetattr, opGetattrOpen:
+		m.serveGetattr(q)
+	case opRead:
+		m.serveRead(q)
+	case opWrite, opAppend:
+		m.serveWrite(q)
+	case opWriteback:
+		m.serveWriteback(q)
+	case opSetattr:
+		m.serveSetattr(q)
+	case opLookup, opReaddirplus:
+		m.serveLookup(q)
+	case opUnlink:
+		m.serveUnlink(q)
+	}
+}
+
+// replyAndFollow keeps a lock, or a READ, or both until the kernel has the reply.
+func (m *mount) replyAndFollow(q *request, kept format.LockMode, read *Transfer) {
+	m.w.note(flags(read != nil))
+	if m.reply(q); kept == format.LockNull && read == nil {
+		return
+	}
+	m.w.preempt("has replied")
+	m.w.threads[q.thread-1].sized = true
+	if read != nil {
+		read.Replied()
+	}
+	if kept != format.LockNull {
+		m.rules.Release(theLock, theFile, kept, 0)
+	}
+}
+
+func (m *mount) serveGetattr(q *request) {
+	open := q.op == opGetattrOpen
+	c := m.call(Request{Thread: q.thread, SizeReply: open, Stat: !open})
+	_, mode, _ := c.AcquireToRead(theFile, UseInode)
+	q.size = m.w.file.size
+	m.w.logf("reads size %d", q.size)
+	size := uint64(q.size) * cellSize
+	m.w.preempt("has read the size")
+	if c.ConfirmSize(theLock, theFile, size); !open {
+		m.rules.Release(theLock, theFile, mode, 0)
+	}
+	if open || !m.w.plant.unguardedStat {
+		m.cache.GuardAttributes(theFile, size, open)
+	}
+	if open {
+		m.replyAndFollow(q, mode, nil)
+	} else {
+		m.reply(q)
+	}
+}
+
+// acquireToFill lets a read of one page wait for a revocation. A longer one fails.
+func (m *mount) acquireToFill(c *Call, q *request, t *Transfer) (format.LockMode, bool) {
+	for {
+		wakes := m.wakes
+		switch _, mode, err := c.AcquireToRead(theFile, UseBackground); {
+		case err == nil:
+			return mode, true
+		case err == syscall.EAGAIN && q.n > pageCells:
+			return format.LockNull, false
+		case err == syscall.EAGAIN:
+			c.Readahead = false
+		default:
+			m.w.logf("waits for the end of the revocation")
+			t.Asleep(true)
+			m.w.await("a revocation", func() bool { return m.wakes != wakes })
+			t.Asleep(false)
+		}
+	}
+}
+
+func (m *mount) serveRead(q *request) {
+	var t Transfer
+	m.cache.BeginRead(&t, Read{Ino: theFile, Thread: q.thread, Off: int64(q.off) * cellSize, N: int64(q.n) * cellSize})
+	c := m.call(Request{Thread: q.thread, Pages: true, Readahead: true, SizeReply: true})
+	mode, ok := m.acquireToFill(c, q, &t)
+	if q.failed = !ok; ok {
+		m.w.preempt("reads")
+		f := &m.w.file
+		q.size = max(q.off, min(f.size, q.off+q.n))
+		copy(q.cells[q.off:q.size], f.cells[q.off:])
+		m.w.logf("reads cells %d to %d of a file of size %d", q.off, q.off+q.n-1, f.size)
+		m.w.preempt("has read")
+	}
+	if ok && q.size < q.off+q.n {
+		c.ConfirmEnd(theLock, theFile)
+	} else if ok {
+		m.rules.Release(theLock, theFile, mode, 0)
+		mode = format.LockNull
+	}
+	if !t.End() {
+		m.replyAndFollow(q, mode, nil)
+		return
+	}
+	if m.w.plant.forgetsReads {
+		t.Replied()
+	}
+	m.replyAndFollow(q, mode, &t)
+}
+
+// change changes the file under the write lock.
+func (m *mount) change(c *Call, fn func(*file)) {
+	old := uint64(m.w.file.size) * cellSize
+	m.w.change(fn)
+	c.Resizing(theFile, old, uint64(m.w.file.size)*cellSize)
+	c.Resized(theFile, old, uint64(m.w.file.size)*cellSize)
+}
+
+func (m *mount) fileSize() (uint64, error) {
+	_, mode, _ := m.call(Request{}).AcquireToRead(theFile, UseInode)
+	defer m.rules.Release(theLock, theFile, mode, 0)
+	return uint64(m.w.file.size) * cellSize, nil
+}
+
+func (m *mount) serveWrite(q *request) {
+	var t Transfer
+	appends := q.op == opAppend
+	w := Write{Ino: theFile, Off: int64(q.off) * cellSize, N: int64(q.n) * cellSize, Bypass: appends, Append: appends}
+	m.cache.BeginWrite(&t, w)
+	m.cache.AwaitTurn(&t, m.fileSize)
+	c := m.call(Request{Thread: q.thread, Buffered: !appends})
+	_, _ = c.AcquireToWrite(theFile)
+	m.w.note(flags(c.shut != nil))
+	m.w.step("writes")
+	off, value := q.off, q.cells[q.off%maxCells]
+	if appends {
+		off, value = m.w.file.size, q.cells[0]
+	}
+	m.change(c, func(f *file) { f.write(off, q.n, value) })
+	m.w.logf("writes %d cells at %d", q.n, off)
+	if q.size = m.w.file.size; off < q.off {
+		m.rules.AppendedEarly(theFile)
+	}
+	c.Wrote(theFile, w.Off, int(w.N))
+	c.Unlocking()
+	m.rules.Release(theLock, theFile, format.LockWrite, 0)
+	m.w.step("has written")
+	m.cache.Written(&t, int(w.N), uint64(q.size)*cellSize)
+	t.End()
+	m.cache.CorrectEnd(w, int(w.N), uint64(q.size)*cellSize)
+	m.reply(q)
+}
+
+func (m *mount) serveWriteback(q *request) {
+	_, _ = m.call(Request{Pages: true}).AcquireToWrite(theFile)
+	f := &m.w.file
+	for i := q.off; i < min(q.off+q.n, f.size); i++ {
+		f.cells[i] = q.cells[i]
+	}
+	q.size = f.size
+	m.rules.Release(theLock, theFile, format.LockWrite, 0)
+	m.reply(q)
+}
+
+func (m *mount) serveSetattr(q *request) {
+	c := m.call(Request{Thread: q.thread})
+	_, _ = c.Acquire(theFile, format.LockWrite, UseInode)
+	m.w.preempt("truncates")
+	q.size = q.off
+	m.change(c, func(f *file) { f.truncate(q.size) })
+	m.w.logf("sets size %d", q.size)
+	m.rules.Truncated(theFile)
+	c.Unlocking()
+	kept := format.LockWrite
+	if m.w.plant.earlyUnlock {
+		m.rules.Release(theLock, theFile, kept, 0)
+		kept = format.LockNull
+	}
+	m.cache.Truncated(theFile, uint64(q.size)*cellSize)
+	m.replyAndFollow(q, kept, nil)
+}
+
+func (m *mount) serveLookup(q *request) {
+	names := m.cache.NamesIn(format.RootIno)
+	m.w.note(int(names.drops), flags(names.keep))
+	m.enterLock(format.LockRead, false)
+	m.rules.Refs.MarkCached(format.RootIno)
+	if q.exists = !m.w.file.unlinked; q.exists {
+		q.size = m.w.file.size
+		m.rules.Refs.Add(theFile, 1, false)
+		m.w.logf("finds the name")
+	}
+	m.Release(theLock, format.LockRead, 0)
+	m.w.step("has looked")
+	if q.exists {
+		m.cache.GuardSize(theFile)
+	}
+	if q.op == opReaddirplus {
+		m.cache.Listed()
+	}
+	q.keep = m.cache.MayKeep(names) || m.w.plant.keepsNames
+	m.reply(q)
+}
+
+func (m *mount) serveUnlink(q *request) {
+	m.enterLock(format.LockWrite, false)
+	m.rules.Refs.MarkCached(theFile)
+	m.w.change(func(f *file) { f.unlinked = true })
+	m.w.logf("removes the name")
+	m.Release(theLock, format.LockWrite, 0)
+	m.reply(q)
+}
+
+// groupLock is a mount's side of the only cluster lock.
+type groupLock struct {
+	mode, old, to    format.LockMode
+	readers, writers int
+	asked            bool // the server has a request
+	gated            bool // a revocation to mode to waits for users
+	open             bool // a revocation from mode old admits requests for pages
+	late             bool // and has admitted one
+	rounds           int  // of its drops
+}
+
+func serves(have, want format.LockMode) bool { return have == want || have == format.LockWrite }
+
+func (l *groupLock) fits(mode format.LockMode) bool {
+	return (l.writers == 0 || mode == format.LockWrite) && (l.readers == 0 || mode != format.LockNull)
+}
+
+func (m *mount) enterLock(mode format.LockMode, page bool) {
+	l := &m.lock
+	m.w.note(int(mode))
+	granted := func() bool { return serves(l.mode, mode) && (page || !l.gated || serves(l.to, mode)) }
+	late := func() bool { return page && l.open && serves(l.old, mode) }
+	for past := m.w.current.past; !granted() && !late(); m.w.current.past = past {
+		if !l.asked && !serves(l.mode, mode) {
+			l.asked = true
+			m.w.start(m.peer(), "revocation", mix(1, m.nr, int(mode)), func() { m.grant(mode) })
+		}
+		m.w.await("the lock", func() bool { return granted() || late() || !l.asked && !serves(l.mode, mode) })
+	}
+	l.late = l.late || !granted()
+	m.Again(theLock, mode)
+}
+
+// grant is the server's work for a request of m.
+func (m *mount) grant(mode format.LockMode) {
+	w, other := m.w, m.peer()
+	w.await("an earlier request", func() bool { return !w.granting })
+	w.granting = true
+	w.current.m = &w.mounts[0] // an event even for a quiet mount
+	w.step("the server")
+	w.current.m = other
+	if l := &other.lock; l.mode == format.LockWrite || l.mode == format.LockRead && mode == format.LockWrite {
+		if l.gated = true; mode == format.LockRead {
+			l.to = format.LockRead
+		}
+		w.await("users of the lock", func() bool { return l.fits(l.to) })
+		l.old, l.mode, l.gated, l.open = l.mode, l.to, false, true
+		w.logf("reduces the lock from %v to %v", l.old, l.mode)
+		other.rules.Revoke(theLock, l.old, l.mode)
+		w.logf("finishes")
+		l.old, l.to, l.rounds = format.LockNull, format.LockNull, 0
+	}
+	m.lock.mode, m.lock.asked = mode, false
+	w.Go(func() { w.granting = false }) // after the waiters have entered
+}
+
+// The next methods implement [Locks].
+
+func (m *mount) Acquire(_ context.Context, _ lock.Range, mode format.LockMode) (*lock.Lock, error) {
+	m.enterLock(mode, false)
+	return theLock, nil
+}
+
+func (m *mount) AcquirePage(_ context.Context, _ format.Ino, mode format.LockMode) (*lock.Lock, error) {
+	m.enterLock(mode, true)
+	return theLock, nil
+}
+
+func (m *mount) Again(_ *lock.Lock, mode format.LockMode)             { m.lock.use(mode, 1) }
+func (m *mount) Release(_ *lock.Lock, mode format.LockMode, _ uint64) { m.lock.use(mode, -1) }
+
+func (l *groupLock) use(mode format.LockMode, n int) {
+	if mode == format.LockWrite {
+		l.writers += n
+	} else {
+		l.readers += n
+	}
+}
+
+// maxRounds is more than the rules need with two late requests.
+const maxRounds = 4
+
+func (m *mount) CloseAdmission(*lock.Lock) []format.Ino {
+	l := &m.lock
+	m.w.current.past = mix(2, m.nr) // the revocation has no variables here
+	m.w.step("closes admission")
+	m.w.await("users of the lock", func() bool { return l.fits(l.mode) })
+	if l.open = l.late; !l.late {
+		return nil
+	}
+	m.w.logf("has served requests, and drops once more")
+	if l.late, l.rounds = false, l.rounds+1; l.rounds > maxRounds {
+		m.w.failf("the revocation does not finish")
+	}
+	return []format.Ino{theFile}
+}
+
+// hash covers the kernel, the lock, and what the rules keep of the file.
+func (m *mount) hash() uint64 {
+	l := &m.lock
+	h := mix(m.kernel.hash(), int(l.mode), int(l.old), int(l.to), l.readers, l.writers, l.rounds,
+		flags(l.asked, l.gated, l.open, l.late))
+	return mix(h, m.hashRules(), m.hashCache())
+}
+
+func (m *mount) hashRules() uint64 {
+	r, stripe := &m.rules, stripeOf(theFile)
+	h := mix(0, r.resizes.cutters[stripe].Load(), r.resizes.extenders[stripe].Load(), r.resizes.told[stripe].Load())
+	used, known := r.announcer.usedElsewhere(theFile)
+	h = mix(h, r.writers.shard(theFile).n[theFile], flags(used, known))
+	if g := r.Refs.shard(theFile).groups[0]; g != nil {
+		h = mix(h, int(g.get(uint32(theFile))))
+		if s := g.stale; s != nil {
+			h = mix(h, s.uncached[0], s.sizes[0], s.pages[0], s.cuts[0])
+		}
+	}
+	if x := r.revocations.groups[0]; x != nil {
+		h = mix(h, int(x.requests[theFile]), x.drops, min(x.reads, 1))
+		h = mix(h, x.shut[0], x.sealing[0], x.sealed[0])
+	}
+	if x := r.growth.groups[0]; x != nil {
+		h = mix(h, x.sizes[theFile], uint64(len(x.sizes)))
+	}
+	return h
+}
+
+func (m *mount) hashCache() uint64 {
+	k, s := &m.cache, m.cache.transfers.shard(theFile)
+	at := func(ns int64) int64 { return m.w.since(time.Unix(0, ns)) }
+	again, ok := s.rereads[theFile]
+	h := mix(0, at(s.dropped.Load()), at(s.read.Load()), s.nextAppend.off, int64(flags(ok)), int64(again.active),
+		again.earlier.from, again.earlier.to, again.since.from, again.since.to)
+	var recent uint64 // a set
+	for i := range s.recentReads {
+		t := &s.recentReads[i]
+		recent |= 1 << (mix(0, t.from, t.to, m.w.since(t.ended)) % 64)
+	}
+	h = mix(h, recent)
+	for _, t := range s.list {
+		h += mix(0, int64(t.tid), t.off, t.n, int64(flags(t.write, t.bypass, t.waiting, t.waited)),
+			t.readDuring.from, t.readDuring.to, t.readBefore.from, t.readBefore.to)
+	}
+	if !m.w.hasNames {
+		return h
+	}
+	g, _ := k.contended.of(theFile)
+	return mix(h, at(k.listed.Load()), int64(k.drops.Load()), int64(flags(k.dropAgain.Load())),
+		int64(g.nameless.Load()), m.w.since(g.lost))
+}

@@ -1,0 +1,493 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"slices"
+	"time"
+
+	"scoutfs/format"
+)
+
+// This is a model of Linux 6.18 with one file and one name, as a mount sets it up: explicit
+// invalidation of data, no write-back cache, and attributes without a time limit. Comments name the
+// kernel's functions. A thread keeps its CPU until it sleeps.
+
+const (
+	theFile   format.Ino = 2
+	cellSize             = pageSize / 2 // sizes and offsets of the model count cells
+	pageCells            = 2
+	maxPages             = 3
+	maxCells             = maxPages * pageCells
+)
+
+type page struct {
+	cells                                       [pageCells]uint8
+	present, uptodate, locked, dirty, writeback bool
+}
+
+type dentry struct {
+	valid, exists bool // valid: it has a time limit above 0, and the present epoch
+}
+
+type kernel struct {
+	known    bool // the inode is in memory
+	users    int  // open files and calls that keep it there
+	lookups  int
+	size     int
+	valid    bool // the attributes
+	unstable bool // FUSE_I_SIZE_UNSTABLE
+	locked   bool // i_rwsem
+	noWrite  bool // FUSE_NOWRITE
+	writes   int  // writeback requests that were sent
+	pages    [maxPages]page
+	dentry   dentry
+	requests []*request // whose replies have not taken effect yet
+}
+
+type opcode uint8
+
+const (
+	opGetattr     opcode = iota // of stat
+	opGetattrOpen               // of a read
+	opRead
+	opWrite
+	opAppend
+	opWriteback
+	opSetattr
+	opLookup
+	opReaddirplus
+	opUnlink
+)
+
+var opNames = [...]string{
+	"GETATTR", "GETATTR(fh)", "READ", "WRITE", "WRITE(end)", "WRITE(page)", "SETATTR", "LOOKUP", "READDIRPLUS", "UNLINK",
+}
+
+type request struct {
+	op     opcode
+	thread int32
+	off, n int
+	cells  [maxCells]uint8 // by offset in the file
+	end    func()          // of a background request; runs with the reply
+
+	overtaken bool // attr_version has changed since the kernel made the request
+	oldEpoch  bool // the same for the epoch of names
+
+	replied, failed bool
+	size            int  // of the file; for a READ, where the data ends
+	exists, keep    bool // the name; the kernel may keep it
+}
+
+func (q *request) hash() uint64 {
+	h := mix(uint64(q.op), int(q.thread), q.off, q.n, q.size, flags(q.overtaken, q.oldEpoch, q.replied, q.failed, q.exists, q.keep))
+	return mix(h, q.cells[:]...)
+}
+
+func (k *kernel) hash() uint64 {
+	h := mix(0, k.users, k.lookups, k.size, k.writes,
+		flags(k.known, k.valid, k.unstable, k.locked, k.noWrite, k.dentry.valid, k.dentry.exists))
+	for _, p := range k.pages {
+		h = mix(h, int(p.cells[0]), int(p.cells[1]), flags(p.present, p.uptodate, p.locked, p.dirty, p.writeback))
+	}
+	for _, q := range k.requests {
+		h += q.hash()
+	}
+	return h
+}
+
+func pagesFor(cells int) int { return (cells + pageCells - 1) / pageCells }
+
+// newVersion makes the kernel ignore the sizes in the replies to all present requests.
+func (k *kernel) newVersion() {
+	for _, q := range k.requests {
+		q.overtaken = true
+	}
+}
+
+func (m *mount) send(q *request) {
+	m.requests = append(m.requests, q)
+	m.w.logf("sends %s", opNames[q.op])
+	m.w.start(m, opNames[q.op], mix(q.hash(), m.nr), func() { m.serve(q) })
+}
+
+// ask sends a request and waits for the reply.
+func (m *mount) ask(q *request) *request {
+	m.send(q)
+	m.w.pass("a reply")
+	m.w.current.asleep = true
+	m.w.park("a reply", func() bool { return q.replied }, true)
+	m.forget(q)
+	m.w.note(q.size, flags(q.exists))
+	return q
+}
+
+func (k *kernel) forget(q *request) {
+	k.requests = slices.DeleteFunc(k.requests, func(x *request) bool { return x == q })
+}
+
+// reply is the daemon's write to the connection.
+func (m *mount) reply(q *request) {
+	m.w.step("replies")
+	if q.failed {
+		m.w.logf("fails")
+	} else {
+		m.w.logf("replies with size %d", q.size)
+	}
+	if q.replied = true; q.end != nil {
+		m.forget(q)
+		q.end()
+	}
+}
+
+func (m *mount) awaitPage(i int) *page {
+	p := &m.pages[i]
+	m.w.sleep("a locked page", func() bool { return !p.locked })
+	return p
+}
+
+// lockPage locks a page and waits for its writeback. It returns nil if there is no such page.
+func (m *mount) lockPage(i int) *page {
+	m.w.note(i)
+	p := m.awaitPage(i)
+	if !p.present {
+		return nil
+	}
+	p.locked = true
+	m.w.sleep("writeback", func() bool { return !p.writeback })
+	return p
+}
+
+// writePage begins writeback. fuse_flush_writepages sends it when no truncation is under way.
+func (m *mount) writePage(i int) {
+	p := &m.pages[i]
+	p.dirty, p.writeback = false, true
+	m.w.Go(func() {
+		m.w.await("a truncation", func() bool { return !m.noWrite })
+		q := &request{op: opWriteback, off: i * pageCells, n: min(pageCells, m.size-i*pageCells)}
+		if q.n <= 0 {
+			p.writeback = false
+			return
+		}
+		copy(q.cells[q.off:], p.cells[:])
+		m.writes++
+		q.end = func() { p.writeback, m.writes = false, m.writes-1 }
+		m.send(q)
+	})
+}
+
+// invalidate is invalidate_inode_pages2_range. It first writes dirty pages back.
+func (m *mount) invalidate(from, to int) {
+	for i := from; i < min(to, maxPages); i++ {
+		p := m.lockPage(i)
+		if p == nil {
+			continue
+		}
+		if p.dirty {
+			m.writePage(i)
+			m.w.sleep("writeback", func() bool { return !p.writeback })
+		}
+		m.w.logf("drops page %d", i)
+		*p = page{}
+	}
+}
+
+// truncatePages is truncate_pagecache.
+func (m *mount) truncatePages(size int) {
+	for i := size / pageCells; i < maxPages; i++ {
+		if p := m.lockPage(i); p != nil && i*pageCells >= size {
+			*p = page{}
+		} else if p != nil {
+			m.w.logf("clears the end of page %d", i)
+			clear(p.cells[size%pageCells:])
+			p.locked = false
+		}
+	}
+}
+
+// changeAttributes is fuse_change_attributes.
+func (m *mount) changeAttributes(q *request) {
+	if q.overtaken || m.unstable {
+		m.w.logf("ignores size %d, and keeps %d", q.size, m.size)
+		return
+	}
+	m.w.logf("takes size %d", q.size)
+	m.newVersion()
+	old := m.size
+	if m.size, m.valid = q.size, true; old != q.size {
+		m.truncatePages(q.size)
+	}
+}
+
+// stat returns the size in the reply, even if the kernel ignores that.
+func (m *mount) stat(thread int32, op opcode) int {
+	if m.valid {
+		m.w.note(m.size)
+		return m.size
+	}
+	return m.getattr(thread, op)
+}
+
+func (m *mount) getattr(thread int32, op opcode) int {
+	q := m.ask(&request{op: op, thread: thread})
+	m.changeAttributes(q)
+	return q.size
+}
+
+// filled ends a READ. The pages have zeros behind its data. See fuse_read_update_size.
+func (m *mount) filled(q *request) {
+	if !q.failed && q.size < q.off+q.n && q.size < m.size && !q.overtaken && !m.unstable {
+		m.newVersion()
+		m.size = q.size
+	}
+	for i := q.off / pageCells; i < (q.off+q.n)/pageCells; i++ {
+		p := &m.pages[i]
+		copy(p.cells[:], q.cells[i*pageCells:])
+		p.uptodate, p.locked = !q.failed, false
+	}
+}
+
+// findPage returns a valid page, or nil if it is behind the end. A missing page is read ahead, with
+// those that follow it. An invalid one is read by the thread itself.
+func (m *mount) findPage(thread int32, i int) *page {
+	for p := &m.pages[i]; i < pagesFor(m.size); {
+		switch q := (&request{op: opRead, thread: thread, off: i * pageCells}); {
+		case p.uptodate:
+			return p
+		case p.locked:
+			m.awaitPage(i)
+		case p.present:
+			p.locked, q.n = true, pageCells
+			m.filled(m.ask(q))
+		default:
+			for j := i; j < pagesFor(m.size) && !m.pages[j].present; j++ {
+				m.pages[j] = page{present: true, locked: true}
+				q.n += pageCells
+			}
+			q.end = func() { m.filled(q) }
+			m.send(q)
+		}
+	}
+	return nil
+}
+
+// read is fuse_cache_read_iter for one cell.
+func (m *mount) read(thread int32, cell int) uint8 {
+	if cell >= m.size {
+		m.stat(thread, opGetattrOpen)
+	}
+	if cell >= m.size {
+		return behindEnd
+	}
+	p := m.findPage(thread, cell/pageCells)
+	if p == nil {
+		return behindEnd
+	}
+	value := p.cells[cell%pageCells]
+	if m.w.preemptedReads { // filemap_read looks at the size after it has found its pages
+		m.w.note(int(value))
+		m.w.step("has found its page")
+	}
+	if cell >= m.size {
+		return behindEnd
+	}
+	return value
+}
+
+// fault is filemap_fault. It returns nil for SIGBUS. A store also waits as page_mkwrite does.
+func (m *mount) fault(thread int32, i int, store bool) *page {
+	for {
+		p := m.findPage(thread, i)
+		if p == nil || !p.locked && !(store && p.writeback) {
+			return p
+		}
+		m.w.sleep("a locked page", func() bool { return !p.locked && !(store && p.writeback) })
+	}
+}
+
+func (m *mount) lockInode() (unlock func()) {
+	m.w.sleep("the inode", func() bool { return !m.locked })
+	m.locked = true
+	return func() { m.locked, m.unstable = false, false }
+}
+
+// written is fuse_write_update_attr.
+func (m *mount) written(end int) {
+	m.newVersion()
+	m.size, m.valid = max(m.size, end), false
+}
+
+// write is fuse_perform_write inside of one page. The page stays locked unless it is valid.
+func (m *mount) write(thread int32, off, n int, value uint8) {
+	defer m.lockInode()()
+	m.unstable = off+n > m.size
+	q := &request{op: opWrite, thread: thread, off: off, n: n}
+	p := m.awaitPage(off / pageCells)
+	p.present, p.locked = true, true
+	m.w.sleep("writeback", func() bool { return !p.writeback })
+	for i := off; i < off+n; i++ {
+		p.cells[i%pageCells], q.cells[i] = value, value
+	}
+	p.uptodate = p.uptodate || n == pageCells
+	partial := !p.uptodate
+	p.locked = partial
+	m.w.note(flags(partial))
+	if m.ask(q); partial {
+		p.locked = false
+	}
+	m.written(off + n)
+}
+
+// append is fuse_direct_write_iter, which handles with O_APPEND use.
+func (m *mount) append(thread int32, n int, value uint8) {
+	defer m.lockInode()()
+	q := &request{op: opAppend, thread: thread, off: m.size, n: n}
+	m.w.note(q.off)
+	q.cells[0] = value
+	m.invalidate(q.off/pageCells, pagesFor(q.off+n))
+	m.ask(q)
+	m.written(q.off + n)
+}
+
+// truncate is fuse_do_setattr.
+func (m *mount) truncate(thread int32, size int) {
+	defer m.lockInode()()
+	m.noWrite = true
+	m.w.sleep("writeback", func() bool { return m.writes == 0 })
+	m.unstable = true
+	q := m.ask(&request{op: opSetattr, thread: thread, off: size})
+	m.newVersion()
+	old := m.size
+	if m.size, m.valid, m.noWrite = size, !q.overtaken, false; old != size {
+		m.truncatePages(size)
+		m.invalidate(0, maxPages)
+	}
+}
+
+// lookup walks a path. A name gets the epoch in which the kernel has sent the LOOKUP.
+func (m *mount) lookup(thread int32) (exists bool) {
+	if m.dentry.valid {
+		return m.dentry.exists
+	}
+	q := m.ask(&request{op: opLookup, thread: thread})
+	m.enter(q, q.keep && !q.oldEpoch)
+	return q.exists
+}
+
+// list is fuse_direntplus_link. A name gets the epoch in which the thread reads the reply.
+func (m *mount) list(thread int32) {
+	if q := m.ask(&request{op: opReaddirplus, thread: thread}); q.exists {
+		m.enter(q, q.keep)
+	}
+}
+
+// enter is fuse_iget. A new inode takes its attributes from the reply in any case.
+func (m *mount) enter(q *request, valid bool) {
+	m.dentry = dentry{valid: valid, exists: q.exists}
+	if !q.exists {
+		return
+	}
+	if m.lookups++; !m.known {
+		m.known, q.overtaken = true, false
+	}
+	m.changeAttributes(q)
+}
+
+// The rest is what the daemon can do to the kernel: [Conn], [File] and [Threads].
+
+type connection struct{ *mount }
+
+func (connection) IsAttached() bool    { return true }
+func (connection) DropsBypassed() bool { return true }
+
+// InvalInode is fuse_reverse_inval_inode.
+func (m connection) InvalInode(ino format.Ino, off, n int64) (known bool) {
+	if ino != theFile {
+		return true
+	}
+	m.w.note(int(off), int(n))
+	m.w.step("invalidates")
+	if m.w.note(flags(m.known)); !m.known {
+		m.w.logf("invalidates an inode that the kernel does not know")
+		return false
+	}
+	m.w.logf("invalidates the attributes")
+	m.newVersion()
+	m.valid = false
+	if to := maxPages; off >= 0 {
+		if n > 0 {
+			to = int(pagesOf(uint64(off + n)))
+		}
+		m.w.preempt("goes on to the pages")
+		m.invalidate(int(off/pageSize), to)
+	}
+	return true
+}
+
+// Grow is fuse_notify_store with a byte that cannot be read. It leaves an invalid page behind.
+func (m connection) Grow(_ format.Ino, bytes uint64) {
+	size := int(bytes / cellSize)
+	m.w.note(size)
+	if m.w.step("tells a size"); !m.known || size == 0 {
+		return
+	}
+	if size > m.size {
+		m.w.logf("raises the size to %d", size)
+		m.written(size)
+	}
+	m.awaitPage((size - 1) / pageCells).present = true
+}
+
+func (m connection) IncEpoch() bool {
+	if m.w.hasNames {
+		m.w.step("drops names")
+		m.w.logf("drops all names")
+	}
+	m.dentry.valid = false
+	for _, q := range m.requests {
+		q.oldEpoch = q.op == opLookup
+	}
+	return true
+}
+
+// prune evicts an inode that is not in use. FORGET follows later.
+func (m *mount) prune() {
+	if !m.known || m.users > 0 {
+		return
+	}
+	m.w.logf("makes the kernel forget the inode")
+	n := m.lookups
+	m.kernel = kernel{requests: m.requests}
+	m.w.start(m, "FORGET", mix(0, n), func() {
+		m.w.step("forgets")
+		m.rules.Refs.Drop(theFile, uint64(n))
+	})
+}
+
+func (m connection) Reopen(int32, format.Ino) (File, bool) { return m, true }
+func (m connection) Dup() (File, error)                    { return m, nil }
+func (m connection) Close()                                {}
+func (m connection) Refresh()                              { m.getattr(daemonThread, opGetattr) }
+
+func (m connection) CachedSize() (uint64, error) {
+	m.w.note(m.size)
+	return uint64(m.size) * cellSize, nil
+}
+
+// AwaitReaders waits for the threads that were sent a size and that could run.
+func (m connection) AwaitReaders(ino format.Ino) {
+	if ino != theFile {
+		return
+	}
+	for _, th := range m.w.threads {
+		if t := th.task; t.m == m.mount && th.sized && !t.done && t.asleep && t.canRun() {
+			past := t.past
+			m.w.await("a reader", func() bool { return t.done || t.past != past || !t.canRun() })
+		}
+	}
+}
+
+func (m connection) Notify(limit time.Duration, send func(), mayLeave func() bool) {
+	t := m.w.fork(send)
+	m.w.awaitWithin(limit, "a notification", func() bool { return t.done || t.asleep && !t.canRun() && mayLeave() })
+}

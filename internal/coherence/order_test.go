@@ -1,0 +1,268 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"flag"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
+)
+
+var campaign = flag.Bool("campaign", false, "also search the larger worlds")
+
+// A page has two cells. Mount A has the caches that matter, and mount B is the other mount.
+var scenarios = []scenario{
+	{
+		name: "tail follows appends", size: 1,
+		before:  []program{onA(openToWrite, read(0))},
+		threads: []program{onA(appendCells(1, 2)), onA(stat, read(1)), onA(read(0))},
+	},
+	{
+		name: "read during truncate and write", size: 4,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(truncate(1), write(1, 1, 2)), onA(read(1))},
+	},
+	{
+		name: "read while another mount truncates and writes", size: 4,
+		before:  []program{onB(openToWrite)},
+		threads: []program{onB(truncate(1), write(1, 1, 2)), onA(read(1), read(2))},
+	},
+	{
+		name: "stat and mmap while an earlier release appends", size: 2, noAnnouncements: true,
+		before:  []program{onB(openToWrite)},
+		threads: []program{onB(appendCells(2, 2), appendCells(2, 3)), onA(statAndLoad)},
+	},
+	{
+		name: "stat and mmap beside an append", size: 1,
+		before:  []program{onA(openToWrite, read(0))},
+		threads: []program{onA(appendCells(2, 2)), onA(statAndLoad)},
+	},
+	{
+		name: "mmap after another mount's append", size: 1,
+		before:  []program{onB(openToWrite), onA(read(0))},
+		threads: []program{onB(appendCells(2, 2)), onA(load(2), load(1))},
+	},
+	{
+		name: "read while another mount appends", size: 1,
+		before:  []program{onB(openToWrite), onA(read(0))},
+		threads: []program{onB(appendCells(1, 2), appendCells(1, 3)), onA(read(1), read(2))},
+	},
+	{
+		name: "stores and truncations in a loop", size: 2,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(store(2), truncate(2)).again(), onB(read(0))},
+	},
+	{
+		name: "writes in a loop", size: 2,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(write(0, 2, 2), write(0, 2, 3)).again(), onB(read(0))},
+	},
+	{
+		name: "overwrite beside a revocation", size: 2,
+		before:  []program{onA(openToWrite, read(0))},
+		threads: []program{onA(write(0, 1, 2)), onA(read(0)), onB(read(1))},
+	},
+	{
+		name: "stores on both mounts", size: 2, long: true,
+		before:  []program{onB(openToWrite), onA(openToWrite)},
+		threads: []program{onA(store(2), load(1)), onB(write(1, 1, 3), load(0))},
+	},
+	{
+		name: "partial write waits for an upgrade", size: 2,
+		before:  []program{onA(openToWrite), onB(openToWrite), onA(stat)},
+		threads: []program{onA(write(0, 1, 2)), onB(write(1, 1, 3))},
+	},
+	{
+		name: "appends on both mounts", size: 1,
+		before:  []program{onA(openToWrite), onB(openToWrite)},
+		threads: []program{onA(appendCells(1, 2), read(1)), onB(appendCells(1, 3))},
+	},
+	{
+		name: "lookup while another mount unlinks", size: 1, hasNames: true,
+		threads: []program{onA(lookUp, lookUp), onB(unlink)},
+	},
+	{
+		name: "list while another mount unlinks", size: 1, hasNames: true,
+		threads: []program{onA(list, rest, lookUp), onB(unlink)},
+	},
+	{
+		name: "first lookup while another mount truncates", size: 2, hasNames: true, unopened: true,
+		threads: []program{onA(open, stat, closeFile), onB(truncate(1))},
+	},
+	{
+		name: "store while another mount reads", size: 2,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(store(2), store(3)), onB(read(0))},
+	},
+	{
+		name: "stores and real truncations in a loop", size: 2, long: true,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(store(2), truncate(1), truncate(2)).again(), onB(read(0))},
+	},
+	{
+		name: "late write on a busy host", size: 2, long: true,
+		before:  []program{onA(openToWrite, read(0), rest)},
+		threads: []program{onA(write(0, 2, 2)), onA(read(0), stall), onB(stat)},
+	},
+	{
+		name: "sizes are watched while an earlier release appends", size: 1, noAnnouncements: true, long: true,
+		before:  []program{onB(openToWrite), onA(read(0))},
+		threads: []program{onB(appendCells(2, 2), appendCells(2, 3)), onA(watchSizes), onA(statAndLoad)},
+	},
+	{
+		name: "two followers of another mount's appends", size: 1, long: true,
+		before:  []program{onB(openToWrite), onA(read(0))},
+		threads: []program{onB(appendCells(1, 2), appendCells(1, 3)), onA(read(1), read(2)), onA(statAndLoad)},
+	},
+	{
+		name: "stat and mmap beside extending writes", size: 2, long: true,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(write(2, 2, 2), write(4, 1, 3)), onA(statAndLoad), onA(read(2))},
+	},
+	{
+		name: "two readers during truncate and write", size: 4, long: true,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(truncate(1), write(1, 1, 2)), onA(read(1)), onA(read(2))},
+	},
+	{
+		name: "truncation beside another mount's append", size: 3,
+		before:  []program{onB(openToWrite), onA(openToWrite)},
+		threads: []program{onA(truncate(2), load(2)), onB(appendCells(1, 2))},
+	},
+}
+
+// TestEveryOrder searches all orders of events in each scenario.
+func TestEveryOrder(t *testing.T) {
+	testenv.Slow(t)
+	states := 0
+	for _, sc := range scenarios {
+		if sc.long && !*campaign {
+			continue
+		}
+		sc.preemptedDaemon = *campaign && !sc.long
+		t.Run(sc.name, func(t *testing.T) {
+			r := searchInFakeTime(t, sc)
+			if r.wrong != "" {
+				t.Fatalf("%s:\n%s", r.wrong, r.trace)
+			}
+			t.Logf("%d states", r.states)
+			states += r.states
+		})
+	}
+	t.Logf("campaign: %d states", states)
+}
+
+func searchInFakeTime(t *testing.T, sc scenario) (r result) {
+	synctest.Test(t, func(*testing.T) { r = search(&sc) })
+	return r
+}
+
+func named(t *testing.T, name string) scenario {
+	i := slices.IndexFunc(scenarios, func(sc scenario) bool { return sc.name == name })
+	if i < 0 {
+		t.Fatalf("there is no scenario %q", name)
+	}
+	return scenarios[i]
+}
+
+// wantViolation searches a scenario, and logs the events that lead to the violation.
+func wantViolation(t *testing.T, sc scenario, want string) {
+	r := searchInFakeTime(t, sc)
+	if !strings.Contains(r.wrong, want) {
+		t.Fatalf("%d states: found %q, want %q:\n%s", r.states, r.wrong, want, r.trace)
+	}
+	t.Logf("%s, found after %d states:\n%s", r.wrong, r.states, r.trace)
+}
+
+// Kernels that leave out one thing that the rules ask for.
+type (
+	neverShrinks    struct{ Kernel }
+	neverGrows      struct{ Kernel }
+	keepsNames      struct{ Kernel }
+	keepsPages      struct{ Kernel }
+	dropsAllPages   struct{ Kernel }
+	claimsAllInodes struct{ Kernel }
+)
+
+func (neverShrinks) Shrink(format.Ino, int32, func() uint64, func()) bool { return false }
+
+func (neverGrows) Grow(format.Ino, uint64)         {}
+func (neverGrows) GrowUnlocked(format.Ino, uint64) {}
+
+func (keepsNames) InvalidateGroupNames(format.Ino) {}
+
+func (k keepsPages) InvalidateInode(ino format.Ino, _ bool) bool {
+	return k.Kernel.InvalidateInode(ino, false)
+}
+
+func (k dropsAllPages) InvalidateInode(ino format.Ino, _ bool) bool {
+	return k.Kernel.InvalidateInode(ino, true)
+}
+
+func (k claimsAllInodes) InvalidateInode(ino format.Ino, pages bool) bool {
+	k.Kernel.InvalidateInode(ino, pages)
+	return true
+}
+
+func wrapped[K interface {
+	~struct{ Kernel }
+	Kernel
+}]() plant {
+	return plant{options: func(o *Options) { o.Kernel = K{o.Kernel} }}
+}
+
+// TestSearchFindsPlantedFaults takes one rule away at a time. With -v it prints the events that
+// show why the rule is needed.
+func TestSearchFindsPlantedFaults(t *testing.T) {
+	for _, c := range []struct {
+		fault, scenario string
+		plant           plant
+		want            string
+	}{
+		{"stat gives the size of an append", "tail follows appends", plant{unguardedStat: true}, "zeros"},
+		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverShrinks](), "zeros"},
+		{"nor after a revocation", "read while another mount truncates and writes", wrapped[neverShrinks](), "zeros"},
+		{"a WRITE overtakes the reply to a READ", "read during truncate and write", plant{forgetsReads: true}, "zeros"},
+		{"stat does not raise the size", "stat and mmap while an earlier release appends", wrapped[neverGrows](), "SIGBUS"},
+		{
+			"appends are not announced", "mmap after another mount's append",
+			plant{options: func(o *Options) { o.Announce = nil }}, "SIGBUS",
+		},
+		{"an append overtakes a truncation", "truncation beside another mount's append", plant{earlyUnlock: true}, "SIGBUS"},
+		{"no inode is shut", "stores and truncations in a loop", plant{lateRequests: 255}, "revocation does not finish"},
+		{"a revocation drops no names", "lookup while another mount unlinks", wrapped[keepsNames](), "stale name"},
+		{"a list keeps names across a drop", "list while another mount unlinks", plant{keepsNames: true}, "stale name"},
+		{"a revocation drops no pages", "store while another mount reads", wrapped[keepsPages](), "stale data"},
+		{"a revocation of R drops writable pages", "partial write waits for an upgrade", wrapped[dropsAllPages](), "deadlock"},
+		{
+			"a revocation misses a new inode", "first lookup while another mount truncates",
+			wrapped[claimsAllInodes](), "stale size",
+		},
+	} {
+		t.Run(c.fault, func(t *testing.T) {
+			sc := named(t, c.scenario)
+			sc.plant = c.plant
+			wantViolation(t, sc, c.want)
+		})
+	}
+}
+
+// TestLimitsOfThePageCache shows the orders of doc/locking.md#what-the-page-cache-cannot-promise.
+func TestLimitsOfThePageCache(t *testing.T) {
+	t.Run("a read loses its CPU", func(t *testing.T) {
+		sc := named(t, "tail follows appends")
+		sc.size, sc.threads = 2, []program{onA(truncate(1), appendCells(1, 2)), onA(read(1))}
+		sc.preemptedReads = true
+		wantViolation(t, sc, "zeros")
+	})
+	t.Run("a thread reads a list late", func(t *testing.T) {
+		sc := named(t, "list while another mount unlinks")
+		sc.threads = []program{onA(list, lookUp), onB(unlink)}
+		wantViolation(t, sc, "stale name")
+	})
+}

@@ -1,0 +1,397 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"scoutfs/format"
+)
+
+// Values of cells. A file starts with oldData in all cells, and each change writes its own value.
+const (
+	oldData   = 1
+	behindEnd = 15
+)
+
+type file struct {
+	cells    [maxCells]uint8
+	size     int
+	unlinked bool // the name has gone; the file has another one
+}
+
+func (f *file) write(off, n int, value uint8) {
+	for i := off; i < off+n; i++ {
+		f.cells[i] = value
+	}
+	f.size = max(f.size, off+n)
+}
+
+func (f *file) truncate(size int) {
+	clear(f.cells[size:])
+	f.size = size
+}
+
+func (f *file) hash() uint64 { return mix(mix(0, f.size, flags(f.unlinked)), f.cells[:]...) }
+
+// answers are the results that a call may have, as sets of bits.
+type answers struct {
+	cells       [maxCells]int
+	sizes, name int
+}
+
+func (a *answers) add(f *file) {
+	for i, v := range f.cells {
+		if i >= f.size {
+			v = behindEnd
+		}
+		a.cells[i] |= 1 << v
+	}
+	a.sizes |= 1 << f.size
+	a.name |= 1 << flags(!f.unlinked)
+}
+
+func (a *answers) hash() uint64 { return mix(mix(0, a.sizes, a.name), a.cells[:]...) }
+
+// scenario is a small world: two mounts, one file, and a few threads.
+type scenario struct {
+	name    string
+	size    int       // of the file at the start
+	before  []program // these run first, one after the other
+	threads []program // these run at once
+	long    bool      // only a campaign searches it
+
+	unopened        bool // the kernel of mount A does not know the file at first
+	hasNames        bool // calls use the name
+	noAnnouncements bool // the mounts are of a release that announces no sizes
+	preemptedReads  bool // a thread can lose its CPU inside of a cached read
+	preemptedDaemon bool // the daemon can lose its CPU in more places
+	plant           plant
+}
+
+// plant is a fault.
+type plant struct {
+	options       func(*Options)
+	lateRequests  uint8
+	unguardedStat bool // stat gets its reply without GuardAttributes
+	forgetsReads  bool // a READ counts as replied when it ends
+	earlyUnlock   bool // a truncation releases its lock before its reply
+	keepsNames    bool // a reply lets the kernel keep names although MayKeep does not
+}
+
+// program is the calls of a thread.
+type program struct {
+	mount int
+	calls []call
+	loops bool // it repeats them until the other threads have finished
+}
+
+type call func(*thread)
+
+func onA(calls ...call) program { return program{mount: 0, calls: calls} }
+func onB(calls ...call) program { return program{mount: 1, calls: calls} }
+
+func (p program) again() program {
+	p.loops = true
+	return p
+}
+
+type thread struct {
+	*mount
+	id      int32
+	task    *task
+	sized   bool    // it was sent a size
+	allowed answers // for its present call; empty between calls
+}
+
+// world is the state of one run of a scenario.
+type world struct {
+	scheduler
+	*scenario
+	mounts   [2]mount
+	threads  []*thread
+	running  int  // threads that do not loop
+	granting bool // the server works on a request
+
+	file     file    // on the devices
+	truth    file    // with the stores to mapped pages
+	changing int     // calls that change the file
+	possible answers // for a call that starts now
+}
+
+func (w *world) begin(sc *scenario, trace *strings.Builder) {
+	w.scheduler = scheduler{spare: w.spare, began: time.Now(), fine: sc.preemptedDaemon, trace: trace}
+	w.observable = func() uint64 {
+		a, b := &w.mounts[0], &w.mounts[1]
+		return mix(0, a.size, b.size, w.file.size, len(w.tasks), flags(a.known, b.known))
+	}
+	w.scenario, w.threads, w.running, w.granting, w.changing = sc, w.threads[:0], 0, false, 0
+	w.file, w.possible = file{}, answers{}
+	w.file.write(0, sc.size, oldData)
+	w.truth = w.file
+	w.possible.add(&w.truth)
+	for i := range w.mounts {
+		m := &w.mounts[i]
+		if m.init(w, i); i > 0 || !sc.unopened {
+			m.lock.mode = format.LockRead
+			m.kernel = kernel{known: true, users: 1, lookups: 1, size: sc.size, valid: true}
+			m.rules.Refs.Add(theFile, 1, false)
+		}
+	}
+	for _, p := range sc.before {
+		w.run(p)
+		w.settle()
+	}
+	if trace != nil {
+		trace.Reset()
+	}
+	onB := 0
+	for _, p := range sc.threads {
+		w.run(p)
+		onB += p.mount
+	}
+	w.mounts[1].quiet = onB <= 1
+}
+
+func (w *world) logLine(line string) {
+	if w.trace != nil && w.wrong == "" {
+		fmt.Fprintln(w.trace, line)
+	}
+}
+
+var threadNames = strings.Split("thread 1,thread 2,thread 3,thread 4,thread 5,thread 6,thread 7,thread 8", ",")
+
+func (w *world) run(p program) {
+	th := &thread{mount: &w.mounts[p.mount], id: int32(len(w.threads) + 1)}
+	w.threads = append(w.threads, th)
+	if !p.loops {
+		w.running++
+	}
+	th.task = w.start(th.mount, threadNames[th.id-1], 0, func() {
+		for again := true; again; again = p.loops && w.running > 0 {
+			for i, call := range p.calls {
+				th.task.past, th.task.m = mix(3, int(th.id), i), &w.mounts[0] // an event even for a quiet mount
+				w.step("makes a call")
+				th.task.m, th.allowed = th.mount, w.possible
+				call(th)
+				th.allowed = answers{}
+			}
+		}
+		if !p.loops {
+			w.running--
+		}
+	})
+}
+
+// finish has each mount look at all of the file, when the threads have finished.
+func (w *world) finish() {
+	if w.wrong != "" {
+		return
+	}
+	w.logLine("--- afterwards")
+	for nr := range w.mounts {
+		p := program{mount: nr}
+		if w.hasNames {
+			p.calls = append(p.calls, lookUp)
+		}
+		if nr > 0 || !w.unopened {
+			for cell := range min(w.truth.size+1, maxCells) {
+				p.calls = append(p.calls, read(cell))
+			}
+			p.calls = append(p.calls, stat)
+		}
+		w.run(p)
+		w.settle()
+	}
+}
+
+func (w *world) hash() uint64 {
+	h := mix(w.scheduler.hash(), w.mounts[0].hash(), w.mounts[1].hash(), w.file.hash(), w.truth.hash(), w.possible.hash())
+	for _, th := range w.threads {
+		if !th.task.done {
+			h = mix(h, th.allowed.hash(), uint64(flags(th.sized)))
+		}
+	}
+	return mix(h, flags(w.granting))
+}
+
+// allow lets the present and all later calls see f, until no change is under way.
+func (w *world) allow(f *file) {
+	w.possible.add(f)
+	for _, th := range w.threads {
+		if th.allowed.sizes != 0 {
+			th.allowed.add(f)
+		}
+	}
+}
+
+// change is a change that a daemon makes.
+func (w *world) change(fn func(*file)) {
+	fn(&w.file)
+	fn(&w.truth)
+	w.allow(&w.truth)
+}
+
+// changes encloses a call that changes the file. Afterwards no call may see the old state.
+func (th *thread) changes() (end func()) {
+	w := th.w
+	w.changing++
+	th.allowed = answers{}
+	return func() {
+		w.logf("returns")
+		if w.changing--; w.changing == 0 {
+			w.possible = answers{}
+			w.possible.add(&w.truth)
+		}
+	}
+}
+
+func (th *thread) mayBe(cell int, value uint8) bool { return th.allowed.cells[cell]>>value&1 != 0 }
+
+func (th *thread) checkCell(cell int, value uint8) {
+	switch w := th.w; {
+	case th.mayBe(cell, value):
+	case value == 0:
+		w.failf("%s sees zeros in cell %d, which the file never had", th.task.name, cell)
+	case value == behindEnd:
+		w.failf("%s finds the end of the file before cell %d", th.task.name, cell)
+	default:
+		w.failf("%s sees stale data in cell %d", th.task.name, cell)
+	}
+}
+
+// The rest is the calls of applications.
+
+func read(cell int) call {
+	return func(th *thread) {
+		th.w.logf("reads cell %d", cell)
+		th.checkCell(cell, th.read(th.id, cell))
+	}
+}
+
+func stat(th *thread) { th.checkedSize() }
+
+func (th *thread) checkedSize() int {
+	th.w.logf("calls stat")
+	size := th.stat(th.id, opGetattr)
+	if th.w.logf("gets size %d", size); th.allowed.sizes>>size&1 == 0 {
+		th.w.failf("%s gets the stale size %d", th.task.name, size)
+	}
+	return size
+}
+
+// load reads a cell through a mapping.
+func load(cell int) call { return func(th *thread) { th.load(cell) } }
+
+func (th *thread) load(cell int) {
+	th.w.logf("loads cell %d from a mapping", cell)
+	p := th.fault(th.id, cell/pageCells, false)
+	if p == nil && !th.mayBe(cell, behindEnd) {
+		th.w.failf("%s gets SIGBUS in cell %d, inside of the file", th.task.name, cell)
+	}
+	if p != nil && (p.cells[cell%pageCells] != 0 || !th.mayBe(cell, behindEnd)) {
+		th.checkCell(cell, p.cells[cell%pageCells])
+	}
+}
+
+// statAndLoad maps as much as stat reports, and reads the end. No thread may shorten the file.
+func statAndLoad(th *thread) {
+	last := th.checkedSize() - 1
+	th.w.step("maps")
+	th.allowed.cells[last] &^= 1 << behindEnd
+	th.load(last)
+}
+
+// store changes the first cell through a mapping.
+func store(value uint8) call {
+	return func(th *thread) {
+		defer th.changes()()
+		th.w.logf("stores to a mapping")
+		if p := th.fault(th.id, 0, true); p != nil {
+			p.cells[0], p.dirty, th.w.truth.cells[0] = value, true, value
+			th.w.allow(&th.w.truth)
+		}
+	}
+}
+
+func write(off, n int, value uint8) call {
+	return func(th *thread) {
+		defer th.changes()()
+		th.w.logf("writes %d cells at %d", n, off)
+		after := th.w.truth // the data is in the page before it is in the file
+		after.write(off, n, value)
+		th.w.allow(&after)
+		th.write(th.id, off, n, value)
+	}
+}
+
+func appendCells(n int, value uint8) call {
+	return func(th *thread) {
+		defer th.changes()()
+		th.w.logf("appends %d cells", n)
+		th.append(th.id, n, value)
+	}
+}
+
+func truncate(size int) call {
+	return func(th *thread) {
+		defer th.changes()()
+		th.w.logf("truncates to %d", size)
+		th.truncate(th.id, size)
+	}
+}
+
+func openToWrite(th *thread) { _ = th.call(Request{}).OpenForWriting(theFile, false) }
+
+func lookUp(th *thread) { th.checkedName() }
+
+func (th *thread) checkedName() (exists bool) {
+	th.w.logf("looks the name up")
+	if exists = th.lookup(th.id); th.allowed.name>>flags(exists)&1 == 0 {
+		th.w.failf("%s finds a stale name", th.task.name)
+	}
+	return exists
+}
+
+func open(th *thread) {
+	if th.checkedName() {
+		th.users++
+	}
+}
+
+func closeFile(th *thread) { th.users-- }
+
+func list(th *thread) {
+	th.w.logf("lists the directory")
+	th.list(th.id)
+}
+
+func unlink(th *thread) {
+	defer th.changes()()
+	th.w.logf("removes the name")
+	th.ask(&request{op: opUnlink, thread: th.id})
+	th.dentry = dentry{}
+}
+
+// rest waits until the mounts have nothing to do, and longer than the rules remember anything.
+func rest(th *thread) {
+	th.allowed = answers{}
+	th.w.Wait(2*ListTime, nil, nil)
+}
+
+// stall stops the whole host for longer than the rules expect a request to be on its way.
+func stall(th *thread) {
+	th.w.logf("stalls the host")
+	time.Sleep(deliveryTime + time.Millisecond)
+}
+
+// watchSizes is the background work that looks for files which other mounts have extended.
+func watchSizes(th *thread) {
+	th.allowed = answers{}
+	time.Sleep(growDelay)
+	if sizes, _, _ := th.rules.NextGrowth(); sizes != nil {
+		th.call(Request{}).TellGrown(sizes)
+	}
+}
