@@ -64,8 +64,8 @@ RACE = -race -tags invariants -timeout 20m $(UNOPTIMIZED:%=-gcflags='%/...=-N -l
 # detector. It is instrumented in the second run, which has its own tests.
 PLAIN_CHECKER = -gcflags='scoutfs/check=-race=false -d=checkptr=0'
 
-# These start no goroutine and have no invariants, so the run would repeat that of `make test`.
-SEQUENTIAL = ./server/membership ./internal/test/archtest
+# These run one goroutine at a time and have no invariants, so the run would repeat that of `make test`.
+SEQUENTIAL = ./server/membership ./internal/coherence ./internal/test/archtest
 
 race: race-clusters race-others ## the same with the race detector and invariants: a C compiler
 

@@ -42,14 +42,15 @@
 //     and asks for none before a page fault. So a notification raises its size before a call that
 //     adds a page returns on another mount, and before a reply on which a read or a mapping relies.
 //   - Smaller sizes (sizes.go, resize.go). Before a READ ends early, the daemon lowers the kernel's
-//     size by a stat of its own. A truncation waits for older sizes that are on their way.
+//     size by a stat of its own. A truncation waits for older sizes that are on their way, and
+//     keeps its lock until the kernel has taken its size.
 //   - Appends (appendorder.go). The WRITEs of one append go to the end that the file has in the
 //     cluster, in the order of their offsets.
 //   - Names (names.go, contended.go). The kernel can only drop all names at once. It may keep the
 //     names of a reply only if no drop came after the request, and none in a contended group.
 //
 // The tests have a model of the kernel's side. They run this code in all orders of events, and check
-// the invariants.
+// the invariants. See doc/testing.md#the-model-of-the-kernels-caches.
 //
 // Lock order: a turn of a revocation's drops or of a group's updates of sizes is held while the
 // kernel blocks. All mutexes are leaf mutexes.
