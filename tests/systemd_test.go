@@ -220,7 +220,7 @@ crash
 says 'Status: .the daemon has ended'
 works mounted
 unmount
-[ -z "$(journalctl -b -t scoutfs | grep 'umount failed')" ]
+[ -z "$(journalctl -b -t scoutfs | grep -E '^[^=]*(nothing is mounted|not a volume|is in use by|unmount /)')" ]
 
 # The agent follows its mount.
 agent=scoutfs-archive@mnt-archive
