@@ -36,9 +36,8 @@ var bannedWords = []struct {
 		`a process "exits" or "finishes"`},
 }
 
-// uncheckedWords are the trees and pages that TestOneWordForEachThing does not read.
-var uncheckedWords = regexp.MustCompile(
-	`^(cmd/scoutfs|mount|fuseconn|kernelcache|volume|internal/coherence|doc/locking.md)(/|$)`)
+// uncheckedWords are the trees whose comments TestOneWordForEachThing does not read.
+var uncheckedWords = regexp.MustCompile(`^(cmd/scoutfs|mount|fuseconn|kernelcache|volume|internal/coherence)(/|$)`)
 
 // TestOneWordForEachThing checks pages and comments. Messages are left out, since scripts may
 // depend on those that a release has printed.
@@ -51,9 +50,7 @@ func TestOneWordForEachThing(t *testing.T) {
 		}
 	}
 	for name, text := range markdownPages(t) {
-		if !uncheckedWords.MatchString(name) {
-			check(name, text)
-		}
+		check(name, text)
 	}
 	for _, f := range files(t) {
 		if uncheckedWords.MatchString(f.dir) {
