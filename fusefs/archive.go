@@ -24,15 +24,6 @@ func (r *request) mayExchange() error {
 	return nil
 }
 
-// mayChange fails with EROFS on a read-only mount: the kernel does not check that for ioctls. It refuses to make a mount
-// read-only while a file there is open for writing, so that stages and releases need not look at the mount table.
-func (r *request) mayChange() error {
-	if !writable(r.flags) && r.f.readOnly(&r.caller) {
-		return syscall.EROFS
-	}
-	return nil
-}
-
 func (r *request) release() (int, error) {
 	a, err := load[format.IocReleaseArgs](r)
 	if err != nil || a.Length == 0 {
@@ -166,6 +157,9 @@ func (r *request) moveBlocks() (int, error) {
 	}
 	if m.From = from.ino; m.From == m.To || a.Flags&^format.IocMoveBlocksStage != 0 {
 		return 0, syscall.EINVAL
+	}
+	if from.readOnly {
+		return 0, syscall.EROFS
 	}
 	if err := r.mayChange(); err != nil {
 		return 0, err

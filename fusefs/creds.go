@@ -4,6 +4,7 @@ package fusefs
 
 import (
 	"slices"
+	"syscall"
 
 	"scoutfs/internal/procfs"
 	"scoutfs/volume"
@@ -43,6 +44,7 @@ func (f *FS) idmapped(c *volume.Caller) bool {
 // identifyForAccess prepares a caller for checks of an inode's mode and ACL. One that may
 // use an idmapped mount gets what every user gets.
 func (f *FS) identifyForAccess(c *volume.Caller) {
+	c.Member = memberOnce()
 	if c.UID != unknownID {
 		return
 	}
@@ -50,4 +52,32 @@ func (f *FS) identifyForAccess(c *volume.Caller) {
 	if f.idmapped(c) {
 		c.UID, c.GID, c.Member = unknownID, unknownID, nil
 	}
+}
+
+// memberOnce is [member] for one request. It reads the groups only once: an ACL can have thousands
+// of entries and a caller 65536 groups, and the check holds locks that other users need.
+func memberOnce() func(*volume.Caller, uint32) bool {
+	var groups []uint32
+	isRead := false
+	return func(c *volume.Caller, gid uint32) bool {
+		if !isRead && c.PID != 0 && sameUserNamespace(c) {
+			groups = procfs.Groups(c.PID)
+		}
+		isRead = true
+		_, found := slices.BinarySearch(groups, gid)
+		return found || c.GID == gid
+	}
+}
+
+// mayRead fails with EACCES unless the caller has read permission for the file of an ioctl.
+func (r *request) mayRead() error {
+	c := &r.caller
+	if c.Has(volume.CapDacReadSearch) {
+		return nil
+	}
+	r.f.identifyForAccess(c)
+	if c.UID == unknownID && r.flags&syscall.O_ACCMODE != syscall.O_WRONLY {
+		return nil // only the kernel knows the caller's ids, and it has checked them for the open
+	}
+	return r.f.vol.Access(c, r.ino, true, false)
 }

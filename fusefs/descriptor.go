@@ -13,8 +13,9 @@ import (
 
 // descriptor is an open file of a caller.
 type descriptor struct {
-	dev string // MAJOR:MINOR
-	ino format.Ino
+	dev      string // MAJOR:MINOR; empty if its mount is in no mount table
+	readOnly bool   // its mount is
+	ino      format.Ino
 }
 
 // descriptorOf looks up the descriptor nr of a caller that waits in an ioctl. EBADF if there is none. The
@@ -25,10 +26,8 @@ func descriptorOf(c *volume.Caller, nr uint64) (d descriptor, err error) {
 		return d, err
 	}
 	d.ino = format.Ino(open.Ino)
-	for _, m := range mountsOf(c) {
-		if m.ID == open.MountID {
-			d.dev = m.Dev
-		}
+	if m, ok := procfs.Process(c.PID).FindMount(open.MountID); ok {
+		d.dev, d.readOnly = m.Dev, isReadOnly(m)
 	}
 	return d, nil
 }
@@ -40,17 +39,3 @@ func mountsOf(c *volume.Caller) []procfs.Mount {
 }
 
 func hasOption(options, o string) bool { return slices.Contains(strings.Split(options, ","), o) }
-
-// readOnly reports whether the caller sees this file system only on mounts that are read-only: an ioctl does not tell
-// which of them it came through.
-func (f *FS) readOnly(c *volume.Caller) bool {
-	ro, dev := false, f.kernel.Device()
-	for _, m := range mountsOf(c) {
-		if m.Dev == dev {
-			if ro = hasOption(m.Options, "ro") || hasOption(m.SuperOptions, "ro"); !ro {
-				return false
-			}
-		}
-	}
-	return ro
-}

@@ -126,7 +126,7 @@ func (r *request) readOnline(a *ioctl.InodeArgs) (int, error) {
 }
 
 func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
-	if err := r.f.writers.check(r.caller.PID, r.mayChange); err != nil {
+	if err := r.f.writers.check(writer{r.caller.PID, r.handle}, r.mayChange); err != nil {
 		return 0, err
 	}
 	vol := r.f.vol
@@ -161,19 +161,25 @@ func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
 // writerAge is how long a thread may go on after its mount has become read-only.
 const writerAge = 100 * time.Millisecond
 
-// recentWriters remembers the threads that see the mount as writable. Reading their mount table for
+// writer is a thread and the open file through which it calls.
+type writer struct {
+	thread int32
+	handle uint64
+}
+
+// recentWriters remembers the threads whose descriptor is on a writable mount. Reading their mount table for
 // each call would cost more than the change itself.
 type recentWriters struct {
 	mu      sync.Mutex
-	until   time.Time      // +checklocks:mu
-	threads map[int32]bool // +checklocks:mu
+	until   time.Time       // +checklocks:mu
+	threads map[writer]bool // +checklocks:mu
 }
 
 // check calls mayChange, unless that has just succeeded for the thread.
-func (w *recentWriters) check(thread int32, mayChange func() error) error {
+func (w *recentWriters) check(thread writer, mayChange func() error) error {
 	w.mu.Lock()
 	if now := time.Now(); now.After(w.until) {
-		w.until, w.threads = now.Add(writerAge), make(map[int32]bool)
+		w.until, w.threads = now.Add(writerAge), make(map[writer]bool)
 	}
 	threads := w.threads
 	isKnown := threads[thread]

@@ -24,7 +24,9 @@ type request struct {
 	f      *FS
 	caller volume.Caller
 	mem    memory
-	ino    format.Ino
+	ino    format.Ino // that the call is about
+	opened format.Ino // of the descriptor
+	handle uint64
 	flags  uint32 // of open
 	arg    uint64 // address of the argument
 	in     []byte
@@ -74,7 +76,7 @@ func (f *FS) Ioctl(cancel <-chan struct{}, in *fuse.IoctlIn, inbuf []byte, out *
 	}
 	r := request{
 		f: f, caller: f.caller(&in.InHeader, cancel), mem: memory{int(in.Pid)}, ino: Ino(in.NodeId),
-		flags: uint32(in.Fh), arg: in.Arg, in: inbuf, out: outbuf,
+		opened: Ino(in.NodeId), handle: in.Fh, flags: uint32(in.Fh), arg: in.Arg, in: inbuf, out: outbuf,
 	}
 	n, err := fn(&r)
 	if err != nil {
@@ -198,6 +200,9 @@ func (r *request) statfsMore() (int, error) {
 func (r *request) listHidden() (int, error) {
 	a, err := load[format.IocListxattrHiddenArgs](r)
 	if err != nil {
+		return 0, err
+	}
+	if err := r.mayRead(); err != nil {
 		return 0, err
 	}
 	buf := make([]byte, min(a.BufBytes, 64<<10))

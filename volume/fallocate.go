@@ -21,7 +21,7 @@ const maxFallocate = 32768
 // The first two let the size grow to the end of the range, unless FallocKeepSize is there. Other
 // modes give EOPNOTSUPP. A mode that zeroes bytes changes the file like a write: it moves data_version and
 // waits while any data of the file is archived, and retention forbids it. After an error or an
-// interruption (EINTR) a part may be done.
+// interruption (EINTR) a part may be done. Under retention the other modes need CAP_SYS_ADMIN.
 func (v *Volume) Fallocate(c *Caller, ino format.Ino, mode uint32, off, n int64) error {
 	f := fallocating{keep: mode&FallocKeepSize != 0, zero: mode&FallocZeroRange != 0, punch: mode&FallocPunchHole != 0}
 	switch {
@@ -103,6 +103,9 @@ func (o *op) fallocateIn(s *inodeEdit, f *fallocating, step func(*inodeEdit, *fa
 	}
 	zeroes := f.zero || f.punch
 	if err := o.checkAttachedUnless(!zeroes, s); err != nil {
+		return err
+	}
+	if err := o.checkRetention(&s.in); err != nil {
 		return err
 	}
 	if zeroes {

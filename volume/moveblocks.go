@@ -33,7 +33,8 @@ func (m *Move) Check() error {
 
 // MoveBlocks moves blocks with their data from one file to another, where they leave a hole. No data is
 // copied. The destination must be a hole, or offline with Stage. Offsets are multiples of 4096; the length
-// too, unless the range ends where From does. The caller needs write permission for both files.
+// too, unless the range ends where From does. The caller needs write permission for both files,
+// read permission for From, and CAP_SYS_ADMIN if one of them is under retention.
 // ENODATA if From has offline data, or To without Stage; EFBIG if the range ends beyond the largest size.
 // After an error a part may be moved.
 func (v *Volume) MoveBlocks(c *Caller, m *Move) error {
@@ -80,7 +81,7 @@ type moving struct {
 func (o *op) checkMove(m *moving) error {
 	from, to := &m.from.in, &m.to.in
 	switch {
-	case !m.Stage && to.Flags&format.InodeRetention != 0:
+	case !m.Stage && to.Flags&format.InodeRetention != 0, o.checkRetention(from) != nil, o.checkRetention(to) != nil:
 		return syscall.EPERM
 	case !isAligned(m.FromOff, m.ToOff), !isAligned(m.Len) && m.FromOff+m.Len != from.Size:
 		return syscall.EINVAL
@@ -106,6 +107,9 @@ func (o *op) checkMove(m *moving) error {
 				return err
 			}
 		}
+	}
+	if err := o.access(m.from, mayRead); err != nil { // the caller can read the data in To
+		return err
 	}
 	if from.OfflineBlocks > 0 || to.OfflineBlocks > 0 && !m.Stage {
 		return syscall.ENODATA
@@ -208,6 +212,9 @@ func (o *op) storeMove(m *moving) error {
 	o.v.versions.borrow(m.to, o.tx.Seq())
 	now := o.v.timestamp()
 	for _, s := range []*inodeEdit{m.from, m.to} {
+		if err := o.dropPrivileges(s, !s.data); err != nil {
+			return err
+		}
 		if s.data {
 			s.in.Mtime, s.in.Ctime = now, now
 			s.in.DataVersion++
@@ -271,7 +278,7 @@ func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint
 	switch {
 	case in.DataVersion != version:
 		return 0, syscall.ESTALE
-	case in.Flags&format.InodeRetention != 0 && !isStage:
+	case in.Flags&format.InodeRetention != 0 && !isStage, o.checkRetention(in) != nil:
 		return 0, syscall.EPERM
 	}
 	if err := o.checkAttached(s); err != nil {
@@ -301,6 +308,11 @@ func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint
 			}
 		}
 		if err := w.set(Extent{Iblock: p.Iblock, Blocks: p.Blocks}); err != nil {
+			return 0, err
+		}
+	}
+	if n > 0 {
+		if err := o.dropPrivileges(s, isStage); err != nil {
 			return 0, err
 		}
 	}

@@ -52,6 +52,8 @@ type inodeEdit struct {
 	data  bool         // data_seq is set to the transaction's
 	named bool         // the caller has named its data version, and so knows it
 
+	stripped bool // a step has taken privileges away, which the kernel does not know of
+
 	staged [2]uint64 // the blocks [0, 1) that this step staged; empty: waiters look at the whole file
 }
 

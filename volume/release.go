@@ -28,6 +28,7 @@ func blockRange(off, n uint64) (first, end uint64, ok bool) {
 // file at the given data version, and programs that access the range wait until it is staged. Size,
 // times and versions stay. EINVAL unless ino is a regular file and the range is aligned to 4096 bytes, ESTALE
 // if the file has another data version. After an error a part may be released.
+// EPERM under retention without CAP_SYS_ADMIN.
 func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) error {
 	if n == 0 {
 		return nil
@@ -51,10 +52,13 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 	if err := checkArchived(&s.in, version); err != nil {
 		return err
 	}
+	if err := o.checkRetention(&s.in); err != nil {
+		return err
+	}
 	defer o.closePages()()
 	blocks := s.in.OnlineBlocks + s.in.OfflineBlocks
-	defer func() { // st_blocks is the only attribute that can change, and only with preallocation
-		if s.in.OnlineBlocks+s.in.OfflineBlocks != blocks {
+	defer func() { // st_blocks changes only with preallocation
+		if s.stripped || s.in.OnlineBlocks+s.in.OfflineBlocks != blocks {
 			v.rules.DropAttributes(ino)
 		}
 	}()
@@ -92,6 +96,9 @@ func (o *op) releaseStep(s *inodeEdit, r *releasing) error {
 	if err := checkArchived(&s.in, r.version); err != nil {
 		return err
 	}
+	if err := o.checkRetention(&s.in); err != nil {
+		return err
+	}
 	if err := o.checkAttached(s); err != nil {
 		return err
 	}
@@ -118,6 +125,9 @@ func (o *op) releaseStep(s *inodeEdit, r *releasing) error {
 		}
 	}
 	if n > 0 {
+		if err := o.dropPrivileges(s, true); err != nil {
+			return err
+		}
 		if err := o.store(w, o.tx, s.lk, s.ino); err != nil {
 			return err
 		}

@@ -17,6 +17,7 @@ import (
 //
 // EINVAL unless ino is a regular file, off is aligned to 4096 bytes, and the range ends there too or at the
 // end of the file; ESTALE if the file has another data version. A short count has no error.
+// EPERM under retention without CAP_SYS_ADMIN.
 func (v *Volume) Stage(c *Caller, ino format.Ino, version, off uint64, n int, read func([]byte) error) (int, error) {
 	if n < 0 || off+uint64(n) > maxFileSize || off+uint64(n) < off || !isAligned(off) {
 		return 0, syscall.EINVAL
@@ -59,11 +60,14 @@ type staging struct {
 }
 
 // check refuses to stage to a file that is not what the archive holds, or a range that it does not have.
-func (st *staging) check(in *format.Inode) error {
+func (st *staging) check(o *op, in *format.Inode) error {
 	if !isReg(in) || st.end > in.Size || st.end != in.Size && !isAligned(st.end) {
 		return syscall.EINVAL
 	}
-	return checkArchived(in, st.version)
+	if err := checkArchived(in, st.version); err != nil {
+		return err
+	}
+	return o.checkRetention(in)
 }
 
 func (v *Volume) checkStage(c *Caller, ino format.Ino, st *staging) error {
@@ -76,7 +80,7 @@ func (v *Volume) checkStage(c *Caller, ino format.Ino, st *staging) error {
 	if err := o.readInode(s.lk, ino, &s.in); err != nil {
 		return err
 	}
-	return st.check(&s.in)
+	return st.check(o, &s.in)
 }
 
 // stage writes st.data.
@@ -93,6 +97,9 @@ func (v *Volume) stage(c *Caller, ino format.Ino, st *staging) error {
 			break
 		}
 	}
+	if s.stripped {
+		v.rules.DropAttributes(ino)
+	}
 	if st.replaced {
 		v.rules.FlushPages(ino)
 	}
@@ -102,10 +109,13 @@ func (v *Volume) stage(c *Caller, ino format.Ino, st *staging) error {
 // stageStep writes as much of st.data as one transaction can take. See doc/semantics.md#stage.
 func (o *op) stageStep(s *inodeEdit, st *staging) error {
 	in := &s.in
-	if err := st.check(in); err != nil {
+	if err := st.check(o, in); err != nil {
 		return err
 	}
 	if err := o.checkAlive(s); err != nil {
+		return err
+	}
+	if err := o.dropPrivileges(s, true); err != nil {
 		return err
 	}
 	end := st.off + uint64(len(st.data))

@@ -33,7 +33,9 @@ func OpenFile(tid int32, fd uint64) (f File, err error) {
 	if err != nil {
 		return f, err
 	}
-	for line := range strings.Lines(string(b)) {
+	// Lines after the first four depend on the kind of file, and a user may have chosen their text.
+	lines := strings.SplitN(string(b), "\n", 5)
+	for _, line := range lines[:len(lines)-1] {
 		name, val, _ := strings.Cut(line, ":")
 		val = strings.TrimSpace(val)
 		switch name {
@@ -50,8 +52,9 @@ func OpenFile(tid int32, fd uint64) (f File, err error) {
 		}
 	}
 	if f.Ino == 0 { // before Linux 5.14
-		var st unix.Stat_t
-		if err := unix.Stat(threadDir(tid)+"/fd/"+strconv.FormatUint(fd, 10), &st); err != nil {
+		var st unix.Statx_t
+		link := threadDir(tid) + "/fd/" + strconv.FormatUint(fd, 10)
+		if err := unix.Statx(unix.AT_FDCWD, link, unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st); err != nil {
 			return f, syscall.EBADF
 		}
 		f.Ino = st.Ino

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"bytes"
 	"os"
+	"slices"
 	"strconv"
 
 	"github.com/moby/sys/mountinfo"
@@ -45,6 +46,35 @@ func readMounts(path string) (table []Mount, err error) {
 		}
 	}
 	return table, nil
+}
+
+// FindMount returns the mount with a number, which is unique among all mount namespaces. It looks
+// in the table of the process first. A process can also have files open on mounts that it does not
+// see, so the tables of the other namespaces follow.
+func (p Process) FindMount(id string) (Mount, bool) {
+	find := func(p Process) (Mount, bool) {
+		table, _ := p.Mounts() // a process that has exited has none
+		if i := slices.IndexFunc(table, func(m Mount) bool { return m.ID == id }); i >= 0 {
+			return table[i], true
+		}
+		return Mount{}, false
+	}
+	for _, likely := range []Process{p, Current} {
+		if m, ok := find(likely); ok {
+			return m, true
+		}
+	}
+	searched := map[string]bool{"": true, Current.Namespace("mnt"): true}
+	all, _ := All()
+	for _, other := range all {
+		if ns := other.Namespace("mnt"); !searched[ns] {
+			searched[ns] = true
+			if m, ok := find(other); ok {
+				return m, true
+			}
+		}
+	}
+	return Mount{}, false
 }
 
 // OpenMountTable opens the mount table of this process for poll(2), which reports each change with POLLPRI once for an open file.

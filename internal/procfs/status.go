@@ -64,9 +64,22 @@ func FileIDs(tid int32) (uid, gid uint32, err error) {
 }
 
 // HasGroup reports whether gid is one of the supplementary groups of a thread.
-func HasGroup(tid int32, gid uint32) bool {
+func HasGroup(tid int32, gid uint32) bool { return slices.Contains(Groups(tid), gid) }
+
+// Groups returns the supplementary groups of a thread in ascending order, or none if the thread
+// cannot be inspected.
+func Groups(tid int32) (groups []uint32) {
 	s, err := readStatus(threadDir(tid) + "/status")
-	return err == nil && slices.Contains(strings.Fields(s.field("Groups")), strconv.FormatUint(uint64(gid), 10))
+	if err != nil {
+		return nil
+	}
+	for word := range strings.FieldsSeq(s.field("Groups")) {
+		if gid, err := strconv.ParseUint(word, 10, 32); err == nil {
+			groups = append(groups, uint32(gid))
+		}
+	}
+	slices.Sort(groups)
+	return groups
 }
 
 // IsKilled reports whether a thread is gone or will never return to its program. The kernel turns

@@ -10,9 +10,11 @@ package procfs
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -93,6 +95,9 @@ func CurrentCall(tid int32) (s SystemCall, err error) {
 	if err != nil {
 		return s, err
 	}
+	if string(b) == "running\n" {
+		return s, errRunning
+	}
 	f := strings.Fields(string(b)) // number, arguments, stack pointer, program counter
 	if len(f) < 7 {
 		return s, syscall.ESRCH
@@ -104,4 +109,18 @@ func CurrentCall(tid int32) (s SystemCall, err error) {
 		err = errors.Join(err, argErr)
 	}
 	return s, err
+}
+
+var errRunning = fmt.Errorf("the thread runs: %w", syscall.ESRCH)
+
+// AwaitCall is [CurrentCall] for a thread that is about to sleep, such as one that has just sent a
+// FUSE request. It gives the thread about ten seconds to get a CPU for that.
+func AwaitCall(tid int32) (SystemCall, error) {
+	for pause := 10 * time.Microsecond; ; pause += pause / 2 {
+		s, err := CurrentCall(tid)
+		if err != errRunning || pause > 4*time.Second {
+			return s, err
+		}
+		time.Sleep(pause)
+	}
 }
