@@ -3,6 +3,7 @@
 package mount
 
 import (
+	"runtime"
 	"strconv"
 	"sync"
 	"testing"
@@ -18,10 +19,18 @@ func TestLiveOptionsAtOnce(t *testing.T) {
 		"data_prealloc_blocks":   l.tunables.DataPreallocBlocks.Load,
 		"lock_revoke_timeout_ms": func() uint64 { return l.snapshot().LockRevokeMS },
 	} {
+		opt := *findOption(name)
+		opt.field = func(o *MountOptions) any {
+			runtime.Gosched() // another write begins in the middle of this one, also on one CPU
+			return findOption(name).field(o)
+		}
 		wg.Go(func() {
-			for v := uint64(20000); v < 70000; v++ {
-				if err := l.set(findOption(name), strconv.FormatUint(v, 10)); err != nil || read() != v {
-					t.Errorf("%s: wrote %d, read %d: %v", name, v, read(), err)
+			for v := uint64(20000); v < 21000; v++ {
+				if err := l.set(&opt, strconv.FormatUint(v, 10)); err != nil {
+					t.Error(err)
+				}
+				if runtime.Gosched(); read() != v {
+					t.Errorf("%s: wrote %d, read %d", name, v, read())
 					return
 				}
 			}
