@@ -9,16 +9,25 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"scoutfs/internal/userinput"
 )
 
 // ParseJobFile parses a job file of fio: sections with options, one a line. Options of a section called global are for all
 // sections behind it. Jobs run at the same time, but one with stonewall waits for those before it. Defaults are fio's:
 // buffered system calls on files that are named after the job.
 func ParseJobFile(path string) (jobs []Job, err error) {
-	text, err := os.ReadFile(path)
+	text, err := userinput.ReadFile(path, userinput.MaxConfig)
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
+	return parseJobs(path, text)
+}
+
+// maxJobs bounds the sections of a job file.
+const maxJobs = 4096
+
+func parseJobs(path string, text []byte) (jobs []Job, err error) {
 	text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf"))
 	global, cur := defaultJob(), (*Job)(nil)
 	global.Engine, global.Buffered, global.Directory, global.ownFiles = "path", true, ".", true
@@ -38,6 +47,8 @@ func ParseJobFile(path string) (jobs []Job, err error) {
 				return nil, fmt.Errorf("bench: %s, line %d: %q is not a section of the form [name]", path, nr, line)
 			case name == "global":
 				cur = &global
+			case len(jobs) == maxJobs:
+				return nil, fmt.Errorf("bench: %s has more than %d jobs: use numjobs for equal ones", path, maxJobs)
 			default:
 				jobs = append(jobs, global)
 				cur = &jobs[len(jobs)-1]

@@ -3,9 +3,7 @@
 package daemon
 
 import (
-	"bufio"
 	"context"
-	"encoding/gob"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -100,9 +98,8 @@ func (fd descriptorReader) ReadAt(b []byte, off int64) (int, error) {
 
 // inherit reads the state and adopts the kernel's connection.
 func (d *Daemon) inherit(n *succession) (err error) {
-	h := new(handoverState)
-	state := io.NewSectionReader(descriptorReader(n.State), 0, math.MaxInt64)
-	if err := gob.NewDecoder(bufio.NewReader(state)).Decode(h); err != nil {
+	h, err := readState(io.NewSectionReader(descriptorReader(n.State), 0, math.MaxInt64))
+	if err != nil {
 		return fmt.Errorf("read the state of the previous program: %w", err)
 	}
 	n.state, d.opts.MetadevPath = h, h.Meta

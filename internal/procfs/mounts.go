@@ -27,11 +27,15 @@ type Mount struct {
 // hang.
 func (p Process) Mounts() ([]Mount, error) { return readMounts(p.Path("mountinfo")) }
 
-func readMounts(path string) (table []Mount, err error) {
+func readMounts(path string) ([]Mount, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
+	return parseMounts(b), nil
+}
+
+func parseMounts(b []byte) (table []Mount) {
 	// The library gives up at a line that it cannot parse, so it gets one line at a time: another
 	// file system's odd options must not hide our mounts.
 	r := bufio.NewReader(nil)
@@ -45,7 +49,7 @@ func readMounts(path string) (table []Mount, err error) {
 			})
 		}
 	}
-	return table, nil
+	return table
 }
 
 // FindMount returns the mount with a number, which is unique among all mount namespaces. It looks

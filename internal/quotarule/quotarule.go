@@ -109,9 +109,12 @@ func number(v *uint8, set, letter string) bool {
 	return true
 }
 
+// maxLine bounds the work for one rule, and the length of an error that quotes it.
+const maxLine = 4096
+
 // Read decodes a file of rules.
 func Read(in io.Reader) (rules []format.QuotaRule, err error) {
-	b, err := io.ReadAll(in)
+	b, err := userinput.ReadAll(in, userinput.MaxList)
 	if err != nil {
 		return nil, fmt.Errorf("read rules: %w", err)
 	}
@@ -121,13 +124,19 @@ func Read(in io.Reader) (rules []format.QuotaRule, err error) {
 			"as UTF-8: %w", syscall.EINVAL)
 	}
 	// A comment must not swallow the rules of a file whose lines end with CR.
-	for i, line := range strings.Split(strings.ReplaceAll(text, "\r", "\n"), "\n") {
+	nr := 0
+	for line := range strings.SplitSeq(strings.ReplaceAll(text, "\r", "\n"), "\n") {
+		nr++
 		if line, _, _ = strings.Cut(line, "#"); strings.TrimSpace(line) == "" {
 			continue
 		}
+		if len(line) > maxLine {
+			return nil, fmt.Errorf("line %d has more than %d bytes: write one rule on each line: %w", nr, maxLine,
+				syscall.EINVAL)
+		}
 		r, err := Parse(line)
 		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", i+1, err)
+			return nil, fmt.Errorf("line %d: %w", nr, err)
 		}
 		rules = append(rules, r)
 	}
