@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/hostdir"
 )
 
 // statusDir is a directory that a status tree is mounted on. Its daemon holds a lock
@@ -29,7 +30,7 @@ type statusDir struct {
 // may remove the new directory before it is locked, or hold its lock for a moment.
 func makeStatusDir(path string) (*statusDir, error) {
 	for range 100 {
-		if err := os.MkdirAll(path, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := makeUnmounted(path); err != nil {
 			return nil, err
 		}
 		fd, err := lockDir(path, unix.LOCK_SH)
@@ -42,6 +43,22 @@ func makeStatusDir(path string) (*statusDir, error) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	return nil, fmt.Errorf("%s is locked by another program: %w", path, unix.EBUSY)
+}
+
+// makeUnmounted makes RUNDIR/KIND/ID without accessing what may be mounted there.
+func makeUnmounted(path string) error {
+	parent := filepath.Dir(path)
+	if err := hostdir.Make(filepath.Dir(parent), filepath.Base(parent), 0o755); err != nil {
+		return err
+	}
+	err := os.Mkdir(path, 0o755)
+	if err == nil {
+		err = os.Chmod(path, 0o755)
+	}
+	if errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist) { // the caller tries again if it is gone
+		return nil
+	}
+	return err
 }
 
 // lockDir opens and locks a directory, and makes sure that it still has its name.

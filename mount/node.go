@@ -8,6 +8,8 @@ import (
 	"io"
 	"io/fs"
 	"strings"
+
+	"scoutfs/internal/printable"
 )
 
 // Node is a file or directory of the status tree. Its functions may be called concurrently, until
@@ -79,6 +81,6 @@ func dump(name string, print func(io.Writer) error) *Node {
 func JSONNode(name string, value func() any) *Node {
 	return &Node{Name: name, Mode: 0o444, Read: func() ([]byte, error) {
 		b, err := json.Marshal(value())
-		return append(b, '\n'), err
+		return []byte(printable.Text(string(b)) + "\n"), err
 	}}
 }

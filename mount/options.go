@@ -28,6 +28,7 @@ type MountOptions struct {
 	LogMergeWaitMS         uint64
 	MetadevPath            string
 	MetricsAddr            string // HOST:PORT; empty: no metrics are served
+	MetricsOwners          bool   // the metrics have series for single users, groups and projects
 	NoPageCache            bool   // reads and writes bypass the kernel's page cache
 	OrphanScanDelayMS      uint64
 	QuorumHeartbeatMS      uint64

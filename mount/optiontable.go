@@ -49,6 +49,11 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.MetricsAddr },
 	},
 	{
+		name: "metrics_owners", help: "add metrics for single users, groups and projects",
+		kind: flag{sets: "metrics_owners", clears: "nometrics_owners"}, def: "nometrics_owners",
+		field: func(o *MountOptions) any { return &o.MetricsOwners },
+	},
+	{
 		name: "data_prealloc_blocks", help: "blocks of 4 KiB to allocate ahead of a writer",
 		kind: number{1, format.MaxIblock}, def: defaults.DataPreallocBlocks, file: liveFile,
 		field: func(o *MountOptions) any { return &o.DataPreallocBlocks },

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/hostdir"
 )
 
 // Record describes a device. It is a file in the run directory, which like the device outlives a daemon but not a boot. The
@@ -46,7 +47,7 @@ const recordSize = 32 << 10
 
 // lock opens the record's file for the one process that may serve or remove the device. EBUSY if there is another.
 func (r *Record) lock(runDir string, flags int) (*os.File, error) {
-	if err := os.MkdirAll(filepath.Dir(r.path(runDir)), 0o755); err != nil {
+	if err := hostdir.Make(runDir, "block", 0o755); err != nil {
 		return nil, err
 	}
 	f, err := os.OpenFile(r.path(runDir), os.O_RDWR|flags, 0o600)
@@ -70,6 +71,9 @@ func (r *Record) write(f *os.File) error {
 
 // List returns the devices of all mounts of this host, by number.
 func List(runDir string) (list []Record, err error) {
+	if err := hostdir.Check(runDir, "block"); err != nil {
+		return nil, err
+	}
 	paths, _ := filepath.Glob(filepath.Join(runDir, "block", "*.json"))
 	for _, path := range paths {
 		f, err := os.Open(path)

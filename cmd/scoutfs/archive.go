@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/internal/printable"
 	"scoutfs/internal/userinput"
 )
 
@@ -125,7 +126,7 @@ func plural(n int64, noun string) string { return counted(int(n), noun, noun+"s"
 
 func failures(r archive.Report, err error) error {
 	if err == nil && r.Failed > 0 {
-		err = fmt.Errorf("%s, the first: %s", plural(r.Failed, "failure"), quotedIfOdd(r.Error))
+		err = fmt.Errorf("%s, the first: %s", plural(r.Failed, "failure"), printable.Name(r.Error))
 	}
 	return err
 }
@@ -154,7 +155,8 @@ policy.
 		path, err := archive.Init(a.ctx, a.args[0], *to, *takeOver, a.options)
 		if err == nil {
 			a.print(map[string]string{"policy": path},
-				"The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", path, a.args[0])
+				"The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", printable.Name(path),
+				printable.Name(a.args[0]))
 		}
 		return err
 	})
@@ -361,7 +363,7 @@ each file that is left out.`,
 			a.print(struct {
 				Path string `json:"path"`
 				Raw  []byte `json:"path_base64,omitempty"`
-			}{path, notText([]byte(path))}, "%s", quotedIfOdd(path))
+			}{path, notText([]byte(path))}, "%s", printable.Name(path))
 		}))
 	})
 	return c

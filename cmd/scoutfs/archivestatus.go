@@ -6,16 +6,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
 	"scoutfs/internal/health"
+	"scoutfs/internal/printable"
 )
 
 func newArchiveStatus() *cobra.Command {
@@ -43,7 +41,7 @@ func newArchiveStatus() *cobra.Command {
 func describeArchive(s *archive.Status) string {
 	var text strings.Builder
 	line := func(name, format string, args ...any) {
-		fmt.Fprintf(&text, "%-11s %s\n", name, fmt.Sprintf(format, args...))
+		fmt.Fprintf(&text, "%-11s %s\n", name, printable.Line(fmt.Sprintf(format, args...)))
 	}
 	clock := func(t time.Time) string { return t.Local().Format(time.DateTime) }
 	if s.PolicyError != "" {
@@ -76,7 +74,7 @@ func describeArchive(s *archive.Status) string {
 	for _, t := range s.Tasks {
 		last, next := "not yet", "switched off"
 		if r := t.Last; r.Error != "" {
-			last = fmt.Sprintf("FAILED at %s: %s", clock(r.Time), quotedIfOdd(r.Error))
+			last = fmt.Sprintf("FAILED at %s: %s", clock(r.Time), printable.Name(r.Error))
 		} else if !r.Time.IsZero() {
 			last = fmt.Sprintf("%s at %s", plural(r.Files, "file"), clock(r.Time))
 		}
@@ -106,7 +104,7 @@ func isMistake(f policyFinding) bool { return f.Severity == "mistake" }
 // list prints a line for each file of the arguments.
 func (a *archiveCall) list(findings []policyFinding, describe func(*archive.FileStatus) string) error {
 	err := failures(a.List(a.ctx, a.args, func(s *archive.FileStatus) error {
-		a.print(listedFile{s, notText([]byte(s.Path)), findings}, "%s", describe(s))
+		a.print(listedFile{s, notText([]byte(s.Path)), findings}, "%s", printable.Line(describe(s)))
 		findings = nil
 		return nil
 	}))
@@ -114,14 +112,6 @@ func (a *archiveCall) list(findings []policyFinding, describe func(*archive.File
 		a.print(listedFile{Findings: findings}, "")
 	}
 	return err
-}
-
-// quotedIfOdd keeps names that users chose from controlling the administrator's terminal.
-func quotedIfOdd(s string) string {
-	if !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl) {
-		return strconv.Quote(s)
-	}
-	return s
 }
 
 func newArchiveLs() *cobra.Command {
@@ -149,7 +139,7 @@ func describeFile(s *archive.FileStatus) string {
 		copies = append(copies, c.Destination)
 	}
 	text := fmt.Sprintf("%-10s %9s  %-11s  %s", s.State, base(uint64(s.Size)), cmp.Or(strings.Join(copies, ","), "-"),
-		quotedIfOdd(s.Path))
+		printable.Name(s.Path))
 	if s.Position > 0 {
 		text += fmt.Sprintf("  (position %d in the queue)", s.Position)
 	}
@@ -190,10 +180,10 @@ func (a *archiveCall) checkPolicy() error {
 			f.Severity, mistakes = "mistake", mistakes+1
 		}
 		findings = append(findings, f)
-		fmt.Fprintf(a.c.ErrOrStderr(), "%s: %s\n", f.Severity, quotedIfOdd(f.Message))
+		fmt.Fprintf(a.c.ErrOrStderr(), "%s: %s\n", f.Severity, printable.Name(f.Message))
 	}
 	err := a.list(findings, func(s *archive.FileStatus) string {
-		return fmt.Sprintf("%s: %s by %s: %s", quotedIfOdd(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
+		return fmt.Sprintf("%s: %s by %s: %s", printable.Name(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
 	})
 	switch {
 	case err != nil:

@@ -14,6 +14,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
+	"scoutfs/internal/printable"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 	"scoutfs/ublk"
@@ -158,7 +159,7 @@ func printBlocks(out io.Writer, list []ublk.Record, asJSON bool) error {
 			mode = "ro"
 		}
 		if !asJSON {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\n", d.Device(), state, mode, d.Size, d.File)
+			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\n", d.Device(), state, mode, d.Size, printable.Name(d.File))
 		} else if err := printJSON(out, describeBlock(&d, state)); err != nil {
 			return err
 		}

@@ -20,6 +20,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/format"
 	"scoutfs/internal/devices"
+	"scoutfs/internal/printable"
 	"scoutfs/mkfs"
 )
 
@@ -220,7 +221,7 @@ func (p *reportPrinter) findings(r *check.Report) error {
 	}
 	for _, f := range r.Findings {
 		if p.verbose || f.Severity != check.Oddity {
-			fmt.Fprintln(p.w, f)
+			fmt.Fprintln(p.w, printable.Line(fmt.Sprint(f)))
 		}
 	}
 	for _, r := range r.Lost {
@@ -232,7 +233,7 @@ func (p *reportPrinter) findings(r *check.Report) error {
 
 func (p *reportPrinter) summary(name string, r *check.Report) {
 	if !p.json && !p.quiet {
-		fmt.Fprintf(p.w, "%s: %s\n", name, summary(r))
+		fmt.Fprintf(p.w, "%s: %s\n", printable.Name(name), summary(r))
 	}
 }
 

@@ -79,10 +79,7 @@ func readCounters(dir string) (list []counter, err error) {
 
 // terminalWidth returns the width of w, or 0 if it is no terminal.
 func terminalWidth(w io.Writer) int {
-	if o, ok := w.(*output); ok {
-		w = o.w
-	}
-	if f, ok := w.(*os.File); ok {
+	if f, ok := fileOf(w); ok {
 		if size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil {
 			return int(size.Col)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/internal/child"
 	"scoutfs/internal/health"
+	"scoutfs/internal/printable"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 )
@@ -115,11 +116,12 @@ func (r *healthReport) print(w io.Writer) error {
 	var details strings.Builder
 	for _, f := range r.Findings {
 		codes = append(codes, f.Code)
-		fmt.Fprintf(&details, "%s %s %s: %s\n  run: %s\n", f.Severity, f.Code, quotedIfOdd(f.Dir), f.Message, f.Command)
+		fmt.Fprintf(&details, "%s %s %s: %s\n  run: %s\n", f.Severity, f.Code, printable.Name(f.Dir),
+			printable.Line(f.Message), printable.Line(f.Command))
 	}
-	summary := strings.Join(slices.Compact(codes), ", ") + r.Error
+	summary := strings.Join(slices.Compact(codes), ", ") + printable.Line(r.Error)
 	if r.Status == monitor.OK {
-		summary = quotedIfOdd(strings.Join(r.Mounts, ", "))
+		summary = printable.Name(strings.Join(r.Mounts, ", "))
 	}
 	_, err := fmt.Fprintf(w, "SCOUTFS %s: %s\n%s", strings.ToUpper(r.Status.String()), summary, details.String())
 	return err

@@ -21,7 +21,7 @@ func newInoPathCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return forIno(c, args[0], func(t *target, ino format.Ino, out *bufio.Writer) error {
-				json := wantsJSON(c)
+				json, show := wantsJSON(c), exactNames(c, out)
 				return printEach(t, "ino_path", t.Paths(ino), func(p client.Path) error {
 					if json {
 						return printJSON(out, struct {
@@ -31,7 +31,7 @@ func newInoPathCommand() *cobra.Command {
 							Raw    []byte `json:"path_base64,omitempty"`
 						}{uint64(p.Dir), p.Pos, string(p.Path), notText(p.Path)})
 					}
-					_, err := fmt.Fprintf(out, "%s\n", p.Path)
+					_, err := fmt.Fprintf(out, "%s\n", show(p.Path))
 					return err
 				})
 			})

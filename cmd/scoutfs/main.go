@@ -24,6 +24,7 @@ import (
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
 	"scoutfs/internal/daemonlog"
+	"scoutfs/internal/printable"
 )
 
 func init() { runtime.LockOSThread() } // main stays on the first thread
@@ -71,8 +72,8 @@ func runAs(program *daemon.Program, args []string, stdout, stderr io.Writer) int
 		args = cmdline.ProtectNegatives(root, args)
 	}
 	root.SetArgs(args)
-	root.SetOut(out)
-	root.SetErr(stderr)
+	root.SetOut(printable.NewWriter(out))
+	root.SetErr(printable.NewWriter(stderr))
 	c, err := root.ExecuteContextC(context.WithValue(context.Background(), programKey{}, program))
 	if log, ok := root.ErrOrStderr().(*daemonlog.Output); ok {
 		defer log.Flush()

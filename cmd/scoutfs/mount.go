@@ -11,6 +11,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
+	"scoutfs/internal/printable"
 	"scoutfs/mount"
 )
 
@@ -40,6 +41,8 @@ program is installed as /sbin/mount.scoutfs, mount(8) and /etc/fstab can use it:
 			if a.Foreground || programOf(c).IsDaemon() || a.Supervise != "" {
 				a.Say = newDaemonLog(a.Say, "mount", a.Dir)
 				c.Root().SetErr(a.Say)
+			} else {
+				a.Say = printable.Lines(a.Say)
 			}
 			if err := programOf(c).Mount(a); err != daemon.ErrReported {
 				return err

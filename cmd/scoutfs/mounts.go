@@ -16,6 +16,7 @@ import (
 
 	"scoutfs/internal/child"
 	"scoutfs/internal/health"
+	"scoutfs/internal/printable"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -86,7 +87,7 @@ func runMounts(c *cobra.Command, runDir string) error {
 		return fmt.Errorf("%s: cannot read the list of mounts from %s: see scoutfs health: %w",
 			r.Dir, r.Meta, syscall.EIO)
 	case f.Vitals.Space == nil:
-		fmt.Fprintf(c.ErrOrStderr(), "%s: no server answers, so the other mounts cannot be asked: see scoutfs health\n",
+		fmt.Fprintf(printable.Lines(c.ErrOrStderr()), "%s: no server answers, so the other mounts cannot be asked: see scoutfs health\n",
 			r.Dir)
 	}
 	if wantsJSON(c) {

@@ -4,24 +4,25 @@ package main
 
 import (
 	"io"
-	"os"
 	"time"
 
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/printable"
 )
 
 // newByteBar shows how many of size bytes are done, at which rate, and the time left; size is -1
 // if it is unknown.
 func newByteBar(w io.Writer, size int64, what string) *progressbar.ProgressBar {
-	return progressbar.NewOptions64(size, progressbar.OptionSetWriter(w), progressbar.OptionSetDescription(what),
-		progressbar.OptionShowBytes(true),
+	return progressbar.NewOptions64(size, progressbar.OptionSetWriter(printable.Unwrap(w)),
+		progressbar.OptionSetDescription(what), progressbar.OptionShowBytes(true),
 		progressbar.OptionSetSpinnerChangeInterval(0), // otherwise a goroutine draws it for ever
 		progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionClearOnFinish())
 }
 
 func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
+	f, ok := fileOf(w)
 	if !ok {
 		return false
 	}

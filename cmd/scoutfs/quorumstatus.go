@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/internal/child"
+	"scoutfs/internal/printable"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -108,7 +109,7 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 			return err
 		}
 	}
-	s, err := rundir.Dir(runDir).ClusterOf(targetPath(c), c.ErrOrStderr())
+	s, err := rundir.Dir(runDir).ClusterOf(targetPath(c), printable.Lines(c.ErrOrStderr()))
 	if err != nil {
 		return err
 	}

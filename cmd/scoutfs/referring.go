@@ -20,7 +20,8 @@ func newReferringCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return forIno(c, args[0], func(t *target, ino format.Ino, out *bufio.Writer) error {
-				show := func(e format.ReferringEntry) error { return printReferring(out, e, wantsJSON(c)) }
+				name := exactNames(c, out)
+				show := func(e format.ReferringEntry) error { return printReferring(out, e, wantsJSON(c), name) }
 				return printEach(t, "get_referring_entries", t.ReferringEntries(ino), show)
 			})
 		},
@@ -30,7 +31,7 @@ func newReferringCommand() *cobra.Command {
 	return c
 }
 
-func printReferring(w io.Writer, e format.ReferringEntry, json bool) error {
+func printReferring(w io.Writer, e format.ReferringEntry, json bool, name func([]byte) string) error {
 	if json {
 		return printJSON(w, struct {
 			DirIno uint64 `json:"dir_ino"`
@@ -40,6 +41,6 @@ func printReferring(w io.Writer, e format.ReferringEntry, json bool) error {
 			Raw    []byte `json:"name_base64,omitempty"`
 		}{uint64(e.DirIno), e.DirPos, e.DType, string(e.Name), notText(e.Name)})
 	}
-	_, err := fmt.Fprintf(w, "dir %d pos %d type %d name %s\n", e.DirIno, e.DirPos, e.DType, e.Name)
+	_, err := fmt.Fprintf(w, "dir %d pos %d type %d name %s\n", e.DirIno, e.DirPos, e.DType, name(e.Name))
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"scoutfs/check"
+	"scoutfs/internal/printable"
 	"scoutfs/mkfs"
 	"scoutfs/repair"
 )
@@ -26,10 +27,10 @@ func (v *checkedVolume) repairFound(ctx context.Context, a *checkArgs, r *check.
 		would = ""
 	}
 	for _, step := range repair.Steps(&r.Plan) {
-		fmt.Fprintln(w, "repair: "+would+step)
+		fmt.Fprintln(w, "repair: "+would+printable.Line(step))
 	}
 	for _, line := range repair.Advice(r) {
-		fmt.Fprintln(w, "left: "+line)
+		fmt.Fprintln(w, "left: "+printable.Line(line))
 	}
 	switch {
 	case r.Plan.Empty():

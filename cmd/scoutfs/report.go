@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"scoutfs/internal/cmdline"
+	"scoutfs/internal/printable"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -33,7 +34,9 @@ func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(f
 // unknownCommandError holds the argument in the place of the command, if there was one.
 type unknownCommandError struct{ name string }
 
-func (e *unknownCommandError) Error() string { return "unrecognized command: '" + e.name + "'" }
+func (e *unknownCommandError) Error() string {
+	return "unrecognized command: '" + printable.Line(e.name) + "'"
+}
 
 // errReported is an error that has already been printed.
 var errReported = errors.New("reported")
@@ -66,16 +69,16 @@ func report(w io.Writer, c *cobra.Command, err error) int {
 		return exitFailure
 	case errors.As(err, &usage):
 		fmt.Fprintf(w, "%s: %v\nTry `%[1]s --help' or `%[1]s --usage' for more information.\n",
-			strings.TrimPrefix(c.CommandPath(), "scoutfs "), usage)
+			strings.TrimPrefix(c.CommandPath(), "scoutfs "), message(c, usage))
 		return exitUsage
 	}
 	if !isOriginal(c) {
-		fmt.Fprintln(w, strings.ReplaceAll(err.Error(), "\n", "; "))
+		fmt.Fprintln(w, strings.ReplaceAll(message(c, err), "\n", "; "))
 		return exitFailure
 	}
 	errno := errnoIn(err)
 	if _, bare := err.(syscall.Errno); !bare {
-		fmt.Fprintln(w, err)
+		fmt.Fprintln(w, message(c, err))
 	}
 	fmt.Fprintf(w, "scoutfs: %s failed: %s (%d)\n", c.Name(), errnoText(errno), int(errno))
 	return exitFailure

@@ -89,14 +89,14 @@ func listHidden(c *cobra.Command, path string) error {
 					Raw  []byte `json:"name_base64,omitempty"`
 				}{string(name), notText(name)})
 			}
-			_, err := fmt.Fprintln(out, printable(name))
+			_, err := fmt.Fprintln(out, asciiOnly(name))
 			return err
 		})
 	})
 }
 
-// printable returns b with a question mark for each byte that is not printable ASCII.
-func printable(b []byte) string {
+// asciiOnly returns b with a question mark for each byte that is not printable ASCII.
+func asciiOnly(b []byte) string {
 	out := bytes.Clone(b)
 	for i, c := range out {
 		if c < ' ' || c > '~' {

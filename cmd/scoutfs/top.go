@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/printable"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/top"
 	"scoutfs/mount"
@@ -120,18 +121,19 @@ func (t *topCall) print(w io.Writer, f *top.Frame) error {
 	for _, r := range f.Rows {
 		sum.Requests, sum.Read, sum.Written = sum.Requests+r.Requests, sum.Read+r.Read, sum.Written+r.Written
 	}
-	fmt.Fprintf(&b, "%s %s: %.0f requests/s, %s/s read, %s/s written\n", f.Time.Format(time.TimeOnly), t.r.Dir,
-		sum.Requests, base(uint64(sum.Read)), base(uint64(sum.Written)))
+	fmt.Fprintf(&b, "%s %s: %.0f requests/s, %s/s read, %s/s written\n", f.Time.Format(time.TimeOnly),
+		printable.Name(t.r.Dir), sum.Requests, base(uint64(sum.Read)), base(uint64(sum.Written)))
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "%s\tREQ/S\tREAD/S\tWRITE/S\tMEAN\tP50\tP99\n", strings.ToUpper(t.by))
 	for _, r := range f.Rows {
-		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%s\t%s\t%s\n", quotedIfOdd(r.Name), r.Requests, base(uint64(r.Read)),
+		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%s\t%s\t%s\n", printable.Name(r.Name), r.Requests, base(uint64(r.Read)),
 			base(uint64(r.Written)), shortTime(r.Mean), shortTime(r.P50), shortTime(r.P99))
 	}
 	_ = table.Flush() // it writes to memory
 	text := b.String() + "\n"
 	size, err := unix.IoctlGetWinsize(int(os.Stdout.Fd()), unix.TIOCGWINSZ)
 	if err == nil && isProgram && t.count != 1 && size.Row > 1 && size.Col > 0 {
+		w = printable.Unwrap(w)
 		text = "\x1b[H\x1b[2J" + clip(b.String(), int(size.Row)-1, int(size.Col))
 	}
 	_, err = io.WriteString(w, text)

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/internal/daemon"
+	"scoutfs/internal/printable"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -38,7 +39,7 @@ soon, whatever state the mount is in.`,
 			if force {
 				return daemon.ForceUnmount(rundir.Dir(runDir), dir)
 			}
-			return daemon.Unmount(rundir.Dir(runDir), dir, lazy, c.ErrOrStderr())
+			return daemon.Unmount(rundir.Dir(runDir), dir, lazy, printable.Lines(c.ErrOrStderr()))
 		},
 	}
 	c.Flags().BoolVarP(&force, "force", "f", false, "forced unmount: lose uncommitted changes")

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/internal/daemon"
+	"scoutfs/internal/printable"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -41,7 +42,8 @@ cluster one after the other, the leader last.`,
 			if err != nil {
 				return err
 			}
-			return daemon.Upgrade(rundir.Dir(runDir), dir, program, c.OutOrStdout(), c.ErrOrStderr())
+			out, say := printable.Lines(c.OutOrStdout()), printable.Lines(c.ErrOrStderr())
+			return daemon.Upgrade(rundir.Dir(runDir), dir, program, out, say)
 		},
 	}
 	c.Flags().StringVar(&program, "program", "/proc/self/exe", "the new program")

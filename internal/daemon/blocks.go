@@ -66,9 +66,9 @@ func (d *Daemon) serveBlocks() (stop func()) {
 }
 
 // acceptBlocks answers commands until l is closed.
-func (d *Daemon) acceptBlocks(l net.Listener) {
+func (d *Daemon) acceptBlocks(l *rundir.Listener) {
 	for {
-		c, err := l.Accept()
+		c, err := l.AcceptUnix()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}

@@ -148,6 +148,9 @@ func (e *exporter) readArchive() archiveState {
 	err := e.d.archiveStatus(e.ctx, "--json", status)
 	switch err {
 	case nil:
+		if !e.d.opts.MetricsOwners { // the listener asks for no password
+			status.Owners = nil
+		}
 		return archiveState{status: status}
 	case archive.ErrNoArchive:
 		return archiveState{}

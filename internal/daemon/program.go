@@ -92,6 +92,9 @@ func (p *Program) mountInBackground(a *Args) error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("only root can mount a volume: %w", syscall.EPERM)
 	}
+	if err := a.runDir().Check(); err != nil { // before the log is opened there
+		return err
+	}
 	if err := fuseconn.TimeLimit(); err != nil {
 		fmt.Fprintf(a.Say, "%s: %v\n", a.Dir, err)
 	}

@@ -44,6 +44,9 @@ func (d *Daemon) start(ctx context.Context) (lifecycle.Event, error) {
 // open waits for a server and opens the volume.
 func (d *Daemon) open(ctx context.Context) (err error) {
 	a := d.args
+	if err := a.runDir().Check(); err != nil && d.successor == nil {
+		return err
+	}
 	late := time.AfterFunc(sayAfter, func() {
 		command := "scoutfs quorum-status -p " + a.Dir
 		systemd.Notify("STATUS=waiting for the volume: see " + command)

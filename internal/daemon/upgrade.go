@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -145,7 +144,7 @@ func (d *Daemon) offerUpgrades() {
 // acceptLoop passes the requests of commands to the daemon's loop.
 func (d *Daemon) acceptLoop(ctx context.Context) {
 	for ctx.Err() == nil {
-		u, err := acceptUpgrade(d.upgrades.UnixListener)
+		u, err := acceptUpgrade(d.upgrades)
 		if err != nil {
 			time.Sleep(retryPause)
 		} else if !d.loop.post(event{kind: lifecycle.Upgrade, upgrade: u}) {
@@ -164,7 +163,7 @@ func (d *Daemon) refuse(u *upgrade, why error) {
 	u.program.Close()
 }
 
-func acceptUpgrade(l *net.UnixListener) (*upgrade, error) {
+func acceptUpgrade(l *rundir.Listener) (*upgrade, error) {
 	c, err := l.AcceptUnix()
 	if err != nil {
 		return nil, err

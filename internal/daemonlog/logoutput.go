@@ -18,6 +18,8 @@ import (
 
 	"github.com/coreos/go-systemd/v22/journal"
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/printable"
 )
 
 const (
@@ -52,6 +54,7 @@ func New(w io.Writer) *Output {
 	// The Go runtime ends the program by SIGPIPE unless a channel receives it. An ignored signal
 	// would also be ignored in the programs that a daemon starts.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	w = printable.Unwrap(w) // log escapes by itself
 	o := &Output{w: w, fd: -1, wait: logWait}
 	if f, ok := w.(*os.File); ok {
 		o.fd = int(f.Fd())
@@ -94,7 +97,7 @@ func (o AgentOutput) Write(b []byte) (int, error) {
 
 // log writes lines. Those without a level get the priority plain.
 func (o *Output) log(b []byte, plain syslog.Priority) {
-	for line := range bytes.Lines(b) {
+	for line := range bytes.Lines([]byte(printable.Text(string(b)))) {
 		p, _ := linePriority(line, plain)
 		if o.system != nil {
 			o.system.put(p, line)

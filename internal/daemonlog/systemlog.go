@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/hostdir"
 )
 
 const (
@@ -176,7 +178,7 @@ func (l *systemLog) send(p syslog.Priority, text string) bool {
 
 // appendFile opens the file for each line, since another daemon or logrotate may have renamed it.
 func (l *systemLog) appendFile(line []byte) error {
-	f, err := os.OpenFile(l.path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o640)
+	f, err := hostdir.OpenFile(l.path, os.O_WRONLY|os.O_APPEND, 0o640)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/hostdir"
 )
 
 // Flag is a fact that the fence daemon shows to the mounts of its host. It is a lock on a file of
@@ -21,10 +23,13 @@ const (
 
 // Set sets the flag until the file is closed.
 func (f Flag) Set(runDir string) (*os.File, error) {
-	if err := os.MkdirAll(runDir, 0o755); err != nil {
+	if err := hostdir.MkdirAll(runDir, 0o755); err != nil {
 		return nil, err
 	}
-	file, err := os.OpenFile(filepath.Join(runDir, string(f)), os.O_RDONLY|os.O_CREATE, 0o600)
+	if err := hostdir.Check(runDir, string(f)); err != nil {
+		return nil, err
+	}
+	file, err := hostdir.OpenFile(filepath.Join(runDir, string(f)), os.O_RDONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -37,6 +42,9 @@ func (f Flag) Set(runDir string) (*os.File, error) {
 
 // IsSet reports whether a process has set the flag.
 func (f Flag) IsSet(runDir string) bool {
+	if hostdir.Check(runDir, string(f)) != nil {
+		return false
+	}
 	file, err := os.Open(filepath.Join(runDir, string(f)))
 	if err != nil {
 		return false

@@ -21,6 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/hostdir"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -70,6 +71,9 @@ const (
 func New(o Options) (*Daemon, error) {
 	config, err := readConfig()
 	if err != nil {
+		return nil, err
+	}
+	if err := rundir.Dir(o.RunDir).Check(); err != nil {
 		return nil, err
 	}
 	return &Daemon{
@@ -141,7 +145,7 @@ func (d *Daemon) calls(ctx context.Context) <-chan struct{} {
 
 // watchDir returns a file that becomes readable when a file in dir was written.
 func watchDir(dir string) (*os.File, error) {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := hostdir.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
@@ -164,7 +168,11 @@ type request struct {
 // requests returns the unanswered requests of all mounts of this host.
 func (d *Daemon) requests() (open []request) {
 	names, err := os.ReadDir(rundir.Dir(d.runDir).StatusTrees())
+	if err == nil {
+		err = hostdir.Check(d.runDir, "sysfs") // a forged request would switch a host off
+	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		names = nil
 		d.log.Error("cannot read the fence requests: check --run-dir", "err", err)
 	}
 	seen := make(map[string]*tree)

@@ -26,6 +26,9 @@ import (
 // Gather asks the mount that has the path, or all mounts if it is "". It waits for their
 // archives until limit has passed.
 func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, err error) {
+	if err := rundir.Dir(runDir).Check(); err != nil {
+		return nil, err
+	}
 	all := rundir.Dir(runDir).Records()
 	asked := slices.DeleteFunc(slices.Clone(all), func(r *rundir.Record) bool { return !r.Lives() })
 	dead := unservedMounts(all)

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/hostdir"
 	"scoutfs/mount"
 )
 
@@ -25,7 +26,7 @@ func (r *Record) MarkHeld(votes int) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(now.path+".held", append(b, '\n'), 0o644); err != nil {
+	if err := hostdir.WriteFile(now.path+".held", append(b, '\n'), 0o644); err != nil {
 		return err
 	}
 	return os.Rename(now.path+".held", now.path)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/printable"
 	"scoutfs/internal/procfs"
 )
 
@@ -89,7 +90,7 @@ func findUsers(dev string, yield func(string) bool) {
 			continue
 		}
 		name, _ := p.Name()
-		user := fmt.Sprintf("%s (pid %d)", name, p)
+		user := fmt.Sprintf("%s (pid %d)", printable.Name(name), p)
 		if ns != own {
 			user += " in another mount namespace"
 		}
@@ -123,7 +124,7 @@ func mountsBelow(dev string) (users []string) {
 	points := PointsOf(dev, table)
 	for _, m := range table {
 		if m.Dev != dev && IsBelow(m.Point, points) && !slices.Contains(points, m.Point) {
-			users = append(users, "the mount on "+m.Point)
+			users = append(users, "the mount on "+printable.Name(m.Point))
 		}
 	}
 	return users

@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/hostdir"
+	"scoutfs/internal/printable"
 	"scoutfs/internal/procfs"
 	"scoutfs/mount"
 )
@@ -99,14 +101,14 @@ func (r *Record) write(kind string) error {
 		return err
 	}
 	path := r.run.recordPath(kind, r.Dir)
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+	if err := hostdir.Make(string(r.run), kind, 0o755); err != nil {
 		return err
 	}
 	if other, err := r.run.read(path); err == nil && (!other.Here() || other.Dir != r.Dir) {
 		path = r.run.recordPath(kind, r.Dir+"."+r.ID)
 	}
 	tmp := path + ".tmp"
-	err = os.WriteFile(tmp, append(b, '\n'), 0o644)
+	err = hostdir.WriteFile(tmp, append(b, '\n'), 0o644)
 	if err == nil {
 		err = os.Rename(tmp, path)
 	}
@@ -185,9 +187,12 @@ func (d Dir) Find(dir string) (*Record, *Process, error) {
 }
 
 // Records returns the records of all mounts of this host, also of dead ones. Those that serve
-// their directory come first.
+// their directory come first. Records that another user can have written are left out.
 func (d Dir) Records() (list []*Record) {
 	for _, kind := range []string{recordsMounted, recordsWaiting} {
+		if hostdir.Check(string(d), kind) != nil {
+			continue
+		}
 		paths, _ := filepath.Glob(filepath.Join(string(d), kind, "*.json"))
 		for _, p := range paths {
 			if r, err := d.read(p); err == nil {
@@ -207,7 +212,7 @@ func (d Dir) LivingMounts(fn func(*Record) bool) string {
 			continue
 		}
 		pid := r.LocalPID()
-		text += fmt.Sprintf("; process %d serves %s", pid, r.Dir)
+		text += fmt.Sprintf("; process %d serves %s", pid, printable.Name(r.Dir))
 		if !r.Here() {
 			text += fmt.Sprintf(" in another mount namespace, which `nsenter -m -t %d` enters", pid)
 		}

@@ -21,10 +21,18 @@ package rundir
 import (
 	"os"
 	"path/filepath"
+
+	"scoutfs/internal/hostdir"
 )
 
 // Dir is the path of a run directory.
 type Dir string
+
+// Check fails if another user than root can change the directory or one of its parts.
+func (d Dir) Check() error {
+	return hostdir.Check(string(d), recordsWaiting, recordsMounted, "log", Upgrades.dir(), Blocks.dir(),
+		"sysfs", "debugfs", "block")
+}
 
 // StatusTrees is the directory with the status trees of all mounts, named by their IDs.
 func (d Dir) StatusTrees() string { return filepath.Join(string(d), "sysfs") }
@@ -34,15 +42,18 @@ func (d Dir) Log(dir string) string { return filepath.Join(string(d), "log", esc
 
 // OpenLog opens the log file of the daemon that serves dir, to append to it.
 func (d Dir) OpenLog(dir string) (*os.File, error) {
-	path := d.Log(dir)
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+	if err := hostdir.Make(string(d), "log", 0o755); err != nil {
 		return nil, err
 	}
-	return os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	return hostdir.OpenFile(d.Log(dir), os.O_WRONLY|os.O_APPEND, 0o644)
 }
 
 // CallFenced makes the fence daemon of this host, if there is one, check for requests now. It
 // writes a file, since inotify reports changes in the run directory but not in the status tree.
 func (d Dir) CallFenced() error {
-	return os.WriteFile(filepath.Join(string(d), "fence-request"), nil, 0o600)
+	const name = "fence-request"
+	if err := hostdir.Check(string(d), name); err != nil {
+		return err
+	}
+	return hostdir.WriteFile(filepath.Join(string(d), name), nil, 0o600)
 }

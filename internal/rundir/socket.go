@@ -10,6 +10,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/hostdir"
 )
 
 // Service names a kind of request that daemons take through a socket. Only root can reach it.
@@ -21,26 +23,28 @@ const (
 	Blocks   Service = "attach"
 )
 
-// sockets lies two levels down, since scripts take RUNDIR/*/ID for status trees.
-func (d Dir) sockets(s Service) string { return filepath.Join(string(d), "sockets", string(s)) }
+// dir lies two levels down, since scripts take RUNDIR/*/ID for status trees.
+func (s Service) dir() string { return "sockets/" + string(s) }
+
+func (d Dir) sockets(s Service) string { return filepath.Join(string(d), s.dir()) }
 
 // Listener is the socket of a daemon.
 type Listener struct {
-	*net.UnixListener
-	path string
+	socket *net.UnixListener
+	path   string
 }
 
 // Close closes the socket and removes its file.
 func (l *Listener) Close() error {
 	_ = os.Remove(l.path)
-	return l.UnixListener.Close()
+	return l.socket.Close()
 }
 
 // Listen makes a socket of the daemon with an ID. It removes those of the daemon's previous
 // program, and those of daemons that have no record.
 func (d Dir) Listen(s Service, id string) (*Listener, error) {
 	dir := d.sockets(s)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := hostdir.Make(string(d), s.dir(), 0o700); err != nil {
 		return nil, err
 	}
 	sockets, _ := os.ReadDir(dir)
@@ -55,6 +59,9 @@ func (d Dir) Listen(s Service, id string) (*Listener, error) {
 		return nil, err
 	}
 	defer f.Close()
+	if err := os.Chmod(filepath.Join(dir, id), 0o600); err != nil {
+		return nil, err
+	}
 	if err := unix.Listen(int(f.Fd()), 8); err != nil {
 		return nil, err
 	}
@@ -67,7 +74,15 @@ func (d Dir) Listen(s Service, id string) (*Listener, error) {
 
 // Dial connects to the daemon with an ID. It fails with ENOENT if that does not offer the service.
 func (d Dir) Dial(s Service, id string) (*os.File, error) {
-	return socketIn(d.sockets(s), id, unix.Connect)
+	socket, err := socketIn(d.sockets(s), id, unix.Connect)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkPeer(socket); err != nil {
+		socket.Close()
+		return nil, err
+	}
+	return socket, nil
 }
 
 // socketIn makes a socket, and binds or connects it to a name in the directory path. The address

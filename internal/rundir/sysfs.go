@@ -11,6 +11,8 @@ import (
 	"runtime"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/hostdir"
 )
 
 // sysFS is where the kernel's file systems have their status. Programs must not make directories there.
@@ -68,7 +70,7 @@ func bindStatus(dir string) error {
 	}
 	for name, fd := range before {
 		path := filepath.Join(sysFS, name)
-		if err := os.Mkdir(path, 0o755); err != nil {
+		if err := hostdir.MkdirAll(path, 0o755); err != nil {
 			return err
 		}
 		if err := unix.Mount(fmt.Sprint("/proc/self/fd/", fd), path, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {

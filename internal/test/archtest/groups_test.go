@@ -22,6 +22,8 @@ type group struct {
 var utilities = []string{
 	"internal/timescale",
 	"internal/invariants",
+	"internal/printable",
+	"internal/hostdir",
 	"internal/ratelog",
 	"internal/synctestlock",
 	"internal/defaults",

@@ -187,6 +187,9 @@ func (r *Releaser) find() (stuck []Entry) {
 	}
 	paths, _ := filepath.Glob(filepath.Join(r.Dir, "*", "????????????????"))
 	for _, path := range paths {
+		if checkVolumeDir(filepath.Dir(path)) != nil {
+			continue
+		}
 		e, err := readEntry(path)
 		if err == nil && e.MountID != 0 && !r.done[e.MountID] && e.BootID == boot && e.Host == hostID() && e.localize() && e.stuck() {
 			stuck = append(stuck, e)

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"scoutfs/format"
+	"scoutfs/internal/hostdir"
 	"scoutfs/internal/procfs"
 )
 
@@ -42,13 +43,20 @@ func Open(dir string, fsid uint64) (*Registry, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(r.dir, 0o755); err != nil {
+	if err := hostdir.Make(dir, hex16(fsid), 0o755); err != nil {
 		return nil, fmt.Errorf("mount: registry: %w", err)
 	}
 	return r, nil
 }
 
+// checkVolumeDir fails if another user can have written the entries in dir: they prove that a
+// mount is dead, and name processes to kill.
+func checkVolumeDir(dir string) error { return hostdir.Check(filepath.Dir(dir), filepath.Base(dir)) }
+
 func registryAt(dir string) (*Registry, error) {
+	if err := checkVolumeDir(dir); err != nil {
+		return nil, fmt.Errorf("mount: registry: %w", err)
+	}
 	boot, err := procfs.BootID()
 	if err != nil {
 		return nil, fmt.Errorf("mount: registry: %w", err)
@@ -89,7 +97,7 @@ func (r *Registry) Add(rid format.Rid, e Entry) error {
 // writeDurable creates a file atomically: after a crash it is complete or does not exist.
 func writeDurable(path string, text []byte) (err error) {
 	tmp := path + ".tmp"
-	f, err := os.Create(tmp)
+	f, err := hostdir.OpenFile(tmp, os.O_WRONLY|os.O_TRUNC, 0o644)
 	if err != nil {
 		return err
 	}
