@@ -60,11 +60,18 @@ type caches struct {
 	m *mount
 }
 
-func (caches) SyncPages([]format.Ino)  {} // this kernel waits for a dirty page when it drops it
 func (caches) BeginRevocation() func() { return func() {} }
 func (caches) Prunes() bool            { return true }
 func (caches) Sizing() Sizing          { return AllSizes }
 func (c caches) Prune([]format.Ino)    { c.m.prune() }
+
+// SyncPages has nothing to wait for: this kernel writes a dirty page before it drops it. But a thread
+// can write to a shut inode meanwhile.
+func (c caches) SyncPages([]format.Ino) {
+	if r := c.m.rules.revocations.groups[0]; r != nil && r.shut.Has(theFile) {
+		c.m.w.step("waits for writeback")
+	}
+}
 
 func (m *mount) announce(ino format.Ino, size uint64, _ bool) (GroupBits, error) {
 	m.w.current.m = m.peer()

@@ -40,7 +40,27 @@ var scenarios = []scenario{
 	{
 		name: "stat and mmap beside an append", size: 1,
 		before:  []program{onA(openToWrite, read(0))},
-		threads: []program{onA(appendCells(2, 2)), onA(statAndLoad)},
+		threads: []program{onA(appendCells(1, 2)), onA(statAndLoad), onA(read(0))},
+	},
+	{
+		name: "stat and mmap beside an extending write", size: 2,
+		before:  []program{onA(openToWrite, write(0, 2, 2))},
+		threads: []program{onA(write(2, 2, 3)), onA(statAndLoad)},
+	},
+	{
+		name: "mmap of an append behind that of an earlier release", size: 1, noAnnouncements: true,
+		before:  []program{onA(openToWrite, read(0)), onB(openToWrite, appendCells(1, 2))},
+		threads: []program{onA(appendCells(1, 3), load(2), load(1))},
+	},
+	{
+		name: "truncation beside a stat that raises the size", size: 2, noAnnouncements: true,
+		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(2, 2))},
+		threads: []program{onA(stat), onA(truncate(1), read(0), read(1))},
+	},
+	{
+		name: "writes to a shut inode", size: 2,
+		before:  []program{onB(openToWrite), onA(openToWrite)},
+		threads: []program{onA(write(0, 2, 2), write(0, 2, 3), write(0, 2, 4)), onB(write(1, 1, 5))},
 	},
 	{
 		name: "mmap after another mount's append", size: 1,
@@ -63,7 +83,7 @@ var scenarios = []scenario{
 		threads: []program{onA(write(0, 2, 2), write(0, 2, 3)).again(), onB(read(0))},
 	},
 	{
-		name: "overwrite beside a revocation", size: 2,
+		name: "overwrite beside a revocation", size: 2, long: true,
 		before:  []program{onA(openToWrite, read(0))},
 		threads: []program{onA(write(0, 1, 2)), onA(read(0)), onB(read(1))},
 	},
@@ -144,7 +164,8 @@ func TestEveryOrder(t *testing.T) {
 		if sc.long && !*campaign {
 			continue
 		}
-		sc.preemptedDaemon = *campaign && !sc.long
+		// Beside a loop, tasks that have lost their CPU could pile up without end.
+		sc.preemptedDaemon = *campaign && !sc.long && !sc.threads[0].loops
 		t.Run(sc.name, func(t *testing.T) {
 			r := searchInFakeTime(t, sc)
 			if r.wrong != "" {
@@ -259,6 +280,13 @@ func TestLimitsOfThePageCache(t *testing.T) {
 		sc.size, sc.threads = 2, []program{onA(truncate(1), appendCells(1, 2)), onA(read(1))}
 		sc.preemptedReads = true
 		wantViolation(t, sc, "zeros")
+	})
+	t.Run("a stat loses its CPU", func(t *testing.T) {
+		wantViolation(t, scenario{
+			size:    4,
+			before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
+			threads: []program{onA(stat), onA(read(0)), onA(write(1, 1, 2))},
+		}, "zeros")
 	})
 	t.Run("a thread reads a list late", func(t *testing.T) {
 		sc := named(t, "list while another mount unlinks")
