@@ -127,7 +127,9 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	n, err := f.vol.Read(c, r.Ino, r.Off, buf)
 	var thread *pageWait
 	if err == syscall.EAGAIN && t != nil && len(buf) <= pageSize {
-		thread = &pageWait{rules: &f.cache.rules, unique: r.Unique, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1)}
+		thread = &pageWait{
+			rules: &f.cache.rules, unique: r.Unique, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1),
+		}
 		t.request.Readahead = false
 		n, err = f.vol.Read(c, r.Ino, r.Off, buf)
 	}

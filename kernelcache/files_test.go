@@ -26,7 +26,8 @@ func withFile(t *testing.T, test func(t *testing.T, f *Files, ino format.Ino, re
 				return err
 			}
 			f := NewFiles(v, New(slog.New(slog.DiscardHandler), nil))
-			if _, err := f.Write(&volume.Caller{}, &Write{Ino: a.Ino}, bytes.Repeat([]byte("x"), 3*pageSize/2)); err != nil {
+			data := bytes.Repeat([]byte("x"), 3*pageSize/2)
+			if _, err := f.Write(&volume.Caller{}, &Write{Ino: a.Ino}, data); err != nil {
 				return err
 			}
 			test(t, f, a.Ino, func() func() bool {
@@ -55,7 +56,8 @@ func TestLockLastsUntilReply(t *testing.T) {
 	const unique = 10
 	read := func(off int64) func(*Files, format.Ino) error {
 		return func(f *Files, ino format.Ino) error {
-			_, err := f.Read(&volume.Caller{}, &Read{Unique: unique, Ino: ino, Off: off, Pages: true}, make([]byte, pageSize))
+			r := &Read{Unique: unique, Ino: ino, Off: off, Pages: true}
+			_, err := f.Read(&volume.Caller{}, r, make([]byte, pageSize))
 			return err
 		}
 	}
@@ -106,7 +108,8 @@ func TestLockLastsUntilReply(t *testing.T) {
 func TestWriteWaitsForReplyToRead(t *testing.T) {
 	withFile(t, func(t *testing.T, f *Files, ino format.Ino, _ func() func() bool) {
 		f.cache.InvalidateInode(ino, true)
-		if _, err := f.Read(&volume.Caller{}, &Read{Unique: 10, Ino: ino, Pages: true}, make([]byte, pageSize)); err != nil {
+		r := &Read{Unique: 10, Ino: ino, Pages: true}
+		if _, err := f.Read(&volume.Caller{}, r, make([]byte, pageSize)); err != nil {
 			t.Fatal(err)
 		}
 		reply, written := f.Follow(10), make(chan error, 1)

@@ -23,7 +23,8 @@ type replyContext struct {
 // Done implements [context.Context].
 func (c *replyContext) Done() <-chan struct{} {
 	if c.done == nil {
-		done, stop, killed, late := make(chan struct{}), make(chan struct{}), c.killableContext.Done(), c.rules.ReplyAwaited()
+		done, stop := make(chan struct{}), make(chan struct{})
+		killed, late := c.killableContext.Done(), c.rules.ReplyAwaited()
 		c.done, c.stop = done, stop
 		go func() {
 			defer close(done)

@@ -109,7 +109,8 @@ func (v *Volume) start(c *Caller) *op {
 	k := &o.kernel
 	o.call.Rules = &v.rules
 	o.call.Request = coherence.Request{
-		Thread: c.PID, Pages: k.Pages, Readahead: k.Readahead, Buffered: k.Buffered, Stat: k.Stat, SizeReply: k.SizeReply,
+		Thread: c.PID, Pages: k.Pages, Readahead: k.Readahead, Buffered: k.Buffered,
+		Stat: k.Stat, SizeReply: k.SizeReply,
 	}
 	return o
 }

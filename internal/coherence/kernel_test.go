@@ -61,7 +61,8 @@ const (
 )
 
 var opNames = [...]string{
-	"GETATTR", "GETATTR(fh)", "READ", "WRITE", "WRITE(end)", "WRITE(page)", "SETATTR", "LOOKUP", "READDIRPLUS", "UNLINK",
+	"GETATTR", "GETATTR(fh)", "READ", "WRITE", "WRITE(end)", "WRITE(page)",
+	"SETATTR", "LOOKUP", "READDIRPLUS", "UNLINK",
 }
 
 type request struct {
@@ -80,7 +81,8 @@ type request struct {
 }
 
 func (q *request) hash() uint64 {
-	h := mix(uint64(q.op), int(q.thread), q.off, q.n, q.size, flags(q.overtaken, q.oldEpoch, q.replied, q.failed, q.exists, q.keep))
+	h := mix(uint64(q.op), int(q.thread), q.off, q.n, q.size,
+		flags(q.overtaken, q.oldEpoch, q.replied, q.failed, q.exists, q.keep))
 	return mix(h, q.cells[:]...)
 }
 

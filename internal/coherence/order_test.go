@@ -249,17 +249,29 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverShrinks](), "zeros"},
 		{"nor after a revocation", "read while another mount truncates and writes", wrapped[neverShrinks](), "zeros"},
 		{"a WRITE overtakes the reply to a READ", "read during truncate and write", plant{forgetsReads: true}, "zeros"},
-		{"stat does not raise the size", "stat and mmap while an earlier release appends", wrapped[neverGrows](), "SIGBUS"},
+		{
+			"stat does not raise the size", "stat and mmap while an earlier release appends",
+			wrapped[neverGrows](), "SIGBUS",
+		},
 		{
 			"appends are not announced", "mmap after another mount's append",
 			plant{options: func(o *Options) { o.Announce = nil }}, "SIGBUS",
 		},
-		{"an append overtakes a truncation", "truncation beside another mount's append", plant{earlyUnlock: true}, "SIGBUS"},
-		{"no inode is shut", "stores and truncations in a loop", plant{lateRequests: 255}, "revocation does not finish"},
+		{
+			"an append overtakes a truncation", "truncation beside another mount's append",
+			plant{earlyUnlock: true}, "SIGBUS",
+		},
+		{
+			"no inode is shut", "stores and truncations in a loop",
+			plant{lateRequests: 255}, "revocation does not finish",
+		},
 		{"a revocation drops no names", "lookup while another mount unlinks", wrapped[keepsNames](), "stale name"},
 		{"a list keeps names across a drop", "list while another mount unlinks", plant{keepsNames: true}, "stale name"},
 		{"a revocation drops no pages", "store while another mount reads", wrapped[keepsPages](), "stale data"},
-		{"a revocation of R drops writable pages", "partial write waits for an upgrade", wrapped[dropsAllPages](), "deadlock"},
+		{
+			"a revocation of R drops writable pages", "partial write waits for an upgrade",
+			wrapped[dropsAllPages](), "deadlock",
+		},
 		{
 			"a revocation misses a new inode", "first lookup while another mount truncates",
 			wrapped[claimsAllInodes](), "stale size",

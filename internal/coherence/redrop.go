@@ -35,7 +35,9 @@ func (a *transfers) beginDrop(ino format.Ino) {
 	}
 	if now.Sub(s.swept) > rereadTime {
 		s.swept = now
-		maps.DeleteFunc(s.rereads, func(_ format.Ino, r reread) bool { return r.active == 0 && now.Sub(r.at) > rereadTime })
+		maps.DeleteFunc(s.rereads, func(_ format.Ino, r reread) bool {
+			return r.active == 0 && now.Sub(r.at) > rereadTime
+		})
 	}
 	r := s.rereads[ino]
 	s.rereads[ino] = reread{at: now, active: r.active + 1, earlier: r.all()}

@@ -241,7 +241,8 @@ func (s *scheduler) resume(t *task) {
 // appends none if all tasks have finished, or after a violation.
 func (s *scheduler) events(list []*task) []*task {
 	for s.wrong == "" && len(s.tasks) > 0 {
-		if i := slices.IndexFunc(s.tasks, func(t *task) bool { return (!t.event || s.settling) && t.canRun() }); i >= 0 {
+		i := slices.IndexFunc(s.tasks, func(t *task) bool { return (!t.event || s.settling) && t.canRun() })
+		if i >= 0 {
 			s.resume(s.tasks[i])
 			continue
 		}

@@ -111,7 +111,9 @@ func (a *transfers) begin(t *Transfer, off, n int64) *Transfer {
 		}
 	}
 	if len(s.recentReads) > 0 {
-		s.recentReads = slices.DeleteFunc(s.recentReads, func(x Transfer) bool { return time.Since(x.ended) > deliveryTime })
+		s.recentReads = slices.DeleteFunc(s.recentReads, func(x Transfer) bool {
+			return time.Since(x.ended) > deliveryTime
+		})
 		for i := range s.recentReads {
 			t.addStale(&s.recentReads[i], &t.readBefore)
 		}
@@ -175,7 +177,8 @@ func (a *transfers) nextReply(ino format.Ino, x byteRange) <-chan struct{} {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !slices.ContainsFunc(s.replying, func(t *Transfer) bool { return t.ino == ino && t.to > x.from && t.from < x.to }) {
+	overlaps := func(t *Transfer) bool { return t.ino == ino && t.to > x.from && t.from < x.to }
+	if !slices.ContainsFunc(s.replying, overlaps) {
 		return nil
 	}
 	if s.replied == nil {
@@ -229,5 +232,7 @@ func (k *Cache) HasLaterRead(ino format.Ino, thread int32, unique uint64) bool {
 	s := k.transfers.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.list, func(t *Transfer) bool { return t.ino == ino && t.tid == thread && t.unique > unique })
+	return slices.ContainsFunc(s.list, func(t *Transfer) bool {
+		return t.ino == ino && t.tid == thread && t.unique > unique
+	})
 }

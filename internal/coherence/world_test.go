@@ -208,7 +208,8 @@ func (w *world) finish() {
 }
 
 func (w *world) hash() uint64 {
-	h := mix(w.scheduler.hash(), w.mounts[0].hash(), w.mounts[1].hash(), w.file.hash(), w.truth.hash(), w.possible.hash())
+	h := mix(w.scheduler.hash(), w.mounts[0].hash(), w.mounts[1].hash(),
+		w.file.hash(), w.truth.hash(), w.possible.hash())
 	for _, th := range w.threads {
 		if !th.task.done {
 			h = mix(h, th.allowed.hash(), uint64(flags(th.sized)))
