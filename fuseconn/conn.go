@@ -20,6 +20,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"os"
 	"sync"
 	"sync/atomic"
 
@@ -181,7 +182,7 @@ func Mount(dir string, o Options) (*Conn, error) {
 		c.log = slog.Default()
 	}
 	if c.transport != DeviceTransport {
-		c.offer = makeOffer(ringParameter)
+		c.offer = makeOffer(ringParameter, mountpoint.ReadRingChoice(os.DirFS("/")), c.log)
 	}
 	c.syncs.prepare(o.Sync)
 	numbers.HoldFreed()
@@ -260,10 +261,12 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 	n, _ = h.HandleRequest(in, b.outs[:])
 	c.syncs.negotiate(in[0], b.out.b)
 	c.keepInit(in[0], b.out.b)
-	limits, err := mountpoint.OpenTimeLimits()
-	defer func() { mountpoint.RestoreTimeLimits(limits) }()
+	restore, err := mountpoint.LiftTimeLimit(c.log)
+	defer restore()
 	if err != nil {
-		c.log.Warn("fuse: the kernel ends this mount when a request waits long: set fs.fuse.default_request_timeout and max_request_timeout to 0, and mount again", "dir", c.dir, "because", err)
+		askLongestTimeout(b.out.b)
+		c.log.Warn("fuse: the kernel ends this mount when a request waits long: set fs.fuse.default_request_timeout "+
+			"and max_request_timeout to 0, and mount again", "dir", c.dir, "because", err)
 	}
 	if c.transport != DeviceTransport {
 		if err == nil { // else a parked request would end the mount
@@ -278,10 +281,6 @@ func (c *Conn) init(h Handler) (u *uring, done bool) {
 			return nil, c.fail(fmt.Errorf("mount %s: no requests over io_uring: %w", c.dir, err))
 		}
 	}
-	for _, l := range limits {
-		c.log.Info("fuse: a time limit of this host does not apply to the mount, whose requests may wait for hours", "dir", c.dir, "limit", l.Path())
-	}
-	mountpoint.LiftTimeLimits(limits)
 	if done = c.write(c.fd, b, n); done && u != nil {
 		u.close()
 	}

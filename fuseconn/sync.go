@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -119,7 +120,7 @@ func (c *Conn) serveRelay() {
 		s.lack(errSyncOld)
 		s.close()
 	default:
-		if err := s.relay.init(); err != nil {
+		if err := s.relay.init(c.log); err != nil {
 			s.lack(err)
 			s.close()
 			return
@@ -134,7 +135,7 @@ func (c *Conn) serveRelay() {
 }
 
 // init waits for the relay and answers its first request.
-func (r *relay) init() error {
+func (r *relay) init(log *slog.Logger) error {
 	if err := <-r.ready; err != nil {
 		return err
 	}
@@ -142,12 +143,14 @@ func (r *relay) init() error {
 	if _, err := r.socket.Read(in); err != nil {
 		return fmt.Errorf("read INIT: %w", err)
 	}
-	limits, _ := mountpoint.OpenTimeLimits() // the mount's own INIT has warned of an error
-	defer mountpoint.RestoreTimeLimits(limits)
-	mountpoint.LiftTimeLimits(limits)
 	version := make([]byte, 64) // a fuse_init_out that asks for nothing
 	binary.LittleEndian.PutUint32(version, 7)
 	binary.LittleEndian.PutUint32(version[4:], blockSyncsMinor)
+	restore, err := mountpoint.LiftTimeLimit(log)
+	defer restore()
+	if err != nil { // the mount's own INIT has warned of it
+		askLongestTimeout(version)
+	}
 	r.reply(in, 0, version)
 	<-r.answered // the kernel has read the limits
 	return nil

@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/mountpoint"
 	"scoutfs/iouring"
 )
 
@@ -44,48 +43,6 @@ func (t *Transport) Set(name string) error {
 // Type says what a flag takes.
 func (t *Transport) Type() string { return strings.Join(transports, "|") }
 
-// offer is the parameter of the kernel that says whether FUSE offers io_uring to
-// mounts that are made now.
-type offer struct {
-	file *os.File // nil: it stays as it is
-	// contested says that another process has the lock. If that switches the parameter off before
-	// the kernel has the reply to INIT, the mount gets no requests at all.
-	contested bool
-}
-
-const ringParameter = "/sys/module/fuse/parameters/enable_uring"
-
-// makeOffer switches the parameter on until withdraw is called, which is after the
-// reply to INIT: it is off by default, and should stay so for other programs. A
-// lock on the file keeps mounts from restoring each other's value. Where this
-// fails INIT tells.
-func makeOffer(parameter string) (o offer) {
-	f, err := os.OpenFile(parameter, os.O_RDWR, 0)
-	if err != nil {
-		return o
-	}
-	value := make([]byte, 1)
-	if err = mountpoint.LockFile(f); err == nil {
-		_, err = f.ReadAt(value, 0)
-	}
-	o.contested = err == unix.EWOULDBLOCK
-	if err == nil && value[0] == 'N' {
-		if _, err := f.WriteAt([]byte("Y"), 0); err == nil {
-			return offer{file: f}
-		}
-	}
-	f.Close()
-	return o
-}
-
-func (o *offer) withdraw() {
-	if o.file != nil {
-		_, _ = o.file.WriteAt([]byte("N"), 0)
-		o.file.Close()
-		o.file = nil
-	}
-}
-
 // trustedMinor is the protocol's minor version, that of Linux 6.18, from which a
 // kernel's io_uring is used even if the administrator has not enabled it.
 const trustedMinor = 45
@@ -93,15 +50,15 @@ const trustedMinor = 45
 // prepareRing tries everything that io_uring needs, then asks for it in the reply
 // to INIT: later there is no way back.
 func (c *Conn) prepareRing(h Handler, b *buffers) (*uring, error) {
+	if c.offer.refusal != nil {
+		return nil, c.offer.refusal
+	}
 	minor, ask, err := b.ringOffer()
 	if err != nil {
 		return nil, err
 	}
-	if c.offer.contested {
-		return nil, errors.New("another process keeps enable_uring of the module fuse locked")
-	}
-	if minor < trustedMinor && c.offer.file != nil && c.transport != RingTransport {
-		return nil, errors.New("before Linux 6.18 it must be switched on: enable_uring of the module fuse")
+	if minor < trustedMinor && !c.offer.chosen && c.transport != RingTransport {
+		return nil, errors.New("before Linux 6.18 it must be switched on: fuse.enable_uring=1 on the kernel's command line")
 	}
 	u := c.newUring()
 	u.setHandler(h)

@@ -29,6 +29,7 @@ type MountOptions struct {
 	MetadevPath            string
 	MetricsAddr            string // HOST:PORT; empty: no metrics are served
 	MetricsOwners          bool   // the metrics have series for single users, groups and projects
+	NoHostChanges          bool   // the daemon changes no sysctl or module parameter, not even for a moment
 	NoPageCache            bool   // reads and writes bypass the kernel's page cache
 	OrphanScanDelayMS      uint64
 	QuorumHeartbeatMS      uint64

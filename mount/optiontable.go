@@ -44,6 +44,11 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.NoPageCache },
 	},
 	{
+		name: "hostchanges", help: "change FUSE settings of the host while the mount starts",
+		kind: flag{sets: "nohostchanges", clears: "hostchanges"}, def: "hostchanges",
+		field: func(o *MountOptions) any { return &o.NoHostChanges },
+	},
+	{
 		name: "metrics_addr", help: "serve metrics for Prometheus there",
 		kind: text{"[HOST]:PORT", checkAddress}, file: fileIfGiven,
 		field: func(o *MountOptions) any { return &o.MetricsAddr },

@@ -105,7 +105,7 @@ func TestWriteToSetuid(t *testing.T) {
 // Some kernels end FUSE mounts whose requests take long; a mount must be able to wait all the
 // same. The kernel needs half a minute for that, so the test only runs in guests.
 func TestTimeLimitOfHost(t *testing.T) {
-	const limit = "/proc/sys/fs/fuse/max_request_timeout"
+	const limit = "/proc/sys/fs/fuse/default_request_timeout"
 	if _, err := os.Stat(limit); err != nil || !emulated {
 		t.Skip("no guest with Linux 6.15 or later: make kernels")
 	}

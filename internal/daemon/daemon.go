@@ -14,6 +14,7 @@ import (
 	"scoutfs/fusefs"
 	"scoutfs/internal/daemon/lifecycle"
 	"scoutfs/internal/health"
+	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/oomscore"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/sample"
@@ -99,6 +100,9 @@ func (d *Daemon) prepare() (err error) {
 	}
 	if d.opts, err = mount.ParseOptions(d.options.ours); err != nil {
 		return err
+	}
+	if d.opts.NoHostChanges {
+		mountpoint.ForbidHostChanges()
 	}
 	if err := leaveDirectory(d.args, &d.opts); err != nil {
 		return err

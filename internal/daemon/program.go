@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -86,8 +87,12 @@ func (p *Program) mountInBackground(a *Args) error {
 	if o.remount {
 		return remount(a, o)
 	}
-	if _, err := mount.ParseOptions(o.ours); err != nil {
+	opts, err := mount.ParseOptions(o.ours)
+	if err != nil {
 		return err
+	}
+	if opts.NoHostChanges {
+		mountpoint.ForbidHostChanges()
 	}
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("only root can mount a volume: %w", syscall.EPERM)
