@@ -36,8 +36,8 @@ func (r *request) mayChange() error {
 }
 
 // mayChangeUnseen decides for a descriptor whose mount cannot be found, for example after a lazy
-// unmount. Any user can hide a mount in this way, so the mount counts as read-only. A caller who
-// could remount it is refused only if all mounts of the volume that it sees are read-only.
+// unmount. Any user can hide a mount in this way, so the mount counts as read-only. A caller with
+// CAP_SYS_ADMIN is refused only if all mounts of the volume that it sees are read-only.
 func (r *request) mayChangeUnseen() error {
 	if !r.caller.Has(volume.CapSysAdmin) {
 		return syscall.EROFS

@@ -21,6 +21,7 @@ func IsTrusted(uid uint32) bool { return uid == 0 || int(uid) == os.Geteuid() }
 // UnsafeError names a path that another user controls. It matches EPERM.
 type UnsafeError struct{ Path, Reason string }
 
+// Error implements error.
 func (e *UnsafeError) Error() string {
 	return fmt.Sprintf("%s %s, so root cannot trust it: remove it, or check its contents and run "+
 		"`chown root` and `chmod go-w` on it", e.Path, e.Reason)
