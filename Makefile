@@ -8,7 +8,7 @@ FUZZTIME  ?= 30s
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover cover-archive clean install packages packages-test image-test
+.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover cover-archive clean install uninstall packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -28,11 +28,11 @@ help: ## list the targets
 build: ## build static programs to bin/
 	$(GO) build -o bin/ ./cmd/...
 
-up: build ## build, make a volume on two sparse files, mount it, print commands to try
-	@MNT=$(MNT) VOLUME=$(VOLUME) scripts/up
+up: build ## mount a volume on two sparse files, then archive, release and recall a file: root
+	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up
 
-down: build ## unmount the volume of `make up`; its files stay
-	@bin/scoutfs umount $(MNT)
+down: build ## stop the archive agent and unmount the volume of `make up`; its files stay
+	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up down
 
 # The longest come first, so that all processors have work until the end.
 PACKAGES = ./server ./volume ./txn ./check ./btree ./internal/test/sim ./...
@@ -151,6 +151,9 @@ cover-archive: ## coverage of the archiver by its own unit tests
 
 install: build ## install programs, mount helpers, units and manual pages under PREFIX
 	DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" packaging/install
+
+uninstall: ## remove what `make install` made under PREFIX; configuration, state and volumes stay
+	@DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" packaging/uninstall
 
 packages: build ## a deb and an rpm in dist/, of VERSION= and for ARCH=: the module proxy, no root
 	GO="$(GO)" packaging/build

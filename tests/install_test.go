@@ -30,3 +30,59 @@ test "$(readlink mount.scoutfs)" = /opt/sbin/scoutfs`)
 		}
 	}
 }
+
+// installScript runs a script in which $root is a new directory and $make runs the Makefile.
+func installScript(t *testing.T, script string) {
+	t.Helper()
+	out, err := command(limit, "env", "root="+t.TempDir()+"/a root", "make=make -sC .. -o build", "PROGRAM="+bin,
+		"unshare", "--mount", "bash", "-exc", `mkdir "$root"; tree() { find "$root" -printf '%P\n' | sort; }`+script)
+	if err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// An uninstallation removes all that installations have made, except the configuration. It keeps
+// other files, and directories that were there before.
+func TestUninstall(t *testing.T) {
+	installScript(t, `
+export DESTDIR=$root
+mkdir -p "$root"/{sbin,etc/scoutfs,opt/share/man/man8,var/lib/scoutfs/fsid}
+before=$(tree)
+$make uninstall PREFIX=/opt 2>&1 | grep 'does not exist: give the PREFIX'
+$make install PREFIX=/opt
+touch "$root"/opt/share/doc/scoutfs/old.md "$root"/opt/sbin/other
+echo /opt/share/doc/scoutfs/old.md >>"$root"/opt/share/scoutfs/installed-files # as if an earlier version had it
+$make install PREFIX=/opt
+$make uninstall PREFIX=/opt
+rm "$root"/etc/scoutfs/scoutfs-fenced.conf "$root"/opt/sbin/other
+rmdir "$root"/opt/sbin
+diff <(echo "$before") <(tree)`)
+}
+
+// An uninstallation keeps the mount helpers if a later installation has taken them over.
+func TestUninstallBesideAnother(t *testing.T) {
+	installScript(t, `
+export DESTDIR=$root
+$make install PREFIX=/opt
+$make install PREFIX=/usr
+$make uninstall PREFIX=/opt
+test ! -e "$root"/opt
+cd "$root"/usr/sbin
+ls scoutfs umount.fuse umount.fuse.scoutfs
+test "$(readlink mount.scoutfs)" = /usr/sbin/scoutfs`)
+}
+
+// An uninstallation from the running system removes nothing while a volume is mounted.
+func TestUninstallWhileMounted(t *testing.T) {
+	v := newVolume(t).mount()
+	installScript(t, `
+mount -t tmpfs tmpfs /etc # gets the configuration
+HELPERDIR=$root/helpers $make install PREFIX="$root"
+before=$(tree)
+$make uninstall PREFIX="$root" 2>&1 | grep 'unmount .*`+v.mnt+`.* first'
+diff <(echo "$before") <(tree)
+umount -il -a -t fuse.scoutfs,fuseblk.scoutfs # only in the namespace of this script
+$make uninstall PREFIX="$root"
+test -z "$(tree)"
+test -e /etc/scoutfs/scoutfs-fenced.conf`)
+}
