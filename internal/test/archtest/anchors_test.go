@@ -64,7 +64,7 @@ func TestAnchors(t *testing.T) {
 	}
 }
 
-// markdownPages returns the text of the README and of the pages below doc, by their
+// markdownPages returns the text of the README, CONTRIBUTING.md and the pages below doc, by their
 // paths from the root of the repository.
 func markdownPages(t *testing.T) map[string]string {
 	t.Helper()
@@ -73,7 +73,7 @@ func markdownPages(t *testing.T) map[string]string {
 		t.Fatal(err)
 	}
 	pages := map[string]string{}
-	for _, name := range append(names, root+"/README.md") {
+	for _, name := range append(names, root+"/README.md", root+"/CONTRIBUTING.md") {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
