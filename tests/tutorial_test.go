@@ -1,0 +1,132 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// pageStep is a command of a page, and the output that the page shows for it.
+type pageStep struct{ command, output string }
+
+// consoleSteps returns the commands in the console blocks of a page.
+func consoleSteps(page string) (steps []pageStep) {
+	inside := false
+	for line := range strings.Lines(page) {
+		switch {
+		case strings.HasPrefix(line, "```"):
+			inside = line == "```console\n"
+		case inside && strings.HasPrefix(line, "$ "):
+			steps = append(steps, pageStep{command: strings.TrimSpace(line[2:])})
+		case inside:
+			steps[len(steps)-1].output += line
+		}
+	}
+	return steps
+}
+
+// varying matches the parts of the output that differ between runs. Its first group stays.
+var varying = []*regexp.Regexp{
+	regexp.MustCompile(`(fsid: +)[0-9a-f]{16}`),
+	regexp.MustCompile(`(uuid: +)[0-9a-f-]{36}`),
+	regexp.MustCompile(`(objects/)\d{8}/\d{8}-\d{6}-\d{6}-\w+`),
+	regexp.MustCompile(`(?m)^(request )\w+`),
+	// What the checker counts depends on when the mount has committed and merged.
+	regexp.MustCompile(`(: clean), (?:\d+ known oddit\w+, )?\d+ inodes, \d+ of 1048576 metadata blocks used, \d+`),
+}
+
+// slowNotice is what mount and umount print on a busy machine after some seconds.
+var slowNotice = regexp.MustCompile(`(?m)^\S*mnt: .*waiting .*\n`)
+
+func withoutVarying(output string) string {
+	for _, re := range varying {
+		output = re.ReplaceAllString(output, "$1*")
+	}
+	return slowNotice.ReplaceAllString(output, "")
+}
+
+// TestTutorial types the commands of doc/tutorial.md into one shell. Each must succeed, and print
+// what the page shows. The page itself checks the volume at its end.
+func TestTutorial(t *testing.T) {
+	page, err := os.ReadFile("../doc/tutorial.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := filepath.Join(openDir(t), "tutorial")
+	t.Cleanup((&volume{t: t, mnt: dir + "/mnt", run: runDir}).end)
+	steps := consoleSteps(strings.ReplaceAll(string(page), "/var/tmp/tutorial", dir))
+	if len(steps) == 0 {
+		t.Fatal("the page has no commands")
+	}
+
+	const separator = "--- next command\n"
+	script := "set -eo pipefail\n"
+	for _, step := range steps {
+		script += step.command + "\nprintf -- '" + separator + "'\n"
+	}
+	path := filepath.Dir(bin) + ":" + os.Getenv("PATH")
+	out, err := command(5*limit, "env", "LC_ALL=C", "PATH="+path, "bash", "-c", script)
+	outputs := strings.Split(out, separator)
+	for i, step := range steps {
+		if i == len(outputs)-1 {
+			t.Fatalf("%s: %v\n%s", step.command, err, outputs[i])
+		}
+		if withoutVarying(outputs[i]) != withoutVarying(step.output) {
+			t.Errorf("%s prints\n%sbut the page shows\n%s", step.command, outputs[i], step.output)
+		}
+	}
+}
+
+// TestMakeUp runs `make up` twice in a row, after a crash and after `make down`. Each run must
+// recall the file, and `make down` must leave no agent.
+func TestMakeUp(t *testing.T) {
+	dir := openDir(t)
+	v := &volume{t: t, meta: dir + "/meta", data: dir + "/data", mnt: dir + "/mnt", run: runDir}
+	t.Cleanup(v.cleanup)
+	run := func(target string, agents int) string {
+		t.Helper()
+		out, err := command(limit, "env", "PROGRAM="+bin,
+			"make", "-sC", "..", "-o", "build", target, "VOLUME="+dir, "MNT="+v.mnt)
+		if err != nil {
+			t.Fatalf("make %s: %v\n%s", target, err, out)
+		}
+		if n := agentsOf(v.mnt); n != agents {
+			t.Fatalf("%d agents run after make %s, want %d", n, target, agents)
+		}
+		return out
+	}
+	recalled := regexp.MustCompile(`(?s)\nreleased +\S+ +copy1 .*\n100000 .*\nreleasable +\S+ +copy1 `)
+	up := func() {
+		t.Helper()
+		if out := run("up", 1); !recalled.MatchString(out) {
+			t.Fatalf("make up shows no release and recall:\n%s", out)
+		}
+	}
+	up()
+	up()
+	run("down", 0)
+	up()
+	v.kill()
+	up()
+	run("down", 0)
+	if v.pid() != 0 {
+		t.Error("the daemon runs after make down")
+	}
+}
+
+// agentsOf counts the processes that run an archive agent for a mount point.
+func agentsOf(mnt string) (n int) {
+	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	for _, file := range files {
+		if args, _ := os.ReadFile(file); strings.HasSuffix(string(args), "\x00archive\x00run\x00"+mnt+"\x00") {
+			n++
+		}
+	}
+	return n
+}
