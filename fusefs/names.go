@@ -94,11 +94,15 @@ func (f *FS) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse
 }
 
 // ReleaseDir closes a directory.
-func (f *FS) ReleaseDir(in *fuse.ReleaseIn) { f.listings.end(in.Fh) }
+func (f *FS) ReleaseDir(in *fuse.ReleaseIn) {
+	f.kernel.ListRead(in.Fh)
+	f.listings.end(in.Fh)
+}
 
 // ReadDir lists names.
 func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
+	f.kernel.ListRead(in.Fh)
 	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
 	n, fits := 0, true
 	var last volume.DirEntry // waits until the position of the next entry is known
@@ -122,6 +126,7 @@ var partialList = volume.KernelRequest{Partial: true}
 // as a lookup.
 func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
+	f.kernel.ListRead(in.Fh)
 	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
 	c.Kernel = &partialList
 	names, n := f.kernel.NamesIn(Ino(in.NodeId)), 0
@@ -140,8 +145,8 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 		}
 		return true
 	})
-	if f.kernel != nil {
-		f.kernel.Listed()
+	if len(given) > 0 {
+		names.Listed(in.Fh)
 	}
 	timeout := names.Timeout()
 	for _, eo := range given {

@@ -86,6 +86,14 @@ func expireNames(ctx context.Context, v *volume.Volume, c *fuseconn.Conn, nodeID
 // Listed records that a list of names with attributes is being sent.
 func (k *Cache) Listed() { k.rules.Listed() }
 
+// ListRead must be called for each request that lists or closes the handle of a directory, before it
+// takes a lock. k may be nil.
+func (k *Cache) ListRead(handle uint64) {
+	if k != nil {
+		k.rules.ListRead(handle)
+	}
+}
+
 // InvalidateNames drops all names.
 func (k *Cache) InvalidateNames() { k.rules.InvalidateNames() }
 
@@ -108,8 +116,16 @@ func (k *Cache) NamesIn(dir format.Ino) Names {
 	return Names{k: k, names: k.rules.NamesIn(dir)}
 }
 
+// Listed is [Cache.Listed] for a handle of the directory. A loss of its lock then waits until the
+// kernel has read the list, which [Cache.ListRead] tells.
+func (n Names) Listed(handle uint64) {
+	if n.k != nil {
+		n.k.rules.Listing(n.names, handle)
+	}
+}
+
 // Timeout returns how long the kernel may keep the names, in seconds. For a list it must be asked
-// again after [Cache.Listed], because a drop does not reach a list that the kernel has yet to get.
+// again after [Names.Listed], because a drop does not reach a list that the kernel has yet to get.
 func (n Names) Timeout() uint64 {
 	if n.k != nil && !n.k.rules.MayKeep(n.names) {
 		return 0

@@ -53,8 +53,9 @@ type Cache struct {
 	threads Threads
 	tasks   Tasks
 
-	listed    atomic.Int64  // when a list with attributes was last sent, in nanoseconds
-	dropAgain atomic.Bool   // names will be dropped once more
+	listed    atomic.Int64 // when a list with attributes was last sent, in nanoseconds
+	dropAgain atomic.Bool  // names will be dropped once more
+	lists     unreadLists
 	drops     atomic.Uint64 // how often all names were dropped
 	contended contendedGroups
 

@@ -295,7 +295,9 @@ func (m *mount) serveLookup(q *request) {
 		m.cache.GuardSize(theFile)
 	}
 	if q.op == opReaddirplus {
-		m.cache.Listed()
+		if m.cache.Listed(); !m.w.plant.forgetsLists {
+			m.cache.Listing(names, uint64(q.thread))
+		}
 	}
 	q.keep = m.cache.MayKeep(names) || m.w.plant.keepsNames
 	m.reply(q)
@@ -454,6 +456,9 @@ func (m *mount) hashCache() uint64 {
 	}
 	if !m.w.hasNames {
 		return h
+	}
+	for handle, l := range k.lists.byHandle {
+		h += mix(0, int64(handle), m.w.since(l.sent))
 	}
 	g, _ := k.contended.of(theFile)
 	return mix(h, at(k.listed.Load()), int64(k.drops.Load()), int64(flags(k.dropAgain.Load())),

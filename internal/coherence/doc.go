@@ -33,11 +33,11 @@
 //     After too many of them it shuts and seals the inode, and further requests wait.
 //   - Writable pages (writers.go). While an inode has a writable handle, the kernel has pages of it
 //     only under W. So a revocation of R drops no pages of such an inode.
-//   - Locked pages (offlinewait.go, pagegate.go). An invalidation waits for locked pages, except for
-//     those of requests that wait without a lock. Such a request acquires the lock again.
-//   - Stale pages (staleread.go, redrop.go, write.go). The kernel does not lock the pages of a WRITE.
-//     So pages that were read while it was under way are dropped before its reply, and until then
-//     the kernel must not learn the size that it gives the file.
+//   - Locked pages (offlinewait.go, pagegate.go). An invalidation waits for locked pages, except
+//     for those of requests that wait without a lock. Such a request acquires the lock again.
+//   - Stale pages (staleread.go, redrop.go, write.go). The kernel does not lock the pages of a
+//     WRITE. So pages that were read while it was under way are dropped before its reply, and until
+//     then the kernel must not learn the size that it gives the file.
 //   - Greater sizes (announce.go, growth.go, sizes.go). The kernel may ignore the size in a reply,
 //     and asks for none before a page fault. So a notification raises its size before a call that
 //     adds a page returns on another mount, and before a reply on which a read or a mapping relies.
@@ -46,11 +46,12 @@
 //     keeps its lock until the kernel has taken its size.
 //   - Appends (appendorder.go). The WRITEs of one append go to the end that the file has in the
 //     cluster, in the order of their offsets.
-//   - Names (names.go, contended.go). The kernel can only drop all names at once. It may keep the
-//     names of a reply only if no drop came after the request, and none in a contended group.
+//   - Names (names.go, lists.go, contended.go). The kernel can only drop all names at once. It may
+//     keep the names of a reply only if no drop came after the request, and none in a contended
+//     group. A drop waits until the kernel has read the lists that were sent before it.
 //
-// The tests have a model of the kernel's side. They run this code in all orders of events, and check
-// the invariants. See doc/testing.md#the-model-of-the-kernels-caches.
+// The tests have a model of the kernel's side. They run this code in all orders of events, and
+// check the invariants. See doc/testing.md#the-model-of-the-kernels-caches.
 //
 // Lock order: a turn of a revocation's drops or of a group's updates of sizes is held while the
 // kernel blocks. All mutexes are leaf mutexes.

@@ -37,9 +37,12 @@ func (k *Cache) dropNamesLater() {
 // InvalidateGroupNames implements [Kernel]. It drops all names, but does nothing if the kernel was
 // given no name to keep in the group of ino.
 func (k *Cache) InvalidateGroupNames(ino format.Ino) {
-	if k.contended.lose(ino) {
-		k.InvalidateNames()
+	if !k.contended.lose(ino) {
+		return
 	}
+	k.drops.Add(1) // the kernel may not keep the names of lists that are not in the table yet
+	k.lists.await(k.tasks, group(ino))
+	k.InvalidateNames()
 }
 
 // Names says whether the kernel may keep the names in the reply to one request.

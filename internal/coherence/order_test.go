@@ -108,7 +108,7 @@ var scenarios = []scenario{
 	},
 	{
 		name: "list while another mount unlinks", size: 1, hasNames: true,
-		threads: []program{onA(list, rest, lookUp), onB(unlink)},
+		threads: []program{onA(list, lookUp, rest, lookUp), onB(unlink)},
 	},
 	{
 		name: "first lookup while another mount truncates", size: 2, hasNames: true, unopened: true,
@@ -267,6 +267,7 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		},
 		{"a revocation drops no names", "lookup while another mount unlinks", wrapped[keepsNames](), "stale name"},
 		{"a list keeps names across a drop", "list while another mount unlinks", plant{keepsNames: true}, "stale name"},
+		{"a thread reads a list late", "list while another mount unlinks", plant{forgetsLists: true}, "stale name"},
 		{"a revocation drops no pages", "store while another mount reads", wrapped[keepsPages](), "stale data"},
 		{
 			"a revocation of R drops writable pages", "partial write waits for an upgrade",
@@ -299,10 +300,5 @@ func TestLimitsOfThePageCache(t *testing.T) {
 			before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
 			threads: []program{onA(stat), onA(read(0)), onA(write(1, 1, 2))},
 		}, "zeros")
-	})
-	t.Run("a thread reads a list late", func(t *testing.T) {
-		sc := named(t, "list while another mount unlinks")
-		sc.threads = []program{onA(list, lookUp), onB(unlink)}
-		wantViolation(t, sc, "stale name")
 	})
 }

@@ -79,6 +79,7 @@ type plant struct {
 	forgetsReads  bool // a READ counts as replied when it ends
 	earlyUnlock   bool // a truncation releases its lock before its reply
 	keepsNames    bool // a reply lets the kernel keep names although MayKeep does not
+	forgetsLists  bool // a revocation does not wait until the kernel has read a list
 }
 
 // program is the calls of a thread.
