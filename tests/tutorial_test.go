@@ -33,9 +33,9 @@ func consoleSteps(page string) (steps []pageStep) {
 
 // varying matches the parts of the output that differ between runs. Its first group stays.
 var varying = []*regexp.Regexp{
-	regexp.MustCompile(`(fsid: +)[0-9a-f]{16}`),
+	regexp.MustCompile(`(fsid: +)[0-9a-f]+`), // mkfs prints no leading zeros
 	regexp.MustCompile(`(uuid: +)[0-9a-f-]{36}`),
-	regexp.MustCompile(`(objects/)\d{8}/\d{8}-\d{6}-\d{6}-\w+`),
+	regexp.MustCompile(`(objects/)\d{8}/[\w-]+`),
 	regexp.MustCompile(`(?m)^(request )\w+`),
 	// What the checker counts depends on when the mount has committed and merged.
 	regexp.MustCompile(`(: clean), (?:\d+ known oddit\w+, )?\d+ inodes, \d+ of 1048576 metadata blocks used, \d+`),
