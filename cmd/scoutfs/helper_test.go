@@ -3,8 +3,12 @@
 package main
 
 import (
+	"io"
 	"strings"
+	"syscall"
 	"testing"
+
+	"scoutfs/internal/daemon"
 )
 
 func TestHelperArgs(t *testing.T) {
@@ -23,6 +27,21 @@ func TestHelperArgs(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s: %s, want %s", in, got, want)
+		}
+	}
+}
+
+func TestHelperExitCodes(t *testing.T) {
+	for line, want := range map[string]int{"mount --help": 0, "mount /dev/d": 1, "mount -o nonsense /dev/d /": 32} {
+		if got := runHelper(new(daemon.Program), strings.Fields(line), io.Discard, io.Discard); got != want {
+			t.Errorf("%s: exit code %d, want %d", line, got, want)
+		}
+	}
+	for err, want := range map[error]int{
+		daemon.ErrNotRoot: 1, syscall.ENOMEM: 2, syscall.EINTR: 8, syscall.EPERM: 32, syscall.EINVAL: 32, errReported: 32,
+	} {
+		if got := helperExitCode(exitFailure, err); got != want {
+			t.Errorf("%v: exit code %d, want %d", err, got, want)
 		}
 	}
 }

@@ -31,16 +31,16 @@ func init() { runtime.LockOSThread() } // main stays on the first thread
 
 func main() {
 	program := daemon.ThisProgram()
-	args := os.Args[1:]
+	args, isHelper := os.Args[1:], daemon.IsMountHelper(os.Args[0])
 	switch {
-	case daemon.IsMountHelper(os.Args[0]):
+	case isHelper:
 		var namespace string
 		if args, namespace = helperArgs(args); args == nil {
 			return
 		}
 		if namespace != "" {
 			fmt.Fprintln(os.Stderr, daemon.EnterNamespace(namespace, args[1:]))
-			os.Exit(1)
+			os.Exit(helperSystemError)
 		}
 	case filepath.Base(os.Args[0]) == "scoutfs-fenced":
 		args = append([]string{"fenced"}, args...)
@@ -49,7 +49,12 @@ func main() {
 	if child.Is() {
 		os.Exit(child.Answer(func(stdout, stderr io.Writer) int { return run(args, stdout, stderr) }))
 	}
-	program.Main(func() int { return runAs(program, args, os.Stdout, os.Stderr) })
+	program.Main(func() int {
+		if isHelper {
+			return runHelper(program, args, os.Stdout, os.Stderr)
+		}
+		return runAs(program, args, os.Stdout, os.Stderr)
+	})
 }
 
 // run executes a command line without the program's name and returns the exit
@@ -67,6 +72,12 @@ func programOf(c *cobra.Command) *daemon.Program {
 
 // runAs is run for a program that may be a daemon.
 func runAs(program *daemon.Program, args []string, stdout, stderr io.Writer) int {
+	code, _ := execute(program, args, stdout, stderr)
+	return code
+}
+
+// execute is runAs, and also returns the error that it has printed.
+func execute(program *daemon.Program, args []string, stdout, stderr io.Writer) (code int, err error) {
 	root, out := newRootCommand(), &output{w: stdout}
 	if len(args) > 0 && slices.Contains(takesNegatives, args[0]) {
 		args = cmdline.ProtectNegatives(root, args)
@@ -78,7 +89,8 @@ func runAs(program *daemon.Program, args []string, stdout, stderr io.Writer) int
 	if log, ok := root.ErrOrStderr().(*daemonlog.Output); ok {
 		defer log.Flush()
 	}
-	return report(root.ErrOrStderr(), c, out.lost(c, err))
+	err = out.lost(c, err)
+	return report(root.ErrOrStderr(), c, err), err
 }
 
 // output is the output of a command. Most commands do not check their writes, so it keeps the

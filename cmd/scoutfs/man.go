@@ -39,7 +39,7 @@ func writeManual(root *cobra.Command, dir string) error {
 		list.WriteString(manpage.GroupList(g, ordered(root)))
 	}
 	fill := strings.NewReplacer("@COMMANDS@", list.String(), "@OPTIONS@", manpage.Markdown(mount.OptionsHelp()),
-		"@EXIT@", manpage.Markdown(exitHelp))
+		"@EXIT@", manpage.Markdown(exitHelp), "@HELPER_EXIT@", manpage.Markdown(helperExitHelp))
 	for _, name := range []string{"scoutfs.8", "scoutfs.5", "mount.scoutfs.8"} {
 		text, err := pages.ReadFile("man/" + name + ".md")
 		if err != nil {

@@ -54,6 +54,9 @@ func (p *Program) Main(run func() (exitCode int)) {
 	}
 }
 
+// ErrNotRoot is the error of a mount by another user.
+var ErrNotRoot = fmt.Errorf("only root can mount a volume: %w", syscall.EPERM)
+
 // ErrReported stands for an error that a daemon has logged and sent to its mount command.
 var ErrReported = errors.New("reported")
 
@@ -95,7 +98,7 @@ func (p *Program) mountInBackground(a *Args) error {
 		mountpoint.ForbidHostChanges()
 	}
 	if os.Geteuid() != 0 {
-		return fmt.Errorf("only root can mount a volume: %w", syscall.EPERM)
+		return ErrNotRoot
 	}
 	if err := a.runDir().Check(); err != nil { // before the log is opened there
 		return err
