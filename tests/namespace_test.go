@@ -31,7 +31,7 @@ ln -s -t "$DIR/sbin" "$DIR/real"/*
 rm -f "$DIR"/sbin/*mount.fuse* "$DIR"/sbin/*mount.scoutfs
 ln -s "$BIN" "$DIR/sbin/mount.scoutfs"
 ln -s "$BIN" "$DIR/sbin/mount.fuse.scoutfs"
-ln -s "$UMOUNT" "$DIR/sbin/umount.fuse"
+ln -s "$UMOUNT" "$DIR/sbin/umount.fuse.scoutfs-status"
 ln -s "$UMOUNT" "$DIR/sbin/umount.fuse.scoutfs"
 ln -s "$BIN" "$DIR/sbin/mount.fuseblk.scoutfs"
 ln -s "$UMOUNT" "$DIR/sbin/umount.fuseblk.scoutfs"
@@ -45,7 +45,7 @@ echo ready; exec cat`
 // mounted there.
 func newMountNamespace(t *testing.T, more ...string) (enter []string) {
 	t.Helper()
-	umount, err := filepath.Abs("../packaging/umount.fuse")
+	umount, err := filepath.Abs("../packaging/umount.fuse.scoutfs")
 	noError(t, "path", err)
 	c := exec.Command("unshare", slices.Concat([]string{"--mount", "sh", "-c", helpersOf, "sh"}, more)...)
 	c.Env = append(os.Environ(), "BIN="+bin, "UMOUNT="+umount, "DIR="+openDir(t))

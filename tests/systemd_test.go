@@ -49,7 +49,7 @@ func newSystemdHost(v *volume) *systemdHost {
 			c.binds = append(c.binds, "--bind-ro="+dir)
 		}
 	}
-	for _, file := range []string{"/etc/passwd", "/etc/group", "/etc/ld.so.cache", bin, "../packaging/umount.fuse"} {
+	for _, file := range []string{"/etc/passwd", "/etc/group", "/etc/ld.so.cache", bin, "../packaging/umount.fuse.scoutfs"} {
 		to := file
 		if !strings.HasPrefix(file, "/etc/") {
 			to = "usr/sbin/" + filepath.Base(file)

@@ -44,7 +44,12 @@ type unmounter struct {
 // says why if that takes long.
 func Unmount(run rundir.Dir, dir string, lazy bool, say io.Writer) error {
 	u := unmounter{run: run, dir: dir, lazy: lazy, say: say, hostStops: systemd.HostStops}
-	return u.unmount()
+	dropNote := passNote(run, dir)
+	if err := u.unmount(); err != nil {
+		return err
+	}
+	dropNote()
+	return nil
 }
 
 func (u *unmounter) unmount() error {

@@ -205,24 +205,32 @@ func HostStops() bool {
 }
 
 // NoteNetwork records for libmount that the mount on dir needs the network, like _netdev in
-// fstab, so that it is unmounted before the network stops.
+// fstab, so that it is unmounted before the network stops. The note also makes umount(8) run the
+// helper that waits for the last commit.
 func NoteNetwork(source, dir string, log *slog.Logger) {
-	libmount(log, "/bin/mount", "-t", fuseconn.MountType(dir), "-o", "_netdev", source, dir)
+	if err := libmount("/bin/mount", "-t", fuseconn.MountType(dir), "-o", "_netdev", source, dir); err != nil {
+		log.Warn("libmount has no note of this mount, so umount may not wait for the last commit: "+
+			"use scoutfs umount", "dir", dir, "err", err)
+	}
 }
 
 // ForgetNetwork removes the record of [NoteNetwork].
-func ForgetNetwork(dir string, log *slog.Logger) { libmount(log, "/bin/umount", dir) }
+func ForgetNetwork(dir string, log *slog.Logger) {
+	if err := libmount("/bin/umount", dir); err != nil {
+		log.Debug("libmount may keep its note of the mount", "dir", dir, "err", err)
+	}
+}
 
 // libmount runs mount(8) or umount(8) so that it changes only its own records.
-func libmount(log *slog.Logger, name string, args ...string) {
+func libmount(name string, args ...string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, append([]string{"-i", "--fake", "--no-canonicalize"}, args...)...)
 	cmd.WaitDelay = time.Second
 	if out, err := cmd.CombinedOutput(); err != nil {
-		log.Debug("libmount has no note that the mount needs the network", "command", name, "err", err,
-			"output", string(out))
+		return fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(string(out)))
 	}
+	return nil
 }
 
 func managerOf(conn *dbus.Conn) dbus.BusObject {
