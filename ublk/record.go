@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/hostdir"
+	"scoutfs/internal/userinput"
 )
 
 // Record describes a device. It is a file in the run directory, which like the device outlives a daemon but not a boot. The
@@ -84,7 +84,7 @@ func List(runDir string) (list []Record, err error) {
 			return nil, err
 		}
 		var r Record
-		b, err := io.ReadAll(f)
+		b, err := userinput.ReadAll(f, userinput.MaxConfig)
 		if err == nil && json.Unmarshal(b, &r) == nil { // else it is being made
 			l := unix.Flock_t{Type: unix.F_WRLCK}
 			r.Served = unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &l) == nil && l.Type != unix.F_UNLCK

@@ -110,7 +110,7 @@ func readProfile(name string) (profile, error) {
 
 // read adds the settings of the sections with these names.
 func (p profile) read(path string, sections ...string) error {
-	b, err := os.ReadFile(path)
+	b, err := userinput.ReadFile(path, userinput.MaxConfig)
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/progress"
+	"scoutfs/internal/userinput"
 )
 
 const (
@@ -71,7 +72,7 @@ func newHTTP(caFile string) (*http.Client, error) {
 		MaxIdleConnsPerHost: uploads + 1, IdleConnTimeout: silence / 2,
 	}
 	if caFile != "" {
-		pem, err := os.ReadFile(caFile)
+		pem, err := userinput.ReadFile(caFile, userinput.MaxList)
 		if err != nil {
 			return nil, err
 		}

@@ -15,6 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/userinput"
 )
 
 func newCountersCommand() *cobra.Command {
@@ -63,7 +65,7 @@ func readCounters(dir string) (list []counter, err error) {
 		return nil, err
 	}
 	for _, f := range files {
-		b, err := os.ReadFile(filepath.Join(dir, f.Name()))
+		b, err := userinput.ReadFile(filepath.Join(dir, f.Name()), userinput.MaxConfig)
 		if err != nil {
 			return nil, err
 		}

@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"syscall"
 	"time"
 
 	"scoutfs/internal/rundir"
+	"scoutfs/internal/userinput"
 	"scoutfs/ublk"
 )
 
@@ -84,7 +86,7 @@ func (d *Daemon) answerBlock(c net.Conn) {
 	defer c.Close()
 	var r blockRequest
 	_ = c.SetReadDeadline(time.Now().Add(checkWait))
-	err := json.NewDecoder(c).Decode(&r)
+	err := json.NewDecoder(io.LimitReader(c, userinput.MaxConfig)).Decode(&r)
 	var reply blockReply
 	if err == nil && r.Attach != nil {
 		reply.Record, err = d.blocks.Attach(*r.Attach)

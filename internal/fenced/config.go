@@ -65,7 +65,7 @@ func readConfig() (*configuration, error) {
 	if err != nil {
 		return nil, err
 	}
-	saved, err := os.ReadFile(path)
+	saved, err := userinput.ReadFile(path, userinput.MaxConfig)
 	if err != nil {
 		return nil, fmt.Errorf("configuration of the fence daemon: %w", err)
 	}

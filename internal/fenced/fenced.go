@@ -23,6 +23,7 @@ import (
 
 	"scoutfs/internal/hostdir"
 	"scoutfs/internal/rundir"
+	"scoutfs/internal/userinput"
 	"scoutfs/mount"
 )
 
@@ -326,7 +327,7 @@ func readRequest(dir string) (*request, error) {
 	for name, to := range map[string]*string{
 		"rid": &r.rid, "ipv4_addr": &r.ip, "reason": &r.reason, "fenced": &fenced, "error": &failed,
 	} {
-		b, err := os.ReadFile(filepath.Join(dir, name))
+		b, err := userinput.ReadFile(filepath.Join(dir, name), userinput.MaxConfig)
 		if err != nil {
 			return nil, err
 		}

@@ -122,6 +122,8 @@ type Status struct {
 	FileUID      uint32  // the user as which it accesses files
 	Resident     uint64  // bytes
 	PeakResident uint64  // bytes
+	Mapped       uint64  // bytes of address space
+	Data         uint64  // bytes of that which are private and writable
 }
 
 // Status returns the status of the process.
@@ -131,6 +133,7 @@ func (p Process) Status() (Status, error) {
 		return Status{}, err
 	}
 	s := Status{Leader: Process(st.TGID), FileUID: uint32(st.UIDs[3]), Resident: st.VmRSS, PeakResident: st.VmHWM}
+	s.Mapped, s.Data = st.VmSize, st.VmData
 	if n := len(st.NSpids); n > 0 {
 		s.InnermostPID = int(st.NSpids[n-1])
 	}

@@ -17,6 +17,7 @@ import (
 	"scoutfs/internal/hostdir"
 	"scoutfs/internal/printable"
 	"scoutfs/internal/procfs"
+	"scoutfs/internal/userinput"
 	"scoutfs/mount"
 )
 
@@ -137,7 +138,7 @@ func (r *Record) Remove() {
 }
 
 func (d Dir) read(path string) (*Record, error) {
-	b, err := os.ReadFile(path)
+	b, err := userinput.ReadFile(path, userinput.MaxConfig)
 	if err != nil {
 		return nil, err
 	}

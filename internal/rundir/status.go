@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"syscall"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
 	"scoutfs/internal/procfs"
+	"scoutfs/internal/userinput"
 	"scoutfs/mount"
 )
 
@@ -46,7 +46,7 @@ func ReadStatus[T any](path string) (*T, error) {
 	}
 	done := make(chan result, 1)
 	go func() {
-		b, err := os.ReadFile(path)
+		b, err := userinput.ReadFile(path, userinput.MaxList)
 		done <- result{b, err}
 	}()
 	select {

@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/format"
+	"scoutfs/internal/userinput"
 )
 
 // A dump is two objects: ID.jsonl.zst with an entry for each inode, then ID.json, the summary. It
@@ -83,9 +84,9 @@ func DecodeDump(ctx context.Context, r io.Reader, count int64, fn func(*containe
 		return err
 	}
 	defer z.Close()
-	lines := bufio.NewReaderSize(z, 64<<10)
+	lines, room := bufio.NewReaderSize(z, 64<<10), int(min(userinput.Room(), maxLine))
 	for n := int64(0); ; n++ {
-		line, isWhole, err := readLine(ctx, lines)
+		line, isWhole, err := readLine(ctx, lines, room)
 		switch {
 		case err == io.EOF && n == count:
 			return nil
@@ -100,21 +101,24 @@ func DecodeDump(ctx context.Context, r io.Reader, count int64, fn func(*containe
 	}
 }
 
-// readLine returns the next line, or only the start of one that is too long.
-func readLine(ctx context.Context, r *bufio.Reader) (line []byte, isWhole bool, _ error) {
+// readLine returns the next line, or only the start of one that is too long. It keeps at most room
+// bytes.
+func readLine(ctx context.Context, r *bufio.Reader, room int) (line []byte, isWhole bool, _ error) {
 	var pieces [][]byte // appending to one slice would allocate several times the line
 	for size := 0; ctx.Err() == nil; {
 		piece, err := r.ReadSlice('\n')
 		size += len(piece)
 		switch {
 		case err == bufio.ErrBufferFull:
-			if size <= maxLine {
+			if size <= room {
 				pieces = append(pieces, bytes.Clone(piece))
 			}
 		case err != nil && (err != io.EOF || size == 0):
 			return nil, false, err
 		case size > maxLine:
 			return pieces[0], false, nil
+		case size > room:
+			return nil, false, userinput.ErrNoRoom
 		case pieces == nil:
 			return piece, true, nil
 		default:

@@ -21,6 +21,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/progress"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/userinput"
 )
 
 // Keys of a destination.
@@ -39,8 +40,10 @@ func ObjectID(key string) string { return strings.TrimSuffix(filepath.Base(key),
 const (
 	// stallTime is how long a call to a store may make no progress, unless its context says otherwise.
 	stallTime = 5 * time.Minute
-	// maxJSON bounds what is read of a marker, an owner or the summary of a dump, which lists objects.
-	maxJSON = 1 << 30
+	// maxRecord bounds what is read of a marker or an owner, in bytes.
+	maxRecord = 4 << 20
+	// maxSummary does so for the summary of a dump, which lists objects.
+	maxSummary = 1 << 30
 )
 
 // ErrStalled says that a call to a store was given up.
@@ -174,14 +177,24 @@ func (s Store) get(ctx context.Context, key string, off, n, size int64) ([]byte,
 		return nil, err
 	}
 	defer done()
+	room := userinput.Room()
+	if size > room {
+		return nil, fmt.Errorf("%v: %s: %w", s, key, userinput.ErrNoRoom)
+	}
 	b := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
-	_, err = b.ReadFrom(r)
+	if _, err = b.ReadFrom(io.LimitReader(r, room+1)); int64(b.Len()) > room {
+		return nil, fmt.Errorf("%v: %s: %w", s, key, userinput.ErrNoRoom)
+	}
 	return b.Bytes(), err
 }
 
 // GetJSON decodes an object. The error matches [container.ErrDamaged] if that is not possible.
 func (s Store) GetJSON(ctx context.Context, key string, v any) error {
-	b, err := s.get(ctx, key, 0, maxJSON, 0)
+	limit := int64(maxRecord)
+	if strings.HasPrefix(key, DumpsPrefix) {
+		limit = maxSummary
+	}
+	b, err := s.get(ctx, key, 0, limit, 0)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/procfs"
+	"scoutfs/internal/userinput"
 )
 
 // Entry describes a mount in the [Registry].
@@ -49,7 +50,7 @@ func (e *Entry) text() []byte {
 // readEntry reads an entry's file. Mounts of earlier versions name neither devices
 // nor directory.
 func readEntry(path string) (e Entry, err error) {
-	text, err := os.ReadFile(path)
+	text, err := userinput.ReadFile(path, userinput.MaxConfig)
 	if err != nil {
 		return e, fmt.Errorf("mount: registry: %w", err)
 	}
