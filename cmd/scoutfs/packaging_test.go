@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// The installation excludes volumes from updatedb, for the configurations of all distributions,
+// The script excludes volumes from updatedb, for the configurations of all distributions,
 // and only once.
 func TestPruneFS(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "updatedb.conf")
