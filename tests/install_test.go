@@ -59,6 +59,31 @@ rmdir "$root"/opt/sbin
 diff <(echo "$before") <(tree)`)
 }
 
+// An installation removes the umount.fuse of an earlier release. It leaves the files of other
+// packages alone, and so does an uninstallation.
+func TestInstallBesideOtherPackages(t *testing.T) {
+	installScript(t, `
+export DESTDIR=$root
+mkdir "$root"/{sbin,etc}
+echo 'PRUNEFS="nfs"' >"$root"/etc/updatedb.conf
+echo '# subtype. This script unmounts ScoutFS by' >"$root"/sbin/umount.fuse
+ln -s umount.fuse "$root"/sbin/umount.fuse.scoutfs
+$make install PREFIX=/usr
+test ! -e "$root"/sbin/umount.fuse
+test -x "$root"/sbin/umount.fuse.scoutfs
+grep -x 'options fuse enable_uring=1' "$root"/usr/lib/modprobe.d/scoutfs.conf
+mkdir -p "$root"/sys/module/fuse/parameters
+echo N >"$root"/sys/module/fuse/parameters/enable_uring
+systemd-tmpfiles --root="$root" --create
+grep -x Y "$root"/sys/module/fuse/parameters/enable_uring
+
+echo other >"$root"/sbin/umount.fuse
+../packaging/remove-old-helper "$root"/sbin
+$make uninstall PREFIX=/usr
+test "$(ls "$root"/sbin)" = umount.fuse
+test "$(cat "$root"/etc/updatedb.conf)" = 'PRUNEFS="nfs"'`)
+}
+
 // An uninstallation keeps the mount helpers if a later installation has taken them over.
 func TestUninstallBesideAnother(t *testing.T) {
 	installScript(t, `
@@ -68,7 +93,7 @@ $make install PREFIX=/usr
 $make uninstall PREFIX=/opt
 test ! -e "$root"/opt
 cd "$root"/usr/sbin
-ls scoutfs umount.fuse umount.fuse.scoutfs
+ls -L scoutfs umount.fuse.scoutfs umount.fuse.scoutfs-status
 test "$(readlink mount.scoutfs)" = /usr/sbin/scoutfs`)
 }
 

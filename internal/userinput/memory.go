@@ -14,7 +14,7 @@ import (
 
 // ErrNoRoom says that an input is within its limit, but too large for [Room].
 var ErrNoRoom = fmt.Errorf("it is too large for the memory limit of this process: raise ulimit -v and ulimit -d: %w",
-	syscall.ENOMEM)
+	syscall.EFBIG)
 
 // Room returns how many bytes of input this process can keep and decode under its resource limits.
 // Go cannot recover from an allocation that exceeds them.
