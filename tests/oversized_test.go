@@ -21,7 +21,7 @@ func TestOversizedInput(t *testing.T) {
 		{"SCOUTFS_FENCED_CONFIG_FILE=/dev/zero $S fenced", "limit of 1 MiB"},
 		{"AWS_CONFIG_FILE=/dev/zero" + s3, "limit of 1 MiB"},
 		{"AWS_SHARED_CREDENTIALS_FILE=/dev/zero" + s3, "limit of 1 MiB"},
-		{"AWS_CA_BUNDLE=/dev/zero" + s3, "limit of 16 MiB"},
+		{"AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b AWS_CA_BUNDLE=/dev/zero" + s3, "limit of 16 MiB"},
 		{"mkdir -p run/mounts; ln -s /dev/zero run/mounts/a.json; $S umount --run-dir run $PWD", "nothing is mounted"},
 		{"mkdir -p status/counters; ln -s /dev/zero status/counters/a; $S counters status", "limit of 1 MiB"},
 		{"mkdir far; truncate -s 20G far/scoutfs-archive; $S archive init --to $PWD/far $M", "is damaged"},

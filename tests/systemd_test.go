@@ -228,11 +228,13 @@ serves() { await "scoutfs archive status $dir | grep '^agent .*process'"; }
 systemctl start scoutfs@mnt-archive
 mkdir /volume/copies; scoutfs archive init --to /volume/copies $dir; sync $dir
 systemctl enable --now $agent; serves
-# It recalls under the restrictions of its unit, and the file keeps its privileges.
+# It copies and recalls under the restrictions of its unit, and the file keeps its privileges.
 grep -x 'CapEff:.000000000020001e' /proc/$(systemctl show -P MainPID $agent)/status
 seq 100000 >$dir/tool; chown 1:1 $dir/tool; chmod 6750 $dir/tool
 mode=$(stat -c '%a %u %y' $dir/tool)
-scoutfs archive run --now $dir; scoutfs archive release $dir/tool
+systemctl cat $agent | sed 's/archive run/& --now/; /^Restart/d' >/etc/systemd/system/once@.service
+systemctl start --wait once@mnt-archive
+scoutfs archive release $dir/tool
 [ $(scoutfs stat -s online_blocks $dir/tool) = 0 ]
 cmp $dir/tool <(seq 100000)
 [ "$(stat -c '%a %u %y' $dir/tool)" = "$mode" ]
