@@ -178,8 +178,10 @@ func (f *fsCheck) quota(key *format.Key, val []byte) {
 	if h := format.Hash64(val); h != key.Second {
 		f.c.err(38, p, "the hash of the rule is %016x", h)
 	}
-	if !r.Valid() || slices.Max(r.NameSource[:]) > format.QuotaGID {
+	if !r.Valid() {
 		f.c.err(38, p, "op %d, flags %#x, sources %v and name flags %v are not all legal", r.Op, r.RuleFlags, r.NameSource, r.NameFlags)
+	} else if slices.Max(r.NameSource[:]) > format.QuotaGID {
+		f.c.odd(38, p, "one of the sources %v is unknown, and counts as a literal", r.NameSource)
 	}
 }
 

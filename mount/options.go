@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"scoutfs/internal/printable"
 )
 
 // MountOptions are the options of -o. Get them from [ParseOptions] or
@@ -89,7 +91,7 @@ func (e *OptionError) Error() string {
 	if e.Option == "" {
 		return "mount options: " + e.Reason
 	}
-	return fmt.Sprintf("mount option %q: %s", e.Option, e.Reason)
+	return fmt.Sprintf("mount option %q: %s", e.Option, printable.Line(e.Reason))
 }
 
 // Is makes errors.Is(err, syscall.EINVAL) true.

@@ -16,6 +16,7 @@ func FuzzOptions(f *testing.F) {
 	f.Add(`metadev_path="/dev/a,b", quorum_slot_nr=0,noacl,,locks=local,metrics_addr=[::1]:9469`)
 	f.Add(`metadev_path=m,lock_idle_count=0x40,data_prealloc_contig_only=0,durable=syncfs,nopagecache`)
 	f.Add(`metadev_path=m,quorum_slot_nr=010,metadevpath="`)
+	f.Add("metadev_path=m,quorum_slot_nr=010\n")
 	f.Fuzz(func(t *testing.T, s string) {
 		o, err := ParseOptions(s)
 		if err != nil {

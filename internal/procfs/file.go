@@ -33,8 +33,23 @@ func OpenFile(tid int32, fd uint64) (f File, err error) {
 	if err != nil {
 		return f, err
 	}
+	if f, err = parseFileInfo(string(b)); err != nil {
+		return f, err
+	}
+	if f.Ino == 0 { // before Linux 5.14
+		var st unix.Statx_t
+		link := threadDir(tid) + "/fd/" + strconv.FormatUint(fd, 10)
+		if err := unix.Statx(unix.AT_FDCWD, link, unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st); err != nil {
+			return f, syscall.EBADF
+		}
+		f.Ino = st.Ino
+	}
+	return f, nil
+}
+
+func parseFileInfo(text string) (f File, err error) {
 	// Lines after the first four depend on the kind of file, and a user may have chosen their text.
-	lines := strings.SplitN(string(b), "\n", 5)
+	lines := strings.SplitN(text, "\n", 5)
 	for _, line := range lines[:len(lines)-1] {
 		name, val, _ := strings.Cut(line, ":")
 		val = strings.TrimSpace(val)
@@ -50,14 +65,6 @@ func OpenFile(tid int32, fd uint64) (f File, err error) {
 		case "ino":
 			f.Ino, _ = strconv.ParseUint(val, 10, 64)
 		}
-	}
-	if f.Ino == 0 { // before Linux 5.14
-		var st unix.Statx_t
-		link := threadDir(tid) + "/fd/" + strconv.FormatUint(fd, 10)
-		if err := unix.Statx(unix.AT_FDCWD, link, unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st); err != nil {
-			return f, syscall.EBADF
-		}
-		f.Ino = st.Ino
 	}
 	return f, nil
 }

@@ -5,6 +5,7 @@ package procfs
 import (
 	"fmt"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -38,6 +39,28 @@ func FuzzFiles(f *testing.F) {
 		want := Mount{fmt.Sprint(id), "1", "0:40", point, "ro", "fuse.sshfs", name, "rw"}
 		if len(table) != 2 || table[0] != want || table[1].Point != "/mnt" {
 			t.Errorf("%q is read as %q", text, table)
+		}
+	})
+}
+
+// The text that follows the first lines of fdinfo changes nothing, and a call is read as it was made.
+func FuzzThreadFiles(f *testing.F) {
+	f.Add("ino:\t1\nmnt_id:\t2\n", uint64(1<<64-1))
+	f.Add("16 0x3 0x4018e803 0x1 0x0 0x0 0x0 0x7ffd 0x7f00\n", uint64(0))
+	f.Fuzz(func(t *testing.T, text string, n uint64) {
+		if _, err := parseCall(text); err == nil && len(strings.Fields(text)) < 7 {
+			t.Errorf("%q is a call", text)
+		}
+		if _, err := parseFileInfo(text); err != nil && err != syscall.EBADF {
+			t.Errorf("%q: %v", text, err)
+		}
+		file, err := parseFileInfo(fmt.Sprintf("pos:\t5\nflags:\t0100002\nmnt_id:\t31\nino:\t%d\n%s", n, text))
+		if err != nil || file.Ino != n || file.Pos != 5 || file.MountID != "31" {
+			t.Errorf("inode %d before %q is read as %+v, %v", n, text, file, err)
+		}
+		call, err := parseCall(fmt.Sprintf("16 0x3 %#x 0x0 0x0 0x0 0x9 0x7ffd 0x7f00\n", n))
+		if err != nil || call != (SystemCall{16, [6]uint64{3, n, 0, 0, 0, 9}}) {
+			t.Errorf("a call with %#x is read as %+v, %v", n, call, err)
 		}
 	})
 }

@@ -95,10 +95,14 @@ func CurrentCall(tid int32) (s SystemCall, err error) {
 	if err != nil {
 		return s, err
 	}
-	if string(b) == "running\n" {
+	return parseCall(string(b))
+}
+
+func parseCall(text string) (s SystemCall, err error) {
+	if text == "running\n" {
 		return s, errRunning
 	}
-	f := strings.Fields(string(b)) // number, arguments, stack pointer, program counter
+	f := strings.Fields(text) // number, arguments, stack pointer, program counter
 	if len(f) < 7 {
 		return s, syscall.ESRCH
 	}
