@@ -29,6 +29,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/internal/filelock"
+	"scoutfs/internal/waits"
 	"scoutfs/kernelcache"
 	"scoutfs/volume"
 )
@@ -72,6 +73,7 @@ type FS struct {
 	lockCalls          lockCalls
 	retries            retries
 	mappable           mappable
+	waits              *waits.Table
 
 	mu           sync.Mutex
 	complained   string    // +checklocks:mu; last error that was logged
@@ -92,6 +94,7 @@ func New(v *volume.Volume, o Options) *FS {
 		f.kernel = o.Kernel.Cache
 	}
 	f.files = kernelcache.NewFiles(v, f.kernel)
+	f.waits = f.newWaits()
 	return f
 }
 
@@ -172,7 +175,10 @@ func (f *FS) complain(err error) {
 
 // caller returns the thread that sent a request. Requests with a umask set it.
 func (f *FS) caller(h *fuse.InHeader, cancel <-chan struct{}) volume.Caller {
-	return volume.Caller{UID: h.Uid, GID: h.Gid, PID: int32(h.Pid), Cancel: cancel, Dying: f.dying, Capable: capable, Member: member}
+	return volume.Caller{
+		UID: h.Uid, GID: h.Gid, PID: int32(h.Pid), Cancel: cancel, Dying: f.dying, Capable: capable, Member: member,
+		Waits: f.waits,
+	}
 }
 
 func timespec(sec uint64, nsec uint32) format.Timespec { return format.Timespec{Sec: sec, Nsec: nsec} }

@@ -9,6 +9,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/waits"
 	"scoutfs/kernelcache"
 )
 
@@ -16,10 +17,6 @@ import (
 // see doc/semantics.md#fuse-flags.
 const capabilities = fuse.CAP_DONT_MASK | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_IOCTL_DIR | fuse.CAP_ASYNC_DIO |
 	fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_SETXATTR_EXT | fuse.CAP_CACHE_SYMLINKS | fuse.CAP_DIRECT_IO_ALLOW_MMAP
-
-// maxBackground is how many requests the kernel may send without waiting, so
-// that page writes of a revocation do not queue behind readahead.
-const maxBackground = 512
 
 // handler also tells the files when the kernel has replies, and which requests wait.
 type handler struct {
@@ -42,7 +39,7 @@ func (h handler) HandleRequest(in, out [][]byte) (int, fuse.Status) {
 func (f *FS) Handler() fuseconn.Handler {
 	return handler{fs: f, Files: f.files, Handler: fuse.NewProtocolServer(f, &fuse.MountOptions{
 		MaxWrite:                 fuseconn.MaxWrite,
-		MaxBackground:            maxBackground,
+		MaxBackground:            waits.MaxBackground,
 		ExtraCapabilities:        capabilities,
 		EnableLocks:              f.opts.FileLocks != nil,
 		EnableAcl:                !f.opts.NoACL,

@@ -3,12 +3,14 @@
 package kernelcache
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/waits"
 	"scoutfs/volume"
 )
 
@@ -27,6 +29,9 @@ type deferredRead struct {
 	wait *volume.Deferred
 	t    *transfer // nil if the kernel keeps no page locked for it
 
+	admitted *waits.Wait // its part of its user's share; nil if it has only waited for revocations
+	unwatch  func() bool // ends the watch for the exit of its process
+
 	thread *pageWait     // the thread to check, nil if the program gets the data itself
 	runs   int           // how many checks in a row found it running
 	pause  time.Duration // before the last check that found it waiting, 0 if none did
@@ -40,11 +45,11 @@ type deferredRead struct {
 
 // deferredReads are the deferred reads of a mount.
 type deferredReads struct {
-	n        atomic.Int32 // length of m
-	mu       sync.Mutex
-	m        map[uint64]*deferredRead // by request; +checklocks:mu
-	due      []*deferredRead          // to be checked; +checklocks:mu
-	checking bool                     // checkLoop runs; +checklocks:mu
+	n     atomic.Int32 // length of m
+	brief atomic.Int32 // those of m that wait for a revocation
+	mu    sync.Mutex
+	m     map[uint64]*deferredRead   // by request; +checklocks:mu
+	due   map[uint32][]*deferredRead // to be checked, for each user whose checkLoop runs; +checklocks:mu
 }
 
 // get returns a read that waits, or nil.
@@ -65,46 +70,54 @@ func (f *Files) Deferred(unique uint64) fuseconn.Wait {
 	return nil
 }
 
-// add keeps a READ until wait ends.
-func (r *deferredReads) add(unique uint64, wait *volume.Deferred, t *transfer, thread *pageWait) {
-	d := &deferredRead{all: r, wait: wait, t: t, thread: thread}
-	if t != nil {
-		t.Asleep(true)
+// add keeps a READ until its wait ends.
+func (r *deferredReads) add(unique uint64, d *deferredRead) {
+	d.all = r
+	if d.t != nil {
+		d.t.Asleep(true)
 	}
+	if d.wait.IsBrief() {
+		r.brief.Add(1)
+	}
+	d.unwatch = context.AfterFunc(d.admitted.Context(), d.Interrupt)
 	r.mu.Lock()
 	if r.m == nil {
-		r.m = make(map[uint64]*deferredRead)
+		r.m, r.due = make(map[uint64]*deferredRead), make(map[uint32][]*deferredRead)
 	}
 	r.m[unique] = d
 	r.n.Store(int32(len(r.m)))
 	r.mu.Unlock()
-	if thread != nil {
+	if d.thread != nil {
 		d.timer = time.AfterFunc(lastCheck, d.queueCheck)
 		d.queueCheck()
 	} else {
-		wait.List()
+		d.wait.List()
 	}
-	wait.Then(d.end)
+	d.wait.Then(d.end)
 }
 
-// take removes a READ that was deferred and is served again. It returns its transfer, and the error that the request ends
-// with, if any. Both are nil for other requests.
-func (r *deferredReads) take(unique uint64) (*transfer, error) {
+// take removes a READ that was deferred and is served again. It returns its transfer and its
+// admission, and the error that the request ends with. All are nil for other requests.
+func (r *deferredReads) take(unique uint64) (*transfer, *waits.Wait, error) {
 	d := r.get(unique)
 	if d == nil {
-		return nil, nil
+		return nil, nil, nil
 	}
 	r.mu.Lock()
 	delete(r.m, unique)
 	r.n.Store(int32(len(r.m)))
 	r.mu.Unlock()
+	d.unwatch()
+	if d.wait.IsBrief() {
+		r.brief.Add(-1)
+	}
 	if d.timer != nil {
 		d.timer.Stop()
 	}
 	if d.t != nil {
 		d.t.Asleep(false)
 	}
-	return d.t, d.err
+	return d.t, d.admitted, d.err
 }
 
 // Then implements [fuseconn.Wait].
@@ -156,7 +169,7 @@ const maxRevokedReads = 256
 // crowdsOutWriteback reports whether a read is one of too many, and can fail without an error for
 // its thread.
 func (d *deferredRead) crowdsOutWriteback(state threadState) bool {
-	return d.wait.IsBrief() && d.all.n.Load() >= maxRevokedReads && d.thread.isReadAhead(state, d.pause > firstCheck)
+	return d.wait.IsBrief() && d.all.brief.Load() >= maxRevokedReads && d.thread.isReadAhead(state, d.pause > firstCheck)
 }
 
 func (d *deferredRead) hasEnded() bool {
@@ -172,24 +185,28 @@ func (d *deferredRead) Interrupt() {
 	}
 }
 
-// queueCheck has checkLoop check the read. One goroutine serves all reads: a check reads files of /proc.
+// queueCheck has checkLoop check the read. One goroutine serves all reads of a user: a check
+// reads files of /proc, which block for as long as the thread hangs in an exec.
 func (d *deferredRead) queueCheck() {
 	r := d.all
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.due = append(r.due, d)
-	if !r.checking {
-		r.checking = true
-		go r.checkLoop()
+	user := d.admitted.User()
+	list, isChecking := r.due[user]
+	r.due[user] = append(list, d)
+	if !isChecking {
+		go r.checkLoop(user)
 	}
 }
 
-// checkLoop checks reads one after the other. It ends when none is due.
-func (r *deferredReads) checkLoop() {
+// checkLoop checks the reads of a user one after the other. It ends when none is due.
+func (r *deferredReads) checkLoop(user uint32) {
 	for {
 		r.mu.Lock()
-		list := r.due
-		r.due, r.checking = nil, len(list) > 0
+		list := r.due[user]
+		if r.due[user] = nil; len(list) == 0 {
+			delete(r.due, user)
+		}
 		r.mu.Unlock()
 		if len(list) == 0 {
 			return

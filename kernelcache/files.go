@@ -111,7 +111,8 @@ type Read struct {
 // Read reads into buf and returns how many bytes there were. If the error is a [*volume.Deferred], the request waits for
 // archived data: [Files.Deferred] returns its wait, after which Read is called again.
 func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
-	t, err := f.deferred.take(r.Unique)
+	t, admitted, err := f.deferred.take(r.Unique)
+	defer func() { admitted.End() }()
 	if err != nil {
 		f.endRead(c, r, t)
 		return 0, err
@@ -134,8 +135,15 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 		n, err = f.vol.Read(c, r.Ino, r.Off, buf)
 	}
 	if wait, ok := err.(*volume.Deferred); ok {
-		f.deferred.add(r.Unique, wait, t, thread)
-		return 0, err
+		if admitted == nil && !wait.IsBrief() {
+			admitted, err = c.Waits.Begin(c.PID, len(buf))
+		}
+		if err != syscall.EAGAIN {
+			f.deferred.add(r.Unique, &deferredRead{wait: wait, admitted: admitted, t: t, thread: thread})
+			admitted = nil
+			return 0, wait
+		}
+		wait.Cancel()
 	}
 	f.endRead(c, r, t)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/waits"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -33,6 +34,10 @@ type Caller struct {
 	kept    held           // see [KernelRequest.SizeReply]
 
 	attachment *Attachment // that makes the call, or nil
+
+	// Waits admits a wait for offline data or free space. If it refuses, the call fails with EAGAIN
+	// or ENOSPC. It is not asked for a read that is deferred. nil: each call may wait.
+	Waits *waits.Table
 
 	// Dying says, after Cancel was closed, whether the caller is being killed and
 	// will not see a result. It may be asked again and again, also by another

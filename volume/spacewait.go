@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/share"
 )
 
 // A call that finds no data blocks may wait for an archive to release some. The server does not
@@ -20,15 +21,15 @@ import (
 const (
 	// spacePause is the time between two attempts of a mount's waiting calls.
 	spacePause = 250 * time.Millisecond
-	// maxWaitingWritebacks is how many write-backs of pages may wait. The kernel sends only 512
-	// background requests at once, and reads and revocations need some of them.
-	maxWaitingWritebacks = 192
+	// maxWaitingWritebacks is how many write-backs of pages may wait. Each keeps a handler. The files
+	// of one owner get half of them.
+	maxWaitingWritebacks = 384
 )
 
 // spaceWaits is what the calls share that wait for data blocks.
 type spaceWaits struct {
 	calls      atomic.Int64 // from their first wait until they return
-	writebacks atomic.Int64 // those of them that write pages back
+	writebacks share.Pool   // those of them that write pages back, by the owner of the file
 
 	mu      sync.Mutex
 	starts  map[time.Time]int // how many of the calls have waited since each time; +checklocks:mu
@@ -124,7 +125,8 @@ func (o *op) allocData(want uint64) (format.Blkno, uint64, error) {
 // spaceWaiter is one call's wait for data blocks. The zero value has not begun.
 type spaceWaiter struct {
 	since time.Time
-	last  bool // the wait is over, and the result of the next attempt counts
+	owner uint32 // of the file
+	last  bool   // the wait is over, and the result of the next attempt counts
 }
 
 // mayWaitForSpace reports whether a call whose attempt has failed with err waits for data blocks.
@@ -137,8 +139,7 @@ func (o *op) mayWaitForSpace(w *spaceWaiter, err error) bool {
 		return true
 	}
 	all := &o.v.space
-	if o.kernel.Pages && all.writebacks.Add(1) > maxWaitingWritebacks {
-		all.writebacks.Add(-1)
+	if w.owner = o.inodes[0].in.UID; o.kernel.Pages && !all.writebacks.Take(w.owner, 1) {
 		return false
 	}
 	all.calls.Add(1)
@@ -156,17 +157,16 @@ func (o *op) endSpaceWait(w *spaceWaiter, err error) {
 	all.calls.Add(-1)
 	all.countStart(w.since, -1)
 	if o.kernel.Pages {
-		all.writebacks.Add(-1)
+		all.writebacks.Give(w.owner, 1)
 	}
 	if err == nil {
 		all.announceFound()
 	}
 }
 
-// sleepForSpace releases the call's locks, and returns nil when it is time for the next attempt.
-func (o *op) sleepForSpace(w *spaceWaiter) error {
-	v, ino := o.v, o.inodes[0].ino
-	o.unlock()
+// sleepForSpace returns nil when it is time for the next attempt of a call that writes to ino.
+func (o *op) sleepForSpace(w *spaceWaiter, ino format.Ino, abandoned <-chan struct{}) error {
+	v := o.v
 	if s := o.kernel.Sleeper; s != nil {
 		s.Asleep(true)
 		defer s.Asleep(false)
@@ -195,6 +195,8 @@ func (o *op) sleepForSpace(w *spaceWaiter) error {
 			return ErrRestart
 		case <-v.stopped:
 			return v.waits.closedWith()
+		case <-abandoned:
+			return syscall.EINTR
 		case <-o.c.Done():
 			return syscall.EINTR
 		}

@@ -77,6 +77,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 		super: o.Super, vers: o.Super.FmtVers, rid: o.Rid, tun: o.Tunables, acls: !o.NoACL,
 		clients: o.ServerClients, now: o.Now, log: o.Log, deleteWait: cmp.Or(o.DeleteWait, 3*time.Second),
 	}
+	v.space.writebacks.Size = maxWaitingWritebacks
 	if v.tun == nil {
 		v.tun = new(Tunables)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/waits"
 )
 
 // What a waiter for archived data was doing. See doc/semantics.md#data-waiting.
@@ -207,15 +208,28 @@ func (e *offlineError) Error() string { return "volume: data is archived" }
 // EINTR.
 func (o *op) await(attempt func() error) (err error) {
 	var space spaceWaiter
-	defer func() { o.endSpaceWait(&space, err) }()
+	var admitted *waits.Wait
+	defer func() {
+		o.endSpaceWait(&space, err)
+		admitted.End()
+	}()
 	for {
 		o.noData = false
 		err = attempt()
 		if off, ok := err.(*offlineError); ok {
 			o.unlock()
-			err = o.sleep(off.w)
+			if off.w.op != waitPages && !o.kernel.Defer && !o.admitWait(&admitted) {
+				o.v.waits.remove(off.w)
+				return syscall.EAGAIN
+			}
+			err = o.sleep(off.w, admitted.Context().Done())
 		} else if o.mayWaitForSpace(&space, err) {
-			err = o.sleepForSpace(&space)
+			ino := o.inodes[0].ino
+			o.unlock()
+			if !o.admitWait(&admitted) {
+				return err
+			}
+			err = o.sleepForSpace(&space, ino, admitted.Context().Done())
 		} else {
 			return err
 		}
@@ -225,8 +239,21 @@ func (o *op) await(attempt func() error) (err error) {
 	}
 }
 
-// sleep waits until a waiter is woken.
-func (o *op) sleep(w *waiter) error {
+// admitWait reports whether the caller's share has room for this call. It sets *w the first time.
+func (o *op) admitWait(w **waits.Wait) bool {
+	var err error
+	switch {
+	case *w != nil:
+	case o.kernel.Pages:
+		*w = o.c.Waits.BeginWriteback()
+	default:
+		*w, err = o.c.Waits.Begin(o.c.PID, waits.Handler)
+	}
+	return err == nil
+}
+
+// sleep waits until a waiter is woken, or its process has abandoned the call.
+func (o *op) sleep(w *waiter, abandoned <-chan struct{}) error {
 	if o.kernel.Defer && w.op != waitPages {
 		return &Deferred{&o.v.waits, w}
 	}
@@ -245,9 +272,10 @@ func (o *op) sleep(w *waiter) error {
 		}
 		return ErrRestart
 	case <-o.c.Done():
-		o.v.waits.remove(w)
-		return syscall.EINTR
+	case <-abandoned:
 	}
+	o.v.waits.remove(w)
+	return syscall.EINTR
 }
 
 // offline registers the call as a waiter and returns the error that says so.

@@ -8,7 +8,6 @@
 package procfs
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"strconv"
@@ -54,13 +53,11 @@ func IsRunnable(tid int32) bool {
 	return err == nil && runnable
 }
 
+// readRunnable does not use the shorter file "stat". A read of that waits while the process is in an
+// exec, which a user can make last for ever, and revocations call this.
 func readRunnable(tid int32) (bool, error) {
-	b, err := readFile(threadDir(tid) + "/stat")
-	if err != nil {
-		return false, err
-	}
-	i := bytes.LastIndexByte(b, ')') // the name before it may hold anything
-	return i >= 0 && bytes.HasPrefix(b[i:], []byte(") R")), nil
+	s, err := readStatus(threadDir(tid) + "/status")
+	return strings.HasPrefix(s.field("State"), "R"), err
 }
 
 // WaitChannel returns the function of the kernel in which a thread sleeps, "0" if it does not sleep or the kernel

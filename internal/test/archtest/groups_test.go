@@ -42,6 +42,8 @@ var utilities = []string{
 	"internal/daemonlog",
 	"internal/cmdline",
 	"internal/child",
+	"internal/share",
+	"internal/waits",
 }
 
 // groups are the six groups of doc/architecture.md, and the commands that wire them together.
