@@ -298,3 +298,34 @@ func TestGrownWhileReleased(t *testing.T) {
 		}
 	})
 }
+
+// TestLongRecallsDelayNoOtherOwner: each file has an object of its own, and takes 100 s.
+func TestLongRecallsDelayNoOtherOwner(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		const files, size = 12, 10_000
+		w.EditPolicy("files = 50000", "files = 1")
+		for i := range files {
+			w.As(7, 7).Write(fmt.Sprint("long", i), contents("long", size))
+		}
+		w.As(8, 8).Write("short", contents("short", 10))
+		w.run(runNow, release("."))
+		w.store1.Set(simtest.Condition{Bandwidth: size / 100})
+		var long []<-chan error
+		for i := range files {
+			long = append(long, w.Go(func(u simtest.User) { u.Read(fmt.Sprint("long", i)) }))
+		}
+		w.startAgent()
+		time.Sleep(time.Second)
+		start := time.Now()
+		w.expectData("short", contents("short", 10))
+		if took := time.Since(start); took > 50*time.Second {
+			t.Errorf("the file of another owner took %v", took)
+		}
+		w.store1.Set(simtest.Condition{})
+		for _, result := range long {
+			if err := <-result; err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}

@@ -41,7 +41,7 @@ func (c *Conn) watchFlags() (stop func()) {
 	done.Go(func() {
 		fds := []unix.PollFd{{Fd: int32(end[0])}, {Fd: int32(table), Events: unix.POLLPRI}}
 		for {
-			_, err := unix.Poll(fds, -1)
+			err := mountpoint.Poll(fds)
 			if fds[0].Revents != 0 || err != nil && err != unix.EINTR {
 				return
 			}

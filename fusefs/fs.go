@@ -19,6 +19,7 @@ import (
 	"errors"
 	"log/slog"
 	"math/bits"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -28,6 +29,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
+	"scoutfs/internal/callermem"
 	"scoutfs/internal/filelock"
 	"scoutfs/internal/waits"
 	"scoutfs/kernelcache"
@@ -74,9 +76,10 @@ type FS struct {
 	retries            retries
 	mappable           mappable
 	waits              *waits.Table
+	copier             callermem.Copier
 
 	mu           sync.Mutex
-	complained   string    // +checklocks:mu; last error that was logged
+	complained   []string  // +checklocks:mu; errors that were logged since complainedAt
 	complainedAt time.Time // +checklocks:mu
 
 	writers recentWriters // of INODE_CALL
@@ -95,6 +98,7 @@ func New(v *volume.Volume, o Options) *FS {
 	}
 	f.files = kernelcache.NewFiles(v, f.kernel)
 	f.waits = f.newWaits()
+	f.copier.Waits = f.waits
 	return f
 }
 
@@ -161,12 +165,23 @@ func (f *FS) errno(err error) fuse.Status {
 	return fuse.Status(e)
 }
 
-// complain logs an error, but the same text at most once in ten seconds.
+// At most maxComplaints errors are logged in complaintTime: a user can repeat calls that fail.
+const (
+	maxComplaints = 10
+	complaintTime = 10 * time.Second
+)
+
+// complain logs an error, but the same text at most once in complaintTime.
 func (f *FS) complain(err error) {
 	text := err.Error()
 	f.mu.Lock()
-	again := f.complained == text && time.Since(f.complainedAt) < 10*time.Second
-	f.complained, f.complainedAt = text, time.Now()
+	if time.Since(f.complainedAt) >= complaintTime {
+		f.complained, f.complainedAt = nil, time.Now()
+	}
+	again := len(f.complained) >= maxComplaints || slices.Contains(f.complained, text)
+	if !again {
+		f.complained = append(f.complained, text)
+	}
 	f.mu.Unlock()
 	if !again {
 		f.log.Error("request failed with EIO: check the devices (dmesg, multipath -ll); if a block is corrupt, unmount everywhere and run scoutfs check", "err", text)

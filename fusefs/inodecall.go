@@ -28,6 +28,7 @@ func (r *request) inodeCall() (int, error) {
 		return 0, syscall.EPERM
 	}
 	r.caller.Capable = func(_ *volume.Caller, capability int) bool { return caps>>capability&1 != 0 }
+	r.mem.copier = nil
 	var a ioctl.InodeArgs
 	if _, err := binary.Decode(r.in, binary.LittleEndian, &a); err != nil {
 		return 0, syscall.EFAULT

@@ -75,9 +75,10 @@ func (f *FS) Ioctl(cancel <-chan struct{}, in *fuse.IoctlIn, inbuf []byte, out *
 		return fuse.Status(syscall.ENOTTY)
 	}
 	r := request{
-		f: f, caller: f.caller(&in.InHeader, cancel), mem: memory{int(in.Pid)}, ino: Ino(in.NodeId),
+		f: f, caller: f.caller(&in.InHeader, cancel), ino: Ino(in.NodeId),
 		opened: Ino(in.NodeId), handle: in.Fh, flags: uint32(in.Fh), arg: in.Arg, in: inbuf, out: outbuf,
 	}
+	r.mem = memory{&r.caller, &f.copier}
 	n, err := fn(&r)
 	if err != nil {
 		return f.errno(err)

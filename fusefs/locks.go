@@ -155,14 +155,19 @@ func (f *FS) setLock(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Stat
 // waitsForOpenFile reports whether a thread is in F_OFD_SETLKW, which FUSE does not tell from
 // F_SETLKW. Such a call never fails with EDEADLK, since another thread may release the lock.
 func waitsForOpenFile(thread int32) bool {
+	call, err := sleepingCall(thread)
+	return err == nil && uint32(call.Args[1]) == unix.F_OFD_SETLKW
+}
+
+// sleepingCall returns the system call of a thread that has sent a request and will wait for it.
+func sleepingCall(thread int32) (call procfs.SystemCall, err error) {
 	for range 1000 {
-		call, err := procfs.CurrentCall(thread)
-		if err != syscall.ESRCH {
-			return err == nil && uint32(call.Args[1]) == unix.F_OFD_SETLKW
+		if call, err = procfs.CurrentCall(thread); err != syscall.ESRCH {
+			break
 		}
 		time.Sleep(time.Millisecond) // the thread has not gone to sleep yet
 	}
-	return false
+	return call, err
 }
 
 // Flush releases the locks of a process that closes a descriptor. The kernel has no other way to

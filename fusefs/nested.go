@@ -5,19 +5,22 @@ package fusefs
 import (
 	"context"
 	"os"
+	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/procfs"
+	"scoutfs/volume"
 )
 
 // holders watches for mount points and overlays that depend on names of a mount, see [kernelcache.Cache.PinNames].
 type holders struct {
-	once sync.Once
-	wake *os.File // a byte says that an overlay uses files of the mount; closed to end the watch. nil: there is no watch
+	woken atomic.Bool // wake has its byte
+	wake  *os.File    // a byte says that an overlay uses files of the mount; closed to end the watch. nil: there is no watch
 }
 
 // WatchHolders looks, until stop is called, for file systems that are mounted below this one and for overlays that
@@ -68,7 +71,7 @@ func (f *FS) awaitHolder(wake *os.File) (why string, err error) {
 			return "a file system is mounted on " + dir, nil
 		}
 		fds := []unix.PollFd{{Fd: int32(table), Events: unix.POLLPRI}, {Fd: int32(wake.Fd()), Events: unix.POLLIN}}
-		if _, err := unix.Poll(fds, -1); err != nil && err != unix.EINTR {
+		if err := mountpoint.Poll(fds); err != nil && err != unix.EINTR {
 			return "", err
 		}
 		time.Sleep(tablePause)
@@ -98,8 +101,33 @@ func mountedBelow(table []procfs.Mount, dev string) string {
 }
 
 // noteLayer checks the name of each xattr that is read or set: overlay file systems keep xattrs on their layers.
-func (f *FS) noteLayer(attr string) {
-	if (strings.HasPrefix(attr, "trusted.overlay.") || strings.HasPrefix(attr, "user.overlay.")) && f.holders.wake != nil {
-		f.holders.once.Do(func() { _, _ = f.holders.wake.Write([]byte{1}) })
+func (f *FS) noteLayer(thread int32, attr string) {
+	h := &f.holders
+	if !strings.HasPrefix(attr, "trusted.overlay.") && !strings.HasPrefix(attr, "user.overlay.") {
+		return
 	}
+	if h.wake != nil && !h.woken.Load() && mayBeOverlay(thread) && !h.woken.Swap(true) {
+		_, _ = h.wake.Write([]byte{1})
+	}
+}
+
+// mayBeOverlay reports whether the kernel's overlay may have sent a request about an xattr for a
+// thread. Any application can ask for such a name itself.
+func mayBeOverlay(thread int32) bool {
+	if thread == 0 {
+		return true
+	}
+	c := volume.Caller{PID: thread}
+	isOverlay := func(m procfs.Mount) bool { return m.Type == "overlay" && hasOption(m.SuperOptions, "userxattr") }
+	mayMount := !sameUserNamespace(&c) || capable(&c, volume.CapSysAdmin)
+	if !mayMount && !slices.ContainsFunc(mountsOf(&c), isOverlay) {
+		return false
+	}
+	call, err := sleepingCall(thread)
+	return err != nil || !slices.Contains(xattrCalls, call.Nr)
+}
+
+var xattrCalls = []int{
+	unix.SYS_GETXATTR, unix.SYS_LGETXATTR, unix.SYS_FGETXATTR, unix.SYS_GETXATTRAT,
+	unix.SYS_SETXATTR, unix.SYS_LSETXATTR, unix.SYS_FSETXATTR, unix.SYS_SETXATTRAT,
 }

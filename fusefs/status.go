@@ -13,6 +13,8 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
+	"scoutfs/internal/procfs"
+	"scoutfs/internal/share"
 	"scoutfs/mount"
 )
 
@@ -51,7 +53,8 @@ func MountStatus(runDir, id string, root *mount.Node, log *slog.Logger) (s *Stat
 }
 
 func newStatusFS(root *mount.Node) *statusFS {
-	return &statusFS{RawFileSystem: fuse.NewDefaultRawFileSystem(), root: root, paths: map[uint64]string{1: ""}, ids: map[string]uint64{"": 1}, next: 2, open: map[uint64][]byte{}}
+	return &statusFS{RawFileSystem: fuse.NewDefaultRawFileSystem(), root: root, paths: map[uint64]string{1: ""}, ids: map[string]uint64{"": 1}, next: 2, open: map[uint64][]byte{},
+		charges: map[uint64]charge{}, memory: share.Pool{Size: statusMemory}}
 }
 
 // serve answers the requests of one mount of the tree.
@@ -88,6 +91,44 @@ type statusFS struct {
 	next   uint64
 	open   map[uint64][]byte // contents by file handle
 	nextFh uint64
+
+	memory  share.Pool        // bytes of open
+	charges map[uint64]charge // by file handle
+}
+
+// statusMemory limits the contents of the files that users other than root have open.
+const statusMemory = 64 << 20
+
+// charge is the memory that a user holds through a handle.
+type charge struct {
+	user  uint32
+	bytes int
+}
+
+// keep stores the contents of an open file. It reports false if the reader has no share left.
+func (t *statusFS) keep(in *fuse.ReadIn, b []byte) bool {
+	c := charge{user: in.Uid}
+	if c.user != 0 {
+		c.bytes = cap(b)
+		if a := procfs.AccountOf(int32(in.Pid)); a.User != procfs.UnknownUser {
+			c.user = a.User
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.dropLocked(in.Fh)
+	if c.bytes > 0 && !t.memory.Take(c.user, c.bytes) {
+		return false
+	}
+	t.open[in.Fh], t.charges[in.Fh] = b, c
+	return true
+}
+
+func (t *statusFS) dropLocked(handle uint64) {
+	c := t.charges[handle]
+	t.memory.Give(c.user, c.bytes)
+	delete(t.charges, handle)
+	delete(t.open, handle)
 }
 
 func (t *statusFS) path(id uint64) string {
@@ -210,9 +251,9 @@ func (t *statusFS) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Re
 		if b, err = n.Read(); err != nil {
 			return nil, fuse.ToStatus(err)
 		}
-		t.mu.Lock()
-		t.open[in.Fh] = b
-		t.mu.Unlock()
+		if !t.keep(in, b) {
+			return nil, fuse.Status(syscall.ENOMEM)
+		}
 	}
 	b = b[min(in.Offset, uint64(len(b))):]
 	return filled(copy(buf, b)), fuse.OK
@@ -234,7 +275,7 @@ func (t *statusFS) Write(_ <-chan struct{}, in *fuse.WriteIn, data []byte) (uint
 func (t *statusFS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.open, in.Fh)
+	t.dropLocked(in.Fh)
 }
 
 // Flush has nothing to do.

@@ -16,7 +16,7 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 	if f.aclOff(attr) {
 		return 0, fuse.ENOTSUP
 	}
-	f.noteLayer(attr)
+	f.noteLayer(int32(h.Pid), attr)
 	c := f.caller(h, cancel)
 	n, err := f.vol.Getxattr(&c, Ino(h.NodeId), attr, dest)
 	return uint32(n), f.errno(err)
@@ -34,7 +34,7 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, attr string, 
 	if f.aclOff(attr) {
 		return fuse.ENOTSUP
 	}
-	f.noteLayer(attr)
+	f.noteLayer(int32(in.Pid), attr)
 	c := f.caller(&in.InHeader, cancel)
 	if err := f.checkACL(&c, Ino(in.NodeId), attr); err != nil {
 		return f.errno(err)

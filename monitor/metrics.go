@@ -36,16 +36,13 @@ type Figures struct {
 	ArchiveFailed bool
 }
 
-// maxScrapes limits scrapes that run at once.
-const maxScrapes = 4
-
 // Handler serves /metrics. It calls read for each scrape.
 func Handler(read func() *Figures) http.Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collector(read), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(r, promhttp.HandlerOpts{
-		EnableOpenMetrics: true, MaxRequestsInFlight: maxScrapes, ErrorHandling: promhttp.ContinueOnError}))
+	mux.Handle("GET /metrics", queueScrapes(promhttp.HandlerFor(r, promhttp.HandlerOpts{
+		EnableOpenMetrics: true, ErrorHandling: promhttp.ContinueOnError})))
 	return mux
 }
 

@@ -4,13 +4,18 @@ package volume_test
 
 import (
 	"bytes"
+	"errors"
+	"log/slog"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/procfs"
+	"scoutfs/internal/waits"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )
@@ -250,5 +255,71 @@ func TestWaitersShareAttempts(t *testing.T) {
 		f.free(f.a, f.ballast)
 		wg.Wait()
 		f.b = f.a.w.mount(mountOptions{})
+	})
+}
+
+// TestWritebacksOfOneOwnerLeaveRoom: a page that may not wait for space loses what was stored there.
+func TestWritebacksOfOneOwnerLeaveRoom(t *testing.T) {
+	withFullVolume(t, func(t *testing.T, f *fullVolume) {
+		v := f.a.v()
+		must[volume.Attr](t)(v.Setattr(root, f.small, &volume.SetAttr{
+			Valid: volume.SetUID | volume.SetSize, UID: 7, Size: 1 << 20,
+		}))
+		for _, ino := range []format.Ino{f.file, f.small} {
+			ok(t, v.OpenForWriting(root, ino, false))
+			defer v.CloseWritable(ino)
+		}
+		const share = 192
+		var wg sync.WaitGroup
+		for range share {
+			wg.Go(func() { _ = f.write(writeback(), 0)() })
+			synctest.Wait()
+		}
+		wg.Go(func() { _, _, _ = v.Write(writeback(), f.small, 8192, pattern(4096, 2), 0) })
+		synctest.Wait()
+		start := time.Now()
+		if err := f.write(writeback(), 0)(); !errors.Is(err, syscall.ENOSPC) || time.Since(start) >= spaceWait {
+			t.Errorf("a writeback beyond the share: %v after %v", err, time.Since(start))
+		}
+		f.wantWaiters(share + 1)
+		f.free(f.a, f.ballast)
+		wg.Wait()
+	})
+}
+
+// TestWaitsBeyondShare: of two users, only the one without a share is refused, and an exit ends a wait.
+func TestWaitsBeyondShare(t *testing.T) {
+	withFullVolume(t, func(t *testing.T, f *fullVolume) {
+		var exited atomic.Bool
+		table := waits.New(waits.Host{
+			AccountOf: func(id int32) procfs.Account {
+				return procfs.Account{User: uint32(id), Process: procfs.Process(id - 1)}
+			},
+			HasLeft: func(procfs.Process) bool { return exited.Load() }, Waiting: func(int) {},
+		}, slog.New(slog.DiscardHandler))
+		for err := error(nil); err == nil; {
+			_, err = table.Begin(1, waits.Handler)
+		}
+		greedy, other := &volume.Caller{PID: 1, Waits: table}, &volume.Caller{PID: 2, Waits: table}
+		v := f.a.v()
+		start := time.Now()
+		if err := f.write(greedy, 0)(); !errors.Is(err, syscall.ENOSPC) || time.Since(start) >= spaceWait {
+			t.Errorf("a write without space: %v after %v", err, time.Since(start))
+		}
+		forSpace := f.start(f.write(other, 0))
+		exited.Store(true)
+		if err := <-forSpace; err != syscall.EINTR {
+			t.Errorf("a write without space whose process has exited: %v", err)
+		}
+		ok(t, v.Release(root, f.small, 0, 4096, must[volume.Attr](t)(v.Getattr(root, f.small)).DataVersion))
+		for c, want := range map[*volume.Caller]error{greedy: syscall.EAGAIN, other: syscall.EINTR} {
+			if _, _, err := v.Write(c, f.small, 0, []byte{1}, 0); err != want {
+				t.Errorf("a write of user %d to offline data: %v, want %v", c.PID, err, want)
+			}
+		}
+		if list := v.DataWaiting(0, 0, 1); len(list) != 0 {
+			t.Errorf("%v still waits", list)
+		}
+		time.Sleep(time.Minute) // the table stops looking at processes
 	})
 }

@@ -22,7 +22,7 @@ func newInoPathCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			return forIno(c, args[0], func(t *target, ino format.Ino, out *bufio.Writer) error {
 				json, show := wantsJSON(c), exactNames(c, out)
-				return printEach(t, "ino_path", t.Paths(ino), func(p client.Path) error {
+				return printEach(t, "ino_path", t.PathsOfAnyLength(ino), func(p client.Path) error {
 					if json {
 						return printJSON(out, struct {
 							DirIno uint64 `json:"dir_ino"`

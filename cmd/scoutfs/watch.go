@@ -34,7 +34,8 @@ command runs until it is interrupted, and waits for a slow reader.
   type     file, dir, symlink or other
   size     in bytes, as it is now
   path     one of its paths, as it is now, below the root of the volume; path_base64
-           has a path that is not UTF-8
+           has a path that is not UTF-8. It is empty, and path_too_long is true, if it has
+           about 64 KiB or more; ino-path prints such a path
 
 To continue after an interruption, pass the last printed seq to --from. The lines of that
 seq are repeated, so that no change is missed.
@@ -99,10 +100,13 @@ type watchLine struct {
 	Size    int64  `json:"size"`
 	Path    string `json:"path"`
 	Raw     []byte `json:"path_base64,omitempty"`
+	TooLong bool   `json:"path_too_long,omitempty"`
 }
 
 func printChange(w io.Writer, c changes.Change) error {
-	line := watchLine{c.Seq, uint64(c.Ino), "metadata", typeName(c.Type), c.Size, c.Path, notText([]byte(c.Path))}
+	line := watchLine{
+		c.Seq, uint64(c.Ino), "metadata", typeName(c.Type), c.Size, c.Path, notText([]byte(c.Path)), c.Deep,
+	}
 	if c.Data {
 		line.Changed = "data"
 	}

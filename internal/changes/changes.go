@@ -33,7 +33,8 @@ type Change struct {
 	Data bool   // the contents or the size changed
 	Type uint32 // the type bits of the mode
 	Size int64
-	Path string // one of them, from the root of the volume
+	Path string // one of them, from the root of the volume; empty for the root, and see Deep
+	Deep bool   // the first path is too long for the volume to tell
 }
 
 // Feed delivers the changes of a volume in the order of their sequence numbers. It leaves out inodes
@@ -160,6 +161,13 @@ func (f *Feed) describe(e entry) (c Change, named bool, err error) {
 	}
 	c.Type, c.Size = st.Type(), st.Size
 	for p, err := range f.vol.Paths(e.Ino) {
+		if errors.Is(err, syscall.ENAMETOOLONG) { // any user can make such paths, of any length
+			c.Deep = true
+			return c, true, nil
+		}
+		if errors.Is(err, syscall.ELOOP) { // its directories are being removed or renamed
+			return c, true, nil
+		}
 		c.Path = string(p.Path)
 		return c, err == nil, err
 	}

@@ -24,6 +24,7 @@ type volume struct {
 	unlinked format.Ino // has no links
 	unnamed  format.Ino // loses its name after the stat
 	walks    int
+	pathErr  map[format.Ino]error
 }
 
 func (v *volume) add(index client.Index, seq uint64, ino format.Ino) {
@@ -56,7 +57,9 @@ func (v *volume) StatInode(ino format.Ino) (client.Stat, error) {
 
 func (v *volume) Paths(ino format.Ino) iter.Seq2[client.Path, error] {
 	return func(yield func(client.Path, error) bool) {
-		if ino != v.unnamed && yield(client.Path{Path: []byte("first")}, nil) {
+		if err := v.pathErr[ino]; err != nil {
+			yield(client.Path{}, err)
+		} else if ino != v.unnamed && yield(client.Path{Path: []byte("first")}, nil) {
 			yield(client.Path{Path: []byte("second")}, nil)
 		}
 	}
@@ -73,7 +76,7 @@ func catchUp(t *testing.T, f *Feed) (list []Change, flushes int) {
 }
 
 func file(seq uint64, ino format.Ino, data bool) Change {
-	return Change{seq, ino, data, syscall.S_IFREG, int64(ino), "first"}
+	return Change{seq, ino, data, syscall.S_IFREG, int64(ino), "first", false}
 }
 
 func TestFeed(t *testing.T) {
@@ -128,5 +131,18 @@ func TestInodeCannotBeOpened(t *testing.T) {
 	err := NewFeed(v, 0).CatchUp(t.Context(), nil, nil)
 	if !errors.Is(err, syscall.EPERM) || err.Error() != "inode 7: operation not permitted" {
 		t.Error(err)
+	}
+}
+
+func TestFeedContinuesWithoutPath(t *testing.T) {
+	v := &volume{stable: 1, pathErr: map[format.Ino]error{10: syscall.ENAMETOOLONG, 11: syscall.ELOOP}}
+	for ino := range format.Ino(3) {
+		v.add(client.MetaSeq, 1, 10+ino)
+	}
+	got, _ := catchUp(t, NewFeed(v, 0))
+	want := []Change{file(1, 10, false), file(1, 11, false), file(1, 12, false)}
+	want[0].Path, want[0].Deep, want[1].Path = "", true, ""
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("-want +got:\n%s", diff)
 	}
 }

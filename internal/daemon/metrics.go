@@ -13,7 +13,6 @@ import (
 	"net/http"
 	"os/exec"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"scoutfs/archive"
@@ -75,22 +74,12 @@ func (e *exporter) listenLoop(web *http.Server) {
 	}
 }
 
-// maxScrapers limits connections, so that strangers cannot use up the daemon's descriptors.
-const maxScrapers = 64
-
 func limitedServe(ctx context.Context, web *http.Server) error {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", web.Addr)
 	if err != nil {
 		return err
 	}
-	var open atomic.Int32
-	web.ConnState = func(c net.Conn, state http.ConnState) {
-		if state == http.StateClosed {
-			open.Add(-1)
-		} else if state == http.StateNew && open.Add(1) > maxScrapers {
-			c.Close()
-		}
-	}
+	web.ConnState = new(scrapers).changed
 	return web.Serve(l)
 }
 

@@ -12,7 +12,8 @@ import (
 	"scoutfs/format"
 )
 
-// The limits count locked ranges, and calls that have not returned.
+// The limits count locked ranges, and calls that have not returned. A user also gets no more than
+// remains free, so that a few users cannot fill the mount.
 const (
 	UserLimit  = 1 << 16 // for one user on one mount
 	MountLimit = 1 << 18 // for all users of one mount
@@ -221,7 +222,7 @@ func (c *Client) isFull(r *Request) bool {
 	if h := c.files[r.Ino][r.Owner]; h != nil {
 		r.UID = h.UID
 	}
-	return c.used[r.UID] >= UserLimit || c.total >= MountLimit
+	return c.used[r.UID] >= min(UserLimit, MountLimit-c.total)
 }
 
 // excess returns the reports that reduce the server's record of an owner in r to that of the mount.

@@ -297,6 +297,9 @@ func TestLimits(t *testing.T) {
 		waiter.Interrupt()
 		w.run()
 		w.want(a.Set(of(1, record(1, Exclusive, 30, 30))), nil)
+		a.charge(3, MountLimit-a.total-10)
+		w.want(a.Set(of(1, record(1, Exclusive, 35, 35))), syscall.ENOLCK)
+		w.want(a.Set(of(4, record(4, Exclusive, 35, 35))), nil)
 		a.charge(3, MountLimit-a.total)
 		w.want(a.Set(of(2, record(3, Exclusive, 40, 40))), syscall.ENOLCK)
 		w.server.mounts[b.rid].used = serverLimit

@@ -60,10 +60,10 @@ func openBackground(at int, dir string) (*Background, error) {
 // Set sets the limit, and the number of requests from which the kernel omits optional ones. If
 // there is room then, the kernel wakes one thread that waits for it.
 func (b *Background) Set(limit, congestion int) error {
-	if _, err := unix.Pwrite(b.congestion, []byte(strconv.Itoa(congestion)), 0); err != nil {
+	if _, err := unix.Write(b.congestion, []byte(strconv.Itoa(congestion))); err != nil {
 		return fmt.Errorf("set congestion_threshold: %w", err)
 	}
-	if _, err := unix.Pwrite(b.limit, []byte(strconv.Itoa(limit)), 0); err != nil {
+	if _, err := unix.Write(b.limit, []byte(strconv.Itoa(limit))); err != nil {
 		return fmt.Errorf("set max_background: %w", err)
 	}
 	return nil

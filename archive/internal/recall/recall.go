@@ -27,11 +27,13 @@ import (
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
+	"scoutfs/internal/share"
 )
 
 const (
 	waiterPoll  = 50 * time.Millisecond
 	recallSlots = 8 // objects of a destination that are read at once for waiting programs
+	spareSlots  = 8 // further ones, each for an owner of files who has no other
 )
 
 // Recaller stages files for one member.
@@ -45,7 +47,7 @@ type Recaller struct {
 	quota        *quotaLedger
 
 	mu    sync.Mutex
-	slots map[string]env.Lock // +checklocks:mu; by destination
+	slots map[string]*share.Slots // +checklocks:mu; by destination
 
 	marking sync.Map // inodes whose marks wait for the kernel's lock
 }
@@ -54,7 +56,7 @@ type Recaller struct {
 func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Recaller {
 	return &Recaller{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
-		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e), slots: make(map[string]env.Lock),
+		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e), slots: make(map[string]*share.Slots),
 	}
 }
 
@@ -109,11 +111,11 @@ func (r *Recaller) byObject(files []*inode.File) map[destination.Place][]*inode.
 	return groups
 }
 
-func (r *Recaller) slotsOf(name string) env.Lock {
+func (r *Recaller) slotsOf(name string) *share.Slots {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.slots[name] == nil {
-		r.slots[name] = env.NewLock(recallSlots)
+		r.slots[name] = share.NewSlots(recallSlots, spareSlots)
 	}
 	return r.slots[name]
 }
@@ -126,7 +128,7 @@ func (r *Recaller) ServeWaiters(ctx context.Context) error {
 	defer stop()
 	var active sync.Map // inodes
 	serve := func(at destination.Place, files []*inode.File) {
-		defer r.slotsOf(at.Destination).Acquire()()
+		defer r.slotsOf(at.Destination).Acquire(files[0].UID)()
 		r.recallAll(ctx, files, func(int) error { return nil }, func(rc *recall) {
 			time.AfterFunc(rc.outcome.pause(), func() { active.Delete(rc.Ino) })
 		})
@@ -141,16 +143,18 @@ func (r *Recaller) ServeWaiters(ctx context.Context) error {
 			continue
 		}
 		wg.Go(func() {
-			var files []*inode.File
+			byOwner := make(map[uint32][]*inode.File)
 			for _, ino := range inos {
 				if f := r.admit(ino); f != nil && f.Offline > 0 {
-					files = append(files, f)
+					byOwner[f.UID] = append(byOwner[f.UID], f)
 				} else {
 					active.Delete(ino)
 				}
 			}
-			for at, group := range r.byObject(files) {
-				wg.Go(func() { serve(at, group) })
+			for _, files := range byOwner {
+				for at, group := range r.byObject(files) {
+					wg.Go(func() { serve(at, group) })
+				}
 			}
 		})
 	}

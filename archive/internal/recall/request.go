@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/queue"
 	"scoutfs/format"
+	"scoutfs/internal/share"
 )
 
 // Batch is the released files of a bulk recall, by object.
@@ -203,14 +204,14 @@ func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool)
 
 // yielding returns the pace of a job. It gives way to the programs that wait for the same destination,
 // and fails once the job is cancelled.
-func (r *Recaller) yielding(ctx context.Context, j *queue.Job, urgent env.Lock) func(int) error {
+func (r *Recaller) yielding(ctx context.Context, j *queue.Job, urgent *share.Slots) func(int) error {
 	bytes := 0
 	return func(n int) error {
 		if bytes += n; n > 0 && bytes < yieldBytes {
 			return nil
 		}
 		bytes = 0
-		for since := time.Now(); len(urgent) > 0 && time.Since(since) < maxYield && ctx.Err() == nil; {
+		for since := time.Now(); urgent.InUse() && time.Since(since) < maxYield && ctx.Err() == nil; {
 			time.Sleep(5 * time.Millisecond)
 		}
 		if err := r.worker.Exists(j); err == unix.ENOENT {

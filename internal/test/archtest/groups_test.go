@@ -44,6 +44,7 @@ var utilities = []string{
 	"internal/child",
 	"internal/share",
 	"internal/waits",
+	"internal/callermem",
 }
 
 // groups are the six groups of doc/architecture.md, and the commands that wire them together.
