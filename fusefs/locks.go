@@ -101,7 +101,7 @@ func (f *FS) lockRequest(in *fuse.LkIn) filelock.Request {
 	}
 	c := f.caller(&in.InHeader, nil)
 	identify(&c)
-	r.UID = c.UID
+	r.UID = procfs.AccountUser(c.PID, c.UID)
 	return r
 }
 

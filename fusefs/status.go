@@ -109,10 +109,7 @@ type charge struct {
 func (t *statusFS) keep(in *fuse.ReadIn, b []byte) bool {
 	c := charge{user: in.Uid}
 	if c.user != 0 {
-		c.bytes = cap(b)
-		if a := procfs.AccountOf(int32(in.Pid)); a.User != procfs.UnknownUser {
-			c.user = a.User
-		}
+		c = charge{procfs.AccountUser(int32(in.Pid), in.Uid), cap(b)}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

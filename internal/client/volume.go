@@ -88,13 +88,24 @@ func (m *Mount) Search(name string, fn func([]format.Ino) error) error {
 
 // Waiting returns the inodes for whose data programs of this mount wait.
 func (m *Mount) Waiting() (inos []format.Ino, _ error) {
-	for e, err := range m.root.DataWaiting(0, 0) {
-		if err != nil {
-			return slices.Compact(inos), err
+	var after format.IocDataWaitingEntry
+	for {
+		n := 0
+		for e, err := range m.root.DataWaiting(after.Ino, after.Iblock) {
+			if err != nil {
+				return slices.Compact(inos), err
+			}
+			inos = append(inos, e.Ino)
+			if n++; n == waitersPage {
+				break
+			}
 		}
-		inos = append(inos, e.Ino)
+		if n < waitersPage {
+			return slices.Compact(inos), nil
+		}
+		// One user may wait at thousands of places of a file, and each ioctl looks at all waiters.
+		after.Ino, after.Iblock = inos[len(inos)-1], math.MaxUint64
 	}
-	return slices.Compact(inos), nil
 }
 
 // FailWaiters gives an error to the programs of this mount that wait for an inode.

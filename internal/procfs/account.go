@@ -3,6 +3,7 @@
 package procfs
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -32,9 +33,7 @@ func AccountOf(tid int32) Account {
 	if a.User, err = s.fileID("Uid"); err != nil {
 		a.User = UnknownUser
 	}
-	if owner := namespaceOwner(tid); owner != 0 {
-		a.User = owner
-	}
+	a.User = AccountUser(tid, a.User)
 	const kthreadd = "2"
 	if s.hasMemory() || s.field("PPid") != kthreadd {
 		leader, _ := strconv.Atoi(s.field("Tgid"))
@@ -43,9 +42,12 @@ func AccountOf(tid int32) Account {
 	return a
 }
 
+// AccountUser returns the user of [AccountOf] for a thread that accesses files as uid.
+func AccountUser(tid int32, uid uint32) uint32 { return cmp.Or(namespaceOwner(tid), uid) }
+
 var ownUserNamespace = sync.OnceValue(func() string { return Current.Namespace("user") })
 
-// namespaceOwner returns the ordinary user who has made the outermost of the user namespaces
+// namespaceOwner returns the ordinary user that has made the outermost of the user namespaces
 // between a thread and this process, or 0.
 func namespaceOwner(tid int32) (user uint32) {
 	if Process(tid).Namespace("user") == ownUserNamespace() {

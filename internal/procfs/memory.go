@@ -5,6 +5,8 @@ package procfs
 import (
 	"encoding/binary"
 	"os"
+	"sync"
+	"time"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
@@ -17,17 +19,65 @@ const (
 	pageProtected = 1 << 57 // by userfaultfd
 )
 
-// IsResident reports whether n bytes of a thread's memory can be read, or written, without the
-// help of a file system or a process.
-func IsResident(tid int32, addr uint64, n int, write bool) bool {
+// Opening the file "pagemap" costs more than the ioctl that needs it, so it stays open for a while.
+const (
+	pageMapTime = 100 * time.Millisecond
+	maxPageMaps = 64
+)
+
+var pageMaps struct {
+	mu   sync.Mutex
+	open map[int32]*os.File // +checklocks:mu; by thread
+}
+
+// openPageMap returns the file of a thread. It may be closed at any time unless isOwn is true.
+func openPageMap(tid int32) (f *os.File, isOwn bool, err error) {
+	pageMaps.mu.Lock()
+	f = pageMaps.open[tid]
+	pageMaps.mu.Unlock()
+	if f != nil {
+		return f, false, nil
+	}
 	fd, err := unix.Open(threadDir(tid)+"/pagemap", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, false, err
+	}
+	return os.NewFile(uintptr(fd), "pagemap"), true, nil
+}
+
+// keepPageMap takes over a file that the caller has opened.
+func keepPageMap(tid int32, f *os.File) {
+	pageMaps.mu.Lock()
+	defer pageMaps.mu.Unlock()
+	if len(pageMaps.open) >= maxPageMaps || pageMaps.open[tid] != nil {
+		f.Close()
+		return
+	}
+	if pageMaps.open == nil {
+		pageMaps.open = make(map[int32]*os.File)
+	}
+	pageMaps.open[tid] = f
+	time.AfterFunc(pageMapTime, func() {
+		pageMaps.mu.Lock()
+		delete(pageMaps.open, tid)
+		pageMaps.mu.Unlock()
+		f.Close()
+	})
+}
+
+// IsResident reports whether n bytes of a thread's memory can be read, or written, without the
+// help of a file system or a process. It is false if that is not known.
+func IsResident(tid int32, addr uint64, n int, write bool) bool {
+	f, isOwn, err := openPageMap(tid)
 	if err != nil {
 		return false
 	}
-	defer unix.Close(fd)
+	if isOwn {
+		defer keepPageMap(tid, f)
+	}
 	page := uint64(os.Getpagesize())
 	entries := make([]byte, 8*((addr%page+uint64(n)+page-1)/page))
-	if got, _ := unix.Pread(fd, entries, int64(addr/page*8)); got != len(entries) {
+	if _, err := f.ReadAt(entries, int64(addr/page*8)); err != nil {
 		return false
 	}
 	for ; len(entries) > 0; entries = entries[8:] {

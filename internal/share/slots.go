@@ -7,15 +7,15 @@ import (
 	"sync"
 )
 
-// Slots limits how many tasks run at once. One user can have all ordinary slots. A user who has
+// Slots limits how many tasks run at once. One user can have all ordinary slots. A user that has
 // none gets one of the spare slots, and so does not wait for the long tasks of others. A slot that
-// becomes free goes to the waiting user who has the fewest, and among those to the user who has
+// becomes free goes to the waiting user that has the fewest, and among those to the user that has
 // waited longest since the last one.
 type Slots struct {
 	ordinary, spare int
 
 	mu      sync.Mutex
-	users   map[uint32]*slotUser // +checklocks:mu; those who have a slot or wait
+	users   map[uint32]*slotUser // +checklocks:mu; those that have a slot or wait
 	waiting []*slotUser          // +checklocks:mu; in the order of their turns
 	running int                  // +checklocks:mu
 }

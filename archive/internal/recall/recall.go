@@ -33,7 +33,7 @@ import (
 const (
 	waiterPoll  = 50 * time.Millisecond
 	recallSlots = 8 // objects of a destination that are read at once for waiting programs
-	spareSlots  = 8 // further ones, each for an owner of files who has no other
+	spareSlots  = 8 // further ones, each for an owner of files that has no other
 )
 
 // Recaller stages files for one member.
