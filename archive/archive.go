@@ -21,6 +21,7 @@ import (
 	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/internal/state"
 	"scoutfs/internal/client"
+	"scoutfs/internal/explained"
 )
 
 // ErrNoArchive is the error for a volume without an archive.
@@ -46,7 +47,8 @@ type Archive struct {
 // onHost returns the surroundings of this process, with the mount that has the path.
 func onHost(path string, o Options) (_ *env.Env, close func(), _ error) {
 	if os.Geteuid() != 0 {
-		return nil, nil, fmt.Errorf("only root can work with an archive: %w", unix.EPERM)
+		return nil, nil, fmt.Errorf("only root can work with an archive: run the command as root: %w",
+			explained.As(unix.EPERM))
 	}
 	m, err := client.Open(path)
 	if err != nil {

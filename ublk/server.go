@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/explained"
 	"scoutfs/internal/workgate"
 	"scoutfs/volume"
 )
@@ -110,7 +111,8 @@ func (s *Server) Refuse() (busy <-chan struct{}) {
 func (s *Server) Attach(r Request) (Record, error) {
 	r.Token, r.SectorSize, r.Queues = rand.Uint64(), cmp.Or(r.SectorSize, format.SmallSize), cmp.Or(r.Queues, min(runtime.NumCPU(), 4))
 	if r.SectorSize != 512 && r.SectorSize != format.SmallSize || r.Queues < 1 || r.Queues > 64 || r.Number < -1 || r.Number >= 1<<20 {
-		return Record{}, fmt.Errorf("sectors have 512 or 4096 bytes, a device has 1 to 64 queues and a number below 1048576: %w", syscall.EINVAL)
+		return Record{}, fmt.Errorf("sectors have 512 or 4096 bytes, a device has 1 to 64 queues and a "+
+			"number below 1048576: %w", explained.As(syscall.EINVAL))
 	}
 	if !s.changes.TryEnter() {
 		return Record{}, errRefused
@@ -163,9 +165,10 @@ func (s *Server) checkFile(a *attached, r *Request) error {
 	holes := in.Size - min(in.Size, in.Blocks512()<<sectorShift)
 	switch free := fs.Bavail * format.SmallSize; {
 	case a.record.Size == 0:
-		return fmt.Errorf("it is smaller than a sector: give it a size with truncate or fallocate: %w", syscall.EINVAL)
+		return fmt.Errorf("it is smaller than a sector: give it a size with truncate or fallocate: %w",
+			explained.As(syscall.EINVAL))
 	case in.Flags&format.InodeRetention != 0 && !r.ReadOnly:
-		return fmt.Errorf("it is under retention: use --read-only: %w", syscall.EPERM)
+		return fmt.Errorf("it is under retention: use --read-only: %w", explained.As(syscall.EPERM))
 	case in.OfflineBlocks > 0 && !r.Archived:
 		return fmt.Errorf("it is archived: stage it, or let requests wait with --archived: %w", syscall.ENODATA)
 	case holes > free && !r.ReadOnly && !r.Sparse:

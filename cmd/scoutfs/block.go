@@ -14,6 +14,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
+	"scoutfs/internal/explained"
 	"scoutfs/internal/printable"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
@@ -40,7 +41,8 @@ the kernel's ublk driver. All commands need root.`,
 		sub.Flags().String("run-dir", mount.DefaultRunDir, "directory of the status tree")
 		sub.PreRunE = func(*cobra.Command, []string) error {
 			if os.Geteuid() != 0 {
-				return fmt.Errorf("only root can use block devices: %w", syscall.EPERM)
+				return fmt.Errorf("only root can use block devices: run the command as root: %w",
+					explained.As(syscall.EPERM))
 			}
 			return nil
 		}

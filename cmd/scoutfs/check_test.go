@@ -77,7 +77,7 @@ func TestCheckCommandFailures(t *testing.T) {
 	const try = "Try `check --help' or `check --usage' for more information.\n"
 	scoutfs("check", meta).check(t, check.ExitUsage, "", "check: accepts 2 arg(s), received 1\n"+try)
 	scoutfs("check", "--frob", meta, data).check(t, check.ExitUsage, "", "check: unrecognized option '--frob'\n"+try)
-	scoutfs("check", meta, meta).check(t, check.ExitFailure, "", "'"+meta+"' and '"+meta+"' are the same device: invalid argument\n")
+	scoutfs("check", meta, meta).check(t, check.ExitFailure, "", "'"+meta+"' and '"+meta+"' are the same device\n")
 }
 
 func TestCheckCommandOnBusyDevice(t *testing.T) {

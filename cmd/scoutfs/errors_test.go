@@ -22,7 +22,7 @@ var (
 		"'PATH' is not in a mounted ScoutFS file system", "'PATH': no such file or directory",
 		"'PATH': permission denied",
 	}
-	needsRoot = same(": operation not permitted")
+	needsRoot = same(": run the command as root")
 )
 
 func same(cause string) [3]string { return [3]string{cause, cause, cause} }
@@ -39,7 +39,7 @@ var ownErrors = []struct {
 	{"block attach PATH", 1, needsRoot},
 	{"block detach PATH", 1, needsRoot},
 	{"check PATH PATH", 8,
-		[3]string{"'PATH' is neither a block device nor a plain file: invalid argument", opens[1], opens[2]}},
+		[3]string{"'PATH' is neither a block device nor a plain file", opens[1], opens[2]}},
 	{"health --run-dir RUN -p PATH", 3, same(opens[0])},
 	{"mounts --run-dir RUN -p PATH", 1, opens},
 	{"top --run-dir RUN -p PATH", 1, opens},
@@ -47,7 +47,7 @@ var ownErrors = []struct {
 	{"watch -p PATH", 1, opens},
 	{"fenced --run-dir RUN", 1,
 		[3]string{"PATH: is a directory", "PATH: no such file or directory", "PATH: permission denied"}},
-	{"fence --registry-dir PATH 0123456789abcdef", 1, same("no mount of this host: file does not exist")},
+	{"fence --registry-dir PATH 0123456789abcdef", 1, same("switch that host off and use --confirm")},
 	{"sysfs-bind --run-dir RUN PATH", 1, [3]string{"is a directory", "no such file or directory", "permission denied"}},
 	{"archive init PATH", 1, needsRoot},
 	{"archive run PATH", 1, needsRoot},

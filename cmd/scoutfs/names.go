@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"scoutfs/internal/explained"
 	"scoutfs/internal/printable"
 )
 
@@ -39,7 +40,10 @@ func exactNames(c *cobra.Command, out *bufio.Writer) func(name []byte) string {
 // message returns the text of a command's error. An error may have several lines, so only the
 // newlines that come from the arguments are escaped.
 func message(c *cobra.Command, err error) string {
-	text := err.Error()
+	text := explained.Text(err)
+	if isOriginal(c) {
+		text = err.Error()
+	}
 	escape := func(arg string) {
 		if strings.Contains(arg, "\n") {
 			text = strings.ReplaceAll(text, arg, printable.Line(arg))

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/explained"
 	"scoutfs/internal/printable"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/top"
@@ -106,7 +107,8 @@ func (t *topCall) explain(err error) error {
 	case !t.r.Lives() || !errors.Is(err, syscall.ETIMEDOUT) && fuseconn.IsDead(t.r.Dir):
 		return fmt.Errorf("the daemon of %s has ended, see scoutfs health: %w", t.r.Dir, syscall.ENOTCONN)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("only root can see requests by %s: %w", t.by, syscall.EPERM)
+		return fmt.Errorf("only root can see requests by %s: run the command as root: %w",
+			t.by, explained.As(syscall.EPERM))
 	case errors.Is(err, fs.ErrNotExist):
 		return olderDaemon(t.r)
 	}

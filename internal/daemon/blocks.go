@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/internal/explained"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/userinput"
 	"scoutfs/ublk"
@@ -96,7 +97,7 @@ func (d *Daemon) answerBlock(c net.Conn) {
 		err = d.blocks.Detach(r.Detach)
 	}
 	if err != nil {
-		reply.Error, reply.Errno = oneLine(err.Error()), errnoOf(err, syscall.EIO)
+		reply.Error, reply.Errno = oneLine(explained.Text(err)), errnoOf(err, syscall.EIO)
 	}
 	_ = json.NewEncoder(c).Encode(reply) // fails if the command has exited
 }

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/explained"
 	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
@@ -55,7 +56,7 @@ func (p *Program) Main(run func() (exitCode int)) {
 }
 
 // ErrNotRoot is the error of a mount by another user.
-var ErrNotRoot = fmt.Errorf("only root can mount a volume: %w", syscall.EPERM)
+var ErrNotRoot = fmt.Errorf("only root can mount a volume: run the command as root: %w", explained.As(syscall.EPERM))
 
 // ErrReported stands for an error that a daemon has logged and sent to its mount command.
 var ErrReported = errors.New("reported")

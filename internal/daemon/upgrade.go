@@ -19,6 +19,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/internal/daemon/lifecycle"
+	"scoutfs/internal/explained"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -50,7 +51,7 @@ func CheckSuccession(out io.Writer, version int, options []string) error {
 // Upgrade makes the daemon of dir run another program.
 func Upgrade(run rundir.Dir, dir, program string, out, say io.Writer) error {
 	if os.Geteuid() != 0 {
-		return fmt.Errorf("only root can upgrade a mount: %w", syscall.EPERM)
+		return fmt.Errorf("only root can upgrade a mount: run the command as root: %w", explained.As(syscall.EPERM))
 	}
 	return askUpgrade(run, dir, program, out, say)
 }

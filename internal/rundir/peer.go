@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/explained"
 	"scoutfs/internal/hostdir"
 )
 
@@ -29,7 +30,7 @@ func checkPeer(c syscall.Conn) error {
 	}
 	if !hostdir.IsTrusted(peer.Uid) {
 		return fmt.Errorf("process %d of user %d is on its control socket; stop that process and check the run "+
-			"directory: %w", peer.Pid, peer.Uid, syscall.EPERM)
+			"directory: %w", peer.Pid, peer.Uid, explained.As(syscall.EPERM))
 	}
 	return nil
 }

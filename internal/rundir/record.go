@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 
@@ -39,6 +40,9 @@ type Record struct {
 	run   Dir
 
 	Options mount.MountOptions `json:"options"` // of the mount command, or the defaults
+
+	// RawDir is Dir if that is not UTF-8, which a JSON string cannot hold.
+	RawDir []byte `json:"dir_base64,omitempty"`
 
 	// HeldBelow is set after a member's last commit: it stays while fewer other members remain.
 	HeldBelow int `json:"held_below,omitempty"`
@@ -74,6 +78,9 @@ func (d Dir) Add(id, data, dir string, o mount.MountOptions) (*Record, error) {
 	r := &Record{
 		PID: p.PID, PIDNS: p.Namespace, Start: p.Start, NS: mountNamespace(),
 		Dir: dir, Data: data, Meta: o.MetadevPath, Options: o, ID: id, run: d,
+	}
+	if !utf8.ValidString(dir) {
+		r.RawDir = []byte(dir)
 	}
 	if err := r.write(recordsWaiting); err != nil {
 		return nil, err
@@ -145,6 +152,9 @@ func (d Dir) read(path string) (*Record, error) {
 	r := &Record{path: path, run: d}
 	if err := json.Unmarshal(b, r); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if r.RawDir != nil {
+		r.Dir = string(r.RawDir)
 	}
 	return r, nil
 }

@@ -17,6 +17,8 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"scoutfs/internal/explained"
 )
 
 // leadingZero matches the numbers that differ in octal and in decimal: 010, but not 0 or 07.
@@ -34,7 +36,7 @@ func CheckOctal(s string) error {
 	if octal, err := strconv.ParseUint(m[1], 8, 64); err == nil {
 		write += fmt.Sprintf(", or %d%s if it is octal", octal, unit)
 	}
-	return fmt.Errorf("'%s' has a leading zero: write %s: %w", s, write, syscall.EINVAL)
+	return fmt.Errorf("'%s' has a leading zero: write %s: %w", s, write, explained.As(syscall.EINVAL))
 }
 
 // Number decodes a decimal number, or a hexadecimal one with 0x. Errors match EINVAL, or ERANGE
@@ -57,9 +59,10 @@ func Number(s string) (uint64, error) {
 	case errors.Is(err, strconv.ErrRange):
 		return 0, fmt.Errorf("'%s' is too large: %w", s, syscall.ERANGE)
 	case err != nil:
-		return 0, fmt.Errorf("'%s' is not a number such as 12 or 0xc: %w", s, syscall.EINVAL)
+		return 0, fmt.Errorf("'%s' is not a number such as 12 or 0xc: %w", s, explained.As(syscall.EINVAL))
 	case negative && v != 0:
-		return 0, fmt.Errorf("'%s' is negative: write a number from 0 on, in full: %w", s, syscall.EINVAL)
+		return 0, fmt.Errorf("'%s' is negative: write a number from 0 on, in full: %w",
+			s, explained.As(syscall.EINVAL))
 	}
 	return v, nil
 }
@@ -110,7 +113,7 @@ func Duration(s string) (time.Duration, error) {
 			return time.Duration(n * unit), nil
 		}
 	}
-	return 0, fmt.Errorf("'%s' is not a time such as 90s, 10m, 2h or 30d: %w", s, syscall.EINVAL)
+	return 0, fmt.Errorf("'%s' is not a time such as 90s, 10m, 2h or 30d: %w", s, explained.As(syscall.EINVAL))
 }
 
 // Text returns a text file without a byte order mark and with newlines instead of CRLF or CR. UTF-16 that has a

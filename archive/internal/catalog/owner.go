@@ -13,6 +13,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/internal/explained"
 )
 
 // lineage is the volumes that have owned a destination.
@@ -66,7 +67,7 @@ func LastOwner(ctx context.Context, stores map[string]destination.Store) (none d
 			text += fmt.Sprintf(", %v to %016x", l.store, uint64(l.last.Fsid))
 		}
 		return none, fmt.Errorf("the destinations belong to volumes of which none has replaced the others%s: "+
-			"name only those of one volume: %w", text, unix.EINVAL)
+			"name only those of one volume: %w", text, explained.As(unix.EINVAL))
 	}
 	return left[0].last, nil
 }

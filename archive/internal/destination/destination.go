@@ -17,6 +17,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/explained"
 )
 
 // Marker is the contents of [objects.Marker].
@@ -173,7 +174,7 @@ func (set *Set) Own(ctx context.Context, name string) (Store, error) {
 	o, _, err := s.Owner(ctx)
 	if v := set.env.Volume; err == nil && uint64(o.Fsid) != v.Fsid() {
 		err = fmt.Errorf("%v belongs to volume %016x; if that is lost, run 'scoutfs archive init --take-over %s': %w",
-			s, o.Fsid, v.Dir(), unix.EPERM)
+			s, o.Fsid, v.Dir(), explained.As(unix.EPERM))
 	}
 	return s, err
 }

@@ -22,6 +22,7 @@ import (
 	"scoutfs/archive/policy"
 	"scoutfs/format"
 	"scoutfs/internal/client"
+	"scoutfs/internal/explained"
 )
 
 // Names in the state directory.
@@ -37,7 +38,7 @@ const (
 const NotePrefix = "trusted.archive."
 
 // ErrUntrusted is the error for a state directory that users can change.
-var ErrUntrusted = fmt.Errorf("%w", unix.EPERM)
+var ErrUntrusted = fmt.Errorf("%w", explained.As(unix.EPERM))
 
 // Dir is the state directory.
 type Dir struct {

@@ -24,6 +24,7 @@ var utilities = []string{
 	"internal/invariants",
 	"internal/printable",
 	"internal/hostdir",
+	"internal/explained",
 	"internal/ratelog",
 	"internal/synctestlock",
 	"internal/defaults",

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/explained"
 	"scoutfs/internal/procfs"
 	"scoutfs/internal/timescale"
 )
@@ -93,7 +94,8 @@ func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger)
 	}
 	paths, _ := filepath.Glob(filepath.Join(dir, "*", hex16(uint64(rid))))
 	if len(paths) == 0 {
-		return fmt.Errorf("%s has no entry of mount %s: %w", dir, hex16(uint64(rid)), ErrUnknown)
+		return fmt.Errorf("%s has no entry of mount %s: run the command on the host of that mount, or switch "+
+			"that host off and use --confirm: %w", dir, hex16(uint64(rid)), explained.As(ErrUnknown))
 	}
 	e, err := readEntry(paths[0])
 	if err != nil {
