@@ -215,7 +215,8 @@ func TestOddNames(t *testing.T) {
 
 	v.must("archive", "release", file)
 	v.sh("mv ../one/objects ../objects1; mv ../two/objects ../objects2")
-	run(args{"archive", "stage", link}, args{"archive", "verify", link}, args{"archive", "ls", link})
+	run(args{"archive", "stage", link}, args{"archive", "verify", link}, args{"archive", "ls", link},
+		args{"archive", "drill", link}, args{"archive", "status", link})
 	v.sh("rm -rf ../one/objects ../two/objects; mv ../objects1 ../one/objects; mv ../objects2 ../two/objects")
 	noError(t, "remove", os.Remove(file))
 	run(args{"archive", "undelete", "-n", link}, args{"archive", "undelete", "-n", "--json", link})

@@ -352,7 +352,7 @@ func aclFor(tag, perm uint16, id uint32) []byte {
 	return b
 }
 
-// readPermission: neither hidden names nor data reach a user who may only write.
+// readPermission: write permission alone shows neither hidden names nor data.
 func (p *permissions) readPermission() {
 	const aclUser, aclGroup, group = 2, 8, 77
 	for what, c := range map[string]struct {
