@@ -4,8 +4,25 @@ package bench
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
+
+func TestOversizedJobs(t *testing.T) {
+	if _, err := ParseJobFile("/dev/zero"); err == nil || !strings.Contains(err.Error(), "limit of 1 MiB") {
+		t.Errorf("an endless file: %v", err)
+	}
+	for text, want := range map[string]string{
+		strings.Repeat("[a]\n", maxJobs+1): "more than 4096 jobs",
+		"[a]\nnumjobs=1000000000":          "numjobs has the limit",
+		"[a]\niodepth=1000000000":          "iodepth 32768",
+		"[a]\niodepth=64\nbs=1g":           "lower numjobs, iodepth or bs",
+	} {
+		if _, err := parseJobs("job.fio", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.40q: %v", text, err)
+		}
+	}
+}
 
 // A job that is accepted has an operation of its engine, and numbers with which it can run.
 func FuzzJobFile(f *testing.F) {

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"scoutfs/internal/userinput"
 )
 
 // Job is a measurement. Make jobs with [ParseArgs]; the zero value is not valid. Names and
@@ -266,6 +268,10 @@ func (j *Job) check() error {
 		return bad("block size %d is not a multiple of 4096", j.BlockSize)
 	case j.Engine == "device" && j.Buffered:
 		return bad("package block always uses O_DIRECT: set direct=1, or ioengine=psync")
+	case j.NumJobs > maxJobs || j.Depth > maxDepth:
+		return bad("numjobs has the limit %d, and iodepth %d", maxJobs, maxDepth)
+	case int64(j.NumJobs)*int64(j.Depth)*int64(j.BlockSize) > min(maxBuffers, userinput.Room()):
+		return bad("its buffers need more than %d MiB: lower numjobs, iodepth or bs", min(maxBuffers, userinput.Room())>>20)
 	case j.MixRead > 100:
 		return bad("rwmixread is a percentage")
 	}

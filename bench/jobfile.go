@@ -24,8 +24,12 @@ func ParseJobFile(path string) (jobs []Job, err error) {
 	return parseJobs(path, text)
 }
 
-// maxJobs bounds the sections of a job file.
-const maxJobs = 4096
+// Limits of jobs.
+const (
+	maxJobs    = 4096 // sections of a job file, and copies of one job
+	maxDepth   = 32768
+	maxBuffers = 16 << 30 // bytes of one job
+)
 
 func parseJobs(path string, text []byte) (jobs []Job, err error) {
 	text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf"))

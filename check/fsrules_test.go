@@ -121,6 +121,10 @@ var fsBreakages = []breakage{
 		r := format.QuotaRule{Op: 7}
 		v.setFS(itemMap{format.KeyQuota(r.Hash(), 0): bytes.Clone(format.Bytes(&r))})
 	}},
+	{rule: 38, name: "unknown source", sev: check.Oddity, want: "counts as a literal", do: func(v *vol) {
+		r := format.QuotaRule{NameSource: [3]uint8{22}}
+		v.setFS(itemMap{format.KeyQuota(r.Hash(), 0): bytes.Clone(format.Bytes(&r))})
+	}},
 	{rule: 39, name: "next_ino", want: "inode 3499: key 16.3499.4.0.0.0: the super's next_ino is 3499", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.NextIno = 3499 }) }},
 	{rule: 39, name: "long inode", version: 1, want: "inode of format version 2", do: func(v *vol) {
 		v.changeFS(format.KeyInode(symIno), func(val []byte) []byte { return append(bytes.Clone(val), make([]byte, 8)...) })
