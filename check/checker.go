@@ -174,6 +174,7 @@ func (c *checker) run() error {
 	}
 	c.phase("quorum blocks")
 	c.checkQuorum()
+	c.checkKey()
 	c.phase("server structures")
 	logs := c.readLogTrees()
 	merge := c.readMergeItems()

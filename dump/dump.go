@@ -166,6 +166,7 @@ func (p *printer) volume() {
 	for slot := range format.QuorumSlots {
 		p.quorumBlock(slot)
 	}
+	p.keyBlocks()
 	p.tree("mounted_clients", s.MountedClients, p.clientItem)
 	p.tree("log_merge", s.LogMerge, p.mergeItem)
 	for i := range s.ServerMetaAvail {

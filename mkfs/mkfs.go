@@ -29,6 +29,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 )
 
 // Options are the parameters of a new volume.
@@ -40,6 +41,7 @@ type Options struct {
 	Version     uint64                 // format version 1 or 2; 0: 2
 	AllowSmall  bool                   // devices below 64 GiB become a note instead of an error
 	Force       bool                   // do not check the contents of the devices
+	ClusterKey  bool                   // only mounts with key support can join; see doc/cluster-key.md
 
 	Fsid uint64    // 0: random
 	UUID [16]byte  // zero: random, RFC 4122 version 4
@@ -82,6 +84,11 @@ func Format(meta, data block.Device, o Options) (*format.Super, error) {
 	}
 	if err := writeBlocks(meta, s, o.Time); err != nil {
 		return nil, err
+	}
+	if o.ClusterKey { // wipe has removed the key of an earlier volume
+		if _, err := clusterkey.BlocksOf(meta, s).Change(&s.Quorum, clusterkey.OpOn); err != nil {
+			return nil, fail(meta, err, "write the cluster key")
+		}
 	}
 	onData := *s
 	onData.Flags &^= format.SuperFlagMeta

@@ -105,6 +105,8 @@ var Checks = []Check{
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
 	{"file_locks_local", Warning, "file locks do not hold between all mounts", fileLocksLocal},
 	{"sync_not_durable", Warning, "the call that the mount option durable names does not commit", syncNotDurable},
+	{"cluster_key_damaged", Warning, "both blocks of the cluster key are damaged", clusterKeyDamaged},
+	{"cluster_key_exposed", Warning, "every user can read the metadata device, and so its key", clusterKeyExposed},
 	{"archive_no_agent", Warning, "no archive agent serves this mount",
 		archiveFault("archive_no_agent", "archive run")},
 	{"archive_destination_failing", Warning, "a destination of the archive cannot be used",

@@ -14,6 +14,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/sizenews"
 	"scoutfs/lock"
 	"scoutfs/quorum"
@@ -28,6 +29,9 @@ import (
 func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	leader, err := m.findServer()
 	if err != nil {
+		return nil, err
+	}
+	if err := m.checkLeader(leader); err != nil {
 		return nil, err
 	}
 	m.server.Store(uint64(leader.Term))
@@ -147,7 +151,7 @@ func (m *Mount) startClient() {
 	m.client.Store(rpc.NewClient(rpc.ClientOptions{
 		Fsid: m.super.Hdr.Fsid, FmtVers: m.super.FmtVers, Rid: m.rid, Quorum: m.o.QuorumSlot != NoSlot, Reopen: true,
 		Session: session, Dial: m.dial, KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), Log: m.log,
-		OnFileLocks: m.onFileLocks(),
+		OnFileLocks: m.onFileLocks(), Keys: m.keys,
 		Handle: rpc.Handlers(
 			rpc.MountSyncLogTrees.Serve(m.handleSync),
 			rpc.MountInvalidate.Serve(m.handleInvalidate),
@@ -211,13 +215,15 @@ func (m *Mount) handleSync(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) 
 }
 
 // handleOpenMap answers which inodes of a group this mount has in use, whether its devices
-// respond, or what it is. It also takes the new size of a file.
+// respond, or what it is. It also takes the new size of a file, and news of the cluster key.
 func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
 	resp := format.NetOpenInoMap{Args: args}
 	if args.Group == format.HealthGroup {
 		resp.SetHealth(format.Health{Stalled: m.dev.stalled()})
 	} else if args.Group == format.InfoGroup(m.rid) {
 		resp.SetInfo(m.status.info())
+	} else if args.Group == clusterkey.ReloadGroup {
+		resp.Bits = m.reloadKeys()
 	} else if !m.awaitContinued() {
 		return // the mount ends
 	} else if v := m.vol.Load(); v != nil && !format.IsInfoGroup(args.Group) {

@@ -109,6 +109,7 @@ func (t *statusTree) liveCounters() counterValues {
 		c[snake(name)] += n
 	}
 	c["data_pipelined"] += t.m.dev.data.pipelined.Load()
+	c["cluster_key_refusals"] = t.m.keys.Refusals()
 	c.add("quorum_", metricsOf(t.m.agent.Load(), (*quorum.Agent).Metrics))
 	locks := metricsOf(t.m.locks.Load(), (*lock.Client).Metrics)
 	c.add("lock_", locks)

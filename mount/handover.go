@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/filelock"
 	"scoutfs/internal/workgate"
 	"scoutfs/mount/internal/registry"
@@ -39,6 +40,7 @@ type State struct {
 	Locks          []format.NetLock
 	FileLocks      *filelock.State // nil if the kernel keeps them
 	Volume         *volume.State
+	Key            clusterkey.Handover
 }
 
 // Descriptors returns the descriptors that have to stay open.
@@ -47,6 +49,11 @@ func (s *State) Descriptors() []int {
 	for _, c := range s.Claims {
 		if c.FD >= 0 {
 			fds = append(fds, c.FD)
+		}
+	}
+	for _, fd := range []int{s.Key.UDP, s.Key.TCP} {
+		if fd != 0 {
+			fds = append(fds, fd)
 		}
 	}
 	return fds
@@ -143,6 +150,7 @@ func (m *Mount) Suspend(ctx context.Context) (*State, error) {
 	if s.Locks, ok = m.locks.Load().Grants(); !ok || s.Session == nil || e.HasLostData() {
 		return nil, errNotQuiet
 	}
+	s.Key = clusterkey.Handover{Supported: true, InUse: m.HasClusterKey()}
 	s.Volume = m.vol.Load().State()
 	if m.fileLocks != nil {
 		s.FileLocks = m.fileLocks.State()
@@ -158,9 +166,11 @@ func (m *Mount) Reconnect() { m.client.Load().Resume() }
 // HandOver follows Suspend and cannot be undone. A leader resigns. It returns when no I/O is under way or can begin, and adds the
 // devices to s. They stay locked, so that no server takes the mount for dead.
 func (m *Mount) HandOver(s *State) {
+	m.keepPorts(&s.Key)
 	if err := m.endQuorum(clean); err != nil {
 		m.log.Error("the next leader may have this mount fenced: check the metadata device, and mount again if it does", "err", err)
 	}
+	m.port.close()
 	s.Meta, s.Data = m.dev.metaFile.(*block.File).HandOver(), m.dev.dataFile.(*block.File).HandOver()
 	for _, c := range m.dev.claims {
 		s.Claims = append(s.Claims, c.HandOver())

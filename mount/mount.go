@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/filelock"
 	"scoutfs/internal/latency"
 	"scoutfs/internal/timescale"
@@ -84,6 +84,8 @@ type Mount struct {
 	revoker    revoker
 	cache      *block.Cache
 	lease      lease
+	keys       *clusterkey.Ring
+	port       port
 	fileLocks  *filelock.Client              // nil if the kernel keeps them
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
@@ -177,6 +179,13 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	m.lease.init(m.o.Host.SinceBoot)
 	m.dev.meta.beforeWrite, m.dev.data.beforeWrite = m.mayWrite, m.mayWrite
 	m.dev.data.hasLease = m.hasLease
+	if err := m.openKeys(); err != nil {
+		m.cancel()
+		if o.Inherit == nil { // otherwise the previous program continues with the devices
+			err = errors.Join(err, m.dev.close(), m.registry.Remove(m.rid))
+		}
+		return nil, err
+	}
 	return m, nil
 }
 
@@ -247,9 +256,13 @@ func (m *Mount) bringUp(ctx context.Context) error {
 			return err
 		}
 	}
+	m.loops.Go(func() { m.keyLoop(m.ctx) })
 	m.startClient()
 	m.loops.Go(func() { m.releaseLoop(m.ctx) })
 	err := m.openVolume(ctx)
+	if refusal := m.runner.refusal.Load(); err != nil && refusal != nil {
+		return *refusal
+	}
 	if damage := m.runner.damage.Load(); err != nil && damage != nil {
 		return fmt.Errorf("mount: this member was elected but the volume is damaged (run scoutfs check --repair): %w", *damage)
 	}
@@ -305,18 +318,14 @@ func (m *Mount) openVolume(ctx context.Context) error {
 }
 
 func (m *Mount) startQuorum(ctx context.Context) error {
-	var conn net.PacketConn
-	if m.o.Host.ListenPacket != nil {
-		addr, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)
-		var err error
-		if conn, err = m.o.Host.ListenPacket(addr); err != nil {
-			return fmt.Errorf("mount: %w", err)
-		}
+	conn, err := m.listenPacket()
+	if err != nil {
+		return fmt.Errorf("mount: %w", err)
 	}
 	agent, err := quorum.Start(ctx, quorum.Options{
 		Conn: conn, Dev: m.dev.meta, Super: &m.super, Slot: m.o.QuorumSlot, Rid: m.rid, HeartbeatTimeout: m.live.heartbeatTimeout,
 		Server: m.runner, Dead: m.provenDead, OnHeartbeat: m.leaderHeartbeat, Log: m.log,
-		OnResignation: m.runner.noteResignation,
+		OnResignation: m.runner.noteResignation, Keys: m.keys, SinceBoot: m.o.Host.SinceBoot,
 	})
 	if errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, syscall.EADDRNOTAVAIL) {
 		addr, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)
@@ -504,6 +513,7 @@ func (m *Mount) tearDown(how ending) error {
 	}
 	errs = append(errs, m.endQuorum(how))
 	m.cancel()
+	m.port.close()
 	m.loops.Wait()
 	errs = append(errs, m.dev.close())
 	if how == clean {

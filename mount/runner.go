@@ -5,9 +5,7 @@ package mount
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"net"
 	"sync"
 	"sync/atomic"
 
@@ -29,6 +27,7 @@ type serverRunner struct {
 	lease      atomic.Pointer[leaderLease]        // of the last started server
 	damage     atomic.Pointer[error]              // the last error of a server that found damage
 	failure    atomic.Pointer[error]              // the error that ended the last server, until the next one is up
+	refusal    atomic.Pointer[error]              // see failOpen
 	cancelOpen atomic.Pointer[context.CancelFunc] // ends the opening of the mount; nil once it is open
 
 	resigned [format.QuorumSlots]atomic.Uint64 // the last term whose leadership each slot has given up
@@ -168,6 +167,14 @@ func (s *serverRunner) recordDamage(err error) {
 	}
 }
 
+// failOpen makes a mount that is opening fail with err. It does nothing later.
+func (s *serverRunner) failOpen(err error) {
+	if cancel := s.cancelOpen.Load(); cancel != nil && s.m.client.Load().Term() == 0 {
+		s.refusal.Store(&err)
+		(*cancel)()
+	}
+}
+
 // recordOpeningDamage is recordDamage while the mount is opening, and does nothing later.
 func (s *serverRunner) recordOpeningDamage(err error) {
 	if s.cancelOpen.Load() != nil {
@@ -186,22 +193,12 @@ func (s *serverRunner) start(ctx context.Context, term format.Term) (*server.Ser
 	s.mu.Unlock()
 	return server.Start(ctx, server.Options{
 		Meta: m.dev.meta, Data: m.dev.data, Super: &m.super, Rid: m.rid, Term: term,
-		Listen: s.listen, Cache: m.cache, Fences: s.fences, Counters: &s.counts, Resigned: s.hasResigned,
+		Listen: m.port.lend, Keys: m.keys, Cache: m.cache, Fences: s.fences, Counters: &s.counts, Resigned: s.hasResigned,
 		Check: lease.check, MergeWait: m.live.mergeWait, LateTimeout: m.live.revokeTimeout,
 		ForceMerge: m.status.triggers.forceFinalizeOurs.fire, SkipFinalize: m.status.triggers.reclaimSkipFinalize.fire,
 		ForceRotate: m.status.triggers.forceLogRotate.fire, FillFreed: m.status.triggers.fillFreedList.fire,
 		KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), OnError: s.recordOpeningDamage, Log: m.log,
 	})
-}
-
-// listen binds the slot's address.
-func (s *serverRunner) listen() (net.Listener, error) {
-	addr, _ := quorum.SlotAddr(&s.m.super.Quorum, s.m.o.QuorumSlot)
-	l, err := s.m.o.Host.Listen(addr)
-	if err != nil {
-		return nil, fmt.Errorf("mount: listen on the address of slot %d: %w", s.m.o.QuorumSlot, err)
-	}
-	return l, nil
 }
 
 // running returns the server if it is up, otherwise nil.

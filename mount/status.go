@@ -37,6 +37,9 @@ type statusTree struct {
 	slots    sample.Value[slotBlocks]
 	statfs   sample.Value[*format.NetStatfs]
 	peerList peerList
+	key      sample.Value[keyAnswer]
+	keyRead  sample.Value[error]
+	exposed  sample.Value[bool]
 }
 
 func newStatusTree(m *Mount) *statusTree {
@@ -60,6 +63,7 @@ func (t *statusTree) sysfsChildren() []*Node {
 		dir("volume_options", t.volumeOptionNode()),
 		t.clusterNode(),
 		t.vitalsNode(),
+		t.keyNode(),
 	}
 	if t.m.o.QuorumSlot != NoSlot {
 		nodes = append(nodes, dir("quorum",

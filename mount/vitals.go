@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 	"scoutfs/rpc"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -36,6 +37,8 @@ type Vitals struct {
 	// LongestWait has the seconds for which a program of this mount has waited by now, for offline
 	// "data" and for free "space". It lacks the key if no program waits.
 	LongestWait map[string]float64 `json:"longest_wait_secs,omitempty"`
+
+	ClusterKey *clusterkey.Status `json:"cluster_key,omitempty"` // nil for a daemon without key support
 }
 
 // Space is the space of a volume.
@@ -57,6 +60,7 @@ func (t *statusTree) vitals() *Vitals {
 	var space *format.NetStatfs
 	var wg sync.WaitGroup
 	wg.Go(func() { v.Cluster = t.clusterStatus() })
+	wg.Go(func() { v.ClusterKey = t.keyVitals() })
 	wg.Go(func() { v.Mounts = t.peers() })
 	wg.Go(func() {
 		if n, fresh := t.statfs.Get(sampleAge, sampleWait, t.askStatfs); fresh {

@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/ratelog"
 )
 
@@ -52,6 +53,11 @@ type Options struct {
 	OnResignation func(slot int, term format.Term)
 	Rand          *rand.Rand // spreads the election timeouts; nil: seeded by the system
 	Log           *slog.Logger
+
+	// Keys, if set, decides whether datagrams carry a MAC. SinceBoot is then required: a clock that
+	// continues when another agent takes over with the same rid.
+	Keys      *clusterkey.Ring
+	SinceBoot func() time.Duration
 }
 
 // Metrics are monotonic counts named as the counters of the status tree.
@@ -80,12 +86,14 @@ type Agent struct {
 	start time.Time
 	rare  *ratelog.Log
 	conn  net.PacketConn
-	buf   [64]byte
+	buf   [clusterkey.DatagramSize + 1]byte
 	done  chan struct{}
 
 	// Of the agent's goroutine.
 	searched   time.Duration // when findSuccessor was last called
 	unrecorded []Action      // a STOP that could not be recorded: without it a later leader has this mount fenced
+	stamp      uint64        // of the last keyed datagram
+	senders    [format.QuorumSlots]sender
 
 	aborted atomic.Bool
 	closing atomic.Bool
@@ -219,6 +227,9 @@ func (a *Agent) Hurry() {
 	a.mu.Unlock()
 	a.wake()
 }
+
+// Socket returns the socket, which the agent closes when it stops.
+func (a *Agent) Socket() net.PacketConn { return a.conn }
 
 // IsLeader reports whether the role is leader.
 func (a *Agent) IsLeader() bool { return a.leader.Load() }
@@ -419,7 +430,7 @@ func (a *Agent) record(act Action) error {
 			return err
 		}
 	}
-	return writeEvent(a.o.Dev, a.fsid, a.o.Slot, act.Event, a.o.Rid, act.Term, a.now())
+	return writeEvent(a.o.Dev, a.fsid, a.o.Slot, act.Event, a.o.Rid, act.Term, a.now(), a.o.Keys)
 }
 
 // stopServer stops the server in any state and waits until it is down, in an aborted mount

@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 )
 
 // ErrNoServer is the error if no slot advertises a running server. It matches
@@ -92,7 +93,8 @@ func readSlot(dev block.Device, buf []byte, fsid uint64, slot int) (qb format.Qu
 
 // writeEvent records an event in the own block: read, check that no other mount
 // began to use the slot, change, write.
-func writeEvent(dev block.Device, fsid uint64, slot, event int, rid format.Rid, term format.Term, ts time.Duration) error {
+func writeEvent(dev block.Device, fsid uint64, slot, event int, rid format.Rid, term format.Term, ts time.Duration,
+	keys *clusterkey.Ring) error {
 	buf := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
 	qb, err := readSlot(dev, buf, fsid, slot)
@@ -103,16 +105,17 @@ func writeEvent(dev block.Device, fsid uint64, slot, event int, rid format.Rid, 
 		return fmt.Errorf("quorum: record %s in slot %d: %w", eventNames[event], slot, err)
 	}
 	qb.Events[event].Ts = format.Timespec{Sec: uint64(ts / time.Second), Nsec: uint32(ts % time.Second)}
-	if err := writeSlot(dev, buf, &qb, slot); err != nil {
+	if err := writeSlot(dev, buf, &qb, slot, keys); err != nil {
 		return fmt.Errorf("quorum: record %s in slot %d: %w", eventNames[event], slot, err)
 	}
 	return nil
 }
 
 // writeSlot writes a block through buf and flushes.
-func writeSlot(dev block.Device, buf []byte, qb *format.QuorumBlock, slot int) error {
+func writeSlot(dev block.Device, buf []byte, qb *format.QuorumBlock, slot int, keys *clusterkey.Ring) error {
 	clear(buf)
 	copy(buf, format.Bytes(qb))
+	keys.Mark(buf)
 	format.SetChecksum(buf)
 	if err := block.WriteAt(dev, buf, int64(format.QuorumBlkno+format.Blkno(slot))<<format.SmallShift); err != nil {
 		return err
@@ -133,7 +136,7 @@ func EndSlot(dev block.Device, super *format.Super, slot int) error {
 	qb.WriteNr++
 	end := format.QuorumEvent{WriteNr: qb.WriteNr, Rid: qb.Events[format.QuorumBegin].Rid, Term: lastTerm(&qb)}
 	qb.Events[format.QuorumStop], qb.Events[format.QuorumEnd] = end, end
-	if err := writeSlot(dev, buf, &qb, slot); err != nil {
+	if err := writeSlot(dev, buf, &qb, slot, nil); err != nil {
 		return fmt.Errorf("quorum: end slot %d: %w", slot, err)
 	}
 	return nil
@@ -147,7 +150,7 @@ func ResetSlot(dev block.Device, super *format.Super, slot int) error {
 	qb := format.QuorumBlock{Hdr: format.BlockHeader{
 		Magic: format.MagicQuorum, Fsid: super.Hdr.Fsid, Seq: 1, Blkno: format.QuorumBlkno + format.Blkno(slot),
 	}}
-	if err := writeSlot(dev, buf, &qb, slot); err != nil {
+	if err := writeSlot(dev, buf, &qb, slot, nil); err != nil {
 		return fmt.Errorf("quorum: reset slot %d: %w", slot, err)
 	}
 	return nil

@@ -32,7 +32,11 @@ func (a *Agent) receive() (m Msg, got received, err error) {
 	case err != nil:
 		return m, silence, fmt.Errorf("quorum: receive: %w", err)
 	}
-	m, reason := a.decode(a.buf[:n])
+	b := a.admit(a.buf[:n], from)
+	if b == nil {
+		return m, junk, nil
+	}
+	m, reason := a.decode(b)
 	if reason == "" {
 		return m, message, nil
 	}
@@ -77,14 +81,15 @@ func (a *Agent) term() format.Term {
 // send sends to one slot or to all other slots. It only counts failures.
 func (a *Agent) send(act Action) {
 	q := format.QuorumMsg{Fsid: a.fsid, Term: act.Term, Type: act.Type, From: uint8(a.o.Slot)}
-	q.CRC = format.CRC32C(format.Bytes(&q)[:28])
 	_ = a.conn.SetWriteDeadline(time.Now().Add(drainGrace)) // a closed socket shows in the write
 	for slot, addr := range a.addrs {
 		if addr == nil || (act.To != ToAll && act.To != slot) {
 			continue
 		}
-		if _, err := a.conn.WriteTo(format.Bytes(&q), addr); err != nil && act.Type == format.QuorumMsgHeartbeat {
-			a.hbDropped.Add(1)
+		for _, b := range a.datagrams(q, slot) {
+			if _, err := a.conn.WriteTo(b, addr); err != nil && act.Type == format.QuorumMsgHeartbeat {
+				a.hbDropped.Add(1)
+			}
 		}
 	}
 }

@@ -5,6 +5,7 @@ package repair
 import (
 	"fmt"
 
+	"scoutfs/internal/clusterkey"
 	"scoutfs/check"
 )
 
@@ -31,6 +32,8 @@ var advices = []struct {
 	{40, 40, "searches for xattrs may miss files: the xattrs themselves are whole"},
 }
 
+const keyAdvice = "a block of the cluster key is damaged: write a new key with scoutfs cluster-key rotate --offline META"
+
 // Advice returns an advice for each kind of finding that the plan does not repair. Known oddities
 // need none.
 func Advice(r *check.Report) (lines []string) {
@@ -42,6 +45,9 @@ func Advice(r *check.Report) (lines []string) {
 		for _, a := range advices {
 			if f.Rule < a.first || f.Rule > a.last {
 				continue
+			}
+			if f.Structure == clusterkey.Structure {
+				a.text = keyAdvice
 			}
 			if !given[a.text] {
 				given[a.text] = true

@@ -36,6 +36,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/ratelog"
 	"scoutfs/internal/workgate"
 )
@@ -82,6 +83,8 @@ type ClientOptions struct {
 	OnFileLocks func(offered bool)
 	// Session, if set, is continued. The client connects after [Client.Resume].
 	Session *Session
+	// Keys, if set, decides whether a connection has TLS, and closes it when the key changes.
+	Keys *clusterkey.Ring
 	// Log defaults to discarding.
 	Log *slog.Logger
 }

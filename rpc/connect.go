@@ -68,6 +68,10 @@ func (c *Client) connect() (greeted bool, err error) {
 	if c.ctx.Err() != nil {
 		return false, c.ctx.Err()
 	}
+	if err := c.secure(l); err != nil {
+		return false, err
+	}
+	defer l.stream.Release()
 	if err := c.greet(l); err != nil {
 		return false, err
 	}
@@ -80,7 +84,7 @@ func (c *Client) connect() (greeted bool, err error) {
 	c.s.detach(l)
 	_ = l.conn.Close()
 	wg.Wait()
-	if c.ctx.Err() == nil {
+	if c.ctx.Err() == nil && !l.stream.IsOutdated() {
 		c.o.Log.Info("rpc: connection to the server lost", "server", l.addr.String(), "err", err)
 	}
 	return true, err

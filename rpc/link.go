@@ -7,12 +7,14 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 )
 
 // DefaultKeepalive is how long a connection stays open without any packet of the peer.
@@ -26,9 +28,13 @@ type link struct {
 	addr   netip.AddrPort  // of the peer; zero without TCP
 	raw    syscall.RawConn // the same socket; nil without TCP
 
-	buf  []byte // owned by the goroutine that has set busy
-	busy bool   // +checklocks:session.mu; a goroutine writes
-	rest []byte // +checklocks:session.mu; unwritten part of buf
+	stream   *clusterkey.Stream // set before the greeting; nil without a ring
+	namedKey atomic.Bool        // the peer has begun a handshake with the name of a valid key
+
+	buf    []byte // owned by the goroutine that has set busy
+	sealed bool   // owned likewise; the batch is the rest of an earlier write
+	busy   bool   // +checklocks:session.mu; a goroutine writes
+	rest   []byte // +checklocks:session.mu; unwritten part of buf, after Seal
 }
 
 func newLink(conn net.Conn, keepalive time.Duration) (*link, error) {
@@ -89,7 +95,7 @@ func (l *link) kill() {
 // send writes one message outside of the session.
 func (l *link) send(h *format.NetHeader, data []byte) error {
 	h.DataLen = uint16(len(data))
-	_, err := l.conn.Write(appendFrame(nil, h, data))
+	_, err := l.conn.Write(l.stream.Seal(appendFrame(nil, h, data)))
 	return err
 }
 
@@ -100,6 +106,9 @@ func (l *link) writeLoop(s *session) {
 		b := s.batch(l)
 		if b == nil {
 			return
+		}
+		if !l.sealed {
+			b = l.stream.Seal(b)
 		}
 		if _, err := l.conn.Write(b); err != nil {
 			s.count.SendError.Add(1)

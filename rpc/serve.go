@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 )
 
 // errSilent closes a connection without a response.
@@ -44,7 +45,7 @@ func (s *Server) acceptLoop() {
 }
 
 // accept starts to serve a socket. Above MaxUngreeted it closes the oldest one without a
-// greeting: a real client sends its greeting at once.
+// greeting: a real client sends its greeting at once. One that has named the cluster key goes last.
 func (s *Server) accept(conn net.Conn) {
 	l, err := newLink(conn, s.o.KeepaliveTimeout)
 	if err != nil {
@@ -60,9 +61,10 @@ func (s *Server) accept(conn net.Conn) {
 	s.links[l] = struct{}{}
 	s.ungreeted = append(s.ungreeted, l)
 	if len(s.ungreeted) > s.o.MaxUngreeted {
-		s.rare.Warn("crowd", "rpc: too many connections without a greeting, closing the oldest: keep other programs from this port", "addr", s.ungreeted[0].addr.String())
-		_ = s.ungreeted[0].conn.Close()
-		s.ungreeted = s.ungreeted[1:]
+		i := max(slices.IndexFunc(s.ungreeted, func(l *link) bool { return !l.namedKey.Load() }), 0)
+		s.rare.Warn("crowd", "rpc: too many connections without a greeting, closing the oldest: keep other programs from this port", "addr", s.ungreeted[i].addr.String())
+		_ = s.ungreeted[i].conn.Close()
+		s.ungreeted = slices.Delete(s.ungreeted, i, i+1)
 	}
 	s.wg.Go(func() { s.serveLoop(l) })
 }
@@ -71,6 +73,7 @@ func (s *Server) accept(conn net.Conn) {
 func (s *Server) serveLoop(l *link) {
 	defer func() {
 		_ = l.conn.Close()
+		l.stream.Release()
 		s.mu.Lock()
 		delete(s.links, l)
 		s.mu.Unlock()
@@ -96,8 +99,13 @@ func (s *Server) serveLoop(l *link) {
 // readGreeting reads the first message, which must be a greeting and come in
 // time.
 func (s *Server) readGreeting(l *link) (format.NetHeader, format.NetGreeting, error) {
-	_ = l.conn.SetReadDeadline(time.Now().Add(s.o.GreetTimeout))
-	h, data, err := l.frames.next()
+	_ = l.conn.SetDeadline(time.Now().Add(s.o.GreetTimeout))
+	var h format.NetHeader
+	var data []byte
+	err := s.secure(l)
+	if err == nil {
+		h, data, err = l.frames.next()
+	}
 	s.mu.Lock()
 	if i := slices.Index(s.ungreeted, l); i >= 0 {
 		s.ungreeted = slices.Delete(s.ungreeted, i, i+1)
@@ -149,6 +157,8 @@ func (s *Server) logRefused(l *link, err error) {
 	reason := "it does not speak our protocol"
 	var misfit *misfitError
 	switch {
+	case errors.Is(err, clusterkey.ErrRefused): // the ring has logged it
+		return
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed), errors.Is(err, io.ErrClosedPipe):
 		s.o.Log.Debug("rpc: no greeting", "addr", l.addr.String(), "err", err)
 		return
@@ -262,7 +272,7 @@ func (s *Server) converse(p *peer, l *link, h *format.NetHeader, g *format.NetGr
 	s.mu.Lock()
 	lost := p.s.detach(l)
 	if lost {
-		lost = p.state != departed && !s.closed
+		lost = p.state != departed && !s.closed && !l.stream.IsOutdated()
 		s.waitLocked(p)
 	}
 	s.mu.Unlock()

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/ratelog"
 )
 
@@ -65,6 +66,8 @@ type ServerOptions struct {
 	OnGone func(rid format.Rid)
 	// OnFail is called when the listener broke: the server should stop.
 	OnFail func(err error)
+	// Keys, if set, decides which connections need TLS, and closes those of a key that was dropped.
+	Keys *clusterkey.Ring
 
 	ReconnectWindow  time.Duration // default 20 s
 	KeepaliveTimeout time.Duration // default 24 s; more than 3 s

@@ -148,7 +148,7 @@ func (s *session) send() {
 	b := s.encodeLocked(l.buf[:0])
 	s.count.SendBytes.Add(uint64(len(b)))
 	s.mu.Unlock()
-	s.wrote(l, l.writeNow(b))
+	s.wrote(l, l.writeNow(l.stream.Seal(b)))
 }
 
 // wrote ends a write over l. rest is the unwritten part.
@@ -363,6 +363,7 @@ func (s *session) batch(l *link) []byte {
 			return nil
 		}
 		buf := l.rest
+		l.sealed = len(buf) > 0
 		if len(buf) == 0 {
 			buf = s.encodeLocked(l.buf[:0])
 			s.count.SendBytes.Add(uint64(len(buf)))

@@ -9,6 +9,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/sizenews"
 	"scoutfs/lock"
 	"scoutfs/rpc"
@@ -90,6 +91,10 @@ func (s *Server) handleLock(_ context.Context, rid format.Rid, id uint64, l form
 func (s *Server) handleOpenInoMap(_ context.Context, rid format.Rid, _ uint64, args format.NetOpenInoMapArgs, reply openMapFunc) {
 	if format.IsInfoGroup(args.Group) {
 		s.passInfoRequest(args, reply)
+		return
+	}
+	if r, ok := clusterkey.ParseRequest(args); ok && s.o.Keys != nil {
+		s.keys.handle(r, args, reply)
 		return
 	}
 	if news, ok := sizenews.Parse(args); ok {

@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/timescale"
 	"scoutfs/quorum"
 )
@@ -101,6 +102,9 @@ type Options struct {
 	// Check is asked before the blocks and before the super block of each commit are
 	// written; an error stops the server. It may wait the first time. nil: not asked.
 	Check func() error
+
+	// Keys has the cluster key, which the server requires of mounts and changes for them; nil: none.
+	Keys *clusterkey.Ring
 
 	// Counters are added to; nil: own ones. A mount passes its own so that they
 	// go on growing with its next server.

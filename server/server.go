@@ -52,6 +52,7 @@ type Server struct {
 	space   space
 	logs    logTrees
 	late    lateMounts
+	keys    keyChanger
 	up      chan struct{} // closed when all loops run and rpc is set
 	rpc     *rpc.Server   // see net
 }
@@ -82,6 +83,9 @@ func (s *Server) prepare(ctx context.Context) error {
 		if !errors.Is(err, context.Canceled) {
 			s.o.Counters.live.QuorumFenceError.Add(1)
 		}
+		return err
+	}
+	if err := s.keys.load(s); err != nil {
 		return err
 	}
 	if s.o.Listener == nil && s.o.Listen != nil {
@@ -205,11 +209,12 @@ func (s *Server) serve() {
 	s.wg.Go(s.merge.freeLoop)
 	s.wg.Go(s.probeLoop)
 	s.wg.Go(s.late.watchLoop)
+	s.wg.Go(s.keys.changeLoop)
 	term := max(uint64(s.o.Term), 1) // in a greeting 0 stands for no server
 	s.rpc = rpc.NewServer(rpc.ServerOptions{
 		Listener: s.o.Listener, Fsid: s.o.Super.Hdr.Fsid, FmtVers: s.o.Super.FmtVers, Term: term,
 		Handle: s.table(), OnGreeting: s.greet, OnAttach: s.attach, OnFail: s.fail,
-		OnLink: s.linkChanged, OnLost: s.reconnectExpired, OnBack: s.responded,
+		OnLink: s.linkChanged, OnLost: s.reconnectExpired, OnBack: s.responded, Keys: s.o.Keys,
 		ReconnectWindow: s.o.ReconnectWindow, KeepaliveTimeout: s.o.KeepaliveTimeout, Log: s.o.Log,
 	})
 	close(s.up)

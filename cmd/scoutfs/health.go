@@ -40,11 +40,18 @@ It needs no root, but only root sees the files and addresses of an archive's fau
 Codes:
 
 ` + codes.String() + `
+Notices follow the findings, and do not change the result:
+
+  no_cluster_key               any process that reaches the leader's port can join
+  cluster_key_changing         the leader is turning the key on or off, or rotating it
+  mount_without_key            the leader refuses a mount that has no key
+
 With --json one object is printed:
 
   status    ok, warning, critical or unknown
   mounts    the directories that were checked
   findings  code, severity, dir, message, command
+  notices   the same fields; absent if there are none
   error     why the status is unknown; absent otherwise
 
 Exit codes: 0 ok, 1 warning, 2 critical, 3 unknown, as for a plugin of Nagios;
@@ -65,6 +72,7 @@ type healthReport struct {
 	Status   monitor.Severity  `json:"status"`
 	Mounts   []string          `json:"mounts"`
 	Findings []monitor.Finding `json:"findings"`
+	Notices  []monitor.Finding `json:"notices,omitempty"`
 	Error    string            `json:"error,omitempty"`
 }
 
@@ -88,7 +96,7 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 	default:
 		err = fmt.Errorf("the process that asks the mounts has failed, try again: %w", err)
 	}
-	r := healthReport{Mounts: []string{}}
+	r := healthReport{Mounts: []string{}, Notices: monitor.Notices(facts...)}
 	if r.Status, r.Findings = monitor.Judge(facts...); err != nil {
 		r.Status, r.Error = monitor.Unknown, err.Error()
 	}
@@ -117,6 +125,10 @@ func (r *healthReport) print(w io.Writer) error {
 	for _, f := range r.Findings {
 		codes = append(codes, f.Code)
 		fmt.Fprintf(&details, "%s %s %s: %s\n  run: %s\n", f.Severity, f.Code, printable.Name(f.Dir),
+			printable.Line(f.Message), printable.Line(f.Command))
+	}
+	for _, f := range r.Notices {
+		fmt.Fprintf(&details, "notice %s %s: %s\n  run: %s\n", f.Code, printable.Name(f.Dir),
 			printable.Line(f.Message), printable.Line(f.Command))
 	}
 	summary := strings.Join(slices.Compact(codes), ", ") + printable.Line(r.Error)

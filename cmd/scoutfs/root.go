@@ -40,6 +40,7 @@ var commands = []struct {
 	{groupCore, newChangeVersionCommand},
 	{groupCore, newChangeQuorumCommand},
 	{groupCore, newPrepareDataCommand},
+	{groupCore, newClusterKeyCommand},
 	{groupCore, newResizeCommand},
 	{groupCore, newMountCommand},
 	{groupCore, newUmountCommand},

@@ -30,19 +30,24 @@ import (
 // stateVersion has to change when a program could misread the handoverState of an earlier one, or needs other flags in the reply
 // to INIT. A new field whose zero value is right needs no change, unless earlier programs must not ignore it.
 const (
-	stateVersion       = 3
+	stateVersion       = 4
+	keylessVersion     = 3 // suffices without a cluster key
 	kernelLocksVersion = 2 // suffices if the kernel keeps the file locks
 	oldestStateVersion = 1 // that this program reads: it has no block devices
 )
 
-// stateVersion is the oldest version that describes this mount. The kernel cannot take file locks
+// stateVersion is the oldest version that describes this mount without its cluster key. The kernel cannot take file locks
 // back from a daemon, so a program without them would fail every call of flock.
 func (d *Daemon) stateVersion() int {
 	if d.m.FileLocks() == nil {
 		return kernelLocksVersion
 	}
-	return stateVersion
+	return keylessVersion
 }
+
+// errDowngrade refuses a program that the other mounts would not admit any more.
+var errDowngrade = fmt.Errorf("the volume has a cluster key, which the new program does not support: "+
+	"run scoutfs cluster-key off first: %w", syscall.ENOKEY)
 
 // handoverState is what the new program gets, encoded by package gob.
 type handoverState struct {
@@ -85,9 +90,10 @@ type upgrade struct {
 	reply, program *os.File
 
 	// bringToRest fills in the others.
-	previous *os.File // this program
-	file     *os.File // in memory, for the state
-	state    *handoverState
+	knowsKeys bool     // the new program supports cluster keys
+	previous  *os.File // this program
+	file      *os.File // in memory, for the state
+	state     *handoverState
 }
 
 // bringToRest implements [steps]. It checks the new program, and then makes one attempt for each of
@@ -96,6 +102,8 @@ func (d *Daemon) bringToRest(ctx context.Context, u *upgrade, atRest func()) (er
 	if err := d.checkProgram(ctx, u.program, d.stateVersion()); err != nil {
 		return err
 	}
+	// The key can be turned on at any time, so the answer is needed also while it is off.
+	u.knowsKeys = d.checkProgram(ctx, u.program, stateVersion) == nil
 	if u.previous, err = os.Open(procfs.Current.Path("exe")); err != nil {
 		return err
 	}
@@ -109,13 +117,16 @@ func (d *Daemon) bringToRest(ctx context.Context, u *upgrade, atRest func()) (er
 	defer d.m.ResumeWork()
 	defer d.blocks.ResumeChanges()
 	for _, limit := range pauseLimits {
+		if !u.knowsKeys && d.m.HasClusterKey() {
+			return errDowngrade
+		}
 		if err = d.prepareUpgrade(ctx); err != nil {
 			break
 		}
 		u.state = &handoverState{
 			Began: time.Now(), Reply: int(u.reply.Fd()), Program: int(u.program.Fd()), Meta: d.opts.MetadevPath,
 		}
-		err = d.whileAtRest(ctx, limit, u.state, func() {
+		err = d.whileAtRest(ctx, limit, u, func() {
 			atRest()
 			<-ctx.Done()
 		})
@@ -156,8 +167,9 @@ func (d *Daemon) prepareUpgrade(ctx context.Context) (err error) {
 	return err
 }
 
-// whileAtRest stops the mount, fills h and calls last. When it returns, the mount continues.
-func (d *Daemon) whileAtRest(live context.Context, limit time.Duration, h *handoverState, last func()) (err error) {
+// whileAtRest stops the mount, fills u.state and calls last. When it returns, the mount continues.
+func (d *Daemon) whileAtRest(live context.Context, limit time.Duration, u *upgrade, last func()) (err error) {
+	h := u.state
 	ctx, cancel := context.WithTimeout(live, limit)
 	defer cancel()
 	if err := d.conn.Hold(); err != nil {
@@ -201,6 +213,9 @@ func (d *Daemon) whileAtRest(live context.Context, limit time.Duration, h *hando
 	defer d.m.Reconnect()
 	if h.Mount, err = d.m.Suspend(ctx); err != nil {
 		return err
+	}
+	if h.Mount.Key.InUse && !u.knowsKeys {
+		return errDowngrade
 	}
 	if d.kernel.IsPinning() || live.Err() != nil {
 		return fuseconn.ErrNotServed

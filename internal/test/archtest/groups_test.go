@@ -62,6 +62,7 @@ var groups = []group{
 	{"cluster", []string{"disk"}, []string{
 		"internal/filelock",
 		"internal/sizenews",
+		"internal/clusterkey",
 		"rpc",
 		"quorum",
 		"lock",

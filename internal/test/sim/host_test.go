@@ -119,7 +119,7 @@ func (o *opener) watched(op []block.Op) error {
 	}
 	if op[0].Off == block.SuperOff {
 		o.s.super(o, o.term)
-	} else if qb, ok := format.Load[format.QuorumBlock](op[0].Buf); ok {
+	} else if qb, ok := format.Load[format.QuorumBlock](op[0].Buf); ok && op[0].Off > block.SuperOff {
 		o.term = qb.Events[format.QuorumElect].Term
 	}
 	return nil

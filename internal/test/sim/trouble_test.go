@@ -333,12 +333,15 @@ func (c *cluster) compare() {
 
 // runCluster lets hosts work and things go wrong for so long, then all must be well
 // again. It returns how many I/Os and messages there were.
-func runCluster(t *testing.T, seed uint64, length time.Duration) (events int64) {
+func runCluster(t *testing.T, seed uint64, length time.Duration, beside ...func(*cluster)) (events int64) {
 	rng := rand.New(rand.NewPCG(seed, 11))
 	c := newCluster(t, seed, 3, rng.IntN(2))
 	c.kinds = rng.Uint32()
 	pause := 5 << rng.IntN(5) // between troubles, in steps of about 100 ms
 	var wg sync.WaitGroup
+	for _, fn := range beside {
+		wg.Go(func() { fn(c) })
+	}
 	for i, h := range c.hosts {
 		wg.Go(func() { h.live(rand.New(rand.NewPCG(seed, 100+uint64(i)))) })
 	}

@@ -1,0 +1,52 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"scoutfs/internal/clusterkey"
+)
+
+// Notices returns what an administrator should know of some mounts although nothing is wrong. Their
+// severity is OK. A stranger can cause one, so none may raise an alert.
+func Notices(mounts ...Facts) (list []Finding) {
+	for _, f := range mounts {
+		if f.Vitals == nil || f.Vitals.ClusterKey == nil {
+			continue
+		}
+		add := func(code, command, message string, args ...any) {
+			list = append(list, Finding{code, OK, f.Dir, fmt.Sprintf(message, args...), f.command(command + " -p")})
+		}
+		k := f.Vitals.ClusterKey
+		switch {
+		case k.Mode == clusterkey.Off:
+			add("no_cluster_key", "cluster-key on", "the volume has no cluster key, so any process that reaches "+
+				"the leader's port can join it: turn the key on once all mounts support it")
+		case k.Mode.IsChanging():
+			add("cluster_key_changing", "cluster-key status", "the cluster key is %s, and the leader waits for %s",
+				strings.ReplaceAll(string(k.Mode), "_", " "), cmp.Or(strings.Join(k.Waiting, ", "), "no mount"))
+		}
+		if k.Refused != "" {
+			add("mount_without_key", "cluster-key off", "the leader refuses a mount of host %s that has no cluster "+
+				"key: if that mount is yours, upgrade its program, or turn the key off to admit it", k.Refused)
+		}
+	}
+	return list
+}
+
+func clusterKeyDamaged(f *Facts, found report) {
+	if k := f.Vitals.ClusterKey; k != nil && k.Damaged {
+		found(f.command("cluster-key rotate -p"), "both blocks of the cluster key are damaged, so no further mount "+
+			"can start: write a new key, and find out what has written to the metadata device")
+	}
+}
+
+func clusterKeyExposed(f *Facts, found report) {
+	if k := f.Vitals.ClusterKey; k != nil && k.Exposed {
+		found("chmod o-rwx "+shellQuoted(cmp.Or(f.Meta, "META")), "every user of this host can read the metadata "+
+			"device, which has the cluster key: change its mode, then run scoutfs cluster-key rotate")
+	}
+}
