@@ -24,10 +24,17 @@ func releaseProgram(t *testing.T) string {
 	return old
 }
 
+// newKeylessVolume is newVolume for tests that mix this program with the release.
+func newKeylessVolume(t *testing.T) *volume {
+	v := unformatted(t)
+	v.must("mkfs", "-A", "--no-cluster-key", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
+	return v
+}
+
 // mountBesideRelease mounts a volume twice, once by the last release. One of the two leads.
 func mountBesideRelease(t *testing.T, releaseLeads bool) (ours, theirs *volume) {
 	old := releaseProgram(t)
-	leader := newVolume(t)
+	leader := newKeylessVolume(t)
 	member := &volume{t: t, meta: leader.meta, data: leader.data, mnt: leader.mnt + "1", port: leader.port, slot: -1, run: runDir}
 	noError(t, "mkdir", os.Mkdir(member.mnt, 0o755))
 	leader.peers = []*volume{member}

@@ -166,7 +166,7 @@ func TestSync(t *testing.T) {
 // TestSyncBesideRelease: the last release leaves no relay that sync would wait for, and the next
 // upgrade makes a new one. That also covers mappings of files that the release has opened.
 func TestSyncBesideRelease(t *testing.T) {
-	old, v := releaseProgram(t), newVolume(t)
+	old, v := releaseProgram(t), newKeylessVolume(t)
 	if out, err := command(limit, old, v.mountArgs()...); err != nil {
 		t.Fatalf("mount: %v\n%s", err, out)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/cmdline"
 	"scoutfs/mkfs"
 )
@@ -23,14 +24,19 @@ const firstTestPort = 53000
 
 func newMkfsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "mkfs -Q NR,ADDR,PORT [-Q ..] [-f] [-A] [-m SIZE] [-d SIZE] [-z BLOCKS] [-V VERS] META DATA",
+		Use:   "mkfs -Q NR,ADDR,PORT [-Q ..] [-f] [-A] [-m SIZE] [-d SIZE] [-z BLOCKS] [-V VERS] [--no-cluster-key] META DATA",
 		Short: "make a new file system",
 		Long: `Make a new, empty file system on the metadata device META and the data device DATA.
 Devices are block devices or plain files.
 
 Each -Q names one of the up to 15 mounts that can vote and run the server. At least one
 slot is required. Sizes are bytes or have a unit, as in 1.5T. The metadata device should
-have about 5 GiB for one mount and 4.3 GiB for each further one.`,
+have about 5 GiB for one mount and 4.3 GiB for each further one.
+
+The volume gets a cluster key, which keeps out every process that cannot read META. If
+META is a plain file, other users lose their rights to it. The original and earlier
+releases cannot mount the volume beside this program unless it has no key: see
+scoutfs cluster-key.`,
 		Example: "  scoutfs mkfs -Q 0,10.0.0.1,12345 -Q 1,10.0.0.2,12345 -Q 2,10.0.0.3,12345 /dev/vg/meta /dev/vg/data",
 		Args:    cobra.ExactArgs(2),
 		RunE:    func(c *cobra.Command, args []string) error { return runMkfs(c, args[0], args[1]) },
@@ -44,6 +50,7 @@ have about 5 GiB for one mount and 4.3 GiB for each further one.`,
 	f.StringP("data-alloc-zone-blocks", "z", "", "volume option: size of data allocation zones in 4 KiB `BLOCKS`")
 	f.StringP("format-version", "V", "",
 		fmt.Sprintf("format `VERSION` %d or %d, default %[2]d", format.MinVersion, format.MaxVersion))
+	f.Bool("no-cluster-key", false, "create no cluster key, for clusters with the original or an earlier release")
 	addJSONOption(c, "the new volume as a JSON object")
 	return c
 }
@@ -57,6 +64,11 @@ func runMkfs(c *cobra.Command, metaPath, dataPath string) error {
 		s, err := mkfs.Format(devs[0], devs[1], o)
 		if err != nil {
 			return err
+		}
+		if o.ClusterKey {
+			if err := clusterkey.Conceal(metaPath); err != nil {
+				o.Note(fmt.Sprintf("note: other users may be able to read the cluster key: %v", err))
+			}
 		}
 		if wantsJSON(c) {
 			return printJSON(c.OutOrStdout(), volumeJSON(metaPath, dataPath, s))
@@ -73,6 +85,8 @@ func mkfsOptions(c *cobra.Command) (o mkfs.Options, err error) {
 	if wantsJSON(c) {
 		o.Inform = o.Note
 	}
+	noKey, _ := f.GetBool("no-cluster-key")
+	o.ClusterKey = !noKey
 	o.Force, _ = f.GetBool("force")
 	o.AllowSmall, _ = f.GetBool("allow-small-size")
 	given, _ := f.GetStringArray("quorum-slot")
