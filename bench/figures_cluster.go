@@ -37,7 +37,10 @@ func (f *figures) cluster(ctx context.Context) error {
 	for _, d := range []*daemon{nodes[1], nodes[2], server} {
 		err = errors.Join(err, d.umount())
 	}
-	return errors.Join(err, server.remove())
+	if err := errors.Join(err, server.remove()); err != nil {
+		return err
+	}
+	return f.keyCost(ctx)
 }
 
 // scaling compares two mounts that create files in separate directories, each with its program on
