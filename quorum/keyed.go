@@ -27,7 +27,7 @@ type sender struct {
 	rid    format.Rid
 	stamps [msgTypes]uint64 // the last of each type, since datagrams can overtake each other
 	heard  time.Time
-	term   format.Term // of the last one
+	last   Msg // its next datagram may be this message in a form that is not accepted, which is no refusal
 	begin  sample.Value[format.Rid]
 }
 
@@ -36,79 +36,84 @@ func encode(q format.QuorumMsg) []byte {
 	return format.Bytes(&q)
 }
 
-// datagrams returns the forms in which a message goes to a slot.
+// datagrams returns the forms in which a message goes to a slot, the current form first.
 //
 // A slot from which no keyed datagram arrives also gets plain heartbeats. Its member may be a program
 // without key support, which would otherwise hear no leader and stand for election.
-func (a *Agent) datagrams(q format.QuorumMsg, to int) (list [][]byte) {
-	if keys := a.o.Keys; keys != nil && keys.State().Mode() != clusterkey.Off {
-		keyed := q
-		if q.Type >= msgPresent {
-			keyed.Type += keyedTypes
-		}
-		a.stamp = max(a.stamp+1, uint64(a.o.SinceBoot()))
-		list = keys.Seal(encode(keyed), clusterkey.Trailer{To: uint64(to), Rid: a.o.Rid, Stamp: a.stamp})
+func (a *Agent) datagrams(q format.QuorumMsg, to int) [][]byte {
+	keys, plain := a.o.Keys, [][]byte{encode(q)}
+	if keys == nil || keys.State().Mode() == clusterkey.Off {
+		return plain
 	}
-	if a.o.Keys.IsPlain() || q.Type == format.QuorumMsgHeartbeat && time.Since(a.senders[to].heard) > peerFresh {
-		list = append(list, encode(q))
+	if q.Type >= msgPresent {
+		q.Type += keyedTypes
 	}
-	return list
+	a.stamp = max(a.stamp+1, uint64(a.o.SinceBoot()))
+	keyed := keys.Seal(encode(q), clusterkey.Trailer{To: uint64(to), Rid: a.o.Rid, Stamp: a.stamp})
+	switch {
+	case keys.State().Number() == 0:
+		return append(plain, keyed...)
+	case keys.IsPlain(), q.Type == format.QuorumMsgHeartbeat && time.Since(a.senders[to].heard) > peerFresh:
+		return append(keyed, plain...)
+	}
+	return keyed
 }
 
 // admit checks a datagram against the cluster key. It returns the plain form, or nil if the datagram
 // is to be dropped.
 func (a *Agent) admit(b []byte, from net.Addr) []byte {
 	keys := a.o.Keys
-	if keys == nil || len(b) != clusterkey.DatagramSize && keys.IsPlain() {
+	if keys == nil {
 		return b
 	}
-	message, t, ok := keys.Open(b)
 	q, _ := format.Load[format.QuorumMsg](b)
-	if int(q.From) >= len(a.senders) {
-		keys.RefuseDatagram(from)
-		return nil
+	s := &a.senders[q.From%format.QuorumSlots] // decode checks the slot
+	m := Msg{Type: q.Type &^ keyedTypes, From: int(q.From), Term: q.Term}
+	isSecondForm := m == s.last && m.Term != 0
+	if len(b) != clusterkey.DatagramSize && keys.IsPlain() {
+		s.last = m
+		return b
 	}
-	s := &a.senders[q.From]
+	t, ok := keys.Open(b)
 	if !ok {
-		// A leader's plain heartbeat follows its keyed one.
-		if len(b) == clusterkey.DatagramSize || q.Type != format.QuorumMsgHeartbeat || q.Term != s.term ||
-			time.Since(s.heard) > leaderFresh {
+		if isSecondForm {
+			s.last = Msg{}
+		} else if !keys.IsAhead(b) {
 			keys.RefuseDatagram(from)
 		}
 		return nil
 	}
-	switch {
-	case q.Type >= keyedTypes+msgPresent && q.Type < keyedTypes+msgTypes:
-		q.Type -= keyedTypes
-	case q.Type >= msgPresent:
+	if s.last = m; m.Type >= msgTypes || m.Type >= msgPresent && q.Type < keyedTypes {
 		return nil // of a later version
 	}
-	if int(q.From) == a.o.Slot {
-		return message // decode reports a second mount in this slot
-	}
-	if t.To == uint64(a.o.Slot) && a.isOwner(int(q.From), t.Rid) && t.Stamp > s.stamps[q.Type] {
-		s.stamps[q.Type], s.heard, s.term = t.Stamp, time.Now(), q.Term
+	isOwner, isKnown := a.isOwner(m.From, t.Rid)
+	if isOwner && t.To == uint64(a.o.Slot) && t.Stamp > s.stamps[m.Type] {
+		s.stamps[m.Type], s.heard, q.Type = t.Stamp, time.Now(), m.Type
 		return encode(q)
 	}
-	if keys.State().Mode() != clusterkey.Rotating { // then each message arrives with both keys
+	if isKnown && keys.State().Mode() != clusterkey.Rotating { // then each message arrives with both keys
 		keys.RefuseDatagram(from)
 	}
 	return nil
 }
 
 // isOwner reports whether rid is the mount that has the slot. A new one must have recorded BEGIN there.
-func (a *Agent) isOwner(slot int, rid format.Rid) bool {
+// isKnown is false if the device has not answered yet; a later datagram gets that answer.
+func (a *Agent) isOwner(slot int, rid format.Rid) (isOwner, isKnown bool) {
+	if slot >= len(a.senders) {
+		return false, true
+	}
 	s := &a.senders[slot]
 	if rid == s.rid {
-		return true
+		return true, true
 	}
-	owner, _ := s.begin.Get(beginAge, beginWait, func() format.Rid {
+	owner, fresh := s.begin.Get(beginAge, beginWait, func() format.Rid {
 		qb, _ := ReadSlot(a.o.Dev, a.fsid, slot) // after an error the rid is 0, which no mount has
 		return qb.Events[format.QuorumBegin].Rid
 	})
 	if rid != owner {
-		return false
+		return false, fresh && owner != 0
 	}
 	s.rid, s.stamps = rid, [msgTypes]uint64{}
-	return true
+	return true, true
 }

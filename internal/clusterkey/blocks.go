@@ -177,7 +177,7 @@ func (b Blocks) write(s State) error {
 		return err
 	}
 	last := c.newest()
-	if err == nil && old.generation == 0 && s.Mode() != Off {
+	if s.generation == 1 && old.generation == 0 && s.Mode() != Off {
 		// Without a valid block beside it, a torn first key would look like damage.
 		last = 1 // of two copies of one generation, a reader takes the first
 		if err := b.writeOne(State{generation: 1}, last); err != nil {
@@ -212,9 +212,12 @@ func (b Blocks) Change(cfg *format.QuorumConfig, op Op) (State, error) {
 	if err != nil && !damaged {
 		return old, err
 	}
+	if damaged {
+		old.generation = 1 // this is no first key, before which write would store "off"
+	}
 	next := old.Finish()
 	switch {
-	case op == OpOff && old.generation == 0 && !damaged:
+	case op == OpOff && old.generation == 0:
 		return old, nil
 	case op == OpOff:
 		next.current = key{}

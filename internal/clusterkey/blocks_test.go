@@ -184,7 +184,7 @@ func FuzzParsers(f *testing.F) {
 				t.Errorf("state %v, damaged %t", s, damaged)
 			}
 		}
-		if _, _, ok := r.Open(b); ok {
+		if _, ok := r.Open(b); ok {
 			t.Error("a datagram has passed without the key")
 		}
 		if req, err := ParseText(string(b)); err == nil {

@@ -49,19 +49,29 @@ func (r *Ring) Seal(message []byte, t Trailer) (datagrams [][]byte) {
 	return datagrams
 }
 
-// Open returns the parts of a keyed datagram. ok is false unless its MAC is of a key that is in use.
-func (r *Ring) Open(datagram []byte) (message []byte, t Trailer, ok bool) {
+// Open returns the trailer of a keyed datagram. ok is false unless its MAC is of a key that is in use.
+func (r *Ring) Open(datagram []byte) (t Trailer, ok bool) {
 	if len(datagram) != DatagramSize {
-		return nil, t, false
+		return t, false
 	}
 	signed, mac := datagram[:plainSize+trailerSize], datagram[plainSize+trailerSize:]
 	_, _ = binary.Decode(signed[plainSize:], binary.LittleEndian, &t) // the length is right
 	for _, f := range r.now.Load().forms {
 		if !f.isPlain() && f.Number == t.Key && hmac.Equal(mac, f.mac(signed)) {
-			return signed[:plainSize], t, true
+			return t, true
 		}
 	}
-	return nil, Trailer{}, false
+	return Trailer{}, false
+}
+
+// IsAhead reports whether a datagram names the key that the next change would create. Its sender may have
+// read that change first, so the ring then has doubts.
+func (r *Ring) IsAhead(datagram []byte) bool {
+	if len(datagram) != DatagramSize || binary.LittleEndian.Uint64(datagram[plainSize:]) != r.State().generation+1 {
+		return false
+	}
+	r.doubt()
+	return true
 }
 
 // IsPlain reports whether plain messages are sent and accepted. They are for a nil ring.

@@ -170,13 +170,17 @@ func (r *Ring) install(s State) {
 // Doubts receives a value after a refusal. The sender may have read a newer state than this ring.
 func (r *Ring) Doubts() <-chan struct{} { return r.doubts }
 
-// refuse counts a refusal. The log gets at most one line a minute for each message.
-func (r *Ring) refuse(message string, from any) {
-	r.refusals.Add(1)
+func (r *Ring) doubt() {
 	select {
 	case r.doubts <- struct{}{}:
 	default:
 	}
+}
+
+// refuse counts a refusal. The log gets at most one line a minute for each message.
+func (r *Ring) refuse(message string, from any) {
+	r.refusals.Add(1)
+	r.doubt()
 	r.rare.Warn(message, message, "from", from)
 }
 

@@ -98,16 +98,16 @@ func TestImpostor(t *testing.T) {
 func TestEveryBitOfADatagramCounts(t *testing.T) {
 	r := newRing(t, OpOn)
 	b := r.Seal(make([]byte, plainSize), Trailer{To: 2, Rid: 3, Stamp: 4})[0]
-	if _, got, ok := r.Open(b); !ok || got != (Trailer{1, 2, 3, 4}) {
+	if got, ok := r.Open(b); !ok || got != (Trailer{1, 2, 3, 4}) {
 		t.Fatalf("%v, %t", got, ok)
 	}
-	if _, _, ok := newRing(t, OpOn).Open(b); ok {
+	if _, ok := newRing(t, OpOn).Open(b); ok {
 		t.Error("another key opens it")
 	}
 	for bit := range 8 * len(b) {
 		changed := bytes.Clone(b)
 		changed[bit/8] ^= 1 << (bit % 8)
-		if _, _, ok := r.Open(changed); ok {
+		if _, ok := r.Open(changed); ok {
 			t.Errorf("bit %d is not covered", bit)
 		}
 	}

@@ -169,13 +169,13 @@ func atKeyStep(leader *process, step int, blow func()) {
 }
 
 // TestKeyChangeSurvives kills the leader, or cuts all power, at the steps of each change under load.
-// The short form takes every fourth case, and the seed chooses which.
+// The short form takes every sixth case, and the seed chooses which.
 func TestKeyChangeSurvives(t *testing.T) {
 	runs := 0
 	for _, seed := range seeds(t, 1, 10) {
 		for _, change := range keyChanges {
 			for n := range 2 * change.steps {
-				if step, powerCut := n/2, n%2 == 1; *campaign || (seed+uint64(step+2*(n%2)))%4 == 0 {
+				if step, powerCut := n/2, n%2 == 1; *campaign || (seed+uint64(step+3*(n%2)))%6 == 0 {
 					runs++
 					t.Run(fmt.Sprintf("%s/step=%d/powerCut=%t", change.op, step, powerCut), func(t *testing.T) {
 						synctest.Test(t, func(t *testing.T) {
