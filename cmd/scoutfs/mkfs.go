@@ -24,7 +24,7 @@ const firstTestPort = 53000
 
 func newMkfsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "mkfs -Q NR,ADDR,PORT [-Q ..] [-f] [-A] [-m SIZE] [-d SIZE] [-z BLOCKS] [-V VERS] [--no-cluster-key] META DATA",
+		Use:   "mkfs -Q NR,ADDR,PORT [-Q ..] [-f] [-A] [-m SIZE] [-d SIZE] [-z BLOCKS] [-V VERS] META DATA",
 		Short: "make a new file system",
 		Long: `Make a new, empty file system on the metadata device META and the data device DATA.
 Devices are block devices or plain files.
