@@ -81,12 +81,12 @@ func (a *Agent) term() format.Term {
 // send sends to one slot or to all other slots. It only counts failures.
 func (a *Agent) send(act Action) {
 	q := format.QuorumMsg{Fsid: a.fsid, Term: act.Term, Type: act.Type, From: uint8(a.o.Slot)}
-	_ = a.conn.SetWriteDeadline(time.Now().Add(drainGrace)) // a closed socket shows in the write
 	for slot, addr := range a.addrs {
 		if addr == nil || (act.To != ToAll && act.To != slot) {
 			continue
 		}
 		for _, b := range a.datagrams(q, slot) {
+			_ = a.conn.SetWriteDeadline(time.Now().Add(drainGrace)) // a closed socket shows in the write
 			if _, err := a.conn.WriteTo(b, addr); err != nil && act.Type == format.QuorumMsgHeartbeat {
 				a.hbDropped.Add(1)
 			}

@@ -19,7 +19,7 @@ const keyedTypes = 128
 // for the result up to beginWait: it must keep sending while its device hangs.
 const (
 	beginAge  = 50 * time.Millisecond
-	beginWait = 20 * time.Millisecond
+	beginWait = 50 * time.Millisecond
 )
 
 // sender is what the agent knows of the keyed datagrams of one slot. See doc/protocol.md#keyed-datagrams.
