@@ -6,8 +6,6 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
-
-	"scoutfs/internal/clusterkey"
 )
 
 // Notices returns what an administrator should know of some mounts although nothing is wrong. Their
@@ -22,7 +20,7 @@ func Notices(mounts ...Facts) (list []Finding) {
 		}
 		k := f.Vitals.ClusterKey
 		switch {
-		case k.Mode == clusterkey.Off:
+		case k.Mode.IsOff():
 			add("no_cluster_key", "cluster-key on", "the volume has no cluster key, so any process that reaches "+
 				"the leader's port can join it: turn the key on once all mounts support it")
 		case k.Mode.IsChanging():

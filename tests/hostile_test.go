@@ -199,6 +199,7 @@ func (v *volume) descriptors() int {
 // no fence request, and the log has a line for each kind.
 func TestHostilePeers(t *testing.T) {
 	nodes := newCluster(t, 3)
+	nodes[0].keyIs("off", "off") // with the key, these peers would not get as far as a greeting
 	l := leader(t, nodes)
 	fsid, err := strconv.ParseUint(field(t, l.must("statfs", "-s", "fsid", "-p", l.mnt)), 16, 64)
 	if err != nil {

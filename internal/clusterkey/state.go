@@ -48,6 +48,9 @@ const (
 // modes has the index by which blocks and messages name a mode.
 var modes = []Mode{Off, On, TurningOn, TurningOff, Rotating}
 
+// IsOff reports whether the volume has no key, and none is being turned on or off.
+func (m Mode) IsOff() bool { return m == Off }
+
 // IsChanging reports whether a change is under way.
 func (m Mode) IsChanging() bool { return m == TurningOn || m == TurningOff || m == Rotating }
 
