@@ -67,6 +67,10 @@ type op struct {
 	kernel KernelRequest // of c
 	call   coherence.Call
 
+	// justRead says that the old values of the inodes are recent enough to predict the index locks
+	// of the next change. The change reads them again under their mutexes in any case.
+	justRead bool
+
 	wait killableContext // of all waits but those for archived data
 
 	reply   replyContext // of lockListed
@@ -418,7 +422,9 @@ func (o *op) changeOnce(kind txn.Kind, fn func() error) error {
 
 // tryChange is one attempt of change; again says that the prediction was wrong.
 func (o *op) tryChange(kind txn.Kind, fn func() error) (again bool, err error) {
-	if err := o.readInodes(); err != nil {
+	if o.justRead {
+		o.justRead = false
+	} else if err := o.readInodes(); err != nil {
 		return false, err
 	}
 	n := o.nlocks

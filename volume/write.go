@@ -95,6 +95,7 @@ func (o *op) write(ino format.Ino, w *writing) error {
 	if done, err := o.overwrite(s, w); done || err != nil {
 		return err
 	}
+	s.old, o.justRead = s.in, true
 	for {
 		err := o.changeFull(&o.v.m.DataWriteBeginENOBUFSRetry, kind, func() error { return o.writeStep(s, w) })
 		if err != nil {
