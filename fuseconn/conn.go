@@ -4,7 +4,7 @@
 // requests, hands them to a handler, writes replies and notifications, and
 // unmounts. What a request means is the handler's business.
 //
-// Requests come over io_uring where the kernel can do that, else through loops
+// Requests come over io_uring where the kernel can do that, otherwise through loops
 // over cloned /dev/fuse descriptors. Either way the loop that gets a request handles it and
 // sends the reply, so the common case wakes no other thread. A handler may
 // block: whenever the last idle one takes a request another one is started, so

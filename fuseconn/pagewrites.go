@@ -45,7 +45,7 @@ func (c *Conn) readNoted(fd int, b *buffers, a *activity) (in [][]byte, done boo
 	return in, false
 }
 
-// pageWrite returns the node of a request that writes a page back, else 0.
+// pageWrite returns the node of a request that writes a page back, otherwise 0.
 func pageWrite(in []byte) (node uint64) {
 	const writeCache, flagsAt = 1, inHeaderSize + 20
 	if len(in) >= headSize && binary.LittleEndian.Uint32(in[4:]) == opWrite && in[flagsAt]&writeCache != 0 {

@@ -20,7 +20,7 @@ type Transport int
 
 // Transports of a mount.
 const (
-	AutoTransport   Transport = iota // io_uring where that is possible, else /dev/fuse
+	AutoTransport   Transport = iota // io_uring where that is possible, otherwise /dev/fuse
 	RingTransport                    // io_uring, or Serve fails
 	DeviceTransport                  // /dev/fuse
 )

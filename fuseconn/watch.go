@@ -21,7 +21,7 @@ type activity struct {
 	thread atomic.Uint32              // that made it, 0 if this process can't see it
 	page   atomic.Uint64              // the node of which it writes a page back, 0 if it does not
 	queue  *queue                     // nil: /dev/fuse
-	wait   Wait                       // of a deferred request, else nil
+	wait   Wait                       // of a deferred request, otherwise nil
 	kept   func() KeptRequest         // describes that request
 	device atomic.Pointer[descriptor] // of a loop over /dev/fuse
 	seen   uint64                     // unique when watchLoop last looked
@@ -30,7 +30,7 @@ type activity struct {
 }
 
 // isDue counts a look at the request unique and reports whether its thread is to be inspected. An interrupt is only lost while
-// the request is on its way, so after some looks they become rare: thousands of programs may wait for released data.
+// the request is on its way, so after some looks they become rare: thousands of programs may wait for offline data.
 func (a *activity) isDue(unique uint64) bool {
 	if unique == 0 || unique != a.seen {
 		a.seen, a.looks = unique, 0

@@ -22,7 +22,7 @@ const (
 	checkScale = 4                      // how many times longer than the previous pause the next one is
 )
 
-// deferredRead is a READ that waits for archived data. Thousands may wait for hours, so none has a goroutine: the request
+// deferredRead is a READ that waits for offline data. Thousands may wait for hours, so none has a goroutine: the request
 // is served again, from its start, when the wait ends. It implements [fuseconn.Wait].
 type deferredRead struct {
 	all  *deferredReads

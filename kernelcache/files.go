@@ -103,13 +103,13 @@ type Read struct {
 	Unique   uint64
 	Ino      format.Ino
 	Off      int64
-	Pages    bool // it fills pages; else the program gets the data directly
+	Pages    bool // it fills pages; otherwise the program gets the data directly
 	Writable bool // the file is open for reading and writing
 	Mapped   bool // it is for a mapping that programs can store to
 }
 
 // Read reads into buf and returns how many bytes there were. If the error is a [*volume.Deferred], the request waits for
-// archived data: [Files.Deferred] returns its wait, after which Read is called again.
+// offline data: [Files.Deferred] returns its wait, after which Read is called again.
 func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	t, admitted, err := f.deferred.take(r.Unique)
 	defer func() { admitted.End() }()

@@ -14,7 +14,7 @@ import (
 	"scoutfs/volume"
 )
 
-// The kernel reads a page of archived data ahead, or because a thread needs it, and the request does not tell which. If it
+// The kernel reads a page of offline data ahead, or because a thread needs it, and the request does not tell which. If it
 // reads ahead, no thread gets the error or can interrupt the request: it would wait forever after the thread was killed,
 // and would make the archive stage data that no program reads. So such a read has to fail. A read that a thread waits for
 // must not fail: the program would get the error. The state of the thread tells them apart.

@@ -23,7 +23,7 @@ type sizeReply struct {
 	f      *Files
 	c      *volume.Caller
 	unique uint64
-	open   format.Ino // the file if it is open: the thread takes the size over when it continues; else 0
+	open   format.Ino // the file if it is open: the thread takes the size over when it continues; otherwise 0
 	read   *transfer  // a READ that the rules follow until its reply, or nil
 }
 

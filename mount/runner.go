@@ -119,7 +119,7 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	select {
 	case <-ctx.Done():
 	case <-srv.Done():
-		s.rare.Error("end", "server ended by itself: mend the cause, and see scoutfs quorum-status", "term", term, "err", srv.Err())
+		s.rare.Error("end", "server ended by itself: fix the cause, and see scoutfs quorum-status", "term", term, "err", srv.Err())
 		s.serverFailed(srv.Err())
 	}
 	s.mu.Lock()

@@ -287,7 +287,7 @@ func (s *Server) fail(err error) {
 		return
 	}
 	if s.failed.CompareAndSwap(nil, &err) {
-		s.o.Log.Error("server fails and a new leader is elected: mend the cause, and see scoutfs quorum-status", "err", err)
+		s.o.Log.Error("server fails and a new leader is elected: fix the cause, and see scoutfs quorum-status", "err", err)
 		go s.Stop()
 	}
 }

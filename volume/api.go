@@ -18,7 +18,7 @@ import (
 
 // Caller is the thread that makes a call, and how the call is interrupted. *Caller is a
 // [context.Context] that is done when Cancel is closed. Then calls that wait for
-// archived data or space return EINTR; other waits end only if the
+// offline data or space return EINTR; other waits end only if the
 // caller is dying as well. It is used only during the call and must not be nil. The zero
 // value is root and cannot be interrupted.
 type Caller struct {
@@ -61,15 +61,15 @@ type Caller struct {
 // share one.
 type KernelRequest struct {
 	Pages     bool // a Read fills pages that the kernel will cache, a Write writes them back
-	Readahead bool // a Read may be of more than a program needs: it fails with EAGAIN where it would wait for archived data
-	Defer     bool // a Read that would wait for archived data fails with [*Deferred] instead
-	Mapped    bool // a Read is for a mapping that programs can store to: it waits for all of the file's archived data
+	Readahead bool // a Read may be of more than a program needs: it fails with EAGAIN where it would wait for offline data
+	Defer     bool // a Read that would wait for offline data fails with [*Deferred] instead
+	Mapped    bool // a Read is for a mapping that programs can store to: it waits for all of the file's offline data
 	Buffered  bool // the data of a Write is also in the kernel's pages
 	Stat      bool // a program gets the size that a Getattr returns, and may map as much
 	Partial   bool // ReadDirPlus may fail with EINTR after some entries, if a revocation waits for the reply
 
 	// IsFault is Mapped for a Read of pages that may be for a mapping or not: it reports what the state of the caller
-	// says. It is called only if the file has archived data. nil: Mapped alone decides.
+	// says. It is called only if the file has offline data. nil: Mapped alone decides.
 	IsFault func(c *Caller) bool
 
 	// SizeReply says that the kernel will use the size in the reply. Getattr, a truncation, and a Read that
@@ -77,7 +77,7 @@ type KernelRequest struct {
 	// the kernel ignores the size if a revocation comes before the reply.
 	SizeReply bool
 
-	Sleeper Sleeper // is told of waits for archived data or space; may be nil
+	Sleeper Sleeper // is told of waits for offline data or space; may be nil
 }
 
 // kernelRequest returns c.Kernel, or what the deprecated fields say.
@@ -106,7 +106,7 @@ func (l *Listing) last(in *format.Inode, pos uint64) uint64 {
 	return min(max(end, 1)-1, lastPos)
 }
 
-// Sleeper is notified when a call begins to wait for archived data or space, without any lock, and
+// Sleeper is notified when a call begins to wait for offline data or space, without any lock, and
 // when it continues.
 type Sleeper interface{ Asleep(bool) }
 
@@ -162,7 +162,7 @@ type Attr struct {
 	Preallocated uint64
 }
 
-// Blocks512 is st_blocks: allocated and archived blocks, in 512 byte units.
+// Blocks512 is st_blocks: allocated and offline blocks, in 512 byte units.
 func (a *Attr) Blocks512() uint64 { return (a.OnlineBlocks + a.OfflineBlocks + a.Preallocated) * 8 }
 
 // Length is st_size. The size of a symbolic link counts the NUL that is stored behind its target.
@@ -300,7 +300,7 @@ type Referring struct {
 // AllocEntry is one allocator of the volume. See doc/interfaces.md#alloc_detail.
 type AllocEntry struct {
 	ID     uint64
-	Blocks uint64 // 64 KiB if Meta, else 4 KiB
+	Blocks uint64 // 64 KiB if Meta, otherwise 4 KiB
 	Meta   bool
 	Avail  bool
 }

@@ -309,7 +309,7 @@ func (a *Attachment) sync(c *Caller) error {
 // ShowAttributes lets stat show the times and blocks that writes have left.
 func (a *Attachment) ShowAttributes() { a.v.rules.DropAttributes(a.ino) }
 
-// Read fills buf. It waits for archived data.
+// Read fills buf. It waits for offline data.
 func (a *Attachment) Read(off int64, buf []byte) error {
 	n, err := a.v.Read(&a.caller, a.ino, off, buf)
 	if err == nil && n < len(buf) {

@@ -30,7 +30,7 @@
 //     [Volume.Forget]. An inode that lost its last link goes to op.unlinked.
 //
 // An operation too large for one transaction calls op.changeFull for each step; what one step leaves must be valid
-// by itself. op.changeItems is for changes without op.writeInode. A call that may meet archived data runs in op.await.
+// by itself. op.changeItems is for changes without op.writeInode. A call that may meet offline data runs in op.await.
 // A step that overwrites data in place has to ask first whether a program can have seen its version: see version.go.
 //
 //	o := v.start(c)

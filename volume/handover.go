@@ -10,7 +10,7 @@ import (
 	"scoutfs/internal/coherence"
 )
 
-// ErrRestart is the error of a call that would wait for archived data or space during
+// ErrRestart is the error of a call that would wait for offline data or space during
 // [Volume.RestartWaits]. The call can be repeated.
 var ErrRestart = errors.New("volume: the call has to be repeated")
 
@@ -56,7 +56,7 @@ func (v *Volume) PauseWork() (idle bool) { return v.work.Pause() }
 // ResumeWork undoes PauseWork.
 func (v *Volume) ResumeWork() { v.work.Resume() }
 
-// RestartWaits makes calls that block for archived data or space fail with [ErrRestart], now and
+// RestartWaits makes calls that block for offline data or space fail with [ErrRestart], now and
 // until stop is called. Deferred reads go on waiting.
 func (v *Volume) RestartWaits() (stop func()) {
 	w := &v.waits

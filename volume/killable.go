@@ -14,7 +14,7 @@ const dyingPoll = 100 * time.Millisecond
 // killableContext is the context of a call's waits for locks, transactions and the
 // server. As on other file systems, system calls on names and files must not return EINTR because of
 // a signal that the program handles, but a program that is being killed must not wait. So the context is
-// done when the caller was interrupted and is dying, or just interrupted if Caller.Dying is nil. Waits for archived
+// done when the caller was interrupted and is dying, or just interrupted if Caller.Dying is nil. Waits for offline
 // data use the caller itself. Its memory belongs to the call.
 type killableContext struct {
 	c     *Caller

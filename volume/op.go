@@ -29,7 +29,7 @@ const maxInodes = 5
 type held struct {
 	lk   *lock.Lock
 	mode format.LockMode
-	page format.Ino // of acquirePage; else 0
+	page format.Ino // of acquirePage; otherwise 0
 }
 
 // release ends the use of a lock.
@@ -71,7 +71,7 @@ type op struct {
 	// of the next change. The change reads them again under their mutexes in any case.
 	justRead bool
 
-	wait killableContext // of all waits but those for archived data
+	wait killableContext // of all waits but those for offline data
 
 	reply   replyContext // of lockListed
 	hasRefs bool         // a listing has taken references for its reply

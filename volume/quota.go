@@ -222,7 +222,7 @@ func (v *Volume) DeleteQuotaRule(c *Caller, r format.QuotaRule) error {
 	})
 }
 
-// changeQuota calls fn in a transaction. key is that of the rule if it was found, else an unused one.
+// changeQuota calls fn in a transaction. key is that of the rule if it was found, otherwise an unused one.
 func (v *Volume) changeQuota(c *Caller, kind txn.Kind, r *format.QuotaRule, fn func(o *op, lk *lock.Lock, key *format.Key, found bool) error) error {
 	if v.vers < 2 {
 		return syscall.EOPNOTSUPP

@@ -29,7 +29,7 @@ func alignedBuf(buf []byte) bool {
 }
 
 // Read reads from a file into buf and returns how many bytes there were: less
-// than len(buf) only at the end of the file. It waits for archived data.
+// than len(buf) only at the end of the file. It waits for offline data.
 // The contents of buf beyond the returned length are undefined. If off and buf are aligned to
 // 4096, and cap(buf) reaches to the end of the last block, data goes
 // from the device straight into buf.
@@ -169,7 +169,7 @@ func (o *op) doOps() error {
 }
 
 // Seek returns the first offset at or after off that is data (SeekData) or a
-// hole (SeekHole). The end of the file is a hole; archived blocks are data,
+// hole (SeekHole). The end of the file is a hole; offline blocks are data,
 // preallocated ones are not. ENXIO at or behind the end.
 func (v *Volume) Seek(c *Caller, ino format.Ino, off int64, whence int) (int64, error) {
 	if whence != SeekData && whence != SeekHole {

@@ -188,7 +188,7 @@ func (k *sizeCache) InvalidateInode(format.Ino, bool) (known bool) {
 }
 
 // TestRevocationWaitsForAnswers makes sure that a kernel gets the size that it was told before
-// the attributes are invalidated, else it would ignore it.
+// the attributes are invalidated, otherwise it would ignore it.
 func TestRevocationWaitsForAnswers(t *testing.T) { synctest.Test(t, testRevocationWaitsForAnswers) }
 
 func testRevocationWaitsForAnswers(t *testing.T) {

@@ -21,7 +21,7 @@ func blocksOf(size uint64) uint64 {
 }
 
 // Setattr changes attributes and returns the new ones. Setting the size
-// removes or adds a hole at the end; if that needs to cut archived data it waits for the
+// removes or adds a hole at the end; if that needs to cut offline data it waits for the
 // data. EPERM under retention, EFBIG, EINVAL or EISDIR for sizes of what is no file,
 // EOPNOTSUPP for modes of symbolic links. Permission is the kernel's to check.
 func (v *Volume) Setattr(c *Caller, ino format.Ino, s *SetAttr) (a Attr, err error) {

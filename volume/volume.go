@@ -144,7 +144,7 @@ func (v *Volume) Close(ctx context.Context) error {
 }
 
 // Abort is for a forced unmount, beside aborting the engine: calls that wait
-// for archived data or space fail with ENOLINK, and background work ends. It does not
+// for offline data or space fail with ENOLINK, and background work ends. It does not
 // wait. Close must still be called.
 func (v *Volume) Abort() {
 	v.waits.close(syscall.ENOLINK)

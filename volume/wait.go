@@ -14,7 +14,7 @@ import (
 	"scoutfs/internal/waits"
 )
 
-// What a waiter for archived data was doing. See doc/semantics.md#data-waiting.
+// What a waiter for offline data was doing. See doc/semantics.md#data-waiting.
 const (
 	waitRead       = 1
 	waitWrite      = 2
@@ -24,7 +24,7 @@ const (
 	waitPages = 0
 )
 
-// waiter is a task that waits for archived data of an inode to come back.
+// waiter is a task that waits for offline data of an inode to come back.
 type waiter struct {
 	ino    format.Ino
 	iblock uint64 // the first block it waits for
@@ -46,7 +46,7 @@ func (t *waiter) end() {
 	}
 }
 
-// waiters are the tasks of this mount that wait for archived data.
+// waiters are the tasks of this mount that wait for offline data.
 type waiters struct {
 	mu      sync.Mutex
 	m       map[format.Ino][]*waiter // +checklocks:mu
@@ -171,7 +171,7 @@ func (w *waiters) remove(t *waiter) bool {
 	return true
 }
 
-// Deferred is the error of a read that meets archived data, if its caller wants to wait without a goroutine: see
+// Deferred is the error of a read that meets offline data, if its caller wants to wait without a goroutine: see
 // [KernelRequest]. The read has done nothing and holds nothing.
 type Deferred struct {
 	all *waiters
@@ -179,13 +179,13 @@ type Deferred struct {
 }
 
 // Error says that the read waits.
-func (d *Deferred) Error() string { return "volume: the read waits for archived data" }
+func (d *Deferred) Error() string { return "volume: the read waits for offline data" }
 
-// Then has done called once when the wait ends: with nil the read is to be repeated, else that is its error. done must not
+// Then has done called once when the wait ends: with nil the read is to be repeated, otherwise that is its error. done must not
 // block, and may be called before Then returns.
 func (d *Deferred) Then(done func(error)) { d.all.onEnd(d.w, done) }
 
-// IsBrief reports whether the read waits for the end of a revocation, and not for archived data.
+// IsBrief reports whether the read waits for the end of a revocation, and not for offline data.
 func (d *Deferred) IsBrief() bool { return d.w.op == waitPages }
 
 // List has [Volume.DataWaiting] show the wait, which it does not before.
@@ -198,12 +198,12 @@ func (d *Deferred) List() {
 // Cancel ends the wait without a call of what Then was given. It is false if the wait has ended already.
 func (d *Deferred) Cancel() bool { return d.all.remove(d.w) }
 
-// offlineError is what an attempt returns that met archived data.
+// offlineError is what an attempt returns that met offline data.
 type offlineError struct{ w *waiter }
 
-func (e *offlineError) Error() string { return "volume: data is archived" }
+func (e *offlineError) Error() string { return "volume: data is offline" }
 
-// await repeats a call's attempts until one neither meets archived data nor may wait for data
+// await repeats a call's attempts until one neither meets offline data nor may wait for data
 // blocks. Between attempts it holds nothing and waits, until the caller is interrupted, which gives
 // EINTR.
 func (o *op) await(attempt func() error) (err error) {
@@ -321,7 +321,7 @@ func (s *inodeEdit) wakeWaiters(w *waiters) {
 	w.wakeIf(s.ino, func(t *waiter) bool { return t.iblock >= s.staged[0] && t.iblock < s.staged[1] })
 }
 
-// Waiting is where programs of this mount wait for archived data.
+// Waiting is where programs of this mount wait for offline data.
 type Waiting struct {
 	Ino    format.Ino
 	Iblock uint64
@@ -333,7 +333,7 @@ func compareWaiting(a, b Waiting) int {
 }
 
 // DataWaiting returns the first places behind (ino, iblock) at which programs of this mount wait for
-// archived data, in order and at most limit.
+// offline data, in order and at most limit.
 func (v *Volume) DataWaiting(ino format.Ino, iblock uint64, limit int) []Waiting {
 	after := Waiting{Ino: ino, Iblock: iblock}
 	var first []Waiting // sorted; there may be many waiters and few places that are asked for

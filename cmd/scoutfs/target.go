@@ -39,7 +39,7 @@ func wantsJSON(c *cobra.Command) bool {
 	return yes
 }
 
-// notText returns name if it is not UTF-8, which a JSON string must be; else nil. It is for a
+// notText returns name if it is not UTF-8, which a JSON string must be; otherwise nil. It is for a
 // field of its own, which is base64.
 func notText(name []byte) []byte {
 	if utf8.Valid(name) {

@@ -12,7 +12,7 @@ import (
 	"scoutfs/format"
 )
 
-// A request that waits for archived data may wait for hours, and the kernel keeps a page locked for it: the page that is
+// A request that waits for offline data may wait for hours, and the kernel keeps a page locked for it: the page that is
 // read, or the last page of a write that fills a part of it. An invalidation must not wait for that page: other
 // mounts need the lock of the inode, and the archive software opens the file to stage its data. So these pages are left
 // out. The request acquires the cluster lock again when it continues. A write that waits for free space counts as such a
@@ -56,7 +56,7 @@ func (t *Transfer) locked() byteRange {
 const maxOffset = 1<<63 - 1
 
 // unlocked returns the parts of ranges, which are in order, that are not locked for requests that wait or have waited for
-// archived data. continued is what is locked for those that have continued. The channel is closed when the result may
+// offline data. continued is what is locked for those that have continued. The channel is closed when the result may
 // have changed.
 func (a *transfers) unlocked(ino format.Ino, ranges []byteRange) (free, continued []byteRange, changed <-chan struct{}) {
 	s := a.shard(ino)
@@ -107,7 +107,7 @@ func (k *Cache) awaitUnlocked(ino format.Ino, off int64) bool {
 }
 
 // dropPages invalidates the attributes of an inode and its pages in x, except those that are locked for requests that wait for
-// archived data. It waits for other locked pages. A notification that waits in the kernel cannot
+// offline data. It waits for other locked pages. A notification that waits in the kernel cannot
 // be cancelled, so none is sent for pages of requests that may wait again.
 func (k *Cache) dropPages(ino format.Ino, x byteRange) (known bool) {
 	ended, left := new(endedAttempts), make(chan struct{})

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestUnlocked leaves out the pages of requests that wait for archived data: all of a read, the page of which a write
+// TestUnlocked leaves out the pages of requests that wait for offline data: all of a read, the page of which a write
 // fills a part, none of a write that bypasses pages.
 func TestUnlocked(t *testing.T) {
 	var a transfers

@@ -37,8 +37,8 @@ type Transfer struct {
 	append   bool      // a write with bypass that goes to the end of the file
 	ended    time.Time // set for a read in recentReads
 
-	waiting bool // it waits for archived data now
-	waited  bool // it waits or has waited for archived data
+	waiting bool // it waits for offline data now
+	waited  bool // it waits or has waited for offline data
 
 	readDuring, readBefore byteRange // of a write: what was read since it began, and just before
 }

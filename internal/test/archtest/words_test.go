@@ -36,9 +36,6 @@ var bannedWords = []struct {
 		`a process "exits" or "finishes"`},
 }
 
-// uncheckedWords are the trees whose comments TestOneWordForEachThing does not read.
-var uncheckedWords = regexp.MustCompile(`^(cmd/scoutfs|mount|fuseconn|kernelcache|volume|internal/coherence)(/|$)`)
-
 // TestOneWordForEachThing checks pages and comments. Messages are left out, since scripts may
 // depend on those that a release has printed.
 func TestOneWordForEachThing(t *testing.T) {
@@ -53,9 +50,6 @@ func TestOneWordForEachThing(t *testing.T) {
 		check(name, text)
 	}
 	for _, f := range files(t) {
-		if uncheckedWords.MatchString(f.dir) {
-			continue
-		}
 		for _, group := range f.ast.Comments {
 			check(f.fset.Position(group.Pos()).String(), group.Text())
 		}
