@@ -12,7 +12,8 @@ import (
 )
 
 // This program lists the files of a volume in the order in which their contents have changed, as
-// archive software does to find its work. It must run as root on a host that has the volume mounted.
+// archive software does to find its work. It must run as root on a host that has the volume
+// mounted.
 func Example() {
 	mount, err := os.Open("/mnt/archive")
 	if err != nil {

@@ -177,7 +177,9 @@ func InsertExtent(t *btree.Tx, root *format.AllocRoot, start format.Blkno, n uin
 
 // neighbours finds the free extents that touch x and refuses those that
 // overlap it.
-func neighbours(t *btree.Tx, root *format.AllocRoot, x extent) (left extent, hasLeft bool, right extent, hasRight bool, err error) {
+func neighbours(
+	t *btree.Tx, root *format.AllocRoot, x extent,
+) (left extent, hasLeft bool, right extent, hasRight bool, err error) {
 	if root.Root.Ref.IsNull() {
 		return
 	}
@@ -193,7 +195,8 @@ func neighbours(t *btree.Tx, root *format.AllocRoot, x extent) (left extent, has
 		}
 	}
 	if at.start < x.end() {
-		err = corrupt(t.Cache, x.start, "extent of %d blocks overlaps the free extent from %d of %d", x.n, at.start, at.n)
+		err = corrupt(t.Cache, x.start, "extent of %d blocks overlaps the free extent from %d of %d",
+			x.n, at.start, at.n)
 	} else if at.start == x.end() {
 		right, hasRight = at, true
 	}

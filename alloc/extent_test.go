@@ -169,8 +169,8 @@ func everySecond(n int) func(at format.Blkno) []format.Blkno {
 	}
 }
 
-// TestProperty24_FragmentedMovesStayInTheirBudget moves single blocks between trees: that takes more
-// calls, each within its budget, and never an error.
+// TestProperty24_FragmentedMovesStayInTheirBudget moves single blocks between trees: that takes
+// more calls, each within its budget, and never an error.
 func TestProperty24_FragmentedMovesStayInTheirBudget(t *testing.T) {
 	const n = 12000
 	w := newWorld(t, 1600+2*n, 1024, everySecond(n))

@@ -85,7 +85,8 @@ func readHead(c *block.Cache, list *format.AllocList) (*block.Block, error) {
 	l := overlayList(b)
 	if l.Nr != list.FirstNr || uint64(l.Nr) > list.TotalNr {
 		defer b.Release()
-		return nil, corrupt(c, list.Ref.Blkno, "list block has %d entries, its head says %d of %d", l.Nr, list.FirstNr, list.TotalNr)
+		return nil, corrupt(c, list.Ref.Blkno, "list block has %d entries, its head says %d of %d", l.Nr,
+			list.FirstNr, list.TotalNr)
 	}
 	return b, nil
 }
@@ -221,7 +222,9 @@ func TrimList(t *btree.Tx, root *format.AllocRoot, list *format.AllocList, keep 
 
 // drainHead moves the entries of the first block, except for keep. more is true if
 // the room ran out before that. The block is dirty afterwards unless it had no more.
-func drainHead(t *btree.Tx, root *format.AllocRoot, list *format.AllocList, keep uint32, m *meter) (more bool, err error) {
+func drainHead(
+	t *btree.Tx, root *format.AllocRoot, list *format.AllocList, keep uint32, m *meter,
+) (more bool, err error) {
 	if list.FirstNr <= keep {
 		return false, nil
 	}
@@ -293,7 +296,8 @@ func headAfter(c *block.Cache, list *format.AllocList, b *block.Block) (format.A
 	defer nb.Release()
 	next.FirstNr = overlayList(nb).Nr
 	if uint64(next.FirstNr) > next.TotalNr {
-		return next, corrupt(c, nb.Blkno(), "list block has %d entries, the rest of the list only %d", next.FirstNr, next.TotalNr)
+		return next, corrupt(c, nb.Blkno(), "list block has %d entries, the rest of the list only %d",
+			next.FirstNr, next.TotalNr)
 	}
 	return next, nil
 }

@@ -430,7 +430,9 @@ func TestListCorruption(t *testing.T) {
 		"entry outside":  func(l *format.AllocListBlock, _ *format.AllocList) { l.Blknos[0] = 1 << 40 },
 		"total":          func(_ *format.AllocListBlock, h *format.AllocList) { h.TotalNr++ },
 		"total too low":  func(_ *format.AllocListBlock, h *format.AllocList) { h.TotalNr -= 2 },
-		"next":           func(l *format.AllocListBlock, _ *format.AllocList) { l.Next = format.BlockRef{Blkno: 1 << 50, Seq: 1} },
+		"next": func(l *format.AllocListBlock, _ *format.AllocList) {
+			l.Next = format.BlockRef{Blkno: 1 << 50, Seq: 1}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 3000, 1024, nil)

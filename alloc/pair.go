@@ -161,7 +161,8 @@ func (p *Pair) Prepare() error {
 	}
 	p.entries = append(append(p.entries[:0], plan.loose...), live(overlayList(plan.avail))...)
 	slices.Sort(p.entries)
-	for _, e := range []uint64{p.entries[0], p.entries[len(p.entries)-1]} { // sorted, so that all between are in range too
+	// sorted, so that all between are in range too
+	for _, e := range []uint64{p.entries[0], p.entries[len(p.entries)-1]} {
 		if err := checkEntry(p.c, e); err != nil {
 			return err
 		}

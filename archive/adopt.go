@@ -42,8 +42,8 @@ type storedPolicy struct {
 	time time.Time
 }
 
-// adopt returns the archive that this volume has had at the addresses of a policy. It returns nil if
-// none of them belongs to this volume.
+// adopt returns the archive that this volume has had at the addresses of a policy. It returns nil
+// if none of them belongs to this volume.
 func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, error) {
 	s, addresses := new(setup), make(map[string]string)
 	var stores []destination.Store
@@ -95,8 +95,8 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 	return s, nil
 }
 
-// newestPolicy returns the policy of the last dump. An owner's record has the policy of the day on which
-// its destination was added, which may be later.
+// newestPolicy returns the policy of the last dump. An owner's record has the policy of the day on
+// which its destination was added, which may be later.
 func (a *Archive) newestPolicy(ctx context.Context, stores []destination.Store, owners []storedPolicy) (storedPolicy,
 	error) {
 	var dumps []*catalog.Summary
@@ -118,8 +118,8 @@ func (a *Archive) newestPolicy(ctx context.Context, stores []destination.Store, 
 	return storedPolicy{dump.Policy, dump.Start}, nil
 }
 
-// lacksDestinations reports whether a stored policy lacks a destination of another one. Clocks may be
-// wrong, so a later time alone does not show that an owner's record is newer than a dump.
+// lacksDestinations reports whether a stored policy lacks a destination of another one. Clocks may
+// be wrong, so a later time alone does not show that an owner's record is newer than a dump.
 func lacksDestinations(text, other string) bool {
 	p, err := policy.Parse([]byte(policy.Redacted(text)))
 	if err != nil {
@@ -129,8 +129,8 @@ func lacksDestinations(text, other string) bool {
 	return err == nil && slices.ContainsFunc(q.Names(), func(name string) bool { return p.Destinations[name] == "" })
 }
 
-// policyWithNewNames is the first policy of a volume whose files record copies in a lost archive. With
-// the usual names those copies would seem to be in the new destinations.
+// policyWithNewNames is the first policy of a volume whose files record copies in a lost archive.
+// With the usual names those copies would seem to be in the new destinations.
 func policyWithNewNames(addresses []string) (*policy.Policy, error) {
 	name := env.RandomName() + "-"
 	text := strings.NewReplacer("\ncopy", "\n"+name, `{ to = "copy`, `{ to = "`+name).Replace(policy.New(addresses))

@@ -148,9 +148,9 @@ func sparingly(ctx context.Context, search func(context.Context) (enough bool, _
 	return err
 }
 
-// RunOnce does the work of an agent that is due, for all that has changed before the call, and reports
-// the copies. With anyAge it also copies files that are younger than the policy says. If the report
-// then has no failure, each file that was written before the call has its copies.
+// RunOnce does the work of an agent that is due, for all that has changed before the call, and
+// reports the copies. With anyAge it also copies files that are younger than the policy says. If
+// the report then has no failure, each file that was written before the call has its copies.
 func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) {
 	err := a.as(ctx, "run --once", func(m *member) error {
 		ctx, stop := context.WithCancel(ctx)

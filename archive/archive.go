@@ -25,7 +25,8 @@ import (
 )
 
 // ErrNoArchive is the error for a volume without an archive.
-var ErrNoArchive = fmt.Errorf("the volume has no archive, 'scoutfs archive init --to DIR MOUNT' makes one: %w", unix.ENOENT)
+var ErrNoArchive = fmt.Errorf("the volume has no archive, 'scoutfs archive init --to DIR MOUNT' makes one: %w",
+	unix.ENOENT)
 
 // Options of [Open], [Init] and [Restore].
 type Options struct {
@@ -63,7 +64,9 @@ func newArchive(e *env.Env) (*Archive, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &Archive{env: e, dir: dir, queue: queue.New(e, dir), destinations: destination.NewSet(e, dir), close: func() {}}
+	a := &Archive{
+		env: e, dir: dir, queue: queue.New(e, dir), destinations: destination.NewSet(e, dir), close: func() {},
+	}
 	a.inodes = inode.NewTable(e, dir, a.destinations)
 	a.releaser = recall.NewReleaser(e, dir, a.destinations, a.inodes)
 	return a, nil

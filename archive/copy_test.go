@@ -69,7 +69,8 @@ func objectBytes(s *simtest.Store) (n int) {
 	return n
 }
 
-// TestRottenDataGetsNoCopy: a second copy, and one that replaces a damaged copy, come from the good copy.
+// TestRottenDataGetsNoCopy: a second copy, and one that replaces a damaged copy, come from the good
+// copy.
 func TestRottenDataGetsNoCopy(t *testing.T) {
 	for name, size := range map[string]int64{"small": 1000, "large": 400_000, "sparse": 1 << 40} {
 		t.Run(name, func(t *testing.T) {
@@ -154,7 +155,9 @@ func TestDestinationDelaysNoOther(t *testing.T) {
 				for i := range 3 {
 					name := fmt.Sprint("new", i)
 					w.Write(name, contents(name, 100_000))
-					w.await("the copy in the good destination", 25*time.Second, func() bool { return w.goodCopies(name) == "copy2" })
+					w.await("the copy in the good destination", 25*time.Second, func() bool {
+						return w.goodCopies(name) == "copy2"
+					})
 				}
 				if start := time.Now(); condition.Bandwidth == 0 {
 					if w.expectData("old", contents("old", 100_000)); time.Since(start) > 11*time.Second {
@@ -225,7 +228,9 @@ func TestBackupFollowsMoves(t *testing.T) {
 		w.run(runNow, runNow)
 		w.startAgent()
 		w.Rename("scratch/later", "results/later")
-		w.await("an agent's copies", time.Minute, func() bool { return w.goodCopies("results/later/sub/h") == "copy1 copy2" })
+		w.await("an agent's copies", time.Minute, func() bool {
+			return w.goodCopies("results/later/sub/h") == "copy1 copy2"
+		})
 	})
 }
 
@@ -243,7 +248,10 @@ func TestAgentAsksForNoVersion(t *testing.T) {
 			return do()
 		})
 		w.startAgentIn(p)
-		w.await("the states", time.Minute, func() bool { s := w.status().States; return s[NoArchive-1].Files+s[Pending-1].Files == 2 })
+		w.await("the states", time.Minute, func() bool {
+			s := w.status().States
+			return s[NoArchive-1].Files+s[Pending-1].Files == 2
+		})
 	})
 }
 
@@ -359,18 +367,21 @@ func TestHolesStayHoles(t *testing.T) {
 		for _, h := range []*host{w.host, w.restore(false, store1)} {
 			h.run(stage("."))
 			for name, size := range sizes {
-				if a := h.Stat(name); a.Size != size || a.Offline != 0 || a.Online > 3*4096 || string(h.ReadAt(name, size/2, 5000)) != string(data) {
+				if a := h.Stat(name); a.Size != size || a.Offline != 0 || a.Online > 3*4096 ||
+					string(h.ReadAt(name, size/2, 5000)) != string(data) {
 					t.Errorf("%s on %s: %+v", name, h.Name, a)
 				}
 			}
 			if a := h.Stat("empty"); a.Allocated != 0 || string(h.ReadAt("allocated", 0, 5001)) != string(data)+"\x00" {
-				t.Errorf("on %s the file without data has %d bytes, or the preallocated one is wrong", h.Name, a.Allocated)
+				t.Errorf("on %s the file without data has %d bytes, or the preallocated one is wrong",
+					h.Name, a.Allocated)
 			}
 		}
 	})
 }
 
-// TestSparseCopyOfReleasedFile makes the second copy from the first, whose record an old agent has rewritten.
+// TestSparseCopyOfReleasedFile makes the second copy from the first, whose record an old agent has
+// rewritten.
 func TestSparseCopyOfReleasedFile(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.addRule(`copies = [{ to = "copy1" }]`)
@@ -396,7 +407,8 @@ func TestNoSparseCopyBesideOldAgent(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		const home = ".scoutfs-archive/members/old"
 		w.Mkdir(home)
-		w.SetXattr(home, state.NotePrefix+"member", fmt.Sprintf(`{"role":%q,"seen":%q}`, queue.AgentRole, w.Mount.Now().Format(time.RFC3339)))
+		w.SetXattr(home, state.NotePrefix+"member",
+			fmt.Sprintf(`{"role":%q,"seen":%q}`, queue.AgentRole, w.Mount.Now().Format(time.RFC3339)))
 		w.WriteAt("f", []byte("data"), 1<<20)
 		w.run(runNow, release("f"), stage("f"))
 		if c, a := w.ls("f").Copies[0], w.Stat("f"); c.IsSparse() || a.Online != 4096 {
@@ -454,7 +466,8 @@ func TestTooManyXattrs(t *testing.T) {
 		w.run(release("f"), stage("f"))
 		w.run(func(_ context.Context, a *Archive) (Report, error) {
 			f, err := a.inodes.Examine(w.Stat("f").Ino, inode.Whole)
-			if err == nil && (!f.IsPartial || f.Weight() > inode.MaxMetadata+4096 || f.Xattrs[0].Name != "trusted.kept") {
+			if err == nil &&
+				(!f.IsPartial || f.Weight() > inode.MaxMetadata+4096 || f.Xattrs[0].Name != "trusted.kept") {
 				err = fmt.Errorf("%d xattrs take %d bytes", len(f.Xattrs), f.Weight())
 			}
 			return Report{}, err
@@ -462,8 +475,8 @@ func TestTooManyXattrs(t *testing.T) {
 	})
 }
 
-// TestCallsForEachFile counts what a small file costs on its way to a destination and back. Ten files
-// share one object, and one request for it.
+// TestCallsForEachFile counts what a small file costs on its way to a destination and back. Ten
+// files share one object, and one request for it.
 func TestCallsForEachFile(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.addRule(`copies = [{ to = "copy1" }]`) // two workers would race for the mark of the state
@@ -475,9 +488,11 @@ func TestCallsForEachFile(t *testing.T) {
 			command command
 			want    string
 		}{
-			{runNow, "map[Attrs:1 Names:2 Peek:1 ReadOnline:1 SetHidden:2 Xattrs:3 store.Open:3 store.Put:1 store.Stat:1]"},
+			{runNow,
+				"map[Attrs:1 Names:2 Peek:1 ReadOnline:1 SetHidden:2 Xattrs:3 store.Open:3 store.Put:1 store.Stat:1]"},
 			{release("."), "map[Attrs:1 Names:1 Release:1 RemoveHidden:1 SetHidden:1 Xattrs:1 store.Stat:1]"},
-			{stage("."), "map[Attrs:4 Extents:1 Names:3 RemoveHidden:1 SetHidden:2 Stage:1 Xattrs:4 store.Open:1 store.Stat:1]"},
+			{stage("."),
+				"map[Attrs:4 Extents:1 Names:3 RemoveHidden:1 SetHidden:2 Stage:1 Xattrs:4 store.Open:1 store.Stat:1]"},
 		} {
 			var mu sync.Mutex
 			calls, p := map[string]int{}, w.Process()
@@ -496,7 +511,8 @@ func TestCallsForEachFile(t *testing.T) {
 	})
 }
 
-// TestOrphanIsAdopted kills a backup when its object is stored, so that the next one need not write it.
+// TestOrphanIsAdopted kills a backup when its object is stored, so that the next one need not write
+// it.
 func TestOrphanIsAdopted(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.addRule(`copies = [{ to = "copy1" }]`)

@@ -1,8 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package archive is the manager behind `scoutfs archive`: it copies files to directories and buckets,
-// releases and recalls their data, and rebuilds a volume from the copies. It wires the parts that
-// doc/architecture.md#the-archiver lists.
+// Package archive is the manager behind `scoutfs archive`: it copies files to directories and
+// buckets, releases and recalls their data, and rebuilds a volume from the copies. It wires the
+// parts that doc/architecture.md#the-archiver lists.
 //
 //	meta_seq index -> scan -> queue -> examine -> write an object -> read back -> record in xattrs -> release
 //	DATA_WAITING, stage requests -> sort by object -> fetch -> compare -> stage
@@ -13,18 +13,19 @@
 //
 // # Why nothing is lost
 //
-// Agents divide the work, but a paused agent may go on after another one took over, so no rule depends
-// on exclusion:
+// Agents divide the work, but a paused agent may go on after another one took over, so no rule
+// depends on exclusion:
 //
-//   - Each copy has an xattr of its own, whose name has the data version. A late agent cannot overwrite
-//     a newer record.
-//   - A release names the version that the verified copies have, and follows their records in the same
-//     inode, so no commit has the release without them.
-//   - An intent is committed before an object with entries is written, and removed after the records.
-//     Any agent can finish an intent.
-//   - An object is deleted only if it had no intent before a walk of all inodes began, and that walk
-//     has found no use for it. It must also be covered by a dump that is older than keep_deleted,
-//     and be unused in that dump and all later ones, unless the destination is too full for a dump.
+//   - Each copy has an xattr of its own, whose name has the data version. A late agent cannot
+//     overwrite a newer record.
+//   - A release names the version that the verified copies have, and follows their records in the
+//     same inode, so no commit has the release without them.
+//   - An intent is committed before an object with entries is written, and removed after the
+//     records. Any agent can finish an intent.
+//   - An object is deleted only if it had no intent before a walk of all inodes began, and that
+//     walk has found no use for it. It must also be covered by a dump that is older than
+//     keep_deleted, and be unused in that dump and all later ones, unless the destination is too
+//     full for a dump.
 //   - A repack records the objects that it is about to delete before it checks for an undelete, and
 //     an undelete gives no such object to a file.
 //   - Only the volume that owns a destination writes to it or deletes from it.

@@ -38,8 +38,8 @@ const (
 	minDumpDelay, maxDumpDelay = 30 * time.Second, 6 * time.Hour
 )
 
-// Faults returns what is wrong with the archive of the mount that has the path, and with the agent of
-// that mount. It asks no bucket, and waits for directories only for a moment. The error is
+// Faults returns what is wrong with the archive of the mount that has the path, and with the agent
+// of that mount. It asks no bucket, and waits for directories only for a moment. The error is
 // [ErrNoArchive] if the volume shows no sign of an archive.
 func Faults(ctx context.Context, path string) ([]Fault, error) {
 	e, close, err := onHost(path, Options{})

@@ -31,7 +31,8 @@ type FileStatus struct {
 	Next     []string         `json:"next"` // what agents will do
 }
 
-// UsePolicy lets List explain another policy file, or the volume's if path is "". It fails if that is faulty.
+// UsePolicy lets List explain another policy file, or the volume's if path is "". It fails if that
+// is faulty.
 func (a *Archive) UsePolicy(path string) error {
 	p, err := a.readPolicy(path)
 	if err == nil {

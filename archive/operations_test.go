@@ -64,7 +64,8 @@ func (h *host) faults() (lines []string) {
 	return lines
 }
 
-// linesMatch wants one line for each text, in order. The line has the parts of the text, which * separates.
+// linesMatch wants one line for each text, in order. The line has the parts of the text, which *
+// separates.
 func linesMatch(lines []string, want ...string) bool {
 	return slices.EqualFunc(lines, want, func(line, text string) bool {
 		return !slices.ContainsFunc(strings.Split(text, "*"),
@@ -267,8 +268,11 @@ func TestDumpAfterLossOfNotes(t *testing.T) {
 
 func TestAgentWithoutItsDirectory(t *testing.T) {
 	for name, lose := range map[string]func(*host){
-		"removed":  (*host).loseState,
-		"writable": func(h *host) { h.Chmod(container.Dir, 0o777); h.EditPolicy("on_access = true", "on_access = false") },
+		"removed": (*host).loseState,
+		"writable": func(h *host) {
+			h.Chmod(container.Dir, 0o777)
+			h.EditPolicy("on_access = true", "on_access = false")
+		},
 		"replaced": func(h *host) {
 			h.RemoveXattr(container.Dir, state.NotePrefix+"id")
 			h.Rename(container.Dir, "old")

@@ -35,7 +35,8 @@ func TestEachWaiterWithEachOutcome(t *testing.T) {
 		"first lost": {func(w *world, data []byte) { w.store1.Rot(data) }, nil},
 		"all lost":   {func(w *world, data []byte) { w.store1.Rot(data); w.store2.Rot(data) }, syscall.EIO},
 		"cold":       {func(w *world, _ []byte) { both(w, simtest.Condition{Cold: 30 * time.Second}) }, nil},
-		"refused":    {func(w *world, _ []byte) { w.EditPolicy("on_access = true", "on_access = false") }, syscall.ENODATA},
+		"refused": {func(w *world, _ []byte) { w.EditPolicy("on_access = true", "on_access = false") },
+			syscall.ENODATA},
 		"away": {func(w *world, _ []byte) {
 			both(w, simtest.Condition{Down: true})
 			time.AfterFunc(3*time.Second, func() { both(w, simtest.Condition{}) })
@@ -73,7 +74,8 @@ func TestEachWaiterWithEachOutcome(t *testing.T) {
 	}
 }
 
-// TestAnotherDiskDamagesNoCopy: the objects that the disk of another destination lacks are not lost.
+// TestAnotherDiskDamagesNoCopy: the objects that the disk of another destination lacks are not
+// lost.
 func TestAnotherDiskDamagesNoCopy(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		for _, name := range []string{"first", "second"} {
@@ -92,7 +94,8 @@ func TestAnotherDiskDamagesNoCopy(t *testing.T) {
 	})
 }
 
-// TestRecallBesideRepack: a recall has chosen its copies when repacks move them and delete their objects.
+// TestRecallBesideRepack: a recall has chosen its copies when repacks move them and delete their
+// objects.
 func TestRecallBesideRepack(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
@@ -149,7 +152,8 @@ func TestRecallIsChargedToOwner(t *testing.T) {
 		w.run(runNow, release("within"), release("beyond"))
 		w.Do(".", func(v *volume.Volume, c *volume.Caller, _ format.Ino) error {
 			return v.AddQuotaRule(c, format.QuotaRule{
-				NameVal: [3]uint64{7701, 2}, NameSource: [3]uint8{2: 2}, Limit: 5 << 20, Prio: 1, Op: format.QuotaOpData,
+				NameVal: [3]uint64{7701, 2}, NameSource: [3]uint8{2: 2}, Limit: 5 << 20, Prio: 1,
+				Op: format.QuotaOpData,
 			})
 		})
 		time.Sleep(30 * time.Second)
@@ -191,7 +195,8 @@ func TestReleaseNeedsTheObject(t *testing.T) {
 	})
 }
 
-// TestWatermark: the file that was read on another mount stays, and so does one that was just recalled.
+// TestWatermark: the file that was read on another mount stays, and so does one that was just
+// recalled.
 func TestWatermark(t *testing.T) {
 	simulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *world) {
 		for name, size := range map[string]int{"read": 900_000, "recalled": 800_000, "idle": 700_000} {
@@ -277,7 +282,8 @@ func TestRequests(t *testing.T) {
 	})
 }
 
-// TestGrownWhileReleased: fallocate changes the version of an offline file, and its copies stay valid.
+// TestGrownWhileReleased: fallocate changes the version of an offline file, and its copies stay
+// valid.
 func TestGrownWhileReleased(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.Write("dense", contents("dense", 5000))
@@ -291,7 +297,8 @@ func TestGrownWhileReleased(t *testing.T) {
 			w.store1.Rot(contents(name, 5000))
 			w.expectFailure(task("verify"), "checksum is wrong")
 			w.run(runNow, stage(name))
-			if got := w.ReadAt(name, size-5000, 20_000); string(got) != string(contents(name, 5000))+string(make([]byte, 10_000)) {
+			if got := w.ReadAt(name, size-5000,
+				20_000); string(got) != string(contents(name, 5000))+string(make([]byte, 10_000)) {
 				t.Errorf("%s has %d other bytes at its end", name, len(got))
 			}
 			w.Remove(name)

@@ -92,7 +92,8 @@ func TestRepackUnderWrongClocks(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				// Not a whole number of steps: each reading of a simulated clock moves it by a microsecond.
+				// Not a whole number of steps: each reading of a simulated clock moves it by a
+				// microsecond.
 				w.keepDeletedFor("150s")
 				w.EditPolicy(`dump_every = "1d"`, `dump_every = "400d"`, `repack_every = "7d"`, `repack_every = "0"`)
 				data := contents("f", 1000)
@@ -362,8 +363,8 @@ func TestDumpWithoutTheIndex(t *testing.T) {
 }
 
 // The repack pauses just before a call, until an undelete has taken it for dead.
-// TestPausedRepackBesideUndelete also plants a fault: a repack that records nothing before it deletes
-// must leave the undeleted file without a copy.
+// TestPausedRepackBesideUndelete also plants a fault: a repack that records nothing before it
+// deletes must leave the undeleted file without a copy.
 func TestPausedRepackBesideUndelete(t *testing.T) {
 	for i, pausesAt := range []string{destination.DumpsPrefix, destination.ObjectsPrefix, destination.ObjectsPrefix} {
 		isPlanted := i == 2

@@ -95,8 +95,8 @@ type sources struct {
 	owner     destination.Owner // the last one
 }
 
-// policy returns the last policy with the present addresses, and without the passwords that the first
-// release may have stored.
+// policy returns the last policy with the present addresses, and without the passwords that the
+// first release may have stored.
 func (from *sources) policy(e *env.Env, dump *catalog.Summary) (string, error) {
 	if dump != nil {
 		text, err := policy.WithAddresses(dump.Policy, from.addresses)
@@ -137,7 +137,9 @@ func (a *Archive) Undelete(ctx context.Context, path string, dryRun bool, found 
 	if err != nil {
 		return r, err
 	}
-	err = a.as(ctx, "undelete", func(m *member) error { return m.restorer.Undelete(ctx, top, dryRun, r.counts(), found) })
+	err = a.as(ctx, "undelete", func(m *member) error {
+		return m.restorer.Undelete(ctx, top, dryRun, r.counts(), found)
+	})
 	if r.Time = a.env.Now(); err == nil && r.Files+r.Failed == 0 {
 		err = fmt.Errorf("the archive knows nothing deleted at %s whose name is free: %w", path, unix.ENOENT)
 	}

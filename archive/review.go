@@ -28,8 +28,9 @@ import (
 	"scoutfs/internal/client"
 )
 
-// Review returns what leaves files with less protection than the author of the policy probably meant.
-// It compares the policy, which may be that of [Archive.UsePolicy], with the volume and the destinations.
+// Review returns what leaves files with less protection than the author of the policy probably
+// meant. It compares the policy, which may be that of [Archive.UsePolicy], with the volume and the
+// destinations.
 func (a *Archive) Review(ctx context.Context) ([]policy.Finding, error) {
 	p := a.dir.Policy()
 	list, err := a.reviewRules(p)
@@ -47,7 +48,8 @@ func (a *Archive) Review(ctx context.Context) ([]policy.Finding, error) {
 	return list, err
 }
 
-// reviewRules is the part of a review that asks no destination, and takes the same time in any volume.
+// reviewRules is the part of a review that asks no destination, and takes the same time in any
+// volume.
 func (a *Archive) reviewRules(p *policy.Policy) ([]policy.Finding, error) {
 	list := p.Review(a.env.Volume.Dir())
 	for i := range p.Rules {
@@ -151,8 +153,8 @@ func (f *former) findings() []policy.Finding {
 	return nil
 }
 
-// formerDestinations finds out what files have in the destinations that p has lost. It looks at files
-// only if there are such destinations, and no agent has found that files can do without them.
+// formerDestinations finds out what files have in the destinations that p has lost. It looks at
+// files only if there are such destinations, and no agent has found that files can do without them.
 func (a *Archive) formerDestinations(ctx context.Context, p *policy.Policy) (list []*former, _ error) {
 	uses, err := a.dir.Uses()
 	if err != nil {
@@ -216,7 +218,8 @@ func noteUses(p *policy.Policy, f *inode.File, open map[string]*former) {
 	}
 }
 
-// reviewPause is how often an agent looks whether files still need a destination that the policy has lost.
+// reviewPause is how often an agent looks whether files still need a destination that the policy
+// has lost.
 const reviewPause = 10 * time.Minute
 
 // reviewed is what an agent remembers of its last review.

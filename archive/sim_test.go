@@ -29,7 +29,8 @@ import (
 
 var simCampaign = flag.Bool("campaign", false, "run the long form of the simulation")
 
-// expectSound plays a case that must have no problem, and returns how many of its faults were reached.
+// expectSound plays a case that must have no problem, and returns how many of its faults were
+// reached.
 func (c simCase) expectSound(t *testing.T, name string) (fired int) {
 	t.Run(name, func(t *testing.T) {
 		c.play(t, func(t *testing.T, r *simRun) {
@@ -40,8 +41,8 @@ func (c simCase) expectSound(t *testing.T, name string) (fired int) {
 	return fired
 }
 
-// simPlaces plays a run without faults. For each site it returns the first call, and the middle one of
-// the last step that has any.
+// simPlaces plays a run without faults. For each site it returns the first call, and the middle one
+// of the last step that has any.
 func simPlaces(t *testing.T, seed uint64) (places []simPlace) {
 	census := make(map[simPlace]int)
 	simCase{seed: seed, census: census}.expectSound(t, "no faults")
@@ -73,8 +74,8 @@ func chosenBlows(t *testing.T) []simBlow {
 	return blows
 }
 
-// TestSimEveryCall plays the run without faults. With -campaign it then plays a run for each blow at
-// each place, or RUNS of these.
+// TestSimEveryCall plays the run without faults. With -campaign it then plays a run for each blow
+// at each place, or RUNS of these.
 func TestSimEveryCall(t *testing.T) {
 	seed := testenv.Seed(t)
 	if !*simCampaign {
@@ -123,8 +124,8 @@ func parseSimFaults(t *testing.T, text string) (faults []simFault) {
 	return faults
 }
 
-// simSample has the faults of the short form. Their sites name no function, so they stay as they are
-// when the code changes.
+// simSample has the faults of the short form. Their sites name no function, so they stay as they
+// are when the code changes.
 var simSample = []struct {
 	steps  string
 	faults []string
@@ -149,7 +150,8 @@ var simSample = []struct {
 	},
 }}
 
-// TestSimStorm plays runs with several faults: the sample, those of FAULTS, or with -campaign random ones.
+// TestSimStorm plays runs with several faults: the sample, those of FAULTS, or with -campaign
+// random ones.
 func TestSimStorm(t *testing.T) {
 	const faultsInRun = 12
 	if text := os.Getenv("FAULTS"); text != "" {

@@ -238,7 +238,9 @@ func (w *simWatch) checkRules(c simtest.Call, do func() error) error {
 func (r *simRun) isHealthy(ino format.Ino) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !slices.ContainsFunc(r.faults, func(f simFault) bool { return f.blow == failBefore || f.blow == failAfter }) &&
+	return !slices.ContainsFunc(r.faults, func(f simFault) bool {
+		return f.blow == failBefore || f.blow == failAfter
+	}) &&
 		slices.ContainsFunc(r.files, func(f *simFile) bool { return f.ino == ino && !f.isRotten })
 }
 
@@ -246,7 +248,9 @@ const simIntents = ".scoutfs-archive/" + state.IntentsDir
 
 func (w *simWatch) hasIntent(object string) (has bool) {
 	_ = w.p.Host.Try(func(u simtest.User) { // a host that has crashed deletes nothing
-		has = slices.ContainsFunc(u.List(simIntents), func(name string) bool { return strings.HasSuffix(name, "."+object) })
+		has = slices.ContainsFunc(u.List(simIntents), func(name string) bool {
+			return strings.HasSuffix(name, "."+object)
+		})
 	})
 	return has
 }

@@ -78,7 +78,8 @@ func (v hiddenIntents) ReadDir(dir format.Ino, fn func(client.DirEntry) error) e
 	})
 }
 
-// hollowDump hides the regular files from a walk of all inodes, so that no dump refers to their objects.
+// hollowDump hides the regular files from a walk of all inodes, so that no dump refers to their
+// objects.
 type hollowDump struct{ env.Volume }
 
 func (v hollowDump) Allocated(first format.Ino, n int) ([]format.Ino, error) {
@@ -86,7 +87,8 @@ func (v hollowDump) Allocated(first format.Ino, n int) ([]format.Ino, error) {
 	return slices.DeleteFunc(inos, func(ino format.Ino) bool { a, _ := v.Attrs(ino); return a.Version > 0 }), err
 }
 
-// forgottenSum drops all records of an online file when one copy is damaged, and with them the checksum.
+// forgottenSum drops all records of an online file when one copy is damaged, and with them the
+// checksum.
 type forgottenSum struct{ env.Volume }
 
 func (v forgottenSum) SetHidden(ino format.Ino, name, value string, flags int) error {

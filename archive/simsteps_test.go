@@ -48,7 +48,8 @@ func (r *simRun) eachWriter(fn func(w *simWriter)) (jobs []simJob) {
 	return jobs
 }
 
-// copyStep has the agents copy the first files. One is so large that a recall needs a temporary file.
+// copyStep has the agents copy the first files. One is so large that a recall needs a temporary
+// file.
 func (r *simRun) copyStep() {
 	r.together(0, r.eachWriter(func(w *simWriter) {
 		w.alone(func() {
@@ -124,7 +125,8 @@ func (r *simRun) undeleteStep() {
 	r.together(2, r.lose(r.writers[1], r.b), inTurn(r.try("verify", r.a, task("verify"), nil), r.backup(r.b)))
 }
 
-// expireStep lets repacks delete all that they may, beside an undelete. The agents release all files.
+// expireStep lets repacks delete all that they may, beside an undelete. The agents release all
+// files.
 func (r *simRun) expireStep() {
 	r.locked(func() { r.keepsDeleted = false })
 	r.editPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`, "high = 85", "high = 0.0", "low = 80", "low = 0.0")
@@ -134,7 +136,8 @@ func (r *simRun) expireStep() {
 	r.editPolicy("high = 0.0", "high = 85", "low = 0.0", "low = 80")
 }
 
-// rotStep lets online data rot, and then has copies made again: the first destination loses its own.
+// rotStep lets online data rot, and then has copies made again: the first destination loses its
+// own.
 func (r *simRun) rotStep() {
 	r.together(0, r.backup(r.b))
 	for _, w := range r.writers[:2] {

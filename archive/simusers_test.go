@@ -40,8 +40,8 @@ type simFile struct {
 
 func (f *simFile) String() string { return fmt.Sprintf("file %d %v", f.uid, f.names) }
 
-// simWriter is a user with a directory. It commits after each operation, and repeats one that a fault
-// has hit.
+// simWriter is a user with a directory. It commits after each operation, and repeats one that a
+// fault has hit.
 type simWriter struct {
 	*simRun
 	machine  *simMachine

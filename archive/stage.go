@@ -59,8 +59,8 @@ func (a *Archive) Cancel(request string) (Report, error) {
 	return reported(recall.Cancel(a.env, a.queue, request))
 }
 
-// Release frees the space of the files at and below the paths. Those that their rule keeps online are
-// left out; those that lack a verified copy count as failed.
+// Release frees the space of the files at and below the paths. Those that their rule keeps online
+// are left out; those that lack a verified copy count as failed.
 func (a *Archive) Release(ctx context.Context, paths []string) (Report, error) {
 	return reported(a.releaser.Release(ctx, paths))
 }

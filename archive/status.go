@@ -139,8 +139,9 @@ func (a *Archive) addTotals(s *Status) error {
 			totals[t.Name] = t
 			kind, id := t.Name[1], t.Name[2]
 			if first == inode.SizeTotal && t.Name[0] == first && kind-1 < uint64(len(policy.Owners)) && t.Count > 0 {
-				s.Owners = append(s.Owners, OwnerUse{policy.Owners[kind-1], id, bytesOf([3]uint64{inode.OnlineTotal, kind, id}),
-					bytesOf(t.Name)})
+				s.Owners = append(s.Owners,
+					OwnerUse{policy.Owners[kind-1], id, bytesOf([3]uint64{inode.OnlineTotal, kind, id}),
+						bytesOf(t.Name)})
 			}
 		}
 	}

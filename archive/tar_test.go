@@ -85,8 +85,10 @@ func expectUnpacked(t *testing.T, w *world, wasDir map[string]bool) {
 				}
 			}
 			var got unix.Stat_t
-			if err := unix.Lstat(at, &got); err != nil || got.Mode != want.Mode || os.Geteuid() == 0 && got.Uid != want.UID {
-				t.Fatalf("%s: %q has mode %o and user %d (%v), want %o and %d", program, name, got.Mode, got.Uid, err, want.Mode, want.UID)
+			if err := unix.Lstat(at, &got); err != nil || got.Mode != want.Mode ||
+				os.Geteuid() == 0 && got.Uid != want.UID {
+				t.Fatalf("%s: %q has mode %o and user %d (%v), want %o and %d", program, name, got.Mode, got.Uid, err,
+					want.Mode, want.UID)
 			}
 			switch kind {
 			case unix.S_IFLNK:
@@ -125,7 +127,8 @@ func changeAtRandom(w *world, rng *rand.Rand, outside string) string {
 	if len(names) > 0 {
 		old = names[rng.IntN(len(names))]
 	}
-	if op < 4 && (old == name || strings.HasPrefix(name, old+"/") || strings.HasPrefix(old, name+"/") || !w.Exists(old)) {
+	if op < 4 &&
+		(old == name || strings.HasPrefix(name, old+"/") || strings.HasPrefix(old, name+"/") || !w.Exists(old)) {
 		return "nothing"
 	}
 	if slices.Contains(names, name) {
@@ -290,10 +293,12 @@ func TestTarAfterRepack(t *testing.T) {
 
 		var sum catalog.Summary
 		dumps := w.store1.Keys(destination.DumpsPrefix)
-		if err := json.Unmarshal(w.store1.Bytes(dumps[len(dumps)-2]), &sum); err != nil || sum.Live["copy1"][trees[0]] == 0 {
+		if err := json.Unmarshal(w.store1.Bytes(dumps[len(dumps)-2]), &sum); err != nil ||
+			sum.Live["copy1"][trees[0]] == 0 {
 			t.Errorf("the last dump does not keep the tree: %v, %v", sum.Live, err)
 		}
-		if got, want := namesBelow(&world{host: w.restore(false, store1)}, "."), namesBelow(w, "."); !slices.Equal(got, want) {
+		if got, want := namesBelow(&world{host: w.restore(false, store1)}, "."), namesBelow(w,
+			"."); !slices.Equal(got, want) {
 			t.Errorf("restored %q, want %q", got, want)
 		}
 	})
@@ -325,8 +330,8 @@ func TestTarTreeFollowsWhenThereIsRoom(t *testing.T) {
 
 func TestTarLayoutRequests(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		// In each destination a name takes one read, and so does a known directory. Only the second run
-		// is counted: in the first one the destinations race to note the new directories.
+		// In each destination a name takes one read, and so does a known directory. Only the second
+		// run is counted: in the first one the destinations race to note the new directories.
 		const files, dirs = 10, 2
 		var reads, writes atomic.Int64
 		for round := range 2 {
@@ -347,7 +352,8 @@ func TestTarLayoutRequests(t *testing.T) {
 			}
 		}
 		if reads.Load() != 2*(files+dirs) || writes.Load() != 0 {
-			t.Errorf("%d reads and %d writes of notes for %d files in %d known directories", reads.Load(), writes.Load(), files, dirs)
+			t.Errorf("%d reads and %d writes of notes for %d files in %d known directories", reads.Load(),
+				writes.Load(), files, dirs)
 		}
 	})
 }
@@ -371,7 +377,8 @@ func TestTarGetsAnchorForOldCopy(t *testing.T) {
 	})
 }
 
-// TestTarDirectoryGoneMeanwhile: the directories above one that is removed during a copy keep their owners.
+// TestTarDirectoryGoneMeanwhile: the directories above one that is removed during a copy keep their
+// owners.
 func TestTarDirectoryGoneMeanwhile(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.Write("home/tmp/old", []byte("old"))

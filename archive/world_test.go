@@ -74,7 +74,8 @@ func (h *host) emptyVolume(name string) *host {
 	return newHost(h.t, h.site, name, testvolume.New(h.t, testvolume.Options{}))
 }
 
-// command is what `scoutfs archive` does with an open archive. Paths are from the root of the volume.
+// command is what `scoutfs archive` does with an open archive. Paths are from the root of the
+// volume.
 type command func(context.Context, *Archive) (Report, error)
 
 func runNow(ctx context.Context, a *Archive) (Report, error)  { return a.RunOnce(ctx, true) }
@@ -217,7 +218,8 @@ func (h *host) expectData(name string, want []byte) {
 }
 
 // await lets fake time pass until a condition holds. An idle agent costs CPU time for each fake
-// second, so tests should shorten the times of the policy, or jump the clock, instead of waiting days.
+// second, so tests should shorten the times of the policy, or jump the clock, instead of waiting
+// days.
 func (h *host) await(what string, limit time.Duration, holds func() bool) {
 	h.t.Helper()
 	for start := time.Now(); !holds(); time.Sleep(time.Second) {
@@ -244,7 +246,8 @@ func (h *host) restore(takeOver bool, addresses ...string) *host {
 	return restored
 }
 
-// contents returns bytes that depend on a name and occur nowhere else, so [simtest.Store.Rot] finds them.
+// contents returns bytes that depend on a name and occur nowhere else, so [simtest.Store.Rot] finds
+// them.
 func contents(name string, size int) []byte {
 	b, rng := make([]byte, size), rand.NewPCG(xxhash.Sum64String(name), 0)
 	for i := range b {
@@ -272,7 +275,8 @@ func TestRoundTrip(t *testing.T) {
 			for name, data := range files {
 				h.expectData(name, data)
 			}
-			if h.Readlink("link") != "dir/large" || h.Xattrs("small")["user.color"] != "red" || h.Stat("dir").UID != 1000 {
+			if h.Readlink("link") != "dir/large" || h.Xattrs("small")["user.color"] != "red" || h.Stat("dir").
+				UID != 1000 {
 				t.Errorf("%s has lost a link, an xattr or an owner", h.Name)
 			}
 			if err := agent.stop(); err != nil {

@@ -135,8 +135,8 @@ func (w *archiveWorker) stage(b []byte) (int, error) {
 	return f.Stage(st.DataVersion, uint64(w.at), b)
 }
 
-// release opens, releases and closes the next file. It returns the time that it took to ask for the data version, which is no
-// part of a release: an agent passes the version of its copy.
+// release opens, releases and closes the next file. It returns the time that it took to ask for the
+// data version, which is no part of a release: an agent passes the version of its copy.
 func (w *archiveWorker) release() (untimed time.Duration, err error) {
 	if w.fd, err = unix.Open(w.path(), unix.O_WRONLY|unix.O_CLOEXEC, 0); err != nil {
 		return 0, err
@@ -169,8 +169,8 @@ func (w *archiveWorker) walk() (step, error) {
 	return step{ops: n, took: time.Since(start) / time.Duration(n)}, nil
 }
 
-// walkChanged fills found with entries of the index of changed contents, from *next on, and moves *next
-// behind them.
+// walkChanged fills found with entries of the index of changed contents, from *next on, and moves
+// *next behind them.
 func walkChanged(fd int, next *format.IocWalkEntry, found []format.IocWalkEntry) (int, error) {
 	found, err := client.File{Fd: fd}.WalkInodes(client.DataSeq, *next, client.EndOfIndex, found)
 	if len(found) > 0 {

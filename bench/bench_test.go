@@ -16,7 +16,8 @@ import (
 
 func TestParseArgs(t *testing.T) {
 	jobs, out, err := bench.ParseArgs(strings.Fields(
-		"--bs=64k --name=global --iodepth=8 --name=a --filename=/x --rw=randread --size=1g --runtime=2 --time_based --name b --filename /y --bs 1MiB --group_reporting --output-format=json"))
+		"--bs=64k --name=global --iodepth=8 --name=a --filename=/x --rw=randread --size=1g --runtime=2 --time_based " +
+			"--name b --filename /y --bs 1MiB --group_reporting --output-format=json"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +25,8 @@ func TestParseArgs(t *testing.T) {
 		t.Fatalf("%d jobs, output %+v", len(jobs), out)
 	}
 	a, b := jobs[0], jobs[1]
-	if a.Name != "a" || a.BlockSize != 64<<10 || a.Depth != 8 || a.Size != 1<<30 || a.Runtime != 2*time.Second || !a.TimeBased || !a.Each {
+	if a.Name != "a" || a.BlockSize != 64<<10 || a.Depth != 8 || a.Size != 1<<30 || a.Runtime != 2*time.Second ||
+		!a.TimeBased || !a.Each {
 		t.Errorf("job a: %+v", a)
 	}
 	if b.Name != "b" || b.Filename != "/y" || b.BlockSize != 1<<20 || b.TimeBased || b.Each {
@@ -34,9 +36,12 @@ func TestParseArgs(t *testing.T) {
 
 func TestParseArgsRefuses(t *testing.T) {
 	for _, args := range []string{
-		"x", "--nonsense=1", "--bs=4q", "--bs=512 --filename=/x", "--ioengine=mmap --filename=/x", "--rw=trim --filename=/x",
-		"--rw=read", "--iodepth=0", "--time_based --filename=/x", "--ioengine=path --op=fly --directory=/x", "--ioengine=volume",
-		"--direct=0 --filename=/x", "--registerfiles=0", "--output-format=terse --filename=/x", "--bs=9999999t", "--rwmixread=101 --filename=/x",
+		"x", "--nonsense=1", "--bs=4q", "--bs=512 --filename=/x", "--ioengine=mmap --filename=/x",
+		"--rw=trim --filename=/x",
+		"--rw=read", "--iodepth=0", "--time_based --filename=/x", "--ioengine=path --op=fly --directory=/x",
+		"--ioengine=volume",
+		"--direct=0 --filename=/x", "--registerfiles=0", "--output-format=terse --filename=/x",
+		"--bs=9999999t", "--rwmixread=101 --filename=/x",
 	} {
 		if _, _, err := bench.ParseArgs(strings.Fields(args)); err == nil {
 			t.Errorf("%q was accepted", args)
@@ -56,7 +61,8 @@ func TestEngines(t *testing.T) {
 				continue // these need a mount of a volume: `make figures` runs them
 			}
 			t.Run(engine+"/"+op, func(t *testing.T) {
-				args := "--name=j --ioengine=" + engine + " --nrfiles=200 --dirfiles=100 --size=256k --budget=16m --directory=" + dir
+				args := "--name=j --ioengine=" + engine +
+					" --nrfiles=200 --dirfiles=100 --size=256k --budget=16m --directory=" + dir
 				if engine == "device" {
 					args += " --iodepth=8 --numjobs=2 --rw=" + op + " --filename=" + filepath.Join(dir, "device")
 				} else {

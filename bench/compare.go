@@ -14,8 +14,9 @@ import (
 	"sync"
 )
 
-// CompareOptions say what runs against what. A and B are each a directory, where the job then runs, a program, which then runs the
-// job, or a revision of the git repository in the working directory, whose program is built and runs it.
+// CompareOptions say what runs against what. A and B are each a directory, where the job then runs,
+// a program, which then runs the job, or a revision of the git repository in the working directory,
+// whose program is built and runs it.
 type CompareOptions struct {
 	A, B     string
 	Self     string   // the program that runs jobs on directories
@@ -24,8 +25,9 @@ type CompareOptions struct {
 	Profiles string   // directory for CPU profiles of both sides, "" for none
 	Progress func(string)
 
-	// Together runs both sides at the same time on one CPU. The scheduler then alternates them every
-	// few milliseconds, so a change of the machine's speed affects both. Rates are not compared.
+	// Together runs both sides at the same time on one CPU. The scheduler then alternates them
+	// every few milliseconds, so a change of the machine's speed affects both. Rates are not
+	// compared.
 	Together bool
 
 	// Limit is the percentage of CPU time that B may take more than A; 0 for none. With a limit the
@@ -33,7 +35,8 @@ type CompareOptions struct {
 	Limit float64
 }
 
-// Comparison is how one figure of B relates to that of A. With a confidence of 95 % the true ratio lies from Low to High.
+// Comparison is how one figure of B relates to that of A. With a confidence of 95 % the true ratio
+// lies from Low to High.
 type Comparison struct {
 	What   string  `json:"what"`
 	A      float64 `json:"a"` // median
@@ -132,15 +135,16 @@ func (o *CompareOptions) profile(ctx context.Context, contenders [2]*contender) 
 		return fmt.Errorf("bench: %w", err)
 	}
 	for i, c := range contenders {
-		if _, err := c.run(ctx, "env", "SCOUTFS_CPUPROFILE="+filepath.Join(o.Profiles, "ab"[i:i+1]+".pprof")); err != nil {
+		if _, err := c.run(ctx,
+			"env", "SCOUTFS_CPUPROFILE="+filepath.Join(o.Profiles, "ab"[i:i+1]+".pprof")); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// compare takes the median of the ratios of all rounds. Its interval comes from the order of the ratios alone, so bursts of
-// other work on the machine cannot widen or shift it as they do a mean.
+// compare takes the median of the ratios of all rounds. Its interval comes from the order of the
+// ratios alone, so bursts of other work on the machine cannot widen or shift it as they do a mean.
 func compare(what string, samples [2][]sample, of func(sample) float64) Comparison {
 	ratios := make([]float64, len(samples[0]))
 	for i := range ratios {
@@ -155,8 +159,8 @@ func compare(what string, samples [2][]sample, of func(sample) float64) Comparis
 	}
 }
 
-// orderBound is how many of n sorted values lie outside on each side of an interval that holds the true median with 95 %: each value is
-// above that with a probability of one half.
+// orderBound is how many of n sorted values lie outside on each side of an interval that holds the
+// true median with 95 %: each value is above that with a probability of one half.
 func orderBound(n int) (skip int) {
 	logP := -float64(n) * math.Ln2 // the probability itself underflows for large n
 	for sum := math.Exp(logP); sum <= 0.025; skip++ {

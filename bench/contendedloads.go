@@ -83,7 +83,9 @@ func creators(shared bool, data []byte) preparation {
 			if err != nil {
 				return nil, err
 			}
-			programs = append(programs, program{call: func(n int) error { return createAt(data)(fd, fmt.Sprint(i, ".", n)) }})
+			programs = append(programs, program{
+				call: func(n int) error { return createAt(data)(fd, fmt.Sprint(i, ".", n)) },
+			})
 		}
 		return programs, nil
 	}

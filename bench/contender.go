@@ -68,13 +68,15 @@ func buildRevision(ctx context.Context, revision, dir string) (program string, e
 		err = runCommand(ctx, "git", "-C", strings.TrimSpace(string(top)), "archive", "-o", dir+".tar", revision)
 	}
 	if err != nil {
-		return "", fmt.Errorf("bench: %s is no directory, no program and no revision of this repository: %w", revision, err)
+		return "", fmt.Errorf("bench: %s is no directory, no program and no revision of this repository: %w",
+			revision, err)
 	}
 	if err := errors.Join(os.Mkdir(dir, 0o755), runCommand(ctx, "tar", "-xf", dir+".tar", "-C", dir)); err != nil {
 		return "", fmt.Errorf("bench: export %s: %w", revision, err)
 	}
 	program = filepath.Join(dir, "scoutfs-bench")
-	if err := runCommand(ctx, "go", "build", "-C", dir, "-trimpath", "-buildvcs=false", "-o", program, "./cmd/scoutfs-bench"); err != nil {
+	if err := runCommand(ctx, "go", "build", "-C", dir, "-trimpath", "-buildvcs=false", "-o", program,
+		"./cmd/scoutfs-bench"); err != nil {
 		return "", fmt.Errorf("bench: build %s: %w", revision, err)
 	}
 	return program, nil

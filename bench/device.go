@@ -70,7 +70,9 @@ func openDevice(_ context.Context, j *Job) (*engine, error) {
 			d.limit = 0
 		}
 		for c := range callers {
-			w := &deviceWorker{deviceJob: d, written: written{}, rng: rand.New(rand.NewPCG(j.Seed, uint64(n*callers+c)))}
+			w := &deviceWorker{
+				deviceJob: d, written: written{}, rng: rand.New(rand.NewPCG(j.Seed, uint64(n*callers+c))),
+			}
 			for range batch {
 				w.ops = append(w.ops, block.Op{Buf: deviceBuf(j)})
 			}
@@ -174,7 +176,8 @@ func layout(j *Job) (err error) {
 	if j.Engine == "path" {
 		mode = 0o644
 	}
-	// os.OpenFile would poll the file without releasing its P, which can deadlock with a FUSE server in this process.
+	// os.OpenFile would poll the file without releasing its P, which can deadlock with a FUSE
+	// server in this process.
 	fd, err := unix.Open(j.Filename, unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, mode)
 	if err != nil {
 		return &os.PathError{Op: "open", Path: j.Filename, Err: err}

@@ -95,9 +95,12 @@ var figureParts = []struct {
 	run  func(*figures, context.Context) error
 }{
 	{"ring", (*figures).ring}, {"engine", (*figures).engine}, {"fuse", (*figures).fuse}, {"data", (*figures).data},
-	{"memory", (*figures).memory}, {"cluster", (*figures).cluster}, {"failover", (*figures).failover}, {"merge", (*figures).merge},
-	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix}, {"growth", (*figures).growth},
-	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory}, {"contention", (*figures).contention},
+	{"memory", (*figures).memory}, {"cluster", (*figures).cluster}, {"failover", (*figures).failover},
+	{"merge", (*figures).merge},
+	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix},
+	{"growth", (*figures).growth},
+	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
+	{"contention", (*figures).contention},
 }
 
 // FigureNames returns the parts and single rows that [FigureOptions.Only] can select.
@@ -188,7 +191,8 @@ func (f *figures) print(w io.Writer) error {
 		if r.page.AtLeast {
 			sign = ">="
 		}
-		_, e := fmt.Fprintf(t, "%s\t%s\t%s\t%s%s\t%s %s%s\t%s\n", r.what, r.ours, r.theirs, number(r.page.Value), r.unit, sign, number(r.page.Goal), r.unit, verdict)
+		_, e := fmt.Fprintf(t, "%s\t%s\t%s\t%s%s\t%s %s%s\t%s\n", r.what, r.ours, r.theirs, number(r.page.Value),
+			r.unit, sign, number(r.page.Goal), r.unit, verdict)
 		err = errors.Join(err, e)
 	}
 	return errors.Join(err, t.Flush())
@@ -338,7 +342,10 @@ func (f *figures) self(before []string, args ...string) side {
 // fio is a side that runs a job by fio's io_uring engine.
 func (f *figures) fio(args ...string) side {
 	return func(ctx context.Context) (sample, error) {
-		argv := slices.Concat([]string{"fio", "--ioengine=io_uring", "--fixedbufs=1", "--registerfiles=1", "--direct=1", "--thread", "--group_reporting"}, args, []string{"--output-format=json"})
+		argv := slices.Concat([]string{
+			"fio", "--ioengine=io_uring", "--fixedbufs=1", "--registerfiles=1", "--direct=1", "--thread",
+			"--group_reporting",
+		}, args, []string{"--output-format=json"})
 		return runForJSON(ctx, argv)
 	}
 }
@@ -368,11 +375,12 @@ func (f *figures) ringOn(ctx context.Context, where, path string, size int64) er
 		rw, bs string
 		depth  int
 	}{
-		{"randread", "4k", 1}, {"randread", "4k", 8}, {"randread", "4k", 32}, {"randread", "64k", 16}, {"randwrite", "4k", 32}, {"write", "1m", 8},
+		{"randread", "4k", 1}, {"randread", "4k", 8}, {"randread", "4k", 32}, {"randread", "64k", 16},
+		{"randwrite", "4k", 32}, {"write", "1m", 8},
 	} {
 		args := []string{
-			"--name=ring", "--filename=" + path, fmt.Sprint("--size=", size), "--rw=" + c.rw, "--bs=" + c.bs, fmt.Sprint("--iodepth=", c.depth),
-			runtime, "--time_based",
+			"--name=ring", "--filename=" + path, fmt.Sprint("--size=", size), "--rw=" + c.rw, "--bs=" + c.bs,
+			fmt.Sprint("--iodepth=", c.depth), runtime, "--time_based",
 		}
 		what := fmt.Sprintf("ring, %s, %s %s depth %d", where, c.rw, c.bs, c.depth)
 		s, err := f.interleave(ctx, what, 1, f.self(nil, args...), f.fio(args...))
@@ -412,28 +420,34 @@ func (f *figures) engine(ctx context.Context) error {
 	one := []string{"env", "GOMAXPROCS=1", "taskset", "-c", "0"}
 	files := f.size(1_000_000, 20_000)
 	f.sizes("%s files are created, and 10,000 are looked up", files)
-	create := f.self(one, "--name=create", "--ioengine=volume", "--op=create", "--directory="+f.dir, fmt.Sprint("--nrfiles=", files))
+	create := f.self(one, "--name=create", "--ioengine=volume", "--op=create", "--directory="+f.dir,
+		fmt.Sprint("--nrfiles=", files))
 	s, err := f.interleave(ctx, "engine, create", 1, create)
 	if err != nil {
 		return err
 	}
 	top := best(s[0], rateOf)
-	f.least(fmt.Sprintf("engine, create %d files, one core, commits included, best", files), number(top)+"/s", "", top, 100000, "/s").
+	f.least(fmt.Sprintf("engine, create %d files, one core, commits included, best", files), number(top)+"/s",
+		"", top, 100000, "/s").
 		plain("create, commits included, in the best round", "files a second", each(s[0], rateOf)...)
 	used := 1e6 / median(s[0], cpuOf)
 	f.least(fmt.Sprintf("engine, create %d files, by CPU time", files), number(used)+"/s", "", used, 100000, "/s").
-		plain("create, commits included", "files for each second of CPU time", each(s[0], func(s sample) float64 { return 1e6 / s.cpu })...)
+		plain("create, commits included", "files for each second of CPU time",
+			each(s[0], func(s sample) float64 { return 1e6 / s.cpu })...)
 	growth := median(s[0], growthOf) // log trees are merged at both times
-	f.least(fmt.Sprintf("engine, rate of creates at %d files against that at %d", files, files/10), "", "", growth, 0.8, "").
+	f.least(fmt.Sprintf("engine, rate of creates at %d files against that at %d", files, files/10),
+		"", "", growth, 0.8, "").
 		plain("create, the last tenth of the files", "times the rate of the second tenth", each(s[0], growthOf)...)
-	hit := f.self(one, "--name=hit", "--ioengine=volume", "--op=lookupgetattr", "--directory="+f.dir, "--nrfiles=10000", "--runtime=1", "--time_based")
+	hit := f.self(one, "--name=hit", "--ioengine=volume", "--op=lookupgetattr", "--directory="+f.dir,
+		"--nrfiles=10000", "--runtime=1", "--time_based")
 	if s, err = f.interleave(ctx, "engine, lookup+getattr", 1, hit); err != nil {
 		return err
 	}
 	lat := 1e3 * median(s[0], p50Of)
 	f.most("engine, lookup+getattr hit", number(lat)+" ns", "", lat, 1000, " ns").
 		plain("lookup and getattr of a cached file", "ns", each(s[0], func(s sample) float64 { return 1e3 * s.p50 })...)
-	f.most("engine, lookup+getattr hit: allocations", number(median(s[0], allocsOf)), "", median(s[0], allocsOf), strayAllocs, "").
+	f.most("engine, lookup+getattr hit: allocations", number(median(s[0], allocsOf)), "", median(s[0], allocsOf),
+		strayAllocs, "").
 		plain("lookup and getattr of a cached file", "allocations", each(s[0], allocsOf)...)
 	return nil
 }

@@ -44,7 +44,8 @@ func (f *figures) recalls(ctx context.Context, d *daemon) error {
 		c.files = f.size(c.files, max(c.files/20, 1))
 		f.sizes("%s files "+c.what, c.files)
 		on := func(op string) side {
-			return f.self([]string{"taskset", "-c", "0"}, "--name="+op, "--ioengine=archive", "--op="+op, "--directory="+d.dir,
+			return f.self([]string{"taskset", "-c", "0"}, "--name="+op, "--ioengine=archive", "--op="+op,
+				"--directory="+d.dir,
 				fmt.Sprint("--nrfiles=", c.files), "--size="+c.size, "--bs=1m")
 		}
 		f.Progress("  archive, files " + c.what)
@@ -63,12 +64,17 @@ func (f *figures) recalls(ctx context.Context, d *daemon) error {
 			rates[i] = 1e6 / median(s[i], latOf) // without the time between calls
 		}
 		rounds := func(step int) []float64 { return each(s[step], func(s sample) float64 { return 1e6 / s.lat }) }
-		f.least("stage against write, files "+c.what, number(rates[4])+"/s", number(rates[0])+"/s", rates[4]/rates[0], 0.8, "").
+		f.least("stage against write, files "+c.what, number(rates[4])+"/s", number(rates[0])+"/s",
+			rates[4]/rates[0], 0.8, "").
 			ratio("stage files "+c.what, "the rate of writing them", " calls/s", rounds(4), rounds(0))
-		f.least("release against unlink, files "+c.what, number(rates[3])+"/s", number(rates[1])+"/s", rates[3]/rates[1], 0.8, "").
-			ratio("release files "+c.what+" that were just written", "the rate of unlink", " calls/s", rounds(3), rounds(1))
-		f.least("the same without pages in the kernel", number(rates[5])+"/s", number(rates[7])+"/s", rates[5]/rates[7], 0.8, "").
-			ratio("release files "+c.what+" without cached pages", "the rate of unlink", " calls/s", rounds(5), rounds(7))
+		f.least("release against unlink, files "+c.what, number(rates[3])+"/s", number(rates[1])+"/s",
+			rates[3]/rates[1], 0.8, "").
+			ratio("release files "+c.what+" that were just written", "the rate of unlink", " calls/s",
+				rounds(3), rounds(1))
+		f.least("the same without pages in the kernel", number(rates[5])+"/s", number(rates[7])+"/s",
+			rates[5]/rates[7], 0.8, "").
+			ratio("release files "+c.what+" without cached pages", "the rate of unlink", " calls/s",
+				rounds(5), rounds(7))
 	}
 	return nil
 }
@@ -111,13 +117,16 @@ func (f *figures) changed(ctx context.Context, d *daemon, files int) error {
 			return err
 		}
 	}
-	f.most(fmt.Sprintf("a changed file among %d is found", files), number(median(times, latOf))+" ms", "", median(times, latOf), 100, " ms").
+	f.most(fmt.Sprintf("a changed file among %d is found", files), number(median(times, latOf))+" ms",
+		"", median(times, latOf), 100, " ms").
 		plain("find the only changed file on a new mount", "ms", each(times, latOf)...)
-	s, err := f.interleave(ctx, "archive, walk", 1, f.self(nil, "--name=walk", "--ioengine=archive", "--op=walk", "--directory="+d.dir, "--bs=256k"))
+	s, err := f.interleave(ctx, "archive, walk", 1,
+		f.self(nil, "--name=walk", "--ioengine=archive", "--op=walk", "--directory="+d.dir, "--bs=256k"))
 	if err != nil {
 		return err
 	}
-	f.least(fmt.Sprintf("walk of the index of %d files", files), number(median(s[0], rateOf))+"/s", "", median(s[0], rateOf), 1e6, "/s").
+	f.least(fmt.Sprintf("walk of the index of %d files", files), number(median(s[0], rateOf))+"/s",
+		"", median(s[0], rateOf), 1e6, "/s").
 		plain("read the whole index by ioctl", "entries a second", each(s[0], rateOf)...)
 	return nil
 }

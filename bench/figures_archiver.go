@@ -51,15 +51,20 @@ func (f *figures) archiver(ctx context.Context) error {
 			return err
 		}
 		packed, single := median(s[0], rateOf), median(s[1], rateOf)
-		f.least("ingest of 4 KiB files against one object for each", number(packed)+"/s", number(single)+"/s", packed/single, 10, "").
-			ratio("archive files of 4 KiB, packed into objects", "the rate with one object for each file", "/s", each(s[0], rateOf), each(s[1], rateOf))
-		if s, err = f.interleave(ctx, "archiver, large files", 1, a.ingest(2, 256<<20, 50000), a.cp(2, 256<<20)); err != nil {
+		f.least("ingest of 4 KiB files against one object for each", number(packed)+"/s", number(single)+"/s",
+			packed/single, 10, "").
+			ratio("archive files of 4 KiB, packed into objects", "the rate with one object for each file",
+				"/s", each(s[0], rateOf), each(s[1], rateOf))
+		if s, err = f.interleave(ctx, "archiver, large files", 1, a.ingest(2, 256<<20, 50000),
+			a.cp(2, 256<<20)); err != nil {
 			return err
 		}
 		mib := func(s sample) float64 { return 256 * s.rate }
 		ours, cp := median(s[0], mib), median(s[1], mib)
-		f.least("ingest of large files, read back, against cp and sync", number(ours)+" MiB/s", number(cp)+" MiB/s", ours/cp, 0.8, "").
-			ratio("archive large files and read the copies back", "the rate of `cp` and `sync`", " MiB/s", each(s[0], mib), each(s[1], mib))
+		f.least("ingest of large files, read back, against cp and sync", number(ours)+" MiB/s", number(cp)+" MiB/s",
+			ours/cp, 0.8, "").
+			ratio("archive large files and read the copies back", "the rate of `cp` and `sync`", " MiB/s",
+				each(s[0], mib), each(s[1], mib))
 		return a.firstByte(ctx)
 	})
 }
@@ -79,7 +84,8 @@ func (f *figures) archiverMemory(ctx context.Context) error {
 			peak = max(peak, n)
 			time.Sleep(100 * time.Millisecond)
 		}
-		f.most(fmt.Sprintf("memory of an agent that archives %d empty files", files), number(peak)+" MiB", "", peak, 200e6/(1<<20), " MiB").
+		f.most(fmt.Sprintf("memory of an agent that archives %d empty files", files), number(peak)+" MiB", "", peak,
+			200e6/(1<<20), " MiB").
 			plain("greatest memory of an agent that archives all files in one run", "MiB")
 		return c.Wait()
 	})
@@ -92,7 +98,9 @@ func (a *archiver) withFiles(ctx context.Context, n, size int, command func(dir 
 	err := errors.Join(runCommand(ctx, a.Scoutfs, "archive", "run", "--now", a.dir), os.Mkdir(dir, 0o755))
 	for i := 0; i < n && err == nil; i++ {
 		var f *os.File
-		if f, err = os.OpenFile(filepath.Join(dir, fmt.Sprint(i)), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644); err == nil { // appends bypass the pages
+		// appends bypass the pages
+		if f, err = os.OpenFile(filepath.Join(dir, fmt.Sprint(i)), os.O_WRONLY|os.O_CREATE|os.O_APPEND,
+			0o644); err == nil {
 			_, err = f.Write(data)
 			err = errors.Join(err, f.Close())
 		}
@@ -108,10 +116,13 @@ func (a *archiver) withFiles(ctx context.Context, n, size int, command func(dir 
 
 func (a *archiver) ingest(n, size, perObject int) side {
 	return func(ctx context.Context) (sample, error) {
-		if err := runCommand(ctx, "sed", "-i", fmt.Sprintf("s/^files = .*/files = %d/", perObject), a.dir+"/.scoutfs-archive/policy.toml"); err != nil {
+		if err := runCommand(ctx, "sed", "-i", fmt.Sprintf("s/^files = .*/files = %d/", perObject),
+			a.dir+"/.scoutfs-archive/policy.toml"); err != nil {
 			return sample{}, err
 		}
-		return a.withFiles(ctx, n, size, func(string) error { return runCommand(ctx, a.Scoutfs, "archive", "run", "--now", a.dir) })
+		return a.withFiles(ctx, n, size, func(string) error {
+			return runCommand(ctx, a.Scoutfs, "archive", "run", "--now", a.dir)
+		})
 	}
 }
 
@@ -127,20 +138,23 @@ func (a *archiver) firstByte(ctx context.Context) error {
 	const files = 21
 	var longest time.Duration
 	_, err := a.withFiles(ctx, files, 4<<10, func(dir string) error {
-		err := errors.Join(runCommand(ctx, a.Scoutfs, "archive", "run", "--now", a.dir), runCommand(ctx, a.Scoutfs, "archive", "release", dir))
+		err := errors.Join(runCommand(ctx, a.Scoutfs, "archive", "run", "--now", a.dir),
+			runCommand(ctx, a.Scoutfs, "archive", "release", dir))
 		agent := exec.CommandContext(ctx, a.Scoutfs, "archive", "run", a.dir)
 		if err := agent.Start(); err != nil {
 			return err
 		}
 		for i := 0; i < files && err == nil; i++ {
 			start := time.Now()
-			if _, err = os.ReadFile(filepath.Join(dir, fmt.Sprint(i))); i > 0 { // the first one waits for the agent to start
+			// the first one waits for the agent to start
+			if _, err = os.ReadFile(filepath.Join(dir, fmt.Sprint(i))); i > 0 {
 				longest = max(longest, time.Since(start))
 			}
 		}
 		return errors.Join(err, agent.Process.Signal(os.Interrupt), agent.Wait())
 	})
-	a.most("read of a released small file, the longest of 20", number(us(longest)/1e3)+" ms", "", us(longest)/1e3, 200, " ms").
+	a.most("read of a released small file, the longest of 20", number(us(longest)/1e3)+" ms",
+		"", us(longest)/1e3, 200, " ms").
 		plain("read a small file that is offline, the slowest of 20", "ms")
 	return err
 }

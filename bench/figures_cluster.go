@@ -55,7 +55,8 @@ func (f *figures) scaling(ctx context.Context, server *daemon, nodes []*daemon) 
 			if err := os.Mkdir(dir, 0o755); err != nil {
 				return sample{}, err
 			}
-			return f.self([]string{"taskset", "-c", strconv.Itoa(cpu)}, "--name=create", "--ioengine=path", "--op=create", "--directory="+dir, fmt.Sprint("--nrfiles=", files))(ctx)
+			return f.self([]string{"taskset", "-c", strconv.Itoa(cpu)}, "--name=create", "--ioengine=path",
+				"--op=create", "--directory="+dir, fmt.Sprint("--nrfiles=", files))(ctx)
 		}
 	}
 	for cpu, d := range nodes {
@@ -98,7 +99,8 @@ func (f *figures) scaling(ctx context.Context, server *daemon, nodes []*daemon) 
 	what := fmt.Sprintf("cluster, creates of two mounts on a core each against one (server: %.1f us each)",
 		float64((after-before).Microseconds())/float64(3*files*f.Rounds))
 	f.least(what, number(rates[0])+"/s", number(rates[1])+"/s", rates[0]/rates[1], 1.6, "").
-		ratio("two mounts create files in separate directories, on one core each", "the rate of one mount", "/s", each(s[0], rateOf), each(s[1], rateOf))
+		ratio("two mounts create files in separate directories, on one core each", "the rate of one mount",
+			"/s", each(s[0], rateOf), each(s[1], rateOf))
 	return nil
 }
 
@@ -146,7 +148,8 @@ func (f *figures) contended(ctx context.Context, nodes []*daemon) error {
 	ours, commit, ping := median(s[0], latOf), median(s[1], latOf), median(s[2], latOf)
 	f.most("cluster, create in a directory that mounts use in turn, against commit + lock messages",
 		number(ours)+" us", number(commit)+" + "+number(2*ping)+" us", ours/(commit+2*ping), 1.5, "").
-		ratio("two mounts take turns to create a file in one directory", "the time of one commit and four lock messages", " µs",
+		ratio("two mounts take turns to create a file in one directory",
+			"the time of one commit and four lock messages", " µs",
 			each(s[0], latOf), added(s[1], s[2], 2, latOf))
 	return nil
 }

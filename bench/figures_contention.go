@@ -42,7 +42,9 @@ var contentionRows = []struct {
 func (f *figures) contention(ctx context.Context) (err error) {
 	var undo cleanups
 	defer func() { err = errors.Join(err, undo.run()) }()
-	c := &contention{figures: f, runtime: time.Duration(f.size(2000, 250)) * time.Millisecond, longest: make([]float64, f.Rounds)}
+	c := &contention{
+		figures: f, runtime: time.Duration(f.size(2000, 250)) * time.Millisecond, longest: make([]float64, f.Rounds),
+	}
 	f.sizes("devices with 0.2 ms of latency, and %s ms for each load", int(c.runtime.Milliseconds()))
 	if c.mounts, err = f.slowCluster(ctx, &undo, 3); err != nil {
 		return err
@@ -56,7 +58,8 @@ func (f *figures) contention(ctx context.Context) (err error) {
 	}
 	if worst := slices.Max(c.longest); worst > 0 {
 		const what = "the longest call while 3 mounts contend in the loads above"
-		f.most("contention, "+what, number(worst)+" ms", "", worst, 300, " ms").plain(what, "ms in the slowest round", c.longest...)
+		f.most("contention, "+what, number(worst)+" ms", "", worst, 300, " ms").plain(what,
+			"ms in the slowest round", c.longest...)
 	}
 	return nil
 }
@@ -208,7 +211,8 @@ func (a answers) measure(c *contention, ctx context.Context, mounts int) error {
 // mounts create files, so that the other work has to share the processors alike.
 func (c *contention) elsewhere(ctx context.Context, mounts int) error {
 	what := fmt.Sprintf("%d mounts: cached `stat` elsewhere while all create files in one directory", mounts)
-	s, err := c.interleave(ctx, what, 1, c.run(mounts, statBeside(createTogether)), c.run(mounts, statBeside(createApart)))
+	s, err := c.interleave(ctx, what, 1, c.run(mounts, statBeside(createTogether)),
+		c.run(mounts, statBeside(createApart)))
 	if err == nil {
 		c.rateRow(what, "the rate while they create files in separate directories", 0.85, s[0], s[1])
 	}
@@ -233,7 +237,8 @@ func (c *contention) agent(ctx context.Context, mounts int) (err error) {
 	if err := runCommand(ctx, c.Scoutfs, "archive", "init", "--to", target, dir); err != nil {
 		return err
 	}
-	if err := runCommand(ctx, "sed", "-i", `s/^wait = .*/wait = "1s"/`, dir+"/.scoutfs-archive/policy.toml"); err != nil {
+	if err := runCommand(ctx, "sed", "-i", `s/^wait = .*/wait = "1s"/`,
+		dir+"/.scoutfs-archive/policy.toml"); err != nil {
 		return err
 	}
 	agent := exec.CommandContext(ctx, c.Scoutfs, "archive", "run", dir)

@@ -28,15 +28,24 @@ type death struct {
 }
 
 var deaths = []death{
-	{what: "leader killed, on the same host", title: "the leader's daemon is killed, all mounts on one host", leader: true, limit: 1},
+	{
+		what: "leader killed, on the same host", title: "the leader's daemon is killed, all mounts on one host",
+		leader: true, limit: 1,
+	},
 	{what: "client killed, on the same host", title: "a follower's daemon is killed, all mounts on one host", limit: 1},
 	{
 		what:   "leader killed, on another host, heartbeat timeout 2 s",
 		title:  "the leader's daemon is killed on another host, with `quorum_heartbeat_timeout_ms=2000`",
 		leader: true, apart: true, options: ",quorum_heartbeat_timeout_ms=2000", limit: 4,
 	},
-	{what: "leader killed, on another host", title: "the leader's daemon is killed on another host", leader: true, apart: true, limit: 12},
-	{what: "client killed, on another host", title: "a follower's daemon is killed on another host", apart: true, limit: 20},
+	{
+		what: "leader killed, on another host", title: "the leader's daemon is killed on another host", leader: true,
+		apart: true, limit: 12,
+	},
+	{
+		what: "client killed, on another host", title: "a follower's daemon is killed on another host",
+		apart: true, limit: 20,
+	},
 	{what: "leader's host lost", title: "the leader's host is lost", leader: true, apart: true, lost: true, limit: 12},
 	{what: "client's host lost", title: "a follower's host is lost", apart: true, lost: true, limit: 45},
 }
@@ -67,7 +76,8 @@ func (f *figures) failover(ctx context.Context) error {
 	}
 	for i, c := range deaths {
 		worst := slices.Max(took[i])
-		f.most("failover, "+c.what+": next create, median and worst", number(middle(took[i]))+" s", number(worst)+" s", worst, c.limit, " s").
+		f.most("failover, "+c.what+": next create, median and worst", number(middle(took[i]))+" s", number(worst)+" s",
+			worst, c.limit, " s").
 			plain(c.title, "s in the slowest round", took[i]...)
 	}
 	return nil
@@ -151,7 +161,8 @@ func (d *daemon) fenced() (stop func() error, err error) {
 		return nil, err
 	}
 	agent, conf := filepath.Join(dir, "agent"), filepath.Join(dir, "conf")
-	script := fmt.Sprintf("#!/bin/sh\nfor host in %s/host*; do %s fence --registry-dir $host && exit; done\nexit 1\n", dir, self)
+	script := fmt.Sprintf("#!/bin/sh\nfor host in %s/host*; do %s fence --registry-dir $host && exit; done\nexit 1\n",
+		dir, self)
 	err = errors.Join(os.WriteFile(agent, []byte(script), 0o755),
 		os.WriteFile(conf, []byte("SCOUTFS_FENCED_DELAY=1\nSCOUTFS_FENCED_RUN="+agent+"\n"), 0o644))
 	if err != nil {
@@ -180,7 +191,9 @@ func (d *daemon) leads() bool {
 // killOne kills the mount of a slot, and returns how long the other mounts then need to create a
 // file each in a directory that it had locked. If the host is to be lost, its link goes down first,
 // so that its kernel cannot close the connections.
-func killOne(ctx context.Context, net *network, nodes []*daemon, slot int, lost bool, dir string) (time.Duration, error) {
+func killOne(
+	ctx context.Context, net *network, nodes []*daemon, slot int, lost bool, dir string,
+) (time.Duration, error) {
 	locked := filepath.Join(nodes[slot].dir, dir)
 	if err := os.Mkdir(locked, 0o755); err != nil {
 		return 0, err

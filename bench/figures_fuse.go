@@ -47,7 +47,8 @@ func (f *figures) fuse(ctx context.Context) error {
 				if err := os.MkdirAll(at, 0o755); err != nil {
 					return sample{}, err
 				}
-				return f.self([]string{"taskset", "-c", "0"}, "--name="+op, "--ioengine=path", "--op="+op, "--directory="+at, fmt.Sprint("--nrfiles=", files))(ctx)
+				return f.self([]string{"taskset", "-c", "0"}, "--name="+op, "--ioengine=path", "--op="+op,
+					"--directory="+at, fmt.Sprint("--nrfiles=", files))(ctx)
 			}
 		}
 		for _, op := range []string{"create", "stat", "lookup", "readdir"} {
@@ -56,7 +57,8 @@ func (f *figures) fuse(ctx context.Context) error {
 				return err
 			}
 			rates := [2]float64{median(s[0], rateOf), median(s[1], rateOf)}
-			f.least("FUSE, "+op+" against null", number(rates[0])+"/s", number(rates[1])+"/s", rates[0]/rates[1], 0.8, "").
+			f.least("FUSE, "+op+" against null", number(rates[0])+"/s", number(rates[1])+"/s",
+				rates[0]/rates[1], 0.8, "").
 				ratio(op, "the rate of the null server", "/s", each(s[0], rateOf), each(s[1], rateOf))
 		}
 		return nil
@@ -78,24 +80,32 @@ func (f *figures) data(ctx context.Context) error {
 		// system calls, but not to short ones.
 		client := []string{"fio", "--ioengine=psync", "--direct=1", "--thread", "--output-format=json"}
 		for _, dir := range []string{n.dir, d.dir} { // lays the files out
-			if _, err := f.self(nil, "--name=layout", "--ioengine=path", "--op=read", "--bs=1m", "--runtime=0.1", fmt.Sprint("--size=", size), "--directory="+dir)(ctx); err != nil {
+			if _, err := f.self(nil, "--name=layout", "--ioengine=path", "--op=read", "--bs=1m", "--runtime=0.1",
+				fmt.Sprint("--size=", size), "--directory="+dir)(ctx); err != nil {
 				return err
 			}
 		}
-		for _, c := range []struct{ op, bs string }{{"randread", "4k"}, {"read", "1m"}, {"randwrite", "4k"}, {"write", "1m"}} {
+		for _, c := range []struct{ op, bs string }{
+			{"randread", "4k"}, {"read", "1m"}, {"randwrite", "4k"}, {"write", "1m"},
+		} {
 			what := fmt.Sprintf("data, %s %s", c.op, c.bs)
-			common := []string{"--name=data", "--rw=" + c.op, "--bs=" + c.bs, fmt.Sprint("--size=", size), runtime, "--time_based"}
+			common := []string{
+				"--name=data", "--rw=" + c.op, "--bs=" + c.bs, fmt.Sprint("--size=", size), runtime, "--time_based",
+			}
 			path := func(dir string) side {
 				argv := slices.Concat(client, common, []string{"--filename=" + filepath.Join(dir, "data0")})
 				return func(ctx context.Context) (sample, error) { return runForJSON(ctx, argv) }
 			}
-			s, err := f.interleave(ctx, what, 2, path(d.dir), path(n.dir), f.fio(append(common, "--filename="+device)...))
+			s, err := f.interleave(ctx, what, 2, path(d.dir), path(n.dir),
+				f.fio(append(common, "--filename="+device)...))
 			if err != nil {
 				return err
 			}
 			ours, null, dev := median(s[0], latOf), median(s[1], latOf), median(s[2], latOf)
-			f.most(what+", time against null + device", number(ours)+" us", number(null)+" + "+number(dev)+" us", ours/(null+dev), 1.25, "").
-				ratio(describeIO(c.op, c.bs), "the time of the null server and the device in series", " µs", each(s[0], latOf), added(s[1], s[2], 1, latOf))
+			f.most(what+", time against null + device", number(ours)+" us", number(null)+" + "+number(dev)+" us",
+				ours/(null+dev), 1.25, "").
+				ratio(describeIO(c.op, c.bs), "the time of the null server and the device in series", " µs",
+					each(s[0], latOf), added(s[1], s[2], 1, latOf))
 		}
 		return nil
 	}), os.Remove(device))
@@ -131,7 +141,8 @@ func (f *figures) walk(ctx context.Context, d *daemon, files int, budget float64
 		plain("memory of the daemon before the walk", "MiB")
 	for _, op := range []string{"readdir", "lookup"} {
 		f.Progress("  memory, " + op)
-		if _, err := f.self(nil, "--name="+op, "--ioengine=path", "--op="+op, "--directory="+d.dir, fmt.Sprint("--nrfiles=", files))(ctx); err != nil {
+		if _, err := f.self(nil, "--name="+op, "--ioengine=path", "--op="+op, "--directory="+d.dir,
+			fmt.Sprint("--nrfiles=", files))(ctx); err != nil {
 			return err
 		}
 	}
@@ -141,7 +152,8 @@ func (f *figures) walk(ctx context.Context, d *daemon, files int, budget float64
 	}
 	f.most(fmt.Sprintf("memory after walking %d files with %g MiB of caches, less idle, against these", files, budget),
 		number(most-idle)+" MiB", number(budget)+" MiB", (most-idle)/budget, 1.2, "").
-		ratio("greatest growth of the daemon during the walk", "the size of the caches", " MiB", []float64{most - idle}, []float64{budget})
+		ratio("greatest growth of the daemon during the walk", "the size of the caches", " MiB", []float64{most - idle},
+			[]float64{budget})
 	return nil
 }
 

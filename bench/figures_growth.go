@@ -91,8 +91,10 @@ func (f *figures) growth(ctx context.Context) (err error) {
 			return err
 		}
 		a, b := median(s[0], rateOf), median(s[1], rateOf)
-		f.least(fmt.Sprintf("growth, %s, %d files against %d", r.what, large.files, small.files), number(a)+"/s", number(b)+"/s", a/b, 0.9, "").
-			ratio(r.what+", on the large volume", "the rate on the small volume", "/s", each(s[0], rateOf), each(s[1], rateOf))
+		f.least(fmt.Sprintf("growth, %s, %d files against %d", r.what, large.files, small.files), number(a)+"/s",
+			number(b)+"/s", a/b, 0.9, "").
+			ratio(r.what+", on the large volume", "the rate on the small volume", "/s", each(s[0], rateOf),
+				each(s[1], rateOf))
 	}
 	return nil
 }
@@ -121,7 +123,8 @@ func (f *figures) inodeMemory(ctx context.Context, p *population) (err error) {
 	}
 	first, last := dirs/5, dirs-1
 	perInode := (mib[last] - mib[first]) * (1 << 20) / float64((last-first)*p.dirFiles)
-	f.most("growth, daemon's memory for an inode that the kernel caches", number(perInode)+" B", "", perInode, 400, " B").
+	f.most("growth, daemon's memory for an inode that the kernel caches", number(perInode)+" B",
+		"", perInode, 400, " B").
 		plain("memory of the daemon for each inode that the kernel caches", "bytes")
 	return nil
 }

@@ -42,8 +42,8 @@ func (f *figures) keyCost(ctx context.Context) (err error) {
 	return nil
 }
 
-// keyCluster mounts a new volume three times, after that action of the command cluster-key. It returns
-// the mounts that have started also after an error, the server's first.
+// keyCluster mounts a new volume three times, after that action of the command cluster-key. It
+// returns the mounts that have started also after an error, the server's first.
 func (f *figures) keyCluster(ctx context.Context, action string) (nodes []*daemon, err error) {
 	server, err := f.newVolume()
 	if err != nil {

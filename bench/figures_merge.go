@@ -40,7 +40,8 @@ func (f *figures) merge(ctx context.Context) error {
 	idle, busy := a.lat[0].Percentile(99), a.lat[1].Percentile(99)
 	f.most("merge, 99th percentile of creates during merges against others",
 		number(us(busy))+" us", number(us(idle))+" us", us(busy)/us(idle), 2, "").
-		ratio("99th percentile of the time of a create during a merge", "the percentile without a merge", " µs", []float64{us(busy)}, []float64{us(idle)})
+		ratio("99th percentile of the time of a create during a merge", "the percentile without a merge", " µs",
+			[]float64{us(busy)}, []float64{us(idle)})
 	return nil
 }
 
@@ -75,7 +76,8 @@ func (a *aging) run(ctx context.Context, files int, progress func(string)) (fres
 	for err == nil && int(a.made.Load()) < files {
 		var rate float64
 		rate, err = a.fill(ctx)
-		progress(fmt.Sprintf("  merge, %d files, %s/s, %d merges", a.made.Load(), number(rate), a.m.Counters()["log_merge_complete"]))
+		progress(fmt.Sprintf("  merge, %d files, %s/s, %d merges", a.made.Load(), number(rate),
+			a.m.Counters()["log_merge_complete"]))
 	}
 	stop()
 	<-ended

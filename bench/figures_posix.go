@@ -43,7 +43,8 @@ const crowdRow = "fsync100"
 // streamRow names the row that runs on devices of its own.
 const streamRow = "bufwrite"
 
-// posixTitles has the rows as doc/performance.md names them, where that differs from the text table.
+// posixTitles has the rows as doc/performance.md names them, where that differs from the text
+// table.
 var posixTitles = map[string]string{
 	"fsync":      "append 4 KiB, then fsync",
 	"smallfiles": "create a file, write 4 KiB and close it",
@@ -66,7 +67,8 @@ func posixRows(l *loads) []posixRow {
 		{"unlink", "unlink", ops, l.unlink, of(0.85, onNull)},
 		{"randread16", "4 KiB random direct reads, 16 threads", ops, l.direct("randread", "4k", 16), of(0.6, onExt4)},
 		{"randwrite4", "4 KiB random direct writes, 4 threads", ops, l.direct("randwrite", "4k", 4), of(0.6, onExt4)},
-		{"randwrite16", "4 KiB random direct writes, 16 threads", ops, l.direct("randwrite", "4k", 16), of(0.6, onExt4)},
+		{"randwrite16", "4 KiB random direct writes, 16 threads", ops, l.direct("randwrite", "4k", 16),
+			of(0.6, onExt4)},
 		{streamRow, "buffered writes of 1 MiB + fsync", mib, l.bufferedWrite, of(1, onExt4)},
 		{"bufread", "buffered cold read of one stream", mib, l.coldRead, of(0.8, onExt4)},
 		{"appends", "appends of 4 bytes", ops, l.tinyAppends, slices.Concat(of(0.5, onExt4), of(0.85, onNull))},
@@ -104,7 +106,8 @@ func (f *figures) posix(ctx context.Context) (err error) {
 	}
 	roots := map[string]string{onOurs: d.dir, onExt4: ext4, onNull: null.dir}
 	l := f.newLoads(d)
-	f.sizes("%s files for calls on names, %s MiB for data, and %s ms for calls that are repeated", l.files, l.mib, int(l.runtime.Milliseconds()))
+	f.sizes("%s files for calls on names, %s MiB for data, and %s ms for calls that are repeated", l.files, l.mib,
+		int(l.runtime.Milliseconds()))
 	for _, r := range posixRows(l) {
 		switch {
 		case !f.wants("posix", r.name):
@@ -203,7 +206,8 @@ func (f *figures) posixRow(ctx context.Context, l *loads, r *posixRow, roots map
 // fsyncCrowd compares 100 concurrent fsyncs with a commit of the same changes, and with the
 // smallest commit.
 func (f *figures) fsyncCrowd(ctx context.Context, l *loads, root string) error {
-	s, err := f.interleave(ctx, "posix/"+crowdRow, 1, l.on(root, l.fsyncs(100, 100)), l.on(root, l.fsyncs(100, 1)), l.on(root, l.fsyncs(1, 1)))
+	s, err := f.interleave(ctx, "posix/"+crowdRow, 1, l.on(root, l.fsyncs(100, 100)), l.on(root, l.fsyncs(100, 1)),
+		l.on(root, l.fsyncs(1, 1)))
 	if err != nil {
 		return err
 	}
@@ -211,8 +215,10 @@ func (f *figures) fsyncCrowd(ctx context.Context, l *loads, root string) error {
 	crowd := median(s[0], ms)
 	for i, against := range []string{"the same appends", "one append"} {
 		one := median(s[1+i], ms)
-		f.most("posix/"+crowdRow+": 100 fsyncs at once, against a commit of "+against, number(crowd)+" ms", number(one)+" ms", crowd/one, 3, "").
-			ratio("100 fsyncs at once, each after an append", "the time of one commit of "+against, " ms", each(s[0], ms), each(s[1+i], ms))
+		f.most("posix/"+crowdRow+": 100 fsyncs at once, against a commit of "+against, number(crowd)+" ms",
+			number(one)+" ms", crowd/one, 3, "").
+			ratio("100 fsyncs at once, each after an append", "the time of one commit of "+against, " ms",
+				each(s[0], ms), each(s[1+i], ms))
 	}
 	return nil
 }
@@ -246,7 +252,8 @@ func (f *figures) mountExt4(ctx context.Context, undo *cleanups, data dataMaker)
 	undo.add(detach)
 	// Lazy initialization would write during the measurements, and a discard would make the image
 	// sparse.
-	if err := runCommand(ctx, "mkfs.ext4", "-q", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0", dev); err != nil {
+	if err := runCommand(ctx,
+		"mkfs.ext4", "-q", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0", dev); err != nil {
 		return "", err
 	}
 	if err := unix.Mount(dev, dir, "ext4", 0, ""); err != nil {
@@ -258,7 +265,9 @@ func (f *figures) mountExt4(ctx context.Context, undo *cleanups, data dataMaker)
 
 // loopVolume makes a volume with files, dirFiles in each directory, on loop devices with direct
 // I/O. The cleanup runs the checker: a figure of a mount that damages its volume is worthless.
-func (f *figures) loopVolume(ctx context.Context, undo *cleanups, data dataMaker, files, dirFiles int) (*daemon, error) {
+func (f *figures) loopVolume(
+	ctx context.Context, undo *cleanups, data dataMaker, files, dirFiles int,
+) (*daemon, error) {
 	onFiles, err := f.newCluster(nil, data)
 	if err != nil {
 		return nil, err

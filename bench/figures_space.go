@@ -82,14 +82,17 @@ func (f *figures) refills(ctx context.Context) (err error) {
 	}
 	ratio := func(what string, list []float64) {
 		slices.Sort(list)
-		f.least("space, "+what+" in the last three of ten fillings against new volumes", number(list[0])+" to "+number(list[compared-1]), "1", list[compared/2], 0.9, "").
+		f.least("space, "+what+" in the last three of ten fillings against new volumes",
+			number(list[0])+" to "+number(list[compared-1]), "1", list[compared/2], 0.9, "").
 			plain(what+" in the last three of ten fillings", "times the rate on a new volume", list...)
 	}
 	ratio("creates", creates)
 	ratio("writes", writes)
-	f.least("space, free metadata after ten fillings against before", fmt.Sprint(after.meta), fmt.Sprint(before.meta), float64(after.meta)/float64(before.meta), 0.9, "").
+	f.least("space, free metadata after ten fillings against before", fmt.Sprint(after.meta), fmt.Sprint(before.meta),
+		float64(after.meta)/float64(before.meta), 0.9, "").
 		plain("free metadata blocks after ten fillings", "times those of the new volume")
-	f.least("space, free data after ten fillings against before", fmt.Sprint(after.data), fmt.Sprint(before.data), float64(after.data)/float64(before.data), 0.9, "").
+	f.least("space, free data after ten fillings against before", fmt.Sprint(after.data), fmt.Sprint(before.data),
+		float64(after.data)/float64(before.data), 0.9, "").
 		plain("free data blocks after ten fillings", "times those of the new volume")
 	return nil
 }
@@ -121,7 +124,10 @@ func (r rates) String() string {
 }
 
 func (f *figures) newRefill(name string) *refill {
-	return &refill{v: &scratchVolume{dir: filepath.Join(f.dir, name)}, size: int64(f.size(2048, 256)) << 20, files: f.size(100_000, 5000)}
+	return &refill{
+		v: &scratchVolume{dir: filepath.Join(f.dir, name)}, size: int64(f.size(2048, 256)) << 20,
+		files: f.size(100_000, 5000),
+	}
 }
 
 // make mounts a new volume on the same files.
@@ -262,7 +268,8 @@ func (f *figures) afterCrash(ctx context.Context) (err error) {
 	j.Budget, j.NoRing = 8<<20, true
 	v := &scratchVolume{dir: filepath.Join(f.dir, "crash")}
 	meta, data := filepath.Join(v.dir, "meta"), filepath.Join(v.dir, "data")
-	if err := errors.Join(os.Mkdir(v.dir, 0o755), makeVolume(meta, data, nil, metaSize, dataSize), v.mount(ctx, &j, meta, data)); err != nil {
+	if err := errors.Join(os.Mkdir(v.dir, 0o755), makeVolume(meta, data, nil, metaSize, dataSize),
+		v.mount(ctx, &j, meta, data)); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, v.close()) }()
@@ -298,7 +305,8 @@ func (f *figures) afterCrash(ctx context.Context) (err error) {
 		return err
 	}
 	took := time.Since(began)
-	f.most(fmt.Sprintf("space, mount and first commit after a crash with %d log trees", mounts), number(took.Seconds())+" s",
+	f.most(fmt.Sprintf("space, mount and first commit after a crash with %d log trees", mounts),
+		number(took.Seconds())+" s",
 		"mounted after "+number(opened.Seconds())+" s", took.Seconds(), 5, " s").
 		plain("mount and first commit after all mounts have crashed", "s")
 	return nil

@@ -34,7 +34,8 @@ func TestRunPart(t *testing.T) {
 	for _, want := range []error{os.ErrClosed, nil} {
 		err := f.runPart(t.Context(), "part", func(f *figures, _ context.Context) error {
 			f.sizes("%s files", f.size(10000, 1000))
-			f.least("text", "4/s", "8/s", 0.5, 0.8, "").ratio("page", "the rate of ext4", "/s", []float64{4, 2, 9}, []float64{8, 8, 3})
+			f.least("text", "4/s", "8/s", 0.5, 0.8, "").ratio("page", "the rate of ext4", "/s", []float64{4, 2, 9},
+				[]float64{8, 8, 3})
 			return want
 		})
 		if !errors.Is(err, want) {
@@ -45,11 +46,13 @@ func TestRunPart(t *testing.T) {
 	if len(parts) != 1 || len(parts[0].Rows) != 1 || parts[0].Sizes != "3,000 files" {
 		t.Fatalf("%+v", parts)
 	}
-	if r := parts[0].Rows[0]; r.Met() || r.Detail != "4.00/s against 8.00/s" || !slices.Equal(r.Rounds, []float64{0.5, 0.25, 3}) {
+	if r := parts[0].Rows[0]; r.Met() || r.Detail != "4.00/s against 8.00/s" ||
+		!slices.Equal(r.Rounds, []float64{0.5, 0.25, 3}) {
 		t.Errorf("%+v", r)
 	}
 	var text strings.Builder
-	if err := f.print(&text); err != nil || !strings.Contains(text.String(), "text    4/s   8/s    0.50   >= 0.80  SHORT\n") {
+	if err := f.print(&text); err != nil || !strings.Contains(text.String(),
+		"text    4/s   8/s    0.50   >= 0.80  SHORT\n") {
 		t.Errorf("%v\n%s", err, &text)
 	}
 }

@@ -26,8 +26,9 @@ func TestOversizedJobs(t *testing.T) {
 
 // A job that is accepted has an operation of its engine, and numbers with which it can run.
 func FuzzJobFile(f *testing.F) {
-	f.Add([]byte("[global]\nbs=4k\nsize=1GiB ; all\nruntime=1.5\ntime_based\n[a]\nrw=randrw\nrwmixread=70\nnumjobs=2\n" +
-		"[b]\nstonewall\nioengine=io_uring\ndirect=1\niodepth=8\nfilename=f\nrate=1m\nruntime=2m"))
+	f.Add(
+		[]byte("[global]\nbs=4k\nsize=1GiB ; all\nruntime=1.5\ntime_based\n[a]\nrw=randrw\nrwmixread=70\nnumjobs=2\n" +
+			"[b]\nstonewall\nioengine=io_uring\ndirect=1\niodepth=8\nfilename=f\nrate=1m\nruntime=2m"))
 	f.Add([]byte("[a]\nruntime=1e30"))
 	f.Add([]byte("[a]\nioengine=volume\nop=create\nnrfiles=10\nbudget=64m\nverify=0"))
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -151,7 +151,8 @@ func ParseArgs(args []string) (jobs []Job, out Output, err error) {
 
 // flagOptions are the options without a value.
 var flagOptions = map[string]bool{
-	"time_based": true, "group_reporting": true, "gobench": true, "noring": true, "thread": true, "norandommap": true, "stonewall": true,
+	"time_based": true, "group_reporting": true, "gobench": true, "noring": true, "thread": true, "norandommap": true,
+	"stonewall": true,
 }
 
 func (j *Job) set(key, val string) (err error) {
@@ -231,8 +232,9 @@ func (j *Job) setFlag(key, val string) error {
 	return err
 }
 
-// setEngine takes an engine of our own or one of fio's: those that submit many operations are the ring on a file or device, those
-// with one system call for each operation are system calls on a file.
+// setEngine takes an engine of our own or one of fio's: those that submit many operations are the
+// ring on a file or device, those with one system call for each operation are system calls on a
+// file.
 func (j *Job) setEngine(name string) {
 	switch name {
 	case "io_uring", "libaio":
@@ -271,7 +273,8 @@ func (j *Job) check() error {
 	case j.NumJobs > maxJobs || j.Depth > maxDepth:
 		return bad("numjobs has the limit %d, and iodepth %d", maxJobs, maxDepth)
 	case int64(j.NumJobs)*int64(j.Depth)*int64(j.BlockSize) > min(maxBuffers, userinput.Room()):
-		return bad("its buffers need more than %d MiB: lower numjobs, iodepth or bs", min(maxBuffers, userinput.Room())>>20)
+		return bad("its buffers need more than %d MiB: lower numjobs, iodepth or bs",
+			min(maxBuffers, userinput.Room())>>20)
 	case j.MixRead > 100:
 		return bad("rwmixread is a percentage")
 	}
@@ -298,8 +301,10 @@ var Operations = map[string][]string{
 	"device": {"read", "write", "randread", "randwrite", "randrw", "rw"},
 	"btree":  {"insert", "put", "lookup", "next", "walk"},
 	"commit": {"commit"},
-	"volume": {"create", "lookup", "getattr", "lookupgetattr", "readdirplus", "read", "write", "randread", "randwrite", "unlink", "walk"},
-	"path":   {"create", "stat", "lookup", "readdir", "read", "write", "randread", "randwrite", "randrw", "rw", "unlink"},
+	"volume": {"create", "lookup", "getattr", "lookupgetattr", "readdirplus", "read", "write", "randread",
+		"randwrite", "unlink", "walk"},
+	"path": {"create",
+		"stat", "lookup", "readdir", "read", "write", "randread", "randwrite", "randrw", "rw", "unlink"},
 
 	"archive": {"write", "release", "stage", "unlink", "walk"},
 }
@@ -329,7 +334,9 @@ func parseSize(s string) (int64, error) {
 	if err != nil || n < 0 {
 		return 0, errors.New("not a size")
 	}
-	shift, ok := map[string]int{"": 0, "b": 0, "k": 10, "m": 20, "g": 30, "t": 40}[strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(s)[len(digits):], "ib"), "b")]
+	shift, ok := map[string]int{
+		"": 0, "b": 0, "k": 10, "m": 20, "g": 30, "t": 40,
+	}[strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(s)[len(digits):], "ib"), "b")]
 	if !ok || n > math.MaxInt64>>shift {
 		return 0, errors.New("not a size")
 	}

@@ -13,9 +13,10 @@ import (
 	"scoutfs/internal/userinput"
 )
 
-// ParseJobFile parses a job file of fio: sections with options, one a line. Options of a section called global are for all
-// sections behind it. Jobs run at the same time, but one with stonewall waits for those before it. Defaults are fio's:
-// buffered system calls on files that are named after the job.
+// ParseJobFile parses a job file of fio: sections with options, one a line. Options of a section
+// called global are for all sections behind it. Jobs run at the same time, but one with stonewall
+// waits for those before it. Defaults are fio's: buffered system calls on files that are named
+// after the job.
 func ParseJobFile(path string) (jobs []Job, err error) {
 	text, err := userinput.ReadFile(path, userinput.MaxConfig)
 	if err != nil {
@@ -67,7 +68,8 @@ func parseJobs(path string, text []byte) (jobs []Job, err error) {
 		if !has {
 			val = "1"
 		}
-		if err := cur.set(strings.ReplaceAll(strings.TrimSpace(key), "-", "_"), os.ExpandEnv(strings.TrimSpace(val))); err != nil {
+		if err := cur.set(strings.ReplaceAll(strings.TrimSpace(key), "-", "_"),
+			os.ExpandEnv(strings.TrimSpace(val))); err != nil {
 			return nil, fmt.Errorf("%w (%s, line %d)", err, path, nr)
 		}
 	}

@@ -47,7 +47,9 @@ rw=write
 fsync=10
 verify=crc32c
 `
-	for name, text := range map[string]string{"unix": text, "windows": "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n")} {
+	for name, text := range map[string]string{
+		"unix": text, "windows": "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n"),
+	} {
 		jobs, err := bench.ParseJobFile(writeJobFile(t, text))
 		if err != nil {
 			t.Fatal(name, err)
@@ -56,7 +58,8 @@ verify=crc32c
 		if len(jobs) != 3 || len(groups) != 2 || len(groups[0]) != 1 || len(groups[1]) != 2 {
 			t.Fatalf("%s: %d jobs in groups %v", name, len(jobs), groups)
 		}
-		if j := jobs[0]; j.Name != "first" || j.Engine != "device" || j.RW != "randwrite" || j.Size != 8<<20 || j.Rate != 1<<20 {
+		if j := jobs[0]; j.Name != "first" || j.Engine != "device" || j.RW != "randwrite" || j.Size != 8<<20 ||
+			j.Rate != 1<<20 {
 			t.Errorf("%s: %+v", name, j)
 		}
 		if j := jobs[1]; !j.Stonewall || j.RW != "read" || j.Depth != 8 || j.Rate != 0 {
@@ -83,7 +86,8 @@ verify=crc32c
 func TestVerify(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "f")
 	run := func(args string) ([]*bench.Result, error) {
-		jobs, _, err := bench.ParseArgs(strings.Fields("--ioengine=psync --direct=0 --verify=1 --size=64k --filename=" + path + " " + args))
+		jobs, _, err := bench.ParseArgs(
+			strings.Fields("--ioengine=psync --direct=0 --verify=1 --size=64k --filename=" + path + " " + args))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +105,8 @@ func TestVerify(t *testing.T) {
 		t.Error(err)
 	}
 	var page bytes.Buffer
-	if err := bench.Page(&page, results); err != nil || !strings.Contains(page.String(), "<path d=\"M") && len(results[0].Rates) > 1 {
+	if err := bench.Page(&page, results); err != nil || !strings.Contains(page.String(), "<path d=\"M") &&
+		len(results[0].Rates) > 1 {
 		t.Errorf("page: %v\n%s", err, page.String())
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)

@@ -262,12 +262,16 @@ func sourceTar(path string, files int) error {
 	for i := range files {
 		dir := fmt.Sprintf("package%d/", i/16)
 		if i%16 == 0 {
-			if err := w.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: dir, Mode: 0o755, ModTime: modified}); err != nil {
+			if err := w.WriteHeader(&tar.Header{
+				Typeflag: tar.TypeDir, Name: dir, Mode: 0o755, ModTime: modified,
+			}); err != nil {
 				return err
 			}
 		}
 		size := min(int(3072*math.Exp(1.4*rng.NormFloat64())), len(data))
-		if err := w.WriteHeader(&tar.Header{Name: fmt.Sprintf("%sfile%d.c", dir, i), Mode: 0o644, Size: int64(size), ModTime: modified}); err != nil {
+		if err := w.WriteHeader(&tar.Header{
+			Name: fmt.Sprintf("%sfile%d.c", dir, i), Mode: 0o644, Size: int64(size), ModTime: modified,
+		}); err != nil {
 			return err
 		}
 		if _, err := w.Write(data[:size]); err != nil {
@@ -328,7 +332,8 @@ func (l *loads) fsyncs(files, synced int) load {
 		defer func() { err = errors.Join(err, undo.run()) }()
 		fds := make([]int, files)
 		for i, name := range fileNames(0, files) {
-			if fds[i], err = unix.Open(filepath.Join(root, name), unix.O_CREAT|unix.O_WRONLY|unix.O_APPEND|unix.O_CLOEXEC, 0o644); err != nil {
+			if fds[i], err = unix.Open(filepath.Join(root, name),
+				unix.O_CREAT|unix.O_WRONLY|unix.O_APPEND|unix.O_CLOEXEC, 0o644); err != nil {
 				return 0, err
 			}
 			undo.add(func() error { return unix.Close(fds[i]) })
@@ -421,9 +426,9 @@ func (l *loads) direct(rw, bs string, threads int) load {
 			return 0, err
 		}
 		s, err := runForJSON(ctx, []string{
-			"fio", "--output-format=json", "--name=direct", "--ioengine=psync", "--direct=1", "--thread", "--group_reporting", "--norandommap",
-			"--filename=" + path, "--rw=" + rw, "--bs=" + bs, fmt.Sprint("--numjobs=", threads),
-			"--time_based", fmt.Sprintf("--runtime=%dms", l.runtime.Milliseconds()),
+			"fio", "--output-format=json", "--name=direct", "--ioengine=psync", "--direct=1", "--thread",
+			"--group_reporting", "--norandommap", "--filename=" + path, "--rw=" + rw, "--bs=" + bs,
+			fmt.Sprint("--numjobs=", threads), "--time_based", fmt.Sprintf("--runtime=%dms", l.runtime.Milliseconds()),
 		})
 		return s.rate, err
 	}

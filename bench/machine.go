@@ -32,8 +32,9 @@ type Machine struct {
 func ThisMachine() Machine {
 	c := cpuid.CPU
 	m := Machine{
-		CPU: c.BrandName, Cores: runtime.GOMAXPROCS(0), MHz: c.Hz / 1e6, L3: max(c.Cache.L3, 0), CRC: c.Supports(cpuid.SSE42) || c.Supports(cpuid.CRC32),
-		Go: runtime.Version(),
+		CPU: c.BrandName, Cores: runtime.GOMAXPROCS(0), MHz: c.Hz / 1e6, L3: max(c.Cache.L3, 0),
+		CRC: c.Supports(cpuid.SSE42) || c.Supports(cpuid.CRC32),
+		Go:  runtime.Version(),
 	}
 	if c.VM() {
 		m.VM = c.HypervisorVendorString

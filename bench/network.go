@@ -73,7 +73,8 @@ func newNetwork(ctx context.Context, undo *cleanups, hosts int) (*network, error
 			fmt.Sprintf("link set port%d master switch up", slot)); err != nil {
 			return nil, err
 		}
-		if err := host.ip(ctx, "link set lo up", "link set eth0 up", fmt.Sprintf("addr add %s/24 dev eth0", addr)); err != nil {
+		if err := host.ip(ctx, "link set lo up", "link set eth0 up",
+			fmt.Sprintf("addr add %s/24 dev eth0", addr)); err != nil {
 			return nil, err
 		}
 		n.hosts, n.addrs[slot] = append(n.hosts, host), netip.AddrPortFrom(addr, 53000)

@@ -55,8 +55,8 @@ func NewNullFS() *NullFS {
 // is called once it can be used.
 func ServeNull(dir string, over fuseconn.Transport, ready func(), lg *slog.Logger) error {
 	c, err := fuseconn.Mount(dir, fuseconn.Options{
-		Source: "null", Subtype: "scoutfs-null", FuseOptions: []string{"default_permissions", "allow_other"}, Log: lg, Transport: over,
-		Buffer: block.AlignedBuf, Free: block.FreeBuf,
+		Source: "null", Subtype: "scoutfs-null", FuseOptions: []string{"default_permissions", "allow_other"},
+		Log: lg, Transport: over, Buffer: block.AlignedBuf, Free: block.FreeBuf,
 	})
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
@@ -72,7 +72,8 @@ func (n *NullFS) handler(lg *slog.Logger) fuseconn.Handler {
 	return fuse.NewProtocolServer(n, &fuse.MountOptions{
 		MaxWrite: fuseconn.MaxWrite, MaxBackground: 512,
 		ExtraCapabilities: fuse.CAP_DONT_MASK | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_IOCTL_DIR | fuse.CAP_ASYNC_DIO |
-			fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_SETXATTR_EXT | fuse.CAP_CACHE_SYMLINKS | fuse.CAP_DIRECT_IO_ALLOW_MMAP,
+			fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_SETXATTR_EXT | fuse.CAP_CACHE_SYMLINKS |
+			fuse.CAP_DIRECT_IO_ALLOW_MMAP,
 		EnableAcl: true, IDMappedMount: true, EnableSymlinkCaching: true, ExplicitDataCacheControl: true,
 		Logger: nullLog(lg),
 	})
@@ -89,7 +90,10 @@ func (n *NullFS) String() string { return "null" }
 func (n *NullFS) attr(node uint64, out *fuse.Attr) {
 	x := &n.nodes[node]
 	now := uint64(time.Now().Unix())
-	*out = fuse.Attr{Ino: node, Mode: x.mode, Size: x.size, Blocks: (x.size + 511) / 512, Nlink: 1, Atime: now, Mtime: now, Ctime: now, Blksize: 4096}
+	*out = fuse.Attr{
+		Ino: node, Mode: x.mode, Size: x.size, Blocks: (x.size + 511) / 512, Nlink: 1, Atime: now, Mtime: now,
+		Ctime: now, Blksize: 4096,
+	}
 }
 
 func (n *NullFS) entry(node uint64, out *fuse.EntryOut) {

@@ -29,7 +29,8 @@ func TestNullFS(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, op := range bench.Operations["path"] {
-		jobs, _, err := bench.ParseArgs(strings.Fields("--name=j --ioengine=path --nrfiles=500 --dirfiles=300 --size=256k --directory=" + dir + " --op=" + op))
+		jobs, _, err := bench.ParseArgs(strings.Fields(
+			"--name=j --ioengine=path --nrfiles=500 --dirfiles=300 --size=256k --directory=" + dir + " --op=" + op))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -18,8 +18,8 @@ var pageText string
 
 var pageTemplate = template.Must(template.New("page").Parse(pageText))
 
-// Page writes results as one HTML page, with the distribution of latencies, the rate over time, and, if jobs differ in their
-// block size or number of files, the cost against that.
+// Page writes results as one HTML page, with the distribution of latencies, the rate over time,
+// and, if jobs differ in their block size or number of files, the cost against that.
 func Page(w io.Writer, results []*Result) error {
 	type row struct {
 		Name, What, Rate, BW, Mean, P50, P99, Max, CPU string
@@ -36,10 +36,13 @@ func Page(w io.Writer, results []*Result) error {
 	for _, r := range results {
 		h := r.both()
 		data.Rows = append(data.Rows, row{
-			Name: r.Job.Name, What: fmt.Sprintf("%s %s, %d bytes, depth %d, %d jobs", r.Job.Engine, r.Job.operation(), r.Job.BlockSize, r.Job.Depth, r.Job.NumJobs),
-			Rate: number(r.Rate()), BW: number(float64(r.Dirs[Read].Bytes+r.Dirs[Write].Bytes) / 1e6 / r.Elapsed.Seconds()),
-			Mean: time.Duration(h.Mean()).String(), P50: h.Percentile(50).String(), P99: h.Percentile(99).String(), Max: time.Duration(h.max).String(),
-			CPU: number(r.cpuNanos() / 1e3), Latency: latencyPlot(r), Rates: ratePlot(r.Rates),
+			Name: r.Job.Name, What: fmt.Sprintf("%s %s, %d bytes, depth %d, %d jobs", r.Job.Engine, r.Job.operation(),
+				r.Job.BlockSize, r.Job.Depth, r.Job.NumJobs),
+			Rate: number(r.Rate()),
+			BW:   number(float64(r.Dirs[Read].Bytes+r.Dirs[Write].Bytes) / 1e6 / r.Elapsed.Seconds()),
+			Mean: time.Duration(h.Mean()).String(), P50: h.Percentile(50).String(), P99: h.Percentile(99).String(),
+			Max: time.Duration(h.max).String(), CPU: number(r.cpuNanos() / 1e3), Latency: latencyPlot(r),
+			Rates: ratePlot(r.Rates),
 		})
 	}
 	return pageTemplate.Execute(w, data)
@@ -63,7 +66,10 @@ var (
 
 // latencyPlot is logarithmic in the share too, which keeps the tail visible.
 func latencyPlot(r *Result) *plot {
-	p := &plot{X: axis{Title: "latency", base: 10, label: nanosLabel}, Y: axis{Title: "% of operations at least this slow", base: 10, label: countLabel}}
+	p := &plot{
+		X: axis{Title: "latency", base: 10, label: nanosLabel},
+		Y: axis{Title: "% of operations at least this slow", base: 10, label: countLabel},
+	}
 	for d, name := range []string{"read", "write"} {
 		h := &r.Dirs[d].Lat
 		left := h.n

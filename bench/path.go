@@ -73,8 +73,9 @@ func (p *pathJob) data() bool {
 	return false
 }
 
-// dropNameCaches makes the kernel drop all names and inodes that it can, also those of other file systems.
-// It cleans only those of dir first: sync(2) would commit all volumes of the host, and wait for them.
+// dropNameCaches makes the kernel drop all names and inodes that it can, also those of other file
+// systems. It cleans only those of dir first: sync(2) would commit all volumes of the host, and
+// wait for them.
 func dropNameCaches(dir string) error {
 	if err := withFile(dir, unix.O_RDONLY, unix.Syncfs); err != nil {
 		return err

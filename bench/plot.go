@@ -112,7 +112,8 @@ func (p *plot) Lines() (lines []svgLine) {
 	for n, l := range p.lines {
 		out := svgLine{Name: l.name, Hue: (210 + 137*n) % 360} // the golden angle keeps any number of hues apart
 		var path strings.Builder
-		for i, q := range slices.SortedStableFunc(slices.Values(l.points), func(a, b [2]float64) int { return cmp.Compare(a[0], b[0]) }) {
+		for i, q := range slices.SortedStableFunc(slices.Values(l.points),
+			func(a, b [2]float64) int { return cmp.Compare(a[0], b[0]) }) {
 			out.Points = append(out.Points, [2]float64{x(q[0]), y(q[1])})
 			fmt.Fprintf(&path, "%c%g %g", "ML"[min(i, 1)], x(q[0]), y(q[1]))
 		}

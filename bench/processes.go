@@ -65,8 +65,8 @@ func runForJSON(ctx context.Context, argv []string) (s sample, err error) {
 		return s, fmt.Errorf("%s: nothing was done", strings.Join(argv, " "))
 	}
 	return sample{
-		rate: j.Read.IOPS + j.Write.IOPS, cpu: (j.User + j.System) / 100 * took * 1e6 / ops, allocs: j.Allocs, growth: j.Extra.Growth,
-		p50: max(j.Read.Lat.Percentile["50.000000"], j.Write.Lat.Percentile["50.000000"]) / 1e3,
+		rate: j.Read.IOPS + j.Write.IOPS, cpu: (j.User + j.System) / 100 * took * 1e6 / ops, allocs: j.Allocs,
+		growth: j.Extra.Growth, p50: max(j.Read.Lat.Percentile["50.000000"], j.Write.Lat.Percentile["50.000000"]) / 1e3,
 		lat: (j.Read.Lat.Mean*j.Read.Total + j.Write.Lat.Mean*j.Write.Total) / ops / 1e3,
 	}, nil
 }
@@ -147,7 +147,9 @@ func (f *figures) newCluster(addrs map[int]netip.AddrPort, data dataMaker) (*dae
 	if err != nil {
 		return nil, err
 	}
-	d := &daemon{f: f, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), dir: filepath.Join(dir, "mnt")}
+	d := &daemon{
+		f: f, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), dir: filepath.Join(dir, "mnt"),
+	}
 	size, err := data(d.data)
 	if err != nil {
 		return nil, err
@@ -169,7 +171,9 @@ func (d *daemon) mount(ctx context.Context, cache int) error {
 	if !d.client {
 		options += fmt.Sprint(",quorum_slot_nr=", d.slot)
 	}
-	argv := slices.Concat(d.enter, []string{d.f.Scoutfs, "mount", fmt.Sprint("--cache-size=", cache), "-o", options + d.options},
+	argv := slices.Concat(d.enter, []string{
+		d.f.Scoutfs, "mount", fmt.Sprint("--cache-size=", cache), "-o", options + d.options,
+	},
 		d.flags, []string{d.data, d.dir})
 	out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput()
 	if err != nil {

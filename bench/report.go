@@ -30,7 +30,8 @@ func Report(w io.Writer, o Output, results []*Result) error {
 // reportGoBench writes lines that benchstat reads.
 func reportGoBench(w io.Writer, results []*Result) error {
 	m := ThisMachine()
-	if _, err := fmt.Fprintf(w, "goos: linux\ngoarch: %s\npkg: scoutfs/bench\ncpu: %s\n", runtime.GOARCH, m.CPU); err != nil {
+	if _, err := fmt.Fprintf(w, "goos: linux\ngoarch: %s\npkg: scoutfs/bench\ncpu: %s\n", runtime.GOARCH,
+		m.CPU); err != nil {
 		return err
 	}
 	for _, r := range results {
@@ -45,9 +46,11 @@ func reportGoBench(w io.Writer, results []*Result) error {
 			}
 			return c
 		}, r.Job.Name)
-		if _, err := fmt.Fprintf(w, "Benchmark%s/engine=%s/op=%s/bs=%d/depth=%d/jobs=%d\t%8d\t%12.1f ns/op\t%8.3f cpu-us/op\t%8.1f p99-us\t%8.3f allocs/op",
+		if _, err := fmt.Fprintf(w, "Benchmark%s/engine=%s/op=%s/bs=%d/depth=%d/jobs=%d\t%8d\t%12.1f ns/op\t%8.3f "+
+			"cpu-us/op\t%8.1f p99-us\t%8.3f allocs/op",
 			name, r.Job.Engine, r.Job.operation(), r.Job.BlockSize, r.Job.Depth, r.Job.NumJobs, n, per(r.Elapsed),
-			per(r.User+r.System)/1e3, float64(r.worst(99).Nanoseconds())/1e3, float64(r.Allocs)/float64(n)); err != nil {
+			per(r.User+r.System)/1e3, float64(r.worst(99).Nanoseconds())/1e3,
+			float64(r.Allocs)/float64(n)); err != nil {
 			return err
 		}
 		if b := r.Dirs[Read].Bytes + r.Dirs[Write].Bytes; b > 0 {
@@ -80,7 +83,8 @@ func reportNormal(w io.Writer, results []*Result) error {
 		return err
 	}
 	for _, r := range results {
-		if _, err := fmt.Fprintf(w, "\n%s: engine=%s op=%s bs=%d depth=%d numjobs=%d\n", r.Job.Name, r.Job.Engine, r.Job.operation(), r.Job.BlockSize, r.Job.Depth, r.Job.NumJobs); err != nil {
+		if _, err := fmt.Fprintf(w, "\n%s: engine=%s op=%s bs=%d depth=%d numjobs=%d\n", r.Job.Name, r.Job.Engine,
+			r.Job.operation(), r.Job.BlockSize, r.Job.Depth, r.Job.NumJobs); err != nil {
 			return err
 		}
 		for d, s := range r.Dirs {
@@ -89,15 +93,18 @@ func reportNormal(w io.Writer, results []*Result) error {
 			}
 			rate := float64(s.Ops) / r.Elapsed.Seconds()
 			bw := float64(s.Bytes) / r.Elapsed.Seconds() / 1e6
-			if _, err := fmt.Fprintf(w, "  %s: IOPS=%.0f, BW=%.1f MB/s, %d operations in %v\n    lat: mean=%v, p50=%v, p99=%v, max=%v\n",
+			if _, err := fmt.Fprintf(w,
+				"  %s: IOPS=%.0f, BW=%.1f MB/s, %d operations in %v\n    lat: mean=%v, p50=%v, p99=%v, max=%v\n",
 				[]string{"read", "write"}[d], rate, bw, s.Ops, r.Elapsed.Round(time.Millisecond),
-				time.Duration(s.Lat.Mean()), s.Lat.Percentile(50), s.Lat.Percentile(99), time.Duration(s.Lat.max)); err != nil {
+				time.Duration(s.Lat.Mean()), s.Lat.Percentile(50), s.Lat.Percentile(99),
+				time.Duration(s.Lat.max)); err != nil {
 				return err
 			}
 		}
 		n := float64(max(r.Ops(), 1))
 		if _, err := fmt.Fprintf(w, "  cpu: usr=%.2f%%, sys=%.2f%%, %.3f us/operation, %.3f allocations/operation\n",
-			percent(r.User, r.Elapsed), percent(r.System, r.Elapsed), float64((r.User+r.System).Nanoseconds())/1e3/n, float64(r.Allocs)/n); err != nil {
+			percent(r.User, r.Elapsed), percent(r.System, r.Elapsed), float64((r.User+r.System).Nanoseconds())/1e3/n,
+			float64(r.Allocs)/n); err != nil {
 			return err
 		}
 		for k, v := range r.Extra {
@@ -165,12 +172,16 @@ type (
 
 func reportJSON(w io.Writer, o Output, results []*Result) error {
 	now := time.Now()
-	rep := jsonReport{Fio: "scoutfs-bench-1", Version: "1", Timestamp: now.Unix(), Time: now.Format(time.ANSIC), Machine: ThisMachine()}
+	rep := jsonReport{
+		Fio: "scoutfs-bench-1", Version: "1", Timestamp: now.Unix(), Time: now.Format(time.ANSIC),
+		Machine: ThisMachine(),
+	}
 	for _, r := range results {
 		n := float64(max(r.Ops(), 1))
 		rep.Jobs = append(rep.Jobs, jsonJob{
-			Name: r.Job.Name, Group: r.Job.group, Options: r.Job.options(), Read: r.Dirs[Read].json(o, r.Elapsed), Write: r.Dirs[Write].json(o, r.Elapsed),
-			Runtime: r.Elapsed.Milliseconds(), User: percent(r.User, r.Elapsed), System: percent(r.System, r.Elapsed),
+			Name: r.Job.Name, Group: r.Job.group, Options: r.Job.options(), Read: r.Dirs[Read].json(o, r.Elapsed),
+			Write: r.Dirs[Write].json(o, r.Elapsed), Runtime: r.Elapsed.Milliseconds(),
+			User: percent(r.User, r.Elapsed), System: percent(r.System, r.Elapsed),
 			Allocs: float64(r.Allocs) / n, Extra: r.Extra,
 		})
 	}
@@ -180,7 +191,10 @@ func reportJSON(w io.Writer, o Output, results []*Result) error {
 }
 
 func (j *Job) options() map[string]string {
-	m := map[string]string{"name": j.Name, "ioengine": j.Engine, "iodepth": strconv.Itoa(j.Depth), "bs": strconv.Itoa(j.BlockSize), "numjobs": strconv.Itoa(j.NumJobs)}
+	m := map[string]string{
+		"name": j.Name, "ioengine": j.Engine, "iodepth": strconv.Itoa(j.Depth), "bs": strconv.Itoa(j.BlockSize),
+		"numjobs": strconv.Itoa(j.NumJobs),
+	}
 	if j.Engine == "device" {
 		m["filename"], m["rw"] = j.Filename, j.RW
 	} else {
@@ -198,8 +212,9 @@ func (s *Stats) json(o Output, took time.Duration) jsonDir {
 	}
 	sec := took.Seconds()
 	d := jsonDir{
-		Bytes: s.Bytes, KBytes: s.Bytes / 1024, BWBytes: uint64(float64(s.Bytes) / sec), BW: uint64(float64(s.Bytes) / 1024 / sec),
-		IOPS: float64(s.Ops) / sec, Runtime: took.Milliseconds(), Total: s.Ops,
+		Bytes: s.Bytes, KBytes: s.Bytes / 1024, BWBytes: uint64(float64(s.Bytes) / sec),
+		BW: uint64(float64(s.Bytes) / 1024 / sec), IOPS: float64(s.Ops) / sec,
+		Runtime: took.Milliseconds(), Total: s.Ops,
 	}
 	h := &s.Lat
 	d.Lat = jsonLat{Min: h.min, Max: h.max, Mean: h.Mean(), Stddev: h.stddev(), N: h.n, Percentile: map[string]int64{}}

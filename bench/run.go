@@ -249,8 +249,8 @@ func combine(j *Job, parts []*Result, used usage) []*Result {
 	results := make([]*Result, n)
 	for i := range results {
 		results[i] = &Result{
-			Job: j, Elapsed: time.Duration(used.at), User: used.user / time.Duration(n), System: used.system / time.Duration(n),
-			Allocs: used.mallocs / uint64(n),
+			Job: j, Elapsed: time.Duration(used.at), User: used.user / time.Duration(n),
+			System: used.system / time.Duration(n), Allocs: used.mallocs / uint64(n),
 		}
 	}
 	for i, p := range parts {

@@ -34,7 +34,8 @@ func (f *figures) slowCluster(ctx context.Context, undo *cleanups, mounts int) (
 	var all []*daemon
 	for i := range mounts {
 		d := *leader
-		d.dir, d.run, d.client = filepath.Join(home, fmt.Sprint("mnt", i)), filepath.Join(home, fmt.Sprint("run", i)), i > 0
+		d.dir, d.run, d.client = filepath.Join(home, fmt.Sprint("mnt", i)), filepath.Join(home,
+			fmt.Sprint("run", i)), i > 0
 		d.flags = []string{"--run-dir=" + d.run}
 		if err := os.Mkdir(d.dir, 0o755); err != nil {
 			return nil, err

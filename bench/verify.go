@@ -23,7 +23,8 @@ func (j *Job) mark(b []byte, off int64) {
 func (j *Job) verify(b []byte, off int64) error {
 	for i := 0; j.Verify && i+8 <= len(b); i += 8 {
 		if got, want := binary.LittleEndian.Uint64(b[i:]), j.word(off+int64(i)); got != want {
-			return fmt.Errorf("the byte at %d begins %016x, not %016x: it is not what a job with verify and randseed=%d has written", off+int64(i), got, want, j.Seed)
+			return fmt.Errorf("the byte at %d begins %016x, not %016x: "+
+				"it is not what a job with verify and randseed=%d has written", off+int64(i), got, want, j.Seed)
 		}
 	}
 	return nil

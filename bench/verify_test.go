@@ -33,7 +33,10 @@ func TestWritesAreReadBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer file.Close()
-		jobs, _, err := ParseArgs([]string{"--rw=write", "--verify=1", "--size=40k", "--iodepth=4", "--ioengine=" + engine, "--filename=" + file.Name()})
+		jobs, _, err := ParseArgs([]string{
+			"--rw=write", "--verify=1", "--size=40k", "--iodepth=4", "--ioengine=" + engine,
+			"--filename=" + file.Name(),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

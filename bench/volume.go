@@ -69,8 +69,8 @@ func (v *scratchVolume) mountSlot(ctx context.Context, j *Job, meta, data string
 	o := mount.DefaultOptions()
 	o.MetadevPath, o.QuorumSlot = meta, slot
 	return mount.Open(ctx, mount.Options{
-		Device: data, MountOptions: o, RegistryDir: filepath.Join(v.dir, "registry"), CacheBudget: j.Budget, ItemBudget: j.Budget,
-		NoRing: j.NoRing, Log: slog.New(slog.DiscardHandler),
+		Device: data, MountOptions: o, RegistryDir: filepath.Join(v.dir, "registry"), CacheBudget: j.Budget,
+		ItemBudget: j.Budget, NoRing: j.NoRing, Log: slog.New(slog.DiscardHandler),
 	})
 }
 

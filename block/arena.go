@@ -67,10 +67,10 @@ type chunk struct {
 
 var theArena = arena{aheadFrom: 128 << 20}
 
-// AlignedBuf returns a buffer of n bytes for device I/O. Its address is a
-// multiple of 4096, and from 64 KiB up of 64 KiB; its memory is not on the Go heap; its contents are
-// arbitrary. The caller owns it until [FreeBuf]. Sizes up to 1 MiB are pooled, larger
-// ones are mapped for each call. It panics if the kernel has no memory.
+// AlignedBuf returns a buffer of n bytes for device I/O. Its address is a multiple of 4096, and
+// from 64 KiB up of 64 KiB; its memory is not on the Go heap; its contents are arbitrary. The
+// caller owns it until [FreeBuf]. Sizes up to 1 MiB are pooled, larger ones are mapped for each
+// call. It panics if the kernel has no memory.
 func AlignedBuf(n int) []byte {
 	if n > 1<<chunkShift {
 		return mapAligned(n)
@@ -130,7 +130,8 @@ func (a *arena) put(b []byte) {
 	size := cap(b)
 	class := classOf(size)
 	if invariants.Enabled {
-		invariants.Check(size == 1<<(class+format.SmallShift) && a.slabOf(b) >= 0, "FreeBuf of a slice of %d bytes that is not a whole buffer", size)
+		invariants.Check(size == 1<<(class+format.SmallShift) && a.slabOf(b) >= 0,
+			"FreeBuf of a slice of %d bytes that is not a whole buffer", size)
 		poison(b)
 	}
 	if mem := a.classes[class].put(b); mem != nil {
@@ -331,7 +332,8 @@ func mapAligned(n int) []byte {
 	})
 }
 
-// mapSlab is mapAligned for memory that is never unmapped. FUSE entries lie in it, whose addresses a new program has to map again.
+// mapSlab is mapAligned for memory that is never unmapped. FUSE entries lie in it, whose addresses
+// a new program has to map again.
 func mapSlab(n int) []byte {
 	return mapAlignedBy(n, func(size int) ([]byte, error) { return fixedmem.Map(size, 0) })
 }
@@ -359,7 +361,8 @@ func unmapAligned(b []byte) {
 
 // poison fills b so that a use after its release is seen.
 func poison(b []byte) {
-	// The race detector checks a copy as one range, and a loop byte by byte: that would take most of the time of tests.
+	// The race detector checks a copy as one range, and a loop byte by byte: that would take most
+	// of the time of tests.
 	b[0] = poisonedByte
 	for n := 1; n < len(b); n *= 2 {
 		copy(b[n:], b[:n])

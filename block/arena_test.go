@@ -21,7 +21,8 @@ func TestAlignedBuf(t *testing.T) {
 	for _, n := range []int{1, 4096, 4097, 8192, 65535, 65536, 65537, 1 << 20, 1<<20 + 1, 3 << 20} {
 		for range 3 {
 			b := AlignedBuf(n)
-			if len(b) != n || cap(b)%format.SmallSize != 0 || !aligned(b) || n >= format.LargeSize && address(b)%format.LargeSize != 0 {
+			if len(b) != n || cap(b)%format.SmallSize != 0 || !aligned(b) ||
+				n >= format.LargeSize && address(b)%format.LargeSize != 0 {
 				t.Fatalf("%d bytes: length %d, capacity %d, address %x", n, len(b), cap(b), address(b))
 			}
 			for at := 0; at < cap(b); at += format.SmallSize {
@@ -45,7 +46,9 @@ func TestAlignedBuf(t *testing.T) {
 }
 
 func TestClassOf(t *testing.T) {
-	for n, want := range map[int]int{0: 0, 1: 0, 4096: 0, 4097: 1, 8192: 1, 8193: 2, 65536: 4, 1<<20 - 1: 8, 1 << 20: 8} {
+	for n, want := range map[int]int{
+		0: 0, 1: 0, 4096: 0, 4097: 1, 8192: 1, 8193: 2, 65536: 4, 1<<20 - 1: 8, 1 << 20: 8,
+	} {
 		if got := classOf(n); got != want {
 			t.Errorf("classOf(%d) = %d, expected %d", n, got, want)
 		}

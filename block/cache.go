@@ -31,9 +31,11 @@ const cacheShards = 32
 
 // CacheOptions say how a cache works.
 type CacheOptions struct {
-	Fsid   uint64        // of the volume; blocks with another one are stale
-	Budget int64         // bytes of frames, clean and dirty; default DefaultBudget, at least one block
-	Forget func() bool   // asked when a clean block is found in memory: read it again as if it were stale. Only tests set it.
+	Fsid   uint64 // of the volume; blocks with another one are stale
+	Budget int64  // bytes of frames, clean and dirty; default DefaultBudget, at least one block
+	// asked when a clean block is found in memory: read it again as if it were stale. Only tests
+	// set it.
+	Forget func() bool
 	Log    *slog.Logger  // default: discard
 	Seq    func() uint64 // where the seq of new blocks comes from; default: unpredictable. Only simulations set it.
 }
@@ -271,7 +273,8 @@ func (c *Cache) checkRange(ref format.BlockRef) error {
 	}
 	const limit = format.Blkno(1<<63-1) >> format.LargeShift
 	if ref.Blkno >= limit || !Reaches(c.dev, int64(ref.Blkno+1)<<format.LargeShift) {
-		return c.corrupt(ref, fmt.Sprintf("reference to a block beyond the device's %d blocks", c.dev.Size()>>format.LargeShift))
+		return c.corrupt(ref,
+			fmt.Sprintf("reference to a block beyond the device's %d blocks", c.dev.Size()>>format.LargeShift))
 	}
 	return nil
 }

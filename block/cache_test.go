@@ -104,7 +104,9 @@ func TestWriteAndRead(t *testing.T) {
 		checkBody(t, c, ref, byte(i))
 		b := mustRead(t, c, ref)
 		h, _ := format.Load[format.BlockHeader](b.Bytes())
-		want := format.BlockHeader{CRC: format.Checksum(b.Bytes()), Magic: format.MagicBtree, Fsid: testFsid, Seq: ref.Seq, Blkno: ref.Blkno}
+		want := format.BlockHeader{
+			CRC: format.Checksum(b.Bytes()), Magic: format.MagicBtree, Fsid: testFsid, Seq: ref.Seq, Blkno: ref.Blkno,
+		}
 		if diff := cmp.Diff(want, h); diff != "" {
 			t.Errorf("header: %s", diff)
 		}
@@ -149,7 +151,8 @@ func TestStale(t *testing.T) {
 		at     int
 		fixCRC bool
 	}{
-		"crc": {0, false}, "magic": {4, true}, "fsid": {8, true}, "seq": {16, true}, "blkno": {24, true}, "body": {5000, false},
+		"crc": {0, false}, "magic": {4, true}, "fsid": {8, true}, "seq": {16, true}, "blkno": {24, true},
+		"body": {5000, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := simdisk.New(diskSize, simdisk.Options{Name: "/dev/meta"})
@@ -160,7 +163,8 @@ func TestStale(t *testing.T) {
 			before := d.Counters().Reads
 			_, err := c.Read(ref, testKind)
 			var stale *format.StaleError
-			if !errors.As(err, &stale) || !errors.Is(err, syscall.ESTALE) || stale.Ref != ref || stale.Device != "/dev/meta" {
+			if !errors.As(err, &stale) || !errors.Is(err, syscall.ESTALE) || stale.Ref != ref ||
+				stale.Device != "/dev/meta" {
 				t.Fatalf("error %v", err)
 			}
 			if n := d.Counters().Reads - before; n != 2 {
@@ -205,13 +209,17 @@ func TestCorrupt(t *testing.T) {
 		kind   *block.Kind
 		reason string
 	}{
-		"verify":     {refs[0], testKind, "ends differ"},
-		"kind":       {refs[1], otherKind, "btree block where a bloom block belongs"},
-		"null":       {format.BlockRef{}, testKind, "reference to a block below the first that can be allocated"},
-		"super":      {format.BlockRef{Blkno: 1, Seq: 1}, testKind, "reference to a block below the first that can be allocated"},
-		"beyond":     {format.BlockRef{Blkno: blocks}, testKind, "reference to a block beyond the device's 1024 blocks"},
-		"far beyond": {format.BlockRef{Blkno: 1 << 63}, testKind, "reference to a block beyond the device's 1024 blocks"},
-		"overflow":   {format.BlockRef{Blkno: 1 << 48}, testKind, "reference to a block beyond the device's 1024 blocks"},
+		"verify": {refs[0], testKind, "ends differ"},
+		"kind":   {refs[1], otherKind, "btree block where a bloom block belongs"},
+		"null":   {format.BlockRef{}, testKind, "reference to a block below the first that can be allocated"},
+		"super": {format.BlockRef{Blkno: 1, Seq: 1}, testKind,
+			"reference to a block below the first that can be allocated"},
+		"beyond": {format.BlockRef{Blkno: blocks}, testKind,
+			"reference to a block beyond the device's 1024 blocks"},
+		"far beyond": {format.BlockRef{Blkno: 1 << 63}, testKind,
+			"reference to a block beyond the device's 1024 blocks"},
+		"overflow": {format.BlockRef{Blkno: 1 << 48}, testKind,
+			"reference to a block beyond the device's 1024 blocks"},
 	} {
 		_, err := c.Read(tc.ref, tc.kind)
 		var corrupt *format.CorruptError
@@ -453,8 +461,8 @@ func TestHitDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// TestProperty33_ReadersWritersAndEvictionDoNotDeadlock runs readers of published versions against a
-// writer that replaces them, with a budget that evicts all the time.
+// TestProperty33_ReadersWritersAndEvictionDoNotDeadlock runs readers of published versions against
+// a writer that replaces them, with a budget that evicts all the time.
 func TestProperty33_ReadersWritersAndEvictionDoNotDeadlock(t *testing.T) {
 	const blocks, readers = 64, 6
 	seed := testenv.Seed(t)

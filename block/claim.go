@@ -107,7 +107,8 @@ func (c *Claim) take() error {
 		err = unix.ENXIO // the node belongs to another device by now
 	}
 	if err == nil {
-		err = unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK, Whence: io.SeekStart, Start: claimOff(c.dev), Len: 1})
+		err = unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK,
+			&unix.Flock_t{Type: unix.F_RDLCK, Whence: io.SeekStart, Start: claimOff(c.dev), Len: 1})
 	}
 	if err != nil {
 		_ = unix.Close(fd)

@@ -70,7 +70,8 @@ func TestClaim(t *testing.T) {
 	if err != nil {
 		t.Fatal("exclusive use of a free device: ", err)
 	}
-	if err := third.Rival(); !errors.Is(err, syscall.EBUSY) || errors.Is(err, block.ErrBusy) || !strings.Contains(err.Error(), dev) {
+	if err := third.Rival(); !errors.Is(err, syscall.EBUSY) || errors.Is(err, block.ErrBusy) ||
+		!strings.Contains(err.Error(), dev) {
 		t.Errorf("foreign program: %v", err)
 	}
 	if _, err := block.ShareClaim(dev); !errors.Is(err, syscall.EBUSY) || errors.Is(err, block.ErrBusy) {

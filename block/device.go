@@ -129,7 +129,8 @@ func OpError(device string, op *Op, err error) error {
 	if op.Write {
 		verb = "write"
 	}
-	return fmt.Errorf("block: %s %s offset %d length %d: %w", verb, device, op.Off, len(op.Buf), deviceError(err, op.Write))
+	return fmt.Errorf("block: %s %s offset %d length %d: %w", verb, device, op.Off, len(op.Buf),
+		deviceError(err, op.Write))
 }
 
 // FlushError is [OpError] for a flush.

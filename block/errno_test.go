@@ -30,7 +30,8 @@ func TestDeviceErrno(t *testing.T) {
 				want = e
 			}
 			var got syscall.Errno
-			if !errors.As(err, &got) || got != want || errors.Is(err, block.ErrShut) || !strings.Contains(err.Error(), e.Error()) {
+			if !errors.As(err, &got) || got != want || errors.Is(err, block.ErrShut) ||
+				!strings.Contains(err.Error(), e.Error()) {
 				t.Errorf("%s that fails with %d: %v", what, e, err)
 			}
 		}
@@ -39,12 +40,15 @@ func TestDeviceErrno(t *testing.T) {
 
 // TestErrShutIsKept checks that a forced unmount and errors without a number stay what they are.
 func TestErrShutIsKept(t *testing.T) {
-	for _, err := range []error{block.OpError("dev", &block.Op{}, block.ErrShut), block.FlushError("dev", block.ErrShut)} {
+	for _, err := range []error{
+		block.OpError("dev", &block.Op{}, block.ErrShut), block.FlushError("dev", block.ErrShut),
+	} {
 		if !errors.Is(err, block.ErrShut) || !errors.Is(err, syscall.ENOLINK) || errors.Is(err, syscall.EIO) {
 			t.Errorf("forced unmount: %v", err)
 		}
 	}
-	if err := block.OpError("dev", &block.Op{}, io.ErrUnexpectedEOF); !errors.Is(err, io.ErrUnexpectedEOF) || !errors.Is(err, syscall.EIO) {
+	if err := block.OpError("dev", &block.Op{}, io.ErrUnexpectedEOF); !errors.Is(err, io.ErrUnexpectedEOF) ||
+		!errors.Is(err, syscall.EIO) {
 		t.Errorf("device that became shorter: %v", err)
 	}
 }

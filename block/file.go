@@ -95,7 +95,8 @@ func openDirect(path string, o OpenOptions) (fd int, direct bool, err error) {
 		return fd, true, err
 	}
 	if fd, err = openRetry(path, flags); err == nil {
-		o.Log.Warn("filesystem refuses O_DIRECT, I/O goes through the page cache: use this device from one host only", "device", path)
+		o.Log.Warn("filesystem refuses O_DIRECT, I/O goes through the page cache: use this device from one host only",
+			"device", path)
 	}
 	return fd, false, err
 }

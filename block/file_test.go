@@ -99,7 +99,8 @@ func TestEngineIsLogged(t *testing.T) {
 	path := plainFile(t, blocktest.MinSize)
 	f := open(t, path, block.OpenOptions{NoRing: true, Log: log})
 	defer f.Close()
-	if n := strings.Count(out.String(), "\n"); n != 1 || !strings.Contains(out.String(), path) || !strings.Contains(out.String(), f.Engine()) {
+	if n := strings.Count(out.String(), "\n"); n != 1 || !strings.Contains(out.String(), path) ||
+		!strings.Contains(out.String(), f.Engine()) {
 		t.Errorf("engine %q, log:\n%s", f.Engine(), out.String())
 	}
 	if f.Engine() != "pread/pwrite (asked for)" {
@@ -155,7 +156,8 @@ func TestFilesystemWithoutDirectIO(t *testing.T) {
 
 func TestOpenErrors(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := block.Open(filepath.Join(dir, "none"), block.OpenOptions{}); !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), dir) {
+	if _, err := block.Open(filepath.Join(dir, "none"), block.OpenOptions{}); !errors.Is(err, os.ErrNotExist) ||
+		!strings.Contains(err.Error(), dir) {
 		t.Errorf("missing: %v", err)
 	}
 	if _, err := block.Open(dir, block.OpenOptions{ReadOnly: true}); err == nil {

@@ -8,14 +8,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HandOver waits for running operations and blocks all later ones for good. It returns the descriptor, which keeps the
-// file's locks, for [Adopt] after an exec.
+// HandOver waits for running operations and blocks all later ones for good. It returns the
+// descriptor, which keeps the file's locks, for [Adopt] after an exec.
 func (f *File) HandOver() (fd int) {
 	f.mu.Lock()
 	return f.fd
 }
 
-// Adopt is [Open] with the descriptor that [File.HandOver] has returned. It stays open after an error. o.Log is required.
+// Adopt is [Open] with the descriptor that [File.HandOver] has returned. It stays open after an
+// error. o.Log is required.
 func Adopt(fd int, path string, o OpenOptions) (*File, error) {
 	flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
 	if err != nil {

@@ -48,7 +48,8 @@ func (k kernelStats) add(dev uint64, fs *unix.Statfs_t) kernelStats {
 	if _, err := os.Stat(path); err == nil {
 		return append(k, path)
 	}
-	if fs != nil && slices.Contains([]int64{unix.BTRFS_SUPER_MAGIC, unix.OVERLAYFS_SUPER_MAGIC, zfsMagic}, int64(fs.Type)) {
+	if fs != nil && slices.Contains([]int64{unix.BTRFS_SUPER_MAGIC, unix.OVERLAYFS_SUPER_MAGIC, zfsMagic},
+		int64(fs.Type)) {
 		return append(k, allDisks)
 	}
 	return k

@@ -2,14 +2,16 @@
 
 package block
 
-// Submitter is a [Device] that lets a caller submit an operation on an io_uring of its own. Neither method blocks.
+// Submitter is a [Device] that lets a caller submit an operation on an io_uring of its own. Neither
+// method blocks.
 //
 // A device that wraps another one implements it only if it applies all rules of its Do.
 type Submitter interface {
 	// BeginOp returns the descriptor on which the caller performs op at once. The kernel takes
 	// the operation without blocking. If ok is false, op has to go through Do.
 	BeginOp(op *Op) (fd int, ok bool)
-	// EndOp follows a successful BeginOp when the kernel has completed op, and op.Err is set. Close waits for it.
+	// EndOp follows a successful BeginOp when the kernel has completed op, and op.Err is set. Close
+	// waits for it.
 	EndOp(op *Op)
 }
 
@@ -24,8 +26,8 @@ func BeginOp(d Device, op *Op) (fd int, ok bool) {
 // EndOp follows a successful [BeginOp].
 func EndOp(d Device, op *Op) { d.(Submitter).EndOp(op) }
 
-// BeginOp implements [Submitter]. The descriptor is the one that has the file's locks. So they last until the
-// operation is complete, also if the process is killed.
+// BeginOp implements [Submitter]. The descriptor is the one that has the file's locks. So they last
+// until the operation is complete, also if the process is killed.
 func (f *File) BeginOp(op *Op) (fd int, ok bool) {
 	if !f.how.nowait || !f.mu.TryRLock() {
 		return 0, false

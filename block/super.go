@@ -55,7 +55,8 @@ func ReadSupers(meta, data Device) (m, d *format.Super, err error) {
 			return m, d, err
 		}
 		if !m.IsMeta() && d.IsMeta() {
-			return m, d, Refuse(syscall.EINVAL, "devices are swapped: %s is the data device and %s the metadata device of a volume", meta.Name(), data.Name())
+			return m, d, Refuse(syscall.EINVAL, "devices are swapped: %s is the data device and %s the metadata "+
+				"device of a volume", meta.Name(), data.Name())
 		}
 	}
 	if err = checkMeta(meta, m); err != nil {
@@ -91,7 +92,10 @@ func (c *Cache) ReadSuper() (*format.Super, error) {
 	case err != nil:
 		return nil, err
 	case s.Hdr.Fsid != c.o.Fsid || !s.IsMeta():
-		return nil, &format.CorruptError{Device: c.dev.Name(), Blkno: format.SuperBlkno, Reason: fmt.Sprintf("super: of another volume, fsid %016x", s.Hdr.Fsid)}
+		return nil, &format.CorruptError{
+			Device: c.dev.Name(), Blkno: format.SuperBlkno,
+			Reason: fmt.Sprintf("super: of another volume, fsid %016x", s.Hdr.Fsid),
+		}
 	}
 	return s, s.VerifyRoots(c.dev.Name())
 }
@@ -145,7 +149,8 @@ func UnknownVersion(what string, d Device, vers uint64) error {
 func refuseCorrupt(what string, d Device, err error) error {
 	corrupt := new(format.CorruptError)
 	errors.As(err, &corrupt)
-	return Refuse(err, "super block of %s device %s is corrupt: %s", what, d.Name(), strings.TrimPrefix(corrupt.Reason, "super: "))
+	return Refuse(err, "super block of %s device %s is corrupt: %s", what, d.Name(),
+		strings.TrimPrefix(corrupt.Reason, "super: "))
 }
 
 // checkMeta checks that a device fits its super block m as a metadata device.
@@ -162,7 +167,8 @@ func checkData(meta, data Device, m, d *format.Super) error {
 	case d.IsMeta():
 		return Refuse(syscall.EINVAL, "%s is the metadata device of a volume, not a data device", data.Name())
 	case m.UUID != d.UUID || m.Hdr.Fsid != d.Hdr.Fsid:
-		return Refuse(syscall.EINVAL, "metadata device %s (fsid %016x) and data device %s (fsid %016x) belong to different volumes",
+		return Refuse(syscall.EINVAL,
+			"metadata device %s (fsid %016x) and data device %s (fsid %016x) belong to different volumes",
 			meta.Name(), m.Hdr.Fsid, data.Name(), d.Hdr.Fsid)
 	}
 	return longEnough("data", data, m.TotalDataBlocks, format.SmallShift)
@@ -172,7 +178,8 @@ func longEnough(what string, d Device, blocks uint64, shift uint) error {
 	if Reaches(d, int64(blocks<<shift)) {
 		return nil
 	}
-	return Refuse(syscall.EINVAL, "%s device %s has %d blocks of %d KiB, its super block says %d: it was truncated or is not the whole device",
+	return Refuse(syscall.EINVAL,
+		"%s device %s has %d blocks of %d KiB, its super block says %d: it was truncated or is not the whole device",
 		what, d.Name(), uint64(d.Size())>>shift, 1<<shift>>10, blocks)
 }
 

@@ -59,9 +59,12 @@ func TestReadSupers(t *testing.T) {
 		{data, nil, "D is the data device of a volume, not a metadata device"},
 		{data, data, "D is the data device of a volume, not a metadata device"},
 		{meta, meta, "M is the metadata device of a volume, not a data device"},
-		{meta, other, "metadata device M (fsid 0000000000000007) and data device D (fsid 0000000000000008) belong to different volumes"},
-		{short(meta, 256<<20-1), nil, "metadata device M has 4095 blocks of 64 KiB, its super block says 4096: it was truncated or is not the whole device"},
-		{meta, short(data, 1<<30-1), "data device D has 262143 blocks of 4 KiB, its super block says 262144: it was truncated or is not the whole device"},
+		{meta, other, "metadata device M (fsid 0000000000000007) and data device D (fsid 0000000000000008) belong to " +
+			"different volumes"},
+		{short(meta, 256<<20-1), nil, "metadata device M has 4095 blocks of 64 KiB, its super block says 4096: " +
+			"it was truncated or is not the whole device"},
+		{meta, short(data, 1<<30-1), "data device D has 262143 blocks of 4 KiB, its super block says 262144: " +
+			"it was truncated or is not the whole device"},
 		{meta, short(data, 4096), "data device D is too small to be a ScoutFS device"},
 	} {
 		m, d, err := block.ReadSupers(v.meta, v.data)
@@ -99,7 +102,8 @@ func TestReadDamagedSuper(t *testing.T) {
 	_, _, err := block.ReadSupers(meta, data)
 	_, errUsed := block.NewCache(meta, block.CacheOptions{Fsid: 7}).ReadSuper()
 	for _, err := range []error{err, errUsed} {
-		if !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "server_meta_avail[0]: 1024 entries in the first block of 1 in all") {
+		if !errors.Is(err, syscall.EIO) ||
+			!strings.Contains(err.Error(), "server_meta_avail[0]: 1024 entries in the first block of 1 in all") {
 			t.Error(err)
 		}
 	}
@@ -125,7 +129,8 @@ func TestTornSuper(t *testing.T) {
 	if _, err := block.ReadSuper(&torn{meta, 4}); err != nil {
 		t.Error(err)
 	}
-	if _, err := block.ReadSuper(&torn{meta, 5}); !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), "super block of metadata device M is corrupt: crc ") {
+	if _, err := block.ReadSuper(&torn{meta, 5}); !errors.Is(err, syscall.EIO) ||
+		!strings.Contains(err.Error(), "super block of metadata device M is corrupt: crc ") {
 		t.Error(err)
 	}
 }
@@ -140,7 +145,9 @@ func TestCacheReadSuper(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() { _, _ = c.ReadSuper() }); n > 1 && !invariants.Enabled {
 		t.Errorf("%v allocations", n)
 	}
-	for _, c := range []*block.Cache{block.NewCache(meta, block.CacheOptions{Fsid: 8}), block.NewCache(data, block.CacheOptions{Fsid: 7})} {
+	for _, c := range []*block.Cache{
+		block.NewCache(meta, block.CacheOptions{Fsid: 8}), block.NewCache(data, block.CacheOptions{Fsid: 7}),
+	} {
 		if _, err := c.ReadSuper(); !errors.Is(err, syscall.EIO) {
 			t.Errorf("of another volume, or the data device's: %v", err)
 		}

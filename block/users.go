@@ -67,7 +67,8 @@ func mountsOf(number string) (uses []string) {
 	table, _ := procfs.Current.Mounts()
 	for _, m := range table {
 		// Some file systems, like btrfs, have a number of their own.
-		if m.Dev == number || !strings.HasPrefix(m.Type, "fuse") && strings.HasPrefix(m.Source, "/dev/") && numberOf(m.Source) == number {
+		if m.Dev == number || !strings.HasPrefix(m.Type, "fuse") && strings.HasPrefix(m.Source, "/dev/") &&
+			numberOf(m.Source) == number {
 			uses = append(uses, fmt.Sprintf("mounted on %s (%s)", printable.Name(m.Point), m.Type))
 		}
 	}

@@ -17,13 +17,15 @@ const (
 	limitBlocks = 8 * chunkBlocks // and from which on writers wait for it
 )
 
-// Writeback is a [Device] with a write-back cache of 4 KiB blocks. [Writeback.Buffer] copies writes to memory. They reach the
-// device as runs of neighbours: in the background from 1 MiB on, and at the latest in Flush. Do reads dirty
-// blocks from memory and writes through. The cache holds two batches of about 8 MiB at most, one that fills and one that
-// is written, and no memory while it is clean.
+// Writeback is a [Device] with a write-back cache of 4 KiB blocks. [Writeback.Buffer] copies writes
+// to memory. They reach the device as runs of neighbours: in the background from 1 MiB on, and at
+// the latest in Flush. Do reads dirty blocks from memory and writes through. The cache holds two
+// batches of about 8 MiB at most, one that fills and one that is written, and no memory while it is
+// clean.
 //
-// Dirty blocks are never dropped because of an error: metadata that is about to be committed refers to them. Flush
-// fails until they are written, and meanwhile Buffer writes through, so that its callers see the device's errors.
+// Dirty blocks are never dropped because of an error: metadata that is about to be committed refers
+// to them. Flush fails until they are written, and meanwhile Buffer writes through, so that its
+// callers see the device's errors.
 //
 // Callers must order a Buffer and other accesses to the same block.
 type Writeback struct {
@@ -47,7 +49,8 @@ func NewWriteback(d Device) *Writeback {
 	return w
 }
 
-// Buffer is Do for writes that need not reach the device before the next Flush. It waits while the cache is full.
+// Buffer is Do for writes that need not reach the device before the next Flush. It waits while the
+// cache is full.
 func (w *Writeback) Buffer(ops []Op) error {
 	for i := range ops {
 		if CheckOp(&ops[i], w.Size()) != nil { // it would fail each Flush
@@ -94,7 +97,8 @@ func (w *Writeback) writeLoop() {
 	w.changed.Broadcast()
 }
 
-// stepLocked writes the oldest batch, or waits for the goroutine that does. It unlocks mu meanwhile.
+// stepLocked writes the oldest batch, or waits for the goroutine that does. It unlocks mu
+// meanwhile.
 func (w *Writeback) stepLocked() error {
 	if w.writing {
 		w.changed.Wait()
@@ -158,7 +162,8 @@ func (w *Writeback) Do(ops []Op) error {
 	return firstError(ops)
 }
 
-// Overlaps reports whether any of the operations touches a dirty block. If not, they may go to the device directly.
+// Overlaps reports whether any of the operations touches a dirty block. If not, they may go to the
+// device directly.
 func (w *Writeback) Overlaps(ops []Op) bool {
 	if !w.dirty.Load() {
 		return false
@@ -175,8 +180,8 @@ func (w *Writeback) Overlaps(ops []Op) bool {
 	return false
 }
 
-// read copies the dirty blocks of op, then reads the others. In the other order a block could be written and leave
-// the cache in between.
+// read copies the dirty blocks of op, then reads the others. In the other order a block could be
+// written and leave the cache in between.
 func (w *Writeback) read(op *Op) error {
 	var rest []Op
 	w.mu.Lock()
@@ -223,8 +228,9 @@ func (w *Writeback) Resize() (int64, error) {
 	return w.Size(), nil
 }
 
-// dirtyBatch is dirty blocks, in memory in the order of their first write. So a file that is written from its start, and
-// files that get blocks one behind the other, are neighbours in memory as on the device.
+// dirtyBatch is dirty blocks, in memory in the order of their first write. So a file that is
+// written from its start, and files that get blocks one behind the other, are neighbours in memory
+// as on the device.
 type dirtyBatch struct {
 	blocks map[int64][]byte // by offset
 	chunks [][]byte
@@ -248,7 +254,8 @@ func (b *dirtyBatch) add(off int64) []byte {
 	return buf
 }
 
-// runs returns the writes of the batch in the order of the device, in which the kernel merges neighbours.
+// runs returns the writes of the batch in the order of the device, in which the kernel merges
+// neighbours.
 func (b *dirtyBatch) runs() []Op {
 	slices.SortFunc(b.ops, func(x, y Op) int { return cmp.Compare(x.Off, y.Off) })
 	return b.ops
@@ -262,7 +269,8 @@ func (b *dirtyBatch) reset() {
 	b.chunks, b.ops = b.chunks[:0], b.ops[:0]
 }
 
-// appendRun appends op to ops, as a part of the last one if it follows that on the device and in memory.
+// appendRun appends op to ops, as a part of the last one if it follows that on the device and in
+// memory.
 func appendRun(ops []Op, op Op) []Op {
 	if len(ops) > 0 {
 		last := &ops[len(ops)-1]

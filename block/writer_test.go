@@ -245,7 +245,8 @@ func TestWriteFlush(t *testing.T) {
 	if err := w.WriteFlush(); err != nil {
 		t.Fatal(err)
 	}
-	if m := c.Metrics(); w.DirtyBlocks() != 0 || m.Dirty != 0 || m.Written != 6 || m.Bytes > m.Budget || d.Unflushed() != 0 {
+	if m := c.Metrics(); w.DirtyBlocks() != 0 || m.Dirty != 0 || m.Written != 6 || m.Bytes > m.Budget ||
+		d.Unflushed() != 0 {
 		t.Errorf("%d dirty blocks, %d unflushed sectors, %+v", w.DirtyBlocks(), d.Unflushed(), m)
 	}
 	for i, ref := range refs {
@@ -306,7 +307,8 @@ func TestWriteBeyondTheDevice(t *testing.T) {
 
 func TestSeqSource(t *testing.T) {
 	next := uint64(100)
-	c := block.NewCache(simdisk.New(diskSize, simdisk.Options{}), block.CacheOptions{Seq: func() uint64 { next++; return next }})
+	c := block.NewCache(simdisk.New(diskSize, simdisk.Options{}),
+		block.CacheOptions{Seq: func() uint64 { next++; return next }})
 	w := c.NewWriter()
 	if ref := put(w, 7, 1); ref != (format.BlockRef{Blkno: 7, Seq: 101}) {
 		t.Errorf("reference %v", ref)

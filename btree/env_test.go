@@ -145,7 +145,8 @@ func (e *env) checkEach(fn func(*btree.Item)) error {
 		return err
 	}
 	if used := len(blocks) + len(e.tx.Spare()); used != len(e.alloc.live) {
-		return fmt.Errorf("tree has %d blocks, %d are spare, but %d are in use", len(blocks), len(e.tx.Spare()), len(e.alloc.live))
+		return fmt.Errorf("tree has %d blocks, %d are spare, but %d are in use", len(blocks), len(e.tx.Spare()),
+			len(e.alloc.live))
 	}
 	return nil
 }

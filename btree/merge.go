@@ -19,7 +19,9 @@ var errRemain = errors.New("btree: root of a subtree would change its shape")
 // Subtree returns the part of a tree that one merge request works on: the level
 // 1 block on the way to key as a tree of height 2, and the greatest key that
 // it may hold. part is false if the tree is so low that it is returned whole.
-func Subtree(c *block.Cache, root *format.BtreeRoot, key *format.Key) (sub format.BtreeRoot, end format.Key, part bool, err error) {
+func Subtree(
+	c *block.Cache, root *format.BtreeRoot, key *format.Key,
+) (sub format.BtreeRoot, end format.Key, part bool, err error) {
 	if root.Height <= 2 {
 		_, err := checkRoot(c, root)
 		return *root, format.KeyMax, false, err
@@ -179,7 +181,9 @@ type MergeCounts struct {
 // done is false if it had to stop, as o says; remain is then the key of the
 // last item that next returned, which was not merged. On an error all
 // items before that one are merged. The tree may be left as one empty leaf.
-func (t *Tx) MergeItems(root *format.BtreeRoot, o MergeOptions, next func() (it *Item, ok bool)) (remain format.Key, done bool, err error) {
+func (t *Tx) MergeItems(
+	root *format.BtreeRoot, o MergeOptions, next func() (it *Item, ok bool),
+) (remain format.Key, done bool, err error) {
 	if o.Subtree && root.Height != 2 {
 		return remain, false, fmt.Errorf("btree: subtree of height %d: %w", root.Height, ErrInvalid)
 	}

@@ -73,7 +73,9 @@ func TestMergeModel(t *testing.T) {
 func TestMergeEmptiesLeaf(t *testing.T) {
 	e := newEnv(t)
 	e.must(e.tx.Insert(&e.root, key(1), value(1, 10)))
-	gone := []btree.Item{{Key: *key(1), Seq: 2, Flags: format.ItemFlagDeletion}, {Key: *key(2), Seq: 2, Flags: format.ItemFlagDeletion}}
+	gone := []btree.Item{
+		{Key: *key(1), Seq: 2, Flags: format.ItemFlagDeletion}, {Key: *key(2), Seq: 2, Flags: format.ItemFlagDeletion},
+	}
 	_, done, err := e.tx.MergeItems(&e.root, btree.MergeOptions{}, from(gone))
 	if e.must(err); !done || e.root.Height != 1 {
 		t.Fatalf("done %v, height %d", done, e.root.Height)

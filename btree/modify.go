@@ -102,7 +102,8 @@ func (d *descent) release(keep *block.Block) {
 func (d *descent) reshape(level int) (changed bool, err error) {
 	n := nodeOf(d.cur)
 	if d.fixed && d.par == nil {
-		if int(n.hdr().TotalItemBytes) < format.BtreeLowWater || !n.makeRoom(d.t.Cache, format.Size[format.BlockRef]()) {
+		if int(n.hdr().TotalItemBytes) < format.BtreeLowWater ||
+			!n.makeRoom(d.t.Cache, format.Size[format.BlockRef]()) {
 			return false, errRemain
 		}
 	}

@@ -216,5 +216,6 @@ func (n *node) fixQuirk() {
 // items, the root's stored height 0.
 func (n *node) hasQuirk() bool {
 	h := n.hdr()
-	return h.NrItems == 2 && h.ItemRoot == slotOf(1) && n.avl(slotOf(1)).Height == 0 && n.avl(slotOf(1)).Left == slotOf(0)
+	return h.NrItems == 2 && h.ItemRoot == slotOf(1) && n.avl(slotOf(1)).Height == 0 && n.avl(slotOf(1)).
+		Left == slotOf(0)
 }

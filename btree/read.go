@@ -15,7 +15,9 @@ type span struct{ lo, hi format.Key }
 // corrupt returns the error for a block whose bytes do not fit its place in
 // the tree.
 func corrupt(c *block.Cache, ref format.BlockRef, msg string, args ...any) error {
-	return &format.CorruptError{Device: c.Device().Name(), Blkno: ref.Blkno, Reason: "btree: " + fmt.Sprintf(msg, args...)}
+	return &format.CorruptError{
+		Device: c.Device().Name(), Blkno: ref.Blkno, Reason: "btree: " + fmt.Sprintf(msg, args...),
+	}
 }
 
 // wrongLevel counts a block that has another level than its place demands, and returns the error.
@@ -209,7 +211,9 @@ func lastKey(c *block.Cache, root *format.BtreeRoot) (format.Key, error) {
 // order, and returns the range of keys that the leaf covers: nothing else in the
 // tree has a key in it. The Item and its value are only valid in fn, which must
 // not change the tree. An empty tree covers all keys, without a call.
-func ReadLeaf(c *block.Cache, root *format.BtreeRoot, key *format.Key, fn func(*Item)) (start, end format.Key, err error) {
+func ReadLeaf(
+	c *block.Cache, root *format.BtreeRoot, key *format.Key, fn func(*Item),
+) (start, end format.Key, err error) {
 	s := span{hi: format.KeyMax}
 	if empty, err := checkRoot(c, root); empty || err != nil {
 		return s.lo, s.hi, err

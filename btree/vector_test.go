@@ -70,7 +70,8 @@ func parseLeaf(b []byte) leafState {
 	return s
 }
 
-// TestVectorLeaf changes a leaf step by step and compares each item with what the original makes of it.
+// TestVectorLeaf changes a leaf step by step and compares each item with what the original makes of
+// it.
 func TestVectorLeaf(t *testing.T) {
 	e := newEnv(t)
 	step := func(name string, want leafState) {
@@ -205,7 +206,8 @@ func (e *env) expectTree(name string, want treeState) {
 	}
 }
 
-// TestVectorAscending compares the shape of a tree that grows and shrinks with what the original makes of it.
+// TestVectorAscending compares the shape of a tree that grows and shrinks with what the original
+// makes of it.
 func TestVectorAscending(t *testing.T) {
 	e := newEnv(t)
 	for n := 1; n <= 2000; n++ {
@@ -385,5 +387,6 @@ func (e *env) install(b []byte, blkno format.Blkno, height uint8) {
 }
 
 func (s slotRow) String() string {
-	return fmt.Sprintf("n=%d p=%d l=%d r=%d h=%d off=%d len=%d", s.N, s.Parent, s.Left, s.Right, s.Height, s.ValOff, s.ValLen)
+	return fmt.Sprintf("n=%d p=%d l=%d r=%d h=%d off=%d len=%d", s.N, s.Parent, s.Left, s.Right, s.Height,
+		s.ValOff, s.ValLen)
 }

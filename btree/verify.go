@@ -193,7 +193,8 @@ func (w *avlWalk) visit(slot, parent uint16, height int) error {
 		}
 	}
 	lh, rh := n.height(nd.Left), n.height(nd.Right)
-	if height != 1+max(lh, rh) || lh-rh > 1 || rh-lh > 1 || (lh == 0) != (nd.Left == 0) || (rh == 0) != (nd.Right == 0) {
+	if height != 1+max(lh, rh) || lh-rh > 1 || rh-lh > 1 || (lh == 0) != (nd.Left == 0) ||
+		(rh == 0) != (nd.Right == 0) {
 		return fmt.Errorf("tree node %d has height %d over %d and %d", slot, height, lh, rh)
 	}
 	if err := w.visit(nd.Left, slot, lh); err != nil {

@@ -42,35 +42,37 @@ func (c *checker) checkExtents(name string, root *format.AllocRoot, data bool) {
 	id := c.ownerID(name)
 	lost, before := c.lost.Load(), c.errorsOf(14)
 	c.lost.Store(false)
-	c.walkItems(&tree{name: name, kind: treeAlloc, root: root.Root}, func(p place, key *format.Key, _ uint64, _ []byte) {
-		start, n := key.FreeExtent()
-		if n == 0 || uint64(start) < first || uint64(start) >= limit || n > limit-uint64(start) {
-			c.err(14, p, "free extent of %d blocks from %d on is outside of blocks %d to %d", n, start, first, limit-1)
-			return
-		}
-		if key.Zone == format.ZoneFreeOrder {
-			if key.First != ^format.FreeOrder(n) {
-				c.err(14, p, "order %d of a free extent of %d blocks, not %d", ^key.First, n, format.FreeOrder(n))
+	c.walkItems(&tree{name: name, kind: treeAlloc, root: root.Root},
+		func(p place, key *format.Key, _ uint64, _ []byte) {
+			start, n := key.FreeExtent()
+			if n == 0 || uint64(start) < first || uint64(start) >= limit || n > limit-uint64(start) {
+				c.err(14, p, "free extent of %d blocks from %d on is outside of blocks %d to %d",
+					n, start, first, limit-1)
+				return
 			}
-			if c.exact {
-				bySize = append(bySize, run{uint64(start), n})
-			} else {
+			if key.Zone == format.ZoneFreeOrder {
+				if key.First != ^format.FreeOrder(n) {
+					c.err(14, p, "order %d of a free extent of %d blocks, not %d", ^key.First, n, format.FreeOrder(n))
+				}
+				if c.exact {
+					bySize = append(bySize, run{uint64(start), n})
+				} else {
+					c.sum.toggle(sideFree, 0, uint64(start), n, uint64(id))
+				}
+				return
+			}
+			sum += n
+			if !c.exact {
 				c.sum.toggle(sideFree, 0, uint64(start), n, uint64(id))
+				c.unequal = c.unequal || end > 0 && uint64(start) <= end // the items are sorted
+				end = uint64(start) + n
 			}
-			return
-		}
-		sum += n
-		if !c.exact {
-			c.sum.toggle(sideFree, 0, uint64(start), n, uint64(id))
-			c.unequal = c.unequal || end > 0 && uint64(start) <= end // the items are sorted
-			end = uint64(start) + n
-		}
-		if c.exact || !data {
-			byPos = append(byPos, run{uint64(start), n})
-		} else {
-			c.addData(uint64(start), n, id, 0)
-		}
-	})
+			if c.exact || !data {
+				byPos = append(byPos, run{uint64(start), n})
+			} else {
+				c.addData(uint64(start), n, id, 0)
+			}
+		})
 	whole := !c.lost.Load()
 	c.lost.Store(lost || !whole)
 	p := place{structure: name, block: root.Root.Ref.Blkno}
@@ -106,7 +108,8 @@ func (c *checker) claimRuns(p place, runs []run, data bool) {
 			k := format.KeyFreeBlkno(format.Blkno(r.start), r.n)
 			at := place{structure: p.structure, block: p.block, key: &k}
 			if prev.start+prev.n > r.start {
-				c.err(14, at, "free extent of %d blocks from %d on overlaps that of %d from %d on", r.n, r.start, prev.n, prev.start)
+				c.err(14, at, "free extent of %d blocks from %d on overlaps that of %d from %d on", r.n, r.start,
+					prev.n, prev.start)
 				continue
 			}
 			if prev.start+prev.n == r.start {
@@ -150,7 +153,9 @@ func (c *checker) checkList(name string, l *format.AllocList) {
 		if first {
 			head.first = uint32(nr)
 		}
-		ref = format.BlockRef{Blkno: format.Blkno(binary.LittleEndian.Uint64(b[32:])), Seq: binary.LittleEndian.Uint64(b[40:])}
+		ref = format.BlockRef{
+			Blkno: format.Blkno(binary.LittleEndian.Uint64(b[32:])), Seq: binary.LittleEndian.Uint64(b[40:]),
+		}
 		block.FreeBuf(b)
 		if ref.IsNull() && ref.Seq != 0 { // package alloc rejects such a block
 			c.err(15, at, "no next block, but its seq %x", ref.Seq)
@@ -187,7 +192,8 @@ func (c *checker) checkListBlock(at place, b []byte, entries owner) (nr uint64, 
 			c.err(15, at, "entry %d is block %d, for the second time", i, e)
 		default:
 			name := c.ownerName(prev)
-			c.err(ownerRule(at.structure, name), place{structure: at.structure, block: format.Blkno(e)}, "free here, but it belongs to %s", name)
+			c.err(ownerRule(at.structure, name), place{structure: at.structure, block: format.Blkno(e)},
+				"free here, but it belongs to %s", name)
 		}
 	}
 	return n, true

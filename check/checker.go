@@ -51,7 +51,10 @@ type checker struct {
 }
 
 func newChecker(ctx context.Context, meta, data block.Device, o Options) *checker {
-	c := &checker{meta: meta, data: data, o: o, findings: map[int]map[Finding]struct{}{}, sum: newDigest(), lengths: map[string]length{}}
+	c := &checker{
+		meta: meta, data: data, o: o, findings: map[int]map[Finding]struct{}{}, sum: newDigest(),
+		lengths: map[string]length{},
+	}
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	return c
 }
@@ -228,7 +231,8 @@ func (c *checker) finish() *Report {
 		}
 	}
 	slices.SortFunc(r.Findings, func(a, b Finding) int {
-		return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Structure, b.Structure),
+		return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Rule, b.Rule),
+			cmp.Compare(a.Structure, b.Structure),
 			cmp.Compare(a.Block, b.Block), cmp.Compare(a.Key, b.Key), cmp.Compare(a.Message, b.Message))
 	})
 	r.Lost = union(r.Lost)

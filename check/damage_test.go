@@ -163,11 +163,13 @@ func TestNoDamage(t *testing.T) {
 		d := map[string]*simdisk.Disk{"metadata": v.meta, "data": v.data}[name]
 		v.superOf(d, func(s *format.Super) { s.FmtVers = format.MaxVersion + 1 })
 		_, err := check.Run(t.Context(), v.meta, v.data, check.Options{})
-		if err == nil || !strings.Contains(err.Error(), name+" device") || !strings.Contains(err.Error(), "has format version 3, this program knows 1 to 2") {
+		if err == nil || !strings.Contains(err.Error(), name+" device") ||
+			!strings.Contains(err.Error(), "has format version 3, this program knows 1 to 2") {
 			t.Errorf("%s device: %v", name, err)
 		}
 	}
-	if _, err := check.Run(t.Context(), base.data, base.meta, check.Options{}); err == nil || !strings.Contains(err.Error(), "devices are swapped") {
+	if _, err := check.Run(t.Context(), base.data, base.meta, check.Options{}); err == nil ||
+		!strings.Contains(err.Error(), "devices are swapped") {
 		t.Errorf("data device first: %v", err)
 	}
 }
@@ -231,7 +233,9 @@ func TestCancel(t *testing.T) {
 func TestProgress(t *testing.T) {
 	v := rich(t, 2)
 	var last, end uint64
-	r, err := check.Run(t.Context(), v.meta, v.data, check.Options{Progress: func(done, total uint64) { last, end = done, total }})
+	r, err := check.Run(t.Context(), v.meta, v.data, check.Options{
+		Progress: func(done, total uint64) { last, end = done, total },
+	})
 	must(t, err)
 	if last == 0 || last > r.BlocksRead || end < last {
 		t.Errorf("progress ends with %d of %d, %d blocks were read", last, end, r.BlocksRead)

@@ -54,7 +54,8 @@ func (c *checker) checkDataOwners() {
 	for i := range c.dataExtents {
 		e := &c.dataExtents[i]
 		if e.start < next && last != nil {
-			c.err(21, place{structure: c.dataOwner(e)}, "data blocks %d to %d also belong to %s", e.start, min(next, e.end())-1, c.dataOwner(last))
+			c.err(21, place{structure: c.dataOwner(e)}, "data blocks %d to %d also belong to %s", e.start,
+				min(next, e.end())-1, c.dataOwner(last))
 		}
 		if e.end() > next {
 			next, last = e.end(), e

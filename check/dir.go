@@ -40,7 +40,8 @@ func (f *fsCheck) dirent(key *format.Key, val []byte) {
 		return // rule 13
 	}
 	if d.Hash != key.Second || d.Pos != key.Third || d.Hash != format.NameHash(string(name)) {
-		c.err(28, n.here, "the value says hash %016x and position %d, the name %q has hash %016x", d.Hash, d.Pos, name, format.NameHash(string(name)))
+		c.err(28, n.here, "the value says hash %016x and position %d, the name %q has hash %016x", d.Hash, d.Pos, name,
+			format.NameHash(string(name)))
 	}
 	if bytes.ContainsAny(name, "/\x00") || string(name) == "." || string(name) == ".." {
 		c.err(28, n.here, "the name %q is not allowed", name)
@@ -138,7 +139,8 @@ func (f *fsCheck) backref(key *format.Key, val []byte) {
 		c.err(28, n.here, "the value says inode %d and position %d", d.Ino, d.Pos)
 	}
 	if n.have && d.Type != format.DirentType(n.in.Mode) {
-		c.err(28, n.here, "entry %q has type %d, the inode's mode %o is of type %d", name, d.Type, n.in.Mode, format.DirentType(n.in.Mode))
+		c.err(28, n.here, "entry %q has type %d, the inode's mode %o is of type %d", name, d.Type, n.in.Mode,
+			format.DirentType(n.in.Mode))
 	}
 	if c.exact {
 		f.links.add(link{target: n.ino, dir: format.Ino(key.Second), pos: key.Third, val: c.sum.of(val) | 1})
@@ -212,7 +214,8 @@ func (f *fsCheck) checkTree() {
 				result = 2
 				break
 			}
-			next, ok := slices.BinarySearchFunc(f.dirs, f.dirs[at].parent, func(d dirParent, ino format.Ino) int { return cmp.Compare(d.ino, ino) })
+			next, ok := slices.BinarySearchFunc(f.dirs, f.dirs[at].parent,
+				func(d dirParent, ino format.Ino) int { return cmp.Compare(d.ino, ino) })
 			if !ok {
 				break
 			}
@@ -222,7 +225,8 @@ func (f *fsCheck) checkTree() {
 			state[j] = result
 		}
 		if result == 3 {
-			f.absent(Error, 29, place{ino: f.dirs[i].ino}, "directory is not reachable from the root: its parent is inode %d", f.dirs[i].parent)
+			f.absent(Error, 29, place{ino: f.dirs[i].ino},
+				"directory is not reachable from the root: its parent is inode %d", f.dirs[i].parent)
 		}
 	}
 }
@@ -250,7 +254,8 @@ func (s *linkSet) add(l link) {
 // cancelPairs sorts the set and removes entries with both sides.
 func (s *linkSet) cancelPairs() {
 	slices.SortFunc(s.all, func(a, b link) int {
-		return cmp.Or(cmp.Compare(a.target, b.target), cmp.Compare(a.dir, b.dir), cmp.Compare(a.pos, b.pos), cmp.Compare(a.val, b.val))
+		return cmp.Or(cmp.Compare(a.target, b.target), cmp.Compare(a.dir, b.dir), cmp.Compare(a.pos, b.pos),
+			cmp.Compare(a.val, b.val))
 	})
 	out := s.all[:0]
 	for _, l := range s.all {
@@ -268,14 +273,16 @@ func (s *linkSet) finish(f *fsCheck) {
 	s.cancelPairs()
 	for i, l := range s.all {
 		if i+1 < len(s.all) && s.all[i+1].target == l.target && s.all[i+1].dir == l.dir && s.all[i+1].pos == l.pos {
-			f.absent(Error, 28, place{ino: l.dir}, "the entry at position %d and the backref of inode %d differ", l.pos, l.target)
+			f.absent(Error, 28, place{ino: l.dir}, "the entry at position %d and the backref of inode %d differ",
+				l.pos, l.target)
 			continue
 		}
 		if i > 0 && s.all[i-1].target == l.target && s.all[i-1].dir == l.dir && s.all[i-1].pos == l.pos {
 			continue
 		}
 		if l.val&1 == 0 {
-			f.absent(Error, 28, place{ino: l.dir}, "the entry at position %d leads to inode %d, which has no backref of it", l.pos, l.target)
+			f.absent(Error, 28, place{ino: l.dir},
+				"the entry at position %d leads to inode %d, which has no backref of it", l.pos, l.target)
 		} else {
 			k := format.KeyBackref(l.target, l.dir, l.pos)
 			f.absent(Error, 28, place{ino: l.target, key: &k}, "backref without an entry in directory %d", l.dir)

@@ -87,7 +87,8 @@ func freeLeaves(leaves []*node) {
 // checkLogItem checks an item against its log tree. Rule 22.
 func (s *source) checkLogItem(b format.Blkno) {
 	if s.seq > s.log.MaxItemSeq {
-		s.c.err(22, place{structure: s.name, block: b, key: &s.key}, "item seq %d is above max_item_seq %d", s.seq, s.log.MaxItemSeq)
+		s.c.err(22, place{structure: s.name, block: b, key: &s.key}, "item seq %d is above max_item_seq %d",
+			s.seq, s.log.MaxItemSeq)
 	}
 	if s.log.bloom == nil {
 		return // has a finding already
@@ -107,7 +108,9 @@ func (s *source) counts() bool {
 	if s.log == nil || !s.log.finalized() || s.log.FinalizeSeq >= s.c.merge.seq {
 		return true
 	}
-	return slices.ContainsFunc(s.c.merge.left, func(p mergePart) bool { return !s.key.Less(&p.lo) && !p.hi.Less(&s.key) })
+	return slices.ContainsFunc(s.c.merge.left, func(p mergePart) bool {
+		return !s.key.Less(&p.lo) && !p.hi.Less(&s.key)
+	})
 }
 
 // sources starts reading all item trees.

@@ -164,7 +164,9 @@ func (f *fsCheck) start() {
 	slices.SortFunc(f.metaSeqs.all, byIno)
 	slices.SortFunc(f.dataSeqs.all, byIno)
 	slices.Sort(f.orphans.all)
-	slices.SortFunc(f.indexes.all, func(a, b xattrIndex) int { return cmp.Or(cmp.Compare(a.ino, b.ino), cmp.Compare(a.id, b.id)) })
+	slices.SortFunc(f.indexes.all, func(a, b xattrIndex) int {
+		return cmp.Or(cmp.Compare(a.ino, b.ino), cmp.Compare(a.id, b.id))
+	})
 	f.entries.all = f.c.srch.all
 }
 
@@ -179,7 +181,8 @@ func (f *fsCheck) quota(key *format.Key, val []byte) {
 		f.c.err(38, p, "the hash of the rule is %016x", h)
 	}
 	if !r.Valid() {
-		f.c.err(38, p, "op %d, flags %#x, sources %v and name flags %v are not all legal", r.Op, r.RuleFlags, r.NameSource, r.NameFlags)
+		f.c.err(38, p, "op %d, flags %#x, sources %v and name flags %v are not all legal", r.Op, r.RuleFlags,
+			r.NameSource, r.NameFlags)
 	} else if slices.Max(r.NameSource[:]) > format.QuotaGID {
 		f.c.odd(38, p, "one of the sources %v is unknown, and counts as a literal", r.NameSource)
 	}
@@ -245,7 +248,8 @@ func (f *fsCheck) checkCount() {
 	}
 	f.c.inodeCount = f.c.super.InodeCount + f.inodes - sum
 	if sum != f.inodes {
-		f.absent(Error, 26, place{structure: inodeCount}, "inode_count %d and the deltas of log trees give %d, there are %d inodes",
+		f.absent(Error, 26, place{structure: inodeCount},
+			"inode_count %d and the deltas of log trees give %d, there are %d inodes",
 			f.c.super.InodeCount, int64(sum), f.inodes)
 	}
 }
@@ -255,7 +259,8 @@ func (f *fsCheck) checkTotals() {
 	for key, t := range f.totals {
 		if t.has != t.want {
 			k := key
-			f.absent(Error, 35, place{structure: "totals", key: &k}, "total %d count %d, the xattrs give total %d count %d",
+			f.absent(Error, 35, place{structure: "totals", key: &k},
+				"total %d count %d, the xattrs give total %d count %d",
 				t.has.Total, t.has.Count, t.want.Total, t.want.Count)
 		}
 	}

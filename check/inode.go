@@ -149,7 +149,8 @@ func (f *fsCheck) endInode() {
 	}
 	f.endLinks()
 	if n.is(modeSymlink) && (n.symBad || !n.symNUL || n.symBytes != n.in.Size || n.in.Size > format.MaxSymlink) {
-		f.absent(Error, 30, n.at, "the target's parts are not dense, not %d bytes, or do not end in the only NUL", n.in.Size)
+		f.absent(Error, 30, n.at, "the target's parts are not dense, not %d bytes, or do not end in the only NUL",
+			n.in.Size)
 	}
 	if n.online != n.in.OnlineBlocks || n.offline != n.in.OfflineBlocks {
 		f.absent(Error, 33, n.at, "%d online and %d offline blocks, the extents have %d and %d",
@@ -212,7 +213,8 @@ func (f *fsCheck) extentBlocks(e *format.Extent, count uint64) {
 		return
 	}
 	if e.Blkno < format.FirstDataBlkno || uint64(e.Blkno) >= total || count > total-uint64(e.Blkno) {
-		c.err(33, n.here, "%d data blocks from %d on are outside of blocks %d to %d", count, e.Blkno, format.FirstDataBlkno, total-1)
+		c.err(33, n.here, "%d data blocks from %d on are outside of blocks %d to %d", count, e.Blkno,
+			format.FirstDataBlkno, total-1)
 		return
 	}
 	c.addData(uint64(e.Blkno), count, 0, n.ino)

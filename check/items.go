@@ -118,7 +118,9 @@ const (
 
 // fsShapes are the kinds of filesystem items by zone and type.
 var fsShapes = [format.ZoneFS + 1][]fsShape{
-	format.ZoneInodeIndex: {format.TypeMetaSeq: {fields: keySecond | keyThird}, format.TypeDataSeq: {fields: keySecond | keyThird}},
+	format.ZoneInodeIndex: {
+		format.TypeMetaSeq: {fields: keySecond | keyThird}, format.TypeDataSeq: {fields: keySecond | keyThird},
+	},
 	format.ZoneOrphan:     {format.TypeOrphan: {fields: keySecond}},
 	format.ZoneQuota:      {format.TypeQuota: {min: 48, max: 48, fields: keySecond | keyThird}},
 	format.ZoneTotl:       {{min: 16, max: 16, fields: keyFirst | keySecond | keyThird}},
@@ -148,7 +150,8 @@ func fsItemWrong(it *format.BtreeItem, vers uint64) (int, string) {
 		return 13, "fields of the key that must be zero are not"
 	case vers < 2 && (k.Zone == format.ZoneQuota || k.Zone == format.ZoneXattrIndex):
 		return 39, "a volume of format version 1 does not have such items"
-	case k.Second != 0 && s.fields&keySecond == 0, k.Third != 0 && s.fields&keyThird == 0, k.Fourth != 0 && s.fields&keyFourth == 0:
+	case k.Second != 0 && s.fields&keySecond == 0, k.Third != 0 && s.fields&keyThird == 0,
+		k.Fourth != 0 && s.fields&keyFourth == 0:
 		return 13, "fields of the key that must be zero are not"
 	case it.Flags != 0:
 		return 0, ""

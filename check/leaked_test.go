@@ -40,14 +40,16 @@ func TestLeakedInode(t *testing.T) {
 				t.Errorf("version %d, mode %o: digests do not suffice, %v", version, mode, err)
 			}
 			r := v.run()
-			if !r.Clean() || r.ExitCode() != check.ExitClean || r.Inodes != before.Inodes || r.Doubtful != 0 || len(r.Plan.Counters) != 0 {
+			if !r.Clean() || r.ExitCode() != check.ExitClean || r.Inodes != before.Inodes || r.Doubtful != 0 ||
+				len(r.Plan.Counters) != 0 {
 				t.Errorf("version %d, mode %o: %+v", version, mode, r)
 			}
 			if !slices.Equal(r.Plan.Inodes, []format.Ino{leakIno}) {
 				t.Errorf("version %d, mode %o: the plan deletes %v", version, mode, r.Plan.Inodes)
 			}
 			i := slices.IndexFunc(r.Findings, func(f check.Finding) bool { return f.Rule == 29 })
-			if i < 0 || r.Findings[i].Severity != check.Oddity || !r.Findings[i].Repairable || r.Findings[i].Structure != "inode 1500" {
+			if i < 0 || r.Findings[i].Severity != check.Oddity || !r.Findings[i].Repairable ||
+				r.Findings[i].Structure != "inode 1500" {
 				t.Errorf("version %d, mode %o: findings %v", version, mode, r.Findings)
 			}
 		}
@@ -58,7 +60,9 @@ func TestLeakedInode(t *testing.T) {
 // are damage.
 func TestNotLeaked(t *testing.T) {
 	whole := rich(t, 2)
-	name := format.AppendDirent(nil, format.DirentHdr{Ino: leakIno, Hash: format.NameHash("x"), Pos: 2, Type: format.DirentDir}, "x")
+	name := format.AppendDirent(nil, format.DirentHdr{
+		Ino: leakIno, Hash: format.NameHash("x"), Pos: 2, Type: format.DirentDir,
+	}, "x")
 	extent := format.Extent{Flags: format.ExtentOffline}
 	for _, c := range []struct {
 		name   string
@@ -69,7 +73,9 @@ func TestNotLeaked(t *testing.T) {
 		{"nlink", func(in *format.Inode) { in.Nlink = 2 }, nil},
 		{"unlinked", func(in *format.Inode) { in.Nlink = 0 }, nil},
 		{"data version", func(in *format.Inode) { in.Mode, in.DataVersion = 0o100644, 1 }, nil},
-		{"blocks", func(in *format.Inode) { in.Mode, in.OfflineBlocks = 0o100644, 4 }, itemMap{format.KeyExtent(leakIno, 3, 4): format.Bytes(&extent)}},
+		{"blocks", func(in *format.Inode) {
+			in.Mode, in.OfflineBlocks = 0o100644, 4
+		}, itemMap{format.KeyExtent(leakIno, 3, 4): format.Bytes(&extent)}},
 		{"backref", func(*format.Inode) {}, itemMap{format.KeyBackref(leakIno, 1, 2): name}},
 		{"xattr", func(in *format.Inode) { in.NextXattrID = 1 }, xattrItems(itemMap{}, leakIno, 0, "user.x", "x")},
 		{"index", func(*format.Inode) {}, itemMap{format.KeyMetaSeq(50, leakIno): {}}},

@@ -23,28 +23,30 @@ func (l *logTree) finalized() bool { return l.Flags&format.LogTreesFinalized != 
 
 // readLogTrees walks logs_root.
 func (c *checker) readLogTrees() (logs []*logTree) {
-	c.walkItems(&tree{name: "logs_root", kind: treeLogs, root: c.super.LogsRoot, items: true}, func(p place, key *format.Key, _ uint64, val []byte) {
-		v, ok := format.Load[format.LogTrees](val)
-		if !ok {
-			return // rule 13
-		}
-		k := *key
-		p.key = &k
-		l := &logTree{LogTrees: v, name: fmt.Sprintf("log tree %016x.%d", key.First, key.Second), at: p}
-		if uint64(v.Rid) != key.First || v.Nr != key.Second {
-			c.err(22, p, "the value says rid %d nr %d", v.Rid, v.Nr)
-		}
-		logs = append(logs, l)
-	})
+	c.walkItems(&tree{name: "logs_root", kind: treeLogs, root: c.super.LogsRoot, items: true},
+		func(p place, key *format.Key, _ uint64, val []byte) {
+			v, ok := format.Load[format.LogTrees](val)
+			if !ok {
+				return // rule 13
+			}
+			k := *key
+			p.key = &k
+			l := &logTree{LogTrees: v, name: fmt.Sprintf("log tree %016x.%d", key.First, key.Second), at: p}
+			if uint64(v.Rid) != key.First || v.Nr != key.Second {
+				c.err(22, p, "the value says rid %d nr %d", v.Rid, v.Nr)
+			}
+			logs = append(logs, l)
+		})
 	return logs
 }
 
 // readClients walks mounted_clients.
 func (c *checker) readClients() map[format.Rid]struct{} {
 	clients := map[format.Rid]struct{}{}
-	c.walkItems(&tree{name: "mounted_clients", kind: treeClients, root: c.super.MountedClients}, func(_ place, key *format.Key, _ uint64, _ []byte) {
-		clients[format.Rid(key.First)] = struct{}{}
-	})
+	c.walkItems(&tree{name: "mounted_clients", kind: treeClients, root: c.super.MountedClients},
+		func(_ place, key *format.Key, _ uint64, _ []byte) {
+			clients[format.Rid(key.First)] = struct{}{}
+		})
 	return clients
 }
 

@@ -56,20 +56,21 @@ func addItem[T format.Fixed](list *[]treeItem[T], p place, key *format.Key, val 
 // readMergeItems walks the log_merge tree.
 func (c *checker) readMergeItems() *mergeItems {
 	m := &mergeItems{}
-	c.walkItems(&tree{name: "log_merge", kind: treeMerge, root: c.super.LogMerge}, func(p place, key *format.Key, _ uint64, val []byte) {
-		switch key.Zone {
-		case format.ZoneMergeStatus:
-			addItem(&m.status, p, key, val)
-		case format.ZoneMergeRange:
-			addItem(&m.ranges, p, key, val)
-		case format.ZoneMergeRequest:
-			addItem(&m.requests, p, key, val)
-		case format.ZoneMergeComplete:
-			addItem(&m.completes, p, key, val)
-		case format.ZoneMergeFreeing:
-			addItem(&m.freeings, p, key, val)
-		}
-	})
+	c.walkItems(&tree{name: "log_merge", kind: treeMerge, root: c.super.LogMerge},
+		func(p place, key *format.Key, _ uint64, val []byte) {
+			switch key.Zone {
+			case format.ZoneMergeStatus:
+				addItem(&m.status, p, key, val)
+			case format.ZoneMergeRange:
+				addItem(&m.ranges, p, key, val)
+			case format.ZoneMergeRequest:
+				addItem(&m.requests, p, key, val)
+			case format.ZoneMergeComplete:
+				addItem(&m.completes, p, key, val)
+			case format.ZoneMergeFreeing:
+				addItem(&m.freeings, p, key, val)
+			}
+		})
 	return m
 }
 
@@ -161,7 +162,8 @@ func (c *checker) checkMergeRanges(m *mergeItems) {
 		}
 	}
 	if len(m.status) == 0 && len(m.ranges)+len(m.requests)+len(m.completes) > 0 {
-		c.err(24, place{structure: "log_merge", block: c.super.LogMerge.Ref.Blkno}, "%d ranges, %d requests and %d completions without a status item",
+		c.err(24, place{structure: "log_merge", block: c.super.LogMerge.Ref.Blkno},
+			"%d ranges, %d requests and %d completions without a status item",
 			len(m.ranges), len(m.requests), len(m.completes))
 	}
 	c.merge.left = parts

@@ -216,7 +216,8 @@ func (n *node) checkOrder(p *problems) {
 // the root and 1 for its left child.
 func (n *node) mkfsHeights() bool {
 	first, second := &n.items[0].Node, &n.items[1].Node
-	return n.hdr.ItemRoot == format.AvlFirst+format.BtreeItemSize && second.Height == 0 && second.Left == format.AvlFirst && first.Height == 1
+	return n.hdr.ItemRoot == format.AvlFirst+format.BtreeItemSize && second.Height == 0 &&
+		second.Left == format.AvlFirst && first.Height == 1
 }
 
 // visit checks the subtree at an AVL offset and returns its real height, or false if it cannot be

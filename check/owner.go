@@ -98,7 +98,8 @@ func (c *checker) claim(b format.Blkno, o owner) bool {
 	names := [2]string{c.owners.names[o], c.owners.names[prev]}
 	c.mu.Unlock()
 	if prev != noOwner {
-		c.err(ownerRule(names[0], names[1]), place{structure: names[0], block: b}, "used here, but it belongs to %s", names[1])
+		c.err(ownerRule(names[0], names[1]), place{structure: names[0], block: b},
+			"used here, but it belongs to %s", names[1])
 	}
 	return prev == noOwner
 }
@@ -163,12 +164,15 @@ func (c *checker) claimSoft(b format.Blkno) bool {
 func (c *checker) checkMetaOwners() {
 	m := &c.owners
 	m.id("")
-	slices.SortFunc(m.spans, func(a, b span) int { return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.n, b.n)) })
+	slices.SortFunc(m.spans, func(a, b span) int {
+		return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.n, b.n))
+	})
 	gaps := &gapFinder{c: c}
 	next, last := uint64(format.FirstMetaBlkno), noOwner // all blocks below next are done
 	for _, s := range m.spans {
 		if s.start < next && s.by != last {
-			c.err(ownerRule(m.names[s.by], m.names[last]), place{structure: m.names[s.by], block: format.Blkno(s.start)},
+			c.err(ownerRule(m.names[s.by], m.names[last]),
+				place{structure: m.names[s.by], block: format.Blkno(s.start)},
 				"free extent of %d blocks overlaps one of %s", s.n, m.names[last])
 		}
 		c.singles(next, s.start, gaps, noOwner)
@@ -203,7 +207,8 @@ func (c *checker) singles(start, end uint64, gaps *gapFinder, by owner) {
 			case o == noOwner && gaps != nil:
 				gaps.add(b, 1)
 			case o != noOwner && gaps == nil:
-				c.err(ownerRule(m.names[by], m.names[o]), place{structure: m.names[by], block: format.Blkno(b)}, "in a free extent, but it belongs to %s", m.names[o])
+				c.err(ownerRule(m.names[by], m.names[o]), place{structure: m.names[by], block: format.Blkno(b)},
+					"in a free extent, but it belongs to %s", m.names[o])
 			}
 		}
 	}
@@ -276,7 +281,8 @@ func (g *gapFinder) flush() {
 	if g.kind != gapSoft {
 		plan.Meta = append(plan.Meta, Extent{format.Blkno(g.start), g.n})
 	} else if len(plan.Kept) == 0 {
-		plan.Kept = append(plan.Kept, "parents of a log tree that is being freed stay until the volume was mounted long enough to end that")
+		plan.Kept = append(plan.Kept,
+			"parents of a log tree that is being freed stay until the volume was mounted long enough to end that")
 	}
 	g.n = 0
 }

@@ -49,8 +49,10 @@ type Plan struct {
 	Rebuild []string `json:"rebuild"`
 	Kept    []string `json:"kept"` // the reasons why space without owner, or a leaked inode, is not repaired
 
-	SrchEntries int                `json:"srch_entries"` // length of Srch
-	Srch        []format.SrchEntry `json:"-"`            // to be added: missing entries, and entries of xattrs that do not exist, which cancel the present ones
+	SrchEntries int `json:"srch_entries"` // length of Srch
+	// to be added: missing entries, and entries of xattrs that do not exist, which cancel the
+	// present ones
+	Srch []format.SrchEntry `json:"-"`
 
 	// Inodes are leaked inodes, ascending: inode items without references.
 	Inodes []format.Ino `json:"leaked_inodes"`
@@ -61,7 +63,8 @@ type Plan struct {
 
 // Empty reports whether the plan has no repairs.
 func (p *Plan) Empty() bool {
-	return len(p.Counters)+len(p.Meta)+len(p.Data)+len(p.Slots)+len(p.Blooms)+len(p.Rebuild)+len(p.Srch)+len(p.Inodes) == 0
+	return len(p.Counters)+len(p.Meta)+len(p.Data)+len(p.Slots)+len(p.Blooms)+len(p.Rebuild)+len(p.Srch)+
+		len(p.Inodes) == 0
 }
 
 // length is the real length of a list or tree of free extents.
@@ -138,7 +141,8 @@ func (c *checker) finishPlan(r *Report) {
 	}
 	for i := range r.Findings {
 		f := &r.Findings[i]
-		f.Repairable = f.Severity == Error && (f.Rule == 7 || f.Rule == 14 || f.Rule == 15 || f.Rule == 26) && counted[f.Structure]
+		f.Repairable = f.Severity == Error && (f.Rule == 7 || f.Rule == 14 || f.Rule == 15 || f.Rule == 26) &&
+			counted[f.Structure]
 		if f.Repairable && f.Rule != 26 {
 			damage--
 		}
@@ -158,13 +162,16 @@ func (c *checker) finishPlan(r *Report) {
 	}
 	if damage > 0 && len(p.Rebuild) == 0 && len(p.Inodes) > 0 {
 		p.Inodes = nil
-		p.Kept = append(p.Kept, "inodes without a name stay, because a deletion takes metadata blocks, and what says which are free is damaged")
+		p.Kept = append(p.Kept, "inodes without a name stay, because a deletion takes metadata blocks, "+
+			"and what says which are free is damaged")
 	}
 	for i := range r.Findings {
 		f := &r.Findings[i]
-		f.Repairable = f.Repairable || f.Severity != Error && (f.Rule == 17 && holds(p.Meta, f.Block) || f.Rule == 21 && len(p.Data) > 0) ||
+		f.Repairable = f.Repairable ||
+			f.Severity != Error && (f.Rule == 17 && holds(p.Meta, f.Block) || f.Rule == 21 && len(p.Data) > 0) ||
 			f.Severity == Oddity && f.Rule == 29 && len(p.Inodes) > 0 ||
-			f.Rule == 37 && len(p.Srch) > 0 || f.Rule == 5 && f.Block != 0 && slices.Contains(p.Slots, int(f.Block-format.QuorumBlkno))
+			f.Rule == 37 && len(p.Srch) > 0 || f.Rule == 5 && f.Block != 0 && slices.Contains(p.Slots,
+			int(f.Block-format.QuorumBlkno))
 	}
 }
 

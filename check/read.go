@@ -36,7 +36,8 @@ func (c *checker) readEach(structure string, refs []format.BlockRef, magic forma
 			continue
 		}
 		if r.Blkno < format.FirstMetaBlkno || uint64(r.Blkno) >= c.total {
-			c.err(7, place{structure: structure, block: r.Blkno}, "outside the metadata device's blocks 2 to %d", c.total-1)
+			c.err(7, place{structure: structure, block: r.Blkno},
+				"outside the metadata device's blocks 2 to %d", c.total-1)
 			continue
 		}
 		nrs[i] = len(ops)
@@ -71,7 +72,9 @@ func (c *checker) readBlock(structure string, ref format.BlockRef, magic format.
 }
 
 func (c *checker) verifyHeader(b []byte, ref format.BlockRef, magic format.Magic) error {
-	return format.VerifyHeader(b, format.BlockHeader{Magic: magic, Fsid: c.super.Hdr.Fsid, Seq: ref.Seq, Blkno: ref.Blkno})
+	return format.VerifyHeader(b, format.BlockHeader{
+		Magic: magic, Fsid: c.super.Hdr.Fsid, Seq: ref.Seq, Blkno: ref.Blkno,
+	})
 }
 
 // parallel calls fn for 0..n-1 on as many processors as there are.

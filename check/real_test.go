@@ -45,7 +45,9 @@ func newReal(t testing.TB, vers uint64) *real {
 		must(t, f.Close())
 	}
 	r.devices(func(meta, data block.Device) {
-		_, err := mkfs.Format(meta, data, mkfs.Options{Slots: map[int]netip.AddrPort{0: freePort(t)}, Version: vers, AllowSmall: true, Force: true})
+		_, err := mkfs.Format(meta, data, mkfs.Options{
+			Slots: map[int]netip.AddrPort{0: freePort(t)}, Version: vers, AllowSmall: true, Force: true,
+		})
 		must(t, err)
 	})
 	return r
@@ -108,7 +110,8 @@ func TestRealVolumes(t *testing.T) {
 				checktest.Verify(t, meta, data)
 				report, err := check.Run(t.Context(), meta, data, check.Options{})
 				must(t, err)
-				t.Logf("%d inodes, %d items, %d data blocks, %d srch entries", report.Inodes, report.Items, report.DataUsed, report.SrchEntries)
+				t.Logf("%d inodes, %d items, %d data blocks, %d srch entries", report.Inodes, report.Items,
+					report.DataUsed, report.SrchEntries)
 				if report.Inodes < 20 || report.DataUsed < 100 {
 					t.Errorf("the volume has little in it: %+v", report)
 				}
@@ -156,7 +159,8 @@ func (w *worker) work(steps int) {
 
 // expected reports whether a random change may fail with this error.
 func (w *worker) expected(err error) bool {
-	for _, e := range []error{syscall.ENOENT, syscall.EEXIST, syscall.ENOTEMPTY, syscall.EISDIR, syscall.ENOTDIR, syscall.ENODATA, syscall.EINVAL,
+	for _, e := range []error{syscall.ENOENT, syscall.EEXIST, syscall.ENOTEMPTY, syscall.EISDIR, syscall.ENOTDIR,
+		syscall.ENODATA, syscall.EINVAL,
 		syscall.ELOOP, syscall.ESTALE, syscall.EPERM} {
 		if errors.Is(err, e) {
 			return true
@@ -245,7 +249,10 @@ func (w *worker) change(a volume.Attr) error {
 }
 
 func (w *worker) xattr() string {
-	names := []string{"trusted.a", "user.big", "scoutfs.srch.name", "scoutfs.totl.x.1.2.3", "scoutfs.totl.srch.y.1.2.4", "scoutfs.hide.z"}
+	names := []string{
+		"trusted.a",
+		"user.big", "scoutfs.srch.name", "scoutfs.totl.x.1.2.3", "scoutfs.totl.srch.y.1.2.4", "scoutfs.hide.z",
+	}
 	if w.vers >= 2 {
 		names = append(names, "scoutfs.indx.x.3.44")
 	}

@@ -40,45 +40,128 @@ func fsLeaf(change func(b []byte)) func(v *vol) {
 func mergeRoot(s *format.Super) *format.BtreeRoot { return &s.LogMerge }
 
 var superBreakages = []breakage{
-	{rule: 1, name: "data uuid", want: "data super: block 16: uuid", do: func(v *vol) { v.superOf(v.data, func(s *format.Super) { s.UUID[3]++ }) }},
-	{rule: 1, name: "data fsid", want: "fsid", do: func(v *vol) { v.superOf(v.data, func(s *format.Super) { s.Hdr.Fsid++ }) }},
-	{rule: 1, name: "data version", want: "format version 1", do: func(v *vol) { v.superOf(v.data, func(s *format.Super) { s.FmtVers = 1 }) }},
-	{rule: 1, name: "data flag", want: "META flag", do: func(v *vol) { v.superOf(v.data, func(s *format.Super) { s.Flags = 1 }) }},
+	{
+		rule: 1, name: "data uuid", want: "data super: block 16: uuid", do: func(v *vol) {
+			v.superOf(v.data, func(s *format.Super) { s.UUID[3]++ })
+		},
+	},
+	{
+		rule: 1, name: "data fsid", want: "fsid", do: func(v *vol) {
+			v.superOf(v.data, func(s *format.Super) { s.Hdr.Fsid++ })
+		},
+	},
+	{
+		rule: 1, name: "data version", want: "format version 1", do: func(v *vol) {
+			v.superOf(v.data, func(s *format.Super) { s.FmtVers = 1 })
+		},
+	},
+	{
+		rule: 1, name: "data flag", want: "META flag", do: func(v *vol) {
+			v.superOf(v.data, func(s *format.Super) { s.Flags = 1 })
+		},
+	},
 	{rule: 1, name: "data crc", want: "crc", do: func(v *vol) { v.data.Corrupt(16<<12+100, 1) }},
-	{rule: 1, name: "meta crc", want: "metadata super: block 16: crc", do: func(v *vol) { v.meta.Corrupt(16<<12+3000, 1) }},
-	{rule: 1, name: "meta version", want: "format version 0", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.FmtVers = 0 }) }},
-	{rule: 1, name: "meta blkno", want: "blkno 17", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.Hdr.Blkno = 17 }) }},
-	{rule: 2, name: "meta size", want: "total_meta_blocks is 8193, the device has 8192", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.TotalMetaBlocks++ }) }},
-	{rule: 2, name: "data size", want: "the device has 262144", also: []int{21}, do: func(v *vol) { v.setSuper(func(s *format.Super) { s.TotalDataBlocks++ }) }},
-	{rule: 3, name: "null ref", want: "log_merge: height 1 with a reference to block 0", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.LogMerge.Height = 1 }) }},
-	{rule: 3, name: "height 0", want: "fs_root: block", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.FSRoot.Height = 0 }) }},
-	{rule: 3, name: "height 21", want: "height 21 is above 20", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.SrchRoot.Height = 21 }) }},
-	{rule: 4, name: "unknown option", want: "unknown options 0x2", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.VolOpt.SetBits = 2 }) }},
-	{rule: 4, name: "zones", want: "data_alloc_zone_blocks 5", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.VolOpt.SetBits, s.VolOpt.Values[0] = 1, 5 }) }},
-	{rule: 5, name: "quorum block", sev: check.Warning, want: "quorum slot 1: block 18: crc", do: func(v *vol) { v.meta.Corrupt(18<<12+40, 1) }},
-	{rule: 6, name: "trans seq", want: "get_trans_seq 40 is above the super's seq 39", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.Seq = 39 }) }},
+	{
+		rule: 1, name: "meta crc", want: "metadata super: block 16: crc",
+		do: func(v *vol) { v.meta.Corrupt(16<<12+3000, 1) },
+	},
+	{
+		rule: 1, name: "meta version", want: "format version 0", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.FmtVers = 0 })
+		},
+	},
+	{
+		rule: 1, name: "meta blkno", want: "blkno 17", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.Hdr.Blkno = 17 })
+		},
+	},
+	{
+		rule: 2, name: "meta size", want: "total_meta_blocks is 8193, the device has 8192",
+		do: func(v *vol) { v.setSuper(func(s *format.Super) { s.TotalMetaBlocks++ }) },
+	},
+	{
+		rule: 2, name: "data size", want: "the device has 262144", also: []int{21}, do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.TotalDataBlocks++ })
+		},
+	},
+	{
+		rule: 3, name: "null ref", want: "log_merge: height 1 with a reference to block 0",
+		do: func(v *vol) { v.setSuper(func(s *format.Super) { s.LogMerge.Height = 1 }) },
+	},
+	{
+		rule: 3, name: "height 0", want: "fs_root: block", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.FSRoot.Height = 0 })
+		},
+	},
+	{
+		rule: 3, name: "height 21", want: "height 21 is above 20", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.SrchRoot.Height = 21 })
+		},
+	},
+	{
+		rule: 4, name: "unknown option", want: "unknown options 0x2", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.VolOpt.SetBits = 2 })
+		},
+	},
+	{
+		rule: 4, name: "zones", want: "data_alloc_zone_blocks 5", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.VolOpt.SetBits, s.VolOpt.Values[0] = 1, 5 })
+		},
+	},
+	{
+		rule: 5, name: "quorum block", sev: check.Warning, want: "quorum slot 1: block 18: crc",
+		do: func(v *vol) { v.meta.Corrupt(18<<12+40, 1) },
+	},
+	{
+		rule: 6, name: "trans seq", want: "get_trans_seq 40 is above the super's seq 39", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.Seq = 39 })
+		},
+	},
 }
 
 var treeBreakages = []breakage{
-	{rule: 7, name: "crc", want: "fs_root: block", do: func(v *vol) { v.corrupt(v.blocks(v.super().FSRoot, 0)[1], 60000) }},
-	{rule: 7, name: "ref seq", want: "seq", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.FSRoot.Ref.Seq++ }) }},
-	{rule: 7, name: "outside", want: "outside the metadata device's blocks 2 to 8191", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.FSRoot.Ref.Blkno = 1 << 40 }) }},
+	{
+		rule: 7, name: "crc", want: "fs_root: block", do: func(v *vol) {
+			v.corrupt(v.blocks(v.super().FSRoot, 0)[1], 60000)
+		},
+	},
+	{
+		rule: 7, name: "ref seq", want: "seq", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.FSRoot.Ref.Seq++ })
+		},
+	},
+	{
+		rule: 7, name: "outside", want: "outside the metadata device's blocks 2 to 8191", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.FSRoot.Ref.Blkno = 1 << 40 })
+		},
+	},
 	{rule: 7, name: "magic", want: "not that of a btree block", do: func(v *vol) {
-		v.edit(v.super().FSRoot.Ref.Blkno, func(b []byte) { binary.LittleEndian.PutUint32(b[4:], uint32(format.MagicBloom)) })
+		v.edit(v.super().FSRoot.Ref.Blkno, func(b []byte) {
+			binary.LittleEndian.PutUint32(b[4:], uint32(format.MagicBloom))
+		})
 	}},
 	{rule: 8, name: "level", want: "level 3, but level 0 belongs here", do: fsLeaf(func(b []byte) { b[40] = 3 })},
 	{rule: 8, name: "AVL parent", want: "AVL parent", do: fsLeaf(func(b []byte) { add16(b, 48, 56) })},
 	{rule: 8, name: "AVL height", want: "AVL height", do: fsLeaf(func(b []byte) { b[54] += 4 })},
 	{rule: 8, name: "AVL link", want: "leads to no item", do: fsLeaf(func(b []byte) { put16(b, 32, 3) })},
-	{rule: 8, name: "AVL cycle", want: "links item", do: fsLeaf(func(b []byte) { put16(b, 50, binary.LittleEndian.Uint16(b[32:])) })},
+	{
+		rule: 8, name: "AVL cycle", want: "links item",
+		do: fsLeaf(func(b []byte) { put16(b, 50, binary.LittleEndian.Uint16(b[32:])) }),
+	},
 	{rule: 8, name: "item padding", want: "padding", do: fsLeaf(func(b []byte) { b[48+55] = 1 })},
-	{rule: 8, name: "too many items", want: "65535 items do not fit", do: fsLeaf(func(b []byte) { put16(b, 34, 65535) })},
+	{
+		rule: 8, name: "too many items", want: "65535 items do not fit",
+		do: fsLeaf(func(b []byte) { put16(b, 34, 65535) }),
+	},
 	{rule: 9, name: "total_item_bytes", want: "total_item_bytes is", do: fsLeaf(func(b []byte) { add16(b, 36, 8) })},
 	{rule: 9, name: "gap", want: "free gap", do: fsLeaf(func(b []byte) { add16(b, 38, 4) })},
 	{rule: 9, name: "value", want: "has a value at", do: func(v *vol) {
 		v.edit(v.super().LogsRoot.Ref.Blkno, func(b []byte) { add16(b, 48+48, 4) })
 	}},
-	{rule: 10, name: "hash", want: "hash table", do: fsLeaf(func(b []byte) { clear(b[format.BtreeHashOff : format.BtreeHashOff+1000]) })},
+	{
+		rule: 10, name: "hash", want: "hash table",
+		do: fsLeaf(func(b []byte) { clear(b[format.BtreeHashOff : format.BtreeHashOff+1000]) }),
+	},
 	{rule: 11, name: "child's keys", want: "the parent's keys end at", do: func(v *vol) {
 		v.edit(v.super().FSRoot.Ref.Blkno, func(b []byte) { firstItem(b, func(k []byte) { k[16]-- }) })
 	}},
@@ -99,7 +182,11 @@ var treeBreakages = []breakage{
 		v.setFS(itemMap{{Zone: format.ZoneFS, First: fileIno, Type: 9}: {1}})
 	}},
 	{rule: 13, name: "zone", want: "zone 24 does not belong", do: func(v *vol) { v.setFS(itemMap{{Zone: 24}: {1}}) }},
-	{rule: 13, name: "key field", want: "fields of the key", do: func(v *vol) { v.setFS(itemMap{{Zone: format.ZoneTotl, Fourth: 3}: make([]byte, 16)}) }},
+	{
+		rule: 13, name: "key field", want: "fields of the key", do: func(v *vol) {
+			v.setFS(itemMap{{Zone: format.ZoneTotl, Fourth: 3}: make([]byte, 16)})
+		},
+	},
 	{rule: 13, name: "deletion", want: "deletion item", do: func(v *vol) {
 		v.tx(func(t *btree.Tx, s *format.Super) {
 			must(v.t, put(t, &s.FSRoot, itemMap{format.KeyInode(9999): nil}, 5))
@@ -133,9 +220,20 @@ func loadLog(v *vol, rid format.Rid) format.LogTrees {
 }
 
 var allocBreakages = []breakage{
-	{rule: 14, name: "total_len", want: "data_alloc: block", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.DataAlloc.TotalLen++ }) }},
-	{rule: 14, name: "no item by size", want: "no item by size", do: func(v *vol) { v.freeItem(func(k *format.Key) bool { return k.Zone == format.ZoneFreeOrder }) }},
-	{rule: 14, name: "no item by position", want: "no item by position", also: []int{21}, do: func(v *vol) { v.freeItem(func(k *format.Key) bool { return k.Zone == format.ZoneFreeBlkno }) }},
+	{
+		rule: 14, name: "total_len", want: "data_alloc: block", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.DataAlloc.TotalLen++ })
+		},
+	},
+	{
+		rule: 14, name: "no item by size", want: "no item by size", do: func(v *vol) {
+			v.freeItem(func(k *format.Key) bool { return k.Zone == format.ZoneFreeOrder })
+		},
+	},
+	{
+		rule: 14, name: "no item by position", want: "no item by position", also: []int{21},
+		do: func(v *vol) { v.freeItem(func(k *format.Key) bool { return k.Zone == format.ZoneFreeBlkno }) },
+	},
 	{rule: 14, name: "outside", want: "outside of blocks 64 to", do: func(v *vol) {
 		v.tx(func(t *btree.Tx, s *format.Super) {
 			for _, k := range []format.Key{format.KeyFreeBlkno(1<<30, 5), format.KeyFreeOrder(1<<30, 5)} {
@@ -153,8 +251,16 @@ var allocBreakages = []breakage{
 			s.DataAlloc.TotalLen += n
 		})
 	}},
-	{rule: 15, name: "total_nr", want: "total_nr is", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.ServerMetaAvail[0].TotalNr++ }) }},
-	{rule: 15, name: "first_nr", want: "first_nr is", do: func(v *vol) { v.setSuper(func(s *format.Super) { s.ServerMetaAvail[0].FirstNr++ }) }},
+	{
+		rule: 15, name: "total_nr", want: "total_nr is", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.ServerMetaAvail[0].TotalNr++ })
+		},
+	},
+	{
+		rule: 15, name: "first_nr", want: "first_nr is", do: func(v *vol) {
+			v.setSuper(func(s *format.Super) { s.ServerMetaAvail[0].FirstNr++ })
+		},
+	},
 	{rule: 15, name: "start", want: "of 8185", do: func(v *vol) {
 		v.edit(v.super().ServerMetaAvail[0].Ref.Blkno, func(b []byte) { binary.LittleEndian.PutUint32(b[48:], 8000) })
 	}},
@@ -225,10 +331,26 @@ func (v *vol) freeItem(which func(k *format.Key) bool) {
 }
 
 var logBreakages = []breakage{
-	{rule: 22, name: "key", want: "the value says rid", do: func(v *vol) { v.changeLog(deadRid, func(lt *format.LogTrees) { lt.Nr = 9 }) }},
-	{rule: 22, name: "commit above get", want: "commit_trans_seq 41", do: func(v *vol) { v.changeLog(liveRid, func(lt *format.LogTrees) { lt.CommitTransSeq = 41 }) }},
-	{rule: 22, name: "max_item_seq", want: "item seq 20 is above max_item_seq 19", do: func(v *vol) { v.changeLog(liveRid, func(lt *format.LogTrees) { lt.MaxItemSeq = 19 }) }},
-	{rule: 22, name: "finalize_seq", want: "finalize_seq 5 with flags", do: func(v *vol) { v.changeLog(liveRid, func(lt *format.LogTrees) { lt.FinalizeSeq = 5 }) }},
+	{
+		rule: 22, name: "key", want: "the value says rid", do: func(v *vol) {
+			v.changeLog(deadRid, func(lt *format.LogTrees) { lt.Nr = 9 })
+		},
+	},
+	{
+		rule: 22, name: "commit above get", want: "commit_trans_seq 41", do: func(v *vol) {
+			v.changeLog(liveRid, func(lt *format.LogTrees) { lt.CommitTransSeq = 41 })
+		},
+	},
+	{
+		rule: 22, name: "max_item_seq", want: "item seq 20 is above max_item_seq 19", do: func(v *vol) {
+			v.changeLog(liveRid, func(lt *format.LogTrees) { lt.MaxItemSeq = 19 })
+		},
+	},
+	{
+		rule: 22, name: "finalize_seq", want: "finalize_seq 5 with flags", do: func(v *vol) {
+			v.changeLog(liveRid, func(lt *format.LogTrees) { lt.FinalizeSeq = 5 })
+		},
+	},
 	{rule: 22, name: "no bloom", want: "items but no bloom block", also: []int{17}, do: func(v *vol) {
 		v.changeLog(liveRid, func(lt *format.LogTrees) { lt.BloomRef = format.BlockRef{} })
 	}},
@@ -238,7 +360,11 @@ var logBreakages = []breakage{
 			binary.LittleEndian.PutUint64(b[32:], 0)
 		})
 	}},
-	{rule: 22, name: "total_set", want: "total_set is", do: func(v *vol) { v.edit(loadLog(v, liveRid).BloomRef.Blkno, func(b []byte) { b[32]++ }) }},
+	{
+		rule: 22, name: "total_set", want: "total_set is", do: func(v *vol) {
+			v.edit(loadLog(v, liveRid).BloomRef.Blkno, func(b []byte) { b[32]++ })
+		},
+	},
 	{rule: 22, name: "earlier open", want: "has a later log tree", do: func(v *vol) {
 		v.tx(func(t *btree.Tx, s *format.Super) {
 			k := format.KeyLogTrees(liveRid, 2)
@@ -251,10 +377,11 @@ var logBreakages = []breakage{
 			must(v.t, t.Delete(&s.MountedClients, &k))
 		})
 	}},
-	{rule: 24, name: "range without status", want: "1 ranges, 0 requests and 0 completions without a status", do: func(v *vol) {
-		r := format.MergeRange{End: format.KeyMax}
-		v.insert(mergeRoot, format.KeyMergeRange(r.Start), format.Bytes(&r))
-	}},
+	{rule: 24, name: "range without status", want: "1 ranges, 0 requests and 0 completions without a status",
+		do: func(v *vol) {
+			r := format.MergeRange{End: format.KeyMax}
+			v.insert(mergeRoot, format.KeyMergeRange(r.Start), format.Bytes(&r))
+		}},
 	{rule: 24, name: "overlap", want: "ends at", merge: true, do: func(v *vol) {
 		r := format.MergeRange{Start: format.KeyInode(3000), End: format.KeyMax}
 		v.insert(mergeRoot, format.KeyMergeRange(r.Start), format.Bytes(&r))
@@ -273,11 +400,12 @@ var logBreakages = []breakage{
 		f, _ := format.Load[format.MergeFreeing](v.get(v.super().LogMerge, format.KeyMergeFreeing(freeingSeq)))
 		v.tx(func(t *btree.Tx, _ *format.Super) { must(v.t, t.Alloc.FreeBlock(f.Root.Ref.Blkno)) })
 	}},
-	{rule: 20, name: "same block", want: "covers the same block of fs_root", merge: true, also: []int{18, 24}, do: func(v *vol) {
-		c, _ := format.Load[format.MergeComplete](v.get(v.super().LogMerge, format.KeyMergeComplete(completeSeq)))
-		c.Seq++
-		v.insert(mergeRoot, format.KeyMergeComplete(c.Seq), format.Bytes(&c))
-	}},
+	{rule: 20, name: "same block", want: "covers the same block of fs_root", merge: true, also: []int{18, 24},
+		do: func(v *vol) {
+			c, _ := format.Load[format.MergeComplete](v.get(v.super().LogMerge, format.KeyMergeComplete(completeSeq)))
+			c.Seq++
+			v.insert(mergeRoot, format.KeyMergeComplete(c.Seq), format.Bytes(&c))
+		}},
 }
 
 func (v *vol) insert(root func(s *format.Super) *format.BtreeRoot, key format.Key, val []byte) {
@@ -289,7 +417,9 @@ func TestRules(t *testing.T) {
 	merging := base[2].clone(t)
 	startMerge(merging)
 	seen := map[int]bool{}
-	for _, list := range [][]breakage{superBreakages, treeBreakages, allocBreakages, logBreakages, fsBreakages, srchBreakages} {
+	for _, list := range [][]breakage{
+		superBreakages, treeBreakages, allocBreakages, logBreakages, fsBreakages, srchBreakages,
+	} {
 		for _, b := range list {
 			seen[b.rule] = true
 			t.Run(strings.ReplaceAll(b.name, " ", "_"), func(t *testing.T) {

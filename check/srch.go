@@ -17,14 +17,15 @@ type srchItems struct {
 // readSrchItems walks srch_root.
 func (c *checker) readSrchItems() *srchItems {
 	s := &srchItems{}
-	c.walkItems(&tree{name: "srch_root", kind: treeSrch, root: c.super.SrchRoot, files: true}, func(p place, key *format.Key, _ uint64, val []byte) {
-		switch key.Type {
-		case format.TypeSrchLog, format.TypeSrchFile:
-			addItem(&s.files, p, key, val)
-		case format.TypeSrchPend, format.TypeSrchBusy:
-			addItem(&s.compacts, p, key, val)
-		}
-	})
+	c.walkItems(&tree{name: "srch_root", kind: treeSrch, root: c.super.SrchRoot, files: true},
+		func(p place, key *format.Key, _ uint64, val []byte) {
+			switch key.Type {
+			case format.TypeSrchLog, format.TypeSrchFile:
+				addItem(&s.files, p, key, val)
+			case format.TypeSrchPend, format.TypeSrchBusy:
+				addItem(&s.compacts, p, key, val)
+			}
+		})
 	return s
 }
 
@@ -43,7 +44,9 @@ func (c *checker) checkSrch(s *srchItems) {
 		if *it.at.key != want {
 			c.err(40, it.at, "the key of this file must be %v", want)
 		}
-		c.checkSrchFile(&srchWalk{name: fmt.Sprintf("srch file %v", it.at.key), file: it.val, sorted: sorted, counted: true})
+		c.checkSrchFile(&srchWalk{
+			name: fmt.Sprintf("srch file %v", it.at.key), file: it.val, sorted: sorted, counted: true,
+		})
 	}
 	for _, l := range c.logs {
 		c.checkSrchFile(&srchWalk{name: l.name + " srch_file", file: l.SrchFile, counted: true})

@@ -173,7 +173,9 @@ func (w *srchWalk) visitBatch(list []srchRef, level int) {
 func (w *srchWalk) children(b []byte, r *srchRef, level int) (out []srchRef) {
 	step := covers(level - 1)
 	for i := range format.SrchParentRefs {
-		ref := format.BlockRef{Blkno: format.Blkno(binary.LittleEndian.Uint64(b[32+16*i:])), Seq: binary.LittleEndian.Uint64(b[40+16*i:])}
+		ref := format.BlockRef{
+			Blkno: format.Blkno(binary.LittleEndian.Uint64(b[32+16*i:])), Seq: binary.LittleEndian.Uint64(b[40+16*i:]),
+		}
 		first := r.first + uint64(i)*step
 		p := place{structure: w.name, block: r.ref.Blkno}
 		switch {
@@ -231,7 +233,8 @@ func (w *srchWalk) dataBlock(b []byte, p place) {
 		w.c.err(40, p, "entry_bytes is %d, the %d entries have %d", h.EntryBytes, h.EntryNr, at)
 	}
 	if h.First != first || h.Last != last || h.Tail != e {
-		w.c.err(40, p, "the header says entries from %v to %v and %v at the end, the block has %v to %v and %v", h.First, h.Last, h.Tail, first, last, e)
+		w.c.err(40, p, "the header says entries from %v to %v and %v at the end, the block has %v to %v and %v",
+			h.First, h.Last, h.Tail, first, last, e)
 	}
 	w.count(uint64(h.EntryNr), first, last, e)
 }

@@ -22,12 +22,13 @@ func (v *vol) srchKey(typ uint8) (key format.Key) {
 	v.t.Helper()
 	s := v.super()
 	var from format.Key
-	must(v.t, btree.Walk(block.NewCache(v.meta, block.CacheOptions{Fsid: s.Hdr.Fsid}), &s.SrchRoot, &from, &format.KeyMax, func(it *btree.Item) error {
-		if it.Key.Type == typ {
-			key = it.Key
-		}
-		return nil
-	}))
+	must(v.t, btree.Walk(block.NewCache(v.meta, block.CacheOptions{Fsid: s.Hdr.Fsid}), &s.SrchRoot, &from,
+		&format.KeyMax, func(it *btree.Item) error {
+			if it.Key.Type == typ {
+				key = it.Key
+			}
+			return nil
+		}))
 	return key
 }
 
@@ -67,10 +68,14 @@ func startMerge(v *vol) {
 	v.t.Helper()
 	late := format.KeyInode(3000)
 	v.tx(func(t *btree.Tx, s *format.Super) {
-		must(v.t, t.Insert(&s.LogMerge, ptr(format.KeyMergeStatus()), format.Bytes(&format.MergeStatus{Seq: statusSeq, NrRequests: 1, NrComplete: 8})))
+		must(v.t, t.Insert(&s.LogMerge, ptr(format.KeyMergeStatus()),
+			format.Bytes(&format.MergeStatus{Seq: statusSeq, NrRequests: 1, NrComplete: 8})))
 		c := format.MergeComplete{Start: format.Key{}, End: late.Dec(), Rid: liveRid, Seq: completeSeq, Root: s.FSRoot}
 		must(v.t, alloc.FillList(t, &c.MetaAvail, &s.MetaAlloc[0], 1028, 1028))
-		r := format.MergeRequest{Start: late, End: format.KeyInode(3400).Dec(), Rid: liveRid, Seq: requestSeq, InputSeq: statusSeq, LogsRoot: s.LogsRoot, Root: s.FSRoot}
+		r := format.MergeRequest{
+			Start: late, End: format.KeyInode(3400).Dec(), Rid: liveRid, Seq: requestSeq, InputSeq: statusSeq,
+			LogsRoot: s.LogsRoot, Root: s.FSRoot,
+		}
 		must(v.t, alloc.FillList(t, &r.MetaAvail, &s.MetaAlloc[0], 1028, 1028))
 		must(v.t, t.Insert(&s.LogMerge, ptr(format.KeyMergeRequest(r.Rid, r.Seq)), format.Bytes(&r)))
 		must(v.t, t.Insert(&s.LogMerge, ptr(format.KeyMergeComplete(c.Seq)), format.Bytes(&c)))
@@ -133,7 +138,10 @@ func TestDeletingCompaction(t *testing.T) {
 	for _, c := range []struct {
 		blk, pos uint64
 		freed    int
-	}{{0, 0, 0}, {0, 1, 0}, {1, 1, 1}, {2, 1, 2}, {f.Blocks, 1, int(f.Blocks)}, {0, 2, int(f.Blocks)}, {1, 2, len(blocks)}, {0, 3, len(blocks)}} {
+	}{
+		{0, 0, 0}, {0, 1, 0}, {1, 1, 1}, {2, 1, 2}, {f.Blocks, 1, int(f.Blocks)}, {0, 2, int(f.Blocks)},
+		{1, 2, len(blocks)}, {0, 3, len(blocks)},
+	} {
 		v := base.clone(t)
 		v.tx(func(tx *btree.Tx, s *format.Super) {
 			for _, b := range blocks[:c.freed] {
@@ -200,15 +208,17 @@ func TestSubtreeMerge(t *testing.T) {
 	}
 	checktest.Verify(t, v.meta, v.data)
 	c := format.MergeComplete{Rid: liveRid, Seq: completeSeq, Root: format.BtreeRoot{Height: 2}}
-	must(t, btree.Blocks(block.NewCache(v.meta, block.CacheOptions{Fsid: s.Hdr.Fsid}), &s.FSRoot, func(ref format.BlockRef, level int) error {
-		if level == 1 && c.Root.Ref.IsNull() {
-			c.Root.Ref = ref
-		}
-		return nil
-	}))
+	must(t, btree.Blocks(block.NewCache(v.meta, block.CacheOptions{Fsid: s.Hdr.Fsid}), &s.FSRoot,
+		func(ref format.BlockRef, level int) error {
+			if level == 1 && c.Root.Ref.IsNull() {
+				c.Root.Ref = ref
+			}
+			return nil
+		}))
 	c.Start, c.End = format.KeyTotl(0, 1000, 0), format.KeyTotl(0, 1200, 0)
 	v.tx(func(tx *btree.Tx, s *format.Super) {
-		must(t, tx.Insert(&s.LogMerge, ptr(format.KeyMergeStatus()), format.Bytes(&format.MergeStatus{Seq: statusSeq, NrComplete: 1})))
+		must(t, tx.Insert(&s.LogMerge, ptr(format.KeyMergeStatus()),
+			format.Bytes(&format.MergeStatus{Seq: statusSeq, NrComplete: 1})))
 		must(t, alloc.FillList(tx, &c.MetaAvail, &s.MetaAlloc[0], 500, 500))
 	})
 	s = v.super()
@@ -223,7 +233,8 @@ func TestSubtreeMerge(t *testing.T) {
 		must(t, tx.Update(&s.LogMerge, ptr(format.KeyMergeComplete(c.Seq)), format.Bytes(&c)))
 	})
 	r := v.run()
-	if len(r.Findings) == 0 || r.Findings[0].Rule != 7 || r.Findings[0].Structure != "merge completion 62" || r.Counts.Errors != 1 {
+	if len(r.Findings) == 0 || r.Findings[0].Rule != 7 || r.Findings[0].Structure != "merge completion 62" ||
+		r.Counts.Errors != 1 {
 		t.Errorf("%v", r.Findings)
 	}
 }

@@ -20,7 +20,8 @@ func (c *checker) checkSupers() (ok bool, err error) {
 	}
 	if meta == nil {
 		if _, _, err := block.ReadSupers(c.data, c.meta); err == nil {
-			return false, block.Refuse(syscall.EINVAL, "devices are swapped: %s is the data device and %s the metadata device of a volume", c.meta.Name(), c.data.Name())
+			return false, block.Refuse(syscall.EINVAL, "devices are swapped: "+
+				"%s is the data device and %s the metadata device of a volume", c.meta.Name(), c.data.Name())
 		}
 	}
 	data, err := c.readSuper(c.data, "data")
@@ -121,7 +122,8 @@ func (c *checker) checkVolumeOptions(s *format.Super) {
 	if s.VolOpt.SetBits&(1<<format.VolOptDataAllocZoneBlocks) == 0 {
 		return
 	}
-	if err := format.VerifyZoneBlocks(s.VolOpt.Values[format.VolOptDataAllocZoneBlocks], s.TotalDataBlocks); err != nil {
+	if err := format.VerifyZoneBlocks(s.VolOpt.Values[format.VolOptDataAllocZoneBlocks],
+		s.TotalDataBlocks); err != nil {
 		c.err(4, p, "%v", err)
 	}
 }
@@ -145,7 +147,9 @@ func (c *checker) checkQuorum() {
 		err := block.ReadAt(c.meta, buf, int64(p.block)<<format.SmallShift)
 		if err == nil {
 			h, _ := format.Load[format.BlockHeader](buf)
-			err = format.VerifyHeader(buf, format.BlockHeader{Magic: format.MagicQuorum, Fsid: c.super.Hdr.Fsid, Seq: h.Seq, Blkno: p.block})
+			err = format.VerifyHeader(buf, format.BlockHeader{
+				Magic: format.MagicQuorum, Fsid: c.super.Hdr.Fsid, Seq: h.Seq, Blkno: p.block,
+			})
 			if err != nil {
 				c.report.Plan.Slots = append(c.report.Plan.Slots, i)
 			}

@@ -174,7 +174,9 @@ func (w *walker) start(children []child, level int) *batch {
 	}
 	go func() {
 		nodes := make([]*node, len(refs))
-		w.c.readEach(w.t.name, refs, format.MagicBtree, func(i int, buf []byte) { nodes[i] = w.parse(&b.children[i], buf, level) })
+		w.c.readEach(w.t.name, refs, format.MagicBtree, func(i int, buf []byte) {
+			nodes[i] = w.parse(&b.children[i], buf, level)
+		})
 		b.nodes <- nodes
 	}()
 	return b
@@ -345,7 +347,8 @@ func (w *walker) checkShapes(n *node, p *problems) {
 		seqs = seqs || it.Seq != 0 && !w.t.kind.forest()
 	}
 	if seqs {
-		w.c.odd(13, place{structure: w.t.name, block: n.hdr.Hdr.Blkno}, "items with seqs in a tree that has none, as mkfs of the original writes them")
+		w.c.odd(13, place{structure: w.t.name, block: n.hdr.Hdr.Blkno},
+			"items with seqs in a tree that has none, as mkfs of the original writes them")
 	}
 }
 

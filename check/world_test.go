@@ -37,9 +37,14 @@ type vol struct {
 
 func newVol(t testing.TB, version uint64) *vol {
 	t.Helper()
-	v := &vol{t: t, meta: simdisk.New(512<<20, simdisk.Options{Name: "meta"}), data: simdisk.New(1<<30, simdisk.Options{Name: "data"})}
+	v := &vol{
+		t: t, meta: simdisk.New(512<<20, simdisk.Options{Name: "meta"}),
+		data: simdisk.New(1<<30, simdisk.Options{Name: "data"}),
+	}
 	_, err := mkfs.Format(v.meta, v.data, mkfs.Options{
-		Slots:   map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:53000"), 1: netip.MustParseAddrPort("127.0.0.1:53001")},
+		Slots: map[int]netip.AddrPort{
+			0: netip.MustParseAddrPort("127.0.0.1:53000"), 1: netip.MustParseAddrPort("127.0.0.1:53001"),
+		},
 		Version: version, AllowSmall: true, Force: true, Fsid: 0xa6e3826df4a791e0, Time: time.Unix(1700000000, 0),
 	})
 	must(t, err)
@@ -101,7 +106,9 @@ func (v *vol) tx(fn func(t *btree.Tx, s *format.Super)) {
 }
 
 // txWith is tx with the given lists; s is not written.
-func (v *vol) txWith(s *format.Super, avail, freed format.AllocList, fn func(t *btree.Tx, s *format.Super)) (a, f format.AllocList) {
+func (v *vol) txWith(
+	s *format.Super, avail, freed format.AllocList, fn func(t *btree.Tx, s *format.Super),
+) (a, f format.AllocList) {
 	v.t.Helper()
 	c := block.NewCache(v.meta, block.CacheOptions{Fsid: s.Hdr.Fsid})
 	w := c.NewWriter()
@@ -199,7 +206,9 @@ func (v *vol) changeLog(rid format.Rid, change func(lt *format.LogTrees)) {
 }
 
 // changeItem changes the value of an item of a server's tree.
-func changeItem[T format.Fixed](v *vol, root func(s *format.Super) *format.BtreeRoot, key format.Key, change func(val *T)) {
+func changeItem[T format.Fixed](
+	v *vol, root func(s *format.Super) *format.BtreeRoot, key format.Key, change func(val *T),
+) {
 	v.t.Helper()
 	s := v.super()
 	val, _ := format.Load[T](v.get(*root(&s), key))
@@ -231,7 +240,9 @@ func (m *model) inode(ino format.Ino, mode uint32) *format.Inode {
 
 func (m *model) entry(dir format.Ino, name string, target format.Ino) {
 	d, in := m.inodes[dir], m.inodes[target]
-	h := format.DirentHdr{Ino: target, Hash: format.NameHash(name), Pos: d.NextReaddirPos, Type: format.DirentType(in.Mode)}
+	h := format.DirentHdr{
+		Ino: target, Hash: format.NameHash(name), Pos: d.NextReaddirPos, Type: format.DirentType(in.Mode),
+	}
 	d.NextReaddirPos++
 	d.Size += uint64(len(name))
 	if h.Type == format.DirentDir {
@@ -352,7 +363,10 @@ func rich(t testing.TB, version uint64) *vol {
 		m.xattr(dirIno, "scoutfs.totl.b.1.2.3", "0x10")
 		if version >= 2 {
 			m.xattr(fileIno, "scoutfs.indx.a.7.1000", "")
-			r := format.QuotaRule{NameVal: [3]uint64{7, 1000, 0}, NameSource: [3]uint8{0, 2, 0}, NameFlags: [3]uint8{0, 1, 0}, Op: 1, Prio: 10, Limit: 1 << 20}
+			r := format.QuotaRule{
+				NameVal: [3]uint64{7, 1000, 0}, NameSource: [3]uint8{0, 2, 0}, NameFlags: [3]uint8{0, 1, 0}, Op: 1,
+				Prio: 10, Limit: 1 << 20,
+			}
 			m.items[format.KeyQuota(r.Hash(), 0)] = bytes.Clone(format.Bytes(&r))
 		}
 		all := m.all(version)
@@ -393,14 +407,17 @@ func writeForest(t testing.TB, tx *btree.Tx, s *format.Super, m *model, all item
 	must(t, tx.Alloc.FreeBlock(oldRoot.Ref.Blkno))
 	s.FSRoot = root
 	s.NextIno, s.InodeCount, s.Seq = 20000, uint64(len(m.inodes))-2, 100
-	live := format.LogTrees{Rid: liveRid, Nr: 1, GetTransSeq: 40, CommitTransSeq: 39, MaxItemSeq: 20, InodeCountDelta: 3}
+	live := format.LogTrees{
+		Rid: liveRid, Nr: 1, GetTransSeq: 40, CommitTransSeq: 39, MaxItemSeq: 20, InodeCountDelta: 3,
+	}
 	must(t, put(tx, &live.ItemRoot, late, 20))
 	bloom(t, tx, &live, late)
 	must(t, alloc.FillList(tx, &live.MetaAvail, &s.MetaAlloc[0], 10, 100))
 	start, n, err := alloc.TakeExtent(tx, &s.DataAlloc, 1000)
 	must(t, err)
 	must(t, alloc.InsertExtent(tx, &live.DataAvail, start, n))
-	dead := format.LogTrees{Rid: deadRid, Nr: 1, GetTransSeq: 30, CommitTransSeq: 30, MaxItemSeq: 15, FinalizeSeq: 31, Flags: format.LogTreesFinalized,
+	dead := format.LogTrees{Rid: deadRid, Nr: 1, GetTransSeq: 30, CommitTransSeq: 30, MaxItemSeq: 15, FinalizeSeq: 31,
+		Flags:           format.LogTreesFinalized,
 		InodeCountDelta: ^uint64(0)}
 	gone := itemMap{}
 	for i := range 1500 {

@@ -60,7 +60,8 @@ func (f *fsCheck) xattrStart(key *format.Key, val []byte) {
 	x := &f.cur.x
 	h, name, value, ok := format.ParseXattr(val)
 	if !ok {
-		f.c.err(34, f.cur.here, "first part of %d bytes for a name of %d and a value of %d", len(val), h.NameLen, h.ValLen)
+		f.c.err(34, f.cur.here, "first part of %d bytes for a name of %d and a value of %d", len(val),
+			h.NameLen, h.ValLen)
 		x.bad = true
 		return
 	}
@@ -82,7 +83,8 @@ func (f *fsCheck) xattrStart(key *format.Key, val []byte) {
 func (f *fsCheck) endXattr() {
 	x := &f.cur.x
 	if x.any && !x.bad && x.have != x.total {
-		f.absent(Error, 34, f.cur.at, "the xattr with hash %08x and id %d has %d bytes instead of %d", x.hash, x.id, x.have, x.total)
+		f.absent(Error, 34, f.cur.at, "the xattr with hash %08x and id %d has %d bytes instead of %d", x.hash,
+			x.id, x.have, x.total)
 	}
 }
 
@@ -153,14 +155,16 @@ func (f *fsCheck) endTags() {
 		}
 		f.absent(Error, 36, place{ino: n.ino, key: key(x)}, "index item, but there is no such xattr")
 	})
-	difference(n.x.wantEntries, n.entries, func(a, b format.SrchEntry) int { return compareEntries(&a, &b) }, func(e *format.SrchEntry) {
-		f.toggles = append(f.toggles, *e)
-		f.absent(Error, 37, n.at, "the srch xattr with id %d occurs an even number of times in srch files", e.ID)
-	}, f.lostEntry)
+	difference(n.x.wantEntries, n.entries, func(a, b format.SrchEntry) int { return compareEntries(&a, &b) },
+		func(e *format.SrchEntry) {
+			f.toggles = append(f.toggles, *e)
+			f.absent(Error, 37, n.at, "the srch xattr with id %d occurs an even number of times in srch files", e.ID)
+		}, f.lostEntry)
 }
 
 func compareIndexes(a, b xattrIndex) int {
-	return cmp.Or(cmp.Compare(a.ino, b.ino), cmp.Compare(a.id, b.id), cmp.Compare(a.major, b.major), cmp.Compare(a.minor, b.minor))
+	return cmp.Or(cmp.Compare(a.ino, b.ino), cmp.Compare(a.id, b.id), cmp.Compare(a.major, b.major),
+		cmp.Compare(a.minor, b.minor))
 }
 
 // difference sorts two sets and calls onlyA and onlyB for the elements of only one of them.

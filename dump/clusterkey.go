@@ -3,14 +3,14 @@
 package dump
 
 import (
-	"syscall"
 	"fmt"
+	"syscall"
 
 	"scoutfs/internal/clusterkey"
 )
 
-// keyBlocks prints the blocks of the cluster key without their secrets. A volume that never had a key
-// gets no line.
+// keyBlocks prints the blocks of the cluster key without their secrets. A volume that never had a
+// key gets no line.
 func (p *printer) keyBlocks() {
 	for _, c := range clusterkey.BlocksOf(p.dev, &p.super).Read() {
 		switch {

@@ -34,7 +34,10 @@ type volume struct {
 
 func newVolume(t *testing.T) *volume {
 	t.Helper()
-	v := &volume{t: t, meta: simdisk.New(128<<20, simdisk.Options{Name: "meta"}), data: simdisk.New(128<<20, simdisk.Options{Name: "data"})}
+	v := &volume{
+		t: t, meta: simdisk.New(128<<20, simdisk.Options{Name: "meta"}),
+		data: simdisk.New(128<<20, simdisk.Options{Name: "data"}),
+	}
 	s, err := mkfs.Format(v.meta, v.data, mkfs.Options{
 		Slots:      map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:53000")},
 		AllowSmall: true, Fsid: testFsid, UUID: [16]byte{1}, Time: time.Unix(1, 2000),
@@ -143,7 +146,8 @@ func TestNewVolume(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	v.wants(text, err, "super blkno 16\n", "fmt_vers 2 uuid 01000000-", "    data_alloc_zone_blocks: 1048576\n", "    quorum slot  0: 127.0.0.1:53000\n", "quorum blkno 31 (slot 14)\n",
+	v.wants(text, err, "super blkno 16\n", "fmt_vers 2 uuid 01000000-", "    data_alloc_zone_blocks: 1048576\n",
+		"    quorum slot  0: 127.0.0.1:53000\n", "quorum blkno 31 (slot 14)\n",
 		"server_meta_avail[0] alloc_list_block blkno 3\n", "  exts: 4,1024 \n", "data_alloc btree blkno 1028\n",
 		"    free extent: blkno 64 len 32704 end 32767\n", "  level 0 nr_items 2 item_root.node 72\n",
 		"    16.1.4.0.0.0 1 -\n    inode: ino 1 size 0 version 0 proj 0 nlink 2\n", "ctime 1.00002000\n")
@@ -157,7 +161,8 @@ func TestNotAVolume(t *testing.T) {
 	v := newVolume(t)
 	var out bytes.Buffer
 	err := dump.Print(&out, v.data, dump.Options{})
-	if !errors.Is(err, syscall.EINVAL) || !strings.HasPrefix(out.String(), "super blkno 16\n") || strings.Contains(out.String(), "quorum blkno") {
+	if !errors.Is(err, syscall.EINVAL) || !strings.HasPrefix(out.String(), "super blkno 16\n") ||
+		strings.Contains(out.String(), "quorum blkno") {
 		t.Errorf("data device: %v\n%s", err, out.String())
 	}
 	out.Reset()
@@ -175,7 +180,9 @@ func TestServerTrees(t *testing.T) {
 	v := newVolume(t)
 	val := func(b []byte) []byte { return bytes.Clone(b) }
 	client := format.MountedClient{Addr: format.InetOf(netip.MustParseAddrPort("127.0.0.1:1023")), Flags: 1}
-	v.super.MountedClients = format.BtreeRoot{Height: 1, Ref: v.putTree(4, 0, kv{format.KeyMountedClient(5), val(format.Bytes(&client))})}
+	v.super.MountedClients = format.BtreeRoot{
+		Height: 1, Ref: v.putTree(4, 0, kv{format.KeyMountedClient(5), val(format.Bytes(&client))}),
+	}
 
 	status := format.MergeStatus{NextRangeKey: format.KeyInode(9), NrRequests: 1, Seq: 4}
 	rng := format.MergeRange{Start: format.KeyOrphan(5), End: format.KeyMax}
@@ -183,8 +190,10 @@ func TestServerTrees(t *testing.T) {
 	complete := format.MergeComplete{Rid: 5, Seq: 7, Flags: 2}
 	freeing := format.MergeFreeing{Seq: 8}
 	v.super.LogMerge = format.BtreeRoot{Height: 1, Ref: v.putTree(5, 0,
-		kv{format.KeyMergeStatus(), val(format.Bytes(&status))}, kv{format.KeyMergeRange(rng.Start), val(format.Bytes(&rng))},
-		kv{format.KeyMergeRequest(5, 6), val(format.Bytes(&request))}, kv{format.KeyMergeComplete(7), val(format.Bytes(&complete))},
+		kv{format.KeyMergeStatus(), val(format.Bytes(&status))},
+		kv{format.KeyMergeRange(rng.Start), val(format.Bytes(&rng))},
+		kv{format.KeyMergeRequest(5, 6), val(format.Bytes(&request))},
+		kv{format.KeyMergeComplete(7), val(format.Bytes(&complete))},
 		kv{format.KeyMergeFreeing(8), val(format.Bytes(&freeing))})}
 
 	file := format.SrchFile{Blocks: 2, Entries: 3, Height: 2}
@@ -199,19 +208,22 @@ func TestServerTrees(t *testing.T) {
 		}
 	})
 	compact := format.SrchCompact{ID: 8, Nr: 1, Flags: format.SrchCompactSorted}
-	v.super.SrchRoot = format.BtreeRoot{Height: 1, Ref: v.putTree(6, 0, kv{format.KeySrchFile(2, 8), val(format.Bytes(&file))},
-		kv{format.KeySrchBusy(5, 8), val(format.Bytes(&compact))})}
+	v.super.SrchRoot = format.BtreeRoot{Height: 1,
+		Ref: v.putTree(6, 0, kv{format.KeySrchFile(2, 8), val(format.Bytes(&file))},
+			kv{format.KeySrchBusy(5, 8), val(format.Bytes(&compact))})}
 	v.putSuper()
 
 	text, err := v.print(dump.Options{})
 	if err != nil {
 		t.Error(err)
 	}
-	v.wants(text, err, "mounted_clients btree blkno 4\n", "    rid 0000000000000005 ipv4_addr 127.0.0.1:1023 flags 0x1\n",
+	v.wants(text, err, "mounted_clients btree blkno 4\n",
+		"    rid 0000000000000005 ipv4_addr 127.0.0.1:1023 flags 0x1\n",
 		"      status: next_range_key 16.9.4.0.0.0 nr_requests 1 nr_complete 0 seq 4\n",
-		"      range: start 8.0.4.5.0.0 end 255.18446744073709551615.", "      request: start 0.0.0.0.0.0 end", "      complete: start ", "      freeing: root ",
-		"srch parent block blkno 8\n", "  [1]: blkno 10 seq 7\n", "srch block blkno 10\n",
-		"  [0]: (12) 123456789abcdef0.1025.0\n  [1]: (3) 123456789abcdef0.1026.0\n", "      id 8 nr 1 flags 0x2\n", "      in[0]: blk 0 pos 0 f ")
+		"      range: start 8.0.4.5.0.0 end 255.18446744073709551615.", "      request: start 0.0.0.0.0.0 end",
+		"      complete: start ", "      freeing: root ", "srch parent block blkno 8\n", "  [1]: blkno 10 seq 7\n",
+		"srch block blkno 10\n", "  [0]: (12) 123456789abcdef0.1025.0\n  [1]: (3) 123456789abcdef0.1026.0\n",
+		"      id 8 nr 1 flags 0x2\n", "      in[0]: blk 0 pos 0 f ")
 }
 
 // TestTallLogsRoot has a logs_root of height 2, for which the original does not end.
@@ -226,7 +238,9 @@ func TestTallLogsRoot(t *testing.T) {
 		return v.putTree(blkno, 0, items...)
 	}
 	a, b := leaf(10, 1, 100), leaf(11, 101, 200)
-	v.super.LogsRoot = format.BtreeRoot{Height: 2, Ref: v.putTree(12, 1, kv{format.KeyLogTrees(5, 100), ref(a)}, kv{format.KeyMax, ref(b)})}
+	v.super.LogsRoot = format.BtreeRoot{
+		Height: 2, Ref: v.putTree(12, 1, kv{format.KeyLogTrees(5, 100), ref(a)}, kv{format.KeyMax, ref(b)}),
+	}
 	v.putSuper()
 	text, err := v.print(dump.Options{})
 	if err != nil {
@@ -262,14 +276,17 @@ func TestCycles(t *testing.T) {
 	})
 	file := format.SrchFile{Blocks: 2, Height: 3, Ref: format.BlockRef{Blkno: 14, Seq: 7}}
 	v.putLarge(14, format.MagicSrchParent, func(b []byte) { copy(b[32:], ref(file.Ref)) })
-	v.super.SrchRoot = format.BtreeRoot{Height: 1, Ref: v.putTree(6, 0, kv{format.KeySrchLog(14), bytes.Clone(format.Bytes(&file))})}
+	v.super.SrchRoot = format.BtreeRoot{
+		Height: 1, Ref: v.putTree(6, 0, kv{format.KeySrchLog(14), bytes.Clone(format.Bytes(&file))}),
+	}
 	v.putSuper()
 	text, err := v.print(dump.Options{})
 	var corrupt *format.CorruptError
 	if !errors.As(err, &corrupt) || corrupt.Device != "meta" {
 		t.Errorf("%v", err)
 	}
-	v.wants(text, err, "server_meta_avail[0]: the chain comes back to this block", "another reference of the same srch file",
+	v.wants(text, err, "server_meta_avail[0]: the chain comes back to this block",
+		"another reference of the same srch file",
 		"another reference of the same tree leads to this block")
 }
 
@@ -304,19 +321,29 @@ func TestDamage(t *testing.T) {
 		{"list magic", large(3, func(b []byte) { b[4]++ }), "corrupt: alloc list block: magic"},
 		{"list count", large(3, fixed(func(b []byte) { b[55] = 0xff })), "corrupt: entries 0 + "},
 		{"leaf crc", large(1028, func(b []byte) { b[300]++ }), "corrupt: btree block: crc"},
-		{"leaf seq", large(1028, fixed(func(b []byte) { b[16] = 9 })), "corrupt: btree block: seq 0000000000000009 in the header, the reference has 0000000000000001"},
+		{"leaf seq", large(1028, fixed(func(b []byte) { b[16] = 9 })),
+			"corrupt: btree block: seq 0000000000000009 in the header, the reference has 0000000000000001"},
 		{"leaf magic", large(1028, func(b []byte) { b[4]++ }), "corrupt: btree block: magic"},
 		{"leaf level", large(1028, fixed(func(b []byte) { b[40] = 1 })), "corrupt: level 1 where 0 is expected"},
 		{"items", large(1028, fixed(func(b []byte) { put16(b[34:], 60000) })), "corrupt: 60000 items, 1115 have room"},
-		{"AVL loop", large(1028, fixed(func(b []byte) { put16(b[48+2:], 72) })), "corrupt: the AVL tree leads to 72, which is no other item"},
-		{"AVL offset", large(1028, fixed(func(b []byte) { put16(b[32:], 17) })), "corrupt: the AVL tree leads to 17, which is no other item"},
-		{"AVL lost", large(1028, fixed(func(b []byte) { put16(b[106:], 0) })), "corrupt: the AVL tree reaches 1 of 2 items"},
-		{"value", large(2, fixed(func(b []byte) { put16(b[104+48:], 65530) })), "corrupt: item 16.1.4.0.0.0: a value of 168 bytes at 65530"},
-		{"inode", large(2, fixed(func(b []byte) { put16(b[104+50:], 167) })), "corrupt: item 16.1.4.0.0.0 with a value of 167 bytes is not known"},
-		{"type", large(2, fixed(func(b []byte) { b[48+8+25] = 5 })), "corrupt: item 5.0.4.0.1.0 with a value of 0 bytes is not known"},
+		{"AVL loop", large(1028, fixed(func(b []byte) { put16(b[48+2:], 72) })),
+			"corrupt: the AVL tree leads to 72, which is no other item"},
+		{"AVL offset", large(1028, fixed(func(b []byte) { put16(b[32:], 17) })),
+			"corrupt: the AVL tree leads to 17, which is no other item"},
+		{"AVL lost", large(1028, fixed(func(b []byte) { put16(b[106:], 0) })),
+			"corrupt: the AVL tree reaches 1 of 2 items"},
+		{"value", large(2, fixed(func(b []byte) { put16(b[104+48:], 65530) })),
+			"corrupt: item 16.1.4.0.0.0: a value of 168 bytes at 65530"},
+		{"inode", large(2, fixed(func(b []byte) { put16(b[104+50:], 167) })),
+			"corrupt: item 16.1.4.0.0.0 with a value of 167 bytes is not known"},
+		{"type", large(2, fixed(func(b []byte) { b[48+8+25] = 5 })),
+			"corrupt: item 5.0.4.0.1.0 with a value of 0 bytes is not known"},
 		{"root", func(v *volume) { v.super.LogsRoot.Ref.Blkno = 5000; v.super.LogsRoot.Height = 1; v.putSuper() },
 			"logs_root btree blkno 5000\n  corrupt: logs_root btree block is outside the device's 2048 blocks"},
-		{"height", func(v *volume) { v.super.FSRoot.Height = 200; v.putSuper() }, "corrupt: fs_root: height 200 of a root with a block"},
+		{"height", func(v *volume) {
+			v.super.FSRoot.Height = 200
+			v.putSuper()
+		}, "corrupt: fs_root: height 200 of a root with a block"},
 		{"read", func(v *volume) {
 			v.meta.SetFault(func(op simdisk.FaultOp) error {
 				if op.Off == 1029<<16 {
@@ -342,10 +369,13 @@ func TestDamage(t *testing.T) {
 func TestFullSrchBlock(t *testing.T) {
 	v := newVolume(t)
 	const nr = format.SrchMaxStart/2 + 1
-	file := format.SrchFile{Blocks: 1, Entries: nr, Height: 1, Ref: v.putLarge(9, format.MagicSrchBlock, func(b []byte) {
-		copy(b, format.Bytes(&format.SrchBlock{EntryNr: nr, EntryBytes: 2 * nr}))
-	})}
-	v.super.SrchRoot = format.BtreeRoot{Height: 1, Ref: v.putTree(10, 0, kv{format.KeySrchLog(9), bytes.Clone(format.Bytes(&file))})}
+	file := format.SrchFile{Blocks: 1, Entries: nr, Height: 1,
+		Ref: v.putLarge(9, format.MagicSrchBlock, func(b []byte) {
+			copy(b, format.Bytes(&format.SrchBlock{EntryNr: nr, EntryBytes: 2 * nr}))
+		})}
+	v.super.SrchRoot = format.BtreeRoot{
+		Height: 1, Ref: v.putTree(10, 0, kv{format.KeySrchLog(9), bytes.Clone(format.Bytes(&file))}),
+	}
 	v.putSuper()
 	text, err := v.print(dump.Options{})
 	if err != nil {
@@ -367,8 +397,12 @@ func TestRandomDamage(t *testing.T) {
 			b[i] = byte(rng.Uint32())
 		}
 	})
-	lt := format.LogTrees{Rid: 5, Nr: 1, SrchFile: file, ItemRoot: good.super.FSRoot, MetaAvail: good.super.ServerMetaAvail[0]}
-	good.super.LogsRoot = format.BtreeRoot{Height: 1, Ref: good.putTree(10, 0, kv{format.KeyLogTrees(5, 1), bytes.Clone(format.Bytes(&lt))})}
+	lt := format.LogTrees{
+		Rid: 5, Nr: 1, SrchFile: file, ItemRoot: good.super.FSRoot, MetaAvail: good.super.ServerMetaAvail[0],
+	}
+	good.super.LogsRoot = format.BtreeRoot{
+		Height: 1, Ref: good.putTree(10, 0, kv{format.KeyLogTrees(5, 1), bytes.Clone(format.Bytes(&lt))}),
+	}
 	good.putSuper()
 	used := []int64{1 << 16, 2 << 16, 3 << 16, 9 << 16, 10 << 16, 1028 << 16, 1029 << 16, 1030 << 16}
 	for range testenv.Bulk(300) {
@@ -422,8 +456,12 @@ func FuzzPrint(f *testing.F) {
 			h := format.SrchBlock{EntryNr: 3, EntryBytes: 60}
 			copy(b, format.Bytes(&h))
 		})
-		lt := format.LogTrees{Rid: 5, Nr: 1, SrchFile: format.SrchFile{Height: 1, Ref: format.BlockRef{Blkno: 9, Seq: 7}}}
-		v.super.LogsRoot = format.BtreeRoot{Height: 1, Ref: v.putTree(10, 0, kv{format.KeyLogTrees(5, 1), bytes.Clone(format.Bytes(&lt))})}
+		lt := format.LogTrees{
+			Rid: 5, Nr: 1, SrchFile: format.SrchFile{Height: 1, Ref: format.BlockRef{Blkno: 9, Seq: 7}},
+		}
+		v.super.LogsRoot = format.BtreeRoot{
+			Height: 1, Ref: v.putTree(10, 0, kv{format.KeyLogTrees(5, 1), bytes.Clone(format.Bytes(&lt))}),
+		}
 		v.putSuper()
 		b := block.AlignedBuf(format.LargeSize)
 		defer block.FreeBuf(b)

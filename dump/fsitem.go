@@ -90,7 +90,8 @@ func (p *printer) totlItem(it *item) bool {
 		return false
 	}
 	p.value(it, "totl", &t)
-	p.f("    xattr totl: %d.%d.%d = %d, %d\n", it.key.First, it.key.Second, it.key.Third, int64(t.Total), int64(t.Count))
+	p.f("    xattr totl: %d.%d.%d = %d, %d\n", it.key.First, it.key.Second, it.key.Third,
+		int64(t.Total), int64(t.Count))
 	return true
 }
 
@@ -110,7 +111,8 @@ func (p *printer) inodeItem(it *item) bool {
 	p.value(it, "inode", &in)
 	p.f("    inode: ino %d size %d version %d proj %d nlink %d\n", it.key.First, in.Size, in.Version, in.Proj, in.Nlink)
 	p.f("      uid %d gid %d mode 0%o rdev 0x%x flags 0x%x\n", in.UID, in.GID, in.Mode, in.Rdev, in.Flags)
-	p.f("      next_readdir_pos %d meta_seq %d data_seq %d data_version %d\n", in.NextReaddirPos, in.MetaSeq, in.DataSeq, in.DataVersion)
+	p.f("      next_readdir_pos %d meta_seq %d data_seq %d data_version %d\n", in.NextReaddirPos, in.MetaSeq,
+		in.DataSeq, in.DataVersion)
 	p.f("      atime %d.%08d ctime %d.%08d\n", in.Atime.Sec, in.Atime.Nsec, in.Ctime.Sec, in.Ctime.Nsec)
 	p.f("      mtime %d.%08d\n", in.Mtime.Sec, in.Mtime.Nsec)
 	return true
@@ -152,7 +154,8 @@ func (p *printer) dataExtentItem(it *item) bool {
 	e, ok := format.Load[format.Extent](it.val)
 	if ok {
 		p.value(it, "extent", &e)
-		p.f("    extent: ino %d iblock %d len %d blkno %d flags %d\n", it.key.First, it.key.Second-it.key.Third+1, it.key.Third, e.Blkno, e.Flags)
+		p.f("    extent: ino %d iblock %d len %d blkno %d flags %d\n", it.key.First, it.key.Second-it.key.Third+1,
+			it.key.Third, e.Blkno, e.Flags)
 	}
 	return ok
 }

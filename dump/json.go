@@ -89,7 +89,8 @@ func (p *printer) putItem(kind string, blkno format.Blkno, it *item, value any) 
 	b = append(b, `,"blkno":`...)
 	b = strconv.AppendUint(b, uint64(blkno), 10)
 	if it != nil {
-		b = fmt.Appendf(b, `,"key":"%v","seq":%d,"deletion":%t,"type":"%s"`, it.key, it.seq, it.flags&format.ItemFlagDeletion != 0, kind)
+		b = fmt.Appendf(b, `,"key":"%v","seq":%d,"deletion":%t,"type":"%s"`, it.key, it.seq,
+			it.flags&format.ItemFlagDeletion != 0, kind)
 	}
 	if value != nil {
 		b = append(b, `,"value":`...)
@@ -122,7 +123,9 @@ func appendString(b []byte, s string) []byte {
 }
 
 // signed are the numbers that package format keeps in two's complement.
-var signed = map[string]bool{"Totl.Total": true, "Totl.Count": true, "LogTrees.InodeCountDelta": true, "Timespec.Sec": true}
+var signed = map[string]bool{
+	"Totl.Total": true, "Totl.Count": true, "LogTrees.InodeCountDelta": true, "Timespec.Sec": true,
+}
 
 // append writes a value: structs as objects, keys, addresses and ids as text.
 func (j *jsonWriter) append(b []byte, v reflect.Value) []byte {

@@ -50,9 +50,12 @@ func TestJSON(t *testing.T) {
 		found[strings.TrimPrefix(l.Structure+" "+l.Type, "item ")]++
 	}
 	for _, want := range []string{
-		"super ", "quorum ", "btree_block ", "alloc_list_block ", "srch_parent ", "srch_block ", "bloom ", "mounted_client", "free_extent",
-		"log_trees", "srch_file", "srch_compact", "merge_status", "merge_range", "merge_request", "merge_complete", "merge_freeing",
-		"inode", "xattr", "dirent", "symlink", "extent", "index", "orphan", "quota_rule", "totl", "xattr_index", "deletion",
+		"super ", "quorum ", "btree_block ", "alloc_list_block ", "srch_parent ", "srch_block ", "bloom ",
+		"mounted_client", "free_extent",
+		"log_trees", "srch_file", "srch_compact", "merge_status", "merge_range", "merge_request",
+		"merge_complete", "merge_freeing",
+		"inode", "xattr", "dirent", "symlink", "extent", "index", "orphan", "quota_rule", "totl",
+		"xattr_index", "deletion",
 	} {
 		if found[want] == 0 {
 			t.Errorf("no line of a %s in %v", want, found)
@@ -100,10 +103,19 @@ func (v *volume) fill() {
 		kv{format.KeyTotl(1, 2, 3), value(format.Bytes(&format.Totl{Total: 5}))},
 		kv{key: format.KeyXattrIndex(1, 2, 1024, 3)},
 		kv{format.KeyInode(1024), value(format.Bytes(&format.Inode{Size: 4}))},
-		kv{format.Key{Zone: format.ZoneFS, First: 1024, Type: format.TypeXattr}, append([]byte{1, 0, 1, 0, 0, 0, 0, 0}, "nv"...)},
-		kv{format.KeyDirent(1024, 5, 6), format.AppendDirent(nil, format.DirentHdr{Ino: 1025, Hash: 5, Pos: 6, Type: format.DirentReg}, "na\"me")},
+		kv{
+			format.Key{Zone: format.ZoneFS, First: 1024, Type: format.TypeXattr},
+			append([]byte{1, 0, 1, 0, 0, 0, 0, 0}, "nv"...),
+		},
+		kv{
+			format.KeyDirent(1024, 5, 6), format.AppendDirent(nil,
+				format.DirentHdr{Ino: 1025, Hash: 5, Pos: 6, Type: format.DirentReg}, "na\"me"),
+		},
 		kv{format.Key{Zone: format.ZoneFS, First: 1024, Type: format.TypeSymlink}, []byte("target\x00")},
-		kv{format.Key{Zone: format.ZoneFS, First: 1024, Type: format.TypeExtent, Second: 1, Third: 1}, value(format.Bytes(&format.Extent{Blkno: 64}))},
+		kv{
+			format.Key{Zone: format.ZoneFS, First: 1024, Type: format.TypeExtent, Second: 1, Third: 1},
+			value(format.Bytes(&format.Extent{Blkno: 64})),
+		},
 	))
 	lt := format.LogTrees{Rid: 7, Nr: 1, InodeCountDelta: ^uint64(2), SrchFile: file(910), MetaAvail: list(920)}
 	lt.ItemRoot = tree(v.putTree(904, 0, kv{format.KeyMetaSeq(4, 1024), []byte{}}))
@@ -118,7 +130,10 @@ func (v *volume) fill() {
 		kv{format.Key{Zone: format.ZoneMergeStatus}, value(format.Bytes(&format.MergeStatus{Seq: 5}))},
 		kv{format.Key{Zone: format.ZoneMergeRange}, value(format.Bytes(&format.MergeRange{}))},
 		kv{format.Key{Zone: format.ZoneMergeRequest}, value(format.Bytes(&format.MergeRequest{MetaAvail: list(922)}))},
-		kv{format.Key{Zone: format.ZoneMergeComplete}, value(format.Bytes(&format.MergeComplete{MetaAvail: list(923), Root: fs(924)}))},
+		kv{
+			format.Key{Zone: format.ZoneMergeComplete},
+			value(format.Bytes(&format.MergeComplete{MetaAvail: list(923), Root: fs(924)})),
+		},
 		kv{format.Key{Zone: format.ZoneMergeFreeing}, value(format.Bytes(&format.MergeFreeing{Root: fs(925)}))}))
 	v.putSuper()
 }

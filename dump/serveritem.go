@@ -136,7 +136,8 @@ func (p *printer) mergeValue(it *item) bool {
 		v, ok := format.Load[format.MergeStatus](it.val)
 		if ok {
 			p.value(it, "merge_status", &v)
-			p.f("      status: next_range_key %s nr_requests %d nr_complete %d seq %d\n", v.NextRangeKey, v.NrRequests, v.NrComplete, v.Seq)
+			p.f("      status: next_range_key %s nr_requests %d nr_complete %d seq %d\n", v.NextRangeKey, v.NrRequests,
+				v.NrComplete, v.Seq)
 		}
 		return ok
 	case format.ZoneMergeRange:
@@ -150,9 +151,13 @@ func (p *printer) mergeValue(it *item) bool {
 		v, ok := format.Load[format.MergeRequest](it.val)
 		if ok {
 			p.value(it, "merge_request", &v)
-			p.merges = append(p.merges, mergePart{fmt.Sprintf("merge_request %d", v.Seq), &v.MetaAvail, &v.MetaFreed, nil})
-			p.f("      request: start %s end %s input_seq %d rid %016x seq %d flags 0x%x\n", v.Start, v.End, v.InputSeq, uint64(v.Rid), v.Seq, v.Flags)
-			p.f("      meta_avail: %s\n      meta_freed: %s\n", allocListText(&v.MetaAvail), allocListText(&v.MetaFreed))
+			p.merges = append(p.merges, mergePart{
+				fmt.Sprintf("merge_request %d", v.Seq), &v.MetaAvail, &v.MetaFreed, nil,
+			})
+			p.f("      request: start %s end %s input_seq %d rid %016x seq %d flags 0x%x\n", v.Start, v.End, v.InputSeq,
+				uint64(v.Rid), v.Seq, v.Flags)
+			p.f("      meta_avail: %s\n      meta_freed: %s\n", allocListText(&v.MetaAvail),
+				allocListText(&v.MetaFreed))
 			p.f("      logs_root: %s\n      root: %s\n", btreeRootText(&v.LogsRoot), btreeRootText(&v.Root))
 		}
 		return ok
@@ -161,10 +166,14 @@ func (p *printer) mergeValue(it *item) bool {
 		if ok {
 			p.value(it, "merge_complete", &v)
 			if !v.MetaAvail.Ref.IsNull() || !v.MetaFreed.Ref.IsNull() { // otherwise it owns nothing any more
-				p.merges = append(p.merges, mergePart{fmt.Sprintf("merge_complete %d", v.Seq), &v.MetaAvail, &v.MetaFreed, &v.Root})
+				p.merges = append(p.merges, mergePart{
+					fmt.Sprintf("merge_complete %d", v.Seq), &v.MetaAvail, &v.MetaFreed, &v.Root,
+				})
 			}
-			p.f("      complete: start %s end %s remain %s rid %016x seq %d flags 0x%x\n", v.Start, v.End, v.Remain, uint64(v.Rid), v.Seq, v.Flags)
-			p.f("      meta_avail: %s\n      meta_freed: %s\n", allocListText(&v.MetaAvail), allocListText(&v.MetaFreed))
+			p.f("      complete: start %s end %s remain %s rid %016x seq %d flags 0x%x\n", v.Start, v.End, v.Remain,
+				uint64(v.Rid), v.Seq, v.Flags)
+			p.f("      meta_avail: %s\n      meta_freed: %s\n", allocListText(&v.MetaAvail),
+				allocListText(&v.MetaFreed))
 			p.f("      root: %s\n", btreeRootText(&v.Root))
 		}
 		return ok

@@ -15,7 +15,8 @@ func srchEntryText(e *format.SrchEntry) string {
 }
 
 func srchFileText(f *format.SrchFile) string {
-	return fmt.Sprintf("f %s l %s blks %d ents %d hei %d blkno %d seq %016x", srchEntryText(&f.First), srchEntryText(&f.Last),
+	return fmt.Sprintf("f %s l %s blks %d ents %d hei %d blkno %d seq %016x", srchEntryText(&f.First),
+		srchEntryText(&f.Last),
 		f.Blocks, f.Entries, f.Height, f.Ref.Blkno, f.Ref.Seq)
 }
 

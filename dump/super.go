@@ -101,6 +101,7 @@ func (p *printer) quorumBlock(slot int) {
 	p.f("  write_nr %d\n", q.WriteNr)
 	for i := range q.Events {
 		e := &q.Events[i]
-		p.f("  %12s: rid %016x term %d write_nr %d ts %d.%08d\n", eventNames[i], uint64(e.Rid), e.Term, e.WriteNr, e.Ts.Sec, e.Ts.Nsec)
+		p.f("  %12s: rid %016x term %d write_nr %d ts %d.%08d\n", eventNames[i], uint64(e.Rid), e.Term, e.WriteNr,
+			e.Ts.Sec, e.Ts.Nsec)
 	}
 }

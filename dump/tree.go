@@ -182,7 +182,8 @@ func loadItem(b []byte, i, level int) (it item, err error) {
 		end = format.BtreeParentEnd
 	}
 	if raw.ValLen > 0 {
-		if raw.ValLen > format.MaxValue || int(raw.ValOff) < format.BtreeHdrSize || int(raw.ValOff)+int(raw.ValLen) > end {
+		if raw.ValLen > format.MaxValue || int(raw.ValOff) < format.BtreeHdrSize ||
+			int(raw.ValOff)+int(raw.ValLen) > end {
 			return it, fmt.Errorf("a value of %d bytes at %d", raw.ValLen, raw.ValOff)
 		}
 		it.val = b[raw.ValOff:][:raw.ValLen]

@@ -112,8 +112,9 @@ const (
 	BtreeParentFree = BtreeParentEnd - BtreeHdrSize // 65488
 	BtreeLeafFree   = BtreeLeafEnd - BtreeHdrSize   // 62464
 	BtreeLowWater   = BtreeParentFree / 4           // 16372
-	BtreeSplitPct   = 80                            // of BtreeParentFree; above it a full block splits, below it compacts
-	BtreeJoinAll    = 32744                         // a sibling with at most so many item bytes is emptied
+	// of BtreeParentFree; above it a full block splits, below it compacts
+	BtreeSplitPct   = 80
+	BtreeJoinAll    = 32744 // a sibling with at most so many item bytes is emptied
 	BtreeParentRoom = BtreeItemSize + 16
 	MaxParentItems  = 909
 	MaxLeafItems    = 1115

@@ -55,21 +55,25 @@ func of[T format.Fixed]() fixed {
 
 // allFixed must list the types of format.Fixed in the same order.
 var allFixed = []fixed{
-	of[format.Timespec](), of[format.BlockHeader](), of[format.BlockRef](), of[format.BtreeRoot](), of[format.BtreeBlock](),
-	of[format.AvlNode](), of[format.BtreeItem](), of[format.AllocList](), of[format.AllocListBlock](), of[format.AllocRoot](),
-	of[format.BloomBlock](), of[format.Key](), of[format.Inet](), of[format.QuorumConfig](), of[format.VolumeOptions](),
-	of[format.Super](), of[format.QuorumEvent](), of[format.QuorumBlock](), of[format.MountedClient](), of[format.SrchEntry](),
-	of[format.SrchFile](), of[format.SrchParent](), of[format.SrchBlock](), of[format.SrchInput](), of[format.SrchCompact](),
-	of[format.LogTrees](), of[format.MergeStatus](), of[format.MergeRange](), of[format.MergeRequest](),
-	of[format.MergeComplete](), of[format.MergeFreeing](), of[format.Totl](), of[format.QuotaRule](), of[format.Extent](),
-	of[format.Inode](), of[format.DirentHdr](), of[format.XattrHdr](), of[format.QuorumMsg](), of[format.NetHeader](),
-	of[format.NetGreeting](), of[format.NetInoRange](), of[format.NetRoots](), of[format.NetLock](),
-	of[format.NetLockRecover](), of[format.NetOpenInoMapArgs](), of[format.NetOpenInoMap](), of[format.NetResize](),
-	of[format.NetStatfs](),
-	of[format.IocWalkEntry](), of[format.IocWalkInodesArgs](), of[format.IocInoPathArgs](), of[format.IocInoPathResult](),
-	of[format.IocStatMoreResult](), of[format.IocListxattrHiddenArgs](), of[format.IocStatfsMoreResult](), of[format.IocAllocDetailArgs](),
-	of[format.IocAllocDetailEntry](), of[format.IocGetReferringArgs](), of[format.IocReferringEntry](), of[format.IocAttrX](),
-	of[format.IocReleaseArgs](),
+	of[format.Timespec](), of[format.BlockHeader](), of[format.BlockRef](), of[format.BtreeRoot](),
+	of[format.BtreeBlock](),
+	of[format.AvlNode](), of[format.BtreeItem](), of[format.AllocList](), of[format.AllocListBlock](),
+	of[format.AllocRoot](), of[format.BloomBlock](), of[format.Key](), of[format.Inet](), of[format.QuorumConfig](),
+	of[format.VolumeOptions](), of[format.Super](), of[format.QuorumEvent](), of[format.QuorumBlock](),
+	of[format.MountedClient](), of[format.SrchEntry](),
+	of[format.SrchFile](), of[format.SrchParent](), of[format.SrchBlock](), of[format.SrchInput](),
+	of[format.SrchCompact](), of[format.LogTrees](), of[format.MergeStatus](), of[format.MergeRange](),
+	of[format.MergeRequest](), of[format.MergeComplete](), of[format.MergeFreeing](), of[format.Totl](),
+	of[format.QuotaRule](), of[format.Extent](), of[format.Inode](), of[format.DirentHdr](), of[format.XattrHdr](),
+	of[format.QuorumMsg](), of[format.NetHeader](), of[format.NetGreeting](), of[format.NetInoRange](),
+	of[format.NetRoots](), of[format.NetLock](), of[format.NetLockRecover](), of[format.NetOpenInoMapArgs](),
+	of[format.NetOpenInoMap](), of[format.NetResize](), of[format.NetStatfs](),
+	of[format.IocWalkEntry](), of[format.IocWalkInodesArgs](), of[format.IocInoPathArgs](),
+	of[format.IocInoPathResult](),
+	of[format.IocStatMoreResult](), of[format.IocListxattrHiddenArgs](), of[format.IocStatfsMoreResult](),
+	of[format.IocAllocDetailArgs](),
+	of[format.IocAllocDetailEntry](), of[format.IocGetReferringArgs](), of[format.IocReferringEntry](),
+	of[format.IocAttrX](), of[format.IocReleaseArgs](),
 	of[format.IocStageArgs](),
 	of[format.IocDataWaitingArgs](),
 	of[format.IocDataWaitingEntry](),
@@ -167,7 +171,8 @@ func oracle[T format.Fixed](t *testing.T, b []byte) {
 	// encoding/binary skips padding; the structs' padding has b's bytes, which
 	// == must ignore.
 	if got != want {
-		t.Errorf("Load is not what binary.Decode gives:\n%s", cmp.Diff(want, got, cmp.Exporter(func(reflect.Type) bool { return true })))
+		t.Errorf("Load is not what binary.Decode gives:\n%s",
+			cmp.Diff(want, got, cmp.Exporter(func(reflect.Type) bool { return true })))
 	}
 	if over := format.Overlay[T](b); *over != want {
 		t.Error("Overlay is not what binary.Decode gives")

@@ -24,7 +24,9 @@ func TestChecksum(t *testing.T) {
 	}
 	for blkno, want := range map[format.Blkno]uint32{17: 0x3f9e405e, 18: 0x6b78a600} {
 		b := make([]byte, format.SmallSize)
-		format.FillHeader(b, format.BlockHeader{Magic: format.MagicQuorum, Fsid: 0xa6e3826df4a791e0, Seq: 1, Blkno: blkno})
+		format.FillHeader(b, format.BlockHeader{
+			Magic: format.MagicQuorum, Fsid: 0xa6e3826df4a791e0, Seq: 1, Blkno: blkno,
+		})
 		if h, _ := format.Load[format.BlockHeader](b); h.CRC != want {
 			t.Errorf("quorum block %d: %08x, want %08x", blkno, h.CRC, want)
 		}
@@ -43,9 +45,11 @@ func TestKeyHash(t *testing.T) {
 		{format.Key{}, "0.0.0.0.0.0", 0x0b2ae445, 845, 0x0c8210784d8af5a5},
 		{format.KeyMetaSeq(0, 1), "4.0.4.0.1.0", 0xf6d1cdfc, 252, 0x1a939d52aaedaadc},
 		{format.KeyInode(1), "16.1.4.0.0.0", 0x1aacbf90, 1040, 0xe9f7856b100ac9f0},
-		{format.KeyDirent(1024, 0x6162630000001234, 2), "16.1024.12.7017280021047808564.2.0", 0x94f85cfd, 453, 0x0ff1c0860e49595d},
+		{format.KeyDirent(1024, 0x6162630000001234, 2), "16.1024.12.7017280021047808564.2.0", 0x94f85cfd, 453,
+			0x0ff1c0860e49595d},
 		{format.KeyFreeBlkno(64, 262080), "36.262143.0.262080.0.0", 0x8ad872aa, 818, 0x9fd3a4283e302e0a},
-		{format.KeyLogTrees(0x1122334455667788, 1), "24.1234605616436508552.0.1.0.0", 0x278d028c, 868, 0xdcc32a4c846a0c6c},
+		{format.KeyLogTrees(0x1122334455667788, 1), "24.1234605616436508552.0.1.0.0", 0x278d028c, 868,
+			0xdcc32a4c846a0c6c},
 	} {
 		if got := v.key.String(); got != v.text {
 			t.Errorf("%s: text %s", v.text, got)
@@ -59,14 +63,17 @@ func TestKeyHash(t *testing.T) {
 	}
 	rng := testenv.Rand(t)
 	for range 10000 { // with zeros in all places
-		k := format.Key{First: rng.Uint64() & rng.Uint64() & rng.Uint64() << rng.IntN(64), Second: rng.Uint64() >> rng.IntN(64),
-			Third: rng.Uint64() & 0xff00ff0000ff0000, Fourth: uint8(rng.IntN(3)), Zone: uint8(rng.IntN(256)), Type: uint8(rng.IntN(2))}
+		k := format.Key{First: rng.Uint64() & rng.Uint64() & rng.Uint64() << rng.IntN(64),
+			Second: rng.Uint64() >> rng.IntN(64),
+			Third:  rng.Uint64() & 0xff00ff0000ff0000, Fourth: uint8(rng.IntN(3)), Zone: uint8(rng.IntN(256)),
+			Type: uint8(rng.IntN(2))}
 		if got, want := k.Hash32(), format.Hash32(format.Bytes(&k)); got != want {
 			t.Fatalf("%v: FNV32 %08x, of its bytes %08x", &k, got, want)
 		}
 	}
 	k := format.KeyDirent(1024, 0x6162630000001234, 2)
-	const bytes = "\x00\x04\x00\x00\x00\x00\x00\x00\x34\x12\x00\x00\x00\x63\x62\x61\x02\x00\x00\x00\x00\x00\x00\x00\x00\x10\x0c\x00\x00\x00\x00\x00"
+	const bytes = "\x00\x04\x00\x00\x00\x00\x00\x00\x34\x12\x00\x00\x00\x63\x62\x61" +
+		"\x02\x00\x00\x00\x00\x00\x00\x00\x00\x10\x0c\x00\x00\x00\x00\x00"
 	if got := string(format.Bytes(&k)); got != bytes {
 		t.Errorf("encoding %x, want %x", got, bytes)
 	}

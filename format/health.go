@@ -4,9 +4,9 @@ package format
 
 import "time"
 
-// HealthGroup is the group of an OPEN_INO_MAP request that checks whether a mount's devices respond.
-// It contains no inode. So mounts of the original, and of versions without this check, respond as
-// for any group without open inodes: with zeros.
+// HealthGroup is the group of an OPEN_INO_MAP request that checks whether a mount's devices
+// respond. It contains no inode. So mounts of the original, and of versions without this check,
+// respond as for any group without open inodes: with zeros.
 const HealthGroup = ^uint64(0)
 
 // healthMagic is the first word of a response with a [Health].

@@ -15,7 +15,8 @@ import (
 	"scoutfs/internal/ioctl"
 )
 
-// documented are the structures that doc/interfaces.md describes, in the order of the tables of each heading.
+// documented are the structures that doc/interfaces.md describes, in the order of the tables of
+// each heading.
 var documented = map[string][]any{
 	"WALK_INODES":           {format.IocWalkInodesArgs{}, format.IocWalkEntry{}},
 	"INO_PATH":              {format.IocInoPathArgs{}, format.IocInoPathResult{}},
@@ -44,15 +45,19 @@ var documented = map[string][]any{
 	"Quota rules":           {format.QuotaRule{}},
 }
 
-// TestDocumentedIoctls compares the numbers and structures in doc/interfaces.md with those of this package.
+// TestDocumentedIoctls compares the numbers and structures in doc/interfaces.md with those of this
+// package.
 func TestDocumentedIoctls(t *testing.T) {
 	text, err := os.ReadFile("../doc/interfaces.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	ours := []format.IoctlInfo{{Nr: format.IocGetExtents, Name: "GET_EXTENTS"}, {Nr: ioctl.InodeCall, Name: "INODE_CALL"}}
+	ours := []format.IoctlInfo{
+		{Nr: format.IocGetExtents, Name: "GET_EXTENTS"}, {Nr: ioctl.InodeCall, Name: "INODE_CALL"},
+	}
 	for _, x := range append(format.Ioctls[:], ours...) {
-		if row := fmt.Sprintf("\n| [%s](#%s) | %#x | %d |", x.Name, strings.ToLower(x.Name), uint32(x.Nr), x.Nr.Size()); !strings.Contains(string(text), row) {
+		if row := fmt.Sprintf("\n| [%s](#%s) | %#x | %d |", x.Name, strings.ToLower(x.Name), uint32(x.Nr),
+			x.Nr.Size()); !strings.Contains(string(text), row) {
 			t.Errorf("the table of ioctls has no line that begins with%s", row)
 		}
 	}

@@ -46,7 +46,8 @@ func TestIoctlNumbers(t *testing.T) {
 		t.Fatalf("%d ioctls, %d sizes", len(format.Ioctls), len(sizes))
 	}
 	for i, info := range format.Ioctls {
-		if int(info.Nr&0xff) != i+1 || info.Nr>>8&0xff != 0xe8 || info.Nr.Size() != sizes[info.Nr] || !info.In && !info.Out {
+		if int(info.Nr&0xff) != i+1 || info.Nr>>8&0xff != 0xe8 || info.Nr.Size() != sizes[info.Nr] ||
+			!info.In && !info.Out {
 			t.Errorf("%+v: argument of %d bytes, type of %d", info, info.Nr.Size(), sizes[info.Nr])
 		}
 	}
@@ -59,7 +60,8 @@ func TestReferringEntry(t *testing.T) {
 		e := format.ReferringEntry{DirIno: 1, DirPos: uint64(i), Ino: 9, DType: 8, Last: i == 2, Name: []byte(name)}
 		before := len(b)
 		b = format.AppendReferringEntry(b, &e)
-		if n := len(b) - before; n%16 != 0 || n != format.ReferringEntryBytes(len(name)) || n < 30+len(name) || n >= 46+len(name) {
+		if n := len(b) - before; n%16 != 0 || n != format.ReferringEntryBytes(len(name)) || n < 30+len(name) ||
+			n >= 46+len(name) {
 			t.Errorf("%d bytes for a name of %d", n, len(name))
 		}
 		want = append(want, e)
@@ -86,7 +88,8 @@ func TestReferringEntryLayout(t *testing.T) {
 		if h.DirIno != 5 || h.DirPos != 7 || h.Ino != 9 || h.DType != 8 {
 			t.Fatalf("%+v", h)
 		}
-		if len(b)%16 != 0 || int(h.EntryBytes) != len(b) || int(h.NameLen) != n || b[29+n] != 0 || (h.Flags == 1) != e.Last {
+		if len(b)%16 != 0 || int(h.EntryBytes) != len(b) || int(h.NameLen) != n || b[29+n] != 0 ||
+			(h.Flags == 1) != e.Last {
 			t.Fatalf("name of %d bytes: %+v in %d bytes", n, h, len(b))
 		}
 	}

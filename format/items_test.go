@@ -110,7 +110,10 @@ func TestLoadInode(t *testing.T) {
 		n    int
 		vers uint64
 		ok   bool
-	}{{160, 1, true}, {168, 1, false}, {160, 2, true}, {168, 2, true}, {0, 2, false}, {159, 2, false}, {161, 2, false}, {167, 2, false}} {
+	}{
+		{160, 1, true}, {168, 1, false}, {160, 2, true}, {168, 2, true}, {0, 2, false}, {159, 2, false},
+		{161, 2, false}, {167, 2, false},
+	} {
 		got, ok := format.LoadInode(b[:v.n], v.vers)
 		if ok != v.ok {
 			t.Errorf("%d bytes in version %d: %v", v.n, v.vers, ok)
@@ -142,7 +145,8 @@ func FuzzLoadInode(f *testing.F) {
 func TestDirentTypes(t *testing.T) {
 	for mode, want := range map[uint32][2]uint8{
 		0o010644: {format.DirentFifo, 1}, 0o020644: {format.DirentChr, 2}, 0o040755: {format.DirentDir, 4},
-		0o060644: {format.DirentBlk, 6}, 0o100644: {format.DirentReg, 8}, 0o120777: {format.DirentLnk, 10}, 0o140644: {format.DirentSock, 12},
+		0o060644: {format.DirentBlk, 6}, 0o100644: {format.DirentReg, 8}, 0o120777: {format.DirentLnk, 10},
+		0o140644: {format.DirentSock, 12},
 	} {
 		typ := format.DirentType(mode)
 		if typ != want[0] || format.DirentDT(typ) != want[1] {

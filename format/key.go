@@ -165,7 +165,8 @@ func KeyXattrIndex(major uint8, minor uint64, ino Ino, id uint64) Key {
 
 // XattrIndex undoes [KeyXattrIndex].
 func (k *Key) XattrIndex() (major uint8, minor uint64, ino Ino, id uint64) {
-	return uint8(k.First >> 56), k.First<<8 | k.Second>>56, Ino(k.Second<<8 | k.Third>>56), k.Third<<8 | uint64(k.Fourth)
+	return uint8(k.First >> 56), k.First<<8 | k.Second>>56, Ino(k.Second<<8 | k.Third>>56),
+		k.Third<<8 | uint64(k.Fourth)
 }
 
 // KeyInode is the item of an inode.

@@ -102,11 +102,18 @@ func TestXattrIndexKey(t *testing.T) {
 		ino       format.Ino
 		want      format.Key
 	}{
-		{7, 1000, 3, 1026, format.Key{Zone: 14, First: 0x0700000000000003, Second: 0xe800000000000004, Third: 0x0200000000000000, Fourth: 3}},
+		{7, 1000, 3, 1026, format.Key{
+			Zone: 14, First: 0x0700000000000003, Second: 0xe800000000000004, Third: 0x0200000000000000, Fourth: 3,
+		}},
 		{5, 0x0102030405060708, 0x2122232425262728, 0x1112131415161718,
-			format.Key{Zone: 14, First: 0x0501020304050607, Second: 0x0811121314151617, Third: 0x1821222324252627, Fourth: 0x28}},
+			format.Key{
+				Zone: 14, First: 0x0501020304050607, Second: 0x0811121314151617,
+				Third: 0x1821222324252627, Fourth: 0x28,
+			}},
 		{255, format.MaxKeyU64, format.MaxKeyU64, format.Ino(format.MaxKeyU64),
-			format.Key{Zone: 14, First: format.MaxKeyU64, Second: format.MaxKeyU64, Third: format.MaxKeyU64, Fourth: 255}},
+			format.Key{
+				Zone: 14, First: format.MaxKeyU64, Second: format.MaxKeyU64, Third: format.MaxKeyU64, Fourth: 255,
+			}},
 	} {
 		k := format.KeyXattrIndex(v.major, v.minor, v.ino, v.id)
 		if k != v.want {
@@ -120,14 +127,17 @@ func TestXattrIndexKey(t *testing.T) {
 
 // TestFreeOrder has the values of doc/format.md#free-extents and the golden volume.
 func TestFreeOrder(t *testing.T) {
-	for n, want := range map[uint64]uint64{0: 0, 1: 0, 7: 0, 8: 1, 63: 1, 64: 2, 511: 2, 512: 3, 4095: 3, 4096: 4, 8138: 4,
+	for n, want := range map[uint64]uint64{0: 0, 1: 0, 7: 0, 8: 1, 63: 1, 64: 2, 511: 2, 512: 3,
+		4095: 3, 4096: 4, 8138: 4,
 		32767: 4, 32768: 5, 74252: 5, 262080: 5, 262143: 5, 262144: 6, 1037343: 6, format.MaxKeyU64: 21} {
 		if got := format.FreeOrder(n); got != want {
 			t.Errorf("FreeOrder(%d) = %d, want %d", n, got, want)
 		}
 	}
 	start, n := format.Blkno(64), uint64(262080)
-	if k := format.KeyFreeOrder(start, n); k != (format.Key{Zone: 40, First: ^uint64(5), Second: 262143, Third: 262080}) {
+	if k := format.KeyFreeOrder(start, n); k != (format.Key{
+		Zone: 40, First: ^uint64(5), Second: 262143, Third: 262080,
+	}) {
 		t.Errorf("order key %s", k)
 	}
 	for _, k := range []format.Key{format.KeyFreeBlkno(start, n), format.KeyFreeOrder(start, n)} {

@@ -13,7 +13,8 @@ import (
 const infoGroups = 0xfe
 
 // InfoGroup is the group that asks the mount rid. A server without this request passes it to all
-// mounts and combines their maps, which gives the same response: the other mounts answer with zeros.
+// mounts and combines their maps, which gives the same response: the other mounts answer with
+// zeros.
 func InfoGroup(rid Rid) uint64 { return infoGroups<<56 | uint64(rid)>>8 }
 
 // IsInfoGroup reports whether a group is the [InfoGroup] of some mount.
@@ -42,7 +43,9 @@ type MountInfo struct {
 
 // SetInfo encodes i in a response.
 func (m *NetOpenInoMap) SetInfo(i MountInfo) {
-	m.Bits = [len(m.Bits)]uint64{infoMagic, uint64(i.Clock.UnixNano()), uint64(uint32(i.Age/time.Second)) | uint64(uint8(i.Slot))<<32}
+	m.Bits = [len(m.Bits)]uint64{
+		infoMagic, uint64(i.Clock.UnixNano()), uint64(uint32(i.Age/time.Second)) | uint64(uint8(i.Slot))<<32,
+	}
 	if i.FenceAgent {
 		m.Bits[2] |= 1 << 40
 	}
@@ -65,9 +68,10 @@ func (m *NetOpenInoMap) Info() (i MountInfo, ok bool) {
 	}
 	w := m.Bits[2]
 	return MountInfo{
-		Clock: time.Unix(0, int64(m.Bits[1])), Age: time.Duration(uint32(w)) * time.Second, Slot: int(int8(w >> 32)), FenceAgent: w>>40&1 != 0,
-		Version: printableText(m.Bits[3:9]), Host: printableText(m.Bits[9:]), FileLocks: uint8(w >> 48 & 3),
-		AgentRefused: w>>41&1 != 0, DataStalled: w>>42&1 != 0, Stalled: time.Duration(w>>50) * time.Second,
+		Clock: time.Unix(0, int64(m.Bits[1])), Age: time.Duration(uint32(w)) * time.Second, Slot: int(int8(w >> 32)),
+		FenceAgent: w>>40&1 != 0, Version: printableText(m.Bits[3:9]), Host: printableText(m.Bits[9:]),
+		FileLocks: uint8(w >> 48 & 3), AgentRefused: w>>41&1 != 0, DataStalled: w>>42&1 != 0,
+		Stalled: time.Duration(w>>50) * time.Second,
 	}, true
 }
 

@@ -13,7 +13,10 @@ func TestMountInfo(t *testing.T) {
 	if _, ok := m.Info(); ok || m.IsAbsent() || m.Args.Group == HealthGroup || IsInfoGroup(HealthGroup) {
 		t.Errorf("zeros in group %#x are taken for an answer", m.Args.Group)
 	}
-	want := MountInfo{Clock: time.Unix(1e9, 5), Age: time.Hour, Slot: -1, FenceAgent: true, FileLocks: 3, Version: "v1\x1b", Host: strings.Repeat("h", 64)}
+	want := MountInfo{
+		Clock: time.Unix(1e9, 5), Age: time.Hour, Slot: -1, FenceAgent: true, FileLocks: 3, Version: "v1\x1b",
+		Host: strings.Repeat("h", 64),
+	}
 	want.AgentRefused, want.DataStalled, want.Stalled = true, true, 4*time.Hour
 	m.SetInfo(want)
 	want.Version, want.Host = "v1?", want.Host[:56]

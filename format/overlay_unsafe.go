@@ -10,8 +10,10 @@ import "unsafe"
 type Fixed interface {
 	Timespec | BlockHeader | BlockRef | BtreeRoot | BtreeBlock | AvlNode | BtreeItem | AllocList | AllocListBlock |
 		AllocRoot | BloomBlock | Key | Inet | QuorumConfig | VolumeOptions | Super | QuorumEvent | QuorumBlock |
-		MountedClient | SrchEntry | SrchFile | SrchParent | SrchBlock | SrchInput | SrchCompact | LogTrees | MergeStatus |
-		MergeRange | MergeRequest | MergeComplete | MergeFreeing | Totl | QuotaRule | Extent | Inode | DirentHdr | XattrHdr |
+		MountedClient | SrchEntry | SrchFile | SrchParent | SrchBlock | SrchInput | SrchCompact |
+		LogTrees | MergeStatus |
+		MergeRange | MergeRequest | MergeComplete | MergeFreeing | Totl | QuotaRule | Extent | Inode |
+		DirentHdr | XattrHdr |
 		QuorumMsg | NetHeader | NetGreeting | NetInoRange | NetRoots | NetLock | NetLockRecover | NetOpenInoMapArgs |
 		NetOpenInoMap | NetResize | NetStatfs | IocWalkEntry | IocWalkInodesArgs | IocInoPathArgs | IocInoPathResult |
 		IocStatMoreResult | IocListxattrHiddenArgs | IocStatfsMoreResult | IocAllocDetailArgs | IocAllocDetailEntry |

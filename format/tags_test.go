@@ -50,14 +50,17 @@ func TestParseTags(t *testing.T) {
 
 func TestParseNumber(t *testing.T) {
 	for s, want := range map[string]uint64{
-		"0": 0, "1": 1, "00": 0, "010": 8, "0x10": 16, "0X1f": 31, "0xDeadBeef": 0xdeadbeef, "18446744073709551615": format.MaxKeyU64,
-		"01777777777777777777777": format.MaxKeyU64, "0xffffffffffffffff": format.MaxKeyU64, "0x0000000000000000000ff": 255,
+		"0": 0, "1": 1, "00": 0, "010": 8, "0x10": 16, "0X1f": 31, "0xDeadBeef": 0xdeadbeef,
+		"18446744073709551615":    format.MaxKeyU64,
+		"01777777777777777777777": format.MaxKeyU64, "0xffffffffffffffff": format.MaxKeyU64,
+		"0x0000000000000000000ff": 255,
 	} {
 		if got, ok := format.ParseNumber(s); !ok || got != want {
 			t.Errorf("%s: %d %v, want %d", s, got, ok, want)
 		}
 	}
-	for _, s := range []string{"", "-1", "+1", " 1", "1 ", "1\n", "0x", "08", "1a", "0xg", "1_0", "18446744073709551616",
+	for _, s := range []string{"", "-1", "+1", " 1", "1 ",
+		"1\n", "0x", "08", "1a", "0xg", "1_0", "18446744073709551616",
 		"0x10000000000000000", "02000000000000000000000", "000000000000000000000001", "b101", "1.0"} {
 		if got, ok := format.ParseNumber(s); ok {
 			t.Errorf("%q: %d", s, got)
@@ -73,7 +76,8 @@ func FuzzParseNumber(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		got, ok := format.ParseNumber(s)
 		want, err := strconv.ParseUint(s, 0, 64)
-		wantOK := err == nil && len(s) <= 23 && !strings.ContainsAny(s, "_bBoO") || isHex(s) && err == nil && len(s) <= 23
+		wantOK := err == nil && len(s) <= 23 && !strings.ContainsAny(s, "_bBoO") ||
+			isHex(s) && err == nil && len(s) <= 23
 		if ok != wantOK || ok && got != want {
 			t.Fatalf("%q: %d %v, want %d %v", s, got, ok, want, wantOK)
 		}
@@ -96,7 +100,10 @@ func TestParseTotlName(t *testing.T) {
 			t.Errorf("%s: %v %v", name, got, ok)
 		}
 	}
-	for _, name := range []string{"", "1.2.3", "scoutfs.totl.2.3", "scoutfs.totl.a.2.3", "scoutfs.totl.1.2.3.", "scoutfs.totl.1..3", "scoutfs.totl.1.2.3\n"} {
+	for _, name := range []string{
+		"", "1.2.3", "scoutfs.totl.2.3", "scoutfs.totl.a.2.3", "scoutfs.totl.1.2.3.", "scoutfs.totl.1..3",
+		"scoutfs.totl.1.2.3\n",
+	} {
 		if got, ok := format.ParseTotlName(name); ok {
 			t.Errorf("%q: %v", name, got)
 		}
@@ -114,7 +121,9 @@ func TestParseIndxName(t *testing.T) {
 			t.Errorf("%s: %d.%d %v", name, major, minor, ok)
 		}
 	}
-	for _, name := range []string{"", "1.2", "scoutfs.indx.2", "scoutfs.indx.256.1", "scoutfs.indx.1.2.", "scoutfs.indx.1.x", "scoutfs.indx.-1.2"} {
+	for _, name := range []string{
+		"", "1.2", "scoutfs.indx.2", "scoutfs.indx.256.1", "scoutfs.indx.1.2.", "scoutfs.indx.1.x", "scoutfs.indx.-1.2",
+	} {
 		if major, minor, ok := format.ParseIndxName(name); ok {
 			t.Errorf("%q: %d.%d", name, major, minor)
 		}

@@ -64,7 +64,8 @@ func verifySuper(b []byte) (*Super, error) {
 		return nil, err
 	}
 	if s.FmtVers < MinVersion || s.FmtVers > MaxVersion {
-		return nil, fmt.Errorf("format version %d is not in the supported range %d-%d", s.FmtVers, MinVersion, MaxVersion)
+		return nil, fmt.Errorf("format version %d is not in the supported range %d-%d", s.FmtVers,
+			MinVersion, MaxVersion)
 	}
 	if s.Flags&^SuperFlagMeta != 0 {
 		return nil, fmt.Errorf("unknown flags %#x", s.Flags)
@@ -93,9 +94,9 @@ func (s *Super) verifyRoots() error {
 		name string
 		root *BtreeRoot
 	}{
-		{"meta_alloc[0]", &s.MetaAlloc[0].Root}, {"meta_alloc[1]", &s.MetaAlloc[1].Root}, {"data_alloc", &s.DataAlloc.Root},
-		{"fs_root", &s.FSRoot}, {"logs_root", &s.LogsRoot}, {"log_merge", &s.LogMerge},
-		{"mounted_clients", &s.MountedClients}, {"srch_root", &s.SrchRoot},
+		{"meta_alloc[0]", &s.MetaAlloc[0].Root}, {"meta_alloc[1]", &s.MetaAlloc[1].Root},
+		{"data_alloc", &s.DataAlloc.Root}, {"fs_root", &s.FSRoot}, {"logs_root", &s.LogsRoot},
+		{"log_merge", &s.LogMerge}, {"mounted_clients", &s.MountedClients}, {"srch_root", &s.SrchRoot},
 	}
 	for _, r := range roots {
 		if err := r.root.verify(s.TotalMetaBlocks); err != nil {
@@ -195,8 +196,8 @@ func VerifyQuorumBlock(b []byte, device string, fsid uint64, slot int) (*QuorumB
 	return &q, nil
 }
 
-// InUse reports whether a member that owns this slot has started and not
-// ended: offline writers must leave the volume alone. See doc/format.md#changes-to-unmounted-volumes.
+// InUse reports whether a member that owns this slot has started and not ended: offline writers
+// must leave the volume alone. See doc/format.md#changes-to-unmounted-volumes.
 func (q *QuorumBlock) InUse() bool {
 	return q.Events[QuorumBegin].WriteNr > q.Events[QuorumEnd].WriteNr
 }

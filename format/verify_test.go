@@ -88,12 +88,19 @@ func TestVerifyRoots(t *testing.T) {
 		{func(s *format.Super) { s.FSRoot.Height = 0 }, "fs_root: height 0 with a reference to block 2"},
 		{func(s *format.Super) { s.SrchRoot.Height = 1 }, "srch_root: height 1 with a reference to block 0"},
 		{func(s *format.Super) { s.LogsRoot.Height = 21 }, "logs_root: height 21 is above 20"},
-		{func(s *format.Super) { s.FSRoot.Ref.Blkno = 1 }, "fs_root: block 1 is outside the metadata device's 4096 blocks"},
-		{func(s *format.Super) { s.MetaAlloc[0].Root.Ref.Blkno = 4096 }, "meta_alloc[0]: block 4096 is outside the metadata device's 4096 blocks"},
+		{func(s *format.Super) { s.FSRoot.Ref.Blkno = 1 },
+			"fs_root: block 1 is outside the metadata device's 4096 blocks"},
+		{func(s *format.Super) {
+			s.MetaAlloc[0].Root.Ref.Blkno = 4096
+		}, "meta_alloc[0]: block 4096 is outside the metadata device's 4096 blocks"},
 		{func(s *format.Super) { s.ServerMetaFreed[1].TotalNr = 1 }, "server_meta_freed[1]: 1 entries but no block"},
-		{func(s *format.Super) { s.ServerMetaAvail[0].FirstNr = 8 }, "server_meta_avail[0]: 8 entries in the first block of 7 in all"},
+		{func(s *format.Super) {
+			s.ServerMetaAvail[0].FirstNr = 8
+		}, "server_meta_avail[0]: 8 entries in the first block of 7 in all"},
 		{func(s *format.Super) { s.VolOpt.SetBits = 2 }, "unknown volume options 0x2"},
-		{func(s *format.Super) { s.VolOpt.SetBits, s.VolOpt.Values[0] = 1, 5 }, "data_alloc_zone_blocks 5 is not in 1048576 .. 262144"},
+		{func(s *format.Super) {
+			s.VolOpt.SetBits, s.VolOpt.Values[0] = 1, 5
+		}, "data_alloc_zone_blocks 5 is not in 1048576 .. 262144"},
 	} {
 		s := goodSuper()
 		v.change(&s)
@@ -110,8 +117,8 @@ func TestVerifyZoneBlocks(t *testing.T) {
 		zone, total uint64
 		has, set    bool // a volume can have it, it can be set
 	}{
-		{mi, mi, true, true}, {mi - 1, mi, false, false}, {mi + 1, mi, false, false}, {mi, 1024 * mi, true, true}, {mi, 1024*mi + 1023, true, true},
-		{mi, 1025 * mi, true, false}, {2 * mi, 1025 * mi, true, true},
+		{mi, mi, true, true}, {mi - 1, mi, false, false}, {mi + 1, mi, false, false}, {mi, 1024 * mi, true, true},
+		{mi, 1024*mi + 1023, true, true}, {mi, 1025 * mi, true, false}, {2 * mi, 1025 * mi, true, true},
 	} {
 		has, set := format.VerifyZoneBlocks(v.zone, v.total), format.VerifyNewZoneBlocks(v.zone, v.total)
 		if (has == nil) != v.has || (set == nil) != v.set {
@@ -135,12 +142,18 @@ func TestVerifyQuorumBlock(t *testing.T) {
 		t.Error("in use after END")
 	}
 	for reason, f := range map[string]func() error{
-		"device d block 20: quorum slot 3: blkno 19 in the header": func() error { _, err := format.VerifyQuorumBlock(b, "d", 7, 3); return err },
+		"device d block 20: quorum slot 3: blkno 19 in the header": func() error {
+			_, err := format.VerifyQuorumBlock(b, "d", 7, 3)
+			return err
+		},
 		"quorum slot 2: fsid 0000000000000007 is not the volume's, 0000000000000008": func() error {
 			_, err := format.VerifyQuorumBlock(b, "d", 8, 2)
 			return err
 		},
-		"quorum slot 2: 4095 bytes instead of 4096": func() error { _, err := format.VerifyQuorumBlock(b[1:], "d", 7, 2); return err },
+		"quorum slot 2: 4095 bytes instead of 4096": func() error {
+			_, err := format.VerifyQuorumBlock(b[1:], "d", 7, 2)
+			return err
+		},
 	} {
 		if err := f(); err == nil || !strings.HasSuffix(err.Error(), reason) {
 			t.Errorf("%v, want %s", err, reason)
@@ -156,7 +169,8 @@ func TestVerifyHeader(t *testing.T) {
 		t.Error(err)
 	}
 	h.Seq++
-	if err := format.VerifyHeader(b, h); err == nil || err.Error() != "seq 0000000000000002 in the header, the reference has 0000000000000003" {
+	if err := format.VerifyHeader(b, h); err == nil ||
+		err.Error() != "seq 0000000000000002 in the header, the reference has 0000000000000003" {
 		t.Error(err)
 	}
 	if err := format.VerifyHeader(b[:31], h); err == nil {
@@ -185,7 +199,8 @@ func FuzzVerifySuper(f *testing.F) {
 func TestInet(t *testing.T) {
 	a := netip.MustParseAddrPort("127.0.0.1:53000")
 	i := format.InetOf(a)
-	if got := string(format.Bytes(&i)[:8]); got != "\x01\x00\x08\xcf\x01\x00\x00\x7f" { // see doc/format.md#quorum-slots
+	// see doc/format.md#quorum-slots
+	if got := string(format.Bytes(&i)[:8]); got != "\x01\x00\x08\xcf\x01\x00\x00\x7f" {
 		t.Errorf("%x", got)
 	}
 	if i.AddrPort() != a || i.String() != a.String() {
@@ -214,9 +229,10 @@ func TestUUIDString(t *testing.T) {
 
 func TestNames(t *testing.T) {
 	for got, want := range map[string]string{
-		format.MagicBtree.String(): "btree", format.MagicSrchParent.String(): "srch parent", format.Magic(0).String(): "unknown",
-		format.LockWriteOnly.String(): "write_only", format.LockMode(9).String(): "unknown",
-		format.CmdFarewell.String(): "FAREWELL", format.CmdNr.String(): "UNKNOWN",
+		format.MagicBtree.String(): "btree", format.MagicSrchParent.String(): "srch parent",
+		format.Magic(0).String(): "unknown", format.LockWriteOnly.String(): "write_only",
+		format.LockMode(9).String(): "unknown", format.CmdFarewell.String(): "FAREWELL",
+		format.CmdNr.String(): "UNKNOWN",
 	} {
 		if got != want {
 			t.Errorf("%s, want %s", got, want)
@@ -226,7 +242,8 @@ func TestNames(t *testing.T) {
 
 func TestErrors(t *testing.T) {
 	var err error = &format.StaleError{Device: "d", Ref: format.BlockRef{Blkno: 5, Seq: 6}, Reason: "why"}
-	if !errors.Is(err, syscall.ESTALE) || err.Error() != "stale or corrupt: device d block 5 seq 0000000000000006: why" {
+	if !errors.Is(err, syscall.ESTALE) ||
+		err.Error() != "stale or corrupt: device d block 5 seq 0000000000000006: why" {
 		t.Error(err)
 	}
 }

@@ -49,7 +49,8 @@ func testAbort(t *testing.T, over fuseconn.Transport) {
 	case <-time.After(20 * time.Second):
 		t.Fatal("Serve does not end")
 	}
-	if _, err := os.Stat(filepath.Join(dir, "g")); !errors.Is(err, unix.ENOTCONN) && !errors.Is(err, unix.ECONNABORTED) {
+	if _, err := os.Stat(filepath.Join(dir, "g")); !errors.Is(err, unix.ENOTCONN) && !errors.Is(err,
+		unix.ECONNABORTED) {
 		t.Errorf("the aborted mount answers %v", err)
 	}
 	if !fuseconn.IsMounted(dir) {

@@ -98,7 +98,8 @@ func (t *callerTable) of(thread uint32, now time.Duration) *usage {
 	return known.row
 }
 
-// callerOf looks a thread up. Most requests do not name their user, since the mount may be idmapped.
+// callerOf looks a thread up. Most requests do not name their user, since the mount may be
+// idmapped.
 func callerOf(thread uint32) Caller {
 	if thread == 0 {
 		return kernelCaller

@@ -174,7 +174,8 @@ func Mount(dir string, o Options) (*Conn, error) {
 		return nil, fmt.Errorf("open /dev/fuse: %w (is the fuse module loaded, and this process root?)", err)
 	}
 	c := &Conn{dir: dir, real: real, fd: fd, minIdle: int32(o.MinIdle), log: o.Log, transport: o.Transport,
-		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{}, stopped: make(chan struct{})}
+		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{},
+		stopped: make(chan struct{})}
 	if c.minIdle <= 0 {
 		c.minIdle = 2
 	}
@@ -194,7 +195,8 @@ func Mount(dir string, o Options) (*Conn, error) {
 	}
 	c.dev = MountDev(real)
 	if c.id, err = MountID(dir); err != nil {
-		c.log.Warn("fuse: if this process is killed, other daemons may be unable to end its mount: use scoutfs umount -f then", "dir", dir, "err", err)
+		c.log.Warn("fuse: if this process is killed, other daemons may be unable to end its mount: "+
+			"use scoutfs umount -f then", "dir", dir, "err", err)
 	}
 	return c, nil
 }
@@ -357,8 +359,8 @@ func (c *Conn) Abort() error {
 	return nil
 }
 
-// Minor is the minor version of the kernel's FUSE protocol, 0 before the first request. It says what the
-// kernel understands: Linux 6.1 has 37, 6.18 has 45.
+// Minor is the minor version of the kernel's FUSE protocol, 0 before the first request. It says
+// what the kernel understands: Linux 6.1 has 37, 6.18 has 45.
 func (c *Conn) Minor() uint32 { return c.minor.Load() }
 
 // MountID is the number of the mount, 0 where the kernel has none.

@@ -140,7 +140,9 @@ func mount(t *testing.T, fs *oneFile, over fuseconn.Transport) (string, *fusecon
 }
 
 // mountAs is mount with a handler of the test's own.
-func mountAs(t *testing.T, fs *oneFile, over fuseconn.Transport, handler func(*fuse.MountOptions) fuseconn.Handler) (string, *fuseconn.Conn, chan error) {
+func mountAs(
+	t *testing.T, fs *oneFile, over fuseconn.Transport, handler func(*fuse.MountOptions) fuseconn.Handler,
+) (string, *fuseconn.Conn, chan error) {
 	t.Helper()
 	fs.RawFileSystem = fuse.NewDefaultRawFileSystem()
 	fs.aligned = true
@@ -305,7 +307,8 @@ func TestDeadMountIsCleared(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := unix.Mount("dead", dir, "fuse.scoutfs", 0, "fd="+itoa(fd)+",rootmode=40000,user_id=0,group_id=0"); err != nil {
+	if err := unix.Mount("dead", dir, "fuse.scoutfs", 0,
+		"fd="+itoa(fd)+",rootmode=40000,user_id=0,group_id=0"); err != nil {
 		t.Fatal(err)
 	}
 	unix.Close(fd)

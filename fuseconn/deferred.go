@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Deferrer is a [Handler] with requests that may wait for hours, by the thousand. While one waits, its loop is free: all that
-// is kept is the request.
+// Deferrer is a [Handler] with requests that may wait for hours, by the thousand. While one waits,
+// its loop is free: all that is kept is the request.
 type Deferrer interface {
 	Handler
 	// Deferred returns the wait of a request that was just handled, or nil if the reply is there.
@@ -33,8 +33,8 @@ func deferred(h Handler, unique uint64) Wait {
 	return nil
 }
 
-// suspend keeps a request, with what a knows of it, until its wait ends. Then it calls resume on a goroutine that counts
-// as a loop. The caller is a loop.
+// suspend keeps a request, with what a knows of it, until its wait ends. Then it calls resume on a
+// goroutine that counts as a loop. The caller is a loop.
 func (c *Conn) suspend(a *activity, unique uint64, w Wait, kept func() KeptRequest, resume func()) {
 	d := &activity{queue: a.queue, wait: w, kept: kept}
 	d.thread.Store(a.thread.Load())
@@ -118,8 +118,9 @@ func (e *entry) suspend(a *activity, unique uint64, wait Wait) {
 // returnBatch is how many entries go back to the kernel at once.
 const returnBatch = 64
 
-// giveBack answers a request that was deferred. Thousands may be answered at once, and a worker for each entry would cost more
-// than the request: so one goroutine gives back all that have come when it starts.
+// giveBack answers a request that was deferred. Thousands may be answered at once, and a worker for
+// each entry would cost more than the request: so one goroutine gives back all that have come when
+// it starts.
 func (q *queue) giveBack(e *entry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -169,7 +170,8 @@ func (q *queue) returnAnswered() {
 	}
 }
 
-// suspend keeps a copy of a request that came over /dev/fuse. Its reply has to go through the descriptor that it came through.
+// suspend keeps a copy of a request that came over /dev/fuse. Its reply has to go through the
+// descriptor that it came through.
 func (d *descriptor) suspend(in [][]byte, h Handler, a *activity, unique uint64, wait Wait) {
 	var request []byte
 	for _, piece := range in {

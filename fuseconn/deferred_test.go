@@ -130,7 +130,8 @@ func mountLate(t *testing.T, over fuseconn.Transport) (*lateFile, string, *fusec
 	return f, filepath.Join(dir, "f"), c, served
 }
 
-// TestDeferred: hundreds of deferred requests need no loops, hold nothing up, and are handled as they came.
+// TestDeferred: hundreds of deferred requests need no loops, hold nothing up, and are handled as
+// they came.
 func TestDeferred(t *testing.T) { overBoth(t, testDeferred) }
 
 func testDeferred(t *testing.T, over fuseconn.Transport) {
@@ -181,13 +182,15 @@ func testDeferred(t *testing.T, over fuseconn.Transport) {
 			}
 		})
 	}
-	if all := f.stats.Operations(); all["offline"].Read != programs*size || all["offline"].Written != programs*size || all["read"].Count() != 0 {
+	if all := f.stats.Operations(); all["offline"].Read != programs*size || all["offline"].Written != programs*size ||
+		all["read"].Count() != 0 {
 		t.Errorf("deferred requests must count once, as offline: %+v", all)
 	}
 	unmount(t, c, served, false)
 }
 
-// TestDeferredEnds: a program that waits for a deferred request can be killed, and an unmount by force ends all.
+// TestDeferredEnds: a program that waits for a deferred request can be killed, and an unmount by
+// force ends all.
 func TestDeferredEnds(t *testing.T) { overBoth(t, testDeferredEnds) }
 
 func testDeferredEnds(t *testing.T, over fuseconn.Transport) {

@@ -34,8 +34,9 @@ func (c *Conn) startReaders() {
 	}
 }
 
-// forgetPause lets FORGETs collect in the kernel, which sends them as one request. Otherwise each unlink wakes a thread on
-// another CPU. Only interrupts wait meanwhile: other requests come over io_uring.
+// forgetPause lets FORGETs collect in the kernel, which sends them as one request. Otherwise each
+// unlink wakes a thread on another CPU. Only interrupts wait meanwhile: other requests come over
+// io_uring.
 const forgetPause = time.Millisecond
 
 func isForget(header []byte) bool {
@@ -84,7 +85,8 @@ func (c *Conn) loop(h Handler) {
 	}
 }
 
-// descriptor is an open /dev/fuse. The kernel takes a reply only through the one that the request came through.
+// descriptor is an open /dev/fuse. The kernel takes a reply only through the one that the request
+// came through.
 type descriptor struct {
 	c      *Conn
 	fd     int

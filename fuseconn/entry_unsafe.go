@@ -37,7 +37,8 @@ const (
 )
 
 const (
-	// shortSize is room for the header, and behind it for a copy of almost every request: thousands of entries may wait with theirs.
+	// shortSize is room for the header, and behind it for a copy of almost every request: thousands
+	// of entries may wait with theirs.
 	shortSize = 512
 	// sideSize is room for any request but a WRITE: the longest sets an extended
 	// attribute of 64 KiB.
@@ -79,7 +80,9 @@ func entryAt(q *queue, short []byte, payload memory) *entry {
 	e.iov[0].SetLen(int(unsafe.Sizeof(ringHeader{})))
 	e.iov[1].SetLen(len(payload.b))
 	e.outs = [2][]byte{e.header.io[:outHeaderSize], payload.b}
-	e.next = iouring.Command{FD: q.u.c.fd, Op: ringRegister, Addr: e.iov[:], Data: [3]uint64{2: uint64(q.cpu)}, ID: uint64(q.cpu)}
+	e.next = iouring.Command{
+		FD: q.u.c.fd, Op: ringRegister, Addr: e.iov[:], Data: [3]uint64{2: uint64(q.cpu)}, ID: uint64(q.cpu),
+	}
 	return e
 }
 
@@ -128,7 +131,9 @@ func (e *entry) pieces() [][]byte {
 // reply makes the first n bytes of outs the reply.
 func (e *entry) reply(n int) {
 	e.header.payload = uint32(n - outHeaderSize)
-	e.next = iouring.Command{FD: e.next.FD, Op: ringCommit, Data: [3]uint64{1: e.header.commit, 2: uint64(e.queue.cpu)}, ID: e.next.ID}
+	e.next = iouring.Command{
+		FD: e.next.FD, Op: ringCommit, Data: [3]uint64{1: e.header.commit, 2: uint64(e.queue.cpu)}, ID: e.next.ID,
+	}
 }
 
 // replyError makes a reply without data; errno may be 0.

@@ -12,8 +12,9 @@ import (
 // expireOnly is a flag of notifyInvalEntry, see [Conn.ExpireEntry].
 const expireOnly = 1
 
-// ExpireEntry makes the kernel ask for a name before it uses it again. Unlike InvalEntry it keeps the name until then, with
-// what is mounted on it. It blocks while a LOOKUP in the directory waits for a reply. Kernels before 6.2 answer EINVAL.
+// ExpireEntry makes the kernel ask for a name before it uses it again. Unlike InvalEntry it keeps
+// the name until then, with what is mounted on it. It blocks while a LOOKUP in the directory waits
+// for a reply. Kernels before 6.2 answer EINVAL.
 func (c *Conn) ExpireEntry(parent uint64, name string) error {
 	b := make([]byte, 16, 16+len(name)+1)
 	binary.LittleEndian.PutUint64(b[0:], parent)
@@ -27,9 +28,10 @@ func (c *Conn) ExpireEntry(parent uint64, name string) error {
 	return c.notifyError(notifyInvalEntry, err)
 }
 
-// DropUnusedNames makes the kernel forget all names that no program, mount or other file system holds, by a
-// reconfiguration of the file system that changes nothing. Names that are not there are forgotten too. It blocks
-// until programs' stores to mapped pages are written back, so requests must be served meanwhile.
+// DropUnusedNames makes the kernel forget all names that no program, mount or other file system
+// holds, by a reconfiguration of the file system that changes nothing. Names that are not there are
+// forgotten too. It blocks until programs' stores to mapped pages are written back, so requests
+// must be served meanwhile.
 func (c *Conn) DropUnusedNames() error {
 	c.fdOpen.notifying.Add(1)
 	defer c.fdOpen.notifying.Add(-1)

@@ -15,9 +15,10 @@ var noMemory = sync.OnceValues(func() ([]byte, error) {
 	return unix.Mmap(-1, 0, page, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANON)
 })
 
-// Grow makes the kernel take an inode for at least size bytes long, without any data. No notification is made
-// for that: it is one that stores a byte at the new end, which the kernel cannot read. It has set the size
-// then, and leaves its pages alone. Grow blocks while the page with that byte is locked.
+// Grow makes the kernel take an inode for at least size bytes long, without any data. No
+// notification is made for that: it is one that stores a byte at the new end, which the kernel
+// cannot read. It has set the size then, and leaves its pages alone. Grow blocks while the page
+// with that byte is locked.
 func (c *Conn) Grow(node uint64, size int64) error {
 	bad, err := noMemory()
 	if err != nil {
@@ -40,8 +41,9 @@ func (c *Conn) Grow(node uint64, size int64) error {
 	return c.notifyError(notifyStore, err)
 }
 
-// Refresh makes the kernel ask for the attributes of a file of this mount that is open as fd. It blocks
-// until the request is served and, if the file has become shorter, while pages behind its end are locked.
+// Refresh makes the kernel ask for the attributes of a file of this mount that is open as fd. It
+// blocks until the request is served and, if the file has become shorter, while pages behind its
+// end are locked.
 func (c *Conn) Refresh(fd int) error {
 	c.fdOpen.notifying.Add(1)
 	defer c.fdOpen.notifying.Add(-1)

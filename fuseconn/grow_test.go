@@ -13,7 +13,8 @@ import (
 	"scoutfs/fuseconn"
 )
 
-// TestGrow has the kernel read pages behind the end that it knew, and leaves those alone that it has.
+// TestGrow has the kernel read pages behind the end that it knew, and leaves those alone that it
+// has.
 func TestGrow(t *testing.T) { overBoth(t, testGrow) }
 
 // keptFile is oneFile whose pages stay in the kernel's memory.
@@ -26,7 +27,9 @@ func (keptFile) Open(_ <-chan struct{}, _ *fuse.OpenIn, out *fuse.OpenOut) fuse.
 
 func testGrow(t *testing.T, over fuseconn.Transport) {
 	fs := &oneFile{data: bytes.Repeat([]byte("a"), 100)}
-	dir, c, _ := mountAs(t, fs, over, func(o *fuse.MountOptions) fuseconn.Handler { return fuse.NewProtocolServer(keptFile{fs}, o) })
+	dir, c, _ := mountAs(t, fs, over, func(o *fuse.MountOptions) fuseconn.Handler {
+		return fuse.NewProtocolServer(keptFile{fs}, o)
+	})
 	fd, err := unix.Open(filepath.Join(dir, "f"), unix.O_RDONLY, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +54,8 @@ func testGrow(t *testing.T, over fuseconn.Transport) {
 		t.Fatal(err)
 	}
 	defer func() { _ = unix.Munmap(m) }()
-	// A system call takes the page faults: the garbage collector would wait for a thread in one, and stop the handler meanwhile.
+	// A system call takes the page faults: the garbage collector would wait for a thread in one,
+	// and stop the handler meanwhile.
 	if err := unix.Madvise(m, unix.MADV_POPULATE_READ); err != nil && err != unix.EINVAL { // Linux 5.14
 		t.Fatal(err)
 	}

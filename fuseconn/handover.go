@@ -15,7 +15,8 @@ import (
 	"scoutfs/internal/fixedmem"
 )
 
-// State is a frozen connection. It is valid in the same process after an exec that keeps its descriptors open.
+// State is a frozen connection. It is valid in the same process after an exec that keeps its
+// descriptors open.
 type State struct {
 	Dir, Real, Dev string
 	MountID        uint64
@@ -59,7 +60,8 @@ func (s *State) Descriptors() []int {
 	return fds
 }
 
-// keepInit keeps the INIT request. A later handler gets it too, and cannot choose flags that the kernel was not asked for.
+// keepInit keeps the INIT request. A later handler gets it too, and cannot choose flags that the
+// kernel was not asked for.
 func (c *Conn) keepInit(request, reply []byte) {
 	c.initRequest = bytes.Clone(request)
 	for _, at := range [...]struct{ in, out int }{{12, 12}, {16, 32}} { // flags, flags2
@@ -71,7 +73,9 @@ func (c *Conn) keepInit(request, reply []byte) {
 }
 
 func (c *Conn) state() *State {
-	s := &State{Dir: c.dir, Real: c.real, Dev: c.dev, MountID: c.id, FD: c.fd, Init: c.initRequest, Tokens: c.count.Load()}
+	s := &State{
+		Dir: c.dir, Real: c.real, Dev: c.dev, MountID: c.id, FD: c.fd, Init: c.initRequest, Tokens: c.count.Load(),
+	}
 	s.Syncfs = c.syncs.direct.Load()
 	c.mu.Lock()
 	for _, a := range c.waiting {
@@ -94,7 +98,10 @@ func (c *Conn) state() *State {
 
 // place describes the entry without its request.
 func (e *entry) place() KeptRequest {
-	return KeptRequest{FD: -1, CPU: e.queue.cpu, HeaderAddr: fixedmem.Address(e.short), PayloadAddr: fixedmem.Address(e.payload.b), Header: e.short[:ringHeaderSize]}
+	return KeptRequest{
+		FD: -1, CPU: e.queue.cpu, HeaderAddr: fixedmem.Address(e.short), PayloadAddr: fixedmem.Address(e.payload.b),
+		Header: e.short[:ringHeaderSize],
+	}
 }
 
 func (e *entry) kept() KeptRequest {
@@ -103,13 +110,15 @@ func (e *entry) kept() KeptRequest {
 	return r
 }
 
-// Adopt continues a connection that this process has frozen before an exec. It has to be called before anything else maps memory
-// through package fixedmem. It changes nothing in the kernel, so after an error another program can adopt the same state. Of o only
-// MinIdle, Log, Sync, Buffer and Free count.
+// Adopt continues a connection that this process has frozen before an exec. It has to be called
+// before anything else maps memory through package fixedmem. It changes nothing in the kernel, so
+// after an error another program can adopt the same state. Of o only MinIdle, Log, Sync, Buffer and
+// Free count.
 func Adopt(s *State, o Options) (*Conn, error) {
-	c := &Conn{dir: s.Dir, real: s.Real, dev: s.Dev, id: s.MountID, fd: s.FD, minIdle: int32(cmp.Or(o.MinIdle, 2)), log: cmp.Or(o.Log, slog.Default()),
-		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{}, stopped: make(chan struct{}),
-		initRequest: s.Init, adopted: s}
+	c := &Conn{dir: s.Dir, real: s.Real, dev: s.Dev, id: s.MountID, fd: s.FD, minIdle: int32(cmp.Or(o.MinIdle, 2)),
+		log:    cmp.Or(o.Log, slog.Default()),
+		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{},
+		stopped: make(chan struct{}), initRequest: s.Init, adopted: s}
 	c.count.Store(s.Tokens)
 	c.syncs.direct.Store(s.Syncfs)
 	c.syncs.prepare(o.Sync)
@@ -168,7 +177,8 @@ func (u *uring) adoptEntry(r *KeptRequest, pages map[uint64][]byte) (err error) 
 	return nil
 }
 
-// takeOver starts an adopted connection, and handles the requests again that the last program has kept.
+// takeOver starts an adopted connection, and handles the requests again that the last program has
+// kept.
 func (c *Conn) takeOver(h Handler) {
 	h.HandleRequest([][]byte{c.initRequest}, [][]byte{make([]byte, page)})
 	c.pause.holding.Store(true)

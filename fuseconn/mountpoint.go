@@ -47,7 +47,8 @@ func CheckMountPoint(dir string) error { return mountpoint.Prepare(dir) }
 // UsableMountPoint is [CheckMountPoint] without a change: dead reports a dead FUSE mount on dir.
 func UsableMountPoint(dir string) (dead bool, err error) { return mountpoint.Check(dir) }
 
-// IsDead reports whether the daemon of what is mounted on dir has exited. It takes a second at most.
+// IsDead reports whether the daemon of what is mounted on dir has exited. It takes a second at
+// most.
 func IsDead(dir string) bool { return mountpoint.IsDead(dir) }
 
 // Unmount unmounts whatever is mounted on dir.

@@ -12,12 +12,12 @@ import (
 	"scoutfs/internal/procfs"
 )
 
-// OnFlags has fn called with the generic options of the mount, as flags of mount(2): when [Conn.Serve]
-// begins, and whenever a remount changes them. It is called before Serve.
+// OnFlags has fn called with the generic options of the mount, as flags of mount(2): when
+// [Conn.Serve] begins, and whenever a remount changes them. It is called before Serve.
 func (c *Conn) OnFlags(fn func(flags uintptr)) { c.onFlags = fn }
 
-// restShare is how many times longer than a look at the mount table the next one waits: some hosts have
-// thousands of mounts that come and go.
+// restShare is how many times longer than a look at the mount table the next one waits: some hosts
+// have thousands of mounts that come and go.
 const restShare = 20
 
 // watchFlags calls c.onFlags until stop is called.
@@ -28,12 +28,14 @@ func (c *Conn) watchFlags() (stop func()) {
 	table, err := procfs.OpenMountTable()
 	c.tellFlags()
 	if err != nil {
-		c.log.Warn("fuse: the daemon does not see when mount options are changed: unmount and mount instead of a remount", "dir", c.dir, "err", err)
+		c.log.Warn("fuse: the daemon does not see when mount options are changed: "+
+			"unmount and mount instead of a remount", "dir", c.dir, "err", err)
 		return func() {}
 	}
 	var end [2]int
 	if err := unix.Pipe2(end[:], unix.O_CLOEXEC); err != nil {
-		c.log.Warn("fuse: the daemon does not see when mount options are changed: unmount and mount instead of a remount", "dir", c.dir, "err", err)
+		c.log.Warn("fuse: the daemon does not see when mount options are changed: "+
+			"unmount and mount instead of a remount", "dir", c.dir, "err", err)
 		unix.Close(table)
 		return func() {}
 	}

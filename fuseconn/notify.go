@@ -65,11 +65,13 @@ func (c *Conn) Prune(nodes []uint64) error {
 	return c.notifyError(notifyPrune, c.notify(notifyPrune, b))
 }
 
-// fdGate keeps notifications away from a descriptor that is closed, whose number may belong to another
-// file by then: while a mount ends, other mounts still take its locks away.
+// fdGate keeps notifications away from a descriptor that is closed, whose number may belong to
+// another file by then: while a mount ends, other mounts still take its locks away.
 type fdGate struct {
-	mu     sync.RWMutex // held while the descriptor is used; a notification may wait in the kernel until the connection ends
-	closed bool         // +checklocks:mu
+	// held while the descriptor is used; a notification may wait in the kernel until the connection
+	// ends
+	mu     sync.RWMutex
+	closed bool // +checklocks:mu
 
 	// notifying counts the users of mu that may wait in the kernel. A token never waits, and the
 	// transport sends tokens at any time, so they are not counted.
@@ -83,7 +85,8 @@ func (g *fdGate) close(fd int) {
 	unix.Close(fd)
 }
 
-// send writes a message to the descriptor. ENODEV is what the kernel says of a connection that has ended.
+// send writes a message to the descriptor. ENODEV is what the kernel says of a connection that has
+// ended.
 func (g *fdGate) send(fd int, msg [][]byte) error {
 	g.notifying.Add(1)
 	defer g.notifying.Add(-1)

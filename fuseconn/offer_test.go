@@ -52,7 +52,8 @@ func TestOfferFollowsTheAdministrator(t *testing.T) {
 		during, _ := os.ReadFile(parameter)
 		o.withdraw()
 		after, _ := os.ReadFile(parameter)
-		if string(during) != c.during || string(after) != c.before || (o.refusal != nil) != c.refused || o.chosen != c.chosen {
+		if string(during) != c.during || string(after) != c.before || (o.refusal != nil) != c.refused ||
+			o.chosen != c.chosen {
 			t.Errorf("%+v: offer %+v, parameter %q, then %q", c, o, during, after)
 		}
 	}

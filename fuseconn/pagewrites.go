@@ -10,27 +10,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Before Linux 6.16 the kernel copies a dirty page aside when it writes it back, and takes it for clean before its WRITE
-// is answered. [Conn.InvalInode] then drops the page at once, although what a program has stored there
-// is still on its way. So a revocation has to wait for such WRITEs, which the kernel offers no call for.
+// Before Linux 6.16 the kernel copies a dirty page aside when it writes it back, and takes it for
+// clean before its WRITE is answered. [Conn.InvalInode] then drops the page at once, although what
+// a program has stored there is still on its way. So a revocation has to wait for such WRITEs,
+// which the kernel offers no call for.
 //
-// It queues requests in order. A token, see the type, is queued behind all WRITEs that have begun. Loops read one after the
-// other on such kernels, and note what they have read before the next one reads. So when the token is read, the WRITEs before
-// it are answered or noted.
+// It queues requests in order. A token, see the type, is queued behind all WRITEs that have begun.
+// Loops read one after the other on such kernels, and note what they have read before the next one
+// reads. So when the token is read, the WRITEs before it are answered or noted.
 
-// ownPagesMinor is the protocol's minor version from which the kernel waits by itself, that of Linux 6.16. Tests change it.
+// ownPagesMinor is the protocol's minor version from which the kernel waits by itself, that of
+// Linux 6.16. Tests change it.
 var ownPagesMinor uint32 = 44
 
 const (
-	// manyRequests is fewer than the kernel sends at once before it holds WRITEs of pages back, behind which
-	// a token does not queue.
+	// manyRequests is fewer than the kernel sends at once before it holds WRITEs of pages back,
+	// behind which a token does not queue.
 	manyRequests = 256
 	// syncLimit bounds the wait for a token, which takes microseconds.
 	syncLimit = 10 * time.Second
 	syncStep  = 50 * time.Microsecond
 )
 
-// readNoted reads a request and notes it, in the order in which the kernel has queued them where that matters.
+// readNoted reads a request and notes it, in the order in which the kernel has queued them where
+// that matters.
 func (c *Conn) readNoted(fd int, b *buffers, a *activity) (in [][]byte, done bool) {
 	if c.dropsUnwritten.Load() {
 		c.reading.Lock()
@@ -65,9 +68,9 @@ func (c *Conn) isToken(in []byte) bool {
 	return true
 }
 
-// SyncPages waits until the WRITEs of pages of some inodes are answered that the kernel has begun. They must be
-// regular files that are open, and nothing that these WRITEs need may be held. It returns at once on kernels
-// where InvalInode waits for them.
+// SyncPages waits until the WRITEs of pages of some inodes are answered that the kernel has begun.
+// They must be regular files that are open, and nothing that these WRITEs need may be held. It
+// returns at once on kernels where InvalInode waits for them.
 func (c *Conn) SyncPages(nodes []uint64) {
 	for c.dropsUnwritten.Load() && len(nodes) > 0 && c.passToken(nodes[0]) {
 		if c.awaitWrites(nodes) < manyRequests {
@@ -76,7 +79,8 @@ func (c *Conn) SyncPages(nodes []uint64) {
 	}
 }
 
-// passToken returns when all requests that the kernel has queued are noted. It is false if that cannot be known.
+// passToken returns when all requests that the kernel has queued are noted. It is false if that
+// cannot be known.
 func (c *Conn) passToken(node uint64) bool {
 	id, passed := uint64(wakeToken)|c.count.Add(1)<<1, make(chan struct{})
 	c.tokens.Store(id, passed)
@@ -86,7 +90,8 @@ func (c *Conn) passToken(node uint64) bool {
 	binary.LittleEndian.PutUint64(b[8:], node)
 	if err := c.notify(notifyRetrieve, b[:]); err != nil {
 		if err != unix.ENOENT && !c.ended.Load() { // the kernel has forgotten the inode, and so has written it
-			c.log.Warn("fuse: what programs have stored through mappings may come late to other mounts: let them call msync", "dir", c.dir, "err", err)
+			c.log.Warn("fuse: what programs have stored through mappings may come late to other mounts: "+
+				"let them call msync", "dir", c.dir, "err", err)
 		}
 		return false
 	}
@@ -100,13 +105,15 @@ func (c *Conn) passToken(node uint64) bool {
 			return false
 		}
 		if time.Since(start) > syncLimit {
-			c.log.Warn("fuse: the kernel does not answer, so what programs have stored through mappings may come late to other mounts: let them call msync", "dir", c.dir)
+			c.log.Warn("fuse: the kernel does not answer, so what programs have stored through mappings may come "+
+				"late to other mounts: let them call msync", "dir", c.dir)
 			return false
 		}
 	}
 }
 
-// awaitWrites waits for noted WRITEs of pages, and returns how many requests of all kinds there were.
+// awaitWrites waits for noted WRITEs of pages, and returns how many requests of all kinds there
+// were.
 func (c *Conn) awaitWrites(nodes []uint64) (requests int) {
 	type noted struct {
 		a      *activity

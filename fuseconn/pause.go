@@ -24,15 +24,16 @@ import (
 //	Drain    the handlers that run come to an end
 //	Freeze   the kernel has no entry and no reader to give a request to, so further ones wait in its queues
 
-// Restart is the status of a request that has done nothing and is to be handled again after the pause. It is ERESTARTSYS, which
-// the kernel does not take as a reply.
+// Restart is the status of a request that has done nothing and is to be handled again after the
+// pause. It is ERESTARTSYS, which the kernel does not take as a reply.
 const Restart fuse.Status = 512
 
 // Errors of a pause.
 var (
 	ErrNotServed = errors.New("the mount is starting or ending")
 	ErrRequests  = errors.New("requests of programs do not end")
-	ErrNotifying = errors.New("the kernel keeps a page locked that has to be invalidated, as it does while a program waits for archived data")
+	ErrNotifying = errors.New(
+		"the kernel keeps a page locked that has to be invalidated, as it does while a program waits for archived data")
 )
 
 // pause is the state of these steps.
@@ -77,7 +78,8 @@ func (h *heldRequest) Then(resume func()) {
 	}
 }
 
-// Interrupt implements [Wait]. It does nothing: watchLoop finds the signal if the request waits after the pause.
+// Interrupt implements [Wait]. It does nothing: watchLoop finds the signal if the request waits
+// after the pause.
 func (h *heldRequest) Interrupt() {}
 
 // isAwaited reports whether a revocation or a handler may wait for the request.
@@ -107,7 +109,8 @@ func (p *pause) admits(in [][]byte) bool {
 	return passed || p.urgent.Load() > 0 && asksSize(binary.LittleEndian.Uint32(in[0][4:]))
 }
 
-// release resumes held requests: all of them, which ends the holding, or those that may be waited for.
+// release resumes held requests: all of them, which ends the holding, or those that may be waited
+// for.
 func (p *pause) release(all bool) {
 	var free, stay []*heldRequest
 	p.mu.Lock()
@@ -140,7 +143,8 @@ func (p *pause) release(all bool) {
 	}
 }
 
-// dispatch gives a request to the handler, unless it is held. It returns the length of the reply, or the wait of a request that has none yet.
+// dispatch gives a request to the handler, unless it is held. It returns the length of the reply,
+// or the wait of a request that has none yet.
 func (c *Conn) dispatch(h Handler, in, out [][]byte, unique uint64) (int, Wait) {
 	// SyncPages does not wait for a WRITE that is held.
 	if !c.pause.admits(in) && (!c.dropsUnwritten.Load() || pageWrite(in[0]) == 0) {
@@ -153,17 +157,20 @@ func (c *Conn) dispatch(h Handler, in, out [][]byte, unique uint64) (int, Wait) 
 	return n, deferred(h, unique)
 }
 
-// OnDelay has fn called before requests are handled that a pause has delayed. It is called before Serve.
+// OnDelay has fn called before requests are handled that a pause has delayed. It is called before
+// Serve.
 func (c *Conn) OnDelay(fn func()) { c.pause.onDelay = fn }
 
-// How long Expedite waits after delayed requests were let in. Some are still in the kernel's queues, and some wait for the caller.
+// How long Expedite waits after delayed requests were let in. Some are still in the kernel's
+// queues, and some wait for the caller.
 const (
 	minCatchUp = 15 * time.Millisecond
 	maxCatchUp = 60 * time.Millisecond
 )
 
-// Expedite is called before invalidations, and end after them. The kernel ignores the size in a reply if an invalidation came after
-// the request, and the read ends at the old size. So READs and GETATTRs that a pause has delayed are served first, and none is held until end.
+// Expedite is called before invalidations, and end after them. The kernel ignores the size in a
+// reply if an invalidation came after the request, and the read ends at the old size. So READs and
+// GETATTRs that a pause has delayed are served first, and none is held until end.
 func (c *Conn) Expedite() (end func()) {
 	p := &c.pause
 	p.urgent.Add(1)
@@ -203,11 +210,13 @@ func (c *Conn) Hold() error {
 	return nil
 }
 
-// firstRelease is how long Drain waits before it first lets requests pass that lock pages. The time doubles.
+// firstRelease is how long Drain waits before it first lets requests pass that lock pages. The time
+// doubles.
 const firstRelease = 5 * time.Millisecond
 
-// Drain waits until no handler and no notification runs, and isQuiet returns nil. Each of them may wait for a page that
-// the kernel has locked for a held request, so such requests pass now and then.
+// Drain waits until no handler and no notification runs, and isQuiet returns nil. Each of them may
+// wait for a page that the kernel has locked for a held request, so such requests pass now and
+// then.
 func (c *Conn) Drain(ctx context.Context, isQuiet func() error) (err error) {
 	last, step := time.Now(), firstRelease
 	workgate.Await(ctx, func() bool {
@@ -240,8 +249,9 @@ func (c *Conn) isHandling() bool {
 	return passing
 }
 
-// Freeze follows Drain. It takes all entries and readers away from the kernel, keeps notifications back, and returns
-// what another program needs to continue. Afterwards no thread of this process waits for the mount, which would block an exec.
+// Freeze follows Drain. It takes all entries and readers away from the kernel, keeps notifications
+// back, and returns what another program needs to continue. Afterwards no thread of this process
+// waits for the mount, which would block an exec.
 func (c *Conn) Freeze(ctx context.Context) (*State, error) {
 	online, err := cpuList("online")
 	if err != nil {
@@ -273,8 +283,9 @@ func (c *Conn) Freeze(ctx context.Context) (*State, error) {
 	return c.state(), nil
 }
 
-// stopReaders reports whether all loops over /dev/fuse have ended. To wake them, it makes their descriptors nonblocking, and
-// has their reads restarted by the signal that the Go runtime uses for preemption.
+// stopReaders reports whether all loops over /dev/fuse have ended. To wake them, it makes their
+// descriptors nonblocking, and has their reads restarted by the signal that the Go runtime uses for
+// preemption.
 func (c *Conn) stopReaders(wake bool) bool {
 	if c.readers.Load() == 0 {
 		return true
@@ -296,8 +307,9 @@ func (c *Conn) stopReaders(wake bool) bool {
 	return false
 }
 
-// recallEntries reports whether each entry is parked or holds a request that waits. With wake it sends tokens for the idle ones. An exec
-// would fail a request that is on its way to an entry. No request comes from a CPU that is offline. u may be nil.
+// recallEntries reports whether each entry is parked or holds a request that waits. With wake it
+// sends tokens for the idle ones. An exec would fail a request that is on its way to an entry. No
+// request comes from a CPU that is offline. u may be nil.
 func (u *uring) recallEntries(online *unix.CPUSet, wake bool) bool {
 	if u == nil {
 		return true
@@ -341,7 +353,8 @@ func (c *Conn) Continue() {
 	}
 }
 
-// growAll gives an idle entry to each queue that has none in the kernel. Only a thread on its CPU can send it a token. u may be nil.
+// growAll gives an idle entry to each queue that has none in the kernel. Only a thread on its CPU
+// can send it a token. u may be nil.
 func (u *uring) growAll() {
 	if u == nil {
 		return

@@ -18,7 +18,8 @@ import (
 	"scoutfs/internal/test/testenv"
 )
 
-// A pause that is undone after any of its steps loses no request, and a frozen connection serves none.
+// A pause that is undone after any of its steps loses no request, and a frozen connection serves
+// none.
 func TestPauseIsUndone(t *testing.T) {
 	overBoth(t, testPauseIsUndone)
 	t.Run("old kernel", func(t *testing.T) {
@@ -85,7 +86,8 @@ func testPauseIsUndone(t *testing.T, over fuseconn.Transport) {
 	unmount(t, c, served, false)
 }
 
-// An invalidation that waits for a locked page would block an exec, so no pause may succeed until it has ended.
+// An invalidation that waits for a locked page would block an exec, so no pause may succeed until
+// it has ended.
 func TestPauseRefusedWhilePageIsLocked(t *testing.T) {
 	overBoth(t, func(t *testing.T, over fuseconn.Transport) {
 		fs := &oneFile{data: []byte("data"), block: make(chan struct{}), waiting: make(chan struct{}, 1), deaf: true}

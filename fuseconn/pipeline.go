@@ -16,16 +16,17 @@ import (
 const (
 	pipelineEntries = 256 // most entries of a pipeline; each has one operation on its ring
 
-	// pipelineStreak is how many READs and WRITEs in a row a queue must have had before entries move to its pipeline. A move there
-	// and back costs as much as a few requests.
+	// pipelineStreak is how many READs and WRITEs in a row a queue must have had before entries
+	// move to its pipeline. A move there and back costs as much as a few requests.
 	pipelineStreak = 64
 )
 
-// pipeline is one thread that serves many entries of a queue while their requests are transfers. One system call submits replies and device
-// operations, and waits for requests and completions.
+// pipeline is one thread that serves many entries of a queue while their requests are transfers.
+// One system call submits replies and device operations, and waits for requests and completions.
 //
-// The thread never blocks elsewhere, since the kernel needs it to deliver requests to its entries. An entry whose request
-// needs anything more leaves for a worker. The worker that brings the first entry runs the pipeline until the last one has left.
+// The thread never blocks elsewhere, since the kernel needs it to deliver requests to its entries.
+// An entry whose request needs anything more leaves for a worker. The worker that brings the first
+// entry runs the pipeline until the last one has left.
 type pipeline struct {
 	streak atomic.Int32 // up to pipelineStreak, about
 
@@ -42,7 +43,8 @@ const (
 	completed                          // its device operation
 )
 
-// joinPipeline moves the worker's entry to the pipeline, if its request is a transfer and the queue has had many. Then the worker has to end.
+// joinPipeline moves the worker's entry to the pipeline, if its request is a transfer and the queue
+// has had many. Then the worker has to end.
 func (w *worker) joinPipeline() bool {
 	q, e, p := w.q, w.e, &w.q.pipeline
 	switch {
@@ -101,7 +103,8 @@ func (p *pipeline) remove(index uint64) (last bool) {
 	return len(p.free) == pipelineEntries
 }
 
-// run serves entries until none is left. a shows the newest transfer, so that watchLoop sends tokens while the device hangs.
+// run serves entries until none is left. a shows the newest transfer, so that watchLoop sends
+// tokens while the device hangs.
 func (p *pipeline) run(q *queue, a *activity) {
 	a.thread.Store(0)
 	a.page.Store(0)
@@ -139,13 +142,15 @@ func (p *pipeline) run(q *queue, a *activity) {
 	}
 }
 
-// submit queues the device operation of a transfer. This is the only place that says which memory has the data.
+// submit queues the device operation of a transfer. This is the only place that says which memory
+// has the data.
 func (p *pipeline) submit(e *entry, index uint64) {
 	fd, off := e.transfer.Target()
 	p.ring.PushOp(fd, &iouring.Op{Write: e.opcode() == opWrite, Off: off, Buf: e.data}, completed+index)
 }
 
-// reply queues the reply to a transfer whose operation has returned res, unless a worker has to finish it.
+// reply queues the reply to a transfer whose operation has returned res, unless a worker has to
+// finish it.
 func (p *pipeline) reply(e *entry, index uint64, res int) bool {
 	var err error
 	if res < 0 {

@@ -91,7 +91,8 @@ func newTransferrer(t *testing.T) *transferrer {
 	return h
 }
 
-// Transfers that hang, or block in Finish, delay no other request of their CPU. Those that fail go to the handler.
+// Transfers that hang, or block in Finish, delay no other request of their CPU. Those that fail go
+// to the handler.
 func TestPipeline(t *testing.T) { overBoth(t, testPipeline) }
 
 func testPipeline(t *testing.T, over fuseconn.Transport) {

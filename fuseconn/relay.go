@@ -89,7 +89,8 @@ func (r *relay) run(socket int) {
 		return
 	}
 	spec := mountpoint.Spec{
-		Source: "/scoutfs-sync", Subtype: "scoutfs-sync", Options: mountpoint.OwnerOptions(), Loop: mountpoint.RelayLoops,
+		Source: "/scoutfs-sync", Subtype: "scoutfs-sync", Options: mountpoint.OwnerOptions(),
+		Loop: mountpoint.RelayLoops,
 	}
 	mnt, err := spec.DetachedOnLoop(device)
 	if r.ready <- err; err != nil {

@@ -94,7 +94,8 @@ func (u *uring) openRing(entries int) *iouring.Commands {
 			return ring
 		}
 		if tries == 0 {
-			u.c.log.Error("fuse: requests wait until there can be another ring: free memory, or raise the limits of open files and locked memory", "dir", u.c.dir, "err", err)
+			u.c.log.Error("fuse: requests wait until there can be another ring: free memory, "+
+				"or raise the limits of open files and locked memory", "dir", u.c.dir, "err", err)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
@@ -203,8 +204,9 @@ const (
 	spareEntries = 4 // idle ones that a queue keeps
 )
 
-// trimLoop parks entries that their queues have not needed for some time. How many requests are under way
-// changes all the time, and each change of the entries costs a thread, a ring and two tokens.
+// trimLoop parks entries that their queues have not needed for some time. How many requests are
+// under way changes all the time, and each change of the entries costs a thread, a ring and two
+// tokens.
 func (u *uring) trimLoop(ended <-chan struct{}) {
 	tick := time.NewTicker(trimTime)
 	defer tick.Stop()

@@ -16,11 +16,14 @@ const opOffline = 63
 
 // opNames are the names of operations by opcode. All others count as the first one.
 var opNames = [opOffline + 1]string{
-	0: "other", 1: "lookup", 2: "forget", 3: "getattr", 4: "setattr", 5: "readlink", 6: "symlink", 8: "mknod", 9: "mkdir", 10: "unlink",
-	11: "rmdir", 12: "rename", 13: "link", 14: "open", 15: "read", 16: "write", 17: "statfs", 18: "release", 20: "fsync", 21: "setxattr",
-	22: "getxattr", 23: "listxattr", 24: "removexattr", 25: "flush", 27: "opendir", 28: "readdir", 29: "releasedir", 30: "fsyncdir",
-	34: "access", 35: "create", 39: "ioctl", 42: "forget", 43: "fallocate", 44: "readdir", 45: "rename", 46: "lseek",
-	47: "copy_file_range", 50: "syncfs", 51: "tmpfile", 52: "getattr", 53: "copy_file_range", opOffline: "offline",
+	0: "other", 1: "lookup", 2: "forget", 3: "getattr", 4: "setattr", 5: "readlink", 6: "symlink", 8: "mknod",
+	9: "mkdir", 10: "unlink",
+	11: "rmdir", 12: "rename", 13: "link", 14: "open", 15: "read", 16: "write", 17: "statfs", 18: "release",
+	20: "fsync", 21: "setxattr",
+	22: "getxattr", 23: "listxattr", 24: "removexattr", 25: "flush", 27: "opendir", 28: "readdir",
+	29: "releasedir", 30: "fsyncdir", 34: "access", 35: "create", 39: "ioctl", 42: "forget", 43: "fallocate",
+	44: "readdir", 45: "rename", 46: "lseek", 47: "copy_file_range", 50: "syncfs", 51: "tmpfile", 52: "getattr",
+	53: "copy_file_range", opOffline: "offline",
 }
 
 // statShards is how many copies of the counters there are, so that CPUs seldom share one.
@@ -102,7 +105,10 @@ var statsEpoch = time.Now()
 // deferred, or when its transfer failed. s may be nil.
 func (s *Stats) begin(sp *span, header []byte) {
 	if s != nil && sp.start == 0 && len(header) >= inHeaderSize {
-		*sp = span{start: time.Since(statsEpoch) | 1, op: binary.LittleEndian.Uint32(header[4:]), thread: binary.LittleEndian.Uint32(header[32:])}
+		*sp = span{
+			start: time.Since(statsEpoch) | 1, op: binary.LittleEndian.Uint32(header[4:]),
+			thread: binary.LittleEndian.Uint32(header[32:]),
+		}
 	}
 }
 

@@ -47,7 +47,8 @@ func TestCallersOnlyOnDemand(t *testing.T) {
 		s.count(read, 1, false)
 		s.Callers()
 		s.count(read, 10, false)
-		if got := s.Callers(); len(got) != 1 || got[0].Read != 10 || got[0].UID != int64(os.Geteuid()) || got[0].Program != "fuseconn.test" {
+		if got := s.Callers(); len(got) != 1 || got[0].Read != 10 || got[0].UID != int64(os.Geteuid()) ||
+			got[0].Program != "fuseconn.test" {
 			t.Errorf("%+v", got)
 		}
 		time.Sleep(CallersTime + time.Second)

@@ -99,8 +99,8 @@ func (s *syncs) negotiate(request, reply []byte) {
 	}
 }
 
-// EndSyncs must be called after [Conn.Serve] if the mode is [RelaySync], as soon as the last changes
-// are durable or lost. From the unmount until then, sync(2) waits.
+// EndSyncs must be called after [Conn.Serve] if the mode is [RelaySync], as soon as the last
+// changes are durable or lost. From the unmount until then, sync(2) waits.
 func (c *Conn) EndSyncs() { c.syncs.close() }
 
 func (s *syncs) close() {
@@ -172,7 +172,8 @@ func (c *Conn) relayLoop() {
 		if err != nil {
 			c.syncs.lack(errSyncEnded)
 			if !c.ended.Load() {
-				c.log.Warn("fuse: sync no longer commits: run scoutfs upgrade, or mount again", "dir", c.dir, "because", errSyncEnded)
+				c.log.Warn("fuse: sync no longer commits: run scoutfs upgrade, or mount again", "dir", c.dir,
+					"because", errSyncEnded)
 			}
 			return
 		}
@@ -185,7 +186,8 @@ func (c *Conn) relayLoop() {
 				}
 			})
 		case opInterrupt:
-			c.handler.HandleRequest([][]byte{interrupt(le.Uint64(in[inHeaderSize:]) | relayed)}, [][]byte{make([]byte, page)})
+			c.handler.HandleRequest([][]byte{interrupt(le.Uint64(in[inHeaderSize:]) | relayed)},
+				[][]byte{make([]byte, page)})
 		default:
 			r.reply(in, unix.ENOSYS, nil)
 		}

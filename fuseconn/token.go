@@ -45,7 +45,8 @@ type anchor struct {
 // open fails where the anchor can't be held later.
 func (a *anchor) open(c *Conn) (err error) {
 	a.c = c
-	if a.marks, err = unix.FanotifyInit(unix.FAN_CLASS_NOTIF|unix.FAN_CLOEXEC|unix.FAN_UNLIMITED_MARKS, unix.O_RDONLY); err != nil {
+	if a.marks, err = unix.FanotifyInit(unix.FAN_CLASS_NOTIF|unix.FAN_CLOEXEC|unix.FAN_UNLIMITED_MARKS,
+		unix.O_RDONLY); err != nil {
 		return fmt.Errorf("no fanotify: %w", err)
 	}
 	return nil
@@ -80,7 +81,8 @@ func (a *anchor) hold(h Handler) {
 	if err == nil {
 		a.held.Store(true)
 	} else if !a.held.Load() && !a.c.ended.Load() && IsMounted(a.c.dir) {
-		a.c.log.Warn("fuse: a request may wait for earlier ones of its CPU: if programs stall, mount with --transport=device", "dir", a.c.dir, "err", err)
+		a.c.log.Warn("fuse: a request may wait for earlier ones of its CPU: if programs stall, "+
+			"mount with --transport=device", "dir", a.c.dir, "err", err)
 	}
 }
 
@@ -94,7 +96,9 @@ func (a *anchor) answer(e *entry) bool {
 		!bytes.HasPrefix(e.payload.b, []byte(anchorName)) {
 		return false
 	}
-	e.replyEntry(e.unique(), fuse.EntryOut{NodeId: anchorNode, AttrValid: 1 << 40, Attr: fuse.Attr{Ino: anchorNode, Mode: unix.S_IFREG | 0o400, Nlink: 1}})
+	e.replyEntry(e.unique(), fuse.EntryOut{
+		NodeId: anchorNode, AttrValid: 1 << 40, Attr: fuse.Attr{Ino: anchorNode, Mode: unix.S_IFREG | 0o400, Nlink: 1},
+	})
 	return true
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// Transferrer is a [Handler] with READs and WRITEs that are one operation of a device. The transport over io_uring submits that
-// operation itself, on the ring that brings the requests.
+// Transferrer is a [Handler] with READs and WRITEs that are one operation of a device. The
+// transport over io_uring submits that operation itself, on the ring that brings the requests.
 //
 // Neither method may block, nor look at the data: the transport alone decides how it moves. They
 // return nil if the request has to go to HandleRequest.
@@ -19,18 +19,21 @@ type Transferrer interface {
 	StartWrite(in *fuse.WriteIn, data []byte) Transfer
 }
 
-// Transfer is a request that waits for its device operation. It ends when TryFinish returns true, or Finish returns.
+// Transfer is a request that waits for its device operation. It ends when TryFinish returns true,
+// or Finish returns.
 type Transfer interface {
 	// Target returns where the data is. The kernel must take operations on fd without blocking.
 	Target() (fd int, off int64)
-	// TryFinish gets the result of the operation and reports whether the request has succeeded. It must not block.
+	// TryFinish gets the result of the operation and reports whether the request has succeeded. It
+	// must not block.
 	TryFinish(err error) bool
-	// Finish follows a TryFinish that returned false. It may block. If it returns false too, the request goes to HandleRequest.
+	// Finish follows a TryFinish that returned false. It may block. If it returns false too, the
+	// request goes to HandleRequest.
 	Finish() bool
 }
 
-// maxTransfer is the most bytes of a transfer. For more, the switches between threads are a small part of the cost, and the
-// handler's rings have the memory registered.
+// maxTransfer is the most bytes of a transfer. For more, the switches between threads are a small
+// part of the cost, and the handler's rings have the memory registered.
 const maxTransfer = 128 << 10
 
 // startTransfer offers the entry's request to h.

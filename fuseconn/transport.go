@@ -58,7 +58,8 @@ func (c *Conn) prepareRing(h Handler, b *buffers) (*uring, error) {
 		return nil, err
 	}
 	if minor < trustedMinor && !c.offer.chosen && c.transport != RingTransport {
-		return nil, errors.New("before Linux 6.18 it must be switched on: fuse.enable_uring=1 on the kernel's command line")
+		return nil,
+			errors.New("before Linux 6.18 it must be switched on: fuse.enable_uring=1 on the kernel's command line")
 	}
 	u := c.newUring()
 	u.setHandler(h)

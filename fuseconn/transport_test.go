@@ -118,7 +118,8 @@ func testBlockedRequestsOfOneCPU(t *testing.T, over fuseconn.Transport) {
 	}
 }
 
-// Readers whose number is constant need no new workers, although that of their requests under way changes all the time.
+// Readers whose number is constant need no new workers, although that of their requests under way
+// changes all the time.
 func TestSteadyLoadStartsNoWorkers(t *testing.T) {
 	overBoth(t, func(t *testing.T, over fuseconn.Transport) {
 		const readers = 16
@@ -128,7 +129,8 @@ func TestSteadyLoadStartsNoWorkers(t *testing.T) {
 		var wg sync.WaitGroup
 		for range readers {
 			wg.Go(func() {
-				fd, err := unix.Open(filepath.Join(dir, "f"), unix.O_RDONLY, 0) // os.Open would have the runtime poll our own mount
+				// os.Open would have the runtime poll our own mount
+				fd, err := unix.Open(filepath.Join(dir, "f"), unix.O_RDONLY, 0)
 				if err != nil {
 					t.Error(err)
 					return
@@ -144,7 +146,8 @@ func TestSteadyLoadStartsNoWorkers(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		// A queue has a worker for each request and an idle one; the first one is replaced. The scheduler may move the readers to other CPUs.
+		// A queue has a worker for each request and an idle one; the first one is replaced. The
+		// scheduler may move the readers to other CPUs.
 		if n, most := c.Started(), uint64(2*runtime.NumCPU()*(readers+2)); n > most {
 			t.Errorf("%d reads started %d workers, expected at most %d", readers*rounds, n, most)
 		}
@@ -229,7 +232,8 @@ func testInputAndOutput(t *testing.T, over fuseconn.Transport) {
 		want[size-1-i] = buf[i]
 	}
 	const readWrite = 3 << 30
-	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), readWrite|size<<16|'s'<<8|1, uintptr(unsafe.Pointer(&buf[0]))); errno != 0 {
+	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), readWrite|size<<16|'s'<<8|1,
+		uintptr(unsafe.Pointer(&buf[0]))); errno != 0 {
 		t.Fatal(errno)
 	}
 	if !bytes.Equal(buf, want) {
@@ -306,7 +310,10 @@ func serveUntilKilled(dir string) error {
 	if err := over.Set(os.Getenv(serverEnv + "_TRANSPORT")); err != nil {
 		return err
 	}
-	fs := &oneFile{RawFileSystem: fuse.NewDefaultRawFileSystem(), block: make(chan struct{}), waiting: make(chan struct{}), deaf: true}
+	fs := &oneFile{
+		RawFileSystem: fuse.NewDefaultRawFileSystem(), block: make(chan struct{}),
+		waiting: make(chan struct{}), deaf: true,
+	}
 	c, err := fuseconn.Mount(dir, fuseconn.Options{Transport: over})
 	if err != nil {
 		return err

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	watchTime  = 500 * time.Millisecond // after which a request is looked at more closely; each tick wakes an idle daemon
-	endingTime = 50 * time.Millisecond  // between the interrupts at the end of the connection
+	// after which a request is looked at more closely; each tick wakes an idle daemon
+	watchTime  = 500 * time.Millisecond
+	endingTime = 50 * time.Millisecond // between the interrupts at the end of the connection
 )
 
 // activity is what one loop is doing.
@@ -29,8 +30,9 @@ type activity struct {
 	span   span                       // of a request over /dev/fuse
 }
 
-// isDue counts a look at the request unique and reports whether its thread is to be inspected. An interrupt is only lost while
-// the request is on its way, so after some looks they become rare: thousands of programs may wait for offline data.
+// isDue counts a look at the request unique and reports whether its thread is to be inspected. An
+// interrupt is only lost while the request is on its way, so after some looks they become rare:
+// thousands of programs may wait for offline data.
 func (a *activity) isDue(unique uint64) bool {
 	if unique == 0 || unique != a.seen {
 		a.seen, a.looks = unique, 0
@@ -67,9 +69,9 @@ func (c *Conn) leave(a *activity) {
 	delete(c.active, a)
 }
 
-// watchLoop interrupts requests that no thread waits for any more. Before the connection ends, these are
-// requests whose interrupt was lost. Afterwards it interrupts all of them, repeatedly, since a
-// request may just be starting.
+// watchLoop interrupts requests that no thread waits for any more. Before the connection ends,
+// these are requests whose interrupt was lost. Afterwards it interrupts all of them, repeatedly,
+// since a request may just be starting.
 func (c *Conn) watchLoop(h Handler, ended <-chan struct{}) {
 	tick := time.NewTicker(watchTime)
 	defer tick.Stop()

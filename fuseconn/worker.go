@@ -14,7 +14,8 @@ import (
 // handler waits. Go allows a process 10000 threads. Tests change it.
 var maxThreads int32 = 1000
 
-// worker serves one entry until the connection ends, or the entry is parked or moves to the pipeline.
+// worker serves one entry until the connection ends, or the entry is parked or moves to the
+// pipeline.
 type worker struct {
 	q    *queue
 	e    *entry
@@ -100,7 +101,8 @@ func (w *worker) handle() Wait {
 	return nil
 }
 
-// finishTransfer ends a transfer that the pipeline could not, and reports whether the request has its reply.
+// finishTransfer ends a transfer that the pipeline could not, and reports whether the request has
+// its reply.
 func (e *entry) finishTransfer(a *activity) bool {
 	t := e.transfer
 	if t == nil {

@@ -96,7 +96,8 @@ func (r *request) dataWaitErr() (int, error) {
 	if a.Op&^ops != 0 || a.Err < -4095 || a.Err > -1 || last < a.Offset {
 		return 0, syscall.EINVAL
 	}
-	return r.f.vol.FailWaiting(&r.caller, a.Ino, a.Offset>>format.SmallShift, last>>format.SmallShift+1, uint8(a.Op), syscall.Errno(-a.Err))
+	return r.f.vol.FailWaiting(&r.caller, a.Ino, a.Offset>>format.SmallShift, last>>format.SmallShift+1, uint8(a.Op),
+		syscall.Errno(-a.Err))
 }
 
 // setattrMore is the older form of setAttrX.
@@ -144,7 +145,10 @@ func (r *request) moveBlocks() (int, error) {
 	if err != nil || a.Len == 0 {
 		return 0, err
 	}
-	m := volume.Move{To: r.ino, FromOff: a.FromOff, ToOff: a.ToOff, Len: a.Len, Stage: a.Flags == format.IocMoveBlocksStage, Version: a.DataVersion}
+	m := volume.Move{
+		To: r.ino, FromOff: a.FromOff, ToOff: a.ToOff, Len: a.Len, Stage: a.Flags == format.IocMoveBlocksStage,
+		Version: a.DataVersion,
+	}
 	if err := m.Check(); err != nil {
 		return 0, err
 	}

@@ -12,12 +12,13 @@ import (
 	"scoutfs/volume"
 )
 
-// The kernel leaves times of last access to the daemon, whatever the mount's options say. READ, READDIR and
-// READLINK move them; after these the kernel asks for the time when a program wants to know it.
+// The kernel leaves times of last access to the daemon, whatever the mount's options say. READ,
+// READDIR and READLINK move them; after these the kernel asks for the time when a program wants to
+// know it.
 //
 // The kernel serves reads of cached data without a request. So a file that was open only for
-// reading counts as read when it is closed, unless other requests came through the handle: tools open
-// files to ask for their state, too.
+// reading counts as read when it is closed, unless other requests came through the handle: tools
+// open files to ask for their state, too.
 
 // atimeRule is what a read does that comes through a handle with the given flags.
 func (f *FS) atimeRule(handle uint32, dir bool) volume.AtimeRule {
@@ -26,7 +27,8 @@ func (f *FS) atimeRule(handle uint32, dir bool) volume.AtimeRule {
 		mount = f.kernel.MountFlags()
 	}
 	switch {
-	case handle&syscall.O_NOATIME != 0, mount&(unix.MS_RDONLY|unix.MS_NOATIME) != 0, dir && mount&unix.MS_NODIRATIME != 0:
+	case handle&syscall.O_NOATIME != 0, mount&(unix.MS_RDONLY|unix.MS_NOATIME) != 0,
+		dir && mount&unix.MS_NODIRATIME != 0:
 		return volume.AtimeNever
 	case mount&unix.MS_RELATIME != 0:
 		return volume.AtimeRelative
@@ -67,11 +69,12 @@ func (a *asked) take(handle uint64) bool {
 	return ok
 }
 
-// closedAfterReading updates the time of last access of a file that was read from the kernel's cache only.
+// closedAfterReading updates the time of last access of a file that was read from the kernel's
+// cache only.
 func (f *FS) closedAfterReading(handle uint64, flags uint32, node uint64) {
 	ino, k := Ino(node), f.kernel
-	// If other mounts take the lock all the time, the kernel has to read again anyway, and an invalidation could make it
-	// ignore a size that it was just sent.
+	// If other mounts take the lock all the time, the kernel has to read again anyway, and an
+	// invalidation could make it ignore a size that it was just sent.
 	if f.asked.take(handle) || bypass(uint32(handle)) || k != nil && k.DroppedRecently(ino) {
 		return
 	}

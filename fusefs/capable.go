@@ -30,9 +30,9 @@ func capabilitiesOf(c *volume.Caller) uint64 {
 }
 
 // checkOwner refuses what only the owner of an inode may do. The kernel has checked that, but for
-// an open file by the owner that it knew, and another mount may have changed the owner since.
-// A caller whose capabilities cannot be looked up from here, or that may use an idmapped mount, has passed
-// the kernel's check only.
+// an open file by the owner that it knew, and another mount may have changed the owner since. A
+// caller whose capabilities cannot be looked up from here, or that may use an idmapped mount, has
+// passed the kernel's check only.
 func (f *FS) checkOwner(c *volume.Caller, ino format.Ino) error {
 	if k := f.kernel; k != nil && !k.WasInvalidated(ino) {
 		return nil // the kernel knows the owner
@@ -42,7 +42,8 @@ func (f *FS) checkOwner(c *volume.Caller, ino format.Ino) error {
 		return nil
 	}
 	a, err := f.vol.Getattr(c, ino)
-	if err != nil || a.UID == c.UID || c.Has(volume.CapFowner) || c.Has(volume.CapChown) || !sameUserNamespace(c) || f.idmapped(c) {
+	if err != nil || a.UID == c.UID || c.Has(volume.CapFowner) || c.Has(volume.CapChown) || !sameUserNamespace(c) ||
+		f.idmapped(c) {
 		return err
 	}
 	return syscall.EPERM

@@ -142,9 +142,9 @@ func isProtected(uid uint32, dir, file *volume.Attr, level int) bool {
 	return level >= 1 && dir.Mode&syscall.S_IWOTH != 0 || level >= 2 && dir.Mode&syscall.S_IWGRP != 0
 }
 
-// retries are the calls of open that the kernel repeats after ESTALE. A repetition may look the name
-// up several times, and ends with OPEN or CREATE. If the kernel refuses it, its entry stays, and the
-// daemon does the checks of the thread's next CREATE of that name.
+// retries are the calls of open that the kernel repeats after ESTALE. A repetition may look the
+// name up several times, and ends with OPEN or CREATE. If the kernel refuses it, its entry stays,
+// and the daemon does the checks of the thread's next CREATE of that name.
 type retries struct {
 	any   atomic.Bool // calls is not empty
 	mu    sync.Mutex

@@ -80,7 +80,8 @@ func TestCreateOfExistingName(t *testing.T) {
 			got := []syscall.Errno{first, second, create()}
 			a, err = f.vol.Getattr(root, a.Ino)
 			must(t, err)
-			if !slices.Equal(got, []syscall.Errno{syscall.ESTALE, syscall.ESTALE, c.want}) || a.Size != c.size || a.Mode&syscall.S_ISUID != 0 {
+			if !slices.Equal(got, []syscall.Errno{syscall.ESTALE, syscall.ESTALE, c.want}) || a.Size != c.size ||
+				a.Mode&syscall.S_ISUID != 0 {
 				t.Errorf("%s: results %v, size %d, mode %o", c.name, got, a.Size, a.Mode)
 			}
 		}
@@ -98,7 +99,10 @@ func TestAccessOfSeveralGroups(t *testing.T) {
 		must(t, err)
 		must(t, f.vol.Setxattr(root, a.Ino, "system.posix_acl_access", splitACL(), 0))
 		c := &volume.Caller{UID: 1000, Member: func(*volume.Caller, uint32) bool { return true }}
-		got := []error{f.vol.Access(c, a.Ino, true, false), f.vol.Access(c, a.Ino, false, true), f.vol.Access(c, a.Ino, true, true)}
+		got := []error{
+			f.vol.Access(c, a.Ino, true, false), f.vol.Access(c, a.Ino, false, true),
+			f.vol.Access(c, a.Ino, true, true),
+		}
 		if !slices.Equal(got, []error{nil, nil, syscall.EACCES}) {
 			t.Errorf("read, write, both: %v", got)
 		}

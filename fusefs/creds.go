@@ -38,7 +38,9 @@ func identify(c *volume.Caller) {
 // ids then say nothing about inodes: a request does not tell which mount it came through.
 func (f *FS) idmapped(c *volume.Caller) bool {
 	dev := f.kernel.Device()
-	return slices.ContainsFunc(mountsOf(c), func(m procfs.Mount) bool { return m.Dev == dev && hasOption(m.Options, "idmapped") })
+	return slices.ContainsFunc(mountsOf(c), func(m procfs.Mount) bool {
+		return m.Dev == dev && hasOption(m.Options, "idmapped")
+	})
 }
 
 // identifyForAccess prepares a caller for checks of an inode's mode and ACL. One that may

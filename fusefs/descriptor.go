@@ -18,8 +18,9 @@ type descriptor struct {
 	ino      format.Ino
 }
 
-// descriptorOf looks up the descriptor nr of a caller that waits in an ioctl. EBADF if there is none. The
-// file is not opened here: its mount could not be unmounted meanwhile, and closing it would send requests to this daemon.
+// descriptorOf looks up the descriptor nr of a caller that waits in an ioctl. EBADF if there is
+// none. The file is not opened here: its mount could not be unmounted meanwhile, and closing it
+// would send requests to this daemon.
 func descriptorOf(c *volume.Caller, nr uint64) (d descriptor, err error) {
 	open, err := procfs.OpenFile(c.PID, nr)
 	if err != nil {
@@ -32,7 +33,8 @@ func descriptorOf(c *volume.Caller, nr uint64) (d descriptor, err error) {
 	return d, nil
 }
 
-// mountsOf returns what is mounted where the caller can see it, nil if the caller cannot be inspected.
+// mountsOf returns what is mounted where the caller can see it, nil if the caller cannot be
+// inspected.
 func mountsOf(c *volume.Caller) []procfs.Mount {
 	table, _ := procfs.Process(c.PID).Mounts()
 	return table

@@ -3,10 +3,10 @@
 // Package fusefs turns FUSE requests into calls of a [volume.Volume], and
 // serves the status tree of a mount as a small FUSE file system of its own.
 //
-// It keeps no state of inodes or open files, and of open directories only the end of a
-// listing. A FUSE node id is a fixed function of the inode number ([NodeID]), and a
-// file handle is the flags that the file was opened with. Each request is served on the loop that read
-// it; package fuseconn reads further requests meanwhile.
+// It keeps no state of inodes or open files, and of open directories only the end of a listing. A
+// FUSE node id is a fixed function of the inode number ([NodeID]), and a file handle is the flags
+// that the file was opened with. Each request is served on the loop that read it; package fuseconn
+// reads further requests meanwhile.
 //
 // The kernel checks permissions (default_permissions) and caches names,
 // attributes and pages without a time limit: cluster locks cover them, and
@@ -146,8 +146,10 @@ func (f *FS) errno(err error) fuse.Status {
 	case errors.As(err, &e):
 	default:
 		for _, known := range []syscall.Errno{
-			syscall.ENOENT, syscall.EEXIST, syscall.EINTR, syscall.ENOSPC, syscall.EDQUOT, syscall.EPERM, syscall.EACCES,
-			syscall.ENOTEMPTY, syscall.ENODATA, syscall.ERANGE, syscall.EINVAL, syscall.ESTALE, syscall.ENOLINK, syscall.ESHUTDOWN,
+			syscall.ENOENT, syscall.EEXIST, syscall.EINTR, syscall.ENOSPC, syscall.EDQUOT,
+			syscall.EPERM, syscall.EACCES,
+			syscall.ENOTEMPTY, syscall.ENODATA, syscall.ERANGE, syscall.EINVAL, syscall.ESTALE, syscall.ENOLINK,
+			syscall.ESHUTDOWN,
 		} {
 			if errors.Is(err, known) {
 				e = known
@@ -184,7 +186,8 @@ func (f *FS) complain(err error) {
 	}
 	f.mu.Unlock()
 	if !again {
-		f.log.Error("request failed with EIO: check the devices (dmesg, multipath -ll); if a block is corrupt, unmount everywhere and run scoutfs check", "err", text)
+		f.log.Error("request failed with EIO: check the devices (dmesg, multipath -ll); if a block is corrupt, "+
+			"unmount everywhere and run scoutfs check", "err", text)
 	}
 }
 
@@ -292,7 +295,8 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	c := f.caller(&in.InHeader, cancel)
 	s := volume.SetAttr{
 		Mode: in.Mode, UID: in.Owner.Uid, GID: in.Owner.Gid, Size: in.Size,
-		Atime: timespec(in.Atime, in.Atimensec), Mtime: timespec(in.Mtime, in.Mtimensec), Ctime: timespec(in.Ctime, in.Ctimensec),
+		Atime: timespec(in.Atime, in.Atimensec), Mtime: timespec(in.Mtime, in.Mtimensec),
+		Ctime: timespec(in.Ctime, in.Ctimensec),
 	}
 	for _, b := range [...]struct{ fuse, volume uint32 }{
 		{fuse.FATTR_MODE, volume.SetMode},
@@ -311,7 +315,8 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		}
 	}
 	if s.Valid&(volume.SetMode|volume.SetUID|volume.SetGID) != 0 ||
-		s.Valid&(volume.SetAtime|volume.SetAtimeNow) == volume.SetAtime || s.Valid&(volume.SetMtime|volume.SetMtimeNow) == volume.SetMtime {
+		s.Valid&(volume.SetAtime|volume.SetAtimeNow) == volume.SetAtime ||
+		s.Valid&(volume.SetMtime|volume.SetMtimeNow) == volume.SetMtime {
 		err := f.checkOwner(&c, Ino(in.NodeId))
 		if err == syscall.EPERM && f.killsPriv(&c, in) {
 			s.Valid, err = s.Valid&^volume.SetMode|volume.SetKillPriv, nil
@@ -329,8 +334,8 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	return fuse.OK
 }
 
-// killsPriv reports whether a change of the mode is part of a write or truncation by another user than the
-// owner. Kernels before 5.11 take set-user-id and set-group-id away in this way.
+// killsPriv reports whether a change of the mode is part of a write or truncation by another user
+// than the owner. Kernels before 5.11 take set-user-id and set-group-id away in this way.
 func (f *FS) killsPriv(c *volume.Caller, in *fuse.SetAttrIn) bool {
 	const priv = syscall.S_ISUID | syscall.S_ISGID
 	if in.Valid&fuse.FATTR_MODE == 0 || !f.kernel.IsOlder(kernelcache.KillPrivMinor) {

@@ -60,7 +60,8 @@ func TestDeviceNumbers(t *testing.T) {
 	}
 }
 
-// A bare errno has the result and the log line of a wrapped one. It allocates nothing if it stays as it is.
+// A bare errno has the result and the log line of a wrapped one. It allocates nothing if it stays
+// as it is.
 func TestBareErrno(t *testing.T) {
 	for e := range unix.EHWPOISON + 1 {
 		var log strings.Builder

@@ -59,8 +59,8 @@ type StatusState struct {
 	NextFh uint64
 }
 
-// Freeze stops the tree's connections, see [fuseconn.Conn.Freeze]. resume ends that, and has to be called after an
-// error too. s may be nil.
+// Freeze stops the tree's connections, see [fuseconn.Conn.Freeze]. resume ends that, and has to be
+// called after an error too. s may be nil.
 func (s *StatusMount) Freeze(ctx context.Context) (states []StatusState, resume func(), err error) {
 	var held []*fuseconn.Conn
 	resume = func() {
@@ -82,7 +82,9 @@ func (s *StatusMount) Freeze(ctx context.Context) (states []StatusState, resume 
 			return nil, resume, err
 		}
 		t.mu.Lock()
-		states = append(states, StatusState{t.root.Name, state, s.dirs[i].fd, maps.Clone(t.paths), maps.Clone(t.open), t.next, t.nextFh})
+		states = append(states, StatusState{
+			t.root.Name, state, s.dirs[i].fd, maps.Clone(t.paths), maps.Clone(t.open), t.next, t.nextFh,
+		})
 		t.mu.Unlock()
 	}
 	return states, resume, nil

@@ -168,8 +168,8 @@ type writer struct {
 	handle uint64
 }
 
-// recentWriters remembers the threads whose descriptor is on a writable mount. Reading their mount table for
-// each call would cost more than the change itself.
+// recentWriters remembers the threads whose descriptor is on a writable mount. Reading their mount
+// table for each call would cost more than the change itself.
 type recentWriters struct {
 	mu      sync.Mutex
 	until   time.Time       // +checklocks:mu

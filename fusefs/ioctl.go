@@ -66,7 +66,9 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 }
 
 // Ioctl serves the archive interface. See doc/interfaces.md#ioctls.
-func (f *FS) Ioctl(cancel <-chan struct{}, in *fuse.IoctlIn, inbuf []byte, out *fuse.IoctlOut, outbuf []byte) fuse.Status {
+func (f *FS) Ioctl(
+	cancel <-chan struct{}, in *fuse.IoctlIn, inbuf []byte, out *fuse.IoctlOut, outbuf []byte,
+) fuse.Status {
 	if in.Flags&fuse.IOCTL_DIR == 0 {
 		f.asked.add(in.Fh)
 	}
@@ -107,7 +109,9 @@ func store[T format.Fixed](r *request, v *T) error {
 // storeAll stores at most room entries at the caller's address addr. next returns the
 // next entries, at most limit, and whether there may be more after them; it returns none at the
 // end. An error after the first entries is dropped, and the result is their number.
-func storeAll[T format.Fixed](r *request, addr, room uint64, next func(limit int) (es []T, more bool, err error)) (int, error) {
+func storeAll[T format.Fixed](
+	r *request, addr, room uint64, next func(limit int) (es []T, more bool, err error),
+) (int, error) {
 	const batch = 4096
 	total, most := 0, int(min(room, math.MaxInt32))
 	var b []byte
@@ -144,18 +148,19 @@ func (r *request) walkInodes() (int, error) {
 	first := volume.WalkEntry{Major: a.First.Major, Ino: a.First.Ino}
 	last := volume.WalkEntry{Major: a.Last.Major, Ino: a.Last.Ino}
 	var out []format.IocWalkEntry
-	return storeAll(r, a.EntriesPtr, uint64(a.NrEntries), func(limit int) (_ []format.IocWalkEntry, more bool, err error) {
-		es, err := r.f.vol.WalkInodes(&r.caller, int(a.Index), first, last, limit)
-		out = slices.Grow(out[:0], len(es))
-		for _, e := range es {
-			out = append(out, format.IocWalkEntry{Major: e.Major, Ino: e.Ino})
-			first = e
-		}
-		if first.Ino++; first.Ino == 0 {
-			first.Major++
-		}
-		return out, first != volume.WalkEntry{}, err
-	})
+	return storeAll(r, a.EntriesPtr, uint64(a.NrEntries),
+		func(limit int) (_ []format.IocWalkEntry, more bool, err error) {
+			es, err := r.f.vol.WalkInodes(&r.caller, int(a.Index), first, last, limit)
+			out = slices.Grow(out[:0], len(es))
+			for _, e := range es {
+				out = append(out, format.IocWalkEntry{Major: e.Major, Ino: e.Ino})
+				first = e
+			}
+			if first.Ino++; first.Ino == 0 {
+				first.Major++
+			}
+			return out, first != volume.WalkEntry{}, err
+		})
 }
 
 func (r *request) inoPath() (int, error) {
@@ -183,7 +188,8 @@ func (r *request) statMore() (int, error) {
 	}
 	return 0, store(r, &format.IocStatMoreResult{
 		MetaSeq: a.MetaSeq, DataSeq: a.DataSeq, DataVersion: a.DataVersion,
-		OnlineBlocks: a.OnlineBlocks, OfflineBlocks: a.OfflineBlocks, CrtimeSec: a.Crtime.Sec, CrtimeNsec: a.Crtime.Nsec,
+		OnlineBlocks: a.OnlineBlocks, OfflineBlocks: a.OfflineBlocks, CrtimeSec: a.Crtime.Sec,
+		CrtimeNsec: a.Crtime.Nsec,
 	})
 }
 
@@ -194,7 +200,8 @@ func (r *request) statfsMore() (int, error) {
 	}
 	return 0, store(r, &format.IocStatfsMoreResult{
 		Fsid: s.Fsid, Rid: s.Rid, CommittedSeq: s.CommittedSeq,
-		TotalMetaBlocks: s.TotalMetaBlocks, TotalDataBlocks: s.TotalDataBlocks, ReservedMetaBlocks: s.ReservedMetaBlocks,
+		TotalMetaBlocks: s.TotalMetaBlocks, TotalDataBlocks: s.TotalDataBlocks,
+		ReservedMetaBlocks: s.ReservedMetaBlocks,
 	})
 }
 
@@ -237,7 +244,8 @@ func (r *request) searchXattrs() (int, error) {
 	if err := r.mem.read(a.NamePtr, name); err != nil {
 		return 0, err
 	}
-	inos, end, err := r.f.vol.SearchXattrs(&r.caller, string(name), a.NextIno, a.LastIno, int(min(a.NrInodes, srch.MaxFound)))
+	inos, end, err := r.f.vol.SearchXattrs(&r.caller, string(name), a.NextIno, a.LastIno,
+		int(min(a.NrInodes, srch.MaxFound)))
 	if err != nil {
 		return 0, err
 	}
@@ -366,14 +374,15 @@ func (r *request) readXattrIndex() (int, error) {
 	if a.Last.Less(&a.First) {
 		return 0, syscall.EINVAL
 	}
-	return storeAll(r, a.EntriesPtr, a.EntriesNr, func(limit int) (es []format.IocXattrIndexEntry, more bool, err error) {
-		es, err = r.f.vol.XattrIndex(&a.First, &a.Last, limit)
-		if len(es) > 0 {
-			a.First, more = es[len(es)-1].Next()
-			more = more && !a.Last.Less(&a.First)
-		}
-		return es, more, err
-	})
+	return storeAll(r, a.EntriesPtr, a.EntriesNr,
+		func(limit int) (es []format.IocXattrIndexEntry, more bool, err error) {
+			es, err = r.f.vol.XattrIndex(&a.First, &a.Last, limit)
+			if len(es) > 0 {
+				a.First, more = es[len(es)-1].Next()
+				more = more && !a.Last.Less(&a.First)
+			}
+			return es, more, err
+		})
 }
 
 // getQuotaRules has an argument that the kernel only copies back, as that of

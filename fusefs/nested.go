@@ -17,15 +17,19 @@ import (
 	"scoutfs/volume"
 )
 
-// holders watches for mount points and overlays that depend on names of a mount, see [kernelcache.Cache.PinNames].
+// holders watches for mount points and overlays that depend on names of a mount, see
+// [kernelcache.Cache.PinNames].
 type holders struct {
 	woken atomic.Bool // wake has its byte
-	wake  *os.File    // a byte says that an overlay uses files of the mount; closed to end the watch. nil: there is no watch
+	// a byte says that an overlay uses files of the mount; closed to end the watch. nil: there is
+	// no watch
+	wake *os.File
 }
 
-// WatchHolders looks, until stop is called, for file systems that are mounted below this one and for overlays that
-// have a layer here, and keeps them working when other mounts of the volume change names. It finds
-// mounts in its own mount namespace. It must be called before requests are served, and stop after they were.
+// WatchHolders looks, until stop is called, for file systems that are mounted below this one and
+// for overlays that have a layer here, and keeps them working when other mounts of the volume
+// change names. It finds mounts in its own mount namespace. It must be called before requests are
+// served, and stop after they were.
 func (f *FS) WatchHolders() (stop func()) {
 	r, w, err := os.Pipe()
 	if err != nil || f.kernel == nil {
@@ -84,7 +88,8 @@ func (f *FS) awaitHolder(wake *os.File) (why string, err error) {
 	}
 }
 
-// mountedBelow is where the first file system is mounted that a table of mounts has below the device's, "" if none is.
+// mountedBelow is where the first file system is mounted that a table of mounts has below the
+// device's, "" if none is.
 func mountedBelow(table []procfs.Mount, dev string) string {
 	ours := map[string]bool{} // numbers of its mounts
 	for _, m := range table {
@@ -100,7 +105,8 @@ func mountedBelow(table []procfs.Mount, dev string) string {
 	return ""
 }
 
-// noteLayer checks the name of each xattr that is read or set: overlay file systems keep xattrs on their layers.
+// noteLayer checks the name of each xattr that is read or set: overlay file systems keep xattrs on
+// their layers.
 func (f *FS) noteLayer(thread int32, attr string) {
 	h := &f.holders
 	if !strings.HasPrefix(attr, "trusted.overlay.") && !strings.HasPrefix(attr, "user.overlay.") {

@@ -21,7 +21,8 @@ func TestMountedBelow(t *testing.T) {
 			t.Errorf("below %s: %q, want %q", dev, got, want)
 		}
 	}
-	if got := mountedBelow(append(table, procfs.Mount{ID: "34", Parent: "32", Dev: "0:53", Point: "/bound/sub"}), "0:50"); got != "/bound/sub" {
+	if got := mountedBelow(append(table, procfs.Mount{ID: "34", Parent: "32", Dev: "0:53", Point: "/bound/sub"}),
+		"0:50"); got != "/bound/sub" {
 		t.Errorf("below a bind mount: %q", got)
 	}
 }

@@ -53,7 +53,8 @@ func MountStatus(runDir, id string, root *mount.Node, log *slog.Logger) (s *Stat
 }
 
 func newStatusFS(root *mount.Node) *statusFS {
-	return &statusFS{RawFileSystem: fuse.NewDefaultRawFileSystem(), root: root, paths: map[uint64]string{1: ""}, ids: map[string]uint64{"": 1}, next: 2, open: map[uint64][]byte{},
+	return &statusFS{RawFileSystem: fuse.NewDefaultRawFileSystem(), root: root, paths: map[uint64]string{1: ""},
+		ids: map[string]uint64{"": 1}, next: 2, open: map[uint64][]byte{},
 		charges: map[uint64]charge{}, memory: share.Pool{Size: statusMemory}}
 }
 
@@ -209,7 +210,8 @@ func (t *statusFS) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.Attr
 	switch {
 	case n == nil:
 		return fuse.ENOENT
-	case in.Valid&^(fuse.FATTR_SIZE|fuse.FATTR_FH|fuse.FATTR_LOCKOWNER|fuse.FATTR_MTIME|fuse.FATTR_MTIME_NOW|fuse.FATTR_CTIME) != 0:
+	case in.Valid&^(fuse.FATTR_SIZE|fuse.FATTR_FH|fuse.FATTR_LOCKOWNER|fuse.FATTR_MTIME|fuse.FATTR_MTIME_NOW|
+		fuse.FATTR_CTIME) != 0:
 		return fuse.EPERM
 	}
 	nodeAttr(in.NodeId, n, &out.Attr)

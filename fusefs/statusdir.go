@@ -91,7 +91,8 @@ func (d *statusDir) remove() {
 func mountStatusDir(dir string, log *slog.Logger) (*fuseconn.Conn, error) {
 	return fuseconn.Mount(dir, fuseconn.Options{
 		Source: "scoutfs-status", Subtype: "scoutfs-status", Log: log, Transport: fuseconn.DeviceTransport,
-		Flags: []string{"nosuid", "nodev", "noexec"}, FuseOptions: []string{"default_permissions", "allow_other"}, MinIdle: 1,
+		Flags: []string{"nosuid", "nodev", "noexec"}, FuseOptions: []string{"default_permissions", "allow_other"},
+		MinIdle: 1,
 	})
 }
 

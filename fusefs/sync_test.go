@@ -16,7 +16,8 @@ import (
 	"scoutfs/volume"
 )
 
-// SYNCFS touches no device without changes. Lost data is reported once, to a caller that sees errors.
+// SYNCFS touches no device without changes. Lost data is reported once, to a caller that sees
+// errors.
 func TestSyncfsRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := testvolume.New(t, testvolume.Options{})

@@ -24,7 +24,8 @@ func (h handler) StartRead(in *fuse.ReadIn, buf []byte) fuseconn.Transfer {
 
 // StartWrite implements [fuseconn.Transferrer] for O_DIRECT writes that neither append nor commit.
 func (h handler) StartWrite(in *fuse.WriteIn, data []byte) fuseconn.Transfer {
-	if in.Flags&(syscall.O_DIRECT|syscall.O_APPEND|syscall.O_DSYNC) != syscall.O_DIRECT || in.WriteFlags&fuse.WRITE_CACHE != 0 || !bypass(uint32(in.Fh)) {
+	if in.Flags&(syscall.O_DIRECT|syscall.O_APPEND|syscall.O_DSYNC) != syscall.O_DIRECT ||
+		in.WriteFlags&fuse.WRITE_CACHE != 0 || !bypass(uint32(in.Fh)) {
 		return nil
 	}
 	return h.StartDirect(h.fs.caller(&in.InHeader, nil), Ino(in.NodeId), int64(in.Offset), data, true)

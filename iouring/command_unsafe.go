@@ -50,23 +50,33 @@ func (c *Commands) Push(cmd *Command) {
 	c.queue++
 	c.q.sqes[i], c.q.sqes[i+1] = sqe{
 		opcode: opCommand, fd: int32(cmd.FD), off: uint64(cmd.Op),
-		addr: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(cmd.Addr)))) | cmd.Value, len: uint32(len(cmd.Addr)), userData: cmd.ID,
+		addr: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(cmd.Addr)))) | cmd.Value, len: uint32(len(cmd.Addr)),
+		userData: cmd.ID,
 	}, sqe{}
-	copy(unsafe.Slice((*byte)(unsafe.Pointer(&c.q.sqes[i])), 128)[48:], unsafe.Slice((*byte)(unsafe.Pointer(&cmd.Data)), 24))
+	copy(unsafe.Slice((*byte)(unsafe.Pointer(&c.q.sqes[i])), 128)[48:],
+		unsafe.Slice((*byte)(unsafe.Pointer(&cmd.Data)), 24))
 	c.q.sqTail.Store(c.queue)
 }
 
-// PushOp is Push for a read or write of fd. Its result is the number of bytes. The buffer belongs to the kernel until then.
+// PushOp is Push for a read or write of fd. Its result is the number of bytes. The buffer belongs
+// to the kernel until then.
 func (c *Commands) PushOp(fd int, op *Op, id uint64) {
-	c.push(sqe{opcode: opcode(op.Write, false), fd: int32(fd), off: uint64(op.Off), addr: uint64(address(op.Buf)), len: uint32(len(op.Buf)), userData: id})
+	c.push(sqe{
+		opcode: opcode(op.Write, false), fd: int32(fd), off: uint64(op.Off), addr: uint64(address(op.Buf)),
+		len: uint32(len(op.Buf)), userData: id,
+	})
 }
 
 // MakeBuffers gives the ring an empty table of n buffers, for a driver to fill.
 func (c *Commands) MakeBuffers(n int) error { return c.q.makeTables(1, n) }
 
-// PushOpAt is PushOp with the buffer that a driver has put at an index of the table. op.Buf only gives the length.
+// PushOpAt is PushOp with the buffer that a driver has put at an index of the table. op.Buf only
+// gives the length.
 func (c *Commands) PushOpAt(fd int, op *Op, index uint16, id uint64) {
-	c.push(sqe{opcode: opcode(op.Write, true), fd: int32(fd), off: uint64(op.Off), len: uint32(len(op.Buf)), bufIndex: index, userData: id})
+	c.push(sqe{
+		opcode: opcode(op.Write, true), fd: int32(fd), off: uint64(op.Off), len: uint32(len(op.Buf)),
+		bufIndex: index, userData: id,
+	})
 }
 
 func (c *Commands) push(e sqe) {
@@ -76,7 +86,8 @@ func (c *Commands) push(e sqe) {
 	c.q.sqTail.Store(c.queue)
 }
 
-// Post gives the result 0 to another ring, which another goroutine may be using. c must have no operation under way.
+// Post gives the result 0 to another ring, which another goroutine may be using. c must have no
+// operation under way.
 func (c *Commands) Post(to *Commands, id uint64) error {
 	c.push(sqe{opcode: opMessage, fd: int32(to.q.fd), off: id})
 	if _, res := c.Wait(); res < 0 {
@@ -85,7 +96,8 @@ func (c *Commands) Post(to *Commands, id uint64) error {
 	return nil
 }
 
-// Wait takes one result, which is negative for an error number. If there is none, it submits the pushed operations and waits.
+// Wait takes one result, which is negative for an error number. If there is none, it submits the
+// pushed operations and waits.
 func (c *Commands) Wait() (id uint64, res int) {
 	for {
 		if r, ok := c.take(); ok {

@@ -4,8 +4,10 @@ package iouring
 
 // Op is one read or write of a batch.
 type Op struct {
-	Write bool   // otherwise a read
-	Off   int64  // where in the file, bytes; for O_DIRECT a multiple of 4096
-	Buf   []byte // what to write, or where to read to; for O_DIRECT 4096-aligned in address and length; owned by the batch until it returns
-	Err   error  // the result; set by the device or ring that performs the batch, nil for success
+	Write bool  // otherwise a read
+	Off   int64 // where in the file, bytes; for O_DIRECT a multiple of 4096
+	// what to write, or where to read to; for O_DIRECT 4096-aligned in address and length; owned by
+	// the batch until it returns
+	Buf []byte
+	Err error // the result; set by the device or ring that performs the batch, nil for success
 }

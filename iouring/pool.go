@@ -68,7 +68,7 @@ type Pool struct {
 	slabs   [][]byte      // +checklocks:mu; the index is that in the tables
 	unfixed int           // +checklocks:mu
 	clone   bool          // +checklocks:mu; the kernel can clone tables of buffers
-	master  *ring         // +checklocks:mu; has the registration that the other rings clone, does no I/O; nil without clone
+	master  *ring         // +checklocks:mu; does no I/O, and the other rings clone its registration; may be nil
 	closed  bool          // +checklocks:mu
 }
 
@@ -209,7 +209,9 @@ func (p *Pool) AddBuffer(mem []byte) error {
 			p.setBuffersLocked(r)
 		}
 	}
-	ranges := append(slices.Clone(*p.bufs.Load()), bufRange{address(mem), address(mem) + uintptr(len(mem)), len(p.slabs) - 1})
+	ranges := append(slices.Clone(*p.bufs.Load()), bufRange{
+		address(mem), address(mem) + uintptr(len(mem)), len(p.slabs) - 1,
+	})
 	slices.SortFunc(ranges, func(x, y bufRange) int {
 		if x.start < y.start {
 			return -1

@@ -319,7 +319,9 @@ func TestNoRings(t *testing.T) {
 			t.Fatal(err)
 		}
 	}()
-	for what, err := range map[string]error{"NewPool": second(iouring.NewPool(iouring.Options{})), "Probe": second(iouring.Probe())} {
+	for what, err := range map[string]error{
+		"NewPool": second(iouring.NewPool(iouring.Options{})), "Probe": second(iouring.Probe()),
+	} {
 		if !errors.Is(err, iouring.ErrUnsupported) || !errors.Is(err, unix.EMFILE) {
 			t.Errorf("%s: %v", what, err)
 		}

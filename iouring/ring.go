@@ -64,7 +64,10 @@ func newRing(entries int, h *hooks) (*ring, error) {
 		return nil, err
 	}
 	n := len(q.sqes)
-	r := &ring{queues: q, hooks: h, requests: make([]request, n), free: make([]uint16, n), again: make([]uint16, 0, n), queue: q.sqTail.Load()}
+	r := &ring{
+		queues: q, hooks: h, requests: make([]request, n), free: make([]uint16, n), again: make([]uint16, 0, n),
+		queue: q.sqTail.Load(),
+	}
 	for i := range r.free {
 		r.free[i] = uint16(i)
 	}
@@ -208,7 +211,8 @@ func (r *ring) complete(s uint16, res int32) {
 		errno = syscall.Errno(-res)
 	}
 	switch {
-	// The kernel cancels an operation when it cannot start a worker for it: on Linux 5.10 and 6.1 a signal is enough.
+	// The kernel cancels an operation when it cannot start a worker for it: on Linux 5.10 and 6.1 a
+	// signal is enough.
 	case errno == unix.EAGAIN || errno == unix.EINTR || errno == unix.ECANCELED:
 		r.repeat(s)
 		return

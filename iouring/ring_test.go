@@ -301,7 +301,8 @@ func TestOneThread(t *testing.T) {
 	}
 }
 
-// TestSignalsWhileWorkersStart: a sync needs a worker thread of the kernel, and a signal can make the start of that worker fail.
+// TestSignalsWhileWorkersStart: a sync needs a worker thread of the kernel, and a signal can make
+// the start of that worker fail.
 func TestSignalsWhileWorkersStart(t *testing.T) {
 	_, f, _ := hookedFile(t, nil)
 	for range testenv.Size(100, 20) {

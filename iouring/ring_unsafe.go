@@ -112,7 +112,8 @@ func (q *queues) close() {
 
 // enter submits and waits, in one system call.
 func (q *queues) enter(submit, wait uint32) (int, syscall.Errno) {
-	n, _, errno := unix.Syscall6(unix.SYS_IO_URING_ENTER, uintptr(q.fd), uintptr(submit), uintptr(wait), enterGetEvents, 0, 0)
+	n, _, errno := unix.Syscall6(unix.SYS_IO_URING_ENTER, uintptr(q.fd), uintptr(submit), uintptr(wait),
+		enterGetEvents, 0, 0)
 	return int(n), errno
 }
 
@@ -164,7 +165,9 @@ func (q *queues) setBuffer(index int, mem []byte) error {
 
 // cloneFrom copies entries of src's table of buffers, without pinning the memory again.
 func (q *queues) cloneFrom(src *queues, from, n int) error {
-	c := cloneBuffers{srcFD: uint32(src.fd), flags: cloneDstReplace, srcOff: uint32(from), dstOff: uint32(from), nr: uint32(n)}
+	c := cloneBuffers{
+		srcFD: uint32(src.fd), flags: cloneDstReplace, srcOff: uint32(from), dstOff: uint32(from), nr: uint32(n),
+	}
 	if err := q.register(registerCloneBuffers, unsafe.Pointer(&c), 1); err != nil {
 		return fmt.Errorf("iouring: clone buffers: %w", err)
 	}

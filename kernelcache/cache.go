@@ -62,7 +62,8 @@ func (k *Cache) setMountFlags(flags uintptr) { k.mountFlags.Store(uint64(flags))
 // MountFlags returns the generic options that the mount has now, as flags of mount(2).
 func (k *Cache) MountFlags() uint64 { return k.mountFlags.Load() }
 
-// Device returns the device number of the mount's files as MAJOR:MINOR, or "" before [Cache.Attach]. k may be nil.
+// Device returns the device number of the mount's files as MAJOR:MINOR, or "" before
+// [Cache.Attach]. k may be nil.
 func (k *Cache) Device() string {
 	if k == nil {
 		return ""
@@ -92,8 +93,8 @@ func (k *Cache) InvalidateRange(ino format.Ino, from, to int64) {
 	k.rules.InvalidateRange(ino, from, to)
 }
 
-// WasInvalidated reports whether the kernel may have attributes of an inode from an earlier time, since they were
-// invalidated at least once. It may be true for other inodes too.
+// WasInvalidated reports whether the kernel may have attributes of an inode from an earlier time,
+// since they were invalidated at least once. It may be true for other inodes too.
 func (k *Cache) WasInvalidated(ino format.Ino) bool { return k.rules.WasInvalidated(ino) }
 
 // DroppedRecently reports whether pages of an inode were dropped a moment ago.
@@ -121,7 +122,8 @@ func (k *Cache) Grown(ino format.Ino, size uint64, _ []byte) { k.Grow(ino, size)
 // Deprecated: use Files.
 func (k *Cache) Sized(ino format.Ino, thread uint32) { k.threads.noteSize(ino, thread) }
 
-// SyncPages waits until the kernel has written pages of open files that it dropped while they were dirty.
+// SyncPages waits until the kernel has written pages of open files that it dropped while they were
+// dirty.
 func (k *Cache) SyncPages(inos []format.Ino) {
 	if c := k.conn.Load(); c != nil {
 		nodes := make([]uint64, len(inos))
@@ -148,7 +150,8 @@ func (k *Cache) IsOlder(minor uint32) bool {
 	return c != nil && c.Minor() < minor
 }
 
-// MapsBypassing reports whether the kernel can map files whose handles bypass its pages. k may be nil.
+// MapsBypassing reports whether the kernel can map files whose handles bypass its pages. k may be
+// nil.
 func (k *Cache) MapsBypassing() bool { return !k.IsOlder(bypassMinor) }
 
 // Prunes reports whether Prune works.
@@ -173,7 +176,8 @@ func (k *Cache) Prune(inos []format.Ino) {
 			return
 		} else if err != nil {
 			k.noPrune.Store(true)
-			k.log.Info("this kernel keeps inodes until it needs memory, so that other mounts delete files late (FUSE PRUNE, Linux 6.18)", "err", err)
+			k.log.Info("this kernel keeps inodes until it needs memory, so that other mounts delete files late (FUSE "+
+				"PRUNE, Linux 6.18)", "err", err)
 			return
 		}
 	}

@@ -22,8 +22,9 @@ const (
 	checkScale = 4                      // how many times longer than the previous pause the next one is
 )
 
-// deferredRead is a READ that waits for offline data. Thousands may wait for hours, so none has a goroutine: the request
-// is served again, from its start, when the wait ends. It implements [fuseconn.Wait].
+// deferredRead is a READ that waits for offline data. Thousands may wait for hours, so none has a
+// goroutine: the request is served again, from its start, when the wait ends. It implements
+// [fuseconn.Wait].
 type deferredRead struct {
 	all  *deferredReads
 	wait *volume.Deferred
@@ -142,8 +143,8 @@ func (d *deferredRead) end(err error) {
 	}
 }
 
-// check ends a read that no thread waits for: the kernel read ahead, or the thread was interrupted. The read is listed
-// for the archive only when a thread was found waiting.
+// check ends a read that no thread waits for: the kernel read ahead, or the thread was interrupted.
+// The read is listed for the archive only when a thread was found waiting.
 func (d *deferredRead) check() {
 	state := d.thread.state()
 	if d.crowdsOutWriteback(state) {
@@ -169,7 +170,8 @@ const maxRevokedReads = 256
 // crowdsOutWriteback reports whether a read is one of too many, and can fail without an error for
 // its thread.
 func (d *deferredRead) crowdsOutWriteback(state threadState) bool {
-	return d.wait.IsBrief() && d.all.brief.Load() >= maxRevokedReads && d.thread.isReadAhead(state, d.pause > firstCheck)
+	return d.wait.IsBrief() && d.all.brief.Load() >= maxRevokedReads && d.thread.isReadAhead(state,
+		d.pause > firstCheck)
 }
 
 func (d *deferredRead) hasEnded() bool {

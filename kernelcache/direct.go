@@ -11,7 +11,8 @@ import (
 	"scoutfs/volume"
 )
 
-// direct is a READ or WRITE that bypasses the kernel's pages, and whose device operation the transport submits.
+// direct is a READ or WRITE that bypasses the kernel's pages, and whose device operation the
+// transport submits.
 type direct struct {
 	cache  *Cache
 	caller volume.Caller
@@ -24,8 +25,8 @@ type direct struct {
 
 var directPool = sync.Pool{New: func() any { return new(direct) }}
 
-// StartDirect begins a read or write of a handle that bypasses the kernel's pages. It returns nil if that would wait, or is more than
-// one operation of the device.
+// StartDirect begins a read or write of a handle that bypasses the kernel's pages. It returns nil
+// if that would wait, or is more than one operation of the device.
 func (f *Files) StartDirect(c volume.Caller, ino format.Ino, off int64, buf []byte, write bool) fuseconn.Transfer {
 	k := f.cache
 	if k == nil || write && k.rules.MayHavePages(ino) {

@@ -3,16 +3,17 @@
 // Package kernelcache connects the kernel's FUSE client to the rules that keep its caches coherent
 // with the rest of the cluster. The comment of package scoutfs/internal/coherence states the rules.
 //
-// [Cache] sends their notifications, and [Files] serves the requests whose replies the kernel caches
-// or trusts. This package also has the parts that depend on the state of threads in /proc, or on
-// other mounts of the host:
+// [Cache] sends their notifications, and [Files] serves the requests whose replies the kernel
+// caches or trusts. This package also has the parts that depend on the state of threads in /proc,
+// or on other mounts of the host:
 //
-//   - Readers (sizereply.go, threads.go). The cluster lock of a reply with a size stays in use until
-//     the kernel has the reply, and an invalidation waits until the thread that asked has continued.
+//   - Readers (sizereply.go, threads.go). The cluster lock of a reply with a size stays in use
+//     until the kernel has the reply, and an invalidation waits until the thread that asked has
+//     continued.
 //   - Readahead (pagewait.go). A READ ahead of the application must not wait for offline data, but
 //     one that a thread waits for must. Only the state of the thread tells them apart.
-//   - Deferred reads (deferredread.go). A READ that waits for offline data keeps no goroutine. It is
-//     served again from its start when the data is there.
+//   - Deferred reads (deferredread.go). A READ that waits for offline data keeps no goroutine. It
+//     is served again from its start when the data is there.
 //   - Pinned names (names.go). Where a mount point or an overlay depends on a name, the kernel is
 //     given no names to keep, and looks each one up again.
 //

@@ -11,8 +11,8 @@ import (
 	"scoutfs/volume"
 )
 
-// Files serves those requests on the files of a volume whose replies the kernel caches or trusts. Its
-// Follow and Deferred are methods that a [fuseconn.Handler] passes on.
+// Files serves those requests on the files of a volume whose replies the kernel caches or trusts.
+// Its Follow and Deferred are methods that a [fuseconn.Handler] passes on.
 type Files struct {
 	vol      *volume.Volume
 	cache    *Cache // nil: the kernel caches nothing
@@ -31,7 +31,8 @@ var (
 	writeback   = volume.KernelRequest{Pages: true}
 )
 
-// Getattr is [volume.Volume.Getattr] for the request unique. open says that the file is open: a read may wait for its size.
+// Getattr is [volume.Volume.Getattr] for the request unique. open says that the file is open: a
+// read may wait for its size.
 func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bool) (volume.Attr, error) {
 	if open && f.cache != nil {
 		c.Kernel = &sizeRequest
@@ -108,8 +109,9 @@ type Read struct {
 	Mapped   bool // it is for a mapping that programs can store to
 }
 
-// Read reads into buf and returns how many bytes there were. If the error is a [*volume.Deferred], the request waits for
-// offline data: [Files.Deferred] returns its wait, after which Read is called again.
+// Read reads into buf and returns how many bytes there were. If the error is a [*volume.Deferred],
+// the request waits for offline data: [Files.Deferred] returns its wait, after which Read is called
+// again.
 func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	t, admitted, err := f.deferred.take(r.Unique)
 	defer func() { admitted.End() }()
@@ -191,8 +193,8 @@ type Write struct {
 	Direct bool   // the file is open with O_DIRECT
 }
 
-// Write writes data and returns how many bytes were written. Afterwards the kernel has no pages and no size that
-// the write has made wrong.
+// Write writes data and returns how many bytes were written. Afterwards the kernel has no pages and
+// no size that the write has made wrong.
 func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 	n, a, err := f.write(c, w, data)
 	if n < len(data) && err != volume.ErrRestart && (w.Direct || w.Bypass) {
@@ -236,9 +238,9 @@ func (f *Files) write(c *volume.Caller, w *Write, data []byte) (int, volume.Attr
 	return n, a, err
 }
 
-// keepSize tells the kernel the size of a file before the reply to a failed write that bypassed its pages. If that
-// was an asynchronous write beyond the end, the kernel truncates the file to the size that it
-// knows, and what another mount has written since would be lost.
+// keepSize tells the kernel the size of a file before the reply to a failed write that bypassed its
+// pages. If that was an asynchronous write beyond the end, the kernel truncates the file to the
+// size that it knows, and what another mount has written since would be lost.
 func (f *Files) keepSize(c *volume.Caller, ino format.Ino) {
 	if a, err := f.vol.Getattr(c, ino); err == nil && f.cache != nil {
 		(*connection)(f.cache).Grow(ino, a.Size)

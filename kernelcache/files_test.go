@@ -104,7 +104,8 @@ func TestLockLastsUntilReply(t *testing.T) {
 	}
 }
 
-// A WRITE that may have to drop a page waits until a READ of it has its reply and so has unlocked it.
+// A WRITE that may have to drop a page waits until a READ of it has its reply and so has unlocked
+// it.
 func TestWriteWaitsForReplyToRead(t *testing.T) {
 	withFile(t, func(t *testing.T, f *Files, ino format.Ino, _ func() func() bool) {
 		f.cache.InvalidateInode(ino, true)

@@ -18,10 +18,11 @@ import (
 
 // pinnedNames says whether mount points or overlays depend on names of this mount.
 //
-// When the kernel drops all names at once ([Cache.InvalidateNames]), the next path through a dropped
-// name has consequences: the kernel unmounts what is mounted there, and an overlay whose layer has the name returns
-// ESTALE. The kernel cannot drop a name without a time limit in another way. So when a name is pinned, the kernel gets
-// no names to keep and looks up each name of a path. That costs a request but keeps pinned names.
+// When the kernel drops all names at once ([Cache.InvalidateNames]), the next path through a
+// dropped name has consequences: the kernel unmounts what is mounted there, and an overlay whose
+// layer has the name returns ESTALE. The kernel cannot drop a name without a time limit in another
+// way. So when a name is pinned, the kernel gets no names to keep and looks up each name of a path.
+// That costs a request but keeps pinned names.
 type pinnedNames struct {
 	started atomic.Bool   // the kernel gets no more names to keep
 	done    chan struct{} // closed when the kernel has no names that it was to keep
@@ -32,8 +33,8 @@ const (
 	pinWait    = time.Second      // how long a revocation waits for it
 )
 
-// looksUpNames reports whether the kernel looks up each name. It waits for [Cache.PinNames], since pinned
-// names would be lost if all names were dropped meanwhile.
+// looksUpNames reports whether the kernel looks up each name. It waits for [Cache.PinNames], since
+// pinned names would be lost if all names were dropped meanwhile.
 func (k *Cache) looksUpNames() bool {
 	if !k.pinned.started.Load() {
 		return false
@@ -44,30 +45,33 @@ func (k *Cache) looksUpNames() bool {
 	case <-k.pinned.done:
 		return true
 	case <-timeout.C:
-		k.log.Warn("another mount changed names before the kernel had dropped its own: check that the file systems that were just mounted below this one are still there")
+		k.log.Warn("another mount changed names before the kernel had dropped its own: " +
+			"check that the file systems that were just mounted below this one are still there")
 		return false
 	}
 }
 
-// PinNames makes the kernel look up each name from now on, since reason says that something depends on names of v. It
-// blocks until the kernel has no other names any more, or ctx is done.
+// PinNames makes the kernel look up each name from now on, since reason says that something depends
+// on names of v. It blocks until the kernel has no other names any more, or ctx is done.
 func (k *Cache) PinNames(ctx context.Context, v *volume.Volume, reason string) {
 	if k.NameTimeout() != 0 { // else it looks them up anyway
 		k.pinned.started.Store(true)
 		time.Sleep(coherence.ListTime) // for replies that are on their way
 		if err := expireNames(ctx, v, k.conn.Load(), k.nodeID); err != nil {
 			k.pinned.started.Store(false)
-			k.log.Warn("when another mount changes names, the kernel may unmount what is mounted below this one, and overlays may fail with ESTALE: mount those elsewhere",
+			k.log.Warn("when another mount changes names, the kernel may unmount what is mounted below this one, "+
+				"and overlays may fail with ESTALE: mount those elsewhere",
 				"reason", reason, "err", err)
 			return
 		}
 		close(k.pinned.done)
 	}
-	k.log.Info("the kernel asks for each name of a path, to keep names that mount points or overlays depend on", "reason", reason)
+	k.log.Info("the kernel asks for each name of a path, to keep names that mount points or overlays depend on",
+		"reason", reason)
 }
 
-// expireNames ends the time limits of all names that the kernel keeps: it drops unused ones, and looks up the
-// others when they are used next.
+// expireNames ends the time limits of all names that the kernel keeps: it drops unused ones, and
+// looks up the others when they are used next.
 func expireNames(ctx context.Context, v *volume.Volume, c *fuseconn.Conn, nodeID func(format.Ino) uint64) error {
 	if err := c.DropUnusedNames(); err != nil {
 		return err
@@ -86,8 +90,8 @@ func expireNames(ctx context.Context, v *volume.Volume, c *fuseconn.Conn, nodeID
 // Listed records that a list of names with attributes is being sent.
 func (k *Cache) Listed() { k.rules.Listed() }
 
-// ListRead must be called for each request that lists or closes the handle of a directory, before it
-// takes a lock. k may be nil.
+// ListRead must be called for each request that lists or closes the handle of a directory, before
+// it takes a lock. k may be nil.
 func (k *Cache) ListRead(handle uint64) {
 	if k != nil {
 		k.rules.ListRead(handle)
@@ -164,8 +168,8 @@ func (k *Cache) incEpoch() bool {
 // forever is a time limit in seconds that a revocation ends.
 const forever = 10 * 365 * 24 * 3600
 
-// NameTimeout returns how long the kernel may keep a name, in seconds. A kernel that cannot drop names keeps none,
-// and looks up each name of a path.
+// NameTimeout returns how long the kernel may keep a name, in seconds. A kernel that cannot drop
+// names keeps none, and looks up each name of a path.
 func (k *Cache) NameTimeout() uint64 {
 	if k.IsOlder(epochMinor) || k != nil && (k.noEpoch.Load() || k.pinned.started.Load()) {
 		return 0

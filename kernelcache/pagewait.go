@@ -14,10 +14,11 @@ import (
 	"scoutfs/volume"
 )
 
-// The kernel reads a page of offline data ahead, or because a thread needs it, and the request does not tell which. If it
-// reads ahead, no thread gets the error or can interrupt the request: it would wait forever after the thread was killed,
-// and would make the archive stage data that no program reads. So such a read has to fail. A read that a thread waits for
-// must not fail: the program would get the error. The state of the thread tells them apart.
+// The kernel reads a page of offline data ahead, or because a thread needs it, and the request does
+// not tell which. If it reads ahead, no thread gets the error or can interrupt the request: it
+// would wait forever after the thread was killed, and would make the archive stage data that no
+// program reads. So such a read has to fail. A read that a thread waits for must not fail: the
+// program would get the error. The state of the thread tells them apart.
 
 const pageSize = format.SmallSize
 
@@ -42,8 +43,8 @@ const (
 	threadElsewhere                    // it does not wait for the read
 )
 
-// state returns whether the thread may wait for this page. It does not if it waits for no request, or for another
-// page: that one is being read too, and the thread's system call reads it first.
+// state returns whether the thread may wait for this page. It does not if it waits for no request,
+// or for another page: that one is being read too, and the thread's system call reads it first.
 func (w *pageWait) state() threadState {
 	if state := requestState(w.tid); state != threadWaits {
 		return state
@@ -59,17 +60,18 @@ func (w *pageWait) state() threadState {
 	if ino == w.ino && w.off+pageSize > x.from && w.off < x.to {
 		x.to = w.off
 	}
-	// The descriptor alone proves nothing: another thread may have closed it and opened another file with its number.
+	// The descriptor alone proves nothing: another thread may have closed it and opened another
+	// file with its number.
 	if w.rules.IsReading(ino, w.tid, x.from, x.to) {
 		return threadElsewhere
 	}
 	return threadWaits
 }
 
-// isReadAhead reports whether the read may fail although its thread was not found elsewhere. A thread
-// sends nothing while it waits for a reply, so it can only wait for its last read. A background
-// request may get its number late, so an earlier read of a thread that seems to wait is spared
-// until waitedLong.
+// isReadAhead reports whether the read may fail although its thread was not found elsewhere. A
+// thread sends nothing while it waits for a reply, so it can only wait for its last read. A
+// background request may get its number late, so an earlier read of a thread that seems to wait is
+// spared until waitedLong.
 func (w *pageWait) isReadAhead(state threadState, waitedLong bool) bool {
 	if where, _ := procfs.WaitChannel(w.tid); strings.Contains(where, "get_req") {
 		return true // the thread waits for room for its next request
@@ -85,8 +87,9 @@ func requestState(tid int32) threadState {
 		if procfs.IsRunnable(tid) {
 			return threadRuns
 		}
-		// From Linux 6.12 on a thread that sleeps may stay in the run queue of a busy CPU, and has no wait channel
-		// there. The question for its system call returns when it has left the queue.
+		// From Linux 6.12 on a thread that sleeps may stay in the run queue of a busy CPU, and has
+		// no wait channel there. The question for its system call returns when it has left the
+		// queue.
 		_, _ = procfs.CurrentCall(tid)
 		if where, err = procfs.WaitChannel(tid); where == unknown && procfs.IsRunnable(tid) {
 			return threadRuns
@@ -123,8 +126,8 @@ func readRange(s *procfs.SystemCall, tid int32) (ino format.Ino, x byteRange, ok
 	return 0, x, false
 }
 
-// isPageFault reports whether the caller's read of a page may be for a mapping: it does not wait in a system
-// call that reads a file.
+// isPageFault reports whether the caller's read of a page may be for a mapping: it does not wait in
+// a system call that reads a file.
 func isPageFault(c *volume.Caller) bool {
 	s, err := procfs.CurrentCall(c.PID)
 	return err == nil && !readsFile(&s)

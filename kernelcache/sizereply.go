@@ -12,10 +12,11 @@ import (
 	"scoutfs/volume"
 )
 
-// A read ends at the size that the kernel knows. The kernel learns a greater size from the GETATTR that it sends when a
-// program reads beyond the end, and a smaller one from a READ that ends early. It ignores both if the
-// inode was invalidated after it sent the request. So the cluster lock of such a reply stays in use until the kernel has
-// the reply: a revocation, which invalidates, comes later.
+// A read ends at the size that the kernel knows. The kernel learns a greater size from the GETATTR
+// that it sends when a program reads beyond the end, and a smaller one from a READ that ends early.
+// It ignores both if the inode was invalidated after it sent the request. So the cluster lock of
+// such a reply stays in use until the kernel has the reply: a revocation, which invalidates, comes
+// later.
 
 // sizeReply is a reply that tells the kernel the size of a file, or unlocks pages that a WRITE may
 // have to drop. It implements [fuseconn.Replied].

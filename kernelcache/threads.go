@@ -35,7 +35,8 @@ const (
 	sizeReaders = 8
 )
 
-// sizeShard has the last threads that were sent the size of an open file, for the inodes of a shard.
+// sizeShard has the last threads that were sent the size of an open file, for the inodes of a
+// shard.
 type sizeShard struct {
 	readers [sizeReaders]sizeReader
 	next    atomic.Uint32
@@ -47,10 +48,10 @@ type sizeReader struct {
 	at  atomic.Int64 // when the size was sent, in nanoseconds
 }
 
-// noteSize records that the kernel was just sent the size of an open file, for a thread that reads up to the end. If the
-// attributes are invalidated before the thread has continued, the kernel ignores them, and the
-// read ends at the old end of the file. If pages are dropped, the thread may already have one that ends there
-// too.
+// noteSize records that the kernel was just sent the size of an open file, for a thread that reads
+// up to the end. If the attributes are invalidated before the thread has continued, the kernel
+// ignores them, and the read ends at the old end of the file. If pages are dropped, the thread may
+// already have one that ends there too.
 func (k *threads) noteSize(ino format.Ino, tid uint32) {
 	s := &k.sizes[ino%sizeShards]
 	t := &s.readers[s.next.Add(1)%sizeReaders]
@@ -64,9 +65,9 @@ func (k *threads) noteSize(ino format.Ino, tid uint32) {
 	t.at.Store(time.Now().UnixNano())
 }
 
-// AwaitReaders waits until the threads that were sent the size of a file have continued: they sleep in another place, or
-// have had a CPU since. It looks at a thread again even if it has continued before: it may take the next size from the
-// reply to another thread.
+// AwaitReaders waits until the threads that were sent the size of a file have continued: they sleep
+// in another place, or have had a CPU since. It looks at a thread again even if it has continued
+// before: it may take the next size from the reply to another thread.
 func (k *threads) AwaitReaders(ino format.Ino) {
 	s := &k.sizes[ino%sizeShards]
 	var waiting [sizeReaders]runState
@@ -102,8 +103,8 @@ type runState struct {
 	changed bool      // it has had a CPU since
 }
 
-// continuedTime is how long a thread that has continued counts as running. A revocation of many files waits once for the threads
-// that read them, not once for each file.
+// continuedTime is how long a thread that has continued counts as running. A revocation of many
+// files waits once for the threads that read them, not once for each file.
 const continuedTime = 5 * time.Millisecond
 
 // continuedThreads are the last threads that have continued, by thread id.

@@ -41,7 +41,9 @@ type wire struct {
 
 func newWire() *wire {
 	w := &wire{idle: 1 << 20}
-	w.cl = lock.NewClient(lock.ClientOptions{Send: w.send, Respond: w.respond, Revoker: w, IdleCount: func() int { return w.idle }})
+	w.cl = lock.NewClient(lock.ClientOptions{
+		Send: w.send, Respond: w.respond, Revoker: w, IdleCount: func() int { return w.idle },
+	})
 	return w
 }
 
@@ -118,7 +120,8 @@ func TestRanges(t *testing.T) {
 		{lock.Orphans(), "8.0.4.0.0.0", "8.0.4.18446744073709551615.0.0"},
 		{lock.Quota(), "10.0.0.0.0.0", "10.18446744073709551615.255.18446744073709551615.18446744073709551615.255"},
 		{lock.Totl(), "12.0.0.0.0.0", "12.18446744073709551615.255.18446744073709551615.18446744073709551615.255"},
-		{lock.XattrIndex(), "14.0.0.0.0.0", "14.18446744073709551615.255.18446744073709551615.18446744073709551615.255"},
+		{lock.XattrIndex(),
+			"14.0.0.0.0.0", "14.18446744073709551615.255.18446744073709551615.18446744073709551615.255"},
 		{lock.Rename(), "20.0.4.0.0.0", "20.0.4.0.0.0"},
 	} {
 		equal(t, "start", tc.r.Start().String(), tc.start)
@@ -181,7 +184,8 @@ func TestModes(t *testing.T) {
 	}
 	sent, _, _ := w.take()
 	equal(t, "sent", sent, []format.NetLock{
-		msg(group(1), null, read), msg(group(1), read, write), msg(group(2), null, writeOnly), msg(group(2), writeOnly, read)})
+		msg(group(1), null, read), msg(group(1), read, write), msg(group(2), null, writeOnly),
+		msg(group(2), writeOnly, read)})
 	k := format.KeyInode(1500)
 	if !lk.Covers(&k) || wo.Covers(&k) {
 		t.Error("covers")
@@ -193,8 +197,8 @@ func TestModes(t *testing.T) {
 	}
 }
 
-// TestProperty20_EveryInvalidationIsAnswered: users leave first, then the lock is reduced, and every
-// request is answered in order; duplicates and unknown locks at once.
+// TestProperty20_EveryInvalidationIsAnswered: users leave first, then the lock is reduced, and
+// every request is answered in order; duplicates and unknown locks at once.
 func TestProperty20_EveryInvalidationIsAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWire()
@@ -234,7 +238,8 @@ func TestProperty20_EveryInvalidationIsAnswered(t *testing.T) {
 	})
 }
 
-// TestProperty13_OtherLocksAreRevokedMeanwhile: the revocation of one lock waits, that of another is answered.
+// TestProperty13_OtherLocksAreRevokedMeanwhile: the revocation of one lock waits, that of another
+// is answered.
 func TestProperty13_OtherLocksAreRevokedMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWire()
@@ -327,8 +332,8 @@ func TestCancel(t *testing.T) {
 	})
 }
 
-// TestProperty30_IdleLocksGoOneByOne: above the limit each acquire gives back at most one idle lock, and
-// not one that was used recently.
+// TestProperty30_IdleLocksGoOneByOne: above the limit each acquire gives back at most one idle
+// lock, and not one that was used recently.
 func TestProperty30_IdleLocksGoOneByOne(t *testing.T) {
 	w := newWire()
 	w.generous()
@@ -475,8 +480,8 @@ func TestPages(t *testing.T) {
 	})
 }
 
-// TestProperty19_RecoveryTellsTheModeBeforeARevocation: key order, 22 at a time, the mode before a revocation; a grant
-// of the new server waits for the revocation of the old one.
+// TestProperty19_RecoveryTellsTheModeBeforeARevocation: key order, 22 at a time, the mode before a
+// revocation; a grant of the new server waits for the revocation of the old one.
 func TestProperty19_RecoveryTellsTheModeBeforeARevocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWire()
@@ -559,7 +564,8 @@ func TestDump(t *testing.T) {
 		if err := w.cl.Dump(&b); err != nil {
 			t.Fatal(err)
 		}
-		equal(t, "dump", b.String(), `start 8.0.4.0.0.0 end 8.0.4.18446744073709551615.0.0 refresh_gen 0 mode 3 waiters: rd 1 wr 0 wo 0 users: rd 0 wr 0 wo 2
+		equal(t, "dump", b.String(),
+			`start 8.0.4.0.0.0 end 8.0.4.18446744073709551615.0.0 refresh_gen 0 mode 3 waiters: rd 1 wr 0 wo 0 users: rd 0 wr 0 wo 2
 start 20.0.4.0.0.0 end 20.0.4.0.0.0 refresh_gen 1 mode 2 waiters: rd 0 wr 0 wo 0 users: rd 0 wr 1 wo 0
 `)
 		cancel()

@@ -36,9 +36,11 @@ func TestLate(t *testing.T) {
 	request(3, b, format.LockWrite)
 	request(3, lock.Quota(), format.LockWrite)
 	s.Tick()
-	expect("two mounts", 1, lock.Late{1, 2, 2, a.Start(), format.LockWrite}, lock.Late{2, 1, 1, lock.Quota().Start(), format.LockRead})
+	expect("two mounts", 1, lock.Late{1, 2, 2, a.Start(), format.LockWrite},
+		lock.Late{2, 1, 1, lock.Quota().Start(), format.LockRead})
 	s.InvalidateDone(1, format.NetLock{Key: a.Start(), NewMode: format.LockRead})
-	expect("one given back", 1, lock.Late{1, 1, 1, b.Start(), format.LockWrite}, lock.Late{2, 1, 1, lock.Quota().Start(), format.LockRead})
+	expect("one given back", 1, lock.Late{1, 1, 1, b.Start(), format.LockWrite},
+		lock.Late{2, 1, 1, lock.Quota().Start(), format.LockRead})
 	s.Remove(1)
 	s.InvalidateDone(2, format.NetLock{Key: lock.Quota().Start()})
 	expect("all given back", 0)
@@ -46,8 +48,10 @@ func TestLate(t *testing.T) {
 
 func TestDescribe(t *testing.T) {
 	for want, r := range map[string]lock.Range{
-		"inodes 4096 to 5119": lock.InodeGroup(5000), "index of changes 1024 to 2047": lock.Index(format.TypeMetaSeq, 1500), "deleted inodes": lock.Orphans(),
-		"quota rules": lock.Quota(), "totals of xattrs": lock.Totl(), "index of xattrs": lock.XattrIndex(), "moves of directories": lock.Rename(),
+		"inodes 4096 to 5119":           lock.InodeGroup(5000),
+		"index of changes 1024 to 2047": lock.Index(format.TypeMetaSeq, 1500), "deleted inodes": lock.Orphans(),
+		"quota rules": lock.Quota(), "totals of xattrs": lock.Totl(), "index of xattrs": lock.XattrIndex(),
+		"moves of directories": lock.Rename(),
 	} {
 		if got := lock.Describe(r.Start()); got != want {
 			t.Errorf("%q, want %q", got, want)

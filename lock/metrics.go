@@ -20,7 +20,8 @@ type liveCounters struct {
 	waitTimes latency.Histogram
 }
 
-// WaitTimes returns how long callers have waited for locks. Locks that were there at once do not count.
+// WaitTimes returns how long callers have waited for locks. Locks that were there at once do not
+// count.
 func (c *Client) WaitTimes() latency.Counts { return c.count.waitTimes.Counts() }
 
 // ClientMetrics is a snapshot. The counters have their names in

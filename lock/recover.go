@@ -54,5 +54,7 @@ func (l *Lock) report() (format.NetLock, bool) {
 	if l.revoking {
 		mode = l.old
 	}
-	return format.NetLock{Key: l.Start, WriteSeq: l.writeSeq.Load(), OldMode: mode, NewMode: mode}, mode != format.LockNull
+	return format.NetLock{
+		Key: l.Start, WriteSeq: l.writeSeq.Load(), OldMode: mode, NewMode: mode,
+	}, mode != format.LockNull
 }

@@ -48,7 +48,8 @@ func (c *Client) advanceLocked(lk *Lock, a *actions) {
 func (c *Client) startLocked(lk *Lock, a *actions) bool {
 	inv := lk.invs[0]
 	if canWrite(inv.net.NewMode) || inv.net.NewMode >= format.LockModes {
-		c.o.Log.Error("lock: invalidation with an invalid mode: report this as a bug", "key", lk.Start.String(), "mode", inv.net.NewMode)
+		c.o.Log.Error("lock: invalidation with an invalid mode: report this as a bug", "key", lk.Start.String(),
+			"mode", inv.net.NewMode)
 		lk.popLocked()
 		a.respond = append(a.respond, inv)
 		return true
@@ -99,7 +100,8 @@ func (c *Client) revoke(lk *Lock, r Revoker) {
 		if r != nil {
 			if err := r.Revoke(lk, old, to, lk.lastDirty.Load()); err != nil {
 				c.count.Error.Add(1)
-				c.o.Log.Error("lock: revocation failed, the lock stays with this mount: if other mounts wait, end this one with scoutfs umount -f",
+				c.o.Log.Error("lock: revocation failed, the lock stays with this mount: if other mounts wait, "+
+					"end this one with scoutfs umount -f",
 					"key", lk.Start.String(), "old", old.String(), "new", to.String(), "err", err)
 				return // Recover still reports the old mode
 			}

@@ -205,7 +205,8 @@ func (s *Server) Recovered(rid format.Rid, locks []format.NetLock) (next format.
 // checkRecovered refuses locks out of order, which includes duplicates.
 func (s *Server) checkRecovered(rid format.Rid, l *format.NetLock, from format.Key) error {
 	if l.Key.Less(&from) || l.Key == format.KeyMax || l.NewMode >= format.LockModes {
-		return fmt.Errorf("lock: recovery of %016x: %v mode %d after %v: %w", rid, l.Key, l.NewMode, from, syscall.EINVAL)
+		return fmt.Errorf("lock: recovery of %016x: %v mode %d after %v: %w", rid, l.Key, l.NewMode,
+			from, syscall.EINVAL)
 	}
 	k := s.locks[l.Key]
 	if k == nil {

@@ -23,7 +23,8 @@ import (
 //	locks | stats
 func TestServer(t *testing.T) { converse(t, "testdata/server") }
 
-// TestProperty23_RequestsForNullDisturbNobody runs a conversation about locks that mounts give back.
+// TestProperty23_RequestsForNullDisturbNobody runs a conversation about locks that mounts give
+// back.
 func TestProperty23_RequestsForNullDisturbNobody(t *testing.T) { converse(t, "testdata/null") }
 
 func converse(t *testing.T, dir string) {
@@ -34,7 +35,8 @@ func converse(t *testing.T, dir string) {
 			var b strings.Builder
 			switch d.Cmd {
 			case "request":
-				show(&b, s.Request(ridArg(t, d), u64Arg(t, d, "id"), format.NetLock{Key: keyArg(t, d), NewMode: modeArg(t, d)}))
+				show(&b, s.Request(ridArg(t, d), u64Arg(t, d, "id"),
+					format.NetLock{Key: keyArg(t, d), NewMode: modeArg(t, d)}))
 			case "done":
 				show(&b, s.InvalidateDone(ridArg(t, d), format.NetLock{Key: keyArg(t, d)}))
 			case "remove":
@@ -75,7 +77,8 @@ func show(b *strings.Builder, outs []lock.Out) {
 	for _, o := range outs {
 		switch o.Kind {
 		case lock.Grant:
-			fmt.Fprintf(b, "grant rid %d id %d %v %s->%s seq %d\n", o.Rid, o.ReqID, o.Lock.Key, o.Lock.OldMode, o.Lock.NewMode, o.Lock.WriteSeq)
+			fmt.Fprintf(b, "grant rid %d id %d %v %s->%s seq %d\n", o.Rid, o.ReqID, o.Lock.Key, o.Lock.OldMode,
+				o.Lock.NewMode, o.Lock.WriteSeq)
 		case lock.Invalidate:
 			fmt.Fprintf(b, "invalidate rid %d %v %s->%s\n", o.Rid, o.Lock.Key, o.Lock.OldMode, o.Lock.NewMode)
 		}
@@ -120,7 +123,9 @@ func recoveredArg(t *testing.T, d *datadriven.TestData) []format.NetLock {
 		ino, _ := strconv.ParseUint(f[0], 0, 64)
 		seq, _ := strconv.ParseUint(f[2], 0, 64)
 		mode := parseMode(t, f[1])
-		out = append(out, format.NetLock{Key: lock.InodeGroup(format.Ino(ino)).Start(), OldMode: mode, NewMode: mode, WriteSeq: seq})
+		out = append(out, format.NetLock{
+			Key: lock.InodeGroup(format.Ino(ino)).Start(), OldMode: mode, NewMode: mode, WriteSeq: seq,
+		})
 	}
 	return out
 }

@@ -24,7 +24,8 @@ func (s *Server) DumpLocks(w io.Writer) error {
 			list []entry
 		}{{"granted", k.granted}, {"requested", k.requested}, {"invalidated", k.invalidated}} {
 			for _, e := range l.list {
-				if _, err := fmt.Fprintf(w, "%v %s %s rid %016x net_id %d\n", k.key, e.mode, l.name, e.rid, e.id); err != nil {
+				if _, err := fmt.Fprintf(w, "%v %s %s rid %016x net_id %d\n", k.key, e.mode, l.name, e.rid,
+					e.id); err != nil {
 					return err
 				}
 			}

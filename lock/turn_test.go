@@ -156,7 +156,8 @@ func TestTurnsOfManyMounts(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("mounts=%d/turn=%v/handover=%v", tc.mounts, tc.turn, tc.handover), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				if got := newRing(t, tc.mounts, tc.turn, tc.handover+3).contend(2*time.Second, callTime); got != tc.want {
+				if got := newRing(t, tc.mounts, tc.turn, tc.handover+3).contend(2*time.Second,
+					callTime); got != tc.want {
 					t.Errorf("got %+v, want %+v", got, tc.want)
 				}
 			})
@@ -188,8 +189,10 @@ func TestEndOfTurn(t *testing.T) {
 		}, 399 * time.Millisecond},
 		{"reads new things", func(r *ring) { r.read(time.Second, 1<<30) }, testTurn},
 		{"reads the same 20 things again and again", func(r *ring) { r.read(time.Second, 20) }, 7 * time.Millisecond},
-		{"needs W after 10 ms", func(r *ring) { busy(r, 10*time.Millisecond); r.call(0, write) }, 10 * time.Millisecond},
-		{"shuts down after 10 ms", func(r *ring) { busy(r, 10*time.Millisecond); r.mounts[0].Shutdown() }, 10 * time.Millisecond},
+		{"needs W after 10 ms", func(r *ring) { busy(r, 10*time.Millisecond); r.call(0, write) },
+			10 * time.Millisecond},
+		{"shuts down after 10 ms", func(r *ring) { busy(r, 10*time.Millisecond); r.mounts[0].Shutdown() },
+			10 * time.Millisecond},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -224,7 +227,8 @@ func TestNoTurnAfterLongTenure(t *testing.T) {
 	})
 }
 
-// Mounts that wait for each other soon take almost no turns, and take them again once they are busy.
+// Mounts that wait for each other soon take almost no turns, and take them again once they are
+// busy.
 func TestFutileTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRing(t, 2, testTurn, 5*time.Millisecond+3)
@@ -248,8 +252,8 @@ func TestPatientTurns(t *testing.T) {
 	})
 }
 
-// Mounts that ask once for each other's answer during a revocation, and then find it in the kernel's
-// cache, soon get almost no long pauses.
+// Mounts that ask once for each other's answer during a revocation, and then find it in the
+// kernel's cache, soon get almost no long pauses.
 func TestFutilePatience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const handover = 5*time.Millisecond + 3

@@ -178,7 +178,8 @@ func (c *Client) HandleGrant(l format.NetLock) {
 	c.count.GrantResponse.Add(1)
 	lk := c.named(&l.Key)
 	if lk == nil || l.NewMode >= format.LockModes || l.OldMode >= format.LockModes {
-		c.o.Log.Error("lock: unexpected grant: report this as a bug", "key", l.Key.String(), "old", l.OldMode, "new", l.NewMode)
+		c.o.Log.Error("lock: unexpected grant: report this as a bug", "key", l.Key.String(),
+			"old", l.OldMode, "new", l.NewMode)
 		return
 	}
 	c.with(lk, func(a *actions) {

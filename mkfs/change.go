@@ -21,7 +21,8 @@ import (
 // doc/format.md#format-versions.
 func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, changed bool, err error) {
 	if vers < format.MinVersion || vers > format.MaxVersion {
-		return nil, false, invalid(nil, "format version %d is not in the supported range %d-%d", vers, format.MinVersion, format.MaxVersion)
+		return nil, false, invalid(nil, "format version %d is not in the supported range %d-%d", vers,
+			format.MinVersion, format.MaxVersion)
 	}
 	s, onData, err := block.ReadSupers(meta, data)
 	if err != nil {
@@ -31,7 +32,8 @@ func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, chang
 		return s, false, nil
 	}
 	if have := max(s.FmtVers, onData.FmtVers); have > vers {
-		return nil, false, fail(meta, syscall.EPERM, "the volume has format version %d, which cannot be lowered to %d", have, vers)
+		return nil, false, fail(meta, syscall.EPERM, "the volume has format version %d, which cannot be lowered to %d",
+			have, vers)
 	}
 	if err := claim(data); err != nil {
 		return nil, false, err
@@ -59,7 +61,9 @@ func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, chang
 //
 // After a crash the volume has all its old slots or all new ones.
 // See doc/operations.md#change-a-volume and doc/protocol.md#quorum-slots.
-func ChangeQuorum(meta block.Device, slots map[int]netip.AddrPort, dead []int) (s *format.Super, changed bool, err error) {
+func ChangeQuorum(
+	meta block.Device, slots map[int]netip.AddrPort, dead []int,
+) (s *format.Super, changed bool, err error) {
 	if s, _, err = block.ReadSupers(meta, nil); err != nil {
 		return nil, false, err
 	}
@@ -69,7 +73,8 @@ func ChangeQuorum(meta block.Device, slots map[int]netip.AddrPort, dead []int) (
 	}
 	for _, slot := range dead {
 		if slot < 0 || slot >= format.QuorumSlots {
-			return nil, false, invalid(nil, "there is no quorum slot %d that could be dead, they are 0 to %d", slot, format.QuorumSlots-1)
+			return nil, false, invalid(nil, "there is no quorum slot %d that could be dead, they are 0 to %d", slot,
+				format.QuorumSlots-1)
 		}
 	}
 	if len(dead) == 0 && sameSlots(&s.Quorum, &next) {
@@ -110,7 +115,8 @@ func CheckEmptyData(meta, data block.Device, force bool) (*format.Super, error) 
 		return nil, err
 	}
 	if used := s.TotalDataBlocks - uint64(format.FirstDataBlkno) - s.DataAlloc.TotalLen; used != 0 {
-		return nil, invalid(meta, "the volume's files still use %s data blocks of 4 KiB: remove them, or release them to the archive, and unmount",
+		return nil, invalid(meta, "the volume's files still use %s data blocks of 4 KiB: remove them, "+
+			"or release them to the archive, and unmount",
 			SizeText(used, format.SmallSize))
 	}
 	if data == nil {
@@ -190,11 +196,14 @@ func RestoreDataSuper(meta, data block.Device, unused Proof) error {
 		return fail(data, err, "cannot be read where its super block was")
 	}
 	if name, kind := p.foreign(); name != "" {
-		return fail(data, syscall.EPERM, "appears to contain an existing %s %s: if it is the volume's device for sure, remove that with wipefs first", name, kind)
+		return fail(data, syscall.EPERM, "appears to contain an existing %s %s: "+
+			"if it is the volume's device for sure, remove that with wipefs first", name, kind)
 	}
 	buf := p.at(block.SuperOff, format.SmallSize)
-	if old, _ := format.Load[format.Super](buf); old.Hdr.Magic == format.MagicSuper && old.Hdr.CRC == format.Checksum(buf) {
-		return invalid(data, "has a whole super block, of the volume with fsid %016x and format version %d: it is not lost", old.Hdr.Fsid, old.FmtVers)
+	if old, _ := format.Load[format.Super](buf); old.Hdr.Magic == format.MagicSuper &&
+		old.Hdr.CRC == format.Checksum(buf) {
+		return invalid(data, "has a whole super block, of the volume with fsid %016x and format version %d: "+
+			"it is not lost", old.Hdr.Fsid, old.FmtVers)
 	}
 	return block.WriteSuper(data, next)
 }

@@ -135,7 +135,10 @@ func TestChangeVersionWrongDevices(t *testing.T) {
 	for _, v := range []struct {
 		meta, data block.Device
 		word       string
-	}{{data, meta, "swap"}, {meta, otherData, "different volumes"}, {meta, blank, "not a ScoutFS device"}, {meta, otherMeta, "metadata device"}} {
+	}{
+		{data, meta, "swap"}, {meta, otherData, "different volumes"}, {meta, blank, "not a ScoutFS device"},
+		{meta, otherMeta, "metadata device"},
+	} {
 		_, _, err := mkfs.ChangeVersion(v.meta, v.data, 2)
 		fails(t, err, syscall.EINVAL, v.word)
 	}
@@ -160,7 +163,8 @@ func TestChangeQuorum(t *testing.T) {
 			got[i] = a
 		}
 	}
-	if diff := cmp.Diff(next, got, cmp.Comparer(func(a, b netip.AddrPort) bool { return a == b })); diff != "" || now.Quorum.Version != 2 {
+	if diff := cmp.Diff(next, got, cmp.Comparer(func(a, b netip.AddrPort) bool { return a == b })); diff != "" ||
+		now.Quorum.Version != 2 {
 		t.Errorf("version %d, slots -want +got:\n%s", now.Quorum.Version, diff)
 	}
 	now.Quorum, now.Hdr.CRC, now.Hdr.Seq = before.Quorum, before.Hdr.CRC, before.Hdr.Seq
@@ -253,7 +257,8 @@ func TestUnreadableMounts(t *testing.T) {
 	changeSuper(t, meta, func(s *format.Super) {
 		s.MountedClients = format.BtreeRoot{Ref: format.BlockRef{Blkno: 100, Seq: 9}, Height: 1}
 	})
-	if _, _, err := mkfs.ChangeQuorum(meta, slots("10.0.0.1:5000"), nil); err == nil || !strings.Contains(err.Error(), "may be in use") {
+	if _, _, err := mkfs.ChangeQuorum(meta, slots("10.0.0.1:5000"), nil); err == nil ||
+		!strings.Contains(err.Error(), "may be in use") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -271,7 +276,10 @@ func TestPrepareData(t *testing.T) {
 		checktest.Verify(t, meta, data)
 	}
 	m, d := superOf(t, meta), superOf(t, data)
-	want := format.Super{Hdr: d.Hdr, FmtVers: 2, UUID: m.UUID, Seq: m.Seq, TotalMetaBlocks: m.TotalMetaBlocks, TotalDataBlocks: m.TotalDataBlocks}
+	want := format.Super{
+		Hdr: d.Hdr, FmtVers: 2, UUID: m.UUID, Seq: m.Seq, TotalMetaBlocks: m.TotalMetaBlocks,
+		TotalDataBlocks: m.TotalDataBlocks,
+	}
 	if d != want || d.Hdr.Fsid != m.Hdr.Fsid {
 		t.Errorf("data super %+v", d)
 	}
@@ -330,12 +338,17 @@ func TestPrepareDataInUse(t *testing.T) {
 
 // eachChange runs fn with every change of an unmounted volume. The super blocks that the
 // volume has before and after it are in states.
-func eachChange(t *testing.T, fn func(t *testing.T, meta, data *simdisk.Disk, states [2][2]format.Super, change changeFunc)) {
+func eachChange(
+	t *testing.T, fn func(t *testing.T, meta, data *simdisk.Disk, states [2][2]format.Super, change changeFunc),
+) {
 	next := slots("", "10.0.0.1:5000")
 	for name, change := range map[string]changeFunc{
 		"version": func(meta, data block.Device) error { _, _, err := mkfs.ChangeVersion(meta, data, 2); return err },
-		"quorum":  func(meta, _ block.Device) error { _, _, err := mkfs.ChangeQuorum(meta, next, []int{2}); return err },
-		"data":    func(meta, data block.Device) error { _, err := mkfs.PrepareData(meta, data, true); return err },
+		"quorum": func(meta, _ block.Device) error {
+			_, _, err := mkfs.ChangeQuorum(meta, next, []int{2})
+			return err
+		},
+		"data": func(meta, data block.Device) error { _, err := mkfs.PrepareData(meta, data, true); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
 			meta, data := made(t, 1)
@@ -346,7 +359,9 @@ func eachChange(t *testing.T, fn func(t *testing.T, meta, data *simdisk.Disk, st
 			if err := change(wanted[0], wanted[1]); err != nil {
 				t.Fatal(err)
 			}
-			fn(t, meta, data, [2][2]format.Super{supersOf(t, [2]*simdisk.Disk{meta, data}), supersOf(t, wanted)}, change)
+			fn(t, meta, data, [2][2]format.Super{
+				supersOf(t, [2]*simdisk.Disk{meta, data}), supersOf(t, wanted),
+			}, change)
 		})
 	}
 }
@@ -389,8 +404,8 @@ func TestPowerCut(t *testing.T) {
 	})
 }
 
-// TestEveryIO fails every read, write and flush of each change once. If the change does not say so, it
-// was made all the same.
+// TestEveryIO fails every read, write and flush of each change once. If the change does not say so,
+// it was made all the same.
 func TestEveryIO(t *testing.T) {
 	eachChange(t, func(t *testing.T, meta, data *simdisk.Disk, states [2][2]format.Super, change changeFunc) {
 		for at, hit := 1, true; hit; at++ {
@@ -407,7 +422,8 @@ func TestEveryIO(t *testing.T) {
 			for i := range d {
 				d[i].SetFault(nil)
 			}
-			if hit = n >= at; err == nil && supersOf(t, d) != states[1] || err != nil && !errors.Is(err, simdisk.ErrInjected) {
+			if hit = n >= at; err == nil && supersOf(t, d) != states[1] ||
+				err != nil && !errors.Is(err, simdisk.ErrInjected) {
 				t.Errorf("I/O %d of %d failed, the change ended with %v", at, n, err)
 			}
 			interrupted(t, d, states, change)

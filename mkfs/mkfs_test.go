@@ -104,7 +104,9 @@ func TestWorkedExample(t *testing.T) {
 	if b := read(t, meta, format.LargeSize, 3); stored(b) != 0x3b966cf4 {
 		t.Errorf("list block: crc %08x", stored(b))
 	}
-	for blkno, want := range map[format.Blkno]uint32{2: 0x6fd4e343, 1028: 0xdea6388e, 1029: 0xd437137b, 1030: 0xc965c27a} {
+	for blkno, want := range map[format.Blkno]uint32{
+		2: 0x6fd4e343, 1028: 0xdea6388e, 1029: 0xd437137b, 1030: 0xc965c27a,
+	} {
 		b := read(t, meta, format.LargeSize, blkno)
 		if b[0x36] != 1 || b[0x6e] != 2 {
 			t.Errorf("block %d: AVL heights %d and %d, want 1 and 2", blkno, b[0x36], b[0x6e])
@@ -190,7 +192,8 @@ func verify(t *testing.T, meta, data block.Device) error {
 	if ms.FmtVers != ds.FmtVers {
 		return fmt.Errorf("format versions %d and %d", ms.FmtVers, ds.FmtVers)
 	}
-	for blkno, magic := range map[format.Blkno]format.Magic{2: format.MagicBtree, 3: format.MagicAllocList, 1028: format.MagicBtree,
+	for blkno, magic := range map[format.Blkno]format.Magic{2: format.MagicBtree, 3: format.MagicAllocList,
+		1028: format.MagicBtree,
 		1029: format.MagicBtree, 1030: format.MagicBtree} {
 		want := format.BlockHeader{Magic: magic, Fsid: ms.Hdr.Fsid, Seq: 1, Blkno: blkno}
 		if err := format.VerifyHeader(read(t, meta, format.LargeSize, blkno), want); err != nil {
@@ -198,7 +201,8 @@ func verify(t *testing.T, meta, data block.Device) error {
 		}
 	}
 	for i := range format.QuorumSlots {
-		if _, err := format.VerifyQuorumBlock(read(t, meta, format.SmallSize, format.QuorumBlkno+format.Blkno(i)), "meta", ms.Hdr.Fsid, i); err != nil {
+		if _, err := format.VerifyQuorumBlock(read(t, meta, format.SmallSize, format.QuorumBlkno+format.Blkno(i)),
+			"meta", ms.Hdr.Fsid, i); err != nil {
 			return err
 		}
 	}
@@ -265,7 +269,8 @@ func TestOldVolumeIsGoneFirst(t *testing.T) {
 		if first {
 			t.Errorf("write at %d before the old super is gone", op.Off)
 		}
-		if s, err := format.VerifySuper(read(t, meta.Crash(rng, 0), format.SmallSize, format.SuperBlkno), ""); err == nil && s.Hdr.Fsid != 5 {
+		if s, err := format.VerifySuper(read(t, meta.Crash(rng, 0), format.SmallSize, format.SuperBlkno),
+			""); err == nil && s.Hdr.Fsid != 5 {
 			t.Errorf("the old super is still durable at the write at %d", op.Off)
 		}
 	})
@@ -316,25 +321,39 @@ func TestRefusals(t *testing.T) {
 		want       string
 	}{
 		{"no slots", exampleMeta, exampleData, slots(nil), "a volume needs at least one quorum slot"},
-		{"slot 15", exampleMeta, exampleData, slots(map[int]netip.AddrPort{15: addr("10.0.0.1:5")}), "quorum slot number 15 is not in 0 to 14"},
-		{"slot -1", exampleMeta, exampleData, slots(map[int]netip.AddrPort{-1: addr("10.0.0.1:5"), 0: addr("10.0.0.2:5")}), "quorum slot numbers are 0 to 14"},
-		{"unspecified", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("0.0.0.0:5")}), "quorum slot 0: 0.0.0.0:5 is not a unicast"},
-		{"broadcast", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("255.255.255.255:5")}), "is not a unicast"},
-		{"multicast", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("224.0.0.1:5")}), "is not a unicast"},
+		{"slot 15", exampleMeta, exampleData, slots(map[int]netip.AddrPort{15: addr("10.0.0.1:5")}),
+			"quorum slot number 15 is not in 0 to 14"},
+		{"slot -1", exampleMeta, exampleData, slots(map[int]netip.AddrPort{
+			-1: addr("10.0.0.1:5"), 0: addr("10.0.0.2:5"),
+		}), "quorum slot numbers are 0 to 14"},
+		{"unspecified", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("0.0.0.0:5")}),
+			"quorum slot 0: 0.0.0.0:5 is not a unicast"},
+		{"broadcast", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("255.255.255.255:5")}),
+			"is not a unicast"},
+		{"multicast", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("224.0.0.1:5")}),
+			"is not a unicast"},
 		{"port 0", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("10.0.0.1:0")}), "is not a unicast"},
-		{"port 65535", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("10.0.0.1:65535")}), "quorum slot 0: mounts do not take port 65535"},
-		{"network 0", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("0.1.2.3:5")}), "is not a unicast"},
+		{"port 65535", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("10.0.0.1:65535")}),
+			"quorum slot 0: mounts do not take port 65535"},
+		{"network 0", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("0.1.2.3:5")}),
+			"is not a unicast"},
 		{"IPv6", exampleMeta, exampleData, slots(map[int]netip.AddrPort{0: addr("[::1]:5")}), "is not a unicast"},
 		{"twice", exampleMeta, exampleData, slots(map[int]netip.AddrPort{2: addr("10.0.0.1:5"), 7: addr("10.0.0.1:5")}),
 			"quorum slots 2 and 7 have the same address 10.0.0.1:5"},
-		{"version", exampleMeta, exampleData, func(o *mkfs.Options) { o.Version = 3 }, "format version 3 is not in the supported range 1-2"},
+		{"version", exampleMeta, exampleData, func(o *mkfs.Options) { o.Version = 3 },
+			"format version 3 is not in the supported range 1-2"},
 		{"small", exampleMeta, exampleData, func(o *mkfs.Options) { o.AllowSmall = false },
 			"meta: metadata device of 256.00 MB is smaller than the recommended minimum of 64 GB, -A allows it"},
-		{"tiny metadata", 1032 << 16, exampleData, func(*mkfs.Options) {}, "meta: metadata device of 67633152 bytes is too small, the format needs 67698688"},
-		{"tiny data", exampleMeta, 64 << 12, func(*mkfs.Options) {}, "data: data device of 262144 bytes is too small, the format needs 266240"},
-		{"max meta", exampleMeta, exampleData, func(o *mkfs.Options) { o.MaxMetaSize = 65535 }, "maximum metadata size is less than one block"},
-		{"zone too large", exampleMeta, exampleData, func(o *mkfs.Options) { o.ZoneBlocks = 1 << 20 }, "data_alloc_zone_blocks 1048576 is not in"},
-		{"zone too small", exampleMeta, 4 << 32, func(o *mkfs.Options) { o.ZoneBlocks = 1<<20 - 1 }, "data_alloc_zone_blocks 1048575 is not in 1048576 .. 4194304"},
+		{"tiny metadata", 1032 << 16, exampleData, func(*mkfs.Options) {},
+			"meta: metadata device of 67633152 bytes is too small, the format needs 67698688"},
+		{"tiny data", exampleMeta, 64 << 12, func(*mkfs.Options) {},
+			"data: data device of 262144 bytes is too small, the format needs 266240"},
+		{"max meta", exampleMeta, exampleData, func(o *mkfs.Options) { o.MaxMetaSize = 65535 },
+			"maximum metadata size is less than one block"},
+		{"zone too large", exampleMeta, exampleData, func(o *mkfs.Options) { o.ZoneBlocks = 1 << 20 },
+			"data_alloc_zone_blocks 1048576 is not in"},
+		{"zone too small", exampleMeta, 4 << 32, func(o *mkfs.Options) { o.ZoneBlocks = 1<<20 - 1 },
+			"data_alloc_zone_blocks 1048575 is not in 1048576 .. 4194304"},
 	} {
 		meta, data := disks(v.meta, v.data)
 		o := exampleOptions(2)
@@ -374,7 +393,8 @@ func TestSizes(t *testing.T) {
 	}
 	want := []string{
 		"maximum metadata size 134217733 is not a multiple of 65536, using 134217728",
-		"meta: warning: metadata device of 128.00 MB is smaller than the recommended minimum of 64 GB, allowing with -A",
+		"meta: warning: metadata device of 128.00 MB is smaller than the recommended minimum of 64 GB, " +
+			"allowing with -A",
 		"maximum data size 1099511627776 is larger than the device's 8589934592, ignoring it",
 		"data: warning: data device of 8.00 GB is smaller than the recommended minimum of 64 GB, allowing with -A",
 		"warning: metadata space is low from the start even with one mount, 5.30 GB would suffice",
@@ -382,7 +402,8 @@ func TestSizes(t *testing.T) {
 	if diff := cmp.Diff(want, notes); diff != "" {
 		t.Errorf("notes (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff([]string{"meta: limiting metadata device from 268435456 to 134217728 bytes"}, informs); diff != "" {
+	if diff := cmp.Diff([]string{"meta: limiting metadata device from 268435456 to 134217728 bytes"},
+		informs); diff != "" {
 		t.Errorf("informs (-want +got):\n%s", diff)
 	}
 }
@@ -410,7 +431,8 @@ func TestRandomIdentity(t *testing.T) {
 		t.Fatal(err)
 	}
 	in, _ := format.LoadInode(read(t, meta, format.LargeSize, 2)[62344:62512], 2)
-	if ct := time.Unix(int64(in.Crtime.Sec), int64(in.Crtime.Nsec)); ct.Before(before) || ct.After(time.Now()) || in.Crtime.Nsec%1000 != 0 || in.Atime != in.Crtime {
+	if ct := time.Unix(int64(in.Crtime.Sec), int64(in.Crtime.Nsec)); ct.Before(before) || ct.After(time.Now()) ||
+		in.Crtime.Nsec%1000 != 0 || in.Atime != in.Crtime {
 		t.Errorf("time %v", ct)
 	}
 	o.Force = true
@@ -425,8 +447,8 @@ func TestRandomIdentity(t *testing.T) {
 
 func TestSummary(t *testing.T) {
 	s := &format.Super{
-		Hdr: format.BlockHeader{Fsid: 0x59d1a2c3b4e5f607}, FmtVers: 2, TotalMetaBlocks: 1048576, TotalDataBlocks: 16777216,
-		Quorum: format.QuorumConfig{Version: 1},
+		Hdr: format.BlockHeader{Fsid: 0x59d1a2c3b4e5f607}, FmtVers: 2, TotalMetaBlocks: 1048576,
+		TotalDataBlocks: 16777216, Quorum: format.QuorumConfig{Version: 1},
 	}
 	hex.Decode(s.UUID[:], []byte("5d0c1f5e1a6b4f7a9d510c2e3a4b5c6d"))
 	s.Quorum.Slots[0] = format.InetOf(netip.MustParseAddrPort("10.0.0.1:12345"))
@@ -457,7 +479,8 @@ func TestBusy(t *testing.T) {
 	meta, data := disks(exampleMeta, exampleData)
 	o := exampleOptions(2)
 	o.Force = true
-	if _, err := mkfs.Format(meta, busy{data}, o); !errors.Is(err, syscall.EBUSY) || !strings.HasPrefix(err.Error(), "data: is in use by a mount or another tool") {
+	if _, err := mkfs.Format(meta, busy{data}, o); !errors.Is(err, syscall.EBUSY) || !strings.HasPrefix(err.Error(),
+		"data: is in use by a mount or another tool") {
 		t.Errorf("%v", err)
 	}
 	if meta.Counters().Writes != 0 {

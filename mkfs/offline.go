@@ -44,7 +44,8 @@ func (e *InUseError) Error() string {
 		}
 		mounts, known = append(mounts, s), known || u.Known
 	}
-	what := "unmount it there; if it died, mount with that slot once more and unmount, or see change-quorum-config --dead-slot"
+	what := "unmount it there; if it died, mount with that slot once more and unmount, " +
+		"or see change-quorum-config --dead-slot"
 	if known {
 		what = "unmount it there; if it died, mount the volume once more, which clears it, and unmount"
 	}

@@ -35,7 +35,8 @@ func put(t *testing.T, d *simdisk.Disk, off int64, s string) {
 
 func TestForeignContents(t *testing.T) {
 	mbr := func(boot, typ byte, sectors string) string {
-		return string([]byte{boot, 0, 0, 0, typ, 0, 0, 0, 1, 0, 0, 0}) + sectors + strings.Repeat("\x00", 48) + "\x55\xaa"
+		return string([]byte{boot, 0, 0, 0, typ, 0, 0, 0, 1, 0, 0, 0}) + sectors + strings.Repeat("\x00",
+			48) + "\x55\xaa"
 	}
 	for _, v := range []struct {
 		off  int64
@@ -86,7 +87,8 @@ func TestForeignContents(t *testing.T) {
 			if _, err := mkfs.Format(meta, data, o); err != nil {
 				t.Errorf("forced: %v", err)
 			}
-			if _, err := mkfs.Format(meta, data, exampleOptions(2)); err == nil || !strings.Contains(err.Error(), "scoutfs") {
+			if _, err := mkfs.Format(meta, data, exampleOptions(2)); err == nil ||
+				!strings.Contains(err.Error(), "scoutfs") {
 				t.Errorf("%q at %d is still there: %v", v.mark, v.off, err)
 			}
 		}
@@ -105,14 +107,16 @@ func TestExistingVolume(t *testing.T) {
 			hint = " (metadata and data device look swapped)"
 		}
 		_, err := mkfs.Format(pair[0], pair[1], exampleOptions(2))
-		if !errors.Is(err, syscall.EINVAL) || !strings.HasSuffix(err.Error(), ": appears to contain an existing scoutfs superblock"+hint+", use -f to overwrite it") {
+		if !errors.Is(err, syscall.EINVAL) || !strings.HasSuffix(err.Error(),
+			": appears to contain an existing scoutfs superblock"+hint+", use -f to overwrite it") {
 			t.Errorf("%v", err)
 		}
 	}
 	var notes []string
 	o := exampleOptions(2)
 	o.Force, o.Note = true, func(s string) { notes = append(notes, s) }
-	if _, err := mkfs.Format(data, meta, o); err != nil || !strings.Contains(strings.Join(notes, "\n"), "the other way round") {
+	if _, err := mkfs.Format(data, meta, o); err != nil || !strings.Contains(strings.Join(notes, "\n"),
+		"the other way round") {
 		t.Errorf("forced: %v %q", err, notes)
 	}
 }

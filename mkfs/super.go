@@ -55,7 +55,9 @@ func newSuper(meta, data block.Device, o *Options) (*format.Super, error) {
 	s.MetaAlloc[0] = format.AllocRoot{TotalLen: free - free/2, Root: leafRoot(metaAllocBlkno)}
 	s.MetaAlloc[1] = format.AllocRoot{TotalLen: free / 2, Root: leafRoot(metaAllocBlkno + 1)}
 	s.DataAlloc = format.AllocRoot{TotalLen: dataBlocks - uint64(format.FirstDataBlkno), Root: leafRoot(dataAllocBlkno)}
-	s.ServerMetaAvail[0] = format.AllocList{Ref: format.BlockRef{Blkno: availBlkno, Seq: 1}, TotalNr: availNr, FirstNr: availNr}
+	s.ServerMetaAvail[0] = format.AllocList{
+		Ref: format.BlockRef{Blkno: availBlkno, Seq: 1}, TotalNr: availNr, FirstNr: availNr,
+	}
 	if err := setSlots(&s.Quorum, o.Slots); err != nil {
 		return nil, err
 	}
@@ -77,7 +79,8 @@ func leafRoot(blkno format.Blkno) format.BtreeRoot {
 func deviceBlocks(d block.Device, what string, limit uint64, shift uint, least uint64, o *Options) (uint64, error) {
 	size := uint64(max(d.Size(), 0))
 	if rounded := limit >> shift << shift; rounded != limit {
-		o.Note(fmt.Sprintf("maximum %s size %d is not a multiple of %d, using %d", what, limit, uint64(1)<<shift, rounded))
+		o.Note(fmt.Sprintf("maximum %s size %d is not a multiple of %d, using %d", what, limit,
+			uint64(1)<<shift, rounded))
 		if limit = rounded; limit == 0 {
 			return 0, invalid(d, "maximum %s size is less than one block", what)
 		}
@@ -168,7 +171,8 @@ func noteMounts(s *format.Super, o *Options) {
 	case n == 0:
 		need := 2*(listBlocks+mountBlocks) + uint64(metaFree)
 		v, unit := Scale(need, format.LargeSize)
-		o.Note(fmt.Sprintf("warning: metadata space is low from the start even with one mount, %.2f %s would suffice", v, unit))
+		o.Note(fmt.Sprintf("warning: metadata space is low from the start even with one mount, %.2f %s would suffice",
+			v, unit))
 	case n < format.QuorumSlots:
 		o.Note(fmt.Sprintf("metadata space suffices for %d mounts at once", n))
 	}

@@ -34,7 +34,9 @@ func archiveFault(code, command string) func(*Facts, report) {
 }
 
 func archiveNotServing(f *Facts, found report) {
-	if !slices.ContainsFunc(f.archiveHealth().Faults, func(x archive.Fault) bool { return x.Code == "archive_no_agent" }) {
+	if !slices.ContainsFunc(f.archiveHealth().Faults, func(x archive.Fault) bool {
+		return x.Code == "archive_no_agent"
+	}) {
 		return
 	}
 	for _, what := range waitedFor {

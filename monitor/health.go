@@ -95,7 +95,8 @@ var Checks = []Check{
 	{"archive_damaged", Critical, "files or their copies are damaged", archiveFault("archive_damaged", "archive ls")},
 	{"space_low", Warning, "a device is 90% full", spaceBetween(lowPercent, fullPercent)},
 	{"data_write_failed", Warning, "file data could not be written since this mount began", dataWriteFailed},
-	{"server_not_ready", Warning, "the server starts, stops, waits for mounts to come back, or does not answer", serverNotReady},
+	{"server_not_ready", Warning, "the server starts, stops, waits for mounts to come back, or does not answer",
+		serverNotReady},
 	{"member_unresponsive", Warning, "a quorum member does not answer", memberUnresponsive},
 	{"client_unresponsive", Warning, "a mount without a quorum slot does not answer", clientUnresponsive},
 	{"locks_late", Warning, "a mount keeps locks that others wait for; seen on the leader's host", locksLate},
@@ -153,14 +154,16 @@ func describe(p *mount.Peer) string {
 
 func deadMount(f *Facts, found report) {
 	if f.Dead {
-		found(f.command("umount"), "the daemon has ended, and programs get errors: read its log (journalctl -t scoutfs, syslog or /var/log/scoutfs.log), "+
+		found(f.command("umount"), "the daemon has ended, and programs get errors: "+
+			"read its log (journalctl -t scoutfs, syslog or /var/log/scoutfs.log), "+
 			"then unmount and mount again")
 	}
 }
 
 func daemonUnresponsive(f *Facts, found report) {
 	if f.StoppedPID != 0 {
-		found(fmt.Sprint("kill -CONT ", f.StoppedPID), "a signal has stopped the daemon, and programs wait: continue it")
+		found(fmt.Sprint("kill -CONT ", f.StoppedPID),
+			"a signal has stopped the daemon, and programs wait: continue it")
 	} else if f.Silent != nil {
 		found(f.command("umount -f"), "%v: if that lasts, end the mount, which loses uncommitted changes", f.Silent)
 	}
@@ -168,22 +171,26 @@ func daemonUnresponsive(f *Facts, found report) {
 
 func deviceStalled(f *Facts, found report) {
 	for _, d := range f.Vitals.Cluster.Stalled {
-		found("dmesg", "device %s has completed no request for %d s: it hangs or fails; check the path to it", d.Device, d.Secs)
+		found("dmesg", "device %s has completed no request for %d s: it hangs or fails; check the path to it",
+			d.Device, d.Secs)
 	}
 }
 
 func otherMountStalled(f *Facts, found report) {
 	for _, p := range f.Vitals.Mounts {
 		if d := p.Stalled; d != nil && !p.Self {
-			found(f.command("mounts -p"), "the %s device of %s has hung or failed for %d s: check the path on that host; "+
-				"the server has the mount fenced if other mounts wait for its locks", d.Device, describe(&p), d.Secs)
+			found(f.command("mounts -p"),
+				"the %s device of %s has hung or failed for %d s: check the path on that host; "+
+					"the server has the mount fenced if other mounts wait for its locks", d.Device,
+				describe(&p), d.Secs)
 		}
 	}
 }
 
 func damageSeen(f *Facts, found report) {
 	const remedy = "unmount everywhere, then repair the volume"
-	command := "scoutfs check --repair " + shellQuoted(cmp.Or(f.Meta, "META")) + " " + shellQuoted(cmp.Or(f.Data, "DATA"))
+	command := "scoutfs check --repair " + shellQuoted(cmp.Or(f.Meta, "META")) +
+		" " + shellQuoted(cmp.Or(f.Data, "DATA"))
 	if v := f.Vitals; v.Cluster.Damage != "" {
 		found(command, "damage ended the server (%s): "+remedy, v.Cluster.Damage)
 	} else if v.Corrupt > 0 {
@@ -202,21 +209,25 @@ func noLeader(f *Facts, found report) {
 			up++
 		}
 	}
-	why := fmt.Sprintf("an election needs %d of the %d members: mount them, and check the network", c.VotesNeeded, len(c.Slots))
+	why := fmt.Sprintf("an election needs %d of the %d members: mount them, and check the network",
+		c.VotesNeeded, len(c.Slots))
 	if up >= c.VotesNeeded { // else ServerError may be of a failure long ago
-		why = cmp.Or(c.ServerError, "enough members answer for an election: if none wins within a minute, read their logs")
+		why = cmp.Or(c.ServerError,
+			"enough members answer for an election: if none wins within a minute, read their logs")
 	}
 	found(f.command("quorum-status -p"), "no leader: %s", why)
 }
 
-// fenceWaiting also reports mounts without a fence request. While no agent answers, the request exists only half of the
-// time, and on another host after each election, but programs wait all the time and on all hosts.
+// fenceWaiting also reports mounts without a fence request. While no agent answers, the request
+// exists only half of the time, and on another host after each election, but programs wait all the
+// time and on all hosts.
 func fenceWaiting(f *Facts, found report) {
 	const remedy = "first switch that host off, or run scoutfs fence %[1]s there with success; only then confirm here"
 	v, known := f.Vitals, make(map[string]bool)
 	for _, r := range v.Cluster.Fencing {
 		if known[r.Rid] = true; !r.Fenced && !r.Answers {
-			found(r.Confirm, "mount %s of host %s has to be fenced (%s, %d s ago), and programs wait: "+remedy, r.Rid, r.Address, r.Reason, r.Elapsed)
+			found(r.Confirm, "mount %s of host %s has to be fenced (%s, %d s ago), and programs wait: "+remedy, r.Rid,
+				r.Address, r.Reason, r.Elapsed)
 		}
 	}
 	var missing []mount.MissingState
@@ -230,8 +241,10 @@ func fenceWaiting(f *Facts, found report) {
 	for _, s := range v.Cluster.Slots {
 		if slices.Contains(v.Cluster.Unstopped, s.Slot) && !known[s.Rid] {
 			known[s.Rid] = true
-			found(f.command("quorum-status -p"), "the earlier leader of slot %d at %s, last used by mount %s, has not stopped, "+
-				"and programs wait until it does or is fenced: check that host and its devices", s.Slot, s.Address, s.Rid)
+			found(f.command("quorum-status -p"),
+				"the earlier leader of slot %d at %s, last used by mount %s, has not stopped, "+
+					"and programs wait until it does or is fenced: check that host and its devices",
+				s.Slot, s.Address, s.Rid)
 		}
 	}
 	for _, p := range v.Mounts {
@@ -239,22 +252,26 @@ func fenceWaiting(f *Facts, found report) {
 			continue
 		}
 		if i := slices.IndexFunc(missing, func(m mount.MissingState) bool { return m.Rid == p.Rid }); i >= 0 {
-			found(missing[i].Confirm, "mount %s of host %s has not come to the new server, and programs wait; if it does not return, "+remedy, p.Rid, p.Address)
+			found(missing[i].Confirm, "mount %s of host %s has not come to the new server, and programs wait; "+
+				"if it does not return, "+remedy, p.Rid, p.Address)
 		} else {
-			found(f.command("quorum-status -p"), "the server has lost %s, and programs can wait until it returns or is fenced: check that host, and ask on %s", describe(&p), leader)
+			found(f.command("quorum-status -p"), "the server has lost %s, and programs can wait until it returns or "+
+				"is fenced: check that host, and ask on %s", describe(&p), leader)
 		}
 	}
 }
 
 func commitsFailing(f *Facts, found report) {
 	if f.Vitals.CommitsFailing {
-		found("dmesg", "commits fail and are repeated, and changes wait: the daemon's log has the error; check the devices and their space")
+		found("dmesg", "commits fail and are repeated, and changes wait: the daemon's log has the error; "+
+			"check the devices and their space")
 	}
 }
 
 func leaseEnding(f *Facts, found report) {
 	if left := f.Vitals.Lease; left != nil && *left < leaseSecs {
-		found(f.command("quorum-status -p"), "no server answers, and the lease has %.0f s left; without it writes wait: check the leader, its metadata device and the network", *left)
+		found(f.command("quorum-status -p"), "no server answers, and the lease has %.0f s left; "+
+			"without it writes wait: check the leader, its metadata device and the network", *left)
 	}
 }
 
@@ -262,11 +279,13 @@ func spaceBetween(from, to float64) func(*Facts, report) {
 	return func(f *Facts, found report) {
 		check := func(name string, d mount.DeviceSpace, remedy string) {
 			if used := 100 - 100*float64(d.Free)/float64(d.Size); used >= from && used < to {
-				found(f.command("df -h -p"), "the %s device is %d%% full%s, or grow it with scoutfs resize-devices", name, int(used), remedy)
+				found(f.command("df -h -p"), "the %s device is %d%% full%s, or grow it with scoutfs resize-devices",
+					name, int(used), remedy)
 			}
 		}
 		if s := f.Vitals.Space; s != nil {
-			check("metadata", s.Meta, ", with reserved blocks, which scoutfs df counts only on the leader's mount: remove files")
+			check("metadata", s.Meta,
+				", with reserved blocks, which scoutfs df counts only on the leader's mount: remove files")
 			check("data", s.Data, ": remove or release files")
 		}
 	}
@@ -274,7 +293,8 @@ func spaceBetween(from, to float64) func(*Facts, report) {
 
 func dataWriteFailed(f *Facts, found report) {
 	if n := f.Vitals.DataErrors; n > 0 {
-		found("dmesg", "commits that could not write or flush file data: %d; files may have lost writes: check the data device", n)
+		found("dmesg",
+			"commits that could not write or flush file data: %d; files may have lost writes: check the data device", n)
 	}
 }
 
@@ -286,7 +306,8 @@ func serverNotReady(f *Facts, found report) {
 	case len(s.Missing) > 0:
 		found(f.command("quorum-status -p"), "mounts that the new server waits for: %d", len(s.Missing))
 	case f.Vitals.Space == nil && !f.Older:
-		found(f.command("quorum-status -p"), "the server does not answer: check the host of slot %d, which leads, and the network", *f.Vitals.Cluster.LeaderSlot)
+		found(f.command("quorum-status -p"), "the server does not answer: check the host of slot %d, which leads, "+
+			"and the network", *f.Vitals.Cluster.LeaderSlot)
 	}
 }
 
@@ -304,8 +325,10 @@ func memberUnresponsive(f *Facts, found report) {
 	v := f.Vitals
 	for _, s := range v.Cluster.Slots {
 		// Without a server, a mount that hears no heartbeats knows nothing of the members.
-		if (s.State == mount.SlotSilent || s.State == mount.SlotMounted && v.Space != nil && v.Mounts != nil) && !isSlotUp(v, &s) {
-			found(f.command("quorum-status -p"), "the member of slot %d at %s does not answer: check its host, and mount there again", s.Slot, s.Address)
+		if (s.State == mount.SlotSilent || s.State == mount.SlotMounted && v.Space != nil && v.Mounts != nil) &&
+			!isSlotUp(v, &s) {
+			found(f.command("quorum-status -p"),
+				"the member of slot %d at %s does not answer: check its host, and mount there again", s.Slot, s.Address)
 		}
 	}
 }
@@ -313,14 +336,16 @@ func memberUnresponsive(f *Facts, found report) {
 func clientUnresponsive(f *Facts, found report) {
 	for _, p := range f.Vitals.Mounts {
 		if p.Role == mount.RoleClient && !p.Answers && f.Vitals.Space != nil {
-			found(f.command("mounts -p"), "%s does not answer: check its host; the server has it fenced unless it comes back", describe(&p))
+			found(f.command("mounts -p"),
+				"%s does not answer: check its host; the server has it fenced unless it comes back", describe(&p))
 		}
 	}
 }
 
 func locksLate(f *Facts, found report) {
 	for _, l := range f.Vitals.Cluster.Late {
-		found(f.command("quorum-status -p"), "mount %s of host %s has kept the lock of %s for %d s while others wait: check its devices", l.Rid, l.Address, l.Lock, l.Waited)
+		found(f.command("quorum-status -p"), "mount %s of host %s has kept the lock of %s for %d s while others "+
+			"wait: check its devices", l.Rid, l.Address, l.Lock, l.Waited)
 	}
 }
 
@@ -341,8 +366,10 @@ func noFenceAgent(f *Facts, found report) {
 		}
 	}
 	if hosts != nil {
-		found("systemctl enable --now scoutfs-fenced", "no fence daemon runs on %s: with the leader there, the death of another host stops the volume "+
-			"until an administrator confirms it; name an agent in /etc/scoutfs/scoutfs-fenced.conf there", strings.Join(slices.Compact(hosts), ", "))
+		found("systemctl enable --now scoutfs-fenced",
+			"no fence daemon runs on %s: with the leader there, the death of another host stops the volume "+
+				"until an administrator confirms it; name an agent in /etc/scoutfs/scoutfs-fenced.conf there",
+			strings.Join(slices.Compact(hosts), ", "))
 	}
 }
 
@@ -362,7 +389,8 @@ func fenceAgentRefused(f *Facts, found report) {
 func clocksApart(f *Facts, found report) {
 	for _, p := range f.Vitals.Mounts {
 		if p.Clock != nil && p.Lag != nil && math.Abs(*p.Clock)-*p.Lag/2 > clockSecs {
-			found("timedatectl", "the clock of %s differs by %+.1f s, and so do the times of its files: synchronize both hosts", describe(&p), *p.Clock)
+			found("timedatectl", "the clock of %s differs by %+.1f s, and so do the times of its files: "+
+				"synchronize both hosts", describe(&p), *p.Clock)
 		}
 	}
 }
@@ -375,9 +403,11 @@ func mixedVersions(f *Facts, found report) {
 		}
 	}
 	if f.Older {
-		found(f.command("umount"), "the daemon is older than this command, and reports only the quorum: unmount and mount again, one host at a time")
+		found(f.command("umount"), "the daemon is older than this command, and reports only the quorum: "+
+			"unmount and mount again, one host at a time")
 	} else if len(versions) > 1 {
-		found(f.command("mounts -p"), "the mounts run the versions %s: run scoutfs upgrade on the older ones, one at a time; unmount and mount again where it refuses",
+		found(f.command("mounts -p"), "the mounts run the versions %s: run scoutfs upgrade on the older ones, "+
+			"one at a time; unmount and mount again where it refuses",
 			strings.Join(slices.Sorted(maps.Keys(versions)), ", "))
 	}
 }

@@ -39,7 +39,8 @@ type Figures struct {
 // Handler serves /metrics. It calls read for each scrape.
 func Handler(read func() *Figures) http.Handler {
 	r := prometheus.NewRegistry()
-	r.MustRegister(collector(read), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	r.MustRegister(collector(read), collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", queueScrapes(promhttp.HandlerFor(r, promhttp.HandlerOpts{
 		EnableOpenMetrics: true, ErrorHandling: promhttp.ContinueOnError})))
@@ -55,7 +56,8 @@ func (collector) Describe(chan<- *prometheus.Desc) {}
 func (read collector) Collect(out chan<- prometheus.Metric) {
 	f := read()
 	s := scrape{out, f.Vitals.Cluster.Fsid}
-	s.gauge("build_info", "Version of the daemon and of the volume's format.", 1, "version", f.Version, "format", fmt.Sprint(f.Format))
+	s.gauge("build_info", "Version of the daemon and of the volume's format.", 1, "version", f.Version,
+		"format", fmt.Sprint(f.Format))
 	s.health(f)
 	s.cluster(f.Vitals)
 	s.space(f.Vitals.Space)
@@ -118,7 +120,8 @@ func (s scrape) health(f *Figures) {
 	s.gauge("health_status", "Health of the mount: 0 ok, 1 warning, 2 critical.", float64(worst))
 	for _, c := range Checks {
 		active := slices.ContainsFunc(found, func(x Finding) bool { return x.Code == c.Code })
-		s.gauge("health_detail", "Whether a code of scoutfs health is active.", number(active), "code", c.Code, "severity", c.Severity.String())
+		s.gauge("health_detail", "Whether a code of scoutfs health is active.", number(active), "code", c.Code,
+			"severity", c.Severity.String())
 	}
 }
 
@@ -130,7 +133,8 @@ func (s scrape) cluster(v *mount.Vitals) {
 	s.gauge("quorum_term", "Term of the last election.", float64(c.Term))
 	s.gauge("quorum_votes_needed", "Members that an election needs.", float64(c.VotesNeeded))
 	for _, slot := range c.Slots {
-		s.gauge("quorum_slot_up", "Whether the member of a slot answers.", number(isSlotUp(v, &slot)), "slot", fmt.Sprint(slot.Slot))
+		s.gauge("quorum_slot_up", "Whether the member of a slot answers.", number(isSlotUp(v, &slot)),
+			"slot", fmt.Sprint(slot.Slot))
 	}
 	if v.Mounts != nil {
 		s.gauge("mounts", "Mounts of the volume.", float64(len(v.Mounts)))
@@ -146,7 +150,8 @@ func (s scrape) space(space *mount.Space) {
 	}
 	for name, d := range map[string]mount.DeviceSpace{"meta": space.Meta, "data": space.Data} {
 		s.gauge("device_size_bytes", "Size of a device.", float64(d.Size), "device", name)
-		s.gauge("device_free_bytes", "Free space of a device, without reserved blocks.", float64(d.Free), "device", name)
+		s.gauge("device_free_bytes", "Free space of a device, without reserved blocks.",
+			float64(d.Free), "device", name)
 	}
 	s.gauge("inodes", "Inodes of the volume.", float64(space.Inodes))
 }
@@ -168,11 +173,13 @@ func (s scrape) work(f *Figures) {
 	s.histogram("commit_duration_seconds", "Time of the mount's commits.", f.Commits)
 	s.histogram("lock_wait_seconds", "Waits for cluster locks that the mount did not have.", f.LockWaits)
 	c := f.Counters
-	s.counter("commit_failures_total", "Attempts to commit or to open a transaction that failed.", c["txn_commit_failed"])
+	s.counter("commit_failures_total", "Attempts to commit or to open a transaction that failed.",
+		c["txn_commit_failed"])
 	s.counter("cache_hits_total", "Reads of metadata blocks from memory.", c["block_cache_hits"])
 	s.counter("cache_misses_total", "Reads of metadata blocks from the device.", c["block_cache_misses"])
 	s.counter("server_commits_total", "Commits of the servers of this mount.", c["server_commit_worker"])
-	s.counter("server_commit_waits_total", "Requests that have waited for a commit of these servers.", c["server_commit_queue"])
+	s.counter("server_commit_waits_total", "Requests that have waited for a commit of these servers.",
+		c["server_commit_queue"])
 	for name, v := range c {
 		desc := s.desc("internal", "A value of scoutfs counters; some are levels.", []string{"name", name})
 		s.out <- prometheus.MustNewConstMetric(desc, prometheus.UntypedValue, float64(v))
@@ -186,7 +193,8 @@ func (s scrape) archive(a *archive.Status) {
 	s.gauge("archive_agents", "Agents that run, on all hosts.", float64(a.Agents))
 	s.gauge("archive_policy_valid", "Whether the policy file is free of errors.", number(a.PolicyError == ""))
 	for level, percent := range map[string]float64{"high": a.High, "low": a.Low} {
-		s.gauge("archive_watermark_ratio", "Use of the data device at which release begins and ends.", percent/100, "level", level)
+		s.gauge("archive_watermark_ratio", "Use of the data device at which release begins and ends.",
+			percent/100, "level", level)
 	}
 	for _, t := range a.States {
 		s.gauge("archive_files", "Files by state.", float64(t.Files), "state", t.State)
@@ -195,11 +203,14 @@ func (s scrape) archive(a *archive.Status) {
 	owners := slices.Clone(a.Owners)
 	slices.SortStableFunc(owners, func(a, b archive.OwnerUse) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	for _, o := range owners[:min(len(owners), maxOwners)] {
-		s.gauge("archive_owner_bytes", "Size of the files of an owner.", float64(o.Bytes), "kind", o.Kind, "id", fmt.Sprint(o.ID))
-		s.gauge("archive_owner_online_bytes", "Online data of an owner.", float64(o.OnlineBytes), "kind", o.Kind, "id", fmt.Sprint(o.ID))
+		s.gauge("archive_owner_bytes", "Size of the files of an owner.", float64(o.Bytes), "kind", o.Kind,
+			"id", fmt.Sprint(o.ID))
+		s.gauge("archive_owner_online_bytes", "Online data of an owner.", float64(o.OnlineBytes), "kind", o.Kind,
+			"id", fmt.Sprint(o.ID))
 	}
 	for _, v := range a.Verified {
-		s.counter("archive_copies_verified_total", "Copies that were read back or verified, on all hosts.", v.Copies, "destination", v.Destination, "result", v.Result)
+		s.counter("archive_copies_verified_total", "Copies that were read back or verified, on all hosts.", v.Copies,
+			"destination", v.Destination, "result", v.Result)
 	}
 	s.gauge("archive_queued_inodes", "Inodes that agents have to look at.", float64(a.Queued))
 	s.timestamp("archive_oldest_pending", "When the first of the queued inodes is or was due.", a.OldestDue)
@@ -216,7 +227,8 @@ func (s scrape) archive(a *archive.Status) {
 		}
 	}
 	for name := range failing {
-		s.gauge("archive_destination_failing", "A destination that fails; absent while it works.", 1, "destination", name)
+		s.gauge("archive_destination_failing", "A destination that fails; absent while it works.", 1,
+			"destination", name)
 	}
 }
 
@@ -226,7 +238,8 @@ func (s scrape) archiveTasks(tasks []archive.TaskStatus) {
 		s.timestamp("archive_task_last", "When its last run ended.", t.Last.Time, "task", t.Name)
 		s.gauge("archive_task_failed", "Whether that run had an error.", number(t.Last.Error != ""), "task", t.Name)
 		s.gauge("archive_task_files", "Files of that run.", float64(t.Last.Files), "task", t.Name)
-		s.gauge("archive_task_failures", "Files or objects that failed in that run.", float64(t.Last.Failed), "task", t.Name)
+		s.gauge("archive_task_failures", "Files or objects that failed in that run.",
+			float64(t.Last.Failed), "task", t.Name)
 		if t.Name == "dump" && t.Last.Error == "" {
 			s.timestamp("last_metadata_dump", "When the last dump ended; absent if it failed.", t.Last.Time)
 		}

@@ -22,15 +22,20 @@ import (
 // healthy has a leader, a follower and a client, each on its own host.
 func healthy() Facts {
 	peer := func(rid, role string) mount.Peer {
-		return mount.Peer{Rid: rid, Address: "192.0.2." + rid, Host: "h" + rid, Role: role, Answers: true, Version: "v1",
+		return mount.Peer{Rid: rid, Address: "192.0.2." + rid, Host: "h" + rid, Role: role,
+			Answers: true, Version: "v1",
 			Lag: new(0.001), Clock: new(0.1), FenceAgent: new(role != mount.RoleClient)}
 	}
 	return Facts{Dir: "/mnt/it's", Vitals: &mount.Vitals{
-		Cluster: mount.ClusterStatus{Fsid: "f00d", LeaderSlot: new(0), VotesNeeded: 2, Server: &mount.ServerState{State: "up"}, Slots: []mount.SlotState{
-			{Slot: 0, Rid: "1", State: mount.SlotLeader}, {Slot: 1, Rid: "2", State: mount.SlotFollower}, {Slot: 2, State: mount.SlotUnmounted}}},
+		Cluster: mount.ClusterStatus{Fsid: "f00d", LeaderSlot: new(0), VotesNeeded: 2,
+			Server: &mount.ServerState{State: "up"}, Slots: []mount.SlotState{
+				{Slot: 0, Rid: "1", State: mount.SlotLeader}, {Slot: 1, Rid: "2", State: mount.SlotFollower},
+				{Slot: 2, State: mount.SlotUnmounted}}},
 		Mounts: []mount.Peer{peer("1", mount.RoleLeader), peer("2", mount.RoleMember), peer("3", mount.RoleClient)},
-		Space:  &mount.Space{Meta: mount.DeviceSpace{Size: 100, Free: 11}, Data: mount.DeviceSpace{Size: 100, Free: 50}},
-		Lease:  new(10.0),
+		Space: &mount.Space{
+			Meta: mount.DeviceSpace{Size: 100, Free: 11}, Data: mount.DeviceSpace{Size: 100, Free: 50},
+		},
+		Lease: new(10.0),
 	}}
 }
 
@@ -51,7 +56,9 @@ func TestCodes(t *testing.T) {
 		{"dead_mount", func(f *Facts, _ v) { f.Dead, f.Vitals = true, nil }},
 		{"daemon_unresponsive", func(f *Facts, _ v) { f.Silent, f.Vitals = errors.New("stopped"), nil }},
 		{"device_stalled", func(_ *Facts, v v) { v.Cluster.Stalled = []mount.DeviceState{{Device: "d", Secs: 20}} }},
-		{"other_mount_stalled", func(_ *Facts, v v) { v.Mounts[1].Stalled = &mount.DeviceState{Device: "data", Secs: 20} }},
+		{"other_mount_stalled", func(_ *Facts, v v) {
+			v.Mounts[1].Stalled = &mount.DeviceState{Device: "data", Secs: 20}
+		}},
 		{"", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[1].Stalled = true, &mount.DeviceState{} }},
 		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Unstopped = []int{1} }},
 		{"fence_waiting", func(_ *Facts, v v) {
@@ -77,10 +84,16 @@ func TestCodes(t *testing.T) {
 		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.State = "starting" }},
 		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.Missing = []mount.MissingState{{}} }},
 		{"server_not_ready", func(_ *Facts, v v) { v.Space = nil }},
-		{"member_unresponsive", func(_ *Facts, v v) { v.Cluster.Slots[1].State, v.Mounts[1].Answers = mount.SlotSilent, false }},
-		{"member_unresponsive", func(_ *Facts, v v) { v.Cluster.Slots[1].State, v.Mounts[1].Answers = mount.SlotMounted, false }},
+		{"member_unresponsive", func(_ *Facts, v v) {
+			v.Cluster.Slots[1].State, v.Mounts[1].Answers = mount.SlotSilent, false
+		}},
+		{"member_unresponsive", func(_ *Facts, v v) {
+			v.Cluster.Slots[1].State, v.Mounts[1].Answers = mount.SlotMounted, false
+		}},
 		{"", func(_ *Facts, v v) { v.Cluster.Slots[1].State = mount.SlotSilent }}, // a follower of the original
-		{"client_unresponsive", func(_ *Facts, v v) { v.Mounts[2].Answers, v.Mounts[2].Version = false, mount.UnknownVersion }},
+		{"client_unresponsive", func(_ *Facts, v v) {
+			v.Mounts[2].Answers, v.Mounts[2].Version = false, mount.UnknownVersion
+		}},
 		{"locks_late", func(_ *Facts, v v) { v.Cluster.Late = []mount.LateState{{}} }},
 		{"no_fence_agent", func(_ *Facts, v v) { *v.Mounts[1].FenceAgent = false }},
 		{"", func(_ *Facts, v v) {
@@ -132,7 +145,8 @@ func TestCodes(t *testing.T) {
 		if c.code == "archive_not_serving" { // its cause is a finding too
 			found = slices.DeleteFunc(found, func(f Finding) bool { return f.Code == "archive_no_agent" })
 		}
-		if len(found) != 1 || found[0].Code != c.code || found[0].Severity != worst || found[0].Command == "" || strings.Contains(found[0].Message, "%!") {
+		if len(found) != 1 || found[0].Code != c.code || found[0].Severity != worst || found[0].Command == "" ||
+			strings.Contains(found[0].Message, "%!") {
 			t.Errorf("case %d: want only %q, got %v: %+v", i, c.code, worst, found)
 		}
 	}
@@ -152,14 +166,20 @@ func TestAdvice(t *testing.T) {
 	type v = *mount.Vitals
 	for want, change := range map[string]func(*Facts, v){
 		"| kill -CONT 42": func(f *Facts, _ v) { f.Silent, f.StoppedPID, f.Vitals = errors.New("silent"), 42, nil },
-		"| scoutfs check --repair /dev/m '/dev/d 1'":    func(f *Facts, v v) { f.Meta, f.Data, v.Corrupt = "/dev/m", "/dev/d 1", 1 },
+		"| scoutfs check --repair /dev/m '/dev/d 1'": func(f *Facts, v v) {
+			f.Meta, f.Data, v.Corrupt = "/dev/m", "/dev/d 1", 1
+		},
 		"the leader's host, h1 | scoutfs quorum-status": func(_ *Facts, v v) { v.Mounts[1].Disconnected = true },
 		"only then confirm here | confirm 2": func(_ *Facts, v v) {
-			v.Mounts[1].Disconnected, v.Cluster.Server.Missing = true, []mount.MissingState{{Rid: "2", Confirm: "confirm 2"}}
+			v.Mounts[1].Disconnected, v.Cluster.Server.Missing = true,
+				[]mount.MissingState{{Rid: "2", Confirm: "confirm 2"}}
 		},
-		"no leader: port in use": func(_ *Facts, v v) { v.Cluster.LeaderSlot, v.Cluster.ServerError = nil, "port in use" },
+		"no leader: port in use": func(_ *Facts, v v) {
+			v.Cluster.LeaderSlot, v.Cluster.ServerError = nil, "port in use"
+		},
 		"needs 2 of the 3 members": func(_ *Facts, v v) {
-			v.Cluster.LeaderSlot, v.Cluster.ServerError, v.Cluster.Slots[1].State, v.Mounts[1].Answers = nil, "long ago", mount.SlotSilent, false
+			v.Cluster.LeaderSlot, v.Cluster.ServerError, v.Cluster.Slots[1].State, v.Mounts[1].Answers = nil,
+				"long ago", mount.SlotSilent, false
 		},
 	} {
 		f := healthy()
@@ -179,15 +199,19 @@ func read(t *testing.T, path string) string {
 	return string(b)
 }
 
-// TestNamedMetricsExist: alerts, panels and the manual name only metrics and codes that a scrape has.
+// TestNamedMetricsExist: alerts, panels and the manual name only metrics and codes that a scrape
+// has.
 func TestNamedMetricsExist(t *testing.T) {
 	now := time.Now()
-	f := &Figures{Facts: healthy(), Counters: map[string]uint64{"x": 1}, Requests: map[string]fuseconn.Usage{"read": {}}, Archive: &archive.Status{
-		States: []archive.Total{{State: "damaged"}}, Owners: []archive.OwnerUse{{Kind: "user"}}, OldestDue: now,
-		Members:  []archive.Member{{Failing: map[string]string{"s3": "down"}}, {Failing: map[string]string{"s3": "down"}}},
-		Tasks:    []archive.TaskStatus{{Name: "dump", Last: archive.Report{Time: now}, Due: now}},
-		Verified: []archive.Verifications{{Destination: "s3", Result: "ok"}},
-	}}
+	f := &Figures{Facts: healthy(), Counters: map[string]uint64{"x": 1},
+		Requests: map[string]fuseconn.Usage{"read": {}}, Archive: &archive.Status{
+			States: []archive.Total{{State: "damaged"}}, Owners: []archive.OwnerUse{{Kind: "user"}}, OldestDue: now,
+			Members: []archive.Member{
+				{Failing: map[string]string{"s3": "down"}}, {Failing: map[string]string{"s3": "down"}},
+			},
+			Tasks:    []archive.TaskStatus{{Name: "dump", Last: archive.Report{Time: now}, Due: now}},
+			Verified: []archive.Verifications{{Destination: "s3", Result: "ok"}},
+		}}
 	req, resp := httptest.NewRequest("GET", "/metrics", nil), httptest.NewRecorder()
 	req.Header.Set("Accept", "application/openmetrics-text;version=1.0.0")
 	Handler(func() *Figures { return f }).ServeHTTP(resp, req)
@@ -195,13 +219,15 @@ func TestNamedMetricsExist(t *testing.T) {
 	if !strings.HasSuffix(scraped, "# EOF\n") {
 		t.Fatalf("not OpenMetrics: %s", scraped)
 	}
-	alerts, panels, page := read(t, "../packaging/monitoring/alerts.yml"), read(t, "../packaging/monitoring/dashboard.json"), read(t, "../doc/monitoring.md")
+	alerts, panels, page := read(t, "../packaging/monitoring/alerts.yml"), read(t,
+		"../packaging/monitoring/dashboard.json"), read(t, "../doc/monitoring.md")
 	if !json.Valid([]byte(panels)) {
 		t.Error("the dashboard is not JSON")
 	}
 	metric := regexp.MustCompile(`\bscoutfs_[a-z_]+`)
 	for _, name := range metric.FindAllString(alerts+panels+page, -1) {
-		if !strings.Contains(scraped, "\n"+name+"{") && !(strings.Contains(page, "`"+name) && strings.Contains(scraped, "# TYPE "+name+" histogram")) {
+		if !strings.Contains(scraped, "\n"+name+"{") &&
+			!(strings.Contains(page, "`"+name) && strings.Contains(scraped, "# TYPE "+name+" histogram")) {
 			t.Errorf("%s is not exported", name)
 		}
 	}

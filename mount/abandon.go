@@ -24,7 +24,8 @@ const (
 var deviceWait = time.Minute
 
 // errHangs matches syscall.ETIMEDOUT.
-var errHangs = fmt.Errorf("mount: a device does not answer: pending requests may still reach it, and this process cannot exit before: %w", syscall.ETIMEDOUT)
+var errHangs = fmt.Errorf("mount: a device does not answer: pending requests may still reach it, "+
+	"and this process cannot exit before: %w", syscall.ETIMEDOUT)
 
 // alwaysClosed is passed to unlessHung for a wait that may be abandoned from the beginning.
 var alwaysClosed = func() <-chan struct{} {
@@ -50,7 +51,8 @@ func (m *Mount) unlessHung(givenUp <-chan struct{}, fn func() error) error {
 		case <-time.After(abandonPoll):
 		}
 		if m.dev.stalled() >= abandonAfter {
-			m.log.Error("this mount ends while a device does not answer: check the devices (dmesg, multipath -ll)", "err", errHangs)
+			m.log.Error("this mount ends while a device does not answer: check the devices (dmesg, multipath -ll)",
+				"err", errHangs)
 			return errHangs
 		}
 	}
@@ -90,7 +92,8 @@ func (m *Mount) bringUpOrUnwind(ctx context.Context) error {
 }
 
 func noAnswer(path string, limit time.Duration) error {
-	return block.Refuse(syscall.ETIMEDOUT, "device %s does not answer: nothing was read or written for %v (see to the path to it)", path, limit)
+	return block.Refuse(syscall.ETIMEDOUT,
+		"device %s does not answer: nothing was read or written for %v (see to the path to it)", path, limit)
 }
 
 // prepareInTime is prepare, but fails if a device does not answer. No other step of prepare can

@@ -66,7 +66,8 @@ func TestMountOnHungDevice(t *testing.T) {
 		_, err := v.tryOpen(o)
 		restore() // the next mount may take as long as a busy disk needs
 		var refused *block.DeviceError
-		if !errors.Is(err, syscall.ETIMEDOUT) || !errors.As(err, &refused) || !strings.Contains(err.Error(), name+" does not answer") {
+		if !errors.Is(err, syscall.ETIMEDOUT) || !errors.As(err, &refused) ||
+			!strings.Contains(err.Error(), name+" does not answer") {
 			t.Errorf("mount on a device that hangs: %v", err)
 		}
 		hang.Unlock()

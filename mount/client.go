@@ -40,7 +40,8 @@ func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	if err == nil {
 		return conn, nil
 	}
-	if a := m.agent.Load(); a != nil && leader.Rid != m.rid && errors.Is(err, syscall.ECONNREFUSED) && m.provenDead(leader.Rid) {
+	if a := m.agent.Load(); a != nil && leader.Rid != m.rid && errors.Is(err, syscall.ECONNREFUSED) &&
+		m.provenDead(leader.Rid) {
 		a.Hurry()
 	}
 	return nil, fmt.Errorf("mount: connect to server of slot %d: %w", leader.Slot, err)
@@ -101,7 +102,8 @@ func (m *Mount) leaveOldServer() {
 	leader, err := m.findServer()
 	old, c := m.server.Load(), m.client.Load()
 	if err == nil && c != nil && uint64(leader.Term) > old && c.HangUp() {
-		m.log.Warn("left a server that was replaced: check the host of the former leader", "term", old, "next", leader.Term)
+		m.log.Warn("left a server that was replaced: check the host of the former leader", "term", old,
+			"next", leader.Term)
 	}
 }
 
@@ -127,8 +129,10 @@ func (m *Mount) checkServer(ctx context.Context) error {
 		return err
 	}
 	_ = c.Farewell(ctx, nil) // else the server drops this mount only after a timeout
-	return block.Refuse(syscall.EINVAL, "%s is a copy of a volume that is mounted elsewhere: the server that its quorum blocks name "+
-		"has other devices (unmount the original first, or cut this host off from its server)", m.dev.metaFile.Name())
+	return block.Refuse(syscall.EINVAL,
+		"%s is a copy of a volume that is mounted elsewhere: the server that its quorum blocks name "+
+			"has other devices (unmount the original first, or cut this host off from its server)",
+		m.dev.metaFile.Name())
 }
 
 // memberReads limits how often the list of mounts is read again while the server commits.

@@ -145,7 +145,8 @@ func (v *view) leader() int {
 			return v.member.Slot
 		}
 		for slot, p := range v.member.Peers {
-			if p.RecvType == format.QuorumMsgHeartbeat && p.RecvTerm != 0 && p.RecvTerm == v.member.Term && p.RecvAgo < silentAfter {
+			if p.RecvType == format.QuorumMsgHeartbeat && p.RecvTerm != 0 && p.RecvTerm == v.member.Term &&
+				p.RecvAgo < silentAfter {
 				return slot
 			}
 		}
@@ -171,7 +172,8 @@ func (v *view) status() ClusterStatus {
 	if leader >= 0 {
 		s.LeaderSlot = &leader
 		s.Server = &ServerState{State: quorum.Starting.String()}
-		if qb := v.blocks[leader]; v.old || qb != nil && qb.Events[format.QuorumFence].Term == qb.Events[format.QuorumElect].Term {
+		if qb := v.blocks[leader]; v.old ||
+			qb != nil && qb.Events[format.QuorumFence].Term == qb.Events[format.QuorumElect].Term {
 			s.Server.State = quorum.Up.String()
 		}
 	}
@@ -314,7 +316,10 @@ func (t *statusTree) lateLocks() (list []LateState) {
 		return nil
 	}
 	for _, x := range srv.LateMounts() {
-		l := LateState{Rid: hex16(uint64(x.Rid)), Address: dotted(x.Addr), Lock: x.Lock, Mode: x.Mode.String(), Locks: x.Locks, Waited: int(x.Waited.Seconds())}
+		l := LateState{
+			Rid: hex16(uint64(x.Rid)), Address: dotted(x.Addr), Lock: x.Lock, Mode: x.Mode.String(), Locks: x.Locks,
+			Waited: int(x.Waited.Seconds()),
+		}
 		if x.Reports {
 			secs := int(x.Stalled.Seconds())
 			l.Stalled = &secs

@@ -48,10 +48,12 @@ func TestClusterStatus(t *testing.T) {
 		must(t, err)
 		return s
 	}
-	if s := device(); s.LeaderSlot != nil || s.Server != nil || s.VotesNeeded != 2 || states(&s) != "unmounted unmounted unmounted" {
+	if s := device(); s.LeaderSlot != nil || s.Server != nil || s.VotesNeeded != 2 ||
+		states(&s) != "unmounted unmounted unmounted" {
 		t.Errorf("new volume: %+v", s)
 	}
-	if _, err := mount.DeviceStatus(t.Context(), v.data); err == nil || !strings.Contains(err.Error(), "not a metadata device") {
+	if _, err := mount.DeviceStatus(t.Context(), v.data); err == nil ||
+		!strings.Contains(err.Error(), "not a metadata device") {
 		t.Errorf("data device: %v", err)
 	}
 	members := v.openMembers(2)
@@ -66,7 +68,8 @@ func TestClusterStatus(t *testing.T) {
 		if !testenv.Until(waitAll, settled) {
 			t.Fatalf("slot %d tells %q, want %q", i, states(&s), want)
 		}
-		if s.LeaderSlot == nil || *s.LeaderSlot != leader || s.Slot == nil || *s.Slot != i || s.Server.State != "up" || s.Slots[i].Rid != s.Rid {
+		if s.LeaderSlot == nil || *s.LeaderSlot != leader || s.Slot == nil || *s.Slot != i || s.Server.State != "up" ||
+			s.Slots[i].Rid != s.Rid {
 			t.Errorf("slot %d tells %+v", i, s)
 		}
 		if i != leader && (s.Fencing != nil || s.Server.Mounts != nil) {
@@ -78,7 +81,8 @@ func TestClusterStatus(t *testing.T) {
 	}
 	mounted := strings.ReplaceAll(strings.ReplaceAll(strings.Join(want, " "), "*", ""), "follower", "mounted")
 	for _, s := range []mount.ClusterStatus{clusterStatus(t, client), device()} {
-		if s.LeaderSlot == nil || *s.LeaderSlot != leader || s.Slot != nil || s.Server.State != "up" || states(&s) != mounted {
+		if s.LeaderSlot == nil || *s.LeaderSlot != leader || s.Slot != nil || s.Server.State != "up" ||
+			states(&s) != mounted {
 			t.Errorf("without a slot: %+v %s", s, states(&s))
 		}
 	}
@@ -102,7 +106,8 @@ func TestLateMember(t *testing.T) {
 	members := v.openMembers(2)
 	opened := time.Now()
 	members = append(members, v.open(v.options(2)))
-	if s := clusterStatus(t, members[2]); strings.Contains(states(&s), mount.SlotSilent) && time.Since(opened) < 3*time.Second {
+	if s := clusterStatus(t, members[2]); strings.Contains(states(&s), mount.SlotSilent) &&
+		time.Since(opened) < 3*time.Second {
 		t.Errorf("after %v: %s", time.Since(opened), states(&s))
 	}
 	var wg sync.WaitGroup

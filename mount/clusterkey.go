@@ -27,8 +27,8 @@ const doubtPause = time.Second
 // HasClusterKey reports whether a program needs key support to continue this mount.
 func (m *Mount) HasClusterKey() bool { return m.keys.State().Mode() != clusterkey.Off }
 
-// openKeys reads the key blocks. It refuses to use a key beside mounts that run without it: whichever
-// side led, it would have the other side fenced.
+// openKeys reads the key blocks. It refuses to use a key beside mounts that run without it:
+// whichever side led, it would have the other side fenced.
 func (m *Mount) openKeys() error {
 	blocks, name := clusterkey.BlocksOf(m.dev.meta, &m.super), m.dev.metaFile.Name()
 	state, err := blocks.Load(&m.super.Quorum)
@@ -89,8 +89,8 @@ func (m *Mount) checkLeader(leader quorum.Leader) error {
 	return err
 }
 
-// keyLoop reads the key blocks when a peer seems to have another key, and holds the slot's port while
-// there is a key.
+// keyLoop reads the key blocks when a peer seems to have another key, and holds the slot's port
+// while there is a key.
 func (m *Mount) keyLoop(ctx context.Context) {
 	for {
 		_, changed := m.keys.Watch()
@@ -126,8 +126,8 @@ func (m *Mount) holdPort() bool {
 	return err == nil
 }
 
-// reloadKeys answers the server's request to read the key blocks. A connection with an outdated key is
-// closed by then, so the answer travels on a new one.
+// reloadKeys answers the server's request to read the key blocks. A connection with an outdated key
+// is closed by then, so the answer travels on a new one.
 func (m *Mount) reloadKeys() [16]uint64 {
 	if err := m.keys.Reload(); err != nil && !errors.Is(err, clusterkey.ErrDamaged) {
 		m.runner.rare.Warn("key", "cannot read the cluster key: check the devices (dmesg, multipath -ll)", "err", err)
@@ -168,16 +168,16 @@ func adoptSocket[T any](fd *int, open func(*os.File) (T, error)) (T, error) {
 	return open(f)
 }
 
-// keepPorts passes the sockets of a member to the next program, so that no user can take their ports
-// in between.
+// keepPorts passes the sockets of a member to the next program, so that no user can take their
+// ports in between.
 func (m *Mount) keepPorts(k *clusterkey.Handover) {
 	if a := m.agent.Load(); a != nil && k.InUse {
 		k.UDP, k.TCP = duplicate(a.Socket()), duplicate(m.port.held())
 	}
 }
 
-// duplicate returns a second descriptor of a socket. After an error it returns 0, and the next program
-// binds the address again.
+// duplicate returns a second descriptor of a socket. After an error it returns 0, and the next
+// program binds the address again.
 func duplicate(socket any) (fd int) {
 	if c, ok := socket.(syscall.Conn); ok {
 		if raw, err := c.SyscallConn(); err == nil {
@@ -227,7 +227,8 @@ func (t *statusTree) keyStatus(ask bool) *clusterkey.Status {
 	return s
 }
 
-// isExposed does not wait for long: the path of the device may lead through a file system that hangs.
+// isExposed does not wait for long: the path of the device may lead through a file system that
+// hangs.
 func (t *statusTree) isExposed() bool {
 	exposed, _ := t.exposed.Get(0, sampleAge, func() bool { return clusterkey.IsExposed(t.m.dev.metaFile.Name()) })
 	return exposed
@@ -242,8 +243,8 @@ func (t *statusTree) keyVitals() *clusterkey.Status {
 	return t.keyStatus(hasKey)
 }
 
-// keyNode is the file through which the command cluster-key works. A write only passes the request on.
-// The status shows whether the leader has begun the change.
+// keyNode is the file through which the command cluster-key works. A write only passes the request
+// on. The status shows whether the leader has begun the change.
 func (t *statusTree) keyNode() *Node {
 	return JSONNode(clusterkey.StatusFile, func() any { return t.keyStatus(true) }).writable(func(b []byte) error {
 		r, err := clusterkey.ParseText(string(b))

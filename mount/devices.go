@@ -25,7 +25,9 @@ type devices struct {
 }
 
 // openDevices opens both devices, and calls next before each.
-func openDevices(metaPath, dataPath string, h *Host, o block.OpenOptions, next func(path string)) (d *devices, err error) {
+func openDevices(
+	metaPath, dataPath string, h *Host, o block.OpenOptions, next func(path string),
+) (d *devices, err error) {
 	next(metaPath)
 	if err := differentDevices(metaPath, dataPath); err != nil {
 		return nil, err
@@ -88,7 +90,8 @@ func (d *devices) takeOver(n int, log *slog.Logger) {
 			log.Info("this mount keeps other programs from the device now", "device", c.Path())
 		} else if n%rivalEvery == 1 {
 			if err := c.Rival(); err != nil {
-				log.Error("another program uses a device of this volume and may destroy it: end that program, unmount everywhere, then run scoutfs check", "err", err)
+				log.Error("another program uses a device of this volume and may destroy it: end that program, "+
+					"unmount everywhere, then run scoutfs check", "err", err)
 			}
 		}
 	}
@@ -124,7 +127,8 @@ func missing(what, path string, err error) error {
 }
 
 func openDevice(what, path string, h *Host, o block.OpenOptions) (Device, error) {
-	if st, err := os.Stat(path); err == nil && !st.Mode().IsRegular() && st.Mode()&fs.ModeDevice == 0 || err == nil && st.Mode()&fs.ModeCharDevice != 0 {
+	if st, err := os.Stat(path); err == nil && !st.Mode().IsRegular() && st.Mode()&fs.ModeDevice == 0 ||
+		err == nil && st.Mode()&fs.ModeCharDevice != 0 {
 		return nil, block.Refuse(syscall.ENOTBLK, "%s device %s is neither a block device nor a plain file", what, path)
 	}
 	f, err := h.Open(path, o)
@@ -145,8 +149,9 @@ func checkSupers(meta, data block.Device) (format.Super, error) {
 	case err != nil:
 		return format.Super{}, err
 	case m.FmtVers != d.FmtVers:
-		return format.Super{}, block.Refuse(syscall.EINVAL, "metadata device %s has format version %d, data device %s has %d: a change was interrupted, "+
-			"run scoutfs change-format-version again", meta.Name(), m.FmtVers, data.Name(), d.FmtVers)
+		return format.Super{}, block.Refuse(syscall.EINVAL,
+			"metadata device %s has format version %d, data device %s has %d: a change was interrupted, "+
+				"run scoutfs change-format-version again", meta.Name(), m.FmtVers, data.Name(), d.FmtVers)
 	}
 	return *m, nil
 }
@@ -175,7 +180,8 @@ func (d *devices) newRid() (format.Rid, error) {
 func (d *devices) lockSlot(slot int, log *slog.Logger) error {
 	err := block.LockSoon(func() error { return d.metaFile.LockSlot(slot) })
 	if errors.Is(err, block.ErrBusy) {
-		return block.Refuse(err, "quorum slot %d of %s is in use by a living mount on this host", slot, d.metaFile.Name())
+		return block.Refuse(err, "quorum slot %d of %s is in use by a living mount on this host",
+			slot, d.metaFile.Name())
 	}
 	if err != nil {
 		return block.Refuse(err, "quorum slot %d of %s cannot be locked: %v", slot, d.metaFile.Name(), err)

@@ -78,7 +78,8 @@ func TestLeaderLeavesLast(t *testing.T) {
 	must(t, err)
 	b.Volume().Forget(c.Ino, 1)
 	must(t, b.Volume().Fsync(&root, 1))
-	list, err := b.Volume().WalkInodes(&root, volume.IndexMetaSeq, volume.WalkEntry{}, volume.WalkEntry{Major: math.MaxUint64}, 100)
+	list, err := b.Volume().WalkInodes(&root, volume.IndexMetaSeq, volume.WalkEntry{},
+		volume.WalkEntry{Major: math.MaxUint64}, 100)
 	must(t, err)
 	if !slices.ContainsFunc(list, func(e volume.WalkEntry) bool { return e.Ino == c.Ino }) {
 		t.Errorf("inode %d is not among the changes %v", c.Ino, list)
@@ -196,7 +197,8 @@ func TestOfflineWriter(t *testing.T) {
 	must(t, err)
 	must(t, f.LockWhole())
 	_, err = v.tryOpen(v.options(mount.NoSlot))
-	if !errors.Is(err, syscall.EBUSY) || !strings.HasPrefix(err.Error(), v.meta+" is in use by a program that needs it alone") {
+	if !errors.Is(err, syscall.EBUSY) || !strings.HasPrefix(err.Error(),
+		v.meta+" is in use by a program that needs it alone") {
 		t.Errorf("mount beside an offline writer: %v", err)
 	}
 	must(t, f.Close())
@@ -226,7 +228,8 @@ func TestReadOnlyDevice(t *testing.T) {
 	o := v.options(0)
 	o.MetadevPath = filepath.Join(ro, "meta")
 	_, err := v.tryOpen(o)
-	if !errors.Is(err, syscall.EROFS) || !strings.HasPrefix(err.Error(), "metadata device "+o.MetadevPath+" is read-only or may not be opened for writing") {
+	if !errors.Is(err, syscall.EROFS) || !strings.HasPrefix(err.Error(),
+		"metadata device "+o.MetadevPath+" is read-only or may not be opened for writing") {
 		t.Errorf("got %v", err)
 	}
 }

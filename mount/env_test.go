@@ -36,7 +36,10 @@ type vol struct {
 func newVol(t *testing.T, n int) *vol {
 	t.Helper()
 	dir := t.TempDir()
-	v := &vol{t: t, dir: dir, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), registry: filepath.Join(dir, "registry")}
+	v := &vol{
+		t: t, dir: dir, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"),
+		registry: filepath.Join(dir, "registry"),
+	}
 	slots := make(map[int]netip.AddrPort)
 	for i := range n {
 		v.addrs = append(v.addrs, testenv.FreePort(t))

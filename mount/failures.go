@@ -63,7 +63,8 @@ func (s *streak) note(failed bool) {
 	s.last = now
 }
 
-// isRecent reports whether a request failed less than streakGap ago, also if others succeeded since.
+// isRecent reports whether a request failed less than streakGap ago, also if others succeeded
+// since.
 func (s *streak) isRecent() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

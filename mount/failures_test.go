@@ -12,7 +12,8 @@ import (
 	"scoutfs/internal/test/simdisk"
 )
 
-// A device counts as stalled while one kind of its requests keeps failing, but not for one bad sector.
+// A device counts as stalled while one kind of its requests keeps failing, but not for one bad
+// sector.
 func TestFailingDevice(t *testing.T) {
 	const bad = 1 << 20
 	for name, c := range map[string]struct {

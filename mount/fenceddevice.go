@@ -22,7 +22,8 @@ type fencedDevice struct {
 	// beforeWrite is called before a batch that writes. It may block, or refuse the batch. It is
 	// nil until the mount is prepared.
 	beforeWrite func(g *fencedDevice, ops []block.Op) error
-	// hasLease reports whether beforeWrite would allow a write at once. Without it BeginOp refuses writes.
+	// hasLease reports whether beforeWrite would allow a write at once. Without it BeginOp refuses
+	// writes.
 	hasLease func() bool
 }
 

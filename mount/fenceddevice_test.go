@@ -16,7 +16,8 @@ type openSubmitter struct{ block.Device }
 func (openSubmitter) BeginOp(*block.Op) (int, bool) { return 0, true }
 func (openSubmitter) EndOp(*block.Op)               {}
 
-// Operations that the transport submits need the lease, count as pending, and end with the shut-off.
+// Operations that the transport submits need the lease, count as pending, and end with the
+// shut-off.
 func TestFencedSubmitter(t *testing.T) {
 	var now time.Duration
 	m := &Mount{runner: &serverRunner{}}

@@ -51,7 +51,8 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 		endTimeout = leaderEndTimeout
 	}
 	for {
-		err := f.m.registry.End(ctx, r.Rid, registry.EndOptions{Patience: endTimeout, Log: log}, f.m.dev.metaFile, f.m.dev.dataFile)
+		err := f.m.registry.End(ctx, r.Rid, registry.EndOptions{Patience: endTimeout, Log: log},
+			f.m.dev.metaFile, f.m.dev.dataFile)
 		if errors.Is(err, registry.ErrUnknown) { // the mount may have opened the devices by other device nodes
 			err = registry.EndMount(ctx, f.m.o.RegistryDir, r.Rid, log)
 		}
@@ -70,7 +71,8 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 // logRequest logs what a fence request waits for, and what the administrator can do.
 func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
 	if v, e := f.m.registry.Judge(r.Rid, f.m.dev.metaFile, f.m.dev.dataFile); v != registry.Unknown {
-		log.Warn("a mount of this host still has to be ended: if its process stays, check the devices (dmesg, multipath -ll)", "pid", e.PID, "dir", e.Dir)
+		log.Warn("a mount of this host still has to be ended: if its process stays, check the devices (dmesg, "+
+			"multipath -ll)", "pid", e.PID, "dir", e.Dir)
 		return
 	}
 	for _, s := range f.m.runner.fences.List() {
@@ -81,7 +83,8 @@ func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
 		}
 	}
 	log.Error("cannot fence this mount, since it is not one of this host: a fence agent can (see scoutfs fenced), "+
-		"or make sure that it cannot write any more, then run the command on this host", "command", f.m.confirmCommand(r.Rid))
+		"or make sure that it cannot write any more, then run the command on this host",
+		"command", f.m.confirmCommand(r.Rid))
 }
 
 // confirmCommand is the command that an administrator runs after making sure that a mount is

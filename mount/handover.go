@@ -20,8 +20,9 @@ import (
 	"scoutfs/volume"
 )
 
-// A mount goes to a new program in the same process with its rid, its cluster locks and its conversation with the server. The
-// server sees a connection that broke, and the kernel keeps its caches. See doc/upgrade-design.md.
+// A mount goes to a new program in the same process with its rid, its cluster locks and its
+// conversation with the server. The server sees a connection that broke, and the kernel keeps its
+// caches. See doc/upgrade-design.md.
 //
 //	PauseWork, Commit, Suspend     can be undone
 //	HandOver                       ends the quorum member and all I/O
@@ -61,10 +62,12 @@ func (s *State) Descriptors() []int {
 
 var errNotQuiet = errors.New("locks or commits are still under way")
 
-// CanHandOver returns an error that says why a new program could not continue this mount without delay or loss.
+// CanHandOver returns an error that says why a new program could not continue this mount without
+// delay or loss.
 func (m *Mount) CanHandOver() error {
 	if m.engine.Load().HasLostData() {
-		return errors.New("a device has lost written data, which open files still have to report: unmount and mount instead")
+		return errors.New("a device has lost written data, which open files still have to report: " +
+			"unmount and mount instead")
 	}
 	if err := differentDevices(m.o.MetadevPath, m.o.Device); err != nil {
 		return err
@@ -86,15 +89,17 @@ func (m *Mount) CanHandOver() error {
 	}
 	switch {
 	case voters < s.VotesNeeded:
-		return fmt.Errorf("this mount leads, and only %d of the %d members that the next election needs answer", voters, s.VotesNeeded)
+		return fmt.Errorf("this mount leads, and only %d of the %d members that the next election needs answer",
+			voters, s.VotesNeeded)
 	case len(s.Fencing) > 0 || s.Server != nil && len(s.Server.Missing) > 0:
 		return errors.New("this mount leads, and its server waits for other mounts: see scoutfs quorum-status")
 	}
 	return nil
 }
 
-// PauseWork waits for the end of merges, compactions and deletions that run, and starts no others until ResumeWork, which
-// has to follow after an error too. The server would wait for the result of a merge as long as the mount exists.
+// PauseWork waits for the end of merges, compactions and deletions that run, and starts no others
+// until ResumeWork, which has to follow after an error too. The server would wait for the result of
+// a merge as long as the mount exists.
 func (m *Mount) PauseWork(ctx context.Context) error {
 	if !workgate.Await(ctx, m.engine.Load().PauseWork) {
 		return errors.New("a merge of logs does not end")
@@ -119,7 +124,8 @@ func (m *Mount) Commit(ctx context.Context) error {
 	return nil
 }
 
-// IsQuiet returns nil if no exchange with the server is under way that Suspend would have to wait for.
+// IsQuiet returns nil if no exchange with the server is under way that Suspend would have to wait
+// for.
 func (m *Mount) IsQuiet() error {
 	if m.client.Load().Session() == nil {
 		return errNotQuiet
@@ -130,11 +136,12 @@ func (m *Mount) IsQuiet() error {
 	return nil
 }
 
-// quietWait is how long Suspend waits for the next transaction to open. A revocation that has just begun needs the kernel and does not end.
+// quietWait is how long Suspend waits for the next transaction to open. A revocation that has just
+// begun needs the kernel and does not end.
 const quietWait = 100 * time.Millisecond
 
-// Suspend commits, disconnects from the server and returns the mount's state. No request of the kernel may be served
-// any more. Reconnect undoes it, and has to follow after an error too.
+// Suspend commits, disconnects from the server and returns the mount's state. No request of the
+// kernel may be served any more. Reconnect undoes it, and has to follow after an error too.
 func (m *Mount) Suspend(ctx context.Context) (*State, error) {
 	if err := m.Commit(ctx); err != nil {
 		return nil, err
@@ -163,12 +170,14 @@ func (m *Mount) Suspend(ctx context.Context) (*State, error) {
 // Reconnect undoes Suspend.
 func (m *Mount) Reconnect() { m.client.Load().Resume() }
 
-// HandOver follows Suspend and cannot be undone. A leader resigns. It returns when no I/O is under way or can begin, and adds the
-// devices to s. They stay locked, so that no server takes the mount for dead.
+// HandOver follows Suspend and cannot be undone. A leader resigns. It returns when no I/O is under
+// way or can begin, and adds the devices to s. They stay locked, so that no server takes the mount
+// for dead.
 func (m *Mount) HandOver(s *State) {
 	m.keepPorts(&s.Key)
 	if err := m.endQuorum(clean); err != nil {
-		m.log.Error("the next leader may have this mount fenced: check the metadata device, and mount again if it does", "err", err)
+		m.log.Error("the next leader may have this mount fenced: check the metadata device, and mount again if it does",
+			"err", err)
 	}
 	m.port.close()
 	s.Meta, s.Data = m.dev.metaFile.(*block.File).HandOver(), m.dev.dataFile.(*block.File).HandOver()
@@ -177,7 +186,8 @@ func (m *Mount) HandOver(s *State) {
 	}
 }
 
-// inherit takes over devices and options. The devices stay open after an error, for the previous program.
+// inherit takes over devices and options. The devices stay open after an error, for the previous
+// program.
 func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	live := m.o.MountOptions
 	if err := json.Unmarshal(s.Live, &live); err != nil {
@@ -225,10 +235,12 @@ func (m *Mount) inheritVolume(e *txn.Engine) *volume.State {
 	return v
 }
 
-// Continue lets an inherited mount give up locks and tell which inodes are in use. It is called once, when the kernel's requests are served.
+// Continue lets an inherited mount give up locks and tell which inodes are in use. It is called
+// once, when the kernel's requests are served.
 func (m *Mount) Continue() { close(m.continued) }
 
-// awaitContinued reports whether the mount may answer for the kernel's caches and references. It waits for Continue.
+// awaitContinued reports whether the mount may answer for the kernel's caches and references. It
+// waits for Continue.
 func (m *Mount) awaitContinued() bool {
 	if m.continued == nil {
 		return true

@@ -95,8 +95,8 @@ func TestLeaseOfLeader(t *testing.T) {
 	}
 }
 
-// TestReplacedLeaderCommitsNothing: a server that was replaced, and neither stopped nor fenced, writes no super block
-// from the moment at which the next leader may write.
+// TestReplacedLeaderCommitsNothing: a server that was replaced, and neither stopped nor fenced,
+// writes no super block from the moment at which the next leader may write.
 func TestReplacedLeaderCommitsNothing(t *testing.T) {
 	t.Parallel()
 	v := newVol(t, 2)

@@ -49,7 +49,8 @@ type Options struct {
 	// OnHeld is called when Close has committed all changes and the server delays the departure.
 	// May be nil.
 	OnHeld func()
-	// Inherit is the state of a mount that this process had before an exec. [Mount.Continue] has to follow. May be nil.
+	// Inherit is the state of a mount that this process had before an exec. [Mount.Continue] has to
+	// follow. May be nil.
 	Inherit *State
 	// Version of the program, which other mounts can ask for. Default: UnknownVersion.
 	Version string
@@ -149,7 +150,9 @@ func (o Options) withDefaults() Options {
 // prepare does all steps that need no other node: devices, rid, registry, status tree. It calls
 // next before it opens a device, and opened when both are open.
 func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount, err error) {
-	m = &Mount{o: o.withDefaults(), done: make(chan struct{}), fenced: make(chan struct{}), release: make(chan struct{}, 1)}
+	m = &Mount{
+		o: o.withDefaults(), done: make(chan struct{}), fenced: make(chan struct{}), release: make(chan struct{}, 1),
+	}
 	m.live.store(o.MountOptions)
 	m.live.compactDelayMS.Store(defaultCompactDelayMS)
 	how := block.OpenOptions{NoRing: o.NoRing, Log: m.o.Log}
@@ -168,7 +171,8 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.log = m.o.Log.With("mount", m.ID())
 	if f := timescale.Factor(); f != 1 {
-		m.log.Warn("the timeouts of the cluster are shortened, which is safe only in tests: unset "+timescale.Env+" and mount again", "factor", f)
+		m.log.Warn("the timeouts of the cluster are shortened, which is safe only in tests: unset "+timescale.Env+
+			" and mount again", "factor", f)
 	}
 	m.status = newStatusTree(m)
 	m.cache = block.NewCache(m.dev.meta, block.CacheOptions{
@@ -224,7 +228,8 @@ func (m *Mount) register() error {
 }
 
 // MountedOn records in the registry which FUSE mount serves this one, so that another process can
-// end its connection if this process is killed and cannot exit. id is that of [scoutfs/fuseconn.MountID].
+// end its connection if this process is killed and cannot exit. id is that of
+// [scoutfs/fuseconn.MountID].
 func (m *Mount) MountedOn(dir string, id uint64) error {
 	e := m.entry
 	e.Dir, e.MountID = dir, id
@@ -264,7 +269,8 @@ func (m *Mount) bringUp(ctx context.Context) error {
 		return *refusal
 	}
 	if damage := m.runner.damage.Load(); err != nil && damage != nil {
-		return fmt.Errorf("mount: this member was elected but the volume is damaged (run scoutfs check --repair): %w", *damage)
+		return fmt.Errorf("mount: this member was elected but the volume is damaged (run scoutfs check --repair): %w",
+			*damage)
 	}
 	select {
 	case <-m.fenced:
@@ -275,7 +281,8 @@ func (m *Mount) bringUp(ctx context.Context) error {
 }
 
 // errTooLate matches syscall.ENOTCONN.
-var errTooLate = fmt.Errorf("mount: the mount was fenced before it was ready, since no server received a message of it for too long (try again): %w", syscall.ENOTCONN)
+var errTooLate = fmt.Errorf("mount: the mount was fenced before it was ready, since no server received a message of "+
+	"it for too long (try again): %w", syscall.ENOTCONN)
 
 // openVolume waits for a server and opens the volume. It fails when this mount's own server finds
 // damage: a server elected later would find it again. It also fails when the mount was fenced
@@ -296,19 +303,20 @@ func (m *Mount) openVolume(ctx context.Context) error {
 	m.lease.renew(asked)
 	m.loops.Go(m.leaseLoop)
 	engine, err := txn.Open(ctx, txn.Options{
-		Cache: m.cache, Data: m.dev.writeback, Service: service{m.client.Load(), m}, Rid: m.rid, ItemBudget: m.o.ItemBudget,
-		MergeOne: m.status.triggers.forcePartial.fire, CompactDelay: m.live.compactDelay, Log: m.log,
-		PadLogs: m.status.triggers.compactLogsPad.fire, StopMerge: m.status.triggers.srchMergeStop.fire,
+		Cache: m.cache, Data: m.dev.writeback, Service: service{m.client.Load(), m}, Rid: m.rid,
+		ItemBudget: m.o.ItemBudget, MergeOne: m.status.triggers.forcePartial.fire,
+		CompactDelay: m.live.compactDelay, Log: m.log, PadLogs: m.status.triggers.compactLogsPad.fire,
+		StopMerge: m.status.triggers.srchMergeStop.fire,
 	})
 	if err != nil {
 		return fmt.Errorf("mount: open the first transaction: %w", err)
 	}
 	m.engine.Store(engine)
 	vol, err := volume.Open(ctx, volume.Options{
-		Engine: engine, Locks: m.locks.Load(), Service: service{m.client.Load(), m}, Cache: m.cache, Data: m.dev.writeback,
-		Super: m.super, Rid: m.rid, Tunables: &m.live.tunables, NoACL: !m.o.ACL, Kernel: m.o.Kernel,
-		ServerClients: m.runner.clients, IsMounted: m.listed, Inherit: m.inheritVolume(engine), Log: m.log,
-		AnnounceSize: m.announceSize,
+		Engine: engine, Locks: m.locks.Load(), Service: service{m.client.Load(), m}, Cache: m.cache,
+		Data: m.dev.writeback, Super: m.super, Rid: m.rid, Tunables: &m.live.tunables, NoACL: !m.o.ACL,
+		Kernel: m.o.Kernel, ServerClients: m.runner.clients, IsMounted: m.listed,
+		Inherit: m.inheritVolume(engine), Log: m.log, AnnounceSize: m.announceSize,
 	})
 	if err != nil {
 		return fmt.Errorf("mount: read the root directory: %w", err)
@@ -323,13 +331,15 @@ func (m *Mount) startQuorum(ctx context.Context) error {
 		return fmt.Errorf("mount: %w", err)
 	}
 	agent, err := quorum.Start(ctx, quorum.Options{
-		Conn: conn, Dev: m.dev.meta, Super: &m.super, Slot: m.o.QuorumSlot, Rid: m.rid, HeartbeatTimeout: m.live.heartbeatTimeout,
-		Server: m.runner, Dead: m.provenDead, OnHeartbeat: m.leaderHeartbeat, Log: m.log,
-		OnResignation: m.runner.noteResignation, Keys: m.keys, SinceBoot: m.o.Host.SinceBoot,
+		Conn: conn, Dev: m.dev.meta, Super: &m.super, Slot: m.o.QuorumSlot, Rid: m.rid,
+		HeartbeatTimeout: m.live.heartbeatTimeout, Server: m.runner, Dead: m.provenDead,
+		OnHeartbeat: m.leaderHeartbeat, Log: m.log, OnResignation: m.runner.noteResignation, Keys: m.keys,
+		SinceBoot: m.o.Host.SinceBoot,
 	})
 	if errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, syscall.EADDRNOTAVAIL) {
 		addr, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)
-		return block.Refuse(err, "address %s of quorum slot %d cannot be used on this host: %v", addr, m.o.QuorumSlot, errors.Unwrap(err))
+		return block.Refuse(err, "address %s of quorum slot %d cannot be used on this host: %v", addr, m.o.QuorumSlot,
+			errors.Unwrap(err))
 	}
 	if err != nil {
 		return fmt.Errorf("mount: %w", err)
@@ -407,7 +417,8 @@ func (m *Mount) Close(ctx context.Context) error {
 	return m.unlessHung(ctx.Done(), func() error {
 		err := m.leave(ctx)
 		if err != nil {
-			m.log.Error("unmount was not clean: the server treats it as a crash; mount again, and check the files that were written last", "err", err)
+			m.log.Error("unmount was not clean: the server treats it as a crash; mount again, "+
+				"and check the files that were written last", "err", err)
 			return errors.Join(err, m.tearDown(forced))
 		}
 		return m.tearDown(clean)
@@ -434,7 +445,8 @@ func (m *Mount) leave(ctx context.Context) error {
 	}
 	m.leaving.Store(true)
 	late := time.AfterFunc(lateFarewell, func() {
-		m.log.Warn("all changes are committed, but the server still needs this mount for a quorum majority: unmount the other members too")
+		m.log.Warn("all changes are committed, but the server still needs this mount for a quorum majority: " +
+			"unmount the other members too")
 		if m.o.OnHeld != nil {
 			m.o.OnHeld()
 		}

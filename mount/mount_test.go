@@ -30,8 +30,8 @@ func TestMain(m *testing.M) {
 		child()
 		return
 	}
-	// The tests mostly wait for elections and time limits, so many can run at once. Tests that start
-	// a process do not: until its exec a child holds the locks of all open devices.
+	// The tests mostly wait for elections and time limits, so many can run at once. Tests that
+	// start a process do not: until its exec a child holds the locks of all open devices.
 	exitOn(flag.Set("test.parallel", "6"))
 	os.Exit(m.Run())
 }
@@ -62,7 +62,8 @@ func TestSlotInUse(t *testing.T) {
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
 	_, err := v.tryOpen(v.options(0))
-	if !errors.Is(err, block.ErrBusy) || !strings.Contains(err.Error(), "quorum slot 0 of "+v.meta+" is in use by a living mount on this host") {
+	if !errors.Is(err, block.ErrBusy) || !strings.Contains(err.Error(),
+		"quorum slot 0 of "+v.meta+" is in use by a living mount on this host") {
 		t.Errorf("second mount of one slot: %v", err)
 	}
 	v.close(m)
@@ -294,7 +295,8 @@ func (v *vol) startChild(slot int) *exec.Cmd {
 	must(v.t, err)
 	c := exec.Command(exe)
 	c.Env = append(os.Environ(), "MOUNT_TEST_CHILD="+v.data, "MOUNT_TEST_REGISTRY="+v.registry,
-		"MOUNT_TEST_OPTIONS=metadev_path="+v.meta+",quorum_heartbeat_timeout_ms=60000,quorum_slot_nr="+strconv.Itoa(slot))
+		"MOUNT_TEST_OPTIONS=metadev_path="+v.meta+",quorum_heartbeat_timeout_ms=60000,quorum_slot_nr="+
+			strconv.Itoa(slot))
 	c.Stderr = os.Stderr
 	out, err := c.StdoutPipe()
 	must(v.t, err)

@@ -203,12 +203,14 @@ func (o *MountOptions) parseOne(tok string, seen map[*option]bool) error {
 	return opt.kind.parse(opt.field(o), value)
 }
 
-// fileNumber parses a write to a status file. Programs write these files as they write the kernel's sysfs, where a
-// leading zero means octal.
+// fileNumber parses a write to a status file. Programs write these files as they write the kernel's
+// sysfs, where a leading zero means octal.
 func fileNumber(text string) (v uint64, ok bool) {
 	digits := strings.ToLower(strings.TrimPrefix(strings.TrimSpace(text), "+"))
 	v, err := strconv.ParseUint(digits, 0, 64)
-	return v, err == nil && !strings.Contains(digits, "_") && !strings.HasPrefix(digits, "0b") && !strings.HasPrefix(digits, "0o") // forms of Go only
+	// forms of Go only
+	return v, err == nil && !strings.Contains(digits, "_") && !strings.HasPrefix(digits, "0b") &&
+		!strings.HasPrefix(digits, "0o")
 }
 
 func milliseconds(v uint64) time.Duration { return time.Duration(v) * time.Millisecond }

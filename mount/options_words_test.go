@@ -25,7 +25,8 @@ func TestSplitOptions(t *testing.T) {
 			t.Errorf("%q: %q %v, want %q", in, got, err, want)
 		}
 	}
-	if _, err := mount.SplitOptions(`ro,context="a,b`); !errors.Is(err, syscall.EINVAL) || !strings.Contains(err.Error(), "quote") {
+	if _, err := mount.SplitOptions(`ro,context="a,b`); !errors.Is(err, syscall.EINVAL) ||
+		!strings.Contains(err.Error(), "quote") {
 		t.Errorf("a quote that is not closed: %v", err)
 	}
 }
@@ -33,7 +34,8 @@ func TestSplitOptions(t *testing.T) {
 // Options are accepted in the spellings that people use. The error for an unknown option names
 // the most similar known one.
 func TestOptionsAsTyped(t *testing.T) {
-	o, err := mount.ParseOptions(`acl, metadev_path="/dev/a,b", data_prealloc_contig_only=FALSE, lock_idle_count="64",lock_idle_count=32,`)
+	o, err := mount.ParseOptions(
+		`acl, metadev_path="/dev/a,b", data_prealloc_contig_only=FALSE, lock_idle_count="64",lock_idle_count=32,`)
 	if err != nil || o.MetadevPath != "/dev/a,b" || o.DataPreallocContigOnly || o.LockIdleCount != 32 {
 		t.Errorf("%+v %v", o, err)
 	}
@@ -48,7 +50,8 @@ func TestOptionsAsTyped(t *testing.T) {
 		"orphan_scan_delay=10000": "did you mean orphan_scan_delay_ms?",
 	} {
 		_, err := mount.ParseOptions(in)
-		if !errors.Is(err, syscall.EINVAL) || !strings.HasSuffix(err.Error(), want) || !strings.Contains(err.Error(), in) {
+		if !errors.Is(err, syscall.EINVAL) || !strings.HasSuffix(err.Error(), want) ||
+			!strings.Contains(err.Error(), in) {
 			t.Errorf("%s: %v, want %s", in, err, want)
 		}
 	}

@@ -109,7 +109,9 @@ func (t *statusTree) peers() []Peer {
 		})
 	}
 	wg.Wait()
-	slices.SortStableFunc(peers, func(a, b Peer) int { return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Address, b.Address)) })
+	slices.SortStableFunc(peers, func(a, b Peer) int {
+		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Address, b.Address))
+	})
 	return peers
 }
 
@@ -191,5 +193,6 @@ func (t *statusTree) info() format.MountInfo {
 	}
 }
 
-// AnnounceFenceDaemon shows the mounts of this host that a fence daemon runs, until the file is closed.
+// AnnounceFenceDaemon shows the mounts of this host that a fence daemon runs, until the file is
+// closed.
 func AnnounceFenceDaemon(runDir string) (*os.File, error) { return fenceagent.Runs.Set(runDir) }

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// port is the TCP port of a member's slot. While the volume has a cluster key, the member holds the port
-// also when it does not lead, and closes all connections: otherwise any user of the host could take the
-// port, and keep the member from ever serving.
+// port is the TCP port of a member's slot. While the volume has a cluster key, the member holds the
+// port also when it does not lead, and closes all connections: otherwise any user of the host could
+// take the port, and keep the member from ever serving.
 type port struct {
 	listen func() (net.Listener, error)
 	wanted func() bool // whether to hold the port without a server

@@ -60,9 +60,12 @@ func TestRefused(t *testing.T) {
 		want  string // with META and DATA for the paths, ADDR for the slot, * for anything
 		errno syscall.Errno
 	}{
-		{"missing metadata device", func(v *vol, o *mount.Options) { o.MetadevPath += "x" }, "metadata device METAx does not exist", syscall.ENOENT},
-		{"missing data device", func(v *vol, o *mount.Options) { o.Device += "x" }, "data device DATAx does not exist", syscall.ENOENT},
-		{"directory", func(v *vol, o *mount.Options) { o.Device = v.dir }, "data device DIR is neither a block device nor a plain file", syscall.ENOTBLK},
+		{"missing metadata device", func(v *vol, o *mount.Options) { o.MetadevPath += "x" },
+			"metadata device METAx does not exist", syscall.ENOENT},
+		{"missing data device", func(v *vol, o *mount.Options) { o.Device += "x" }, "data device DATAx does not exist",
+			syscall.ENOENT},
+		{"directory", func(v *vol, o *mount.Options) { o.Device = v.dir },
+			"data device DIR is neither a block device nor a plain file", syscall.ENOTBLK},
 		{"character device", func(v *vol, o *mount.Options) { o.MetadevPath = "/dev/null" },
 			"metadata device /dev/null is neither a block device nor a plain file", syscall.ENOTBLK},
 		{"same device twice", func(v *vol, o *mount.Options) { o.Device = v.meta },
@@ -98,16 +101,21 @@ func TestRefused(t *testing.T) {
 		}, "metadata device META has format version 9, this program knows 1 to 2", syscall.EINVAL},
 		{"versions differ", func(v *vol, o *mount.Options) {
 			v.patchSuper(v.data, func(s *format.Super) { s.FmtVers = 1 })
-		}, "metadata device META has format version 2, data device DATA has 1: a change was interrupted, run scoutfs change-format-version again", syscall.EINVAL},
+		}, "metadata device META has format version 2, data device DATA has 1: a change was interrupted, " +
+			"run scoutfs change-format-version again", syscall.EINVAL},
 		{"other volume's data", func(v *vol, o *mount.Options) {
 			m2 := filepath.Join(v.dir, "m2")
 			v.sparse(m2, 16<<30)
-			v.format(m2, v.data, mkfs.Options{Slots: map[int]netip.AddrPort{0: v.addrs[0]}, AllowSmall: true, Force: true})
+			v.format(m2, v.data, mkfs.Options{
+				Slots: map[int]netip.AddrPort{0: v.addrs[0]}, AllowSmall: true, Force: true,
+			})
 		}, "metadata device META (fsid *) and data device DATA (fsid *) belong to different volumes", syscall.EINVAL},
 		{"short metadata device", func(v *vol, o *mount.Options) { must(v.t, os.Truncate(v.meta, 8<<30)) },
-			"metadata device META has 131072 blocks of 64 KiB, its super block says 262144: it was truncated or is not the whole device", syscall.EINVAL},
+			"metadata device META has 131072 blocks of 64 KiB, its super block says 262144: " +
+				"it was truncated or is not the whole device", syscall.EINVAL},
 		{"short data device", func(v *vol, o *mount.Options) { must(v.t, os.Truncate(v.data, 8<<30)) },
-			"data device DATA has 2097152 blocks of 4 KiB, its super block says 4194304: it was truncated or is not the whole device", syscall.EINVAL},
+			"data device DATA has 2097152 blocks of 4 KiB, its super block says 4194304: " +
+				"it was truncated or is not the whole device", syscall.EINVAL},
 		{"slot not configured", func(v *vol, o *mount.Options) { o.QuorumSlot = 7 },
 			"META: quorum: slot 7 is not configured: invalid argument", syscall.EINVAL},
 		{"slot address not unicast", func(v *vol, o *mount.Options) {
@@ -122,7 +130,8 @@ func TestRefused(t *testing.T) {
 		}, "address ADDR of quorum slot 0 cannot be used on this host: *address already in use", syscall.EADDRINUSE},
 		{"foreign address", func(v *vol, o *mount.Options) {
 			v.patchSuper(v.meta, func(s *format.Super) { s.Quorum.Slots[0].Addr = 0x08080808 })
-		}, "address 8.8.8.8:* of quorum slot 0 cannot be used on this host: *cannot assign requested address", syscall.EADDRNOTAVAIL},
+		}, "address 8.8.8.8:* of quorum slot 0 cannot be used on this host: *cannot assign requested address",
+			syscall.EADDRNOTAVAIL},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -134,7 +143,8 @@ func TestRefused(t *testing.T) {
 				m.Abort()
 				t.Fatal("mounted")
 			}
-			got := strings.NewReplacer(v.meta, "META", v.data, "DATA", v.dir, "DIR", v.addrs[0].String(), "ADDR").Replace(err.Error())
+			got := strings.NewReplacer(v.meta, "META", v.data, "DATA", v.dir, "DIR", v.addrs[0].String(), "ADDR").
+				Replace(err.Error())
 			if !glob(tt.want, got) || strings.Contains(got, "\n") {
 				t.Errorf("got  %s\nwant %s", got, tt.want)
 			}
@@ -210,7 +220,8 @@ func TestCopy(t *testing.T) {
 		}
 	}
 	_, err := c.tryOpen(c.options(mount.NoSlot))
-	if !errors.Is(err, syscall.EINVAL) || !strings.HasPrefix(err.Error(), c.meta+" is a copy of a volume that is mounted elsewhere") {
+	if !errors.Is(err, syscall.EINVAL) ||
+		!strings.HasPrefix(err.Error(), c.meta+" is a copy of a volume that is mounted elsewhere") {
 		t.Errorf("mount of a copy: %v", err)
 	}
 	if n := m.Counters()["server_mounts"]; n != 1 {

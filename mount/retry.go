@@ -20,8 +20,8 @@ var (
 	retryLimit = timescale.Of(45 * time.Second)
 )
 
-// retryServer calls ask until its error is not EIO. It returns the errors of this mount's own server
-// at once, since that server uses the devices of this host.
+// retryServer calls ask until its error is not EIO. It returns the errors of this mount's own
+// server at once, since that server uses the devices of this host.
 func retryServer[T any](ctx context.Context, m *Mount, ask func(context.Context) (T, error)) (T, error) {
 	for tries := retryLimit / retryPause; ; tries-- {
 		resp, err := ask(ctx)

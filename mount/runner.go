@@ -43,7 +43,9 @@ var _ quorum.Server = (*serverRunner)(nil)
 
 func newServerRunner(m *Mount) *serverRunner {
 	s := &serverRunner{m: m, rare: ratelog.New(m.log)}
-	s.fences = server.NewFenceTable(server.FenceOptions{Proof: m.provenDead, Fencer: localFencer{m}, Remedy: m.confirmCommand, Log: m.log})
+	s.fences = server.NewFenceTable(server.FenceOptions{
+		Proof: m.provenDead, Fencer: localFencer{m}, Remedy: m.confirmCommand, Log: m.log,
+	})
 	return s
 }
 
@@ -109,7 +111,8 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	srv, err := s.start(ctx, term)
 	if err != nil {
 		if ctx.Err() == nil {
-			s.rare.Error("start", "server did not start: another member may lead, and this one tries again later; check the address and the devices of this host", "term", term, "err", err)
+			s.rare.Error("start", "server did not start: another member may lead, and this one tries again later; "+
+				"check the address and the devices of this host", "term", term, "err", err)
 			s.serverFailed(err)
 		}
 		return
@@ -119,7 +122,8 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	select {
 	case <-ctx.Done():
 	case <-srv.Done():
-		s.rare.Error("end", "server ended by itself: fix the cause, and see scoutfs quorum-status", "term", term, "err", srv.Err())
+		s.rare.Error("end", "server ended by itself: fix the cause, and see scoutfs quorum-status",
+			"term", term, "err", srv.Err())
 		s.serverFailed(srv.Err())
 	}
 	s.mu.Lock()
@@ -193,8 +197,8 @@ func (s *serverRunner) start(ctx context.Context, term format.Term) (*server.Ser
 	s.mu.Unlock()
 	return server.Start(ctx, server.Options{
 		Meta: m.dev.meta, Data: m.dev.data, Super: &m.super, Rid: m.rid, Term: term,
-		Listen: m.port.lend, Keys: m.keys, Cache: m.cache, Fences: s.fences, Counters: &s.counts, Resigned: s.hasResigned,
-		Check: lease.check, MergeWait: m.live.mergeWait, LateTimeout: m.live.revokeTimeout,
+		Listen: m.port.lend, Keys: m.keys, Cache: m.cache, Fences: s.fences, Counters: &s.counts,
+		Resigned: s.hasResigned, Check: lease.check, MergeWait: m.live.mergeWait, LateTimeout: m.live.revokeTimeout,
 		ForceMerge: m.status.triggers.forceFinalizeOurs.fire, SkipFinalize: m.status.triggers.reclaimSkipFinalize.fire,
 		ForceRotate: m.status.triggers.forceLogRotate.fire, FillFreed: m.status.triggers.fillFreedList.fire,
 		KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), OnError: s.recordOpeningDamage, Log: m.log,

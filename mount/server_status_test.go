@@ -48,7 +48,8 @@ func TestServerStatus(t *testing.T) {
 	b.Abort()
 	v.close(a)
 	after := a.Counters()
-	if after["reclaimed_open_logs"] <= before["reclaimed_open_logs"] || after["server_commit_worker"] <= before["server_commit_worker"] {
+	if after["reclaimed_open_logs"] <= before["reclaimed_open_logs"] ||
+		after["server_commit_worker"] <= before["server_commit_worker"] {
 		t.Errorf("counters before %v, after the end %v", before, after)
 	}
 }

@@ -49,7 +49,8 @@ func (m *Mount) stallLoop(ctx context.Context) {
 			switch {
 			case since >= stallReport && !reported[d]:
 				reported[d] = true
-				m.log.Error("device completes no requests: operations that need it wait; check its paths (dmesg, multipath -ll)", "device", d.Name(), "since", since.Round(time.Second))
+				m.log.Error("device completes no requests: operations that need it wait; check its paths (dmesg, "+
+					"multipath -ll)", "device", d.Name(), "since", since.Round(time.Second))
 			case since == 0 && reported[d]:
 				reported[d] = false
 				m.log.Info("device completes requests again", "device", d.Name())
@@ -78,8 +79,10 @@ func (s *serverRunner) resign(since time.Duration) {
 	if !leads {
 		return
 	}
-	err := fmt.Errorf("mount: device %s has not answered for %v: %w", s.m.dev.meta.Name(), since.Round(time.Second), syscall.EIO)
-	s.m.log.Error("the server of this mount hangs: another member has to lead; check the devices (dmesg, multipath -ll)", "err", err)
+	err := fmt.Errorf("mount: device %s has not answered for %v: %w", s.m.dev.meta.Name(),
+		since.Round(time.Second), syscall.EIO)
+	s.m.log.Error("the server of this mount hangs: another member has to lead; check the devices (dmesg, "+
+		"multipath -ll)", "err", err)
 	s.failure.Store(&err)
 	if a := s.m.agent.Load(); a != nil {
 		a.Kick()

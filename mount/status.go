@@ -244,7 +244,9 @@ func (t *statusTree) fenceNodes() []*Node {
 	var nodes []*Node
 	for _, r := range t.m.runner.fences.List() {
 		nodes = append(nodes, dir(hex16(uint64(r.Rid)),
-			file("elapsed_secs", func() string { return strconv.FormatInt(int64(time.Since(r.Created).Seconds()), 10) }),
+			file("elapsed_secs", func() string {
+				return strconv.FormatInt(int64(time.Since(r.Created).Seconds()), 10)
+			}),
 			file("fenced", func() string { return strconv.FormatUint(boolNumber(r.Fenced), 10) }).
 				writable(func([]byte) error { return t.m.runner.fences.MarkFenced(r.Rid) }),
 			file("error", func() string { return strconv.FormatUint(boolNumber(r.Error), 10) }).

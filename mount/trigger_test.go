@@ -110,7 +110,8 @@ func TestSrchTriggers(t *testing.T) {
 	}
 	wait("srch_compact_logs_pad_safe")
 	wait("srch_merge_stop_safe")
-	// Logs become four files, these one in two pieces, and after each time the old ones are deleted.
+	// Logs become four files, these one in two pieces, and after each time the old ones are
+	// deleted.
 	const pieces = logs/4*2 + 3
 	testenv.Await(t, "the merge goes on", func() bool { return m.Counters()["srch_compact_flush"] >= pieces })
 	for i := 0; i < perLog*logs; i += 100 {
@@ -163,7 +164,8 @@ func TestTriggersOfSmallVolumes(t *testing.T) {
 		})
 	}
 	if c := m.Counters(); c["alloc_freed_fill"] != 2 || c["trans_commit_fsync"] != logs {
-		t.Errorf("%d lists were filled, and %d calls of fsync were counted", c["alloc_freed_fill"], c["trans_commit_fsync"])
+		t.Errorf("%d lists were filled, and %d calls of fsync were counted", c["alloc_freed_fill"],
+			c["trans_commit_fsync"])
 	}
 	v.close(m)
 	v.check()

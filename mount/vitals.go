@@ -28,7 +28,8 @@ type Vitals struct {
 	Cluster ClusterStatus `json:"cluster"`
 	Mounts  []Peer        `json:"mounts"` // nil if their list cannot be read
 	Space   *Space        `json:"space"`  // nil if no server answers
-	// Lease is how long the mount may write without another answer of a server; nil before the first one.
+	// Lease is how long the mount may write without another answer of a server; nil before the
+	// first one.
 	Lease          *float64 `json:"lease_secs"`
 	CommitsFailing bool     `json:"commits_failing"` // the last attempt has failed
 	DataErrors     uint64   `json:"data_errors"`     // commits that could not write or flush file data

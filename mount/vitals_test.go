@@ -34,22 +34,26 @@ func TestPeers(t *testing.T) {
 	client := v.open(co)
 	for m, own := range map[*mount.Mount]string{leader: "v1", client: "v2"} {
 		got := awaitVitals(t, m, "all answer", func(v *mount.Vitals) bool {
-			return v.Space != nil && v.Cluster.LeaderSlot != nil && len(v.Mounts) == 2 && v.Mounts[0].Answers && v.Mounts[1].Answers
+			return v.Space != nil && v.Cluster.LeaderSlot != nil && len(v.Mounts) == 2 && v.Mounts[0].Answers &&
+				v.Mounts[1].Answers
 		})
 		for _, p := range got.Mounts {
 			leads := p.Version == "v1"
-			if p.Role != map[string]string{"v1": mount.RoleLeader, "v2": mount.RoleClient}[p.Version] || p.Self != (p.Version == own) ||
+			if p.Role != map[string]string{"v1": mount.RoleLeader, "v2": mount.RoleClient}[p.Version] ||
+				p.Self != (p.Version == own) ||
 				p.Host == "" || p.Address != "127.0.0.1" || *p.FenceAgent != leads || (p.Slot != nil) != leads {
 				t.Errorf("%s sees %+v", own, p)
 			}
 		}
-		if s := got.Space; s.Data.Size != 16<<30 || s.Meta.Free == 0 || s.Meta.Free >= s.Meta.Size || got.Lease == nil || got.CommitsFailing || got.Corrupt != 0 {
+		if s := got.Space; s.Data.Size != 16<<30 || s.Meta.Free == 0 || s.Meta.Free >= s.Meta.Size ||
+			got.Lease == nil || got.CommitsFailing || got.Corrupt != 0 {
 			t.Errorf("%s: %+v, %+v", own, got, s)
 		}
 	}
 	must(t, fenced.Close())
 	awaitVitals(t, client, "without a fence daemon", func(v *mount.Vitals) bool {
-		return len(v.Mounts) == 2 && v.Mounts[0].Answers && v.Mounts[1].Answers && !*v.Mounts[0].FenceAgent && !*v.Mounts[1].FenceAgent
+		return len(v.Mounts) == 2 && v.Mounts[0].Answers && v.Mounts[1].Answers && !*v.Mounts[0].FenceAgent &&
+			!*v.Mounts[1].FenceAgent
 	})
 	v.close(client)
 	v.close(leader)

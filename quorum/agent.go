@@ -124,7 +124,10 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	a := &Agent{o: o, cfg: o.Super.Quorum, fsid: o.Super.Hdr.Fsid, start: time.Now(), rare: ratelog.New(o.Log), done: make(chan struct{})}
+	a := &Agent{
+		o: o, cfg: o.Super.Quorum, fsid: o.Super.Hdr.Fsid, start: time.Now(), rare: ratelog.New(o.Log),
+		done: make(chan struct{}),
+	}
 	if err := a.open(); err != nil {
 		return nil, err
 	}
@@ -272,7 +275,8 @@ func (a *Agent) electionLoop() {
 	defer close(a.done)
 	err := a.run()
 	if err != nil && !a.aborted.Load() {
-		a.o.Log.Error("quorum member ends after an error: check the devices (dmesg, multipath -ll), and see scoutfs quorum-status", "slot", a.o.Slot, "err", err)
+		a.o.Log.Error("quorum member ends after an error: check the devices (dmesg, multipath -ll), "+
+			"and see scoutfs quorum-status", "slot", a.o.Slot, "err", err)
 		a.mu.Lock()
 		a.err = err
 		a.mu.Unlock()
@@ -335,7 +339,8 @@ func (a *Agent) input() {
 		a.core.Shutdown(now)
 	}
 	if gap, ok := a.core.Delay(); ok {
-		a.o.Log.Warn("longest heartbeat delay so far: check the network and the load if it nears quorum_heartbeat_timeout_ms", "slot", a.o.Slot, "delay", gap)
+		a.o.Log.Warn("longest heartbeat delay so far: check the network and the load if it nears "+
+			"quorum_heartbeat_timeout_ms", "slot", a.o.Slot, "delay", gap)
 	}
 }
 

@@ -257,7 +257,10 @@ type member struct {
 	srv *fakeServer
 }
 
-func startMember(t *testing.T, dev block.Device, super *format.Super, h *hub, slot int, rid format.Rid, change ...func(*quorum.Options)) member {
+func startMember(
+	t *testing.T, dev block.Device, super *format.Super, h *hub, slot int, rid format.Rid,
+	change ...func(*quorum.Options),
+) member {
 	t.Helper()
 	srv := &fakeServer{}
 	o := quorum.Options{
@@ -426,7 +429,9 @@ func TestSuspects(t *testing.T) {
 			want: []quorum.Suspect{{Rid: 11, Slot: 1, Term: 4, Addr: addr(1)}}},
 		{name: "stopped", term: 5, set: func() { block(1, ev(11, 4), ev(11, 4), ev(11, 4)) }},
 		{name: "two of one slot", term: 6, set: func() { block(1, ev(12, 5), ev(11, 4), ev(10, 2)) },
-			want: []quorum.Suspect{{Rid: 12, Slot: 1, Term: 5, Addr: addr(1)}, {Rid: 11, Slot: 1, Term: 4, Addr: addr(1)}}},
+			want: []quorum.Suspect{
+				{Rid: 12, Slot: 1, Term: 5, Addr: addr(1)}, {Rid: 11, Slot: 1, Term: 4, Addr: addr(1)},
+			}},
 		{name: "older than the greatest fence", term: 9, set: func() {
 			block(1, ev(11, 4), ev(0, 0), ev(10, 2))
 			block(2, ev(12, 6), ev(12, 6), ev(12, 6))
@@ -474,7 +479,8 @@ func TestBadBlocks(t *testing.T) {
 	})
 }
 
-// TestProperty05_StolenSlotIsLeftAlone: a mount whose slot another one took writes its block no more, and ends.
+// TestProperty05_StolenSlotIsLeftAlone: a mount whose slot another one took writes its block no
+// more, and ends.
 func TestProperty05_StolenSlotIsLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(1), newHub()
@@ -496,8 +502,8 @@ func TestProperty05_StolenSlotIsLeftAlone(t *testing.T) {
 	})
 }
 
-// TestProperty63_FailingDeviceStopsTheServer lets the device of a leader fail: the server ends, and the member
-// comes back with the device. Only an unmount meanwhile returns the error.
+// TestProperty63_FailingDeviceStopsTheServer lets the device of a leader fail: the server ends, and
+// the member comes back with the device. Only an unmount meanwhile returns the error.
 func TestProperty63_FailingDeviceStopsTheServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(1), newHub()
@@ -554,7 +560,10 @@ func TestProperty09_NoDatagramNorRecordLeavesAfterAbort(t *testing.T) {
 func TestMinorityLeaderIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(3), newHub()
-		all := []member{startMember(t, dev, super, h, 0, 10), startMember(t, dev, super, h, 1, 11), startMember(t, dev, super, h, 2, 12)}
+		all := []member{
+			startMember(t, dev, super, h, 0, 10), startMember(t, dev, super, h, 1, 11),
+			startMember(t, dev, super, h, 2, 12),
+		}
 		old := leaderOf(t, all...)
 		h.setCut(old, true)
 		rest := append(append([]member(nil), all[:old]...), all[old+1:]...)
@@ -623,7 +632,9 @@ func TestRealSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	leaderOf(t, member{a, srv})
-	if _, err := quorum.Start(t.Context(), quorum.Options{Dev: dev, Super: super, Slot: 0, Rid: 3, Server: &fakeServer{}}); !errors.Is(err, syscall.EADDRINUSE) {
+	if _, err := quorum.Start(t.Context(), quorum.Options{
+		Dev: dev, Super: super, Slot: 0, Rid: 3, Server: &fakeServer{},
+	}); !errors.Is(err, syscall.EADDRINUSE) {
 		t.Errorf("second member of one address: %v", err)
 	}
 	srv2 := &fakeServer{}

@@ -226,7 +226,9 @@ func FindServer(dev block.Device, super *format.Super) (Leader, error) {
 // slot already recorded a greater term: the start must then be given up, since
 // another member is or will be leader. Any unreadable block is an error. It
 // blocks for I/O. See doc/protocol.md#earlier-leaders.
-func Suspects(dev block.Device, super *format.Super, ownTerm format.Term, ownRid format.Rid) (list []Suspect, greaterTerm bool, err error) {
+func Suspects(
+	dev block.Device, super *format.Super, ownTerm format.Term, ownRid format.Rid,
+) (list []Suspect, greaterTerm bool, err error) {
 	blocks, err := Slots(dev, super)
 	if err != nil {
 		return nil, false, err
@@ -239,11 +241,14 @@ func Suspects(dev block.Device, super *format.Super, ownTerm format.Term, ownRid
 }
 
 // judge is [Suspects] for blocks that were read, without the addresses.
-func judge(blocks map[int]format.QuorumBlock, ownTerm format.Term, ownRid format.Rid) (list []Suspect, greaterTerm bool) {
+func judge(
+	blocks map[int]format.QuorumBlock, ownTerm format.Term, ownRid format.Rid,
+) (list []Suspect, greaterTerm bool) {
 	var fence format.Term
 	for _, qb := range blocks {
 		fence = max(fence, qb.Events[format.QuorumFence].Term)
-		greaterTerm = greaterTerm || qb.Events[format.QuorumElect].Term > ownTerm || qb.Events[format.QuorumTerm].Term > ownTerm
+		greaterTerm = greaterTerm || qb.Events[format.QuorumElect].Term > ownTerm ||
+			qb.Events[format.QuorumTerm].Term > ownTerm
 	}
 	for slot := range format.QuorumSlots {
 		qb, ok := blocks[slot]
@@ -291,7 +296,8 @@ func MayWrite(ctx context.Context, dev block.Device, super *format.Super, l Lead
 		switch {
 		case ready:
 			return nil
-		case errors.Is(err, ErrSuperseded), errors.Is(err, ErrSlotStolen), errors.Is(err, ErrReconfigured), err != nil && try >= tornReads:
+		case errors.Is(err, ErrSuperseded), errors.Is(err, ErrSlotStolen), errors.Is(err, ErrReconfigured),
+			err != nil && try >= tornReads:
 			return fmt.Errorf("quorum: server of term %d: %w", l.Term, err)
 		}
 		select {
@@ -359,7 +365,8 @@ func reconfigured(op *block.Op, super *format.Super) error {
 		return nil
 	}
 	now, err := format.VerifySuper(op.Buf, "")
-	if err == nil && now.Hdr.Fsid == super.Hdr.Fsid && (now.Quorum.Version != super.Quorum.Version || now.FmtVers != super.FmtVers) {
+	if err == nil && now.Hdr.Fsid == super.Hdr.Fsid &&
+		(now.Quorum.Version != super.Quorum.Version || now.FmtVers != super.FmtVers) {
 		return ErrReconfigured
 	}
 	return nil
@@ -380,7 +387,9 @@ func checkConfig(dev block.Device, super *format.Super) error {
 // startState reads the greatest term of any event, and whether another slot advertises a
 // server. It counts unreadable blocks and ignores them otherwise. It also ignores an ELECT in
 // the own slot, whose mount has ended, and one of a mount that is proven dead. dead may be nil.
-func startState(dev block.Device, super *format.Super, own int, dead func(format.Rid) bool) (term format.Term, seen bool, invalid int) {
+func startState(
+	dev block.Device, super *format.Super, own int, dead func(format.Rid) bool,
+) (term format.Term, seen bool, invalid int) {
 	for slot := range format.QuorumSlots {
 		if _, ok := SlotAddr(&super.Quorum, slot); !ok {
 			continue

@@ -242,7 +242,10 @@ func NewCore(now time.Duration, cfg Config) *Core {
 			present++
 		}
 	}
-	c := &Core{cfg: cfg, needed: VotesNeeded(present), pair: present == 2, ballot: ballot{term: cfg.Term, votedIn: cfg.Term, voteFor: -1}, began: now, heard: now - leaderFresh}
+	c := &Core{
+		cfg: cfg, needed: VotesNeeded(present), pair: present == 2,
+		ballot: ballot{term: cfg.Term, votedIn: cfg.Term, voteFor: -1}, began: now, heard: now - leaderFresh,
+	}
 	switch {
 	case cfg.ServerSeen:
 		c.due = now + cfg.HeartbeatTimeout()

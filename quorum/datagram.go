@@ -42,7 +42,8 @@ func (a *Agent) receive() (m Msg, got received, err error) {
 	}
 	a.recvInvalid.Add(1)
 	if reason != unknownType {
-		a.rare.Warn(reason, "quorum: ignored a datagram: "+reason+"; check the sender if it repeats", "from", from.String(), "slot", a.o.Slot)
+		a.rare.Warn(reason, "quorum: ignored a datagram: "+reason+"; check the sender if it repeats",
+			"from", from.String(), "slot", a.o.Slot)
 	}
 	return m, junk, nil
 }

@@ -110,7 +110,8 @@ func (w *world) encode(b []byte) []byte {
 
 func (d *slotBlock) encode(b []byte) []byte {
 	elect, fence := d[format.QuorumElect], d[format.QuorumFence]
-	return append(b, byte(d[format.QuorumBegin].rid), byte(elect.rid), byte(elect.term), byte(fence.rid), byte(fence.term),
+	return append(b, byte(d[format.QuorumBegin].rid), byte(elect.rid), byte(elect.term),
+		byte(fence.rid), byte(fence.term),
 		byte(d[format.QuorumStop].term), byte(d[format.QuorumTerm].term), byte(greatest([]slotBlock{*d})))
 }
 
@@ -123,7 +124,8 @@ func (m *mount) encode(b []byte) []byte {
 	if m.role != RoleCandidate {
 		votes = 0
 	}
-	b = append(b, byte(m.slot), byte(m.role), byte(m.server), byte(m.srv), m.next, m.asked, byte(m.term), byte(m.startTerm),
+	b = append(b, byte(m.slot), byte(m.role), byte(m.server), byte(m.srv), m.next, m.asked,
+		byte(m.term), byte(m.startTerm),
 		byte(votes), flags(m.votedIn < m.term, m.ballot.fenced && m.role == RoleLeader, m.closing, m.done, m.gone))
 	if m.srv != down {
 		b = append(b, byte(m.srvTerm))
@@ -265,7 +267,9 @@ func wander(seed uint64, steps int, broken rules) (x *model, trace []step, wrong
 		}
 		s := list[rng.IntN(len(list))]
 		if rng.IntN(pace) > 0 {
-			own := slices.DeleteFunc(list, func(s step) bool { return s.actor != busy || s.kind == stepBegin || s.kind == stepBadBegin })
+			own := slices.DeleteFunc(list, func(s step) bool {
+				return s.actor != busy || s.kind == stepBegin || s.kind == stepBadBegin
+			})
 			if len(own) == 0 {
 				busy = uint8(rng.IntN(int(w.born) + 1))
 				continue
@@ -305,7 +309,8 @@ func TestEveryState(t *testing.T) {
 		{slots: 3, mounts: 3, terms: 1, calm: true},
 	}
 	if *campaign {
-		worlds = append(worlds, &model{slots: 3, mounts: 3, terms: 2, calm: true}, &model{slots: 2, mounts: 3, terms: 3, calm: true})
+		worlds = append(worlds, &model{slots: 3, mounts: 3, terms: 2, calm: true},
+			&model{slots: 2, mounts: 3, terms: 3, calm: true})
 	}
 	for _, x := range worlds {
 		began := time.Now()
@@ -313,7 +318,8 @@ func TestEveryState(t *testing.T) {
 		if wrong != "" {
 			t.Errorf("%s: %s\n%s", x, wrong, x.text(trace))
 		}
-		t.Logf("campaign: every state of an election: %s: %d states, %.0f a second", x, states, float64(states)/time.Since(began).Seconds())
+		t.Logf("campaign: every state of an election: %s: %d states, %.0f a second", x, states,
+			float64(states)/time.Since(began).Seconds())
 	}
 }
 
@@ -334,7 +340,8 @@ func TestWander(t *testing.T) {
 		}
 		taken += len(trace)
 	}
-	t.Logf("campaign: random elections: seeds %d to %d, %d steps, %.0f a second", seeds[0], seeds[len(seeds)-1], taken, float64(taken)/time.Since(began).Seconds())
+	t.Logf("campaign: random elections: seeds %d to %d, %d steps, %.0f a second", seeds[0], seeds[len(seeds)-1], taken,
+		float64(taken)/time.Since(began).Seconds())
 }
 
 // TestBrokenRules shows that the search finds what goes wrong without each rule, by a

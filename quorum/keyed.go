@@ -11,18 +11,19 @@ import (
 	"scoutfs/internal/sample"
 )
 
-// keyedTypes is added to the types of this implementation in keyed datagrams, so that they stay clear of
-// the numbers that the original may use next.
+// keyedTypes is added to the types of this implementation in keyed datagrams, so that they stay
+// clear of the numbers that the original may use next.
 const keyedTypes = 128
 
-// The agent reads the block of a slot from which an unknown rid sends at most once in beginAge, and waits
-// for the result up to beginWait: it must keep sending while its device hangs.
+// The agent reads the block of a slot from which an unknown rid sends at most once in beginAge, and
+// waits for the result up to beginWait: it must keep sending while its device hangs.
 const (
 	beginAge  = 50 * time.Millisecond
 	beginWait = 50 * time.Millisecond
 )
 
-// sender is what the agent knows of the keyed datagrams of one slot. See doc/protocol.md#keyed-datagrams.
+// sender is what the agent knows of the keyed datagrams of one slot. See
+// doc/protocol.md#keyed-datagrams.
 type sender struct {
 	rid    format.Rid
 	stamps [msgTypes]uint64 // the last of each type, since datagrams can overtake each other
@@ -38,8 +39,8 @@ func encode(q format.QuorumMsg) []byte {
 
 // datagrams returns the forms in which a message goes to a slot, the current form first.
 //
-// A slot from which no keyed datagram arrives also gets plain heartbeats. Its member may be a program
-// without key support, which would otherwise hear no leader and stand for election.
+// A slot from which no keyed datagram arrives also gets plain heartbeats. Its member may be a
+// program without key support, which would otherwise hear no leader and stand for election.
 func (a *Agent) datagrams(q format.QuorumMsg, to int) [][]byte {
 	keys, plain := a.o.Keys, [][]byte{encode(q)}
 	if keys == nil || keys.State().Mode() == clusterkey.Off {
@@ -59,8 +60,8 @@ func (a *Agent) datagrams(q format.QuorumMsg, to int) [][]byte {
 	return keyed
 }
 
-// admit checks a datagram against the cluster key. It returns the plain form, or nil if the datagram
-// is to be dropped.
+// admit checks a datagram against the cluster key. It returns the plain form, or nil if the
+// datagram is to be dropped.
 func (a *Agent) admit(b []byte, from net.Addr) []byte {
 	keys := a.o.Keys
 	if keys == nil {
@@ -97,8 +98,8 @@ func (a *Agent) admit(b []byte, from net.Addr) []byte {
 	return nil
 }
 
-// isOwner reports whether rid is the mount that has the slot. A new one must have recorded BEGIN there.
-// isKnown is false if the device has not answered yet; a later datagram gets that answer.
+// isOwner reports whether rid is the mount that has the slot. A new one must have recorded BEGIN
+// there. isKnown is false if the device has not answered yet; a later datagram gets that answer.
 func (a *Agent) isOwner(slot int, rid format.Rid) (isOwner, isKnown bool) {
 	if slot >= len(a.senders) {
 		return false, true

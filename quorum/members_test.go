@@ -32,13 +32,16 @@ func (s *carefulServer) Start(term format.Term) {
 	}
 }
 
-// TestProperty04_ElectionsStartAboveTheGreatestTerm: a member that was partitioned for hours has recorded thousands of
-// terms and then died. The other members must exceed them at once, or no server starts for hours.
+// TestProperty04_ElectionsStartAboveTheGreatestTerm: a member that was partitioned for hours has
+// recorded thousands of terms and then died. The other members must exceed them at once, or no
+// server starts for hours.
 func TestProperty04_ElectionsStartAboveTheGreatestTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(2), newHub()
 		srv := &carefulServer{dev: dev, super: super, rid: 7}
-		a, err := quorum.Start(t.Context(), quorum.Options{Dev: dev, Super: super, Slot: 0, Rid: 7, Conn: h.listen(super, 0), Server: srv})
+		a, err := quorum.Start(t.Context(), quorum.Options{
+			Dev: dev, Super: super, Slot: 0, Rid: 7, Conn: h.listen(super, 0), Server: srv,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -110,8 +113,9 @@ func TestStrangers(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(2), newHub()
 		var log bytes.Buffer
 		srv := &fakeServer{}
-		a, err := quorum.Start(t.Context(), quorum.Options{Dev: dev, Super: super, Slot: 0, Rid: 7, Conn: h.listen(super, 0), Server: srv,
-			Log: slog.New(slog.NewTextHandler(&log, nil))})
+		a, err := quorum.Start(t.Context(),
+			quorum.Options{Dev: dev, Super: super, Slot: 0, Rid: 7, Conn: h.listen(super, 0), Server: srv,
+				Log: slog.New(slog.NewTextHandler(&log, nil))})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -139,13 +143,16 @@ func TestStrangers(t *testing.T) {
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		if st := a.Status(); st.Term != term || st.Role != quorum.RoleLeader || a.Metrics().RecvInvalid != uint64(50*len(bad)) {
+		if st := a.Status(); st.Term != term || st.Role != quorum.RoleLeader || a.Metrics().
+			RecvInvalid != uint64(50*len(bad)) {
 			t.Errorf("%+v, %d invalid", st, a.Metrics().RecvInvalid)
 		}
 		mustClose(t, m)
-		for _, want := range []string{"it is no election message", "it is of another volume", "another mount uses our slot",
+		for _, want := range []string{"it is no election message", "it is of another volume",
+			"another mount uses our slot",
 			"its slot is not configured", "its term is beyond belief"} {
-			if n := strings.Count(log.String(), fmt.Sprintf("quorum: ignored a datagram: %s; check the sender", want)); n != 1 {
+			if n := strings.Count(log.String(),
+				fmt.Sprintf("quorum: ignored a datagram: %s; check the sender", want)); n != 1 {
 				t.Errorf("%d lines say %q", n, want)
 			}
 		}
@@ -160,7 +167,10 @@ func TestStrangers(t *testing.T) {
 func TestCutOffFollowerDisturbsNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(3), newHub()
-		all := []member{startMember(t, dev, super, h, 0, 10), startMember(t, dev, super, h, 1, 11), startMember(t, dev, super, h, 2, 12)}
+		all := []member{
+			startMember(t, dev, super, h, 0, 10), startMember(t, dev, super, h, 1, 11),
+			startMember(t, dev, super, h, 2, 12),
+		}
 		led := leaderOf(t, all...)
 		term := all[led].Status().Term
 		h.setCut((led+1)%3, true)
@@ -196,7 +206,8 @@ func TestPartitionedLeader(t *testing.T) {
 				leaderOf(t, rest...)
 				time.Sleep(2 * time.Second)
 				qb, err := quorum.ReadSlot(dev, fsid, old)
-				if err != nil || all[old].srv.State() != quorum.Down || qb.Events[format.QuorumStop].Term < qb.Events[format.QuorumElect].Term {
+				if err != nil || all[old].srv.State() != quorum.Down ||
+					qb.Events[format.QuorumStop].Term < qb.Events[format.QuorumElect].Term {
 					t.Errorf("its server is %s, %v, %+v", all[old].srv.State(), err, qb.Events)
 				}
 				h.setCut(old, false)
@@ -234,7 +245,9 @@ func TestMemberThatCannotServe(t *testing.T) {
 			mustClose(t, m)
 		}
 		mustClose(t, bad)
-		alone := startMember(t, newDev(t), testSuper(1), newHub(), 0, 11, func(o *quorum.Options) { o.Server.(*fakeServer).fails = 1 << 30 })
+		alone := startMember(t, newDev(t), testSuper(1), newHub(), 0, 11, func(o *quorum.Options) {
+			o.Server.(*fakeServer).fails = 1 << 30
+		})
 		time.Sleep(time.Minute)
 		if n := alone.srv.starts(); n < 6 || n > 10 {
 			t.Errorf("alone it was elected %d times in a minute", n)
@@ -243,8 +256,8 @@ func TestMemberThatCannotServe(t *testing.T) {
 	})
 }
 
-// TestPartitionedPair: there is no connection between two members. One of them leads for long enough to have the
-// other one's mount fenced. They agree as soon as they are connected again.
+// TestPartitionedPair: there is no connection between two members. One of them leads for long
+// enough to have the other one's mount fenced. They agree as soon as they are connected again.
 func TestPartitionedPair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(2), newHub()
@@ -287,7 +300,9 @@ func (d slowFlush) Flush() error {
 func TestPairBreaksTie(t *testing.T) {
 	for seed := range 20 {
 		synctest.Test(t, func(t *testing.T) {
-			dev, super, h := slowFlush{newDev(t), time.Duration(4+seed) * 100 * time.Millisecond}, testSuper(2), newHub()
+			dev, super, h := slowFlush{
+				newDev(t), time.Duration(4+seed) * 100 * time.Millisecond,
+			}, testSuper(2), newHub()
 			rid := func(slot int) format.Rid { return format.Rid(2*seed + slot + 1) }
 			var pair [2]member
 			var wg sync.WaitGroup
@@ -301,7 +316,8 @@ func TestPairBreaksTie(t *testing.T) {
 			if other.IsLeader() || other.srv.State() != quorum.Down {
 				t.Errorf("seed %d: both members lead", seed)
 			}
-			if list, greater, err := quorum.Suspects(dev, super, term, rid(led)); len(list) > 0 || greater || err != nil {
+			if list, greater, err := quorum.Suspects(dev, super, term, rid(led)); len(list) > 0 ||
+				greater || err != nil {
 				t.Errorf("seed %d: term %d: suspects %v, greater term %t, %v", seed, term, list, greater, err)
 			}
 			mustClose(t, other)

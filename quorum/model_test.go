@@ -123,10 +123,12 @@ const (
 	stepKinds
 )
 
-var stepNames = [stepKinds]string{"begins", "records", "stands for election", "receives", "reads the terms on the device",
-	"notices that its server is", "server reads a block", "is fenced", "server wants to write the super", "super write ends",
-	"server is down", "server fails", "is killed", "is asked to end", "server cannot read a block", "cannot write its block",
-	"begins with unreadable blocks"}
+var stepNames = [stepKinds]string{"begins", "records", "stands for election",
+	"receives", "reads the terms on the device",
+	"notices that its server is", "server reads a block", "is fenced", "server wants to write the super",
+	"super write ends",
+	"server is down", "server fails", "is killed", "is asked to end", "server cannot read a block",
+	"cannot write its block", "begins with unreadable blocks"}
 
 // rules that a test may break.
 type rules struct {
@@ -163,7 +165,9 @@ func (x *model) String() string {
 }
 
 func (x *model) start() *world {
-	x.core.cfg = Config{Rand: rand.New(rand.NewPCG(1, 1)), HeartbeatTimeout: func() time.Duration { return DefaultHeartbeatTimeout }}
+	x.core.cfg = Config{
+		Rand: rand.New(rand.NewPCG(1, 1)), HeartbeatTimeout: func() time.Duration { return DefaultHeartbeatTimeout },
+	}
 	for i := range x.slots {
 		x.core.cfg.Present[i] = true
 	}

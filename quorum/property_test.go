@@ -25,8 +25,8 @@ func (s *sleeper) ReadFrom(b []byte) (int, net.Addr, error) {
 	return s.hubConn.ReadFrom(b)
 }
 
-// TestProperty01_DelayedFollowerKeepsItsLeader: it slept for longer than its heartbeat timeout, and reads
-// the heartbeats that waited before it judges.
+// TestProperty01_DelayedFollowerKeepsItsLeader: it slept for longer than its heartbeat timeout, and
+// reads the heartbeats that waited before it judges.
 func TestProperty01_DelayedFollowerKeepsItsLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(2), newHub()
@@ -78,7 +78,8 @@ func TestProperty02_HeartbeatsGoOnWhileAServerStarts(t *testing.T) {
 	})
 }
 
-// TestProperty03_FailedServerStartLeadsToAnElection: a leader that cannot start a server resigns and stays a member.
+// TestProperty03_FailedServerStartLeadsToAnElection: a leader that cannot start a server resigns
+// and stays a member.
 func TestProperty03_FailedServerStartLeadsToAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(3), newHub()

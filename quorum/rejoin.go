@@ -26,7 +26,8 @@ func (a *Agent) rejoin(left []Action, err error) error {
 		if a.closing.Load() || a.aborted.Load() || !errors.Is(err, syscall.EIO) || errors.Is(err, ErrSlotStolen) {
 			return err
 		}
-		a.rare.Warn("rejoin", "quorum member cannot read or write its block, retrying: check the devices (dmesg, multipath -ll)", "slot", a.o.Slot, "err", err)
+		a.rare.Warn("rejoin", "quorum member cannot read or write its block, retrying: check the devices (dmesg, "+
+			"multipath -ll)", "slot", a.o.Slot, "err", err)
 		time.Sleep(rejoinPause)
 		if left, err = a.sendAndRecord(left); err != nil {
 			continue

@@ -95,7 +95,8 @@ type Status struct {
 func (c *Core) Status(now time.Duration) Status {
 	s := Status{
 		Slot: c.cfg.Slot, Term: c.term, ServerStartTerm: c.startTerm, LastEvent: c.lastEvent, Role: c.role,
-		VoteFor: c.voteFor, VoteBits: c.bits, Timeout: max(c.due-now, 0), Listens: now - c.began, Server: c.server, Counts: c.counts,
+		VoteFor: c.voteFor, VoteBits: c.bits, Timeout: max(c.due-now, 0), Listens: now - c.began,
+		Server: c.server, Counts: c.counts,
 	}
 	for i := range s.Peers {
 		s.Peers[i] = Peer{
@@ -125,10 +126,12 @@ func (s *Status) Text() string {
 	fmt.Fprintf(&b, "timeout_in_secs %s\n", seconds(s.Timeout))
 	for slot, p := range s.Peers {
 		if p.SendTerm != 0 {
-			fmt.Fprintf(&b, "last_send to %d term %d type %d secs_since %s\n", slot, p.SendTerm, p.SendType, seconds(p.SentAgo))
+			fmt.Fprintf(&b, "last_send to %d term %d type %d secs_since %s\n", slot, p.SendTerm, p.SendType,
+				seconds(p.SentAgo))
 		}
 		if p.RecvTerm != 0 {
-			fmt.Fprintf(&b, "last_recv from %d term %d type %d secs_since %s\n", slot, p.RecvTerm, p.RecvType, seconds(p.RecvAgo))
+			fmt.Fprintf(&b, "last_recv from %d term %d type %d secs_since %s\n", slot, p.RecvTerm, p.RecvType,
+				seconds(p.RecvAgo))
 		}
 	}
 	if len(s.Delays) > 0 {

@@ -70,7 +70,9 @@ func (x *model) inputs(w *world, i int, list []step) []step {
 	if x.core.pair && m.role == RoleLeader && m.term < format.Term(x.terms) {
 		rival, term := uint8(1-m.slot), uint16(m.term)
 		if w.disk[rival][format.QuorumTerm].term >= term { // it may have won this term too
-			list = append(list, step{kind: stepMessage, actor: actor, msg: datagram{typ: format.QuorumMsgHeartbeat, from: rival, term: term}})
+			list = append(list, step{
+				kind: stepMessage, actor: actor, msg: datagram{typ: format.QuorumMsgHeartbeat, from: rival, term: term},
+			})
 		}
 	}
 	for _, d := range w.net {
@@ -206,7 +208,9 @@ func (x *model) input(w *world, i int, s step) {
 func (x *model) take(w *world, i int, out []Action) {
 	m := &w.mounts[i]
 	for n, a := range out {
-		m.acts[n] = act{kind: uint8(a.Kind) + 1, typ: a.Type, event: uint8(a.Event), to: int8(a.To), term: uint16(a.Term)}
+		m.acts[n] = act{
+			kind: uint8(a.Kind) + 1, typ: a.Type, event: uint8(a.Event), to: int8(a.To), term: uint16(a.Term),
+		}
 		if x.broken.startFirst && a.Kind == ActStart {
 			m.acts[n], m.acts[n-1] = m.acts[n-1], m.acts[n]
 		}
@@ -289,7 +293,8 @@ func (x *model) record(w *world, i int) (wrong string) {
 		return ""
 	}
 	for slot := range x.slots {
-		if elect := w.disk[slot][format.QuorumElect]; a.event == format.QuorumElect && x.core.needed > 1 && elect.term == a.term {
+		if elect := w.disk[slot][format.QuorumElect]; a.event == format.QuorumElect && x.core.needed > 1 &&
+			elect.term == a.term {
 			wrong = "two leaders were elected in one term"
 		}
 	}
@@ -301,7 +306,8 @@ func (x *model) record(w *world, i int) (wrong string) {
 		w.disk[m.slot][e].rid, w.disk[m.slot][e].term = uint16(ev.Rid), uint16(ev.Term)
 	}
 	m.shift()
-	if term := greatest(w.disk[m.slot : m.slot+1]); a.event == format.QuorumBegin && term > a.term && !x.broken.lateBegin {
+	if term := greatest(w.disk[m.slot : m.slot+1]); a.event == format.QuorumBegin && term > a.term &&
+		!x.broken.lateBegin {
 		x.join(w, i, term) // an older mount of the slot went on until now
 	}
 	x.proceed(w, i)

@@ -84,13 +84,16 @@ func TestMayWriteWaitsForFence(t *testing.T) {
 		if err := quorum.MayWrite(t.Context(), dev, super, quorum.Leader{Slot: 0, Term: 1, Rid: 7}); err != nil {
 			t.Error(err)
 		}
-		checkEvents(t, dev, 0, map[int]format.Term{format.QuorumBegin: 0, format.QuorumTerm: 1, format.QuorumElect: 1, format.QuorumFence: 1})
+		checkEvents(t, dev, 0, map[int]format.Term{
+			format.QuorumBegin: 0, format.QuorumTerm: 1, format.QuorumElect: 1, format.QuorumFence: 1,
+		})
 		mustClose(t, m)
 	})
 }
 
-// TestProperty05_OlderLeaderOfASlotStaysVisible: mount 7 led and never stopped. Later leaders find it and
-// the mount that leads in its slot now, and still find it when that one ended without having it fenced.
+// TestProperty05_OlderLeaderOfASlotStaysVisible: mount 7 led and never stopped. Later leaders find
+// it and the mount that leads in its slot now, and still find it when that one ended without having
+// it fenced.
 func TestProperty05_OlderLeaderOfASlotStaysVisible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev, super, h := newDev(t), testSuper(2), newHub()

@@ -5,8 +5,8 @@ package repair
 import (
 	"fmt"
 
-	"scoutfs/internal/clusterkey"
 	"scoutfs/check"
+	"scoutfs/internal/clusterkey"
 )
 
 // advices say how to handle findings that no tool can repair without a guess, by rule of
@@ -15,24 +15,32 @@ var advices = []struct {
 	first, last int // rules
 	text        string
 }{
-	{1, 1, "the supers of the two devices do not fit together: see that META and DATA are of one volume and in this order; " +
-		"if only their format versions differ, run change-format-version again; if DATA is the right device for sure, " +
+	{1, 1, "the supers of the two devices do not fit together: see that META and DATA are of one volume and in " +
+		"this order; " +
+		"if only their format versions differ, run change-format-version again; " +
+		"if DATA is the right device for sure, " +
 		"but its super block is lost, add --yes --data-super"},
 	{2, 2, "a device is smaller than the volume: give it its old size back before anything is written"},
 	{4, 4, "mounts ignore or refuse these options: set them anew through a mount's status tree"},
-	{5, 5, "no mount can use a quorum slot whose block cannot be read, and two slots cannot have one address: give the volume other slots with change-quorum-config"},
-	{3, 20, "metadata is damaged: what mounts can still read, copy to a new volume; do not write to this one, since space may be given out twice"},
-	{21, 21, "data blocks belong to several files, whose contents may be mixed: compare those files with other copies, copy them elsewhere and remove all of them"},
+	{5, 5, "no mount can use a quorum slot whose block cannot be read, and two slots cannot have one address: " +
+		"give the volume other slots with change-quorum-config"},
+	{3, 20, "metadata is damaged: what mounts can still read, copy to a new volume; do not write to this one, " +
+		"since space may be given out twice"},
+	{21, 21, "data blocks belong to several files, whose contents may be mixed: " +
+		"compare those files with other copies, copy them elsewhere and remove all of them"},
 	{23, 23, "nothing to do: the next mount takes over log trees that lost theirs"},
 	{22, 24, "changes that were not merged yet are damaged: copy the newest files to a new volume first"},
-	{25, 34, "the inodes that are named are damaged: copy what can be read of them, then remove them or restore them from another copy"},
+	{25, 34, "the inodes that are named are damaged: copy what can be read of them, " +
+		"then remove them or restore them from another copy"},
 	{35, 37, "an index or a total is wrong for the xattrs that are named: remove those xattrs and set them again"},
 	{38, 38, "a quota rule is damaged: delete it and add it again"},
-	{39, 39, "next_ino or the format version do not fit the inodes: do not create files here, copy them to a new volume"},
+	{39, 39,
+		"next_ino or the format version do not fit the inodes: do not create files here, copy them to a new volume"},
 	{40, 40, "searches for xattrs may miss files: the xattrs themselves are whole"},
 }
 
-const keyAdvice = "a block of the cluster key is damaged: write a new key with scoutfs cluster-key rotate --offline META"
+const keyAdvice = "a block of the cluster key is damaged: write a new key with scoutfs cluster-key rotate " +
+	"--offline META"
 
 // Advice returns an advice for each kind of finding that the plan does not repair. Known oddities
 // need none.

@@ -18,7 +18,8 @@ func inodeSteps(list []format.Ino) (steps []string) {
 		steps = append(steps, fmt.Sprintf("delete inode %d, which has no name and no contents", ino))
 	}
 	if more := len(list) - len(steps); more > 0 {
-		steps = append(steps, fmt.Sprintf("delete %d further inodes without name and contents, which --json lists", more))
+		steps = append(steps,
+			fmt.Sprintf("delete %d further inodes without name and contents, which --json lists", more))
 	}
 	return steps
 }

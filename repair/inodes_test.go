@@ -62,11 +62,13 @@ func TestLeakedInodes(t *testing.T) {
 	}
 	s := superOf(t, meta)
 	from, to := format.KeyLogTrees(0, 0), format.KeyLogTrees(^format.Rid(0), ^uint64(0))
-	must(t, btree.Walk(block.NewCache(meta, block.CacheOptions{Fsid: s.Hdr.Fsid}), &s.LogsRoot, &from, &to, func(it *btree.Item) error {
-		lt, ok := format.Load[format.LogTrees](it.Val)
-		if !ok || lt.Rid != logRid && (lt.Flags != format.LogTreesFinalized || lt.FinalizeSeq <= lt.MaxItemSeq || lt.BloomRef.IsNull()) {
-			return errors.New("a log tree that is not final")
-		}
-		return nil
-	}))
+	must(t, btree.Walk(block.NewCache(meta, block.CacheOptions{Fsid: s.Hdr.Fsid}), &s.LogsRoot, &from, &to,
+		func(it *btree.Item) error {
+			lt, ok := format.Load[format.LogTrees](it.Val)
+			if !ok || lt.Rid != logRid &&
+				(lt.Flags != format.LogTreesFinalized || lt.FinalizeSeq <= lt.MaxItemSeq || lt.BloomRef.IsNull()) {
+				return errors.New("a log tree that is not final")
+			}
+			return nil
+		}))
 }

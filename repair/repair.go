@@ -34,7 +34,8 @@ func Steps(p *check.Plan) (steps []string) {
 		steps = append(steps, fmt.Sprintf("set %s of %s from %d to %d", c.Field, c.Structure, c.Was, c.Is))
 	}
 	for _, name := range p.Rebuild {
-		steps = append(steps, fmt.Sprintf("empty %s, which is damaged, then make it anew from the rest of the volume", name))
+		steps = append(steps,
+			fmt.Sprintf("empty %s, which is damaged, then make it anew from the rest of the volume", name))
 	}
 	steps = append(steps, freeSteps("metadata", p.Meta)...)
 	steps = append(steps, freeSteps("data", p.Data)...)
@@ -63,7 +64,8 @@ func freeSteps(what string, list []check.Extent) (steps []string) {
 		for _, x := range more {
 			blocks += x.Blocks
 		}
-		steps = append(steps, fmt.Sprintf("make %d %s blocks in %d further places free, which --json lists", blocks, what, len(more)))
+		steps = append(steps,
+			fmt.Sprintf("make %d %s blocks in %d further places free, which --json lists", blocks, what, len(more)))
 	}
 	return steps
 }
@@ -198,7 +200,9 @@ func fillBloom(meta block.Device, fsid uint64, b check.Bloom) error {
 	for i := range l.Bits {
 		l.Bits[i] = 0xff
 	}
-	return writeBlock(meta, format.Bytes(&l), format.BlockHeader{Magic: format.MagicBloom, Fsid: fsid, Seq: b.Seq, Blkno: b.Block})
+	return writeBlock(meta, format.Bytes(&l), format.BlockHeader{
+		Magic: format.MagicBloom, Fsid: fsid, Seq: b.Seq, Blkno: b.Block,
+	})
 }
 
 // writeBlock writes a block that begins with text, after its header, and flushes the device.

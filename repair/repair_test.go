@@ -71,7 +71,9 @@ func putXattr(tx *btree.Tx, s *format.Super) error {
 	var f format.SrchFile
 	if err := errors.Join(tx.Update(&s.FSRoot, &key, format.Bytes(&in)),
 		tx.Insert(&s.FSRoot, &xattr, append(format.Bytes(&h), name...)),
-		srch.AppendLog(tx, &f, []format.SrchEntry{{Hash: format.Hash64(name), Ino: format.RootIno, ID: id}})); err != nil {
+		srch.AppendLog(tx, &f, []format.SrchEntry{
+			{Hash: format.Hash64(name), Ino: format.RootIno, ID: id},
+		})); err != nil {
 		return err
 	}
 	file := format.KeySrchLog(f.Ref.Blkno)
@@ -105,7 +107,9 @@ func checked(t testing.TB, meta, data block.Device) *check.Report {
 
 // whole reports whether a check has no findings except the log tree without a mount.
 func whole(r *check.Report) bool {
-	return r.Plan.Empty() && !slices.ContainsFunc(r.Findings, func(f check.Finding) bool { return f.Severity != check.Oddity && f.Rule != 23 })
+	return r.Plan.Empty() && !slices.ContainsFunc(r.Findings, func(f check.Finding) bool {
+		return f.Severity != check.Oddity && f.Rule != 23
+	})
 }
 
 // damages are the repairable damages, each with its repair step. Damages that commits depend on
@@ -114,18 +118,19 @@ var damages = []struct {
 	name, step string
 	do         func(t testing.TB, meta block.Device)
 }{
-	{"length in a log tree", "set total_len of log tree 0000000000001234.1 data_avail from 77 to 1000", func(t testing.TB, meta block.Device) {
-		commit(t, meta, func(tx *btree.Tx, s *format.Super) error {
-			key := format.KeyLogTrees(logRid, 1)
-			it, err := btree.Lookup(tx.Cache, &s.LogsRoot, &key, nil)
-			if err != nil {
-				return err
-			}
-			lt, _ := format.Load[format.LogTrees](it.Val)
-			lt.DataAvail.TotalLen = 77
-			return putLog(tx, s, &lt)
-		})
-	}},
+	{"length in a log tree", "set total_len of log tree 0000000000001234.1 data_avail from 77 to 1000",
+		func(t testing.TB, meta block.Device) {
+			commit(t, meta, func(tx *btree.Tx, s *format.Super) error {
+				key := format.KeyLogTrees(logRid, 1)
+				it, err := btree.Lookup(tx.Cache, &s.LogsRoot, &key, nil)
+				if err != nil {
+					return err
+				}
+				lt, _ := format.Load[format.LogTrees](it.Val)
+				lt.DataAvail.TotalLen = 77
+				return putLog(tx, s, &lt)
+			})
+		}},
 	{"bloom block", "set all bits of log tree 0000000000001234.1 bloom", func(t testing.TB, meta block.Device) {
 		commit(t, meta, func(tx *btree.Tx, s *format.Super) error {
 			b, err := tx.Alloc.AllocBlock()
@@ -149,9 +154,10 @@ var damages = []struct {
 			return alloc.RemoveExtent(tx, &s.DataAlloc, format.Blkno(s.TotalDataBlocks-20), 9)
 		})
 	}},
-	{"quorum block", "replace the damaged block of quorum slot 0 by an empty one", func(t testing.TB, meta block.Device) {
-		must(t, block.WriteAt(meta, make([]byte, format.SmallSize), int64(format.QuorumBlkno)<<format.SmallShift))
-	}},
+	{"quorum block", "replace the damaged block of quorum slot 0 by an empty one",
+		func(t testing.TB, meta block.Device) {
+			must(t, block.WriteAt(meta, make([]byte, format.SmallSize), int64(format.QuorumBlkno)<<format.SmallShift))
+		}},
 	{"inode count", "set inode_count of inode count from 12 to 1", func(t testing.TB, meta block.Device) {
 		changeSuper(t, meta, func(s *format.Super) { s.InodeCount = 12 })
 	}},
@@ -177,11 +183,12 @@ var damages = []struct {
 	{"srch file", "empty srch_root, which is damaged", func(t testing.TB, meta block.Device) {
 		s := superOf(t, meta)
 		from, to := format.KeySrchLog(0), format.KeySrchLog(^format.Blkno(0))
-		must(t, btree.Walk(block.NewCache(meta, block.CacheOptions{Fsid: s.Hdr.Fsid}), &s.SrchRoot, &from, &to, func(it *btree.Item) error {
-			f, _ := format.Load[format.SrchFile](it.Val)
-			damageBlock(t, meta, f.Ref)
-			return nil
-		}))
+		must(t, btree.Walk(block.NewCache(meta, block.CacheOptions{Fsid: s.Hdr.Fsid}), &s.SrchRoot, &from, &to,
+			func(it *btree.Item) error {
+				f, _ := format.Load[format.SrchFile](it.Val)
+				damageBlock(t, meta, f.Ref)
+				return nil
+			}))
 	}},
 	{"srch_root", "empty srch_root, which is damaged", func(t testing.TB, meta block.Device) {
 		damageBlock(t, meta, superOf(t, meta).SrchRoot.Ref)
@@ -201,15 +208,16 @@ var damages = []struct {
 			damageBlock(t, meta, r.Root.Ref)
 		}
 	}},
-	{"more in a list's first block than in the list", "set total_nr of server_meta_avail[", func(t testing.TB, meta block.Device) {
-		changeSuper(t, meta, func(s *format.Super) {
-			for i := range s.ServerMetaAvail {
-				if l := &s.ServerMetaAvail[i]; l.FirstNr > 0 {
-					l.TotalNr = 1 // no mount accepts that
+	{"more in a list's first block than in the list", "set total_nr of server_meta_avail[",
+		func(t testing.TB, meta block.Device) {
+			changeSuper(t, meta, func(s *format.Super) {
+				for i := range s.ServerMetaAvail {
+					if l := &s.ServerMetaAvail[i]; l.FirstNr > 0 {
+						l.TotalNr = 1 // no mount accepts that
+					}
 				}
-			}
-		})
-	}},
+			})
+		}},
 }
 
 func superOf(t testing.TB, meta block.Device) *format.Super {
@@ -222,7 +230,8 @@ func superOf(t testing.TB, meta block.Device) *format.Super {
 func damageBlock(t testing.TB, meta block.Device, ref format.BlockRef) {
 	t.Helper()
 	if !ref.IsNull() {
-		must(t, block.WriteAt(meta, bytes.Repeat([]byte{0xd5}, format.SmallSize), int64(ref.Blkno)<<format.LargeShift+format.SmallSize))
+		must(t, block.WriteAt(meta, bytes.Repeat([]byte{0xd5}, format.SmallSize),
+			int64(ref.Blkno)<<format.LargeShift+format.SmallSize))
 	}
 }
 
@@ -344,7 +353,8 @@ func TestRefuse(t *testing.T) {
 	}
 	changed := meta.Clone()
 	changeSuper(t, changed, func(s *format.Super) { s.NextIno++ })
-	if err := repair.Apply(t.Context(), changed, &r.Plan, mkfs.ByVolume); err == nil || !strings.Contains(err.Error(), "has changed") {
+	if err := repair.Apply(t.Context(), changed, &r.Plan, mkfs.ByVolume); err == nil ||
+		!strings.Contains(err.Error(), "has changed") {
 		t.Errorf("changed since the check: %v", err)
 	}
 	damaged := meta.Clone()

@@ -8,7 +8,8 @@ import (
 	"scoutfs/format"
 )
 
-// These methods let a Client implement the interfaces through which txn and volume reach the server.
+// These methods let a Client implement the interfaces through which txn and volume reach the
+// server.
 
 // AllocInodes gets up to count new inode numbers. Nr 0 means that none are left.
 func (c *Client) AllocInodes(ctx context.Context, count uint64) (format.NetInoRange, error) {

@@ -55,7 +55,9 @@ func (r *chaosRun) wrap(c net.Conn) net.Conn {
 func (r *chaosRun) server(term uint64) *rpc.Server {
 	handled := map[string]bool{}
 	o := r.ev.options(r.nets.listen(), term)
-	o.Handle[format.CmdGetVolopt] = func(ctx context.Context, rid format.Rid, id uint64, req []byte, reply func([]byte, error)) {
+	o.Handle[format.CmdGetVolopt] = func(
+		ctx context.Context, rid format.Rid, id uint64, req []byte, reply func([]byte, error),
+	) {
 		r.mu.Lock()
 		k := fmt.Sprint(rid, string(req))
 		if handled[k] {

@@ -133,7 +133,9 @@ func NewClient(o ClientOptions) *Client {
 }
 
 func newClient(o ClientOptions) *Client {
-	c := &Client{o: o.withDefaults(), kick: make(chan struct{}, 1), left: make(chan struct{}), aborted: make(chan struct{})}
+	c := &Client{
+		o: o.withDefaults(), kick: make(chan struct{}, 1), left: make(chan struct{}), aborted: make(chan struct{}),
+	}
 	c.rare = ratelog.New(c.o.Log)
 	c.s.init(&c.count, defaultBacklog)
 	c.run.wg = &c.wg
@@ -237,7 +239,8 @@ func (c *Client) Respond(id uint64, resp []byte, err error) {
 func logUnknown(log *ratelog.Log, err error) {
 	var errno syscall.Errno
 	errors.As(err, &errno)
-	log.Warn(errno.Error(), "rpc: error has no code on the wire and is sent as EINVAL: report this as a bug", "err", err)
+	log.Warn(errno.Error(), "rpc: error has no code on the wire and is sent as EINVAL: report this as a bug",
+		"err", err)
 }
 
 // Term is the term of the last server that accepted a greeting, 0 if none has.

@@ -22,16 +22,18 @@ var (
 	CmdSrchCommitCompact = define(format.CmdSrchCommitCompact, fixed[format.SrchCompact](), none)
 	CmdGetLogMerge       = define(format.CmdGetLogMerge, none, fixed[format.MergeRequest]()).closing()
 	CmdCommitLogMerge    = define(format.CmdCommitLogMerge, fixed[format.MergeComplete](), none).closing()
-	CmdOpenInoMap        = define(format.CmdOpenInoMap, fixed[format.NetOpenInoMapArgs](), fixed[format.NetOpenInoMap]())
-	CmdGetVolopt         = define(format.CmdGetVolopt, none, fixed[format.VolumeOptions]())
-	CmdSetVolopt         = define(format.CmdSetVolopt, fixed[format.VolumeOptions](), none)
-	CmdClearVolopt       = define(format.CmdClearVolopt, fixed[format.VolumeOptions](), none)
-	CmdResizeDevices     = define(format.CmdResizeDevices, fixed[format.NetResize](), none)
-	CmdStatfs            = define(format.CmdStatfs, none, fixed[format.NetStatfs]())
-	CmdFarewell          = define(format.CmdFarewell, none, none).closing()
+	CmdOpenInoMap        = define(format.CmdOpenInoMap, fixed[format.NetOpenInoMapArgs](),
+		fixed[format.NetOpenInoMap]())
+	CmdGetVolopt     = define(format.CmdGetVolopt, none, fixed[format.VolumeOptions]())
+	CmdSetVolopt     = define(format.CmdSetVolopt, fixed[format.VolumeOptions](), none)
+	CmdClearVolopt   = define(format.CmdClearVolopt, fixed[format.VolumeOptions](), none)
+	CmdResizeDevices = define(format.CmdResizeDevices, fixed[format.NetResize](), none)
+	CmdStatfs        = define(format.CmdStatfs, none, fixed[format.NetStatfs]())
+	CmdFarewell      = define(format.CmdFarewell, none, none).closing()
 )
 
-// Command ties the number of a command to the types of its payloads, for the caller and for the handler.
+// Command ties the number of a command to the types of its payloads, for the caller and for the
+// handler.
 type Command[Req, Resp any] struct {
 	nr        format.NetCmd
 	req       codec[Req]
@@ -84,7 +86,9 @@ func (d Command[Req, Resp]) Serve(fn func(ctx context.Context, rid format.Rid, r
 }
 
 // ServeAsync is Serve for a function that may reply after it has returned, like a [ServerHandler].
-func (d Command[Req, Resp]) ServeAsync(fn func(ctx context.Context, rid format.Rid, id uint64, req Req, reply func(Resp, error))) Route {
+func (d Command[Req, Resp]) ServeAsync(
+	fn func(ctx context.Context, rid format.Rid, id uint64, req Req, reply func(Resp, error)),
+) Route {
 	return Route{d.nr, func(ctx context.Context, rid format.Rid, id uint64, b []byte, reply func([]byte, error)) {
 		req, err := d.req.decode(b)
 		if err != nil {

@@ -130,7 +130,8 @@ func (c *Client) greet(l *link) error {
 		return badMessage("%s instead of a greeting", r.Cmd)
 	}
 	if r.Error != format.NetOK {
-		c.rare.Warn("refused", "rpc: the server refuses this mount: see the log of the leader's mount", "server", l.addr.String(), "err", FromWire(r.Error))
+		c.rare.Warn("refused", "rpc: the server refuses this mount: see the log of the leader's mount",
+			"server", l.addr.String(), "err", FromWire(r.Error))
 		return fmt.Errorf("rpc: greeting refused: %w", FromWire(r.Error))
 	}
 	answer, err := Decode[format.NetGreeting](data)

@@ -21,8 +21,8 @@ type PipeOptions struct {
 	Handle map[format.NetCmd]Handler // as in ClientOptions
 }
 
-// Pipe returns a client on a connection in memory, and a channel that receives why that ended, or why
-// the greeting was refused. The client does not reconnect: it is aborted then.
+// Pipe returns a client on a connection in memory, and a channel that receives why that ended, or
+// why the greeting was refused. The client does not reconnect: it is aborted then.
 //
 // Deprecated: Connect a [Client] to the listener in [ServerOptions].
 func (s *Server) Pipe(o PipeOptions) (*Client, <-chan error) {

@@ -60,7 +60,9 @@ func TestNewServer(t *testing.T) {
 		s2 := rpc.NewServer(o)
 		want(t, "answer", <-answer, "re:q<nil>")
 		newResp := make(chan string, 1)
-		if err := s2.Send(5, format.CmdLock, nil, func(resp []byte, err error) { newResp <- fmt.Sprint(string(resp), err) }); err != nil {
+		if err := s2.Send(5, format.CmdLock, nil, func(resp []byte, err error) {
+			newResp <- fmt.Sprint(string(resp), err)
+		}); err != nil {
 			t.Fatal(err)
 		}
 		newReply := <-replies
@@ -96,7 +98,8 @@ func TestRefusedWhileLost(t *testing.T) {
 		time.Sleep(time.Second)
 		c.Close()
 		time.Sleep(21 * time.Second)
-		if got := ev.take(); strings.Contains(got, "attach") || !strings.HasSuffix(got, "greeting 5 flags 0 first true; lost 5") {
+		if got := ev.take(); strings.Contains(got, "attach") ||
+			!strings.HasSuffix(got, "greeting 5 flags 0 first true; lost 5") {
 			t.Errorf("events: %s", got)
 		}
 		s.Close()
@@ -137,7 +140,9 @@ func TestWindow(t *testing.T) {
 			t.Errorf("%+v", info)
 		}
 		answer := make(chan string, 1)
-		if err := s.Send(5, format.CmdLock, []byte("l"), func(resp []byte, err error) { answer <- fmt.Sprint(string(resp), err) }); err != nil {
+		if err := s.Send(5, format.CmdLock, []byte("l"), func(resp []byte, err error) {
+			answer <- fmt.Sprint(string(resp), err)
+		}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(19 * time.Second)
@@ -220,7 +225,8 @@ func TestGreetingLost(t *testing.T) {
 			o.OnAttach = func(rid format.Rid, _ netip.AddrPort) {
 				<-ready
 				ev.add("attach %d", rid)
-				if err := s.Send(rid, format.CmdLockRecover, nil, func(_ []byte, err error) { got <- err }); err != nil {
+				if err := s.Send(rid, format.CmdLockRecover, nil,
+					func(_ []byte, err error) { got <- err }); err != nil {
 					t.Error(err)
 				}
 			}
@@ -280,7 +286,9 @@ func farewellSetup() (*events, *network, *rpc.Server, *rpc.Client, *int) {
 	ev, n, served := &events{}, &network{}, new(int)
 	o := ev.options(n.listen(), 1)
 	o.Handle[format.CmdGetVolopt] = echo
-	o.Handle[format.CmdFarewell] = func(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
+	o.Handle[format.CmdFarewell] = func(
+		_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error),
+	) {
 		*served++
 		reply(nil, nil)
 	}
@@ -337,7 +345,8 @@ func farewellLostAnswer(t *testing.T) {
 	}
 	time.Sleep(time.Minute)
 	e := ev.take()
-	if e != "greeting 5 flags 0 first true; attach 5; gone 5; gone 5" && e != "greeting 5 flags 0 first true; attach 5; gone 5" {
+	if e != "greeting 5 flags 0 first true; attach 5; gone 5; gone 5" &&
+		e != "greeting 5 flags 0 first true; attach 5; gone 5" {
 		t.Errorf("events %q", e)
 	}
 	if *served < 1 || *served > 2 {
@@ -369,7 +378,9 @@ func farewellNextServer(t *testing.T) {
 	time.Sleep(time.Second)
 	o := ev.options(n.listen(), 2)
 	fail := 2
-	o.Handle[format.CmdFarewell] = func(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
+	o.Handle[format.CmdFarewell] = func(
+		_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error),
+	) {
 		if fail--; fail >= 0 {
 			reply(nil, syscall.EIO)
 			return
@@ -381,7 +392,8 @@ func farewellNextServer(t *testing.T) {
 		t.Error(err)
 	}
 	time.Sleep(time.Minute)
-	want(t, "events", ev.take(), "greeting 5 flags 0 first true; attach 5; greeting 5 flags 1 first false; attach 5; gone 5")
+	want(t, "events", ev.take(),
+		"greeting 5 flags 0 first true; attach 5; greeting 5 flags 1 first false; attach 5; gone 5")
 	c.Close()
 	s.Close()
 }
@@ -438,7 +450,9 @@ func TestFarewellWhileAway(t *testing.T) {
 		n := &network{}
 		o := ev.options(n.listen(), 1)
 		replies := make(chan func([]byte, error), 1)
-		o.Handle[format.CmdFarewell] = func(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
+		o.Handle[format.CmdFarewell] = func(
+			_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error),
+		) {
 			replies <- reply
 		}
 		s := rpc.NewServer(o)
@@ -463,7 +477,10 @@ func TestProperty09_NoByteLeavesAfterAbort(t *testing.T) {
 		var ev events
 		n := &network{}
 		o := ev.options(n.listen(), 1)
-		o.Handle[format.CmdStatfs] = func(ctx context.Context, _ format.Rid, _ uint64, _ []byte, _ func([]byte, error)) {}
+		o.Handle[format.CmdStatfs] = func(
+			ctx context.Context, _ format.Rid, _ uint64, _ []byte, _ func([]byte, error),
+		) {
+		}
 		s := rpc.NewServer(o)
 		c := newClient(n, 5, nil)
 		errs := make(chan error, 10)

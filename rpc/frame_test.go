@@ -25,7 +25,8 @@ func FuzzFrames(f *testing.F) {
 			if err != nil {
 				break
 			}
-			if len(data) > format.NetMaxData || len(data) != int(h.DataLen) || h.Seq == 0 || h.ID == 0 || h.Cmd.String() == "UNKNOWN" {
+			if len(data) > format.NetMaxData || len(data) != int(h.DataLen) || h.Seq == 0 || h.ID == 0 ||
+				h.Cmd.String() == "UNKNOWN" {
 				t.Fatalf("%+v with %d bytes", h, len(data))
 			}
 			start := len(again)

@@ -4,7 +4,8 @@ package rpc
 
 import "scoutfs/format"
 
-// Session is a client's side of its conversation. A client that continues it is, to the server, the same one after a broken connection.
+// Session is a client's side of its conversation. A client that continues it is, to the server, the
+// same one after a broken connection.
 type Session struct {
 	Term, Seq, ID, RecvSeq, Acked uint64
 	Responses                     []Response // that the server has not acknowledged, in order
@@ -16,8 +17,8 @@ type Response struct {
 	Data   []byte
 }
 
-// Suspend breaks the connection and makes no other until Resume. It reports whether the client has stopped to process
-// messages, and has to be called again until it does.
+// Suspend breaks the connection and makes no other until Resume. It reports whether the client has
+// stopped to process messages, and has to be called again until it does.
 func (c *Client) Suspend() (stopped bool) {
 	stopped = c.work.Pause()
 	c.HangUp()
@@ -30,8 +31,9 @@ func (c *Client) Resume() {
 	c.Kick()
 }
 
-// Session returns the state of the conversation, which stays valid while the client is suspended. It is nil if a request of the
-// server has no response yet, or if the client waits for a response that it must not lose.
+// Session returns the state of the conversation, which stays valid while the client is suspended.
+// It is nil if a request of the server has no response yet, or if the client waits for a response
+// that it must not lose.
 func (c *Client) Session() *Session {
 	term, s := c.Term(), &c.s
 	s.mu.Lock()

@@ -47,8 +47,8 @@ func badMessages() map[string][]byte {
 	}
 }
 
-// TestProperty14_MalformedMessagesCloseTheConnection: whatever a peer sends before or after its greeting ends its
-// connection at most; a good client goes on working.
+// TestProperty14_MalformedMessagesCloseTheConnection: whatever a peer sends before or after its
+// greeting ends its connection at most; a good client goes on working.
 func TestProperty14_MalformedMessagesCloseTheConnection(t *testing.T) {
 	var ev events
 	l := listenTCP(t)
@@ -189,8 +189,8 @@ func TestDuplicates(t *testing.T) {
 	}
 }
 
-// TestProperty62_ConnectionsWithoutGreetingAreHarmless: connections that do not greet go away, with no trace, and do not
-// keep real clients out.
+// TestProperty62_ConnectionsWithoutGreetingAreHarmless: connections that do not greet go away, with
+// no trace, and do not keep real clients out.
 func TestProperty62_ConnectionsWithoutGreetingAreHarmless(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ev events
@@ -256,7 +256,8 @@ func TestFlood(t *testing.T) {
 		_ = r.SetWriteDeadline(time.Now().Add(30 * time.Second))
 		for id := uint64(2); ; id++ {
 			r.seq++
-			if _, err := r.Write(frame(format.NetHeader{Seq: r.seq, ID: id, Cmd: cmd, DataLen: 1000}, make([]byte, 1000))); err != nil {
+			if _, err := r.Write(frame(format.NetHeader{Seq: r.seq, ID: id, Cmd: cmd, DataLen: 1000},
+				make([]byte, 1000))); err != nil {
 				if isTimeout(err) {
 					t.Fatal("never cut off")
 				}
@@ -416,7 +417,9 @@ func TestProperty16_OtherErrorsArriveAsEINVAL(t *testing.T) {
 }
 
 func TestLocksPayload(t *testing.T) {
-	locks := []format.NetLock{{Key: format.Key{Zone: 16}, WriteSeq: 9, OldMode: 2, NewMode: 2}, {Key: format.Key{Zone: 20}, NewMode: 1}}
+	locks := []format.NetLock{
+		{Key: format.Key{Zone: 16}, WriteSeq: 9, OldMode: 2, NewMode: 2}, {Key: format.Key{Zone: 20}, NewMode: 1},
+	}
 	b := rpc.EncodeLocks(locks)
 	if len(b) != 8+2*48 || len(rpc.EncodeLocks(make([]format.NetLock, 30))) != 8+22*48 {
 		t.Errorf("%d bytes", len(b))
@@ -425,7 +428,9 @@ func TestLocksPayload(t *testing.T) {
 	if err != nil || len(got) != 2 || got[0] != locks[0] || got[1] != locks[1] {
 		t.Errorf("%v %v", got, err)
 	}
-	for _, bad := range [][]byte{nil, b[:7], b[:len(b)-1], append(append([]byte(nil), b...), 0), append([]byte{23, 0}, make([]byte, 6+23*48)...)} {
+	for _, bad := range [][]byte{
+		nil, b[:7], b[:len(b)-1], append(append([]byte(nil), b...), 0), append([]byte{23, 0}, make([]byte, 6+23*48)...),
+	} {
 		if _, err := rpc.DecodeLocks(bad); err == nil {
 			t.Errorf("accepted %d bytes", len(bad))
 		}

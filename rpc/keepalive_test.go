@@ -13,8 +13,8 @@ import (
 	"scoutfs/rpc"
 )
 
-// TestLongKeepaliveTimeout connects with the longest timeout that the mount option takes. Its idle time is more than
-// a socket takes.
+// TestLongKeepaliveTimeout connects with the longest timeout that the mount option takes. Its idle
+// time is more than a socket takes.
 func TestLongKeepaliveTimeout(t *testing.T) {
 	const longest = math.MaxInt32
 	var ev events

@@ -15,8 +15,8 @@ import (
 	"scoutfs/rpc"
 )
 
-// TestKeyedBacklog sends more than a socket takes at once, and rotates the key meanwhile. Each request
-// still gets its own response.
+// TestKeyedBacklog sends more than a socket takes at once, and rotates the key meanwhile. Each
+// request still gets its own response.
 func TestKeyedBacklog(t *testing.T) {
 	blocks := clusterkey.Blocks{Dev: simdisk.New(1<<20, simdisk.Options{}), Fsid: 1}
 	state, err := blocks.Change(new(format.QuorumConfig), clusterkey.OpOn)

@@ -37,7 +37,8 @@ func (c *liveCounters) snapshot() (m Metrics) {
 // dumpConnection writes one line about a session.
 func (s *session) dumpConnection(w io.Writer, rid format.Rid, addr string) error {
 	s.mu.Lock()
-	line := fmt.Sprintf("rid %016x peer %s connected %t seq %d id %d recv_seq %d queued %d unanswered %d unacknowledged %d open %d\n",
+	line := fmt.Sprintf(
+		"rid %016x peer %s connected %t seq %d id %d recv_seq %d queued %d unanswered %d unacknowledged %d open %d\n",
 		rid, addr, s.link != nil, s.seq, s.id, s.recvSeq, s.queue.n, s.requests.n, s.responses.n, len(s.open))
 	s.mu.Unlock()
 	_, err := io.WriteString(w, line)

@@ -8,12 +8,14 @@ import (
 	"scoutfs/format"
 )
 
-// The commands that the server sends to a mount: number, request, response. See doc/protocol.md#commands.
+// The commands that the server sends to a mount: number, request, response. See
+// doc/protocol.md#commands.
 var (
 	MountSyncLogTrees = toMount(define(format.CmdSyncLogTrees, ignored, ignored))
 	MountInvalidate   = toMount(define(format.CmdLock, prefix[format.NetLock](), fixed[format.NetLock]()).closing())
 	MountLockRecover  = toMount(define(format.CmdLockRecover, prefix[format.Key](), lockList).closing())
-	MountOpenInoMap   = toMount(define(format.CmdOpenInoMap, prefix[format.NetOpenInoMapArgs](), prefix[format.NetOpenInoMap]()))
+	MountOpenInoMap   = toMount(define(format.CmdOpenInoMap, prefix[format.NetOpenInoMapArgs](),
+		prefix[format.NetOpenInoMap]()))
 )
 
 // MountCommand is a [Command] in the other direction: the server sends it, and a mount handles it.
@@ -23,13 +25,14 @@ func toMount[Req, Resp any](cmd Command[Req, Resp]) MountCommand[Req, Resp] {
 	return MountCommand[Req, Resp]{cmd}
 }
 
-// Send is [Server.Send] with typed payloads. A response of the wrong length is EMSGSIZE, which no mount can send
-// as its error.
+// Send is [Server.Send] with typed payloads. A response of the wrong length is EMSGSIZE, which no
+// mount can send as its error.
 func (d MountCommand[Req, Resp]) Send(s *Server, rid format.Rid, req Req, cb func(Resp, error)) error {
 	return s.Send(rid, d.cmd.nr, d.cmd.req.encode(req), func(b []byte, err error) { cb(d.cmd.response(b, err)) })
 }
 
-// Respond is [Client.Respond] with a typed payload, for a handler that keeps the id instead of reply.
+// Respond is [Client.Respond] with a typed payload, for a handler that keeps the id instead of
+// reply.
 func (d MountCommand[Req, Resp]) Respond(c *Client, id uint64, resp Resp) {
 	c.Respond(id, d.cmd.resp.encode(resp), nil)
 }
@@ -40,8 +43,8 @@ type MountRoute struct {
 	handler Handler
 }
 
-// Serve routes the command to a function that may reply after it has returned, like a [Handler]. A request
-// that is too short does not reach fn.
+// Serve routes the command to a function that may reply after it has returned, like a [Handler]. A
+// request that is too short does not reach fn.
 func (d MountCommand[Req, Resp]) Serve(fn func(id uint64, req Req, reply func(Resp, error))) MountRoute {
 	return MountRoute{d.cmd.nr, func(id uint64, b []byte, reply func([]byte, error)) {
 		req, err := d.cmd.req.decode(b)

@@ -22,12 +22,18 @@ func attached(t *testing.T, handle map[format.NetCmd]rpc.Handler) *rpc.Server {
 	return s
 }
 
-// TestMountRequestLengths: a mount ignores bytes after a request. One that is too short fails, or closes the
-// connection if it is about locks.
+// TestMountRequestLengths: a mount ignores bytes after a request. One that is too short fails, or
+// closes the connection if it is about locks.
 func TestMountRequestLengths(t *testing.T) {
 	handle := rpc.Handlers(
-		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) { reply(rpc.Empty{}, nil) }),
-		rpc.MountInvalidate.Serve(func(_ uint64, l format.NetLock, reply func(format.NetLock, error)) { reply(l, nil) }),
+		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
+			reply(rpc.Empty{},
+				nil)
+		}),
+		rpc.MountInvalidate.Serve(func(_ uint64, l format.NetLock, reply func(format.NetLock, error)) {
+			reply(l,
+				nil)
+		}),
 		rpc.MountLockRecover.Serve(func(_ uint64, _ format.Key, reply func([]format.NetLock, error)) {
 			reply(make([]format.NetLock, 30), nil)
 		}),
@@ -42,8 +48,10 @@ func TestMountRequestLengths(t *testing.T) {
 	}{
 		{format.CmdSyncLogTrees, 0, 0, nil}, {format.CmdSyncLogTrees, 1, 0, nil},
 		{format.CmdLock, 48, 48, nil}, {format.CmdLock, 49, 48, nil}, {format.CmdLock, 47, 0, rpc.ErrClose},
-		{format.CmdLockRecover, 32, 8 + 22*48, nil}, {format.CmdLockRecover, 33, 8 + 22*48, nil}, {format.CmdLockRecover, 31, 0, rpc.ErrClose},
-		{format.CmdOpenInoMap, 16, 144, nil}, {format.CmdOpenInoMap, 17, 144, nil}, {format.CmdOpenInoMap, 15, 0, syscall.EINVAL},
+		{format.CmdLockRecover, 32, 8 + 22*48, nil}, {format.CmdLockRecover, 33, 8 + 22*48, nil},
+		{format.CmdLockRecover, 31, 0, rpc.ErrClose},
+		{format.CmdOpenInoMap, 16, 144, nil}, {format.CmdOpenInoMap, 17, 144, nil},
+		{format.CmdOpenInoMap, 15, 0, syscall.EINVAL},
 	} {
 		n, err := -1, error(nil)
 		handle[c.cmd](1, make([]byte, c.req), func(b []byte, e error) { n, err = len(b), e })
@@ -53,7 +61,8 @@ func TestMountRequestLengths(t *testing.T) {
 	}
 }
 
-// TestMountResponses: the server's callback gets the value, the mount's error, or EMSGSIZE for a wrong length.
+// TestMountResponses: the server's callback gets the value, the mount's error, or EMSGSIZE for a
+// wrong length.
 func TestMountResponses(t *testing.T) {
 	held := format.NetLock{WriteSeq: 7, NewMode: format.LockRead}
 	valid := format.Bytes(&held)
@@ -71,7 +80,8 @@ func TestMountResponses(t *testing.T) {
 			done := make(chan struct{})
 			err := rpc.MountInvalidate.Send(s, 1, held, func(l format.NetLock, err error) {
 				if !errors.Is(err, c.want) || err == nil && l != held {
-					t.Errorf("response of %d bytes with %v: got %+v and %v, want %v", len(c.resp), c.err, l, err, c.want)
+					t.Errorf("response of %d bytes with %v: got %+v and %v, want %v", len(c.resp),
+						c.err, l, err, c.want)
 				}
 				close(done)
 			})

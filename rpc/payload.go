@@ -33,7 +33,9 @@ func fixed[T format.Fixed]() codec[T] {
 
 // prefix is fixed, but ignores bytes after the value.
 func prefix[T format.Fixed]() codec[T] {
-	return codec[T]{fixed[T]().encode, func(b []byte) (T, error) { return Decode[T](b[:min(len(b), format.Size[T]())]) }}
+	return codec[T]{
+		fixed[T]().encode, func(b []byte) (T, error) { return Decode[T](b[:min(len(b), format.Size[T]())]) },
+	}
 }
 
 func decodeEmpty(b []byte) (Empty, error) {

@@ -37,8 +37,9 @@ func TestProperty11_IdleConnectionsLast(t *testing.T) {
 	})
 }
 
-// TestProperty15_ReconnectKeepsTheOrder breaks the connection at each byte of the reply to the greeting and of what
-// follows it. Locks are asked for, and invalidated, in the order in which both sides queued that.
+// TestProperty15_ReconnectKeepsTheOrder breaks the connection at each byte of the reply to the
+// greeting and of what follows it. Locks are asked for, and invalidated, in the order in which both
+// sides queued that.
 func TestProperty15_ReconnectKeepsTheOrder(t *testing.T) {
 	for at := range 72 + 3*40 {
 		synctest.Test(t, func(t *testing.T) { reconnectInGreeting(t, at) })

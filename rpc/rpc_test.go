@@ -43,12 +43,16 @@ func callHandlers(o *rpc.ServerOptions, lt, committed *format.LogTrees) {
 	answer := func(b []byte) rpc.ServerHandler {
 		return func(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) { reply(b, nil) }
 	}
-	o.Handle[format.CmdAllocInodes] = func(_ context.Context, rid format.Rid, _ uint64, req []byte, reply func([]byte, error)) {
+	o.Handle[format.CmdAllocInodes] = func(
+		_ context.Context, rid format.Rid, _ uint64, req []byte, reply func([]byte, error),
+	) {
 		n, err := rpc.DecodeU64(req)
 		reply(format.Bytes(&format.NetInoRange{Ino: format.Ino(rid), Nr: n}), err)
 	}
 	o.Handle[format.CmdGetLogTrees] = answer(format.Bytes(lt))
-	o.Handle[format.CmdCommitLogTrees] = func(_ context.Context, _ format.Rid, _ uint64, req []byte, reply func([]byte, error)) {
+	o.Handle[format.CmdCommitLogTrees] = func(
+		_ context.Context, _ format.Rid, _ uint64, req []byte, reply func([]byte, error),
+	) {
 		var err error
 		*committed, err = rpc.Decode[format.LogTrees](req)
 		reply(nil, err)
@@ -57,11 +61,15 @@ func callHandlers(o *rpc.ServerOptions, lt, committed *format.LogTrees) {
 	o.Handle[format.CmdGetLastSeq] = answer(rpc.EncodeU64(99))
 	o.Handle[format.CmdStatfs] = answer(format.Bytes(&format.NetStatfs{FreeData: 4}))
 	o.Handle[format.CmdGetVolopt] = echo
-	o.Handle[format.CmdOpenInoMap] = func(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
+	o.Handle[format.CmdOpenInoMap] = func(
+		_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error),
+	) {
 		reply(nil, fmt.Errorf("look: %w", syscall.ENOENT))
 		reply([]byte("twice"), nil)
 	}
-	o.Handle[format.CmdSetVolopt] = func(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
+	o.Handle[format.CmdSetVolopt] = func(
+		_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error),
+	) {
 		reply([]byte("data"), syscall.EBUSY)
 	}
 }
@@ -125,11 +133,13 @@ func TestCalls(t *testing.T) {
 		t.Errorf("term %d, new servers %d", c.Term(), newServers)
 	}
 	info := s.Clients()
-	if len(info) != 1 || info[0].Rid != 77 || info[0].Flags != format.NetGreetingQuorum || !info[0].Connected || !info[0].Addr.Addr().Is4() {
+	if len(info) != 1 || info[0].Rid != 77 || info[0].Flags != format.NetGreetingQuorum || !info[0].Connected ||
+		!info[0].Addr.Addr().Is4() {
 		t.Errorf("%+v", info)
 	}
 	var b bytes.Buffer
-	if s.DumpConnections(&b) != nil || s.DumpMessages(&b) != nil || c.DumpConnections(&b) != nil || c.DumpMessages(&b) != nil {
+	if s.DumpConnections(&b) != nil || s.DumpMessages(&b) != nil || c.DumpConnections(&b) != nil ||
+		c.DumpMessages(&b) != nil {
 		t.Error("dump")
 	}
 	if !strings.Contains(b.String(), "rid 000000000000004d peer 127.0.0.1") {
@@ -173,11 +183,14 @@ func TestCancel(t *testing.T) {
 		c := newClient(n, 5, nil)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		if _, err := c.Call(ctx, format.CmdStatfs, nil); !errors.Is(err, syscall.EINTR) || !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := c.Call(ctx, format.CmdStatfs, nil); !errors.Is(err, syscall.EINTR) ||
+			!errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
 		o := ev.options(n.listen(), 1)
-		o.Handle[format.CmdGetRoots] = func(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
+		o.Handle[format.CmdGetRoots] = func(
+			_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error),
+		) {
 			time.Sleep(time.Minute)
 			reply(nil, nil)
 		}
@@ -215,7 +228,9 @@ func conversation(t *testing.T, rounds int, wrap func(dial int, c net.Conn) net.
 	o := ev.options(n.listen(), 1)
 	var mu sync.Mutex
 	handled := map[string]int{}
-	o.Handle[format.CmdGetVolopt] = func(_ context.Context, _ format.Rid, _ uint64, req []byte, reply func([]byte, error)) {
+	o.Handle[format.CmdGetVolopt] = func(
+		_ context.Context, _ format.Rid, _ uint64, req []byte, reply func([]byte, error),
+	) {
 		mu.Lock()
 		handled[string(req)]++
 		mu.Unlock()
@@ -247,7 +262,8 @@ func conversation(t *testing.T, rounds int, wrap func(dial int, c net.Conn) net.
 		got[<-answers] = true
 	}
 	for i := range rounds {
-		if !got[fmt.Sprintf("cl:back %d<nil>", i)] || handled[fmt.Sprintf("back %d", i)] != 1 || handled[fmt.Sprintf("request %d", i)] != 1 {
+		if !got[fmt.Sprintf("cl:back %d<nil>", i)] || handled[fmt.Sprintf("back %d", i)] != 1 ||
+			handled[fmt.Sprintf("request %d", i)] != 1 {
 			t.Errorf("round %d: answers %v handled %v", i, got, handled)
 		}
 	}
@@ -317,7 +333,9 @@ func TestProperty12_ManyQueuedMessages(t *testing.T) {
 		}
 		o := ev.options(n.listen(), 1)
 		next := uint64(0)
-		o.Handle[format.CmdLock] = func(_ context.Context, _ format.Rid, _ uint64, req []byte, reply func([]byte, error)) {
+		o.Handle[format.CmdLock] = func(
+			_ context.Context, _ format.Rid, _ uint64, req []byte, reply func([]byte, error),
+		) {
 			if v, _ := rpc.DecodeU64(req); v != next {
 				t.Errorf("request %d instead of %d", v, next)
 			}
@@ -331,8 +349,8 @@ func TestProperty12_ManyQueuedMessages(t *testing.T) {
 	})
 }
 
-// TestProperty13_LockMessagesKeepTheirOrder: grants and invalidations reach the client in the order in
-// which the server queued them, also across cut connections.
+// TestProperty13_LockMessagesKeepTheirOrder: grants and invalidations reach the client in the order
+// in which the server queued them, also across cut connections.
 func TestProperty13_LockMessagesKeepTheirOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ev events
@@ -345,7 +363,9 @@ func TestProperty13_LockMessagesKeepTheirOrder(t *testing.T) {
 		o := ev.options(n.listen(), 1)
 		var s *rpc.Server
 		nr := uint64(0)
-		o.Handle[format.CmdLock] = func(_ context.Context, rid format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
+		o.Handle[format.CmdLock] = func(
+			_ context.Context, rid format.Rid, _ uint64, _ []byte, reply func([]byte, error),
+		) {
 			nr++
 			reply(rpc.EncodeU64(nr), nil)
 			nr++
@@ -382,13 +402,16 @@ func TestProperty13_LockMessagesKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// TestProperty12_WaitingHandlersHoldUpNobody: handlers that wait delay neither other handlers nor locks.
+// TestProperty12_WaitingHandlersHoldUpNobody: handlers that wait delay neither other handlers nor
+// locks.
 func TestProperty12_WaitingHandlersHoldUpNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ev events
 		n := &network{}
 		o := ev.options(n.listen(), 1)
-		o.Handle[format.CmdStatfs] = func(ctx context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
+		o.Handle[format.CmdStatfs] = func(
+			ctx context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error),
+		) {
 			<-ctx.Done()
 			reply(nil, ctx.Err())
 		}

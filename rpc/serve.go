@@ -62,7 +62,8 @@ func (s *Server) accept(conn net.Conn) {
 	s.ungreeted = append(s.ungreeted, l)
 	if len(s.ungreeted) > s.o.MaxUngreeted {
 		i := max(slices.IndexFunc(s.ungreeted, func(l *link) bool { return !l.namedKey.Load() }), 0)
-		s.rare.Warn("crowd", "rpc: too many connections without a greeting, closing the oldest: keep other programs from this port", "addr", s.ungreeted[i].addr.String())
+		s.rare.Warn("crowd", "rpc: too many connections without a greeting, closing the oldest: "+
+			"keep other programs from this port", "addr", s.ungreeted[i].addr.String())
 		_ = s.ungreeted[i].conn.Close()
 		s.ungreeted = slices.Delete(s.ungreeted, i, i+1)
 	}
@@ -87,7 +88,8 @@ func (s *Server) serveLoop(l *link) {
 	p, err := s.admit(l, &h, &g)
 	if err != nil {
 		s.count.Ungreeted.Add(1)
-		s.rare.Warn("refused "+ridString(g.Rid), "rpc: client refused: see the log of that mount", "rid", ridString(g.Rid), "addr", l.addr.String(), "err", err)
+		s.rare.Warn("refused "+ridString(g.Rid), "rpc: client refused: see the log of that mount",
+			"rid", ridString(g.Rid), "addr", l.addr.String(), "err", err)
 		if !errors.Is(err, errSilent) {
 			_ = s.answerGreeting(l, &format.NetHeader{Seq: 1, ID: h.ID}, &g, ToWire(err))
 		}
@@ -159,7 +161,8 @@ func (s *Server) logRefused(l *link, err error) {
 	switch {
 	case errors.Is(err, clusterkey.ErrRefused): // the ring has logged it
 		return
-	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed), errors.Is(err, io.ErrClosedPipe):
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed),
+		errors.Is(err, io.ErrClosedPipe):
 		s.o.Log.Debug("rpc: no greeting", "addr", l.addr.String(), "err", err)
 		return
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -167,7 +170,8 @@ func (s *Server) logRefused(l *link, err error) {
 	case errors.As(err, &misfit):
 		reason = misfit.reason
 	}
-	s.rare.Warn(reason, "rpc: refused a connection: "+reason+"; check the sender if it repeats", "addr", l.addr.String(), "err", err)
+	s.rare.Warn(reason, "rpc: refused a connection: "+reason+"; check the sender if it repeats",
+		"addr", l.addr.String(), "err", err)
 }
 
 // answerGreeting sends the response, which is the first message on the socket.
@@ -225,8 +229,8 @@ func (s *Server) admit(l *link, h *format.NetHeader, g *format.NetGreeting) (*pe
 	return p, nil
 }
 
-// refuseLocked returns the error for a greeting that OnGreeting has accepted. OnGreeting may have taken it for
-// the return of a client that is lost, so OnLost has to be called again.
+// refuseLocked returns the error for a greeting that OnGreeting has accepted. OnGreeting may have
+// taken it for the return of a client that is lost, so OnLost has to be called again.
 func (s *Server) refuseLocked(p *peer, why string) error {
 	if p.state == late {
 		s.waitLocked(p)
@@ -280,7 +284,8 @@ func (s *Server) converse(p *peer, l *link, h *format.NetHeader, g *format.NetGr
 		if cause := p.s.failure(); cause != nil {
 			err = cause
 		}
-		s.rare.Warn("lost "+ridString(p.rid), "rpc: connection to a client lost: check its host and the network, unless that mount is being upgraded", "rid", ridString(p.rid), "addr", l.addr.String(), "err", err)
+		s.rare.Warn("lost "+ridString(p.rid), "rpc: connection to a client lost: check its host and the network, "+
+			"unless that mount is being upgraded", "rid", ridString(p.rid), "addr", l.addr.String(), "err", err)
 	}
 	wg.Wait()
 }

@@ -29,7 +29,9 @@ import (
 // Each request runs once, also if connections break. Handlers run concurrently, except for
 // LOCK, FILE_LOCK and GET_ROOTS, whose handlers run in receive order on the receiving goroutine, as
 // do the callbacks of [Server.Send], and must not block.
-type ServerHandler func(ctx context.Context, rid format.Rid, reqID uint64, req []byte, reply func(resp []byte, err error))
+type ServerHandler func(
+	ctx context.Context, rid format.Rid, reqID uint64, req []byte, reply func(resp []byte, err error),
+)
 
 // ServerOptions configure a server. Functions may be nil.
 type ServerOptions struct {
@@ -49,9 +51,9 @@ type ServerOptions struct {
 	// OnAttach is called once for each client that OnGreeting accepted, before
 	// any of its messages is processed. Send works from now on.
 	OnAttach func(rid format.Rid, addr netip.AddrPort)
-	// OnLink is called at each change of a client's connection, in their order: up is true for a new
-	// connection, before any message from it is processed, and false when it broke. It must neither
-	// block nor call the server.
+	// OnLink is called at each change of a client's connection, in their order: up is true for a
+	// new connection, before any message from it is processed, and false when it broke. It must
+	// neither block nor call the server.
 	OnLink func(rid format.Rid, addr netip.AddrPort, up bool)
 	// OnBroken is called when a client's connection broke and its ReconnectWindow begins.
 	// [Server.Waiting] reports whether the client may still reconnect.
@@ -176,7 +178,8 @@ func (s *Server) Send(rid format.Rid, cmd format.NetCmd, req []byte, cb func(res
 // reply sends the response to a client's request.
 func (s *Server) reply(p *peer, l *link, k call, resp []byte, err error) {
 	if errors.Is(err, ErrClose) {
-		s.rare.Error("invalid "+ridString(p.rid), "rpc: invalid request, closing the connection: check the version of that mount", "rid", ridString(p.rid), "err", err)
+		s.rare.Error("invalid "+ridString(p.rid), "rpc: invalid request, closing the connection: "+
+			"check the version of that mount", "rid", ridString(p.rid), "err", err)
 		l.kill()
 		return
 	}
@@ -250,7 +253,8 @@ func (s *Server) freeLocked(p *peer, err error, after func(p *peer)) {
 }
 
 func (s *Server) onLost(p *peer) {
-	s.o.Log.Warn("rpc: client is lost: check its host, and see scoutfs quorum-status", "rid", ridString(p.rid), "addr", p.addr.String())
+	s.o.Log.Warn("rpc: client is lost: check its host, and see scoutfs quorum-status", "rid", ridString(p.rid),
+		"addr", p.addr.String())
 	if s.o.OnLost != nil {
 		s.o.OnLost(p.rid, p.addr)
 	}

@@ -122,7 +122,8 @@ func (s *session) pushLocked(m *message) error {
 	if s.failed != nil {
 		return s.failed
 	}
-	if s.queue.n+s.requests.n+s.responses.n >= s.backlog || s.queue.bytes+s.requests.bytes+s.responses.bytes >= maxHeld {
+	if s.queue.n+s.requests.n+s.responses.n >= s.backlog ||
+		s.queue.bytes+s.requests.bytes+s.responses.bytes >= maxHeld {
 		s.failLocked(errBacklog)
 		return s.failed
 	}

@@ -44,7 +44,9 @@ func TestReplacedLink(t *testing.T) {
 
 // TestTokens: the ids that handlers see lead back to the call.
 func TestTokens(t *testing.T) {
-	for _, k := range []call{{}, {era: 65535, id: 1<<idBits - 1, cmd: format.CmdFarewell}, {era: 1, id: 7, cmd: format.CmdLock}} {
+	for _, k := range []call{
+		{}, {era: 65535, id: 1<<idBits - 1, cmd: format.CmdFarewell}, {era: 1, id: 7, cmd: format.CmdLock},
+	} {
 		if got := fromToken(k.token()); got != k {
 			t.Errorf("%+v became %+v", k, got)
 		}

@@ -80,8 +80,10 @@ func TestStrangersAreNamed(t *testing.T) {
 			dial()
 		}
 		synctest.Wait()
-		for _, want := range []string{"it does not speak our protocol", "it is a mount of another volume", "it has another format version",
-			"no mount has its rid", "client refused", "it sent no greeting in time", "too many connections without a greeting"} {
+		for _, want := range []string{"it does not speak our protocol", "it is a mount of another volume",
+			"it has another format version",
+			"no mount has its rid", "client refused", "it sent no greeting in time",
+			"too many connections without a greeting"} {
 			if strings.Count(log.String(), want) != 1 {
 				t.Errorf("not one line that says %q:\n%s", want, log.String())
 			}

@@ -81,7 +81,8 @@ func (k *compactor) find(root *format.BtreeRoot, rid format.Rid) (c format.SrchC
 			taken[v.In[i].File.Ref.Blkno] = true
 		}
 		until := k.backoff(v.ID).until
-		better := until.Before(best) || until.Equal(best) && c.Flags&format.SrchCompactDelete < v.Flags&format.SrchCompactDelete
+		better := until.Before(best) ||
+			until.Equal(best) && c.Flags&format.SrchCompactDelete < v.Flags&format.SrchCompactDelete
 		switch {
 		case it.Key.Type == format.TypeSrchPend && better:
 			c, at, best = v, it.Key, until
@@ -170,7 +171,8 @@ func (k *compactor) handOut(h *store.Hold, rid format.Rid) (c format.SrchCompact
 	err = k.lend(h, &busy, &c, need)
 	if err != nil && !alloc.IsBroken(err) && !errors.Is(err, alloc.ErrNoSpace) { // a list may be damaged
 		if k.backoff(c.ID).since.IsZero() {
-			k.log.Error("search files cannot be compacted for want of blocks, others are: see scoutfs df, and run scoutfs check if metadata is not full", "id", c.ID, "err", err)
+			k.log.Error("search files cannot be compacted for want of blocks, others are: see scoutfs df, "+
+				"and run scoutfs check if metadata is not full", "id", c.ID, "err", err)
 		}
 		err = errors.Join(err, k.postpone(h, &busy, &c))
 	}
@@ -225,7 +227,8 @@ func (k *compactor) commitPiece(h *store.Hold, rid format.Rid, c *format.SrchCom
 	next := old
 	if !srch.Deleted(&old) {
 		if err := k.checkResult(h, &old, c); err != nil {
-			k.log.Error("bad result of a compaction: see the log of that mount, and report this as a bug", "rid", ridString(rid), "id", c.ID, "err", err)
+			k.log.Error("bad result of a compaction: see the log of that mount, and report this as a bug",
+				"rid", ridString(rid), "id", c.ID, "err", err)
 			return false, fmt.Errorf("server: compaction %d of %s: %w: %w", c.ID, ridString(rid), syscall.EINVAL, err)
 		}
 		next = *c
@@ -291,7 +294,8 @@ func (k *compactor) replaceFiles(h *store.Hold, busy *format.Key, c *format.Srch
 	e.remove(root, *busy)
 	e.insert(root, format.KeySrchPending(c.ID), format.Bytes(c))
 	err := e.end()
-	if errors.Is(err, btree.ErrNotFound) && !alloc.IsBroken(err) { // which the mount would take for an answer to a resent result
+	// which the mount would take for an answer to a resent result
+	if errors.Is(err, btree.ErrNotFound) && !alloc.IsBroken(err) {
 		err = fmt.Errorf("server: compaction %d has files that are not in srch_root: %w", c.ID, syscall.EINVAL)
 	}
 	return err

@@ -189,7 +189,8 @@ func (v *volume) srchItems() map[uint8]int {
 func (v *volume) compacted(want entries) {
 	v.t.Helper()
 	v.checkSrch(want)
-	if n := v.srchItems(); n[format.TypeSrchLog] > 3 || n[format.TypeSrchPend]+n[format.TypeSrchBusy] > 0 || n[format.TypeSrchFile] == 0 {
+	if n := v.srchItems(); n[format.TypeSrchLog] > 3 || n[format.TypeSrchPend]+n[format.TypeSrchBusy] > 0 ||
+		n[format.TypeSrchFile] == 0 {
 		v.t.Errorf("items by type: %v", n)
 	}
 }
@@ -198,7 +199,8 @@ func (v *volume) compacted(want entries) {
 // on three at once.
 func TestCompaction(t *testing.T) {
 	testenv.Slow(t)
-	v := newVolumeOf(t, 1, 2*metaBlocks, dataBlocks) // of half of that four mounts can leave too little for a compaction
+	// of half of that four mounts can leave too little for a compaction
+	v := newVolumeOf(t, 1, 2*metaBlocks, dataBlocks)
 	s := v.start(rotating)
 	w := v.logWriter(s, 1)
 	w.write(18)
@@ -352,7 +354,9 @@ func newInterrupted(t *testing.T, seed uint64) *interrupted {
 }
 
 func (x *interrupted) fencing(o *server.Options) {
-	o.Fences = server.NewFenceTable(server.FenceOptions{Proof: func(rid format.Rid) bool { _, ok := x.dead.Load(rid); return ok }})
+	o.Fences = server.NewFenceTable(server.FenceOptions{
+		Proof: func(rid format.Rid) bool { _, ok := x.dead.Load(rid); return ok },
+	})
 }
 
 // another takes the place of the mount that is gone.
@@ -427,8 +431,8 @@ func (x *interrupted) piece(kind, blocks int) (phase uint8) {
 	return c.Flags
 }
 
-// TestProperty60_RepeatedResultsOfACompactionDoNothing interrupts a compaction in each phase: the mount leaves, is
-// fenced, or meets another server; its answers are lost.
+// TestProperty60_RepeatedResultsOfACompactionDoNothing interrupts a compaction in each phase: the
+// mount leaves, is fenced, or meets another server; its answers are lost.
 func TestProperty60_RepeatedResultsOfACompactionDoNothing(t *testing.T) {
 	x := newInterrupted(t, 3)
 	x.w.most = 4000
@@ -477,7 +481,8 @@ func TestCompactionForLong(t *testing.T) {
 			t.Errorf("%d files with %d entries for %d xattrs", files, n, len(x.w.want))
 		}
 	}
-	t.Logf("campaign: search files for long: %d rounds, %d pieces of compactions, at most %d entries for %d xattrs", rounds, pieces, most, len(x.w.want))
+	t.Logf("campaign: search files for long: %d rounds, %d pieces of compactions, at most %d entries for %d xattrs",
+		rounds, pieces, most, len(x.w.want))
 }
 
 // TestCompactionRefusals sends results that do not fit. They change nothing, and the
@@ -624,7 +629,8 @@ func (d *damaged) othersGoOn(when string) {
 	before := d.srchItems()
 	d.w.write(8)
 	d.polls(20 * time.Second)
-	if n := d.srchItems(); n[format.TypeSrchLog] > before[format.TypeSrchLog] || n[format.TypeSrchPend] > before[format.TypeSrchPend] {
+	if n := d.srchItems(); n[format.TypeSrchLog] > before[format.TypeSrchLog] ||
+		n[format.TypeSrchPend] > before[format.TypeSrchPend] {
 		d.t.Errorf("%s: items %v, were %v", when, n, before)
 	}
 }
@@ -634,7 +640,8 @@ func (d *damaged) othersGoOn(when string) {
 func TestDamagedFilesHoldUpNoOthers(t *testing.T) {
 	testenv.Slow(t)
 	for name, phase := range map[string]uint8{
-		"log": format.SrchCompactLog, "sorted": format.SrchCompactSorted, "delete": format.SrchCompactDelete, "list": format.SrchCompactDelete,
+		"log": format.SrchCompactLog, "sorted": format.SrchCompactSorted, "delete": format.SrchCompactDelete,
+		"list": format.SrchCompactDelete,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

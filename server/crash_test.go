@@ -40,14 +40,17 @@ func (m *mount) run(ctx context.Context, r *rand.Rand, n int) error {
 	return nil
 }
 
-// TestProperty64_SuperComesAfterItsBlocks cuts the power at writes of the server and of three mounts, with
-// a random part of what was not flushed lost. Whatever is left has an owner
-// for every block and everything that was acknowledged; and the next server
-// takes back what the mounts had.
+// TestProperty64_SuperComesAfterItsBlocks cuts the power at writes of the server and of three
+// mounts, with a random part of what was not flushed lost. Whatever is left has an owner for every
+// block and everything that was acknowledged; and the next server takes back what the mounts had.
 func TestProperty64_SuperComesAfterItsBlocks(t *testing.T) {
 	testenv.Slow(t)
-	t.Run("every write", func(t *testing.T) { crashRun{seed: 10, mounts: 1, transactions: 3, oneIn: 1, recover: 40}.test(t) })
-	t.Run("many transactions", func(t *testing.T) { crashRun{seed: 11, mounts: 3, transactions: 8, oneIn: 12, recover: 20}.test(t) })
+	t.Run("every write", func(t *testing.T) {
+		crashRun{seed: 10, mounts: 1, transactions: 3, oneIn: 1, recover: 40}.test(t)
+	})
+	t.Run("many transactions", func(t *testing.T) {
+		crashRun{seed: 11, mounts: 3, transactions: 8, oneIn: 12, recover: 20}.test(t)
+	})
 }
 
 // crashRun is one test of crashes.
@@ -151,8 +154,8 @@ func (v *volume) recoverDead(counters map[format.Rid]uint64) {
 	s.Stop()
 }
 
-// TestProperty37_EveryBlockHasOneOwnerAfterErrors fails writes and flushes of the metadata device now and then. A
-// commit that is answered with an error can be repeated; nothing is lost or
+// TestProperty37_EveryBlockHasOneOwnerAfterErrors fails writes and flushes of the metadata device
+// now and then. A commit that is answered with an error can be repeated; nothing is lost or
 // doubled, in memory or on disk.
 func TestProperty37_EveryBlockHasOneOwnerAfterErrors(t *testing.T) {
 	for _, seed := range testenv.Seeds(t, testenv.Bulk(8)) {

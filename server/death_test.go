@@ -116,7 +116,8 @@ func TestHarmless(t *testing.T) {
 	must(t, err)
 	m.Close()
 	waitFor(t, func() bool { return len(s.Fences().List()) == 1 })
-	if r := s.Fences().List()[0]; r.Rid != 20 || r.Fenced || r.Reason != server.ReasonReconnect || s.Metrics().Mounts != 1 {
+	if r := s.Fences().List()[0]; r.Rid != 20 || r.Fenced || r.Reason != server.ReasonReconnect || s.Metrics().
+		Mounts != 1 {
 		t.Errorf("%+v", r)
 	}
 	must(t, s.Fences().MarkFenced(20))
@@ -128,8 +129,8 @@ func TestHarmless(t *testing.T) {
 	v.audit()
 }
 
-// TestHostIsShutDownWhileItLeaves: a member has to wait until others have left, and its host does not
-// wait for that. It needs no fence, since it had nothing more to write.
+// TestHostIsShutDownWhileItLeaves: a member has to wait until others have left, and its host does
+// not wait for that. It needs no fence, since it had nothing more to write.
 func TestHostIsShutDownWhileItLeaves(t *testing.T) {
 	synctest.Test(t, testHostIsShutDownWhileItLeaves)
 }
@@ -170,7 +171,9 @@ func TestDeadAtStart(t *testing.T) {
 		s.Stop()
 		begin := time.Now()
 		s = v.start(func(o *server.Options) {
-			o.Fences = server.NewFenceTable(server.FenceOptions{Proof: func(format.Rid) bool { return time.Since(begin) >= time.Second }})
+			o.Fences = server.NewFenceTable(server.FenceOptions{
+				Proof: func(format.Rid) bool { return time.Since(begin) >= time.Second },
+			})
 		})
 		time.Sleep(time.Second - time.Millisecond)
 		if n := s.Metrics().Mounts; n != 1 {
@@ -258,8 +261,8 @@ func TestRefusedGreeting(t *testing.T) {
 	})
 }
 
-// TestCommitsFail: the devices fail on the leader's host only. After a while it stops, so that another
-// member can serve. Alone it goes on and tries again, for as long as it takes.
+// TestCommitsFail: the devices fail on the leader's host only. After a while it stops, so that
+// another member can serve. Alone it goes on and tries again, for as long as it takes.
 func TestCommitsFail(t *testing.T) {
 	for members := range 3 {
 		synctest.Test(t, func(t *testing.T) {

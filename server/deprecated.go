@@ -38,7 +38,8 @@ func (s *Server) Local(rid format.Rid, flags uint64, first bool, handle map[form
 	}
 	refuse := func(_ uint64, _ []byte, reply func([]byte, error)) { reply(nil, syscall.EINVAL) }
 	o := rpc.PipeOptions{Rid: rid, Flags: flags, Addr: localAddr, Handle: map[format.NetCmd]rpc.Handler{
-		format.CmdLock: refuse, format.CmdLockRecover: refuse, format.CmdOpenInoMap: refuse, format.CmdSyncLogTrees: refuse,
+		format.CmdLock: refuse, format.CmdLockRecover: refuse, format.CmdOpenInoMap: refuse,
+		format.CmdSyncLogTrees: refuse,
 	}}
 	maps.Copy(o.Handle, handle)
 	if !first {

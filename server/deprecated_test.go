@@ -13,7 +13,9 @@ import (
 // TestLocal takes mounts of a server without a listener through each way to begin and to end.
 func TestLocal(t *testing.T) {
 	v, ctx := newVolume(t, 1), t.Context()
-	s, err := server.Start(ctx, server.Options{Meta: v.meta, Data: v.data, Super: v.super, Rid: leaderRid, CacheBudget: 16 << 20})
+	s, err := server.Start(ctx, server.Options{
+		Meta: v.meta, Data: v.data, Super: v.super, Rid: leaderRid, CacheBudget: 16 << 20,
+	})
 	must(t, err)
 	defer s.Stop()
 	if _, err := s.Local(7, 0, false, nil); !errors.Is(err, syscall.ENOLINK) {

@@ -17,7 +17,9 @@ import (
 // anything else: every request is answered, the next commit works, and a leader for which
 // that goes on makes room for another member.
 func TestLostPath(t *testing.T) {
-	for _, errno := range []syscall.Errno{syscall.ENOLINK, syscall.ENODEV, syscall.ESHUTDOWN, syscall.ENOENT, syscall.EINVAL} {
+	for _, errno := range []syscall.Errno{
+		syscall.ENOLINK, syscall.ENODEV, syscall.ESHUTDOWN, syscall.ENOENT, syscall.EINVAL,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			v := newVolume(t, 3)
 			s := v.start()

@@ -53,12 +53,17 @@ func (s *Server) StartMerge(ctx context.Context) error {
 
 // AddLogTrees adds a final log tree for each rid, as a mount that has left leaves
 // it behind, with what items returns and a bloom block that fill makes.
-func (s *Server) AddLogTrees(ctx context.Context, rids []format.Rid, items func(seq uint64) []btree.Item, fill func([]byte)) error {
+func (s *Server) AddLogTrees(
+	ctx context.Context, rids []format.Rid, items func(seq uint64) []btree.Item, fill func([]byte),
+) error {
 	return s.store.Update(ctx, func(h *store.Hold) error {
 		for _, rid := range rids {
 			seq := s.store.NextSeq()
 			list, i := items(seq), 0
-			lt := format.LogTrees{Rid: rid, Nr: 1, GetTransSeq: seq, CommitTransSeq: seq, MaxItemSeq: seq, Flags: format.LogTreesFinalized}
+			lt := format.LogTrees{
+				Rid: rid, Nr: 1, GetTransSeq: seq, CommitTransSeq: seq, MaxItemSeq: seq,
+				Flags: format.LogTreesFinalized,
+			}
 			_, err := h.PutItems(&lt.ItemRoot, func() (*btree.Item, bool) {
 				i++
 				return &list[min(i, len(list))-1], i <= len(list)

@@ -72,8 +72,9 @@ func (f *FenceTable) List() []FenceStatus {
 	list := make([]FenceStatus, 0, len(f.fences))
 	for rid, r := range f.fences {
 		q := f.table.Fence(rid)
-		s := FenceStatus{Request: r.Request, Created: r.created, Seen: q.Seen, Fenced: f.table.State(rid) == membership.Fenced,
-			Error: q.Answer == membership.Failed, Answers: q.Answer == membership.Responds}
+		s := FenceStatus{Request: r.Request, Created: r.created, Seen: q.Seen,
+			Fenced: f.table.State(rid) == membership.Fenced,
+			Error:  q.Answer == membership.Failed, Answers: q.Answer == membership.Responds}
 		s.Stalled = q.Stalled
 		list = append(list, s)
 	}
@@ -128,7 +129,8 @@ func (m *members) runFencer(r *fencing) {
 // fenceExpired turns a request without an answer into an error.
 func (m *members) fenceExpired(r *fencing) {
 	if query(m, r.Rid, (*membership.Table).Fence).Answer == membership.Requested {
-		m.o.Log.Error("fence request was not answered in time: check scoutfs fenced on this host, and see scoutfs quorum-status", "rid", ridString(r.Rid))
+		m.o.Log.Error("fence request was not answered in time: check scoutfs fenced on this host, "+
+			"and see scoutfs quorum-status", "rid", ridString(r.Rid))
 	}
 	m.answered(r, false)
 }
@@ -143,7 +145,8 @@ func (m *members) answered(r *fencing, done bool) {
 	})
 }
 
-// prove looks whether mounts that do not respond are known to be dead. left is true if some are not.
+// prove looks whether mounts that do not respond are known to be dead. left is true if some are
+// not.
 func (m *members) prove() (left bool) {
 	for _, rid := range queryAll(m, (*membership.Table).Suspects) {
 		if m.proven(rid) {
@@ -157,16 +160,20 @@ func (m *members) prove() (left bool) {
 
 // reasons are those of new fence requests.
 var reasons = map[membership.Kind]string{
-	membership.FenceLeader: ReasonLeader, membership.FenceUnrecovered: ReasonRecovery, membership.FenceLost: ReasonReconnect,
+	membership.FenceLeader: ReasonLeader, membership.FenceUnrecovered: ReasonRecovery,
+	membership.FenceLost: ReasonReconnect,
 }
 
-// fenceLocked carries out an action about a fence request. It returns what is to be done without the mutex.
+// fenceLocked carries out an action about a fence request. It returns what is to be done without
+// the mutex.
 func (m *members) fenceLocked(a membership.Action) (later func()) {
 	m.touchLocked()
 	r := m.fences[a.Rid]
 	switch {
 	case reasons[a.Kind] != "":
-		q := Request{Rid: a.Rid, Addr: m.table.Addr(a.Rid), Reason: reasons[a.Kind], Stalled: m.table.Fence(a.Rid).Stalled}
+		q := Request{
+			Rid: a.Rid, Addr: m.table.Addr(a.Rid), Reason: reasons[a.Kind], Stalled: m.table.Fence(a.Rid).Stalled,
+		}
 		r = &fencing{Request: q, created: time.Now()}
 		r.ctx, r.cancel = context.WithCancel(context.Background())
 		r.timer = time.AfterFunc(fenceTimeout, func() { m.fenceExpired(r) })
@@ -195,7 +202,8 @@ func (m *members) beginFence(r *fencing) {
 		return
 	}
 	if r.Stalled {
-		log.Error("devices of a mount hang while other mounts wait for its locks: it has to be fenced; check the devices of its host")
+		log.Error("devices of a mount hang while other mounts wait for its locks: it has to be fenced; " +
+			"check the devices of its host")
 	}
 	log.Warn("mount is to be fenced: see scoutfs quorum-status if that lasts")
 	if m.o.Fencer != nil {
@@ -215,9 +223,11 @@ func (m *members) logFence(k membership.Kind, r *fencing) {
 	case membership.FenceWithdrawn:
 		log.Warn("mount answers again and need not be fenced: check the load and network of its host")
 	case membership.FenceKept:
-		log.Warn("mount that is to be fenced answers again: it goes on unless the fence agent succeeds; check the load and network of its host")
+		log.Warn("mount that is to be fenced answers again: it goes on unless the fence agent succeeds; " +
+			"check the load and network of its host")
 	case membership.FenceDropped:
-		remedy.Error("mount whose devices hang could not be fenced: it keeps its locks, and the server tries again in a minute. " +
+		remedy.Error("mount whose devices hang could not be fenced: it keeps its locks, " +
+			"and the server tries again in a minute. " +
 			"Or make sure that it cannot write any more, then run the command on the leader's host")
 	case membership.FenceFailed:
 		remedy.Error("mount could not be fenced: the next server tries again. " +

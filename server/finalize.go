@@ -90,7 +90,8 @@ func (op *openTransReq) prepareMerge(h *store.Hold, lt *format.LogTrees) (done b
 		return false, fmt.Errorf("server: look for log trees to merge: %w", err)
 	}
 	for _, rid := range f.orphans {
-		l.log.Warn("orphan log tree belongs to no mount: the server merges it, no action is needed", "rid", ridString(rid))
+		l.log.Warn("orphan log tree belongs to no mount: the server merges it, no action is needed",
+			"rid", ridString(rid))
 		if done, err := l.finalize(h, rid); err != nil || !done {
 			return false, err
 		}

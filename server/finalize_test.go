@@ -61,7 +61,9 @@ func (m *mount) fat(height uint8) {
 	for m.lt.ItemRoot.Height < height {
 		var items []btree.Item
 		for range 20 {
-			items = append(items, btree.Item{Key: format.KeyXattr(format.Ino(r.Uint64()), 0, 1, 0), Seq: m.lt.GetTransSeq, Val: val})
+			items = append(items, btree.Item{
+				Key: format.KeyXattr(format.Ino(r.Uint64()), 0, 1, 0), Seq: m.lt.GetTransSeq, Val: val,
+			})
 		}
 		must(m.t, m.put(items...))
 	}
@@ -100,14 +102,16 @@ func TestMergeReasons(t *testing.T) {
 			if running != c.want {
 				t.Fatalf("merge status %+v, log trees %+v", st, trees)
 			}
-			if got := counts.Snapshot(); got.LogMergeStart != uint64(len(trees)-1) || got.LogMergeNoFinalized != 3-uint64(len(trees)) {
+			if got := counts.Snapshot(); got.LogMergeStart != uint64(len(trees)-1) ||
+				got.LogMergeNoFinalized != 3-uint64(len(trees)) {
 				t.Errorf("counters %+v", got)
 			}
 			if !running {
 				return
 			}
 			if len(trees) != 2 || trees[0].ItemRoot.Height != c.height || trees[0].FinalizeSeq >= st.Seq ||
-				m.lt.Nr != 2 || m.lt.GetTransSeq <= st.Seq || m.lt.ItemRoot != (format.BtreeRoot{}) || !m.lt.BloomRef.IsNull() ||
+				m.lt.Nr != 2 || m.lt.GetTransSeq <= st.Seq || m.lt.ItemRoot != (format.BtreeRoot{}) ||
+				!m.lt.BloomRef.IsNull() ||
 				m.lt.InodeCountDelta != 0 || m.lt.MaxItemSeq != 0 || m.lt.MetaAvail.TotalNr < format.AllocListNr/2 {
 				t.Errorf("merge status %+v, log trees %+v", st, trees)
 			}
@@ -209,7 +213,11 @@ func TestMergeWait(t *testing.T) {
 		})
 		var asked atomic.Int64
 		slow := v.mount(s, 7, 0, map[format.NetCmd]rpc.Handler{
-			format.CmdSyncLogTrees: func(_ uint64, _ []byte, reply func([]byte, error)) { asked.Add(1); reply(nil, nil) },
+			format.CmdSyncLogTrees: func(_ uint64, _ []byte, reply func([]byte, error)) {
+				asked.Add(1)
+				reply(nil,
+					nil)
+			},
 		})
 		must(t, slow.open(t.Context()))
 		must(t, slow.write(3, 3))
@@ -265,7 +273,8 @@ func TestMergeWait(t *testing.T) {
 		st, running := v.mergeStatus()
 		v.audit()
 		if !running || min(m.lt.GetTransSeq, slow.lt.GetTransSeq, third.lt.GetTransSeq) <= st.Seq {
-			t.Errorf("merge status %+v, transactions %d, %d, %d", st, m.lt.GetTransSeq, slow.lt.GetTransSeq, third.lt.GetTransSeq)
+			t.Errorf("merge status %+v, transactions %d, %d, %d", st, m.lt.GetTransSeq, slow.lt.GetTransSeq,
+				third.lt.GetTransSeq)
 		}
 		if again != m.lt {
 			t.Errorf("log trees %+v, after a repeated request %+v", m.lt, again)
@@ -283,7 +292,9 @@ func TestMergeWithSlowCommits(t *testing.T) {
 		v := newVolume(t, 1)
 		var now mergeNow
 		counts := new(server.Counters)
-		s := v.start(now.options(500*time.Millisecond), func(o *server.Options) { o.Counters, o.ShareWait = counts, 5*time.Second })
+		s := v.start(now.options(500*time.Millisecond), func(o *server.Options) {
+			o.Counters, o.ShareWait = counts, 5*time.Second
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		for rid := range format.Rid(4) {
@@ -369,7 +380,8 @@ func TestProperty25_LogTreesOfNobodyAreMerged(t *testing.T) {
 	m = v.mount(s, 8, 0, nil)
 	must(t, m.open(t.Context()))
 	_, trees := v.audit()
-	if st, running := v.mergeStatus(); !running || len(trees) != 2 || trees[0].FinalizeSeq == 0 || trees[0].FinalizeSeq >= st.Seq {
+	if st, running := v.mergeStatus(); !running || len(trees) != 2 || trees[0].FinalizeSeq == 0 ||
+		trees[0].FinalizeSeq >= st.Seq {
 		t.Errorf("merge status %+v, log trees %+v", st, trees)
 	}
 	if text, _ := os.ReadFile(log.Name()); !regexp.MustCompile(`orphan log.*rid=0+7\b`).Match(text) {

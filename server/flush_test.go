@@ -123,8 +123,8 @@ func TestForeignFlushFails(t *testing.T) {
 	}
 }
 
-// TestBrokenDeviceDoesNotFillTheLog: each of many mounts repeats what it asks for while the device is
-// broken, perhaps for days.
+// TestBrokenDeviceDoesNotFillTheLog: each of many mounts repeats what it asks for while the device
+// is broken, perhaps for days.
 func TestBrokenDeviceDoesNotFillTheLog(t *testing.T) {
 	v := newVolume(t, 1)
 	var log bytes.Buffer

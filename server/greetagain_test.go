@@ -12,8 +12,8 @@ import (
 	"scoutfs/rpc"
 )
 
-// TestGreetingDuringReclaim: a mount got no response to its first greeting, and greets again while the
-// server reclaims it. It gets locks, and is asked for its open inodes.
+// TestGreetingDuringReclaim: a mount got no response to its first greeting, and greets again while
+// the server reclaims it. It gets locks, and is asked for its open inodes.
 func TestGreetingDuringReclaim(t *testing.T) {
 	v := newVolume(t, 1)
 	s := v.start(allDead)
@@ -22,7 +22,9 @@ func TestGreetingDuringReclaim(t *testing.T) {
 	lost := 0
 	for range 50 {
 		asked := make(chan struct{}, 1)
-		handle := map[format.NetCmd]rpc.Handler{format.CmdOpenInoMap: func(_ uint64, req []byte, reply func([]byte, error)) {
+		handle := map[format.NetCmd]rpc.Handler{format.CmdOpenInoMap: func(
+			_ uint64, req []byte, reply func([]byte, error),
+		) {
 			args, _ := format.Load[format.NetOpenInoMapArgs](req)
 			select {
 			case asked <- struct{}{}:

@@ -61,12 +61,17 @@ func (s *Server) unlessStopping(h rpc.ServerHandler) rpc.ServerHandler {
 }
 
 // noRequest adapts the function of a command whose request has no data.
-func noRequest[T any](fn func(context.Context, format.Rid) (T, error)) func(context.Context, format.Rid, rpc.Empty) (T, error) {
+func noRequest[T any](
+	fn func(context.Context, format.Rid) (T, error),
+) func(context.Context, format.Rid, rpc.Empty) (T, error) {
 	return func(ctx context.Context, rid format.Rid, _ rpc.Empty) (T, error) { return fn(ctx, rid) }
 }
 
-// noResponse adapts the function of a command whose response has no data. fn may change the request.
-func noResponse[T any](fn func(context.Context, format.Rid, *T) error) func(context.Context, format.Rid, T) (rpc.Empty, error) {
+// noResponse adapts the function of a command whose response has no data. fn may change the
+// request.
+func noResponse[T any](
+	fn func(context.Context, format.Rid, *T) error,
+) func(context.Context, format.Rid, T) (rpc.Empty, error) {
 	return func(ctx context.Context, rid format.Rid, req T) (rpc.Empty, error) {
 		return rpc.Empty{}, fn(ctx, rid, &req)
 	}
@@ -88,7 +93,9 @@ func (s *Server) handleLock(_ context.Context, rid format.Rid, id uint64, l form
 	s.locks.request(rid, id, l, reply)
 }
 
-func (s *Server) handleOpenInoMap(_ context.Context, rid format.Rid, _ uint64, args format.NetOpenInoMapArgs, reply openMapFunc) {
+func (s *Server) handleOpenInoMap(
+	_ context.Context, rid format.Rid, _ uint64, args format.NetOpenInoMapArgs, reply openMapFunc,
+) {
 	if format.IsInfoGroup(args.Group) {
 		s.passInfoRequest(args, reply)
 		return
@@ -104,7 +111,9 @@ func (s *Server) handleOpenInoMap(_ context.Context, rid format.Rid, _ uint64, a
 	s.opens.request(rid, args, reply)
 }
 
-func (s *Server) handleFarewell(_ context.Context, rid format.Rid, _ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
+func (s *Server) handleFarewell(
+	_ context.Context, rid format.Rid, _ uint64, _ rpc.Empty, reply func(rpc.Empty, error),
+) {
 	s.fileLocks.remove(rid) // it has committed all changes, and may have to wait for other members
 	s.farewell(rid, func() { reply(rpc.Empty{}, nil) })
 }

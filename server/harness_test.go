@@ -198,7 +198,10 @@ type extent struct {
 // mount makes a mount known to a server.
 func (v *volume) mount(s *server.Server, rid format.Rid, flags uint64, handle map[format.NetCmd]rpc.Handler) *mount {
 	v.t.Helper()
-	o := testcluster.ClientOptions{Rid: rid, Quorum: flags&format.NetGreetingQuorum != 0, Reopen: flags&format.NetGreetingReopen != 0, Handle: handle}
+	o := testcluster.ClientOptions{
+		Rid: rid, Quorum: flags&format.NetGreetingQuorum != 0, Reopen: flags&format.NetGreetingReopen != 0,
+		Handle: handle,
+	}
 	l, err := v.cluster.Connect(context.Background(), s, o)
 	must(v.t, err)
 	return v.mountOver(l, rid)
@@ -288,7 +291,9 @@ func (m *mount) write(files, srchs int) error {
 	}
 	entries := make([]format.SrchEntry, srchs)
 	for i := range entries {
-		entries[i] = format.SrchEntry{Hash: seq * 0x9e3779b97f4a7c15 * uint64(i+1), Ino: format.Ino(m.rid), ID: uint64(i)}
+		entries[i] = format.SrchEntry{
+			Hash: seq * 0x9e3779b97f4a7c15 * uint64(i+1), Ino: format.Ino(m.rid), ID: uint64(i),
+		}
 	}
 	return srch.AppendLog(m.tx, &m.lt.SrchFile, entries)
 }

@@ -8,17 +8,19 @@ import (
 	"scoutfs/server/internal/store"
 )
 
-// CommitJointly is COMMIT_LOG_TREES for a mount of this process whose transaction is not durable yet. The server
-// writes the dirty blocks of w with its own, and the super block only if ready then reports that the file data is
-// durable. All other commits wait for ready. If ok is false the mount has to write and flush w itself, and send
-// COMMIT_LOG_TREES. See doc/protocol.md#joint-commits.
+// CommitJointly is COMMIT_LOG_TREES for a mount of this process whose transaction is not durable
+// yet. The server writes the dirty blocks of w with its own, and the super block only if ready then
+// reports that the file data is durable. All other commits wait for ready. If ok is false the mount
+// has to write and flush w itself, and send COMMIT_LOG_TREES. See doc/protocol.md#joint-commits.
 func (s *Server) CommitJointly(lt format.LogTrees, w *block.Writer, ready func() bool) (ok bool) {
 	l := &s.logs
 	if !l.mayReopen(lt.Rid) { // it has not greeted this server
 		return false
 	}
 	rotated := false
-	ok = s.store.CommitJointly(w, ready, func(h *store.Hold) error { return l.record(h, lt.Rid, &lt, func() { rotated = true }) })
+	ok = s.store.CommitJointly(w, ready, func(h *store.Hold) error {
+		return l.record(h, lt.Rid, &lt, func() { rotated = true })
+	})
 	if ok && rotated { // not before: a rollback must leave the counter and the trigger as they were
 		l.srchRotated()
 	}

@@ -21,8 +21,8 @@ const (
 	keyRetry = time.Second           // after an error of a device
 )
 
-// keyChanger changes the cluster key. All that the next server needs to finish a change is in the key
-// blocks. See doc/protocol.md#key-changes.
+// keyChanger changes the cluster key. All that the next server needs to finish a change is in the
+// key blocks. See doc/protocol.md#key-changes.
 type keyChanger struct {
 	s        *Server
 	ring     *clusterkey.Ring
@@ -39,8 +39,8 @@ type keyRequest struct {
 	answer func()
 }
 
-// load reads the key blocks, which the previous server may have changed. With damaged blocks the server
-// uses the key that its mount has.
+// load reads the key blocks, which the previous server may have changed. With damaged blocks the
+// server uses the key that its mount has.
 func (k *keyChanger) load(s *Server) error {
 	k.s, k.ring, k.requests = s, s.o.Keys, make(chan keyRequest, 1)
 	if k.ring == nil {
@@ -52,8 +52,8 @@ func (k *keyChanger) load(s *Server) error {
 	return nil
 }
 
-// handle takes a request of a mount. It does not block. A request that is not carried out gets the same
-// answer, from which its sender sees that.
+// handle takes a request of a mount. It does not block. A request that is not carried out gets the
+// same answer, from which its sender sees that.
 func (k *keyChanger) handle(r clusterkey.Request, args format.NetOpenInoMapArgs, reply openMapFunc) {
 	answer := func() { reply(format.NetOpenInoMap{Args: args, Bits: k.report()}, nil) }
 	if r.Op != 0 {
@@ -201,10 +201,10 @@ type keyAnswer struct {
 	retry                         time.Time // of a mount that has not read them
 }
 
-// spread asks all mounts to read the key blocks, and waits until each has done so or has left. It never
-// gives up on a mount: closing the connection of one that is paused would get it fenced sooner. It returns
-// the mounts without key support. ok is false if the server stops, or if interrupts accepts a request.
-// With nil for interrupts, requests wait.
+// spread asks all mounts to read the key blocks, and waits until each has done so or has left. It
+// never gives up on a mount: closing the connection of one that is paused would get it fenced
+// sooner. It returns the mounts without key support. ok is false if the server stops, or if
+// interrupts accepts a request. With nil for interrupts, requests wait.
 func (k *keyChanger) spread(state clusterkey.State, interrupts func(keyRequest) bool) (_ []format.Rid, ok bool) {
 	defer k.locked(func() { k.waiting = nil })
 	requests := k.requests
@@ -231,7 +231,8 @@ func (k *keyChanger) spread(state clusterkey.State, interrupts func(keyRequest) 
 	}
 }
 
-// askAll asks each mount whose answer is neither there nor on its way. k.mu guards the values of answers.
+// askAll asks each mount whose answer is neither there nor on its way. k.mu guards the values of
+// answers.
 func (k *keyChanger) askAll(state clusterkey.State, answers map[format.Rid]*keyAnswer) (waiting, old []format.Rid) {
 	rids := make(map[format.Rid]bool)
 	for _, rid := range append(k.s.members.unrecovered(), queryAll(k.s.members, (*membership.Table).Greeters)...) {

@@ -127,7 +127,8 @@ func (l *lateMounts) judgeLocked(x *lock.Late) {
 	m.Waited = time.Duration(x.Periods) * latePeriod
 	if m.Waited >= lateReport && !m.logged {
 		m.logged = true
-		l.s.o.Log.Warn("mount does not give back a lock that other mounts wait for: see scoutfs quorum-status for the reason", "rid", ridString(x.Rid), "address", m.Addr,
+		l.s.o.Log.Warn("mount does not give back a lock that other mounts wait for: "+
+			"see scoutfs quorum-status for the reason", "rid", ridString(x.Rid), "address", m.Addr,
 			"lock", m.Lock, "mode", m.Mode, "locks", m.Locks, "waited", m.Waited)
 	}
 	if x.Rid == l.s.o.Rid {
@@ -182,7 +183,8 @@ func (l *lateMounts) judgeOwn(m *lateMount) {
 	meta, data := block.Stalled(l.s.o.Meta), block.Stalled(l.s.o.Data)
 	m.Reports, m.Stalled = true, max(meta, data)
 	if (meta >= deviceTimeout || data >= ownStall) && l.s.OtherMembers() > 0 {
-		l.s.fail(fmt.Errorf("server: a device of this host has completed no requests for %v and other mounts wait for the locks of its mount: another member has to serve",
+		l.s.fail(fmt.Errorf("server: a device of this host has completed no requests for %v and other mounts wait "+
+			"for the locks of its mount: another member has to serve",
 			m.Stalled.Round(time.Second)))
 	}
 }

@@ -70,7 +70,8 @@ func (k *keeper) end() {
 	}
 	time.Sleep(10 * time.Second)
 	if !k.granted.Load() || len(k.s.LateMounts()) != 0 || len(k.s.Fences().List()) != 0 || k.s.Err() != nil {
-		k.t.Errorf("after all: granted %v, late %+v, requests %+v, %v", k.granted.Load(), k.s.LateMounts(), k.s.Fences().List(), k.s.Err())
+		k.t.Errorf("after all: granted %v, late %+v, requests %+v, %v", k.granted.Load(), k.s.LateMounts(),
+			k.s.Fences().List(), k.s.Err())
 	}
 	k.s.Stop()
 	k.v.audit()
@@ -84,7 +85,8 @@ func TestLateLock(t *testing.T) {
 		k := keep(t, func() time.Duration { return time.Since(began) })
 		time.Sleep(21 * time.Second)
 		late := k.s.LateMounts()
-		if len(late) != 1 || late[0].Rid != 7 || late[0].Lock != "inodes 1024 to 2047" || late[0].Mode != format.LockWrite || late[0].Waited < 15*time.Second {
+		if len(late) != 1 || late[0].Rid != 7 || late[0].Lock != "inodes 1024 to 2047" ||
+			late[0].Mode != format.LockWrite || late[0].Waited < 15*time.Second {
 			t.Fatalf("late after 21 s: %+v", late)
 		}
 		if n := strings.Count(k.log.String(), "does not give back a lock"); n != 1 {
@@ -125,7 +127,8 @@ func TestLateLock(t *testing.T) {
 	})
 }
 
-// TestHonestDelay has locks that are late for good reasons: nothing is done about them but to name them.
+// TestHonestDelay has locks that are late for good reasons: nothing is done about them but to name
+// them.
 func TestHonestDelay(t *testing.T) {
 	began := time.Now()
 	for name, stalled := range map[string]func() time.Duration{
@@ -152,8 +155,8 @@ func TestHonestDelay(t *testing.T) {
 	}
 }
 
-// TestAllDevicesHang: the storage hangs for all hosts, so that no mount is to blame. When it is back the
-// mounts may notice later than the server.
+// TestAllDevicesHang: the storage hangs for all hosts, so that no mount is to blame. When it is
+// back the mounts may notice later than the server.
 func TestAllDevicesHang(t *testing.T) {
 	for _, what := range []string{"meta", "data"} {
 		synctest.Test(t, func(t *testing.T) {

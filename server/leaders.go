@@ -34,7 +34,8 @@ func (s *Server) fenceLeaders(ctx context.Context) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-limit.C:
-			return fmt.Errorf("server: earlier leaders were not fenced within %s: %w", fenceWait, context.DeadlineExceeded)
+			return fmt.Errorf("server: earlier leaders were not fenced within %s: %w", fenceWait,
+				context.DeadlineExceeded)
 		case <-changed:
 		case <-time.After(suspectPoll):
 			s.members.prove()

@@ -54,8 +54,8 @@ func (s *Server) hadTransaction(rid format.Rid) bool {
 }
 
 // proofLoop looks for mounts that are proven dead, so that other mounts need not wait for the
-// reconnect window or the recovery to end. It looks at once when a connection breaks, and then repeatedly,
-// because the proof may appear a little later than the connection ends.
+// reconnect window or the recovery to end. It looks at once when a connection breaks, and then
+// repeatedly, because the proof may appear a little later than the connection ends.
 func (s *Server) proofLoop() {
 	if s.members.o.Proof == nil {
 		return
@@ -110,7 +110,8 @@ func (s *Server) watchHalfGreeted(rid format.Rid) {
 // ever. A mount that does not respond for as long as a broken connection takes to be noticed and
 // given up is fenced like that.
 func (s *Server) probeLoop() {
-	tick := time.NewTicker((cmp.Or(s.o.KeepaliveTimeout, rpc.DefaultKeepalive) + s.o.ReconnectWindow) / membership.MaxMissed)
+	tick := time.NewTicker(
+		(cmp.Or(s.o.KeepaliveTimeout, rpc.DefaultKeepalive) + s.o.ReconnectWindow) / membership.MaxMissed)
 	defer tick.Stop()
 	for {
 		select {
@@ -122,8 +123,8 @@ func (s *Server) probeLoop() {
 	}
 }
 
-// sendProbe asks a mount which inodes of a group it has open, which every implementation answers from
-// memory.
+// sendProbe asks a mount which inodes of a group it has open, which every implementation answers
+// from memory.
 func (s *Server) sendProbe(rid format.Rid) {
 	err := rpc.MountOpenInoMap.Send(s.net(), rid, format.NetOpenInoMapArgs{}, func(_ format.NetOpenInoMap, err error) {
 		s.members.tell(rid, (*membership.Table).ProbeEnded)

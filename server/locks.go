@@ -118,7 +118,8 @@ func (k *lockService) ask(rid format.Rid, from format.Key) {
 	}
 }
 
-// recovered takes one answer of a mount. err says that it is malformed. A mount with an invalid answer is fenced.
+// recovered takes one answer of a mount. err says that it is malformed. A mount with an invalid
+// answer is fenced.
 func (k *lockService) recovered(rid format.Rid, locks []format.NetLock, err error) {
 	var next format.Key
 	var done bool
@@ -136,7 +137,8 @@ func (k *lockService) recovered(rid format.Rid, locks []format.NetLock, err erro
 	}
 	switch {
 	case err != nil:
-		k.s.o.Log.Error("lock recovery of a mount failed, so it is fenced: see the log of that mount", "rid", ridString(rid), "err", err)
+		k.s.o.Log.Error("lock recovery of a mount failed, so it is fenced: see the log of that mount",
+			"rid", ridString(rid), "err", err)
 		k.s.carryOut(k.s.members.eventOf(rid, (*membership.Table).LocksInvalid))
 	case done:
 		k.s.carryOut(k.s.members.eventOf(rid, (*membership.Table).LocksReported))

@@ -90,7 +90,8 @@ func (l *logTrees) open(ctx context.Context, rid format.Rid) (format.LogTrees, e
 		}
 	}
 	if reclaims && errors.Is(err, alloc.ErrNoSpace) {
-		l.rare.Warn("no blocks", "mount has no metadata blocks before those of dead mounts are reclaimed: it waits; see scoutfs quorum-status if that lasts", "rid", ridString(rid))
+		l.rare.Warn("no blocks", "mount has no metadata blocks before those of dead mounts are reclaimed: it waits; "+
+			"see scoutfs quorum-status if that lasts", "rid", ridString(rid))
 		err = fmt.Errorf("server: %v: %w", err, syscall.ENOMEM) // of ENOSPC a new mount would give up
 	}
 	return op.lt, err
@@ -228,13 +229,15 @@ func (l *logTrees) record(h *store.Hold, rid format.Rid, lt *format.LogTrees, ro
 		return err
 	}
 	if lt.Rid != rid {
-		return fmt.Errorf("server: mount %s commits log trees of %s: %w", ridString(rid), ridString(lt.Rid), syscall.EIO)
+		return fmt.Errorf("server: mount %s commits log trees of %s: %w", ridString(rid),
+			ridString(lt.Rid), syscall.EIO)
 	}
 	key := format.KeyLogTrees(rid, lt.Nr)
 	it, err := btree.Lookup(h.Cache, &h.Super().LogsRoot, &key, nil)
 	if errors.Is(err, btree.ErrNotFound) {
 		// The commit was made by a server that could not respond, and merged since.
-		if last, _, lerr := h.LastLogTrees(rid); lerr == nil && last.Nr > lt.Nr && last.CommitTransSeq >= lt.GetTransSeq {
+		if last, _, lerr := h.LastLogTrees(rid); lerr == nil && last.Nr > lt.Nr &&
+			last.CommitTransSeq >= lt.GetTransSeq {
 			return nil
 		}
 	}
@@ -271,7 +274,8 @@ func (l *logTrees) record(h *store.Hold, rid format.Rid, lt *format.LogTrees, ro
 	return h.StoreLogTrees(lt, nil)
 }
 
-// srchDue reports whether the search log of lt is to be rotated. It takes note of the trigger for that.
+// srchDue reports whether the search log of lt is to be rotated. It takes note of the trigger for
+// that.
 func (l *logTrees) srchDue(lt *format.LogTrees) bool {
 	if lt.SrchFile.Blocks == 0 || lt.SrchFile.Ref.IsNull() {
 		return false

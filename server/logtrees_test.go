@@ -35,7 +35,8 @@ func TestFirstMount(t *testing.T) {
 	// Opening again returns the same, without a commit in between.
 	again, err := m.l.GetLogTrees(t.Context())
 	must(t, err)
-	if d := cmp.Diff(lt, again, cmp.AllowUnexported(format.LogTrees{}, format.AllocRoot{}, format.BtreeRoot{}, format.SrchFile{})); d != "" {
+	if d := cmp.Diff(lt, again,
+		cmp.AllowUnexported(format.LogTrees{}, format.AllocRoot{}, format.BtreeRoot{}, format.SrchFile{})); d != "" {
 		t.Error(d)
 	}
 
@@ -62,7 +63,8 @@ func TestFirstMount(t *testing.T) {
 	}
 	must(t, m.l.Farewell(t.Context()))
 	sup, trees := v.audit()
-	if len(trees) != 1 || trees[0].Flags != format.LogTreesFinalized || trees[0].CommitTransSeq != trees[0].GetTransSeq {
+	if len(trees) != 1 || trees[0].Flags != format.LogTreesFinalized ||
+		trees[0].CommitTransSeq != trees[0].GetTransSeq {
 		t.Errorf("log trees %+v", trees)
 	}
 	if !sup.MountedClients.Ref.IsNull() {
@@ -197,8 +199,8 @@ func (m *mount) fragment(most int) {
 	}
 }
 
-// TestProperty40_FragmentedFreedDataComesBack makes a mount's freed space as fragmented as can be: it
-// comes back in several commits, and no block is lost.
+// TestProperty40_FragmentedFreedDataComesBack makes a mount's freed space as fragmented as can be:
+// it comes back in several commits, and no block is lost.
 func TestProperty40_FragmentedFreedDataComesBack(t *testing.T) {
 	v := newVolumeOf(t, 1, metaBlocks, 40000)
 	s := v.start()

@@ -15,10 +15,11 @@ import (
 type members struct {
 	o FenceOptions
 
-	mu      sync.RWMutex
-	table   *membership.Table       // +checklocks:mu; of the last server
-	fences  map[format.Rid]*fencing // +checklocks:mu
-	changed chan struct{}           // +checklocks:mu; closed and replaced when a fence request changes or a mount is reclaimed
+	mu     sync.RWMutex
+	table  *membership.Table       // +checklocks:mu; of the last server
+	fences map[format.Rid]*fencing // +checklocks:mu
+	// +checklocks:mu; closed and replaced when a fence request changes or a mount is reclaimed
+	changed chan struct{}
 
 	recovered  chan struct{} // closed when the recovery is complete; never if there was none
 	departures chan struct{} // of capacity 1: more mounts may be able to leave
@@ -35,8 +36,8 @@ func (m *members) init(own format.Rid, votes int) {
 	m.broken = make(chan struct{}, 1)
 }
 
-// event feeds an event to the table and carries out what it says about fence requests. The caller carries
-// out the other actions.
+// event feeds an event to the table and carries out what it says about fence requests. The caller
+// carries out the other actions.
 func (m *members) event(fn func(*membership.Table) []membership.Action) (do []membership.Action) {
 	var later []func()
 	m.mu.Lock()
@@ -68,7 +69,9 @@ func (m *members) touchLocked() {
 }
 
 // eventOf is an event of one mount.
-func (m *members) eventOf(rid format.Rid, fn func(*membership.Table, format.Rid) []membership.Action) []membership.Action {
+func (m *members) eventOf(
+	rid format.Rid, fn func(*membership.Table, format.Rid) []membership.Action,
+) []membership.Action {
 	return m.event(func(t *membership.Table) []membership.Action { return fn(t, rid) })
 }
 
@@ -106,7 +109,8 @@ func (m *members) leaving(rid format.Rid) bool { return query(m, rid, (*membersh
 // unrecovered returns the mounts that the recovery waits for, in the order of their ids.
 func (m *members) unrecovered() []format.Rid { return queryAll(m, (*membership.Table).Unrecovered) }
 
-// knows reports whether the mount belongs to the volume and may write. It does not wait for commits.
+// knows reports whether the mount belongs to the volume and may write. It does not wait for
+// commits.
 func (s *Server) knows(rid format.Rid) bool { return query(s.members, rid, (*membership.Table).Known) }
 
 // carryOut does what follows from an event. The caller holds no mutex that an action takes.
@@ -126,7 +130,8 @@ func (s *Server) carryOut(do []membership.Action) {
 		case membership.SendProbe:
 			s.sendProbe(a.Rid)
 		case membership.ReportUnresponsive:
-			s.o.Log.Warn("mount is connected but does not answer: check its daemon and its host", "rid", ridString(a.Rid), "addr", s.members.addr(a.Rid))
+			s.o.Log.Warn("mount is connected but does not answer: check its daemon and its host",
+				"rid", ridString(a.Rid), "addr", s.members.addr(a.Rid))
 		}
 	}
 }

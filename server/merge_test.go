@@ -149,8 +149,8 @@ func (w *writer) tall(s *server.Server) {
 	}
 }
 
-// TestProperty48_EveryItemIsMerged merges what mounts wrote into a tree so tall that several mounts work
-// on it at once. Now and then one stops early or fails.
+// TestProperty48_EveryItemIsMerged merges what mounts wrote into a tree so tall that several mounts
+// work on it at once. Now and then one stops early or fails.
 func TestProperty48_EveryItemIsMerged(t *testing.T) {
 	testenv.Slow(t)
 	v := newVolumeOf(t, 1, 2*metaBlocks, dataBlocks)
@@ -183,8 +183,8 @@ func TestProperty48_EveryItemIsMerged(t *testing.T) {
 	v.checkMerge(w.want)
 }
 
-// TestProperty53_CrashesDuringAMergeFreeNothingTwice cuts the power at writes of a merge. Whatever is left has all
-// items, and the next server ends the merge.
+// TestProperty53_CrashesDuringAMergeFreeNothingTwice cuts the power at writes of a merge. Whatever
+// is left has all items, and the next server ends the merge.
 func TestProperty53_CrashesDuringAMergeFreeNothingTwice(t *testing.T) {
 	v := newVolume(t, 1)
 	s := v.start()
@@ -285,8 +285,8 @@ func TestProperty51_ManyLogTreesAreMerged(t *testing.T) {
 	w.merged()
 }
 
-// TestProperty50_ResentAndWrongCompletionsChangeNothing sends completions that do not fit their request. They change
-// nothing, and the right one is taken afterwards.
+// TestProperty50_ResentAndWrongCompletionsChangeNothing sends completions that do not fit their
+// request. They change nothing, and the right one is taken afterwards.
 func TestProperty50_ResentAndWrongCompletionsChangeNothing(t *testing.T) {
 	v := newVolume(t, 1)
 	s := v.start()
@@ -311,19 +311,24 @@ func TestProperty50_ResentAndWrongCompletionsChangeNothing(t *testing.T) {
 		change change
 		want   error
 	}{
-		"rid":         {func(c *format.MergeComplete) { c.Rid++ }, syscall.EINVAL},
-		"seq":         {func(c *format.MergeComplete) { c.Seq++ }, syscall.ENOENT},
-		"start":       {func(c *format.MergeComplete) { c.Start = c.Start.Dec() }, syscall.EINVAL},
-		"end":         {func(c *format.MergeComplete) { c.End = c.End.Dec() }, syscall.EINVAL},
-		"flags":       {func(c *format.MergeComplete) { c.Flags |= 4 }, syscall.EINVAL},
-		"remain":      {func(c *format.MergeComplete) { c.Flags, c.Remain = format.MergeCompleteRemain, c.Start.Dec() }, syscall.EINVAL},
-		"no lists":    {func(c *format.MergeComplete) { c.MetaAvail, c.MetaFreed = format.AllocList{}, format.AllocList{} }, syscall.EINVAL},
+		"rid":   {func(c *format.MergeComplete) { c.Rid++ }, syscall.EINVAL},
+		"seq":   {func(c *format.MergeComplete) { c.Seq++ }, syscall.ENOENT},
+		"start": {func(c *format.MergeComplete) { c.Start = c.Start.Dec() }, syscall.EINVAL},
+		"end":   {func(c *format.MergeComplete) { c.End = c.End.Dec() }, syscall.EINVAL},
+		"flags": {func(c *format.MergeComplete) { c.Flags |= 4 }, syscall.EINVAL},
+		"remain": {func(c *format.MergeComplete) { c.Flags, c.Remain = format.MergeCompleteRemain, c.Start.Dec() },
+			syscall.EINVAL},
+		"no lists": {func(c *format.MergeComplete) {
+			c.MetaAvail, c.MetaFreed = format.AllocList{}, format.AllocList{}
+		}, syscall.EINVAL},
 		"more blocks": {func(c *format.MergeComplete) { c.MetaAvail.TotalNr += 1028 }, syscall.EINVAL},
 		"list":        {func(c *format.MergeComplete) { c.MetaFreed.Ref.Seq++ }, syscall.EINVAL},
 		"list count":  {func(c *format.MergeComplete) { c.MetaFreed.FirstNr-- }, syscall.EIO},
 		"root":        {func(c *format.MergeComplete) { c.Root.Ref.Seq++ }, syscall.EINVAL},
 		"height":      {func(c *format.MergeComplete) { c.Root.Height++ }, syscall.EIO},
-		"other tree":  {func(c *format.MergeComplete) { c.Root = format.BtreeRoot{Ref: c.MetaAvail.Ref, Height: 1} }, syscall.EIO},
+		"other tree": {func(c *format.MergeComplete) {
+			c.Root = format.BtreeRoot{Ref: c.MetaAvail.Ref, Height: 1}
+		}, syscall.EIO},
 	} {
 		bad := comp
 		c.change(&bad)
@@ -361,7 +366,8 @@ func TestProperty50_OnlyTheLastAnswerCounts(t *testing.T) {
 	v.checkMerge(w.want)
 	req, err := m.l.GetLogMerge(t.Context())
 	must(t, err)
-	if req.Seq <= lost.Seq || req.Start != lost.Start || req.End != lost.End || req.Root != lost.Root || req.MetaAvail != lost.MetaAvail {
+	if req.Seq <= lost.Seq || req.Start != lost.Start || req.End != lost.End || req.Root != lost.Root ||
+		req.MetaAvail != lost.MetaAvail {
 		t.Errorf("lost %+v, got %+v", lost, req)
 	}
 	if err := m.l.CommitLogMerge(t.Context(), &late); !errors.Is(err, syscall.ENOENT) {
@@ -393,7 +399,9 @@ func TestCommitAfterMerge(t *testing.T) {
 	}
 	other.mergeAll(rand.New(rand.NewPCG(1, 1)), s, 0)
 	waitFor(t, func() bool { return s.Super().LogMerge.Height == 0 }) // its blocks are free
-	if _, trees := v.audit(); slices.ContainsFunc(trees, func(lt format.LogTrees) bool { return lt.Rid == sent.Rid && lt.Nr == sent.Nr }) {
+	if _, trees := v.audit(); slices.ContainsFunc(trees, func(lt format.LogTrees) bool {
+		return lt.Rid == sent.Rid && lt.Nr == sent.Nr
+	}) {
 		t.Fatalf("log tree %d of %v is still there", sent.Nr, sent.Rid)
 	}
 	must(t, m.l.CommitLogTrees(t.Context(), &sent))

@@ -34,7 +34,8 @@ func (m *merger) complete(h *store.Hold, rid format.Rid, comp *format.MergeCompl
 		return false, err
 	}
 	if err := checkCompletion(h, &req, comp); err != nil {
-		m.log.Error("bad completion of a log merge: see the log of that mount, and report this as a bug", "rid", ridString(rid), "seq", comp.Seq, "err", err)
+		m.log.Error("bad completion of a log merge: see the log of that mount, and report this as a bug",
+			"rid", ridString(rid), "seq", comp.Seq, "err", err)
 		return false, fmt.Errorf("server: completion %d of %s: %w: %w", comp.Seq, ridString(rid), syscall.EINVAL, err)
 	}
 	if comp.Flags&format.MergeCompleteError != 0 {

@@ -87,7 +87,8 @@ func (m *merger) freeTrees(h *store.Hold) error {
 		if err := freeTree(h, &it); alloc.IsBroken(err) {
 			return err
 		} else if err != nil {
-			m.log.Error("merged log tree is not freed: unmount everywhere and run scoutfs check", "seq", it.Key.First, "err", err)
+			m.log.Error("merged log tree is not freed: unmount everywhere and run scoutfs check",
+				"seq", it.Key.First, "err", err)
 			f.from, f.failed = it.Key.First+1, true
 		}
 	}

@@ -260,7 +260,8 @@ func (g *mergeReq) handOut(h *store.Hold, st *format.MergeStatus, rng *format.Me
 		return fmt.Errorf("server: log merge at %v: %w", g.next, err)
 	}
 	req := format.MergeRequest{
-		LogsRoot: h.Super().LogsRoot, Root: root, Start: g.next, End: rng.End, InputSeq: st.Seq, Rid: g.rid, Seq: m.store.NextSeq(),
+		LogsRoot: h.Super().LogsRoot, Root: root, Start: g.next, End: rng.End, InputSeq: st.Seq, Rid: g.rid,
+		Seq: m.store.NextSeq(),
 	}
 	if part {
 		req.Flags = format.MergeRequestSubtree

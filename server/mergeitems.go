@@ -9,9 +9,9 @@ import (
 	"scoutfs/format"
 )
 
-// insertRange adds a range to be merged to the items in root and returns where it starts. Its item's
-// key lacks the zone of the start, so it may be that of a range elsewhere; then
-// the range starts at another key near by.
+// insertRange adds a range to be merged to the items in root and returns where it starts. Its
+// item's key lacks the zone of the start, so it may be that of a range elsewhere; then the range
+// starts at another key near by.
 func (e *treeEdit) insertRange(root *format.BtreeRoot, start, end format.Key) format.Key {
 	for ; e.err == nil; start = otherStart(start) {
 		key := format.KeyMergeRange(start)

@@ -12,7 +12,8 @@ import (
 	"scoutfs/server/internal/store"
 )
 
-// TestProperty47_RangesAreChosenByTheirWholeKey stores ranges whose starts differ only in their zones.
+// TestProperty47_RangesAreChosenByTheirWholeKey stores ranges whose starts differ only in their
+// zones.
 func TestProperty47_RangesAreChosenByTheirWholeKey(t *testing.T) {
 	s := startFresh(t)
 	var list []format.MergeRange
@@ -89,7 +90,9 @@ func TestFreeingGoesOn(t *testing.T) {
 	before := free(t, s)
 	check(t, s.store.Update(t.Context(), func(h *store.Hold) error {
 		for seq := range uint64(4) {
-			f := format.MergeFreeing{Seq: seq, Root: format.BtreeRoot{Ref: format.BlockRef{Blkno: 9000, Seq: 1}, Height: 2}}
+			f := format.MergeFreeing{
+				Seq: seq, Root: format.BtreeRoot{Ref: format.BlockRef{Blkno: 9000, Seq: 1}, Height: 2},
+			}
 			if seq != 1 {
 				f.Root = format.BtreeRoot{}
 				for n := range uint64(200) {

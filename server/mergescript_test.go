@@ -149,7 +149,9 @@ func (s *mergeScript) complete(d *datadriven.TestData) string {
 		comp.Flags, comp.Remain, comp.End = format.MergeCompleteRemain, req.End.Inc(), end
 	}
 	if d.Cmd == "fail" {
-		comp = format.MergeComplete{Start: req.Start, End: req.End, Rid: req.Rid, Seq: req.Seq, Flags: format.MergeCompleteError}
+		comp = format.MergeComplete{
+			Start: req.Start, End: req.End, Rid: req.Rid, Seq: req.Seq, Flags: format.MergeCompleteError,
+		}
 	}
 	must(s.t, s.mounts[n].l.CommitLogMerge(s.t.Context(), &comp))
 	return ""
@@ -164,7 +166,8 @@ func (s *mergeScript) state() string {
 		switch it.Key.Zone {
 		case format.ZoneMergeStatus:
 			st, _ := format.Load[format.MergeStatus](it.Val)
-			fmt.Fprintf(out, "merge: %d requests, %d completions, next from %s\n", st.NrRequests, st.NrComplete, keyName(&st.NextRangeKey))
+			fmt.Fprintf(out, "merge: %d requests, %d completions, next from %s\n", st.NrRequests, st.NrComplete,
+				keyName(&st.NextRangeKey))
 		case format.ZoneMergeRange:
 			r, _ := format.Load[format.MergeRange](it.Val)
 			fmt.Fprintf(out, "  to do %s to %s\n", keyName(&r.Start), keyName(&r.End))

@@ -48,7 +48,8 @@ func TestCounters(t *testing.T) {
 	s = v.start(with, suspects, allDead)
 	waitFor(t, func() bool { return s.Metrics().Mounts == 0 && len(s.Fences().List()) == 0 })
 	c := counts.Snapshot()
-	if c.QuorumFenceLeader != 2 || c.QuorumFenceError != 1 || c.ReclaimedOpenLogs != 1 || c.ServerCommitWorker <= first.ServerCommitWorker {
+	if c.QuorumFenceLeader != 2 || c.QuorumFenceError != 1 || c.ReclaimedOpenLogs != 1 ||
+		c.ServerCommitWorker <= first.ServerCommitWorker {
 		t.Errorf("counters %+v", c)
 	}
 	if _, trees := v.audit(); len(trees) != 1 || trees[0].Flags != format.LogTreesFinalized {

@@ -40,8 +40,8 @@ func (s *Server) greet(rid format.Rid, flags uint64, addr netip.AddrPort, first 
 	return nil
 }
 
-// addMounted inserts the mount's item. If the mount is being reclaimed, because an earlier greeting was not
-// answered in time, it waits until nothing of that is left.
+// addMounted inserts the mount's item. If the mount is being reclaimed, because an earlier greeting
+// was not answered in time, it waits until nothing of that is left.
 func (s *Server) addMounted(rid format.Rid, flags uint64, addr netip.AddrPort) error {
 	mc := format.MountedClient{Addr: inetOf(addr)}
 	if flags&format.NetGreetingQuorum != 0 {

@@ -84,8 +84,8 @@ func TestProperty26_MembersLeaveInAnyOrder(t *testing.T) {
 	})
 }
 
-// TestProperty26_DeadMembersMakeNoMajority lets members leave while one that did not come to the new
-// server still counts as mounted. Two votes of three are needed to elect the next one.
+// TestProperty26_DeadMembersMakeNoMajority lets members leave while one that did not come to the
+// new server still counts as mounted. Two votes of three are needed to elect the next one.
 func TestProperty26_DeadMembersMakeNoMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolume(t, 3)
@@ -205,8 +205,8 @@ func TestProperty62_ReclaimedMountsStayOut(t *testing.T) {
 	})
 }
 
-// TestProperty06_FailedFencesLeaveNothingToTheNextServer leaves a request unanswered: the server gives up. The
-// next one of the same mount asks anew.
+// TestProperty06_FailedFencesLeaveNothingToTheNextServer leaves a request unanswered: the server
+// gives up. The next one of the same mount asks anew.
 func TestProperty06_FailedFencesLeaveNothingToTheNextServer(t *testing.T) {
 	for name, answer := range map[string]func(*server.FenceTable) error{
 		"none":  func(*server.FenceTable) error { return nil },
@@ -275,9 +275,13 @@ func TestProperty61_ServersDoNotStartBesideOthers(t *testing.T) {
 		{"none", func(time.Duration) ([]quorum.Suspect, bool, error) { return nil, false, nil }, nil, true, 0},
 		{"fenced", func(time.Duration) ([]quorum.Suspect, bool, error) { return []quorum.Suspect{suspect}, false, nil },
 			fencer{}, true, 1300 * time.Millisecond},
-		{"not fenced", func(time.Duration) ([]quorum.Suspect, bool, error) { return []quorum.Suspect{suspect}, false, nil },
+		{"not fenced", func(time.Duration) ([]quorum.Suspect, bool, error) {
+			return []quorum.Suspect{suspect}, false, nil
+		},
 			fencer{syscall.EIO}, false, 1300 * time.Millisecond},
-		{"no answer", func(time.Duration) ([]quorum.Suspect, bool, error) { return []quorum.Suspect{suspect}, false, nil },
+		{"no answer", func(time.Duration) ([]quorum.Suspect, bool, error) {
+			return []quorum.Suspect{suspect}, false, nil
+		},
 			nil, false, 15 * time.Second},
 		{"stops before it is fenced", func(since time.Duration) ([]quorum.Suspect, bool, error) {
 			if since > 200*time.Millisecond {
@@ -295,7 +299,8 @@ func TestProperty61_ServersDoNotStartBesideOthers(t *testing.T) {
 		{"greater term meanwhile", func(since time.Duration) ([]quorum.Suspect, bool, error) {
 			return []quorum.Suspect{suspect}, since > 2*time.Second, nil
 		}, nil, false, 2100 * time.Millisecond},
-		{"unreadable", func(time.Duration) ([]quorum.Suspect, bool, error) { return nil, false, syscall.EIO }, nil, false, 0},
+		{"unreadable", func(time.Duration) ([]quorum.Suspect, bool, error) { return nil, false, syscall.EIO },
+			nil, false, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -464,8 +469,8 @@ func TestLocks(t *testing.T) {
 	waitFor(t, func() bool { return s.LockStats().Locks == 1 })
 }
 
-// TestProperty22_LocksOfAMountThatIsFenced: the server goes on while a mount that is to be fenced has a lock
-// that others want. They get it when the mount's last commit can come no more.
+// TestProperty22_LocksOfAMountThatIsFenced: the server goes on while a mount that is to be fenced
+// has a lock that others want. They get it when the mount's last commit can come no more.
 func TestProperty22_LocksOfAMountThatIsFenced(t *testing.T) {
 	v := newVolume(t, 1)
 	s := v.start(losesSoon)
@@ -499,7 +504,9 @@ func TestOpenMap(t *testing.T) {
 		v := newVolume(t, 1)
 		s := v.start()
 		bits := func(bit int) map[format.NetCmd]rpc.Handler {
-			return map[format.NetCmd]rpc.Handler{format.CmdOpenInoMap: func(_ uint64, req []byte, reply func([]byte, error)) {
+			return map[format.NetCmd]rpc.Handler{format.CmdOpenInoMap: func(
+				_ uint64, req []byte, reply func([]byte, error),
+			) {
 				args, _ := format.Load[format.NetOpenInoMapArgs](req)
 				m := format.NetOpenInoMap{Args: args}
 				m.Bits[args.Group] = 1 << bit

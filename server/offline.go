@@ -21,8 +21,8 @@ func OpenOffline(meta block.Device) (*Offline, error) {
 		return nil, err
 	}
 	st := store.New(store.Options{
-		Meta: meta, Cache: block.NewCache(meta, block.CacheOptions{Fsid: sup.Hdr.Fsid}), Fsid: sup.Hdr.Fsid, Counters: new(store.Counters),
-		Reserve: func() uint64 { return reserved(0) },
+		Meta: meta, Cache: block.NewCache(meta, block.CacheOptions{Fsid: sup.Hdr.Fsid}), Fsid: sup.Hdr.Fsid,
+		Counters: new(store.Counters), Reserve: func() uint64 { return reserved(0) },
 	})
 	if err := st.Load(); err != nil {
 		return nil, err

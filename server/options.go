@@ -103,7 +103,8 @@ type Options struct {
 	// written; an error stops the server. It may wait the first time. nil: not asked.
 	Check func() error
 
-	// Keys has the cluster key, which the server requires of mounts and changes for them; nil: none.
+	// Keys has the cluster key, which the server requires of mounts and changes for them; nil:
+	// none.
 	Keys *clusterkey.Ring
 
 	// Counters are added to; nil: own ones. A mount passes its own so that they

@@ -41,8 +41,8 @@ func (f *reasons) Fence(_ context.Context, r server.Request) error {
 	return nil
 }
 
-// TestProperty07_OneMountIsFencedForTwoReasons: it led before, which a server that cannot start finds, and does
-// not come back as a client, which the next one finds.
+// TestProperty07_OneMountIsFencedForTwoReasons: it led before, which a server that cannot start
+// finds, and does not come back as a client, which the next one finds.
 func TestProperty07_OneMountIsFencedForTwoReasons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolume(t, 1)
@@ -74,7 +74,8 @@ func TestProperty07_OneMountIsFencedForTwoReasons(t *testing.T) {
 	})
 }
 
-// TestProperty18_FarewellWaitsForLockRecovery: a mount leaves while the new server still asks for its locks.
+// TestProperty18_FarewellWaitsForLockRecovery: a mount leaves while the new server still asks for
+// its locks.
 func TestProperty18_FarewellWaitsForLockRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolume(t, 1)
@@ -95,7 +96,9 @@ func TestProperty18_FarewellWaitsForLockRecovery(t *testing.T) {
 		if len(left) > 0 {
 			t.Fatal("left before its locks were known")
 		}
-		reply(rpc.EncodeLocks([]format.NetLock{{Key: lock.InodeGroup(5).Start(), OldMode: format.LockWrite, NewMode: format.LockWrite, WriteSeq: 9}}), nil)
+		reply(rpc.EncodeLocks([]format.NetLock{
+			{Key: lock.InodeGroup(5).Start(), OldMode: format.LockWrite, NewMode: format.LockWrite, WriteSeq: 9},
+		}), nil)
 		(<-asked)(rpc.EncodeLocks(nil), nil)
 		must(t, <-left)
 		if st := s.LockStats(); st.Locks != 0 || st.Recovering != 0 {
@@ -106,8 +109,8 @@ func TestProperty18_FarewellWaitsForLockRecovery(t *testing.T) {
 	})
 }
 
-// TestProperty34_RepeatedToTheNextServer loses each answer with its server. The next one knows that the
-// transaction was committed, or opened, and that the search log was taken.
+// TestProperty34_RepeatedToTheNextServer loses each answer with its server. The next one knows that
+// the transaction was committed, or opened, and that the search log was taken.
 func TestProperty34_RepeatedToTheNextServer(t *testing.T) {
 	testenv.Slow(t)
 	v := newVolume(t, 1)
@@ -142,14 +145,15 @@ func TestProperty34_RepeatedToTheNextServer(t *testing.T) {
 	}
 	files := 0
 	var from format.Key
-	must(t, btree.Walk(v.newCache(), &v.readSuper().SrchRoot, &from, &format.KeyMax, func(*btree.Item) error { files++; return nil }))
+	must(t, btree.Walk(v.newCache(), &v.readSuper().SrchRoot, &from, &format.KeyMax,
+		func(*btree.Item) error { files++; return nil }))
 	if files != taken || taken < 2 {
 		t.Errorf("%d search logs were full, %d are there", taken, files)
 	}
 }
 
-// TestProperty36_OpenedLogTreesAreOnDisk fails writes and flushes while transactions are opened. What a mount
-// hears of survives a power cut at that moment.
+// TestProperty36_OpenedLogTreesAreOnDisk fails writes and flushes while transactions are opened.
+// What a mount hears of survives a power cut at that moment.
 func TestProperty36_OpenedLogTreesAreOnDisk(t *testing.T) {
 	v := newVolumeOf(t, 1, metaBlocks, 40000)
 	s := v.start()
@@ -179,8 +183,8 @@ func TestProperty36_OpenedLogTreesAreOnDisk(t *testing.T) {
 	}
 }
 
-// TestProperty39_ServerStartsWithFullFreedLists: the heads of both lists of freed blocks are full, and one of
-// the lists to allocate from has next to nothing.
+// TestProperty39_ServerStartsWithFullFreedLists: the heads of both lists of freed blocks are full,
+// and one of the lists to allocate from has next to nothing.
 func TestProperty39_ServerStartsWithFullFreedLists(t *testing.T) {
 	v := newVolume(t, 1)
 	sup, c := v.readSuper(), v.newCache()

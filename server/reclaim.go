@@ -83,7 +83,8 @@ func (s *Server) reclaimOrphans() error {
 		if !open[rid] {
 			continue
 		}
-		s.o.Log.Warn("orphan log tree belongs to no mount: the server reclaims it, no action is needed", "rid", ridString(rid))
+		s.o.Log.Warn("orphan log tree belongs to no mount: the server reclaims it, no action is needed",
+			"rid", ridString(rid))
 		if err := s.reclaim(s.ctx, rid); err != nil {
 			return err
 		}

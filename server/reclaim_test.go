@@ -57,8 +57,8 @@ func free(t *testing.T, s *Server) uint64 {
 	return st.FreeMeta
 }
 
-// TestProperty65_CompactionOfADeadMountLosesNoBlock makes the compaction of a dead mount pending again, with all
-// that it has reached.
+// TestProperty65_CompactionOfADeadMountLosesNoBlock makes the compaction of a dead mount pending
+// again, with all that it has reached.
 func TestProperty65_CompactionOfADeadMountLosesNoBlock(t *testing.T) {
 	s := startFresh(t)
 	var want []format.SrchCompact
@@ -221,13 +221,15 @@ func TestReclaimMerge(t *testing.T) {
 		key.Zone = format.ZoneMergeRange
 		it, err := btree.Lookup(s.cache, root, &key, nil)
 		check(t, err)
-		if r, _ := format.Load[format.MergeRange](it.Val); r != (format.MergeRange{Start: start(i), End: start(i + 1)}) {
+		if r, _ := format.Load[format.MergeRange](it.Val); r != (format.MergeRange{Start: start(i),
+			End: start(i + 1)}) {
 			t.Errorf("range %+v", r)
 		}
 	}
 	it, err := btree.Lookup(s.cache, root, &skey, nil)
 	check(t, err)
-	if st, _ := format.Load[format.MergeStatus](it.Val); st != (format.MergeStatus{NrRequests: 1, NrComplete: 1, Seq: 50}) {
+	if st, _ := format.Load[format.MergeStatus](it.Val); st != (format.MergeStatus{NrRequests: 1,
+		NrComplete: 1, Seq: 50}) {
 		t.Errorf("status %+v", st)
 	}
 	if n := countItems(t, s.cache, root); n != 4 {
@@ -238,8 +240,8 @@ func TestReclaimMerge(t *testing.T) {
 	}
 }
 
-// TestProperty25_LogTreesOfNobodyHoldNothingBack: the open log tree of a mount that has no item does not count for the
-// last sequence number, and the next server makes it final.
+// TestProperty25_LogTreesOfNobodyHoldNothingBack: the open log tree of a mount that has no item
+// does not count for the last sequence number, and the next server makes it final.
 func TestProperty25_LogTreesOfNobodyHoldNothingBack(t *testing.T) {
 	s := startFresh(t)
 	check(t, s.greet(5, 0, netip.AddrPort{}, true))
@@ -282,7 +284,9 @@ func TestGreetingIsOverWhenAttached(t *testing.T) {
 	s.startRecovery()
 	check(t, s.greet(7, 0, netip.AddrPort{}, false))
 	check(t, s.greet(8, 0, netip.AddrPort{}, true))
-	s.opens.request(8, format.NetOpenInoMapArgs{Group: 1}, func(format.NetOpenInoMap, error) { t.Error("answered without mount 7") })
+	s.opens.request(8, format.NetOpenInoMapArgs{Group: 1}, func(format.NetOpenInoMap, error) {
+		t.Error("answered without mount 7")
+	})
 	asked := func() int {
 		s.opens.mu.Lock()
 		defer s.opens.mu.Unlock()
@@ -297,8 +301,8 @@ func TestGreetingIsOverWhenAttached(t *testing.T) {
 	}
 }
 
-// TestWindowEndsDuringGreeting: a mount got no response to its first greeting. Its reconnect window ends
-// while the server answers the next one.
+// TestWindowEndsDuringGreeting: a mount got no response to its first greeting. Its reconnect window
+// ends while the server answers the next one.
 func TestWindowEndsDuringGreeting(t *testing.T) {
 	s := startFresh(t)
 	check(t, s.greet(7, 0, netip.AddrPort{}, true))
@@ -370,7 +374,8 @@ func TestGatherInParts(t *testing.T) {
 	nr := make(map[format.Rid]uint64)
 	check(t, store.WalkLogTrees(s.cache, &s.Super().LogsRoot, func(lt *format.LogTrees) error {
 		nr[lt.Rid]++
-		if final := lt.Flags&format.LogTreesFinalized != 0; lt.Nr != nr[lt.Rid] || final != (lt.Nr == 1) || final == lt.ItemRoot.Ref.IsNull() {
+		if final := lt.Flags&format.LogTreesFinalized != 0; lt.Nr != nr[lt.Rid] || final != (lt.Nr == 1) ||
+			final == lt.ItemRoot.Ref.IsNull() {
 			t.Errorf("log trees %+v", lt)
 		}
 		return nil
@@ -380,7 +385,8 @@ func TestGatherInParts(t *testing.T) {
 	}
 }
 
-// fragment takes pairs of blocks from the mount's allocator, frees the first of each and puts the other back.
+// fragment takes pairs of blocks from the mount's allocator, frees the first of each and puts the
+// other back.
 func fragment(h *store.Hold, lt *format.LogTrees, pairs int) error {
 	for range pairs {
 		start, _, err := alloc.TakeExtent(&h.Tx, &lt.DataAvail, 2)
@@ -397,15 +403,16 @@ func fragment(h *store.Hold, lt *format.LogTrees, pairs int) error {
 	return nil
 }
 
-// TestProperty24_FragmentedMountIsReclaimedInParts takes the allocators of a dead mount back, whose extents are single
-// blocks, while each commit has little room.
+// TestProperty24_FragmentedMountIsReclaimedInParts takes the allocators of a dead mount back, whose
+// extents are single blocks, while each commit has little room.
 func TestProperty24_FragmentedMountIsReclaimedInParts(t *testing.T) {
 	s := startFresh(t)
 	check(t, s.greet(5, 0, netip.AddrPort{}, true))
 	lt, err := s.logs.open(t.Context(), 5)
 	check(t, err)
 	total := lt.DataAvail.TotalLen
-	check(t, s.store.Update(t.Context(), func(h *store.Hold) error { return fragment(h, &lt, 3000) })) // as if the mount had done it
+	// as if the mount had done it
+	check(t, s.store.Update(t.Context(), func(h *store.Hold) error { return fragment(h, &lt, 3000) }))
 	check(t, s.logs.commit(t.Context(), 5, &lt))
 	parts := map[uint64]bool{} // by what was free after each
 	rids := []format.Rid{5}
@@ -442,7 +449,9 @@ func TestProperty49_SplicingTakesManyCommits(t *testing.T) {
 	const results = 60
 	for i := range uint64(results) {
 		check(t, s.store.Update(t.Context(), func(h *store.Hold) (err error) {
-			c := format.MergeComplete{Root: s.store.Super().FSRoot, Start: format.KeyInode(format.Ino(i)), Rid: 5, Seq: 1000 + i}
+			c := format.MergeComplete{
+				Root: s.store.Super().FSRoot, Start: format.KeyInode(format.Ino(i)), Rid: 5, Seq: 1000 + i,
+			}
 			c.End = c.Start
 			if c.MetaAvail, c.MetaFreed, err = lists(h); err != nil {
 				return err

@@ -56,10 +56,12 @@ func (l *logTrees) reopen(h *store.Hold, lt *format.LogTrees) {
 // may do so for now.
 func (l *logTrees) hasSpace(h *store.Hold, lt *format.LogTrees) bool {
 	const low = format.AllocFlagLow
-	if (lt.MetaAvail.Flags|lt.DataAvail.Flags)&low != 0 || lt.MetaAvail.FirstNr < store.FillLow || lt.DataAvail.TotalLen < dataLow {
+	if (lt.MetaAvail.Flags|lt.DataAvail.Flags)&low != 0 || lt.MetaAvail.FirstNr < store.FillLow ||
+		lt.DataAvail.TotalLen < dataLow {
 		return false
 	}
-	if lt.MetaFreed.TotalNr > reopenFreed || lt.DataFreed.TotalLen > reopenFreed<<(format.LargeShift-format.SmallShift) {
+	if lt.MetaFreed.TotalNr > reopenFreed ||
+		lt.DataFreed.TotalLen > reopenFreed<<(format.LargeShift-format.SmallShift) {
 		return false
 	}
 	metaLow, err := l.space.metaLow(h, lt)
@@ -80,9 +82,9 @@ func (l *logTrees) noteAsked(rid format.Rid) {
 	}
 }
 
-// takeEarly returns, once, the transaction that the last commit of a mount has opened. ok is false if
-// there is none, or if this server may not write any more. A transaction that is open in the last super
-// block would not do: a GET_LOG_TREES that failed may have changed its allocators since.
+// takeEarly returns, once, the transaction that the last commit of a mount has opened. ok is false
+// if there is none, or if this server may not write any more. A transaction that is open in the
+// last super block would not do: a GET_LOG_TREES that failed may have changed its allocators since.
 func (l *logTrees) takeEarly(rid format.Rid) (lt format.LogTrees, ok bool) {
 	v, ok := l.early.LoadAndDelete(rid)
 	if !ok {

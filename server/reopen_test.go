@@ -20,7 +20,8 @@ import (
 // largeMeta is so many metadata blocks that two mounts are not low on them.
 const largeMeta = 100_000
 
-// TestReopen: the commit of a transaction opens the next one, in one server commit, if the mount can cope with that.
+// TestReopen: the commit of a transaction opens the next one, in one server commit, if the mount
+// can cope with that.
 func TestReopen(t *testing.T) {
 	for _, flags := range []uint64{0, format.NetGreetingReopen} {
 		v := newVolumeOf(t, 1, largeMeta, dataBlocks)
@@ -98,7 +99,8 @@ func TestReopenWaitsForMerge(t *testing.T) {
 	v.audit()
 }
 
-// TestReopenOfReplacedServer: a server that was replaced does not give out the transaction that it opened.
+// TestReopenOfReplacedServer: a server that was replaced does not give out the transaction that it
+// opened.
 func TestReopenOfReplacedServer(t *testing.T) {
 	v := newVolumeOf(t, 1, largeMeta, dataBlocks)
 	var over atomic.Bool
@@ -121,8 +123,8 @@ func TestReopenOfReplacedServer(t *testing.T) {
 	<-s.Done()
 }
 
-// TestReopenAsksAgain: a mount ignores SYNC_LOG_TREES while it commits. If that commit opens a transaction that
-// a log merge waits for, the server repeats the request.
+// TestReopenAsksAgain: a mount ignores SYNC_LOG_TREES while it commits. If that commit opens a
+// transaction that a log merge waits for, the server repeats the request.
 func TestReopenAsksAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolumeOf(t, 1, largeMeta, dataBlocks)
@@ -130,7 +132,11 @@ func TestReopenAsksAgain(t *testing.T) {
 		var asked atomic.Int64
 		s := v.start(func(o *server.Options) { o.ForceMerge = func() bool { return force.Swap(false) } })
 		m := v.mount(s, 7, format.NetGreetingReopen, map[format.NetCmd]rpc.Handler{
-			format.CmdSyncLogTrees: func(_ uint64, _ []byte, reply func([]byte, error)) { asked.Add(1); reply(nil, nil) },
+			format.CmdSyncLogTrees: func(_ uint64, _ []byte, reply func([]byte, error)) {
+				asked.Add(1)
+				reply(nil,
+					nil)
+			},
 		})
 		other := v.mount(s, 8, 0, nil)
 		must(t, m.open(t.Context()))
@@ -154,8 +160,8 @@ func TestReopenAsksAgain(t *testing.T) {
 	})
 }
 
-// TestOpenAfterFailedRefill: the second commit of a GET_LOG_TREES fails. The repeated request has to return the allocators
-// as that commit left them, not as the last super block has them.
+// TestOpenAfterFailedRefill: the second commit of a GET_LOG_TREES fails. The repeated request has
+// to return the allocators as that commit left them, not as the last super block has them.
 func TestOpenAfterFailedRefill(t *testing.T) {
 	v := newVolumeOf(t, 1, largeMeta, 1<<21)
 	s := v.start()

@@ -106,8 +106,8 @@ func newServer(o Options) *Server {
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.store = store.New(store.Options{
-		Meta: o.Meta, Cache: o.Cache, Fsid: o.Super.Hdr.Fsid, Counters: &o.Counters.store, Check: o.Check, FillFreed: o.FillFreed,
-		Reserve: s.space.reserved, OnBroken: s.fail, OnCommit: s.committed,
+		Meta: o.Meta, Cache: o.Cache, Fsid: o.Super.Hdr.Fsid, Counters: &o.Counters.store, Check: o.Check,
+		FillFreed: o.FillFreed, Reserve: s.space.reserved, OnBroken: s.fail, OnCommit: s.committed,
 	})
 	s.members = &o.Fences.members
 	s.members.init(o.Rid, votesNeeded(o.Super))
@@ -133,7 +133,8 @@ func (s *Server) initParts() {
 	}
 	s.merge.freeing.init()
 	s.space = space{
-		store: s.store, ctx: s.ctx, timeout: s.o.ShareWait, leaving: s.members.leaving, askCommit: askCommit, mounted: s.mounted,
+		store: s.store, ctx: s.ctx, timeout: s.o.ShareWait, leaving: s.members.leaving, askCommit: askCommit,
+		mounted: s.mounted,
 	}
 	s.logs = logTrees{
 		store: s.store, space: &s.space, merge: &s.merge, ctx: s.ctx, log: s.o.Log, rare: s.rare, mounted: s.mounted,
@@ -287,7 +288,8 @@ func (s *Server) fail(err error) {
 		return
 	}
 	if s.failed.CompareAndSwap(nil, &err) {
-		s.o.Log.Error("server fails and a new leader is elected: fix the cause, and see scoutfs quorum-status", "err", err)
+		s.o.Log.Error("server fails and a new leader is elected: fix the cause, and see scoutfs quorum-status",
+			"err", err)
 		go s.Stop()
 	}
 }

@@ -117,7 +117,8 @@ func (sp *space) beginRequest(ctx context.Context, rid format.Rid, meta bool) (*
 		sp.store.Lock()
 	}
 	for other := range sp.mounted {
-		if other != rid && !sp.leaving(other) && !slices.ContainsFunc(sp.requests, func(r *spaceRequest) bool { return r.rid == other }) {
+		if other != rid && !sp.leaving(other) && !slices.ContainsFunc(sp.requests,
+			func(r *spaceRequest) bool { return r.rid == other }) {
 			r.pending[other] = true
 		}
 	}

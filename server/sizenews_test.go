@@ -23,16 +23,17 @@ type listener struct {
 }
 
 func (l *listener) handlers() map[format.NetCmd]rpc.Handler {
-	return rpc.Handlers(rpc.MountOpenInoMap.Serve(func(_ uint64, a format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
-		if news, ok := sizenews.Parse(a); ok {
-			l.told.Add(1)
-			l.size.Store(news.Size)
-			if l.hangs != nil {
-				<-l.hangs
+	return rpc.Handlers(
+		rpc.MountOpenInoMap.Serve(func(_ uint64, a format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
+			if news, ok := sizenews.Parse(a); ok {
+				l.told.Add(1)
+				l.size.Store(news.Size)
+				if l.hangs != nil {
+					<-l.hangs
+				}
 			}
-		}
-		reply(format.NetOpenInoMap{Args: a, Bits: [16]uint64{l.bits}}, nil)
-	}))
+			reply(format.NetOpenInoMap{Args: a, Bits: [16]uint64{l.bits}}, nil)
+		}))
 }
 
 // A size goes to all other mounts, and then only to those that use the group. A mount that hangs
@@ -41,7 +42,8 @@ func TestSizeNews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolume(t, 1)
 		s := v.start()
-		own, user, idle, hung := &listener{bits: 1}, &listener{bits: 2}, &listener{}, &listener{hangs: make(chan struct{})}
+		own, user, idle, hung := &listener{bits: 1}, &listener{bits: 2}, &listener{},
+			&listener{hangs: make(chan struct{})}
 		writer := v.mount(s, 1, 0, own.handlers())
 		v.mount(s, 2, 0, user.handlers())
 		v.mount(s, 3, 0, idle.handlers())
@@ -50,10 +52,13 @@ func TestSizeNews(t *testing.T) {
 			t.Helper()
 			size++
 			began := time.Now()
-			m, err := rpc.CmdOpenInoMap.Call(context.Background(), writer.l.Client, sizenews.News{Ino: 5000, Size: size, Again: again}.Args())
+			m, err := rpc.CmdOpenInoMap.Call(context.Background(), writer.l.Client,
+				sizenews.News{Ino: 5000, Size: size, Again: again}.Args())
 			got := [4]int32{own.told.Swap(0), user.told.Swap(0), idle.told.Swap(0), hung.told.Swap(0)}
-			if took := time.Since(began); err != nil || m.Bits[0] != bits || took != wait || got != told || user.size.Load() != size {
-				t.Errorf("%s: bits %x after %v, told %v, size %d: %v", what, m.Bits[0], took, got, user.size.Load(), err)
+			if took := time.Since(began); err != nil || m.Bits[0] != bits || took != wait || got != told ||
+				user.size.Load() != size {
+				t.Errorf("%s: bits %x after %v, told %v, size %d: %v", what, m.Bits[0], took, got,
+					user.size.Load(), err)
 			}
 		}
 		const all = ^uint64(0)

@@ -119,7 +119,9 @@ func (sp *space) fillData(h *store.Hold, lt *format.LogTrees, keep *uint64) (don
 		if self {
 			part = (part + lack - 1) / lack
 		}
-		_, err = h.MoveData(&lt.DataAvail, free, alloc.MoveOptions{Total: min(dataTarget-lt.DataAvail.TotalLen, part), Zones: zones})
+		_, err = h.MoveData(&lt.DataAvail, free, alloc.MoveOptions{
+			Total: min(dataTarget-lt.DataAvail.TotalLen, part), Zones: zones,
+		})
 		if err != nil {
 			return false, err
 		}

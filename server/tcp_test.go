@@ -68,7 +68,8 @@ func TestTCP(t *testing.T) {
 	l := format.NetLock{Key: format.Key{Zone: format.ZoneFS}, NewMode: format.LockWrite}
 	resp, err := c.Call(t.Context(), format.CmdLock, slices.Clone(format.Bytes(&l)))
 	must(t, err)
-	if g, _ := format.Load[format.NetLock](resp); g.Key != l.Key || g.NewMode != format.LockWrite || g.WriteSeq <= lt.GetTransSeq {
+	if g, _ := format.Load[format.NetLock](resp); g.Key != l.Key || g.NewMode != format.LockWrite ||
+		g.WriteSeq <= lt.GetTransSeq {
 		t.Errorf("grant %+v", g)
 	}
 	var dump bytes.Buffer

@@ -90,7 +90,9 @@ func checkList(h *store.Hold, list *format.AllocList) error {
 
 // emptyLists frees the blocks of an item's lists, which are in its value val, and stores
 // the value. done is false if the hold did not suffice for all.
-func emptyLists(h *store.Hold, root *format.BtreeRoot, key *format.Key, val []byte, lists ...*format.AllocList) (done bool, err error) {
+func emptyLists(
+	h *store.Hold, root *format.BtreeRoot, key *format.Key, val []byte, lists ...*format.AllocList,
+) (done bool, err error) {
 	if err := h.Dirty(root, key); err != nil {
 		return false, fmt.Errorf("server: item %v: %w", *key, err)
 	}

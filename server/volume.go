@@ -129,7 +129,9 @@ func (v *volume) clearOptions(ctx context.Context, _ format.Rid, o *format.Volum
 
 // changeOptions commits a change of the options; if that fails they are as
 // before.
-func (v *volume) changeOptions(ctx context.Context, o *format.VolumeOptions, change func(*format.VolumeOptions) error) error {
+func (v *volume) changeOptions(
+	ctx context.Context, o *format.VolumeOptions, change func(*format.VolumeOptions) error,
+) error {
 	if o.SetBits&^(1<<format.VolOptDataAllocZoneBlocks) != 0 {
 		return fmt.Errorf("server: volume options %x: %w", o.SetBits, syscall.EINVAL)
 	}
@@ -210,7 +212,8 @@ func (v *volume) checkResize(sup *format.Super, r *format.NetResize) error {
 		{"data", r.DataBlocks, sup.TotalDataBlocks, uint64(data) >> format.SmallShift},
 	} {
 		if c.want != 0 && (c.want < c.now || c.want > c.max) {
-			return fmt.Errorf("server: resize %s from %d to %d blocks, the device has %d: %w", c.what, c.now, c.want, c.max, syscall.EINVAL)
+			return fmt.Errorf("server: resize %s from %d to %d blocks, the device has %d: %w", c.what, c.now, c.want,
+				c.max, syscall.EINVAL)
 		}
 	}
 	return nil

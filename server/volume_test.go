@@ -53,14 +53,16 @@ func TestAllocInodes(t *testing.T) {
 	}
 }
 
-// TestProperty42_StatfsCountsWhatIsDurable: it does not see what a commit was to change that failed.
+// TestProperty42_StatfsCountsWhatIsDurable: it does not see what a commit was to change that
+// failed.
 func TestProperty42_StatfsCountsWhatIsDurable(t *testing.T) {
 	v := newVolume(t, 1)
 	s := v.start()
 	m := v.mount(s, 7, 0, nil)
 	st, err := m.l.Statfs(t.Context())
 	must(t, err)
-	if st.TotalMeta != metaBlocks || st.TotalData != dataBlocks || st.FreeData != dataBlocks-64 || st.InodeCount != 1 || st.UUID != v.super.UUID {
+	if st.TotalMeta != metaBlocks || st.TotalData != dataBlocks || st.FreeData != dataBlocks-64 || st.InodeCount != 1 ||
+		st.UUID != v.super.UUID {
 		t.Errorf("statfs %+v", st)
 	}
 	must(t, m.open(t.Context()))
@@ -143,14 +145,16 @@ func TestResize(t *testing.T) {
 	s := v.start(func(o *server.Options) { o.Data = bigger.data })
 	m := v.mount(s, 7, 0, nil)
 	for _, r := range []format.NetResize{
-		{MetaBlocks: metaBlocks - 1}, {DataBlocks: dataBlocks - 1}, {MetaBlocks: metaBlocks + 1}, {DataBlocks: dataBlocks + 5001},
+		{MetaBlocks: metaBlocks - 1}, {DataBlocks: dataBlocks - 1}, {MetaBlocks: metaBlocks + 1},
+		{DataBlocks: dataBlocks + 5001},
 	} {
 		if err := call(t, m.l, format.CmdResizeDevices, format.Bytes(&r)); !errors.Is(err, syscall.EINVAL) {
 			t.Errorf("%+v: %v", r, err)
 		}
 	}
 	for range 2 {
-		must(t, call(t, m.l, format.CmdResizeDevices, format.Bytes(&format.NetResize{MetaBlocks: metaBlocks, DataBlocks: dataBlocks + 5000})))
+		must(t, call(t, m.l, format.CmdResizeDevices,
+			format.Bytes(&format.NetResize{MetaBlocks: metaBlocks, DataBlocks: dataBlocks + 5000})))
 		if sup, _ := v.audit(); sup.TotalDataBlocks != dataBlocks+5000 {
 			t.Errorf("%d data blocks", sup.TotalDataBlocks)
 		}
@@ -169,8 +173,14 @@ func (d *growing) Size() int64            { return d.size }
 
 // TestResizeGrownDevices uses what devices have gained while they are in use.
 func TestResizeGrownDevices(t *testing.T) {
-	meta := &growing{simdisk.New((metaBlocks+1000)<<format.LargeShift, simdisk.Options{Name: "meta"}), metaBlocks << format.LargeShift}
-	data := &growing{simdisk.New((dataBlocks+5000)<<format.SmallShift, simdisk.Options{Name: "data"}), dataBlocks << format.SmallShift}
+	meta := &growing{
+		simdisk.New((metaBlocks+1000)<<format.LargeShift, simdisk.Options{Name: "meta"}),
+		metaBlocks << format.LargeShift,
+	}
+	data := &growing{
+		simdisk.New((dataBlocks+5000)<<format.SmallShift, simdisk.Options{Name: "data"}),
+		dataBlocks << format.SmallShift,
+	}
 	sup, err := mkfs.Format(meta, data, mkfs.Options{
 		Slots: map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:7000")}, AllowSmall: true})
 	must(t, err)
@@ -201,7 +211,8 @@ func TestResizeCrash(t *testing.T) {
 	resize := func(v *volume, rid format.Rid) {
 		s := v.start(allDead)
 		m := v.mount(s, rid, 0, nil)
-		must(t, call(t, m.l, format.CmdResizeDevices, format.Bytes(&format.NetResize{MetaBlocks: newMeta, DataBlocks: newData})))
+		must(t, call(t, m.l, format.CmdResizeDevices,
+			format.Bytes(&format.NetResize{MetaBlocks: newMeta, DataBlocks: newData})))
 		s.Stop()
 	}
 	var crashes []*simdisk.Disk
@@ -225,7 +236,8 @@ func TestResizeCrash(t *testing.T) {
 		}
 		resize(cv, 8)
 		if sup, _ := cv.audit(); sup.TotalMetaBlocks != newMeta || sup.TotalDataBlocks != newData {
-			t.Fatalf("crash %d: %d metadata and %d data blocks after another resize", i, sup.TotalMetaBlocks, sup.TotalDataBlocks)
+			t.Fatalf("crash %d: %d metadata and %d data blocks after another resize", i, sup.TotalMetaBlocks,
+				sup.TotalDataBlocks)
 		}
 	}
 	if old == 0 || old == len(crashes) {
@@ -237,7 +249,9 @@ func TestResizeCrash(t *testing.T) {
 func TestResizeZones(t *testing.T) {
 	const huge = 1 << 31 // 8 TiB
 	v := newVolume(t, 1)
-	s := v.start(func(o *server.Options) { o.Data = simdisk.New(huge<<format.SmallShift, simdisk.Options{Name: "data"}) })
+	s := v.start(func(o *server.Options) {
+		o.Data = simdisk.New(huge<<format.SmallShift, simdisk.Options{Name: "data"})
+	})
 	m := v.mount(s, 7, 0, nil)
 	o := format.VolumeOptions{SetBits: 1}
 	o.Values[0] = format.MinZoneBlocks
@@ -357,7 +371,9 @@ func TestNoWork(t *testing.T) {
 	if c, ok := format.Load[format.SrchCompact](resp); !ok || c != (format.SrchCompact{}) {
 		t.Errorf("compaction %+v", c)
 	}
-	for cmd, n := range map[format.NetCmd]int{format.CmdSrchCommitCompact: 584, format.CmdGetLogMerge: 0, format.CmdCommitLogMerge: 208} {
+	for cmd, n := range map[format.NetCmd]int{
+		format.CmdSrchCommitCompact: 584, format.CmdGetLogMerge: 0, format.CmdCommitLogMerge: 208,
+	} {
 		if err := call(t, m.l, cmd, make([]byte, n)); !errors.Is(err, syscall.ENOENT) {
 			t.Errorf("%s: %v", cmd, err)
 		}

@@ -34,7 +34,8 @@ func (m *mount) zones(size uint64) (set alloc.ZoneSet) {
 		return nil
 	}))
 	if m.lt.DataAllocZoneBlocks != size || set != m.lt.DataAllocZones {
-		m.t.Errorf("zones of %d blocks: %x, extents are in %x of %d", m.lt.DataAllocZoneBlocks, m.lt.DataAllocZones, set, size)
+		m.t.Errorf("zones of %d blocks: %x, extents are in %x of %d", m.lt.DataAllocZoneBlocks,
+			m.lt.DataAllocZones, set, size)
 	}
 	return set
 }
@@ -123,8 +124,10 @@ func TestZonesGrown(t *testing.T) {
 	must(t, old.Commit(func(tx *btree.Tx, s *format.Super) error {
 		s.VolOpt.SetBits, s.VolOpt.Values[format.VolOptDataAllocZoneBlocks] = 1, zone
 		// A file has all zones but the last two.
-		x, key := format.Extent{Blkno: format.FirstDataBlkno}, format.KeyExtent(5, end, end-2*zone-uint64(format.FirstDataBlkno))
-		return errors.Join(alloc.RemoveExtent(tx, &s.DataAlloc, x.Blkno, key.Third), tx.Insert(&s.FSRoot, &key, format.Bytes(&x)))
+		x, key := format.Extent{Blkno: format.FirstDataBlkno}, format.KeyExtent(5, end,
+			end-2*zone-uint64(format.FirstDataBlkno))
+		return errors.Join(alloc.RemoveExtent(tx, &s.DataAlloc, x.Blkno, key.Third),
+			tx.Insert(&s.FSRoot, &key, format.Bytes(&x)))
 	}))
 	old.Close()
 	if _, _, err := block.ReadSupers(v.meta, v.data); err != nil {

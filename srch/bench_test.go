@@ -83,7 +83,8 @@ func BenchmarkSearch(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			blocks := int64(0)
 			for b.Loop() {
-				s := srch.NewSearch(block.NewCache(dev, block.CacheOptions{Fsid: 5, Budget: 64 << 20}), c.hash, 0, ^format.Ino(0), srch.MaxFound)
+				s := srch.NewSearch(block.NewCache(dev, block.CacheOptions{Fsid: 5, Budget: 64 << 20}), c.hash,
+					0, ^format.Ino(0), srch.MaxFound)
 				for i := range files {
 					must(b, s.Sorted(&files[i]))
 				}

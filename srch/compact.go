@@ -34,13 +34,18 @@ type CompactCounts struct {
 
 // CompactOptions configure a compaction.
 type CompactOptions struct {
-	Blocks int            // merging sorted files ends early after so many data blocks; default CompactBlocks
-	Pause  func() error   // called before each new data block and each parent that is emptied, to yield; an error ends the work
+	Blocks int // merging sorted files ends early after so many data blocks; default CompactBlocks
+	// called before each new data block and each parent that is emptied, to yield; an error ends
+	// the work
+	Pause  func() error
 	Counts *CompactCounts // increased
 
-	// For tests; each says whether to do it now, once. Default: never.
-	PadLogs   func() bool // make entries of a data block longer, so that one starts at the last offset at which it may; of log files
-	StopMerge func() bool // end the piece before such an entry, or before the last one of a file of one block; of sorted files
+	// For tests; each says whether to do it now, once. Default: never. make entries of a data block
+	// longer, so that one starts at the last offset at which it may; of log files
+	PadLogs func() bool
+	// end the piece before such an entry, or before the last one of a file of one block; of sorted
+	// files
+	StopMerge func() bool
 }
 
 // Order is the size class of a sorted file of so many blocks. Files of one class

@@ -62,7 +62,9 @@ func (x *index) room() {
 func (x *index) log(n int) {
 	var add []format.SrchEntry
 	for range n {
-		e := format.SrchEntry{Hash: uint64(x.r.IntN(6)) * 0x1234567890, Ino: format.Ino(x.r.IntN(30000)), ID: uint64(x.r.IntN(2))}
+		e := format.SrchEntry{
+			Hash: uint64(x.r.IntN(6)) * 0x1234567890, Ino: format.Ino(x.r.IntN(30000)), ID: uint64(x.r.IntN(2)),
+		}
 		if x.r.IntN(4) == 0 {
 			e.Hash = x.r.Uint64()
 		}
@@ -95,8 +97,9 @@ func (x *index) compact(flag uint8, files []format.SrchFile) {
 		}
 		before := c
 		var err error
-		done, err = srch.Compact(x.v.tx, &c, srch.CompactOptions{Blocks: 1 + x.r.IntN(3), Pause: x.v.w.Write, Counts: &x.n,
-			PadLogs: func() bool { return x.r.IntN(2) == 0 }, StopMerge: x.stop})
+		done, err = srch.Compact(x.v.tx, &c,
+			srch.CompactOptions{Blocks: 1 + x.r.IntN(3), Pause: x.v.w.Write, Counts: &x.n,
+				PadLogs: func() bool { return x.r.IntN(2) == 0 }, StopMerge: x.stop})
 		must(x.t, err)
 		if !done && c.Out.Blocks == before.Out.Blocks {
 			x.t.Fatal("a piece of work made nothing")
@@ -202,7 +205,8 @@ func TestCompaction(t *testing.T) {
 			break
 		}
 	}
-	if x.n.CompactRemovedEntry == 0 || x.n.CompactEntry == 0 || x.n.CompactDirtyBlock == 0 || x.n.CompactLogPage == 0 || x.stops < 2 {
+	if x.n.CompactRemovedEntry == 0 || x.n.CompactEntry == 0 || x.n.CompactDirtyBlock == 0 ||
+		x.n.CompactLogPage == 0 || x.stops < 2 {
 		t.Errorf("counters %+v, %d merges stopped", x.n, x.stops/2)
 	}
 }
@@ -229,8 +233,8 @@ func TestEverythingCancels(t *testing.T) {
 	}
 }
 
-// TestProperty59_CompactionGoesOnFromTheLastStart makes a merge go on at the last offset at which an entry may start.
-// Another implementation may have stopped there.
+// TestProperty59_CompactionGoesOnFromTheLastStart makes a merge go on at the last offset at which
+// an entry may start. Another implementation may have stopped there.
 func TestProperty59_CompactionGoesOnFromTheLastStart(t *testing.T) {
 	v := newVolume(t)
 	var f format.SrchFile
@@ -243,7 +247,9 @@ func TestProperty59_CompactionGoesOnFromTheLastStart(t *testing.T) {
 	}
 	add = append(add, format.SrchEntry{Hash: 1 << 62}, format.SrchEntry{Hash: 1 << 63})
 	must(t, srch.AppendLog(v.tx, &f, add))
-	for _, at := range []format.SrchInput{{Pos: format.SrchMaxStart}, {Pos: format.SrchMaxStart + 9}, {Blk: 1}, {Blk: 2}} {
+	for _, at := range []format.SrchInput{
+		{Pos: format.SrchMaxStart}, {Pos: format.SrchMaxStart + 9}, {Blk: 1}, {Blk: 2},
+	} {
 		c := format.SrchCompact{Flags: format.SrchCompactSorted, Nr: 1}
 		c.In[0] = at
 		c.In[0].File = f
@@ -276,7 +282,8 @@ func lastStarts(t *testing.T, v *volume, f *format.SrchFile) (n int) {
 		must(t, err)
 		defer b.Release()
 		var e format.SrchEntry
-		for at, end := format.SrchHdrSize, format.SrchHdrSize+int(format.Overlay[format.SrchBlock](b.Bytes()).EntryBytes); at < end; {
+		for at, end := format.SrchHdrSize, format.SrchHdrSize+int(format.Overlay[format.SrchBlock](b.Bytes()).
+			EntryBytes); at < end; {
 			if at == format.SrchHdrSize+format.SrchMaxStart {
 				n++
 			}
@@ -431,7 +438,8 @@ func TestCompactFailures(t *testing.T) {
 	}
 	c.Flags = format.SrchCompactLog
 	stop := errors.New("stop")
-	if _, err := srch.Compact(v.tx, ptr(c), srch.CompactOptions{Pause: func() error { return stop }}); !errors.Is(err, stop) {
+	if _, err := srch.Compact(v.tx, ptr(c), srch.CompactOptions{Pause: func() error { return stop }}); !errors.Is(err,
+		stop) {
 		t.Errorf("interrupted: %v", err)
 	}
 	if _, err := srch.Compact(v.tx, ptr(format.SrchCompact{ID: 5}), srch.CompactOptions{}); !errors.As(err, &ce) {

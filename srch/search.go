@@ -47,7 +47,8 @@ var errPast = errors.New("srch: past the range")
 func NewSearch(c *block.Cache, hash uint64, first, last format.Ino, most int) *Search {
 	end := format.SrchEntry{Hash: hash, Ino: last, ID: ^uint64(0)}
 	return &Search{
-		cache: c, most: min(max(most, minFound), MaxFound), from: format.SrchEntry{Hash: hash, Ino: first}, to: end, last: end,
+		cache: c, most: min(max(most, minFound), MaxFound), from: format.SrchEntry{Hash: hash, Ino: first},
+		to: end, last: end,
 	}
 }
 

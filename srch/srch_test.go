@@ -66,7 +66,8 @@ func FuzzEntry(f *testing.F) {
 	f.Add(uint64(1), uint64(2), uint64(3), uint64(4), uint64(5), uint64(6), []byte{0xff, 0xff})
 	f.Add(uint64(0), uint64(0), uint64(0), ^uint64(0), uint64(1)<<63, uint64(1), []byte{})
 	f.Fuzz(func(t *testing.T, a, b, c, x, y, z uint64, raw []byte) {
-		prev, e := format.SrchEntry{Hash: a, Ino: format.Ino(b), ID: c}, format.SrchEntry{Hash: x, Ino: format.Ino(y), ID: z}
+		prev, e := format.SrchEntry{Hash: a, Ino: format.Ino(b), ID: c}, format.SrchEntry{Hash: x,
+			Ino: format.Ino(y), ID: z}
 		enc := srch.AppendEntry(nil, &prev, &e)
 		got, n, err := srch.DecodeEntry(enc, &prev)
 		if err != nil || got != e || n != len(enc) || n > srch.MaxEntrySize {

@@ -250,7 +250,8 @@ func isDir(_ place, n *thing) bool  { return n.kind == unix.S_IFDIR }
 // freePlace is a name that is not taken in a random directory.
 func (a *actor) freePlace(t tree) place {
 	p := place{dir: 0, path: a.dir + "/"}
-	if d, ok := a.somePlace(t, isDir); ok && a.rng.IntN(3) > 0 && strings.Count(d.path, "/") < strings.Count(a.dir, "/")+6 {
+	if d, ok := a.somePlace(t, isDir); ok && a.rng.IntN(3) > 0 && strings.Count(d.path,
+		"/") < strings.Count(a.dir, "/")+6 {
 		p = place{dir: d.id, path: d.full() + "/"}
 	}
 	for {
@@ -289,16 +290,20 @@ func (a *actor) create(t tree) (action, bool) {
 }
 
 func (a *actor) mkdir(t tree) (action, bool) {
-	return a.adding(t, "mkdir", thing{kind: unix.S_IFDIR, mode: 0o755}, func(path string) error { return unix.Mkdir(path, 0o755) })
+	return a.adding(t, "mkdir", thing{kind: unix.S_IFDIR, mode: 0o755},
+		func(path string) error { return unix.Mkdir(path, 0o755) })
 }
 
 func (a *actor) symlink(t tree) (action, bool) {
 	target := strings.Repeat("t/", 1+a.rng.IntN(1500))
-	return a.adding(t, "symlink", thing{kind: unix.S_IFLNK, mode: 0o777, target: target}, func(path string) error { return unix.Symlink(target, path) })
+	return a.adding(t, "symlink", thing{kind: unix.S_IFLNK, mode: 0o777, target: target}, func(path string) error {
+		return unix.Symlink(target, path)
+	})
 }
 
 func (a *actor) fifo(t tree) (action, bool) {
-	return a.adding(t, "fifo", thing{kind: unix.S_IFIFO, mode: 0o600}, func(path string) error { return unix.Mkfifo(path, 0o600) })
+	return a.adding(t, "fifo", thing{kind: unix.S_IFIFO, mode: 0o600},
+		func(path string) error { return unix.Mkfifo(path, 0o600) })
 }
 
 // tmpfile makes a file without a name, fills it and gives it a name.
@@ -314,14 +319,17 @@ func (a *actor) tmpfile(t tree) (action, bool) {
 		if err := pwrite(fd, data, 0); err != nil {
 			return err
 		}
-		return unix.Linkat(unix.AT_FDCWD, fmt.Sprintf("/proc/self/fd/%d", fd), unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW)
+		return unix.Linkat(unix.AT_FDCWD, fmt.Sprintf("/proc/self/fd/%d", fd), unix.AT_FDCWD, path,
+			unix.AT_SYMLINK_FOLLOW)
 	})
 }
 
 func (a *actor) link(t tree) (action, bool) {
 	p, ok := a.somePlace(t, func(p place, n *thing) bool { return n.kind != unix.S_IFDIR })
 	to := a.freePlace(t)
-	return action{text: "link " + p.full() + " " + to.full(), run: func() error { return unix.Link(p.full(), to.full()) }, apply: func(t tree) {
+	return action{text: "link " + p.full() + " " + to.full(), run: func() error {
+		return unix.Link(p.full(), to.full())
+	}, apply: func(t tree) {
 		t.change(p.id, func(n *thing) { n.nlink++ })
 		t.setEntry(to.dir, to.name, p.id)
 	}}, ok
@@ -343,12 +351,17 @@ func (t tree) lose(p place) {
 
 func (a *actor) unlink(t tree) (action, bool) {
 	p, ok := a.somePlace(t, func(_ place, n *thing) bool { return n.kind != unix.S_IFDIR })
-	return action{text: "unlink " + p.full(), run: func() error { return unix.Unlink(p.full()) }, apply: func(t tree) { t.lose(p) }}, ok
+	return action{
+		text: "unlink " + p.full(), run: func() error { return unix.Unlink(p.full()) },
+		apply: func(t tree) { t.lose(p) },
+	}, ok
 }
 
 func (a *actor) rmdir(t tree) (action, bool) {
 	p, ok := a.somePlace(t, func(_ place, n *thing) bool { return n.kind == unix.S_IFDIR && len(n.ents) == 0 })
-	return action{text: "rmdir " + p.full(), run: func() error { return unix.Rmdir(p.full()) }, apply: func(t tree) { t.lose(p) }}, ok
+	return action{
+		text: "rmdir " + p.full(), run: func() error { return unix.Rmdir(p.full()) }, apply: func(t tree) { t.lose(p) },
+	}, ok
 }
 
 // rename moves something, sometimes onto an existing name.
@@ -370,7 +383,9 @@ func (a *actor) rename(t tree) (action, bool) {
 	if strings.HasPrefix(to.path, p.full()+"/") {
 		return action{}, false
 	}
-	return action{text: "rename " + p.full() + " " + to.full(), run: func() error { return unix.Rename(p.full(), to.full()) }, apply: func(t tree) {
+	return action{text: "rename " + p.full() + " " + to.full(), run: func() error {
+		return unix.Rename(p.full(), to.full())
+	}, apply: func(t tree) {
 		if to.id >= 0 {
 			t.lose(to)
 		}
@@ -431,9 +446,10 @@ func (a *actor) write(t tree) (action, bool) {
 	off = min(off, maxFile)
 	data := a.bytes(whole(off, size))
 	size = len(data)
-	return action{text: fmt.Sprintf("write %s %d at %d, direct %v", p.full(), size, off, flags&unix.O_DIRECT != 0), run: func() error {
-		return withFile(p.full(), flags, func(fd int) error { return pwrite(fd, data, off) })
-	}, apply: func(t tree) { t.put(p.id, data, off) }}, true
+	return action{text: fmt.Sprintf("write %s %d at %d, direct %v", p.full(), size, off, flags&unix.O_DIRECT != 0),
+		run: func() error {
+			return withFile(p.full(), flags, func(fd int) error { return pwrite(fd, data, off) })
+		}, apply: func(t tree) { t.put(p.id, data, off) }}, true
 }
 
 func (a *actor) appendTo(t tree) (action, bool) {
@@ -472,7 +488,11 @@ func (a *actor) truncate(t tree) (action, bool) {
 			return withFile(p.full(), unix.O_WRONLY|unix.O_TRUNC, func(int) error { return nil })
 		}, apply: func(t tree) { t.resize(p.id, 0) }}, true
 	}
-	return action{text: fmt.Sprintf("truncate %s %d", p.full(), size), run: func() error { return unix.Truncate(p.full(), int64(size)) }, apply: func(t tree) { t.resize(p.id, size) }}, true
+	return action{
+		text: fmt.Sprintf("truncate %s %d", p.full(), size), run: func() error {
+			return unix.Truncate(p.full(), int64(size))
+		}, apply: func(t tree) { t.resize(p.id, size) },
+	}, true
 }
 
 func (a *actor) fallocate(t tree) (action, bool) {
@@ -483,7 +503,9 @@ func (a *actor) fallocate(t tree) (action, bool) {
 	off, size, mode := a.rng.IntN(len(t[p.id].data)+9000), 1+a.rng.IntN(60_000), uint32(a.rng.IntN(2))
 	off = min(off, maxFile)
 	return action{text: fmt.Sprintf("fallocate %s %d at %d, mode %d", p.full(), size, off, mode), run: func() error {
-		return withFile(p.full(), unix.O_WRONLY, func(fd int) error { return unix.Fallocate(fd, mode, int64(off), int64(size)) })
+		return withFile(p.full(), unix.O_WRONLY, func(fd int) error {
+			return unix.Fallocate(fd, mode, int64(off), int64(size))
+		})
 	}, apply: func(t tree) {
 		t.change(p.id, func(n *thing) { n.mtime = 0 })
 		if mode == 0 && off+size > len(t[p.id].data) {
@@ -495,7 +517,9 @@ func (a *actor) fallocate(t tree) (action, bool) {
 func (a *actor) chmod(t tree) (action, bool) {
 	p, ok := a.somePlace(t, func(_ place, n *thing) bool { return n.kind != unix.S_IFLNK })
 	mode := a.rng.Uint32N(0o1000)
-	return action{text: fmt.Sprintf("chmod %s %o", p.full(), mode), run: func() error { return unix.Chmod(p.full(), mode) }, apply: func(t tree) {
+	return action{text: fmt.Sprintf("chmod %s %o", p.full(), mode), run: func() error {
+		return unix.Chmod(p.full(), mode)
+	}, apply: func(t tree) {
 		t.change(p.id, func(n *thing) { n.mode = mode })
 	}}, ok
 }
@@ -524,7 +548,9 @@ func (a *actor) setxattr(t tree) (action, bool) {
 	case 2:
 		name, val = fmt.Sprintf("scoutfs.srch.s%d", i), "v"
 	}
-	return action{text: fmt.Sprintf("setxattr %s %s, %d bytes", p.full(), name, len(val)), run: func() error { return unix.Setxattr(p.full(), name, []byte(val), 0) }, apply: func(t tree) {
+	return action{text: fmt.Sprintf("setxattr %s %s, %d bytes", p.full(), name, len(val)), run: func() error {
+		return unix.Setxattr(p.full(), name, []byte(val), 0)
+	}, apply: func(t tree) {
 		t.change(p.id, func(n *thing) {
 			if n.xattrs = maps.Clone(n.xattrs); n.xattrs == nil {
 				n.xattrs = map[string]string{}
@@ -540,7 +566,9 @@ func (a *actor) removexattr(t tree) (action, bool) {
 		return action{}, false
 	}
 	name, _ := some(a, slices.Sorted(maps.Keys(t[p.id].xattrs)))
-	return action{text: "removexattr " + p.full() + " " + name, run: func() error { return unix.Removexattr(p.full(), name) }, apply: func(t tree) {
+	return action{text: "removexattr " + p.full() + " " + name, run: func() error {
+		return unix.Removexattr(p.full(), name)
+	}, apply: func(t tree) {
 		t.change(p.id, func(n *thing) {
 			n.xattrs = maps.Clone(n.xattrs)
 			delete(n.xattrs, name)
@@ -580,7 +608,9 @@ func (a *actor) mistake(t tree) (action, bool) {
 		}
 	case 6:
 		if dir {
-			return act("move below itself", syscall.EINVAL, func() error { return unix.Rename(p.full(), p.full()+"/x") })
+			return act("move below itself", syscall.EINVAL, func() error {
+				return unix.Rename(p.full(), p.full()+"/x")
+			})
 		}
 		return act("rmdir", syscall.ENOTDIR, func() error { return unix.Rmdir(p.full()) })
 	case 7:

@@ -80,7 +80,8 @@ func TestInterruptedCommand(t *testing.T) {
 	for _, n := range dead {
 		n.kill()
 	}
-	c := exec.Command(bin, "quorum-status", "--run-dir="+t.TempDir(), "-p", v.mnt) // without the record the command asks the mount
+	// without the record the command asks the mount
+	c := exec.Command(bin, "quorum-status", "--run-dir="+t.TempDir(), "-p", v.mnt)
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
 	if err := c.Start(); err != nil {

@@ -23,7 +23,8 @@ import (
 	"scoutfs/internal/test/testenv"
 )
 
-// An archive in a real S3 server, behind a proxy that makes it slow, busy, full or cold, cuts connections, and returns wrong data.
+// An archive in a real S3 server, behind a proxy that makes it slow, busy, full or cold, cuts
+// connections, and returns wrong data.
 func TestArchiverBucket(t *testing.T) {
 	program := os.Getenv("VERSITYGW")
 	if program == "" {
@@ -45,7 +46,8 @@ func TestArchiverBucket(t *testing.T) {
 	is := func(state string) bool { _, err := os.Stat(filepath.Join(dir, state)); return err == nil }
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr})
 	forward.ModifyResponse = func(r *http.Response) error {
-		if path := r.Request.URL.Path; is("lying") && (strings.HasSuffix(path, ".tar") || strings.HasSuffix(path, ".zst")) {
+		if path := r.Request.URL.Path; is("lying") &&
+			(strings.HasSuffix(path, ".tar") || strings.HasSuffix(path, ".zst")) {
 			r.Body = struct {
 				io.Reader
 				io.Closer
@@ -83,7 +85,8 @@ func TestArchiverBucket(t *testing.T) {
 	if a.do(`A stage t; diff -r ../want t`); reads.Load() != 2 {
 		t.Errorf("the recall of two objects took %d reads", reads.Load())
 	}
-	a.do(`rm ../s3/bucket/objects/*/$(copy copy1 t/big | cut -d' ' -f1).tar; refuses '33 failures' A verify --rate 1G .; A run --now .
+	a.do(
+		`rm ../s3/bucket/objects/*/$(copy copy1 t/big | cut -d' ' -f1).tar; refuses '33 failures' A verify --rate 1G .; A run --now .
 		touch ../lying; echo new > new; refuses 'read back' A run --now .; all pending new; refuses 'entry 1' A dump .; rm ../lying; touch ../shaky`)
 	a.replaceVolume()
 	a.do(`A restore --from ` + address + ` .; A stage t; diff -r ../want t`)

@@ -15,18 +15,22 @@ import (
 func TestArchiveCommands(t *testing.T) {
 	v := newVolume(t).mount()
 	copied := openDir(t) + "/copy"
-	v.sh(fmt.Sprintf("head -c 20K /dev/urandom > f; cp f %s; head -c 8K f > %[1]s.short; cp f from; touch to new", copied))
-	words := strings.NewReplacer("VERS", fmt.Sprint(dataVersion(t, v, "f")), "COPY", copied, "INO", inode(t, v, "f"), "MNT", v.mnt)
+	v.sh(fmt.Sprintf("head -c 20K /dev/urandom > f; cp f %s; head -c 8K f > %[1]s.short; cp f from; touch to new",
+		copied))
+	words := strings.NewReplacer("VERS", fmt.Sprint(dataVersion(t, v, "f")), "COPY", copied,
+		"INO", inode(t, v, "f"), "MNT", v.mnt)
 	run := func(line string) (string, error) { return v.scoutfs(strings.Fields(words.Replace(line))...) }
 	for _, x := range []struct{ line, want string }{
 		{"release -V VERS -o 4K -l 0x2000 MNT/f", ""},
 		{"get-attr-x -nf MNT/f", "online_blocks: 3\noffline_blocks: 2\n"},
 		{"release -V VERS MNT/f", ""},
-		{"release --json -V VERS MNT/f", `{"data_version":VERS,"file":"MNT/f","offline_blocks":5,"online_blocks":0,"size":20480}` + "\n"},
+		{"release --json -V VERS MNT/f",
+			`{"data_version":VERS,"file":"MNT/f","offline_blocks":5,"online_blocks":0,"size":20480}` + "\n"},
 		{"punch-offline -V VERS -o 16K -l 4K MNT/f", ""},
 		{"get-fiemap MNT/f", "0: offset: 0 0 length: 4 flags: O.L\nextents: 1\n"},
 		{"stage -V VERS -o 8K -l 8K COPY MNT/f", ""},
-		{"stage --json -V VERS COPY.short MNT/f", `{"bytes":8192,"data_version":VERS,"file":"MNT/f","offset":0}` + "\n"},
+		{"stage --json -V VERS COPY.short MNT/f",
+			`{"bytes":8192,"data_version":VERS,"file":"MNT/f","offset":0}` + "\n"},
 		{"get-attr-x --json -s -f MNT/f", `{"offline_blocks":0,"size":20480}` + "\n"},
 		{"data-waiting -I 0 -B 0 -p MNT", ""},
 		{"data-wait-err -p MNT -I INO -V VERS -F 0 -C 4K -O write -E -5", "data_wait_err found 0 waiters.\n"},
@@ -36,7 +40,8 @@ func TestArchiveCommands(t *testing.T) {
 		{"get-attr-x -s MNT/to", "1064960\n"},
 		{"set-attr-x MNT/new", ""},
 		{"set-attr-x -m 1 -d 2 -n 3 -f 4 -v 5 -c 6.7 -r 8.9 -s 10 -t 0 -p 11 MNT/new", ""},
-		{"get-attr-x -vnfcrstp MNT/new", "data_version: 5\nonline_blocks: 0\noffline_blocks: 0\nctime: 6.7\ncrtime: 8.9\nsize: 10\nretention: 0\nproject_id: 11\n"},
+		{"get-attr-x -vnfcrstp MNT/new", "data_version: 5\nonline_blocks: 0\noffline_blocks: 0\nctime: 6.7\ncrtime: " +
+			"8.9\nsize: 10\nretention: 0\nproject_id: 11\n"},
 	} {
 		if got, err := run(x.line); err != nil || got != words.Replace(x.want) {
 			t.Errorf("%s: %v\n%s\nwant\n%s", x.line, err, got, words.Replace(x.want))
@@ -58,7 +63,8 @@ func TestArchiveCommands(t *testing.T) {
 	} {
 		name, _, _ := strings.Cut(x.line, " ")
 		out, err := run(x.line)
-		if err == nil || err.Error() != "exit status 1" || strings.Count(out, "\n") != 2 || !strings.HasSuffix(out, fmt.Sprintf("\nscoutfs: %s failed: %s\n", name, x.want)) {
+		if err == nil || err.Error() != "exit status 1" || strings.Count(out, "\n") != 2 ||
+			!strings.HasSuffix(out, fmt.Sprintf("\nscoutfs: %s failed: %s\n", name, x.want)) {
 			t.Errorf("%s: %v\n%s\nwant %s", x.line, err, out, x.want)
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// archivedPair mounts the stored volume twice. hsm/released and hsm/gone are archived, and of hsm/part the blocks 16
-// to 47 of 256.
+// archivedPair mounts the stored volume twice. hsm/released and hsm/gone are archived, and of
+// hsm/part the blocks 16 to 47 of 256.
 func archivedPair(t *testing.T) (a, b *volume) {
 	t.Helper()
 	a = storedVolume(t)
@@ -81,7 +81,8 @@ func TestOfflineWaitersDelayNoOthers(t *testing.T) {
 			a.sh("chmod 600 hsm/released; : >> hsm/released")
 			b.sh("chmod 640 hsm/part hsm/gone; : >> hsm/part")
 			for _, v := range []*volume{a, b} {
-				v.sh("ls -l hsm; touch hsm/new; rm hsm/new; cat hsm/staged > /dev/null; head -c 60000 hsm/part > /dev/null")
+				v.sh("ls -l hsm; touch hsm/new; rm hsm/new; cat hsm/staged > /dev/null; " +
+					"head -c 60000 hsm/part > /dev/null")
 			}
 		}
 	})
@@ -119,8 +120,8 @@ func TestSignalEndsWait(t *testing.T) {
 	})
 }
 
-// TestOfflineWaitersAndUmount: an unmount fails while a program waits for offline data, and a forced
-// unmount ends the wait.
+// TestOfflineWaitersAndUmount: an unmount fails while a program waits for offline data, and a
+// forced unmount ends the wait.
 func TestOfflineWaitersAndUmount(t *testing.T) {
 	v := storedVolume(t).mount()
 	ended := v.offlineWait("cat hsm/released")

@@ -86,7 +86,8 @@ type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 
-// TestArchiveDiskIsRead: a verification sees damage on the disk, although the kernel has the object from an earlier read.
+// TestArchiveDiskIsRead: a verification sees damage on the disk, although the kernel has the object
+// from an earlier read.
 func TestArchiveDiskIsRead(t *testing.T) {
 	d := newArchiveDisk(t)
 	const text, off = "the contents of a file", 1536
@@ -108,7 +109,8 @@ func TestArchiveDiskIsRead(t *testing.T) {
 	}
 }
 
-// TestArchiveDiskHangs: a disk that hangs does not block the archiver, and is usable again afterwards.
+// TestArchiveDiskHangs: a disk that hangs does not block the archiver, and is usable again
+// afterwards.
 func TestArchiveDiskHangs(t *testing.T) {
 	d := newArchiveDisk(t)
 	d.run("fsfreeze", "-f", d.mnt)
@@ -130,7 +132,8 @@ func TestArchiveDiskHangs(t *testing.T) {
 	thaw()
 	d.put("b", 5)
 	for end := time.Now().Add(limit); ; time.Sleep(10 * time.Millisecond) { // the cleanup runs now
-		if list, err := os.ReadDir(filepath.Join(d.mnt, ".tmp")); err == nil && len(list) == 0 || time.Now().After(end) {
+		if list, err := os.ReadDir(filepath.Join(d.mnt, ".tmp")); err == nil && len(list) == 0 ||
+			time.Now().After(end) {
 			break
 		}
 	}
@@ -139,7 +142,8 @@ func TestArchiveDiskHangs(t *testing.T) {
 	}
 }
 
-// TestArchiveDiskUnmounted: between calls the disk can be unmounted; then nothing is written into its mount point.
+// TestArchiveDiskUnmounted: between calls the disk can be unmounted; then nothing is written into
+// its mount point.
 func TestArchiveDiskUnmounted(t *testing.T) {
 	d := newArchiveDisk(t)
 	d.put("a", 5)
@@ -159,7 +163,8 @@ func TestArchiveDiskUnmounted(t *testing.T) {
 	}
 }
 
-// TestArchiveDiskPowerCut: what Put stored is there after a power cut, and what Delete removed is not.
+// TestArchiveDiskPowerCut: what Put stored is there after a power cut, and what Delete removed is
+// not.
 func TestArchiveDiskPowerCut(t *testing.T) {
 	d := newArchiveDisk(t)
 	d.put("objects/3f/old", 5)

@@ -19,7 +19,8 @@ import (
 // affect the archive, but both must keep programs from changing data.
 func TestArchiveLimits(t *testing.T) {
 	v := newVolume(t).mount()
-	v.sh("head -c 8K /dev/urandom > data; cp data kept; cp data from; cp data from2; touch to; setfattr -n scoutfs.totl.size.0.0.0 -v 100 data; sync .")
+	v.sh("head -c 8K /dev/urandom > data; cp data kept; cp data from; cp data from2; touch to; " +
+		"setfattr -n scoutfs.totl.size.0.0.0 -v 100 data; sync .")
 	v.must("set-attr-x", "--retention", "1", v.on("kept"))
 	v.must("set-attr-x", "--project_id", "5", v.on("to"))
 	v.must("quota-add", "-p", v.mnt, "-r", "7 0,L,- 0,L,- 0,L,- D 1 -")
@@ -30,7 +31,9 @@ func TestArchiveLimits(t *testing.T) {
 		v.dropWeak()
 		return over("to") == unix.EDQUOT
 	})
-	if err := withFile(v.on("to"), unix.O_WRONLY, func(fd int) error { return unix.Fallocate(fd, 0, 0, 4096) }); err != unix.EDQUOT {
+	if err := withFile(v.on("to"), unix.O_WRONLY, func(fd int) error {
+		return unix.Fallocate(fd, 0, 0, 4096)
+	}); err != unix.EDQUOT {
 		t.Errorf("fallocate over the quota: %v", err)
 	}
 
@@ -44,10 +47,15 @@ func TestArchiveLimits(t *testing.T) {
 	move := func(from, to string, a format.IocMoveBlocksArgs) error {
 		return withFile(v.on(from), unix.O_RDWR, func(fd int) error {
 			a.FromFd = uint64(fd)
-			return withFile(v.on(to), unix.O_RDWR, func(fd int) error { _, err := ioctl(fd, format.IocMoveBlocks, &a); return err })
+			return withFile(v.on(to), unix.O_RDWR, func(fd int) error {
+				_, err := ioctl(fd, format.IocMoveBlocks, &a)
+				return err
+			})
 		})
 	}
-	noError(t, "stage by a move", move("from", "kept", format.IocMoveBlocksArgs{FromOff: 4096, ToOff: 4096, Len: 4096, Flags: format.IocMoveBlocksStage, DataVersion: version}))
+	noError(t, "stage by a move", move("from", "kept", format.IocMoveBlocksArgs{
+		FromOff: 4096, ToOff: 4096, Len: 4096, Flags: format.IocMoveBlocksStage, DataVersion: version,
+	}))
 	noError(t, "move", move("from2", "to", format.IocMoveBlocksArgs{Len: 8192}))
 	if err := move("data", "kept", format.IocMoveBlocksArgs{ToOff: 8192, Len: 4096}); err != unix.EPERM {
 		t.Errorf("move to a file under retention: %v", err)

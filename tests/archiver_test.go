@@ -27,14 +27,16 @@ type archiver struct{ *volume }
 
 func newArchiver(v *volume) archiver {
 	a := archiver{v}
-	a.do(`mkdir ../one ../two; A init --to ../one --to ../two .; setting wait '"0"'; setting min_age '"0"'; sed -i 's/"4m"/"0"/g' $policy`)
+	a.do(
+		`mkdir ../one ../two; A init --to ../one --to ../two .; setting wait '"0"'; setting min_age '"0"'; sed -i 's/"4m"/"0"/g' $policy`)
 	return a
 }
 
 // do runs a script in the mount, with shorthands.
 func (a archiver) do(script string) string {
 	a.t.Helper()
-	return a.sh(`set -E; trap 'echo "FAILED: $BASH_COMMAND"' ERR; PATH=` + filepath.Dir(bin) + `:$PATH; policy=.scoutfs-archive/policy.toml
+	return a.sh(`set -E; trap 'echo "FAILED: $BASH_COMMAND"' ERR; PATH=` + filepath.Dir(bin) +
+		`:$PATH; policy=.scoutfs-archive/policy.toml
 A() { scoutfs archive "$@"; }
 setting() { sed -i "s|^$1 = .*|$1 = $2|" $policy; }
 rule() { sed -i "0,/^# A copy is made/s||[[rule]]\n$1\n&|" $policy; }
@@ -123,7 +125,9 @@ func TestArchiverRoundTrip(t *testing.T) {
 }
 
 func TestArchiverRestore(t *testing.T) {
-	for name, dump := range map[string]string{"objects": "", "dump": "echo gone > t/gone; A run --once .; rm t/gone; A dump ."} {
+	for name, dump := range map[string]string{
+		"objects": "", "dump": "echo gone > t/gone; A run --once .; rm t/gone; A dump .",
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a := newArchiver(newVolume(t).mount())
@@ -190,7 +194,8 @@ func TestArchiverUndeleteAndRepack(t *testing.T) {
 
 func TestArchiverPolicy(t *testing.T) {
 	v := newVolume(t).mount()
-	archiver{v}.do(`refuses 'has no archive' A status; refuses 'not in a mount' A status /; refuses 'volume itself' A init --to . .; test -z "$(ls -A)"`)
+	archiver{v}.do(
+		`refuses 'has no archive' A status; refuses 'not in a mount' A status /; refuses 'volume itself' A init --to . .; test -z "$(ls -A)"`)
 	newArchiver(v).do(`
 		mkdir scratch; for f in scratch/a b.keep young; do echo $f > $f; done
 		rule 'path = "scratch"\nno_archive = true'; rule 'name = "*.keep"\nno_release = true\ncopies = [{to = "copy2"}]'
@@ -250,7 +255,8 @@ func TestArchiverOddFiles(t *testing.T) {
 	noError(t, "read the dump", err)
 	text, err := zstd.DecodeTo(nil, packed)
 	noError(t, "unpack the dump", err)
-	noError(t, "write the dump", os.WriteFile(dumps[0], zstd.EncodeTo(nil, bytes.Replace(text, []byte(`"path":"cut"`), []byte(`"path":"grown"`), 1)), 0o600))
+	noError(t, "write the dump", os.WriteFile(dumps[0],
+		zstd.EncodeTo(nil, bytes.Replace(text, []byte(`"path":"cut"`), []byte(`"path":"grown"`), 1)), 0o600))
 	a.do(`touch -d '2 days ago' ../one/objects/*/*`)
 	a.replaceVolume()
 	a.do(`A restore --read-only --from ../one .; A restore --from ../one .; A stage grown lost+found
@@ -277,7 +283,8 @@ func TestArchiverKills(t *testing.T) {
 	_, rng := seeded(t)
 	for round := range 4 {
 		kills := []func(){a.agent(), b.agent()}
-		a.do(fmt.Sprint("RANDOM=", rng.IntN(32768)) + `; for i in $(seq 40); do f=f$((RANDOM % 60)); random $((RANDOM * 20 + 1)) ../want/$f; cp ../want/$f t/$f; done`)
+		a.do(fmt.Sprint("RANDOM=", rng.IntN(32768)) +
+			`; for i in $(seq 40); do f=f$((RANDOM % 60)); random $((RANDOM * 20 + 1)) ../want/$f; cp ../want/$f t/$f; done`)
 		for _, command := range []string{"run --once .", "release t", "repack .", "stage t/f1*"} {
 			c := exec.Command("sh", "-c", "exec "+bin+" archive "+command)
 			c.Dir = a.mnt
@@ -308,7 +315,8 @@ func TestArchiverKills(t *testing.T) {
 			commitAll(nodes)
 		}
 	})
-	a.do(`A run --now .; A run --now .; A release t; A verify --rate 1G .; A repack .; A repack .; test -z "$(ls .scoutfs-archive/writing)"
+	a.do(
+		`A run --now .; A run --now .; A release t; A verify --rate 1G .; A repack .; A repack .; test -z "$(ls .scoutfs-archive/writing)"
 		diff <(A ls --json t | grep -o '"object":"[^"]*' | cut -d'"' -f4 | sort -u) <(basename -s .tar ../{one,two}/objects/*/* | grep -v -e -tree | sort)
 		A stage t; diff -r ../want t`)
 }

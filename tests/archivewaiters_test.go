@@ -26,8 +26,8 @@ try:
 except OSError as e: print(name, "failed" if e.errno in (errno.EIO, errno.EFAULT) else e)
 `
 
-// TestEachWaiterIsServed has programs that hold the kernel's lock of the inode or a lease while they
-// wait. The first copy of their files is good or lost, or both copies are lost.
+// TestEachWaiterIsServed has programs that hold the kernel's lock of the inode or a lease while
+// they wait. The first copy of their files is good or lost, or both copies are lost.
 func TestEachWaiterIsServed(t *testing.T) {
 	a := newArchiver(newVolume(t).mount())
 	noError(t, "write the program", os.WriteFile(a.on("../waiter.py"), []byte(waiterProgram), 0o600))

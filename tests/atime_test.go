@@ -25,7 +25,8 @@ func accessTime(t *testing.T, path string) time.Time {
 	return time.Unix(st.Atim.Unix())
 }
 
-// TestAtime: the time of last access follows the options of the mount, also when a remount changes them.
+// TestAtime: the time of last access follows the options of the mount, also when a remount changes
+// them.
 func TestAtime(t *testing.T) {
 	v := newVolume(t).mount()
 	old := time.Now().Add(-72 * time.Hour).Truncate(time.Second)
@@ -73,7 +74,8 @@ func TestAtime(t *testing.T) {
 		}
 		t.Errorf("%s: reads move the atime of %v, want %v", when, got, want)
 	}
-	if got := moved(); !slices.Contains(got, "symlink") { // afterwards the kernel caches the target and sends no request
+	// afterwards the kernel caches the target and sends no request
+	if got := moved(); !slices.Contains(got, "symlink") {
 		t.Errorf("by default the first reads move the atime of %v", got)
 	}
 	moves("by default", "dir", "file", "mapping")
@@ -108,7 +110,8 @@ func TestAtimeOfHandles(t *testing.T) {
 	f.Close()
 	v.must("stat", v.on("f"))
 	v.sh("sync f; cat g >/dev/null")
-	for end := time.Now().Add(limit); accessTime(t, v.on("g")).Equal(old); time.Sleep(time.Millisecond) { // g was closed last
+	// g was closed last
+	for end := time.Now().Add(limit); accessTime(t, v.on("g")).Equal(old); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("the atime of g does not move")
 		}

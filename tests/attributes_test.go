@@ -61,7 +61,8 @@ func TestAttributesAfterArchiveCalls(t *testing.T) {
 		_, err = from.Write(make([]byte, 4096))
 		noError(t, "write", err)
 		a := format.IocMoveBlocksArgs{FromFd: uint64(from.Fd()), Len: 4096, ToOff: uint64(i) * 4096}
-		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, to.Fd(), uintptr(format.IocMoveBlocks), uintptr(unsafe.Pointer(&a))); errno != 0 {
+		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, to.Fd(), uintptr(format.IocMoveBlocks),
+			uintptr(unsafe.Pointer(&a))); errno != 0 {
 			t.Fatalf("move %d: %v", i, errno)
 		}
 		from.Close()

@@ -87,7 +87,8 @@ func TestLogCopy(t *testing.T) {
 	v := newVolume(t).mount()
 	v.umount()
 	b, err := os.ReadFile(path)
-	if err != nil || !strings.Contains(string(b), "msg=mounted") || !strings.Contains(string(b), `daemon="mount `+v.mnt) {
+	if err != nil || !strings.Contains(string(b), "msg=mounted") ||
+		!strings.Contains(string(b), `daemon="mount `+v.mnt) {
 		t.Errorf("%v: %s", err, b)
 	}
 }

@@ -105,7 +105,8 @@ func surviveBadDevice(h *hangingHosts, leads bool, fault routeFault, health bool
 	var work, watchers sync.WaitGroup
 	named := make([]bool, len(h.nodes))
 	for i, v := range h.nodes {
-		culprit := regexp.MustCompile(`(?m)^critical .*(` + rid + "|" + regexp.QuoteMeta(h.routes[x].dir+"/"+fault.device) + ")")
+		culprit := regexp.MustCompile(`(?m)^critical .*(` + rid +
+			"|" + regexp.QuoteMeta(h.routes[x].dir+"/"+fault.device) + ")")
 		watchers.Go(func() {
 			for health && !named[i] {
 				select {
@@ -118,7 +119,9 @@ func surviveBadDevice(h *hangingHosts, leads bool, fault routeFault, health bool
 		})
 	}
 	for i, v := range rest {
-		for _, script := range []string{"echo new > d/f; sync d/f", "mkdir N; head -c 4M /dev/zero > N/f; sync N/f; stat -f ."} {
+		for _, script := range []string{
+			"echo new > d/f; sync d/f", "mkdir N; head -c 4M /dev/zero > N/f; sync N/f; stat -f .",
+		} {
 			work.Go(func() {
 				if out, err := v.trySh(strings.ReplaceAll(script, "N", fmt.Sprint("n", i))); err != nil {
 					t.Errorf("a healthy mount: %v %s", err, out)
@@ -142,8 +145,8 @@ func surviveBadDevice(h *hangingHosts, leads bool, fault routeFault, health bool
 	return waited
 }
 
-// TestAgentOfKernelModule: only the run of an agent shows that it looks for the mount where the kernel
-// module has it. A stopped mount keeps its locks, and health on the other hosts says why.
+// TestAgentOfKernelModule: only the run of an agent shows that it looks for the mount where the
+// kernel module has it. A stopped mount keeps its locks, and health on the other hosts says why.
 func TestAgentOfKernelModule(t *testing.T) {
 	shortenTimeouts(t)
 	nodes := newCluster(t, 3, quickDeath)

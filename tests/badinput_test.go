@@ -142,7 +142,8 @@ func TestUnknownVersion(t *testing.T) {
 // namespace.
 func TestNoFuse(t *testing.T) {
 	v := newVolume(t)
-	script := "mount -t tmpfs none /dev && mknod -m 666 /dev/null c 1 3 && exec " + bin + " " + strings.Join(v.mountArgs(), " ")
+	script := "mount -t tmpfs none /dev && mknod -m 666 /dev/null c 1 3 && exec " + bin +
+		" " + strings.Join(v.mountArgs(), " ")
 	out, err := command(limit, "unshare", "-m", "sh", "-c", script)
 	if err == nil || !strings.Contains(out, "/dev/fuse") {
 		t.Errorf("%v %s", err, out)
@@ -164,8 +165,10 @@ func TestBadOptions(t *testing.T) {
 	v := newVolume(t)
 	for _, tc := range []struct{ option, word string }{
 		{"nonsense", "nonsense"}, {"nonsense=1", "nonsense"}, {"data_prealloc_blocks=0", "data_prealloc_blocks"},
-		{"data_prealloc_blocks=x", "data_prealloc_blocks"}, {"data_prealloc_blocks", "data_prealloc_blocks"}, {"quorum_slot_nr=15", "quorum_slot_nr"},
-		{"ino_alloc_per_lock=1025", "ino_alloc_per_lock"}, {"tcp_keepalive_timeout_ms=3000", "tcp_keepalive_timeout_ms"},
+		{"data_prealloc_blocks=x", "data_prealloc_blocks"}, {"data_prealloc_blocks", "data_prealloc_blocks"},
+		{"quorum_slot_nr=15", "quorum_slot_nr"},
+		{"ino_alloc_per_lock=1025", "ino_alloc_per_lock"},
+		{"tcp_keepalive_timeout_ms=3000", "tcp_keepalive_timeout_ms"},
 	} {
 		refused(t, []string{tc.word}, mountWith("metadev_path="+v.meta+","+tc.option, v.data, v.mnt)...)
 	}
@@ -202,7 +205,8 @@ func TestMkfsRefusals(t *testing.T) {
 	refused(t, []string{"64"}, "mkfs", "-f", "-Q", "0,127.0.0.1,1234", v.meta, v.data)
 	refused(t, []string{"same"}, "mkfs", "-f", "-A", "-Q", "0,127.0.0.1,1234", v.meta, v.meta)
 	refused(t, nil, "mkfs", "-f", "-A", "-Q", "0,127.0.0.1,99999", v.meta, v.data)
-	if out, err := v.scoutfs("frobnicate"); err == nil || !strings.HasPrefix(out, "scoutfs: unrecognized command: 'frobnicate'\n") {
+	if out, err := v.scoutfs("frobnicate"); err == nil ||
+		!strings.HasPrefix(out, "scoutfs: unrecognized command: 'frobnicate'\n") {
 		t.Errorf("unknown command: %v %s", err, out)
 	}
 	v.mount()
@@ -228,7 +232,8 @@ func TestCorruptBtreeBlock(t *testing.T) {
 	const leaf = 107014
 	good := peek(t, v.meta, leaf<<16+100, 4)
 	poke(t, v.meta, leaf<<16+100, []byte{0xde, 0xad, 0xbe, 0xef})
-	if out, err := v.scoutfs("check", "--no-progress", v.meta, v.data); err == nil || !strings.Contains(out, fmt.Sprint(leaf)) {
+	if out, err := v.scoutfs("check", "--no-progress", v.meta, v.data); err == nil ||
+		!strings.Contains(out, fmt.Sprint(leaf)) {
 		t.Errorf("check does not name block %d: %s", leaf, out)
 	}
 	v.mount()
@@ -257,7 +262,8 @@ func TestProperty41_DeletingHelpsAFullVolume(t *testing.T) {
 	if err == nil || !strings.Contains(out, "No space left") {
 		t.Errorf("filling the data device: %v\n%s", err, out)
 	}
-	v.sh("echo small >> other || true; sync . ; rm big; dd if=/dev/zero of=again bs=1M count=500 conv=fsync status=none; [ $(stat -c %s again) = $((500<<20)) ]")
+	v.sh("echo small >> other || true; sync . ; rm big; dd if=/dev/zero of=again bs=1M count=500 conv=fsync " +
+		"status=none; [ $(stat -c %s again) = $((500<<20)) ]")
 	v.umount()
 	v.check()
 }

@@ -35,7 +35,9 @@ func newKeylessVolume(t *testing.T) *volume {
 func mountBesideRelease(t *testing.T, releaseLeads bool) (ours, theirs *volume) {
 	old := releaseProgram(t)
 	leader := newKeylessVolume(t)
-	member := &volume{t: t, meta: leader.meta, data: leader.data, mnt: leader.mnt + "1", port: leader.port, slot: -1, run: runDir}
+	member := &volume{
+		t: t, meta: leader.meta, data: leader.data, mnt: leader.mnt + "1", port: leader.port, slot: -1, run: runDir,
+	}
 	noError(t, "mkdir", os.Mkdir(member.mnt, 0o755))
 	leader.peers = []*volume{member}
 	if ours, theirs = leader, member; releaseLeads {
@@ -99,7 +101,8 @@ func TestFileLocksBesideRelease(t *testing.T) {
 	}
 }
 
-// TestArchiverBesideRelease mixes our commands with the agents, commands and daemons of the last release.
+// TestArchiverBesideRelease mixes our commands with the agents, commands and daemons of the last
+// release.
 func TestArchiverBesideRelease(t *testing.T) {
 	old := releaseProgram(t)
 	prelude := "O() { " + old + ` archive "$@"; }

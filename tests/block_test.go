@@ -38,7 +38,8 @@ version() { scoutfs stat -s data_version $1; }
 // blockSh runs a script in the mount. $T is a directory outside of it.
 func (v *volume) blockSh(script string) string {
 	v.t.Helper()
-	out, err := command(5*time.Minute, "bash", "-euc", fmt.Sprintf("cd %s; T=%[1]s/..; ", v.mnt)+strings.Replace(blockPrelude, "BIN", bin, 1)+script)
+	out, err := command(5*time.Minute,
+		"bash", "-euc", fmt.Sprintf("cd %s; T=%[1]s/..; ", v.mnt)+strings.Replace(blockPrelude, "BIN", bin, 1)+script)
 	if err != nil {
 		v.t.Fatalf("%v\n%s", err, out)
 	}
@@ -68,13 +69,17 @@ func (v *volume) blockPeer() *volume {
 	return peer.mount()
 }
 
-// TestBlockPowerCut has two halves, in two boots. It is the first test, since those before it would run twice.
+// TestBlockPowerCut has two halves, in two boots. It is the first test, since those before it would
+// run twice.
 func TestBlockPowerCut(t *testing.T) {
 	if needUblk(t); !emulated {
 		t.Skip("only an emulated machine can be switched off")
 	}
 	const dir = "/tmp/powercut"
-	v := &volume{t: t, meta: dir + "/meta", data: dir + "/data", mnt: dir + "/mnt", run: runDir, flags: []string{"--registry-dir=" + dir + "/registry"}}
+	v := &volume{
+		t: t, meta: dir + "/meta", data: dir + "/data", mnt: dir + "/mnt", run: runDir,
+		flags: []string{"--registry-dir=" + dir + "/registry"},
+	}
 	if _, err := os.Stat(dir); err == nil {
 		t.Cleanup(v.cleanup)
 		v.mount().blockSh(`e=$(scoutfs block attach e); f=$(scoutfs block attach f); same $T/a $f
@@ -82,8 +87,10 @@ func TestBlockPowerCut(t *testing.T) {
 		return
 	}
 	noError(t, "mkdir", os.MkdirAll(v.mnt, 0o755))
-	v.blockSh(`truncate -s 32G $T/meta; truncate -s 1G $T/data; scoutfs mkfs -A -Q 0,127.0.0.1,7000 $T/meta $T/data; head -c 2M /dev/urandom > $T/a; mkdir $T/e`)
-	v.mount().blockSh(`sync -f $T; truncate -s 64M e; truncate -s 2M f; e=$(scoutfs block attach e); f=$(scoutfs block attach f)
+	v.blockSh(
+		`truncate -s 32G $T/meta; truncate -s 1G $T/data; scoutfs mkfs -A -Q 0,127.0.0.1,7000 $T/meta $T/data; head -c 2M /dev/urandom > $T/a; mkdir $T/e`)
+	v.mount().blockSh(
+		`sync -f $T; truncate -s 64M e; truncate -s 2M f; e=$(scoutfs block attach e); f=$(scoutfs block attach f)
 		mkfs.ext4 -q $e; mount -t ext4 $e $T/e
 		(for ((i = 0; ; i++)); do dd if=$T/a of=$T/e/$((i % 8)) bs=1M conv=fsync; done) >/dev/null 2>&1 &
 		put /dev/zero $f count=1; put $T/a $f conv=fsync; cp $T/a $T/e; sync $T/e/a $T/e; sleep 1`)
@@ -135,7 +142,8 @@ func TestBlockRefusals(t *testing.T) {
 	v := blockVolume(t, 32<<30, 1<<30)
 	peer := v.blockPeer()
 	defer peer.end()
-	v.blockSh(`head -c 1M /dev/urandom > $T/a; cp $T/a f; cp f g; touch empty; truncate -s 1T thin; d=$(scoutfs block attach f)
+	v.blockSh(
+		`head -c 1M /dev/urandom > $T/a; cp $T/a f; cp f g; touch empty; truncate -s 1T thin; d=$(scoutfs block attach f)
 		for m in $PWD ${PWD}2; do
 			refused busy put $T/a $m/f; refused busy dd if=$T/a of=$m/f conv=notrunc; refused busy truncate -s 0 $m/f; refused busy rm $m/f
 			refused busy mv $m/g $m/f; refused busy scoutfs release $m/f -V $(version f); refused attached scoutfs block attach $m/f; cmp $m/f $T/a
@@ -153,7 +161,8 @@ func TestBlockRefusals(t *testing.T) {
 		refused "No space" put /dev/zero $d count=200; rm fill; put $T/a $d; same $T/a $d; scoutfs block detach $d`)
 }
 
-const fioVerify = "fio --name=v --ioengine=io_uring --direct=1 --rw=randwrite --bsrange=4k-128k --iodepth=16 --verify=crc32c --verify_state_save=0 --minimal"
+const fioVerify = "fio --name=v --ioengine=io_uring --direct=1 --rw=randwrite --bsrange=4k-128k --iodepth=16 " +
+	"--verify=crc32c --verify_state_save=0 --minimal"
 
 func TestBlockFileSystems(t *testing.T) {
 	blockVolume(t).blockSh(`head -c 4M /dev/urandom > $T/a; truncate -s 320M e x; truncate -s 8M f; mkdir $T/e $T/x
@@ -201,12 +210,14 @@ func TestBlockRecovery(t *testing.T) {
 	}
 }
 
-// Devices stay through upgrades, also through one that fails: under a load with more requests than tags, with a mounted file system, and
-// with a request that waits for offline data. Their files are protected all the time.
+// Devices stay through upgrades, also through one that fails: under a load with more requests than
+// tags, with a mounted file system, and with a request that waits for offline data. Their files are
+// protected all the time.
 func TestBlockUpgrade(t *testing.T) {
 	v := blockVolume(t)
 	out := v.blockSh(`head -c 1M /dev/urandom > $T/a; truncate -s 16M f e; cp $T/a r; mkdir $T/e
-		printf '#!/bin/sh\n[ $1 = upgrade ] && exec %s "$@"\nexec %s "$@" --no-such-option\n' ` + bin + " " + bin + ` > $T/bad; chmod +x $T/bad
+		printf '#!/bin/sh\n[ $1 = upgrade ] && exec %s "$@"\nexec %s "$@" --no-such-option\n' ` + bin + " " + bin +
+		` > $T/bad; chmod +x $T/bad
 		f=$(scoutfs block attach --queues 1 f); e=$(scoutfs block attach e); mkfs.ext4 -q $e; mount -t ext4 $e $T/e
 		v=$(version r); scoutfs release r -V $v -o 512k -l 4k; r=$(scoutfs block attach --archived r)
 		same $T/a $r & waits=$!
@@ -238,7 +249,9 @@ func TestBlockChangedMeanwhile(t *testing.T) {
 	v.blockSh(fmt.Sprintf(`until put /dev/zero f count=1 2>/dev/null; do sleep 0.2; done
 		refused "has died" scoutfs block detach %[1]s; scoutfs block detach -f %[1]s; [ ! -e %[1]s ]`, devs[2]))
 	peer.mount()
-	v.blockSh(fmt.Sprintf(`while [ -e %s ]; do sleep 0.2; done; put /dev/zero %s count=1; refused busy rm g; scoutfs block detach %[2]s; rm f g h`, devs[0], devs[1]))
+	v.blockSh(
+		fmt.Sprintf(
+			`while [ -e %s ]; do sleep 0.2; done; put /dev/zero %s count=1; refused busy rm g; scoutfs block detach %[2]s; rm f g h`, devs[0], devs[1]))
 	if !strings.Contains(peer.log(), "was changed or removed") {
 		t.Errorf("the log does not say why the device is gone:\n%s", peer.log())
 	}
@@ -254,10 +267,14 @@ func TestBlockRates(t *testing.T) {
 		f := strings.Fields(job)
 		fio += fmt.Sprintf(" --name=j --stonewall --rw=%s --bs=%s --iodepth=%s", f[0], f[1], f[2])
 	}
-	fio = "; fio --output-format=json --ioengine=io_uring --direct=1 --time_based --runtime=2 --filename=$d" + fio + "; "
+	fio = "; fio --output-format=json --ioengine=io_uring --direct=1 --time_based --runtime=2 --filename=$d" + fio +
+		"; "
 	rates := map[string][]float64{}
 	for range 3 {
-		for kind, script := range []string{"d=$(scoutfs block attach f)" + fio + "scoutfs block detach $d", "d=$(losetup -f --show --direct-io=on -b 4096 f)" + fio + "losetup -d $d"} {
+		for kind, script := range []string{
+			"d=$(scoutfs block attach f)" + fio + "scoutfs block detach $d",
+			"d=$(losetup -f --show --direct-io=on -b 4096 f)" + fio + "losetup -d $d",
+		} {
 			var result struct {
 				Jobs []struct{ Read, Write struct{ IOPS float64 } }
 			}

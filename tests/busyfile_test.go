@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Programs store to, truncate, write, read and stat one file without a pause, and one has the kernel
-// read ahead more pages than it sends requests at once. Another mount still gets a file of the same
-// lock group, for reading and for writing, and no store is lost.
+// Programs store to, truncate, write, read and stat one file without a pause, and one has the
+// kernel read ahead more pages than it sends requests at once. Another mount still gets a file of
+// the same lock group, for reading and for writing, and no store is lost.
 func TestBusyFileLetsLockGo(t *testing.T) {
 	nodes := newCluster(t, 2)
 	a, b := nodes[0], nodes[1]

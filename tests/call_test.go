@@ -150,7 +150,8 @@ func serveHand(in *gob.Decoder, out *gob.Encoder) error {
 	if h.tmp, err = unix.MemfdCreate("bytes", unix.MFD_CLOEXEC); err != nil {
 		return err
 	}
-	if h.mem, err = unix.Mmap(-1, 0, bufferSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE); err != nil {
+	if h.mem, err = unix.Mmap(-1, 0, bufferSize, unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_ANON|unix.MAP_PRIVATE); err != nil {
 		return err
 	}
 	for {

@@ -74,7 +74,9 @@ var attrKinds = []kind{
 		}
 		return answer{Nodes: []node{nodeOf("", &st)}}, nil
 	}},
-	{"access", 2, func(p *picker, c *call) { c.Path, c.Mode = p.any(c), p.Uint32N(8) }, func(h *hand, c *call) (answer, error) {
+	{"access", 2, func(p *picker, c *call) {
+		c.Path, c.Mode = p.any(c), p.Uint32N(8)
+	}, func(h *hand, c *call) (answer, error) {
 		return answer{}, unix.Faccessat2(h.at(c), c.Path, c.Mode, unix.AT_EACCESS)
 	}},
 	{"chmod", 5, func(p *picker, c *call) {
@@ -91,11 +93,14 @@ var attrKinds = []kind{
 	}},
 	{"utimes", 4, func(p *picker, c *call) {
 		c.Path = p.any(c)
-		c.Off, c.Len = one(p, unix.UTIME_NOW, unix.UTIME_OMIT, p.IntN(1e9)), one(p, unix.UTIME_NOW, unix.UTIME_OMIT, p.IntN(1e9))
+		c.Off, c.Len = one(p, unix.UTIME_NOW, unix.UTIME_OMIT, p.IntN(1e9)), one(p, unix.UTIME_NOW,
+			unix.UTIME_OMIT, p.IntN(1e9))
 		c.Flags = few(p, unix.AT_SYMLINK_NOFOLLOW)
 	}, func(h *hand, c *call) (answer, error) {
 		ts := []unix.Timespec{{Sec: int64(c.Off), Nsec: int64(c.Off)}, {Sec: int64(c.Len), Nsec: int64(c.Len)}}
-		return answer{}, asOwner(h.at(c), c.Path, func() error { return unix.UtimesNanoAt(h.at(c), c.Path, ts, c.Flags) })
+		return answer{}, asOwner(h.at(c), c.Path, func() error {
+			return unix.UtimesNanoAt(h.at(c), c.Path, ts, c.Flags)
+		})
 	}},
 	{"setxattr", 12, func(p *picker, c *call) {
 		p.pathOrOpen(c)
@@ -159,7 +164,8 @@ func (p *picker) value() []byte {
 
 func (p *picker) attrName() string {
 	if p.IntN(20) == 0 {
-		return one(p, "user.", "nonsense", "user."+strings.Repeat("n", 250), "user."+strings.Repeat("n", 251), "system.nonsense", "")
+		return one(p, "user.", "nonsense", "user."+strings.Repeat("n", 250), "user."+strings.Repeat("n", 251),
+			"system.nonsense", "")
 	}
 	return one(p, p.names...)
 }

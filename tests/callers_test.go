@@ -21,7 +21,8 @@ import (
 	"scoutfs/internal/test/testenv"
 )
 
-// TestCallers32 makes ioctls from a program of 32 bits. Guests have no compiler, but can have the program.
+// TestCallers32 makes ioctls from a program of 32 bits. Guests have no compiler, but can have the
+// program.
 func TestCallers32(t *testing.T) {
 	caller, err := exec.LookPath("caller32")
 	if err != nil {
@@ -67,7 +68,9 @@ func stageZeros(path string) (int, error) {
 		return 0, err
 	}
 	defer unix.Close(fd)
-	return ioctl(fd, format.IocStage, &format.IocStageArgs{DataVersion: 1, BufPtr: uint64(uintptr(unsafe.Pointer(&buf[0]))), Length: longStage})
+	return ioctl(fd, format.IocStage, &format.IocStageArgs{
+		DataVersion: 1, BufPtr: uint64(uintptr(unsafe.Pointer(&buf[0]))), Length: longStage,
+	})
 }
 
 // serveStage is the role of a process that is killed while it stages.
@@ -76,8 +79,8 @@ func serveStage(*gob.Decoder, *gob.Encoder) error {
 	return err
 }
 
-// TestLongStage: a signal that kills a program interrupts its call, with a part of the data staged. A
-// signal that the program handles does not shorten the count, which callers would take for an
+// TestLongStage: a signal that kills a program interrupts its call, with a part of the data staged.
+// A signal that the program handles does not shorten the count, which callers would take for an
 // error.
 func TestLongStage(t *testing.T) {
 	v := newVolume(t).mount()
@@ -86,7 +89,8 @@ func TestLongStage(t *testing.T) {
 	v.must("setattr", "-V", "1", "-s", fmt.Sprint(longStage), "--offline", path)
 	online := func() (n int) {
 		var offline int
-		_, err := fmt.Sscanf(v.must("get-attr-x", "-n", "-f", path), "online_blocks: %d\noffline_blocks: %d\n", &n, &offline)
+		_, err := fmt.Sscanf(v.must("get-attr-x", "-n", "-f", path), "online_blocks: %d\noffline_blocks: %d\n",
+			&n, &offline)
 		if noError(t, "blocks", err); n+offline != longStage/format.SmallSize {
 			t.Errorf("%d blocks are online and %d offline", n, offline)
 		}

@@ -14,7 +14,8 @@ const openAlways = unix.O_NONBLOCK | unix.O_CLOEXEC // opening a fifo must not w
 var fileKinds = []kind{
 	{"open", 22, func(p *picker, c *call) {
 		c.Slot, c.Mode = p.IntN(slots), one(p, uint32(0o666), 0o666, 0o644, 0o600, 0o4755, 0o2777)
-		c.Flags = one(p, unix.O_RDWR, unix.O_RDWR, unix.O_RDWR, unix.O_RDWR, unix.O_RDONLY, unix.O_WRONLY) | few(p, unix.O_EXCL, unix.O_TRUNC, unix.O_APPEND, unix.O_NOFOLLOW)
+		c.Flags = one(p, unix.O_RDWR, unix.O_RDWR, unix.O_RDWR, unix.O_RDWR, unix.O_RDONLY, unix.O_WRONLY) | few(p,
+			unix.O_EXCL, unix.O_TRUNC, unix.O_APPEND, unix.O_NOFOLLOW)
 		if c.Flags&unix.O_APPEND == 0 {
 			c.Flags |= few(p, unix.O_DIRECT)
 		}
@@ -97,7 +98,8 @@ var fileKinds = []kind{
 		p.extent(c)
 		c.Flags = few(p, unix.FALLOC_FL_KEEP_SIZE)
 		if p.IntN(2) == 0 {
-			c.Flags = one(p, punchHole, punchHole, unix.FALLOC_FL_ZERO_RANGE, unix.FALLOC_FL_ZERO_RANGE|unix.FALLOC_FL_KEEP_SIZE, unix.FALLOC_FL_PUNCH_HOLE)
+			c.Flags = one(p, punchHole, punchHole, unix.FALLOC_FL_ZERO_RANGE,
+				unix.FALLOC_FL_ZERO_RANGE|unix.FALLOC_FL_KEEP_SIZE, unix.FALLOC_FL_PUNCH_HOLE)
 		}
 	}, func(h *hand, c *call) (answer, error) {
 		err := unix.Fallocate(h.fds[c.Slot], uint32(c.Flags), int64(c.Off), int64(c.Len))
@@ -167,7 +169,8 @@ func (c *call) pattern() []byte {
 // doc/posix.md.
 func (h *hand) touch(slot int) error {
 	_ = unix.Setfsuid(0)
-	return unix.UtimesNanoAt(h.fds[slot], "", []unix.Timespec{{Nsec: unix.UTIME_NOW}, {Nsec: unix.UTIME_NOW}}, unix.AT_EMPTY_PATH)
+	return unix.UtimesNanoAt(h.fds[slot], "", []unix.Timespec{{Nsec: unix.UTIME_NOW}, {Nsec: unix.UTIME_NOW}},
+		unix.AT_EMPTY_PATH)
 }
 
 func (h *hand) open(c *call) (answer, error) {
@@ -224,7 +227,8 @@ func (h *hand) through(c *call, fn func(mem []byte) (int, error)) (answer, error
 		return answer{}, unix.EBADF
 	}
 	size, end := learn(m.fd), c.Off+c.Len
-	if c.Off < (size+pageSize-1)&^(pageSize-1) { // the contents of a page after the end of the file are local to the node
+	// the contents of a page after the end of the file are local to the node
+	if c.Off < (size+pageSize-1)&^(pageSize-1) {
 		if end = min(end, size); end <= c.Off {
 			return answer{}, nil
 		}

@@ -26,7 +26,8 @@ var nameKinds = []kind{
 		return answer{}, unix.Unlinkat(h.at(c), c.Path, 0)
 	}},
 	{"rename", 10, func(p *picker, c *call) {
-		c.Path, c.Other, c.Flags = p.any(c), p.fresh(c), few(p, unix.RENAME_NOREPLACE, unix.RENAME_EXCHANGE, unix.RENAME_WHITEOUT)
+		c.Path, c.Other, c.Flags = p.any(c), p.fresh(c), few(p, unix.RENAME_NOREPLACE, unix.RENAME_EXCHANGE,
+			unix.RENAME_WHITEOUT)
 		switch p.IntN(4) {
 		case 0:
 			c.Other = p.any(c)
@@ -38,30 +39,36 @@ var nameKinds = []kind{
 		c.Path, c.Other, c.Flags = p.any(c), p.fresh(c), few(p, unix.AT_SYMLINK_FOLLOW)
 	}, func(h *hand, c *call) (answer, error) {
 		ask(h.at(c), c.Path) // otherwise the kernel may use a cached mode
-		return answer{}, asOwner(h.at(c), c.Path, func() error { return unix.Linkat(h.at(c), c.Path, h.at(c), c.Other, c.Flags) })
+		return answer{}, asOwner(h.at(c), c.Path, func() error {
+			return unix.Linkat(h.at(c), c.Path, h.at(c), c.Other, c.Flags)
+		})
 	}},
-	{"linkopen", 3, func(p *picker, c *call) { c.Path, c.Slot = p.fresh(c), p.slot(c, slotFile) }, func(h *hand, c *call) (answer, error) {
-		if h.fds[c.Slot] < 0 {
-			return answer{}, unix.EBADF
-		}
-		if c.User != 0 { // must be the owner
-			learn(h.fds[c.Slot])
-		}
-		from := fmt.Sprint("/proc/self/fd/", h.fds[c.Slot])
-		return answer{}, unix.Linkat(unix.AT_FDCWD, from, h.at(c), c.Path, unix.AT_SYMLINK_FOLLOW)
-	}},
+	{"linkopen", 3, func(p *picker, c *call) { c.Path, c.Slot = p.fresh(c), p.slot(c, slotFile) },
+		func(h *hand, c *call) (answer, error) {
+			if h.fds[c.Slot] < 0 {
+				return answer{}, unix.EBADF
+			}
+			if c.User != 0 { // must be the owner
+				learn(h.fds[c.Slot])
+			}
+			from := fmt.Sprint("/proc/self/fd/", h.fds[c.Slot])
+			return answer{}, unix.Linkat(unix.AT_FDCWD, from, h.at(c), c.Path, unix.AT_SYMLINK_FOLLOW)
+		}},
 	{"symlink", 3, func(p *picker, c *call) {
-		c.Path, c.Other = p.fresh(c), one(p, "a", "b", "a/b", "c", "a/c", "no", "", strings.Repeat("x/", 1000), strings.Repeat("y", 4095), strings.Repeat("z", 4096))
+		c.Path, c.Other = p.fresh(c), one(p, "a", "b", "a/b", "c", "a/c", "no", "", strings.Repeat("x/", 1000),
+			strings.Repeat("y", 4095), strings.Repeat("z", 4096))
 	}, func(h *hand, c *call) (answer, error) {
 		return answer{}, unix.Symlinkat(c.Other, h.at(c), c.Path)
 	}},
-	{"readlink", 2, func(p *picker, c *call) { c.Path = p.existing(c, p.links) }, func(h *hand, c *call) (answer, error) {
-		b := make([]byte, 5000)
-		n, err := unix.Readlinkat(h.at(c), c.Path, b)
-		return answer{Data: b[:max(n, 0)]}, err
-	}},
+	{"readlink", 2, func(p *picker, c *call) { c.Path = p.existing(c, p.links) },
+		func(h *hand, c *call) (answer, error) {
+			b := make([]byte, 5000)
+			n, err := unix.Readlinkat(h.at(c), c.Path, b)
+			return answer{Data: b[:max(n, 0)]}, err
+		}},
 	{"mknod", 2, func(p *picker, c *call) {
-		c.Path, c.Mode = p.fresh(c), one(p, uint32(unix.S_IFIFO), unix.S_IFSOCK, unix.S_IFREG, unix.S_IFCHR, unix.S_IFBLK, 0)|p.Uint32N(0o1000)
+		c.Path, c.Mode = p.fresh(c), one(p, uint32(unix.S_IFIFO), unix.S_IFSOCK, unix.S_IFREG, unix.S_IFCHR,
+			unix.S_IFBLK, 0)|p.Uint32N(0o1000)
 		if t := c.Mode & unix.S_IFMT; t == unix.S_IFCHR || t == unix.S_IFBLK { // no device has such a number
 			c.Off = int(unix.Mkdev(4000+p.Uint32N(96), p.Uint32N(1<<20)))
 		}

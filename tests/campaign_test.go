@@ -101,7 +101,10 @@ func (v *volume) begin(name string, seed uint64, mark func() int) *load {
 		}
 		l.actors = append(l.actors, a)
 	}
-	w := &worker{dir: filepath.Join(v.mnt, name+"-w"), rng: rand.New(rand.NewPCG(seed, 9)), synced: map[string]uint64{}, gone: map[string]bool{}}
+	w := &worker{
+		dir: filepath.Join(v.mnt, name+"-w"), rng: rand.New(rand.NewPCG(seed, 9)), synced: map[string]uint64{},
+		gone: map[string]bool{},
+	}
 	if err := os.Mkdir(w.dir, 0o755); err != nil {
 		v.t.Fatal(err)
 	}
@@ -160,7 +163,10 @@ func (v *volume) cutOff(err error) bool {
 // request over io_uring that was on its way to a daemon when that was killed.
 func gone(err error) bool {
 	text := err.Error()
-	for _, e := range []syscall.Errno{syscall.ENOTCONN, syscall.ECONNABORTED, syscall.ENODEV, syscall.ESHUTDOWN, syscall.ENOLINK, syscall.EINTR, syscall.ECANCELED} {
+	for _, e := range []syscall.Errno{
+		syscall.ENOTCONN, syscall.ECONNABORTED, syscall.ENODEV, syscall.ESHUTDOWN, syscall.ENOLINK, syscall.EINTR,
+		syscall.ECANCELED,
+	} {
 		if strings.Contains(text, e.Error()) {
 			return true
 		}

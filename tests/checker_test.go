@@ -306,7 +306,8 @@ func (c *checker) overwrites(mapped bool) {
 func (c *checker) mappedEnds() {
 	const step = 3000
 	var done atomic.Int64
-	w, appender, fill := c.open(0, unix.O_WRONLY), c.open(0, unix.O_WRONLY|unix.O_APPEND), bytes.Repeat([]byte{'x'}, step)
+	w, appender, fill := c.open(0, unix.O_WRONLY), c.open(0, unix.O_WRONLY|unix.O_APPEND),
+		bytes.Repeat([]byte{'x'}, step)
 	const ways = 4
 	c.writers = append(c.writers, func(wrong bool) {
 		var err error

@@ -22,8 +22,8 @@ import (
 	"scoutfs/internal/test/testenv"
 )
 
-// checklist is the acceptance checklist of the interfaces that archive software uses, on two mounts of
-// one volume. See doc/interfaces.md#ioctls.
+// checklist is the acceptance checklist of the interfaces that archive software uses, on two mounts
+// of one volume. See doc/interfaces.md#ioctls.
 type checklist struct {
 	*testing.T
 	a, b *volume
@@ -106,8 +106,8 @@ func (c *checklist) fiemap(path string) string {
 	return c.a.must("get-fiemap", c.a.on(path))
 }
 
-// archive makes a file of n blocks of random data, copies it to PATH.copy outside of the volume, and releases
-// it. It returns the copy and the data version.
+// archive makes a file of n blocks of random data, copies it to PATH.copy outside of the volume,
+// and releases it. It returns the copy and the data version.
 func (c *checklist) archive(path string, blocks int) (copied, version string) {
 	c.Helper()
 	copied = filepath.Join(c.TempDir(), "copy")
@@ -117,7 +117,8 @@ func (c *checklist) archive(path string, blocks int) (copied, version string) {
 	return copied, version
 }
 
-// waiter starts a program that needs offline data, and returns when data-waiting prints the line for it.
+// waiter starts a program that needs offline data, and returns when data-waiting prints the line
+// for it.
 func (c *checklist) waiter(line, name string, args ...string) (*exec.Cmd, <-chan error) {
 	c.Helper()
 	cmd := exec.Command(name, args...)
@@ -166,7 +167,8 @@ func (c *checklist) release() {
 	before := c.a.sh("stat -c '%b %s %y %z' written")
 	version := c.stat("written", "data_version")
 	c.a.must("release", "-V", fmt.Sprint(version), c.a.on("written"))
-	if on, off, v := c.stat("written", "online_blocks"), c.stat("written", "offline_blocks"), c.stat("written", "data_version"); on != 0 || off != 256 || v != version {
+	if on, off, v := c.stat("written", "online_blocks"), c.stat("written", "offline_blocks"), c.stat("written",
+		"data_version"); on != 0 || off != 256 || v != version {
 		c.Errorf("online_blocks %d, offline_blocks %d, data_version %d, want 0, 256, %d", on, off, v, version)
 	}
 	c.same("blocks, size and times", c.a.sh("stat -c '%b %s %y %z' written"), before)
@@ -182,7 +184,8 @@ func (c *checklist) releaseStale() {
 	c.same("the data", c.a.sh("cat stale"), "data\n")
 }
 
-// readersWait: staging lets a reader finish, on the mount that stages and on another one; ^C ends a wait.
+// readersWait: staging lets a reader finish, on the mount that stages and on another one; ^C ends a
+// wait.
 func (c *checklist) readersWait() {
 	copied, version := c.archive("read", 300)
 	line := "ino " + inode(c.T, c.a, "read") + " iblock 0 ops read"
@@ -212,7 +215,8 @@ func (c *checklist) waitErr() {
 		return c.a.must("data-waiting", "-p", c.a.mnt, "-I", "0", "-B", "0") == ""
 	})
 	_, ended = c.waiter("ino "+ino+" iblock 0 ops read", "sh", "-c", "cat lost 2>&1 | grep -q 'Input/output error'")
-	out := c.a.must("data-wait-err", "-p", c.a.mnt, "-I", ino, "-V", version, "-F", "0", "-C", "4K", "-O", "read", "-E", "-5")
+	out := c.a.must("data-wait-err", "-p", c.a.mnt, "-I", ino, "-V", version,
+		"-F", "0", "-C", "4K", "-O", "read", "-E", "-5")
 	c.same("data-wait-err", out, "data_wait_err found 1 waiters.\n")
 	noError(c.T, "the reader fails with EIO", <-ended)
 }
@@ -220,7 +224,8 @@ func (c *checklist) waitErr() {
 func (c *checklist) writersWait() {
 	copied, version := c.archive("part", 8)
 	c.a.must("stage", "-V", version, "-l", "12K", copied, c.a.on("part"))
-	_, ended := c.waiter("ino "+inode(c.T, c.a, "part")+" iblock 3 ops write", "dd", "if=/dev/zero", "of=part", "bs=1", "count=1", "conv=notrunc", "status=none")
+	_, ended := c.waiter("ino "+inode(c.T, c.a, "part")+" iblock 3 ops write",
+		"dd", "if=/dev/zero", "of=part", "bs=1", "count=1", "conv=notrunc", "status=none")
 	c.a.sh(fmt.Sprintf("dd if=%s of=%s.rest bs=4k skip=3 status=none", copied, copied))
 	c.a.must("stage", "-V", version, "-o", "12K", copied+".rest", c.a.on("part"))
 	noError(c.T, "the writer", <-ended)
@@ -313,9 +318,10 @@ func (c *checklist) retention() {
 	c.same("retention", c.b.must("get-attr-x", "--retention", c.b.on("kept/f")), "1\n")
 	write := withFile(path, unix.O_WRONLY, func(fd int) error { _, err := unix.Write(fd, []byte("x")); return err })
 	for what, err := range map[string]error{
-		"write": write, "truncate": unix.Truncate(path, 1), "chmod": unix.Chmod(path, 0o600), "unlink": unix.Unlink(path),
-		"rename": unix.Rename(path, path+"2"), "rename over it": unix.Rename(c.a.on("kept/other"), path),
-		"a user xattr": unix.Setxattr(path, "user.x", nil, 0),
+		"write": write, "truncate": unix.Truncate(path, 1), "chmod": unix.Chmod(path, 0o600),
+		"unlink": unix.Unlink(path), "rename": unix.Rename(path, path+"2"),
+		"rename over it": unix.Rename(c.a.on("kept/other"), path),
+		"a user xattr":   unix.Setxattr(path, "user.x", nil, 0),
 	} {
 		c.wantErrno(what, err, unix.EPERM)
 	}
@@ -331,7 +337,8 @@ func (c *checklist) names() {
 	ino := inode(c.T, c.a, "three")
 	c.same("links", c.b.sh("stat -c %h three"), "3\n")
 	c.same("paths", c.b.must("ino-path", "-p", c.b.mnt, ino), "three\nd/one\nd/e/two\n")
-	c.same("entries", regexp.MustCompile(`dir \d+ pos \d+ `).ReplaceAllString(c.b.must("get-referring-entries", "-p", c.b.mnt, ino), ""),
+	c.same("entries", regexp.MustCompile(`dir \d+ pos \d+ `).
+		ReplaceAllString(c.b.must("get-referring-entries", "-p", c.b.mnt, ino), ""),
 		"type 8 name three\ntype 8 name one\ntype 8 name two\n")
 }
 
@@ -340,7 +347,8 @@ func (c *checklist) walk() {
 	testenv.Await(c.T, "both mounts list the same inodes", func() bool {
 		// previously removed files may vanish meanwhile
 		c.a.sh("touch walked; sync .")
-		c.b.sh("touch three; sync .") // a transaction without changes is committed only after 10 s, and holds the walk back
+		// a transaction without changes is committed only after 10 s, and holds the walk back
+		c.b.sh("touch three; sync .")
 		out := walk(c.a)
 		for _, name := range []string{"walked", "three"} {
 			if ino := inode(c.T, c.a, name); !strings.Contains(out, " "+ino+" ") {

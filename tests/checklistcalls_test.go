@@ -17,7 +17,8 @@ import (
 	"scoutfs/format"
 )
 
-// clientNumbers are the ioctls that the Go client of the original knows, with the sizes of the arguments that it exports.
+// clientNumbers are the ioctls that the Go client of the original knows, with the sizes of the
+// arguments that it exports.
 var clientNumbers = []struct {
 	ours   format.IoctlNr
 	client uint64
@@ -68,7 +69,8 @@ func (c *checklist) size(fd int) uint64 {
 }
 
 func (c *checklist) moveParts() {
-	c.a.sh("for n in 12288 4096 1048576 5000; do head -c $n /dev/urandom > part$n; done; cat part12288 part4096 part1048576 part5000 > parts")
+	c.a.sh("for n in 12288 4096 1048576 5000; do head -c $n /dev/urandom > part$n; done; " +
+		"cat part12288 part4096 part1048576 part5000 > parts")
 	to := c.open("joined", unix.O_RDWR|unix.O_CREAT)
 	end := uint64(0)
 	for _, n := range []uint64{12288, 4096, 1 << 20, 5000} {
@@ -89,7 +91,8 @@ func (c *checklist) moveRefused() {
 	c.archive("archived", 4)
 	outside := filepath.Join(c.TempDir(), "outside")
 	noError(c.T, "write", os.WriteFile(outside, make([]byte, format.SmallSize), 0o644))
-	from, to, empty, archived := c.open("from", unix.O_RDWR), c.open("to", unix.O_RDWR), c.open("empty-to", unix.O_RDWR), c.open("archived", unix.O_RDWR)
+	from, to, empty, archived := c.open("from", unix.O_RDWR), c.open("to", unix.O_RDWR), c.open("empty-to",
+		unix.O_RDWR), c.open("archived", unix.O_RDWR)
 	other, err := unix.Open(outside, unix.O_RDWR|unix.O_CLOEXEC, 0)
 	noError(c.T, "open", err)
 	defer unix.Close(other)
@@ -104,7 +107,8 @@ func (c *checklist) moveRefused() {
 		{"same file", from, format.IocMoveBlocksArgs{FromFd: uint64(from), Len: 4096, ToOff: 1 << 20}, unix.EINVAL},
 		{"another file system", empty, format.IocMoveBlocksArgs{FromFd: uint64(other), Len: 4096}, unix.EXDEV},
 		{"unaligned", empty, format.IocMoveBlocksArgs{FromFd: uint64(from), FromOff: 1, Len: 4096}, unix.EINVAL},
-		{"a range that wraps", empty, format.IocMoveBlocksArgs{FromFd: uint64(from), FromOff: 1 << 63, Len: 1<<63 + 1}, unix.EOVERFLOW},
+		{"a range that wraps", empty, format.IocMoveBlocksArgs{FromFd: uint64(from), FromOff: 1 << 63, Len: 1<<63 + 1},
+			unix.EOVERFLOW},
 	} {
 		_, err := ioctl(x.to, format.IocMoveBlocks, &x.args)
 		c.wantErrno(x.what, err, x.want)
@@ -112,7 +116,8 @@ func (c *checklist) moveRefused() {
 	c.a.sh("cmp from to; [ ! -s empty-to ]")
 }
 
-// handles opens inodes by number. The kernel refuses handles of the original with 8 bytes: those of FUSE have 12.
+// handles opens inodes by number. The kernel refuses handles of the original with 8 bytes: those of
+// FUSE have 12.
 func (c *checklist) handles() {
 	c.a.sh("echo by number > numbered")
 	dir := c.open(".", unix.O_RDONLY|unix.O_DIRECTORY)
@@ -146,7 +151,8 @@ func (c *checklist) tmpfile() {
 	noError(c.T, "project", err)
 	_, err = unix.Pwrite(fd, []byte("complete"), 0)
 	noError(c.T, "write", err)
-	noError(c.T, "linkat", unix.Linkat(unix.AT_FDCWD, fmt.Sprint("/proc/self/fd/", fd), unix.AT_FDCWD, c.a.on("named"), unix.AT_SYMLINK_FOLLOW))
+	noError(c.T, "linkat", unix.Linkat(unix.AT_FDCWD, fmt.Sprint("/proc/self/fd/", fd), unix.AT_FDCWD, c.a.on("named"),
+		unix.AT_SYMLINK_FOLLOW))
 	c.same("links, size", c.b.sh("stat -c '%h %s' named"), "1 1048576\n")
 	c.same("project", c.b.must("get-attr-x", "-p", c.b.on("named")), "77\n")
 }

@@ -45,7 +45,8 @@ func TestDevicesAreClaimed(t *testing.T) {
 			t.Fatalf("node: %v %s", err, out)
 		}
 	}
-	far := &volume{t: t, meta: filepath.Join(dev, "meta"), data: filepath.Join(dev, "data"), mnt: v.mnt + "-far", slot: -1, run: filepath.Join(dev, "run"),
+	far := &volume{t: t, meta: filepath.Join(dev, "meta"), data: filepath.Join(dev, "data"), mnt: v.mnt + "-far",
+		slot: -1, run: filepath.Join(dev, "run"),
 		flags: []string{"--registry-dir=" + filepath.Join(dev, "registry")}}
 	noError(t, "mkdir", os.Mkdir(far.mnt, 0o755))
 	v.peers = append(v.peers, far)
@@ -53,8 +54,10 @@ func TestDevicesAreClaimed(t *testing.T) {
 	if got := far.sh("cat file"); got != "text\n" {
 		t.Errorf("on the second mount: %q", got)
 	}
-	refused(t, []string{"in use", "scoutfs umount " + v.mnt}, "mkfs", "-f", "-A", "-Q", "0,127.0.0.1,1234", v.meta, v.data)
-	refused(t, []string{"in use", "scoutfs umount " + v.mnt}, "change-quorum-config", "-Q", "0,127.0.0.1,1234", "-F", v.meta)
+	refused(t, []string{"in use", "scoutfs umount " + v.mnt},
+		"mkfs", "-f", "-A", "-Q", "0,127.0.0.1,1234", v.meta, v.data)
+	refused(t, []string{"in use", "scoutfs umount " + v.mnt},
+		"change-quorum-config", "-Q", "0,127.0.0.1,1234", "-F", v.meta)
 
 	v.kill()
 	began := time.Now()
@@ -87,7 +90,8 @@ func TestForeignDevice(t *testing.T) {
 	foreign := unformatted(t, 1<<30, 1<<30)
 	foreign.damaged = true
 	foreign.attach()
-	if out, err := command(limit, "sh", "-c", "mkfs.ext4 -q "+foreign.data+" && mount "+foreign.data+" "+foreign.mnt); err != nil {
+	if out, err := command(limit,
+		"sh", "-c", "mkfs.ext4 -q "+foreign.data+" && mount "+foreign.data+" "+foreign.mnt); err != nil {
 		t.Fatalf("ext4: %v %s", err, out)
 	}
 	t.Cleanup(func() { _, _ = command(limit, "umount", foreign.mnt) })

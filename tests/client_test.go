@@ -110,7 +110,8 @@ func (c *goClient) stat(f *os.File) client.Stat {
 func (c *goClient) attributes() {
 	f, _ := c.create("stat", 5000)
 	s := c.stat(f)
-	if s.Data_version == 0 || s.Online_blocks != 2 || s.Offline_blocks != 0 || s.Meta_seq == 0 || s.Data_seq == 0 || s.Crtime_sec == 0 {
+	if s.Data_version == 0 || s.Online_blocks != 2 || s.Offline_blocks != 0 || s.Meta_seq == 0 || s.Data_seq == 0 ||
+		s.Crtime_sec == 0 {
 		c.Errorf("%+v", s)
 	}
 	want(c.T, "StatMore", s)(client.StatMore(f.Name()))
@@ -144,7 +145,9 @@ func (c *goClient) queries() {
 	}
 	c.v.sh("sync .")
 	first, last := client.InodesEntry{}, client.InodesEntry{Major: math.MaxUint64, Ino: math.MaxUint64}
-	for name, by := range map[string]client.Option{"ByMSeq": client.ByMSeq(first, last), "ByDSeq": client.ByDSeq(first, last)} {
+	for name, by := range map[string]client.Option{
+		"ByMSeq": client.ByMSeq(first, last), "ByDSeq": client.ByDSeq(first, last),
+	} {
 		q := client.NewQuery(c.root, by, client.WithBatchSize(3))
 		found, at := 0, client.InodesEntry{}
 		for {
@@ -166,7 +169,8 @@ func (c *goClient) queries() {
 		}
 		q.SetLast(first)
 		want(c.T, "behind the end", []client.InodesEntry(nil))(q.Next())
-		if next := at.Increment(); next.Ino != at.Ino+1 || next.String() != fmt.Sprintf("{seq: %d, ino: %d}", at.Major, at.Ino+1) {
+		if next := at.Increment(); next.Ino != at.Ino+1 || next.String() != fmt.Sprintf("{seq: %d, ino: %d}",
+			at.Major, at.Ino+1) {
 			c.Errorf("Increment of %v: %v", at, next)
 		}
 	}
@@ -188,7 +192,8 @@ func (c *goClient) paths() {
 		for i := range parents {
 			parents[i].Pos = 0
 		}
-		want(c.T, "GetParents", []client.Parent{{Ino: 1, Type: 8, Ent: "first"}, {Ino: sub, Type: 8, Ent: "second"}})(parents, err)
+		want(c.T, "GetParents", []client.Parent{{Ino: 1, Type: 8, Ent: "first"}, {Ino: sub, Type: 8, Ent: "second"}})(
+			parents, err)
 	}
 	g, err := client.OpenByID(c.root, ino, os.O_RDONLY, "first")
 	if noError(c.T, "OpenByID", err) {
@@ -252,7 +257,9 @@ func (c *goClient) waiters() {
 			errs <- out
 		}()
 	}
-	all := []client.DataWaitingEntry{{Ino: ino, Op: client.DATAWAITOPREAD}, {Ino: ino, Iblock: 2, Op: client.DATAWAITOPREAD}}
+	all := []client.DataWaitingEntry{
+		{Ino: ino, Op: client.DATAWAITOPREAD}, {Ino: ino, Iblock: 2, Op: client.DATAWAITOPREAD},
+	}
 	w := client.NewWaiters(c.root)
 	testenv.Await(c.T, "two readers wait", func() bool {
 		w.Reset()
@@ -263,8 +270,10 @@ func (c *goClient) waiters() {
 	w = client.NewWaiters(c.root, client.WithWaitersCount(1))
 	want(c.T, "the first", all[:1])(w.Next())
 	want(c.T, "the second", all[1:])(w.Next())
-	c.refused("an error that is none", client.SendDataWaitErr(c.root, ino, version, 0, client.DATAWAITOPREAD, 4096, 5), syscall.EINVAL)
-	noError(c.T, "SendDataWaitErr", client.SendDataWaitErr(c.root, ino, version, 0, client.DATAWAITOPREAD, 4*4096, -int64(syscall.EIO)))
+	c.refused("an error that is none", client.SendDataWaitErr(c.root, ino, version, 0, client.DATAWAITOPREAD, 4096, 5),
+		syscall.EINVAL)
+	noError(c.T, "SendDataWaitErr", client.SendDataWaitErr(c.root, ino, version, 0, client.DATAWAITOPREAD, 4*4096,
+		-int64(syscall.EIO)))
 	for range 2 {
 		if out := <-errs; !strings.Contains(out, "Input/output error") {
 			c.Errorf("a reader ended with %q", out)
@@ -323,12 +332,14 @@ func (c *goClient) move() {
 func (c *goClient) volume() {
 	id, err := client.GetIDs(c.root)
 	noError(c.T, "GetIDs", err)
-	if fsid := fmt.Sprintf("%016x", id.FSID); fsid != field(c.T, c.v.must("statfs", "-s", "fsid", "-p", c.v.mnt)) || id.CommittedSeq == 0 {
+	if fsid := fmt.Sprintf("%016x", id.FSID); fsid != field(c.T, c.v.must("statfs", "-s", "fsid", "-p", c.v.mnt)) ||
+		id.CommittedSeq == 0 {
 		c.Errorf("%+v", id)
 	}
 	df, err := client.GetDF(c.root)
 	noError(c.T, "GetDF", err)
-	if ours := c.v.df(); df.TotalMetaBlocks != ours[0].Total || df.TotalDataBlocks != ours[1].Total || df.FreeDataBlocks != ours[1].Free || df.FreeMetaBlocks < ours[0].Free {
+	if ours := c.v.df(); df.TotalMetaBlocks != ours[0].Total || df.TotalDataBlocks != ours[1].Total ||
+		df.FreeDataBlocks != ours[1].Free || df.FreeMetaBlocks < ours[0].Free {
 		c.Errorf("%+v, our df: %+v", df, ours)
 	}
 

@@ -49,7 +49,10 @@ func (c *goClient) totals() {
 	c.v.dropWeak()
 	want(c.T, "ReadXattrTotals", client.XattrTotal{Total: 7, Count: 2})(client.ReadXattrTotals(c.root, 7, 8, 3))
 	want(c.T, "a total that is not there", client.XattrTotal{})(client.ReadXattrTotals(c.root, 7, 8, 4))
-	all := []client.XattrTotal{{Total: 1, Count: 1, ID: [3]uint64{7, 8, 1}}, {Total: 2, Count: 1, ID: [3]uint64{7, 8, 2}}, {Total: 7, Count: 2, ID: [3]uint64{7, 8, 3}}}
+	all := []client.XattrTotal{
+		{Total: 1, Count: 1, ID: [3]uint64{7, 8, 1}}, {Total: 2, Count: 1, ID: [3]uint64{7, 8, 2}},
+		{Total: 7, Count: 2, ID: [3]uint64{7, 8, 3}},
+	}
 	group := client.NewTotalsGroup(c.root, 7, 8, 2)
 	for range 2 {
 		want(c.T, "TotalsGroup", all[:2])(group.Next())
@@ -57,11 +60,15 @@ func (c *goClient) totals() {
 		group.Reset()
 	}
 
-	places := []client.IndexEnt{{Inode: c.ino(f), Value: 1}, {Inode: c.ino(f), Value: 2}, {Inode: c.ino(f), Value: 3}, {Inode: c.ino(g), Value: 3}}
+	places := []client.IndexEnt{
+		{Inode: c.ino(f), Value: 1}, {Inode: c.ino(f), Value: 2}, {Inode: c.ino(f), Value: 3},
+		{Inode: c.ino(g), Value: 3},
+	}
 	s := client.NewIndexSearch(c.root, 9, 0, math.MaxUint64, client.WithIBatchSize(10))
 	want(c.T, "IndexSearch", places)(s.Next())
 	want(c.T, "behind the last", []client.IndexEnt(nil))(s.Next())
-	s = client.NewIndexSearch(c.root, 9, 2, 3, client.WithIStartIno(places[0].Inode+1), client.WithIEndIno(places[0].Inode))
+	s = client.NewIndexSearch(c.root, 9, 2, 3, client.WithIStartIno(places[0].Inode+1),
+		client.WithIEndIno(places[0].Inode))
 	want(c.T, "a part of the index", places[2:3])(s.Next())
 }
 
@@ -118,7 +125,8 @@ func (c *goClient) quota() {
 	sort.Sort(all)
 	kinds := strings.Fields("GID GID GID GID UID UID UID UID Proj Proj Proj Proj Literal Literal")
 	for i, r := range all {
-		if i >= len(kinds) || r.QuotaType() != kinds[i] || r.IsGeneral() != (i%4 > 1 && i < 12) || r.Op != client.QuotaOp(i%2) {
+		if i >= len(kinds) || r.QuotaType() != kinds[i] || r.IsGeneral() != (i%4 > 1 && i < 12) ||
+			r.Op != client.QuotaOp(i%2) {
 			c.Errorf("rule %d: %v, %s, %s, %s", i, r, r.HumanString(), r.StringNoLimit(), r.Raw(true))
 		}
 	}
@@ -126,7 +134,8 @@ func (c *goClient) quota() {
 		c.Errorf("%d rules of %d", len(all), len(adds))
 	}
 	for i, line := range strings.Split(strings.TrimSpace(c.v.must("quota-list", "-p", c.v.mnt)), "\n") {
-		if op := map[byte]string{'I': "File", 'D': "Size"}[line[strings.LastIndexAny(line, "ID")]]; i < len(all) && op != all[i].Op.String() {
+		if op := map[byte]string{'I': "File", 'D': "Size"}[line[strings.LastIndexAny(line, "ID")]]; i < len(all) &&
+			op != all[i].Op.String() {
 			c.Errorf("our rule %d is %q, the client's %v", i, line, all[i])
 		}
 	}

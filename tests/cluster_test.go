@@ -37,7 +37,10 @@ func formatCluster(t *testing.T, n int, network string) []*volume {
 	for slot := range n {
 		args = append(args, "-Q", fmt.Sprintf("%d,%s.%d,%d", slot, network, slot+1, v.port))
 		if slot > 0 {
-			p := &volume{t: t, meta: v.meta, data: v.data, mnt: fmt.Sprintf("%s%d", v.mnt, slot), port: v.port, slot: slot, run: runDir}
+			p := &volume{
+				t: t, meta: v.meta, data: v.data, mnt: fmt.Sprintf("%s%d", v.mnt, slot), port: v.port,
+				slot: slot, run: runDir,
+			}
 			if err := os.Mkdir(p.mnt, 0o755); err != nil {
 				t.Fatal(err)
 			}

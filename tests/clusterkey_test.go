@@ -27,7 +27,9 @@ func (v *volume) keyIs(action, mode string) {
 
 // furtherMount is a place to mount the volume again, without a quorum slot.
 func (v *volume) furtherMount() *volume {
-	p := &volume{t: v.t, meta: v.meta, data: v.data, mnt: fmt.Sprint(v.mnt, len(v.peers)), port: v.port, slot: -1, run: runDir}
+	p := &volume{
+		t: v.t, meta: v.meta, data: v.data, mnt: fmt.Sprint(v.mnt, len(v.peers)), port: v.port, slot: -1, run: runDir,
+	}
 	noError(v.t, "mkdir", os.Mkdir(p.mnt, 0o755))
 	v.peers = append(v.peers, p)
 	return p
@@ -47,8 +49,8 @@ func (v *volume) mountWith(program string) {
 	}
 }
 
-// TestClusterKey changes the key through both kinds of mounts, and upgrades them during a change that a
-// stopped mount holds up.
+// TestClusterKey changes the key through both kinds of mounts, and upgrades them during a change
+// that a stopped mount holds up.
 func TestClusterKey(t *testing.T) {
 	leader := newVolume(t).mount()
 	client := leader.furtherMount().mount()
@@ -114,8 +116,8 @@ func TestWipedKey(t *testing.T) {
 	v.mount().keyIs("status", "off")
 }
 
-// TestKeyBesideRelease: the release mounts a volume with a key while no mount of ours runs. Each way of
-// mixing the two is refused with the command that allows it.
+// TestKeyBesideRelease: the release mounts a volume with a key while no mount of ours runs. Each
+// way of mixing the two is refused with the command that allows it.
 func TestKeyBesideRelease(t *testing.T) {
 	old := releaseProgram(t)
 	leader := newVolume(t)

@@ -197,7 +197,8 @@ func TestPartialWritesFromBoth(t *testing.T) {
 			wg.Wait()
 			for _, v := range nodes {
 				if got, err := os.ReadFile(v.on("f")); err != nil || !bytes.Equal(got, want) {
-					t.Fatalf("round %d: contents on %s differ from byte %d on: %v", round, v.mnt, differ(got, want), err)
+					t.Fatalf("round %d: contents on %s differ from byte %d on: %v", round, v.mnt,
+						differ(got, want), err)
 				}
 			}
 		}
@@ -414,8 +415,8 @@ func TestOwnWritesWhileRevoked(t *testing.T) {
 	})
 }
 
-// A reader that follows a growing file sees no zeros in the place of records. The kernel leaves a gap of microseconds in which it
-// may (doc/status.md#known-limits); then the next read has them.
+// A reader that follows a growing file sees no zeros in the place of records. The kernel leaves a
+// gap of microseconds in which it may (doc/status.md#known-limits); then the next read has them.
 func TestReadWhileAppended(t *testing.T) {
 	nodes := newCluster(t, 1)
 	log := nodes[0].on("log")

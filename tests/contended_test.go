@@ -67,7 +67,9 @@ func TestGrantedLocksNeedNoMessages(t *testing.T) {
 func TestContendedCreates(t *testing.T) {
 	nodes := newCluster(t, 2)
 	const turns = 200
-	names := []string{"lock_grant_request", "lock_invalidate_request", "txn_commits", "net_send_messages", "txn_roots", "txn_misses"}
+	names := []string{
+		"lock_grant_request", "lock_invalidate_request", "txn_commits", "net_send_messages", "txn_roots", "txn_misses",
+	}
 	within(t, nodes, time.Minute, func() {
 		create := func(i int) {
 			f, err := os.OpenFile(nodes[i%2].on(fmt.Sprint("f", i)), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)

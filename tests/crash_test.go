@@ -95,7 +95,10 @@ func TestKillUnderLoad(t *testing.T) {
 		var ws []*worker
 		var wg sync.WaitGroup
 		for i := range 3 {
-			w := &worker{dir: filepath.Join(v.mnt, fmt.Sprintf("r%d-%d", round, i)), rng: rand.New(rand.NewPCG(seed, uint64(round*10+i+2))), synced: map[string]uint64{}, gone: map[string]bool{}}
+			w := &worker{
+				dir: filepath.Join(v.mnt, fmt.Sprintf("r%d-%d", round, i)), rng: rand.New(rand.NewPCG(seed,
+					uint64(round*10+i+2))), synced: map[string]uint64{}, gone: map[string]bool{},
+			}
 			if err := os.Mkdir(w.dir, 0o755); err != nil {
 				t.Fatal(err)
 			}

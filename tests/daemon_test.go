@@ -49,11 +49,13 @@ func TestCommandLine(t *testing.T) {
 
 func TestStatusTree(t *testing.T) {
 	v := newVolume(t).mount()
-	fsid, rid := field(t, v.must("statfs", "-s", "fsid", "-p", v.mnt)), field(t, v.must("statfs", "-s", "rid", "-p", v.mnt))
+	fsid, rid := field(t, v.must("statfs", "-s", "fsid", "-p", v.mnt)), field(t,
+		v.must("statfs", "-s", "rid", "-p", v.mnt))
 	dir := "/run/scoutfs/sysfs/f." + fsid[:6] + ".r." + rid[:6] + "/"
 	for name, want := range map[string]string{
 		"fsid": fsid + "\n", "rid": rid + "\n", "format_version": "2\n", "quorum/is_leader": "1",
-		"mount_options/data_prealloc_blocks": "2048", "mount_options/metadev_path": v.meta, "mount_options/quorum_slot_nr": "0\n",
+		"mount_options/data_prealloc_blocks": "2048", "mount_options/metadev_path": v.meta,
+		"mount_options/quorum_slot_nr": "0\n",
 	} {
 		if b, err := os.ReadFile(dir + name); err != nil || string(b) != want {
 			t.Errorf("%s: %q, want %q (%v)", name, b, want, err)
@@ -183,7 +185,8 @@ func TestInfoCommands(t *testing.T) {
 	if out := v.must("ino-path", "-p", v.mnt, ino); out != "d/f\nd/g\n" {
 		t.Errorf("ino-path: %q", out)
 	}
-	if out := v.must("get-referring-entries", "-p", v.mnt, ino); strings.Count(out, "\n") != 2 || !strings.Contains(out, "type 8 name g") {
+	if out := v.must("get-referring-entries", "-p", v.mnt, ino); strings.Count(out, "\n") != 2 ||
+		!strings.Contains(out, "type 8 name g") {
 		t.Errorf("get-referring-entries: %q", out)
 	}
 	if out := v.must("walk-inodes", "-p", v.mnt, "--", "data_seq", "0", "-1"); !strings.Contains(out, ino) {

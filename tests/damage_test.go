@@ -53,7 +53,8 @@ func goodBlocks(t *testing.T, path string) (list [][2]int64) {
 		if n == largeBlock && !used[fmt.Sprint(off/n)] {
 			return
 		}
-		if _, err := f.ReadAt(b, off); err == nil && binary.LittleEndian.Uint32(b) == checksum(b) && binary.LittleEndian.Uint32(b[4:]) != 0 {
+		if _, err := f.ReadAt(b, off); err == nil && binary.LittleEndian.Uint32(b) == checksum(b) &&
+			binary.LittleEndian.Uint32(b[4:]) != 0 {
 			list = append(list, [2]int64{off, n})
 		}
 	}
@@ -102,7 +103,8 @@ func damage(t *testing.T, path string, good [][2]int64, rng *rand.Rand) (text st
 // limited runs a program with little memory and time, and checks for signs of a crash.
 func limited(t *testing.T, what string, args ...string) (string, error) {
 	t.Helper()
-	out, err := command(damageLimit, "bash", append([]string{"-c", fmt.Sprintf("ulimit -v %d; exec \"$@\"", damageMemory), "limited"}, args...)...)
+	out, err := command(damageLimit,
+		"bash", append([]string{"-c", fmt.Sprintf("ulimit -v %d; exec \"$@\"", damageMemory), "limited"}, args...)...)
 	crashless(t, what+": "+strings.Join(args, " "), out)
 	if err != nil && strings.Contains(err.Error(), "no end within") {
 		t.Errorf("%s: %s: %v", what, strings.Join(args, " "), err)
@@ -112,7 +114,9 @@ func limited(t *testing.T, what string, args ...string) (string, error) {
 
 func crashless(t *testing.T, what, out string) {
 	t.Helper()
-	for _, sign := range []string{"panic:", "fatal error:", "goroutine 1 [", "SIGSEGV", "SIGBUS", "out of memory", "cannot allocate memory"} {
+	for _, sign := range []string{
+		"panic:", "fatal error:", "goroutine 1 [", "SIGSEGV", "SIGBUS", "out of memory", "cannot allocate memory",
+	} {
 		if i := strings.Index(out, sign); i >= 0 {
 			t.Errorf("%s:\n%s", what, out[max(0, i-500):min(len(out), i+6000)])
 			return
@@ -127,7 +131,8 @@ func TestDamagedMetadata(t *testing.T) {
 	v := newVolume(t).mount()
 	v.damaged = true
 	l := v.begin("d", seed, nil)
-	v.sh("cp -a " + filepath.Join(goRoot(t), "src/net") + " net; for i in $(seq 300); do echo $i > f$i; setfattr -n user.a -v $i f$i; done; sync f1")
+	v.sh("cp -a " + filepath.Join(goRoot(t),
+		"src/net") + " net; for i in $(seq 300); do echo $i > f$i; setfattr -n user.a -v $i f$i; done; sync f1")
 	dir := openDir(t)
 	base := [2][2]string{}
 	for i, how := range []string{"killed", "unmounted"} {
@@ -155,7 +160,8 @@ func TestDamagedMetadata(t *testing.T) {
 				t.Fatalf("cp: %v %s", err, out)
 			}
 		}
-		what := fmt.Sprintf("round %d:%s", round, damage(t, c.meta, good[k], rand.New(rand.NewPCG(seed, uint64(round)))))
+		what := fmt.Sprintf("round %d:%s", round,
+			damage(t, c.meta, good[k], rand.New(rand.NewPCG(seed, uint64(round)))))
 		if c.survive(t, what) {
 			mounted++
 		}
@@ -163,7 +169,8 @@ func TestDamagedMetadata(t *testing.T) {
 			t.Fatalf("%s\nlog:\n%s", what, c.log()[max(0, len(c.log())-5000):])
 		}
 	}
-	t.Logf("campaign: damaged metadata: seed %d, %d and %d blocks, %d rounds, %d of them could be mounted", seed, len(good[0]), len(good[1]), rounds(t), mounted)
+	t.Logf("campaign: damaged metadata: seed %d, %d and %d blocks, %d rounds, %d of them could be mounted", seed,
+		len(good[0]), len(good[1]), rounds(t), mounted)
 }
 
 // survive runs the programs on a damaged volume. It reports whether the volume could be mounted.
@@ -172,9 +179,11 @@ func (v *volume) survive(t *testing.T, what string) (mounted bool) {
 	logged := len(v.log())
 	_, _ = limited(t, what, bin, "check", "--no-progress", v.meta, v.data)
 	_, _ = limited(t, what, "bash", "-c", "exec \"$0\" print "+v.meta+" > /dev/null", bin)
-	_, err := limited(t, what, append([]string{"timeout", "-s", "INT", fmt.Sprint(mountLimit), bin}, v.mountArgs()...)...)
+	_, err := limited(t, what,
+		append([]string{"timeout", "-s", "INT", fmt.Sprint(mountLimit), bin}, v.mountArgs()...)...)
 	if mounted = err == nil; mounted {
-		script := "find . -xdev -print0 2>/dev/null | xargs -0 -n 20 stat >/dev/null 2>&1; find . -type f -print0 2>/dev/null | xargs -0 -n 20 cat >/dev/null 2>&1; getfattr -R -d -m - . >/dev/null 2>&1"
+		script := "find . -xdev -print0 2>/dev/null | xargs -0 -n 20 stat >/dev/null 2>&1; find . " +
+			"-type f -print0 2>/dev/null | xargs -0 -n 20 cat >/dev/null 2>&1; getfattr -R -d -m - . >/dev/null 2>&1"
 		out, err := command(damageLimit, "bash", "-c", "cd "+v.mnt+"; "+script)
 		if err != nil && strings.Contains(err.Error(), "no end within") {
 			t.Errorf("%s: reading everything: %v %s", what, err, out)

@@ -30,16 +30,27 @@ type blow struct {
 
 func kill(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGKILL) }
 func stop(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGSTOP) }
-func wake(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGCONT) } // the daemon may have been fenced and ended
+
+// the daemon may have been fenced and ended
+func wake(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGCONT) }
 
 // hostBlows are failures of separate hosts, where only the agent can prove a death.
 var hostBlows = []blow{
 	{name: "leader killed", leader: true, hit: kill},
 	{name: "leader stopped, fenced and continued", leader: true, hit: stop, heal: wake},
 	{name: "client stopped for a moment", clients: 1, hit: stop, heal: wake, lasts: 2 * time.Second},
-	{name: "client cut off for a moment", clients: 1, hit: (*rack).cut, heal: (*rack).join, lasts: scaled(10 * time.Second)},
-	{name: "leader cut off for a moment", leader: true, hit: (*rack).cut, heal: (*rack).join, lasts: scaled(10 * time.Second), chance: true},
-	{name: "leader and client cut off for a moment", leader: true, clients: 1, hit: (*rack).cut, heal: (*rack).join, lasts: scaled(8 * time.Second)},
+	{
+		name: "client cut off for a moment", clients: 1, hit: (*rack).cut, heal: (*rack).join,
+		lasts: scaled(10 * time.Second),
+	},
+	{
+		name: "leader cut off for a moment", leader: true, hit: (*rack).cut, heal: (*rack).join,
+		lasts: scaled(10 * time.Second), chance: true,
+	},
+	{
+		name: "leader and client cut off for a moment", leader: true, clients: 1, hit: (*rack).cut, heal: (*rack).join,
+		lasts: scaled(8 * time.Second),
+	},
 	{name: "client killed", clients: 1, hit: kill},
 	{name: "both clients killed", clients: 2, hit: kill},
 	{name: "client cut off", clients: 1, hit: (*rack).cut, heal: (*rack).join},
@@ -111,7 +122,8 @@ func deaths(t *testing.T, blows []blow, agent string) {
 	for _, b := range blows {
 		if took := d.took[b.name]; len(took) > 0 {
 			slices.Sort(took)
-			t.Logf("%s, with shortened timeouts the others went on after: median %v, worst %v of %d rounds", b.name, took[len(took)/2], took[len(took)-1], len(took))
+			t.Logf("%s, with shortened timeouts the others went on after: median %v, worst %v of %d rounds", b.name,
+				took[len(took)/2], took[len(took)-1], len(took))
 		}
 	}
 	t.Logf("campaign: %s under load: seed %d, %d rounds, %d actions", t.Name(), seed, n, d.actions)
@@ -208,7 +220,8 @@ func (d *death) createOn(b *blow, rest []*volume, locked string, began time.Time
 	}
 	wg.Wait()
 	d.took[b.name] = append(d.took[b.name], first)
-	d.t.Logf("%s: the others went on after %v, all of them after %v", b.name, first, time.Since(began).Round(time.Millisecond))
+	d.t.Logf("%s: the others went on after %v, all of them after %v", b.name, first,
+		time.Since(began).Round(time.Millisecond))
 }
 
 // revive mounts a host again after its daemon has exited.

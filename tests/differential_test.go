@@ -54,7 +54,8 @@ func localFS(t *testing.T) string {
 	t.Helper()
 	dir := openDir(t)
 	img, mnt := filepath.Join(dir, "ext4"), filepath.Join(dir, "mnt")
-	script := fmt.Sprintf("truncate -s 1G %[1]s && mkfs.ext4 -q -O ea_inode %[1]s && mkdir %[2]s && mount -o loop,nodev,noatime %[1]s %[2]s", img, mnt)
+	script := fmt.Sprintf("truncate -s 1G %[1]s && mkfs.ext4 -q -O ea_inode %[1]s && mkdir %[2]s && mount -o "+
+		"loop,nodev,noatime %[1]s %[2]s", img, mnt)
 	if out, err := command(limit, "sh", "-c", script); err != nil {
 		t.Fatalf("ext4: %v %s", err, out)
 	}
@@ -161,7 +162,8 @@ func (d *duel) compare(ours, local *answer) string {
 	case ours.N != local.N:
 		return fmt.Sprintf("returned %d, on ext4 %d", ours.N, local.N)
 	case !bytes.Equal(ours.Data, local.Data):
-		return fmt.Sprintf("%d bytes, on ext4 %d; they differ from %d on", len(ours.Data), len(local.Data), differ(ours.Data, local.Data))
+		return fmt.Sprintf("%d bytes, on ext4 %d; they differ from %d on", len(ours.Data), len(local.Data),
+			differ(ours.Data, local.Data))
 	}
 	byPath := func(a, b node) int { return cmp.Compare(a.Path, b.Path) }
 	slices.SortFunc(ours.Nodes, byPath)
@@ -188,10 +190,13 @@ func (d *duel) did(kind string) bool {
 	return slices.ContainsFunc(d.now, func(c call) bool { return c.Kind == kind })
 }
 
-// leftWhiteout reports whether the script has had a rename that leaves a whiteout. ext4 makes that before it finds out that the new
-// name is a directory with entries: the call fails, and the times of the old directory have moved.
+// leftWhiteout reports whether the script has had a rename that leaves a whiteout. ext4 makes that
+// before it finds out that the new name is a directory with entries: the call fails, and the times
+// of the old directory have moved.
 func (d *duel) leftWhiteout() bool {
-	return slices.ContainsFunc(d.now, func(c call) bool { return c.Kind == "rename" && c.Flags&unix.RENAME_WHITEOUT != 0 })
+	return slices.ContainsFunc(d.now, func(c call) bool {
+		return c.Kind == "rename" && c.Flags&unix.RENAME_WHITEOUT != 0
+	})
 }
 
 func errText(e unix.Errno) string {
@@ -211,8 +216,10 @@ func (d *duel) compareNodes(a, b *node) string {
 		what string
 		a, b any
 	}{
-		{"path", a.Path, b.Path}, {"mode", fmt.Sprintf("%o", a.Mode), fmt.Sprintf("%o", b.Mode)}, {"links", a.Nlink, b.Nlink},
-		{"user", a.UID, b.UID}, {"group", a.GID, b.GID}, {"device", a.Rdev, b.Rdev}, {"size", a.Size, size}, {"contents", a.Text, b.Text},
+		{"path", a.Path, b.Path}, {"mode", fmt.Sprintf("%o", a.Mode), fmt.Sprintf("%o", b.Mode)},
+		{"links", a.Nlink, b.Nlink},
+		{"user", a.UID, b.UID}, {"group", a.GID, b.GID}, {"device", a.Rdev, b.Rdev}, {"size", a.Size, size},
+		{"contents", a.Text, b.Text},
 	} {
 		if f.a != f.b {
 			return fmt.Sprintf("%s %v, on ext4 %v", f.what, f.a, f.b)
@@ -347,26 +354,34 @@ func TestOnceDifferent(t *testing.T) {
 	create := call{Kind: "open", Path: "f", Flags: unix.O_CREAT | unix.O_RDWR, Mode: 0o666}
 	for what, script := range map[string][]call{
 		"fallocate takes set-user-id away, which another mount has set": {
-			create, {Kind: "chmod", By: 2, Path: "f", Mode: 0o6777}, {Kind: "fallocate", User: 1000, Len: 5000}, {Kind: "tree", By: 1},
+			create, {Kind: "chmod", By: 2, Path: "f", Mode: 0o6777}, {Kind: "fallocate", User: 1000, Len: 5000},
+			{Kind: "tree", By: 1},
 		},
 		"a stranger's write takes set-group-id away that runs nothing": {
-			create, {Kind: "chmod", By: 1, Path: "f", Mode: 0o2606}, {Kind: "pwrite", User: 1001, Len: 5000}, {Kind: "tree", By: 1},
+			create, {Kind: "chmod", By: 1, Path: "f", Mode: 0o2606}, {Kind: "pwrite", User: 1001, Len: 5000},
+			{Kind: "tree", By: 1},
 		},
 		"a write takes capabilities away, which another mount has set": {
-			create, {Kind: "pwrite", Len: 5000}, {Kind: "setxattr", By: 1, Path: "f", Name: "security.capability", Data: append([]byte{0, 0, 0, 2, 1}, make([]byte, 15)...)},
+			create, {Kind: "pwrite", Len: 5000}, {
+				Kind: "setxattr", By: 1, Path: "f", Name: "security.capability",
+				Data: append([]byte{0, 0, 0, 2, 1}, make([]byte, 15)...),
+			},
 			{Kind: "pwrite", Len: 100}, {Kind: "tree", By: 2},
 		},
 		"an earlier owner may not change the mode": {
-			create, {Kind: "chown", Path: "f", UID: 1000, GID: 1000}, {Kind: "fstat"}, {Kind: "chown", By: 1, Path: "f"},
-			{Kind: "chmod", User: 1000, Mode: 0o777}, {Kind: "tree", By: 2},
+			create, {Kind: "chown", Path: "f", UID: 1000, GID: 1000}, {Kind: "fstat"},
+			{Kind: "chown", By: 1, Path: "f"}, {Kind: "chmod", User: 1000, Mode: 0o777}, {Kind: "tree", By: 2},
 		},
 		"nor the ACL": {
-			create, {Kind: "chown", Path: "f", UID: 1000, GID: 1000}, {Kind: "fstat"}, {Kind: "chown", By: 1, Path: "f"},
-			{Kind: "removexattr", User: 1000, Name: "system.posix_acl_access"}, {Kind: "tree", By: 2},
+			create, {Kind: "chown", Path: "f", UID: 1000, GID: 1000}, {Kind: "fstat"},
+			{Kind: "chown", By: 1, Path: "f"}, {Kind: "removexattr", User: 1000, Name: "system.posix_acl_access"},
+			{Kind: "tree", By: 2},
 		},
 		"stores through a mapping of a file that is open for appending": {
-			create, {Kind: "pwrite", Len: 5000}, {Kind: "open", By: 2, Path: "f", Flags: unix.O_RDWR | unix.O_APPEND}, {Kind: "map", By: 2},
-			{Kind: "load", By: 2, Len: 100}, {Kind: "pread", Len: 100}, {Kind: "store", By: 2, Len: 100, Fill: 9}, {Kind: "pread", Len: 100},
+			create, {Kind: "pwrite", Len: 5000}, {Kind: "open", By: 2, Path: "f", Flags: unix.O_RDWR | unix.O_APPEND},
+			{Kind: "map", By: 2},
+			{Kind: "load", By: 2, Len: 100}, {Kind: "pread", Len: 100}, {Kind: "store", By: 2, Len: 100, Fill: 9},
+			{Kind: "pread", Len: 100},
 		},
 	} {
 		within(t, nodes, stormLimit, func() {

@@ -93,7 +93,8 @@ func TestBackBeforeFenced(t *testing.T) {
 		}
 		l.sh("[ $(cat f) = kept ]")
 	})
-	if log := l.log(); !strings.Contains(log, "answers again and need not be fenced") || strings.Contains(log, "server fails") {
+	if log := l.log(); !strings.Contains(log, "answers again and need not be fenced") ||
+		strings.Contains(log, "server fails") {
 		t.Error("the server failed, or did not say that the request is withdrawn")
 	}
 }
@@ -120,7 +121,8 @@ func fenceByMistake(t *testing.T, leads bool) {
 	pid := x.pid()
 	within(t, nodes, fenceLimit, func() {
 		x.sh("yes old | head -c 1M > f; sync f")
-		writer := exec.Command("sh", "-c", "while yes old | dd of="+x.on("f")+" bs=64k count=16 iflag=fullblock conv=notrunc; do :; done")
+		writer := exec.Command("sh",
+			"-c", "while yes old | dd of="+x.on("f")+" bs=64k count=16 iflag=fullblock conv=notrunc; do :; done")
 		noError(t, "write", writer.Start())
 		time.Sleep(100 * time.Millisecond)
 		noError(t, "stop", syscall.Kill(pid, syscall.SIGSTOP))
@@ -255,10 +257,12 @@ func (h *hosts) move(v *volume, name string) {
 // fenced runs the fence daemon on each host, with one agent, until the test ends.
 func (h *hosts) fenced(agent string) {
 	h.t.Helper()
-	agent = strings.NewReplacer("DIR", h.dir, "BIN", bin).Replace("#!/bin/sh\necho \"$SCOUTFS_FENCED_REQ_IP\n$SCOUTFS_FENCED_REQ_RID\" >> DIR/calls\n" + agent)
+	agent = strings.NewReplacer("DIR", h.dir, "BIN", bin).
+		Replace("#!/bin/sh\necho \"$SCOUTFS_FENCED_REQ_IP\n$SCOUTFS_FENCED_REQ_RID\" >> DIR/calls\n" + agent)
 	conf, run := filepath.Join(h.dir, "conf"), filepath.Join(h.dir, "agent")
 	noError(h.t, "agent", os.WriteFile(run, []byte(agent), 0o755))
-	noError(h.t, "configuration", os.WriteFile(conf, []byte("SCOUTFS_FENCED_DELAY=0.2\nSCOUTFS_FENCED_RUN="+run), 0o644))
+	noError(h.t,
+		"configuration", os.WriteFile(conf, []byte("SCOUTFS_FENCED_DELAY=0.2\nSCOUTFS_FENCED_RUN="+run), 0o644))
 	for _, v := range h.nodes {
 		args := slices.Concat(v.enter, []string{bin, "fenced", "--run-dir", v.run})
 		c := exec.Command(args[0], args[1:]...)

@@ -138,9 +138,11 @@ func (n *thing) same(f *found, later [][]byte, plain bool) error {
 	case n.mtime != 0 && f.mtime != n.mtime:
 		return fmt.Errorf("mtime %d, should be %d", f.mtime, n.mtime)
 	case !maps.Equal(f.xattrs, n.xattrs):
-		return fmt.Errorf("xattrs %v, should be %v", slices.Sorted(maps.Keys(f.xattrs)), slices.Sorted(maps.Keys(n.xattrs)))
+		return fmt.Errorf("xattrs %v, should be %v", slices.Sorted(maps.Keys(f.xattrs)),
+			slices.Sorted(maps.Keys(n.xattrs)))
 	case !slices.Equal(slices.Sorted(maps.Keys(f.entries)), slices.Sorted(maps.Keys(n.ents))):
-		return fmt.Errorf("entries %v, should be %v", slices.Sorted(maps.Keys(f.entries)), slices.Sorted(maps.Keys(n.ents)))
+		return fmt.Errorf("entries %v, should be %v", slices.Sorted(maps.Keys(f.entries)),
+			slices.Sorted(maps.Keys(n.ents)))
 	case len(f.data) != len(n.data):
 		return fmt.Errorf("%d bytes of data, should be %d", len(f.data), len(n.data))
 	}

@@ -44,7 +44,9 @@ func goldenVolume(t *testing.T) *volume {
 		}
 		return m[0]
 	}
-	v := &volume{t: t, meta: find("meta.img"), data: find("data.img"), mnt: filepath.Join(dir, "mnt"), port: 5000, run: runDir}
+	v := &volume{
+		t: t, meta: find("meta.img"), data: find("data.img"), mnt: filepath.Join(dir, "mnt"), port: 5000, run: runDir,
+	}
 	if err := os.Mkdir(v.mnt, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +83,8 @@ func TestGoldenVolume(t *testing.T) {
 			m := symlinks.FindStringSubmatch(line)
 			return fmt.Sprint(m[1], len(m[4]), m[3], m[4])
 		})
-		want = strings.Replace(want, "./sparse:\ntotal 136\n", "./sparse:\ntotal 8328\n", 1) // it does not count the 8 MiB of sparse/prealloc
+		// it does not count the 8 MiB of sparse/prealloc
+		want = strings.Replace(want, "./sparse:\ntotal 136\n", "./sparse:\ntotal 8328\n", 1)
 		if err != nil || got != want {
 			t.Errorf("%v\n%s", err, firstDifference(want, got))
 		}
@@ -96,8 +99,9 @@ func TestGoldenVolume(t *testing.T) {
 			}
 		})
 	}
-	for cmd, file := range map[string]string{"read-xattr-totals": "xattr_totals.txt", "read-xattr-index": "xattr_index.txt",
-		"quota-list": "quota-list.txt", "get-allocated-inos -i1": "allocated_inos.txt"} {
+	for cmd, file := range map[string]string{"read-xattr-totals": "xattr_totals.txt",
+		"read-xattr-index": "xattr_index.txt",
+		"quota-list":       "quota-list.txt", "get-allocated-inos -i1": "allocated_inos.txt"} {
 		t.Run(cmd, func(t *testing.T) {
 			if got, want := v.must(append(strings.Fields(cmd), "-p", v.mnt)...), said(t, file); got != want {
 				t.Errorf("%s", firstDifference(want, got))
@@ -105,10 +109,14 @@ func TestGoldenVolume(t *testing.T) {
 		})
 	}
 	t.Run("search", func(t *testing.T) {
-		goldenNames(t, said(t, "search_xattrs.txt"), func(name string) string { return v.must("search-xattrs", "-p", v.mnt, name) })
+		goldenNames(t, said(t, "search_xattrs.txt"), func(name string) string {
+			return v.must("search-xattrs", "-p", v.mnt, name)
+		})
 	})
 	t.Run("list-hidden-xattrs", func(t *testing.T) {
-		goldenNames(t, said(t, "hidden_xattrs.txt"), func(path string) string { return v.must("list-hidden-xattrs", v.on(path)) })
+		goldenNames(t, said(t, "hidden_xattrs.txt"), func(path string) string {
+			return v.must("list-hidden-xattrs", v.on(path))
+		})
 	})
 	t.Run("paths", func(t *testing.T) {
 		ino := inode(t, v, "files/f0002")

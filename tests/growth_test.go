@@ -61,8 +61,9 @@ func TestMappingOfGrownFile(t *testing.T) {
 	}
 }
 
-// TestReadOvertakenByRevocation: a read ends at the size that another mount has given the file, also if a revocation
-// invalidates the attributes while the read's request is on its way to the daemon. The kernel then ignores the size in the reply.
+// TestReadOvertakenByRevocation: a read ends at the size that another mount has given the file,
+// also if a revocation invalidates the attributes while the read's request is on its way to the
+// daemon. The kernel then ignores the size in the reply.
 func TestReadOvertakenByRevocation(t *testing.T) {
 	nodes := newCluster(t, 3)
 	writer := leader(t, nodes)
@@ -107,9 +108,9 @@ func TestReadOvertakenByRevocation(t *testing.T) {
 	})
 }
 
-// A program has read the start of a file, and another mount truncates it. The kernel ignores the size
-// in the reply to a READ of the rest if an invalidation overtakes that request, and must still not
-// return the zeros behind the end.
+// A program has read the start of a file, and another mount truncates it. The kernel ignores the
+// size in the reply to a READ of the rest if an invalidation overtakes that request, and must still
+// not return the zeros behind the end.
 func TestReadOfTruncatedEndIsOvertaken(t *testing.T) {
 	nodes := newCluster(t, 3)
 	writer := leader(t, nodes)

@@ -195,7 +195,8 @@ func (f *routeFile) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno 
 	return fs.ToErrno(syscall.Fdatasync(int(f.f.Fd())))
 }
 
-// hangingHosts are hosts whose paths to the devices can hang. Their fence agent switches a host off.
+// hangingHosts are hosts whose paths to the devices can hang. Their fence agent switches a host
+// off.
 type hangingHosts struct {
 	*hosts
 	routes map[*volume]*route
@@ -285,10 +286,12 @@ func TestHungDevices(t *testing.T) {
 		done <- fmt.Sprint(out, err)
 	}()
 	testenv.Await(t, "the leader names the mount", func() bool {
-		return strings.Contains(l.quorumStatus(l.mnt), "does not give back") && strings.Contains(l.log(), "does not give back a lock")
+		return strings.Contains(l.quorumStatus(l.mnt), "does not give back") && strings.Contains(l.log(),
+			"does not give back a lock")
 	})
 	testenv.Await(t, "its host names the device", func() bool {
-		return strings.Contains(x.quorumStatus(x.mnt), x.meta+" has completed no requests") || strings.Contains(x.quorumStatus(x.mnt), x.data+" has completed no requests")
+		return strings.Contains(x.quorumStatus(x.mnt), x.meta+" has completed no requests") ||
+			strings.Contains(x.quorumStatus(x.mnt), x.data+" has completed no requests")
 	})
 	select {
 	case out := <-done:

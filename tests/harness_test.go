@@ -52,7 +52,10 @@ func newVolume(t *testing.T, sizes ...int64) *volume {
 func unformatted(t *testing.T, sizes ...int64) *volume {
 	t.Helper()
 	dir := openDir(t)
-	v := &volume{t: t, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), mnt: filepath.Join(dir, "mnt"), port: freePort(t), run: runDir}
+	v := &volume{
+		t: t, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), mnt: filepath.Join(dir, "mnt"),
+		port: freePort(t), run: runDir,
+	}
 	size := []int64{32 << 30, 16 << 30}
 	copy(size, sizes)
 	for i, p := range []string{v.meta, v.data} {
@@ -219,7 +222,8 @@ func (v *volume) end() {
 		if out, err := v.scoutfs("umount", "--run-dir="+v.run, v.mnt); err != nil {
 			v.t.Logf("umount at the end: %v %s", err, out)
 			_ = syscall.Kill(pid, syscall.SIGKILL)
-			_ = syscall.Unmount(v.mnt, syscall.MNT_FORCE) // a daemon that waits for its own mount cannot be cut off once that is detached
+			// a daemon that waits for its own mount cannot be cut off once that is detached
+			_ = syscall.Unmount(v.mnt, syscall.MNT_FORCE)
 		}
 	}
 	_ = syscall.Unmount(v.mnt, syscall.MNT_DETACH)

@@ -42,7 +42,8 @@ func TestHostFiles(t *testing.T) {
 	}
 	for _, umask := range []string{"000", "077"} {
 		place()
-		script := "umask " + umask + "; SCOUTFS_LOG_FILE=" + top + "/system.log exec " + bin + " " + strings.Join(v.mountArgs(), " ")
+		script := "umask " + umask + "; SCOUTFS_LOG_FILE=" + top + "/system.log exec " + bin +
+			" " + strings.Join(v.mountArgs(), " ")
 		if out, err := command(limit, "sh", "-c", script); err != nil {
 			t.Fatalf("mount: %v: %s", err, out)
 		}
@@ -116,14 +117,16 @@ func checkControlSockets(t *testing.T, v *volume) {
 	dir := filepath.Join(v.run, "sockets", string(rundir.Upgrades))
 	noError(t, "chmod", os.Chmod(dir, 0o777))
 	var l net.Listener
-	if !noError(t, "listen", asUser(someUser, nil, func() (err error) { l, err = net.Listen("unix", dir+"/false"); return err })) {
+	if !noError(t,
+		"listen", asUser(someUser, nil, func() (err error) { l, err = net.Listen("unix", dir+"/false"); return err })) {
 		return
 	}
 	defer l.Close()
 	if _, err := rundir.Dir(v.run).Dial(rundir.Upgrades, "false"); !strings.Contains(fmt.Sprint(err), "of user 1000") {
 		t.Errorf("a command trusts the socket of a user: %v", err)
 	}
-	if out, _ := v.scoutfs("health", "--run-dir", v.run); !strings.HasPrefix(out, "SCOUTFS UNKNOWN: "+dir+" has the mode 777") {
+	if out, _ := v.scoutfs("health", "--run-dir", v.run); !strings.HasPrefix(out,
+		"SCOUTFS UNKNOWN: "+dir+" has the mode 777") {
 		t.Errorf("health with an open run directory: %s", out)
 	}
 	noError(t, "chmod", os.Chmod(dir, 0o700))
@@ -203,9 +206,10 @@ func TestOddNames(t *testing.T) {
 	}
 	awaitText(t, func() string { return v.must("watch", "--once", "-p", link) }, "odd")
 	run(args{"watch", "--once", "-p", link}, args{"top", "-n1", "-d0.1"}, args{"ino-path", "--json", "-p", link, ino},
-		args{"get-referring-entries", "--json", "-p", link, ino}, args{"stat", file + "x"}, args{"df", "-p", file + "x"},
-		args{"release", "-V", "99", file}, args{"block", "detach", file}, args{"check", file, file}, args{oddName},
-		args{"top", "--by", oddName}, args{"umount", file}, args{"mounts", "-p", top}, args{"upgrade", link})
+		args{"get-referring-entries", "--json", "-p", link, ino}, args{"stat", file + "x"},
+		args{"df", "-p", file + "x"}, args{"release", "-V", "99", file}, args{"block", "detach", file},
+		args{"check", file, file}, args{oddName}, args{"top", "--by", oddName}, args{"umount", file},
+		args{"mounts", "-p", top}, args{"upgrade", link})
 	for _, name := range []string{"ino-path", "get-referring-entries"} {
 		checkText(t, name+" on a terminal", onTerminal(t, name, "-p", link, ino))
 		if out := v.must(name, "-p", link, ino); !strings.HasSuffix(out, oddName+"\n") {

@@ -127,11 +127,15 @@ func (s *stranger) connections() {
 	next := format.NetHeader{Seq: 2, ID: 2, Cmd: format.CmdGetVolopt}
 	s.misbehaves("noise after the greeting", noise)
 	s.misbehaves("unknown command", message(format.NetHeader{Seq: 2, ID: 2, Cmd: format.CmdNr}, nil))
-	s.misbehaves("request that only servers make", message(format.NetHeader{Seq: 2, ID: 2, Cmd: format.CmdSyncLogTrees}, nil))
-	s.misbehaves("too long", message(format.NetHeader{Seq: 2, ID: 2, Cmd: format.CmdGetVolopt, DataLen: 1101}, make([]byte, 1101)))
-	s.misbehaves("second greeting", greeting(2, format.NetGreeting{Fsid: s.fsid, FmtVers: format.MaxVersion, Rid: s.rid + 1}))
-	s.misbehaves("replayed, reordered, then wrong", append(append(append(message(format.NetHeader{Seq: 9, ID: 2, Cmd: format.CmdGetVolopt}, nil),
-		message(next, nil)...), message(next, nil)...), make([]byte, 32)...))
+	s.misbehaves("request that only servers make",
+		message(format.NetHeader{Seq: 2, ID: 2, Cmd: format.CmdSyncLogTrees}, nil))
+	s.misbehaves("too long",
+		message(format.NetHeader{Seq: 2, ID: 2, Cmd: format.CmdGetVolopt, DataLen: 1101}, make([]byte, 1101)))
+	s.misbehaves("second greeting",
+		greeting(2, format.NetGreeting{Fsid: s.fsid, FmtVers: format.MaxVersion, Rid: s.rid + 1}))
+	s.misbehaves("replayed, reordered, then wrong",
+		append(append(append(message(format.NetHeader{Seq: 9, ID: 2, Cmd: format.CmdGetVolopt}, nil),
+			message(next, nil)...), message(next, nil)...), make([]byte, 32)...))
 }
 
 // datagrams sends invalid datagrams until stop is closed.
@@ -146,8 +150,10 @@ func (s *stranger) datagrams(stop <-chan struct{}) {
 		q.CRC = format.CRC32C(format.Bytes(&q)[:28])
 		return append([]byte(nil), format.Bytes(&q)...)
 	}
-	bad := [][]byte{nil, make([]byte, 32), make([]byte, 1400), datagram(format.QuorumMsg{Fsid: s.fsid + 1, Term: 1 << 20}),
-		datagram(format.QuorumMsg{Fsid: s.fsid, From: 14, Term: 1 << 20}), datagram(format.QuorumMsg{Fsid: s.fsid, From: uint8(s.slot), Term: math.MaxUint64})}
+	bad := [][]byte{nil, make([]byte, 32), make([]byte, 1400),
+		datagram(format.QuorumMsg{Fsid: s.fsid + 1, Term: 1 << 20}),
+		datagram(format.QuorumMsg{Fsid: s.fsid, From: 14, Term: 1 << 20}),
+		datagram(format.QuorumMsg{Fsid: s.fsid, From: uint8(s.slot), Term: math.MaxUint64})}
 	for {
 		select {
 		case <-stop:
@@ -205,7 +211,9 @@ func TestHostilePeers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &stranger{t: t, addr: fmt.Sprintf("127.0.0.%d:%d", l.slot+1, l.port), slot: (l.slot + 1) % 3, fsid: fsid, rid: 1000}
+	s := &stranger{
+		t: t, addr: fmt.Sprintf("127.0.0.%d:%d", l.slot+1, l.port), slot: (l.slot + 1) % 3, fsid: fsid, rid: 1000,
+	}
 	before := l.get("quorum/status")
 	idle := l.descriptors()
 	within(t, nodes, 2*time.Minute, func() {
@@ -241,8 +249,9 @@ func TestHostilePeers(t *testing.T) {
 	for _, line := range []string{
 		"refused a connection: it does not speak our protocol", "refused a connection: it is a mount of another volume",
 		"refused a connection: it has another format version", "refused a connection: no mount has its rid",
-		"too many connections without a greeting", "ignored a datagram: it is no election message", "ignored a datagram: it is of another volume",
-		"ignored a datagram: its slot is not configured", "ignored a datagram: its term is beyond belief",
+		"too many connections without a greeting", "ignored a datagram: it is no election message",
+		"ignored a datagram: it is of another volume", "ignored a datagram: its slot is not configured",
+		"ignored a datagram: its term is beyond belief",
 	} {
 		if n := strings.Count(log, line); n != 1 {
 			t.Errorf("%d lines say %q", n, line)

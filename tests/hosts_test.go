@@ -104,7 +104,8 @@ func addrOf(v *volume) string { return fmt.Sprintf("%s.%d", network, v.slot+1) }
 func (r *rack) plugIn(v *volume) {
 	r.t.Helper()
 	host, port := newNamespace(r.t), fmt.Sprint("port", v.slot)
-	r.wires.ip(fmt.Sprintf("link add %s type veth peer name eth0 netns %d", port, host.pid), "link set "+port+" master switch up")
+	r.wires.ip(fmt.Sprintf("link add %s type veth peer name eth0 netns %d", port, host.pid),
+		"link set "+port+" master switch up")
 	host.ip("link set lo up", "link set eth0 up", "addr add "+addrOf(v)+"/24 dev eth0")
 	v.enter = host.enter()
 }

@@ -56,7 +56,8 @@ func newContainer(t *testing.T, dir string) container {
 		t.Fatal("open_tree: ", err)
 	}
 	defer unix.Close(tree)
-	err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(ns.Fd())})
+	err = unix.MountSetattr(tree, "", unix.AT_EMPTY_PATH,
+		&unix.MountAttr{Attr_set: unix.MOUNT_ATTR_IDMAP, Userns_fd: uint64(ns.Fd())})
 	if errors.Is(err, unix.EINVAL) && kernelBefore(6, 12) {
 		t.Skip("idmapped FUSE mounts need Linux 6.12")
 	}
@@ -81,7 +82,8 @@ func kernelBefore(major, minor int) bool {
 // as runs a script as a user of the container, in the mounted directory.
 func (c container) as(uid int, script string) (string, error) {
 	id := fmt.Sprint(uid)
-	out, err := command(limit, "nsenter", "--user="+c.userns, "-S", id, "-G", id, "--", "bash", "-euc", "cd "+c.mounted+"; "+script)
+	out, err := command(limit, "nsenter", "--user="+c.userns, "-S", id, "-G", id,
+		"--", "bash", "-euc", "cd "+c.mounted+"; "+script)
 	return strings.TrimSpace(out), err
 }
 
@@ -106,8 +108,10 @@ func TestIdmappedMount(t *testing.T) {
 	v := nodes[0]
 	v.sh("mkdir c; chmod 755 c")
 	c := newContainer(t, filepath.Join(v.mnt, "c"))
-	c.allowed(0, "id -u; mkdir open; chmod 1777 open; mkdir team; chgrp 30 team; chmod 2777 team; stat -c %u:%g:%a open team", "0\n0:0:1777\n0:30:2777")
-	c.allowed(1000, "umask 022; echo x > open/f; ln -s f open/l; mkfifo open/p; mkdir open/d team/d; touch team/f; stat -c %u:%g:%a open/f open/p open/d team/d team/f",
+	c.allowed(0, "id -u; mkdir open; chmod 1777 open; mkdir team; chgrp 30 team; chmod 2777 team; "+
+		"stat -c %u:%g:%a open team", "0\n0:0:1777\n0:30:2777")
+	c.allowed(1000, "umask 022; echo x > open/f; ln -s f open/l; mkfifo open/p; mkdir open/d team/d; touch team/f; "+
+		"stat -c %u:%g:%a open/f open/p open/d team/d team/f",
 		"1000:1000:644\n1000:1000:644\n1000:1000:755\n1000:30:2755\n1000:30:644")
 	if out := v.sh("stat -c %u:%g c/open/f c/open/l c/team/f"); out != "1000:1000\n1000:1000\n1000:30\n" {
 		t.Errorf("on the volume: %q", out)
@@ -121,7 +125,8 @@ func TestIdmappedMount(t *testing.T) {
 	c.refused(1001, "cat open/f", "Permission denied")
 	c.allowed(1000, "chmod 640 open/f; touch -d @1 open/f; setfacl -m u:1001:r open/f; stat -c %a:%Y open/f", "640:1")
 	outside := fmt.Sprint(idOffset + 1000) // the same owner, seen from the host
-	if out, err := command(limit, "setpriv", "--reuid="+outside, "--regid="+outside, "--clear-groups", "chmod", "640", c.mounted+"/open/f"); err != nil {
+	if out, err := command(limit, "setpriv", "--reuid="+outside, "--regid="+outside,
+		"--clear-groups", "chmod", "640", c.mounted+"/open/f"); err != nil {
 		t.Errorf("the owner on the host: %v %s", err, out)
 	}
 	c.allowed(1001, "cat open/f", "x")

@@ -14,7 +14,8 @@ func TestInstall(t *testing.T) {
 		"relative link": {"ln -s usr/bin sbin", "test -L sbin; cd usr/bin"},
 		"absolute link": {"ln -s $outside sbin", "test -L sbin; rmdir $outside; cd ./$outside"},
 	} {
-		out, err := command(limit, "env", "DESTDIR="+t.TempDir()+"/a root", "outside="+t.TempDir(), "PROGRAM="+bin, "sh", "-exc", `
+		out, err := command(limit, "env", "DESTDIR="+t.TempDir()+"/a root", "outside="+t.TempDir(),
+			"PROGRAM="+bin, "sh", "-exc", `
 conf=etc/scoutfs/scoutfs-fenced.conf
 (mkdir "$DESTDIR"; cd "$DESTDIR"; `+c.before+`)
 make -C .. -o build install PREFIX=/opt

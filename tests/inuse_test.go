@@ -154,8 +154,8 @@ func TestUmountDuringRestart(t *testing.T) {
 	mountAll(nodes)
 }
 
-// A daemon is dead before its parent has collected it, which the first process of a container may never do.
-// It counts for no majority, and its umount removes its status trees.
+// A daemon is dead before its parent has collected it, which the first process of a container may
+// never do. It counts for no majority, and its umount removes its status trees.
 func TestUmountWithZombie(t *testing.T) {
 	nodes := newCluster(t, 3)
 	dead := nodes[0]

@@ -83,7 +83,8 @@ func TestIoctlErrors(t *testing.T) {
 	nodes := formatCluster(t, 1, "127.0.0")
 	v := nodes[0].mount()
 	ro := &volume{t: t, meta: v.meta, data: v.data, mnt: v.mnt + "-ro", slot: -1, run: v.run, options: "ro"}
-	v.sh("mkdir " + ro.mnt + " dir; head -c 16K /dev/urandom > f; cp f off; cp f kept; cp f from; chmod 644 *; touch new; mkfifo fifo")
+	v.sh("mkdir " + ro.mnt + " dir; head -c 16K /dev/urandom > f; cp f off; cp f kept; cp f from; chmod 644 *; " +
+		"touch new; mkfifo fifo")
 	v.peers = append(v.peers, ro)
 	ro.mount()
 	version := dataVersion(t, v, "off")
@@ -101,7 +102,8 @@ func TestIoctlErrors(t *testing.T) {
 	if _, err := try(t, attempt{v: v, name: "f"}, 0x4010e87f, format.IocReleaseArgs{}); err != unix.ENOTTY {
 		t.Errorf("unknown number: %v", err)
 	}
-	if _, err := try(t, attempt{v: v, name: "fifo", flags: unix.O_RDWR}, format.IocRelease, format.IocReleaseArgs{}); err != unix.ENOTTY {
+	if _, err := try(t, attempt{v: v, name: "fifo", flags: unix.O_RDWR}, format.IocRelease,
+		format.IocReleaseArgs{}); err != unix.ENOTTY {
 		t.Errorf("fifo: %v", err)
 	}
 	v.sh("cmp f from; cmp -i 8192 f off; cmp -i 8192 f kept")
@@ -116,28 +118,35 @@ type ioctlErrors struct {
 func dataVersion(t *testing.T, v *volume, name string) uint64 {
 	t.Helper()
 	a := format.IocAttrX{Mask: format.IocAttrDataVersion}
-	noError(t, "data version", withFile(v.on(name), unix.O_RDONLY, func(fd int) error { _, err := ioctl(fd, format.IocGetAttrX, &a); return err }))
+	noError(t, "data version", withFile(v.on(name), unix.O_RDONLY, func(fd int) error {
+		_, err := ioctl(fd, format.IocGetAttrX, &a)
+		return err
+	}))
 	return a.DataVersion
 }
 
 func releaseRange(t *testing.T, v *volume, name string, off, n uint64) error {
 	t.Helper()
 	a := format.IocReleaseArgs{Offset: off, Length: n, DataVersion: dataVersion(t, v, name)}
-	return withFile(v.on(name), unix.O_RDWR, func(fd int) error { _, err := ioctl(fd, format.IocRelease, &a); return err })
+	return withFile(v.on(name), unix.O_RDWR, func(fd int) error {
+		_, err := ioctl(fd, format.IocRelease, &a)
+		return err
+	})
 }
 
 func (e *ioctlErrors) exchange() {
 	type release = format.IocReleaseArgs
-	inOrder(e.T, format.IocRelease, attempt{v: e.v, name: "f", flags: unix.O_RDWR}, release{Length: 4096, DataVersion: e.version}, []broken[release]{
-		{"another data version", func(_ *attempt, a *release) { a.DataVersion++ }, unix.ESTALE},
-		{"not open for writing", func(x *attempt, _ *release) { x.flags = unix.O_RDONLY }, unix.EINVAL},
-		{"directory", func(x *attempt, _ *release) { x.name = "dir" }, unix.EINVAL},
-		{"read-only mount", func(x *attempt, _ *release) { x.v = e.ro }, unix.EROFS},
-		{"range that wraps", func(_ *attempt, a *release) { a.Offset, a.Length = 8192, 1<<64-4096 }, unix.EINVAL},
-		{"unaligned", func(_ *attempt, a *release) { a.Offset, a.Length = 1, 4096 }, unix.EINVAL},
-		{"nothing", func(_ *attempt, a *release) { a.Length = 0 }, 0},
-		{"bad address", func(x *attempt, _ *release) { x.bad = true }, unix.EFAULT},
-	})
+	inOrder(e.T, format.IocRelease, attempt{v: e.v, name: "f", flags: unix.O_RDWR},
+		release{Length: 4096, DataVersion: e.version}, []broken[release]{
+			{"another data version", func(_ *attempt, a *release) { a.DataVersion++ }, unix.ESTALE},
+			{"not open for writing", func(x *attempt, _ *release) { x.flags = unix.O_RDONLY }, unix.EINVAL},
+			{"directory", func(x *attempt, _ *release) { x.name = "dir" }, unix.EINVAL},
+			{"read-only mount", func(x *attempt, _ *release) { x.v = e.ro }, unix.EROFS},
+			{"range that wraps", func(_ *attempt, a *release) { a.Offset, a.Length = 8192, 1<<64-4096 }, unix.EINVAL},
+			{"unaligned", func(_ *attempt, a *release) { a.Offset, a.Length = 1, 4096 }, unix.EINVAL},
+			{"nothing", func(_ *attempt, a *release) { a.Length = 0 }, 0},
+			{"bad address", func(x *attempt, _ *release) { x.bad = true }, unix.EFAULT},
+		})
 	type stage = format.IocStageArgs
 	good := stage{DataVersion: e.version, BufPtr: 8, Length: 4096}
 	inOrder(e.T, format.IocStage, attempt{v: e.v, name: "off", flags: unix.O_RDWR}, good, []broken[stage]{
@@ -153,26 +162,30 @@ func (e *ioctlErrors) exchange() {
 		{"negative length", func(_ *attempt, a *stage) { a.Length = -1 }, unix.EINVAL},
 		{"bad address", func(x *attempt, _ *stage) { x.bad = true }, unix.EFAULT},
 	})
-	for name, flag := range map[string]int{"O_APPEND": unix.O_APPEND, "O_DIRECT": unix.O_DIRECT, "O_DSYNC": unix.O_DSYNC, "O_SYNC": unix.O_SYNC} {
-		if _, err := try(e.T, attempt{v: e.v, name: "off", flags: unix.O_RDWR | flag}, format.IocStage, good); err != unix.EINVAL {
+	for name, flag := range map[string]int{
+		"O_APPEND": unix.O_APPEND, "O_DIRECT": unix.O_DIRECT, "O_DSYNC": unix.O_DSYNC, "O_SYNC": unix.O_SYNC,
+	} {
+		if _, err := try(e.T, attempt{v: e.v, name: "off", flags: unix.O_RDWR | flag}, format.IocStage,
+			good); err != unix.EINVAL {
 			e.Errorf("stage through a descriptor with %s: %v", name, err)
 		}
 	}
 	type punch = format.IocPunchOfflineArgs
-	inOrder(e.T, format.IocPunchOffline, attempt{v: e.v, name: "off", flags: unix.O_RDWR}, punch{Offset: 8192, Len: 4096, DataVersion: e.version}, []broken[punch]{
-		{"data that is not offline", func(*attempt, *punch) {}, unix.EINVAL},
-		{"retention", func(x *attempt, _ *punch) { x.name = "kept" }, unix.EPERM},
-		{"another data version", func(_ *attempt, a *punch) { a.DataVersion++ }, unix.ESTALE},
-		{"another user", func(x *attempt, _ *punch) { x.uid = 1000 }, unix.EACCES},
-		{"not open for writing", func(x *attempt, _ *punch) { x.flags = unix.O_RDONLY }, unix.EINVAL},
-		{"directory", func(x *attempt, _ *punch) { x.name = "dir" }, unix.EINVAL},
-		{"read-only mount", func(x *attempt, _ *punch) { x.v = e.ro }, unix.EROFS},
-		{"flags", func(_ *attempt, a *punch) { a.Flags = 1 }, unix.EINVAL},
-		{"unaligned", func(_ *attempt, a *punch) { a.Offset = 1 }, unix.EOVERFLOW},
-		{"range that wraps", func(_ *attempt, a *punch) { a.Offset, a.Len = 8192, 1<<64-4096 }, unix.EOVERFLOW},
-		{"nothing", func(_ *attempt, a *punch) { a.Len = 0 }, 0},
-		{"bad address", func(x *attempt, _ *punch) { x.bad = true }, unix.EFAULT},
-	})
+	inOrder(e.T, format.IocPunchOffline, attempt{v: e.v, name: "off", flags: unix.O_RDWR},
+		punch{Offset: 8192, Len: 4096, DataVersion: e.version}, []broken[punch]{
+			{"data that is not offline", func(*attempt, *punch) {}, unix.EINVAL},
+			{"retention", func(x *attempt, _ *punch) { x.name = "kept" }, unix.EPERM},
+			{"another data version", func(_ *attempt, a *punch) { a.DataVersion++ }, unix.ESTALE},
+			{"another user", func(x *attempt, _ *punch) { x.uid = 1000 }, unix.EACCES},
+			{"not open for writing", func(x *attempt, _ *punch) { x.flags = unix.O_RDONLY }, unix.EINVAL},
+			{"directory", func(x *attempt, _ *punch) { x.name = "dir" }, unix.EINVAL},
+			{"read-only mount", func(x *attempt, _ *punch) { x.v = e.ro }, unix.EROFS},
+			{"flags", func(_ *attempt, a *punch) { a.Flags = 1 }, unix.EINVAL},
+			{"unaligned", func(_ *attempt, a *punch) { a.Offset = 1 }, unix.EOVERFLOW},
+			{"range that wraps", func(_ *attempt, a *punch) { a.Offset, a.Len = 8192, 1<<64-4096 }, unix.EOVERFLOW},
+			{"nothing", func(_ *attempt, a *punch) { a.Len = 0 }, 0},
+			{"bad address", func(x *attempt, _ *punch) { x.bad = true }, unix.EFAULT},
+		})
 }
 
 func (e *ioctlErrors) move() {
@@ -185,27 +198,30 @@ func (e *ioctlErrors) move() {
 	from, off, dir, fromRO := open(e.v, "from", 0), open(e.v, "off", 0), open(e.v, "dir", 0), open(e.ro, "from", 0)
 	path := open(e.v, "from", unix.O_PATH)
 	type move = format.IocMoveBlocksArgs
-	inOrder(e.T, format.IocMoveBlocks, attempt{v: e.v, name: "f", flags: unix.O_RDONLY}, move{FromFd: from, Len: 4096}, []broken[move]{
-		{"onto data", func(*attempt, *move) {}, unix.EINVAL},
-		{"offline source", func(_ *attempt, a *move) { a.FromFd = off }, unix.ENODATA},
-		{"another user", func(x *attempt, _ *move) { x.uid = 1000 }, unix.EACCES},
-		{"to a directory", func(x *attempt, _ *move) { x.name = "dir" }, unix.EISDIR},
-		{"from behind the end", func(_ *attempt, a *move) { a.FromOff = 16384 }, 0},
-		{"another data version", func(_ *attempt, a *move) { a.Flags, a.DataVersion = format.IocMoveBlocksStage, e.version+1 }, unix.ESTALE},
-		{"unaligned length", func(_ *attempt, a *move) { a.Len = 1 }, unix.EINVAL},
-		{"unaligned", func(_ *attempt, a *move) { a.Len, a.ToOff = 4096, 1 }, unix.EINVAL},
-		{"retention", func(x *attempt, a *move) { x.name, a.Flags = "kept", 0 }, unix.EPERM},
-		{"read-only mount", func(x *attempt, a *move) { x.v, a.FromFd = e.ro, fromRO }, unix.EROFS},
-		{"flags", func(_ *attempt, a *move) { a.Flags = 2 }, unix.EINVAL},
-		{"another mount", func(_ *attempt, a *move) { a.FromFd = dir }, unix.EXDEV},
-		{"itself", func(x *attempt, a *move) { x.v, x.name, a.FromFd = e.v, "from", from }, unix.EINVAL},
-		{"a descriptor with O_PATH", func(_ *attempt, a *move) { a.FromFd = path }, unix.EBADF},
-		{"no descriptor", func(_ *attempt, a *move) { a.FromFd = 1 << 20 }, unix.EBADF},
-		{"a source that wraps", func(_ *attempt, a *move) { a.FromOff = 1<<64 - 2 }, unix.EOVERFLOW},
-		{"a destination that wraps", func(_ *attempt, a *move) { a.FromOff, a.ToOff = 0, 1<<64-2 }, unix.EOVERFLOW},
-		{"nothing", func(_ *attempt, a *move) { a.Len = 0 }, 0},
-		{"bad address", func(x *attempt, _ *move) { x.bad = true }, unix.EFAULT},
-	})
+	inOrder(e.T, format.IocMoveBlocks, attempt{v: e.v, name: "f", flags: unix.O_RDONLY}, move{FromFd: from, Len: 4096},
+		[]broken[move]{
+			{"onto data", func(*attempt, *move) {}, unix.EINVAL},
+			{"offline source", func(_ *attempt, a *move) { a.FromFd = off }, unix.ENODATA},
+			{"another user", func(x *attempt, _ *move) { x.uid = 1000 }, unix.EACCES},
+			{"to a directory", func(x *attempt, _ *move) { x.name = "dir" }, unix.EISDIR},
+			{"from behind the end", func(_ *attempt, a *move) { a.FromOff = 16384 }, 0},
+			{"another data version", func(_ *attempt, a *move) {
+				a.Flags, a.DataVersion = format.IocMoveBlocksStage, e.version+1
+			}, unix.ESTALE},
+			{"unaligned length", func(_ *attempt, a *move) { a.Len = 1 }, unix.EINVAL},
+			{"unaligned", func(_ *attempt, a *move) { a.Len, a.ToOff = 4096, 1 }, unix.EINVAL},
+			{"retention", func(x *attempt, a *move) { x.name, a.Flags = "kept", 0 }, unix.EPERM},
+			{"read-only mount", func(x *attempt, a *move) { x.v, a.FromFd = e.ro, fromRO }, unix.EROFS},
+			{"flags", func(_ *attempt, a *move) { a.Flags = 2 }, unix.EINVAL},
+			{"another mount", func(_ *attempt, a *move) { a.FromFd = dir }, unix.EXDEV},
+			{"itself", func(x *attempt, a *move) { x.v, x.name, a.FromFd = e.v, "from", from }, unix.EINVAL},
+			{"a descriptor with O_PATH", func(_ *attempt, a *move) { a.FromFd = path }, unix.EBADF},
+			{"no descriptor", func(_ *attempt, a *move) { a.FromFd = 1 << 20 }, unix.EBADF},
+			{"a source that wraps", func(_ *attempt, a *move) { a.FromOff = 1<<64 - 2 }, unix.EOVERFLOW},
+			{"a destination that wraps", func(_ *attempt, a *move) { a.FromOff, a.ToOff = 0, 1<<64-2 }, unix.EOVERFLOW},
+			{"nothing", func(_ *attempt, a *move) { a.Len = 0 }, 0},
+			{"bad address", func(x *attempt, _ *move) { x.bad = true }, unix.EFAULT},
+		})
 }
 
 func (e *ioctlErrors) attributes() {
@@ -229,26 +245,34 @@ func (e *ioctlErrors) attributes() {
 		{"bad address", func(x *attempt, _ *attrs) { x.bad = true }, unix.EFAULT},
 	})
 	type more = format.IocSetattrMoreArgs
-	inOrder(e.T, format.IocSetattrMore, attempt{v: e.v, name: "kept2", flags: unix.O_RDWR}, more{DataVersion: 1, Size: 1}, []broken[more]{
-		{"retention", func(*attempt, *more) {}, unix.EPERM},
-		{"times of a file with data", func(x *attempt, a *more) { x.name, a.DataVersion, a.Size = "f", 0, 0 }, unix.EINVAL},
-		{"size without data version", func(x *attempt, a *more) { x.name, a.Size = "new", 1 }, unix.EINVAL},
-		{"another user", func(x *attempt, _ *more) { x.uid = 1000 }, unix.EPERM},
-		{"read-only mount", func(x *attempt, _ *more) { x.v, x.flags = e.ro, unix.O_RDONLY }, unix.EBADF},
-		{"bad address", func(x *attempt, _ *more) { x.bad = true }, unix.EFAULT},
-	})
-	if _, err := try(e.T, attempt{v: e.v, name: "new", flags: unix.O_WRONLY}, format.IocSetattrMore, more{Flags: 2}); err != unix.EINVAL {
+	inOrder(e.T, format.IocSetattrMore, attempt{v: e.v, name: "kept2", flags: unix.O_RDWR},
+		more{DataVersion: 1, Size: 1}, []broken[more]{
+			{"retention", func(*attempt, *more) {}, unix.EPERM},
+			{"times of a file with data", func(x *attempt, a *more) {
+				x.name, a.DataVersion, a.Size = "f", 0, 0
+			}, unix.EINVAL},
+			{"size without data version", func(x *attempt, a *more) { x.name, a.Size = "new", 1 }, unix.EINVAL},
+			{"another user", func(x *attempt, _ *more) { x.uid = 1000 }, unix.EPERM},
+			{"read-only mount", func(x *attempt, _ *more) { x.v, x.flags = e.ro, unix.O_RDONLY }, unix.EBADF},
+			{"bad address", func(x *attempt, _ *more) { x.bad = true }, unix.EFAULT},
+		})
+	if _, err := try(e.T, attempt{v: e.v, name: "new", flags: unix.O_WRONLY}, format.IocSetattrMore,
+		more{Flags: 2}); err != unix.EINVAL {
 		e.Errorf("SETATTR_MORE with an unknown flag: %v", err)
 	}
-	inOrder(e.T, format.IocGetAttrX, attempt{v: e.v, name: "f", uid: 1000}, attrs{Mask: format.IocAttrAll}, []broken[attrs]{
-		{"all", func(*attempt, *attrs) {}, 0},
-		{"unknown attribute", func(_ *attempt, a *attrs) { a.Mask = 1 << 10 }, unix.EINVAL},
-		{"nothing", func(_ *attempt, a *attrs) { a.Mask = 0 }, 0},
-		{"bad address", func(x *attempt, _ *attrs) { x.bad = true }, unix.EFAULT},
-	})
+	inOrder(e.T, format.IocGetAttrX, attempt{v: e.v, name: "f", uid: 1000}, attrs{Mask: format.IocAttrAll},
+		[]broken[attrs]{
+			{"all", func(*attempt, *attrs) {}, 0},
+			{"unknown attribute", func(_ *attempt, a *attrs) { a.Mask = 1 << 10 }, unix.EINVAL},
+			{"nothing", func(_ *attempt, a *attrs) { a.Mask = 0 }, 0},
+			{"bad address", func(x *attempt, _ *attrs) { x.bad = true }, unix.EFAULT},
+		})
 	// Callers that were built with a shorter structure have other data after it.
 	a := attrs{Mask: format.IocAttrOnlineBlocks, Size: 77, ProjectID: 78, OfflineBlocks: 79}
-	noError(e.T, "GET_ATTR_X", withFile(e.v.on("f"), unix.O_RDONLY, func(fd int) error { _, err := ioctl(fd, format.IocGetAttrX, &a); return err }))
+	noError(e.T, "GET_ATTR_X", withFile(e.v.on("f"), unix.O_RDONLY, func(fd int) error {
+		_, err := ioctl(fd, format.IocGetAttrX, &a)
+		return err
+	}))
 	if a.OnlineBlocks != 4 || a.Size != 77 || a.ProjectID != 78 || a.OfflineBlocks != 79 {
 		e.Errorf("GET_ATTR_X of one attribute: %+v", a)
 	}
@@ -257,12 +281,13 @@ func (e *ioctlErrors) attributes() {
 func (e *ioctlErrors) waiting() {
 	ended := e.v.offlineWait("cat off")
 	type list = format.IocDataWaitingArgs
-	inOrder(e.T, format.IocDataWaiting, attempt{v: e.v, name: "dir", uid: 1000}, list{EntsPtr: 8, EntsNr: 1}, []broken[list]{
-		{"bad address of the result", func(*attempt, *list) {}, unix.EFAULT},
-		{"no room", func(_ *attempt, a *list) { a.EntsNr = 0 }, 0},
-		{"flags", func(_ *attempt, a *list) { a.Flags = 1 }, unix.EINVAL},
-		{"bad address", func(x *attempt, _ *list) { x.bad = true }, unix.EFAULT},
-	})
+	inOrder(e.T, format.IocDataWaiting, attempt{v: e.v, name: "dir", uid: 1000}, list{EntsPtr: 8, EntsNr: 1},
+		[]broken[list]{
+			{"bad address of the result", func(*attempt, *list) {}, unix.EFAULT},
+			{"no room", func(_ *attempt, a *list) { a.EntsNr = 0 }, 0},
+			{"flags", func(_ *attempt, a *list) { a.Flags = 1 }, unix.EINVAL},
+			{"bad address", func(x *attempt, _ *list) { x.bad = true }, unix.EFAULT},
+		})
 	type fail = format.IocDataWaitErrArgs
 	var st unix.Stat_t
 	noError(e.T, "stat", unix.Stat(e.v.on("off"), &st))
@@ -285,17 +310,19 @@ func (e *ioctlErrors) waiting() {
 		e.Error("the reader did not fail")
 	}
 	type delta = format.IocInjectTotlDeltaArgs
-	inOrder(e.T, format.IocInjectTotlDelta, attempt{v: e.v, name: "dir"}, delta{Name: [3]uint64{3, 2, 1}, Total: -5, Count: 1}, []broken[delta]{
-		{"a negative total", func(*attempt, *delta) {}, 0},
-		{"another user", func(x *attempt, _ *delta) { x.uid = 1000 }, unix.EPERM},
-		{"bad address", func(x *attempt, _ *delta) { x.bad = true }, unix.EFAULT},
-	})
+	inOrder(e.T, format.IocInjectTotlDelta, attempt{v: e.v, name: "dir"},
+		delta{Name: [3]uint64{3, 2, 1}, Total: -5, Count: 1}, []broken[delta]{
+			{"a negative total", func(*attempt, *delta) {}, 0},
+			{"another user", func(x *attempt, _ *delta) { x.uid = 1000 }, unix.EPERM},
+			{"bad address", func(x *attempt, _ *delta) { x.bad = true }, unix.EFAULT},
+		})
 	e.v.sh("sync .")
 	e.v.dropWeak()
 	if got := e.v.must("read-xattr-totals", "-p", e.v.mnt); got != "3.2.1 = -5, 1\n" {
 		e.Errorf("totals %q", got)
 	}
-	if _, err := try(e.T, attempt{v: e.v, name: "dir"}, format.IocInjectTotlDelta, delta{Name: [3]uint64{3, 2, 1}, Total: 5, Count: -1}); err != nil {
+	if _, err := try(e.T, attempt{v: e.v, name: "dir"}, format.IocInjectTotlDelta,
+		delta{Name: [3]uint64{3, 2, 1}, Total: 5, Count: -1}); err != nil {
 		e.Errorf("INJECT_TOTL_DELTA: %v", err) // the checker compares with the sum of the xattrs
 	}
 }
@@ -312,7 +339,10 @@ func (e *ioctlErrors) paths() {
 	defer pin.Unpin()
 	pin.Pin(&r)
 	type path = format.IocInoPathArgs
-	good := path{Ino: format.Ino(st.Ino), ResultPtr: uint64(uintptr(unsafe.Pointer(&r))), ResultBytes: uint16(format.Size[format.IocInoPathResult]() + len("new") + 1)}
+	good := path{
+		Ino: format.Ino(st.Ino), ResultPtr: uint64(uintptr(unsafe.Pointer(&r))),
+		ResultBytes: uint16(format.Size[format.IocInoPathResult]() + len("new") + 1),
+	}
 	inOrder(e.T, format.IocInoPath, attempt{v: e.v, name: "dir"}, good, []broken[path]{
 		{"room for the path and its NUL", func(*attempt, *path) {}, 0},
 		{"a byte less", func(_ *attempt, a *path) { a.ResultBytes-- }, unix.ENAMETOOLONG},

@@ -29,7 +29,8 @@ func TestKernelLimits(t *testing.T) {
 			defer func() { noError(t, "continue the daemon", unix.Kill(pid, unix.SIGCONT)) }()
 			within(t, nodes, coherenceLimit, func() { noError(t, "syncfs without a daemon", unix.Syncfs(here)) })
 		},
-		"locks": testDirectoryLocks, "chown": testEmptyChown, "RWF_APPEND": testAppendFlag, "sendfile": testSendfileEnd, "extents": testNoExtentCalls,
+		"locks": testDirectoryLocks, "chown": testEmptyChown, "RWF_APPEND": testAppendFlag, "sendfile": testSendfileEnd,
+		"extents": testNoExtentCalls,
 	} {
 		t.Run(name, func(t *testing.T) {
 			write(t, nodes[0].on(name), "first")

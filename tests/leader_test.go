@@ -31,7 +31,8 @@ func leader(t *testing.T, nodes []*volume) *volume {
 // status is the path of a file of the mount's status tree.
 func (v *volume) status(name string) string {
 	v.t.Helper()
-	fsid, rid := field(v.t, v.must("statfs", "-s", "fsid", "-p", v.mnt)), field(v.t, v.must("statfs", "-s", "rid", "-p", v.mnt))
+	fsid, rid := field(v.t, v.must("statfs", "-s", "fsid", "-p", v.mnt)), field(v.t,
+		v.must("statfs", "-s", "rid", "-p", v.mnt))
 	return fmt.Sprintf("%s/sysfs/f.%s.r.%s/%s", v.run, fsid[:6], rid[:6], name)
 }
 

@@ -23,7 +23,10 @@ func TestLeakedInodes(t *testing.T) {
 	if out, err := command(limit, "tar", "--zstd", "-xSf", archive, "-C", dir); err != nil {
 		t.Fatalf("unpack: %v\n%s", err, out)
 	}
-	v := &volume{t: t, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), mnt: filepath.Join(dir, "mnt"), run: runDir}
+	v := &volume{
+		t: t, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"),
+		mnt: filepath.Join(dir, "mnt"), run: runDir,
+	}
 	if err := os.Mkdir(v.mnt, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +34,8 @@ func TestLeakedInodes(t *testing.T) {
 	if out := v.must("check", "-v", v.meta, v.data); strings.Count(out, "oddity: rule 29: inode ") != 6 {
 		t.Errorf("check before the repair:\n%s", out)
 	}
-	if out := v.must("check", "--repair", "--yes", v.meta, v.data); !strings.Contains(out, "repair: delete inode 72714, ") {
+	if out := v.must("check", "--repair", "--yes", v.meta, v.data); !strings.Contains(out,
+		"repair: delete inode 72714, ") {
 		t.Errorf("repair:\n%s", out)
 	}
 	v.check()

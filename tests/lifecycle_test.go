@@ -36,7 +36,7 @@ type archivedFile struct {
 
 	ino  uint64                   // +checklocks:mu
 	stat format.IocStatMoreResult // +checklocks:mu; after the last step
-	torn bool                     // +checklocks:mu; a kill has interrupted the last change: data can be overwritten under the old version
+	torn bool                     // +checklocks:mu; after a kill, data can be overwritten under the old version
 
 	changer *volume            // +checklocks:mu; the mount of the last change
 	seqFrom map[*volume]uint64 // +checklocks:mu; the last data_seq that each mount gave the file
@@ -51,11 +51,11 @@ type lifecycle struct {
 	down    [3]sync.RWMutex // held for writing while the node's daemon is killed and started again
 }
 
-// TestArchiveLifecycle lets tasks on three mounts write, read, map, truncate and rename files and move
-// blocks to them, while agents release, stage and punch them. It kills agents and daemons, including the leader's,
-// in the middle of calls. Each call is durable when it returns, so only an interrupted call may
-// or may not have taken effect. Versions and block counts are compared after each step, the
-// index and the totals at the end.
+// TestArchiveLifecycle lets tasks on three mounts write, read, map, truncate and rename files and
+// move blocks to them, while agents release, stage and punch them. It kills agents and daemons,
+// including the leader's, in the middle of calls. Each call is durable when it returns, so only an
+// interrupted call may or may not have taken effect. Versions and block counts are compared after
+// each step, the index and the totals at the end.
 func TestArchiveLifecycle(t *testing.T) {
 	l := &lifecycle{t: t, nodes: newCluster(t, 3, "orphan_scan_delay_ms=100"), archive: t.TempDir()}
 	for i := range 9 {
@@ -105,7 +105,8 @@ const (
 	anyVersion // not an older one
 )
 
-// audit checks the counters of a file after a step, and adds its size to a total, as an archive does.
+// audit checks the counters of a file after a step, and adds its size to a total, as an archive
+// does.
 func (l *lifecycle) audit(rng *rand.Rand, f *archivedFile, rule versionRule) {
 	old := f.stat
 	l.anyMount(rng, func(v *volume) error {
@@ -117,7 +118,8 @@ func (l *lifecycle) audit(rng *rand.Rand, f *archivedFile, rule versionRule) {
 		})
 	})
 	s := f.stat
-	if s.DataVersion < old.DataVersion || rule == sameVersion && s.DataVersion != old.DataVersion || rule == newVersion && s.DataVersion == old.DataVersion {
+	if s.DataVersion < old.DataVersion || rule == sameVersion && s.DataVersion != old.DataVersion ||
+		rule == newVersion && s.DataVersion == old.DataVersion {
 		l.t.Errorf("%s: data version %d after %d breaks rule %d", f.name, s.DataVersion, old.DataVersion, rule)
 	}
 	if old.DataSeq != 0 {
@@ -130,7 +132,8 @@ func (l *lifecycle) audit(rng *rand.Rand, f *archivedFile, rule versionRule) {
 		}
 	}
 	if n := s.OnlineBlocks + s.OfflineBlocks; n < nonzero || n > all {
-		l.t.Errorf("%s: %d blocks online and %d offline, want %d to %d together", f.name, s.OnlineBlocks, s.OfflineBlocks, nonzero, all)
+		l.t.Errorf("%s: %d blocks online and %d offline, want %d to %d together", f.name, s.OnlineBlocks,
+			s.OfflineBlocks, nonzero, all)
 	}
 }
 
@@ -152,7 +155,8 @@ func (l *lifecycle) auditDataSeq(f *archivedFile, old uint64, rule versionRule) 
 	}
 }
 
-// compareIndexes checks that the index has each file once, at its data_seq, and that the total is the sum of the sizes.
+// compareIndexes checks that the index has each file once, at its data_seq, and that the total is
+// the sum of the sizes.
 func (l *lifecycle) compareIndexes() {
 	var want []string
 	sum := 0
@@ -164,7 +168,8 @@ func (l *lifecycle) compareIndexes() {
 	}
 	slices.Sort(want)
 	got := l.dataSeqIndex()
-	// The temporary file of a move whose daemon was killed is in the index until an orphan scan deletes it.
+	// The temporary file of a move whose daemon was killed is in the index until an orphan scan
+	// deletes it.
 	for end := time.Now().Add(time.Minute); len(got) > len(want) && time.Now().Before(end); {
 		time.Sleep(100 * time.Millisecond)
 		got = l.dataSeqIndex()
@@ -174,7 +179,8 @@ func (l *lifecycle) compareIndexes() {
 	}
 	v := l.nodes[0]
 	v.dropWeak()
-	if got, want := v.must("read-xattr-totals", "-p", v.mnt), fmt.Sprintf("1.2.3 = %d, %d\n", sum, len(l.files)); got != want {
+	if got, want := v.must("read-xattr-totals", "-p", v.mnt), fmt.Sprintf("1.2.3 = %d, %d\n", sum,
+		len(l.files)); got != want {
 		l.t.Errorf("totals %q, want %q", got, want)
 	}
 }
@@ -231,7 +237,8 @@ func (l *lifecycle) use(rng *rand.Rand, fn func(v *volume) error) (killed bool) 
 	switch {
 	case err == nil:
 		return false
-	case errors.Is(err, syscall.ENOTCONN), errors.Is(err, syscall.ECONNABORTED), errors.Is(err, syscall.ECANCELED), errors.Is(err, syscall.EIO) && l.nodes[n].pid() == 0:
+	case errors.Is(err, syscall.ENOTCONN), errors.Is(err, syscall.ECONNABORTED), errors.Is(err, syscall.ECANCELED),
+		errors.Is(err, syscall.EIO) && l.nodes[n].pid() == 0:
 		return true
 	}
 	l.t.Errorf("%s: %v", l.nodes[n].mnt, err)
@@ -252,7 +259,8 @@ func (l *lifecycle) step(rng *rand.Rand, f *archivedFile) {
 	case 2:
 		rule = newVersion
 		size := rng.IntN(300_000)
-		next := append(f.want[:min(size, len(f.want)):min(size, len(f.want))], make([]byte, max(0, size-len(f.want)))...)
+		next := append(f.want[:min(size, len(f.want)):min(size, len(f.want))],
+			make([]byte, max(0, size-len(f.want)))...)
 		l.change(rng, f, next, func(v *volume) error {
 			return onFile(v.on(f.name), func(h *os.File) error { return h.Truncate(int64(size)) })
 		})
@@ -296,10 +304,13 @@ func (l *lifecycle) move(rng *rand.Rand, f *archivedFile) {
 				return err
 			}
 			return onFile(v.on(f.name), func(h *os.File) error {
-				if err := h.Truncate(int64(len(f.want))); err != nil { // preallocated blocks behind the end would refuse the move
+				// preallocated blocks behind the end would refuse the move
+				if err := h.Truncate(int64(len(f.want))); err != nil {
 					return err
 				}
-				a := format.IocMoveBlocksArgs{FromFd: uint64(from), Len: uint64(len(data)), ToOff: uint64(len(f.want) + len(pad))}
+				a := format.IocMoveBlocksArgs{
+					FromFd: uint64(from), Len: uint64(len(data)), ToOff: uint64(len(f.want) + len(pad)),
+				}
 				_, err := ioctl(int(h.Fd()), format.IocMoveBlocks, &a)
 				return err
 			})
@@ -319,10 +330,14 @@ func (l *lifecycle) punch(rng *rand.Rand, f *archivedFile) {
 		}
 		return onFile(v.on(f.name), func(h *os.File) error {
 			fd, off, n := int(h.Fd()), uint64(off), uint64(n)
-			if _, err := ioctl(fd, format.IocRelease, &format.IocReleaseArgs{Offset: off, Length: n, DataVersion: s.DataVersion}); err != nil {
+			if _, err := ioctl(fd, format.IocRelease, &format.IocReleaseArgs{
+				Offset: off, Length: n, DataVersion: s.DataVersion,
+			}); err != nil {
 				return err
 			}
-			_, err := ioctl(fd, format.IocPunchOffline, &format.IocPunchOfflineArgs{Offset: off, Len: n, DataVersion: s.DataVersion})
+			_, err := ioctl(fd, format.IocPunchOffline, &format.IocPunchOfflineArgs{
+				Offset: off, Len: n, DataVersion: s.DataVersion,
+			})
 			return err
 		})
 	})
@@ -364,7 +379,8 @@ with open(path, "r+b") as f, mmap.mmap(f.fileno(), 0) as m:
 	c.Stdin = bytes.NewReader(data)
 	out, err := c.CombinedOutput()
 	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGBUS || strings.Contains(string(out), "Errno") {
+	if errors.As(err, &exit) && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGBUS ||
+		strings.Contains(string(out), "Errno") {
 		return syscall.ENOTCONN
 	}
 	if err != nil {
@@ -449,7 +465,8 @@ func (l *lifecycle) anyMount(rng *rand.Rand, fn func(v *volume) error) {
 	}
 }
 
-// agent runs a command as an archive agent does, and sometimes kills it. It reports whether it ended by itself.
+// agent runs a command as an archive agent does, and sometimes kills it. It reports whether it
+// ended by itself.
 func (l *lifecycle) agent(rng *rand.Rand, v *volume, args ...string) (done bool, err error) {
 	ctx, cancel := context.Background(), func() {}
 	if rng.IntN(4) == 0 {
@@ -470,7 +487,8 @@ func (l *lifecycle) agent(rng *rand.Rand, v *volume, args ...string) (done bool,
 
 // saysKilled reports whether a command has failed because the daemon was killed.
 func saysKilled(out string) bool {
-	return slices.ContainsFunc([]error{syscall.ENOTCONN, syscall.ECONNABORTED, syscall.ECANCELED}, func(e error) bool { return strings.Contains(out, e.Error()) })
+	return slices.ContainsFunc([]error{syscall.ENOTCONN, syscall.ECONNABORTED, syscall.ECANCELED},
+		func(e error) bool { return strings.Contains(out, e.Error()) })
 }
 
 // release archives a file, keeps a copy for each release, and releases all or a part of it.
@@ -502,7 +520,8 @@ func (l *lifecycle) stage(rng *rand.Rand, f *archivedFile, part bool) {
 				return err
 			}
 			if s.OfflineBlocks == 0 {
-				// Without a sync a kill makes the data offline again, and the next call waits without an agent.
+				// Without a sync a kill makes the data offline again, and the next call waits
+				// without an agent.
 				err = onFile(v.on(f.name), func(*os.File) error { return nil })
 				again = err != nil
 				return err

@@ -58,7 +58,8 @@ func TestRenameWhileListing(t *testing.T) {
 	got, err := dir.Readdirnames(-1)
 	slices.Sort(got)
 	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("after %d rounds there are %d names, %v, want each of %d files renamed once", rounds, len(got), err, files)
+		t.Errorf("after %d rounds there are %d names, %v, want each of %d files renamed once", rounds,
+			len(got), err, files)
 	}
 	rest, err := beside.Readdirnames(-1)
 	if err != nil || len(first)+len(rest) > files {

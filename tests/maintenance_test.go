@@ -61,7 +61,8 @@ func TestResizeDevices(t *testing.T) {
 	}
 	const size = 9 << 30 // two mounts may have had a quarter of the old size each
 	for _, n := range nodes {
-		if m, d := n.total("total_meta_blocks"), n.total("total_data_blocks"); m != fmt.Sprint(33<<14) || d != fmt.Sprint(48<<18) {
+		if m, d := n.total("total_meta_blocks"), n.total("total_data_blocks"); m != fmt.Sprint(33<<14) ||
+			d != fmt.Sprint(48<<18) {
 			t.Errorf("%s has %s metadata and %s data blocks", n.mnt, m, d)
 		}
 		n.sh(fmt.Sprintf("[ $(stat -f -c %%b .) = %d ]; fallocate -l %d new%d", 33<<18+48<<18, int64(size), n.slot))
@@ -152,7 +153,8 @@ func TestChangeFormatVersion(t *testing.T) {
 	if got := v.get("format_version"); got != "2\n" {
 		t.Errorf("format_version is %q", got)
 	}
-	v.sh(`for i in $(seq 300); do [ "$(cat f$i)" = $i ]; done; for i in $(seq 1 3 300); do echo more >> f$i; done; getfattr -n user.a f1
+	v.sh(
+		`for i in $(seq 300); do [ "$(cat f$i)" = $i ]; done; for i in $(seq 1 3 300); do echo more >> f$i; done; getfattr -n user.a f1
 		touch new; setfattr -n scoutfs.indx.7.42 new; setfattr -n scoutfs.indx.7.43 f2; sync .`)
 	v.umount()
 	v.check()
@@ -201,7 +203,8 @@ func TestChangeQuorumConfig(t *testing.T) {
 // TestPrepareEmptyDataDevice replaces the data device of a volume without data.
 func TestPrepareEmptyDataDevice(t *testing.T) {
 	v := newVolume(t).mount()
-	v.sh("mkdir d; for i in $(seq 100); do touch d/empty$i; done; dd if=/dev/urandom of=d/full bs=1M count=8 status=none; sync .")
+	v.sh("mkdir d; for i in $(seq 100); do touch d/empty$i; done; dd if=/dev/urandom of=d/full bs=1M count=8 " +
+		"status=none; sync .")
 	data := filepath.Join(filepath.Dir(v.data), "new")
 	if err := os.WriteFile(data, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -211,7 +214,8 @@ func TestPrepareEmptyDataDevice(t *testing.T) {
 	refused(t, []string{"in use", "scoutfs umount " + v.mnt}, prepare...)
 	v.umount()
 	refused(t, []string{"2048 (8.00 MB) data blocks"}, prepare...)
-	if out, err := v.scoutfs("prepare-empty-data-device", "-c", v.meta); err == nil || strings.Count(out, "\n") != 1 || !strings.Contains(out, "2048") {
+	if out, err := v.scoutfs("prepare-empty-data-device", "-c", v.meta); err == nil || strings.Count(out, "\n") != 1 ||
+		!strings.Contains(out, "2048") {
 		t.Errorf("check with file data: %v %s", err, out)
 	}
 	v.mount().sh("rm d/full; sync .")
@@ -221,14 +225,16 @@ func TestPrepareEmptyDataDevice(t *testing.T) {
 	if out := v.must("prepare-empty-data-device", "-c", v.meta, data); out != "All checks passed.\n" {
 		t.Errorf("check: %s", out)
 	}
-	refused(t, []string{data, "not a ScoutFS device"}, mountWith("metadev_path="+v.meta+",quorum_slot_nr=0", data, v.mnt)...)
+	refused(t, []string{data, "not a ScoutFS device"},
+		mountWith("metadev_path="+v.meta+",quorum_slot_nr=0", data, v.mnt)...)
 	for range 2 {
 		v.must(prepare...)
 	}
 	v.data = data
 	v.mount()
 	v.must("resize-devices", "-p", v.mnt, "-d", "20G")
-	v.sh("[ $(ls d | wc -l) = 100 ]; dd if=/dev/urandom of=d/full bs=1M count=8 status=none; sha256sum d/full > sum; sync .")
+	v.sh("[ $(ls d | wc -l) = 100 ]; dd if=/dev/urandom of=d/full bs=1M count=8 status=none; " +
+		"sha256sum d/full > sum; sync .")
 	v.umount()
 	v.mount().sh("sha256sum --quiet -c sum")
 }

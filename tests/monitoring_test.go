@@ -36,7 +36,8 @@ func awaitText(t *testing.T, get func() string, patterns ...string) {
 	}
 }
 
-// outputOf returns a function that runs a command on the mount, and ends its output with the exit code.
+// outputOf returns a function that runs a command on the mount, and ends its output with the exit
+// code.
 func (v *volume) outputOf(args ...string) func() string {
 	return func() string {
 		out, err := v.scoutfs(append(args, "--run-dir", v.run, "-p", v.mnt)...)
@@ -47,7 +48,8 @@ func (v *volume) outputOf(args ...string) func() string {
 	}
 }
 
-// TestHealth: the command answers while a daemon is stopped and after its death, there and on the other mounts.
+// TestHealth: the command answers while a daemon is stopped and after its death, there and on the
+// other mounts.
 func TestHealth(t *testing.T) {
 	nodes := newCluster(t, 3)
 	s := askQuorum(t, nodes[0].mnt)
@@ -69,7 +71,8 @@ func TestHealth(t *testing.T) {
 	go func() { hung <- victim.outputOf("health", "--json")() }()
 	awaitText(t, other.outputOf("mounts"), ` member \d +unknown .* no answer`, ` leader .*ms`)
 	awaitText(t, other.outputOf("health"), `^warning member_unresponsive .*\n  run: scoutfs quorum-status`, `exit 1`)
-	if out := <-hung; !strings.Contains(out, `"code":"daemon_unresponsive"`) || !strings.Contains(out, fmt.Sprint("kill -CONT ", pid)) ||
+	if out := <-hung; !strings.Contains(out, `"code":"daemon_unresponsive"`) ||
+		!strings.Contains(out, fmt.Sprint("kill -CONT ", pid)) ||
 		!strings.HasSuffix(out, "exit 2") {
 		t.Errorf("stopped daemon: %s", out)
 	}
@@ -78,14 +81,17 @@ func TestHealth(t *testing.T) {
 		victim.kill()
 	}
 	for _, v := range []*volume{victim, other} {
-		awaitText(t, v.outputOf("health"), `\ASCOUTFS CRITICAL: dead_mount`, `run: scoutfs umount `+victim.mnt+`$`, `exit 2`)
+		awaitText(t, v.outputOf("health"), `\ASCOUTFS CRITICAL: dead_mount`,
+			`run: scoutfs umount `+victim.mnt+`$`, `exit 2`)
 	}
 	victim.mount()
 	awaitText(t, other.outputOf("health"), `\ASCOUTFS OK`)
-	awaitText(t, (&volume{t: t, run: other.run, mnt: t.TempDir()}).outputOf("health"), `\ASCOUTFS UNKNOWN: .* is not in a mounted`, `exit 3`)
+	awaitText(t, (&volume{t: t, run: other.run, mnt: t.TempDir()}).outputOf("health"),
+		`\ASCOUTFS UNKNOWN: .* is not in a mounted`, `exit 3`)
 }
 
-// TestHealthOfOtherHosts: each host reports a dead mount that no agent fences, also before there is a fence request.
+// TestHealthOfOtherHosts: each host reports a dead mount that no agent fences, also before there is
+// a fence request.
 func TestHealthOfOtherHosts(t *testing.T) {
 	nodes := separate(t, newCluster(t, 3)).nodes
 	defer endAll(nodes) // before the directories of the hosts are removed
@@ -95,7 +101,8 @@ func TestHealthOfOtherHosts(t *testing.T) {
 		t.Fatal("no leader")
 	}
 	victim, other := nodes[(leader+1)%3], nodes[(leader+2)%3]
-	awaitText(t, func() string { return other.must("mounts", "--run-dir", other.run) }, `\A.*\n(.*ms.*\n?){3}\z`) // the only mount of its host
+	// the only mount of its host
+	awaitText(t, func() string { return other.must("mounts", "--run-dir", other.run) }, `\A.*\n(.*ms.*\n?){3}\z`)
 	rid := regexp.MustCompile(`(\w{16})\*`).FindStringSubmatch(victim.outputOf("mounts")())[1]
 	victim.kill()
 	for _, v := range []*volume{nodes[leader], other} {
@@ -107,8 +114,8 @@ func TestHealthOfOtherHosts(t *testing.T) {
 	awaitText(t, other.outputOf("health"), `\ASCOUTFS OK`)
 }
 
-// TestMetricsAndTop: a mount whose port is taken works, and serves its metrics as soon as the port is free, also after an upgrade.
-// The counts of verifications outlast the commands and the daemon.
+// TestMetricsAndTop: a mount whose port is taken works, and serves its metrics as soon as the port
+// is free, also after an upgrade. The counts of verifications outlast the commands and the daemon.
 func TestMetricsAndTop(t *testing.T) {
 	taken, err := net.Listen("tcp4", "127.0.0.1:0")
 	noError(t, "listen", err)
@@ -119,7 +126,8 @@ func TestMetricsAndTop(t *testing.T) {
 	awaitText(t, v.log, "cannot serve metrics")
 	taken.Close()
 
-	load := exec.Command("sh", "-c", "while :; do dd if=f of=/dev/null bs=4k iflag=direct status=none; sleep 0.05; done")
+	load := exec.Command("sh",
+		"-c", "while :; do dd if=f of=/dev/null bs=4k iflag=direct status=none; sleep 0.05; done")
 	load.Dir, load.SysProcAttr = v.mnt, &syscall.SysProcAttr{Setpgid: true}
 	noError(t, "start", load.Start())
 	defer func() {
@@ -127,10 +135,12 @@ func TestMetricsAndTop(t *testing.T) {
 		_ = load.Wait()
 	}()
 	awaitText(t, v.outputOf("top", "-n1", "-d0.3"), `^read +[1-9][\d.]* +[\d.]+[KM]B +0.00B +\d`)
-	awaitText(t, v.outputOf("top", "-n1", "-d0.3", "--by=program", "--json"), `"name":"root/dd","requests_per_sec":[\d.]+,"read_bytes_per_sec":[1-9]`)
+	awaitText(t, v.outputOf("top", "-n1", "-d0.3", "--by=program", "--json"),
+		`"name":"root/dd","requests_per_sec":[\d.]+,"read_bytes_per_sec":[1-9]`)
 
 	scrape := func() string {
-		resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: limit}).Get("http://" + taken.Addr().String() + "/metrics")
+		resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: limit}).Get(
+			"http://" + taken.Addr().String() + "/metrics")
 		if err != nil {
 			return err.Error()
 		}
@@ -139,17 +149,21 @@ func TestMetricsAndTop(t *testing.T) {
 		return string(b)
 	}
 	verified := func(destination, result string, copies int) string {
-		return fmt.Sprintf(`^scoutfs_archive_copies_verified_total\{destination=%q,fsid="\w+",result=%q\} %d$`, destination, result, copies)
+		return fmt.Sprintf(`^scoutfs_archive_copies_verified_total\{destination=%q,fsid="\w+",result=%q\} %d$`,
+			destination, result, copies)
 	}
 	const noAgent = `^scoutfs_health_detail\{code="archive_no_agent"\S+ 1$`
-	awaitText(t, scrape, `^scoutfs_health_status\S+ 1$`, noAgent, `^scoutfs_written_bytes_total\S+ 1\.0\d+e\+06$`, `^scoutfs_commit_duration_seconds_count\S+ [1-9]`,
-		`^scoutfs_lock_wait_seconds_count\S+ [1-9]`, `^scoutfs_archive_agents\S+ 0$`, `^scoutfs_archive_policy_valid\S+ 1$`,
-		verified("copy1", "damaged", 0))
+	awaitText(t, scrape, `^scoutfs_health_status\S+ 1$`, noAgent, `^scoutfs_written_bytes_total\S+ 1\.0\d+e\+06$`,
+		`^scoutfs_commit_duration_seconds_count\S+ [1-9]`,
+		`^scoutfs_lock_wait_seconds_count\S+ [1-9]`, `^scoutfs_archive_agents\S+ 0$`,
+		`^scoutfs_archive_policy_valid\S+ 1$`, verified("copy1", "damaged", 0))
 
 	archiver{v}.do(`A run --once .; damage copy1 f; refuses '1 failure' A verify .`)
 	v.must("upgrade", v.mnt)
-	awaitText(t, scrape, `^scoutfs_health_status\S+ 2$`, `^scoutfs_health_detail\{code="archive_damaged"\S+ 1$`, `^scoutfs_read_bytes_total\S+ [1-9]`,
-		verified("copy1", "ok", 1), verified("copy1", "damaged", 1), verified("copy2", "ok", 2), verified("copy2", "damaged", 0))
+	awaitText(t, scrape, `^scoutfs_health_status\S+ 2$`, `^scoutfs_health_detail\{code="archive_damaged"\S+ 1$`,
+		`^scoutfs_read_bytes_total\S+ [1-9]`,
+		verified("copy1", "ok", 1), verified("copy1", "damaged", 1), verified("copy2", "ok", 2),
+		verified("copy2", "damaged", 0))
 
 	// Root sees the name of the file, and the daemon tells all users the rest.
 	awaitText(t, v.outputOf("health"), `^critical archive_damaged .*/f"\)$`, `^warning archive_no_agent `, `exit 2`)

@@ -75,11 +75,16 @@ func testMountForms(t *testing.T, v *volume) {
 			t.Error("umount(8) returned before the daemon had exited")
 		}
 	}
-	v.prints("", fmt.Sprintf("mount -t scoutfs -o '%s,lazytime,iversion,nosymfollow,strictatime,mand,nofail,X-x,x-x=y,comment=a b' %s %s", own, v.data, v.mnt))
-	v.prints("rw,nosymfollow rw,lazytime", "findmnt -n -o VFS-OPTIONS,FS-OPTIONS "+v.mnt+" | cut -d, -f 1-3 | tr -s ' '")
+	v.prints("",
+		fmt.Sprintf("mount -t scoutfs -o "+
+			"'%s,lazytime,iversion,nosymfollow,strictatime,mand,nofail,X-x,x-x=y,comment=a b' %s %s",
+			own, v.data, v.mnt))
+	v.prints("rw,nosymfollow rw,lazytime",
+		"findmnt -n -o VFS-OPTIONS,FS-OPTIONS "+v.mnt+" | cut -d, -f 1-3 | tr -s ' '")
 	v.prints("", "exec 9< "+v.mnt+"/f && umount -l "+v.mnt)
 	awaitEnd(t, v)
-	v.prints("", fmt.Sprintf("mount --namespace /proc/$$/ns/mnt -t scoutfs -o %s %s %s && umount --namespace /proc/$$/ns/mnt %[3]s", own, v.data, v.mnt))
+	v.prints("", fmt.Sprintf("mount --namespace /proc/$$/ns/mnt -t scoutfs -o %s %s %s && umount --namespace "+
+		"/proc/$$/ns/mnt %[3]s", own, v.data, v.mnt))
 }
 
 // awaitEnd waits until the daemon of v has ended by itself.
@@ -93,10 +98,12 @@ func TestFstab(t *testing.T) {
 	v := newHost(t, true)
 	fstab, link := filepath.Join(filepath.Dir(v.meta), "fstab"), filepath.Join(filepath.Dir(v.meta), "link")
 	noError(t, "link", os.Symlink(v.data, link))
-	line := fmt.Sprintf("%s %s scoutfs metadev_path=%s,quorum_slot_nr=0,data_prealloc_blocks=8,_netdev,nofail,noatime,x-systemd.mount-timeout=10min 0 0\n", link, v.mnt, v.meta)
+	line := fmt.Sprintf("%s %s scoutfs metadev_path=%s,quorum_slot_nr=0,data_prealloc_blocks=8,_netdev,nofail,noatime,"+
+		"x-systemd.mount-timeout=10min 0 0\n", link, v.mnt, v.meta)
 	noError(t, "fstab", os.WriteFile(fstab, []byte(line), 0o644))
 	once := "mount -a -T " + fstab + " && mount -a -T " + fstab + " && findmnt -n -o FSTYPE " + v.mnt
-	byHand := fmt.Sprintf("%s mount -o metadev_path=%s,quorum_slot_nr=0,data_prealloc_blocks=8 %s %s && ", bin, v.meta, link, v.mnt)
+	byHand := fmt.Sprintf("%s mount -o metadev_path=%s,quorum_slot_nr=0,data_prealloc_blocks=8 %s %s && ", bin,
+		v.meta, link, v.mnt)
 	for _, first := range []string{"", "mount -T " + fstab + " " + v.mnt + " && ", byHand} {
 		v.prints("fuse.scoutfs", first+once)
 		v.prints("", "echo 16 > $(echo /run/scoutfs/sysfs/*/mount_options/data_prealloc_blocks)")
@@ -114,7 +121,8 @@ func TestRemount(t *testing.T) {
 	own := "metadev_path=" + v.meta + ",quorum_slot_nr=0"
 	refused(t, []string{"c2", "unknown option"}, mountWith(own+",context=a:b:c:s0:c1,c2", v.data, v.mnt)...)
 	if _, err := os.Stat("/sys/fs/selinux/enforce"); err != nil {
-		refused(t, []string{`context="a:b:c:s0:c1,c2"`, "SELinux is not active"}, mountWith(own+`,context="a:b:c:s0:c1,c2"`, v.data, v.mnt)...)
+		refused(t, []string{`context="a:b:c:s0:c1,c2"`, "SELinux is not active"},
+			mountWith(own+`,context="a:b:c:s0:c1,c2"`, v.data, v.mnt)...)
 	}
 	v.mount()
 	v.sh("echo x > f")

@@ -85,7 +85,8 @@ func TestMountNamespaces(t *testing.T) {
 	t.Cleanup(func() { _, _ = far.scoutfs("umount", far.mnt) })
 	later := newVolume(t).mount()
 	status := func(v *volume) string {
-		fsid, rid := field(t, v.must("statfs", "-s", "fsid", "-p", v.mnt)), field(t, v.must("statfs", "-s", "rid", "-p", v.mnt))
+		fsid, rid := field(t, v.must("statfs", "-s", "fsid", "-p", v.mnt)), field(t,
+			v.must("statfs", "-s", "rid", "-p", v.mnt))
 		return fmt.Sprintf("/run/scoutfs/sysfs/f.%s.r.%s/fsid", fsid[:6], rid[:6])
 	}
 	farStatus := status(far)
@@ -99,10 +100,12 @@ func TestMountNamespaces(t *testing.T) {
 		t.Errorf("after another namespace has unmounted: %v %s", err, out)
 	}
 	refused(t, []string{"nothing is mounted", "nsenter -m -t"}, "umount", near.mnt)
-	if out, err := command(limit, bin, "quorum-status", "-p", far.mnt); err != nil || !strings.Contains(out, "slot 0 leads") {
+	if out, err := command(limit, bin, "quorum-status", "-p", far.mnt); err != nil ||
+		!strings.Contains(out, "slot 0 leads") {
 		t.Errorf("status of a mount in another namespace: %v %s", err, out)
 	}
-	refused(t, []string{"slot 0", "nsenter -m -t"}, mountWith("metadev_path="+far.meta+",quorum_slot_nr=0", far.data, near.mnt)...)
+	refused(t, []string{"slot 0", "nsenter -m -t"},
+		mountWith("metadev_path="+far.meta+",quorum_slot_nr=0", far.data, near.mnt)...)
 	far.umount()
 	if _, err := os.Stat(filepath.Dir(farStatus)); err == nil {
 		t.Error("the status tree stays after its mount")
@@ -115,11 +118,15 @@ func TestKilledMountCommand(t *testing.T) {
 	enter := newMountNamespace(t)
 	v := newVolume(t)
 	waits := "metadev_path=" + v.meta
-	ours, viaMount := []string{bin, "mount", "-o", waits, v.data, v.mnt}, slices.Concat(enter, []string{"mount", "-t", "scoutfs", "-o", waits, v.data, v.mnt})
+	ours, viaMount := []string{bin, "mount", "-o", waits, v.data, v.mnt}, slices.Concat(enter,
+		[]string{"mount", "-t", "scoutfs", "-o", waits, v.data, v.mnt})
 	for _, c := range []struct {
 		args []string
 		sig  syscall.Signal
-	}{{ours, syscall.SIGKILL}, {ours, syscall.SIGTERM}, {ours, syscall.SIGINT}, {ours, syscall.SIGHUP}, {viaMount, syscall.SIGTERM}, {viaMount, syscall.SIGKILL}} {
+	}{
+		{ours, syscall.SIGKILL}, {ours, syscall.SIGTERM}, {ours, syscall.SIGINT}, {ours, syscall.SIGHUP},
+		{viaMount, syscall.SIGTERM}, {viaMount, syscall.SIGKILL},
+	} {
 		if signal.Ignored(c.sig) { // then it is for commands, too: nohup does that
 			continue
 		}
@@ -156,7 +163,8 @@ func TestKilledMember(t *testing.T) {
 			t.Errorf("the command succeeds after %v", sig)
 		}
 		awaitGone(t, left)
-		v.must("change-quorum-config", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), "-Q", fmt.Sprintf("1,127.0.0.2,%d", v.port), "-F", v.meta)
+		v.must("change-quorum-config", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port),
+			"-Q", fmt.Sprintf("1,127.0.0.2,%d", v.port), "-F", v.meta)
 	}
 }
 
@@ -195,5 +203,6 @@ func waitingMount(t *testing.T, v *volume) []string {
 	if len(entries) != 1 {
 		t.Errorf("entries in the registry: %q", entries)
 	}
-	return append(entries, path, fmt.Sprintf("/proc/%d", r.PID), filepath.Join(runDir, "sysfs", r.ID), filepath.Join(runDir, "debugfs", r.ID))
+	return append(entries, path, fmt.Sprintf("/proc/%d", r.PID), filepath.Join(runDir, "sysfs", r.ID),
+		filepath.Join(runDir, "debugfs", r.ID))
 }

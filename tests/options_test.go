@@ -65,7 +65,8 @@ func TestOptionFiles(t *testing.T) {
 			t.Errorf("%s: default %q, want %d without newline", o.name, got, o.def)
 		}
 		for text, want := range map[string]uint64{
-			fmt.Sprint(o.min): o.min, fmt.Sprint(o.max, "\n"): o.max, fmt.Sprintf("%#x\n", o.max): o.max, fmt.Sprintf("0%o", o.min): o.min,
+			fmt.Sprint(o.min): o.min, fmt.Sprint(o.max, "\n"): o.max, fmt.Sprintf("%#x\n", o.max): o.max,
+			fmt.Sprintf("0%o", o.min): o.min,
 		} {
 			if err := v.set(file, text); err != nil || v.get(file) != fmt.Sprint(want) {
 				t.Errorf("%s: after writing %q it is %q, %v", o.name, text, v.get(file), err)
@@ -80,7 +81,8 @@ func TestOptionFiles(t *testing.T) {
 			if err := v.set(file, text); text != "" && !errors.Is(err, syscall.EINVAL) || v.get(file) != before {
 				t.Errorf("%s: writing %q: %v, now %q", o.name, text, err, v.get(file))
 			}
-			refused(t, []string{o.name}, mountWith("metadev_path="+v.meta+","+o.name+"="+strings.TrimSpace(text), v.data, v.mnt)...)
+			refused(t, []string{o.name},
+				mountWith("metadev_path="+v.meta+","+o.name+"="+strings.TrimSpace(text), v.data, v.mnt)...)
 		}
 		options = append(options, fmt.Sprintf("%s=%#x", o.name, o.max))
 	}
@@ -255,7 +257,8 @@ func TestKeepaliveOption(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		domain, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN) // the socket to the mount command may still be open
+		// the socket to the mount command may still be open
+		domain, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN)
 		if _, err := unix.Getpeername(fd); err == nil && domain == unix.AF_INET {
 			sockets++
 			if ms, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); ms != 7000 || err != nil {
@@ -278,7 +281,8 @@ func TestVolumeOption(t *testing.T) {
 	if got := a.get(file); got != "" {
 		t.Errorf("unset: %q", got)
 	}
-	for text, want := range map[string]error{"1048576\n": nil, "1048575": syscall.EINVAL, "4194305": syscall.EINVAL, "x": syscall.EINVAL,
+	for text, want := range map[string]error{"1048576\n": nil, "1048575": syscall.EINVAL, "4194305": syscall.EINVAL,
+		"x":                                  syscall.EINVAL,
 		"0000000000000000000000000001048577": syscall.ERANGE} {
 		if err := a.set(file, text); !errors.Is(err, want) {
 			t.Errorf("writing %q: %v, want %v", text, err, want)

@@ -56,8 +56,8 @@ func TestNestedMounts(t *testing.T) {
 	}
 }
 
-// TestOverlay uses a mount as the upper layer of the kernel's overlay, as containers do, while another node
-// changes other files.
+// TestOverlay uses a mount as the upper layer of the kernel's overlay, as containers do, while
+// another node changes other files.
 func TestOverlay(t *testing.T) {
 	for _, version := range []int{1, 2} {
 		t.Run(fmt.Sprint("version ", version), func(t *testing.T) { overlay(t, version) })
@@ -85,12 +85,14 @@ func overlay(t *testing.T, version int) {
 		other.sh("date +%N >other/file; mv other/file other/moved; ls -lR . >/dev/null")
 		return out
 	}
-	if out, err := command(limit, "bash", "-ec", "cd "+dir+"; mkdir -p merged lower/dir/sub; echo low >lower/a; echo low >lower/gone; echo f >lower/dir/sub/f; chmod 4711 lower/a"); err != nil {
+	if out, err := command(limit, "bash", "-ec", "cd "+dir+"; mkdir -p merged lower/dir/sub; echo low >lower/a; "+
+		"echo low >lower/gone; echo f >lower/dir/sub/f; chmod 4711 lower/a"); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
 	mount := func() {
 		t.Helper()
-		options := fmt.Sprintf("lowerdir=%s,upperdir=%s,workdir=%s,redirect_dir=on", filepath.Join(dir, "lower"), v.on("upper"), v.on("work"))
+		options := fmt.Sprintf("lowerdir=%s,upperdir=%s,workdir=%s,redirect_dir=on", filepath.Join(dir, "lower"),
+			v.on("upper"), v.on("work"))
 		if err := unix.Mount("overlay", merged, "overlay", 0, options); err != nil {
 			t.Fatalf("the kernel does not take the mount as an upper layer: %v", err)
 		}
@@ -98,18 +100,23 @@ func overlay(t *testing.T, version int) {
 	mount()
 	defer func() { _ = unix.Unmount(merged, unix.MNT_DETACH) }()
 	v.awaitAsking()
-	run("echo new >new; cat a; echo more >>a; rm gone; mv dir/sub dir/moved; mkdir -p x/y; mv x z; ln a hard; ln -s a link")
-	run("mv dir moved; echo g >moved/moved/g; setfattr -n user.x -v 1 new; chown 5:6 new; truncate -s 1M big; rmdir z/y; cat hard; rm hard")
-	const look = "find . -printf '%P %y %s %m %u:%g %n\\n' | sort; cat a moved/moved/f moved/moved/g; getfattr --only-values -n user.x new; ls gone 2>/dev/null && exit 1; true"
+	run("echo new >new; cat a; echo more >>a; rm gone; mv dir/sub dir/moved; mkdir -p x/y; mv x z; ln a hard; " +
+		"ln -s a link")
+	run("mv dir moved; echo g >moved/moved/g; setfattr -n user.x -v 1 new; chown 5:6 new; truncate -s 1M big; " +
+		"rmdir z/y; cat hard; rm hard")
+	const look = "find . -printf '%P %y %s %m %u:%g %n\\n' | sort; cat a moved/moved/f moved/moved/g; " +
+		"getfattr --only-values -n user.x new; ls gone 2>/dev/null && exit 1; true"
 	want := run(look)
-	if !strings.Contains(want, "moved/moved/f f 2 644 0:0 1\n") && !strings.Contains(want, "moved/moved/f f 2 644 root:root 1\n") {
+	if !strings.Contains(want, "moved/moved/f f 2 644 0:0 1\n") && !strings.Contains(want,
+		"moved/moved/f f 2 644 root:root 1\n") {
 		t.Errorf("the merged tree:\n%s", want)
 	}
 	if err := unix.Unmount(merged, 0); err != nil {
 		t.Fatal(err)
 	}
 	var st unix.Stat_t
-	if err := unix.Lstat(other.on("upper/gone"), &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFCHR || st.Rdev != 0 {
+	if err := unix.Lstat(other.on("upper/gone"), &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFCHR ||
+		st.Rdev != 0 {
 		t.Errorf("the whiteout on another node: mode %o, device %x, %v", st.Mode, st.Rdev, err)
 	}
 	v.umount()

@@ -37,7 +37,8 @@ func asUser(id uintptr, groups []uint32, fn func() error) error {
 	result := make(chan error)
 	go func() {
 		runtime.LockOSThread() // the thread exits with this function
-		_, _, e := unix.RawSyscall(unix.SYS_SETGROUPS, uintptr(len(groups)), uintptr(unsafe.Pointer(unsafe.SliceData(groups))), 0)
+		_, _, e := unix.RawSyscall(unix.SYS_SETGROUPS, uintptr(len(groups)),
+			uintptr(unsafe.Pointer(unsafe.SliceData(groups))), 0)
 		for _, nr := range []uintptr{unix.SYS_SETRESGID, unix.SYS_SETRESUID} {
 			if e == 0 {
 				_, _, e = unix.RawSyscall(nr, id, id, 0)
@@ -113,37 +114,58 @@ var fileChanges = []fileChange{
 	}},
 	{name: "stage", nr: format.IocStage, offline: true, keeps: true, call: stageBlock},
 	{name: "stage over data", nr: format.IocStage, keeps: true, call: stageBlock},
-	{name: "punch offline", nr: format.IocPunchOffline, offline: true, retained: unix.EPERM, call: func(s *subject) error {
-		return s.file().PunchOffline(s.version, 0, 4096)
-	}},
+	{name: "punch offline", nr: format.IocPunchOffline, offline: true, retained: unix.EPERM,
+		call: func(s *subject) error {
+			return s.file().PunchOffline(s.version, 0, 4096)
+		}},
 	{name: "move in", nr: format.IocMoveBlocks, retained: unix.EPERM, call: func(s *subject) error {
 		return moveBlock(s.fd, s.other, 1<<30, 0, 0)
 	}},
-	{name: "move out", nr: format.IocMoveBlocks, call: func(s *subject) error { return moveBlock(s.other, s.fd, 1<<30, 0, 0) }},
+	{
+		name: "move out", nr: format.IocMoveBlocks, call: func(s *subject) error {
+			return moveBlock(s.other, s.fd, 1<<30, 0, 0)
+		},
+	},
 	{name: "stage by a move", nr: format.IocMoveBlocks, offline: true, keeps: true, call: func(s *subject) error {
 		return moveBlock(s.fd, s.other, 0, s.version, format.IocMoveBlocksStage)
 	}},
-	{name: "set attributes", nr: format.IocSetAttrX, rootOnly: true, retained: unix.EPERM, keeps: true, call: func(s *subject) error {
-		return ioctlError(s.fd, format.IocSetAttrX, format.IocAttrX{Mask: format.IocAttrProjectID, ProjectID: 7})
-	}},
-	{name: "set more", nr: format.IocSetattrMore, empty: true, rootOnly: true, retained: unix.EPERM, keeps: true, call: func(s *subject) error {
-		return ioctlError(s.fd, format.IocSetattrMore, format.IocSetattrMoreArgs{DataVersion: 1, Size: 1, Flags: format.IocSetattrMoreOffline})
-	}},
-	{name: "stage by number", nr: byNumber.InodeCall, offline: true, rootOnly: true, keeps: true, call: inodeOp(byNumber.OpStage)},
-	{name: "move by number", nr: byNumber.InodeCall, offline: true, rootOnly: true, keeps: true, call: inodeOp(byNumber.OpStageFrom)},
-	{name: "hole by number", nr: byNumber.InodeCall, offline: true, rootOnly: true, keeps: true, call: inodeOp(byNumber.OpStageHole)},
+	{name: "set attributes", nr: format.IocSetAttrX, rootOnly: true, retained: unix.EPERM, keeps: true,
+		call: func(s *subject) error {
+			return ioctlError(s.fd, format.IocSetAttrX, format.IocAttrX{Mask: format.IocAttrProjectID, ProjectID: 7})
+		}},
+	{name: "set more", nr: format.IocSetattrMore, empty: true, rootOnly: true, retained: unix.EPERM, keeps: true,
+		call: func(s *subject) error {
+			return ioctlError(s.fd, format.IocSetattrMore, format.IocSetattrMoreArgs{
+				DataVersion: 1, Size: 1, Flags: format.IocSetattrMoreOffline,
+			})
+		}},
+	{
+		name: "stage by number", nr: byNumber.InodeCall, offline: true, rootOnly: true, keeps: true,
+		call: inodeOp(byNumber.OpStage),
+	},
+	{
+		name: "move by number", nr: byNumber.InodeCall, offline: true, rootOnly: true, keeps: true,
+		call: inodeOp(byNumber.OpStageFrom),
+	},
+	{
+		name: "hole by number", nr: byNumber.InodeCall, offline: true, rootOnly: true, keeps: true,
+		call: inodeOp(byNumber.OpStageHole),
+	},
 	{name: "xattr by number", nr: byNumber.InodeCall, rootOnly: true, keeps: true, call: inodeOp(byNumber.OpSetHidden)},
 }
 
 func stageBlock(s *subject) error {
-	return ioctlError(s.fd, format.IocStage, format.IocStageArgs{DataVersion: s.version, BufPtr: s.buffer(), Length: 4096})
+	return ioctlError(s.fd, format.IocStage, format.IocStageArgs{
+		DataVersion: s.version, BufPtr: s.buffer(), Length: 4096,
+	})
 }
 
 // otherIoctls change no file. Each needs a privilege, or gives a user what any user may know.
 var otherIoctls = map[format.IoctlNr]bool{
 	format.IocWalkInodes: false, format.IocStatMore: false, format.IocDataWaiting: false, format.IocStatfsMore: false,
-	format.IocAllocDetail: false, format.IocGetAttrX: false, format.IocGetExtents: false, format.IocListxattrHidden: false,
-	format.IocInoPath: true, format.IocSearchXattrs: true, format.IocDataWaitErr: true, format.IocResizeDevices: true,
+	format.IocAllocDetail: false, format.IocGetAttrX: false, format.IocGetExtents: false,
+	format.IocListxattrHidden: false, format.IocInoPath: true, format.IocSearchXattrs: true,
+	format.IocDataWaitErr: true, format.IocResizeDevices: true,
 	format.IocReadXattrTotals: true, format.IocGetAllocatedInos: true, format.IocGetReferringEntries: true,
 	format.IocGetQuotaRules: true, format.IocAddQuotaRule: true, format.IocDelQuotaRule: true,
 	format.IocReadXattrIndex: true, format.IocInjectTotlDelta: true,
@@ -223,12 +245,14 @@ func (p *permissions) privileges(c *fileChange, user uintptr, wantMode uint32, w
 			noError(p.T, "statx", unix.Statx(unix.AT_FDCWD, v.on(name), 0, unix.STATX_MODE, &st))
 			_, err := unix.Getxattr(v.on(name), fileCaps, nil)
 			if mode := uint32(st.Mode & 0o7777); mode != wantMode || (err == nil) != wantCaps {
-				p.Errorf("%s the call of user %d, on %s: mode %o, capabilities: %v; want %o, %v", when, user, v.mnt, mode, err, wantMode, wantCaps)
+				p.Errorf("%s the call of user %d, on %s: mode %o, capabilities: %v; want %o, %v", when, user, v.mnt,
+					mode, err, wantMode, wantCaps)
 			}
 		}
 	}
 	look("before", 0o6775, true)
-	// A lock that this mount holds for writing is not revoked, so only the call can tell the kernel.
+	// A lock that this mount holds for writing is not revoked, so only the call can tell the
+	// kernel.
 	noError(p.T, "chmod", unix.Fchmod(s.fd, 0o6775))
 	var st unix.Stat_t
 	noError(p.T, "stat", unix.Fstat(s.fd, &st))
@@ -320,7 +344,8 @@ func (p *permissions) ioctlsWithoutChange() {
 			}
 			continue
 		}
-		err := asUser(someUser, nil, func() error { return ioctlError(fd, i.Nr, format.IocAttrX{}) }) // the largest argument
+		// the largest argument
+		err := asUser(someUser, nil, func() error { return ioctlError(fd, i.Nr, format.IocAttrX{}) })
 		if (err == unix.EPERM) != isPrivileged {
 			p.Errorf("%s by a user: %v", i.Name, err)
 		}
@@ -374,7 +399,8 @@ func (p *permissions) readPermission() {
 		}
 		fd := p.open(p.v.on(name), unix.O_WRONLY)
 		list := func() error {
-			return ioctlError(fd, format.IocListxattrHidden, format.IocListxattrHiddenArgs{BufPtr: s.buffer(), BufBytes: 4096})
+			return ioctlError(fd, format.IocListxattrHidden,
+				format.IocListxattrHiddenArgs{BufPtr: s.buffer(), BufBytes: 4096})
 		}
 		move := func() error { return moveBlock(s.other, fd, 1<<30, 0, 0) }
 		p.expect("list as root with "+what, list(), nil)
@@ -393,7 +419,9 @@ func (p *permissions) manyGroups() {
 	p.expect("root with many groups", asUser(0, groups, func() error {
 		return unix.Fsetxattr(s.fd, "scoutfs.hide.mark", []byte("1"), 0)
 	}), nil)
-	for gid, want := range map[uint32]error{groups[0]: nil, groups[65535]: nil, groups[65535] + 1: unix.EACCES, 4: unix.EACCES, 400_000: unix.EACCES} {
+	for gid, want := range map[uint32]error{
+		groups[0]: nil, groups[65535]: nil, groups[65535] + 1: unix.EACCES, 4: unix.EACCES, 400_000: unix.EACCES,
+	} {
 		noError(p.T, "chown", unix.Fchown(s.fd, 0, int(gid)))
 		noError(p.T, "chmod", unix.Fchmod(s.fd, 0o664))
 		err := asUser(someUser, groups, func() error { return moveBlock(s.other, s.fd, 1<<30, 0, 0) })
@@ -409,7 +437,8 @@ func (p *permissions) rootOfContainer() {
 	c := exec.Command(bin, "release", "-V", fmt.Sprint(s.version), p.v.on(name))
 	ids := []syscall.SysProcIDMap{{Size: 1}}
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER, UidMappings: ids, GidMappings: ids}
-	if out, err := c.CombinedOutput(); !strings.HasSuffix(string(out), "release failed: Operation not permitted (1)\n") {
+	if out, err := c.CombinedOutput(); !strings.HasSuffix(string(out),
+		"release failed: Operation not permitted (1)\n") {
 		p.Errorf("release in a user namespace: %v: %s", err, out)
 	}
 }
@@ -417,11 +446,13 @@ func (p *permissions) rootOfContainer() {
 // TestArchiveKeepsPrivileges: a program comes back from a recall and from a restore as it was.
 func TestArchiveKeepsPrivileges(t *testing.T) {
 	a, restored := newArchiver(newVolume(t).mount()), newVolume(t).mount()
-	a.do(`mkdir t; for f in small large kept; do random 5000 t/$f; done; random 3M t/large; truncate -s 8M t/large; cp -r t ../want; chmod 6755 t/*`)
+	a.do(
+		`mkdir t; for f in small large kept; do random 5000 t/$f; done; random 3M t/large; truncate -s 8M t/large; cp -r t ../want; chmod 6755 t/*`)
 	for _, name := range []string{"small", "large", "kept"} {
 		noError(t, "set capabilities", unix.Setxattr(a.on("t/"+name), fileCaps, []byte(someFileCaps), 0))
 	}
-	a.do(`scoutfs set-attr-x --retention 1 t/kept; describe t > ../described; grep -c 'f 6755\|^security.capability' ../described | grep -x 6
+	a.do(
+		`scoutfs set-attr-x --retention 1 t/kept; describe t > ../described; grep -c 'f 6755\|^security.capability' ../described | grep -x 6
 		same() { diff -a $top/described <(describe t); }; top=$(cd ..; pwd)
 		A run --now .; A release t; all released t/*; same; A stage t; same; diff -r ../want t; A dump .
 		cd ` + restored.mnt + `; A restore --read-only --from $top/one .; same; A stage t; same; diff -r $top/want t`)
@@ -438,7 +469,8 @@ func TestOwnerMetricsAreOptIn(t *testing.T) {
 		awaitText(t, func() string { return v.must("archive", "status", v.mnt) }, `^user 0 `)
 		var text []byte
 		awaitText(t, func() string {
-			if resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get("http://" + addrs[i] + "/metrics"); err == nil {
+			if resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(
+				"http://" + addrs[i] + "/metrics"); err == nil {
 				defer resp.Body.Close()
 				text, _ = io.ReadAll(resp.Body)
 			}

@@ -44,7 +44,8 @@ func newPicker(seed uint64, processes int) *picker {
 		p.weights = append(p.weights, k.weight*min(p.IntN(4), 1))
 	}
 	for range 3 {
-		p.names = append(p.names, one(p, "user.a", "user.b", "trusted.c", "security.d", "security.capability", "system.posix_acl_access", "system.posix_acl_access", "system.posix_acl_default"))
+		p.names = append(p.names, one(p, "user.a", "user.b", "trusted.c", "security.d", "security.capability",
+			"system.posix_acl_access", "system.posix_acl_access", "system.posix_acl_default"))
 	}
 	p.queue = []call{{Kind: "mkdir", Path: "a", Mode: 0o777}, {Kind: "mkdir", Path: "a/b", Mode: 0o777}}
 	for by := range processes {

@@ -29,7 +29,8 @@ const (
 	directBlock   = 4096
 )
 
-// directLoad is threads that each write growing numbers to one block of the file f, and read them back, with O_DIRECT.
+// directLoad is threads that each write growing numbers to one block of the file f, and read them
+// back, with O_DIRECT.
 type directLoad struct {
 	v       *volume
 	written [directThreads]atomic.Uint64 // the last number whose write has returned
@@ -201,7 +202,8 @@ func TestPipelineDeviceHangsAndFails(t *testing.T) {
 	l.verify(v.mount())
 }
 
-// A daemon is killed while the device hangs. Its lock, whose end proves its death, lasts as long as its writes can arrive.
+// A daemon is killed while the device hangs. Its lock, whose end proves its death, lasts as long as
+// its writes can arrive.
 func TestPipelineKilled(t *testing.T) {
 	v, r := routedData(t)
 	dev, err := block.Open(v.data, block.OpenOptions{ReadOnly: true, NoRing: true})

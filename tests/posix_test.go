@@ -96,7 +96,8 @@ func testRename(t *testing.T, dir string) {
 	if got, err := os.ReadFile(b); string(got) != "a" {
 		t.Errorf("after an exchange: %q %v", got, err)
 	}
-	wantErr(t, "EXCHANGE and NOREPLACE", unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE|unix.RENAME_NOREPLACE), unix.EINVAL)
+	wantErr(t, "EXCHANGE and NOREPLACE",
+		unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE|unix.RENAME_NOREPLACE), unix.EINVAL)
 	wantErr(t, "WHITEOUT", unix.Renameat2(unix.AT_FDCWD, b, unix.AT_FDCWD, a, unix.RENAME_WHITEOUT), nil)
 	var st unix.Stat_t
 	if err := unix.Lstat(b, &st); err != nil || st.Mode != unix.S_IFCHR || st.Rdev != 0 {
@@ -106,7 +107,8 @@ func testRename(t *testing.T, dir string) {
 	wantErr(t, "into itself", unix.Rename(filepath.Join(dir, "d"), filepath.Join(dir, "d/e/f")), unix.EINVAL)
 	wantErr(t, "over a full directory", unix.Rename(filepath.Join(dir, "d"), filepath.Join(dir, "d2")), nil)
 	wantErr(t, "mkdir", unix.Mkdir(filepath.Join(dir, "empty"), 0o755), nil)
-	wantErr(t, "over a full directory", unix.Rename(filepath.Join(dir, "empty"), filepath.Join(dir, "d2")), unix.ENOTEMPTY)
+	wantErr(t, "over a full directory", unix.Rename(filepath.Join(dir, "empty"), filepath.Join(dir, "d2")),
+		unix.ENOTEMPTY)
 	wantErr(t, "replace", unix.Rename(a, b), nil)
 	if got, err := os.ReadFile(b); string(got) != "a" {
 		t.Errorf("after rename: %q %v", got, err)
@@ -152,7 +154,8 @@ func testTmpfile(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	path := filepath.Join(dir, "linked")
-	if err := unix.Linkat(unix.AT_FDCWD, fmt.Sprintf("/proc/self/fd/%d", fd), unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW); err != nil {
+	if err := unix.Linkat(unix.AT_FDCWD, fmt.Sprintf("/proc/self/fd/%d", fd), unix.AT_FDCWD, path,
+		unix.AT_SYMLINK_FOLLOW); err != nil {
 		t.Fatal(err)
 	}
 	if b, err := os.ReadFile(path); string(b) != "tmp" {
@@ -190,7 +193,8 @@ func testHoles(t *testing.T, dir string) {
 	wantErr(t, "truncate", f.Truncate(100), nil)
 	wantErr(t, "truncate", f.Truncate(5000), nil)
 	b := make([]byte, 5000)
-	if _, err := f.ReadAt(b, 0); err != nil || !bytes.Equal(b, append(bytes.Repeat([]byte{1}, 100), make([]byte, 4900)...)) {
+	if _, err := f.ReadAt(b, 0); err != nil ||
+		!bytes.Equal(b, append(bytes.Repeat([]byte{1}, 100), make([]byte, 4900)...)) {
 		t.Errorf("after shrinking and growing: %v", err)
 	}
 }
@@ -264,7 +268,8 @@ func testAppend(t *testing.T, dir string) {
 	}
 	wg.Wait()
 	b, err := os.ReadFile(path)
-	if err != nil || bytes.Count(b, []byte("\n")) != writers*lines || len(b) != writers*lines*len("writer 0 line 0000\n") {
+	if err != nil || bytes.Count(b, []byte("\n")) != writers*lines ||
+		len(b) != writers*lines*len("writer 0 line 0000\n") {
 		t.Errorf("%d bytes, %d lines (%v)", len(b), bytes.Count(b, []byte("\n")), err)
 	}
 }
@@ -274,8 +279,8 @@ func testXattrs(t *testing.T, dir string) {
 	write(t, path, "")
 	big := strings.Repeat("0123456789abcdef", 4096)[:65535]
 	for name, val := range map[string]string{
-		"user.big": big, "user.empty": "", "trusted.t": "1", "security.s": "2", "scoutfs.x": "plain", "scoutfs.hide.a": "hidden",
-		"user." + strings.Repeat("n", 250): "long name",
+		"user.big": big, "user.empty": "", "trusted.t": "1", "security.s": "2", "scoutfs.x": "plain",
+		"scoutfs.hide.a": "hidden", "user." + strings.Repeat("n", 250): "long name",
 	} {
 		wantErr(t, name, unix.Setxattr(path, name, []byte(val), 0), nil)
 		if got, err := xattr(path, name); err != nil || got != val {
@@ -296,7 +301,8 @@ func testXattrs(t *testing.T, dir string) {
 	buf := make([]byte, 65536)
 	n, err := unix.Listxattr(path, buf)
 	list := string(buf[:max(n, 0)])
-	if err != nil || strings.Contains(list, "hide") || !strings.Contains(list, "user.big\x00") || !strings.Contains(list, "scoutfs.srch.s\x00") {
+	if err != nil || strings.Contains(list, "hide") || !strings.Contains(list, "user.big\x00") ||
+		!strings.Contains(list, "scoutfs.srch.s\x00") {
 		t.Errorf("list %q (%v)", list, err)
 	}
 	wantErr(t, "remove", unix.Removexattr(path, "user.big"), nil)
@@ -355,14 +361,16 @@ func testSetuid(t *testing.T, dir string) {
 	path := filepath.Join(dir, "f")
 	write(t, path, "x")
 	wantErr(t, "chmod", unix.Chmod(path, 0o6755), nil)
-	out, err := command(limit, "bash", "-c", "chmod 777 "+dir+"; chown 1000:1000 "+path+"; chmod 6777 "+path+"; setpriv --reuid=1001 --regid=1001 --clear-groups sh -c 'echo y >> "+path+"'; stat -c %a "+path)
+	out, err := command(limit, "bash", "-c", "chmod 777 "+dir+"; chown 1000:1000 "+path+"; chmod 6777 "+path+
+		"; setpriv --reuid=1001 --regid=1001 --clear-groups sh -c 'echo y >> "+path+"'; stat -c %a "+path)
 	if err != nil || strings.TrimSpace(out) != "777" {
 		t.Errorf("mode after a write by another user: %s %v", out, err)
 	}
 }
 
 func testDefaultACL(t *testing.T, dir string) {
-	out, err := command(limit, "bash", "-euxc", "cd "+dir+`; setfacl -d -m u:1000:rwx,g::rx,o::- .; umask 022; mkdir sub; : > f
+	out, err := command(limit,
+		"bash", "-euxc", "cd "+dir+`; setfacl -d -m u:1000:rwx,g::rx,o::- .; umask 022; mkdir sub; : > f
 		getfacl -ncp f | grep -x 'user:1000:rwx.*effective:rw-'; getfacl -ncp sub | grep -x default:user:1000:rwx; stat -c %A f
 		chmod 600 f; getfacl -ncp f | grep -x mask::---; setfacl -b f; [ "$(stat -c %a f)" = 600 ]
 		chmod 755 .; setfacl -m u:1001:- f; chmod 644 f; setpriv --reuid=1001 --regid=1001 --clear-groups cat f && exit 1; true`)

@@ -166,7 +166,8 @@ func powerCuts(t *testing.T, loops bool) {
 			t.Fatalf("after a cut at %d of %d", cut, len(p.events))
 		}
 	}
-	t.Logf("campaign: power cuts on a real device path, %s: seed %d, %d events, %d actions, %d cuts", strings.TrimPrefix(t.Name(), "TestPowerCuts/"), seed, len(p.events), l.done(), len(cuts))
+	t.Logf("campaign: power cuts on a real device path, %s: seed %d, %d events, %d actions, %d cuts",
+		strings.TrimPrefix(t.Name(), "TestPowerCuts/"), seed, len(p.events), l.done(), len(cuts))
 }
 
 // mountCut mounts an image in the place of the recorded volume and compares.

@@ -187,7 +187,8 @@ func verifyLog(t *testing.T, top string, scripts []script) {
 		var name string
 		var i int
 		rec := string(b[at:min(at+recordSize, len(b))])
-		if _, err := fmt.Sscanf(rec, "%s %d", &name, &i); err != nil || !strings.HasSuffix(rec, "\n") || i != next[name] {
+		if _, err := fmt.Sscanf(rec, "%s %d", &name, &i); err != nil || !strings.HasSuffix(rec, "\n") ||
+			i != next[name] {
 			t.Fatalf("record at %d is %q, expected number %d", at, rec, next[name])
 		}
 		next[name]++
@@ -215,7 +216,9 @@ func TestProcesses(t *testing.T) {
 	v := newVolume(t).mount()
 	var scripts []script
 	for i := range 4 {
-		scripts = append(scripts, script{dir: filepath.Join(v.mnt, fmt.Sprint("p", i)), seed: seed + uint64(i), steps: steps})
+		scripts = append(scripts, script{
+			dir: filepath.Join(v.mnt, fmt.Sprint("p", i)), seed: seed + uint64(i), steps: steps,
+		})
 	}
 	runScripts(t, v.mnt, scripts)
 	for _, how := range []string{"umount", "kill"} {

@@ -94,13 +94,16 @@ func TestQuorumStatus(t *testing.T) {
 	}
 	dead := nodes[first.leader()]
 	for _, path := range []string{nodes[0].mnt, nodes[1].mnt + "/no/such/file", nodes[2].mnt, nodes[0].meta} {
-		s := awaitQuorum(t, path, "all alive", func(s *quorumStatus) bool { return strings.Count(s.states(), "follower ") == 2 })
+		s := awaitQuorum(t, path, "all alive", func(s *quorumStatus) bool {
+			return strings.Count(s.states(), "follower ") == 2
+		})
 		if s.leader() != dead.slot || s.Server.State != "up" || s.Fencing == nil || *s.Server.Mounts != 3 {
 			t.Errorf("%s: %+v", path, s)
 		}
 	}
 	out, err := command(limit, "sh", "-c", "cd "+nodes[1].mnt+" && "+bin+" quorum-status")
-	if err != nil || strings.Count(out, "\n") != 5 || !strings.Contains(out, fmt.Sprintf("slot %d leads, its server is up with 3 mounts\n", dead.slot)) ||
+	if err != nil || strings.Count(out, "\n") != 5 ||
+		!strings.Contains(out, fmt.Sprintf("slot %d leads, its server is up with 3 mounts\n", dead.slot)) ||
 		!strings.Contains(out, "this mount\n") {
 		t.Errorf("in the working directory: %v\n%s", err, out)
 	}
@@ -113,16 +116,19 @@ func TestQuorumStatus(t *testing.T) {
 	s := awaitQuorum(t, other.mnt, "fencing the dead leader", func(s *quorumStatus) bool {
 		return s.leader() >= 0 && s.leader() != dead.slot && len(s.Fencing) == 1
 	})
-	if s.Fencing[0].Rid != first.Slots[dead.slot].Rid || s.Fencing[0].Reason != "quorum_block_leader" || s.Server.State != "starting" {
+	if s.Fencing[0].Rid != first.Slots[dead.slot].Rid || s.Fencing[0].Reason != "quorum_block_leader" ||
+		s.Server.State != "starting" {
 		t.Errorf("%+v %+v", s.Fencing, s.Server)
 	}
 	out, err = command(limit, bin, "quorum-status", "-p", other.mnt)
-	if err != nil || !strings.Contains(out, "make sure that it cannot write any more, then run here: scoutfs fence --confirm "+s.Fencing[0].Rid+"\n") {
+	if err != nil || !strings.Contains(out,
+		"make sure that it cannot write any more, then run here: scoutfs fence --confirm "+s.Fencing[0].Rid+"\n") {
 		t.Errorf("%v\n%s", err, out)
 	}
 	other.must("fence", "--confirm", s.Fencing[0].Rid)
 	awaitQuorum(t, other.mnt, "up again", func(s *quorumStatus) bool {
-		return s.Server != nil && s.Server.State == "up" && len(s.Fencing) == 0 && strings.Contains(s.states(), "silent")
+		return s.Server != nil && s.Server.State == "up" && len(s.Fencing) == 0 &&
+			strings.Contains(s.states(), "silent")
 	})
 	out, err = command(limit, bin, "quorum-status", "-p", dead.mnt)
 	if err != nil || !strings.Contains(out, "the daemon of "+dead.mnt+" is dead") {
@@ -157,7 +163,9 @@ func TestQuorumStatusWaiting(t *testing.T) {
 		}
 	}
 	// It polls the other members before it stands for election, so it stays a follower.
-	awaitQuorum(t, v.mnt, "waiting", func(s *quorumStatus) bool { return s.states() == "follower unmounted unmounted " })
+	awaitQuorum(t, v.mnt, "waiting", func(s *quorumStatus) bool {
+		return s.states() == "follower unmounted unmounted "
+	})
 	text, _ := command(limit, bin, "quorum-status", "-p", v.mnt)
 	if !strings.Contains(text, "no leader; 1 of the 2 votes needed can be heard\n") {
 		t.Error(text)

@@ -56,7 +56,8 @@ func TestRecall(t *testing.T) {
 			for i := range readers {
 				rng := rand.New(rand.NewPCG(rng.Uint64(), 0))
 				programs.Go(func() {
-					for began := time.Now(); (time.Since(began) < lasts || stages.Load() < enough) && !t.Failed(); reads.Add(1) {
+					for began := time.Now(); (time.Since(began) < lasts || stages.Load() < enough) &&
+						!t.Failed(); reads.Add(1) {
 						f := files[rng.IntN(len(files))]
 						if err := f.read(v, rng, i%3); err != nil {
 							t.Errorf("%s on %s: %v", f.name, v.mnt, err)

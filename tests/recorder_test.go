@@ -57,7 +57,9 @@ func newRecorder(t *testing.T, paths [2]string) *recorder {
 		t.Fatal(err)
 	}
 	var err error
-	r.server, err = fuse.NewServer(r, r.dir, &fuse.MountOptions{FsName: "recorder", MaxWrite: 1 << 20, DirectMount: true})
+	r.server, err = fuse.NewServer(r, r.dir, &fuse.MountOptions{
+		FsName: "recorder", MaxWrite: 1 << 20, DirectMount: true,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -59,7 +59,9 @@ type scribe struct {
 // pipes, c.Slot is the process's own pipe and c.Into the next process's, and c.Name is the file
 // with the locks that the processes of a mount share.
 func records(c *call) (a answer, err error) {
-	r := &scribe{rng: rand.New(rand.NewPCG(uint64(c.Off), 7)), writer: uint32(c.By + 1), seen: map[[2]int]map[uint32]uint32{}}
+	r := &scribe{
+		rng: rand.New(rand.NewPCG(uint64(c.Off), 7)), writer: uint32(c.By + 1), seen: map[[2]int]map[uint32]uint32{},
+	}
 	defer r.close()
 	if err := r.open(filepath.Join(c.Path, c.Name)); err != nil {
 		return a, err
@@ -82,7 +84,8 @@ func records(c *call) (a answer, err error) {
 func (r *scribe) open(lock string) (err error) {
 	for i := range r.files {
 		for how, flags := range []int{0, unix.O_DIRECT} {
-			if r.files[i][how], err = unix.Open(fmt.Sprint("records", i), unix.O_RDWR|unix.O_CREAT|flags, 0o644); err != nil {
+			if r.files[i][how], err = unix.Open(fmt.Sprint("records", i), unix.O_RDWR|unix.O_CREAT|flags,
+				0o644); err != nil {
 				return err
 			}
 		}
@@ -126,7 +129,8 @@ func (r *scribe) step(in, out *os.File) error {
 			return err
 		}
 		if got != want {
-			return fmt.Errorf("record %d of file %d is %v (short read: %v), but %v was written last", at, file, got, r.short, want)
+			return fmt.Errorf("record %d of file %d is %v (short read: %v), but %v was written last", at, file,
+				got, r.short, want)
 		}
 		if t[file][at], err = r.write(file, at); err != nil {
 			return err
@@ -183,7 +187,8 @@ func (r *scribe) read(file, at int) (s stamp, err error) {
 		r.seen[[2]int{file, at}] = seen
 	}
 	if old := seen[s.Writer]; s.N < old {
-		return s, fmt.Errorf("record %d of file %d went back from number %d of process %d to %d", at, file, old, s.Writer, s.N)
+		return s, fmt.Errorf("record %d of file %d went back from number %d of process %d to %d", at,
+			file, old, s.Writer, s.N)
 	}
 	seen[s.Writer] = s.N
 	return s, nil
@@ -213,7 +218,8 @@ func TestRecords(t *testing.T) {
 			t.Fatalf("in round %d", round)
 		}
 	}
-	t.Logf("campaign: records written from all mounts: seed %d, 6 processes on 3 mounts, %d times %v, %d steps", seed, times, recordTime, steps)
+	t.Logf("campaign: records written from all mounts: seed %d, 6 processes on 3 mounts, %d times %v, %d steps", seed,
+		times, recordTime, steps)
 }
 
 // records is one round with new files, pipes and a new token.
@@ -232,8 +238,8 @@ func (w *crew) records(t *testing.T, round, seed int) (steps int64) {
 	w.enter(t, name)
 	for by, a := range w.all(t, func(by int) call {
 		return call{
-			Kind: "records", By: by, Path: dir, Name: fmt.Sprint("locks", by%len(w.nodes)), Slot: by, Into: (by + 1) % len(w.hands),
-			Off: seed + round*100 + by, Len: int(recordTime.Milliseconds()),
+			Kind: "records", By: by, Path: dir, Name: fmt.Sprint("locks", by%len(w.nodes)), Slot: by,
+			Into: (by + 1) % len(w.hands), Off: seed + round*100 + by, Len: int(recordTime.Milliseconds()),
 		}
 	}) {
 		if steps += a.N; len(a.Data) > 0 {

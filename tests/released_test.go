@@ -34,7 +34,8 @@ func needReleased(t *testing.T, dir string) {
 func unpackVolume(t *testing.T, file, sub string, members ...string) *volume {
 	t.Helper()
 	dir := t.TempDir()
-	if out, err := command(limit, "tar", append([]string{"--zstd", "-xSf", file, "-C", dir}, members...)...); err != nil {
+	if out, err := command(limit,
+		"tar", append([]string{"--zstd", "-xSf", file, "-C", dir}, members...)...); err != nil {
 		t.Fatalf("unpack: %v\n%s", err, out)
 	}
 	dir = filepath.Join(dir, sub)

@@ -26,7 +26,9 @@ func TestReplaceDeadMount(t *testing.T) {
 		noError(t, out, err)
 		return out
 	}
-	for _, v.options = range []string{"nosuid,nodev,noexec,noatime,sync,dirsync,lazytime,nosymfollow", "ro,strictatime,nodiratime"} {
+	for _, v.options = range []string{
+		"nosuid,nodev,noexec,noatime,sync,dirsync,lazytime,nosymfollow", "ro,strictatime,nodiratime",
+	} {
 		v.mount()
 		want := state()
 		v.kill()

@@ -20,9 +20,10 @@ import (
 	"scoutfs/format"
 )
 
-// requestsOf has the FUSE requests that common calls wait for. Each costs more than all the work in the daemon, so a change that adds
-// one has to change a row here. TestCounts in internal/test/sim has messages, device I/O and allocations.
-// Requests in brackets are for the directory that the last call changed: Linux 6.18 sends them, 7.3 does not.
+// requestsOf has the FUSE requests that common calls wait for. Each costs more than all the work in
+// the daemon, so a change that adds one has to change a row here. TestCounts in internal/test/sim
+// has messages, device I/O and allocations. Requests in brackets are for the directory that the
+// last call changed: Linux 6.18 sends them, 7.3 does not.
 var requestsOf = []struct {
 	what, want string
 	call       func(c *requester, name string)
@@ -30,7 +31,8 @@ var requestsOf = []struct {
 	{"create", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 LOOKUP", (*requester).create},
 	{"unlink", "[1 GETATTR, ]1 UNLINK", (*requester).unlink},
 	{"create and write", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 GETXATTR, 1 LOOKUP, 1 WRITE", (*requester).write},
-	{"a file of tar -x", "1 CREATE, 1 FLUSH, [1 GETATTR, ]2 GETXATTR, 1 LOOKUP, 3 SETATTR, 1 WRITE", (*requester).extract},
+	{"a file of tar -x", "1 CREATE, 1 FLUSH, [1 GETATTR, ]2 GETXATTR, 1 LOOKUP, 3 SETATTR, 1 WRITE",
+		(*requester).extract},
 	{"stat", "", (*requester).stat},
 	{"open and read of a cached file", "1 FLUSH, 1 OPEN", (*requester).read},
 	{"ls -l of 100 cached files", "100 GETXATTR, 1 OPENDIR, 3 READDIRPLUS", (*requester).list},
@@ -38,13 +40,15 @@ var requestsOf = []struct {
 	{"append and fsync", "1 FSYNC, 1 WRITE", (*requester).sync},
 	{"100 appends and fsyncs at once", "100 FSYNC, 100 WRITE", (*requester).crowd},
 	{"fstat after another mount took the lock", "1 GETATTR", (*requester).handOver},
-	{"stat beside a create in a directory that mounts use in turn", "1 CREATE, 1 FLUSH, 1 GETATTR, 1 LOOKUP", (*requester).contend},
+	{"stat beside a create in a directory that mounts use in turn", "1 CREATE, 1 FLUSH, 1 GETATTR, 1 LOOKUP",
+		(*requester).contend},
 }
 
 var brackets = regexp.MustCompile(`\[(.*)\]`)
 
-// TestRequests counts with the kernel's tracepoint. It takes the least of some repetitions: the kernel may drop caches at any time. The first
-// one does not count, as it starts from the state that the row before has left.
+// TestRequests counts with the kernel's tracepoint. It takes the least of some repetitions: the
+// kernel may drop caches at any time. The first one does not count, as it starts from the state
+// that the row before has left.
 func TestRequests(t *testing.T) {
 	if olderThan(t, 6, 18) {
 		t.Skip("the table is for Linux 6.18 and later")
@@ -92,13 +96,15 @@ func countRequests(t *testing.T, options, flush string) {
 		}
 		got := strings.Join(list, ", ")
 		t.Logf("%s: %s", row.what, got)
-		if got != brackets.ReplaceAllString(row.want, "") && (!olderThan(t, 7, 3) || got != brackets.ReplaceAllString(row.want, "$1")) {
+		if got != brackets.ReplaceAllString(row.want, "") &&
+			(!olderThan(t, 7, 3) || got != brackets.ReplaceAllString(row.want, "$1")) {
 			t.Errorf("%s: requests %q, want %q", row.what, got, row.want)
 		}
 	}
 }
 
-// requester makes bare system calls, since package os and the tools add others that differ between versions.
+// requester makes bare system calls, since package os and the tools add others that differ between
+// versions.
 type requester struct {
 	t              *testing.T
 	dir, elsewhere string // one directory through two mounts
@@ -238,7 +244,8 @@ func (r *requestTrace) follow(path string) {
 
 var opcodeName = regexp.MustCompile(`\(FUSE_(\w+)\)`)
 
-// count returns the requests during a call by opcode, without those that the kernel sends in the background.
+// count returns the requests during a call by opcode, without those that the kernel sends in the
+// background.
 func (r *requestTrace) count(call func()) map[string]int {
 	r.set("trace", "")
 	call()

@@ -71,7 +71,8 @@ func TestLinksAndSpecialFiles(t *testing.T) {
 // The same on block devices, with all kinds of changes over several mounts.
 func TestLoopDevices(t *testing.T) {
 	v := loopVolume(t).mount()
-	v.sh("cp -a " + filepath.Join(goRoot(t), "src/net") + " a; cp -a a b; rm -r a/http; mv b/http a/; find a -name '*_test.go' -delete")
+	v.sh("cp -a " + filepath.Join(goRoot(t),
+		"src/net") + " a; cp -a a b; rm -r a/http; mv b/http a/; find a -name '*_test.go' -delete")
 	for range 3 {
 		v.umount()
 		v.check()
@@ -89,11 +90,14 @@ func TestPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 		v.t = t
-		v.sh("git -c safe.directory='*' clone -q file://" + repo + " repo; git -C repo fsck --strict; git -C repo status --porcelain")
+		v.sh("git -c safe.directory='*' clone -q file://" + repo +
+			" repo; git -C repo fsck --strict; git -C repo status --porcelain")
 	})
 	t.Run("go build", func(t *testing.T) {
 		v.t = t
-		v.sh("cp -a " + filepath.Join(goRoot(t), "src/go/ast") + " .; mkdir hello; cd hello; printf 'package main\nfunc main() { println(42) }\n' > main.go; go mod init hello; GOGC=400 GOCACHE=$PWD/cache go build -gcflags='all=-N -l' -o hello .; ./hello 2>&1 | grep -x 42")
+		v.sh("cp -a " + filepath.Join(goRoot(t), "src/go/ast") + " .; mkdir hello; cd hello; printf 'package main\n" +
+			"func main() { println(42) }\n' > main.go; go mod init hello; " +
+			"GOGC=400 GOCACHE=$PWD/cache go build -gcflags='all=-N -l' -o hello .; ./hello 2>&1 | grep -x 42")
 	})
 	t.Run("sqlite", func(t *testing.T) {
 		v.t = t
@@ -104,7 +108,8 @@ func TestPrograms(t *testing.T) {
 	})
 	t.Run("rsync", func(t *testing.T) {
 		v.t = t
-		v.sh(`mkdir from; cp -a ` + filepath.Join(goRoot(t), "src/net") + ` from/; ln from/net/ip.go from/hard; setfattr -n user.k -v v from/hard
+		v.sh(`mkdir from; cp -a ` + filepath.Join(goRoot(t),
+			"src/net") + ` from/; ln from/net/ip.go from/hard; setfattr -n user.k -v v from/hard
 			setfacl -m u:12:rwx,d:g:34:r from/net; rsync -aHAX from/ to/; diff -r from to; [ to/hard -ef to/net/ip.go ]
 			getfattr -n user.k --only-values to/hard | grep -x v; getfacl -p to/net | grep -x user:12:rwx
 			[ -z "$(rsync -aHAXni from/ to/)" ]`)

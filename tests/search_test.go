@@ -116,7 +116,8 @@ func TestSearchXattrsCall(t *testing.T) {
 		c.change(&a)
 		f, err := os.OpenFile(v.on("f"), c.flags, 0)
 		noError(t, "open", err)
-		n, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), uintptr(format.IocSearchXattrs), uintptr(unsafe.Pointer(&a)))
+		n, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), uintptr(format.IocSearchXattrs),
+			uintptr(unsafe.Pointer(&a)))
 		f.Close()
 		if errno != 0 {
 			n, err = 0, errno
@@ -128,7 +129,8 @@ func TestSearchXattrsCall(t *testing.T) {
 	if inos[0] >= inos[1] || strconv.FormatUint(inos[0], 10) != inode(t, v, "f") {
 		t.Errorf("inodes %v", inos)
 	}
-	out, err := command(limit, "setpriv", "--bounding-set=-sys_admin", bin, "search-xattrs", "-p", v.mnt, "scoutfs.srch.x")
+	out, err := command(limit, "setpriv", "--bounding-set=-sys_admin", bin, "search-xattrs", "-p", v.mnt,
+		"scoutfs.srch.x")
 	if err == nil || !strings.HasSuffix(out, "Operation not permitted (1)\n") {
 		t.Errorf("search-xattrs without CAP_SYS_ADMIN: %v %s", err, out)
 	}

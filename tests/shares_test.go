@@ -161,7 +161,8 @@ func TestAsyncWaitersStallNoOthers(t *testing.T) {
 	v.check()
 }
 
-// TestIoctlBufferInReleasedFile: the call waits for the data like any other, and ends with its process.
+// TestIoctlBufferInReleasedFile: the call waits for the data like any other, and ends with its
+// process.
 func TestIoctlBufferInReleasedFile(t *testing.T) {
 	v := newVolume(t).mount()
 	h := v.startGreedy("ioctl")
@@ -179,7 +180,8 @@ func TestIoctlBufferInReleasedFile(t *testing.T) {
 	v.check()
 }
 
-// TestOnlyOverlaysEndTheNameCache: the log has the first reason for which the kernel keeps no names.
+// TestOnlyOverlaysEndTheNameCache: the log has the first reason for which the kernel keeps no
+// names.
 func TestOnlyOverlaysEndTheNameCache(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh(`mkdir -m 777 dir; for user in 0 1000; do for name in user trusted; do
@@ -236,7 +238,8 @@ func containsLines(text, lines string) bool {
 	return true
 }
 
-// TestSubordinateIDsShareAnAccount: a user gets no further shares by running as other ids in a namespace.
+// TestSubordinateIDsShareAnAccount: a user gets no further shares by running as other ids in a
+// namespace.
 func TestSubordinateIDsShareAnAccount(t *testing.T) {
 	c := exec.Command("setpriv", "--reuid=1000", "unshare", "-U", "--keep-caps", "sh", "-c",
 		`echo; read x; exec setpriv --reuid=7 sh -c "echo; read x"`)

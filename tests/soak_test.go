@@ -205,7 +205,8 @@ func TestSoak(t *testing.T) {
 		if round%10 == 0 {
 			t.Logf("%4.0f s: %d files, %v", time.Since(began).Seconds(), files, b)
 		}
-		most.trees, most.final, most.height = max(most.trees, b.trees), max(most.final, b.final), max(most.height, b.height)
+		most.trees, most.final, most.height = max(most.trees, b.trees), max(most.final, b.final),
+			max(most.height, b.height)
 		if t.Failed() {
 			t.Fatalf("in round %d", round)
 		}
@@ -215,7 +216,8 @@ func TestSoak(t *testing.T) {
 	}
 	t.Log("most:", most)
 	settled(t, nodes)
-	t.Logf("campaign: soak of log merges: 2 mounts, %d rounds of %v, %d files made and removed, a merge under way after %d rounds", rounds(t), soakTime, files, merges)
+	t.Logf("campaign: soak of log merges: 2 mounts, %d rounds of %v, %d files made and removed, "+
+		"a merge under way after %d rounds", rounds(t), soakTime, files, merges)
 }
 
 // settled waits until all final log trees are merged.

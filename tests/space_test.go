@@ -81,7 +81,8 @@ func TestFullVolume(t *testing.T) {
 			t.Errorf("round %d: full with %+v", round, full)
 		}
 		var st syscall.Statfs_t
-		if err := syscall.Statfs(nodes[1].mnt, &st); err != nil || st.Bfree < full[1].Free || st.Blocks != 16*full[0].Total+full[1].Total {
+		if err := syscall.Statfs(nodes[1].mnt, &st); err != nil || st.Bfree < full[1].Free ||
+			st.Blocks != 16*full[0].Total+full[1].Total {
 			t.Errorf("statfs %+v, %v; df %+v", st, err, full)
 		}
 		for i := range nodes { // each removes the files of the other
@@ -148,7 +149,10 @@ func asyncWrite(t *testing.T, f *os.File, data []byte, off int64) (int64, error)
 		off           int64
 		reserved      uint64
 		flags, events uint32
-	}{opcode: 1 /* IOCB_CMD_PWRITE */, fd: uint32(f.Fd()), buf: uint64(uintptr(unsafe.Pointer(&data[0]))), n: uint64(len(data)), off: off}
+	}{
+		opcode: 1 /* IOCB_CMD_PWRITE */, fd: uint32(f.Fd()), buf: uint64(uintptr(unsafe.Pointer(&data[0]))),
+		n: uint64(len(data)), off: off,
+	}
 	list := [1]unsafe.Pointer{unsafe.Pointer(&cb)}
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, ctx, 1, uintptr(unsafe.Pointer(&list))); errno != 0 {
 		t.Fatalf("io_submit: %v", errno)
@@ -220,7 +224,8 @@ func TestFullVolumeLosesNothing(t *testing.T) {
 	added, err := os.OpenFile(a.on("f"), os.O_WRONLY|os.O_APPEND, 0)
 	noError(t, "open", err)
 	defer added.Close()
-	for i, size := range []int64{9<<20 + 1, 10<<20 + 777, 11 << 20, 12<<20 + 1} { // the last page has 1, some and 4096 bytes
+	// the last page has 1, some and 4096 bytes
+	for i, size := range []int64{9<<20 + 1, 10<<20 + 777, 11 << 20, 12<<20 + 1} {
 		noError(t, "append elsewhere", os.Truncate(b.on("f"), size))
 		f, how := direct, "direct write"
 		if i == 3 {

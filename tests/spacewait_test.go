@@ -101,7 +101,8 @@ func TestSpaceWaitOfMapping(t *testing.T) {
 	noError(t, "write", err)
 	synced := make(chan error, 1)
 	go func() {
-		// A system call makes the stores, since the Go runtime would wait for a throttled page fault.
+		// A system call makes the stores, since the Go runtime would wait for a throttled page
+		// fault.
 		_, err := source.ReadAt(mapped, 0)
 		if err == nil {
 			err = unix.Msync(mapped, unix.MS_SYNC)
@@ -109,7 +110,8 @@ func TestSpaceWaitOfMapping(t *testing.T) {
 		synced <- err
 	}()
 	awaitCount(t, waiters, 1, len(data)/4096)
-	// No child process may start now: it would close the mapped file, which waits for the write-back.
+	// No child process may start now: it would close the mapped file, which waits for the
+	// write-back.
 	noError(t, "truncate", os.Truncate(v.on("ballast"), 0))
 	noError(t, "store and msync", <-synced)
 	v.sh("dd if=mapped iflag=direct bs=1M status=none | cmp - " + source.Name())

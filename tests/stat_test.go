@@ -29,7 +29,8 @@ func TestSymlinkLength(t *testing.T) {
 			var stx unix.Statx_t
 			noError(t, when, unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_ALL, &stx))
 			if fi.Size() != int64(len(target)) || stx.Size != uint64(len(target)) || got != target {
-				t.Errorf("%s: lstat says %d and statx %d bytes for a target of %d, of which readlink gives %d", when, fi.Size(), stx.Size, len(target), len(got))
+				t.Errorf("%s: lstat says %d and statx %d bytes for a target of %d, of which readlink gives %d", when,
+					fi.Size(), stx.Size, len(target), len(got))
 			}
 		}
 	}
@@ -55,14 +56,16 @@ func TestSymlinkLength(t *testing.T) {
 // files can use.
 func TestDf(t *testing.T) {
 	v := newVolume(t, 32<<30, 1<<30).mount()
-	trees, err := filepath.Glob(runDir + "/*/f." + strings.TrimSpace(v.must("statfs", "-s", "fsid", "-p", v.mnt))[:6] + ".r.*")
+	trees, err := filepath.Glob(runDir + "/*/f." + strings.TrimSpace(v.must("statfs", "-s", "fsid", "-p", v.mnt))[:6] +
+		".r.*")
 	if err != nil || len(trees) != 2 {
 		t.Fatalf("status trees: %v, %v", trees, err)
 	}
 	for _, dir := range trees {
 		var st unix.Statfs_t
 		if err := unix.Statfs(dir, &st); err != nil || st.Blocks != 0 || st.Files != 0 {
-			t.Errorf("%s has %d blocks and %d files, %v", dir, st.Blocks, st.Files, err) // df leaves out file systems without blocks
+			// df leaves out file systems without blocks
+			t.Errorf("%s has %d blocks and %d files, %v", dir, st.Blocks, st.Files, err)
 		}
 		if out, err := command(limit, "df", dir); err != nil {
 			t.Errorf("df %s: %v %s", dir, err, out)

@@ -22,14 +22,18 @@ func storedVolume(t *testing.T) *volume {
 	if out, err := command(limit, "tar", "--zstd", "-xSf", storedDir+"volume.tar.zst", "-C", dir); err != nil {
 		t.Fatalf("unpack: %v\n%s", err, out)
 	}
-	v := &volume{t: t, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), mnt: filepath.Join(dir, "mnt"), port: freePort(t), run: runDir}
+	v := &volume{
+		t: t, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), mnt: filepath.Join(dir, "mnt"),
+		port: freePort(t), run: runDir,
+	}
 	noError(t, "mkdir", os.Mkdir(v.mnt, 0o755))
 	v.must("change-quorum-config", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), "-F", v.meta)
 	t.Cleanup(v.cleanup)
 	return v
 }
 
-// TestStoredVolume opens a volume of an earlier build: each file, xattr, index entry and rule is there, and it can be changed.
+// TestStoredVolume opens a volume of an earlier build: each file, xattr, index entry and rule is
+// there, and it can be changed.
 func TestStoredVolume(t *testing.T) {
 	v := storedVolume(t)
 	v.check()
@@ -42,7 +46,8 @@ func TestStoredVolume(t *testing.T) {
 	if err != nil || got != string(want) {
 		t.Errorf("%v\n%s", err, firstDifference(string(want), got))
 	}
-	v.sh("rm -r many; echo more >> files/f01; setfattr -x scoutfs.totl.usage.1.2.3 files/f07; mv deep files; truncate -s 5 sparse/pieces; sync .")
+	v.sh("rm -r many; echo more >> files/f01; setfattr -x scoutfs.totl.usage.1.2.3 files/f07; mv deep files; " +
+		"truncate -s 5 sparse/pieces; sync .")
 	v.umount()
 	v.check()
 	v.mount()

@@ -21,7 +21,9 @@ var stormKinds = []kind{
 }
 
 // meant are the expected errors of calls on names while other processes change the same names.
-var meant = []error{unix.ENOENT, unix.EEXIST, unix.ENOTEMPTY, unix.EINVAL, unix.ENOTDIR, unix.EISDIR, unix.ESTALE, unix.ELOOP}
+var meant = []error{
+	unix.ENOENT, unix.EEXIST, unix.ENOTEMPTY, unix.EINVAL, unix.ENOTDIR, unix.EISDIR, unix.ESTALE, unix.ELOOP,
+}
 
 // storm changes a few names in a few directories for c.Len milliseconds, as fast as it can. It
 // returns the number of calls, and errors that no local file system has.
@@ -42,7 +44,8 @@ func gust(rng *rand.Rand) (what string, err error) {
 	name := func(names ...string) string {
 		return path.Join(dirs[rng.IntN(4)], dirs[rng.IntN(4)], dirs[rng.IntN(4)], names[rng.IntN(len(names))])
 	}
-	d, e, f, g := name("d0", "d1", "d2"), name("d0", "d1", "d2"), name("f0", "f1", "f2", "f3"), name("f0", "f1", "f2", "f3")
+	d, e, f, g := name("d0", "d1", "d2"), name("d0", "d1", "d2"), name("f0", "f1", "f2", "f3"),
+		name("f0", "f1", "f2", "f3")
 	switch n := rng.IntN(20); {
 	case n < 4:
 		return "rename " + d + " " + e, unix.Rename(d, e)
@@ -164,7 +167,8 @@ func TestStorm(t *testing.T) {
 			t.Fatalf("in round %d", round)
 		}
 	}
-	t.Logf("campaign: storms of renames, links and removals: seed %d, 6 processes on 3 mounts, %d rounds of %v, %d calls", seed, rounds(t), stormTime, calls)
+	t.Logf("campaign: storms of renames, links and removals: seed %d, 6 processes on 3 mounts, "+
+		"%d rounds of %v, %d calls", seed, rounds(t), stormTime, calls)
 }
 
 // compareTrees checks that all processes see the same tree, with correct link counts.

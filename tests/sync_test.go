@@ -48,7 +48,8 @@ func loopsOf(pid int) (dirs []string) {
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/fd/*", pid))
 	for _, f := range files {
 		var st unix.Statx_t
-		if to, _ := os.Readlink(f); to == "/" && unix.Statx(0, f, unix.AT_STATX_DONT_SYNC, 0, &st) == nil && st.Dev_major == 7 {
+		if to, _ := os.Readlink(f); to == "/" && unix.Statx(0, f, unix.AT_STATX_DONT_SYNC, 0, &st) == nil &&
+			st.Dev_major == 7 {
 			dirs = append(dirs, fmt.Sprintf("/sys/dev/block/7:%d", st.Dev_minor))
 		}
 	}
@@ -216,7 +217,8 @@ func TestSyncOnHungDevice(t *testing.T) {
 		calls, err := os.ReadFile(counter)
 		noError(t, "counter", err)
 		s := startSync(t)
-		noError(t, "sync arrives", until(func() bool { b, _ := os.ReadFile(counter); return string(b) != string(calls) }))
+		noError(t, "sync arrives",
+			until(func() bool { b, _ := os.ReadFile(counter); return string(b) != string(calls) }))
 		return s
 	}
 	timerFired := func() bool { // then there may have been nothing to commit
@@ -270,8 +272,10 @@ func TestSyncfs(t *testing.T) {
 // TestSyncfsHelpers uses mount(8) and umount(8) with the option durable=syncfs.
 func TestSyncfsHelpers(t *testing.T) {
 	v := newHost(t, false)
-	v.prints("fuseblk.scoutfs", fmt.Sprintf("mount -t scoutfs -o metadev_path=%s,quorum_slot_nr=0,durable=syncfs %s %s && "+
-		"touch %[3]s/f && mount -o remount,ro %[3]s && findmnt -n -O ro -o FSTYPE %[3]s && umount %[3]s", v.meta, v.data, v.mnt))
+	v.prints("fuseblk.scoutfs",
+		fmt.Sprintf("mount -t scoutfs -o metadev_path=%s,quorum_slot_nr=0,durable=syncfs %s %s && "+
+			"touch %[3]s/f && mount -o remount,ro %[3]s && findmnt -n -O ro -o FSTYPE %[3]s && umount %[3]s",
+			v.meta, v.data, v.mnt))
 	if v.pid() != 0 {
 		t.Error("umount returned before the daemon had exited")
 	}

@@ -33,7 +33,9 @@ func newSystemdHost(v *volume) *systemdHost {
 		testenv.Missing(v.t, "needs the package systemd-container")
 	}
 	c := &systemdHost{t: v.t, root: openDir(v.t)}
-	for _, dir := range []string{"etc/systemd/system", "mnt/archive", "root", "run", "tmp", "usr/sbin", "var", "volume"} {
+	for _, dir := range []string{
+		"etc/systemd/system", "mnt/archive", "root", "run", "tmp", "usr/sbin", "var", "volume",
+	} {
 		if err := os.MkdirAll(filepath.Join(c.root, dir), 0o755); err != nil {
 			v.t.Fatal(err)
 		}
@@ -49,7 +51,9 @@ func newSystemdHost(v *volume) *systemdHost {
 			c.binds = append(c.binds, "--bind-ro="+dir)
 		}
 	}
-	for _, file := range []string{"/etc/passwd", "/etc/group", "/etc/ld.so.cache", bin, "../packaging/umount.fuse.scoutfs"} {
+	for _, file := range []string{
+		"/etc/passwd", "/etc/group", "/etc/ld.so.cache", bin, "../packaging/umount.fuse.scoutfs",
+	} {
 		to := file
 		if !strings.HasPrefix(file, "/etc/") {
 			to = "usr/sbin/" + filepath.Base(file)
@@ -86,10 +90,12 @@ func (c *systemdHost) write(name, text string) {
 // like a host, and waits for that.
 func (c *systemdHost) boot(unit string) (shutdown func()) {
 	c.t.Helper()
-	args := append([]string{"-q", "-D", c.root, "--register=no", "--keep-unit", "--private-network", "--capability=all", "--console=pipe",
+	args := append([]string{"-q", "-D", c.root,
+		"--register=no", "--keep-unit", "--private-network", "--capability=all", "--console=pipe",
 		"--system-call-filter=open_by_handle_at", // the archiver opens inodes by number
 		"--kill-signal=SIGRTMIN+4"}, c.binds...)
-	cmd := exec.Command("systemd-nspawn", append(args, "/usr/lib/systemd/systemd", "--unit="+unit, "--log-target=console", "--show-status=no")...)
+	cmd := exec.Command("systemd-nspawn",
+		append(args, "/usr/lib/systemd/systemd", "--unit="+unit, "--log-target=console", "--show-status=no")...)
 	var out lockedBuffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {
@@ -260,9 +266,10 @@ systemctl stop mnt-archive.mount
 await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
 `
 
-// systemd mounts again after the death of a daemon, from fstab and as a service, also if the
-// first attempt fails, and after an upgrade. After umount no unit remains, whether the mount was dead or not.
-// The archive agent stops and starts with a mount of each kind, and never mounts a volume itself.
+// systemd mounts again after the death of a daemon, from fstab and as a service, also if the first
+// attempt fails, and after an upgrade. After umount no unit remains, whether the mount was dead or
+// not. The archive agent stops and starts with a mount of each kind, and never mounts a volume
+// itself.
 func TestSystemdRestarts(t *testing.T) {
 	v := newVolume(t)
 	c := newSystemdHost(v)
@@ -282,7 +289,8 @@ func TestSystemdRestarts(t *testing.T) {
 	c.write("root/test", restartScript)
 	defer c.boot("test.service")()
 	var result []byte
-	for end := time.Now().Add(5 * time.Minute); result == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(5 * time.Minute); result == nil &&
+		time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		result, _ = os.ReadFile(filepath.Join(filepath.Dir(v.meta), "result"))
 	}
 	if string(result) != "0\n" {

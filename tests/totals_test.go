@@ -21,7 +21,8 @@ import (
 // dropWeak makes the next reads of totals and index see the newest commits.
 func (v *volume) dropWeak() {
 	v.t.Helper()
-	if err := os.WriteFile(strings.Replace(v.status("drop_weak_item_cache"), "/sysfs/", "/debugfs/", 1), []byte("1"), 0); err != nil {
+	if err := os.WriteFile(strings.Replace(v.status("drop_weak_item_cache"), "/sysfs/", "/debugfs/", 1),
+		[]byte("1"), 0); err != nil {
 		v.t.Fatal(err)
 	}
 }
@@ -47,8 +48,10 @@ func TestTotalsAndIndex(t *testing.T) {
 		}
 	}
 	want("", "")
-	a.sh("for i in $(seq 5); do touch a$i; setfattr -n scoutfs.totl.t.1.2.3 -v $i a$i; setfattr -n scoutfs.indx.i.7.$i a$i; done")
-	b.sh(`for i in $(seq 5); do touch b$i; setfattr -n scoutfs.totl.t.1.2.$i -v 16 b$i; done; setfattr -n scoutfs.indx.i.7.0 b1
+	a.sh("for i in $(seq 5); do touch a$i; setfattr -n scoutfs.totl.t.1.2.3 -v $i a$i; " +
+		"setfattr -n scoutfs.indx.i.7.$i a$i; done")
+	b.sh(
+		`for i in $(seq 5); do touch b$i; setfattr -n scoutfs.totl.t.1.2.$i -v 16 b$i; done; setfattr -n scoutfs.indx.i.7.0 b1
 		setfattr -n scoutfs.totl.t.1.2.3 -v 100 a1; setfattr -x scoutfs.totl.t.1.2.3 a5; setfattr -x scoutfs.indx.i.7.5 a5; rm a4`)
 	testenv.Await(t, "the inode of a4 is deleted", func() bool {
 		a.sh("sync .")
@@ -57,7 +60,8 @@ func TestTotalsAndIndex(t *testing.T) {
 		return !strings.Contains(a.must("read-xattr-index", "-p", a.mnt), "7.4 ")
 	})
 	totals := "1.2.1 = 16, 1\n1.2.2 = 16, 1\n1.2.3 = 121, 4\n1.2.4 = 16, 1\n1.2.5 = 16, 1\n"
-	index := fmt.Sprintf("7.0 = %s\n7.1 = %s\n7.2 = %s\n7.3 = %s\n", inode(t, b, "b1"), inode(t, a, "a1"), inode(t, a, "a2"), inode(t, a, "a3"))
+	index := fmt.Sprintf("7.0 = %s\n7.1 = %s\n7.2 = %s\n7.3 = %s\n", inode(t, b, "b1"), inode(t, a, "a1"),
+		inode(t, a, "a2"), inode(t, a, "a3"))
 	want(totals, index)
 	b.umount()
 	nodes = nodes[:1]
@@ -73,7 +77,8 @@ func TestTotalsAndIndex(t *testing.T) {
 // ioctl number says that it is only written.
 func TestReadXattrCalls(t *testing.T) {
 	v := newVolume(t).mount()
-	v.sh("touch f; setfattr -n scoutfs.totl.t.1.2.3 -v 5 f; for i in 1 2 3; do setfattr -n scoutfs.indx.i.7.$i f; done; sync .")
+	v.sh("touch f; setfattr -n scoutfs.totl.t.1.2.3 -v 5 f; for i in 1 2 3; do setfattr -n scoutfs.indx.i.7.$i f; " +
+		"done; sync .")
 	v.dropWeak()
 	call := func(flags int, nr format.IoctlNr, arg []byte) (int, error) {
 		f, err := os.OpenFile(v.on("f"), flags, 0)
@@ -101,10 +106,16 @@ func TestReadXattrCalls(t *testing.T) {
 		err   error
 	}{
 		{"all", os.O_RDONLY, format.IocReadXattrTotalsArgs{TotalsPtr: ptr, TotalsBytes: 3*40 - 1}, 1, nil},
-		{"from the name", os.O_RDWR, format.IocReadXattrTotalsArgs{PosName: [3]uint64{1, 2, 3}, TotalsPtr: ptr, TotalsBytes: 40}, 1, nil},
-		{"behind it", os.O_RDONLY, format.IocReadXattrTotalsArgs{PosName: [3]uint64{1, 2, 4}, TotalsPtr: ptr, TotalsBytes: 40}, 0, nil},
-		{"not open for reading", os.O_WRONLY, format.IocReadXattrTotalsArgs{TotalsPtr: ptr, TotalsBytes: 40}, 0, unix.EBADF},
-		{"not aligned", os.O_RDONLY, format.IocReadXattrTotalsArgs{TotalsPtr: ptr + 4, TotalsBytes: 40}, 0, unix.EINVAL},
+		{"from the name", os.O_RDWR, format.IocReadXattrTotalsArgs{
+			PosName: [3]uint64{1, 2, 3}, TotalsPtr: ptr, TotalsBytes: 40,
+		}, 1, nil},
+		{"behind it", os.O_RDONLY, format.IocReadXattrTotalsArgs{
+			PosName: [3]uint64{1, 2, 4}, TotalsPtr: ptr, TotalsBytes: 40,
+		}, 0, nil},
+		{"not open for reading", os.O_WRONLY, format.IocReadXattrTotalsArgs{TotalsPtr: ptr, TotalsBytes: 40},
+			0, unix.EBADF},
+		{"not aligned", os.O_RDONLY, format.IocReadXattrTotalsArgs{TotalsPtr: ptr + 4, TotalsBytes: 40},
+			0, unix.EINVAL},
 		{"no room", os.O_RDONLY, format.IocReadXattrTotalsArgs{TotalsPtr: ptr, TotalsBytes: 39}, 0, unix.EINVAL},
 		{"bad address", os.O_RDONLY, format.IocReadXattrTotalsArgs{TotalsPtr: 8, TotalsBytes: 40}, 0, unix.EFAULT},
 	} {
@@ -116,13 +127,17 @@ func TestReadXattrCalls(t *testing.T) {
 		t.Errorf("total %+v", totals[0])
 	}
 
-	args := format.IocReadXattrIndexArgs{Flags: 77, EntriesPtr: uint64(uintptr(unsafe.Pointer(&places[0]))), EntriesNr: 2}
+	args := format.IocReadXattrIndexArgs{
+		Flags: 77, EntriesPtr: uint64(uintptr(unsafe.Pointer(&places[0]))), EntriesNr: 2,
+	}
 	args.First.Major, args.Last.Major = 7, 8
 	before := args
-	if n, err := call(os.O_WRONLY, format.IocReadXattrIndex, format.Bytes(&args)); n != 2 || err != nil || args != before {
+	if n, err := call(os.O_WRONLY, format.IocReadXattrIndex, format.Bytes(&args)); n != 2 || err != nil ||
+		args != before {
 		t.Errorf("index: %d %v, argument %+v", n, err, args)
 	}
-	if places[0].Major != 7 || places[0].Minor != 1 || fmt.Sprint(places[0].Ino) != inode(t, v, "f") || places[1].Minor != 2 {
+	if places[0].Major != 7 || places[0].Minor != 1 || fmt.Sprint(places[0].Ino) != inode(t, v, "f") ||
+		places[1].Minor != 2 {
 		t.Errorf("index %+v", places)
 	}
 	args.First.Major = 9

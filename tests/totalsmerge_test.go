@@ -30,7 +30,8 @@ func TestTotalsWhileMerging(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	nodes[0].sh(fmt.Sprintf("touch $(seq -f f%%g 0 %d); for i in $(seq 0 %d); do setfattr -n scoutfs.indx.i.7.$i f$i; done", files-1, files-1))
+	nodes[0].sh(fmt.Sprintf("touch $(seq -f f%%g 0 %d); for i in $(seq 0 %d); "+
+		"do setfattr -n scoutfs.indx.i.7.$i f$i; done", files-1, files-1))
 	vals := make([]int, files)
 	for i := range files {
 		set(nodes[0], i, "scoutfs.totl.t.1.2.3", 0)
@@ -71,7 +72,8 @@ func TestTotalsWhileMerging(t *testing.T) {
 			v.dropWeak()
 			var total, count int
 			out := v.must("read-xattr-totals", "-p", v.mnt)
-			if _, err := fmt.Sscanf(out, "1.2.3 = %d, %d\n", &total, &count); err != nil || count != files || total < 0 || total > files*most {
+			if _, err := fmt.Sscanf(out, "1.2.3 = %d, %d\n", &total, &count); err != nil || count != files ||
+				total < 0 || total > files*most {
 				t.Errorf("totals %q", out)
 			}
 			if got := v.must("read-xattr-index", "-p", v.mnt); got != index {
@@ -86,7 +88,8 @@ func TestTotalsWhileMerging(t *testing.T) {
 	}
 	for _, v := range nodes {
 		v.dropWeak()
-		if got, want := v.must("read-xattr-totals", "-p", v.mnt), fmt.Sprintf("1.2.3 = %d, %d\n", sum.Load(), files); got != want {
+		if got, want := v.must("read-xattr-totals", "-p", v.mnt), fmt.Sprintf("1.2.3 = %d, %d\n", sum.Load(),
+			files); got != want {
 			t.Errorf("totals at the end %q, want %q", got, want)
 		}
 	}

@@ -153,7 +153,9 @@ func archived(path string, data []byte) (stage func() error, err error) {
 	err = errors.Join(os.WriteFile(path, data, 0o600), withFile(path, unix.O_RDWR, func(fd int) error {
 		_, err := ioctl(fd, format.IocGetAttrX, &a)
 		if err == nil {
-			_, err = ioctl(fd, format.IocRelease, &format.IocReleaseArgs{Length: uint64(len(data)), DataVersion: a.DataVersion})
+			_, err = ioctl(fd, format.IocRelease, &format.IocReleaseArgs{
+				Length: uint64(len(data)), DataVersion: a.DataVersion,
+			})
 		}
 		return err
 	}))
@@ -163,8 +165,14 @@ func archived(path string, data []byte) (stage func() error, err error) {
 			return err
 		}
 		defer func() { _ = unix.Munmap(buf) }()
-		args := format.IocStageArgs{DataVersion: a.DataVersion, BufPtr: uint64(uintptr(unsafe.Pointer(&buf[0]))), Length: int32(copy(buf, data))}
-		return withFile(path, unix.O_WRONLY, func(fd int) error { _, err := ioctl(fd, format.IocStage, &args); return err })
+		args := format.IocStageArgs{
+			DataVersion: a.DataVersion, BufPtr: uint64(uintptr(unsafe.Pointer(&buf[0]))),
+			Length: int32(copy(buf, data)),
+		}
+		return withFile(path, unix.O_WRONLY, func(fd int) error {
+			_, err := ioctl(fd, format.IocStage, &args)
+			return err
+		})
 	}, err
 }
 
@@ -221,22 +229,25 @@ func keptState(l *upgradeLoad, v, peer *volume) (check func()) {
 		for _, fn := range finish {
 			fn()
 		}
-		if _, err := peer.trySh("cat want want | cmp - appended; head -c 5000 want | cmp - cut; ! flock -n " + locked.Name() + " true"); err != nil {
+		if _, err := peer.trySh("cat want want | cmp - appended; head -c 5000 want | cmp - cut; ! flock -n " +
+			locked.Name() + " true"); err != nil {
 			t.Errorf("results of the waiting programs, and the lock: %v", err)
 		}
 		if err := hasAt(unlinked, 0, data); err != nil {
 			t.Error(err)
 		}
-		if err := withFile(fmt.Sprint("/proc/self/fd/", unlinked.Fd()), unix.O_RDONLY|unix.O_DIRECT, func(fd int) error {
-			buf := l.mapping(-1, len(data), unix.MAP_PRIVATE|unix.MAP_ANON)
-			if _, err := unix.Read(fd, buf); err != nil || bytes.Equal(buf, data) {
-				return err
-			}
-			return errors.New("other data")
-		}); err != nil {
+		if err := withFile(fmt.Sprint("/proc/self/fd/", unlinked.Fd()), unix.O_RDONLY|unix.O_DIRECT,
+			func(fd int) error {
+				buf := l.mapping(-1, len(data), unix.MAP_PRIVATE|unix.MAP_ANON)
+				if _, err := unix.Read(fd, buf); err != nil || bytes.Equal(buf, data) {
+					return err
+				}
+				return errors.New("other data")
+			}); err != nil {
 			t.Errorf("the unlinked file on the device: %v", err)
 		}
-		if got, err := os.ReadFile(v.status("mount_options/orphan_scan_delay_ms")); strings.TrimSpace(string(got)) != "123" {
+		if got, err := os.ReadFile(v.status("mount_options/orphan_scan_delay_ms")); strings.TrimSpace(
+			string(got)) != "123" {
 			t.Errorf("the changed option is %q: %v", got, err)
 		}
 	}
@@ -264,7 +275,8 @@ func upgradeUnderLoad(t *testing.T, nodes []*volume, times int) {
 		check()
 	})
 	slices.Sort(pauses)
-	t.Logf("longest step of the load in each of %d upgrades: median %v, 9 of 10 within %v, most %v", len(pauses), pauses[len(pauses)/2], pauses[len(pauses)*9/10], pauses[len(pauses)-1])
+	t.Logf("longest step of the load in each of %d upgrades: median %v, 9 of 10 within %v, most %v", len(pauses),
+		pauses[len(pauses)/2], pauses[len(pauses)*9/10], pauses[len(pauses)-1])
 	if v.pid() != pid {
 		t.Errorf("the daemon was %d and is %d", pid, v.pid())
 	}
@@ -287,16 +299,21 @@ func TestUpgrade(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) { // three members, and a client that does the writing
 		nodes := formatCluster(t, 3, "127.0.0")
 		v := nodes[0]
-		client := &volume{t: t, meta: v.meta, data: v.data, mnt: v.mnt + "client", slot: -1, run: runDir, options: "orphan_scan_delay_ms=100"}
+		client := &volume{
+			t: t, meta: v.meta, data: v.data, mnt: v.mnt + "client", slot: -1, run: runDir,
+			options: "orphan_scan_delay_ms=100",
+		}
 		noError(t, "mkdir", os.Mkdir(client.mnt, 0o755))
-		v.peers, v.options, v.flags = append(v.peers, client), "orphan_scan_delay_ms=100", []string{"--transport=device"}
+		v.peers, v.options, v.flags = append(v.peers, client),
+			"orphan_scan_delay_ms=100", []string{"--transport=device"}
 		nodes = append([]*volume{client}, nodes...)
 		mountAll(nodes)
 		upgradeUnderLoad(t, nodes, max(rounds(t), len(nodes)))
 	})
 }
 
-// TestUpgradeFails: the mount continues after a program that is unfit or gives up. If the new one is killed, nothing written is lost.
+// TestUpgradeFails: the mount continues after a program that is unfit or gives up. If the new one
+// is killed, nothing written is lost.
 func TestUpgradeFails(t *testing.T) {
 	v := newVolume(t).mount()
 	f, err := os.Create(v.on("open"))
@@ -304,7 +321,8 @@ func TestUpgradeFails(t *testing.T) {
 	defer f.Close()
 	program := func(dir, text string) string {
 		path := filepath.Join(dir, "program")
-		out, err := command(limit, "sh", "-c", `printf %s "$1" > "$0"; chmod +x "$0"`, path, text) // this process must not have it open for writing
+		// this process must not have it open for writing
+		out, err := command(limit, "sh", "-c", `printf %s "$1" > "$0"; chmod +x "$0"`, path, text)
 		noError(t, "write "+out, err)
 		return path
 	}
@@ -324,7 +342,8 @@ func TestUpgradeFails(t *testing.T) {
 		_, err = f.WriteString("x")
 		noError(t, "write after a failed upgrade", err)
 	}
-	if out, err := v.upgrade("--program=" + program(openDir(t), checked+"kill -9 $$")); err == nil || !strings.Contains(out, "mount again") {
+	if out, err := v.upgrade("--program=" + program(openDir(t), checked+"kill -9 $$")); err == nil ||
+		!strings.Contains(out, "mount again") {
 		t.Errorf("a program that is killed: %v: %s", err, out)
 	}
 	f.Close()
@@ -337,13 +356,14 @@ func TestUpgradeFails(t *testing.T) {
 	}
 }
 
-// TestUpgradeKeepsCoherence: what the kernel has cached before an upgrade follows changes of other mounts afterwards. A mount
-// whose request cannot end refuses, and continues.
+// TestUpgradeKeepsCoherence: what the kernel has cached before an upgrade follows changes of other
+// mounts afterwards. A mount whose request cannot end refuses, and continues.
 func TestUpgradeKeepsCoherence(t *testing.T) {
 	nodes := newCluster(t, 3)
 	rest := others(nodes, leader(t, nodes))
 	v, peer := rest[0], rest[1]
-	v.sh("mkdir d; echo old > d/f; echo name > d/name; head -c 4096 /dev/zero > d/grows; cat d/f d/name; test ! -e d/new")
+	v.sh("mkdir d; echo old > d/f; echo name > d/name; head -c 4096 /dev/zero > d/grows; cat d/f d/name; " +
+		"test ! -e d/new")
 	f, err := os.Open(v.on("d/grows"))
 	noError(t, "open", err)
 	defer f.Close()
@@ -352,7 +372,8 @@ func TestUpgradeKeepsCoherence(t *testing.T) {
 	defer func() { _ = unix.Munmap(mem) }()
 	v.must("upgrade", v.mnt)
 	peer.sh("echo new > d/f; mv d/name d/new; echo more >> d/grows")
-	within(t, nodes, limit, func() { // the kernel learns the size without a request: until then the page is a bad address
+	// the kernel learns the size without a request: until then the page is a bad address
+	within(t, nodes, limit, func() {
 		for buf := make([]byte, 4); string(buf) != "more"; time.Sleep(10 * time.Millisecond) {
 			remote := []unix.RemoteIovec{{Base: uintptr(unsafe.Pointer(&mem[4096])), Len: len(buf)}}
 			local := []unix.Iovec{{Base: &buf[0]}}

@@ -50,7 +50,8 @@ func TestUpgradeRefusedOnHungDevice(t *testing.T) {
 	v.sh("[ $(cat f) = kept ]")
 }
 
-// The leader resigns for its upgrade, so it refuses while the members that answer could not elect the next one.
+// The leader resigns for its upgrade, so it refuses while the members that answer could not elect
+// the next one.
 func TestUpgradeRefusedWithoutMajority(t *testing.T) {
 	nodes := newCluster(t, 3)
 	l := leader(t, nodes)

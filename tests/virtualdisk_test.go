@@ -40,7 +40,8 @@ func TestVirtualDisk(t *testing.T) {
 		}
 		return st.Blocks * 512
 	}
-	if out, err := command(limit, "bash", "-ec", "cd "+dir+"; dd if=/dev/urandom of=big bs=1M count=200 status=none; echo kept >small; sync -f ."); err != nil {
+	if out, err := command(limit, "bash", "-ec",
+		"cd "+dir+"; dd if=/dev/urandom of=big bs=1M count=200 status=none; echo kept >small; sync -f ."); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
 	full := used()

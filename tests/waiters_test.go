@@ -32,7 +32,9 @@ const (
 // when each read has ended.
 func serveReaders(in *gob.Decoder, out *gob.Encoder) error {
 	debug.SetMaxThreads(manyReaders + 1000)
-	runtime.GOMAXPROCS(1000) // Go takes milliseconds to notice that a thread waits in a system call, and looks at so many at once
+	// Go takes milliseconds to notice that a thread waits in a system call, and looks at so many at
+	// once
+	runtime.GOMAXPROCS(1000)
 	var path string
 	if err := in.Decode(&path); err != nil {
 		return err
@@ -96,7 +98,8 @@ func TestManyWaiters(t *testing.T) {
 		time.Sleep(20 * time.Millisecond)
 	}
 	cost := v.resident() - before
-	t.Logf("%d programs wait after %v and cost %d MiB", manyReaders, time.Since(began).Round(time.Millisecond), cost>>20)
+	t.Logf("%d programs wait after %v and cost %d MiB", manyReaders,
+		time.Since(began).Round(time.Millisecond), cost>>20)
 	if cost > waitersLimit {
 		t.Errorf("they may cost %d MiB", waitersLimit>>20)
 	}

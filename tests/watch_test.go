@@ -35,7 +35,8 @@ func statMore(path string) (ino uint64, s format.IocStatMoreResult, err error) {
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		return 0, s, err
 	}
-	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), uintptr(format.IocStatMore), uintptr(unsafe.Pointer(&s))); errno != 0 {
+	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), uintptr(format.IocStatMore),
+		uintptr(unsafe.Pointer(&s))); errno != 0 {
 		return 0, s, errno
 	}
 	return st.Ino, s, nil
@@ -160,7 +161,8 @@ func TestWatchMissesNothing(t *testing.T) {
 		deadline := time.Now().Add(time.Minute) // the next commit of an idle mount comes after 10 s
 		for !s.has(ino, m) {
 			if time.Now().After(deadline) {
-				t.Errorf("%s: inode %d changed in %d, its data in %d, and watch did not say so", name, ino, m.MetaSeq, m.DataSeq)
+				t.Errorf("%s: inode %d changed in %d, its data in %d, and watch did not say so", name, ino,
+					m.MetaSeq, m.DataSeq)
 				break
 			}
 			time.Sleep(100 * time.Millisecond)

@@ -13,7 +13,8 @@ import (
 	"testing"
 )
 
-// A thinly provisioned data device runs out of space after a write has returned. The data survives until there is space again.
+// A thinly provisioned data device runs out of space after a write has returned. The data survives
+// until there is space again.
 func TestWritebackToFullDevice(t *testing.T) {
 	pool := openDir(t)
 	noError(t, "mount the pool", syscall.Mount("tmpfs", pool, "tmpfs", 0, "size=4m"))

@@ -28,8 +28,9 @@ type admission struct {
 	kick chan struct{} // a commit is wanted; capacity 1
 }
 
-// opQueue is the operations that wait for a transaction. When it is open they enter before the next commit begins: of many callers that each
-// change something and sync, one commit serves all that waited for the one before.
+// opQueue is the operations that wait for a transaction. When it is open they enter before the next
+// commit begins: of many callers that each change something and sync, one commit serves all that
+// waited for the one before.
 type opQueue struct {
 	opened  chan struct{} // closed when operations are admitted
 	entered chan struct{} // closed when that has happened and none is left
@@ -58,8 +59,9 @@ func (a *admission) init() {
 	a.next = newRun()
 }
 
-// enter admits an operation, or puts it into the queue for the next transaction. from is the queue in which it has waited before, or nil.
-// tight gets the number of holders and reports whether the transaction has too little space for one more.
+// enter admits an operation, or puts it into the queue for the next transaction. from is the queue
+// in which it has waited before, or nil. tight gets the number of holders and reports whether the
+// transaction has too little space for one more.
 func (a *admission) enter(from *opQueue, tight func(holders int) bool) (q *opQueue, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -66,7 +66,8 @@ func (e *Engine) giveBack(what string, commit func() error) error {
 			return err
 		}
 		if e.working.Err() == nil {
-			e.o.Log.Warn("sending the result of "+what+" failed, retrying: see scoutfs quorum-status", "pause", e.o.RetryPause, "error", err)
+			e.o.Log.Warn("sending the result of "+what+" failed, retrying: see scoutfs quorum-status",
+				"pause", e.o.RetryPause, "error", err)
 		}
 		if err := e.pause(e.working, e.o.RetryPause); err != nil {
 			return err

@@ -146,8 +146,8 @@ func (p *page) next(k, last *pkey, buf []byte) (n int, found bool) {
 	return n, found
 }
 
-// nextKeys puts the keys of items in [*k, last] into keys until that is full (done) or there are no more (notFound). If a
-// range is not cached it sets *k to where that starts.
+// nextKeys puts the keys of items in [*k, last] into keys until that is full (done) or there are no
+// more (notFound). If a range is not cached it sets *k to where that starts.
 func (c *itemCache) nextKeys(k *pkey, last pkey, keys []format.Key) (n int, res outcome) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

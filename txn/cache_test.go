@@ -26,7 +26,10 @@ func randKey(r *rand.Rand) format.Key {
 
 func TestPackedKeys(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	edge := []format.Key{{}, format.KeyMax, {Fourth: 255}, {Third: ^uint64(0), Fourth: 255}, {Type: 255, Second: ^uint64(0), Third: ^uint64(0), Fourth: 255}}
+	edge := []format.Key{
+		{}, format.KeyMax, {Fourth: 255}, {Third: ^uint64(0), Fourth: 255},
+		{Type: 255, Second: ^uint64(0), Third: ^uint64(0), Fourth: 255},
+	}
 	for i := range 20000 {
 		x, y := randKey(r), randKey(r)
 		if i < len(edge) {
@@ -378,7 +381,8 @@ func TestDeltas(t *testing.T) {
 	}
 }
 
-// TestProperty27_ItemsReadFromOldRootsAreNotCached: a commit has ended since, and its items may have been dropped.
+// TestProperty27_ItemsReadFromOldRootsAreNotCached: a commit has ended since, and its items may
+// have been dropped.
 func TestProperty27_ItemsReadFromOldRootsAreNotCached(t *testing.T) {
 	c := &itemCache{budget: 1 << 20}
 	old := c.barrier.Load()
@@ -394,7 +398,8 @@ func TestProperty27_ItemsReadFromOldRootsAreNotCached(t *testing.T) {
 	}
 }
 
-// TestProperty28_CleanItemsCanBeDroppedUnderReaders drops clean items while goroutines read without a pause.
+// TestProperty28_CleanItemsCanBeDroppedUnderReaders drops clean items while goroutines read without
+// a pause.
 func TestProperty28_CleanItemsCanBeDroppedUnderReaders(t *testing.T) {
 	c := &itemCache{budget: 256 << 10}
 	const items = 20000

@@ -7,7 +7,8 @@ import (
 	"scoutfs/lock"
 )
 
-// Cached is [Engine.Lookup] without reading: ok is false if the item does not exist or is not cached.
+// Cached is [Engine.Lookup] without reading: ok is false if the item does not exist or is not
+// cached.
 func (e *Engine) Cached(lk *lock.Lock, key *format.Key, buf []byte) (n int, ok bool) {
 	if e.readable(lk, key) != nil {
 		return 0, false

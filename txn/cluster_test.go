@@ -69,8 +69,8 @@ func TestTwoMounts(t *testing.T) {
 	}
 }
 
-// TestProperty31_DowngradeKeepsItemsCached: a mount whose lock is reduced for a reader reads on from its cache. When
-// another one writes, it has to read the items again.
+// TestProperty31_DowngradeKeepsItemsCached: a mount whose lock is reduced for a reader reads on
+// from its cache. When another one writes, it has to read the items again.
 func TestProperty31_DowngradeKeepsItemsCached(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	a, b := c.mount(options{rid: 1}), c.mount(options{rid: 2})
@@ -110,8 +110,8 @@ func valueOr(m map[format.Key]string, k format.Key) string {
 	return "-"
 }
 
-// TestProperty27_ConcurrentChangesAreReadBack runs operations, reads, commits and revocations at the same
-// time. Each goroutine has inodes of its own in groups that all share.
+// TestProperty27_ConcurrentChangesAreReadBack runs operations, reads, commits and revocations at
+// the same time. Each goroutine has inodes of its own in groups that all share.
 func TestProperty27_ConcurrentChangesAreReadBack(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	ms := []*mount{c.mount(options{rid: 1, budget: 300 << 10}), c.mount(options{rid: 2})}
@@ -259,8 +259,8 @@ func TestTotals(t *testing.T) {
 	m.close()
 }
 
-// TestProperty45_IndexItemsAreAsNewAsTheInodesLock checks that an item's seq is the greatest of the transaction's,
-// its lock's and the primary lock's.
+// TestProperty45_IndexItemsAreAsNewAsTheInodesLock checks that an item's seq is the greatest of the
+// transaction's, its lock's and the primary lock's.
 func TestProperty45_IndexItemsAreAsNewAsTheInodesLock(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	m := c.mount(options{})

@@ -155,7 +155,8 @@ func (e *Engine) repeat(what string, fn func() error) error {
 			return syscall.ENOLINK
 		}
 		e.stats.failed()
-		e.rare.Error(what, "transaction "+what+" failed, retrying: check the devices (dmesg, multipath -ll), and see scoutfs quorum-status", "attempt", n, "pause", e.o.RetryPause, "error", err)
+		e.rare.Error(what, "transaction "+what+" failed, retrying: check the devices (dmesg, multipath -ll), "+
+			"and see scoutfs quorum-status", "attempt", n, "pause", e.o.RetryPause, "error", err)
 		if err := e.pause(e.ctx, e.o.RetryPause); err != nil {
 			return err
 		}
@@ -181,7 +182,8 @@ func (e *Engine) openTrans(ctx context.Context) error {
 			return err
 		}
 		e.stats.failed()
-		e.rare.Error("open", "opening a transaction failed, retrying: see scoutfs df and scoutfs quorum-status", "attempt", n, "pause", e.o.RetryPause, "error", err)
+		e.rare.Error("open", "opening a transaction failed, retrying: see scoutfs df and scoutfs quorum-status",
+			"attempt", n, "pause", e.o.RetryPause, "error", err)
 		if err := e.pause(ctx, e.o.RetryPause); err != nil {
 			return err
 		}
@@ -280,9 +282,11 @@ func (e *Engine) stepSrch(*attempt) error {
 // one, so that a crash loses it. The reserve of the admission should prevent this.
 func (e *Engine) carry(what string, n int) {
 	avail, freed := e.space.pair.Room()
-	invariants.Check(false, "no room for %d %s in the transaction: %d blocks to allocate, %d to free", n, what, avail, freed)
+	invariants.Check(false, "no room for %d %s in the transaction: %d blocks to allocate, %d to free",
+		n, what, avail, freed)
 	e.stats.CarriedOver.Add(int64(n))
-	e.o.Log.Error("the transaction has no room for some of its changes, moving them to the next one: check free metadata with scoutfs df", "what", what, "nr", n, "seq", e.Seq())
+	e.o.Log.Error("the transaction has no room for some of its changes, moving them to the next one: "+
+		"check free metadata with scoutfs df", "what", what, "nr", n, "seq", e.Seq())
 }
 
 // BloomKind describes bloom blocks to the block cache.
@@ -427,7 +431,9 @@ func (e *Engine) stepWrite(a *attempt) error {
 			if first {
 				e.writeErrs.add(e.cache.filesWritten(e.Seq()))
 			}
-			e.o.Log.Error("file data may be lost: the data device could not be written or flushed; check the devices (dmesg, multipath -ll), and write the files again whose fsync fails", "seq", e.Seq(), "error", err)
+			e.o.Log.Error("file data may be lost: the data device could not be written or flushed; "+
+				"check the devices (dmesg, multipath -ll), and write the files again whose fsync fails",
+				"seq", e.Seq(), "error", err)
 		}
 	}
 	if merr != nil {
@@ -436,8 +442,9 @@ func (e *Engine) stepWrite(a *attempt) error {
 	return err
 }
 
-// stepCommit has the server make the transaction durable. If that fails, a server may have made the commit and opened the next
-// transaction, and failed before it responded. An older server refuses to repeat such a commit, but has the open transaction.
+// stepCommit has the server make the transaction durable. If that fails, a server may have made the
+// commit and opened the next transaction, and failed before it responded. An older server refuses
+// to repeat such a commit, but has the open transaction.
 func (e *Engine) stepCommit(a *attempt) error {
 	invariants.Check(e.space.tree.Writer.DirtyBlocks() == 0, "commit of log trees with dirty blocks")
 	if a.committed {

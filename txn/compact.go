@@ -48,7 +48,8 @@ func (e *Engine) compactPiece() bool {
 	given, err := e.o.Service.GetSrchCompact(e.ctx)
 	if err != nil || given.Nr == 0 {
 		if err != nil && e.ctx.Err() == nil {
-			e.o.Log.Warn("cannot get work on search files from the server: see scoutfs quorum-status if it repeats", "error", err)
+			e.o.Log.Warn("cannot get work on search files from the server: see scoutfs quorum-status if it repeats",
+				"error", err)
 		}
 		return false
 	}
@@ -88,7 +89,8 @@ func (e *Engine) complain(err error) {
 	case errors.As(err, &stale):
 		blkno = stale.Ref.Blkno
 	default:
-		e.o.Log.Warn("compacting search files failed, retrying; this error is logged once: if the counter srch_compact_error keeps growing, unmount everywhere and run scoutfs check", "error", err)
+		e.o.Log.Warn("compacting search files failed, retrying; this error is logged once: "+
+			"if the counter srch_compact_error keeps growing, unmount everywhere and run scoutfs check", "error", err)
 		return
 	}
 	e.o.Log.Error("cannot compact a search file because a block is damaged: searches for xattrs that need it fail, "+

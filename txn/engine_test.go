@@ -36,7 +36,10 @@ type cluster struct {
 
 func newCluster(t testing.TB, d disks) *cluster {
 	t.Helper()
-	c := &cluster{t: t, disks: d, meta: d.meta, server: openServer(t, d.meta), events: make(chan func(), 1000), mounts: map[format.Rid]*mount{}}
+	c := &cluster{
+		t: t, disks: d, meta: d.meta, server: openServer(t, d.meta), events: make(chan func(), 1000),
+		mounts: map[format.Rid]*mount{},
+	}
 	c.locks = lock.NewServer(func() uint64 { return c.server.seq.Add(1) })
 	ended := make(chan struct{})
 	go func() {
@@ -106,8 +109,10 @@ func (c *cluster) mount(o options) *mount {
 	}
 	m.engine = e
 	m.locks = lock.NewClient(lock.ClientOptions{
-		Send:    func(l format.NetLock) { c.events <- func() { c.deliver(c.locks.Request(o.rid, 1, l)) } },
-		Respond: func(_ uint64, l format.NetLock) { c.events <- func() { c.deliver(c.locks.InvalidateDone(o.rid, l)) } },
+		Send: func(l format.NetLock) { c.events <- func() { c.deliver(c.locks.Request(o.rid, 1, l)) } },
+		Respond: func(_ uint64, l format.NetLock) {
+			c.events <- func() { c.deliver(c.locks.InvalidateDone(o.rid, l)) }
+		},
 		Revoker: e,
 	})
 	c.mu.Lock()

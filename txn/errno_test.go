@@ -46,13 +46,15 @@ func TestDeviceErrno(t *testing.T) {
 			}
 			m.do(func(tx *txn.Tx) error { return tx.Update(lk, &key, []byte("six")) })
 			d.meta.SetFault(func(f simdisk.FaultOp) error {
-				if f.Opener == "mount" && (f.Flush && flush.CompareAndSwap(0, 1) || f.Write && write.CompareAndSwap(0, 1)) {
+				if f.Opener == "mount" &&
+					(f.Flush && flush.CompareAndSwap(0, 1) || f.Write && write.CompareAndSwap(0, 1)) {
 					return errno
 				}
 				return nil
 			})
 			m.sync()
-			if got := m.engine.Metrics(); got.DataFlushFail != 1 || got.CommitFailed != 3 || write.Load() != 1 || flush.Load() != 1 {
+			if got := m.engine.Metrics(); got.DataFlushFail != 1 || got.CommitFailed != 3 || write.Load() != 1 ||
+				flush.Load() != 1 {
 				t.Errorf("failed %d writes and %d flushes, metrics %+v", write.Load(), flush.Load(), got)
 			}
 			d.meta.SetFault(nil)

@@ -185,8 +185,8 @@ func TestServiceErrors(t *testing.T) {
 	}
 }
 
-// TestReopenedByLostServer: a server makes a commit, opens the next transaction and dies. The next server is an older one that refuses the
-// commit, since another transaction is open.
+// TestReopenedByLostServer: a server makes a commit, opens the next transaction and dies. The next
+// server is an older one that refuses the commit, since another transaction is open.
 func TestReopenedByLostServer(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	w := newWorld(t, c.mount(options{}), 9)
@@ -269,7 +269,8 @@ func TestMetaFlushFails(t *testing.T) {
 		_ = w.operation()
 	}
 	w.m.sync()
-	if got := w.m.engine.Metrics(); fails != 4 || got.CommitFailed != 4 || got.DataFlushFail != 0 || w.m.engine.IsFailing() {
+	if got := w.m.engine.Metrics(); fails != 4 || got.CommitFailed != 4 || got.DataFlushFail != 0 ||
+		w.m.engine.IsFailing() {
 		t.Errorf("%d flushes failed, metrics %+v", fails, got)
 	}
 	w.m.close()
@@ -380,7 +381,9 @@ func TestLostFiles(t *testing.T) {
 	if err := m.engine.Commit(ctx); err != nil {
 		t.Fatal(err)
 	}
-	for ino, want := range map[format.Ino]error{10: syscall.EIO, 11: nil, 12: syscall.EIO, 13: nil, 14: nil, 15: nil, 0: syscall.EIO} {
+	for ino, want := range map[format.Ino]error{
+		10: syscall.EIO, 11: nil, 12: syscall.EIO, 13: nil, 14: nil, 15: nil, 0: syscall.EIO,
+	} {
 		for _, want := range []error{want, nil} { // reported once
 			if err := m.engine.SyncFile(ctx, ino, 0); !errors.Is(err, want) {
 				t.Errorf("inode %d: %v, want %v", ino, err, want)

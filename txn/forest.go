@@ -151,7 +151,8 @@ func (e *Engine) withRoots(get func() (*snapshot, error), read func(*snapshot) e
 		}
 		seen := e.stats.StaleReads.Add(1)
 		e.forest.snap.CompareAndSwap(s, nil)
-		if stale != nil && s.stale >= since && stale.roots.FSRoot == s.roots.FSRoot && stale.roots.LogsRoot == s.roots.LogsRoot {
+		if stale != nil && s.stale >= since && stale.roots.FSRoot == s.roots.FSRoot &&
+			stale.roots.LogsRoot == s.roots.LogsRoot {
 			e.stats.CorruptReads.Add(1)
 			return fmt.Errorf("%v, again with the same roots: %w", err, syscall.EIO)
 		}

@@ -2,7 +2,8 @@
 
 package txn
 
-// PauseWork takes no more merges and compactions from the server until ResumeWork, and reports whether the mount has none.
+// PauseWork takes no more merges and compactions from the server until ResumeWork, and reports
+// whether the mount has none.
 func (e *Engine) PauseWork() (idle bool) { return e.work.Pause() }
 
 // ResumeWork undoes PauseWork.
@@ -15,8 +16,10 @@ func (e *Engine) doPiece(piece func() bool) bool {
 	return e.working.Err() == nil && piece()
 }
 
-// HasLostData reports whether a failed flush may have lost file data, which open files have to report.
+// HasLostData reports whether a failed flush may have lost file data, which open files have to
+// report.
 func (e *Engine) HasLostData() bool { return e.writeErrs.any.Load() }
 
-// ContinueOpened makes [Engine.Opened] return numbers above last, which open files of an earlier program may have.
+// ContinueOpened makes [Engine.Opened] return numbers above last, which open files of an earlier
+// program may have.
 func (e *Engine) ContinueOpened(last uint32) { e.writeErrs.opens.Store(last) }

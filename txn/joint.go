@@ -9,11 +9,11 @@ import (
 	"scoutfs/format"
 )
 
-// JointCommitter is a [Service] whose server may run in this process, on the same open metadata device.
-// See doc/protocol.md#joint-commits.
+// JointCommitter is a [Service] whose server may run in this process, on the same open metadata
+// device. See doc/protocol.md#joint-commits.
 type JointCommitter interface {
-	// CommitJointly is w.WriteFlush and CommitLogTrees with one flush less. It commits only if ready
-	// reports that the file data is durable. If ok is false both calls are still to be made.
+	// CommitJointly is w.WriteFlush and CommitLogTrees with one flush less. It commits only if
+	// ready reports that the file data is durable. If ok is false both calls are still to be made.
 	CommitJointly(lt format.LogTrees, w *block.Writer, ready func() bool) (ok bool)
 }
 

@@ -117,7 +117,9 @@ func (in *logInput) read(c *block.Cache, end *format.Key) error {
 		}
 		at := len(in.vals)
 		in.vals = append(in.vals, it.Val...)
-		in.items = append(in.items, btree.Item{Key: it.Key, Seq: it.Seq, Flags: it.Flags, Val: in.vals[at:len(in.vals):len(in.vals)]})
+		in.items = append(in.items, btree.Item{
+			Key: it.Key, Seq: it.Seq, Flags: it.Flags, Val: in.vals[at:len(in.vals):len(in.vals)],
+		})
 		return nil
 	})
 	if in.more = err == errFull; in.more {

@@ -20,7 +20,8 @@ import (
 // Limits of the work on one request. See doc/protocol.md#merge-work.
 const (
 	mergeDirty = 64 << 20 >> format.LargeShift // blocks that are written for it
-	mergeRoom  = 32                            // blocks that must be left to allocate and to free: more than one leaf takes
+	// blocks that must be left to allocate and to free: more than one leaf takes
+	mergeRoom = 32
 
 	// yieldItems is the number of items after which the merge yields the CPU to operations.
 	yieldItems = 64
@@ -65,11 +66,14 @@ func (e *Engine) mergePiece() bool {
 	req, err := e.o.Service.GetLogMerge(e.ctx)
 	if err != nil {
 		if !errors.Is(err, syscall.ENOENT) && e.ctx.Err() == nil {
-			e.o.Log.Warn("cannot get log trees to merge from the server: see scoutfs quorum-status if it repeats", "error", err)
+			e.o.Log.Warn("cannot get log trees to merge from the server: see scoutfs quorum-status if it repeats",
+				"error", err)
 		}
 		return false
 	}
-	comp := format.MergeComplete{Start: req.Start, End: req.End, Rid: req.Rid, Seq: req.Seq, Flags: format.MergeCompleteError}
+	comp := format.MergeComplete{
+		Start: req.Start, End: req.End, Rid: req.Rid, Seq: req.Seq, Flags: format.MergeCompleteError,
+	}
 	inputs, err := e.mergeInputs(&req)
 	if err == nil {
 		var n MergeCounts
@@ -77,7 +81,8 @@ func (e *Engine) mergePiece() bool {
 		e.stats.merged(&n)
 	}
 	if err != nil && e.working.Err() == nil {
-		e.o.Log.Error("merging log trees failed, the server will assign the work again: if it repeats, unmount everywhere and run scoutfs check", "error", err)
+		e.o.Log.Error("merging log trees failed, the server will assign the work again: if it repeats, "+
+			"unmount everywhere and run scoutfs check", "error", err)
 	}
 	gave := e.giveBack("merging log trees", func() error { return e.o.Service.CommitLogMerge(e.ctx, &comp) })
 	return gave == nil && err == nil
@@ -136,10 +141,13 @@ type logMerge struct {
 // the request says, and returns the result for the server. If that has the flag for an
 // error, err is the reason. After ctx is done it soon returns the items merged so far or an
 // error. Merged items are durable when it returns.
-func mergeLogs(ctx context.Context, cache *block.Cache, req *format.MergeRequest, inputs []format.BtreeRoot, one bool) (c format.MergeComplete, n MergeCounts, err error) {
+func mergeLogs(
+	ctx context.Context, cache *block.Cache, req *format.MergeRequest, inputs []format.BtreeRoot, one bool,
+) (c format.MergeComplete, n MergeCounts, err error) {
 	w := cache.NewWriter()
 	m := logMerge{
-		ctx: ctx, cache: cache, req: req, one: one, root: req.Root, in: newLogInputs(cache, inputs, &req.Start, &req.End),
+		ctx: ctx, cache: cache, req: req, one: one, root: req.Root,
+		in:   newLogInputs(cache, inputs, &req.Start, &req.End),
 		pair: alloc.NewPair(cache, w, req.MetaAvail, req.MetaFreed), out: newBulk(cache, w),
 	}
 	defer m.pair.Close()

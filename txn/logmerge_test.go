@@ -79,7 +79,10 @@ func (m *mergeWorld) request(start format.Key, blocks uint32) format.MergeReques
 	m.t.Helper()
 	sub, end, part, err := btree.Subtree(m.cache, &m.next.FSRoot, &start)
 	m.must(err)
-	req := format.MergeRequest{LogsRoot: m.super.LogsRoot, Root: sub, Start: start, End: end, InputSeq: m.seq.Add(1), Rid: 5, Seq: m.seq.Add(1)}
+	req := format.MergeRequest{
+		LogsRoot: m.super.LogsRoot, Root: sub, Start: start, End: end, InputSeq: m.seq.Add(1),
+		Rid: 5, Seq: m.seq.Add(1),
+	}
 	if part {
 		req.Flags = format.MergeRequestSubtree
 	}
@@ -224,7 +227,9 @@ func randomLog(r *rand.Rand, keys, nr, seq uint64, valLen int) contents {
 	log := contents{}
 	for range nr {
 		n := r.Uint64N(keys)
-		k, v := format.KeyInode(format.Ino(n)), version{seq: seq + r.Uint64N(20)*8, val: string(make([]byte, r.IntN(valLen+1)))}
+		k, v := format.KeyInode(format.Ino(n)), version{
+			seq: seq + r.Uint64N(20)*8, val: string(make([]byte, r.IntN(valLen+1))),
+		}
 		switch {
 		case n%16 == 0:
 			k = format.KeyTotl(n%5, 1, n%64)
@@ -241,15 +246,17 @@ func randomLog(r *rand.Rand, keys, nr, seq uint64, valLen int) contents {
 func randomTree(r *rand.Rand, fs contents, keys uint64, valLen int) {
 	for n := range keys {
 		if n%16 == 0 {
-			fs[format.KeyTotl(n%5, 1, n%64)] = version{seq: 1, val: string(format.Bytes(&format.Totl{Total: 1, Count: r.Uint64N(3)}))}
+			fs[format.KeyTotl(n%5, 1, n%64)] = version{
+				seq: 1, val: string(format.Bytes(&format.Totl{Total: 1, Count: r.Uint64N(3)})),
+			}
 		} else if r.IntN(10) > 0 {
 			fs[format.KeyInode(format.Ino(n))] = version{seq: 1 + n%50, val: string(make([]byte, valLen))}
 		}
 	}
 }
 
-// TestProperty46_AllItemsOfAllInputsAreMerged merges random log trees into random filesystem trees, with few
-// blocks, many, and so that each piece ends after one item.
+// TestProperty46_AllItemsOfAllInputsAreMerged merges random log trees into random filesystem trees,
+// with few blocks, many, and so that each piece ends after one item.
 func TestProperty46_AllItemsOfAllInputsAreMerged(t *testing.T) {
 	testenv.Slow(t)
 	for name, c := range map[string]struct {
@@ -285,7 +292,8 @@ func TestProperty46_AllItemsOfAllInputsAreMerged(t *testing.T) {
 				m.addLog(logs[i].sorted())
 			}
 			newer := contents{format.KeyInode(5): {seq: 1 << 40, val: "not yet"}}
-			pieces := m.mergeAll(block.NewCache(d.meta.Opener("mount"), block.CacheOptions{Fsid: testFsid}), c.blocks, c.one, newer)
+			pieces := m.mergeAll(block.NewCache(d.meta.Opener("mount"), block.CacheOptions{Fsid: testFsid}),
+				c.blocks, c.one, newer)
 			if diff := merged(fs, logs).differs(m.items(&m.super.FSRoot)); diff != "" {
 				t.Fatal(diff)
 			}
@@ -357,7 +365,8 @@ func TestMergeLogsFaults(t *testing.T) {
 			}
 			return nil
 		})
-		c, _, err := txn.MergeLogs(ctx, block.NewCache(meta.Opener("mount"), block.CacheOptions{Fsid: testFsid}), &req, m.inputs(&req), false)
+		c, _, err := txn.MergeLogs(ctx, block.NewCache(meta.Opener("mount"), block.CacheOptions{Fsid: testFsid}), &req,
+			m.inputs(&req), false)
 		meta.SetFault(nil)
 		if (err != nil) != (c.Flags&format.MergeCompleteError != 0) {
 			t.Fatalf("operation %d: %v, flags %x", n, err, c.Flags)

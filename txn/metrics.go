@@ -81,7 +81,8 @@ func (c *liveCounters) failed() {
 	c.failing.Store(true)
 }
 
-// IsFailing reports whether the engine is repeating a commit, or the opening of a transaction, that failed.
+// IsFailing reports whether the engine is repeating a commit, or the opening of a transaction, that
+// failed.
 func (e *Engine) IsFailing() bool { return e.stats.failing.Load() }
 
 // CommitTimes returns the durations of all commits.
@@ -106,9 +107,10 @@ type counterTable[N, D any] struct {
 	CommitBlocks  N // metadata blocks written, 64 KiB each
 	CommitLast    D // from the last operation's end to durability
 	CommitTotal   D
-	HoldWaits     N      // operations that waited for the next transaction
-	Undone        N      // operations taken back
-	CarriedOver   N      // freed extents and search entries that had to wait for another transaction; a crash loses them
+	HoldWaits     N // operations that waited for the next transaction
+	Undone        N // operations taken back
+	// freed extents and search entries that had to wait for another transaction; a crash loses them
+	CarriedOver   N
 	MetaRoomAvail int64  // metadata blocks that the transaction can allocate
 	MetaRoomFreed int64  // and free
 	DataAvail     uint64 // data blocks, 4 KiB each

@@ -60,7 +60,9 @@ const dataIno = 1 << 20
 
 func newWorld(t testing.TB, m *mount, seed uint64) *world {
 	t.Logf("seed %d", seed)
-	return &world{t: t, m: m, r: rand.New(rand.NewPCG(seed, 1)), now: newState(), inos: 8000, held: map[format.Key]*lock.Lock{}}
+	return &world{
+		t: t, m: m, r: rand.New(rand.NewPCG(seed, 1)), now: newState(), inos: 8000, held: map[format.Key]*lock.Lock{},
+	}
 }
 
 // lock returns a lock that the world keeps.

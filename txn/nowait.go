@@ -10,7 +10,8 @@ import (
 	"scoutfs/lock"
 )
 
-// CachedNext is [Engine.Next] without reading: it fails with EAGAIN if the cache does not have the answer. lk must cover last.
+// CachedNext is [Engine.Next] without reading: it fails with EAGAIN if the cache does not have the
+// answer. lk must cover last.
 func (e *Engine) CachedNext(lk *lock.Lock, key, last *format.Key, buf []byte) (int, error) {
 	if err := e.readable(lk, key); err != nil {
 		return 0, err

@@ -64,9 +64,12 @@ func (e *Engine) Next(ctx context.Context, lk *lock.Lock, key, last *format.Key,
 	}
 }
 
-// NextKeys finds the keys of the items from key to *last, or to the end of lk's range if that is less, in order. It
-// returns how many it has put into keys: fewer than fit there if that was all. Errors are those of Next.
-func (e *Engine) NextKeys(ctx context.Context, lk *lock.Lock, key, last *format.Key, keys []format.Key) (n int, err error) {
+// NextKeys finds the keys of the items from key to *last, or to the end of lk's range if that is
+// less, in order. It returns how many it has put into keys: fewer than fit there if that was all.
+// Errors are those of Next.
+func (e *Engine) NextKeys(
+	ctx context.Context, lk *lock.Lock, key, last *format.Key, keys []format.Key,
+) (n int, err error) {
 	if err := e.readable(lk, key); err != nil {
 		return 0, err
 	}

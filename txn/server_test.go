@@ -38,7 +38,9 @@ func newDisks(t testing.TB) disks {
 func mkfsOn(t testing.TB, meta, data block.Device) {
 	t.Helper()
 	slots := map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:7000")}
-	if _, err := mkfs.Format(meta, data, mkfs.Options{Slots: slots, AllowSmall: true, Force: true, Fsid: testFsid}); err != nil {
+	if _, err := mkfs.Format(meta, data, mkfs.Options{
+		Slots: slots, AllowSmall: true, Force: true, Fsid: testFsid,
+	}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -71,7 +73,10 @@ type testServer struct {
 
 func openServer(t testing.TB, meta block.Device) *testServer {
 	t.Helper()
-	s := &testServer{low: 4092, target: 8185, cache: block.NewCache(meta, block.CacheOptions{Fsid: testFsid}), calls: map[string]int{}}
+	s := &testServer{
+		low: 4092, target: 8185, cache: block.NewCache(meta, block.CacheOptions{Fsid: testFsid}),
+		calls: map[string]int{},
+	}
 	super, err := block.ReadSuper(meta)
 	if err != nil {
 		t.Fatal(err)
@@ -219,7 +224,8 @@ func (s *testServer) get(rid format.Rid) (lt format.LogTrees, err error) {
 		return lt, fmt.Errorf("fill: %w", err)
 	}
 	if lt.DataAvail.TotalLen < 262144 {
-		if _, _, err := alloc.MoveExtents(&s.tree, &lt.DataAvail, &n.DataAlloc, alloc.MoveOptions{Total: 1048576}); err != nil {
+		if _, _, err := alloc.MoveExtents(&s.tree, &lt.DataAvail, &n.DataAlloc,
+			alloc.MoveOptions{Total: 1048576}); err != nil {
 			return lt, fmt.Errorf("move data: %w", err)
 		}
 	}
@@ -236,7 +242,8 @@ func (s *testServer) finalize(lt format.LogTrees) (format.LogTrees, error) {
 		Rid: lt.Rid, Nr: lt.Nr + 1, MetaAvail: lt.MetaAvail, MetaFreed: lt.MetaFreed, DataAvail: lt.DataAvail,
 		DataFreed: lt.DataFreed, SrchFile: lt.SrchFile, GetTransSeq: lt.GetTransSeq, CommitTransSeq: lt.CommitTransSeq,
 	}
-	lt.MetaAvail, lt.MetaFreed, lt.DataAvail, lt.DataFreed = format.AllocList{}, format.AllocList{}, format.AllocRoot{}, format.AllocRoot{}
+	lt.MetaAvail, lt.MetaFreed, lt.DataAvail, lt.DataFreed = format.AllocList{}, format.AllocList{}, format.AllocRoot{},
+		format.AllocRoot{}
 	lt.SrchFile = format.SrchFile{}
 	lt.FinalizeSeq = s.seq.Add(1)
 	lt.Flags |= format.LogTreesFinalized

@@ -84,7 +84,8 @@ func TestNoSpaceAtOpen(t *testing.T) {
 		Service: testClient{c.server, 5}, Rid: 5, RetryPause: time.Millisecond,
 	}
 	_, err := txn.Open(ctx, o)
-	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "metadata") || !strings.Contains(err.Error(), "space") {
+	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "metadata") ||
+		!strings.Contains(err.Error(), "space") {
 		t.Errorf("open: %v", err)
 	}
 	m := c.mount(options{})
@@ -135,8 +136,8 @@ func TestFewBlocks(t *testing.T) {
 	w.expectForest(c.server)
 }
 
-// TestProperty38_HoldersLeaveRoomForTheirCommit lets as many operations in at once as come in, where the
-// server gives few blocks: the commit has room for all that they do.
+// TestProperty38_HoldersLeaveRoomForTheirCommit lets as many operations in at once as come in,
+// where the server gives few blocks: the commit has room for all that they do.
 func TestProperty38_HoldersLeaveRoomForTheirCommit(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	c.server.low, c.server.target = 500, 500
@@ -181,7 +182,8 @@ func TestProperty38_HoldersLeaveRoomForTheirCommit(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				err = errors.Join(tx.Create(lk, &key, make([]byte, 500)), tx.AddSrch(format.SrchEntry{Hash: uint64(ino), Ino: ino, ID: 1}))
+				err = errors.Join(tx.Create(lk, &key, make([]byte, 500)),
+					tx.AddSrch(format.SrchEntry{Hash: uint64(ino), Ino: ino, ID: 1}))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -341,8 +343,8 @@ func TestFreedData(t *testing.T) {
 	m.closeOnly()
 }
 
-// TestProperty41_DataComesFromOtherMounts finds no data blocks in a transaction that was opened while
-// another mount had them all. The next one has some.
+// TestProperty41_DataComesFromOtherMounts finds no data blocks in a transaction that was opened
+// while another mount had them all. The next one has some.
 func TestProperty41_DataComesFromOtherMounts(t *testing.T) {
 	c := newCluster(t, newDisks(t))
 	var kept format.AllocRoot // guarded by the server's mutex, as tune is called under it
@@ -570,7 +572,8 @@ func TestSyncAsyncWhileOpening(t *testing.T) {
 func openEngine(t *testing.T, d disks, s *testServer) *txn.Engine {
 	t.Helper()
 	e, err := txn.Open(ctx, txn.Options{
-		Cache: block.NewCache(d.meta, block.CacheOptions{Fsid: testFsid}), Data: d.data, Service: testClient{s, 5}, Rid: 5,
+		Cache: block.NewCache(d.meta, block.CacheOptions{Fsid: testFsid}), Data: d.data,
+		Service: testClient{s, 5}, Rid: 5,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -601,8 +604,8 @@ func TestInterval(t *testing.T) {
 	})
 }
 
-// TestProperty35_OnlyWhatFailedIsRepeated checks that a failing commit is repeated after the pause, for
-// ever, and that only what failed is repeated.
+// TestProperty35_OnlyWhatFailedIsRepeated checks that a failing commit is repeated after the pause,
+// for ever, and that only what failed is repeated.
 func TestProperty35_OnlyWhatFailedIsRepeated(t *testing.T) {
 	d := newDisks(t)
 	s := openServer(t, d.meta)

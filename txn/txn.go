@@ -47,8 +47,9 @@ type Options struct {
 	CommitInterval time.Duration // longest life of a transaction; default 10 s
 	RetryPause     time.Duration // between attempts of a failing commit; default 2 s
 	MergePoll      time.Duration // between requests for log merges while there are none; default 5 s
-	MergeOne       func() bool   // called for each piece of a merge; true ends it after one item; for tests; default: never
-	Log            *slog.Logger  // default: discards
+	// called for each piece of a merge; true ends it after one item; for tests; default: never
+	MergeOne func() bool
+	Log      *slog.Logger // default: discards
 
 	// CompactDelay is the interval between requests for work on srch files while there is
 	// none. Default: 10 s.

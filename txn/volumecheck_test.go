@@ -24,7 +24,8 @@ func checkVolume(t testing.TB, d disks, without ...int) {
 		t.Fatal(err)
 	}
 	for _, f := range r.Findings {
-		if f.Rule <= structure && f.Severity != check.Oddity && !notStructure[f.Rule] && !slices.Contains(without, f.Rule) {
+		if f.Rule <= structure && f.Severity != check.Oddity && !notStructure[f.Rule] &&
+			!slices.Contains(without, f.Rule) {
 			t.Errorf("check: %v", f)
 		}
 	}

@@ -108,7 +108,8 @@ func (w *Weak) Read(from, to *format.Key, out []WeakItem) (int, error) {
 			return 0, fmt.Errorf("txn: read committed items from %v: %w", *from, err)
 		case old != nil && old.roots == v.roots:
 			w.corrupt.Add(1)
-			return 0, fmt.Errorf("txn: read committed items from %v: %v, again with the same roots: %w", *from, err, syscall.EIO)
+			return 0, fmt.Errorf("txn: read committed items from %v: %v, again with the same roots: %w",
+				*from, err, syscall.EIO)
 		}
 		w.stale.Add(1)
 		old = v
@@ -208,7 +209,10 @@ func checkLoaded(c *block.Cache, root *format.BtreeRoot, it *btree.Item, ok bool
 	if ok {
 		return nil
 	}
-	return &format.CorruptError{Device: c.Device().Name(), Blkno: root.Ref.Blkno, Reason: fmt.Sprintf("item %v of %d bytes, flags %#x", it.Key, len(it.Val), it.Flags)}
+	return &format.CorruptError{
+		Device: c.Device().Name(), Blkno: root.Ref.Blkno,
+		Reason: fmt.Sprintf("item %v of %d bytes, flags %#x", it.Key, len(it.Val), it.Flags),
+	}
 }
 
 // joinRanges sorts ranges and makes one of those that overlap.
@@ -260,7 +264,8 @@ func (w *Weak) next(v *weakView, m *merge, most int) error {
 		t := &v.trees[i]
 		m.run = m.run[:0]
 		for _, r := range t.in {
-			if err := m.walk(w.cache, &t.root, keyRange{maxKey(r.start, m.start), minKey(r.end, m.end)}, most); err != nil {
+			if err := m.walk(w.cache, &t.root, keyRange{maxKey(r.start, m.start), minKey(r.end, m.end)},
+				most); err != nil {
 				return err
 			}
 		}

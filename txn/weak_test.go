@@ -52,8 +52,8 @@ func newMerging(t testing.TB, seed uint64) *merging {
 	t.Logf("seed %d", seed)
 	d := newDisks(t)
 	m := &merging{
-		t: t, r: rand.New(rand.NewPCG(seed, 0)), s: openServer(t, d.meta), totals: map[format.Key]format.Totl{}, index: map[format.Key]bool{},
-		weak: txn.NewWeak(block.NewCache(d.meta, block.CacheOptions{Fsid: testFsid})),
+		t: t, r: rand.New(rand.NewPCG(seed, 0)), s: openServer(t, d.meta), totals: map[format.Key]format.Totl{},
+		index: map[format.Key]bool{}, weak: txn.NewWeak(block.NewCache(d.meta, block.CacheOptions{Fsid: testFsid})),
 	}
 	for rid := range mergingMounts {
 		m.logs = append(m.logs, &format.LogTrees{Rid: format.Rid(rid + 1), Nr: 1})
@@ -346,12 +346,13 @@ func (m *merging) check(after string) {
 	}
 	if !maps.Equal(m.totals, totals) || !maps.Equal(m.index, index) {
 		d := cmp.Diff(m.totals, totals) + cmp.Diff(m.index, index)
-		m.t.Fatalf("after %s with merge %+v, ranges %v, %d requests, completions %+v: %s", after, m.status, m.ranges, len(m.requests), m.completes, d)
+		m.t.Fatalf("after %s with merge %+v, ranges %v, %d requests, completions %+v: %s", after, m.status, m.ranges,
+			len(m.requests), m.completes, d)
 	}
 }
 
-// TestProperty52_TotalsAreExactDuringMerges reads totals and index in all states of log merges, those included
-// in which only some inputs of a merge are deleted.
+// TestProperty52_TotalsAreExactDuringMerges reads totals and index in all states of log merges,
+// those included in which only some inputs of a merge are deleted.
 func TestProperty52_TotalsAreExactDuringMerges(t *testing.T) {
 	m := newMerging(t, testenv.Seed(t))
 	did := map[string]int{}

@@ -71,7 +71,8 @@ func (c *itemCache) filesWritten(seq uint64) []format.Ino {
 	files := []format.Ino{0}
 	next := c.dirtyItems()
 	for it, ok := next(); ok; it, ok = next() {
-		if k := it.key.unpack(); k.Zone == format.ZoneFS && it.hasData(k.Type, seq) && files[len(files)-1] != format.Ino(k.First) {
+		if k := it.key.unpack(); k.Zone == format.ZoneFS && it.hasData(k.Type, seq) &&
+			files[len(files)-1] != format.Ino(k.First) {
 			files = append(files, format.Ino(k.First))
 		}
 	}

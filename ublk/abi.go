@@ -29,7 +29,8 @@ const (
 	featureReissue    = 1 << 4
 	featureUpdateSize = 1 << 10
 
-	// With both, the pages of a request are a buffer of the queue's ring, and can also be copied by a read or write of the character device.
+	// With both, the pages of a request are a buffer of the queue's ring, and can also be copied by
+	// a read or write of the character device.
 	featuresZeroCopy = 1<<7 | 1<<11
 
 	stateDead = 0

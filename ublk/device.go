@@ -26,15 +26,16 @@ const (
 	maxRequest = 1 << 20 // bytes of a read or write
 	maxZero    = 1 << 30 // bytes of a discard
 
-	// quiesceWait is how long the driver may need to notice the death of a daemon. If all requests of a
-	// queue were under way, it takes their timeout of 30 s: see reserveTag.
+	// quiesceWait is how long the driver may need to notice the death of a daemon. If all requests
+	// of a queue were under way, it takes their timeout of 30 s: see reserveTag.
 	quiesceWait = 2 * time.Minute
 	quiescePoll = 5 * time.Millisecond // grows with the wait
 )
 
 // driver is the kernel's, or a simulated one.
 type driver interface {
-	// control performs a command of the control device. arg is nil or points to a structure, which it updates.
+	// control performs a command of the control device. arg is nil or points to a structure, which
+	// it updates.
 	control(cmd, id uint32, value uint64, arg any) error
 	open(info *deviceInfo) ([]ring, error)
 }
@@ -96,7 +97,8 @@ func (d *device) add(r *Record) error {
 func (d *device) start(sectorSize int) error {
 	p := params{
 		Len: uint32(binary.Size(params{})), Types: paramsBasic, Attrs: attrReadOnly,
-		LogicalShift: uint8(bits.TrailingZeros(uint(sectorSize))), PhysicalShift: format.SmallShift, OptimalShift: format.SmallShift, MinShift: format.SmallShift,
+		LogicalShift: uint8(bits.TrailingZeros(uint(sectorSize))), PhysicalShift: format.SmallShift,
+		OptimalShift: format.SmallShift, MinShift: format.SmallShift,
 		MaxSectors: maxRequest >> sectorShift, Sectors: uint64(d.size.Load()) >> sectorShift,
 	}
 	if !d.readOnly {
@@ -113,13 +115,14 @@ func (d *device) start(sectorSize int) error {
 	return d.serveAfter(cmdStart)
 }
 
-// reserveTag keeps one tag of each queue idle. Older drivers notice the end of a daemon by the cancellation of an idle tag's
-// command, or else by the timeout of a request.
+// reserveTag keeps one tag of each queue idle. Older drivers notice the end of a daemon by the
+// cancellation of an idle tag's command, or else by the timeout of a request.
 func (d *device) reserveTag() error {
 	if d.info.Features&featureUpdateSize != 0 { // Linux 6.16
 		return nil
 	}
-	return os.WriteFile(fmt.Sprintf("/sys/block/ublkb%d/queue/nr_requests", d.info.ID), fmt.Appendln(nil, d.info.Depth-1), 0)
+	return os.WriteFile(fmt.Sprintf("/sys/block/ublkb%d/queue/nr_requests", d.info.ID),
+		fmt.Appendln(nil, d.info.Depth-1), 0)
 }
 
 // resume serves a device whose daemon has died. The driver repeats the requests that had no answer.
@@ -143,7 +146,8 @@ func (d *device) resume() error {
 // serveAfter starts the queues, and gives the command that makes the driver use them.
 func (d *device) serveAfter(cmd uint32) error {
 	each := int(d.info.Depth) * maxRequest
-	buffers, err := unix.Mmap(-1, 0, int(d.info.Queues)*each, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE)
+	buffers, err := unix.Mmap(-1, 0, int(d.info.Queues)*each, unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE)
 	if err != nil {
 		return fmt.Errorf("memory for requests: %w", err)
 	}

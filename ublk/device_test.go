@@ -122,8 +122,13 @@ func (*simFile) HasPages() bool                                   { return false
 func (*simFile) DropPages()                                       {}
 
 func newDevice(t *testing.T, features uint64) (*device, *simDriver, *simFile) {
-	s, f := &simDriver{t: t, features: features, results: make(chan [2]int, 2*depth), fetched: make(chan int, depth)}, &simFile{}
-	d := &device{driver: s, file: f, log: slog.New(slog.DiscardHandler), stopping: make(chan struct{}), requests: new(workgate.Gate)}
+	s, f := &simDriver{
+		t: t, features: features, results: make(chan [2]int, 2*depth), fetched: make(chan int, depth),
+	}, &simFile{}
+	d := &device{
+		driver: s, file: f, log: slog.New(slog.DiscardHandler), stopping: make(chan struct{}),
+		requests: new(workgate.Gate),
+	}
 	d.size.Store(int64(len(f.data)))
 	ok(t, d.add(&Record{Number: -1, Queues: 4}))
 	return d, s, f
@@ -181,7 +186,9 @@ func TestRequests(t *testing.T) {
 		t.Errorf("growth without the feature: %v", err)
 	}
 	ok(t, d.stop())
-	if want := []uint32{cmdFeatures, cmdAdd, cmdSetParams, cmdStart, cmdStop, cmdDeleteAsync}; !slices.Equal(s.commands, want) || s.params.Sectors != 16 {
+	if want := []uint32{
+		cmdFeatures, cmdAdd, cmdSetParams, cmdStart, cmdStop, cmdDeleteAsync,
+	}; !slices.Equal(s.commands, want) || s.params.Sectors != 16 {
 		t.Errorf("commands %x and %d sectors, want %x and 16", s.commands, s.params.Sectors, want)
 	}
 }
@@ -195,13 +202,16 @@ func TestResume(t *testing.T) {
 	}
 	ok(t, d.grow(1<<20))
 	ok(t, d.stop())
-	want := []uint32{cmdFeatures, cmdAdd, cmdStartRecovery, cmdStartRecovery, cmdEndRecovery, cmdUpdateSize, cmdStop, cmdDeleteAsync}
+	want := []uint32{
+		cmdFeatures, cmdAdd, cmdStartRecovery, cmdStartRecovery, cmdEndRecovery, cmdUpdateSize, cmdStop, cmdDeleteAsync,
+	}
 	if !slices.Equal(s.commands, want) || !slices.Equal(f.calls, []string{"sync"}) {
 		t.Errorf("commands %x after %q, want %x after a sync", s.commands, f.calls, want)
 	}
 }
 
-// A pause waits for requests that are being served. It keeps new ones, and those that were waiting for offline data.
+// A pause waits for requests that are being served. It keeps new ones, and those that were waiting
+// for offline data.
 func TestPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, s, f := newDevice(t, 0)

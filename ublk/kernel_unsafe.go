@@ -28,7 +28,8 @@ func address(b []byte) uint64 { return uint64(uintptr(unsafe.Pointer(unsafe.Slic
 func (kernel) control(cmd, id uint32, value uint64, arg any) error {
 	fd, err := unix.Open(controlPath, unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if errors.Is(err, syscall.ENOENT) {
-		return fmt.Errorf("there is no %s: run `modprobe ublk_drv`, which needs a kernel with CONFIG_BLK_DEV_UBLK: %w", controlPath, syscall.ENXIO)
+		return fmt.Errorf("there is no %s: run `modprobe ublk_drv`, which needs a kernel with CONFIG_BLK_DEV_UBLK: %w",
+			controlPath, syscall.ENXIO)
 	}
 	if err != nil {
 		return fmt.Errorf("open %s: %w", controlPath, err)
@@ -52,7 +53,8 @@ func (kernel) control(cmd, id uint32, value uint64, arg any) error {
 		}
 		c.Data[0], c.Data[1] = c.Data[0]|uint64(n)<<48, address(buf)
 	}
-	res := -int(syscall.ECANCELED) // the kernel could not start a worker for the command, for instance because of a signal
+	// the kernel could not start a worker for the command, for instance because of a signal
+	res := -int(syscall.ECANCELED)
 	for try := 0; try < 8 && res == -int(syscall.ECANCELED); try++ {
 		r.Push(&c)
 		_, res = r.Wait()
@@ -73,7 +75,9 @@ func (kernel) open(info *deviceInfo) (rings []ring, err error) {
 	}
 	defer unix.Close(fd)
 	for nr := range int(info.Queues) {
-		r := &kernelRing{nr: uint64(nr), fd: -1, event: -1, zeroCopy: info.Features&featuresZeroCopy == featuresZeroCopy}
+		r := &kernelRing{
+			nr: uint64(nr), fd: -1, event: -1, zeroCopy: info.Features&featuresZeroCopy == featuresZeroCopy,
+		}
 		rings = append(rings, r)
 		if err := r.open(fd, int(info.Depth)); err != nil {
 			for _, r := range rings {
@@ -104,7 +108,8 @@ func (r *kernelRing) open(fd, depth int) (err error) {
 		return err
 	}
 	off := int64(r.nr) * int64(pages(driverMaxDepth*descriptorSize))
-	if r.descriptors, err = unix.Mmap(fd, off, pages(depth*descriptorSize), unix.PROT_READ, unix.MAP_SHARED|unix.MAP_POPULATE); err != nil {
+	if r.descriptors, err = unix.Mmap(fd, off, pages(depth*descriptorSize), unix.PROT_READ,
+		unix.MAP_SHARED|unix.MAP_POPULATE); err != nil {
 		return err
 	}
 	r.count = block.AlignedBuf(8)
@@ -115,7 +120,9 @@ func (r *kernelRing) open(fd, depth int) (err error) {
 }
 
 func (r *kernelRing) fetch(cmd uint32, tag int, result int32, buf []byte) {
-	c := iouring.Command{FD: r.fd, Op: cmd, ID: uint64(tag), Data: [3]uint64{r.nr | uint64(tag)<<16 | uint64(uint32(result))<<32}}
+	c := iouring.Command{
+		FD: r.fd, Op: cmd, ID: uint64(tag), Data: [3]uint64{r.nr | uint64(tag)<<16 | uint64(uint32(result))<<32},
+	}
 	if r.zeroCopy {
 		c.Value = uint64(tag) // its index in the table of buffers
 	} else {
@@ -142,7 +149,8 @@ func (r *kernelRing) copy(tag int, buf []byte, toDriver bool) error {
 	}
 	n, err := call(r.fd, buf, copyBase+int64(r.nr)<<copyQueueShift+int64(tag)<<copyTagShift)
 	if err != nil || n != len(buf) {
-		return fmt.Errorf("copied %d of the %d bytes of a request: %w", max(n, 0), len(buf), cmp.Or(err, error(syscall.EIO)))
+		return fmt.Errorf("copied %d of the %d bytes of a request: %w", max(n, 0), len(buf),
+			cmp.Or(err, error(syscall.EIO)))
 	}
 	return nil
 }
@@ -150,7 +158,10 @@ func (r *kernelRing) copy(tag int, buf []byte, toDriver bool) error {
 func (r *kernelRing) request(tag int) request {
 	d, e := r.descriptors[tag*descriptorSize:], binary.NativeEndian
 	flags := e.Uint32(d)
-	return request{op: uint8(flags), flags: flags, n: int64(e.Uint32(d[4:])) << sectorShift, off: int64(e.Uint64(d[8:])) << sectorShift}
+	return request{
+		op: uint8(flags), flags: flags, n: int64(e.Uint32(d[4:])) << sectorShift,
+		off: int64(e.Uint64(d[8:])) << sectorShift,
+	}
 }
 
 func (r *kernelRing) listen() { r.PushOp(r.event, &iouring.Op{Buf: r.count}, idWake) }

@@ -18,7 +18,8 @@ import (
 
 // ring is one queue of the driver. Only the queue's thread uses it, except for copy and wake.
 type ring interface {
-	// fetch gives a tag to the driver, with cmdCommit also the result of its request. Wait returns the tag with the next one.
+	// fetch gives a tag to the driver, with cmdCommit also the result of its request. Wait returns
+	// the tag with the next one.
 	fetch(cmd uint32, tag int, result int32, buf []byte)
 	request(tag int) request
 	transfer(tag, fd int, op *iouring.Op)          // starts op with the data of a request; Wait returns idTransfer+tag
@@ -43,9 +44,10 @@ type slot struct {
 	result   int32
 }
 
-// queue serves one ring. The driver takes commands only from the thread that gave the first ones, and that thread must
-// not wait for anything else, since its transfers hold locks. So it does itself only what is one operation of the data
-// device, and starts a goroutine for any other request.
+// queue serves one ring. The driver takes commands only from the thread that gave the first ones,
+// and that thread must not wait for anything else, since its transfers hold locks. So it does
+// itself only what is one operation of the data device, and starts a goroutine for any other
+// request.
 type queue struct {
 	d     *device
 	ring  ring
@@ -55,7 +57,8 @@ type queue struct {
 	answered []int // tags whose goroutines have ended; +checklocks:mu
 }
 
-// run serves requests until the driver has taken all tags away. buffers has maxRequest bytes for each.
+// run serves requests until the driver has taken all tags away. buffers has maxRequest bytes for
+// each.
 func (q *queue) run(buffers []byte) {
 	runtime.LockOSThread()                             // the thread ends with the queue
 	_ = unix.Prctl(unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0) // its allocations must not wait for writes to the device
@@ -100,7 +103,8 @@ func (q *queue) begin(tag int) {
 	go func() { q.answer(tag, q.serve(tag)) }()
 }
 
-// serveAfterPause keeps a request during a pause. If that ends with an exec, the driver gives the request to the new program.
+// serveAfterPause keeps a request during a pause. If that ends with an exec, the driver gives the
+// request to the new program.
 func (q *queue) serveAfterPause(tag int) {
 	q.d.requests.Enter(q.d.stopping)
 	q.answer(tag, q.serve(tag))
@@ -122,7 +126,8 @@ func (q *queue) serve(tag int) error {
 	return err
 }
 
-// finish ends a transfer whose operation had the result res. One that failed is repeated in the usual way, which knows the reason.
+// finish ends a transfer whose operation had the result res. One that failed is repeated in the
+// usual way, which knows the reason.
 func (q *queue) finish(tag, res int) {
 	s := &q.slots[tag]
 	if res < 0 {
@@ -142,7 +147,8 @@ func (q *queue) finish(tag, res int) {
 func (q *queue) finishSlowly(tag int, done, ended bool) {
 	s := &q.slots[tag]
 	if err := s.transfer.Op.Err; err != nil && !q.d.repeated.Swap(true) {
-		q.d.log.Warn("the data device refused a request of a block device, which is repeated with a copy: check the device (dmesg)", "err", err)
+		q.d.log.Warn("the data device refused a request of a block device, which is repeated with a copy: "+
+			"check the device (dmesg)", "err", err)
 	}
 	if !ended {
 		done = s.transfer.Finish()
@@ -163,7 +169,8 @@ func (q *queue) answer(tag int, err error) {
 	case errors.Is(err, volume.ErrRestart): // it was waiting for offline data when a pause began
 		go q.serveAfterPause(tag)
 		return
-	case errors.Is(err, syscall.ENOLINK), errors.Is(err, block.ErrShut): // the mount was aborted, and the driver gives the request to the next daemon
+	case errors.Is(err, syscall.ENOLINK), errors.Is(err, block.ErrShut):
+		// the mount was aborted, and the driver gives the request to the next daemon
 		<-q.d.stopping
 		s.result = -int32(syscall.EIO)
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):

@@ -18,8 +18,8 @@ import (
 	"scoutfs/internal/userinput"
 )
 
-// Record describes a device. It is a file in the run directory, which like the device outlives a daemon but not a boot. The
-// daemon that serves the device holds a lock on it.
+// Record describes a device. It is a file in the run directory, which like the device outlives a
+// daemon but not a boot. The daemon that serves the device holds a lock on it.
 type Record struct {
 	Number     int        `json:"number"` // in a request: -1 for any
 	File       string     `json:"file"`   // the name that it had when it was attached
@@ -42,10 +42,12 @@ func (r *Record) path(runDir string) string {
 	return filepath.Join(runDir, "block", fmt.Sprintf("%016x.json", r.Token))
 }
 
-// recordSize is the length of a record's file. Since it never changes, one write replaces the content.
+// recordSize is the length of a record's file. Since it never changes, one write replaces the
+// content.
 const recordSize = 32 << 10
 
-// lock opens the record's file for the one process that may serve or remove the device. EBUSY if there is another.
+// lock opens the record's file for the one process that may serve or remove the device. EBUSY if
+// there is another.
 func (r *Record) lock(runDir string, flags int) (*os.File, error) {
 	if err := hostdir.Make(runDir, "block", 0o755); err != nil {
 		return nil, err
@@ -96,7 +98,8 @@ func List(runDir string) (list []Record, err error) {
 	return list, nil
 }
 
-// find returns the driver's device of the record. ENODEV if it is gone, or its number is another device's now.
+// find returns the driver's device of the record. ENODEV if it is gone, or its number is another
+// device's now.
 func (r *Record) find(drv driver) (info deviceInfo, err error) {
 	err = drv.control(cmdInfo, uint32(r.Number), 0, &info)
 	if errors.Is(err, syscall.ENXIO) || err == nil && info.Token != r.Token {

@@ -13,8 +13,8 @@ import (
 	"scoutfs/volume"
 )
 
-// The driver keeps a device whose queues have ended, and repeats the requests without an answer when a program recovers it. That
-// follows the death of a daemon, and the exec of an upgrade:
+// The driver keeps a device whose queues have ended, and repeats the requests without an answer
+// when a program recovers it. That follows the death of a daemon, and the exec of an upgrade:
 //
 //	PauseChanges, PauseRequests, State     in the old program; the Resume methods undo them
 //	Adopt                                  in the new one
@@ -43,7 +43,8 @@ func (s *Server) Recover() {
 	}
 }
 
-// startRecovery recovers and runs a device in the background. The channel gets the result of the recovery.
+// startRecovery recovers and runs a device in the background. The channel gets the result of the
+// recovery.
 func (s *Server) startRecovery(a *attached) <-chan error {
 	result := make(chan error, 1)
 	s.changes.Enter(nil)
@@ -54,7 +55,8 @@ func (s *Server) startRecovery(a *attached) <-chan error {
 				err = errors.Join(err, a.attachment.Detach(&volume.Caller{}))
 			}
 			if keep {
-				a.log.Error("cannot recover a block device: end it with scoutfs block detach", "device", a.record.Device(), "err", err)
+				a.log.Error("cannot recover a block device: end it with scoutfs block detach",
+					"device", a.record.Device(), "err", err)
 			}
 			s.drop(a, keep)
 			err = fmt.Errorf("%s: %w", a.record.Device(), err)
@@ -80,7 +82,8 @@ func (s *Server) recover(a *attached) (keep bool, err error) {
 		a.attachment, err = s.Volume.Attach(&volume.Caller{Cancel: a.stopping}, a.record.Ino, a.record.Token, true)
 	}
 	if errors.Is(err, volume.ErrChanged) {
-		a.log.Error("removing a block device: unmount and check what was on it, then attach the file again", "device", a.record.Device(), "err", err)
+		a.log.Error("removing a block device: unmount and check what was on it, then attach the file again",
+			"device", a.record.Device(), "err", err)
 		return a.stop() != nil, err
 	}
 	if err != nil {
@@ -103,7 +106,8 @@ type State struct {
 	Lock   int // descriptor of the record's file; its lock keeps other mounts from recovering the device
 }
 
-// PauseChanges waits until no device starts, grows or ends, and refuses that until ResumeChanges, which has to follow after an error too.
+// PauseChanges waits until no device starts, grows or ends, and refuses that until ResumeChanges,
+// which has to follow after an error too.
 func (s *Server) PauseChanges(ctx context.Context) error {
 	if !workgate.Await(ctx, s.changes.Pause) {
 		return errors.New("a block device is being attached, recovered or detached: see scoutfs block list")
@@ -114,7 +118,8 @@ func (s *Server) PauseChanges(ctx context.Context) error {
 // ResumeChanges undoes PauseChanges.
 func (s *Server) ResumeChanges() { s.changes.Resume() }
 
-// PauseRequests keeps new requests until ResumeRequests. It returns nil if none is being served, and may be called again.
+// PauseRequests keeps new requests until ResumeRequests. It returns nil if none is being served,
+// and may be called again.
 func (s *Server) PauseRequests() error {
 	if !s.requests.Pause() {
 		return errors.New("requests of block devices do not end")
@@ -135,8 +140,9 @@ func (s *Server) State() (list []State) {
 	return list
 }
 
-// Adopt takes over the devices of the previous program. It is the first call, and precedes all that could change their
-// files. await waits until the devices are served, and names those that have failed.
+// Adopt takes over the devices of the previous program. It is the first call, and precedes all that
+// could change their files. await waits until the devices are served, and names those that have
+// failed.
 func (s *Server) Adopt(list []State) (await func() error) {
 	var results []<-chan error
 	for _, d := range list {

@@ -1,10 +1,11 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package ublk serves files of a volume as block devices, through the kernel's ublk driver. See doc/block.md.
+// Package ublk serves files of a volume as block devices, through the kernel's ublk driver. See
+// doc/block.md.
 //
-// A [Server] has the devices of one mount. Each is a [volume.Attachment], a device of the driver with a thread and a ring
-// for each queue, and a [Record], by which the next daemon finds the device if this one dies. The process never opens a block
-// device that it serves.
+// A [Server] has the devices of one mount. Each is a [volume.Attachment], a device of the driver
+// with a thread and a ring for each queue, and a [Record], by which the next daemon finds the
+// device if this one dies. The process never opens a block device that it serves.
 package ublk
 
 import (
@@ -95,8 +96,8 @@ func (s *Server) drop(a *attached, keep bool) {
 	}
 }
 
-// Refuse makes the server refuse new devices. If it has devices it does nothing, and returns a channel that is
-// closed when they are gone.
+// Refuse makes the server refuse new devices. If it has devices it does nothing, and returns a
+// channel that is closed when they are gone.
 func (s *Server) Refuse() (busy <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,8 +110,10 @@ func (s *Server) Refuse() (busy <-chan struct{}) {
 
 // Attach makes a block device of a file.
 func (s *Server) Attach(r Request) (Record, error) {
-	r.Token, r.SectorSize, r.Queues = rand.Uint64(), cmp.Or(r.SectorSize, format.SmallSize), cmp.Or(r.Queues, min(runtime.NumCPU(), 4))
-	if r.SectorSize != 512 && r.SectorSize != format.SmallSize || r.Queues < 1 || r.Queues > 64 || r.Number < -1 || r.Number >= 1<<20 {
+	r.Token, r.SectorSize, r.Queues = rand.Uint64(), cmp.Or(r.SectorSize, format.SmallSize), cmp.Or(r.Queues,
+		min(runtime.NumCPU(), 4))
+	if r.SectorSize != 512 && r.SectorSize != format.SmallSize || r.Queues < 1 || r.Queues > 64 || r.Number < -1 ||
+		r.Number >= 1<<20 {
 		return Record{}, fmt.Errorf("sectors have 512 or 4096 bytes, a device has 1 to 64 queues and a "+
 			"number below 1048576: %w", explained.As(syscall.EINVAL))
 	}
@@ -140,10 +143,12 @@ func (s *Server) Attach(r Request) (Record, error) {
 	return record, nil
 }
 
-// attachFile marks the file. The kernel reports the close of a file some time after the program has exited, so it tries for a second.
+// attachFile marks the file. The kernel reports the close of a file some time after the program has
+// exited, so it tries for a second.
 func (s *Server) attachFile(a *attached) (err error) {
 	for range 10 {
-		if a.attachment, err = s.Volume.Attach(&volume.Caller{Cancel: a.stopping}, a.record.Ino, a.record.Token, false); !errors.Is(err, syscall.EBUSY) {
+		if a.attachment, err = s.Volume.Attach(&volume.Caller{Cancel: a.stopping}, a.record.Ino, a.record.Token,
+			false); !errors.Is(err, syscall.EBUSY) {
 			break
 		}
 		time.Sleep(100 * time.Millisecond)
@@ -172,7 +177,8 @@ func (s *Server) checkFile(a *attached, r *Request) error {
 	case in.OfflineBlocks > 0 && !r.Archived:
 		return fmt.Errorf("it is archived: stage it, or let requests wait with --archived: %w", syscall.ENODATA)
 	case holes > free && !r.ReadOnly && !r.Sparse:
-		return fmt.Errorf("it is sparse, with %d MiB of holes, and the volume has %d MiB free: use --sparse if writes may fail: %w", holes>>20, free>>20, syscall.ENOSPC)
+		return fmt.Errorf("it is sparse, with %d MiB of holes, and the volume has %d MiB free: "+
+			"use --sparse if writes may fail: %w", holes>>20, free>>20, syscall.ENOSPC)
 	}
 	return nil
 }
@@ -193,7 +199,8 @@ func (s *Server) start(a *attached) (err error) {
 		return errors.Join(err, a.stop())
 	}
 	if err := a.reserveTag(); err != nil {
-		a.log.Warn("an upgrade or a recovery under load can delay this device for 30 s: check that /sys is writable", "device", a.record.Device(), "err", err)
+		a.log.Warn("an upgrade or a recovery under load can delay this device for 30 s: check that /sys is writable",
+			"device", a.record.Device(), "err", err)
 	}
 	return nil
 }
@@ -232,7 +239,8 @@ func (s *Server) run(a *attached) {
 	}
 }
 
-// follow shows the file's new times to stat, and its new size to the driver. seen is what it found last.
+// follow shows the file's new times to stat, and its new size to the driver. seen is what it found
+// last.
 func (s *Server) follow(a *attached, seen *volume.Attr) {
 	in, err := s.Volume.Getattr(&volume.Caller{}, a.record.Ino)
 	if err != nil {
@@ -247,7 +255,8 @@ func (s *Server) follow(a *attached, seen *volume.Attr) {
 			err = a.record.write(a.lock)
 		}
 		if err != nil {
-			a.log.Warn("the file has grown, but not its device, which needs Linux 6.16: detach and attach it", "device", a.record.Device(), "err", err)
+			a.log.Warn("the file has grown, but not its device, which needs Linux 6.16: detach and attach it",
+				"device", a.record.Device(), "err", err)
 		}
 	}
 	*seen = in

@@ -40,8 +40,9 @@ func (v *Volume) Access(c *Caller, ino format.Ino, read, write bool) error {
 	return o.access(s, want)
 }
 
-// access fails with EACCES unless the caller may use s.in as want says. The kernel checks this for ordinary
-// calls; those of the archive interface are ours to check. The inode's lock and mutex are held.
+// access fails with EACCES unless the caller may use s.in as want says. The kernel checks this for
+// ordinary calls; those of the archive interface are ours to check. The inode's lock and mutex are
+// held.
 func (o *op) access(s *inodeEdit, want uint16) error {
 	if o.c.Has(CapDacOverride) || want == mayRead && o.c.Has(CapDacReadSearch) {
 		return nil
@@ -59,8 +60,8 @@ func (o *op) access(s *inodeEdit, want uint16) error {
 	return nil
 }
 
-// granted returns the permissions that the mode, or the ACL if there is one, gives to the caller. Of
-// several groups, one must grant all of want.
+// granted returns the permissions that the mode, or the ACL if there is one, gives to the caller.
+// Of several groups, one must grant all of want.
 func (o *op) granted(in *format.Inode, a acl, want uint16) uint16 {
 	if o.c.UID == in.UID {
 		return uint16(in.Mode >> 6 & 7)

@@ -61,7 +61,8 @@ func parseACL(b []byte) (acl, error) {
 	var a acl
 	for ; len(b) > 0; b = b[aclEntrySize:] {
 		a = append(a, aclEntry{
-			tag: binary.LittleEndian.Uint16(b), perm: binary.LittleEndian.Uint16(b[2:]), id: binary.LittleEndian.Uint32(b[4:]),
+			tag: binary.LittleEndian.Uint16(b), perm: binary.LittleEndian.Uint16(b[2:]),
+			id: binary.LittleEndian.Uint32(b[4:]),
 		})
 	}
 	return a, nil

@@ -21,8 +21,9 @@ func aclOf(v ...uint32) acl {
 
 var (
 	plainACL = aclOf(aclUserObj, 7, aclNoID, aclGroupObj, 5, aclNoID, aclOther, 1, aclNoID)
-	fullACL  = aclOf(aclUserObj, 7, aclNoID, aclUser, 6, 1000, aclGroupObj, 5, aclNoID, aclGroup, 7, 50, aclMask, 6, aclNoID, aclOther, 4, aclNoID)
-	sameACL  = cmp.AllowUnexported(aclEntry{})
+	fullACL  = aclOf(aclUserObj, 7, aclNoID, aclUser, 6, 1000, aclGroupObj, 5, aclNoID, aclGroup, 7, 50, aclMask, 6,
+		aclNoID, aclOther, 4, aclNoID)
+	sameACL = cmp.AllowUnexported(aclEntry{})
 )
 
 func TestACLValid(t *testing.T) {
@@ -38,7 +39,8 @@ func TestACLValid(t *testing.T) {
 		{"no other", plainACL[:2], false},
 		{"wrong order", aclOf(aclGroupObj, 5, 0, aclUserObj, 7, 0, aclOther, 1, 0), false},
 		{"name without mask", aclOf(aclUserObj, 7, 0, aclUser, 7, 5, aclGroupObj, 5, 0, aclOther, 1, 0), false},
-		{"name without id", aclOf(aclUserObj, 7, 0, aclUser, 7, aclNoID, aclGroupObj, 5, 0, aclMask, 7, 0, aclOther, 1, 0), false},
+		{"name without id",
+			aclOf(aclUserObj, 7, 0, aclUser, 7, aclNoID, aclGroupObj, 5, 0, aclMask, 7, 0, aclOther, 1, 0), false},
 		{"permission", aclOf(aclUserObj, 8, 0, aclGroupObj, 5, 0, aclOther, 1, 0), false},
 		{"unknown tag", aclOf(aclUserObj, 7, 0, aclGroupObj, 5, 0, 0x40, 1, 0, aclOther, 1, 0), false},
 		{"twice", append(append(acl{}, plainACL...), plainACL...), false},
@@ -87,7 +89,8 @@ func TestACLModes(t *testing.T) {
 		then       acl
 	}{
 		{plainACL, 0o666, 0o640, true, aclOf(aclUserObj, 6, aclNoID, aclGroupObj, 4, aclNoID, aclOther, 0, aclNoID)},
-		{fullACL, 0o640, 0o640, false, aclOf(aclUserObj, 6, aclNoID, aclUser, 6, 1000, aclGroupObj, 5, aclNoID, aclGroup, 7, 50, aclMask, 4, aclNoID, aclOther, 0, aclNoID)},
+		{fullACL, 0o640, 0o640, false, aclOf(aclUserObj, 6, aclNoID, aclUser, 6, 1000, aclGroupObj, 5, aclNoID,
+			aclGroup, 7, 50, aclMask, 4, aclNoID, aclOther, 0, aclNoID)},
 	} {
 		a := append(acl(nil), tc.a...)
 		mode, same := a.create(tc.mode)
@@ -100,7 +103,8 @@ func TestACLModes(t *testing.T) {
 	}
 	a := append(acl(nil), fullACL...)
 	a.chmod(0o521)
-	want := aclOf(aclUserObj, 5, aclNoID, aclUser, 6, 1000, aclGroupObj, 5, aclNoID, aclGroup, 7, 50, aclMask, 2, aclNoID, aclOther, 1, aclNoID)
+	want := aclOf(aclUserObj, 5, aclNoID, aclUser, 6, 1000, aclGroupObj, 5, aclNoID, aclGroup, 7, 50, aclMask, 2,
+		aclNoID, aclOther, 1, aclNoID)
 	if d := cmp.Diff(want, a, sameACL); d != "" {
 		t.Error(d)
 	}

@@ -39,7 +39,8 @@ type allocDetail struct {
 }
 
 func (d *allocDetail) meta(id, avail, freed uint64) {
-	d.out = append(d.out, AllocEntry{ID: id, Blocks: avail, Meta: true, Avail: true}, AllocEntry{ID: id, Blocks: freed, Meta: true})
+	d.out = append(d.out, AllocEntry{ID: id, Blocks: avail, Meta: true, Avail: true},
+		AllocEntry{ID: id, Blocks: freed, Meta: true})
 }
 
 func (d *allocDetail) collect(s *format.Super) error {

@@ -60,7 +60,8 @@ func TestAnnouncedSizes(t *testing.T) {
 			{"a new page", add(f, blockSize), 1, blockSize + 1},
 			{"fallocate", func() { ok(t, m.v().Fallocate(root, f, 0, 0, 3*blockSize)) }, 1, 3 * blockSize},
 			{"a truncation", func() {
-				must[volume.Attr](t)(m.v().Setattr(root, f, &volume.SetAttr{Valid: volume.SetSize, Size: 4 * blockSize}))
+				must[volume.Attr](t)(m.v().Setattr(root,
+					f, &volume.SetAttr{Valid: volume.SetSize, Size: 4 * blockSize}))
 			}, 1, 4 * blockSize},
 			{"the other mount closes it", func() { reader.v().Forget(f, 1); add(f, 5*blockSize)() }, 1, 0},
 			{"a page after that", add(f, 6*blockSize), 0, 0},
@@ -93,7 +94,8 @@ func TestSizesThatTheKernelMayIgnore(t *testing.T) {
 		ok(t, v.OpenForWriting(root, f, true))
 		const writer, reader = 10, 11
 		resize := func(v *volume.Volume, size uint64) {
-			must[volume.Attr](t)(v.Setattr(&volume.Caller{PID: writer}, f, &volume.SetAttr{Valid: volume.SetSize, Size: size}))
+			must[volume.Attr](t)(v.Setattr(&volume.Caller{PID: writer},
+				f, &volume.SetAttr{Valid: volume.SetSize, Size: size}))
 		}
 		stat := func(thread int32) {
 			must[volume.Attr](t)(v.Getattr(&volume.Caller{PID: thread, Kernel: &volume.KernelRequest{Stat: true}}, f))

@@ -51,30 +51,34 @@ type Caller struct {
 	// Member says whether a group is one of the caller's supplementary ones. nil: none is.
 	Member func(c *Caller, gid uint32) bool
 
-	// Deprecated: use Kernel. These are its Pages, Readahead, Mapped, Sleeper and SizeReply, and count if Kernel is nil.
+	// Deprecated: use Kernel. These are its Pages, Readahead, Mapped, Sleeper and SizeReply, and
+	// count if Kernel is nil.
 	Pages, Ahead, Mapped bool
 	Sleeper              Sleeper // Deprecated: use Kernel.
 	Sized                bool    // Deprecated: use Kernel.
 }
 
-// KernelRequest says how a Read, Write, Getattr or Setattr takes part in the kernel's caches. Calls only read it, so that several can
-// share one.
+// KernelRequest says how a Read, Write, Getattr or Setattr takes part in the kernel's caches. Calls
+// only read it, so that several can share one.
 type KernelRequest struct {
-	Pages     bool // a Read fills pages that the kernel will cache, a Write writes them back
-	Readahead bool // a Read may be of more than a program needs: it fails with EAGAIN where it would wait for offline data
+	Pages bool // a Read fills pages that the kernel will cache, a Write writes them back
+	// a Read may be of more than a program needs: it fails with EAGAIN where it would wait for
+	// offline data
+	Readahead bool
 	Defer     bool // a Read that would wait for offline data fails with [*Deferred] instead
 	Mapped    bool // a Read is for a mapping that programs can store to: it waits for all of the file's offline data
 	Buffered  bool // the data of a Write is also in the kernel's pages
 	Stat      bool // a program gets the size that a Getattr returns, and may map as much
 	Partial   bool // ReadDirPlus may fail with EINTR after some entries, if a revocation waits for the reply
 
-	// IsFault is Mapped for a Read of pages that may be for a mapping or not: it reports what the state of the caller
-	// says. It is called only if the file has offline data. nil: Mapped alone decides.
+	// IsFault is Mapped for a Read of pages that may be for a mapping or not: it reports what the
+	// state of the caller says. It is called only if the file has offline data. nil: Mapped alone
+	// decides.
 	IsFault func(c *Caller) bool
 
-	// SizeReply says that the kernel will use the size in the reply. Getattr, a truncation, and a Read that
-	// reaches the end of the file, then leave the inode's lock in use until [Volume.Answered]:
-	// the kernel ignores the size if a revocation comes before the reply.
+	// SizeReply says that the kernel will use the size in the reply. Getattr, a truncation, and a
+	// Read that reaches the end of the file, then leave the inode's lock in use until
+	// [Volume.Answered]: the kernel ignores the size if a revocation comes before the reply.
 	SizeReply bool
 
 	Sleeper Sleeper // is told of waits for offline data or space; may be nil
@@ -89,8 +93,9 @@ func (c *Caller) kernelRequest() KernelRequest {
 }
 
 // Listing is an open directory that a program reads. It ends where the directory ended when the
-// program began, or began again: entries get their positions in ascending order, so a program
-// that renames or adds what it finds would never come to an end. The zero value is one that has not begun.
+// program began, or began again: entries get their positions in ascending order, so a program that
+// renames or adds what it finds would never come to an end. The zero value is one that has not
+// begun.
 type Listing struct{ end atomic.Uint64 }
 
 // last is the last position that a listing reaches which goes on at pos of a directory.
@@ -205,8 +210,9 @@ const (
 	WriteSync
 	// WriteKillPriv does what SetKillPriv does.
 	WriteKillPriv
-	// WriteDirect lets other direct writes to the same file run at the same time, and reads too: if they overlap, each 4 KiB block is from
-	// one of them. Else a write is seen as a whole or not at all.
+	// WriteDirect lets other direct writes to the same file run at the same time, and reads too: if
+	// they overlap, each 4 KiB block is from one of them. Else a write is seen as a whole or not at
+	// all.
 	WriteDirect
 )
 
@@ -351,8 +357,9 @@ type Tunables struct {
 
 // Options of [Open]. All fields without a default are required.
 type Options struct {
-	// AnnounceSize has [Volume.Grown] called on the other mounts, and combines their results. With again,
-	// those may be left out that returned nothing for this group last time. Default: they are not told.
+	// AnnounceSize has [Volume.Grown] called on the other mounts, and combines their results. With
+	// again, those may be left out that returned nothing for this group last time. Default: they
+	// are not told.
 	AnnounceSize func(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error)
 
 	Engine  *txn.Engine

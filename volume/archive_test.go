@@ -30,7 +30,8 @@ func from(data []byte) func([]byte) error {
 func random(rng *rand.Rand, n int) []byte {
 	b := make([]byte, (n+7)&^7)
 	for i := 0; i < n; i += 8 {
-		binary.LittleEndian.PutUint64(b[i:], rng.Uint64()|0x0101010101010101) // not zero, so that a hole is told from data
+		// not zero, so that a hole is told from data
+		binary.LittleEndian.PutUint64(b[i:], rng.Uint64()|0x0101010101010101)
 	}
 	return b[:n:n]
 }
@@ -58,7 +59,8 @@ func TestReleaseAndStage(t *testing.T) {
 
 	wantErr(t, "another version", v.Release(root, a.Ino, 0, size, a.DataVersion+1), syscall.ESTALE)
 	wantErr(t, "unaligned", v.Release(root, a.Ino, 0, size-1, a.DataVersion), syscall.EINVAL)
-	wantErr(t, "range that wraps", v.Release(root, a.Ino, 2*blockSize, ^uint64(0)&^(blockSize-1), a.DataVersion), syscall.EINVAL)
+	wantErr(t, "range that wraps", v.Release(root, a.Ino, 2*blockSize, ^uint64(0)&^(blockSize-1), a.DataVersion),
+		syscall.EINVAL)
 	wantErr(t, "directory", v.Release(root, rootIno, 0, size, 0), syscall.EINVAL)
 	ok(t, v.Release(root, a.Ino, 0, size, a.DataVersion))
 	b := must[volume.Attr](t)(v.Getattr(root, a.Ino))
@@ -128,7 +130,8 @@ func TestReleaseRemovesPreallocation(t *testing.T) {
 	a := m.create(t, "f", make([]byte, 3*blockSize))
 	ok(t, v.Fallocate(root, a.Ino, volume.FallocKeepSize, 0, 100*blockSize))
 	ok(t, v.Release(root, a.Ino, 0, 3*blockSize, a.DataVersion))
-	if d := cmp.Diff([]volume.Extent{{Blocks: 3, Flags: format.ExtentOffline}}, must[[]volume.Extent](t)(v.Extents(root, a.Ino, 0, 10))); d != "" {
+	if d := cmp.Diff([]volume.Extent{{Blocks: 3, Flags: format.ExtentOffline}},
+		must[[]volume.Extent](t)(v.Extents(root, a.Ino, 0, 10))); d != "" {
 		t.Error(d)
 	}
 	v.Forget(a.Ino, 1)
@@ -165,7 +168,10 @@ func TestFailWaiting(t *testing.T) {
 		ops        uint8
 		err        error
 		n          int
-	}{{1, 4, 7, syscall.EIO, 0}, {0, 8, 4, syscall.EIO, 0}, {0, 1, 2, syscall.ENOSPC, 1}, {4, 5, 1, syscall.EIO, 1}, {0, 1, 1, syscall.ENODEV, 1}} {
+	}{
+		{1, 4, 7, syscall.EIO, 0}, {0, 8, 4, syscall.EIO, 0}, {0, 1, 2, syscall.ENOSPC, 1}, {4, 5, 1, syscall.EIO, 1},
+		{0, 1, 1, syscall.ENODEV, 1},
+	} {
 		n, err := v.FailWaiting(root, a.Ino, s.first, s.end, s.ops, s.err)
 		if n != s.n || err != nil {
 			t.Errorf("%+v: %d, %v", s, n, err)
@@ -188,10 +194,13 @@ func TestSetAttrX(t *testing.T) {
 	wantErr(t, "data version 0", set(format.IocAttrX{Mask: version}), syscall.EINVAL)
 	wantErr(t, "size without data version", set(format.IocAttrX{Mask: size, Size: 1}), syscall.EINVAL)
 	wantErr(t, "nothing offline", set(format.IocAttrX{Mask: version, DataVersion: 1, Flags: 1}), syscall.EINVAL)
-	wantErr(t, "size of a directory", v.SetAttrX(root, rootIno, &format.IocAttrX{Mask: size | version, Size: 1, DataVersion: 1}), syscall.EINVAL)
+	wantErr(t, "size of a directory",
+		v.SetAttrX(root, rootIno, &format.IocAttrX{Mask: size | version, Size: 1, DataVersion: 1}), syscall.EINVAL)
 	ok(t, set(format.IocAttrX{
-		Mask: size | version | format.IocAttrCtime | format.IocAttrCrtime | format.IocAttrProjectID, Flags: format.IocAttrSizeOffline,
-		Size: 5*blockSize + 1, DataVersion: 7, CtimeSec: 10, CtimeNsec: 11, CrtimeSec: 12, CrtimeNsec: 13, ProjectID: 14,
+		Mask:  size | version | format.IocAttrCtime | format.IocAttrCrtime | format.IocAttrProjectID,
+		Flags: format.IocAttrSizeOffline,
+		Size:  5*blockSize + 1, DataVersion: 7, CtimeSec: 10, CtimeNsec: 11, CrtimeSec: 12,
+		CrtimeNsec: 13, ProjectID: 14,
 	}))
 	b := must[volume.Attr](t)(v.Getattr(root, a.Ino))
 	want := a.Inode
@@ -200,7 +209,8 @@ func TestSetAttrX(t *testing.T) {
 	if b.Inode != want {
 		t.Errorf("%+v, want %+v", b.Inode, want)
 	}
-	wantErr(t, "size of a file with data", set(format.IocAttrX{Mask: size | version, Size: 1, DataVersion: 8}), syscall.EINVAL)
+	wantErr(t, "size of a file with data", set(format.IocAttrX{Mask: size | version, Size: 1, DataVersion: 8}),
+		syscall.EINVAL)
 
 	ok(t, set(format.IocAttrX{Mask: format.IocAttrBits, Bits: format.IocAttrRetention}))
 	wantErr(t, "time under retention", set(format.IocAttrX{Mask: format.IocAttrCtime}), syscall.EPERM)
@@ -209,7 +219,8 @@ func TestSetAttrX(t *testing.T) {
 
 	wantErr(t, "punch of another version", v.PunchOffline(root, a.Ino, 0, blockSize, 8), syscall.ESTALE)
 	wantErr(t, "unaligned punch", v.PunchOffline(root, a.Ino, 1, blockSize, 7), syscall.EOVERFLOW)
-	wantErr(t, "punch without permission", v.PunchOffline(&volume.Caller{UID: 1, GID: 1}, a.Ino, 0, blockSize, 7), syscall.EACCES)
+	wantErr(t, "punch without permission", v.PunchOffline(&volume.Caller{UID: 1, GID: 1}, a.Ino, 0, blockSize, 7),
+		syscall.EACCES)
 	ok(t, v.PunchOffline(root, a.Ino, blockSize, 2*blockSize, 7))
 	exts := must[[]volume.Extent](t)(v.Extents(root, a.Ino, 0, 10))
 	if d := cmp.Diff([]volume.Extent{{Blocks: 1, Flags: 1}, {Iblock: 3, Blocks: 3, Flags: 1}}, exts); d != "" {
@@ -251,24 +262,34 @@ func TestMoveBlocks(t *testing.T) {
 		m    volume.Move
 		want error
 	}{
-		"onto data":              {root, volume.Move{From: src.Ino, To: to.Ino, Len: blockSize}, syscall.EINVAL},
-		"itself":                 {root, volume.Move{From: src.Ino, To: src.Ino, Len: blockSize}, syscall.EINVAL},
-		"unaligned":              {root, volume.Move{From: src.Ino, To: to.Ino, FromOff: 1, Len: blockSize}, syscall.EINVAL},
-		"unaligned length":       {root, volume.Move{From: src.Ino, To: to.Ino, Len: 1, ToOff: 1 << 20}, syscall.EINVAL},
-		"a range that wraps":     {root, volume.Move{From: src.Ino, To: to.Ino, FromOff: ^uint64(0), Len: 2}, syscall.EOVERFLOW},
-		"offline data":           {root, volume.Move{From: off.Ino, To: to.Ino, Len: blockSize, ToOff: 1 << 20}, syscall.ENODATA},
-		"to a directory":         {root, volume.Move{From: src.Ino, To: rootIno, Len: blockSize}, syscall.EISDIR},
-		"to offline data":        {root, volume.Move{From: src.Ino, To: off.Ino, Len: blockSize}, syscall.ENODATA},
-		"staging, other version": {root, volume.Move{From: src.Ino, To: off.Ino, Len: blockSize, Stage: true}, syscall.ESTALE},
-		"staging over data":      {root, volume.Move{From: src.Ino, To: off.Ino, Len: 2 * blockSize, Stage: true, Version: off.DataVersion}, syscall.EINVAL},
-		"another user's file":    {&volume.Caller{UID: 5, GID: 5}, volume.Move{From: src.Ino, To: to.Ino, Len: blockSize, ToOff: 1 << 20}, syscall.EACCES},
-		"from behind the end":    {root, volume.Move{From: src.Ino, To: to.Ino, FromOff: 1 << 20, Len: blockSize}, nil},
+		"onto data": {root, volume.Move{From: src.Ino, To: to.Ino, Len: blockSize}, syscall.EINVAL},
+		"itself":    {root, volume.Move{From: src.Ino, To: src.Ino, Len: blockSize}, syscall.EINVAL},
+		"unaligned": {root, volume.Move{From: src.Ino, To: to.Ino, FromOff: 1, Len: blockSize},
+			syscall.EINVAL},
+		"unaligned length": {root, volume.Move{From: src.Ino, To: to.Ino, Len: 1, ToOff: 1 << 20},
+			syscall.EINVAL},
+		"a range that wraps": {root, volume.Move{From: src.Ino, To: to.Ino, FromOff: ^uint64(0), Len: 2},
+			syscall.EOVERFLOW},
+		"offline data": {root, volume.Move{From: off.Ino, To: to.Ino, Len: blockSize, ToOff: 1 << 20},
+			syscall.ENODATA},
+		"to a directory":  {root, volume.Move{From: src.Ino, To: rootIno, Len: blockSize}, syscall.EISDIR},
+		"to offline data": {root, volume.Move{From: src.Ino, To: off.Ino, Len: blockSize}, syscall.ENODATA},
+		"staging, other version": {root, volume.Move{From: src.Ino, To: off.Ino, Len: blockSize, Stage: true},
+			syscall.ESTALE},
+		"staging over data": {root, volume.Move{
+			From: src.Ino, To: off.Ino, Len: 2 * blockSize, Stage: true, Version: off.DataVersion,
+		}, syscall.EINVAL},
+		"another user's file": {&volume.Caller{UID: 5, GID: 5},
+			volume.Move{From: src.Ino, To: to.Ino, Len: blockSize, ToOff: 1 << 20}, syscall.EACCES},
+		"from behind the end": {root, volume.Move{From: src.Ino, To: to.Ino, FromOff: 1 << 20, Len: blockSize}, nil},
 	} {
 		if err := v.MoveBlocks(s.c, &s.m); err != s.want {
 			t.Errorf("%s: %v, want %v", name, err, s.want)
 		}
 	}
-	ok(t, v.MoveBlocks(root, &volume.Move{From: src.Ino, To: off.Ino, Len: blockSize, Stage: true, Version: off.DataVersion}))
+	ok(t, v.MoveBlocks(root, &volume.Move{
+		From: src.Ino, To: off.Ino, Len: blockSize, Stage: true, Version: off.DataVersion,
+	}))
 	if n := must[int](t)(v.Read(root, off.Ino, 0, buf)); !bytes.Equal(buf[:n], whole[:2*blockSize]) {
 		t.Error("data that was moved to stage it differs")
 	}
@@ -277,7 +298,8 @@ func TestMoveBlocks(t *testing.T) {
 	}
 }
 
-// archived is a file and what it should hold: the contents of each block, and whether that is online.
+// archived is a file and what it should hold: the contents of each block, and whether that is
+// online.
 type archived struct {
 	ino     format.Ino
 	version uint64
@@ -288,8 +310,8 @@ type archived struct {
 	mapped  []bool // which has blocks on the device
 }
 
-// TestArchiveModel makes random calls on a few files through two mounts, and compares errors, contents,
-// versions and block counts with a model after each one.
+// TestArchiveModel makes random calls on a few files through two mounts, and compares errors,
+// contents, versions and block counts with a model after each one.
 func TestArchiveModel(t *testing.T) {
 	w := newWorld(t, 2)
 	mounts := []*mount{w.mount(mountOptions{}), w.mount(mountOptions{})}
@@ -405,7 +427,8 @@ func (f *archived) cut(size int) {
 	f.size = size
 	clear(f.data[min(size, len(f.data)):])
 	blocks := (size + blockSize - 1) / blockSize
-	f.offline, f.used, f.mapped, f.data = f.offline[:blocks], f.used[:blocks], f.mapped[:blocks], f.data[:blocks*blockSize]
+	f.offline, f.used, f.mapped, f.data = f.offline[:blocks], f.used[:blocks], f.mapped[:blocks],
+		f.data[:blocks*blockSize]
 }
 
 func (f *archived) stage(t *testing.T, rng *rand.Rand, v *volume.Volume, first, end int) string {
@@ -430,7 +453,10 @@ func (f *archived) stage(t *testing.T, rng *rand.Rand, v *volume.Volume, first, 
 
 func (f *archived) move(t *testing.T, rng *rand.Rand, v *volume.Volume, g *archived, first, end int) string {
 	at := rng.IntN(modelBlocks)
-	err := v.MoveBlocks(root, &volume.Move{From: g.ino, To: f.ino, FromOff: uint64(first * blockSize), Len: uint64((end - first) * blockSize), ToOff: uint64(at * blockSize)})
+	err := v.MoveBlocks(root, &volume.Move{
+		From: g.ino, To: f.ino, FromOff: uint64(first * blockSize), Len: uint64((end - first) * blockSize),
+		ToOff: uint64(at * blockSize),
+	})
 	what := fmt.Sprintf("move blocks %d to %d of %d to %d of %d: %v", first, end, g.ino, at, f.ino, err)
 	want, moves := error(nil), false
 	end = min(end, (g.size+blockSize-1)/blockSize)
@@ -474,7 +500,8 @@ func (f *archived) adopt(t *testing.T, v *volume.Volume, what string) {
 	t.Helper()
 	blocks := (f.size + blockSize - 1) / blockSize
 	f.grow(blocks)
-	f.offline, f.used, f.mapped, f.data = f.offline[:blocks], f.used[:blocks], f.mapped[:blocks], f.data[:blocks*blockSize]
+	f.offline, f.used, f.mapped, f.data = f.offline[:blocks], f.used[:blocks], f.mapped[:blocks],
+		f.data[:blocks*blockSize]
 	there := make([]bool, blocks)
 	clear(f.mapped)
 	for _, e := range must[[]volume.Extent](t)(v.Extents(root, f.ino, 0, 1000)) {
@@ -498,14 +525,16 @@ func (f *archived) adopt(t *testing.T, v *volume.Volume, what string) {
 	}
 }
 
-// compare reads what is online, and takes over the data version, which only calls that change data may change.
+// compare reads what is online, and takes over the data version, which only calls that change data
+// may change.
 func (f *archived) compare(t *testing.T, v *volume.Volume, what string) {
 	t.Helper()
 	a := must[volume.Attr](t)(v.Getattr(root, f.ino))
 	f.version = a.DataVersion
 	f.adopt(t, v, what)
 	if a.Size != uint64(f.size) || a.OfflineBlocks != uint64(f.count(0, len(f.offline))) {
-		t.Errorf("%s: inode %d has %d bytes and %d offline blocks, want %d and %d", what, f.ino, a.Size, a.OfflineBlocks, f.size, f.count(0, len(f.offline)))
+		t.Errorf("%s: inode %d has %d bytes and %d offline blocks, want %d and %d", what, f.ino, a.Size,
+			a.OfflineBlocks, f.size, f.count(0, len(f.offline)))
 	}
 	buf := make([]byte, blockSize)
 	for b := 0; b*blockSize < f.size; b++ {
@@ -519,8 +548,9 @@ func (f *archived) compare(t *testing.T, v *volume.Volume, what string) {
 	}
 }
 
-// TestWrittenOfflineExtent reads data in an extent that still has the flag OFFLINE, which direct writes of the original
-// can leave, while other data of the file is archived. Staging would not clear the flag.
+// TestWrittenOfflineExtent reads data in an extent that still has the flag OFFLINE, which direct
+// writes of the original can leave, while other data of the file is archived. Staging would not
+// clear the flag.
 func TestWrittenOfflineExtent(t *testing.T) {
 	m := one(t)
 	v := m.v()
@@ -528,7 +558,8 @@ func TestWrittenOfflineExtent(t *testing.T) {
 	m.write(t, f, 0, pattern(4096, 1))
 	e := must[[]volume.Extent](t)(v.Extents(root, f, 0, 1))[0]
 	m.put(t, f, format.KeyExtent(f, 0, 1), format.Bytes(&format.Extent{Blkno: e.Blkno, Flags: format.ExtentOffline}))
-	m.edit(t, f, func(in *format.Inode) { in.Size = 2 * 4096 }, volume.Extent{Iblock: 1, Blocks: 1, Flags: format.ExtentOffline})
+	m.edit(t, f, func(in *format.Inode) { in.Size = 2 * 4096 },
+		volume.Extent{Iblock: 1, Blocks: 1, Flags: format.ExtentOffline})
 	buf := make([]byte, 4096)
 	ahead := &volume.Caller{Ahead: true} // EAGAIN instead of waiting
 	if must[int](t)(v.Read(ahead, f, 0, buf)); !bytes.Equal(buf, pattern(4096, 1)) {

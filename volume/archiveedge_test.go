@@ -37,7 +37,8 @@ func TestMoveBeyondLargestSize(t *testing.T) {
 	ok(t, move(1<<63-2*blockSize))
 }
 
-// A large truncation removes its extents in the background. Until then they are not part of the file.
+// A large truncation removes its extents in the background. Until then they are not part of the
+// file.
 func TestArchiveCallsDuringTruncation(t *testing.T) {
 	m := one(t)
 	v := m.v()
@@ -49,14 +50,17 @@ func TestArchiveCallsDuringTruncation(t *testing.T) {
 	}
 	for name, holes := range map[string]int{"onto removed data": 1, "behind removed data": 4} {
 		src, to := m.create(t, "src "+name, moved), truncated(name)
-		ok(t, v.MoveBlocks(root, &volume.Move{From: src.Ino, To: to.Ino, Len: blockSize, ToOff: uint64(1+holes) * blockSize}))
+		ok(t, v.MoveBlocks(root, &volume.Move{
+			From: src.Ino, To: to.Ino, Len: blockSize, ToOff: uint64(1+holes) * blockSize,
+		}))
 		m.holds(t, name, to.Ino, bytes.Join([][]byte{old[:blockSize], make([]byte, holes*blockSize), moved}, nil))
 	}
 	a := truncated("punched")
 	ok(t, v.PunchOffline(root, a.Ino, blockSize, 3*blockSize, a.DataVersion))
 }
 
-// After a crash the last block of a file can hold data behind its end, of an append that was not committed.
+// After a crash the last block of a file can hold data behind its end, of an append that was not
+// committed.
 func TestMoveHidesDataBehindTheEnd(t *testing.T) {
 	m := one(t)
 	data := bytes.Repeat([]byte{1}, blockSize)
@@ -71,8 +75,8 @@ func TestMoveHidesDataBehindTheEnd(t *testing.T) {
 	m.holds(t, "destination", to.Ino, bytes.Join([][]byte{cut, cut, data}, nil))
 }
 
-// The kernel does not lock an inode for an ioctl, so a release can come between two transactions of a move. Offline
-// extents must stay in the file that the archive has a copy of.
+// The kernel does not lock an inode for an ioctl, so a release can come between two transactions of
+// a move. Offline extents must stay in the file that the archive has a copy of.
 func TestMoveMeetsRelease(t *testing.T) {
 	m := one(t)
 	v := m.v()
@@ -132,7 +136,8 @@ func TestReleaseWaitsForDroppedPages(t *testing.T) {
 	a := m.create(t, "f", pattern(blockSize, 1))
 	ok(t, v.OpenForWriting(root, a.Ino, true))
 	k.write = func() {
-		_, _, err := v.Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, a.Ino, 0, pattern(blockSize, 2), 0)
+		_, _, err := v.Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, a.Ino, 0,
+			pattern(blockSize, 2), 0)
 		ok(t, err)
 	}
 	wantErr(t, "release", v.Release(root, a.Ino, 0, blockSize, a.DataVersion), syscall.ESTALE)
@@ -141,7 +146,8 @@ func TestReleaseWaitsForDroppedPages(t *testing.T) {
 	w.check()
 }
 
-// A release drops the pages with one notification. It sends a second one only if its block counts have another sum.
+// A release drops the pages with one notification. It sends a second one only if its block counts
+// have another sum.
 func TestReleaseNotifications(t *testing.T) {
 	w, k := newWorld(t, 2), &lateKernel{}
 	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
@@ -159,8 +165,8 @@ func TestReleaseNotifications(t *testing.T) {
 	w.check()
 }
 
-// Blocks that are dirty in the write-back cache are freed or moved, and another mount writes at once.
-// The old contents must not reach the device after the new ones.
+// Blocks that are dirty in the write-back cache are freed or moved, and another mount writes at
+// once. The old contents must not reach the device after the new ones.
 func TestArchiveCallsOnDirtyBlocks(t *testing.T) {
 	const size = 8 * blockSize
 	w := newWorld(t, 2)

@@ -47,7 +47,8 @@ type atimeShard struct {
 	pending map[format.Ino]struct{} // those of m that a batch has to store; +checklocks:mu
 }
 
-// atime is the time of last access of an inode whose item has another one. It is void when that has changed.
+// atime is the time of last access of an inode whose item has another one. It is void when that has
+// changed.
 type atime struct{ at, item format.Timespec }
 
 func (a *atimes) shard(ino format.Ino) *atimeShard {
@@ -154,10 +155,10 @@ func (v *Volume) accessed(c *Caller, ino format.Ino, in *format.Inode) (moved bo
 	return true
 }
 
-// ReadCached notes that a program has read a file, as the caller's AtimeRule says, although no request
-// has told of it: the kernel had the data. It neither waits nor reads a device: where the inode is not
-// in memory it does nothing. It reports whether the time of last access has moved, which the
-// kernel does not know.
+// ReadCached notes that a program has read a file, as the caller's AtimeRule says, although no
+// request has told of it: the kernel had the data. It neither waits nor reads a device: where the
+// inode is not in memory it does nothing. It reports whether the time of last access has moved,
+// which the kernel does not know.
 func (v *Volume) ReadCached(c *Caller, ino format.Ino) (moved bool) {
 	if c.Atime == AtimeNever {
 		return false

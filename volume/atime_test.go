@@ -20,8 +20,8 @@ func (k *clock) options() mountOptions {
 	return mountOptions{vol: func(o *volume.Options) { o.Now = func() time.Time { return time.Unix(k.sec.Load(), 5) } }}
 }
 
-// TestRelatime: reads move the time of last access in memory, if it is not newer than the last change or a
-// day old, and the next change stores it.
+// TestRelatime: reads move the time of last access in memory, if it is not newer than the last
+// change or a day old, and the next change stores it.
 func TestRelatime(t *testing.T) {
 	w := newWorld(t, 2)
 	var k clock
@@ -96,8 +96,8 @@ func TestRelatime(t *testing.T) {
 	w.check()
 }
 
-// TestReadCached: a file that is read without requests counts as read, unless its inode would have to be
-// read from the device for that.
+// TestReadCached: a file that is read without requests counts as read, unless its inode would have
+// to be read from the device for that.
 func TestReadCached(t *testing.T) { synctest.Test(t, testReadCached) }
 
 func testReadCached(t *testing.T) {

@@ -25,7 +25,8 @@ const (
 	atimeSlack = 5 * 60
 	// atimeInterval is the pause between two batches of the background.
 	atimeInterval = time.Minute
-	// atimeBatch is how many pending times start a batch early, so that the table does not overflow.
+	// atimeBatch is how many pending times start a batch early, so that the table does not
+	// overflow.
 	atimeBatch = maxAtimes * atimeShards / 8
 	// maxAtimeWait bounds StoreAtimes: a mount that has died keeps its locks until it is fenced.
 	maxAtimeWait = 10 * time.Second

@@ -15,13 +15,13 @@ import (
 	"scoutfs/txn"
 )
 
-// A file that serves as a block device has a mark, a hidden xattr. It counts while the mount that it names is one of the
-// volume's. See doc/block.md#the-mark.
+// A file that serves as a block device has a mark, a hidden xattr. It counts while the mount that
+// it names is one of the volume's. See doc/block.md#the-mark.
 const (
 	markName = "scoutfs.hide.block"
 
-	// markedIDs is where the xattr ids of a file continue when it gets its first mark. So the inode shows
-	// whether a file can have one, and no other file pays for a lookup.
+	// markedIDs is where the xattr ids of a file continue when it gets its first mark. So the inode
+	// shows whether a file can have one, and no other file pays for a lookup.
 	markedIDs = 1 << 40
 )
 
@@ -67,8 +67,9 @@ func (t *attachments) lives(rid format.Rid) (lives bool, err error) {
 	return lives, err
 }
 
-// Attachment is the sole right to change a file's data, for a block device. Whatever one of its calls has done survives the
-// death of the process; only a loss of power needs Sync. Many goroutines may call it at once, and Detach last.
+// Attachment is the sole right to change a file's data, for a block device. Whatever one of its
+// calls has done survives the death of the process; only a loss of power needs Sync. Many
+// goroutines may call it at once, and Detach last.
 type Attachment struct {
 	v      *Volume
 	ino    format.Ino
@@ -81,9 +82,10 @@ type Attachment struct {
 	dropped  atomic.Uint64 // how many of them came before the pages were last dropped
 }
 
-// Attach keeps all others from changing the data of a file: they get ETXTBSY. token names the attachment. With resume it
-// continues the attachment with that token, whose mount has died, or fails with [ErrChanged]. c.Cancel also ends the waits of
-// later calls. EINVAL for what is no file, EBUSY if it is attached or open for writing on this mount.
+// Attach keeps all others from changing the data of a file: they get ETXTBSY. token names the
+// attachment. With resume it continues the attachment with that token, whose mount has died, or
+// fails with [ErrChanged]. c.Cancel also ends the waits of later calls. EINVAL for what is no file,
+// EBUSY if it is attached or open for writing on this mount.
 func (v *Volume) Attach(c *Caller, ino format.Ino, token uint64, resume bool) (*Attachment, error) {
 	a := v.newAttachment(c, ino, token)
 	err := a.edit(c, txn.Allocating, func(o *op, s *inodeEdit) error { return o.attachIn(s, a, resume) })
@@ -107,8 +109,8 @@ func (v *Volume) newAttachment(c *Caller, ino format.Ino, token uint64) *Attachm
 	return a
 }
 
-// AdoptAttachment continues an attachment of this mount's previous program, whose mark is committed. It waits for nothing, and
-// has to precede all calls that change files.
+// AdoptAttachment continues an attachment of this mount's previous program, whose mark is
+// committed. It waits for nothing, and has to precede all calls that change files.
 func (v *Volume) AdoptAttachment(c *Caller, ino format.Ino, token uint64) *Attachment {
 	a := v.newAttachment(c, ino, token)
 	a.archived.Store(true) // not known
@@ -152,7 +154,8 @@ func (o *op) attachIn(s *inodeEdit, a *Attachment, resume bool) error {
 		return fmt.Errorf("a program has it open for writing: %w", syscall.EBUSY)
 	default:
 		if err := o.checkAttached(s); err == syscall.ETXTBSY {
-			return fmt.Errorf("the mount with rid %016x has it attached, see scoutfs mounts: %w", uint64(m.rid), syscall.EBUSY)
+			return fmt.Errorf("the mount with rid %016x has it attached, see scoutfs mounts: %w",
+				uint64(m.rid), syscall.EBUSY)
 		} else if err != nil {
 			return err
 		}
@@ -184,7 +187,8 @@ func (o *op) readMark(s *inodeEdit) (m mark, marked bool, err error) {
 	return mark{format.Rid(le.Uint64(val)), le.Uint64(val[8:]), le.Uint64(val[16:])}, true, nil
 }
 
-// updateMark keeps the mark of a file that is attached here up to date with s.in, which is about to be stored.
+// updateMark keeps the mark of a file that is attached here up to date with s.in, which is about to
+// be stored.
 func (o *op) updateMark(s *inodeEdit) error {
 	a := o.v.attached.get(s.ino)
 	if a == nil || o.isOwner() && s.in.DataSeq == s.old.DataSeq {
@@ -201,7 +205,8 @@ func (o *op) isOwner() bool { return o.c != nil && o.c.attachment != nil }
 // mayBeAttached reports whether a change of the file has to ask checkAttached.
 func (o *op) mayBeAttached(in *format.Inode) bool { return in.NextXattrID >= markedIDs && !o.isOwner() }
 
-// checkAttached refuses to change a file that is attached, unless its device is the caller. The inode's stripe is locked.
+// checkAttached refuses to change a file that is attached, unless its device is the caller. The
+// inode's stripe is locked.
 func (o *op) checkAttached(s *inodeEdit) error {
 	if !o.mayBeAttached(&s.in) {
 		return nil
@@ -220,7 +225,8 @@ func (o *op) checkAttached(s *inodeEdit) error {
 	return err
 }
 
-// checkAttachedUnless is checkAttached for a change that the mount of the device allows if it keeps all data.
+// checkAttachedUnless is checkAttached for a change that the mount of the device allows if it keeps
+// all data.
 func (o *op) checkAttachedUnless(keepsData bool, s *inodeEdit) error {
 	if keepsData && o.mayBeAttached(&s.in) && o.v.attached.get(s.ino) != nil {
 		return nil
@@ -236,8 +242,8 @@ func (o *op) checkLastName(s *inodeEdit) error {
 	return o.checkAttached(s)
 }
 
-// dropDeadMark removes a mark whose mount has died, before a release. The last overwrites of its device may be in the file
-// but not in its version, so the archive's copy is out of date.
+// dropDeadMark removes a mark whose mount has died, before a release. The last overwrites of its
+// device may be in the file but not in its version, so the archive's copy is out of date.
 func (o *op) dropDeadMark(s *inodeEdit) error {
 	if !o.mayBeAttached(&s.in) {
 		return nil
@@ -328,7 +334,8 @@ func (a *Attachment) Write(off int64, data []byte) error {
 	err := o.await(func() error { return o.write(a.ino, &w) })
 	o.end()
 	a.DropPages()
-	if w.mapped || a.archived.Load() { // also after an error: a later overwrite relies on the blocks of the part that was written
+	// also after an error: a later overwrite relies on the blocks of the part that was written
+	if w.mapped || a.archived.Load() {
 		if err = errors.Join(a.Sync(), err); err == nil {
 			a.archived.Store(false) // the write has waited for all of them
 		}
@@ -357,8 +364,8 @@ func (a *Attachment) HasPages() bool {
 	return a.v.rules.HasKernel() && a.dropped.Load() < a.reads.Load()
 }
 
-// DropPages drops what the kernel has read of the file through the mount. A read that it does not count began after
-// the writes that have ended.
+// DropPages drops what the kernel has read of the file through the mount. A read that it does not
+// count began after the writes that have ended.
 func (a *Attachment) DropPages() {
 	if n := a.reads.Load(); a.HasPages() {
 		a.v.rules.DropPages(a.ino)

@@ -32,9 +32,11 @@ func TestAttachedFile(t *testing.T) {
 			"release":   v.Release(root, ino, 0, blockSize, version),
 			"move from": v.MoveBlocks(root, &volume.Move{From: ino, To: spare, ToOff: blockSize, Len: blockSize}),
 			"move to":   v.MoveBlocks(root, &volume.Move{From: spare, To: ino, ToOff: 4 * blockSize, Len: blockSize}),
-			"retention": v.SetAttrX(root, ino, &format.IocAttrX{Mask: format.IocAttrBits, Bits: format.IocAttrRetention}),
-			"unlink":    v.Unlink(root, rootIno, "f"),
-			"unmark":    v.Removexattr(root, ino, "scoutfs.hide.block"),
+			"retention": v.SetAttrX(root, ino, &format.IocAttrX{
+				Mask: format.IocAttrBits, Bits: format.IocAttrRetention,
+			}),
+			"unlink": v.Unlink(root, rootIno, "f"),
+			"unmark": v.Removexattr(root, ino, "scoutfs.hide.block"),
 		} {
 			if !errors.Is(err, syscall.ETXTBSY) {
 				t.Errorf("%s: %v, want ETXTBSY", what, err)

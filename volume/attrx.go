@@ -10,10 +10,11 @@ import (
 	"scoutfs/txn"
 )
 
-// SetAttrX sets the attributes that an archive needs to make a file again as it was: those that a.Mask names. With the
-// flag [format.IocAttrSizeOffline] a new file gets its whole size as offline data. All or nothing is set; ctime stays
-// unless it is asked for. EPERM without CAP_SYS_ADMIN and under retention, EOPNOTSUPP for what format version 1
-// does not have, EINVAL for what cannot be: size and data version are for files that have had no data.
+// SetAttrX sets the attributes that an archive needs to make a file again as it was: those that
+// a.Mask names. With the flag [format.IocAttrSizeOffline] a new file gets its whole size as offline
+// data. All or nothing is set; ctime stays unless it is asked for. EPERM without CAP_SYS_ADMIN and
+// under retention, EOPNOTSUPP for what format version 1 does not have, EINVAL for what cannot be:
+// size and data version are for files that have had no data.
 func (v *Volume) SetAttrX(c *Caller, ino format.Ino, a *format.IocAttrX) error {
 	if !c.Has(CapSysAdmin) {
 		return syscall.EPERM
@@ -119,7 +120,8 @@ func (o *op) createOffline(s *inodeEdit, size uint64) error {
 	return nil
 }
 
-// InjectTotal adds to a total without an xattr, for tests and to repair sums. EPERM without CAP_SYS_ADMIN.
+// InjectTotal adds to a total without an xattr, for tests and to repair sums. EPERM without
+// CAP_SYS_ADMIN.
 func (v *Volume) InjectTotal(c *Caller, name [3]uint64, total, count int64) error {
 	if !c.Has(CapSysAdmin) {
 		return syscall.EPERM

@@ -10,8 +10,8 @@ import (
 
 // Calls for archive software that names an inode by its number and has not opened it.
 
-// checkAlive refuses to change an inode that a deletion may have begun with: what the change adds would
-// stay behind. Each step has to check, since no open file protects such a caller.
+// checkAlive refuses to change an inode that a deletion may have begun with: what the change adds
+// would stay behind. Each step has to check, since no open file protects such a caller.
 func (o *op) checkAlive(s *inodeEdit) error {
 	if s.in.Nlink == 0 && !o.v.refs.Used(s.ino) {
 		return syscall.ESTALE

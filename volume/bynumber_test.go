@@ -50,7 +50,9 @@ func TestReadXattrsInPieces(t *testing.T) {
 		for more := true; more; {
 			var err error
 			left := room
-			hash, id, more, err = v.ReadXattrs(root, ino, hash, id, func(name string) bool { return !strings.HasPrefix(name, "trusted.") },
+			hash, id, more, err = v.ReadXattrs(root, ino, hash, id, func(name string) bool {
+				return !strings.HasPrefix(name, "trusted.")
+			},
 				func(name string, value []byte) bool {
 					if left--; left >= 0 {
 						got[name], total = string(value), total+1

@@ -21,7 +21,10 @@ import (
 
 // allowed are the errors that racing operations on names may have.
 func allowed(err error) bool {
-	for _, e := range []error{syscall.ENOENT, syscall.EEXIST, syscall.ENOTEMPTY, syscall.ENOTDIR, syscall.EISDIR, syscall.EINVAL, syscall.ESTALE, syscall.EPERM, syscall.ELOOP} {
+	for _, e := range []error{
+		syscall.ENOENT, syscall.EEXIST, syscall.ENOTEMPTY, syscall.ENOTDIR, syscall.EISDIR, syscall.EINVAL,
+		syscall.ESTALE, syscall.EPERM, syscall.ELOOP,
+	} {
 		if errors.Is(err, e) {
 			return true
 		}
@@ -111,14 +114,17 @@ func TestStorm(t *testing.T) {
 			}
 			dirs := []format.Ino{rootIno}
 			for i := range 3 {
-				dirs = append(dirs, must[volume.Attr](t)(ms[0].v().Mkdir(root, rootIno, fmt.Sprint("base", i), 0o755)).Ino)
+				dirs = append(dirs,
+					must[volume.Attr](t)(ms[0].v().Mkdir(root, rootIno, fmt.Sprint("base", i), 0o755)).Ino)
 			}
 			rng := testenv.Rand(t)
 			var wg sync.WaitGroup
 			for _, m := range ms {
 				for range 3 {
 					seed := rng.Uint64()
-					wg.Go(func() { storm(t, m.v(), rand.New(rand.NewPCG(seed, 1)), dirs, *stepsFlag/len(ms)/len(ms)/3) })
+					wg.Go(func() {
+						storm(t, m.v(), rand.New(rand.NewPCG(seed, 1)), dirs, *stepsFlag/len(ms)/len(ms)/3)
+					})
 				}
 			}
 			wg.Wait()

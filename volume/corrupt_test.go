@@ -86,13 +86,21 @@ func TestCorruptItems(t *testing.T) {
 	}{
 		{"SC_DIRENT_NAME_LEN", func() error { _, err := v.Lookup(root, dir, "bad"); return err },
 			func(m volume.Metrics) int64 { return m.CorruptDirentNameLen }, syscall.EIO},
-		{"SC_DIRENT_READDIR_NAME_LEN", func() error { return v.ReadDir(root, dir, 0, func(*volume.DirEntry) bool { return true }) },
+		{"SC_DIRENT_READDIR_NAME_LEN", func() error {
+			return v.ReadDir(root, dir, 0, func(*volume.DirEntry) bool { return true })
+		},
 			func(m volume.Metrics) int64 { return m.CorruptDirentReaddirNameLen }, syscall.EIO},
 		{"SC_DIRENT_BACKREF_NAME_LEN", func() error { _, err := v.InoPath(root, file, 0, 0, 4096); return err },
 			func(m volume.Metrics) int64 { return m.CorruptDirentBackrefNameLen }, syscall.EIO},
-		{"SC_SYMLINK_INODE_SIZE", link(size), func(m volume.Metrics) int64 { return m.CorruptSymlinkInodeSize }, syscall.EIO},
-		{"SC_SYMLINK_MISSING_ITEM", link(part), func(m volume.Metrics) int64 { return m.CorruptSymlinkMissingItem }, syscall.EIO},
-		{"SC_SYMLINK_NOT_NULL_TERM", link(term), func(m volume.Metrics) int64 { return m.CorruptSymlinkNotNullTerm }, syscall.EIO},
+		{"SC_SYMLINK_INODE_SIZE", link(size), func(m volume.Metrics) int64 {
+			return m.CorruptSymlinkInodeSize
+		}, syscall.EIO},
+		{"SC_SYMLINK_MISSING_ITEM", link(part), func(m volume.Metrics) int64 {
+			return m.CorruptSymlinkMissingItem
+		}, syscall.EIO},
+		{"SC_SYMLINK_NOT_NULL_TERM", link(term), func(m volume.Metrics) int64 {
+			return m.CorruptSymlinkNotNullTerm
+		}, syscall.EIO},
 		{"SC_INODE_BLOCK_COUNTS", func() error {
 			_, err := v.Setattr(root, file, &volume.SetAttr{Valid: volume.SetSize})
 			return err
@@ -121,7 +129,9 @@ func TestCorruptItems(t *testing.T) {
 		}
 		return true
 	}))
-	if want := map[string]bool{"dir": true, "file": false, "size": true, "part": true, "term": true}; !maps.Equal(listed, want) {
+	if want := map[string]bool{
+		"dir": true, "file": false, "size": true, "part": true, "term": true,
+	}; !maps.Equal(listed, want) {
 		t.Errorf("a directory with a damaged inode has %v", listed)
 	}
 	m.put(t, dir, format.KeyExtent(dir, 1, 5), make([]byte, 16))

@@ -229,7 +229,8 @@ func (o *op) readSymlink(lk *lock.Lock, ino format.Ino, size uint64) (string, er
 	m, log := &o.v.m, o.v.log
 	if size == 0 || size > format.MaxSymlink {
 		m.CorruptSymlinkInodeSize.Add(1)
-		log.Error("volume: SC_SYMLINK_INODE_SIZE: bad size of a symbolic link: unmount everywhere and run scoutfs check", "ino", ino, "size", size)
+		log.Error("volume: SC_SYMLINK_INODE_SIZE: bad size of a symbolic link: "+
+			"unmount everywhere and run scoutfs check", "ino", ino, "size", size)
 		return "", corrupt("SC_SYMLINK_INODE_SIZE: inode %d has size %d", ino, size)
 	}
 	target := make([]byte, 0, size)
@@ -242,14 +243,16 @@ func (o *op) readSymlink(lk *lock.Lock, ino format.Ino, size uint64) (string, er
 		}
 		if err != nil || n != want {
 			m.CorruptSymlinkMissingItem.Add(1)
-			log.Error("volume: SC_SYMLINK_MISSING_ITEM: missing or short part of a symbolic link: unmount everywhere and run scoutfs check", "ino", ino, "size", size, "part", part)
+			log.Error("volume: SC_SYMLINK_MISSING_ITEM: missing or short part of a symbolic link: "+
+				"unmount everywhere and run scoutfs check", "ino", ino, "size", size, "part", part)
 			return "", corrupt("SC_SYMLINK_MISSING_ITEM: inode %d part %d of size %d", ino, part, size)
 		}
 		target = append(target, o.buf[:n]...)
 	}
 	if target[size-1] != 0 {
 		m.CorruptSymlinkNotNullTerm.Add(1)
-		log.Error("volume: SC_SYMLINK_NOT_NULL_TERM: a symbolic link does not end in NUL: unmount everywhere and run scoutfs check", "ino", ino, "size", size)
+		log.Error("volume: SC_SYMLINK_NOT_NULL_TERM: a symbolic link does not end in NUL: "+
+			"unmount everywhere and run scoutfs check", "ino", ino, "size", size)
 		return "", corrupt("SC_SYMLINK_NOT_NULL_TERM: inode %d size %d", ino, size)
 	}
 	return string(target[:size-1]), nil

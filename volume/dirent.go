@@ -28,7 +28,8 @@ func checkName(name string) error {
 // badName reports an entry item whose name has an impossible length.
 func (o *op) badName(n counter, id string, key format.Key, valLen int) error {
 	n.Add(1)
-	o.v.log.Error("volume: "+id+": bad length of a name: unmount everywhere and run scoutfs check", "key", key, "length", valLen-format.DirentHdrSize)
+	o.v.log.Error("volume: "+id+": bad length of a name: unmount everywhere and run scoutfs check", "key", key,
+		"length", valLen-format.DirentHdrSize)
 	return corrupt("%s: item %v of %d bytes", id, key, valLen)
 }
 
@@ -60,7 +61,9 @@ func (o *op) findName(lk *lock.Lock, dir format.Ino, name string) (format.Dirent
 // firstBackref returns the first entry that leads to ino at or after (dir,
 // pos), and where it is. The name is in o.buf until the next call. ENOENT if
 // there is none.
-func (o *op) firstBackref(lk *lock.Lock, ino, dir format.Ino, pos uint64) (d format.DirentHdr, parent format.Ino, name []byte, err error) {
+func (o *op) firstBackref(
+	lk *lock.Lock, ino, dir format.Ino, pos uint64,
+) (d format.DirentHdr, parent format.Ino, name []byte, err error) {
 	key := format.KeyBackref(ino, dir, pos)
 	last := format.KeyBackref(ino, format.Ino(format.MaxKeyU64), format.MaxKeyU64)
 	n, err := o.v.engine.Next(&o.wait, lk, &key, &last, o.buf[:])

@@ -16,22 +16,26 @@
 //
 // Every call has an op, from v.start to op.end. A call that changes inodes has these steps:
 //
-//  1. Declare the inodes with op.addInode, which returns an index of op.inodes. Set fresh in the inodeEdit of an inode that the
-//     operation creates, and data if the operation changes file data: data_seq is then set too.
-//  2. Lock them all with op.lockInodes; op.lockInode does both for a single inode. Then acquire other cluster
-//     locks, such as that of the orphans, in the order below.
-//  3. Call op.change with a function that makes all changes of one transaction. It is called with the old inodes read into
-//     old and in, the mutexes locked, and op.tx open.
-//  4. In the function, check again what was decided before the locks were held, and return errAgain if it does not hold any
-//     more: op.again, in which such an operation runs, repeats it. Change the fields of in, change other items through op.tx, and store every changed
-//     inode with op.writeInode, which also updates its index items. An error undoes all changes.
-//  5. Update the reference table (refs) last, in the same function: a deletion on this mount then sees all of the
-//     operation or nothing. An inode that the reply gives to the kernel needs one refs.Add, and the kernel returns it through
-//     [Volume.Forget]. An inode that lost its last link goes to op.unlinked.
+//  1. Declare the inodes with op.addInode, which returns an index of op.inodes. Set fresh in the
+//     inodeEdit of an inode that the operation creates, and data if the operation changes file
+//     data: data_seq is then set too.
+//  2. Lock them all with op.lockInodes; op.lockInode does both for a single inode. Then acquire
+//     other cluster locks, such as that of the orphans, in the order below.
+//  3. Call op.change with a function that makes all changes of one transaction. It is called with
+//     the old inodes read into old and in, the mutexes locked, and op.tx open.
+//  4. In the function, check again what was decided before the locks were held, and return errAgain
+//     if it does not hold any more: op.again, in which such an operation runs, repeats it. Change
+//     the fields of in, change other items through op.tx, and store every changed inode with
+//     op.writeInode, which also updates its index items. An error undoes all changes.
+//  5. Update the reference table (refs) last, in the same function: a deletion on this mount then
+//     sees all of the operation or nothing. An inode that the reply gives to the kernel needs one
+//     refs.Add, and the kernel returns it through [Volume.Forget]. An inode that lost its last link
+//     goes to op.unlinked.
 //
-// An operation too large for one transaction calls op.changeFull for each step; what one step leaves must be valid
-// by itself. op.changeItems is for changes without op.writeInode. A call that may meet offline data runs in op.await.
-// A step that overwrites data in place has to ask first whether a program can have seen its version: see version.go.
+// An operation too large for one transaction calls op.changeFull for each step; what one step
+// leaves must be valid by itself. op.changeItems is for changes without op.writeInode. A call that
+// may meet offline data runs in op.await. A step that overwrites data in place has to ask first
+// whether a program can have seen its version: see version.go.
 //
 //	o := v.start(c)
 //	defer o.end()

@@ -62,7 +62,9 @@ func TestPrivilegesGo(t *testing.T) {
 		{"write by a member of the group", member, volume.SetKillPriv, 0o6745, 0o2745},
 	} {
 		f := must[volume.Attr](t)(v.Create(root, rootIno, "f", tc.mode)).Ino
-		must[volume.Attr](t)(v.Setattr(root, f, &volume.SetAttr{Valid: volume.SetGID | volume.SetMode, GID: 7, Mode: tc.mode}))
+		must[volume.Attr](t)(v.Setattr(root, f, &volume.SetAttr{
+			Valid: volume.SetGID | volume.SetMode, GID: 7, Mode: tc.mode,
+		}))
 		a := must[volume.Attr](t)(v.Setattr(tc.c, f, &volume.SetAttr{Valid: tc.set, GID: 7}))
 		if a.Mode&0o7777 != tc.want {
 			t.Errorf("%s: mode %o becomes %o, want %o", tc.what, tc.mode, a.Mode&0o7777, tc.want)
@@ -74,7 +76,8 @@ func TestPrivilegesGo(t *testing.T) {
 		t.Errorf("write: mode %o %v", a.Mode, err)
 	}
 	d := must[volume.Attr](t)(v.Mkdir(root, rootIno, "d", 0o2755)).Ino
-	if a := must[volume.Attr](t)(v.Setattr(root, d, &volume.SetAttr{Valid: volume.SetUID, UID: 3})); a.Mode&0o7777 != 0o2755 {
+	if a := must[volume.Attr](t)(v.Setattr(root, d,
+		&volume.SetAttr{Valid: volume.SetUID, UID: 3})); a.Mode&0o7777 != 0o2755 {
 		t.Errorf("a directory lost set-group-id: %o", a.Mode)
 	}
 }
@@ -107,7 +110,8 @@ func TestPagesDoNotGrowFiles(t *testing.T) {
 	must[volume.Attr](t)(v.Setattr(root, f, &volume.SetAttr{Valid: volume.SetSize, Size: 5000}))
 	page := bytes.Repeat([]byte("x"), 2*4096)
 	for _, off := range []int64{4096, 8192} {
-		if n, a, err := v.Write(&volume.Caller{Pages: true}, f, off, page, 0); n != len(page) || a.Size != 5000 || err != nil {
+		if n, a, err := v.Write(&volume.Caller{Pages: true}, f, off, page, 0); n != len(page) ||
+			a.Size != 5000 || err != nil {
 			t.Errorf("page at %d: %d bytes written, size %d, %v", off, n, a.Size, err)
 		}
 	}

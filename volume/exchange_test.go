@@ -86,7 +86,8 @@ func TestExchange(t *testing.T) {
 			if got := m.entries(t, c); !slices.Equal(got, []string{"2 file 4"}) {
 				t.Errorf("c has %q", got)
 			}
-			if got := slices.Concat(m.paths(t, b), m.paths(t, f)); !slices.Equal(got, []string{"c/file", "a/b", "a/other name"}) {
+			if got := slices.Concat(m.paths(t, b), m.paths(t, f)); !slices.Equal(got,
+				[]string{"c/file", "a/b", "a/other name"}) {
 				t.Errorf("paths %q", got)
 			}
 			for ino, nlink := range map[format.Ino]uint32{a: 2, b: 2, c: 3, f: 2} {
@@ -95,8 +96,10 @@ func TestExchange(t *testing.T) {
 				}
 			}
 		}
-		if after := must[volume.Attr](t)(v.Getattr(root, f)); after.Ctime == before.Ctime || after.Mtime != before.Mtime {
-			t.Errorf("times after the exchange %v %v, before %v %v", after.Ctime, after.Mtime, before.Ctime, before.Mtime)
+		if after := must[volume.Attr](t)(v.Getattr(root, f)); after.Ctime == before.Ctime ||
+			after.Mtime != before.Mtime {
+			t.Errorf("times after the exchange %v %v, before %v %v", after.Ctime, after.Mtime,
+				before.Ctime, before.Mtime)
 		}
 		ok(t, other.v().Rename(root, c, "file", a, "b", exchange))
 		if vers >= 2 {
@@ -111,7 +114,8 @@ func TestExchange(t *testing.T) {
 	}
 }
 
-// TestWhiteout leaves whiteouts, also where something is replaced, and removes them like any other name.
+// TestWhiteout leaves whiteouts, also where something is replaced, and removes them like any other
+// name.
 func TestWhiteout(t *testing.T) {
 	for _, vers := range []uint64{1, 2} {
 		w := newWorld(t, vers)
@@ -124,7 +128,8 @@ func TestWhiteout(t *testing.T) {
 		for _, name := range []string{"f", "g"} {
 			must[volume.Attr](t)(v.Create(c, rootIno, name, 0o600))
 		}
-		wantErr(t, "noreplace", v.Rename(c, rootIno, "f", rootIno, "g", volume.RenameWhiteout|volume.RenameNoreplace), syscall.EEXIST)
+		wantErr(t, "noreplace", v.Rename(c, rootIno, "f", rootIno, "g", volume.RenameWhiteout|volume.RenameNoreplace),
+			syscall.EEXIST)
 		ok(t, v.Rename(c, rootIno, "f", rootIno, "g", volume.RenameWhiteout))
 		ok(t, v.Rename(c, rootIno, "dir", d, "dir", volume.RenameWhiteout|volume.RenameNoreplace))
 		for _, name := range []string{"f", "dir"} {

@@ -123,7 +123,9 @@ func TestWindowAgainstBlockMap(t *testing.T) {
 	o := &op{c: &Caller{}}
 	f := newFakeItems()
 	// Neighbours that belong to other inodes or kinds must never be seen.
-	for _, k := range []format.Key{format.KeyInode(7), format.KeyExtent(6, 10, 5), format.KeyExtent(8, 0, 1), format.KeySymlink(7, 0)} {
+	for _, k := range []format.Key{
+		format.KeyInode(7), format.KeyExtent(6, 10, 5), format.KeyExtent(8, 0, 1), format.KeySymlink(7, 0),
+	} {
 		if err := f.Create(nil, &k, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -131,7 +133,10 @@ func TestWindowAgainstBlockMap(t *testing.T) {
 	foreign := len(f.keys)
 	var m blockMap
 	var online, offline uint64
-	kinds := []Extent{{}, {Blkno: 1}, {Blkno: 1, Flags: format.ExtentUnwritten}, {Flags: format.ExtentOffline}, {Blkno: 1, Flags: format.ExtentOffline | format.ExtentUnwritten}}
+	kinds := []Extent{
+		{}, {Blkno: 1}, {Blkno: 1, Flags: format.ExtentUnwritten}, {Flags: format.ExtentOffline},
+		{Blkno: 1, Flags: format.ExtentOffline | format.ExtentUnwritten},
+	}
 	for step := range testenv.Bulk(20000) {
 		x := kinds[rng.IntN(len(kinds))]
 		x.Iblock = rng.Uint64N(uint64(len(m)) - 20)

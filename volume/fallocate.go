@@ -19,9 +19,10 @@ const maxFallocate = 32768
 //	FallocPunchHole|KeepSize     none has that the range covers as a whole; all read as zeros
 //
 // The first two let the size grow to the end of the range, unless FallocKeepSize is there. Other
-// modes give EOPNOTSUPP. A mode that zeroes bytes changes the file like a write: it moves data_version and
-// waits while any data of the file is archived, and retention forbids it. After an error or an
-// interruption (EINTR) a part may be done. Under retention the other modes need CAP_SYS_ADMIN.
+// modes give EOPNOTSUPP. A mode that zeroes bytes changes the file like a write: it moves
+// data_version and waits while any data of the file is archived, and retention forbids it. After an
+// error or an interruption (EINTR) a part may be done. Under retention the other modes need
+// CAP_SYS_ADMIN.
 func (v *Volume) Fallocate(c *Caller, ino format.Ino, mode uint32, off, n int64) error {
 	f := fallocating{keep: mode&FallocKeepSize != 0, zero: mode&FallocZeroRange != 0, punch: mode&FallocPunchHole != 0}
 	switch {
@@ -94,7 +95,9 @@ func (o *op) fallocate(ino format.Ino, f *fallocating) error {
 }
 
 // fallocateIn does the next step in the open transaction and stores the inode.
-func (o *op) fallocateIn(s *inodeEdit, f *fallocating, step func(*inodeEdit, *fallocating) (zeroed bool, err error)) error {
+func (o *op) fallocateIn(
+	s *inodeEdit, f *fallocating, step func(*inodeEdit, *fallocating) (zeroed bool, err error),
+) error {
 	switch {
 	case isDir(&s.in):
 		return syscall.EISDIR
@@ -212,7 +215,8 @@ func (o *op) growTo(s *inodeEdit, f *fallocating, size uint64) error {
 	return nil
 }
 
-// holeStep frees the blocks of up to extentsPerStep extents. The last step zeroes the range's edges.
+// holeStep frees the blocks of up to extentsPerStep extents. The last step zeroes the range's
+// edges.
 func (o *op) holeStep(s *inodeEdit, f *fallocating) (zeroed bool, err error) {
 	first, last := f.whole(s.in.Size)
 	if f.b = max(f.b, first); f.b < last {

@@ -20,7 +20,9 @@ func TestInjectedErrors(t *testing.T) {
 		t.Run(dev, func(t *testing.T) {
 			w := newWorld(t, 2)
 			// The server has openers of its own, which do not fail.
-			opts := mountOptions{budget: 1 << 18, cache: 1 << 20, meta: w.meta.Opener("mount"), data: w.data.Opener("mount")}
+			opts := mountOptions{
+				budget: 1 << 18, cache: 1 << 20, meta: w.meta.Opener("mount"), data: w.data.Opener("mount"),
+			}
 			m := w.mount(opts)
 			f := &tester{t: t, rng: testenv.Rand(t), v: m.v(), c: &volume.Caller{}}
 			a, err := f.v.Getattr(f.c, rootIno)

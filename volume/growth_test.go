@@ -21,7 +21,9 @@ type growingKernel struct {
 }
 
 func newGrowingKernel() *growingKernel {
-	return &growingKernel{sizes: map[format.Ino]uint64{}, grows: map[format.Ino]int{}, invalidations: map[format.Ino]int{}}
+	return &growingKernel{
+		sizes: map[format.Ino]uint64{}, grows: map[format.Ino]int{}, invalidations: map[format.Ino]int{},
+	}
 }
 
 func (k *growingKernel) InvalidateInode(ino format.Ino, _ bool) (known bool) {
@@ -56,7 +58,8 @@ func (k *growingKernel) told(ino format.Ino) uint64 {
 	return k.sizes[ino]
 }
 
-// TestKernelHearsOfGrowth: a mount tells its kernel how long files have become on another mount, if they are in use.
+// TestKernelHearsOfGrowth: a mount tells its kernel how long files have become on another mount, if
+// they are in use.
 func TestKernelHearsOfGrowth(t *testing.T) {
 	w := newWorld(t, 2)
 	k := newGrowingKernel()
@@ -89,8 +92,8 @@ func TestKernelHearsOfGrowth(t *testing.T) {
 	w.check()
 }
 
-// TestNotificationsAfterRevocations counts them: a read learns a size by one Grow after another mount had the lock, and a revocation
-// invalidates only inodes that were used since the last one.
+// TestNotificationsAfterRevocations counts them: a read learns a size by one Grow after another
+// mount had the lock, and a revocation invalidates only inodes that were used since the last one.
 func TestNotificationsAfterRevocations(t *testing.T) {
 	w := newWorld(t, 2)
 	k := newGrowingKernel()
@@ -120,13 +123,20 @@ func TestNotificationsAfterRevocations(t *testing.T) {
 		{"two sizes", func() { askSize(); askSize() }, 1, 0},
 		{"a revocation after a size", revoke, 0, 1},
 		{"a revocation after a read", func() { m.read(t, file); revoke() }, 0, 1},
-		{"a revocation after a lookup", func() { must[volume.Attr](t)(m.v().Lookup(root, rootIno, "file")); revoke() }, 0, 1},
+		{"a revocation after a lookup", func() {
+			must[volume.Attr](t)(m.v().Lookup(root, rootIno, "file"))
+			revoke()
+		}, 0, 1},
 		{"a revocation after a write", func() { m.write(t, file, 0, []byte("c")); revoke() }, 0, 1},
-		{"a revocation after an xattr", func() { _, _ = m.v().Getxattr(root, file, "system.posix_acl_access", nil); revoke() }, 0, 1},
+		{"a revocation after an xattr", func() {
+			_, _ = m.v().Getxattr(root, file, "system.posix_acl_access", nil)
+			revoke()
+		}, 0, 1},
 	} {
 		c.do()
 		if grows, invalidations := k.counts(file); grows != c.grows || invalidations != c.invalidations {
-			t.Errorf("%s: %d Grows and %d invalidations, want %d and %d", c.what, grows, invalidations, c.grows, c.invalidations)
+			t.Errorf("%s: %d Grows and %d invalidations, want %d and %d", c.what, grows, invalidations,
+				c.grows, c.invalidations)
 		}
 	}
 	if size := k.told(file); size != 2 {

@@ -14,7 +14,8 @@ import (
 // [Volume.RestartWaits]. The call can be repeated.
 var ErrRestart = errors.New("volume: the call has to be repeated")
 
-// State is what a volume knows beyond its committed items: a new program needs it to serve the same kernel.
+// State is what a volume knows beyond its committed items: a new program needs it to serve the same
+// kernel.
 type State struct {
 	Groups  []GroupState
 	Many    map[format.Ino]uint64 // counts that do not fit in a word

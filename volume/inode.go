@@ -132,8 +132,10 @@ func (o *op) addBlocks(s *inodeEdit, w *window) {
 	on, off := in.OnlineBlocks+online, in.OfflineBlocks+offline
 	if int64(on) < 0 || int64(off) < 0 {
 		o.v.m.CorruptInodeBlockCounts.Add(1)
-		o.v.log.Error("volume: SC_INODE_BLOCK_COUNTS: block counts below zero: unmount everywhere and run scoutfs check", "ino", s.ino,
-			"online", in.OnlineBlocks, "online_delta", int64(online), "offline", in.OfflineBlocks, "offline_delta", int64(offline))
+		o.v.log.Error("volume: SC_INODE_BLOCK_COUNTS: block counts below zero: "+
+			"unmount everywhere and run scoutfs check", "ino", s.ino,
+			"online", in.OnlineBlocks, "online_delta", int64(online), "offline", in.OfflineBlocks,
+			"offline_delta", int64(offline))
 		on, off = uint64(max(0, int64(on))), uint64(max(0, int64(off)))
 	}
 	in.OnlineBlocks, in.OfflineBlocks = on, off

@@ -98,7 +98,8 @@ func (v *Volume) OpenToWrite(ino format.Ino, fresh bool) {
 // CloseWritable undoes [Volume.OpenForWriting].
 func (v *Volume) CloseWritable(ino format.Ino) { v.rules.CloseWritable(ino) }
 
-// keep leaves the last lock of the operation to the caller if it asked for it: see [KernelRequest.SizeReply].
+// keep leaves the last lock of the operation to the caller if it asked for it: see
+// [KernelRequest.SizeReply].
 func (o *op) keep() {
 	if o.kernel.SizeReply && o.nlocks > 0 {
 		o.nlocks--
@@ -116,9 +117,9 @@ func (v *Volume) Answered(c *Caller) {
 	}
 }
 
-// closePages makes the kernel write back and drop the pages of the operation's inodes, and keeps new
-// ones out until open is called. Applications store to mapped pages without a request, so only an
-// inode without pages has all stores in its data version. The inodes are locked for writing.
+// closePages makes the kernel write back and drop the pages of the operation's inodes, and keeps
+// new ones out until open is called. Applications store to mapped pages without a request, so only
+// an inode without pages has all stores in its data version. The inodes are locked for writing.
 func (o *op) closePages() (open func()) {
 	// Under the inodes' mutexes, a read either sees the change, or has looked before and has its
 	// page locked.

@@ -12,7 +12,8 @@ type GrowingKernel interface {
 	KernelCache
 	// Grow tells that an inode has at least size bytes. It may wait for requests for pages.
 	Grow(ino format.Ino, size uint64)
-	// Prunes reports whether Prune works: then the inodes that the kernel still refers to are in use.
+	// Prunes reports whether Prune works: then the inodes that the kernel still refers to are in
+	// use.
 	Prunes() bool
 }
 
@@ -28,7 +29,8 @@ type SizingKernel interface {
 	Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool
 }
 
-// SyncingKernel is a [KernelCache] that may have dropped pages which are still on their way to the file system.
+// SyncingKernel is a [KernelCache] that may have dropped pages which are still on their way to the
+// file system.
 type SyncingKernel interface {
 	KernelCache
 	// SyncPages waits until dropped pages of the inodes, which have writable handles, are written.
@@ -45,7 +47,8 @@ type RangeKernel interface {
 // PausingKernel is a [KernelCache] whose requests may be held back.
 type PausingKernel interface {
 	KernelCache
-	// BeginRevocation lets requests for pages and sizes be served before the invalidations, and until end is called.
+	// BeginRevocation lets requests for pages and sizes be served before the invalidations, and
+	// until end is called.
 	BeginRevocation() (end func())
 }
 

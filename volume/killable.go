@@ -11,18 +11,18 @@ import (
 // dyingPoll is the interval at which the state of an interrupted caller is checked.
 const dyingPoll = 100 * time.Millisecond
 
-// killableContext is the context of a call's waits for locks, transactions and the
-// server. As on other file systems, system calls on names and files must not return EINTR because of
-// a signal that the program handles, but a program that is being killed must not wait. So the context is
-// done when the caller was interrupted and is dying, or just interrupted if Caller.Dying is nil. Waits for offline
-// data use the caller itself. Its memory belongs to the call.
+// killableContext is the context of a call's waits for locks, transactions and the server. As on
+// other file systems, system calls on names and files must not return EINTR because of a signal
+// that the program handles, but a program that is being killed must not wait. So the context is
+// done when the caller was interrupted and is dying, or just interrupted if Caller.Dying is nil.
+// Waits for offline data use the caller itself. Its memory belongs to the call.
 type killableContext struct {
 	c     *Caller
 	watch atomic.Pointer[watch] // nil: the call has not waited yet
 }
 
-// Killable calls fn with a context that ends when the caller is being killed, but not for a signal that it
-// handles. fn must not keep the context.
+// Killable calls fn with a context that ends when the caller is being killed, but not for a signal
+// that it handles. fn must not keep the context.
 func (c *Caller) Killable(fn func(context.Context) error) error {
 	ctx := killableContext{c: c}
 	defer ctx.end()

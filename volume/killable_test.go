@@ -68,7 +68,8 @@ func TestSignals(t *testing.T) {
 	})
 }
 
-// TestQueriesIgnoreSignals makes the queries of archive software for a caller that has handled a signal.
+// TestQueriesIgnoreSignals makes the queries of archive software for a caller that has handled a
+// signal.
 func TestQueriesIgnoreSignals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newWorld(t, 2).mount(mountOptions{})
@@ -79,7 +80,8 @@ func TestQueriesIgnoreSignals(t *testing.T) {
 		close(cancel)
 		c := &volume.Caller{Cancel: cancel, Dying: func(*volume.Caller) bool { return false }}
 		must[volume.StatfsMore](t)(v.StatfsMore(c))
-		walked := must[[]volume.WalkEntry](t)(v.WalkInodes(c, volume.IndexMetaSeq, volume.WalkEntry{}, volume.WalkEntry{Major: 1 << 63}, 10))
+		walked := must[[]volume.WalkEntry](t)(v.WalkInodes(c, volume.IndexMetaSeq, volume.WalkEntry{},
+			volume.WalkEntry{Major: 1 << 63}, 10))
 		found, _, err := v.SearchXattrs(c, "scoutfs.srch.a", 0, 1<<63, 10)
 		if err != nil || len(found) != 1 || len(walked) != 1 {
 			t.Errorf("walked %v, found %v: %v", walked, found, err)

@@ -48,8 +48,9 @@ func (c *replyContext) Err() error {
 	}
 }
 
-// lockListed is lockRead for a listing. If the kernel waits for a reply that has references already,
-// it gives up with EINTR rather than keep a revocation waiting: the reply then has fewer entries.
+// lockListed is lockRead for a listing. If the kernel waits for a reply that has references
+// already, it gives up with EINTR rather than keep a revocation waiting: the reply then has fewer
+// entries.
 func (o *op) lockListed(ino format.Ino) (*lock.Lock, error) {
 	if !o.hasRefs || !o.kernel.Partial {
 		return o.lockRead(ino)

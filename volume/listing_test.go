@@ -10,8 +10,8 @@ import (
 	"scoutfs/volume"
 )
 
-// TestListingEnds renames all that a listing finds, on the mount that lists and on another one. The listing
-// has each entry once that was there when it began, and a new one has the new names.
+// TestListingEnds renames all that a listing finds, on the mount that lists and on another one. The
+// listing has each entry once that was there when it began, and a new one has the new names.
 func TestListingEnds(t *testing.T) {
 	testenv.Slow(t)
 	w := newWorld(t, 2)

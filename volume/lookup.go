@@ -136,11 +136,10 @@ var batchPool = sync.Pool{New: func() any {
 	return &batch{entries: make([]entry, 0, batchEntries), names: make([]byte, 0, batchBytes+format.MaxNameLen)}
 }}
 
-// ReadDir calls fn for the entries of dir with positions from pos on, in
-// order, until fn returns false. "." has position 0, ".." 1; to go on later,
-// start at the last accepted entry's position plus one. It holds no lock while fn runs. Entries that are
-// added meanwhile are listed, too, unless the caller has a [Listing].
-// ENOENT if dir was removed.
+// ReadDir calls fn for the entries of dir with positions from pos on, in order, until fn returns
+// false. "." has position 0, ".." 1; to go on later, start at the last accepted entry's position
+// plus one. It holds no lock while fn runs. Entries that are added meanwhile are listed, too,
+// unless the caller has a [Listing]. ENOENT if dir was removed.
 func (v *Volume) ReadDir(c *Caller, dir format.Ino, pos uint64, fn func(e *DirEntry) bool) error {
 	o := v.start(c)
 	defer o.end()

@@ -99,9 +99,9 @@ func newest(t testing.TB, c *block.Cache, trees []format.LogTrees) (items []btre
 	return slices.CompactFunc(items, func(a, b btree.Item) bool { return a.Key == b.Key })
 }
 
-// TestProperty54_EachOrphanIsDeletedOnce leaves more orphans behind than a scan has in memory, in groups that are
-// full of them and in groups with one, merges them, and has two mounts delete them at the
-// same time.
+// TestProperty54_EachOrphanIsDeletedOnce leaves more orphans behind than a scan has in memory, in
+// groups that are full of them and in groups with one, merges them, and has two mounts delete them
+// at the same time.
 func TestProperty54_EachOrphanIsDeletedOnce(t *testing.T) {
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})
@@ -131,8 +131,8 @@ func TestProperty54_EachOrphanIsDeletedOnce(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	// Each mount may have left inodes to the other one, so that some are not deleted yet. When all is committed the
-	// items are still in fs_root, but deleted in log trees.
+	// Each mount may have left inodes to the other one, so that some are not deleted yet. When all
+	// is committed the items are still in fs_root, but deleted in log trees.
 	testenv.Await(t, "a scan that finds nothing", func() bool {
 		for _, m := range mounts {
 			ok(t, m.v().Fsync(root, rootIno))
@@ -143,7 +143,8 @@ func TestProperty54_EachOrphanIsDeletedOnce(t *testing.T) {
 	var deleted int64
 	for i, m := range mounts {
 		got := m.v().Metrics()
-		t.Logf("mount %d: %d deleted, %d tried, %d left to others", i, got.InodeDeleted, got.OrphanScanAttempts, got.OrphanScanOmapSet)
+		t.Logf("mount %d: %d deleted, %d tried, %d left to others", i, got.InodeDeleted, got.OrphanScanAttempts,
+			got.OrphanScanOmapSet)
 		deleted += got.InodeDeleted
 	}
 	if deleted != int64(many+500) {

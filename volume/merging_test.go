@@ -277,7 +277,9 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 					t.Error(err)
 					stop.Store(true)
 				}
-				runtime.Gosched() // else, on one processor, each step of a merge waits for the time slices of all readers
+				// else, on one processor, each step of a merge waits for the time slices of all
+				// readers
+				runtime.Gosched()
 			}
 		})
 	}
@@ -300,7 +302,8 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 	}
 	for _, m := range ms {
 		n := m.eng.Metrics()
-		t.Logf("%d commits, %d reads of trees, %d of them stale, merges %+v", n.Commits, n.Misses, n.StaleReads, m.eng.Merges())
+		t.Logf("%d commits, %d reads of trees, %d of them stale, merges %+v", n.Commits, n.Misses,
+			n.StaleReads, m.eng.Merges())
 		m.close()
 	}
 	w.check()

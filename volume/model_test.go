@@ -50,7 +50,10 @@ type model struct {
 }
 
 func newModel(root volume.Attr) *model {
-	n := &node{ino: root.Ino, mode: root.Mode, nlink: root.Nlink, uid: root.UID, gid: root.GID, ents: map[string]*node{}, xattrs: map[string]string{}}
+	n := &node{
+		ino: root.Ino, mode: root.Mode, nlink: root.Nlink, uid: root.UID, gid: root.GID, ents: map[string]*node{},
+		xattrs: map[string]string{},
+	}
 	n.parent = n
 	return &model{root: n, nodes: map[format.Ino]*node{root.Ino: n}}
 }
@@ -201,8 +204,8 @@ var operations = []struct {
 	odds int
 	run  func(f *tester)
 }{
-	{6, (*tester).create}, {12, (*tester).mkdir}, {20, (*tester).symlink}, {20, (*tester).mknod}, {30, (*tester).tmpfile},
-	{12, (*tester).link}, {8, (*tester).unlink}, {14, (*tester).rmdir}, {8, (*tester).rename},
+	{6, (*tester).create}, {12, (*tester).mkdir}, {20, (*tester).symlink}, {20, (*tester).mknod},
+	{30, (*tester).tmpfile}, {12, (*tester).link}, {8, (*tester).unlink}, {14, (*tester).rmdir}, {8, (*tester).rename},
 	{4, (*tester).write}, {12, (*tester).truncate}, {10, (*tester).fallocate}, {10, (*tester).attrs},
 	{6, (*tester).setxattr}, {10, (*tester).removexattr}, {6, (*tester).lookup}, {4, (*tester).forget},
 	{5, (*tester).read}, {5, (*tester).readdir}, {1, (*tester).stat},
@@ -693,7 +696,8 @@ func (f *tester) compareAttr(n *node) {
 		size = uint64(len(n.target)) + 1
 	}
 	if a.Mode != n.mode || a.Nlink != n.nlink || a.UID != n.uid || a.Size != size {
-		f.fatal("inode %d: mode %o nlink %d uid %d size %d, want %o %d %d %d", n.ino, a.Mode, a.Nlink, a.UID, a.Size, n.mode, n.nlink, n.uid, size)
+		f.fatal("inode %d: mode %o nlink %d uid %d size %d, want %o %d %d %d", n.ino, a.Mode, a.Nlink, a.UID, a.Size,
+			n.mode, n.nlink, n.uid, size)
 	}
 }
 

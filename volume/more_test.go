@@ -63,15 +63,19 @@ func TestSetattr(t *testing.T) {
 	f := must[volume.Attr](t)(v.Create(root, rootIno, "f", 0o600))
 	at, mt := format.Timespec{Sec: 5, Nsec: 6}, format.Timespec{Sec: 1 << 40, Nsec: 8}
 	a := must[volume.Attr](t)(v.Setattr(root, f.Ino, &volume.SetAttr{
-		Valid: volume.SetAtime | volume.SetMtime | volume.SetGID | volume.SetMode, Atime: at, Mtime: mt, GID: 9, Mode: 0o6711,
+		Valid: volume.SetAtime | volume.SetMtime | volume.SetGID | volume.SetMode, Atime: at, Mtime: mt,
+		GID: 9, Mode: 0o6711,
 	}))
 	want := f
-	want.Atime, want.Mtime, want.Ctime, want.GID, want.Mode, want.Version = at, mt, a.Ctime, 9, sIFREG|0o6711, f.Version+1
+	want.Atime, want.Mtime, want.Ctime, want.GID, want.Mode, want.Version = at, mt, a.Ctime,
+		9, sIFREG|0o6711, f.Version+1
 	want.MetaSeq = a.MetaSeq
 	if d := cmp.Diff(want, a, cmp.Comparer(func(a, b format.Inode) bool { return a == b })); d != "" {
 		t.Error(d)
 	}
-	b := must[volume.Attr](t)(v.Setattr(root, f.Ino, &volume.SetAttr{Valid: volume.SetUID | volume.SetKillPriv | volume.SetMtimeNow, UID: 4}))
+	b := must[volume.Attr](t)(v.Setattr(root, f.Ino, &volume.SetAttr{
+		Valid: volume.SetUID | volume.SetKillPriv | volume.SetMtimeNow, UID: 4,
+	}))
 	if b.Mode&0o7777 != 0o711 || b.UID != 4 || b.Mtime == mt || b.Atime != at || b.Ctime != b.Mtime {
 		t.Errorf("chown: %+v", b)
 	}
@@ -83,7 +87,8 @@ func TestSetattr(t *testing.T) {
 	// Writing does not take the bits away.
 	must[volume.Attr](t)(v.Setattr(root, f.Ino, &volume.SetAttr{Valid: volume.SetMode, Mode: 0o4755}))
 	m.write(t, f.Ino, 0, []byte("x"))
-	if got := must[volume.Attr](t)(v.Getattr(root, f.Ino)); got.Mode&0o7777 != 0o4755 || got.Ctime != got.Mtime || got.Ctime == ct {
+	if got := must[volume.Attr](t)(v.Getattr(root, f.Ino)); got.Mode&0o7777 != 0o4755 || got.Ctime != got.Mtime ||
+		got.Ctime == ct {
 		t.Errorf("after a write: %+v", got)
 	}
 }

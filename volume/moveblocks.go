@@ -31,12 +31,12 @@ func (m *Move) Check() error {
 	return nil
 }
 
-// MoveBlocks moves blocks with their data from one file to another, where they leave a hole. No data is
-// copied. The destination must be a hole, or offline with Stage. Offsets are multiples of 4096; the length
-// too, unless the range ends where From does. The caller needs write permission for both files,
-// read permission for From, and CAP_SYS_ADMIN if one of them is under retention.
-// ENODATA if From has offline data, or To without Stage; EFBIG if the range ends beyond the largest size.
-// After an error a part may be moved.
+// MoveBlocks moves blocks with their data from one file to another, where they leave a hole. No
+// data is copied. The destination must be a hole, or offline with Stage. Offsets are multiples of
+// 4096; the length too, unless the range ends where From does. The caller needs write permission
+// for both files, read permission for From, and CAP_SYS_ADMIN if one of them is under retention.
+// ENODATA if From has offline data, or To without Stage; EFBIG if the range ends beyond the largest
+// size. After an error a part may be moved.
 func (v *Volume) MoveBlocks(c *Caller, m *Move) error {
 	if err := m.Check(); m.Len == 0 || err != nil {
 		return err
@@ -227,9 +227,9 @@ func (o *op) storeMove(m *moving) error {
 	return nil
 }
 
-// PunchOffline makes n bytes of offline data at off a hole. EOVERFLOW unless the range is aligned to
-// 4096 bytes, ESTALE for another data version, EINVAL where there is data that is not offline. After an error
-// a part may be done.
+// PunchOffline makes n bytes of offline data at off a hole. EOVERFLOW unless the range is aligned
+// to 4096 bytes, ESTALE for another data version, EINVAL where there is data that is not offline.
+// After an error a part may be done.
 func (v *Volume) PunchOffline(c *Caller, ino format.Ino, off, n, version uint64) error {
 	return v.punchOffline(c, ino, off, n, version, false)
 }
@@ -261,9 +261,9 @@ func (v *Volume) punchOffline(c *Caller, ino format.Ino, off, n, version uint64,
 	return err
 }
 
-// punchStep removes up to extentsPerPunch offline extents of the blocks [b, end) in the open transaction, and
-// returns the block from which on more may be there. Extents before one with data are removed.
-// See doc/semantics.md#punch-offline.
+// punchStep removes up to extentsPerPunch offline extents of the blocks [b, end) in the open
+// transaction, and returns the block from which on more may be there. Extents before one with data
+// are removed. See doc/semantics.md#punch-offline.
 func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint64, error) {
 	in := &s.in
 	if !isReg(in) {

@@ -274,7 +274,8 @@ func (v *Volume) deleteAll(c *Caller, inos []format.Ino) []format.Ino {
 		})
 	}
 	if fail != nil {
-		v.log.Warn("volume: delete inodes; the orphan scan will try again; if it repeats, unmount everywhere and run scoutfs check", "inodes", len(left), "error", fail)
+		v.log.Warn("volume: delete inodes; the orphan scan will try again; if it repeats, "+
+			"unmount everywhere and run scoutfs check", "inodes", len(left), "error", fail)
 	}
 	return left
 }

@@ -21,7 +21,8 @@ func (m *mount) exists(ino format.Ino) bool {
 	return err == nil
 }
 
-// TestProperty57_NoHandleOpensADeletedFile: only handles that were opened before the deletion can read it.
+// TestProperty57_NoHandleOpensADeletedFile: only handles that were opened before the deletion can
+// read it.
 func TestProperty57_NoHandleOpensADeletedFile(t *testing.T) {
 	m := one(t)
 	v := m.v()
@@ -83,8 +84,8 @@ func TestUnlinkDeletesWhatNobodyUses(t *testing.T) {
 	testenv.Await(t, "the deletion", func() bool { return !m.exists(a.Ino) })
 }
 
-// TestProperty55_OpenFilesStayUntilTheLastMountForgetsThem unlinks on one mount what another one uses: it must stay
-// until that one forgets it, and then a scan must delete it.
+// TestProperty55_OpenFilesStayUntilTheLastMountForgetsThem unlinks on one mount what another one
+// uses: it must stay until that one forgets it, and then a scan must delete it.
 func TestProperty55_OpenFilesStayUntilTheLastMountForgetsThem(t *testing.T) {
 	w := newWorld(t, 2)
 	m1, m2 := w.mount(mountOptions{}), w.mount(mountOptions{})
@@ -199,16 +200,19 @@ func testWaitForArchivedData(t *testing.T) {
 	v := m.v()
 	mk := func(name string) format.Ino {
 		ino := must[volume.Attr](t)(v.Create(root, rootIno, name, 0o600)).Ino
-		m.edit(t, ino, func(in *format.Inode) { in.Size = 10 * 4096 }, volume.Extent{Iblock: 2, Blocks: 8, Flags: format.ExtentOffline})
+		m.edit(t, ino, func(in *format.Inode) { in.Size = 10 * 4096 },
+			volume.Extent{Iblock: 2, Blocks: 8, Flags: format.ExtentOffline})
 		return ino
 	}
 	f := mk("f")
 	if n, err := v.Read(root, f, 0, make([]byte, 8192)); n != 8192 || err != nil {
 		t.Errorf("read in front of archived data: %d, %v", n, err)
 	}
-	_, err := v.Read(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true, Readahead: true}}, f, 0, make([]byte, 16384))
+	_, err := v.Read(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true, Readahead: true}}, f, 0,
+		make([]byte, 16384))
 	wantErr(t, "read ahead into archived data", err, syscall.EAGAIN)
-	if _, _, err := v.Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, f, 0, make([]byte, 4096), 0); err != nil {
+	if _, _, err := v.Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, f, 0,
+		make([]byte, 4096), 0); err != nil {
 		t.Errorf("store to a mapping of what is there: %v", err)
 	}
 	if a := must[volume.Attr](t)(v.Getattr(root, f)); a.Blocks512() != 72 {

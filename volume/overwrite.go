@@ -8,13 +8,16 @@ import (
 	"scoutfs/internal/synctestlock"
 )
 
-// overwrite writes the rest of w in place, if it is a direct write that changes nothing of the file but data, times and versions. done
-// is false if it is not, and then nothing has changed that the usual way does not write again.
+// overwrite writes the rest of w in place, if it is a direct write that changes nothing of the file
+// but data, times and versions. done is false if it is not, and then nothing has changed that the
+// usual way does not write again.
 //
-// Many overwrites of one file run at once, and reads with them: the inode's stripe is locked for reading while the
-// device works, which keeps the blocks where they are. Only the short change of the inode item is exclusive.
+// Many overwrites of one file run at once, and reads with them: the inode's stripe is locked for
+// reading while the device works, which keeps the blocks where they are. Only the short change of
+// the inode item is exclusive.
 func (o *op) overwrite(s *inodeEdit, w *writing) (done bool, err error) {
-	if data := w.data[w.done:]; !w.direct || w.add || w.off%format.SmallSize != 0 || !alignedBuf(data) || len(data) > maxStep<<format.SmallShift {
+	if data := w.data[w.done:]; !w.direct || w.add || w.off%format.SmallSize != 0 || !alignedBuf(data) ||
+		len(data) > maxStep<<format.SmallShift {
 		return false, nil
 	}
 	if err := o.readInodes(); err != nil {
@@ -68,7 +71,8 @@ func (o *op) mapInPlace(s *inodeEdit, w *writing) (ok bool, err error) {
 	}
 	in, data := &s.in, w.data[w.done:]
 	pos := w.off + uint64(w.done)
-	if !isReg(in) || pos+uint64(len(data)) > in.Size || in.OfflineBlocks > 0 || in.Flags&(format.InodeRetention|format.InodeTruncate) != 0 {
+	if !isReg(in) || pos+uint64(len(data)) > in.Size || in.OfflineBlocks > 0 ||
+		in.Flags&(format.InodeRetention|format.InodeTruncate) != 0 {
 		return false, nil
 	}
 	if !o.v.versions.isUnseen(s.ino, o.seq) {
@@ -96,7 +100,9 @@ func (o *op) mapInPlace(s *inodeEdit, w *writing) (ok bool, err error) {
 			return false, err
 		}
 		from := b<<format.SmallShift - pos
-		o.ops = append(o.ops, block.Op{Write: true, Off: int64(x.Blkno) << format.SmallShift, Buf: data[from:][:x.Blocks<<format.SmallShift]})
+		o.ops = append(o.ops, block.Op{
+			Write: true, Off: int64(x.Blkno) << format.SmallShift, Buf: data[from:][:x.Blocks<<format.SmallShift],
+		})
 		b += x.Blocks
 	}
 	return true, nil

@@ -37,7 +37,8 @@ func writeBlock(v *volume.Volume, ino format.Ino, at int, b byte) (volume.Attr, 
 	return a, err
 }
 
-// Direct writes inside of a file are on the device at the same time, and so are reads. Each counts as a change.
+// Direct writes inside of a file are on the device at the same time, and so are reads. Each counts
+// as a change.
 func TestDirectWritesRunAtOnce(t *testing.T) {
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})
@@ -88,8 +89,9 @@ func TestDirectWritesRunAtOnce(t *testing.T) {
 	w.check()
 }
 
-// Calls that take blocks away from a file or give them to another one wait for direct writes to them: what such a write
-// stores is in the file that has the block when it returns, and in no other one later.
+// Calls that take blocks away from a file or give them to another one wait for direct writes to
+// them: what such a write stores is in the file that has the block when it returns, and in no other
+// one later.
 func TestDirectWritesAndMovedBlocks(t *testing.T) {
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})

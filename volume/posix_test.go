@@ -124,7 +124,9 @@ func TestCreateDefaults(t *testing.T) {
 		t.Errorf("getattr %+v, create %+v", got, a)
 	}
 	d := must[volume.Attr](t)(v.Mkdir(c, rootIno, "dir", 0o777))
-	must[volume.Attr](t)(v.Setattr(root, d.Ino, &volume.SetAttr{Valid: volume.SetMode | volume.SetGID, Mode: 0o2775, GID: 7}))
+	must[volume.Attr](t)(v.Setattr(root, d.Ino, &volume.SetAttr{
+		Valid: volume.SetMode | volume.SetGID, Mode: 0o2775, GID: 7,
+	}))
 	sub := must[volume.Attr](t)(v.Mkdir(c, d.Ino, "sub", 0o777))
 	if sub.GID != 7 || sub.Mode != sIFDIR|0o2750 || sub.Nlink != 2 {
 		t.Errorf("directory in a setgid directory: gid %d mode %o nlink %d", sub.GID, sub.Mode, sub.Nlink)
@@ -444,7 +446,10 @@ func TestFallocate(t *testing.T) {
 		off    int64
 		whence int
 		want   int64
-	}{{0, volume.SeekData, 10 * 4096}, {0, volume.SeekHole, 0}, {10 * 4096, volume.SeekHole, 11 * 4096}, {10*4096 + 7, volume.SeekData, 10*4096 + 7}} {
+	}{
+		{0, volume.SeekData, 10 * 4096}, {0, volume.SeekHole, 0}, {10 * 4096, volume.SeekHole, 11 * 4096},
+		{10*4096 + 7, volume.SeekData, 10*4096 + 7},
+	} {
 		if got := must[int64](t)(v.Seek(root, f.Ino, s.off, s.whence)); got != s.want {
 			t.Errorf("seek %d from %d: %d, want %d", s.whence, s.off, got, s.want)
 		}

@@ -17,8 +17,8 @@ func hasGaps(in *format.Inode) bool {
 	return isReg(in) && in.OnlineBlocks+in.OfflineBlocks < blocksOf(in.Size)
 }
 
-// countPreallocated sets a.Preallocated. The inode's mutex is held. It does not count extents that it cannot
-// read: the attributes are right without them.
+// countPreallocated sets a.Preallocated. The inode's mutex is held. It does not count extents that
+// it cannot read: the attributes are right without them.
 func (o *op) countPreallocated(lk *lock.Lock, a *Attr) {
 	a.Preallocated = 0
 	if !hasGaps(&a.Inode) {

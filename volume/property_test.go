@@ -34,8 +34,8 @@ func (k *forgetfulKernel) Prune(inos []format.Ino) {
 	}
 }
 
-// TestProperty29_RevocationDoesNotWaitForEviction: the last reference to a file without a name goes while the lock that its
-// deletion needs is taken away.
+// TestProperty29_RevocationDoesNotWaitForEviction: the last reference to a file without a name goes
+// while the lock that its deletion needs is taken away.
 func TestProperty29_RevocationDoesNotWaitForEviction(t *testing.T) {
 	w := newWorld(t, 2)
 	k := &forgetfulKernel{}
@@ -66,7 +66,8 @@ func TestProperty43_TimestampsKeepNanoseconds(t *testing.T) {
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})
 	f := must[volume.Attr](t)(m.v().Create(root, rootIno, "f", 0o600)).Ino
-	at, mt, ct := format.Timespec{Sec: 1, Nsec: 999999999}, format.Timespec{Sec: 2, Nsec: 1}, format.Timespec{Sec: 3, Nsec: 123456789}
+	at, mt, ct := format.Timespec{Sec: 1, Nsec: 999999999}, format.Timespec{Sec: 2, Nsec: 1}, format.Timespec{Sec: 3,
+		Nsec: 123456789}
 	must[volume.Attr](t)(m.v().Setattr(root, f, &volume.SetAttr{
 		Valid: volume.SetAtime | volume.SetMtime | volume.SetCtime, Atime: at, Mtime: mt, Ctime: ct,
 	}))
@@ -79,8 +80,8 @@ func TestProperty43_TimestampsKeepNanoseconds(t *testing.T) {
 	w.check()
 }
 
-// TestProperty65_IndexDeletionsBeatOlderCreations removes an indexed xattr in a transaction that was opened before
-// that of the other mount, which made it.
+// TestProperty65_IndexDeletionsBeatOlderCreations removes an indexed xattr in a transaction that
+// was opened before that of the other mount, which made it.
 func TestProperty65_IndexDeletionsBeatOlderCreations(t *testing.T) {
 	w := newWorld(t, 2)
 	early, late := w.mount(mountOptions{}), w.mount(mountOptions{})

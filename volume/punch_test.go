@@ -42,7 +42,8 @@ func (s sparse) clearRange(off, n int, keep bool) sparse {
 	return s
 }
 
-// TestFallocateModel compares writes, truncations and all modes of Fallocate with a slice. Two mounts take turns.
+// TestFallocateModel compares writes, truncations and all modes of Fallocate with a slice. Two
+// mounts take turns.
 func TestFallocateModel(t *testing.T) {
 	rng := testenv.Rand(t)
 	for _, vers := range []uint64{1, 2} {
@@ -80,7 +81,8 @@ func TestFallocateModel(t *testing.T) {
 				t.Fatalf("step %d: %d at %d with %d bytes: the contents differ", step, what, off, n)
 			}
 			if what >= 3 && a.DataVersion == before.DataVersion && a.OnlineBlocks != before.OnlineBlocks {
-				t.Errorf("step %d: %d blocks less, and the data version did not move", step, before.OnlineBlocks-a.OnlineBlocks)
+				t.Errorf("step %d: %d blocks less, and the data version did not move", step,
+					before.OnlineBlocks-a.OnlineBlocks)
 			}
 		}
 		for _, m := range ms {
@@ -90,7 +92,8 @@ func TestFallocateModel(t *testing.T) {
 	}
 }
 
-// TestPunchHole: whole blocks are freed, also behind the end; what is a hole already is no change of the data.
+// TestPunchHole: whole blocks are freed, also behind the end; what is a hole already is no change
+// of the data.
 func TestPunchHole(t *testing.T) {
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})
@@ -122,7 +125,8 @@ func TestPunchHole(t *testing.T) {
 		a := must[volume.Attr](t)(v.Getattr(root, f))
 		moved := a.DataVersion != last.DataVersion && a.DataSeq != last.DataSeq
 		if a.OnlineBlocks != c.online || a.Size != 40000 || moved != c.changed || !moved && a.DataSeq != last.DataSeq {
-			t.Errorf("%s: %d blocks, size %d, data version %d after %d, data_seq %d after %d", c.name, a.OnlineBlocks, a.Size,
+			t.Errorf("%s: %d blocks, size %d, data version %d after %d, data_seq %d after %d", c.name,
+				a.OnlineBlocks, a.Size,
 				a.DataVersion, last.DataVersion, a.DataSeq, last.DataSeq)
 		}
 		if a.Mtime == last.Mtime || a.Ctime != a.Mtime {
@@ -134,7 +138,8 @@ func TestPunchHole(t *testing.T) {
 		t.Errorf("extents are left: %v", x)
 	}
 	for mode, want := range map[uint32]error{
-		volume.FallocPunchHole: syscall.EOPNOTSUPP, punch | zero: syscall.EOPNOTSUPP, 0x08: syscall.EOPNOTSUPP, 0x20 | punch: syscall.EOPNOTSUPP,
+		volume.FallocPunchHole: syscall.EOPNOTSUPP, punch | zero: syscall.EOPNOTSUPP, 0x08: syscall.EOPNOTSUPP,
+		0x20 | punch: syscall.EOPNOTSUPP,
 	} {
 		wantErr(t, fmt.Sprintf("mode %#x", mode), v.Fallocate(root, f, mode, 0, 4096), want)
 	}
@@ -194,7 +199,8 @@ func TestZeroArchived(t *testing.T) {
 		other.close()
 	}
 	f := must[volume.Attr](t)(v.Create(root, rootIno, "behind", 0o600)).Ino
-	m.edit(t, f, func(in *format.Inode) { in.Size = 4096 }, volume.Extent{Iblock: 2, Blocks: 8, Flags: format.ExtentOffline})
+	m.edit(t, f, func(in *format.Inode) { in.Size = 4096 },
+		volume.Extent{Iblock: 2, Blocks: 8, Flags: format.ExtentOffline})
 	ok(t, v.Fallocate(root, f, punch, 8192, 1<<20))
 	if got := m.layout(t, f); got != "" {
 		t.Errorf("archived blocks behind the end: %s", got)
@@ -223,8 +229,8 @@ func TestPunchQuota(t *testing.T) {
 	w.check()
 }
 
-// TestCrashWhilePunching cuts the power at writes of a punched hole of many extents. A cut leaves each block
-// of the range either as it was or zeroed, and all others as they were.
+// TestCrashWhilePunching cuts the power at writes of a punched hole of many extents. A cut leaves
+// each block of the range either as it was or zeroed, and all others as they were.
 func TestCrashWhilePunching(t *testing.T) {
 	testenv.Slow(t)
 	blocks, halfway := fewer(20000), 0
@@ -293,7 +299,9 @@ type cutMount struct {
 // in one transaction.
 func (w *world) mountToCut() *cutMount {
 	m := &cutMount{}
-	m.mount = w.mount(mountOptions{budget: 256 << 10, txn: func(o *txn.Options) { o.Service = cutService{o.Service, m} }})
+	m.mount = w.mount(mountOptions{
+		budget: 256 << 10, txn: func(o *txn.Options) { o.Service = cutService{o.Service, m} },
+	})
 	return m
 }
 

@@ -48,7 +48,8 @@ const (
 	reservedMount  = format.AllocListNr + format.AllocListNr + 1028 + 913
 )
 
-// ReservedMetaBlocks is how many free metadata blocks a volume with some mounts cannot use for files.
+// ReservedMetaBlocks is how many free metadata blocks a volume with some mounts cannot use for
+// files.
 func ReservedMetaBlocks(mounts int) uint64 {
 	return reservedServer + uint64(max(1, mounts))*reservedMount
 }
@@ -95,9 +96,9 @@ func (v *Volume) WalkInodes(c *Caller, index int, first, last WalkEntry, limit i
 	return swallow(v.walkIndex(c, typ, first, &last, limit))
 }
 
-// WalkUnstable is [Volume.WalkInodes] of IndexMetaSeq up to its end. It so finds the inodes that change
-// all the time, which are never at a stable sequence number. An inode that two mounts change during
-// the walk may move to a place that the walk has passed.
+// WalkUnstable is [Volume.WalkInodes] of IndexMetaSeq up to its end. It so finds the inodes that
+// change all the time, which are never at a stable sequence number. An inode that two mounts change
+// during the walk may move to a place that the walk has passed.
 func (v *Volume) WalkUnstable(c *Caller, first WalkEntry, limit int) ([]WalkEntry, error) {
 	return v.walkIndex(c, format.TypeMetaSeq, first, nil, limit)
 }
@@ -161,7 +162,8 @@ func (o *op) walkGroup(out *[]WalkEntry, typ uint8, key, end format.Key, limit i
 	for len(*out) < limit && lk.Covers(&key) {
 		keys = keys[:min(limit-len(*out), len(keys))]
 		n, err := o.v.engine.NextKeys(&o.wait, lk, &key, &end, keys)
-		if n == len(keys) && cap(*out)-len(*out) < n { // more will follow; a slice that grows in steps makes the collector a third of a walk
+		// more will follow; a slice that grows in steps makes the collector a third of a walk
+		if n == len(keys) && cap(*out)-len(*out) < n {
 			*out = slices.Grow(*out, min(limit-len(*out), 4096))
 		}
 		for i := range keys[:n] {
@@ -274,7 +276,9 @@ func (v *Volume) ReferringEntries(c *Caller, ino, dir format.Ino, pos uint64, li
 		if len(out) >= limit {
 			return out, nil
 		}
-		out = append(out, Referring{DirIno: parent, DirPos: d.Pos, Ino: ino, Type: format.DirentDT(d.Type), Name: string(name)})
+		out = append(out, Referring{
+			DirIno: parent, DirPos: d.Pos, Ino: ino, Type: format.DirentDT(d.Type), Name: string(name),
+		})
 		dir, pos = parent, d.Pos+1
 		if pos == 0 {
 			dir++

@@ -60,7 +60,8 @@ func TestWalkInodes(t *testing.T) {
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)
 	}
-	meta := must[[]volume.WalkEntry](t)(m1.v().WalkInodes(root, volume.IndexMetaSeq, volume.WalkEntry{}, maxEntry, 1000))
+	meta := must[[]volume.WalkEntry](t)(m1.v().WalkInodes(root, volume.IndexMetaSeq,
+		volume.WalkEntry{}, maxEntry, 1000))
 	if len(meta) != len(want)+dirs+1 {
 		t.Errorf("meta_seq index has %d inodes", len(meta))
 	}
@@ -193,7 +194,10 @@ func TestInodeNumbers(t *testing.T) {
 			inos = append(inos, must[volume.Attr](t)(v.Create(root, rootIno, name, 0o600)).Ino)
 		}
 	}
-	want := []format.Ino{f + 2, f + 3, f/1024*1024 + 1024, f/1024*1024 + 1025, f/1024*1024 + 1026, f/1024*1024 + 1027, f/1024*1024 + 2048, f/1024*1024 + 2049}
+	want := []format.Ino{
+		f + 2, f + 3, f/1024*1024 + 1024, f/1024*1024 + 1025, f/1024*1024 + 1026, f/1024*1024 + 1027,
+		f/1024*1024 + 2048, f/1024*1024 + 2049,
+	}
 	if d := cmp.Diff(want, inos); d != "" {
 		t.Error(d)
 	}

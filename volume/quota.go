@@ -42,7 +42,9 @@ type quotaAnswer struct {
 }
 
 func useOf(op uint8, proj uint64, uid, gid uint32) quotaUse {
-	return quotaUse{op: op, attr: [4]uint64{format.QuotaProj: proj, format.QuotaUID: uint64(uid), format.QuotaGID: uint64(gid)}}
+	return quotaUse{
+		op: op, attr: [4]uint64{format.QuotaProj: proj, format.QuotaUID: uint64(uid), format.QuotaGID: uint64(gid)},
+	}
 }
 
 // quotaRules returns the rules that hold until the operation ends: a change of the rules waits
@@ -71,16 +73,17 @@ func (o *op) quotaRules() (*quotaSet, error) {
 func (o *op) loadQuota(lk *lock.Lock) (*quotaSet, error) {
 	reading, set := new(quotaSet), &quotaSet{known: true, answers: make(map[quotaUse]quotaAnswer)}
 	o.v.quota.Store(reading)
-	err := o.eachRule(lk, format.KeyQuota(0, 0), format.MaxKeyU64, func(_ *format.Key, r *format.QuotaRule) (bool, error) {
-		switch {
-		case r.Op > format.QuotaOpData: // the original stores it, and it counts nothing
-		case !r.Valid():
-			return false, corrupt("quota rule %016x is not valid: delete it", r.Hash())
-		default:
-			set.rules = append(set.rules, *r)
-		}
-		return true, nil
-	})
+	err := o.eachRule(lk, format.KeyQuota(0, 0), format.MaxKeyU64,
+		func(_ *format.Key, r *format.QuotaRule) (bool, error) {
+			switch {
+			case r.Op > format.QuotaOpData: // the original stores it, and it counts nothing
+			case !r.Valid():
+				return false, corrupt("quota rule %016x is not valid: delete it", r.Hash())
+			default:
+				set.rules = append(set.rules, *r)
+			}
+			return true, nil
+		})
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +94,9 @@ func (o *op) loadQuota(lk *lock.Lock) (*quotaSet, error) {
 
 // eachRule calls fn with the rules from a key on, up to those of hash last, until it
 // returns false.
-func (o *op) eachRule(lk *lock.Lock, key format.Key, last uint64, fn func(k *format.Key, r *format.QuotaRule) (bool, error)) error {
+func (o *op) eachRule(
+	lk *lock.Lock, key format.Key, last uint64, fn func(k *format.Key, r *format.QuotaRule) (bool, error),
+) error {
 	end := format.KeyQuota(last, format.MaxKeyU64-1) // so that a position behind it has a number
 	for {
 		n, err := o.v.engine.Next(&o.wait, lk, &key, &end, o.buf[:])
@@ -222,8 +227,11 @@ func (v *Volume) DeleteQuotaRule(c *Caller, r format.QuotaRule) error {
 	})
 }
 
-// changeQuota calls fn in a transaction. key is that of the rule if it was found, otherwise an unused one.
-func (v *Volume) changeQuota(c *Caller, kind txn.Kind, r *format.QuotaRule, fn func(o *op, lk *lock.Lock, key *format.Key, found bool) error) error {
+// changeQuota calls fn in a transaction. key is that of the rule if it was found, otherwise an
+// unused one.
+func (v *Volume) changeQuota(
+	c *Caller, kind txn.Kind, r *format.QuotaRule, fn func(o *op, lk *lock.Lock, key *format.Key, found bool) error,
+) error {
 	if v.vers < 2 {
 		return syscall.EOPNOTSUPP
 	}
@@ -254,7 +262,9 @@ func (v *Volume) changeQuota(c *Caller, kind txn.Kind, r *format.QuotaRule, fn f
 
 // QuotaRules returns up to limit rules in the order in which they are stored, from a
 // position on, and the position behind them. The first one is the zero value.
-func (v *Volume) QuotaRules(c *Caller, from [2]uint64, limit int) (rules []format.QuotaRule, next [2]uint64, err error) {
+func (v *Volume) QuotaRules(
+	c *Caller, from [2]uint64, limit int,
+) (rules []format.QuotaRule, next [2]uint64, err error) {
 	if v.vers < 2 {
 		return nil, from, syscall.EOPNOTSUPP
 	}
@@ -265,11 +275,12 @@ func (v *Volume) QuotaRules(c *Caller, from [2]uint64, limit int) (rules []forma
 		return nil, from, err
 	}
 	next = from
-	err = o.eachRule(lk, format.KeyQuota(from[0], from[1]), format.MaxKeyU64, func(k *format.Key, r *format.QuotaRule) (bool, error) {
-		rules = append(rules, *r)
-		next = [2]uint64{k.Second, k.Third + 1}
-		return len(rules) < limit, nil
-	})
+	err = o.eachRule(lk, format.KeyQuota(from[0], from[1]), format.MaxKeyU64,
+		func(k *format.Key, r *format.QuotaRule) (bool, error) {
+			rules = append(rules, *r)
+			next = [2]uint64{k.Second, k.Third + 1}
+			return len(rules) < limit, nil
+		})
 	return rules, next, err
 }
 

@@ -33,7 +33,8 @@ func name(i int, val uint64, source, flags uint8) func(r *format.QuotaRule) {
 
 func count(r *format.QuotaRule) { r.RuleFlags = format.QuotaCount }
 
-// TestProperty32_QuotaRulesWaitForTheirReaders: another mount writes under the old rules while a new one comes.
+// TestProperty32_QuotaRulesWaitForTheirReaders: another mount writes under the old rules while a
+// new one comes.
 func TestProperty32_QuotaRulesWaitForTheirReaders(t *testing.T) {
 	synctest.Test(t, testQuotaRulesWaitForTheirReaders)
 }
@@ -98,15 +99,30 @@ func TestQuota(t *testing.T) {
 	}{
 		{},
 		{rules: []format.QuotaRule{rule(1, inode, 201)}},
-		{rules: []format.QuotaRule{rule(1, inode, 200)}, root: syscall.EDQUOT, user: syscall.EDQUOT, dir: syscall.EDQUOT},
+		{
+			rules: []format.QuotaRule{rule(1, inode, 200)}, root: syscall.EDQUOT, user: syscall.EDQUOT,
+			dir: syscall.EDQUOT,
+		},
 		{rules: []format.QuotaRule{rule(1, inode, 3, count)}},
-		{rules: []format.QuotaRule{rule(1, inode, 2, count)}, root: syscall.EDQUOT, user: syscall.EDQUOT, dir: syscall.EDQUOT},
+		{
+			rules: []format.QuotaRule{rule(1, inode, 2, count)}, root: syscall.EDQUOT, user: syscall.EDQUOT,
+			dir: syscall.EDQUOT,
+		},
 		{rules: []format.QuotaRule{rule(1, inode, 0, name(0, 8, 0, 0))}}, // no such total
-		{rules: []format.QuotaRule{rule(1, inode, 100, name(1, 0, format.QuotaUID, 0))}, user: syscall.EDQUOT, dir: syscall.EDQUOT},
+		{
+			rules: []format.QuotaRule{rule(1, inode, 100, name(1, 0, format.QuotaUID, 0))}, user: syscall.EDQUOT,
+			dir: syscall.EDQUOT,
+		},
 		{rules: []format.QuotaRule{rule(1, inode, 100, name(1, 0, format.QuotaGID, 0))}, dir: syscall.EDQUOT},
-		{rules: []format.QuotaRule{rule(1, inode, 100, name(1, 50, format.QuotaGID, format.QuotaSelect))}, dir: syscall.EDQUOT},
+		{
+			rules: []format.QuotaRule{rule(1, inode, 100, name(1, 50, format.QuotaGID, format.QuotaSelect))},
+			dir:   syscall.EDQUOT,
+		},
 		{rules: []format.QuotaRule{rule(1, inode, 1), rule(2, inode, 500, uidIs)}, root: syscall.EDQUOT},
-		{rules: []format.QuotaRule{rule(2, inode, 1), rule(1, inode, 500, uidIs)}, root: syscall.EDQUOT, user: syscall.EDQUOT, dir: syscall.EDQUOT},
+		{
+			rules: []format.QuotaRule{rule(2, inode, 1), rule(1, inode, 500, uidIs)}, root: syscall.EDQUOT,
+			user: syscall.EDQUOT, dir: syscall.EDQUOT,
+		},
 		{rules: []format.QuotaRule{rule(1, data, 1)}, wri: syscall.EDQUOT},
 		{rules: []format.QuotaRule{rule(1, data, 1, uidIs)}}, // the file is of root
 	} {

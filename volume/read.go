@@ -81,7 +81,8 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		s := inodeEdit{ino: ino, lk: lk, in: in}
 		end := min(off+uint64(len(buf)), maxFileSize)
 		err := o.checkOnline(&s, off>>format.SmallShift, blocksOf(end), waitRead)
-		if err == nil && (o.kernel.Mapped || o.kernel.IsFault != nil && o.kernel.IsFault(o.c)) { // no request precedes a store
+		// no request precedes a store
+		if err == nil && (o.kernel.Mapped || o.kernel.IsFault != nil && o.kernel.IsFault(o.c)) {
 			err = o.checkOnline(&s, 0, blocksOf(in.Size), waitWrite)
 		}
 		if err != nil {

@@ -11,8 +11,8 @@ import (
 	"scoutfs/volume"
 )
 
-// TestWritesWithRegionPreallocation writes, preallocates and cuts a sparse file at random while regions are
-// preallocated, and compares it with a copy in memory.
+// TestWritesWithRegionPreallocation writes, preallocates and cuts a sparse file at random while
+// regions are preallocated, and compares it with a copy in memory.
 func TestWritesWithRegionPreallocation(t *testing.T) {
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})
@@ -29,7 +29,8 @@ func TestWritesWithRegionPreallocation(t *testing.T) {
 			switch rng.IntN(12) {
 			case 0:
 				want = want[:min(off, len(want))]
-				must[volume.Attr](t)(m.v().Setattr(root, f, &volume.SetAttr{Valid: volume.SetSize, Size: uint64(len(want))}))
+				must[volume.Attr](t)(m.v().Setattr(root,
+					f, &volume.SetAttr{Valid: volume.SetSize, Size: uint64(len(want))}))
 				clear(want[len(want):cap(want)])
 			case 1:
 				ok(t, m.v().Fallocate(root, f, volume.FallocKeepSize, int64(off), int64(n)))

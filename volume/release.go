@@ -24,10 +24,10 @@ func blockRange(off, n uint64) (first, end uint64, ok bool) {
 	return off >> format.SmallShift, last>>format.SmallShift + 1, last >= off
 }
 
-// Release takes the data of n bytes at off offline and frees its blocks: an archive holds a copy of the
-// file at the given data version, and programs that access the range wait until it is staged. Size,
-// times and versions stay. EINVAL unless ino is a regular file and the range is aligned to 4096 bytes, ESTALE
-// if the file has another data version. After an error a part may be released.
+// Release takes the data of n bytes at off offline and frees its blocks: an archive holds a copy of
+// the file at the given data version, and programs that access the range wait until it is staged.
+// Size, times and versions stay. EINVAL unless ino is a regular file and the range is aligned to
+// 4096 bytes, ESTALE if the file has another data version. After an error a part may be released.
 // EPERM under retention without CAP_SYS_ADMIN.
 func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) error {
 	if n == 0 {
@@ -140,8 +140,8 @@ func (o *op) releaseStep(s *inodeEdit, r *releasing) error {
 	return nil
 }
 
-// setOffline takes the blocks of p offline. Preallocated blocks from block eof on become a hole: the archive has
-// no data for it, so programs would wait for ever if the file grew.
+// setOffline takes the blocks of p offline. Preallocated blocks from block eof on become a hole:
+// the archive has no data for it, so programs would wait for ever if the file grew.
 func (w *window) setOffline(p Extent, eof uint64) error {
 	if p.end() > eof {
 		from := max(p.Iblock, eof)

@@ -36,7 +36,8 @@ type renaming struct {
 //
 // RenameExchange together with another flag, and any other flag, give EINVAL.
 func (v *Volume) Rename(c *Caller, odir format.Ino, oname string, ndir format.Ino, nname string, flags uint32) error {
-	if flags&^(RenameNoreplace|RenameExchange|RenameWhiteout) != 0 || flags&RenameExchange != 0 && flags != RenameExchange {
+	if flags&^(RenameNoreplace|RenameExchange|RenameWhiteout) != 0 ||
+		flags&RenameExchange != 0 && flags != RenameExchange {
 		return syscall.EINVAL
 	}
 	for _, name := range [...]string{oname, nname} {
@@ -168,7 +169,8 @@ func (o *op) lockRename(r *renaming, src, dst format.Ino) error {
 		}
 		return &o.inodes[o.addInode(ino)]
 	}
-	r.from, r.to, r.src, r.dst, r.white, r.orphans = editOf(r.odir), editOf(r.ndir), editOf(src), editOf(dst), editOf(r.whiteout), nil
+	r.from, r.to, r.src, r.dst, r.white, r.orphans = editOf(r.odir), editOf(r.ndir), editOf(src), editOf(dst),
+		editOf(r.whiteout), nil
 	if r.white != nil {
 		r.white.fresh = true
 	}

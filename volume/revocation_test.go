@@ -84,13 +84,15 @@ var busyPrograms = map[string]func(v *volume.Volume, k *busyKernel, f format.Ino
 	},
 }
 
-// Another mount gets the lock of a group soon, whatever requests programs send for one of its files.
+// Another mount gets the lock of a group soon, whatever requests programs send for one of its
+// files.
 func TestEveryRevocationEnds(t *testing.T) {
 	for name, request := range busyPrograms {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w, k := newWorld(t, 2), &busyKernel{}
-				m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
+				m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}),
+					w.mount(mountOptions{})
 				f, near := m.create(t, "f", pattern(blockSize, 1)).Ino, m.create(t, "near", nil).Ino
 				k.ino.Store(uint64(f))
 				ok(t, m.v().OpenForWriting(root, f, false))

@@ -230,7 +230,8 @@ func testRevocationWaitsForAnswers(t *testing.T) {
 			m1.v().Answered(c)
 			wg.Wait()
 			if n := k.early.Load(); n != 0 || k.all.Load() == before {
-				t.Errorf("%s, writable %t: %d of %d invalidations came before the kernel had the answer", what, writable, n, k.all.Load()-before)
+				t.Errorf("%s, writable %t: %d of %d invalidations came before the kernel had the answer", what,
+					writable, n, k.all.Load()-before)
 			}
 			if writable {
 				m1.v().CloseWritable(f)

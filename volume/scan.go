@@ -34,7 +34,8 @@ func (v *Volume) scanLoop(ctx context.Context) {
 			return
 		}
 		if err := v.ScanOrphans(ctx); err != nil && ctx.Err() == nil {
-			v.log.Warn("volume: scan for orphans failed: if it repeats, unmount everywhere and run scoutfs check", "error", err)
+			v.log.Warn("volume: scan for orphans failed: if it repeats, unmount everywhere and run scoutfs check",
+				"error", err)
 		}
 	}
 }

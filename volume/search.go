@@ -20,7 +20,9 @@ import (
 // It finds what was committed, and other inodes too: those whose xattr has a name of
 // the same hash, or was removed since. EINVAL for a name without the tag srch.
 // See doc/semantics.md#srch.
-func (v *Volume) SearchXattrs(c *Caller, name string, first, last format.Ino, limit int) (inos []format.Ino, end bool, err error) {
+func (v *Volume) SearchXattrs(
+	c *Caller, name string, first, last format.Ino, limit int,
+) (inos []format.Ino, end bool, err error) {
 	if t, ok := format.ParseTags(name); !ok || t&format.TagSrch == 0 {
 		return nil, false, syscall.EINVAL
 	}

@@ -93,8 +93,8 @@ func (s *searched) compare(m *mount) {
 	}
 }
 
-// TestProperty58_SearchesFindWhatIsCommitted changes xattrs on one of three mounts after the other, while all compact
-// search files. Now and then one dies.
+// TestProperty58_SearchesFindWhatIsCommitted changes xattrs on one of three mounts after the other,
+// while all compact search files. Now and then one dies.
 func TestProperty58_SearchesFindWhatIsCommitted(t *testing.T) {
 	w := newSized(t, 2, diskSize, diskSize, func(o *server.Options) { o.ForceRotate = func() bool { return true } })
 	opts := mountOptions{txn: func(o *txn.Options) {
@@ -181,8 +181,8 @@ func (f *fragile) fault(op simdisk.FaultOp) error {
 	return simdisk.ErrInjected
 }
 
-// TestProperty60_FailedCompactionsGiveTheirBlocksBack lets each operation of a device fail once, on a mount that does
-// nothing but compact search files.
+// TestProperty60_FailedCompactionsGiveTheirBlocksBack lets each operation of a device fail once, on
+// a mount that does nothing but compact search files.
 func TestProperty60_FailedCompactionsGiveTheirBlocksBack(t *testing.T) {
 	w := newSized(t, 2, diskSize, diskSize, func(o *server.Options) { o.ForceRotate = func() bool { return true } })
 	writer := w.mount(mountOptions{txn: func(o *txn.Options) {
@@ -197,10 +197,11 @@ func TestProperty60_FailedCompactionsGiveTheirBlocksBack(t *testing.T) {
 	f := new(fragile)
 	f.next.Store(1)
 	w.meta.SetFault(f.fault) // before the mount, whose compactions begin at once
-	worker := w.mount(mountOptions{meta: w.meta.Opener("fragile"), data: w.data, cache: 1 << 20, txn: func(o *txn.Options) {
-		f.Service = o.Service
-		o.Service, o.CommitInterval, o.CompactDelay = f, time.Hour, func() time.Duration { return time.Millisecond }
-	}})
+	worker := w.mount(mountOptions{meta: w.meta.Opener("fragile"), data: w.data, cache: 1 << 20,
+		txn: func(o *txn.Options) {
+			f.Service = o.Service
+			o.Service, o.CommitInterval, o.CompactDelay = f, time.Hour, func() time.Duration { return time.Millisecond }
+		}})
 	// Four times log files, once sorted ones, and what is left of them.
 	testenv.Await(t, "the end of compactions", func() bool { return f.pieces.Load() == 10 })
 	w.meta.SetFault(nil)
@@ -259,7 +260,9 @@ func TestDamagedSearchFile(t *testing.T) {
 	log, roots := &logBuffer{}, &restless{change: change}
 	worker := w.mount(mountOptions{
 		txn: func(o *txn.Options) {
-			o.CompactDelay, o.Log = func() time.Duration { return time.Millisecond }, slog.New(slog.NewTextHandler(log, nil))
+			o.CompactDelay, o.Log = func() time.Duration {
+				return time.Millisecond
+			}, slog.New(slog.NewTextHandler(log, nil))
 		},
 		vol: func(o *volume.Options) { roots.Service, o.Service = o.Service, roots },
 	})
@@ -268,7 +271,8 @@ func TestDamagedSearchFile(t *testing.T) {
 	testenv.Await(t, "the compaction of the other logs", func() bool {
 		return len(logs()) < 8 && worker.eng.Srch().CompactError > 5
 	})
-	if text := log.String(); strings.Count(text, "scoutfs check") != 1 || !strings.Contains(text, fmt.Sprintf("block=%d ", damaged)) {
+	if text := log.String(); strings.Count(text, "scoutfs check") != 1 ||
+		!strings.Contains(text, fmt.Sprintf("block=%d ", damaged)) {
 		t.Errorf("damaged is block %d; the log says:\n%s", damaged, text)
 	}
 	invert()

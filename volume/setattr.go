@@ -319,7 +319,8 @@ func (o *op) finishTruncate(s *inodeEdit) error {
 	}
 }
 
-// changeTruncated is changeFull for a step that must find no extents which a truncation has left behind the size of a file.
+// changeTruncated is changeFull for a step that must find no extents which a truncation has left
+// behind the size of a file.
 func (o *op) changeTruncated(kind txn.Kind, fn func() error) error {
 	for {
 		var pending *inodeEdit

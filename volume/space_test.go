@@ -117,9 +117,9 @@ func TestDataFullAfterCrash(t *testing.T) {
 // what is reserved, and three lists that are half empty.
 const lowMeta = 34681 + 3*4092
 
-// TestMetadataFull fills the metadata device until it is low: what may need more
-// fails with ENOSPC, all that gives some back works, also after a crash, and then
-// everything works again. Only in fake time does a quiet period prove that no commit or merge will make room.
+// TestMetadataFull fills the metadata device until it is low: what may need more fails with ENOSPC,
+// all that gives some back works, also after a crash, and then everything works again. Only in fake
+// time does a quiet period prove that no commit or merge will make room.
 func TestMetadataFull(t *testing.T) {
 	testenv.Slow(t)
 	synctest.Test(t, testMetadataFull)
@@ -138,7 +138,9 @@ func testMetadataFull(t *testing.T) {
 	must[volume.Attr](t)(v.Mkdir(root, d, "empty", 0o700))
 	file := must[volume.Attr](t)(v.Create(root, d, "file", 0o600)).Ino
 	m.write(t, file, 0, make([]byte, 1<<20))
-	xattrs := map[string]string{"user.small": "x", "scoutfs.srch.a": "x", "scoutfs.totl.a.1.2.3": "1", "scoutfs.indx.a.1.2": ""}
+	xattrs := map[string]string{
+		"user.small": "x", "scoutfs.srch.a": "x", "scoutfs.totl.a.1.2.3": "1", "scoutfs.indx.a.1.2": "",
+	}
 	for name, val := range xattrs {
 		ok(t, v.Setxattr(root, file, name, []byte(val), 0))
 	}
@@ -337,8 +339,10 @@ func (m *mount) scribble(rng *rand.Rand, dir format.Ino, n int) error {
 		}
 		switch {
 		case err == nil:
-		case errors.Is(err, syscall.ENOENT), errors.Is(err, syscall.EEXIST), errors.Is(err, syscall.EISDIR), errors.Is(err, syscall.ENOTDIR),
-			errors.Is(err, syscall.EINVAL), errors.Is(err, syscall.EPERM), errors.Is(err, syscall.ELOOP), errors.Is(err, syscall.ENOTEMPTY):
+		case errors.Is(err, syscall.ENOENT), errors.Is(err, syscall.EEXIST), errors.Is(err, syscall.EISDIR),
+			errors.Is(err, syscall.ENOTDIR),
+			errors.Is(err, syscall.EINVAL), errors.Is(err, syscall.EPERM), errors.Is(err, syscall.ELOOP),
+			errors.Is(err, syscall.ENOTEMPTY):
 		default:
 			return err
 		}
@@ -367,13 +371,15 @@ func (m *mount) empty(t *testing.T, dir format.Ino) {
 func (m *mount) awaitFree(t *testing.T, before format.NetStatfs, merge *atomic.Bool) {
 	t.Helper()
 	var after, last format.NetStatfs
-	for still := 0; still < 1000; still++ { // deletions go on after unlink, and blocks of merged log trees are freed later
+	// deletions go on after unlink, and blocks of merged log trees are freed later
+	for still := 0; still < 1000; still++ {
 		merge.Store(true)
 		if after = m.statfs(t); after.InodeCount < last.InodeCount {
 			still = 0
 		}
 		last = after
-		if after.FreeData == before.FreeData && after.InodeCount == before.InodeCount && after.FreeMeta+40 >= before.FreeMeta {
+		if after.FreeData == before.FreeData && after.InodeCount == before.InodeCount &&
+			after.FreeMeta+40 >= before.FreeMeta {
 			t.Logf("%d metadata blocks less free than before", before.FreeMeta-after.FreeMeta)
 			return
 		}

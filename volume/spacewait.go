@@ -21,8 +21,8 @@ import (
 const (
 	// spacePause is the time between two attempts of a mount's waiting calls.
 	spacePause = 250 * time.Millisecond
-	// maxWaitingWritebacks is how many write-backs of pages may wait. Each keeps a handler. The files
-	// of one owner get half of them.
+	// maxWaitingWritebacks is how many write-backs of pages may wait. Each keeps a handler. The
+	// files of one owner get half of them.
 	maxWaitingWritebacks = 384
 )
 
@@ -84,7 +84,8 @@ func (w *spaceWaits) needPages(r inoRange) (done func()) {
 	}
 }
 
-// arePagesNeeded reports whether needPages applies to ino. The channel is closed when it may begin to.
+// arePagesNeeded reports whether needPages applies to ino. The channel is closed when it may begin
+// to.
 func (w *spaceWaits) arePagesNeeded(ino format.Ino) (bool, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -115,7 +116,8 @@ func (w *spaceWaits) takeTurn() bool {
 	return true
 }
 
-// allocData is [txn.Tx.AllocData]. It notes a lack of data blocks, since low metadata is ENOSPC too.
+// allocData is [txn.Tx.AllocData]. It notes a lack of data blocks, since low metadata is ENOSPC
+// too.
 func (o *op) allocData(want uint64) (format.Blkno, uint64, error) {
 	blkno, got, err := o.tx.AllocData(want)
 	o.noData = errors.Is(err, syscall.ENOSPC)

@@ -157,7 +157,8 @@ func TestSpaceWaitEnds(t *testing.T) {
 	})
 }
 
-// TestWritebackYieldsItsPage: a revocation and a release need the page, and must not wait for space.
+// TestWritebackYieldsItsPage: a revocation and a release need the page, and must not wait for
+// space.
 func TestWritebackYieldsItsPage(t *testing.T) {
 	withFullVolume(t, func(t *testing.T, f *fullVolume) {
 		v := f.a.v()
@@ -187,7 +188,8 @@ func TestWritebackYieldsItsPage(t *testing.T) {
 	})
 }
 
-// TestAppendAfterSpaceWait: the rest of an append must not overwrite what another mount has put there.
+// TestAppendAfterSpaceWait: the rest of an append must not overwrite what another mount has put
+// there.
 func TestAppendAfterSpaceWait(t *testing.T) {
 	for _, moved := range []bool{false, true} {
 		withFullVolume(t, func(t *testing.T, f *fullVolume) {
@@ -258,7 +260,8 @@ func TestWaitersShareAttempts(t *testing.T) {
 	})
 }
 
-// TestWritebacksOfOneOwnerLeaveRoom: a page that may not wait for space loses what was stored there.
+// TestWritebacksOfOneOwnerLeaveRoom: a page that may not wait for space loses what was stored
+// there.
 func TestWritebacksOfOneOwnerLeaveRoom(t *testing.T) {
 	withFullVolume(t, func(t *testing.T, f *fullVolume) {
 		v := f.a.v()
@@ -287,7 +290,8 @@ func TestWritebacksOfOneOwnerLeaveRoom(t *testing.T) {
 	})
 }
 
-// TestWaitsBeyondShare: of two users, only the one without a share is refused, and an exit ends a wait.
+// TestWaitsBeyondShare: of two users, only the one without a share is refused, and an exit ends a
+// wait.
 func TestWaitsBeyondShare(t *testing.T) {
 	withFullVolume(t, func(t *testing.T, f *fullVolume) {
 		var exited atomic.Bool

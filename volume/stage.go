@@ -10,14 +10,14 @@ import (
 	"scoutfs/txn"
 )
 
-// Stage writes n bytes at off of an offline file back from the archive, which holds them at the given
-// data version, and returns how many. read fills a buffer with the next bytes; it is called without any lock, since the
-// memory that it reads may be a mapping of a file of this volume. Only the block counts change, and
-// waiting programs go on. Ranges can come in any order and at once.
+// Stage writes n bytes at off of an offline file back from the archive, which holds them at the
+// given data version, and returns how many. read fills a buffer with the next bytes; it is called
+// without any lock, since the memory that it reads may be a mapping of a file of this volume. Only
+// the block counts change, and waiting programs go on. Ranges can come in any order and at once.
 //
-// EINVAL unless ino is a regular file, off is aligned to 4096 bytes, and the range ends there too or at the
-// end of the file; ESTALE if the file has another data version. A short count has no error.
-// EPERM under retention without CAP_SYS_ADMIN.
+// EINVAL unless ino is a regular file, off is aligned to 4096 bytes, and the range ends there too
+// or at the end of the file; ESTALE if the file has another data version. A short count has no
+// error. EPERM under retention without CAP_SYS_ADMIN.
 func (v *Volume) Stage(c *Caller, ino format.Ino, version, off uint64, n int, read func([]byte) error) (int, error) {
 	if n < 0 || off+uint64(n) > maxFileSize || off+uint64(n) < off || !isAligned(off) {
 		return 0, syscall.EINVAL
@@ -59,7 +59,8 @@ type staging struct {
 	replaced bool   // the kernel may have pages of what was there
 }
 
-// check refuses to stage to a file that is not what the archive holds, or a range that it does not have.
+// check refuses to stage to a file that is not what the archive holds, or a range that it does not
+// have.
 func (st *staging) check(o *op, in *format.Inode) error {
 	if !isReg(in) || st.end > in.Size || st.end != in.Size && !isAligned(st.end) {
 		return syscall.EINVAL

@@ -12,8 +12,8 @@ import (
 	"scoutfs/volume"
 )
 
-// TestPreallocatedBlocksCount: each reply with attributes counts what fallocate has allocated inside of
-// the file, and the stored counts leave it out.
+// TestPreallocatedBlocksCount: each reply with attributes counts what fallocate has allocated
+// inside of the file, and the stored counts leave it out.
 func TestPreallocatedBlocksCount(t *testing.T) {
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})
@@ -61,7 +61,8 @@ func TestPreallocatedBlocksCount(t *testing.T) {
 	w.check()
 }
 
-// TestLengthOfSymlinks: the length that programs see is that of the target, also for the longest one.
+// TestLengthOfSymlinks: the length that programs see is that of the target, also for the longest
+// one.
 func TestLengthOfSymlinks(t *testing.T) {
 	m := one(t)
 	for _, n := range []int{1, 895, 896, 4095} {
@@ -79,8 +80,8 @@ func TestLengthOfSymlinks(t *testing.T) {
 	}
 }
 
-// TestAvailableSpace: what statfs calls available is what files can take, so nothing once the data device is full
-// or metadata is low.
+// TestAvailableSpace: what statfs calls available is what files can take, so nothing once the data
+// device is full or metadata is low.
 func TestAvailableSpace(t *testing.T) {
 	w := newSized(t, 2, diskSize, 256<<20)
 	m := w.mount(mountOptions{})

@@ -17,7 +17,9 @@ func (v *Volume) Totals(from [3]uint64, limit int) ([]format.IocXattrTotal, erro
 	out := make([]format.IocXattrTotal, n)
 	for i := range out {
 		it := &items[i]
-		out[i] = format.IocXattrTotal{Name: [3]uint64{it.Key.First, it.Key.Second, it.Key.Third}, Total: it.Totl.Total, Count: it.Totl.Count}
+		out[i] = format.IocXattrTotal{
+			Name: [3]uint64{it.Key.First, it.Key.Second, it.Key.Third}, Total: it.Totl.Total, Count: it.Totl.Count,
+		}
 	}
 	v.m.TotlReadCopied.Add(int64(n))
 	return out, err

@@ -92,8 +92,8 @@ func (f *tester) compareTagged(m *mount) {
 	}
 }
 
-// TestProperty56_DeletedFilesLeaveTotalsAndIndex changes what another mount has written, before and after
-// that one has left.
+// TestProperty56_DeletedFilesLeaveTotalsAndIndex changes what another mount has written, before and
+// after that one has left.
 func TestProperty56_DeletedFilesLeaveTotalsAndIndex(t *testing.T) {
 	w := newWorld(t, 2)
 	a, b := w.mount(mountOptions{}), w.mount(mountOptions{})

@@ -10,9 +10,10 @@ import (
 	"scoutfs/lock"
 )
 
-// Transfer is a direct read or overwrite whose one device operation the caller submits itself, so that a thread can have many
-// under way. It holds what [Volume.Read] and an overwrite hold while the device works: the cluster lock, the inode's stripe for
-// reading, and for a write the transaction. It may end on another goroutine. See doc/transport.md#pipelines.
+// Transfer is a direct read or overwrite whose one device operation the caller submits itself, so
+// that a thread can have many under way. It holds what [Volume.Read] and an overwrite hold while
+// the device works: the cluster lock, the inode's stripe for reading, and for a write the
+// transaction. It may end on another goroutine. See doc/transport.md#pipelines.
 type Transfer struct {
 	FD int      // of the data device
 	Op block.Op // the caller sets Err
@@ -21,8 +22,9 @@ type Transfer struct {
 	s *inodeEdit
 }
 
-// StartTransfer begins t for the bytes of buf at off, without waiting for anything. It reports false, and has changed nothing, unless
-// they are whole blocks of one written extent, and all locks and items are there. c must stay valid until t ends.
+// StartTransfer begins t for the bytes of buf at off, without waiting for anything. It reports
+// false, and has changed nothing, unless they are whole blocks of one written extent, and all locks
+// and items are there. c must stay valid until t ends.
 func (v *Volume) StartTransfer(t *Transfer, c *Caller, ino format.Ino, off int64, buf []byte, write bool) bool {
 	if off < 0 || off%format.SmallSize != 0 || !alignedBuf(buf) {
 		return false
@@ -65,7 +67,8 @@ func (t *Transfer) tryLock() bool {
 	}
 	o.v.refs.MarkCached(s.ino)
 	if t.Op.Write {
-		if o.v.vers >= 2 && o.tryAcquire(lock.Quota(), format.LockRead) == nil || !o.v.engine.TryBeginIn(&o.wait, kindOf(true), &o.hold) {
+		if o.v.vers >= 2 && o.tryAcquire(lock.Quota(), format.LockRead) == nil ||
+			!o.v.engine.TryBeginIn(&o.wait, kindOf(true), &o.hold) {
 			return false
 		}
 		s.data, o.seq, o.nindex = true, o.hold.Seq(), o.nlocks
@@ -80,8 +83,8 @@ func (t *Transfer) unlock() {
 	t.o, t.s = nil, nil
 }
 
-// cachedInode reads the inode if it is cached. For a write it must have been written in this transaction already: then its item is
-// dirty and stays cached, and no index changes.
+// cachedInode reads the inode if it is cached. For a write it must have been written in this
+// transaction already: then its item is dirty and stays cached, and no index changes.
 func (t *Transfer) cachedInode() bool {
 	o, s := t.o, t.s
 	key, val := format.KeyInode(s.ino), format.Bytes(&s.in)
@@ -93,10 +96,12 @@ func (t *Transfer) cachedInode() bool {
 	return !t.Op.Write || s.in.MetaSeq == o.seq && s.in.DataSeq == o.seq
 }
 
-// isPlainOverwrite reports whether a write is known to be allowed in place, and to take no privileges off the file.
+// isPlainOverwrite reports whether a write is known to be allowed in place, and to take no
+// privileges off the file.
 func (t *Transfer) isPlainOverwrite() bool {
 	o, s := t.o, t.s
-	if s.in.Flags&(format.InodeRetention|format.InodeTruncate) != 0 || s.in.Mode&(modeSUID|modeSGID) != 0 || o.mayBeAttached(&s.in) {
+	if s.in.Flags&(format.InodeRetention|format.InodeTruncate) != 0 || s.in.Mode&(modeSUID|modeSGID) != 0 ||
+		o.mayBeAttached(&s.in) {
 		return false
 	}
 	if !o.v.versions.isUnseen(s.ino, o.seq) {
@@ -147,8 +152,8 @@ func (t *Transfer) mapBlocks(off uint64) bool {
 	return blkno < uint64(o.v.data.Size())>>format.SmallShift
 }
 
-// editSpins is how often TryFinish tries the mutex of an inode's changes. Another CPU holds it for a few microseconds,
-// which is less than it costs to pass a transfer to a thread that may wait.
+// editSpins is how often TryFinish tries the mutex of an inode's changes. Another CPU holds it for
+// a few microseconds, which is less than it costs to pass a transfer to a thread that may wait.
 const editSpins = 10000
 
 // TryFinish is Finish without waiting. If ended is false, it has done nothing.
@@ -164,8 +169,8 @@ func (t *Transfer) TryFinish() (done, ended bool) {
 	return t.finishLocked(), true
 }
 
-// Finish ends t when the device has completed its operation. If done is false, the caller repeats the call with [Volume.Read] or
-// [Volume.Write], which report errors.
+// Finish ends t when the device has completed its operation. If done is false, the caller repeats
+// the call with [Volume.Read] or [Volume.Write], which report errors.
 func (t *Transfer) Finish() (done bool) {
 	if t.Op.Write {
 		t.o.v.editsOf(t.s.ino).Lock()

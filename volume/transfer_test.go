@@ -93,17 +93,25 @@ func TestTransferStarts(t *testing.T) {
 		prepare     func(f *transferFile) error
 		read, write bool
 	}{
-		"written":         {off: blockSize, read: true, write: true},
-		"unaligned":       {off: 512},
-		"hole":            {off: 4 * blockSize},
-		"last block":      {off: 5 * blockSize},
-		"preallocated":    {off: 4 * blockSize, prepare: func(f *transferFile) error { return f.v.Fallocate(root, f.ino, 0, 4*blockSize, blockSize) }},
+		"written":    {off: blockSize, read: true, write: true},
+		"unaligned":  {off: 512},
+		"hole":       {off: 4 * blockSize},
+		"last block": {off: 5 * blockSize},
+		"preallocated": {
+			off: 4 * blockSize, prepare: func(f *transferFile) error {
+				return f.v.Fallocate(root, f.ino, 0, 4*blockSize, blockSize)
+			},
+		},
 		"dirty in memory": {prepare: func(f *transferFile) error { return f.write(0, 10, 0) }},
-		"released":        {prepare: func(f *transferFile) error { return f.v.Release(root, f.ino, blockSize, blockSize, f.version()) }},
-		"lock elsewhere":  {prepare: func(f *transferFile) error { return f.other.Setxattr(root, f.ino, "user.x", nil, 0) }},
-		"committed":       {read: true, prepare: func(f *transferFile) error { return f.v.Fsync(root, f.ino) }},
-		"xattr":           {read: true, write: true, prepare: xattr("user.x")},
-		"capabilities":    {read: true, prepare: xattr("security.capability")},
+		"released": {
+			prepare: func(f *transferFile) error { return f.v.Release(root, f.ino, blockSize, blockSize, f.version()) },
+		},
+		"lock elsewhere": {
+			prepare: func(f *transferFile) error { return f.other.Setxattr(root, f.ino, "user.x", nil, 0) },
+		},
+		"committed":    {read: true, prepare: func(f *transferFile) error { return f.v.Fsync(root, f.ino) }},
+		"xattr":        {read: true, write: true, prepare: xattr("user.x")},
+		"capabilities": {read: true, prepare: xattr("security.capability")},
 		"set-user-id": {read: true, prepare: func(f *transferFile) error {
 			_, err := f.v.Setattr(root, f.ino, &volume.SetAttr{Valid: volume.SetMode, Mode: 0o4700})
 			return err
@@ -111,7 +119,11 @@ func TestTransferStarts(t *testing.T) {
 		"retention": {read: true, prepare: func(f *transferFile) error {
 			return f.v.SetAttrX(root, f.ino, &format.IocAttrX{Mask: format.IocAttrBits, Bits: format.IocAttrRetention})
 		}},
-		"new quota rule": {read: true, prepare: func(f *transferFile) error { return f.v.AddQuotaRule(root, rule(1, format.QuotaOpData, 0)) }},
+		"new quota rule": {
+			read: true, prepare: func(f *transferFile) error {
+				return f.v.AddQuotaRule(root, rule(1, format.QuotaOpData, 0))
+			},
+		},
 	} {
 		withTransferFile(t, name, func(f *transferFile) {
 			if c.prepare != nil {
@@ -127,8 +139,8 @@ func TestTransferStarts(t *testing.T) {
 	}
 }
 
-// While the device has a write, the file keeps its blocks and its lock, and no commit passes it. The test runs in real time:
-// a truncation waits for a mutex, and fake time would stand still.
+// While the device has a write, the file keeps its blocks and its lock, and no commit passes it.
+// The test runs in real time: a truncation waits for a mutex, and fake time would stand still.
 func TestTransferHolds(t *testing.T) {
 	for name, call := range map[string]func(f *transferFile) error{
 		"commit": func(f *transferFile) error { return f.v.Fsync(root, f.ino) },
@@ -144,7 +156,8 @@ func TestTransferHolds(t *testing.T) {
 	}
 }
 
-// holdsUp checks that call waits for a write that is under way, and that later writes wait for call.
+// holdsUp checks that call waits for a write that is under way, and that later writes wait for
+// call.
 func (f *transferFile) holdsUp(call func(*transferFile) error) {
 	t, before := f.t, f.version()
 	copy(f.buf, "new data")

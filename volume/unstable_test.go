@@ -10,8 +10,8 @@ import (
 	"scoutfs/volume"
 )
 
-// TestWalkUnstable finds an inode of the open transaction, also where that begins a new lock group of
-// the index.
+// TestWalkUnstable finds an inode of the open transaction, also where that begins a new lock group
+// of the index.
 func TestWalkUnstable(t *testing.T) {
 	w := newWorld(t, 2)
 	m := w.mount(mountOptions{})

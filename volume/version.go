@@ -113,8 +113,8 @@ func (o *op) changeExposed(kind txn.Kind, fn func() error, e *exposedError) erro
 	}
 }
 
-// commitVersion commits a file. It raises the version first, unless the open transaction has changed
-// the data already.
+// commitVersion commits a file. It raises the version first, unless the open transaction has
+// changed the data already.
 func (o *op) commitVersion(kind txn.Kind, e *exposedError) error {
 	s, needed := e.s, false
 	err := o.changeOnce(kind, func() error {

@@ -259,8 +259,8 @@ func testVersionOnFullVolume(t *testing.T) {
 	f.w.check()
 }
 
-// A truncation that cannot relocate its last block leaves the block alone. When the file grows again,
-// the zeros reach the block only after a commit.
+// A truncation that cannot relocate its last block leaves the block alone. When the file grows
+// again, the zeros reach the block only after a commit.
 func TestCutOnFullVolume(t *testing.T) {
 	var cut, grown crashImage
 	var ino format.Ino

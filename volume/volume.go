@@ -42,8 +42,10 @@ type Volume struct {
 
 	deleteWait time.Duration // of Close
 
-	stripes [1 << stripeBits]synctestlock.RWMutex // the only truth on order between changes of an inode and reads of several of its items
-	edits   [64]synctestlock.Mutex                // taken last, by tasks that change an inode with its stripe locked for reading
+	// the only truth on order between changes of an inode and reads of several of its items
+	stripes [1 << stripeBits]synctestlock.RWMutex
+	// taken last, by tasks that change an inode with its stripe locked for reading
+	edits   [64]synctestlock.Mutex
 	quota   atomic.Pointer[quotaSet]
 	inos    [2]inoPool // directories, others
 	lanes   lanes
@@ -117,9 +119,10 @@ func (v *Volume) readRoot(ctx context.Context) error {
 	return err
 }
 
-// Close stores times of last access, treats all inodes as forgotten, deletes those without a link, and ends
-// background work. It leaves deletions that take longer than [Options].DeleteWait to the
-// orphan scan of any mount, and also those that take longer than ctx, which is an error. The caller must then close the engine, which commits.
+// Close stores times of last access, treats all inodes as forgotten, deletes those without a link,
+// and ends background work. It leaves deletions that take longer than [Options].DeleteWait to the
+// orphan scan of any mount, and also those that take longer than ctx, which is an error. The caller
+// must then close the engine, which commits.
 func (v *Volume) Close(ctx context.Context) error {
 	v.waits.close(syscall.ESHUTDOWN)
 	select {

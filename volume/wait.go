@@ -171,8 +171,8 @@ func (w *waiters) remove(t *waiter) bool {
 	return true
 }
 
-// Deferred is the error of a read that meets offline data, if its caller wants to wait without a goroutine: see
-// [KernelRequest]. The read has done nothing and holds nothing.
+// Deferred is the error of a read that meets offline data, if its caller wants to wait without a
+// goroutine: see [KernelRequest]. The read has done nothing and holds nothing.
 type Deferred struct {
 	all *waiters
 	w   *waiter
@@ -181,8 +181,8 @@ type Deferred struct {
 // Error says that the read waits.
 func (d *Deferred) Error() string { return "volume: the read waits for offline data" }
 
-// Then has done called once when the wait ends: with nil the read is to be repeated, otherwise that is its error. done must not
-// block, and may be called before Then returns.
+// Then has done called once when the wait ends: with nil the read is to be repeated, otherwise that
+// is its error. done must not block, and may be called before Then returns.
 func (d *Deferred) Then(done func(error)) { d.all.onEnd(d.w, done) }
 
 // IsBrief reports whether the read waits for the end of a revocation, and not for offline data.
@@ -195,7 +195,8 @@ func (d *Deferred) List() {
 	d.w.hidden = false
 }
 
-// Cancel ends the wait without a call of what Then was given. It is false if the wait has ended already.
+// Cancel ends the wait without a call of what Then was given. It is false if the wait has ended
+// already.
 func (d *Deferred) Cancel() bool { return d.all.remove(d.w) }
 
 // offlineError is what an attempt returns that met offline data.
@@ -280,7 +281,9 @@ func (o *op) sleep(w *waiter, abandoned <-chan struct{}) error {
 
 // offline registers the call as a waiter and returns the error that says so.
 func (o *op) offline(ino format.Ino, iblock uint64, op uint8) error {
-	return &offlineError{o.v.waits.add(&waiter{ino: ino, iblock: iblock, op: op, hidden: o.kernel.Defer && op != waitPages})}
+	return &offlineError{
+		o.v.waits.add(&waiter{ino: ino, iblock: iblock, op: op, hidden: o.kernel.Defer && op != waitPages}),
+	}
 }
 
 // checkOnline returns an offlineError if an extent of ino that intersects the
@@ -311,8 +314,8 @@ func (o *op) checkOnline(s *inodeEdit, from, to uint64, op uint8) error {
 	return nil
 }
 
-// wakeWaiters makes those look again that wait for what s has got back: a step of staging knows which
-// blocks that are, so that of thousands of programs only those with something to do wake up.
+// wakeWaiters makes those look again that wait for what s has got back: a step of staging knows
+// which blocks that are, so that of thousands of programs only those with something to do wake up.
 func (s *inodeEdit) wakeWaiters(w *waiters) {
 	if s.staged[1] == 0 {
 		w.wakeAll(s.ino)
@@ -332,8 +335,8 @@ func compareWaiting(a, b Waiting) int {
 	return cmp.Or(cmp.Compare(a.Ino, b.Ino), cmp.Compare(a.Iblock, b.Iblock))
 }
 
-// DataWaiting returns the first places behind (ino, iblock) at which programs of this mount wait for
-// offline data, in order and at most limit.
+// DataWaiting returns the first places behind (ino, iblock) at which programs of this mount wait
+// for offline data, in order and at most limit.
 func (v *Volume) DataWaiting(ino format.Ino, iblock uint64, limit int) []Waiting {
 	after := Waiting{Ino: ino, Iblock: iblock}
 	var first []Waiting // sorted; there may be many waiters and few places that are asked for
@@ -359,8 +362,9 @@ func (v *Volume) DataWaiting(ino format.Ino, iblock uint64, limit int) []Waiting
 	return first
 }
 
-// FailWaiting makes the programs of this mount fail with err that wait for the given blocks of ino with one of the
-// operations, and returns how many there were. ESTALE if no program of this mount uses ino, EINVAL if it is no file.
+// FailWaiting makes the programs of this mount fail with err that wait for the given blocks of ino
+// with one of the operations, and returns how many there were. ESTALE if no program of this mount
+// uses ino, EINVAL if it is no file.
 func (v *Volume) FailWaiting(c *Caller, ino format.Ino, first, end uint64, ops uint8, err error) (int, error) {
 	if ino != format.RootIno && !v.refs.Used(ino) {
 		return 0, syscall.ESTALE

@@ -85,8 +85,8 @@ func (w *spaceWaits) longest() (d time.Duration) {
 	return d
 }
 
-// LongestWaits returns how long the calls of this mount that have waited longest have done so by now,
-// for offline data and for free data blocks. A time is 0 if no call waits.
+// LongestWaits returns how long the calls of this mount that have waited longest have done so by
+// now, for offline data and for free data blocks. A time is 0 if no call waits.
 func (v *Volume) LongestWaits() (data, space time.Duration) {
 	return v.waits.longest(), v.space.longest()
 }

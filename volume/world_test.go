@@ -60,9 +60,11 @@ func newWorld(t testing.TB, vers uint64) *world {
 
 func newSized(t testing.TB, vers uint64, metaSize, dataSize int64, tune ...func(*server.Options)) *world {
 	t.Helper()
-	meta, data := simdisk.New(metaSize, simdisk.Options{Name: "meta"}), simdisk.New(dataSize, simdisk.Options{Name: "data"})
+	meta, data := simdisk.New(metaSize, simdisk.Options{Name: "meta"}), simdisk.New(dataSize,
+		simdisk.Options{Name: "data"})
 	_, err := mkfs.Format(meta, data, mkfs.Options{
-		Slots: map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:12345")}, Version: vers, AllowSmall: true, Force: true,
+		Slots: map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:12345")}, Version: vers,
+		AllowSmall: true, Force: true,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -73,7 +75,10 @@ func newSized(t testing.TB, vers uint64, metaSize, dataSize int64, tune ...func(
 // openWorld starts a server on disks that hold a volume.
 func openWorld(t testing.TB, meta, data *simdisk.Disk, tune ...func(*server.Options)) *world {
 	t.Helper()
-	w := &world{t: t, meta: meta, data: data, tune: tune, log: slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	w := &world{
+		t: t, meta: meta, data: data, tune: tune,
+		log: slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	}
 	w.start()
 	return w
 }
@@ -169,14 +174,16 @@ func (m *mount) open(opts mountOptions) (err error) {
 		Revoker: m, Log: w.log,
 	})
 	handle := rpc.Handlers(
-		rpc.MountInvalidate.Serve(func(id uint64, l format.NetLock, _ func(format.NetLock, error)) { m.locks.HandleInvalidate(id, l) }),
-		rpc.MountOpenInoMap.Serve(func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
-			r := format.NetOpenInoMap{Args: args}
-			if v := m.vol.Load(); v != nil {
-				r.Bits = v.OpenMap(args.Group)
-			}
-			reply(r, nil)
-		}),
+		rpc.MountInvalidate.Serve(
+			func(id uint64, l format.NetLock, _ func(format.NetLock, error)) { m.locks.HandleInvalidate(id, l) }),
+		rpc.MountOpenInoMap.Serve(
+			func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
+				r := format.NetOpenInoMap{Args: args}
+				if v := m.vol.Load(); v != nil {
+					r.Bits = v.OpenMap(args.Group)
+				}
+				reply(r, nil)
+			}),
 		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
 			if m.vol.Load() != nil {
 				m.eng.SyncAsync()
@@ -184,7 +191,8 @@ func (m *mount) open(opts mountOptions) (err error) {
 			reply(rpc.Empty{}, nil)
 		}),
 	)
-	if m.local, err = w.net.Connect(context.Background(), w.srv, testcluster.ClientOptions{Rid: m.rid, Handle: handle}); err != nil {
+	if m.local, err = w.net.Connect(context.Background(), w.srv,
+		testcluster.ClientOptions{Rid: m.rid, Handle: handle}); err != nil {
 		return err
 	}
 	if opts.cache == 0 {

@@ -16,20 +16,23 @@ const maxStep = 256
 // maxWindow is how many extents a write loads at once.
 const maxWindow = 1024
 
-// Write writes data to a file and returns how much was written, and the new
-// attributes: with WriteAppend the data begins at their size minus that. It
-// waits while any data of the file is archived. A short count has no error; the
-// next call will say what is wrong. Pages that the kernel brings back are written in
-// full or fail, since it takes any count for all of them; what they hold behind the end of the
-// file is left out. The data is durable after Fsync. data is only read, and not kept. With WriteDirect it is on the
-// device when Write returns, and if it and off are aligned to 4096 it is not copied either.
+// Write writes data to a file and returns how much was written, and the new attributes: with
+// WriteAppend the data begins at their size minus that. It waits while any data of the file is
+// archived. A short count has no error; the next call will say what is wrong. Pages that the kernel
+// brings back are written in full or fail, since it takes any count for all of them; what they hold
+// behind the end of the file is left out. The data is durable after Fsync. data is only read, and
+// not kept. With WriteDirect it is on the device when Write returns, and if it and off are aligned
+// to 4096 it is not copied either.
 func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags uint32) (int, Attr, error) {
 	if off < 0 {
 		return 0, Attr{}, syscall.EINVAL
 	}
 	o := v.start(c)
 	defer o.end()
-	w := writing{off: uint64(off), data: data, add: flags&WriteAppend != 0, kill: flags&WriteKillPriv != 0, direct: flags&WriteDirect != 0}
+	w := writing{
+		off: uint64(off), data: data, add: flags&WriteAppend != 0, kill: flags&WriteKillPriv != 0,
+		direct: flags&WriteDirect != 0,
+	}
 	err := o.await(func() error { return o.write(ino, &w) })
 	if w.add && w.done > 0 && w.off < uint64(off) {
 		v.rules.AppendedEarly(ino)
@@ -365,7 +368,8 @@ func (o *op) writeBlocks(p *piece, buf []byte) error {
 	if !ok || p.direct {
 		return o.doOps()
 	}
-	// An undo leaves the blocks dirty, and only a commit keeps them from overwriting what the lock's next holder writes.
+	// An undo leaves the blocks dirty, and only a commit keeps them from overwriting what the
+	// lock's next holder writes.
 	o.dirty = o.tx.Seq()
 	defer clear(o.ops)
 	return cache.Buffer(o.ops)

@@ -130,7 +130,8 @@ func (v *Volume) Setxattr(c *Caller, ino format.Ino, name string, val []byte, fl
 		return syscall.ERANGE
 	case len(val) > format.MaxXattrValue:
 		return syscall.E2BIG
-	case flags&^(XattrCreate|XattrReplace|XattrKillSGID) != 0 || flags&(XattrCreate|XattrReplace) == XattrCreate|XattrReplace:
+	case flags&^(XattrCreate|XattrReplace|XattrKillSGID) != 0 ||
+		flags&(XattrCreate|XattrReplace) == XattrCreate|XattrReplace:
 		return syscall.EINVAL
 	}
 	if isACLName(name) {
@@ -342,7 +343,9 @@ func (v *Volume) Listxattr(c *Caller, ino format.Ino, buf []byte) (int, error) {
 // ListHidden copies names of xattrs with the tag hide to buf, each with a NUL,
 // from the cursor (hash, id) on, and returns how many bytes it filled and the
 // next cursor. It stops at the first name that does not fit.
-func (v *Volume) ListHidden(c *Caller, ino format.Ino, hash uint32, id uint64, buf []byte) (n int, nextHash uint32, nextID uint64, err error) {
+func (v *Volume) ListHidden(
+	c *Caller, ino format.Ino, hash uint32, id uint64, buf []byte,
+) (n int, nextHash uint32, nextID uint64, err error) {
 	nextHash, nextID = hash, id
 	err = v.walkXattrs(c, ino, hash, id, func(hash uint32, id uint64, name []byte, hidden bool) error {
 		if !hidden {

@@ -176,13 +176,15 @@ func TestACLs(t *testing.T) {
 		t.Errorf("directory inherits mode %o, default ACL %x", sub.Mode, get(sub.Ino, def))
 	}
 	file := must[volume.Attr](t)(v.Create(c, d, "file", 0o666))
-	if want := rawACL(1, 6, noID, 2, 6, 1000, 4, 5, noID, 16, 6, noID, 32, 4, noID); file.Mode&0o777 != 0o664 || get(file.Ino, access) != string(want) {
+	if want := rawACL(1, 6, noID, 2, 6, 1000, 4, 5, noID, 16, 6, noID, 32, 4, noID); file.Mode&0o777 != 0o664 ||
+		get(file.Ino, access) != string(want) {
 		t.Errorf("file inherits mode %o, ACL %x", file.Mode, get(file.Ino, access))
 	}
 	if link := must[volume.Attr](t)(v.Symlink(c, d, "link", "x")); link.Mode&0o777 != 0o777 {
 		t.Errorf("symbolic link has mode %o", link.Mode)
 	}
-	_, err := v.Setattr(root, must[volume.Attr](t)(v.Lookup(root, d, "link")).Ino, &volume.SetAttr{Valid: volume.SetMode})
+	_, err := v.Setattr(root, must[volume.Attr](t)(v.Lookup(root, d, "link")).Ino,
+		&volume.SetAttr{Valid: volume.SetMode})
 	wantErr(t, "chmod of a symbolic link", err, syscall.EOPNOTSUPP)
 	ok(t, v.Setxattr(root, d, def, []byte{2, 0, 0, 0}, 0)) // no entries: remove
 	plain := must[volume.Attr](t)(v.Create(c, d, "plain", 0o666))

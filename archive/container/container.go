@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package container is the format of an archive's objects: a POSIX tar file that ends with its own index.
+// Package container is the format of an archive's objects: a POSIX tar file that ends with its own
+// index.
 //
 //	files, directories, links ...      sorted by path
 //	.scoutfs-archive/inodes/...        a hard link to each file with data, see [Writer.SetTree]
@@ -9,8 +10,9 @@
 //	.scoutfs-archive/ID.end            512 bytes of JSON: the volume, and place and checksum of the index
 //	1024 zeros
 //
-// So tar gets the files back, and two short reads from the end tell what an object holds. The index also has entries without
-// a member: files of which only names or attributes have changed. See doc/archive-design.md#objects.
+// So tar gets the files back, and two short reads from the end tell what an object holds. The index
+// also has entries without a member: files of which only names or attributes have changed. See
+// doc/archive-design.md#objects.
 package container
 
 import (
@@ -93,7 +95,8 @@ func NewWriter(w io.Writer, fsid uint64, destination, id string) *Writer {
 // Size returns how many bytes were written.
 func (w *Writer) Size() int64 { return w.out.n }
 
-// SizeOf returns the size of an object with one file. A store must know it in advance if that is huge.
+// SizeOf returns the size of an object with one file. A store must know it in advance if that is
+// huge.
 func SizeOf(destination, id string, e *Entry) (int64, error) {
 	w := NewWriter(io.Discard, 0, destination, id)
 	err := w.Reserve(e)
@@ -109,8 +112,8 @@ func (w *Writer) Reserve(e *Entry) error {
 	return err
 }
 
-// Add adds an inode; e must not change until Close. data writes its e.Size bytes, and Add returns their copy. If data
-// is nil there is no copy, and the inode gets the members of [Writer.AddNames].
+// Add adds an inode; e must not change until Close. data writes its e.Size bytes, and Add returns
+// their copy. If data is nil there is no copy, and the inode gets the members of [Writer.AddNames].
 func (w *Writer) Add(e *Entry, data func(io.Writer) error) (*Copy, error) {
 	if data == nil {
 		w.members = append(w.members, member{entry: e})
@@ -157,7 +160,8 @@ func (w *Writer) contents(h *tar.Header, data func(io.Writer) error) (off int64,
 	return off, Sum(sum.Sum64()), err
 }
 
-// describe writes a member about the object. It calls data twice, for the size first, so as not to keep it in memory.
+// describe writes a member about the object. It calls data twice, for the size first, so as not to
+// keep it in memory.
 func (w *Writer) describe(suffix string, data func(io.Writer) error) (t trailer, err error) {
 	size := counter{w: io.Discard}
 	if err := data(&size); err != nil {
@@ -223,8 +227,8 @@ func (w *Writer) writeIndex(out io.Writer) error {
 	return nil
 }
 
-// ReadIndex calls fn for the entries of an object of the given size, with the volume that they are from. read returns a
-// range of the object. fn is called only if the whole index is right.
+// ReadIndex calls fn for the entries of an object of the given size, with the volume that they are
+// from. read returns a range of the object. fn is called only if the whole index is right.
 func ReadIndex(size int64, read func(off, n int64) ([]byte, error), fn func(fsid uint64, e *Entry) error) error {
 	b, err := read(max(size-tailSize, 0), blockSize)
 	if err != nil {

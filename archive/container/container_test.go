@@ -69,7 +69,10 @@ func TestObject(t *testing.T) {
 
 // TestSparseMember: a standard reader gets the file back, whatever its name has in it.
 func TestSparseMember(t *testing.T) {
-	e := &Entry{Ino: 5, Mode: syscall.S_IFREG | 0o644, Size: 1 << 20, Version: 3, Links: []Link{{2, "d/1 GNU_sparse.x"}, {1, "second"}}}
+	e := &Entry{
+		Ino: 5, Mode: syscall.S_IFREG | 0o644, Size: 1 << 20, Version: 3,
+		Links: []Link{{2, "d/1 GNU_sparse.x"}, {1, "second"}},
+	}
 	m, want := sparse.Map{{Off: 8192, End: 16384}}, make([]byte, e.Size)
 	copy(want[12288:], "hello")
 	var out bytes.Buffer
@@ -84,7 +87,8 @@ func TestSparseMember(t *testing.T) {
 	}
 	r := tar.NewReader(&out)
 	for _, member := range [][2]string{
-		{e.Path(), string(want)}, {"second", ""}, {Dir + "/id-sparse.xxh64", fmt.Sprintf("%016x  %s\n", xxhash.Sum64(want), e.Path())},
+		{e.Path(), string(want)}, {"second", ""},
+		{Dir + "/id-sparse.xxh64", fmt.Sprintf("%016x  %s\n", xxhash.Sum64(want), e.Path())},
 	} {
 		h, err := r.Next()
 		if err != nil {
@@ -98,17 +102,21 @@ func TestSparseMember(t *testing.T) {
 
 // FuzzIndex gives the reader any index with a right checksum, and any end.
 func FuzzIndex(f *testing.F) {
-	f.Add([]byte(`{"ino":5,"links":[{"dir":1,"path":"a%FF"}],"mode":33188,"size":5,"copies":[{"xxh64":"26c7"}]}`+"\n"), []byte{})
+	f.Add([]byte(`{"ino":5,"links":[{"dir":1,"path":"a%FF"}],"mode":33188,"size":5,"copies":[{"xxh64":"26c7"}]}`+"\n"),
+		[]byte{})
 	f.Add([]byte("null\n"), []byte(`{"format":1,"index_offset":9223372036854775807,"index_size":1}`))
 	f.Fuzz(func(t *testing.T, index, end []byte) {
 		if len(end) == 0 {
-			end, _ = json.Marshal(trailer{Format: formatVersion, Size: int64(len(index)), Sum: Sum(xxhash.Sum64(index))})
+			end, _ = json.Marshal(trailer{
+				Format: formatVersion, Size: int64(len(index)), Sum: Sum(xxhash.Sum64(index)),
+			})
 		}
 		list, _ := readIndex(fmt.Appendf(slices.Clip(index), "%-1536s", end))
 		for _, e := range list {
 			text, err := json.Marshal(e)
 			var again Entry
-			if err = errors.Join(err, json.Unmarshal(text, &again)); err != nil || !cmp.Equal(e, &again, cmpopts.EquateEmpty()) {
+			if err = errors.Join(err, json.Unmarshal(text, &again)); err != nil ||
+				!cmp.Equal(e, &again, cmpopts.EquateEmpty()) {
 				t.Fatalf("%+v comes back as %+v, %v", e, again, err)
 			}
 		}
@@ -121,8 +129,8 @@ type flatTree map[string]bool
 func (t flatTree) Directory(_ format.Ino, path string) *Entry { t[path] = true; return nil }
 func (t flatTree) WasDirectory(path string) bool              { return t[path] }
 
-// TestEntriesOfDifferentMoments: names of one object contradict each other, and no member gets lost or
-// lies below a symbolic link.
+// TestEntriesOfDifferentMoments: names of one object contradict each other, and no member gets lost
+// or lies below a symbolic link.
 func TestEntriesOfDifferentMoments(t *testing.T) {
 	var out bytes.Buffer
 	w := NewWriter(&out, 9, "tape", "id")
@@ -143,7 +151,8 @@ func TestEntriesOfDifferentMoments(t *testing.T) {
 	const anchor = "1 " + anchorDir + "0000000000000009/0/"
 	r := tar.NewReader(&out)
 	for _, want := range []string{
-		"0 a", "5 " + Dir, anchor + "10", "0 a", anchor + "11", "5 a", "0 a/x", "2 b", "5 b", "0 b/y", "2 b.~15~", anchor + "12", anchor + "14",
+		"0 a", "5 " + Dir, anchor + "10", "0 a", anchor + "11", "5 a", "0 a/x", "2 b", "5 b", "0 b/y", "2 b.~15~",
+		anchor + "12", anchor + "14",
 	} {
 		if h, err := r.Next(); err != nil || fmt.Sprintf("%c %s", h.Typeflag, h.Name) != want {
 			t.Fatalf("member %+v, %v; want %s", h, err, want)

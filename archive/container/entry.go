@@ -12,7 +12,8 @@ import (
 	"scoutfs/format"
 )
 
-// Entry is all that is needed to make an inode again, and where its data is. Indexes and dumps are lists of entries.
+// Entry is all that is needed to make an inode again, and where its data is. Indexes and dumps are
+// lists of entries.
 type Entry struct {
 	Ino  format.Ino `json:"ino"`
 	Seq  uint64     `json:"seq"`  // the volume's stable sequence number before the inode was read
@@ -39,8 +40,8 @@ type Entry struct {
 // Time is seconds and nanoseconds since 1970.
 type Time [2]int64
 
-// Link is a name of an inode. A restore goes by the directory, which may have been renamed since; the path is for
-// people, and for directories that have no entry.
+// Link is a name of an inode. A restore goes by the directory, which may have been renamed since;
+// the path is for people, and for directories that have no entry.
 type Link struct {
 	Dir  format.Ino `json:"dir"`
 	Path Name       `json:"path"`
@@ -103,7 +104,8 @@ func (s *Sum) UnmarshalText(b []byte) error {
 	return err
 }
 
-// Name is any bytes. JSON strings must be UTF-8, so other bytes and the percent sign are written as %XX.
+// Name is any bytes. JSON strings must be UTF-8, so other bytes and the percent sign are written as
+// %XX.
 type Name string
 
 // MarshalText implements encoding.TextMarshaler.

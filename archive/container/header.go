@@ -22,7 +22,8 @@ var tarTypes = map[uint32]byte{
 	syscall.S_IFIFO: tar.TypeFifo, syscall.S_IFCHR: tar.TypeChar, syscall.S_IFBLK: tar.TypeBlock,
 }
 
-// maxXattrBytes keeps a header below the 1 MiB that readers accept. Further xattrs are only in the index.
+// maxXattrBytes keeps a header below the 1 MiB that readers accept. Further xattrs are only in the
+// index.
 const maxXattrBytes = 256 << 10
 
 var keyEscapes = strings.NewReplacer("%", "%25", "=", "%3D") // those of GNU tar
@@ -32,8 +33,8 @@ func headerOf(e *Entry) *tar.Header {
 	h := &tar.Header{
 		Format: tar.FormatPAX, Typeflag: tarTypes[e.Type()], Name: e.Path(), Linkname: string(e.Target),
 		Mode: int64(e.Mode & 0o7777), Uid: int(e.UID), Gid: int(e.GID), ModTime: time.Unix(e.Mtime[0], e.Mtime[1]),
-		AccessTime: time.Unix(e.Atime[0], e.Atime[1]), Devmajor: int64(unix.Major(e.Rdev)), Devminor: int64(unix.Minor(e.Rdev)),
-		PAXRecords: map[string]string{},
+		AccessTime: time.Unix(e.Atime[0], e.Atime[1]), Devmajor: int64(unix.Major(e.Rdev)),
+		Devminor: int64(unix.Minor(e.Rdev)), PAXRecords: map[string]string{},
 	}
 	total := 0
 	for _, x := range e.Xattrs {

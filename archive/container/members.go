@@ -27,8 +27,8 @@ type Tree interface {
 	WasDirectory(path string) bool
 }
 
-// SetTree makes the object fit for recovery with tar, as doc/archive-design.md#members-for-tar describes it. It must
-// precede the first member.
+// SetTree makes the object fit for recovery with tar, as doc/archive-design.md#members-for-tar
+// describes it. It must precede the first member.
 func (w *Writer) SetTree(t Tree) { w.tree, w.anchors = t, make(map[string]string) }
 
 const (
@@ -43,7 +43,8 @@ type openDir struct {
 }
 
 // AddNames writes the members of an inode without data and without an entry of the index. The names
-// of a file with data become hard links to the anchor of a copy in an earlier object, if it has one.
+// of a file with data become hard links to the anchor of a copy in an earlier object, if it has
+// one.
 func (w *Writer) AddNames(e *Entry) error {
 	if e.HasData() {
 		if anchor := w.anchorOf(e); anchor != "" {
@@ -64,8 +65,8 @@ func (w *Writer) AddNames(e *Entry) error {
 	return w.addLinks(e, e.Links[min(len(e.Links), 1):], h.Name)
 }
 
-// anchorOf returns the anchor of the newest version of a file in the destination, if tar has made it
-// by the time it reads this object.
+// anchorOf returns the anchor of the newest version of a file in the destination, if tar has made
+// it by the time it reads this object.
 func (w *Writer) anchorOf(e *Entry) (anchor string) {
 	version := uint64(0)
 	for _, c := range e.Copies {
@@ -95,7 +96,8 @@ func (w *Writer) start(e *Entry) (h *tar.Header, err error) {
 		w.open = append(w.open, openDir{h.Name, h.PAXRecords[defaultACL] != ""})
 	}
 	// tar keeps an ACL that a file inherits, or that a directory has from an earlier object.
-	if n := len(w.open); e.Type() == syscall.S_IFDIR || e.Type() != syscall.S_IFLNK && n > 0 && w.open[n-1].hasDefaultACL {
+	if n := len(w.open); e.Type() == syscall.S_IFDIR || e.Type() != syscall.S_IFLNK && n > 0 &&
+		w.open[n-1].hasDefaultACL {
 		stateACL(h)
 	}
 	return h, nil
@@ -210,9 +212,9 @@ func anchorHeader(name, anchor string) *tar.Header {
 		Mode: 0o600}
 }
 
-// writeAnchor writes the anchor of the data member with a name, if that is still to do. Anchors wait
-// until the end, or until another member takes the name: GNU tar sets the times of a directory as soon
-// as a member lies outside of it.
+// writeAnchor writes the anchor of the data member with a name, if that is still to do. Anchors
+// wait until the end, or until another member takes the name: GNU tar sets the times of a directory
+// as soon as a member lies outside of it.
 func (w *Writer) writeAnchor(name string) error {
 	anchor, ok := w.anchors[name]
 	if !ok {

@@ -13,19 +13,20 @@ import (
 	"scoutfs/archive/internal/sparse"
 )
 
-// SparseSuffix ends the names of the objects in which all files are sparse members. The name says so
-// because agents of the first release drop unknown fields when they rewrite the record of a copy.
+// SparseSuffix ends the names of the objects in which all files are sparse members. The name says
+// so because agents of the first release drop unknown fields when they rewrite the record of a
+// copy.
 const SparseSuffix = "-sparse"
 
-// IsSparse reports whether the copy is a map and the data without the holes. Its checksum then leaves
-// out the blocks of zeros: see doc/archive-design.md#sparse-members.
+// IsSparse reports whether the copy is a map and the data without the holes. Its checksum then
+// leaves out the blocks of zeros: see doc/archive-design.md#sparse-members.
 func (c *Copy) IsSparse() bool { return strings.HasSuffix(c.Object, SparseSuffix) }
 
 // maxHashedHoles is how many bytes of holes are worth hashing so that xxhsum can check a file.
 const maxHashedHoles = 1 << 30
 
-// AddSparse is [Writer.Add] for an object with [SparseSuffix]. data writes the contents of the file,
-// which lie in the ranges of m. If data is nil, the call only adds to [Writer.Size].
+// AddSparse is [Writer.Add] for an object with [SparseSuffix]. data writes the contents of the
+// file, which lie in the ranges of m. If data is nil, the call only adds to [Writer.Size].
 func (w *Writer) AddSparse(e *Entry, m sparse.Map, data func(io.WriterAt) error) (*Copy, error) {
 	text, sum, plain := m.Encode(e.Size), sparse.NewBlockSum(e.Size), (*sparse.Sum)(nil)
 	sums := io.WriterAt(sum)
@@ -67,8 +68,8 @@ func (w *Writer) AddSparse(e *Entry, m sparse.Map, data func(io.WriterAt) error)
 	return c, w.finish(added, h.Name)
 }
 
-// writeSparseHeader writes the header of GNU tar's sparse format 1.0. archive/tar drops the records of
-// that format, so they get their names afterwards. They sort before all others.
+// writeSparseHeader writes the header of GNU tar's sparse format 1.0. archive/tar drops the records
+// of that format, so they get their names afterwards. They sort before all others.
 func writeSparseHeader(w io.Writer, h tar.Header, e *Entry) error {
 	const standIn, prefix = "GNU_sparse.", "GNU.sparse."
 	records := map[string]string{"major": "1", "minor": "0", "name": h.Name, "realsize": strconv.FormatInt(e.Size, 10)}

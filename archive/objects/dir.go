@@ -21,9 +21,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// directory is a Store in a directory. Each call opens the directory and stays in it: a disk that is unmounted
-// meanwhile is busy or, with a lazy unmount, still the one that gets the object; between calls
-// it can be unmounted.
+// directory is a Store in a directory. Each call opens the directory and stays in it: a disk that
+// is unmounted meanwhile is busy or, with a lazy unmount, still the one that gets the object;
+// between calls it can be unmounted.
 type directory struct {
 	path  string
 	swept atomic.Int64 // when leftovers were last looked for, Unix seconds
@@ -72,8 +72,8 @@ func (d *directory) with(ctx context.Context, name, key string, op func(*os.Root
 	}))
 }
 
-// root opens the directory for an operation on a key. Only the marker can be looked for, made or removed in
-// a directory without marker; "" does not need one.
+// root opens the directory for an operation on a key. Only the marker can be looked for, made or
+// removed in a directory without marker; "" does not need one.
 func (d *directory) root(key string) (*os.Root, error) {
 	root, err := os.OpenRoot(d.path)
 	if key != "" && errors.Is(err, fs.ErrNotExist) {
@@ -172,8 +172,8 @@ func (d *directory) List(ctx context.Context, prefix string) iter.Seq2[Info, err
 	}
 }
 
-// walk yields the objects below the directory name, whose keys sort as if each directory's name ended
-// with a slash. It returns false when the listing is over.
+// walk yields the objects below the directory name, whose keys sort as if each directory's name
+// ended with a slash. It returns false when the listing is over.
 func (d *directory) walk(ctx context.Context, name, prefix string, yield func(Info, error) bool) bool {
 	var list []Info // directories have a key that ends with a slash
 	err := d.with(ctx, "list", path.Join(name, "*"), func(root *os.Root, s steps) (err error) {
@@ -244,7 +244,11 @@ func (d *directory) Open(ctx context.Context, key string, off, n int64) (io.Read
 	if err := checkRange(key, off, n); err != nil {
 		return nil, errorOf(d, "open", key, err)
 	}
-	r := &fileReader{ctx: ctx, s: newSession(), next: off, left: n, what: func(err error) error { return errorOf(d, "read", key, err) }}
+	r := &fileReader{
+		ctx: ctx, s: newSession(), next: off, left: n, what: func(err error) error {
+			return errorOf(d, "read", key, err)
+		},
+	}
 	err := r.s.do(ctx, func() error {
 		root, err := d.root(key)
 		if err != nil {
@@ -257,7 +261,8 @@ func (d *directory) Open(ctx context.Context, key string, off, n int64) (io.Read
 		if r.file, err = root.Open(key); err != nil {
 			return err
 		}
-		// A verification must read the disk, not memory. The kernel drops only folios that lie in the range as a whole.
+		// A verification must read the disk, not memory. The kernel drops only folios that lie in
+		// the range as a whole.
 		const folio = 2 << 20
 		length := int64(0) // to the end
 		if n >= 0 {

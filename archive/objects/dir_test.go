@@ -107,8 +107,8 @@ func TestDirLeftovers(t *testing.T) {
 	}
 }
 
-// TestDirVanished: a disk that is not mounted any longer is no archive without objects, and nothing is written
-// into its mount point.
+// TestDirVanished: a disk that is not mounted any longer is no archive without objects, and nothing
+// is written into its mount point.
 func TestDirVanished(t *testing.T) {
 	dir, s := openTemp(t)
 	put(t, s, Marker, nil)
@@ -159,7 +159,8 @@ func TestDirLinkNew(t *testing.T) {
 	}
 }
 
-// TestSessionHangs: a disk that hangs stops neither the caller nor, when it responds again, the cleanup.
+// TestSessionHangs: a disk that hangs stops neither the caller nor, when it responds again, the
+// cleanup.
 func TestSessionHangs(t *testing.T) { synctest.Test(t, testSessionHangs) }
 
 func testSessionHangs(t *testing.T) {

@@ -26,8 +26,8 @@ const (
 	sweepTime = time.Hour // between two searches for leftovers; and the age of those of other hosts
 )
 
-// upload is an object on its way into the directory: a locked file in tmpDir until publish. Names begin with
-// the host's boot id: on the same boot, the lock says whether the writer lives.
+// upload is an object on its way into the directory: a locked file in tmpDir until publish. Names
+// begin with the host's boot id: on the same boot, the lock says whether the writer lives.
 type upload struct {
 	dir       *directory
 	key       string
@@ -63,8 +63,8 @@ func (d *directory) Put(ctx context.Context, key string, body io.Reader, size in
 
 func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
-// copyChunks reads one chunk while the one before is written. The body is read on the caller's goroutine
-// only, and not after a return.
+// copyChunks reads one chunk while the one before is written. The body is read on the caller's
+// goroutine only, and not after a return.
 func copyChunks(ctx context.Context, s *session, write func([]byte) error, body io.Reader) error {
 	bufs := [2][]byte{make([]byte, chunkSize), make([]byte, chunkSize)}
 	wait := func() error { return nil }
@@ -84,8 +84,8 @@ func copyChunks(ctx context.Context, s *session, write func([]byte) error, body 
 	}
 }
 
-// readChunk fills b unless the body ends, with io.EOF, or fails. io.ReadFull would hide a body that fails with
-// io.ErrUnexpectedEOF, as one from a cut connection does.
+// readChunk fills b unless the body ends, with io.EOF, or fails. io.ReadFull would hide a body that
+// fails with io.ErrUnexpectedEOF, as one from a cut connection does.
 func readChunk(body io.Reader, b []byte) (n int, err error) {
 	for n < len(b) && err == nil {
 		var m int
@@ -129,8 +129,11 @@ func (u *upload) reserve(size int64) error {
 		}
 		u.file = f
 	}
-	var space unix.Statfs_t // a reservation that fails takes all space from other writers for a moment, and NFS may have none
-	if unix.Fstatfs(int(u.file.Fd()), &space) == nil && space.Blocks > 0 && space.Frsize > 0 && size/space.Frsize > int64(min(space.Bfree, math.MaxInt64)) {
+	// a reservation that fails takes all space from other writers for a moment, and NFS may have
+	// none
+	var space unix.Statfs_t
+	if unix.Fstatfs(int(u.file.Fd()), &space) == nil && space.Blocks > 0 && space.Frsize > 0 &&
+		size/space.Frsize > int64(min(space.Bfree, math.MaxInt64)) {
 		return fmt.Errorf("no room for %d bytes: %w", size, syscall.ENOSPC)
 	}
 	if size > 0 {
@@ -143,7 +146,8 @@ func (u *upload) reserve(size int64) error {
 	return nil
 }
 
-// exists says that there is an object already. A writer that was killed may not have made its name durable.
+// exists says that there is an object already. A writer that was killed may not have made its name
+// durable.
 func (u *upload) exists() error {
 	if err := syncDirs(u.root, u.key); err != nil {
 		return err
@@ -210,7 +214,8 @@ func (u *upload) publish() error {
 	}
 	u.published = true
 	if err := syncDirs(u.root, u.key); err != nil {
-		// The next flush may succeed although this one lost the name, so no later caller must find it.
+		// The next flush may succeed although this one lost the name, so no later caller must find
+		// it.
 		return errors.Join(err, u.root.Remove(u.key))
 	}
 	return nil

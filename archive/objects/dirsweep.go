@@ -34,8 +34,9 @@ func sweepNow(root *os.Root) {
 	}
 }
 
-// sweep removes what killed writers left. now is the time by the clock of the filesystem. Errors can wait for the
-// next sweep. If a writer on another host comes back after an hour without progress, its Put fails.
+// sweep removes what killed writers left. now is the time by the clock of the filesystem. Errors
+// can wait for the next sweep. If a writer on another host comes back after an hour without
+// progress, its Put fails.
 func sweep(root *os.Root, now time.Time) {
 	d, err := root.Open(tmpDir)
 	if err != nil {

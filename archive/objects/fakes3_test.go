@@ -71,7 +71,8 @@ func (f *fakeS3) open(t *testing.T, options string) Store {
 	return s
 }
 
-// operation names a request: its method and the parameter that tells requests with one method apart.
+// operation names a request: its method and the parameter that tells requests with one method
+// apart.
 func operation(r *http.Request) string {
 	for _, name := range []string{"uploads", "uploadId", "restore", "list-type"} {
 		if r.URL.Query().Has(name) {
@@ -98,7 +99,8 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if sent := r.Header.Get("X-Amz-Checksum-Crc32c"); !ok {
 		refuse(w, 404, "NoSuchBucket")
 		return
-	} else if want := r.Header.Get("X-Amz-Content-Sha256"); want != hex.EncodeToString(sum[:]) && (r.TLS == nil || want != "UNSIGNED-PAYLOAD") || sent != "" && sent != *checksum(body) {
+	} else if want := r.Header.Get("X-Amz-Content-Sha256"); want != hex.EncodeToString(sum[:]) &&
+		(r.TLS == nil || want != "UNSIGNED-PAYLOAD") || sent != "" && sent != *checksum(body) {
 		refuse(w, 400, "BadDigest")
 		return
 	}
@@ -161,11 +163,16 @@ func (f *fakeS3) serve(w http.ResponseWriter, r *http.Request, key string, body 
 }
 
 func newFakeObject(r *http.Request, data []byte) *fakeObject {
-	return &fakeObject{data: data, modified: time.Now(), id: r.Header.Get("X-Amz-Meta-" + idMeta), class: r.Header.Get("X-Amz-Storage-Class")}
+	return &fakeObject{
+		data: data, modified: time.Now(), id: r.Header.Get("X-Amz-Meta-" + idMeta),
+		class: r.Header.Get("X-Amz-Storage-Class"),
+	}
 }
 
 func (o *fakeObject) header(h http.Header) {
-	for name, value := range map[string]string{"Storage-Class": o.class, "Restore": o.restore, "Meta-" + idMeta: o.id, "Checksum-Crc32c": *checksum(o.data)} {
+	for name, value := range map[string]string{
+		"Storage-Class": o.class, "Restore": o.restore, "Meta-" + idMeta: o.id, "Checksum-Crc32c": *checksum(o.data),
+	} {
 		if value != "" {
 			h.Set("X-Amz-"+name, value)
 		}
@@ -211,12 +218,15 @@ func (f *fakeS3) serveUpload(w http.ResponseWriter, r *http.Request, key string,
 	case op == "GET uploads":
 		fmt.Fprint(w, "<ListMultipartUploadsResult>")
 		for id, u := range f.uploads {
-			fmt.Fprintf(w, "<Upload><Key>%s</Key><UploadId>%s</UploadId><Initiated>%s</Initiated></Upload>", u.key, id, u.initiated.UTC().Format(time.RFC3339))
+			fmt.Fprintf(w, "<Upload><Key>%s</Key><UploadId>%s</UploadId><Initiated>%s</Initiated></Upload>", u.key, id,
+				u.initiated.UTC().Format(time.RFC3339))
 		}
 		fmt.Fprint(w, "</ListMultipartUploadsResult>")
 	case op == "POST uploads":
 		id = strconv.Itoa(len(f.uploads) + 1)
-		f.uploads[id] = &fakeUpload{key: key, object: *newFakeObject(r, nil), parts: map[int][]byte{}, initiated: time.Now()}
+		f.uploads[id] = &fakeUpload{
+			key: key, object: *newFakeObject(r, nil), parts: map[int][]byte{}, initiated: time.Now(),
+		}
 		fmt.Fprintf(w, "<InitiateMultipartUploadResult><UploadId>%s</UploadId></InitiateMultipartUploadResult>", id)
 	case u == nil:
 		refuse(w, 404, "NoSuchUpload")

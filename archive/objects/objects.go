@@ -3,9 +3,9 @@
 // Package objects keeps the objects of an archive: in a directory, on whatever disk or file server
 // is mounted there, or in an S3 bucket. It knows nothing of what objects contain.
 //
-// A store is in use from the moment that it has the object Marker, which `scoutfs archive init` puts
-// there. Without it all other calls fail with ErrNoMarker. So an empty mount point of a disk that is
-// not mounted is never written to, and never taken for an archive that lost its objects.
+// A store is in use from the moment that it has the object Marker, which `scoutfs archive init`
+// puts there. Without it all other calls fail with ErrNoMarker. So an empty mount point of a disk
+// that is not mounted is never written to, and never taken for an archive that lost its objects.
 package objects
 
 import (
@@ -27,13 +27,14 @@ import (
 // where one fits, and name the store and the key. A call returns within a second or two of the end
 // of its context. It has no limit on its time as long as bytes move, however slowly.
 type Store interface {
-	// Put stores what body has, which must be size bytes; size -1 means not known yet. When it returns
-	// nil the object is durable and whole. Otherwise no object is there, unless the store stopped
-	// responding in the last step: then a whole one may appear, and the next Put says so. If there
-	// is an object with this key, that one stays and the error is EEXIST.
+	// Put stores what body has, which must be size bytes; size -1 means not known yet. When it
+	// returns nil the object is durable and whole. Otherwise no object is there, unless the store
+	// stopped responding in the last step: then a whole one may appear, and the next Put says so.
+	// If there is an object with this key, that one stays and the error is EEXIST.
 	Put(ctx context.Context, key string, body io.Reader, size int64) error
-	// Open reads n bytes from offset off on; n -1 means to the end. What is past the end is left out.
-	// The context ends the reading too. ENOENT: no such object. ErrCold: call Warm and try later.
+	// Open reads n bytes from offset off on; n -1 means to the end. What is past the end is left
+	// out. The context ends the reading too. ENOENT: no such object. ErrCold: call Warm and try
+	// later.
 	Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error)
 	// Stat describes an object. ENOENT: no such object.
 	Stat(ctx context.Context, key string) (Info, error)
@@ -41,8 +42,8 @@ type Store interface {
 	List(ctx context.Context, prefix string) iter.Seq2[Info, error]
 	// Delete removes an object for good. It returns nil if there is none.
 	Delete(ctx context.Context, key string) error
-	// Warm asks for an object in a cold storage class, from which Open returns ErrCold until the store
-	// has fetched it: minutes to days. It does nothing for other objects, or if asked before.
+	// Warm asks for an object in a cold storage class, from which Open returns ErrCold until the
+	// store has fetched it: minutes to days. It does nothing for other objects, or if asked before.
 	Warm(ctx context.Context, key string) error
 	// String returns the address, without secrets.
 	String() string
@@ -56,7 +57,8 @@ type Info struct {
 	Cold     bool // in a storage class that must be asked for it with Warm
 }
 
-// Marker is the key of the object that says that a store is in use. The caller decides what is in it.
+// Marker is the key of the object that says that a store is in use. The caller decides what is in
+// it.
 const Marker = "scoutfs-archive"
 
 // Readable starts the keys of objects that never go to a cold storage class.
@@ -66,17 +68,18 @@ var (
 	// ErrCold is returned by Open for an object in a cold storage class. It is an EAGAIN.
 	ErrCold = fmt.Errorf("the object is in a cold storage class and must be fetched first: %w", syscall.EAGAIN)
 	// ErrNoMarker is returned if the store does not have the object Marker.
-	ErrNoMarker = errors.New("no object " + Marker + " there: if this is a mount point, mount its disk; a new archive needs 'scoutfs archive init'")
+	ErrNoMarker = errors.New("no object " + Marker +
+		" there: if this is a mount point, mount its disk; a new archive needs 'scoutfs archive init'")
 )
 
-// Open returns the store at an address: the path of a directory, or s3://BUCKET/PREFIX with these options, as in
-// ?endpoint=http://127.0.0.1:7070&region=us-east-1
+// Open returns the store at an address: the path of a directory, or s3://BUCKET/PREFIX with these
+// options, as in ?endpoint=http://127.0.0.1:7070&region=us-east-1
 //
 //	endpoint    URL of a server other than AWS
 //	region      of the bucket
 //	profile     section of ~/.aws/config and ~/.aws/credentials
 //	class       storage class of new objects, such as DEEP_ARCHIVE
-//	path-style  if the bucket stands in the path of requests, not in the name of the host: true if there is an endpoint
+//	path-style  the bucket is in the path, not in the host name; the default with an endpoint
 //
 // What is not given comes from the environment variables and files of AWS, credentials always.
 func Open(ctx context.Context, address string) (Store, error) {
@@ -92,8 +95,8 @@ func Open(ctx context.Context, address string) (Store, error) {
 // cleanupTime is how long a call whose context has ended waits for the removal of what it has left.
 const cleanupTime = time.Second
 
-// ended is ctx.Err with the text of the cause. It does not wrap the cause, whose errno would seem to
-// be about the object.
+// ended is ctx.Err with the text of the cause. It does not wrap the cause, whose errno would seem
+// to be about the object.
 func ended(ctx context.Context) error {
 	err := ctx.Err()
 	if cause := context.Cause(ctx); err != nil && cause != err {
@@ -106,7 +109,8 @@ const maxKey = 900 // S3 allows 1024 bytes, with the prefix of the address
 
 // checkKey accepts keys that are valid in each kind of store: relative paths without hidden names.
 func checkKey(key string) error {
-	bad := !fs.ValidPath(key) || len(key) > maxKey || !utf8.ValidString(key) || strings.ContainsFunc(key, unicode.IsControl)
+	bad := !fs.ValidPath(key) || len(key) > maxKey || !utf8.ValidString(key) ||
+		strings.ContainsFunc(key, unicode.IsControl)
 	for name := range strings.SplitSeq(key, "/") {
 		bad = bad || strings.HasPrefix(name, ".") || len(name) > 255
 	}

@@ -63,7 +63,8 @@ func wantError(t *testing.T, err, want error) {
 	}
 }
 
-// conformance are the tests that each kind of store passes. Each gets a store of its own, with the marker.
+// conformance are the tests that each kind of store passes. Each gets a store of its own, with the
+// marker.
 var conformance = []struct {
 	name string
 	test func(*testing.T, Store)
@@ -120,7 +121,10 @@ func testRanges(t *testing.T, s Store) {
 	size := int64(2*chunkSize + 100)
 	b := content(1, int(size))
 	put(t, s, "a", b)
-	for _, r := range [][2]int64{{0, 0}, {0, 1}, {5, 10}, {5, -1}, {chunkSize - 1, 2}, {chunkSize, chunkSize}, {size - 1, 1}, {size - 1, 5}, {size, -1}, {size, 1}, {size + 1, -1}, {0, size + 1}} {
+	for _, r := range [][2]int64{
+		{0, 0}, {0, 1}, {5, 10}, {5, -1}, {chunkSize - 1, 2}, {chunkSize, chunkSize}, {size - 1, 1}, {size - 1, 5},
+		{size, -1}, {size, 1}, {size + 1, -1}, {0, size + 1},
+	} {
 		off, end := min(r[0], size), size
 		if r[1] >= 0 {
 			end = min(off+r[1], size)
@@ -249,7 +253,10 @@ func testBody(t *testing.T, s Store) {
 }
 
 func testKeys(t *testing.T, s Store) {
-	for _, key := range []string{"", ".", "/a", "a/", "a//b", "../a", "a/../b", ".a", "a/.b", "a\nb", "a\xff", strings.Repeat("a", 256), strings.Repeat("a/", 451) + "a"} {
+	for _, key := range []string{
+		"", ".", "/a", "a/", "a//b", "../a", "a/../b", ".a", "a/.b", "a\nb", "a\xff", strings.Repeat("a", 256),
+		strings.Repeat("a/", 451) + "a",
+	} {
 		wantError(t, s.Put(t.Context(), key, strings.NewReader(""), 0), syscall.EINVAL)
 		wantError(t, s.Delete(t.Context(), key), syscall.EINVAL)
 		wantError(t, s.Warm(t.Context(), key), syscall.EINVAL)
@@ -258,7 +265,9 @@ func testKeys(t *testing.T, s Store) {
 		_, err = s.Open(t.Context(), key, 0, -1)
 		wantError(t, err, syscall.EINVAL)
 	}
-	for _, key := range []string{strings.Repeat("a", 255), strings.Repeat(strings.Repeat("a", 200)+"/", 4) + "a", "ä b+c%20&=?#*\\\"'<>"} {
+	for _, key := range []string{
+		strings.Repeat("a", 255), strings.Repeat(strings.Repeat("a", 200)+"/", 4) + "a", "ä b+c%20&=?#*\\\"'<>",
+	} {
 		put(t, s, key, []byte("x"))
 		if got := listed(t, s, key); !slices.Equal(got, []string{key}) || len(get(t, s, key, 0, -1)) != 1 {
 			t.Errorf("%q, want %q", got, key)
@@ -274,7 +283,8 @@ func testCanceled(t *testing.T, s Store) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	body := io.MultiReader(bytes.NewReader(content(1, chunkSize+1)), readerFunc(func([]byte) (int, error) { cancel(); return 0, io.EOF }))
+	body := io.MultiReader(bytes.NewReader(content(1, chunkSize+1)),
+		readerFunc(func([]byte) (int, error) { cancel(); return 0, io.EOF }))
 	wantError(t, s.Put(ctx, "b", body, -1), context.Canceled)
 	_, err = io.Copy(io.Discard, r)
 	wantError(t, err, context.Canceled)

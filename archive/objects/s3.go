@@ -96,7 +96,9 @@ func (b *bucket) Stat(ctx context.Context, key string) (info Info, err error) {
 	if err = b.check(ctx, key); err == nil {
 		var out *s3.HeadObjectOutput
 		if out, err = b.head(ctx, key); err == nil {
-			return Info{Key: key, Size: aws.ToInt64(out.ContentLength), Modified: aws.ToTime(out.LastModified), Cold: cold(out)}, nil
+			return Info{
+				Key: key, Size: aws.ToInt64(out.ContentLength), Modified: aws.ToTime(out.LastModified), Cold: cold(out),
+			}, nil
 		}
 		err = b.missing(ctx, key, err)
 	}
@@ -105,7 +107,8 @@ func (b *bucket) Stat(ctx context.Context, key string) (info Info, err error) {
 
 // cold says if an object is in a class from which it cannot be read, and no readable copy was made.
 func cold(out *s3.HeadObjectOutput) bool {
-	return (coldClass(string(out.StorageClass)) || out.ArchiveStatus != "") && !strings.Contains(aws.ToString(out.Restore), `ongoing-request="false"`)
+	return (coldClass(string(out.StorageClass)) || out.ArchiveStatus != "") &&
+		!strings.Contains(aws.ToString(out.Restore), `ongoing-request="false"`)
 }
 
 func coldClass(class string) bool {
@@ -182,7 +185,10 @@ func (b *bucket) List(ctx context.Context, prefix string) iter.Seq2[Info, error]
 					continue // made by another program, as are the names of folders
 				}
 				warm := o.RestoreStatus != nil && !aws.ToBool(o.RestoreStatus.IsRestoreInProgress)
-				info := Info{Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified), Cold: coldClass(string(o.StorageClass)) && !warm}
+				info := Info{
+					Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
+					Cold: coldClass(string(o.StorageClass)) && !warm,
+				}
 				if !yield(info, nil) {
 					return
 				}

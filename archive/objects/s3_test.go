@@ -34,7 +34,9 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "a request for a server that is not a test's:", r.Host)
 		w.WriteHeader(http.StatusForbidden)
 	}))
-	for name, value := range map[string]string{"HTTP_PROXY": proxy.URL, "HTTPS_PROXY": proxy.URL, "NO_PROXY": "", "no_proxy": ""} {
+	for name, value := range map[string]string{
+		"HTTP_PROXY": proxy.URL, "HTTPS_PROXY": proxy.URL, "NO_PROXY": "", "no_proxy": "",
+	} {
 		os.Setenv(name, value)
 	}
 	code := m.Run()
@@ -52,7 +54,8 @@ func TestS3Huge(t *testing.T) {
 	wantError(t, s.Put(t.Context(), "a", strings.NewReader(""), 1<<59), syscall.EFBIG)
 }
 
-// TestNoMetadataService: the module that asks a cloud's metadata address for credentials is not part of the program.
+// TestNoMetadataService: the module that asks a cloud's metadata address for credentials is not
+// part of the program.
 func TestNoMetadataService(t *testing.T) {
 	mod, err := os.ReadFile("../../go.mod")
 	if err != nil || !strings.Contains(string(mod), "aws-sdk-go-v2") || strings.Contains(string(mod), "imds") {

@@ -32,12 +32,13 @@ type s3Address struct {
 	pathStyle                 string // "", "true" or "false"
 }
 
-// parseAddress reads s3://BUCKET/PREFIX?OPTION=VALUE&… with the options endpoint, region, profile, class and path-style.
-// No error repeats the address: people put secrets into it.
+// parseAddress reads s3://BUCKET/PREFIX?OPTION=VALUE&… with the options endpoint, region, profile,
+// class and path-style. No error repeats the address: people put secrets into it.
 func parseAddress(address string) (a s3Address, err error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.User != nil || u.Port() != "" || u.Fragment != "" {
-		return a, errors.New("the address must be s3://BUCKET/PREFIX?endpoint=URL&region=REGION without user or password: credentials come from the environment or ~/.aws/credentials")
+		return a, errors.New("the address must be s3://BUCKET/PREFIX?endpoint=URL&region=REGION without user or " +
+			"password: credentials come from the environment or ~/.aws/credentials")
 	}
 	a.bucket, a.prefix = u.Host, strings.Trim(u.Path, "/")
 	if a.prefix != "" && (checkKey(a.prefix) != nil || len(a.prefix) > 1024-maxKey-1) {
@@ -47,11 +48,15 @@ func parseAddress(address string) (a s3Address, err error) {
 	if err != nil {
 		return a, errors.New("the options in the address are not valid: write them as NAME=VALUE&NAME=VALUE")
 	}
-	options := map[string]*string{"endpoint": &a.endpoint, "region": &a.region, "profile": &a.profile, "class": (*string)(&a.class), "path-style": &a.pathStyle}
+	options := map[string]*string{
+		"endpoint": &a.endpoint, "region": &a.region, "profile": &a.profile, "class": (*string)(&a.class),
+		"path-style": &a.pathStyle,
+	}
 	for name, values := range query {
 		option := options[name]
 		if option == nil || len(values) != 1 {
-			return a, fmt.Errorf("the address has an unknown or repeated option %q: there are endpoint, region, profile, class and path-style", name)
+			return a, fmt.Errorf("the address has an unknown or repeated option %q: there are endpoint, region, "+
+				"profile, class and path-style", name)
 		}
 		*option = values[0]
 	}
@@ -77,12 +82,18 @@ func (a *s3Address) checkEndpoint() error {
 
 func (a *s3Address) String() string {
 	q := url.Values{}
-	for name, value := range map[string]string{"endpoint": a.endpoint, "region": a.region, "profile": a.profile, "class": string(a.class), "path-style": a.pathStyle} {
+	for name, value := range map[string]string{
+		"endpoint": a.endpoint, "region": a.region, "profile": a.profile, "class": string(a.class),
+		"path-style": a.pathStyle,
+	} {
 		if value != "" {
 			q.Set(name, value)
 		}
 	}
-	u := url.URL{Scheme: "s3", Host: a.bucket, Path: a.prefix, RawQuery: strings.NewReplacer("%3A", ":", "%2F", "/").Replace(q.Encode())}
+	u := url.URL{
+		Scheme: "s3", Host: a.bucket, Path: a.prefix,
+		RawQuery: strings.NewReplacer("%3A", ":", "%2F", "/").Replace(q.Encode()),
+	}
 	return u.String()
 }
 
@@ -120,15 +131,17 @@ func (p profile) read(path string, sections ...string) error {
 		if name, ok := strings.CutPrefix(line, "["); ok {
 			name, _, _ = strings.Cut(name, "]")
 			in = slices.Contains(sections, strings.Join(strings.Fields(name), " "))
-		} else if key, value, ok := strings.Cut(line, "="); ok && in && !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, ";") {
+		} else if key, value, ok := strings.Cut(line, "="); ok && in && !strings.HasPrefix(line, "#") &&
+			!strings.HasPrefix(line, ";") {
 			p[strings.ToLower(strings.TrimSpace(key))] = strings.TrimSpace(value)
 		}
 	}
 	return nil
 }
 
-// keys are the credentials of one profile, or those of the environment. They are read again every few minutes, so that
-// they can be changed under a running archiver. No server is asked for credentials.
+// keys are the credentials of one profile, or those of the environment. They are read again every
+// few minutes, so that they can be changed under a running archiver. No server is asked for
+// credentials.
 type keys struct {
 	profile string // "": the environment first
 	mu      sync.Mutex
@@ -149,7 +162,10 @@ func (k *keys) Retrieve(context.Context) (aws.Credentials, error) {
 
 func (k *keys) read() (c aws.Credentials, err error) {
 	if k.profile == "" {
-		c = aws.Credentials{AccessKeyID: os.Getenv("AWS_ACCESS_KEY_ID"), SecretAccessKey: os.Getenv("AWS_SECRET_ACCESS_KEY"), SessionToken: os.Getenv("AWS_SESSION_TOKEN"), Source: "environment"}
+		c = aws.Credentials{
+			AccessKeyID: os.Getenv("AWS_ACCESS_KEY_ID"), SecretAccessKey: os.Getenv("AWS_SECRET_ACCESS_KEY"),
+			SessionToken: os.Getenv("AWS_SESSION_TOKEN"), Source: "environment",
+		}
 		if c.HasKeys() {
 			return c, nil
 		}
@@ -159,9 +175,13 @@ func (k *keys) read() (c aws.Credentials, err error) {
 	if err != nil {
 		return c, err
 	}
-	c = aws.Credentials{AccessKeyID: p["aws_access_key_id"], SecretAccessKey: p["aws_secret_access_key"], SessionToken: p["aws_session_token"], Source: "profile " + name}
+	c = aws.Credentials{
+		AccessKeyID: p["aws_access_key_id"], SecretAccessKey: p["aws_secret_access_key"],
+		SessionToken: p["aws_session_token"], Source: "profile " + name,
+	}
 	if !c.HasKeys() {
-		return c, fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or put aws_access_key_id and aws_secret_access_key into the profile %q of ~/.aws/credentials", name)
+		return c, fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "+
+			"or put aws_access_key_id and aws_secret_access_key into the profile %q of ~/.aws/credentials", name)
 	}
 	return c, nil
 }
@@ -186,7 +206,8 @@ func (b *bucket) connect() error {
 		return err
 	}
 	o := s3.Options{
-		Region:                     cmp.Or(a.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p["region"], "us-east-1"),
+		Region: cmp.Or(a.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"),
+			p["region"], "us-east-1"),
 		Credentials:                aws.NewCredentialsCache(k),
 		HTTPClient:                 watchedClient{web, silence},
 		RequestChecksumCalculation: aws.RequestChecksumCalculationWhenRequired, // Put has its own

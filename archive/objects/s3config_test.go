@@ -12,13 +12,16 @@ import (
 	"time"
 )
 
-// TestS3Settings: each setting comes from the address, the environment or the files of AWS, in this order.
+// TestS3Settings: each setting comes from the address, the environment or the files of AWS, in this
+// order.
 func TestS3Settings(t *testing.T) {
 	f := newFakeS3(t)
 	home := t.TempDir()
 	for name, text := range map[string]string{
-		"config":      "[default]\nregion = file-1\nendpoint_url = " + f.url + "\n[profile other]\nregion=file-2\nendpoint_url = " + f.url + "\n",
-		"credentials": "# comment\n[default]\naws_access_key_id = FILEKEY\naws_secret_access_key = filesecret\n\n[other]\naws_access_key_id=OTHERKEY\naws_secret_access_key=othersecret\naws_session_token=othertoken\n",
+		"config": "[default]\nregion = file-1\nendpoint_url = " + f.url +
+			"\n[profile other]\nregion=file-2\nendpoint_url = " + f.url + "\n",
+		"credentials": "# comment\n[default]\naws_access_key_id = FILEKEY\naws_secret_access_key = filesecret\n\n" +
+			"[other]\naws_access_key_id=OTHERKEY\naws_secret_access_key=othersecret\naws_session_token=othertoken\n",
 	} {
 		if err := os.MkdirAll(filepath.Join(home, ".aws"), 0o700); err != nil {
 			t.Fatal(err)
@@ -33,8 +36,10 @@ func TestS3Settings(t *testing.T) {
 		{"profile=other&region=address-1", "HOME=" + home, "OTHERKEY", "address-1"},
 		{"", "HOME=" + home + " AWS_PROFILE=other AWS_REGION=env-1", "OTHERKEY", "env-1"},
 		{"", "HOME=" + home + " AWS_ACCESS_KEY_ID=ENVKEY AWS_SECRET_ACCESS_KEY=envsecret", "ENVKEY", "file-1"},
-		{"profile=other", "HOME=" + home + " AWS_ACCESS_KEY_ID=ENVKEY AWS_SECRET_ACCESS_KEY=envsecret", "OTHERKEY", "file-2"},
-		{"", "HOME=/none AWS_SHARED_CREDENTIALS_FILE=" + home + "/.aws/credentials AWS_ENDPOINT_URL_S3=" + f.url, "FILEKEY", "us-east-1"},
+		{"profile=other", "HOME=" + home + " AWS_ACCESS_KEY_ID=ENVKEY AWS_SECRET_ACCESS_KEY=envsecret",
+			"OTHERKEY", "file-2"},
+		{"", "HOME=/none AWS_SHARED_CREDENTIALS_FILE=" + home + "/.aws/credentials AWS_ENDPOINT_URL_S3=" + f.url,
+			"FILEKEY", "us-east-1"},
 		{"", "HOME=/none AWS_ENDPOINT_URL_S3=" + f.url, "", ""},
 		{"profile=none&endpoint=" + f.url, "HOME=" + home, "", ""},
 	} {
@@ -51,14 +56,16 @@ func TestS3Settings(t *testing.T) {
 				if err == nil || !strings.Contains(err.Error(), "no credentials") || signer != "" {
 					t.Errorf("got the error %v, and a request with %q", err, signer)
 				}
-			} else if err != nil || !strings.Contains(signer, "="+c.key+"/") || !strings.Contains(signer, "/"+c.region+"/s3/") {
+			} else if err != nil || !strings.Contains(signer, "="+c.key+"/") ||
+				!strings.Contains(signer, "/"+c.region+"/s3/") {
 				t.Errorf("%q, %v", signer, err)
 			}
 		})
 	}
 }
 
-// TestS3ChangedKeys: credentials may change under a running program; a file that is being written does no harm.
+// TestS3ChangedKeys: credentials may change under a running program; a file that is being written
+// does no harm.
 func TestS3ChangedKeys(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "credentials")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
@@ -85,7 +92,8 @@ func TestS3TLS(t *testing.T) {
 	defer server.Close()
 	f.url = server.URL
 	file := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("AWS_CA_BUNDLE", file)
@@ -100,9 +108,12 @@ func TestS3TLS(t *testing.T) {
 // TestAddresses: bad addresses are refused in words, and without what may be a secret.
 func TestAddresses(t *testing.T) {
 	for _, address := range []string{
-		"s3://", "s3:///prefix", "s3://user:hidden@bucket/", "s3://bucket?secret=hidden", "s3://bucket?endpoint=http://user:hidden@host", "s3://bucket?endpoint=hidden",
-		"s3://bucket/a//b", "s3://bucket/../b", "s3://bucket?class=hidden", "s3://bucket?region=a&region=hidden", "s3://bucket?path-style=hidden",
-		"s3://bucket:hidden/", "s3://bucket#hidden", "s3://bucket?%hidden", "s3://buck et:hidden@", "gs://hidden", "S3://hidden", "/no/such/directory", "/dev/null",
+		"s3://", "s3:///prefix", "s3://user:hidden@bucket/", "s3://bucket?secret=hidden",
+		"s3://bucket?endpoint=http://user:hidden@host", "s3://bucket?endpoint=hidden",
+		"s3://bucket/a//b", "s3://bucket/../b", "s3://bucket?class=hidden", "s3://bucket?region=a&region=hidden",
+		"s3://bucket?path-style=hidden",
+		"s3://bucket:hidden/", "s3://bucket#hidden", "s3://bucket?%hidden", "s3://buck et:hidden@",
+		"gs://hidden", "S3://hidden", "/no/such/directory", "/dev/null",
 	} {
 		s, err := Open(t.Context(), address)
 		if err == nil || s != nil || strings.Contains(err.Error(), "hidden") {

@@ -39,8 +39,8 @@ var errSilent = fmt.Errorf("the server did not respond: %w", syscall.ETIMEDOUT)
 // dial connects to a server. Tests in fake time replace it.
 var dial = (&net.Dialer{Timeout: 10 * time.Second}).DialContext
 
-// acknowledged returns how many bytes the peer has received, or 0 if that is not known. A write only
-// fills the kernel's buffer, which can take minutes to drain. Tests in fake time replace it.
+// acknowledged returns how many bytes the peer has received, or 0 if that is not known. A write
+// only fills the kernel's buffer, which can take minutes to drain. Tests in fake time replace it.
 var acknowledged = func(c net.Conn) (n uint64) {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
@@ -56,7 +56,8 @@ var acknowledged = func(c net.Conn) (n uint64) {
 	return n
 }
 
-// newHTTP makes an HTTP client for watchedClient. It follows no redirects: a signature is for one host.
+// newHTTP makes an HTTP client for watchedClient. It follows no redirects: a signature is for one
+// host.
 func newHTTP(caFile string) (*http.Client, error) {
 	dial, acknowledged := dial, acknowledged
 	t := &http.Transport{
@@ -85,8 +86,8 @@ func newHTTP(caFile string) (*http.Client, error) {
 	return &http.Client{Transport: t, CheckRedirect: stay}, nil
 }
 
-// watchedClient reports the progress of its requests, and fails one when none of its bytes has moved
-// for the time of the limit.
+// watchedClient reports the progress of its requests, and fails one when none of its bytes has
+// moved for the time of the limit.
 type watchedClient struct {
 	client *http.Client
 	limit  time.Duration

@@ -65,7 +65,8 @@ func codeError(api smithy.APIError, response *smithyhttp.ResponseError) error {
 	}
 	if response != nil {
 		text += fmt.Sprintf(" (HTTP %d)", response.HTTPStatusCode())
-		if region := response.Response.Header.Get("X-Amz-Bucket-Region"); region != "" && response.HTTPStatusCode() == http.StatusMovedPermanently {
+		if region := response.Response.Header.Get("X-Amz-Bucket-Region"); region != "" &&
+			response.HTTPStatusCode() == http.StatusMovedPermanently {
 			text += ": the bucket is in the region " + region
 		}
 		if errno == nil && response.HTTPStatusCode() == http.StatusInsufficientStorage {

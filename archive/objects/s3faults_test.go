@@ -17,7 +17,9 @@ import (
 )
 
 // times lets f handle the first n requests of an operation.
-func times(n int32, op string, f func(http.ResponseWriter, *http.Request)) func(http.ResponseWriter, *http.Request) bool {
+func times(
+	n int32, op string, f func(http.ResponseWriter, *http.Request),
+) func(http.ResponseWriter, *http.Request) bool {
 	var seen atomic.Int32
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		if operation(r) != op || seen.Add(1) > n {
@@ -115,7 +117,8 @@ func testRepeats(t *testing.T, f *fakeS3, s Store, fault http.HandlerFunc, repea
 	}
 }
 
-// TestS3SlowAssembly: the last request of an upload may take long, and is not repeated if it takes too long.
+// TestS3SlowAssembly: the last request of an upload may take long, and is not repeated if it takes
+// too long.
 func TestS3SlowAssembly(t *testing.T) { inFakeTime(t, testS3SlowAssembly) }
 
 func testS3SlowAssembly(t *testing.T, f *fakeS3, s Store) {
@@ -173,7 +176,8 @@ func TestS3GivesUp(t *testing.T) {
 				size = 5
 			}
 			err := s.Put(t.Context(), "a", bytes.NewReader(content(1, int(size))), size)
-			if err == nil || c.want != nil && !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) || !strings.Contains(err.Error(), "a/prefix") {
+			if err == nil || c.want != nil && !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) ||
+				!strings.Contains(err.Error(), "a/prefix") {
 				t.Errorf("%s: %v, want %q", op, err, c.text)
 			}
 			if _, err := s.Stat(t.Context(), "a"); !errors.Is(err, syscall.ENOENT) || f.openUploads() != 0 {
@@ -203,7 +207,8 @@ func TestS3Deadline(t *testing.T) {
 	}
 }
 
-// TestS3CutRead: a reader goes on where a connection was cut, and ends if the object is lost meanwhile.
+// TestS3CutRead: a reader goes on where a connection was cut, and ends if the object is lost
+// meanwhile.
 func TestS3CutRead(t *testing.T) {
 	f, s := newMarked(t)
 	b := content(1, 3*chunkSize)

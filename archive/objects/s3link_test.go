@@ -35,7 +35,8 @@ func watched(t *testing.T, limit time.Duration) context.Context {
 	return progress.With(ctx, func() { timer.Reset(limit) })
 }
 
-// slowConn is a socket whose kernel takes each write at once, on a link that moves a segment at a time.
+// slowConn is a socket whose kernel takes each write at once, on a link that moves a segment at a
+// time.
 type slowConn struct {
 	net.Conn
 	last  chan struct{} // closed when the last write has arrived

@@ -120,8 +120,8 @@ func (u *s3Upload) whole(ctx context.Context, b []byte) error {
 	})
 }
 
-// finish sends the request that makes the object appear. If it fails, the object may be there nevertheless: the
-// response was lost, and the request repeated.
+// finish sends the request that makes the object appear. If it fails, the object may be there
+// nevertheless: the response was lost, and the request repeated.
 func (u *s3Upload) finish(ctx context.Context, send func() error) error {
 	err := send()
 	if hasCode(err, "NotImplemented") && !u.plain.Swap(true) {
@@ -206,7 +206,8 @@ func (u *s3Upload) sendParts(ctx context.Context, id *string, b []byte, body io.
 func (u *s3Upload) sendPart(ctx context.Context, id *string, nr int32, b []byte) (types.CompletedPart, error) {
 	sum := checksum(b)
 	out, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
-		Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: bytes.NewReader(b), ChecksumCRC32C: sum,
+		Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: bytes.NewReader(b),
+		ChecksumCRC32C: sum,
 	}, onePart)
 	if err != nil {
 		return types.CompletedPart{}, err
@@ -224,8 +225,8 @@ func (u *s3Upload) complete(ctx context.Context, id *string, parts []types.Compl
 	})
 }
 
-// abort removes the parts of an upload, also for a moment after the end of the context. If it fails,
-// sweep does that later.
+// abort removes the parts of an upload, also for a moment after the end of the context. If it
+// fails, sweep does that later.
 func (b *bucket) abort(caller context.Context, name, id *string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(caller), silence)
 	defer cancel()
@@ -242,7 +243,8 @@ func (b *bucket) sweep(ctx context.Context) {
 	if b.prefix != "" {
 		prefix = b.prefix + "/"
 	}
-	pages := s3.NewListMultipartUploadsPaginator(b.client, &s3.ListMultipartUploadsInput{Bucket: &b.bucket, Prefix: &prefix})
+	pages := s3.NewListMultipartUploadsPaginator(b.client,
+		&s3.ListMultipartUploadsInput{Bucket: &b.bucket, Prefix: &prefix})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx, withoutData)
 		if err != nil {

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// TestServer runs the conformance tests against a real S3 server, versitygw, on loopback. `make bucket` builds it and
-// sets VERSITYGW.
+// TestServer runs the conformance tests against a real S3 server, versitygw, on loopback.
+// `make bucket` builds it and sets VERSITYGW.
 func TestServer(t *testing.T) {
 	program := os.Getenv("VERSITYGW")
 	if program == "" {
@@ -50,7 +50,8 @@ func TestServer(t *testing.T) {
 			if err := s.Put(t.Context(), "a/b", bytes.NewReader(b), size); err != nil {
 				t.Fatal(err)
 			}
-			if !bytes.Equal(get(t, s, "a/b", 0, -1), b) || !bytes.Equal(get(t, s, "a/b", partSize-1, 2), b[partSize-1:partSize+1]) {
+			if !bytes.Equal(get(t, s, "a/b", 0, -1), b) || !bytes.Equal(get(t, s, "a/b", partSize-1, 2),
+				b[partSize-1:partSize+1]) {
 				t.Error("other content came back")
 			}
 			wantError(t, s.Put(t.Context(), "a/b", bytes.NewReader(b), size), syscall.EEXIST)
@@ -70,7 +71,8 @@ func serve(t *testing.T, program, root string) (addr string) {
 	addr = l.Addr().String()
 	l.Close()
 	var log bytes.Buffer
-	c := exec.Command(program, "--port", addr, "--access", os.Getenv("AWS_ACCESS_KEY_ID"), "--secret", os.Getenv("AWS_SECRET_ACCESS_KEY"), "posix", root)
+	c := exec.Command(program, "--port", addr, "--access", os.Getenv("AWS_ACCESS_KEY_ID"),
+		"--secret", os.Getenv("AWS_SECRET_ACCESS_KEY"), "posix", root)
 	c.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + root}
 	c.Stdout, c.Stderr = &log, &log
 	if err := c.Start(); err != nil {

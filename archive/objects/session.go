@@ -13,13 +13,13 @@ import (
 	"scoutfs/archive/internal/progress"
 )
 
-// stallTime is how long one operation of a disk or a request to a server may make no progress: more than
-// a disk needs to spin up or a file server to restart. Tests shorten it.
+// stallTime is how long one operation of a disk or a request to a server may make no progress: more
+// than a disk needs to spin up or a file server to restart. Tests shorten it.
 var stallTime = 5 * time.Minute
 
-// session runs the file operations of one call, in order, on a goroutine of its own. So the caller is not
-// blocked when a disk or a file server hangs: the goroutine is left behind, and cleans up
-// if the disk responds again.
+// session runs the file operations of one call, in order, on a goroutine of its own. So the caller
+// is not blocked when a disk or a file server hangs: the goroutine is left behind, and cleans up if
+// the disk responds again.
 type session struct {
 	jobs chan func()
 	// err is why the caller does not wait any longer; no operation is started after it.
@@ -49,7 +49,8 @@ func newSession() *session {
 	return s
 }
 
-// start begins an operation. The returned function waits for it and must be called before the next start.
+// start begins an operation. The returned function waits for it and must be called before the next
+// start.
 func (s *session) start(ctx context.Context, op func() error) (wait func() error) {
 	if s.err == nil {
 		s.err, s.done = ended(ctx), ctx.Done()

@@ -92,7 +92,8 @@ func nameCovers(a, b string) bool {
 	if name, ok := literal(b); ok {
 		return doublestar.MatchUnvalidated(a, name)
 	}
-	// Only the stars of a can match the wildcards of b then, and they match whatever those stand for.
+	// Only the stars of a can match the wildcards of b then, and they match whatever those stand
+	// for.
 	return !strings.ContainsAny(a, `?[\`) && !strings.ContainsAny(b, `[\`) && doublestar.MatchUnvalidated(a, b)
 }
 

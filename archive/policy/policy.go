@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package policy reads the policy file of an archive and finds the rule for a file. See doc/archive.md#policy.
+// Package policy reads the policy file of an archive and finds the rule for a file. See
+// doc/archive.md#policy.
 package policy
 
 import (
@@ -61,8 +62,8 @@ type Policy struct {
 		VerifyEvery Duration `toml:"verify_every"`
 		VerifyRate  Size     `toml:"verify_rate"`
 	}
-	// These are scrub_every and scrub_rate of [maintenance]. A new field in Maintenance would change
-	// its unnamed type, and break programs that spell the type out.
+	// These are scrub_every and scrub_rate of [maintenance]. A new field in Maintenance would
+	// change its unnamed type, and break programs that spell the type out.
 	ScrubEvery Duration `toml:"-"`
 	ScrubRate  Size     `toml:"-"`
 }
@@ -80,7 +81,8 @@ func (s *Size) UnmarshalText(b []byte) error {
 	return err
 }
 
-// Duration is a time with a unit. It is a struct so that a bare number is not taken for nanoseconds.
+// Duration is a time with a unit. It is a struct so that a bare number is not taken for
+// nanoseconds.
 type Duration struct{ time.Duration }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
@@ -93,7 +95,8 @@ func (d *Duration) UnmarshalText(b []byte) (err error) {
 func New(addresses []string) string {
 	var text strings.Builder
 	var copies []string
-	text.WriteString(defaults + "\n# Directories and buckets. After adding one, run 'scoutfs archive init MOUNT'.\n[destinations]\n")
+	text.WriteString(defaults + "\n# Directories and buckets. After adding one, run 'scoutfs archive init MOUNT'.\n" +
+		"[destinations]\n")
 	for i, address := range addresses {
 		fmt.Fprintf(&text, "copy%d = %q\n", i+1, address)
 		copies = append(copies, fmt.Sprintf(`{ to = "copy%d", age = "4m" }`, i+1))

@@ -20,7 +20,10 @@ func load(text string) (*Policy, error) {
 
 func TestFirstMatch(t *testing.T) {
 	text := "[destinations]\na = '/a'\n"
-	for _, conditions := range []string{`path = "/home/*/tmp/"`, `name = "*.{o,tmp}"`, "min_size = '1.5k'\nmax_size = 2000", "user = 'root'\ngroup = 7", "min_age = '1d'\nmax_age = '1w'"} {
+	for _, conditions := range []string{
+		`path = "/home/*/tmp/"`, `name = "*.{o,tmp}"`, "min_size = '1.5k'\nmax_size = 2000", "user = 'root'\ngroup = 7",
+		"min_age = '1d'\nmax_age = '1w'",
+	} {
 		text += "[[rule]]\nno_archive = true\n" + conditions + "\n"
 	}
 	p, err := load("\ufeff" + strings.ReplaceAll(text, "\n", "\r\n"))
@@ -28,9 +31,10 @@ func TestFirstMatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	for f, want := range map[File]string{
-		{Path: "home/a/tmp/b/c.o"}: "rule 1 (path = /home/*/tmp/)", {Path: "home/a/tmp2/c.o"}: "rule 2", {Path: "c.o/d"}: "no rule",
-		{Size: 1536}: "rule 3", {Size: 1535}: "no rule", {Size: 2001}: "no rule", {GID: 7}: "rule 4", {UID: 1, GID: 7}: "no rule",
-		{Age: 48 * time.Hour}: "rule 5", {Age: 200 * time.Hour}: "no rule",
+		{Path: "home/a/tmp/b/c.o"}: "rule 1 (path = /home/*/tmp/)", {Path: "home/a/tmp2/c.o"}: "rule 2",
+		{Path: "c.o/d"}: "no rule",
+		{Size: 1536}:    "rule 3", {Size: 1535}: "no rule", {Size: 2001}: "no rule", {GID: 7}: "rule 4",
+		{UID: 1, GID: 7}: "no rule", {Age: 48 * time.Hour}: "rule 5", {Age: 200 * time.Hour}: "no rule",
 	} {
 		if got := p.Match(&f).String(); !strings.HasPrefix(got, want) {
 			t.Errorf("%+v gets %s, want %s", f, got, want)
@@ -64,7 +68,8 @@ func TestErrors(t *testing.T) {
 		{"\ncopies", "\n#", "needs either copies"},
 		{good, "", "[destinations] is missing"},
 	} {
-		if _, err := load(strings.Replace(good, c[0], c[1], 1)); !errors.Is(err, syscall.EINVAL) || !strings.Contains(err.Error(), c[2]) {
+		if _, err := load(strings.Replace(good, c[0], c[1], 1)); !errors.Is(err, syscall.EINVAL) ||
+			!strings.Contains(err.Error(), c[2]) {
 			t.Errorf("%q: %v, want %s", c[1], err, c[2])
 		}
 	}

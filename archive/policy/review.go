@@ -107,7 +107,8 @@ func (p *Policy) scopes() (list []scope) {
 }
 
 func (s scope) takesAll() bool {
-	return s.path.all && s.name.all && s.size == anyValue && s.age == anyValue && s.User == Owner{} && s.Group == Owner{}
+	return s.path.all && s.name.all && s.size == anyValue && s.age == anyValue && s.User == Owner{} &&
+		s.Group == Owner{}
 }
 
 // includes reports whether s surely matches all files of t.

@@ -24,13 +24,14 @@ func TestReview(t *testing.T) {
 		before():                      nil,
 		New([]string{"/a", "s3://b"}): nil,
 
-		before("path = '/mnt/v/hot/'; " + both): {`mistake: rule 1: the path "/mnt/v/hot/" begins with the mount point`},
-		before("path = 'mnt/v/hot'; " + both):   {`warning: rule 1: the path "mnt/v/hot" begins`},
-		before("path = '/mnt/v2'; " + both):     nil,
-		before("path = '{a,/b}'; " + both):      {`mistake: rule 1: the path "/b" can never match`},
-		before("name = '..'; " + none):          {`mistake: rule 1: the name ".." can never match`},
-		before("path = '*/*'; " + none):         nil,
-		before("name = '*.*'; " + none):         nil,
+		before(
+			"path = '/mnt/v/hot/'; " + both): {`mistake: rule 1: the path "/mnt/v/hot/" begins with the mount point`},
+		before("path = 'mnt/v/hot'; " + both): {`warning: rule 1: the path "mnt/v/hot" begins`},
+		before("path = '/mnt/v2'; " + both):   nil,
+		before("path = '{a,/b}'; " + both):    {`mistake: rule 1: the path "/b" can never match`},
+		before("name = '..'; " + none):        {`mistake: rule 1: the name ".." can never match`},
+		before("path = '*/*'; " + none):       nil,
+		before("name = '*.*'; " + none):       nil,
 
 		before("path = ''; name = '*.o'; " + none):  {`mistake: rule 1: path = "" matches every file`},
 		before("path = '/'; name = '*.o'; " + none): {`warning: rule 1: path = "/" matches every file`},
@@ -56,7 +57,8 @@ func TestReview(t *testing.T) {
 
 		places + rules(none): {"mistake: no rule that can apply", "warning: no rule uses destination a",
 			"warning: no rule uses destination b"},
-		places + rules("path = 'a'; "+both):                              {"warning: no rule takes all remaining files"},
+		places +
+			rules("path = 'a'; "+both): {"warning: no rule takes all remaining files"},
 		before("path = 'a'; copies = [{ to = 'b' }]"):                    {"warning: rule 1 has a single copy"},
 		before("path = 'a'; no_release = true; copies = [{ to = 'b' }]"): nil,
 		before() + "[maintenance]\ndump_every = '0'":                     {"warning: dump_every"},
@@ -100,7 +102,8 @@ func TestTop(t *testing.T) {
 	}
 }
 
-// TestDeepPaths would not finish if matching tried each way to divide a path among the ** of a pattern.
+// TestDeepPaths would not finish if matching tried each way to divide a path among the ** of a
+// pattern.
 func TestDeepPaths(t *testing.T) {
 	p, err := load("[destinations]\na = '/a'\n[[rule]]\nno_archive = true\n" +
 		"path = '**/a*/**/*a/**/{a*,b}/**/*a*a*/**/end'")

@@ -131,8 +131,9 @@ func (r *Rule) Top() string {
 	return strings.Join(names, "/")
 }
 
-// LookupOwners resolves the users and groups of all rules on this host. A rule with an unknown one matches no file, and is
-// an error. It is apart from Parse, because an account that is removed must not make the last good policy faulty.
+// LookupOwners resolves the users and groups of all rules on this host. A rule with an unknown one
+// matches no file, and is an error. It is apart from Parse, because an account that is removed must
+// not make the last good policy faulty.
 func (p *Policy) LookupOwners() (err error) {
 	for i := range p.Rules {
 		r := &p.Rules[i]

@@ -16,14 +16,15 @@ var (
 	anyURL       = regexp.MustCompile(`(?i)(s3|https?)://\S*[^\s"',}]`)
 	scheme       = regexp.MustCompile(`(?i)^[a-z0-9]+://`)
 	knownOption  = regexp.MustCompile(`(?i)[?&](endpoint|region|profile|class|path-style)=`)
-	secretOption = regexp.MustCompile(`(?i)[?&;#][\w.-]*(key|secret|token|pass|pwd|cred|auth|sig|user|login)[\w.-]*[=:]`)
-	hostAndPort  = regexp.MustCompile(`^(\[[^@]*\]|[^:@]*)(:\d*)?$`)
-	escape       = regexp.MustCompile(`%(25)*[[:xdigit:]]{2}`)
-	plain        = regexp.MustCompile(`^[\w@:/?&=-]$`)
+	secretOption = regexp.MustCompile(
+		`(?i)[?&;#][\w.-]*(key|secret|token|pass|pwd|cred|auth|sig|user|login)[\w.-]*[=:]`)
+	hostAndPort = regexp.MustCompile(`^(\[[^@]*\]|[^:@]*)(:\d*)?$`)
+	escape      = regexp.MustCompile(`%(25)*[[:xdigit:]]{2}`)
+	plain       = regexp.MustCompile(`^[\w@:/?&=-]$`)
 )
 
-// Redacted returns the text of a policy without the users, passwords and keys in its addresses, also
-// in those of comments. [Parse] refuses such addresses, but the first release stored them.
+// Redacted returns the text of a policy without the users, passwords and keys in its addresses,
+// also in those of comments. [Parse] refuses such addresses, but the first release stored them.
 func Redacted(text string) string {
 	var b strings.Builder
 	done := 0

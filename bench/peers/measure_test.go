@@ -63,7 +63,8 @@ func compare[T any](t *testing.T, peers []peer[T], run func(open T) cost) {
 	fmt.Printf("\n%-28s %12s %8s %8s %12s\n", t.Name(), "operations/s", "CPU us", "allocs", "ours / this")
 	for i, p := range peers {
 		c := medians(costs[i])
-		fmt.Printf("  %-26s %12.0f %8.2f %8.2f %12.2f\n", p.name, 1/c.seconds, c.cpuSeconds*1e6, c.allocs, c.seconds/medians(costs[0]).seconds)
+		fmt.Printf("  %-26s %12.0f %8.2f %8.2f %12.2f\n", p.name, 1/c.seconds, c.cpuSeconds*1e6, c.allocs,
+			c.seconds/medians(costs[0]).seconds)
 	}
 }
 

@@ -38,7 +38,9 @@ func makeVolume(t *testing.T, meta, data string) {
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
 	must(t, err)
 	must(t, l.Close())
-	_, err = mkfs.Format(devices[0], devices[1], mkfs.Options{Slots: map[int]netip.AddrPort{0: netip.MustParseAddrPort(l.Addr().String())}, AllowSmall: true})
+	_, err = mkfs.Format(devices[0], devices[1], mkfs.Options{
+		Slots: map[int]netip.AddrPort{0: netip.MustParseAddrPort(l.Addr().String())}, AllowSmall: true,
+	})
 	must(t, err)
 }
 
@@ -103,7 +105,9 @@ func openOurs(t *testing.T, dir string) store {
 // TestCreates makes files without a kernel on one P, commits and merges included.
 func TestCreates(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	jobs, _, err := bench.ParseArgs([]string{"--ioengine=volume", "--op=create", fmt.Sprint("--nrfiles=", *itemCount), "--directory=" + t.TempDir()})
+	jobs, _, err := bench.ParseArgs([]string{
+		"--ioengine=volume", "--op=create", fmt.Sprint("--nrfiles=", *itemCount), "--directory=" + t.TempDir(),
+	})
 	must(t, err)
 	compare(t, []peer[*bench.Job]{{"scoutfs", &jobs[0]}}, func(j *bench.Job) cost {
 		results, err := bench.Run(t.Context(), j)

@@ -86,13 +86,16 @@ func giouringRing(t *testing.T, f *os.File, mem []byte) (func([]iouring.Op), fun
 
 // TestRings reads random blocks. Reads from the page cache show the cost of the library alone.
 func TestRings(t *testing.T) {
-	rings := []peer[openRing]{{"scoutfs/iouring", ourRing}, {"giouring", giouringRing}, {"iceber/iouring-go", iceberRing}}
+	rings := []peer[openRing]{
+		{"scoutfs/iouring", ourRing}, {"giouring", giouringRing}, {"iceber/iouring-go", iceberRing},
+	}
 	path, data := filepath.Join(t.TempDir(), "blocks"), make([]byte, fileBlocks*blockSize)
 	for off := 0; off < len(data); off += blockSize {
 		binary.LittleEndian.PutUint64(data[off:], uint64(off))
 	}
 	must(t, os.WriteFile(path, data, 0o600))
-	mem, err := syscall.Mmap(-1, 0, ringEntries*blockSize, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_PRIVATE|syscall.MAP_ANON)
+	mem, err := syscall.Mmap(-1, 0, ringEntries*blockSize, syscall.PROT_READ|syscall.PROT_WRITE,
+		syscall.MAP_PRIVATE|syscall.MAP_ANON)
 	must(t, err)
 	defer syscall.Munmap(mem)
 	for _, c := range []struct {

@@ -44,7 +44,8 @@ type store struct {
 type openStore func(t *testing.T, dir string) store
 
 func openBbolt(t *testing.T, dir string) store {
-	db, err := bbolt.Open(filepath.Join(dir, "db"), 0o600, &bbolt.Options{FreelistType: bbolt.FreelistMapType, NoFreelistSync: true, InitialMmapSize: 1 << 30})
+	db, err := bbolt.Open(filepath.Join(dir, "db"), 0o600,
+		&bbolt.Options{FreelistType: bbolt.FreelistMapType, NoFreelistSync: true, InitialMmapSize: 1 << 30})
 	must(t, err)
 	bucket := []byte("items")
 	commit := func(items []item) {
@@ -71,7 +72,9 @@ type errorsOnly struct{ pebble.Logger }
 func (errorsOnly) Infof(string, ...any) {}
 
 func openPebble(t *testing.T, dir string) store {
-	db, err := pebble.Open(dir, &pebble.Options{MemTableSize: 64 << 20, CacheSize: cacheBytes, Logger: errorsOnly{pebble.DefaultLogger}})
+	db, err := pebble.Open(dir, &pebble.Options{
+		MemTableSize: 64 << 20, CacheSize: cacheBytes, Logger: errorsOnly{pebble.DefaultLogger},
+	})
 	must(t, err)
 	commit := func(items []item) {
 		b := db.NewBatch()
@@ -90,7 +93,8 @@ func openPebble(t *testing.T, dir string) store {
 }
 
 func openSqlite(t *testing.T, dir string) store {
-	db, err := sql.Open("sqlite3", fmt.Sprintf("%s/db?_journal_mode=WAL&_synchronous=FULL&_cache_size=-%d", dir, cacheBytes>>10))
+	db, err := sql.Open("sqlite3",
+		fmt.Sprintf("%s/db?_journal_mode=WAL&_synchronous=FULL&_cache_size=-%d", dir, cacheBytes>>10))
 	must(t, err)
 	_, err = db.Exec("CREATE TABLE IF NOT EXISTS items (k BLOB PRIMARY KEY, v BLOB) WITHOUT ROWID")
 	must(t, err)
@@ -112,7 +116,9 @@ func openSqlite(t *testing.T, dir string) store {
 
 // TestStores inserts the same items into each store, in durable batches.
 func TestStores(t *testing.T) {
-	stores := []peer[openStore]{{"scoutfs", openOurs}, {"bbolt", openBbolt}, {"pebble", openPebble}, {"sqlite", openSqlite}}
+	stores := []peer[openStore]{
+		{"scoutfs", openOurs}, {"bbolt", openBbolt}, {"pebble", openPebble}, {"sqlite", openSqlite},
+	}
 	for _, order := range []string{"ascending", "random"} {
 		t.Run(order, func(t *testing.T) {
 			items, rng := make([]item, *itemCount), rand.NewChaCha8([32]byte{})

@@ -217,7 +217,9 @@ func testBadOperations(t *testing.T, d block.Device) {
 			t.Errorf("operation %d: batch %v, operation %v, expected EINVAL", i, err, ops[1].Err)
 			continue
 		}
-		for _, part := range []string{d.Name(), fmt.Sprintf("offset %d", op.Off), fmt.Sprintf("length %d", len(op.Buf))} {
+		for _, part := range []string{
+			d.Name(), fmt.Sprintf("offset %d", op.Off), fmt.Sprintf("length %d", len(op.Buf)),
+		} {
 			if !strings.Contains(err.Error(), part) {
 				t.Errorf("error %q does not have %q", err, part)
 			}

@@ -70,7 +70,8 @@ in two series of rounds. The rounds end early once B is surely within the limit.
 
 func printComparisons(c *cobra.Command, all []bench.Comparison) error {
 	for _, x := range all {
-		if _, err := fmt.Fprintf(c.OutOrStdout(), "%-20s A %.4g, B %.4g: %s\n", x.What, x.A, x.B, difference(x)); err != nil {
+		if _, err := fmt.Fprintf(c.OutOrStdout(), "%-20s A %.4g, B %.4g: %s\n", x.What, x.A, x.B,
+			difference(x)); err != nil {
 			return err
 		}
 	}
@@ -80,7 +81,8 @@ func printComparisons(c *cobra.Command, all []bench.Comparison) error {
 // difference says in words what an interval means.
 func difference(x bench.Comparison) string {
 	percent := func(r float64) float64 { return 100 * (r - 1) }
-	text := fmt.Sprintf("B has %+.1f %% (%+.1f to %+.1f, %d rounds)", percent(x.Ratio), percent(x.Low), percent(x.High), x.Rounds)
+	text := fmt.Sprintf("B has %+.1f %% (%+.1f to %+.1f, %d rounds)", percent(x.Ratio), percent(x.Low),
+		percent(x.High), x.Rounds)
 	if x.Low <= 1 && x.High >= 1 {
 		text += ", no sure difference"
 	}

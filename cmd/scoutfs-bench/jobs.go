@@ -76,10 +76,12 @@ func progressText(jobs []bench.Job, done []atomic.Uint64, took time.Duration) st
 	if runtime >= took {
 		of = fmt.Sprintf(" of %g", runtime.Seconds())
 	}
-	return fmt.Sprintf("%s: %.1f%s s, %d operations, %.0f a second", name, took.Seconds(), of, ops, float64(ops)/took.Seconds())
+	return fmt.Sprintf("%s: %.1f%s s, %d operations, %.0f a second", name, took.Seconds(), of, ops,
+		float64(ops)/took.Seconds())
 }
 
-// newProgressLine returns what shows a line in the place of the last one, on a terminal only. No text removes it.
+// newProgressLine returns what shows a line in the place of the last one, on a terminal only. No
+// text removes it.
 func newProgressLine(w io.Writer) func(string) {
 	f, ok := w.(*os.File)
 	if !ok {

@@ -139,7 +139,8 @@ func profile() (stop func(), err error) {
 	}, nil
 }
 
-// spareProcs is what a daemon adds to GOMAXPROCS, see internal/daemon/procs.go. Without it the null server would be no ceiling.
+// spareProcs is what a daemon adds to GOMAXPROCS, see internal/daemon/procs.go. Without it the null
+// server would be no ceiling.
 const spareProcs = 16
 
 func newNullCommand() *cobra.Command {

@@ -41,7 +41,8 @@ func TestCompareDirectories(t *testing.T) {
 	a, b := t.TempDir(), t.TempDir()
 	compare := "compare --json --rounds=6 " + a + " " + b + " -- --ioengine=path "
 	var all []bench.Comparison
-	if err := runJSON(compare+"--op=unlink --nrfiles=20", &all); err != nil || len(all) != 2 || all[1].Rounds != 6 || all[1].Low <= 0 {
+	if err := runJSON(compare+"--op=unlink --nrfiles=20", &all); err != nil || len(all) != 2 || all[1].Rounds != 6 ||
+		all[1].Low <= 0 {
 		t.Errorf("%+v, %v", all, err)
 	}
 	for job, says := range map[string]string{"--filename=" + a + "/f": "--filename", "--op=fly": "fly"} {

@@ -51,7 +51,8 @@ func TestReleasedAbbreviations(t *testing.T) {
 		all := " " + strings.Join(f[1:], " ")
 		for _, name := range f[1:] {
 			for n := 1; n <= len(name); n++ {
-				if got := c.Flags().Lookup(name[:n]); strings.Count(all, " "+name[:n]) == 1 && (got == nil || got.Name != name) {
+				if got := c.Flags().Lookup(name[:n]); strings.Count(all, " "+name[:n]) == 1 &&
+					(got == nil || got.Name != name) {
 					t.Errorf("%s --%s is no longer --%s", f[0], name[:n], name)
 				}
 			}

@@ -60,7 +60,8 @@ type archiveCall struct {
 	endProgress      func()
 }
 
-// archiveRun returns the RunE of a command. It ends fn at SIGINT and SIGTERM, and shows progress on a terminal.
+// archiveRun returns the RunE of a command. It ends fn at SIGINT and SIGTERM, and shows progress on
+// a terminal.
 func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		ctx, cancel := context.WithCancel(context.Background())

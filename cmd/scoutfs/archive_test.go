@@ -18,10 +18,12 @@ func TestArchiveArguments(t *testing.T) {
 	}{
 		{"release f", 64, "release: must provide --data-version (scoutfs stat -s data_version FILE)"},
 		{"stage -V 1 a", 64, "stage: accepts 2 arg(s), received 1"},
-		{"stage -V 1 -o 1X a f", 1, "--offset '1X' is not a size such as 4096, 16G or 1.5TiB: numerical result out of range"},
+		{"stage -V 1 -o 1X a f",
+			1, "--offset '1X' is not a size such as 4096, 16G or 1.5TiB: numerical result out of range"},
 		{"punch-offline -V 1 -o 0 f", 64, "punch-offline: must provide --length"},
 		{"move-blocks -f 0 -l 4K a b", 64, "move-blocks: must provide --to-offset"},
-		{"move-blocks -f 4X -l 4K -t 0 a b", 1, "--from-offset '4X' is not a size such as 4096, 16G or 1.5TiB: numerical result out of range"},
+		{"move-blocks -f 4X -l 4K -t 0 a b", 1,
+			"--from-offset '4X' is not a size such as 4096, 16G or 1.5TiB: numerical result out of range"},
 		{"set-attr-x -v 0 f", 64, "set-attr-x: data version 0 is that of a file without data"},
 		{"set-attr-x -c 5 f", 1, "--ctime '5'" + times + ": invalid argument"},
 		{"set-attr-x -r 5.1000000001 f", 1, "--crtime '5.1000000001'" + times + ": invalid argument"},
@@ -30,7 +32,8 @@ func TestArchiveArguments(t *testing.T) {
 		{"setattr -V 1 -o f", 64, "setattr: --offline needs a --size"},
 		{"data-waiting -I 0", 64, "data-waiting: must provide --block, 0 for the first"},
 		{"data-wait-err -I 1 -V 1 -F 0 -C 1 -O read", 64, "data-wait-err: must provide --err"},
-		{"data-wait-err -I 1 -V 1 -F 0 -C 1 -O reads -E -5", 1, "--op 'reads' is none of read, write, change_size: invalid argument"},
+		{"data-wait-err -I 1 -V 1 -F 0 -C 1 -O reads -E -5", 1,
+			"--op 'reads' is none of read, write, change_size: invalid argument"},
 		{"data-wait-err -I 1 -V 1 -F 0 -C 1 -O read -E 5", 1, "--err '5' is not from -4095 to -1: invalid argument"},
 	} {
 		r := scoutfs(strings.Fields(v.args)...)
@@ -41,7 +44,9 @@ func TestArchiveArguments(t *testing.T) {
 }
 
 func TestParseTime(t *testing.T) {
-	for text, want := range map[string][2]uint64{"7.5": {7, 5}, ".5": {0, 5}, "7.000000005": {7, 5}, "7.1000000000": {8, 0}, "-1.0": {1<<64 - 1, 0}} {
+	for text, want := range map[string][2]uint64{
+		"7.5": {7, 5}, ".5": {0, 5}, "7.000000005": {7, 5}, "7.1000000000": {8, 0}, "-1.0": {1<<64 - 1, 0},
+	} {
 		sec, nsec, err := parseTime("time", text)
 		if sec != want[0] || uint64(nsec) != want[1] || err != nil {
 			t.Errorf("%s: %d %d, %v", text, sec, nsec, err)

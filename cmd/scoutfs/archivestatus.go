@@ -86,8 +86,8 @@ func describeArchive(s *archive.Status) string {
 	return text.String()
 }
 
-// listedFile is a line of --json. Programs expect a file on each line, so the findings of a check are a
-// field of the first one.
+// listedFile is a line of --json. Programs expect a file on each line, so the findings of a check
+// are a field of the first one.
 type listedFile struct {
 	*archive.FileStatus
 	Raw      []byte          `json:"path_base64,omitempty"`

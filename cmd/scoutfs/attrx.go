@@ -129,7 +129,8 @@ name. Retention and the project need format version 2.`,
 	return c
 }
 
-// withAttrsJSON gives --json to a command that changes the file of its last argument and prints nothing.
+// withAttrsJSON gives --json to a command that changes the file of its last argument and prints
+// nothing.
 func withAttrsJSON(c *cobra.Command) *cobra.Command {
 	addJSONOption(c, "a JSON object with the attributes that the changed file has afterwards")
 	change := c.RunE

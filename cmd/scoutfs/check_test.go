@@ -54,7 +54,8 @@ func TestCheckCommand(t *testing.T) {
 	if _, err := f.WriteAt([]byte{1}, 17<<12+50); err != nil {
 		t.Fatal(err)
 	}
-	if r := scoutfs("check", meta, data); r.code != check.ExitWarnings || !strings.HasPrefix(r.out, "warning: rule 5: quorum slot 0: block 17: crc") ||
+	if r := scoutfs("check", meta, data); r.code != check.ExitWarnings ||
+		!strings.HasPrefix(r.out, "warning: rule 5: quorum slot 0: block 17: crc") ||
 		!strings.HasSuffix(r.out, ": 0 errors, 1 warning, 0 leaks, 3 known oddities"+sums) {
 		t.Errorf("warning: %+v", r)
 	}
@@ -67,7 +68,8 @@ func TestCheckCommand(t *testing.T) {
 		Findings []struct{ Severity string }
 		Counts   check.Counts
 	}
-	if err := json.Unmarshal([]byte(r.out), &plain); err != nil || r.code != check.ExitErrors || plain.Counts.Errors != 1 || plain.Findings[0].Severity != "error" {
+	if err := json.Unmarshal([]byte(r.out), &plain); err != nil || r.code != check.ExitErrors ||
+		plain.Counts.Errors != 1 || plain.Findings[0].Severity != "error" {
 		t.Errorf("%+v, %v, %+v", r, err, got.Counts)
 	}
 }
@@ -91,5 +93,6 @@ func TestCheckCommandOnBusyDevice(t *testing.T) {
 	if err := dev.LockRid(format.Rid(7)); err != nil {
 		t.Fatal(err)
 	}
-	scoutfs("check", meta, data).check(t, check.ExitFailure, "", "'"+data+"' is in use: unmount the volume first: device or resource busy\n")
+	scoutfs("check", meta, data).check(t, check.ExitFailure,
+		"", "'"+data+"' is in use: unmount the volume first: device or resource busy\n")
 }

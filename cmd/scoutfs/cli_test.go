@@ -45,17 +45,22 @@ func TestUsage(t *testing.T) {
 	if none.code != 1 || none.out != "" {
 		t.Errorf("without a command: %+v", none)
 	}
-	for _, want := range []string{"\nCore admin:\n", "\nAdditional Information:\n", "\nSearch Acceleration:\n", "\nDebugging commands:\n",
-		"                       mkfs  -Q NR,ADDR,PORT [-Q ..] [-f] [-A] [-m SIZE] [-d SIZE] [-z BLOCKS] [-V VERS] META DATA\n" +
+	for _, want := range []string{"\nCore admin:\n", "\nAdditional Information:\n", "\nSearch Acceleration:\n",
+		"\nDebugging commands:\n",
+		"                       mkfs  -Q NR,ADDR,PORT [-Q ..] [-f] [-A] [-m SIZE] [-d SIZE] [-z BLOCKS] [-V VERS] " +
+			"META DATA\n" +
 			"                             make a new file system\n",
 		"  get-referring-entries  [-p PATH] INO\n", "\nSupported format version: 1-2\n"} {
 		if !strings.Contains(none.errOut, want) {
 			t.Errorf("no %q in\n%s", want, none.errOut)
 		}
 	}
-	scoutfs("frob", "--x", "-y").check(t, 1, "", "scoutfs: unrecognized command: 'frob'\n`scoutfs --help' lists all commands.\n")
-	scoutfs("unmount").check(t, 1, "", "scoutfs: unrecognized command: 'unmount'\nDid you mean mount, umount? `scoutfs --help' lists all commands.\n")
-	scoutfs("archive", "verfy").check(t, 1, "", "scoutfs: unrecognized command: 'verfy'\nDid you mean verify? `scoutfs archive --help' lists all commands.\n")
+	scoutfs("frob", "--x", "-y").check(t,
+		1, "", "scoutfs: unrecognized command: 'frob'\n`scoutfs --help' lists all commands.\n")
+	scoutfs("unmount").check(t, 1, "",
+		"scoutfs: unrecognized command: 'unmount'\nDid you mean mount, umount? `scoutfs --help' lists all commands.\n")
+	scoutfs("archive", "verfy").check(t, 1, "",
+		"scoutfs: unrecognized command: 'verfy'\nDid you mean verify? `scoutfs archive --help' lists all commands.\n")
 	scoutfs("--help").check(t, 0, none.errOut, "")
 }
 
@@ -73,17 +78,22 @@ func TestArgumentErrors(t *testing.T) {
 		{[]string{"stat", "x", "--single-field"}, "option '--single-field' requires an argument"},
 		{[]string{"mkfs", "a", "b"}, "must provide at least one quorum slot with -Q NR,ADDR,PORT"},
 		{[]string{"mkfs", "-Q", "1,10.0.0.1,5", "-Q", "1,10.0.0.2,5", "a", "b"}, "quorum slot 1 was given twice"},
-		{[]string{"mount", "--cache-size=010"}, "option '--cache-size' cannot be '010': '010' has a leading zero: write 10, or 8 if it is octal"},
-		{[]string{"mount", "--cache-size=-1"}, "option '--cache-size' cannot be '-1': write a number of MiB, or a size from 1M on, such as 16G"},
-		{[]string{"watch", "--interval=5"}, "option '--interval' cannot be '5': write a time such as 500ms, 90s or 10m"},
+		{[]string{"mount", "--cache-size=010"},
+			"option '--cache-size' cannot be '010': '010' has a leading zero: write 10, or 8 if it is octal"},
+		{[]string{"mount", "--cache-size=-1"},
+			"option '--cache-size' cannot be '-1': write a number of MiB, or a size from 1M on, such as 16G"},
+		{[]string{"watch", "--interval=5"},
+			"option '--interval' cannot be '5': write a time such as 500ms, 90s or 10m"},
 		{[]string{"top", "-d", "2s"}, "option '--delay' cannot be '2s': write a number such as 2 or 0.5"},
-		{[]string{"top", "-n", "-1"}, "option '--iterations' cannot be '-1': write a whole number from 0 on, such as 12"},
+		{[]string{"top", "-n", "-1"},
+			"option '--iterations' cannot be '-1': write a whole number from 0 on, such as 12"},
 		{[]string{"ino-path", "0"}, "must provide an inode number that is not 0"},
 		{[]string{"ino-path", "-1"}, "invalid option -- '1'"},
 	} {
 		scoutfs(v.args...).check(t, 64, "", v.args[0]+": "+v.want+"\n"+strings.ReplaceAll(try, "CMD", v.args[0]))
 	}
-	scoutfs("block", "attach", "--sector-size=4k").check(t, 64, "", "block attach: accepts 1 arg(s), received 0\n"+strings.ReplaceAll(try, "CMD", "block attach"))
+	scoutfs("block", "attach", "--sector-size=4k").check(t, 64,
+		"", "block attach: accepts 1 arg(s), received 0\n"+strings.ReplaceAll(try, "CMD", "block attach"))
 }
 
 func TestHelpAndUsage(t *testing.T) {
@@ -106,16 +116,21 @@ func TestHelpAndUsage(t *testing.T) {
 func TestFailures(t *testing.T) {
 	t.Setenv(mountPathEnv, "")
 	scoutfs("stat", "/nonexistent").check(t, 1, "",
-		"failed to open '/nonexistent': no such file or directory\nscoutfs: stat failed: No such file or directory (2)\n")
+		"failed to open '/nonexistent': no such file or directory\nscoutfs: stat failed: "+
+			"No such file or directory (2)\n")
 	scoutfs("statfs", "-p", "/nonexistent").check(t, 1, "",
-		"failed to open '/nonexistent': no such file or directory\nscoutfs: statfs failed: No such file or directory (2)\n")
+		"failed to open '/nonexistent': no such file or directory\nscoutfs: statfs failed: "+
+			"No such file or directory (2)\n")
 	scoutfs("walk-inodes", "-p", "/", "atime", "0", "1").check(t, 1, "",
-		"unknown index 'atime', there are meta_seq and data_seq: invalid argument\nscoutfs: walk-inodes failed: Invalid argument (22)\n")
-	scoutfs("ino-path", "7x").check(t, 1, "", "inode number '7x' is not a number such as 12 or 0xc: invalid argument\nscoutfs: ino-path failed: Invalid argument (22)\n")
+		"unknown index 'atime', there are meta_seq and data_seq: invalid argument\nscoutfs: walk-inodes failed: "+
+			"Invalid argument (22)\n")
+	scoutfs("ino-path", "7x").check(t, 1, "", "inode number '7x' is not a number such as 12 or 0xc: "+
+		"invalid argument\nscoutfs: ino-path failed: Invalid argument (22)\n")
 	// A real ioctl on a file system that does not know it.
 	dir := t.TempDir()
 	scoutfs("stat", dir).check(t, 1, "", "ioctl failed: Inappropriate ioctl for device (25): '"+dir+
-		"' is not in a mounted ScoutFS file system: inappropriate ioctl for device\nscoutfs: stat failed: Inappropriate ioctl for device (25)\n")
+		"' is not in a mounted ScoutFS file system: inappropriate ioctl for device\nscoutfs: stat failed: "+
+		"Inappropriate ioctl for device (25)\n")
 	t.Setenv(mountPathEnv, dir)
 	if r := scoutfs("df"); r.code != 1 || !strings.Contains(r.errOut, dir) {
 		t.Errorf("the environment is not used: %+v", r)
@@ -148,7 +163,9 @@ func TestSizes(t *testing.T) {
 			t.Errorf("--cache-size=%s: %d %v", s, got, err)
 		}
 	}
-	for n, want := range map[uint64]string{0: "0.00B", 1023: "1023.00B", 1536: "1.50KB", 64 << 30: "64.00GB", math.MaxUint64: "16.00EB"} {
+	for n, want := range map[uint64]string{
+		0: "0.00B", 1023: "1023.00B", 1536: "1.50KB", 64 << 30: "64.00GB", math.MaxUint64: "16.00EB",
+	} {
 		if got := base(n); got != want {
 			t.Errorf("%d: %s", n, got)
 		}
@@ -174,25 +191,32 @@ func sparseDevices(t *testing.T, metaSize, dataSize int64) (meta, data string) {
 func TestMkfsAndPrint(t *testing.T) {
 	meta, data := sparseDevices(t, 256<<20, 1<<30)
 	r := scoutfs("mkfs", "-A", "-Q", "0,127.0.0.1,53000", "--quorum=4,10.0.0.1,0x", meta, data)
-	r.check(t, 1, "", "quorum slot '4,10.0.0.1,0x': PORT must be 1 to 65534: invalid argument\nscoutfs: mkfs failed: Invalid argument (22)\n")
+	r.check(t, 1, "", "quorum slot '4,10.0.0.1,0x': PORT must be 1 to 65534: invalid argument\nscoutfs: mkfs failed: "+
+		"Invalid argument (22)\n")
 	r = scoutfs("mkfs", meta, "-A", "-Q", "3", data, "-m128M", "-V", "1")
-	if r.code != 0 || !strings.Contains(r.out, "limiting metadata device from 268435456 to 134217728 bytes\nCreated scoutfs filesystem:\n  meta device path:       "+meta+"\n") ||
-		!strings.Contains(r.out, "  format version:         1\n  64KB metadata blocks:   2048 (128.00 MB)\n  4KB data blocks:        262144 (1.00 GB)\n") ||
-		!strings.HasSuffix(r.out, "  quorum slots:           0: 127.0.0.1:53000\n                          1: 127.0.0.1:53001\n                          2: 127.0.0.1:53002\n") {
+	if r.code != 0 || !strings.Contains(r.out, "limiting metadata device from 268435456 to 134217728 bytes\n"+
+		"Created scoutfs filesystem:\n  meta device path:       "+meta+"\n") ||
+		!strings.Contains(r.out, "  format version:         1\n  64KB metadata blocks:   2048 (128.00 MB)\n"+
+			"  4KB data blocks:        262144 (1.00 GB)\n") ||
+		!strings.HasSuffix(r.out, "  quorum slots:           0: 127.0.0.1:53000\n                          1: "+
+			"127.0.0.1:53001\n                          2: 127.0.0.1:53002\n") {
 		t.Errorf("%+v", r)
 	}
-	if !strings.Contains(r.errOut, "note: -Q COUNT is an older form for tests on one host, using ports 53000 to 53002 of 127.0.0.1\n") ||
+	if !strings.Contains(r.errOut,
+		"note: -Q COUNT is an older form for tests on one host, using ports 53000 to 53002 of 127.0.0.1\n") ||
 		!strings.Contains(r.errOut, ", allowing with -A\n") {
 		t.Errorf("notes %q", r.errOut)
 	}
 	p := scoutfs("print", "-S", meta)
-	if p.code != 0 || !strings.Contains(p.out, "  fmt_vers 1 uuid ") || !strings.Contains(p.out, "quorum slot  2: 127.0.0.1:53002\n") || strings.Contains(p.out, "fs_root btree") {
+	if p.code != 0 || !strings.Contains(p.out, "  fmt_vers 1 uuid ") ||
+		!strings.Contains(p.out, "quorum slot  2: 127.0.0.1:53002\n") || strings.Contains(p.out, "fs_root btree") {
 		t.Errorf("%+v", p)
 	}
 	if p = scoutfs("print", meta); p.code != 0 || !strings.Contains(p.out, "fs_root btree blkno 2\n") {
 		t.Errorf("%+v", p)
 	}
-	if p = scoutfs("print", data); p.code != 1 || !strings.Contains(p.errOut, "scoutfs: print failed: Invalid argument (22)\n") {
+	if p = scoutfs("print", data); p.code != 1 ||
+		!strings.Contains(p.errOut, "scoutfs: print failed: Invalid argument (22)\n") {
 		t.Errorf("%+v", p)
 	}
 	fifo := filepath.Join(t.TempDir(), "fifo") // without a writer, so that an open would block
@@ -200,12 +224,15 @@ func TestMkfsAndPrint(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"print", fifo}, {"change-quorum-config", "-F", "-Q", "0,10.0.0.1,5", fifo}} {
-		scoutfs(args...).check(t, 1, "", "'"+fifo+"' is neither a block device nor a plain file: invalid argument\nscoutfs: "+args[0]+" failed: Invalid argument (22)\n")
+		scoutfs(args...).check(t, 1, "", "'"+fifo+"' is neither a block device nor a plain file: "+
+			"invalid argument\nscoutfs: "+args[0]+" failed: Invalid argument (22)\n")
 	}
 	again := scoutfs("mkfs", "-A", "-Q", "0,127.0.0.1,53000", meta, data)
-	again.check(t, 1, "", meta+": appears to contain an existing scoutfs superblock, use -f to overwrite it\nscoutfs: mkfs failed: Invalid argument (22)\n")
+	again.check(t, 1, "", meta+": appears to contain an existing scoutfs superblock, use -f to overwrite it\n"+
+		"scoutfs: mkfs failed: Invalid argument (22)\n")
 	j := scoutfs("mkfs", "-fA", "-Q", "0,127.0.0.1,53000", "--json", meta, data)
-	if j.code != 0 || !strings.Contains(j.out, `"total_meta_blocks":4096,"total_data_blocks":262144,"quorum_config_version":1,"quorum_slots":[{"nr":0,"addr":"127.0.0.1:53000"}],"max_mounts":0}`) {
+	if j.code != 0 || !strings.Contains(j.out,
+		`"total_meta_blocks":4096,"total_data_blocks":262144,"quorum_config_version":1,"quorum_slots":[{"nr":0,"addr":"127.0.0.1:53000"}],"max_mounts":0}`) {
 		t.Errorf("%+v", j)
 	}
 }
@@ -217,23 +244,31 @@ func TestMkfsRefusals(t *testing.T) {
 	if err := os.Symlink(meta, link); err != nil {
 		t.Fatal(err)
 	}
-	scoutfs(append(slot, meta, link)...).check(t, 1, "", "'"+meta+"' and '"+link+"' are the same device: invalid argument\nscoutfs: mkfs failed: Invalid argument (22)\n")
-	scoutfs(append(slot, meta, "/dev/null")...).check(t, 1, "", "'/dev/null' is neither a block device nor a plain file: invalid argument\nscoutfs: mkfs failed: Invalid argument (22)\n")
-	scoutfs(append(slot, meta, data+"x")...).check(t, 1, "", "failed to open '"+data+"x': no such file or directory\nscoutfs: mkfs failed: No such file or directory (2)\n")
-	scoutfs("mkfs", "-Q", "0,127.0.0.1,53000", meta, data).check(t, 1, "", meta+": metadata device of 256.00 MB is smaller than the recommended minimum of 64 GB, -A allows it\n"+
-		"scoutfs: mkfs failed: Invalid argument (22)\n")
-	for _, args := range [][]string{{"-m", "0"}, {"-z", "0"}, {"-V", "0"}, {"-V", "3"}, {"-z", "5"}, {"-Q", "1,127.0.0.1,53000"}, {"-Q", "1,255.255.255.255,1"},
-		{"-Q", "15,1.1.1.1,1"}, {"-Q", "1,1.1.1.1"}, {"-Q", "1,::1,1"}, {"-Q", "1,localhost,1"}, {"-Q", "1,1.1.1.1,65536"}} {
+	scoutfs(append(slot, meta, link)...).check(t, 1, "", "'"+meta+"' and '"+link+
+		"' are the same device: invalid argument\nscoutfs: mkfs failed: Invalid argument (22)\n")
+	scoutfs(append(slot, meta, "/dev/null")...).check(t, 1, "", "'/dev/null' is neither a block device nor a plain "+
+		"file: invalid argument\nscoutfs: mkfs failed: Invalid argument (22)\n")
+	scoutfs(append(slot, meta, data+"x")...).check(t, 1, "",
+		"failed to open '"+data+"x': no such file or directory\nscoutfs: mkfs failed: No such file or directory (2)\n")
+	scoutfs("mkfs", "-Q", "0,127.0.0.1,53000", meta, data).check(t,
+		1, "", meta+": metadata device of 256.00 MB is smaller than the recommended minimum of 64 GB, -A allows it\n"+
+			"scoutfs: mkfs failed: Invalid argument (22)\n")
+	for _, args := range [][]string{{"-m", "0"}, {"-z", "0"}, {"-V", "0"}, {"-V", "3"}, {"-z", "5"},
+		{"-Q", "1,127.0.0.1,53000"}, {"-Q", "1,255.255.255.255,1"},
+		{"-Q", "15,1.1.1.1,1"}, {"-Q", "1,1.1.1.1"}, {"-Q", "1,::1,1"}, {"-Q", "1,localhost,1"},
+		{"-Q", "1,1.1.1.1,65536"}} {
 		r := scoutfs(append(append(slot, args...), meta, data)...)
 		if r.code != 1 || !strings.HasSuffix(r.errOut, "\nscoutfs: mkfs failed: Invalid argument (22)\n") {
 			t.Errorf("%v: %+v", args, r)
 		}
 	}
-	if r := scoutfs(append(slot, "-d", "5X", meta, data)...); r.code != 1 || !strings.HasSuffix(r.errOut, "scoutfs: mkfs failed: Numerical result out of range (34)\n") {
+	if r := scoutfs(append(slot, "-d", "5X", meta, data)...); r.code != 1 ||
+		!strings.HasSuffix(r.errOut, "scoutfs: mkfs failed: Numerical result out of range (34)\n") {
 		t.Errorf("%+v", r)
 	}
 	for _, count := range []string{"0", "16"} {
-		if r := scoutfs("mkfs", "-Q", count, meta, data); r.code != 1 || !strings.Contains(r.errOut, "is not in 1 to 15") {
+		if r := scoutfs("mkfs", "-Q", count, meta, data); r.code != 1 ||
+			!strings.Contains(r.errOut, "is not in 1 to 15") {
 			t.Errorf("%s: %+v", count, r)
 		}
 	}
@@ -246,7 +281,8 @@ func TestMkfsRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := scoutfs(append(slot, meta, data)...)
-	if r.code != 1 || !strings.HasPrefix(r.errOut, data+": is in use by a mount or another tool") || !strings.HasSuffix(r.errOut, "scoutfs: mkfs failed: Device or resource busy (16)\n") {
+	if r.code != 1 || !strings.HasPrefix(r.errOut, data+": is in use by a mount or another tool") ||
+		!strings.HasSuffix(r.errOut, "scoutfs: mkfs failed: Device or resource busy (16)\n") {
 		t.Errorf("%+v", r)
 	}
 }
@@ -259,9 +295,12 @@ func TestLostOutput(t *testing.T) {
 	}
 	defer full.Close()
 	meta, data := newImages(t)
-	for want, args := range map[int][]string{exitFailure: {"mkfs", "--help"}, check.ExitFailure: {"check", meta, data}} {
+	for want, args := range map[int][]string{
+		exitFailure: {"mkfs", "--help"}, check.ExitFailure: {"check", meta, data},
+	} {
 		var errOut bytes.Buffer
-		if code := run(args, full, &errOut); code != want || !strings.Contains(errOut.String(), "no space left on device") {
+		if code := run(args, full, &errOut); code != want || !strings.Contains(errOut.String(),
+			"no space left on device") {
 			t.Errorf("%v: exit code %d, %s", args, code, errOut.String())
 		}
 	}

@@ -19,7 +19,8 @@ func TestSSHAgent(t *testing.T) {
 	agent := func(ssh, off string) (code int, did string) {
 		t.Helper()
 		c := exec.Command("../../packaging/scoutfs-fence-ssh")
-		c.Env = append(os.Environ(), fenced.RidEnv+"=0123456789abcdef", fenced.IPEnv+"=10.0.0.7", "SCOUTFS_SSH="+dir+"/ssh -x", "SCOUTFS_POWER_OFF="+off)
+		c.Env = append(os.Environ(), fenced.RidEnv+"=0123456789abcdef", fenced.IPEnv+"=10.0.0.7",
+			"SCOUTFS_SSH="+dir+"/ssh -x", "SCOUTFS_POWER_OFF="+off)
 		for name, text := range map[string]string{"ssh": "echo $*\nexit " + ssh, "off": "echo off $*"} {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+text), 0o755); err != nil {
 				t.Fatal(err)
@@ -50,11 +51,13 @@ func TestFenceUnknown(t *testing.T) {
 	t.Setenv(fenced.RidEnv, "")
 	dir := t.TempDir()
 	r := scoutfs("fence", "--registry-dir", dir, "0123456789abcdef")
-	if r.code != 1 || !strings.HasPrefix(r.errOut, "mount 0123456789abcdef may still write: "+dir+" has no entry of mount 0123456789abcdef") {
+	if r.code != 1 || !strings.HasPrefix(r.errOut,
+		"mount 0123456789abcdef may still write: "+dir+" has no entry of mount 0123456789abcdef") {
 		t.Errorf("%+v", r)
 	}
 	for _, rid := range []string{"", "12", "0123456789abcdeg"} {
-		if r := scoutfs("fence", rid); r.code != 64 || !strings.HasPrefix(r.errOut, "fence: '"+rid+"' is not the id of a mount") {
+		if r := scoutfs("fence", rid); r.code != 64 ||
+			!strings.HasPrefix(r.errOut, "fence: '"+rid+"' is not the id of a mount") {
 			t.Errorf("%+v", r)
 		}
 	}

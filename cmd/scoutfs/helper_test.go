@@ -38,7 +38,8 @@ func TestHelperExitCodes(t *testing.T) {
 		}
 	}
 	for err, want := range map[error]int{
-		daemon.ErrNotRoot: 1, syscall.ENOMEM: 2, syscall.EINTR: 8, syscall.EPERM: 32, syscall.EINVAL: 32, errReported: 32,
+		daemon.ErrNotRoot: 1, syscall.ENOMEM: 2, syscall.EINTR: 8, syscall.EPERM: 32,
+		syscall.EINVAL: 32, errReported: 32,
 	} {
 		if got := helperExitCode(exitFailure, err); got != want {
 			t.Errorf("%v: exit code %d, want %d", err, got, want)

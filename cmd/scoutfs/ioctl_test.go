@@ -39,10 +39,12 @@ func TestStat(t *testing.T) {
 	dir := fake(t, func(nr format.IoctlNr, arg []byte) (int, error) {
 		switch nr {
 		case format.IocStatMore:
-			copy(arg, format.Bytes(&format.IocStatMoreResult{MetaSeq: 4217, DataSeq: 4218, DataVersion: 3, OnlineBlocks: 256,
-				CrtimeSec: 1767225600, CrtimeNsec: 12345678}))
+			copy(arg,
+				format.Bytes(&format.IocStatMoreResult{MetaSeq: 4217, DataSeq: 4218, DataVersion: 3, OnlineBlocks: 256,
+					CrtimeSec: 1767225600, CrtimeNsec: 12345678}))
 		case format.IocStatfsMore:
-			copy(arg, format.Bytes(&format.IocStatfsMoreResult{Fsid: 0x245e92838d217ba5, Rid: 0x1dc3342e900076, CommittedSeq: 31,
+			copy(arg, format.Bytes(&format.IocStatfsMoreResult{Fsid: 0x245e92838d217ba5, Rid: 0x1dc3342e900076,
+				CommittedSeq:    31,
 				TotalMetaBlocks: 196608, TotalDataBlocks: 1048576}))
 		}
 		return 0, nil
@@ -55,7 +57,8 @@ offline_blocks    0
 crtime            1767225600.012345678
 `, "")
 	scoutfs("stat", "-s", "data_seq", dir).check(t, 0, "4218\n", "")
-	scoutfs("stat", "-s", "frob", dir).check(t, 1, "", "unknown field 'frob': invalid argument\nscoutfs: stat failed: Invalid argument (22)\n")
+	scoutfs("stat", "-s", "frob", dir).check(t,
+		1, "", "unknown field 'frob': invalid argument\nscoutfs: stat failed: Invalid argument (22)\n")
 	scoutfs("stat", "--json", dir).check(t, 0,
 		`{"crtime":"1767225600.012345678","data_seq":4218,"data_version":3,"meta_seq":4217,"offline_blocks":0,"online_blocks":256}`+"\n", "")
 	scoutfs("statfs", "-p", dir).check(t, 0, `fsid              245e92838d217ba5
@@ -72,7 +75,9 @@ func TestDf(t *testing.T) {
 	calls := 0
 	dir := fake(t, func(nr format.IoctlNr, arg []byte) (int, error) {
 		if nr == format.IocStatfsMore {
-			copy(arg, format.Bytes(&format.IocStatfsMoreResult{TotalMetaBlocks: 196608, TotalDataBlocks: 1048576, ReservedMetaBlocks: 34681}))
+			copy(arg, format.Bytes(&format.IocStatfsMoreResult{
+				TotalMetaBlocks: 196608, TotalDataBlocks: 1048576, ReservedMetaBlocks: 34681,
+			}))
 			return 0, nil
 		}
 		a, _ := format.Load[format.IocAllocDetailArgs](arg)
@@ -80,8 +85,8 @@ func TestDf(t *testing.T) {
 			return 0, syscall.EOVERFLOW
 		}
 		for i, e := range []format.IocAllocDetailEntry{
-			{Blocks: 190000, Bits: format.IocAllocMeta | format.IocAllocAvail}, {Blocks: 6582, Bits: format.IocAllocMeta},
-			{Blocks: 1039000, Bits: format.IocAllocAvail}, {Blocks: 454}} {
+			{Blocks: 190000, Bits: format.IocAllocMeta | format.IocAllocAvail},
+			{Blocks: 6582, Bits: format.IocAllocMeta}, {Blocks: 1039000, Bits: format.IocAllocAvail}, {Blocks: 454}} {
 			copy(memory(a.EntriesPtr+uint64(24*i), 24), format.Bytes(&e))
 		}
 		return 4, nil
@@ -95,8 +100,9 @@ func TestDf(t *testing.T) {
 	scoutfs("df", "-h", "-p", dir).check(t, 0, "    Type  Size    Total     Used    Free  Use%  \n"+
 		"MetaData  64KB  12.00GB   2.12GB  9.88GB    17  \n"+
 		"    Data   4KB   4.00GB  35.63MB  3.97GB     0  \n", "")
-	scoutfs("df", "--json", "-p", dir).check(t, 0, `[{"type":"MetaData","block_size":65536,"total":196608,"used":34707,"free":161901},`+
-		`{"type":"Data","block_size":4096,"total":1048576,"used":9122,"free":1039454}]`+"\n", "")
+	scoutfs("df", "--json", "-p", dir).check(t,
+		0, `[{"type":"MetaData","block_size":65536,"total":196608,"used":34707,"free":161901},`+
+			`{"type":"Data","block_size":4096,"total":1048576,"used":9122,"free":1039454}]`+"\n", "")
 }
 
 func TestDfLowSpace(t *testing.T) {
@@ -136,14 +142,17 @@ func TestWalkInodes(t *testing.T) {
 		t.Errorf("exit %d, %d lines, %d calls", r.code, len(lines), calls)
 	}
 	header := "#                    major                minor      ino                 "
-	if lines[0] != header || lines[26] != header || lines[1] != "0                    2                    0          1000                " ||
+	if lines[0] != header || lines[26] != header ||
+		lines[1] != "0                    2                    0          1000                " ||
 		lines[27] != "25                   2                    0          1025                " {
 		t.Errorf("lines\n%s\n%s\n%s\n%s", lines[0], lines[1], lines[26], lines[27])
 	}
 	r = scoutfs("walk-inodes", "-p", dir, "--json", "data_seq", "2.0.1198", "3.0.0x4b1")
 	r.check(t, 0, `{"major":2,"minor":0,"ino":1198}`+"\n"+`{"major":2,"minor":0,"ino":1199}`+"\n"+
 		`{"major":3,"minor":0,"ino":1200}`+"\n"+`{"major":3,"minor":0,"ino":1201}`+"\n", "")
-	for s, want := range map[string]string{"1.2.3": "{1 3 2 ", "7": "{7 0 0 ", "-1.-1.-1": "{18446744073709551615 18446744073709551615 4294967295 "} {
+	for s, want := range map[string]string{
+		"1.2.3": "{1 3 2 ", "7": "{7 0 0 ", "-1.-1.-1": "{18446744073709551615 18446744073709551615 4294967295 ",
+	} {
 		e, err := parseWalkEntry("first", s)
 		if err != nil || !strings.HasPrefix(fmt.Sprint(e), want) {
 			t.Errorf("%s: %v %v", s, e, err)
@@ -154,7 +163,9 @@ func TestWalkInodes(t *testing.T) {
 			t.Errorf("%q is accepted", s)
 		}
 	}
-	if _, ok := client.NextWalkEntry(format.IocWalkEntry{Major: ^uint64(0), Minor: ^uint32(0), Ino: ^format.Ino(0)}); ok {
+	if _, ok := client.NextWalkEntry(format.IocWalkEntry{
+		Major: ^uint64(0), Minor: ^uint32(0), Ino: ^format.Ino(0),
+	}); ok {
 		t.Error("there is something after the last position")
 	}
 }
@@ -169,7 +180,8 @@ func TestInoPath(t *testing.T) {
 		for pos := a.DirPos; pos < 10; pos++ {
 			if p, ok := paths[pos]; ok && a.DirIno <= 1028 {
 				buf := memory(a.ResultPtr, int(a.ResultBytes))
-				copy(buf, format.Bytes(&format.IocInoPathResult{DirIno: 1028, DirPos: pos, PathBytes: uint16(len(p) + 1)}))
+				copy(buf,
+					format.Bytes(&format.IocInoPathResult{DirIno: 1028, DirPos: pos, PathBytes: uint16(len(p) + 1)}))
 				copy(buf[24:], p+"\x00")
 				return 0, nil
 			}
@@ -177,9 +189,11 @@ func TestInoPath(t *testing.T) {
 		return 0, syscall.ENOENT
 	})
 	scoutfs("ino-path", "-p", dir, "1031").check(t, 0, "files/f0002\nlinks/hard1\n", "")
-	scoutfs("ino-path", "-p", dir, "--json", "1031").check(t, 0, `{"dir_ino":1028,"dir_pos":3,"path":"files/f0002"}`+"\n"+
-		`{"dir_ino":1028,"dir_pos":4,"path":"links/hard1"}`+"\n", "")
-	scoutfs("ino-path", "-p", dir, "5").check(t, 1, "", "ino_path ioctl failed: operation not permitted\nscoutfs: ino-path failed: Operation not permitted (1)\n")
+	scoutfs("ino-path", "-p", dir, "--json", "1031").check(t,
+		0, `{"dir_ino":1028,"dir_pos":3,"path":"files/f0002"}`+"\n"+
+			`{"dir_ino":1028,"dir_pos":4,"path":"links/hard1"}`+"\n", "")
+	scoutfs("ino-path", "-p", dir, "5").check(t, 1,
+		"", "ino_path ioctl failed: operation not permitted\nscoutfs: ino-path failed: Operation not permitted (1)\n")
 }
 
 func TestReferringEntries(t *testing.T) {
@@ -206,13 +220,15 @@ func TestReferringEntries(t *testing.T) {
 		copy(memory(a.EntriesPtr, int(a.EntriesBytes)), b)
 		return n, nil
 	})
-	scoutfs("get-referring-entries", "-p", dir, "9").check(t, 0, "dir 1028 pos 3 type 8 name f0002\ndir 1030 pos 4 type 8 name hard1\ndir 1030 pos 5 type 8 name hard2\n", "")
+	scoutfs("get-referring-entries", "-p", dir, "9").check(t,
+		0, "dir 1028 pos 3 type 8 name f0002\ndir 1030 pos 4 type 8 name hard1\ndir 1030 pos 5 type 8 name hard2\n", "")
 	if calls != 2 {
 		t.Errorf("%d calls", calls)
 	}
 	scoutfs("get-referring-entries", "-p", dir, "10").check(t, 0, "", "")
 	all = []format.ReferringEntry{{DirIno: 1028, DirPos: 3, Ino: 9, DType: 8, Name: []byte("\xff"), Last: true}}
-	scoutfs("get-referring-entries", "-p", dir, "--json", "0x9").check(t, 0, `{"dir_ino":1028,"dir_pos":3,"type":8,"name":"\ufffd","name_base64":"/w=="}`+"\n", "")
+	scoutfs("get-referring-entries", "-p", dir, "--json", "0x9").check(t, 0,
+		`{"dir_ino":1028,"dir_pos":3,"type":8,"name":"\ufffd","name_base64":"/w=="}`+"\n", "")
 }
 
 func TestAllocatedInos(t *testing.T) {
@@ -231,7 +247,8 @@ func TestAllocatedInos(t *testing.T) {
 		return n, nil
 	})
 	scoutfs("get-allocated-inos", "-p", dir, "-i", "1026").check(t, 0, "1030\n2047\n", "")
-	scoutfs("get-allocated-inos", "-p", dir, "-i", "0x406", "--json").check(t, 0, `{"ino":1030}`+"\n"+`{"ino":2047}`+"\n", "")
+	scoutfs("get-allocated-inos", "-p", dir, "-i", "0x406", "--json").check(t, 0,
+		`{"ino":1030}`+"\n"+`{"ino":2047}`+"\n", "")
 	scoutfs("get-allocated-inos", "-p", dir, "-s", "-i", "1030").check(t, 0, "1030\n", "")
 	scoutfs("get-allocated-inos", "-p", dir, "-s", "-i", "1026").check(t, 0, "", "")
 	scoutfs("get-allocated-inos", "-p", dir).check(t, 64, "", "get-allocated-inos: option --ino is missing\n"+
@@ -255,10 +272,13 @@ func TestFiemap(t *testing.T) {
 		return n, nil
 	})
 	for option, want := range map[string][2]string{
-		"":       {"0: offset: 0 64 length: 2 flags: ...\n1: offset: 2 66 ", "\n4999: offset: 9998 0 length: 2 flags: O.L\nextents: 5000\n"},
-		"-bL":    {"0: offset: 0 length: 8192 flags: ...\n", "\n4999: offset: 40951808 length: 8192 flags: O.L\nextents: 5000\n"},
-		"-P":     {"0: offset: 64 length: 2 flags: ...\n", "\n4999: offset: 0 length: 2 flags: O.L\nextents: 5000\n"},
-		"--json": {`{"logical":0,"physical":64,"length":2,"offline":false,"unwritten":false,"last":false}` + "\n", `"length":2,"offline":true,"unwritten":false,"last":true}` + "\n"},
+		"": {"0: offset: 0 64 length: 2 flags: ...\n1: offset: 2 66 ",
+			"\n4999: offset: 9998 0 length: 2 flags: O.L\nextents: 5000\n"},
+		"-bL": {"0: offset: 0 length: 8192 flags: ...\n",
+			"\n4999: offset: 40951808 length: 8192 flags: O.L\nextents: 5000\n"},
+		"-P": {"0: offset: 64 length: 2 flags: ...\n", "\n4999: offset: 0 length: 2 flags: O.L\nextents: 5000\n"},
+		"--json": {`{"logical":0,"physical":64,"length":2,"offline":false,"unwritten":false,"last":false}` + "\n",
+			`"length":2,"offline":true,"unwritten":false,"last":true}` + "\n"},
 	} {
 		r := scoutfs(append(strings.Fields("get-fiemap "+option), dir)...)
 		if r.code != 0 || !strings.HasPrefix(r.out, want[0]) || !strings.HasSuffix(r.out, want[1]) {

@@ -138,8 +138,8 @@ var isProgram bool
 // inChild reports whether the caller may block on a device or daemon that hangs.
 func inChild() bool { return !isProgram || child.Is() }
 
-// bounded runs the program's own command line in a child and prints the child's output. It returns the
-// errors of [child.Run].
+// bounded runs the program's own command line in a child and prints the child's output. It returns
+// the errors of [child.Run].
 func bounded(c *cobra.Command, limit time.Duration) error {
 	r, err := child.Run(os.Args, limit)
 	if err != nil {

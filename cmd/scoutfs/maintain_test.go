@@ -26,19 +26,25 @@ func TestResize(t *testing.T) {
 	})
 	scoutfs("resize-devices", "-p", dir, "-m", "1G").check(t, 0, "", "")
 	scoutfs("resize-devices", "-p", dir, "-m", "131073", "--data-size", "0x2001").check(t, 0,
-		"--meta-size 131073 is not a multiple of 65536 bytes, using 131072\n--data-size 8193 is not a multiple of 4096 bytes, using 8192\n", "")
-	if len(asked) != 2 || asked[0] != (format.NetResize{MetaBlocks: 16384}) || asked[1] != (format.NetResize{MetaBlocks: 2, DataBlocks: 2}) {
+		"--meta-size 131073 is not a multiple of 65536 bytes, using 131072\n"+
+			"--data-size 8193 is not a multiple of 4096 bytes, using 8192\n", "")
+	if len(asked) != 2 || asked[0] != (format.NetResize{MetaBlocks: 16384}) ||
+		asked[1] != (format.NetResize{MetaBlocks: 2, DataBlocks: 2}) {
 		t.Errorf("asked for %+v", asked)
 	}
 	answer = syscall.EINVAL
 	const failed = ": invalid argument\nscoutfs: resize-devices failed: Invalid argument (22)\n"
-	scoutfs("resize-devices", "-p", dir, "-d", "4M").check(t, 1, "", "a device is smaller than the new size on the host of the volume's leader: "+
-		"grow it there first (scoutfs quorum-status names the leader)"+failed)
-	scoutfs("resize-devices", "-p", dir, "-d", "4095").check(t, 1, "", "--data-size '4095' is less than a block of 4096 bytes"+failed)
-	scoutfs("resize-devices", "-p", dir, "-m", "1M").check(t, 1, "", "the metadata device cannot shrink from 6553600 to 1048576 bytes"+failed)
+	scoutfs("resize-devices", "-p", dir, "-d", "4M").check(t,
+		1, "", "a device is smaller than the new size on the host of the volume's leader: "+
+			"grow it there first (scoutfs quorum-status names the leader)"+failed)
+	scoutfs("resize-devices", "-p", dir, "-d", "4095").check(t, 1,
+		"", "--data-size '4095' is less than a block of 4096 bytes"+failed)
+	scoutfs("resize-devices", "-p", dir, "-m", "1M").check(t,
+		1, "", "the metadata device cannot shrink from 6553600 to 1048576 bytes"+failed)
 	answer = syscall.EPERM
 	scoutfs("resize-devices", "-p", dir, "-d", "1G").check(t, 1, "",
-		"resize_devices ioctl failed: operation not permitted\nscoutfs: resize-devices failed: Operation not permitted (1)\n")
+		"resize_devices ioctl failed: operation not permitted\nscoutfs: resize-devices failed: "+
+			"Operation not permitted (1)\n")
 }
 
 func TestCounters(t *testing.T) {
@@ -60,8 +66,9 @@ func TestCounters(t *testing.T) {
 	scoutfs("counters", "--json", dir).check(t, 0, `{"a":0,"lock_alloc":12345,"statfs":7}`+"\n", "")
 	for _, bad := range []string{"", "7", "x\n", "1\n2\n"} {
 		write("statfs", bad)
-		scoutfs("counters", dir).check(t, 1, "", "'"+counters+"/statfs' does not hold one number and a newline: input/output error\n"+
-			"scoutfs: counters failed: Input/output error (5)\n")
+		scoutfs("counters", dir).check(t,
+			1, "", "'"+counters+"/statfs' does not hold one number and a newline: input/output error\n"+
+				"scoutfs: counters failed: Input/output error (5)\n")
 	}
 	if r := scoutfs("counters", counters); r.code != 1 || !strings.Contains(r.errOut, "/run/scoutfs/sysfs") {
 		t.Errorf("not a status directory: %+v", r)
@@ -111,25 +118,33 @@ func TestOfflineCommands(t *testing.T) {
 		want []string // in the output, in this order
 	}{
 		{[]string{"change-format-version", meta, data}, 64, []string{"with -F"}},
-		{[]string{"change-format-version", "-F", "-V", "3", meta, data}, 1, []string{"version 3", "1-2", "Invalid argument (22)"}},
-		{[]string{"change-format-version", "-F", meta, data}, 0, []string{"Successfully updated format version for scoutfs filesystem:\n",
-			"  meta device path:     " + meta + "\n", "  format version:       2\n"}},
+		{[]string{"change-format-version", "-F", "-V", "3", meta, data},
+			1, []string{"version 3", "1-2", "Invalid argument (22)"}},
+		{[]string{"change-format-version", "-F", meta, data},
+			0, []string{"Successfully updated format version for scoutfs filesystem:\n",
+				"  meta device path:     " + meta + "\n", "  format version:       2\n"}},
 		{[]string{"change-format-version", "-F", meta, data}, 0, []string{"version 2 already"}},
-		{[]string{"change-format-version", "-F", "-V", "1", meta, data}, 1, []string{"lowered", "Operation not permitted (1)"}},
+		{[]string{"change-format-version", "-F", "-V", "1", meta, data},
+			1, []string{"lowered", "Operation not permitted (1)"}},
 		{[]string{"change-quorum-config", "-Q", "0,10.0.0.1,5000", meta}, 64, []string{"with -F"}},
 		{[]string{"change-quorum-config", "-F", meta}, 64, []string{"at least one quorum slot"}},
-		{[]string{"change-quorum-config", "-F", "-Q", "3", meta}, 1, []string{"NR,ADDR,PORT"}}, // mkfs makes slots on this host of it
-		{[]string{"change-quorum-config", "-F", "--dead-slot", "x", "-Q", "1,10.0.0.1,5000", meta}, 64, []string{"'--dead-slot' cannot be 'x'"}},
+		// mkfs makes slots on this host of it
+		{[]string{"change-quorum-config", "-F", "-Q", "3", meta}, 1, []string{"NR,ADDR,PORT"}},
+		{[]string{"change-quorum-config", "-F", "--dead-slot", "x", "-Q", "1,10.0.0.1,5000", meta}, 64,
+			[]string{"'--dead-slot' cannot be 'x'"}},
 		{[]string{"change-quorum-config", "-F", "-Q", "1,10.0.0.1,5000", "-Q", "2,10.0.0.2,5000", meta}, 0, []string{
 			"Successfully changed quorum config for scoutfs filesystem:\n", "  quorum config version:  2\n",
 			"  quorum slots:           1: 10.0.0.1:5000\n                          2: 10.0.0.2:5000\n"}},
-		{[]string{"change-quorum-config", "-F", "--json", "-Q", "1,10.0.0.1,5000", meta}, 0, []string{`"quorum_config_version":3`, `[{"nr":1,"addr":"10.0.0.1:5000"}]`}},
+		{[]string{"change-quorum-config", "-F", "--json", "-Q", "1,10.0.0.1,5000", meta}, 0,
+			[]string{`"quorum_config_version":3`, `[{"nr":1,"addr":"10.0.0.1:5000"}]`}},
 		{[]string{"prepare-empty-data-device", meta}, 64, []string{"received 1"}},
 		{[]string{"prepare-empty-data-device", "-c", meta}, 0, []string{"All checks passed.\n"}},
 		{[]string{"prepare-empty-data-device", "-c", meta, meta}, 1, []string{"are the same device"}},
-		{[]string{"prepare-empty-data-device", "--json", meta, data}, 0, []string{`"quorum_config_version":3`, `[{"nr":1,"addr":"10.0.0.1:5000"}]`, `"max_mounts":`}},
-		{[]string{"prepare-empty-data-device", meta, data}, 0, []string{"Successfully initialized empty data device for scoutfs filesystem:\n",
-			"  4KB data blocks:        65536 (256.00 MB)\n"}},
+		{[]string{"prepare-empty-data-device", "--json", meta, data}, 0,
+			[]string{`"quorum_config_version":3`, `[{"nr":1,"addr":"10.0.0.1:5000"}]`, `"max_mounts":`}},
+		{[]string{"prepare-empty-data-device", meta, data}, 0,
+			[]string{"Successfully initialized empty data device for scoutfs filesystem:\n",
+				"  4KB data blocks:        65536 (256.00 MB)\n"}},
 	} {
 		r := scoutfs(v.args...)
 		out, ok := r.out+r.errOut, r.code == v.code
@@ -150,5 +165,6 @@ func TestReleaseUnaligned(t *testing.T) {
 		t.Fatal(err)
 	}
 	scoutfs("release", "-V", "1", "-l", "1k", file).check(t, 1, "",
-		"release ioctl failed on '"+file+"': offset and length must be multiples of 4096: invalid argument\nscoutfs: release failed: Invalid argument (22)\n")
+		"release ioctl failed on '"+file+"': offset and length must be multiples of 4096: invalid argument\nscoutfs: "+
+			"release failed: Invalid argument (22)\n")
 }

@@ -42,7 +42,8 @@ func TestMan(t *testing.T) {
 	has("mount.scoutfs.8", sections...)
 	has("scoutfs-archive-run.8", "--once")
 	has("scoutfs-mount.8", `\fIauto|`, `\fIDIR\fP`)
-	if page, _ := os.ReadFile(filepath.Join(dir, "scoutfs-quota-del.8")); !strings.Contains(string(page), `\-r \(aq1 7,L,\- `) {
+	if page, _ := os.ReadFile(filepath.Join(dir, "scoutfs-quota-del.8")); !strings.Contains(string(page),
+		`\-r \(aq1 7,L,\- `) {
 		t.Errorf("quotes and dashes of an example are typographic:\n%s", page)
 	}
 	has("scoutfs-check.8", ".SH EXIT STATUS\n.TP\n\\fB0\\fP\nclean, or only known oddities")
@@ -52,12 +53,13 @@ func TestMan(t *testing.T) {
 	scoutfs("man", dir+"/none").check(t, 1, "", "open "+dir+"/none/scoutfs.8: no such file or directory\n")
 }
 
-// TestExamples runs each example in a shell whose programs only record their arguments. Those of scoutfs must
-// be accepted.
+// TestExamples runs each example in a shell whose programs only record their arguments. Those of
+// scoutfs must be accepted.
 func TestExamples(t *testing.T) {
 	dir := t.TempDir()
 	for name, script := range map[string]string{"scoutfs": `printf '%s\t' "$@" >>calls; echo >>calls; echo 1`,
-		"blockdev": "echo 1", "cp": "", "jq": "", "lvextend": "", "mkfs.xfs": "", "rules": "", "ssh": `shift; "$@"`, "sync": "", "touch": "", "truncate": ""} {
+		"blockdev": "echo 1", "cp": "", "jq": "", "lvextend": "", "mkfs.xfs": "", "rules": "", "ssh": `shift; "$@"`,
+		"sync": "", "touch": "", "truncate": ""} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755); err != nil {
 			t.Fatal(err)
 		}

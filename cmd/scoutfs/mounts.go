@@ -87,7 +87,8 @@ func runMounts(c *cobra.Command, runDir string) error {
 		return fmt.Errorf("%s: cannot read the list of mounts from %s: see scoutfs health: %w",
 			r.Dir, r.Meta, syscall.EIO)
 	case f.Vitals.Space == nil:
-		fmt.Fprintf(printable.Lines(c.ErrOrStderr()), "%s: no server answers, so the other mounts cannot be asked: see scoutfs health\n",
+		fmt.Fprintf(printable.Lines(c.ErrOrStderr()),
+			"%s: no server answers, so the other mounts cannot be asked: see scoutfs health\n",
 			r.Dir)
 	}
 	if wantsJSON(c) {

@@ -15,7 +15,8 @@ func TestPruneFS(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "updatedb.conf")
 	prune := func() {
 		t.Helper()
-		if out, err := exec.Command("../../packaging/scoutfs-prunefs", file).CombinedOutput(); err != nil || len(out) > 0 {
+		if out, err := exec.Command("../../packaging/scoutfs-prunefs", file).CombinedOutput(); err != nil ||
+			len(out) > 0 {
 			t.Errorf("%v %s", err, out)
 		}
 	}
@@ -24,8 +25,11 @@ func TestPruneFS(t *testing.T) {
 		t.Error("made a configuration where there was none")
 	}
 	for old, want := range map[string]string{
-		"PRUNEPATHS=\"/tmp\"\nPRUNEFS=\"NFS afs fuse.sshfs\"\n": "PRUNEPATHS=\"/tmp\"\nPRUNEFS=\"NFS afs fuse.sshfs fuse.scoutfs\"\n", // plocate on Debian
-		"PRUNEFS = \"9p afs\"\nPRUNENAMES = \".git\"\n":         "PRUNEFS = \"9p afs fuse.scoutfs\"\nPRUNENAMES = \".git\"\n",         // mlocate on Fedora
+		// plocate on Debian
+		"PRUNEPATHS=\"/tmp\"\nPRUNEFS=\"NFS afs fuse.sshfs\"\n": "PRUNEPATHS=\"/tmp\"\n" +
+			"PRUNEFS=\"NFS afs fuse.sshfs fuse.scoutfs\"\n",
+		// mlocate on Fedora
+		"PRUNEFS = \"9p afs\"\nPRUNENAMES = \".git\"\n": "PRUNEFS = \"9p afs fuse.scoutfs\"\nPRUNENAMES = \".git\"\n",
 		"# PRUNEFS=\"\"\n":         "# PRUNEFS=\"\"\nPRUNEFS=\"fuse.scoutfs\"\n",
 		"PRUNEFS=\"\" # none\n":    "PRUNEFS=\" fuse.scoutfs\" # none\n",
 		"PRUNEFS=\"FUSE.scoutfs\"": "PRUNEFS=\"FUSE.scoutfs\"",

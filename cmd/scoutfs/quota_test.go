@@ -67,22 +67,29 @@ func stdin(t *testing.T, text string) {
 func TestQuotaCommands(t *testing.T) {
 	var rules []format.QuotaRule
 	dir := fakeRules(t, &rules)
-	for _, r := range []string{"7 13,L,- 15,L,- 0,P,S I 33 -", " 1  0x7,L,-  0,U,-  0,L,-  D 1000000 C", "200 0,L,- 0,L,- 0,L,- I 0 -", "7 13,L,- 15,L,- 1,P,S I 33 -"} {
+	for _, r := range []string{
+		"7 13,L,- 15,L,- 0,P,S I 33 -", " 1  0x7,L,-  0,U,-  0,L,-  D 1000000 C", "200 0,L,- 0,L,- 0,L,- I 0 -",
+		"7 13,L,- 15,L,- 1,P,S I 33 -",
+	} {
 		scoutfs("quota-add", "-p", dir, "-r", r).check(t, 0, "", "")
 	}
-	const sorted = "200 0,L,- 0,L,- 0,L,- I 0 -\n  7 13,L,- 15,L,- 1,P,S I 33 -\n  7 13,L,- 15,L,- 0,P,S I 33 -\n  1 7,L,- 0,U,- 0,L,- D 1000000 C\n"
+	const sorted = "200 0,L,- 0,L,- 0,L,- I 0 -\n  7 13,L,- 15,L,- 1,P,S I 33 -\n  7 13,L,- 15,L,- 0,P,S I 33 -\n" +
+		"  1 7,L,- 0,U,- 0,L,- D 1000000 C\n"
 	scoutfs("quota-list", "-p", dir).check(t, 0, sorted, "")
 	scoutfs("quota-list", "-U", "-p", dir).check(t, 0,
-		"  7 13,L,- 15,L,- 0,P,S I 33 -\n  1 7,L,- 0,U,- 0,L,- D 1000000 C\n200 0,L,- 0,L,- 0,L,- I 0 -\n  7 13,L,- 15,L,- 1,P,S I 33 -\n", "")
+		"  7 13,L,- 15,L,- 0,P,S I 33 -\n  1 7,L,- 0,U,- 0,L,- D 1000000 C\n200 0,L,- 0,L,- 0,L,- I 0 -\n"+
+			"  7 13,L,- 15,L,- 1,P,S I 33 -\n", "")
 	scoutfs("quota-del", "-p", dir, "--rule", "200 0,L,- 0,L,- 0,L,- I 0 -").check(t, 0, "", "")
 	scoutfs("quota-del", "-p", dir, "--rule", "200 0,L,- 0,L,- 0,L,- I 0 -").check(t, 1, "",
-		"the volume has no rule that is the same in everything: no such file or directory\nscoutfs: quota-del failed: No such file or directory (2)\n")
-	scoutfs("quota-list", "--json", "-p", dir).check(t, 0, `{"prio":7,"name":[{"value":13,"source":"L","select":false},{"value":15,"source":"L","select":false},`+
-		`{"value":1,"source":"P","select":true}],"op":"I","limit":33,"count":false}`+"\n"+
+		"the volume has no rule that is the same in everything: no such file or directory\nscoutfs: "+
+			"quota-del failed: No such file or directory (2)\n")
+	scoutfs("quota-list", "--json", "-p", dir).check(t, 0,
 		`{"prio":7,"name":[{"value":13,"source":"L","select":false},{"value":15,"source":"L","select":false},`+
-		`{"value":0,"source":"P","select":true}],"op":"I","limit":33,"count":false}`+"\n"+
-		`{"prio":1,"name":[{"value":7,"source":"L","select":false},{"value":0,"source":"U","select":false},`+
-		`{"value":0,"source":"L","select":false}],"op":"D","limit":1000000,"count":true}`+"\n", "")
+			`{"value":1,"source":"P","select":true}],"op":"I","limit":33,"count":false}`+"\n"+
+			`{"prio":7,"name":[{"value":13,"source":"L","select":false},{"value":15,"source":"L","select":false},`+
+			`{"value":0,"source":"P","select":true}],"op":"I","limit":33,"count":false}`+"\n"+
+			`{"prio":1,"name":[{"value":7,"source":"L","select":false},{"value":0,"source":"U","select":false},`+
+			`{"value":0,"source":"L","select":false}],"op":"D","limit":1000000,"count":true}`+"\n", "")
 	scoutfs("quota-wipe", "-p", dir).check(t, 0, "", "")
 	if len(rules) != 0 {
 		t.Errorf("left: %+v", rules)
@@ -98,8 +105,9 @@ func TestQuotaCommands(t *testing.T) {
 func TestQuotaOfVersion1(t *testing.T) {
 	dir := fake(t, func(format.IoctlNr, []byte) (int, error) { return 0, syscall.EOPNOTSUPP })
 	for _, args := range [][]string{{"quota-list"}, {"quota-wipe"}, {"quota-add", "-r", "1 1,L,- 1,L,- 1,L,- I 1 -"}} {
-		scoutfs(append(args, "-p", dir)...).check(t, 1, "", "quota rules need format version 2, see change-format-version: operation not supported\n"+
-			"scoutfs: "+args[0]+" failed: Operation not supported (95)\n")
+		scoutfs(append(args, "-p", dir)...).check(t,
+			1, "", "quota rules need format version 2, see change-format-version: operation not supported\n"+
+				"scoutfs: "+args[0]+" failed: Operation not supported (95)\n")
 	}
 }
 
@@ -109,23 +117,36 @@ func TestBadQuotaRules(t *testing.T) {
 		return 0, nil
 	})
 	for text, why := range map[string]string{
-		"":                               "rule '' has 0 fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: invalid argument",
-		"256 1,L,- 1,L,- 1,L,- I 1 -":    "priority '256' of the rule '256 1,L,- 1,L,- 1,L,- I 1 -': invalid argument",
-		"1 1,L,- 1,L 1,L,- I 1 -":        "part '1,L' of the rule '1 1,L,- 1,L 1,L,- I 1 -': invalid argument",
-		"1 x,L,- 1,L,- 1,L,- I 1 -":      "rule '1 x,L,- 1,L,- 1,L,- I 1 -': value 'x' is not a number such as 12 or 0xc: invalid argument",
-		"1 1,LP,- 1,L,- 1,L,- I 1 -":     "source (L, P, U or G) 'LP' of the rule '1 1,LP,- 1,L,- 1,L,- I 1 -': invalid argument",
-		"1 1,L,X 1,L,- 1,L,- I 1 -":      "flag (S or -) 'X' of the rule '1 1,L,X 1,L,- 1,L,- I 1 -': invalid argument",
-		"1 1,L,S 1,L,- 1,L,- I 1 -":      "rule '1 1,L,S 1,L,- 1,L,- I 1 -': S needs the source P, U or G, and one value for each of them: invalid argument",
-		"1 1,U,S 2,U,S 1,L,- I 1 -":      "rule '1 1,U,S 2,U,S 1,L,- I 1 -': S needs the source P, U or G, and one value for each of them: invalid argument",
-		"1 1,L,- 1,L,- 1,L,- X 1 -":      "operation (I or D) 'X' of the rule '1 1,L,- 1,L,- 1,L,- X 1 -': invalid argument",
-		"1 1,L,- 1,L,- 1,L,- I -1 -":     "rule '1 1,L,- 1,L,- 1,L,- I -1 -': limit '-1' is not a size such as 4096, 16G or 1.5TiB: invalid argument",
-		"1 1,L,- 1,L,- 1,L,- I 010 -":    "rule '1 1,L,- 1,L,- 1,L,- I 010 -': limit '010' has a leading zero: write 10, or 8 if it is octal: invalid argument",
-		"1 1,L,- 1,L,- 1,L,- I 1 ":       "rule '1 1,L,- 1,L,- 1,L,- I 1' has 6 fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: invalid argument",
-		"1 1,L,- 1,L,- 1,L,- I 1 S":      "flag (C or -) 'S' of the rule '1 1,L,- 1,L,- 1,L,- I 1 S': invalid argument",
-		"1 1,L,- 1,L,- 1,L,- I 1 - more": "rule '1 1,L,- 1,L,- 1,L,- I 1 - more' has 8 fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: invalid argument",
+		"": "rule '' has 0 fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: " +
+			"invalid argument",
+		"256 1,L,- 1,L,- 1,L,- I 1 -": "priority '256' of the rule '256 1,L,- 1,L,- 1,L,- I 1 -': invalid argument",
+		"1 1,L,- 1,L 1,L,- I 1 -":     "part '1,L' of the rule '1 1,L,- 1,L 1,L,- I 1 -': invalid argument",
+		"1 x,L,- 1,L,- 1,L,- I 1 -": "rule '1 x,L,- 1,L,- 1,L,- I 1 -': value 'x' is not a number such as 12 or " +
+			"0xc: invalid argument",
+		"1 1,LP,- 1,L,- 1,L,- I 1 -": "source (L, P, U or G) 'LP' of the rule '1 1,LP,- 1,L,- 1,L,- I 1 -': " +
+			"invalid argument",
+		"1 1,L,X 1,L,- 1,L,- I 1 -": "flag (S or -) 'X' of the rule '1 1,L,X 1,L,- 1,L,- I 1 -': invalid argument",
+		"1 1,L,S 1,L,- 1,L,- I 1 -": "rule '1 1,L,S 1,L,- 1,L,- I 1 -': S needs the source P, U or G, " +
+			"and one value for each of them: invalid argument",
+		"1 1,U,S 2,U,S 1,L,- I 1 -": "rule '1 1,U,S 2,U,S 1,L,- I 1 -': S needs the source P, U or G, " +
+			"and one value for each of them: invalid argument",
+		"1 1,L,- 1,L,- 1,L,- X 1 -": "operation (I or D) 'X' of the rule '1 1,L,- 1,L,- 1,L,- X 1 -': " +
+			"invalid argument",
+		"1 1,L,- 1,L,- 1,L,- I -1 -": "rule '1 1,L,- 1,L,- 1,L,- I -1 -': limit '-1' is not a size such as 4096, " +
+			"16G or 1.5TiB: invalid argument",
+		"1 1,L,- 1,L,- 1,L,- I 010 -": "rule '1 1,L,- 1,L,- 1,L,- I 010 -': limit '010' has a leading zero: " +
+			"write 10, or 8 if it is octal: invalid argument",
+		"1 1,L,- 1,L,- 1,L,- I 1 ": "rule '1 1,L,- 1,L,- 1,L,- I 1' has 6 fields, " +
+			"not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: invalid argument",
+		"1 1,L,- 1,L,- 1,L,- I 1 S": "flag (C or -) 'S' of the rule '1 1,L,- 1,L,- 1,L,- I 1 S': invalid argument",
+		"1 1,L,- 1,L,- 1,L,- I 1 - more": "rule '1 1,L,- 1,L,- 1,L,- I 1 - more' has 8 fields, " +
+			"not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: invalid argument",
 	} {
-		scoutfs("quota-add", "-p", dir, "-r", text).check(t, 1, "", why+"\nscoutfs: quota-add failed: Invalid argument (22)\n")
+		scoutfs("quota-add", "-p", dir, "-r", text).check(t, 1,
+			"", why+"\nscoutfs: quota-add failed: Invalid argument (22)\n")
 	}
-	scoutfs("quota-add", "-p", dir).check(t, 64, "", "quota-add: option --rule is missing\nTry `quota-add --help' or `quota-add --usage' for more information.\n")
-	scoutfs("quota-wipe").check(t, 64, "", "quota-wipe: option --path is missing\nTry `quota-wipe --help' or `quota-wipe --usage' for more information.\n")
+	scoutfs("quota-add", "-p", dir).check(t, 64, "",
+		"quota-add: option --rule is missing\nTry `quota-add --help' or `quota-add --usage' for more information.\n")
+	scoutfs("quota-wipe").check(t, 64, "",
+		"quota-wipe: option --path is missing\nTry `quota-wipe --help' or `quota-wipe --usage' for more information.\n")
 }

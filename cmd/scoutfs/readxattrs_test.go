@@ -31,14 +31,16 @@ func TestReadXattrTotals(t *testing.T) {
 		}
 		return 2, nil
 	})
-	scoutfs("read-xattr-totals", "-p", dir).check(t, 0, "1.2.3 = 55, 10\n1.2.18446744073709551615 = -1, 1\n1.3.0 = 4611686018427387904, 2\n"+
-		"18446744073709551615.18446744073709551615.18446744073709551615 = 7, -2\n", "")
+	scoutfs("read-xattr-totals", "-p", dir).check(t,
+		0, "1.2.3 = 55, 10\n1.2.18446744073709551615 = -1, 1\n1.3.0 = 4611686018427387904, 2\n"+
+			"18446744073709551615.18446744073709551615.18446744073709551615 = 7, -2\n", "")
 	if len(from) != 2 || from[0] != [3]uint64{} || from[1] != [3]uint64{1, 3, 0} {
 		t.Errorf("calls from %v", from)
 	}
 	from = nil
 	scoutfs("read-xattr-totals", "--json", "-p", dir).check(t, 0, `{"name":"1.2.3","total":55,"count":10}`+"\n"+
-		`{"name":"1.2.18446744073709551615","total":-1,"count":1}`+"\n"+`{"name":"1.3.0","total":4611686018427387904,"count":2}`+"\n"+
+		`{"name":"1.2.18446744073709551615","total":-1,"count":1}`+"\n"+
+		`{"name":"1.3.0","total":4611686018427387904,"count":2}`+"\n"+
 		`{"name":"18446744073709551615.18446744073709551615.18446744073709551615","total":7,"count":-2}`+"\n", "")
 }
 
@@ -63,13 +65,15 @@ func TestReadXattrIndex(t *testing.T) {
 		return n, nil
 	})
 	const end = "255.18446744073709551615 = 18446744073709551615\n"
-	scoutfs("read-xattr-index", "-p", dir).check(t, 0, "0.30 = 11565\n7.42 = 1281\n7.42 = 18446744073709551615\n7.43 = 5\n"+end, "")
+	scoutfs("read-xattr-index", "-p", dir).check(t,
+		0, "0.30 = 11565\n7.42 = 1281\n7.42 = 18446744073709551615\n7.43 = 5\n"+end, "")
 	if calls != 2 {
 		t.Errorf("%d calls", calls)
 	}
 	scoutfs("read-xattr-index", "-p", dir, "7.42.1282").check(t, 0, "7.42 = 18446744073709551615\n7.43 = 5\n"+end, "")
-	scoutfs("read-xattr-index", "--json", "-p", dir, "--", "7.0.0", "0x7.-1.-1").check(t, 0, `{"major":7,"minor":42,"ino":1281}`+"\n"+
-		`{"major":7,"minor":42,"ino":18446744073709551615}`+"\n"+`{"major":7,"minor":43,"ino":5}`+"\n", "")
+	scoutfs("read-xattr-index", "--json", "-p", dir, "--", "7.0.0", "0x7.-1.-1").check(t, 0,
+		`{"major":7,"minor":42,"ino":1281}`+"\n"+
+			`{"major":7,"minor":42,"ino":18446744073709551615}`+"\n"+`{"major":7,"minor":43,"ino":5}`+"\n", "")
 	for _, v := range []struct{ first, last, want string }{
 		{"1.2", "1.2.3", "place '1.2' in the index is not MAJOR.MINOR.INO"},
 		{"256.2.3", "1.2.3", "place '256.2.3' in the index: major is above 255"},

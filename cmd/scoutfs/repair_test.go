@@ -48,17 +48,20 @@ func changeClient(t *testing.T, meta string, fn func(tx *btree.Tx, s *format.Sup
 
 func TestRepairCommand(t *testing.T) {
 	meta, data := newImages(t)
-	if r := scoutfs("check", "--json", meta, data); !strings.Contains(r.out, `"plan":{"counters":[],"meta":[],"data":[],"quorum_slots":[],"bloom_blocks":[],"rebuild":[],"kept":[],"srch_entries":0,"leaked_inodes":[]}`) {
+	if r := scoutfs("check", "--json", meta, data); !strings.Contains(r.out,
+		`"plan":{"counters":[],"meta":[],"data":[],"quorum_slots":[],"bloom_blocks":[],"rebuild":[],"kept":[],"srch_entries":0,"leaked_inodes":[]}`) {
 		t.Errorf("an empty plan: %+v", r)
 	}
-	if r := scoutfs("check", "--repair", meta, data); r.code != 0 || !strings.Contains(r.out, "repair: nothing to do\n") {
+	if r := scoutfs("check", "--repair", meta, data); r.code != 0 ||
+		!strings.Contains(r.out, "repair: nothing to do\n") {
 		t.Errorf("nothing to do: %+v", r)
 	}
 	changeSuper(t, meta, func(s *format.Super) { s.InodeCount = 7 })
 	const step = "set inode_count of inode count from 7 to 1\n"
 	for range 2 { // a dry run changes nothing
 		r := scoutfs("check", "--repair", meta, data)
-		if r.code != check.ExitErrors || !strings.Contains(r.out, "repair: would "+step) || !strings.Contains(r.out, "add --yes") {
+		if r.code != check.ExitErrors || !strings.Contains(r.out, "repair: would "+step) ||
+			!strings.Contains(r.out, "add --yes") {
 			t.Errorf("dry run: %+v", r)
 		}
 	}
@@ -69,14 +72,19 @@ func TestRepairCommand(t *testing.T) {
 	changeClient(t, meta, func(tx *btree.Tx, s *format.Super, key *format.Key) error {
 		return tx.Insert(&s.MountedClients, key, format.Bytes(&format.MountedClient{}))
 	})
-	if r := scoutfs("check", "--repair", "--yes", meta, data); r.code != check.ExitFailure || !strings.Contains(r.errOut, "in use by mount 0000000000000009") {
+	if r := scoutfs("check", "--repair", "--yes", meta, data); r.code != check.ExitFailure ||
+		!strings.Contains(r.errOut, "in use by mount 0000000000000009") {
 		t.Errorf("with mounts: %+v", r)
 	}
-	if r := scoutfs("check", meta, data); r.code != check.ExitErrors || !strings.HasPrefix(r.errOut, "these findings may be changes of a live mount: ") {
+	if r := scoutfs("check", meta, data); r.code != check.ExitErrors ||
+		!strings.HasPrefix(r.errOut, "these findings may be changes of a live mount: ") {
 		t.Errorf("check beside a mount: %+v", r)
 	}
-	changeClient(t, meta, func(tx *btree.Tx, s *format.Super, key *format.Key) error { return tx.Delete(&s.MountedClients, key) })
-	if r := scoutfs("check", "--repair", "--yes", meta, data); r.code != 0 || !strings.Contains(r.out, "repair: "+step) || !strings.Contains(r.out, ": clean, ") {
+	changeClient(t, meta, func(tx *btree.Tx, s *format.Super, key *format.Key) error {
+		return tx.Delete(&s.MountedClients, key)
+	})
+	if r := scoutfs("check", "--repair", "--yes", meta, data); r.code != 0 ||
+		!strings.Contains(r.out, "repair: "+step) || !strings.Contains(r.out, ": clean, ") {
 		t.Errorf("repair: %+v", r)
 	}
 
@@ -92,7 +100,8 @@ func TestRepairCommand(t *testing.T) {
 			t.Fatalf("%v: %+v", err, r)
 		}
 	}
-	if len(reports[0].Plan.Counters) != 1 || reports[0].Counts.Errors != 1 || reports[1].Counts.Errors != 0 || r.code != 0 {
+	if len(reports[0].Plan.Counters) != 1 || reports[0].Counts.Errors != 1 || reports[1].Counts.Errors != 0 ||
+		r.code != 0 {
 		t.Errorf("--json: %+v", r)
 	}
 }
@@ -108,7 +117,8 @@ func TestLostDataSuper(t *testing.T) {
 	if _, err := f.WriteAt(make([]byte, 4096), block.SuperOff); err != nil {
 		t.Fatal(err)
 	}
-	if r := scoutfs("check", "--repair", meta, data); r.code != check.ExitErrors || !strings.Contains(r.out, "add --yes --data-super") {
+	if r := scoutfs("check", "--repair", meta, data); r.code != check.ExitErrors ||
+		!strings.Contains(r.out, "add --yes --data-super") {
 		t.Errorf("%+v", r)
 	}
 	if r := scoutfs("check", "--repair", "--data-super", meta, data); r.code != check.ExitUsage {
@@ -136,11 +146,13 @@ func TestRebuild(t *testing.T) {
 		t.Fatal(err)
 	}
 	const step = "empty meta_alloc[0], which is damaged, then make it anew from the rest of the volume\n"
-	if r := scoutfs("check", "--repair", meta, data); r.code != check.ExitErrors || !strings.Contains(r.out, "repair: would "+step) {
+	if r := scoutfs("check", "--repair", meta, data); r.code != check.ExitErrors ||
+		!strings.Contains(r.out, "repair: would "+step) {
 		t.Errorf("dry run: %+v", r)
 	}
 	r := scoutfs("check", "--repair", "--yes", meta, data)
-	if r.code != 0 || !strings.Contains(r.out, "repair: "+step) || strings.Contains(r.out, "leak:") || strings.Count(r.out, "repair: done") != 2 {
+	if r.code != 0 || !strings.Contains(r.out, "repair: "+step) || strings.Contains(r.out, "leak:") ||
+		strings.Count(r.out, "repair: done") != 2 {
 		t.Errorf("%+v", r)
 	}
 }

@@ -21,7 +21,8 @@ func TestSearchXattrs(t *testing.T) {
 			calls++
 			a, _ := format.Load[format.IocSearchXattrsArgs](arg)
 			name := string(memory(a.NamePtr, int(a.NameBytes)))
-			if nr != format.IocSearchXattrs || a.NrInodes != 1_000_000 || a.LastIno != math.MaxUint64 || name != "scoutfs.srch.x" {
+			if nr != format.IocSearchXattrs || a.NrInodes != 1_000_000 || a.LastIno != math.MaxUint64 ||
+				name != "scoutfs.srch.x" {
 				t.Errorf("ioctl %08x %+v %q", uint32(nr), a, name)
 			}
 			for _, ino := range all {
@@ -48,8 +49,9 @@ func TestSearchXattrs(t *testing.T) {
 
 func TestSearchWithoutTag(t *testing.T) {
 	dir := fake(t, func(format.IoctlNr, []byte) (int, error) { return 0, syscall.EINVAL })
-	scoutfs("search-xattrs", "-p", dir, "user.x").check(t, 1, "", "'user.x' is no name with the tag srch, such as scoutfs.srch.NAME: invalid argument\n"+
-		"scoutfs: search-xattrs failed: Invalid argument (22)\n")
+	scoutfs("search-xattrs", "-p", dir, "user.x").check(t, 1,
+		"", "'user.x' is no name with the tag srch, such as scoutfs.srch.NAME: invalid argument\n"+
+			"scoutfs: search-xattrs failed: Invalid argument (22)\n")
 }
 
 func TestListHidden(t *testing.T) {
@@ -68,5 +70,7 @@ func TestListHidden(t *testing.T) {
 	})
 	scoutfs("list-hidden-xattrs", dir).check(t, 0, "scoutfs.hide.a\nscoutfs.hide.?? b\nscoutfs.hide.c\n", "")
 	all = []string{"scoutfs.hide.\xff\x00scoutfs.hide.\x01é b\x00"}
-	scoutfs("list-hidden-xattrs", "--json", dir).check(t, 0, `{"name":"scoutfs.hide.\ufffd","name_base64":"c2NvdXRmcy5oaWRlLv8="}`+"\n"+`{"name":"scoutfs.hide.\u0001é b"}`+"\n", "")
+	scoutfs("list-hidden-xattrs", "--json", dir).check(t, 0,
+		`{"name":"scoutfs.hide.\ufffd","name_base64":"c2NvdXRmcy5oaWRlLv8="}`+"\n"+
+			`{"name":"scoutfs.hide.\u0001é b"}`+"\n", "")
 }

@@ -2,9 +2,9 @@
 
 // Package callermem reads and writes the buffers of a thread that waits in an ioctl.
 //
-// The thread that copies takes the page faults, and nothing can interrupt it. The caller decides how
-// long they last: its buffer may map an offline file, a file of its own FUSE mount, or a region of
-// userfaultfd. So the way of a copy depends on the buffer:
+// The thread that copies takes the page faults, and nothing can interrupt it. The caller decides
+// how long they last: its buffer may map an offline file, a file of its own FUSE mount, or a region
+// of userfaultfd. So the way of a copy depends on the buffer:
 //
 //	resident pages               process_vm_readv and process_vm_writev
 //	files that FUSE may serve    the same in a child process, which is killed with the caller

@@ -72,7 +72,8 @@ func TestBadAddresses(t *testing.T) {
 	null, wraps, invisible := half, half, half
 	null.Addr, wraps.Addr, invisible.Thread = 0, ^uint64(0)-100, 0
 	for name, x := range map[string]Copy{
-		"read-only": readOnly, "unreadable": unreadable, "half": half, "null": null, "wraps": wraps, "invisible": invisible,
+		"read-only": readOnly, "unreadable": unreadable, "half": half, "null": null, "wraps": wraps,
+		"invisible": invisible,
 	} {
 		if err := c.Run(t.Context(), x); err != syscall.EFAULT {
 			t.Errorf("%s: %v", name, err)

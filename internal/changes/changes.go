@@ -23,7 +23,8 @@ type Volume interface {
 	Paths(ino format.Ino) iter.Seq2[client.Path, error]
 }
 
-// batch is how many entries of each index are read ahead. A slow consumer delays no more than these.
+// batch is how many entries of each index are read ahead. A slow consumer delays no more than
+// these.
 const batch = 4096
 
 // Change is the last change of an inode. Type, Size and Path are those of the time when it is read.
@@ -37,8 +38,8 @@ type Change struct {
 	Deep bool   // the first path is too long for the volume to tell
 }
 
-// Feed delivers the changes of a volume in the order of their sequence numbers. It leaves out inodes
-// that have no name any more.
+// Feed delivers the changes of a volume in the order of their sequence numbers. It leaves out
+// inodes that have no name any more.
 type Feed struct {
 	vol  Volume
 	next format.IocWalkEntry
@@ -49,9 +50,9 @@ func NewFeed(vol Volume, from uint64) *Feed {
 	return &Feed{vol: vol, next: format.IocWalkEntry{Major: from}}
 }
 
-// CatchUp calls fn for the changes that are stable now, and flush after each batch of them. It stops
-// after a batch when ctx is done. It reads the indexes only if there is something new, and leaves
-// changes that become stable meanwhile for the next call: reading makes other mounts commit.
+// CatchUp calls fn for the changes that are stable now, and flush after each batch of them. It
+// stops after a batch when ctx is done. It reads the indexes only if there is something new, and
+// leaves changes that become stable meanwhile for the next call: reading makes other mounts commit.
 func (f *Feed) CatchUp(ctx context.Context, fn func(Change) error, flush func() error) error {
 	s, err := f.vol.StatfsMore()
 	if err != nil {

@@ -5,10 +5,10 @@
 // A [File] has a typed method for each ioctl, and iterators for those that return a list in pages.
 //
 // A [Mount] builds on these, and has all that archive software needs. It names inodes by their
-// numbers, which a volume never uses twice, so no call follows a path that a user can change. All its
-// calls need root. Those on single inodes use INODE_CALL (inode.go). For a daemon of a release without
-// it they open the inode instead (opened.go), which can wait for a lease or for the kernel's lock of
-// the inode.
+// numbers, which a volume never uses twice, so no call follows a path that a user can change. All
+// its calls need root. Those on single inodes use INODE_CALL (inode.go). For a daemon of a release
+// without it they open the inode instead (opened.go), which can wait for a lease or for the
+// kernel's lock of the inode.
 //
 // Errors are plain errnos. ESTALE says that the inode is gone, or has another data version.
 package client
@@ -31,7 +31,8 @@ import (
 
 // Mount is the open root directory of a mount. Many goroutines may use it at once.
 type Mount struct {
-	// OpenInodes makes the calls do as for a daemon without INODE_CALL, so that a test can compare both.
+	// OpenInodes makes the calls do as for a daemon without INODE_CALL, so that a test can compare
+	// both.
 	OpenInodes bool
 
 	root     File

@@ -13,8 +13,8 @@ import (
 )
 
 // File is an open file or directory of a mount, with one method for each ioctl that this project
-// calls (doc/interfaces.md#ioctls). The methods return the errno of the ioctl as it is: ENOTTY says that the
-// file is of another file system. Those in lists.go make as many calls as a list needs.
+// calls (doc/interfaces.md#ioctls). The methods return the errno of the ioctl as it is: ENOTTY says
+// that the file is of another file system. Those in lists.go make as many calls as a list needs.
 type File struct {
 	Fd int
 	// Kernel answers the ioctls instead of the real kernel, unless it is nil. Tests set it.
@@ -80,8 +80,8 @@ func (e *StageError) Error() string {
 	return fmt.Sprintf("staged %d of %d bytes at offset %d: %v", e.Staged, e.Size, e.Offset, e.Err)
 }
 
-// StageAll reads n bytes from a copy and stages them. It calls progress after each piece. The error is
-// a [*StageError] unless the copy cannot be read.
+// StageAll reads n bytes from a copy and stages them. It calls progress after each piece. The error
+// is a [*StageError] unless the copy cannot be read.
 func (f File) StageAll(from io.Reader, version, off, n uint64, progress func(done uint64)) error {
 	buf := make([]byte, min(n, stagePiece))
 	for done := uint64(0); done < n; {
@@ -133,8 +133,8 @@ func (f File) AllocDetail() ([]format.IocAllocDetailEntry, error) {
 	}
 }
 
-// FreeBlocks sums the allocators of a volume. The reserved metadata blocks do not count as free. See
-// doc/interfaces.md#scoutfs-df.
+// FreeBlocks sums the allocators of a volume. The reserved metadata blocks do not count as free.
+// See doc/interfaces.md#scoutfs-df.
 func FreeBlocks(s *format.IocStatfsMoreResult, allocators []format.IocAllocDetailEntry) (meta, data uint64) {
 	for _, e := range allocators {
 		if e.Bits&format.IocAllocMeta != 0 {
@@ -152,8 +152,8 @@ func (f File) AllocatedInos(first format.Ino, n int) ([]format.Ino, error) {
 	return withArray(f, format.IocGetAllocatedInos, &arg, &arg.InosPtr, make([]format.Ino, n))
 }
 
-// StatInode returns the attributes of another inode of the volume, but not of the root. It fails with
-// ESTALE if there is no such inode.
+// StatInode returns the attributes of another inode of the volume, but not of the root. It fails
+// with ESTALE if there is no such inode.
 func (f File) StatInode(ino format.Ino) (Stat, error) {
 	fd, err := f.openInode(ino, unix.O_PATH)
 	if err != nil {

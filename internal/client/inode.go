@@ -64,8 +64,8 @@ func (m *Mount) Peek(ino format.Ino) (Attrs, error) {
 	return a, err
 }
 
-// Attrs returns the attributes of an inode. One without links may be on its way to deletion. Showing
-// the data version can cost a commit, now or at the next overwrite.
+// Attrs returns the attributes of an inode. One without links may be on its way to deletion.
+// Showing the data version can cost a commit, now or at the next overwrite.
 func (m *Mount) Attrs(ino format.Ino) (Attrs, error) {
 	a, err := m.item(ino, ioctl.StatVersion)
 	if err == unix.ENOTTY {
@@ -92,8 +92,8 @@ func (m *Mount) Path(ino format.Ino) (string, error) {
 	return "", unix.ENOENT
 }
 
-// Xattrs calls fn for the xattrs of an inode, hidden ones too. It leaves out those of the name space
-// user if withUser is false, or as soon as fn has returned false.
+// Xattrs calls fn for the xattrs of an inode, hidden ones too. It leaves out those of the name
+// space user if withUser is false, or as soon as fn has returned false.
 func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser bool)) error {
 	buf := scratchPool.Get().(*[scratchSize]byte)
 	defer scratchPool.Put(buf)
@@ -164,8 +164,8 @@ func (m *Mount) Extents(ino format.Ino, off int64) ([]Extent, error) {
 	return list, err
 }
 
-// ReadOnline reads up to 4 MiB from the data device. ESTALE if the range has offline data, or if the
-// file does not have the version afterwards. Version 0 stands for any.
+// ReadOnline reads up to 4 MiB from the data device. ESTALE if the range has offline data, or if
+// the file does not have the version afterwards. Version 0 stands for any.
 func (m *Mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
 	n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpRead, Version: version, Offset: uint64(off)}, buf)
 	if err == unix.ENOTTY {
@@ -189,7 +189,8 @@ func (m *Mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error
 	return nil
 }
 
-// StageFrom moves the blocks of a range of another file into the same range of ino, which is offline.
+// StageFrom moves the blocks of a range of another file into the same range of ino, which is
+// offline.
 func (m *Mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) error {
 	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStageFrom, Version: version, Offset: uint64(off), Length: uint64(n),
 		From: from}

@@ -30,7 +30,8 @@ func (f File) ioctl(nr format.IoctlNr, arg []byte) (int, error) {
 	}
 }
 
-// address is the address of s, for a field of an ioctl's argument. s stays there until p is unpinned.
+// address is the address of s, for a field of an ioctl's argument. s stays there until p is
+// unpinned.
 func address[T any](p *runtime.Pinner, s []T) uint64 {
 	first := unsafe.SliceData(s)
 	p.Pin(first)
@@ -43,8 +44,8 @@ func call[A format.Fixed](f File, nr format.IoctlNr, arg *A) error {
 	return err
 }
 
-// withArray performs an ioctl whose argument has the address of an array in the field ptr. It returns
-// as many elements as the result says, but no more than the array has.
+// withArray performs an ioctl whose argument has the address of an array in the field ptr. It
+// returns as many elements as the result says, but no more than the array has.
 func withArray[A format.Fixed, T any](f File, nr format.IoctlNr, arg *A, ptr *uint64, array []T) ([]T, error) {
 	var pin runtime.Pinner
 	defer pin.Unpin()

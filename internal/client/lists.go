@@ -27,8 +27,8 @@ const (
 )
 
 // paged returns the elements of the pages that read stores in a buffer of the given size, up to an
-// empty page. advance moves the position behind the last element of a page, and reports whether there
-// can be more.
+// empty page. advance moves the position behind the last element of a page, and reports whether
+// there can be more.
 func paged[T any](size int, read func(buf []T) ([]T, error), advance func(last *T) bool) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		for buf := make([]T, size); ; {
@@ -107,7 +107,8 @@ func (f File) Extents() iter.Seq2[format.IocExtent, error] {
 	})
 }
 
-// DataWaiting lists the blocks for which applications of this mount wait, after a block of an inode.
+// DataWaiting lists the blocks for which applications of this mount wait, after a block of an
+// inode.
 func (f File) DataWaiting(ino format.Ino, iblock uint64) iter.Seq2[format.IocDataWaitingEntry, error] {
 	arg := format.IocDataWaitingArgs{AfterIno: ino, AfterIblock: iblock, EntsNr: waitersPage}
 	return paged(waitersPage, func(buf []format.IocDataWaitingEntry) ([]format.IocDataWaitingEntry, error) {

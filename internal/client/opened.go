@@ -60,7 +60,8 @@ func (m *Mount) openedAttrs(ino format.Ino) (Attrs, error) {
 	}, err
 }
 
-// IsUserXattr reports whether a name is in the name space in which users can set any number of xattrs.
+// IsUserXattr reports whether a name is in the name space in which users can set any number of
+// xattrs.
 func IsUserXattr(name string) bool { return strings.HasPrefix(name, "user.") }
 
 func (m *Mount) openedXattrs(ino format.Ino, withUser bool, fn func(Xattr) bool) error {

@@ -35,8 +35,8 @@ func newRing(t testing.TB, op Op) *Ring {
 	return NewRing(b, s, slog.New(slog.DiscardHandler))
 }
 
-// TestPowerCuts cuts the power after each write of each step, with torn sectors, on a device that had
-// other contents. The next step then starts from what is left.
+// TestPowerCuts cuts the power after each write of each step, with torn sectors, on a device that
+// had other contents. The next step then starts from what is left.
 func TestPowerCuts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(1, 2))

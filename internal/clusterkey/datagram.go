@@ -49,7 +49,8 @@ func (r *Ring) Seal(message []byte, t Trailer) (datagrams [][]byte) {
 	return datagrams
 }
 
-// Open returns the trailer of a keyed datagram. ok is false unless its MAC is of a key that is in use.
+// Open returns the trailer of a keyed datagram. ok is false unless its MAC is of a key that is in
+// use.
 func (r *Ring) Open(datagram []byte) (t Trailer, ok bool) {
 	if len(datagram) != DatagramSize {
 		return t, false
@@ -64,8 +65,8 @@ func (r *Ring) Open(datagram []byte) (t Trailer, ok bool) {
 	return Trailer{}, false
 }
 
-// IsAhead reports whether a datagram names the key that the next change would create. Its sender may have
-// read that change first, so the ring then has doubts.
+// IsAhead reports whether a datagram names the key that the next change would create. Its sender
+// may have read that change first, so the ring then has doubts.
 func (r *Ring) IsAhead(datagram []byte) bool {
 	if len(datagram) != DatagramSize || binary.LittleEndian.Uint64(datagram[plainSize:]) != r.State().generation+1 {
 		return false

@@ -14,8 +14,8 @@ import (
 )
 
 // A member that supports keys marks its quorum block, in the padding that ends its BEGIN event. The
-// mark depends on the write number and the rid of that event, so it is void once another program has
-// recorded BEGIN.
+// mark depends on the write number and the rid of that event, so it is void once another program
+// has recorded BEGIN.
 const (
 	beginOff = 40
 	markOff  = beginOff + 36
@@ -88,8 +88,8 @@ func IgnoringKey(members []Member) []Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return !m.inUse || m.knowsKeys })
 }
 
-// IsIgnored reports whether the volume is in use, but only by members without key support. No server
-// then reads or writes the key blocks.
+// IsIgnored reports whether the volume is in use, but only by members without key support. No
+// server then reads or writes the key blocks.
 func IsIgnored(members []Member) bool {
 	return len(IgnoringKey(members)) > 0 &&
 		!slices.ContainsFunc(members, func(m Member) bool { return m.inUse && m.knowsKeys })

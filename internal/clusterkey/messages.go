@@ -34,8 +34,8 @@ func ParseReloaded(bits [16]uint64) (generation uint64, knowsKeys bool) {
 // Request asks the server for its [Report], and to begin a change first unless Op is 0.
 type Request struct {
 	Op Op
-	// Generation is the one that the change applies to. So the next server does not begin the change
-	// again if it gets the same request.
+	// Generation is the one that the change applies to. So the next server does not begin the
+	// change again if it gets the same request.
 	Generation uint64
 }
 
@@ -51,15 +51,16 @@ func ParseRequest(a format.NetOpenInoMapArgs) (r Request, ok bool) {
 	return Request{Op(a.Group >> 48), a.Group & generationMask}, a.Group>>56 == requestGroups
 }
 
-// Report is the state of the key in a cluster. Its JSON is output of the command cluster-key, so its
-// field names must not change.
+// Report is the state of the key in a cluster. Its JSON is output of the command cluster-key, so
+// its field names must not change.
 type Report struct {
 	Mode       Mode   `json:"mode"`
 	Number     uint64 `json:"key_number"`
 	Generation uint64 `json:"generation"`
 	// Waiting has mounts that a change waits for.
 	Waiting []string `json:"waiting_for,omitempty"`
-	// Unsupported has mounts without key support that have kept the last attempt from turning it on.
+	// Unsupported has mounts without key support that have kept the last attempt from turning it
+	// on.
 	Unsupported []string `json:"without_support,omitempty"`
 	// Refused is the address of a mount that has just tried to join without the key.
 	Refused string `json:"refused_mount,omitempty"`
@@ -80,8 +81,8 @@ const (
 	wordsUnsupported = wordsWaiting + 5
 )
 
-// EncodeAnswer makes the response to a [Request]. The mode can be that of a change whose last step some
-// mounts have not read yet.
+// EncodeAnswer makes the response to a [Request]. The mode can be that of a change whose last step
+// some mounts have not read yet.
 func EncodeAnswer(s State, mode Mode, refused netip.Addr, waiting, unsupported []format.Rid) [16]uint64 {
 	bits := [16]uint64{answerMagic, uint64(slices.Index(modes, mode)), s.Number(), s.generation}
 	if refused.Is4() {

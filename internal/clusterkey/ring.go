@@ -122,8 +122,8 @@ func (r *Ring) reloadLocked() (Copies, error) {
 	return c, err
 }
 
-// Sync is Reload for the server, which alone may write. It also rewrites a block that a crash has left
-// behind the other, or that is damaged. mayWrite is called before that.
+// Sync is Reload for the server, which alone may write. It also rewrites a block that a crash has
+// left behind the other, or that is damaged. mayWrite is called before that.
 func (r *Ring) Sync(mayWrite func() error) error {
 	r.io.Lock()
 	defer r.io.Unlock()
@@ -137,8 +137,8 @@ func (r *Ring) Sync(mayWrite func() error) error {
 	return r.blocks.write(r.State())
 }
 
-// Write makes s the state of the device and of the ring. Only the server may call it. After an error
-// the device may have either state.
+// Write makes s the state of the device and of the ring. Only the server may call it. After an
+// error the device may have either state.
 func (r *Ring) Write(s State) error {
 	r.io.Lock()
 	defer r.io.Unlock()

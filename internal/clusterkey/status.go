@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// StatusFile is the file of a mount's status tree that has its [Status] as JSON. Root writes the text of
-// a [Request] to it.
+// StatusFile is the file of a mount's status tree that has its [Status] as JSON. Root writes the
+// text of a [Request] to it.
 const StatusFile = "cluster_key.json"
 
 // Sources of a [Status].
@@ -61,9 +61,9 @@ type Cluster interface {
 
 const drivePoll = 50 * time.Millisecond
 
-// Drive makes a change and waits until all mounts have taken it over, also if leaders change meanwhile.
-// It passes each status to progress. If ctx ends the wait, the leader still finishes a change that it
-// has begun.
+// Drive makes a change and waits until all mounts have taken it over, also if leaders change
+// meanwhile. It passes each status to progress. If ctx ends the wait, the leader still finishes a
+// change that it has begun.
 func Drive(ctx context.Context, c Cluster, op Op, progress func(Status)) (Status, error) {
 	var first *Report
 	for refused := false; ; {

@@ -18,15 +18,16 @@ import (
 	"syscall"
 )
 
-// ErrRefused says that the peer of a connection lacks the key. The ring has counted and logged that.
+// ErrRefused says that the peer of a connection lacks the key. The ring has counted and logged
+// that.
 var ErrRefused = fmt.Errorf("the peer does not have the cluster key: %w", syscall.EKEYREJECTED)
 
 // ErrPlain says that the peer speaks without a key although one is needed. The caller reports that
 // with [Ring.RefuseKeyless] or [Ring.RefuseConnection], depending on what the peer sends.
 var ErrPlain = fmt.Errorf("the peer does not use the cluster key: %w", syscall.ENOKEY)
 
-// tlsConfig serves both sides. Each shows a certificate of the same derived key and requires that key
-// of the other, so no authority, name or clock takes part.
+// tlsConfig serves both sides. Each shows a certificate of the same derived key and requires that
+// key of the other, so no authority, name or clock takes part.
 func tlsConfig(seed []byte, name string) (*tls.Config, error) {
 	private := ed25519.NewKeyFromSeed(seed)
 	public := private.Public().(ed25519.PublicKey)
@@ -116,8 +117,8 @@ func (r *Ring) adopt(s *Stream, match func(*form) bool) *form {
 	return nil
 }
 
-// Connect starts the client's side of a socket that in reads. The caller has set a deadline, and calls
-// [Stream.Release] also after an error.
+// Connect starts the client's side of a socket that in reads. The caller has set a deadline, and
+// calls [Stream.Release] also after an error.
 func (r *Ring) Connect(socket net.Conn, in *bufio.Reader) (*Stream, error) {
 	s := r.newStream(socket, in)
 	s.dialed = true
@@ -134,8 +135,8 @@ func (r *Ring) Connect(socket net.Conn, in *bufio.Reader) (*Stream, error) {
 		"if this repeats, check which process has that port")
 }
 
-// Accept is Connect for the server's side. It calls named when the peer has named a valid key, which a
-// stranger can do only if it has overheard a handshake.
+// Accept is Connect for the server's side. It calls named when the peer has named a valid key,
+// which a stranger can do only if it has overheard a handshake.
 func (r *Ring) Accept(socket net.Conn, in *bufio.Reader, named func()) (*Stream, error) {
 	s := r.newStream(socket, in)
 	head, err := in.Peek(6)
@@ -196,8 +197,8 @@ func (s *Stream) IsOutdated() bool { return s != nil && s.key != s.ring.State().
 // Reader returns what the peer of a keyed connection sends.
 func (s *Stream) Reader() io.Reader { return s.tls }
 
-// Seal returns the bytes that carry b. They must be written completely before the next call. If TLS has
-// failed, Seal closes the socket.
+// Seal returns the bytes that carry b. They must be written completely before the next call. If TLS
+// has failed, Seal closes the socket.
 func (s *Stream) Seal(b []byte) []byte {
 	if !s.IsKeyed() {
 		return b

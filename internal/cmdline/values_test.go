@@ -10,23 +10,33 @@ import (
 )
 
 func TestNumbers(t *testing.T) {
-	for s, want := range map[string]uint64{"0": 0, "12": 12, "0x10": 16, "07": 7, " +5": 5, "18446744073709551615": math.MaxUint64} {
+	for s, want := range map[string]uint64{
+		"0": 0, "12": 12, "0x10": 16, "07": 7, " +5": 5, "18446744073709551615": math.MaxUint64,
+	} {
 		if got, err := Number("n", s); err != nil || got != want {
 			t.Errorf("%q: %d %v", s, got, err)
 		}
 	}
-	for s, want := range map[string]syscall.Errno{"": syscall.EINVAL, "x": syscall.EINVAL, "1x": syscall.EINVAL, "08": syscall.EINVAL, "0x": syscall.EINVAL,
-		"1K": syscall.EINVAL, "18446744073709551616": syscall.ERANGE, "--1": syscall.EINVAL, "010": syscall.EINVAL, "-1": syscall.EINVAL} {
+	for s, want := range map[string]syscall.Errno{"": syscall.EINVAL, "x": syscall.EINVAL, "1x": syscall.EINVAL,
+		"08": syscall.EINVAL, "0x": syscall.EINVAL,
+		"1K": syscall.EINVAL, "18446744073709551616": syscall.ERANGE, "--1": syscall.EINVAL, "010": syscall.EINVAL,
+		"-1": syscall.EINVAL} {
 		if got, err := Number("n", s); !errors.Is(err, want) {
 			t.Errorf("%q: %d %v, want %v", s, got, err, want)
 		}
 	}
-	for s, want := range map[string]uint64{"0": 0, "7": 7, "1K": 1 << 10, "0x10M": 16 << 20, "16g": 16 << 30, "16GiB": 16 << 30, "1.5T": 3 << 39, "3T": 3 << 40, "16383P": 16383 << 50} {
+	for s, want := range map[string]uint64{
+		"0": 0, "7": 7, "1K": 1 << 10, "0x10M": 16 << 20, "16g": 16 << 30, "16GiB": 16 << 30, "1.5T": 3 << 39,
+		"3T": 3 << 40, "16383P": 16383 << 50,
+	} {
 		if got, err := Size("n", s); err != nil || got != want {
 			t.Errorf("%q: %d %v", s, got, err)
 		}
 	}
-	for s, want := range map[string]syscall.Errno{"010G": syscall.EINVAL, "1E": syscall.ERANGE, "16384P": syscall.ERANGE, "-5": syscall.ERANGE, "K": syscall.EINVAL} {
+	for s, want := range map[string]syscall.Errno{
+		"010G": syscall.EINVAL, "1E": syscall.ERANGE, "16384P": syscall.ERANGE, "-5": syscall.ERANGE,
+		"K": syscall.EINVAL,
+	} {
 		if got, err := Size("n", s); !errors.Is(err, want) {
 			t.Errorf("%q: %d %v, want %v", s, got, err, want)
 		}

@@ -9,11 +9,11 @@ import (
 	"scoutfs/format"
 )
 
-// The kernel splits a long append into several WRITEs. It sends those of an asynchronous append (libaio, io_uring) all at
-// once, and they arrive in any order. Each goes to the end of the file, so each has to wait for the
-// previous one. The kernel has only one append to a file under way at a time. Its WRITEs have consecutive offsets, which
-// begin at the size that the kernel knows: the end of the last append of this mount, or the size that the kernel
-// was sent since.
+// The kernel splits a long append into several WRITEs. It sends those of an asynchronous append
+// (libaio, io_uring) all at once, and they arrive in any order. Each goes to the end of the file,
+// so each has to wait for the previous one. The kernel has only one append to a file under way at a
+// time. Its WRITEs have consecutive offsets, which begin at the size that the kernel knows: the end
+// of the last append of this mount, or the size that the kernel was sent since.
 
 // filePos is an offset in a file.
 type filePos struct {

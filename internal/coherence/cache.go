@@ -14,7 +14,8 @@ type Conn interface {
 	// IsAttached reports whether there is a kernel yet.
 	IsAttached() bool
 	// InvalInode drops the attributes of an inode, and its pages of n bytes at off. A negative off
-	// stands for no pages, and an n of 0 for all that follow. It blocks while one of them is locked.
+	// stands for no pages, and an n of 0 for all that follow. It blocks while one of them is
+	// locked.
 	InvalInode(ino format.Ino, off, n int64) (known bool)
 	// Grow raises the kernel's size of a file, and then blocks while the last page is locked.
 	Grow(ino format.Ino, size uint64)
@@ -30,7 +31,8 @@ type Conn interface {
 type File interface {
 	// CachedSize returns the kernel's size without a request.
 	CachedSize() (uint64, error)
-	// Refresh makes the kernel send GETATTR. If the size changes, it waits for locked pages at the end.
+	// Refresh makes the kernel send GETATTR. If the size changes, it waits for locked pages at the
+	// end.
 	Refresh()
 	Dup() (File, error)
 	Close()
@@ -40,8 +42,8 @@ type File interface {
 type Threads interface {
 	// AwaitReaders waits until the threads have continued that were just sent the size of a file.
 	AwaitReaders(ino format.Ino)
-	// Notify calls send in a new task. It returns when send has returned, when send is blocked in the
-	// kernel and mayLeave returns true, or after limit. A negative limit stands for none.
+	// Notify calls send in a new task. It returns when send has returned, when send is blocked in
+	// the kernel and mayLeave returns true, or after limit. A negative limit stands for none.
 	Notify(limit time.Duration, send func(), mayLeave func() bool)
 }
 

@@ -31,8 +31,8 @@ const (
 type contendedGroups [1 << contendedBits]contendedGroup
 
 type contendedGroup struct {
-	// nameless is the number of the group plus one while the kernel keeps no name in it, otherwise 0.
-	// It changes only under mu.
+	// nameless is the number of the group plus one while the kernel keeps no name in it,
+	// otherwise 0. It changes only under mu.
 	nameless atomic.Uint64
 
 	mu    sync.Mutex

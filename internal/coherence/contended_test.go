@@ -11,7 +11,8 @@ import (
 )
 
 func TestContendedGroups(t *testing.T) {
-	const dir, sibling, other = format.Ino(5 * format.LockGroup), format.Ino(5*format.LockGroup + 1), format.Ino(6 * format.LockGroup)
+	const dir, sibling, other = format.Ino(5 * format.LockGroup), format.Ino(5*format.LockGroup + 1),
+		format.Ino(6 * format.LockGroup)
 	replacing := func(c *contendedGroups) format.Ino {
 		want, _ := c.of(dir)
 		for ino := other; ; ino += format.LockGroup {

@@ -13,8 +13,8 @@ import (
 	"scoutfs/lock"
 )
 
-// This file stands for the packages around the rules. It calls them as volume, kernelcache and fusefs
-// do, and has no rule of its own. The lock is a model of that of package lock.
+// This file stands for the packages around the rules. It calls them as volume, kernelcache and
+// fusefs do, and has no rule of its own. The lock is a model of that of package lock.
 
 const daemonThread = 99
 
@@ -65,8 +65,8 @@ func (caches) Prunes() bool            { return true }
 func (caches) Sizing() Sizing          { return AllSizes }
 func (c caches) Prune([]format.Ino)    { c.m.prune() }
 
-// SyncPages has nothing to wait for: this kernel writes a dirty page before it drops it. But a thread
-// can write to a shut inode meanwhile.
+// SyncPages has nothing to wait for: this kernel writes a dirty page before it drops it. But a
+// thread can write to a shut inode meanwhile.
 func (c caches) SyncPages([]format.Ino) {
 	if r := c.m.rules.revocations.groups[0]; r != nil && r.shut.Has(theFile) {
 		c.m.w.step("waits for writeback")

@@ -10,15 +10,17 @@ import (
 	"scoutfs/lock"
 )
 
-// The kernel looks at the size that it knows before it reads a page for a mapping, and sends no request: behind that
-// size a program gets SIGBUS. Other mounts announce new sizes, but not those of the original or of earlier
-// releases, and an announcement can be missed. So this mount also acquires the lock again for files that are in use
-// here, and tells the kernel the new sizes. That costs the other mount a commit, so only the first time is
-// immediate: the pause doubles while the other mount keeps writing.
+// The kernel looks at the size that it knows before it reads a page for a mapping, and sends no
+// request: behind that size a program gets SIGBUS. Other mounts announce new sizes, but not those
+// of the original or of earlier releases, and an announcement can be missed. So this mount also
+// acquires the lock again for files that are in use here, and tells the kernel the new sizes. That
+// costs the other mount a commit, so only the first time is immediate: the pause doubles while the
+// other mount keeps writing.
 //
-// A read beyond that size sends GETATTR, but the kernel ignores the reply if the inode was invalidated, or a write
-// has extended it, since the read began. The daemon cannot know when that was. So the first such request after
-// another mount has had the lock also tells the size with Grow, which the kernel never ignores.
+// A read beyond that size sends GETATTR, but the kernel ignores the reply if the inode was
+// invalidated, or a write has extended it, since the read began. The daemon cannot know when that
+// was. So the first such request after another mount has had the lock also tells the size with
+// Grow, which the kernel never ignores.
 
 const (
 	growDelay    = 5 * time.Millisecond // until the kernel has forgotten what it does not use
@@ -41,7 +43,8 @@ func (g *growth) updatesOf(ino format.Ino) *turns {
 	return &g.updates[group(ino)%uint64(len(g.updates))]
 }
 
-// beginUpdate waits for other updates of sizes in the group of ino. Closing the result ends this one.
+// beginUpdate waits for other updates of sizes in the group of ino. Closing the result ends this
+// one.
 func (r *Rules) beginUpdate(ino format.Ino) chan<- struct{} {
 	return r.growth.updatesOf(ino).take(r.tasks)
 }
@@ -126,9 +129,10 @@ func (r *Rules) NextGrowth() (sizes map[format.Ino]uint64, wait time.Duration, w
 	return sizes, wait, r.growth.wake
 }
 
-// TellGrown reads the sizes of files of one group again, and tells the kernel those that have grown. If none is
-// in use any more, it does not ask for the lock. It keeps the lock until the kernel knows: else another mount could
-// change a size again, and the kernel doubts an answer with the new one that it gets at this moment.
+// TellGrown reads the sizes of files of one group again, and tells the kernel those that have
+// grown. If none is in use any more, it does not ask for the lock. It keeps the lock until the
+// kernel knows: else another mount could change a size again, and the kernel doubts an answer with
+// the new one that it gets at this moment.
 func (c *Call) TellGrown(sizes map[format.Ino]uint64) {
 	r := c.Rules
 	var used []format.Ino
@@ -186,7 +190,8 @@ func (c *Call) refreshSize(lk *lock.Lock, ino format.Ino) {
 	r.resizes.told.set(ino, pagesOf(f.Size))
 }
 
-// tellSizes calls Grow, and waits for at most wait. The kernel sets a size before it waits for a page.
+// tellSizes calls Grow, and waits for at most wait. The kernel sets a size before it waits for a
+// page.
 func (r *Rules) tellSizes(sizes map[format.Ino]uint64, wait time.Duration) {
 	told := make(chan struct{})
 	r.telling.Add(1)

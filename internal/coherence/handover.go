@@ -135,8 +135,8 @@ func (k *Cache) Restore(s CacheState) {
 	}
 }
 
-// NoteDelay is called before requests are served that a pause has kept for longer than deliveryTime.
-// Pages of any inode may have been dropped or read since the kernel sent them.
+// NoteDelay is called before requests are served that a pause has kept for longer than
+// deliveryTime. Pages of any inode may have been dropped or read since the kernel sent them.
 func (k *Cache) NoteDelay() {
 	now := time.Now().UnixNano()
 	for i := range k.transfers {

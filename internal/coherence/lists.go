@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// unreadLists are the lists of names that the kernel may still be turning into cached names. It does
-// that in the thread of the application, and sends no further request for the handle until then.
+// unreadLists are the lists of names that the kernel may still be turning into cached names. It
+// does that in the thread of the application, and sends no further request for the handle until
+// then.
 type unreadLists struct {
 	mu       sync.Mutex
 	byHandle map[uint64]unreadList // +checklocks:mu
@@ -48,8 +49,8 @@ func (k *Cache) ListRead(handle uint64) {
 	delete(u.byHandle, handle)
 }
 
-// await waits until the kernel has read the lists that were sent for a group. An application need not
-// make another request, so a list counts as read after ListTime.
+// await waits until the kernel has read the lists that were sent for a group. An application need
+// not make another request, so a list counts as read after ListTime.
 func (u *unreadLists) await(tasks Tasks, grp uint64) {
 	var unread []unreadList
 	u.mu.Lock()

@@ -8,7 +8,8 @@ import (
 	"scoutfs/format"
 )
 
-// ListTime is how long an application may take to turn a list of entries that it was sent into names.
+// ListTime is how long an application may take to turn a list of entries that it was sent into
+// names.
 const ListTime = 100 * time.Millisecond
 
 // Listed records that a list of names with attributes is being sent.

@@ -12,15 +12,15 @@ import (
 	"scoutfs/format"
 )
 
-// A request that waits for offline data may wait for hours, and the kernel keeps a page locked for it: the page that is
-// read, or the last page of a write that fills a part of it. An invalidation must not wait for that page: other
-// mounts need the lock of the inode, and the archive software opens the file to stage its data. So these pages are left
-// out. The request acquires the cluster lock again when it continues. A write that waits for free space counts as such a
-// request.
+// A request that waits for offline data may wait for hours, and the kernel keeps a page locked for
+// it: the page that is read, or the last page of a write that fills a part of it. An invalidation
+// must not wait for that page: other mounts need the lock of the inode, and the archive software
+// opens the file to stage its data. So these pages are left out. The request acquires the cluster
+// lock again when it continues. A write that waits for free space counts as such a request.
 //
-// The kernel also reads ahead in the background, with few requests at a time for a whole mount. Such a
-// read fails if the data is archived. The kernel then sends one READ for each page that a program needs:
-// FUSE has no larger units there, as of Linux 6.18.
+// The kernel also reads ahead in the background, with few requests at a time for a whole mount.
+// Such a read fails if the data is archived. The kernel then sends one READ for each page that a
+// program needs: FUSE has no larger units there, as of Linux 6.18.
 
 // Asleep is called when the request begins to wait, without any lock, and when it continues.
 func (t *Transfer) Asleep(is bool) {
@@ -33,7 +33,8 @@ func (t *Transfer) Asleep(is bool) {
 	}
 }
 
-// notifyLocked wakes the tasks that drop pages: a request has begun to wait, or one that waited has ended.
+// notifyLocked wakes the tasks that drop pages: a request has begun to wait, or one that waited has
+// ended.
 func (s *transferShard) notifyLocked() {
 	if s.changed != nil {
 		close(s.changed)
@@ -55,10 +56,12 @@ func (t *Transfer) locked() byteRange {
 // maxOffset is behind the end of all files.
 const maxOffset = 1<<63 - 1
 
-// unlocked returns the parts of ranges, which are in order, that are not locked for requests that wait or have waited for
-// offline data. continued is what is locked for those that have continued. The channel is closed when the result may
-// have changed.
-func (a *transfers) unlocked(ino format.Ino, ranges []byteRange) (free, continued []byteRange, changed <-chan struct{}) {
+// unlocked returns the parts of ranges, which are in order, that are not locked for requests that
+// wait or have waited for offline data. continued is what is locked for those that have continued.
+// The channel is closed when the result may have changed.
+func (a *transfers) unlocked(
+	ino format.Ino, ranges []byteRange,
+) (free, continued []byteRange, changed <-chan struct{}) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,9 +109,10 @@ func (k *Cache) awaitUnlocked(ino format.Ino, off int64) bool {
 	}
 }
 
-// dropPages invalidates the attributes of an inode and its pages in x, except those that are locked for requests that wait for
-// offline data. It waits for other locked pages. A notification that waits in the kernel cannot
-// be cancelled, so none is sent for pages of requests that may wait again.
+// dropPages invalidates the attributes of an inode and its pages in x, except those that are locked
+// for requests that wait for offline data. It waits for other locked pages. A notification that
+// waits in the kernel cannot be cancelled, so none is sent for pages of requests that may wait
+// again.
 func (k *Cache) dropPages(ino format.Ino, x byteRange) (known bool) {
 	ended, left := new(endedAttempts), make(chan struct{})
 	defer close(left)

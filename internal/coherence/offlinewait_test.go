@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestUnlocked leaves out the pages of requests that wait for offline data: all of a read, the page of which a write
-// fills a part, none of a write that bypasses pages.
+// TestUnlocked leaves out the pages of requests that wait for offline data: all of a read, the page
+// of which a write fills a part, none of a write that bypasses pages.
 func TestUnlocked(t *testing.T) {
 	var a transfers
 	const page = pageSize
@@ -37,11 +37,15 @@ func TestUnlocked(t *testing.T) {
 	last.Asleep(false)
 	all := []byteRange{{0, maxOffset}}
 	for _, x := range []struct{ ranges, free, continued []byteRange }{
-		{all, []byteRange{{0, 2 * page}, {3 * page, 4 * page}, {5 * page, 8 * page}, {9 * page, 11 * page}, {12 * page, maxOffset}}, []byteRange{{4 * page, 5 * page}}},
+		{all, []byteRange{
+			{0, 2 * page}, {3 * page, 4 * page}, {5 * page, 8 * page}, {9 * page, 11 * page}, {12 * page, maxOffset},
+		}, []byteRange{{4 * page, 5 * page}}},
 		{[]byteRange{{2 * page, 3 * page}}, nil, nil},
-		{[]byteRange{{2 * page, 4 * page}, {4 * page, 6 * page}}, []byteRange{{3 * page, 4 * page}, {5 * page, 6 * page}}, []byteRange{{4 * page, 5 * page}}},
+		{[]byteRange{{2 * page, 4 * page}, {4 * page, 6 * page}},
+			[]byteRange{{3 * page, 4 * page}, {5 * page, 6 * page}}, []byteRange{{4 * page, 5 * page}}},
 	} {
-		if free, continued, _ := a.unlocked(5, x.ranges); !slices.Equal(free, x.free) || !slices.Equal(continued, x.continued) {
+		if free, continued, _ := a.unlocked(5, x.ranges); !slices.Equal(free, x.free) ||
+			!slices.Equal(continued, x.continued) {
 			t.Errorf("unlocked parts of %v: %v and %v, want %v and %v", x.ranges, free, continued, x.free, x.continued)
 		}
 	}

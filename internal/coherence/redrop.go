@@ -69,7 +69,8 @@ func (s *transferShard) addRereadLocked(w *Transfer) {
 	}
 }
 
-// noteEndLocked records a READ that has ended, and forgets a drop that a buffered WRITE has followed.
+// noteEndLocked records a READ that has ended, and forgets a drop that a buffered WRITE has
+// followed.
 func (s *transferShard) noteEndLocked(t *Transfer) {
 	switch r, ok := s.rereads[t.ino]; {
 	case !ok:

@@ -31,7 +31,8 @@ type refShard struct {
 	groups map[uint64]*refGroup  // by number, those that are not empty; +checklocks:mu
 	many   map[format.Ino]uint64 // counts that do not fit in a word; +checklocks:mu
 	lost   map[format.Ino]bool   // in use here, and another mount has removed their last link; +checklocks:mu
-	spare  *refGroup             // an empty one that is not in groups, so that a use and its end do not allocate; +checklocks:mu
+	// an empty one that is not in groups, so that a use and its end do not allocate; +checklocks:mu
+	spare *refGroup
 }
 
 // refGroup is the entries of one group: list, or dense if that is not nil.

@@ -49,8 +49,8 @@ func (k *Cache) growOrBlock(ino format.Ino, size uint64) {
 }
 
 // Truncated must be called before the reply to a truncation. The kernel then clears the last page
-// behind the new end, while a thread that has seen the old size may still copy from it. So that page
-// is dropped first if the file is being read.
+// behind the new end, while a thread that has seen the old size may still copy from it. So that
+// page is dropped first if the file is being read.
 func (k *Cache) Truncated(ino format.Ino, size uint64) {
 	if end := int64(size); end%pageSize != 0 && k.transfers.readRecently(ino) {
 		k.tryInvalidate(ino, byteRange{end - 1, end}) // a dirty page is not written before the reply

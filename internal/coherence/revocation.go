@@ -73,7 +73,8 @@ type revocation struct {
 	changed               chan struct{} // closed by wakeLocked; nil if no request waits
 }
 
-// Revoke is called before the lock of a group goes from mode old to mode new, and before the commit.
+// Revoke is called before the lock of a group goes from mode old to mode new, and before the
+// commit.
 func (r *Rules) Revoke(lk *lock.Lock, old, new format.LockMode) {
 	grp := group(format.Ino(lk.Start.First))
 	r.revokeKernel(lk, old, new)

@@ -14,8 +14,8 @@ import (
 // Kernel is the kernel's caches as [Rules] sees them. Its methods must not call the volume. A
 // [Cache] has those that need rules of their own.
 type Kernel interface {
-	// InvalidateInode drops the attributes of ino. With pages it also drops its pages, and waits for
-	// the requests that have locked them. It reports whether the kernel knows the inode.
+	// InvalidateInode drops the attributes of ino. With pages it also drops its pages, and waits
+	// for the requests that have locked them. It reports whether the kernel knows the inode.
 	InvalidateInode(ino format.Ino, pages bool) (known bool)
 	// InvalidateRange is InvalidateInode for the pages of the bytes [from, to).
 	InvalidateRange(ino format.Ino, from, to int64)
@@ -92,8 +92,9 @@ type Options struct {
 	Tasks  Tasks
 	Log    *slog.Logger
 
-	// Announce has [Rules.Grown] called on the other mounts, and combines their results. With again,
-	// it may leave out those that returned nothing for this group last time. nil: they are not told.
+	// Announce has [Rules.Grown] called on the other mounts, and combines their results. With
+	// again, it may leave out those that returned nothing for this group last time. nil: they are
+	// not told.
 	Announce func(ino format.Ino, size uint64, again bool) (GroupBits, error)
 }
 

@@ -8,10 +8,12 @@ import (
 	"scoutfs/format"
 )
 
-// staleGroup is what the kernel has not been sent of a group's inodes since another mount last had its lock.
+// staleGroup is what the kernel has not been sent of a group's inodes since another mount last had
+// its lock.
 type staleGroup struct {
-	// uncached are inodes that no call has used since they were invalidated. A revocation leaves them alone: its invalidation would
-	// drop nothing, but would make the kernel ignore the size in the reply to a request that is on its way.
+	// uncached are inodes that no call has used since they were invalidated. A revocation leaves
+	// them alone: its invalidation would drop nothing, but would make the kernel ignore the size in
+	// the reply to a request that is on its way.
 	uncached GroupBits
 	// sizes are inodes that may be longer than the kernel knows.
 	sizes GroupBits
@@ -21,7 +23,8 @@ type staleGroup struct {
 	cuts GroupBits
 }
 
-// withStale calls fn if the group of ino has a staleGroup. On a mount that never lost a lock it costs one load.
+// withStale calls fn if the group of ino has a staleGroup. On a mount that never lost a lock it
+// costs one load.
 func (r *Refs) withStale(ino format.Ino, fn func(*staleGroup)) {
 	s := r.shard(ino)
 	if !s.hasStale.Load() {
@@ -34,7 +37,8 @@ func (r *Refs) withStale(ino format.Ino, fn func(*staleGroup)) {
 	}
 }
 
-// markStale notes that other mounts may change the inodes of a group that are in use. invalidated says that the kernel caches nothing of them.
+// markStale notes that other mounts may change the inodes of a group that are in use. invalidated
+// says that the kernel caches nothing of them.
 func (r *Refs) markStale(grp uint64, invalidated bool) {
 	stale := &staleGroup{sizes: r.Bits(grp)}
 	stale.pages, stale.cuts = stale.sizes, stale.sizes
@@ -50,7 +54,8 @@ func (r *Refs) markStale(grp uint64, invalidated bool) {
 	}
 }
 
-// MarkCached notes that a reply may give the kernel something of ino to cache. The caller holds the lock of its group.
+// MarkCached notes that a reply may give the kernel something of ino to cache. The caller holds the
+// lock of its group.
 func (r *Refs) MarkCached(ino format.Ino) {
 	r.withStale(ino, func(s *staleGroup) { s.uncached.Clear(ino) })
 }
@@ -93,7 +98,8 @@ func (r *Refs) clearCut(ino format.Ino) {
 	r.withStale(ino, func(s *staleGroup) { s.cuts.Clear(ino) })
 }
 
-// markNew is MarkCached for an inode that the kernel has forgotten: it takes the size from the reply.
+// markNew is MarkCached for an inode that the kernel has forgotten: it takes the size from the
+// reply.
 func (r *Refs) markNew(ino format.Ino) {
 	r.withStale(ino, func(s *staleGroup) {
 		s.uncached.Clear(ino)

@@ -11,13 +11,15 @@ import (
 	"scoutfs/format"
 )
 
-// The kernel does not lock pages for a WRITE: it has stored the data in them before, or has dropped them if the handle
-// bypasses the page cache. A READ that is served before the data is in the file can fill pages with the old data, and
-// nothing would correct them. This happens if a revocation drops the pages while the WRITE is under way, or
-// if the WRITE bypasses them. So pages that were read while the WRITE was under way are dropped before its reply. The
-// kernel cannot have locked them for the WRITE, since it could read them. This is not certain for pages
-// that were read just before the WRITE arrived: if dropping them takes long, the kernel waits for the reply.
-// A READ that has ended also keeps its pages locked until its own reply, so the WRITE first waits for that.
+// The kernel does not lock pages for a WRITE: it has stored the data in them before, or has dropped
+// them if the handle bypasses the page cache. A READ that is served before the data is in the file
+// can fill pages with the old data, and nothing would correct them. This happens if a revocation
+// drops the pages while the WRITE is under way, or if the WRITE bypasses them. So pages that were
+// read while the WRITE was under way are dropped before its reply. The kernel cannot have locked
+// them for the WRITE, since it could read them. This is not certain for pages that were read just
+// before the WRITE arrived: if dropping them takes long, the kernel waits for the reply. A READ
+// that has ended also keeps its pages locked until its own reply, so the WRITE first waits for
+// that.
 
 // deliveryTime is how long a request may take from the kernel's page cache to its handler.
 const deliveryTime = 50 * time.Millisecond
@@ -73,7 +75,8 @@ type transferShard struct {
 	nextAppend  filePos               // where the kernel expects the next append; +checklocks:mu
 }
 
-// isRecent reports whether a request that the kernel sent before the time at, in nanoseconds, may still be on its way.
+// isRecent reports whether a request that the kernel sent before the time at, in nanoseconds, may
+// still be on its way.
 func isRecent(at *atomic.Int64) bool { return time.Now().UnixNano()-at.Load() < int64(deliveryTime) }
 
 // noteDrop records that pages of an inode are being dropped.
@@ -203,7 +206,8 @@ func (t *Transfer) stale() (during, before byteRange) {
 	return t.readDuring, t.readBefore
 }
 
-// bypassingWrite returns the first page of the writes of an inode that are being served and bypass the kernel's pages.
+// bypassingWrite returns the first page of the writes of an inode that are being served and bypass
+// the kernel's pages.
 func (a *transfers) bypassingWrite(ino format.Ino) (from int64, ok bool) {
 	s := a.shard(ino)
 	s.mu.Lock()
@@ -227,7 +231,8 @@ func (k *Cache) IsReading(ino format.Ino, thread int32, from, to int64) bool {
 	})
 }
 
-// HasLaterRead reports whether a READ is being served that a thread has sent after the request unique.
+// HasLaterRead reports whether a READ is being served that a thread has sent after the request
+// unique.
 func (k *Cache) HasLaterRead(ino format.Ino, thread int32, unique uint64) bool {
 	s := k.transfers.shard(ino)
 	s.mu.Lock()

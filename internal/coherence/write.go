@@ -51,7 +51,8 @@ func (k *Cache) dropStale(ino format.Ino, x byteRange) {
 	k.threads.AwaitReaders(ino) // a thread that already has such a page uses the size that is known then
 }
 
-// MayHavePages reports whether the kernel may have pages of the range of a write that bypasses them.
+// MayHavePages reports whether the kernel may have pages of the range of a write that bypasses
+// them.
 func (k *Cache) MayHavePages(ino format.Ino) bool {
 	return !k.conn.DropsBypassed() || k.transfers.readRecently(ino)
 }
@@ -71,9 +72,9 @@ func (k *Cache) DropStalePages(t *Transfer) {
 }
 
 // CorrectEnd precedes the reply to a write of n bytes, after which the file has size bytes. If an
-// append did not go where the kernel expected, its pages there are wrong, and its size is too small.
-// It would learn the size from the next GETATTR, but ignores the reply if another mount appends
-// meanwhile, and the application would not find its own data.
+// append did not go where the kernel expected, its pages there are wrong, and its size is too
+// small. It would learn the size from the next GETATTR, but ignores the reply if another mount
+// appends meanwhile, and the application would not find its own data.
 func (k *Cache) CorrectEnd(w Write, n int, size uint64) {
 	if n == 0 || !w.Append || int64(size)-int64(n) == w.Off {
 		return

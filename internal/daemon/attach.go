@@ -54,8 +54,8 @@ func devOf(st *unix.Stat_t) string {
 	return fmt.Sprintf("%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev))
 }
 
-// hasRid reports whether path lies in the mount with an ID. A daemon that stays for its devices after an unmount
-// has left its device number to the next mount, which may be of another volume.
+// hasRid reports whether path lies in the mount with an ID. A daemon that stays for its devices
+// after an unmount has left its device number to the next mount, which may be of another volume.
 func hasRid(path, id string) bool {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -95,7 +95,8 @@ func DetachBlock(run rundir.Dir, name string, force bool) (*ublk.Record, error) 
 	return nil, refusal(syscall.ENODEV, "it is not attached, see scoutfs block list")
 }
 
-// flushUnused writes the kernel's cache of a device that no program or mount uses. It waits a second for users like udev.
+// flushUnused writes the kernel's cache of a device that no program or mount uses. It waits a
+// second for users like udev.
 func flushUnused(device string) error {
 	for tries := 0; ; tries++ {
 		user := deviceUser(device)

@@ -17,7 +17,8 @@ import (
 	"scoutfs/ublk"
 )
 
-// `scoutfs block` asks a daemon through a socket that only root can reach, with one JSON value in each direction.
+// `scoutfs block` asks a daemon through a socket that only root can reach, with one JSON value in
+// each direction.
 
 type blockRequest struct {
 	Attach *ublk.Request
@@ -51,7 +52,8 @@ func askBlocks(run rundir.Dir, id string, r blockRequest) (ublk.Record, error) {
 	return reply.Record, nil
 }
 
-// serveBlocks recovers the block devices of an earlier daemon, and answers commands until stop is called.
+// serveBlocks recovers the block devices of an earlier daemon, and answers commands until stop is
+// called.
 func (d *Daemon) serveBlocks() (stop func()) {
 	d.blocks.Recover()
 	l, err := d.args.runDir().Listen(rundir.Blocks, d.m.ID())

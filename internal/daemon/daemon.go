@@ -117,7 +117,8 @@ func (d *Daemon) prepare() (err error) {
 	return nil
 }
 
-// prepareHost makes sure that the directory can be mounted on, unless this program takes its mount over.
+// prepareHost makes sure that the directory can be mounted on, unless this program takes its mount
+// over.
 func (d *Daemon) prepareHost() error {
 	if d.successor != nil {
 		return d.inherit(d.successor)

@@ -25,10 +25,12 @@ import (
 	"scoutfs/ublk"
 )
 
-// This file is the old program's part of an upgrade, successor.go the new one's. See doc/upgrade.md.
+// This file is the old program's part of an upgrade, successor.go the new one's. See
+// doc/upgrade.md.
 
-// stateVersion has to change when a program could misread the handoverState of an earlier one, or needs other flags in the reply
-// to INIT. A new field whose zero value is right needs no change, unless earlier programs must not ignore it.
+// stateVersion has to change when a program could misread the handoverState of an earlier one, or
+// needs other flags in the reply to INIT. A new field whose zero value is right needs no change,
+// unless earlier programs must not ignore it.
 const (
 	stateVersion       = 4
 	keylessVersion     = 3 // suffices without a cluster key
@@ -36,8 +38,9 @@ const (
 	oldestStateVersion = 1 // that this program reads: it has no block devices
 )
 
-// stateVersion is the oldest version that describes this mount without its cluster key. The kernel cannot take file locks
-// back from a daemon, so a program without them would fail every call of flock.
+// stateVersion is the oldest version that describes this mount without its cluster key. The kernel
+// cannot take file locks back from a daemon, so a program without them would fail every call of
+// flock.
 func (d *Daemon) stateVersion() int {
 	if d.m.FileLocks() == nil {
 		return kernelLocksVersion
@@ -192,7 +195,8 @@ func (d *Daemon) whileAtRest(live context.Context, limit time.Duration, u *upgra
 		}
 		return d.m.IsQuiet()
 	}
-	// A revocation may need requests to be served. So the commit comes before the freeze, and leaves little time for one to begin.
+	// A revocation may need requests to be served. So the commit comes before the freeze, and
+	// leaves little time for one to begin.
 	if err := d.conn.Drain(ctx, isQuiet); err != nil {
 		return err
 	}

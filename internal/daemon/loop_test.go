@@ -176,7 +176,8 @@ func TestSignalWhileStarting(t *testing.T) {
 	})
 }
 
-// A daemon whose mount(2) fails leaves the cluster cleanly, even after SIGTERM, and reports both errors.
+// A daemon whose mount(2) fails leaves the cluster cleanly, even after SIGTERM, and reports both
+// errors.
 func TestMountCallFails(t *testing.T) {
 	inLoop(t, lifecycle.Machine{}, func(f *fakeSteps) {
 		f.signal(lifecycle.Terminate, "cancel start: terminate")

@@ -30,7 +30,8 @@ const (
 	archiveLimit = 20 * time.Second // for the command that reads it
 )
 
-// startMetrics has requests timed, and serves metrics_addr. It is called before the connection is served.
+// startMetrics has requests timed, and serves metrics_addr. It is called before the connection is
+// served.
 func (d *Daemon) startMetrics() (stop func()) {
 	d.conn.Measure(&d.stats)
 	if d.opts.MetricsAddr == "" {
@@ -111,9 +112,9 @@ type archiveState struct {
 	failed bool
 }
 
-// archiveStatus decodes what `archive status` prints with a flag. It asks in a process of its own. A
-// daemon must not use its own mount: if it died during such a call, the call would wait for it, and it
-// could never exit.
+// archiveStatus decodes what `archive status` prints with a flag. It asks in a process of its own.
+// A daemon must not use its own mount: if it died during such a call, the call would wait for it,
+// and it could never exit.
 func (d *Daemon) archiveStatus(ctx context.Context, flag string, v any) error {
 	ctx, cancel := context.WithTimeout(ctx, archiveLimit)
 	defer cancel()

@@ -24,10 +24,12 @@ import (
 	"scoutfs/mount"
 )
 
-// successionEnv has the JSON of a succession in the environment of a program that takes a mount over.
+// successionEnv has the JSON of a succession in the environment of a program that takes a mount
+// over.
 const successionEnv = "SCOUTFS_SUCCESSION"
 
-// succession is what a program needs to read the state, or to give the mount back without understanding it.
+// succession is what a program needs to read the state, or to give the mount back without
+// understanding it.
 type succession struct {
 	State, Previous int      // descriptors: of a handoverState, and of the program that wrote it
 	Args            []string // of the mount command
@@ -112,7 +114,8 @@ func (d *Daemon) inherit(n *succession) (err error) {
 	return nil
 }
 
-// mountStatus mounts the status tree, or adopts it. That is the first change of what the state describes.
+// mountStatus mounts the status tree, or adopts it. That is the first change of what the state
+// describes.
 func (d *Daemon) mountStatus(id string, root *mount.Node) (*fusefs.StatusMount, error) {
 	n := d.successor
 	if n == nil {
@@ -130,7 +133,8 @@ func (d *Daemon) mountStatus(id string, root *mount.Node) (*fusefs.StatusMount, 
 	return fusefs.AdoptStatus(n.state.Status, root, d.log)
 }
 
-// announce reports that the mount is served. After an upgrade it also lets other mounts take locks again.
+// announce reports that the mount is served. After an upgrade it also lets other mounts take locks
+// again.
 func (d *Daemon) announce() {
 	n := d.successor
 	if n == nil {

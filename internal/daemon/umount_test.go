@@ -89,7 +89,8 @@ func TestUnmountOfNothing(t *testing.T) {
 	expectError(t, ForceUnmount(run, dir), syscall.EINVAL, "nothing is mounted on "+dir)
 }
 
-// A directory that is already unmounted is no error while its daemon lives: the command waits for it.
+// A directory that is already unmounted is no error while its daemon lives: the command waits for
+// it.
 func TestUnmountOfClosingDaemon(t *testing.T) {
 	run, dir := rundir.Dir(t.TempDir()), t.TempDir()
 	killedBy := standIn(t, run, "mounts", dir)

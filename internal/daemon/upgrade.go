@@ -24,14 +24,16 @@ import (
 	"scoutfs/mount"
 )
 
-// The command asks a daemon through a socket that only root can reach. It sends one byte with the open program, so that
-// the file that was checked is the file that runs, whatever happens to its name. The answer is a line: "ok" and a text, or
-// errno and text of an error. A daemon that cannot be upgraded has no socket.
+// The command asks a daemon through a socket that only root can reach. It sends one byte with the
+// open program, so that the file that was checked is the file that runs, whatever happens to its
+// name. The answer is a line: "ok" and a text, or errno and text of an error. A daemon that cannot
+// be upgraded has no socket.
 
 // fitAnswer is the output of a program that can take a mount over.
 const fitAnswer = "can take over\n"
 
-// CheckSuccession is what a daemon has the new program run before it depends on it. options are those of the mount command.
+// CheckSuccession is what a daemon has the new program run before it depends on it. options are
+// those of the mount command.
 func CheckSuccession(out io.Writer, version int, options []string) error {
 	if version < oldestStateVersion || version > stateVersion {
 		return fmt.Errorf("it reads versions %d to %d of a mount's state, and the daemon writes version %d: %w",

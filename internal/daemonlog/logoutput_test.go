@@ -48,7 +48,8 @@ func TestLogReaderStops(t *testing.T) {
 	if n := strings.Count(got, line); n != kept {
 		t.Errorf("%d lines arrived, %d were written", n, kept)
 	}
-	if !strings.Contains(got, "level=WARN msg=\"dropped lines of this log while its reader was stopped\" lines=") || !strings.HasSuffix(got, "goes on\n"+long) {
+	if !strings.Contains(got, "level=WARN msg=\"dropped lines of this log while its reader was stopped\" lines=") ||
+		!strings.HasSuffix(got, "goes on\n"+long) {
 		t.Errorf("after the stop: %.300q", got[kept*len(line):])
 	}
 }

@@ -115,8 +115,8 @@ func (q *logQueue) flush(limit time.Duration) {
 	}
 }
 
-// systemLog is the log that outlives a boot: the journal or syslog, otherwise a file that all daemons
-// of the host share. It is not safe for concurrent use.
+// systemLog is the log that outlives a boot: the journal or syslog, otherwise a file that all
+// daemons of the host share. It is not safe for concurrent use.
 type systemLog struct {
 	source  string
 	sockets []string

@@ -68,7 +68,9 @@ func TestJournalStream(t *testing.T) {
 // The log is a file of limited size while there is no syslog.
 func TestSystemLog(t *testing.T) {
 	dir := t.TempDir()
-	l := &systemLog{source: "mount /m", sockets: []string{filepath.Join(dir, "s")}, path: filepath.Join(dir, "log"), max: 100}
+	l := &systemLog{
+		source: "mount /m", sockets: []string{filepath.Join(dir, "s")}, path: filepath.Join(dir, "log"), max: 100,
+	}
 	write := func(msg string) {
 		t.Helper()
 		if err := l.write(syslog.LOG_WARNING, []byte("time=T level=WARN msg="+msg+"\n")); err != nil {

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package devices opens the devices of a volume for the commands that work without a mount, and keeps
-// the mounts of this host away from them meanwhile.
+// Package devices opens the devices of a volume for the commands that work without a mount, and
+// keeps the mounts of this host away from them meanwhile.
 package devices
 
 import (
@@ -18,8 +18,8 @@ import (
 	"scoutfs/internal/rundir"
 )
 
-// WithAlone opens one or two devices for exclusive use, and calls fn. If a device is in use by a mount
-// that runDir knows, the error names the mount.
+// WithAlone opens one or two devices for exclusive use, and calls fn. If a device is in use by a
+// mount that runDir knows, the error names the mount.
 func WithAlone(runDir rundir.Dir, fn func(devs []*block.File) error, paths ...string) error {
 	devs, release, err := openAlone(paths...)
 	if err == nil {

@@ -49,18 +49,26 @@ func TestAgents(t *testing.T) {
 	}{
 		{"local", true, true, files{"agent": look}},
 		{"through ssh", true, true, files{"agent": "DIR/ssh host '" + look + "'", "ssh": "exit 0"}},
-		{"builtins only", true, true, files{"agent": `d=/sys/fs; for f in $d/scoutfs/*/rid; do [ -e $f ] && exit 1; done; :`}},
+		{"builtins only", true, true, files{
+			"agent": `d=/sys/fs; for f in $d/scoutfs/*/rid; do [ -e $f ] && exit 1; done; :`,
+		}},
 		{"any file system", true, true, files{"agent": `! grep -qs x /sys/fs/*/*/rid`}},
 		{"after cd", true, true, files{"agent": `cd /sys; [ ! -d fs/scoutfs ]`}},
 		{"joined from its parts", true, true, files{"agent": `: 'os.path.join("/sys", "fs", "scoutfs")'`}},
-		{"wrapped twice", true, true, files{"agent": "timeout 60 DIR/second", "second": "exec DIR/third", "third": look}},
+		{"wrapped twice", true, true, files{
+			"agent": "timeout 60 DIR/second", "second": "exec DIR/third", "third": look,
+		}},
 		{"sourced", true, true, files{"agent": `. "$(dirname "$0")/lib.sh"`, "lib.sh": look}},
 		{"wrapped by a computed name", false, true, files{"agent": `n=ir; "${0%/*}/th${n}d" & wait`, "third": look}},
 		{"given to a shell", false, true, files{"agent": `cd DIR; sh -e old.sh`, "old.sh": look}},
 		{"input of a shell", false, true, files{"agent": `sh <DIR/old.sh`, "old.sh": look}},
-		{"command from a data file", false, true, files{"agent": `DIR/ssh host "$(cat DIR/c.txt)"`, "c.txt": look, "ssh": ":"}},
+		{"command from a data file", false, true, files{
+			"agent": `DIR/ssh host "$(cat DIR/c.txt)"`, "c.txt": look, "ssh": ":",
+		}},
 		{"a comment", false, false, files{"agent": "# It doesn't use /sys/fs/scoutfs.\ntrue # or /sys/fs/scoutfs"}},
-		{"another file system", false, false, files{"agent": "ls /sys/fs/fuse /sys/fs/cgroup $SCOUTFS_FENCED_REQ_RID; :"}},
+		{"another file system", false, false, files{
+			"agent": "ls /sys/fs/fuse /sys/fs/cgroup $SCOUTFS_FENCED_REQ_RID; :",
+		}},
 		{"its log", false, false, files{"agent": "echo x | tee -a DIR/a.log", "a.log": Why}},
 		{"calls itself", false, false, files{"agent": `[ "$1" ] || DIR/agent again`}},
 	} {
@@ -111,7 +119,9 @@ func TestCompiledProgram(t *testing.T) {
 
 // A watched agent gets its signals and keeps its exit code, and what it leaves running continues.
 func TestWatchChangesNothing(t *testing.T) {
-	dir := install(t, files{"agent": `exec 3<&0; (read line <&3; /bin/echo $line) & trap 'exit 7' USR1; kill -USR1 $$; exit 1`})
+	dir := install(t, files{
+		"agent": `exec 3<&0; (read line <&3; /bin/echo $line) & trap 'exit 7' USR1; kill -USR1 $$; exit 1`,
+	})
 	stdin, feed, err := os.Pipe()
 	output, stdout, err2 := os.Pipe()
 	if err := errors.Join(err, err2); err != nil {

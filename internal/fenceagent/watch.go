@@ -17,7 +17,8 @@ import (
 )
 
 // interpreter matches the names of programs whose arguments name scripts.
-var interpreter = regexp.MustCompile(`^((a|ba|da|k|mk|z)?sh|busybox|[gm]?awk|expect|tclsh|lua|node|perl|php|python|ruby)[0-9.]*$`)
+var interpreter = regexp.MustCompile(
+	`^((a|ba|da|k|mk|z)?sh|busybox|[gm]?awk|expect|tclsh|lua|node|perl|php|python|ruby)[0-9.]*$`)
 
 // traceOptions stop a process only when it starts a process, a thread or a program, so that an
 // agent keeps its speed.

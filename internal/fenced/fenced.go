@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package fenced is the fence daemon. It finds the fence requests in the status trees of all mounts of
-// its host, runs the fence agent for each, and reports the result to the server that asked. See
+// Package fenced is the fence daemon. It finds the fence requests in the status trees of all mounts
+// of its host, runs the fence agent for each, and reports the result to the server that asked. See
 // doc/interfaces.md#fence-agents.
 package fenced
 

@@ -47,7 +47,9 @@ func (h *fenceHost) write(name, text string, mode os.FileMode) {
 func (h *fenceHost) request(mount, rid string) string {
 	h.t.Helper()
 	dir := "sysfs/" + mount + "/fence/" + rid
-	for name, text := range map[string]string{"ipv4_addr": "10.0.0.7", "reason": "client_reconnect", "fenced": "0", "error": "0", "elapsed_secs": "1"} {
+	for name, text := range map[string]string{
+		"ipv4_addr": "10.0.0.7", "reason": "client_reconnect", "fenced": "0", "error": "0", "elapsed_secs": "1",
+	} {
 		h.write(dir+"/"+name, text, 0o644)
 	}
 	h.write(dir+"/rid", rid, 0o644) // the last file: the daemon ignores a request without it
@@ -86,7 +88,8 @@ const quick = "SCOUTFS_FENCED_DELAY=0.01\nSCOUTFS_FENCED_RUN=DIR/agent\n"
 // The agent gets its arguments and the environment of the contract and the configuration; its
 // exit code is the answer.
 func TestFenced(t *testing.T) {
-	h := newFenceHost(t, quick+"echo noise\nexport EXTRA='a  b'\nx='one  *'\nSCOUTFS_FENCED_RUN_ARGS=\"$x\"\n[ -e DIR/more ] && . DIR/more\n")
+	h := newFenceHost(t, quick+"echo noise\nexport EXTRA='a  b'\nx='one  *'\nSCOUTFS_FENCED_RUN_ARGS=\"$x\"\n"+
+		"[ -e DIR/more ] && . DIR/more\n")
 	h.write("agent", `#!/bin/sh
 echo "$#,$1,$2,$SCOUTFS_FENCED_REQ_IP,$EXTRA" > DIR/$SCOUTFS_FENCED_REQ_RID
 [ $SCOUTFS_FENCED_REQ_RID != 0000000000000002 ]`, 0o755)
@@ -205,7 +208,8 @@ func TestFencedAgain(t *testing.T) {
 func TestFencedConfigErrors(t *testing.T) {
 	for _, tt := range []struct{ name, config, want string }{
 		{"no agent", "SCOUTFS_FENCED_DELAY=1", "it does not set SCOUTFS_FENCED_RUN"},
-		{"missing agent", "SCOUTFS_FENCED_RUN=DIR/nothing", "DIR/nothing\": stat DIR/nothing: no such file or directory"},
+		{"missing agent",
+			"SCOUTFS_FENCED_RUN=DIR/nothing", "DIR/nothing\": stat DIR/nothing: no such file or directory"},
 		{"not executable", "SCOUTFS_FENCED_RUN=DIR/conf", "DIR/conf\": permission denied"},
 		{"directory", "SCOUTFS_FENCED_RUN=DIR", "DIR\": is a directory"},
 		{"delay", quick + "SCOUTFS_FENCED_DELAY=soon", `SCOUTFS_FENCED_DELAY is "soon", not a number of seconds`},
@@ -225,7 +229,8 @@ func TestFencedConfigErrors(t *testing.T) {
 }
 
 func TestFencedConfigFromWindows(t *testing.T) {
-	newFenceHost(t, "\xef\xbb\xbfSCOUTFS_FENCED_DELAY=3\r\n\r\nSCOUTFS_FENCED_RUN=/bin/true\r\nSCOUTFS_FENCED_RUN_ARGS='a b'\r\n")
+	newFenceHost(t,
+		"\xef\xbb\xbfSCOUTFS_FENCED_DELAY=3\r\n\r\nSCOUTFS_FENCED_RUN=/bin/true\r\nSCOUTFS_FENCED_RUN_ARGS='a b'\r\n")
 	c, err := readConfig()
 	if err != nil || c.delay != 3*time.Second || strings.Join(c.run, "|") != "/bin/true|a|b" {
 		t.Errorf("%+v, %v", c, err)

@@ -77,7 +77,8 @@ func (c *configuration) runWatched(newCmd func() *exec.Cmd) error {
 // than root may need sudo.
 var mayWatch = func() bool { return os.Geteuid() == 0 }
 
-// inspectAgent looks at the agent of a new configuration, so that a refusal is known before a mount fails.
+// inspectAgent looks at the agent of a new configuration, so that a refusal is known before a mount
+// fails.
 func (d *Daemon) inspectAgent() {
 	err := d.config.inspect()
 	if err != nil {

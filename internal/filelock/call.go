@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// patience is how long a call waits for the server after it was interrupted, or when it has only
-	// given locks up. Programs must be able to exit while there is no leader.
+	// patience is how long a call waits for the server after it was interrupted, or when it has
+	// only given locks up. Programs must be able to exit while there is no leader.
 	patience = 2 * time.Second
 	// maxRetries is how often a call asks again for a lock whose holder is closing. The pauses
 	// double from 1 ms, so they add up to 255 ms.

@@ -1,7 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package fixedmem maps memory at addresses that are free in each new program, so that a process can map the same
-// addresses again after an exec. The kernel knows FUSE's io_uring entries by their addresses, and they outlive an exec.
+// Package fixedmem maps memory at addresses that are free in each new program, so that a process
+// can map the same addresses again after an exec. The kernel knows FUSE's io_uring entries by their
+// addresses, and they outlive an exec.
 package fixedmem
 
 import (
@@ -12,7 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The range lies above the Go heap of amd64, and below programs, libraries and the addresses that the kernel chooses.
+// The range lies above the Go heap of amd64, and below programs, libraries and the addresses that
+// the kernel chooses.
 const (
 	base  = 0x4800_0000_0000
 	limit = 0x5400_0000_0000
@@ -25,8 +27,8 @@ var all = struct {
 	mapped map[uintptr]int // +checklocks:mu; lengths by address
 }{next: base, mapped: map[uintptr]int{}}
 
-// Map returns n bytes of zeroed memory; flags are added to those of mmap(2). Where the address space lacks the range,
-// the kernel chooses the address.
+// Map returns n bytes of zeroed memory; flags are added to those of mmap(2). Where the address
+// space lacks the range, the kernel chooses the address.
 func Map(n, flags int) ([]byte, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -45,7 +47,8 @@ func MapAt(addr uint64, n, flags int) ([]byte, error) {
 }
 
 func mapLocked(addr uintptr, n, flags int) ([]byte, error) {
-	p, err := unix.MmapPtr(-1, 0, *(*unsafe.Pointer)(unsafe.Pointer(&addr)), uintptr(n), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|flags)
+	p, err := unix.MmapPtr(-1, 0, *(*unsafe.Pointer)(unsafe.Pointer(&addr)), uintptr(n), unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|flags)
 	if err != nil {
 		return nil, fmt.Errorf("map %d bytes at %#x: %w", n, addr, err)
 	}

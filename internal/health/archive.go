@@ -17,8 +17,9 @@ import (
 	"scoutfs/monitor"
 )
 
-// Only root can read the state of an archive, but `scoutfs health` needs no root. So the daemon runs
-// `archive status --faults` for the readers of a status file, and leaves out what users must not see.
+// Only root can read the state of an archive, but `scoutfs health` needs no root. So the daemon
+// runs `archive status --faults` for the readers of a status file, and leaves out what users must
+// not see.
 const (
 	ArchiveFile = "archive_health.json"
 	FaultsFlag  = "faults"
@@ -43,8 +44,8 @@ func SilentArchive() Archive {
 	return UncheckedArchive("the mount does not answer in time, try again", "")
 }
 
-// AddTo completes the facts of a mount. If other findings say why the mount does not answer, it adds
-// nothing about an archive that the volume may not even have.
+// AddTo completes the facts of a mount. If other findings say why the mount does not answer, it
+// adds nothing about an archive that the volume may not even have.
 func (h Archive) AddTo(f *monitor.Facts) {
 	if worst, _ := monitor.Judge(*f); h.HasArchive || worst == monitor.OK {
 		f.ArchiveHealth = &monitor.ArchiveHealth{HasArchive: h.HasArchive, Faults: h.Faults}
@@ -63,8 +64,8 @@ func SurveyArchive(dir string) Archive {
 	return UncheckedArchive("its state cannot be read, see the log of the mount", err.Error())
 }
 
-// askArchive starts to look at the archive of a mount whose daemon answers. The result waits for the
-// answer, but not past the deadline.
+// askArchive starts to look at the archive of a mount whose daemon answers. The result waits for
+// the answer, but not past the deadline.
 func askArchive(runDir string, r *rundir.Record, f *monitor.Facts, deadline time.Time) func() Archive {
 	if f.Vitals.Space == nil { // calls would wait for a server, and health says so
 		return func() Archive { return Archive{} }

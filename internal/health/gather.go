@@ -1,8 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package health asks the mounts of this host for the facts that package monitor judges. It needs no
-// root, and does not wait for a daemon that hangs. It also defines the status files that a daemon
-// writes for this purpose.
+// Package health asks the mounts of this host for the facts that package monitor judges. It needs
+// no root, and does not wait for a daemon that hangs. It also defines the status files that a
+// daemon writes for this purpose.
 package health
 
 import (

@@ -53,8 +53,8 @@ func WriteCommands(dir string, root *cobra.Command, exitHelp string) error {
 
 var (
 	roffText = regexp.MustCompile(`(?m)^[^.'\n].*`)
-	// plainGlyphs keeps groff from printing typographic forms, which a shell does not understand, and from
-	// breaking lines within options. Escapes that are there already stay.
+	// plainGlyphs keeps groff from printing typographic forms, which a shell does not understand,
+	// and from breaking lines within options. Escapes that are there already stay.
 	plainGlyphs = strings.NewReplacer(`\\`, `\\`, `\-`, `\-`, "\\`", `\(ga`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~",
 		`\(ti`)
 )
@@ -145,7 +145,8 @@ var (
 		"]", `\]`, "<", `\<`, "|", `\|`, "#", `\#`).Replace
 )
 
-// Markdown converts a help text. Indented lines are a table if all fit [helpRow], otherwise they stay as they are.
+// Markdown converts a help text. Indented lines are a table if all fit [helpRow], otherwise they
+// stay as they are.
 func Markdown(help string) string {
 	var out strings.Builder
 	for _, block := range helpBlock.FindAllString(help+"\n", -1) {

@@ -23,7 +23,8 @@ func Prepare(dir string) error {
 			return err
 		}
 		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
-			return fmt.Errorf("mount point %s holds a dead FUSE mount that can't be unmounted: %w (try umount -l %s)", dir, err, dir)
+			return fmt.Errorf("mount point %s holds a dead FUSE mount that can't be unmounted: %w (try umount -l %s)",
+				dir, err, dir)
 		}
 	}
 	return fmt.Errorf("mount point %s holds too many dead FUSE mounts: %w (try umount -l %[1]s)", dir, unix.EBUSY)
@@ -96,5 +97,6 @@ func Unmount(dir string, force, lazy bool) error {
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
-	return fmt.Errorf("unmount %s: %w (a file on it is open, or a process has its working directory there)", dir, unix.EBUSY)
+	return fmt.Errorf("unmount %s: %w (a file on it is open, or a process has its working directory there)",
+		dir, unix.EBUSY)
 }

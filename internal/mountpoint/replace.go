@@ -35,7 +35,8 @@ func (s *Spec) Mount(dir string, fd int) error {
 	if s.Loop != 0 {
 		return s.attach(dir, fd, unix.MOVE_MOUNT_T_SYMLINKS)
 	}
-	return unix.Mount(s.Source, dir, "fuse."+s.Subtype, s.Flags, fmt.Sprintf("fd=%d,%s", fd, strings.Join(s.Options, ",")))
+	return unix.Mount(s.Source, dir, "fuse."+s.Subtype, s.Flags,
+		fmt.Sprintf("fd=%d,%s", fd, strings.Join(s.Options, ",")))
 }
 
 // ReplaceDead replaces the only mount on dir, if it is dead, by another dead one, and reports
@@ -104,9 +105,11 @@ var superFlags = map[uintptr]string{
 
 // mountAttrs are the flags of mount(2) that fsmount(2) takes.
 var mountAttrs = map[uintptr]int{
-	unix.MS_RDONLY: unix.MOUNT_ATTR_RDONLY, unix.MS_NOSUID: unix.MOUNT_ATTR_NOSUID, unix.MS_NODEV: unix.MOUNT_ATTR_NODEV,
-	unix.MS_NOEXEC: unix.MOUNT_ATTR_NOEXEC, unix.MS_NOATIME: unix.MOUNT_ATTR_NOATIME, unix.MS_STRICTATIME: unix.MOUNT_ATTR_STRICTATIME,
-	unix.MS_NODIRATIME: unix.MOUNT_ATTR_NODIRATIME, unix.MS_NOSYMFOLLOW: unix.MOUNT_ATTR_NOSYMFOLLOW,
+	unix.MS_RDONLY: unix.MOUNT_ATTR_RDONLY, unix.MS_NOSUID: unix.MOUNT_ATTR_NOSUID,
+	unix.MS_NODEV:  unix.MOUNT_ATTR_NODEV,
+	unix.MS_NOEXEC: unix.MOUNT_ATTR_NOEXEC, unix.MS_NOATIME: unix.MOUNT_ATTR_NOATIME,
+	unix.MS_STRICTATIME: unix.MOUNT_ATTR_STRICTATIME, unix.MS_NODIRATIME: unix.MOUNT_ATTR_NODIRATIME,
+	unix.MS_NOSYMFOLLOW: unix.MOUNT_ATTR_NOSYMFOLLOW,
 }
 
 // detached returns the descriptor of a mount that is attached nowhere.

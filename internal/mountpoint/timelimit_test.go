@@ -34,7 +34,8 @@ func wantSetting(t *testing.T, path, want string) {
 	}
 }
 
-// Mounts that begin at the same time see the default switched off, log that, and leave it as it was.
+// Mounts that begin at the same time see the default switched off, log that, and leave it as it
+// was.
 func TestTimeLimits(t *testing.T) {
 	fakeTimeLimits(t, "9", "0")
 	var wg sync.WaitGroup
@@ -112,7 +113,9 @@ func TestReadRingChoice(t *testing.T) {
 		{"etc/tmpfiles.d/site.conf", write + "Y\n", RingOn},
 		{"run/tmpfiles.d/site.conf", write + "0\n", RingOff},
 	} {
-		root := fstest.MapFS{"usr/lib/tmpfiles.d/scoutfs.conf": {Data: []byte(write + "Y")}, c.file: {Data: []byte(c.text)}}
+		root := fstest.MapFS{
+			"usr/lib/tmpfiles.d/scoutfs.conf": {Data: []byte(write + "Y")}, c.file: {Data: []byte(c.text)},
+		}
 		if got := ReadRingChoice(root); got != c.want {
 			t.Errorf("%q in %s: %d, want %d", c.text, c.file, got, c.want)
 		}

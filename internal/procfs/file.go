@@ -20,8 +20,8 @@ type File struct {
 	MountID string // as in mountinfo
 }
 
-// OpenFile returns the file that a thread has open as descriptor fd. It fails with EBADF if there is none, or one that
-// was opened with O_PATH.
+// OpenFile returns the file that a thread has open as descriptor fd. It fails with EBADF if there
+// is none, or one that was opened with O_PATH.
 func OpenFile(tid int32, fd uint64) (f File, err error) {
 	if tid == 0 || fd > 1<<31-1 {
 		return f, syscall.EBADF
@@ -69,8 +69,8 @@ func parseFileInfo(text string) (f File, err error) {
 	return f, nil
 }
 
-// RealPath returns the absolute path of a file without symbolic links. It does not access a file system that
-// is mounted on path, so it also works on a dead mount.
+// RealPath returns the absolute path of a file without symbolic links. It does not access a file
+// system that is mounted on path, so it also works on a dead mount.
 func RealPath(path string) (string, error) {
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {

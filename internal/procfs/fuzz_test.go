@@ -27,13 +27,15 @@ func FuzzFiles(f *testing.F) {
 		inStatus := strings.NewReplacer("\n", `\n`, `\`, `\\`).Replace
 		inTable := strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`).Replace
 
-		s := status(fmt.Sprintf("Name:\t%s\nState:\tS (sleeping)\nUid:\t1\t2\t3\t%d\nSigPnd:\t0100\n", inStatus(name), id))
+		s := status(fmt.Sprintf("Name:\t%s\nState:\tS (sleeping)\nUid:\t1\t2\t3\t%d\nSigPnd:\t0100\n",
+			inStatus(name), id))
 		if uid, err := s.fileID("Uid"); err != nil || uid != id || s.isZombie() || s.signals("SigPnd") != sigkill {
 			t.Errorf("%q is misread: uid %d, %v", s, uid, err)
 		}
 
 		point := "/" + dir
-		text := fmt.Sprintf("%d 1 0:40 / %s ro shared:1 - fuse.sshfs %s rw\n2 1 0:41 / /mnt rw - fuse.scoutfs data rw\n",
+		text := fmt.Sprintf(
+			"%d 1 0:40 / %s ro shared:1 - fuse.sshfs %s rw\n2 1 0:41 / /mnt rw - fuse.scoutfs data rw\n",
 			id, inTable(point), inTable(name))
 		table := parseMounts([]byte(text))
 		want := Mount{fmt.Sprint(id), "1", "0:40", point, "ro", "fuse.sshfs", name, "rw"}
@@ -43,7 +45,8 @@ func FuzzFiles(f *testing.F) {
 	})
 }
 
-// The text that follows the first lines of fdinfo changes nothing, and a call is read as it was made.
+// The text that follows the first lines of fdinfo changes nothing, and a call is read as it was
+// made.
 func FuzzThreadFiles(f *testing.F) {
 	f.Add("ino:\t1\nmnt_id:\t2\n", uint64(1<<64-1))
 	f.Add("16 0x3 0x4018e803 0x1 0x0 0x0 0x0 0x7ffd 0x7f00\n", uint64(0))

@@ -81,8 +81,9 @@ func (p Process) FindMount(id string) (Mount, bool) {
 	return Mount{}, false
 }
 
-// OpenMountTable opens the mount table of this process for poll(2), which reports each change with POLLPRI once for an open file.
-// [os.Open] would add the file to the poller of Go's runtime, which then takes about half of the reports.
+// OpenMountTable opens the mount table of this process for poll(2), which reports each change with
+// POLLPRI once for an open file. [os.Open] would add the file to the poller of Go's runtime, which
+// then takes about half of the reports.
 func OpenMountTable() (fd int, err error) {
 	return unix.Open(Current.Path("mountinfo"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 }

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// threadDir returns the directory of a single thread. Files of /proc/ID itself cover all threads of a process, and reading them
-// takes longer the more there are.
+// threadDir returns the directory of a single thread. Files of /proc/ID itself cover all threads of
+// a process, and reading them takes longer the more there are.
 func threadDir(tid int32) string {
 	id := strconv.Itoa(int(tid))
 	return "/proc/" + id + "/task/" + id
@@ -53,22 +53,22 @@ func IsRunnable(tid int32) bool {
 	return err == nil && runnable
 }
 
-// readRunnable does not use the shorter file "stat". A read of that waits while the process is in an
-// exec, which a user can make last for ever, and revocations call this.
+// readRunnable does not use the shorter file "stat". A read of that waits while the process is in
+// an exec, which a user can make last for ever, and revocations call this.
 func readRunnable(tid int32) (bool, error) {
 	s, err := readStatus(threadDir(tid) + "/status")
 	return strings.HasPrefix(s.field("State"), "R"), err
 }
 
-// WaitChannel returns the function of the kernel in which a thread sleeps, "0" if it does not sleep or the kernel
-// hides it.
+// WaitChannel returns the function of the kernel in which a thread sleeps, "0" if it does not sleep
+// or the kernel hides it.
 func WaitChannel(tid int32) (string, error) {
 	b, err := readFile(threadDir(tid) + "/wchan")
 	return string(b), err
 }
 
-// RunStats returns how long and how often a thread has had a CPU, as the kernel formats it, or "" if the thread sleeps or
-// has ended. ok is false if the kernel does not tell.
+// RunStats returns how long and how often a thread has had a CPU, as the kernel formats it, or ""
+// if the thread sleeps or has ended. ok is false if the kernel does not tell.
 func RunStats(tid int32) (stats string, ok bool) {
 	if tid == 0 {
 		return "", false
@@ -86,7 +86,8 @@ type SystemCall struct {
 	Args [6]uint64
 }
 
-// CurrentCall returns the system call in which a thread sleeps. It fails for a kernel thread and for a thread that runs.
+// CurrentCall returns the system call in which a thread sleeps. It fails for a kernel thread and
+// for a thread that runs.
 func CurrentCall(tid int32) (s SystemCall, err error) {
 	b, err := readFile(threadDir(tid) + "/syscall")
 	if err != nil {

@@ -18,7 +18,8 @@ func FuzzRead(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		rules, err := Read(strings.NewReader(text))
 		if err != nil {
-			if !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ERANGE) || strings.Contains(err.Error(), "\n") {
+			if !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ERANGE) ||
+				strings.Contains(err.Error(), "\n") {
 				t.Fatalf("error %q", err)
 			}
 			return

@@ -59,8 +59,9 @@ func WriteFigures(page string, s *Sheet, commit string) (_ string, written []str
 		if err != nil {
 			return "", nil, err
 		}
-		table := wrap(fmt.Sprintf("Commit %s was measured in %s on %s. The load average before the run was %.1f. Sizes: %s.",
-			commit, count(p.Rounds, "round"), s.Machine, s.Load, p.Sizes))
+		table := wrap(
+			fmt.Sprintf("Commit %s was measured in %s on %s. The load average before the run was %.1f. Sizes: %s.",
+				commit, count(p.Rounds, "round"), s.Machine, s.Load, p.Sizes))
 		table += "\n" + tableHead("measurement", "result", "range of the rounds", "goal")
 		for _, r := range p.Rows {
 			table += tableRow(r.What, r.result(), r.spread(), r.goal())

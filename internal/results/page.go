@@ -48,7 +48,8 @@ func split(page, name string) (before, table, after string, err error) {
 	before, rest, _ := strings.Cut(page, begin)
 	table, after, ordered := strings.Cut(rest, end)
 	if !ordered || strings.Count(page, begin) != 1 || strings.Count(page, end) != 1 {
-		return "", "", "", fmt.Errorf("the page needs one line %q and, after it, one line %q", strings.TrimSpace(begin), end)
+		return "", "", "", fmt.Errorf("the page needs one line %q and, after it, one line %q",
+			strings.TrimSpace(begin), end)
 	}
 	return before + begin, table, end + after, nil
 }

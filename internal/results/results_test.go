@@ -26,7 +26,10 @@ old a-b
 func TestWriteFigures(t *testing.T) {
 	s := &Sheet{Machine: machine, Load: 0.2, Parts: []Part{
 		{Name: "a", Rounds: 3, Sizes: "10 files", Rows: []Row{
-			{What: "write", Value: 1.2, Unit: "times the rate of ext4", Detail: "6/s against 5/s", Rounds: []float64{1.2, 0.9, 1.4}, Goal: 1, AtLeast: true},
+			{
+				What: "write", Value: 1.2, Unit: "times the rate of ext4", Detail: "6/s against 5/s",
+				Rounds: []float64{1.2, 0.9, 1.4}, Goal: 1, AtLeast: true,
+			},
 			{What: "read", Value: 0.849, Unit: "times the rate of ext4", Goal: 0.85, AtLeast: true},
 			{What: "a|b", Value: 12345, Unit: "ns", Goal: 1000},
 		}},

@@ -12,7 +12,8 @@ import (
 	"scoutfs/internal/clusterkey"
 )
 
-// KeyFile is the path of a mount's status file for the cluster key. It implements [clusterkey.Cluster].
+// KeyFile is the path of a mount's status file for the cluster key. It implements
+// [clusterkey.Cluster].
 type KeyFile string
 
 // KeyFile returns that file of a mount.

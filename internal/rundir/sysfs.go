@@ -15,7 +15,8 @@ import (
 	"scoutfs/internal/hostdir"
 )
 
-// sysFS is where the kernel's file systems have their status. Programs must not make directories there.
+// sysFS is where the kernel's file systems have their status. Programs must not make directories
+// there.
 const sysFS = "/sys/fs"
 
 // ExecWithSysfs replaces this program by a command that finds the status trees in /sys/fs/scoutfs.

@@ -14,7 +14,8 @@ func TestSourceHangs(t *testing.T) {
 		source := make(chan int, 1)
 		get := func(want int, wantFresh bool) {
 			t.Helper()
-			if n, fresh := v.Get(time.Minute, time.Second, func() int { return <-source }); n != want || fresh != wantFresh {
+			if n, fresh := v.Get(time.Minute, time.Second, func() int { return <-source }); n != want ||
+				fresh != wantFresh {
 				t.Errorf("got %d, %v, want %d, %v", n, fresh, want, wantFresh)
 			}
 		}

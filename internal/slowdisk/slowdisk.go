@@ -1,7 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package slowdisk serves files as disks with latency and a deep queue, for measurements. Each read,
-// write and flush is answered after a fixed delay, any number of them at once. Nothing is durable.
+// Package slowdisk serves files as disks with latency and a deep queue, for measurements. Each
+// read, write and flush is answered after a fixed delay, any number of them at once. Nothing is
+// durable.
 package slowdisk
 
 import (
@@ -55,8 +56,8 @@ func Serve(dir string, paths []string, delay time.Duration, ready func()) error 
 }
 
 // wait returns when the delay has passed since start. The work on the file thus counts as part of
-// the delay: the first write to a place of a sparse file costs more than later ones, which is not so
-// on a disk. The timers of Go are too coarse for this.
+// the delay: the first write to a place of a sparse file costs more than later ones, which is not
+// so on a disk. The timers of Go are too coarse for this.
 func (d *disks) wait(start time.Time) {
 	for left := d.delay - time.Since(start); left > 0; left = d.delay - time.Since(start) {
 		pause := unix.NsecToTimespec(int64(left))

@@ -100,7 +100,8 @@ func Frames(read func() (Totals, error), interval time.Duration) iter.Seq2[*Fram
 	}
 }
 
-// readAt reads at the end of an interval, and often enough before it that the daemon goes on counting.
+// readAt reads at the end of an interval, and often enough before it that the daemon goes on
+// counting.
 func readAt(read func() (Totals, error), end time.Time) (Totals, error) {
 	for {
 		time.Sleep(min(time.Until(end), fuseconn.CallersTime/3))
@@ -110,7 +111,8 @@ func readAt(read func() (Totals, error), end time.Time) (Totals, error) {
 	}
 }
 
-// Frame is one interval. The rows with the most time in the daemon come first. Scripts read its JSON.
+// Frame is one interval. The rows with the most time in the daemon come first. Scripts read its
+// JSON.
 type Frame struct {
 	Time     time.Time `json:"time"` // of its end
 	Interval float64   `json:"interval_secs"`

@@ -28,8 +28,8 @@ func usage(n int, took time.Duration, read uint64) fuseconn.Usage {
 	return fuseconn.Usage{Counts: h.Counts(), Read: read}
 }
 
-// Frames come at the interval, with the slowest rows first and without idle ones. In a long interval the
-// daemon is asked often enough to go on counting.
+// Frames come at the interval, with the slowest rows first and without idle ones. In a long
+// interval the daemon is asked often enough to go on counting.
 func TestFrames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const interval = 2 * fuseconn.CallersTime

@@ -69,8 +69,9 @@ func Number(s string) (uint64, error) {
 
 var sizeSyntax = regexp.MustCompile(`^\+?(0x[0-9a-f]+|\d+(?:\.\d+)?) ?(?:([kmgtp])i?)?b?$`)
 
-// Size decodes a number of bytes such as 4096, 0x1000, 16g, 16GiB or 1.5T. All units are powers of 1024. A
-// fraction of a byte is dropped. Errors match ERANGE, or EINVAL for a leading zero or a text without digits.
+// Size decodes a number of bytes such as 4096, 0x1000, 16g, 16GiB or 1.5T. All units are powers
+// of 1024. A fraction of a byte is dropped. Errors match ERANGE, or EINVAL for a leading zero or a
+// text without digits.
 func Size(s string) (uint64, error) {
 	m := sizeSyntax.FindStringSubmatch(strings.ToLower(strings.TrimSpace(s)))
 	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
@@ -95,7 +96,8 @@ var (
 	durationSyntax = regexp.MustCompile(`^(\d+(?:\.\d+)?) ?([a-z]+?)s?$`)
 	durationUnits  = map[string]time.Duration{
 		"s": time.Second, "sec": time.Second, "second": time.Second, "min": time.Minute, "minute": time.Minute,
-		"h": time.Hour, "hour": time.Hour, "d": day, "day": day, "w": 7 * day, "week": 7 * day, "y": 365 * day, "year": 365 * day,
+		"h": time.Hour, "hour": time.Hour, "d": day, "day": day, "w": 7 * day, "week": 7 * day, "y": 365 * day,
+		"year": 365 * day,
 	}
 )
 
@@ -116,8 +118,8 @@ func Duration(s string) (time.Duration, error) {
 	return 0, fmt.Errorf("'%s' is not a time such as 90s, 10m, 2h or 30d: %w", s, explained.As(syscall.EINVAL))
 }
 
-// Text returns a text file without a byte order mark and with newlines instead of CRLF or CR. UTF-16 that has a
-// mark becomes UTF-8; all other bytes stay.
+// Text returns a text file without a byte order mark and with newlines instead of CRLF or CR.
+// UTF-16 that has a mark becomes UTF-8; all other bytes stay.
 func Text(b []byte) []byte {
 	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil {
 		b = text

@@ -9,7 +9,10 @@ import (
 )
 
 func TestSize(t *testing.T) {
-	for s, want := range map[string]uint64{"0": 0, "00": 0, "07": 7, "0x1b": 27, "0x10M": 16 << 20, "+5": 5, "0.010k": 10, "16g": 16 << 30, "16GiB": 16 << 30, " 16 GB": 16 << 30, "1.5T": 3 << 39, "7B": 7, "0.1k": 102} {
+	for s, want := range map[string]uint64{
+		"0": 0, "00": 0, "07": 7, "0x1b": 27, "0x10M": 16 << 20, "+5": 5, "0.010k": 10, "16g": 16 << 30,
+		"16GiB": 16 << 30, " 16 GB": 16 << 30, "1.5T": 3 << 39, "7B": 7, "0.1k": 102,
+	} {
 		if got, err := Size(s); got != want || err != nil {
 			t.Errorf("%q is %d, %v; want %d", s, got, err, want)
 		}
@@ -22,12 +25,15 @@ func TestSize(t *testing.T) {
 }
 
 func TestNumber(t *testing.T) {
-	for s, want := range map[string]uint64{"0": 0, "00": 0, "007": 7, "-0": 0, " +12": 12, "0X1f": 31, "0x010": 16, "18446744073709551615": 1<<64 - 1} {
+	for s, want := range map[string]uint64{
+		"0": 0, "00": 0, "007": 7, "-0": 0, " +12": 12, "0X1f": 31, "0x010": 16, "18446744073709551615": 1<<64 - 1,
+	} {
 		if got, err := Number(s); got != want || err != nil {
 			t.Errorf("%q is %d, %v; want %d", s, got, err, want)
 		}
 	}
-	for s, want := range map[string]string{"010": "write 10, or 8 if it is octal", "09": "write 9:", "-1": "negative", "": "not a number", "1_0": "not a number",
+	for s, want := range map[string]string{"010": "write 10, or 8 if it is octal", "09": "write 9:", "-1": "negative",
+		"": "not a number", "1_0": "not a number",
 		"0b1": "not a number", "-+1": "not a number", "18446744073709551616": "too large"} {
 		if got, err := Number(s); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is %d, %v; want %q", s, got, err, want)
@@ -36,7 +42,10 @@ func TestNumber(t *testing.T) {
 }
 
 func TestDuration(t *testing.T) {
-	for s, want := range map[string]time.Duration{"0": 0, "1h30m": 90 * time.Minute, "30D": 30 * day, "2 weeks": 14 * day, "5 s": 5 * time.Second, "5ms": 5 * time.Millisecond} {
+	for s, want := range map[string]time.Duration{
+		"0": 0, "1h30m": 90 * time.Minute, "30D": 30 * day, "2 weeks": 14 * day, "5 s": 5 * time.Second,
+		"5ms": 5 * time.Millisecond,
+	} {
 		if got, err := Duration(s); got != want || err != nil {
 			t.Errorf("%q is %v, %v; want %v", s, got, err, want)
 		}
@@ -49,7 +58,10 @@ func TestDuration(t *testing.T) {
 }
 
 func TestText(t *testing.T) {
-	for in, want := range map[string]string{"": "", "a\rb": "a\nb", "\xef\xbb\xbfa\r\n": "a\n", "\xff\xfe\xe4\x00\r\x00\n\x00": "ä\n", "\xfe\xff\x00a": "a", "\xe4\n": "\xe4\n"} {
+	for in, want := range map[string]string{
+		"": "", "a\rb": "a\nb", "\xef\xbb\xbfa\r\n": "a\n", "\xff\xfe\xe4\x00\r\x00\n\x00": "ä\n", "\xfe\xff\x00a": "a",
+		"\xe4\n": "\xe4\n",
+	} {
 		if got := string(Text([]byte(in))); got != want {
 			t.Errorf("%q is %q, want %q", in, got, want)
 		}

@@ -16,7 +16,8 @@ type Gate struct {
 	resumed chan struct{} // +checklocks:mu; nil unless paused
 }
 
-// Enter begins a piece of work, which Leave ends. It waits while the gate is paused, unless done is closed.
+// Enter begins a piece of work, which Leave ends. It waits while the gate is paused, unless done is
+// closed.
 func (g *Gate) Enter(done <-chan struct{}) {
 	for ended := false; ; {
 		g.mu.Lock()

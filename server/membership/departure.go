@@ -48,13 +48,14 @@ func (t *Table) Members() []format.Rid {
 	return t.list(func(m *mount) bool { return m.member && m.state != Absent })
 }
 
-// Depart takes out the farewells of the mounts that may leave now: first those without a quorum slot,
-// then members, each in the order of their farewells. quiet are mounts that have to wait and that Depart has
-// not returned before: they write nothing any more, so that their blocks can be taken back meanwhile.
+// Depart takes out the farewells of the mounts that may leave now: first those without a quorum
+// slot, then members, each in the order of their farewells. quiet are mounts that have to wait and
+// that Depart has not returned before: they write nothing any more, so that their blocks can be
+// taken back meanwhile.
 //
-// The last members that make a majority stay until all other mounts have left and all members want to
-// leave. Members that may be dead do not count for that majority: the others could not elect a server that
-// lets them leave. See doc/protocol.md#farewell.
+// The last members that make a majority stay until all other mounts have left and all members want
+// to leave. Members that may be dead do not count for that majority: the others could not elect a
+// server that lets them leave. See doc/protocol.md#farewell.
 func (t *Table) Depart() (leave []Departure, quiet []format.Rid) {
 	voters := make(map[format.Rid]bool)
 	for _, rid := range t.list(func(m *mount) bool {

@@ -93,7 +93,9 @@ func (w *world) appendKey(b []byte) []byte {
 				}
 			}
 		}
-		b = append(b, byte(m.state), byte(m.fence.Answer), bits(m.fence.Seen, m.fence.Stalled), byte(m.link), bits(m.member, m.greeted, m.asked, m.looked, m.probed, m.watched, m.retried), bits(m.greeting), byte(min(m.missed, MaxMissed+1)), byte(len(m.replies)), byte(earlier))
+		b = append(b, byte(m.state), byte(m.fence.Answer), bits(m.fence.Seen, m.fence.Stalled), byte(m.link),
+			bits(m.member, m.greeted, m.asked, m.looked, m.probed, m.watched, m.retried), bits(m.greeting),
+			byte(min(m.missed, MaxMissed+1)), byte(len(m.replies)), byte(earlier))
 	}
 	return b
 }
@@ -117,7 +119,8 @@ type model struct {
 
 func (x model) member(i int) bool { return i < x.members }
 
-// start returns a world in which the mounts of the set known have an item that an earlier server wrote.
+// start returns a world in which the mounts of the set known have an item that an earlier server
+// wrote.
 func (x model) start(known int) *world {
 	w := &world{t: New(0, x.votes), mounts: make([]real, x.mounts), recovery: known != 0}
 	for i := range w.mounts {
@@ -346,8 +349,8 @@ func (x model) appendLivenessEvents(list []event, w *world, i int) []event {
 	return list
 }
 
-// responds notes that a response of the mount has arrived. It excuses no mount that is not connected any
-// more, or has to report its locks.
+// responds notes that a response of the mount has arrived. It excuses no mount that is not
+// connected any more, or has to report its locks.
 func (r *real) responds() { r.silent = r.silent && (r.mustReport || r.link != up) }
 
 // votes reports whether a member can take part in an election, as far as the server knows.
@@ -482,7 +485,10 @@ func TestEveryOrder(t *testing.T) {
 	for s := range arrows {
 		found[s] = make(map[State]bool)
 	}
-	for _, x := range []model{{1, 1, 1, 2, true, 1}, {2, 1, 1, 1, false, 1}, {2, 2, 1, 2, false, 0}, {2, 2, 2, 2, false, 0}, {3, 2, 2, 1, false, 0}} {
+	for _, x := range []model{
+		{1, 1, 1, 2, true, 1}, {2, 1, 1, 1, false, 1}, {2, 2, 1, 2, false, 0}, {2, 2, 2, 2, false, 0},
+		{3, 2, 2, 1, false, 0},
+	} {
 		type origin struct {
 			from int
 			by   event

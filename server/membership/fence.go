@@ -52,8 +52,8 @@ func (t *Table) LeaderStopped(rid format.Rid) []Action {
 	return []Action{{FenceOver, rid}}
 }
 
-// request makes a fence request for a mount, or adds a reason to the one that there is. why is the action
-// for a new one. stalled says that the mount responds, but its devices do not.
+// request makes a fence request for a mount, or adds a reason to the one that there is. why is the
+// action for a new one. stalled says that the mount responds, but its devices do not.
 func (t *Table) request(do []Action, rid format.Rid, why Kind, stalled bool) []Action {
 	m := t.mounts[rid]
 	if m == nil || m.state == Absent || m.state.reclaiming() {
@@ -76,7 +76,8 @@ func (t *Table) request(do []Action, rid format.Rid, why Kind, stalled bool) []A
 	return do
 }
 
-// Suspects returns the mounts that may be dead, in the order of their ids. If there is proof, call Dead.
+// Suspects returns the mounts that may be dead, in the order of their ids. If there is proof, call
+// Dead.
 func (t *Table) Suspects() (rids []format.Rid) {
 	for _, rid := range t.list(func(m *mount) bool {
 		open := m.fence.Answer == Requested || m.fence.Answer == Responds
@@ -129,7 +130,8 @@ func (t *Table) FenceAnswered(rid format.Rid, done bool) []Action {
 func (t *Table) Responded(rid format.Rid) []Action {
 	m := t.mounts[rid]
 	switch {
-	case m == nil || m.link != up || m.recovering() || m.state.reclaiming() || m.fence.Answer != Requested || m.fence.Stalled:
+	case m == nil || m.link != up || m.recovering() || m.state.reclaiming() || m.fence.Answer != Requested ||
+		m.fence.Stalled:
 		return nil
 	case m.fence.Seen:
 		m.fence.Answer = Responds

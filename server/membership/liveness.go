@@ -45,9 +45,9 @@ func (t *Table) Disconnected(rid format.Rid) {
 	}
 }
 
-// Lost is the event that a disconnected mount did not come back in time. harmless says that it was never
-// given blocks. Such a mount and one that has said farewell need not be fenced. A mount whose greeting is being
-// answered is back: Greeted, Disconnected or Refused follows.
+// Lost is the event that a disconnected mount did not come back in time. harmless says that it was
+// never given blocks. Such a mount and one that has said farewell need not be fenced. A mount whose
+// greeting is being answered is back: Greeted, Disconnected or Refused follows.
 func (t *Table) Lost(rid format.Rid, harmless bool) []Action {
 	m := t.mounts[rid]
 	if m == nil || m.link == up {
@@ -79,8 +79,8 @@ func (t *Table) OtherMembers() (n int) {
 	return n
 }
 
-// Probe is the event that a period is over. Periods are counted, not time, so that a server that was stopped
-// itself reads the responses first.
+// Probe is the event that a period is over. Periods are counted, not time, so that a server that
+// was stopped itself reads the responses first.
 func (t *Table) Probe() (do []Action) {
 	for _, rid := range t.list(func(m *mount) bool { return m.link == up && !m.state.reclaiming() }) {
 		m := t.mounts[rid]
@@ -103,8 +103,8 @@ func (t *Table) Probe() (do []Action) {
 }
 
 // Hung is the event that a period is over in which other mounts waited for locks of a mount. hangs
-// says that its devices completed nothing, and those of the server did. After most such periods in a row the
-// mount has to be fenced.
+// says that its devices completed nothing, and those of the server did. After most such periods in
+// a row the mount has to be fenced.
 func (t *Table) Hung(rid format.Rid, hangs bool, most int) []Action {
 	m := t.mounts[rid]
 	if m == nil || !hangs || m.link != up {
@@ -129,8 +129,9 @@ func (t *Table) ProbeEnded(rid format.Rid) {
 }
 
 // Refused is the event that the first greeting of a mount was refused because its commit failed.
-// The item may have been written all the same. If the mount gives up, no other event removes the item.
-// So if watch is true, the caller waits for the time in which a mount may come back, and calls GaveUp.
+// The item may have been written all the same. If the mount gives up, no other event removes the
+// item. So if watch is true, the caller waits for the time in which a mount may come back, and
+// calls GaveUp.
 func (t *Table) Refused(rid format.Rid) (watch bool) {
 	m := t.mounts[rid]
 	if m == nil || m.state == Absent {
@@ -148,9 +149,9 @@ func (t *Table) Greeting(rid format.Rid) {
 	}
 }
 
-// GaveUp is the event that the caller has waited since Refused or the last call. again says that the mount has
-// greeted again meanwhile: then the caller waits again. Else the mount has to be fenced, unless its greeting
-// has succeeded.
+// GaveUp is the event that the caller has waited since Refused or the last call. again says that
+// the mount has greeted again meanwhile: then the caller waits again. Else the mount has to be
+// fenced, unless its greeting has succeeded.
 func (t *Table) GaveUp(rid format.Rid) (again bool, do []Action) {
 	m := t.mounts[rid]
 	if m.retried {

@@ -28,7 +28,9 @@ const (
 // String names the state.
 func (s State) String() string {
 	if s < states {
-		return [...]string{"absent", "returning", "reporting", "joined", "departing", "unresponsive", "released", "fenced"}[s]
+		return [...]string{
+			"absent", "returning", "reporting", "joined", "departing", "unresponsive", "released", "fenced",
+		}[s]
 	}
 	return "unknown"
 }
@@ -61,7 +63,8 @@ const (
 func (k Kind) String() string {
 	if k < kinds {
 		return [...]string{"ask locks", "finish locks", "all greeted", "recovery complete", "probe", "unresponsive",
-			"fence leader", "fence unrecovered", "fence lost", "fence urgent", "fence done", "fence failed", "fence dropped", "fence withdrawn", "fence kept", "fence over"}[k]
+			"fence leader", "fence unrecovered", "fence lost", "fence urgent", "fence done", "fence failed",
+			"fence dropped", "fence withdrawn", "fence kept", "fence over"}[k]
 	}
 	return "unknown"
 }
@@ -97,7 +100,8 @@ type mount struct {
 	liveness
 }
 
-// New returns an empty table. own is the server's own mount, and votes is how many members win an election.
+// New returns an empty table. own is the server's own mount, and votes is how many members win an
+// election.
 func New(own format.Rid, votes int) *Table {
 	return &Table{own: own, votes: votes, mounts: make(map[format.Rid]*mount)}
 }
@@ -110,7 +114,8 @@ func (t *Table) State(rid format.Rid) State {
 	return Absent
 }
 
-// Known reports whether the mount belongs to the volume and may write. Only such a mount may hold locks.
+// Known reports whether the mount belongs to the volume and may write. Only such a mount may hold
+// locks.
 func (t *Table) Known(rid format.Rid) bool {
 	s := t.State(rid)
 	return s != Absent && !s.reclaiming()
@@ -176,7 +181,9 @@ func (t *Table) get(rid format.Rid) *mount {
 
 // leave makes a mount absent, and forgets it if nothing is left of it.
 func (t *Table) leave(rid format.Rid, m *mount) {
-	*m = mount{said: m.said, replies: m.replies, looked: m.looked, liveness: liveness{watched: m.watched, retried: m.retried}}
+	*m = mount{
+		said: m.said, replies: m.replies, looked: m.looked, liveness: liveness{watched: m.watched, retried: m.retried},
+	}
 	t.tidy(rid, m)
 }
 
@@ -246,7 +253,8 @@ func (t *Table) Greeters() []format.Rid {
 	return t.list(func(m *mount) bool { return m.greeted && !m.state.reclaiming() })
 }
 
-// LocksMissing is the event that a mount cannot be asked for its locks. It will be fenced, or greet again.
+// LocksMissing is the event that a mount cannot be asked for its locks. It will be fenced, or greet
+// again.
 func (t *Table) LocksMissing(rid format.Rid) {
 	if m := t.mounts[rid]; m != nil {
 		m.asked = false

@@ -60,7 +60,8 @@ func TestGatewayItself(t *testing.T) {
 	g := start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Minute)
 	defer cancel()
-	c := exec.CommandContext(ctx, g.program, "test", "--access", rootUser, "--secret", rootSecret, "--endpoint", g.url, "scoutfs")
+	c := exec.CommandContext(ctx, g.program, "test", "--access", rootUser, "--secret", rootSecret,
+		"--endpoint", g.url, "scoutfs")
 	c.Env, c.Dir = plainEnv(t.TempDir()), filepath.Dir(g.program) // it runs ./versitygw, too
 	out, err := c.CombinedOutput()
 	sum := regexp.MustCompile(`RAN: \d+ PASS: \d+ FAIL: (\d+)`).FindSubmatch(out)
@@ -138,20 +139,28 @@ func (g *gateway) objects() {
 	g.put("dir/one", data)
 	g.put("dir/sub/two", nil)
 	g.same("dir/one", data)
-	_, err := g.s3.CopyObject(g.Context(), &s3.CopyObjectInput{Bucket: aws.String(bucket), Key: aws.String("dir/copy"), CopySource: aws.String(bucket + "/dir/one")})
+	_, err := g.s3.CopyObject(g.Context(), &s3.CopyObjectInput{
+		Bucket: aws.String(bucket), Key: aws.String("dir/copy"), CopySource: aws.String(bucket + "/dir/one"),
+	})
 	if err != nil {
 		g.Errorf("copy: %v", err)
 	}
 	g.same("dir/copy", data)
 	standard := types.ObjectStorageClassStandard
-	if got, want := g.list("dir/"), (map[string]types.ObjectStorageClass{"dir/one": standard, "dir/copy": standard, "dir/sub/two": standard}); !maps.Equal(got, want) {
+	if got, want := g.list("dir/"), (map[string]types.ObjectStorageClass{
+		"dir/one": standard, "dir/copy": standard, "dir/sub/two": standard,
+	}); !maps.Equal(got, want) {
 		g.Errorf("list: %v", got)
 	}
-	head, err := g.s3.HeadObject(g.Context(), &s3.HeadObjectInput{Bucket: aws.String(bucket), Key: aws.String("dir/copy")})
+	head, err := g.s3.HeadObject(g.Context(), &s3.HeadObjectInput{
+		Bucket: aws.String(bucket), Key: aws.String("dir/copy"),
+	})
 	if err != nil || *head.ContentLength != int64(len(data)) || head.Metadata["kind"] != "test" {
 		g.Errorf("head: %+v, %v", head, err)
 	}
-	if _, err := g.s3.DeleteObject(g.Context(), &s3.DeleteObjectInput{Bucket: aws.String(bucket), Key: aws.String("dir/one")}); err != nil {
+	if _, err := g.s3.DeleteObject(g.Context(), &s3.DeleteObjectInput{
+		Bucket: aws.String(bucket), Key: aws.String("dir/one"),
+	}); err != nil {
 		g.Errorf("delete: %v", err)
 	}
 	if _, code := g.get("dir/one"); code != "NoSuchKey" {
@@ -162,21 +171,26 @@ func (g *gateway) objects() {
 // upload makes an object of parts. before is called when all of them are stored.
 func (g *gateway) upload(key string, parts [][]byte, before func()) {
 	g.Helper()
-	up, err := g.s3.CreateMultipartUpload(g.Context(), &s3.CreateMultipartUploadInput{Bucket: aws.String(bucket), Key: &key})
+	up, err := g.s3.CreateMultipartUpload(g.Context(),
+		&s3.CreateMultipartUploadInput{Bucket: aws.String(bucket), Key: &key})
 	if err != nil {
 		g.Fatalf("create upload: %v", err)
 	}
 	var done types.CompletedMultipartUpload
 	for i, p := range parts {
 		nr := aws.Int32(int32(i + 1))
-		out, err := g.s3.UploadPart(g.Context(), &s3.UploadPartInput{Bucket: aws.String(bucket), Key: &key, UploadId: up.UploadId, PartNumber: nr, Body: bytes.NewReader(p)})
+		out, err := g.s3.UploadPart(g.Context(), &s3.UploadPartInput{
+			Bucket: aws.String(bucket), Key: &key, UploadId: up.UploadId, PartNumber: nr, Body: bytes.NewReader(p),
+		})
 		if err != nil {
 			g.Fatalf("upload part %d: %v", *nr, err)
 		}
 		done.Parts = append(done.Parts, types.CompletedPart{PartNumber: nr, ETag: out.ETag})
 	}
 	before()
-	_, err = g.s3.CompleteMultipartUpload(g.Context(), &s3.CompleteMultipartUploadInput{Bucket: aws.String(bucket), Key: &key, UploadId: up.UploadId, MultipartUpload: &done})
+	_, err = g.s3.CompleteMultipartUpload(g.Context(), &s3.CompleteMultipartUploadInput{
+		Bucket: aws.String(bucket), Key: &key, UploadId: up.UploadId, MultipartUpload: &done,
+	})
 	if err != nil {
 		g.Fatalf("complete upload: %v", err)
 	}
@@ -226,9 +240,13 @@ func (g *gateway) glacier() {
 	g.must("release", "-V", version, path)
 	state := func(class types.StorageClass, restore string) {
 		g.Helper()
-		head, err := g.s3.HeadObject(g.Context(), &s3.HeadObjectInput{Bucket: aws.String(bucket), Key: aws.String("archived")})
-		if err != nil || head.StorageClass != class || !strings.HasPrefix(aws.ToString(head.Restore), restore) || restore == "" && aws.ToString(head.Restore) != "" {
-			g.Errorf("head: class %s, restore %q, %v; want %s, %q", head.StorageClass, aws.ToString(head.Restore), err, class, restore)
+		head, err := g.s3.HeadObject(g.Context(), &s3.HeadObjectInput{
+			Bucket: aws.String(bucket), Key: aws.String("archived"),
+		})
+		if err != nil || head.StorageClass != class || !strings.HasPrefix(aws.ToString(head.Restore), restore) ||
+			restore == "" && aws.ToString(head.Restore) != "" {
+			g.Errorf("head: class %s, restore %q, %v; want %s, %q", head.StorageClass, aws.ToString(head.Restore),
+				err, class, restore)
 		}
 	}
 	state(types.StorageClassGlacier, "")
@@ -239,7 +257,8 @@ func (g *gateway) glacier() {
 		g.Errorf("get of an archived object: %q", code)
 	}
 	_, err := g.s3.RestoreObject(g.Context(), &s3.RestoreObjectInput{
-		Bucket: aws.String(bucket), Key: aws.String("archived"), RestoreRequest: &types.RestoreRequest{Days: aws.Int32(1)},
+		Bucket: aws.String(bucket), Key: aws.String("archived"),
+		RestoreRequest: &types.RestoreRequest{Days: aws.Int32(1)},
 	})
 	if err != nil {
 		g.Errorf("restore: %v", err)
@@ -259,7 +278,8 @@ func (g *gateway) glacier() {
 // quota.
 func (g *gateway) projects() {
 	g.run(time.Minute, g.program, "admin", "--access", rootUser, "--secret", rootSecret, "--endpoint-url", g.url,
-		"create-user", "--access", projectUser, "--secret", projectSecret, "--role", "userplus", "--project-id", project)
+		"create-user", "--access", projectUser, "--secret", projectSecret,
+		"--role", "userplus", "--project-id", project)
 	user := *g
 	user.s3 = client(g.url, projectUser, projectSecret)
 	mine := aws.String("mine")
@@ -267,7 +287,9 @@ func (g *gateway) projects() {
 		g.Fatalf("create bucket: %v", err)
 	}
 	put := func(key string) error {
-		_, err := user.s3.PutObject(g.Context(), &s3.PutObjectInput{Bucket: mine, Key: &key, Body: bytes.NewReader(random(10000))})
+		_, err := user.s3.PutObject(g.Context(), &s3.PutObjectInput{
+			Bucket: mine, Key: &key, Body: bytes.NewReader(random(10000)),
+		})
 		return err
 	}
 	if err := put("object"); err != nil {

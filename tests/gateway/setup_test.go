@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package gateway tests the S3 gateway of the original, built as it is released, on a mount. It is a module of its own, since
-// the gateway brings a hundred others. See doc/testing.md.
+// Package gateway tests the S3 gateway of the original, built as it is released, on a mount. It is
+// a module of its own, since the gateway brings a hundred others. See doc/testing.md.
 package gateway
 
 import (
@@ -38,7 +38,8 @@ type gateway struct {
 	s3               *s3.Client
 }
 
-// start builds everything, makes a volume and mounts it, and starts a gateway on it with options for its backend.
+// start builds everything, makes a volume and mounts it, and starts a gateway on it with options
+// for its backend.
 func start(t *testing.T, options ...string) *gateway {
 	t.Helper()
 	if os.Getuid() != 0 {
@@ -49,7 +50,10 @@ func start(t *testing.T, options ...string) *gateway {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	g := &gateway{T: t, scoutfs: filepath.Join(dir, "scoutfs"), program: filepath.Join(dir, "versitygw"), mnt: filepath.Join(dir, "mnt")}
+	g := &gateway{
+		T: t, scoutfs: filepath.Join(dir, "scoutfs"), program: filepath.Join(dir, "versitygw"),
+		mnt: filepath.Join(dir, "mnt"),
+	}
 	g.root = filepath.Join(g.mnt, "buckets")
 	g.run(10*time.Minute, "go", "build", "-C", "../..", "-o", g.scoutfs, "./cmd/scoutfs")
 	g.run(30*time.Minute, "go", "build", "-o", g.program, "github.com/versity/versitygw/cmd/versitygw")

@@ -35,7 +35,9 @@ func serveGuest() {
 
 // prepare mounts the file systems that programs expect and loads the modules.
 func prepare() error {
-	for _, m := range []struct{ typ, dir string }{{"devtmpfs", "/dev"}, {"proc", "/proc"}, {"sysfs", "/sys"}, {"tmpfs", "/run"}, {"tmpfs", "/dev/shm"}} {
+	for _, m := range []struct{ typ, dir string }{
+		{"devtmpfs", "/dev"}, {"proc", "/proc"}, {"sysfs", "/sys"}, {"tmpfs", "/run"}, {"tmpfs", "/dev/shm"},
+	} {
 		if err := mount(m.typ, m.dir, m.typ); err != nil {
 			return err
 		}

@@ -7,8 +7,8 @@
 //	go build -o bin/ ./tests/guest
 //	go test -exec "$PWD/bin/guest -kernel 6.12" -v ./PACKAGE -run TEST
 //
-// The guest has the scoutfs program, kernel modules, and an empty ext4 file system on /tmp. Its output and
-// exit code are the test's. The first process there is this program again.
+// The guest has the scoutfs program, kernel modules, and an empty ext4 file system on /tmp. Its
+// output and exit code are the test's. The first process there is this program again.
 //
 //	host: guest --- qemu --- kernel: guest (process 1) --- the test binary
 //	        ^                   |  ttyS0: the kernel's messages, shown if something fails
@@ -47,7 +47,8 @@ func main() {
 		serveGuest()
 	}
 	var o options
-	flag.StringVar(&o.kernel, "kernel", "6.1", "`version` of Debian's kernel, or a directory that scripts/fetch-kernel made")
+	flag.StringVar(&o.kernel,
+		"kernel", "6.1", "`version` of Debian's kernel, or a directory that scripts/fetch-kernel made")
 	flag.StringVar(&o.modules, "modules", "fuse,loop", "kernel `modules` to load")
 	flag.StringVar(&o.with, "with", "", "more `programs` for the guest")
 	flag.IntVar(&o.memory, "memory", 2048, "`MiB` of the guest")
@@ -95,12 +96,14 @@ func run(o *options) (status int, err error) {
 	}
 }
 
-// powerCut is the exit code by which a test has the guest switched off without a sync, and booted again with the same disk.
+// powerCut is the exit code by which a test has the guest switched off without a sync, and booted
+// again with the same disk.
 const powerCut = 75
 
 func boot(o *options, k *kernel, initrd, disk, console string) (status int, err error) {
 	// Emulation does the instruction cmpxchg16b wrong in QEMU 7.2, so that Linux 6.12 panics.
-	qemu := exec.Command("qemu-system-x86_64", "-accel", "tcg,thread=multi", "-cpu", "max,-cx16", "-smp", "2", "-m", strconv.Itoa(o.memory),
+	qemu := exec.Command("qemu-system-x86_64",
+		"-accel", "tcg,thread=multi", "-cpu", "max,-cx16", "-smp", "2", "-m", strconv.Itoa(o.memory),
 		"-nodefaults", "-display", "none", "-no-reboot", "-kernel", k.image, "-initrd", initrd,
 		"-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off random.trust_cpu=on",
 		"-drive", "if=virtio,format=raw,cache=unsafe,file="+disk, "-serial", "file:"+console, "-serial", "stdio")

@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package catalog reads what destinations know of a volume: its dumps, and the indexes of its objects.
+// Package catalog reads what destinations know of a volume: its dumps, and the indexes of its
+// objects.
 package catalog
 
 import (
@@ -54,11 +55,12 @@ func (m Entries) add(e *container.Entry) {
 	}
 }
 
-// Catalog is the last state of a volume: a dump, and the indexes of the objects that it does not cover.
+// Catalog is the last state of a volume: a dump, and the indexes of the objects that it does not
+// cover.
 type Catalog struct {
 	*Source
-	// Entries has all directories, and the files of which the dump does not say all. The rest of the
-	// dump is read when it is needed.
+	// Entries has all directories, and the files of which the dump does not say all. The rest of
+	// the dump is read when it is needed.
 	Entries Entries
 	Dump    *Summary // nil if there is none
 	base    int      // the number of the dump, or -1
@@ -74,7 +76,8 @@ func Load(
 			return nil, err
 		}
 	}
-	// The pass that checks a dump also finds which of the inodes that it may lack are there after all.
+	// The pass that checks a dump also finds which of the inodes that it may lack are there after
+	// all.
 	var present map[format.Ino]bool
 	for c.base = len(c.dumps) - 1; c.base >= 0; c.base-- {
 		d := c.dumps[c.base]

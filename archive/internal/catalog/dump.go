@@ -50,8 +50,8 @@ func Dumps(ctx context.Context, s destination.Store) (ids []string, _ error) {
 	return ids, err
 }
 
-// ReadDump calls fn for each entry, and fails if one cannot be decoded. The checksum is at the end, so
-// the entries are right only if the result is nil.
+// ReadDump calls fn for each entry, and fails if one cannot be decoded. The checksum is at the end,
+// so the entries are right only if the result is nil.
 func ReadDump(ctx context.Context, s destination.Store, sum *Summary, fn func(*container.Entry) error) error {
 	return readDump(ctx, s, sum, func(e *container.Entry, err error) error {
 		if err != nil {

@@ -51,11 +51,11 @@ type Predecessor struct {
 	IsElsewhere bool
 }
 
-// Predecessors returns, for files that have no data in the stores, the last files that had their names
-// and have data there. A file of the same owner that had the same path counts too.
+// Predecessors returns, for files that have no data in the stores, the last files that had their
+// names and have data there. A file of the same owner that had the same path counts too.
 //
-// It goes back one dump at a time. A dump that lacks a name ends the search for it, so a file that is
-// merely new costs only the dumps since it was made.
+// It goes back one dump at a time. A dump that lacks a name ends the search for it, so a file that
+// is merely new costs only the dumps since it was made.
 func (c *Catalog) Predecessors(ctx context.Context, files []*container.Entry) (list []*Predecessor, _ error) {
 	s := &search{
 		Catalog: c, wanted: make(map[Name]bool), byPath: make(map[ownedPath]container.Link),
@@ -89,8 +89,8 @@ func (c *Catalog) Predecessors(ctx context.Context, files []*container.Entry) (l
 	return list, ctx.Err()
 }
 
-// read reads dump i, unless i is -1, and the objects after it up to a generation. It reports whether
-// the dump had all inodes.
+// read reads dump i, unless i is -1, and the objects after it up to a generation. It reports
+// whether the dump had all inodes.
 func (s *search) read(ctx context.Context, i, last int) bool {
 	list := s.objectsOf(i+1, last)
 	if i < 0 {

@@ -235,8 +235,8 @@ func (s *Source) Search(ctx context.Context, keep func(*container.Entry) bool) (
 	return found, ctx.Err()
 }
 
-// IsExpired reports whether an inode was last seen before the oldest dump. A repack may have deleted
-// its data.
+// IsExpired reports whether an inode was last seen before the oldest dump. A repack may have
+// deleted its data.
 func (s *Source) IsExpired(e *container.Entry) bool {
 	return len(s.dumps) > 0 && e.Seq < s.dumps[0].Seq
 }

@@ -94,8 +94,8 @@ func (s *Summary) IsValid() bool {
 	return s.Fsid != 0 && s.Entries >= 0 && s.Missing >= 0
 }
 
-// OldestFirst orders the dumps of one volume. Dumps with the same Seq began with the same inodes, so
-// their IDs only make the order the same for all readers.
+// OldestFirst orders the dumps of one volume. Dumps with the same Seq began with the same inodes,
+// so their IDs only make the order the same for all readers.
 func OldestFirst(x, y *Summary) int {
 	return cmp.Or(cmp.Compare(x.Seq, y.Seq), cmp.Compare(x.ID, y.ID))
 }
@@ -123,7 +123,8 @@ type History struct {
 	Damaged map[string]error
 }
 
-// ReadHistory reads the summaries of all dumps of a store. It fails only if the store does not answer.
+// ReadHistory reads the summaries of all dumps of a store. It fails only if the store does not
+// answer.
 func ReadHistory(ctx context.Context, s destination.Store) (History, error) {
 	ids, err := Dumps(ctx, s)
 	if err != nil {

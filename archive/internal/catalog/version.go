@@ -17,7 +17,8 @@ import (
 // ErrNotArchived says that a file cannot be restored.
 var ErrNotArchived = fmt.Errorf("these destinations have no copy of its data: %w", unix.ENODATA)
 
-// withMtimes gives the copies of the present version the mtime that records of the first release lack.
+// withMtimes gives the copies of the present version the mtime that records of the first release
+// lack.
 func withMtimes(e *container.Entry) *container.Entry {
 	for i := range e.Copies {
 		if c := &e.Copies[i]; c.Version == e.Version && c.Mtime == (container.Time{}) {
@@ -88,7 +89,8 @@ func (s *Source) mtimeOf(ctx context.Context, e *container.Entry, c *container.C
 		s.mtimes = mtimeCache{of: make(map[destination.Place]map[int64]container.Time)}
 	}
 	if s.mtimes.of[at] == nil {
-		// The object may be of an earlier volume, with other inode numbers, so offsets are the keys.
+		// The object may be of an earlier volume, with other inode numbers, so offsets are the
+		// keys.
 		times := make(map[int64]container.Time)
 		err := s.stores[at.Destination].ReadIndex(ctx, s.Objects[at], func(_ uint64, e *container.Entry) error {
 			if n := len(e.Copies) - 1; n >= 0 && destination.PlaceOf(&e.Copies[n]) == at {

@@ -20,15 +20,15 @@ type backup struct {
 	listed map[format.Ino]bool // directories whose entries it has queued
 }
 
-// mayMiss reports whether the entries of a directory with a mark of that sequence number may be in a
-// job that an agent has made after the backup listed the jobs.
+// mayMiss reports whether the entries of a directory with a mark of that sequence number may be in
+// a job that an agent has made after the backup listed the jobs.
 func (b *backup) mayMiss(dir format.Ino, seq uint64) bool {
 	return b.anyAge && seq >= b.start && !b.listed[dir]
 }
 
-// Backup does the copy work that is due for all that has changed before the call. With anyAge it does
-// all other work too, also that which other members have claimed: they may be slow, paused or dead.
-// Each file then has its copies, or the report has a failure.
+// Backup does the copy work that is due for all that has changed before the call. With anyAge it
+// does all other work too, also that which other members have claimed: they may be slow, paused or
+// dead. Each file then has its copies, or the report has a failure.
 func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 	if err := c.env.Volume.FlushPages(); err != nil {
 		return err
@@ -77,7 +77,9 @@ func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*queue.Job, any
 	}
 	for len(jobs) > 0 {
 		n := c.firstBatch(jobs)
-		err := c.worker.Do(jobs[:n], func(_ []*queue.Job, inos []format.Ino) error { return c.copyNow(ctx, inos, newRound) })
+		err := c.worker.Do(jobs[:n], func(_ []*queue.Job, inos []format.Ino) error {
+			return c.copyNow(ctx, inos, newRound)
+		})
 		if jobs = jobs[n:]; err != nil {
 			return err
 		}

@@ -4,7 +4,8 @@
 //
 //	meta_seq index -> scan -> job -> dispatch -> a job for each destination -> object -> read back -> marks
 //
-// Each destination has its own jobs and its own worker, so one that is slow or down delays no other.
+// Each destination has its own jobs and its own worker, so one that is slow or down delays no
+// other.
 package copier
 
 import (
@@ -99,8 +100,8 @@ func (c *Copier) Scan(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// ScanAll is Scan that also queues the inodes whose last change is not stable yet. Each change moves an
-// inode to the end of the index, so Scan may never see a file that does not rest.
+// ScanAll is Scan that also queues the inodes whose last change is not stable yet. Each change
+// moves an inode to the end of the index, so Scan may never see a file that does not rest.
 func (c *Copier) ScanAll(ctx context.Context) error {
 	stable, err := c.env.Volume.StableSeq()
 	if err != nil {
@@ -199,7 +200,8 @@ func groupOf(jobs []*queue.Job) string {
 	return changedGroup
 }
 
-// CopyDue does the jobs of one destination that are due. While the destination fails they stay queued.
+// CopyDue does the jobs of one destination that are due. While the destination fails they stay
+// queued.
 func (c *Copier) CopyDue(ctx context.Context, to string) error {
 	for ctx.Err() == nil && c.destinations.Get(to).Writes.Pause() == 0 {
 		var report env.Report
@@ -217,7 +219,8 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 			return r.run(ctx) // a file that has changed comes again through the index
 		})
 		if report.Objects > 0 {
-			c.env.Log.Info("copied", "destination", to, "files", report.Files, "bytes", report.Bytes, "objects", report.Objects)
+			c.env.Log.Info("copied", "destination", to, "files", report.Files, "bytes", report.Bytes,
+				"objects", report.Objects)
 		}
 		if !more || err != nil {
 			return err
@@ -255,7 +258,8 @@ func (c *Copier) copyNow(ctx context.Context, inos []format.Ino, newRound func()
 			}
 			for _, it := range r.again {
 				if again = append(again, it.Ino); try == maxTries && r.anyAge {
-					c.env.Fail(r.report, "cannot copy a file", it.Path(), env.First(env.Ignore(it.err, unix.ESTALE), errBusy))
+					c.env.Fail(r.report, "cannot copy a file", it.Path(),
+						env.First(env.Ignore(it.err, unix.ESTALE), errBusy))
 				}
 			}
 		}

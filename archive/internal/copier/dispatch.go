@@ -102,17 +102,18 @@ func (d *dispatch) plan(f *inode.File) (hasWork bool) {
 }
 
 func (d *dispatch) hold(to string) error {
-	jobs, err := d.worker.Hold(queue.Spec{Kind: queue.Copy, Group: d.group, Due: d.env.Now(), Destination: to}, d.now[to])
+	jobs, err := d.worker.Hold(queue.Spec{Kind: queue.Copy, Group: d.group, Due: d.env.Now(), Destination: to},
+		d.now[to])
 	d.held, d.now[to] = append(d.held, jobs...), nil
 	return err
 }
 
-// followMove queues the entries of a directory that has moved, since rules with a path may treat them
-// differently now. The index has only the directory itself.
+// followMove queues the entries of a directory that has moved, since rules with a path may treat
+// them differently now. The index has only the directory itself.
 //
 // The place of a directory is a checksum of its entry and of its parent's place, so it changes with
-// each rename of the directory or of one above. The mark has the place, and the stable sequence number
-// at a moment after the entries were put into a job.
+// each rename of the directory or of one above. The mark has the place, and the stable sequence
+// number at a moment after the entries were put into a job.
 func (d *dispatch) followMove(f *inode.File) error {
 	hasPath := func(r policy.Rule) bool { return r.Path != "" }
 	if f.Type() != unix.S_IFDIR || len(f.Links) == 0 || !slices.ContainsFunc(d.dir.Policy().Rules, hasPath) {

@@ -22,8 +22,8 @@ import (
 	"scoutfs/format"
 )
 
-// intent is an empty file MEMBER.DESTINATION.OBJECT in [state.IntentsDir]. It protects an object from
-// a repack until the files have recorded their copies.
+// intent is an empty file MEMBER.DESTINATION.OBJECT in [state.IntentsDir]. It protects an object
+// from a repack until the files have recorded their copies.
 type intent struct {
 	destination.Place
 	dir    format.Ino
@@ -32,8 +32,8 @@ type intent struct {
 
 func (in intent) name() string { return in.member + "." + in.Destination + "." + in.Object }
 
-// pack writes an object, reads it back, and records the copies. Items that fail get their err and are
-// left out; the result is about the destination or the volume.
+// pack writes an object, reads it back, and records the copies. Items that fail get their err and
+// are left out; the result is about the destination or the volume.
 func (r *round) pack(ctx context.Context, items []*item) error {
 	v := r.env.Volume
 	s, err := r.destinations.Own(ctx, r.to)
@@ -58,7 +58,8 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 	}
 	l := r.newLayout(r.to)
 	for err = errLeftOut; err == errLeftOut; {
-		if items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.err != nil }); len(items) == 0 {
+		if items = slices.DeleteFunc(slices.Clone(items),
+			func(it *item) bool { return it.err != nil }); len(items) == 0 {
 			return env.IgnoreGone(v.Remove(in.dir, in.name()))
 		}
 		err = r.writeObject(ctx, s, l, in.Place, items)
@@ -159,8 +160,8 @@ func Unrecorded(dir *state.Dir) (map[destination.Place]bool, error) {
 	return places, nil
 }
 
-// AdoptOrphans finishes the objects of a destination whose writers died or gave up. It also drops the
-// intents of destinations that the policy has lost.
+// AdoptOrphans finishes the objects of a destination whose writers died or gave up. It also drops
+// the intents of destinations that the policy has lost.
 func (c *Copier) AdoptOrphans(ctx context.Context, to string) error {
 	intents, err := listIntents(c.dir)
 	if len(intents) == 0 {

@@ -16,8 +16,8 @@ import (
 )
 
 // directoriesFile is in the state directory. Its xattrs say where the objects have directories with
-// members. They cannot be marks of the directories: a path outlives its inode, and a mark would bring
-// the directory back through the index.
+// members. They cannot be marks of the directories: a path outlives its inode, and a mark would
+// bring the directory back through the index.
 const directoriesFile = "directories"
 
 func pathSum(path string) string { return fmt.Sprintf("%016x", xxhash.Sum64String(path)) }
@@ -63,7 +63,8 @@ func (c *Copier) newLayout(to string) *layout {
 
 func (l *layout) warn(err error) {
 	if err != nil {
-		l.env.Rare.Warn("layout", "cannot read an inode for an object: tar may not put all files in place; see the log of the mount",
+		l.env.Rare.Warn("layout",
+			"cannot read an inode for an object: tar may not put all files in place; see the log of the mount",
 			"err", err)
 	}
 }
@@ -111,8 +112,8 @@ func (l *layout) Directory(ino format.Ino, path string) (e *container.Entry) {
 	if isTracked && last == "" {
 		l.setNote(pathNote(l.to, ino), pathSum(path))
 	}
-	// A directory that was removed or moved since its entry was read must not pass its attributes, or
-	// the lack of them, to those that are at its old path and above.
+	// A directory that was removed or moved since its entry was read must not pass its attributes,
+	// or the lack of them, to those that are at its old path and above.
 	if e == nil || isTracked && e.Path() != path {
 		if st, err := inode.Resolve(l.env.Volume, path); err == nil && st.Type() == unix.S_IFDIR {
 			e = l.examine(st.Ino)

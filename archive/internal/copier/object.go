@@ -23,8 +23,8 @@ const (
 	maxData   = 1 << 59   // sizes of objects, and the times to write them, must not overflow
 )
 
-// errLeftOut says that a file failed after its start was written. An object has no wrong members, so
-// it is written again.
+// errLeftOut says that a file failed after its start was written. An object has no wrong members,
+// so it is written again.
 var errLeftOut = errors.New("a file is left out")
 
 // writeObject stores the items that have no error, and sets their copies.
@@ -73,7 +73,8 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout,
 	return w.Close()
 }
 
-// sizeOf returns the size of an object with one file. A store must know it in advance if that is huge.
+// sizeOf returns the size of an object with one file. A store must know it in advance if that is
+// huge.
 func (l *layout) sizeOf(at destination.Place, it *item) (int64, error) {
 	if it.layout.Bytes() > maxData {
 		return 0, unix.EFBIG

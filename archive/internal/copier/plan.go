@@ -50,7 +50,8 @@ func actionFor(e *env.Env, f *inode.File, want policy.Copy, anyAge bool) (action
 		if latest, ok := latestCopy(f, want.To); ok && latest.Before(until) {
 			until = latest
 		}
-		// A change that lies in the future is from a wrong clock, and would hold the copy up as long.
+		// A change that lies in the future is from a wrong clock, and would hold the copy up as
+		// long.
 		if e.Since(until) < 0 && e.Since(f.Changed()) > -maxSkew {
 			return awaitAge, until
 		}

@@ -213,7 +213,8 @@ func (r *round) split() (batches [][]*item) {
 			case it.weight() >= limits.Size.Bytes:
 				batches = append(batches, []*item{it})
 			default:
-				if last, size = append(last, it), size+it.weight(); size >= limits.Size.Bytes || len(last) >= limits.Files {
+				if last, size = append(last, it), size+it.weight(); size >= limits.Size.Bytes ||
+					len(last) >= limits.Files {
 					batches, last, size = append(batches, last), nil, 0
 				}
 			}
@@ -256,10 +257,12 @@ func (r *round) failed(it *item) {
 	case it.err == unix.ESTALE:
 		r.again = append(r.again, it)
 	case it.err == inode.ErrNoCopy && it.Differs():
-		r.env.Fail(r.report, "a file differs from its copies, and none of these is good: put an object back, or write the file again",
+		r.env.Fail(r.report,
+			"a file differs from its copies, and none of these is good: put an object back, or write the file again",
 			it.Path(), inode.ErrDiffers)
 	case it.err == inode.ErrNoCopy:
-		r.env.Fail(r.report, "the data of a file is lost: put its object back and run 'scoutfs archive verify', or remove the file",
+		r.env.Fail(r.report,
+			"the data of a file is lost: put its object back and run 'scoutfs archive verify', or remove the file",
 			it.Path(), it.err)
 	default:
 		if r.postpone(retryFile, it.Ino); r.anyAge || !errors.Is(it.err, objects.ErrCold) {

@@ -23,12 +23,13 @@ import (
 	"scoutfs/internal/client"
 )
 
-// A tree object has members for all names at and below some directories. It has no data and an empty
-// index, so only tar takes notice of it.
+// A tree object has members for all names at and below some directories. It has no data and an
+// empty index, so only tar takes notice of it.
 //
 // Its hard links need earlier objects, and so do those of renamed files. Such links never share an
-// object with data. A repack therefore deletes them as soon as the oldest dump covers them, and until
-// then it keeps the objects that they need: a dump refers to these, or does not cover them either.
+// object with data. A repack therefore deletes them as soon as the oldest dump covers them, and
+// until then it keeps the objects that they need: a dump refers to these, or does not cover them
+// either.
 
 // treeSuffix ends the name of a tree object that has the whole volume.
 const treeSuffix = "-tree"
@@ -68,7 +69,8 @@ func (l *layout) followMoves(ctx context.Context, s destination.Store, r *env.Re
 	})
 	if err := l.writeTree(ctx, s, l.env.NewID()+movedSuffix, tops); err != nil {
 		if ctx.Err() == nil {
-			l.env.Rare.Warn("moved", "cannot write the new paths of a renamed directory: tar uses the old ones; check the destination",
+			l.env.Rare.Warn("moved",
+				"cannot write the new paths of a renamed directory: tar uses the old ones; check the destination",
 				"destination", l.to, "path", moved[tops[0]], "err", err)
 		}
 		return

@@ -16,8 +16,9 @@ import (
 )
 
 // Each counter of verifications is an empty file DESTINATION.RESULT.COUNT in [state.CountsDir]. A
-// rename changes it, and fails if another process was first. So processes on all hosts count without
-// a lock, and a late one cannot lower a count. If a counter has several files, the greatest is valid.
+// rename changes it, and fails if another process was first. So processes on all hosts count
+// without a lock, and a late one cannot lower a count. If a counter has several files, the greatest
+// is valid.
 
 // Results of a verification.
 const (
@@ -89,7 +90,8 @@ func (set *Set) addCount(key countKey, n uint64) error {
 			if err := v.Rename(dir, name(old), dir, name(old+n)); !env.Is(err, unix.ENOENT, unix.ESTALE, unix.EEXIST) {
 				return err
 			}
-		} else if _, err := v.Mknod(dir, name(0), unix.S_IFREG|0o600, 0); env.Ignore(err, unix.EEXIST, unix.ENOENT) != nil {
+		} else if _, err := v.Mknod(dir, name(0), unix.S_IFREG|0o600, 0); env.Ignore(err, unix.EEXIST,
+			unix.ENOENT) != nil {
 			return err
 		}
 	}

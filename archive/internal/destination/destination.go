@@ -187,7 +187,8 @@ func (set *Set) Claim(ctx context.Context, name string, s Store, takeOver bool) 
 	}
 	o, nr, err := s.Owner(ctx)
 	if fsid := container.Sum(set.env.Volume.Fsid()); err == nil && o.Fsid != fsid && (nr == 0 || takeOver) {
-		err = s.PutJSON(ctx, fmt.Sprintf("%s%06d", OwnersPrefix, nr+1), Owner{fsid, set.env.Now(), set.dir.Policy().Text})
+		err = s.PutJSON(ctx, fmt.Sprintf("%s%06d", OwnersPrefix, nr+1),
+			Owner{fsid, set.env.Now(), set.dir.Policy().Text})
 	}
 	if err == nil {
 		_, err = set.Own(ctx, name)

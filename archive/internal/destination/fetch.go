@@ -103,8 +103,8 @@ func (f *Fetcher) Close() {
 	}
 }
 
-// Read writes the contents of a copy to w, and returns the ranges that it has written. What w got is
-// right only if the error is nil.
+// Read writes the contents of a copy to w, and returns the ranges that it has written. What w got
+// is right only if the error is nil.
 func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (sparse.Map, error) {
 	m, err := f.Layout(ctx, c)
 	if err != nil {

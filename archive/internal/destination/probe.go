@@ -49,7 +49,8 @@ func (set *Set) silent(name string, limit time.Duration) error {
 	return fmt.Errorf("%s does not answer within %v: %w", set.Get(name).Address, limit, unix.ETIMEDOUT)
 }
 
-// Probe fails unless a destination answers within a limit, has its marker, and is outside of the volume.
+// Probe fails unless a destination answers within a limit, has its marker, and is outside of the
+// volume.
 func (set *Set) Probe(ctx context.Context, name string, limit time.Duration) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -68,7 +69,8 @@ func (set *Set) Watch(ctx context.Context, name string, changed func(error)) {
 	var last error
 	note := func(err error) {
 		for _, h := range []*Health{&d.Reads, &d.Writes} {
-			// A marker that can be read says little of the objects, so a recent failure of those stays.
+			// A marker that can be read says little of the objects, so a recent failure of those
+			// stays.
 			if err == nil && (last != nil || !h.IsSuspect()) {
 				h.Note(nil)
 			}

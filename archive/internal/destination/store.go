@@ -38,7 +38,8 @@ func ObjectKey(id string) string { return fmt.Sprintf("%s%.8s/%s.tar", ObjectsPr
 func ObjectID(key string) string { return strings.TrimSuffix(filepath.Base(key), ".tar") }
 
 const (
-	// stallTime is how long a call to a store may make no progress, unless its context says otherwise.
+	// stallTime is how long a call to a store may make no progress, unless its context says
+	// otherwise.
 	stallTime = 5 * time.Minute
 	// maxRecord bounds what is read of a marker or an owner, in bytes.
 	maxRecord = 4 << 20
@@ -51,8 +52,8 @@ var ErrStalled = fmt.Errorf("the destination makes no progress: %w", unix.ETIMED
 
 type stallKey struct{}
 
-// Hasty returns a context whose calls to stores fail after 10 s without progress. It is for a caller
-// that has another destination to turn to.
+// Hasty returns a context whose calls to stores fail after 10 s without progress. It is for a
+// caller that has another destination to turn to.
 func Hasty(ctx context.Context) context.Context {
 	return context.WithValue(ctx, stallKey{}, 10*time.Second)
 }

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package env is all that the archiver knows of its surroundings: the volume, the object stores, the
-// clock and its own process. No other part makes a system call, so a test can run them all on
+// Package env is all that the archiver knows of its surroundings: the volume, the object stores,
+// the clock and its own process. No other part makes a system call, so a test can run them all on
 // simulated disks in fake time.
 package env
 

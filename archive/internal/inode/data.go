@@ -65,7 +65,8 @@ func (t *Table) Layout(f *File) (sparse.Map, error) {
 		}
 		for len(m) > sparse.MaxRanges {
 			if gap = max(2*gap, sparse.BlockSize); gap > maxJoined {
-				return fmt.Errorf("it has more than %d ranges of data between large holes: %w", sparse.MaxRanges, unix.EFBIG)
+				return fmt.Errorf("it has more than %d ranges of data between large holes: %w",
+					sparse.MaxRanges, unix.EFBIG)
 			}
 			joined := m[:0]
 			for _, r := range m {
@@ -79,8 +80,8 @@ func (t *Table) Layout(f *File) (sparse.Map, error) {
 }
 
 // ReadOnline writes the ranges of an online file to w, past the page cache. It fails with ESTALE if
-// the file is not as it was examined, unless anyVersion is set. It fails with ErrDiffers if the data
-// lacks the checksum of a copy of its version.
+// the file is not as it was examined, unless anyVersion is set. It fails with ErrDiffers if the
+// data lacks the checksum of a copy of its version.
 func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m sparse.Map, anyVersion bool) error {
 	version := f.DataVersion
 	if anyVersion {
@@ -126,8 +127,8 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m sparse
 	return verdict
 }
 
-// Sources returns the copies of the file's data in the order in which to try them. Damaged ones come
-// last: the administrator may have put the object back.
+// Sources returns the copies of the file's data in the order in which to try them. Damaged ones
+// come last: the administrator may have put the object back.
 func (t *Table) Sources(f *File) (list []*container.Copy) {
 	costs := make(map[*container.Copy]int)
 	for i := range f.Copies {
@@ -153,7 +154,8 @@ type Check struct {
 	Copy *container.Copy
 }
 
-// Verify reads copies object by object, and records what it finds. pace is [destination.Fetcher.Pace].
+// Verify reads copies object by object, and records what it finds. pace is
+// [destination.Fetcher.Pace].
 func (t *Table) Verify(ctx context.Context, list []Check, pace func(n int) error, done func(Check, error)) {
 	slices.SortFunc(list, func(x, y Check) int { return destination.Compare(x.Copy, y.Copy) })
 	from := t.destinations.NewFetcher()
@@ -177,8 +179,8 @@ func (t *Table) Verify(ctx context.Context, list []Check, pace func(n int) error
 	}
 }
 
-// Padded adds zeros to the last block of a copy, as far as a file of the given size reaches. The file
-// is longer than its copy if fallocate has extended it: see adoptGrowth.
+// Padded adds zeros to the last block of a copy, as far as a file of the given size reaches. The
+// file is longer than its copy if fallocate has extended it: see adoptGrowth.
 func Padded(w io.WriterAt, size int64) io.WriterAt {
 	return sparse.WriterFunc(func(b []byte, off int64) error {
 		end := off + int64(len(b))

@@ -43,8 +43,9 @@ const (
 	Brief Detail = iota
 	// Whole is for entries that are written to a destination, or compared with one.
 	Whole
-	// Planning is Whole for a caller that only decides what a file needs. A file without copies gets
-	// the version 1: the volume pays for each version that it shows, and most such files are busy.
+	// Planning is Whole for a caller that only decides what a file needs. A file without copies
+	// gets the version 1: the volume pays for each version that it shows, and most such files are
+	// busy.
 	Planning
 )
 
@@ -72,7 +73,8 @@ func (t *Table) examine(ino format.Ino, d Detail, p *paths) (*File, error) {
 		return nil, err
 	}
 	if f.IsPartial && d != Brief {
-		t.env.Rare.Warn("partial", "an inode has more than 16 MiB of names or of xattrs: the archive leaves the rest out; tell its owner",
+		t.env.Rare.Warn("partial",
+			"an inode has more than 16 MiB of names or of xattrs: the archive leaves the rest out; tell its owner",
 			"ino", ino, "uid", f.UID)
 	}
 	return f, t.name(f, names, p)
@@ -89,8 +91,8 @@ func (t *Table) Nameless(ino format.Ino) (*File, error) {
 	return f, err
 }
 
-// Pathless reads an inode below a directory that cannot be read. Its links have the true directories
-// and paths in [LostDir], and its rule is unknown.
+// Pathless reads an inode below a directory that cannot be read. Its links have the true
+// directories and paths in [LostDir], and its rule is unknown.
 func (t *Table) Pathless(ino format.Ino, d Detail) (*File, error) {
 	seq, err := t.env.Volume.StableSeq()
 	if err != nil {
@@ -243,7 +245,8 @@ func (t *Table) readXattrs(f *File, limit int) error {
 	return err
 }
 
-// name gives a file its links and its rule. ESTALE if it has no name outside of the state directory.
+// name gives a file its links and its rule. ESTALE if it has no name outside of the state
+// directory.
 func (t *Table) name(f *File, names []client.Name, p *paths) error {
 	for try := 0; ; try++ {
 		isMoving, err := p.addLinks(f, names)

@@ -59,11 +59,13 @@ type File struct {
 // Weight is about how many bytes the names and xattrs take in memory.
 func (f *File) Weight() int { return f.weight }
 
-// RuleAt returns the rule that the file has at a time, if it does not change. It is that of the first
-// name that gets copies: a link in a scratch directory must not exclude a file.
+// RuleAt returns the rule that the file has at a time, if it does not change. It is that of the
+// first name that gets copies: a link in a scratch directory must not exclude a file.
 func (f *File) RuleAt(p *policy.Policy, t time.Time) (first *policy.Rule) {
 	for i, path := range f.rulePaths {
-		r := p.Match(&policy.File{Path: path, Size: f.Size, UID: f.UID, GID: f.GID, Age: t.Sub(time.Unix(f.Mtime[0], 0))})
+		r := p.Match(&policy.File{
+			Path: path, Size: f.Size, UID: f.UID, GID: f.GID, Age: t.Sub(time.Unix(f.Mtime[0], 0)),
+		})
 		if r != nil && !r.NoArchive {
 			return r
 		}
@@ -76,8 +78,8 @@ func (f *File) RuleAt(p *policy.Policy, t time.Time) (first *policy.Rule) {
 
 // adoptGrowth keeps the copies of a released file valid that fallocate has made longer. That is the
 // only call which changes the data version without waiting for the data. It adds zeros, and leaves
-// data_seq alone. A truncate to the present size moves data_seq, so the state that an agent has last
-// seen counts too. A copy that was made since has the zeros.
+// data_seq alone. A truncate to the present size moves data_seq, so the state that an agent has
+// last seen counts too. A copy that was made since has the zeros.
 func (f *File) adoptGrowth() {
 	if f.Offline == 0 || len(f.Copies) == 0 {
 		return
@@ -89,8 +91,8 @@ func (f *File) adoptGrowth() {
 	}
 }
 
-// Changed is when the contents last changed. Programs set mtime to any time, so it counts only within
-// the inode's life.
+// Changed is when the contents last changed. Programs set mtime to any time, so it counts only
+// within the inode's life.
 func (f *File) Changed() time.Time { return time.Unix(min(max(f.Mtime[0], f.Crtime[0]), f.ctime), 0) }
 
 // Trust is how far a copy can be relied on.
@@ -131,12 +133,14 @@ func Dissents(e *container.Entry, c *container.Copy) bool {
 	return oldest.Sum != c.Sum || isRejected(e, c)
 }
 
-// CopyAt returns the best copy of the present data in a destination, or nil. All agents choose the same.
+// CopyAt returns the best copy of the present data in a destination, or nil. All agents choose the
+// same.
 func CopyAt(e *container.Entry, destination string) (best *container.Copy) {
 	for i := range e.Copies {
 		c := &e.Copies[i]
 		if c.Destination == destination && c.Version == e.Version &&
-			(best == nil || cmp.Or(cmp.Compare(TrustIn(e, c), TrustIn(e, best)), cmp.Compare(c.Object, best.Object)) > 0) {
+			(best == nil || cmp.Or(cmp.Compare(TrustIn(e, c), TrustIn(e, best)),
+				cmp.Compare(c.Object, best.Object)) > 0) {
 			best = c
 		}
 	}
@@ -184,8 +188,8 @@ func (f *File) State() State {
 	return Releasable
 }
 
-// isObsolete reports whether the file need not record c any more. The copy of an older version stays
-// until a verified one replaces it: it is what a restore has.
+// isObsolete reports whether the file need not record c any more. The copy of an older version
+// stays until a verified one replaces it: it is what a restore has.
 func (f *File) isObsolete(c *container.Copy) bool {
 	best := f.CopyAt(c.Destination)
 	switch {
@@ -198,7 +202,8 @@ func (f *File) isObsolete(c *container.Copy) bool {
 		return true
 	}
 	return slices.ContainsFunc(f.Copies, func(o container.Copy) bool {
-		return o.Destination == c.Destination && c.Version < o.Version && o.Version <= f.Version && f.Trust(&o) == Verified
+		return o.Destination == c.Destination && c.Version < o.Version && o.Version <= f.Version &&
+			f.Trust(&o) == Verified
 	})
 }
 

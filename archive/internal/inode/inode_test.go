@@ -101,7 +101,8 @@ func FuzzMarks(f *testing.F) {
 			t.Fatalf("%v with the copies %+v", file.State(), file.Copies)
 		}
 		for _, c := range file.Copies {
-			if again, ok := decodeCopy(copyName(&c), encodeCopy(&c)); !ok || again != c || copyMark+copyName(&c) != name {
+			if again, ok := decodeCopy(copyName(&c), encodeCopy(&c)); !ok || again != c ||
+				copyMark+copyName(&c) != name {
 				t.Fatalf("%+v comes back as %+v", c, again)
 			}
 		}
@@ -110,7 +111,10 @@ func FuzzMarks(f *testing.F) {
 
 // TestRecordOfFirstRelease: the fields that were added are optional.
 func TestRecordOfFirstRelease(t *testing.T) {
-	want := container.Copy{Destination: "nas", Object: "id", Version: 2, Offset: 1536, Size: 5, Sum: 0x26c7, Verified: 7, Metadata: 1, DataSeq: 3}
+	want := container.Copy{
+		Destination: "nas", Object: "id", Version: 2, Offset: 1536, Size: 5, Sum: 0x26c7, Verified: 7,
+		Metadata: 1, DataSeq: 3,
+	}
 	const value = "offset=1536 size=5 xxh64=00000000000026c7 verified=7 metadata=0000000000000001 data_seq=3"
 	if got, ok := decodeCopy("2.nas.id", value); !ok || got != want || !strings.HasPrefix(encodeCopy(&got), value+" ") {
 		t.Errorf("%+v, written as %s", got, encodeCopy(&got))

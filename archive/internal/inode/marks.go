@@ -22,8 +22,9 @@ import (
 // Marks are the hidden xattrs in which a file records its copies and its state. See
 // doc/archive-design.md#xattrs.
 const (
-	copyMark    = "scoutfs.hide.archive.copy."    // + VERSION.DESTINATION.OBJECT
-	damagedMark = "scoutfs.hide.archive.damaged." // the same; apart, so that a late update of the copy does not clear it
+	copyMark = "scoutfs.hide.archive.copy." // + VERSION.DESTINATION.OBJECT
+	// the same; apart, so that a late update of the copy does not clear it
+	damagedMark = "scoutfs.hide.archive.damaged."
 	differsMark = damagedMark + "online"          // the version whose online data differs from its copies
 	errorMark   = "scoutfs.hide.archive.error"    // why the last recall failed
 	recallMark  = "scoutfs.hide.archive.recalled" // when the last recall succeeded
@@ -83,8 +84,8 @@ func isRejected(e *container.Entry, c *container.Copy) bool {
 	})
 }
 
-// IsMark reports whether an xattr is a mark, which has a meaning only in its own volume. Entries that
-// the first release has written have the marks that it does not know among their xattrs.
+// IsMark reports whether an xattr is a mark, which has a meaning only in its own volume. Entries
+// that the first release has written have the marks that it does not know among their xattrs.
 func IsMark(name string) bool { return new(File).takeMark(name, "") }
 
 func encodeCopy(c *container.Copy) string {
@@ -109,8 +110,8 @@ func decodeCopy(name, value string) (c container.Copy, ok bool) {
 	return c, err == nil && c.Offset >= 0 && c.Size > 0 && c.Stored >= 0 && copyName(&c) == name
 }
 
-// takeMark decodes an xattr and reports whether it is a mark. One that cannot be decoded counts as no
-// copy. Copies must come before their marks of damage, as they do by name.
+// takeMark decodes an xattr and reports whether it is a mark. One that cannot be decoded counts as
+// no copy. Copies must come before their marks of damage, as they do by name.
 func (f *File) takeMark(name, value string) bool {
 	switch {
 	case strings.HasPrefix(name, copyMark):
@@ -180,8 +181,8 @@ func (t *Table) MarkVerified(f *File, c *container.Copy) error {
 	return t.remove(f.Ino, damagedMark+copyName(c))
 }
 
-// MarkDamaged records that one of f.Copies is wrong or gone. The change puts the file into the index,
-// so an agent replaces the copy.
+// MarkDamaged records that one of f.Copies is wrong or gone. The change puts the file into the
+// index, so an agent replaces the copy.
 func (t *Table) MarkDamaged(f *File, c *container.Copy, why error) {
 	if c.Damaged {
 		return
@@ -216,7 +217,8 @@ func (t *Table) MarkRecall(f *File, outcome error) error {
 	return nil
 }
 
-// RejectDissent records which copies dissent. It must precede a new copy: that may replace the oldest.
+// RejectDissent records which copies dissent. It must precede a new copy: that may replace the
+// oldest.
 func (t *Table) RejectDissent(f *File) error {
 	for i := range f.Copies {
 		if c := &f.Copies[i]; c.Version == f.Version && !isRejected(&f.Entry, c) && Dissents(&f.Entry, c) {
@@ -224,7 +226,8 @@ func (t *Table) RejectDissent(f *File) error {
 				return err
 			}
 			f.Xattrs = append(slices.Clip(f.Xattrs), container.Xattr{Name: container.Name(rejectedName(c))})
-			t.env.Log.Error("a copy has other contents than an older one of the same version: it is kept, and not used; see doc/archive.md",
+			t.env.Log.Error("a copy has other contents than an older one of the same version: it is kept, "+
+				"and not used; see doc/archive.md",
 				"path", f.Path(), "destination", c.Destination, "object", c.Object)
 		}
 	}
@@ -277,9 +280,9 @@ func (f *File) obsoleteMarks() (names []string) {
 	return names
 }
 
-// Update makes the totals of a file follow its state, and forgets obsolete copies. It changes nothing
-// if they are right, and each change brings the file back through the index. So the marks become
-// right although f may be out of date.
+// Update makes the totals of a file follow its state, and forgets obsolete copies. It changes
+// nothing if they are right, and each change brings the file back through the index. So the marks
+// become right although f may be out of date.
 func (t *Table) Update(f *File) error {
 	if err := t.RejectDissent(f); err != nil || f.IsPathless {
 		return err

@@ -18,9 +18,9 @@ import (
 // LostDir takes inodes that cannot have their own path.
 const LostDir = "lost+found"
 
-// An entry with a longer path gets LostDir/DIRECTORY-INODE/NAME instead, so that the bytes of a chain of
-// directories grow with their number and not with its square. A restore goes by the directory, so
-// it finds the real place.
+// An entry with a longer path gets LostDir/DIRECTORY-INODE/NAME instead, so that the bytes of a
+// chain of directories grow with their number and not with its square. A restore goes by the
+// directory, so it finds the real place.
 const (
 	maxEntryPath   = unix.PathMax - 1
 	maxEntryLevels = 256

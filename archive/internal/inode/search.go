@@ -10,8 +10,8 @@ import (
 	"scoutfs/format"
 )
 
-// AnyMarked reports whether agents have marked files of a volume. The totals may be 20 s old, so they
-// decide only if the search fails.
+// AnyMarked reports whether agents have marked files of a volume. The totals may be 20 s old, so
+// they decide only if the search fails.
 func AnyMarked(v env.Volume) (bool, error) {
 	var err error
 	for s := Pending; s <= Damaged && err == nil; s++ {

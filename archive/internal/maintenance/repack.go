@@ -57,7 +57,8 @@ func (p *repacker) run(ctx context.Context, dumpErr error) error {
 	if !p.isStored {
 		err := p.makeRoom(ctx, dumpErr)
 		if isFull(err) {
-			return fmt.Errorf("it is too full for a dump, and nothing more can go: add space, or lower keep_deleted: %w", err)
+			return fmt.Errorf(
+				"it is too full for a dump, and nothing more can go: add space, or lower keep_deleted: %w", err)
 		}
 		if err != nil {
 			return err

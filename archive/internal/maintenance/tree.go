@@ -40,9 +40,9 @@ func (m *Tasks) listTrees(sum *catalog.Summary) error {
 	return nil
 }
 
-// prepareTree must precede the deletion of objects. They may have the only members of symbolic links,
-// empty files, directories and new names, so it writes a new tree object. If the destination is full,
-// it leaves that to [repacker.catchUpTree].
+// prepareTree must precede the deletion of objects. They may have the only members of symbolic
+// links, empty files, directories and new names, so it writes a new tree object. If the destination
+// is full, it leaves that to [repacker.catchUpTree].
 func (p *repacker) prepareTree(ctx context.Context, d *doomed) error {
 	maps.DeleteFunc(d.objects, func(id string, _ objects.Info) bool { return copier.IsTree(id) })
 	if len(d.objects) == 0 {

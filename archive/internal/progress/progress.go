@@ -18,7 +18,8 @@ func With(ctx context.Context, fn func()) context.Context {
 	})
 }
 
-// Report says that bytes of the call with this context have moved, or that one of its steps is done.
+// Report says that bytes of the call with this context have moved, or that one of its steps is
+// done.
 func Report(ctx context.Context) {
 	if fn, ok := ctx.Value(key{}).(func()); ok {
 		fn()

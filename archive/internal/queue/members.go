@@ -47,7 +47,8 @@ type Note struct {
 	home format.Ino
 }
 
-// isAlive takes a heartbeat from the future for as old: a wrong clock must not keep a member forever.
+// isAlive takes a heartbeat from the future for as old: a wrong clock must not keep a member
+// forever.
 func (q *Queue) isAlive(m *Member) bool {
 	self := &q.env.Process
 	return q.env.Since(m.Seen).Abs() < memberLease && (m.PIDs != self.Space || self.Exists(m.PID))
@@ -88,8 +89,8 @@ func (q *Queue) Members() (alive, dead []Note, _ error) {
 	return alive, dead, nil
 }
 
-// Coordinator returns the name of the oldest agent, which does the work that is not shared. The name
-// is empty if no agent runs.
+// Coordinator returns the name of the oldest agent, which does the work that is not shared. The
+// name is empty if no agent runs.
 func (q *Queue) Coordinator() string {
 	alive, _, _ := q.Members()
 	for _, m := range alive {
@@ -110,7 +111,8 @@ func (q *Queue) HasOldAgent() (bool, error) {
 func (q *Queue) ReclaimDead() error {
 	_, dead, err := q.Members()
 	for _, m := range dead {
-		q.env.Log.Info("taking over the work of a process that has exited", "host", m.Host, "pid", m.PID, "role", m.Role)
+		q.env.Log.Info("taking over the work of a process that has exited", "host", m.Host,
+			"pid", m.PID, "role", m.Role)
 		err = env.First(err, q.reclaim(m.Name, m.home))
 	}
 	return err

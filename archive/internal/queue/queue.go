@@ -44,8 +44,8 @@ type Spec struct {
 	Kind  string
 	Group string // why it was queued, or the request that it is a part of
 	Due   time.Time
-	// Destination is the only one that the job is about, or empty. It stands last in the name, where
-	// agents of the first release ignore it and do the job for all destinations.
+	// Destination is the only one that the job is about, or empty. It stands last in the name,
+	// where agents of the first release ignore it and do the job for all destinations.
 	Destination string
 }
 
@@ -193,8 +193,8 @@ func (q *Queue) All(kind string) ([]*Job, error) {
 	return append(jobs, queued...), nil
 }
 
-// Snapshot is All as of one moment, with the inodes of each job loaded. It lists the jobs until none
-// has come, gone or moved meanwhile.
+// Snapshot is All as of one moment, with the inodes of each job loaded. It lists the jobs until
+// none has come, gone or moved meanwhile.
 func (q *Queue) Snapshot(ctx context.Context, kind string) ([]*Job, error) {
 	loaded := make(map[format.Ino][]byte)
 	for last := ""; ctx.Err() == nil; {

@@ -27,8 +27,8 @@ type Worker struct {
 	beating env.Lock // so that an older note does not replace a newer one
 }
 
-// Join runs fn with this process as a member. Jobs that it still has afterwards go back to the queue.
-// failing gives the value of [Member.Failing].
+// Join runs fn with this process as a member. Jobs that it still has afterwards go back to the
+// queue. failing gives the value of [Member.Failing].
 func (q *Queue) Join(ctx context.Context, role string, failing func() map[string]string, fn func(*Worker) error) error {
 	w := &Worker{Queue: q, Name: q.env.NewID(), role: role, failing: failing, beating: env.NewLock(1)}
 	if _, err := w.beat(); err != nil {
@@ -214,9 +214,9 @@ func (w *Worker) CatchUp(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Exclusively keeps a repack from deleting objects while an undelete gives them new owners. Each sets
-// its flag and then looks for the other's, so they cannot both go on. A member that is paused for
-// long loses its flag; isStill then fails.
+// Exclusively keeps a repack from deleting objects while an undelete gives them new owners. Each
+// sets its flag and then looks for the other's, so they cannot both go on. A member that is paused
+// for long loses its flag; isStill then fails.
 func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
 	const flag = "exclusive"
 	v := w.env.Volume
@@ -238,7 +238,8 @@ func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
 	}
 	for _, m := range append(alive, dead...) {
 		if _, err := v.Lookup(m.home, flag); m.Name != w.Name && !env.IsGone(err) {
-			return fmt.Errorf("process %d on %s repacks or undeletes, try again afterwards: %w", m.PID, m.Host, unix.EBUSY)
+			return fmt.Errorf("process %d on %s repacks or undeletes, try again afterwards: %w",
+				m.PID, m.Host, unix.EBUSY)
 		}
 	}
 	return fn(func() error {

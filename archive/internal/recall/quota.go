@@ -19,8 +19,8 @@ import (
 // totalsLag is how long it takes at most until totals show a change. See doc/semantics.md#quota.
 const totalsLag = 20 * time.Second
 
-// quotaLedger applies the volume's quota rules on online bytes to recalls, which the volume does not check. Totals lag, and
-// a recall is fast, so it adds what this process has staged meanwhile.
+// quotaLedger applies the volume's quota rules on online bytes to recalls, which the volume does
+// not check. Totals lag, and a recall is fast, so it adds what this process has staged meanwhile.
 type quotaLedger struct {
 	env *env.Env
 
@@ -39,7 +39,8 @@ type account struct {
 	recent map[int64]int64 // bytes by second
 }
 
-// charge counts bytes of a file as online for its owners, or fails with EDQUOT. undo takes that back.
+// charge counts bytes of a file as online for its owners, or fails with EDQUOT. undo takes that
+// back.
 func (q *quotaLedger) charge(f *inode.File, bytes int64) (undo func(), err error) {
 	defer q.lock.Acquire()()
 	if time.Since(q.read) > time.Second {
@@ -61,7 +62,8 @@ func (q *quotaLedger) charge(f *inode.File, bytes int64) (undo func(), err error
 			return nil, err
 		}
 		if limit := q.rules[n].Limit; uint64(acc.used)+uint64(bytes) > limit {
-			return nil, fmt.Errorf("%s %d would have more than %d bytes online: release other files: %w", policy.Owners[i], id, limit, unix.EDQUOT)
+			return nil, fmt.Errorf("%s %d would have more than %d bytes online: release other files: %w",
+				policy.Owners[i], id, limit, unix.EDQUOT)
 		}
 		accounts = append(accounts, acc)
 	}
@@ -81,7 +83,8 @@ func (q *quotaLedger) charge(f *inode.File, bytes int64) (undo func(), err error
 // limits reports whether a rule limits the sum of an owner's total.
 func limits(r *format.QuotaRule, name [3]uint64) bool {
 	return r.Op == format.QuotaOpData && r.RuleFlags == 0 && r.NameSource == [3]uint8{2: uint8(name[1])} &&
-		r.NameVal[0] == name[0] && r.NameVal[1] == name[1] && (r.NameFlags[2]&format.QuotaSelect == 0 || r.NameVal[2] == name[2])
+		r.NameVal[0] == name[0] && r.NameVal[1] == name[1] &&
+		(r.NameFlags[2]&format.QuotaSelect == 0 || r.NameVal[2] == name[2])
 }
 
 func (q *quotaLedger) account(name [3]uint64) (*account, error) {

@@ -1,11 +1,11 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package recall moves data between online and offline. It stages files for waiting programs and for
-// requests, and it releases files.
+// Package recall moves data between online and offline. It stages files for waiting programs and
+// for requests, and it releases files.
 //
 // A program that waits for offline data may hold the kernel's lock of its inode, or a lease. So on
-// the way to stage a file or to fail its waiters, this package uses only those calls of [env.Volume]
-// on that file which wait for no program.
+// the way to stage a file or to fail its waiters, this package uses only those calls of
+// [env.Volume] on that file which wait for no program.
 package recall
 
 import (
@@ -56,7 +56,8 @@ type Recaller struct {
 func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Recaller {
 	return &Recaller{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
-		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e), slots: make(map[string]*share.Slots),
+		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e),
+		slots: make(map[string]*share.Slots),
 	}
 }
 
@@ -172,7 +173,8 @@ func (r *Recaller) admit(ino format.Ino) *inode.File {
 		f, err = r.inodes.Nameless(ino)
 	}
 	if err != nil {
-		r.env.Rare.Error("waiter", "cannot read an inode that a program waits for: it gets EIO; see the log of the mount",
+		r.env.Rare.Error("waiter",
+			"cannot read an inode that a program waits for: it gets EIO; see the log of the mount",
 			"ino", ino, "err", err)
 		r.failWaiters(ino, unix.EIO)
 		return nil
@@ -185,8 +187,8 @@ func (r *Recaller) failWaiters(ino format.Ino, errno syscall.Errno) {
 	_ = r.env.Volume.FailWaiters(ino, errno)
 }
 
-// recallAll stages files in the order of their objects, then those whose copy failed from their next
-// one. pace is [destination.Fetcher.Pace]; the call ends if that fails.
+// recallAll stages files in the order of their objects, then those whose copy failed from their
+// next one. pace is [destination.Fetcher.Pace]; the call ends if that fails.
 func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, pace func(int) error, done func(*recall)) {
 	var list []*recall
 	for _, f := range files {
@@ -204,7 +206,9 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, pace func
 	for len(list) > 0 {
 		from := r.destinations.NewFetcher()
 		from.Pace = func(n int) error { r.env.Progress(int64(n)); return pace(n) }
-		slices.SortFunc(list, func(x, y *recall) int { return destination.Compare(x.sources[0].Copy, y.sources[0].Copy) })
+		slices.SortFunc(list, func(x, y *recall) int {
+			return destination.Compare(x.sources[0].Copy, y.sources[0].Copy)
+		})
 		for _, rc := range list {
 			from.Announce(rc.sources[0].Copy)
 		}
@@ -227,7 +231,8 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, pace func
 	}
 }
 
-// isHasty reports whether the first source should be given up soon, since there is another good one.
+// isHasty reports whether the first source should be given up soon, since there is another good
+// one.
 func (rc *recall) isHasty() bool {
 	first := rc.sources[0]
 	return !first.isPatient && slices.ContainsFunc(rc.sources,
@@ -241,7 +246,8 @@ func (rc *recall) context(ctx context.Context) context.Context {
 	return ctx
 }
 
-// tried records the outcome for the first source. It leaves no sources if another one would not help.
+// tried records the outcome for the first source. It leaves no sources if another one would not
+// help.
 func (rc *recall) tried(err error) {
 	first, wasHasty := rc.sources[0], rc.isHasty()
 	rc.sources = rc.sources[1:]

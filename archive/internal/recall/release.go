@@ -67,7 +67,8 @@ func (p *pass) objectSize(ctx context.Context, at destination.Place) (int64, err
 	return info.Size, err
 }
 
-// checkCopies fails unless the required copies are there, and were verified as recently as the rule asks.
+// checkCopies fails unless the required copies are there, and were verified as recently as the rule
+// asks.
 func (p *pass) checkCopies(ctx context.Context, f *inode.File) error {
 	var stale []inode.Check
 	for _, want := range f.Rule.Copies {
@@ -108,8 +109,8 @@ func (p *pass) release(ctx context.Context, f *inode.File) error {
 	return p.inodes.Update(f)
 }
 
-// Release frees the space of the files at and below the paths. Those that their rule keeps online are
-// left out; those that lack a verified copy count as failed.
+// Release frees the space of the files at and below the paths. Those that their rule keeps online
+// are left out; those that lack a verified copy count as failed.
 func (r *Releaser) Release(ctx context.Context, paths []string) (env.Report, error) {
 	p := r.newPass()
 	err := r.inodes.Walk(ctx, paths, inode.Brief, &p.report, func(path string, f *inode.File) error {
@@ -124,8 +125,8 @@ func (r *Releaser) Release(ctx context.Context, paths []string) (env.Report, err
 	return p.report, env.First(err, r.env.Volume.Commit())
 }
 
-// ToWatermark releases down to the low watermark if the high one is reached. It reports whether there
-// were enough files.
+// ToWatermark releases down to the low watermark if the high one is reached. It reports whether
+// there were enough files.
 func (r *Releaser) ToWatermark(ctx context.Context) (enough bool, _ error) {
 	marks := r.dir.Policy().Release
 	space, err := r.env.Volume.Space()
@@ -135,8 +136,8 @@ func (r *Releaser) ToWatermark(ctx context.Context) (enough bool, _ error) {
 	return r.freeAll(ctx, space.Used-int64(marks.Low/100*float64(space.Total)))
 }
 
-// ForWriters releases a hundredth of the volume if programs of this mount wait for space, whatever the
-// watermarks say. It reports whether there were enough files.
+// ForWriters releases a hundredth of the volume if programs of this mount wait for space, whatever
+// the watermarks say. It reports whether there were enough files.
 func (r *Releaser) ForWriters(ctx context.Context) (enough bool, _ error) {
 	if n, err := r.env.Volume.SpaceWaiters(); n == 0 {
 		return true, err
@@ -155,7 +156,8 @@ func (r *Releaser) freeAll(ctx context.Context, excess int64) (enough bool, _ er
 			return false, err
 		}
 		if report.Files == 0 {
-			r.env.Rare.Warn("watermark", "the volume is above its watermark, and no file can be released: see 'scoutfs archive status'",
+			r.env.Rare.Warn("watermark",
+				"the volume is above its watermark, and no file can be released: see 'scoutfs archive status'",
 				"excess_bytes", excess)
 			return false, nil
 		}
@@ -193,7 +195,9 @@ func (r *Releaser) candidates(ctx context.Context) (best []candidate, _ error) {
 			}
 			best = append(best, c)
 		}
-		slices.SortFunc(best, func(x, y candidate) int { return cmp.Or(x.small-y.small, cmp.Compare(y.score, x.score)) })
+		slices.SortFunc(best, func(x, y candidate) int {
+			return cmp.Or(x.small-y.small, cmp.Compare(y.score, x.score))
+		})
 		best = best[:min(len(best), maxCandidates)]
 		return ctx.Err()
 	})

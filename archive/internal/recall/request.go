@@ -68,7 +68,9 @@ func Cost(r *env.Report) float64 {
 
 // Submit queues a request, as a job for each object.
 func (r *Recaller) Submit(request string, b Batch) error {
-	places := slices.SortedFunc(maps.Keys(b), func(x, y destination.Place) int { return cmp.Compare(x.Object, y.Object) })
+	places := slices.SortedFunc(maps.Keys(b), func(x, y destination.Place) int {
+		return cmp.Compare(x.Object, y.Object)
+	})
 	now := r.env.Now()
 	for i, at := range places {
 		due := now.Add(time.Duration(i-len(places)) * time.Microsecond) // it orders the jobs
@@ -80,8 +82,8 @@ func (r *Recaller) Submit(request string, b Batch) error {
 	return nil
 }
 
-// Await waits for a request, and reports the files that are online then. While no agent runs it does
-// the work itself. It tells progress how many files are left.
+// Await waits for a request, and reports the files that are online then. While no agent runs it
+// does the work itself. It tells progress how many files are left.
 func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *env.Report,
 	progress func(left int64)) error {
 	for {
@@ -144,8 +146,8 @@ func (r *Recaller) isDue(j *queue.Job) bool {
 	return ahead <= 0 || ahead > 2*cold.pause()
 }
 
-// RecallDue does the jobs that are due and read from a destination. With an empty name it does those
-// that name no destination of the policy.
+// RecallDue does the jobs that are due and read from a destination. With an empty name it does
+// those that name no destination of the policy.
 func (r *Recaller) RecallDue(ctx context.Context, from string) error {
 	wanted := func(j *queue.Job) bool {
 		return r.isDue(j) && (j.Destination == from || from == "" && r.dir.Policy().Destinations[j.Destination] == "")
@@ -202,8 +204,8 @@ func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool)
 	})
 }
 
-// yielding returns the pace of a job. It gives way to the programs that wait for the same destination,
-// and fails once the job is cancelled.
+// yielding returns the pace of a job. It gives way to the programs that wait for the same
+// destination, and fails once the job is cancelled.
 func (r *Recaller) yielding(ctx context.Context, j *queue.Job, urgent *share.Slots) func(int) error {
 	bytes := 0
 	return func(n int) error {

@@ -137,8 +137,8 @@ func (b *memoryBuffer) drop() {}
 
 const bufferVersion = 1
 
-// fileBuffer is a temporary file. It is staged and not written, since a write would count against the
-// quota of root. It takes only the ranges that are offline, so that holes need no space.
+// fileBuffer is a temporary file. It is staged and not written, since a write would count against
+// the quota of root. It takes only the ranges that are offline, so that holes need no space.
 type fileBuffer struct {
 	volume   env.Volume
 	file     *inode.File

@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package restore makes inodes again from what destinations know: all of a lost volume, or deleted ones.
+// Package restore makes inodes again from what destinations know: all of a lost volume, or deleted
+// ones.
 //
 // It runs as root among directories that users own and may change at any time. So it names each
 // directory by its inode, and puts a file only where no other user can reach it than before.
@@ -127,8 +128,8 @@ func (b *builder) survey(e *container.Entry, names []spot) (ino format.Ino, free
 	return ino, free, taken
 }
 
-// makeFile gives free names to an inode that is not a directory, and makes it first if ino is 0. Its
-// data is released. With isHarmless it loses its privileges.
+// makeFile gives free names to an inode that is not a directory, and makes it first if ino is 0.
+// Its data is released. With isHarmless it loses its privileges.
 func (b *builder) makeFile(e *container.Entry, ino format.Ino, free []spot, isHarmless bool) error {
 	if ino == 0 {
 		isOlder, err := b.source.ChooseVersion(b.ctx, e)

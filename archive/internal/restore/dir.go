@@ -29,7 +29,8 @@ type spot struct {
 	name string
 }
 
-// maxPath keeps the messages about a chain of directories from growing with the square of its length.
+// maxPath keeps the messages about a chain of directories from growing with the square of its
+// length.
 const maxPath = unix.PathMax
 
 // join returns the path of a name, with dots in place of the middle of a very long one.
@@ -84,8 +85,8 @@ type access struct {
 
 func accessOf(e *container.Entry) access { return access{e.Mode, e.UID, e.GID, xattrOf(e, accessACL)} }
 
-// mayStandIn fails unless a directory has the owner of an earlier one, and admits no other user that
-// the earlier one kept out.
+// mayStandIn fails unless a directory has the owner of an earlier one, and admits no other user
+// that the earlier one kept out.
 func (now access) mayStandIn(old access) error {
 	const others = 0o77
 	isLessSticky := old.mode&^now.mode&unix.S_ISVTX != 0 && now.mode&0o22 != 0
@@ -184,8 +185,8 @@ func dirNames(l container.Link) []string {
 	return names[:len(names)-1]
 }
 
-// standIn returns a directory for a link whose own directory has no entry, at the path that the link
-// recalls. The old permissions are not known, so only root can use this one.
+// standIn returns a directory for a link whose own directory has no entry, at the path that the
+// link recalls. The old permissions are not known, so only root can use this one.
 func (b *builder) standIn(l container.Link) (d *dir, err error) {
 	names := dirNames(l)
 	if len(names) == 0 || len(l.Path) > 1<<20 {

@@ -20,12 +20,14 @@ const (
 	capabilities = "security.capability"
 
 	// deepLevels is the depth from which directories are prepared in their parents, and files are
-	// linked there. For a rename from elsewhere, the volume and the kernel visit all directories above.
+	// linked there. For a rename from elsewhere, the volume and the kernel visit all directories
+	// above.
 	deepLevels = 32
 )
 
 // create makes an inode. It prepares the inode under another name and then renames it, so that it
-// appears whole or not at all, and never replaces another. mark may be nil, and runs before the rename.
+// appears whole or not at all, and never replaces another. mark may be nil, and runs before the
+// rename.
 func (b *builder) create(e *container.Entry, at spot, mark func(format.Ino) error) (format.Ino, error) {
 	v := b.env.Volume
 	home, tmp, ino, err := b.prepare(e, at.dir)
@@ -108,7 +110,8 @@ func (b *builder) prepareInPlace(parent format.Ino, name string) (format.Ino, er
 	return ino, nil
 }
 
-// fill gives an inode the attributes and copies of e. lost is about the first xattr that it cannot have.
+// fill gives an inode the attributes and copies of e. lost is about the first xattr that it cannot
+// have.
 func (b *builder) fill(ino format.Ino, e *container.Entry) (lost, _ error) {
 	v := b.env.Volume
 	if e.Type() == unix.S_IFREG || isDir(e) {
@@ -199,8 +202,8 @@ func (b *builder) retain(ino format.Ino, e *container.Entry) error {
 	return env.Wrap(v.SetAttrX(ino, x), "set retention")
 }
 
-// dropPrivileges takes from a file what would give its users the rights of others, and says what that
-// was. The file may have been removed because it was dangerous.
+// dropPrivileges takes from a file what would give its users the rights of others, and says what
+// that was. The file may have been removed because it was dangerous.
 func dropPrivileges(e *container.Entry) (dropped []string) {
 	if e.Mode&unix.S_ISUID != 0 {
 		dropped = append(dropped, "set-user-id")

@@ -166,8 +166,8 @@ func (b *rebuild) standInOrLost(l container.Link) (*dir, error) {
 	return b.lostDirOf(l.Dir)
 }
 
-// lostDirOf returns lost+found/INO, which only root can use. If a user has taken the name lost+found,
-// it takes lost+found.1 and so on.
+// lostDirOf returns lost+found/INO, which only root can use. If a user has taken the name
+// lost+found, it takes lost+found.1 and so on.
 func (b *rebuild) lostDirOf(old format.Ino) (d *dir, err error) {
 	isRoots := func(o *occupant) error {
 		if o.uid != 0 || o.mode&0o22 != 0 {
@@ -223,7 +223,8 @@ func (b *rebuild) restoreFile(e *container.Entry, isPredecessor bool) {
 	b.count(e)
 }
 
-// restorePredecessors gives the names of the files that have no data to the files that they replaced.
+// restorePredecessors gives the names of the files that have no data to the files that they
+// replaced.
 func (b *rebuild) restorePredecessors() error {
 	isFilled := func(l container.Link) bool {
 		d := b.dirs[l.Dir]

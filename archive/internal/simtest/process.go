@@ -34,8 +34,8 @@ type Call struct {
 	Store string     // the address
 }
 
-// Hook stands in for each call of a process, on the caller's goroutine. do makes the call. A hook can
-// return an error without it, and wait, [Process.Pause] or [Process.Kill] before or after it.
+// Hook stands in for each call of a process, on the caller's goroutine. do makes the call. A hook
+// can return an error without it, and wait, [Process.Pause] or [Process.Kill] before or after it.
 type Hook func(c Call, do func() error) error
 
 // Process is a program that works on the archive.
@@ -108,7 +108,8 @@ func (p *Process) Log() string {
 // SetHook replaces the hook. nil removes it.
 func (p *Process) SetHook(h Hook) { p.hook.Store(&h) }
 
-// JumpClock moves the clock of this process alone. [testvolume.Mount.JumpClock] moves that of a host.
+// JumpClock moves the clock of this process alone. [testvolume.Mount.JumpClock] moves that of a
+// host.
 func (p *Process) JumpClock(d time.Duration) { p.offset.Add(int64(d)) }
 
 // Kill kills the process. Calls that the mount serves already still take effect.
@@ -162,8 +163,8 @@ func (p *Process) openStore(_ context.Context, address string) (objects.Store, e
 	return storeClient{p, address}, p.proceed()
 }
 
-// Callers returns the innermost n lines of the archiver that have led to the call that a hook sees, as
-// in "queue/members.go:120 < queue/members.go:104".
+// Callers returns the innermost n lines of the archiver that have led to the call that a hook sees,
+// as in "queue/members.go:120 < queue/members.go:104".
 func Callers(n int) string {
 	var pcs [32]uintptr
 	var list []string

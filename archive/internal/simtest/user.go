@@ -20,11 +20,12 @@ import (
 	"scoutfs/volume"
 )
 
-// Patience is how long a call of a [User] waits for offline data or space. Then it fails with EINTR.
+// Patience is how long a call of a [User] waits for offline data or space. Then it fails with
+// EINTR.
 const Patience = time.Hour
 
-// User works on a volume by paths from its root, such as "dir/file". It follows no symbolic link, and
-// no permission is checked. An error fails the test, except within [User.Try] and [User.Go].
+// User works on a volume by paths from its root, such as "dir/file". It follows no symbolic link,
+// and no permission is checked. An error fails the test, except within [User.Try] and [User.Go].
 type User struct {
 	host     *Host
 	uid, gid uint32
@@ -92,7 +93,8 @@ func (u User) on(op, name string, fn func(r *request, a volume.Attr) error) {
 	})
 }
 
-// in is do with the directory and the last name of a path. It makes the directories that are missing.
+// in is do with the directory and the last name of a path. It makes the directories that are
+// missing.
 func (u User) in(op, name string, fn func(r *request, dir format.Ino, base string) error) {
 	u.t.Helper()
 	u.do(op, name, func(r *request) error {
@@ -266,7 +268,10 @@ func (u User) Remove(name string) {
 func (u User) List(name string) (names []string) {
 	u.t.Helper()
 	u.on("list", name, func(r *request, a volume.Attr) error {
-		return r.ReadDir(r.c, a.Ino, 2, func(e *volume.DirEntry) bool { names = append(names, string(e.Name)); return true })
+		return r.ReadDir(r.c, a.Ino, 2, func(e *volume.DirEntry) bool {
+			names = append(names, string(e.Name))
+			return true
+		})
 	})
 	slices.Sort(names)
 	return names
@@ -375,8 +380,8 @@ func (u User) Rot(name string, off int64) {
 // PolicyFile is the path of the policy.
 const PolicyFile = container.Dir + "/" + state.PolicyFile
 
-// EditPolicy replaces texts in the policy file: the first by the second, the third by the fourth, and
-// so on. It is an error if a text is not there. The new file appears whole.
+// EditPolicy replaces texts in the policy file: the first by the second, the third by the fourth,
+// and so on. It is an error if a text is not there. The new file appears whole.
 func (u User) EditPolicy(oldNew ...string) {
 	u.t.Helper()
 	text := string(u.Read(PolicyFile))

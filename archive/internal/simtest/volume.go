@@ -21,7 +21,9 @@ type mount struct{ p *Process }
 
 func (v mount) call(op string, ino format.Ino, name string, fn func(r *request) error) error {
 	p := v.p
-	return p.call(Call{Op: op, Ino: ino, Name: name}, func() error { return p.Host.syscall(p.Ctx, volume.Caller{}, fn) })
+	return p.call(Call{Op: op, Ino: ino, Name: name}, func() error {
+		return p.Host.syscall(p.Ctx, volume.Caller{}, fn)
+	})
 }
 
 // get is call with a result, which is zero after an error.
@@ -91,7 +93,9 @@ func (v mount) Space() (client.Space, error) {
 				used -= min(used, e.Blocks)
 			}
 		}
-		return client.Space{Used: int64(used) * format.SmallSize, Total: int64(s.TotalDataBlocks) * format.SmallSize}, err
+		return client.Space{
+			Used: int64(used) * format.SmallSize, Total: int64(s.TotalDataBlocks) * format.SmallSize,
+		}, err
 	})
 }
 
@@ -101,7 +105,8 @@ func (v mount) SpaceWaiters() (int, error) {
 
 func (v mount) Changed(first format.IocWalkEntry, last uint64, n int) ([]format.IocWalkEntry, error) {
 	return get(v, "Changed", 0, "", func(r *request) ([]format.IocWalkEntry, error) {
-		from, to := volume.WalkEntry{Major: first.Major, Ino: first.Ino}, volume.WalkEntry{Major: last, Ino: math.MaxUint64}
+		from, to := volume.WalkEntry{Major: first.Major, Ino: first.Ino}, volume.WalkEntry{Major: last,
+			Ino: math.MaxUint64}
 		return walkEntries(r.WalkInodes(r.c, volume.IndexMetaSeq, from, to, n))
 	})
 }
@@ -282,7 +287,8 @@ func (v mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error 
 func (v mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) error {
 	return v.call("StageFrom", ino, "", func(r *request) error {
 		return r.MoveBlocks(r.c, &volume.Move{
-			From: from, To: ino, FromOff: uint64(off), ToOff: uint64(off), Len: uint64(n), Stage: true, Version: version,
+			From: from, To: ino, FromOff: uint64(off), ToOff: uint64(off), Len: uint64(n),
+			Stage: true, Version: version,
 		})
 	})
 }

@@ -3,8 +3,8 @@
 // Package sparse describes files with holes: the map of their data, its form in a tar member, and
 // checksums that do not depend on where the holes are.
 //
-// The contents of a file travel as calls of [io.WriterAt] with ascending offsets. Each call starts at
-// a multiple of [BlockSize], and what no call covers is zeros.
+// The contents of a file travel as calls of [io.WriterAt] with ascending offsets. Each call starts
+// at a multiple of [BlockSize], and what no call covers is zeros.
 package sparse
 
 import (
@@ -126,7 +126,8 @@ func Decode(r io.Reader, size int64) (Map, error) {
 		if err != nil {
 			return nil, err
 		}
-		if off < end || off > size || n > size-off || n > 0 && (off%BlockSize != 0 || n%BlockSize != 0 && off+n != size) {
+		if off < end || off > size || n > size-off ||
+			n > 0 && (off%BlockSize != 0 || n%BlockSize != 0 && off+n != size) {
 			return nil, ErrBadMap
 		}
 		if end = off + n; n > 0 {

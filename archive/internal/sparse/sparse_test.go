@@ -94,7 +94,8 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := Decode(bytes.NewReader(m.Encode(size)), size); err != nil || !slices.Equal(again, m) || m.Bytes() > size {
+		if again, err := Decode(bytes.NewReader(m.Encode(size)), size); err != nil || !slices.Equal(again, m) ||
+			m.Bytes() > size {
 			t.Fatalf("%v comes back as %v, %v", m, again, err)
 		}
 	})

@@ -53,8 +53,9 @@ func (d *Dir) ReadPolicy() (*policy.Policy, error) {
 		text, err = d.env.Volume.ReadFile(d.ino, PolicyFile, MaxPolicyFile)
 	}
 	if err == unix.ENOENT && d.ID != "" {
-		return nil, fmt.Errorf("%s is missing: an agent or 'scoutfs archive init %s' writes the last good one again: %w",
-			d.Path(PolicyFile), d.env.Volume.Dir(), err)
+		return nil,
+			fmt.Errorf("%s is missing: an agent or 'scoutfs archive init %s' writes the last good one again: %w",
+				d.Path(PolicyFile), d.env.Volume.Dir(), err)
 	}
 	if err != nil {
 		return nil, env.Wrap(err, "read %s", d.Path(PolicyFile))
@@ -128,7 +129,8 @@ func (d *Dir) setGoodPolicy(text string) error {
 // editTime is how long the policy file must be missing. Editors rename it away while they save it.
 const editTime = 5 * time.Second
 
-// RestorePolicyFile writes the last good policy again if the file is missing, and stays so for a while.
+// RestorePolicyFile writes the last good policy again if the file is missing, and stays so for a
+// while.
 func (d *Dir) RestorePolicyFile(ctx context.Context) error {
 	if !errors.Is(d.PolicyError(), unix.ENOENT) {
 		return nil

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package state is the state directory of an archive, [container.Dir] in the root of the volume: its
-// notes, its policy and its subdirectories.
+// Package state is the state directory of an archive, [container.Dir] in the root of the volume:
+// its notes, its policy and its subdirectories.
 //
 // The directory is found once, and used by its inode number afterwards, so the owner of the root
 // directory cannot put another one in its place. All state but the policy file is in names and
@@ -180,7 +180,8 @@ func WriteNote(vol env.Volume, ino format.Ino, name string, v any) error {
 func (d *Dir) SetUp(id, text string) error {
 	v := d.env.Volume
 	if d.ino == 0 {
-		if _, err := v.Mknod(format.RootIno, container.Dir, unix.S_IFDIR|0o700, 0); env.Ignore(err, unix.EEXIST) != nil {
+		if _, err := v.Mknod(format.RootIno, container.Dir, unix.S_IFDIR|0o700, 0); env.Ignore(err,
+			unix.EEXIST) != nil {
 			return env.Wrap(err, "make %s", d.Path())
 		}
 		if err := d.find(); err != nil {

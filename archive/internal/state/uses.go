@@ -4,8 +4,8 @@ package state
 
 import "maps"
 
-// Use says what files have in a destination that the policy has lost. To find that out takes a look at
-// all files, so an agent notes it.
+// Use says what files have in a destination that the policy has lost. To find that out takes a look
+// at all files, so an agent notes it.
 type Use string
 
 // The uses.
@@ -18,7 +18,8 @@ const (
 
 const usesNote = "destinations"
 
-// Uses returns the destinations of earlier policies, by name. The policy in force may have them too.
+// Uses returns the destinations of earlier policies, by name. The policy in force may have them
+// too.
 func (d *Dir) Uses() (map[string]Use, error) {
 	uses := make(map[string]Use)
 	err := d.Note(usesNote, &uses)

@@ -1,7 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package lifecycle decides what the daemon of a mount does next. [Machine] has one state. It takes
-// events and returns the actions that follow. It does no I/O, has no clock and starts no goroutines.
+// events and returns the actions that follow. It does no I/O, has no clock and starts no
+// goroutines.
 //
 //	STARTING ---. Ready         Upgrade               AtRest                 Saved
 //	            +------> SERVING -----> UPGRADING ------------> HANDING OVER ------> REPLACED
@@ -17,13 +18,13 @@
 //	SERVING, LEAVING, LINGERING -------------------------> FORCED -----------> EXITED
 //	                            '-- Fence, FoundFenced --> FENCED --'
 //
-// A start that fails leads to EXITED. If the volume is already open by then, or the mount command no
-// longer waits, the way leads through CLOSING, or through FORCED after a Force or a Fence.
+// A start that fails leads to EXITED. If the volume is already open by then, or the mount command
+// no longer waits, the way leads through CLOSING, or through FORCED after a Force or a Fence.
 //
 // STARTING, RESUMING, UPGRADING and HANDING OVER each run a step that owns the mount. A reason to
-// stop that arrives meanwhile cancels the step where that is safe, and takes effect when the step has
-// returned. Of several such reasons the most urgent one counts. These rules hold for all orders of
-// events:
+// stop that arrives meanwhile cancels the step where that is safe, and takes effect when the step
+// has returned. Of several such reasons the most urgent one counts. These rules hold for all orders
+// of events:
 //
 //  1. At most one step owns the mount, and the daemon exits only when that step has returned.
 //  2. No reason to stop is lost. A signal to terminate even passes to the new program.

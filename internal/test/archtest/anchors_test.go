@@ -137,7 +137,10 @@ func TestHeadingAnchors(t *testing.T) {
 	page := "# The format\n## Keys: `zone`, type & more\n```\n# a comment\n```\n## Log trees\n### Log trees ##\n" +
 		"## [Btree](x.md) blocks\n## snake_case v1/v2\n#tag\n## Log trees\n"
 	got := headingAnchors(page)
-	want := []string{"the-format", "keys-zone-type--more", "log-trees", "log-trees-1", "btree-blocks", "snake_case-v1v2", "log-trees-2"}
+	want := []string{
+		"the-format",
+		"keys-zone-type--more", "log-trees", "log-trees-1", "btree-blocks", "snake_case-v1v2", "log-trees-2",
+	}
 	for _, a := range want {
 		if !got[a] {
 			t.Errorf("anchor %q is missing", a)

@@ -58,7 +58,8 @@ func parseFiles(t *testing.T) (all []*file) {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && (strings.HasPrefix(d.Name(), ".") && path != root || d.Name() == "tools" || d.Name() == "testdata" || d.Name() == "scratch") {
+		if d.IsDir() && (strings.HasPrefix(d.Name(), ".") && path != root || d.Name() == "tools" ||
+			d.Name() == "testdata" || d.Name() == "scratch") {
 			return filepath.SkipDir
 		}
 		if d.IsDir() || !strings.HasSuffix(path, ".go") {
@@ -75,7 +76,8 @@ func parseFiles(t *testing.T) (all []*file) {
 		}
 		dir, _ := filepath.Rel(root, filepath.Dir(path))
 		all = append(all, &file{dir: dir, name: d.Name(), ast: a, lines: strings.Count(string(src), "\n"), fset: fset})
-		if !strings.HasPrefix(string(src), "// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0\n") {
+		if !strings.HasPrefix(string(src),
+			"// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0\n") {
 			t.Errorf("%s: the licence line is missing", path)
 		}
 		return nil
@@ -205,7 +207,8 @@ func TestNoPrinting(t *testing.T) {
 			if !ok {
 				return true
 			}
-			if x.Name == "log" && slices.Contains(f.imports(), "log") && s.Sel.Name != "Logger" || x.Name == "fmt" && (s.Sel.Name == "Print" || s.Sel.Name == "Println" || s.Sel.Name == "Printf") {
+			if x.Name == "log" && slices.Contains(f.imports(), "log") && s.Sel.Name != "Logger" ||
+				x.Name == "fmt" && (s.Sel.Name == "Print" || s.Sel.Name == "Println" || s.Sel.Name == "Printf") {
 				t.Errorf("%s: %s.%s: log through the *slog.Logger of the Options", f.path(), x.Name, s.Sel.Name)
 			}
 			return true
@@ -213,18 +216,21 @@ func TestNoPrinting(t *testing.T) {
 	}
 }
 
-// TestNoStepsInOr: cmp.Or(err, step()) reads as if it stopped at the first error, but Go makes the call.
+// TestNoStepsInOr: cmp.Or(err, step()) reads as if it stopped at the first error, but Go makes the
+// call.
 func TestNoStepsInOr(t *testing.T) {
 	harmless := regexp.MustCompile(`^(error|fmt\.Errorf|errors\.New|.*\.Err)$`)
 	for _, f := range files(t) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			or, ok := n.(*ast.CallExpr)
-			if !ok || types.ExprString(or.Fun) != "cmp.Or" || !strings.HasSuffix(strings.ToLower(types.ExprString(or.Args[0])), "err") {
+			if !ok || types.ExprString(or.Fun) != "cmp.Or" ||
+				!strings.HasSuffix(strings.ToLower(types.ExprString(or.Args[0])), "err") {
 				return true
 			}
 			for _, arg := range or.Args[1:] {
 				if call, ok := arg.(*ast.CallExpr); ok && !harmless.MatchString(types.ExprString(call.Fun)) {
-					t.Errorf("%s: cmp.Or calls %s even after an error: write if err != nil", f.fset.Position(call.Pos()), types.ExprString(call.Fun))
+					t.Errorf("%s: cmp.Or calls %s even after an error: write if err != nil",
+						f.fset.Position(call.Pos()), types.ExprString(call.Fun))
 				}
 			}
 			return true

@@ -36,8 +36,8 @@ func TestCommandsOnlyParseAndPrint(t *testing.T) {
 	}
 }
 
-// hasCommandOrPrinter reports whether a file has main, a function that returns a command, a function
-// that takes a writer, or a call that prints.
+// hasCommandOrPrinter reports whether a file has main, a function that returns a command, a
+// function that takes a writer, or a call that prints.
 func hasCommandOrPrinter(f *ast.File) (found bool) {
 	has := func(list *ast.FieldList, typ string) bool {
 		return list != nil && slices.ContainsFunc(list.List, func(v *ast.Field) bool {

@@ -101,7 +101,8 @@ func (s structs) mutexOf(st *ast.StructType, path []string) bool {
 		return false
 	}
 	return slices.ContainsFunc(st.Fields.List, func(f *ast.Field) bool {
-		return slices.ContainsFunc(f.Names, func(id *ast.Ident) bool { return id.Name == path[0] }) && strings.HasSuffix(typeName(f.Type), "Mutex")
+		return slices.ContainsFunc(f.Names, func(id *ast.Ident) bool { return id.Name == path[0] }) &&
+			strings.HasSuffix(typeName(f.Type), "Mutex")
 	})
 }
 
@@ -144,7 +145,8 @@ func TestLockAnnotationRules(t *testing.T) {
 		"// +checklocks:mu bytes": 1, "// bytes; +checklocks:mu": 0, "// bytes +checklocks:mu": 1, "// +checklocks:": 1,
 		"// +checklocks:n": 1, "// +checklocks:other": 1, "// +checklocks:b.n": 1, "// +checklocks:c.mu": 1,
 	} {
-		const tail = "\n}\n\ntype b struct{ mu, other *sync.RWMutex }\n\n// +checklocks:x.mu\nfunc (x *a) f(y b) {}\n\n// +checklocks:y.mu\nfunc g(y b) {}\n"
+		const tail = "\n}\n\ntype b struct{ mu, other *sync.RWMutex }\n\n// +checklocks:x.mu\nfunc (x *a) f(y b) {}\n" +
+			"\n// +checklocks:y.mu\nfunc g(y b) {}\n"
 		f, err := parser.ParseFile(token.NewFileSet(), "p.go", head+note+tail, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)

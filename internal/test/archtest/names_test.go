@@ -30,7 +30,8 @@ func TestPagesNameCode(t *testing.T) {
 	}
 	for page, text := range markdownPages(t) {
 		for _, m := range goName.FindAllStringSubmatch(text, -1) {
-			// Names of xattrs and of other files look alike, but have no capital that a small letter follows.
+			// Names of xattrs and of other files look alike, but have no capital that a small
+			// letter follows.
 			if name := m[1] + m[2]; declared[m[1]] && mixedCase.MatchString(name) && !declared[name] {
 				t.Errorf("%s names %s, which is not declared; write a method as package.Type.Method", page, name)
 			}

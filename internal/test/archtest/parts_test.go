@@ -16,7 +16,8 @@ var (
 	mountSide = []string{"Server", "Options", "FenceTable", "members", "lockService", "openMap", "lateMounts"}
 )
 
-// TestServerParts: a file with methods of a part that works on the store knows nothing of connections, locks and fencing.
+// TestServerParts: a file with methods of a part that works on the store knows nothing of
+// connections, locks and fencing.
 func TestServerParts(t *testing.T) {
 	seen := map[string]bool{}
 	for _, f := range files(t) {
@@ -33,13 +34,17 @@ func TestServerParts(t *testing.T) {
 			continue
 		}
 		for _, im := range f.imports() {
-			if slices.Contains([]string{"scoutfs/rpc", "scoutfs/lock", "scoutfs/quorum", "scoutfs/server/membership"}, im) {
-				t.Errorf("%s imports %s: %s gets what it has to know of mounts from Server.initParts", f.path(), im, part)
+			if slices.Contains([]string{
+				"scoutfs/rpc", "scoutfs/lock", "scoutfs/quorum", "scoutfs/server/membership",
+			}, im) {
+				t.Errorf("%s imports %s: %s gets what it has to know of mounts from Server.initParts",
+					f.path(), im, part)
 			}
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			if id, ok := n.(*ast.Ident); ok && slices.Contains(mountSide, id.Name) {
-				t.Errorf("%s: %s uses %s: pass what it needs in Server.initParts", f.fset.Position(id.Pos()), part, id.Name)
+				t.Errorf("%s: %s uses %s: pass what it needs in Server.initParts",
+					f.fset.Position(id.Pos()), part, id.Name)
 			}
 			return true
 		})

@@ -29,7 +29,8 @@ func TestPropertyTable(t *testing.T) {
 	exists := map[string]bool{} // by package and name; false when found in the table
 	for _, f := range files(t) {
 		for _, d := range f.ast.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && f.test() && strings.HasPrefix(fn.Name.Name, "TestProperty") && fn.Name.Name != t.Name() {
+			if fn, ok := d.(*ast.FuncDecl); ok && f.test() && strings.HasPrefix(fn.Name.Name, "TestProperty") &&
+				fn.Name.Name != t.Name() {
 				exists[f.dir+" "+fn.Name.Name] = true
 			}
 		}
@@ -46,7 +47,8 @@ func TestPropertyTable(t *testing.T) {
 		for _, test := range tests {
 			name := test[1] + " " + test[2]
 			if nr, _ := strconv.Atoi(test[3]); !exists[name] || nr != i+1 {
-				t.Errorf("doc/properties.md: row %d has test %s, which does not exist or is another property's", i+1, name)
+				t.Errorf("doc/properties.md: row %d has test %s, which does not exist or is another property's",
+					i+1, name)
 			}
 			exists[name] = false
 		}

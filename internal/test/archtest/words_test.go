@@ -16,7 +16,8 @@ func TestCommentsNameActors(t *testing.T) {
 		for _, group := range f.ast.Comments {
 			for _, c := range group.List {
 				for _, at := range vagueActor.FindAllStringIndex(c.Text, -1) {
-					t.Errorf("%s: %q hides what acts; name the mount, the server, the caller ...", f.fset.Position(c.Pos()), c.Text[at[0]:at[1]])
+					t.Errorf("%s: %q hides what acts; name the mount, the server, the caller ...",
+						f.fset.Position(c.Pos()), c.Text[at[0]:at[1]])
 				}
 			}
 		}

@@ -251,7 +251,8 @@ func (s *scene) watchHealth(m *mount.Mount, device string) {
 		if due && !slices.ContainsFunc(found, func(f monitor.Finding) bool {
 			return f.Severity == monitor.Critical && strings.Contains(f.Message, name)
 		}) {
-			s.errorf("after %v health on %016x does not name %s: %+v", time.Since(s.began), uint64(m.Rid()), name, found)
+			s.errorf("after %v health on %016x does not name %s: %+v", time.Since(s.began),
+				uint64(m.Rid()), name, found)
 		}
 	}
 }
@@ -300,11 +301,12 @@ func TestBadDevice(t *testing.T) {
 		}
 		s.finish()
 	})
-	t.Logf("campaign: bad device: with an agent of %v, other mounts waited %v at the longest", agentTime, longest.Round(100*time.Millisecond))
+	t.Logf("campaign: bad device: with an agent of %v, other mounts waited %v at the longest", agentTime,
+		longest.Round(100*time.Millisecond))
 }
 
-// TestStorageHiccup spoils a device for all hosts, as the failover of a path does. The holder's path
-// is the last to return. No mount is fenced, and nothing is lost.
+// TestStorageHiccup spoils a device for all hosts, as the failover of a path does. The holder's
+// path is the last to return. No mount is fenced, and nothing is lost.
 func TestStorageHiccup(t *testing.T) {
 	const last, later = 40 * time.Second, 8 * time.Second
 	const short = `leader/meta/all|member/data/writes_fail`

@@ -117,7 +117,8 @@ func newCluster(t *testing.T, seed uint64, members, clients int) *cluster {
 		}
 	}
 	_, err := mkfs.Format(c.disks[metaDisk].Disk, c.disks[dataDisk].Disk, mkfs.Options{
-		Slots: slots, AllowSmall: true, Force: true, Fsid: 0x5c07f5, UUID: [16]byte{1}, Time: time.Unix(1_000_000_000, 0),
+		Slots: slots, AllowSmall: true, Force: true, Fsid: 0x5c07f5, UUID: [16]byte{1},
+		Time: time.Unix(1_000_000_000, 0),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -145,7 +146,8 @@ func (c *cluster) log(h *host) *slog.Logger {
 	if os.Getenv("DEBUG") == "" {
 		return slog.New(slog.DiscardHandler)
 	}
-	return slog.New(slog.NewTextHandler(logWriter{c.t}, &slog.HandlerOptions{Level: slog.LevelDebug})).With("host", h.addr.As4()[3])
+	return slog.New(slog.NewTextHandler(logWriter{c.t}, &slog.HandlerOptions{Level: slog.LevelDebug})).With("host",
+		h.addr.As4()[3])
 }
 
 // live runs one mount after the other until leave is closed.
@@ -189,9 +191,9 @@ func (h *host) boot() *process {
 func (p *process) mount() (*mount.Mount, error) {
 	c := p.h.c
 	o := mount.Options{
-		Device: p.devs[dataDisk].Name(), MountOptions: mount.DefaultOptions(), RegistryDir: filepath.Join(c.dir, p.h.addr.String()),
-		CacheBudget: cacheSize, ItemBudget: 4 << 20, Log: c.log(p.h),
-		OnStatus: func(_ string, n *mount.Node) { p.status.Store(n) }, OnFence: c.onFence,
+		Device: p.devs[dataDisk].Name(), MountOptions: mount.DefaultOptions(),
+		RegistryDir: filepath.Join(c.dir, p.h.addr.String()), CacheBudget: cacheSize, ItemBudget: 4 << 20,
+		Log: c.log(p.h), OnStatus: func(_ string, n *mount.Node) { p.status.Store(n) }, OnFence: c.onFence,
 		Host: mount.Host{
 			Dial: p.net.Dial, Listen: p.net.Listen, ListenPacket: p.net.ListenPacket,
 			SinceBoot: func() time.Duration { return time.Duration(time.Now().UnixNano()) },

@@ -87,7 +87,8 @@ func (c *cluster) leader() *process {
 	return nil
 }
 
-// keyLoad lets mounts take turns in creating and syncing files. stop returns the names that are durable.
+// keyLoad lets mounts take turns in creating and syncing files. stop returns the names that are
+// durable.
 func (c *cluster) keyLoad(all []*mount.Mount) (stop func() []string) {
 	var wg sync.WaitGroup
 	var stopped atomic.Bool
@@ -141,7 +142,8 @@ var keyChanges = []struct {
 	after clusterkey.Mode
 	steps int // moments before a write of a key block, before its flush, and after that
 }{
-	{clusterkey.OpOn, clusterkey.On, 15}, {clusterkey.OpRotate, clusterkey.On, 12}, {clusterkey.OpOff, clusterkey.Off, 12},
+	{clusterkey.OpOn, clusterkey.On, 15}, {clusterkey.OpRotate, clusterkey.On, 12},
+	{clusterkey.OpOff, clusterkey.Off, 12},
 }
 
 // atKeyStep calls blow once, at a moment of the leader's writes to the key blocks.
@@ -168,8 +170,8 @@ func atKeyStep(leader *process, step int, blow func()) {
 	leader.devs[metaDisk].fault.Store(&fault)
 }
 
-// TestKeyChangeSurvives kills the leader, or cuts all power, at the steps of each change under load.
-// The short form takes every sixth case, and the seed chooses which.
+// TestKeyChangeSurvives kills the leader, or cuts all power, at the steps of each change under
+// load. The short form takes every sixth case, and the seed chooses which.
 func TestKeyChangeSurvives(t *testing.T) {
 	runs := 0
 	for _, seed := range seeds(t, 1, 10) {
@@ -249,8 +251,8 @@ func TestKeyChangesUnderLoad(t *testing.T) {
 	})
 }
 
-// TestKeyChangeWaitsForAbsentMount: a change names the mount that it waits for, and finishes when that
-// is back.
+// TestKeyChangeWaitsForAbsentMount: a change names the mount that it waits for, and finishes when
+// that is back.
 func TestKeyChangeWaitsForAbsentMount(t *testing.T) {
 	const absence = 8 * time.Second
 	for i, change := range keyChanges {
@@ -279,8 +281,8 @@ func TestKeyChangeWaitsForAbsentMount(t *testing.T) {
 	}
 }
 
-// TestDamagedKey: mounts that run keep their key, also through an election, and no further one starts
-// until the key is rotated.
+// TestDamagedKey: mounts that run keep their key, also through an election, and no further one
+// starts until the key is rotated.
 func TestDamagedKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := keyCluster(t, 1, 3, 1, true)
@@ -309,8 +311,8 @@ func TestDamagedKey(t *testing.T) {
 	})
 }
 
-// TestKeyedCluster is TestCluster while the key is changed again and again. A change may fail there, but
-// the cluster must heal and keep its files.
+// TestKeyedCluster is TestCluster while the key is changed again and again. A change may fail
+// there, but the cluster must heal and keep its files.
 func TestKeyedCluster(t *testing.T) {
 	length := 20 * time.Second
 	if *campaign {

@@ -18,16 +18,20 @@ import (
 	"scoutfs/volume"
 )
 
-// cost is what a call needs, by column. Times are left out: they depend on devices and hosts, these numbers on the code alone.
+// cost is what a call needs, by column. Times are left out: they depend on devices and hosts, these
+// numbers on the code alone.
 type cost [len(columns)]int64
 
-var columns = [...]string{"messages of mounts", "metadata reads", "metadata writes", "metadata flushes", "data reads", "data writes", "data flushes", "heap allocations"}
+var columns = [...]string{
+	"messages of mounts", "metadata reads", "metadata writes", "metadata flushes", "data reads", "data writes",
+	"data flushes", "heap allocations",
+}
 
 // upTo is a count that depends on the order in which goroutines run.
 func upTo(n int64) int64 { return -n }
 
-// costs has the common calls. A change that makes one of them more expensive has to change a number here. TestRequests in
-// package tests has their FUSE requests.
+// costs has the common calls. A change that makes one of them more expensive has to change a number
+// here. TestRequests in package tests has their FUSE requests.
 var costs = []struct {
 	want cost
 	what string
@@ -118,8 +122,9 @@ func (p *pair) handOver(i int) {
 	p.other.stat(p.leader.files[i])
 }
 
-// least is what a call costs in the best of some repetitions: leases and other work in the background come between. The first
-// one does not count, as it starts from the state that the call before has left.
+// least is what a call costs in the best of some repetitions: leases and other work in the
+// background come between. The first one does not count, as it starts from the state that the call
+// before has left.
 func (p *pair) least(call func(p *pair, i int)) (best cost) {
 	runtime.MemProfileRate = 0
 	before := p.cost()
@@ -150,7 +155,8 @@ func (p *pair) cost() cost {
 	return cost{messages, meta.Reads, meta.Writes, meta.Flushes, data.Reads, data.Writes, data.Flushes, p.allocations()}
 }
 
-// allocations counts what the heap profile has of the product. Totals would be mostly those of the simulated disks.
+// allocations counts what the heap profile has of the product. Totals would be mostly those of the
+// simulated disks.
 func (p *pair) allocations() (sum int64) {
 	if invariants.Enabled {
 		return 0
@@ -173,7 +179,8 @@ func (p *pair) allocations() (sum int64) {
 	return sum
 }
 
-// isProduct reports whether the product made an allocation. Refills of pools do not count: the collections of this test empty them.
+// isProduct reports whether the product made an allocation. Refills of pools do not count: the
+// collections of this test empty them.
 func isProduct(stack []uintptr) (is bool) {
 	for frames, more := runtime.CallersFrames(stack), true; more; {
 		var f runtime.Frame
@@ -212,7 +219,10 @@ type user struct {
 
 func newPair(t *testing.T) *pair {
 	c := newCluster(t, 1, 1, 1)
-	return &pair{c: c, leader: newUser(t, c.hosts[0]), other: newUser(t, c.hosts[1]), names: strings.Fields("a b c d e f g h i"), stacks: make(map[[32]uintptr]bool)}
+	return &pair{
+		c: c, leader: newUser(t, c.hosts[0]), other: newUser(t, c.hosts[1]), names: strings.Fields("a b c d e f g h i"),
+		stacks: make(map[[32]uintptr]bool),
+	}
 }
 
 func (p *pair) close() {

@@ -263,7 +263,8 @@ func checkDisks(t testing.TB, what string, d disks) *check.Report {
 func checkRest(t testing.TB, what string, d disks, inodes int) {
 	t.Helper()
 	if r := checkDisks(t, what, d); r.ByRule[23] != 0 || r.Inodes != uint64(inodes) {
-		t.Errorf("%s: %d log trees of mounts that are gone, %d inodes, of which %d can be reached", what, r.ByRule[23], r.Inodes, inodes)
+		t.Errorf("%s: %d log trees of mounts that are gone, %d inodes, of which %d can be reached", what,
+			r.ByRule[23], r.Inodes, inodes)
 	}
 }
 
@@ -320,7 +321,8 @@ func (h *history) find(t *testing.T, n *node, what string, cut int) (inodes int)
 			diffs += fmt.Sprintf("\n  not as after operation %d: %s", k, d)
 		}
 	}
-	t.Errorf("%s: the volume is in no state between operations %d, which was synced, and %d:%s\noperations:\n  %s", what, first, last, diffs, h.trace.last(last))
+	t.Errorf("%s: the volume is in no state between operations %d, which was synced, and %d:%s\noperations:\n  %s",
+		what, first, last, diffs, h.trace.last(last))
 	return len(got)
 }
 
@@ -383,7 +385,8 @@ func (h *history) cutAll(t *testing.T, some int, repeat string, seed uint64) (cu
 	p := newPlayer(t, h.base, h.events)
 	for cut := range len(h.events) + 1 {
 		p.seek(cut)
-		if only != ^uint64(0) && uint64(cut) != only || only == ^uint64(0) && cut%stride != 0 && !slices.Contains(h.synced, cut) {
+		if only != ^uint64(0) && uint64(cut) != only || only == ^uint64(0) && cut%stride != 0 &&
+			!slices.Contains(h.synced, cut) {
 			continue
 		}
 		rng := rand.New(rand.NewPCG(seed, uint64(cut)+1))
@@ -413,7 +416,8 @@ func TestPowerCut(t *testing.T) {
 				return
 			}
 			cuts := h.cutAll(t, 40, fmt.Sprintf("SEED=%d STEPS=%d", seed, steps), seed)
-			t.Logf("campaign: power cut: seed %d, %d operations, %d log merges, %d pieces of compactions, %d writes and flushes, %d metadata blocks reused, %d cuts",
+			t.Logf("campaign: power cut: seed %d, %d operations, %d log merges, %d pieces of compactions, "+
+				"%d writes and flushes, %d metadata blocks reused, %d cuts",
 				seed, steps, h.merged, h.packed, len(h.events), h.reused(), cuts)
 		})
 	}

@@ -85,7 +85,8 @@ func damage(t *testing.T, d *simdisk.Disk, live [][2]int, rng *rand.Rand) (text 
 		if err := block.WriteAt(d, buf, int64(b[0])); err != nil {
 			t.Fatal(err)
 		}
-		text += fmt.Sprintf(" block at %d, magic %v, checksum repaired %v;", b[0], format.Magic(binary.LittleEndian.Uint32(buf[4:])), repaired)
+		text += fmt.Sprintf(" block at %d, magic %v, checksum repaired %v;", b[0],
+			format.Magic(binary.LittleEndian.Uint32(buf[4:])), repaired)
 	}
 	if err := d.Flush(); err != nil {
 		t.Fatal(err)
@@ -112,7 +113,8 @@ func mutate(b []byte, rng *rand.Rand) {
 	case 2:
 		binary.LittleEndian.PutUint16(b[off&^1:], uint16(pick(rng, []int{0, 1, 48, 0xffff, 0x8000, rng.IntN(65536)})))
 	case 3:
-		binary.LittleEndian.PutUint64(b[off&^7:], pick(rng, []uint64{0, 1, ^uint64(0), 1 << 63, rng.Uint64(), rng.Uint64N(4000)}))
+		binary.LittleEndian.PutUint64(b[off&^7:],
+			pick(rng, []uint64{0, 1, ^uint64(0), 1 << 63, rng.Uint64(), rng.Uint64N(4000)}))
 	case 4:
 		copy(b[off&^7:off&^7+8], b[32+rng.IntN(len(b)-40)&^7:])
 	case 5:
@@ -264,6 +266,7 @@ func TestDamage(t *testing.T) {
 				runtime.GC() // gives back what caches hold outside of the heap
 			}
 		}
-		t.Logf("campaign: damaged metadata in process: seed %d, %d and %d blocks in use, %d rounds", seed, len(live[0]), len(live[1]), rounds)
+		t.Logf("campaign: damaged metadata in process: seed %d, %d and %d blocks in use, %d rounds", seed, len(live[0]),
+			len(live[1]), rounds)
 	}
 }

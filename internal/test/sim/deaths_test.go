@@ -34,12 +34,14 @@ func TestDeathTimes(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					took := killOne(t, seed, v.leader)
 					if worst = max(worst, took); took > v.limit {
-						t.Errorf("repeat with SEED=%d: the survivors waited %v for a dead %s, may be %v", seed, took, v.name, v.limit)
+						t.Errorf("repeat with SEED=%d: the survivors waited %v for a dead %s, may be %v", seed,
+							took, v.name, v.limit)
 					}
 				})
 			})
 		}
-		t.Logf("campaign: simulated death of a %s: the survivors waited %v at the longest of %d runs", v.name, worst, len(list))
+		t.Logf("campaign: simulated death of a %s: the survivors waited %v at the longest of %d runs",
+			v.name, worst, len(list))
 	}
 }
 

@@ -355,7 +355,10 @@ func TestEveryIO(t *testing.T) {
 					continue
 				}
 				for _, kind := range []fault{failed, short, done, dropped, delayed} {
-					r := &faultRun{states: states, f: &injector{at: at, kind: kind}, what: fmt.Sprintf("repeat with SEED=%d STEPS=%d IO=%d: %s", seed, steps, at, kind)}
+					r := &faultRun{
+						states: states, f: &injector{at: at, kind: kind},
+						what: fmt.Sprintf("repeat with SEED=%d STEPS=%d IO=%d: %s", seed, steps, at, kind),
+					}
 					synctest.Test(t, func(t *testing.T) {
 						r.t = t
 						r.run(base, steps, seed)
@@ -368,7 +371,8 @@ func TestEveryIO(t *testing.T) {
 					}
 				}
 			}
-			t.Logf("campaign: every I/O: seed %d, %d operations, %d log merges, %d I/Os, %d runs, %d without a fault", seed, steps, merged, total, runs, missed)
+			t.Logf("campaign: every I/O: seed %d, %d operations, %d log merges, %d I/Os, %d runs, %d without a fault",
+				seed, steps, merged, total, runs, missed)
 		})
 	}
 }

@@ -108,7 +108,8 @@ func (o *opener) ask(op simdisk.FaultOp) error {
 
 // watched does one operation and looks at it if it writes a quorum or super block.
 func (o *opener) watched(op []block.Op) error {
-	if !op[0].Write || op[0].Off >= int64(format.QuorumBlkno+format.QuorumSlots)<<format.SmallShift || o.s.super == nil {
+	if !op[0].Write || op[0].Off >= int64(format.QuorumBlkno+format.QuorumSlots)<<format.SmallShift ||
+		o.s.super == nil {
 		return o.Opener.Do(op)
 	}
 	o.s.mu.Lock()

@@ -26,14 +26,16 @@ func (p *pair) holdDataFlush() (release func()) {
 	return func() { close(held) }
 }
 
-// TestDataHangsInJointCommit: the data device of the leader hangs in an fsync. Other mounts commit meanwhile, and the
-// volume does not have the transaction of the leader before its data.
+// TestDataHangsInJointCommit: the data device of the leader hangs in an fsync. Other mounts commit
+// meanwhile, and the volume does not have the transaction of the leader before its data.
 func TestDataHangsInJointCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t)
 		durable := func() uint64 {
 			rng := rand.New(rand.NewPCG(1, 1))
-			return checkDisks(t, "after a power cut", disks{p.c.disks[metaDisk].Crash(rng, 0), p.c.disks[dataDisk].Crash(rng, 0)}).Inodes
+			return checkDisks(t, "after a power cut", disks{
+				p.c.disks[metaDisk].Crash(rng, 0), p.c.disks[dataDisk].Crash(rng, 0),
+			}).Inodes
 		}
 		before := durable()
 		release := p.holdDataFlush()
@@ -60,8 +62,8 @@ func TestDataHangsInJointCommit(t *testing.T) {
 	})
 }
 
-// TestOrderOfFsync: all that an fsync writes is flushed before its super block is written, in joint commits and in others.
-// The short form of TestPowerCut rarely cuts at that moment.
+// TestOrderOfFsync: all that an fsync writes is flushed before its super block is written, in joint
+// commits and in others. The short form of TestPowerCut rarely cuts at that moment.
 func TestOrderOfFsync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tape, d := record(newDisksOf(t, largeMeta, dataSize))
@@ -82,7 +84,8 @@ func TestOrderOfFsync(t *testing.T) {
 				if e.disk == metaDisk && e.flush {
 					flushes[i]++
 				} else if e.disk == metaDisk && e.off == block.SuperOff && unflushed != [2]bool{} {
-					t.Errorf("fsync %d: writes to metadata and data are not flushed before the super block: %v", i, unflushed)
+					t.Errorf("fsync %d: writes to metadata and data are not flushed before the super block: %v",
+						i, unflushed)
 				}
 				unflushed[e.disk] = !e.flush
 			}

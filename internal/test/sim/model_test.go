@@ -237,7 +237,8 @@ func readVolume(v *volume.Volume) (snapshot, error) {
 		for _, name := range slices.Sorted(maps.Keys(s.ents)) {
 			a, err := v.Lookup(root, ino, name)
 			if err != nil || a.Ino != s.ents[name] {
-				return nil, fmt.Errorf("lookup of %q in %d gives %d, the list says %d: %w", name, ino, a.Ino, s.ents[name], err)
+				return nil, fmt.Errorf("lookup of %q in %d gives %d, the list says %d: %w", name, ino,
+					a.Ino, s.ents[name], err)
 			}
 			v.Forget(a.Ino, 1)
 			queue = append(queue, a.Ino)
@@ -264,7 +265,8 @@ func differ(got, want *state) string {
 		return "entries: " + cmp.Diff(want.ents, got.ents)
 	}
 	if !maps.Equal(got.xattrs, want.xattrs) {
-		return fmt.Sprintf("xattrs %v, want %v", slices.Sorted(maps.Keys(got.xattrs)), slices.Sorted(maps.Keys(want.xattrs)))
+		return fmt.Sprintf("xattrs %v, want %v", slices.Sorted(maps.Keys(got.xattrs)),
+			slices.Sorted(maps.Keys(want.xattrs)))
 	}
 	if got.target != want.target {
 		return "target"

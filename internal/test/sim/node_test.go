@@ -65,7 +65,8 @@ func newDisksOf(t testing.TB, meta uint64, data int64) (d [2]*simdisk.Disk) {
 	d[dataDisk] = simdisk.New(data+spareSize, simdisk.Options{Name: "data"})
 	_, err := mkfs.Format(d[metaDisk], d[dataDisk], mkfs.Options{
 		Slots: map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:12345")}, AllowSmall: true, Force: true,
-		MaxMetaSize: meta, MaxDataSize: uint64(data), Fsid: 0x5c07f5, UUID: [16]byte{1}, Time: time.Unix(1_000_000_000, 0),
+		MaxMetaSize: meta, MaxDataSize: uint64(data), Fsid: 0x5c07f5, UUID: [16]byte{1},
+		Time: time.Unix(1_000_000_000, 0),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -132,13 +133,16 @@ func startServer(t testing.TB, d disks, rng *rand.Rand) (*node, error) {
 		return nil, err
 	}
 	seqs := rand.New(rand.NewPCG(rng.Uint64(), 1))
-	cache := block.NewCache(d[metaDisk], block.CacheOptions{Fsid: n.super.Hdr.Fsid, Budget: cacheSize, Seq: lockedSeq(seqs)})
+	cache := block.NewCache(d[metaDisk], block.CacheOptions{
+		Fsid: n.super.Hdr.Fsid, Budget: cacheSize, Seq: lockedSeq(seqs),
+	})
 	n.net = testcluster.New(n.super)
 	n.srv, err = n.net.Start(context.Background(), server.Options{
 		Meta: d[metaDisk], Data: d[dataDisk], Super: n.super, Rid: n.rid, Term: 1, Cache: cache,
 		Suspects: func() ([]quorum.Suspect, bool, error) { return nil, false, nil }, Log: n.log,
 		Fences:   server.NewFenceTable(server.FenceOptions{Proof: n.dead}),
-		Counters: &n.count, ForceMerge: func() bool { return n.merge.Swap(false) }, ForceRotate: func() bool { return true },
+		Counters: &n.count, ForceMerge: func() bool { return n.merge.Swap(false) },
+		ForceRotate: func() bool { return true },
 	})
 	return n, err
 }
@@ -151,7 +155,10 @@ func (n *node) dead(rid format.Rid) bool {
 
 // guest mounts the volume once more.
 func (n *node) guest(rng *rand.Rand) (*node, error) {
-	g := &node{d: n.d, log: n.log, super: n.super, srv: n.srv, net: n.net, rid: format.Rid(rng.Uint64() | 1), work: n.work, items: n.items}
+	g := &node{
+		d: n.d, log: n.log, super: n.super, srv: n.srv, net: n.net, rid: format.Rid(rng.Uint64() | 1),
+		work: n.work, items: n.items,
+	}
 	n.guests = append(n.guests, g)
 	return g, g.mount(rng)
 }
@@ -177,14 +184,16 @@ func (n *node) Revoke(lk *lock.Lock, old, new format.LockMode, dirty uint64) err
 
 func (n *node) handlers() map[format.NetCmd]rpc.Handler {
 	return rpc.Handlers(
-		rpc.MountInvalidate.Serve(func(id uint64, l format.NetLock, _ func(format.NetLock, error)) { n.locks.HandleInvalidate(id, l) }),
-		rpc.MountOpenInoMap.Serve(func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
-			r := format.NetOpenInoMap{Args: args}
-			if v := n.vol.Load(); v != nil {
-				r.Bits = v.OpenMap(args.Group)
-			}
-			reply(r, nil)
-		}),
+		rpc.MountInvalidate.Serve(
+			func(id uint64, l format.NetLock, _ func(format.NetLock, error)) { n.locks.HandleInvalidate(id, l) }),
+		rpc.MountOpenInoMap.Serve(
+			func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
+				r := format.NetOpenInoMap{Args: args}
+				if v := n.vol.Load(); v != nil {
+					r.Bits = v.OpenMap(args.Group)
+				}
+				reply(r, nil)
+			}),
 		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
 			n.eng.SyncAsync()
 			reply(rpc.Empty{}, nil)
@@ -204,12 +213,15 @@ func (n *node) mount(rng *rand.Rand) (err error) {
 		Respond: func(id uint64, l format.NetLock) { rpc.MountInvalidate.Respond(n.local.Client, id, l) },
 		Revoker: n, Log: n.log,
 	})
-	o := testcluster.ClientOptions{Rid: n.rid, Reopen: n.leads, Handle: n.handlers()} // a guest that rests must have no transaction open
+	// a guest that rests must have no transaction open
+	o := testcluster.ClientOptions{Rid: n.rid, Reopen: n.leads, Handle: n.handlers()}
 	if n.local, err = n.net.Connect(context.Background(), n.srv, o); err != nil {
 		return err
 	}
 	seqs := rand.New(rand.NewPCG(rng.Uint64(), 2))
-	cache := block.NewCache(n.d[metaDisk], block.CacheOptions{Fsid: n.super.Hdr.Fsid, Budget: cacheSize, Seq: lockedSeq(seqs)})
+	cache := block.NewCache(n.d[metaDisk], block.CacheOptions{
+		Fsid: n.super.Hdr.Fsid, Budget: cacheSize, Seq: lockedSeq(seqs),
+	})
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var pieces atomic.Int64
@@ -284,7 +296,8 @@ func (s service) CommitSrchCompact(ctx context.Context, c *format.SrchCompact) e
 	return s.Client.CommitSrchCompact(ctx, c)
 }
 
-// CommitJointly is for the mount of the server alone, as in a daemon. Each third transaction goes the way of other mounts.
+// CommitJointly is for the mount of the server alone, as in a daemon. Each third transaction goes
+// the way of other mounts.
 func (s service) CommitJointly(lt format.LogTrees, w *block.Writer, ready func() bool) bool {
 	return s.n.leads && s.n.commits.Add(1)%3 != 0 && s.n.srv.CommitJointly(lt, w, ready)
 }

@@ -117,7 +117,10 @@ func (n *node) crowd(rng *rand.Rand) error {
 
 // oneState is a history in which a volume stays as a node sees it.
 func oneState(base [2]*simdisk.Disk, s snapshot, n *node) *history {
-	return &history{base: base, states: []snapshot{s}, sizes: []sizes{sizesOf(n.srv.Super())}, began: []int{0}, synced: []int{0}, trace: &workload{}}
+	return &history{
+		base: base, states: []snapshot{s}, sizes: []sizes{sizesOf(n.srv.Super())}, began: []int{0}, synced: []int{0},
+		trace: &workload{},
+	}
 }
 
 // reclaim records how a node takes back what dead mounts had, deletes what they had open, and
@@ -241,7 +244,8 @@ func TestOneState(t *testing.T) {
 					return
 				}
 				cuts := h.cutAll(t, x.some, fmt.Sprintf("SEED=%d", seed), seed)
-				t.Logf("campaign: power cut while %s: seed %d, %d writes and flushes, %d cuts", x.name, seed, len(h.events), cuts)
+				t.Logf("campaign: power cut while %s: seed %d, %d writes and flushes, %d cuts", x.name, seed,
+					len(h.events), cuts)
 			})
 		}
 	}

@@ -51,7 +51,8 @@ func (w *workload) resize() error {
 	next.meta = min(next.meta+w.rng.Uint64N(3), uint64(w.n.d[metaDisk].Size())>>format.LargeShift)
 	next.data = min(next.data+w.rng.Uint64N(1000), uint64(w.n.d[dataDisk].Size())>>format.SmallShift)
 	w.logf("resize from %+v to %+v", w.sizes, next)
-	return w.ask(format.CmdResizeDevices, format.Bytes(&format.NetResize{MetaBlocks: next.meta, DataBlocks: next.data}), next)
+	return w.ask(format.CmdResizeDevices,
+		format.Bytes(&format.NetResize{MetaBlocks: next.meta, DataBlocks: next.data}), next)
 }
 
 // setZones sets the option data_alloc_zone_blocks, or clears it.

@@ -45,8 +45,8 @@ func plainDatagram(q format.QuorumMsg) []byte {
 	return format.Bytes(&q)
 }
 
-// TestStrangerChangesNothing lets a process that knows the volume's id act as a client and as a voter,
-// hold connections, and ask for the port of a member.
+// TestStrangerChangesNothing lets a process that knows the volume's id act as a client and as a
+// voter, hold connections, and ask for the port of a member.
 func TestStrangerChangesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := keyCluster(t, 1, 3, 1, true)
@@ -96,7 +96,8 @@ func TestStrangerChangesNothing(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		v := late.run.Load().m.Load().Vitals()
 		if client.Term() != 0 || v.Cluster.Term != term || len(v.Mounts) != len(all)+1 {
-			t.Errorf("the stranger got term %d; the cluster has term %d and mounts %v", client.Term(), v.Cluster.Term, v.Mounts)
+			t.Errorf("the stranger got term %d; the cluster has term %d and mounts %v", client.Term(),
+				v.Cluster.Term, v.Mounts)
 		}
 		if v.ClusterKey.Refused != strangerAddr.String() {
 			t.Errorf("the status of another mount does not name the stranger: %+v", v.ClusterKey)

@@ -74,7 +74,8 @@ func (c *cluster) checkLocks() {
 				continue
 			}
 			if h, ok := held[what]; ok && (h.mode != mode || mode == format.LockWrite) {
-				c.errorf("mounts %016x and %016x have lock %s in modes %v and %v", uint64(h.rid), uint64(m.Rid()), what, h.mode, mode)
+				c.errorf("mounts %016x and %016x have lock %s in modes %v and %v", uint64(h.rid), uint64(m.Rid()),
+					what, h.mode, mode)
 			}
 			held[what] = holding{mode, m.Rid()}
 			c.locks++
@@ -164,7 +165,9 @@ var troubles = []struct {
 		h.links(simnet.Link{Cut: true}, simnet.Link{Cut: true}, last)
 	}},
 	{8, false, func(_ *cluster, h *host, last time.Duration, rng *rand.Rand) {
-		bad := simnet.Link{Delay: normal.Delay, Jitter: time.Millisecond << rng.IntN(9), Loss: rng.IntN(60), Twice: rng.IntN(60)}
+		bad := simnet.Link{
+			Delay: normal.Delay, Jitter: time.Millisecond << rng.IntN(9), Loss: rng.IntN(60), Twice: rng.IntN(60),
+		}
 		h.links(bad, bad, last)
 	}},
 }
@@ -195,8 +198,8 @@ func (c *cluster) trouble(rng *rand.Rand) {
 // and search files come often, so that hosts die in the middle of them.
 var triggers = []string{
 	"log_merge_force_finalize_ours", "log_merge_force_finalize_ours", "log_merge_force_partial",
-	"srch_force_log_rotate", "srch_force_log_rotate", "srch_force_log_rotate", "srch_compact_logs_pad_safe", "srch_merge_stop_safe",
-	"block_remove_stale", "reclaim_skip_finalize", "statfs_lock_purge", "alloc_fill_freed_list",
+	"srch_force_log_rotate", "srch_force_log_rotate", "srch_force_log_rotate", "srch_compact_logs_pad_safe",
+	"srch_merge_stop_safe", "block_remove_stale", "reclaim_skip_finalize", "statfs_lock_purge", "alloc_fill_freed_list",
 }
 
 // arm sets a trigger on all mounts: it fires on the next leaders too.
@@ -256,7 +259,8 @@ func (c *cluster) heal() bool {
 	begin := time.Now()
 	for time.Since(begin) < noticeTime || time.Now().Before(c.held) || len(c.mounts()) < len(c.hosts) {
 		if time.Since(begin) > healTime {
-			c.errorf("only %d of %d hosts have a mount %v after the last fault", len(c.mounts()), len(c.hosts), healTime)
+			c.errorf("only %d of %d hosts have a mount %v after the last fault", len(c.mounts()),
+				len(c.hosts), healTime)
 			c.explain()
 			return false
 		}
@@ -292,7 +296,9 @@ func (c *cluster) heal() bool {
 // explain logs what each host waits for.
 func (c *cluster) explain() {
 	for _, h := range c.hosts {
-		for _, name := range []string{"sysfs/quorum_status.json", "debugfs/server_locks", "debugfs/client_locks", "debugfs/messages"} {
+		for _, name := range []string{
+			"sysfs/quorum_status.json", "debugfs/server_locks", "debugfs/client_locks", "debugfs/messages",
+		} {
 			status := h.run.Load().status.Load()
 			if status == nil {
 				c.t.Logf("host %s has not got as far as a status tree", h.addr)
@@ -371,8 +377,11 @@ func runCluster(t *testing.T, seed uint64, length time.Duration, beside ...func(
 	close(done)
 	checkDisks(t, fmt.Sprintf("SEED=%d: at the end", seed), disks{c.disks[0], c.disks[1]})
 	f, n := &c.files, c.net.Counters()
-	t.Logf("campaign: cluster: seed %d, %d hosts, %v, %d killed, %d fenced, %d power cuts, term %d, %d super blocks, %d log merges, %d compactions, %d locks seen, %d changes, %d looks, %d syncs, after kills %d kept, %d lost, network %+v",
-		seed, len(c.hosts), time.Since(begin).Round(time.Second), c.killed, c.fenced.Load(), c.cuts, c.term, c.supers, c.merges.Load(), c.compactions.Load(), c.locks, f.ops, f.reads, f.syncs, f.kept, f.lost, n)
+	t.Logf("campaign: cluster: seed %d, %d hosts, %v, %d killed, %d fenced, %d power cuts, term %d, %d super blocks, "+
+		"%d log merges, %d compactions, %d locks seen, %d changes, %d looks, %d syncs, after kills %d kept, %d lost, "+
+		"network %+v",
+		seed, len(c.hosts), time.Since(begin).Round(time.Second), c.killed, c.fenced.Load(), c.cuts, c.term, c.supers,
+		c.merges.Load(), c.compactions.Load(), c.locks, f.ops, f.reads, f.syncs, f.kept, f.lost, n)
 	return c.ops.Load() + n.Datagrams + n.Writes
 }
 
@@ -385,5 +394,6 @@ func TestCluster(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { events += runCluster(t, seed, 2*time.Minute) })
 		})
 	}
-	t.Logf("campaign: clusters: %d runs, %d I/Os and messages, %.2f seeds a second", len(list), events, float64(len(list))/time.Since(begin).Seconds())
+	t.Logf("campaign: clusters: %d runs, %d I/Os and messages, %.2f seeds a second", len(list), events,
+		float64(len(list))/time.Since(begin).Seconds())
 }

@@ -45,7 +45,9 @@ func (c *creator) run(dir format.Ino, end time.Time, syncEvery int) {
 }
 
 // startCreators starts a creator on each mount, in a new directory.
-func startCreators(t *testing.T, all []*mount.Mount, last time.Duration, syncEvery int) (dir format.Ino, list []*creator, wait func()) {
+func startCreators(
+	t *testing.T, all []*mount.Mount, last time.Duration, syncEvery int,
+) (dir format.Ino, list []*creator, wait func()) {
 	d, err := all[0].Volume().Mkdir(root, format.RootIno, "shared", 0o755)
 	if err == nil {
 		err = all[0].Volume().Fsync(root, d.Ino)
@@ -105,9 +107,11 @@ func TestManyMounts(t *testing.T) {
 			}
 			commits *= 1000 / float64(files)
 			if commits > s.commits || fewest < files/s.mounts/4 {
-				t.Errorf("%d mounts: %.1f commits for 1000 files; one mount created %d of %d", s.mounts, commits, fewest, files)
+				t.Errorf("%d mounts: %.1f commits for 1000 files; one mount created %d of %d", s.mounts,
+					commits, fewest, files)
 			}
-			t.Logf("campaign: %d mounts in one directory: %.2f times the rate of one, %.1f commits for 1000 files, longest call %v",
+			t.Logf("campaign: %d mounts in one directory: %.2f times the rate of one, %.1f commits for 1000 files, "+
+				"longest call %v",
 				s.mounts, float64(files)/float64(s.last/createTime), commits, longest.Round(time.Millisecond))
 			c.closeAndCheck(all)
 		})

@@ -165,7 +165,8 @@ func (w *workload) note() error {
 			return fmt.Errorf("attributes after the operation: %w", err)
 		}
 		if a.Nlink != n.attr.Nlink || n.kind() == sIFREG && a.Size != uint64(len(n.data)) {
-			return fmt.Errorf("inode %d has %d links and size %d, want %d and %d", a.Ino, a.Nlink, a.Size, n.attr.Nlink, len(n.data))
+			return fmt.Errorf("inode %d has %d links and size %d, want %d and %d", a.Ino, a.Nlink, a.Size,
+				n.attr.Nlink, len(n.data))
 		}
 		n.change(func(s *state) { s.attr = a })
 	}
@@ -428,7 +429,8 @@ func (w *workload) put(n *inode, off, size int, flags uint32) error {
 	n.change(func(s *state) {
 		s.data = append(slices.Clone(s.data), make([]byte, max(0, off+size-len(s.data)))...)
 		copy(s.data[off:], data)
-		s.mapped = append(slices.Clone(s.mapped), make([]bool, max(0, (off+size+sectorSize-1)/sectorSize-len(s.mapped)))...)
+		s.mapped = append(slices.Clone(s.mapped),
+			make([]bool, max(0, (off+size+sectorSize-1)/sectorSize-len(s.mapped)))...)
 		for b := off / sectorSize; b*sectorSize < off+size; b++ {
 			s.mapped[b] = true
 		}
@@ -504,7 +506,9 @@ func scatter(v *volume.Volume, ino format.Ino, off, extents int) error {
 
 func (w *workload) chmod() error {
 	n := pick(w.rng, w.m.all(func(n *inode) bool { return n.kind() != sIFLNK }))
-	s := volume.SetAttr{Valid: volume.SetMode | volume.SetUID | volume.SetMtimeNow, Mode: w.rng.Uint32N(0o1000), UID: w.rng.Uint32N(5)}
+	s := volume.SetAttr{
+		Valid: volume.SetMode | volume.SetUID | volume.SetMtimeNow, Mode: w.rng.Uint32N(0o1000), UID: w.rng.Uint32N(5),
+	}
 	w.logf("chmod %d to %o of %d", n.attr.Ino, s.Mode, s.UID)
 	_, err := w.n.v().Setattr(root, n.attr.Ino, &s)
 	w.touch(n)

@@ -98,7 +98,8 @@ func TestCrash(t *testing.T) {
 		t.Errorf("%d states", len(seen))
 	}
 	for s := range seen {
-		if s[0] != 1 || !strings.Contains("\x01\x02", s[1:2]) || !strings.Contains("\x01\x02\x03", s[2:3]) || !strings.Contains("\x01\x03", s[3:]) {
+		if s[0] != 1 || !strings.Contains("\x01\x02", s[1:2]) || !strings.Contains("\x01\x02\x03", s[2:3]) ||
+			!strings.Contains("\x01\x03", s[3:]) {
 			t.Errorf("impossible state %v", []byte(s))
 		}
 	}
@@ -194,7 +195,8 @@ func TestFaultAtEveryOperation(t *testing.T) {
 		if (d.Unflushed() != 0) != (bad == 5) {
 			t.Errorf("fault at %d: %d sectors unflushed", bad, d.Unflushed())
 		}
-		if diff := cmp.Diff(simdisk.FaultOp{Write: true, Off: 2 * sector, Len: sector, N: 3, Opener: "sim"}, asked[2]); diff != "" {
+		if diff := cmp.Diff(simdisk.FaultOp{Write: true, Off: 2 * sector, Len: sector, N: 3, Opener: "sim"},
+			asked[2]); diff != "" {
 			t.Errorf("operation: %s", diff)
 		}
 		if diff := cmp.Diff(simdisk.FaultOp{Flush: true, N: 5, Opener: "sim"}, asked[4]); diff != "" {
@@ -224,7 +226,9 @@ func TestOpeners(t *testing.T) {
 	a.Kill()
 	buf := block.AlignedBuf(sector)
 	defer block.FreeBuf(buf)
-	for what, err := range map[string]error{"read": block.ReadAt(a, buf, 0), "write": block.WriteAt(a, buf, 0), "flush": a.Flush()} {
+	for what, err := range map[string]error{
+		"read": block.ReadAt(a, buf, 0), "write": block.WriteAt(a, buf, 0), "flush": a.Flush(),
+	} {
 		if !errors.Is(err, simdisk.ErrKilled) {
 			t.Errorf("%s after Kill: %v", what, err)
 		}
@@ -256,7 +260,9 @@ func TestCounters(t *testing.T) {
 	write(t, d, 0, 1, 2)
 	read(t, d, 4)
 	flush(t, d)
-	want := simdisk.Counters{Ops: 3, Reads: 1, Writes: 1, Flushes: 1, Batches: 2, BytesRead: 4 * sector, BytesWritten: 2 * sector}
+	want := simdisk.Counters{
+		Ops: 3, Reads: 1, Writes: 1, Flushes: 1, Batches: 2, BytesRead: 4 * sector, BytesWritten: 2 * sector,
+	}
 	if diff := cmp.Diff(want, d.Counters()); diff != "" {
 		t.Error(diff)
 	}

@@ -75,8 +75,9 @@ func (c *Conn) sendLocked(p packet) {
 	after(at.Sub(now), c.arrive)
 }
 
-// after calls fn in a goroutine of its own after d. It starts no timer that is due at once: in fake time Go 1.26 runs
-// such timers on several threads with one context of the race detector, which then crashes.
+// after calls fn in a goroutine of its own after d. It starts no timer that is due at once: in fake
+// time Go 1.26 runs such timers on several threads with one context of the race detector, which
+// then crashes.
 func after(d time.Duration, fn func()) {
 	if d <= 0 {
 		go fn()

@@ -123,7 +123,10 @@ type Host struct {
 
 // Host makes the host of an address, in place of one that was killed.
 func (n *Net) Host(addr netip.Addr) *Host {
-	h := &Host{n: n, addr: addr, port: 32768, sockets: make(map[uint16]*Socket), listeners: make(map[uint16]*Listener), conns: make(map[*Conn]bool)}
+	h := &Host{
+		n: n, addr: addr, port: 32768, sockets: make(map[uint16]*Socket), listeners: make(map[uint16]*Listener),
+		conns: make(map[*Conn]bool),
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.hosts[addr] = h

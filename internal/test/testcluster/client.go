@@ -44,8 +44,8 @@ func (c *Cluster) clientLocked(o ClientOptions, server netip.AddrPort) *Client {
 	m := &Client{c: c, server: server, refused: make(chan error, 1)}
 	m.host, m.Addr = c.hostLocked()
 	m.Client = rpc.NewClient(rpc.ClientOptions{
-		Fsid: c.super.Hdr.Fsid, FmtVers: c.super.FmtVers, Rid: o.Rid, Quorum: o.Quorum, Reopen: o.Reopen, Dial: m.dial, Handle: handle,
-		OnFileLocks: o.OnFileLocks,
+		Fsid: c.super.Hdr.Fsid, FmtVers: c.super.FmtVers, Rid: o.Rid, Quorum: o.Quorum, Reopen: o.Reopen,
+		Dial: m.dial, Handle: handle, OnFileLocks: o.OnFileLocks,
 	})
 	c.clients = append(c.clients, m)
 	return m
@@ -54,12 +54,22 @@ func (c *Cluster) clientLocked(o ClientOptions, server netip.AddrPort) *Client {
 // idle answers for a mount that has no locks and no open inodes.
 func idle() map[format.NetCmd]rpc.Handler {
 	return rpc.Handlers(
-		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) { reply(rpc.Empty{}, nil) }),
-		rpc.MountLockRecover.Serve(func(_ uint64, _ format.Key, reply func([]format.NetLock, error)) { reply(nil, nil) }),
-		rpc.MountInvalidate.Serve(func(_ uint64, l format.NetLock, reply func(format.NetLock, error)) { reply(l, nil) }),
-		rpc.MountOpenInoMap.Serve(func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
-			reply(format.NetOpenInoMap{Args: args}, nil)
+		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
+			reply(rpc.Empty{},
+				nil)
 		}),
+		rpc.MountLockRecover.Serve(func(_ uint64, _ format.Key, reply func([]format.NetLock, error)) {
+			reply(nil,
+				nil)
+		}),
+		rpc.MountInvalidate.Serve(func(_ uint64, l format.NetLock, reply func(format.NetLock, error)) {
+			reply(l,
+				nil)
+		}),
+		rpc.MountOpenInoMap.Serve(
+			func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
+				reply(format.NetOpenInoMap{Args: args}, nil)
+			}),
 	)
 }
 

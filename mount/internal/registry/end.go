@@ -70,13 +70,15 @@ func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, device
 		case verdict == Unknown:
 			return ErrUnknown
 		case verdict == Suspended:
-			once(&killed, "killing a stopped daemon that might write when it goes on", &e, func() error { return e.signal(unix.SIGKILL) })
+			once(&killed, "killing a stopped daemon that might write when it goes on",
+				&e, func() error { return e.signal(unix.SIGKILL) })
 		case verdict == Dying && time.Since(dying) > killGrace && e.stuck():
 			once(&cut, cutOff, &e, e.cut)
 		case verdict == Alive && running >= endGrace:
 			once(&killed, "killing a daemon that does not end", &e, func() error { return e.signal(unix.SIGKILL) })
 		case verdict == Alive && running >= 0:
-			once(&told, "telling a daemon to end, since its mount is to be fenced", &e, func() error { return e.signal(FenceSignal) })
+			once(&told, "telling a daemon to end, since its mount is to be fenced", &e,
+				func() error { return e.signal(FenceSignal) })
 		}
 		select {
 		case <-ctx.Done():
@@ -193,7 +195,8 @@ func (r *Releaser) find() (stuck []Entry) {
 			continue
 		}
 		e, err := readEntry(path)
-		if err == nil && e.MountID != 0 && !r.done[e.MountID] && e.BootID == boot && e.Host == hostID() && e.localize() && e.stuck() {
+		if err == nil && e.MountID != 0 && !r.done[e.MountID] && e.BootID == boot && e.Host == hostID() &&
+			e.localize() && e.stuck() {
 			stuck = append(stuck, e)
 		}
 	}

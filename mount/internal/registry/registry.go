@@ -153,8 +153,10 @@ const (
 	Unknown   Verdict = iota // no entry of this host
 	Alive                    // its lock is held by a running process
 	Suspended                // its lock is held, and its process is stopped
-	Dying                    // its lock is held, but its process was killed or is gone: its last I/O is under way, or it is stuck
-	Dead                     // it cannot write to a device any more
+	// its lock is held, but its process was killed or is gone: its last I/O is under way, or it is
+	// stuck
+	Dying
+	Dead // it cannot write to a device any more
 )
 
 // Judge returns whether a mount that was registered on this host can still write. It is Dead if

@@ -67,7 +67,8 @@ func stuckChild(dir string) {
 	exitOn(err)
 	exitOn(r.Add(9, registry.Entry{Dir: dir, MountID: c.MountID()}))
 	go func() {
-		exitOn(c.Serve(fuse.NewProtocolServer(trap{fuse.NewDefaultRawFileSystem()}, &fuse.MountOptions{MaxWrite: 1 << 20})))
+		exitOn(c.Serve(fuse.NewProtocolServer(trap{fuse.NewDefaultRawFileSystem()},
+			&fuse.MountOptions{MaxWrite: 1 << 20})))
 	}()
 	fd, err := unix.Open(filepath.Join(dir, "f"), unix.O_RDONLY, 0)
 	exitOn(err)

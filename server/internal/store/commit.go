@@ -157,7 +157,8 @@ func (s *Store) turnListsLocked() error {
 	}
 	if s.toFill > 0 {
 		s.toFill--
-		if err := alloc.FillList(t, freed, s.metaAvailLocked(), format.AllocListNr, format.AllocListNr); err != nil && !errors.Is(err, alloc.ErrNoSpace) {
+		if err := alloc.FillList(t, freed, s.metaAvailLocked(), format.AllocListNr, format.AllocListNr); err != nil &&
+			!errors.Is(err, alloc.ErrNoSpace) {
 			return fmt.Errorf("server: commit: %w", err)
 		}
 		s.o.Counters.AllocFreedFill.Add(1)

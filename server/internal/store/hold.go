@@ -170,7 +170,8 @@ func (h *Hold) TakeMeta(list *format.AllocList) (done bool, err error) {
 func (h *Hold) MoveData(dst, src *format.AllocRoot, o alloc.MoveOptions) (done bool, err error) {
 	if alloc.ExtentCost(src)+alloc.ExtentCost(dst) > MoveBudget {
 		return false, &format.CorruptError{Device: h.s.cache.Device().Name(), Blkno: src.Root.Ref.Blkno,
-			Reason: fmt.Sprintf("server: free data extents in trees of height %d and %d", src.Root.Height, dst.Root.Height)}
+			Reason: fmt.Sprintf("server: free data extents in trees of height %d and %d", src.Root.Height,
+				dst.Root.Height)}
 	}
 	if (o.Total == 0 || o.Total >= src.TotalLen) && src.Root.Height > dst.Root.Height {
 		// All is to be in dst, so it may as well come out of the smaller tree.

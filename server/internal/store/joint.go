@@ -17,15 +17,16 @@ const jointFreed = 64
 var errDeclined = errors.New("server: joint commit declined")
 
 // CommitJointly is Update for a change that refers to blocks which are not durable yet: the dirty
-// blocks of w, a writer of the same device. It writes them with the store's own, in one batch and with one
-// flush. Then it calls ready, which reports whether all else is durable that the change refers to. Other changes
-// wait meanwhile, so ready must return soon.
+// blocks of w, a writer of the same device. It writes them with the store's own, in one batch and
+// with one flush. Then it calls ready, which reports whether all else is durable that the change
+// refers to. Other changes wait meanwhile, so ready must return soon.
 //
-// The change has a commit to itself, on the caller's goroutine, and is rolled back unless that gets as far as
-// the super block. So no other change sees it early, and fn must have no effect outside of the trees that needs an undo.
+// The change has a commit to itself, on the caller's goroutine, and is rolled back unless that gets
+// as far as the super block. So no other change sees it early, and fn must have no effect outside
+// of the trees that needs an undo.
 //
-// ok is false if the Store is busy or anything fails. Then the outcome is not known: the caller has to make its
-// blocks durable itself, and call Update. See doc/protocol.md#joint-commits.
+// ok is false if the Store is busy or anything fails. Then the outcome is not known: the caller has
+// to make its blocks durable itself, and call Update. See doc/protocol.md#joint-commits.
 func (s *Store) CommitJointly(w *block.Writer, ready func() bool, fn func(h *Hold) error) (ok bool) {
 	if s.check() != nil || !s.commits.runAlone() {
 		return false
@@ -47,10 +48,11 @@ func (s *Store) CommitJointly(w *block.Writer, ready func() bool, fn func(h *Hol
 	return err == nil
 }
 
-// writeJointlyLocked makes the change, and all durable that the next super block refers to. After an error the
-// trees are as before. It unlocks the Store while ready runs.
+// writeJointlyLocked makes the change, and all durable that the next super block refers to. After
+// an error the trees are as before. It unlocks the Store while ready runs.
 func (s *Store) writeJointlyLocked(w *block.Writer, ready func() bool, fn func(h *Hold) error) (err error) {
-	// Without dirty blocks each change goes to a copy, so that the roots are all there is to roll back.
+	// Without dirty blocks each change goes to a copy, so that the roots are all there is to roll
+	// back.
 	if s.pollFillFreedLocked(); s.broken != nil || s.writer.DirtyBlocks() > 0 || s.toFill > 0 {
 		return errDeclined
 	}
@@ -80,8 +82,10 @@ func (s *Store) writeJointlyLocked(w *block.Writer, ready func() bool, fn func(h
 	return nil
 }
 
-// listsDueLocked reports whether a joint commit has to refill or drain the lists of the next commit.
+// listsDueLocked reports whether a joint commit has to refill or drain the lists of the next
+// commit.
 func (s *Store) listsDueLocked() bool {
 	o := 1 - s.active
-	return s.super.ServerMetaAvail[o].FirstNr < FillLow || s.super.ServerMetaFreed[o].TotalNr > jointFreed || s.freeMetaLocked() < FillTarget
+	return s.super.ServerMetaAvail[o].FirstNr < FillLow || s.super.ServerMetaFreed[o].TotalNr > jointFreed ||
+		s.freeMetaLocked() < FillTarget
 }

@@ -16,7 +16,8 @@ import (
 
 const jointVolume = 40000 // metadata blocks
 
-// startJoint starts a store whose lists are filled, and returns a writer with one dirty block that the store does not allocate.
+// startJoint starts a store whose lists are filled, and returns a writer with one dirty block that
+// the store does not allocate.
 func startJoint(t *testing.T) (v *volume, s *store.Store, stop func(), w *block.Writer) {
 	v = newVolume(t, jointVolume)
 	s, stop = v.start(store.Options{})
@@ -94,7 +95,8 @@ func TestJointCommitFails(t *testing.T) {
 	}
 }
 
-// TestJointCommitKeepsOtherChanges: a rollback does not take what a failed commit has left to be written.
+// TestJointCommitKeepsOtherChanges: a rollback does not take what a failed commit has left to be
+// written.
 func TestJointCommitKeepsOtherChanges(t *testing.T) {
 	v, s, _, w := startJoint(t)
 	v.meta.SetFault(func(simdisk.FaultOp) error { return simdisk.ErrInjected })
@@ -109,7 +111,8 @@ func TestJointCommitKeepsOtherChanges(t *testing.T) {
 	}
 }
 
-// TestJointCommitRunsAlone: readers do not see the change early, and other changes and the end of the store wait.
+// TestJointCommitRunsAlone: readers do not see the change early, and other changes and the end of
+// the store wait.
 func TestJointCommitRunsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v, s, stop, w := startJoint(t)

@@ -345,7 +345,8 @@ func TestCommitAlone(t *testing.T) {
 func TestLoadRefusesAnotherVolume(t *testing.T) {
 	v := newVolume(t, 20000)
 	s := store.New(store.Options{
-		Meta: v.meta, Fsid: v.fsid + 1, Counters: new(store.Counters), Cache: block.NewCache(v.meta, block.CacheOptions{Fsid: v.fsid}),
+		Meta: v.meta, Fsid: v.fsid + 1, Counters: new(store.Counters),
+		Cache: block.NewCache(v.meta, block.CacheOptions{Fsid: v.fsid}),
 	})
 	if s.Load() == nil {
 		t.Error("loaded")
