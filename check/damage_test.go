@@ -45,6 +45,7 @@ func (v *vol) usedBlocks() (list []format.Blkno) {
 	})
 	defer v.meta.SetFault(nil)
 	v.run()
+	delete(seen, 0) // key blocks, see TestKeyBlocks
 	delete(seen, 1) // super and quorum blocks
 	return slices.Sorted(maps.Keys(seen))
 }

@@ -446,7 +446,7 @@ func TestRules(t *testing.T) {
 func checkBreakage(t *testing.T, b *breakage, r *check.Report) {
 	found, others := false, 0
 	for _, f := range r.Findings {
-		if f.Severity == check.Oddity {
+		if f.Severity == check.Oddity && f.Rule != b.rule {
 			continue
 		}
 		if f.Rule == b.rule && f.Severity == b.sev && strings.Contains(f.String(), b.want) {
@@ -466,7 +466,7 @@ func checkBreakage(t *testing.T, b *breakage, r *check.Report) {
 			t.Log(f)
 		}
 	}
-	if r.Clean() || r.ByRule[b.rule] == 0 {
+	if isOdd := b.sev == check.Oddity; r.Clean() != isOdd || !isOdd && r.ByRule[b.rule] == 0 {
 		t.Errorf("the report is %+v", r.Counts)
 	}
 }
