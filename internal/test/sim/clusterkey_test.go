@@ -1,5 +1,10 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
+// A new leader holds a mutex while it waits for time to pass, so these tests need the mutexes of
+// package synctestlock.
+
+//go:build race || invariants || sim
+
 package sim_test
 
 import (
