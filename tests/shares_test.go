@@ -61,8 +61,8 @@ func serveGreedy(in *gob.Decoder, out *gob.Encoder) error {
 // submitAsync submits a direct read or write of each block, and returns their number.
 func submitAsync(g greed) (int, error) {
 	type iocb struct {
-		data, key          uint64
-		opcode, priority   uint16
+		_                  [2]uint64 // data and key
+		opcode, _          uint16
 		fd                 uint32
 		buf, bytes, offset uint64
 		_                  [2]uint64
