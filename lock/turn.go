@@ -20,6 +20,10 @@ const (
 	// turn may differ from [ClientOptions.Turn], in both directions.
 	turnFactor = 10
 
+	// minHandovers is how many slow handovers show that the devices are slow. The first one also
+	// commits all that the mount has done before.
+	minHandovers = 3
+
 	// minWork is how many uses a turn must serve to be worth the pause at its end. It is more than
 	// one file needs.
 	minWork = 16
@@ -49,7 +53,8 @@ type turns struct {
 	// handover is the duration of the fastest revocation that followed a full turn of changes, or
 	// 0. The fastest one shows what the devices cost; slower ones also show what a turn has
 	// written, and a longer turn would only make them slower.
-	handover atomic.Int64
+	handover  atomic.Int64
+	handovers atomic.Int64 // how many were measured
 
 	// histories are shared by locks; a wrong one only costs time.
 	histories [1 << predictorBits]history
@@ -98,12 +103,16 @@ func (ts *turns) historyOf(lk *Lock) *history {
 // that many mounts want the lock. Then each takes less, so that the wait grows only with the root
 // of their number.
 func (ts *turns) length(longest, waited time.Duration) time.Duration {
-	full := min(max(longest, turnFactor*time.Duration(ts.handover.Load())), turnFactor*longest)
+	full := longest
+	if ts.handovers.Load() >= minHandovers {
+		full = min(max(longest, turnFactor*time.Duration(ts.handover.Load())), turnFactor*longest)
+	}
 	return max(time.Duration(float64(full)*float64(full)/float64(full+waited)), full/turnFactor)
 }
 
 // noteHandover records the duration of a revocation that followed a full turn of changes.
 func (ts *turns) noteHandover(d time.Duration) {
+	defer ts.handovers.Add(1)
 	for {
 		old := ts.handover.Load()
 		if old != 0 && old <= int64(d) || ts.handover.CompareAndSwap(old, max(int64(d), 1)) {

@@ -152,7 +152,7 @@ func TestTurnsOfManyMounts(t *testing.T) {
 		{16, testTurn, 5 * ms, outcome{8187, 87, 389, 899, 532 * ms}},
 		{64, 0, 5 * ms, outcome{449, 448, 7, 8, 332 * ms}},
 		{64, testTurn, 5 * ms, outcome{7275, 171, 51, 550, 1312 * ms}},
-		{2, testTurn, 50 * ms, outcome{8245, 8, 2906, 5339, 490 * ms}},
+		{2, testTurn, 50 * ms, outcome{7609, 11, 3277, 4332, 490 * ms}},
 	} {
 		t.Run(fmt.Sprintf("mounts=%d/turn=%v/handover=%v", tc.mounts, tc.turn, tc.handover), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
