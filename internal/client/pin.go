@@ -33,8 +33,8 @@ type Pin struct {
 }
 
 // Pin pins the last super block that the leader has written. It commits nothing: call
-// [Mount.Commit] first to have the changes of this mount in it. A process may hold several pins. The
-// error matches [ErrCannotPin] if the caller may go on without one.
+// [Mount.Commit] first to have the changes of this mount in it. A process may hold several pins.
+// The error matches [ErrCannotPin] if the caller may go on without one.
 func (m *Mount) Pin() (*Pin, error) {
 	// To open the root again would take its cluster lock away from a writer.
 	fd, err := unix.FcntlInt(uintptr(m.root.Fd), unix.F_DUPFD_CLOEXEC, 0)
@@ -85,8 +85,8 @@ func (p *Pin) take() error {
 func (p *Pin) Super() *format.Super { return &p.super }
 
 // Err asks the leader whether the pin still holds. If it returns nil, no block of the super block
-// has been used again so far, so a bad block that was read before the call is damaged. Otherwise the
-// error matches [ErrPinEnded].
+// has been used again so far, so a bad block that was read before the call is damaged. Otherwise
+// the error matches [ErrPinEnded].
 func (p *Pin) Err() error {
 	switch err := p.call(ioctl.PinCheck, 0); err {
 	case nil:
