@@ -13,7 +13,6 @@ import (
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
@@ -177,7 +176,7 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 // record: their rule has changed by their age or by the rename of a directory, or no agent has seen
 // them.
 func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env.Report) error {
-	z, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
+	z, err := catalog.NewFrameWriter(w)
 	if err != nil {
 		return err
 	}
