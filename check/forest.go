@@ -3,9 +3,8 @@
 package check
 
 import (
-	"slices"
-
 	"scoutfs/format"
+	"scoutfs/internal/view"
 )
 
 // leafBudget limits the leaves in memory while all trees are read at once.
@@ -22,17 +21,15 @@ type source struct {
 	node  int // in batch
 	pos   int // in batch[node].order
 
-	key  format.Key
+	key  format.Key // of the last item
 	seq  uint64
-	del  bool
-	val  []byte // valid until the next advance
-	any  bool   // key holds the last item returned
+	any  bool // there was a last item
 	lock format.Key
 	bits bool // lock's bits are set in the bloom block
 }
 
-// advance moves to the next item. It returns false at the end.
-func (s *source) advance() bool {
+// Advance stores the next item in out. It returns false at the end.
+func (s *source) Advance(out *view.Item) bool {
 	for {
 		if s.node >= len(s.batch) {
 			var ok bool
@@ -56,7 +53,8 @@ func (s *source) advance() bool {
 			s.c.fsLost.Store(true) // a finding has reported the damage
 			continue
 		}
-		s.key, s.seq, s.del, s.val, s.any = it.Key, it.Seq, it.Flags&format.ItemFlagDeletion != 0, val, true
+		s.key, s.seq, s.any = it.Key, it.Seq, true
+		*out = view.Item{Key: it.Key, Seq: it.Seq, Deleted: it.Flags&format.ItemFlagDeletion != 0, Value: val}
 		if s.log != nil {
 			s.checkLogItem(n.hdr.Hdr.Blkno)
 		}
@@ -101,18 +99,6 @@ func (s *source) checkLogItem(b format.Blkno) {
 	}
 }
 
-// counts reports whether the source's item can be the current version. An item of an input of the
-// running merge can only be in ranges that have still to be merged: otherwise the inputs that
-// remain while the merge deletes them one by one would bring back old values.
-func (s *source) counts() bool {
-	if s.log == nil || !s.log.finalized() || s.log.FinalizeSeq >= s.c.merge.seq {
-		return true
-	}
-	return slices.ContainsFunc(s.c.merge.left, func(p mergePart) bool {
-		return !s.key.Less(&p.lo) && !p.hi.Less(&s.key)
-	})
-}
-
 // sources starts reading all item trees.
 func (c *checker) sources() []*source {
 	batch := min(max(leafBudget/format.LargeSize/6/(len(c.logs)+1), 1), batchBlocks)
@@ -152,63 +138,23 @@ func (c *checker) start(t *tree, log *logTree) *source {
 	return s
 }
 
-// sourceHeap is a heap of sources with the smallest key on top.
-type sourceHeap []*source
-
-func (h sourceHeap) less(i, j int) bool { return h[i].key.Less(&h[j].key) }
-
-func (h sourceHeap) down(i int) {
-	for {
-		c := 2*i + 1
-		if c >= len(h) {
-			return
-		}
-		if c+1 < len(h) && h.less(c+1, c) {
-			c++
-		}
-		if !h.less(c, i) {
-			return
-		}
-		h[i], h[c] = h[c], h[i]
-		i = c
-	}
-}
-
 // checkForest merges the items of fs_root and of all log trees in key order and checks the
 // current ones: rules 25 to 39. See doc/format.md#item-versions.
 func (c *checker) checkForest() {
 	f := newFsCheck(c)
-	h := sourceHeap{}
+	var m view.Merge
+	for _, p := range c.merge.left {
+		m.Unmerged = append(m.Unmerged, view.Span{Lo: p.lo, Hi: p.hi})
+	}
 	for _, s := range c.sources() {
 		defer s.drop()
-		if s.advance() {
-			h = append(h, s)
-		}
+		m.Add(s, s.log != nil && s.log.MergeInput(c.merge.seq))
 	}
-	for i := len(h)/2 - 1; i >= 0; i-- {
-		h.down(i)
-	}
-	var same []*source
-	for len(h) > 0 && c.ctx.Err() == nil {
-		key := h[0].key
-		same = same[:0]
-		for len(h) > 0 && h[0].key == key {
-			same = append(same, h[0])
-			h[0] = h[len(h)-1]
-			h = h[:len(h)-1]
-			h.down(0)
-		}
-		f.version(same)
-		for _, s := range same {
-			more := s.advance()
-			for more && len(same) == 1 && (len(h) == 0 || s.key.Less(&h[0].key)) {
-				f.version(same) // most items are in one tree only, with many in a row
-				more = s.advance()
-			}
-			if more {
-				h = append(h, s)
-				h.up(len(h) - 1)
-			}
+	for it := m.Next(); it != nil && c.ctx.Err() == nil; it = m.Next() {
+		if it.Key.Zone == format.ZoneTotl {
+			f.total(it)
+		} else {
+			f.item(&it.Key, it.Value)
 		}
 	}
 	if c.ctx.Err() == nil {
@@ -216,41 +162,10 @@ func (c *checker) checkForest() {
 	}
 }
 
-func (h sourceHeap) up(i int) {
-	for i > 0 && h.less(i, (i-1)/2) {
-		h[i], h[(i-1)/2] = h[(i-1)/2], h[i]
-		i = (i - 1) / 2
-	}
-}
-
-// version returns the current version of a key among the trees that have it.
-func (f *fsCheck) version(same []*source) {
-	if same[0].key.Zone == format.ZoneTotl {
-		f.total(same)
-		return
-	}
-	var best *source
-	for _, s := range same {
-		if s.counts() && (best == nil || s.seq > best.seq) {
-			best = s
-		}
-	}
-	if best != nil && !best.del {
-		f.item(&best.key, best.val)
-	}
-}
-
-// total adds up the values that the trees have of a total.
-func (f *fsCheck) total(same []*source) {
-	var sum format.Totl
-	for _, s := range same {
-		if v, ok := format.Load[format.Totl](s.val); ok && !s.del && s.counts() { // else rule 13
-			sum.Total += v.Total
-			sum.Count += v.Count
-		}
-	}
-	if sum != (format.Totl{}) {
-		f.totals[same[0].key] = totals{has: sum}
+// total notes the sum that the trees have of a total.
+func (f *fsCheck) total(it *view.Item) {
+	if sum, _ := format.Load[format.Totl](it.Value); sum != (format.Totl{}) {
+		f.totals[it.Key] = totals{has: sum}
 	}
 	f.c.report.Items++
 }

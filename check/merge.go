@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"scoutfs/format"
+	"scoutfs/internal/view"
 )
 
 // Names of owners; the sequence number is appended.
@@ -154,11 +155,8 @@ func (c *checker) checkMergeRanges(m *mergeItems) {
 		parts = append(parts, mergePart{r.at, r.val.Start, r.val.End})
 	}
 	for _, r := range m.completes {
-		switch {
-		case unspliced(&r.val) && !c.inPlace(&r.val):
-			parts = append(parts, mergePart{r.at, r.val.Start, r.val.End})
-		case r.val.Flags&format.MergeCompleteRemain != 0:
-			parts = append(parts, mergePart{r.at, r.val.Remain, r.val.End})
+		if left, ok := view.Unmerged(&r.val, func() bool { return c.inPlace(&r.val) }); ok {
+			parts = append(parts, mergePart{r.at, left.Lo, left.Hi})
 		}
 	}
 	if len(m.status) == 0 && len(m.ranges)+len(m.requests)+len(m.completes) > 0 {

@@ -53,8 +53,8 @@ func Bytes[T Fixed](v *T) []byte {
 }
 
 // Overlay returns b's start as a T that shares b's memory. It panics if b is
-// too short. b must be 8-byte aligned. Only block, btree, alloc and srch may
-// use it, on blocks that were verified.
+// too short. b must be 8-byte aligned. Only block, btree, alloc, srch and view
+// may use it, on blocks that were verified.
 func Overlay[T Fixed](b []byte) *T {
 	var v T
 	_ = b[:unsafe.Sizeof(v)]

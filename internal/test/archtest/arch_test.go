@@ -19,7 +19,7 @@ import (
 )
 
 // overlayUsers may look at verified blocks in place.
-var overlayUsers = []string{"format", "block", "btree", "alloc", "srch"}
+var overlayUsers = []string{"format", "block", "btree", "alloc", "srch", "internal/view"}
 
 const root = "../../.."
 

@@ -58,6 +58,7 @@ var groups = []group{
 		"alloc",
 		"srch",
 		"internal/ioctl",
+		"internal/view",
 	}},
 	{"cluster", []string{"disk"}, []string{
 		"internal/filelock",
@@ -91,6 +92,7 @@ var groups = []group{
 	}},
 	{"programs on a mount", []string{"disk", "file system", "kernel", "offline"}, []string{
 		"internal/client",
+		"internal/scan",
 		"internal/changes",
 		"internal/quotarule",
 		"archive/internal/progress",
@@ -165,7 +167,8 @@ func mayImport(dir, other string) bool {
 	case slices.Contains(utilities, other):
 		return true
 	case strings.HasPrefix(dir, "archive"):
-		return other == "format" // the archiver sees a volume only through its mount
+		// The archiver changes a volume only through its mount.
+		return other == "format" || other == "internal/view"
 	}
 	return slices.Contains(own.uses, theirs.name)
 }

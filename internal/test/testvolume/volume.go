@@ -14,6 +14,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,6 +53,7 @@ type Volume struct {
 	rids    uint64
 	crashed bool
 	closed  bool
+	merge   atomic.Bool // the next commit starts a log merge
 
 	mu     sync.Mutex
 	mounts []*Mount // +checklocks:mu; those that run
@@ -116,9 +118,13 @@ func (v *Volume) start() {
 		Suspects: func() ([]quorum.Suspect, bool, error) { return nil, false, nil },
 		// Only the connections of killed mounts break.
 		ReconnectWindow: time.Millisecond, KeepaliveTimeout: time.Hour,
+		ForceMerge: func() bool { return v.merge.Swap(false) },
 	})
 	v.must("start the server", err)
 }
+
+// ForceMerge makes the next commit start a log merge. Mounts take up its work within a minute.
+func (v *Volume) ForceMerge() { v.merge.Store(true) }
 
 // fence waits until the server asks for the fence of a dead mount, and has reclaimed what it left.
 func (v *Volume) fence(rid format.Rid) {
