@@ -52,6 +52,7 @@ type Options struct {
 	NoACL         bool         // POSIX ACLs are neither checked nor changed
 	NoPageCache   bool         // reads and writes bypass the kernel's pages; only mappings use them
 	FormatVersion uint64       // the volume's, 1 or 2
+	MetaPath      string       // of the metadata device, for programs that read it themselves
 	Kernel        *Kernel      // is told what changes behind the kernel's back; may be nil
 
 	// Resize makes the volume use more of its devices. nil: that cannot be asked for.

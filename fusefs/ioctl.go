@@ -62,6 +62,7 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	format.IocAddQuotaRule:        (*request).addQuotaRule,
 	format.IocDelQuotaRule:        (*request).delQuotaRule,
 	format.IocGetExtents:          (*request).getExtents,
+	ioctl.MetaPath:                (*request).metaPath,
 	ioctl.InodeCall:               (*request).inodeCall,
 }
 
