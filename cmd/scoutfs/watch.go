@@ -7,21 +7,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os/signal"
 	"syscall"
 	"time"
 
 	"scoutfs/internal/changes"
 	"scoutfs/internal/cmdline"
+	"scoutfs/internal/scan"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 )
 
 func newWatchCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "watch [-p PATH] [--from SEQ] [--once] [--interval DURATION]",
+		Use:   "watch [-p PATH] [--from SEQ] [--once] [--deletes] [--interval DURATION]",
 		Short: "print changes of all mounts as they become stable",
 		Long: `Print a JSON object for each inode that any mount of the volume has changed, one on each
 line, in the order of sequence numbers, as soon as the change is committed everywhere. The
@@ -41,16 +40,29 @@ To continue after an interruption, pass the last printed seq to --from. The line
 seq are repeated, so that no change is missed.
 
 The volume keeps only the last change of an inode. So only the last of several changes in
-a short time is printed, and deletions are not printed: a removed file has no entry. To
-find deletions, compare with a list of all files.`,
+a short time is printed, and a removed file has no entry.
+
+--deletes compares views of the metadata device, which needs root, and adds lines with
+these values of changed:
+
+  deleted  the name in path is gone; links is the number of names that remain
+  renamed  the name in old_path is now path; a directory takes all below it along
+  gap      deletions and renames before this line may be missing: compare your list of
+           files with that of scoutfs find. The reason is "resumed" after --from, or
+           "reused" if the volume has overwritten the older view
+
+The deletions and renames up to a line with batch_end are simultaneous: their old paths are
+those before the batch, and their new paths are those after it.`,
 		Example: `  scoutfs watch -p /mnt/archive --once  # the last change of each inode
-  scoutfs watch -p /mnt/archive --from 81230 | jq -r 'select(.changed == "data") | .path'`,
+  scoutfs watch -p /mnt/archive --from 81230 | jq -r 'select(.changed == "data") | .path'
+  scoutfs watch -p /mnt/archive --deletes | jq -c 'select(.changed != "metadata")'`,
 		Args: cobra.NoArgs,
 		RunE: runWatch,
 	}
 	addPathOption(c)
 	c.Flags().String("from", "0", "begin with the changes of `SEQ`")
 	c.Flags().Bool("once", false, "exit when all stable changes have been printed")
+	c.Flags().Bool("deletes", false, "also print deletions and renames, with their old names")
 	c.Flags().Duration("interval", time.Second, "how often to check for new changes: `DURATION`")
 	return c
 }
@@ -73,9 +85,20 @@ func runWatch(c *cobra.Command, _ []string) error {
 	defer stop()
 	return onMount(c, func(t *target, out *bufio.Writer) error {
 		feed := changes.NewFeed(t.File, from)
-		show := func(c changes.Change) error { return printChange(out, c) }
+		show := func(l *changes.Line) error { return printJSON(out, l) }
+		catchUp := func() error {
+			return feed.CatchUp(ctx, func(c changes.Change) error { return show(c.Line()) }, out.Flush)
+		}
+		if deletes, _ := c.Flags().GetBool("deletes"); deletes {
+			follower, done, err := followViews(c, t, from)
+			if err != nil {
+				return err
+			}
+			defer done()
+			catchUp = func() error { return follower.CatchUp(ctx, show, out.Flush) }
+		}
 		for {
-			err := feed.CatchUp(ctx, show, out.Flush)
+			err := catchUp()
 			if errors.Is(err, syscall.ENOTTY) {
 				return fmt.Errorf("'%s' is not in a mounted ScoutFS file system", t.path)
 			}
@@ -91,36 +114,15 @@ func runWatch(c *cobra.Command, _ []string) error {
 	})
 }
 
-// watchLine is the printed line of a change.
-type watchLine struct {
-	Seq     uint64 `json:"seq"`
-	Ino     uint64 `json:"ino"`
-	Changed string `json:"changed"`
-	Type    string `json:"type"`
-	Size    int64  `json:"size"`
-	Path    string `json:"path"`
-	Raw     []byte `json:"path_base64,omitempty"`
-	TooLong bool   `json:"path_too_long,omitempty"`
-}
-
-func printChange(w io.Writer, c changes.Change) error {
-	line := watchLine{
-		c.Seq, uint64(c.Ino), "metadata", typeName(c.Type), c.Size, c.Path, notText([]byte(c.Path)), c.Deep,
+// followViews is the feed of --deletes. The caller must call done.
+func followViews(c *cobra.Command, t *target, from uint64) (_ *changes.Follower, done func(), err error) {
+	if _, err := t.StatfsMore(); err != nil {
+		return nil, nil, t.explain(err)
 	}
-	if c.Data {
-		line.Changed = "data"
+	vol, err := scan.Open(t.path)
+	if err != nil {
+		return nil, nil, err
 	}
-	return printJSON(w, &line)
-}
-
-func typeName(mode uint32) string {
-	switch mode & unix.S_IFMT {
-	case unix.S_IFREG:
-		return "file"
-	case unix.S_IFDIR:
-		return "dir"
-	case unix.S_IFLNK:
-		return "symlink"
-	}
-	return "other"
+	f := changes.NewFollower(t.File, vol, from, c.Flags().Changed("from"))
+	return f, func() { f.Close(); vol.Close() }, nil
 }

@@ -17,6 +17,11 @@ import (
 // Volume is the part of a [client.File] that a [Feed] uses.
 type Volume interface {
 	StatfsMore() (format.IocStatfsMoreResult, error)
+	Inodes
+}
+
+// Inodes is a mount, or a view of its volume.
+type Inodes interface {
 	WalkInodes(index client.Index, first, last format.IocWalkEntry, buf []format.IocWalkEntry,
 	) ([]format.IocWalkEntry, error)
 	StatInode(ino format.Ino) (client.Stat, error)
@@ -41,13 +46,14 @@ type Change struct {
 // Feed delivers the changes of a volume in the order of their sequence numbers. It leaves out
 // inodes that have no name any more.
 type Feed struct {
-	vol  Volume
-	next format.IocWalkEntry
+	vol    Volume
+	inodes Inodes
+	next   format.IocWalkEntry
 }
 
 // NewFeed returns a feed that starts with the changes of a sequence number.
 func NewFeed(vol Volume, from uint64) *Feed {
-	return &Feed{vol: vol, next: format.IocWalkEntry{Major: from}}
+	return &Feed{vol: vol, inodes: vol, next: format.IocWalkEntry{Major: from}}
 }
 
 // CatchUp calls fn for the changes that are stable now, and flush after each batch of them. It
@@ -102,6 +108,7 @@ func (f *Feed) deliverSome(stable uint64, fn func(Change) error) error {
 		if err := fn(c); err != nil {
 			return err
 		}
+		f.next, _ = client.NextWalkEntry(e.IocWalkEntry) // a later failure repeats nothing
 	}
 	f.next, _ = client.NextWalkEntry(last)
 	return nil
@@ -110,7 +117,7 @@ func (f *Feed) deliverSome(stable uint64, fn func(Change) error) error {
 // read returns the entries of an index from f.next to last, and the entry up to which the list is
 // complete.
 func (f *Feed) read(index client.Index, last format.IocWalkEntry) ([]format.IocWalkEntry, format.IocWalkEntry, error) {
-	list, err := f.vol.WalkInodes(index, f.next, last, make([]format.IocWalkEntry, batch))
+	list, err := f.inodes.WalkInodes(index, f.next, last, make([]format.IocWalkEntry, batch))
 	if err != nil {
 		return nil, last, fmt.Errorf("read the index of changed inodes: %w", err)
 	}
@@ -153,7 +160,7 @@ func (f *Feed) describe(e entry) (c Change, named bool, err error) {
 		c.Type = syscall.S_IFDIR
 		return c, true, nil
 	}
-	st, err := f.vol.StatInode(e.Ino)
+	st, err := f.inodes.StatInode(e.Ino)
 	if errors.Is(err, syscall.ESTALE) {
 		return c, false, nil
 	}
@@ -161,7 +168,7 @@ func (f *Feed) describe(e entry) (c Change, named bool, err error) {
 		return c, false, err
 	}
 	c.Type, c.Size = st.Type(), st.Size
-	for p, err := range f.vol.Paths(e.Ino) {
+	for p, err := range f.inodes.Paths(e.Ino) {
 		if errors.Is(err, syscall.ENAMETOOLONG) { // any user can make such paths, of any length
 			c.Deep = true
 			return c, true, nil

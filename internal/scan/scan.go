@@ -162,6 +162,16 @@ func (v *Volume) Snapshot() (*Snapshot, error) {
 		if err := v.Mount.Commit(); err != nil {
 			return nil, err
 		}
+	}
+	return v.Committed()
+}
+
+// Newest returns the view of what is committed, without a pin.
+func (v *Volume) Newest() (*view.View, error) { return view.Newest(v.Meta) }
+
+// Committed is [Volume.Snapshot] without the commit.
+func (v *Volume) Committed() (*Snapshot, error) {
+	if v.Mount != nil {
 		if s, err := v.pinned(); !errors.Is(err, client.ErrCannotPin) && !errors.Is(err, view.ErrStale) {
 			return s, err
 		}
