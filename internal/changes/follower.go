@@ -32,8 +32,8 @@ type Views interface {
 	Committed() (*scan.Snapshot, error)
 }
 
-// Follower is a [Feed] that also delivers deletions and renames. It takes views one after the other,
-// and compares each with the one before.
+// Follower is a [Feed] that also delivers deletions and renames. It takes views one after the
+// other, and compares each with the one before.
 //
 // The other changes come from the same views. A path that was read from the mount could come and go
 // between two views, and its deletion would never be delivered.
@@ -149,8 +149,8 @@ func (f *Follower) advance(ctx context.Context, fn func(*Line) error) error {
 	return err
 }
 
-// compare delivers the names that an inode has lost, as one batch. It pairs them with those that the
-// inode has got.
+// compare delivers the names that an inode has lost, as one batch. It pairs them with those that
+// the inode has got.
 func compare(ctx context.Context, older, newer *view.View, seq uint64, fn func(*Line) error) error {
 	before, after := newReader(older), newReader(newer)
 	defer before.close()
@@ -180,7 +180,7 @@ func compare(ctx context.Context, older, newer *view.View, seq uint64, fn func(*
 func describeLoss(before, after *reader, r *view.Relink, i int) (*Line, error) {
 	st, err := after.StatInode(r.Ino)
 	links := st.Nlink
-	if err == syscall.ESTALE {
+	if err == syscall.ESTALE || err == nil && links == 0 {
 		st, err = before.StatInode(r.Ino)
 	}
 	if err != nil {

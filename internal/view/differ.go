@@ -11,11 +11,11 @@ import (
 	"scoutfs/format"
 )
 
-// differ finds the backrefs whose versions are not the same in two views. It walks all trees of both
-// in key order, and passes over each block that both have. It holds one leaf of each tree.
+// differ finds the backrefs whose versions are not the same in two views. It walks all trees of
+// both in key order, and passes over each block that both have. It holds one leaf of each tree.
 //
-// A log merge moves versions from tree to tree. They then appear in blocks of both sides, and cancel
-// out.
+// A log merge moves versions from tree to tree. They then appear in blocks of both sides, and
+// cancel out.
 type differ struct{ walks []*walk }
 
 // walk is the rest of one tree.
@@ -87,8 +87,8 @@ func (d *differ) skipShared(w *walk) bool {
 	return false
 }
 
-// agreeOn passes over the versions of a key, and reports whether the newest of both sides are equal.
-// The shared blocks add the same versions to both, so the current items are equal then too.
+// agreeOn passes over the versions of a key, and reports whether the newest of both sides are
+// equal. The shared blocks add the same versions to both, so the current items are equal then too.
 func (d *differ) agreeOn(key *format.Key) bool {
 	var newest [2]*format.BtreeItem
 	var values [2][]byte

@@ -1,0 +1,73 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// TestWatchDeletes follows one mount from another, and compares the output with the default one.
+func TestWatchDeletes(t *testing.T) {
+	v := newVolume(t).mount()
+	v.sh(`mkdir d; echo 1 >d/a; echo 22 >d/b; ln d/a link; ln -s target $'\xff<'; mkfifo pipe; sync .`)
+	plain := v.must("watch", "-p", v.mnt, "--once")
+	if got := v.must("watch", "-p", v.mnt, "--once", "--deletes"); got != plain || strings.Count(got, "\n") < 5 {
+		t.Errorf("with --deletes:\n%s\nwithout:\n%s", got, plain)
+	}
+	other := v.furtherMount().mount()
+
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	defer cancel()
+	c := exec.CommandContext(ctx, bin, "watch", "-p", other.mnt, "--deletes", "--from=1", "--interval=20ms")
+	c.Stderr = os.Stderr
+	out, err := c.StdoutPipe()
+	if err == nil {
+		err = c.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := json.NewDecoder(bufio.NewReader(out))
+	expect := func(want string) {
+		t.Helper()
+		for {
+			var l struct {
+				Changed, Path, Reason string
+				Old                   string `json:"old_path"`
+			}
+			if err := lines.Decode(&l); err != nil {
+				t.Fatalf("instead of %q: %v", want, err)
+			}
+			if l.Changed != "data" && l.Changed != "metadata" {
+				if got := fmt.Sprint(l.Changed, " ", l.Reason, l.Old, ">", l.Path); got != want {
+					t.Fatalf("got %q, want %q", got, want)
+				}
+				return
+			}
+		}
+	}
+	expect("gap resumed>")
+	v.sh("mv d e; sync .")
+	expect("renamed d>e")
+	v.sh("mv e/a e/b; sync .")
+	expect("renamed e/a>e/b")
+	expect("deleted >e/b")
+	other.sh("rm link; sync .")
+	expect("deleted >link")
+	if err := c.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Error(err)
+	}
+	if err := c.Wait(); err != nil {
+		t.Errorf("watch: %v", err)
+	}
+}
