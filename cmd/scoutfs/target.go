@@ -18,6 +18,8 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
+	"scoutfs/internal/printable"
+	"scoutfs/internal/query"
 )
 
 // mountPathEnv names a path in the mount that commands use without -p.
@@ -137,4 +139,25 @@ func printEach[T any](t *target, ioctl string, list iter.Seq2[T, error], show fu
 		}
 	}
 	return nil
+}
+
+// onQuery takes a view of the volume that has the paths, and calls fn. isStreaming says that fn
+// prints while it runs: on a terminal that shows the progress.
+func onQuery(c *cobra.Command, paths []string, isStreaming bool, fn func(*query.Query) error) error {
+	o := query.Options{Log: c.ErrOrStderr()}
+	if isTerminal(c.ErrOrStderr()) && !(isStreaming && isTerminal(c.OutOrStdout())) {
+		o.Terminal = printable.Unwrap(c.ErrOrStderr())
+	}
+	if len(paths) == 0 {
+		paths = []string{targetPath(c)}
+	}
+	q, err := query.Open(paths, o)
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	if err := fn(q); err != nil {
+		return err
+	}
+	return q.Err()
 }

@@ -65,6 +65,14 @@ func (c *Cursor) Close() {
 // block cannot be read.
 func (c *Cursor) Err() error { return c.err }
 
+// Leaves returns how many leaves the cursor has read from the device.
+func (c *Cursor) Leaves() (n uint64) {
+	for i := range c.inputs {
+		n += c.inputs[i].tree.(*tree).reads
+	}
+	return n
+}
+
 // Reset forgets a failure, so that other keys can be read.
 func (c *Cursor) Reset() {
 	c.Close()

@@ -98,6 +98,9 @@ func (in *Inode) wrong(key *format.Key) bool {
 	return false
 }
 
+// View returns the view that the inode is from.
+func (in *Inode) View() *View { return in.c.v }
+
 // Type returns the bits of the mode that S_IFMT covers.
 func (in *Inode) Type() uint32 { return in.Mode & 0o170000 }
 
@@ -147,9 +150,14 @@ func (in *Inode) appendParts(key format.Key, size int) bool {
 }
 
 // Entries returns the entries of a directory, in the order of readdir.
-func (in *Inode) Entries() iter.Seq[Name] {
+func (in *Inode) Entries() iter.Seq[Name] { return in.c.Entries(in.Ino, 0) }
+
+// Entries returns the entries of a directory from a position on.
+func (c *Cursor) Entries(dir format.Ino, pos uint64) iter.Seq[Name] {
 	return func(yield func(Name) bool) {
-		for it := range in.c.Items(keysOf(in.Ino, format.TypeReaddir)) {
+		in := Inode{Ino: dir, c: c}
+		_, hi := keysOf(dir, format.TypeReaddir)
+		for it := range c.Items(format.KeyReaddir(dir, pos), hi) {
 			if n, ok := in.name(in.Ino, it); !ok || !yield(n) {
 				return
 			}
@@ -169,9 +177,13 @@ func (in *Inode) Lookup(name string) format.Ino {
 }
 
 // Names returns the entries that lead to the inode, ordered by directory and position.
-func (in *Inode) Names() iter.Seq[Name] {
+func (in *Inode) Names() iter.Seq[Name] { return in.NamesFrom(0, 0) }
+
+// NamesFrom is Names from a position in a directory on.
+func (in *Inode) NamesFrom(dir format.Ino, pos uint64) iter.Seq[Name] {
 	return func(yield func(Name) bool) {
-		for it := range in.c.Items(keysOf(in.Ino, format.TypeBackref)) {
+		_, hi := keysOf(in.Ino, format.TypeBackref)
+		for it := range in.c.Items(format.KeyBackref(in.Ino, dir, pos), hi) {
 			if n, ok := in.name(format.Ino(it.Key.Second), it); !ok || !yield(n) {
 				return
 			}

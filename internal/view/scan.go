@@ -236,10 +236,11 @@ func (w *worker) read(ctx context.Context, p piece, v *View) error {
 		}
 		w.open(v)
 		err := w.try(p)
-		if w.cursor.err == nil {
+		if w.cursor.err != nil {
+			err = w.cursor.err // an error of each may only follow from it
+		} else if !errors.Is(err, ErrStale) { // each may read the view through a cursor of its own
 			return err
 		}
-		err = w.cursor.err // an error of each may only follow from it
 		w.cursor.Reset()
 		if d := (*Damage)(nil); errors.As(err, &d) && w.s.o.Lost != nil && w.lose(p, d) {
 			continue

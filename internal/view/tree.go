@@ -21,6 +21,7 @@ type tree struct {
 	ahead func(*Span) bool
 	ops   []block.Op // its length limits a batch
 	batch []node
+	reads uint64 // leaves
 
 	leaves []node // the rest of batch: the current leaf, and those that were read ahead
 	items  []*format.BtreeItem
@@ -114,6 +115,7 @@ func (t *tree) readLeaves(key *format.Key) *badBlock {
 		t.leaves = append(t.leaves, node{child: c})
 	}
 	t.v.read(t.leaves, t.ops)
+	t.reads += uint64(len(t.leaves))
 	return nil
 }
 

@@ -166,7 +166,13 @@ func (t *Table) setAttrs(f *File, get func(format.Ino) (client.Attrs, error)) er
 	if err != nil {
 		return err
 	}
-	f.Seen, f.Mode, f.UID, f.GID, f.Rdev = seen, a.Mode, a.UID, a.GID, a.Rdev
+	f.Seen = seen
+	f.takeAttrs(&a)
+	return nil
+}
+
+func (f *File) takeAttrs(a *client.Attrs) {
+	f.Mode, f.UID, f.GID, f.Rdev = a.Mode, a.UID, a.GID, a.Rdev
 	f.Atime, f.Mtime, f.ctime = a.Atime, a.Mtime, a.Ctime[0]
 	if f.Type() == unix.S_IFREG || f.Type() == unix.S_IFDIR {
 		f.Crtime, f.Project = a.Crtime, a.Project
@@ -175,7 +181,6 @@ func (t *Table) setAttrs(f *File, get func(format.Ino) (client.Attrs, error)) er
 		f.Size, f.Version, f.DataVersion, f.DataSeq = a.Size, a.Version, a.Version, a.DataSeq
 		f.Online, f.Offline, f.Retention = a.Online, a.Offline, a.Retention
 	}
-	return nil
 }
 
 // read reads all of an inode but its paths, with up to limit bytes of names and of user.* xattrs.
@@ -237,12 +242,17 @@ func (t *Table) readXattrs(f *File, limit int) error {
 		return true
 	})
 	slices.SortFunc(list, func(x, y client.Xattr) int { return cmp.Compare(x.Name, y.Name) })
+	f.takeXattrs(list)
+	return err
+}
+
+// takeXattrs decodes the marks of a list that is sorted by name, and keeps its other xattrs.
+func (f *File) takeXattrs(list []client.Xattr) {
 	for _, x := range list {
 		if !f.takeMark(x.Name, string(x.Value)) {
 			f.Xattrs = append(f.Xattrs, container.Xattr{Name: container.Name(x.Name), Value: x.Value})
 		}
 	}
-	return err
 }
 
 // name gives a file its links and its rule. ESTALE if it has no name outside of the state

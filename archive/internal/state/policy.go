@@ -110,7 +110,11 @@ func (d *Dir) GoodPolicy() (*policy.Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := policy.Parse([]byte(policy.Redacted(string(text))))
+	return parseGoodPolicy(string(text))
+}
+
+func parseGoodPolicy(text string) (*policy.Policy, error) {
+	p, err := policy.Parse([]byte(policy.Redacted(text)))
 	if err == nil {
 		_ = p.LookupOwners() // they were known when it was good
 	}

@@ -66,7 +66,7 @@ func (d *Dir) find() error {
 	if err != nil {
 		return env.Wrap(err, "%s", d.Path())
 	}
-	if err := d.checkOwner(&st); err != nil {
+	if err := checkOwner(d.Path(), &st); err != nil {
 		return err
 	}
 	if err := d.env.Volume.Keep(st.Ino); err != nil {
@@ -76,10 +76,10 @@ func (d *Dir) find() error {
 	return d.Note("id", &d.ID)
 }
 
-func (d *Dir) checkOwner(st *client.Stat) error {
+func checkOwner(path string, st *client.Stat) error {
 	if st.UID != 0 || st.Mode&(unix.S_IFMT|0o022) != unix.S_IFDIR {
 		return fmt.Errorf("%s must be a directory that only root can change: correct its owner and mode if it is "+
-			"the archive's, and otherwise move it away: %w", d.Path(), ErrUntrusted)
+			"the archive's, and otherwise move it away: %w", path, ErrUntrusted)
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func (d *Dir) Check() error {
 	if err != nil {
 		return env.Wrap(err, "%s", d.Path())
 	}
-	return d.checkOwner(&st)
+	return checkOwner(d.Path(), &st)
 }
 
 // Ino returns the inode of the directory, or 0.

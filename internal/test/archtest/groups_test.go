@@ -59,6 +59,7 @@ var groups = []group{
 		"srch",
 		"internal/ioctl",
 		"internal/view",
+		"internal/view/paths",
 	}},
 	{"cluster", []string{"disk"}, []string{
 		"internal/filelock",
@@ -111,6 +112,7 @@ var groups = []group{
 		"archive/internal/restore",
 		"archive/internal/maintenance",
 		"archive",
+		"internal/query",
 		"monitor",
 		"bench",
 	}},
@@ -168,7 +170,7 @@ func mayImport(dir, other string) bool {
 		return true
 	case strings.HasPrefix(dir, "archive"):
 		// The archiver changes a volume only through its mount.
-		return other == "format" || other == "internal/view"
+		return other == "format" || strings.HasPrefix(other, "internal/view")
 	}
 	return slices.Contains(own.uses, theirs.name)
 }
