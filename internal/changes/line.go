@@ -9,8 +9,9 @@ import (
 	"scoutfs/format"
 )
 
-// Line is what 'scoutfs watch' prints for a change, as JSON. See
-// doc/query.md#deletions-and-renames.
+// Line is what 'scoutfs watch' prints for a change, as JSON.
+// See
+// doc/interfaces.md#deletions-and-renames.
 type Line struct {
 	Seq     uint64     `json:"seq"`
 	Ino     format.Ino `json:"ino"`

@@ -85,8 +85,8 @@ func (c *Cursor) appendName(list []Name, key *format.Key) []Name {
 	return list
 }
 
-// deliver passes on the collected names, without those that both views have. Such a name has another
-// key if it was removed and made again.
+// deliver passes on the collected names, without those that both views have. Such a name has
+// another key if it was removed and made again.
 func (c *comparison) deliver() error {
 	r := c.Relink
 	c.Removed, c.Added = nil, nil
