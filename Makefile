@@ -54,7 +54,8 @@ test: ## unit tests: no root needed
 
 # Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
 # one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
-CLUSTERS = ./server ./volume ./txn ./internal/test/sim ./internal/test/testvolume ./archive ./archive/internal/simtest
+CLUSTERS = ./volume ./server ./archive ./txn ./internal/test/sim ./internal/view ./internal/test/testvolume \
+	./archive/internal/simtest
 
 # The largest libraries compile in half the time without optimization.
 UNOPTIMIZED = github.com/aws github.com/prometheus google.golang.org/protobuf
