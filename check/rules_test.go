@@ -432,7 +432,9 @@ func TestRules(t *testing.T) {
 				}
 				v = v.clone(t)
 				b.do(v)
-				checkBreakage(t, &b, v.run())
+				r := v.run()
+				checkBreakage(t, &b, r)
+				compareWithView(t, v, r)
 			})
 		}
 	}

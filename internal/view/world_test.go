@@ -4,12 +4,14 @@ package view_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
@@ -188,15 +190,22 @@ func (w *world) modify(v *volume.Volume, ino format.Ino) {
 	}
 }
 
-// merge brings all items to the main tree.
+// merge brings all items to the main tree, and changes no file.
 func (w *world) merge() {
+	synctest.Wait()
 	w.ForceMerge()
-	w.change(1)
+	w.must(w.mounts[0].Use(func(v *volume.Volume) error {
+		const name = "trusted.commit"
+		return errors.Join(v.Setxattr(root, format.RootIno, name, nil, 0), v.Removexattr(root, format.RootIno, name),
+			v.Fsync(root, format.RootIno))
+	}))
 	time.Sleep(3 * time.Minute)
+	synctest.Wait() // the mounts ask for work at this very moment
 }
 
 func (w *world) view() *view.View {
 	w.t.Helper()
+	synctest.Wait() // for the commit that opens the next transaction
 	v, err := view.Newest(w.Meta)
 	w.must(err)
 	return v
