@@ -3,7 +3,6 @@
 package query
 
 import (
-	"cmp"
 	"errors"
 	"iter"
 	"syscall"
@@ -52,13 +51,6 @@ type facts struct {
 
 	hasFirst bool
 	first    place
-}
-
-// place orders the visits of an inode. That as a root has the directory 0.
-type place struct {
-	root int
-	dir  format.Ino
-	pos  uint64
 }
 
 // batch has copies of names, so that the cursor is free while they are used.
@@ -228,14 +220,11 @@ func (v *visitor) isFirst() bool {
 	if len(v.Roots) == 1 && (f.Nlink == 1 || f.Type() == syscall.S_IFDIR) {
 		return true
 	}
-	here := place{root: f.Root.Index}
-	if f.Dir != nil {
-		here.dir, here.pos = f.Dir.Ino, f.pos
-	}
+	here := place{f.Root.Index, f.Dir, f.pos}
 	if !v.facts.hasFirst {
 		first := here
 		try := func(p place) {
-			if cmp.Or(p.root-first.root, cmp.Compare(p.dir, first.dir), cmp.Compare(p.pos, first.pos)) < 0 {
+			if p.compare(first) < 0 {
 				first = p
 			}
 		}
@@ -243,13 +232,14 @@ func (v *visitor) isFirst() bool {
 			try(place{root: root.Index})
 		}
 		for n := range v.allNames() {
-			for root := range v.rootsAbove(v.dir(n.Dir)) {
-				try(place{root.Index, n.Dir, n.Pos})
+			dir := v.dir(n.Dir)
+			for root := range v.rootsAbove(dir) {
+				try(place{root.Index, dir, n.Pos})
 			}
 		}
 		v.facts.hasFirst, v.facts.first = true, first
 	}
-	return v.facts.first == here
+	return v.facts.first.compare(here) == 0
 }
 
 // verdict returns the facts with the state.

@@ -206,7 +206,7 @@ func (w *walker) visitEntries(f File, l *level) error {
 				return err
 			}
 			if isDir {
-				l.subdirs = append(l.subdirs, w.paths.Child(l.dir, n.Ino, string(n.Name)))
+				l.subdirs = append(l.subdirs, w.paths.Child(l.dir, n.Ino, n.Pos, string(n.Name)))
 			}
 		}
 		return nil

@@ -13,6 +13,7 @@ type Dir struct {
 	Ino    format.Ino
 	Parent *Dir   // nil for the root
 	Name   string // empty for the root
+	Pos    uint64 // of the name in Parent
 	Depth  int    // 0 for the root
 	// Top is the nearest of the tops of [New] that is this directory or above it, or nil.
 	Top *Dir

@@ -88,8 +88,8 @@ func (p *Paths) Close() {
 }
 
 // Child returns a subdirectory of a directory. With a nil parent it returns the root.
-func (p *Paths) Child(parent *Dir, ino format.Ino, name string) *Dir {
-	d := &Dir{Ino: ino, Parent: parent, Name: name}
+func (p *Paths) Child(parent *Dir, ino format.Ino, pos uint64, name string) *Dir {
+	d := &Dir{Ino: ino, Parent: parent, Name: name, Pos: pos}
 	if parent != nil {
 		d.Depth, d.Top, d.length = parent.Depth+1, parent.Top, parent.length+len(name)+1
 	}
@@ -115,13 +115,14 @@ type Resolver struct {
 // link is a directory whose parent is not resolved yet.
 type link struct {
 	ino  format.Ino
+	pos  uint64
 	name string
 }
 
 // Resolver returns a new resolver.
 func (p *Paths) Resolver() *Resolver {
 	r := &Resolver{
-		p: p, root: p.Child(nil, format.RootIno, ""),
+		p: p, root: p.Child(nil, format.RootIno, 0, ""),
 		known: make(map[format.Ino]*Dir), lost: make(map[format.Ino]*NoPath),
 	}
 	p.mu.Lock()
@@ -185,7 +186,7 @@ func (r *Resolver) Dir(v *view.View, ino format.Ino) (*Dir, error) {
 		}
 	}
 	for _, l := range slices.Backward(r.chain) {
-		d = r.p.Child(d, l.ino, l.name)
+		d = r.p.Child(d, l.ino, l.pos, l.name)
 		r.known[l.ino] = d
 	}
 	r.last = d
@@ -209,7 +210,7 @@ func (r *Resolver) climb(ino format.Ino) (*Dir, error) {
 		if err != nil {
 			return nil, err
 		}
-		r.chain, ino = append(r.chain, link{ino, string(e.Name)}), e.Parent
+		r.chain, ino = append(r.chain, link{ino, e.Pos, string(e.Name)}), e.Parent
 	}
 	return r.root, nil
 }
@@ -248,7 +249,7 @@ func (r *Resolver) entry(ino format.Ino) (Entry, error) {
 func entryOf(in *view.Inode) (_ Entry, ok bool) {
 	if in != nil && in.Type() == syscall.S_IFDIR {
 		for n := range in.Names() {
-			return Entry{in.Ino, n.Dir, n.Name}, true
+			return Entry{in.Ino, n.Dir, n.Name, n.Pos}, true
 		}
 	}
 	return Entry{}, false

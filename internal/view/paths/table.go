@@ -15,11 +15,11 @@ import (
 	"scoutfs/format"
 )
 
-// A page has whole records, and zeros after them. A record has the inode, the parent, the length of
-// the name, and the name.
+// A page has whole records, and zeros after them. A record has the inode, the parent, the position,
+// the length of the name, and the name.
 const (
 	pageSize   = 2048
-	recordHead = 17
+	recordHead = 25
 )
 
 // Options say how much memory a table takes, and where the rest of it goes.
@@ -58,6 +58,7 @@ func tempError(err error) error {
 type Entry struct {
 	Ino, Parent format.Ino
 	Name        []byte
+	Pos         uint64 // of the name in the parent
 }
 
 // Table has the parent and the name of directories. Its memory is bounded: the rest is in a
@@ -139,6 +140,7 @@ func (t *Table) offset(page int) int64 { return int64(page-len(t.memory)) * page
 func appendRecord(b []byte, e Entry) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(e.Ino))
 	b = binary.LittleEndian.AppendUint64(b, uint64(e.Parent))
+	b = binary.LittleEndian.AppendUint64(b, e.Pos)
 	return append(append(b, byte(len(e.Name))), e.Name...)
 }
 
@@ -146,8 +148,9 @@ func appendRecord(b []byte, e Entry) []byte {
 func records(b []byte) iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
 		for len(b) >= recordHead {
-			ino, parent, end := binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:]), recordHead+int(b[16])
-			if ino == 0 || !yield(Entry{format.Ino(ino), format.Ino(parent), b[recordHead:end]}) {
+			number, end := binary.LittleEndian.Uint64, recordHead+int(b[recordHead-1])
+			e := Entry{format.Ino(number(b)), format.Ino(number(b[8:])), b[recordHead:end], number(b[16:])}
+			if e.Ino == 0 || !yield(e) {
 				return
 			}
 			b = b[end:]
