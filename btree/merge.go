@@ -207,7 +207,8 @@ func (t *Tx) MergeItems(
 // merger is one MergeItems.
 type merger struct {
 	putter
-	o MergeOptions
+	o     MergeOptions
+	alone bool // the current leaf is too empty, and has no sibling to be joined with
 }
 
 // merge applies one item.
@@ -248,9 +249,11 @@ func (m *merger) fits(it *Item) bool {
 	if !m.covers(&it.Key) {
 		return false
 	}
-	n := nodeOf(m.leaf)
-	isLow := m.root.Height > 1 && int(n.hdr().TotalItemBytes) < format.BtreeLowWater
-	return !isLow && n.makeRoom(m.t.Cache, len(it.Val))
+	return (m.alone || !m.isLow()) && nodeOf(m.leaf).makeRoom(m.t.Cache, len(it.Val))
+}
+
+func (m *merger) isLow() bool {
+	return m.root.Height > 1 && int(nodeOf(m.leaf).hdr().TotalItemBytes) < format.BtreeLowWater
 }
 
 // seek sets leaf to the leaf that covers the item.
@@ -265,12 +268,13 @@ func (m *merger) seek(it *Item) (err error) {
 		return err
 	}
 	m.lo = it.Key
-	w := intent{room: len(it.Val), join: true, fixed: m.o.Subtree, bulk: true, prev: m.last}
+	w := intent{room: len(it.Val), join: true, around: true, fixed: m.o.Subtree, bulk: true, prev: m.last}
 	if empty {
 		m.leaf, m.hi, err = m.t.leafFor(m.root, &it.Key, w)
 		return err
 	}
 	m.leaf, m.hi, err = m.t.descend(m.root, &it.Key, w)
+	m.alone = err == nil && m.isLow()
 	return err
 }
 

@@ -14,6 +14,10 @@ type intent struct {
 	room int  // bytes of value that the leaf must have room for; < 0: no room is needed
 	join bool // blocks that are too empty are joined with a sibling
 
+	// around: a sibling that cannot be read is passed over. A leaf without another one stays too
+	// empty.
+	around bool
+
 	// bulk: more items with greater keys are to come, and the last one had the key
 	// prev. A split leaves full blocks behind where they follow each other.
 	bulk bool
@@ -388,7 +392,7 @@ func (t *Tx) Rebalance(root *format.BtreeRoot, key *format.Key) error {
 	if empty, err := checkRoot(t.Cache, root); empty || err != nil {
 		return err
 	}
-	leaf, _, err := t.descend(root, key, intent{room: format.MaxValue, join: true})
+	leaf, _, err := t.descend(root, key, intent{room: format.MaxValue, join: true, around: true})
 	if err != nil {
 		return err
 	}

@@ -79,9 +79,12 @@ func (d *descent) grow(level uint8) error {
 // It reports whether the walk has to start again.
 func (d *descent) joinSibling() (changed bool, err error) {
 	p := nodeOf(d.par)
-	sibSlot, isLeft := p.prev(d.slot), true
-	if sibSlot == 0 {
-		sibSlot, isLeft = p.next(d.slot), false
+	sibSlot, isLeft, err := d.readableSibling()
+	if unreadable(err) && nodeOf(d.cur).isLeaf() {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
 	}
 	if sibSlot == 0 { // the original never writes that
 		return d.collapse()

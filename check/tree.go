@@ -297,6 +297,8 @@ func (w *walker) checkNode(n *node, ch *child, level int, p *problems) {
 	switch {
 	case level > 0:
 		w.checkParent(n, ch, root, p)
+	case len(n.order) == 0 && !root && w.t.kind == treeLog: // see doc/protocol.md#merges-beside-damage
+		w.c.odd(12, at, "empty leaf")
 	case len(n.order) == 0 && !root:
 		w.c.warn(12, at, "empty leaf")
 	}

@@ -84,6 +84,7 @@ var Checks = []Check{
 	{"device_stalled", Critical, "a device has completed no request for 15 s", deviceStalled},
 	{"other_mount_stalled", Critical, "a device of another mount has hung or failed for 15 s", otherMountStalled},
 	{"damage_seen", Critical, "this mount or its server has read damaged metadata", damageSeen},
+	{"block_damaged", Critical, "a read or a log merge has met a block of items that cannot be read", blockDamaged},
 	{"no_leader", Critical, "this mount hears no leader", noLeader},
 	{"fence_waiting", Critical, "the server waits until a mount returns or is fenced", fenceWaiting},
 	{"commits_failing", Critical, "this mount repeats a commit that failed", commitsFailing},

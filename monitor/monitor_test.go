@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive"
 	"scoutfs/fuseconn"
 	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/damage"
 	"scoutfs/mount"
 )
 
@@ -67,6 +68,7 @@ func TestCodes(t *testing.T) {
 		{"fence_agent_refused", func(_ *Facts, v v) { v.Mounts[1].AgentRefused = true }},
 		{"damage_seen", func(_ *Facts, v v) { v.Corrupt = 1 }},
 		{"damage_seen", func(_ *Facts, v v) { v.Cluster.Damage = "block 7" }},
+		{"block_damaged", func(_ *Facts, v v) { v.DamagedBlocks = make([]damage.Block, 5) }},
 		{"no_leader", func(_ *Facts, v v) {
 			v.Cluster.LeaderSlot, v.Cluster.Server, v.Space, v.Mounts[2].Answers = nil, nil, nil, false
 		}},

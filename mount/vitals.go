@@ -3,12 +3,15 @@
 package mount
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/damage"
 	"scoutfs/rpc"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -34,6 +37,10 @@ type Vitals struct {
 	CommitsFailing bool     `json:"commits_failing"` // the last attempt has failed
 	DataErrors     uint64   `json:"data_errors"`     // commits that could not write or flush file data
 	Corrupt        uint64   `json:"corrupt"`         // reads that found damaged metadata
+
+	// DamagedBlocks are those that reads of this mount have met, and on the leader also those that
+	// log merges leave out.
+	DamagedBlocks []damage.Block `json:"damaged_blocks,omitempty"`
 
 	// LongestWait has the seconds for which a program of this mount has waited by now, for offline
 	// "data" and for free "space". It lacks the key if no program waits.
@@ -82,6 +89,7 @@ func (t *statusTree) vitals() *Vitals {
 	}
 	v.CommitsFailing = metricsOf(t.m.engine.Load(), (*txn.Engine).IsFailing)
 	v.LongestWait = metricsOf(t.m.vol.Load(), longestWaits)
+	v.DamagedBlocks = t.damagedBlocks()
 	c := t.liveCounters()
 	v.DataErrors, v.Corrupt = c["txn_data_flush_fail"], c["block_cache_corrupt"]+c["txn_corrupt_reads"]
 	for name, n := range c {
@@ -90,6 +98,15 @@ func (t *statusTree) vitals() *Vitals {
 		}
 	}
 	return v
+}
+
+func (t *statusTree) damagedBlocks() []damage.Block {
+	list := metricsOf(t.m.engine.Load(), (*txn.Engine).DamagedBlocks)
+	if srv := t.m.runner.running(); srv != nil {
+		list = append(srv.DamagedBlocks(), list...)
+	}
+	slices.SortStableFunc(list, func(a, b damage.Block) int { return cmp.Compare(a.Blkno, b.Blkno) })
+	return slices.CompactFunc(list, func(a, b damage.Block) bool { return a.Blkno == b.Blkno })
 }
 
 func longestWaits(v *volume.Volume) map[string]float64 {

@@ -153,7 +153,7 @@ func (l *logTrees) survey(h *store.Hold) (f forest, err error) {
 		}
 	}
 	err = store.WalkLogTrees(h.Cache, &h.Super().LogsRoot, func(lt *format.LogTrees) error {
-		f.final = f.final || lt.Flags&format.LogTreesFinalized != 0
+		f.final = f.final || lt.Flags&format.LogTreesFinalized != 0 && !l.merge.damage.waits(lt)
 		if lt.Rid != last.Rid {
 			judge()
 		}

@@ -28,6 +28,10 @@ type merger struct {
 	mayWrite func(h *store.Hold, rid format.Rid) error
 	inputs   mergeInputs
 	freeing  freeing
+	damage   mergeDamage
+	// unbalanced counts the attempts in a row to balance fs_root that could not read a block. The
+	// store guards it.
+	unbalanced int
 }
 
 // start begins a log merge of the log trees that are final now. There

@@ -39,6 +39,7 @@ func (m *merger) complete(h *store.Hold, rid format.Rid, comp *format.MergeCompl
 		return false, fmt.Errorf("server: completion %d of %s: %w: %w", comp.Seq, ridString(rid), syscall.EINVAL, err)
 	}
 	if comp.Flags&format.MergeCompleteError != 0 {
+		m.damage.add(req.InputSeq, suspect{keyRange: keyRange{req.Start, req.End}})
 		return cancelMerge(h, &key, &req)
 	}
 	st, err := runningMerge(h)

@@ -123,6 +123,8 @@ type mergeReq struct {
 	from, next format.Key
 	known      bool
 	sup        *format.Super // for which reading the inputs failed
+
+	unread error // why this request has made a suspect; nil if it has not, or has set damage aside since
 }
 
 // get hands out a piece of the running merge. It fails with ENOENT if
@@ -136,6 +138,9 @@ func (m *merger) get(ctx context.Context, rid format.Rid) (format.MergeRequest, 
 		err := m.store.Update(ctx, g.step)
 		if errors.Is(err, errLook) {
 			err = g.look()
+		}
+		if errors.Is(err, errSuspect) {
+			err = g.bypass(ctx)
 		}
 		switch {
 		case err != nil:
@@ -158,6 +163,26 @@ func (g *mergeReq) look() (err error) {
 		g.sup = sup // the merge may have ended meanwhile
 		return nil
 	}
+	return g.suspect(&g.from, err)
+}
+
+// suspect has the server look for damage at a key if err may come from that. It returns other
+// errors, and also the second one if there was no damage.
+func (g *mergeReq) suspect(key *format.Key, err error) error {
+	if !unreadable(err) || g.unread != nil {
+		return err
+	}
+	g.unread = err
+	g.m.damage.add(g.seq, suspect{keyRange: keyRange{*key, *key}})
+	return errSuspect
+}
+
+// bypass sets aside what damage holds up, so that step can continue.
+func (g *mergeReq) bypass(ctx context.Context) error {
+	changed, err := g.m.bypass(ctx)
+	if g.known = false; changed {
+		g.unread = nil
+	}
 	return err
 }
 
@@ -176,12 +201,15 @@ func (g *mergeReq) step(h *store.Hold) error {
 		return err
 	}
 	for {
+		if _, ok := m.damage.next(st.Seq); ok {
+			return errSuspect
+		}
 		rng, ok, err := nextRange(h, &st)
 		if err != nil {
 			return err
 		}
 		if st.NrRequests == 0 && (!ok || st.NrComplete >= mergeBatch) {
-			done, left, err := spliceCompletions(h, &st)
+			done, left, err := m.spliceCompletions(h, &st)
 			if err != nil || !done {
 				return err
 			}
@@ -257,7 +285,7 @@ func (g *mergeReq) handOut(h *store.Hold, st *format.MergeStatus, rng *format.Me
 	}
 	root, end, part, err := btree.Subtree(h.Cache, &h.Super().FSRoot, &g.next)
 	if err != nil {
-		return fmt.Errorf("server: log merge at %v: %w", g.next, err)
+		return g.suspect(&g.next, fmt.Errorf("server: log merge at %v: %w", g.next, err))
 	}
 	req := format.MergeRequest{
 		LogsRoot: h.Super().LogsRoot, Root: root, Start: g.next, End: rng.End, InputSeq: st.Seq, Rid: g.rid,

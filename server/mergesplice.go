@@ -23,7 +23,7 @@ func hasRoom(h *store.Hold) bool { return h.Least() >= spliceRoom }
 // out. left says whether there are ranges for new requests then. done is false if
 // the hold was used up: what is left is for the next one, also for that of another
 // server. See doc/protocol.md#splicing.
-func spliceCompletions(h *store.Hold, st *format.MergeStatus) (done, left bool, err error) {
+func (m *merger) spliceCompletions(h *store.Hold, st *format.MergeStatus) (done, left bool, err error) {
 	list, err := mergeItems[format.MergeComplete](h, format.KeyMergeComplete(0))
 	if err != nil {
 		return false, false, err
@@ -35,7 +35,8 @@ func spliceCompletions(h *store.Hold, st *format.MergeStatus) (done, left bool, 
 		}
 	}
 	// Balancing moves blocks that other results replace, so it comes last.
-	for _, step := range []func(*store.Hold, *format.MergeComplete) (bool, error){spliceCompletion, retireCompletion} {
+	retire := func(h *store.Hold, c *format.MergeComplete) (bool, error) { return m.retireCompletion(h, st.Seq, c) }
+	for _, step := range []func(*store.Hold, *format.MergeComplete) (bool, error){spliceCompletion, retire} {
 		for i := range list {
 			if !hasRoom(h) {
 				return false, false, nil
@@ -87,14 +88,22 @@ func spliceCompletion(h *store.Hold, comp *format.MergeComplete) (done bool, err
 	return done, err
 }
 
+// maxUnbalanced is how often in a row balancing may fail to read a block before that counts as
+// damage.
+const maxUnbalanced = 3
+
 // retireCompletion removes the item of a result that is a part of fs_root. If
 // its mount stopped early, because of a block that was too full or too empty,
 // that is balanced, and the rest becomes a range.
-func retireCompletion(h *store.Hold, comp *format.MergeComplete) (done bool, err error) {
+func (m *merger) retireCompletion(h *store.Hold, seq uint64, comp *format.MergeComplete) (done bool, err error) {
 	e := treeEdit{h: h}
 	if comp.Flags&format.MergeCompleteRemain != 0 {
-		if err := h.Rebalance(&h.Super().FSRoot, &comp.Start); err != nil {
+		err := h.Rebalance(&h.Super().FSRoot, &comp.Start)
+		if m.unbalanced++; err != nil && (!unreadable(err) || alloc.IsBroken(err) || m.unbalanced < maxUnbalanced) {
 			return false, fmt.Errorf("server: balance fs_root at %v: %w", comp.Start, err)
+		}
+		if m.unbalanced = 0; err != nil { // another request for the rest might stop at once, again and again
+			m.damage.add(seq, suspect{keyRange{comp.Remain, comp.End}, true})
 		}
 		e.insertRange(&h.Super().LogMerge, comp.Remain, comp.End)
 	}

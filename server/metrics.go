@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"scoutfs/internal/counters"
+	"scoutfs/internal/damage"
 	"scoutfs/server/internal/store"
 )
 
@@ -29,6 +30,10 @@ func (s *Server) Metrics() Metrics {
 		Mounts: int(s.count.mounts.Load()),
 	}
 }
+
+// DamagedBlocks returns the blocks that the last log merges have had to leave out. It does not
+// block.
+func (s *Server) DamagedBlocks() []damage.Block { return s.merge.damage.blocks() }
 
 // Counters count what all servers of a mount have done. They only grow. The
 // zero value is ready; all methods are safe for concurrent use.

@@ -248,6 +248,8 @@ func TestCorruptBtreeBlock(t *testing.T) {
 		t.Errorf("the log does not name block %d", leaf)
 	}
 	awaitText(t, v.outputOf("health"), `^critical damage_seen .*\n  run: scoutfs check --repair /`)
+	awaitText(t, v.outputOf("health"),
+		fmt.Sprintf(`critical block_damaged .*block %d \(a leaf .*inodes .*\n  run: scoutfs check --salvage /`, leaf))
 	v.umount()
 	poke(t, v.meta, leaf<<16+100, good)
 	v.check()

@@ -174,7 +174,9 @@ func (e *Engine) load(ctx context.Context, lk *lock.Lock, k pkey) error {
 	e.forest.want(gen)
 	get := func() (*snapshot, error) { return e.snapshot(ctx, gen) }
 	tries := 0
-	return e.withRoots(get, func(s *snapshot) error {
+	var last *snapshot
+	err := e.withRoots(get, func(s *snapshot) error {
+		last = s
 		if tries++; tries > 1 {
 			e.cache.count.ItemReadPagesRetry.Add(1)
 		}
@@ -188,6 +190,10 @@ func (e *Engine) load(ctx context.Context, lk *lock.Lock, k pkey) error {
 		}
 		return nil
 	})
+	if last != nil && errors.Is(err, syscall.EIO) {
+		e.findDamage(ctx, last, &lk.Start, &key)
+	}
+	return err
 }
 
 // readForest feeds the leaves of all trees that may have items of the lock.

@@ -60,7 +60,7 @@ func (e *Engine) mergeLoop() {
 }
 
 // mergePiece gets one piece of a merge from the server, does it and sends the result. It
-// returns false if there was none or it failed. Close ends the work early, but not the calls,
+// returns false if it is to wait before the next one. Close ends the work early, but not the calls,
 // so that the server need not reclaim the piece.
 func (e *Engine) mergePiece() bool {
 	req, err := e.o.Service.GetLogMerge(e.ctx)
@@ -85,7 +85,10 @@ func (e *Engine) mergePiece() bool {
 			"unmount everywhere and run scoutfs check", "error", err)
 	}
 	gave := e.giveBack("merging log trees", func() error { return e.o.Service.CommitLogMerge(e.ctx, &comp) })
-	return gave == nil && err == nil
+	// After a failure the server looks for damage, and may have other work at once.
+	first := !e.mergeFailed && (errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ESTALE))
+	e.mergeFailed = err != nil
+	return gave == nil && (err == nil || first)
 }
 
 // mergeInputs finds the log trees that take part in a merge. Commits replace the list

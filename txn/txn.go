@@ -107,6 +107,9 @@ type Engine struct {
 	seq    atomic.Uint64 // of the open transaction
 	treeNr atomic.Uint64 // number of the log tree it goes to
 
+	mergeFailed bool // the last piece of a merge has failed; only mergeLoop uses it
+	damaged     damagedBlocks
+
 	skipJoint bool // a device failed in the last commit, or was too slow for a joint one; only commitLoop uses it
 
 	bloomMu sync.Mutex

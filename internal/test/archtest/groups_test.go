@@ -55,6 +55,7 @@ var groups = []group{
 		"iouring",
 		"block",
 		"btree",
+		"internal/damage",
 		"alloc",
 		"srch",
 		"internal/ioctl",
