@@ -239,7 +239,7 @@ func (c *checker) findTop(key *format.Key) (top child, ok bool) {
 func (c *checker) checkFreeing(m *treeItem[format.MergeFreeing]) {
 	freed := func(hi *format.Key) bool { return hi.Less(&m.val.Key) }
 	c.walk(&tree{
-		name: fmt.Sprintf(freeingName+" %d", m.at.key.First), kind: treeLog, root: m.val.Root,
+		name: fmt.Sprintf(freeingName+" %d", m.at.key.First), kind: treeLog, root: m.val.Root, holes: true,
 		gone: func(hi *format.Key, level int) bool { return level == 0 && freed(hi) },
 		soft: func(hi *format.Key, level int) bool { return level > 0 && freed(hi) },
 	})

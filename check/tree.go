@@ -11,6 +11,9 @@ import (
 
 // tree is a btree to walk.
 type tree struct {
+	// holes: the server may have put empty leaves in. See doc/protocol.md#merges-beside-damage.
+	holes bool
+
 	name    string // for messages, and as owner of its blocks
 	kind    treeKind
 	root    format.BtreeRoot
@@ -297,7 +300,7 @@ func (w *walker) checkNode(n *node, ch *child, level int, p *problems) {
 	switch {
 	case level > 0:
 		w.checkParent(n, ch, root, p)
-	case len(n.order) == 0 && !root && w.t.kind == treeLog: // see doc/protocol.md#merges-beside-damage
+	case len(n.order) == 0 && !root && w.t.holes:
 		w.c.odd(12, at, "empty leaf")
 	case len(n.order) == 0 && !root:
 		w.c.warn(12, at, "empty leaf")
