@@ -151,10 +151,19 @@ func CopyBlock(t *btree.Tx, b *block.Block) (*block.Block, error) {
 // before that. list and root stay consistent in any case.
 // See doc/protocol.md#block-flow.
 func FillList(t *btree.Tx, list *format.AllocList, root *format.AllocRoot, low, target uint32) error {
+	return FillListWith(t, list, func() int { return ExtentCost(root) }, low, target,
+		func(t *btree.Tx, want uint64) (format.Blkno, uint64, error) { return TakeExtent(t, root, want) })
+}
+
+// FillListWith is [FillList] for a caller that chooses the blocks. take is like [TakeExtent], and
+// cost is like [ExtentCost] for the next call of take.
+func FillListWith(t *btree.Tx, list *format.AllocList, cost func() int, low, target uint32,
+	take func(t *btree.Tx, want uint64) (start format.Blkno, n uint64, err error),
+) error {
 	if list.FirstNr >= low {
 		return nil
 	}
-	if roomOf(t.Alloc) < ExtentCost(root)+moveReserve {
+	if roomOf(t.Alloc) < cost()+moveReserve {
 		return nil
 	}
 	b, err := dirtyHead(t, list)
@@ -164,10 +173,10 @@ func FillList(t *btree.Tx, list *format.AllocList, root *format.AllocRoot, low, 
 	defer b.Release()
 	l := overlayList(b)
 	for target = min(target, format.AllocListNr); l.Nr < target; {
-		if roomOf(t.Alloc) < ExtentCost(root)+moveReserve {
+		if roomOf(t.Alloc) < cost()+moveReserve {
 			return nil
 		}
-		start, n, err := TakeExtent(t, root, uint64(target-l.Nr))
+		start, n, err := take(t, uint64(target-l.Nr))
 		if err != nil {
 			return fmt.Errorf("alloc: fill list: %w", err)
 		}

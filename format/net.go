@@ -72,6 +72,9 @@ const (
 // only to a server whose greeting has [NetGreetingFileLocks].
 const CmdFileLock NetCmd = 128
 
+// CmdPin is our own too. A mount sends it only to a server whose greeting has [NetGreetingPins].
+const CmdPin NetCmd = 129
+
 var cmdNames = [CmdNr]string{
 	"GREETING", "ALLOC_INODES", "GET_LOG_TREES", "COMMIT_LOG_TREES", "SYNC_LOG_TREES", "GET_ROOTS", "GET_LAST_SEQ",
 	"LOCK", "LOCK_RECOVER", "SRCH_GET_COMPACT", "SRCH_COMMIT_COMPACT", "GET_LOG_MERGE", "COMMIT_LOG_MERGE",
@@ -85,6 +88,9 @@ func (c NetCmd) String() string {
 	}
 	if c == CmdFileLock {
 		return "FILE_LOCK"
+	}
+	if c == CmdPin {
+		return "PIN"
 	}
 	return "UNKNOWN"
 }
@@ -119,7 +125,8 @@ const (
 	NetGreetingQuorum   = 2
 	NetGreetingReopen   = 4 // COMMIT_LOG_TREES may open the next transaction
 
-	NetGreetingFileLocks = 8 // the mount wants [CmdFileLock]; in the response: the server has it
+	NetGreetingFileLocks = 8  // the mount wants [CmdFileLock]; in the response: the server has it
+	NetGreetingPins      = 16 // the same for [CmdPin]
 )
 
 // NetInoRange is the response to ALLOC_INODES. Nr 0 means that there are no more.

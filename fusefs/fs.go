@@ -31,6 +31,7 @@ import (
 	"scoutfs/fuseconn"
 	"scoutfs/internal/callermem"
 	"scoutfs/internal/filelock"
+	"scoutfs/internal/pin"
 	"scoutfs/internal/waits"
 	"scoutfs/kernelcache"
 	"scoutfs/volume"
@@ -60,6 +61,9 @@ type Options struct {
 
 	// FileLocks takes the calls of flock and fcntl. nil: the kernel keeps these locks.
 	FileLocks *filelock.Client
+
+	// Pins takes the calls of PIN_VIEW. nil: there is no such ioctl.
+	Pins *pin.Client
 }
 
 // FS answers FUSE requests from a volume.

@@ -27,6 +27,7 @@ type request struct {
 	ino    format.Ino // that the call is about
 	opened format.Ino // of the descriptor
 	handle uint64
+	isDir  bool
 	flags  uint32 // of open
 	arg    uint64 // address of the argument
 	in     []byte
@@ -64,6 +65,7 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	format.IocGetExtents:          (*request).getExtents,
 	ioctl.MetaPath:                (*request).metaPath,
 	ioctl.InodeCall:               (*request).inodeCall,
+	ioctl.PinView:                 (*request).pinView,
 }
 
 // Ioctl serves the archive interface. See doc/interfaces.md#ioctls.
@@ -80,6 +82,7 @@ func (f *FS) Ioctl(
 	r := request{
 		f: f, caller: f.caller(&in.InHeader, cancel), ino: Ino(in.NodeId),
 		opened: Ino(in.NodeId), handle: in.Fh, flags: uint32(in.Fh), arg: in.Arg, in: inbuf, out: outbuf,
+		isDir: in.Flags&fuse.IOCTL_DIR != 0,
 	}
 	r.mem = memory{&r.caller, &f.copier}
 	n, err := fn(&r)

@@ -97,6 +97,9 @@ func (f *FS) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse
 func (f *FS) ReleaseDir(in *fuse.ReleaseIn) {
 	f.kernel.ListRead(in.Fh)
 	f.listings.end(in.Fh)
+	if pins := f.opts.Pins; pins != nil {
+		pins.Released(in.Fh)
+	}
 }
 
 // ReadDir lists names.

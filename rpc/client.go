@@ -81,6 +81,9 @@ type ClientOptions struct {
 	// OnFileLocks, if set, makes the client ask for FILE_LOCK. It is called like OnNewServer, and
 	// learns whether the server has that command. See [Client.Withdraw].
 	OnFileLocks func(offered bool)
+	// OnPins, if set, makes the client ask for PIN. It is called for each connection, before any
+	// other message is exchanged, and learns whether the server has that command.
+	OnPins func(offered bool)
 	// Session, if set, is continued. The client connects after [Client.Resume].
 	Session *Session
 	// Keys, if set, decides whether a connection has TLS, and closes it when the key changes.

@@ -114,6 +114,9 @@ func (c *Client) greet(l *link) error {
 	if c.o.OnFileLocks != nil {
 		g.Flags |= format.NetGreetingFileLocks
 	}
+	if c.o.OnPins != nil {
+		g.Flags |= format.NetGreetingPins
+	}
 	c.greeted = true
 	c.mu.Unlock()
 	h := c.s.greeting(true)
@@ -152,6 +155,9 @@ func (c *Client) setTerm(l *link, term, flags uint64) {
 	c.term = term
 	c.mu.Unlock()
 	c.o.Log.Info("rpc: connected", "server", l.addr.String(), "term", term, "new", newServer)
+	if c.o.OnPins != nil {
+		c.o.OnPins(flags&format.NetGreetingPins != 0)
+	}
 	if !newServer {
 		return
 	}

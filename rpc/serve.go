@@ -183,6 +183,9 @@ func (s *Server) answerGreeting(l *link, r *format.NetHeader, g *format.NetGreet
 		if s.o.Handle[format.CmdFileLock] != nil {
 			answer.Flags = g.Flags & format.NetGreetingFileLocks
 		}
+		if s.o.Handle[format.CmdPin] != nil {
+			answer.Flags |= g.Flags & format.NetGreetingPins
+		}
 		data = format.Bytes(&answer)
 	}
 	_ = l.conn.SetWriteDeadline(time.Now().Add(s.o.GreetTimeout))
@@ -383,7 +386,8 @@ func (s *Server) handle(p *peer, l *link, k call, data []byte) {
 	f := func() {
 		s.o.Handle[k.cmd](s.ctx, p.rid, k.id, data, func(resp []byte, err error) { s.reply(p, l, k, resp, err) })
 	}
-	if k.cmd == format.CmdLock || k.cmd == format.CmdGetRoots || k.cmd == format.CmdFileLock {
+	if k.cmd == format.CmdLock || k.cmd == format.CmdGetRoots || k.cmd == format.CmdFileLock ||
+		k.cmd == format.CmdPin {
 		f()
 		return
 	}

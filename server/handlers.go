@@ -36,6 +36,7 @@ func (s *Server) table() map[format.NetCmd]rpc.ServerHandler {
 		rpc.CmdStatfs.Serve(noRequest(s.volume.statfs)),
 		rpc.CmdFarewell.ServeAsync(s.handleFarewell),
 		{Cmd: format.CmdFileLock, Handler: s.handleFileLock},
+		{Cmd: format.CmdPin, Handler: s.handlePin},
 	}
 	t := make(map[format.NetCmd]rpc.ServerHandler)
 	for _, r := range routes {
@@ -115,5 +116,6 @@ func (s *Server) handleFarewell(
 	_ context.Context, rid format.Rid, _ uint64, _ rpc.Empty, reply func(rpc.Empty, error),
 ) {
 	s.fileLocks.remove(rid) // it has committed all changes, and may have to wait for other members
+	s.pins.remove(rid)
 	s.farewell(rid, func() { reply(rpc.Empty{}, nil) })
 }

@@ -16,6 +16,7 @@ import (
 // linkChanged is called when a mount has a new connection, and when it broke. The mount may connect
 // again, unless there is proof that it is dead.
 func (s *Server) linkChanged(rid format.Rid, addr netip.AddrPort, up bool) {
+	s.pins.remove(rid)
 	s.members.tell(rid, func(t *membership.Table, rid format.Rid) {
 		if up {
 			t.Connected(rid, addr.Addr())

@@ -111,6 +111,7 @@ func (s *Server) reclaim(ctx context.Context, rids ...format.Rid) error {
 		s.opens.remove(rid)
 		s.locks.remove(rid)
 		s.fileLocks.remove(rid)
+		s.pins.remove(rid)
 		s.space.transactionOpened(rid, 0)
 	}
 	return nil

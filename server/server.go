@@ -42,6 +42,7 @@ type Server struct {
 	failing time.Time // since when all commits failed; zero: the last one did not. Used by committed alone
 
 	fileLocks fileLocks
+	pins      pinTable
 
 	locks   lockService
 	sizes   sizeRelay

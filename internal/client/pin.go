@@ -73,6 +73,8 @@ func (p *Pin) take() error {
 		err = fmt.Errorf("%w: the volume has too many pins (try again when other scans have finished)", ErrCannotPin)
 	case unix.EIO:
 		err = fmt.Errorf("%w: the leader cannot commit (see scoutfs health)", ErrCannotPin)
+	case unix.ESTALE, unix.ENOSPC:
+		err = fmt.Errorf("%w: each pin ends at once (see scoutfs health)", ErrCannotPin)
 	case unix.EPERM:
 		err = fmt.Errorf("only root can pin a view: %w", err)
 	default:

@@ -64,6 +64,7 @@ var groups = []group{
 	}},
 	{"cluster", []string{"disk"}, []string{
 		"internal/filelock",
+		"internal/pin",
 		"internal/sizenews",
 		"internal/clusterkey",
 		"rpc",

@@ -21,6 +21,7 @@ type ClientOptions struct {
 	Quorum      bool               // it is a quorum member
 	Reopen      bool               // as in rpc.ClientOptions
 	OnFileLocks func(offered bool) // the same
+	OnPins      func(offered bool) // the same
 	// Handle has handlers of the server's requests. Where it has none, the mount answers as one
 	// that has no locks and no open inodes.
 	Handle map[format.NetCmd]rpc.Handler
@@ -45,7 +46,7 @@ func (c *Cluster) clientLocked(o ClientOptions, server netip.AddrPort) *Client {
 	m.host, m.Addr = c.hostLocked()
 	m.Client = rpc.NewClient(rpc.ClientOptions{
 		Fsid: c.super.Hdr.Fsid, FmtVers: c.super.FmtVers, Rid: o.Rid, Quorum: o.Quorum, Reopen: o.Reopen,
-		Dial: m.dial, Handle: handle, OnFileLocks: o.OnFileLocks,
+		Dial: m.dial, Handle: handle, OnFileLocks: o.OnFileLocks, OnPins: o.OnPins,
 	})
 	c.clients = append(c.clients, m)
 	return m

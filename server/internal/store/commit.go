@@ -123,6 +123,7 @@ func (s *Store) writeSuperLocked() error {
 	}
 	s.super = next
 	s.written.Store(&next)
+	s.drained = false
 	s.active = 1 - s.active
 	s.startTransLocked()
 	return nil
@@ -152,6 +153,7 @@ func (s *Store) turnListsLocked() error {
 		return fmt.Errorf("server: commit: %w", err)
 	}
 	freed := &s.super.ServerMetaFreed[o]
+	s.holdFreedLocked(freed)
 	if _, err := alloc.DrainList(t, s.metaFreedLocked(), freed, drainBudget); err != nil {
 		return fmt.Errorf("server: commit: %w", err)
 	}
@@ -180,6 +182,10 @@ func (s *Store) pollFillFreedLocked() {
 func (s *Store) fillLocked(t *btree.Tx, list *format.AllocList, most uint64) (done bool, err error) {
 	target := uint32(min(most, FillTarget))
 	low := min(FillLow, target)
+	if len(s.pinsLocked()) > 0 {
+		err = alloc.FillListWith(t, list, s.metaCostLocked, low, target, s.takeUnheldLocked)
+		return list.FirstNr >= low, err
+	}
 	err = alloc.FillList(t, list, s.metaAvailLocked(), low, target)
 	if errors.Is(err, alloc.ErrNoSpace) {
 		err = alloc.FillList(t, list, s.metaFreedLocked(), low, target)
@@ -193,9 +199,14 @@ func (s *Store) fillLocked(t *btree.Tx, list *format.AllocList, most uint64) (do
 func (s *Store) startTransLocked() {
 	s.pair.Reset(s.writer, s.super.ServerMetaAvail[s.active], s.super.ServerMetaFreed[s.active])
 	avail, freed := s.metaAvailLocked().TotalLen, s.metaFreedLocked().TotalLen
-	if avail < 2*s.o.Reserve() && freed > avail {
-		s.source = 1 - s.source
+	if s.spent || avail < 2*s.o.Reserve() && freed > avail {
+		s.source, s.spent = 1-s.source, false
 	}
+}
+
+// metaCostLocked is the most blocks that a change of either tree needs.
+func (s *Store) metaCostLocked() int {
+	return max(alloc.ExtentCost(s.metaAvailLocked()), alloc.ExtentCost(s.metaFreedLocked()))
 }
 
 func (s *Store) metaAvailLocked() *format.AllocRoot { return &s.super.MetaAlloc[s.source] }

@@ -56,12 +56,12 @@ func (s *Store) writeJointlyLocked(w *block.Writer, ready func() bool, fn func(h
 	if s.pollFillFreedLocked(); s.broken != nil || s.writer.DirtyBlocks() > 0 || s.toFill > 0 {
 		return errDeclined
 	}
-	super, avail, freed := s.super, s.pair.Avail(), s.pair.Freed()
+	super, avail, freed, drained := s.super, s.pair.Avail(), s.pair.Freed(), s.drained
 	defer func() {
 		if err != nil {
 			s.writer.Discard()
 			s.pair.Reset(s.writer, avail, freed)
-			s.super = super
+			s.super, s.drained = super, drained
 		}
 	}()
 	if fn(s.newHold()) != nil || s.listsDueLocked() && s.turnListsLocked() != nil {

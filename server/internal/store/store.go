@@ -101,6 +101,11 @@ type Store struct {
 	source int           // +checklocks:mu; index in super.MetaAlloc of the tree to allocate from
 	toFill int           // +checklocks:mu; lists of freed blocks that Options.FillFreed still fills
 	broken error         // +checklocks:mu; why there are no more commits
+
+	pins    []*Pin          // +checklocks:mu
+	drained bool            // +checklocks:mu; the trees may have blocks that written still uses
+	spent   bool            // +checklocks:mu; pins hold all blocks of the tree to allocate from
+	cursors [2]format.Blkno // +checklocks:mu; where the search for unheld blocks continues in each tree
 }
 
 // New returns a Store that has read nothing yet. Call Load before anything else.

@@ -1,0 +1,56 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fusefs
+
+import (
+	"context"
+	"encoding/binary"
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/internal/ioctl"
+	"scoutfs/internal/pin"
+)
+
+// pinView serves PIN_VIEW. See doc/interfaces.md#pin_view.
+func (r *request) pinView() (int, error) {
+	if err := r.admin(); err != nil {
+		return 0, err
+	}
+	var a ioctl.PinArgs
+	if _, err := binary.Decode(r.in, binary.LittleEndian, &a); err != nil {
+		return 0, syscall.EFAULT
+	}
+	pins, name := r.f.opts.Pins, pin.Name{Handle: r.handle, ID: a.ID}
+	switch {
+	case pins == nil:
+		return 0, syscall.ENOTTY
+	case !r.isDir:
+		return 0, syscall.ENOTDIR
+	case a.Flags != 0:
+		return 0, syscall.EINVAL
+	case a.Op == ioctl.PinTake:
+		return 0, r.takePin(name, a.Ptr)
+	case a.Op == ioctl.PinCheck:
+		return 0, r.caller.Killable(func(ctx context.Context) error { return pins.Check(ctx, name) })
+	case a.Op == ioctl.PinDrop:
+		pins.Drop(name)
+		return 0, nil
+	}
+	return 0, syscall.EINVAL
+}
+
+func (r *request) takePin(name pin.Name, ptr uint64) error {
+	var super *format.Super
+	err := r.caller.Killable(func(ctx context.Context) (err error) {
+		super, err = r.f.opts.Pins.Take(ctx, name)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err = r.mem.write(ptr, format.Bytes(super)); err != nil {
+		r.f.opts.Pins.Drop(name)
+	}
+	return err
+}

@@ -1,0 +1,188 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package pin
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"syscall"
+
+	"scoutfs/format"
+)
+
+// takeTries is how often a pin may end while it is taken before the caller gets an error.
+const takeTries = 5
+
+// Link is the way to the server.
+type Link interface {
+	// Send sends a request. It calls reply at most once, perhaps before it returns.
+	Send(request []byte, reply func(answer []byte, err error))
+	// Withdraw drops all requests that have no answer.
+	Withdraw()
+}
+
+// Name is what an application calls a pin.
+type Name struct {
+	Handle uint64 // of the open directory
+	ID     uint64 // of the application's choice
+}
+
+// connection is the time from one greeting to the next.
+type connection struct {
+	offered bool
+	over    chan struct{} // closed at the next greeting
+}
+
+// held is a pin that the server was asked for.
+type held struct {
+	conn *connection
+	nr   uint64
+}
+
+// Client has the pins of a mount's applications. Its methods are safe for concurrent use, and their
+// errors are those of the ioctl: see doc/interfaces.md#pin_view.
+type Client struct {
+	link Link
+
+	// mu is held while a request is sent, so that none can follow a greeting that forbids it.
+	mu   sync.Mutex
+	conn *connection   // +checklocks:mu
+	last uint64        // +checklocks:mu; the number of the last pin
+	pins map[Name]held // +checklocks:mu; of conn
+}
+
+// NewClient returns a client that has not met a server yet.
+func NewClient(link Link) *Client {
+	return &Client{link: link, pins: make(map[Name]held)}
+}
+
+// Greeted ends all pins, as the server does. It must be called for each connection, before any
+// request is sent over it. offered says whether the server has the command.
+func (c *Client) Greeted(offered bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.link.Withdraw()
+	if c.conn != nil {
+		close(c.conn.over)
+	}
+	c.conn = &connection{offered: offered, over: make(chan struct{})}
+	clear(c.pins)
+}
+
+// Take pins the server's last super block, and returns it. It waits for a server.
+func (c *Client) Take(ctx context.Context, name Name) (super *format.Super, err error) {
+	for range takeTries {
+		var h held
+		if h, err = c.add(name); err != nil {
+			return nil, err
+		}
+		if super, err = c.take(ctx, h); err == nil {
+			return super, nil
+		}
+		c.Drop(name)
+		if !errors.Is(err, syscall.ESTALE) && !errors.Is(err, syscall.ENOSPC) {
+			break
+		}
+	}
+	return nil, err
+}
+
+func (c *Client) add(name Name) (held, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, ok := c.pins[name]; ok {
+		return held{}, syscall.EEXIST
+	}
+	if c.conn == nil { // just after an upgrade: wait for the first greeting
+		c.conn = &connection{offered: true, over: make(chan struct{})}
+	}
+	if !c.conn.offered {
+		return held{}, syscall.EOPNOTSUPP
+	}
+	c.last++
+	c.pins[name] = held{c.conn, c.last}
+	return c.pins[name], nil
+}
+
+func (c *Client) take(ctx context.Context, h held) (*format.Super, error) {
+	if _, err := c.call(ctx, h, Request{Kind: Take}); err != nil {
+		return nil, err
+	}
+	super := new(format.Super)
+	for b, done := format.Bytes(super), 0; done < len(b); {
+		piece, err := c.call(ctx, h, Request{Kind: Read, Offset: uint32(done)})
+		if err != nil {
+			return nil, err
+		}
+		if len(piece) == 0 {
+			return nil, syscall.EIO
+		}
+		done += copy(b[done:], piece)
+	}
+	return super, nil
+}
+
+// Check asks the server whether a pin still holds.
+func (c *Client) Check(ctx context.Context, name Name) error {
+	c.mu.Lock()
+	h, ok := c.pins[name]
+	c.mu.Unlock()
+	if !ok {
+		return syscall.ESTALE
+	}
+	_, err := c.call(ctx, h, Request{Kind: Check})
+	return err
+}
+
+// call sends a request about a pin, and returns what follows the status in the answer.
+func (c *Client) call(ctx context.Context, h held, r Request) ([]byte, error) {
+	type result struct {
+		answer []byte
+		err    error
+	}
+	done := make(chan result, 1)
+	r.Nr = h.nr
+	c.mu.Lock()
+	if h.conn == c.conn {
+		c.link.Send(r.Bytes(), func(answer []byte, err error) { done <- result{answer, err} })
+	}
+	c.mu.Unlock()
+	select {
+	case res := <-done:
+		if res.err != nil || len(res.answer) == 0 {
+			return nil, syscall.EIO
+		}
+		return res.answer[1:], Status(res.answer[0]).err()
+	case <-h.conn.over:
+		return nil, syscall.ESTALE
+	case <-ctx.Done():
+		return nil, syscall.EINTR
+	}
+}
+
+// Drop ends a pin, if there is one. It does not wait.
+func (c *Client) Drop(name Name) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.dropLocked(name)
+}
+
+// Released ends the pins of a directory that was closed. It does not wait.
+func (c *Client) Released(handle uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name := range c.pins {
+		if name.Handle == handle {
+			c.dropLocked(name)
+		}
+	}
+}
+
+// +checklocks:c.mu
+func (c *Client) dropLocked(name Name) {
+	if h, ok := c.pins[name]; ok {
+		delete(c.pins, name)
+		c.link.Send(Request{Kind: Drop, Nr: h.nr}.Bytes(), func([]byte, error) {})
+	}
+}
