@@ -70,6 +70,7 @@ var commands = []struct {
 	{groupSearch, newInoPathCommand},
 	{groupSearch, newReferringCommand},
 	{groupSearch, newWatchCommand},
+	{groupSearch, newDuCommand},
 	{groupAgent, newArchiveCommand},
 	{groupAgent, newGetAttrXCommand},
 	{groupAgent, newSetAttrXCommand},

@@ -115,6 +115,7 @@ var groups = []group{
 		"archive/internal/maintenance",
 		"archive",
 		"internal/query",
+		"internal/usage",
 		"monitor",
 		"bench",
 	}},
