@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // By is a way to group files.
@@ -57,7 +58,7 @@ func (*Time) Type() string { return "TIME" }
 func choose[T ~uint8](value *T, word string, words []string) error {
 	i := slices.Index(words, word)
 	if i < 0 {
-		return fmt.Errorf("give one of %s", strings.Join(words, ", "))
+		return fmt.Errorf("give one of %s: %w", strings.Join(words, ", "), syscall.EINVAL)
 	}
 	*value = T(i)
 	return nil

@@ -96,10 +96,10 @@ func WritePage(ctx context.Context, w io.Writer, q *query.Query, o Options) erro
 	hash := sha256.Sum256([]byte(pageScript))
 	_, err = strings.NewReplacer(
 		"{{style}}", pageStyle, "{{script}}", pageScript, "{{hash}}", base64.StdEncoding.EncodeToString(hash[:]),
-		"{{title}}", title(q.Roots, o.Path), "{{time}}", q.Now.Format("2 January 2006, 15:04 MST"), "{{notice}}", notice,
+		"{{title}}", title(q.Roots, o.Path), "{{time}}", q.Now.Format("2 January 2006, 15:04 MST"),
 		"{{online}}", p.total.Online.human(), "{{offline}}", p.total.Offline.human(),
 		"{{size}}", p.total.Size.human(), "{{inodes}}", grouped(p.total.Inodes),
-		"{{tables}}", p.allTables(o.Time), "{{data}}", string(data),
+		"{{notice}}", notice, "{{tables}}", p.allTables(o.Time), "{{data}}", string(data),
 	).WriteString(w, pageFrame)
 	return err
 }

@@ -116,7 +116,8 @@ func (w *world) sums(o Options, paths ...string) map[string]sum {
 }
 
 func (s sum) plus(o sum) sum {
-	return sum{Inodes: s.Inodes + o.Inodes, Online: s.Online + o.Online, Offline: s.Offline + o.Offline, Size: s.Size + o.Size}
+	s.Inodes, s.Online, s.Offline, s.Size = s.Inodes+o.Inodes, s.Online+o.Online, s.Offline+o.Offline, s.Size+o.Size
+	return s
 }
 
 // walker adds up through the mount, as du(1) does.
@@ -159,7 +160,8 @@ func (w *world) grow(rng *rand.Rand, n int, dirs map[string]format.Ino, files *[
 	paths := slices.Sorted(maps.Keys(dirs))
 	for range n {
 		parent := paths[rng.IntN(len(paths))]
-		dir, name := dirs[parent], fmt.Sprintf("%s%x", []string{"a", "a-", "a\x01", "\xff\n"}[rng.IntN(4)], rng.Uint32())
+		odd := []string{"a", "a-", "a\x01", "\xff\n"}[rng.IntN(4)]
+		dir, name := dirs[parent], fmt.Sprintf("%s%x", odd, rng.Uint32())
 		switch kind := rng.IntN(12); {
 		case kind < 3:
 			name = parent + "/" + name
@@ -171,7 +173,8 @@ func (w *world) grow(rng *rand.Rand, n int, dirs map[string]format.Ino, files *[
 		default:
 			ino := w.file(dir, name, 1+rng.IntN(9000))
 			*files = append(*files, ino)
-			w.must(w.SetAttrX(root, ino, &format.IocAttrX{Mask: format.IocAttrProjectID, ProjectID: rng.Uint64N(40) << 58}))
+			project := format.IocAttrX{Mask: format.IocAttrProjectID, ProjectID: rng.Uint64N(40) << 58}
+			w.must(w.SetAttrX(root, ino, &project))
 			switch kind {
 			case 7:
 				w.set(ino, volume.SetAttr{Valid: volume.SetSize, Size: 1 << 40})
