@@ -22,6 +22,8 @@ import (
 	"scoutfs/archive/internal/state"
 	"scoutfs/internal/client"
 	"scoutfs/internal/explained"
+	"scoutfs/internal/scan"
+	"scoutfs/internal/view"
 )
 
 // ErrNoArchive is the error for a volume without an archive.
@@ -55,7 +57,28 @@ func onHost(path string, o Options) (_ *env.Env, close func(), _ error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return env.New(m, o.Log, o.Progress), m.Close, nil
+	e := env.New(m, o.Log, o.Progress)
+	e.OpenView = func(kind env.ViewKind) (*view.View, func(), error) { return openView(m, kind) }
+	return e, m.Close, nil
+}
+
+// openView opens the device anew for each view, since the device may have grown.
+func openView(m *client.Mount, kind env.ViewKind) (_ *view.View, close func(), _ error) {
+	device, err := scan.OfMount(m)
+	if err != nil {
+		return nil, nil, err
+	}
+	s := new(scan.Snapshot)
+	if kind == env.Snapshot {
+		s, err = device.Snapshot()
+	} else {
+		s.View, err = view.Newest(device.Meta)
+	}
+	if err != nil {
+		device.Close()
+		return nil, nil, err
+	}
+	return s.View, func() { s.Close(); device.Close() }, nil
 }
 
 // newArchive wires the parts. The volume need not have an archive, and no policy is in force yet.

@@ -253,7 +253,7 @@ func TestDumpAfterLossOfNotes(t *testing.T) {
 		if ino < format.LockGroup {
 			t.Fatalf("inode %d is in the first group", ino)
 		}
-		p := w.Process()
+		p := w.Process().WithoutDevice()
 		p.SetHook(func(c simtest.Call, do func() error) error {
 			if c.Op == "Changed" {
 				return nil

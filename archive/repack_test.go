@@ -55,9 +55,14 @@ func fillUp(s *simtest.Store, free int64) {
 	s.Set(simtest.Condition{Capacity: free})
 }
 
-// failInodes makes a process unable to read inodes, and to list their group.
+// failInodes makes a process unable to read inodes, and to list their group. Its views fail as soon
+// as they are open.
 func failInodes(p *simtest.Process, inos ...format.Ino) *simtest.Process {
 	p.SetHook(func(c simtest.Call, do func() error) error {
+		if c.Op == "OpenView" {
+			p.SetDeviceFault(func(format.Blkno) error { return nil })
+			defer p.SetDeviceFault(func(format.Blkno) error { return syscall.EIO })
+		}
 		if c.Op == "Attrs" && slices.Contains(inos, c.Ino) ||
 			c.Op == "Allocated" && c.Ino/format.LockGroup == inos[0]/format.LockGroup {
 			return syscall.EIO
@@ -327,7 +332,7 @@ func TestDumpHasTheFilesBelowADamagedDirectory(t *testing.T) {
 		data := w.archiveAlone("dir/f", 1000)
 		w.run(task("dump"))
 		w.Rename("dir/f", "dir/renamed")
-		p, dir := w.Process(), w.Stat("dir").Ino
+		p, dir := w.Process().WithoutDevice(), w.Stat("dir").Ino
 		p.SetHook(func(c simtest.Call, do func() error) error {
 			if c.Ino == dir {
 				return syscall.EIO
@@ -346,7 +351,7 @@ func TestDumpHasTheFilesBelowADamagedDirectory(t *testing.T) {
 func TestDumpWithoutTheIndex(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.Write("dir/f", contents("f", 100))
-		p := w.Process()
+		p := w.Process().WithoutDevice()
 		p.SetHook(func(c simtest.Call, do func() error) error {
 			if c.Op == "Changed" {
 				return syscall.EIO

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/client"
@@ -150,7 +151,7 @@ func TestSimFindsPlantedFaults(t *testing.T) {
 		}, {
 			name: "a repack deletes what files need", steps: "copy backup expire",
 			finding: "cannot be recalled|lacks|gets an error",
-			plant:   func(e *env.Env) { e.Volume = hollowDump{e.Volume} },
+			plant:   func(e *env.Env) { e.Volume, e.OpenView = hollowDump{e.Volume}, simtest.NoView },
 		}, {
 			name: "rotten data gets a new checksum", steps: "copy backup rot",
 			finding: "wrong bytes|lacks its acknowledged",

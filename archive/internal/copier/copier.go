@@ -15,7 +15,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/destination"
@@ -46,11 +45,14 @@ type Copier struct {
 	worker       *queue.Worker
 	destinations *destination.Set
 	inodes       *inode.Table
+
+	scanning env.Lock
+	scanned  uint64 // under scanning: checksum of the policy that [state.Dir.ScannedPolicy] is known to have
 }
 
 // New returns the copier of a member.
 func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Copier {
-	return &Copier{e, dir, w, destinations, inodes}
+	return &Copier{env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes, scanning: env.NewLock(1)}
 }
 
 // Cursor is how far the index has been put into the queue.
@@ -61,6 +63,8 @@ type Cursor struct {
 	Policy uint64     // checksum of its text: another one needs all files again
 	// Watched says that the queue was marked as intact. Agents of the first release drop it.
 	Watched bool `json:",omitempty"`
+	// Pass is set while Policy is 0. Agents of the first release then start from the beginning.
+	Pass Pass `json:",omitzero"`
 }
 
 // ReadCursor returns the cursor of an archive.
@@ -69,14 +73,15 @@ func ReadCursor(dir *state.Dir) (c Cursor, _ error) {
 	return c, err
 }
 
-// Scan queues the inodes that have changed. It queues all inodes after a change of the policy, and
-// after another program has emptied the queue.
+// Scan queues the inodes that have changed. It does a full pass first after a change of the
+// policy, and after another program has emptied the queue.
 func (c *Copier) Scan(ctx context.Context) error {
+	defer c.scanning.Acquire()()
 	stable, err := c.env.Volume.StableSeq()
 	if err != nil {
 		return err
 	}
-	at, err := c.startOfScan()
+	at, err := c.startOfScan(ctx)
 	if err != nil {
 		return err
 	}
@@ -135,7 +140,33 @@ func (c *Copier) FindRestless(ctx context.Context) error {
 	return c.ScanAll(ctx)
 }
 
-func (c *Copier) startOfScan() (Cursor, error) {
+// startOfScan returns a cursor that needs no full pass.
+func (c *Copier) startOfScan(ctx context.Context) (Cursor, error) {
+	for ctx.Err() == nil {
+		p := c.dir.Policy()
+		at, err := c.cursorFor(policySum(p))
+		if err == nil && at.Pass != (Pass{}) {
+			err = c.passAll(ctx, &at, p)
+		}
+		if err == errOutdated {
+			continue
+		}
+		if err != nil {
+			return at, err
+		}
+		if c.scanned != at.Policy {
+			if err := c.dir.SetScannedPolicy(p); err != nil {
+				return at, err
+			}
+			c.scanned = at.Policy
+		}
+		return at, nil
+	}
+	return Cursor{}, ctx.Err()
+}
+
+// cursorFor reads the cursor, and gives it a pass if the policy with a checksum needs one.
+func (c *Copier) cursorFor(sum uint64) (Cursor, error) {
 	isIntact, err := c.worker.IsIntact()
 	if err != nil {
 		return Cursor{}, err
@@ -144,8 +175,11 @@ func (c *Copier) startOfScan() (Cursor, error) {
 	if err != nil {
 		return at, err
 	}
-	if sum := xxhash.Sum64String(c.dir.Policy().Text); at.Policy != sum || at.Watched && !isIntact {
-		at = Cursor{MaxIno: at.MaxIno, Policy: sum}
+	if isLost := at.Watched && !isIntact; isLost || at.Policy != sum && at.Pass.Policy != sum {
+		if at.Pass = (Pass{ID: env.RandomName(), Policy: sum}); !isLost {
+			at.Pass.Base = at.Policy
+		}
+		at.Policy = 0
 		if err := c.dir.SetNote("cursor", &at); err != nil {
 			return at, err
 		}

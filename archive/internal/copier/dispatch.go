@@ -5,7 +5,6 @@ package copier
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -15,7 +14,6 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/queue"
-	"scoutfs/archive/policy"
 	"scoutfs/format"
 	"scoutfs/internal/client"
 )
@@ -115,8 +113,7 @@ func (d *dispatch) hold(to string) error {
 // each rename of the directory or of one above. The mark has the place, and the stable sequence
 // number at a moment after the entries were put into a job.
 func (d *dispatch) followMove(f *inode.File) error {
-	hasPath := func(r policy.Rule) bool { return r.Path != "" }
-	if f.Type() != unix.S_IFDIR || len(f.Links) == 0 || !slices.ContainsFunc(d.dir.Policy().Rules, hasPath) {
+	if f.Type() != unix.S_IFDIR || len(f.Links) == 0 || !hasPathRule(d.dir.Policy()) {
 		return nil
 	}
 	parent := f.Links[0].Dir
@@ -125,9 +122,11 @@ func (d *dispatch) followMove(f *inode.File) error {
 		if env.Ignore(err, unix.ENODATA, unix.ESTALE) != nil {
 			return err
 		}
-		d.places[parent], _, _ = strings.Cut(string(mark), " ")
+		if d.places[parent] = ""; !strings.HasSuffix(string(mark), firstPlace) {
+			d.places[parent], _, _ = strings.Cut(string(mark), " ")
+		}
 	}
-	place := fmt.Sprintf("%016x", xxhash.Sum64String(fmt.Sprintln(d.places[parent], parent, f.Pos)))
+	place := placeOf(f, d.places[parent])
 	marked, seqText, _ := strings.Cut(f.Place, " ")
 	seq, _ := strconv.ParseUint(seqText, 10, 64)
 	if marked == place && (d.backup == nil || !d.backup.mayMiss(f.Ino, seq)) {
@@ -149,6 +148,25 @@ func (d *dispatch) followMove(f *inode.File) error {
 		d.backup.listed[f.Ino] = true
 	}
 	return nil
+}
+
+func placeOf(dir *inode.File, parentPlace string) string {
+	return fmt.Sprintf("%016x", xxhash.Sum64String(fmt.Sprintln(parentPlace, dir.Links[0].Dir, dir.Pos)))
+}
+
+// firstPlace stands for the sequence number in a mark from a full pass. The pass meets directories
+// in any order, so for its subdirectories a directory with such a mark has the empty place.
+const firstPlace = " first"
+
+// placeFirst marks a directory whose entries a full pass examines, so that no agent queues them all.
+// A directory that has changed since the sequence number stable may have moved during the pass.
+func (c *Copier) placeFirst(dir *inode.File, stable uint64) error {
+	if len(dir.Links) == 0 || dir.Place != "" || dir.MetaSeq > stable {
+		return nil
+	}
+	err := c.env.Volume.SetHidden(dir.Ino, inode.PlaceMark, placeOf(dir, "")+firstPlace, unix.XATTR_CREATE)
+	// Without the mark, the next change of the directory queues its entries.
+	return env.Wrap(env.Ignore(env.IgnoreGone(err), unix.EEXIST, unix.EIO), "mark directory %d", dir.Ino)
 }
 
 func (d *dispatch) markPlaces() error {

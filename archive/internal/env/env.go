@@ -14,6 +14,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,11 +22,13 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/internal/procfs"
 	"scoutfs/internal/ratelog"
+	"scoutfs/internal/view"
 )
 
 // Env is shared by the parts of one archiver.
 type Env struct {
 	Volume    Volume
+	OpenView  func(ViewKind) (v *view.View, close func(), _ error) // for [Env.View]
 	OpenStore func(ctx context.Context, address string) (objects.Store, error)
 	// Now is the time of day, which may jump and differ between hosts. Pauses and time limits use
 	// the timers of package time, which do not.
@@ -37,7 +40,8 @@ type Env struct {
 	Rare     *ratelog.Log      // for what may repeat without end
 	Progress func(bytes int64) // is told of file data that was processed
 
-	reports sync.Mutex
+	reports   sync.Mutex
+	hasNoView atomic.Bool // the last view has failed, and the log says so
 }
 
 // Process identifies a process to other archivers.
@@ -56,7 +60,8 @@ type Uptime struct {
 	Elapsed time.Duration `json:"elapsed"`
 }
 
-// New returns the surroundings of this process. log and progress may be nil.
+// New returns the surroundings of this process. log and progress may be nil. The caller sets
+// OpenView.
 func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)

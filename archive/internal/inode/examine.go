@@ -173,7 +173,7 @@ func (t *Table) setAttrs(f *File, get func(format.Ino) (client.Attrs, error)) er
 
 func (f *File) takeAttrs(a *client.Attrs) {
 	f.Mode, f.UID, f.GID, f.Rdev = a.Mode, a.UID, a.GID, a.Rdev
-	f.Atime, f.Mtime, f.ctime = a.Atime, a.Mtime, a.Ctime[0]
+	f.Atime, f.Mtime, f.ctime, f.MetaSeq = a.Atime, a.Mtime, a.Ctime[0], a.MetaSeq
 	if f.Type() == unix.S_IFREG || f.Type() == unix.S_IFDIR {
 		f.Crtime, f.Project = a.Crtime, a.Project
 	}
@@ -181,6 +181,12 @@ func (f *File) takeAttrs(a *client.Attrs) {
 		f.Size, f.Version, f.DataVersion, f.DataSeq = a.Size, a.Version, a.Version, a.DataSeq
 		f.Online, f.Offline, f.Retention = a.Online, a.Offline, a.Retention
 	}
+}
+
+// isLeftOut reports whether an inode has no name, or only one in the state directory. Such a file
+// may have millions of xattrs.
+func (t *Table) isLeftOut(ino format.Ino, names []client.Name) bool {
+	return len(names) == 0 && ino != format.RootIno || len(names) == 1 && names[0].Dir == t.dir.Ino()
 }
 
 // read reads all of an inode but its paths, with up to limit bytes of names and of user.* xattrs.
@@ -206,10 +212,7 @@ func (t *Table) read(ino format.Ino, d Detail, limit int) (f *File, names []clie
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(names) == 0 && ino != format.RootIno {
-		return nil, nil, unix.ESTALE
-	}
-	if len(names) == 1 && names[0].Dir == t.dir.Ino() { // it may have millions of xattrs
+	if t.isLeftOut(ino, names) {
 		return nil, nil, unix.ESTALE
 	}
 	if d == Brief {
@@ -241,13 +244,13 @@ func (t *Table) readXattrs(f *File, limit int) error {
 		list, f.weight = append(list, x), f.weight+n
 		return true
 	})
-	slices.SortFunc(list, func(x, y client.Xattr) int { return cmp.Compare(x.Name, y.Name) })
 	f.takeXattrs(list)
 	return err
 }
 
-// takeXattrs decodes the marks of a list that is sorted by name, and keeps its other xattrs.
+// takeXattrs sorts a list by name, decodes its marks, and keeps its other xattrs.
 func (f *File) takeXattrs(list []client.Xattr) {
+	slices.SortFunc(list, func(x, y client.Xattr) int { return cmp.Compare(x.Name, y.Name) })
 	for _, x := range list {
 		if !f.takeMark(x.Name, string(x.Value)) {
 			f.Xattrs = append(f.Xattrs, container.Xattr{Name: container.Name(x.Name), Value: x.Value})
@@ -276,6 +279,11 @@ func (t *Table) name(f *File, names []client.Name, p *paths) error {
 		}
 		names, f.IsPartial = newNames, f.IsPartial || again.IsPartial
 	}
+	return t.setRule(f)
+}
+
+// setRule completes a file that has its links. ESTALE if there are none.
+func (t *Table) setRule(f *File) error {
 	if len(f.Links) == 0 && f.Ino != format.RootIno {
 		return unix.ESTALE
 	}

@@ -40,10 +40,10 @@ func (s State) String() string {
 type File struct {
 	container.Entry
 	Marks
-	DataVersion     uint64 // for calls of the volume; Entry.Version may be older, see adoptGrowth
-	DataSeq         uint64
-	Online, Offline int64 // bytes
-	Rule            *policy.Rule
+	DataVersion      uint64 // for calls of the volume; Entry.Version may be older, see adoptGrowth
+	DataSeq, MetaSeq uint64
+	Online, Offline  int64 // bytes
+	Rule             *policy.Rule
 	// Pos is the position of the first name in its directory. Each rename changes it.
 	Pos uint64
 	// IsPartial says that some names or xattrs of users are left out.

@@ -109,6 +109,29 @@ func FuzzMarks(f *testing.F) {
 	})
 }
 
+// A record that is not decoded counts as no copy, and a repack would delete its object.
+func TestRecordsAreDecoded(t *testing.T) {
+	whole := container.Copy{
+		Destination: "a-b_c", Object: "20260101-000000-000000-abc-sparse", Version: 1<<64 - 1, Offset: 1<<63 - 1,
+		Size: 1<<63 - 1, Sum: 1<<64 - 1, Verified: -7, Metadata: 1 << 63, DataSeq: 1<<64 - 1,
+		Mtime: container.Time{-5, 999_999_999}, Stored: 4608, Overhead: 512, Anchor: "1f/2.3",
+	}
+	name, value := copyName(&whole), encodeCopy(&whole)
+	for _, text := range []string{value, value + " later=1"} {
+		if got, ok := decodeCopy(name, text); !ok || got != whole {
+			t.Errorf("%s gives %+v, %v", text, got, ok)
+		}
+	}
+	for _, c := range [][2]string{
+		{name + ".x", value}, {"0" + name, value}, {"2..id", value}, {name, ""}, {name, value[1:]},
+		{name, strings.Replace(value, "size=", "size=-", 1)}, {name, value[:strings.Index(value, "data_seq")]},
+	} {
+		if got, ok := decodeCopy(c[0], c[1]); ok {
+			t.Errorf("%q gives %+v", c, got)
+		}
+	}
+}
+
 // TestRecordOfFirstRelease: the fields that were added are optional.
 func TestRecordOfFirstRelease(t *testing.T) {
 	want := container.Copy{

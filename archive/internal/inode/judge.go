@@ -3,7 +3,6 @@
 package inode
 
 import (
-	"cmp"
 	"iter"
 	"slices"
 	"time"
@@ -50,7 +49,6 @@ func (j *Judge) Of(in *view.Inode, xattrs []client.Xattr, paths iter.Seq[string]
 	if !f.HasData() {
 		return f.State().String(), nil
 	}
-	slices.SortFunc(xattrs, func(x, y client.Xattr) int { return cmp.Compare(x.Name, y.Name) })
 	f.takeXattrs(xattrs)
 	f.adoptGrowth()
 	f.Rule = f.RuleAt(j.Policy, j.Now)

@@ -40,10 +40,6 @@ const (
 
 	// RemadeMark on a directory that an undelete has made has the inode number of the deleted one.
 	RemadeMark = "scoutfs.hide.srch.archive.remade"
-
-	copyValue = "offset=%d size=%d xxh64=%016x verified=%d metadata=%016x data_seq=%d"
-	copyMore  = " mtime=%d.%d stored=%d" // the first release ignores these
-	copyTar   = " overhead=%d anchor=%s"
 )
 
 // First parts of the names of totals. The volume keeps them right when files are deleted.
@@ -68,11 +64,14 @@ type Marks struct {
 }
 
 // StateMark returns the xattr of the files in a state, which the volume can search for.
-func StateMark(s State) string { return fmt.Sprintf("%s%d.%d.0", stateMark, StateTotal, int(s)) }
+func StateMark(s State) string { return stateMarks[s] }
 
-func copyName(c *container.Copy) string {
-	return fmt.Sprint(c.Version, ".", c.Destination, ".", c.Object)
-}
+var stateMarks = func() (names [Damaged + 1]string) {
+	for s := range names {
+		names[s] = fmt.Sprintf("%s%d.%d.0", stateMark, StateTotal, s)
+	}
+	return names
+}()
 
 func rejectedName(c *container.Copy) string {
 	return fmt.Sprintf("%s%d.%016x", rejectedMark, c.Version, uint64(c.Sum))
@@ -87,28 +86,6 @@ func isRejected(e *container.Entry, c *container.Copy) bool {
 // IsMark reports whether an xattr is a mark, which has a meaning only in its own volume. Entries
 // that the first release has written have the marks that it does not know among their xattrs.
 func IsMark(name string) bool { return new(File).takeMark(name, "") }
-
-func encodeCopy(c *container.Copy) string {
-	text := fmt.Sprintf(copyValue+copyMore, c.Offset, c.Size, uint64(c.Sum), c.Verified, uint64(c.Metadata), c.DataSeq,
-		c.Mtime[0], c.Mtime[1], c.Stored)
-	if c.Anchor != "" {
-		text += fmt.Sprintf(copyTar, c.Overhead, c.Anchor)
-	}
-	return text
-}
-
-func decodeCopy(name, value string) (c container.Copy, ok bool) {
-	text := strings.NewReader(strings.ReplaceAll(name, ".", " ") + " " + value)
-	_, err := fmt.Fscanf(text, "%d %s %s "+copyValue, &c.Version, &c.Destination, &c.Object,
-		&c.Offset, &c.Size, &c.Sum, &c.Verified, &c.Metadata, &c.DataSeq)
-	if _, err := fmt.Fscanf(text, copyMore, &c.Mtime[0], &c.Mtime[1], &c.Stored); err != nil {
-		c.Mtime, c.Stored = container.Time{}, 0
-	}
-	if _, err := fmt.Fscanf(text, copyTar, &c.Overhead, &c.Anchor); err != nil || c.Overhead < 0 {
-		c.Overhead, c.Anchor = 0, ""
-	}
-	return c, err == nil && c.Offset >= 0 && c.Size > 0 && c.Stored >= 0 && copyName(&c) == name
-}
 
 // takeMark decodes an xattr and reports whether it is a mark. One that cannot be decoded counts as
 // no copy. Copies must come before their marks of damage, as they do by name.
@@ -217,11 +194,15 @@ func (t *Table) MarkRecall(f *File, outcome error) error {
 	return nil
 }
 
+func (f *File) dissentsAnew(c *container.Copy) bool {
+	return c.Version == f.Version && !isRejected(&f.Entry, c) && Dissents(&f.Entry, c)
+}
+
 // RejectDissent records which copies dissent. It must precede a new copy: that may replace the
 // oldest.
 func (t *Table) RejectDissent(f *File) error {
 	for i := range f.Copies {
-		if c := &f.Copies[i]; c.Version == f.Version && !isRejected(&f.Entry, c) && Dissents(&f.Entry, c) {
+		if c := &f.Copies[i]; f.dissentsAnew(c) {
 			if err := t.set(f.Ino, rejectedName(c), "", 0); err != nil {
 				return err
 			}
@@ -278,6 +259,12 @@ func (f *File) obsoleteMarks() (names []string) {
 		names = append(names, differsMark)
 	}
 	return names
+}
+
+// NeedsUpdate reports whether [Table.Update] would change a mark.
+func (t *Table) NeedsUpdate(f *File) bool {
+	return !maps.Equal(f.totals, t.wantedTotals(f)) || len(f.obsoleteMarks()) > 0 ||
+		slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return f.dissentsAnew(&c) })
 }
 
 // Update makes the totals of a file follow its state, and forgets obsolete copies. It changes

@@ -105,7 +105,7 @@ func (p *paths) climb(dir format.Ino) (string, error) {
 // names are out of date.
 func (p *paths) addLinks(f *File, names []client.Name) (isMoving bool, _ error) {
 	f.Links, f.rulePaths = nil, nil
-	size := 0
+	l := linker{File: f}
 	for _, n := range names {
 		dir, err := p.of(n.Dir)
 		if env.Is(err, unix.ENOENT, unix.ESTALE, unix.ELOOP) {
@@ -117,21 +117,34 @@ func (p *paths) addLinks(f *File, names []client.Name) (isMoving bool, _ error) 
 		if f.Type() == unix.S_IFDIR {
 			p.remember(f.Ino, subdir(dir, n.Name))
 		}
-		path := dir + n.Name
-		if IsBelow(path, container.Dir) {
-			continue
-		}
-		if len(f.Links) == 0 {
-			f.Pos = n.Pos
-		}
-		if size += len(path); size <= MaxMetadata {
-			f.rulePaths = append(f.rulePaths, path)
-		}
-		if size > MaxMetadata || len(path) > maxEntryPath || strings.Count(path, "/") >= maxEntryLevels {
-			path = fmt.Sprintf("%s/%d/%s", LostDir, n.Dir, n.Name)
-		}
-		f.Links = append(f.Links, container.Link{Dir: n.Dir, Path: container.Name(path)})
+		l.add(n, dir)
 	}
-	f.weight += min(size, MaxMetadata) + len(f.Links)*itemOverhead
+	l.finish()
 	return false, nil
 }
+
+// linker gives a file its links.
+type linker struct {
+	*File
+	size int // of their paths
+}
+
+// add adds a name in the directory with the path dir, unless that is in the state directory.
+func (l *linker) add(n client.Name, dir string) {
+	path := dir + n.Name
+	if IsBelow(path, container.Dir) {
+		return
+	}
+	if len(l.Links) == 0 {
+		l.Pos = n.Pos
+	}
+	if l.size += len(path); l.size <= MaxMetadata {
+		l.rulePaths = append(l.rulePaths, path)
+	}
+	if l.size > MaxMetadata || len(path) > maxEntryPath || strings.Count(path, "/") >= maxEntryLevels {
+		path = fmt.Sprintf("%s/%d/%s", LostDir, n.Dir, n.Name)
+	}
+	l.Links = append(l.Links, container.Link{Dir: n.Dir, Path: container.Name(path)})
+}
+
+func (l *linker) finish() { l.weight += min(l.size, MaxMetadata) + len(l.Links)*itemOverhead }

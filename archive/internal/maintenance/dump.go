@@ -3,9 +3,9 @@
 package maintenance
 
 import (
+	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -71,6 +71,7 @@ type survey struct {
 	// uncopied has, by destination, checksums of the last names of the files that lack a copy
 	// there.
 	uncopied map[string]map[uint64]bool
+	sum      uint64 // of the compressed entries
 }
 
 func nameSum(l container.Link) uint64 { return xxhash.Sum64String(path.Base(string(l.Path))) }
@@ -89,7 +90,6 @@ func isUncopied(f *inode.File, to string) bool {
 }
 
 func (s *survey) add(f *inode.File, wanted []policy.Copy) {
-	s.Entries++
 	for _, c := range f.Copies {
 		if s.Live[c.Destination] == nil {
 			s.Live[c.Destination] = make(map[string]int64)
@@ -176,17 +176,27 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 // record: their rule has changed by their age or by the rename of a directory, or no agent has seen
 // them.
 func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env.Report) error {
-	z, err := catalog.NewFrameWriter(w)
+	sum := xxhash.New()
+	z, err := catalog.NewFrameWriter(io.MultiWriter(sum, w))
 	if err != nil {
 		return err
 	}
-	lines := json.NewEncoder(z)
+	if err := m.settle(ctx); err != nil {
+		return err
+	}
+	var text line
 	var stale []format.Ino
 	queueStale := func() {
 		if err := m.copier.Queue(stale); err != nil {
 			m.env.Fail(r, "cannot queue files", "the queue", err)
 		}
 		stale = nil
+	}
+	missed := func(first, last format.Ino) {
+		if len(s.Unreadable) == maxUnreadable {
+			first = s.Unreadable[maxUnreadable-1].Last
+		}
+		s.AddUnreadable(first, last)
 	}
 	visit := func(f *inode.File) error {
 		if m.inodes.HasStaleTotals(f) || f.State() == inode.Pending && !f.HasTotals() {
@@ -199,20 +209,55 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 			return nil
 		}
 		s.add(f, wanted)
+		text.encode(&f.Entry)
+		if err := checkLine(ctx, text); err != nil {
+			m.env.Fail(r, "a dump leaves out an inode: remove some of its xattrs", f.Path(), err)
+			missed(f.Ino, f.Ino)
+			return nil
+		}
+		s.Entries++
 		m.env.Count(r, f.Size)
 		m.env.Progress(f.Size)
-		return lines.Encode(&f.Entry)
+		_, err := z.Write(text)
+		return err
 	}
-	missed := func(first, last format.Ino) {
-		if len(s.Unreadable) == maxUnreadable {
-			first = s.Unreadable[maxUnreadable-1].Last
-		}
-		s.AddUnreadable(first, last)
-	}
-	err = walk{Tasks: m, detail: inode.Whole, report: r, visit: visit, missed: missed}.run(ctx)
+	at := inode.Moment{Seq: s.Seq, Seen: s.Start.UnixNano()}
+	err = walk{Tasks: m, detail: inode.Whole, report: r, visit: visit, missed: missed}.scan(ctx, at)
 	queueStale()
 	s.Uptime = m.env.Uptime()
-	return env.First(err, z.Close())
+	err = env.First(err, z.Close())
+	s.sum = sum.Sum64()
+	return err
+}
+
+// settle puts on the metadata device all that any mount had changed when a dump took its Seq. A
+// restore takes a file for deleted if the dump lacks it, and it was seen at a smaller Seq.
+func (m *Tasks) settle(ctx context.Context) error {
+	if err := m.worker.CatchUp(ctx); err != nil {
+		return err
+	}
+	_, err := m.worker.Barrier()
+	return err
+}
+
+// longLine is a length below which no line reaches a limit of the readers of dumps.
+const longLine = 256 << 10
+
+// checkLine fails if a restore would refuse a line.
+func checkLine(ctx context.Context, text line) error {
+	if len(text) < longLine {
+		return nil
+	}
+	var packed bytes.Buffer
+	z, err := catalog.NewFrameWriter(&packed)
+	if err != nil {
+		return err
+	}
+	_, err = z.Write(text)
+	if err := env.First(err, z.Close()); err != nil {
+		return err
+	}
+	return catalog.DecodeDump(ctx, &packed, 1, func(_ *container.Entry, err error) error { return err })
 }
 
 // TakeOver makes this volume the owner of destinations. They get its dump first, so that a restore

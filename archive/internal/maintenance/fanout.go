@@ -6,10 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
@@ -24,7 +26,7 @@ const (
 	// patience is how long the shared walk waits for a destination: before it starts, and in all
 	// while it runs.
 	patience = 10 * time.Second
-	// backlog is how many writes, of up to 128 KiB, a destination may be behind.
+	// backlog is how many writes, of one frame each, a destination may be behind.
 	backlog = 16
 )
 
@@ -200,7 +202,7 @@ func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 		return outcome{s, err}
 	}
 	// A repack deletes older dumps, and objects with names, on the strength of this one.
-	if err = checkDump(ctx, f.store, s.Summary); err == nil {
+	if err = readBack(ctx, f.store, s); err == nil {
 		err = f.store.PutJSON(ctx, key+catalog.SummarySuffix, s.Summary)
 	}
 	if err == nil {
@@ -213,6 +215,20 @@ func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 }
 
 func isFull(err error) bool { return env.Is(err, unix.ENOSPC, unix.EDQUOT) }
+
+// readBack fails unless a store returns the bytes that the walk has written.
+func readBack(ctx context.Context, store destination.Store, s *survey) error {
+	body, done, err := store.Open(ctx, destination.DumpsPrefix+s.ID+catalog.EntriesSuffix, 0, -1)
+	if err != nil {
+		return err
+	}
+	defer done()
+	sum := xxhash.New()
+	if _, err = io.Copy(sum, body); err == nil && sum.Sum64() != s.sum {
+		err = container.ErrDamaged
+	}
+	return env.Wrap(err, "%v: dump %s", store, s.ID)
+}
 
 // checkDump reads the entries of a dump.
 func checkDump(ctx context.Context, s destination.Store, sum *catalog.Summary) error {

@@ -88,7 +88,8 @@ func (p *repacker) evacuate(ctx context.Context) error {
 		return nil
 	}
 	byObject, n := make(map[string][]format.Ino), 0
-	err := p.eachFile(ctx, nil, new(env.Report), func(f *inode.File) error { // the dump has reported the same failures
+	// The dump has reported the same failures, and a move examines each file again.
+	err := EachInode(ctx, p.env, p.dir, p.inodes, func(f *inode.File) error {
 		c := f.CopyAt(p.name)
 		if c == nil || !halfEmpty[c.Object] {
 			return nil

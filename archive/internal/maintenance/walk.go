@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -33,17 +34,44 @@ type walk struct {
 	missed func(first, last format.Ino)
 }
 
-func (w walk) run(ctx context.Context) error {
-	if w.missed == nil {
-		w.missed = func(_, _ format.Ino) {}
+// scan is run for a caller that is content with what was committed when it began. It reads a view,
+// and asks the mount only for the inodes that the view cannot give. The files get the moment at.
+func (w walk) scan(ctx context.Context, at inode.Moment) error {
+	v, closeView := w.env.View(env.Snapshot)
+	defer closeView()
+	if v == nil {
+		return w.run(ctx)
 	}
+	return w.inodes.Scan(ctx, inode.Scan{
+		View: v, Moment: at, Detail: w.detail, Visit: w.visit,
+		Others: func(first, last format.Ino) error {
+			for ; first <= last; first = nextGroup(first) {
+				if _, err := w.group(ctx, first, min(nextGroup(first), last+1)); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	})
+}
+
+func nextGroup(ino format.Ino) format.Ino { return ino - ino%format.LockGroup + format.LockGroup }
+
+func (w walk) miss(first, last format.Ino) {
+	if w.missed != nil {
+		w.missed(first, last)
+	}
+}
+
+// run reads each inode through the mount, shortly before it visits it.
+func (w walk) run(ctx context.Context) error {
 	last, indexErr, err := w.lastInode()
 	if err != nil {
 		return err
 	}
 	at := max(w.first, format.RootIno)
 	for empty := 0; at <= last || indexErr != nil && empty < blindGroups; {
-		end := at - at%format.LockGroup + format.LockGroup
+		end := nextGroup(at)
 		found, err := w.group(ctx, at, end)
 		if err != nil {
 			return err
@@ -55,7 +83,7 @@ func (w walk) run(ctx context.Context) error {
 	}
 	if indexErr != nil {
 		w.env.Fail(w.report, "new files may be left out: see the log of the mount", "the meta_seq index", indexErr)
-		w.missed(at, math.MaxUint64)
+		w.miss(at, math.MaxUint64)
 	}
 	return nil
 }
@@ -63,6 +91,7 @@ func (w walk) run(ctx context.Context) error {
 // group visits the inodes from first up to, and without, end. It reports whether it could read any.
 func (w walk) group(ctx context.Context, first, end format.Ino) (found bool, _ error) {
 	inos, err := w.env.Volume.Allocated(first, int(end-first))
+	inos = slices.DeleteFunc(inos, func(ino format.Ino) bool { return ino >= end })
 	if err != nil { // one damaged block fails the list of the whole group
 		inos = nil
 		for ino := first; ino < end; ino++ {
@@ -108,7 +137,7 @@ func (w walk) skip(ino format.Ino, why error) error {
 		return err
 	}
 	w.inodes.Report(w.report, ino, why)
-	w.missed(ino, ino)
+	w.miss(ino, ino)
 	return nil
 }
 
@@ -141,10 +170,11 @@ func (m *Tasks) lastInode() (last format.Ino, indexErr, _ error) {
 	}
 }
 
-// EachInode calls fn for all inodes, in a process that need not be a member. It logs those that it
+// EachInode calls fn for all committed inodes, in a process that need not be a member. It logs those that it
 // cannot read.
 func EachInode(ctx context.Context, e *env.Env, dir *state.Dir, inodes *inode.Table, fn func(*inode.File) error) error {
-	return walk{Tasks: &Tasks{env: e, dir: dir, inodes: inodes}, report: new(env.Report), visit: fn}.run(ctx)
+	w := walk{Tasks: &Tasks{env: e, dir: dir, inodes: inodes}, report: new(env.Report), visit: fn}
+	return w.scan(ctx, inode.Moment{})
 }
 
 // eachFile calls fn for the regular files at and below paths of the host, or for all inodes if

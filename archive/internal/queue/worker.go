@@ -182,26 +182,32 @@ func (w *Worker) Do(jobs []*Job, fn func([]*Job, []format.Ino) error) (err error
 	return err
 }
 
+// Barrier commits a change, and returns its sequence number. The metadata device then has each
+// transaction that was stable before the call, which the leader may report before it is written.
+func (w *Worker) Barrier() (seq uint64, _ error) {
+	v := w.env.Volume
+	home, err := w.Home()
+	if err != nil {
+		return 0, err
+	}
+	if err := v.Chmod(home, 0o700); err != nil {
+		return 0, err
+	}
+	attrs, err := v.Attrs(home)
+	if err != nil {
+		return 0, err
+	}
+	return attrs.MetaSeq, v.Commit()
+}
+
 // CatchUp waits until the index has all that any mount changed before the call. That takes at most
 // 10 s while all mounts commit.
-func (w *Worker) CatchUp(ctx context.Context) error {
+func (w *Worker) CatchUp(ctx context.Context) (err error) {
 	v, seq := w.env.Volume, uint64(0)
 	for range 2 { // the second transaction is newer than all that were open
-		home, err := w.Home()
-		if err != nil {
+		if seq, err = w.Barrier(); err != nil {
 			return err
 		}
-		if err := v.Chmod(home, 0o700); err != nil {
-			return err
-		}
-		attrs, err := v.Attrs(home)
-		if err != nil {
-			return err
-		}
-		if err := v.Commit(); err != nil {
-			return err
-		}
-		seq = attrs.MetaSeq
 	}
 	for start := time.Now(); ctx.Err() == nil; _ = env.Sleep(ctx, 20*time.Millisecond) {
 		if stable, err := v.StableSeq(); err != nil || stable >= seq {

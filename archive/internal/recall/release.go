@@ -3,7 +3,6 @@
 package recall
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,11 +14,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
-	"scoutfs/format"
 )
-
-// maxCandidates is how many files one search for space keeps.
-const maxCandidates = 200_000
 
 // Releaser frees the space of files whose copies are all there.
 type Releaser struct {
@@ -133,7 +128,11 @@ func (r *Releaser) ToWatermark(ctx context.Context) (enough bool, _ error) {
 	if err != nil || float64(space.Used) < marks.High/100*float64(space.Total) {
 		return true, err
 	}
-	return r.freeAll(ctx, space.Used-int64(marks.Low/100*float64(space.Total)))
+	isNearlyFull := func() bool {
+		now, err := r.env.Volume.Space()
+		return err != nil || float64(now.Used) >= (marks.High+100)/200*float64(now.Total)
+	}
+	return r.freeAll(ctx, space.Used-int64(marks.Low/100*float64(space.Total)), isNearlyFull)
 }
 
 // ForWriters releases a hundredth of the volume if programs of this mount wait for space, whatever
@@ -146,12 +145,15 @@ func (r *Releaser) ForWriters(ctx context.Context) (enough bool, _ error) {
 	if err != nil {
 		return true, err
 	}
-	return r.freeAll(ctx, space.Total/100)
+	return r.freeAll(ctx, space.Total/100, func() bool {
+		n, err := r.env.Volume.SpaceWaiters()
+		return err != nil || n > 0
+	})
 }
 
-func (r *Releaser) freeAll(ctx context.Context, excess int64) (enough bool, _ error) {
+func (r *Releaser) freeAll(ctx context.Context, excess int64, isUrgent func() bool) (enough bool, _ error) {
 	for excess > 0 {
-		report, err := r.Free(ctx, excess)
+		report, err := r.free(ctx, excess, isUrgent)
 		if err != nil {
 			return false, err
 		}
@@ -167,62 +169,10 @@ func (r *Releaser) freeAll(ctx context.Context, excess int64) (enough bool, _ er
 	return true, nil
 }
 
-type candidate struct {
-	ino   format.Ino
-	small int // 0 or 1
-	score float64
-}
-
 // isRecent reports whether a time lies within the policy's min_age. One from a clock that was far
 // ahead does not.
 func (r *Releaser) isRecent(t time.Time) bool {
 	return r.env.Since(t).Abs() < r.dir.Policy().Release.MinAge.Duration
-}
-
-// candidates returns releasable files by size times time without use, small files last.
-func (r *Releaser) candidates(ctx context.Context) (best []candidate, _ error) {
-	v := r.env.Volume
-	err := v.Search(inode.StateMark(inode.Releasable), func(inos []format.Ino) error {
-		for _, ino := range inos {
-			st, err := v.Stat(ino)
-			if err != nil || r.isRecent(time.Unix(st.Ctime[0], 0)) {
-				continue
-			}
-			idle := max(float64(r.env.Now().Unix())-float64(max(st.Atime[0], st.Mtime[0])), 0)
-			c := candidate{ino: ino, score: float64(st.Allocated) * (idle + 60)}
-			if st.Size <= r.dir.Policy().Release.Small.Bytes {
-				c.small = 1
-			}
-			best = append(best, c)
-		}
-		slices.SortFunc(best, func(x, y candidate) int {
-			return cmp.Or(x.small-y.small, cmp.Compare(y.score, x.score))
-		})
-		best = best[:min(len(best), maxCandidates)]
-		return ctx.Err()
-	})
-	return best, err
-}
-
-// Free releases about n bytes. It passes over the files of a destination that hangs.
-func (r *Releaser) Free(ctx context.Context, n int64) (env.Report, error) {
-	best, err := r.candidates(ctx)
-	p := r.newPass()
-	for _, c := range best {
-		if p.report.Bytes >= n || ctx.Err() != nil {
-			break
-		}
-		f, err := r.inodes.Examine(c.ino, inode.Brief)
-		// A program may wait for a file that is partly offline, and then the call would wait too.
-		if f != nil && f.Online > 0 && f.State() == inode.Releasable && !r.isRecent(f.Recalled) && !r.isWaitedFor(f) {
-			err = p.release(destination.Hasty(ctx), f)
-		}
-		if env.Ignore(err, unix.ESTALE, unix.ETXTBSY, unix.EWOULDBLOCK) != nil { // a file with a lease is in use
-			r.env.Rare.Error("release", "cannot release a file, going on with others: see 'scoutfs archive ls'",
-				"ino", c.ino, "err", err)
-		}
-	}
-	return p.report, env.First(err, r.env.Volume.Commit())
 }
 
 func (r *Releaser) isWaitedFor(f *inode.File) bool {

@@ -27,7 +27,8 @@ var ErrKilled = errors.New("the simulated process was killed")
 // Call is a call of a process to the volume or to a store.
 type Call struct {
 	// Op is the name of a method of [env.Volume], or "store." and that of a method of
-	// [objects.Store]. Each read of an open object is a "store.Read".
+	// [objects.Store]. Each read of an open object is a "store.Read". "OpenView" opens a view, whose
+	// reads only [Process.SetDeviceFault] sees.
 	Op    string
 	Ino   format.Ino // the inode or the directory, if the call has one
 	Name  string     // of the entry or the xattr, or the key or prefix in the store
@@ -47,6 +48,7 @@ type Process struct {
 
 	kill   context.CancelFunc
 	hook   atomic.Pointer[Hook]
+	fault  atomic.Pointer[func(format.Blkno) error]
 	offset atomic.Int64 // of the clock from that of the host
 
 	mu     sync.Mutex
@@ -65,7 +67,8 @@ func (h *Host) Process() *Process {
 	p.Ctx, p.kill = context.WithCancel(h.ctx)
 	log := slog.New(slog.NewTextHandler(env.WriterFunc(p.writeLog), nil))
 	p.Env = &env.Env{
-		Volume: mount{p}, OpenStore: p.openStore, Log: log, Rare: ratelog.New(log), Progress: func(int64) {},
+		Volume: mount{p}, OpenView: p.openView, OpenStore: p.openStore,
+		Log: log, Rare: ratelog.New(log), Progress: func(int64) {},
 		Now: func() time.Time { return h.Mount.Now().Add(time.Duration(p.offset.Load()) + s.tick()) },
 		Uptime: func() env.Uptime {
 			return env.Uptime{Boot: fmt.Sprint(h.Mount.Rid), Elapsed: time.Duration(time.Now().UnixNano())}

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
@@ -80,6 +81,7 @@ type Host struct {
 
 	site     *Site
 	super    *format.Super
+	meta     block.Device
 	ctx      context.Context // of all its programs
 	shutDown context.CancelFunc
 
@@ -93,8 +95,9 @@ type Host struct {
 func (s *Site) Host(name string, v *testvolume.Volume) *Host {
 	s.t.Helper()
 	h := &Host{
-		Name: name, Mount: v.Mount(), site: s, super: v.Super, processes: make(map[int]*Process),
-		locked: make(map[format.Ino]chan struct{}), dirs: make(map[format.Ino]bool),
+		Name: name, Mount: v.Mount(), site: s, super: v.Super, meta: v.Meta,
+		processes: make(map[int]*Process),
+		locked:    make(map[format.Ino]chan struct{}), dirs: make(map[format.Ino]bool),
 	}
 	h.User = User{host: h, t: s.t}
 	h.ctx, h.shutDown = context.WithCancel(context.Background())

@@ -130,6 +130,27 @@ func (d *Dir) setGoodPolicy(text string) error {
 	return d.env.Volume.SetXattr(d.ino, goodPolicyNote, []byte(text))
 }
 
+// scannedPolicyNote has the text of the policy for which all inodes were last queued.
+const scannedPolicyNote = NotePrefix + "scanned"
+
+// ScannedPolicy returns the policy of [Dir.SetScannedPolicy], or nil if it is unknown.
+func (d *Dir) ScannedPolicy() (*policy.Policy, error) {
+	text, err := d.env.Volume.GetXattr(d.ino, scannedPolicyNote)
+	if err != nil {
+		return nil, env.Wrap(env.Ignore(err, unix.ENODATA), "read the former policy of %s", d.Path())
+	}
+	p, _ := ParsePolicy("", text) // one of its users may be gone
+	return p, nil
+}
+
+// SetScannedPolicy notes that all inodes were queued for a policy.
+func (d *Dir) SetScannedPolicy(p *policy.Policy) error {
+	if old, _ := d.env.Volume.GetXattr(d.ino, scannedPolicyNote); string(old) == p.Text {
+		return nil
+	}
+	return env.Wrap(d.env.Volume.SetXattr(d.ino, scannedPolicyNote, []byte(p.Text)), "store the policy in %s", d.Path())
+}
+
 // editTime is how long the policy file must be missing. Editors rename it away while they save it.
 const editTime = 5 * time.Second
 

@@ -1,0 +1,77 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package inode
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"scoutfs/archive/container"
+)
+
+// The value of the mark of a copy. Each later part is optional.
+const (
+	copyValue = "offset=%d size=%d xxh64=%016x verified=%d metadata=%016x data_seq=%d"
+	copyMore  = " mtime=%d.%d stored=%d" // the first release ignores these
+	copyTar   = " overhead=%d anchor=%s"
+)
+
+func copyName(c *container.Copy) string {
+	return strconv.FormatUint(c.Version, 10) + "." + c.Destination + "." + c.Object
+}
+
+func encodeCopy(c *container.Copy) string {
+	text := fmt.Sprintf(copyValue+copyMore, c.Offset, c.Size, uint64(c.Sum), c.Verified, uint64(c.Metadata), c.DataSeq,
+		c.Mtime[0], c.Mtime[1], c.Stored)
+	if c.Anchor != "" {
+		text += fmt.Sprintf(copyTar, c.Overhead, c.Anchor)
+	}
+	return text
+}
+
+// decodeCopy does without [fmt.Sscanf], which would cost more than all the rest of a dump.
+func decodeCopy(name, value string) (c container.Copy, ok bool) {
+	n := fields{rest: name}
+	c.Version, c.Destination, c.Object = n.uint("", ".", 10), n.text("", "."), n.text("", ".")
+	v := fields{rest: value}
+	c.Offset, c.Size, c.Sum = v.int("offset=", " "), v.int("size=", " "), container.Sum(v.uint("xxh64=", " ", 16))
+	c.Verified, c.Metadata = v.int("verified=", " "), container.Sum(v.uint("metadata=", " ", 16))
+	c.DataSeq = v.uint("data_seq=", " ", 10)
+	ok = !n.failed && !v.failed && !strings.Contains(name, " ") && copyName(&c) == name
+	mtime, stored := container.Time{v.int("mtime=", "."), v.int("", " ")}, v.int("stored=", " ")
+	if !v.failed {
+		c.Mtime, c.Stored = mtime, stored
+	}
+	if overhead, anchor := v.int("overhead=", " "), v.text("anchor=", " "); !v.failed && overhead >= 0 {
+		c.Overhead, c.Anchor = overhead, anchor
+	}
+	return c, ok && c.Offset >= 0 && c.Size > 0 && c.Stored >= 0
+}
+
+// fields reads a text from left to right.
+type fields struct {
+	rest   string
+	failed bool // a field was missing or wrong
+}
+
+// text returns the next field without its prefix. It ends at end, or with the text.
+func (f *fields) text(prefix, end string) string {
+	field, rest, _ := strings.Cut(f.rest, end)
+	f.rest = rest
+	field, ok := strings.CutPrefix(field, prefix)
+	f.failed = f.failed || !ok || field == ""
+	return field
+}
+
+func (f *fields) int(prefix, end string) int64 {
+	n, err := strconv.ParseInt(f.text(prefix, end), 10, 64)
+	f.failed = f.failed || err != nil
+	return n
+}
+
+func (f *fields) uint(prefix, end string, base int) uint64 {
+	n, err := strconv.ParseUint(f.text(prefix, end), base, 64)
+	f.failed = f.failed || err != nil
+	return n
+}

@@ -1,0 +1,221 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+	"scoutfs/internal/view"
+)
+
+const (
+	// maxCandidates is how many files one search for space keeps at least.
+	maxCandidates = 200_000
+	// turn is for how long an urgent search looks for files, and then releases the best of them.
+	turn = 250 * time.Millisecond
+	// searchStep is how many files a search reads between two looks at the clock.
+	searchStep = 256
+	// maxGap is how far apart two inodes may be for a search to read those between them too.
+	maxGap = 32
+)
+
+var errEnough = errors.New("enough space is free")
+
+type candidate struct {
+	ino   format.Ino
+	score float64
+	small int8 // 0 or 1
+	// isConfirmed says that the score is from the mount.
+	isConfirmed bool
+}
+
+// bestFirst orders files by size times time without use, small files last.
+func bestFirst(x, y candidate) int {
+	if x.small != y.small {
+		return int(x.small - y.small)
+	}
+	return cmp.Compare(y.score, x.score)
+}
+
+// choice is one search for space. A view only proposes files: it lacks what is not committed, and
+// the access times that are only in memory. The mount decides about each file.
+type choice struct {
+	*pass
+	want  int64 // bytes
+	start int64 // in seconds; all scores are of this time
+
+	best   []candidate
+	cutoff *candidate // files that are no better were dropped
+
+	cursor    *view.Cursor // nil until it is needed
+	closeView func()
+	hasNoView bool
+}
+
+// Free releases about n bytes for a caller that waits for them.
+func (r *Releaser) Free(ctx context.Context, n int64) (env.Report, error) {
+	return r.free(ctx, n, func() bool { return true })
+}
+
+// free releases about n bytes. It passes over the files of a destination that hangs. It ranks all
+// releasable files first, but while isUrgent holds it takes turns with releasing the best so far.
+func (r *Releaser) free(ctx context.Context, n int64, isUrgent func() bool) (env.Report, error) {
+	c := &choice{pass: r.newPass(), want: n, start: r.env.Now().Unix()}
+	since := time.Now()
+	err := r.env.Volume.Search(inode.StateMark(inode.Releasable), func(inos []format.Ino) error {
+		for step := range slices.Chunk(inos, searchStep) {
+			if c.read(step); time.Since(since) < turn {
+				continue
+			}
+			if len(c.best) > 0 && isUrgent() {
+				if err := c.releaseBest(ctx, time.Now().Add(turn)); err != nil {
+					return err
+				}
+			}
+			if since = time.Now(); ctx.Err() != nil {
+				break
+			}
+		}
+		return ctx.Err()
+	})
+	c.close()
+	err = env.First(env.Ignore(err, errEnough), env.Ignore(c.releaseBest(ctx, time.Time{}), errEnough))
+	return c.report, err
+}
+
+// read ranks some inodes, which ascend.
+func (c *choice) read(inos []format.Ino) {
+	if before := len(c.best); !c.readView(inos) {
+		c.best = c.best[:before]
+		for _, ino := range inos {
+			if st, err := c.env.Volume.Stat(ino); err == nil {
+				c.offer(&st)
+			}
+		}
+	}
+	if len(c.best) >= 2*maxCandidates {
+		slices.SortFunc(c.best, bestFirst)
+		last := c.best[maxCandidates-1]
+		c.best, c.cutoff = c.best[:maxCandidates], &last
+	}
+}
+
+// readView reports whether it has ranked the inodes from a view.
+func (c *choice) readView(inos []format.Ino) bool {
+	if c.cursor == nil && !c.hasNoView {
+		var v *view.View
+		if v, c.closeView = c.env.View(env.Glance); v != nil {
+			c.cursor = v.Cursor()
+		}
+		c.hasNoView = v == nil
+	}
+	if c.hasNoView {
+		return false
+	}
+	for len(inos) > 0 {
+		n := 1
+		for n < len(inos) && inos[n]-inos[n-1] <= maxGap {
+			n++
+		}
+		for in := range c.cursor.Inodes(inos[0], inos[n-1]) {
+			if _, ok := slices.BinarySearch(inos[:n], in.Ino); ok {
+				attrs := client.AttrsOf(in.Ino, &in.Inode)
+				c.offer(&attrs.Stat)
+			}
+		}
+		inos = inos[n:]
+	}
+	if c.cursor.Err() != nil { // the next step takes a new view
+		c.close()
+		return false
+	}
+	return true
+}
+
+func (c *choice) close() {
+	if c.cursor != nil {
+		c.cursor.Close()
+		c.closeView()
+		c.cursor = nil
+	}
+}
+
+func (c *choice) offer(st *client.Stat) {
+	if next, ok := c.rank(st); ok && (c.cutoff == nil || bestFirst(next, *c.cutoff) < 0) {
+		c.best = append(c.best, next)
+	}
+}
+
+// rank reports false for a file that has changed within the policy's min_age.
+func (c *choice) rank(st *client.Stat) (_ candidate, ok bool) {
+	idle := max(float64(c.start)-float64(max(st.Atime[0], st.Mtime[0])), 0)
+	next := candidate{ino: st.Ino, score: float64(st.Allocated) * (idle + 60)}
+	if st.Size <= c.dir.Policy().Release.Small.Bytes {
+		next.small = 1
+	}
+	return next, !c.isRecent(time.Unix(st.Ctime[0], 0))
+}
+
+// releaseBest releases files until a deadline, unless that is zero, and commits. It returns
+// errEnough when the search has freed what it wants.
+func (c *choice) releaseBest(ctx context.Context, deadline time.Time) error {
+	slices.SortFunc(c.best, bestFirst)
+	before := c.report.Files
+	for len(c.best) > 0 && c.report.Bytes < c.want && ctx.Err() == nil {
+		ino := c.best[0].ino
+		err := c.releaseFirst(ctx)
+		if env.Ignore(err, unix.ESTALE, unix.ETXTBSY, unix.EWOULDBLOCK) != nil { // a file with a lease is in use
+			c.env.Rare.Error("release", "cannot release a file, going on with others: see 'scoutfs archive ls'",
+				"ino", ino, "err", err)
+		}
+		if !deadline.IsZero() && time.Now().After(deadline) {
+			break
+		}
+	}
+	if c.report.Files > before {
+		if err := c.env.Volume.Commit(); err != nil {
+			return err
+		}
+	}
+	if c.report.Bytes >= c.want {
+		return errEnough
+	}
+	return nil
+}
+
+// releaseFirst releases the first candidate, drops it, or moves it back if it was used recently.
+func (c *choice) releaseFirst(ctx context.Context) error {
+	first, all := c.best[0], c.best
+	c.best = c.best[1:]
+	st, err := c.env.Volume.Stat(first.ino)
+	if err != nil {
+		return err
+	}
+	now, ok := c.rank(&st)
+	if !ok {
+		return nil
+	}
+	if at, _ := slices.BinarySearchFunc(c.best, now, bestFirst); at > 0 && !first.isConfirmed {
+		copy(all, c.best[:at])
+		now.isConfirmed = true
+		all[at], c.best = now, all
+		return nil
+	}
+	f, err := c.inodes.Examine(first.ino, inode.Brief)
+	// An application may wait for a file that is partly offline, and then the call would wait too.
+	if f == nil || f.Online == 0 || f.State() != inode.Releasable || c.isRecent(f.Recalled) || c.isWaitedFor(f) {
+		return err
+	}
+	return c.release(destination.Hasty(ctx), f)
+}
