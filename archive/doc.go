@@ -6,7 +6,7 @@
 //
 //	meta_seq index -> scan -> queue -> examine -> write an object -> read back -> record in xattrs -> release
 //	DATA_WAITING, stage requests -> sort by object -> fetch -> compare -> stage
-//	all inodes -> dump;  newest dump + indexes of newer objects -> restore
+//	a view of all inodes -> dump;  newest dump + indexes of newer objects -> restore
 //
 // There is no database. A file's copies are in its xattrs, work is in a queue in the volume, and
 // objects describe themselves (package container).
@@ -26,6 +26,8 @@
 //     walk has found no use for it. It must also be covered by a dump that is older than
 //     keep_deleted, and be unused in that dump and all later ones, unless the destination is too
 //     full for a dump.
+//   - A view only proposes a release or a copy, and the mount decides. A dump opens its view after
+//     all mounts have committed what they had changed when the dump took its sequence number.
 //   - A repack records the objects that it is about to delete before it checks for an undelete, and
 //     an undelete gives no such object to a file.
 //   - Only the volume that owns a destination writes to it or deletes from it.

@@ -100,6 +100,7 @@ var figureParts = []struct {
 	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix},
 	{"growth", (*figures).growth},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
+	{"archiver-scan", (*figures).archiverScan},
 	{"contention", (*figures).contention},
 }
 

@@ -16,6 +16,7 @@ import (
 // archiver is a mount with an archive on another device.
 type archiver struct {
 	*figures
+	daemon      *daemon
 	dir, target string
 	batches     int
 }
@@ -39,7 +40,7 @@ func (f *figures) withArchiver(ctx context.Context, files int, fn func(*archiver
 	if err := runCommand(ctx, f.Scoutfs, "archive", "init", "--to", target, d.dir); err != nil {
 		return err
 	}
-	return fn(&archiver{figures: f, dir: d.dir, target: target})
+	return fn(&archiver{figures: f, daemon: d, dir: d.dir, target: target})
 }
 
 // archiver measures `scoutfs archive`.
@@ -117,7 +118,7 @@ func (a *archiver) withFiles(ctx context.Context, n, size int, command func(dir 
 func (a *archiver) ingest(n, size, perObject int) side {
 	return func(ctx context.Context) (sample, error) {
 		if err := runCommand(ctx, "sed", "-i", fmt.Sprintf("s/^files = .*/files = %d/", perObject),
-			a.dir+"/.scoutfs-archive/policy.toml"); err != nil {
+			a.policyFile()); err != nil {
 			return sample{}, err
 		}
 		return a.withFiles(ctx, n, size, func(string) error {

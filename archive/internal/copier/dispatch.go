@@ -158,8 +158,9 @@ func placeOf(dir *inode.File, parentPlace string) string {
 // in any order, so for its subdirectories a directory with such a mark has the empty place.
 const firstPlace = " first"
 
-// placeFirst marks a directory whose entries a full pass examines, so that no agent queues them all.
-// A directory that has changed since the sequence number stable may have moved during the pass.
+// placeFirst marks a directory whose entries a full pass examines, so that no agent queues them
+// all. A directory that has changed since the sequence number stable may have moved during the
+// pass.
 func (c *Copier) placeFirst(dir *inode.File, stable uint64) error {
 	if len(dir.Links) == 0 || dir.Place != "" || dir.MetaSeq > stable {
 		return nil

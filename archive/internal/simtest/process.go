@@ -27,8 +27,8 @@ var ErrKilled = errors.New("the simulated process was killed")
 // Call is a call of a process to the volume or to a store.
 type Call struct {
 	// Op is the name of a method of [env.Volume], or "store." and that of a method of
-	// [objects.Store]. Each read of an open object is a "store.Read". "OpenView" opens a view, whose
-	// reads only [Process.SetDeviceFault] sees.
+	// [objects.Store]. Each read of an open object is a "store.Read". "OpenView" opens a view,
+	// whose reads only [Process.SetDeviceFault] sees.
 	Op    string
 	Ino   format.Ino // the inode or the directory, if the call has one
 	Name  string     // of the entry or the xattr, or the key or prefix in the store
