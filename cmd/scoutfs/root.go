@@ -66,6 +66,8 @@ var commands = []struct {
 	{groupInfo, newSearchXattrsCommand},
 	{groupInfo, newReadXattrTotalsCommand},
 	{groupInfo, newReadXattrIndexCommand},
+	{groupSearch, newFindCommand},
+	{groupSearch, newExportCommand},
 	{groupSearch, newWalkInodesCommand},
 	{groupSearch, newInoPathCommand},
 	{groupSearch, newReferringCommand},

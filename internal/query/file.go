@@ -64,6 +64,15 @@ func (f *File) Length() uint64 {
 	return f.Size
 }
 
+// IsFirst reports whether [Want.Once] would visit the inode under this name.
+func (f *File) IsFirst() bool { return f.v.isFirst() }
+
+// OnlineBytes is the space on the data device that [File.Blocks] counts.
+func (f *File) OnlineBytes() uint64 { return (f.Blocks() - f.OfflineBlocks) * format.SmallSize }
+
+// OfflineBytes is the rest of [File.Blocks].
+func (f *File) OfflineBytes() uint64 { return f.OfflineBlocks * format.SmallSize }
+
 // countedExtents is how many extents stat(2) looks at for preallocated blocks.
 const countedExtents = 256
 

@@ -46,6 +46,7 @@ type Query struct {
 	View  *view.View
 	Roots []*Root
 	Now   time.Time     // when the view was taken
+	Dev   uint64        // st_dev of the mount, or 0
 	Spill paths.Options // for temporary files
 
 	o        Options
@@ -66,7 +67,6 @@ func Open(args []string, o Options) (*Query, error) {
 	q := &Query{o: o}
 	var missing []error
 	var first string
-	var dev uint64
 	for _, path := range args {
 		st, within, err := stat(path)
 		switch {
@@ -74,8 +74,8 @@ func Open(args []string, o Options) (*Query, error) {
 			missing = append(missing, fmt.Errorf("failed to open '%s': %w", printable.Line(path), err))
 			continue
 		case first == "":
-			first, dev = within, st.Dev
-		case st.Dev != dev:
+			first, q.Dev = within, st.Dev
+		case st.Dev != q.Dev:
 			return nil, fmt.Errorf("'%s' and '%s' are not in the same mount: run the command once for each: %w",
 				q.Roots[0].Path, path, syscall.EXDEV)
 		}
@@ -118,7 +118,7 @@ func (q *Query) take(path string, args int) error {
 	}
 	if q.mount = vol.Mount; q.mount != nil {
 		q.Spill.Avoid = q.mount.Contains
-	} else if q.Roots = []*Root{{Path: ".", Ino: format.RootIno}}; args > 1 {
+	} else if q.Roots, q.Dev = []*Root{{Path: ".", Ino: format.RootIno}}, 0; args > 1 {
 		vol.Close()
 		return fmt.Errorf("'%s' is a metadata device: give no other path with it: %w", path, syscall.EINVAL)
 	}
@@ -174,6 +174,22 @@ func (q *Query) UseArchive() error {
 	}
 	q.judge = &judge{wants: j.Wants, of: j.Of, destinations: j.Policy.Names()}
 	return nil
+}
+
+// TryArchive is UseArchive for a run that can do without states. It reports any failure other than
+// that of a volume without an archive.
+func (q *Query) TryArchive() {
+	if err := q.UseArchive(); err != nil && !errors.Is(err, archive.ErrNoArchive) {
+		q.Report(fmt.Errorf("the states of the files are left out: %w", err))
+	}
+}
+
+// CheckDestination warns of a name that the policy lacks. Files may still have copies there.
+func (q *Query) CheckDestination(name string) {
+	if q.judge != nil && !slices.Contains(q.judge.destinations, name) {
+		q.warn(fmt.Errorf("warning: the policy has no destination %q, only %s", name,
+			strings.Join(q.judge.destinations, ", ")))
+	}
 }
 
 // Report logs something that the result lacks, and makes [Query.Err] fail.
@@ -316,9 +332,4 @@ func (p *scanPart) emit() error {
 		return nil
 	}
 	return p.visitor.emit()
-}
-
-// HasDestination reports whether the policy of the archive has a destination.
-func (q *Query) HasDestination(name string) bool {
-	return q.judge != nil && slices.Contains(q.judge.destinations, name)
 }

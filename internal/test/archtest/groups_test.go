@@ -116,6 +116,8 @@ var groups = []group{
 		"archive",
 		"internal/query",
 		"internal/usage",
+		"internal/query/export",
+		"internal/query/find",
 		"monitor",
 		"bench",
 	}},

@@ -46,10 +46,11 @@ func (o *Options) TempFile() (*os.File, error) {
 		}
 		f.Close()
 	}
-	return nil, tempError(err)
+	return nil, TempError(err)
 }
 
-func tempError(err error) error {
+// TempError adds advice to the failure of a temporary file.
+func TempError(err error) error {
 	return fmt.Errorf("cannot use a temporary file: %w: set TMPDIR to a directory with free space outside of "+
 		"the volume", err)
 }
@@ -128,7 +129,7 @@ func (t *Table) closePage() (err error) {
 			}
 		}
 		if _, err := t.file.WriteAt(page, t.offset(t.full)); err != nil {
-			return tempError(err)
+			return TempError(err)
 		}
 	}
 	t.open, t.full = t.open[:0], t.full+1
@@ -177,7 +178,7 @@ func (r *Reader) page(nr int) ([]byte, error) {
 	case nr != r.loaded:
 		r.loaded = -1
 		if _, err := t.file.ReadAt(r.buf[:], t.offset(nr)); err != nil {
-			return nil, tempError(err)
+			return nil, TempError(err)
 		}
 		r.loaded = nr
 	}
