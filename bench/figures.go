@@ -101,7 +101,7 @@ var figureParts = []struct {
 	{"growth", (*figures).growth},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
 	{"archiver-scan", (*figures).archiverScan},
-	{"contention", (*figures).contention},
+	{"contention", (*figures).contention}, {"views", (*figures).views},
 }
 
 // FigureNames returns the parts and single rows that [FigureOptions.Only] can select.

@@ -85,16 +85,23 @@ func (a *archiver) archiveFiles(ctx context.Context, first, end int) error {
 type cost struct {
 	cpu  time.Duration // with that of the daemon
 	peak float64       // MiB
+	wall time.Duration
 }
 
-func (a *archiver) costOf(ctx context.Context, args ...string) (c cost, _ error) {
-	before, err := a.daemon.cpuTime()
+func (a *archiver) costOf(ctx context.Context, args ...string) (cost, error) {
+	return a.daemon.costOf(ctx, a.Scoutfs, append(append([]string{"archive"}, args...), a.dir)...)
+}
+
+// costOf runs a command that uses the mount, and discards its output.
+func (d *daemon) costOf(ctx context.Context, name string, args ...string) (c cost, _ error) {
+	before, err := d.cpuTime()
 	if err != nil {
 		return c, err
 	}
 	var out bytes.Buffer
-	cmd := exec.CommandContext(ctx, a.Scoutfs, append(append([]string{"archive"}, args...), a.dir)...)
+	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Stderr = &out
+	start := time.Now()
 	if err := cmd.Start(); err != nil {
 		return c, err
 	}
@@ -106,7 +113,8 @@ func (a *archiver) costOf(ctx context.Context, args ...string) (c cost, _ error)
 	if err := cmd.Wait(); err != nil {
 		return c, fmt.Errorf("%v: %w: %s", cmd, err, bytes.TrimSpace(out.Bytes()))
 	}
-	after, err := a.daemon.cpuTime()
+	c.wall = time.Since(start)
+	after, err := d.cpuTime()
 	c.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime() + after - before
 	return c, err
 }

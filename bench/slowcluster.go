@@ -61,18 +61,23 @@ func (d *daemon) statusFile(name string) (string, error) {
 	return found[0], nil
 }
 
+// counter returns a counter of a daemon that has a run directory of its own.
+func (d *daemon) counter(name string) (int, error) {
+	path, err := d.statusFile("counters/" + name)
+	if err != nil {
+		return 0, err
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(strings.TrimSpace(string(text)))
+}
+
 // commitsOf is the number of commits that the daemons have written.
-func commitsOf(daemons []*daemon) (sum int, err error) {
+func commitsOf(daemons []*daemon) (sum int, _ error) {
 	for _, d := range daemons {
-		path, err := d.statusFile("counters/trans_commit_written")
-		if err != nil {
-			return 0, err
-		}
-		text, err := os.ReadFile(path)
-		if err != nil {
-			return 0, err
-		}
-		n, err := strconv.Atoi(strings.TrimSpace(string(text)))
+		n, err := d.counter("trans_commit_written")
 		if err != nil {
 			return 0, err
 		}

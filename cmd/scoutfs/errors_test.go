@@ -47,6 +47,8 @@ var ownErrors = []struct {
 	{"quorum-status --run-dir RUN -p PATH", 1, opens},
 	{"watch -p PATH", 1, opens},
 	{"du PATH", 1, [3]string{"'PATH' is not in a mount of a whole ScoutFS volume", opens[1], opens[2]}},
+	{"find PATH", 1, [3]string{"'PATH' is not in a mount of a whole ScoutFS volume", opens[1], opens[2]}},
+	{"export PATH", 1, [3]string{"'PATH' is not in a mount of a whole ScoutFS volume", opens[1], opens[2]}},
 	{"fenced --run-dir RUN", 1,
 		[3]string{"PATH: is a directory", "PATH: no such file or directory", "PATH: permission denied"}},
 	{"fence --registry-dir PATH 0123456789abcdef", 1, same("switch that host off and use --confirm")},
