@@ -102,11 +102,20 @@ type Options struct {
 	// MaxFindings is how many findings of each rule the report holds; it only counts the others.
 	// Default 100.
 	MaxFindings int
+	// Pinned is a super block of a mounted volume, whose trees are checked in place of those of the
+	// device's super block. Findings are true only if none of its blocks was used again meanwhile.
+	Pinned *format.Super
+	// BeforeLocating is called before the second reading, which needs much memory. An error ends
+	// the check.
+	BeforeLocating func() error
 }
 
 func (o Options) withDefaults() Options {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
+	}
+	if o.BeforeLocating == nil {
+		o.BeforeLocating = func() error { return nil }
 	}
 	if o.MaxFindings <= 0 {
 		o.MaxFindings = 100
@@ -183,13 +192,17 @@ func (r *Report) ExitCode() int {
 	return ExitClean
 }
 
-// Run checks the volume on a metadata and a data device, which must not change meanwhile. It
+// Run checks the volume on a metadata and a data device, which must not change meanwhile, unless
+// Options.Pinned is set. It
 // blocks until everything was read, or ctx is done. An error means that the check itself failed:
 // damage is a finding, even damage of a super block. The caller keeps ownership of the devices.
 func Run(ctx context.Context, meta, data block.Device, o Options) (*Report, error) {
 	o = o.withDefaults()
 	r, err := runOnce(ctx, meta, data, o, false)
 	if err == nil && r == nil {
+		if err := o.BeforeLocating(); err != nil {
+			return nil, err
+		}
 		o.Log.Info("check: found an inconsistency, reading all metadata again to locate it")
 		r, err = runOnce(ctx, meta, data, o, true)
 	}

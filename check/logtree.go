@@ -61,7 +61,7 @@ func (c *checker) checkLogTrees(logs []*logTree, clients map[format.Rid]struct{}
 			if i+1 < len(logs) && logs[i+1].at.key.First == l.at.key.First {
 				c.err(22, l.at, "not finalized, but the mount has a later log tree")
 			}
-			if _, ok := clients[l.Rid]; !ok {
+			if _, ok := clients[l.Rid]; !ok && c.o.Pinned == nil { // a running server reclaims it
 				open := ""
 				if l.GetTransSeq > l.CommitTransSeq {
 					open = " and has an open transaction"

@@ -28,6 +28,9 @@ func (c *checker) checkSupers() (ok bool, err error) {
 	if err != nil || meta == nil {
 		return false, err
 	}
+	if c.o.Pinned != nil {
+		meta = c.o.Pinned
+	}
 	c.super = meta
 	c.total = min(meta.TotalMetaBlocks, uint64(c.meta.Size())>>format.LargeShift)
 	c.dataUsed = newBlockSet(min(meta.TotalDataBlocks, uint64(c.data.Size())>>format.SmallShift))

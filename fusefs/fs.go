@@ -62,8 +62,8 @@ type Options struct {
 	// FileLocks takes the calls of flock and fcntl. nil: the kernel keeps these locks.
 	FileLocks *filelock.Client
 
-	// Pins takes the calls of PIN_VIEW. nil: there is no such ioctl.
-	Pins *pin.Client
+	// Checks takes the calls of PIN_VIEW. nil: there is no such ioctl.
+	Checks *pin.Checks
 }
 
 // FS answers FUSE requests from a volume.

@@ -97,8 +97,8 @@ func (f *FS) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse
 func (f *FS) ReleaseDir(in *fuse.ReleaseIn) {
 	f.kernel.ListRead(in.Fh)
 	f.listings.end(in.Fh)
-	if pins := f.opts.Pins; pins != nil {
-		pins.Released(in.Fh)
+	if checks := f.opts.Checks; checks != nil {
+		checks.Pins.Released(in.Fh)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/checkresult"
 	"scoutfs/internal/ioctl"
 	"scoutfs/internal/pin"
 )
@@ -21,9 +22,9 @@ func (r *request) pinView() (int, error) {
 	if _, err := binary.Decode(r.in, binary.LittleEndian, &a); err != nil {
 		return 0, syscall.EFAULT
 	}
-	pins, name := r.f.opts.Pins, pin.Name{Handle: r.handle, ID: a.ID}
+	checks, name := r.f.opts.Checks, pin.Name{Handle: r.handle, ID: a.ID}
 	switch {
-	case pins == nil:
+	case checks == nil:
 		return 0, syscall.ENOTTY
 	case !r.isDir:
 		return 0, syscall.ENOTDIR
@@ -32,25 +33,39 @@ func (r *request) pinView() (int, error) {
 	case a.Op == ioctl.PinTake:
 		return 0, r.takePin(name, a.Ptr)
 	case a.Op == ioctl.PinCheck:
-		return 0, r.caller.Killable(func(ctx context.Context) error { return pins.Check(ctx, name) })
+		return 0, r.caller.Killable(func(ctx context.Context) error { return checks.Pins.Check(ctx, name) })
 	case a.Op == ioctl.PinDrop:
-		pins.Drop(name)
+		checks.Pins.Drop(name)
 		return 0, nil
+	case a.Op == ioctl.PinReport:
+		return 0, r.reportCheck(a.Ptr)
 	}
 	return 0, syscall.EINVAL
+}
+
+func (r *request) reportCheck(ptr uint64) error {
+	b := make([]byte, checkresult.Size)
+	if err := r.mem.read(ptr, b); err != nil {
+		return err
+	}
+	result, _ := checkresult.Parse(b)
+	return r.caller.Killable(func(ctx context.Context) error {
+		r.f.opts.Checks.Report(ctx, result)
+		return nil
+	})
 }
 
 func (r *request) takePin(name pin.Name, ptr uint64) error {
 	var super *format.Super
 	err := r.caller.Killable(func(ctx context.Context) (err error) {
-		super, err = r.f.opts.Pins.Take(ctx, name)
+		super, err = r.f.opts.Checks.Pins.Take(ctx, name)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	if err = r.mem.write(ptr, format.Bytes(super)); err != nil {
-		r.f.opts.Pins.Drop(name)
+		r.f.opts.Checks.Pins.Drop(name)
 	}
 	return err
 }

@@ -62,6 +62,7 @@ func (read collector) Collect(out chan<- prometheus.Metric) {
 	s.cluster(f.Vitals)
 	s.space(f.Vitals.Space)
 	s.work(f)
+	s.check(f.Vitals.Check)
 	if f.Archive != nil || f.ArchiveFailed {
 		s.gauge("archive_up", "Whether the state of the archive can be read.", number(!f.ArchiveFailed))
 	}

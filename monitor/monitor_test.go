@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/fuseconn"
+	"scoutfs/internal/checkresult"
 	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/damage"
 	"scoutfs/mount"
@@ -36,7 +37,7 @@ func healthy() Facts {
 		Space: &mount.Space{
 			Meta: mount.DeviceSpace{Size: 100, Free: 11}, Data: mount.DeviceSpace{Size: 100, Free: 50},
 		},
-		Lease: new(10.0),
+		Lease: new(10.0), Check: &checkresult.Status{IntervalSecs: 60, Last: checkresult.Result{Nr: 1, Time: 1}},
 	}}
 }
 
@@ -78,6 +79,10 @@ func TestCodes(t *testing.T) {
 		{"", func(_ *Facts, v v) {
 			v.Mounts[1].Disconnected, v.Cluster.Fencing = true, []mount.FenceState{{Rid: "2", Fenced: true}}
 		}},
+		{"check_found_damage", func(_ *Facts, v v) { v.Check.Last.Errors = 1 }},
+		{"check_found_damage", func(_ *Facts, v v) { v.Check.Last.Unlocated = true }},
+		{"", func(_ *Facts, v v) { v.Check.Last.Warnings, v.Check.Last.Leaks = 1, 1 }},
+		{"check_overdue", func(_ *Facts, v v) { v.Check.Overdue = true }},
 		{"commits_failing", func(_ *Facts, v v) { v.CommitsFailing = true }},
 		{"lease_ending", func(_ *Facts, v v) { *v.Lease = 4 }},
 		{"space_full", func(_ *Facts, v v) { v.Space.Data.Free = 0 }},
@@ -170,6 +175,9 @@ func TestAdvice(t *testing.T) {
 		"| kill -CONT 42": func(f *Facts, _ v) { f.Silent, f.StoppedPID, f.Vitals = errors.New("silent"), 42, nil },
 		"| scoutfs check --repair /dev/m '/dev/d 1'": func(f *Facts, v v) {
 			f.Meta, f.Data, v.Corrupt = "/dev/m", "/dev/d 1", 1
+		},
+		"| scoutfs check --salvage META DATA": func(_ *Facts, v v) {
+			v.Check.Last.Errors, v.Check.Last.Salvage = 1, true
 		},
 		"the leader's host, h1 | scoutfs quorum-status": func(_ *Facts, v v) { v.Mounts[1].Disconnected = true },
 		"only then confirm here | confirm 2": func(_ *Facts, v v) {

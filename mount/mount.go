@@ -89,7 +89,7 @@ type Mount struct {
 	keys       *clusterkey.Ring
 	port       port
 	fileLocks  *filelock.Client // nil if the kernel keeps them
-	pins       *pin.Client
+	checks     *pin.Checks
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
 	found      atomic.Pointer[quorum.Leader] // the same server
@@ -180,7 +180,7 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	m.cache = block.NewCache(m.dev.meta, block.CacheOptions{
 		Fsid: m.super.Hdr.Fsid, Budget: o.CacheBudget, Forget: m.status.triggers.blockRemoveStale.fire, Log: m.log})
 	m.revoker = revoker{engine: &m.engine, vol: &m.vol, await: m.awaitContinued}
-	m.fileLocks, m.pins = m.newFileLocks(), pin.NewClient(pinLink{m})
+	m.fileLocks, m.checks = m.newFileLocks(), m.newChecks()
 	m.runner = newServerRunner(m)
 	m.lease.init(m.o.Host.SinceBoot)
 	m.dev.meta.beforeWrite, m.dev.data.beforeWrite = m.mayWrite, m.mayWrite

@@ -18,6 +18,9 @@ import (
 // See doc/interfaces.md#mount-options.
 type MountOptions struct {
 	ACL                    bool   // POSIX ACLs are on
+	CheckIntervalSecs      uint64 // 0: no periodic check
+	CheckMemoryMB          uint64
+	CheckRateMB            uint64
 	DataPreallocBlocks     uint64 // 4 KiB blocks
 	DataPreallocContigOnly bool
 	Durable                string // fsync, sync or syncfs, see doc/sync.md; empty: sync where the host allows it

@@ -59,6 +59,21 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.MetricsOwners },
 	},
 	{
+		name: "check_interval_secs", help: "pause between the leader's checks of the volume, 0: none",
+		kind: number{0, 31536000}, def: 604800, file: liveFile,
+		field: func(o *MountOptions) any { return &o.CheckIntervalSecs },
+	},
+	{
+		name: "check_memory_mb", help: "MiB of memory for such a check",
+		kind: number{64, 1048576}, def: 1024, file: liveFile,
+		field: func(o *MountOptions) any { return &o.CheckMemoryMB },
+	},
+	{
+		name: "check_rate_mb", help: "MiB that such a check reads in a second",
+		kind: number{1, 65536}, def: 32, file: liveFile,
+		field: func(o *MountOptions) any { return &o.CheckRateMB },
+	},
+	{
 		name: "data_prealloc_blocks", help: "blocks of 4 KiB to allocate ahead of a writer",
 		kind: number{1, format.MaxIblock}, def: defaults.DataPreallocBlocks, file: liveFile,
 		field: func(o *MountOptions) any { return &o.DataPreallocBlocks },

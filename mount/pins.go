@@ -3,19 +3,55 @@
 package mount
 
 import (
+	"syscall"
+	"time"
+
 	"scoutfs/format"
+	"scoutfs/internal/checkresult"
 	"scoutfs/internal/pin"
 )
 
-// Pins returns what keeps the pins of this mount's applications.
-func (m *Mount) Pins() *pin.Client { return m.pins }
+// Checks returns what keeps the pins of this mount, and the result of the volume's last check.
+func (m *Mount) Checks() *pin.Checks { return m.checks }
+
+func (m *Mount) newChecks() *pin.Checks {
+	return &pin.Checks{
+		Pins: pin.NewClient(pinLink{m}), Settings: m.checkSettings,
+		Store: checkresult.File{Registry: m.o.RegistryDir, Fsid: m.super.Hdr.Fsid},
+		OnError: func(err error) {
+			m.log.Warn("the result of the last check will not survive a restart: check the registry directory",
+				"err", err)
+		},
+	}
+}
+
+func (m *Mount) checkSettings() pin.Settings {
+	o := m.live.snapshot()
+	return pin.Settings{
+		Leads: m.runner.running() != nil, Interval: time.Duration(o.CheckIntervalSecs) * time.Second,
+		Rate: o.CheckRateMB << 20, Memory: o.CheckMemoryMB << 20,
+	}
+}
+
+// checkVitals returns the newest result of all mounts, or that of this one if no server answers.
+func (t *statusTree) checkVitals() *checkresult.Status {
+	t.exchange.Get(sampleAge, sampleWait, func() struct{} {
+		t.m.checks.Exchange(t.m.ctx)
+		return struct{}{}
+	})
+	return new(t.m.checks.Status())
+}
 
 // pinLink implements [pin.Link].
 type pinLink struct{ m *Mount }
 
 // Send implements [pin.Link].
 func (l pinLink) Send(request []byte, reply func([]byte, error)) {
-	l.m.client.Load().Send(format.CmdPin, request, reply)
+	if c := l.m.client.Load(); c != nil {
+		c.Send(format.CmdPin, request, reply)
+	} else { // the status tree is there first
+		reply(nil, syscall.ENOTCONN)
+	}
 }
 
 // Withdraw implements [pin.Link]. The first server may answer before the mount has stored its

@@ -40,6 +40,7 @@ type statusTree struct {
 	key      sample.Value[keyAnswer]
 	keyRead  sample.Value[error]
 	exposed  sample.Value[bool]
+	exchange sample.Value[struct{}] // of the results of checks
 }
 
 func newStatusTree(m *Mount) *statusTree {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/checkresult"
 	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/damage"
 	"scoutfs/rpc"
@@ -47,6 +48,8 @@ type Vitals struct {
 	LongestWait map[string]float64 `json:"longest_wait_secs,omitempty"`
 
 	ClusterKey *clusterkey.Status `json:"cluster_key,omitempty"` // nil for a daemon without key support
+
+	Check *checkresult.Status `json:"check,omitempty"` // nil for a daemon without online checks
 }
 
 // Space is the space of a volume.
@@ -69,6 +72,7 @@ func (t *statusTree) vitals() *Vitals {
 	var wg sync.WaitGroup
 	wg.Go(func() { v.Cluster = t.clusterStatus() })
 	wg.Go(func() { v.ClusterKey = t.keyVitals() })
+	wg.Go(func() { v.Check = t.checkVitals() })
 	wg.Go(func() { v.Mounts = t.peers() })
 	wg.Go(func() {
 		if n, fresh := t.statfs.Get(sampleAge, sampleWait, t.askStatfs); fresh {

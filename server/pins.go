@@ -77,6 +77,8 @@ func (s *Server) handlePin(ctx context.Context, rid format.Rid, _ uint64, req []
 			return
 		}
 		s.wg.Go(func() { answer(s.takePin(ctx, p)) })
+	case r.Kind == pin.Exchange:
+		answer(pin.Holds, s.checks.Exchange(r, rid == s.o.Rid)...)
 	case r.Kind == pin.Drop:
 		s.pins.drop(func(other pinName) bool { return other == name })
 		answer(pin.Unknown)
@@ -84,7 +86,7 @@ func (s *Server) handlePin(ctx context.Context, rid format.Rid, _ uint64, req []
 		answer(pin.Unknown)
 	case r.Kind == pin.Read:
 		b := format.Bytes(p.Super())
-		b = b[min(int(r.Offset), len(b)):]
+		b = b[min(int(r.Number), len(b)):]
 		answer(pinStatus(p), b[:min(len(b), pin.Piece)]...)
 	default:
 		s.wg.Go(func() { answer(s.checkPin(p)) })

@@ -181,7 +181,7 @@ func TestPinsEnd(t *testing.T) {
 		s = v.start()
 		a.expect(0, syscall.ESTALE)
 		fill(a)
-		for _, bad := range [][]byte{nil, make([]byte, 16), pin.Request{Kind: 99}.Bytes()} {
+		for _, bad := range [][]byte{nil, pin.Request{}.Bytes(), pin.Request{Kind: 99}.Bytes()} {
 			if _, err := a.conn.Call(t.Context(), format.CmdPin, bad); !errors.Is(err, syscall.EINVAL) {
 				t.Errorf("request %x: %v", bad, err)
 			}

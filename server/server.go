@@ -15,6 +15,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/pin"
 	"scoutfs/internal/ratelog"
 	"scoutfs/rpc"
 	"scoutfs/server/internal/store"
@@ -43,6 +44,7 @@ type Server struct {
 
 	fileLocks fileLocks
 	pins      pinTable
+	checks    pin.Board
 
 	locks   lockService
 	sizes   sizeRelay

@@ -23,6 +23,9 @@ var liveOptions = []struct {
 	name          string
 	min, max, def uint64
 }{
+	{"check_interval_secs", 0, 31536000, 604800},
+	{"check_memory_mb", 64, 1048576, 1024},
+	{"check_rate_mb", 1, 65536, 32},
 	{"data_prealloc_blocks", 1, 1<<52 - 1, 2048},
 	{"data_prealloc_contig_only", 0, 1, 1},
 	{"enospc_wait_ms", 0, 86400000, 0},

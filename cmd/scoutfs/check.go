@@ -109,7 +109,7 @@ After a repair, the exit code describes the repaired volume.`,
 	c.Flags().BoolVar(&a.dataSuper, "data-super", false,
 		"with --repair --yes: first write the lost super block of DATA again")
 	addJSONOption(c, "the report as a JSON object; another one follows each repair")
-	return c
+	return withOnline(c, a)
 }
 
 func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
@@ -130,6 +130,7 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 		}
 		v.printUsers(c.ErrOrStderr(), r)
 		a.summary(args[0], r)
+		noteRepaired(c, a, r)
 		if code := r.ExitCode(); code != check.ExitClean {
 			return &exitError{code: code}
 		}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/checkresult"
 	"scoutfs/internal/ioctl"
 )
 
@@ -49,19 +50,28 @@ func (m *Mount) Pin() (*Pin, error) {
 	return p, nil
 }
 
-// call performs PIN_VIEW.
-func (p *Pin) call(op ioctl.PinOp, ptr uint64) error {
-	arg, err := binary.Append(nil, binary.LittleEndian, ioctl.PinArgs{Op: op, ID: p.id, Ptr: ptr})
+// ReportCheck gives the mounts the result of a check that has just finished, for their health.
+func (m *Mount) ReportCheck(r checkresult.Result) error {
+	return m.root.pinView(ioctl.PinReport, 0, r.Append(nil))
+}
+
+// pinView performs PIN_VIEW.
+func (f File) pinView(op ioctl.PinOp, id uint64, buf []byte) error {
+	var memory runtime.Pinner
+	defer memory.Unpin()
+	a := ioctl.PinArgs{Op: op, ID: id}
+	if buf != nil {
+		a.Ptr = address(&memory, buf)
+	}
+	arg, err := binary.Append(nil, binary.LittleEndian, a)
 	if err == nil {
-		_, err = p.file.ioctl(ioctl.PinView, arg)
+		_, err = f.ioctl(ioctl.PinView, arg)
 	}
 	return err
 }
 
 func (p *Pin) take() error {
-	var memory runtime.Pinner
-	defer memory.Unpin()
-	err := p.call(ioctl.PinTake, address(&memory, format.Bytes(&p.super)))
+	err := p.file.pinView(ioctl.PinTake, p.id, format.Bytes(&p.super))
 	switch err {
 	case nil:
 	case unix.ENOTTY:
@@ -90,7 +100,7 @@ func (p *Pin) Super() *format.Super { return &p.super }
 // has been used again so far, so a bad block that was read before the call is damaged. Otherwise
 // the error matches [ErrPinEnded].
 func (p *Pin) Err() error {
-	switch err := p.call(ioctl.PinCheck, 0); err {
+	switch err := p.file.pinView(ioctl.PinCheck, p.id, nil); err {
 	case nil:
 		return nil
 	case unix.ENOSPC:
@@ -107,7 +117,7 @@ func (p *Pin) Close() {
 	if p.file.Fd < 0 {
 		return
 	}
-	_ = p.call(ioctl.PinDrop, 0) // it fails only if the pin is gone
+	_ = p.file.pinView(ioctl.PinDrop, p.id, nil) // it fails only if the pin is gone
 	unix.Close(p.file.Fd)
 	p.file.Fd = -1
 }

@@ -16,6 +16,7 @@ import (
 	"scoutfs/internal/health"
 	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/oomscore"
+	"scoutfs/internal/periodiccheck"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/sample"
 	"scoutfs/internal/systemd"
@@ -42,6 +43,7 @@ type Daemon struct {
 	conn    *fuseconn.Conn // nil if mount(2) has failed
 	fs      *fusefs.FS
 	blocks  *ublk.Server
+	checks  *periodiccheck.Task
 
 	upgrades *rundir.Listener // nil if there is none
 	unserved chan struct{}    // closed when the kernel has closed conn, and its last request has returned

@@ -117,6 +117,8 @@ func (d *Daemon) bringToRest(ctx context.Context, u *upgrade, atRest func()) (er
 	}
 	u.file = os.NewFile(uintptr(fd), "state")
 	defer u.file.Close()
+	d.checks.Stop() // the next program would not know its worker
+	defer d.checks.Start()
 	defer d.m.ResumeWork()
 	defer d.blocks.ResumeChanges()
 	for _, limit := range pauseLimits {

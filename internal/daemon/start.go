@@ -13,6 +13,8 @@ import (
 	"scoutfs/fusefs"
 	"scoutfs/internal/daemon/lifecycle"
 	"scoutfs/internal/fenced"
+	"scoutfs/internal/onlinecheck"
+	"scoutfs/internal/periodiccheck"
 	"scoutfs/internal/procfs"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/systemd"
@@ -117,7 +119,7 @@ func (d *Daemon) serve() {
 	d.fs = fusefs.New(d.m.Volume(), fusefs.Options{
 		Log: d.log, NoACL: !d.opts.ACL, FormatVersion: super.FmtVers, Kernel: d.kernel, Resize: d.m.Resize,
 		FileLocks: d.m.FileLocks(), NoPageCache: d.opts.NoPageCache, MetaPath: d.opts.MetadevPath,
-		Pins: d.m.Pins(),
+		Checks: d.m.Checks(),
 	})
 	d.blocks = &ublk.Server{
 		Volume: d.m.Volume(), Fsid: super.Hdr.Fsid, Mount: d.m.ID(), RunDir: d.args.RunDir, Log: d.log,
@@ -156,6 +158,11 @@ func (d *Daemon) publish() {
 		d.startUnits()
 	}
 	d.noteSyncs()
+	d.checks = &periodiccheck.Task{
+		Checks: d.m.Checks(), Meta: d.opts.MetadevPath, Data: d.args.Data, Log: d.log, Work: onlinecheck.Spawn,
+	}
+	d.checks.Start()
+	d.atExit = append(d.atExit, d.checks.Close)
 }
 
 // startUnits starts the supervisor of a mount that fstab or a unit file defines, and the archive

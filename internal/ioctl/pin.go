@@ -15,6 +15,7 @@ const (
 	PinTake PinOp = iota + 1
 	PinCheck
 	PinDrop
+	PinReport
 )
 
 // PinArgs is the argument of PIN_VIEW.
@@ -22,5 +23,5 @@ type PinArgs struct {
 	Op    PinOp
 	Flags uint32 // 0
 	ID    uint64 // chosen by the caller; names one of the pins of the open directory
-	Ptr   uint64 // for PinTake: room for a format.Super
+	Ptr   uint64 // for PinTake: room for a format.Super; for PinReport: a checkresult.Result
 }

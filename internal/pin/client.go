@@ -34,6 +34,8 @@ type connection struct {
 	over    chan struct{} // closed at the next greeting
 }
 
+func newConnection(offered bool) *connection { return &connection{offered, make(chan struct{})} }
+
 // held is a pin that the server was asked for.
 type held struct {
 	conn *connection
@@ -54,7 +56,14 @@ type Client struct {
 
 // NewClient returns a client that has not met a server yet.
 func NewClient(link Link) *Client {
-	return &Client{link: link, pins: make(map[Name]held)}
+	// Requests wait for the first greeting, which withdraws them.
+	return &Client{link: link, conn: newConnection(true), pins: make(map[Name]held)}
+}
+
+func (c *Client) connection() *connection {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.conn
 }
 
 // Greeted ends all pins, as the server does. It must be called for each connection, before any
@@ -63,10 +72,8 @@ func (c *Client) Greeted(offered bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.link.Withdraw()
-	if c.conn != nil {
-		close(c.conn.over)
-	}
-	c.conn = &connection{offered: offered, over: make(chan struct{})}
+	close(c.conn.over)
+	c.conn = newConnection(offered)
 	clear(c.pins)
 }
 
@@ -94,9 +101,6 @@ func (c *Client) add(name Name) (held, error) {
 	if _, ok := c.pins[name]; ok {
 		return held{}, syscall.EEXIST
 	}
-	if c.conn == nil { // just after an upgrade: wait for the first greeting
-		c.conn = &connection{offered: true, over: make(chan struct{})}
-	}
 	if !c.conn.offered {
 		return held{}, syscall.EOPNOTSUPP
 	}
@@ -111,7 +115,7 @@ func (c *Client) take(ctx context.Context, h held) (*format.Super, error) {
 	}
 	super := new(format.Super)
 	for b, done := format.Bytes(super), 0; done < len(b); {
-		piece, err := c.call(ctx, h, Request{Kind: Read, Offset: uint32(done)})
+		piece, err := c.call(ctx, h, Request{Kind: Read, Number: uint32(done)})
 		if err != nil {
 			return nil, err
 		}

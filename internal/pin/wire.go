@@ -9,6 +9,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"syscall"
+
+	"scoutfs/internal/checkresult"
 )
 
 const (
@@ -17,7 +19,7 @@ const (
 	// Piece is how many bytes of the super block an answer to [Read] has at most.
 	Piece = 1024
 
-	requestSize = 16
+	requestSize = 16 + checkresult.Size
 )
 
 // Kind is what a request asks for.
@@ -29,27 +31,30 @@ const (
 	Read
 	Check
 	Drop
+	Exchange
 )
 
 // Request is the payload of a request.
 type Request struct {
 	Kind   Kind
-	Offset uint32 // in the super block, for Read
-	Nr     uint64 // of the pin, among those of the mount
+	Number uint32             // for Read an offset in the super block; for Exchange the option check_interval_secs
+	Nr     uint64             // of the pin, among those of the mount
+	Result checkresult.Result // for Exchange
 }
 
 // Bytes encodes the request.
 func (r Request) Bytes() []byte {
-	b := binary.LittleEndian.AppendUint32([]byte{byte(r.Kind), 0, 0, 0}, r.Offset)
-	return binary.LittleEndian.AppendUint64(b, r.Nr)
+	b := binary.LittleEndian.AppendUint32([]byte{byte(r.Kind), 0, 0, 0}, r.Number)
+	return r.Result.Append(binary.LittleEndian.AppendUint64(b, r.Nr))
 }
 
 // Parse decodes a request. Its error matches EINVAL.
 func Parse(b []byte) (Request, error) {
-	if len(b) != requestSize || Kind(b[0]) < Take || Kind(b[0]) > Drop {
+	if len(b) != requestSize || Kind(b[0]) < Take || Kind(b[0]) > Exchange {
 		return Request{}, fmt.Errorf("pin: invalid request of %d bytes: %w", len(b), syscall.EINVAL)
 	}
-	return Request{Kind(b[0]), binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[8:])}, nil
+	result, _ := checkresult.Parse(b[16:])
+	return Request{Kind(b[0]), binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[8:]), result}, nil
 }
 
 // Status is the first byte of an answer.

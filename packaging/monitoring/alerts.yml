@@ -33,7 +33,7 @@ groups:
           summary: "volume {{ $labels.fsid }} cannot lose another member"
           description: "Run scoutfs quorum-status, and mount the members that are missing."
       - alert: ScoutFSMetadataDamaged
-        expr: scoutfs_health_detail{code=~"damage_seen|block_damaged"} == 1
+        expr: scoutfs_health_detail{code=~"damage_seen|block_damaged|check_found_damage"} == 1
         labels: {severity: critical}
         annotations:
           summary: "volume {{ $labels.fsid }} on {{ $labels.instance }} has read damaged metadata"

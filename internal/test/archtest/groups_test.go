@@ -58,6 +58,7 @@ var groups = []group{
 		"internal/damage",
 		"alloc",
 		"srch",
+		"internal/checkresult",
 		"internal/ioctl",
 		"internal/view",
 		"internal/view/paths",
@@ -96,6 +97,7 @@ var groups = []group{
 	{"programs on a mount", []string{"disk", "file system", "kernel", "offline"}, []string{
 		"internal/client",
 		"internal/scan",
+		"internal/onlinecheck",
 		"internal/changes",
 		"internal/quotarule",
 		"archive/internal/progress",
@@ -125,6 +127,7 @@ var groups = []group{
 		"internal/systemd",
 		"internal/rundir",
 		"internal/health",
+		"internal/periodiccheck",
 		"internal/fenced",
 		"internal/daemon/lifecycle",
 		"internal/daemon",

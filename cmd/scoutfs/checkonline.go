@@ -1,0 +1,85 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"scoutfs/check"
+	"scoutfs/internal/onlinecheck"
+	"scoutfs/internal/printable"
+)
+
+// withOnline adds --online to the command check.
+func withOnline(c *cobra.Command, a *checkArgs) *cobra.Command {
+	online := c.Flags().Bool("online", false, "check the mounted volume that has the path; needs root")
+	worker := c.Flags().Bool(onlinecheck.WorkerFlag, false, "make the periodic check for a daemon")
+	_ = c.Flags().MarkHidden(onlinecheck.WorkerFlag)
+	c.Short = "check a volume, and repair an unmounted one"
+	c.Long = strings.Replace(c.Long, "\n\n", "\n\n"+onlinecheck.Help+"\n\n", 1)
+	c.Example += "\n  scoutfs check --online /mnt/scoutfs"
+	offline := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		switch {
+		case *worker:
+			return onlinecheck.Work(c.InOrStdin(), c.OutOrStdout())
+		case *online:
+			return runOnlineCheck(c, args, a)
+		}
+		return offline(c, args)
+	}
+	return c
+}
+
+func runOnlineCheck(c *cobra.Command, args []string, a *checkArgs) error {
+	for _, flag := range []string{"repair", "salvage", "yes", "dead", "data-super"} {
+		if c.Flags().Changed(flag) {
+			return &exitError{check.ExitUsage, usagef("--%s needs an unmounted volume: leave out --online", flag)}
+		}
+	}
+	if len(args) != 1 {
+		return &exitError{check.ExitUsage, usagef("--online accepts one mount point, received %d arguments", len(args))}
+	}
+	a.w, a.json = c.OutOrStdout(), wantsJSON(c)
+	bar := &checkBar{w: c.ErrOrStderr()}
+	o := onlinecheck.Options{Again: func(why error) {
+		bar.end()
+		fmt.Fprintf(bar.w, "starting again: %v\n", why)
+	}}
+	if !a.quiet && !a.noProgress && !a.json && isTerminal(bar.w) {
+		o.Progress = bar.show
+	}
+	out, err := onlinecheck.Mounted(c.Context(), args[0], o)
+	bar.end()
+	if err == nil {
+		err = a.findings(out.Report)
+	}
+	if err != nil {
+		return &exitError{check.ExitFailure, err}
+	}
+	if out.Unrecorded != nil {
+		fmt.Fprintf(bar.w, "scoutfs health will not show this result: %v\n", out.Unrecorded)
+	}
+	if out.Result.Damaged() && !a.quiet && !a.json {
+		fmt.Fprintf(a.w, "to fix the damage, unmount everywhere and run: scoutfs check %s %s %s\n", out.Result.Remedy(),
+			printable.Name(out.Meta), printable.Name(out.Data))
+	}
+	a.summary(args[0], out.Report)
+	if code := out.Report.ExitCode(); code != check.ExitClean {
+		return &exitError{code: code}
+	}
+	return nil
+}
+
+// noteRepaired clears the health code of an online check after a repair.
+func noteRepaired(c *cobra.Command, a *checkArgs, r *check.Report) {
+	if !a.yes {
+		return
+	}
+	if err := onlinecheck.NoteRepaired(r); err != nil {
+		fmt.Fprintf(c.ErrOrStderr(), "scoutfs health will report the damage until the next online check: %v\n", err)
+	}
+}
