@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -14,45 +15,71 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
 	"scoutfs/internal/client"
+	"scoutfs/internal/explained"
 )
 
 // Restore rebuilds the names and attributes of a lost volume in the empty one at path, from the
 // destinations at the addresses. Files are released. With takeOver the new volume then owns these
 // destinations, unless something failed. An interrupted restore can be repeated.
 func Restore(ctx context.Context, path string, addresses []string, takeOver bool, o Options) (r Report, _ error) {
+	return RestoreAt(ctx, path, addresses, time.Time{}, takeOver, o)
+}
+
+// RestoreAt is [Restore] for the state that the archive knew at a time. The zero time stands for
+// the last state.
+func RestoreAt(
+	ctx context.Context, path string, addresses []string, at time.Time, takeOver bool, o Options,
+) (r Report, _ error) {
 	e, close, err := onHost(path, o)
 	if err != nil {
 		return r, err
 	}
 	defer close()
-	return restoreVolume(ctx, e, absolute(addresses), takeOver)
+	return restoreVolume(ctx, e, absolute(addresses), at, takeOver)
 }
 
-func restoreVolume(ctx context.Context, e *env.Env, addresses []string, takeOver bool) (r Report, _ error) {
+func restoreVolume(
+	ctx context.Context, e *env.Env, addresses []string, at time.Time, takeOver bool,
+) (r Report, _ error) {
 	a, err := newArchive(e)
 	if err != nil {
 		return r, err
 	}
-	if err := a.checkEmpty(); err != nil {
+	if err := a.checkEmpty(at); err != nil {
 		return r, err
 	}
 	from, err := a.openSources(ctx, addresses)
 	if err != nil {
 		return r, err
 	}
-	c, err := catalog.Load(ctx, e, from.stores, uint64(from.owner.Fsid), r.counts())
+	fsid := uint64(from.owner.Fsid)
+	if !at.IsZero() {
+		if fsid, err = catalog.VolumeAt(ctx, from.stores, fsid, at); err != nil {
+			return r, err
+		}
+	}
+	c, err := catalog.Load(ctx, e, from.stores, fsid, catalog.Scope{At: at}, r.counts())
 	if err != nil {
 		return r, err
+	}
+	defer c.Close()
+	if !at.IsZero() && c.IsEmpty() { // an empty volume must not take the destinations
+		return r, env.First(c.Err(), fmt.Errorf("the archive knew no file at %s: choose a later time: %w",
+			catalog.FormatTime(at), explained.As(unix.ENOENT)))
 	}
 	text, err := from.policy(e, c.Dump)
 	if err != nil {
 		return r, err
 	}
 	if err := a.dir.SetUp(from.id, text); err != nil {
+		return r, err
+	}
+	if err := a.dir.SetNote(restoringAt, at); err != nil {
 		return r, err
 	}
 	if err := a.dir.SetNote("restoring", true); err != nil {
@@ -73,11 +100,26 @@ func restoreVolume(ctx context.Context, e *env.Env, addresses []string, takeOver
 	return r, err
 }
 
-// checkEmpty refuses a volume that has files, unless a restore has made them.
-func (a *Archive) checkEmpty() error {
+// restoringAt is the note with the time whose state a restore makes.
+const restoringAt = "restoring_at"
+
+// checkEmpty refuses a volume that has files, unless a restore of the same state has made them.
+func (a *Archive) checkEmpty(at time.Time) error {
 	var restoring bool
-	if err := a.dir.Note("restoring", &restoring); err != nil || restoring {
+	var begun time.Time
+	if err := env.First(a.dir.Note("restoring", &restoring), a.dir.Note(restoringAt, &begun)); err != nil {
 		return err
+	}
+	if restoring && begun.Equal(at) {
+		return nil
+	}
+	if restoring {
+		how := "without --at"
+		if !begun.IsZero() {
+			how = "with --at " + begun.Local().Format(time.RFC3339Nano)
+		}
+		return fmt.Errorf("%s has the files of a restore %s: repeat that, or restore into a new volume: %w",
+			a.env.Volume.Dir(), how, explained.As(unix.ENOTEMPTY))
 	}
 	list, err := env.List(a.env.Volume, format.RootIno)
 	if err == nil && slices.ContainsFunc(list, func(e client.DirEntry) bool { return e.Name != container.Dir }) {
@@ -138,7 +180,7 @@ func (a *Archive) Undelete(ctx context.Context, path string, dryRun bool, found 
 		return r, err
 	}
 	err = a.as(ctx, "undelete", func(m *member) error {
-		return m.restorer.Undelete(ctx, top, dryRun, r.counts(), found)
+		return m.restorer.Undelete(ctx, restore.Request{Path: top, DryRun: dryRun}, r.counts(), found)
 	})
 	if r.Time = a.env.Now(); err == nil && r.Files+r.Failed == 0 {
 		err = fmt.Errorf("the archive knows nothing deleted at %s whose name is free: %w", path, unix.ENOENT)

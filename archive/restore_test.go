@@ -86,6 +86,7 @@ func rewriteDump(t *testing.T, s *simtest.Store, edit func(*storedDump)) {
 	summary, _ := json.Marshal(&d.Summary)
 	s.SetBytes(key+catalog.SummarySuffix, summary)
 	s.SetBytes(key+catalog.EntriesSuffix, packDump(text))
+	s.Remove(destination.GuidesPrefix + d.ID)
 }
 
 func packDump(text []byte) []byte {
@@ -135,7 +136,7 @@ func watched(h *host, hook beforeCall, fn func(*simtest.Process) (Report, error)
 
 func restoreInto(h *host, hook beforeCall, addresses ...string) *restoreRun {
 	return watched(h, hook, func(p *simtest.Process) (Report, error) {
-		return restoreVolume(p.Ctx, p.Env, addresses, false)
+		return restoreVolume(p.Ctx, p.Env, addresses, time.Time{}, false)
 	})
 }
 

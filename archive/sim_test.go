@@ -25,6 +25,7 @@ import (
 //	simusers_test.go   the writers, and the model of their files
 //	simfaults_test.go  what happens at a call, and the rules that each call must keep
 //	simcheck_test.go   recall and restore from the snapshot after a step
+//	simrewind_test.go  the old contents of a file, which must outlast the repacks
 //	simplant_test.go   faults that the simulation must find
 
 var simCampaign = flag.Bool("campaign", false, "run the long form of the simulation")
@@ -140,8 +141,9 @@ var simSample = []struct {
 		"fail-after,undelete,1,undelete Rename",
 	},
 }, {
-	"copy backup expire repack settle take-over", []string{
+	"copy backup rewind expire repack settle take-over", []string{
 		"outrun,backup,1,backup ReadOnline",
+		"fail-after,rewind,1,rewind Commit",
 		"pause,expire,1,backup store.Put objects/",
 		"kill-before,expire,2,repack store.Delete",
 		"clock-behind,repack,1,repack store.List",

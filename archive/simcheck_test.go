@@ -26,6 +26,7 @@ type simSnapshot struct {
 	stores       [2]*simtest.Store
 	files        []simFile
 	keepsDeleted bool
+	rewound      []string
 }
 
 func (r *simRun) snapshot() *simSnapshot {
@@ -41,7 +42,8 @@ func (r *simRun) snapshot() *simSnapshot {
 	defer r.mu.Unlock()
 	s := &simSnapshot{
 		run: r, step: r.step, boot: r.world.vol.Snapshot(), keepsDeleted: r.keepsDeleted,
-		stores: [2]*simtest.Store{r.world.store1.Clone(), r.world.store2.Clone()},
+		rewound: slices.Clone(r.past.made),
+		stores:  [2]*simtest.Store{r.world.store1.Clone(), r.world.store2.Clone()},
 	}
 	for _, f := range r.files {
 		s.files = append(s.files, *f)
@@ -131,6 +133,7 @@ func (s *simSnapshot) checkRecall(h *host) {
 		_, _ = h.try(undelete(".")) // there may be nothing to find, and deleted files without a copy
 	}
 	found := s.stageAll(h)
+	s.checkPast("a recall", found[simPastOwner], s.rewound)
 	for _, f := range s.files {
 		list := found[f.uid]
 		switch {
@@ -167,6 +170,7 @@ func (s *simSnapshot) checkCopies(after string, f *simFile, list []*simFound, is
 
 func (s *simSnapshot) checkRestored(after string, h *host) {
 	found := s.stageAll(h)
+	s.checkPast(after, found[simPastOwner], nil)
 	for _, f := range s.files {
 		g := s.checkCopies(after, &f, found[f.uid], len(f.names) > 0)
 		sorted := func(names []string) []string { return slices.Sorted(slices.Values(names)) }

@@ -59,6 +59,7 @@ type simRun struct {
 	pausedAt     time.Time
 	keepsDeleted bool // no repack can have deleted the copies of a deleted file
 	isDisowned   bool // another volume has the destinations
+	past         simPast
 	story        []string
 	problems     []string
 }

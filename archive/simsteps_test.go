@@ -28,6 +28,7 @@ func init() { // the steps refer to the list
 		}},
 		{"recall", (*simRun).recallStep},
 		{"undelete", (*simRun).undeleteStep},
+		{"rewind", (*simRun).rewindStep},
 		{"expire", (*simRun).expireStep},
 		{"rot", (*simRun).rotStep},
 		{"repack", (*simRun).repackStep},
@@ -130,7 +131,8 @@ func (r *simRun) undeleteStep() {
 func (r *simRun) expireStep() {
 	r.locked(func() { r.keepsDeleted = false })
 	r.editPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`, "high = 85", "high = 0.0", "low = 80", "low = 0.0")
-	r.together(4, r.lose(r.writers[2], r.a), r.try("repack", r.b, task("repack"), nil), r.backup(r.a))
+	r.together(4, r.lose(r.writers[2], r.a), r.try("repack", r.b, task("repack"), nil), r.backup(r.a),
+		r.rewind("late", r.a))
 	time.Sleep(5 * time.Second)
 	r.together(1, r.must("repack", r.a, task("repack")))
 	r.editPolicy("high = 0.0", "high = 85", "low = 0.0", "low = 80")
@@ -206,7 +208,7 @@ func (r *simRun) takeOverStep() {
 	for before := -1; before < r.countFired() && (before < 0 || failureOf(report, err) != nil); {
 		before = r.countFired()
 		p := r.process("restore", nil, heir)
-		report, err = restoreVolume(p.Ctx, p.Env, []string{store1, store2}, true)
+		report, err = restoreVolume(p.Ctx, p.Env, []string{store1, store2}, time.Time{}, true)
 		p.Kill()
 		r.locked(func() { r.notef("restore: %v", failureOf(report, err)) })
 	}

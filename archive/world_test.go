@@ -233,7 +233,7 @@ func (h *host) await(what string, limit time.Duration, holds func() bool) {
 func (h *host) tryRestore(takeOver bool, addresses ...string) (Report, error) {
 	p := h.Process()
 	defer p.Kill()
-	return restoreVolume(p.Ctx, p.Env, addresses, takeOver)
+	return restoreVolume(p.Ctx, p.Env, addresses, time.Time{}, takeOver)
 }
 
 // restore restores into a new volume, which must succeed, and returns its host.

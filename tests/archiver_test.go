@@ -189,7 +189,11 @@ func TestArchiverUndeleteAndRepack(t *testing.T) {
 		says 'moved 62 files; deleted 0 objects' A repack .; says 'moved 0 files; deleted 0 objects' A repack .; test -e $old
 		setting keep_deleted '"0"'; A repack .; test ! -e $old; test $(ls ../one/meta/dumps | wc -l) = 2
 		refuses 'nothing deleted' A undelete t/big
-		A verify .; A drill .; A stage t; diff -r ../want t`)
+		A verify .; A drill .; A stage t; diff -r ../want t
+
+		echo good > v; A run --now .; echo bad > v; A run --now .; says 'earlier +5 bytes.*current +4 bytes' A versions v
+		says 'old/v' A undelete --at "$(A versions v | head -1 | cut -d' ' -f1)" --to old v; A stage old
+		test $(cat old/v) = good; refuses 'not a time' A undelete --at soon v; refuses 'needs.*--at' A undelete --to old v`)
 }
 
 func TestArchiverPolicy(t *testing.T) {

@@ -42,6 +42,7 @@ If a file or an object fails, a command does the rest of its work and then exits
 		newArchiveInit(), newArchiveRun(), newArchiveStatus(), newArchiveLs(), newArchiveCheck(),
 		newArchiveStage(), newArchiveCancel(), newArchiveRelease(), newArchiveVerify(), newArchiveDrill(),
 		newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(), newArchiveScrub(),
+		newArchiveVersions(),
 	} {
 		addJSONOption(sub, "JSON, an object on each line")
 		prepare(sub)
@@ -324,23 +325,25 @@ the files of objects that are more than half empty into new objects.`,
 
 func newArchiveRestore() *cobra.Command {
 	c := &cobra.Command{
-		Use: "restore --from ADDRESS... [--read-only] MOUNT", Short: "rebuild a lost volume", Args: cobra.ExactArgs(1),
+		Use:   "restore --from ADDRESS... [--at TIME] [--read-only] MOUNT",
+		Short: "rebuild a lost volume", Args: cobra.ExactArgs(1),
 		Long: `Restore all names and attributes into the new, empty volume at MOUNT. The restored files
 are offline. Their data is recalled when an application reads it, or by 'scoutfs archive
 stage'. Name all destinations that you still have. The destinations then belong to the new
 volume, and refuse the old volume. If the command is interrupted, run it again.
 
-` + addressHelp,
+` + timeHelp + "\n\n" + addressHelp,
 		Example: "  scoutfs archive restore --from /mnt/nas/archive --from s3://bucket/archive /mnt/new",
 	}
 	from := c.Flags().StringArray("from", nil, "read the destination at `ADDRESS`")
 	readOnly := c.Flags().Bool("read-only", false,
 		"leave the destinations to the old volume: the new one can only recall")
+	at := addAtOption(c, "restore the volume as the archive knew it at `TIME`")
 	c.RunE = archiveRun(func(a *archiveCall) error {
 		if len(*from) == 0 {
 			return usagef("--from is missing")
 		}
-		r, err := archive.Restore(a.ctx, a.args[0], *from, !*readOnly, a.options)
+		r, err := archive.RestoreAt(a.ctx, a.args[0], *from, *at, !*readOnly, a.options)
 		return a.report("restored FILES, BYTES, from OBJECTS")(r, err)
 	})
 	return c
@@ -348,24 +351,68 @@ volume, and refuse the old volume. If the command is interrupted, run it again.
 
 func newArchiveUndelete() *cobra.Command {
 	c := &cobra.Command{
-		Use: "undelete [--dry-run] PATH", Short: "bring deleted files and trees back", Args: cobra.ExactArgs(1),
+		Use:   "undelete [--dry-run] [--at TIME [--to DIR]] PATH",
+		Short: "bring back deleted files and trees, or earlier versions", Args: cobra.ExactArgs(1),
 		Long: `Restore the files and directories that were deleted at and below PATH. The restored files
 are offline. Nothing is overwritten, so move a newer file of the same name away first.
 
 A file is restored only into the directory that it was in, or into a directory that this
 command or the same owner has created again. Restored files lose their set-user-id and
 set-group-id bits and their capabilities. The log names each file that loses them, and
-each file that is left out.`,
-		Example: "  scoutfs archive undelete -n /mnt/archive/home/kim/thesis",
+each file that is left out.
+
+With --at, make PATH as the archive knew it at TIME, including files that were overwritten
+or renamed since. The new files share the copies of the old ones, so no data is moved. With
+--to they go to DIR/NAME, where NAME is the last part of PATH. If DIR is missing, it is
+made so that only root can enter it.
+
+` + timeHelp,
+		Example: `  scoutfs archive undelete -n /mnt/archive/home/kim/thesis
+  scoutfs archive undelete --at '2h ago' --to /mnt/archive/old /mnt/archive/home/kim`,
 	}
 	dryRun := c.Flags().BoolP("dry-run", "n", false, "only list the files")
+	at := addAtOption(c, "bring back the state that the archive knew at `TIME`")
+	to := c.Flags().String("to", "", "with --at: put the files into `DIR` of the same volume")
 	c.RunE = onArchive(func(a *archiveCall) error {
-		return a.report("FILES, BYTES")(a.Undelete(a.ctx, a.args[0], *dryRun, func(path string) {
+		found := func(path string) {
 			a.print(struct {
 				Path string `json:"path"`
 				Raw  []byte `json:"path_base64,omitempty"`
 			}{path, notText([]byte(path))}, "%s", printable.Name(path))
-		}))
+		}
+		switch {
+		case c.Flags().Changed("to") && (at.IsZero() || *to == ""):
+			return usagef("--to needs a directory, and the option --at")
+		case at.IsZero():
+			return a.report("FILES, BYTES")(a.Undelete(a.ctx, a.args[0], *dryRun, found))
+		}
+		return a.report("FILES, BYTES")(a.UndeleteAt(a.ctx, a.args[0], *at, *to, *dryRun, found))
 	})
 	return c
+}
+
+const timeHelp = `A TIME is a local time such as '2026-03-01 14:30', one with a zone such as
+2026-03-01T14:30:00Z, or an age such as '2h ago'.`
+
+// addAtOption returns a time that stays zero without the option.
+func addAtOption(c *cobra.Command, usage string) *time.Time {
+	at := new(time.Time)
+	c.Flags().Func("at", usage, func(text string) (err error) {
+		*at, err = userinput.Moment(text, time.Now())
+		return err
+	})
+	return at
+}
+
+func newArchiveVersions() *cobra.Command {
+	return &cobra.Command{
+		Use: "versions PATH", Short: "list the earlier contents of a file", Args: cobra.ExactArgs(1),
+		Long: `List the contents that the archive has of the file at PATH, and of earlier files at that
+path, from the oldest on. To get one of them back, give the time and the path of its line
+to 'scoutfs archive undelete --at'.`,
+		Example: "  scoutfs archive versions /mnt/archive/home/kim/thesis/main.tex",
+		RunE: onArchive(func(a *archiveCall) error {
+			return failures(a.Versions(a.ctx, a.args[0], func(v *archive.Version) { a.print(v, "%v", v) }))
+		}),
+	}
 }

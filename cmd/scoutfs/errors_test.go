@@ -68,6 +68,7 @@ var ownErrors = []struct {
 	{"archive repack PATH", 1, needsRoot},
 	{"archive restore --from RUN PATH", 1, needsRoot},
 	{"archive undelete PATH", 1, needsRoot},
+	{"archive versions PATH", 1, needsRoot},
 }
 
 // TestErrorsEndWithTheirCause: a command of our own fails with one line, which ends with the cause.

@@ -5,143 +5,151 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/format"
+	"scoutfs/archive/internal/spill"
 )
 
-// Entries has the newest entry of each inode, with the copies of all its entries.
-type Entries map[format.Ino]*container.Entry
-
-// NewestFirst orders entries of one volume. The time of day decides only where nothing else can.
-func NewestFirst(x, y *container.Entry) int {
-	order := cmp.Compare(y.Seq, x.Seq)
-	if order == 0 && x.Ino == y.Ino {
-		order = cmp.Compare(y.Version, x.Version)
-	}
-	return cmp.Or(order, cmp.Compare(y.Seen, x.Seen), cmp.Compare(y.Ino, x.Ino))
-}
-
-// Sorted returns the entries from the newest on.
-func (m Entries) Sorted() []*container.Entry { return slices.SortedFunc(maps.Values(m), NewestFirst) }
-
-func (m Entries) add(e *container.Entry) {
-	old := m[e.Ino]
-	if old == nil {
-		m[e.Ino] = e
-		return
-	}
-	if NewestFirst(old, e) < 0 {
-		e, old = old, e
-	}
-	m[e.Ino] = e
-	for _, x := range old.Copies {
-		i := slices.IndexFunc(e.Copies, func(y container.Copy) bool {
-			return destination.PlaceOf(&x) == destination.PlaceOf(&y)
-		})
-		if i < 0 {
-			e.Copies = append(e.Copies, x)
-		} else {
-			e.Copies[i].Mtime = cmp.Or(e.Copies[i].Mtime, x.Mtime)
-		}
-	}
-}
-
-// Catalog is the last state of a volume: a dump, and the indexes of the objects that it does not
-// cover.
+// Catalog is one state of a volume: a dump, and the indexes of the objects that it does not cover.
 type Catalog struct {
 	*Source
 	// Entries has all directories, and the files of which the dump does not say all. The rest of
 	// the dump is read when it is needed.
-	Entries Entries
+	Entries *Entries
 	Dump    *Summary // nil if there is none
 	base    int      // the number of the dump, or -1
 }
 
-// Load finds the last state of a volume. It passes over dumps that are damaged.
+// Scope says what [Load] finds. The zero value is all of the last state.
+type Scope struct {
+	At        time.Time // the state at this time
+	OnlyFiles bool      // Entries may lack directories
+	TempDir   string    // instead of that of the process
+}
+
+// Load finds a state of a volume. It passes over dumps that are damaged. The caller must close the
+// catalog.
 func Load(
-	ctx context.Context, e *env.Env, stores map[string]destination.Store, fsid uint64, r *env.Report,
+	ctx context.Context, e *env.Env, stores map[string]destination.Store, fsid uint64, scope Scope, r *env.Report,
 ) (*Catalog, error) {
-	c := &Catalog{Source: NewSource(e, fsid, r), Entries: make(Entries)}
+	c := &Catalog{Source: NewSource(e, fsid, r)}
+	if o := e.Spill; scope.TempDir != "" {
+		o.Dir = scope.TempDir
+		c.Space = spill.New(o)
+	}
+	if err := env.First(c.load(ctx, stores, scope), ctx.Err(), c.Err()); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *Catalog) load(ctx context.Context, stores map[string]destination.Store, scope Scope) error {
+	c.Entries = c.NewSet()
 	for _, name := range slices.Sorted(maps.Keys(stores)) {
 		if err := c.AddStore(ctx, name, stores[name]); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	// The pass that checks a dump also finds which of the inodes that it may lack are there after
-	// all.
-	var present map[format.Ino]bool
+	if !scope.At.IsZero() {
+		if err := c.endAt(scope.At); err != nil {
+			return err
+		}
+	}
+	add := func(e *container.Entry) {
+		if !scope.OnlyFiles || e.Type() != unix.S_IFDIR {
+			c.Entries.Add(e)
+		}
+	}
+	present, err := c.findBase(ctx)
+	if err != nil {
+		return err
+	}
+	c.readIndexes(ctx, c.neededOf(c.base+1, uncovered), add)
+	if c.Dump == nil {
+		if c.hasDamage && c.hasForeign { // only a dump says which files a restored volume has inherited
+			c.env.Fail(c.report, "no dump can be read: the files in the objects of an earlier volume are left out",
+				destination.DumpsPrefix, container.ErrDamaged)
+		}
+		return nil
+	}
+	c.Entries.whole = c.addUnreadable(ctx, present, add)
+	return c.eachOfDump(ctx, func(e *container.Entry) error {
+		if e.Type() == unix.S_IFDIR || c.Entries.has(e.Ino) {
+			add(e)
+		}
+		return c.Err()
+	})
+}
+
+// findBase chooses the newest dump that is whole and has no late entries. It returns those of the
+// inodes that the dump may lack which are there after all.
+func (c *Catalog) findBase(ctx context.Context) (present Inodes, _ error) {
 	for c.base = len(c.dumps) - 1; c.base >= 0; c.base-- {
-		d := c.dumps[c.base]
-		present = make(map[format.Ino]bool)
-		if _, ok := c.collect(ctx, d, func(e *container.Entry) bool {
-			if d.MayLack(e.Ino) {
-				present[e.Ino] = true
+		d, last := c.dumps[c.base], int64(0)
+		present = c.NewInodes()
+		ok := c.collect(ctx, d, func(e *container.Entry) bool {
+			if last = max(last, e.Seen); d.MayLack(e.Ino) {
+				present.Add(e.Ino)
 			}
 			return false
-		}); ok {
+		}, nil)
+		if ok && !c.IsLate(&container.Entry{Seen: last}) {
 			c.Dump = d.Summary
 			break
 		}
-	}
-	c.readIndexes(ctx, c.objectsOf(c.base+1, uncovered), c.Entries.add)
-	if c.Dump == nil {
-		if c.hasDamage && c.hasForeign { // only a dump says which files a restored volume has inherited
-			e.Fail(r, "no dump can be read: the files in the objects of an earlier volume are left out",
-				destination.DumpsPrefix, container.ErrDamaged)
+		if present.keys.Clear(); ok && c.base == 0 && d.HasEarlier {
+			return present, tooEarly(time.Unix(0, last))
 		}
-		return c, ctx.Err()
 	}
-	used := c.addUnreadable(ctx, present)
-	err := c.eachOfDump(ctx, func(e *container.Entry) error {
-		if e.Type() == unix.S_IFDIR || c.Entries[e.Ino] != nil {
-			c.Entries.add(e)
-		}
-		return nil
-	})
-	// What was last seen before a dump began that would have found it, was deleted.
-	maps.DeleteFunc(c.Entries, func(ino format.Ino, e *container.Entry) bool {
-		return slices.ContainsFunc(used, func(d *dump) bool { return e.Seq < d.Seq && !d.mayLack(ino) })
-	})
-	return c, env.First(ctx.Err(), err)
+	return present, nil
+}
+
+// neededOf is [Source.objectsOf] without the objects that say nothing about the time of the
+// catalog.
+func (c *Catalog) neededOf(first, last int) []destination.Place {
+	return slices.DeleteFunc(c.objectsOf(first, last),
+		func(at destination.Place) bool { return c.isNeedless(at, true) })
 }
 
 // addUnreadable takes the inodes that the dump could not read from older dumps and objects. It
 // returns the dumps that it has used, with that of the catalog.
-func (c *Catalog) addUnreadable(ctx context.Context, present map[format.Ino]bool) (used []*dump) {
+func (c *Catalog) addUnreadable(ctx context.Context, present Inodes, add func(*container.Entry)) (used []*dump) {
 	used = []*dump{c.dumps[c.base]}
 	if used[0].isPartial() {
 		c.env.Log.Warn("the newest dump could not read some inodes: they come from older dumps and from objects",
 			"dump", c.Dump.ID)
 	}
 	isWanted := func(e *container.Entry) bool {
-		return !present[e.Ino] && !slices.ContainsFunc(used, func(d *dump) bool { return !d.mayLack(e.Ino) })
+		return !slices.ContainsFunc(used, func(d *dump) bool { return !d.mayLack(e.Ino) }) && !present.Has(e.Ino)
 	}
 	for i := c.base; i >= 0 && used[len(used)-1].isPartial(); i-- {
 		c.readIndexes(ctx, c.objectsOf(i, i), func(e *container.Entry) {
 			if isWanted(e) {
-				c.Entries.add(e)
+				add(e)
 			}
 		})
-		if i == 0 {
-			break
-		}
-		if list, ok := c.collect(ctx, c.dumps[i-1], isWanted); ok {
+		if i > 0 && c.collect(ctx, c.dumps[i-1], isWanted, add) {
 			used = append(used, c.dumps[i-1])
-			for _, e := range list {
-				c.Entries.add(e)
-			}
 		}
 	}
 	return used
+}
+
+// IsEmpty reports whether the catalog has neither a dump nor an entry.
+func (c *Catalog) IsEmpty() bool {
+	for range c.Entries.All() {
+		return false
+	}
+	return c.Dump == nil
 }
 
 func (c *Catalog) eachOfDump(ctx context.Context, fn func(*container.Entry) error) error {
@@ -157,19 +165,21 @@ func (c *Catalog) eachOfDump(ctx context.Context, fn func(*container.Entry) erro
 	})
 }
 
-// Each calls fn for all inodes: those in memory from the newest on, then the rest of the dump.
-func (c *Catalog) Each(ctx context.Context, fn func(*container.Entry) error) error {
-	for _, e := range c.Entries.Sorted() {
+// EachFile calls fn for all inodes other than directories: those of Entries from the newest on,
+// then the rest of the dump.
+func (c *Catalog) EachFile(ctx context.Context, fn func(*container.Entry) error) error {
+	isFile := func(e *container.Entry) bool { return e.Type() != unix.S_IFDIR }
+	for e := range c.Entries.Sorted(isFile) {
 		if err := env.First(fn(e), ctx.Err()); err != nil {
 			return err
 		}
 	}
-	if c.Dump == nil {
-		return nil
+	if c.Dump == nil || c.Err() != nil {
+		return c.Err()
 	}
 	return c.eachOfDump(ctx, func(e *container.Entry) error {
-		if c.Entries[e.Ino] != nil {
-			return nil
+		if !isFile(e) || c.Entries.Get(e.Ino) != nil || c.Err() != nil {
+			return c.Err()
 		}
 		return fn(e)
 	})

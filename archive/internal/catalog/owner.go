@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -70,6 +71,31 @@ func LastOwner(ctx context.Context, stores map[string]destination.Store) (none d
 			"name only those of one volume: %w", text, explained.As(unix.EINVAL))
 	}
 	return left[0].last, nil
+}
+
+// VolumeAt returns the volume whose state at a time a restore should make: the last owner, unless
+// only a volume before it has a dump from then.
+func VolumeAt(ctx context.Context, stores map[string]destination.Store, owner uint64, t time.Time) (uint64, error) {
+	var last *Summary
+	for _, name := range slices.Sorted(maps.Keys(stores)) {
+		h, err := ReadHistory(ctx, stores[name])
+		if err != nil {
+			return 0, err
+		}
+		for _, sum := range slices.Concat(slices.Collect(maps.Values(h.Volumes))...) {
+			switch {
+			case sum.Start.After(t):
+			case uint64(sum.Fsid) == owner:
+				return owner, nil
+			case last == nil || sum.Start.After(last.Start):
+				last = sum
+			}
+		}
+	}
+	if last == nil {
+		return owner, nil
+	}
+	return uint64(last.Fsid), nil
 }
 
 func (l *lineage) readEarlier(ctx context.Context) error {

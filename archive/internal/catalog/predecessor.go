@@ -4,10 +4,11 @@ package catalog
 
 import (
 	"context"
-	"maps"
 	"strings"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/spill"
 	"scoutfs/format"
 )
 
@@ -22,26 +23,29 @@ func NameOf(l container.Link) Name {
 	return Name{l.Dir, string(l.Path[strings.LastIndexByte(string(l.Path), '/')+1:])}
 }
 
-// search is the state of [Catalog.Predecessors].
-type search struct {
-	*Catalog
-	wanted  map[Name]bool
-	byPath  map[ownedPath]container.Link // the wanted names again, since a directory may have been replaced too
-	isHeld  map[Name]bool                // by any inode of the dump that was read last
-	found   Entries
-	holders map[Name][]holder
-}
+// key returns a string that starts no other key.
+func (n Name) key() string { return spill.Key(uint64(n.Dir), uint64(len(n.Base))) + n.Base }
 
-type ownedPath struct {
-	path container.Name
-	uid  uint32
+// Predecessors finds, for files that have no data in the stores, the last files that had their
+// names and have data there. A file of the same owner that had the same path counts too.
+//
+// It goes back one dump at a time. A dump that lacks a name ends the search for it, so a file that
+// is merely new costs only the dumps since it was made.
+type Predecessors struct {
+	catalog *Catalog
+	names   *spill.Map // all that were wanted
+	wanted  *spill.Map // the names that are still searched for
+	byPath  *spill.Map // their links by path and owner, since a directory may have been replaced too
+	isHeld  *spill.Map // the names that any inode of the dump has that was read last
+	holders *spill.Map // by name and rank
+	found   *Entries
 }
 
 // holder says that an inode had a name when an entry was made.
 type holder struct {
-	entry       *container.Entry
-	link        container.Link
-	isElsewhere bool // it had only the path, in another directory
+	Ino         format.Ino
+	Link        container.Link
+	IsElsewhere bool // it had only the path, in another directory
 }
 
 // Predecessor is a file that another has replaced. Its links are the names that it should get.
@@ -51,52 +55,77 @@ type Predecessor struct {
 	IsElsewhere bool
 }
 
-// Predecessors returns, for files that have no data in the stores, the last files that had their
-// names and have data there. A file of the same owner that had the same path counts too.
-//
-// It goes back one dump at a time. A dump that lacks a name ends the search for it, so a file that
-// is merely new costs only the dumps since it was made.
-func (c *Catalog) Predecessors(ctx context.Context, files []*container.Entry) (list []*Predecessor, _ error) {
-	s := &search{
-		Catalog: c, wanted: make(map[Name]bool), byPath: make(map[ownedPath]container.Link),
-		isHeld: make(map[Name]bool), found: make(Entries), holders: make(map[Name][]holder),
+// NewPredecessors starts a search.
+func (c *Catalog) NewPredecessors() *Predecessors {
+	m := c.Space.NewMap
+	return &Predecessors{c, m(), m(), m(), m(), m(), c.NewSet()}
+}
+
+func ownedPath(l container.Link, uid uint32) string { return string(l.Path) + spill.Key(uint64(uid)) }
+
+// Want adds a name of a file to the search.
+func (s *Predecessors) Want(l container.Link, uid uint32) {
+	s.names.Put(NameOf(l).key(), "")
+	s.wanted.Put(NameOf(l).key(), "")
+	s.byPath.Put(ownedPath(l, uid), s.catalog.encode(l))
+}
+
+func isEmpty(m *spill.Map) bool {
+	for range m.Scan("") {
+		return false
 	}
-	var names []Name
-	for _, e := range files {
-		for _, l := range e.Links {
-			names, s.wanted[NameOf(l)], s.byPath[ownedPath{l.Path, e.UID}] = append(names, NameOf(l)), true, l
-		}
-	}
-	for i, last := c.base, uncovered; i >= -1 && len(s.wanted) > 0; i, last = i-1, i {
-		isWhole := s.read(ctx, i, last)
-		maps.DeleteFunc(s.wanted, func(name Name, _ bool) bool {
-			return s.lastHolder(name) != nil || isWhole && !s.isHeld[name]
-		})
-	}
-	answers := make(map[format.Ino]*Predecessor)
-	for _, name := range names {
-		if h := s.lastHolder(name); h != nil {
-			ino := h.entry.Ino
-			if answers[ino] == nil {
-				answers[ino] = &Predecessor{Entry: new(*s.found[ino])}
-				answers[ino].Links, list = nil, append(list, answers[ino])
+	return true
+}
+
+// Each searches, and calls fn for each file that it finds.
+func (s *Predecessors) Each(ctx context.Context, fn func(Predecessor) error) error {
+	c := s.catalog
+	for i, last := c.base, uncovered; i >= -1 && !isEmpty(s.wanted) && ctx.Err() == nil; i, last = i-1, i {
+		isWhole, left := s.read(ctx, i, last), c.Space.NewMap()
+		for name := range s.wanted.Scan("") {
+			if s.lastHolder(name) == nil && (!isWhole || s.isHeld.Has(name)) {
+				left.Put(name, "")
 			}
-			answers[ino].IsElsewhere = answers[ino].IsElsewhere || h.isElsewhere
-			answers[ino].Links = append(answers[ino].Links, h.link)
-			delete(s.holders, name)
+		}
+		s.wanted.Clear()
+		s.wanted = left
+	}
+	answers := c.Space.NewMap()
+	for name := range s.names.Scan("") {
+		if h := s.lastHolder(name); h != nil {
+			answers.Put(InoKey(h.Ino)+name, c.encode(h))
 		}
 	}
-	return list, ctx.Err()
+	for e := range s.found.All() {
+		p := Predecessor{Entry: e}
+		e.Links = nil
+		for _, text := range answers.Scan(InoKey(e.Ino)) {
+			if h := new(holder); c.decode(text, h) {
+				p.IsElsewhere, e.Links = p.IsElsewhere || h.IsElsewhere, append(e.Links, h.Link)
+			}
+		}
+		if err := env.First(ctx.Err(), c.Err()); err != nil {
+			return err
+		}
+		if e.Links == nil {
+			continue
+		}
+		if err := fn(p); err != nil {
+			return err
+		}
+	}
+	return env.First(ctx.Err(), c.Err())
 }
 
 // read reads dump i, unless i is -1, and the objects after it up to a generation. It reports
 // whether the dump had all inodes.
-func (s *search) read(ctx context.Context, i, last int) bool {
-	list := s.objectsOf(i+1, last)
+func (s *Predecessors) read(ctx context.Context, i, last int) bool {
+	c := s.catalog
+	list := c.neededOf(i+1, last)
 	if i < 0 {
-		list = s.withoutOldCold(list)
+		list = c.withoutOldCold(list)
 	}
-	s.readIndexes(ctx, list, func(e *container.Entry) {
+	c.readIndexes(ctx, list, func(e *container.Entry) {
 		if s.isCandidate(e) {
 			s.add(e)
 		}
@@ -104,46 +133,50 @@ func (s *search) read(ctx context.Context, i, last int) bool {
 	if i < 0 {
 		return false
 	}
-	clear(s.isHeld)
-	entries, ok := s.collect(ctx, s.dumps[i], s.isCandidate)
-	for _, e := range entries {
-		s.add(e)
-	}
-	return ok && !s.dumps[i].isPartial()
+	s.isHeld.Clear()
+	return c.collect(ctx, c.dumps[i], s.isCandidate, s.add) && !c.dumps[i].isPartial()
 }
 
 // held returns the wanted names that an entry has.
-func (s *search) held(e *container.Entry) (list []holder) {
+func (s *Predecessors) held(e *container.Entry) (list []holder) {
 	for _, l := range e.Links {
-		if s.wanted[NameOf(l)] {
-			list = append(list, holder{e, l, false})
-		} else if now, ok := s.byPath[ownedPath{l.Path, e.UID}]; ok && s.wanted[NameOf(now)] {
-			list = append(list, holder{e, now, true})
+		var now container.Link
+		if s.wanted.Has(NameOf(l).key()) {
+			list = append(list, holder{e.Ino, l, false})
+		} else if text, ok := s.byPath.Get(ownedPath(l, e.UID)); ok && s.catalog.decode(text, &now) &&
+			s.wanted.Has(NameOf(now).key()) {
+			list = append(list, holder{e.Ino, now, true})
 		}
 	}
 	return list
 }
 
-func (s *search) isCandidate(e *container.Entry) (ok bool) {
+func (s *Predecessors) isCandidate(e *container.Entry) (ok bool) {
+	if s.catalog.IsLate(e) {
+		return false
+	}
 	for _, h := range s.held(e) {
-		s.isHeld[NameOf(h.link)], ok = true, true
+		s.isHeld.Put(NameOf(h.Link).key(), "")
+		ok = true
 	}
 	return ok && e.HasData() && len(e.Copies) > 0
 }
 
-func (s *search) add(e *container.Entry) {
+func (s *Predecessors) add(e *container.Entry) {
 	for _, h := range s.held(e) {
-		s.holders[NameOf(h.link)] = append(s.holders[NameOf(h.link)], h)
+		s.holders.Put(NameOf(h.Link).key()+Rank(e), s.catalog.encode(h))
 	}
-	s.found.add(e)
+	s.found.Add(e)
 }
 
 // lastHolder judges each inode by all its entries: an old one does not know that its copy dissents.
-func (s *search) lastHolder(name Name) (last *holder) {
-	for _, h := range s.holders[name] {
-		if (last == nil || NewestFirst(h.entry, last.entry) < 0) && s.CanRestore(s.found[h.entry.Ino]) {
-			last = &h
+func (s *Predecessors) lastHolder(name string) *holder {
+	for _, text := range s.holders.Scan(name) {
+		if h := new(holder); s.catalog.decode(text, h) {
+			if e := s.found.Get(h.Ino); e != nil && s.catalog.CanRestore(e) {
+				return h
+			}
 		}
 	}
-	return last
+	return nil
 }

@@ -4,10 +4,12 @@ package catalog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -15,6 +17,7 @@ import (
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 )
@@ -26,6 +29,7 @@ import (
 // before. No time of day has a part in this.
 type Source struct {
 	Objects map[destination.Place]objects.Info
+	Space   *spill.Space // for all that grows with the number of inodes
 
 	env    *env.Env
 	report *env.Report
@@ -38,6 +42,14 @@ type Source struct {
 	generations map[destination.Place]int
 	failed      map[destination.Place]bool // objects whose index was reported as unreadable
 	mtimes      mtimeCache
+
+	until time.Time // the end of the source, or zero
+	isCut bool      // a search does not need the dumps before the first one
+
+	guides       []*guide
+	hasLostGuide bool
+	pieces       pieceCache
+	decoder      frameDecoder
 }
 
 // uncovered is the generation of the objects that no dump covers.
@@ -46,6 +58,7 @@ const uncovered = math.MaxInt
 // dump is a dump and the stores in which it has not turned out to be unreadable.
 type dump struct {
 	*Summary
+	isBrief bool // the summary is that of a guide
 	from    []destination.Store
 	skipped map[format.Ino]bool // inodes whose lines cannot be decoded
 }
@@ -53,17 +66,39 @@ type dump struct {
 func (d *dump) isPartial() bool             { return d.Missing > 0 || len(d.skipped) > 0 }
 func (d *dump) mayLack(ino format.Ino) bool { return d.MayLack(ino) || d.skipped[ino] }
 
-// NewSource returns a source without destinations. It counts in r what it cannot read.
+// NewSource returns a source without destinations. It counts in r what it cannot read. The
+// caller must close it.
 func NewSource(e *env.Env, fsid uint64, r *env.Report) *Source {
 	return &Source{
-		env: e, report: r, fsid: fsid, stores: make(map[string]destination.Store),
+		Space: spill.New(e.Spill), env: e, report: r, fsid: fsid, stores: make(map[string]destination.Store),
 		Objects: make(map[destination.Place]objects.Info), failed: make(map[destination.Place]bool),
 	}
 }
 
+// Close frees the temporary files.
+func (s *Source) Close() {
+	s.Space.Close()
+	if s.decoder.z != nil {
+		s.decoder.z.Close()
+	}
+}
+
+// Err returns why the source may have left out entries without counting a failure. A caller must
+// check it before it acts on what it has found.
+func (s *Source) Err() error {
+	if s.hasLostGuide {
+		return env.First(s.Space.Err(), errAgain)
+	}
+	return s.Space.Err()
+}
+
 // AddStore lists a destination. It adds nothing if that does not answer.
 func (s *Source) AddStore(ctx context.Context, name string, store destination.Store) error {
-	h, err := ReadHistory(ctx, store) // first, so that the listing has all objects that the dumps refer to
+	return s.add(ctx, name, store, nil)
+}
+
+func (s *Source) add(ctx context.Context, name string, store destination.Store, guides map[string]*guide) error {
+	h, err := readHistory(ctx, store, guides) // first, so that the listing has all objects that the dumps refer to
 	if err != nil {
 		return err
 	}
@@ -84,8 +119,13 @@ func (s *Source) AddStore(ctx context.Context, name string, store destination.St
 		i, ok := slices.BinarySearchFunc(s.dumps, sum, func(d *dump, sum *Summary) int {
 			return OldestFirst(d.Summary, sum)
 		})
+		g := guides[sum.ID]
 		if !ok {
-			s.dumps = slices.Insert(s.dumps, i, &dump{Summary: sum, skipped: make(map[format.Ino]bool)})
+			d := &dump{Summary: sum, isBrief: g != nil, skipped: make(map[format.Ino]bool)}
+			s.dumps = slices.Insert(s.dumps, i, d)
+		}
+		if g != nil {
+			s.guides = append(s.guides, g)
 		}
 		s.dumps[i].from = append(s.dumps[i].from, store)
 	}
@@ -107,7 +147,7 @@ func (s *Source) findGenerations() {
 				s.generations[destination.Place{Destination: name, Object: id}] = i
 			}
 		}
-		if d.Covered != nil || i == 0 || s.dumps[i-1].Seq == d.Seq {
+		if d.Covered != nil || d.isBrief || i == 0 || s.dumps[i-1].Seq == d.Seq {
 			continue
 		}
 		// A dump of the first release may refer to an object whose copies were being recorded
@@ -126,15 +166,19 @@ func (s *Source) findGenerations() {
 // whose indexes are empty.
 func (s *Source) objectsOf(first, last int) (list []destination.Place) {
 	for at := range s.Objects {
-		g, ok := s.generations[at]
-		if !ok {
-			g = uncovered
-		}
-		if first <= g && g <= last && !copier.HasEmptyIndex(at.Object) {
+		if s.isOf(at, first, last) {
 			list = append(list, at)
 		}
 	}
 	return list
+}
+
+func (s *Source) isOf(at destination.Place, first, last int) bool {
+	g, ok := s.generations[at]
+	if !ok {
+		g = uncovered
+	}
+	return first <= g && g <= last && !copier.HasEmptyIndex(at.Object)
 }
 
 // withoutOldCold leaves out the cold objects that the oldest dump refers to. They may be all of a
@@ -156,7 +200,9 @@ func (s *Source) readIndexes(ctx context.Context, list []destination.Place, fn f
 	lock := env.NewLock(1)
 	list = slices.DeleteFunc(list, func(at destination.Place) bool { return s.failed[at] })
 	env.Parallel(list, func(_ int, at destination.Place) {
-		if ctx.Err() != nil {
+		release := lock.Acquire()
+		isStopped := ctx.Err() != nil || s.Err() != nil
+		if release(); isStopped {
 			return
 		}
 		err := s.stores[at.Destination].ReadIndex(ctx, s.Objects[at], func(fsid uint64, e *container.Entry) error {
@@ -168,30 +214,41 @@ func (s *Source) readIndexes(ctx context.Context, list []destination.Place, fn f
 			}
 			return nil
 		})
-		if env.Ignore(err, unix.ENOENT) != nil && ctx.Err() == nil {
+		if err != nil && ctx.Err() == nil {
 			defer lock.Acquire()()
-			s.failed[at] = true
-			s.env.Fail(s.report, "cannot read the index of an object: files that only it has are left out",
-				at.Destination+": "+s.Objects[at].Key, err)
+			s.failObject(at, err)
 		}
 	})
 }
 
-// collect returns the entries of a dump that keep accepts, from the first store that has it whole.
-// keep may also see entries of a damaged one.
-func (s *Source) collect(ctx context.Context, d *dump, keep func(*container.Entry) bool) ([]*container.Entry, bool) {
+// failObject reports an object whose index cannot be read, unless a repack has deleted it.
+func (s *Source) failObject(at destination.Place, err error) {
+	if !errors.Is(err, unix.ENOENT) {
+		s.failed[at] = true
+		s.env.Fail(s.report, "cannot read the index of an object: files that only it has are left out",
+			at.Destination+": "+s.Objects[at].Key, err)
+	}
+}
+
+// collect calls fn for the entries of a dump that keep accepts, from the first store that has it
+// whole, and reports whether there is one. keep may also see entries of a damaged one.
+func (s *Source) collect(
+	ctx context.Context, d *dump, keep func(*container.Entry) bool, fn func(*container.Entry),
+) bool {
+	list := s.Space.NewMap()
+	defer list.Clear()
 	for ; len(d.from) > 0; d.from = d.from[1:] {
-		var list []*container.Entry
-		skipped := make(map[format.Ino]error)
+		list.Clear()
+		skipped, n := make(map[format.Ino]error), uint64(0)
 		err := readDump(ctx, d.from[0], d.Summary, func(e *container.Entry, err error) error {
-			if err != nil {
+			if n++; err != nil {
 				skipped[e.Ino] = err
 			} else if keep(e) {
-				list = append(list, withMtimes(e))
+				list.Put(spill.Key(n), s.encode(withMtimes(e)))
 			}
-			return nil
+			return s.Err()
 		})
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || s.Err() != nil {
 			break
 		}
 		if err != nil {
@@ -205,38 +262,13 @@ func (s *Source) collect(ctx context.Context, d *dump, keep func(*container.Entr
 					fmt.Sprintf("inode %d in dump %s", ino, d.ID), skipped[ino])
 			}
 		}
-		return list, true
+		for e := range s.entriesOf(list) {
+			if ctx.Err() != nil {
+				return false
+			}
+			fn(e)
+		}
+		return true
 	}
-	return nil, false
-}
-
-// Search returns the newest entry that keep accepts of each inode that the destinations still keep,
-// whether it is deleted or not.
-func (s *Source) Search(ctx context.Context, keep func(*container.Entry) bool) (Entries, error) {
-	found, first := make(Entries), 0
-	for i, d := range s.dumps {
-		wasRead := len(d.from) > 0
-		list, ok := s.collect(ctx, d, keep)
-		for _, e := range list {
-			found.add(e)
-		}
-		if !ok && wasRead && ctx.Err() == nil {
-			s.env.Fail(s.report, "cannot read a dump: files that only it has are left out", d.ID, container.ErrDamaged)
-		}
-		if i == 0 && ok && d.HasEarlier && !d.isPartial() && !s.hasDamage {
-			first = 1 // a repack has given up what was deleted before it
-		}
-	}
-	s.readIndexes(ctx, s.withoutOldCold(s.objectsOf(first, uncovered)), func(e *container.Entry) {
-		if keep(e) {
-			found.add(e)
-		}
-	})
-	return found, ctx.Err()
-}
-
-// IsExpired reports whether an inode was last seen before the oldest dump. A repack may have
-// deleted its data.
-func (s *Source) IsExpired(e *container.Entry) bool {
-	return len(s.dumps) > 0 && e.Seq < s.dumps[0].Seq
+	return false
 }

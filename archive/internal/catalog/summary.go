@@ -126,13 +126,24 @@ type History struct {
 // ReadHistory reads the summaries of all dumps of a store. It fails only if the store does not
 // answer.
 func ReadHistory(ctx context.Context, s destination.Store) (History, error) {
+	return readHistory(ctx, s, nil)
+}
+
+// readHistory takes the brief summary of each dump that has a guide.
+func readHistory(ctx context.Context, s destination.Store, guides map[string]*guide) (History, error) {
 	ids, err := Dumps(ctx, s)
 	if err != nil {
 		return History{}, err
 	}
 	h := History{Volumes: make(map[uint64][]*Summary), Damaged: make(map[string]error)}
 	for _, id := range ids {
-		switch sum, err := ReadSummary(ctx, s, id); {
+		var sum *Summary
+		if g := guides[id]; g != nil {
+			sum, err = g.Summary, nil
+		} else {
+			sum, err = ReadSummary(ctx, s, id)
+		}
+		switch {
 		case err == nil:
 			h.Volumes[uint64(sum.Fsid)] = append(h.Volumes[uint64(sum.Fsid)], sum)
 		case errors.Is(err, container.ErrDamaged):

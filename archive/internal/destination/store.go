@@ -28,6 +28,7 @@ import (
 const (
 	ObjectsPrefix = "objects/"
 	DumpsPrefix   = objects.Readable + "dumps/"
+	GuidesPrefix  = objects.Readable + "guides/" // + the ID of a dump
 	OwnersPrefix  = objects.Readable + "owners/" // numbered; the last one counts
 )
 
@@ -187,6 +188,11 @@ func (s Store) get(ctx context.Context, key string, off, n, size int64) ([]byte,
 		return nil, fmt.Errorf("%v: %s: %w", s, key, userinput.ErrNoRoom)
 	}
 	return b.Bytes(), err
+}
+
+// Get reads a range of an object, or less if the object is shorter.
+func (s Store) Get(ctx context.Context, key string, off, n int64) ([]byte, error) {
+	return s.get(ctx, key, off, n, n)
 }
 
 // GetJSON decodes an object. The error matches [container.ErrDamaged] if that is not possible.

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/procfs"
 	"scoutfs/internal/ratelog"
@@ -35,6 +36,7 @@ type Env struct {
 	Now     func() time.Time
 	Uptime  func() Uptime
 	Process Process
+	Spill   spill.Options // for what is too large for memory
 
 	Log      *slog.Logger
 	Rare     *ratelog.Log      // for what may repeat without end

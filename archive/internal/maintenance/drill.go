@@ -8,8 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -20,25 +18,24 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
 )
 
 // drill restores a sample of files from each destination alone, as after the loss of the volume.
 func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
-	dir, err := os.MkdirTemp(o.Dir, "scoutfs-drill")
+	probe, err := spill.CreateTemp(o.Dir)
 	if err != nil {
-		return err
+		return fmt.Errorf("make a temporary file: name another directory with --dir: %w", err)
 	}
-	defer os.RemoveAll(dir)
-	m.eachDestination(func(i int, name string) {
-		m.drillFrom(ctx, name, filepath.Join(dir, fmt.Sprint("file", i)), cmp.Or(o.Sample, 100), r)
-	})
+	probe.Close()
+	m.eachDestination(func(_ int, name string) { m.drillFrom(ctx, name, o.Dir, cmp.Or(o.Sample, 100), r) })
 	return nil
 }
 
-// drillFrom restores n files from one destination, one after the other, to path.
-func (m *Tasks) drillFrom(ctx context.Context, name, path string, n int, r *env.Report) {
-	sample, err := m.sample(ctx, name, n, r)
+// drillFrom restores n files from one destination, one after the other, into dir.
+func (m *Tasks) drillFrom(ctx context.Context, name, dir string, n int, r *env.Report) {
+	sample, err := m.sample(ctx, name, dir, n, r)
 	if err != nil {
 		m.env.Fail(r, "a restore from a destination would fail", name, err)
 	}
@@ -47,7 +44,7 @@ func (m *Tasks) drillFrom(ctx context.Context, name, path string, n int, r *env.
 	read := make(map[string]bool)
 	for _, e := range sample {
 		read[e.Copies[0].Object] = true
-		err := m.drillFile(ctx, from, path, e)
+		err := m.drillFile(ctx, from, dir, e)
 		switch {
 		case err == nil:
 			m.env.Count(r, e.Size)
@@ -68,17 +65,21 @@ func (m *Tasks) drillFrom(ctx context.Context, name, path string, n int, r *env.
 }
 
 // sample chooses n of the files that a destination should have. Each entry has one copy.
-func (m *Tasks) sample(ctx context.Context, name string, n int, r *env.Report) (sample []*container.Entry, _ error) {
+func (m *Tasks) sample(
+	ctx context.Context, name, dir string, n int, r *env.Report,
+) (sample []*container.Entry, _ error) {
 	s, err := m.destinations.Store(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	c, err := catalog.Load(ctx, m.env, map[string]destination.Store{name: s}, m.env.Volume.Fsid(), r)
+	scope := catalog.Scope{OnlyFiles: true, TempDir: dir}
+	c, err := catalog.Load(ctx, m.env, map[string]destination.Store{name: s}, m.env.Volume.Fsid(), scope, r)
 	if err != nil {
 		return nil, err
 	}
+	defer c.Close()
 	seen := 0
-	err = c.Each(ctx, func(e *container.Entry) error {
+	err = c.EachFile(ctx, func(e *container.Entry) error {
 		best := inode.CopyAt(e, name)
 		if best == nil {
 			return nil
@@ -98,10 +99,10 @@ func (m *Tasks) sample(ctx context.Context, name string, n int, r *env.Report) (
 
 var errNoRoom = fmt.Errorf("it would take too much of the free space: %w", unix.ENOSPC)
 
-// drillFile restores a file to path and compares it with its checksum. If the original is online
+// drillFile restores a file into dir and compares it with its checksum. If the original is online
 // and unchanged, it compares that too, and marks it if it differs.
-func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, path string, e *container.Entry) error {
-	out, err := os.Create(path)
+func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, dir string, e *container.Entry) error {
+	out, err := spill.CreateTemp(dir)
 	if err != nil {
 		return err
 	}
@@ -109,7 +110,7 @@ func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, path s
 	c := &e.Copies[0]
 	var st unix.Statfs_t
 	shares := uint64(2 * max(len(m.dir.Policy().Destinations), 1)) // all destinations together take half
-	if unix.Statfs(path, &st) == nil && destination.StoredBytes(c)/st.Bsize > int64(st.Bavail/shares) {
+	if unix.Fstatfs(int(out.Fd()), &st) == nil && destination.StoredBytes(c)/st.Bsize > int64(st.Bavail/shares) {
 		return errNoRoom
 	}
 	// The ranges of a sparse file go one after the other: the file system may not allow its size.

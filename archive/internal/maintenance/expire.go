@@ -195,5 +195,8 @@ func (p *repacker) deleteLeftovers(ctx context.Context, h *history) error {
 			d.dumps[id] = nil
 		}
 	}
+	if err := catalog.DeleteStrayGuides(ctx, p.store, func() error { return p.mayDelete(ctx) }); err != nil {
+		return err
+	}
 	return p.delete(ctx, d)
 }

@@ -211,7 +211,18 @@ func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 	if isFull(err) || errors.Is(err, container.ErrDamaged) {
 		_ = deleteDump(ctx, f.store, s.ID) // otherwise a later repack does
 	}
+	if err == nil {
+		m.writeGuide(ctx, f.target, s.Summary)
+	}
 	return outcome{s, err}
+}
+
+// writeGuide only logs a failure, since a dump is whole without its guide.
+func (m *Tasks) writeGuide(ctx context.Context, t *target, sum *catalog.Summary) {
+	if err := catalog.WriteGuide(ctx, m.env, t.name, t.store, sum); err != nil && ctx.Err() == nil {
+		m.env.Log.Warn("a dump gets no guide, so an undelete has to read all of it: fix the cause before the next dump",
+			"destination", t.name, "dump", sum.ID, "err", err)
+	}
 }
 
 func isFull(err error) bool { return env.Is(err, unix.ENOSPC, unix.EDQUOT) }
@@ -238,6 +249,9 @@ func checkDump(ctx context.Context, s destination.Store, sum *catalog.Summary) e
 // deleteDump deletes the summary first, since that makes a dump count.
 func deleteDump(ctx context.Context, s destination.Store, id string) error {
 	if err := s.Delete(ctx, destination.DumpsPrefix+id+catalog.SummarySuffix); err != nil {
+		return err
+	}
+	if err := s.Delete(ctx, destination.GuidesPrefix+id); err != nil {
 		return err
 	}
 	return s.Delete(ctx, destination.DumpsPrefix+id+catalog.EntriesSuffix)

@@ -51,6 +51,8 @@ type builder struct {
 	isStill func() error          // fails if a repack may have begun; nil if none can
 	planned map[spotKey]*occupant // nil except in a dry run
 	fatal   error                 // would make all other inodes fail too
+	isExact bool                  // another version of a file is another file
+	made    []string              // the paths of what an undelete has made
 
 	last     format.Ino // that the note "restored" is known to cover
 	prepared int
@@ -61,7 +63,7 @@ func (m *Restorer) newBuilder(ctx context.Context, s *catalog.Source, r *env.Rep
 }
 
 // stopped returns why no more inodes can be made.
-func (b *builder) stopped() error { return env.First(b.ctx.Err(), b.fatal) }
+func (b *builder) stopped() error { return env.First(b.ctx.Err(), b.fatal, b.source.Err()) }
 
 // mayPublish must precede each rename that gives objects a new file. A repack does not see a file
 // that is being prepared, and would delete its objects.
@@ -98,12 +100,21 @@ func (b *builder) count(e *container.Entry) {
 	b.env.Progress(e.Size)
 }
 
+func (b *builder) done(e *container.Entry, at spot) {
+	b.count(e)
+	b.made = append(b.made, at.path())
+}
+
 // isMadeFrom reports whether an earlier run has made an inode from e. Only root can set crtime.
 func (b *builder) isMadeFrom(o *occupant, e *container.Entry) bool {
 	if o.ino == 0 || o.mode&unix.S_IFMT != e.Type() || o.uid != e.UID {
 		return false
 	}
 	attrs, err := b.env.Volume.Attrs(o.ino)
+	if b.isExact && e.Type() == unix.S_IFREG && (attrs.Size != e.Size ||
+		e.HasData() && attrs.Version != e.Version || o.ino != e.Ino && attrs.Mtime != e.Mtime) {
+		return false
+	}
 	if e.Type() == unix.S_IFREG || isDir(e) {
 		return err == nil && attrs.Crtime == e.Crtime
 	}

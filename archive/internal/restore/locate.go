@@ -26,8 +26,10 @@ type position struct {
 // locator finds the positions of names. It visits each directory once.
 type locator struct {
 	volume    env.Volume
-	top       []string        // the path to undelete
-	deleted   catalog.Entries // directories
+	top       []string // the path to undelete
+	topPath   string
+	deleted   *catalog.Directories
+	olds      map[format.Ino]format.Ino // the keys of remade, by the new directories
 	remade    map[format.Ino]remade
 	alive     map[format.Ino]bool      // of directories
 	positions map[format.Ino]*position // of directories; nil if that is not known
@@ -46,7 +48,7 @@ func (r remade) mark(v env.Volume, old format.Ino) error {
 func newLocator(v env.Volume, top string) (*locator, error) {
 	t := &locator{
 		volume: v, remade: make(map[format.Ino]remade), alive: make(map[format.Ino]bool),
-		positions: map[format.Ino]*position{format.RootIno: {path: "."}},
+		topPath: top, olds: make(map[format.Ino]format.Ino),
 	}
 	if top != "." {
 		t.top = strings.Split(top, "/")
@@ -63,7 +65,7 @@ func newLocator(v env.Volume, top string) (*locator, error) {
 			_ = v.Xattrs(ino, false, func(x client.Xattr) bool {
 				old, r := format.Ino(0), remade{ino: ino}
 				if _, err := fmt.Sscan(string(x.Value), &old, &r.isFinished); x.Name == inode.RemadeMark && err == nil {
-					t.remade[old] = r
+					t.remade[old], t.olds[ino] = r, old
 				}
 				return false
 			})
@@ -71,6 +73,13 @@ func newLocator(v env.Volume, top string) (*locator, error) {
 		return nil
 	})
 }
+
+// begin starts a search, with the directories for which [locator.isGone] holds.
+func (t *locator) begin(deleted *catalog.Directories) {
+	t.deleted, t.positions = deleted, map[format.Ino]*position{format.RootIno: {path: "."}}
+}
+
+func (t *locator) isGone(dir format.Ino) bool { return t.present(dir) != dir }
 
 func (t *locator) isDeleted(ino format.Ino) bool {
 	st, err := t.volume.Stat(ino)
@@ -123,7 +132,8 @@ func (t *locator) ofDir(old format.Ino) *position {
 	if p, ok := t.positions[old]; ok {
 		return p
 	}
-	t.positions[old] = nil // entries of different times may form a loop
+	t.positions[old] = nil             // entries of different times may form a loop
+	t.deleted.Fetch([]format.Ino{old}) // also if it was made again: no guide must be needed after the search
 	if ino := t.present(old); ino != 0 {
 		var up client.Name
 		if t.volume.Names(ino, func(n client.Name) bool { up = n; return false }) == nil && up.Dir != 0 {
@@ -131,7 +141,7 @@ func (t *locator) ofDir(old format.Ino) *position {
 				t.positions[old] = new(t.step(*parent, up.Name))
 			}
 		}
-	} else if e := t.deleted[old]; e != nil && len(e.Links) > 0 {
+	} else if e := t.deleted.Get(old); e != nil && len(e.Links) > 0 {
 		t.positions[old] = new(t.of(e.Links[0]))
 	}
 	return t.positions[old]

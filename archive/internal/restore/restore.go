@@ -3,11 +3,8 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -15,6 +12,7 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/spill"
 	"scoutfs/format"
 )
 
@@ -22,22 +20,25 @@ import (
 type rebuild struct {
 	*builder
 	catalog *catalog.Catalog
-	holders map[catalog.Name]format.Ino // the last inode in memory that had a name and can be restored
-	dirs    map[format.Ino]*dir         // by their old numbers; nil while a directory waits for its parent
-	lacking []*container.Entry          // files whose data the destinations do not have
-	lostDir *dir                        // nil until it is needed
+	holders catalog.Holders // among the inodes of catalog.Entries that can be restored
+	dirs    dirMap
+	lacking *catalog.Entries // files whose data the destinations do not have
+	lostDir *dir             // nil until it is needed
 }
 
 // Rebuild makes all inodes of a catalog. It finishes what an interrupted call has begun.
 func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Report) error {
-	b := &rebuild{builder: m.newBuilder(ctx, c.Source, r), catalog: c, holders: make(map[catalog.Name]format.Ino)}
-	b.dirs = map[format.Ino]*dir{format.RootIno: b.root}
-	for _, e := range c.Entries.Sorted() {
-		if !c.CanRestore(e) {
-			continue
+	b := &rebuild{
+		builder: m.newBuilder(ctx, c.Source, r), catalog: c,
+		holders: c.NewHolders(), dirs: dirMap{c.Space.NewMap()}, lacking: c.NewSet(),
+	}
+	b.dirs.set(format.RootIno, b.root)
+	for e := range c.Entries.All() {
+		if err := b.stopped(); err != nil {
+			return err
 		}
-		for _, l := range e.Links {
-			b.holders[catalog.NameOf(l)] = cmp.Or(b.holders[catalog.NameOf(l)], e.Ino)
+		if c.CanRestore(e) {
+			b.holders.Add(e)
 		}
 	}
 	if root := b.dirEntry(format.RootIno); root != nil {
@@ -47,14 +48,11 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 		}
 	}
 	b.makeDirs()
-	err := c.Each(ctx, func(e *container.Entry) error {
-		switch {
-		case isDir(e):
-		case c.CanRestore(e):
+	err := c.EachFile(ctx, func(e *container.Entry) error {
+		if c.CanRestore(e) {
 			b.restoreFile(e, false)
-		default:
-			brief := &container.Entry{Ino: e.Ino, Seq: e.Seq, Seen: e.Seen, UID: e.UID, Links: e.Links}
-			b.lacking = append(b.lacking, brief)
+		} else {
+			b.lacking.Add(&container.Entry{Ino: e.Ino, Seq: e.Seq, Seen: e.Seen, UID: e.UID, Links: e.Links})
 		}
 		return b.stopped()
 	})
@@ -64,8 +62,11 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 	if err != nil {
 		return err
 	}
-	for _, old := range slices.Sorted(maps.Keys(b.dirs)) {
-		if d, e := b.dirs[old], b.dirEntry(old); d != nil && e != nil {
+	for old, d := range b.dirs.all() {
+		if err := b.stopped(); err != nil {
+			return err
+		}
+		if e := b.dirEntry(old); e != nil {
 			b.setTimes(d, e)
 		}
 	}
@@ -73,42 +74,66 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 }
 
 func (b *rebuild) dirEntry(old format.Ino) *container.Entry {
-	if e := b.catalog.Entries[old]; e != nil && isDir(e) {
+	if e := b.catalog.Entries.Get(old); e != nil && isDir(e) {
 		return e
 	}
 	return nil
 }
 
-func (b *rebuild) holds(e *container.Entry, l container.Link) bool {
-	return cmp.Or(b.holders[catalog.NameOf(l)], e.Ino) == e.Ino
-}
-
 // makeDirs first makes the directories that entries connect with the root, so that none of the
 // directories that stand in for missing entries takes one of their names.
 func (b *rebuild) makeDirs() {
-	var all []*container.Entry
-	children := make(map[format.Ino][]*container.Entry)
-	for _, old := range slices.Sorted(maps.Keys(b.catalog.Entries)) { // a loop is cut at the same place each time
-		if e := b.dirEntry(old); e != nil && old != format.RootIno {
-			if all = append(all, e); len(e.Links) > 0 && b.holds(e, e.Links[0]) {
-				children[e.Links[0].Dir] = append(children[e.Links[0].Dir], e)
-			}
+	newMap := b.catalog.Space.NewMap
+	children, byLength := newMap(), newMap()
+	defer children.Clear()
+	defer byLength.Clear()
+	for e := range b.catalog.Entries.All() {
+		if b.stopped() != nil {
+			return
+		}
+		if !isDir(e) || e.Ino == format.RootIno {
+			continue
+		}
+		byLength.Put(spill.Key(uint64(len(e.Path())), uint64(e.Ino)), "") // a loop is cut at the same place each time
+		if len(e.Links) > 0 && b.holders.Allows(e, e.Links[0]) {
+			children.Put(spill.Key(uint64(e.Links[0].Dir), uint64(e.Ino)), "")
 		}
 	}
-	connected := children[format.RootIno]
-	for i := 0; i < len(connected); i++ {
-		connected = append(connected, children[connected[i].Ino]...)
+	restore := func(key string) bool {
+		old := format.Ino(spill.Number(key, 1))
+		if _, isDone := b.dirs.get(old); !isDone {
+			if e := b.dirEntry(old); e != nil {
+				b.restoreDir(e)
+			}
+		}
+		return b.stopped() == nil
 	}
-	slices.SortStableFunc(all, func(x, y *container.Entry) int { return cmp.Compare(len(x.Path()), len(y.Path())) })
-	for _, e := range slices.Concat(connected, all) {
-		if _, isDone := b.dirs[e.Ino]; !isDone && b.stopped() == nil {
-			b.restoreDir(e)
+	level := newMap()
+	level.Put(catalog.InoKey(format.RootIno), "")
+	for hasMore := true; hasMore; {
+		next := newMap()
+		hasMore = false
+		for parent := range level.Scan("") {
+			for key := range children.Scan(parent) {
+				if !restore(key) {
+					return
+				}
+				next.Put(key[len(parent):], "")
+				hasMore = true
+			}
+		}
+		level.Clear()
+		level = next
+	}
+	for key := range byLength.Scan("") {
+		if !restore(key) {
+			return
 		}
 	}
 }
 
 func (b *rebuild) restoreDir(e *container.Entry) {
-	b.dirs[e.Ino] = nil
+	b.dirs.set(e.Ino, nil)
 	makeAt := func(at spot, err error) (*dir, error) {
 		if err != nil {
 			return nil, err
@@ -136,27 +161,29 @@ func (b *rebuild) restoreDir(e *container.Entry) {
 	} else {
 		b.count(e)
 	}
-	b.dirs[e.Ino] = d
+	b.dirs.set(e.Ino, d)
 }
 
 // spotOf returns the place of a name of e.
 func (b *rebuild) spotOf(e *container.Entry, l container.Link) (spot, error) {
-	if !b.holds(e, l) {
+	if !b.holders.Allows(e, l) {
 		return spot{}, errTaken
 	}
-	if _, isKnown := b.dirs[l.Dir]; !isKnown {
+	d, isKnown := b.dirs.get(l.Dir)
+	if !isKnown {
 		if parent := b.dirEntry(l.Dir); parent != nil {
 			b.restoreDir(parent)
-		} else if d, err := b.standInOrLost(l); err != nil {
+		} else if made, err := b.standInOrLost(l); err != nil {
 			return spot{}, err
 		} else {
-			b.dirs[l.Dir] = d
+			b.dirs.set(l.Dir, made)
 		}
+		d, _ = b.dirs.get(l.Dir)
 	}
-	if b.dirs[l.Dir] == nil {
+	if d == nil {
 		return spot{}, errLoop
 	}
-	return spotIn(b.dirs[l.Dir], baseOf(l))
+	return spotIn(d, baseOf(l))
 }
 
 func (b *rebuild) standInOrLost(l container.Link) (*dir, error) {
@@ -227,40 +254,46 @@ func (b *rebuild) restoreFile(e *container.Entry, isPredecessor bool) {
 // replaced.
 func (b *rebuild) restorePredecessors() error {
 	isFilled := func(l container.Link) bool {
-		d := b.dirs[l.Dir]
+		d, _ := b.dirs.get(l.Dir)
 		if d == nil || !isValidName(baseOf(l)) {
 			return false
 		}
 		o, err := b.look(spot{d, baseOf(l)})
 		return err == nil && o != nil && o.mode&unix.S_IFMT == unix.S_IFREG
 	}
-	var free []*container.Entry
-	for _, e := range b.lacking {
-		free = append(free, &container.Entry{UID: e.UID, Links: slices.DeleteFunc(slices.Clone(e.Links), isFilled)})
-	}
-	found, err := b.catalog.Predecessors(b.ctx, free)
-	if err != nil {
-		return err
-	}
-	for _, p := range found {
-		if err := b.stopped(); err != nil {
-			return err
+	search := b.catalog.NewPredecessors()
+	for e := range b.lacking.All() {
+		for _, l := range e.Links {
+			if err := b.stopped(); err != nil {
+				return err
+			}
+			if !isFilled(l) {
+				search.Want(l, e.UID)
+			}
 		}
+	}
+	err := search.Each(b.ctx, func(p catalog.Predecessor) error {
 		if p.IsElsewhere {
 			makePrivate(p.Entry)
 			b.warn("older contents come from a directory that was replaced: only their owner can use them", p.Path())
 		}
 		b.restoreFile(p.Entry, true)
+		return b.stopped()
+	})
+	if err != nil {
+		return err
 	}
-	for _, e := range b.lacking {
+	for e := range b.lacking.All() {
+		if err := b.stopped(); err != nil {
+			return err
+		}
 		var left []string
 		for _, l := range e.Links {
-			holder := b.catalog.Entries[b.holders[catalog.NameOf(l)]]
-			if isSuccessor := holder != nil && catalog.NewestFirst(holder, e) < 0; isSuccessor || !isFilled(l) {
+			if b.holders.IsSuperseded(e, l) || !isFilled(l) {
 				left = append(left, string(l.Path))
-			} else {
+			} else if d, _ := b.dirs.get(l.Dir); d != nil {
 				b.warn("a file has older contents: it was replaced by a file that was not copied; tell its owner",
-					spot{b.dirs[l.Dir], baseOf(l)}.path())
+					spot{d, baseOf(l)}.path())
 			}
 		}
 		if left != nil {

@@ -5,8 +5,8 @@ package restore
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -22,7 +22,6 @@ type revival struct {
 	*locator
 	dirs       map[format.Ino]outcome // by their numbers in entries
 	unfinished map[format.Ino]*dir    // the same; these still need their times
-	made       []string
 }
 
 // outcome is the directory that takes the files of an old one, or why there is none.
@@ -31,72 +30,119 @@ type outcome struct {
 	err error
 }
 
-// Undelete brings back what was deleted at and below a path from the root, with offline data, and
-// then tells found of each. The log says what it leaves out. With dryRun it changes nothing.
-func (m *Restorer) Undelete(ctx context.Context, top string, dryRun bool, r *env.Report, found func(string)) error {
+// Request says what an undelete does. Paths are from the root.
+type Request struct {
+	Path   string
+	At     time.Time // zero for all that was deleted, and otherwise the time whose state it makes
+	To     string    // with At: the directory that gets Path; empty for its own
+	DryRun bool      // it changes nothing
+}
+
+// Undelete brings back what was at and below a path, with offline data, and then tells found of
+// each. The log says what it leaves out.
+func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found func(string)) error {
 	return m.worker.Exclusively(func(isStill func() error) error {
-		t, err := newLocator(m.env.Volume, top)
+		source, err := m.openSource(ctx, q.At, r)
 		if err != nil {
 			return err
 		}
-		// Read before the objects are listed: the record goes when its object is gone.
-		condemned, err := m.destinations.Condemned()
-		if err != nil {
-			return err
+		defer source.Close()
+		if q.Path == "." {
+			source.DropGuides()
 		}
-		source := m.openSource(ctx, r)
-		for at := range condemned {
-			delete(source.Objects, at)
+		b := m.newBuilder(ctx, source, r)
+		if b.prefix, b.isStill = m.env.Volume.Dir(), isStill; q.DryRun {
+			b.planned = make(map[spotKey]*occupant)
 		}
-		u := &revival{builder: m.newBuilder(ctx, source, r), locator: t}
-		u.dirs, u.unfinished = map[format.Ino]outcome{format.RootIno: {dir: u.root}}, make(map[format.Ino]*dir)
-		if u.prefix, u.isStill = m.env.Volume.Dir(), isStill; dryRun {
-			u.planned = make(map[spotKey]*occupant)
+		if q.At.IsZero() {
+			err = b.revive(q.Path)
+		} else {
+			err = b.rewind(q.Path, q.To)
 		}
-		err = u.run()
-		slices.Sort(u.made)
-		for _, path := range u.made {
-			found(u.shown(path))
+		slices.Sort(b.made)
+		for _, path := range b.made {
+			found(b.shown(path))
 		}
 		return err
 	})
 }
 
-func (m *Restorer) openSource(ctx context.Context, r *env.Report) *catalog.Source {
+// openSource returns a source for a search, without the objects that a repack may delete.
+func (m *Restorer) openSource(ctx context.Context, at time.Time, r *env.Report) (*catalog.Source, error) {
+	// Read before the objects are listed: the record goes when its object is gone.
+	condemned, err := m.destinations.Condemned()
+	if err != nil {
+		return nil, err
+	}
 	source := catalog.NewSource(m.env, m.env.Volume.Fsid(), r)
 	for _, name := range m.state.Policy().Names() {
 		s, err := m.destinations.Store(ctx, name)
 		if err == nil {
-			err = source.AddStore(ctx, name, s)
+			err = source.AddGuided(ctx, name, s)
 		}
 		if err != nil {
 			m.env.Fail(r, "cannot search a destination", name, err)
 		}
 	}
-	return source
+	for at := range condemned {
+		delete(source.Objects, at)
+	}
+	if !at.IsZero() {
+		err = source.EndAt(at)
+	}
+	if err == nil {
+		err = source.Begin(ctx)
+	}
+	if err != nil {
+		source.Close()
+		return nil, err
+	}
+	return source, nil
 }
 
-func (u *revival) run() (err error) {
+// search returns the newest entry at or below the path of each inode that was deleted.
+func (u *revival) search() *catalog.Entries {
 	// Directories come first, since they say where a file was.
-	u.deleted, err = u.source.Search(u.ctx, func(e *container.Entry) bool {
-		return isDir(e) && u.present(e.Ino) != e.Ino
-	})
-	if err != nil {
-		return err
-	}
-	isInside := func(e *container.Entry) bool { return slices.ContainsFunc(e.Links, u.isInside) }
-	wanted, err := u.source.Search(u.ctx, func(e *container.Entry) bool {
-		return !isDir(e) && isInside(e) && u.isDeleted(e.Ino)
-	})
-	if err != nil {
-		return err
-	}
-	for ino, e := range u.deleted {
-		if isInside(e) {
-			wanted[ino] = e
+	u.begin(u.source.Directories(u.ctx, u.isGone))
+	q, isSelective := catalog.NewSelection(), u.source.HasGuides()
+	if isSelective {
+		if q, isSelective = u.explore(func() bool { return u.stopped() != nil }); !isSelective && u.stopped() == nil {
+			u.source.DropGuides()
 		}
 	}
-	for _, e := range wanted.Sorted() { // of the inodes that had a name, the last one gets it
+	isInside := func(e *container.Entry) bool {
+		return slices.ContainsFunc(e.Links, func(l container.Link) bool {
+			return (!isSelective || q.Has(l) || u.hasRecordedPath(l)) && u.isInside(l)
+		})
+	}
+	wanted := u.source.NewEntries()
+	isWanted := func(e *container.Entry) bool { return isInside(e) && u.isDeleted(e.Ino) }
+	u.source.Files(u.ctx, q, isWanted, func(e *container.Entry) {
+		for _, l := range e.Links {
+			u.ofDir(l.Dir)
+		}
+		wanted.Add(e)
+	})
+	for e := range u.deleted.Loaded() {
+		if isInside(e) {
+			wanted.Add(e)
+		}
+	}
+	return wanted
+}
+
+func (b *builder) revive(top string) error {
+	t, err := newLocator(b.env.Volume, top)
+	if err != nil {
+		return err
+	}
+	u := &revival{b, t, map[format.Ino]outcome{format.RootIno: {dir: b.root}}, make(map[format.Ino]*dir)}
+	var wanted *catalog.Entries
+	if err := u.source.Search(u.ctx, func() error { wanted = u.search(); return nil }); err != nil {
+		return err
+	}
+	// Of the inodes that had a name, the last one gets it.
+	for e := range wanted.Sorted(func(*container.Entry) bool { return true }) {
 		if err := u.stopped(); err != nil {
 			return err
 		}
@@ -109,9 +155,12 @@ func (u *revival) run() (err error) {
 	if u.planned != nil || u.stopped() != nil {
 		return u.stopped()
 	}
-	for _, old := range slices.Sorted(maps.Keys(u.unfinished)) {
-		d := u.unfinished[old]
-		u.setTimes(d, u.deleted[old])
+	for _, old := range sortedKeys(u.unfinished) {
+		d, e := u.unfinished[old], u.deleted.Get(old)
+		if e == nil {
+			return u.stopped()
+		}
+		u.setTimes(d, e)
 		if err := env.IgnoreGone(remade{d.ino, true}.mark(u.volume, old)); err != nil {
 			return err
 		}
@@ -125,7 +174,7 @@ func (u *revival) dirOf(l container.Link) outcome {
 	if isKnown && o.err != errLoop {
 		return o
 	}
-	e, ino := u.deleted[l.Dir], u.present(l.Dir)
+	e, ino := u.deleted.Get(l.Dir), u.present(l.Dir)
 	switch {
 	case ino != 0:
 		o = outcome{dir: &dir{ino: ino, path: fmt.Sprint("(inode ", ino, ")")}}
@@ -214,9 +263,4 @@ func (u *revival) isInUse(l container.Link) bool {
 	}
 	o, err := u.look(spot{d, baseOf(l)})
 	return err == nil && o != nil
-}
-
-func (u *revival) done(e *container.Entry, at spot) {
-	u.count(e)
-	u.made = append(u.made, at.path())
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/ratelog"
@@ -73,6 +74,7 @@ func (h *Host) Process() *Process {
 		Uptime: func() env.Uptime {
 			return env.Uptime{Boot: fmt.Sprint(h.Mount.Rid), Elapsed: time.Duration(time.Now().UnixNano())}
 		},
+		Spill:   spill.Options{Memory: spillMemory, Create: p.createTemp},
 		Process: env.Process{Host: h.Name, PID: pid, Space: fmt.Sprint(h.Name, " ", h.Mount.Rid), Exists: h.exists},
 	}
 	h.mu.Lock()

@@ -102,6 +102,7 @@ var groups = []group{
 		"internal/quotarule",
 		"archive/internal/progress",
 		"archive/internal/sparse",
+		"archive/internal/spill",
 		"archive/policy",
 		"archive/container",
 		"archive/objects",

@@ -1,0 +1,382 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"path"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/internal/spill"
+	"scoutfs/archive/objects"
+	"scoutfs/format"
+)
+
+// inflateDump gives the last dump of the first store n more inodes, and writes its guide again.
+// Each directory has perDir-1 FIFOs.
+func (w *world) inflateDump(n, perDir int) {
+	var sum catalog.Summary
+	var entries []*container.Entry
+	rewriteDump(w.t.(*testing.T), w.store1, func(d *storedDump) { sum, entries = d.Summary, d.entries })
+	var packed bytes.Buffer
+	frames, _ := catalog.NewFrameWriter(&packed)
+	lines := json.NewEncoder(frames)
+	for i := range n {
+		dir := fmt.Sprint("bulk", i/perDir)
+		e := &container.Entry{Ino: format.Ino(1<<40 + i), Seq: sum.Seq, Mode: syscall.S_IFDIR | 0o755}
+		if e.Links = []container.Link{{Dir: format.RootIno, Path: container.Name(dir)}}; i%perDir > 0 {
+			e.Mode = syscall.S_IFIFO | 0o600
+			e.Links[0] = container.Link{
+				Dir: e.Ino - format.Ino(i%perDir), Path: container.Name(fmt.Sprint(dir, "/f", i)),
+			}
+		}
+		entries = append(entries, e)
+	}
+	for _, e := range entries {
+		_ = lines.Encode(e)
+	}
+	_ = frames.Close()
+	sum.Entries = int64(len(entries))
+	text, _ := json.Marshal(&sum)
+	w.store1.SetBytes(destination.DumpsPrefix+sum.ID+catalog.SummarySuffix, text)
+	w.store1.SetBytes(destination.DumpsPrefix+sum.ID+catalog.EntriesSuffix, packed.Bytes())
+	w.run(func(ctx context.Context, a *Archive) (Report, error) {
+		s, err := a.destinations.Store(ctx, "copy1")
+		if err == nil {
+			err = catalog.WriteGuide(ctx, a.env, "copy1", s, &sum)
+		}
+		return Report{}, err
+	})
+}
+
+// reads counts what a command fetches from the first store.
+type reads struct{ guides, summaries, frames, wholeDumps, objects int }
+
+type countingStore struct {
+	objects.Store
+	mu *sync.Mutex
+	n  *reads
+}
+
+func (s countingStore) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+	s.mu.Lock()
+	switch {
+	case s.String() != store1:
+	case strings.HasPrefix(key, destination.GuidesPrefix):
+		s.n.guides++
+	case strings.HasSuffix(key, catalog.SummarySuffix):
+		s.n.summaries++
+	case strings.HasSuffix(key, catalog.EntriesSuffix) && n < 0:
+		s.n.wholeDumps++
+	case strings.HasSuffix(key, catalog.EntriesSuffix):
+		s.n.frames++
+	case strings.HasPrefix(key, destination.ObjectsPrefix):
+		s.n.objects++
+	}
+	s.mu.Unlock()
+	return s.Store.Open(ctx, key, off, n)
+}
+
+func (h *host) countReads(c command) (n reads) {
+	h.t.Helper()
+	p := h.Process()
+	open, mu := p.Env.OpenStore, new(sync.Mutex)
+	p.Env.Spill.Memory = 0
+	p.Env.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
+		s, err := open(ctx, address)
+		return countingStore{s, mu, &n}, err
+	}
+	if err := failureOf(runIn(p, c)); err != nil {
+		h.t.Fatal(err)
+	}
+	return n
+}
+
+func TestUndeleteFetchesFewPieces(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		const dumps = 3
+		var times []time.Time
+		for i := range dumps {
+			w.writeText("home/kim/kept", fmt.Sprint(i))
+			w.writeText(fmt.Sprint("home/kim/brief", i), "no dump has it")
+			w.run(runNow)
+			w.Remove(fmt.Sprint("home/kim/brief", i))
+			w.writeText(fmt.Sprint("other/", i), "in an object of its own")
+			w.run(runNow, dumpLater)
+			w.inflateDump(6000, 3000) // five frames
+			times = append(times, w.moment())
+		}
+		// Each guide takes a read for its header and one for its page. A deleted directory takes a
+		// frame of each dump, and so does a file. For a time, the directories on the path count
+		// too.
+		for _, c := range []struct {
+			name string
+			run  command
+			want reads
+		}{
+			{"a file of one object", undelete("home/kim/brief1"), reads{6, 1, 0, 0, 1}},
+			{"a file of a huge directory", undelete("bulk1/f5000"), reads{6, 1, 2 * dumps, 0, 0}},
+			{"a directory", undelete("home"), reads{6, 1, dumps, 0, 3}},
+			{"versions", versions("home/kim/kept", new([]*Version)), reads{6, 1, dumps, 0, 3}},
+			{"a time", undeleteAt("home/kim/kept", times[0], "old"), reads{6, 1, 1, 0, 6}},
+		} {
+			if got := w.countReads(c.run); got != c.want {
+				t.Errorf("%s: fetched %+v, want %+v", c.name, got, c.want)
+			}
+		}
+		w.expectNames("bulk1", "f5000")
+		w.expectTexts("home/kim/brief1", "no dump has it", "home/kim/brief2", "no dump has it", "old/kept", "0")
+	})
+}
+
+// answers returns what the commands that search say about paths.
+func (h *host) answers(paths []string, at time.Time) (list []string) {
+	for _, name := range paths {
+		found := func(made string) { list = append(list, name+": "+made) }
+		for _, c := range []command{
+			func(ctx context.Context, a *Archive) (Report, error) {
+				return a.Undelete(ctx, mounted(name), true, found)
+			},
+			func(ctx context.Context, a *Archive) (Report, error) {
+				return a.UndeleteAt(ctx, mounted(name), at, mounted("old"), true, found)
+			},
+			func(ctx context.Context, a *Archive) (Report, error) {
+				return a.Versions(ctx, mounted(name), func(v *Version) { found(v.String()) })
+			},
+		} {
+			r, err := h.try(c)
+			list = append(list, fmt.Sprint(name, ": ", r.Files, r.Bytes, r.Failed, err))
+		}
+	}
+	return list
+}
+
+func (w *world) removeGuides() {
+	for _, s := range []*simtest.Store{w.store1, w.store2} {
+		for _, key := range s.Keys(destination.GuidesPrefix) {
+			s.Remove(key)
+		}
+	}
+}
+
+func TestGuidesChangeNoAnswer(t *testing.T) {
+	seeds := uint64(1)
+	if *simCampaign {
+		seeds = 100
+	}
+	for seed := range seeds {
+		simulate(t, func(t *testing.T, w *world) {
+			rng := rand.New(rand.NewPCG(seed, 0))
+			dir := func() string { return []string{"a", "b", "a/c", "b/c", "a/c/d%\xff"}[rng.IntN(5)] }
+			file := func() string { return path.Join(dir(), fmt.Sprint("f", rng.IntN(2))) }
+			var at time.Time
+			for round := range 6 {
+				for range 8 {
+					_ = w.Try(func(u simtest.User) { // many of these find no such name
+						switch rng.IntN(8) {
+						case 0:
+							u.Remove(file())
+						case 1:
+							u.Remove(dir())
+						case 2:
+							u.Rename(file(), file())
+						case 3:
+							u.Rename(dir(), dir())
+						case 4:
+							u.Link(file(), file())
+						default:
+							u.Write(file(), contents(fmt.Sprint(rng.Uint64()), 1+rng.IntN(999)))
+						}
+					})
+				}
+				if w.run(runNow); round%2 == 0 {
+					w.run(dumpLater)
+				}
+				if round == 3 {
+					at = w.moment()
+					_, _ = w.try(undelete(dir()))
+				}
+			}
+			w.Remove([]string{"a", "b"}[seed%2])
+			paths := []string{"a", "b", "a/c", "a/f0", "b/c/f1"}
+			got := w.answers(paths, at)
+			w.removeGuides()
+			if want := w.answers(paths, at); !slices.Equal(got, want) || len(got) == 3*len(paths) {
+				t.Errorf("seed %d, with guides:\n%s\nwithout:\n%s", seed, strings.Join(got, "\n"),
+					strings.Join(want, "\n"))
+			}
+		})
+	}
+}
+
+func TestUndeleteDoesWithoutDamagedParts(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
+		w.writeText("dir/f", "data")
+		w.run(runNow, dumpLater, task("repack")) // so that only the dump leads to the file
+		w.Remove("dir")
+		guide, frames := w.store1.Keys(destination.GuidesPrefix)[0], w.store1.Keys(destination.DumpsPrefix)[1]
+		size := len(w.store1.Bytes(guide))
+		for _, c := range []struct {
+			key string
+			at  int
+		}{{guide, 5}, {guide, size - 30}, {guide, size - 16}, {guide, size - 9}, {frames, 40}} {
+			good := w.store1.Bytes(c.key)
+			bad := slices.Clone(good)
+			bad[c.at] ^= 0x40
+			w.store1.SetBytes(c.key, bad)
+			if got := w.undeleteList("dir/f", true); len(got) != 2 {
+				t.Errorf("byte %d of %s: found %v", c.at, c.key, got)
+			}
+			w.store1.SetBytes(c.key, good)
+		}
+		w.watchUndelete("dir/f", func(_ *simtest.Process, c simtest.Call) error {
+			if c.Op == "store.Read" && c.Name == guide {
+				return syscall.EIO
+			}
+			return nil
+		}).expectFailures(0).expectLogged("cannot use the guide", "copy1")
+		w.expectTexts("dir/f", "data")
+	})
+}
+
+func TestGuidesFollowTheirDumps(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.writeText("brief", "data")
+		w.run(runNow)
+		w.Remove("brief")
+		r := watched(w.host, func(_ *simtest.Process, c simtest.Call) error {
+			if c.Op == "store.Put" && strings.HasPrefix(c.Name, destination.GuidesPrefix) {
+				return syscall.ENOSPC
+			}
+			return nil
+		}, func(p *simtest.Process) (Report, error) { return runIn(p, dumpLater) })
+		r.expectFailures(0).expectLogged("a dump gets no guide", "copy1")
+
+		// The next guide takes the objects of the one that is missing.
+		w.run(dumpLater)
+		if got := w.countReads(undelete("brief")); got.objects != 1 || got.wholeDumps != 2 {
+			t.Errorf("fetched %+v", got)
+		}
+		w.store1.SetBytes(destination.GuidesPrefix+"of a dump that the first release has deleted", nil)
+		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
+		w.run(task("repack"))
+		if keys := w.store1.Keys(destination.GuidesPrefix); len(keys) != 1 || dumpCount(w.store1) != 1 {
+			t.Errorf("the guides are %v", keys)
+		}
+	})
+}
+
+func TestUndeleteFindsFilesOfUnknownDirectories(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.writeText("top/bare/f", "data")
+		w.run(runNow, dumpLater)
+		rewriteDump(t, w.store1, func(d *storedDump) {
+			e := d.entry("top/bare/f")
+			e.Links[0].Dir, e.Seq = 1<<50, e.Seq+1
+		})
+		w.inflateDump(0, 1)
+		at := w.moment()
+		w.Remove("top")
+		if r, _ := w.try(undeleteAt("top", at, "old")); r.Failed != 1 || !strings.Contains(r.Error, "without --at") {
+			t.Errorf("the undelete of a time reports %+v", r)
+		}
+		w.watchUndelete("top/bare/f", nil).expectFailures(0).expectLogged("belongs to root", "top/bare")
+	})
+}
+
+func liveHeap() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.GC() // empties the pools
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+// A restore that keeps its directories in memory needs over 500 bytes for each.
+func TestRestoreKeepsNoDirectoriesInMemory(t *testing.T) {
+	var held []int64
+	sizes := []int{100, 900}
+	for _, n := range sizes {
+		simulate(t, func(t *testing.T, w *world) {
+			w.run(dumpLater)
+			w.inflateDump(n, 1)
+			h, during, files := w.emptyVolume("restored"), int64(0), 0
+			p := h.Process()
+			defer p.Kill()
+			p.Env.Spill = spill.Options{Dir: t.TempDir(), Memory: 16 << 10,
+				Create: func(dir string) (spill.File, error) {
+					files++
+					return spill.CreateTemp(dir)
+				}}
+			// The simulated volume is in the same heap, so the test measures what the exit frees.
+			measure := func() int64 { synctest.Wait(); return liveHeap() }
+			left := 2 * n // each directory gets its times when it is made, and at the end
+			p.SetHook(func(c simtest.Call, do func() error) error {
+				if c.Op == "SetTimes" {
+					if left--; left == 0 {
+						h.Sync()
+						p.Kill()
+						during = measure()
+					}
+				}
+				return do()
+			})
+			_, _ = restoreVolume(p.Ctx, p.Env, []string{store1}, time.Time{}, false) // it is killed
+			if held = append(held, during-measure()); files == 0 || during == 0 {
+				t.Errorf("%d temporary files, and %d calls are missing", files, left)
+			}
+		})
+	}
+	if each := (held[1] - held[0]) / int64(sizes[1]-sizes[0]); each > 300 {
+		t.Errorf("%v directories take %v bytes", sizes, held)
+	}
+}
+
+func TestRestoreStopsWithoutTemporaryFiles(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		for i := range 6 {
+			w.writeText(fmt.Sprint("dir", i, "/sub/f"), "data")
+		}
+		w.run(runNow)
+		h := w.emptyVolume("restored")
+		for limit := 0; ; limit += 2 {
+			left := limit
+			r := restoreInto(h, func(_ *simtest.Process, c simtest.Call) error {
+				if c.Op != "temp.Create" {
+					return nil
+				}
+				if left--; left < 0 {
+					return syscall.ENOSPC
+				}
+				return nil
+			}, store1)
+			if left >= 0 {
+				r.expectFailures(0)
+				break
+			}
+			if !errors.Is(r.err, syscall.ENOSPC) || !strings.Contains(r.err.Error(), "set TMPDIR") {
+				t.Fatalf("with %d files: %v", limit, r.err)
+			}
+		}
+		h.expectNames(".", "dir0 dir1 dir2 dir3 dir4 dir5")
+		h.expectTexts("dir0/sub/f", "data", "dir5/sub/f", "data")
+	})
+}

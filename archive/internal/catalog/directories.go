@@ -1,0 +1,124 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/spill"
+	"scoutfs/format"
+)
+
+// Directories finds the entries of directories when they are needed.
+type Directories struct {
+	source  *Source
+	ctx     context.Context
+	keep    func(format.Ino) bool
+	entries *Entries
+	places  *spill.Map // records as in a guide, of the entries that no guide knows
+	fetched map[format.Ino]bool
+}
+
+// Directories reads the directories that no guide knows. The result has entries only of those that
+// keep accepts.
+func (s *Source) Directories(ctx context.Context, keep func(format.Ino) bool) *Directories {
+	d := &Directories{s, ctx, keep, s.NewEntries(), s.Space.NewMap(), make(map[format.Ino]bool)}
+	s.readUnguided(ctx, false, func(e *container.Entry) bool { return e.Type() == unix.S_IFDIR && keep(e.Ino) },
+		func(e *container.Entry) {
+			for _, l := range e.Links {
+				path, base := headLink{l.Dir, []byte(l.Path)}.split()
+				d.places.Put(subdirKey(l.Dir, base, e.Ino), "")
+				d.places.Put(pathKey(path, l.Dir), "")
+			}
+			d.entries.Add(e)
+		})
+	return d
+}
+
+// Fetch gets the entries of many directories at once.
+func (d *Directories) Fetch(inos []format.Ino) {
+	if !d.source.HasGuides() {
+		return
+	}
+	var missing []format.Ino
+	for _, ino := range inos {
+		if !d.fetched[ino] && d.keep(ino) {
+			missing, d.fetched[ino] = append(missing, ino), true
+		}
+	}
+	slices.Sort(missing)
+	d.source.readInodes(d.ctx, false, missing, func(e *container.Entry) {
+		if e.Type() == unix.S_IFDIR {
+			d.entries.Add(e)
+		}
+	})
+}
+
+// Get is [Entries.Get].
+func (d *Directories) Get(ino format.Ino) *container.Entry {
+	d.Fetch([]format.Ino{ino})
+	return d.entries.Get(ino)
+}
+
+// IsKnown reports whether a directory has any entry, even if a dump shows that it was deleted.
+func (d *Directories) IsKnown(ino format.Ino) bool {
+	d.Fetch([]format.Ino{ino})
+	return d.entries.has(ino)
+}
+
+// Loaded returns the entries that were read so far.
+func (d *Directories) Loaded() iter.Seq[*container.Entry] { return d.entries.All() }
+
+// Named returns the directories that may ever have had a selected name, in order.
+func (d *Directories) Named(q Selection) []format.Ino {
+	var prefixes []string
+	for dir := range q.Dirs {
+		prefixes = append(prefixes, subdirRecord+InoKey(dir))
+	}
+	for name := range q.Names {
+		prefixes = append(prefixes, subdirRecord+InoKey(name.Dir)+hashKey(hashOf([]byte(name.Base))))
+	}
+	return d.scan(prefixes)
+}
+
+// At returns directories that entries name with a path from the root, in order. With isTree it
+// includes those below. That is the only way to find a directory without an entry of its own.
+func (d *Directories) At(path string, isTree bool) []format.Ino {
+	if path += "/"; path == "./" {
+		path = ""
+	}
+	path = path[:min(len(path), maxGuidePath)]
+	if !isTree {
+		path += "\x00"
+	}
+	return d.scan([]string{pathRecord + path})
+}
+
+func (d *Directories) scan(prefixes []string) []format.Ino {
+	slices.Sort(prefixes)
+	found := make(map[format.Ino]bool)
+	add := func(key, _ string) error {
+		found[format.Ino(lastNumber(key))] = true
+		return nil
+	}
+	for _, prefix := range prefixes {
+		for key := range d.places.Scan(prefix) {
+			found[format.Ino(lastNumber(key))] = true
+		}
+	}
+	d.source.ask(d.ctx, func(g *guide) error {
+		for _, prefix := range prefixes {
+			if err := g.table.Scan(prefix, add); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return slices.Sorted(maps.Keys(found))
+}

@@ -1,0 +1,204 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"cmp"
+	"encoding/json"
+	"iter"
+	"slices"
+	"time"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/spill"
+	"scoutfs/format"
+)
+
+// NewestFirst orders entries of one volume. The time of day decides only where nothing else can.
+func NewestFirst(x, y *container.Entry) int {
+	order := cmp.Compare(y.Seq, x.Seq)
+	if order == 0 && x.Ino == y.Ino {
+		order = cmp.Compare(y.Version, x.Version)
+	}
+	return cmp.Or(order, cmp.Compare(y.Seen, x.Seen), cmp.Compare(y.Ino, x.Ino))
+}
+
+// Rank returns a key that sorts the entries of different inodes as [NewestFirst] does.
+func Rank(e *container.Entry) string { return spill.Key(^e.Seq, ^uint64(e.Seen)^1<<63, ^uint64(e.Ino)) }
+
+// InoOfRank returns the inode of a [Rank].
+func InoOfRank(rank string) format.Ino { return format.Ino(^spill.Number(rank, 2)) }
+
+// InoKey returns the key of an inode in a map.
+func InoKey(ino format.Ino) string { return spill.Key(uint64(ino)) }
+
+// Entries has the newest entry of each inode, with the copies of all its entries. Each entry that
+// it returns belongs to the caller.
+//
+// If its source has an end in time, later entries add only copies of the data that the inode had
+// then.
+type Entries struct {
+	source  *Source
+	records *spill.Map
+	// whole are dumps that would have found each inode that they do not say they may lack.
+	whole []*dump
+}
+
+// record is what [Entries] knows of an inode.
+type record struct {
+	*container.Entry
+	LastSeq uint64 `json:"last_seq"` // of all its entries
+}
+
+// NewSet returns an empty set that does not ask whether its inodes were deleted.
+func (s *Source) NewSet() *Entries { return &Entries{source: s, records: s.Space.NewMap()} }
+
+// NewEntries returns an empty set. If the source has an end in time, the set leaves out the inodes
+// that its last dump shows to be deleted.
+func (s *Source) NewEntries() *Entries {
+	m := s.NewSet()
+	if !s.until.IsZero() {
+		m.whole = slices.Clone(s.dumps)
+	}
+	return m
+}
+
+func (s *Source) encode(v any) string {
+	b, err := json.Marshal(v)
+	s.Space.Fail(err)
+	return string(b)
+}
+
+func (s *Source) decode(text string, v any) bool {
+	err := json.Unmarshal([]byte(text), v)
+	s.Space.Fail(err)
+	return err == nil
+}
+
+// IsLate reports whether an entry was made after the end of the source.
+func (s *Source) IsLate(e *container.Entry) bool {
+	return !s.until.IsZero() && time.Unix(0, e.Seen).After(s.until)
+}
+
+// IsCloser reports whether x says more than y about the end of the source.
+func (s *Source) IsCloser(x, y *container.Entry) bool {
+	if s.IsLate(x) != s.IsLate(y) {
+		return s.IsLate(y)
+	}
+	return NewestFirst(x, y) < 0 != s.IsLate(x)
+}
+
+// Add adds an entry, and may change it.
+func (m *Entries) Add(e *container.Entry) {
+	r := record{e, e.Seq}
+	var old record
+	if text, ok := m.records.Get(InoKey(e.Ino)); ok && m.source.decode(text, &old) {
+		if m.source.IsCloser(old.Entry, e) {
+			r, old = old, r
+		}
+		r.LastSeq = max(r.LastSeq, old.LastSeq)
+		addCopies(r.Entry, old.Copies)
+	}
+	m.records.Put(InoKey(e.Ino), m.source.encode(r))
+}
+
+func addCopies(e *container.Entry, copies []container.Copy) {
+	for _, x := range copies {
+		i := slices.IndexFunc(e.Copies, func(y container.Copy) bool {
+			return destination.PlaceOf(&x) == destination.PlaceOf(&y)
+		})
+		if i < 0 {
+			e.Copies = append(e.Copies, x)
+		} else {
+			e.Copies[i].Mtime = cmp.Or(e.Copies[i].Mtime, x.Mtime)
+		}
+	}
+}
+
+// open returns nil for an inode that was last seen before a dump began that would have found it.
+func (m *Entries) open(text string) *container.Entry {
+	var r record
+	wouldHave := func(d *dump) bool { return r.LastSeq < d.Seq && !d.mayLack(r.Ino) && len(d.from) > 0 }
+	if !m.source.decode(text, &r) || slices.ContainsFunc(m.whole, wouldHave) {
+		return nil
+	}
+	if !m.source.until.IsZero() {
+		r.Copies = slices.DeleteFunc(r.Copies, func(c container.Copy) bool { return c.Version > r.Version })
+	}
+	return r.Entry
+}
+
+// Get returns the entry of an inode, or nil. If all its entries are late, it returns the first one.
+func (m *Entries) Get(ino format.Ino) *container.Entry {
+	if text, ok := m.records.Get(InoKey(ino)); ok {
+		return m.open(text)
+	}
+	return nil
+}
+
+// has reports whether an entry of an inode was added.
+func (m *Entries) has(ino format.Ino) bool { return m.records.Has(InoKey(ino)) }
+
+// All returns the entries that are not late, by the numbers of their inodes.
+func (m *Entries) All() iter.Seq[*container.Entry] {
+	return func(yield func(*container.Entry) bool) {
+		for _, text := range m.records.Scan("") {
+			if e := m.open(text); e != nil && !m.source.IsLate(e) && !yield(e) {
+				return
+			}
+		}
+	}
+}
+
+// Sorted returns the entries of [Entries.All] that keep accepts, from the newest on.
+func (m *Entries) Sorted(keep func(*container.Entry) bool) iter.Seq[*container.Entry] {
+	return func(yield func(*container.Entry) bool) {
+		order := m.source.Space.NewMap()
+		defer order.Clear()
+		for e := range m.All() {
+			if keep(e) {
+				order.Put(Rank(e), m.source.encode(e))
+			}
+		}
+		m.source.entriesOf(order)(yield)
+	}
+}
+
+// entriesOf decodes the values of a map.
+func (s *Source) entriesOf(m *spill.Map) iter.Seq[*container.Entry] {
+	return func(yield func(*container.Entry) bool) {
+		for _, text := range m.Scan("") {
+			if e := new(container.Entry); !s.decode(text, e) || !yield(e) {
+				return
+			}
+		}
+	}
+}
+
+// Holders says which inode was the last to have each name.
+type Holders struct{ ranks *spill.Map }
+
+// NewHolders returns holders that know no name.
+func (s *Source) NewHolders() Holders { return Holders{s.Space.NewMap()} }
+
+// Add notes the names of an inode.
+func (h Holders) Add(e *container.Entry) {
+	for _, l := range e.Links {
+		if !h.IsSuperseded(e, l) {
+			h.ranks.Put(NameOf(l).key(), Rank(e))
+		}
+	}
+}
+
+// Allows reports whether no other inode holds a name of e.
+func (h Holders) Allows(e *container.Entry, l container.Link) bool {
+	rank, ok := h.ranks.Get(NameOf(l).key())
+	return !ok || InoOfRank(rank) == e.Ino
+}
+
+// IsSuperseded reports whether a newer entry than e has one of its names.
+func (h Holders) IsSuperseded(e *container.Entry, l container.Link) bool {
+	rank, ok := h.ranks.Get(NameOf(l).key())
+	return ok && rank < Rank(e)
+}

@@ -1,0 +1,212 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/spill"
+	"scoutfs/archive/objects"
+	"scoutfs/format"
+)
+
+// A guide says which pieces of a dump, and of the indexes of some objects, have a name or an inode.
+// It only saves time: all that it leads to can be found without it. It is a table of package spill,
+// a [guideHeader] in JSON, and the size and the checksum of that header. See
+// doc/archive-design.md#guides.
+
+// The kinds of records, with what follows in their keys, and their values.
+const (
+	subdirRecord = "d" // directory, hash of a name, the directory that had the name
+	filesRecord  = "f" // directory, bucket, piece: the hashes of the names that are not directories
+	inodesRecord = "i" // inode / 64, piece: a bit for each inode
+	pathRecord   = "p" // path with a slash, a zero byte, the directory that had the path
+	pieceRecord  = "s" // piece: its offset, size and checksum, and the ID of its object
+)
+
+const (
+	guideFormat  = 1
+	maxGuidePage = 1 << 20
+	maxGuidePath = unix.PathMax
+	guideTail    = 2 * 8
+	guideGuess   = 4 << 10 // bytes that usually include the header
+
+	// A directory with more than fewNames in a piece has a record for each value of the first four
+	// bits of their hashes, so that a search for one name reads little of a huge directory.
+	fewNames  = 32
+	allBucket = 0xff
+)
+
+type guideHeader struct {
+	Format   int        `json:"format"`
+	Summary  *Summary   `json:"summary"`   // of the dump, without the policy and the lists of objects
+	DumpSize int64      `json:"dump_size"` // of its entries
+	Frames   uint64     `json:"frames"`    // the first pieces are those of the dump
+	Objects  []string   `json:"objects"`   // whose entries the guide knows
+	Root     spill.Root `json:"root"`
+}
+
+// piece is some whole lines: a frame of the dump, or a part of the index of an object.
+type piece struct {
+	offset, size int64
+	sum          uint64
+	object       string // empty for the dump
+}
+
+func (p piece) encode() string { return spill.Key(uint64(p.offset), uint64(p.size), p.sum) + p.object }
+
+func decodePiece(v string) (p piece, ok bool) {
+	if len(v) < 3*8 {
+		return p, false
+	}
+	p = piece{int64(spill.Number(v, 0)), int64(spill.Number(v, 1)), spill.Number(v, 2), v[3*8:]}
+	return p, p.offset >= 0 && p.size > 0 && p.size <= 2*maxLine
+}
+
+func hashOf(base []byte) uint16 { return uint16(xxhash.Sum64(base)) }
+
+func hashKey(hash uint16) string { return string(binary.BigEndian.AppendUint16(nil, hash)) }
+
+func bucketKey(dir format.Ino, bucket byte) string {
+	return filesRecord + InoKey(dir) + string([]byte{bucket})
+}
+
+func bucketOf(hash uint16) byte { return byte(hash >> 12) }
+
+func subdirKey(dir format.Ino, base []byte, child format.Ino) string {
+	return subdirRecord + InoKey(dir) + hashKey(hashOf(base)) + InoKey(child)
+}
+
+func pathKey(path []byte, dir format.Ino) string {
+	return pathRecord + string(path[:min(len(path), maxGuidePath)]) + "\x00" + InoKey(dir)
+}
+
+// lastNumber returns the piece or the directory at the end of a key.
+func lastNumber(key string) uint64 {
+	if len(key) < 8 {
+		return 0
+	}
+	return spill.Number(key[len(key)-8:], 0)
+}
+
+// guide is an open guide.
+type guide struct {
+	guideHeader
+	destination string
+	store       destination.Store
+	table       *spill.Table
+}
+
+// openGuide reads the header of the guide of a dump, whose entries have a size.
+func (s *Source) openGuide(
+	ctx context.Context, name string, store destination.Store, o objects.Info, dumpSize int64,
+) (*guide, error) {
+	n := min(o.Size, guideGuess)
+	b, err := store.Get(ctx, o.Key, o.Size-n, n)
+	if err != nil {
+		return nil, err
+	}
+	if len(b) < guideTail {
+		return nil, container.ErrDamaged
+	}
+	tail := string(b[len(b)-guideTail:])
+	switch size := spill.Number(tail, 0); {
+	case size <= uint64(len(b)-guideTail):
+		b = b[len(b)-guideTail-int(size) : len(b)-guideTail]
+	case size > uint64(min(o.Size-guideTail, 1<<30)):
+		return nil, container.ErrDamaged
+	default:
+		if b, err = store.Get(ctx, o.Key, o.Size-guideTail-int64(size), int64(size)); err != nil {
+			return nil, err
+		}
+	}
+	g := &guide{destination: name, store: store}
+	if xxhash.Sum64(b) != spill.Number(tail, 1) || json.Unmarshal(b, &g.guideHeader) != nil {
+		return nil, container.ErrDamaged
+	}
+	if g.Format != guideFormat {
+		return nil, fmt.Errorf("it has format %d, which needs a newer scoutfs: %w", g.Format, unix.EOPNOTSUPP)
+	}
+	if g.Summary == nil || !g.Summary.IsValid() || destination.GuidesPrefix+g.Summary.ID != o.Key ||
+		g.DumpSize != dumpSize {
+		return nil, fmt.Errorf("it does not fit its dump: %w", container.ErrDamaged)
+	}
+	g.table = s.Space.OpenTable(g.Root, maxGuidePage, func(off, n int64) ([]byte, error) {
+		return store.Get(ctx, o.Key, off, n)
+	})
+	return g, nil
+}
+
+// openGuides returns the guides of a store that can be used, by the IDs of their dumps.
+func (s *Source) openGuides(ctx context.Context, name string, store destination.Store) (map[string]*guide, error) {
+	parts, err := store.List(ctx, destination.DumpsPrefix)
+	if err != nil {
+		return nil, err
+	}
+	sizes := make(map[string]int64)
+	for _, o := range parts {
+		sizes[strings.TrimPrefix(o.Key, destination.DumpsPrefix)] = o.Size
+	}
+	list, err := store.List(ctx, destination.GuidesPrefix)
+	if err != nil {
+		return nil, err
+	}
+	guides := make(map[string]*guide)
+	for _, o := range list {
+		id := strings.TrimPrefix(o.Key, destination.GuidesPrefix)
+		if _, ok := sizes[id+SummarySuffix]; !ok {
+			continue
+		}
+		switch g, err := s.openGuide(ctx, name, store, o, sizes[id+EntriesSuffix]); {
+		case err == nil:
+			guides[id] = g
+		case ctx.Err() != nil, isStalled(err):
+			return nil, err
+		default:
+			s.warnOfGuide(name, id, err)
+		}
+	}
+	return guides, nil
+}
+
+func (s *Source) warnOfGuide(name, id string, err error) {
+	s.env.Log.Warn("cannot use the guide of a dump, so a search takes longer: check the destination",
+		"destination", name, "dump", id, "err", err)
+}
+
+// DeleteStrayGuides deletes the guides whose dumps are gone. The first release deletes only dumps.
+func DeleteStrayGuides(ctx context.Context, store destination.Store, mayDelete func() error) error {
+	list, err := store.List(ctx, destination.GuidesPrefix) // first, since a guide is written last
+	if err != nil {
+		return err
+	}
+	ids, err := Dumps(ctx, store)
+	if err != nil {
+		return err
+	}
+	isUsed := make(map[string]bool)
+	for _, id := range ids {
+		isUsed[destination.GuidesPrefix+id] = true
+	}
+	for _, o := range list {
+		if isUsed[o.Key] {
+			continue
+		}
+		if err := mayDelete(); err != nil {
+			return err
+		}
+		if err := store.Delete(ctx, o.Key); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,224 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/spill"
+	"scoutfs/archive/objects"
+	"scoutfs/format"
+)
+
+// guideWriter collects the records of a guide.
+type guideWriter struct {
+	guideHeader
+	records *spill.Map
+	pieces  uint64
+	head    head
+
+	// These are of the present piece.
+	names  []hashedName
+	inodes map[format.Ino]uint64
+
+	lastDir  format.Ino // whose path was recorded last
+	lastPath []byte
+}
+
+type hashedName struct {
+	dir  format.Ino
+	hash uint16
+}
+
+// WriteGuide writes the guide of a dump that a destination has. It includes the objects that the
+// dump covers and that a search would otherwise have to read, unless they are cold.
+func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.Store, sum *Summary) error {
+	s := NewSource(e, uint64(sum.Fsid), new(env.Report))
+	defer s.Close()
+	if err := s.AddGuided(ctx, name, store); err != nil {
+		return err
+	}
+	if err := s.Begin(ctx); err != nil {
+		return err
+	}
+	brief := *sum
+	brief.Policy, brief.Live, brief.Covered = "", nil, nil
+	w := &guideWriter{
+		guideHeader: guideHeader{Format: guideFormat, Summary: &brief},
+		records:     s.Space.NewMap(), inodes: make(map[format.Ino]uint64),
+	}
+	if err := w.addDump(ctx, s, store); err != nil {
+		return err
+	}
+	isWanted := make(map[string]bool)
+	for _, at := range s.unguided(s.searched(true)) {
+		isWanted[at.Object] = !s.Objects[at].Cold
+	}
+	for _, id := range sum.Covered[name] {
+		if !isWanted[id] {
+			continue
+		}
+		// A search reports an object that cannot be read.
+		err := w.addObject(ctx, store, s.Objects[destination.Place{Destination: name, Object: id}])
+		if err := env.First(s.Err(), ctx.Err()); err != nil {
+			return err
+		}
+		if isStalled(err) {
+			return err
+		}
+		if err == nil {
+			w.Objects = append(w.Objects, id)
+		}
+	}
+	out, end := store.Create(ctx, destination.GuidesPrefix+sum.ID, -1)
+	return end(env.First(w.writeTo(out), s.Err()))
+}
+
+func isStalled(err error) bool { return errors.Is(err, destination.ErrStalled) }
+
+func (w *guideWriter) addDump(ctx context.Context, s *Source, store destination.Store) error {
+	r, done, err := store.Open(ctx, destination.DumpsPrefix+w.Summary.ID+EntriesSuffix, 0, -1)
+	if err != nil {
+		return err
+	}
+	defer done()
+	in, count := bufio.NewReaderSize(r, 64<<10), int64(0)
+	var frame []byte
+	for {
+		if frame, err = readFrame(in, frame[:0]); err != nil {
+			break
+		}
+		err := s.eachLineOfFrame(ctx, frame, func(line []byte, isWhole bool) error {
+			count++
+			return w.addLine(line, isWhole)
+		})
+		if err := env.First(err, s.Err()); err != nil {
+			return err
+		}
+		w.endPiece(piece{offset: w.DumpSize, size: int64(len(frame)), sum: xxhash.Sum64(frame)})
+		w.DumpSize, w.Frames = w.DumpSize+int64(len(frame)), w.pieces
+	}
+	if err == io.EOF && count != w.Summary.Entries {
+		return container.ErrDamaged
+	}
+	return env.Ignore(err, io.EOF)
+}
+
+var errIsChecked = errors.New("the index is right")
+
+func (w *guideWriter) addObject(ctx context.Context, store destination.Store, o objects.Info) error {
+	// The last read of ReadIndex is the index, and it checks that before it decodes an entry.
+	var index []byte
+	var offset int64
+	err := container.ReadIndex(o.Size, func(off, n int64) (_ []byte, err error) {
+		offset = off
+		index, err = store.Get(ctx, o.Key, off, n)
+		return index, err
+	}, func(fsid uint64, _ *container.Entry) error {
+		if fsid != uint64(w.Summary.Fsid) {
+			index = nil
+		}
+		return errIsChecked
+	})
+	if err != errIsChecked {
+		return err
+	}
+	err = nil
+	for len(index) > 0 {
+		size := 0
+		for line := range bytes.Lines(index) {
+			err = env.First(err, w.addLine(line, true))
+			if size += len(line); size >= FrameBytes {
+				break
+			}
+		}
+		w.endPiece(piece{offset, int64(size), xxhash.Sum64(index[:size]), destination.ObjectID(o.Key)})
+		index, offset = index[size:], offset+int64(size)
+	}
+	return err
+}
+
+func (w *guideWriter) addLine(line []byte, isWhole bool) error {
+	h := &w.head
+	if err := h.parse(line, isWhole); err != nil {
+		return err
+	}
+	w.inodes[h.ino/64] |= 1 << (h.ino % 64)
+	for _, l := range h.links {
+		path, base := l.split()
+		if h.mode&unix.S_IFMT == unix.S_IFDIR {
+			w.records.Put(subdirKey(l.dir, base, h.ino), "")
+		} else {
+			w.names = append(w.names, hashedName{l.dir, hashOf(base)})
+		}
+		if l.dir != w.lastDir || !bytes.Equal(path, w.lastPath) {
+			w.records.Put(pathKey(path, l.dir), "")
+			w.lastDir, w.lastPath = l.dir, append(w.lastPath[:0], path...)
+		}
+	}
+	return nil
+}
+
+func (w *guideWriter) endPiece(p piece) {
+	nr := spill.Key(w.pieces)
+	w.records.Put(pieceRecord+nr, p.encode())
+	for group, bits := range w.inodes {
+		w.records.Put(inodesRecord+InoKey(group)+nr, spill.Key(bits))
+	}
+	slices.SortFunc(w.names, func(x, y hashedName) int {
+		if x.dir != y.dir {
+			return cmp.Compare(x.dir, y.dir)
+		}
+		return int(x.hash) - int(y.hash)
+	})
+	var hashes []byte
+	for rest := slices.Compact(w.names); len(rest) > 0; {
+		dir := rest[0].dir
+		hasMany := len(rest) > fewNames && rest[fewNames].dir == dir
+		for len(rest) > 0 && rest[0].dir == dir {
+			bucket := byte(allBucket)
+			if hasMany {
+				bucket = bucketOf(rest[0].hash)
+			}
+			for hashes = hashes[:0]; len(rest) > 0 && rest[0].dir == dir &&
+				(!hasMany || bucketOf(rest[0].hash) == bucket); rest = rest[1:] {
+				hashes = binary.BigEndian.AppendUint16(hashes, rest[0].hash)
+			}
+			w.records.Put(bucketKey(dir, bucket)+nr, string(hashes))
+		}
+	}
+	clear(w.inodes)
+	w.names, w.pieces = w.names[:0], w.pieces+1
+}
+
+func (w *guideWriter) writeTo(out io.Writer) (err error) {
+	table := spill.NewWriter(out)
+	for key, value := range w.records.Scan("") {
+		if err := table.Add(key, value); err != nil {
+			return err
+		}
+	}
+	if w.Root, err = table.Close(); err != nil {
+		return err
+	}
+	header, err := json.Marshal(&w.guideHeader)
+	if err != nil {
+		return err
+	}
+	_, err = out.Write(append(header, spill.Key(uint64(len(header)), xxhash.Sum64(header))...))
+	return err
+}

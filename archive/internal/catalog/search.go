@@ -1,0 +1,287 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/spill"
+	"scoutfs/format"
+	"scoutfs/internal/explained"
+)
+
+// A search asks the guides, and reads whole what they do not know: the dumps of the first release,
+// and the objects that are cold or newer than the last dump.
+
+// AddGuided is [Source.AddStore] for a search. It takes what it needs of each summary from the
+// guide, since a summary lists all objects. [Source.Begin] must follow the last call.
+func (s *Source) AddGuided(ctx context.Context, name string, store destination.Store) error {
+	guides, err := s.openGuides(ctx, name, store)
+	if err != nil {
+		return err
+	}
+	return s.add(ctx, name, store, guides)
+}
+
+// Begin reads the summary of the oldest dump, which says which objects a search can leave out.
+func (s *Source) Begin(ctx context.Context) error {
+	for len(s.dumps) > 0 && s.dumps[0].isBrief {
+		d := s.dumps[0]
+		if len(d.from) == 0 {
+			s.dumps = s.dumps[1:]
+			continue
+		}
+		switch sum, err := ReadSummary(ctx, d.from[0], d.ID); {
+		case err == nil:
+			d.Summary, d.isBrief = sum, false
+		case env.Is(err, container.ErrDamaged, unix.ENOENT), len(d.from) > 1 && ctx.Err() == nil:
+			d.from = d.from[1:]
+			s.noteDamage(d.ID, err)
+		default:
+			return err
+		}
+	}
+	s.findGenerations()
+	return nil
+}
+
+// Since returns the earliest time whose state the source knows. It is zero if no repack has given
+// up anything.
+func (s *Source) Since() time.Time {
+	if len(s.dumps) == 0 || !s.dumps[0].HasEarlier {
+		return time.Time{}
+	}
+	return s.dumps[0].Start
+}
+
+// endAt drops the dumps that began after a time, and makes the later entries late.
+func (s *Source) endAt(t time.Time) error {
+	if since := s.Since(); t.Before(since) {
+		return tooEarly(since)
+	}
+	for len(s.dumps) > 0 && s.dumps[len(s.dumps)-1].Start.After(t) {
+		s.dumps = s.dumps[:len(s.dumps)-1]
+	}
+	s.until = t
+	s.findGenerations()
+	return nil
+}
+
+func tooEarly(since time.Time) error {
+	return fmt.Errorf("the archive goes back only to %s: choose a later time, and raise keep_deleted to keep more: %w",
+		FormatTime(since), explained.As(unix.ERANGE))
+}
+
+// FormatTime returns a local time, rounded up so that it is not before t when it is read again.
+func FormatTime(t time.Time) string {
+	return t.Add(time.Millisecond - 1).Local().Format("2006-01-02T15:04:05.000Z07:00")
+}
+
+// EndAt limits a search to the state at a time. It must precede [Source.Begin].
+func (s *Source) EndAt(t time.Time) error {
+	if err := s.endAt(t); err != nil {
+		return err
+	}
+	// The last dump may have read some inodes after that time. The one before has finished.
+	for i := len(s.dumps) - 2; i >= 0; i-- {
+		if !s.dumps[i].isPartial() {
+			s.dumps, s.isCut = s.dumps[i:], true
+			break
+		}
+	}
+	return nil
+}
+
+// maxDelay is how long after its entries were read an object is made at most.
+const maxDelay = 24 * time.Hour
+
+// isNeedless reports whether an object has only late entries. With wantsCopies it counts only if it
+// is cold: it may have the only copies that are left of older data.
+func (s *Source) isNeedless(at destination.Place, wantsCopies bool) bool {
+	return !s.until.IsZero() && env.TimeOf(at.Object).Sub(s.until) > maxDelay && (!wantsCopies || s.Objects[at].Cold)
+}
+
+// isSearched reports whether the entries of an object count in a search.
+func (s *Source) isSearched(at destination.Place, wantsCopies bool) bool {
+	first := 0
+	if len(s.dumps) > 0 && (s.dumps[0].HasEarlier || s.isCut) && !s.dumps[0].isPartial() && !s.hasDamage {
+		first = 1 // a repack has given up what was deleted before it
+	}
+	_, exists := s.Objects[at]
+	return exists && !s.failed[at] && s.isOf(at, first, uncovered) && !s.isNeedless(at, wantsCopies)
+}
+
+func (s *Source) searched(wantsCopies bool) (list []destination.Place) {
+	for at := range s.Objects {
+		if s.isSearched(at, wantsCopies) {
+			list = append(list, at)
+		}
+	}
+	return list
+}
+
+// unguided leaves out the objects that a guide knows.
+func (s *Source) unguided(list []destination.Place) []destination.Place {
+	isKnown := make(map[destination.Place]bool)
+	for _, g := range s.guides {
+		for _, id := range g.Objects {
+			isKnown[destination.Place{Destination: g.destination, Object: id}] = true
+		}
+	}
+	return slices.DeleteFunc(list, func(at destination.Place) bool { return isKnown[at] })
+}
+
+// guideOf returns the guide that is used for the frames of a dump, or nil.
+func (s *Source) guideOf(id string) *guide {
+	i := slices.IndexFunc(s.guides, func(g *guide) bool { return g.Summary.ID == id })
+	if i < 0 || !slices.ContainsFunc(s.dumps, func(d *dump) bool { return d.ID == id }) {
+		return nil
+	}
+	return s.guides[i]
+}
+
+// errAgain says that a search has counted on a guide that is not used any more.
+var errAgain = fmt.Errorf("a guide has failed during the command: run it again: %w", unix.EAGAIN)
+
+// Search calls fn, which must only read, until it has run without the loss of a guide.
+func (s *Source) Search(ctx context.Context, fn func() error) error {
+	for {
+		s.hasLostGuide = false
+		if err := env.First(fn(), ctx.Err(), s.Space.Err()); !s.hasLostGuide || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// HasGuides reports whether a search needs a [Selection].
+func (s *Source) HasGuides() bool { return len(s.guides) > 0 }
+
+// DropGuides makes the search read everything. That is faster for a large part of the volume.
+func (s *Source) DropGuides() {
+	s.guides, s.hasLostGuide = nil, s.hasLostGuide || s.HasGuides()
+}
+
+// ask calls fn for each guide, and stops using one that fails.
+func (s *Source) ask(ctx context.Context, fn func(*guide) error) {
+	for i, g := range s.guides {
+		if s.Err() != nil || ctx.Err() != nil {
+			return
+		}
+		if err := fn(g); err != nil && ctx.Err() == nil {
+			s.warnOfGuide(g.destination, g.Summary.ID, err)
+			s.guides, s.hasLostGuide = slices.Delete(slices.Clone(s.guides), i, i+1), true
+		}
+	}
+}
+
+// readUnguided calls fn for the entries that keep accepts, of all that no guide knows.
+func (s *Source) readUnguided(
+	ctx context.Context, wantsCopies bool, keep func(*container.Entry) bool, fn func(*container.Entry),
+) {
+	for _, d := range s.dumps {
+		if s.guideOf(d.ID) != nil || len(d.from) == 0 || s.Err() != nil {
+			continue
+		}
+		if !s.collect(ctx, d, keep, fn) && env.First(ctx.Err(), s.Err()) == nil {
+			s.env.Fail(s.report, "cannot read a dump: files that only it has are left out", d.ID, container.ErrDamaged)
+		}
+	}
+	s.readIndexes(ctx, s.withoutOldCold(s.unguided(s.searched(wantsCopies))), func(e *container.Entry) {
+		if keep(e) {
+			fn(e)
+		}
+	})
+}
+
+// MaxSelection is the number of directories above which a search should drop the guides.
+const MaxSelection = 1 << 20
+
+// Selection is some names, and all names in some directories.
+type Selection struct {
+	Names map[Name]bool
+	Dirs  map[format.Ino]bool
+}
+
+// NewSelection returns a selection without names.
+func NewSelection() Selection { return Selection{make(map[Name]bool), make(map[format.Ino]bool)} }
+
+// With adds a name, and returns the selection.
+func (q Selection) With(n Name) Selection {
+	q.Names[n] = true
+	return q
+}
+
+// Has reports whether a link is selected.
+func (q Selection) Has(l container.Link) bool { return q.Dirs[l.Dir] || q.Names[NameOf(l)] }
+
+// Files calls fn for the entries that keep accepts, other than those of directories. It may leave
+// out those that have no selected name. keep may also see entries of a damaged dump.
+func (s *Source) Files(ctx context.Context, q Selection, keep func(*container.Entry) bool, fn func(*container.Entry)) {
+	isWanted := func(e *container.Entry) bool { return e.Type() != unix.S_IFDIR && keep(e) }
+	s.readUnguided(ctx, false, isWanted, fn)
+	s.readGuided(ctx, false, func(g *guide, pieces map[uint64]bool) error { return g.findFiles(q, pieces) },
+		func(h *head) bool {
+			return slices.ContainsFunc(h.links, func(l headLink) bool {
+				_, base := l.split()
+				return q.Dirs[l.dir] || q.Names[Name{l.dir, string(base)}]
+			})
+		}, func(e *container.Entry) {
+			if isWanted(e) {
+				fn(e)
+			}
+		})
+}
+
+// inodeBatch is how many inodes share a round of questions to the guides.
+const inodeBatch = 1 << 18
+
+// Inodes is a set of inodes.
+type Inodes struct{ keys *spill.Map }
+
+// NewInodes returns an empty set.
+func (s *Source) NewInodes() Inodes { return Inodes{s.Space.NewMap()} }
+
+// Add adds an inode.
+func (set Inodes) Add(ino format.Ino) { set.keys.Put(InoKey(ino), "") }
+
+// Has reports whether an inode was added.
+func (set Inodes) Has(ino format.Ino) bool { return set.keys.Has(InoKey(ino)) }
+
+// EntriesOf calls fn for all entries of some inodes.
+func (s *Source) EntriesOf(ctx context.Context, set Inodes, fn func(*container.Entry)) {
+	s.readUnguided(ctx, true, func(e *container.Entry) bool { return set.Has(e.Ino) }, fn)
+	var batch []format.Ino
+	for key := range set.keys.Scan("") {
+		if batch = append(batch, format.Ino(lastNumber(key))); len(batch) == inodeBatch {
+			s.readInodes(ctx, true, batch, fn)
+			batch = batch[:0]
+		}
+	}
+	s.readInodes(ctx, true, batch, fn)
+}
+
+// readInodes calls fn for the entries that the guides know of some inodes, which are in order.
+func (s *Source) readInodes(ctx context.Context, wantsCopies bool, inos []format.Ino, fn func(*container.Entry)) {
+	if len(inos) == 0 {
+		return
+	}
+	s.readGuided(ctx, wantsCopies, func(g *guide, pieces map[uint64]bool) error { return g.findInodes(inos, pieces) },
+		func(h *head) bool {
+			_, ok := slices.BinarySearch(inos, h.ino)
+			return ok
+		}, fn)
+}
+
+// IsExpired reports whether an inode was last seen before the oldest dump. A repack may have
+// deleted its data.
+func (s *Source) IsExpired(e *container.Entry) bool {
+	return len(s.dumps) > 0 && e.Seq < s.dumps[0].Seq
+}

@@ -1,0 +1,156 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package restore
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/format"
+	"scoutfs/internal/explained"
+)
+
+// Version is contents that a file has had, and that an undelete can bring back.
+type Version struct {
+	Time         time.Time  // from which on the archive knew these contents at Path
+	Path         string     // of the host, at that time
+	Size         int64      // bytes
+	Modified     time.Time  // mtime
+	Ino          format.Ino // of the file that had them
+	DataVersion  uint64     // of that file
+	Destinations []string   // that have a copy
+	IsCurrent    bool       // the file at the path has them now
+}
+
+type versionID struct {
+	ino     format.Ino
+	version uint64
+}
+
+// sighting is the entry by which a version is listed.
+type sighting struct {
+	*container.Entry
+	link     container.Link
+	isAtPath bool
+}
+
+// isBetter prefers an entry with the path, and then the first one.
+func (s sighting) isBetter(other sighting) bool {
+	if s.isAtPath != other.isAtPath {
+		return s.isAtPath
+	}
+	return catalog.NewestFirst(s.Entry, other.Entry) > 0
+}
+
+// Versions returns the contents of the regular files that have had a path from the root, and those
+// that the file at the path had under other names. The oldest come first. The restorer need not be
+// a member.
+func (m *Restorer) Versions(ctx context.Context, top string, r *env.Report) (list []Version, _ error) {
+	v := m.env.Volume
+	now, err := inode.Resolve(v, top)
+	switch {
+	case env.Is(err, unix.ENOENT, unix.ENOTDIR, unix.ESTALE):
+		now.Ino = 0
+	case err != nil:
+		return nil, env.Wrap(err, "%s", filepath.Join(v.Dir(), top))
+	case now.Type() == unix.S_IFDIR:
+		return nil, fmt.Errorf("%s is a directory: name a file, or list a tree with 'scoutfs archive undelete -n "+
+			"--at TIME --to DIR': %w", filepath.Join(v.Dir(), top), explained.As(unix.EISDIR))
+	}
+	t, err := newLocator(v, top)
+	if err != nil {
+		return nil, err
+	}
+	source, err := m.openSource(ctx, time.Time{}, r)
+	if err != nil {
+		return nil, err
+	}
+	defer source.Close()
+	var first map[versionID]sighting
+	var known *catalog.Entries
+	err = source.Search(ctx, func() (err error) {
+		first, known, err = findVersions(ctx, source, t, now.Ino)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	attrs, _ := v.Attrs(now.Ino) // without them, no version is the current one
+	oldestFirst := func(x, y sighting) int { return catalog.NewestFirst(y.Entry, x.Entry) }
+	for _, s := range slices.SortedFunc(maps.Values(first), oldestFirst) {
+		if all := known.Get(s.Ino); all != nil {
+			s.Copies, s.Xattrs = all.Copies, all.Xattrs // the newest marks say which copies dissent
+		}
+		s.Copies = slices.DeleteFunc(s.Copies, func(c container.Copy) bool { return c.Version != s.Version })
+		if _, err := source.ChooseVersion(ctx, s.Entry); err != nil {
+			continue
+		}
+		x := s.describe(v.Dir(), source.Since())
+		x.IsCurrent = s.Ino == now.Ino && s.Size == attrs.Size && (s.Size == 0 || s.Version == attrs.Version)
+		list = append(list, x)
+	}
+	return list, source.Err()
+}
+
+func findVersions(
+	ctx context.Context, source *catalog.Source, t *locator, now format.Ino,
+) (map[versionID]sighting, *catalog.Entries, error) {
+	t.begin(source.Directories(ctx, t.isGone))
+	q, _, err := t.descend(true)
+	if err != nil {
+		return nil, nil, err
+	}
+	isAtPath := func(l container.Link) bool {
+		return string(l.Path) == t.topPath || q.Has(l) && t.of(l).path == t.topPath
+	}
+	inodes := source.NewInodes()
+	if now != 0 {
+		inodes.Add(now)
+	}
+	source.Files(ctx, q, func(e *container.Entry) bool {
+		if slices.ContainsFunc(e.Links, isAtPath) {
+			inodes.Add(e.Ino)
+		}
+		return false
+	}, nil)
+	first, known := make(map[versionID]sighting), source.NewEntries()
+	source.EntriesOf(ctx, inodes, func(e *container.Entry) {
+		if e.Type() != unix.S_IFREG || len(e.Links) == 0 {
+			return
+		}
+		i := slices.IndexFunc(e.Links, isAtPath)
+		s, id := sighting{new(*e), e.Links[max(i, 0)], i >= 0}, versionID{e.Ino, e.Version}
+		s.Links, s.Xattrs, s.Copies = nil, nil, nil
+		if old, ok := first[id]; (s.isAtPath || e.Ino == now) && (!ok || s.isBetter(old)) {
+			first[id] = s
+		}
+		known.Add(e)
+	})
+	return first, known, nil
+}
+
+func (s sighting) describe(mount string, since time.Time) Version {
+	x := Version{
+		Time: time.Unix(0, s.Seen), Path: filepath.Join(mount, string(s.link.Path)), Size: s.Size,
+		Modified: time.Unix(s.Mtime[0], s.Mtime[1]), Ino: s.Ino, DataVersion: s.Version,
+	}
+	if x.Time.Before(since) {
+		x.Time = since
+	}
+	for _, c := range s.Copies {
+		x.Destinations = append(x.Destinations, c.Destination)
+	}
+	slices.Sort(x.Destinations)
+	x.Destinations = slices.Compact(x.Destinations)
+	return x
+}

@@ -1,0 +1,157 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package spill has sorted maps whose memory is bounded: they move their records to temporary
+// files. The tables in these files also serve as the search index of a dump.
+package spill
+
+import (
+	"bufio"
+	"cmp"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// File is a temporary file.
+type File interface {
+	io.WriteCloser
+	io.ReaderAt
+}
+
+// Options are the resources of a [Space]. The zero value is the default.
+type Options struct {
+	Dir    string // default: $TMPDIR, /var/tmp or /tmp
+	Memory int    // bytes for each map, and half of those for the cache; default 2 MiB
+	// Create makes a file that goes away when it is closed; default [CreateTemp].
+	Create func(dir string) (File, error)
+}
+
+// Space is the files and the cache of some maps. Only one goroutine at a time may use them.
+//
+// After a failure of a file, its maps find nothing and store nothing. So a caller must check
+// [Space.Err] before it acts on a result.
+type Space struct {
+	options Options
+	cache   cache
+	files   map[File]bool
+	err     error
+}
+
+// New returns a space. It makes no file until a map needs one.
+func New(o Options) *Space {
+	o.Memory = cmp.Or(o.Memory, 2<<20)
+	if o.Create == nil {
+		o.Create = func(dir string) (File, error) { return CreateTemp(dir) }
+	}
+	return &Space{options: o, cache: cache{limit: o.Memory}, files: make(map[File]bool)}
+}
+
+// Err returns the first failure.
+func (s *Space) Err() error { return s.err }
+
+// Fail makes all maps fail, unless err is nil.
+func (s *Space) Fail(err error) {
+	if s.err == nil && err != nil {
+		s.err = fmt.Errorf("cannot keep temporary files in %s: make room there, or set TMPDIR to another directory: %w",
+			cmp.Or(s.options.Dir, TempDir()), err)
+	}
+}
+
+// Close frees all files.
+func (s *Space) Close() {
+	for f := range s.files {
+		s.drop(f)
+	}
+}
+
+func (s *Space) drop(f File) {
+	_ = f.Close() // its contents are not needed any more
+	delete(s.files, f)
+}
+
+// TempDir returns the default directory. /var/tmp comes before /tmp, which is often in memory.
+func TempDir() string {
+	if os.Getenv("TMPDIR") == "" && unix.Access("/var/tmp", unix.W_OK) == nil {
+		return "/var/tmp"
+	}
+	return os.TempDir()
+}
+
+// CreateTemp makes a file without a name, so that even a killed process leaves nothing. An empty
+// dir means [TempDir].
+func CreateTemp(dir string) (*os.File, error) {
+	dir = cmp.Or(dir, TempDir())
+	f, err := os.OpenFile(dir, os.O_RDWR|os.O_EXCL|unix.O_TMPFILE, 0o600)
+	if !errors.Is(err, unix.EOPNOTSUPP) {
+		return f, err
+	}
+	name := filepath.Join(dir, ".scoutfs-"+rand.Text()) // NFS, for example
+	if f, err = os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
+		return nil, err
+	}
+	if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// run is a table in a temporary file.
+type run struct {
+	*Table
+	file        File
+	first, last string // keys
+	level       int    // how often its records were merged
+}
+
+// newRun writes records. It returns nil after a failure.
+func (s *Space) newRun(records iter.Seq2[string, string], level int) *run {
+	f, err := s.options.Create(s.options.Dir)
+	if s.Fail(err); err != nil {
+		return nil
+	}
+	s.files[f] = true
+	r, out, isFirst := &run{file: f, level: level}, bufio.NewWriterSize(f, 32<<10), true
+	w := NewWriter(out)
+	for key, value := range records {
+		if r.last = key; isFirst {
+			r.first, isFirst = key, false
+		}
+		if w.Add(key, value) != nil {
+			break
+		}
+	}
+	root, err := w.Close()
+	s.Fail(err)
+	if s.Fail(out.Flush()); s.err != nil {
+		return nil
+	}
+	r.first, r.last = strings.Clone(r.first), strings.Clone(r.last)
+	r.Table = s.OpenTable(root, 1<<31-1, func(off, n int64) ([]byte, error) {
+		b := make([]byte, n)
+		_, err := f.ReadAt(b, off)
+		return b, err
+	})
+	return r
+}
+
+// Key returns a string that sorts as the numbers do.
+func Key(numbers ...uint64) string {
+	b := make([]byte, 0, 32)
+	for _, n := range numbers {
+		b = binary.BigEndian.AppendUint64(b, n)
+	}
+	return string(b)
+}
+
+// Number returns number i of a string that starts with a [Key].
+func Number(key string, i int) uint64 { return binary.BigEndian.Uint64([]byte(key[8*i : 8*i+8])) }

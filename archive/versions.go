@@ -1,0 +1,95 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"fmt"
+	"time"
+	"unicode/utf8"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/restore"
+	"scoutfs/internal/explained"
+	"scoutfs/internal/printable"
+)
+
+// Version is contents that a file has had, and that [Archive.UndeleteAt] can bring back.
+type Version struct {
+	Time         time.Time `json:"time"`                  // from which on the archive knew the contents at Path
+	Path         string    `json:"path"`                  // at that time
+	RawPath      []byte    `json:"path_base64,omitempty"` // if Path is not UTF-8
+	Size         int64     `json:"size"`
+	Modified     time.Time `json:"mtime"`
+	Ino          uint64    `json:"ino"`
+	DataVersion  uint64    `json:"data_version"`
+	Destinations []string  `json:"destinations"` // that have a copy; none for an empty file
+	IsCurrent    bool      `json:"current"`      // the file at the path has the contents now
+}
+
+// String returns the line that `scoutfs archive versions` prints.
+func (v *Version) String() string {
+	state := "earlier"
+	if v.IsCurrent {
+		state = "current"
+	}
+	return fmt.Sprintf("%s  %s  %12d bytes  modified %s  %s", catalog.FormatTime(v.Time), state, v.Size,
+		v.Modified.Local().Format(time.DateTime), printable.Name(v.Path))
+}
+
+// Versions tells found of the contents of the regular files that have had a path, from the oldest
+// on. That includes the contents that the file at the path had under other names.
+func (a *Archive) Versions(ctx context.Context, path string, found func(*Version)) (r Report, _ error) {
+	top, err := a.env.Volume.Relative(path)
+	if err != nil {
+		return r, err
+	}
+	list, err := restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Versions(ctx, top, r.counts())
+	if err != nil {
+		return r, err
+	}
+	for _, x := range list {
+		v := &Version{
+			Time: x.Time, Path: x.Path, Size: x.Size, Modified: x.Modified, Ino: uint64(x.Ino),
+			DataVersion: x.DataVersion, Destinations: append([]string{}, x.Destinations...), IsCurrent: x.IsCurrent,
+		}
+		if !utf8.ValidString(v.Path) {
+			v.RawPath = []byte(v.Path)
+		}
+		if year := v.Modified.Year(); year < 1 || year > 9999 { // JSON cannot have it
+			v.Modified = time.Time{}
+		}
+		a.env.Count(r.counts(), v.Size)
+		found(v)
+	}
+	if r.Time = a.env.Now(); r.Files+r.Failed == 0 {
+		return r, fmt.Errorf("the archive has no contents of %s: see 'scoutfs archive ls': %w", path,
+			explained.As(unix.ENOENT))
+	}
+	return r, nil
+}
+
+// UndeleteAt makes a file or a tree as the archive knew it at a time, with offline data that shares
+// the copies, and tells found of each new inode. It makes them in their old place, or in the
+// directory to unless that is empty. It overwrites nothing. With dryRun it changes nothing.
+func (a *Archive) UndeleteAt(
+	ctx context.Context, path string, at time.Time, to string, dryRun bool, found func(path string),
+) (r Report, err error) {
+	q := restore.Request{At: at, DryRun: dryRun}
+	if at.IsZero() {
+		return r, fmt.Errorf("the time is missing: %w", unix.EINVAL)
+	}
+	if q.Path, err = a.env.Volume.Relative(path); err != nil {
+		return r, err
+	}
+	if to != "" {
+		if q.To, err = a.env.Volume.Relative(to); err != nil {
+			return r, fmt.Errorf("the files share their copies, so they must go into the same volume: %w", err)
+		}
+	}
+	err = a.as(ctx, "undelete", func(m *member) error { return m.restorer.Undelete(ctx, q, r.counts(), found) })
+	r.Time = a.env.Now()
+	return r, err
+}
