@@ -74,10 +74,12 @@ func (v *volume) mustEqualDu(args string) {
 	blocks, sizes := map[string]uint64{}, map[string]uint64{}
 	for d := json.NewDecoder(strings.NewReader(v.sh(bin + " du --json " + args))); d.More(); {
 		var l struct {
-			Path                  string
-			Raw                   []byte `json:"path_base64"`
-			DirSize               uint64 `json:"dir_size"`
-			Online, Offline, Size uint64
+			Path    string
+			Raw     []byte `json:"path_base64"`
+			DirSize uint64 `json:"dir_size"`
+			Online  uint64 `json:"online_bytes"`
+			Offline uint64 `json:"offline_bytes"`
+			Size    uint64
 		}
 		if err := d.Decode(&l); err != nil {
 			v.t.Fatal(err)
@@ -128,6 +130,7 @@ func TestDuEqualsDu(t *testing.T) {
 	page := v.beside("page.html")
 	v.must("du", "--html", page, v.mnt)
 	v.prints("600 1", fmt.Sprintf("echo $(stat -c %%a %s; grep -c '^</html>$' %[1]s)", page))
+	v.refuses(bin+" du --html "+v.meta+" "+v.mnt, "too large to be an earlier page")
 	v.refuses(bin+" du --html /no/such/directory/page.html "+v.mnt, "no such file")
 	v.refuses(bin+" du "+v.on("missing")+" "+v.on("probe"), "missing': no such file", "probe/empty")
 }

@@ -3,7 +3,6 @@
 package usage
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -21,14 +20,16 @@ import (
 
 	"scoutfs/internal/printable"
 	"scoutfs/internal/query"
+	"scoutfs/internal/query/export"
 )
 
 const (
 	// PageDepth is the default depth of a page.
 	PageDepth = 12
 
-	pageDirs   = 5000 // in the treemap, at most
-	pageOwners = 12   // in a table, before the row for all others
+	pageDirs   = 5000     // in the treemap, at most
+	pageOwners = 12       // in a table, before the row for all others
+	maxPage    = 16 << 20 // bytes: more than pageDirs names take with all their escapes
 )
 
 var (
@@ -85,7 +86,11 @@ func WritePage(ctx context.Context, w io.Writer, q *query.Query, o Options) erro
 	if err := c.results(p.addRow, p.addDir); err != nil {
 		return err
 	}
-	data, err := json.Marshal(p.tree()) // it escapes <, so no name can close the element
+	tree := p.tree()
+	if len(q.Roots) == 1 && len(tree) > 1 {
+		tree[1][1] = title(q.Roots, o.Path)
+	}
+	data, err := json.Marshal(tree) // it escapes <, so no name can close the element
 	if err != nil {
 		return err
 	}
@@ -96,7 +101,8 @@ func WritePage(ctx context.Context, w io.Writer, q *query.Query, o Options) erro
 	hash := sha256.Sum256([]byte(pageScript))
 	_, err = strings.NewReplacer(
 		"{{style}}", pageStyle, "{{script}}", pageScript, "{{hash}}", base64.StdEncoding.EncodeToString(hash[:]),
-		"{{title}}", title(q.Roots, o.Path), "{{time}}", q.Now.Format("2 January 2006, 15:04 MST"),
+		"{{title}}", html.EscapeString(title(q.Roots, o.Path)),
+		"{{time}}", q.Now.Format("2 January 2006, 15:04 MST"),
 		"{{online}}", p.total.Online.human(), "{{offline}}", p.total.Offline.human(),
 		"{{size}}", p.total.Size.human(), "{{inodes}}", grouped(p.total.Inodes),
 		"{{notice}}", notice, "{{tables}}", p.allTables(o.Time), "{{data}}", string(data),
@@ -104,27 +110,13 @@ func WritePage(ctx context.Context, w io.Writer, q *query.Query, o Options) erro
 	return err
 }
 
-// SavePage is [WritePage] to a file. It finds out first whether it may write the file, and keeps an
-// earlier page until it has the new one.
+// SavePage is [WritePage] to a file. It does not replace a file that cannot be an earlier page: a
+// user who forgets the operand of --html names the image of a metadata device there.
 func SavePage(ctx context.Context, path string, q *query.Query, o Options) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
-	if err != nil {
-		return err
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() > maxPage {
+		return fmt.Errorf("'%s' is too large to be an earlier page: give another file to --html, or remove it", path)
 	}
-	defer f.Close()
-	var b bytes.Buffer
-	if err := WritePage(ctx, &b, q, o); err != nil {
-		return err
-	}
-	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-		if err := f.Truncate(0); err != nil {
-			return err
-		}
-	}
-	if _, err := b.WriteTo(f); err != nil {
-		return err
-	}
-	return f.Close()
+	return export.ToFile(path, func(w io.Writer) error { return WritePage(ctx, w, q, o) })
 }
 
 func newPage() *page {
@@ -169,18 +161,15 @@ func (p *page) tree() [][]any {
 	return list
 }
 
-// text makes a name safe for the page. Characters that would not show as themselves get escapes.
-func text(name string) string { return html.EscapeString(printable.Name(name)) }
-
 // title has an absolute path, since the page is read elsewhere.
 func title(roots []*query.Root, path string) string {
 	if len(roots) > 1 {
 		return fmt.Sprint(len(roots), " paths")
 	}
 	if whole, err := filepath.Abs(path); err == nil && path != "" {
-		return text(whole)
+		return printable.Name(whole)
 	}
-	return text(roots[0].Path)
+	return printable.Name(roots[0].Path)
 }
 
 // grouped returns a number with commas.
@@ -229,7 +218,7 @@ func (p *page) table(b *strings.Builder, by By, heading string) {
 	for i, u := range list {
 		fmt.Fprintf(b, `<tr><th scope="row"><bdi>%s</bdi><span class="bar"><i class="online" style="width:%.1f%%">`+
 			`</i><i class="offline" style="width:%.1f%%"></i></span><td>%s<td>%s<td>%s`+"\n",
-			text(names[i]), 100*u.Online.float()/longest, 100*u.Offline.float()/longest,
+			html.EscapeString(printable.Name(names[i])), 100*u.Online.float()/longest, 100*u.Offline.float()/longest,
 			u.Online.human(), u.Offline.human(), grouped(u.Inodes))
 	}
 	b.WriteString("</table></section>\n")

@@ -2,6 +2,7 @@
 "use strict";
 const byId = id => document.getElementById(id);
 const measures = ["online", "offline", "inodes"];
+const leastArea = 50; // pixels of a tile
 const map = byId("map");
 
 // page.tree in page.go describes the list.
@@ -60,10 +61,10 @@ function entries(dir) {
 // The entries that would be too small to see share the last one.
 function squarify(list, x, y, w, h) {
   const scale = w * h / list.reduce((sum, e) => sum + weight(e), 0);
-  const small = list.filter(e => weight(e) > 0 && weight(e) * scale < 100);
-  list = list.filter(e => weight(e) > 0 && weight(e) * scale >= 100);
+  const small = list.filter(e => weight(e) > 0 && weight(e) * scale < leastArea);
+  list = list.filter(e => weight(e) > 0 && weight(e) * scale >= leastArea);
   if (small.length > 1) {
-    const sum = {name: `(${count(small.length)} smaller entries)`};
+    const sum = {name: `(${count(small.length)} more)`};
     for (const m of measures) sum[m] = small.reduce((n, e) => n + e[m], 0);
     small.splice(0, Infinity, sum);
   }

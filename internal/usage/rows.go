@@ -4,10 +4,12 @@ package usage
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
-	"os/user"
 	"strconv"
 	"strings"
+
+	"scoutfs/internal/query"
 )
 
 // row is the sum of an owner, a class or a state.
@@ -23,13 +25,9 @@ func (r *row) name() string {
 	number := strconv.FormatUint(r.id, 10)
 	switch r.by {
 	case User:
-		if u, err := user.LookupId(number); err == nil {
-			return u.Username
-		}
+		return cmp.Or(query.Users.Name(uint32(r.id)), number)
 	case Group:
-		if g, err := user.LookupGroupId(number); err == nil {
-			return g.Name
-		}
+		return cmp.Or(query.Groups.Name(uint32(r.id)), number)
 	case Age:
 		return ages[r.id].name
 	case Size:

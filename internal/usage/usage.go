@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package usage adds up the space of the files in a view, for 'scoutfs du'. It prints the sums as a
-// table, as JSON or as a web page.
+// table, as JSON or as a web page. See doc/query.md#du.
 package usage
 
 import (
@@ -59,8 +59,8 @@ var units = [...]string{"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB", "ZiB", "Y
 // Usage is what some inodes take. Online and Offline together are what du(1) counts.
 type Usage struct {
 	Inodes  uint64 `json:"inodes"`
-	Online  Bytes  `json:"online"`
-	Offline Bytes  `json:"offline"`
+	Online  Bytes  `json:"online_bytes"`
+	Offline Bytes  `json:"offline_bytes"`
 	Size    Bytes  `json:"size"`     // the sum of st_size
 	DirSize Bytes  `json:"dir_size"` // the part of Size that is of directories
 }

@@ -93,9 +93,11 @@ func (w *world) print(o Options, paths ...string) string {
 
 // sum is a line of --json.
 type sum struct {
-	Name, Path                    string
-	Raw                           []byte `json:"path_base64"`
-	Inodes, Online, Offline, Size uint64
+	Name, Path   string
+	Raw          []byte `json:"path_base64"`
+	Online       uint64 `json:"online_bytes"`
+	Offline      uint64 `json:"offline_bytes"`
+	Inodes, Size uint64
 }
 
 func (w *world) sums(o Options, paths ...string) map[string]sum {
@@ -281,7 +283,8 @@ func TestSumsDoNotWrap(t *testing.T) {
 		for i := range 5 {
 			w.set(w.file(format.RootIno, fmt.Sprint(i), 1), volume.SetAttr{Valid: volume.SetSize, Size: math.MaxInt64})
 		}
-		want := `{"path":".","depth":0,"inodes":6,"online":20480,"offline":0,"size":46116860184273879040,"dir_size":5}`
+		want := `{"path":".","depth":0,"inodes":6,"online_bytes":20480,"offline_bytes":0,` +
+			`"size":46116860184273879040,"dir_size":5}`
 		if got := w.print(Options{By: Dir, JSON: true, memory: 1}); got != want+"\n" {
 			t.Errorf("got  %swant %s", got, want)
 		}
