@@ -3,6 +3,7 @@
 package query
 
 import (
+	"maps"
 	"os/exec"
 	"os/user"
 	"strconv"
@@ -69,6 +70,33 @@ func (o *Owners) Name(id uint32) string {
 	}
 	o.names[id] = name
 	return name
+}
+
+// Learn makes [Owners.Name] fast for some hundred numbers. It runs getent(1) only once for them.
+func (o *Owners) Learn(ids []uint32) {
+	names, args := make(map[uint32]string), []string{"--", o.database}
+	for _, id := range ids {
+		number := strconv.FormatUint(uint64(id), 10)
+		if names[id], _ = o.byID(number); names[id] == "" {
+			args = append(args, number)
+		}
+	}
+	if len(args) > 2 {
+		out, _ := exec.Command("getent", args...).Output() // it fails if it does not know one of them
+		for line := range strings.Lines(string(out)) {
+			if fields := strings.Split(line, ":"); len(fields) > 2 {
+				if id, err := strconv.ParseUint(fields[2], 10, 32); err == nil {
+					names[uint32(id)] = fields[0]
+				}
+			}
+		}
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.names == nil || len(o.names) > cachedOwners {
+		o.names = make(map[uint32]string)
+	}
+	maps.Copy(o.names, names)
 }
 
 // ID returns the number of a name, and reports whether the host knows it.

@@ -110,8 +110,8 @@ func WritePage(ctx context.Context, w io.Writer, q *query.Query, o Options) erro
 	return err
 }
 
-// SavePage is [WritePage] to a file. It does not replace a file that cannot be an earlier page: a
-// user who forgets the operand of --html names the image of a metadata device there.
+// SavePage is [WritePage] to a file. It does not replace a file that cannot be an earlier page: if
+// the operand of --html was forgotten, the path may be the image of a metadata device.
 func SavePage(ctx context.Context, path string, q *query.Query, o Options) error {
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() > maxPage {
 		return fmt.Errorf("'%s' is too large to be an earlier page: give another file to --html, or remove it", path)

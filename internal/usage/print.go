@@ -26,7 +26,10 @@ func Print(ctx context.Context, w io.Writer, q *query.Query, o Options) error {
 	if !o.JSON {
 		_ = p.columns("ONLINE", "OFFLINE", "SIZE", "INODES", strings.ToUpper(o.By.String())) // Flush fails too
 	}
-	if err := c.results(p.row, p.directory); err != nil {
+	if err := c.results(p.addRow, p.directory); err != nil {
+		return err
+	}
+	if err := p.printRows(); err != nil {
 		return err
 	}
 	if !o.JSON && (o.By != Dir || len(q.Roots) > 1) {
@@ -40,6 +43,7 @@ type printer struct {
 	o     Options
 	total Usage
 	path  []byte
+	rows  []*row // not printed yet
 }
 
 // line is a line of --json.
@@ -50,6 +54,33 @@ type line struct {
 	Raw   []byte  `json:"path_base64,omitempty"`
 	Depth *int    `json:"depth,omitempty"`
 	*Usage
+}
+
+// namesAtOnce is how many owners are looked up together, since each look-up may start a program.
+const namesAtOnce = 1000
+
+func (p *printer) addRow(r *row) error {
+	if p.rows = append(p.rows, r); len(p.rows) < namesAtOnce {
+		return nil
+	}
+	return p.printRows()
+}
+
+func (p *printer) printRows() error {
+	if owners := map[By]*query.Owners{User: query.Users, Group: query.Groups}[p.o.By]; owners != nil {
+		ids := make([]uint32, len(p.rows))
+		for i, r := range p.rows {
+			ids[i] = uint32(r.id)
+		}
+		owners.Learn(ids)
+	}
+	for _, r := range p.rows {
+		if err := p.row(r); err != nil {
+			return err
+		}
+	}
+	p.rows = p.rows[:0]
+	return nil
 }
 
 func (p *printer) row(r *row) error {
