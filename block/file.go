@@ -209,6 +209,9 @@ func (f *File) perform(ops []Op) {
 // goroutines.
 func (f *File) performPlain(ops []Op) {
 	workers := min(len(ops)/opsPerWorker, plainWorkers)
+	if len(ops) > 1 && ops[0].Write && ops[0].Off == SuperOff { // a commit must not wait for the spare
+		workers = min(len(ops), plainWorkers)
+	}
 	if workers <= 1 {
 		for i := range ops {
 			_ = iouring.Plain(f.fd, &ops[i]) // in the operation

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/spare"
 )
 
 // SuperOff is where the super block of either device lies, in bytes.
@@ -106,11 +107,28 @@ func loadSuper(d Device, buf []byte) (s *format.Super, err error) {
 		if err = ReadAt(d, buf, SuperOff); err != nil {
 			return nil, fmt.Errorf("read super block: %w", err)
 		}
-		if s, err = format.VerifySuper(buf, d.Name()); err == nil || try == superReads {
-			return s, err
+		if s, err = format.VerifySuper(buf, d.Name()); err == nil {
+			return s, nil
+		}
+		if try == superReads {
+			return untorn(d, err)
 		}
 		time.Sleep(superPause)
 	}
+}
+
+// untorn returns the spare that stands in for a super block which a power cut has torn, until the
+// next server has replaced it. For other damage it returns the error.
+// See doc/format.md#spare-super-blocks.
+func untorn(d Device, damage error) (*format.Super, error) {
+	buf := AlignedBuf(spare.ReadSize)
+	defer FreeBuf(buf)
+	if state, err := spare.Read(d, buf); err == nil {
+		if s := state.Torn(); s != nil {
+			return s, nil
+		}
+	}
+	return nil, damage
 }
 
 // readSuper is loadSuper with errors for people, the common mistakes first. what is the
@@ -186,23 +204,17 @@ func longEnough(what string, d Device, blocks uint64, shift uint) error {
 // WriteSuper sets the checksum of a super block, writes it and flushes the device. After an
 // error the device has the old one or the new one, and may still go back to the old one. A
 // failed flush of another caller meanwhile is an error too: it may have lost the super block,
-// and the flush here would not report that.
+// and the flush here would not report that. A metadata device also gets a spare of the block.
 func WriteSuper(d Device, s *format.Super) error {
-	buf := AlignedBuf(format.SmallSize)
+	buf := AlignedBuf(spare.ReadSize)
 	defer FreeBuf(buf)
-	clear(buf)
-	copy(buf, format.Bytes(s))
-	s.Hdr.CRC = format.Checksum(buf)
-	copy(buf, format.Bytes(&s.Hdr))
-	failures := FlushFailures(d)
-	if err := WriteAt(d, buf, SuperOff); err != nil {
-		return fmt.Errorf("write super: %w", err)
+	var k spare.Keeper
+	if s.IsMeta() && d.Size() >= int64(format.FirstMetaBlkno)<<format.LargeShift {
+		state, err := spare.Read(d, buf)
+		if err != nil {
+			return fmt.Errorf("write super: %w", err)
+		}
+		k = state.Keeper(s)
 	}
-	if err := d.Flush(); err != nil {
-		return fmt.Errorf("write super: %w", err)
-	}
-	if FlushFailures(d) != failures {
-		return fmt.Errorf("write super: flush of %s failed for another user of it: %w", d.Name(), syscall.EIO)
-	}
-	return nil
+	return k.Write(d, buf, s)
 }

@@ -30,6 +30,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/spare"
 )
 
 // Options are the parameters of a new volume.
@@ -95,7 +96,9 @@ func Format(meta, data block.Device, o Options) (*format.Super, error) {
 	if err := block.WriteSuper(data, &onData); err != nil {
 		return nil, err
 	}
-	if err := block.WriteSuper(meta, s); err != nil {
+	buf, spares := block.AlignedBuf(spare.WriteSize), spare.First()
+	defer block.FreeBuf(buf)
+	if err := spares.Write(meta, buf, s); err != nil {
 		return nil, err
 	}
 	return s, nil

@@ -111,6 +111,10 @@ func newServer(o Options) *Server {
 	s.store = store.New(store.Options{
 		Meta: o.Meta, Cache: o.Cache, Fsid: o.Super.Hdr.Fsid, Counters: &o.Counters.store, Check: o.Check,
 		FillFreed: o.FillFreed, Reserve: s.space.reserved, OnBroken: s.fail, OnCommit: s.committed,
+		OnTorn: func() {
+			o.Log.Warn("a power cut has torn the last write of the super block: the server has written it again " +
+				"from its spare, and no action is needed")
+		},
 	})
 	s.members = &o.Fences.members
 	s.members.init(o.Rid, votesNeeded(o.Super))

@@ -36,7 +36,9 @@ func (e *exitError) Error() string { return fmt.Sprintf("exit code %d: %v", e.co
 type checkArgs struct {
 	reportPrinter
 	noProgress, repair, yes, dataSuper bool
-	dead                               bool // mounts that have not ended are certainly dead
+	olderSuper                         bool      // the user accepts a spare super block that may lack commits
+	notes                              io.Writer // for text that has no place in JSON
+	dead                               bool      // mounts that have not ended are certainly dead
 }
 
 func (a *checkArgs) unused() mkfs.Proof {
@@ -49,7 +51,8 @@ func (a *checkArgs) unused() mkfs.Proof {
 func newCheckCommand() *cobra.Command {
 	a := &checkArgs{}
 	c := &cobra.Command{
-		Use:   "check [--json] [-q] [-v] [--no-progress] [--repair [--yes [--dead] [--data-super]]] META DATA",
+		Use: "check [--json] [-q] [-v] [--no-progress] [--repair [--yes [--dead] [--data-super] " +
+			"[--older-super]]] META DATA",
 		Short: "check and repair an unmounted volume",
 		Long: `Read all metadata of the volume on META and DATA and print violations of the format, one
 line for each finding. Nothing is written. The volume must not be mounted on any host:
@@ -66,9 +69,10 @@ the volume cannot be mounted any more, use --dead to state that those mounts are
 sure that they cannot write to the devices. If the repair is interrupted, even by a power
 failure, the volume is no worse than before: run it again.
 
-A volume cannot be mounted if DATA has lost its super block. --data-super writes the block
-again, but nothing proves that DATA is the right device: on a wrong device, files have
-wrong contents.
+--repair first brings back a damaged super block of either device. If only a spare is left
+that may lack the last commits, the command says so, and uses it only with --older-super.
+If nothing is left of the super block of DATA, --data-super writes it again, but nothing
+proves that DATA is the right device: on a wrong device, files have wrong contents.
 
 Each finding names its severity, the number of the rule in the format's description, the
 structure, its block and the item's key. Known oddities, which volumes of the original
@@ -108,6 +112,8 @@ After a repair, the exit code describes the repaired volume.`,
 		"with --repair --yes: the mounts that did not unmount are dead, and their hosts are off or rebooted")
 	c.Flags().BoolVar(&a.dataSuper, "data-super", false,
 		"with --repair --yes: first write the lost super block of DATA again")
+	c.Flags().BoolVar(&a.olderSuper, "older-super", false,
+		"with --repair --yes: use a spare super block even if the last commits may be lost")
 	addJSONOption(c, "the report as a JSON object; another one follows each repair")
 	return withOnline(c, a)
 }
@@ -119,7 +125,13 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 	if a.yes && !a.repair || (a.dead || a.dataSuper) && !a.yes {
 		return &exitError{check.ExitUsage, usagef("--yes needs --repair, --dead and --data-super need both")}
 	}
+	if a.olderSuper && !a.yes {
+		return &exitError{check.ExitUsage, usagef("--older-super needs --repair and --yes")}
+	}
 	a.w, a.json = c.OutOrStdout(), wantsJSON(c)
+	if a.notes = a.w; a.json {
+		a.notes = c.ErrOrStderr()
+	}
 	return withVolume(c.Context(), args[0], args[1], func(ctx context.Context, v *checkedVolume) error {
 		if w := c.ErrOrStderr(); !a.quiet && !a.noProgress && !a.json && isTerminal(w) {
 			v.bar = &checkBar{w: w}
@@ -185,11 +197,15 @@ func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, e
 			return nil, hintDead(err)
 		}
 	}
+	pending, err := v.repairSupers(ctx, a)
+	if err != nil {
+		return nil, err
+	}
 	r, err := v.check(ctx)
 	if err == nil {
 		err = a.findings(r)
 	}
-	if err == nil && a.repair {
+	if err == nil && a.repair && !pending {
 		r, err = v.repairFound(ctx, a, r)
 	}
 	return r, err

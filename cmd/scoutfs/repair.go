@@ -11,9 +11,21 @@ import (
 
 	"scoutfs/check"
 	"scoutfs/internal/printable"
+	"scoutfs/internal/superrepair"
 	"scoutfs/mkfs"
 	"scoutfs/repair"
 )
+
+// repairSupers comes before all other repairs. pending is true if these have to wait, because a
+// super block stays damaged until the user agrees.
+func (v *checkedVolume) repairSupers(ctx context.Context, a *checkArgs) (pending bool, err error) {
+	if !a.repair {
+		return false, nil
+	}
+	o := superrepair.Options{Write: a.yes, Risk: a.olderSuper, Unused: a.unused()}
+	pending, err = superrepair.Run(ctx, a.notes, v.meta, v.data, o)
+	return pending, hintDead(err)
+}
 
 // repairFound prints the repair plan, and executes it with --yes. It returns the report on the
 // volume as it is afterwards.

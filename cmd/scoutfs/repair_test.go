@@ -134,6 +134,29 @@ func TestLostDataSuper(t *testing.T) {
 	}
 }
 
+// TestLostMetaSuper: a spare that may be stale needs the user's consent.
+func TestLostMetaSuper(t *testing.T) {
+	meta, data := newImages(t)
+	f, err := os.OpenFile(meta, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteAt(make([]byte, 2*4096), block.SuperOff); err != nil { // and a quorum block
+		t.Fatal(err)
+	}
+	if r := scoutfs("check", "--repair", "--yes", meta, data); r.code != check.ExitErrors ||
+		!strings.Contains(r.out, "add --yes --older-super") {
+		t.Errorf("%+v", r)
+	}
+	if r := scoutfs("check", "--repair", "--older-super", meta, data); r.code != check.ExitUsage {
+		t.Errorf("without --yes: %+v", r)
+	}
+	if r := scoutfs("check", "--repair", "--yes", "--older-super", meta, data); r.code != check.ExitClean {
+		t.Errorf("%+v", r)
+	}
+}
+
 // TestRebuild: a damaged tree of free space takes two rounds, of one command.
 func TestRebuild(t *testing.T) {
 	meta, data := newImages(t)

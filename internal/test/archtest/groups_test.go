@@ -53,6 +53,7 @@ var groups = []group{
 	{"disk", nil, []string{
 		"format",
 		"iouring",
+		"internal/spare",
 		"block",
 		"btree",
 		"internal/damage",
@@ -92,6 +93,7 @@ var groups = []group{
 		"mkfs",
 		"check",
 		"dump",
+		"internal/superrepair",
 		"repair",
 	}},
 	{"programs on a mount", []string{"disk", "file system", "kernel", "offline"}, []string{

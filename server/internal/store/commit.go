@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"scoutfs/alloc"
-	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
 )
@@ -118,7 +117,7 @@ func (s *Store) writeSuperLocked() error {
 		s.breakLocked(err)
 		return err
 	}
-	if err := block.WriteSuper(s.o.Meta, &next); err != nil {
+	if err := s.putSuperLocked(&next); err != nil {
 		return fmt.Errorf("server: commit: %w", err)
 	}
 	s.super = next

@@ -28,6 +28,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/spare"
 	"scoutfs/internal/synctestlock"
 )
 
@@ -53,6 +54,8 @@ type Options struct {
 	// OnBroken is called with the Store locked when there can be no more commits. It must
 	// not block.
 	OnBroken func(err error)
+	// OnTorn is called when Load has replaced a torn super block by its spare.
+	OnTorn func()
 	// FillFreed is a trigger of tests: it reports whether to fill the heads of both lists
 	// of freed metadata blocks now.
 	FillFreed func() bool
@@ -70,6 +73,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.OnBroken == nil {
 		o.OnBroken = func(error) {}
+	}
+	if o.OnTorn == nil {
+		o.OnTorn = func() {}
 	}
 	if o.FillFreed == nil {
 		o.FillFreed = func() bool { return false }
@@ -100,6 +106,7 @@ type Store struct {
 	active int           // +checklocks:mu; index of the pair's lists in super
 	source int           // +checklocks:mu; index in super.MetaAlloc of the tree to allocate from
 	toFill int           // +checklocks:mu; lists of freed blocks that Options.FillFreed still fills
+	spares spare.Keeper  // +checklocks:mu
 	broken error         // +checklocks:mu; why there are no more commits
 
 	pins    []*Pin          // +checklocks:mu
@@ -125,6 +132,9 @@ func (s *Store) Load() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err := s.loadSparesLocked(sup); err != nil {
+		return err
+	}
 	s.super = *sup
 	s.written.Store(sup)
 	s.seq.Store(sup.Seq)
