@@ -135,7 +135,7 @@ func TestUndeleteFetchesFewPieces(t *testing.T) {
 			{"a file of a huge directory", undelete("bulk1/f5000"), reads{6, 1, 2 * dumps, 0, 0}},
 			{"a directory", undelete("home"), reads{6, 1, dumps, 0, 3}},
 			{"versions", versions("home/kim/kept", new([]*Version)), reads{6, 1, dumps, 0, 3}},
-			{"a time", undeleteAt("home/kim/kept", times[0], "old"), reads{6, 1, 1, 0, 6}},
+			{"a time", undeleteAt("home/kim/kept", times[0], "old"), reads{6, 1, 1, 0, 4}},
 		} {
 			if got := w.countReads(c.run); got != c.want {
 				t.Errorf("%s: fetched %+v, want %+v", c.name, got, c.want)

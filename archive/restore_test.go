@@ -43,7 +43,7 @@ func (d *storedDump) drop(path string) *container.Entry {
 
 // asFirstRelease removes what the first release did not write.
 func (d *storedDump) asFirstRelease() {
-	d.Covered, d.Unreadable, d.HasEarlier = nil, nil, false
+	d.Covered, d.Unreadable, d.HasEarlier, d.End = nil, nil, false, time.Time{}
 	for _, e := range d.entries {
 		for i := range e.Copies {
 			e.Copies[i].Mtime = container.Time{}

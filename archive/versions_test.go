@@ -52,7 +52,7 @@ func TestEachListedVersionComesBack(t *testing.T) {
 		w.writeText("d/f", "no dump has this")
 		w.run(runNow)
 		w.Truncate("d/f", 0)
-		w.run(runNow, dumpLater)
+		w.run(dumpLater) // only a dump has this
 		w.writeText("d/draft", "draft")
 		w.run(runNow)
 		w.writeText("d/draft", "last")
@@ -223,16 +223,21 @@ func TestTimeDuringADump(t *testing.T) {
 		at := w.moment()
 		w.writeText("f", "bad")
 		w.run(runNow, dumpLater)
-		for _, s := range []*simtest.Store{w.store1, w.store2} {
-			rewriteDump(t, s, func(d *storedDump) { d.Start = at })
+		for i, edit := range []func(*storedDump){
+			func(d *storedDump) { d.asFirstRelease() },
+			func(d *storedDump) { d.End, d.entry("f").Seen = w.Mount.Now(), at.UnixNano() }, // as from a view
+		} {
+			for _, s := range []*simtest.Store{w.store1, w.store2} {
+				rewriteDump(t, s, func(d *storedDump) { d.Start = at; edit(d) })
+			}
+			h := w.emptyVolume(fmt.Sprint("restored", i))
+			if err := failureOf(h.restoreAt(at, false)); err != nil {
+				t.Fatal(err)
+			}
+			w.run(undeleteAt("f", at, fmt.Sprint(i)))
+			h.expectTexts("f", "good")
+			w.expectTexts(fmt.Sprint(i, "/f"), "good")
 		}
-		h := w.emptyVolume("restored")
-		if err := failureOf(h.restoreAt(at, false)); err != nil {
-			t.Fatal(err)
-		}
-		w.run(undeleteAt("f", at, "old"))
-		h.expectTexts("f", "good")
-		w.expectTexts("old/f", "good")
 	})
 }
 

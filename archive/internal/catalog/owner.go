@@ -84,7 +84,7 @@ func VolumeAt(ctx context.Context, stores map[string]destination.Store, owner ui
 		}
 		for _, sum := range slices.Concat(slices.Collect(maps.Values(h.Volumes))...) {
 			switch {
-			case sum.Start.After(t):
+			case sum.finished().After(t):
 			case uint64(sum.Fsid) == owner:
 				return owner, nil
 			case last == nil || sum.Start.After(last.Start):

@@ -53,21 +53,35 @@ func (s *Source) Begin(ctx context.Context) error {
 	return nil
 }
 
-// Since returns the earliest time whose state the source knows. It is zero if no repack has given
+// KnownFrom returns the earliest time whose state includes an entry.
+func (s *Source) KnownFrom(e *container.Entry) time.Time {
+	t := time.Unix(0, e.Seen)
+	for _, d := range s.dumps {
+		if d.Seq == e.Seq && d.Start.Equal(t) {
+			t = d.finished()
+		}
+	}
+	if t.Before(s.since()) {
+		return s.since()
+	}
+	return t
+}
+
+// since returns the earliest time whose state the source knows. It is zero if no repack has given
 // up anything.
-func (s *Source) Since() time.Time {
+func (s *Source) since() time.Time {
 	if len(s.dumps) == 0 || !s.dumps[0].HasEarlier {
 		return time.Time{}
 	}
-	return s.dumps[0].Start
+	return s.dumps[0].finished()
 }
 
-// endAt drops the dumps that began after a time, and makes the later entries late.
+// endAt drops the dumps that finished after a time, and makes the later entries late.
 func (s *Source) endAt(t time.Time) error {
-	if since := s.Since(); t.Before(since) {
+	if since := s.since(); t.Before(since) {
 		return tooEarly(since)
 	}
-	for len(s.dumps) > 0 && s.dumps[len(s.dumps)-1].Start.After(t) {
+	for len(s.dumps) > 0 && s.dumps[len(s.dumps)-1].finished().After(t) {
 		s.dumps = s.dumps[:len(s.dumps)-1]
 	}
 	s.until = t
@@ -90,9 +104,9 @@ func (s *Source) EndAt(t time.Time) error {
 	if err := s.endAt(t); err != nil {
 		return err
 	}
-	// The last dump may have read some inodes after that time. The one before has finished.
-	for i := len(s.dumps) - 2; i >= 0; i-- {
-		if !s.dumps[i].isPartial() {
+	for i, d := range slices.Backward(s.dumps) {
+		// A dump that does not tell its end may have read some inodes later, unless another follows.
+		if !d.isPartial() && (!d.End.IsZero() || i < len(s.dumps)-1) {
 			s.dumps, s.isCut = s.dumps[i:], true
 			break
 		}

@@ -54,6 +54,18 @@ type Summary struct {
 	// repack has given up what was deleted before it, so an undelete need not read the objects
 	// that it covers.
 	HasEarlier bool `json:"has_earlier,omitempty"`
+
+	// End is when the last inode was read. An entry from a view has Start as its time, although it
+	// may show any change before End.
+	End time.Time `json:"end,omitzero"`
+}
+
+// finished returns the end of a dump, or its start if the end is not known.
+func (s *Summary) finished() time.Time {
+	if s.End.After(s.Start) {
+		return s.End
+	}
+	return s.Start
 }
 
 // Range is the inode numbers from First to Last, with both.

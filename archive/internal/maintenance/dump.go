@@ -224,7 +224,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 	at := inode.Moment{Seq: s.Seq, Seen: s.Start.UnixNano()}
 	err = walk{Tasks: m, detail: inode.Whole, report: r, visit: visit, missed: missed}.scan(ctx, at)
 	queueStale()
-	s.Uptime = m.env.Uptime()
+	s.Uptime, s.End = m.env.Uptime(), m.env.Now()
 	err = env.First(err, z.Close())
 	s.sum = sum.Sum64()
 	return err

@@ -95,7 +95,7 @@ func (m *Restorer) Versions(ctx context.Context, top string, r *env.Report) (lis
 		if _, err := source.ChooseVersion(ctx, s.Entry); err != nil {
 			continue
 		}
-		x := s.describe(v.Dir(), source.Since())
+		x := s.describe(v.Dir(), source.KnownFrom(s.Entry))
 		x.IsCurrent = s.Ino == now.Ino && s.Size == attrs.Size && (s.Size == 0 || s.Version == attrs.Version)
 		list = append(list, x)
 	}
@@ -139,13 +139,10 @@ func findVersions(
 	return first, known, nil
 }
 
-func (s sighting) describe(mount string, since time.Time) Version {
+func (s sighting) describe(mount string, from time.Time) Version {
 	x := Version{
-		Time: time.Unix(0, s.Seen), Path: filepath.Join(mount, string(s.link.Path)), Size: s.Size,
+		Time: from, Path: filepath.Join(mount, string(s.link.Path)), Size: s.Size,
 		Modified: time.Unix(s.Mtime[0], s.Mtime[1]), Ino: s.Ino, DataVersion: s.Version,
-	}
-	if x.Time.Before(since) {
-		x.Time = since
 	}
 	for _, c := range s.Copies {
 		x.Destinations = append(x.Destinations, c.Destination)
