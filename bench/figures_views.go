@@ -113,7 +113,8 @@ func (f *figures) writerBesideScan(ctx context.Context, d *daemon) (err error) {
 		_, err := file.WriteAt([]byte("data"), 0)
 		return err
 	}
-	if err := errors.Join(write(), w.waitQuiet(ctx), d.waitQuiet(ctx)); err != nil {
+	_, err = os.Stat(d.dir) // the writer's create may have taken the lock of the root directory
+	if err := errors.Join(err, write(), w.waitQuiet(ctx), d.waitQuiet(ctx)); err != nil {
 		return err
 	}
 	before, err := w.disturbance()
