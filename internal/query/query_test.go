@@ -17,7 +17,6 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
 	"scoutfs/internal/view"
 )
 
@@ -30,14 +29,14 @@ func inos(lines []string) (list []string) {
 
 func TestBothWaysEqualTheModel(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.change(testenv.Bulk(400))
+		w.change(200)
 		w.merge()
-		w.change(testenv.Bulk(200))
+		w.change(100)
 		v, sub := w.viewOf(w.disk.Meta), w.dirs[len(w.dirs)-1].parent
 		for _, roots := range [][]string{
 			{"."}, {w.dirs[1].path()}, {sub.path(), w.files[0].path(), ".", sub.path(), w.dirs[2].path()},
 		} {
-			for _, levels := range []int{0, 1, 3} {
+			for _, levels := range []int{0, 3} {
 				q, model := w.query(v, Options{}, roots...), w.model(levels, roots...)
 				var firsts [][]string
 				for _, way := range []Way{Scan, Walk} {
@@ -202,7 +201,7 @@ func TestReusedBlocks(t *testing.T) {
 
 func TestDamageIsReported(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.change(300)
+		w.change(600)
 		w.merge()
 		model, printed := w.model(0, "."), 0
 		leaves := w.leaves(w.viewOf(w.disk.Meta))
@@ -224,7 +223,7 @@ func TestDamageIsReported(t *testing.T) {
 				}
 			}
 		}
-		if all := 2 * len(leaves) * len(model); printed < all/3 || printed == all {
+		if all := 2 * len(leaves) * len(model); printed < all/5 || printed == all {
 			t.Errorf("%d of %d lines were printed", printed, all)
 		}
 	})

@@ -69,7 +69,7 @@ func (w *world) must(err error) {
 
 func (w *world) name() string {
 	w.nr++
-	return fmt.Sprintf("%d \n\xff%s", w.nr, strings.Repeat("x", w.rng.IntN(100)))
+	return fmt.Sprintf("%d \n\xff%s", w.nr, strings.Repeat("x", w.rng.IntN(240)))
 }
 
 func (w *world) add(list *[]*entry, dir *entry, name string, a volume.Attr, err error) *entry {

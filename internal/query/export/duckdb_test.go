@@ -23,7 +23,7 @@ func TestDuckDB(t *testing.T) {
 			CREATE TABLE files AS FROM '%s';
 			SELECT count(*), sum(size) FILTER (first_link AND type = 'file'), count(target) FROM files;
 			SELECT hex(from_base64(path_base64)), project, state, array_to_string(destinations, '+'),
-				epoch(mtime)::BIGINT FROM files WHERE path_base64 IS NOT NULL`, path)).CombinedOutput()
+				epoch(mtime::TIMESTAMP)::BIGINT FROM files WHERE path_base64 IS NOT NULL`, path)).CombinedOutput()
 		want := fmt.Sprintf("%d,4,1\n%X,18446744073709551615,releasable,nas+tape,%d\n",
 			plainRows+5, "./"+oddName, lastSecond)
 		if err != nil || string(out) != want {

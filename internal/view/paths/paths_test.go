@@ -33,7 +33,7 @@ func TestTableSpills(t *testing.T) {
 	entry := func(i int) Entry {
 		return Entry{format.Ino(3 * i), format.Ino(i), bytes.Repeat([]byte{byte(i)}, 1+i%255), uint64(i + 7)}
 	}
-	const n, memory = 6000, 2 * pageSize
+	const n, memory = 1500, 2 * pageSize
 	table := NewTable(Options{Memory: memory})
 	defer table.Close()
 	for i := 1; i <= n; i++ {
@@ -159,24 +159,24 @@ func TestLoopsAndLongChains(t *testing.T) {
 			}
 		}
 
-		// The first sixth is a chain, and the rest is in the root.
+		// The first fifth is a chain, and the rest is in the root.
 		const deep = 2 * cachedDirs
-		r := withTable(t, v, first, first+6*deep, func(ino format.Ino) format.Ino {
+		r := withTable(t, v, first, first+5*deep, func(ino format.Ino) format.Ino {
 			if ino == first || ino >= first+deep {
 				return format.RootIno
 			}
 			return ino - 1
 		})
 		climbed := 0
-		for ino := format.Ino(first); ino < first+6*deep; ino++ {
+		for ino := format.Ino(first); ino < first+5*deep; ino++ {
 			d, err := r.Dir(v, ino)
 			if must(t, err); ino == first+deep-1 && string(d.AppendPath(nil, nil)) != strings.Repeat("d/", deep) {
 				t.Error("the longest path is wrong")
 			}
 			climbed += len(r.chain)
 		}
-		if climbed > 2*6*deep || len(r.known) > cachedDirs+10 {
-			t.Errorf("%d steps for %d directories, and %d are in memory", climbed, 6*deep, len(r.known))
+		if climbed > 2*5*deep || len(r.known) > cachedDirs+10 {
+			t.Errorf("%d steps for %d directories, and %d are in memory", climbed, 5*deep, len(r.known))
 		}
 	})
 }

@@ -18,7 +18,7 @@ import (
 // A page has whole records, and zeros after them. A record has the inode, the parent, the position,
 // the length of the name, and the name.
 const (
-	pageSize   = 2048
+	pageSize   = 1024
 	recordHead = 25
 )
 
@@ -205,10 +205,11 @@ func (r *Reader) Lookup(ino format.Ino) (_ Entry, ok bool, _ error) {
 		}
 	}
 	b, err := r.page(lo)
+	for len(b) >= recordHead && format.Ino(binary.LittleEndian.Uint64(b)) != ino {
+		b = b[recordHead+int(b[recordHead-1]):]
+	}
 	for e := range records(b) {
-		if e.Ino == ino {
-			return e, true, nil
-		}
+		return e, true, nil
 	}
 	return Entry{}, false, err
 }
