@@ -323,6 +323,7 @@ func TestConsumerStaysRight(t *testing.T) {
 // failReads makes the follower's reads of large blocks fail: those of the newest view, or the
 // others.
 func (w *world) failReads(newest bool) {
+	synctest.Wait() // for the commits that follow an fsync
 	current := map[int64]bool{}
 	w.vol.Meta.SetFault(func(op simdisk.FaultOp) error {
 		if op.Opener == "watch" {
