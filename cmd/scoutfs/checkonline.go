@@ -35,7 +35,7 @@ func withOnline(c *cobra.Command, a *checkArgs) *cobra.Command {
 }
 
 func runOnlineCheck(c *cobra.Command, args []string, a *checkArgs) error {
-	for _, flag := range []string{"repair", "salvage", "yes", "dead", "data-super"} {
+	for _, flag := range []string{"repair", "salvage", "yes", "dead", "data-super", "older-super"} {
 		if c.Flags().Changed(flag) {
 			return &exitError{check.ExitUsage, usagef("--%s needs an unmounted volume: leave out --online", flag)}
 		}

@@ -276,11 +276,11 @@ func TestPowerCutDuringCommit(t *testing.T) {
 		if err != nil || *got != *old.super() && *got != *now.super() {
 			t.Fatalf("sectors %04b: %v, %+v", mask, err, got)
 		}
-		o, err := server.OpenOffline(v.meta)
-		must(t, err)
-		if o.Close(); *v.super() != *got {
-			t.Errorf("sectors %04b: the server has written another super block", mask)
-		}
+		v.meta.OnWrite(func(op simdisk.FaultOp) {
+			if op.Off >= int64(format.FirstMetaBlkno)<<format.LargeShift && *v.super() != *got {
+				t.Errorf("sectors %04b: a block is written before the super block is whole", mask)
+			}
+		})
 		v.commit()
 		v.clean(mask)
 	}

@@ -92,6 +92,9 @@ func (s *Store) commit() error {
 	if s.broken != nil {
 		return s.broken
 	}
+	if err := s.replaceTornLocked(); err != nil {
+		return err
+	}
 	s.pollFillFreedLocked()
 	if err := s.turnListsLocked(); err != nil {
 		if alloc.IsBroken(err) {

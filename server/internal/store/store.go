@@ -54,7 +54,7 @@ type Options struct {
 	// OnBroken is called with the Store locked when there can be no more commits. It must
 	// not block.
 	OnBroken func(err error)
-	// OnTorn is called when Load has replaced a torn super block by its spare.
+	// OnTorn is called when the first commit has replaced a torn super block by its spare.
 	OnTorn func()
 	// FillFreed is a trigger of tests: it reports whether to fill the heads of both lists
 	// of freed metadata blocks now.
@@ -107,6 +107,7 @@ type Store struct {
 	source int           // +checklocks:mu; index in super.MetaAlloc of the tree to allocate from
 	toFill int           // +checklocks:mu; lists of freed blocks that Options.FillFreed still fills
 	spares spare.Keeper  // +checklocks:mu
+	torn   bool          // +checklocks:mu; the device has a torn super block
 	broken error         // +checklocks:mu; why there are no more commits
 
 	pins    []*Pin          // +checklocks:mu

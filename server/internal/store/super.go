@@ -10,9 +10,8 @@ import (
 	"scoutfs/internal/spare"
 )
 
-// loadSparesLocked finds out where the next copy of the super block goes. If sup came from a copy
-// because the super block is torn, it writes the super block again: the next commit reuses blocks
-// that the other half of the torn one may refer to.
+// loadSparesLocked finds out where the next copy of the super block goes, and whether sup came from
+// a copy.
 func (s *Store) loadSparesLocked(sup *format.Super) error {
 	buf := block.AlignedBuf(spare.ReadSize)
 	defer block.FreeBuf(buf)
@@ -21,15 +20,21 @@ func (s *Store) loadSparesLocked(sup *format.Super) error {
 		return fmt.Errorf("server: read the spare super blocks: %w", err)
 	}
 	s.spares = state.Keeper(sup)
-	if _, err := format.VerifySuper(state.Primary, ""); err == nil {
+	s.torn = state.Torn() != nil
+	return nil
+}
+
+// replaceTornLocked writes a torn super block again. That comes before the blocks of the first
+// commit, which may overwrite blocks that the other half of the torn one refers to. Load cannot do
+// it, since Options.Check waits until the server is up.
+func (s *Store) replaceTornLocked() error {
+	if !s.torn {
 		return nil
 	}
-	if err := s.check(); err != nil {
-		return err
-	}
-	if err := s.putSuperLocked(new(*sup)); err != nil {
+	if err := s.putSuperLocked(new(*s.Written())); err != nil {
 		return fmt.Errorf("server: replace the torn super block: %w", err)
 	}
+	s.torn = false
 	s.o.OnTorn()
 	return nil
 }
