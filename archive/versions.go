@@ -52,7 +52,8 @@ func (a *Archive) Versions(ctx context.Context, path string, found func(*Version
 	}
 	for _, x := range list {
 		v := &Version{
-			Time: x.Time, Path: x.Path, Size: x.Size, Modified: x.Modified, Ino: uint64(x.Ino),
+			Time: x.Time.Add(time.Microsecond - 1).Truncate(time.Microsecond), // all that some programs keep
+			Path: x.Path, Size: x.Size, Modified: x.Modified, Ino: uint64(x.Ino),
 			DataVersion: x.DataVersion, Destinations: append([]string{}, x.Destinations...), IsCurrent: x.IsCurrent,
 		}
 		if !utf8.ValidString(v.Path) {

@@ -147,6 +147,7 @@ func TestTreeComesBackAsItWas(t *testing.T) {
 				!slices.Equal(objects, w.store1.Keys(destination.ObjectsPrefix)) {
 				t.Errorf("data was moved, or the second run has made %d files", r.Files)
 			}
+			w.run(runNow, task("verify")) // three files share some copies
 			w.expectOldTree("old/copy/t", withDumps)
 			w.expectOldTree("all/t", withDumps)
 
@@ -238,6 +239,21 @@ func TestTimeDuringADump(t *testing.T) {
 			h.expectTexts("f", "good")
 			w.expectTexts(fmt.Sprint(i, "/f"), "good")
 		}
+	})
+}
+
+func TestPathOfATimeComesBeforeThatOfToday(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.writeText("name", "file")
+		w.writeText("dir/f", "below")
+		w.run(runNow)
+		at := w.moment()
+		w.Remove("name")
+		w.Rename("dir", "name")
+		w.run(undeleteAt("name", at, "first"))
+		w.Rename("name", "new name")
+		w.run(undeleteAt("new name", at, "second"))
+		w.expectTexts("first/name", "file", "second/new name/f", "below")
 	})
 }
 

@@ -86,7 +86,7 @@ func (s *Source) IsCloser(x, y *container.Entry) bool {
 	if s.IsLate(x) != s.IsLate(y) {
 		return s.IsLate(y)
 	}
-	return NewestFirst(x, y) < 0 != s.IsLate(x)
+	return (NewestFirst(x, y) < 0) != s.IsLate(x)
 }
 
 // Add adds an entry, and may change it.

@@ -140,6 +140,7 @@ func (s *Source) openGuide(
 		g.DumpSize != dumpSize {
 		return nil, fmt.Errorf("it does not fit its dump: %w", container.ErrDamaged)
 	}
+	g.Summary.shorten()
 	g.table = s.Space.OpenTable(g.Root, maxGuidePage, func(off, n int64) ([]byte, error) {
 		return store.Get(ctx, o.Key, off, n)
 	})

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
@@ -23,6 +24,10 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 )
+
+// maxObjectTime is how long a guide reads objects. The first one of a large archive must not hold
+// up the next dump, whose guide goes on with the older objects.
+const maxObjectTime = time.Hour
 
 // guideWriter collects the records of a guide.
 type guideWriter struct {
@@ -68,8 +73,9 @@ func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.
 	for _, at := range s.unguided(s.searched(true)) {
 		isWanted[at.Object] = !s.Objects[at].Cold
 	}
-	for _, id := range sum.Covered[name] {
-		if !isWanted[id] {
+	start := time.Now()
+	for _, id := range slices.Backward(sum.Covered[name]) {
+		if !isWanted[id] || time.Since(start) > maxObjectTime {
 			continue
 		}
 		// A search reports an object that cannot be read.

@@ -39,9 +39,10 @@ func (s *Source) Begin(ctx context.Context) error {
 			s.dumps = s.dumps[1:]
 			continue
 		}
-		switch sum, err := ReadSummary(ctx, d.from[0], d.ID); {
+		s.oldest = nil
+		switch sum, err := s.readSummary(ctx, d.from[0], d.ID); {
 		case err == nil:
-			d.Summary, d.isBrief = sum, false
+			d.Summary, sum.isBrief = sum, false
 		case env.Is(err, container.ErrDamaged, unix.ENOENT), len(d.from) > 1 && ctx.Err() == nil:
 			d.from = d.from[1:]
 			s.noteDamage(d.ID, err)
@@ -105,7 +106,8 @@ func (s *Source) EndAt(t time.Time) error {
 		return err
 	}
 	for i, d := range slices.Backward(s.dumps) {
-		// A dump that does not tell its end may have read some inodes later, unless another follows.
+		// A dump that does not tell its end may have read some inodes later, unless another
+		// follows.
 		if !d.isPartial() && (!d.End.IsZero() || i < len(s.dumps)-1) {
 			s.dumps, s.isCut = s.dumps[i:], true
 			break

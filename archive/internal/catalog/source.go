@@ -37,8 +37,10 @@ type Source struct {
 	stores map[string]destination.Store
 
 	dumps       []*dump
-	hasDamage   bool // some dump cannot be read
-	hasForeign  bool // some object is of another volume
+	hasDamage   bool                           // some dump cannot be read
+	hasForeign  bool                           // some object is of another volume
+	coveredBy   map[destination.Place]*Summary // the first dump that says so
+	oldest      *Summary                       // of those that were read whole
 	generations map[destination.Place]int
 	failed      map[destination.Place]bool // objects whose index was reported as unreadable
 	mtimes      mtimeCache
@@ -58,7 +60,6 @@ const uncovered = math.MaxInt
 // dump is a dump and the stores in which it has not turned out to be unreadable.
 type dump struct {
 	*Summary
-	isBrief bool // the summary is that of a guide
 	from    []destination.Store
 	skipped map[format.Ino]bool // inodes whose lines cannot be decoded
 }
@@ -72,6 +73,7 @@ func NewSource(e *env.Env, fsid uint64, r *env.Report) *Source {
 	return &Source{
 		Space: spill.New(e.Spill), env: e, report: r, fsid: fsid, stores: make(map[string]destination.Store),
 		Objects: make(map[destination.Place]objects.Info), failed: make(map[destination.Place]bool),
+		coveredBy: make(map[destination.Place]*Summary),
 	}
 }
 
@@ -98,7 +100,13 @@ func (s *Source) AddStore(ctx context.Context, name string, store destination.St
 }
 
 func (s *Source) add(ctx context.Context, name string, store destination.Store, guides map[string]*guide) error {
-	h, err := readHistory(ctx, store, guides) // first, so that the listing has all objects that the dumps refer to
+	// The dumps come first, so that the listing has all objects that they refer to.
+	h, err := readHistory(ctx, store, func(id string) (*Summary, error) {
+		if g := guides[id]; g != nil {
+			return g.Summary, nil
+		}
+		return s.readSummary(ctx, store, id)
+	})
 	if err != nil {
 		return err
 	}
@@ -116,12 +124,10 @@ func (s *Source) add(ctx context.Context, name string, store destination.Store, 
 		s.noteDamage(id, err)
 	}
 	for _, sum := range h.Volumes[s.fsid] {
-		i, ok := slices.BinarySearchFunc(s.dumps, sum, func(d *dump, sum *Summary) int {
-			return OldestFirst(d.Summary, sum)
-		})
+		i, ok := s.findDump(sum)
 		g := guides[sum.ID]
 		if !ok {
-			d := &dump{Summary: sum, isBrief: g != nil, skipped: make(map[format.Ino]bool)}
+			d := &dump{Summary: sum, skipped: make(map[format.Ino]bool)}
 			s.dumps = slices.Insert(s.dumps, i, d)
 		}
 		if g != nil {
@@ -133,6 +139,37 @@ func (s *Source) add(ctx context.Context, name string, store destination.Store, 
 	return nil
 }
 
+// readSummary keeps one list of objects instead of those of each dump. Only the oldest dump and
+// those of the first release keep Live.
+func (s *Source) readSummary(ctx context.Context, store destination.Store, id string) (*Summary, error) {
+	sum, err := ReadSummary(ctx, store, id)
+	if err != nil {
+		return nil, err
+	}
+	if uint64(sum.Fsid) != s.fsid {
+		sum.shorten()
+	}
+	if sum.isBrief || sum.Covered == nil {
+		return sum, nil
+	}
+	for name, ids := range sum.Covered {
+		for _, id := range ids {
+			at := destination.Place{Destination: name, Object: id}
+			if old := s.coveredBy[at]; old == nil || OldestFirst(sum, old) < 0 {
+				s.coveredBy[at] = sum
+			}
+		}
+	}
+	newer := sum
+	if clear(sum.Covered); s.oldest == nil || OldestFirst(sum, s.oldest) < 0 {
+		s.oldest, newer = sum, s.oldest
+	}
+	if newer != nil {
+		newer.shorten()
+	}
+	return sum, nil
+}
+
 func (s *Source) noteDamage(id string, err error) {
 	s.hasDamage = true
 	s.env.Log.Warn("cannot read a dump: using another one, or the objects; check the destination, "+
@@ -142,11 +179,6 @@ func (s *Source) noteDamage(id string, err error) {
 func (s *Source) findGenerations() {
 	s.generations = make(map[destination.Place]int)
 	for i, d := range slices.Backward(s.dumps) {
-		for name, ids := range d.Covered {
-			for _, id := range ids {
-				s.generations[destination.Place{Destination: name, Object: id}] = i
-			}
-		}
 		if d.Covered != nil || d.isBrief || i == 0 || s.dumps[i-1].Seq == d.Seq {
 			continue
 		}
@@ -160,6 +192,17 @@ func (s *Source) findGenerations() {
 			}
 		}
 	}
+	for at, sum := range s.coveredBy {
+		i, _ := s.findDump(sum)
+		if g, ok := s.generations[at]; i < len(s.dumps) && (!ok || i < g) {
+			s.generations[at] = i
+		}
+	}
+}
+
+// findDump returns the number of a dump, or that of the next one.
+func (s *Source) findDump(sum *Summary) (int, bool) {
+	return slices.BinarySearchFunc(s.dumps, sum, func(d *dump, sum *Summary) int { return OldestFirst(d.Summary, sum) })
 }
 
 // objectsOf returns the objects of the generations from first to last. It leaves out tree objects,

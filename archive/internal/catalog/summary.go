@@ -58,7 +58,11 @@ type Summary struct {
 	// End is when the last inode was read. An entry from a view has Start as its time, although it
 	// may show any change before End.
 	End time.Time `json:"end,omitzero"`
+
+	isBrief bool // it lacks Live and Covered
 }
+
+func (s *Summary) shorten() { s.Live, s.Covered, s.isBrief = nil, nil, true }
 
 // finished returns the end of a dump, or its start if the end is not known.
 func (s *Summary) finished() time.Time {
@@ -138,24 +142,17 @@ type History struct {
 // ReadHistory reads the summaries of all dumps of a store. It fails only if the store does not
 // answer.
 func ReadHistory(ctx context.Context, s destination.Store) (History, error) {
-	return readHistory(ctx, s, nil)
+	return readHistory(ctx, s, func(id string) (*Summary, error) { return ReadSummary(ctx, s, id) })
 }
 
-// readHistory takes the brief summary of each dump that has a guide.
-func readHistory(ctx context.Context, s destination.Store, guides map[string]*guide) (History, error) {
+func readHistory(ctx context.Context, s destination.Store, read func(id string) (*Summary, error)) (History, error) {
 	ids, err := Dumps(ctx, s)
 	if err != nil {
 		return History{}, err
 	}
 	h := History{Volumes: make(map[uint64][]*Summary), Damaged: make(map[string]error)}
 	for _, id := range ids {
-		var sum *Summary
-		if g := guides[id]; g != nil {
-			sum, err = g.Summary, nil
-		} else {
-			sum, err = ReadSummary(ctx, s, id)
-		}
-		switch {
+		switch sum, err := read(id); {
 		case err == nil:
 			h.Volumes[uint64(sum.Fsid)] = append(h.Volumes[uint64(sum.Fsid)], sum)
 		case errors.Is(err, container.ErrDamaged):

@@ -94,8 +94,16 @@ func findPast(ctx context.Context, v env.Volume, s *catalog.Source, top string) 
 
 // checkTop fails if nothing had the name, unless the file that has it now had another one.
 func (p *past) checkTop(heir format.Ino) error {
-	if p.dirs[format.RootIno] || p.adopted != 0 {
+	if p.dirs[format.RootIno] {
 		return nil
+	}
+	for e := range p.files.All() {
+		if p.adopted == 0 {
+			break
+		}
+		if slices.ContainsFunc(e.Links, func(l container.Link) bool { return catalog.NameOf(l) == p.name }) {
+			p.adopted, p.dirs = 0, nil // a file had the name of today's directory
+		}
 	}
 	for ino := range p.dirs {
 		if e := p.all.Get(ino); e != nil && !p.source.IsLate(e) {
