@@ -202,6 +202,8 @@ func TestFindAndExportShowTheArchive(t *testing.T) {
 	v.refuses(bin+" find "+v.on("missing")+" "+v.on("keep"), "missing': no such file", "keep/pinned", "incomplete")
 	v.refuses(bin+" find "+v.mnt+" /proc", "not in the same mount")
 	v.refuses(bin+" find /proc", "not in a mount")
+	v.refuses(fmt.Sprintf("unshare -m sh -c 'mount --bind /etc %s && %s find %[1]s'", v.on("keep"), bin),
+		"another file system")
 	for _, command := range []string{" find ", " export "} {
 		v.refuses("setpriv --reuid 65534 "+bin+command+v.mnt, "as root")
 	}

@@ -76,8 +76,8 @@ func Open(args []string, o Options) (*Query, error) {
 		case first == "":
 			first, q.Dev = within, st.Dev
 		case st.Dev != q.Dev:
-			return nil, fmt.Errorf("'%s' and '%s' are not in the same mount: run the command once for each: %w",
-				q.Roots[0].Path, path, syscall.EXDEV)
+			return nil, fmt.Errorf("'%s' and '%s' are not in the same mount: run the command once for each",
+				q.Roots[0].Path, path)
 		}
 		q.Roots = append(q.Roots, &Root{path, format.Ino(st.Ino), len(q.Roots)})
 	}
@@ -116,11 +116,9 @@ func (q *Query) take(path string, args int) error {
 	if err != nil {
 		return err
 	}
-	if q.mount = vol.Mount; q.mount != nil {
-		q.Spill.Avoid = q.mount.Contains
-	} else if q.Roots, q.Dev = []*Root{{Path: ".", Ino: format.RootIno}}, 0; args > 1 {
+	if err := q.use(vol.Mount, path, args); err != nil {
 		vol.Close()
-		return fmt.Errorf("'%s' is a metadata device: give no other path with it: %w", path, syscall.EINVAL)
+		return err
 	}
 	snapshot, err := vol.Snapshot()
 	if err != nil {
@@ -132,6 +130,27 @@ func (q *Query) take(path string, args int) error {
 		snapshot.Close()
 		vol.Close()
 	}
+	return nil
+}
+
+// use makes sure that the inode numbers of the roots are those of the volume. m is nil if path is a
+// device.
+func (q *Query) use(m *client.Mount, path string, args int) error {
+	if m == nil {
+		if q.Roots, q.Dev = []*Root{{Path: ".", Ino: format.RootIno}}, 0; args > 1 {
+			return fmt.Errorf("'%s' is a metadata device: give no other path with it", path)
+		}
+		return nil
+	}
+	var st syscall.Stat_t
+	if err := syscall.Fstat(m.Root().Fd, &st); err != nil {
+		return fmt.Errorf("%s: %w", m.Dir(), err)
+	}
+	if st.Dev != q.Dev {
+		return fmt.Errorf("'%s' is in another file system, which is mounted below %s: give a path of the volume",
+			q.Roots[0].Path, m.Dir())
+	}
+	q.mount, q.Spill.Avoid = m, m.Contains
 	return nil
 }
 
