@@ -21,7 +21,7 @@ type Lost struct {
 // unreadable reports whether err is about a block's bytes or the device below it.
 func unreadable(err error) bool { return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ESTALE) }
 
-// WalkAround is [Walk] for a tree that may be damaged. It calls lost for each block that fails two
+// WalkAround is [Walk] for a tree that may be damaged. It calls lost for each block that fails four
 // reads, and continues behind that block. An error of either function stops the walk. A block is
 // also lost if it was reused, so the caller has to know that root is current.
 func WalkAround(
@@ -43,10 +43,7 @@ type detour struct {
 }
 
 func (w *detour) visit(ref format.BlockRef, level int, s span) error {
-	b, err := readInSpan(w.c, ref, level, &s)
-	if unreadable(err) {
-		b, err = readInSpan(w.c, ref, level, &s)
-	}
+	b, err := readPatiently(w.c, ref, level, &s)
 	if unreadable(err) {
 		return w.lost(Lost{Ref: ref, Level: level, Start: s.lo, End: s.hi, Err: err})
 	}
@@ -73,9 +70,16 @@ func (w *detour) visit(ref format.BlockRef, level int, s span) error {
 	return err
 }
 
-// readInSpan is readNode for a block whose keys must be in s.
-func readInSpan(c *block.Cache, ref format.BlockRef, level int, s *span) (*block.Block, error) {
+// lostReads is how many reads of a block must fail, so that a path that fails now and then does not
+// pass for damage.
+const lostReads = 4
+
+// readPatiently is readNode for a block whose keys must be in s. It repeats a read that fails.
+func readPatiently(c *block.Cache, ref format.BlockRef, level int, s *span) (*block.Block, error) {
 	b, err := readNode(c, ref, level)
+	for n := 1; n < lostReads && unreadable(err); n++ {
+		b, err = readNode(c, ref, level)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +184,8 @@ func (d *descent) readableSibling() (slot uint16, isLeft bool, err error) {
 			return slot, i == 0, nil
 		}
 		var b *block.Block
-		if b, err = readNode(d.t.Cache, *p.child(slot), int(nodeOf(d.cur).hdr().Level)); err == nil {
+		b, err = readPatiently(d.t.Cache, *p.child(slot), int(nodeOf(d.cur).hdr().Level), &span{hi: format.KeyMax})
+		if err == nil {
 			b.Release()
 			return slot, i == 0, nil
 		}

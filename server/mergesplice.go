@@ -90,7 +90,7 @@ func spliceCompletion(h *store.Hold, comp *format.MergeComplete) (done bool, err
 
 // maxUnbalanced is how often in a row balancing may fail to read a block before that counts as
 // damage.
-const maxUnbalanced = 3
+const maxUnbalanced = 4
 
 // retireCompletion removes the item of a result that is a part of fs_root. If
 // its mount stopped early, because of a block that was too full or too empty,
