@@ -193,9 +193,9 @@ func (r *Report) ExitCode() int {
 }
 
 // Run checks the volume on a metadata and a data device, which must not change meanwhile, unless
-// Options.Pinned is set. It
-// blocks until everything was read, or ctx is done. An error means that the check itself failed:
-// damage is a finding, even damage of a super block. The caller keeps ownership of the devices.
+// Options.Pinned is set. It blocks until everything was read, or ctx is done. An error means that
+// the check itself failed: damage is a finding, even damage of a super block. The caller keeps
+// ownership of the devices.
 func Run(ctx context.Context, meta, data block.Device, o Options) (*Report, error) {
 	o = o.withDefaults()
 	r, err := runOnce(ctx, meta, data, o, false)

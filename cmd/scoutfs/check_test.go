@@ -78,6 +78,12 @@ func TestCheckCommandFailures(t *testing.T) {
 	meta, data := newImages(t)
 	const try = "Try `check --help' or `check --usage' for more information.\n"
 	scoutfs("check", meta).check(t, check.ExitUsage, "", "check: accepts 2 arg(s), received 1\n"+try)
+	scoutfs("check", "--online", meta, data).check(t, check.ExitUsage, "",
+		"check: --online accepts one mount point, received 2 arguments\n"+try)
+	scoutfs("check", "--online", "--repair", "/").check(t, check.ExitUsage, "",
+		"check: --repair needs an unmounted volume: leave out --online\n"+try)
+	scoutfs("check", "--online", meta).check(t, check.ExitFailure, "",
+		"'"+meta+"' is not in a mount of a whole ScoutFS volume\n")
 	scoutfs("check", "--frob", meta, data).check(t, check.ExitUsage, "", "check: unrecognized option '--frob'\n"+try)
 	scoutfs("check", meta, meta).check(t, check.ExitFailure, "", "'"+meta+"' and '"+meta+"' are the same device\n")
 }

@@ -4,9 +4,11 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"scoutfs/check"
 	"scoutfs/internal/onlinecheck"
@@ -35,10 +37,14 @@ func withOnline(c *cobra.Command, a *checkArgs) *cobra.Command {
 }
 
 func runOnlineCheck(c *cobra.Command, args []string, a *checkArgs) error {
-	for _, flag := range []string{"repair", "salvage", "yes", "dead", "data-super", "older-super"} {
-		if c.Flags().Changed(flag) {
-			return &exitError{check.ExitUsage, usagef("--%s needs an unmounted volume: leave out --online", flag)}
+	offline := ""
+	c.Flags().Visit(func(f *pflag.Flag) {
+		if !slices.Contains([]string{"online", "json", "quiet", "verbose", "no-progress"}, f.Name) {
+			offline = f.Name
 		}
+	})
+	if offline != "" {
+		return &exitError{check.ExitUsage, usagef("--%s needs an unmounted volume: leave out --online", offline)}
 	}
 	if len(args) != 1 {
 		return &exitError{check.ExitUsage, usagef("--online accepts one mount point, received %d arguments", len(args))}

@@ -29,7 +29,7 @@ type Result struct {
 	Errors   uint32 `json:"errors"`
 	Warnings uint32 `json:"warnings"`
 	Leaks    uint32 `json:"leaks"`
-	// Salvage says that blocks are damaged which --repair cannot rebuild.
+	// Salvage says that trees have damage that --repair cannot fix.
 	Salvage bool `json:"salvage"`
 	// Unlocated says that structures contradict each other, and that the check lacked the memory to
 	// find out where.

@@ -119,12 +119,12 @@ func Summary(r *check.Report, took time.Duration) checkresult.Result {
 	count := func(n int) uint32 { return uint32(min(n, math.MaxUint32)) }
 	return checkresult.Result{
 		Secs: count(int(took.Seconds())), Errors: count(r.Counts.Errors), Warnings: count(r.Counts.Warnings),
-		Leaks: count(r.Counts.Leaks), Salvage: len(r.Lost) > 0 || slices.ContainsFunc(r.Findings, isOfBadBlock),
+		Leaks: count(r.Counts.Leaks), Salvage: len(r.Lost) > 0 || slices.ContainsFunc(r.Findings, needsSalvage),
 	}
 }
 
-// isOfBadBlock reports whether a finding is about the header or the layout of a block, and beyond
-// --repair. See doc/format.md#check-rules.
-func isOfBadBlock(f check.Finding) bool {
-	return f.Severity == check.Error && !f.Repairable && f.Rule >= 7 && f.Rule <= 13
+// needsSalvage reports whether a finding is an error in the trees that --repair leaves. Rule 21 is
+// about file data, and the rules below 6 about super blocks. See doc/format.md#check-rules.
+func needsSalvage(f check.Finding) bool {
+	return f.Severity == check.Error && !f.Repairable && (f.Rule >= 6 && f.Rule <= 36 && f.Rule != 21 || f.Rule == 40)
 }
