@@ -16,6 +16,7 @@ import (
 	"scoutfs/internal/pin"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testcluster"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/server"
 )
 
@@ -93,7 +94,7 @@ func TestPinsKeepTheirViews(t *testing.T) {
 		}
 		var views []view
 		take := func() {
-			if len(views) < 12 {
+			if len(views) < 2+testenv.Bulk(8) {
 				super := p.take(uint64(len(views)))
 				views = append(views, view{super, readForest(t, v.newCache(), super)})
 			}

@@ -98,7 +98,7 @@ func (t *Task) loop(ctx context.Context) {
 		case <-ticks:
 		}
 		t.refresh(ctx)
-		if !t.isDue() {
+		if ctx.Err() != nil || !t.isDue() {
 			continue
 		}
 		switch err := t.check(ctx); {

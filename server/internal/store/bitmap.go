@@ -2,7 +2,11 @@
 
 package store
 
-import "scoutfs/format"
+import (
+	"math/bits"
+
+	"scoutfs/format"
+)
 
 // chunkBlocks is how many blocks a chunk of a bitmap covers: 256 MiB of the device in 512 bytes.
 const chunkBlocks = 4096
@@ -17,23 +21,39 @@ func (m bitmap) has(b format.Blkno) bool {
 
 // add reports whether the block is new.
 func (m bitmap) add(b format.Blkno) bool {
-	if m.has(b) {
-		return false
+	chunk := m[b/chunkBlocks]
+	if chunk == nil {
+		chunk = new([chunkBlocks / 64]uint64)
+		m[b/chunkBlocks] = chunk
 	}
-	if m[b/chunkBlocks] == nil {
-		m[b/chunkBlocks] = new([chunkBlocks / 64]uint64)
-	}
-	m[b/chunkBlocks][b%chunkBlocks/64] |= 1 << (b % 64)
-	return true
+	word, old := &chunk[b%chunkBlocks/64], chunk[b%chunkBlocks/64]
+	*word |= 1 << (b % 64)
+	return *word != old
 }
 
-// remove reports whether the block was in the set.
-func (m bitmap) remove(b format.Blkno) bool {
-	if !m.has(b) {
-		return false
+// addAll adds the blocks of other.
+func (m bitmap) addAll(other bitmap) {
+	for nr, chunk := range other {
+		if m[nr] == nil {
+			m[nr] = new([chunkBlocks / 64]uint64)
+		}
+		for i, word := range chunk {
+			m[nr][i] |= word
+		}
 	}
-	m[b/chunkBlocks][b%chunkBlocks/64] &^= 1 << (b % 64)
-	return true
+}
+
+// removeAll removes the blocks of other, and returns how many of them were in the set.
+func (m bitmap) removeAll(other bitmap) (n int) {
+	for nr, chunk := range m {
+		if gone := other[nr]; gone != nil {
+			for i, word := range gone {
+				n += bits.OnesCount64(chunk[i] & word)
+				chunk[i] &^= word
+			}
+		}
+	}
+	return n
 }
 
 // word has the bits of the 64 blocks among which b is.

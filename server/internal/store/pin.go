@@ -52,14 +52,6 @@ func (p *Pin) Drop() { p.end(PinDropped) }
 
 func (p *Pin) end(why PinState) { p.state.CompareAndSwap(uint32(PinHolds), uint32(why)) }
 
-// noteFree records that a block is free in the pinned super block.
-func (p *Pin) noteFree(b format.Blkno) {
-	p.free.add(b)
-	if p.held.remove(b) {
-		p.nrHeld--
-	}
-}
-
 // errPinned ends the change that takes a pin, which needs no commit.
 var errPinned = errors.New("server: pinned")
 
@@ -94,18 +86,19 @@ func (s *Store) noteLists(p *Pin) {
 		lists = append(lists, lt.MetaAvail, lt.MetaFreed)
 		return nil
 	})
-	var free []uint64
+	free := bitmap{}
 	for i := range lists {
 		_ = alloc.WalkList(s.cache, &lists[i], func(_ format.BlockRef, entries []uint64) error {
-			free = append(free, entries...)
+			for _, e := range entries {
+				free.add(format.Blkno(e))
+			}
 			return nil
 		})
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, b := range free {
-		p.noteFree(format.Blkno(b))
-	}
+	p.free.addAll(free)
+	p.nrHeld -= p.held.removeAll(free)
 }
 
 // pinsLocked returns the pins that hold, and forgets the others.

@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/server/internal/store"
 )
 
@@ -91,7 +92,7 @@ func TestPinHoldsUntilSpaceIsLow(t *testing.T) {
 	b.free(2500)
 	small := b.pin()
 	b.free(500)
-	for range 40 { // twice the device
+	for range testenv.Bulk(40) { // twice the device
 		got := b.borrow(1500)
 		large.verify(t, got)
 		small.verify(t, got)
