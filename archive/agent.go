@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	taskPoll = 5 * time.Second
-	healPoll = 20 * time.Second
+	releasePoll = 500 * time.Millisecond // applications get ENOSPC meanwhile
+	taskPoll    = 5 * time.Second
+	healPoll    = 20 * time.Second
 )
 
 // Tasks are the names of the maintenance that agents do from time to time.
@@ -102,7 +103,7 @@ func (g *agent) start(ctx context.Context) {
 	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.FindRestless(ctx) })
 	g.loop(ctx, "examining files", queue.Poll, func() error { return g.copier.DispatchDue(ctx) })
 	g.loop(ctx, "staging", queue.Poll, func() error { return g.recaller.RecallDue(ctx, "") })
-	g.lead(ctx, "releasing", queue.Poll, func() error { return sparingly(ctx, g.releaser.ToWatermark) })
+	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.releaser.ToWatermark) })
 	g.loop(ctx, "releasing for writers", queue.Poll, func() error { return sparingly(ctx, g.releaser.ForWriters) })
 	g.lead(ctx, "healing files", healPoll, func() error {
 		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.tasks.HealMarked(ctx) })

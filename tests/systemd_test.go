@@ -240,6 +240,10 @@ seq 100000 >$dir/tool; chown 1:1 $dir/tool; chmod 6750 $dir/tool
 mode=$(stat -c '%a %u %y' $dir/tool)
 systemctl cat $agent | sed 's/archive run/& --now/; /^Restart/d' >/etc/systemd/system/once@.service
 systemctl start --wait once@mnt-archive
+sed 's/run --now/dump/' /etc/systemd/system/once@.service >/etc/systemd/system/dump@.service
+systemctl start --wait dump@mnt-archive
+await "journalctl -b -u dump@mnt-archive | grep dumped"
+[ -z "$(journalctl -b -u dump@mnt-archive | grep 'through the mount')" ]
 scoutfs archive release $dir/tool
 [ $(scoutfs stat -s online_blocks $dir/tool) = 0 ]
 cmp $dir/tool <(seq 100000)

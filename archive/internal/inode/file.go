@@ -85,7 +85,7 @@ func (f *File) adoptGrowth() {
 		return
 	}
 	c := slices.MaxFunc(f.Copies, func(x, y container.Copy) int { return cmp.Compare(x.Version, y.Version) })
-	untouched := c.DataSeq == f.DataSeq || f.Online == 0 && f.totals[StateMark(Released)] != ""
+	untouched := c.DataSeq == f.DataSeq || f.Online == 0 && hasTotal(f.totals, StateMark(Released))
 	if c.Version < f.Version && c.Size <= f.Size && untouched {
 		f.Version = c.Version
 	}

@@ -64,7 +64,7 @@ func TestStatesAndObsoleteCopies(t *testing.T) {
 }
 
 func TestAdoptGrowth(t *testing.T) {
-	released := Marks{totals: map[string]string{StateMark(Released): "10"}}
+	released := Marks{totals: []total{{StateMark(Released), "10"}}}
 	for name, c := range map[string]struct {
 		File
 		size    int64

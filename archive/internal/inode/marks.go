@@ -5,7 +5,6 @@ package inode
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -60,7 +59,14 @@ type Marks struct {
 	Place       string
 
 	differs uint64
-	totals  map[string]string // the xattrs with the tag totl
+	totals  []total
+}
+
+// total is an xattr with the tag totl.
+type total struct{ name, value string }
+
+func hasTotal(list []total, name string) bool {
+	return slices.ContainsFunc(list, func(t total) bool { return t.name == name })
 }
 
 // StateMark returns the xattr of the files in a state, which the volume can search for.
@@ -112,10 +118,7 @@ func (f *File) takeMark(name, value string) bool {
 		f.Place = value
 	case name == RemadeMark:
 	case strings.HasPrefix(name, stateMark), strings.HasPrefix(name, usageMark):
-		if f.totals == nil {
-			f.totals = make(map[string]string)
-		}
-		f.totals[name] = value
+		f.totals = append(f.totals, total{name, value})
 	default:
 		return false
 	}
@@ -215,28 +218,38 @@ func (t *Table) RejectDissent(f *File) error {
 	return nil
 }
 
-// wantedTotals returns the xattrs with the tag totl that f should have.
-func (t *Table) wantedTotals(f *File) map[string]string {
+// wantedTotals appends the totals that f should have.
+func (t *Table) wantedTotals(f *File, want []total) []total {
 	if !f.HasData() {
-		return nil
+		return want
 	}
 	size := strconv.FormatInt(min(f.Size, env.SumOf(min(f.Online+f.Offline, 1<<50), maxCountedHoles)), 10)
-	want := map[string]string{StateMark(f.State()): size}
+	want = append(want, total{StateMark(f.State()), size})
 	for i, id := range f.Owners() {
 		if slices.Contains(t.dir.Policy().Quota.By, policy.Owners[i]) {
-			want[fmt.Sprintf("%s%d.%d.%d", usageMark, OnlineTotal, i+1, id)] = strconv.FormatInt(f.Online, 10)
-			want[fmt.Sprintf("%s%d.%d.%d", usageMark, SizeTotal, i+1, id)] = size
+			owner := "." + strconv.Itoa(i+1) + "." + strconv.FormatUint(id, 10)
+			want = append(want, total{onlineMark + owner, strconv.FormatInt(f.Online, 10)},
+				total{sizeMark + owner, size})
 		}
 	}
 	return want
 }
 
+var onlineMark, sizeMark = fmt.Sprint(usageMark, OnlineTotal), fmt.Sprint(usageMark, SizeTotal)
+
+func (t *Table) hasWantedTotals(f *File) bool {
+	var room [7]total
+	want := t.wantedTotals(f, room[:0])
+	return len(want) == len(f.totals) &&
+		!slices.ContainsFunc(want, func(w total) bool { return !slices.Contains(f.totals, w) })
+}
+
 // HasTotals reports whether an agent has recorded a state of the file.
-func (f *File) HasTotals() bool { return f.totals != nil }
+func (f *File) HasTotals() bool { return len(f.totals) > 0 }
 
 // HasStaleTotals reports whether the state of a file has changed since an agent has seen it.
 func (t *Table) HasStaleTotals(f *File) bool {
-	return f.totals != nil && !f.IsPathless && !maps.Equal(f.totals, t.wantedTotals(f))
+	return f.HasTotals() && !f.IsPathless && !t.hasWantedTotals(f)
 }
 
 // obsoleteMarks returns the marks other than totals that f need not have.
@@ -263,7 +276,7 @@ func (f *File) obsoleteMarks() (names []string) {
 
 // NeedsUpdate reports whether [Table.Update] would change a mark.
 func (t *Table) NeedsUpdate(f *File) bool {
-	return !maps.Equal(f.totals, t.wantedTotals(f)) || len(f.obsoleteMarks()) > 0 ||
+	return !t.hasWantedTotals(f) || len(f.obsoleteMarks()) > 0 ||
 		slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return f.dissentsAnew(&c) })
 }
 
@@ -274,10 +287,10 @@ func (t *Table) Update(f *File) error {
 	if err := t.RejectDissent(f); err != nil || f.IsPathless {
 		return err
 	}
-	want, remove := t.wantedTotals(f), f.obsoleteMarks()
-	for name := range f.totals {
-		if _, ok := want[name]; !ok {
-			remove = append(remove, name)
+	want, remove := t.wantedTotals(f, nil), f.obsoleteMarks()
+	for _, old := range f.totals {
+		if !hasTotal(want, old.name) {
+			remove = append(remove, old.name)
 		}
 	}
 	for _, name := range remove {
@@ -285,9 +298,9 @@ func (t *Table) Update(f *File) error {
 			return err
 		}
 	}
-	for name, value := range want {
-		if f.totals[name] != value {
-			if err := t.set(f.Ino, name, value, 0); err != nil {
+	for _, w := range want {
+		if !slices.Contains(f.totals, w) {
+			if err := t.set(f.Ino, w.name, w.value, 0); err != nil {
 				return err
 			}
 		}

@@ -38,7 +38,9 @@ func decodeCopy(name, value string) (c container.Copy, ok bool) {
 	c.Offset, c.Size, c.Sum = v.int("offset=", " "), v.int("size=", " "), container.Sum(v.uint("xxh64=", " ", 16))
 	c.Verified, c.Metadata = v.int("verified=", " "), container.Sum(v.uint("metadata=", " ", 16))
 	c.DataSeq = v.uint("data_seq=", " ", 10)
-	ok = !n.failed && !v.failed && !strings.Contains(name, " ") && copyName(&c) == name
+	// The name must be that of copyName, or the mark could not be removed.
+	ok = !n.failed && !v.failed && (name[0] != '0' || name[1] == '.') && strings.Count(name, ".") == 2 &&
+		!strings.Contains(name, " ")
 	mtime, stored := container.Time{v.int("mtime=", "."), v.int("", " ")}, v.int("stored=", " ")
 	if !v.failed {
 		c.Mtime, c.Stored = mtime, stored

@@ -3,9 +3,9 @@
 package inode
 
 import (
-	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -40,7 +40,7 @@ type Scan struct {
 	View   *view.View
 	Moment Moment
 	Detail Detail
-	Visit  func(*File) error
+	Visit  func(*File) error // must not keep the file or its slices
 	// Others gets the numbers that the caller must read through the mount: inodes that damage hides
 	// or cuts off from the root, those with very many names or xattrs, and all remaining ones if
 	// the device fails.
@@ -58,11 +58,12 @@ type scanner struct {
 	failure error           // of Visit or Others
 	lastDir *viewpaths.Dir  // the last one whose path was needed
 	path    string          // of lastDir
+	file    File            // that is visited
 }
 
 // scanned is an inode without its paths, which can take far more memory than its items.
 type scanned struct {
-	*File
+	File
 	names   []client.Name
 	dirs    []*viewpaths.Dir // of names
 	isOther bool
@@ -72,13 +73,34 @@ type scanned struct {
 type scanPart struct {
 	inodes   []scanned
 	resolver *viewpaths.Resolver
-	xattrs   []client.Xattr
+	xattrs   []client.Xattr // of one inode
+	values   []byte         // of xattrs
 }
 
 // Reset implements [view.Part].
 func (p *scanPart) Reset() {
-	clear(p.inodes)
-	p.inodes = p.inodes[:0]
+	if p.values == nil { // a dump would write an empty value as null
+		p.values = []byte{}
+	}
+	p.inodes, p.values = p.inodes[:0], p.values[:0]
+}
+
+// add returns an empty element with the memory of an earlier one, unless that was large.
+func (p *scanPart) add() *scanned {
+	p.inodes = slices.Grow(p.inodes, 1)[:len(p.inodes)+1]
+	it := &p.inodes[len(p.inodes)-1]
+	*it = scanned{
+		File:  File{Entry: container.Entry{Copies: reuse(it.Copies)}, Marks: Marks{totals: reuse(it.totals)}},
+		names: reuse(it.names), dirs: reuse(it.dirs),
+	}
+	return it
+}
+
+func reuse[T any](list []T) []T {
+	if cap(list) > 8 {
+		return nil
+	}
+	return list[:0]
 }
 
 // Scan runs a scan. It fails only if ctx is done, or with an error of Visit or Others.
@@ -105,16 +127,18 @@ func (t *Table) Scan(ctx context.Context, o Scan) error {
 
 // collect decodes an inode. Many goroutines call it at once.
 func (s *scanner) collect(p *scanPart, in *view.Inode) error {
-	f := &File{Entry: container.Entry{Ino: in.Ino, Seq: s.Moment.Seq, Seen: s.Moment.Seen}}
+	it := p.add()
+	f := &it.File
+	f.Ino, f.Seq, f.Seen = in.Ino, s.Moment.Seq, s.Moment.Seen
 	attrs := client.AttrsOf(in.Ino, &in.Inode)
 	f.takeAttrs(&attrs)
-	it := scanned{File: f}
 	p.xattrs = p.xattrs[:0]
 	for name, value := range in.Xattrs(s.wantsXattr) {
 		if f.weight += len(name) + len(value) + itemOverhead; f.weight > scanMetadata {
 			break
 		}
-		p.xattrs = append(p.xattrs, client.Xattr{Name: string(name), Value: bytes.Clone(value)})
+		p.values = append(p.values, value...)
+		p.xattrs = append(p.xattrs, client.Xattr{Name: string(name), Value: p.values[len(p.values)-len(value):]})
 	}
 	size := f.weight
 	for n := range in.Names() {
@@ -124,6 +148,7 @@ func (s *scanner) collect(p *scanPart, in *view.Inode) error {
 		}
 	}
 	if s.isLeftOut(in.Ino, it.names) {
+		p.inodes = p.inodes[:len(p.inodes)-1]
 		return nil
 	}
 	if it.isOther = size > scanMetadata; !it.isOther {
@@ -131,12 +156,11 @@ func (s *scanner) collect(p *scanPart, in *view.Inode) error {
 		if s.Detail != Brief && f.Type() == unix.S_IFLNK {
 			f.Target = container.Name(in.Target())
 		}
-		err := s.findDirs(p, in.View(), &it)
+		err := s.findDirs(p, in.View(), it)
 		if it.isOther = errors.As(err, new(*viewpaths.NoPath)); err != nil && !it.isOther {
 			return err
 		}
 	}
-	p.inodes = append(p.inodes, it)
 	return nil
 }
 
@@ -144,15 +168,16 @@ func (s *scanner) wantsXattr(name []byte) bool {
 	return s.Detail != Brief || !client.IsUserXattr(string(name))
 }
 
-func (s *scanner) findDirs(p *scanPart, v *view.View, it *scanned) (err error) {
+func (s *scanner) findDirs(p *scanPart, v *view.View, it *scanned) error {
 	if p.resolver == nil {
 		p.resolver = s.paths.Resolver()
 	}
-	it.dirs = make([]*viewpaths.Dir, len(it.names))
-	for i, n := range it.names {
-		if it.dirs[i], err = p.resolver.Dir(v, n.Dir); err != nil {
+	for _, n := range it.names {
+		d, err := p.resolver.Dir(v, n.Dir)
+		if err != nil {
 			return err
 		}
+		it.dirs = append(it.dirs, d)
 	}
 	return nil
 }
@@ -166,7 +191,6 @@ func (s *scanner) emit(p *scanPart) error {
 		if err := s.visit(it); err != nil {
 			return err
 		}
-		*it = scanned{} // with its paths
 	}
 	return s.passLost(format.Ino(format.MaxKeyU64))
 }
@@ -194,15 +218,19 @@ func (s *scanner) visit(it *scanned) error {
 		return s.others(it.Ino, it.Ino)
 	}
 	s.next = it.Ino + 1
-	l := linker{File: it.File}
+	f := &s.file
+	links, rulePaths := reuse(f.Links), reuse(f.rulePaths)
+	*f = it.File
+	f.Links, f.rulePaths = links, rulePaths
+	l := linker{File: f}
 	for i, n := range it.names {
 		l.add(n, s.pathOf(it.dirs[i]))
 	}
 	l.finish()
-	if s.setRule(it.File) != nil {
+	if s.setRule(f) != nil {
 		return nil // it is below the state directory
 	}
-	return s.Visit(it.File)
+	return s.Visit(f)
 }
 
 // pathOf is [paths.of] for a directory of a view.

@@ -157,14 +157,14 @@ func (c *choice) offer(st *client.Stat) {
 	}
 }
 
-// rank reports false for a file that has changed within the policy's min_age.
+// rank reports false for a file that has no data, or has changed within the policy's min_age.
 func (c *choice) rank(st *client.Stat) (_ candidate, ok bool) {
 	idle := max(float64(c.start)-float64(max(st.Atime[0], st.Mtime[0])), 0)
 	next := candidate{ino: st.Ino, score: float64(st.Allocated) * (idle + 60)}
 	if st.Size <= c.dir.Policy().Release.Small.Bytes {
 		next.small = 1
 	}
-	return next, !c.isRecent(time.Unix(st.Ctime[0], 0))
+	return next, st.Allocated > 0 && !c.isRecent(time.Unix(st.Ctime[0], 0))
 }
 
 // releaseBest releases files until a deadline, unless that is zero, and commits. It returns
