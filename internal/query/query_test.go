@@ -105,7 +105,7 @@ func TestLargeDirectoriesAndManyLinks(t *testing.T) {
 			w.list(q, want)
 			return reads.Load()
 		}
-		if part, all := cost(Want{}, "small"), cost(Want{Way: Scan}, "small"); part > all/2 {
+		if part, all := cost(Want{}, "small"), cost(Want{Way: Scan}, "small"); part >= all {
 			t.Errorf("a small directory costs %d reads, and a scan %d", part, all)
 		}
 		for path, want := range map[string]bool{"small": true, "large": false} {

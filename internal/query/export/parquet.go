@@ -27,7 +27,7 @@ const (
 func Parquet(ctx context.Context, q *query.Query, out io.Writer) error {
 	q.TryArchive()
 	t := &table{values: make([][]parquet.Value, len(columns))}
-	t.w = parquet.NewWriter(out, schema(), parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest}))
+	t.w = parquet.NewGenericWriter[any](out, schema(), parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest}))
 	if err := query.Print(ctx, q, query.Want{}, t, newPacker); err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func newPacker() query.Printer {
 
 // table passes packed rows to the writer of the file.
 type table struct {
-	w       *parquet.Writer
+	w       *parquet.GenericWriter[any]
 	values  [][]parquet.Value // of a batch, by column
 	rows    int               // of the open group
 	written int64             // the size of the file before that group
