@@ -182,7 +182,6 @@ func mayImport(dir, other string) bool {
 	case strings.HasPrefix(dir, "archive"):
 		// The archiver changes a volume only through its mount.
 		return other == "format" || strings.HasPrefix(other, "internal/view")
-		return other == "format" || other == "internal/view" || other == "internal/view/paths"
 	}
 	return slices.Contains(own.uses, theirs.name)
 }
