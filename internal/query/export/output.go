@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/format"
 	"scoutfs/internal/query"
 )
 
@@ -58,6 +59,9 @@ func FormatOf(name, file string) (Format, bool) {
 // A regular file appears whole or not at all: a table that stops early would look complete. All
 // else, such as a pipe or a symbolic link, is written as a shell would do it.
 func ToFile(path string, write func(io.Writer) error) error {
+	if isImage(path) {
+		return fmt.Errorf("'%s' is a device of a volume: give another file for the output", path)
+	}
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return toStream(path, write)
 	}
@@ -65,6 +69,22 @@ func ToFile(path string, write func(io.Writer) error) error {
 		return fmt.Errorf("'%s' was not written: %w", path, err)
 	}
 	return nil
+}
+
+// isImage reports whether a path leads to a regular file that has a super block.
+func isImage(path string) bool {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	b := make([]byte, format.Size[format.BlockHeader]())
+	_, err = f.ReadAt(b, int64(format.SuperBlkno)<<format.SmallShift)
+	h, _ := format.Load[format.BlockHeader](b)
+	return err == nil && h.Magic == format.MagicSuper
 }
 
 // replace writes a file without a name where the file system can, so that a process that is killed
