@@ -24,14 +24,14 @@ var advices = []struct {
 	{4, 4, "mounts ignore or refuse these options: set them anew through a mount's status tree"},
 	{5, 5, "no mount can use a quorum slot whose block cannot be read, and two slots cannot have one address: " +
 		"give the volume other slots with change-quorum-config"},
-	{3, 20, "metadata is damaged: what mounts can still read, copy to a new volume; do not write to this one, " +
+	{3, 20, "metadata is damaged: run scoutfs check --salvage; do not write to the volume before that, " +
 		"since space may be given out twice"},
 	{21, 21, "data blocks belong to several files, whose contents may be mixed: " +
 		"compare those files with other copies, copy them elsewhere and remove all of them"},
 	{23, 23, "nothing to do: the next mount takes over log trees that lost theirs"},
-	{22, 24, "changes that were not merged yet are damaged: copy the newest files to a new volume first"},
+	{22, 24, "changes that were not merged yet are damaged: run scoutfs check --salvage"},
 	{25, 34, "the inodes that are named are damaged: copy what can be read of them, " +
-		"then remove them or restore them from another copy"},
+		"then run scoutfs check --salvage"},
 	{35, 37, "an index or a total is wrong for the xattrs that are named: remove those xattrs and set them again"},
 	{38, 38, "a quota rule is damaged: delete it and add it again"},
 	{39, 39,

@@ -21,6 +21,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/devices"
 	"scoutfs/internal/printable"
+	"scoutfs/internal/salvage"
 	"scoutfs/mkfs"
 )
 
@@ -39,6 +40,9 @@ type checkArgs struct {
 	olderSuper                         bool      // the user accepts a spare super block that may lack commits
 	notes                              io.Writer // for text that has no place in JSON
 	dead                               bool      // mounts that have not ended are certainly dead
+	salvage                            bool
+	salvaging                          salvage.Options
+	log                                io.Writer
 }
 
 func (a *checkArgs) unused() mkfs.Proof {
@@ -51,8 +55,8 @@ func (a *checkArgs) unused() mkfs.Proof {
 func newCheckCommand() *cobra.Command {
 	a := &checkArgs{}
 	c := &cobra.Command{
-		Use: "check [--json] [-q] [-v] [--no-progress] [--repair [--yes [--dead] [--data-super] " +
-			"[--older-super]]] META DATA",
+		Use: "check [--json] [-q] [-v] [--no-progress] [--repair|--salvage [--yes [--dead] " +
+			"[--data-super] [--older-super]]] META DATA",
 		Short: "check and repair an unmounted volume",
 		Long: `Read all metadata of the volume on META and DATA and print violations of the format, one
 line for each finding. Nothing is written. The volume must not be mounted on any host:
@@ -69,7 +73,14 @@ the volume cannot be mounted any more, use --dead to state that those mounts are
 sure that they cannot write to the devices. If the repair is interrupted, even by a power
 failure, the volume is no worse than before: run it again.
 
---repair first brings back a damaged super block of either device. If only a spare is left
+With --salvage the command deals with metadata blocks that cannot be read. It rebuilds
+parent blocks from their children. It replaces a lost leaf from the other items and from
+the archive, with the same inode numbers and offline data. It first prints what it would
+do and which files it cannot bring back, and writes only with --yes. Keep that output. It
+finds the archive through the volume's policy, or through --archive. --dead and an
+interruption work as for --repair.
+
+Both first bring back a damaged super block of either device. If only a spare is left
 that may lack the last commits, the command says so, and uses it only with --older-super.
 If nothing is left of the super block of DATA, --data-super writes it again, but nothing
 proves that DATA is the right device: on a wrong device, files have wrong contents.
@@ -81,7 +92,8 @@ have, are listed only with -v. The last line is a summary.
 With --json the report is an object on one line: "findings" with rule, severity,
 structure, block, key, message and repairable, their "counts" by severity, the "plan" of
 --repair with counters, leaked_inodes and extents of meta and data to make free, and
-numbers such as inodes, meta_used and data_used.
+numbers such as inodes, meta_used and data_used. With --salvage an object with the field
+"salvage" comes first.
 
 Exit codes:
    0  clean, or only known oddities
@@ -91,9 +103,10 @@ Exit codes:
       or written, or is in use
   16  wrong arguments
 After a repair, the exit code describes the repaired volume.`,
-		SuggestFor: []string{"fsck", "repair"},
+		SuggestFor: []string{"fsck", "repair", "salvage"},
 		Example: `  scoutfs check /dev/vg/meta /dev/vg/data
-  scoutfs check --repair --yes /dev/vg/meta /dev/vg/data`,
+  scoutfs check --repair --yes /dev/vg/meta /dev/vg/data
+  scoutfs check --salvage --yes /dev/vg/meta /dev/vg/data | tee salvage.txt`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error { return runCheck(c, args, a) },
 	}
@@ -107,13 +120,14 @@ After a repair, the exit code describes the repaired volume.`,
 	c.Flags().BoolVarP(&a.verbose, "verbose", "v", false, "print known oddities too")
 	c.Flags().BoolVar(&a.noProgress, "no-progress", false, "show no progress, not even on a terminal")
 	c.Flags().BoolVar(&a.repair, "repair", false, "print what can be repaired, and what to do about the rest")
-	c.Flags().BoolVar(&a.yes, "yes", false, "with --repair: write the repairs")
+	addSalvageFlags(c, a)
+	c.Flags().BoolVar(&a.yes, "yes", false, "with --repair or --salvage: write the repairs")
 	c.Flags().BoolVar(&a.dead, "dead", false,
-		"with --repair --yes: the mounts that did not unmount are dead, and their hosts are off or rebooted")
+		"with --yes: the mounts that did not unmount are dead, and their hosts are off or rebooted")
 	c.Flags().BoolVar(&a.dataSuper, "data-super", false,
-		"with --repair --yes: first write the lost super block of DATA again")
+		"with --yes: first write the lost super block of DATA again")
 	c.Flags().BoolVar(&a.olderSuper, "older-super", false,
-		"with --repair --yes: use a spare super block even if the last commits may be lost")
+		"with --yes: use a spare super block even if the last commits may be lost")
 	addJSONOption(c, "the report as a JSON object; another one follows each repair")
 	return withOnline(c, a)
 }
@@ -122,13 +136,18 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 	if len(args) != 2 {
 		return &exitError{check.ExitUsage, usagef("accepts 2 arg(s), received %d", len(args))}
 	}
-	if a.yes && !a.repair || (a.dead || a.dataSuper) && !a.yes {
-		return &exitError{check.ExitUsage, usagef("--yes needs --repair, --dead and --data-super need both")}
+	if a.yes && !a.repair && !a.salvage || (a.dead || a.dataSuper) && !a.yes {
+		return &exitError{
+			check.ExitUsage, usagef("--yes needs --repair or --salvage, --dead and --data-super need both"),
+		}
+	}
+	if has, none := len(a.salvaging.Addresses) > 0, a.salvaging.NoArchive; has && none || (has || none) && !a.salvage {
+		return &exitError{check.ExitUsage, usagef("--archive and --no-archive need --salvage, and exclude each other")}
 	}
 	if a.olderSuper && !a.yes {
 		return &exitError{check.ExitUsage, usagef("--older-super needs --repair and --yes")}
 	}
-	a.w, a.json = c.OutOrStdout(), wantsJSON(c)
+	a.w, a.log, a.json = c.OutOrStdout(), c.ErrOrStderr(), wantsJSON(c)
 	if a.notes = a.w; a.json {
 		a.notes = c.ErrOrStderr()
 	}
@@ -139,6 +158,9 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 		r, err := v.run(ctx, a)
 		if err != nil {
 			return &exitError{check.ExitFailure, interrupted(ctx, err)}
+		}
+		if r == nil { // a salvage is needed
+			return &exitError{code: check.ExitErrors}
 		}
 		v.printUsers(c.ErrOrStderr(), r)
 		a.summary(args[0], r)
@@ -201,9 +223,15 @@ func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, e
 	if err != nil {
 		return nil, err
 	}
+	if a.salvage && !pending {
+		return v.salvage(ctx, a)
+	}
 	r, err := v.check(ctx)
 	if err == nil {
 		err = a.findings(r)
+	}
+	if err == nil && !a.repair && !pending && !a.json && !a.quiet && salvage.IsNeeded(r) {
+		fmt.Fprintln(a.w, "next: run 'scoutfs check --salvage' to see what can be brought back")
 	}
 	if err == nil && a.repair && !pending {
 		r, err = v.repairFound(ctx, a, r)

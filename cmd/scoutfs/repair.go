@@ -7,10 +7,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 
+	"github.com/spf13/cobra"
+
+	"scoutfs/archive"
+	"scoutfs/archive/container"
 	"scoutfs/check"
+	"scoutfs/format"
 	"scoutfs/internal/printable"
+	"scoutfs/internal/salvage"
 	"scoutfs/internal/superrepair"
 	"scoutfs/mkfs"
 	"scoutfs/repair"
@@ -19,7 +26,7 @@ import (
 // repairSupers comes before all other repairs. pending is true if these have to wait, because a
 // super block stays damaged until the user agrees.
 func (v *checkedVolume) repairSupers(ctx context.Context, a *checkArgs) (pending bool, err error) {
-	if !a.repair {
+	if !a.repair && !a.salvage {
 		return false, nil
 	}
 	o := superrepair.Options{Write: a.yes, Risk: a.olderSuper, Unused: a.unused()}
@@ -45,6 +52,9 @@ func (v *checkedVolume) repairFound(ctx context.Context, a *checkArgs, r *check.
 		fmt.Fprintln(w, "left: "+printable.Line(line))
 	}
 	switch {
+	case r.Plan.Empty() && salvage.IsNeeded(r):
+		fmt.Fprintln(w, "repair: this damage needs 'scoutfs check --salvage'")
+		return r, nil
 	case r.Plan.Empty():
 		fmt.Fprintln(w, "repair: nothing to do")
 		return r, nil
@@ -83,4 +93,36 @@ func hintDead(err error) error {
 		return fmt.Errorf("%w; if it died and damage keeps the volume from being mounted, add --dead", err)
 	}
 	return err
+}
+
+func addSalvageFlags(c *cobra.Command, a *checkArgs) {
+	c.Flags().BoolVar(&a.salvage, "salvage", false,
+		"print how damaged metadata blocks can be replaced, and what is lost")
+	c.Flags().StringArrayVar(&a.salvaging.Addresses, "archive", nil,
+		"with --salvage: read the destination at `ADDRESS` instead of those of the policy; may be repeated")
+	c.Flags().BoolVar(&a.salvaging.NoArchive, "no-archive", false,
+		"with --salvage: give up the files that only the archive could bring back")
+}
+
+// salvage prints what a salvage would do, and does it with --yes. It returns the report on the
+// volume afterwards, or nil if the volume still needs the salvage.
+func (v *checkedVolume) salvage(ctx context.Context, a *checkArgs) (*check.Report, error) {
+	c := salvage.Command{Options: a.salvaging, Out: a.w, JSON: a.json, Yes: a.yes, Unused: a.unused(), Check: v.check}
+	c.Archive = func(
+		ctx context.Context, addresses []string, fsid uint64, exist []format.Ino, mayExist func(format.Ino) bool,
+	) ([]*container.Entry, error) {
+		o := archive.Options{Log: slog.New(slog.NewTextHandler(a.log, nil))}
+		return archive.LastKnown(ctx, addresses, fsid, exist, mayExist, o)
+	}
+	if v.bar != nil {
+		c.Progress, c.Quiet = func(blocks uint64) { v.bar.show(blocks, 0) }, v.bar.end
+	}
+	r, err := c.Run(ctx, v.meta, v.data)
+	if r == nil || err != nil {
+		return nil, err
+	}
+	if err := a.findings(r); err != nil || r.Clean() {
+		return r, err
+	}
+	return v.repairFound(ctx, a, r)
 }

@@ -135,6 +135,7 @@ var groups = []group{
 		"internal/daemon/lifecycle",
 		"internal/daemon",
 		"internal/devices",
+		"internal/salvage",
 		"internal/top",
 		"internal/manpage",
 		"internal/results/tables",

@@ -1,0 +1,88 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/state"
+	"scoutfs/format"
+	"scoutfs/internal/explained"
+)
+
+// LastKnown returns what the destinations at some addresses last knew of inodes of the volume fsid,
+// which need not be mounted. exist are ascending, and known to exist. The inodes that mayExist
+// accepts count only if no dump shows that they were deleted.
+//
+// The entry of a file has the newest version of which the destinations have a copy, and its xattrs
+// include the marks of those copies. Its Seq is 0 if a newer version is known. It has no copies if
+// the destinations have none. A last entry, of inode 0, has the notes that the archive's state
+// directory cannot do without.
+func LastKnown(
+	ctx context.Context, addresses []string, fsid uint64, exist []format.Ino, mayExist func(format.Ino) bool, o Options,
+) ([]*container.Entry, error) {
+	return lastKnown(ctx, env.New(nil, o.Log, o.Progress), absolute(addresses), fsid, exist, mayExist)
+}
+
+func lastKnown(
+	ctx context.Context, e *env.Env, addresses []string, fsid uint64, exist []format.Ino,
+	mayExist func(format.Ino) bool,
+) ([]*container.Entry, error) {
+	a := &Archive{env: e, dir: new(state.Dir)}
+	from, err := a.openSources(ctx, addresses)
+	if err != nil {
+		return nil, err
+	}
+	var r env.Report
+	s := catalog.NewSource(e, fsid, &r)
+	defer s.Close()
+	for _, name := range slices.Sorted(maps.Keys(from.stores)) {
+		if err := s.AddStore(ctx, name, from.stores[name]); err != nil {
+			return nil, err
+		}
+	}
+	list, dump, err := s.LastKnown(ctx, exist, mayExist)
+	switch {
+	case err != nil:
+		return nil, err
+	case dump == nil && len(list) == 0 && uint64(from.owner.Fsid) != fsid:
+		return nil, fmt.Errorf("the destinations belong to the volume %016x, and know nothing of this one: %w",
+			uint64(from.owner.Fsid), explained.As(unix.EINVAL))
+	}
+	for _, entry := range list {
+		isOlder, err := s.ChooseVersion(ctx, entry)
+		if errors.Is(err, catalog.ErrNotArchived) {
+			entry.Copies = nil
+		} else if isOlder {
+			entry.Seq = 0
+		}
+		entry.Xattrs = slices.DeleteFunc(entry.Xattrs, func(x container.Xattr) bool {
+			return inode.IsMark(string(x.Name))
+		})
+		entry.Xattrs = append(entry.Xattrs, inode.MarksOf(entry.Copies)...)
+	}
+	if r.Failed > 0 { // the log names the objects, but a destination that is gone is an error
+		if _, err := a.openSources(ctx, addresses); err != nil {
+			return nil, err
+		}
+	}
+	text, err := from.policy(e, dump)
+	if err != nil {
+		return nil, err
+	}
+	id, err := json.Marshal(from.id)
+	return append(list, &container.Entry{Xattrs: []container.Xattr{
+		{Name: state.NotePrefix + "id", Value: id}, {Name: state.NotePrefix + "policy", Value: []byte(text)},
+	}}), err
+}

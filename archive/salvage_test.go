@@ -1,0 +1,107 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/block"
+	"scoutfs/btree"
+	"scoutfs/format"
+	"scoutfs/internal/salvage"
+	"scoutfs/internal/test/testvolume"
+	"scoutfs/mkfs"
+)
+
+// TestSalvage loses each leaf of a volume in turn. Files come back from a dump and from the index
+// of a later object with their inode numbers, and an agent recalls them.
+func TestSalvage(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		contents, inos := make(map[string][]byte), make(map[string]format.Ino)
+		write := func(name string) {
+			contents[name] = bytes.Repeat([]byte(name), 700)
+			w.Write(name, contents[name])
+			w.SetXattr(name, "user.name", name)
+			inos[name] = w.Stat(name).Ino
+		}
+		for i := range 40 {
+			write(fmt.Sprintf("d%d/f%d", i%2, i))
+		}
+		w.Write("d0/deleted", []byte("deleted before the dump"))
+		w.run(runNow)
+		w.Remove("d0/deleted")
+		w.run(release("d0"))
+		w.run(task("dump"))
+		write("d1/later")
+		w.run(runNow)
+		w.vol.Close()
+
+		process := w.Process()
+		o := salvage.Options{Archive: func(
+			ctx context.Context, addresses []string, fsid uint64, exist []format.Ino, mayExist func(format.Ino) bool,
+		) ([]*container.Entry, error) {
+			return lastKnown(ctx, process.Env, addresses, fsid, exist, mayExist)
+		}}
+		p, err := salvage.Prepare(t.Context(), w.vol.Meta, w.vol.Data, o) // it merges the log trees
+		if err == nil {
+			err = p.Apply(mkfs.ByVolume)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, leaf := range leavesOf(t, w.vol.Meta) {
+			meta := w.vol.Meta.Clone()
+			meta.Corrupt(int64(leaf)<<format.LargeShift, format.LargeSize)
+			p, err := salvage.Prepare(t.Context(), meta, w.vol.Data, o)
+			if err == nil {
+				err = p.Apply(mkfs.ByVolume)
+			}
+			if err != nil {
+				t.Fatalf("leaf %d: %v", i, err)
+			}
+			h := newHost(t, w.site, fmt.Sprint("host", i), testvolume.Open(t, meta, w.vol.Data.Clone()))
+			if h.Exists(container.Dir + "/queue/intact") {
+				t.Errorf("leaf %d: the agents would trust their queue", i)
+			}
+			agent := h.startAgent()
+			for name, want := range contents {
+				if got := h.Within(simtest.Patience).Read(name); !bytes.Equal(got, want) ||
+					h.Stat(name).Ino != inos[name] || h.Xattrs(name)["user.name"] != name {
+					t.Errorf("leaf %d: %s is not as it was", i, name)
+				}
+			}
+			if slices.Contains(h.List("d0"), "deleted") {
+				t.Errorf("leaf %d: a deleted file is back", i)
+			}
+			if err := agent.stop(); err != nil {
+				t.Error(err)
+			}
+			h.run(runNow)
+			h.run(task("dump"))
+			h.vol.Close()
+		}
+	})
+}
+
+func leavesOf(t *testing.T, meta block.Device) (list []format.Blkno) {
+	s, err := block.ReadSuper(meta)
+	if err == nil {
+		c := block.NewCache(meta, block.CacheOptions{Fsid: s.Hdr.Fsid})
+		err = btree.Check(c, &s.FSRoot, btree.CheckOptions{Block: func(ref format.BlockRef, level int) error {
+			if level == 0 {
+				list = append(list, ref.Blkno)
+			}
+			return nil
+		}})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return list
+}

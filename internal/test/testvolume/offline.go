@@ -1,0 +1,30 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package testvolume
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"scoutfs/internal/test/simdisk"
+)
+
+// Open starts a server on the disks of a volume that has no mounts.
+func Open(t testing.TB, meta, data *simdisk.Disk) *Volume {
+	t.Helper()
+	v := onDisks(t, meta, data)
+	v.start()
+	v.rids = rand.NewPCG(v.Super.Seq, 0).Uint64() >> 1 // no earlier mount has had the next ones
+	t.Cleanup(v.Close)
+	return v
+}
+
+// Stop is [Volume.Close] without the check, for a volume that a test has damaged.
+func (v *Volume) Stop() {
+	v.t.Helper()
+	v.closed = true
+	for _, m := range v.running() {
+		m.Unmount()
+	}
+	v.server.Stop()
+}
