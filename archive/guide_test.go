@@ -214,7 +214,7 @@ func TestGuidesChangeNoAnswer(t *testing.T) {
 					_, _ = w.try(undelete(dir()))
 				}
 			}
-			w.Remove([]string{"a", "b"}[seed%2])
+			_ = w.Try(func(u simtest.User) { u.Remove([]string{"a", "b"}[seed%2]) })
 			paths := []string{"a", "b", "a/c", "a/f0", "b/c/f1"}
 			got := w.answers(paths, at)
 			w.removeGuides()

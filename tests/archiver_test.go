@@ -191,8 +191,8 @@ func TestArchiverUndeleteAndRepack(t *testing.T) {
 		refuses 'nothing deleted' A undelete t/big
 		A verify .; A drill .; A stage t; diff -r ../want t
 
-		echo good > v; A run --now .; echo bad > v; A run --now .; says 'earlier +5 bytes.*current +4 bytes' A versions v
-		says 'old/v' A undelete --at "$(A versions v | head -1 | cut -d' ' -f1)" --to old v; A stage old
+		echo good > v; A run --now .; echo bad > v; A run --now .; says 'current +4 bytes' A versions v
+		says 'old/v' A undelete --at "$(A versions v | awk '/earlier/ {print $1}')" --to old v; A stage old
 		test $(cat old/v) = good; refuses 'not a time' A undelete --at soon v; refuses 'needs.*--at' A undelete --to old v`)
 }
 

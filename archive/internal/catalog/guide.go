@@ -106,10 +106,8 @@ type guide struct {
 	table       *spill.Table
 }
 
-// openGuide reads the header of the guide of a dump, whose entries have a size.
-func (s *Source) openGuide(
-	ctx context.Context, name string, store destination.Store, o objects.Info, dumpSize int64,
-) (*guide, error) {
+// openGuide reads the header of a guide.
+func (s *Source) openGuide(ctx context.Context, name string, store destination.Store, o objects.Info) (*guide, error) {
 	n := min(o.Size, guideGuess)
 	b, err := store.Get(ctx, o.Key, o.Size-n, n)
 	if err != nil {
@@ -136,8 +134,7 @@ func (s *Source) openGuide(
 	if g.Format != guideFormat {
 		return nil, fmt.Errorf("it has format %d, which needs a newer scoutfs: %w", g.Format, unix.EOPNOTSUPP)
 	}
-	if g.Summary == nil || !g.Summary.IsValid() || destination.GuidesPrefix+g.Summary.ID != o.Key ||
-		g.DumpSize != dumpSize {
+	if g.Summary == nil || !g.Summary.IsValid() || destination.GuidesPrefix+g.Summary.ID != o.Key {
 		return nil, fmt.Errorf("it does not fit its dump: %w", container.ErrDamaged)
 	}
 	g.Summary.shorten()
@@ -167,7 +164,8 @@ func (s *Source) openGuides(ctx context.Context, name string, store destination.
 		if _, ok := sizes[id+SummarySuffix]; !ok {
 			continue
 		}
-		switch g, err := s.openGuide(ctx, name, store, o, sizes[id+EntriesSuffix]); {
+		switch g, err := s.openGuide(ctx, name, store, o); {
+		case err == nil && g.DumpSize != sizes[id+EntriesSuffix]: // the search reports that dump
 		case err == nil:
 			guides[id] = g
 		case ctx.Err() != nil, isStalled(err):
