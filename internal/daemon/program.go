@@ -73,6 +73,11 @@ func (p *Program) Mount(a Args) (err error) {
 	case !a.Foreground && !p.IsDaemon():
 		return p.mountInBackground(&a)
 	}
+	if a.Foreground {
+		// A mount prints nothing there. A script that starts it within $(...) would otherwise wait
+		// for the unmount.
+		_ = syscall.Dup3(syscall.Stderr, syscall.Stdout, 0) // the mount works without it
+	}
 	d := newDaemon(p, &a)
 	err = d.run()
 	if err != nil && d.ready.socket != nil {
