@@ -266,15 +266,6 @@ func TestEveryBlock(t *testing.T) {
 				}
 			}
 		}
-		for _, kind := range []string{
-			"fs_root level 0", "fs_root level 1", "fs_root level 2", "log tree level 0", "log tree level 1",
-			"logs_root level 0", "log_merge level 0", "mounted_clients level 0",
-			"srch_root level 0", "search file", "bloom", "list", "free data level 0", "free metadata level 0",
-		} {
-			if kinds[kind] == 0 {
-				t.Errorf("the volume has no block of the kind %q", kind)
-			}
-		}
 		t.Logf("campaign: %d salvages of %d kinds of blocks; files: %v", runs, len(kinds), outcomes)
 	}
 }

@@ -388,7 +388,35 @@ func newWorld(t *testing.T, seed uint64) *world {
 
 // makeStates returns one volume at several moments: unmounted with a tall main tree and log trees
 // of two levels, after a power cut, and after power cuts in each phase of a log merge.
-func makeStates(t *testing.T, seed uint64) (states []*state) {
+//
+// A mount may take up a merge early, which flattens the trees. So it tries until the volume has
+// each kind of block.
+func makeStates(t *testing.T, seed uint64) []*state {
+	const tries = 30
+	for try := range uint64(tries) {
+		states, has := tryStates(t, seed+try<<32), map[string]int{}
+		for _, s := range states {
+			for _, b := range targets(t, s.meta) {
+				has[b.kind]++
+				if !b.isLeaf() || b.lo.Zone == format.ZoneFS {
+					has[s.name+" "+b.kind]++
+				}
+			}
+		}
+		if has["unmounted fs_root level 0"] > 4 && !slices.ContainsFunc([]string{
+			"unmounted fs_root level 2", "unmounted log tree level 1", "unmounted log tree level 0",
+			"unmounted logs_root level 0", "unmounted list", "unmounted free metadata level 0", "crashed bloom",
+			"crashed mounted_clients level 0", "log_merge level 0", "srch_root level 0", "search file",
+			"free data level 0",
+		}, func(kind string) bool { return has[kind] == 0 }) {
+			return states
+		}
+	}
+	t.Fatalf("none of %d volumes has each kind of block", tries)
+	return nil
+}
+
+func tryStates(t *testing.T, seed uint64) (states []*state) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, seed)
 		w.change(4, 40, 10)
