@@ -52,8 +52,6 @@ type name struct {
 	base string
 }
 
-func (f *file) isDir() bool { return f.Mode&unix.S_IFMT == unix.S_IFDIR }
-
 func (f *file) attributes() string {
 	text := fmt.Sprintf("%o %d:%d %d %d %.300q", f.Mode, f.UID, f.GID, f.Rdev, f.Proj, f.xattrs)
 	if f.Mode&unix.S_IFMT == unix.S_IFREG {
