@@ -73,7 +73,7 @@ func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus)
 	err = a.inodes.Walk(ctx, paths, inode.Whole, r.counts(), func(path string, f *inode.File) error {
 		s := &FileStatus{
 			Path: path, Size: f.Size, State: f.State().String(), Offline: f.Offline > 0, Version: f.Version,
-			Copies: append([]container.Copy{}, f.Copies...), Rule: f.Rule.String(),
+			Copies: append([]container.Copy{}, f.Copies...), Rule: f.RuleName(),
 			Next: copier.Explain(a.env, a.dir.Policy(), f),
 		}
 		for i := range s.Copies {

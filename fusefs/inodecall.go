@@ -153,6 +153,12 @@ func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
 		return 0, err
 	}
 	val := b[a.NameLen:]
+	if a.Op == ioctl.OpSetHidden && a.Flags == ioctl.SetHiddenSwap {
+		if a.Offset > uint64(len(val)) {
+			return 0, syscall.EINVAL
+		}
+		return 0, vol.SwapHiddenXattr(&r.caller, a.Ino, string(b[:a.NameLen]), val[:a.Offset], val[a.Offset:])
+	}
 	if a.Op == ioctl.OpRemoveHidden {
 		val = nil
 	}

@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"bytes"
 	"syscall"
 
 	"scoutfs/format"
@@ -75,6 +76,36 @@ func (v *Volume) SetHiddenXattr(c *Caller, ino format.Ino, name string, val []by
 		flags = XattrReplace
 	}
 	return v.setXattr(c, ino, &xattrChange{name: name, val: val, flags: flags, keepCtime: true})
+}
+
+// SwapHiddenXattr is [Volume.SetHiddenXattr] if the xattr has the value old, and otherwise fails
+// with EAGAIN. In old, an empty value also stands for a missing xattr. An empty val removes it.
+func (v *Volume) SwapHiddenXattr(c *Caller, ino format.Ino, name string, old, val []byte) error {
+	tags, ok := format.ParseTags(name)
+	if !ok || tags&format.TagHide == 0 || len(name) > format.MaxNameLen || len(val) > format.MaxXattrValue {
+		return syscall.EINVAL
+	}
+	x := &xattrChange{name: name, val: val, keepCtime: true, expected: &old}
+	if len(val) == 0 {
+		x.val, x.flags = nil, XattrReplace
+	}
+	return v.setXattr(c, ino, x)
+}
+
+// compareXattr returns EAGAIN unless an xattr has a value.
+func (o *op) compareXattr(s *inodeEdit, name string, want []byte) error {
+	x, start, err := o.findXattr(s.lk, s.ino, name)
+	if err != nil && err != errNoAttr {
+		return err
+	}
+	got := make([]byte, x.valLen)
+	if err := o.readXattr(s.lk, s.ino, name, x, start, got); err != nil {
+		return err
+	}
+	if !bytes.Equal(got, want) {
+		return syscall.EAGAIN
+	}
+	return nil
 }
 
 // ReadOnline is [Volume.Read] that never waits for offline data. ESTALE if it meets any, or if the

@@ -162,6 +162,7 @@ type xattrChange struct {
 	tags  tagged
 
 	keepCtime bool
+	expected  *[]byte // if set, the value that the xattr must have; a missing one counts as empty
 
 	totl, index *lock.Lock
 }
@@ -230,6 +231,11 @@ func (o *op) setXattrIn(s *inodeEdit, x *xattrChange) error {
 	}
 	if x.name == markName {
 		if err := o.checkAttached(s); err != nil {
+			return err
+		}
+	}
+	if x.expected != nil {
+		if err := o.compareXattr(s, x.name, *x.expected); err != nil {
 			return err
 		}
 	}

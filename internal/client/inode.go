@@ -145,6 +145,26 @@ func (m *Mount) RemoveHidden(ino format.Ino, name string) error {
 	return err
 }
 
+// SwapHidden gives an xattr with the tag hide a value if it has the value old, and otherwise fails
+// with EAGAIN. An empty value stands for a missing xattr. With the daemon of a release that cannot
+// compare, the call is not atomic.
+func (m *Mount) SwapHidden(ino format.Ino, name, old, value string) error {
+	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpSetHidden, Flags: ioctl.SetHiddenSwap, NameLen: uint64(len(name)),
+		Offset: uint64(len(old))}
+	if _, err := m.inodeCall(&a, []byte(name+old+value)); err != unix.ENOTTY && err != unix.EINVAL {
+		return err
+	}
+	switch now, err := m.GetXattr(ino, name); {
+	case err != nil && err != unix.ENODATA:
+		return err
+	case string(now) != old:
+		return unix.EAGAIN
+	case value == "":
+		return m.RemoveHidden(ino, name)
+	}
+	return m.SetHidden(ino, name, value, 0)
+}
+
 // someExtents is how many extents [Mount.Extents] returns at most.
 const someExtents = 128
 

@@ -37,6 +37,10 @@ const (
 	XattrsNoUser = 1
 )
 
+// SetHiddenSwap makes [OpSetHidden] compare first. The buffer has the name, then Offset bytes of
+// the value that is expected, then the new value.
+const SetHiddenSwap = 1 << 16
+
 // InodeArgs is the argument of INODE_CALL.
 type InodeArgs struct {
 	Ino     format.Ino

@@ -41,6 +41,7 @@ func TestGateway(t *testing.T) {
 		{"aligned parts", (*gateway).alignedParts},
 		{"unaligned parts", (*gateway).unalignedParts},
 		{"glacier", (*gateway).glacier},
+		{"archiver", (*gateway).archiver},
 		{"projects", (*gateway).projects},
 	} {
 		t.Run(x.name, func(t *testing.T) {

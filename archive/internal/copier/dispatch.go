@@ -30,6 +30,8 @@ type dispatch struct {
 	held   []*queue.Job
 	places map[format.Ino]string // of directories, as far as they are known
 	moved  []format.Ino
+
+	requests map[string][]format.Ino // of gateways, by the destination that a recall tries first
 }
 
 // run returns the jobs that are due now, which the worker holds. It queues the others.
@@ -49,6 +51,7 @@ func (d *dispatch) run(ctx context.Context, inos []format.Ino) ([]*queue.Job, er
 			d.later.postpone(d.dir.Policy(), "", d.env.Now().Add(retryFile), f.Ino)
 			continue
 		}
+		d.noteRequest(f)
 		// A backup does the work at once, and its rounds mark the file afterwards.
 		if hasWork := d.plan(f); !hasWork || d.backup == nil {
 			seen, weight = append(seen, f), weight+f.Weight()
@@ -65,6 +68,9 @@ func (d *dispatch) run(ctx context.Context, inos []format.Ino) ([]*queue.Job, er
 		}
 	}
 	if err := d.later.publish(d.worker); err != nil {
+		return d.held, err
+	}
+	if err := d.queueRequests(); err != nil {
 		return d.held, err
 	}
 	return d.held, d.markPlaces()

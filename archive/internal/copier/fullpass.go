@@ -125,7 +125,7 @@ func (f *fullPass) visit(file *inode.File) error {
 
 // needsWork reports whether [dispatch] would do anything new for an inode.
 func (f *fullPass) needsWork(file *inode.File) bool {
-	if _, ok := nextRule(f.env, f.policy, file); ok || f.inodes.NeedsUpdate(file) {
+	if _, ok := nextRule(f.env, f.policy, file); ok || f.inodes.NeedsUpdate(file) || file.AwaitsRecall() {
 		return true
 	}
 	return slices.ContainsFunc(WantedCopies(f.policy, file), func(want policy.Copy) bool {

@@ -44,6 +44,7 @@ type Volume interface {
 	Xattrs(ino format.Ino, withUser bool, fn func(client.Xattr) (withUser bool)) error
 	SetHidden(ino format.Ino, name, value string, flags int) error
 	RemoveHidden(ino format.Ino, name string) error
+	SwapHidden(ino format.Ino, name, old, value string) error
 	Extents(ino format.Ino, off int64) ([]client.Extent, error)
 	ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error)
 	Stage(ino format.Ino, version uint64, off int64, b []byte) error

@@ -62,6 +62,9 @@ func (f *File) Weight() int { return f.weight }
 // RuleAt returns the rule that the file has at a time, if it does not change. It is that of the
 // first name that gets copies: a link in a scratch directory must not exclude a file.
 func (f *File) RuleAt(p *policy.Policy, t time.Time) (first *policy.Rule) {
+	if f.refusesCopies() {
+		return noCopiesRule
+	}
 	for i, path := range f.rulePaths {
 		r := p.Match(&policy.File{
 			Path: path, Size: f.Size, UID: f.UID, GID: f.GID, Age: t.Sub(time.Unix(f.Mtime[0], 0)),

@@ -276,7 +276,7 @@ func (f *File) obsoleteMarks() (names []string) {
 
 // NeedsUpdate reports whether [Table.Update] would change a mark.
 func (t *Table) NeedsUpdate(f *File) bool {
-	return !t.hasWantedTotals(f) || len(f.obsoleteMarks()) > 0 ||
+	return !t.hasWantedTotals(f) || len(f.obsoleteMarks()) > 0 || f.hasStaleFlags() ||
 		slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return f.dissentsAnew(&c) })
 }
 
@@ -285,6 +285,9 @@ func (t *Table) NeedsUpdate(f *File) bool {
 // become right although f may be out of date.
 func (t *Table) Update(f *File) error {
 	if err := t.RejectDissent(f); err != nil || f.IsPathless {
+		return err
+	}
+	if err := t.ClearStaleFlags(f); err != nil {
 		return err
 	}
 	want, remove := t.wantedTotals(f, nil), f.obsoleteMarks()

@@ -199,7 +199,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 		s.AddUnreadable(first, last)
 	}
 	visit := func(f *inode.File) error {
-		if m.inodes.HasStaleTotals(f) || f.State() == inode.Pending && !f.HasTotals() {
+		if m.inodes.HasStaleTotals(f) || f.State() == inode.Pending && !f.HasTotals() || f.AwaitsRecall() {
 			if stale = append(stale, f.Ino); len(stale) == maxStale {
 				queueStale()
 			}

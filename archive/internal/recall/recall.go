@@ -309,6 +309,9 @@ func (r *Recaller) mark(rc *recall) {
 	if rc.outcome == changed {
 		return
 	}
+	if rc.outcome == failed {
+		_ = r.inodes.RefuseRequest(&f)
+	}
 	if _ = r.inodes.MarkRecall(&f, rc.err); rc.outcome == staged {
 		if f.Trust(rc.used) != inode.Verified {
 			_ = r.inodes.MarkVerified(&f, rc.used)

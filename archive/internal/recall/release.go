@@ -95,6 +95,9 @@ func (p *pass) release(ctx context.Context, f *inode.File) error {
 	if err := p.checkCopies(ctx, f); err != nil {
 		return err
 	}
+	if err := p.inodes.ClearStaleFlags(f); err != nil {
+		return err
+	}
 	if err := p.env.Volume.Release(f.Ino, f.DataVersion, f.Size); err != nil {
 		return err
 	}

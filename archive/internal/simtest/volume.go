@@ -246,6 +246,12 @@ func (v mount) RemoveHidden(ino format.Ino, name string) error {
 	return v.call("RemoveHidden", ino, name, func(r *request) error { return r.SetHiddenXattr(r.c, ino, name, nil, 0) })
 }
 
+func (v mount) SwapHidden(ino format.Ino, name, old, value string) error {
+	return v.call("SwapHidden", ino, name, func(r *request) error {
+		return r.SwapHiddenXattr(r.c, ino, name, []byte(old), []byte(value))
+	})
+}
+
 func (v mount) Extents(ino format.Ino, off int64) ([]client.Extent, error) {
 	return get(v, "Extents", ino, "", func(r *request) (list []client.Extent, _ error) {
 		found, err := r.Extents(r.c, ino, uint64(off)>>format.SmallShift, 128)

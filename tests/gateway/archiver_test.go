@@ -1,0 +1,68 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package gateway
+
+import (
+	"bytes"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"golang.org/x/sys/unix"
+)
+
+// archiver runs the gateway beside `scoutfs archive`. The parts of an upload get no copy, their
+// object does, and RestoreObject brings it back.
+func (g *gateway) archiver() {
+	const key = "joined"
+	path := filepath.Join(g.root, bucket, key)
+	g.must("archive", "init", "--to", g.TempDir(), g.mnt)
+	parts := [][]byte{random(5 << 20), random(12345)}
+	g.upload(key, parts, func() {
+		g.must("archive", "run", "--now", g.mnt)
+		uploads := filepath.Join(g.root, bucket, ".sgwtmp")
+		g.must("archive", "release", uploads)
+		if list := g.must("archive", "ls", uploads); strings.Count(list, "noarchive ") != len(parts) {
+			g.Errorf("the parts:\n%s", list)
+		}
+	})
+	g.must("archive", "run", "--now", g.mnt)
+
+	agent := exec.Command(g.scoutfs, "archive", "run", g.mnt)
+	if err := agent.Start(); err != nil {
+		g.Fatal(err)
+	}
+	defer func() {
+		_ = agent.Process.Signal(syscall.SIGTERM)
+		if err := agent.Wait(); err != nil {
+			g.Errorf("the agent: %v", err)
+		}
+	}()
+	for range 2 {
+		g.must("archive", "release", path)
+		head, err := g.s3.HeadObject(g.Context(), &s3.HeadObjectInput{Bucket: aws.String(bucket), Key: aws.String(key)})
+		if err != nil || head.StorageClass != types.StorageClassGlacier || aws.ToString(head.Restore) != "" {
+			g.Fatalf("head of a released object: %+v, %v", head, err)
+		}
+		_, err = g.s3.RestoreObject(g.Context(), &s3.RestoreObjectInput{
+			Bucket: aws.String(bucket), Key: aws.String(key), RestoreRequest: &types.RestoreRequest{Days: aws.Int32(1)},
+		})
+		if err != nil {
+			g.Fatalf("restore: %v", err)
+		}
+		for began := time.Now(); ; time.Sleep(time.Second) {
+			if _, err := unix.Getxattr(path, "scoutfs.hide.sam_flags", nil); err == unix.ENODATA {
+				break
+			}
+			if time.Since(began) > 2*time.Minute {
+				g.Fatalf("the request is still marked: %s", g.must("archive", "ls", path))
+			}
+		}
+		g.same(key, bytes.Join(parts, nil))
+	}
+}
