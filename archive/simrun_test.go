@@ -141,6 +141,9 @@ func newSimRun(t *testing.T, c simCase) *simRun {
 		simCase: c, t: t, world: newWorld(t, testvolume.Options{}), a: new(simMachine), b: new(simMachine),
 		mounting: env.NewLock(1), paused: make(map[*simtest.Process]int), keepsDeleted: true,
 	}
+	if c.seed%2 == 0 {
+		r.world.store2.Set(simtest.Condition{Traits: coldBucket.Traits})
+	}
 	r.a.now.Store(r.world.host)
 	r.b.now.Store(r.world.another("second"))
 	r.uids.Store(1000)

@@ -4,6 +4,7 @@ package objects
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/xml"
@@ -46,6 +47,7 @@ type fakeUpload struct {
 	key       string
 	object    fakeObject // all but the data
 	parts     map[int][]byte
+	sums      map[int]string // the CRC32C that each part came with
 	initiated time.Time
 }
 
@@ -101,6 +103,10 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	} else if want := r.Header.Get("X-Amz-Content-Sha256"); want != hex.EncodeToString(sum[:]) &&
 		(r.TLS == nil || want != "UNSIGNED-PAYLOAD") || sent != "" && sent != *checksum(body) {
+		refuse(w, 400, "BadDigest")
+		return
+	}
+	if _, want := noChecksums.sums(body); cmp.Or(r.Header.Get("Content-Md5"), *want) != *want {
 		refuse(w, 400, "BadDigest")
 		return
 	}
@@ -234,7 +240,10 @@ func (f *fakeS3) serveUpload(w http.ResponseWriter, r *http.Request, key string,
 		fmt.Fprint(w, "<ListPartsResult></ListPartsResult>")
 	case op == "PUT uploadId":
 		nr, _ := strconv.Atoi(r.URL.Query().Get("partNumber"))
-		u.parts[nr] = body
+		if u.parts[nr] = body; u.sums == nil {
+			u.sums = map[int]string{}
+		}
+		u.sums[nr] = r.Header.Get("X-Amz-Checksum-Crc32c")
 		w.Header().Set("ETag", strconv.Itoa(nr))
 	case op == "DELETE uploadId":
 		delete(f.uploads, id)
@@ -259,7 +268,7 @@ func (f *fakeS3) complete(w http.ResponseWriter, id string, u *fakeUpload, body 
 		return
 	}
 	for i, p := range in.Part {
-		if p.PartNumber != i+1 || p.ChecksumCRC32C != *checksum(u.parts[p.PartNumber]) {
+		if p.PartNumber != i+1 || p.ChecksumCRC32C != u.sums[p.PartNumber] {
 			refuse(w, 400, "InvalidPart")
 			return
 		}

@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -18,16 +19,15 @@ import (
 	"github.com/aws/smithy-go"
 )
 
-// warmDays is how long an object that Warm asked for stays readable.
-const warmDays = 7
-
 // bucket is a Store in an S3 bucket, below a prefix.
 type bucket struct {
 	s3Address
 	client *s3.Client
 	marked atomic.Bool  // the marker was there; looked for again when an object is missing
 	swept  atomic.Int64 // when leftovers were last looked for, Unix seconds
-	plain  atomic.Bool  // the server refuses conditional requests
+
+	refused     atomic.Uint32 // the dialect of the server
+	coldClasses sync.Map      // the names of the server's own classes that have turned out to be cold
 }
 
 func openBucket(ctx context.Context, address string) (Store, error) {
@@ -37,6 +37,8 @@ func openBucket(ctx context.Context, address string) (Store, error) {
 	}
 	b := &bucket{s3Address: a}
 	if err := b.connect(); err != nil {
+		// Without the class, since it may be a misplaced secret that connect has refused.
+		b.class = ""
 		return nil, errorOf(b, "open", "", err)
 	}
 	// A listing, since the response to HEAD does not tell a missing bucket from a missing object.
@@ -97,50 +99,13 @@ func (b *bucket) Stat(ctx context.Context, key string) (info Info, err error) {
 		var out *s3.HeadObjectOutput
 		if out, err = b.head(ctx, key); err == nil {
 			return Info{
-				Key: key, Size: aws.ToInt64(out.ContentLength), Modified: aws.ToTime(out.LastModified), Cold: cold(out),
+				Key: key, Size: aws.ToInt64(out.ContentLength), Modified: aws.ToTime(out.LastModified),
+				Cold: b.cold(out),
 			}, nil
 		}
 		err = b.missing(ctx, key, err)
 	}
 	return info, errorOf(b, "stat", key, err)
-}
-
-// cold says if an object is in a class from which it cannot be read, and no readable copy was made.
-func cold(out *s3.HeadObjectOutput) bool {
-	return (coldClass(string(out.StorageClass)) || out.ArchiveStatus != "") &&
-		!strings.Contains(aws.ToString(out.Restore), `ongoing-request="false"`)
-}
-
-func coldClass(class string) bool {
-	return class == string(types.StorageClassGlacier) || class == string(types.StorageClassDeepArchive)
-}
-
-func (b *bucket) Warm(ctx context.Context, key string) error {
-	return errorOf(b, "warm", key, b.warm(ctx, key))
-}
-
-func (b *bucket) warm(ctx context.Context, key string) error {
-	if err := b.check(ctx, key); err != nil {
-		return err
-	}
-	out, err := b.head(ctx, key)
-	if err != nil {
-		return b.missing(ctx, key, err)
-	}
-	if !cold(out) || out.Restore != nil && strings.Contains(*out.Restore, `ongoing-request="true"`) {
-		return nil
-	}
-	request := &types.RestoreRequest{}
-	if out.ArchiveStatus == "" { // else it moves to a readable class for good
-		request.Days = aws.Int32(warmDays)
-	}
-	_, err = b.client.RestoreObject(ctx, &s3.RestoreObjectInput{
-		Bucket: &b.bucket, Key: b.name(key), RestoreRequest: request,
-	}, withoutData)
-	if hasCode(err, "RestoreAlreadyInProgress") {
-		return nil
-	}
-	return cause(ctx, err)
 }
 
 func hasCode(err error, codes ...string) bool {
@@ -187,7 +152,7 @@ func (b *bucket) List(ctx context.Context, prefix string) iter.Seq2[Info, error]
 				warm := o.RestoreStatus != nil && !aws.ToBool(o.RestoreStatus.IsRestoreInProgress)
 				info := Info{
 					Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
-					Cold: coldClass(string(o.StorageClass)) && !warm,
+					Cold: b.isColdClass(string(o.StorageClass)) && !warm,
 				}
 				if !yield(info, nil) {
 					return

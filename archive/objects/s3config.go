@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -19,83 +18,9 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"scoutfs/internal/userinput"
 )
-
-// s3Address is what an address says, see parseAddress.
-type s3Address struct {
-	bucket, prefix            string
-	endpoint, region, profile string
-	class                     types.StorageClass
-	pathStyle                 string // "", "true" or "false"
-}
-
-// parseAddress reads s3://BUCKET/PREFIX?OPTION=VALUE&… with the options endpoint, region, profile,
-// class and path-style. No error repeats the address: people put secrets into it.
-func parseAddress(address string) (a s3Address, err error) {
-	u, err := url.Parse(address)
-	if err != nil || u.Host == "" || u.User != nil || u.Port() != "" || u.Fragment != "" {
-		return a, errors.New("the address must be s3://BUCKET/PREFIX?endpoint=URL&region=REGION without user or " +
-			"password: credentials come from the environment or ~/.aws/credentials")
-	}
-	a.bucket, a.prefix = u.Host, strings.Trim(u.Path, "/")
-	if a.prefix != "" && (checkKey(a.prefix) != nil || len(a.prefix) > 1024-maxKey-1) {
-		return a, errors.New("the prefix in the address is not valid")
-	}
-	query, err := url.ParseQuery(u.RawQuery)
-	if err != nil {
-		return a, errors.New("the options in the address are not valid: write them as NAME=VALUE&NAME=VALUE")
-	}
-	options := map[string]*string{
-		"endpoint": &a.endpoint, "region": &a.region, "profile": &a.profile, "class": (*string)(&a.class),
-		"path-style": &a.pathStyle,
-	}
-	for name, values := range query {
-		option := options[name]
-		if option == nil || len(values) != 1 {
-			return a, fmt.Errorf("the address has an unknown or repeated option %q: there are endpoint, region, "+
-				"profile, class and path-style", name)
-		}
-		*option = values[0]
-	}
-	if a.class != "" && !slices.Contains(a.class.Values(), a.class) {
-		return a, fmt.Errorf("the address has an unknown storage class: there are %v", a.class.Values())
-	}
-	if _, err := strconv.ParseBool(cmp.Or(a.pathStyle, "true")); err != nil {
-		return a, errors.New("path-style in the address must be true or false")
-	}
-	return a, a.checkEndpoint()
-}
-
-func (a *s3Address) checkEndpoint() error {
-	if a.endpoint == "" {
-		return nil
-	}
-	u, err := url.Parse(a.endpoint)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" {
-		return errors.New("the endpoint must be http://HOST:PORT or https://HOST:PORT without user or password")
-	}
-	return nil
-}
-
-func (a *s3Address) String() string {
-	q := url.Values{}
-	for name, value := range map[string]string{
-		"endpoint": a.endpoint, "region": a.region, "profile": a.profile, "class": string(a.class),
-		"path-style": a.pathStyle,
-	} {
-		if value != "" {
-			q.Set(name, value)
-		}
-	}
-	u := url.URL{
-		Scheme: "s3", Host: a.bucket, Path: a.prefix,
-		RawQuery: strings.NewReplacer("%3A", ":", "%2F", "/").Replace(q.Encode()),
-	}
-	return u.String()
-}
 
 // profile is the settings of one profile in the files of AWS.
 type profile map[string]string
@@ -200,6 +125,14 @@ func (b *bucket) connect() error {
 	a.endpoint = cmp.Or(a.endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), p["endpoint_url"])
 	if err := a.checkEndpoint(); err != nil {
 		return err
+	}
+	if a.endpoint == "" && !isClassOfAWS(a.class) {
+		return fmt.Errorf("the address has a storage class that AWS lacks: give an endpoint, or choose one of %v",
+			a.class.Values())
+	}
+	wanted := cmp.Or(os.Getenv("AWS_REQUEST_CHECKSUM_CALCULATION"), p["request_checksum_calculation"])
+	if a.checksum == "md5" || a.checksum == "" && strings.EqualFold(wanted, "when_required") {
+		b.refused.Store(uint32(noChecksums))
 	}
 	web, err := newHTTP(cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p["ca_bundle"]))
 	if err != nil {

@@ -89,14 +89,6 @@ func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64
 	return err
 }
 
-// condition lets the server refuse the object if there is one with its key.
-func (u *s3Upload) condition() *string {
-	if u.plain.Load() {
-		return nil
-	}
-	return aws.String("*")
-}
-
 func (u *s3Upload) storageClass() types.StorageClass {
 	if u.key == Marker || strings.HasPrefix(u.key, Readable) {
 		return "" // it must be readable at any time
@@ -111,10 +103,12 @@ func checksum(b []byte) *string {
 }
 
 func (u *s3Upload) whole(ctx context.Context, b []byte) error {
-	return u.finish(ctx, func() error {
+	return u.finish(ctx, noConditions|noChecksums, func(d dialect) error {
+		crc, md5 := d.sums(b)
 		_, err := u.client.PutObject(ctx, &s3.PutObjectInput{
-			Bucket: &u.bucket.bucket, Key: u.name(u.key), Body: bytes.NewReader(b), ChecksumCRC32C: checksum(b),
-			IfNoneMatch: u.condition(), StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
+			Bucket: &u.bucket.bucket, Key: u.name(u.key), Body: bytes.NewReader(b),
+			ChecksumCRC32C: crc, ContentMD5: md5,
+			IfNoneMatch: d.condition(), StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
 		}, wholeObject)
 		return err
 	})
@@ -122,11 +116,8 @@ func (u *s3Upload) whole(ctx context.Context, b []byte) error {
 
 // finish sends the request that makes the object appear. If it fails, the object may be there
 // nevertheless: the response was lost, and the request repeated.
-func (u *s3Upload) finish(ctx context.Context, send func() error) error {
-	err := send()
-	if hasCode(err, "NotImplemented") && !u.plain.Swap(true) {
-		err = send()
-	}
+func (u *s3Upload) finish(ctx context.Context, uses dialect, send func(dialect) error) error {
+	err := u.negotiate(uses, send)
 	if err == nil || ctx.Err() != nil {
 		return cause(ctx, err)
 	}
@@ -139,10 +130,18 @@ func (u *s3Upload) finish(ctx context.Context, send func() error) error {
 }
 
 func (u *s3Upload) inParts(ctx context.Context, first []byte, body io.Reader) error {
-	out, err := u.client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
-		Bucket: &u.bucket.bucket, Key: u.name(u.key), ChecksumAlgorithm: types.ChecksumAlgorithmCrc32c,
-		StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
-	}, withoutData)
+	var out *s3.CreateMultipartUploadOutput
+	err := u.negotiate(noChecksums, func(d dialect) (err error) {
+		in := &s3.CreateMultipartUploadInput{
+			Bucket: &u.bucket.bucket, Key: u.name(u.key), StorageClass: u.storageClass(),
+			Metadata: map[string]string{idMeta: u.id},
+		}
+		if d&noChecksums == 0 {
+			in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
+		}
+		out, err = u.client.CreateMultipartUpload(ctx, in, withoutData)
+		return err
+	})
 	if err != nil {
 		return cause(ctx, err)
 	}
@@ -204,21 +203,25 @@ func (u *s3Upload) sendParts(ctx context.Context, id *string, b []byte, body io.
 }
 
 func (u *s3Upload) sendPart(ctx context.Context, id *string, nr int32, b []byte) (types.CompletedPart, error) {
-	sum := checksum(b)
-	out, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
-		Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: bytes.NewReader(b),
-		ChecksumCRC32C: sum,
-	}, onePart)
-	if err != nil {
-		return types.CompletedPart{}, err
-	}
-	return types.CompletedPart{PartNumber: &nr, ETag: out.ETag, ChecksumCRC32C: sum}, nil
+	var part types.CompletedPart
+	err := u.negotiate(noChecksums, func(d dialect) error {
+		crc, md5 := d.sums(b)
+		out, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
+			Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: bytes.NewReader(b),
+			ChecksumCRC32C: crc, ContentMD5: md5,
+		}, onePart)
+		if err == nil {
+			part = types.CompletedPart{PartNumber: &nr, ETag: out.ETag, ChecksumCRC32C: crc}
+		}
+		return err
+	})
+	return part, err
 }
 
 func (u *s3Upload) complete(ctx context.Context, id *string, parts []types.CompletedPart) error {
-	return u.finish(ctx, func() error {
+	return u.finish(ctx, noConditions, func(d dialect) error {
 		_, err := u.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
-			Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, IfNoneMatch: u.condition(),
+			Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, IfNoneMatch: d.condition(),
 			MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
 		}, assembly)
 		return err

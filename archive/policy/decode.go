@@ -116,6 +116,8 @@ func isSetting(t reflect.Type, key []string) bool {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice:
 		return isSetting(t.Elem(), key)
+	case reflect.Map:
+		return isSetting(t.Elem(), key[1:])
 	case reflect.Struct:
 		lower := strings.ToLower(key[0])
 		return slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool {
@@ -146,6 +148,9 @@ func explainType(message string) string {
 	m := wrongType.FindStringSubmatch(message)
 	if m == nil {
 		return message
+	}
+	if strings.Contains(message, "Write policy.Size") {
+		return `the value must be a table such as { write = "50M" }`
 	}
 	return "the value must be " + cmp.Or(valueForms[m[1]], "of another type: see doc/archive.md")
 }

@@ -35,11 +35,15 @@ scrub_rate = "20M"
 // MaxSize is the length of the longest policy file: the last good one is kept in an xattr.
 const MaxSize = 60000
 
+// minRate is the lowest limit of a destination, in bytes a second. A lower one lacks its unit.
+const minRate = 1024
+
 // Policy is a valid policy file.
 type Policy struct {
-	Text         string            `toml:"-"` // without the credentials that its comments may have
-	Destinations map[string]string // addresses by name
-	Rules        []Rule            `toml:"rule"`
+	Text         string                                `toml:"-"` // without the credentials that its comments may have
+	Destinations map[string]string                     // addresses by name
+	Limits       map[string]struct{ Read, Write Size } // bytes a second by destination; 0 for no limit
+	Rules        []Rule                                `toml:"rule"`
 	Objects      struct {
 		Size  Size
 		Files int
@@ -177,6 +181,17 @@ func (p *Policy) validate() error {
 		if redactAddress(address) != address {
 			return fmt.Errorf("destination %s: write the address without user or password, and without keys, "+
 				"since dumps keep the policy: credentials come from the environment or ~/.aws/credentials", name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.Limits)) {
+		if p.Destinations[name] == "" {
+			return fmt.Errorf("limits: there is no destination %q, only %s", hideAddress(name),
+				strings.Join(p.Names(), ", "))
+		}
+		for _, rate := range []Size{p.Limits[name].Read, p.Limits[name].Write} {
+			if rate.Bytes != 0 && rate.Bytes < minRate {
+				return fmt.Errorf(`limits.%s: a rate must be at least "1K" bytes a second, or "0" for no limit`, name)
+			}
 		}
 	}
 	for _, by := range p.Quota.By {

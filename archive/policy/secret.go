@@ -13,9 +13,10 @@ import (
 // Addresses with credentials are taken apart by hand: people paste secrets with slashes and other
 // reserved characters, so that these addresses are often no valid URLs.
 var (
-	anyURL       = regexp.MustCompile(`(?i)(s3|https?)://\S*[^\s"',}]`)
-	scheme       = regexp.MustCompile(`(?i)^[a-z0-9]+://`)
-	knownOption  = regexp.MustCompile(`(?i)[?&](endpoint|region|profile|class|path-style)=`)
+	anyURL      = regexp.MustCompile(`(?i)(s3|https?)://\S*[^\s"',}]`)
+	scheme      = regexp.MustCompile(`(?i)^[a-z0-9]+://`)
+	knownOption = regexp.MustCompile(
+		`(?i)[?&](endpoint|region|profile|class|path-style|checksum|tier|verify|indexes)=`)
 	secretOption = regexp.MustCompile(
 		`(?i)[?&;#][\w.-]*(key|secret|token|pass|pwd|cred|auth|sig|user|login)[\w.-]*[=:]`)
 	hostAndPort = regexp.MustCompile(`^(\[[^@]*\]|[^:@]*)(:\d*)?$`)

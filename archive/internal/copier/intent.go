@@ -80,7 +80,7 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 }
 
 // record reads a new object back, writes its copies into the xattrs of the files, and removes the
-// intent. Copies in a cold object stay unverified.
+// intent. Copies in a cold object stay unverified, unless the destination trusts its uploads.
 func (c *Copier) record(ctx context.Context, s destination.Store, in intent, items []*item, r *env.Report) error {
 	v := c.env.Volume
 	if err := env.Ignore(c.readBack(ctx, s, in.Place, items), objects.ErrCold); err != nil {
@@ -111,12 +111,21 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 	if err != nil {
 		return err
 	}
+	traits, readIndex := s.Traits(), s.ReadInnerIndex
+	if traits.TrustsUploads && traits.WarmIndexes {
+		readIndex = s.ReadIndex
+	}
 	// The first entry comes after the checksum of all was compared.
-	err = s.ReadIndex(ctx, info, func(uint64, *container.Entry) error { return fs.SkipAll })
+	if traits.WarmIndexes || !traits.TrustsUploads {
+		err = readIndex(ctx, info, func(uint64, *container.Entry) error { return fs.SkipAll })
+	}
 	if env.Ignore(err, fs.SkipAll) != nil {
 		return err
 	}
 	items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.err != nil || it.copy == nil })
+	if traits.TrustsUploads {
+		return c.trust(info, items)
+	}
 	from := c.destinations.NewFetcher()
 	defer from.Close()
 	for _, it := range items {
@@ -130,6 +139,19 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 		if err != nil {
 			return err
 		}
+		it.copy.Verified = c.env.Now().Unix()
+	}
+	return nil
+}
+
+// trust counts the copies in a new object as verified without reading them.
+func (c *Copier) trust(o objects.Info, items []*item) error {
+	for _, it := range items {
+		if env.SumOf(it.copy.Offset, destination.StoredBytes(it.copy)) > o.Size {
+			return fmt.Errorf("the object is too short: %w", container.ErrDamaged)
+		}
+	}
+	for _, it := range items {
 		it.copy.Verified = c.env.Now().Unix()
 	}
 	return nil

@@ -3,6 +3,7 @@
 package copier
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -70,7 +71,16 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout,
 	if !slices.ContainsFunc(items, func(it *item) bool { return it.err == nil }) {
 		return errLeftOut
 	}
-	return w.Close()
+	if !s.Traits().WarmIndexes {
+		return w.Close()
+	}
+	// The index comes first, so that a restore never meets a cold object without it.
+	var tail bytes.Buffer
+	out = io.MultiWriter(out, &tail)
+	if err := w.Close(); err != nil {
+		return err
+	}
+	return s.PutIndex(ctx, at.Object, w.Size(), tail.Bytes())
 }
 
 // sizeOf returns the size of an object with one file. A store must know it in advance if that is

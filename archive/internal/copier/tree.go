@@ -96,7 +96,7 @@ func (l *layout) writeTree(ctx context.Context, s destination.Store, id string, 
 	if err == nil {
 		err = w.Close()
 	}
-	if err := end(err); err != nil {
+	if err := end(err); err != nil || s.Traits().TrustsUploads {
 		return err
 	}
 	body, done, err := s.Open(ctx, key, 0, -1)

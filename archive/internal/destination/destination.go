@@ -144,8 +144,10 @@ func (set *Set) Store(ctx context.Context, name string) (Store, error) {
 	}
 	set.mu.Lock()
 	defer set.mu.Unlock()
-	d.store = s
-	return s, nil
+	if d.store.raw == nil { // all callers must share the limits
+		d.store = set.limited(s, name)
+	}
+	return d.store, nil
 }
 
 // Checked is Store that reads the marker again: two disks of this archive may have changed places.

@@ -118,7 +118,10 @@ func (w *watchdog) explain(s Store, err error) error {
 }
 
 // Store adds time limits to a store, so that one that hangs fails.
-type Store struct{ raw objects.Store }
+type Store struct {
+	raw           objects.Store
+	reads, writes *limiter // nil without a policy
+}
 
 // String returns the address, without secrets.
 func (s Store) String() string { return s.raw.String() }
@@ -157,19 +160,19 @@ func (s Store) Open(ctx context.Context, key string, off, n int64) (_ io.Reader,
 	dog := newWatchdog(ctx)
 	body, err := s.raw.Open(dog.ctx, key, off, n)
 	if errors.Is(err, objects.ErrCold) {
-		err = env.First(s.raw.Warm(dog.ctx, key), err)
+		err = env.First(s.raw.Warm(dog.ctx, key), explainCold(key, err))
 	}
 	if err != nil {
 		defer dog.stop()
 		return nil, nil, dog.explain(s, err)
 	}
 	dog.pause()
-	return env.ReaderFunc(func(b []byte) (int, error) {
+	return s.reads.reader(ctx, key, env.ReaderFunc(func(b []byte) (int, error) {
 		dog.restart(0)
 		defer dog.pause()
 		n, err := body.Read(b)
 		return n, dog.explain(s, err)
-	}), func() { body.Close(); dog.stop() }, nil
+	})), func() { body.Close(); dog.stop() }, nil
 }
 
 // get reads at most n bytes of an object. It expects about size of them.
@@ -211,11 +214,6 @@ func (s Store) GetJSON(ctx context.Context, key string, v any) error {
 	return nil
 }
 
-// ReadIndex calls fn for the entries of an object.
-func (s Store) ReadIndex(ctx context.Context, o objects.Info, fn func(fsid uint64, e *container.Entry) error) error {
-	return container.ReadIndex(o.Size, func(off, n int64) ([]byte, error) { return s.get(ctx, o.Key, off, n, n) }, fn)
-}
-
 // Create starts an object, of unknown size if that is -1. end stores the object if it gets nil, and
 // otherwise drops it.
 func (s Store) Create(ctx context.Context, key string, size int64) (_ io.Writer, end func(error) error) {
@@ -224,10 +222,10 @@ func (s Store) Create(ctx context.Context, key string, size int64) (_ io.Writer,
 	stored := make(chan error, 1)
 	go func() {
 		defer dog.stop()
-		read := int64(0)
+		read, body := int64(0), s.writes.reader(ctx, key, r)
 		err := s.raw.Put(dog.ctx, key, env.ReaderFunc(func(b []byte) (int, error) {
 			dog.pause()
-			n, err := r.Read(b)
+			n, err := body.Read(b)
 			read += int64(n)
 			dog.restart(time.Duration(read) * 10) // a server may assemble parts at 100 MB/s
 			return n, err

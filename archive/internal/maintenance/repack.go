@@ -67,6 +67,9 @@ func (p *repacker) run(ctx context.Context, dumpErr error) error {
 			return err
 		}
 	}
+	if err := p.deleteStrayIndexes(ctx); err != nil {
+		return err
+	}
 	if err := p.evacuate(ctx); err != nil {
 		return err
 	}

@@ -51,6 +51,10 @@ func (m *Tasks) verify(ctx context.Context, o Options, r *env.Report) (err error
 		var walked env.Report
 		walkErr := v.run(ctx, o.Paths, &walked)
 		cold.Add(v.cold)
+		if v.unread > 0 {
+			m.env.Log.Warn("cold copies are present, and were not read: to read them, put verify=read into the address",
+				"destination", name, "copies", v.unread)
+		}
 		m.env.Add(r, env.Report{Objects: int64(len(v.seen))})
 		if errors.Is(walkErr, destination.ErrStalled) {
 			m.env.Fail(r, "the other copies in a destination are not verified", name, walkErr)
@@ -76,6 +80,7 @@ type verifier struct {
 	memory int
 	seen   map[string]bool // objects
 	cold   int64           // copies
+	unread int64           // copies that skipCold has left out
 }
 
 func (v *verifier) run(ctx context.Context, paths []string, walked *env.Report) error {
@@ -116,6 +121,10 @@ func (v *verifier) reportDissent(f *inode.File, object string) {
 // flush verifies the copies that were added. It fails if the destination hangs, since each further
 // object would take minutes.
 func (v *verifier) flush(ctx context.Context) error {
+	if err := v.skipCold(ctx); err != nil {
+		v.checks, v.memory = nil, 0
+		return err
+	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	v.inodes.Verify(ctx, v.checks, v.pace, func(c inode.Check, err error) {

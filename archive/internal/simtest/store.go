@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/progress"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
 
@@ -36,7 +37,8 @@ type Condition struct {
 	Bandwidth int64         // bytes a second, for each transfer
 	Cold      time.Duration // how long Warm takes; with 0 no object is cold
 	Down      bool          // calls fail with ECONNREFUSED
-	Hung      bool          // calls wait until that changes, or their context is done
+	Traits    traits.Traits
+	Hung      bool // calls wait until that changes, or their context is done
 }
 
 type object struct {
@@ -115,7 +117,9 @@ func (s *Store) Rot(part []byte) (keys []string) {
 func (s *Store) Clone() *Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return &Store{objects: maps.Clone(s.objects), changed: make(chan struct{})}
+	return &Store{
+		objects: maps.Clone(s.objects), condition: Condition{Traits: s.condition.Traits}, changed: make(chan struct{}),
+	}
 }
 
 // reach waits while the store hangs, and returns its condition.
@@ -201,6 +205,14 @@ type storeClient struct {
 }
 
 func (c storeClient) String() string { return c.address }
+
+// Traits is for [traits.Of].
+func (c storeClient) Traits() traits.Traits {
+	s := c.store()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.condition.Traits
+}
 
 func (c storeClient) store() *Store { return c.p.Host.site.Store(c.address) }
 

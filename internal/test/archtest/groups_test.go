@@ -103,6 +103,7 @@ var groups = []group{
 		"internal/changes",
 		"internal/quotarule",
 		"archive/internal/progress",
+		"archive/internal/traits",
 		"archive/internal/sparse",
 		"archive/internal/spill",
 		"archive/policy",

@@ -1,0 +1,165 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/objects"
+)
+
+// coldBucket is what class=DEEP_ARCHIVE makes of a destination.
+var coldBucket = simtest.Condition{Cold: time.Minute, Traits: traits.Traits{TrustsUploads: true, WarmIndexes: true}}
+
+func isOfColdObject(c simtest.Call, op string) bool {
+	return c.Op == op && c.Store == store2 && strings.HasPrefix(c.Name, destination.ObjectsPrefix)
+}
+
+// runWithoutFetch runs commands that must succeed without a read of an object of copy2.
+func (h *host) runWithoutFetch(commands ...command) {
+	h.t.Helper()
+	for i, c := range commands {
+		p := h.Process()
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if isOfColdObject(c, "store.Open") {
+				h.t.Errorf("command %d reads %s", i+1, c.Name)
+			}
+			return do()
+		})
+		if err := failureOf(runIn(p, c)); err != nil {
+			h.t.Fatalf("command %d: %v", i+1, err)
+		}
+	}
+}
+
+func TestColdDestination(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.store2.Set(coldBucket)
+		w.writeText("dir/old", "old")
+		w.runWithoutFetch(runNow, task("dump"))
+		w.writeText("dir/new", "new")
+		w.Rename("dir", "moved")
+		w.runWithoutFetch(runNow, task("verify"), release("."))
+		w.expectState(Released, "moved/old", "moved/new")
+
+		restored := w.restore(false, store2)
+		restored.expectNames("moved", "new old")
+		restored.startAgent()
+		restored.expectTexts("moved/old", "old", "moved/new", "new")
+	})
+}
+
+func TestVerifyMissesColdObject(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.store2.Set(coldBucket)
+		w.archiveAlone("a", 100)
+		w.store2.Remove(w.store2.Keys(destination.ObjectsPrefix)[0])
+		w.expectFailure(task("verify"), "")
+		w.expectState(Damaged, "a")
+
+		w.run(runNow, task("repack"))
+		if keys := w.store2.Keys(destination.IndexesPrefix); len(keys) != 1 {
+			t.Errorf("the warm indexes are %v", keys)
+		}
+	})
+}
+
+// TestDamagedWarmIndex: the index in the object takes the place of a warm one.
+func TestDamagedWarmIndex(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.store2.Set(coldBucket)
+		w.archiveAlone("a", 100)
+		key := w.store2.Keys(destination.IndexesPrefix)[0]
+		w.store2.SetBytes(key, w.store2.Bytes(key)[1:])
+		if failureOf(w.emptyVolume("early").tryRestore(false, store2)) == nil {
+			t.Error("the restore has succeeded without an index")
+		}
+		time.Sleep(coldBucket.Cold)
+		w.restore(false, store2).Stat("a")
+	})
+}
+
+// TestColdUploadInterrupted: no object is left without its warm index, and none is fetched.
+func TestColdUploadInterrupted(t *testing.T) {
+	for _, prefix := range []string{destination.IndexesPrefix, destination.ObjectsPrefix} {
+		for _, isKilled := range []bool{false, true} {
+			simulate(t, func(t *testing.T, w *world) {
+				w.store2.Set(coldBucket)
+				w.writeText("a", "a")
+				var isHit atomic.Bool
+				p := w.Process()
+				p.SetHook(func(c simtest.Call, do func() error) error {
+					err := do()
+					if c.Op != "store.Put" || c.Store != store2 || !strings.HasPrefix(c.Name, prefix) {
+						return err
+					}
+					if isHit.Store(true); isKilled {
+						p.Kill()
+					}
+					return syscall.EIO
+				})
+				if failureOf(runIn(p, runNow)) == nil || !isHit.Load() {
+					t.Fatal("the fault was not reached")
+				}
+				time.Sleep(simLease)
+				w.runWithoutFetch(runNow)
+				w.expectState(Releasable, "a")
+				w.restore(false, store2).Stat("a")
+			})
+		}
+	}
+}
+
+func TestLifecycleRuleIsNamed(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.writeText("a", "a")
+		for _, prefix := range []string{objects.Marker, destination.OwnersPrefix} {
+			p := w.Process()
+			p.SetHook(func(c simtest.Call, do func() error) error {
+				if c.Op == "store.Open" && c.Store == store2 && strings.HasPrefix(c.Name, prefix) {
+					return objects.ErrCold
+				}
+				return do()
+			})
+			err := failureOf(runIn(p, runNow))
+			if err == nil || !strings.Contains(err.Error(), "lifecycle rule") {
+				t.Errorf("%s is cold: %v", prefix, err)
+			}
+		}
+	})
+}
+
+// TestRateLimits: the transfers of a destination share its rate, and no other destination is
+// slower.
+func TestRateLimits(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.EditPolicy("[objects]", "[limits]\ncopy1 = { write = \"4K\", read = \"1K\" }\n[objects]",
+			`size = "256M"`, `size = "100K"`)
+		w.Write("a", contents("a", 200<<10))
+		w.Write("b", contents("b", 200<<10))
+		var written [2]atomic.Int64 // seconds from the start to the last object
+		p, start := w.Process(), time.Now()
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "store.Put" {
+				written[slices.Index([]string{store1, store2}, c.Store)].Store(int64(time.Since(start).Seconds()))
+			}
+			return do()
+		})
+		if err := failureOf(runIn(p, runNow)); err != nil {
+			t.Fatal(err)
+		}
+		limited, free, all := written[0].Load(), written[1].Load(), time.Since(start).Seconds()
+		if limited < 100 || limited > 120 || free > 10 || all < 500 || all > 560 {
+			t.Errorf("the writes took %d s and %d s, and with the reads %.0f s", limited, free, all)
+		}
+		w.expectState(Releasable, "a", "b")
+	})
+}

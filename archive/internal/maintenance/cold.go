@@ -1,0 +1,86 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package maintenance
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"scoutfs/archive/internal/copier"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/objects"
+)
+
+// skipCold drops the checks of good copies in cold objects, if the destination trusts its uploads.
+// A copy whose object is gone or too short is still read, and so gets its mark.
+func (v *verifier) skipCold(ctx context.Context) error {
+	if len(v.checks) == 0 {
+		return nil
+	}
+	s, err := v.destinations.Store(ctx, v.name)
+	if env.Is(err, destination.ErrStalled) {
+		return err
+	}
+	if err != nil || !s.Traits().TrustsUploads {
+		return nil // the reads report the error
+	}
+	infos := make(map[string]objects.Info)
+	for _, c := range v.checks {
+		if _, ok := infos[c.Copy.Object]; ok {
+			continue
+		}
+		infos[c.Copy.Object], err = s.Stat(ctx, destination.ObjectKey(c.Copy.Object))
+		if env.Is(err, destination.ErrStalled) {
+			return err
+		}
+	}
+	v.checks = slices.DeleteFunc(v.checks, func(c inode.Check) bool {
+		o := infos[c.Copy.Object]
+		if !o.Cold || c.Copy.Damaged || c.Copy.Verified == 0 ||
+			env.SumOf(c.Copy.Offset, destination.StoredBytes(c.Copy)) > o.Size {
+			return false
+		}
+		v.seen[c.Copy.Object] = true
+		v.unread++
+		return true
+	})
+	return nil
+}
+
+// deleteStrayIndexes deletes the warm indexes whose objects are gone. An index is stored before its
+// object, so the intents are listed between the two.
+func (p *repacker) deleteStrayIndexes(ctx context.Context) error {
+	indexes, err := p.store.List(ctx, destination.IndexesPrefix)
+	if err != nil || len(indexes) == 0 {
+		return err
+	}
+	isUsed, err := copier.Unrecorded(p.dir)
+	if err != nil {
+		return err
+	}
+	list, err := p.store.List(ctx, destination.ObjectsPrefix)
+	if err != nil {
+		return err
+	}
+	for _, o := range list {
+		isUsed[destination.Place{Destination: p.name, Object: destination.ObjectID(o.Key)}] = true
+	}
+	indexes = slices.DeleteFunc(indexes, func(o objects.Info) bool {
+		id := strings.TrimPrefix(o.Key, destination.IndexesPrefix)
+		return isUsed[destination.Place{Destination: p.name, Object: id}]
+	})
+	for batch := range slices.Chunk(indexes, deleteBatch) {
+		if err := p.mayDelete(ctx); err != nil {
+			return err
+		}
+		for _, o := range batch {
+			if err := p.store.Delete(ctx, o.Key); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"scoutfs/archive/internal/traits"
+)
+
+// s3Address is what an address says, see [Open].
+type s3Address struct {
+	bucket, prefix            string
+	endpoint, region, profile string
+	class                     types.StorageClass
+	pathStyle                 string // "", "true" or "false"
+
+	// These are empty, or one of their choices.
+	checksum, tier, verify, indexes string
+}
+
+// option is an option of an address.
+type option struct {
+	value   *string
+	choices []string // in lower case; nil for any value
+}
+
+func (a *s3Address) options() map[string]option {
+	return map[string]option{
+		"endpoint": {value: &a.endpoint}, "region": {value: &a.region}, "profile": {value: &a.profile},
+		"class": {value: (*string)(&a.class)}, "path-style": {value: &a.pathStyle},
+		"checksum": {&a.checksum, []string{"crc32c", "md5"}},
+		"tier":     {&a.tier, []string{"bulk", "standard", "expedited"}},
+		"verify":   {&a.verify, []string{"read", "upload"}},
+		"indexes":  {&a.indexes, []string{"warm", "inside"}},
+	}
+}
+
+var className = regexp.MustCompile(`^[\w.-]{0,64}$`)
+
+// parseAddress reads s3://BUCKET/PREFIX?OPTION=VALUE&…. No error repeats the address: people put
+// secrets into it.
+func parseAddress(address string) (a s3Address, err error) {
+	u, err := url.Parse(address)
+	if err != nil || u.Host == "" || u.User != nil || u.Port() != "" || u.Fragment != "" {
+		return a, errors.New("the address must be s3://BUCKET/PREFIX?endpoint=URL&region=REGION without user or " +
+			"password: credentials come from the environment or ~/.aws/credentials")
+	}
+	a.bucket, a.prefix = u.Host, strings.Trim(u.Path, "/")
+	if a.prefix != "" && (checkKey(a.prefix) != nil || len(a.prefix) > 1024-maxKey-1) {
+		return a, errors.New("the prefix in the address is not valid")
+	}
+	if err := a.parseOptions(u.RawQuery); err != nil {
+		return a, err
+	}
+	if !className.MatchString(string(a.class)) {
+		return a, errors.New("the storage class in the address must have up to 64 letters, digits, . - and _")
+	}
+	if _, err := strconv.ParseBool(cmp.Or(a.pathStyle, "true")); err != nil {
+		return a, errors.New("path-style in the address must be true or false")
+	}
+	return a, a.checkEndpoint()
+}
+
+func (a *s3Address) parseOptions(text string) error {
+	query, err := url.ParseQuery(text)
+	if err != nil {
+		return errors.New("the options in the address are not valid: write them as NAME=VALUE&NAME=VALUE")
+	}
+	options := a.options()
+	for name, values := range query {
+		o, ok := options[name]
+		if !ok || len(values) != 1 {
+			return fmt.Errorf("the address has an unknown or repeated option %q: there are %s", name,
+				strings.Join(slices.Sorted(maps.Keys(options)), ", "))
+		}
+		if *o.value = values[0]; o.choices == nil {
+			continue
+		}
+		if *o.value = strings.ToLower(*o.value); !slices.Contains(o.choices, *o.value) {
+			return fmt.Errorf("%s in the address must be %s", name, strings.Join(o.choices, " or "))
+		}
+	}
+	return nil
+}
+
+func (a *s3Address) checkEndpoint() error {
+	if a.endpoint == "" {
+		return nil
+	}
+	u, err := url.Parse(a.endpoint)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" {
+		return errors.New("the endpoint must be http://HOST:PORT or https://HOST:PORT without user or password")
+	}
+	return nil
+}
+
+// Traits is for [traits.Of].
+func (a *s3Address) Traits() traits.Traits {
+	isCold := coldClass(string(a.class))
+	return traits.Traits{
+		TrustsUploads: a.verify == "upload" || a.verify == "" && isCold,
+		WarmIndexes:   a.indexes == "warm" || a.indexes == "" && isCold,
+	}
+}
+
+func (a *s3Address) String() string {
+	q := url.Values{}
+	for name, o := range a.options() {
+		if *o.value != "" {
+			q.Set(name, *o.value)
+		}
+	}
+	u := url.URL{
+		Scheme: "s3", Host: a.bucket, Path: a.prefix,
+		RawQuery: strings.NewReplacer("%3A", ":", "%2F", "/").Replace(q.Encode()),
+	}
+	return u.String()
+}

@@ -1,0 +1,87 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+)
+
+// warmDays is how long an object that Warm asked for stays readable.
+const warmDays = 7
+
+// cold says if an object is in a class from which it cannot be read, and no readable copy was made.
+func (b *bucket) cold(out *s3.HeadObjectOutput) bool {
+	return (b.isColdClass(string(out.StorageClass)) || out.ArchiveStatus != "") && !isFetched(out)
+}
+
+func isFetched(out *s3.HeadObjectOutput) bool {
+	return strings.Contains(aws.ToString(out.Restore), `ongoing-request="false"`)
+}
+
+// coldClass reports whether a class is one of the cold classes of AWS.
+func coldClass(class string) bool {
+	return class == string(types.StorageClassGlacier) || class == string(types.StorageClassDeepArchive)
+}
+
+func isClassOfAWS(class types.StorageClass) bool {
+	return class == "" || slices.Contains(class.Values(), class)
+}
+
+func (b *bucket) isColdClass(class string) bool {
+	_, isKnown := b.coldClasses.Load(class)
+	return isKnown || coldClass(class)
+}
+
+// learnClass finds out whether a class of the server's own is cold. Only a read tells that.
+func (b *bucket) learnClass(ctx context.Context, key string, out *s3.HeadObjectOutput) {
+	if isClassOfAWS(out.StorageClass) || b.cold(out) || isFetched(out) {
+		return
+	}
+	got, err := b.client.GetObject(ctx, &s3.GetObjectInput{
+		Bucket: &b.bucket, Key: b.name(key), Range: aws.String("bytes=0-0"),
+	}, withoutData)
+	if err == nil {
+		got.Body.Close()
+	} else if hasCode(err, "InvalidObjectState") {
+		b.coldClasses.Store(string(out.StorageClass), true)
+	}
+}
+
+func (b *bucket) Warm(ctx context.Context, key string) error {
+	return errorOf(b, "warm", key, b.warm(ctx, key))
+}
+
+func (b *bucket) warm(ctx context.Context, key string) error {
+	if err := b.check(ctx, key); err != nil {
+		return err
+	}
+	out, err := b.head(ctx, key)
+	if err != nil {
+		return b.missing(ctx, key, err)
+	}
+	b.learnClass(ctx, key, out)
+	if !b.cold(out) || strings.Contains(aws.ToString(out.Restore), `ongoing-request="true"`) {
+		return nil
+	}
+	request := &types.RestoreRequest{}
+	if out.ArchiveStatus == "" { // otherwise it moves to a readable class for good
+		request.Days = aws.Int32(warmDays)
+	}
+	if b.tier != "" {
+		tier := strings.ToUpper(b.tier[:1]) + b.tier[1:]
+		request.GlacierJobParameters = &types.GlacierJobParameters{Tier: types.Tier(tier)}
+	}
+	_, err = b.client.RestoreObject(ctx, &s3.RestoreObjectInput{
+		Bucket: &b.bucket, Key: b.name(key), RestoreRequest: request,
+	}, withoutData)
+	if hasCode(err, "RestoreAlreadyInProgress") {
+		return nil
+	}
+	return cause(ctx, err)
+}

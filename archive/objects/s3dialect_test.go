@@ -1,0 +1,142 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"scoutfs/archive/internal/traits"
+)
+
+// refuseHeaders makes the server refuse requests with a header that has one of the prefixes.
+func (f *fakeS3) refuseHeaders(t *testing.T, status int, code string, prefixes ...string) *atomic.Int32 {
+	refused := new(atomic.Int32)
+	f.before = func(w http.ResponseWriter, r *http.Request) bool {
+		for name := range r.Header {
+			for _, prefix := range prefixes {
+				if strings.HasPrefix(name, prefix) {
+					refused.Add(1)
+					io.Copy(io.Discard, r.Body)
+					refuse(w, status, code)
+					return true
+				}
+			}
+		}
+		if r.Method == "PUT" && r.Header.Get("Content-Md5")+r.Header.Get("X-Amz-Checksum-Crc32c") == "" {
+			t.Errorf("%s has no checksum", r.URL)
+		}
+		return false
+	}
+	return refused
+}
+
+// TestS3Dialects: a store gives up only the features that the server refuses, whichever kind of
+// request meets the refusal first.
+func TestS3Dialects(t *testing.T) {
+	large := content(1, largeSize)
+	for _, c := range []struct {
+		status        int
+		code, headers string
+		size          int
+		want          dialect
+	}{
+		{400, "InvalidArgument", "X-Amz-Checksum-", 1, noChecksums},
+		{400, "InvalidRequest", "X-Amz-Checksum-", largeSize, noChecksums},
+		{400, "InvalidArgument", "X-Amz-Checksum-Crc32c", largeSize, noChecksums},
+		{400, "InvalidArgument", "X-Amz-Checksum-Mode", 1, noChecksums},
+		{501, "NotImplemented", "X-Amz-Checksum-", 1, noChecksums},
+		{501, "NotImplemented", "If-None-Match", 1, noConditions},
+		{501, "NotImplemented", "X-Amz-Checksum- If-None-Match", 1, noChecksums | noConditions},
+	} {
+		f, s := newMarked(t)
+		refused := f.refuseHeaders(t, c.status, c.code, strings.Fields(c.headers)...)
+		for _, key := range []string{"a", "b"} {
+			refused.Store(0)
+			if put(t, s, key, large[:c.size]); !bytes.Equal(get(t, s, key, 0, -1), large[:c.size]) {
+				t.Errorf("%+v: other bytes came back", c)
+			}
+		}
+		if got := s.(*bucket).dialect(); got != c.want || refused.Load() > 0 {
+			t.Errorf("%+v: the dialect is %d, and the second object had %d refusals", c, got, refused.Load())
+		}
+	}
+}
+
+func TestS3RefusalForAnotherReason(t *testing.T) {
+	f, s := newMarked(t)
+	f.refuseHeaders(t, 400, "InvalidArgument", "X-Amz-Meta-")
+	if err := s.Put(t.Context(), "a", strings.NewReader("a"), 1); err == nil || s.(*bucket).dialect() != 0 {
+		t.Errorf("%v, with the dialect %d", err, s.(*bucket).dialect())
+	}
+}
+
+func TestS3ChosenChecksum(t *testing.T) {
+	for options, setting := range map[string]string{"&checksum=md5": "", "": "when_required"} {
+		t.Setenv("AWS_REQUEST_CHECKSUM_CALCULATION", setting)
+		f := newFakeS3(t)
+		refused := f.refuseHeaders(t, 403, "SignatureDoesNotMatch", "X-Amz-Checksum-")
+		if put(t, f.open(t, options), Marker, []byte("m")); refused.Load() > 0 {
+			t.Errorf("%q: a request had a checksum header", options)
+		}
+	}
+}
+
+// TestS3OwnClass: a server may have classes that AWS lacks, also cold ones.
+func TestS3OwnClass(t *testing.T) {
+	f := newFakeS3(t)
+	var request atomic.Value
+	f.before = func(w http.ResponseWriter, r *http.Request) bool {
+		if operation(r) == "POST restore" {
+			b, _ := io.ReadAll(r.Body)
+			request.Store(string(b))
+			return true
+		}
+		if r.Method == "GET" && strings.HasSuffix(r.URL.Path, "/cold") {
+			refuse(w, 403, "InvalidObjectState")
+			return true
+		}
+		return false
+	}
+	s := f.open(t, "&class=tape-2&tier=Bulk")
+	for _, key := range []string{Marker, "warm", "cold"} {
+		put(t, s, key, []byte("a"))
+	}
+	if err := s.Warm(t.Context(), "warm"); err != nil || request.Load() != nil {
+		t.Errorf("a readable object was asked for: %v", err)
+	}
+	_, err := s.Open(t.Context(), "cold", 0, -1)
+	wantError(t, err, ErrCold)
+	err = s.Warm(t.Context(), "cold")
+	if got, _ := request.Load().(string); err != nil || !strings.Contains(got, "<Tier>Bulk</Tier>") {
+		t.Errorf("the request was %q: %v", got, err)
+	}
+	if info, err := s.Stat(t.Context(), "cold"); err != nil || !info.Cold {
+		t.Errorf("%+v, %v", info, err)
+	}
+}
+
+func TestS3Traits(t *testing.T) {
+	for options, want := range map[string]traits.Traits{
+		"class=STANDARD_IA":              {},
+		"class=DEEP_ARCHIVE":             {TrustsUploads: true, WarmIndexes: true},
+		"class=GLACIER&verify=read":      {WarmIndexes: true},
+		"class=GLACIER&indexes=inside":   {TrustsUploads: true},
+		"class=GLACIER_IR&verify=upload": {TrustsUploads: true},
+		"indexes=warm":                   {WarmIndexes: true},
+	} {
+		a, err := parseAddress("s3://bucket?" + options)
+		if got := traits.Of(&bucket{s3Address: a}); err != nil || got != want {
+			t.Errorf("%s: %+v, %v", options, got, err)
+		}
+	}
+	for _, option := range []string{"tier=hidden", "verify=", "checksum=hidden", "indexes=hidden", "class=a+hidden"} {
+		if _, err := parseAddress("s3://bucket?" + option); err == nil || strings.Contains(err.Error(), "hidden") {
+			t.Errorf("%s: %v", option, err)
+		}
+	}
+}

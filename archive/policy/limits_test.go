@@ -1,0 +1,26 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package policy
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestLimits(t *testing.T) {
+	text := New([]string{"/a", "s3://b"}) + "[limits]\n"
+	p, err := Parse([]byte(text + `copy2 = { write = "2M" }`))
+	if err != nil || p.Limits["copy2"].Write.Bytes != 2<<20 || p.Limits["copy2"].Read.Bytes != 0 {
+		t.Errorf("%+v, %v", p, err)
+	}
+	for line, want := range map[string]string{
+		`copy3 = { write = "2M" }`: `no destination "copy3"`,
+		`copy1 = { rate = "2M" }`:  "no setting limits.copy1.rate",
+		`copy1 = { read = "50" }`:  "at least",
+		`copy1 = "2M"`:             "the value must be",
+	} {
+		if _, err := Parse([]byte(text + line)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}
