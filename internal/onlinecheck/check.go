@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"scoutfs/block"
@@ -18,6 +17,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/checkresult"
 	"scoutfs/internal/client"
+	"scoutfs/internal/salvage"
 )
 
 // tries is how often a check starts whose pins end.
@@ -119,12 +119,6 @@ func Summary(r *check.Report, took time.Duration) checkresult.Result {
 	count := func(n int) uint32 { return uint32(min(n, math.MaxUint32)) }
 	return checkresult.Result{
 		Secs: count(int(took.Seconds())), Errors: count(r.Counts.Errors), Warnings: count(r.Counts.Warnings),
-		Leaks: count(r.Counts.Leaks), Salvage: len(r.Lost) > 0 || slices.ContainsFunc(r.Findings, needsSalvage),
+		Leaks: count(r.Counts.Leaks), Salvage: len(r.Lost) > 0 || salvage.IsNeeded(r),
 	}
-}
-
-// needsSalvage reports whether a finding is an error in the trees that --repair leaves. Rule 21 is
-// about file data, and the rules below 6 about super blocks. See doc/format.md#check-rules.
-func needsSalvage(f check.Finding) bool {
-	return f.Severity == check.Error && !f.Repairable && (f.Rule >= 6 && f.Rule <= 36 && f.Rule != 21 || f.Rule == 40)
 }
