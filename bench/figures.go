@@ -100,7 +100,7 @@ var figureParts = []struct {
 	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix},
 	{"growth", (*figures).growth},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
-	{"archiver-scan", (*figures).archiverScan},
+	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall},
 	{"contention", (*figures).contention}, {"views", (*figures).views},
 }
 

@@ -32,6 +32,10 @@ const statShards = 16
 // Stats counts and times requests, from their arrival in the daemon until their reply is ready.
 // The zero value is ready, and safe for concurrent use.
 type Stats struct {
+	// IsIdle tells the requests that only wait for an event, which are left out. It may be nil, and
+	// must be set before [Conn.Measure].
+	IsIdle func(in [][]byte) bool
+
 	shards  [statShards][len(opNames)]usage
 	callers atomic.Pointer[callerTable] // nil unless [Stats.Callers] was called a moment ago
 }
@@ -109,6 +113,13 @@ func (s *Stats) begin(sp *span, header []byte) {
 			start: time.Since(statsEpoch) | 1, op: binary.LittleEndian.Uint32(header[4:]),
 			thread: binary.LittleEndian.Uint32(header[32:]),
 		}
+	}
+}
+
+// dropIdle stops timing a request that [Stats.IsIdle] leaves out. s may be nil.
+func (s *Stats) dropIdle(sp *span, in [][]byte) {
+	if s != nil && s.IsIdle != nil && s.IsIdle(in) {
+		sp.start = 0
 	}
 }
 

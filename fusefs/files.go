@@ -68,11 +68,13 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 		out.OpenFlags |= fuse.FOPEN_PARALLEL_DIRECT_WRITES
 	}
 	if !writable(flags) {
+		f.opens.of(a.Ino).Add(1)
 		return nil
 	}
 	if err := f.vol.OpenForWriting(c, a.Ino, fresh); err != nil {
 		return err
 	}
+	f.opens.of(a.Ino).Add(1)
 	f.mappable.add(out.Fh, a.Ino)
 	return nil
 }
@@ -98,6 +100,7 @@ func (f *FS) handle(flags uint32) uint64 { return uint64(f.vol.Opened())<<32 | u
 
 // Release closes a file.
 func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
+	f.opens.of(Ino(in.NodeId)).Add(-1)
 	if locks := f.opts.FileLocks; locks != nil {
 		locks.Released(Ino(in.NodeId), in.Fh)
 	}

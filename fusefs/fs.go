@@ -80,6 +80,7 @@ type FS struct {
 	lockCalls          lockCalls
 	retries            retries
 	mappable           mappable
+	opens              openFiles
 	waits              *waits.Table
 	copier             callermem.Copier
 

@@ -20,11 +20,13 @@ type State struct {
 
 	Mappable    map[uint64]format.Ino // files that are open for reading and writing, by handle
 	AllMappable bool                  // Mappable is complete
+
+	Opens []int32 // counts of open files by a hash of their inodes; nil if they are unknown
 }
 
 // State returns the state of a file system that serves no request.
 func (f *FS) State() State {
-	s := State{Listings: map[uint64]uint64{}}
+	s := State{Listings: map[uint64]uint64{}, Opens: f.opens.state()}
 	s.Mappable, s.AllMappable = f.mappable.state()
 	f.listings.mu.Lock()
 	for handle, l := range f.listings.open {
@@ -39,6 +41,7 @@ func (f *FS) State() State {
 
 // Restore continues from the state of the last program, before requests are served.
 func (f *FS) Restore(s *State) {
+	f.opens.restore(s.Opens)
 	f.mappable.restore(s.Mappable, s.AllMappable)
 	for handle, end := range s.Listings {
 		f.listings.of(handle).SetEnd(end)

@@ -29,27 +29,43 @@ func (r *request) inodeCall() (int, error) {
 	}
 	r.caller.Capable = func(_ *volume.Caller, capability int) bool { return caps>>capability&1 != 0 }
 	r.mem.copier = nil
-	var a ioctl.InodeArgs
-	if _, err := binary.Decode(r.in, binary.LittleEndian, &a); err != nil {
+	if len(r.in) < ioctl.ArgsSize {
 		return 0, syscall.EFAULT
 	}
+	a := ioctl.ParseArgs(r.in)
+	return r.inodeOp(&a)
+}
+
+func (r *request) inodeOp(a *ioctl.InodeArgs) (int, error) {
 	switch r.ino = a.Ino; a.Op {
 	case ioctl.OpStat:
-		return 0, r.statInode(&a)
+		return 0, r.statInode(a)
 	case ioctl.OpXattrs:
-		return r.readXattrs(&a)
+		return r.readXattrs(a)
 	case ioctl.OpExtents:
 		room := a.Length / uint64(format.Size[format.IocExtent]())
 		return r.storeExtents(format.IocGetExtentsArgs{Iblock: a.Offset >> format.SmallShift, ExtentsPtr: a.Ptr,
 			NrExtents: room})
 	case ioctl.OpRead:
-		return r.readOnline(&a)
+		return r.readOnline(a)
 	case ioctl.OpSpaceWaiters:
 		return r.f.vol.SpaceWaiters(), nil
 	case ioctl.OpUnstable:
-		return r.walkUnstable(&a)
-	case ioctl.OpSetHidden, ioctl.OpRemoveHidden, ioctl.OpStage, ioctl.OpStageFrom, ioctl.OpStageHole:
-		return r.changeInode(&a)
+		return r.walkUnstable(a)
+	case ioctl.OpAwaitWaiters:
+		return r.awaitWaiters(a)
+	case ioctl.OpWakeAgents:
+		r.f.vol.WakeAgents()
+		return 0, nil
+	case ioctl.OpWaitingUser:
+		return 0, r.waitingUser(a)
+	case ioctl.OpNames:
+		return r.storeReferring(format.IocGetReferringArgs{Ino: a.Ino, EntriesPtr: a.Ptr,
+			EntriesBytes: min(a.Length, maxInodeRead)})
+	case ioctl.OpBatch:
+		return 0, r.batch(a)
+	case ioctl.OpSetHidden, ioctl.OpRemoveHidden, ioctl.OpStage, ioctl.OpStageFrom, ioctl.OpStageHole, ioctl.OpRelease:
+		return r.changeInode(a)
 	}
 	return 0, syscall.EINVAL
 }
@@ -85,7 +101,7 @@ func (r *request) statInode(a *ioctl.InodeArgs) (err error) {
 }
 
 func (r *request) readXattrs(a *ioctl.InodeArgs) (int, error) {
-	if a.Length < ioctl.XattrsMinRoom {
+	if a.Length < ioctl.XattrsHeadSize || a.Length < ioctl.XattrsMinRoom && a.Flags&ioctl.XattrsSmall == 0 {
 		return 0, syscall.EINVAL
 	}
 	room := int(min(a.Length, maxInodeRead))
@@ -142,6 +158,8 @@ func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
 		return 0, vol.MoveBlocks(&r.caller, &volume.Move{
 			From: a.From, To: a.Ino, FromOff: a.Offset, ToOff: a.Offset, Len: a.Length, Stage: true, Version: a.Version,
 		})
+	case ioctl.OpRelease:
+		return 0, r.releaseClosed(a)
 	case ioctl.OpStageHole:
 		return 0, vol.StageHole(&r.caller, a.Ino, a.Offset, a.Length, a.Version)
 	}

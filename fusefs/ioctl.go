@@ -461,6 +461,10 @@ func (r *request) referringEntries() (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	return r.storeReferring(a)
+}
+
+func (r *request) storeReferring(a format.IocGetReferringArgs) (int, error) {
 	const batch = 256
 	stored, dir, pos := 0, a.DirIno, a.DirPos
 	var b []byte

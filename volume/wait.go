@@ -29,6 +29,8 @@ type waiter struct {
 	ino    format.Ino
 	iblock uint64 // the first block it waits for
 	op     uint8  // waitRead ...
+	uid    uint32 // of its caller
+	thread int32
 
 	// The mutex of the waiters guards the rest.
 	since  time.Time // see [waitStarts]
@@ -53,6 +55,8 @@ type waiters struct {
 	closed  error                    // what all waits end with; +checklocks:mu
 	restart chan struct{}            // see restarted; +checklocks:mu
 	woken   waitStarts               // +checklocks:mu
+
+	arrivals arrivals // +checklocks:mu
 }
 
 // add registers a waiter. The caller still holds the locks under which it saw
@@ -70,6 +74,9 @@ func (w *waiters) add(t *waiter) *waiter {
 	}
 	t.since = w.woken.startOf(t)
 	w.m[t.ino] = append(w.m[t.ino], t)
+	if t.isListed() {
+		w.arrivals.add()
+	}
 	return t
 }
 
@@ -81,6 +88,7 @@ func (w *waiters) close(err error) {
 		return
 	}
 	w.closed = err
+	w.arrivals.add()
 	for ino, list := range w.m {
 		for _, t := range list {
 			t.err = err
@@ -192,7 +200,10 @@ func (d *Deferred) IsBrief() bool { return d.w.op == waitPages }
 func (d *Deferred) List() {
 	d.all.mu.Lock()
 	defer d.all.mu.Unlock()
-	d.w.hidden = false
+	if d.w.hidden {
+		d.w.hidden = false
+		d.all.arrivals.add()
+	}
 }
 
 // Cancel ends the wait without a call of what Then was given. It is false if the wait has ended
@@ -281,9 +292,9 @@ func (o *op) sleep(w *waiter, abandoned <-chan struct{}) error {
 
 // offline registers the call as a waiter and returns the error that says so.
 func (o *op) offline(ino format.Ino, iblock uint64, op uint8) error {
-	return &offlineError{
-		o.v.waits.add(&waiter{ino: ino, iblock: iblock, op: op, hidden: o.kernel.Defer && op != waitPages}),
-	}
+	return &offlineError{o.v.waits.add(&waiter{
+		ino: ino, iblock: iblock, op: op, uid: o.c.UID, thread: o.c.PID, hidden: o.kernel.Defer && op != waitPages,
+	})}
 }
 
 // checkOnline returns an offlineError if an extent of ino that intersects the

@@ -41,6 +41,7 @@ type Mount struct {
 	fsid     uint64
 	attrMask uint64
 	kept     []int
+	batch    *batch // nil unless the mount is that of the tasks of Together
 
 	oldDaemon atomic.Bool // the last INODE_CALL was refused; an upgrade can change that
 }

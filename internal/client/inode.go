@@ -30,11 +30,10 @@ func (m *Mount) inodeCall(a *ioctl.InodeArgs, buf []byte) (int, error) {
 	if buf != nil {
 		a.Ptr, a.Length = address(&pin, buf), uint64(len(buf))
 	}
-	arg, err := binary.Append(nil, binary.LittleEndian, a)
-	if err != nil {
-		return 0, err
+	if m.batch != nil {
+		return m.batch.call(a)
 	}
-	n, err := m.root.ioctl(ioctl.InodeCall, arg)
+	n, err := m.root.ioctl(ioctl.InodeCall, a.Append(make([]byte, 0, ioctl.ArgsSize)))
 	m.oldDaemon.Store(err == unix.ENOTTY)
 	return n, err
 }
@@ -76,6 +75,13 @@ func (m *Mount) Attrs(ino format.Ino) (Attrs, error) {
 
 // Names calls fn for the entries that lead to an inode, until fn returns false.
 func (m *Mount) Names(ino format.Ino, fn func(Name) bool) error {
+	if m.batch != nil {
+		if names, ok := m.allNames(ino); ok {
+			for i := 0; i < len(names) && fn(names[i]); i++ {
+			}
+			return nil
+		}
+	}
 	for e, err := range m.root.ReferringEntries(ino) {
 		if err != nil || !fn(Name{Dir: e.DirIno, Pos: e.DirPos, Name: string(e.Name)}) {
 			return err
@@ -95,16 +101,26 @@ func (m *Mount) Path(ino format.Ino) (string, error) {
 // Xattrs calls fn for the xattrs of an inode, hidden ones too. It leaves out those of the name
 // space user if withUser is false, or as soon as fn has returned false.
 func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser bool)) error {
-	buf := scratchPool.Get().(*[scratchSize]byte)
-	defer scratchPool.Put(buf)
-	for head := (ioctl.XattrsHead{More: 1}); head.More != 0; {
+	var buf []byte
+	isSmall := m.batch != nil
+	for head := (ioctl.XattrsHead{More: 1}); head.More != 0; isSmall = false {
 		a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpXattrs, Version: uint64(head.Hash), Offset: head.ID}
 		if !withUser {
 			a.Flags = ioctl.XattrsNoUser
 		}
-		n, err := m.inodeCall(&a, buf[:])
+		if isSmall {
+			buf, a.Flags = make([]byte, fewXattrs), a.Flags|ioctl.XattrsSmall
+		} else if len(buf) < scratchSize {
+			large := scratchPool.Get().(*[scratchSize]byte)
+			defer scratchPool.Put(large)
+			buf = large[:]
+		}
+		n, err := m.inodeCall(&a, buf)
 		if err == unix.ENOTTY {
 			return m.openedXattrs(ino, withUser, fn)
+		}
+		if err == unix.EINVAL && isSmall { // the daemon does not know the flag
+			continue
 		}
 		if err != nil {
 			return err
@@ -234,9 +250,14 @@ func (m *Mount) StageHole(ino format.Ino, version uint64, off, n int64) error {
 // WholeBlocks rounds a number of bytes up to whole data blocks.
 func WholeBlocks(n int64) uint64 { return (uint64(n) + format.SmallSize - 1) &^ (format.SmallSize - 1) }
 
-// Release takes all data of a file offline. It opens the file, so that the kernel refuses a running
-// program with ETXTBSY, and a file with a lease with EWOULDBLOCK.
+// Release takes all data of a file offline. It opens a file that may be in use, so that the kernel
+// refuses a running program with ETXTBSY, and a file with a lease with EWOULDBLOCK.
 func (m *Mount) Release(ino format.Ino, version uint64, size int64) error {
+	_, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpRelease, Version: version, Length: WholeBlocks(size)},
+		nil)
+	if err != unix.EBUSY && !isUnknown(err) {
+		return err
+	}
 	// Without O_DIRECT the open waits for direct writes, and these may wait for the space.
 	return m.withFile(ino, unix.O_WRONLY|unix.O_NONBLOCK|unix.O_DIRECT, func(f File) error {
 		return f.Release(version, 0, WholeBlocks(size))

@@ -6,6 +6,7 @@ package ioctl
 
 import (
 	"encoding/binary"
+	"time"
 
 	"scoutfs/format"
 )
@@ -29,12 +30,25 @@ const (
 	OpStageHole
 	OpSpaceWaiters
 	OpUnstable
+	OpAwaitWaiters
+	OpWakeAgents
+	OpWaitingUser
+	OpNames
+	OpRelease
+	OpBatch
+)
+
+// Limits of [OpAwaitWaiters], and of the calls of an [OpBatch].
+const (
+	MaxAwait = time.Second
+	MaxBatch = 1024
 )
 
 // Flags of [OpStat] and [OpXattrs]. [OpSetHidden] has those of setxattr(2).
 const (
 	StatVersion  = 1
 	XattrsNoUser = 1
+	XattrsSmall  = 2 // the buffer may be too small for the next xattr
 )
 
 // SetHiddenSwap makes [OpSetHidden] compare first. The buffer has the name, then Offset bytes of
@@ -52,6 +66,45 @@ type InodeArgs struct {
 	Ptr     uint64
 	From    format.Ino
 	NameLen uint64
+}
+
+// ArgsSize is the size of [InodeArgs], in bytes.
+const ArgsSize = 64
+
+// Append appends the encoded argument to b.
+func (a *InodeArgs) Append(b []byte) []byte {
+	for _, n := range [...]uint64{
+		uint64(a.Ino), uint64(a.Flags)<<32 | uint64(a.Op), a.Version, a.Offset, a.Length, a.Ptr, uint64(a.From),
+		a.NameLen,
+	} {
+		b = binary.LittleEndian.AppendUint64(b, n)
+	}
+	return b
+}
+
+// ParseArgs decodes the argument at the start of b, which has at least [ArgsSize] bytes.
+func ParseArgs(b []byte) InodeArgs {
+	word := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
+	return InodeArgs{
+		Ino: format.Ino(word(0)), Op: InodeOp(word(1)), Flags: uint32(word(1) >> 32), Version: word(2),
+		Offset: word(3), Length: word(4), Ptr: word(5), From: format.Ino(word(6)), NameLen: word(7),
+	}
+}
+
+// IsAwait reports whether a FUSE request, which may come in pieces, is an [OpAwaitWaiters]. Its
+// time in the daemon is no latency.
+func IsAwait(in [][]byte) bool {
+	const opcodeAt, fuseIoctl, numberAt, argAt = 4, 39, 52, 72
+	le := binary.LittleEndian
+	if len(in) == 0 || len(in[0]) < opcodeAt+4 || le.Uint32(in[0][opcodeAt:]) != fuseIoctl {
+		return false
+	}
+	var b [argAt + ArgsSize]byte
+	n := 0
+	for _, piece := range in {
+		n += copy(b[n:], piece)
+	}
+	return format.IoctlNr(le.Uint32(b[numberAt:])) == InodeCall && ParseArgs(b[argAt:]).Op == OpAwaitWaiters
 }
 
 // XattrsHead starts the result of [OpXattrs].

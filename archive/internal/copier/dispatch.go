@@ -57,11 +57,11 @@ func (d *dispatch) run(ctx context.Context, inos []format.Ino) ([]*queue.Job, er
 			seen, weight = append(seen, f), weight+f.Weight()
 		}
 		if len(seen) >= minBatch || weight > roundMemory {
-			d.mark(seen, d.inodes.Update, d.report)
+			d.update(seen, d.report)
 			seen, weight = nil, 0
 		}
 	}
-	d.mark(seen, d.inodes.Update, d.report)
+	d.update(seen, d.report)
 	for to := range d.now {
 		if err := d.hold(to); err != nil {
 			return d.held, err
@@ -76,12 +76,18 @@ func (d *dispatch) run(ctx context.Context, inos []format.Ino) ([]*queue.Job, er
 	return d.held, d.markPlaces()
 }
 
-func (c *Copier) mark(files []*inode.File, update func(*inode.File) error, r *env.Report) {
-	env.Parallel(files, func(_ int, f *inode.File) {
-		if err := update(f); err != nil {
-			c.env.Fail(r, "cannot record the state of a file: the next dump tries again", f.Path(), err)
-		}
-	})
+func (c *Copier) update(files []*inode.File, r *env.Report) {
+	inode.Together(c.inodes, files, func(t *inode.Table, _ int, f *inode.File) { c.marked(f, t.Update(f), r) })
+}
+
+func (c *Copier) settle(files []*inode.File, r *env.Report) {
+	c.inodes.Settling(files, func(t *inode.Table, _ int, f *inode.File) { c.marked(f, t.Settle(f), r) })
+}
+
+func (c *Copier) marked(f *inode.File, err error, r *env.Report) {
+	if err != nil {
+		c.env.Fail(r, "cannot record the state of a file: the next dump tries again", f.Path(), err)
+	}
 }
 
 // plan reports whether a destination has work to do now.

@@ -89,10 +89,10 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 	if _, err := v.Lookup(in.dir, in.name()); err != nil { // nothing protects the object
 		return fmt.Errorf("another process has removed %s: %w", c.dir.Path(state.IntentsDir, in.name()), err)
 	}
-	env.Parallel(items, func(_ int, it *item) {
-		known, store := it.copy, c.inodes.AddCopy
+	inode.Together(c.inodes, items, func(t *inode.Table, _ int, it *item) {
+		known, store := it.copy, t.AddCopy
 		if known == nil {
-			known, store = it.CopyAt(in.Destination), c.inodes.ChangeCopy
+			known, store = it.CopyAt(in.Destination), t.ChangeCopy
 		}
 		if it.err != nil || known == nil {
 			return

@@ -59,7 +59,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout,
 				continue
 			}
 			l.noticeMove(&it.Entry)
-			it.copy, err = add(w, it, func(w io.WriterAt) error { return r.read(ctx, from, it, w) })
+			it.copy, err = add(w, it, func(w io.WriterAt) error { return r.read(ctx, r.inodes, from, it, w) })
 			if it.data = nil; storeErr != nil || ctx.Err() != nil {
 				return env.First(ctx.Err(), storeErr)
 			}
@@ -121,9 +121,9 @@ func add(w *container.Writer, it *item, read func(io.WriterAt) error) (*containe
 
 // readSmall reads the small files of a group, so that one that fails or changes costs nothing.
 func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group []*item) {
-	read := func(it *item) {
+	read := func(t *inode.Table, it *item) {
 		b := make([]byte, it.Size)
-		it.err = r.read(ctx, from, it, sparse.WriterFunc(func(piece []byte, off int64) error {
+		it.err = r.read(ctx, t, from, it, sparse.WriterFunc(func(piece []byte, off int64) error {
 			copy(b[off:], piece)
 			return nil
 		}))
@@ -132,29 +132,30 @@ func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group 
 		}
 	}
 	isSmall := func(it *item) bool { return it.withData && it.Size <= smallFile }
-	env.Parallel(group, func(_ int, it *item) {
+	inode.Together(r.inodes, group, func(t *inode.Table, _ int, it *item) {
 		if !isSmall(it) || it.source != nil {
 			return
 		}
 		// A backup should not miss a log file because a line was added since it was examined.
-		read(it)
+		read(t, it)
 		for try := 1; it.err == unix.ESTALE && r.anyAge && !it.isSparse && try < maxTries; try++ {
-			if !r.inodes.Refresh(it.File) || !isSmall(it) {
+			if !t.Refresh(it.File) || !isSmall(it) {
 				return
 			}
 			it.layout = sparse.Whole(it.Size)
-			read(it)
+			read(t, it)
 		}
 	})
 	for _, it := range group {
 		if isSmall(it) && it.source != nil {
-			read(it)
+			read(r.inodes, it)
 		}
 	}
 }
 
 // read writes the contents of an item. It fails unless they have the checksum of their version.
-func (r *round) read(ctx context.Context, from *destination.Fetcher, it *item, w io.WriterAt) error {
+func (r *round) read(ctx context.Context, t *inode.Table, from *destination.Fetcher, it *item,
+	w io.WriterAt) error {
 	switch {
 	case it.data != nil:
 		for _, part := range it.layout {
@@ -164,7 +165,7 @@ func (r *round) read(ctx context.Context, from *destination.Fetcher, it *item, w
 		}
 		return nil
 	case it.source == nil:
-		return r.inodes.ReadOnline(ctx, w, it.File, it.layout, it.anyVersion)
+		return t.ReadOnline(ctx, w, it.File, it.layout, it.anyVersion)
 	}
 	if it.source.Destination != r.to { // another destination must not hold this one up
 		ctx = destination.Hasty(ctx)

@@ -192,7 +192,7 @@ func (r *round) run(ctx context.Context) error {
 			}
 		}
 	}
-	r.mark(r.files, r.inodes.Settle, r.report)
+	r.settle(r.files, r.report)
 	if r.rewrite != nil { // the next repack tries again
 		return env.First(errs...)
 	}

@@ -3,7 +3,9 @@
 package env
 
 import (
+	"context"
 	"syscall"
+	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
@@ -33,6 +35,8 @@ type Volume interface {
 	Totals(from [3]uint64, n int) ([]format.IocXattrTotal, error)
 	QuotaRules() ([]format.QuotaRule, error)
 	Waiting() ([]format.Ino, error)
+	AwaitWaiters(ctx context.Context, seen uint32, limit time.Duration) (uint32, error)
+	WaitingUser(ino format.Ino) (uint32, error)
 	FailWaiters(ino format.Ino, errno syscall.Errno) error
 
 	// One inode. These calls wait for no program, unless MayWait says so.

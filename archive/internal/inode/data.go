@@ -36,7 +36,7 @@ var (
 // EachExtent calls fn for the extents of a file, cut at its size.
 func (t *Table) EachExtent(f *File, fn func(client.Extent) error) error {
 	for off := int64(0); off < f.Size; {
-		list, err := t.env.Volume.Extents(f.Ino, off)
+		list, err := t.volume.Extents(f.Ino, off)
 		if len(list) == 0 {
 			return err
 		}
@@ -99,7 +99,7 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m sparse
 	for _, r := range m {
 		for off := r.Off; off < r.End; {
 			piece := buf[:min(r.End-off, readSize)]
-			n, err := t.env.Volume.ReadOnline(f.Ino, version, off, piece)
+			n, err := t.volume.ReadOnline(f.Ino, version, off, piece)
 			if err == nil && n < len(piece) {
 				err = unix.ESTALE
 			}
@@ -120,7 +120,7 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m sparse
 		}
 	}
 	if verdict != nil || len(m) == 0 && !anyVersion { // no read has confirmed the version
-		if _, err := t.env.Volume.ReadOnline(f.Ino, f.DataVersion, 0, make([]byte, 1)); err != nil {
+		if _, err := t.volume.ReadOnline(f.Ino, f.DataVersion, 0, make([]byte, 1)); err != nil {
 			return err
 		}
 	}

@@ -23,16 +23,15 @@ type Table struct {
 	env          *env.Env
 	dir          *state.Dir
 	destinations *destination.Set
-	settling     [64]env.Lock
+	volume       env.Volume // that of env, or that of [Together]
+	settling     *inodeLocks
+	isSettling   bool // [Table.Settling] holds the lock of the file
 }
 
 // NewTable returns the inodes of an archive's volume.
 func NewTable(e *env.Env, dir *state.Dir, destinations *destination.Set) *Table {
-	t := &Table{env: e, dir: dir, destinations: destinations}
-	for i := range t.settling {
-		t.settling[i] = env.NewLock(1)
-	}
-	return t
+	return &Table{env: e, dir: dir, destinations: destinations, volume: e.Volume,
+		settling: &inodeLocks{held: make(map[format.Ino]chan struct{})}}
 }
 
 // Detail says how much of an inode is read.
@@ -83,7 +82,7 @@ func (t *Table) examine(ino format.Ino, d Detail, p *paths) (*File, error) {
 // Nameless reads an inode that is open but has no name, or none that can be read.
 func (t *Table) Nameless(ino format.Ino) (*File, error) {
 	f := &File{Entry: container.Entry{Ino: ino}}
-	if err := t.setAttrs(f, t.env.Volume.Attrs); err != nil {
+	if err := t.setAttrs(f, t.volume.Attrs); err != nil {
 		return nil, err
 	}
 	err := t.readXattrs(f, 0)
@@ -94,7 +93,7 @@ func (t *Table) Nameless(ino format.Ino) (*File, error) {
 // Pathless reads an inode below a directory that cannot be read. Its links have the true
 // directories and paths in [LostDir], and its rule is unknown.
 func (t *Table) Pathless(ino format.Ino, d Detail) (*File, error) {
-	seq, err := t.env.Volume.StableSeq()
+	seq, err := t.volume.StableSeq()
 	if err != nil {
 		return nil, err
 	}
@@ -114,28 +113,18 @@ func (t *Table) Pathless(ino format.Ino, d Detail) (*File, error) {
 // Each examines inodes, many at a time and with bounded memory. It leaves out those for which
 // Examine returns nil. With an error comes a file that has only its number.
 func (t *Table) Each(inos []format.Ino, d Detail) iter.Seq2[*File, error] {
-	type result struct {
-		file  *File
-		names []client.Name
-		err   error
-	}
 	return func(yield func(*File, error) bool) {
 		for batch := range slices.Chunk(inos, batchSize) {
-			seq, seqErr := t.env.Volume.StableSeq()
-			results, p := make([]result, len(batch)), t.newPaths()
-			env.Parallel(batch, func(i int, ino format.Ino) {
+			seq, seqErr := t.volume.StableSeq()
+			results, p := make([]lightRead, len(batch)), t.newPaths()
+			Together(t, batch, func(t *Table, i int, ino format.Ino) {
 				r := &results[i]
 				if r.err = seqErr; r.err == nil {
 					r.file, r.names, r.err = t.read(ino, d, lightMetadata)
 				}
 			})
 			for i, r := range results {
-				if r.err == nil && r.file.IsPartial {
-					r.file, r.err = t.examine(batch[i], d, p)
-				} else if r.err == nil {
-					r.err = t.name(r.file, r.names, p)
-				}
-				if r.err == unix.ESTALE {
+				if r.file, r.err = t.complete(batch[i], r, d, p); r.err == unix.ESTALE {
 					continue
 				}
 				if r.err != nil {
@@ -149,11 +138,29 @@ func (t *Table) Each(inos []format.Ino, d Detail) iter.Seq2[*File, error] {
 	}
 }
 
+// lightRead is the result of [Table.read] with the limit lightMetadata.
+type lightRead struct {
+	file  *File
+	names []client.Name
+	err   error
+}
+
+// complete gives a file its paths. It reads the inode again if the light read has left a part out.
+func (t *Table) complete(ino format.Ino, r lightRead, d Detail, p *paths) (*File, error) {
+	switch {
+	case r.err != nil:
+		return nil, r.err
+	case r.file.IsPartial:
+		return t.examine(ino, d, p)
+	}
+	return r.file, t.name(r.file, r.names, p)
+}
+
 // Refresh gives a file the attributes that it has now. It does nothing, and reports false, unless
 // the file has data and all of it is online.
 func (t *Table) Refresh(f *File) bool {
 	now := *f
-	if err := t.setAttrs(&now, t.env.Volume.Attrs); err != nil || now.Offline > 0 || !now.HasData() {
+	if err := t.setAttrs(&now, t.volume.Attrs); err != nil || now.Offline > 0 || !now.HasData() {
 		return false
 	}
 	*f = now
@@ -191,7 +198,7 @@ func (t *Table) isLeftOut(ino format.Ino, names []client.Name) bool {
 
 // read reads all of an inode but its paths, with up to limit bytes of names and of user.* xattrs.
 func (t *Table) read(ino format.Ino, d Detail, limit int) (f *File, names []client.Name, err error) {
-	v := t.env.Volume
+	v := t.volume
 	get := v.Attrs
 	if d == Planning {
 		get = v.Peek
@@ -233,7 +240,7 @@ func (t *Table) read(ino format.Ino, d Detail, limit int) (f *File, names []clie
 func (t *Table) readXattrs(f *File, limit int) error {
 	var list []client.Xattr
 	size := 0
-	err := t.env.Volume.Xattrs(f.Ino, limit > 0, func(x client.Xattr) bool {
+	err := t.volume.Xattrs(f.Ino, limit > 0, func(x client.Xattr) bool {
 		n := len(x.Name) + len(x.Value) + itemOverhead
 		if client.IsUserXattr(x.Name) {
 			if size += n; size > limit {

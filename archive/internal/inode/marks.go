@@ -127,12 +127,12 @@ func (f *File) takeMark(name, value string) bool {
 
 // set changes a mark, unless the inode is deleted.
 func (t *Table) set(ino format.Ino, name, value string, flags int) error {
-	err := t.env.Volume.SetHidden(ino, name, value, flags)
+	err := t.volume.SetHidden(ino, name, value, flags)
 	return env.Wrap(env.Ignore(err, unix.ESTALE, unix.ENODATA), "change the xattrs of the archive")
 }
 
 func (t *Table) remove(ino format.Ino, name string) error {
-	err := t.env.Volume.RemoveHidden(ino, name)
+	err := t.volume.RemoveHidden(ino, name)
 	return env.Wrap(env.Ignore(err, unix.ESTALE, unix.ENODATA), "change the xattrs of the archive")
 }
 
@@ -314,7 +314,9 @@ func (t *Table) Update(f *File) error {
 // Settle is Update with the marks that the file has now. The workers of several destinations record
 // their copies of a file at the same time, and the last one must leave the right state.
 func (t *Table) Settle(f *File) error {
-	defer t.settling[uint64(f.Ino)%uint64(len(t.settling))].Acquire()()
+	if !t.isSettling {
+		defer t.settling.lock(f)()
+	}
 	now := *f
 	now.Copies, now.Xattrs, now.Marks = nil, nil, Marks{}
 	if err := t.readXattrs(&now, 0); err != nil {

@@ -65,43 +65,72 @@ type walker struct {
 	paths  *paths
 }
 
-func (w *walker) visit(ctx context.Context, ino format.Ino, kind uint32) (err error) {
-	var f *File
-	var list []client.DirEntry
+func (w *walker) visit(ctx context.Context, ino format.Ino, kind uint32) error {
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case kind == unix.S_IFREG && !w.linked[ino]:
-		f, err = w.examine(ino, w.detail, w.paths)
-	case kind == unix.S_IFDIR && ino != w.dir.Ino():
-		list, err = env.List(w.env.Volume, ino)
+		return w.found(w.examine(ino, w.detail, w.paths))
+	case kind != unix.S_IFDIR || ino == w.dir.Ino():
+		return nil
 	}
+	list, err := env.List(w.env.Volume, ino)
+	if err != nil {
+		return w.found(nil, err)
+	}
+	slices.SortFunc(list, func(x, y client.DirEntry) int { return cmp.Compare(x.Name, y.Name) })
+	dir := len(w.path)
+	for len(list) > 0 {
+		n := 1 // a directory, or the files up to the next one
+		for list[0].Type != unix.S_IFDIR && n < min(len(list), batchSize) && list[n].Type != unix.S_IFDIR {
+			n++
+		}
+		if err := w.visitEntries(ctx, ino, dir, list[:n]); err != nil {
+			return err
+		}
+		list = list[n:]
+	}
+	return nil
+}
+
+// visitEntries visits entries of a directory whose path has pathLen bytes. It reads the files
+// together.
+func (w *walker) visitEntries(ctx context.Context, dir format.Ino, pathLen int, list []client.DirEntry) (err error) {
+	isFile := func(e client.DirEntry) bool { return e.Type == unix.S_IFREG && !w.linked[e.Ino] }
+	results := make([]lightRead, len(list))
+	Together(w.Table, list, func(t *Table, i int, e client.DirEntry) {
+		if r := &results[i]; isFile(e) {
+			r.file, r.names, r.err = t.read(e.Ino, w.detail, lightMetadata)
+		}
+	})
+	for i, e := range list {
+		w.path = append(append(w.path[:pathLen], '/'), e.Name...)
+		if isFile(e) {
+			err = w.found(w.complete(e.Ino, results[i], w.detail, w.paths))
+		} else if e.Type == unix.S_IFDIR {
+			if _, lookupErr := w.env.Volume.Lookup(dir, e.Name); lookupErr != unix.EXDEV {
+				err = w.visit(ctx, e.Ino, e.Type)
+			}
+		}
+		if err = env.First(err, ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// found passes the file at w.path on, or reports why it cannot be read.
+func (w *walker) found(f *File, err error) error {
 	if err != nil {
 		if !env.IsGone(err) {
 			w.env.Fail(w.report, "cannot read a file", string(w.path), err)
 		}
 		return nil
 	}
-	if f != nil {
-		if len(f.Links) > 1 {
-			w.linked[ino] = true
-		}
-		return w.fn(string(w.path), f)
+	if len(f.Links) > 1 {
+		w.linked[f.Ino] = true
 	}
-	slices.SortFunc(list, func(x, y client.DirEntry) int { return cmp.Compare(x.Name, y.Name) })
-	dir := len(w.path)
-	for _, e := range list {
-		if e.Type == unix.S_IFDIR {
-			if _, err := w.env.Volume.Lookup(ino, e.Name); err == unix.EXDEV {
-				continue
-			}
-		}
-		w.path = append(append(w.path[:dir], '/'), e.Name...)
-		if err := w.visit(ctx, e.Ino, e.Type); err != nil {
-			return err
-		}
-	}
-	return nil
+	return w.fn(string(w.path), f)
 }
 
 // Report says that an inode cannot be read.

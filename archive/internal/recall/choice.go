@@ -35,6 +35,7 @@ var errEnough = errors.New("enough space is free")
 type candidate struct {
 	ino   format.Ino
 	score float64
+	bytes int64
 	small int8 // 0 or 1
 	// isConfirmed says that the score is from the mount.
 	isConfirmed bool
@@ -160,7 +161,7 @@ func (c *choice) offer(st *client.Stat) {
 // rank reports false for a file that has no data, or has changed within the policy's min_age.
 func (c *choice) rank(st *client.Stat) (_ candidate, ok bool) {
 	idle := max(float64(c.start)-float64(max(st.Atime[0], st.Mtime[0])), 0)
-	next := candidate{ino: st.Ino, score: float64(st.Allocated) * (idle + 60)}
+	next := candidate{ino: st.Ino, bytes: st.Allocated, score: float64(st.Allocated) * (idle + 60)}
 	if st.Size <= c.dir.Policy().Release.Small.Bytes {
 		next.small = 1
 	}
@@ -173,12 +174,7 @@ func (c *choice) releaseBest(ctx context.Context, deadline time.Time) error {
 	slices.SortFunc(c.best, bestFirst)
 	before := c.report.Files
 	for len(c.best) > 0 && c.report.Bytes < c.want && ctx.Err() == nil {
-		ino := c.best[0].ino
-		err := c.releaseFirst(ctx)
-		if env.Ignore(err, unix.ESTALE, unix.ETXTBSY, unix.EWOULDBLOCK) != nil { // a file with a lease is in use
-			c.env.Rare.Error("release", "cannot release a file, going on with others: see 'scoutfs archive ls'",
-				"ino", ino, "err", err)
-		}
+		c.releaseFirst(ctx)
 		if !deadline.IsZero() && time.Now().After(deadline) {
 			break
 		}
@@ -194,28 +190,57 @@ func (c *choice) releaseBest(ctx context.Context, deadline time.Time) error {
 	return nil
 }
 
-// releaseFirst releases the first candidate, drops it, or moves it back if it was used recently.
-func (c *choice) releaseFirst(ctx context.Context) error {
-	first, all := c.best[0], c.best
-	c.best = c.best[1:]
-	st, err := c.env.Volume.Stat(first.ino)
-	if err != nil {
-		return err
+// releaseFirst releases as many of the first candidates as the search needs, up to a batch.
+func (c *choice) releaseFirst(ctx context.Context) {
+	n, room := 1, min(c.want-c.report.Bytes, releaseBytes)-c.best[0].bytes
+	for ; n < min(len(c.best), env.MaxTogether) && c.best[n].bytes <= room; n++ {
+		room -= c.best[n].bytes
 	}
-	now, ok := c.rank(&st)
-	if !ok {
-		return nil
+	var files []*inode.File
+	for f, err := range c.inodes.Each(c.confirm(n), inode.Brief) {
+		// An application may wait for a file that is partly offline, and then the call would wait
+		// too.
+		if err != nil {
+			c.failed(f.Ino, err)
+		} else if f.Online > 0 && f.State() == inode.Releasable && !c.isRecent(f.Recalled) && !c.isWaitedFor(f) {
+			files = append(files, f)
+		}
 	}
-	if at, _ := slices.BinarySearchFunc(c.best, now, bestFirst); at > 0 && !first.isConfirmed {
-		copy(all, c.best[:at])
+	c.release(destination.Hasty(ctx), files, func(i int, err error) { c.failed(files[i].Ino, err) })
+}
+
+// confirm takes the first n candidates, and returns those that the mount ranks first too. It drops
+// the others, or moves them back if they were used recently.
+func (c *choice) confirm(n int) (inos []format.Ino) {
+	all, first := c.best, slices.Clone(c.best[:n])
+	c.best = all[n:]
+	stats, errs := make([]client.Stat, n), make([]error, n)
+	env.Together(c.env.Volume, first, func(v env.Volume, i int, x candidate) { stats[i], errs[i] = v.Stat(x.ino) })
+	for i, x := range first {
+		if errs[i] != nil {
+			c.failed(x.ino, errs[i])
+			continue
+		}
+		now, ok := c.rank(&stats[i])
+		if !ok {
+			continue
+		}
+		at, _ := slices.BinarySearchFunc(c.best, now, bestFirst)
+		if at == 0 || x.isConfirmed {
+			inos = append(inos, x.ino)
+			continue
+		}
+		longer := all[len(all)-len(c.best)-1:]
+		copy(longer, c.best[:at])
 		now.isConfirmed = true
-		all[at], c.best = now, all
-		return nil
+		longer[at], c.best = now, longer
 	}
-	f, err := c.inodes.Examine(first.ino, inode.Brief)
-	// An application may wait for a file that is partly offline, and then the call would wait too.
-	if f == nil || f.Online == 0 || f.State() != inode.Releasable || c.isRecent(f.Recalled) || c.isWaitedFor(f) {
-		return err
+	return inos
+}
+
+func (c *choice) failed(ino format.Ino, err error) {
+	if env.Ignore(err, unix.ESTALE, unix.ETXTBSY, unix.EWOULDBLOCK) != nil { // a file with a lease is in use
+		c.env.Rare.Error("release", "cannot release a file, going on with others: see 'scoutfs archive ls'",
+			"ino", ino, "err", err)
 	}
-	return c.release(destination.Hasty(ctx), f)
 }

@@ -42,6 +42,25 @@ type account struct {
 // charge counts bytes of a file as online for its owners, or fails with EDQUOT. undo takes that
 // back.
 func (q *quotaLedger) charge(f *inode.File, bytes int64) (undo func(), err error) {
+	return q.chargeMany(requested)(f, bytes)
+}
+
+// purpose says why a file is recalled.
+type purpose int
+
+const (
+	requested purpose = iota
+	unasked           // such files may fill only half of a quota, so that there is room for those that are needed
+)
+
+// chargeMany returns [quotaLedger.charge] for the files of a batch. It reads each total once.
+func (q *quotaLedger) chargeMany(p purpose) func(*inode.File, int64) (undo func(), _ error) {
+	known := make(map[[3]uint64]*account)
+	return func(f *inode.File, bytes int64) (func(), error) { return q.chargeKnown(f, bytes, p, known) }
+}
+
+func (q *quotaLedger) chargeKnown(f *inode.File, bytes int64, p purpose,
+	known map[[3]uint64]*account) (undo func(), err error) {
 	defer q.lock.Acquire()()
 	if time.Since(q.read) > time.Second {
 		if q.rules, err = q.env.Volume.QuotaRules(); env.Ignore(err, unix.EOPNOTSUPP) != nil {
@@ -57,11 +76,17 @@ func (q *quotaLedger) charge(f *inode.File, bytes int64) (undo func(), err error
 		if n < 0 {
 			continue
 		}
-		acc, err := q.account(name)
-		if err != nil {
-			return nil, err
+		acc, limit := known[name], q.rules[n].Limit
+		if acc == nil {
+			if acc, err = q.account(name); err != nil {
+				return nil, err
+			}
+			known[name] = acc
 		}
-		if limit := q.rules[n].Limit; uint64(acc.used)+uint64(bytes) > limit {
+		if p == unasked {
+			limit /= 2
+		}
+		if uint64(acc.used)+uint64(bytes) > limit {
 			return nil, fmt.Errorf("%s %d would have more than %d bytes online: release other files: %w",
 				policy.Owners[i], id, limit, unix.EDQUOT)
 		}

@@ -11,7 +11,6 @@ package recall
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"syscall"
@@ -26,7 +25,6 @@ import (
 	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
-	"scoutfs/format"
 	"scoutfs/internal/share"
 )
 
@@ -45,10 +43,13 @@ type Recaller struct {
 	inodes       *inode.Table
 	releaser     *Releaser
 	quota        *quotaLedger
+	room         *spaceLedger
+	neighbours   *neighbours
 
 	mu    sync.Mutex
 	slots map[string]*share.Slots // +checklocks:mu; by destination
 
+	active  sync.Map // inodes that are recalled for waiters
 	marking sync.Map // inodes whose marks wait for the kernel's lock
 }
 
@@ -57,7 +58,7 @@ func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.
 	return &Recaller{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
 		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e),
-		slots: make(map[string]*share.Slots),
+		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[string]*share.Slots),
 	}
 }
 
@@ -91,6 +92,8 @@ type recall struct {
 	err     error
 	lost    map[*container.Copy]error
 	used    *container.Copy
+
+	isUnasked bool // it is only a neighbour, so its recall is no use of it
 }
 
 // bestPlace returns the object that a recall tries first, which is zero if there is none.
@@ -121,75 +124,11 @@ func (r *Recaller) slotsOf(name string) *share.Slots {
 	return r.slots[name]
 }
 
-// ServeWaiters recalls what programs of this mount wait for, until ctx or the mount ends.
-func (r *Recaller) ServeWaiters(ctx context.Context) error {
-	ctx, stop := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer stop()
-	var active sync.Map // inodes
-	serve := func(at destination.Place, files []*inode.File) {
-		defer r.slotsOf(at.Destination).Acquire(files[0].UID)()
-		r.recallAll(ctx, files, func(int) error { return nil }, func(rc *recall) {
-			time.AfterFunc(rc.outcome.pause(), func() { active.Delete(rc.Ino) })
-		})
-	}
-	for env.Sleep(ctx, waiterPoll) == nil {
-		inos, err := r.env.Volume.Waiting()
-		if err != nil {
-			return fmt.Errorf("%s does not answer: %w", r.env.Volume.Dir(), err)
-		}
-		inos = slices.DeleteFunc(inos, func(ino format.Ino) bool { _, was := active.LoadOrStore(ino, nil); return was })
-		if len(inos) == 0 {
-			continue
-		}
-		wg.Go(func() {
-			byOwner := make(map[uint32][]*inode.File)
-			for _, ino := range inos {
-				if f := r.admit(ino); f != nil && f.Offline > 0 {
-					byOwner[f.UID] = append(byOwner[f.UID], f)
-				} else {
-					active.Delete(ino)
-				}
-			}
-			for _, files := range byOwner {
-				for at, group := range r.byObject(files) {
-					wg.Go(func() { serve(at, group) })
-				}
-			}
-		})
-	}
-	return nil
-}
-
-// admit returns a file that may be recalled for waiting programs. Otherwise these get an error.
-func (r *Recaller) admit(ino format.Ino) *inode.File {
-	if !r.dir.Policy().Recall.OnAccess {
-		r.failWaiters(ino, unix.ENODATA)
-		return nil
-	}
-	f, err := r.inodes.Examine(ino, inode.Brief)
-	if f == nil {
-		f, err = r.inodes.Nameless(ino)
-	}
-	if err != nil {
-		r.env.Rare.Error("waiter",
-			"cannot read an inode that a program waits for: it gets EIO; see the log of the mount",
-			"ino", ino, "err", err)
-		r.failWaiters(ino, unix.EIO)
-		return nil
-	}
-	return f
-}
-
-// failWaiters needs no result: programs that still wait are listed again.
-func (r *Recaller) failWaiters(ino format.Ino, errno syscall.Errno) {
-	_ = r.env.Volume.FailWaiters(ino, errno)
-}
-
 // recallAll stages files in the order of their objects, then those whose copy failed from their
-// next one. pace is [destination.Fetcher.Pace]; the call ends if that fails.
-func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, pace func(int) error, done func(*recall)) {
+// next one. pace is [destination.Fetcher.Pace]; the call ends if that fails. Small files wait
+// for each other in the batch, unless that is nil.
+func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, pace func(int) error, small *smallBatch,
+	done func(*recall)) {
 	var list []*recall
 	for _, f := range files {
 		rc := &recall{File: f, outcome: failed, err: inode.ErrNoCopy, lost: make(map[*container.Copy]error)}
@@ -203,32 +142,55 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, pace func
 		r.finish(rc)
 		done(rc)
 	}
-	for len(list) > 0 {
-		from := r.destinations.NewFetcher()
-		from.Pace = func(n int) error { r.env.Progress(int64(n)); return pace(n) }
-		slices.SortFunc(list, func(x, y *recall) int {
-			return destination.Compare(x.sources[0].Copy, y.sources[0].Copy)
-		})
-		for _, rc := range list {
-			from.Announce(rc.sources[0].Copy)
-		}
-		var next []*recall
-		for _, rc := range list {
-			err := r.stage(rc.context(ctx), from, rc.File, rc.sources[0].Copy)
-			if ctx.Err() != nil || pace(0) != nil {
-				from.Close()
-				return
-			}
-			if rc.tried(err); len(rc.sources) > 0 {
-				next = append(next, rc)
-				continue
-			}
-			r.finish(rc)
-			done(rc)
-		}
-		from.Close()
-		list = next
+	for ; len(list) > 0; small = nil {
+		list = r.tryFirst(ctx, list, pace, small, done)
 	}
+}
+
+// tryFirst tries the first source of each file, and returns the files that need another try.
+func (r *Recaller) tryFirst(ctx context.Context, list []*recall, pace func(int) error, small *smallBatch,
+	done func(*recall)) (next []*recall) {
+	from := r.destinations.NewFetcher()
+	defer from.Close()
+	from.Pace = func(n int) error { r.env.Progress(int64(n)); return pace(n) }
+	slices.SortFunc(list, func(x, y *recall) int { return destination.Compare(x.sources[0].Copy, y.sources[0].Copy) })
+	for _, rc := range list {
+		from.Announce(rc.sources[0].Copy)
+	}
+	joins := func(i int) bool {
+		return small != nil && i < len(list) && isSmall(list[i].File, list[i].sources[0].Copy)
+	}
+	for i, rc := range list {
+		var err error
+		isBatched := joins(i)
+		if isBatched {
+			err = small.fetch(rc.context(ctx), from, rc)
+		} else {
+			err = r.stage(rc.context(ctx), from, rc.File, rc.sources[0].Copy)
+		}
+		isFetched := isBatched && err == nil
+		isBatchDue := isBatched && (small.isFull() || !joins(i+1))
+		if ctx.Err() != nil || (!isFetched || isBatchDue) && pace(0) != nil {
+			return nil
+		}
+		if isBatchDue {
+			staged, failed := r.stageSmall(small, requested)
+			for _, rc := range staged {
+				done(rc)
+			}
+			next = append(next, failed...)
+		}
+		if isFetched {
+			continue
+		}
+		if rc.tried(err); len(rc.sources) > 0 {
+			next = append(next, rc)
+			continue
+		}
+		r.finish(rc)
+		done(rc)
+	}
+	return next
 }
 
 // isHasty reports whether the first source should be given up soon, since there is another good
@@ -280,10 +242,10 @@ func (r *Recaller) finish(rc *recall) {
 	}
 	if rc.outcome != staged && r.env.Volume.MayWait() { // the marks wait until the waiters have left
 		if _, was := r.marking.LoadOrStore(rc.Ino, nil); !was {
-			go func() { defer r.marking.Delete(rc.Ino); r.mark(rc) }()
+			go func() { defer r.marking.Delete(rc.Ino); rc.mark(r.inodes) }()
 		}
 	} else {
-		r.mark(rc)
+		rc.mark(r.inodes)
 	}
 	switch rc.outcome {
 	case unreachable, cold:
@@ -301,27 +263,30 @@ func (r *Recaller) finish(rc *recall) {
 }
 
 // mark ignores errors: the log has the outcome too, and the index brings the file to an agent.
-func (r *Recaller) mark(rc *recall) {
+func (rc *recall) mark(t *inode.Table) {
 	f := *rc.File
 	for c, why := range rc.lost {
-		r.inodes.MarkDamaged(&f, c, why)
+		t.MarkDamaged(&f, c, why)
 	}
 	if rc.outcome == changed {
 		return
 	}
 	if rc.outcome == failed {
-		_ = r.inodes.RefuseRequest(&f)
+		_ = t.RefuseRequest(&f)
 	}
-	if _ = r.inodes.MarkRecall(&f, rc.err); rc.outcome == staged {
+	if !rc.isUnasked {
+		_ = t.MarkRecall(&f, rc.err)
+	}
+	if rc.outcome == staged {
 		if f.Trust(rc.used) != inode.Verified {
-			_ = r.inodes.MarkVerified(&f, rc.used)
+			_ = t.MarkVerified(&f, rc.used)
 		}
-		if !r.inodes.Refresh(&f) {
+		if !t.Refresh(&f) {
 			return
 		}
 	}
 	if len(f.Links) > 0 {
-		_ = r.inodes.Settle(&f)
+		_ = t.Settle(&f)
 	}
 }
 

@@ -88,39 +88,65 @@ func (p *pass) checkCopies(ctx context.Context, f *inode.File) error {
 	return env.First(ctx.Err(), failure)
 }
 
-func (p *pass) release(ctx context.Context, f *inode.File) error {
+// releaseBytes is how many bytes of files are released together at most, unless one file has more.
+// Reading their copies first must not delay the free space for long.
+const releaseBytes = 64 << 20
+
+// release releases files with few requests, and tells failed about those that it cannot release.
+func (p *pass) release(ctx context.Context, files []*inode.File, failed func(i int, _ error)) {
+	inode.Together(p.inodes, files, func(t *inode.Table, i int, f *inode.File) {
+		if err := p.releaseOne(ctx, t, f); err != nil {
+			failed(i, err)
+		}
+	})
+}
+
+func (p *pass) releaseOne(ctx context.Context, t *inode.Table, f *inode.File) error {
 	if s := f.State(); s != inode.Releasable {
 		return fmt.Errorf("it is %v, see 'scoutfs archive check': %w", s, unix.EBUSY)
 	}
 	if err := p.checkCopies(ctx, f); err != nil {
 		return err
 	}
-	if err := p.inodes.ClearStaleFlags(f); err != nil {
+	if err := t.ClearStaleFlags(f); err != nil {
 		return err
 	}
-	if err := p.env.Volume.Release(f.Ino, f.DataVersion, f.Size); err != nil {
+	if err := t.Volume().Release(f.Ino, f.DataVersion, f.Size); err != nil {
 		return err
 	}
 	p.env.Count(&p.report, f.Online)
 	p.env.Progress(f.Online)
 	f.Online, f.Offline = 0, f.Offline+f.Online
-	return p.inodes.Update(f)
+	return t.Update(f)
 }
 
 // Release frees the space of the files at and below the paths. Those that their rule keeps online
 // are left out; those that lack a verified copy count as failed.
 func (r *Releaser) Release(ctx context.Context, paths []string) (env.Report, error) {
 	p := r.newPass()
+	var files []*inode.File
+	var names []string
+	bytes := int64(0)
+	flush := func() {
+		p.release(ctx, files, func(i int, err error) { r.env.Fail(&p.report, "cannot release a file", names[i], err) })
+		files, names, bytes = nil, nil, 0
+	}
 	err := r.inodes.Walk(ctx, paths, inode.Brief, &p.report, func(path string, f *inode.File) error {
-		if s := f.State(); f.Online > 0 && s != inode.NoArchive && s != inode.Pinned {
-			if err := p.release(ctx, f); err != nil {
-				r.env.Fail(&p.report, "cannot release a file", path, err)
-			}
+		isListed := slices.ContainsFunc(files, func(other *inode.File) bool { return other.Ino == f.Ino })
+		if s := f.State(); f.Online > 0 && s != inode.NoArchive && s != inode.Pinned && !isListed {
+			files, names = append(files, f), append(names, path)
+			bytes = env.SumOf(bytes+int64(f.Weight()), f.Online)
+		}
+		if len(files) >= env.MaxTogether || bytes >= releaseBytes {
+			flush()
 		}
 		return nil
 	})
+	if ctx.Err() == nil {
+		flush()
+	}
 	p.report.Time = r.env.Now()
-	return p.report, env.First(err, r.env.Volume.Commit())
+	return p.report, env.First(err, ctx.Err(), r.env.Volume.Commit())
 }
 
 // ToWatermark releases down to the low watermark if the high one is reached. It reports whether

@@ -184,7 +184,7 @@ func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool)
 		var pause time.Duration
 		for at, group := range r.byObject(files) {
 			done.Objects++
-			r.recallAll(ctx, group, r.yielding(ctx, j, r.slotsOf(at.Destination)), func(rc *recall) {
+			r.recallAll(ctx, group, r.yielding(ctx, j, r.slotsOf(at.Destination)), new(smallBatch), func(rc *recall) {
 				if rc.outcome == staged {
 					r.env.Count(&done, rc.Size)
 				} else if rc.outcome != failed {

@@ -34,6 +34,8 @@ type Call struct {
 	Ino   format.Ino // the inode or the directory, if the call has one
 	Name  string     // of the entry or the xattr, or the key or prefix in the store
 	Store string     // the address
+
+	IsBatched bool // the call has no request of its own
 }
 
 // Hook stands in for each call of a process, on the caller's goroutine. do makes the call. A hook
@@ -68,7 +70,7 @@ func (h *Host) Process() *Process {
 	p.Ctx, p.kill = context.WithCancel(h.ctx)
 	log := slog.New(slog.NewTextHandler(env.WriterFunc(p.writeLog), nil))
 	p.Env = &env.Env{
-		Volume: mount{p}, OpenView: p.openView, OpenStore: p.openStore,
+		Volume: mount{p: p}, OpenView: p.openView, OpenStore: p.openStore,
 		Log: log, Rare: ratelog.New(log), Progress: func(int64) {},
 		Now: func() time.Time { return h.Mount.Now().Add(time.Duration(p.offset.Load()) + s.tick()) },
 		Uptime: func() env.Uptime {
@@ -178,7 +180,7 @@ func Callers(n int) string {
 		var f runtime.Frame
 		f, more = frames.Next()
 		dir, file := path.Base(path.Dir(f.File)), path.Base(f.File)
-		isRig := dir == "simtest" || dir == "env" || strings.HasSuffix(file, "_test.go")
+		isRig := dir == "simtest" || dir == "env" || file == "together.go" || strings.HasSuffix(file, "_test.go")
 		if strings.HasPrefix(f.Function, "scoutfs/archive") && !isRig {
 			list = append(list, fmt.Sprintf("%s/%s:%d", dir, file, f.Line))
 		}

@@ -14,7 +14,7 @@ import (
 // openView is that of a leader without pins, so the volume may reuse the blocks of a view.
 func (p *Process) openView(kind env.ViewKind) (v *view.View, close func(), _ error) {
 	if kind == env.Snapshot {
-		if err := (mount{p}).Commit(); err != nil {
+		if err := (mount{p: p}).Commit(); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -3,11 +3,13 @@
 package simtest
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
@@ -17,11 +19,17 @@ import (
 
 // mount is the [env.Volume] of a process. Its methods do what those of [client.Mount] do through
 // the kernel. Functions that they get are called without any lock.
-type mount struct{ p *Process }
+type mount struct {
+	p     *Process
+	batch *batch // nil outside of Together
+}
 
 func (v mount) call(op string, ino format.Ino, name string, fn func(r *request) error) error {
-	p := v.p
-	return p.call(Call{Op: op, Ino: ino, Name: name}, func() error {
+	p, c := v.p, Call{Op: op, Ino: ino, Name: name}
+	if err := v.batch.join(&c); err != nil {
+		return err
+	}
+	return p.call(c, func() error {
 		return p.Host.syscall(p.Ctx, volume.Caller{}, fn)
 	})
 }
@@ -164,6 +172,22 @@ func (v mount) Waiting() ([]format.Ino, error) {
 			inos = append(inos, w.Ino)
 		}
 		return slices.Compact(inos), nil
+	})
+}
+
+func (v mount) AwaitWaiters(ctx context.Context, seen uint32, limit time.Duration) (uint32, error) {
+	return get(v, "AwaitWaiters", 0, "", func(r *request) (uint32, error) {
+		defer context.AfterFunc(ctx, r.WakeAgents)()
+		return r.AwaitWaiters(r.c, seen, limit)
+	})
+}
+
+func (v mount) WaitingUser(ino format.Ino) (uint32, error) {
+	return get(v, "WaitingUser", ino, "", func(r *request) (uint32, error) {
+		if uid, _, ok := r.FirstWaiter(ino); ok {
+			return uid, nil
+		}
+		return 0, syscall.ENOENT
 	})
 }
 

@@ -44,6 +44,7 @@ var utilities = []string{
 	"internal/cmdline",
 	"internal/child",
 	"internal/share",
+	"internal/lockstep",
 	"internal/waits",
 	"internal/callermem",
 }

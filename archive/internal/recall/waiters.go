@@ -1,0 +1,126 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/format"
+)
+
+const (
+	// idleWait is how long an agent waits to be woken before it lists the waiters all the same.
+	idleWait = time.Second
+	// manyWaiters is from how many inodes on a list is too expensive to make for each new waiter.
+	manyWaiters = 256
+)
+
+// ServeWaiters recalls what programs of this mount wait for, until ctx or the mount ends.
+func (r *Recaller) ServeWaiters(ctx context.Context) error {
+	ctx, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	for seen := uint32(0); ctx.Err() == nil; {
+		inos, err := r.env.Volume.Waiting()
+		limit := idleWait
+		if len(inos) > 0 { // a recall may leave its waiters behind
+			limit = waiterPoll
+		}
+		isCrowded := len(inos) >= manyWaiters
+		inos = slices.DeleteFunc(inos, func(ino format.Ino) bool {
+			_, was := r.active.LoadOrStore(ino, nil)
+			return was
+		})
+		if len(inos) > 0 {
+			wg.Go(func() { r.serveNew(ctx, &wg, inos) })
+		}
+		if isCrowded {
+			_ = env.Sleep(ctx, waiterPoll)
+		}
+		if err == nil {
+			seen, err = r.env.Volume.AwaitWaiters(ctx, seen, limit)
+		}
+		if err != nil && ctx.Err() == nil {
+			return fmt.Errorf("%s does not answer: %w", r.env.Volume.Dir(), err)
+		}
+	}
+	return nil
+}
+
+// serveNew starts a recall for each user and object.
+func (r *Recaller) serveNew(ctx context.Context, wg *sync.WaitGroup, inos []format.Ino) {
+	byUser := make(map[uint32][]*inode.File)
+	for _, ino := range inos {
+		if f := r.admit(ino); f != nil && f.Offline > 0 {
+			user := r.userOf(f)
+			byUser[user] = append(byUser[user], f)
+		} else {
+			r.active.Delete(ino)
+		}
+	}
+	for user, files := range byUser {
+		for at, group := range r.byObject(files) {
+			wg.Go(func() { r.serve(ctx, wg, user, at, group) })
+		}
+	}
+}
+
+// userOf returns whose turn the recall of a file is. A process of root, such as a file server,
+// usually works for the owner.
+func (r *Recaller) userOf(f *inode.File) uint32 {
+	if user, err := r.env.Volume.WaitingUser(f.Ino); err == nil && user != 0 {
+		return user
+	}
+	return f.UID
+}
+
+func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, at destination.Place,
+	files []*inode.File) {
+	defer r.neighbours.giveWay(at, files)()
+	defer r.slotsOf(at.Destination).Acquire(user)()
+	r.recallAll(ctx, files, func(int) error { return nil }, nil, func(rc *recall) {
+		time.AfterFunc(rc.outcome.pause(), func() { r.active.Delete(rc.Ino) })
+		if rc.used == nil || r.env.Volume.MayWait() {
+			return
+		}
+		if o := r.neighbours.miss(user, rc); o != nil {
+			wg.Go(func() { r.recallNeighbours(ctx, o) })
+		}
+	})
+}
+
+// admit returns a file that may be recalled for waiting programs. Otherwise these get an error.
+func (r *Recaller) admit(ino format.Ino) *inode.File {
+	if !r.dir.Policy().Recall.OnAccess {
+		r.failWaiters(ino, unix.ENODATA)
+		return nil
+	}
+	f, err := r.inodes.Examine(ino, inode.Brief)
+	if f == nil {
+		f, err = r.inodes.Nameless(ino)
+	}
+	if err != nil {
+		r.env.Rare.Error("waiter",
+			"cannot read an inode that a program waits for: it gets EIO; see the log of the mount",
+			"ino", ino, "err", err)
+		r.failWaiters(ino, unix.EIO)
+		return nil
+	}
+	return f
+}
+
+// failWaiters needs no result: programs that still wait are listed again.
+func (r *Recaller) failWaiters(ino format.Ino, errno syscall.Errno) {
+	_ = r.env.Volume.FailWaiters(ino, errno)
+}

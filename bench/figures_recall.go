@@ -1,0 +1,75 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+// recall measures an application that reads released small files one after the other.
+func (f *figures) recall(ctx context.Context) error {
+	files := f.size(20_000, 1000)
+	f.sizes("%s files of 4 KiB in directories of 1,000, and a directory as the destination", files)
+	return f.withArchiver(ctx, 0, func(a *archiver) error {
+		tree := filepath.Join(a.dir, "tree")
+		for i := range files {
+			dir := filepath.Join(tree, fmt.Sprint(i/1000))
+			data := bytes.Repeat(fmt.Appendf(nil, "%15d\n", i), 256)
+			err := errors.Join(ctx.Err(), os.MkdirAll(dir, 0o755))
+			if err == nil {
+				err = os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), data, 0o644)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		s, err := f.interleave(ctx, "grep -r", 1, a.grep(tree, files, "release"), a.grep(tree, files, "stage"))
+		if err != nil {
+			return err
+		}
+		released, online := median(s[0], rateOf), median(s[1], rateOf)
+		f.least("grep -r over released small files, against online ones", number(released)+"/s", number(online)+"/s",
+			released/online, 0.25, "").
+			ratio("`grep -r` over released files", "the rate when they are online and in no cache", "/s",
+				each(s[0], rateOf), each(s[1], rateOf))
+		return nil
+	})
+}
+
+// grep times a search on a new mount with an agent, after a command has released or staged the
+// tree.
+func (a *archiver) grep(tree string, files int, command string) side {
+	return func(ctx context.Context) (_ sample, err error) {
+		backup := []string{a.Scoutfs, "archive", "run", "--now", a.dir}
+		for _, args := range [][]string{backup, {a.Scoutfs, "archive", command, tree}, backup} {
+			if err := runCommand(ctx, args...); err != nil {
+				return sample{}, err
+			}
+		}
+		if err := a.daemon.umount(); err != nil {
+			return sample{}, err
+		}
+		if err := a.daemon.mount(ctx, 0); err != nil {
+			return sample{}, err
+		}
+		if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("1\n"), 0); err != nil { // the objects
+			return sample{}, err
+		}
+		agent := exec.CommandContext(ctx, a.Scoutfs, "archive", "run", a.dir)
+		if err := agent.Start(); err != nil {
+			return sample{}, err
+		}
+		defer func() { err = errors.Join(err, agent.Process.Signal(os.Interrupt), agent.Wait()) }()
+		if err := a.daemon.waitQuiet(ctx); err != nil {
+			return sample{}, err
+		}
+		c, err := a.daemon.costOf(ctx, "grep", "-rc", " 0$", tree)
+		return sample{rate: float64(files) / c.wall.Seconds()}, err
+	}
+}

@@ -1,0 +1,37 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fusefs
+
+import (
+	"encoding/binary"
+	"syscall"
+	"time"
+
+	"scoutfs/internal/ioctl"
+	"scoutfs/volume"
+)
+
+// The operations of INODE_CALL with which an agent learns of applications that wait.
+
+func (r *request) awaitWaiters(a *ioctl.InodeArgs) (int, error) {
+	if a.Length > uint64(ioctl.MaxAwait.Milliseconds()) {
+		return 0, syscall.EINVAL
+	}
+	count, err := r.f.vol.AwaitWaiters(&r.caller, uint32(a.Version), time.Duration(a.Length)*time.Millisecond)
+	return int(count), err
+}
+
+func (r *request) waitingUser(a *ioctl.InodeArgs) error {
+	if a.Length < 4 {
+		return syscall.EINVAL
+	}
+	var c volume.Caller
+	var ok bool
+	if c.UID, c.PID, ok = r.f.vol.FirstWaiter(a.Ino); ok {
+		identify(&c)
+	}
+	if !ok || c.UID == unknownID {
+		return syscall.ENOENT
+	}
+	return r.mem.write(a.Ptr, binary.LittleEndian.AppendUint32(nil, c.UID))
+}

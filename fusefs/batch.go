@@ -1,0 +1,110 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fusefs
+
+import (
+	"encoding/binary"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/internal/ioctl"
+	"scoutfs/volume"
+)
+
+// batchWorkers is how many calls of a batch run at once. Each may wait for a device.
+const batchWorkers = 4
+
+// batch serves independent calls with one request, and replaces their arguments by their results.
+func (r *request) batch(a *ioctl.InodeArgs) error {
+	if a.Length == 0 || a.Length%ioctl.ArgsSize != 0 || a.Length > ioctl.MaxBatch*ioctl.ArgsSize {
+		return syscall.EINVAL
+	}
+	calls := make([]byte, a.Length)
+	if err := r.mem.read(a.Ptr, calls); err != nil {
+		return err
+	}
+	n := len(calls) / ioctl.ArgsSize
+	results := make([]byte, 8*n)
+	var next atomic.Int64
+	work := func() {
+		own := *r
+		own.mem.caller = &own.caller
+		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
+			call := ioctl.ParseArgs(calls[i*ioctl.ArgsSize:])
+			binary.LittleEndian.PutUint64(results[8*i:], uint64(own.batched(&call)))
+		}
+	}
+	var wg sync.WaitGroup
+	for range min(n, batchWorkers) - 1 {
+		wg.Go(work)
+	}
+	work()
+	wg.Wait()
+	return r.mem.write(a.Ptr, results)
+}
+
+// batched returns the result of one call of a batch, or its negative errno.
+func (r *request) batched(a *ioctl.InodeArgs) int64 {
+	switch {
+	case a.Op == ioctl.OpBatch || a.Op == ioctl.OpAwaitWaiters:
+		return -int64(syscall.EINVAL)
+	case r.caller.Err() != nil && r.f.dying(&r.caller):
+		return -int64(syscall.EINTR)
+	}
+	n, err := r.inodeOp(a)
+	switch {
+	case errors.Is(err, volume.ErrRestart): // the request cannot be repeated: other calls have taken effect
+		return -int64(syscall.EINTR)
+	case err != nil:
+		return -int64(r.f.errno(err))
+	}
+	return int64(n)
+}
+
+// releaseClosed releases a file that no application of this mount has open. Only the kernel knows
+// whether an open file has a lease or is a running program.
+func (r *request) releaseClosed(a *ioctl.InodeArgs) error {
+	if r.f.opens.mayHave(a.Ino) {
+		return syscall.EBUSY
+	}
+	// The reference keeps a deletion from beginning during the release.
+	if _, err := r.f.vol.Lookup(&r.caller, a.Ino, "."); err != nil {
+		return err
+	}
+	defer r.f.vol.Forget(a.Ino, 1)
+	return r.f.vol.Release(&r.caller, a.Ino, a.Offset, a.Length, a.Version)
+}
+
+// openFiles counts the handles of files. Inodes share counters, so that an open takes no lock and
+// no memory.
+type openFiles struct {
+	counts    [4096]atomic.Int32
+	isPartial atomic.Bool // an earlier program has opened files that it did not count
+}
+
+func (o *openFiles) of(ino format.Ino) *atomic.Int32 {
+	return &o.counts[uint64(ino)%uint64(len(o.counts))]
+}
+
+func (o *openFiles) mayHave(ino format.Ino) bool { return o.isPartial.Load() || o.of(ino).Load() != 0 }
+
+// state returns nil if the counts are partial.
+func (o *openFiles) state() (counts []int32) {
+	for i := 0; i < len(o.counts) && !o.isPartial.Load(); i++ {
+		counts = append(counts, o.counts[i].Load())
+	}
+	return counts
+}
+
+func (o *openFiles) restore(counts []int32) {
+	if len(counts) != len(o.counts) {
+		o.isPartial.Store(true)
+		return
+	}
+	for i, n := range counts {
+		o.counts[i].Store(n)
+	}
+}

@@ -1,0 +1,57 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+	"scoutfs/internal/ioctl"
+)
+
+// WaiterPoll is how long [Mount.AwaitWaiters] pauses at most if the daemon cannot wake it.
+const WaiterPoll = 50 * time.Millisecond
+
+// AwaitWaiters returns when an application has begun to wait for offline data since the call that
+// returned seen, when ctx ends, or after limit, which is at most a second. It may return earlier.
+func (m *Mount) AwaitWaiters(ctx context.Context, seen uint32, limit time.Duration) (uint32, error) {
+	woken := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(woken)
+		_, _ = m.inodeCall(&ioctl.InodeArgs{Op: ioctl.OpWakeAgents}, nil) // otherwise the limit ends the wait
+	})
+	defer func() {
+		if !stop() {
+			<-woken // the caller may close the mount next
+		}
+	}()
+	count, err := m.inodeCall(&ioctl.InodeArgs{
+		Op: ioctl.OpAwaitWaiters, Version: uint64(seen), Length: uint64(min(limit, ioctl.MaxAwait).Milliseconds()),
+	}, nil)
+	if !isUnknown(err) {
+		return uint32(count), err
+	}
+	select {
+	case <-ctx.Done():
+	case <-time.After(min(limit, WaiterPoll)):
+	}
+	return seen, nil
+}
+
+// isUnknown reports whether the daemon may lack INODE_CALL, or one of its operations.
+func isUnknown(err error) bool { return err == unix.ENOTTY || err == unix.EINVAL }
+
+// WaitingUser returns the user of the first application that waits for offline data of an inode.
+// ENOENT if none waits, or if the daemon cannot tell.
+func (m *Mount) WaitingUser(ino format.Ino) (uint32, error) {
+	uid := make([]byte, 4)
+	_, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpWaitingUser}, uid)
+	if isUnknown(err) {
+		err = unix.ENOENT
+	}
+	return binary.LittleEndian.Uint32(uid), err
+}
