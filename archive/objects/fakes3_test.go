@@ -30,17 +30,20 @@ type fakeS3 struct {
 	after func(*http.Request) bool
 
 	mu            sync.Mutex
-	authorization string                 // of the last request; +checklocks:mu
-	requests      map[string]int         // by operation; +checklocks:mu
-	objects       map[string]*fakeObject // +checklocks:mu
-	uploads       map[string]*fakeUpload // by id; +checklocks:mu
+	authorization string                   // of the last request; +checklocks:mu
+	requests      map[string]int           // by operation; +checklocks:mu
+	objects       map[string]*fakeObject   // +checklocks:mu
+	uploads       map[string]*fakeUpload   // by id; +checklocks:mu
+	versions      map[string][]fakeVersion // +checklocks:mu; the oldest first; nil without versioning
+	lastVersion   int                      // +checklocks:mu
 }
 
 type fakeObject struct {
 	data           []byte
 	modified       time.Time
-	id             string // the metadata idMeta
-	class, restore string // headers
+	id             string    // the metadata idMeta
+	class, restore string    // headers
+	locked         time.Time // until
 }
 
 type fakeUpload struct {
@@ -112,7 +115,11 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	answer := httptest.NewRecorder()
 	f.mu.Lock()
-	f.serve(answer, r, strings.TrimPrefix(key, "/"), body)
+	if key = strings.TrimPrefix(key, "/"); f.versions != nil {
+		f.serveVersioned(answer, r, key, body)
+	} else {
+		f.serve(answer, r, key, body)
+	}
 	f.mu.Unlock()
 	if f.after != nil && f.after(r) {
 		panic(http.ErrAbortHandler)
@@ -169,9 +176,10 @@ func (f *fakeS3) serve(w http.ResponseWriter, r *http.Request, key string, body 
 }
 
 func newFakeObject(r *http.Request, data []byte) *fakeObject {
+	locked, _ := time.Parse(time.RFC3339, r.Header.Get("X-Amz-Object-Lock-Retain-Until-Date"))
 	return &fakeObject{
 		data: data, modified: time.Now(), id: r.Header.Get("X-Amz-Meta-" + idMeta),
-		class: r.Header.Get("X-Amz-Storage-Class"),
+		class: r.Header.Get("X-Amz-Storage-Class"), locked: locked,
 	}
 }
 
@@ -182,6 +190,9 @@ func (o *fakeObject) header(h http.Header) {
 		if value != "" {
 			h.Set("X-Amz-"+name, value)
 		}
+	}
+	if !o.locked.IsZero() {
+		h.Set("X-Amz-Object-Lock-Retain-Until-Date", o.locked.Format(time.RFC3339))
 	}
 	h.Set("ETag", fmt.Sprintf("%q", *checksum(o.data)))
 }

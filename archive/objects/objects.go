@@ -84,6 +84,10 @@ var (
 //	tier        of the fetches that Warm orders: bulk, standard or expedited
 //	verify      read, or upload if the archiver need not read a new object back
 //	indexes     warm if the archiver should keep a readable copy of each index, or inside
+//	versions    free, keep, or first to ignore delete markers and later versions of a key
+//	lock        time for which Object Lock protects a new object, such as 90d
+//	lock-mode   compliance or governance
+//	identity    source of temporary credentials: profile, web, container or instance
 //
 // What is not given comes from the environment variables and files of AWS, credentials always.
 func Open(ctx context.Context, address string) (Store, error) {

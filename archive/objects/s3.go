@@ -28,6 +28,9 @@ type bucket struct {
 
 	refused     atomic.Uint32 // the dialect of the server
 	coldClasses sync.Map      // the names of the server's own classes that have turned out to be cold
+	versioned   atomic.Bool   // a response has had a version
+	canLock     atomic.Bool   // the bucket has Object Lock
+	retained    sync.Map      // by key, a time until which the object is known to be locked
 }
 
 func openBucket(ctx context.Context, address string) (Store, error) {
@@ -36,7 +39,7 @@ func openBucket(ctx context.Context, address string) (Store, error) {
 		return nil, err
 	}
 	b := &bucket{s3Address: a}
-	if err := b.connect(); err != nil {
+	if err := b.connect(ctx); err != nil {
 		// Without the class, since it may be a misplaced secret that connect has refused.
 		b.class = ""
 		return nil, errorOf(b, "open", "", err)
@@ -56,6 +59,14 @@ func openBucket(ctx context.Context, address string) (Store, error) {
 func (b *bucket) name(key string) *string {
 	key = path.Join(b.prefix, key)
 	return &key
+}
+
+// base is what the full keys of all objects start with.
+func (b *bucket) base() string {
+	if b.prefix == "" {
+		return ""
+	}
+	return b.prefix + "/"
 }
 
 // check says if there may be an operation on a key.
@@ -89,9 +100,25 @@ func (b *bucket) missing(ctx context.Context, key string, err error) error {
 	return err
 }
 
+// head describes an object. The VersionId of the result is the one that requests must name.
 func (b *bucket) head(ctx context.Context, key string) (*s3.HeadObjectOutput, error) {
-	out, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &b.bucket, Key: b.name(key)}, withoutData)
-	return out, cause(ctx, err)
+	id, err := b.versionOf(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	return b.headVersion(ctx, key, id)
+}
+
+func (b *bucket) headVersion(ctx context.Context, key string, id *string) (*s3.HeadObjectOutput, error) {
+	out, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{
+		Bucket: &b.bucket, Key: b.name(key), VersionId: id,
+	}, withoutData)
+	if err != nil {
+		return nil, cause(ctx, err)
+	}
+	b.noteVersion(out.VersionId)
+	out.VersionId = id
+	return out, nil
 }
 
 func (b *bucket) Stat(ctx context.Context, key string) (info Info, err error) {
@@ -113,51 +140,54 @@ func hasCode(err error, codes ...string) bool {
 	return errors.As(err, &api) && slices.Contains(codes, api.ErrorCode())
 }
 
-func (b *bucket) Delete(ctx context.Context, key string) error {
-	err := b.check(ctx, key)
-	if err == nil {
-		_, err = b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.bucket, Key: b.name(key)}, withoutData)
-		if err = cause(ctx, err); errors.Is(err, syscall.ENOENT) {
-			err = nil
-		}
-	}
-	return errorOf(b, "delete", key, err)
-}
-
 func (b *bucket) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
-		if err := b.checkMarker(ctx, ""); err != nil {
+		list, err := b.list(ctx, prefix)
+		if err != nil {
 			yield(Info{}, errorOf(b, "list", prefix, err))
 			return
 		}
-		base := ""
-		if b.prefix != "" {
-			base = b.prefix + "/"
-		}
-		pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{
-			Bucket: &b.bucket, Prefix: aws.String(base + prefix),
-			OptionalObjectAttributes: []types.OptionalObjectAttributes{types.OptionalObjectAttributesRestoreStatus},
-		})
-		for pages.HasMorePages() {
-			page, err := pages.NextPage(ctx, withoutData)
-			if err != nil {
-				yield(Info{}, errorOf(b, "list", prefix, cause(ctx, err)))
+		// Servers that keep objects in directories, such as SeaweedFS, list a/b before a-b.
+		slices.SortFunc(list, func(x, y Info) int { return strings.Compare(x.Key, y.Key) })
+		for _, info := range list {
+			if !yield(info, nil) {
 				return
-			}
-			for _, o := range page.Contents {
-				key := strings.TrimPrefix(aws.ToString(o.Key), base)
-				if checkKey(key) != nil {
-					continue // made by another program, as are the names of folders
-				}
-				warm := o.RestoreStatus != nil && !aws.ToBool(o.RestoreStatus.IsRestoreInProgress)
-				info := Info{
-					Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
-					Cold: b.isColdClass(string(o.StorageClass)) && !warm,
-				}
-				if !yield(info, nil) {
-					return
-				}
 			}
 		}
 	}
+}
+
+func (b *bucket) list(ctx context.Context, prefix string) (list []Info, _ error) {
+	if err := b.checkMarker(ctx, ""); err != nil {
+		return nil, err
+	}
+	if b.seesThrough() {
+		versions, err := b.firstVersions(ctx, prefix, false)
+		for _, v := range versions {
+			list = append(list, v.Info)
+		}
+		return list, err
+	}
+	pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{
+		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix),
+		OptionalObjectAttributes: []types.OptionalObjectAttributes{types.OptionalObjectAttributesRestoreStatus},
+	})
+	for pages.HasMorePages() {
+		page, err := pages.NextPage(ctx, withoutData)
+		if err != nil {
+			return nil, cause(ctx, err)
+		}
+		for _, o := range page.Contents {
+			key := strings.TrimPrefix(aws.ToString(o.Key), b.base())
+			if checkKey(key) != nil {
+				continue // made by another program, as are the names of folders
+			}
+			warm := o.RestoreStatus != nil && !aws.ToBool(o.RestoreStatus.IsRestoreInProgress)
+			list = append(list, Info{
+				Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
+				Cold: b.isColdClass(string(o.StorageClass)) && !warm,
+			})
+		}
+	}
+	return list, nil
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
@@ -26,7 +27,10 @@ type s3Address struct {
 	pathStyle                 string // "", "true" or "false"
 
 	// These are empty, or one of their choices.
-	checksum, tier, verify, indexes string
+	checksum, tier, verify, indexes, versions, lockMode, identity string
+
+	lock     string
+	lockTime time.Duration // what lock says
 }
 
 // option is an option of an address.
@@ -39,10 +43,14 @@ func (a *s3Address) options() map[string]option {
 	return map[string]option{
 		"endpoint": {value: &a.endpoint}, "region": {value: &a.region}, "profile": {value: &a.profile},
 		"class": {value: (*string)(&a.class)}, "path-style": {value: &a.pathStyle},
-		"checksum": {&a.checksum, []string{"crc32c", "md5"}},
-		"tier":     {&a.tier, []string{"bulk", "standard", "expedited"}},
-		"verify":   {&a.verify, []string{"read", "upload"}},
-		"indexes":  {&a.indexes, []string{"warm", "inside"}},
+		"checksum":  {&a.checksum, []string{"crc32c", "md5"}},
+		"tier":      {&a.tier, []string{"bulk", "standard", "expedited"}},
+		"verify":    {&a.verify, []string{"read", "upload"}},
+		"indexes":   {&a.indexes, []string{"warm", "inside"}},
+		"versions":  {&a.versions, []string{"free", "keep", "first"}},
+		"lock":      {value: &a.lock},
+		"lock-mode": {&a.lockMode, []string{"compliance", "governance"}},
+		"identity":  {&a.identity, []string{"profile", "web", "container", "instance"}},
 	}
 }
 
@@ -69,6 +77,9 @@ func parseAddress(address string) (a s3Address, err error) {
 	if _, err := strconv.ParseBool(cmp.Or(a.pathStyle, "true")); err != nil {
 		return a, errors.New("path-style in the address must be true or false")
 	}
+	if err := a.parseLock(); err != nil {
+		return a, err
+	}
 	return a, a.checkEndpoint()
 }
 
@@ -83,6 +94,9 @@ func (a *s3Address) parseOptions(text string) error {
 		if !ok || len(values) != 1 {
 			return fmt.Errorf("the address has an unknown or repeated option %q: there are %s", name,
 				strings.Join(slices.Sorted(maps.Keys(options)), ", "))
+		}
+		if name == "lock" && values[0] == "" { // as from a variable that is not set
+			return errors.New("lock in the address needs a time, such as 90d")
 		}
 		if *o.value = values[0]; o.choices == nil {
 			continue
@@ -111,6 +125,7 @@ func (a *s3Address) Traits() traits.Traits {
 	return traits.Traits{
 		TrustsUploads: a.verify == "upload" || a.verify == "" && isCold,
 		WarmIndexes:   a.indexes == "warm" || a.indexes == "" && isCold,
+		Lock:          a.lockTime,
 	}
 }
 

@@ -44,7 +44,7 @@ func (b *bucket) learnClass(ctx context.Context, key string, out *s3.HeadObjectO
 		return
 	}
 	got, err := b.client.GetObject(ctx, &s3.GetObjectInput{
-		Bucket: &b.bucket, Key: b.name(key), Range: aws.String("bytes=0-0"),
+		Bucket: &b.bucket, Key: b.name(key), VersionId: out.VersionId, Range: aws.String("bytes=0-0"),
 	}, withoutData)
 	if err == nil {
 		got.Body.Close()
@@ -78,7 +78,7 @@ func (b *bucket) warm(ctx context.Context, key string) error {
 		request.GlacierJobParameters = &types.GlacierJobParameters{Tier: types.Tier(tier)}
 	}
 	_, err = b.client.RestoreObject(ctx, &s3.RestoreObjectInput{
-		Bucket: &b.bucket, Key: b.name(key), RestoreRequest: request,
+		Bucket: &b.bucket, Key: b.name(key), VersionId: out.VersionId, RestoreRequest: request,
 	}, withoutData)
 	if hasCode(err, "RestoreAlreadyInProgress") {
 		return nil

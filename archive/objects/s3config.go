@@ -87,11 +87,7 @@ func (k *keys) Retrieve(context.Context) (aws.Credentials, error) {
 
 func (k *keys) read() (c aws.Credentials, err error) {
 	if k.profile == "" {
-		c = aws.Credentials{
-			AccessKeyID: os.Getenv("AWS_ACCESS_KEY_ID"), SecretAccessKey: os.Getenv("AWS_SECRET_ACCESS_KEY"),
-			SessionToken: os.Getenv("AWS_SESSION_TOKEN"), Source: "environment",
-		}
-		if c.HasKeys() {
+		if c = environmentKeys(); c.HasKeys() {
 			return c, nil
 		}
 	}
@@ -100,9 +96,9 @@ func (k *keys) read() (c aws.Credentials, err error) {
 	if err != nil {
 		return c, err
 	}
-	c = aws.Credentials{
-		AccessKeyID: p["aws_access_key_id"], SecretAccessKey: p["aws_secret_access_key"],
-		SessionToken: p["aws_session_token"], Source: "profile " + name,
+	if c = p.keys(); !c.HasKeys() && p["role_arn"]+p["credential_process"] != "" {
+		return c, fmt.Errorf("no credentials: the profile %q has a role or a credential_process, "+
+			"so add identity=profile to the address", name)
 	}
 	if !c.HasKeys() {
 		return c, fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "+
@@ -111,13 +107,23 @@ func (k *keys) read() (c aws.Credentials, err error) {
 	return c, nil
 }
 
-// connect makes the client from the address, the environment and the files of AWS, in this order.
-func (b *bucket) connect() error {
-	a := b.s3Address
-	k := &keys{profile: a.profile}
-	if _, err := k.Retrieve(context.Background()); err != nil {
-		return err
+func environmentKeys() aws.Credentials {
+	return aws.Credentials{
+		AccessKeyID: os.Getenv("AWS_ACCESS_KEY_ID"), SecretAccessKey: os.Getenv("AWS_SECRET_ACCESS_KEY"),
+		SessionToken: os.Getenv("AWS_SESSION_TOKEN"),
 	}
+}
+
+func (p profile) keys() aws.Credentials {
+	return aws.Credentials{
+		AccessKeyID: p["aws_access_key_id"], SecretAccessKey: p["aws_secret_access_key"],
+		SessionToken: p["aws_session_token"],
+	}
+}
+
+// connect makes the client from the address, the environment and the files of AWS, in this order.
+func (b *bucket) connect(ctx context.Context) error {
+	a := b.s3Address
 	p, err := readProfile(cmp.Or(a.profile, os.Getenv("AWS_PROFILE"), "default"))
 	if err != nil {
 		return err
@@ -138,10 +144,18 @@ func (b *bucket) connect() error {
 	if err != nil {
 		return err
 	}
+	region := cmp.Or(a.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p["region"], "us-east-1")
+	var source aws.CredentialsProvider = &keys{profile: a.profile}
+	if a.identity != "" {
+		source = &identity{kind: a.identity, profile: a.profile, region: region, web: web}
+	}
+	credentials := aws.NewCredentialsCache(source)
+	if _, err := credentials.Retrieve(ctx); err != nil {
+		return cause(ctx, cmp.Or(errors.Unwrap(err), err))
+	}
 	o := s3.Options{
-		Region: cmp.Or(a.region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"),
-			p["region"], "us-east-1"),
-		Credentials:                aws.NewCredentialsCache(k),
+		Region:                     region,
+		Credentials:                credentials,
 		HTTPClient:                 watchedClient{web, silence},
 		RequestChecksumCalculation: aws.RequestChecksumCalculationWhenRequired, // Put has its own
 		ResponseChecksumValidation: aws.ResponseChecksumValidationWhenRequired,

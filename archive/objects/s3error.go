@@ -20,6 +20,8 @@ import (
 var errnos = map[string]error{
 	"NoSuchKey":             syscall.ENOENT,
 	"NotFound":              syscall.ENOENT, // the response to HEAD has no better code
+	"NoSuchVersion":         syscall.ENOENT,
+	"NotImplemented":        syscall.EOPNOTSUPP,
 	"PreconditionFailed":    syscall.EEXIST,
 	"InvalidObjectState":    ErrCold,
 	"AccessDenied":          syscall.EACCES,
@@ -47,7 +49,10 @@ func cause(ctx context.Context, err error) error {
 	var api smithy.APIError
 	var response *smithyhttp.ResponseError
 	var web *url.Error
+	var noKeys *identityError
 	switch errors.As(err, &response); {
+	case errors.As(err, &noKeys):
+		return noKeys
 	case errors.As(err, &api):
 		return codeError(api, response)
 	case errors.Is(err, errSilent), errors.Is(err, os.ErrDeadlineExceeded):

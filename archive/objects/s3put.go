@@ -47,9 +47,10 @@ func partSizeFor(size int64) int64 {
 // s3Upload is an object on its way into a bucket.
 type s3Upload struct {
 	*bucket
-	key  string
-	id   string // value of idMeta
-	part int64  // size of parts
+	key       string
+	id        string // value of idMeta
+	part      int64  // size of parts
+	retention retention
 }
 
 func (b *bucket) Put(ctx context.Context, key string, body io.Reader, size int64) error {
@@ -74,7 +75,11 @@ func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64
 		b.swept.Store(now)
 		b.sweep(ctx)
 	}
-	u := &s3Upload{bucket: b, key: key, id: rand.Text(), part: partSizeFor(size)}
+	retention, err := b.newRetention(ctx)
+	if err != nil {
+		return err
+	}
+	u := &s3Upload{bucket: b, key: key, id: rand.Text(), part: partSizeFor(size), retention: retention}
 	first := make([]byte, u.part)
 	if size >= 0 {
 		first = first[:min(u.part, size+1)]
@@ -109,6 +114,7 @@ func (u *s3Upload) whole(ctx context.Context, b []byte) error {
 			Bucket: &u.bucket.bucket, Key: u.name(u.key), Body: bytes.NewReader(b),
 			ChecksumCRC32C: crc, ContentMD5: md5,
 			IfNoneMatch: d.condition(), StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
+			ObjectLockMode: u.retention.mode, ObjectLockRetainUntilDate: u.retention.until,
 		}, wholeObject)
 		return err
 	})
@@ -134,7 +140,8 @@ func (u *s3Upload) inParts(ctx context.Context, first []byte, body io.Reader) er
 	err := u.negotiate(noChecksums, func(d dialect) (err error) {
 		in := &s3.CreateMultipartUploadInput{
 			Bucket: &u.bucket.bucket, Key: u.name(u.key), StorageClass: u.storageClass(),
-			Metadata: map[string]string{idMeta: u.id},
+			Metadata:       map[string]string{idMeta: u.id},
+			ObjectLockMode: u.retention.mode, ObjectLockRetainUntilDate: u.retention.until,
 		}
 		if d&noChecksums == 0 {
 			in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
@@ -242,10 +249,7 @@ func (b *bucket) abort(caller context.Context, name, id *string) {
 
 // sweep removes uploads that killed writers left. Errors can wait for the next sweep.
 func (b *bucket) sweep(ctx context.Context) {
-	prefix := ""
-	if b.prefix != "" {
-		prefix = b.prefix + "/"
-	}
+	prefix := b.base()
 	pages := s3.NewListMultipartUploadsPaginator(b.client,
 		&s3.ListMultipartUploadsInput{Bucket: &b.bucket, Prefix: &prefix})
 	for pages.HasMorePages() {

@@ -24,6 +24,7 @@ type objectReader struct {
 	b        *bucket
 	key      string
 	etag     *string
+	version  *string
 	body     io.ReadCloser
 	next     int64
 	left     int64
@@ -52,6 +53,10 @@ func (b *bucket) open(ctx context.Context, key string, off, n int64) (io.ReadClo
 		r.body = io.NopCloser(bytes.NewReader(nil))
 		return r, b.missing(ctx, key, err)
 	}
+	var err error
+	if r.version, err = b.versionOf(ctx, key); err != nil {
+		return nil, b.missing(ctx, key, err)
+	}
 	out, err := r.request()
 	if hasCode(err, "InvalidRange", "RequestedRangeNotSatisfiable") {
 		r.left, r.body = 0, io.NopCloser(bytes.NewReader(nil))
@@ -60,13 +65,20 @@ func (b *bucket) open(ctx context.Context, key string, off, n int64) (io.ReadClo
 	if err != nil {
 		return nil, b.missing(ctx, key, cause(ctx, err))
 	}
+	b.noteVersion(out.VersionId)
 	r.etag, r.left = out.ETag, aws.ToInt64(out.ContentLength)
+	if r.left == 0 { // SeaweedFS serves a folder like an empty object, but not to HEAD
+		if _, err := b.head(ctx, key); err != nil {
+			r.Close()
+			return nil, b.missing(ctx, key, err)
+		}
+	}
 	return r, nil
 }
 
 // request asks for what is left.
 func (r *objectReader) request() (*s3.GetObjectOutput, error) {
-	in := &s3.GetObjectInput{Bucket: &r.b.bucket, Key: r.b.name(r.key), IfMatch: r.etag}
+	in := &s3.GetObjectInput{Bucket: &r.b.bucket, Key: r.b.name(r.key), IfMatch: r.etag, VersionId: r.version}
 	var uses dialect
 	switch {
 	case r.left > 0:

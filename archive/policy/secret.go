@@ -16,7 +16,8 @@ var (
 	anyURL      = regexp.MustCompile(`(?i)(s3|https?)://\S*[^\s"',}]`)
 	scheme      = regexp.MustCompile(`(?i)^[a-z0-9]+://`)
 	knownOption = regexp.MustCompile(
-		`(?i)[?&](endpoint|region|profile|class|path-style|checksum|tier|verify|indexes)=`)
+		`(?i)[?&](endpoint|region|profile|class|path-style|checksum|tier|verify|indexes|` +
+			`versions|lock|lock-mode|identity)=`)
 	secretOption = regexp.MustCompile(
 		`(?i)[?&;#][\w.-]*(key|secret|token|pass|pwd|cred|auth|sig|user|login)[\w.-]*[=:]`)
 	hostAndPort = regexp.MustCompile(`^(\[[^@]*\]|[^:@]*)(:\d*)?$`)

@@ -14,7 +14,9 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/spill"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 )
@@ -203,7 +205,7 @@ func DeleteStrayGuides(ctx context.Context, store destination.Store, mayDelete f
 		if err := mayDelete(); err != nil {
 			return err
 		}
-		if err := store.Delete(ctx, o.Key); err != nil {
+		if err := store.Delete(ctx, o.Key); env.Ignore(err, traits.ErrLocked) != nil {
 			return err
 		}
 	}

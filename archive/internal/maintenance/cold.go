@@ -11,6 +11,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
 
@@ -77,7 +78,7 @@ func (p *repacker) deleteStrayIndexes(ctx context.Context) error {
 			return err
 		}
 		for _, o := range batch {
-			if err := p.store.Delete(ctx, o.Key); err != nil {
+			if err := p.store.Delete(ctx, o.Key); env.Ignore(err, traits.ErrLocked) != nil {
 				return err
 			}
 		}

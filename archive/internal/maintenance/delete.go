@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/traits"
 )
 
 // deleteBatch is how many objects share a commit of their tombstones.
@@ -23,7 +24,13 @@ func (p *repacker) delete(ctx context.Context, d *doomed) error {
 		if err := p.mayDelete(ctx); err != nil {
 			return err
 		}
-		if err := deleteDump(ctx, p.store, id); err != nil {
+		err := deleteDump(ctx, p.store, id)
+		if env.Is(err, traits.ErrLocked) {
+			p.env.Log.Warn("an old dump is still locked, so its objects stay until a later repack",
+				"destination", p.name, "err", err)
+			return nil
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -75,7 +82,11 @@ func (p *repacker) deleteObjects(ctx context.Context, ids []string, d *doomed) e
 		if err := p.isStill(); err != nil {
 			return err
 		}
-		if err := p.store.Delete(ctx, d.objects[id].Key); err != nil {
+		err := p.store.Delete(ctx, d.objects[id].Key)
+		if env.Is(err, traits.ErrLocked) { // a later repack deletes it
+			continue
+		}
+		if err != nil {
 			delete(isOwn, id) // the request may still arrive
 			return err
 		}

@@ -73,10 +73,6 @@ func (p *repacker) usualGap() time.Duration {
 	return 2 * min(p.dir.Policy().Maintenance.DumpEvery.Duration, 30*24*time.Hour)
 }
 
-func (p *repacker) keepDeleted() time.Duration {
-	return p.dir.Policy().Maintenance.KeepDeleted.Duration
-}
-
 // findBase returns the index in h.own of the newest good dump that is older than keep_deleted, or
 // -1. A file that was deleted since is in that dump, or in an object that it does not cover.
 func (p *repacker) findBase(ctx context.Context, h *history) (int, error) {

@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/traits"
 )
 
 // Destinations share one walk of the volume, since that is most of the cost of a dump. One that
@@ -93,6 +94,7 @@ func (m *Tasks) dumpEach(
 			if d.err == errLeftBehind {
 				d = m.dumpAlone(ctx, t)
 			}
+			m.retainLive(ctx, t, d.survey, r)
 			done(t, d)
 		})
 	}
@@ -251,7 +253,7 @@ func deleteDump(ctx context.Context, s destination.Store, id string) error {
 	if err := s.Delete(ctx, destination.DumpsPrefix+id+catalog.SummarySuffix); err != nil {
 		return err
 	}
-	if err := s.Delete(ctx, destination.GuidesPrefix+id); err != nil {
+	if err := s.Delete(ctx, destination.GuidesPrefix+id); env.Ignore(err, traits.ErrLocked) != nil {
 		return err
 	}
 	return s.Delete(ctx, destination.DumpsPrefix+id+catalog.EntriesSuffix)

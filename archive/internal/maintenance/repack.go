@@ -48,6 +48,7 @@ func (p *repacker) run(ctx context.Context, dumpErr error) error {
 	if p.now == nil || dumpErr != nil && !isFull(dumpErr) {
 		return dumpErr
 	}
+	p.retainHistory(ctx)
 	if err := p.forgetTombstones(ctx); err != nil {
 		return err
 	}

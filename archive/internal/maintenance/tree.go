@@ -10,6 +10,8 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
 
@@ -94,7 +96,7 @@ func (p *repacker) replaceTree(ctx context.Context) error {
 		if err := p.mayDelete(ctx); err != nil {
 			return err
 		}
-		if err := p.store.Delete(ctx, o.Key); err != nil {
+		if err := p.store.Delete(ctx, o.Key); env.Ignore(err, traits.ErrLocked) != nil {
 			return err
 		}
 	}

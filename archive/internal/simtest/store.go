@@ -45,6 +45,7 @@ type object struct {
 	data     []byte // never changed in place
 	modified time.Time
 	asked    time.Time // by Warm
+	locked   time.Time // until
 }
 
 func newStore() *Store {
@@ -96,6 +97,13 @@ func (s *Store) Remove(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.objects, key)
+}
+
+// RemoveUnlocked loses all objects that have no lock in force.
+func (s *Store) RemoveUnlocked() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.objects, func(_ string, o object) bool { return !time.Now().Before(o.locked) })
 }
 
 // Rot inverts the first byte of part in each object that contains it, and returns their keys.
@@ -194,7 +202,8 @@ func (s *Store) putLocked(key string, data []byte) error {
 			return syscall.ENOSPC
 		}
 	}
-	s.objects[key] = object{data: data, modified: time.Now()}
+	now, t := time.Now(), s.condition.Traits
+	s.objects[key] = object{data: data, modified: now, locked: now.Add(t.Lock + t.Slack())}
 	return nil
 }
 
@@ -297,7 +306,28 @@ func (c storeClient) List(ctx context.Context, prefix string) iter.Seq2[objects.
 }
 
 func (c storeClient) Delete(ctx context.Context, key string) error {
-	return c.locked(ctx, "Delete", key, func(s *Store) error { delete(s.objects, key); return nil })
+	return c.locked(ctx, "Delete", key, func(s *Store) error {
+		if time.Now().Before(s.objects[key].locked) {
+			return traits.ErrLocked
+		}
+		delete(s.objects, key)
+		return nil
+	})
+}
+
+// Retain implements [traits.Retainer].
+func (c storeClient) Retain(ctx context.Context, key string, until time.Time) error {
+	return c.locked(ctx, "Retain", key, func(s *Store) error {
+		o, ok := s.objects[key]
+		if !ok {
+			return syscall.ENOENT
+		}
+		if o.locked.Before(until) {
+			o.locked = until.Add(s.condition.Traits.Slack())
+			s.objects[key] = o
+		}
+		return nil
+	})
 }
 
 func (c storeClient) Warm(ctx context.Context, key string) error {

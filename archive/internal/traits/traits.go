@@ -3,6 +3,12 @@
 // Package traits has what a store may tell the archiver beyond the methods of objects.Store.
 package traits
 
+import (
+	"context"
+	"errors"
+	"time"
+)
+
 // Traits say how the archiver should use a store. The zero value suits a disk.
 type Traits struct {
 	// TrustsUploads is set if a Put that has succeeded counts as the verification of an object,
@@ -10,7 +16,22 @@ type Traits struct {
 	TrustsUploads bool
 	// WarmIndexes is set if objects are or become cold, so that their indexes need a readable copy.
 	WarmIndexes bool
+	// Lock is for how long a new object cannot be deleted at least, or 0. A store with locks is a
+	// [Retainer].
+	Lock time.Duration
 }
+
+// Slack is how much longer than needed a store locks an object, so that few dumps extend a lock.
+func (t Traits) Slack() time.Duration { return t.Lock / 4 }
+
+// Retainer is a store with locks.
+type Retainer interface {
+	// Retain keeps an object from being deleted before a time. It never shortens a lock.
+	Retain(ctx context.Context, key string, until time.Time) error
+}
+
+// ErrLocked says that Delete has left an object as it was, because its lock is in force.
+var ErrLocked = errors.New("the object is locked")
 
 // Of returns the traits of a store.
 func Of(store any) Traits {

@@ -1,0 +1,83 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"syscall"
+	"testing"
+	"time"
+
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/internal/traits"
+)
+
+const lockTime = 4 * time.Minute
+
+var lockedBucket = simtest.Condition{Traits: traits.Traits{Lock: lockTime}}
+
+// TestLocksFollowDumps: all that a restore needs stays locked, and the rest is deleted in the end.
+func TestLocksFollowDumps(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.store2.Set(lockedBucket)
+		w.keepDeletedFor("0")
+		live, gone := w.archiveAlone("live", 100), w.archiveAlone("gone", 100)
+		w.run(task("dump"))
+		w.Remove("gone")
+		for range 5 {
+			w.run(task("repack"))
+			time.Sleep(lockTime * 3 / 4)
+		}
+		if storeHolds(w.store2, gone) || dumpCount(w.store2) != 3 {
+			t.Errorf("%d dumps are left, or the deleted file", dumpCount(w.store2))
+		}
+		w.store2.RemoveUnlocked()
+		restored := w.restore(false, store2)
+		restored.startAgent()
+		restored.expectData("live", live)
+	})
+}
+
+// TestLocksFollowKeepDeleted: an old dump that is kept keeps its locks too.
+func TestLocksFollowKeepDeleted(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.store2.Set(lockedBucket)
+		gone := w.archiveAlone("gone", 100)
+		w.run(task("dump"))
+		w.Remove("gone")
+		for range 3 {
+			w.run(task("repack"))
+			time.Sleep(lockTime * 3 / 4)
+		}
+		if w.store2.RemoveUnlocked(); !storeHolds(w.store2, gone) || dumpCount(w.store2) != 4 {
+			t.Errorf("%d dumps are left, or the deleted file is not", dumpCount(w.store2))
+		}
+	})
+}
+
+// TestLockedDumpKeepsObjects: after the address has lost its lock, no dump outlives its objects.
+func TestLockedDumpKeepsObjects(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.keepDeletedFor("0")
+		gone := w.archiveAlone("gone", 100)
+		p := w.Process()
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "store.Retain" {
+				return syscall.EACCES
+			}
+			return do()
+		})
+		w.store2.Set(lockedBucket)
+		if failureOf(runIn(p, task("dump"))) == nil {
+			t.Error("the dump does not report that it has extended no lock")
+		}
+		w.store2.Set(simtest.Condition{})
+		w.Remove("gone")
+		if w.run(task("repack")); !storeHolds(w.store2, gone) {
+			t.Error("the object of a locked dump is deleted")
+		}
+		time.Sleep(2 * lockTime)
+		if w.run(task("repack")); storeHolds(w.store2, gone) {
+			t.Error("the object has outlived the lock")
+		}
+	})
+}

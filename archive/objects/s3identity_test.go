@@ -1,0 +1,174 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// issuer is a mock of STS and of the metadata services, beside the bucket of a fakeS3.
+type issuer struct {
+	dir    string
+	asked  atomic.Int32
+	isDown atomic.Bool
+}
+
+// newIssuer points the endpoints of all services at the mock.
+func newIssuer(t *testing.T, f *fakeS3) *issuer {
+	m := &issuer{dir: t.TempDir()}
+	config := strings.ReplaceAll(`
+[profile process]
+credential_process = touch DIR/ran; echo '{"Version": 1, "AccessKeyId": "PROCESS", "SecretAccessKey": "s"}'
+[profile failing]
+credential_process = echo hidden; echo the vault is sealed >&2; exit 3
+[profile garbled]
+credential_process = echo '{"SecretAccessKey": "s", "AccessKeyId": "a", "Expiration": "hidden"}'
+[profile role]
+role_arn = one
+source_profile = process
+[profile chain]
+role_arn = two
+source_profile = role
+[profile machine]
+role_arn = three
+credential_source = Ec2InstanceMetadata
+[profile web]
+role_arn = four
+web_identity_token_file = DIR/token
+[profile ping]
+role_arn = one
+source_profile = pong
+[profile pong]
+role_arn = one
+source_profile = ping
+`, "DIR", m.dir)
+	for name, text := range map[string]string{"config": config, "token": "TOKEN\n"} {
+		if err := os.WriteFile(filepath.Join(m.dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, value := range map[string]string{
+		"CONFIG_FILE": m.dir + "/config", "ACCESS_KEY_ID": "", "ENDPOINT_URL_STS": f.url + "/sts",
+		"EC2_METADATA_SERVICE_ENDPOINT": f.url, "CONTAINER_CREDENTIALS_FULL_URI": f.url + "/container",
+		"CONTAINER_AUTHORIZATION_TOKEN_FILE": m.dir + "/token", "WEB_IDENTITY_TOKEN_FILE": m.dir + "/token",
+		"ROLE_ARN": "five",
+	} {
+		t.Setenv("AWS_"+name, value)
+	}
+	f.before = m.serve
+	return m
+}
+
+func (m *issuer) serve(w http.ResponseWriter, r *http.Request) bool {
+	if strings.HasPrefix(r.URL.Path, "/bucket") {
+		return false
+	}
+	m.asked.Add(1)
+	expires := time.Now().Add(time.Hour).Format(time.RFC3339)
+	const keys = `{"AccessKeyId": %q, "SecretAccessKey": "s", "Token": "t", "Expiration": %q}`
+	switch path, hasToken := r.URL.Path, r.Header.Get("X-Aws-Ec2-Metadata-Token") == "session"; {
+	case m.isDown.Load():
+		w.WriteHeader(500)
+	case path == "/sts":
+		_, signer, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
+		signer, _, _ = strings.Cut(signer, "/")
+		fmt.Fprintf(w, "<R><%sResult><Credentials><AccessKeyId>%s-%s</AccessKeyId><SecretAccessKey>s</SecretAccessKey>"+
+			"<SessionToken>t</SessionToken><Expiration>%s</Expiration></Credentials></%[1]sResult></R>",
+			r.FormValue("Action"), signer+r.FormValue("WebIdentityToken"), r.FormValue("RoleArn"), expires)
+	case path == "/container" && r.Header.Get("Authorization") == "TOKEN":
+		fmt.Fprintf(w, keys, "CONTAINER", expires)
+	case path == "/latest/api/token" && r.Method == "PUT":
+		fmt.Fprint(w, "session")
+	case path == "/latest/meta-data/iam/security-credentials/" && hasToken:
+		fmt.Fprint(w, "archiver\n")
+	case path == "/latest/meta-data/iam/security-credentials/archiver" && hasToken:
+		fmt.Fprintf(w, keys, "INSTANCE", expires)
+	default:
+		w.WriteHeader(401)
+	}
+	return true
+}
+
+// withIssuer runs a test whose connections are all pipes to the mock, whatever their address.
+func withIssuer(t *testing.T, test func(*testing.T, *fakeS3, *issuer)) {
+	inFakeTime(t, func(t *testing.T, f *fakeS3, _ Store) { test(t, f, newIssuer(t, f)) })
+}
+
+func TestS3Identities(t *testing.T) {
+	withIssuer(t, func(t *testing.T, f *fakeS3, _ *issuer) {
+		for options, key := range map[string]string{
+			"instance": "INSTANCE", "container": "CONTAINER", "web": "TOKEN-five",
+			"profile&profile=process": "PROCESS", "profile&profile=chain": "PROCESS-one-two",
+			"profile&profile=machine": "INSTANCE-three", "profile&profile=web": "TOKEN-four",
+		} {
+			f.open(t, "&identity="+options)
+			if signer := f.signer(); !strings.Contains(signer, "="+key+"/") ||
+				strings.Contains(signer, "x-amz-security-token") == (key == "PROCESS") {
+				t.Errorf("%s: %s", options, signer)
+			}
+		}
+	})
+}
+
+// TestS3NoIdentityUnasked: without the option, no program runs and no service is asked.
+func TestS3NoIdentityUnasked(t *testing.T) {
+	withIssuer(t, func(t *testing.T, f *fakeS3, m *issuer) {
+		t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+		_, err := Open(t.Context(), "s3://bucket?identity=instance&endpoint="+f.url)
+		if err == nil || !strings.Contains(err.Error(), "AWS_EC2_METADATA_DISABLED") {
+			t.Error(err)
+		}
+		t.Setenv("AWS_EC2_METADATA_DISABLED", "")
+		for options, want := range map[string]string{
+			"": "no credentials", "&profile=process": "identity=profile", "&profile=machine": "identity=profile",
+			"&profile=web": "identity=profile", "&identity=/bin/true": "must be",
+			"&identity=profile": "has no role_arn", "&identity=profile&profile=failing": "the vault is sealed",
+			"&identity=profile&profile=garbled": "RFC 3339", "&identity=profile&profile=ping": "more than 5 profiles",
+		} {
+			_, err := Open(t.Context(), "s3://bucket?endpoint="+f.url+options)
+			if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hidden") {
+				t.Errorf("%s: %v", options, err)
+			}
+		}
+		if _, err := os.Stat(m.dir + "/ran"); err == nil || m.asked.Load() > 0 {
+			t.Errorf("the program has run (%v), or the services had %d requests", err, m.asked.Load())
+		}
+	})
+}
+
+// TestS3IdentityRenewal: credentials are renewed before they expire, and outlast a short outage.
+func TestS3IdentityRenewal(t *testing.T) {
+	withIssuer(t, func(t *testing.T, f *fakeS3, m *issuer) {
+		s := f.open(t, "&identity=container")
+		for i, c := range []struct {
+			minutes       time.Duration
+			isDown, fails bool
+			asked         int32
+		}{{54, false, false, 1}, {2, false, false, 2}, {56, true, false, 3}, {5, true, true, 4}, {1, false, false, 5}} {
+			time.Sleep(c.minutes * time.Minute)
+			m.isDown.Store(c.isDown)
+			_, err := s.Stat(t.Context(), Marker)
+			if (err != nil) != c.fails || m.asked.Load() != c.asked {
+				t.Errorf("step %d: %d requests, %v", i, m.asked.Load(), err)
+			}
+		}
+	})
+}
+
+// TestSTSEndpoint: the region of an address cannot choose the server that gets the host's token.
+func TestSTSEndpoint(t *testing.T) {
+	for region, want := range map[string]string{
+		"eu-west-1": "https://sts.eu-west-1.amazonaws.com", "example.invalid/": "", "s3": "",
+	} {
+		if got, err := (&identity{region: region}).stsEndpoint(nil); got != want || (err != nil) != (want == "") {
+			t.Errorf("%s: %q, %v", region, got, err)
+		}
+	}
+}

@@ -1,0 +1,176 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"scoutfs/archive/internal/traits"
+)
+
+// version is one version of a key in a versioned bucket.
+type version struct {
+	Info
+	id       *string
+	isMarker bool // a delete marker
+	isLatest bool
+}
+
+// seesThrough reports whether the first version of a key is the object. The archiver writes a key
+// once and deletes by version, so later versions and delete markers are not its own.
+func (a *s3Address) seesThrough() bool { return a.lock != "" || a.versions == "first" }
+
+// listVersions returns the versions of the keys with a prefix, or of one key. They are sorted by
+// key, and then from the oldest on.
+func (b *bucket) listVersions(ctx context.Context, prefix string, isKey bool) (list []version, _ error) {
+	pages := s3.NewListObjectVersionsPaginator(b.client, &s3.ListObjectVersionsInput{
+		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix),
+	})
+	add := func(name *string, v version) {
+		if v.Key = strings.TrimPrefix(aws.ToString(name), b.base()); v.Key == prefix || !isKey {
+			v.id = cmp.Or(v.id, aws.String("null")) // without an ID a request would mean the latest version
+			list = append(list, v)
+		}
+	}
+	for pages.HasMorePages() {
+		page, err := pages.NextPage(ctx, withoutData)
+		if err != nil {
+			return nil, cause(ctx, err)
+		}
+		for _, v := range page.Versions {
+			add(v.Key, version{id: v.VersionId, isLatest: aws.ToBool(v.IsLatest), Info: Info{
+				Size: aws.ToInt64(v.Size), Modified: aws.ToTime(v.LastModified),
+				Cold: b.isColdClass(string(v.StorageClass)),
+			}})
+		}
+		for _, m := range page.DeleteMarkers {
+			add(m.Key, version{
+				id: m.VersionId, isMarker: true, isLatest: aws.ToBool(m.IsLatest),
+				Info: Info{Modified: aws.ToTime(m.LastModified)},
+			})
+		}
+	}
+	// S3 lists the newest first. The times are no guide: a multipart upload has that of its start.
+	slices.Reverse(list)
+	slices.SortStableFunc(list, func(x, y version) int {
+		if x.Key != y.Key || x.isLatest == y.isLatest {
+			return strings.Compare(x.Key, y.Key)
+		}
+		if x.isLatest {
+			return 1
+		}
+		return -1
+	})
+	return list, nil
+}
+
+// firstVersions returns the first version of each key that has data.
+func (b *bucket) firstVersions(ctx context.Context, prefix string, isKey bool) ([]version, error) {
+	list, err := b.listVersions(ctx, prefix, isKey)
+	list = slices.DeleteFunc(list, func(v version) bool { return v.isMarker || checkKey(v.Key) != nil })
+	return slices.CompactFunc(list, func(x, y version) bool { return x.Key == y.Key }), err
+}
+
+// versionOf returns the version that requests for a key must name, or nil for the latest one.
+func (b *bucket) versionOf(ctx context.Context, key string) (*string, error) {
+	if !b.seesThrough() {
+		return nil, nil
+	}
+	list, err := b.firstVersions(ctx, key, true)
+	if err != nil {
+		return nil, err
+	}
+	if len(list) == 0 {
+		return nil, syscall.ENOENT
+	}
+	return list[0].id, nil
+}
+
+// noteVersion learns from a response that the bucket has versions.
+func (b *bucket) noteVersion(id *string) {
+	if s := aws.ToString(id); s != "" && s != "null" {
+		b.versioned.Store(true)
+	}
+}
+
+func (b *bucket) Delete(ctx context.Context, key string) error {
+	err := b.check(ctx, key)
+	if err == nil {
+		err = b.delete(ctx, key)
+	}
+	return errorOf(b, "delete", key, err)
+}
+
+func (b *bucket) delete(ctx context.Context, key string) error {
+	if b.seesThrough() {
+		return b.deleteVersions(ctx, key)
+	}
+	// Versions go without a delete marker, so that an interruption leaves none hidden.
+	wasVersioned := b.versioned.Load()
+	if wasVersioned && b.versions != "keep" {
+		if err := b.deleteVersions(ctx, key); !isForbidden(err) {
+			return err
+		}
+	}
+	out, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.bucket, Key: b.name(key)}, withoutData)
+	if err := cause(ctx, err); err != nil {
+		return ignoreMissing(err)
+	}
+	if b.noteVersion(out.VersionId); !wasVersioned && b.versioned.Load() && b.versions != "keep" {
+		if err := b.deleteVersions(ctx, key); !isForbidden(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// isForbidden reports whether a bucket keeps versions that were to be deleted.
+func isForbidden(err error) bool {
+	return errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, traits.ErrLocked)
+}
+
+func ignoreMissing(err error) error {
+	if errors.Is(err, syscall.ENOENT) {
+		return nil
+	}
+	return err
+}
+
+// deleteVersions deletes all versions of a key. The one that readers see goes last, so that an
+// interruption cannot put another one in its place.
+func (b *bucket) deleteVersions(ctx context.Context, key string) error {
+	list, err := b.listVersions(ctx, key, true)
+	if err != nil {
+		return err
+	}
+	if b.seesThrough() {
+		slices.Reverse(list)
+	}
+	for _, v := range list {
+		if v.isMarker {
+			continue
+		}
+		if err := b.checkUnlocked(ctx, key, v.id); ignoreMissing(err) != nil {
+			return err
+		}
+	}
+	for _, v := range list {
+		_, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{
+			Bucket: &b.bucket, Key: b.name(key), VersionId: v.id,
+		}, withoutData)
+		if err := ignoreMissing(cause(ctx, err)); err != nil {
+			return fmt.Errorf("version %s: %w", *v.id, err)
+		}
+	}
+	b.retained.Delete(key)
+	return nil
+}

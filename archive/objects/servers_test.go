@@ -1,0 +1,115 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build bucket
+
+package objects
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+)
+
+// realServer is an S3 server on a fixed port. `make bucket` gives the tests a network namespace
+// that has only loopback.
+type realServer struct {
+	endpoint string
+	buckets  int
+}
+
+func startServer(t *testing.T, port int, variable string, args ...string) *realServer {
+	var log bytes.Buffer
+	c := exec.Command(os.Getenv(variable), args...)
+	c.Dir = t.TempDir()
+	c.Env = []string{
+		"PATH=" + os.Getenv("PATH"), "HOME=" + c.Dir, "AWS_EC2_METADATA_DISABLED=true",
+		"AWS_ACCESS_KEY_ID=" + os.Getenv("AWS_ACCESS_KEY_ID"),
+		"AWS_SECRET_ACCESS_KEY=" + os.Getenv("AWS_SECRET_ACCESS_KEY"),
+	}
+	c.Stdout, c.Stderr = &log, &log
+	if err := c.Start(); err != nil {
+		t.Fatalf("%s must name the program, see make bucket: %v", variable, err)
+	}
+	t.Cleanup(func() {
+		c.Process.Kill()
+		if c.Wait(); t.Failed() {
+			t.Logf("the server said last:\n%s", log.Bytes()[max(log.Len()-4096, 0):])
+		}
+	})
+	return &realServer{endpoint: fmt.Sprint("http://127.0.0.1:", port)}
+}
+
+// newBucket makes a bucket as soon as the server is up, and returns a function that opens it.
+func (r *realServer) newBucket(t *testing.T, hasLock bool) func(options string) Store {
+	r.buckets++
+	address := fmt.Sprintf("s3://bucket%d/a/prefix?endpoint=%s", r.buckets, r.endpoint)
+	a, err := parseAddress(address)
+	b := &bucket{s3Address: a}
+	if err != nil || b.connect(t.Context()) != nil {
+		t.Fatal(address, err)
+	}
+	for start := time.Now(); ; time.Sleep(time.Second) {
+		_, err := b.client.CreateBucket(t.Context(), &s3.CreateBucketInput{
+			Bucket: &b.bucket, ObjectLockEnabledForBucket: &hasLock,
+		})
+		if err == nil {
+			break
+		}
+		if time.Since(start) > 2*time.Minute {
+			t.Fatal(err)
+		}
+	}
+	return func(options string) Store {
+		s, err := Open(t.Context(), address+options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+}
+
+func (r *realServer) test(t *testing.T) {
+	defer func(old int64) { partSize = old }(partSize)
+	partSize = 5 << 20 // the least that servers take
+	t.Run("plain", func(t *testing.T) {
+		testStore(t, func(t *testing.T) Store { return r.newBucket(t, false)("") })
+	})
+	t.Run("parts", func(t *testing.T) {
+		open, data := r.newBucket(t, false), content(1, 2*int(partSize)+1)
+		put(t, open(""), Marker, nil)
+		for _, sum := range []string{"crc32c", "md5"} {
+			s := open("&checksum=" + sum)
+			if put(t, s, sum, data); !bytes.Equal(get(t, s, sum, 0, -1), data) {
+				t.Errorf("%s: other bytes came back", sum)
+			}
+		}
+		odd := "ä b+c%20&=?#*\"'<>" // without the backslash, which SeaweedFS turns into a slash
+		if put(t, open(""), odd, nil); !slices.Equal(listed(t, open(""), odd), []string{odd}) {
+			t.Errorf("%s is not listed", odd)
+		}
+		if err := open("&lock=1d").Put(t.Context(), "a", bytes.NewReader(nil), 0); err == nil {
+			t.Error("a bucket without Object Lock has taken an object that should be locked")
+		}
+	})
+	t.Run("versions", func(t *testing.T) { testVersions(t, r.newBucket(t, true)) })
+}
+
+func TestRealGateway(t *testing.T) {
+	startServer(t, 7070, "VERSITYGW", "--port", "127.0.0.1:7070", "--access", os.Getenv("AWS_ACCESS_KEY_ID"),
+		"--secret", os.Getenv("AWS_SECRET_ACCESS_KEY"), "posix", "--versioning-dir", t.TempDir(), t.TempDir()).test(t)
+}
+
+func TestRealSeaweedFS(t *testing.T) {
+	dir := t.TempDir()
+	startServer(t, 8333, "WEED", "server", "-s3", "-dir="+dir, "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
+		"-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=200", "-volume.minFreeSpace=0",
+		"-s3.port.iceberg=0", "-filer.localSocket="+filepath.Join(dir, "filer.sock"),
+		"-s3.localSocket="+filepath.Join(dir, "s3.sock")).test(t)
+}
