@@ -1,5 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
+//go:build system
+
 package tests
 
 import (
