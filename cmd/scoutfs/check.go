@@ -142,7 +142,7 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 		}
 	}
 	if has, none := len(a.salvaging.Addresses) > 0, a.salvaging.NoArchive; has && none || (has || none) && !a.salvage {
-		return &exitError{check.ExitUsage, usagef("--archive and --no-archive need --salvage, and exclude each other")}
+		return &exitError{check.ExitUsage, usagef("give --archive or --without-archive, and only with --salvage")}
 	}
 	if a.olderSuper && !a.yes {
 		return &exitError{check.ExitUsage, usagef("--older-super needs --repair and --yes")}

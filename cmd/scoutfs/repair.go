@@ -100,7 +100,7 @@ func addSalvageFlags(c *cobra.Command, a *checkArgs) {
 		"print how damaged metadata blocks can be replaced, and what is lost")
 	c.Flags().StringArrayVar(&a.salvaging.Addresses, "archive", nil,
 		"with --salvage: read the destination at `ADDRESS` instead of those of the policy; may be repeated")
-	c.Flags().BoolVar(&a.salvaging.NoArchive, "no-archive", false,
+	c.Flags().BoolVar(&a.salvaging.NoArchive, "without-archive", false,
 		"with --salvage: give up the files that only the archive could bring back")
 }
 

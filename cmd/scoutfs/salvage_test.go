@@ -34,7 +34,7 @@ func TestSalvageCommand(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{
-		{"--no-archive"}, {"--salvage", "--archive", "/a", "--no-archive"}, {"--salvage", "--dead"},
+		{"--without-archive"}, {"--salvage", "--archive", "/a", "--without-archive"}, {"--salvage", "--dead"},
 	} {
 		if r := scoutfs(append([]string{"check", meta, data}, args...)...); r.code != check.ExitUsage {
 			t.Errorf("%v: %+v", args, r)

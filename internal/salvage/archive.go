@@ -28,7 +28,7 @@ type Archive func(
 
 // ErrNoAddress says that the volume has an archive, and has lost the policy with its addresses.
 var ErrNoAddress = errors.New("the volume has an archive, but the policy with its addresses is lost: " +
-	"name the destinations with --archive ADDRESS, or give up their files with --no-archive")
+	"name the destinations with --archive ADDRESS, or give up their files with --without-archive")
 
 // What the archiver keeps in a volume. See doc/archive-design.md#xattrs.
 const (
@@ -118,7 +118,7 @@ func (r *rebuild) askArchive() error {
 	})
 	if err != nil {
 		return fmt.Errorf("cannot read the archive: name the destinations that answer with --archive ADDRESS, "+
-			"or give up their files with --no-archive: %w", err)
+			"or give up their files with --without-archive: %w", err)
 	}
 	for _, address := range addresses {
 		r.archives = append(r.archives, policy.Redacted(address))
