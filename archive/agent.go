@@ -96,6 +96,7 @@ func (g *agent) start(ctx context.Context) {
 		g.env.Repeat(ctx, "reading the policy", queue.Poll, func() error { return g.followPolicy(ctx) })
 	})
 	g.loop(ctx, "writing the policy file again", queue.Poll, func() error { return g.dir.RestorePolicyFile(ctx) })
+	g.serveUsers(ctx)
 	var last reviewed
 	g.loop(ctx, "reviewing the policy", queue.Poll, func() error { return g.review(ctx, &last) })
 	g.lead(ctx, "finding changed files", queue.Poll,

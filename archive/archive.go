@@ -20,6 +20,7 @@ import (
 	"scoutfs/archive/internal/recall"
 	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/internal/users"
 	"scoutfs/internal/client"
 	"scoutfs/internal/explained"
 	"scoutfs/internal/scan"
@@ -44,6 +45,7 @@ type Archive struct {
 	destinations *destination.Set
 	inodes       *inode.Table
 	releaser     *recall.Releaser
+	listen       func() (users.Listener, error) // nil: an agent serves no commands of users
 	close        func()
 }
 
@@ -107,6 +109,13 @@ func Open(path string, o Options) (*Archive, error) {
 		return nil, err
 	}
 	a.close = close
+	a.listen = func() (users.Listener, error) {
+		var st unix.Stat_t
+		if err := unix.Stat(e.Volume.Dir(), &st); err != nil {
+			return nil, err
+		}
+		return users.Listen(users.SocketDir, st.Dev)
+	}
 	return a, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/policy"
 	"scoutfs/internal/client"
 	"scoutfs/internal/view"
 )
@@ -36,3 +37,6 @@ func NewJudge(v *view.View, m *client.Mount, now time.Time) (*inode.Judge, error
 	}
 	return &inode.Judge{Policy: p, Now: now}, nil
 }
+
+// JudgeBy is [NewJudge] for a policy whose owners were looked up.
+func JudgeBy(p *policy.Policy, now time.Time) *inode.Judge { return &inode.Judge{Policy: p, Now: now} }

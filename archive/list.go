@@ -59,9 +59,23 @@ func (a *Archive) readPolicy(path string) (*policy.Policy, error) {
 
 // List describes the regular files at and below the paths.
 func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus) error) (r Report, _ error) {
-	jobs, err := a.queue.All(queue.Recall)
+	positions, err := a.queuePositions()
 	if err != nil {
 		return r, err
+	}
+	err = a.inodes.Walk(ctx, paths, inode.Whole, r.counts(), func(path string, f *inode.File) error {
+		s := a.describe(f, positions)
+		s.Path = path
+		return fn(s)
+	})
+	return r, err
+}
+
+// queuePositions returns the position of each inode in the queue of recalls.
+func (a *Archive) queuePositions() (map[format.Ino]int, error) {
+	jobs, err := a.queue.All(queue.Recall)
+	if err != nil {
+		return nil, err
 	}
 	positions := make(map[format.Ino]int)
 	for i, j := range slices.Backward(jobs) {
@@ -70,19 +84,21 @@ func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus)
 			positions[ino] = i + 1
 		}
 	}
-	err = a.inodes.Walk(ctx, paths, inode.Whole, r.counts(), func(path string, f *inode.File) error {
-		s := &FileStatus{
-			Path: path, Size: f.Size, State: f.State().String(), Offline: f.Offline > 0, Version: f.Version,
-			Copies: append([]container.Copy{}, f.Copies...), Rule: f.RuleName(),
-			Next: copier.Explain(a.env, a.dir.Policy(), f),
-		}
-		for i := range s.Copies {
-			s.Copies[i].Damaged = f.Trust(&f.Copies[i]) == inode.Bad
-		}
-		if s.Offline {
-			s.Position, s.Error = positions[f.Ino], f.RecallError
-		}
-		return fn(s)
-	})
-	return r, err
+	return positions, nil
+}
+
+// describe leaves the path empty.
+func (a *Archive) describe(f *inode.File, positions map[format.Ino]int) *FileStatus {
+	s := &FileStatus{
+		Size: f.Size, State: f.State().String(), Offline: f.Offline > 0, Version: f.Version,
+		Copies: append([]container.Copy{}, f.Copies...), Rule: f.RuleName(),
+		Next: copier.Explain(a.env, a.dir.Policy(), f),
+	}
+	for i := range s.Copies {
+		s.Copies[i].Damaged = f.Trust(&f.Copies[i]) == inode.Bad
+	}
+	if s.Offline {
+		s.Position, s.Error = positions[f.Ino], f.RecallError
+	}
+	return s
 }

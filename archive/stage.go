@@ -9,6 +9,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/recall"
+	"scoutfs/archive/internal/users"
 )
 
 // Plan is what a bulk recall needs.
@@ -20,6 +21,7 @@ type Plan struct {
 	Request  string  `json:"request,omitempty"`
 
 	inodes recall.Batch
+	files  []users.File // in place of inodes, for a [User]
 }
 
 // guessedRate is the speed of a bulk recall before one was measured, in bytes a second.
@@ -31,11 +33,16 @@ func (a *Archive) PlanStage(ctx context.Context, paths []string) (_ *Plan, err e
 	if p.inodes, err = recall.Find(ctx, a.env, a.inodes, paths, p.counts()); err != nil {
 		return p, err
 	}
+	return p, a.estimate(ctx, p)
+}
+
+// estimate completes a plan that has its files.
+func (a *Archive) estimate(ctx context.Context, p *Plan) error {
 	rate := 0.0
-	err = a.dir.Note(recall.RateNote, &rate)
+	err := a.dir.Note(recall.RateNote, &rate)
 	p.Time, p.Cold, p.Measured = a.env.Now(), p.inodes.Cold(ctx, a.destinations), rate > 0
 	p.Seconds = recall.Cost(p.counts()) / cmp.Or(rate, guessedRate)
-	return p, err
+	return err
 }
 
 // Submit queues a plan, a job for each object, and sets its Request.

@@ -64,6 +64,10 @@ type Options struct {
 
 	// Checks takes the calls of PIN_VIEW. nil: there is no such ioctl.
 	Checks *pin.Checks
+
+	// Getxattr takes the place of the volume's method for names that start with user.scoutfs. It
+	// may be nil.
+	Getxattr func(c *volume.Caller, ino format.Ino, name string, buf []byte) (int, error)
 }
 
 // FS answers FUSE requests from a volume.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"os"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -26,7 +27,8 @@ func newArchiveCommand() *cobra.Command {
 		Short: "copy files to directories or S3, free their space, and bring them back",
 		Long: `Keep copies of the volume's files in other directories or in S3 buckets, release their
 data when the volume fills, recall it when applications read it, and rebuild a lost volume
-from the copies. All commands need root.
+from the copies. While an agent runs, all users can use ls, stage, cancel and release. The
+other commands need root.
 
 If a file or an object fails, a command does the rest of its work and then exits with 1.`,
 		Example: `  scoutfs archive init --to /mnt/nas/archive --to s3://bucket/archive /mnt/archive
@@ -54,6 +56,7 @@ If a file or an object fails, a command does the rest of its work and then exits
 // archiveCall is one run of an archive command.
 type archiveCall struct {
 	*archive.Archive // nil for commands that make one
+	files            fileCommands
 	c                *cobra.Command
 	ctx              context.Context
 	args             []string
@@ -100,6 +103,36 @@ func onArchive(fn func(*archiveCall) error) func(*cobra.Command, []string) error
 			return err
 		}
 		defer a.Close()
+		a.files = a.Archive
+		return fn(a)
+	})
+}
+
+// fileCommands are the commands that ordinary users have too.
+type fileCommands interface {
+	List(context.Context, []string, func(*archive.FileStatus) error) (archive.Report, error)
+	PlanStage(context.Context, []string) (*archive.Plan, error)
+	Submit(context.Context, *archive.Plan) error
+	Await(context.Context, *archive.Plan, func(int64)) (archive.Report, error)
+	Cancel(string) (archive.Report, error)
+	Release(context.Context, []string) (archive.Report, error)
+}
+
+// onFiles is onArchive for a function that needs only [fileCommands].
+func onFiles(fn func(*archiveCall) error) func(*cobra.Command, []string) error {
+	if os.Geteuid() == 0 {
+		return onArchive(fn)
+	}
+	return archiveRun(func(a *archiveCall) error {
+		if len(a.args) == 0 {
+			a.args = []string{targetPath(a.c)}
+		}
+		u, err := archive.OpenAsUser(a.ctx, a.args[0], a.options)
+		if err != nil {
+			return err
+		}
+		defer u.Close()
+		a.files = u
 		return fn(a)
 	})
 }
@@ -202,10 +235,10 @@ interrupted or an agent restarts. Use 'scoutfs archive cancel' to remove it.`,
 	}
 	dryRun := c.Flags().BoolP("dry-run", "n", false, "only print what the recall needs")
 	noWait := c.Flags().Bool("no-wait", false, "queue the request for the agents, and exit")
-	c.RunE = onArchive(func(a *archiveCall) error {
-		p, err := a.PlanStage(a.ctx, a.args)
+	c.RunE = onFiles(func(a *archiveCall) error {
+		p, err := a.files.PlanStage(a.ctx, a.args)
 		if err == nil && !*dryRun && p.Files > 0 {
-			err = a.Submit(a.ctx, p)
+			err = a.files.Submit(a.ctx, p)
 		}
 		if err != nil {
 			return err
@@ -220,7 +253,7 @@ interrupted or an agent restarts. Use 'scoutfs archive cancel' to remove it.`,
 			progress = func(left int64) { _ = bar.Set64(p.Bytes / p.Files * (p.Files - left)) }
 			a.endProgress = func() { _ = bar.Clear() }
 		}
-		return a.report("staged FILES, BYTES")(a.Await(a.ctx, p, progress))
+		return a.report("staged FILES, BYTES")(a.files.Await(a.ctx, p, progress))
 	})
 	return c
 }
@@ -244,8 +277,8 @@ func newArchiveCancel() *cobra.Command {
 	return &cobra.Command{
 		Use: "cancel MOUNT {REQUEST|all}", Short: "cancel a recall that 'stage' has queued", Args: cobra.ExactArgs(2),
 		Example: "  scoutfs archive cancel /mnt/archive all",
-		RunE: onArchive(func(a *archiveCall) error {
-			return a.report("cancelled FILES in OBJECTS")(a.Cancel(a.args[1]))
+		RunE: onFiles(func(a *archiveCall) error {
+			return a.report("cancelled FILES in OBJECTS")(a.files.Cancel(a.args[1]))
 		}),
 	}
 }
@@ -256,9 +289,9 @@ func newArchiveRelease() *cobra.Command {
 		Example: "  scoutfs archive release /mnt/archive/projects/2019",
 		Long: `Take the data of the files at and below each PATH offline. A file is released only if all
 the copies that it requires are verified and still exist. Files that match no_archive or
-no_release are left out.`,
-		RunE: onArchive(func(a *archiveCall) error {
-			return a.report("released FILES, BYTES")(a.Release(a.ctx, a.args))
+no_release are left out. Users other than root can release only their own files.`,
+		RunE: onFiles(func(a *archiveCall) error {
+			return a.report("released FILES, BYTES")(a.files.Release(a.ctx, a.args))
 		}),
 	}
 }

@@ -103,7 +103,7 @@ func isMistake(f policyFinding) bool { return f.Severity == "mistake" }
 
 // list prints a line for each file of the arguments.
 func (a *archiveCall) list(findings []policyFinding, describe func(*archive.FileStatus) string) error {
-	err := failures(a.List(a.ctx, a.args, func(s *archive.FileStatus) error {
+	err := failures(a.files.List(a.ctx, a.args, func(s *archive.FileStatus) error {
 		a.print(listedFile{s, notText([]byte(s.Path)), findings}, "%s", printable.Line(describe(s)))
 		findings = nil
 		return nil
@@ -121,7 +121,7 @@ func newArchiveLs() *cobra.Command {
 		Long: `Print the state, the size, the copies and the path of the files at and below each PATH,
 and their position in the queue of recalls. The option --json adds the object, offset and
 checksum of each copy.`,
-		RunE: onArchive(func(a *archiveCall) error { return a.list(nil, describeFile) }),
+		RunE: onFiles(func(a *archiveCall) error { return a.list(nil, describeFile) }),
 	}
 }
 

@@ -22,6 +22,7 @@ var (
 		"'PATH' is not in a mounted ScoutFS file system", "'PATH': no such file or directory",
 		"'PATH': permission denied",
 	}
+	asksAgent = [3]string{"'PATH' is not in a mount of a whole ScoutFS volume", opens[1], opens[2]}
 	needsRoot = same(": run the command as root")
 )
 
@@ -56,11 +57,11 @@ var ownErrors = []struct {
 	{"archive init PATH", 1, needsRoot},
 	{"archive run PATH", 1, needsRoot},
 	{"archive status PATH", 1, needsRoot},
-	{"archive ls PATH", 1, needsRoot},
+	{"archive ls PATH", 1, asksAgent},
 	{"archive check PATH", 1, needsRoot},
-	{"archive stage PATH", 1, needsRoot},
-	{"archive cancel PATH all", 1, needsRoot},
-	{"archive release PATH", 1, needsRoot},
+	{"archive stage PATH", 1, asksAgent},
+	{"archive cancel PATH all", 1, asksAgent},
+	{"archive release PATH", 1, asksAgent},
 	{"archive verify PATH", 1, needsRoot},
 	{"archive scrub PATH", 1, needsRoot},
 	{"archive drill PATH", 1, needsRoot},

@@ -11,6 +11,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/archivexattr"
 	"scoutfs/internal/daemon/lifecycle"
 	"scoutfs/internal/fenced"
 	"scoutfs/internal/onlinecheck"
@@ -119,7 +120,7 @@ func (d *Daemon) serve() {
 	d.fs = fusefs.New(d.m.Volume(), fusefs.Options{
 		Log: d.log, NoACL: !d.opts.ACL, FormatVersion: super.FmtVers, Kernel: d.kernel, Resize: d.m.Resize,
 		FileLocks: d.m.FileLocks(), NoPageCache: d.opts.NoPageCache, MetaPath: d.opts.MetadevPath,
-		Checks: d.m.Checks(),
+		Checks: d.m.Checks(), Getxattr: archivexattr.New(d.m.Volume()).Getxattr,
 	})
 	d.blocks = &ublk.Server{
 		Volume: d.m.Volume(), Fsid: super.Hdr.Fsid, Mount: d.m.ID(), RunDir: d.args.RunDir, Log: d.log,

@@ -8,6 +8,7 @@
 //	log/DIR.log          the output of a daemon in the background
 //	sockets/SERVICE/ID   the socket of a [Service]
 //	sysfs/ID, debugfs/ID the status tree, which package fusefs mounts
+//	agents/DEVICE.NAME   the socket of an archive agent, which package archive makes
 //	block/TOKEN.json     a block device, which package ublk records
 //	fence-request        written by a mount that has a request for the fence daemon
 //

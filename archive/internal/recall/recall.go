@@ -49,6 +49,7 @@ type Recaller struct {
 	mu    sync.Mutex
 	slots map[string]*share.Slots // +checklocks:mu; by destination
 
+	turns   turns
 	active  sync.Map // inodes that are recalled for waiters
 	marking sync.Map // inodes whose marks wait for the kernel's lock
 }

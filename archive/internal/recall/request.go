@@ -169,7 +169,7 @@ const (
 
 // recallSome does one recall job, and reports whether there was one.
 func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool) (bool, error) {
-	return r.worker.Work(queue.Recall, 1, wanted, func(jobs []*queue.Job, inos []format.Ino) error {
+	return r.workInTurn(wanted, func(jobs []*queue.Job, inos []format.Ino) error {
 		start, j := time.Now(), jobs[len(jobs)-1]
 		var done env.Report
 		var files []*inode.File
@@ -247,6 +247,18 @@ func Requests(q *queue.Queue) ([]Request, error) {
 
 // Cancel ends a bulk recall, or each if request is "all". Files that are back stay.
 func Cancel(e *env.Env, q *queue.Queue, request string) (env.Report, error) {
+	r, err := removeJobs(e, q, func(group string) bool { return request == "all" || request == group })
+	if err != nil {
+		return r, err
+	}
+	if r.Objects == 0 && request != "all" {
+		return r, fmt.Errorf("there is no request %s, 'scoutfs archive status' lists them: %w", request, unix.ENOENT)
+	}
+	return r, e.Volume.Commit()
+}
+
+// removeJobs removes and counts the recall jobs of some requests.
+func removeJobs(e *env.Env, q *queue.Queue, wanted func(request string) bool) (env.Report, error) {
 	r := env.Report{Time: e.Now()}
 	for idle := 0; idle < 2; idle++ { // one look may miss a job that moves
 		jobs, err := q.All(queue.Recall)
@@ -254,7 +266,7 @@ func Cancel(e *env.Env, q *queue.Queue, request string) (env.Report, error) {
 			return r, err
 		}
 		for _, j := range jobs {
-			if request != "all" && request != j.Group {
+			if !wanted(j.Group) {
 				continue
 			}
 			if err := q.Remove(j); err != nil {
@@ -263,8 +275,5 @@ func Cancel(e *env.Env, q *queue.Queue, request string) (env.Report, error) {
 			idle, r.Files, r.Objects = 0, r.Files+j.Files, r.Objects+1
 		}
 	}
-	if r.Objects == 0 && request != "all" {
-		return r, fmt.Errorf("there is no request %s, 'scoutfs archive status' lists them: %w", request, unix.ENOENT)
-	}
-	return r, e.Volume.Commit()
+	return r, nil
 }

@@ -1,0 +1,140 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package users connects the commands of ordinary users with the agent of their mount.
+//
+// A command walks the tree with the rights of its user, and sends inode numbers. With each number
+// it sends the value of the xattr [client.ProofXattr] for a challenge that the agent has chosen.
+// The kernel gives that value only to a caller that may read the file. So the agent checks no
+// modes, and it neither gets nor tells a path. It takes no descriptors either: closing one of a
+// user's own FUSE file system can wait forever.
+package users
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/internal/hostdir"
+)
+
+// SocketDir has a socket DEVICE.RANDOM for each agent of the host.
+const SocketDir = "/run/scoutfs/agents"
+
+// Listener is where an agent gets connections.
+type Listener interface {
+	Accept() (_ net.Conn, uid uint32, _ error)
+	Close() error
+}
+
+type socket struct {
+	*net.UnixListener
+	path string
+}
+
+// unready starts the name of a socket that does not listen yet.
+const unready = "new."
+
+// Listen makes a socket in dir for the mount with a device number. It removes those of dead agents.
+func Listen(dir string, dev uint64) (Listener, error) {
+	if err := hostdir.Make(filepath.Dir(dir), filepath.Base(dir), 0o755); err != nil {
+		return nil, err
+	}
+	list, _ := os.ReadDir(dir)
+	for _, e := range list {
+		path := filepath.Join(dir, e.Name())
+		if strings.HasPrefix(e.Name(), unready) {
+			continue
+		}
+		if c, err := net.Dial("unix", path); err == nil {
+			c.Close()
+		} else if errors.Is(err, unix.ECONNREFUSED) {
+			_ = os.Remove(path)
+		}
+	}
+	name := env.RandomName()
+	tmp := filepath.Join(dir, unready+name)
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: tmp})
+	if err != nil {
+		return nil, err
+	}
+	s := &socket{l, filepath.Join(dir, fmt.Sprint(dev, ".", name))}
+	if err = os.Chmod(tmp, 0o666); err == nil {
+		err = os.Rename(tmp, s.path)
+	}
+	if err != nil {
+		l.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// Accept implements [Listener].
+func (s *socket) Accept() (net.Conn, uint32, error) {
+	for {
+		c, err := s.AcceptUnix()
+		if err != nil {
+			return nil, 0, err
+		}
+		if uid, err := peerOf(c); err == nil {
+			return c, uid, nil
+		}
+		c.Close()
+	}
+}
+
+// Close implements [Listener].
+func (s *socket) Close() error {
+	_ = os.Remove(s.path)
+	return s.UnixListener.Close()
+}
+
+func peerOf(c *net.UnixConn) (uid uint32, _ error) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	var peer *unix.Ucred
+	ask := func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }
+	if err := raw.Control(ask); err != nil {
+		return 0, err
+	}
+	if err != nil {
+		return 0, err
+	}
+	return peer.Uid, nil
+}
+
+// ErrNoAgent says that no agent of root listens for a mount.
+var ErrNoAgent = errors.New("no archive agent runs")
+
+// Dial connects to an agent of the mount with a device number.
+func Dial(dir string, dev uint64) (net.Conn, error) {
+	list, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return nil, err
+	}
+	failure := ErrNoAgent
+	for _, e := range list {
+		if !strings.HasPrefix(e.Name(), fmt.Sprint(dev, ".")) {
+			continue
+		}
+		c, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: filepath.Join(dir, e.Name())})
+		if err != nil {
+			if !env.Is(err, unix.ECONNREFUSED, unix.ENOENT) {
+				failure = fmt.Errorf("cannot reach the archive agent, try again: %w", err)
+			}
+			continue
+		}
+		if uid, err := peerOf(c); err == nil && hostdir.IsTrusted(uid) {
+			return c, nil
+		}
+		c.Close()
+	}
+	return nil, failure
+}

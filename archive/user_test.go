@@ -1,0 +1,307 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/internal/users"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+)
+
+// office is a world whose agent serves users through pipes. A user may read the files that it
+// owns, and those whose mode lets all read.
+type office struct {
+	*world
+	calls chan caller
+}
+
+type caller struct {
+	net.Conn
+	uid uint32
+}
+
+type pipeListener struct {
+	calls  chan caller
+	closed context.Context
+	close  func()
+}
+
+func (l pipeListener) Close() error { l.close(); return nil }
+
+func (l pipeListener) Accept() (net.Conn, uint32, error) {
+	select {
+	case c := <-l.calls:
+		return c.Conn, c.uid, nil
+	case <-l.closed.Done():
+		return nil, 0, net.ErrClosed
+	}
+}
+
+func fakeProof(ino format.Ino, challenge string) string { return fmt.Sprint(ino, challenge) }
+
+type provingVolume struct{ env.Volume }
+
+func (v provingVolume) GetXattr(ino format.Ino, name string) ([]byte, error) {
+	if challenge, ok := strings.CutPrefix(name, client.ProofXattr); ok {
+		return []byte(fakeProof(ino, challenge)), nil
+	}
+	return v.Volume.GetXattr(ino, name)
+}
+
+func inOffice(t *testing.T, test func(t *testing.T, o office)) {
+	simulate(t, func(t *testing.T, w *world) { test(t, office{w, make(chan caller)}) })
+}
+
+// serve starts a member that serves only users, so that requests stay in the queue.
+func (o office) serve(maxFiles int64) (p *simtest.Process, stop func()) {
+	p = o.Process()
+	p.Env.Volume = provingVolume{p.Env.Volume}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		_, _ = runIn(p, func(ctx context.Context, a *Archive) (Report, error) {
+			return Report{}, a.as(ctx, "test", func(m *member) error {
+				s := (&agent{Archive: a, member: m}).newUserServer()
+				s.maxFiles = maxFiles
+				closed, close := context.WithCancel(ctx)
+				return s.serve(ctx, pipeListener{o.calls, closed, close})
+			})
+		})
+	})
+	stop = func() { p.Kill(); wg.Wait() }
+	o.t.Cleanup(stop)
+	return p, stop
+}
+
+// desk is the [users.Host] of one user. Its paths are those of files.
+type desk struct {
+	office
+	uid   uint32
+	forge bool // it guesses the proofs that it cannot get
+}
+
+func (d desk) Dial() (net.Conn, error) {
+	mine, theirs := net.Pipe()
+	select {
+	case d.calls <- caller{theirs, d.uid}:
+		return mine, nil
+	case <-time.After(time.Second):
+		return nil, users.ErrNoAgent
+	}
+}
+
+func (d desk) Walk(_ context.Context, paths []string, _ func(string, error), fn func(users.File) error) error {
+	for _, name := range paths {
+		if err := fn(users.File{Path: mounted(name), Ino: d.Stat(name).Ino}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d desk) Prove(f users.File, challenge string) (string, error) {
+	switch st := d.Stat(path.Base(f.Path)); {
+	case st.UID == d.uid || st.Mode&0o004 != 0:
+		return fakeProof(f.Ino, challenge), nil
+	case d.forge:
+		return fakeProof(f.Ino, "of another connection"), nil
+	}
+	return "", syscall.EACCES
+}
+
+func (d desk) open() *User {
+	d.t.Helper()
+	u, err := openAsUser(d.t.Context(), d, env.New(nil, nil, nil))
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	d.t.Cleanup(u.Close)
+	return u
+}
+
+func (o office) user(uid uint32) *User { return desk{office: o, uid: uid}.open() }
+
+func (o office) submit(uid uint32, names ...string) (*User, *Plan, error) {
+	u := o.user(uid)
+	p, err := u.PlanStage(o.t.Context(), names)
+	if err == nil {
+		err = u.Submit(o.t.Context(), p)
+	}
+	return u, p, err
+}
+
+// released makes a released file, in an object of its own, for each name. The first letter of a
+// name is the user: a is 1, and b is 2.
+func (o office) released(names ...string) {
+	o.EditPolicy("files = 50000", "files = 1")
+	for _, name := range names {
+		o.Write(name, contents(name, 1000))
+		o.Chown(name, uint32(name[0]-'a'+1), 100)
+		o.Chmod(name, 0o600)
+	}
+	o.run(runNow, release("."))
+}
+
+func TestUserSeesAndChangesOnlyWhatItMay(t *testing.T) {
+	inOffice(t, func(t *testing.T, o office) {
+		all := []string{"a1", "b-open", "b-secret"}
+		o.released(all...)
+		o.Chmod("b-open", 0o644)
+		o.serve(maxUserFiles)
+		for _, forge := range []bool{false, true} {
+			var got []*FileStatus
+			r, err := desk{o, 1, forge}.open().List(t.Context(), all,
+				func(s *FileStatus) error { got = append(got, s); return nil })
+			want := []*FileStatus{o.ls("a1"), o.ls("b-open")}
+			want[0].Rule, want[1].Rule = "rule 1", "rule 1"
+			gotText, _ := json.Marshal(got)
+			wantText, _ := json.Marshal(want)
+			if err != nil || r.Failed != 1 || strings.Contains(r.Error, "released") || !bytes.Equal(gotText, wantText) {
+				t.Errorf("ls: %+v, %v\n%s\nwant\n%s", r, err, gotText, wantText)
+			}
+		}
+		u := desk{o, 1, true}.open()
+		p, err := u.PlanStage(t.Context(), all)
+		if err == nil {
+			err = u.Submit(t.Context(), p)
+		}
+		if err != nil || p.Files != 2 || p.Failed != 1 {
+			t.Fatalf("stage: %+v, %v", p, err)
+		}
+		o.run(runOnce)
+		if r, err := u.Await(t.Context(), p, func(int64) {}); err != nil || r.Files != 2 || r.Bytes != 2000 {
+			t.Errorf("await: %+v, %v", r, err)
+		}
+		o.expectState(Releasable, "a1", "b-open")
+		o.Write("a-new", contents("a-new", 10))
+		o.Chown("a-new", 1, 100)
+		if r, err := u.Release(t.Context(), append(all, "a-new")); err != nil || r.Files != 1 || r.Failed != 3 {
+			t.Errorf("release: %+v, %v", r, err)
+		}
+		o.expectState(Released, "a1", "b-secret")
+		o.expectState(Releasable, "b-open")
+		o.expectState(Pending, "a-new")
+	})
+}
+
+func TestUserQueueIsBounded(t *testing.T) {
+	inOffice(t, func(t *testing.T, o office) {
+		o.released("a1", "a2", "a3", "b1")
+		o.serve(2)
+		if _, p, err := o.submit(1, "a1", "a2", "a3"); err == nil || p.Files != 3 {
+			t.Errorf("a request beyond the limit: %+v, %v", p, err)
+		}
+		a, _, errA := o.submit(1, "a1", "a2")
+		_, ofB, errB := o.submit(2, "b1")
+		if err := env.First(errA, errB, a.Submit(t.Context(), new(Plan))); err != nil { // a repeated message
+			t.Fatal(err)
+		}
+		if _, _, err := o.submit(1, "a3"); err == nil || !strings.Contains(err.Error(), "3 files") {
+			t.Errorf("a further request: %v", err)
+		}
+		if _, err := a.Cancel(ofB.Request); err == nil {
+			t.Error("a user has cancelled the request of another one")
+		}
+		if r, err := a.Cancel("all"); err != nil || r.Files != 2 {
+			t.Errorf("cancel all: %+v, %v", r, err)
+		}
+		o.run(runOnce)
+		o.expectState(Released, "a1", "a2", "a3")
+		o.expectState(Releasable, "b1")
+	})
+}
+
+func TestUsersTakeTurns(t *testing.T) {
+	inOffice(t, func(t *testing.T, o office) {
+		names := []string{"a1", "a2", "a3", "b1", "b2"}
+		o.released(names...)
+		o.serve(maxUserFiles)
+		owners := make(map[format.Ino]string)
+		for _, name := range names {
+			owners[o.Stat(name).Ino] = name[:1]
+			if _, _, err := o.submit(o.Stat(name).UID, name); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		p, order := o.Process(), ""
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "Stage" {
+				order += owners[c.Ino]
+			}
+			return do()
+		})
+		if _, err := runIn(p, runOnce); err != nil || order != "ababa" {
+			t.Errorf("the order is %q: %v", order, err)
+		}
+	})
+}
+
+func TestUserRequestSurvivesItsAgent(t *testing.T) {
+	inOffice(t, func(t *testing.T, o office) {
+		o.released("a1")
+		_, stop := o.serve(maxUserFiles)
+		u, p, err := o.submit(1, "a1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		stop()
+		o.vol.PowerCut()
+		o.host = o.another("rebooted")
+		o.serve(maxUserFiles)
+		r, err := u.Await(t.Context(), p, func(int64) { o.run(runOnce) })
+		if err != nil || r.Files != 1 || r.Failed != 0 {
+			t.Errorf("await: %+v, %v", r, err)
+		}
+	})
+}
+
+func TestUserBesideBadClients(t *testing.T) {
+	inOffice(t, func(t *testing.T, o office) {
+		o.released("a1", "b1")
+		o.run(stage("b1"))
+		p, _ := o.serve(maxUserFiles)
+		for _, text := range []string{"", "{", "junk\n", `{"Op":"list"}` + "\n", strings.Repeat("x", 1<<17)} {
+			u := o.user(2) // it takes no reply
+			go func() { _, _ = io.WriteString(u.conn, text) }()
+		}
+		for _, q := range []userRequest{{Op: "unknown"}, {Op: opList, Files: slices.Repeat([]userFile{{}}, 257)}} {
+			if _, err := o.user(2).call(t.Context(), &q); err == nil {
+				t.Errorf("the agent accepts %s", q.Op)
+			}
+		}
+		var hanging []*User
+		for range 2 * userSlots {
+			hanging = append(hanging, o.user(2))
+		}
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "Release" {
+				<-p.Ctx.Done()
+			}
+			return do()
+		})
+		q := userRequest{Op: opRelease, Files: []userFile{{Ino: o.Stat("b1").Ino}}}
+		for _, u := range hanging {
+			go func() { _, _ = u.call(t.Context(), &q) }()
+		}
+		time.Sleep(time.Second)
+		if _, plan, err := o.submit(1, "a1"); err != nil || plan.Files != 1 {
+			t.Errorf("stage: %+v, %v", plan, err)
+		}
+	})
+}

@@ -1,0 +1,306 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/recall"
+	"scoutfs/archive/internal/users"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+	"scoutfs/internal/share"
+)
+
+// Limits for ordinary users. See doc/security.md#resources.
+const (
+	userBatch = 256 // files of one message
+	// A user's requests have at most so many files and jobs in the queue.
+	maxUserFiles, maxUserJobs = 1_000_000, 5000
+	// The agent works on so many messages at once.
+	userSlots, spareUserSlots = 2, 16
+)
+
+// What a command asks of an agent.
+const (
+	opList    = "list"
+	opAdd     = "add" // to the plan of the connection
+	opPlan    = "plan"
+	opSubmit  = "submit"
+	opLeft    = "left"
+	opCancel  = "cancel"
+	opRelease = "release"
+)
+
+// userRequest is a message of a command.
+type userRequest struct {
+	Op      string
+	Files   []userFile `json:",omitempty"`
+	Request string     `json:",omitempty"`
+}
+
+type userFile struct {
+	Ino   format.Ino
+	Proof string `json:",omitempty"` // an owner needs none to release
+}
+
+// userReply is a message of an agent. The first one has the challenge.
+type userReply struct {
+	Error     string                     `json:",omitempty"`
+	Challenge string                     `json:",omitempty"`
+	Files     map[format.Ino]*FileStatus `json:",omitempty"` // without paths
+	Failures  map[format.Ino]string      `json:",omitempty"`
+	Plan      Plan                       `json:",omitzero"`
+	Report    Report                     `json:",omitzero"`
+}
+
+// userServer is the part of an agent that serves the commands of ordinary users.
+type userServer struct {
+	*agent
+	maxFiles, maxJobs int64
+	slots             *share.Slots
+	planned           share.Pool // files of the plans of all connections
+	submitting        sync.Map   // an env.Lock for each user
+
+	positionsLock env.Lock // guards the rest
+	positions     map[format.Ino]int
+	positionsEnd  time.Time
+}
+
+func (g *agent) newUserServer() *userServer {
+	return &userServer{
+		agent: g, maxFiles: maxUserFiles, maxJobs: maxUserJobs, slots: share.NewSlots(userSlots, spareUserSlots),
+		planned: share.Pool{Size: 8 * maxUserFiles}, positionsLock: env.NewLock(1),
+	}
+}
+
+// serveUsers starts to listen, if the agent has a real mount.
+func (g *agent) serveUsers(ctx context.Context) {
+	if g.listen == nil {
+		return
+	}
+	s := g.newUserServer()
+	g.loops.Go(func() {
+		g.env.Repeat(ctx, "serving the commands of users", taskPoll, func() error {
+			l, err := g.listen()
+			if err != nil {
+				return err
+			}
+			return s.serve(ctx, l)
+		})
+	})
+}
+
+func (s *userServer) serve(ctx context.Context, l users.Listener) error {
+	busy := userReply{Error: fmt.Sprintf(
+		"the archive agent is busy, and serves at most %d commands of a user at once: "+
+			"try again later, or give one command many paths", users.MaxOfUser)}
+	return users.Serve(ctx, l, busy, func(ctx context.Context, c *users.Conn) {
+		u := &userSession{userServer: s, uid: c.UID, challenge: rand.Text()[:client.ChallengeLen]}
+		defer u.dropPlan()
+		for err := c.Send(u.answer(ctx, nil)); err == nil && u.hasProofs; {
+			var q userRequest
+			if err = c.Receive(&q); err == nil {
+				err = c.Send(u.answer(ctx, &q))
+			}
+		}
+	})
+}
+
+// userSession is one connection.
+type userSession struct {
+	*userServer
+	uid       uint32
+	challenge string
+	hasProofs bool // the mount computes them
+
+	plan  Plan
+	taken int // from planned; less than the plan has if that is too large
+}
+
+// answer does the work of one message, or greets if q is nil. It never waits for the command.
+func (u *userSession) answer(ctx context.Context, q *userRequest) *userReply {
+	defer u.slots.Acquire(u.uid)()
+	r := &userReply{Files: make(map[format.Ino]*FileStatus), Failures: make(map[format.Ino]string)}
+	if err := u.do(ctx, q, r); err != nil {
+		return &userReply{Error: err.Error()}
+	}
+	return r
+}
+
+func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err error) {
+	switch {
+	case ctx.Err() != nil:
+		return errors.New("the archive agent is stopping: try again when it is back")
+	case u.isLost.Load():
+		return errors.New("the archive agent cannot use its state directory: tell the administrator")
+	case q == nil:
+		// An older daemon would return a stored xattr, which a user can set without reading the
+		// file.
+		if _, err := u.proofOf(u.dir.Ino()); err != nil {
+			return fmt.Errorf("the mount cannot tell the agent what you may read: ask the administrator "+
+				"to run 'scoutfs upgrade': %w", err)
+		}
+		r.Challenge, u.hasProofs = u.challenge, true
+		return nil
+	case len(q.Files) > userBatch:
+		return fmt.Errorf("a message has more than %d files: %w", userBatch, unix.EINVAL)
+	}
+	switch q.Op {
+	case opList:
+		return u.list(q, r)
+	case opAdd:
+		u.add(q, r)
+	case opPlan:
+		err = u.estimate(ctx, &u.plan)
+		r.Plan = u.plan
+	case opSubmit:
+		r.Plan.Request, err = u.submit()
+	case opLeft:
+		if recall.IsRequestOf(u.uid, q.Request) {
+			r.Report.Files, err = u.recaller.FilesLeft(ctx, q.Request)
+		}
+	case opCancel:
+		defer u.forgetPositions()
+		r.Report, err = reported(recall.CancelOf(u.env, u.queue, u.uid, q.Request))
+	case opRelease:
+		return u.release(ctx, q, r)
+	default:
+		return fmt.Errorf("the archive agent is too old for this command: ask the administrator to restart it: %w",
+			unix.EINVAL)
+	}
+	return err
+}
+
+func (u *userSession) proofOf(ino format.Ino) ([]byte, error) {
+	return u.env.Volume.GetXattr(ino, client.ProofXattr+u.challenge)
+}
+
+// eachReadable examines the files of a message that the user may read. All others get the same
+// answer, whether they exist or not.
+func (u *userSession) eachReadable(q *userRequest, d inode.Detail, r *userReply, fn func(*inode.File)) {
+	var inos []format.Ino
+	for _, f := range q.Files {
+		if want, err := u.proofOf(f.Ino); err == nil && subtle.ConstantTimeCompare(want, []byte(f.Proof)) == 1 {
+			inos = append(inos, f.Ino)
+		} else {
+			r.Failures[f.Ino] = "the mount does not confirm that you may read it"
+		}
+	}
+	for f, err := range u.inodes.Each(inos, d) {
+		if err != nil {
+			r.Failures[f.Ino] = err.Error()
+		} else if f.Type() == unix.S_IFREG {
+			fn(f)
+		}
+	}
+}
+
+func (u *userSession) list(q *userRequest, r *userReply) (failure error) {
+	u.eachReadable(q, inode.Whole, r, func(f *inode.File) {
+		var positions map[format.Ino]int
+		if f.Offline > 0 && failure == nil {
+			positions, failure = u.recentPositions()
+		}
+		s := u.describe(f, positions)
+		s.Rule, _, _ = strings.Cut(s.Rule, " (") // its conditions can name the directories of others
+		r.Files[f.Ino] = s
+	})
+	return failure
+}
+
+// recentPositions spends at most a tenth of the time on reading the queue.
+func (s *userServer) recentPositions() (_ map[format.Ino]int, err error) {
+	defer s.positionsLock.Acquire()()
+	if start := time.Now(); s.positions == nil || start.After(s.positionsEnd) {
+		s.positions, err = s.queuePositions()
+		s.positionsEnd = time.Now().Add(max(10*time.Since(start), queue.Poll/4))
+	}
+	return s.positions, err
+}
+
+func (s *userServer) forgetPositions() {
+	defer s.positionsLock.Acquire()()
+	s.positions = nil
+}
+
+func (u *userSession) add(q *userRequest, r *userReply) {
+	p := &u.plan
+	if p.inodes == nil {
+		p.inodes = recall.Batch{}
+	}
+	u.eachReadable(q, inode.Brief, r, func(f *inode.File) {
+		if f.Offline == 0 {
+			return
+		}
+		at := recall.PlaceOf(u.inodes, f)
+		list := p.inodes[at]
+		if p.Files < u.maxFiles && u.planned.Take(u.uid, 1) {
+			list = append(list, f.Ino)
+			u.taken++
+		}
+		p.inodes[at], r.Files[f.Ino] = list, &FileStatus{Offline: true}
+		u.env.Count(p.counts(), f.Size)
+	})
+	p.Objects = int64(len(p.inodes))
+}
+
+func (u *userSession) dropPlan() {
+	u.planned.Give(u.uid, u.taken)
+	u.plan, u.taken = Plan{}, 0
+}
+
+// submit queues the plan of the connection. The same message again queues nothing.
+func (u *userSession) submit() (request string, _ error) {
+	defer u.dropPlan()
+	lock, _ := u.submitting.LoadOrStore(u.uid, env.NewLock(1))
+	defer lock.(env.Lock).Acquire()()
+	jobs, err := u.queue.All(queue.Recall)
+	if err != nil {
+		return "", err
+	}
+	files, objects := u.plan.Files, u.plan.Objects
+	for _, j := range jobs {
+		if recall.IsRequestOf(u.uid, j.Group) {
+			files, objects = files+j.Files, objects+1
+		}
+	}
+	if files > u.maxFiles || objects > u.maxJobs {
+		return "", fmt.Errorf("you would have %d files in %d objects in the queue, and the limits are %d and %d: "+
+			"stage fewer files, or wait for your earlier requests", files, objects, u.maxFiles, u.maxJobs)
+	}
+	if int64(u.taken) < u.plan.Files {
+		return "", errors.New("the archive agent has too many large requests at once: try again later")
+	}
+	defer u.forgetPositions()
+	request = recall.NewRequestOf(u.uid)
+	if err := u.recaller.Submit(request, u.plan.inodes); err != nil {
+		return "", err
+	}
+	return request, u.env.Volume.Commit()
+}
+
+func (u *userSession) release(ctx context.Context, q *userRequest, r *userReply) error {
+	var inos []format.Ino
+	for _, f := range q.Files {
+		inos = append(inos, f.Ino)
+	}
+	report, failures, err := u.releaser.ReleaseOf(ctx, u.uid, inos)
+	for ino, err := range failures {
+		r.Failures[ino] = err.Error()
+	}
+	r.Report = Report(report)
+	return err
+}

@@ -1,0 +1,42 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import "testing"
+
+func TestArchiveUsers(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	const helpers = `
+		as() { setpriv --reuid $1 --regid $1 --clear-groups "${@:2}"; }
+		U() { as 1000 scoutfs archive "$@"; }
+		state() { as 1000 getfattr --only-values -n user.scoutfs.state "$@"; }
+		is() { says "^$1\$" state $2; says "^$1 " A ls $2; }
+	`
+	a.do(helpers + `
+		mkdir -m 755 t t/scratch; mkdir -m 700 t/closed; rule 'path = "t/scratch"\nno_archive = true'
+		for f in mine open secret acl closed/f scratch/f stored; do random 5000 t/$f; chmod 644 t/$f; done
+		touch t/empty; chown 1000 t/mine; chmod 600 t/secret t/acl; setfacl -m u:1000:r t/acl
+		is pending t/mine; is noarchive t/scratch/f; is nodata t/empty
+		refuses 'No such attribute' state t; refuses 'Permission denied' state t/secret
+		setfattr -n user.scoutfs.state -v kept t/stored
+		A run --now .; is releasable t/mine; echo more >> t/mine; is pending t/mine; A run --now .
+		A release t; is released t/mine
+		says '^kept$' state t/stored; says 'state="kept"' getfattr -d t/stored; test -z "$(getfattr -d t/mine)"
+		cp $policy ../good; echo junk >> $policy; is noarchive t/scratch/f; cp ../good $policy
+		refuses 'no archive agent runs' U ls t/mine
+		setfattr -n scoutfs.hide.sam_flags -v 9 t/stored; A run --once .
+		says '^8$' getfattr --only-values -n scoutfs.hide.sam_flags t/stored; all releasable t/stored`)
+	a.agent()
+	a.do(helpers + `
+		soon U ls t/mine
+		diff <(U ls t/{mine,open,acl,empty}) <(A ls t/{mine,open,acl,empty})
+		refuses '2 failures.*closed: permission denied' U ls t
+		diff <(U ls t 2>/dev/null || true) <(A ls t | grep -v 'secret\|closed')
+		refuses 'staged 3 files' U stage t; all released t/secret t/closed; is releasable t/acl
+		refuses 'only its owner' U release t/open; is releasable t/open
+		says 'released 1 file' U release t/mine; is released t/mine
+		says 'cancelled 0 files' U cancel . all; refuses 'as root' U status .
+		cp -a t/acl ../plain; test -z "$(getfattr -d ../plain)"`)
+}
