@@ -33,6 +33,8 @@
 //   - Only the volume that owns a destination writes to it or deletes from it.
 //   - One version of a file has one checksum. Online data that lacks the checksum of its copies is
 //     neither copied nor released.
+//   - A byte is staged only after a checksum has confirmed it: that of its copy, or that of its
+//     piece in a table whose checksum is in the record of the copy.
 //   - On its way to stage a file or to fail its waiters, an agent makes no call that can wait for a
 //     waiter or for a lease.
 package archive

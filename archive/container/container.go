@@ -5,6 +5,7 @@
 //
 //	files, directories, links ...      sorted by path
 //	.scoutfs-archive/inodes/...        a hard link to each file with data, see [Writer.SetTree]
+//	.scoutfs-archive/ID.pieces         a checksum for each piece of the large files, if there are any
 //	.scoutfs-archive/ID.xxh64          a checksum for each file, for xxhsum -c
 //	.scoutfs-archive/ID.index          an [Entry] in JSON on each line
 //	.scoutfs-archive/ID.end            512 bytes of JSON: the volume, and place and checksum of the index
@@ -26,6 +27,8 @@ import (
 	"syscall"
 
 	"github.com/cespare/xxhash/v2"
+
+	"scoutfs/archive/internal/pieces"
 )
 
 // Dir is the directory of the members that describe an object.
@@ -55,6 +58,7 @@ type Writer struct {
 	fsid            uint64
 	destination, id string
 	members         []member
+	pieceSize       int64
 
 	tree         Tree
 	open         []openDir         // from the top down
@@ -70,6 +74,7 @@ type member struct {
 
 	isListed bool // in the member for xxhsum
 	plain    Sum  // of all bytes, for that member
+	table    pieceTable
 }
 
 // counter keeps the position and the first error.
@@ -89,7 +94,7 @@ func (c *counter) Write(b []byte) (n int, _ error) {
 
 // NewWriter starts the object id of a destination, with inodes of the volume fsid.
 func NewWriter(w io.Writer, fsid uint64, destination, id string) *Writer {
-	return &Writer{out: counter{w: w}, fsid: fsid, destination: destination, id: id}
+	return &Writer{out: counter{w: w}, fsid: fsid, destination: destination, id: id, pieceSize: pieces.DefaultSize}
 }
 
 // Size returns how many bytes were written.
@@ -99,7 +104,7 @@ func (w *Writer) Size() int64 { return w.out.n }
 // huge.
 func SizeOf(destination, id string, e *Entry) (int64, error) {
 	w := NewWriter(io.Discard, 0, destination, id)
-	err := w.Reserve(e)
+	_, err := w.Reserve(e)
 	if err == nil {
 		err = w.Close()
 	}
@@ -107,13 +112,13 @@ func SizeOf(destination, id string, e *Entry) (int64, error) {
 }
 
 // Reserve is [Writer.Add] for a writer that only finds the size of an object: it writes no data.
-func (w *Writer) Reserve(e *Entry) error {
-	_, err := w.Add(e, func(io.Writer) error { w.out.n += e.Size; return nil })
-	return err
+func (w *Writer) Reserve(e *Entry) (*Copy, error) {
+	return w.Add(e, func(io.Writer) error { w.out.n += e.Size; return nil })
 }
 
 // Add adds an inode; e must not change until Close. data writes its e.Size bytes, and Add returns
-// their copy. If data is nil there is no copy, and the inode gets the members of [Writer.AddNames].
+// their copy, which Close completes and puts into the index. If data is nil there is no copy, and
+// the inode gets the members of [Writer.AddNames].
 func (w *Writer) Add(e *Entry, data func(io.Writer) error) (*Copy, error) {
 	if data == nil {
 		w.members = append(w.members, member{entry: e})
@@ -124,12 +129,13 @@ func (w *Writer) Add(e *Entry, data func(io.Writer) error) (*Copy, error) {
 		return nil, err
 	}
 	h.Size = e.Size
-	off, sum, err := w.member(h, data)
+	table := w.newPieceTable(nil, e.Size)
+	off, sum, err := w.member(h, func(out io.Writer) error { return data(table.tee(out)) })
 	if err != nil {
 		return nil, err
 	}
 	c := w.copyOf(e, off, sum)
-	return c, w.finish(member{entry: e, copy: c, isListed: true, plain: sum}, h.Name)
+	return c, w.finish(member{entry: e, copy: c, isListed: true, plain: sum, table: table}, h.Name)
 }
 
 func (w *Writer) copyOf(e *Entry, off int64, sum Sum) *Copy {
@@ -175,6 +181,9 @@ func (w *Writer) describe(suffix string, data func(io.Writer) error) (t trailer,
 // Close writes the index and the end.
 func (w *Writer) Close() error {
 	if err := w.writeAnchors(); err != nil {
+		return err
+	}
+	if err := w.writePieces(); err != nil {
 		return err
 	}
 	if _, err := w.describe(".xxh64", w.writeSums); err != nil {

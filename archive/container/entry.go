@@ -71,6 +71,10 @@ type Copy struct {
 	Anchor string `json:"anchor,omitempty"`
 	// Overhead is the bytes of that link, and of the directories that the object has for this file.
 	Overhead int64 `json:"overhead,omitempty"`
+	// Pieces is the table with a checksum for each piece of a large copy.
+	Pieces Span `json:"pieces,omitzero"`
+	// SHA256 is the digest of the contents as sha256sum prints it, if a rule has asked for it.
+	SHA256 string `json:"sha256,omitempty"`
 
 	// These have a meaning only in the volume that the file is in.
 	Metadata Sum    `json:"-"` // of the names and attributes that the destination knows

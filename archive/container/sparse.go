@@ -42,6 +42,7 @@ func (w *Writer) AddSparse(e *Entry, m sparse.Map, data func(io.WriterAt) error)
 	if err := writeSparseHeader(&w.out, *h, e); err != nil {
 		return nil, err
 	}
+	table := w.newPieceTable(text, m.Bytes())
 	off, _, err := w.contents(h, func(out io.Writer) error {
 		if _, err := out.Write(text); err != nil {
 			return err
@@ -50,7 +51,7 @@ func (w *Writer) AddSparse(e *Entry, m sparse.Map, data func(io.WriterAt) error)
 			w.out.n += m.Bytes()
 			return nil
 		}
-		stream := sparse.NewStream(out, m)
+		stream := sparse.NewStream(table.tee(out), m)
 		if err := data(sparse.Tee(sums, stream)); err != nil {
 			return err
 		}
@@ -61,7 +62,7 @@ func (w *Writer) AddSparse(e *Entry, m sparse.Map, data func(io.WriterAt) error)
 	}
 	c := w.copyOf(e, off, Sum(sum.Finish()))
 	c.Stored = h.Size
-	added := member{entry: e, copy: c, isListed: plain != nil}
+	added := member{entry: e, copy: c, isListed: plain != nil, table: table}
 	if plain != nil && data != nil {
 		added.plain = Sum(plain.Finish())
 	}

@@ -109,8 +109,9 @@ func New(addresses []string) string {
 # The first rule whose conditions all hold applies: path, name, min_size, max_size, user, group, min_age, max_age.
 # It has copies, or no_archive = true. With no_release = true its files stay online.
 # With copy_within = "1d" a file that never rests gets a copy anyway when it has lacked one for a day.
+# With fixity = "sha256" the copies record that digest, which 'scoutfs archive manifest' prints.
 # With verify_before_release = "30d" a release first reads the copies again, unless they were
-# verified in the last 30 days; "0" means always. Upgrade all agents before you use these two.
+# verified in the last 30 days; "0" means always. Upgrade all agents before you use these three.
 #
 # [[rule]]
 # path = "scratch"

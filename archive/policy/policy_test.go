@@ -115,3 +115,16 @@ func TestKeepDeleted(t *testing.T) {
 		t.Error("a task may run every forever")
 	}
 }
+
+func TestFixity(t *testing.T) {
+	const start = "[destinations]\na = '/a'\n[[rule]]\n"
+	if p, err := load(start + "copies = [{ to = 'a' }]\nfixity = 'sha256'"); err != nil ||
+		p.Rules[0].Fixity != "sha256" {
+		t.Errorf("%+v, %v", p, err)
+	}
+	for _, rule := range []string{"copies = [{ to = 'a' }]\nfixity = 'md5'", "no_archive = true\nfixity = 'sha256'"} {
+		if _, err := load(start + rule); !errors.Is(err, syscall.EINVAL) {
+			t.Errorf("%q: %v", rule, err)
+		}
+	}
+}

@@ -35,6 +35,8 @@ type Rule struct {
 	// VerifyBeforeRelease makes a release read the copies again, unless they were verified within
 	// this time. Zero means always, and nil never.
 	VerifyBeforeRelease *Duration `toml:"verify_before_release"`
+	// Fixity is "sha256" if the copies record that digest, and otherwise empty.
+	Fixity string
 
 	conditions []condition
 }
@@ -78,6 +80,12 @@ func (r *Rule) prepare(p *Policy) error {
 	}
 	if r.NoArchive && (r.CopyWithin != nil || r.VerifyBeforeRelease != nil) {
 		return errors.New("copy_within and verify_before_release need copies: remove them, or no_archive")
+	}
+	if r.Fixity != "" && r.Fixity != "sha256" {
+		return fmt.Errorf(`fixity is %q: the only choice is "sha256"`, r.Fixity)
+	}
+	if r.Fixity != "" && r.NoArchive {
+		return errors.New("fixity needs copies: remove it, or no_archive")
 	}
 	for i, c := range r.Copies {
 		if p.Destinations[c.To] == "" {

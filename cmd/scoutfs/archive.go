@@ -44,7 +44,7 @@ If a file or an object fails, a command does the rest of its work and then exits
 		newArchiveInit(), newArchiveRun(), newArchiveStatus(), newArchiveLs(), newArchiveCheck(),
 		newArchiveStage(), newArchiveCancel(), newArchiveRelease(), newArchiveVerify(), newArchiveDrill(),
 		newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(), newArchiveScrub(),
-		newArchiveVersions(),
+		newArchiveVersions(), newArchiveManifest(),
 	} {
 		addJSONOption(sub, "JSON, an object on each line")
 		prepare(sub)

@@ -112,6 +112,7 @@ func addCopies(e *container.Entry, copies []container.Copy) {
 			e.Copies = append(e.Copies, x)
 		} else {
 			e.Copies[i].Mtime = cmp.Or(e.Copies[i].Mtime, x.Mtime)
+			e.Copies[i].SHA256 = cmp.Or(e.Copies[i].SHA256, x.SHA256)
 		}
 	}
 }

@@ -4,6 +4,7 @@ package copier
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/pieces"
 	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/sparse"
 	"scoutfs/archive/internal/state"
@@ -132,7 +134,13 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 		from.Announce(it.copy)
 	}
 	for _, it := range items {
-		_, err := from.Read(ctx, sparse.Discard, it.copy)
+		err := from.CheckPieces(ctx, it.copy)
+		if errors.Is(err, pieces.ErrBadTable) {
+			err = fmt.Errorf("%w: %w", err, container.ErrDamaged)
+		}
+		if err == nil {
+			_, err = from.Read(ctx, sparse.Discard, it.copy)
+		}
 		if ctx.Err() == nil {
 			c.destinations.CountVerification(at.Destination, err)
 		}

@@ -40,15 +40,14 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout,
 	out, end := s.Create(ctx, destination.ObjectKey(at.Object), size)
 	defer func() { err = end(err) }()
 	var storeErr error
-	w := container.NewWriter(env.WriterFunc(func(b []byte) (n int, _ error) {
+	w := l.newWriter(env.WriterFunc(func(b []byte) (n int, _ error) {
 		n, storeErr = out.Write(b)
 		return n, storeErr
-	}), r.env.Volume.Fsid(), at.Destination, at.Object)
-	w.SetTree(l)
+	}), at)
 	from := r.destinations.NewFetcher()
 	defer from.Close()
 	for _, it := range items {
-		if it.source != nil {
+		if it.source != nil && it.withData {
 			from.Announce(it.source)
 		}
 	}
@@ -83,27 +82,53 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout,
 	return s.PutIndex(ctx, at.Object, w.Size(), tail.Bytes())
 }
 
+func (l *layout) newWriter(out io.Writer, at destination.Place) *container.Writer {
+	w := container.NewWriter(out, l.env.Volume.Fsid(), at.Destination, at.Object)
+	w.SetTree(l)
+	if l.env.PieceSize > 0 {
+		w.SetPieceSize(l.env.PieceSize)
+	}
+	return w
+}
+
 // sizeOf returns the size of an object with one file. A store must know it in advance if that is
 // huge.
 func (l *layout) sizeOf(at destination.Place, it *item) (int64, error) {
 	if it.layout.Bytes() > maxData {
 		return 0, unix.EFBIG
 	}
-	w := container.NewWriter(io.Discard, 0, at.Destination, at.Object)
-	w.SetTree(l)
+	w := l.newWriter(io.Discard, at)
+	var c *container.Copy
 	var err error
 	if it.isSparse {
-		_, err = w.AddSparse(&it.Entry, it.layout, nil)
+		c, err = w.AddSparse(&it.Entry, it.layout, nil)
 	} else {
-		err = w.Reserve(&it.Entry)
+		c, err = w.Reserve(&it.Entry)
 	}
-	if err == nil {
-		err = w.Close()
+	if err != nil {
+		return 0, err
 	}
+	if it.wantsDigest() {
+		c.SHA256 = inode.NewDigester(0).Finish() // all have the same length
+	}
+	err = w.Close()
 	return w.Size(), err
 }
 
+// add adds an item, and computes its digest in the same pass.
 func add(w *container.Writer, it *item, read func(io.WriterAt) error) (*container.Copy, error) {
+	if !it.wantsDigest() {
+		return addMember(w, it, read)
+	}
+	d := inode.NewDigester(it.Size)
+	c, err := addMember(w, it, func(w io.WriterAt) error { return read(sparse.Tee(d, w)) })
+	if err == nil {
+		c.SHA256 = d.Finish()
+	}
+	return c, err
+}
+
+func addMember(w *container.Writer, it *item, read func(io.WriterAt) error) (*container.Copy, error) {
 	switch {
 	case !it.withData:
 		return w.Add(&it.Entry, nil)

@@ -25,6 +25,7 @@ const (
 	writeData
 	verifyCopy
 	awaitAge
+	addDigest
 )
 
 // WantedCopies returns the destinations of an inode. Each one gets all directories.
@@ -63,6 +64,8 @@ func actionFor(e *env.Env, f *inode.File, want policy.Copy, anyAge bool) (action
 		return verifyCopy, time.Time{}
 	case c.Metadata != inode.MetadataSum(e.Volume.Fsid(), &f.Entry):
 		return writeEntry, time.Time{}
+	case lacksDigest(f, c):
+		return addDigest, time.Time{}
 	}
 	return noAction, time.Time{}
 }
@@ -138,6 +141,8 @@ func Explain(e *env.Env, p *policy.Policy, f *inode.File) (next []string) {
 			next = append(next, "copy to "+want.To+" now")
 		case verifyCopy:
 			next = append(next, "verify the copy in "+want.To)
+		case addDigest:
+			next = append(next, "record the SHA-256 in "+want.To)
 		case writeEntry:
 			next = append(next, "keep names and attributes in "+want.To)
 		}

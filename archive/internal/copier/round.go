@@ -125,8 +125,8 @@ func (r *round) plan(ctx context.Context, from *destination.Fetcher, f *inode.Fi
 		r.later.postpone(r.dir.Policy(), r.to, until, f.Ino)
 	case verifyCopy:
 		r.checks = append(r.checks, inode.Check{File: f, Copy: f.CopyAt(r.to)})
-	case writeEntry, writeData:
-		it := &item{File: f, withData: action == writeData || needsAnchor(f, r.to)}
+	case writeEntry, writeData, addDigest:
+		it := &item{File: f, withData: action == writeData || action == writeEntry && needsAnchor(f, r.to)}
 		it.isLinked = !it.withData && f.HasData() && hasAnchor(f, r.to)
 		if it.withData {
 			it.err = r.chooseSource(ctx, from, it)
@@ -177,6 +177,7 @@ func (r *round) run(ctx context.Context) error {
 			r.failed(&item{File: c.File, err: err})
 		}
 	})
+	r.addDigests(ctx)
 	batches := r.split()
 	errs := make([]error, len(batches))
 	env.Parallel(batches, func(i int, items []*item) { errs[i] = r.write(ctx, items) })

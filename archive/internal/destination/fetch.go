@@ -81,6 +81,8 @@ type Fetcher struct {
 	body     io.Reader
 	done     func()
 	buf      []byte
+	piece    []byte
+	tables   tableCache
 }
 
 // NewFetcher returns a fetcher. The caller must close it.
@@ -91,6 +93,7 @@ func (set *Set) NewFetcher() *Fetcher {
 // Announce says that a copy will be read.
 func (f *Fetcher) Announce(c *container.Copy) {
 	f.ends[PlaceOf(c)] = max(f.ends[PlaceOf(c)], endOf(c))
+	f.tables.announce(c)
 }
 
 func endOf(c *container.Copy) int64 { return env.SumOf(c.Offset, cmp.Or(StoredBytes(c), toTheEnd)) }
@@ -160,29 +163,34 @@ func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (sparse.Map, er
 
 // seek makes the next byte the first of a copy.
 func (f *Fetcher) seek(ctx context.Context, c *container.Copy) error {
-	at := PlaceOf(c)
+	f.Announce(c)
+	return f.seekTo(ctx, PlaceOf(c), sparse.Range{Off: c.Offset, End: endOf(c)}, f.ends[PlaceOf(c)], maxGap)
+}
+
+// seekTo makes the next bytes those of a range of an object. It drops up to gap bytes of the open
+// request, or starts one that reaches to until.
+func (f *Fetcher) seekTo(ctx context.Context, at Place, r sparse.Range, until, gap int64) error {
 	if err := f.errs[at]; err != nil {
 		return err
 	}
-	if f.body != nil && f.at == at && c.Offset >= f.pos && c.Offset <= f.pos+maxGap && endOf(c) <= f.end {
+	if f.body != nil && f.at == at && r.Off >= f.pos && r.Off <= f.pos+gap && r.End <= f.end {
 		var err error
-		for err == nil && f.pos < c.Offset {
-			err = f.fill(ctx, f.buffer(c.Offset-f.pos))
+		for err == nil && f.pos < r.Off {
+			err = f.fill(ctx, f.buffer(r.Off-f.pos))
 		}
 		if !IsLost(err) || f.errs[at] != nil { // otherwise the damage is before this copy
 			return err
 		}
 	}
 	f.Close()
-	f.Announce(c)
-	f.at, f.pos, f.end = at, c.Offset, f.ends[at]
+	f.at, f.pos, f.end = at, r.Off, until
 	n := f.end - f.pos
 	if f.end == toTheEnd {
 		n = -1
 	}
-	s, err := f.set.Store(ctx, c.Destination)
+	s, err := f.set.Store(ctx, at.Destination)
 	if err == nil {
-		f.body, f.done, err = s.Open(ctx, ObjectKey(c.Object), f.pos, n)
+		f.body, f.done, err = s.Open(ctx, ObjectKey(at.Object), f.pos, n)
 	}
 	if err != nil {
 		return f.failed(ctx, err)

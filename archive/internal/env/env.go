@@ -37,6 +37,8 @@ type Env struct {
 	Uptime  func() Uptime
 	Process Process
 	Spill   spill.Options // for what is too large for memory
+	// PieceSize is that of new copies, in bytes. 0 is the default.
+	PieceSize int64
 
 	Log      *slog.Logger
 	Rare     *ratelog.Log      // for what may repeat without end

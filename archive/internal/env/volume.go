@@ -38,6 +38,8 @@ type Volume interface {
 	AwaitWaiters(ctx context.Context, seen uint32, limit time.Duration) (uint32, error)
 	WaitingUser(ino format.Ino) (uint32, error)
 	FailWaiters(ino format.Ino, errno syscall.Errno) error
+	WaitingAt(ino format.Ino) ([]int64, error)
+	FailWaitersIn(ino format.Ino, off, n int64, errno syscall.Errno) error
 
 	// One inode. These calls wait for no program, unless MayWait says so.
 	Stat(ino format.Ino) (client.Stat, error)

@@ -5,6 +5,7 @@ package inode
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/pieces"
 	"scoutfs/archive/internal/sparse"
 	"scoutfs/internal/client"
 )
@@ -165,7 +167,16 @@ func (t *Table) Verify(ctx context.Context, list []Check, pace func(n int) error
 		from.Announce(c.Copy)
 	}
 	for _, c := range list {
-		_, err := from.Read(ctx, sparse.Discard, c.Copy)
+		err := from.CheckPieces(ctx, c.Copy)
+		if errors.Is(err, pieces.ErrBadTable) {
+			t.env.Log.Warn("the checksums of a copy's pieces are damaged, so a recall reads it whole: "+
+				"check the destination",
+				"path", c.File.Path(), "destination", c.Copy.Destination, "object", c.Copy.Object)
+			c.Copy.Pieces, err = container.Span{}, nil
+		}
+		if err == nil {
+			_, err = from.Read(ctx, sparse.Discard, c.Copy)
+		}
 		if ctx.Err() != nil {
 			return
 		}

@@ -82,13 +82,15 @@ func (f *File) RuleAt(p *policy.Policy, t time.Time) (first *policy.Rule) {
 // adoptGrowth keeps the copies of a released file valid that fallocate has made longer. That is the
 // only call which changes the data version without waiting for the data. It adds zeros, and leaves
 // data_seq alone. A truncate to the present size moves data_seq, so the state that an agent has
-// last seen counts too. A copy that was made since has the zeros.
+// last seen counts too, and so does a recall in pieces that has not finished. A copy that was made
+// since has the zeros.
 func (f *File) adoptGrowth() {
 	if f.Offline == 0 || len(f.Copies) == 0 {
 		return
 	}
 	c := slices.MaxFunc(f.Copies, func(x, y container.Copy) int { return cmp.Compare(x.Version, y.Version) })
-	untouched := c.DataSeq == f.DataSeq || f.Online == 0 && hasTotal(f.totals, StateMark(Released))
+	untouched := c.DataSeq == f.DataSeq || f.Online == 0 && hasTotal(f.totals, StateMark(Released)) ||
+		f.staging == c.Version
 	if c.Version < f.Version && c.Size <= f.Size && untouched {
 		f.Version = c.Version
 	}

@@ -27,6 +27,8 @@ const (
 	differsMark = damagedMark + "online"          // the version whose online data differs from its copies
 	errorMark   = "scoutfs.hide.archive.error"    // why the last recall failed
 	recallMark  = "scoutfs.hide.archive.recalled" // when the last recall succeeded
+	// the version that is being staged in pieces; the first release takes it for a faulty copy
+	stagingMark = copyMark + "staging"
 	stateMark   = "scoutfs.hide.srch.totl.archive."
 	usageMark   = "scoutfs.hide.totl.archive."
 
@@ -59,6 +61,7 @@ type Marks struct {
 	Place       string
 
 	differs uint64
+	staging uint64
 	totals  []total
 }
 
@@ -97,6 +100,8 @@ func IsMark(name string) bool { return new(File).takeMark(name, "") }
 // no copy. Copies must come before their marks of damage, as they do by name.
 func (f *File) takeMark(name, value string) bool {
 	switch {
+	case name == stagingMark:
+		f.staging, _ = strconv.ParseUint(value, 10, 64)
 	case strings.HasPrefix(name, copyMark):
 		if c, ok := decodeCopy(name[len(copyMark):], value); ok {
 			f.Copies = append(f.Copies, c)
@@ -186,6 +191,15 @@ func (t *Table) MarkDiffers(f *File, differs bool) error {
 	return t.remove(f.Ino, differsMark)
 }
 
+// MarkStaging must precede the first piece of a file that stays partly online for some time. See
+// adoptGrowth.
+func (t *Table) MarkStaging(f *File) error {
+	if f.staging == f.DataVersion {
+		return nil
+	}
+	return t.set(f.Ino, stagingMark, fmt.Sprint(f.DataVersion), 0)
+}
+
 // MarkRecall records the outcome of a recall.
 func (t *Table) MarkRecall(f *File, outcome error) error {
 	if outcome == nil {
@@ -267,6 +281,9 @@ func (f *File) obsoleteMarks() (names []string) {
 	}
 	if f.RecallError != "" && f.Offline == 0 {
 		names = append(names, errorMark)
+	}
+	if f.staging != 0 && f.Offline == 0 {
+		names = append(names, stagingMark)
 	}
 	if f.differs != 0 && f.differs <= f.DataVersion && !f.Differs() {
 		names = append(names, differsMark)

@@ -3,6 +3,7 @@
 package inode
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"strconv"
 	"strings"
@@ -12,9 +13,11 @@ import (
 
 // The value of the mark of a copy. Each later part is optional.
 const (
-	copyValue = "offset=%d size=%d xxh64=%016x verified=%d metadata=%016x data_seq=%d"
-	copyMore  = " mtime=%d.%d stored=%d" // the first release ignores these
-	copyTar   = " overhead=%d anchor=%s"
+	copyValue  = "offset=%d size=%d xxh64=%016x verified=%d metadata=%016x data_seq=%d"
+	copyMore   = " mtime=%d.%d stored=%d" // the first release ignores these
+	copyTar    = " overhead=%d anchor=%s"
+	copyTable  = " pieces=%d,%d,%016x"
+	copyDigest = " sha256=%s"
 )
 
 func copyName(c *container.Copy) string {
@@ -27,7 +30,18 @@ func encodeCopy(c *container.Copy) string {
 	if c.Anchor != "" {
 		text += fmt.Sprintf(copyTar, c.Overhead, c.Anchor)
 	}
+	if p := c.Pieces; p != (container.Span{}) {
+		text += fmt.Sprintf(copyTable, p.Offset, p.Size, uint64(p.Sum))
+	}
+	if isDigest(c.SHA256) {
+		text += fmt.Sprintf(copyDigest, c.SHA256)
+	}
 	return text
+}
+
+func isDigest(s string) bool {
+	return len(s) == 2*sha256.Size &&
+		!strings.ContainsFunc(s, func(r rune) bool { return (r < '0' || r > '9') && (r < 'a' || r > 'f') })
 }
 
 // decodeCopy does without [fmt.Sscanf], which would cost more than all the rest of a dump.
@@ -45,8 +59,21 @@ func decodeCopy(name, value string) (c container.Copy, ok bool) {
 	if !v.failed {
 		c.Mtime, c.Stored = mtime, stored
 	}
-	if overhead, anchor := v.int("overhead=", " "), v.text("anchor=", " "); !v.failed && overhead >= 0 {
-		c.Overhead, c.Anchor = overhead, anchor
+	if strings.HasPrefix(v.rest, "overhead=") {
+		if overhead, anchor := v.int("overhead=", " "), v.text("anchor=", " "); !v.failed && overhead >= 0 {
+			c.Overhead, c.Anchor = overhead, anchor
+		}
+	}
+	if strings.HasPrefix(v.rest, "pieces=") {
+		p := container.Span{
+			Offset: v.int("pieces=", ","), Size: v.int("", ","), Sum: container.Sum(v.uint("", " ", 16)),
+		}
+		if !v.failed && p.Offset >= 0 && p.Size > 0 {
+			c.Pieces = p
+		}
+	}
+	if digest := v.text("sha256=", " "); !v.failed && isDigest(digest) {
+		c.SHA256 = digest
 	}
 	return c, ok && c.Offset >= 0 && c.Size > 0 && c.Stored >= 0
 }

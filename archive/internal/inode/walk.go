@@ -32,7 +32,17 @@ func Resolve(v env.Volume, path string) (client.Stat, error) {
 func (t *Table) Walk(ctx context.Context, hostPaths []string, d Detail, r *env.Report,
 	fn func(path string, f *File) error) error {
 	w := walker{Table: t, detail: d, report: r, fn: fn, linked: make(map[format.Ino]bool)}
-	v := t.env.Volume
+	return w.run(ctx, hostPaths)
+}
+
+// WalkNames is [Table.Walk] that calls fn for each name of a file.
+func (t *Table) WalkNames(ctx context.Context, hostPath string, r *env.Report, fn func(string, *File) error) error {
+	w := walker{Table: t, detail: Brief, report: r, fn: fn}
+	return w.run(ctx, []string{hostPath})
+}
+
+func (w *walker) run(ctx context.Context, hostPaths []string) error {
+	v := w.env.Volume
 	for _, path := range hostPaths {
 		rel, err := v.Relative(path)
 		if err != nil {
@@ -44,10 +54,10 @@ func (t *Table) Walk(ctx context.Context, hostPaths []string, d Detail, r *env.R
 		}
 		st, err := Resolve(v, rel)
 		if err != nil {
-			t.env.Fail(r, "cannot read a file", string(w.path), err)
+			w.env.Fail(w.report, "cannot read a file", string(w.path), err)
 			continue
 		}
-		w.paths = t.newPaths()
+		w.paths = w.newPaths()
 		if err := w.visit(ctx, st.Ino, st.Type()); err != nil {
 			return err
 		}
@@ -60,8 +70,8 @@ type walker struct {
 	detail Detail
 	report *env.Report
 	fn     func(string, *File) error
-	linked map[format.Ino]bool
-	path   []byte // of the inode that is visited
+	linked map[format.Ino]bool // nil: each name counts
+	path   []byte              // of the inode that is visited
 	paths  *paths
 }
 
@@ -127,7 +137,7 @@ func (w *walker) found(f *File, err error) error {
 		}
 		return nil
 	}
-	if len(f.Links) > 1 {
+	if len(f.Links) > 1 && w.linked != nil {
 		w.linked[f.Ino] = true
 	}
 	return w.fn(string(w.path), f)

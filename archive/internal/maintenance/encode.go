@@ -81,10 +81,7 @@ func (l *line) copy(c *container.Copy) {
 	l.uint(`,"version":`, c.Version)
 	l.int(`,"offset":`, c.Offset)
 	l.int(`,"size":`, c.Size)
-	l.add(`,"xxh64":"`)
-	var sum [8]byte
-	binary.BigEndian.PutUint64(sum[:], uint64(c.Sum))
-	*l = append(hex.AppendEncode(*l, sum[:]), '"')
+	l.sum(c.Sum)
 	if c.Verified != 0 {
 		l.int(`,"verified":`, c.Verified)
 	}
@@ -103,6 +100,22 @@ func (l *line) copy(c *container.Copy) {
 	if c.Overhead != 0 {
 		l.int(`,"overhead":`, c.Overhead)
 	}
+	if c.Pieces != (container.Span{}) {
+		l.int(`,"pieces":{"offset":`, c.Pieces.Offset)
+		l.int(`,"size":`, c.Pieces.Size)
+		l.sum(c.Pieces.Sum)
+		l.add("}")
+	}
+	if c.SHA256 != "" {
+		l.text(`,"sha256":`, c.SHA256)
+	}
+}
+
+func (l *line) sum(s container.Sum) {
+	l.add(`,"xxh64":"`)
+	var sum [8]byte
+	binary.BigEndian.PutUint64(sum[:], uint64(s))
+	*l = append(hex.AppendEncode(*l, sum[:]), '"')
 }
 
 func (l *line) add(s string)              { *l = append(*l, s...) }

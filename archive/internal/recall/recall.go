@@ -23,6 +23,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/sparse"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/share"
@@ -52,6 +53,7 @@ type Recaller struct {
 	turns   turns
 	active  sync.Map // inodes that are recalled for waiters
 	marking sync.Map // inodes whose marks wait for the kernel's lock
+	queued  sync.Map // inodes that have got a job in restGroup lately
 }
 
 // New returns the recaller of a member.
@@ -92,7 +94,10 @@ type recall struct {
 	outcome outcome
 	err     error
 	lost    map[*container.Copy]error
-	used    *container.Copy
+	used    *container.Copy // nil unless all of it was compared
+	last    attempt
+	// unreadable is what none of the tried copies can give. If it is nil, that is the whole file.
+	unreadable sparse.Map
 
 	isUnasked bool // it is only a neighbour, so its recall is no use of it
 }
@@ -167,7 +172,7 @@ func (r *Recaller) tryFirst(ctx context.Context, list []*recall, pace func(int) 
 		if isBatched {
 			err = small.fetch(rc.context(ctx), from, rc)
 		} else {
-			err = r.stage(rc.context(ctx), from, rc.File, rc.sources[0].Copy)
+			err = r.stage(rc.context(ctx), from, rc)
 		}
 		isFetched := isBatched && err == nil
 		isBatchDue := isBatched && (small.isFull() || !joins(i+1))
@@ -216,14 +221,17 @@ func (rc *recall) tried(err error) {
 	rc.sources = rc.sources[1:]
 	_, isFetch := errors.AsType[*destination.FetchError](err)
 	switch {
+	case err == nil && rc.last.isPartial:
+		rc.outcome, rc.err, rc.sources = staged, nil, nil
 	case err == nil:
 		rc.outcome, rc.err, rc.sources, rc.used = staged, nil, nil, first.Copy
 	case !isFetch && errors.Is(err, unix.ESTALE):
 		rc.outcome, rc.err, rc.sources = changed, err, nil
 	case !isFetch:
-		rc.outcome, rc.err, rc.sources = failed, err, nil
+		rc.outcome, rc.err, rc.sources, rc.unreadable = failed, err, nil, nil
 	case destination.IsLost(err):
 		rc.lost[first.Copy] = err
+		rc.narrow()
 	case first.Damaged: // not worth waiting for
 	case errors.Is(err, objects.ErrCold):
 		if rc.outcome != unreachable {
@@ -239,6 +247,9 @@ func (rc *recall) tried(err error) {
 // finish tells the file, its waiters and the log how a recall has ended.
 func (r *Recaller) finish(rc *recall) {
 	if rc.err == inode.ErrNoCopy && r.hasNewCopy(rc.File) {
+		rc.outcome = changed
+	}
+	if rc.outcome == failed && rc.unreadable != nil && len(rc.unreadable) == 0 { // each piece has a copy
 		rc.outcome = changed
 	}
 	if rc.outcome != staged && r.env.Volume.MayWait() { // the marks wait until the waiters have left
@@ -259,7 +270,11 @@ func (r *Recaller) finish(rc *recall) {
 		if !ok {
 			errno = unix.EIO
 		}
-		r.failWaiters(rc.Ino, errno)
+		if rc.unreadable != nil {
+			r.failRanges(rc, errno)
+		} else {
+			r.failWaiters(rc.Ino, errno)
+		}
 	}
 }
 
@@ -279,7 +294,7 @@ func (rc *recall) mark(t *inode.Table) {
 		_ = t.MarkRecall(&f, rc.err)
 	}
 	if rc.outcome == staged {
-		if f.Trust(rc.used) != inode.Verified {
+		if rc.used != nil && f.Trust(rc.used) != inode.Verified {
 			_ = t.MarkVerified(&f, rc.used)
 		}
 		if !t.Refresh(&f) {

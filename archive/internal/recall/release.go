@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -22,11 +23,13 @@ type Releaser struct {
 	dir          *state.Dir
 	destinations *destination.Set
 	inodes       *inode.Table
+
+	staging sync.Map // inodes that must not make room for themselves
 }
 
 // NewReleaser returns the releaser of an archive.
 func NewReleaser(e *env.Env, dir *state.Dir, destinations *destination.Set, inodes *inode.Table) *Releaser {
-	return &Releaser{e, dir, destinations, inodes}
+	return &Releaser{env: e, dir: dir, destinations: destinations, inodes: inodes}
 }
 
 // pass is the release of some files. It asks once for each destination and each object.
@@ -207,6 +210,9 @@ func (r *Releaser) isRecent(t time.Time) bool {
 func (r *Releaser) isWaitedFor(f *inode.File) bool {
 	if f.Offline == 0 {
 		return false
+	}
+	if _, ok := r.staging.Load(f.Ino); ok {
+		return true
 	}
 	inos, err := r.env.Volume.Waiting()
 	return err != nil || slices.Contains(inos, f.Ino)

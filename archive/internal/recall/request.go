@@ -176,7 +176,7 @@ func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool)
 		for f, err := range r.inodes.Each(inos, inode.Brief) {
 			if err != nil {
 				r.inodes.Report(&done, f.Ino, err)
-			} else {
+			} else if f.Online > 0 || j.Group != restGroup { // otherwise it was released again
 				files = append(files, f)
 			}
 		}

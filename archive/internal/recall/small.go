@@ -19,7 +19,8 @@ const smallFile = 4 << 20
 // isSmall reports whether one call can stage a file from a copy: it has no holes and no online
 // data.
 func isSmall(f *inode.File, c *container.Copy) bool {
-	return f.Size <= smallFile && c.Size == f.Size && !c.IsSparse() && f.Online == 0 && f.Offline >= f.Size
+	return f.Size <= smallFile && c.Size == f.Size && !c.IsSparse() && f.Online == 0 && f.Offline >= f.Size &&
+		c.Pieces == (container.Span{})
 }
 
 // smallBatch has the verified contents of small files, which are staged with few requests.

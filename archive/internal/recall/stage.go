@@ -25,7 +25,9 @@ import (
 const memoryFile = 4 << 20
 
 // stage brings a file back from a copy. If the volume is full it releases other files.
-func (r *Recaller) stage(ctx context.Context, from *destination.Fetcher, f *inode.File, c *container.Copy) error {
+func (r *Recaller) stage(ctx context.Context, from *destination.Fetcher, rc *recall) error {
+	f, c := rc.File, rc.sources[0].Copy
+	rc.last = attempt{}
 	// After a restore the holes of a sparse file count as offline.
 	need := min(f.Offline, cmp.Or(destination.StoredBytes(c), f.Offline)+sparse.BlockSize)
 	undo, err := r.quota.charge(f, need)
@@ -33,15 +35,18 @@ func (r *Recaller) stage(ctx context.Context, from *destination.Fetcher, f *inod
 		return err
 	}
 	for {
-		if err = r.stageOnce(ctx, from, f, c); !errors.Is(err, unix.ENOSPC) {
+		if err = r.stageCopy(ctx, from, rc, c); !errors.Is(err, unix.ENOSPC) {
 			break
 		}
 		if released, _ := r.releaser.Free(ctx, need); released.Files == 0 {
 			break
 		}
 	}
-	if err != nil {
+	if err != nil || rc.last.isPartial {
 		undo()
+		if rc.last.staged > 0 {
+			_, _ = r.quota.charge(f, rc.last.staged) // these bytes are online already
+		}
 	}
 	return err
 }

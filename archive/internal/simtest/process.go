@@ -76,8 +76,9 @@ func (h *Host) Process() *Process {
 		Uptime: func() env.Uptime {
 			return env.Uptime{Boot: fmt.Sprint(h.Mount.Rid), Elapsed: time.Duration(time.Now().UnixNano())}
 		},
-		Spill:   spill.Options{Memory: spillMemory, Create: p.createTemp},
-		Process: env.Process{Host: h.Name, PID: pid, Space: fmt.Sprint(h.Name, " ", h.Mount.Rid), Exists: h.exists},
+		PieceSize: s.PieceSize,
+		Spill:     spill.Options{Memory: spillMemory, Create: p.createTemp},
+		Process:   env.Process{Host: h.Name, PID: pid, Space: fmt.Sprint(h.Name, " ", h.Mount.Rid), Exists: h.exists},
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

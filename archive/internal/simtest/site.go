@@ -24,6 +24,9 @@ import (
 
 // Site is the stores and the hosts of a test.
 type Site struct {
+	// PieceSize is [env.Env.PieceSize] for later processes.
+	PieceSize int64
+
 	t testing.TB
 
 	mu     sync.Mutex

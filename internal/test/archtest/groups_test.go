@@ -105,6 +105,7 @@ var groups = []group{
 		"archive/internal/progress",
 		"archive/internal/traits",
 		"archive/internal/sparse",
+		"archive/internal/pieces",
 		"archive/internal/spill",
 		"archive/policy",
 		"archive/container",

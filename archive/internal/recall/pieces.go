@@ -1,0 +1,289 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/pieces"
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/sparse"
+	"scoutfs/format"
+)
+
+const (
+	// maxWindow is how many pieces one request fetches for an application that reads on.
+	maxWindow = 64
+	// linger is how long a recall waits for an application to need another piece.
+	linger     = 100 * time.Millisecond
+	lingerPoll = 2 * time.Millisecond
+
+	// restGroup has the jobs that finish the files of which applications have needed only a part.
+	restGroup = "rest"
+	// restDelay keeps such a job out of the way of an application that reads a few more places.
+	restDelay = 5 * time.Second
+	// restRepeat is how long a member queues no second such job for a file.
+	restRepeat = time.Minute
+)
+
+type waitersKey struct{}
+
+// forWaiters marks the recalls that go where applications wait, and leave the rest to a job.
+func forWaiters(ctx context.Context) context.Context {
+	return context.WithValue(ctx, waitersKey{}, true)
+}
+
+// attempt is what the reading of one copy has achieved, beside its error.
+type attempt struct {
+	isPartial bool       // not all of the copy was compared
+	staged    int64      // bytes, if isPartial
+	bad       sparse.Map // the parts of the file that the copy cannot give; nil after an error: all
+}
+
+// canStagePieces reports whether a file may be partly online. The marks that keep its copies valid
+// meanwhile must not wait for an application, and a file that has grown needs them most.
+func (r *Recaller) canStagePieces(rc *recall, c *container.Copy) bool {
+	return c.Pieces != (container.Span{}) && rc.Version == rc.DataVersion && c.Size == rc.Size &&
+		!r.env.Volume.MayWait()
+}
+
+// pieceRecall stages a file piece by piece, each after its checksum was compared. It looks at the
+// extents before each piece, since other members may stage or release the same file.
+type pieceRecall struct {
+	*Recaller
+	file  *recall
+	from  *destination.Fetcher
+	copy  *container.Copy
+	table *pieces.Table
+
+	inOrder int // so many pieces from the start were found good
+}
+
+// stageCopy stages a file in pieces, or whole if the copy has no table that can be trusted.
+func (r *Recaller) stageCopy(ctx context.Context, from *destination.Fetcher, rc *recall, c *container.Copy) error {
+	if !r.canStagePieces(rc, c) {
+		return r.stageOnce(ctx, from, rc.File, c)
+	}
+	table, err := from.Pieces(ctx, c)
+	if errors.Is(err, pieces.ErrBadTable) {
+		return r.stageOnce(ctx, from, rc.File, c)
+	}
+	if err != nil {
+		return err
+	}
+	if err := r.inodes.MarkStaging(rc.File); err != nil { // a full metadata device must not stop a recall
+		return r.stageOnce(ctx, from, rc.File, c)
+	}
+	r.releaser.staging.Store(rc.Ino, nil)
+	defer r.releaser.staging.Delete(rc.Ino)
+	p := &pieceRecall{Recaller: r, file: rc, from: from, copy: c, table: table}
+	defer func() { rc.last.isPartial = p.inOrder < table.Len() }()
+	if ctx.Value(waitersKey{}) != nil {
+		return p.followWaiters(ctx)
+	}
+	return p.stageAll(ctx)
+}
+
+// stageAll goes on after a bad piece: the next copy may have its damage elsewhere.
+func (p *pieceRecall) stageAll(ctx context.Context) (lost error) {
+	for i := 0; ; i++ {
+		var err error
+		if i, err = p.nextOffline(i); err != nil || i == p.table.Len() {
+			return env.First(err, lost)
+		}
+		switch err := p.stagePiece(ctx, i, p.table.Len()+1); {
+		case destination.IsLost(err) && !errors.Is(err, unix.ENOENT):
+			lost = err
+		case err != nil:
+			p.file.last.bad = nil
+			return err
+		}
+	}
+}
+
+// followWaiters stages the pieces that applications wait for, in turns. It fetches ahead for one
+// that reads on, twice as far each time.
+func (p *pieceRecall) followWaiters(ctx context.Context) error {
+	next, end, window := 0, 0, 0 // the pieces from next to end are to be fetched ahead
+	for idle := time.Now(); ctx.Err() == nil; {
+		i, isWaitedFor, err := p.nextWaiter(next, window == 0)
+		switch {
+		case err != nil:
+			return err
+		case isWaitedFor && i != next:
+			next, end, window = i, i+1, 1
+		case isWaitedFor && i >= end:
+			window = min(max(2*window, 1), maxWindow)
+			end = min(i+window, p.table.Len())
+		case isWaitedFor:
+		case next >= end:
+			attrs, err := p.env.Volume.Peek(p.file.Ino)
+			if err != nil || attrs.Offline == 0 {
+				return err
+			}
+			if window == 0 { // its applications have left, or have got their data from another copy
+				return p.stageAll(ctx)
+			}
+			if time.Since(idle) >= linger {
+				p.queueRest()
+				return nil
+			}
+			_ = env.Sleep(ctx, lingerPoll)
+			continue
+		}
+		staged := p.file.last.staged
+		if err := p.stagePiece(ctx, next, end); err != nil {
+			return err
+		}
+		if next, idle = next+1, time.Now(); p.file.last.staged == staged {
+			_ = env.Sleep(ctx, lingerPoll) // there was only a hole, or another member was faster
+		}
+	}
+	return ctx.Err()
+}
+
+// nextWaiter returns the first piece after next for which an application waits, going round. So
+// next itself comes last, and an application that reads on holds up no other.
+func (p *pieceRecall) nextWaiter(next int, isFirst bool) (i int, ok bool, _ error) {
+	offsets, err := p.env.Volume.WaitingAt(p.file.Ino)
+	if err != nil || len(offsets) == 0 {
+		return 0, false, err
+	}
+	if offsets[len(offsets)-1] >= p.file.Size {
+		return 0, false, unix.ESTALE
+	}
+	n := 0
+	// Each copy starts at the lowest waiter. So that one gets its data, or fails with all copies.
+	if !isFirst && next < p.table.Len() {
+		n, _ = slices.BinarySearch(offsets, p.table.Span(next).End)
+	}
+	return p.table.At(offsets[n%len(offsets)]), true, nil
+}
+
+// queueRest needs no result: without the job, the next access stages what it needs.
+func (p *pieceRecall) queueRest() {
+	ino := p.file.Ino
+	if _, was := p.queued.LoadOrStore(ino, nil); was {
+		return
+	}
+	time.AfterFunc(restRepeat, func() { p.queued.Delete(ino) })
+	spec := queue.Spec{Kind: queue.Recall, Group: restGroup, Due: p.env.Now().Add(restDelay),
+		Destination: p.copy.Destination}
+	_ = p.worker.Add(spec, []format.Ino{ino})
+}
+
+// offlineIn returns the offline ranges within a part of the file, and stops after at least limit.
+func (p *pieceRecall) offlineIn(part sparse.Range, limit int) (m sparse.Map, _ error) {
+	for part.Off < part.End && len(m) < limit {
+		list, err := p.env.Volume.Extents(p.file.Ino, part.Off)
+		if len(list) == 0 {
+			return m, err
+		}
+		for _, e := range list {
+			r := sparse.Range{Off: max(e.Off, part.Off), End: min(e.End, part.End)}
+			if part.Off = e.End; e.Offline && r.Off < r.End {
+				m = m.Add(r, 0)
+			}
+		}
+	}
+	return m, nil
+}
+
+// nextOffline returns the first piece from i on that is needed, or the number of pieces.
+func (p *pieceRecall) nextOffline(i int) (int, error) {
+	if i == p.table.Len() {
+		return i, nil
+	}
+	m, err := p.offlineIn(sparse.Range{Off: p.table.Span(i).Off, End: p.file.Size}, 1)
+	if len(m) == 0 {
+		return p.table.Len(), err
+	}
+	return p.table.At(m[0].Off), err
+}
+
+// stagePiece stages what is offline in the span of piece i. end is for
+// [destination.Fetcher.ReadPiece].
+func (p *pieceRecall) stagePiece(ctx context.Context, i, end int) error {
+	v, f := p.env.Volume, p.file
+	offline, err := p.offlineIn(p.table.Span(i), math.MaxInt)
+	if err != nil {
+		return err
+	}
+	ranges := p.table.Data(i)
+	wanted, holes := offline.Split(ranges)
+	for _, part := range holes {
+		if err := v.StageHole(f.Ino, f.DataVersion, part.Off, part.End-part.Off); err != nil {
+			return staleIfStaged(err)
+		}
+	}
+	if len(wanted) == 0 {
+		return nil
+	}
+	b, err := p.from.ReadPiece(ctx, p.copy, p.table, i, end)
+	if destination.IsLost(err) && !errors.Is(err, unix.ENOENT) {
+		f.last.bad = f.last.bad.Add(p.table.Span(i), 0)
+	}
+	if err != nil {
+		return err
+	}
+	if i == p.inOrder {
+		p.inOrder++
+	}
+	for _, r := range ranges {
+		for ; len(wanted) > 0 && wanted[0].End <= r.End; wanted = wanted[1:] {
+			if err := p.stageBytes(ctx, wanted[0].Off, b[wanted[0].Off-r.Off:wanted[0].End-r.Off]); err != nil {
+				return err
+			}
+		}
+		b = b[r.End-r.Off:]
+	}
+	return nil
+}
+
+// stageBytes releases other files if the volume is full.
+func (p *pieceRecall) stageBytes(ctx context.Context, off int64, b []byte) error {
+	f := p.file
+	for {
+		err := p.env.Volume.Stage(f.Ino, f.DataVersion, off, b)
+		if err == nil {
+			f.last.staged += int64(len(b))
+		}
+		if !errors.Is(err, unix.ENOSPC) {
+			return staleIfStaged(err)
+		}
+		need := min(f.Offline, destination.StoredBytes(p.copy)) - f.last.staged
+		if released, _ := p.releaser.Free(ctx, max(need, int64(len(b)))); released.Files == 0 {
+			return err
+		}
+	}
+}
+
+// narrow leaves in rc.unreadable what the copy that was just tried cannot give either.
+func (rc *recall) narrow() {
+	if rc.last.bad == nil {
+		return
+	}
+	if rc.unreadable == nil {
+		rc.unreadable = rc.last.bad
+		return
+	}
+	both, _ := rc.unreadable.Split(rc.last.bad)
+	rc.unreadable = append(sparse.Map{}, both...)
+}
+
+// failRanges gives an error to the applications that wait for the pieces which no copy has. The
+// others are listed again.
+func (r *Recaller) failRanges(rc *recall, errno unix.Errno) {
+	for _, part := range rc.unreadable {
+		_ = r.env.Volume.FailWaitersIn(rc.Ino, part.Off, part.End-part.Off, errno)
+	}
+}

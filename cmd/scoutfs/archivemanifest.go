@@ -1,0 +1,27 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"scoutfs/archive"
+)
+
+func newArchiveManifest() *cobra.Command {
+	return &cobra.Command{
+		Use: "manifest [PATH...]", Short: "print the SHA-256 of files without a recall",
+		Example: "  scoutfs archive manifest /mnt/archive/projects >projects.sha256",
+		Long: `Print a line in the format of sha256sum for each file at and below each PATH. The digests
+are those that agents have recorded for rules with fixity = "sha256", so no data is read.
+
+Files without a digest of their present contents are named on standard error, and the
+command then exits with 1.`,
+		RunE: onArchive(func(a *archiveCall) error {
+			return failures(a.Manifest(a.ctx, a.args, func(e archive.ManifestEntry) error {
+				a.print(e, "%s", e)
+				return nil
+			}))
+		}),
+	}
+}
