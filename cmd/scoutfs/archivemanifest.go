@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/internal/printable"
 )
 
 func newArchiveManifest() *cobra.Command {
@@ -18,6 +19,9 @@ are those that agents have recorded for rules with fixity = "sha256", so no data
 Files without a digest of their present contents are named on standard error, and the
 command then exits with 1.`,
 		RunE: onArchive(func(a *archiveCall) error {
+			if out := a.c.OutOrStdout(); !wantsJSON(a.c) && !isTerminal(out) {
+				a.c.SetOut(printable.Unwrap(out)) // sha256sum needs the bytes of the names
+			}
 			return failures(a.Manifest(a.ctx, a.args, func(e archive.ManifestEntry) error {
 				a.print(e, "%s", e)
 				return nil
