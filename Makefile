@@ -8,7 +8,7 @@ FUZZTIME  ?= 30s
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk gateway bucket sim campaign bench figures peers perf-ci cover cover-archive clean install uninstall packages packages-test image-test
+.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk gateway bucket rclone sim campaign bench figures peers perf-ci cover cover-archive clean install uninstall packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -122,6 +122,9 @@ bucket: ## archives in real S3 servers on loopback: root, SeaweedFS as WEED=, mi
 	VERSITYGW=$(CURDIR)/scratch/versitygw WEED=$(abspath $(WEED)) unshare -n sh -c 'ip link set lo up && \
 	  scratch/objects.test -test.v -test.run ^TestReal -test.skip TestRealSeaweedFS/plain/keys'
 	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -tags system -count=1 -v -run '^TestArchiverBucket$$' ./tests
+
+rclone: ## the adapter for rclone against `rclone serve` on loopback: root, rclone in PATH, minutes
+	unshare -n sh -c 'ip link set lo up && $(GO) test -tags rclone -count=1 -timeout 30m -v -run ^TestRclone ./archive/objects'
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
 	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^TestCluster$$' -campaign

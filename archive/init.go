@@ -133,7 +133,8 @@ func (a *Archive) nextSetup(addresses []string) (*setup, error) {
 
 func absolute(addresses []string) (list []string) {
 	for _, address := range addresses {
-		if abs, err := filepath.Abs(address); err == nil && !strings.Contains(address, "://") {
+		hasScheme := strings.Contains(address, "://") || strings.HasPrefix(address, "exec:")
+		if abs, err := filepath.Abs(address); err == nil && !hasScheme {
 			address = abs
 		}
 		list = append(list, address)

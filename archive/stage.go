@@ -48,7 +48,7 @@ func (a *Archive) estimate(ctx context.Context, p *Plan) error {
 // Submit queues a plan, a job for each object, and sets its Request.
 func (a *Archive) Submit(ctx context.Context, p *Plan) error {
 	p.Request = env.RandomName()
-	return a.as(ctx, "stage", func(m *member) error { return m.recaller.Submit(p.Request, p.inodes) })
+	return a.as(ctx, "stage", func(m *member) error { return m.recaller.Submit(ctx, p.Request, p.inodes) })
 }
 
 // Await waits for a plan that was submitted, and reports the files that are online then. While no

@@ -167,7 +167,7 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 		err = u.estimate(ctx, &u.plan)
 		r.Plan = u.plan
 	case opSubmit:
-		r.Plan.Request, err = u.submit()
+		r.Plan.Request, err = u.submit(ctx)
 	case opLeft:
 		if recall.IsRequestOf(u.uid, q.Request) {
 			r.Report.Files, err = u.recaller.FilesLeft(ctx, q.Request)
@@ -263,7 +263,7 @@ func (u *userSession) dropPlan() {
 }
 
 // submit queues the plan of the connection. The same message again queues nothing.
-func (u *userSession) submit() (request string, _ error) {
+func (u *userSession) submit(ctx context.Context) (request string, _ error) {
 	defer u.dropPlan()
 	lock, _ := u.submitting.LoadOrStore(u.uid, env.NewLock(1))
 	defer lock.(env.Lock).Acquire()()
@@ -286,7 +286,7 @@ func (u *userSession) submit() (request string, _ error) {
 	}
 	defer u.forgetPositions()
 	request = recall.NewRequestOf(u.uid)
-	if err := u.recaller.Submit(request, u.plan.inodes); err != nil {
+	if err := u.recaller.Submit(ctx, request, u.plan.inodes); err != nil {
 		return "", err
 	}
 	return request, u.env.Volume.Commit()

@@ -1,7 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package objects keeps the objects of an archive: in a directory, on whatever disk or file server
-// is mounted there, or in an S3 bucket. It knows nothing of what objects contain.
+// is mounted there, in an S3 bucket, or through a program. It knows nothing of what objects
+// contain.
 //
 // A store is in use from the moment that it has the object Marker, which `scoutfs archive init`
 // puts there. Without it all other calls fail with ErrNoMarker. So an empty mount point of a disk
@@ -90,14 +91,22 @@ var (
 //	identity    source of temporary credentials: profile, web, container or instance
 //
 // What is not given comes from the environment variables and files of AWS, credentials always.
+//
+// The address exec:NAME is the program NAME in /etc/scoutfs/destinations: see doc/archive-exec.md.
 func Open(ctx context.Context, address string) (Store, error) {
 	switch scheme, _, ok := strings.Cut(address, "://"); {
+	case strings.HasPrefix(address, execScheme):
+		p, err := openProgram(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		return p, nil
 	case !ok:
 		return openDir(ctx, address)
 	case scheme == "s3":
 		return openBucket(ctx, address)
 	}
-	return nil, errors.New("the address of a store must be a directory or start with s3://")
+	return nil, errors.New("the address of a store must be a directory or start with s3:// or exec:")
 }
 
 // cleanupTime is how long a call whose context has ended waits for the removal of what it has left.

@@ -158,6 +158,9 @@ func (invalid) Is(target error) bool { return target == syscall.EINVAL }
 
 var destinationName = regexp.MustCompile(`^[A-Za-z0-9_-]{1,32}$`)
 
+// programAddress has only a name, since a writer of the policy must not choose what root runs.
+var programAddress = regexp.MustCompile(`^exec:[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$`)
+
 func (p *Policy) validate() error {
 	switch r := &p.Release; {
 	case len(p.Destinations) == 0:
@@ -176,8 +179,15 @@ func (p *Policy) validate() error {
 		if !destinationName.MatchString(name) {
 			return fmt.Errorf("destination %q: a name has up to 32 letters, digits, - and _", hideAddress(name))
 		}
+		if strings.HasPrefix(address, "exec:") {
+			if !programAddress.MatchString(address) {
+				return fmt.Errorf("destination %s: exec: takes only the name of a program in "+
+					"/etc/scoutfs/destinations, no path or arguments", name)
+			}
+			continue
+		}
 		if !strings.HasPrefix(address, "/") && !strings.HasPrefix(address, "s3://") {
-			return fmt.Errorf("destination %s: the address must start with / or s3://", name)
+			return fmt.Errorf("destination %s: the address must start with / or s3:// or exec:", name)
 		}
 		if redactAddress(address) != address {
 			return fmt.Errorf("destination %s: write the address without user or password, and without keys, "+

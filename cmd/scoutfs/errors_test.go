@@ -68,6 +68,7 @@ var ownErrors = []struct {
 	{"archive dump PATH", 1, needsRoot},
 	{"archive repack PATH", 1, needsRoot},
 	{"archive restore --from RUN PATH", 1, needsRoot},
+	{"archive test-destination exec:PATH", 1, same("no path or arguments")},
 	{"archive undelete PATH", 1, needsRoot},
 	{"archive versions PATH", 1, needsRoot},
 }
@@ -83,7 +84,8 @@ func TestErrorsEndWithTheirCause(t *testing.T) {
 	for _, v := range ownErrors {
 		for i, path := range paths {
 			cause := v.causes[i]
-			if isRoot { // which gets further in the archive, and is refused nowhere
+			// Root gets further in the archive, and is refused nowhere.
+			if isRoot && !strings.Contains(v.line, "exec:") {
 				if !strings.HasPrefix(v.line, "archive") || i != 0 {
 					continue
 				}

@@ -67,10 +67,9 @@ func Cost(r *env.Report) float64 {
 }
 
 // Submit queues a request, as a job for each object.
-func (r *Recaller) Submit(request string, b Batch) error {
-	places := slices.SortedFunc(maps.Keys(b), func(x, y destination.Place) int {
-		return cmp.Compare(x.Object, y.Object)
-	})
+func (r *Recaller) Submit(ctx context.Context, request string, b Batch) error {
+	places := slices.Collect(maps.Keys(b))
+	r.destinations.SortForRecall(ctx, places)
 	now := r.env.Now()
 	for i, at := range places {
 		due := now.Add(time.Duration(i-len(places)) * time.Microsecond) // it orders the jobs

@@ -1,0 +1,57 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package destination
+
+import (
+	"cmp"
+	"context"
+	"slices"
+)
+
+// ordered is a store whose medium, such as a tape, is read best in a certain order.
+type ordered interface {
+	Positions(ctx context.Context, prefix string, keys []string) (map[string]string, error)
+}
+
+// SortForRecall sorts objects by their age, and those of a store with an order of its own by that
+// order. A store that fails to tell it only makes the recall slower.
+func (set *Set) SortForRecall(ctx context.Context, places []Place) {
+	slices.SortFunc(places, func(x, y Place) int { return cmp.Compare(x.Object, y.Object) })
+	slots := make(map[string][]int) // by destination
+	for i, at := range places {
+		slots[at.Destination] = append(slots[at.Destination], i)
+	}
+	for name, own := range slots {
+		if len(own) < 2 || IsDirectory(set.Get(name).Address) {
+			continue
+		}
+		keys := make([]string, len(own))
+		for i, slot := range own {
+			keys[i] = ObjectKey(places[slot].Object)
+		}
+		positions := set.positions(ctx, name, keys)
+		if len(positions) == 0 {
+			continue
+		}
+		slices.SortStableFunc(keys, func(x, y string) int { return cmp.Compare(positions[x], positions[y]) })
+		for i, slot := range own {
+			places[slot].Object = ObjectID(keys[i])
+		}
+	}
+}
+
+func (set *Set) positions(ctx context.Context, name string, keys []string) map[string]string {
+	s, err := set.Store(Hasty(ctx), name)
+	store, ok := s.raw.(ordered)
+	if err != nil || !ok {
+		return nil
+	}
+	dog := newWatchdog(ctx)
+	defer dog.stop()
+	positions, err := store.Positions(dog.ctx, ObjectsPrefix, keys)
+	if err != nil {
+		set.env.Log.Warn("cannot get the order of a destination, so the recall may be slow", "destination", name,
+			"err", err)
+	}
+	return positions
+}

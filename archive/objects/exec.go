@@ -1,0 +1,214 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package objects
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+)
+
+// program is a Store whose calls run a program of the host. doc/archive-exec.md has the protocol.
+// The store checks keys, markers and sizes itself, so that a program can be simple.
+type program struct {
+	name string
+	root string // before each key; empty except in [Test]
+	declaration
+
+	// medium is for get and commit, and uploads for put. A repack reads objects while it writes
+	// one, so it would wait for itself if put took a stream of the medium.
+	medium, uploads *streams
+	swept           atomic.Int64 // when leftovers were last looked for, Unix seconds
+}
+
+func openProgram(ctx context.Context, address string) (*program, error) {
+	p := &program{name: strings.TrimPrefix(address, execScheme), declaration: defaultDeclaration}
+	if !programName.MatchString(p.name) { // the address may have a secret, so it is not repeated
+		return nil, errors.New("exec: takes only the name of a program in " + programDir + ", no path or arguments")
+	}
+	text, err := p.call(ctx, 0, "info")
+	if err == nil {
+		p.declaration, err = parseDeclaration(text)
+	}
+	if err != nil {
+		return nil, errorOf(p, "open", "", err)
+	}
+	p.medium, p.uploads = &streams{free: p.streams}, &streams{free: p.streams}
+	return p, nil
+}
+
+func (p *program) String() string { return execScheme + p.name }
+
+// isBulk reports whether an object may be on a slow medium. Others need no stream.
+func isBulk(key string) bool { return key != Marker && !strings.HasPrefix(key, Readable) }
+
+func (p *program) stat(ctx context.Context, key string) (placed, error) {
+	line, err := p.call(ctx, 0, "stat", p.root+key)
+	if err != nil {
+		return placed{}, err
+	}
+	o, err := parsePlaced(line)
+	if err == nil && o.Key != p.root+key {
+		err = badAnswer(line, "the line of this key")
+	}
+	o.Key = key
+	return o, err
+}
+
+// checkMarker fails unless the store is in use, or the key is that of the marker.
+func (p *program) checkMarker(ctx context.Context, key string) error {
+	if key == Marker {
+		return nil
+	}
+	_, err := p.stat(ctx, Marker)
+	if err == syscall.ENOENT {
+		return ErrNoMarker
+	}
+	return err
+}
+
+// confirmed lets an object count as missing only if the marker is there.
+func (p *program) confirmed(ctx context.Context, key string, err error) error {
+	if err == syscall.ENOENT {
+		if err := p.checkMarker(ctx, key); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+func (p *program) find(ctx context.Context, key string) (placed, error) {
+	if err := checkKey(key); err != nil {
+		return placed{}, err
+	}
+	o, err := p.stat(ctx, key)
+	return o, p.confirmed(ctx, key, err)
+}
+
+func (p *program) Stat(ctx context.Context, key string) (Info, error) {
+	o, err := p.find(ctx, key)
+	if err != nil {
+		return Info{}, errorOf(p, "stat", key, err)
+	}
+	return o.Info, nil
+}
+
+func (p *program) Warm(ctx context.Context, key string) error {
+	_, err := p.find(ctx, key)
+	if err == nil { // also if it seems ready: get may know better than stat
+		_, err = p.call(ctx, 0, "warm", p.root+key)
+		err = p.confirmed(ctx, key, err)
+	}
+	return errorOf(p, "warm", key, err)
+}
+
+func (p *program) Delete(ctx context.Context, key string) error {
+	err := checkKey(key)
+	if err == nil {
+		err = p.checkMarker(ctx, key)
+	}
+	if err == nil {
+		err = p.remove(ctx, key)
+	}
+	return errorOf(p, "delete", key, err)
+}
+
+func (p *program) remove(ctx context.Context, key string) error {
+	if _, err := p.call(ctx, 0, "delete", p.root+key); err != syscall.ENOENT {
+		return err
+	}
+	return nil
+}
+
+// list returns all that the program has with a prefix, by key. The last line shows that the
+// listing is whole: a restore or a repack must not act on a part.
+func (p *program) list(ctx context.Context, prefix string) (map[string]placed, error) {
+	prefix = p.root + prefix
+	r, err := p.start(ctx, 0, "list", prefix[:strings.LastIndexByte(prefix, '/')+1])
+	if err != nil {
+		return nil, err
+	}
+	defer r.close()
+	r.stdin.Close()
+	found, lines := make(map[string]placed), bufio.NewReaderSize(r, maxLine)
+	for isWhole := false; ; {
+		line, err := lines.ReadSlice('\n')
+		switch {
+		case err == io.EOF && isWhole && len(line) == 0:
+			return found, nil
+		case err == io.EOF || err == bufio.ErrBufferFull || err == nil && isWhole:
+			return nil, badAnswer(string(line), "a listing whose last line is end")
+		case err != nil:
+			return nil, err
+		}
+		if isWhole = string(line) == "end\n"; isWhole {
+			continue
+		}
+		o, err := parsePlaced(string(line[:len(line)-1]))
+		if err != nil {
+			return nil, err
+		}
+		if strings.HasPrefix(o.Key, prefix) {
+			o.Key = o.Key[len(p.root):]
+			found[o.Key] = o
+		}
+	}
+}
+
+func (p *program) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
+	return func(yield func(Info, error) bool) {
+		var found map[string]placed
+		var err error
+		if dir := prefix[:max(strings.LastIndexByte(prefix, '/'), 0)]; dir == "" || checkKey(dir) == nil {
+			found, err = p.list(ctx, prefix)
+		}
+		if err == nil {
+			err = p.checkMarker(ctx, "")
+		}
+		if err != nil {
+			yield(Info{}, errorOf(p, "list", prefix, err))
+			return
+		}
+		for _, key := range slices.Sorted(maps.Keys(found)) {
+			if checkKey(key) == nil && !yield(found[key].Info, nil) {
+				return
+			}
+		}
+	}
+}
+
+// maxStats is the number of objects beyond which one listing replaces a call for each.
+const maxStats = 16
+
+// Positions returns texts by which the objects with some keys sort in the order in which they are
+// read best. All keys start with prefix. The result is empty if the store has no such order.
+func (p *program) Positions(ctx context.Context, prefix string, keys []string) (map[string]string, error) {
+	if !p.ordered {
+		return nil, nil
+	}
+	var found map[string]placed
+	var err error
+	if len(keys) > maxStats {
+		if found, err = p.list(ctx, prefix); err != nil {
+			return nil, errorOf(p, "list", prefix, err)
+		}
+	}
+	positions := make(map[string]string, len(keys))
+	for _, key := range keys {
+		o := found[key]
+		if found == nil {
+			if o, err = p.stat(ctx, key); err != nil && err != syscall.ENOENT {
+				return nil, errorOf(p, "stat", key, err)
+			}
+		}
+		positions[key] = o.position
+	}
+	return positions, nil
+}

@@ -1,0 +1,79 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build rclone
+
+package objects
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// TestRclone runs the suite through the shipped adapter against servers of the real rclone.
+func TestRclone(t *testing.T) {
+	rclone, err := exec.LookPath("rclone")
+	mustDo(t, err)
+	adapter, err := filepath.Abs("../../packaging/scoutfs-rclone")
+	mustDo(t, err)
+	for kind, c := range map[string]struct{ serve, remote string }{
+		"webdav": {"", `:webdav,url="http://127.0.0.1:PORT":bucket`},
+		"s3": {"--auth-key=test,test", `:s3,provider=Rclone,access_key_id=test,secret_access_key=test,` +
+			`endpoint="http://127.0.0.1:PORT":bucket`},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			home, dir := t.TempDir(), t.TempDir()
+			mustDo(t, os.Mkdir(dir+"/bucket", 0o755))
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			mustDo(t, err)
+			addr := l.Addr().(*net.TCPAddr)
+			l.Close()
+			args := append([]string{"serve", kind, "--addr", addr.String(), dir}, strings.Fields(c.serve)...)
+			server := exec.Command(rclone, args...)
+			server.Env = []string{"HOME=" + home, "AWS_EC2_METADATA_DISABLED=true"}
+			server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+			mustDo(t, server.Start())
+			stop := func() { server.Process.Kill(); server.Wait() }
+			defer stop()
+			testenv.Await(t, "the server", func() bool {
+				conn, err := net.Dial("tcp", addr.String())
+				return err == nil && conn.Close() == nil
+			})
+			installProgram(t, fmt.Sprintf("export HOME='%s' PATH='%s':$PATH AWS_EC2_METADATA_DISABLED=true\n"+
+				"export RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=1\nexec '%s' '%s' \"$@\"", home, filepath.Dir(rclone),
+				adapter, strings.Replace(c.remote, "PORT", fmt.Sprint(addr.Port), 1)))
+			s, err := Open(t.Context(), "exec:test")
+			mustDo(t, err)
+			put(t, s, Marker, nil)
+			put(t, s, "objects/a", []byte("precious"))
+			stat, err := s.Stat(t.Context(), "objects/a")
+			mustDo(t, err)
+			for info, err := range s.List(t.Context(), "objects/") {
+				if err != nil || info.Modified.Sub(stat.Modified).Abs() > time.Minute || info.Size != stat.Size {
+					t.Errorf("the listing has %+v, %v, and stat has %+v", info, err, stat)
+				}
+			}
+			err = Test(t.Context(), "exec:test", 0, func(check, result string, err error) { t.Log(check, result, err) })
+			mustDo(t, err)
+			for path, text := range treeOf(t, dir) {
+				if text != "/" && path != "bucket/"+Marker && path+text != "bucket/objects/aprecious" {
+					t.Errorf("the test has left or changed %s", path)
+				}
+			}
+			stop() // a server that is down has not lost the object
+			_, err = s.Stat(t.Context(), "objects/a")
+			wantFailure(t, err, "the program failed")
+			for _, err := range s.List(t.Context(), "") {
+				wantFailure(t, err, "the program failed")
+			}
+		})
+	}
+}
