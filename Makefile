@@ -120,7 +120,7 @@ bucket: ## archives in real S3 servers on loopback: root, SeaweedFS as WEED=, mi
 	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -count=1 -v -run '^TestServer$$' ./archive/objects
 	$(GO) test -c -tags bucket -o scratch/objects.test ./archive/objects
 	VERSITYGW=$(CURDIR)/scratch/versitygw WEED=$(abspath $(WEED)) unshare -n sh -c 'ip link set lo up && \
-	  scratch/objects.test -test.v -test.run ^TestReal -test.skip TestRealSeaweedFS/plain/keys'
+	  scratch/objects.test -test.v -test.run ^TestReal -test.skip TestRealSeaweedFS/plain/backslash'
 	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -tags system -count=1 -v -run '^TestArchiverBucket$$' ./tests
 
 rclone: ## the adapter for rclone against `rclone serve` on loopback: root, rclone in PATH, minutes

@@ -57,4 +57,14 @@ func testStore(t *testing.T, open func(*testing.T) Store) {
 			}
 		})
 	}
+	// The suite lacks this key, because SeaweedFS changes it and still makes a good destination.
+	t.Run("backslash", func(t *testing.T) {
+		const key = Readable + `a\b`
+		s := open(t)
+		put(t, s, Marker, nil)
+		put(t, s, key, []byte("x"))
+		if got := listed(t, s, key); len(got) != 1 || got[0] != key || len(get(t, s, key, 0, -1)) != 1 {
+			t.Errorf("the listing is %q", got)
+		}
+	})
 }

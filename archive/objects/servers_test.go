@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -89,10 +88,6 @@ func (r *realServer) test(t *testing.T) {
 			if put(t, s, sum, data); !bytes.Equal(get(t, s, sum, 0, -1), data) {
 				t.Errorf("%s: other bytes came back", sum)
 			}
-		}
-		odd := "ä b+c%20&=?#*\"'<>" // without the backslash, which SeaweedFS turns into a slash
-		if put(t, open(""), odd, nil); !slices.Equal(listed(t, open(""), odd), []string{odd}) {
-			t.Errorf("%s is not listed", odd)
 		}
 		if err := open("&lock=1d").Put(t.Context(), "a", bytes.NewReader(nil), 0); err == nil {
 			t.Error("a bucket without Object Lock has taken an object that should be locked")

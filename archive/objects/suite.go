@@ -207,7 +207,7 @@ func tryKeys(t *trial, s Store) {
 		t.want(err, syscall.EINVAL)
 	}
 	for _, key := range []string{
-		strings.Repeat("a", 255), strings.Repeat(strings.Repeat("a", 200)+"/", 4) + "a", "ä b+c%20&=?#*\\\"'<>",
+		strings.Repeat("a", 255), strings.Repeat(strings.Repeat("a", 200)+"/", 4) + "a", "ä b+c%20&=?#*\"'<>",
 	} {
 		key = Readable + key
 		t.put(s, key, []byte("x"))
