@@ -254,8 +254,8 @@ func TestReadersTakeTurns(t *testing.T) {
 	})
 }
 
-// TestRequestsForManyFiles counts the requests that are about the files. They do not grow with the
-// files of a batch.
+// TestRequestsForManyFiles counts the requests that are about the files and their paths. They do
+// not grow with the files of a batch.
 func TestRequestsForManyFiles(t *testing.T) {
 	free := func(ctx context.Context, a *Archive) (Report, error) { return reported(a.releaser.Free(ctx, 1<<30)) }
 	for _, files := range []int{3, 40} {
@@ -271,14 +271,17 @@ func TestRequestsForManyFiles(t *testing.T) {
 			for i, step := range []struct {
 				command command
 				want    int
-			}{{runNow, 10}, {release("d"), 6}, {stage("d"), 15}, {free, 7}} {
+			}{{runNow, 11}, {release("d"), 6}, {stage("d"), 15}, {free, 7}} {
 				var mu sync.Mutex
 				requests, isNew, p := 0, false, w.Process()
 				p.SetHook(func(c simtest.Call, do func() error) error {
 					mu.Lock()
-					if c.Op == "Batch" {
+					isNote := c.Op == "GetXattr" && strings.Contains(c.Name, ".used.")
+					switch {
+					case c.Op == "Batch":
 						isNew = true
-					} else if slices.Contains(inos, c.Ino) && (isNew || !c.IsBatched) {
+					case isNote && !c.IsBatched: // of the directory, for which the destinations race
+					case (isNote || slices.Contains(inos, c.Ino)) && (isNew || !c.IsBatched):
 						requests, isNew = requests+1, false
 					}
 					mu.Unlock()

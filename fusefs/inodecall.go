@@ -62,6 +62,8 @@ func (r *request) inodeOp(a *ioctl.InodeArgs) (int, error) {
 	case ioctl.OpNames:
 		return r.storeReferring(format.IocGetReferringArgs{Ino: a.Ino, EntriesPtr: a.Ptr,
 			EntriesBytes: min(a.Length, maxInodeRead)})
+	case ioctl.OpGetXattr:
+		return r.readXattr(a)
 	case ioctl.OpBatch:
 		return 0, r.batch(a)
 	case ioctl.OpSetHidden, ioctl.OpRemoveHidden, ioctl.OpStage, ioctl.OpStageFrom, ioctl.OpStageHole, ioctl.OpRelease:
@@ -127,6 +129,22 @@ func (r *request) readXattrs(a *ioctl.InodeArgs) (int, error) {
 		return 0, err
 	}
 	return len(b), r.mem.write(a.Ptr, b)
+}
+
+// readXattr replaces the name at the start of the buffer by the value.
+func (r *request) readXattr(a *ioctl.InodeArgs) (int, error) {
+	if a.NameLen == 0 || a.NameLen > min(a.Length, format.MaxNameLen) {
+		return 0, syscall.EINVAL
+	}
+	b := make([]byte, min(a.Length, format.MaxXattrValue))
+	if err := r.mem.read(a.Ptr, b[:a.NameLen]); err != nil {
+		return 0, err
+	}
+	n, err := r.f.vol.Getxattr(&r.caller, a.Ino, string(b[:a.NameLen]), b)
+	if err != nil {
+		return 0, err
+	}
+	return n, r.mem.write(a.Ptr, b[:n])
 }
 
 func (r *request) readOnline(a *ioctl.InodeArgs) (int, error) {

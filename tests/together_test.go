@@ -88,6 +88,11 @@ func TestCallsTogether(t *testing.T) {
 			m.Names(ino, func(client.Name) bool { names++; return true }),
 			m.SetHidden(ino, "scoutfs.hide.mark", "12345", 0),
 			m.Release(ino, a.Version, a.Size))
+		mark, markErr := m.GetXattr(ino, "scoutfs.hide.mark")
+		if _, err := m.GetXattr(ino, "scoutfs.hide.none"); err != unix.ENODATA || markErr != nil ||
+			string(mark) != "12345" {
+			t.Errorf("file %d: %v, and %q, %v", i, err, mark, markErr)
+		}
 		_, offline := m.ReadOnline(ino, a.Version, 0, buf)
 		err = errors.Join(err, m.Stage(ino, a.Version, 0, data))
 		n, readErr := m.ReadOnline(ino, a.Version, 0, buf)
@@ -99,7 +104,7 @@ func TestCallsTogether(t *testing.T) {
 		}
 	})
 	// The long names and the large xattr need one more request each.
-	if got := requestsServed(t, "ioctl") - before; got != 8+2 || requestsServed(t, "open") != 0 {
+	if got := requestsServed(t, "ioctl") - before; got != 10+2 || requestsServed(t, "open") != 0 {
 		t.Errorf("%d ioctls and %d opens", got, requestsServed(t, "open"))
 	}
 }

@@ -109,7 +109,9 @@ func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser b
 			a.Flags = ioctl.XattrsNoUser
 		}
 		if isSmall {
-			buf, a.Flags = make([]byte, fewXattrs), a.Flags|ioctl.XattrsSmall
+			small := fewXattrsPool.Get().(*[fewXattrs]byte)
+			defer fewXattrsPool.Put(small)
+			buf, a.Flags = small[:], a.Flags|ioctl.XattrsSmall
 		} else if len(buf) < scratchSize {
 			large := scratchPool.Get().(*[scratchSize]byte)
 			defer scratchPool.Put(large)

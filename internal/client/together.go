@@ -4,6 +4,7 @@ package client
 
 import (
 	"encoding/binary"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -17,6 +18,8 @@ const (
 	fewNames  = 512
 	fewXattrs = 2048
 )
+
+var fewXattrsPool = sync.Pool{New: func() any { return new([fewXattrs]byte) }}
 
 // batch has the calls that the tasks of [Mount.Together] wait for.
 type batch struct {
@@ -89,4 +92,12 @@ func (m *Mount) allNames(ino format.Ino) (names []Name, ok bool) {
 		names, isLast = append(names, Name{Dir: e.DirIno, Pos: e.DirPos, Name: string(e.Name)}), e.Last
 	}
 	return names, isLast
+}
+
+// shortXattr returns the value of an xattr, or ERANGE if that is longer than a name can be.
+func (m *Mount) shortXattr(ino format.Ino, name string) ([]byte, error) {
+	buf := make([]byte, format.MaxNameLen)
+	copy(buf, name)
+	n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpGetXattr, NameLen: uint64(len(name))}, buf)
+	return buf[:n], err
 }

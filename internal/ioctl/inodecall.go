@@ -36,6 +36,7 @@ const (
 	OpNames
 	OpRelease
 	OpBatch
+	OpGetXattr
 )
 
 // Limits of [OpAwaitWaiters], and of the calls of an [OpBatch].

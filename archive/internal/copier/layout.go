@@ -165,3 +165,22 @@ func (l *layout) WasDirectory(path string) bool {
 	}
 	return was
 }
+
+// readAhead gets the answers of [layout.WasDirectory] for the first names of files with one
+// request.
+func (l *layout) readAhead(items []*item) {
+	if l.notes == 0 {
+		return
+	}
+	if len(l.used)+len(items) > maxRemembered {
+		clear(l.used)
+	}
+	env.Together(l.env.Volume, items, func(v env.Volume, _ int, it *item) {
+		if _, ok := l.used[it.Path()]; ok || it.err != nil || it.Type() == unix.S_IFDIR {
+			return
+		}
+		if value, err := v.GetXattr(l.notes, usedNote(it.Path())); err == nil || err == unix.ENODATA {
+			l.used[it.Path()] = len(value) > 0
+		}
+	})
+}

@@ -53,6 +53,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout,
 	}
 	for group := range slices.Chunk(items, readAhead) {
 		r.readSmall(ctx, from, group)
+		l.readAhead(group)
 		for _, it := range group {
 			if it.err != nil {
 				continue
