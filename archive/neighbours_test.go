@@ -273,16 +273,14 @@ func TestRequestsForManyFiles(t *testing.T) {
 				want    int
 			}{{runNow, 11}, {release("d"), 6}, {stage("d"), 15}, {free, 7}} {
 				var mu sync.Mutex
-				requests, isNew, p := 0, false, w.Process()
+				requests, seen, p := 0, map[int64]bool{}, w.Process()
 				p.SetHook(func(c simtest.Call, do func() error) error {
 					mu.Lock()
 					isNote := c.Op == "GetXattr" && strings.Contains(c.Name, ".used.")
 					switch {
-					case c.Op == "Batch":
-						isNew = true
 					case isNote && !c.IsBatched: // of the directory, for which the destinations race
-					case (isNote || slices.Contains(inos, c.Ino)) && (isNew || !c.IsBatched):
-						requests, isNew = requests+1, false
+					case (isNote || slices.Contains(inos, c.Ino)) && (!c.IsBatched || !seen[c.Request]):
+						requests, seen[c.Request] = requests+1, true
 					}
 					mu.Unlock()
 					return do()

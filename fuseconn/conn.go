@@ -96,7 +96,8 @@ type Conn struct {
 	log     *slog.Logger
 	memory  *arena // of the loops over /dev/fuse
 
-	stats *Stats // see Measure; may be nil
+	stats  *Stats                 // see Measure; may be nil
+	isIdle func(in [][]byte) bool // see LeaveOut; may be nil
 
 	transport Transport
 	uring     *uring  // nil over /dev/fuse; set before the first loop starts

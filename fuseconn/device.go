@@ -137,7 +137,7 @@ func (d *descriptor) handle(in [][]byte, h Handler, b *buffers, a *activity) (do
 		return false
 	}
 	d.c.stats.begin(&a.span, in[0])
-	d.c.stats.dropIdle(&a.span, in)
+	d.c.dropIdle(&a.span, in)
 	n, wait := d.c.dispatch(h, in, b.outs[:], a.unique.Load())
 	unique := a.end()
 	if wait != nil {

@@ -32,10 +32,6 @@ const statShards = 16
 // Stats counts and times requests, from their arrival in the daemon until their reply is ready.
 // The zero value is ready, and safe for concurrent use.
 type Stats struct {
-	// IsIdle tells the requests that only wait for an event, which are left out. It may be nil, and
-	// must be set before [Conn.Measure].
-	IsIdle func(in [][]byte) bool
-
 	shards  [statShards][len(opNames)]usage
 	callers atomic.Pointer[callerTable] // nil unless [Stats.Callers] was called a moment ago
 }
@@ -116,9 +112,12 @@ func (s *Stats) begin(sp *span, header []byte) {
 	}
 }
 
-// dropIdle stops timing a request that [Stats.IsIdle] leaves out. s may be nil.
-func (s *Stats) dropIdle(sp *span, in [][]byte) {
-	if s != nil && s.IsIdle != nil && s.IsIdle(in) {
+// LeaveOut keeps requests that only wait for an event out of the [Stats]. It is called before
+// Serve.
+func (c *Conn) LeaveOut(isIdle func(in [][]byte) bool) { c.isIdle = isIdle }
+
+func (c *Conn) dropIdle(sp *span, in [][]byte) {
+	if c.isIdle != nil && c.isIdle(in) {
 		sp.start = 0
 	}
 }

@@ -123,7 +123,7 @@ func (e *entry) handle(a *activity, in [][]byte) Wait {
 	h, unique := e.queue.u.h, e.unique()
 	a.begin(e.header.io[:])
 	e.queue.u.c.stats.begin(&e.span, e.header.io[:])
-	e.queue.u.c.stats.dropIdle(&e.span, in)
+	e.queue.u.c.dropIdle(&e.span, in)
 	n, wait := e.queue.u.c.dispatch(h, in, e.outs[:], unique)
 	a.end()
 	if wait != nil {

@@ -34,7 +34,7 @@ const (
 // startMetrics has requests timed, and serves metrics_addr. It is called before the connection is
 // served.
 func (d *Daemon) startMetrics() (stop func()) {
-	d.stats.IsIdle = ioctl.IsAwait
+	d.conn.LeaveOut(ioctl.IsAwait)
 	d.conn.Measure(&d.stats)
 	if d.opts.MetricsAddr == "" {
 		return func() {}

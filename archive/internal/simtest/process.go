@@ -35,7 +35,8 @@ type Call struct {
 	Name  string     // of the entry or the xattr, or the key or prefix in the store
 	Store string     // the address
 
-	IsBatched bool // the call has no request of its own
+	IsBatched bool  // the call has no request of its own
+	Request   int64 // numbers the request of a batched call, from 1
 }
 
 // Hook stands in for each call of a process, on the caller's goroutine. do makes the call. A hook
@@ -49,10 +50,11 @@ type Process struct {
 	// Ctx is done when the process is killed, or its host.
 	Ctx context.Context
 
-	kill   context.CancelFunc
-	hook   atomic.Pointer[Hook]
-	fault  atomic.Pointer[func(format.Blkno) error]
-	offset atomic.Int64 // of the clock from that of the host
+	kill    context.CancelFunc
+	hook    atomic.Pointer[Hook]
+	fault   atomic.Pointer[func(format.Blkno) error]
+	batches atomic.Int64
+	offset  atomic.Int64 // of the clock from that of the host
 
 	mu     sync.Mutex
 	paused time.Time       // +checklocks:mu; until then

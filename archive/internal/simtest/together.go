@@ -26,13 +26,15 @@ func (v mount) Together(n int, task func(env.Volume, int)) {
 	}
 	b := new(batch)
 	b.Run(n, func(i int) { task(mount{v.p, b}, i) }, func() {
+		b.request = v.p.batches.Add(1)
 		b.err = v.p.call(Call{Op: "Batch"}, func() error { return nil })
 	})
 }
 
 type batch struct {
 	lockstep.Group
-	err error // of the last request
+	request int64 // the last one
+	err     error // of that request
 }
 
 // join waits for the request that serves a call, unless the call has its own. b may be nil.
@@ -41,5 +43,6 @@ func (b *batch) join(c *Call) error {
 		return nil
 	}
 	b.Wait()
+	c.Request = b.request
 	return b.err
 }
