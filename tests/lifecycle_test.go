@@ -437,7 +437,9 @@ func (l *lifecycle) change(rng *rand.Rand, f *archivedFile, next []byte, fn func
 }
 
 func (l *lifecycle) accept(f *archivedFile, got, next []byte) {
-	if len(got) != len(f.want) && len(got) != len(next) {
+	// The kernel sends a write as several requests, which it cuts at the borders of pages.
+	isPart := len(f.want) < len(got) && len(got) < len(next) && len(got)%pageSize == 0
+	if len(got) != len(f.want) && len(got) != len(next) && !isPart {
 		l.t.Errorf("%s has %d bytes after a kill, want %d or %d", f.name, len(got), len(f.want), len(next))
 	}
 	for off := 0; off < len(got); off += 4096 {
