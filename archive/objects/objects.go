@@ -106,7 +106,7 @@ func Open(ctx context.Context, address string) (Store, error) {
 	case scheme == "s3":
 		return openBucket(ctx, address)
 	}
-	return nil, errors.New("the address of a store must be a directory or start with s3:// or exec:")
+	return nil, errors.New("the address of a store must be a directory, s3://BUCKET/PREFIX or exec:NAME")
 }
 
 // cleanupTime is how long a call whose context has ended waits for the removal of what it has left.

@@ -187,7 +187,7 @@ func (p *Policy) validate() error {
 			continue
 		}
 		if !strings.HasPrefix(address, "/") && !strings.HasPrefix(address, "s3://") {
-			return fmt.Errorf("destination %s: the address must start with / or s3:// or exec:", name)
+			return fmt.Errorf("destination %s: the address must start with / or s3://, or be exec:NAME", name)
 		}
 		if redactAddress(address) != address {
 			return fmt.Errorf("destination %s: write the address without user or password, and without keys, "+
