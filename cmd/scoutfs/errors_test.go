@@ -71,6 +71,7 @@ var ownErrors = []struct {
 	{"archive test-destination exec:PATH", 1, same("no path or arguments")},
 	{"archive undelete PATH", 1, needsRoot},
 	{"archive versions PATH", 1, needsRoot},
+	{"archive manifest PATH", 1, needsRoot},
 }
 
 // TestErrorsEndWithTheirCause: a command of our own fails with one line, which ends with the cause.
