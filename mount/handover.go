@@ -127,18 +127,36 @@ func (m *Mount) Commit(ctx context.Context) error {
 // IsQuiet returns nil if no exchange with the server is under way that Suspend would have to wait
 // for.
 func (m *Mount) IsQuiet() error {
-	if m.client.Load().Session() == nil {
-		return errNotQuiet
-	}
-	if _, ok := m.locks.Load().Grants(); !ok {
+	if !m.sessionRests() || !m.locksRest() {
 		return errNotQuiet
 	}
 	return nil
 }
 
-// quietWait is how long Suspend waits for the next transaction to open. A revocation that has just
-// begun needs the kernel and does not end.
-const quietWait = 100 * time.Millisecond
+func (m *Mount) sessionRests() bool { return m.client.Load().Session() != nil }
+
+func (m *Mount) locksRest() bool {
+	_, ok := m.locks.Load().Grants()
+	return ok
+}
+
+// lockWait is how long Suspend waits for a lock that is being requested or revoked. A revocation
+// that has just begun may need the kernel, and then does not end.
+const lockWait = 100 * time.Millisecond
+
+// awaitQuiet reports whether the locks and the session have come to rest. The server opens the next
+// transaction without the kernel, however slowly, so only ctx limits the wait for the session.
+func awaitQuiet(ctx context.Context, locksRest, sessionRests func() bool) (quiet bool) {
+	began := time.Now()
+	workgate.Await(ctx, func() bool {
+		if !locksRest() {
+			return time.Since(began) >= lockWait
+		}
+		quiet = sessionRests()
+		return quiet
+	})
+	return quiet
+}
 
 // Suspend commits, disconnects from the server and returns the mount's state. No request of the
 // kernel may be served any more. Reconnect undoes it, and has to follow after an error too.
@@ -147,9 +165,7 @@ func (m *Mount) Suspend(ctx context.Context) (*State, error) {
 		return nil, err
 	}
 	c, e := m.client.Load(), m.engine.Load()
-	brief, cancel := context.WithTimeout(ctx, quietWait)
-	defer cancel()
-	if !workgate.Await(brief, func() bool { return m.IsQuiet() == nil }) || !workgate.Await(ctx, c.Suspend) {
+	if !awaitQuiet(ctx, m.locksRest, m.sessionRests) || !workgate.Await(ctx, c.Suspend) {
 		return nil, errNotQuiet
 	}
 	s := &State{Rid: m.rid, CompactDelayMS: m.live.compactDelayMS.Load(), LastOpened: e.Opened(), Session: c.Session()}
