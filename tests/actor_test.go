@@ -677,14 +677,9 @@ func pwrite(fd int, data []byte, off int) error {
 	return err
 }
 
-// act does things until the mount has ended, or stop is closed.
-func (a *actor) act(stop <-chan struct{}) error {
-	for {
-		select {
-		case <-stop:
-			return nil
-		default:
-		}
+// act does things until the mount has ended, or goesOn returns false.
+func (a *actor) act(goesOn func() bool) error {
+	for goesOn() {
 		if err := a.step(); err != nil {
 			return err
 		}
@@ -692,4 +687,5 @@ func (a *actor) act(stop <-chan struct{}) error {
 			time.Sleep(time.Duration(a.rng.IntN(20)) * time.Millisecond)
 		}
 	}
+	return nil
 }

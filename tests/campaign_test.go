@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -85,6 +86,7 @@ type load struct {
 	writers []*worker
 	stop    chan struct{}
 	wg      sync.WaitGroup
+	slowAt  atomic.Pointer[time.Time] // nil: never
 
 	mu   sync.Mutex
 	errs []error // errors that ended actors
@@ -110,20 +112,39 @@ func (v *volume) begin(name string, seed uint64, mark func() int) *load {
 	}
 	l.writers = append(l.writers, w)
 	for _, a := range l.actors {
-		l.wg.Go(func() { l.ended(a.act(l.stop)) })
+		l.wg.Go(func() { l.ended(a.act(func() bool { return l.goesOn(actorPause) })) })
 	}
 	for _, w := range l.writers {
 		l.wg.Go(func() {
-			for i := 0; w.step(i) == nil; i++ {
-				select {
-				case <-l.stop:
-					return
-				default:
-				}
+			for i := 0; w.step(i) == nil && l.goesOn(writerPause); i++ {
 			}
 		})
 	}
 	return l
+}
+
+// These are the pauses between two steps of a load that has slowed down.
+const actorPause, writerPause = 50 * time.Millisecond, 250 * time.Millisecond
+
+// hurry lets the load run at full speed for a time, and slowly from then on. So a test that waits
+// for a timeout keeps changes under way without taking a processor. Long runs never slow down.
+func (l *load) hurry(d time.Duration) {
+	if os.Getenv("SCOUTFS_ROUNDS") == "" {
+		l.slowAt.Store(new(time.Now().Add(d * slowness)))
+	}
+}
+
+// goesOn reports whether the load takes another step, after the pause if it has slowed down.
+func (l *load) goesOn(pause time.Duration) bool {
+	if at := l.slowAt.Load(); at != nil && time.Now().After(*at) {
+		time.Sleep(pause)
+	}
+	select {
+	case <-l.stop:
+		return false
+	default:
+		return true
+	}
 }
 
 func (l *load) ended(err error) {

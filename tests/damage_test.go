@@ -131,6 +131,7 @@ func TestDamagedMetadata(t *testing.T) {
 	v := newVolume(t).mount()
 	v.damaged = true
 	l := v.begin("d", seed, nil)
+	l.hurry(2 * time.Second)
 	v.sh("cp -a " + filepath.Join(goRoot(t),
 		"src/net") + " net; for i in $(seq 300); do echo $i > f$i; setfattr -n user.a -v $i f$i; done; sync f1")
 	dir := openDir(t)
@@ -144,9 +145,7 @@ func TestDamagedMetadata(t *testing.T) {
 		}
 		for j, p := range []string{v.meta, v.data} {
 			base[i][j] = filepath.Join(dir, how+fmt.Sprint(j))
-			if out, err := command(limit, "cp", "--sparse=always", p, base[i][j]); err != nil {
-				t.Fatalf("cp: %v %s", err, out)
-			}
+			copyImage(t, p, base[i][j])
 		}
 	}
 	good := [2][][2]int64{goodBlocks(t, base[0][0]), goodBlocks(t, base[1][0])}
@@ -156,9 +155,7 @@ func TestDamagedMetadata(t *testing.T) {
 		c := *v
 		c.meta, c.data = filepath.Join(dir, "meta"), filepath.Join(dir, "data")
 		for j, p := range []string{c.meta, c.data} {
-			if out, err := command(limit, "cp", "--sparse=always", base[k][j], p); err != nil {
-				t.Fatalf("cp: %v %s", err, out)
-			}
+			copyImage(t, base[k][j], p)
 		}
 		what := fmt.Sprintf("round %d:%s", round,
 			damage(t, c.meta, good[k], rand.New(rand.NewPCG(seed, uint64(round)))))

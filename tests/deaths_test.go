@@ -153,6 +153,12 @@ func (d *death) round(seed uint64, n int, b *blow) {
 	noError(t, "create", os.WriteFile(victims[0].on(locked+"/lost"), nil, 0o644))
 	time.Sleep(time.Duration(20+d.rng.IntN(1000)) * time.Millisecond)
 
+	hurry := func() { // while the failure begins, when it ends, and when the others go on
+		for _, l := range loads {
+			l.hurry(time.Second)
+		}
+	}
+	hurry()
 	began, pids := time.Now(), make(map[*volume]int)
 	for _, v := range victims {
 		pids[v] = v.pid()
@@ -164,11 +170,13 @@ func (d *death) round(seed uint64, n int, b *blow) {
 	}
 	if b.lasts > 0 {
 		time.Sleep(b.lasts)
+		hurry()
 		for _, v := range victims {
 			b.heal(d.rack, v)
 		}
 	}
 	d.createOn(b, rest, locked, began)
+	hurry()
 	wg.Wait()
 	died := make(map[*volume]bool)
 	for _, v := range victims {

@@ -33,9 +33,7 @@ func goldenVolume(t *testing.T) *volume {
 		t.Skipf("the volume of the original is not there: %v", err)
 	}
 	dir := t.TempDir()
-	if out, err := command(limit, "tar", "--zstd", "-xSf", golden+"original-v2.tar.zst", "-C", dir); err != nil {
-		t.Fatalf("unpack: %v\n%s", err, out)
-	}
+	unpack(t, golden+"original-v2.tar.zst", dir)
 	find := func(name string) string {
 		m, _ := filepath.Glob(filepath.Join(dir, name))
 		n, _ := filepath.Glob(filepath.Join(dir, "*", name))

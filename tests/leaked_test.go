@@ -20,9 +20,7 @@ func TestLeakedInodes(t *testing.T) {
 		t.Skipf("the original's volume is not there: %v", err)
 	}
 	dir := openDir(t)
-	if out, err := command(limit, "tar", "--zstd", "-xSf", archive, "-C", dir); err != nil {
-		t.Fatalf("unpack: %v\n%s", err, out)
-	}
+	unpack(t, archive, dir)
 	v := &volume{
 		t: t, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"),
 		mnt: filepath.Join(dir, "mnt"), run: runDir,

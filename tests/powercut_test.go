@@ -62,9 +62,7 @@ func (p *player) image(paths [2]string, rng *rand.Rand) {
 	p.t.Helper()
 	how, torn := rng.IntN(4), rng.IntN(2) == 0
 	for i, path := range paths {
-		if out, err := command(limit, "cp", "--sparse=always", p.base[i], path); err != nil {
-			p.t.Fatalf("cp: %v %s", err, out)
-		}
+		copyImage(p.t, p.base[i], path)
 		pages := maps.Clone(p.durable[i])
 		for _, w := range keep(p.pending[i], how, rng) {
 			if torn && rng.IntN(8) == 0 && (i != 0 || w.num*pageSize >= smallBlocks) {
@@ -134,9 +132,7 @@ func powerCuts(t *testing.T, loops bool) {
 	dir := openDir(t)
 	base := [2]string{filepath.Join(dir, "meta"), filepath.Join(dir, "data")}
 	for i, p := range []string{v.meta, v.data} {
-		if out, err := command(limit, "cp", "--sparse=always", p, base[i]); err != nil {
-			t.Fatalf("cp: %v %s", err, out)
-		}
+		copyImage(t, p, base[i])
 	}
 	r := newRecorder(t, [2]string{v.meta, v.data})
 	v.meta, v.data = r.path(0), r.path(1)

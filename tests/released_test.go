@@ -34,10 +34,7 @@ func needReleased(t *testing.T, dir string) {
 func unpackVolume(t *testing.T, file, sub string, members ...string) *volume {
 	t.Helper()
 	dir := t.TempDir()
-	if out, err := command(limit,
-		"tar", append([]string{"--zstd", "-xSf", file, "-C", dir}, members...)...); err != nil {
-		t.Fatalf("unpack: %v\n%s", err, out)
-	}
+	unpack(t, file, dir, members...)
 	dir = filepath.Join(dir, sub)
 	v := &volume{t: t, meta: dir + "/meta", data: dir + "/data", mnt: dir + "/mnt", port: freePort(t), run: runDir}
 	noError(t, "mkdir", os.Mkdir(v.mnt, 0o755))

@@ -19,9 +19,7 @@ const storedDir = "testdata/volume/"
 func storedVolume(t *testing.T) *volume {
 	t.Helper()
 	dir := t.TempDir()
-	if out, err := command(limit, "tar", "--zstd", "-xSf", storedDir+"volume.tar.zst", "-C", dir); err != nil {
-		t.Fatalf("unpack: %v\n%s", err, out)
-	}
+	unpack(t, storedDir+"volume.tar.zst", dir)
 	v := &volume{
 		t: t, meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"), mnt: filepath.Join(dir, "mnt"),
 		port: freePort(t), run: runDir,
