@@ -189,13 +189,14 @@ func TestSubtreeMerge(t *testing.T) {
 	v := newVol(t, 2)
 	v.tx(func(tx *btree.Tx, s *format.Super) {
 		must(t, alloc.FillList(tx, &s.ServerMetaAvail[1], &s.MetaAlloc[0], 800, 800))
-		for a := range uint64(10) { // totals of 0, which have no effect
-			items := itemMap{}
-			for b := range uint64(59400) {
-				items[format.KeyTotl(a, b, 0)] = make([]byte, 16)
-			}
-			must(t, put(tx, &s.FSRoot, items, 5))
-		}
+		const each = 59400
+		it, n := btree.Item{Seq: 5, Val: make([]byte, 16)}, uint64(0) // totals of 0, which have no effect
+		_, err := tx.PutItems(&s.FSRoot, func() (*btree.Item, bool) {
+			it.Key = format.KeyTotl(n/each, n%each, 0)
+			n++
+			return &it, n <= 10*each
+		})
+		must(t, err)
 		s.Seq = 100
 	})
 	v.setSuper(func(s *format.Super) {

@@ -239,6 +239,7 @@ func TestBesideMerges(t *testing.T) {
 
 // small returns a volume whose main tree is one leaf, with a directory and what fill makes in it.
 func small(t *testing.T, o testvolume.Options, fill func(v *volume.Volume, dir format.Ino)) (d disks, leaf int64) {
+	o.MetaSize = 6 << 30 // the salvage reads a sector of each free block
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{Volume: testvolume.New(t, o), t: t, rng: rand.New(rand.NewPCG(1, 2))}
 		w.mount(1)

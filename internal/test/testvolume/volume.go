@@ -36,6 +36,7 @@ const (
 // Options of [New]. The zero value is the default.
 type Options struct {
 	Version  uint64 // of the format; default 2
+	MetaSize int64  // bytes; default 24 GiB
 	DataSize int64  // bytes; default 24 GiB
 }
 
@@ -62,7 +63,7 @@ type Volume struct {
 // New formats a volume and starts its server.
 func New(t testing.TB, o Options) *Volume {
 	t.Helper()
-	v := onDisks(t, simdisk.New(metaSize, simdisk.Options{Name: "meta"}),
+	v := onDisks(t, simdisk.New(cmp.Or(o.MetaSize, metaSize), simdisk.Options{Name: "meta"}),
 		simdisk.New(cmp.Or(o.DataSize, 24<<30), simdisk.Options{Name: "data"}))
 	_, err := mkfs.Format(v.Meta, v.Data, mkfs.Options{
 		Slots:   map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:12345")},
