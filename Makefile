@@ -66,16 +66,31 @@ RACE = -race -tags invariants -timeout 20m $(UNOPTIMIZED:%=-gcflags='%/...=-N -l
 PLAIN_CHECKER = -gcflags='scoutfs/check=-race=false -d=checkptr=0'
 
 # These run one goroutine at a time and have no invariants, so the run would repeat that of `make test`.
-SEQUENTIAL = ./server/membership ./internal/coherence ./internal/test/archtest
+SEQUENTIAL = ./server/membership ./internal/coherence ./internal/test/archtest $(NO_GOROUTINES)
+
+# TestNoGoroutines fails when one of these starts a goroutine.
+NO_GOROUTINES = ./archive/container ./archive/internal/progress ./archive/internal/sparse ./archive/internal/spill \
+	./internal/counters ./internal/daemon/lifecycle ./internal/explained ./internal/hostdir ./internal/latency \
+	./internal/lockstep ./internal/manpage ./internal/oomscore ./internal/printable ./internal/ratelog \
+	./internal/results ./internal/test/testenv ./internal/timescale
+
+# These tests run on one goroutine too, and take several times as long with the race detector. Those
+# that reach invariants get them, and the checks of pointers, in a run without it.
+SWEEPERS = ./btree ./quorum ./srch
+BTREE_SWEEPS = Faults|FaultsTall|Model|MergeModel|Mutations|NodeExercise|Subtree|SpliceRejects
+SWEEPS = ^Test($(BTREE_SWEEPS)|EveryState|BrokenRules|Wander|Shrink|Compaction|Height3)$$
 
 race: race-clusters race-others ## the same with the race detector and invariants: a C compiler
 
 race-clusters race-others: export CGO_ENABLED = 1
+race-clusters race-others: export GORACE += atexit_sleep_ms=0
 race-clusters:
 	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -cpu 1 $(CLUSTERS)
 
 race-others:
-	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(patsubst ./%,-e scoutfs/%,$(CLUSTERS) $(SEQUENTIAL)))
+	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(patsubst ./%,-e scoutfs/%,$(CLUSTERS) $(SEQUENTIAL) $(SWEEPERS)))
+	$(call gotest,race-sweepers) $(RACE) -skip '$(SWEEPS)' $(SWEEPERS)
+	CGO_ENABLED=0 $(call gotest,invariants) -tags invariants -gcflags=scoutfs/...=-d=checkptr -run '$(SWEEPS)' ./btree ./srch
 
 check: lint race ## the linters and the race detector on all packages
 
