@@ -97,8 +97,7 @@ func TestPrograms(t *testing.T) {
 		v.t = t
 		v.sh("cp -a " + filepath.Join(goRoot(t), "src/go/ast") + " .; mkdir hello; cd hello; printf 'package main\n" +
 			"func main() { println(42) }\n' > main.go; go mod init hello; " +
-			"GOGC=400 GOCACHE=$PWD/cache go build -gcflags='all=-N -l -dwarf=false' -ldflags=-w -o hello .; " +
-			"./hello 2>&1 | grep -x 42")
+			"GOGC=400 GOCACHE=$PWD/cache go build -gcflags='all=-N -l' -o hello .; ./hello 2>&1 | grep -x 42")
 	})
 	t.Run("sqlite", func(t *testing.T) {
 		v.t = t
