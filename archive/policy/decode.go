@@ -9,9 +9,9 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
-	"slices"
 	"sort"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pelletier/go-toml/v2"
@@ -119,13 +119,28 @@ func isSetting(t reflect.Type, key []string) bool {
 	case reflect.Map:
 		return isSetting(t.Elem(), key[1:])
 	case reflect.Struct:
-		lower := strings.ToLower(key[0])
-		return slices.ContainsFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool {
-			name := cmp.Or(f.Tag.Get("toml"), f.Name)
-			return strings.ToLower(name) == lower && f.IsExported() && name != "-" && isSetting(f.Type, key[1:])
-		})
+		field, ok := fieldsOf(t)[strings.ToLower(key[0])]
+		return ok && isSetting(field, key[1:])
 	}
 	return true // a destination, or a table in place of a value, which the decoder refuses
+}
+
+// knownFields has the results of fieldsOf.
+var knownFields sync.Map
+
+// fieldsOf returns the types of the settings in a struct, by their names in lower case.
+func fieldsOf(t reflect.Type) map[string]reflect.Type {
+	if fields, ok := knownFields.Load(t); ok {
+		return fields.(map[string]reflect.Type)
+	}
+	fields := make(map[string]reflect.Type)
+	for _, f := range reflect.VisibleFields(t) {
+		if name := cmp.Or(f.Tag.Get("toml"), f.Name); f.IsExported() && name != "-" {
+			fields[strings.ToLower(name)] = f.Type
+		}
+	}
+	knownFields.Store(t, fields)
+	return fields
 }
 
 var wrongType = regexp.MustCompile(`^cannot decode TOML .* (\S+)$`)

@@ -142,10 +142,13 @@ func parse(text []byte) (*Policy, error) {
 		return nil, fmt.Errorf("the file is longer than %d bytes", MaxSize)
 	}
 	var d document
-	for _, part := range [][]byte{[]byte(defaults), []byte(laterDefaults), text} {
-		if err := d.decode(part); err != nil {
+	for _, part := range []string{defaults, laterDefaults} {
+		if err := d.unmarshal([]byte(part)); err != nil {
 			return nil, err
 		}
+	}
+	if err := d.decode(text); err != nil {
+		return nil, err
 	}
 	p := d.policy()
 	p.Text = Redacted(string(text))

@@ -35,7 +35,7 @@ func Redacted(text string) string {
 		if e.kind != unstable.String {
 			return nil
 		}
-		b.WriteString(anyURL.ReplaceAllStringFunc(text[done:e.start], redactAddress))
+		b.WriteString(redactProse(text[done:e.start]))
 		if clean := redactAddress(e.value); clean != e.value {
 			b.WriteString(quote(clean))
 		} else {
@@ -44,7 +44,16 @@ func Redacted(text string) string {
 		done = e.end
 		return nil
 	})
-	return b.String() + anyURL.ReplaceAllStringFunc(text[done:], redactAddress)
+	return b.String() + redactProse(text[done:])
+}
+
+// redactProse removes the credentials from all URLs in a text. Most texts have none, and the
+// pattern is slow to find that out.
+func redactProse(text string) string {
+	if !strings.Contains(text, "://") {
+		return text
+	}
+	return anyURL.ReplaceAllStringFunc(text, redactAddress)
 }
 
 // redactAddress removes the credentials from a URL. Everything else comes back unchanged.

@@ -217,6 +217,21 @@ func (s Store) GetJSON(ctx context.Context, key string, v any) error {
 // Create starts an object, of unknown size if that is -1. end stores the object if it gets nil, and
 // otherwise drops it.
 func (s Store) Create(ctx context.Context, key string, size int64) (_ io.Writer, end func(error) error) {
+	room := int64(256 << 10)
+	if size >= 0 {
+		room = min(room, size+1) // a full buffer would be passed on before the end
+	}
+	w, finish := s.createUnbuffered(ctx, key, size)
+	buffered := bufio.NewWriterSize(w, int(room))
+	return buffered, func(err error) error {
+		if err == nil {
+			err = buffered.Flush()
+		}
+		return finish(err)
+	}
+}
+
+func (s Store) createUnbuffered(ctx context.Context, key string, size int64) (_ io.Writer, end func(error) error) {
 	dog := newWatchdog(ctx)
 	r, w := io.Pipe()
 	stored := make(chan error, 1)
@@ -234,11 +249,7 @@ func (s Store) Create(ctx context.Context, key string, size int64) (_ io.Writer,
 		r.CloseWithError(err)
 		stored <- err
 	}()
-	buffered := bufio.NewWriterSize(w, 256<<10)
-	return buffered, func(err error) error {
-		if err == nil {
-			err = buffered.Flush()
-		}
+	return w, func(err error) error {
 		w.CloseWithError(env.Wrap(err, "abandoned")) // never io.EOF
 		return env.First(err, <-stored)
 	}
@@ -246,6 +257,6 @@ func (s Store) Create(ctx context.Context, key string, size int64) (_ io.Writer,
 
 // PutJSON stores a value as an object.
 func (s Store) PutJSON(ctx context.Context, key string, v any) error {
-	w, end := s.Create(ctx, key, -1)
+	w, end := s.createUnbuffered(ctx, key, -1) // the encoder writes once
 	return end(json.NewEncoder(w).Encode(v))
 }
