@@ -195,13 +195,15 @@ func tear(rng *rand.Rand, before, after *sector) *sector {
 func (d *Disk) Corrupt(off int64, n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for at := off; at < off+int64(n); at++ {
+	for at, end := off, off+int64(n); at < end; {
 		num := at / sectorSize
 		var s sector
 		if cur := d.currentLocked(num); cur != nil {
 			s = *cur
 		}
-		s[at%sectorSize] ^= 0xff
+		for ; at < min(end, (num+1)*sectorSize); at++ {
+			s[at%sectorSize] ^= 0xff
+		}
 		d.durable[num] = &s
 		delete(d.pending, num)
 	}
