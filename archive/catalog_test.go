@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/format"
+	"scoutfs/internal/invariants"
 )
 
 const sampleEntry = `{"ino":2,"seq":3,"links":[{"dir":1,"path":"a%FF"}],"mode":33188,"size":5,"version":1,` +
@@ -34,12 +35,16 @@ func decodedInodes(t *testing.T, packed io.Reader, count int64) (inos []int64, _
 
 func TestDumpReaderHasLimits(t *testing.T) {
 	// Frames can follow each other, so a long line costs little to make.
-	piece := packDump(bytes.Repeat([]byte("AAAA"), 1<<18))
-	long := slices.Concat(packDump([]byte(`{"ino":7,"target":"`)), bytes.Repeat(piece, 257), packDump([]byte("\"}\n")))
+	piece, pieces, want := packDump(bytes.Repeat([]byte("AAAA"), 1<<18)), 257, []int64{-7, -8, -9, 2}
+	if invariants.Enabled { // the race detector would need gigabytes for a line beyond the limit
+		pieces, want[0] = 1, 7
+	}
+	long := slices.Concat(packDump([]byte(`{"ino":7,"target":"`)), bytes.Repeat(piece, pieces),
+		packDump([]byte("\"}\n")))
 	many := packDump([]byte(`{"ino":8,"copies":[` + strings.Repeat("0,", 5<<20) + "0]}\n"))
 	rest := packDump([]byte("{\"ino\":9,\"size\":-1}\n" + sampleEntry))
 	inos, err := decodedInodes(t, bytes.NewReader(slices.Concat(long, many, rest)), 4)
-	if err != nil || !slices.Equal(inos, []int64{-7, -8, -9, 2}) {
+	if err != nil || !slices.Equal(inos, want) {
 		t.Errorf("got %v, %v", inos, err)
 	}
 	for _, count := range []int64{1, 3} {

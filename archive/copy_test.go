@@ -22,6 +22,8 @@ import (
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
+	"scoutfs/internal/invariants"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 
@@ -436,8 +438,8 @@ func TestHugeSizesWrapNoTotal(t *testing.T) {
 func TestDeepDirectories(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.addRule("path = \"scratch\"\nno_archive = true")
-		const levels = 300
-		deep := strings.Repeat(strings.Repeat("d", 255)+"/", levels) // more than the 64 KiB that INO_PATH tells
+		levels := testenv.Bulk(300) // all of them take more than the 64 KiB that INO_PATH tells
+		deep := strings.Repeat(strings.Repeat("d", 255)+"/", levels)
 		w.Write("scratch/"+deep+"f", []byte("f"))
 		w.run(runNow)
 		if s := w.status().States[NoArchive-1]; s.Files != 1 || objectBytes(w.store1) > levels*6000 {
@@ -452,7 +454,11 @@ func TestDeepDirectories(t *testing.T) {
 
 func TestTooManyXattrs(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		const count = inode.MaxMetadata/format.MaxXattrValue + 10
+		count := inode.MaxMetadata/format.MaxXattrValue + 10
+		if invariants.Enabled { // each byte is slow
+			count = 10
+		}
+		isTooMany := count*format.MaxXattrValue > inode.MaxMetadata
 		w.addRule(`copies = [{ to = "copy1" }]`)
 		w.Write("f", []byte("f"))
 		w.SetXattr("f", "trusted.kept", "1")
@@ -460,14 +466,15 @@ func TestTooManyXattrs(t *testing.T) {
 			w.SetXattr("f", fmt.Sprint("user.", i), strings.Repeat("v", format.MaxXattrValue))
 		}
 		p := w.Process()
-		if err := failureOf(runIn(p, runNow)); err != nil || !strings.Contains(p.Log(), "leaves the rest out") {
+		err := failureOf(runIn(p, runNow))
+		if err != nil || strings.Contains(p.Log(), "leaves the rest out") != isTooMany {
 			t.Fatalf("%v; the log:\n%s", err, p.Log())
 		}
 		w.run(release("f"), stage("f"))
 		w.run(func(_ context.Context, a *Archive) (Report, error) {
 			f, err := a.inodes.Examine(w.Stat("f").Ino, inode.Whole)
-			if err == nil &&
-				(!f.IsPartial || f.Weight() > inode.MaxMetadata+4096 || f.Xattrs[0].Name != "trusted.kept") {
+			if err == nil && (f.IsPartial != isTooMany || f.Weight() > inode.MaxMetadata+4096 ||
+				f.Xattrs[0].Name != "trusted.kept") {
 				err = fmt.Errorf("%d xattrs take %d bytes", len(f.Xattrs), f.Weight())
 			}
 			return Report{}, err

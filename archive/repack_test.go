@@ -21,6 +21,8 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/format"
+	"scoutfs/internal/invariants"
+	"scoutfs/internal/test/testenv"
 )
 
 const aYear = 365 * 24 * time.Hour
@@ -82,6 +84,9 @@ func TestRepackUnderWrongClocks(t *testing.T) {
 		"dump ahead": {dump: aYear}, "dump behind": {dump: -aYear}, "repack ahead": {repack: aYear},
 		"dump behind, repack ahead": {dump: -aYear, repack: aYear, oneBoot: true},
 	} {
+		if invariants.Enabled && !c.oneBoot { // each case is slow, and runs one command at a time
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *world) {
 				boots := 0
@@ -249,7 +254,7 @@ func TestRepackAlwaysLeavesAWayBack(t *testing.T) {
 		if storeHolds(w.store1, contents("ballast", 100)) {
 			t.Error("the half-empty object stays")
 		}
-		for i, s := range moments {
+		for i, s := range moments[:testenv.Bulk(len(moments))] {
 			w.site.SetStore(store1, s)
 			h := w.emptyVolume(fmt.Sprint("restored", i))
 			if _, err := h.tryRestore(false, store1); err != nil { // deleted files may fail

@@ -15,6 +15,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/salvage"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/internal/test/testvolume"
 	"scoutfs/mkfs"
 )
@@ -55,7 +56,8 @@ func TestSalvage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i, leaf := range leavesOf(t, w.vol.Meta) {
+		leaves := leavesOf(t, w.vol.Meta)
+		for i, leaf := range leaves[:testenv.Bulk(len(leaves))] {
 			meta := w.vol.Meta.Clone()
 			meta.Corrupt(int64(leaf)<<format.LargeShift, format.LargeSize)
 			p, err := salvage.Prepare(t.Context(), meta, w.vol.Data, o)

@@ -159,7 +159,7 @@ func changeAtRandom(w *world, rng *rand.Rand, outside string) string {
 }
 
 func TestTarAfterRandomHistory(t *testing.T) {
-	for seed := range uint64(testenv.Size(3, 1)) {
+	for seed := range uint64(testenv.Bulk(3)) {
 		simulate(t, func(t *testing.T, w *world) {
 			w.site.PieceSize = piece
 			rng, outside, wasDir := rand.New(rand.NewPCG(seed, 0)), t.TempDir(), make(map[string]bool)

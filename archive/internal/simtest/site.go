@@ -318,8 +318,8 @@ func (r *request) read(ino format.Ino, off, n int64) ([]byte, error) {
 func (r *request) getXattr(ino format.Ino, name string) ([]byte, error) {
 	b := make([]byte, 512)
 	n, err := r.Getxattr(r.c, ino, name, b)
-	if err == syscall.ERANGE {
-		b = make([]byte, format.MaxXattrValue)
+	for err == syscall.ERANGE && len(b) < format.MaxXattrValue { // agents read the policy each second
+		b = make([]byte, min(8*len(b), format.MaxXattrValue))
 		n, err = r.Getxattr(r.c, ino, name, b)
 	}
 	if err != nil {
