@@ -219,7 +219,7 @@ func (s Store) GetJSON(ctx context.Context, key string, v any) error {
 func (s Store) Create(ctx context.Context, key string, size int64) (_ io.Writer, end func(error) error) {
 	room := int64(256 << 10)
 	if size >= 0 {
-		room = min(room, size+1) // a full buffer would be passed on before the end
+		room = min(room, size)
 	}
 	w, finish := s.createUnbuffered(ctx, key, size)
 	buffered := bufio.NewWriterSize(w, int(room))
