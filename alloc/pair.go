@@ -25,7 +25,7 @@ type Pair struct {
 	w            *block.Writer
 	avail, freed format.AllocList
 	ab, fb       *block.Block // the dirty heads, pinned; nil before Prepare
-	entries      []uint64     // of the last Prepare, kept for its memory
+	entries      []uint64     // of the last Prepare that sorted, kept for its memory
 }
 
 var (
@@ -159,16 +159,33 @@ func (p *Pair) Prepare() error {
 	if freed != nil {
 		defer freed.Release()
 	}
-	p.entries = append(append(p.entries[:0], plan.loose...), live(overlayList(plan.avail))...)
-	slices.Sort(p.entries)
+	entries := live(overlayList(plan.avail))
+	if len(plan.loose) > 0 || !ascending(entries) {
+		p.entries = append(append(p.entries[:0], plan.loose...), entries...)
+		slices.Sort(p.entries)
+		entries = p.entries
+	}
 	// sorted, so that all between are in range too
-	for _, e := range []uint64{p.entries[0], p.entries[len(p.entries)-1]} {
+	for _, e := range []uint64{entries[0], entries[len(entries)-1]} {
 		if err := checkEntry(p.c, e); err != nil {
 			return err
 		}
 	}
-	p.install(plan, freed, p.entries)
+	p.install(plan, freed, entries)
 	return nil
+}
+
+// ascending reports whether the entries of a list block are sorted, as each transaction leaves
+// them. It is not instrumented, because the race detector does not look at the memory of blocks.
+//
+//go:norace
+func ascending(entries []uint64) bool {
+	for i := 1; i < len(entries); i++ {
+		if entries[i] < entries[i-1] {
+			return false
+		}
+	}
+	return true
 }
 
 // planAvail finds the first block of the avail list that has enough entries
