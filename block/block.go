@@ -31,8 +31,8 @@ type Block struct {
 // Bytes is the block's 64 KiB. They are valid while the block is pinned. Only
 // the owner of the writer in which the block is dirty may change them.
 func (b *Block) Bytes() []byte {
-	if invariants.Enabled {
-		invariants.Check(b.refs.Load() > 0, "Bytes of block %d after its release", b.ref.Blkno)
+	if invariants.Enabled && b.refs.Load() <= 0 { // the arguments of a check that passes cost time
+		invariants.Check(false, "Bytes of block %d after its release", b.ref.Blkno)
 	}
 	return b.buf
 }
@@ -45,14 +45,17 @@ func (b *Block) Blkno() format.Blkno { return b.ref.Blkno }
 
 // Retain pins the block once more. The caller must have it pinned already.
 func (b *Block) Retain() {
-	n := b.refs.Add(1)
-	invariants.Check(n > 1, "Retain of block %d that is not pinned", b.ref.Blkno)
+	if b.refs.Add(1) <= 1 {
+		invariants.Check(false, "Retain of block %d that is not pinned", b.ref.Blkno)
+	}
 }
 
 // Release gives up one pin.
 func (b *Block) Release() {
 	n := b.refs.Add(-1)
-	invariants.Check(n >= 0, "Release of block %d that is not pinned", b.ref.Blkno)
+	if n < 0 {
+		invariants.Check(false, "Release of block %d that is not pinned", b.ref.Blkno)
+	}
 	if n == 0 {
 		b.free()
 		return

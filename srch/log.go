@@ -33,7 +33,7 @@ func AppendLog(t *btree.Tx, f *format.SrchFile, entries []format.SrchEntry) erro
 		if err != nil {
 			return fmt.Errorf("srch: append to log: %w", err)
 		}
-		n := fill(b, f, entries)
+		n := fill(b.Bytes(), f, entries)
 		b.Release()
 		entries = entries[n:]
 	}
@@ -41,7 +41,7 @@ func AppendLog(t *btree.Tx, f *format.SrchFile, entries []format.SrchEntry) erro
 }
 
 // fill appends as many entries to the dirty block b as may start in it.
-func fill(b *block.Block, f *format.SrchFile, entries []format.SrchEntry) int {
+func fill(b []byte, f *format.SrchFile, entries []format.SrchEntry) int {
 	for i := range entries {
 		if isFull(b) {
 			return i
@@ -52,13 +52,15 @@ func fill(b *block.Block, f *format.SrchFile, entries []format.SrchEntry) int {
 }
 
 // isFull reports whether no entry may start in data block b any more.
-func isFull(b *block.Block) bool { return overlayBlock(b).EntryBytes > format.SrchMaxStart }
+func isFull(b []byte) bool {
+	return format.Overlay[format.SrchBlock](b).EntryBytes > format.SrchMaxStart
+}
 
 // put appends an entry to the last data block of f, which is dirty and not full.
-func put(b *block.Block, f *format.SrchFile, e *format.SrchEntry) {
-	h := overlayBlock(b)
+func put(b []byte, f *format.SrchFile, e *format.SrchEntry) {
+	h := format.Overlay[format.SrchBlock](b)
 	at := format.SrchHdrSize + int(h.EntryBytes)
-	enc := AppendEntry(b.Bytes()[at:at:format.LargeSize], &h.Tail, e)
+	enc := AppendEntry(b[at:at:format.LargeSize], &h.Tail, e)
 	if h.EntryNr == 0 {
 		h.First, h.Last = *e, *e
 	} else {
@@ -121,7 +123,7 @@ func tailFull(c *block.Cache, f *format.SrchFile) (bool, error) {
 		return false, err
 	}
 	defer b.Release()
-	if isFull(b) {
+	if isFull(b.Bytes()) {
 		return true, nil
 	}
 	return false, checkTail(c, b)

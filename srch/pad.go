@@ -36,7 +36,7 @@ func (w *sortedWriter) pad(at int) {
 // which an entry may start, or at the last entry of a file that is too small to reach that offset.
 func (r *sortedReader) atStop() bool {
 	return r.in.Pos == format.SrchMaxStart ||
-		r.in.File.Blocks == 1 && r.in.Pos+r.size == uint64(overlayBlock(r.b).EntryBytes)
+		r.in.File.Blocks == 1 && r.in.Pos+r.size == uint64(len(r.enc))
 }
 
 // lengthen codes an entry in n bytes if it has fewer, by high bytes of zero. Readers take

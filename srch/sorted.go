@@ -14,7 +14,9 @@ type sortedWriter struct {
 	t *btree.Tx
 	f *format.SrchFile
 	o *CompactOptions
-	b *block.Block // the last one, pinned; nil: the next entry needs a new one
+
+	b   *block.Block // the last one, pinned; nil: the next entry needs a new one
+	buf []byte       // its bytes
 
 	last format.SrchEntry // not written yet, because an equal one may follow
 	held bool             // last is valid
@@ -47,15 +49,15 @@ func (w *sortedWriter) flush() error {
 			return err
 		}
 	}
-	at := int(overlayBlock(w.b).EntryBytes)
-	put(w.b, w.f, &w.last)
+	at := int(format.Overlay[format.SrchBlock](w.buf).EntryBytes)
+	put(w.buf, w.f, &w.last)
 	w.held = false
 	w.pad(at)
 	return nil
 }
 
 // full reports whether the next entry needs a new block.
-func (w *sortedWriter) full() bool { return w.b == nil || isFull(w.b) }
+func (w *sortedWriter) full() bool { return w.b == nil || isFull(w.buf) }
 
 // grow starts a data block. It pins nothing during Pause, which may write the dirty
 // blocks.
@@ -64,7 +66,9 @@ func (w *sortedWriter) grow() (err error) {
 	if err := w.o.Pause(); err != nil {
 		return err
 	}
-	w.b, err = newTail(w.t, w.f)
+	if w.b, err = newTail(w.t, w.f); err == nil {
+		w.buf = w.b.Bytes()
+	}
 	w.o.Counts.CompactDirtyBlock++
 	return err
 }
@@ -72,7 +76,7 @@ func (w *sortedWriter) grow() (err error) {
 func (w *sortedWriter) close() {
 	if w.b != nil {
 		w.b.Release()
-		w.b = nil
+		w.b, w.buf = nil, nil
 	}
 }
 
@@ -82,6 +86,7 @@ type sortedReader struct {
 	c    *block.Cache
 	in   *format.SrchInput
 	b    *block.Block // has the head; nil at the end of the file
+	enc  []byte       // the entries of b
 	size uint64       // of the head's encoding
 	head format.SrchEntry
 }
@@ -110,7 +115,7 @@ func (r *sortedReader) open(last *format.SrchEntry) error {
 // next moves on to the next entry.
 func (r *sortedReader) next() error {
 	r.in.Pos += r.size
-	if r.in.Pos < uint64(overlayBlock(r.b).EntryBytes) {
+	if r.in.Pos < uint64(len(r.enc)) {
 		return r.decode(&r.head)
 	}
 	r.in.Blk, r.in.Pos = r.in.Blk+1, 0
@@ -124,7 +129,8 @@ func (r *sortedReader) load() (err error) {
 		if r.b, err = readData(r.c, &r.in.File, r.in.Blk); err != nil {
 			return err
 		}
-		if overlayBlock(r.b).EntryNr > 0 {
+		if h := overlayBlock(r.b); h.EntryNr > 0 {
+			r.enc = r.b.Bytes()[format.SrchHdrSize:][:h.EntryBytes]
 			return r.decode(new(format.SrchEntry))
 		}
 		r.close()
@@ -135,8 +141,7 @@ func (r *sortedReader) load() (err error) {
 // decode sets the head to the entry at in.Pos. prev is the entry before it, to which the
 // coded differences refer.
 func (r *sortedReader) decode(prev *format.SrchEntry) error {
-	enc := r.b.Bytes()[format.SrchHdrSize:][:overlayBlock(r.b).EntryBytes]
-	e, n, err := DecodeEntry(enc[r.in.Pos:], prev)
+	e, n, err := DecodeEntry(r.enc[r.in.Pos:], prev)
 	if err != nil {
 		return corrupt(r.c, r.b.Blkno(), "entry at %d: %v", r.in.Pos, err)
 	}
@@ -155,7 +160,7 @@ func (r *sortedReader) unsorted(last *format.SrchEntry) error {
 func (r *sortedReader) close() {
 	if r.b != nil {
 		r.b.Release()
-		r.b = nil
+		r.b, r.enc = nil, nil
 	}
 }
 
