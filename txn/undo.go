@@ -25,7 +25,10 @@ const undoHdr = 2 + 32 + 8
 
 func (u *undoLog) add(kind, flags uint8, k *pkey, seq uint64, val []byte) {
 	at, n := len(u.b), undoHdr+len(val)
-	u.b = slices.Grow(u.b, n+2)[:at+n+2]
+	if cap(u.b) < at+n+2 {
+		u.b = slices.Grow(u.b, max(n+2, at)) // a large slice would grow by only a quarter
+	}
+	u.b = u.b[:at+n+2]
 	b := u.b[at:]
 	binary.LittleEndian.PutUint16(b[n:], uint16(n))
 	copy(b[undoHdr:], val)
