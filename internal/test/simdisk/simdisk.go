@@ -20,6 +20,7 @@ package simdisk
 
 import (
 	"fmt"
+	"hash/maphash"
 	"maps"
 	"math/rand/v2"
 	"sync"
@@ -35,7 +36,11 @@ const (
 	tornSize   = 512
 
 	maxVersions = 8 // of an unflushed sector that are remembered
+
+	recentSectors = 256
 )
+
+var recentSeed = maphash.MakeSeed()
 
 // sector is 4096 bytes. It never changes once it is in a map, so that clones
 // share it.
@@ -85,6 +90,8 @@ type Disk struct {
 	fault    func(FaultOp) error // +checklocks:mu
 	onWrite  func(FaultOp)       // +checklocks:mu
 	counters Counters            // +checklocks:mu
+
+	recent [recentSectors]*sector // +checklocks:mu; written lately, by the hash of their bytes
 }
 
 // New returns a disk of zeros. size is in bytes and a multiple of 4096.
@@ -241,7 +248,7 @@ func (d *Disk) readLocked(op *block.Op) {
 	}
 }
 
-// copyTo is hidden from the race detector like keep.
+// copyTo is hidden from the race detector, which need not follow sectors: they never change.
 //
 //go:norace
 func (s *sector) copyTo(dst *sector) { *dst = *s }
@@ -251,7 +258,7 @@ func (d *Disk) writeLocked(op *block.Op) {
 	d.counters.BytesWritten += int64(len(op.Buf))
 	for at := 0; at < len(op.Buf); at += sectorSize {
 		n := (op.Off + int64(at)) / sectorSize
-		versions := append(d.pending[n], keep((*sector)(op.Buf[at:]), d.currentLocked(n)))
+		versions := append(d.pending[n], d.keepLocked((*sector)(op.Buf[at:]), n))
 		d.pending[n] = versions[max(0, len(versions)-maxVersions):]
 	}
 }
@@ -259,20 +266,26 @@ func (d *Disk) writeLocked(op *block.Op) {
 // zeros are most of what is written to metadata blocks.
 var zeros sector
 
-// keep returns a sector that stays as now is. It takes new memory only if it has to.
-// Sectors never change, so the race detector need not follow the bytes.
-//
-//go:norace
-func keep(now, before *sector) *sector {
-	switch {
-	case *now == zeros:
+// keepLocked returns a sector that stays as now is, for the place n. It takes new memory only if it
+// has to: a block that is copied on write brings most of its sectors to another place unchanged.
+func (d *Disk) keepLocked(now *sector, n int64) *sector {
+	if now.equal(&zeros) {
 		return &zeros
-	case before != nil && *now == *before:
+	}
+	if before := d.currentLocked(n); now.equal(before) {
 		return before
 	}
-	s := *now
-	return &s
+	recent := &d.recent[maphash.Bytes(recentSeed, now[:])%recentSectors]
+	if !now.equal(*recent) {
+		*recent = new(sector)
+		now.copyTo(*recent)
+	}
+	return *recent
 }
+
+// equal compares strings, because the race detector follows a comparison of arrays even in a
+// function that is hidden from it.
+func (s *sector) equal(other *sector) bool { return other != nil && string(s[:]) == string(other[:]) }
 
 // flush makes all that is pending durable.
 func (d *Disk) flush() {
