@@ -59,14 +59,32 @@ func (w *logWriter) write(n int) {
 	ctx := w.t.Context()
 	for range n {
 		must(w.t, w.open(ctx))
-		add := make([]format.SrchEntry, 500+w.r.IntN(w.most))
+		add := w.draw()
 		for i := range add {
-			add[i] = format.SrchEntry{Hash: w.r.Uint64N(w.of) << 40, Ino: format.Ino(w.r.IntN(20)), ID: 1}
 			w.want.toggle(&add[i])
 		}
 		must(w.t, srch.AppendLog(w.tx, &w.lt.SrchFile, add))
 		must(w.t, w.commit(ctx, 1))
 	}
+}
+
+// draw returns the entries of a log file. Builds with invariants spend their time on each entry, so
+// they fill about as many blocks with a third of the entries, which are as long as can be.
+func (w *logWriter) draw() []format.SrchEntry {
+	n := 500 + w.r.IntN(w.most)
+	if !invariants.Enabled {
+		add := make([]format.SrchEntry, n)
+		for i := range add {
+			add[i] = format.SrchEntry{Hash: w.r.Uint64N(w.of) << 40, Ino: format.Ino(w.r.IntN(20)), ID: 1}
+		}
+		return add
+	}
+	add := make([]format.SrchEntry, n/3)
+	for i := range add {
+		x := rand.NewPCG(w.r.Uint64N(20*w.of/3), 0)
+		add[i] = format.SrchEntry{Hash: x.Uint64(), Ino: format.Ino(x.Uint64()), ID: x.Uint64()}
+	}
+	return add
 }
 
 // checkSrch checks the volume and that its search files say what they should.
@@ -572,7 +590,9 @@ func newDamaged(t *testing.T, phase uint8, list bool) *damaged {
 				must(t, m.l.CommitSrchCompact(t.Context(), &c))
 				d.block = c.MetaFreed.Ref.Blkno
 			}
-			return d
+			if d.block != 0 { // files of one block are freed without a read
+				return d
+			}
 		}
 		c, err = m.compact(c, 1)
 		must(t, err)
@@ -598,7 +618,11 @@ func (d *damaged) restart() {
 func (d *damaged) polls(long time.Duration) {
 	d.t.Helper()
 	ctx := d.t.Context()
-	for end := time.Now().Add(long); time.Now().Before(end); time.Sleep(10 * time.Second) {
+	pause := 10 * time.Second
+	if invariants.Enabled && long > time.Hour { // each question is slow
+		pause = 2 * time.Minute
+	}
+	for end := time.Now().Add(long); time.Now().Before(end); time.Sleep(pause) {
 		for _, m := range d.workers {
 			for failed := false; !failed; {
 				given, err := m.l.GetSrchCompact(ctx)

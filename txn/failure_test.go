@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/invariants"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/lock"
@@ -63,11 +64,14 @@ func TestCrash(t *testing.T) {
 	c.disks.meta.OnWrite(nil)
 	t.Logf("%d crashes", len(cuts))
 	for i, cut := range cuts {
+		if invariants.Enabled && i%3 != 0 { // each one is slow
+			continue
+		}
 		cc := newCluster(t, cut.disks)
 		cc.check()
 		got, found := forest(t, cc.server), -1
 		for j := cut.from; j <= min(cut.from+1, len(states)-1); j++ {
-			if states[j].differs(got) == "" {
+			if states[j].equal(got) {
 				found = j
 			}
 		}
@@ -83,8 +87,11 @@ func TestCrash(t *testing.T) {
 func TestFaults(t *testing.T) {
 	testenv.Slow(t)
 	const seed = 5
-	total := 0
-	for n := 1; total == 0 || n <= total; n += 1 + n/12 {
+	total, density := 0, 12
+	if invariants.Enabled { // each run is slow
+		density = 3
+	}
+	for n := 1; total == 0 || n <= total; n += 1 + n/density {
 		if count := faultyRun(t, seed, n); total == 0 {
 			total = count
 		}

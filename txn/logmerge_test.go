@@ -244,13 +244,14 @@ func randomLog(r *rand.Rand, keys, nr, seq uint64, valLen int) contents {
 
 // randomTree adds items to those of a filesystem tree.
 func randomTree(r *rand.Rand, fs contents, keys uint64, valLen int) {
+	val := string(make([]byte, valLen))
 	for n := range keys {
 		if n%16 == 0 {
 			fs[format.KeyTotl(n%5, 1, n%64)] = version{
 				seq: 1, val: string(format.Bytes(&format.Totl{Total: 1, Count: r.Uint64N(3)})),
 			}
 		} else if r.IntN(10) > 0 {
-			fs[format.KeyInode(format.Ino(n))] = version{seq: 1 + n%50, val: string(make([]byte, valLen))}
+			fs[format.KeyInode(format.Ino(n))] = version{seq: 1 + n%50, val: val}
 		}
 	}
 }

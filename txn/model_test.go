@@ -361,14 +361,21 @@ func (s *state) put(it *btree.Item) {
 
 // differs compares states; totals of zero are as good as none.
 func (s *state) differs(o *state) string {
-	a, b := s.clone(), o.clone()
-	for _, m := range []map[format.Key]format.Totl{a.totals, b.totals} {
-		maps.DeleteFunc(m, func(_ format.Key, v format.Totl) bool { return v == format.Totl{} })
-	}
-	if reflect.DeepEqual(a, b) { // far faster than cmp
+	if s.equal(o) {
 		return ""
 	}
-	return cmp.Diff(a, b, cmp.AllowUnexported(state{}))
+	return cmp.Diff(s.withoutZeros(), o.withoutZeros(), cmp.AllowUnexported(state{}))
+}
+
+// equal is far faster than cmp.
+func (s *state) equal(o *state) bool { return reflect.DeepEqual(s.withoutZeros(), o.withoutZeros()) }
+
+// withoutZeros returns a state that lacks the totals of zero, and shares all else with s.
+func (s *state) withoutZeros() *state {
+	c := *s
+	c.totals = maps.Clone(s.totals)
+	maps.DeleteFunc(c.totals, func(_ format.Key, v format.Totl) bool { return v == format.Totl{} })
+	return &c
 }
 
 func (w *world) expectForest(s *testServer) {

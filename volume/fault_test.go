@@ -40,7 +40,7 @@ func TestInjectedErrors(t *testing.T) {
 			})
 			// Metadata is read only once the volume has outgrown the caches, which may take longer.
 			steps := *stepsFlag / 2
-			for i := 0; i < testenv.Size(steps, steps/5) || f.failed == 0 && i < 10*steps; i++ {
+			for i := 0; i < testenv.Bulk(steps) || f.failed == 0 && i < 10*steps; i++ {
 				f.step()
 				if i%300 == 299 {
 					f.compareAll()

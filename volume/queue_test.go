@@ -26,8 +26,9 @@ func TestOrphanLists(t *testing.T) {
 	if !slices.Equal(got, []format.Ino{0, 1, 2}) || w.done() || !w.push(1) {
 		t.Errorf("took %d", got)
 	}
-	for range maxOrphans {
-		w.postpone(3, 2, 3)
+	inos := slices.Repeat([]format.Ino{3, 2, 3}, 1024) // the bound cuts one call short
+	for range maxOrphans / 1024 {
+		w.postpone(inos...)
 	}
 	if n := len(w.later); n != maxOrphans {
 		t.Errorf("%d inodes are postponed", n)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/volume"
 )
@@ -14,11 +15,19 @@ import (
 // of the index.
 func TestWalkUnstable(t *testing.T) {
 	w := newWorld(t, 2)
+	w.srv.Stop()
+	super := readSuper(t, w.meta)
+	super.Seq = format.LockGroup - 40
+	ok(t, block.WriteSuper(w.meta, super))
+	w.start()
 	m := w.mount(mountOptions{})
 	v := m.v()
 	for seq := uint64(0); seq < format.LockGroup+2; {
 		a, err := v.Setattr(root, format.RootIno, &volume.SetAttr{Valid: volume.SetMode, Mode: 0o755})
 		ok(t, err)
+		if seq == 0 && a.MetaSeq > format.LockGroup-4 {
+			t.Fatalf("the first transaction is %d, too near to the next group", a.MetaSeq)
+		}
 		if seq = a.MetaSeq; seq > format.LockGroup-4 {
 			list, err := v.WalkUnstable(root, volume.WalkEntry{Major: 1}, 10)
 			if want := []volume.WalkEntry{{Major: seq, Ino: format.RootIno}}; err != nil || !slices.Equal(list, want) {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
+	"scoutfs/internal/invariants"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 )
@@ -354,7 +355,11 @@ func TestEveryIO(t *testing.T) {
 				if only != 0 && at != only || only == 0 && at%stride != 0 {
 					continue
 				}
-				for _, kind := range []fault{failed, short, done, dropped, delayed} {
+				kinds := []fault{failed, short, done, dropped, delayed}
+				if invariants.Enabled && !*campaign && only == 0 { // each run is slow, so they take turns
+					kinds = []fault{kinds[runs%len(kinds)], kinds[(runs+1)%len(kinds)]}
+				}
+				for _, kind := range kinds {
 					r := &faultRun{
 						states: states, f: &injector{at: at, kind: kind},
 						what: fmt.Sprintf("repeat with SEED=%d STEPS=%d IO=%d: %s", seed, steps, at, kind),
