@@ -19,6 +19,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,6 +35,11 @@ const isolatedEnv = "SCOUTFS_TEST_ISOLATED"
 // testsPerCPU is how many tests run at once for each CPU, unless -parallel is given. Tests spend
 // most of their time waiting.
 const testsPerCPU = 3
+
+// crowdSlack is how late the timers of tests may expire when there are more tests than can run at
+// once. Each Go program wakes its monitor thread every 20 µs while it is busy, which takes a
+// seventh of the processor time in a virtual machine. A busy processor delays a timer far longer.
+const crowdSlack = 500 * time.Microsecond
 
 // longTests start first, so that none of them is left to run alone at the end.
 var longTests = []string{"TestHosts", "TestDifferential", "TestFenceByAgent", "TestDamagedMetadata", "TestPrograms"}
@@ -53,6 +59,11 @@ func runIsolated(dir string) (passed bool, err error) {
 	var mu sync.Mutex
 	passed = true
 	run := func(name string) {
+		if len(names) > parallelTests() {
+			runtime.LockOSThread() // a process inherits the slack of the thread that starts it
+			defer runtime.UnlockOSThread()
+			_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(crowdSlack), 0, 0, 0) // only saves time
+		}
 		out, err := runAlone(dir, "^"+name+"$/"+subtests)
 		mu.Lock()
 		defer mu.Unlock()
