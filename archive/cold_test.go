@@ -57,6 +57,28 @@ func TestColdDestination(t *testing.T) {
 	})
 }
 
+// TestUndeleteFromOldColdObject: no dump has seen the file, and its object has a file that is left.
+// The objects become cold before or after the guide is written.
+func TestUndeleteFromOldColdObject(t *testing.T) {
+	for _, atFirst := range []simtest.Condition{coldBucket, {Traits: coldBucket.Traits}} {
+		simulate(t, func(t *testing.T, w *world) {
+			w.store2.Set(atFirst)
+			w.writeText("kept", "kept")
+			w.writeText("gone", "gone")
+			w.run(runNow)
+			w.Remove("gone")
+			w.run(task("dump"))
+			w.store2.Set(coldBucket)
+			for _, key := range w.store1.Keys(destination.ObjectsPrefix) {
+				w.store1.Remove(key)
+			}
+			w.runWithoutFetch(undelete("gone"))
+			w.startAgent()
+			w.expectTexts("gone", "gone")
+		})
+	}
+}
+
 func TestVerifyMissesColdObject(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.store2.Set(coldBucket)

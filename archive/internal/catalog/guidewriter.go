@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -50,7 +51,7 @@ type hashedName struct {
 }
 
 // WriteGuide writes the guide of a dump that a destination has. It includes the objects that the
-// dump covers and that a search would otherwise have to read, unless they are cold.
+// dump covers and that a search would otherwise have to read, unless their indexes are cold.
 func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.Store, sum *Summary) error {
 	s := NewSource(e, uint64(sum.Fsid), new(env.Report))
 	defer s.Close()
@@ -71,7 +72,7 @@ func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.
 	}
 	isWanted := make(map[string]bool)
 	for _, at := range s.unguided(s.searched(true)) {
-		isWanted[at.Object] = !s.Objects[at].Cold
+		isWanted[at.Object] = !s.hasColdIndex(at)
 	}
 	start := time.Now()
 	for _, id := range slices.Backward(sum.Covered[name]) {
@@ -132,7 +133,9 @@ func (w *guideWriter) addObject(ctx context.Context, store destination.Store, o 
 	var offset int64
 	err := container.ReadIndex(o.Size, func(off, n int64) (_ []byte, err error) {
 		offset = off
-		index, err = store.Get(ctx, o.Key, off, n)
+		if index, err = store.GetWarm(ctx, o, off, n); errors.Is(err, fs.ErrNotExist) && !o.Cold {
+			index, err = store.Get(ctx, o.Key, off, n)
+		}
 		return index, err
 	}, func(fsid uint64, _ *container.Entry) error {
 		if fsid != uint64(w.Summary.Fsid) {

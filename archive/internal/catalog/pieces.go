@@ -167,11 +167,7 @@ func (s *Source) fetch(ctx context.Context, g *guide, p piece) ([]byte, error) {
 	if b := s.pieces.of[p.sum]; b != nil {
 		return b, nil
 	}
-	key := destination.DumpsPrefix + g.Summary.ID + EntriesSuffix
-	if p.object != "" {
-		key = destination.ObjectKey(p.object)
-	}
-	b, err := g.store.Get(ctx, key, p.offset, p.size)
+	b, err := s.get(ctx, g, p)
 	if err != nil {
 		return nil, err
 	}
@@ -183,4 +179,17 @@ func (s *Source) fetch(ctx context.Context, g *guide, p piece) ([]byte, error) {
 	}
 	s.pieces.of[p.sum], s.pieces.bytes = b, s.pieces.bytes+len(b)
 	return b, nil
+}
+
+// get reads a piece. It prefers a warm index, since an object may have become cold after the guide
+// was written.
+func (s *Source) get(ctx context.Context, g *guide, p piece) ([]byte, error) {
+	if p.object == "" {
+		return g.store.Get(ctx, destination.DumpsPrefix+g.Summary.ID+EntriesSuffix, p.offset, p.size)
+	}
+	o := s.Objects[destination.Place{Destination: g.destination, Object: p.object}]
+	if b, err := g.store.GetWarm(ctx, o, p.offset, p.size); isStalled(err) || err == nil && xxhash.Sum64(b) == p.sum {
+		return b, err
+	}
+	return g.store.Get(ctx, o.Key, p.offset, p.size)
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // A search asks the guides, and reads whole what they do not know: the dumps of the first release,
-// and the objects that are cold or newer than the last dump.
+// and the objects that have cold indexes or are newer than the last dump.
 
 // AddGuided is [Source.AddStore] for a search. It takes what it needs of each summary from the
 // guide, since a summary lists all objects. [Source.Begin] must follow the last call.
@@ -119,10 +119,10 @@ func (s *Source) EndAt(t time.Time) error {
 // maxDelay is how long after its entries were read an object is made at most.
 const maxDelay = 24 * time.Hour
 
-// isNeedless reports whether an object has only late entries. With wantsCopies it counts only if it
-// is cold: it may have the only copies that are left of older data.
+// isNeedless reports whether an object has only late entries. With wantsCopies it counts only if
+// its index is cold: it may have the only copies that are left of older data.
 func (s *Source) isNeedless(at destination.Place, wantsCopies bool) bool {
-	return !s.until.IsZero() && env.TimeOf(at.Object).Sub(s.until) > maxDelay && (!wantsCopies || s.Objects[at].Cold)
+	return !s.until.IsZero() && env.TimeOf(at.Object).Sub(s.until) > maxDelay && (!wantsCopies || s.hasColdIndex(at))
 }
 
 // isSearched reports whether the entries of an object count in a search.

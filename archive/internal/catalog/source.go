@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -43,6 +44,7 @@ type Source struct {
 	oldest      *Summary                       // of those that were read whole
 	generations map[destination.Place]int
 	failed      map[destination.Place]bool // objects whose index was reported as unreadable
+	hasWarm     map[destination.Place]bool // cold objects whose index can be read
 	mtimes      mtimeCache
 
 	until time.Time // the end of the source, or zero
@@ -73,7 +75,7 @@ func NewSource(e *env.Env, fsid uint64, r *env.Report) *Source {
 	return &Source{
 		Space: spill.New(e.Spill), env: e, report: r, fsid: fsid, stores: make(map[string]destination.Store),
 		Objects: make(map[destination.Place]objects.Info), failed: make(map[destination.Place]bool),
-		coveredBy: make(map[destination.Place]*Summary),
+		coveredBy: make(map[destination.Place]*Summary), hasWarm: make(map[destination.Place]bool),
 	}
 }
 
@@ -113,6 +115,16 @@ func (s *Source) add(ctx context.Context, name string, store destination.Store, 
 	list, err := store.List(ctx, destination.ObjectsPrefix)
 	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(list, func(o objects.Info) bool { return o.Cold }) {
+		indexes, err := store.List(ctx, destination.IndexesPrefix)
+		if err != nil {
+			return err
+		}
+		for _, o := range indexes {
+			id := strings.TrimPrefix(o.Key, destination.IndexesPrefix)
+			s.hasWarm[destination.Place{Destination: name, Object: id}] = !o.Cold
+		}
 	}
 	s.stores[name] = store
 	for _, o := range list {
@@ -224,12 +236,16 @@ func (s *Source) isOf(at destination.Place, first, last int) bool {
 	return first <= g && g <= last && !copier.HasEmptyIndex(at.Object)
 }
 
-// withoutOldCold leaves out the cold objects that the oldest dump refers to. They may be all of a
-// large archive, and each would be fetched whole on the chance that it also has a deleted file.
+// hasColdIndex reports whether the store must fetch an object before its index can be read.
+func (s *Source) hasColdIndex(at destination.Place) bool { return s.Objects[at].Cold && !s.hasWarm[at] }
+
+// withoutOldCold leaves out the objects with cold indexes that the oldest dump refers to. They may
+// be all of a large archive, and each would be fetched whole on the chance that it also has a
+// deleted file.
 func (s *Source) withoutOldCold(list []destination.Place) []destination.Place {
 	n := len(list)
 	list = slices.DeleteFunc(list, func(at destination.Place) bool {
-		return len(s.dumps) > 0 && s.Objects[at].Cold && s.dumps[0].Live[at.Destination][at.Object] > 0
+		return len(s.dumps) > 0 && s.hasColdIndex(at) && s.dumps[0].Live[at.Destination][at.Object] > 0
 	})
 	if n > len(list) {
 		s.env.Rare.Warn("cold", "cold objects are not searched for files that were deleted before the oldest dump: "+
