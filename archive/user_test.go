@@ -22,6 +22,7 @@ import (
 	"scoutfs/archive/internal/users"
 	"scoutfs/format"
 	"scoutfs/internal/client"
+	"scoutfs/volume"
 )
 
 // office is a world whose agent serves users through pipes. A user may read the files that it
@@ -196,6 +197,50 @@ func TestUserSeesAndChangesOnlyWhatItMay(t *testing.T) {
 		o.expectState(Released, "a1", "b-secret")
 		o.expectState(Releasable, "b-open")
 		o.expectState(Pending, "a-new")
+	})
+}
+
+// TestUserStagesWithinQuota: the owner of a file pays for its recall, and not the user that asks.
+func TestUserStagesWithinQuota(t *testing.T) {
+	inOffice(t, func(t *testing.T, o office) {
+		o.EditPolicy("by = []", `by = ["user"]`)
+		o.released("a1", "a2", "b1")
+		o.Chmod("b1", 0o644)
+		o.Do(".", func(v *volume.Volume, c *volume.Caller, _ format.Ino) error {
+			return v.AddQuotaRule(c, format.QuotaRule{
+				NameVal: [3]uint64{7701, 2, 1}, NameSource: [3]uint8{2: 2}, NameFlags: [3]uint8{2: format.QuotaSelect},
+				Limit: 6000, Prio: 1, Op: format.QuotaOpData,
+			})
+		})
+		time.Sleep(30 * time.Second) // until the totals show the release
+		o.serve(maxUserFiles)
+		stageAs := func(uid uint32, names ...string) Report {
+			u, p, err := o.submit(uid, names...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _ = o.try(runOnce) // Await tells the failures
+			r, err := u.Await(t.Context(), p, func(int64) {})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return r
+		}
+		if r := stageAs(1, "a1", "b1"); r.Files != 2 || r.Failed != 0 {
+			t.Errorf("within the quota: %+v", r)
+		}
+		time.Sleep(30 * time.Second) // each run is a new agent, which knows only the totals
+		if r := stageAs(1, "a2"); r.Files != 0 || r.Failed != 1 || !strings.Contains(r.Error, "release other files") {
+			t.Errorf("beyond the quota: %+v", r)
+		}
+		o.expectState(Released, "a2")
+		if r, err := o.user(1).Release(t.Context(), []string{"a1"}); err != nil || r.Files != 1 {
+			t.Fatalf("release: %+v, %v", r, err)
+		}
+		time.Sleep(30 * time.Second)
+		if r := stageAs(1, "a2"); r.Files != 1 || r.Failed != 0 {
+			t.Errorf("after a release: %+v", r)
+		}
 	})
 }
 
