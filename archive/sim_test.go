@@ -21,6 +21,7 @@ import (
 // The simulation of the archiver: see doc/testing.md#the-archiver.
 //
 //	simrun_test.go     the processes of a run
+//	simkinds_test.go   the kinds of destinations
 //	simsteps_test.go   what the administrator does
 //	simusers_test.go   the writers, and the model of their files
 //	simfaults_test.go  what happens at a call, and the rules that each call must keep

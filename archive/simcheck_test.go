@@ -59,7 +59,7 @@ func (s *simSnapshot) problem(format string, args ...any) {
 func (s *simSnapshot) mount(name string, vol *testvolume.Volume) *host {
 	site := simtest.NewSite(s.run.t)
 	site.SetStore(store1, s.stores[0].Clone())
-	site.SetStore(store2, s.stores[1].Clone())
+	site.SetStore(s.run.second, s.stores[1].Clone())
 	return newHost(s.run.t, site, name, vol)
 }
 
@@ -69,7 +69,7 @@ func (s *simSnapshot) check() {
 	s.checkRecall(h)
 	h.vol.Close()
 
-	from := []string{store2, store1}[:1+s.step%2] // the second destination has no rot, so it suffices
+	from := []string{s.run.second, store1}[:1+s.step%2] // the second destination has no rot, so it suffices
 	h = s.mount("restored", testvolume.New(s.run.t, testvolume.Options{}))
 	defer h.vol.Close()
 	if _, err := h.tryRestore(false, from...); err != nil { // files that have no copy yet count as failed

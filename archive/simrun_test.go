@@ -24,7 +24,7 @@ const simLease = 125 * time.Second
 
 // simCase says what one run of the simulation does.
 type simCase struct {
-	seed   uint64 // of the writers
+	seed   uint64 // of the writers, and of the kind of the second destination
 	isCalm bool   // the writers do no random operations, and the agents have time after each part of a step
 	faults []simFault
 	plant  func(*env.Env)   // breaks a rule in each process of the first volume; may be nil
@@ -42,6 +42,7 @@ type simRun struct {
 	simCase
 	t        *testing.T
 	world    *world
+	second   string // the address of the second destination
 	a, b     *simMachine
 	writers  []*simWriter
 	mounting env.Lock
@@ -141,9 +142,7 @@ func newSimRun(t *testing.T, c simCase) *simRun {
 		simCase: c, t: t, world: newWorld(t, testvolume.Options{}), a: new(simMachine), b: new(simMachine),
 		mounting: env.NewLock(1), paused: make(map[*simtest.Process]int), keepsDeleted: true,
 	}
-	if c.seed%2 == 0 {
-		r.world.store2.Set(simtest.Condition{Traits: coldBucket.Traits})
-	}
+	r.setSecondKind()
 	r.a.now.Store(r.world.host)
 	r.b.now.Store(r.world.another("second"))
 	r.uids.Store(1000)

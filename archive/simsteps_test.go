@@ -208,7 +208,7 @@ func (r *simRun) takeOverStep() {
 	for before := -1; before < r.countFired() && (before < 0 || failureOf(report, err) != nil); {
 		before = r.countFired()
 		p := r.process("restore", nil, heir)
-		report, err = restoreVolume(p.Ctx, p.Env, []string{store1, store2}, time.Time{}, true)
+		report, err = restoreVolume(p.Ctx, p.Env, []string{store1, r.second}, time.Time{}, true)
 		p.Kill()
 		r.locked(func() { r.notef("restore: %v", failureOf(report, err)) })
 	}

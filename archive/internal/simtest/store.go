@@ -37,6 +37,7 @@ type Condition struct {
 	Bandwidth int64         // bytes a second, for each transfer
 	Cold      time.Duration // how long Warm takes; with 0 no object is cold
 	Down      bool          // calls fail with ECONNREFUSED
+	Ordered   bool          // its objects are read best in the reverse order of their keys
 	Traits    traits.Traits
 	Hung      bool // calls wait until that changes, or their context is done
 }
@@ -126,7 +127,8 @@ func (s *Store) Clone() *Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return &Store{
-		objects: maps.Clone(s.objects), condition: Condition{Traits: s.condition.Traits}, changed: make(chan struct{}),
+		objects: maps.Clone(s.objects), changed: make(chan struct{}),
+		condition: Condition{Traits: s.condition.Traits, Ordered: s.condition.Ordered},
 	}
 }
 
@@ -313,6 +315,20 @@ func (c storeClient) Delete(ctx context.Context, key string) error {
 		delete(s.objects, key)
 		return nil
 	})
+}
+
+// Positions tells the order of a store that has one, as the program of a tape library does.
+func (c storeClient) Positions(ctx context.Context, prefix string, keys []string) (map[string]string, error) {
+	positions := make(map[string]string)
+	err := c.locked(ctx, "Positions", prefix, func(s *Store) error {
+		for i, key := range slices.Sorted(slices.Values(keys)) {
+			if s.condition.Ordered {
+				positions[key] = fmt.Sprintf("%09d", len(keys)-i)
+			}
+		}
+		return nil
+	})
+	return positions, err
 }
 
 // Retain implements [traits.Retainer].

@@ -1,0 +1,33 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"time"
+
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/internal/traits"
+)
+
+// simTape is the address of the second destination in the runs in which a program serves it.
+const simTape = "exec:tape"
+
+// setSecondKind lets the seed choose what the second destination is. The first one is a directory.
+func (r *simRun) setSecondKind() {
+	w := r.world
+	r.second = store2
+	if r.plant != nil { // a lock could hide the damage
+		return
+	}
+	switch r.seed % 4 {
+	case 0: // a bucket whose objects have not become cold yet
+		w.store2.Set(simtest.Condition{Traits: coldBucket.Traits})
+	case 1:
+		w.store2.Set(simtest.Condition{Bandwidth: 4 << 20, Cold: time.Second, Ordered: true, Traits: coldBucket.Traits})
+		r.second = simTape
+		w.site.SetStore(simTape, w.store2)
+		w.EditPolicy(`"`+store2+`"`, `"`+simTape+`"`)
+	case 2: // the locks are so short that some run out between two repacks
+		w.store2.Set(simtest.Condition{Traits: traits.Traits{Lock: 2 * time.Second}})
+	}
+}
