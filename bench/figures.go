@@ -100,7 +100,7 @@ var figureParts = []struct {
 	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix},
 	{"growth", (*figures).growth},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
-	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall},
+	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},
 	{"contention", (*figures).contention}, {"views", (*figures).views},
 }
 

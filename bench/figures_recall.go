@@ -10,6 +10,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"time"
+
+	"scoutfs/internal/procfs"
 )
 
 // recall measures an application that reads released small files one after the other.
@@ -38,8 +41,45 @@ func (f *figures) recall(ctx context.Context) error {
 			released/online, 0.25, "").
 			ratio("`grep -r` over released files", "the rate when they are online and in no cache", "/s",
 				each(s[0], rateOf), each(s[1], rateOf))
-		return nil
+		return a.firstBytes(ctx)
 	})
+}
+
+// firstBytes measures how much an agent fetches for an application that reads the start of a large
+// file.
+func (a *archiver) firstBytes(ctx context.Context) (err error) {
+	mib, path := a.size(1024, 64), filepath.Join(a.dir, "large")
+	a.sizes("a file of %s MiB", mib)
+	for _, argv := range [][]string{
+		{"dd", "if=/dev/urandom", "of=" + path, "bs=1M", fmt.Sprint("count=", mib), "conv=fsync"},
+		{a.Scoutfs, "archive", "run", "--now", a.dir}, {a.Scoutfs, "archive", "release", path},
+	} {
+		if err := runCommand(ctx, argv...); err != nil {
+			return err
+		}
+	}
+	agent := exec.CommandContext(ctx, a.Scoutfs, "archive", "run", a.dir)
+	if err := agent.Start(); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, agent.Process.Signal(os.Interrupt), agent.Wait()) }()
+	if err := runCommand(ctx, "head", "-c", "10", path); err != nil {
+		return err
+	}
+	time.Sleep(time.Second) // so that readahead counts
+	// This is all that the agent has read since it started, from any file.
+	counts, err := os.ReadFile(procfs.Process(agent.Process.Pid).Path("io"))
+	if err != nil {
+		return err
+	}
+	var fetched float64
+	if _, err := fmt.Sscanf(string(counts), "rchar: %f", &fetched); err != nil {
+		return fmt.Errorf("bytes that the agent has read: %w", err)
+	}
+	fetched /= 1 << 20
+	a.most("fetched for the first 10 bytes of a released file", number(fetched)+" MiB", "", fetched, 16, " MiB").
+		plain("data fetched for the first 10 bytes of the large file", "MiB")
+	return nil
 }
 
 // grep times a search on a new mount with an agent, after a command has released or staged the
