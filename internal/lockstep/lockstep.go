@@ -20,6 +20,7 @@ func (g *Group) Run(n int, task func(i int), serve func()) {
 		// Each task runs to its end, so none needs to be stopped.
 		waiting[i], _ = iter.Pull(func(yield func(struct{}) bool) {
 			g.yield = yield
+			growStack(i)
 			task(i)
 		})
 	}
@@ -42,4 +43,13 @@ func (g *Group) Wait() {
 	yield := g.yield
 	yield(struct{}{})
 	g.yield = yield
+}
+
+// growStack gives a new task the stack that it is going to need, while that is cheap. The runtime
+// would otherwise copy the stack several times, and adjust all its frames each time.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [6 << 10]byte
+	return frame[i%len(frame)]
 }

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -56,6 +57,8 @@ type builder struct {
 
 	last     format.Ino // that the note "restored" is known to cover
 	prepared int
+	home     format.Ino // of this member
+	homeSeen time.Time
 }
 
 func (m *Restorer) newBuilder(ctx context.Context, s *catalog.Source, r *env.Report) *builder {

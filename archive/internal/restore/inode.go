@@ -5,6 +5,7 @@ package restore
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -12,6 +13,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/format"
+	"scoutfs/internal/client"
 )
 
 const (
@@ -63,7 +65,7 @@ func (b *builder) reportXattrs(path string, lost error) {
 	}
 }
 
-// prepare makes an empty inode that only root can use.
+// prepare makes an empty inode that only root can reach.
 func (b *builder) prepare(e *container.Entry, parent *dir) (home format.Ino, tmp string, ino format.Ino, err error) {
 	v := b.env.Volume
 	if isDir(e) && parent.depth >= deepLevels {
@@ -71,16 +73,41 @@ func (b *builder) prepare(e *container.Entry, parent *dir) (home format.Ino, tmp
 		ino, err = b.prepareInPlace(parent.ino, tmp)
 		return parent.ino, tmp, ino, err
 	}
-	if home, err = b.worker.Home(); err != nil {
+	if home, err = b.findHome(); err != nil {
 		return 0, "", 0, err
 	}
 	b.prepared++ // a name that could not be removed must not stop the next inode
 	if tmp = fmt.Sprint("new-", b.prepared); e.Type() == unix.S_IFLNK {
 		ino, err = v.Symlink(home, tmp, string(e.Target))
 	} else {
-		ino, err = v.Mknod(home, tmp, e.Type()|0o600, e.Rdev)
+		ino, err = v.Mknod(home, tmp, firstMode(e), e.Rdev)
+	}
+	if err != nil {
+		b.homeSeen = time.Time{}
 	}
 	return home, tmp, ino, err
+}
+
+// findHome returns the directory of this member, which only root can enter. Another member takes
+// it away only after minutes of silence, so one look in a second suffices.
+func (b *builder) findHome() (_ format.Ino, err error) {
+	if time.Since(b.homeSeen) > time.Second {
+		now := time.Now()
+		if b.home, err = b.worker.Home(); err != nil {
+			return 0, err
+		}
+		b.homeSeen = now
+	}
+	return b.home, nil
+}
+
+// firstMode returns the mode with which an inode is made. For most files that saves a chmod. Other
+// users cannot write to a file before it is complete.
+func firstMode(e *container.Entry) uint32 {
+	if e.HasData() && xattrOf(e, accessACL) == nil {
+		return e.Mode & (unix.S_IFMT | 0o755)
+	}
+	return e.Type() | 0o600
 }
 
 // prepareInPlace makes a directory in a parent that a user may change at any time.
@@ -114,19 +141,27 @@ func (b *builder) prepareInPlace(parent format.Ino, name string) (format.Ino, er
 // have.
 func (b *builder) fill(ino format.Ino, e *container.Entry) (lost, _ error) {
 	v := b.env.Volume
+	var now client.Attrs // known only for a file with data
+	var err error
 	if e.Type() == unix.S_IFREG || isDir(e) {
-		if err := b.setData(ino, e); err != nil {
-			return nil, err
+		err = b.setData(ino, e)
+	}
+	if err == nil && e.HasData() {
+		if now, err = v.Attrs(ino); err == nil {
+			err = b.addCopies(ino, e, now.DataSeq)
 		}
 	}
-	if err := v.Chown(ino, e.UID, e.GID); err != nil { // first: it clears set-user-id and capabilities
+	if err == nil && (!e.HasData() || now.UID != e.UID || now.GID != e.GID) {
+		err = v.Chown(ino, e.UID, e.GID) // first: it clears set-user-id and capabilities
+	}
+	if err != nil {
 		return nil, err
 	}
 	mode := e.Mode & 0o7777
 	if xattrOf(e, accessACL) != nil {
 		mode &^= 0o77 // the ACL brings them back; without it they would admit other users than it does
 	}
-	if e.Type() != unix.S_IFLNK {
+	if e.Type() != unix.S_IFLNK && now.Mode != e.Type()|mode {
 		if err := v.Chmod(ino, mode); err != nil {
 			return nil, err
 		}
@@ -162,13 +197,10 @@ func (b *builder) setData(ino format.Ino, e *container.Entry) error {
 	if e.HasData() {
 		x.Flags = format.IocAttrSizeOffline
 	}
-	if err := v.SetAttrX(ino, x); err != nil || !e.HasData() {
-		return err
-	}
-	attrs, err := v.Attrs(ino)
-	if err != nil {
-		return err
-	}
+	return v.SetAttrX(ino, x)
+}
+
+func (b *builder) addCopies(ino format.Ino, e *container.Entry, dataSeq uint64) error {
 	if ino > b.last { // a dump must not stop below this inode
 		var last format.Ino
 		if err := b.state.Note("restored", &last); err != nil {
@@ -181,7 +213,7 @@ func (b *builder) setData(ino format.Ino, e *container.Entry) error {
 		b.last = last
 	}
 	for _, c := range e.Copies {
-		c.DataSeq = attrs.DataSeq
+		c.DataSeq = dataSeq
 		if err := b.inodes.AddCopy(ino, &c); err != nil {
 			return err
 		}
