@@ -26,6 +26,8 @@
 //     walk has found no use for it. It must also be covered by a dump that is older than
 //     keep_deleted, and be unused in that dump and all later ones, unless the destination is too
 //     full for a dump.
+//   - A head is written after all its segments. A segment is deleted only if no draft, intent or
+//     head names its set, and these are listed in the order in which they appear.
 //   - A view only proposes a release or a copy, and the mount decides. A dump opens its view after
 //     all mounts have committed what they had changed when the dump took its sequence number.
 //   - A repack records the objects that it is about to delete before it checks for an undelete, and

@@ -148,6 +148,7 @@ func newSimRun(t *testing.T, c simCase) *simRun {
 	r.uids.Store(1000)
 	r.world.site.PieceSize = 8 << 10
 	r.world.EditPolicy(`size = "256M"`, `size = "100K"`, `wait = "5m"`, `wait = "2s"`, `age = "4m"`, `age = "1s"`,
+		`# segment_size = "16G"`, `segment_size = "16K"`,
 		`min_age = "10m"`, `min_age = "3s"`, "\ncopies = ", "\nfixity = \"sha256\"\ncopies = ")
 	for i, m := range []*simMachine{r.a, r.b, r.b} {
 		dir := fmt.Sprint("w", i)

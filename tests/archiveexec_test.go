@@ -75,6 +75,9 @@ func TestArchiverProgram(t *testing.T) {
 		A release t; cold=../$(basename $(head -1 ../written)).cold; touch $cold
 		says '"cold[a-z_]*":1' A stage -n --json t
 		A verify . || :; test ! -e $cold; all released t; A dump .`)
+	a.do(cutInto + `cut_into 8K; random 20000 t/cut; cp -a t/cut ../want; A run --now .
+		rm -r ../plain; mkdir ../plain; (program=$SCOUTFS_DESTINATIONS_DIR/tape; cd ../plain; ` + recipe + `)
+		diff -r ../plain/t ../want; A release t/cut; A stage t/cut; cmp t/cut ../want/cut`)
 	a.replaceVolume()
 	a.do(`A restore --from exec:tape .`)
 	a.agent()

@@ -59,6 +59,7 @@ type Writer struct {
 	destination, id string
 	members         []member
 	pieceSize       int64
+	cut             *cut // nil unless the object is a head
 
 	tree         Tree
 	open         []openDir         // from the top down
@@ -155,6 +156,7 @@ func (w *Writer) member(h *tar.Header, data func(io.Writer) error) (off int64, _
 
 // contents writes what follows a header.
 func (w *Writer) contents(h *tar.Header, data func(io.Writer) error) (off int64, _ Sum, err error) {
+	defer w.beginData()()
 	off, sum := w.out.n, xxhash.New()
 	if err := data(io.MultiWriter(sum, &w.out)); err != nil {
 		return 0, 0, err
@@ -181,6 +183,9 @@ func (w *Writer) describe(suffix string, data func(io.Writer) error) (t trailer,
 // Close writes the index and the end.
 func (w *Writer) Close() error {
 	if err := w.writeAnchors(); err != nil {
+		return err
+	}
+	if err := w.writeCutHeader(); err != nil {
 		return err
 	}
 	if err := w.writePieces(); err != nil {

@@ -22,6 +22,12 @@ import (
 // document is the layout of the file.
 type document struct {
 	Policy
+	Objects struct {
+		Size        Size
+		Files       int
+		Wait        Duration
+		SegmentSize Size `toml:"segment_size"`
+	}
 	Maintenance struct {
 		KeepDeleted keepTime `toml:"keep_deleted"`
 		DumpEvery   Duration `toml:"dump_every"`
@@ -41,6 +47,8 @@ func (d *document) policy() *Policy {
 	to.DumpEvery, to.RepackEvery, to.DrillEvery = m.DumpEvery, m.RepackEvery, m.DrillEvery
 	to.VerifyEvery, to.VerifyRate = m.VerifyEvery, m.VerifyRate
 	p.ScrubEvery, p.ScrubRate = m.ScrubEvery, m.ScrubRate
+	o := &d.Objects
+	p.Objects.Size, p.Objects.Files, p.Objects.Wait, p.SegmentSize = o.Size, o.Files, o.Wait, o.SegmentSize
 	return p
 }
 

@@ -27,6 +27,9 @@ var defaults string
 // laterDefaults are the values of the settings that a new file only explains in comments: agents of
 // the first release refuse a file with a key that they do not know.
 const laterDefaults = `
+[objects]
+segment_size = "16G"
+
 [maintenance]
 scrub_every = "180d"
 scrub_rate = "20M"
@@ -70,6 +73,8 @@ type Policy struct {
 	// change its unnamed type, and break programs that spell the type out.
 	ScrubEvery Duration `toml:"-"`
 	ScrubRate  Size     `toml:"-"`
+	// SegmentSize is segment_size of [objects], for the same reason. A file with more data is cut.
+	SegmentSize Size `toml:"-"`
 }
 
 // Owners are the values of Quota.By, in the order of the sources of a quota rule.
@@ -172,6 +177,9 @@ func (p *Policy) validate() error {
 		return errors.New("there is no [[rule]]")
 	case p.Objects.Size.Bytes < 1 || p.Objects.Size.Bytes > 100<<30:
 		return errors.New("objects.size must be from 1 to 100G")
+	case p.SegmentSize.Bytes < 1 || p.SegmentSize.Bytes > 4<<40 ||
+		p.SegmentSize.Bytes%4096 != 0:
+		return errors.New("objects.segment_size must be a multiple of 4K, from 4K to 4T")
 	case p.Objects.Files < 1 || p.Objects.Files > 1_000_000:
 		return errors.New("objects.files must be from 1 to 1000000")
 	case !(0 <= r.Low && r.Low <= r.High && r.High <= 100):

@@ -140,7 +140,7 @@ func decodeEntry(line []byte, isWhole bool) (*container.Entry, error) {
 	case e.Ino == 0 || e.Size < 0:
 		err = errors.New("the entry describes no inode")
 	default:
-		return e, nil
+		return unalias(e), nil
 	}
 	var ino uint64
 	_, _ = fmt.Sscanf(string(line[:min(len(line), 32)]), `{"ino":%d,`, &ino)

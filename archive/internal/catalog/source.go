@@ -43,8 +43,9 @@ type Source struct {
 	coveredBy   map[destination.Place]*Summary // the first dump that says so
 	oldest      *Summary                       // of those that were read whole
 	generations map[destination.Place]int
-	failed      map[destination.Place]bool // objects whose index was reported as unreadable
-	hasWarm     map[destination.Place]bool // cold objects whose index can be read
+	failed      map[destination.Place]bool  // objects whose index was reported as unreadable
+	hasWarm     map[destination.Place]bool  // cold objects whose index can be read
+	segments    map[destination.Place]int64 // how many each head has
 	mtimes      mtimeCache
 
 	until time.Time // the end of the source, or zero
@@ -125,6 +126,9 @@ func (s *Source) add(ctx context.Context, name string, store destination.Store, 
 			id := strings.TrimPrefix(o.Key, destination.IndexesPrefix)
 			s.hasWarm[destination.Place{Destination: name, Object: id}] = !o.Cold
 		}
+	}
+	if err := s.countSegments(ctx, name, store, list); err != nil {
+		return err
 	}
 	s.stores[name] = store
 	for _, o := range list {
@@ -267,7 +271,7 @@ func (s *Source) readIndexes(ctx context.Context, list []destination.Place, fn f
 		err := s.stores[at.Destination].ReadIndex(ctx, s.Objects[at], func(fsid uint64, e *container.Entry) error {
 			defer lock.Acquire()()
 			if fsid == s.fsid {
-				fn(withMtimes(e))
+				fn(withMtimes(unalias(e)))
 			} else {
 				s.hasForeign = true
 			}

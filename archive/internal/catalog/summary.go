@@ -126,6 +126,7 @@ func ReadSummary(ctx context.Context, s destination.Store, id string) (*Summary,
 	if !sum.IsValid() {
 		return nil, fmt.Errorf("%v: %s is not the summary of a dump: %w", s, key, container.ErrDamaged)
 	}
+	sum.unalias()
 	sum.ID = id // the entries are beside the summary, whatever that says
 	return sum, nil
 }

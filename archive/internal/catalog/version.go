@@ -30,7 +30,7 @@ func withMtimes(e *container.Entry) *container.Entry {
 
 func (s *Source) has(c *container.Copy) bool {
 	_, ok := s.Objects[destination.PlaceOf(c)]
-	return ok
+	return ok && !s.lacksSegments(c)
 }
 
 // bestCopy returns a copy of the newest version that the stores have, or nil.

@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/pieces"
 	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/segment"
 	"scoutfs/archive/internal/sparse"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
@@ -43,7 +44,13 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 		return err
 	}
 	in := intent{Place: destination.Place{Destination: r.to, Object: r.env.NewID()}, member: r.worker.Name}
-	if items[0].isSparse {
+	var d *draft
+	if items[0].segmentSize > 0 {
+		if d, err = r.draftFor(ctx, s, items[0]); err != nil {
+			return err
+		}
+		in.Object = d.set.Head(in.Object)
+	} else if items[0].isSparse {
 		in.Object += container.SparseSuffix
 	}
 	if in.dir, err = r.dir.Sub(state.IntentsDir); err != nil {
@@ -64,11 +71,19 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 			func(it *item) bool { return it.err != nil }); len(items) == 0 {
 			return env.IgnoreGone(v.Remove(in.dir, in.name()))
 		}
-		err = r.writeObject(ctx, s, l, in.Place, items)
+		if d != nil {
+			err = r.writeSegmented(ctx, s, l, in.Place, items[0], d)
+		} else {
+			err = r.writeObject(ctx, s, l, in.Place, items)
+		}
 	}
-	isHuge := items[0].weight() >= r.dir.Policy().Objects.Size.Bytes
+	isHuge := d != nil || items[0].weight() >= r.dir.Policy().Objects.Size.Bytes
 	if isHuge && env.Is(err, unix.ENOSPC, unix.EDQUOT, unix.EFBIG) {
 		items[0].err = err // the destination may have room for all others, so it must not count as failing
+		if errors.Is(err, unix.EFBIG) {
+			items[0].err = fmt.Errorf("%w: set segment_size in [objects] of the policy below the destination's "+
+				"limit, and stop any agent of the release ce639c2", err)
+		}
 		return nil
 	}
 	if err != nil {
@@ -105,6 +120,9 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 		}
 	})
 	c.env.Add(r, env.Report{Objects: 1})
+	if len(items) == 1 && items[0].err == nil {
+		c.dropDrafts(in.Place)
+	}
 	return env.IgnoreGone(v.Remove(in.dir, in.name()))
 }
 
@@ -125,6 +143,11 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 		return err
 	}
 	items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.err != nil || it.copy == nil })
+	if segment.SetOf(at.Object) != "" && traits.TrustsUploads {
+		if info, err = s.StatData(ctx, at.Object); err != nil {
+			return err
+		}
+	}
 	if traits.TrustsUploads {
 		return c.trust(info, items)
 	}
@@ -138,7 +161,7 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 		if errors.Is(err, pieces.ErrBadTable) {
 			err = fmt.Errorf("%w: %w", err, container.ErrDamaged)
 		}
-		if err == nil {
+		if err == nil && !it.isReadBack {
 			_, err = from.Read(ctx, sparse.Discard, it.copy)
 		}
 		if ctx.Err() == nil {

@@ -36,15 +36,17 @@ const (
 // item is an inode on its way into an object.
 type item struct {
 	*inode.File
-	withData   bool
-	anyVersion bool            // the file may change while it is read
-	source     *container.Copy // of the data; nil: the file itself
-	layout     sparse.Map      // the ranges that have data
-	isSparse   bool            // the object gets only these
-	isLinked   bool            // its names are hard links to an earlier object, see tree.go
-	data       []byte          // of the ranges, if they were read ahead
-	copy       *container.Copy // that the object has
-	err        error           // why it is left out; ESTALE: the file has changed
+	withData    bool
+	anyVersion  bool            // the file may change while it is read
+	source      *container.Copy // of the data; nil: the file itself
+	layout      sparse.Map      // the ranges that have data
+	isSparse    bool            // the object gets only these
+	segmentSize int64           // 0 unless its data is cut
+	isReadBack  bool            // all its segments are verified
+	isLinked    bool            // its names are hard links to an earlier object, see tree.go
+	data        []byte          // of the ranges, if they were read ahead
+	copy        *container.Copy // that the object has
+	err         error           // why it is left out; ESTALE: the file has changed
 }
 
 // weight is about how many bytes the item takes in an object.
@@ -75,11 +77,12 @@ type round struct {
 
 	bytes       int64 // of items
 	memory      int
-	hasOldAgent *bool // nil until it matters
+	hasOldAgent *bool    // nil until it matters
+	streams     env.Lock // of segments
 }
 
 func (c *Copier) newRound(to string, report *env.Report) *round {
-	return &round{Copier: c, to: to, report: report, later: agenda{}}
+	return &round{Copier: c, to: to, report: report, later: agenda{}, streams: env.NewLock(segmentStreams)}
 }
 
 func (r *round) postpone(pause time.Duration, ino format.Ino) {
@@ -129,7 +132,9 @@ func (r *round) plan(ctx context.Context, from *destination.Fetcher, f *inode.Fi
 		it := &item{File: f, withData: action == writeData || action == writeEntry && needsAnchor(f, r.to)}
 		it.isLinked = !it.withData && f.HasData() && hasAnchor(f, r.to)
 		if it.withData {
-			it.err = r.chooseSource(ctx, from, it)
+			if it.err = r.chooseSource(ctx, from, it); it.err == nil {
+				it.err = r.chooseSegments(it)
+			}
 		}
 		if it.err != nil {
 			r.failed(it)
@@ -158,15 +163,20 @@ func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it 
 	if err != nil || holes < inode.MinHoles {
 		return err
 	}
+	isOld, err := r.isBesideOldAgent()
+	it.isSparse = !isOld || holes > maxStoredHoles
+	return err
+}
+
+func (r *round) isBesideOldAgent() (bool, error) {
 	if r.hasOldAgent == nil {
 		has, err := r.worker.HasOldAgent()
 		if err != nil {
-			return err
+			return false, err
 		}
 		r.hasOldAgent = &has
 	}
-	it.isSparse = !*r.hasOldAgent || holes > maxStoredHoles
-	return nil
+	return *r.hasOldAgent, nil
 }
 
 func (r *round) run(ctx context.Context) error {
@@ -211,7 +221,7 @@ func (r *round) split() (batches [][]*item) {
 		for _, it := range r.items {
 			switch {
 			case it.isSparse != kind.isSparse || it.isLinked != kind.isLinked:
-			case it.weight() >= limits.Size.Bytes:
+			case it.weight() >= limits.Size.Bytes || it.segmentSize > 0:
 				batches = append(batches, []*item{it})
 			default:
 				if last, size = append(last, it), size+it.weight(); size >= limits.Size.Bytes ||
@@ -256,6 +266,9 @@ func (r *round) failed(it *item) {
 		}
 		r.again = append(r.again, it)
 	case it.err == unix.ESTALE:
+		r.again = append(r.again, it)
+	case it.err == errRestart:
+		r.postpone(0, it.Ino)
 		r.again = append(r.again, it)
 	case it.err == inode.ErrNoCopy && it.Differs():
 		r.env.Fail(r.report,

@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/segment"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
@@ -26,7 +27,8 @@ func (s Store) Traits() traits.Traits { return traits.Of(s.raw) }
 
 // explainCold names the cause if an object is cold that was stored in a readable class.
 func explainCold(key string, err error) error {
-	if !errors.Is(err, objects.ErrCold) || strings.HasPrefix(key, ObjectsPrefix) {
+	if !errors.Is(err, objects.ErrCold) || strings.HasPrefix(key, ObjectsPrefix) ||
+		strings.HasPrefix(key, segment.Prefix) {
 		return err
 	}
 	return fmt.Errorf("%w; a lifecycle rule has moved it there: limit the rule to the prefix %s of this destination, "+

@@ -92,7 +92,7 @@ func (set *Set) NewFetcher() *Fetcher {
 
 // Announce says that a copy will be read.
 func (f *Fetcher) Announce(c *container.Copy) {
-	f.ends[PlaceOf(c)] = max(f.ends[PlaceOf(c)], endOf(c))
+	f.ends[dataOf(c)] = max(f.ends[dataOf(c)], endOf(c))
 	f.tables.announce(c)
 }
 
@@ -164,7 +164,7 @@ func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (sparse.Map, er
 // seek makes the next byte the first of a copy.
 func (f *Fetcher) seek(ctx context.Context, c *container.Copy) error {
 	f.Announce(c)
-	return f.seekTo(ctx, PlaceOf(c), sparse.Range{Off: c.Offset, End: endOf(c)}, f.ends[PlaceOf(c)], maxGap)
+	return f.seekTo(ctx, dataOf(c), sparse.Range{Off: c.Offset, End: endOf(c)}, f.ends[dataOf(c)], maxGap)
 }
 
 // seekTo makes the next bytes those of a range of an object. It drops up to gap bytes of the open
@@ -190,7 +190,7 @@ func (f *Fetcher) seekTo(ctx context.Context, at Place, r sparse.Range, until, g
 	}
 	s, err := f.set.Store(ctx, at.Destination)
 	if err == nil {
-		f.body, f.done, err = s.Open(ctx, ObjectKey(at.Object), f.pos, n)
+		f.body, f.done, err = s.openAt(ctx, at, f.pos, n)
 	}
 	if err != nil {
 		return f.failed(ctx, err)
@@ -215,8 +215,10 @@ func (f *Fetcher) fill(ctx context.Context, b []byte) error {
 				return err
 			}
 		}
-		switch {
+		switch open, isOpen := err.(openError); {
 		case err == nil || len(b) == 0:
+		case isOpen:
+			return f.failed(ctx, open.error)
 		case err == io.EOF:
 			return f.lost(ctx, fmt.Errorf("the object is too short: %w", unix.EIO))
 		case errors.Is(err, unix.EIO): // a bad sector: other copies in the object may be good

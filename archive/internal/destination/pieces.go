@@ -77,7 +77,7 @@ func (f *Fetcher) table(ctx context.Context, c *container.Copy) ([]byte, error) 
 // should precede [Fetcher.Read].
 func (f *Fetcher) CheckPieces(ctx context.Context, c *container.Copy) error {
 	if c.Pieces == (container.Span{}) {
-		return nil
+		return f.checkHead(ctx, c)
 	}
 	_, err := f.table(ctx, c)
 	return err
@@ -87,12 +87,15 @@ func (f *Fetcher) CheckPieces(ctx context.Context, c *container.Copy) error {
 // find the whole copy good.
 func (f *Fetcher) Pieces(ctx context.Context, c *container.Copy) (*pieces.Table, error) {
 	b, err := f.table(ctx, c)
+	if IsLost(err) && dataOf(c) != PlaceOf(c) { // the segments may have outlasted their head
+		return nil, pieces.ErrBadTable
+	}
 	if err != nil {
 		return nil, err
 	}
 	return pieces.Decode(b, c.Size, func(n int64) ([]byte, error) {
 		text := make([]byte, n)
-		return text, f.readRange(ctx, PlaceOf(c), c.Offset, text, env.SumOf(c.Offset, n), maxGap)
+		return text, f.readRange(ctx, dataOf(c), c.Offset, text, env.SumOf(c.Offset, n), maxGap)
 	})
 }
 
@@ -100,7 +103,7 @@ func (f *Fetcher) Pieces(ctx context.Context, c *container.Copy) (*pieces.Table,
 // call. A new request asks for the pieces below end, and if that is past the last piece, for the
 // announced copies too.
 func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *pieces.Table, i, end int) ([]byte, error) {
-	at, r := PlaceOf(c), t.Stored(i)
+	at, r := dataOf(c), t.Stored(i)
 	until, gap := c.Offset+t.Stored(min(end, t.Len())-1).End, int64(0)
 	if end > t.Len() {
 		until, gap = max(until, f.ends[at]), maxGap

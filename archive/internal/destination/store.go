@@ -20,6 +20,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/progress"
+	"scoutfs/archive/internal/segment"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/userinput"
 )
@@ -33,10 +34,18 @@ const (
 )
 
 // ObjectKey returns the key of an object.
-func ObjectKey(id string) string { return fmt.Sprintf("%s%.8s/%s.tar", ObjectsPrefix, id, id) }
+func ObjectKey(id string) string {
+	suffix := ".tar"
+	if segment.SetOf(id) != "" {
+		suffix = segment.HeadSuffix
+	}
+	return fmt.Sprintf("%s%.8s/%s%s", ObjectsPrefix, id, id, suffix)
+}
 
 // ObjectID undoes [ObjectKey].
-func ObjectID(key string) string { return strings.TrimSuffix(filepath.Base(key), ".tar") }
+func ObjectID(key string) string {
+	return strings.TrimSuffix(strings.TrimSuffix(filepath.Base(key), ".tar"), segment.HeadSuffix)
+}
 
 const (
 	// stallTime is how long a call to a store may make no progress, unless its context says

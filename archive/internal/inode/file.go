@@ -100,6 +100,9 @@ func (f *File) adoptGrowth() {
 // within the inode's life.
 func (f *File) Changed() time.Time { return time.Unix(min(max(f.Mtime[0], f.Crtime[0]), f.ctime), 0) }
 
+// Touched is when the contents or the attributes last changed.
+func (f *File) Touched() time.Time { return time.Unix(f.ctime, 0) }
+
 // Trust is how far a copy can be relied on.
 type Trust int
 

@@ -33,7 +33,7 @@ func (v *verifier) skipCold(ctx context.Context) error {
 		if _, ok := infos[c.Copy.Object]; ok {
 			continue
 		}
-		infos[c.Copy.Object], err = s.Stat(ctx, destination.ObjectKey(c.Copy.Object))
+		infos[c.Copy.Object], err = s.StatData(ctx, c.Copy.Object)
 		if env.Is(err, destination.ErrStalled) {
 			return err
 		}

@@ -91,6 +91,7 @@ func (p *repacker) deleteObjects(ctx context.Context, ids []string, d *doomed) e
 			return err
 		}
 		isOwn[id] = true
+		p.noteDeleted(id)
 		p.env.Add(p.report, env.Report{Objects: 1, Bytes: d.objects[id].Size})
 	}
 	return nil

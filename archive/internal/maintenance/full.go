@@ -77,6 +77,9 @@ func (p *repacker) makeRoom(ctx context.Context, full error) error {
 		if err := p.delete(ctx, &doomed{objects: byLoss[l]}); err != nil {
 			return err
 		}
+		if err := p.sweepSegments(ctx); err != nil {
+			return err
+		}
 		if err := p.list(ctx, p.target); err != nil {
 			return err
 		}
@@ -111,7 +114,7 @@ func (p *repacker) idleObjects(h *history) (map[string]objects.Info, error) {
 	usual := max(p.usualGap(), 2*min(p.dir.Policy().Maintenance.RepackEvery.Duration, 30*24*time.Hour))
 	passed := max(ages([]moment{old.At, note.At}, usual)[0], 0)
 	largest := slices.SortedFunc(maps.Keys(unused), func(x, y string) int {
-		return cmp.Or(cmp.Compare(unused[y].Size, unused[x].Size), cmp.Compare(x, y))
+		return cmp.Or(cmp.Compare(leastSize(unused[y]), leastSize(unused[x])), cmp.Compare(x, y))
 	})
 	idle := make(map[string]objects.Info)
 	for _, id := range largest[:min(len(largest), maxIdle)] {

@@ -87,6 +87,9 @@ func (n needs) retain(ctx context.Context, s destination.Store) error {
 	defer stop()
 	var mu sync.Mutex
 	var errs []error
+	if err := n.addSegments(ctx, s); err != nil {
+		errs = append(errs, err)
+	}
 	env.Parallel(slices.Sorted(maps.Keys(n)), func(_ int, key string) {
 		if ctx.Err() != nil {
 			return

@@ -27,6 +27,7 @@ type repacker struct {
 	isStored bool // the destination has the survey as a dump
 	isStill  func() error
 	report   *env.Report
+	deleted  map[string]bool // the heads that this repack has deleted
 }
 
 // repack deletes the dumps and objects that are not needed any more, and copies the files of
@@ -55,6 +56,9 @@ func (p *repacker) run(ctx context.Context, dumpErr error) error {
 	if err := p.expire(ctx); err != nil {
 		return err
 	}
+	if err := p.sweepSegments(ctx); err != nil {
+		return err
+	}
 	if !p.isStored {
 		err := p.makeRoom(ctx, dumpErr)
 		if isFull(err) {
@@ -65,6 +69,9 @@ func (p *repacker) run(ctx context.Context, dumpErr error) error {
 			return err
 		}
 		if err := p.expire(ctx); err != nil {
+			return err
+		}
+		if err := p.sweepSegments(ctx); err != nil {
 			return err
 		}
 	}

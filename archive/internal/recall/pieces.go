@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/pieces"
 	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/segment"
 	"scoutfs/archive/internal/sparse"
 	"scoutfs/format"
 )
@@ -93,14 +94,22 @@ func (r *Recaller) stageCopy(ctx context.Context, from *destination.Fetcher, rc 
 	return p.stageAll(ctx)
 }
 
-// stageAll goes on after a bad piece: the next copy may have its damage elsewhere.
-func (p *pieceRecall) stageAll(ctx context.Context) (lost error) {
-	for i := 0; ; i++ {
+func (p *pieceRecall) stageAll(ctx context.Context) error {
+	if set := segment.SetOf(p.copy.Object); set != "" {
+		return p.stageSegments(ctx, set.Size())
+	}
+	return p.stageRange(ctx, 0, p.table.Len(), p.table.Len()+1)
+}
+
+// stageRange stages the pieces from first up to, and without, end. It goes on after a bad piece:
+// the next copy may have its damage elsewhere. until is for [destination.Fetcher.ReadPiece].
+func (p *pieceRecall) stageRange(ctx context.Context, first, end, until int) (lost error) {
+	for i := first; ; i++ {
 		var err error
-		if i, err = p.nextOffline(i); err != nil || i == p.table.Len() {
+		if i, err = p.nextOffline(i, end); err != nil || i == end {
 			return env.First(err, lost)
 		}
-		switch err := p.stagePiece(ctx, i, p.table.Len()+1); {
+		switch err := p.stagePiece(ctx, i, until); {
 		case destination.IsLost(err) && !errors.Is(err, unix.ENOENT):
 			lost = err
 		case err != nil:
@@ -198,14 +207,14 @@ func (p *pieceRecall) offlineIn(part sparse.Range, limit int) (m sparse.Map, _ e
 	return m, nil
 }
 
-// nextOffline returns the first piece from i on that is needed, or the number of pieces.
-func (p *pieceRecall) nextOffline(i int) (int, error) {
-	if i == p.table.Len() {
+// nextOffline returns the first piece from i on that is needed, or end.
+func (p *pieceRecall) nextOffline(i, end int) (int, error) {
+	if i == end {
 		return i, nil
 	}
-	m, err := p.offlineIn(sparse.Range{Off: p.table.Span(i).Off, End: p.file.Size}, 1)
+	m, err := p.offlineIn(sparse.Range{Off: p.table.Span(i).Off, End: p.table.Span(end - 1).End}, 1)
 	if len(m) == 0 {
-		return p.table.Len(), err
+		return end, err
 	}
 	return p.table.At(m[0].Off), err
 }

@@ -55,7 +55,7 @@ func (p *pass) objectSize(ctx context.Context, at destination.Place) (int64, err
 	if size, ok := p.sizes[at]; ok || p.errs[name] != nil {
 		return size, p.errs[name]
 	}
-	info, err := p.stores[name].Stat(ctx, destination.ObjectKey(at.Object))
+	info, err := p.stores[name].StatData(ctx, at.Object)
 	if env.Is(err, destination.ErrStalled) {
 		p.errs[name] = err
 	}

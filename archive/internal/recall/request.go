@@ -47,7 +47,7 @@ func (b Batch) Cold(ctx context.Context, destinations *destination.Set) (n int) 
 		}
 		s, err := destinations.Store(destination.Hasty(ctx), at.Destination)
 		if err == nil {
-			info, statErr := s.Stat(destination.Hasty(ctx), destination.ObjectKey(at.Object))
+			info, statErr := s.StatData(destination.Hasty(ctx), at.Object)
 			if err = env.Ignore(statErr, unix.ENOENT); info.Cold {
 				n++
 			}

@@ -106,6 +106,7 @@ var groups = []group{
 		"archive/internal/traits",
 		"archive/internal/sparse",
 		"archive/internal/pieces",
+		"archive/internal/segment",
 		"archive/internal/spill",
 		"archive/policy",
 		"archive/container",

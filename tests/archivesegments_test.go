@@ -1,0 +1,55 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+const cutInto = `cut_into() { sed -i "s|^# segment_size = .*|segment_size = \"$1\"|" $policy; }
+`
+
+// TestArchiverSegments also runs the recipe of the manual.
+func TestArchiverSegments(t *testing.T) {
+	page, err := os.ReadFile("../doc/archive.md")
+	noError(t, "read the manual", err)
+	_, recipe, _ := strings.Cut(string(page), "cd /srv/recovery/files\n")
+	recipe, _, _ = strings.Cut(recipe, "\n\n")
+	if !strings.Contains(recipe, "segments") {
+		t.Fatal("the manual has no recipe")
+	}
+	a := newArchiver(newVolume(t).mount())
+	a.do(cutInto + `cut_into 2M; mkdir -p t/d; random 9000001 t/d/big; ln t/d/big t/link; random 100 t/small
+		setfattr -n user.a -v b t/d/big; chown 7:8 t/d/big
+		random 2500000 t/sparse; dd if=t/link of=t/sparse bs=1M seek=9 count=2 status=none; truncate -s 20M t/sparse
+		A run --now .; says '^8$' sh -c 'ls ../one/segments | wc -l'
+		mv t/link t/renamed; ln t/renamed t/link; A run --now .; cp -a t ../want
+		mkdir ../plain; (cd ../plain; ` + strings.ReplaceAll(recipe, "/mnt/nas/archive", "../one") + `)
+		rm -r ../plain/.scoutfs-archive
+		diff -r ../plain/t ../want; diff <(cd ../want; describe d/big) <(cd ../plain/t; describe d/big)
+		test $(stat -c %b ../plain/t/sparse) -lt 20000
+		A release t; A verify .; A drill .; A stage t; diff -r t ../want`)
+	a.replaceVolume()
+	a.do(`A restore --from ../two .`)
+	a.agent()
+	a.do(`diff -r t ../want`)
+}
+
+// TestReleaseLeavesSegmentsAlone downgrades an archive that has segmented copies, and upgrades it.
+func TestReleaseLeavesSegmentsAlone(t *testing.T) {
+	old := releaseProgram(t)
+	a := newArchiver(newVolume(t).mount())
+	a.do(cutInto + `O() { ` + old + ` archive "$@"; }
+		cut_into 8K; random 30000 kept; random 30000 gone; cp kept gone ..; A run --now .; A release .
+		sed -i /^segment_size/d $policy; setting keep_deleted '"0"'; A run --now .
+		stored() { (cd ../one; ls segments/* objects/*/*.head); }; stored >../before
+		O run --now . || :; O verify .; O repack .; O repack .
+		says '^pending.*copy1[+]segments' O ls kept; all released kept gone
+		rm gone; stored | diff ../before -
+		setting keep_deleted '"30d"'; A repack .; A undelete gone; A stage .; cmp kept ../kept; cmp gone ../gone
+		O run --now .; O release .; O stage .; cmp kept ../kept; A verify .; O dump .`)
+}
