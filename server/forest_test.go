@@ -233,7 +233,11 @@ func (w *writer) item(seq uint64) btree.Item {
 	return it
 }
 
-func (w *writer) key(n uint64) format.Key { return format.KeyXattr(format.Ino(n), uint32(n), 1, 0) }
+func (w *writer) key(n uint64) format.Key { return itemKey(n) }
+
+// itemKey is that of the second part of an xattr. The checker would parse the value of a first
+// part, and describe what is wrong with each.
+func itemKey(n uint64) format.Key { return format.KeyXattr(format.Ino(n), uint32(n), 1, 1) }
 
 // bloom gives a log tree with items a bloom block that says that it may have everything.
 func (m *mount) bloom() error {

@@ -192,7 +192,7 @@ func (s *mergeScript) state() string {
 
 // keyName is the inode of a key, which are those of xattr items here.
 func keyName(k *format.Key) string {
-	switch own := format.KeyXattr(format.Ino(k.First), uint32(k.First), 1, 0); {
+	switch own := itemKey(k.First); {
 	case *k == format.Key{}:
 		return "the first"
 	case *k == format.KeyMax:
