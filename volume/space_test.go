@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/invariants"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/server"
 	"scoutfs/txn"
@@ -127,7 +128,11 @@ func TestMetadataFull(t *testing.T) {
 
 func testMetadataFull(t *testing.T) {
 	var merge atomic.Bool
-	w := newSized(t, 2, (lowMeta+2000)<<format.LargeShift, diskSize, func(o *server.Options) {
+	room := int64(2000)     // blocks
+	if invariants.Enabled { // each file is slow
+		room = 800
+	}
+	w := newSized(t, 2, (lowMeta+room)<<format.LargeShift, diskSize, func(o *server.Options) {
 		o.ForceMerge = func() bool { return merge.Swap(false) }
 	})
 	opts := mountOptions{txn: func(o *txn.Options) { o.MergePoll = time.Millisecond }}
