@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,7 +28,10 @@ type FenceOptions struct {
 	// Remedy is the command by which an administrator confirms that a mount is dead when it
 	// could not be fenced. May be nil.
 	Remedy func(format.Rid) string
-	Log    *slog.Logger // nil: none
+	// Stay is asked while a request has failed. If it returns true, the server keeps running and
+	// renews the request. Otherwise, or if Stay is nil, the server stops, so that another one tries.
+	Stay func(FenceStatus) bool
+	Log  *slog.Logger // nil: none
 }
 
 // FenceStatus is one request as others see it.
@@ -39,7 +43,8 @@ type FenceStatus struct {
 	Seen    bool // it was read, so an agent may be at work
 	// Answers says that the mount is back. It goes on unless the agent, which may have
 	// begun, succeeds.
-	Answers bool
+	Answers  bool
+	Failures int // how often an agent has failed, or has not answered in time
 }
 
 // FenceTable holds the fence requests of a mount's servers. It is safe for
@@ -53,6 +58,9 @@ type fencing struct {
 	timer   *time.Timer
 	ctx     context.Context // of the fencer
 	cancel  context.CancelFunc
+
+	failures int         // guarded by the mutex of the table
+	busy     atomic.Bool // the fencer runs
 }
 
 // NewFenceTable returns an empty table.
@@ -72,7 +80,7 @@ func (f *FenceTable) List() []FenceStatus {
 	list := make([]FenceStatus, 0, len(f.fences))
 	for rid, r := range f.fences {
 		q := f.table.Fence(rid)
-		s := FenceStatus{Request: r.Request, Created: r.created, Seen: q.Seen,
+		s := FenceStatus{Request: r.Request, Created: r.created, Seen: q.Seen, Failures: r.failures,
 			Fenced: f.table.State(rid) == membership.Fenced,
 			Error:  q.Answer == membership.Failed, Answers: q.Answer == membership.Responds}
 		s.Stalled = q.Stalled
@@ -116,10 +124,14 @@ func (f *FenceTable) Seen(rid format.Rid) { f.tell(rid, (*membership.Table).Fenc
 // proven reports whether the mount is known to be dead.
 func (m *members) proven(rid format.Rid) bool { return m.o.Proof != nil && m.o.Proof(rid) }
 
-// runFencer lets the fencer answer a request. It ends at the latest soon after the
-// request is removed.
+// runFencer lets the fencer answer a request, unless it is still at work. It ends at the latest
+// soon after the request is removed.
 func (m *members) runFencer(r *fencing) {
+	if m.o.Fencer == nil || r.busy.Swap(true) {
+		return
+	}
 	err := m.o.Fencer.Fence(r.ctx, r.Request)
+	r.busy.Store(false)
 	if err != nil && r.ctx.Err() == nil {
 		m.o.Log.Error("fencing failed: see scoutfs quorum-status", "rid", ridString(r.Rid), "err", err)
 	}
@@ -133,6 +145,24 @@ func (m *members) fenceExpired(r *fencing) {
 			"and see scoutfs quorum-status", "rid", ridString(r.Rid))
 	}
 	m.answered(r, false)
+}
+
+// givesUp reports whether the server has to stop because of a request. No server can serve its own
+// mount after it has lost it.
+func (s *Server) givesUp(r FenceStatus) bool {
+	stay := s.members.o.Stay
+	return r.Error && !r.Fenced && (stay == nil || r.Rid == s.o.Rid || !stay(r))
+}
+
+// renew lets agents try a failed request again.
+func (m *members) renew(r *fencing) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.fences[r.Rid] == r && m.table.FenceRenewed(r.Rid) {
+		r.timer.Reset(fenceTimeout)
+		m.touchLocked()
+		go m.runFencer(r)
+	}
 }
 
 // answered is called with the answer to a request, which may be over.
@@ -183,6 +213,10 @@ func (m *members) fenceLocked(a membership.Action) (later func()) {
 		return func() {}
 	case a.Kind == membership.FenceUrgent:
 		r.timer.Reset(fenceTimeout)
+	case a.Kind == membership.FenceFailed:
+		r.timer.Stop()
+		r.failures++
+		time.AfterFunc(min(time.Duration(r.failures)*renewStep, renewMax), func() { m.renew(r) })
 	case a.Kind != membership.FenceKept:
 		r.timer.Stop()
 	}
@@ -206,9 +240,7 @@ func (m *members) beginFence(r *fencing) {
 			"check the devices of its host")
 	}
 	log.Warn("mount is to be fenced: see scoutfs quorum-status if that lasts")
-	if m.o.Fencer != nil {
-		go m.runFencer(r)
-	}
+	go m.runFencer(r)
 }
 
 func (m *members) logFence(k membership.Kind, r *fencing) {
@@ -230,8 +262,8 @@ func (m *members) logFence(k membership.Kind, r *fencing) {
 			"and the server tries again in a minute. " +
 			"Or make sure that it cannot write any more, then run the command on the leader's host")
 	case membership.FenceFailed:
-		remedy.Error("mount could not be fenced: the next server tries again. " +
-			"Or make sure that it cannot write any more, then run the command on the leader's host")
+		remedy.Error("mount could not be fenced: the request is repeated. " +
+			"Or make sure that it cannot write any more, then run the command on this host")
 	}
 }
 

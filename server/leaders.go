@@ -34,8 +34,10 @@ func (s *Server) fenceLeaders(ctx context.Context) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-limit.C:
-			return fmt.Errorf("server: earlier leaders were not fenced within %s: %w", fenceWait,
-				context.DeadlineExceeded)
+			if s.members.o.Stay == nil {
+				return fmt.Errorf("server: earlier leaders were not fenced within %s: %w", fenceWait,
+					context.DeadlineExceeded)
+			}
 		case <-changed:
 		case <-time.After(suspectPoll):
 			s.members.prove()
@@ -74,7 +76,7 @@ func (s *Server) suspects(overdue func(quorum.Suspect) bool) (wait bool, err err
 		case r.Fenced:
 		case !ok:
 			s.members.eventOf(r.Rid, (*membership.Table).LeaderStopped)
-		case r.Error:
+		case s.givesUp(r):
 			return false, fmt.Errorf("server: earlier leader %s could not be fenced", ridString(r.Rid))
 		default:
 			wait = true

@@ -45,7 +45,7 @@ func (s *Server) reclaimNext() bool {
 		if s.ctx.Err() != nil {
 			return false
 		}
-		if r.Error {
+		if s.givesUp(r) {
 			s.fail(fmt.Errorf("server: mount %s could not be fenced (%s)", ridString(r.Rid), r.Reason))
 			return false
 		}

@@ -60,9 +60,9 @@ type Server struct {
 	rpc     *rpc.Server   // see net
 }
 
-// Start runs a server: it waits until earlier leaders are fenced, at most 15 seconds
-// after the request, reads the volume and begins to serve. ctx only bounds Start. The
-// server runs until Stop, or until it fails, which Done tells.
+// Start runs a server: it waits until earlier leaders are fenced, reads the volume and begins to
+// serve. Without [FenceOptions.Stay] it waits at most 15 seconds for a fence. ctx only bounds Start.
+// The server runs until Stop, or until it fails, which Done tells.
 // See doc/protocol.md#server-start.
 func Start(ctx context.Context, o Options) (*Server, error) {
 	s := newServer(o)

@@ -20,7 +20,6 @@ type world struct {
 	mounts    []real
 	recovery  bool // the server has mounts to wait for
 	held      bool // requests for open inodes may wait for AllGreeted
-	failed    bool // a mount could not be fenced: the server has to stop
 	completed int  // RecoveryComplete was returned so often
 }
 
@@ -34,6 +33,7 @@ type real struct {
 	silent     bool // it has not responded since it was to be fenced
 	hung       bool // nor have its devices
 	seen       bool // an agent may be at work
+	failed     bool // the agent has failed, and the request was not renewed
 	waits      int  // farewells without an answer
 	link       link
 	greeting   bool // the server is answering its first greeting
@@ -76,10 +76,11 @@ func (w *world) clone() *world { return new(scratch).set(w) }
 
 // appendKey appends all that has an effect on what may follow.
 func (w *world) appendKey(b []byte) []byte {
-	b = append(b, byte(w.completed), bits(w.held, w.failed, w.t.recovery))
+	b = append(b, byte(w.completed), bits(w.held, w.t.recovery))
 	for i, r := range w.mounts {
 		b = append(b, bits(r.item, r.mustGreet, r.mustReport, r.asked, r.fenced, r.released, r.probed, r.watched),
-			bits(r.tried, r.silent, r.hung, r.seen, r.greeting), byte(r.waits), byte(r.missed), byte(r.link))
+			bits(r.tried, r.silent, r.hung, r.seen, r.greeting, r.failed), byte(r.waits), byte(r.missed),
+			byte(r.link))
 		m := w.t.mounts[format.Rid(i+1)]
 		if m == nil {
 			b = append(b, 0xff)
@@ -261,7 +262,7 @@ func (x model) appendFenceEvents(list []event, i int) []event {
 	})
 	add("seen", func(w *world, m *real) string {
 		w.t.FenceSeen(rid)
-		m.seen = m.silent || m.hung || m.seen
+		m.seen = (m.silent || m.hung || m.seen) && !m.failed
 		return ""
 	})
 	add("fenced", func(w *world, m *real) string {
@@ -271,19 +272,30 @@ func (x model) appendFenceEvents(list []event, i int) []event {
 				return "a mount that responds is fenced"
 			}
 			m.fenced = true
+		} else if m.silent && m.item && !m.fenced {
+			return "the success of an agent is ignored"
 		}
 		return w.check(do)
 	})
 	add("not fenced", func(w *world, m *real) string {
 		do := w.t.FenceAnswered(rid, false)
-		w.failed = len(do) > 0 && do[0].Kind == FenceFailed
-		if w.failed && !m.silent {
-			return "the server stops because of a mount that responds"
+		if len(do) > 0 && do[0].Kind == FenceFailed {
+			if !m.silent || m.failed {
+				return "a request fails twice, or for a mount that responds"
+			}
+			m.failed = true
 		}
 		if len(do) > 0 {
 			m.hung, m.seen = false, false
 		}
 		return w.check(do)
+	})
+	add("renewed", func(w *world, m *real) string {
+		if w.t.FenceRenewed(rid) != (m.failed && !m.fenced) {
+			return "a failed request is not renewed, or another one is"
+		}
+		m.failed = m.failed && m.fenced
+		return ""
 	})
 	return list
 }
@@ -351,7 +363,10 @@ func (x model) appendLivenessEvents(list []event, w *world, i int) []event {
 
 // responds notes that a response of the mount has arrived. It excuses no mount that is not
 // connected any more, or has to report its locks.
-func (r *real) responds() { r.silent = r.silent && (r.mustReport || r.link != up) }
+func (r *real) responds() {
+	r.silent = r.silent && (r.mustReport || r.link != up)
+	r.failed = r.failed && r.silent
+}
 
 // votes reports whether a member can take part in an election, as far as the server knows.
 func (r *real) votes() bool {
@@ -509,9 +524,6 @@ func TestEveryOrder(t *testing.T) {
 			push(x.start(known), origin{-1, event{name: "start with the set of mounts", arg: known}})
 		}
 		for at := 0; at < len(todo); at++ {
-			if todo[at].failed {
-				continue
-			}
 			events = x.appendEvents(events[:0], todo[at])
 			for _, e := range events {
 				w := next.set(todo[at])

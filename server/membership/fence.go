@@ -23,7 +23,7 @@ const (
 	NoRequest Answer = iota
 	Requested
 	Responds // the mount is back, and continues unless the agent succeeds
-	Failed
+	Failed   // until FenceRenewed; a late success or a response still counts
 )
 
 // Fence returns the fence request for a mount.
@@ -80,8 +80,7 @@ func (t *Table) request(do []Action, rid format.Rid, why Kind, stalled bool) []A
 // Dead.
 func (t *Table) Suspects() (rids []format.Rid) {
 	for _, rid := range t.list(func(m *mount) bool {
-		open := m.fence.Answer == Requested || m.fence.Answer == Responds
-		return !m.state.reclaiming() && (m.link == broken || m.state == Returning || open)
+		return !m.state.reclaiming() && (m.link == broken || m.state == Returning || m.fence.Answer != NoRequest)
 	}) {
 		if rid != t.own {
 			rids = append(rids, rid)
@@ -111,11 +110,13 @@ func (t *Table) FenceSeen(rid format.Rid) {
 func (t *Table) FenceAnswered(rid format.Rid, done bool) []Action {
 	m := t.mounts[rid]
 	switch {
-	case m == nil || m.state.reclaiming() || m.fence.Answer != Requested && m.fence.Answer != Responds:
+	case m == nil || m.state.reclaiming() || m.fence.Answer == NoRequest:
 		return nil
 	case done:
 		m.state = Fenced
 		return []Action{{FenceDone, rid}}
+	case m.fence.Answer == Failed:
+		return nil
 	case m.fence.Answer == Responds:
 		return t.withdraw(rid, m, FenceWithdrawn)
 	case m.fence.Stalled:
@@ -125,15 +126,26 @@ func (t *Table) FenceAnswered(rid format.Rid, done bool) []Action {
 	return []Action{{FenceFailed, rid}}
 }
 
+// FenceRenewed is the event that agents may try again to fence a mount. It returns false unless the
+// request has failed.
+func (t *Table) FenceRenewed(rid format.Rid) bool {
+	m := t.mounts[rid]
+	if m == nil || m.state.reclaiming() || m.fence.Answer != Failed {
+		return false
+	}
+	m.fence = Fence{Answer: Requested}
+	return true
+}
+
 // Responded is the event that a mount responds. Nothing of it was taken before it was fenced, so it
 // continues. A mount that has not reported its locks to a new server still has to.
 func (t *Table) Responded(rid format.Rid) []Action {
 	m := t.mounts[rid]
 	switch {
-	case m == nil || m.link != up || m.recovering() || m.state.reclaiming() || m.fence.Answer != Requested ||
-		m.fence.Stalled:
+	case m == nil || m.link != up || m.recovering() || m.state.reclaiming() || m.fence.Stalled ||
+		m.fence.Answer != Requested && m.fence.Answer != Failed:
 		return nil
-	case m.fence.Seen:
+	case m.fence.Seen && m.fence.Answer == Requested:
 		m.fence.Answer = Responds
 		return []Action{{FenceKept, rid}}
 	}

@@ -51,7 +51,7 @@ const (
 	FenceLost                      // a mount that does not respond has to be fenced
 	FenceUrgent                    // the server cannot continue without an answer any more
 	FenceDone                      // the mount is fenced: reclaim it
-	FenceFailed                    // the mount could not be fenced: the server has to stop
+	FenceFailed                    // the mount could not be fenced: renew the request, or stop the server
 	FenceDropped                   // the same, but only the mount's locks wait for it: the request ends
 	FenceWithdrawn                 // the mount responds: the request ends
 	FenceKept                      // the mount responds, but an agent may be at work
