@@ -48,10 +48,11 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 	s, addresses := new(setup), make(map[string]string)
 	var stores []destination.Store
 	var owners []storedPolicy
+	byName := make(map[string]destination.Store)
 	var stranger string
 	for _, name := range given.Names() {
 		address := given.Destinations[name]
-		store, m, err := destination.Open(ctx, a.env, address)
+		store, m, err := a.destinations.Open(ctx, address)
 		var o destination.Owner
 		if err == nil && m.Archive != "" {
 			o, _, err = store.Owner(ctx)
@@ -71,6 +72,7 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 		}
 		s.id, s.names, addresses[m.Destination] = m.Archive, append(s.names, m.Destination), address
 		stores, owners = append(stores, store), append(owners, storedPolicy{o.Policy, o.Since})
+		byName[m.Destination] = store
 	}
 	if s.id == "" {
 		return nil, nil
@@ -78,6 +80,9 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 	if stranger != "" { // it may be the mount point of an old destination
 		return nil, fmt.Errorf("%v is a destination of this volume, but %s is not: mount its disk, or leave it out "+
 			"and add it to the policy afterwards: %w", stores[0], stranger, unix.EEXIST)
+	}
+	if err := a.checkSources(ctx, byName, addresses); err != nil {
+		return nil, err
 	}
 	stored, err := a.newestPolicy(ctx, stores, owners)
 	if err != nil {

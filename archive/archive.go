@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -35,6 +36,9 @@ var ErrNoArchive = fmt.Errorf("the volume has no archive, 'scoutfs archive init 
 type Options struct {
 	Log      *slog.Logger      // default: discards
 	Progress func(bytes int64) // is told of file data that was processed, by any goroutine; may be nil
+	// KeyFile is the saved key of encrypted destinations. Init and Restore give it to the volume.
+	// An archive that is opened with it uses no other key.
+	KeyFile string
 }
 
 // Archive is the archive of a mounted volume. Its exported methods run one at a time.
@@ -55,11 +59,20 @@ func onHost(path string, o Options) (_ *env.Env, close func(), _ error) {
 		return nil, nil, fmt.Errorf("only root can work with an archive: run the command as root: %w",
 			explained.As(unix.EPERM))
 	}
+	keys, err := readKeyFile(o.KeyFile)
+	if err != nil {
+		return nil, nil, err
+	}
 	m, err := client.Open(path)
 	if err != nil {
 		return nil, nil, err
 	}
+	if dir, _ := filepath.Abs(filepath.Dir(o.KeyFile)); keys != nil && m.Contains(dir) {
+		m.Close()
+		return nil, nil, invalidf("%s is in the volume, and would be lost with it: name a copy elsewhere", o.KeyFile)
+	}
 	e := env.New(m, o.Log, o.Progress)
+	e.Keys = keys
 	e.OpenView = func(kind env.ViewKind) (*view.View, func(), error) { return openView(m, kind) }
 	return e, m.Close, nil
 }
@@ -128,6 +141,9 @@ func open(e *env.Env) (*Archive, error) {
 		err = whyNoArchive(e)
 	} else {
 		err = a.dir.LoadPolicy()
+	}
+	if err == nil && e.Keys != nil {
+		err = a.checkNamedKeys()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", e.Volume.Dir(), err)

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"scoutfs/archive/container"
@@ -17,8 +18,10 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/maintenance"
 	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
+	"scoutfs/internal/explained"
 )
 
 // Fault is something that keeps an archive from protecting or recalling files.
@@ -131,7 +134,21 @@ func (s *survey) agents(ctx context.Context) error {
 			failing[f.name] = f.err.Error()
 		}
 	}
+	for name, form := range p.Storage {
+		if !form.Encrypt {
+			continue
+		}
+		if _, err := s.destinations.Keys(); err != nil {
+			failing[name] = err.Error()
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(failing)) {
+		if strings.Contains(failing[name], explained.Text(sealed.ErrKey)) { // members publish only texts
+			s.add("archive_key_missing", "the key of destination "+name+" is missing or wrong, so it takes no copies "+
+				"and may serve no recalls: run 'scoutfs archive init --key FILE MOUNT' with the newest saved key",
+				"%s", failing[name])
+			continue
+		}
 		s.add("archive_destination_failing", "destination "+name+" fails: check it, and its address in the policy",
 			"%s", failing[name])
 	}

@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 )
@@ -26,12 +27,19 @@ import (
 //
 // If the volume has lost its state directory, Init takes up the archive that is at the addresses.
 func Init(ctx context.Context, path string, addresses []string, takeOver bool, o Options) (string, error) {
+	return InitWith(ctx, path, addresses, takeOver, Storage{}, o)
+}
+
+// InitWith is [Init] for destinations that are compressed or encrypted.
+func InitWith(
+	ctx context.Context, path string, addresses []string, takeOver bool, storage Storage, o Options,
+) (string, error) {
 	e, close, err := onHost(path, o)
 	if err != nil {
 		return "", err
 	}
 	defer close()
-	return initialize(ctx, e, absolute(addresses), takeOver)
+	return initializeWith(ctx, e, absolute(addresses), takeOver, storage)
 }
 
 // setup is what Init makes of a volume.
@@ -41,14 +49,16 @@ type setup struct {
 	names  []string // of the destinations to prepare
 }
 
-func initialize(ctx context.Context, e *env.Env, addresses []string, takeOver bool) (string, error) {
+func initializeWith(
+	ctx context.Context, e *env.Env, addresses []string, takeOver bool, storage Storage,
+) (string, error) {
 	a, err := newArchive(e)
 	if err != nil {
 		return "", err
 	}
 	var s *setup
 	if a.dir.ID == "" {
-		s, err = a.firstSetup(ctx, addresses, takeOver)
+		s, err = a.firstSetup(ctx, addresses, takeOver, storage.form())
 	} else {
 		s, err = a.nextSetup(addresses)
 	}
@@ -57,12 +67,18 @@ func initialize(ctx context.Context, e *env.Env, addresses []string, takeOver bo
 	}
 	stores := make(map[string]destination.Store)
 	for _, name := range s.names { // all are checked before anything is written
-		want := destination.Marker{Archive: s.id, Destination: name}
-		if stores[name], err = a.checkAddress(ctx, want, s.policy.Destinations[name]); err != nil {
+		if stores[name], err = a.checkAddress(ctx, s, name); err != nil {
 			return "", err
 		}
 	}
+	keys, err := a.prepareKeys(s, stores, storage)
+	if err != nil {
+		return "", err
+	}
 	if err := a.dir.SetUp(s.id, s.policy.Text); err != nil {
+		return "", err
+	}
+	if err := a.useKeys(keys); err != nil {
 		return "", err
 	}
 	a.dir.UsePolicy(s.policy) // a policy file that was there may have other addresses
@@ -79,7 +95,7 @@ func initialize(ctx context.Context, e *env.Env, addresses []string, takeOver bo
 }
 
 // firstSetup is for a volume that does not know an archive.
-func (a *Archive) firstSetup(ctx context.Context, addresses []string, takeOver bool) (*setup, error) {
+func (a *Archive) firstSetup(ctx context.Context, addresses []string, takeOver bool, form sealed.Form) (*setup, error) {
 	var p *policy.Policy
 	var err error
 	if len(addresses) > 0 {
@@ -99,6 +115,11 @@ func (a *Archive) firstSetup(ctx context.Context, addresses []string, takeOver b
 				"--take-over begins a new archive): %w", err)
 		}
 		if p, err = policyWithNewNames(addresses); err != nil {
+			return nil, err
+		}
+	}
+	if len(addresses) > 0 {
+		if p, err = withStorage(p, form); err != nil {
 			return nil, err
 		}
 	}
@@ -142,14 +163,22 @@ func absolute(addresses []string) (list []string) {
 	return list
 }
 
-func (a *Archive) checkAddress(ctx context.Context, want destination.Marker, address string) (destination.Store,
-	error) {
-	s, has, err := destination.Open(ctx, a.env, address)
+// checkAddress returns the store of a destination, in the form that it has or is to get.
+func (a *Archive) checkAddress(ctx context.Context, want *setup, name string) (destination.Store, error) {
+	address := want.policy.Destinations[name]
+	s, has, err := a.destinations.Open(ctx, address)
 	if err != nil {
 		return s, err
 	}
 	if err := destination.CheckOutside(a.env, address); err != nil {
 		return s, err
 	}
-	return s, env.Ignore(s.CheckMarker(has, want), objects.ErrNoMarker)
+	err = s.CheckMarker(has, destination.Marker{Archive: want.id, Destination: name})
+	switch {
+	case errors.Is(err, objects.ErrNoMarker):
+		return a.destinations.Sealed(s, sealed.Form(want.policy.Storage[name])), nil
+	case err != nil:
+		return s, err
+	}
+	return s, s.CheckForm(want.policy, name)
 }

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
@@ -32,7 +33,13 @@ import (
 func LastKnown(
 	ctx context.Context, addresses []string, fsid uint64, exist []format.Ino, mayExist func(format.Ino) bool, o Options,
 ) ([]*container.Entry, error) {
-	return lastKnown(ctx, env.New(nil, o.Log, o.Progress), absolute(addresses), fsid, exist, mayExist)
+	keys, err := readKeyFile(o.KeyFile)
+	if err != nil {
+		return nil, err
+	}
+	e := env.New(nil, o.Log, o.Progress)
+	e.Keys = keys
+	return lastKnown(ctx, e, absolute(addresses), fsid, exist, mayExist)
 }
 
 func lastKnown(
@@ -40,6 +47,7 @@ func lastKnown(
 	mayExist func(format.Ino) bool,
 ) ([]*container.Entry, error) {
 	a := &Archive{env: e, dir: new(state.Dir)}
+	a.destinations = destination.NewSet(e, a.dir)
 	from, err := a.openSources(ctx, addresses)
 	if err != nil {
 		return nil, err

@@ -79,6 +79,9 @@ func restoreVolume(
 	if err := a.dir.SetUp(from.id, text); err != nil {
 		return r, err
 	}
+	if err := a.dir.AddKeys(e.Keys); err != nil {
+		return r, err
+	}
 	if err := a.dir.SetNote(restoringAt, at); err != nil {
 		return r, err
 	}
@@ -154,7 +157,7 @@ func (from *sources) policy(e *env.Env, dump *catalog.Summary) (string, error) {
 func (a *Archive) openSources(ctx context.Context, addresses []string) (_ *sources, err error) {
 	from := &sources{id: a.dir.ID, stores: map[string]destination.Store{}, addresses: map[string]string{}}
 	for _, address := range addresses {
-		s, m, err := destination.Open(ctx, a.env, address)
+		s, m, err := a.destinations.Open(ctx, address)
 		if err != nil {
 			return nil, err
 		}
@@ -166,6 +169,9 @@ func (a *Archive) openSources(ctx context.Context, addresses []string) (_ *sourc
 			return nil, err
 		}
 		from.stores[m.Destination], from.addresses[m.Destination] = s, address
+	}
+	if err := a.checkSources(ctx, from.stores, from.addresses); err != nil {
+		return nil, err
 	}
 	from.owner, err = catalog.LastOwner(ctx, from.stores)
 	return from, err

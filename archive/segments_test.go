@@ -66,7 +66,7 @@ func (h *host) interrupt(op string, c command, blow func(*simtest.Process)) {
 	h.t.Helper()
 	p := h.Process()
 	p.SetHook(func(c simtest.Call, do func() error) error {
-		if _, i := segment.ParseKey(c.Name); !isOfSegment(c, op) || i < 5 {
+		if _, i := segment.ParseKey(plainKey(c.Name)); !isOfSegment(c, op) || i < 5 {
 			return do()
 		}
 		time.Sleep(time.Second)

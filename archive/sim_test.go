@@ -153,6 +153,14 @@ var simSample = []struct {
 	},
 }}
 
+// TestSimSealed plays a run whose destinations are compressed and encrypted, as are those of half
+// of the seeds of a campaign.
+func TestSimSealed(t *testing.T) {
+	simCase{seed: 4, steps: "copy recall take-over", faults: parseSimFaults(t,
+		"kill-after,copy,1,agent store.Put objects/;fail-before,recall,3,agent store.Read objects/"),
+	}.expectSound(t, "sample")
+}
+
 // TestSimStorm plays runs with several faults: the sample, those of FAULTS, or with -campaign
 // random ones.
 func TestSimStorm(t *testing.T) {

@@ -72,7 +72,8 @@ func (s *simSnapshot) check() {
 	from := []string{s.run.second, store1}[:1+s.step%2] // the second destination has no rot, so it suffices
 	h = s.mount("restored", testvolume.New(s.run.t, testvolume.Options{}))
 	defer h.vol.Close()
-	if _, err := h.tryRestore(false, from...); err != nil { // files that have no copy yet count as failed
+	// Files that have no copy yet count as failed.
+	if _, err := h.restoreWithKeys(s.run.keys, false, from...); err != nil {
 		s.problem("the restore from %v fails: %v", from, err)
 		return
 	}

@@ -197,7 +197,8 @@ func (r *simRun) overtake(c simtest.Call, wait time.Duration) {
 // checkRules makes a call, and reports it if it breaks a rule of the package comment. Such a call
 // loses data only together with other faults, so the checks of the contents may not show it.
 func (w *simWatch) checkRules(c simtest.Call, do func() error) error {
-	object, isObject := destination.ObjectID(c.Name), strings.HasPrefix(c.Name, destination.ObjectsPrefix)
+	key := plainKey(c.Name)
+	object, isObject := destination.ObjectID(key), strings.HasPrefix(c.Name, destination.ObjectsPrefix)
 	if w.isLate && (c.Op == "store.Put" || c.Op == "store.Delete") {
 		w.problem("a volume that is not the owner changes a destination: %s %s", c.Op, c.Name)
 	}

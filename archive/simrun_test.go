@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/internal/test/testvolume"
 )
@@ -42,7 +43,8 @@ type simRun struct {
 	simCase
 	t        *testing.T
 	world    *world
-	second   string // the address of the second destination
+	second   string       // the address of the second destination
+	keys     *sealed.Ring // the saved ones; nil if the destinations are plain
 	a, b     *simMachine
 	writers  []*simWriter
 	mounting env.Lock
@@ -139,8 +141,16 @@ func (c simCase) play(t *testing.T, judge func(t *testing.T, r *simRun)) {
 
 func newSimRun(t *testing.T, c simCase) *simRun {
 	r := &simRun{
-		simCase: c, t: t, world: newWorld(t, testvolume.Options{}), a: new(simMachine), b: new(simMachine),
+		simCase: c, t: t, a: new(simMachine), b: new(simMachine),
 		mounting: env.NewLock(1), paused: make(map[*simtest.Process]int), keepsDeleted: true,
+	}
+	switch c.seed / 4 % 4 {
+	case 1:
+		r.world, r.keys = newSealedWorld(t, compressed, bothForms)
+	case 3:
+		r.world, r.keys = newSealedWorld(t, compressed, encrypted)
+	default:
+		r.world = newWorld(t, testvolume.Options{})
 	}
 	r.setSecondKind()
 	r.a.now.Store(r.world.host)
@@ -196,6 +206,9 @@ func (r *simRun) process(role string, m *simMachine, h *host) *simtest.Process {
 	w := &simWatch{simRun: r, p: p, role: role, machine: m, intents: make(map[string]bool)}
 	r.locked(func() { w.isLate = r.isDisowned && m != nil })
 	p.SetHook(w.hook)
+	if m == nil {
+		p.Env.Keys = r.keys
+	}
 	if r.plant != nil && m != nil {
 		r.plant(p.Env)
 	}

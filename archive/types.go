@@ -28,6 +28,7 @@ type TaskOptions struct {
 	Rate      int64         // verify, scrub: bytes a second; default: the policy's
 	Sample    int           // drill: files; default 100
 	Dir       string        // drill: where files are restored; default: the temporary directory
+	Rekey     bool          // repack: also move the files of objects that are encrypted with an older key
 }
 
 // Member is a process that works on the archive.

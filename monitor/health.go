@@ -95,6 +95,8 @@ var Checks = []Check{
 		archiveFault("archive_state_lost", "archive status")},
 	{"archive_not_serving", Critical, "a program has waited for 10 s, and this mount has no agent", archiveNotServing},
 	{"archive_damaged", Critical, "files or their copies are damaged", archiveFault("archive_damaged", "archive ls")},
+	{"archive_key_missing", Critical, "the key of an encrypted destination is missing or wrong",
+		archiveFault("archive_key_missing", "archive status")},
 	{"space_low", Warning, "a device is 90% full", spaceBetween(lowPercent, fullPercent)},
 	{"data_write_failed", Warning, "file data could not be written since this mount began", dataWriteFailed},
 	{"server_not_ready", Warning, "the server starts, stops, waits for mounts to come back, or does not answer",

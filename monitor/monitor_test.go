@@ -122,6 +122,7 @@ func TestCodes(t *testing.T) {
 		}},
 		{"archive_state_lost", faulty("archive_state_lost")},
 		{"archive_damaged", faulty("archive_damaged")},
+		{"archive_key_missing", faulty("archive_key_missing")},
 		{"archive_no_agent", faulty("archive_no_agent")},
 		{"archive_destination_failing", faulty("archive_destination_failing")},
 		{"archive_policy_faulty", faulty("archive_policy_faulty")},

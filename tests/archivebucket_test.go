@@ -90,4 +90,11 @@ func TestArchiverBucket(t *testing.T) {
 		touch ../lying; echo new > new; refuses 'read back' A run --now .; all pending new; refuses 'entry 1' A dump .; rm ../lying; touch ../shaky`)
 	a.replaceVolume()
 	a.do(`A restore --from ` + address + ` .; A stage t; diff -r ../want t`)
+
+	a.replaceVolume()
+	address = "'s3://bucket/sealed?indexes=warm&endpoint=" + proxy.URL + "'"
+	a.do(`cp -a ../want t; A init --compress --encrypt --save-key ../key --to ` + address + ` .
+		A run --now .; A release t; A repack .; A drill --sample 5 --key ../key .`)
+	a.replaceVolume()
+	a.do(`A restore --key ../key --from ` + address + ` .; A stage t; diff -r ../want t`)
 }

@@ -30,7 +30,7 @@ esac
 sync() { :; }
 `
 
-func newTapeArchiver(v *volume) archiver {
+func newTapeArchiver(v *volume, initOptions ...string) archiver {
 	t, top := v.t, filepath.Dir(v.mnt)
 	example, err := os.ReadFile("../packaging/example-destination")
 	noError(t, "read the example", err)
@@ -43,7 +43,7 @@ func newTapeArchiver(v *volume) archiver {
 		refuses '^exec:tape: open: this host has no program' A init --to exec:tape .
 		refuses 'only the name of a program' A init --to exec:/bin/sh .
 		install -m 757 ../program $dir/tape; refuses 'lets other users write' A init --to exec:tape .
-		chmod 755 $dir/tape; A init --to exec:tape .
+		chmod 755 $dir/tape; A init ` + strings.Join(initOptions, " ") + ` --to exec:tape .
 		setting wait '"0"'; setting min_age '"0"'; sed -i 's/"4m"/"0"/g' $policy`)
 	return a
 }

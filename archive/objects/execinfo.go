@@ -26,7 +26,11 @@ type declaration struct {
 }
 
 // Traits is for [traits.Of].
-func (d declaration) Traits() traits.Traits { return d.traits }
+func (d declaration) Traits() traits.Traits {
+	t := d.traits
+	t.IsSlow = d.ordered || d.delay > 0
+	return t
+}
 
 var defaultDeclaration = declaration{streams: 8, timeout: 5 * time.Minute}
 

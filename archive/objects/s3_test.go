@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"scoutfs/archive/internal/traits"
 )
 
 // TestMain keeps this host's settings for S3 away from the tests, and lets them fail sooner.
@@ -52,6 +54,7 @@ func TestS3Huge(t *testing.T) {
 	s := newFakeS3(t).open(t, "")
 	put(t, s, Marker, nil)
 	wantError(t, s.Put(t.Context(), "a", strings.NewReader(""), 1<<59), syscall.EFBIG)
+	wantError(t, s.Put(traits.WithSizeHint(t.Context(), 1<<59), "a", strings.NewReader(""), -1), syscall.EFBIG)
 }
 
 // TestNoMetadataService: the module that asks a cloud's metadata address for credentials is not

@@ -22,6 +22,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"scoutfs/archive/internal/traits"
 )
 
 const (
@@ -62,7 +64,8 @@ func (b *bucket) Put(ctx context.Context, key string, body io.Reader, size int64
 }
 
 func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64) error {
-	if size > maxObject { // its parts would not fit into memory either
+	hint := traits.SizeHint(ctx)
+	if max(size, hint) > maxObject { // its parts would not fit into memory either
 		return fmt.Errorf("an object has at most %d TiB: %w", maxObject>>40, syscall.EFBIG)
 	}
 	// Not all servers know conditional requests; and none should get 100 GB for a key that it has.
@@ -80,6 +83,9 @@ func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64
 		return err
 	}
 	u := &s3Upload{bucket: b, key: key, id: rand.Text(), part: partSizeFor(size), retention: retention}
+	if hint > 0 {
+		u.part = partSizeFor(hint)
+	}
 	first := make([]byte, u.part)
 	if size >= 0 {
 		first = first[:min(u.part, size+1)]

@@ -175,5 +175,8 @@ func explainType(message string) string {
 	if strings.Contains(message, "Write policy.Size") {
 		return `the value must be a table such as { write = "50M" }`
 	}
+	if strings.Contains(message, "Encrypt bool") && !strings.HasSuffix(message, " bool") {
+		return "the value must be a table such as { compress = true }"
+	}
 	return "the value must be " + cmp.Or(valueForms[m[1]], "of another type: see doc/archive.md")
 }

@@ -24,3 +24,21 @@ func TestLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestStorage(t *testing.T) {
+	text := New([]string{"/a", "s3://b"}) + "[storage]\n"
+	p, err := Parse([]byte(text + `copy2 = { compress = true }`))
+	if err != nil || !p.Storage["copy2"].Compress || p.Storage["copy2"].Encrypt {
+		t.Errorf("%+v, %v", p, err)
+	}
+	for line, want := range map[string]string{
+		`copy3 = { compress = true }`: `no destination "copy3"`,
+		`copy1 = { key = "x" }`:       "no setting storage.copy1.key",
+		`copy1 = { encrypt = "yes" }`: "true or false",
+		`copy1 = "zstd"`:              "a table such as { compress",
+	} {
+		if _, err := Parse([]byte(text + line)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}

@@ -43,10 +43,12 @@ const minRate = 1024
 
 // Policy is a valid policy file.
 type Policy struct {
-	Text         string                                `toml:"-"` // without the credentials that its comments may have
-	Destinations map[string]string                     // addresses by name
-	Limits       map[string]struct{ Read, Write Size } // bytes a second by destination; 0 for no limit
-	Rules        []Rule                                `toml:"rule"`
+	// without the credentials that its comments may have
+	Text         string                                      `toml:"-"`
+	Destinations map[string]string                           // addresses by name
+	Limits       map[string]struct{ Read, Write Size }       // bytes a second by destination; 0 for no limit
+	Storage      map[string]struct{ Compress, Encrypt bool } // by destination; its marker must agree
+	Rules        []Rule                                      `toml:"rule"`
 	Objects      struct {
 		Size  Size
 		Files int
@@ -214,6 +216,12 @@ func (p *Policy) validate() error {
 			if rate.Bytes != 0 && rate.Bytes < minRate {
 				return fmt.Errorf(`limits.%s: a rate must be at least "1K" bytes a second, or "0" for no limit`, name)
 			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.Storage)) {
+		if p.Destinations[name] == "" {
+			return fmt.Errorf("storage: there is no destination %q, only %s", hideAddress(name),
+				strings.Join(p.Names(), ", "))
 		}
 	}
 	for _, by := range p.Quota.By {

@@ -76,6 +76,7 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 		defer runtime.KeepAlive(make([]byte, 24<<20))
 		call := &archiveCall{c: c, ctx: ctx, args: args, endProgress: func() {}}
 		log := c.ErrOrStderr()
+		call.options.KeyFile, _ = c.Flags().GetString("key") // most commands lack the option
 		terminal := isTerminal(log)
 		if c.Name() == "run" { // applications depend on the agent, not on its log
 			log = newDaemonLog(log, "archive", args[0])
@@ -177,11 +178,14 @@ NAME in /etc/scoutfs/destinations.`
 
 func newArchiveInit() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "init [--to ADDRESS]... MOUNT",
+		Use:   "init [--to ADDRESS]... [--compress] [--encrypt --save-key FILE] MOUNT",
 		Short: "set up an archive",
 		Long: `Write a policy that copies all files to each ADDRESS, and mark these addresses as
 destinations of this volume. Without --to, mark the destinations that were added to the
 policy.
+
+With --encrypt, the key goes into the volume and into the file that --save-key names. Keep
+that file apart from the volume and the destinations: a lost key is a lost archive.
 
 ` + addressHelp,
 		Example: `  scoutfs archive init --to /mnt/nas/archive \
@@ -191,8 +195,14 @@ policy.
 	to := c.Flags().StringArray("to", nil, "keep a copy at `ADDRESS`")
 	takeOver := c.Flags().Bool("take-over", false,
 		"after a restore: take the destinations from the volume that was lost")
+	var s archive.Storage
+	c.Flags().BoolVar(&s.Compress, "compress", false, "compress the objects with zstd")
+	c.Flags().BoolVar(&s.Encrypt, "encrypt", false, "encrypt the objects and dumps with age")
+	c.Flags().StringVar(&s.SaveKey, "save-key", "", "write the key to the new `FILE`, outside of the volume")
+	c.Flags().BoolVar(&s.RotateKey, "rotate-key", false, "add a key for new objects; needs --save-key")
+	c.Flags().String("key", "", "give the volume the saved key in `FILE`")
 	c.RunE = archiveRun(func(a *archiveCall) error {
-		path, err := archive.Init(a.ctx, a.args[0], *to, *takeOver, a.options)
+		path, err := archive.InitWith(a.ctx, a.args[0], *to, *takeOver, s, a.options)
 		if err == nil {
 			a.print(map[string]string{"policy": path},
 				"The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", printable.Name(path),
@@ -324,7 +334,8 @@ that are damaged or missing.`,
 
 func newArchiveDrill() *cobra.Command {
 	c := &cobra.Command{
-		Use: "drill [--sample N] [--dir DIR] MOUNT", Short: "rehearse a restore", Args: cobra.ExactArgs(1),
+		Use:   "drill [--sample N] [--dir DIR] [--key FILE] MOUNT",
+		Short: "rehearse a restore", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive drill --sample 20 /mnt/archive",
 		Long: `Test each destination by restoring random files from that destination alone, one file at a
 time. Each restored file is compared with its checksum, and with the file in the volume if
@@ -332,6 +343,7 @@ that is online. 'scoutfs archive status' shows the result.`,
 	}
 	n := c.Flags().Uint32("sample", 100, "restore `N` files from each destination")
 	dir := c.Flags().String("dir", "", "restore into `DIR`, instead of the temporary directory")
+	c.Flags().String("key", "", "use only the saved key in `FILE`, to prove that it suffices")
 	c.RunE = onArchive(func(a *archiveCall) error {
 		o := archive.TaskOptions{Sample: int(*n), Dir: *dir}
 		return a.report("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", o))
@@ -350,20 +362,23 @@ func newArchiveDump() *cobra.Command {
 }
 
 func newArchiveRepack() *cobra.Command {
-	return &cobra.Command{
-		Use: "repack MOUNT", Short: "free unused space in the destinations", Args: cobra.ExactArgs(1),
+	c := &cobra.Command{
+		Use: "repack [--rekey] MOUNT", Short: "free unused space in the destinations", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive repack /mnt/archive",
 		Long: `Delete dumps and objects that no file has needed for the policy's keep_deleted, and move
 the files of objects that are more than half empty into new objects.`,
-		RunE: onArchive(func(a *archiveCall) error {
-			return a.report("moved FILES; deleted OBJECTS, BYTES")(a.Task(a.ctx, "repack", archive.TaskOptions{}))
-		}),
 	}
+	var o archive.TaskOptions
+	c.Flags().BoolVar(&o.Rekey, "rekey", false, "also move the files of objects that have an older key")
+	c.RunE = onArchive(func(a *archiveCall) error {
+		return a.report("moved FILES; deleted OBJECTS, BYTES")(a.Task(a.ctx, "repack", o))
+	})
+	return c
 }
 
 func newArchiveRestore() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "restore --from ADDRESS... [--at TIME] [--read-only] MOUNT",
+		Use:   "restore --from ADDRESS... [--key FILE] [--at TIME] [--read-only] MOUNT",
 		Short: "rebuild a lost volume", Args: cobra.ExactArgs(1),
 		Long: `Restore all names and attributes into the new, empty volume at MOUNT. The restored files
 are offline. Their data is recalled when an application reads it, or by 'scoutfs archive
@@ -374,6 +389,7 @@ volume, and refuse the old volume. If the command is interrupted, run it again.
 		Example: "  scoutfs archive restore --from /mnt/nas/archive --from s3://bucket/archive /mnt/new",
 	}
 	from := c.Flags().StringArray("from", nil, "read the destination at `ADDRESS`")
+	c.Flags().String("key", "", "decrypt the destinations with the saved key in `FILE`")
 	readOnly := c.Flags().Bool("read-only", false,
 		"leave the destinations to the old volume: the new one can only recall")
 	at := addAtOption(c, "restore the volume as the archive knew it at `TIME`")

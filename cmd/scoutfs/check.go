@@ -42,6 +42,7 @@ type checkArgs struct {
 	dead                               bool      // mounts that have not ended are certainly dead
 	salvage                            bool
 	salvaging                          salvage.Options
+	archiveKey                         string
 	log                                io.Writer
 }
 
@@ -143,6 +144,9 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 	}
 	if has, none := len(a.salvaging.Addresses) > 0, a.salvaging.NoArchive; has && none || (has || none) && !a.salvage {
 		return &exitError{check.ExitUsage, usagef("give --archive or --without-archive, and only with --salvage")}
+	}
+	if a.archiveKey != "" && !a.salvage {
+		return &exitError{check.ExitUsage, usagef("--key needs --salvage")}
 	}
 	if a.olderSuper && !a.yes {
 		return &exitError{check.ExitUsage, usagef("--older-super needs --repair and --yes")}

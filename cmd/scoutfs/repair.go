@@ -102,6 +102,7 @@ func addSalvageFlags(c *cobra.Command, a *checkArgs) {
 		"with --salvage: read the destination at `ADDRESS` instead of those of the policy; may be repeated")
 	c.Flags().BoolVar(&a.salvaging.NoArchive, "without-archive", false,
 		"with --salvage: give up the files that only the archive could bring back")
+	c.Flags().StringVar(&a.archiveKey, "key", "", "with --salvage: decrypt the archive with the saved key in `FILE`")
 }
 
 // salvage prints what a salvage would do, and does it with --yes. It returns the report on the
@@ -111,7 +112,7 @@ func (v *checkedVolume) salvage(ctx context.Context, a *checkArgs) (*check.Repor
 	c.Archive = func(
 		ctx context.Context, addresses []string, fsid uint64, exist []format.Ino, mayExist func(format.Ino) bool,
 	) ([]*container.Entry, error) {
-		o := archive.Options{Log: slog.New(slog.NewTextHandler(a.log, nil))}
+		o := archive.Options{Log: slog.New(slog.NewTextHandler(a.log, nil)), KeyFile: a.archiveKey}
 		return archive.LastKnown(ctx, addresses, fsid, exist, mayExist, o)
 	}
 	if v.bar != nil {

@@ -128,10 +128,14 @@ func (w *guideWriter) addDump(ctx context.Context, s *Source, store destination.
 var errIsChecked = errors.New("the index is right")
 
 func (w *guideWriter) addObject(ctx context.Context, store destination.Store, o objects.Info) error {
+	o, err := store.Measure(ctx, o)
+	if err != nil {
+		return err
+	}
 	// The last read of ReadIndex is the index, and it checks that before it decodes an entry.
 	var index []byte
 	var offset int64
-	err := container.ReadIndex(o.Size, func(off, n int64) (_ []byte, err error) {
+	err = container.ReadIndex(o.Size, func(off, n int64) (_ []byte, err error) {
 		offset = off
 		if index, err = store.GetWarm(ctx, o, off, n); errors.Is(err, fs.ErrNotExist) && !o.Cold {
 			index, err = store.Get(ctx, o.Key, off, n)

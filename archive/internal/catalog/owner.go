@@ -108,6 +108,9 @@ func (l *lineage) readEarlier(ctx context.Context) error {
 		if err := l.store.GetJSON(ctx, info.Key, &o); env.Ignore(err, container.ErrDamaged) != nil {
 			return err
 		}
+		if n := len(l.earlier); n > 0 && o.Fsid != 0 && l.earlier[n-1] == o.Fsid {
+			l.nr-- // the record of a new key, not of a new owner
+		}
 		l.earlier = append(l.earlier, o.Fsid)
 	}
 	return nil

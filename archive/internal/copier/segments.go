@@ -296,7 +296,7 @@ func (c *cutter) beginPut(i int64) (*segmentPut, error) {
 		p.out, p.end = c.store.Create(c.ctx, p.key, p.size)
 	case err != nil:
 		return nil, err
-	case info.Size != p.size:
+	case info.Size != p.size && info.Size != destination.UnknownSize:
 		return nil, fileError{errRestart}
 	}
 	return p, nil

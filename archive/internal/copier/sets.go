@@ -90,8 +90,12 @@ func (r *round) draftFor(ctx context.Context, s destination.Store, it *item) (*d
 			return d, nil
 		}
 	}
+	key, err := s.KeyID() // a repack must see an old key without reading each segment
+	if err != nil {
+		return nil, err
+	}
 	d := &draft{
-		to: r.to, file: it.Ino, version: it.Version, set: segment.NewSet(env.RandomName(), it.segmentSize, suffix),
+		to: r.to, file: it.Ino, version: it.Version, set: segment.NewSet(env.RandomName()+key, it.segmentSize, suffix),
 	}
 	if d.dir, err = r.dir.Sub(draftsDir); err != nil {
 		return nil, err

@@ -74,6 +74,13 @@ func (s Store) ReadIndex(ctx context.Context, o objects.Info, fn func(fsid uint6
 func (s Store) ReadInnerIndex(
 	ctx context.Context, o objects.Info, fn func(fsid uint64, e *container.Entry) error,
 ) error {
+	o, err := s.Measure(ctx, o)
+	if err != nil {
+		return err
+	}
+	if o.Size == UnknownSize {
+		return env.First(s.warm(ctx, o.Key), fmt.Errorf("%v: %s: %w", s, o.Key, objects.ErrCold))
+	}
 	return container.ReadIndex(o.Size, func(off, n int64) ([]byte, error) { return s.get(ctx, o.Key, off, n, n) }, fn)
 }
 
@@ -81,6 +88,11 @@ func (s Store) readWarmIndex(ctx context.Context, o objects.Info, fn func(uint64
 	index, err := s.Stat(ctx, IndexesPrefix+ObjectID(o.Key))
 	if err != nil {
 		return err
+	}
+	if s.compresses(o.Key) {
+		if o.Size, err = s.sizeByIndex(ctx, index); err != nil {
+			return err
+		}
 	}
 	start := o.Size - index.Size
 	return container.ReadIndex(o.Size, func(off, n int64) ([]byte, error) {

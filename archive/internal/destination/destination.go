@@ -7,46 +7,30 @@ package destination
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/explained"
 )
-
-// Marker is the contents of [objects.Marker].
-type Marker struct {
-	Archive     string `json:"archive"`
-	Destination string `json:"destination"`
-}
 
 // Owner says which volume may write to a destination.
 type Owner struct {
 	Fsid   container.Sum `json:"fsid"`
 	Since  time.Time     `json:"since"`
 	Policy string        `json:"policy"` // for a restore without a dump
-}
-
-// Open returns the store at an address and its marker, which is zero if it has none.
-func Open(ctx context.Context, e *env.Env, address string) (s Store, m Marker, err error) {
-	dog := newWatchdog(ctx)
-	defer dog.stop()
-	if s.raw, err = e.OpenStore(dog.ctx, address); err == nil {
-		m, err = s.Marker(ctx)
-	}
-	return s, m, err
-}
-
-// Marker returns the marker of a store, which is zero if it has none.
-func (s Store) Marker(ctx context.Context) (m Marker, err error) {
-	err = s.GetJSON(ctx, objects.Marker, &m)
-	return m, env.Ignore(err, unix.ENOENT, objects.ErrNoMarker)
+	// Keys are the IDs of all keys that the objects may need. A new key adds a record of the same
+	// volume.
+	Keys []string `json:"keys,omitempty"`
 }
 
 // CheckMarker fails unless a store that has a marker is the wanted one.
@@ -74,8 +58,9 @@ func (s Store) Owner(ctx context.Context) (o Owner, nr int, _ error) {
 
 // Set is the destinations of the policy that is in force.
 type Set struct {
-	env *env.Env
-	dir *state.Dir
+	env  *env.Env
+	dir  *state.Dir
+	ring atomic.Pointer[sealed.Ring] // all keys that this process has seen
 
 	mu      sync.Mutex
 	known   map[[2]string]*Destination // +checklocks:mu; by name and address
@@ -132,11 +117,14 @@ func (set *Set) Store(ctx context.Context, name string) (Store, error) {
 	if d.Address == "" {
 		return s, fmt.Errorf("the policy has no destination %s: add it again", name)
 	}
-	s, m, err := Open(ctx, set.env, d.Address)
+	s, m, err := set.Open(ctx, d.Address)
 	if err == nil {
 		err = s.CheckMarker(m, Marker{set.dir.ID, name})
 	}
-	if env.Is(err, ErrStalled) {
+	if err == nil {
+		err = s.CheckForm(set.dir.Policy(), name)
+	}
+	if env.Is(err, ErrStalled, sealed.ErrKey) {
 		return s, err
 	}
 	if err != nil {
@@ -150,47 +138,80 @@ func (set *Set) Store(ctx context.Context, name string) (Store, error) {
 	return d.store, nil
 }
 
-// Checked is Store that reads the marker again: two disks of this archive may have changed places.
+// Checked is Store that reads the marker and the keys again: two disks of this archive may have
+// changed places.
 func (set *Set) Checked(ctx context.Context, name string) (Store, error) {
+	s, err := set.marked(ctx, name)
+	if err != nil {
+		return s, err
+	}
+	return s, set.checkKeys(ctx, s)
+}
+
+func (set *Set) marked(ctx context.Context, name string) (Store, error) {
 	s, err := set.Store(ctx, name)
 	if err != nil {
 		return s, err
 	}
-	m, err := s.Marker(ctx)
+	m, form, err := s.readMarker(ctx)
+	if err == nil {
+		err = s.CheckMarker(m, Marker{set.dir.ID, name})
+	}
 	if err != nil {
 		return s, err
 	}
-	return s, s.CheckMarker(m, Marker{set.dir.ID, name})
+	if form != s.Form() {
+		d := set.Get(name)
+		set.mu.Lock()
+		defer set.mu.Unlock()
+		d.store = Store{}
+		return s, fmt.Errorf("%v was %v, and its marker now says %v: check who has changed it", s, s.Form(), form)
+	}
+	return s, s.CheckForm(set.dir.Policy(), name)
 }
 
 // Own is Checked for callers that write, delete, or rely on objects staying. EPERM if the
 // destination belongs to another volume.
 func (set *Set) Own(ctx context.Context, name string) (Store, error) {
-	s, err := set.Checked(ctx, name)
+	s, err := set.marked(ctx, name)
 	if err != nil {
 		return s, err
 	}
 	if err := CheckOutside(set.env, s.String()); err != nil {
 		return s, err
 	}
-	o, _, err := s.Owner(ctx)
+	o, nr, ring, err := set.ownerAndKeys(ctx, s)
 	if v := set.env.Volume; err == nil && uint64(o.Fsid) != v.Fsid() {
 		err = fmt.Errorf("%v belongs to volume %016x; if that is lost, run 'scoutfs archive init --take-over %s': %w",
 			s, o.Fsid, v.Dir(), explained.As(unix.EPERM))
 	}
-	return s, err
+	if err != nil || ring == nil || slices.Contains(o.Keys, ring.Newest()) {
+		return s, err
+	}
+	// A key is recorded before its first object, so that a process without it uses no object.
+	if err := set.putOwner(ctx, s, nr+1, ring); !env.Is(err, unix.EEXIST) {
+		return s, err
+	}
+	if _, next, err := s.Owner(ctx); err != nil || next <= nr {
+		return s, env.First(err, fmt.Errorf("%v does not list its last record in %s: check it", s, OwnersPrefix))
+	}
+	return set.Own(ctx, name)
+}
+
+func (set *Set) putOwner(ctx context.Context, s Store, nr int, ring *sealed.Ring) error {
+	return s.PutJSON(ctx, fmt.Sprintf("%s%06d", OwnersPrefix, nr),
+		Owner{container.Sum(set.env.Volume.Fsid()), set.env.Now(), set.dir.Policy().Text, ring.IDs()})
 }
 
 // Claim marks a store as a destination that this volume owns. It takes one from another volume only
 // with takeOver.
 func (set *Set) Claim(ctx context.Context, name string, s Store, takeOver bool) error {
-	if err := env.Ignore(s.PutJSON(ctx, objects.Marker, Marker{set.dir.ID, name}), unix.EEXIST); err != nil {
+	if err := env.Ignore(s.putMarker(ctx, Marker{set.dir.ID, name}), unix.EEXIST); err != nil {
 		return err
 	}
-	o, nr, err := s.Owner(ctx)
+	o, nr, ring, err := set.ownerAndKeys(ctx, s)
 	if fsid := container.Sum(set.env.Volume.Fsid()); err == nil && o.Fsid != fsid && (nr == 0 || takeOver) {
-		err = s.PutJSON(ctx, fmt.Sprintf("%s%06d", OwnersPrefix, nr+1),
-			Owner{fsid, set.env.Now(), set.dir.Policy().Text})
+		err = set.putOwner(ctx, s, nr+1, ring)
 	}
 	if err == nil {
 		_, err = set.Own(ctx, name)

@@ -65,5 +65,9 @@ func (l *limiter) charge(n int, rate int64) time.Duration {
 func (set *Set) limited(s Store, name string) Store {
 	s.reads = &limiter{rate: func() int64 { return set.dir.Policy().Limits[name].Read.Bytes }}
 	s.writes = &limiter{rate: func() int64 { return set.dir.Policy().Limits[name].Write.Bytes }}
+	if s.seal != nil { // the limits are for the bytes that are stored
+		s.seal.Reads, s.seal.Writes = s.reads.reader, s.writes.reader
+		s.reads, s.writes = nil, nil
+	}
 	return s
 }

@@ -6,12 +6,9 @@ import (
 	"cmp"
 	"context"
 	"slices"
-)
 
-// ordered is a store whose medium, such as a tape, is read best in a certain order.
-type ordered interface {
-	Positions(ctx context.Context, prefix string, keys []string) (map[string]string, error)
-}
+	"scoutfs/archive/internal/traits"
+)
 
 // SortForRecall sorts objects by their age, and those of a store with an order of its own by that
 // order. A store that fails to tell it only makes the recall slower.
@@ -42,7 +39,7 @@ func (set *Set) SortForRecall(ctx context.Context, places []Place) {
 
 func (set *Set) positions(ctx context.Context, name string, keys []string) map[string]string {
 	s, err := set.Store(Hasty(ctx), name)
-	store, ok := s.raw.(ordered)
+	store, ok := s.raw.(traits.Ordered)
 	if err != nil || !ok {
 		return nil
 	}

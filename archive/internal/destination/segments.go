@@ -43,6 +43,12 @@ func (s Store) StatData(ctx context.Context, id string) (objects.Info, error) {
 	info.Size = 0
 	for _, o := range list {
 		if info.Size%set.Size() == 0 && o.Key == set.Key(info.Size/set.Size()) {
+			if o, err = s.Measure(ctx, o); err != nil {
+				break
+			}
+			if o.Size == UnknownSize {
+				o.Size = set.Size()
+			}
 			info.Size, info.Cold = info.Size+o.Size, info.Cold || o.Cold
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/progress"
+	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/segment"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/userinput"
@@ -129,13 +130,15 @@ func (w *watchdog) explain(s Store, err error) error {
 // Store adds time limits to a store, so that one that hangs fails.
 type Store struct {
 	raw           objects.Store
-	reads, writes *limiter // nil without a policy
+	seal          *sealed.Store // the same as raw; nil if the destination is plain
+	reads, writes *limiter      // nil without a policy
 }
 
 // String returns the address, without secrets.
 func (s Store) String() string { return s.raw.String() }
 
-// List returns the objects whose keys start with prefix, sorted by key.
+// List returns the objects whose keys start with prefix, sorted by key. Their sizes are right only
+// after [Store.Measure].
 func (s Store) List(ctx context.Context, prefix string) (list []objects.Info, _ error) {
 	dog := newWatchdog(ctx)
 	defer dog.stop()
@@ -149,12 +152,16 @@ func (s Store) List(ctx context.Context, prefix string) (list []objects.Info, _ 
 	return list, nil
 }
 
-// Stat describes an object.
+// Stat describes an object. The size may be [UnknownSize].
 func (s Store) Stat(ctx context.Context, key string) (objects.Info, error) {
 	dog := newWatchdog(ctx)
 	defer dog.stop()
 	info, err := s.raw.Stat(dog.ctx, key)
-	return info, dog.explain(s, err)
+	if err != nil {
+		return info, dog.explain(s, err)
+	}
+	dog.pause()
+	return s.Measure(ctx, info)
 }
 
 // Delete removes an object.

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/procfs"
@@ -37,8 +38,11 @@ type Env struct {
 	Uptime  func() Uptime
 	Process Process
 	Spill   spill.Options // for what is too large for memory
-	// PieceSize is that of new copies, in bytes. 0 is the default.
+	// PieceSize is that of new copies, and of the frames of compressed objects, in bytes. 0 is the
+	// default.
 	PieceSize int64
+	// Keys are those that the administrator has named. They replace those of the state directory.
+	Keys *sealed.Ring
 
 	Log      *slog.Logger
 	Rare     *ratelog.Log      // for what may repeat without end

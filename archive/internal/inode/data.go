@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/pieces"
+	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/sparse"
 	"scoutfs/internal/client"
 )
@@ -160,6 +161,7 @@ type Check struct {
 // [destination.Fetcher.Pace].
 func (t *Table) Verify(ctx context.Context, list []Check, pace func(n int) error, done func(Check, error)) {
 	slices.SortFunc(list, func(x, y Check) int { return destination.Compare(x.Copy, y.Copy) })
+	ctx = sealed.Fresh(ctx)
 	from := t.destinations.NewFetcher()
 	defer from.Close()
 	from.Pace = pace

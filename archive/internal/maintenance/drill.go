@@ -17,6 +17,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/sparse"
 	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
@@ -29,6 +30,7 @@ func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
 		return fmt.Errorf("make a temporary file: name another directory with --dir: %w", err)
 	}
 	probe.Close()
+	ctx = sealed.Fresh(ctx)
 	m.eachDestination(func(_ int, name string) { m.drillFrom(ctx, name, o.Dir, cmp.Or(o.Sample, 100), r) })
 	return nil
 }
@@ -71,6 +73,11 @@ func (m *Tasks) sample(
 	s, err := m.destinations.Store(ctx, name)
 	if err != nil {
 		return nil, err
+	}
+	if s.Form().Encrypt { // a restore starts with this record
+		if _, _, err := s.Owner(ctx); err != nil {
+			return nil, err
+		}
 	}
 	scope := catalog.Scope{OnlyFiles: true, TempDir: dir}
 	c, err := catalog.Load(ctx, m.env, map[string]destination.Store{name: s}, m.env.Volume.Fsid(), scope, r)

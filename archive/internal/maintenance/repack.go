@@ -9,10 +9,13 @@ import (
 	"maps"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/objects"
 	"scoutfs/format"
 )
 
@@ -25,6 +28,7 @@ type repacker struct {
 	*target
 	now      *survey
 	isStored bool // the destination has the survey as a dump
+	rekeys   bool
 	isStill  func() error
 	report   *env.Report
 	deleted  map[string]bool // the heads that this repack has deleted
@@ -34,9 +38,11 @@ type repacker struct {
 // objects that are more than half empty into new ones. These objects go in a later run, when no
 // dump refers to them. The report has the files that were moved, and the objects that were deleted
 // with their bytes.
-func (m *Tasks) repack(ctx context.Context, isStill func() error, r *env.Report) error {
+func (m *Tasks) repack(ctx context.Context, rekey bool, isStill func() error, r *env.Report) error {
 	walked, err := m.dumpEach(ctx, m.dir.Policy().Names(), m.destinations.Own, r, func(t *target, d outcome) {
-		p := &repacker{Tasks: m, target: t, now: d.survey, isStored: d.err == nil, isStill: isStill, report: r}
+		p := &repacker{
+			Tasks: m, target: t, now: d.survey, isStored: d.err == nil, rekeys: rekey, isStill: isStill, report: r,
+		}
 		if err := p.run(ctx, d.err); err != nil && ctx.Err() == nil {
 			m.env.Fail(r, "cannot repack a destination", t.name, err)
 		}
@@ -87,22 +93,59 @@ func (p *repacker) run(ctx context.Context, dumpErr error) error {
 // isHalfEmpty reports whether an object is in use, but more than half empty.
 func isHalfEmpty(live, size int64) bool { return live > 0 && live < size/2-2*copier.MemberBytes }
 
-// evacuate makes new copies for those in objects that are more than half empty.
-func (p *repacker) evacuate(ctx context.Context) error {
-	halfEmpty := make(map[string]bool)
-	for _, o := range p.covered {
-		if id := destination.ObjectID(o.Key); isHalfEmpty(p.now.Live[p.name][id], o.Size) {
-			halfEmpty[id] = true
+// shouldMove reports whether the files of an object need new copies.
+func (p *repacker) shouldMove(ctx context.Context, o objects.Info) (bool, error) {
+	id := destination.ObjectID(o.Key)
+	live := p.now.Live[p.name][id]
+	if live == 0 || copier.IsTree(id) {
+		return false, nil
+	}
+	if p.rekeys {
+		if isOld, err := p.store.HasOldKey(ctx, o); isOld || err != nil {
+			return isOld, err
 		}
 	}
-	if len(halfEmpty) == 0 {
-		return nil
+	o, err := p.store.Measure(ctx, o)
+	return err == nil && o.Size != destination.UnknownSize && isHalfEmpty(live, o.Size), err
+}
+
+// objectsToMove returns the IDs of the objects whose files need new copies.
+func (p *repacker) objectsToMove(ctx context.Context) (map[string]bool, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	moves := make([]bool, len(p.covered))
+	env.Parallel(p.covered, func(i int, o objects.Info) {
+		if ctx.Err() != nil {
+			return
+		}
+		var err error
+		switch moves[i], err = p.shouldMove(ctx, o); {
+		case env.Is(err, unix.EIO, objects.ErrCold):
+			p.env.Fail(p.report, "cannot tell whether the files of an object should move", p.name+": "+o.Key, err)
+		case env.Ignore(err, unix.ENOENT) != nil:
+			cancel(err)
+		}
+	})
+	ids := make(map[string]bool)
+	for i, o := range p.covered {
+		if moves[i] {
+			ids[destination.ObjectID(o.Key)] = true
+		}
+	}
+	return ids, context.Cause(ctx)
+}
+
+// evacuate makes new copies for those in objects that are more than half empty, or have an old key.
+func (p *repacker) evacuate(ctx context.Context) error {
+	isMoved, err := p.objectsToMove(ctx)
+	if err != nil || len(isMoved) == 0 {
+		return err
 	}
 	byObject, n := make(map[string][]format.Ino), 0
 	// The dump has reported the same failures, and a move examines each file again.
-	err := EachInode(ctx, p.env, p.dir, p.inodes, func(f *inode.File) error {
+	err = EachInode(ctx, p.env, p.dir, p.inodes, func(f *inode.File) error {
 		c := f.CopyAt(p.name)
-		if c == nil || !halfEmpty[c.Object] {
+		if c == nil || !isMoved[c.Object] {
 			return nil
 		}
 		if byObject[c.Object], n = append(byObject[c.Object], f.Ino), n+1; n < moveBatch {

@@ -30,6 +30,7 @@ type Options struct {
 	Rate      int64         // verify, scrub: bytes a second; default: the policy's
 	Sample    int           // drill: files; default 100
 	Dir       string        // drill: where files are restored; default: the temporary directory
+	Rekey     bool          // repack: also move the files of objects that are encrypted with an older key
 }
 
 // Tasks does the maintenance as one member.
@@ -111,7 +112,7 @@ func (m *Tasks) run(ctx context.Context, task string, o Options, resume bool) (r
 	case "drill":
 		err = m.drill(ctx, o, &r)
 	case "repack":
-		err = m.worker.Exclusively(func(isStill func() error) error { return m.repack(ctx, isStill, &r) })
+		err = m.worker.Exclusively(func(isStill func() error) error { return m.repack(ctx, o.Rekey, isStill, &r) })
 	}
 	if r.Time = m.env.Now(); ctx.Err() != nil || len(o.Paths) > 0 {
 		return r, env.First(err, ctx.Err())

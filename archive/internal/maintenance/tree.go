@@ -89,6 +89,9 @@ func (p *repacker) replaceTree(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if info.Size == destination.UnknownSize {
+		info.Size = 1 // it only has to count as used
+	}
 	for _, o := range list {
 		if old := destination.ObjectID(o.Key); !copier.IsTree(old) || destination.ObjectKey(old) != o.Key {
 			continue

@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/policy"
+	"scoutfs/format"
 )
 
 // goodPolicyNote has the text of the last policy that was valid.
@@ -188,8 +189,12 @@ func (d *Dir) RestorePolicyFile(ctx context.Context) error {
 
 // writePolicyFile makes the file appear whole, also after a crash. EEXIST if there is one.
 func (d *Dir) writePolicyFile(text string) error {
-	v, tmp := d.env.Volume, PolicyFile+"."+env.RandomName()
-	ino, err := v.Mknod(d.ino, tmp, unix.S_IFREG|0o600, 0)
+	return env.Wrap(d.writeFile(d.ino, PolicyFile, text), "write %s", d.Path(PolicyFile))
+}
+
+func (d *Dir) writeFile(dir format.Ino, name, text string) error {
+	v, tmp := d.env.Volume, name+"."+env.RandomName()
+	ino, err := v.Mknod(dir, tmp, unix.S_IFREG|0o600, 0)
 	if err == nil {
 		err = v.WriteAt(ino, []byte(text), 0)
 	}
@@ -197,10 +202,10 @@ func (d *Dir) writePolicyFile(text string) error {
 		err = v.Commit()
 	}
 	if err == nil {
-		err = v.Rename(d.ino, tmp, d.ino, PolicyFile)
+		err = v.Rename(dir, tmp, dir, name)
 	}
 	if err != nil {
-		_ = v.Remove(d.ino, tmp)
+		_ = v.Remove(dir, tmp)
 	}
-	return env.Wrap(err, "write %s", d.Path(PolicyFile))
+	return err
 }

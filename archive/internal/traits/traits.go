@@ -16,6 +16,8 @@ type Traits struct {
 	TrustsUploads bool
 	// WarmIndexes is set if objects are or become cold, so that their indexes need a readable copy.
 	WarmIndexes bool
+	// IsSlow is set if a read of an object may have to load or wind a medium.
+	IsSlow bool
 	// Lock is for how long a new object cannot be deleted at least, or 0. A store with locks is a
 	// [Retainer].
 	Lock time.Duration
@@ -28,6 +30,25 @@ func (t Traits) Slack() time.Duration { return t.Lock / 4 }
 type Retainer interface {
 	// Retain keeps an object from being deleted before a time. It never shortens a lock.
 	Retain(ctx context.Context, key string, until time.Time) error
+}
+
+// Ordered is a store whose medium, such as a tape, is read best in a certain order.
+type Ordered interface {
+	// Positions returns texts by which the objects with some keys sort in that order.
+	Positions(ctx context.Context, prefix string, keys []string) (map[string]string, error)
+}
+
+type sizeHintKey struct{}
+
+// WithSizeHint returns a context for the Put of an object whose size is unknown, but at most n.
+func WithSizeHint(ctx context.Context, n int64) context.Context {
+	return context.WithValue(ctx, sizeHintKey{}, n)
+}
+
+// SizeHint returns the size of [WithSizeHint], or 0.
+func SizeHint(ctx context.Context) int64 {
+	n, _ := ctx.Value(sizeHintKey{}).(int64)
+	return n
 }
 
 // ErrLocked says that Delete has left an object as it was, because its lock is in force.

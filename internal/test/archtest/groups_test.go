@@ -111,6 +111,7 @@ var groups = []group{
 		"archive/policy",
 		"archive/container",
 		"archive/objects",
+		"archive/internal/sealed",
 		"archive/internal/env",
 		"archive/internal/state",
 		"archive/internal/queue",

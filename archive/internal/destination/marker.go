@@ -1,0 +1,74 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package destination
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/sealed"
+	"scoutfs/archive/objects"
+	"scoutfs/internal/explained"
+)
+
+// Marker says which destination a store is.
+type Marker struct {
+	Archive     string `json:"archive"`
+	Destination string `json:"destination"`
+}
+
+// storedMarker is the contents of [objects.Marker]. If the destination is not plain, the outer
+// names fit no archive, so the first release refuses the destination, and shows them in its error.
+type storedMarker struct {
+	Marker
+	Sealed *sealedMarker `json:"sealed,omitempty"`
+}
+
+type sealedMarker struct {
+	Format int `json:"format"`
+	Marker
+	sealed.Form
+}
+
+const sealedFormat = 1
+
+// Open returns the store at an address and its marker, which is zero if it has none. The error
+// matches [sealed.ErrKey] unless this process has all keys of the store.
+func (set *Set) Open(ctx context.Context, address string) (s Store, _ Marker, err error) {
+	dog := newWatchdog(ctx)
+	defer dog.stop()
+	if s.raw, err = set.env.OpenStore(dog.ctx, address); err != nil {
+		return s, Marker{}, err
+	}
+	m, form, err := s.readMarker(ctx)
+	if err != nil {
+		return s, m, err
+	}
+	s = set.Sealed(s, form)
+	return s, m, set.checkKeys(ctx, s)
+}
+
+// readMarker returns zero values if the store has no marker.
+func (s Store) readMarker(ctx context.Context) (Marker, sealed.Form, error) {
+	var m storedMarker
+	switch err := s.GetJSON(ctx, objects.Marker, &m); {
+	case err != nil || m.Sealed == nil:
+		return m.Marker, sealed.Form{}, env.Ignore(err, unix.ENOENT, objects.ErrNoMarker)
+	case m.Sealed.Format != sealedFormat:
+		return m.Marker, sealed.Form{}, fmt.Errorf("%v has format %d: upgrade scoutfs: %w", s, m.Sealed.Format,
+			explained.As(unix.EOPNOTSUPP))
+	}
+	return m.Sealed.Marker, m.Sealed.Form, nil
+}
+
+func (s Store) putMarker(ctx context.Context, m Marker) error {
+	stored := storedMarker{Marker: m}
+	if s.seal != nil {
+		stored.Marker = Marker{Destination: fmt.Sprintf("%s (%v: upgrade scoutfs)", m.Destination, s.Form())}
+		stored.Sealed = &sealedMarker{sealedFormat, m, s.Form()}
+	}
+	return s.PutJSON(ctx, objects.Marker, stored)
+}

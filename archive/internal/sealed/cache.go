@@ -1,0 +1,88 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package sealed
+
+import (
+	"container/list"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// cacheLife is how long an entry is used, so that a store notices an object that was put back.
+const cacheLife = time.Minute
+
+// epoch grows with each call of [Fresh].
+var epoch atomic.Uint64
+
+type epochKey struct{}
+
+// Fresh returns a context whose reads use nothing that a store has cached before. A verification
+// needs it.
+func Fresh(ctx context.Context) context.Context {
+	return context.WithValue(ctx, epochKey{}, epoch.Add(1))
+}
+
+// cache drops the entries that were used least recently when their costs exceed a limit.
+type cache[K comparable, V any] struct {
+	limit int
+
+	mu      sync.Mutex
+	entries map[K]*list.Element // +checklocks:mu
+	order   list.List           // +checklocks:mu; the last used entry first
+	cost    int                 // +checklocks:mu
+}
+
+type entry[K comparable, V any] struct {
+	key   K
+	value V
+	cost  int
+	epoch uint64 // when its reading began
+	time  time.Time
+}
+
+func newCache[K comparable, V any](limit int) *cache[K, V] {
+	return &cache[K, V]{limit: limit, entries: make(map[K]*list.Element)}
+}
+
+func (c *cache[K, V]) get(ctx context.Context, key K) (none V, _ bool) {
+	oldest, _ := ctx.Value(epochKey{}).(uint64)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	at := c.entries[key]
+	if at == nil {
+		return none, false
+	}
+	e := at.Value.(*entry[K, V])
+	if e.epoch < oldest || time.Since(e.time) > cacheLife {
+		return none, false
+	}
+	c.order.MoveToFront(at)
+	return e.value, true
+}
+
+// put keeps a value even if it exceeds the limit alone.
+func (c *cache[K, V]) put(key K, value V, cost int, epoch uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.removeLocked(key)
+	for last := c.order.Back(); last != nil && c.cost+cost > c.limit; last = c.order.Back() {
+		c.removeLocked(last.Value.(*entry[K, V]).key)
+	}
+	c.entries[key] = c.order.PushFront(&entry[K, V]{key, value, cost, epoch, time.Now()})
+	c.cost += cost
+}
+
+func (c *cache[K, V]) remove(key K) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.removeLocked(key)
+}
+
+func (c *cache[K, V]) removeLocked(key K) {
+	if at := c.entries[key]; at != nil {
+		c.cost -= c.order.Remove(at).(*entry[K, V]).cost
+		delete(c.entries, key)
+	}
+}

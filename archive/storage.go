@@ -1,0 +1,210 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/sealed"
+	"scoutfs/archive/internal/state"
+	"scoutfs/archive/policy"
+	"scoutfs/internal/explained"
+)
+
+// Storage says how [InitWith] makes destinations store their objects. The zero value leaves that to
+// the policy.
+type Storage struct {
+	Compress, Encrypt bool   // for the destinations of a new archive
+	SaveKey           string // a new file outside of the volume that gets all keys; a new key needs it
+	RotateKey         bool   // add a key, which new objects then use
+}
+
+func (s Storage) form() sealed.Form { return sealed.Form{Compress: s.Compress, Encrypt: s.Encrypt} }
+
+func invalidf(format string, args ...any) error {
+	return fmt.Errorf(format+": %w", append(args, explained.As(unix.EINVAL))...)
+}
+
+// readKeyFile returns nil for no path.
+func readKeyFile(path string) (*sealed.Ring, error) {
+	if path == "" {
+		return nil, nil
+	}
+	return sealed.ReadRing(path)
+}
+
+func storageLine(name string, form sealed.Form) string {
+	return fmt.Sprintf("%s = { compress = %t, encrypt = %t }", name, form.Compress, form.Encrypt)
+}
+
+// withStorage gives all destinations of a new policy a form.
+func withStorage(p *policy.Policy, form sealed.Form) (*policy.Policy, error) {
+	if form == (sealed.Form{}) {
+		return p, nil
+	}
+	const rules = "\n# The first rule "
+	section := "\n# A destination keeps the form that it had when 'scoutfs archive init' first saw it.\n[storage]\n"
+	for _, name := range p.Names() {
+		section += storageLine(name, form) + "\n"
+	}
+	return policy.Parse([]byte(strings.Replace(p.Text, rules, section+rules, 1)))
+}
+
+func anyEncrypted(stores map[string]destination.Store) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(stores)), func(s destination.Store) bool {
+		return s.Form().Encrypt
+	})
+}
+
+// prepareKeys returns the keys that the volume is to have after an init, or nil if none is needed.
+// It saves a new key before anything can be encrypted with it.
+func (a *Archive) prepareKeys(s *setup, stores map[string]destination.Store, o Storage) (*sealed.Ring, error) {
+	for _, name := range s.names {
+		if has := stores[name].Form(); o.Compress && !has.Compress || o.Encrypt && !has.Encrypt {
+			return nil, invalidf("destination %s is %v: --compress and --encrypt are for a new archive; give a new "+
+				"destination a line such as '%s' in the section [storage] of the policy", name, has,
+				storageLine("NAME", o.form()))
+		}
+	}
+	if !anyEncrypted(stores) {
+		if a.env.Keys != nil || o.SaveKey != "" || o.RotateKey {
+			return nil, invalidf("no destination is encrypted: add --encrypt, or leave out the options for keys")
+		}
+		return nil, nil
+	}
+	ring, err := a.dir.Keys()
+	if err != nil {
+		return nil, err
+	}
+	if a.env.Keys != nil {
+		if err := a.checkSaved(ring); err != nil {
+			return nil, err
+		}
+		ring = a.env.Keys
+	}
+	isNew := ring == nil || o.RotateKey
+	if isNew && o.SaveKey == "" {
+		return nil, invalidf("a lost key is a lost archive: name a file outside of the volume with --save-key FILE")
+	}
+	if isNew {
+		if ring, err = ring.WithNew(); err != nil {
+			return nil, err
+		}
+	}
+	if o.SaveKey == "" {
+		return ring, nil
+	}
+	if err := a.saveKeys(ring, o.SaveKey, s.policy); err != nil {
+		return nil, err
+	}
+	a.env.Log.Warn("a lost key is a lost archive: keep a copy of this file away from this host, and test that copy "+
+		"with 'scoutfs archive drill --key FILE'", "file", o.SaveKey, "key", ring.Newest())
+	return ring, nil
+}
+
+func (a *Archive) saveKeys(ring *sealed.Ring, path string, p *policy.Policy) error {
+	resolved := func(path string) string {
+		if real, err := filepath.EvalSymlinks(path); err == nil {
+			return real
+		}
+		return path
+	}
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	dir := resolved(filepath.Dir(resolved(path)))
+	if a.env.Volume.Contains(dir) {
+		return invalidf("%s is in the volume, and would be lost with it: save the key on another disk", path)
+	}
+	for _, address := range p.Destinations {
+		if rel, err := filepath.Rel(resolved(address), dir); err == nil && filepath.IsLocal(rel) {
+			return invalidf("%s is in the destination %s, whose readers must not have it: save the key elsewhere",
+				path, address)
+		}
+	}
+	return ring.Save(path)
+}
+
+// useKeys gives the volume some saved keys.
+func (a *Archive) useKeys(saved *sealed.Ring) error {
+	if saved == nil {
+		return nil
+	}
+	if err := a.dir.AddKeys(saved); err != nil {
+		return err
+	}
+	now, err := a.dir.Keys()
+	if id := saved.Lacks(now.IDs()...); id != "" {
+		return invalidf("another command has added key %s meanwhile: save all keys with "+
+			"'scoutfs archive init --save-key FILE'", id)
+	}
+	return err
+}
+
+// checkSaved fails if the volume has a key that the administrator's file lacks.
+func (a *Archive) checkSaved(own *sealed.Ring) error {
+	if id := a.env.Keys.Lacks(own.IDs()...); id != "" {
+		return fmt.Errorf("the file lacks key %s of %s: name the newest saved key of this archive, or remove that key "+
+			"if it belongs to another one: %w", id, a.dir.Path(state.KeysDir), explained.As(unix.ENOKEY))
+	}
+	return nil
+}
+
+// checkNamedKeys fails unless the administrator's file can stand in for the keys of the volume.
+func (a *Archive) checkNamedKeys() error {
+	own, err := a.dir.Keys()
+	if err != nil {
+		return err
+	}
+	isEncrypted := own != nil
+	for _, form := range a.dir.Policy().Storage {
+		isEncrypted = isEncrypted || form.Encrypt
+	}
+	if !isEncrypted {
+		return invalidf("no destination is encrypted: leave out --key")
+	}
+	return a.checkSaved(own)
+}
+
+// checkSources refuses a destination that should be encrypted and is not. Any writer of a store can
+// replace its marker, and a restore would then take root's policy and files from that writer.
+func (a *Archive) checkSources(
+	ctx context.Context, stores map[string]destination.Store, addresses map[string]string,
+) error {
+	if a.env.Keys != nil && !anyEncrypted(stores) {
+		return invalidf("none of the destinations is encrypted: if one should be, do not trust it; " +
+			"otherwise leave out --key")
+	}
+	for _, s := range stores {
+		if !s.Form().Encrypt {
+			continue
+		}
+		o, _, err := s.Owner(ctx)
+		if err != nil {
+			return err
+		}
+		p, err := policy.Parse([]byte(o.Policy))
+		if err != nil {
+			continue // a later release has written it, or the store has no owner
+		}
+		for name, other := range stores {
+			for known, form := range p.Storage {
+				if form.Encrypt && !other.Form().
+					Encrypt && (known == name || p.Destinations[known] == addresses[name]) {
+					return invalidf("%v should be encrypted, but its marker says %v: do not trust it, and leave it out",
+						other, other.Form())
+				}
+			}
+		}
+	}
+	return nil
+}
