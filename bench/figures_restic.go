@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// restic compares the CPU time of the archiver with that of restic, for the source tree of Go.
+// restic compares the archiver with restic, for the source tree of Go.
 func (f *figures) restic(ctx context.Context) (err error) {
 	version, err := exec.CommandContext(ctx, "restic", "version").Output()
 	if err != nil {
@@ -38,7 +38,7 @@ func (f *figures) restic(ctx context.Context) (err error) {
 	}
 	c.compare("store the tree", 1, func(b backup) time.Duration { return b.store })
 	c.compare("restore the tree and read it", 1.5, func(b backup) time.Duration { return b.restore })
-	return nil
+	return c.compareBytes(ctx)
 }
 
 // backups has the results of both sides, one for each round.
@@ -51,6 +51,7 @@ type backups struct {
 // backup is what one side has needed.
 type backup struct {
 	store, restore time.Duration // of CPU
+	bytes          int64         // of the files in the destination
 }
 
 func (c *backups) compare(what string, limit float64, of func(backup) time.Duration) {
@@ -61,6 +62,35 @@ func (c *backups) compare(what string, limit float64, of func(backup) time.Durat
 	x, y := middle(ours), middle(theirs)
 	c.most("CPU time to "+what+", against restic", number(x)+" s", number(y)+" s", x/y, limit, "").
 		ratio(what, "the CPU time of restic", " s", ours, theirs)
+}
+
+// compareBytes stores the tree once more, with compression.
+func (c *backups) compareBytes(ctx context.Context) error {
+	b, _, err := c.store(ctx, "--compress")
+	if err != nil {
+		return err
+	}
+	ours, theirs := float64(b.bytes)/(1<<20), float64(c.theirs[0].bytes)/(1<<20)
+	c.most("bytes stored with compression, against restic", number(ours)+" MiB", number(theirs)+" MiB",
+		ours/theirs, 1.1, "").
+		ratio("size of the tree with compression", "the size of restic's repository", " MiB",
+			[]float64{ours}, []float64{theirs})
+	return nil
+}
+
+// bytesIn adds up the sizes of the files below a directory.
+func bytesIn(dir string) (sum int64, _ error) {
+	err := filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		info, err := e.Info()
+		if err == nil {
+			sum += info.Size()
+		}
+		return err
+	})
+	return sum, err
 }
 
 // copyGoTree copies the first files of the source tree of Go, and returns their number.
@@ -140,29 +170,39 @@ func (c *backups) withMount(ctx context.Context, fn func(d *daemon) error) (err 
 	return fn(d)
 }
 
-// byArchiver stores the tree from one volume, and restores it into another one.
-func (c *backups) byArchiver(ctx context.Context) (sample, error) {
-	target, err := os.MkdirTemp(c.ext4, "archive-")
-	if err != nil {
-		return sample{}, err
+func (c *backups) archive(args ...string) []string {
+	return append([]string{c.Scoutfs, "archive"}, args...)
+}
+
+// store archives the tree from a new volume in a new directory. The flags are those of init.
+func (c *backups) store(ctx context.Context, flags ...string) (b backup, target string, err error) {
+	if target, err = os.MkdirTemp(c.ext4, "archive-"); err != nil {
+		return b, "", err
 	}
-	archive := func(args ...string) []string { return append([]string{c.Scoutfs, "archive"}, args...) }
-	var b backup
 	err = c.withMount(ctx, func(d *daemon) error {
-		_, err := cpuOfCommands(ctx, nil, archive("init", "--to", target, d.dir),
+		_, err := cpuOfCommands(ctx, nil, append(c.archive("init", "--to", target, d.dir), flags...),
 			[]string{"cp", "-a", c.tree, d.dir}, []string{"sync", "-f", d.dir})
 		if err == nil {
-			b.store, err = cpuOfCommands(ctx, d, archive("run", "--now", d.dir), archive("dump", d.dir))
+			b.store, err = cpuOfCommands(ctx, d, c.archive("run", "--now", d.dir), c.archive("dump", d.dir))
 		}
 		return err
 	})
+	if err == nil {
+		b.bytes, err = bytesIn(target)
+	}
+	return b, target, err
+}
+
+// byArchiver stores the tree from one volume, and restores it into another one.
+func (c *backups) byArchiver(ctx context.Context) (sample, error) {
+	b, target, err := c.store(ctx)
 	if err != nil {
 		return sample{}, err
 	}
 	err = c.withMount(ctx, func(d *daemon) (err error) {
 		tree := filepath.Join(d.dir, "src")
-		b.restore, err = cpuOfCommands(ctx, d, archive("restore", "--from", target, d.dir), archive("stage", tree),
-			[]string{"sync", "-f", tree}, readAll(tree))
+		b.restore, err = cpuOfCommands(ctx, d, c.archive("restore", "--from", target, d.dir),
+			c.archive("stage", tree), []string{"sync", "-f", tree}, readAll(tree))
 		if err != nil {
 			return err
 		}
@@ -190,6 +230,9 @@ func (c *backups) byRestic(ctx context.Context) (_ sample, err error) {
 	}
 	var b backup
 	if b.store, err = cpuOfCommands(ctx, nil, restic("backup", c.tree)); err != nil {
+		return sample{}, err
+	}
+	if b.bytes, err = bytesIn(dir + "/repo"); err != nil {
 		return sample{}, err
 	}
 	tree := filepath.Join(dir, "restored")
