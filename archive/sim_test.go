@@ -134,6 +134,7 @@ var simSample = []struct {
 }{{
 	"copy backup release recall undelete", []string{
 		"kill-after,copy,1,agent store.Put objects/",
+		"kill-after,copy,2,agent store.Put segments/",
 		"fail-before,backup,2,backup SetHidden",
 		"overtake,release,1,release Release",
 		"clock-ahead,release,1,dump Allocated",
