@@ -49,6 +49,7 @@ type Facts struct {
 	Meta, Data string        // its devices; "" if not known
 	StoppedPID int           // of a Silent daemon that a signal has stopped; otherwise 0
 	Dead       bool          // the directory has a mount without a daemon
+	Restarting bool          // a Dead mount is being mounted again, which an unmount would cancel
 	Silent     error         // why a daemon that lives has not reported; otherwise nil
 	Older      bool          // the daemon is of a release without vitals: only Vitals.Cluster is set
 	Vitals     *mount.Vitals // nil if Dead or Silent
@@ -158,7 +159,10 @@ func describe(p *mount.Peer) string {
 }
 
 func deadMount(f *Facts, found report) {
-	if f.Dead {
+	if f.Dead && f.Restarting {
+		found("journalctl -t scoutfs", "the daemon has ended, and programs get errors until the volume is mounted "+
+			"again, which is under way: wait, then restart the programs that had files open; if it lasts, read the log")
+	} else if f.Dead {
 		found(f.command("umount"), "the daemon has ended, and programs get errors: "+
 			"read its log (journalctl -t scoutfs, syslog or /var/log/scoutfs.log), "+
 			"then unmount and mount again")
@@ -223,9 +227,8 @@ func noLeader(f *Facts, found report) {
 	found(f.command("quorum-status -p"), "no leader: %s", why)
 }
 
-// fenceWaiting also reports mounts without a fence request. While no agent answers, the request
-// exists only half of the time, and on another host after each election, but programs wait all the
-// time and on all hosts.
+// fenceWaiting also reports mounts without a fence request. Only the leader's host knows the
+// request, and only some time after the loss, but programs wait all the time and on all hosts.
 func fenceWaiting(f *Facts, found report) {
 	const remedy = "first switch that host off, or run scoutfs fence %[1]s there with success; only then confirm here"
 	v, known := f.Vitals, make(map[string]bool)

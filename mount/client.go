@@ -23,11 +23,12 @@ import (
 	"scoutfs/volume"
 )
 
-// dial finds the server on the metadata device and connects to it. If the connection is refused
-// and that server's mount is proven dead, the quorum member of this mount stands for election
+// dial finds the server on the metadata device and connects to it. If that fails and the
+// server's mount is known to be dead, the quorum member of this mount stands for election
 // without waiting for the heartbeat timeout. See doc/protocol.md#finding-the-server.
 func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	leader, err := m.findServer()
+	m.excuse(errors.Is(err, quorum.ErrNoServer))
 	if err != nil {
 		return nil, err
 	}
@@ -40,8 +41,7 @@ func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	if err == nil {
 		return conn, nil
 	}
-	if a := m.agent.Load(); a != nil && leader.Rid != m.rid && errors.Is(err, syscall.ECONNREFUSED) &&
-		m.provenDead(leader.Rid) {
+	if a := m.agent.Load(); a != nil && m.knownDead(leader.Rid) {
 		a.Hurry()
 	}
 	return nil, fmt.Errorf("mount: connect to server of slot %d: %w", leader.Slot, err)

@@ -91,7 +91,7 @@ type FenceState struct {
 	Error   bool   `json:"error"`
 	Answers bool   `json:"answers"` // the mount reconnected, and continues unless the agent succeeds
 	File    string `json:"file"`    // writing 1 to it confirms that the mount can write no more
-	// Confirm is the command that confirms it on this host, also for later servers.
+	// Confirm is the command that confirms it, also for later servers.
 	Confirm string `json:"confirm"`
 }
 

@@ -88,7 +88,7 @@ func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
 }
 
 // confirmCommand is the command that an administrator runs after making sure that a mount is
-// dead. It also counts for later requests: a server with unanswered requests is soon replaced.
+// dead. It also counts for later requests, and for later servers.
 func (m *Mount) confirmCommand(rid format.Rid) string {
 	c := "scoutfs fence --confirm " + hex16(uint64(rid))
 	if dir := m.o.RegistryDir; dir != "" && dir != DefaultRegistryDir {

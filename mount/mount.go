@@ -21,6 +21,7 @@ import (
 	"scoutfs/internal/filelock"
 	"scoutfs/internal/latency"
 	"scoutfs/internal/pin"
+	"scoutfs/internal/sample"
 	"scoutfs/internal/timescale"
 	"scoutfs/lock"
 	"scoutfs/mount/internal/registry"
@@ -50,6 +51,9 @@ type Options struct {
 	// OnHeld is called when Close has committed all changes and the server delays the departure.
 	// May be nil.
 	OnHeld func()
+	// Stopping is closed when the process has to exit, as at a shutdown. Close then does not wait
+	// for other members. May be nil.
+	Stopping <-chan struct{}
 	// Inherit is the state of a mount that this process had before an exec. [Mount.Continue] has to
 	// follow. May be nil.
 	Inherit *State
@@ -88,7 +92,9 @@ type Mount struct {
 	lease      lease
 	keys       *clusterkey.Ring
 	port       port
-	fileLocks  *filelock.Client // nil if the kernel keeps them
+	relay      relay
+	dead       sample.Value[[]format.Rid] // see isAnnounced
+	fileLocks  *filelock.Client           // nil if the kernel keeps them
 	checks     *pin.Checks
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
@@ -181,7 +187,7 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 		Fsid: m.super.Hdr.Fsid, Budget: o.CacheBudget, Forget: m.status.triggers.blockRemoveStale.fire, Log: m.log})
 	m.revoker = revoker{engine: &m.engine, vol: &m.vol, await: m.awaitContinued}
 	m.fileLocks, m.checks = m.newFileLocks(), m.newChecks()
-	m.runner = newServerRunner(m)
+	m.runner, m.relay.m = newServerRunner(m), m
 	m.lease.init(m.o.Host.SinceBoot)
 	m.dev.meta.beforeWrite, m.dev.data.beforeWrite = m.mayWrite, m.mayWrite
 	m.dev.data.hasLease = m.hasLease
@@ -266,6 +272,7 @@ func (m *Mount) bringUp(ctx context.Context) error {
 	m.loops.Go(func() { m.keyLoop(m.ctx) })
 	m.startClient()
 	m.loops.Go(func() { m.releaseLoop(m.ctx) })
+	m.loops.Go(func() { m.announceLoop(m.ctx) })
 	err := m.openVolume(ctx)
 	if refusal := m.runner.refusal.Load(); err != nil && refusal != nil {
 		return *refusal
@@ -334,7 +341,7 @@ func (m *Mount) startQuorum(ctx context.Context) error {
 	}
 	agent, err := quorum.Start(ctx, quorum.Options{
 		Conn: conn, Dev: m.dev.meta, Super: &m.super, Slot: m.o.QuorumSlot, Rid: m.rid,
-		HeartbeatTimeout: m.live.heartbeatTimeout, Server: m.runner, Dead: m.provenDead,
+		HeartbeatTimeout: m.live.heartbeatTimeout, Server: m.runner, Dead: m.knownDead,
 		OnHeartbeat: m.leaderHeartbeat, Log: m.log, OnResignation: m.runner.noteResignation, Keys: m.keys,
 		SinceBoot: m.o.Host.SinceBoot,
 	})
@@ -409,8 +416,8 @@ const lateFarewell = 3 * time.Second
 
 // Close ends the mount cleanly: the last commit, the farewell, and the records of the quorum
 // member. It blocks until the server has answered; a quorum member may have to wait until all
-// other mounts have ended. If ctx ends first, or a step fails, the remaining steps are those of
-// Abort and the error says so. Committed data is safe in any case. See
+// other mounts have ended, or until [Options.Stopping]. If ctx ends first, or a step fails, the
+// remaining steps are those of Abort and the error says so. Committed data is safe in any case. See
 // doc/protocol.md#mount-and-unmount.
 func (m *Mount) Close(ctx context.Context) error {
 	if !m.begin() {
@@ -418,6 +425,9 @@ func (m *Mount) Close(ctx context.Context) error {
 	}
 	return m.unlessHung(ctx.Done(), func() error {
 		err := m.leave(ctx)
+		if errors.Is(err, errUnanswered) {
+			return m.tearDown(unanswered)
+		}
 		if err != nil {
 			m.log.Error("unmount was not clean: the server treats it as a crash; mount again, "+
 				"and check the files that were written last", "err", err)
@@ -454,7 +464,9 @@ func (m *Mount) leave(ctx context.Context) error {
 		}
 	})
 	defer late.Stop()
-	if err := m.client.Load().Farewell(ctx, m.isForgotten); err != nil {
+	if err := m.farewell(ctx); errors.Is(err, errUnanswered) {
+		return err
+	} else if err != nil {
 		m.cache.Events().ClientFarewellError.Add(1)
 		return fmt.Errorf("mount: farewell: %w", err)
 	}
@@ -506,8 +518,9 @@ func (m *Mount) shutOff() {
 type ending uint8
 
 const (
-	clean  ending = iota // after a farewell, or before any node knew the mount
-	forced               // all I/O is shut off
+	clean      ending = iota // after a farewell, or before any node knew the mount
+	forced                   // all I/O is shut off
+	unanswered               // as clean, but the volume still lists the mount
 )
 
 // tearDown joins all goroutines and closes the devices. The registry keeps a mount that was
@@ -529,6 +542,9 @@ func (m *Mount) tearDown(how ending) error {
 	m.cancel()
 	m.port.close()
 	m.loops.Wait()
+	if how == unanswered {
+		errs = append(errs, m.announceOwnEnd())
+	}
 	errs = append(errs, m.dev.close())
 	if how == clean {
 		errs = append(errs, m.registry.Remove(m.rid))

@@ -44,7 +44,7 @@ var _ quorum.Server = (*serverRunner)(nil)
 func newServerRunner(m *Mount) *serverRunner {
 	s := &serverRunner{m: m, rare: ratelog.New(m.log)}
 	s.fences = server.NewFenceTable(server.FenceOptions{
-		Proof: m.provenDead, Fencer: localFencer{m}, Remedy: m.confirmCommand, Log: m.log,
+		Proof: m.knownDead, Fencer: localFencer{m}, Remedy: m.confirmCommand, Stay: m.staysLeader, Log: m.log,
 	})
 	return s
 }

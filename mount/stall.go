@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/format"
 	"scoutfs/internal/timescale"
 	"scoutfs/quorum"
 )
@@ -105,13 +104,7 @@ func (s *serverRunner) replaceable() bool {
 	if srv := s.running(); srv != nil {
 		heard = max(heard, srv.OtherMembers()) // followers of the original send no heartbeats
 	}
-	slots := 0
-	for slot := range format.QuorumSlots {
-		if _, ok := quorum.SlotAddr(&s.m.super.Quorum, slot); ok {
-			slots++
-		}
-	}
-	return heard >= quorum.VotesNeeded(slots)
+	return heard >= quorum.VotesNeeded(s.m.slotCount())
 }
 
 // DeviceState is a device of a mount that does not answer.

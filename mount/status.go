@@ -243,16 +243,17 @@ func (t *statusTree) writeZoneBlocks(b []byte) error {
 // See doc/interfaces.md#fence-requests.
 func (t *statusTree) fenceNodes() []*Node {
 	var nodes []*Node
-	for _, r := range t.m.runner.fences.List() {
+	list, answers := t.m.fenceRequests()
+	for _, r := range list {
 		nodes = append(nodes, dir(hex16(uint64(r.Rid)),
 			file("elapsed_secs", func() string {
 				return strconv.FormatInt(int64(time.Since(r.Created).Seconds()), 10)
 			}),
 			file("fenced", func() string { return strconv.FormatUint(boolNumber(r.Fenced), 10) }).
-				writable(func([]byte) error { return t.m.runner.fences.MarkFenced(r.Rid) }),
+				writable(func([]byte) error { return answers.MarkFenced(r.Rid) }),
 			file("error", func() string { return strconv.FormatUint(boolNumber(r.Error), 10) }).
-				writable(func([]byte) error { return t.m.runner.fences.MarkError(r.Rid) }),
-			file("ipv4_addr", func() string { t.m.runner.fences.Seen(r.Rid); return dotted(r.Addr) }),
+				writable(func([]byte) error { return answers.MarkError(r.Rid) }),
+			file("ipv4_addr", func() string { answers.Seen(r.Rid); return dotted(r.Addr) }),
 			file("reason", func() string { return r.Reason }),
 			file("rid", func() string { return hex16(uint64(r.Rid)) }),
 		))

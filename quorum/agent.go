@@ -231,6 +231,14 @@ func (a *Agent) Hurry() {
 	a.wake()
 }
 
+// Excuse names the slots, as bits, whose members have left. Until this member next knows a leader,
+// it also wins with the votes of all other slots. See doc/protocol.md#leaving-at-shutdown.
+func (a *Agent) Excuse(slots uint16) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.core.excused = slots
+}
+
 // Socket returns the socket, which the agent closes when it stops.
 func (a *Agent) Socket() net.PacketConn { return a.conn }
 

@@ -187,6 +187,7 @@ type Core struct {
 	backoffUntil time.Duration // this member does not stand before
 	yield        time.Duration // as backoffUntil, until a message of the other member arrives; 0: it has
 	lastEvent    int
+	excused      uint16 // see [Agent.Excuse]
 
 	sent, recv [format.QuorumSlots]peerMsg
 	seen       [format.QuorumSlots]peerMsg // of any type
@@ -425,7 +426,7 @@ func (c *Core) heartbeat(now time.Duration, from int) {
 		}
 		return
 	}
-	c.due, c.heard, c.free = now+c.cfg.HeartbeatTimeout(), now, 0
+	c.due, c.heard, c.free, c.excused = now+c.cfg.HeartbeatTimeout(), now, 0, 0
 	c.delays.beat(now)
 	if now >= c.present {
 		c.present = now + presentInterval
@@ -458,10 +459,20 @@ func (c *Core) standIfFree(now time.Duration) bool {
 			free |= 1 << slot
 		}
 	}
-	if bits.OnesCount16(free) < enough {
+	if bits.OnesCount16(free) < enough && !c.isUnanimous(free) {
 		return false
 	}
 	c.stand(now)
+	return true
+}
+
+// isUnanimous reports whether the set of slots has all that are not excused.
+func (c *Core) isUnanimous(slots uint16) bool {
+	for slot, present := range c.cfg.Present {
+		if present && (slots|c.excused)&(1<<slot) == 0 {
+			return false
+		}
+	}
 	return true
 }
 
@@ -490,7 +501,7 @@ func (c *Core) advance(now time.Duration, m *Msg) {
 	if m != nil && m.Type == format.QuorumMsgVote && c.role == RoleCandidate {
 		c.bits |= 1 << m.From
 	}
-	if c.role == RoleCandidate && bits.OnesCount16(c.bits) >= c.needed && !c.closing {
+	if c.role == RoleCandidate && (bits.OnesCount16(c.bits) >= c.needed || c.isUnanimous(c.bits)) && !c.closing {
 		c.lead(now)
 	}
 	if c.role == RoleLeader && c.server == Up && !c.fenced && !c.closing {
@@ -525,7 +536,7 @@ func (c *Core) advance(now time.Duration, m *Msg) {
 // lead makes the winner the leader: ELECT is durable before the server starts.
 func (c *Core) lead(now time.Duration) {
 	c.become(RoleLeader)
-	c.fenced, c.voteFor, c.bits, c.elected = false, -1, 0, now
+	c.fenced, c.voteFor, c.bits, c.elected, c.excused = false, -1, 0, now, 0
 	c.counts.Elected++
 	c.beat(now)
 	c.record(format.QuorumElect, c.term)

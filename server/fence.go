@@ -29,7 +29,8 @@ type FenceOptions struct {
 	// could not be fenced. May be nil.
 	Remedy func(format.Rid) string
 	// Stay is asked while a request has failed. If it returns true, the server keeps running and
-	// renews the request. Otherwise, or if Stay is nil, the server stops, so that another one tries.
+	// renews the request. Otherwise, or if Stay is nil, the server stops, so that another one
+	// tries.
 	Stay func(FenceStatus) bool
 	Log  *slog.Logger // nil: none
 }

@@ -33,7 +33,7 @@ var (
 	fenceTimeout    = timescale.Of(30 * time.Second) // for the answer to a request
 	recoveryTimeout = timescale.Of(30 * time.Second)
 	reconnectWindow = timescale.Of(19 * time.Second)
-	renewStep       = timescale.Of(2 * time.Second) // each failure of a request adds it to the pause before the next try
+	renewStep       = timescale.Of(2 * time.Second) // added to the pause of a request by each failure
 	renewMax        = timescale.Of(10 * time.Second)
 	deviceTimeout   = timescale.Of(20 * time.Second) // of a failing device, until the server stops
 	// blameTime is how long the devices of this host must work while those of another mount do

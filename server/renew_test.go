@@ -70,7 +70,9 @@ func TestStartOutlastsFailedFences(t *testing.T) {
 		f.failures.Store(4)
 		s := v.start(func(o *server.Options) {
 			o.Fences = server.NewFenceTable(server.FenceOptions{Fencer: &f, Stay: stay})
-			o.Suspects = func() ([]quorum.Suspect, bool, error) { return []quorum.Suspect{{Rid: 5, Term: 3}}, false, nil }
+			o.Suspects = func() ([]quorum.Suspect, bool, error) {
+				return []quorum.Suspect{{Rid: 5, Term: 3}}, false, nil
+			}
 		})
 		if took, want := time.Since(began), (2+4+6+8)*time.Second+300*time.Millisecond; took != want {
 			t.Errorf("the server started after %v, want %v", took, want)

@@ -61,9 +61,9 @@ type Server struct {
 }
 
 // Start runs a server: it waits until earlier leaders are fenced, reads the volume and begins to
-// serve. Without [FenceOptions.Stay] it waits at most 15 seconds for a fence. ctx only bounds Start.
-// The server runs until Stop, or until it fails, which Done tells.
-// See doc/protocol.md#server-start.
+// serve. Without [FenceOptions.Stay] it waits at most 15 seconds for a fence. ctx only bounds
+// Start. The server runs until Stop, or until it fails, which Done tells. See
+// doc/protocol.md#server-start.
 func Start(ctx context.Context, o Options) (*Server, error) {
 	s := newServer(o)
 	if err := s.prepare(ctx); err != nil {

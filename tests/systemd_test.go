@@ -207,6 +207,7 @@ scoutfs mount -o remount,ro /volume/data $dir
 options=$(findmnt -no VFS-OPTIONS $dir)
 mv /volume/meta /volume/away; crash
 says 'status=1/FAILURE'
+await "scoutfs health | grep 'run: journalctl'"
 mv /volume/away /volume/meta
 works 'daemon .* runs'
 logged err 'the daemon has died'

@@ -27,7 +27,7 @@ func addRegistryOption(c *cobra.Command, dir *string) {
 
 func newFenceCommand() *cobra.Command {
 	var registry string
-	var confirm bool
+	var confirm, announce bool
 	c := &cobra.Command{
 		Use:   "fence [--confirm] [RID]",
 		Short: "make sure that a mount of this host cannot write any more",
@@ -37,8 +37,11 @@ it does not. Uncommitted changes are lost. The host and its other mounts continu
 
 With --confirm the command stops nothing: you confirm that a mount of another host, which
 cannot be stopped from here, is dead. Switch that host off first, or cut it off from both
-devices; if it can still write, it damages the volume. Run the command on the leader's
-host, which quorum-status names. Later servers of this host rely on it too.
+devices; if it can still write, it damages the volume. Run the command on any host
+that has the volume mounted or waits to mount it. All later leaders rely on it too.
+
+With --announce the command stops nothing and takes no RID: it tells the other hosts which
+mounts of this host are dead. Run it after a daemon has died, if you restart daemons yourself.
 
 The command is meant for fence agents, here or through ssh, and takes ` + fenced.RidEnv + `
 if no RID is given.
@@ -51,6 +54,12 @@ Exit codes:
 		Example: "  ssh root@10.0.0.7 scoutfs fence 5f0c1e88a4d97b32",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			if announce {
+				if confirm || len(args) > 0 {
+					return usagef("--announce takes neither --confirm nor a RID")
+				}
+				return fenced.Announce(c.Context(), registry)
+			}
 			text := os.Getenv(fenced.RidEnv)
 			if len(args) > 0 {
 				text = args[0]
@@ -60,11 +69,9 @@ Exit codes:
 				return usagef("'%s' is not the id of a mount, 16 hexadecimal digits", text)
 			}
 			if confirm {
-				if err := mount.Confirm(registry, format.Rid(rid)); err != nil {
+				if err := fenced.Confirm(c.Context(), registry, format.Rid(rid), c.ErrOrStderr()); err != nil {
 					return fmt.Errorf("mount %s cannot be confirmed to be dead: %w", text, err)
 				}
-				fmt.Fprintln(c.ErrOrStderr(), "recorded for the servers of this host; "+
-					"if `scoutfs quorum-status` shows a leader on another host, confirm there too")
 				return nil
 			}
 			late := fmt.Errorf("its daemon did not end in %v", fenceLimit)
@@ -78,6 +85,7 @@ Exit codes:
 		},
 	}
 	c.Flags().BoolVar(&confirm, "confirm", false, "only record that the mount, of another host, cannot write any more")
+	c.Flags().BoolVar(&announce, "announce", false, "only tell the other hosts which mounts of this host are dead")
 	addRegistryOption(c, &registry)
 	return c
 }

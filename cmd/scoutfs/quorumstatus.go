@@ -174,8 +174,8 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 		case f.Fenced:
 			fmt.Fprintf(&b, "fenced: mount %s of host %s, its space is being taken back\n", f.Rid, f.Address)
 		case f.Error:
-			fmt.Fprintf(&b, "not fenced: mount %s of host %s; the server stops and another one tries\n",
-				f.Rid, f.Address)
+			fmt.Fprintf(&b, "not fenced: mount %s of host %s; the server asks again\n"+
+				"  make sure that it cannot write any more, then run here: %s\n", f.Rid, f.Address, f.Confirm)
 		case f.Answers:
 			fmt.Fprintf(&b, "answers again: mount %s of host %s; it goes on unless the fence agent, "+
 				"which may have begun, succeeds\n", f.Rid, f.Address)

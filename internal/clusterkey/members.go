@@ -102,6 +102,9 @@ func IgnoredError(device, others string) error {
 		device, others)
 }
 
+// KnowsKeys is false for the original and for releases without key support.
+func (m Member) KnowsKeys() bool { return m.knowsKeys }
+
 // String names the mount and its place.
 func (m Member) String() string {
 	return fmt.Sprintf("mount %016x of quorum slot %d (%s)", uint64(m.Rid), m.Slot, m.Addr)

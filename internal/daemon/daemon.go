@@ -32,7 +32,8 @@ type Daemon struct {
 	log       *slog.Logger
 	ready     *readiness
 	loop      *loop
-	atExit    []func() // run in reverse order
+	atExit    []func()        // run in reverse order
+	stopping  <-chan struct{} // closed by a signal to terminate
 
 	options mountOptions
 	opts    mount.MountOptions // parsed from options.ours
@@ -81,6 +82,7 @@ func (d *Daemon) run() error {
 	} else {
 		s = catchSignals(d.ready.abandoned)
 	}
+	d.stopping = s.terminated.Done()
 	d.loop.postWhen(s.terminated, lifecycle.Terminate)
 	d.loop.postWhen(s.forced, lifecycle.Force)
 	d.loop.postWhen(s.fenced, lifecycle.Fence)

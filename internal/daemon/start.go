@@ -58,7 +58,7 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	defer late.Stop()
 	o := mount.Options{
 		Device: a.Data, MountOptions: d.opts, RunDir: a.RunDir, RegistryDir: a.RegistryDir, Kernel: d.kernel,
-		OnStatus: d.showStatus, OnFence: d.callFenced, OnHeld: d.recordDeparture, Log: d.log,
+		OnStatus: d.showStatus, OnFence: d.callFenced, OnHeld: d.recordDeparture, Stopping: d.stopping, Log: d.log,
 		CacheBudget: a.cacheBudget(), ItemBudget: a.cacheBudget(), Version: a.Version,
 	}
 	if d.successor != nil {

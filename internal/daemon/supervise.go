@@ -3,12 +3,14 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
 	"syscall"
 	"time"
 
+	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/systemd"
@@ -23,18 +25,24 @@ import (
 const (
 	// restartDelay limits the rate of restarts, and lets a forced unmount remove its dead mount.
 	restartDelay = 2 * time.Second
-	// stuckPoll is how often a supervisor looks for a killed daemon that cannot exit.
-	stuckPoll = 5 * time.Second
+	// stuckPoll is how often a supervisor looks for a killed daemon that cannot exit. The other
+	// hosts wait for that.
+	stuckPoll = 500 * time.Millisecond
 )
 
 // supervise runs the supervisor of the mount with the ID a.Supervise.
 func (p *Program) supervise(a *Args) error {
 	log := slog.New(slog.NewTextHandler(a.Say, nil))
-	if err := awaitDaemon(a, log); err != nil || !rundir.IsDeadVolume(a.Dir) {
+	if err := awaitDaemon(a, log); err != nil {
 		return err
 	}
+	died := time.Now()
+	announceDeath(a, log)
+	if !rundir.IsDeadVolume(a.Dir) {
+		return nil
+	}
 	systemd.Notify("STATUS=the daemon has died, mounting again")
-	time.Sleep(restartDelay)
+	time.Sleep(restartDelay - time.Since(died))
 	if !rundir.IsDeadVolume(a.Dir) {
 		return nil
 	}
@@ -60,6 +68,18 @@ func (p *Program) supervise(a *Args) error {
 		log.Warn("the directory is unmounted, giving up: mount it by hand if it is needed", "dir", a.Dir, "err", err)
 	}
 	return nil
+}
+
+// announceDeath spares the other hosts the wait for a reconnection. After a clean unmount the
+// registry has no entry, and nothing is done.
+func announceDeath(a *Args, log *slog.Logger) {
+	ctx, cancel := context.WithTimeout(context.Background(), restartDelay)
+	defer cancel()
+	supervised := func(fsid uint64, rid format.Rid) bool { return mount.StatusID(fsid, rid) == a.Supervise }
+	if _, err := mount.AnnounceDeaths(ctx, a.RegistryDir, supervised); err != nil {
+		log.Warn("cannot tell the other hosts that the daemon has died, so they wait for the next mount here or for "+
+			"a fence: check the devices (dmesg, multipath -ll)", "dir", a.Dir, "err", err)
+	}
 }
 
 // awaitDaemon returns when the supervised daemon has exited.

@@ -28,8 +28,8 @@ import (
 )
 
 const (
-	// agentLimit is how long a run of the agent may take. The server that sent the request has
-	// stopped by then, but a success answers the request of the next one.
+	// agentLimit is how long a run of the agent may take. The server has repeated its request
+	// by then, and a success answers that one.
 	agentLimit = 2 * time.Minute
 	// agentsMax limits how many agents run at once.
 	agentsMax = 16

@@ -69,6 +69,9 @@ func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, er
 	}
 	wg.Wait()
 	facts = append(slices.DeleteFunc(found, func(f monitor.Facts) bool { return f.Dir == "" }), facts...)
+	for i, f := range facts {
+		facts[i].Restarting = f.Dead && isRestarting(all, f.Dir)
+	}
 	switch {
 	case len(facts) > 0:
 		return facts, nil

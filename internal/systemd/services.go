@@ -5,7 +5,10 @@ package systemd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -63,6 +66,27 @@ func StartSupervisor(dir string, args []string, restartDelay time.Duration) erro
 		return nil // this process has started it before an exec
 	}
 	return err
+}
+
+// Restarts reports whether systemd runs a supervisor or a service of the mount on dir, or is about
+// to start one again.
+func Restarts(dir string) bool {
+	if !Running() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	conn, err := connectSystemd(ctx)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	var units [][]any // the first field is the name
+	err = managerOf(conn).CallWithContext(ctx, systemdManager+".ListUnitsByPatterns", 0,
+		[]string{"active", "activating", "deactivating"}, []string{"scoutfs*.service"}).Store(&units)
+	name := regexp.QuoteMeta(strings.TrimSuffix(MountUnit(dir), ".mount"))
+	ours := regexp.MustCompile(`^scoutfs(@` + name + `|-` + name + `-\d+)\.service$`)
+	return err == nil && slices.ContainsFunc(units, func(u []any) bool { return ours.MatchString(fmt.Sprint(u[0])) })
 }
 
 // AgentUnit names the service of the archive agent of the mount on dir.

@@ -70,6 +70,7 @@ var groups = []group{
 		"internal/pin",
 		"internal/sizenews",
 		"internal/clusterkey",
+		"internal/fenceblocks",
 		"rpc",
 		"quorum",
 		"lock",

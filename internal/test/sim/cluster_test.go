@@ -73,6 +73,8 @@ type host struct {
 	path atomic.Pointer[path]
 	dice dice
 
+	registry string // the address of the host whose registry it shares, if any
+
 	boots sync.Mutex // held while a process begins
 	ready sync.Once
 }
@@ -86,6 +88,8 @@ type process struct {
 	status atomic.Pointer[mount.Node]  // there is one before
 	ctx    context.Context             // ends when it is killed
 	cancel context.CancelFunc
+
+	stopping chan struct{} // closed when the host shuts down
 
 	settled atomic.Bool // the ledger has what earlier mounts of the host have left
 }
@@ -178,7 +182,7 @@ func (h *host) finished() { h.ready.Do(func() { h.c.ready.Add(1) }) }
 func (h *host) boot() *process {
 	h.boots.Lock()
 	defer h.boots.Unlock()
-	p := &process{h: h, net: h.c.net.Host(h.addr)}
+	p := &process{h: h, net: h.c.net.Host(h.addr), stopping: make(chan struct{})}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	for i, name := range []string{"meta", "data"} {
 		p.devs[i] = h.c.disks[i].open(filepath.Join(h.c.dir, name), p)
@@ -192,8 +196,10 @@ func (p *process) mount() (*mount.Mount, error) {
 	c := p.h.c
 	o := mount.Options{
 		Device: p.devs[dataDisk].Name(), MountOptions: mount.DefaultOptions(),
-		RegistryDir: filepath.Join(c.dir, p.h.addr.String()), CacheBudget: cacheSize, ItemBudget: 4 << 20,
+		RegistryDir: filepath.Join(c.dir, cmp.Or(p.h.registry, p.h.addr.String())),
+		CacheBudget: cacheSize, ItemBudget: 4 << 20,
 		Log: c.log(p.h), OnStatus: func(_ string, n *mount.Node) { p.status.Store(n) }, OnFence: c.onFence,
+		Stopping: p.stopping,
 		Host: mount.Host{
 			Dial: p.net.Dial, Listen: p.net.Listen, ListenPacket: p.net.ListenPacket,
 			SinceBoot: func() time.Duration { return time.Duration(time.Now().UnixNano()) },

@@ -1,0 +1,284 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package sim_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/mount"
+)
+
+// must stops a test after an error.
+func (c *cluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *cluster) statusOf(m *mount.Mount) (s mount.ClusterStatus) {
+	text, err := m.Status().Find("sysfs/quorum_status.json").Read()
+	c.must(err)
+	c.must(json.Unmarshal(text, &s))
+	return s
+}
+
+// leaderFirst moves the leader to the front.
+func (c *cluster) leaderFirst(all []*mount.Mount) []*mount.Mount {
+	i := slices.IndexFunc(all, func(m *mount.Mount) bool {
+		return c.processOf(m).h.slot != mount.NoSlot && leads(c.t, m)
+	})
+	all[0], all[i] = all[i], all[0]
+	return all
+}
+
+// closeAll unmounts all hosts at once, and checks the volume.
+func (c *cluster) closeAll() {
+	var wg sync.WaitGroup
+	for _, m := range c.mounts() {
+		wg.Go(func() {
+			if err := m.Close(c.t.Context()); err != nil {
+				c.errorf("unmount: %v", err)
+			}
+		})
+	}
+	wg.Wait()
+	checkDisks(c.t, "at the end", disks{c.disks[0], c.disks[1]})
+}
+
+// strike kills a mount that has the lock of the root directory. The channel is closed when the
+// other mount has got that lock.
+func (c *cluster) strike(victim, other *mount.Mount) <-chan struct{} {
+	_, err := victim.Volume().Create(root, 1, "lost", 0o644)
+	c.must(err)
+	c.processOf(victim).kill()
+	victim.Abort()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if _, err := other.Volume().Create(root, 1, "next", 0o644); err != nil {
+			c.errorf("create after the fence: %v", err)
+		}
+	}()
+	return done
+}
+
+func (c *cluster) confirm(on *mount.Mount, rid format.Rid) {
+	c.must(mount.Confirm(filepath.Join(c.dir, c.processOf(on).h.addr.String()), rid))
+}
+
+func arrives(done <-chan struct{}, within time.Duration) bool {
+	select {
+	case <-done:
+		return true
+	case <-time.After(within):
+		return false
+	}
+}
+
+func requestOf(m *mount.Mount, rid format.Rid) *mount.Node {
+	return m.Status().Find(fmt.Sprintf("sysfs/fence/%016x", uint64(rid)))
+}
+
+// TestPendingFence loses a host while the agent of the leader's host fails, or while there is none.
+// The leader stays, until a follower's host confirms the death or its agent succeeds.
+func TestPendingFence(t *testing.T) {
+	for _, v := range []struct {
+		name                   string
+		leader, fails, byAgent bool
+	}{
+		{"follower, failing agent, confirmed", false, true, false},
+		{"follower, no agent, agent of a follower", false, false, true},
+		{"leader, no agent, confirmed", true, false, false},
+		{"leader, failing agent, agent of a follower", true, true, true},
+	} {
+		t.Run(v.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 1, 3, 0)
+				all := c.leaderFirst(c.mountAll())
+				if !v.leader {
+					slices.Reverse(all)
+				}
+				rid := all[0].Rid()
+				done := c.strike(all[0], all[1])
+				time.Sleep(12 * time.Second)
+				rest := c.leaderFirst(all[1:])
+				term := c.statusOf(rest[0]).Term
+				c.confirm(rest[1], rid^1) // of no mount
+				for range 50 {
+					if r := requestOf(rest[0], rid); r != nil && v.fails {
+						c.must(r.Child("error").Write([]byte("1")))
+					}
+					time.Sleep(time.Second)
+				}
+				if arrives(done, time.Second) {
+					t.Error("the lock of a mount that is not fenced was given away")
+				}
+				if !v.byAgent {
+					c.confirm(rest[1], rid)
+				} else if r := requestOf(rest[1], rid); r != nil {
+					c.must(r.Child("error").Write([]byte("1")))
+					c.must(r.Child("fenced").Write([]byte("1")))
+				}
+				if !arrives(done, 2*time.Second) {
+					t.Errorf("the other mounts still wait")
+					c.confirm(rest[0], rid)
+					<-done
+				}
+				if now := c.statusOf(rest[0]).Term; now != term {
+					t.Errorf("there were %d elections", now-term)
+				}
+				time.Sleep(2 * time.Second)
+				if requestOf(rest[1], rid) != nil {
+					t.Error("the follower still shows the request")
+				}
+				c.closeAll()
+			})
+		})
+	}
+}
+
+// TestConfirmationOutlivesLeaders confirms a death on a host that then crashes too, before any
+// server has used the confirmation.
+func TestConfirmationOutlivesLeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, 2)
+		all := c.mountAll()
+		for _, m := range all[:4] {
+			c.processOf(m).kill()
+			m.Abort()
+		}
+		c.confirm(all[4], all[3].Rid())
+		time.Sleep(2 * time.Second)
+		c.powerCut(c.hosts[0].dice.rng)
+		all[4].Abort()
+		c.hosts = slices.Delete(c.hosts, 3, 4)
+		began := time.Now()
+		c.mountAll() // each host proves the death of its own earlier mount
+		if took := time.Since(began); took > 4*time.Second {
+			t.Errorf("the volume was back after %v", took)
+		}
+		c.closeAll()
+	})
+}
+
+// TestDeathIsAnnounced kills a daemon on a host that has a second mount, and there is no agent.
+func TestDeathIsAnnounced(t *testing.T) {
+	for _, leader := range []bool{false, true} {
+		t.Run(fmt.Sprint("leader ", leader), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 1, 3, 1)
+				all := c.mountAll()
+				c.must(all[3].Close(t.Context()))
+				all = c.leaderFirst(all[:3])
+				if !leader {
+					slices.Reverse(all)
+				}
+				c.hosts[3].registry = c.processOf(all[0]).h.addr.String()
+				_, err := c.hosts[3].boot().mount()
+				c.must(err)
+				if done := c.strike(all[0], all[1]); !arrives(done, 2*time.Second) {
+					t.Error("the other mounts wait for more than 2 s")
+					c.confirm(all[1], all[0].Rid())
+					<-done
+				}
+				c.closeAll()
+			})
+		})
+	}
+}
+
+// powerOff shuts a host down, and returns how long that took.
+func (c *cluster) powerOff(m *mount.Mount) time.Duration {
+	p, began := c.processOf(m), time.Now()
+	close(p.stopping)
+	defer time.AfterFunc(90*time.Second, p.kill).Stop()
+	if err := m.Close(p.ctx); err != nil {
+		c.errorf("host %s: unmount: %v", p.h.addr, err)
+	}
+	p.kill()
+	return time.Since(began)
+}
+
+// TestPowerOffInTurn shuts all hosts down one after the other. Each one has changes that it has not
+// committed. The first majority that returns has all of them, without an agent.
+func TestPowerOffInTurn(t *testing.T) {
+	for _, v := range []struct {
+		members int
+		leader  bool // goes first
+	}{{3, true}, {3, false}, {5, true}} {
+		t.Run(fmt.Sprintf("%+v", v), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 1, v.members, 0)
+				c.mountAll()
+				for i := range v.members {
+					rest := c.mounts()
+					_, err := rest[len(rest)-1].Volume().Create(root, 1, fmt.Sprint("file", i), 0o644)
+					c.must(err)
+					if rest = c.leaderFirst(rest); !v.leader {
+						slices.Reverse(rest)
+					}
+					if took := c.powerOff(rest[0]); took > 15*time.Second {
+						t.Errorf("shutdown %d took %v", i+1, took)
+					}
+					time.Sleep(time.Second) // for an election
+				}
+				checkDisks(t, "after the last shutdown", disks{c.disks[0], c.disks[1]})
+				c.hosts = c.hosts[:v.members/2+1]
+				m := c.mountAll()[0]
+				for i := range v.members {
+					_, err := m.Volume().Lookup(root, 1, fmt.Sprint("file", i))
+					c.must(err)
+				}
+				c.closeAll()
+			})
+		})
+	}
+}
+
+// TestPowerOffMembersFirst leaves a mount without a quorum slot behind. Its shutdown ends too.
+func TestPowerOffMembersFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1, 1)
+		all := c.mountAll()
+		_, err := all[1].Volume().Create(root, 1, "file", 0o644)
+		c.must(err)
+		for _, m := range all {
+			c.powerOff(m)
+		}
+		c.hosts = c.hosts[:1]
+		_, err = c.mountAll()[0].Volume().Lookup(root, 1, "file")
+		c.must(err)
+		c.closeAll()
+	})
+}
+
+// TestPlainUnmountWaits keeps a member that a majority needs, until its host shuts down.
+func TestPlainUnmountWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, 0)
+		all := c.mountAll()
+		c.powerOff(all[0])
+		p := c.processOf(all[1])
+		go func() {
+			if err := all[1].Close(t.Context()); err != nil {
+				c.errorf("unmount: %v", err)
+			}
+		}()
+		if arrives(all[1].Done(), 20*time.Second) {
+			t.Error("the majority has lost a member")
+		}
+		close(p.stopping)
+		<-all[1].Done()
+		p.kill()
+		c.closeAll()
+	})
+}

@@ -1,0 +1,187 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"scoutfs/block"
+	"scoutfs/btree"
+	"scoutfs/format"
+	"scoutfs/internal/fenceblocks"
+	"scoutfs/mount/internal/registry"
+	"scoutfs/quorum"
+)
+
+// A host that has a proof or a confirmation of a mount's death announces it on the metadata device,
+// where each present and later leader finds it. See doc/fencing-design.md#announced-deaths.
+
+const (
+	announcePoll = time.Second            // how often a mount looks for deaths on its host
+	deadAge      = 20 * time.Millisecond  // for so long one read of the list serves all questions
+	deadWait     = 200 * time.Millisecond // the device may hang
+)
+
+func (m *Mount) fenceBlocks() fenceblocks.Blocks { return fenceblocks.Of(m.dev.meta, &m.super) }
+
+// isAnnounced reports whether the device lists another mount as dead.
+func (m *Mount) isAnnounced(rid format.Rid) bool {
+	dead, _ := m.dead.Get(deadAge, deadWait, func() []format.Rid {
+		rids, _ := m.fenceBlocks().Dead() // a list that cannot be read proves nothing
+		return rids
+	})
+	return rid != m.rid && slices.Contains(dead, rid)
+}
+
+// knownDead reports whether any host has found that a mount cannot write any more.
+func (m *Mount) knownDead(rid format.Rid) bool { return m.provenDead(rid) || m.isAnnounced(rid) }
+
+// announceLoop announces the deaths that the registry proves, for as long as a server needs them.
+// It also passes fence requests between the leader and the other members.
+func (m *Mount) announceLoop(ctx context.Context) {
+	tick := time.NewTicker(announcePoll)
+	defer tick.Stop()
+	settled := make(map[format.Rid]bool)
+	alone := m.o.QuorumSlot != NoSlot && m.slotCount() == 1
+	for !alone {
+		if !m.isLeader() { // a leader reads the registry itself
+			if err := m.announce(settled); err != nil && ctx.Err() == nil {
+				m.runner.rare.Warn("announce", "cannot tell the other hosts that a mount is dead: check the devices "+
+					"(dmesg, multipath -ll)", "err", err)
+			}
+		}
+		m.relay.step()
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+func (m *Mount) slotCount() (n int) {
+	for slot := range format.QuorumSlots {
+		if _, ok := quorum.SlotAddr(&m.super.Quorum, slot); ok {
+			n++
+		}
+	}
+	return n
+}
+
+// announce skips the mounts in settled, and adds those that no server waits for any more.
+func (m *Mount) announce(settled map[format.Rid]bool) error {
+	rids, _ := m.registry.List() // without a registry there is no proof
+	rids = slices.DeleteFunc(rids, func(rid format.Rid) bool { return settled[rid] || !m.provenDead(rid) })
+	if len(rids) == 0 {
+		return nil
+	}
+	needed, err := awaited(m.dev.meta, m.cache, rids)
+	if err != nil {
+		return err
+	}
+	for _, rid := range rids {
+		settled[rid] = !slices.Contains(needed, rid)
+	}
+	return m.fenceBlocks().AddDead(needed...)
+}
+
+// awaited returns those of the mounts that a server would have to fence: the volume lists them, or
+// they have led and not stopped.
+func awaited(meta block.Device, cache *block.Cache, rids []format.Rid) (needed []format.Rid, err error) {
+	super, err := cache.ReadSuper()
+	if err != nil {
+		return nil, err
+	}
+	leaders, _, err := quorum.Suspects(meta, super, math.MaxUint64, 0)
+	if err != nil {
+		return nil, err
+	}
+	for _, rid := range rids {
+		key := format.KeyMountedClient(rid)
+		_, err := btree.Lookup(cache, &super.MountedClients, &key, nil) // a commit can make it fail
+		led := slices.ContainsFunc(leaders, func(s quorum.Suspect) bool { return s.Rid == rid })
+		if led || !errors.Is(err, btree.ErrNotFound) {
+			needed = append(needed, rid)
+		}
+	}
+	return needed, nil
+}
+
+// AnnounceDeaths tells the other hosts which mounts are dead by the registry of this host. It needs
+// no daemon. dir is as in [EndMount], and match selects the mounts. It waits for the proof while a
+// daemon exits, and returns when ctx is done even if a device hangs. n counts the announced mounts;
+// mounts that no server waits for are left out.
+func AnnounceDeaths(ctx context.Context, dir string, match func(fsid uint64, rid format.Rid) bool) (n int, err error) {
+	type result struct {
+		n   int
+		err error
+	}
+	volumes := registry.Volumes(dir, match)
+	results := make(chan result, len(volumes))
+	for _, v := range volumes {
+		go func() {
+			n, err := announceVolume(ctx, v)
+			results <- result{n, err}
+		}()
+	}
+	for range volumes {
+		select {
+		case r := <-results:
+			n, err = n+r.n, errors.Join(err, r.err)
+		case <-ctx.Done():
+			return n, errors.Join(err, fmt.Errorf("a device does not answer, or a daemon does not exit: %w", ctx.Err()))
+		}
+	}
+	return n, err
+}
+
+// announceVolume tries each pair of devices through which this host has mounted the volume.
+func announceVolume(ctx context.Context, v registry.Volume) (n int, err error) {
+	for _, paths := range v.Devices {
+		done, failure := announceOn(ctx, v, paths)
+		n, err = max(n, done), errors.Join(err, failure)
+	}
+	if n > 0 {
+		return n, nil // the other paths may be outdated
+	}
+	return 0, err
+}
+
+func announceOn(ctx context.Context, v registry.Volume, paths [2]string) (n int, err error) {
+	var files [2]*block.File
+	for i, path := range paths {
+		if files[i], err = block.Open(path, block.OpenOptions{ReadOnly: i > 0, NoRing: true}); err != nil {
+			return 0, err
+		}
+		defer files[i].Close() // each write is flushed
+	}
+	meta := files[0]
+	super, err := block.ReadSuper(meta)
+	if err != nil {
+		return 0, err
+	}
+	if super.Hdr.Fsid != v.Fsid || !super.IsMeta() {
+		return 0, nil // the path leads to another device by now
+	}
+	cache := block.NewCache(meta, block.CacheOptions{Fsid: v.Fsid, Budget: 4 << 20})
+	for pending := v.Rids; len(pending) > 0; {
+		var dead []format.Rid
+		if dead, pending = v.AwaitDead(ctx, pending, files[0], files[1]); len(dead) == 0 {
+			break
+		}
+		needed, err := awaited(meta, cache, dead)
+		if err == nil {
+			err = fenceblocks.Of(meta, super).AddDead(needed...)
+		}
+		if err != nil {
+			return n, err
+		}
+		n += len(needed)
+	}
+	return n, nil
+}

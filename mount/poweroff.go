@@ -1,0 +1,146 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/quorum"
+)
+
+// The server holds back the farewell of a member that a majority needs. A host that shuts down
+// cannot wait for that, so its mount leaves without the answer, and sees to it that the remaining
+// mounts keep a server. See doc/protocol.md#leaving-at-shutdown.
+
+const (
+	partPoll = 100 * time.Millisecond
+	// farewellTime lets a new server receive the farewell. One of an earlier release needs it,
+	// since it does not read the list of dead mounts.
+	farewellTime = 500 * time.Millisecond
+	electionWait = 10 * time.Second // for a server, since the election may need this member
+	// lastServerWait is how long a leader serves mounts of which none can take over. It is less
+	// than the 90 s that systemd waits for an unmount.
+	lastServerWait = time.Minute
+)
+
+// errUnanswered says that a mount has stopped waiting for the answer to its farewell.
+var errUnanswered = errors.New("mount: the farewell was not answered")
+
+// farewell waits until the server lets the mount go, or returns errUnanswered.
+func (m *Mount) farewell(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	m.loops.Go(func() {
+		if m.awaitParting(ctx) {
+			cancel(errUnanswered)
+		}
+	})
+	return m.client.Load().Farewell(ctx, m.isForgotten)
+}
+
+// awaitParting returns true when the mount is to leave without an answer, and false when ctx is
+// done.
+func (m *Mount) awaitParting(ctx context.Context) bool {
+	sleep := func(d time.Duration) bool {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(d):
+			return true
+		}
+	}
+	if !sleep(lateFarewell) {
+		return false
+	}
+	select {
+	case <-ctx.Done():
+		return false
+	case <-m.o.Stopping:
+	}
+	var follows, lacks time.Duration // for how long it has had another mount's server, or none
+	for began, resigned := time.Now(), false; follows < farewellTime && lacks < electionWait; {
+		switch {
+		case m.isLeader():
+			follows, lacks = 0, 0
+			if !resigned && m.hasFollower() {
+				resigned = true
+				m.runner.Stop()
+			} else if time.Since(began) >= lastServerWait && len(m.status.listMounts()) != 1 {
+				m.log.Warn("the last server stops while other mounts remain: they wait until a majority of the " +
+					"members is back; shut the hosts without a quorum slot down first")
+				return true
+			}
+		case m.client.Load().Connected():
+			follows += partPoll
+		default:
+			follows, lacks = 0, lacks+partPoll
+		}
+		if !sleep(partPoll) {
+			return false
+		}
+	}
+	return true
+}
+
+func (m *Mount) hasFollower() bool {
+	return slices.ContainsFunc(m.status.clusterStatus().Slots,
+		func(s SlotState) bool { return s.State == SlotFollower })
+}
+
+// announceOwnEnd follows the last write of a mount that leaves without an answer.
+func (m *Mount) announceOwnEnd() error {
+	if err := m.fenceBlocks().AddDead(m.rid); err != nil {
+		return fmt.Errorf("mount: all changes are committed, but the other hosts may have to fence this mount: %w", err)
+	}
+	m.log.Info("left without waiting for the other members")
+	return nil
+}
+
+// excusedSlots returns the slots whose votes this member does not need, as bits. There are none
+// unless a member has left at its shutdown, and this mount already belongs to the volume: the first
+// election after all hosts were off needs a majority.
+func (m *Mount) excusedSlots(st *quorum.Status) (slots uint16) {
+	blocks, err := quorum.Slots(m.dev.meta, &m.super)
+	if err != nil {
+		return 0
+	}
+	parted := false
+	for _, qb := range blocks {
+		rid := qb.Events[format.QuorumBegin].Rid
+		parted = parted || rid != 0 && !qb.InUse() && m.isAnnounced(rid)
+	}
+	if !parted {
+		return 0
+	}
+	if in, err := m.listed(m.rid); err != nil || !in {
+		return 0
+	}
+	for slot, qb := range blocks {
+		rid, p := qb.Events[format.QuorumBegin].Rid, st.Peers[slot]
+		in, err := m.listed(rid)
+		heard := p.SeenTerm != 0 && p.SeenAgo < silentAfter
+		if slot != st.Slot && (!qb.InUse() || m.knownDead(rid) || err == nil && !in && !heard) {
+			slots |= 1 << slot
+		}
+	}
+	return slots
+}
+
+// excuse updates the votes that the member needs. lacksServer says that no slot advertises one.
+func (m *Mount) excuse(lacksServer bool) {
+	a := m.agent.Load()
+	if a == nil {
+		return
+	}
+	var slots uint16
+	if lacksServer && m.lease.until.Load() != 0 {
+		st := a.Status()
+		slots = m.excusedSlots(&st)
+	}
+	a.Excuse(slots)
+}
