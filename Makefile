@@ -143,7 +143,7 @@ rclone: ## the adapter for rclone against `rclone serve` on loopback: root, rclo
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
 	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^TestCluster$$' -campaign
-	$(call gotest,sim-devices) -count=1 -tags sim ./internal/test/sim -run '^Test(BadDevice|StorageHiccup)$$'
+	$(call gotest,sim-devices) -count=1 -tags sim ./internal/test/sim -run '^Test(BadDevice|StorageHiccup|Reserved.*)$$'
 
 campaign: ## fresh seeds, long runs and emulated kernels, into doc/campaigns.md: root, hours
 	GO="$(GO)" scripts/campaign

@@ -72,6 +72,13 @@ func ShareClaim(path string) (*Claim, error) {
 // TakeOver takes the claim if no other mount has it any more. It tries once.
 func (c *Claim) TakeOver() (took bool) { return c.take() == nil }
 
+// IsHeld reports whether this mount has the claim, or the device is a plain file.
+func (c *Claim) IsHeld() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.dev == 0 || c.fd >= 0
+}
+
 // Rival returns an error that names the foreign program that has the device although mounts
 // use it, or nil. Such a program got the device when the mount that had the claim ended.
 func (c *Claim) Rival() error {

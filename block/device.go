@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/reserve"
 	"scoutfs/iouring"
 )
 
@@ -147,6 +148,8 @@ func deviceError(err error, write bool) error {
 		return err
 	case write && errors.Is(err, syscall.ENOSPC):
 		return err
+	case errors.Is(err, syscall.EBADE):
+		return fmt.Errorf("%w: %w", syscall.EIO, reserve.ErrRefused)
 	case errors.As(err, &errno):
 		return fmt.Errorf("%w: %v", syscall.EIO, err)
 	}

@@ -106,6 +106,7 @@ var Checks = []Check{
 	{"client_unresponsive", Warning, "a mount without a quorum slot does not answer", clientUnresponsive},
 	{"locks_late", Warning, "a mount keeps locks that others wait for; seen on the leader's host", locksLate},
 	{"no_fence_agent", Warning, "mounts are on several hosts, and a member's host runs no fence daemon", noFenceAgent},
+	{"reservation_faulty", Warning, "a reserved volume cannot fence a mount, or refuses a path", reservationFaulty},
 	{"fence_agent_refused", Warning, "a fence daemon does not trust its agent", fenceAgentRefused},
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
@@ -369,7 +370,10 @@ func noFenceAgent(f *Facts, found report) {
 	var hosts []string
 	for _, p := range f.Vitals.Mounts {
 		if p.Role != mount.RoleClient && p.FenceAgent != nil && !*p.FenceAgent &&
-			slices.ContainsFunc(f.Vitals.Mounts, func(q mount.Peer) bool { return onOtherHosts(&p, &q) }) {
+			slices.ContainsFunc(f.Vitals.Mounts, func(q mount.Peer) bool {
+				disks := f.Vitals.Reservation
+				return onOtherHosts(&p, &q) && !(disks.Covers(p.Rid) && disks.Covers(q.Rid))
+			}) {
 			hosts = append(hosts, cmp.Or(p.Host, p.Address))
 		}
 	}

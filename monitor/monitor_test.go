@@ -18,6 +18,7 @@ import (
 	"scoutfs/internal/checkresult"
 	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/damage"
+	"scoutfs/internal/reserve"
 	"scoutfs/mount"
 )
 
@@ -107,6 +108,10 @@ func TestCodes(t *testing.T) {
 			v.Mounts = v.Mounts[:2]
 			v.Mounts[1].Host, *v.Mounts[1].FenceAgent = "h1", false
 		}},
+		{"", func(_ *Facts, v v) { reserveAll(v); *v.Mounts[1].FenceAgent = false }},
+		{"reservation_faulty", func(_ *Facts, v v) { reserveAll(v); v.Mounts[2].Rid = "00000000000000c1" }},
+		{"reservation_faulty", func(_ *Facts, v v) { reserveAll(v); v.Reservation.PathRefused = true }},
+		{"reservation_faulty", func(_ *Facts, v v) { v.Reservation = &reserve.Status{Unreserved: []string{"/d"}} }},
 		{"clocks_apart", func(_ *Facts, v v) { *v.Mounts[1].Clock = -2.1 }},
 		{"", func(_ *Facts, v v) { *v.Mounts[1].Clock, *v.Mounts[1].Lag = 2.1, 1 }},
 		{"mixed_versions", func(_ *Facts, v v) { v.Mounts[2].Version = mount.UnknownVersion }},
@@ -253,5 +258,19 @@ func TestNamedMetricsExist(t *testing.T) {
 				t.Errorf("an alert names the code %s, which does not exist", code)
 			}
 		}
+	}
+}
+
+// reserveAll gives all mounts the rids of mounts that have registered.
+func reserveAll(v *mount.Vitals) {
+	v.Reservation = &reserve.Status{Enforced: true}
+	for i := range v.Mounts {
+		p, rid := &v.Mounts[i], reserve.MountKey(uint64(i+1)<<32).String()
+		for j := range v.Cluster.Slots {
+			if s := &v.Cluster.Slots[j]; s.Rid == p.Rid {
+				s.Rid = rid
+			}
+		}
+		p.Rid = rid
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/reserve"
 )
 
 // devices are the two open devices of a mount.
@@ -22,6 +23,7 @@ type devices struct {
 	meta, data         *fencedDevice
 	writeback          *block.Writeback // over data
 	claims             []*block.Claim   // those of both devices, or none
+	disks              *reserve.Pair    // nil unless the volume is reserved
 }
 
 // openDevices opens both devices, and calls next before each.
@@ -59,6 +61,9 @@ func (d *devices) close() error {
 	}
 	if d.writeback != nil {
 		d.writeback.Discard() // dirty only after a forced unmount
+	}
+	if d.disks != nil {
+		d.disks.Close()
 	}
 	for _, c := range d.claims {
 		errs = append(errs, c.Close())
@@ -164,7 +169,10 @@ func (d *devices) newRid() (format.Rid, error) {
 			return 0, fmt.Errorf("mount: pick rid: %w", err)
 		}
 		rid := format.Rid(binary.LittleEndian.Uint64(b[:]))
-		if rid == 0 || rid == ^format.Rid(0) {
+		if d.disks != nil {
+			rid = format.Rid(reserve.MountKey(uint64(rid)))
+		}
+		if rid == 0 || rid == ^format.Rid(0) || d.disks == nil && reserve.Key(rid).IsMount() {
 			continue
 		}
 		for _, f := range []Device{d.metaFile, d.dataFile} {

@@ -7,6 +7,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/reserve"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 	"scoutfs/txn"
@@ -65,3 +66,9 @@ func SetDeviceWait(d time.Duration) (restore func()) {
 
 // UnusedCounters are the counters that stay 0, in order.
 func UnusedCounters() []string { return unusedNames() }
+
+// SetOpenDisk replaces the reservations of real devices, until the returned function is called.
+func SetOpenDisk(open func(path, name string) reserve.Disk) (restore func()) {
+	openDisk = open
+	return func() { openDisk = reserve.Open }
+}

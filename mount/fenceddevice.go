@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/internal/reserve"
 )
 
 // fencedDevice is a device that can be shut off: afterwards no request reaches it. Close waits
@@ -25,6 +26,9 @@ type fencedDevice struct {
 	// hasLease reports whether beforeWrite would allow a write at once. Without it BeginOp refuses
 	// writes.
 	hasLease func() bool
+
+	keeper        *reserve.Keeper // nil unless the volume is reserved
+	confirmsReads bool            // the device has file data, and a keeper
 }
 
 func newFencedDevice(d block.Device) *fencedDevice {
@@ -45,6 +49,9 @@ func (g *fencedDevice) Do(ops []block.Op) error {
 	write := len(ops) > 0 && ops[0].Write
 	g.progress.Begin(write)
 	err := g.Device.Do(ops)
+	if g.keeper.NoteError(err); !write && g.confirmsReads && !g.keeper.ConfirmRead() {
+		err = refuse(ops, block.ErrShut)
+	}
 	g.progress.End(write, err)
 	g.failures.of(write).note(err != nil)
 	return err
@@ -53,6 +60,9 @@ func (g *fencedDevice) Do(ops []block.Op) error {
 // BeginOp implements [block.Submitter]. It leaves to Do what that would hold back or refuse.
 func (g *fencedDevice) BeginOp(op *block.Op) (fd int, ok bool) {
 	if op.Write && (g.hasLease == nil || !g.hasLease()) || g.shut.Load() {
+		return 0, false
+	}
+	if !op.Write && g.confirmsReads && !g.keeper.HasReadLease() {
 		return 0, false
 	}
 	if fd, ok = block.BeginOp(g.Device, op); ok {
@@ -66,6 +76,7 @@ func (g *fencedDevice) BeginOp(op *block.Op) (fd int, ok bool) {
 func (g *fencedDevice) EndOp(op *block.Op) {
 	g.progress.End(op.Write, op.Err)
 	g.failures.of(op.Write).note(op.Err != nil)
+	g.keeper.NoteError(op.Err)
 	block.EndOp(g.Device, op)
 }
 
@@ -87,6 +98,7 @@ func (g *fencedDevice) Flush() error {
 	g.flushes.End(true, nil) // see failures
 	g.progress.End(true, err)
 	g.failures.flushes.note(err != nil)
+	g.keeper.NoteError(err)
 	return err
 }
 

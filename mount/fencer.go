@@ -27,9 +27,9 @@ const (
 // the election, and to stop by itself. A new leader waits 15 s for it.
 var leaderEndTimeout = timescale.Of(8 * time.Second)
 
-// localFencer answers the fence requests of this mount's server for mounts of this host. It never
-// guesses: without proof a request waits for an answer of an agent or the administrator through
-// the status tree.
+// localFencer answers the fence requests of this mount's server for mounts of this host, and on a
+// reserved volume for all mounts. It never guesses: without proof a request waits for an answer of
+// an agent or the administrator through the status tree.
 type localFencer struct{ m *Mount }
 
 var _ server.Fencer = localFencer{}
@@ -46,6 +46,9 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 	log := f.m.log.With("fence_rid", hex16(uint64(r.Rid)), "reason", r.Reason, "addr", dotted(r.Addr))
 	late := time.AfterFunc(fenceTimeout, func() { f.logRequest(log, r) })
 	defer late.Stop()
+	if f.fenceByDisks(ctx, r, log) {
+		return nil
+	}
 	var endTimeout time.Duration
 	if r.Reason == server.ReasonLeader {
 		endTimeout = leaderEndTimeout

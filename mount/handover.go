@@ -224,6 +224,7 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	for _, c := range s.Claims {
 		d.claims = append(d.claims, block.AdoptClaim(c))
 	}
+	d.inheritReservation(s)
 	m.dev, m.rid, m.continued = d, s.Rid, make(chan struct{})
 	m.lease.until.Store(1) // expired, but a server has accepted the mount
 	if m.super, err = checkSupers(d.meta, d.data); err != nil {

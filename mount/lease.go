@@ -250,10 +250,14 @@ func (m *Mount) wasFenced() bool { return !m.leaving.Load() && m.isForgotten() }
 
 // endFenced stops all I/O after the volume has dropped this mount: the mount's blocks may be in
 // use by other mounts.
-func (m *Mount) endFenced() {
-	m.log.Error("this mount was fenced: the volume's list of mounts lacks it; mount again")
-	m.shutOff()
-	close(m.fenced)
+func (m *Mount) endFenced() { m.endAsFenced("the volume's list of mounts lacks it") }
+
+func (m *Mount) endAsFenced(why string) {
+	m.fencedOnce.Do(func() {
+		m.log.Error("this mount was fenced: " + why + "; mount again")
+		m.shutOff()
+		close(m.fenced)
+	})
 }
 
 // Fenced is closed when this mount has found out that it was fenced. All its I/O is stopped by

@@ -21,6 +21,7 @@ import (
 	"scoutfs/internal/filelock"
 	"scoutfs/internal/latency"
 	"scoutfs/internal/pin"
+	"scoutfs/internal/reserve"
 	"scoutfs/internal/sample"
 	"scoutfs/internal/timescale"
 	"scoutfs/lock"
@@ -91,6 +92,7 @@ type Mount struct {
 	cache      *block.Cache
 	lease      lease
 	keys       *clusterkey.Ring
+	keeper     *reserve.Keeper // nil unless the volume is reserved
 	port       port
 	relay      relay
 	dead       sample.Value[[]format.Rid] // see isAnnounced
@@ -101,7 +103,8 @@ type Mount struct {
 	found      atomic.Pointer[quorum.Leader] // the same server
 	leaving    atomic.Bool                   // the farewell was sent: the volume may drop this mount
 	fenced     chan struct{}                 // see Fenced
-	continued  chan struct{}                 // see Continue; nil unless the mount is inherited
+	fencedOnce sync.Once
+	continued  chan struct{} // see Continue; nil unless the mount is inherited
 
 	ctx    context.Context // ends with the mount
 	cancel context.CancelFunc
@@ -191,10 +194,11 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	m.lease.init(m.o.Host.SinceBoot)
 	m.dev.meta.beforeWrite, m.dev.data.beforeWrite = m.mayWrite, m.mayWrite
 	m.dev.data.hasLease = m.hasLease
+	m.initKeeper()
 	if err := m.openKeys(); err != nil {
 		m.cancel()
 		if o.Inherit == nil { // otherwise the previous program continues with the devices
-			err = errors.Join(err, m.dev.close(), m.registry.Remove(m.rid))
+			err = errors.Join(err, m.dev.close(), m.unregister())
 		}
 		return nil, err
 	}
@@ -205,6 +209,7 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 // registry. The rid's lock comes first: it keeps offline tools from changing what is read.
 func (m *Mount) register() error {
 	var err error
+	m.dev.findReservation(m.o.Log)
 	if m.rid, err = m.dev.newRid(); err != nil {
 		return err
 	}
@@ -232,7 +237,10 @@ func (m *Mount) register() error {
 		return fmt.Errorf("mount: %w", err)
 	}
 	m.entry.Inodes = []string{registry.InodeOf(m.entry.Meta), registry.InodeOf(m.entry.Data)}
-	return m.registry.Add(m.rid, m.entry)
+	if err := m.registry.Add(m.rid, m.entry); err != nil {
+		return err
+	}
+	return m.joinReservation()
 }
 
 // MountedOn records in the registry which FUSE mount serves this one, so that another process can
@@ -264,6 +272,7 @@ func (m *Mount) bringUp(ctx context.Context) error {
 		m.o.OnStatus(m.ID(), m.status.root)
 	}
 	m.loops.Go(func() { m.stallLoop(m.ctx) })
+	m.startKeeper()
 	if m.o.QuorumSlot != NoSlot {
 		if err := m.startQuorum(ctx); err != nil {
 			return err
@@ -547,7 +556,7 @@ func (m *Mount) tearDown(how ending) error {
 	}
 	errs = append(errs, m.dev.close())
 	if how == clean {
-		errs = append(errs, m.registry.Remove(m.rid))
+		errs = append(errs, m.unregister())
 	}
 	return errors.Join(errs...)
 }

@@ -13,6 +13,7 @@ import (
 	"scoutfs/internal/checkresult"
 	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/damage"
+	"scoutfs/internal/reserve"
 	"scoutfs/rpc"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -50,6 +51,8 @@ type Vitals struct {
 	ClusterKey *clusterkey.Status `json:"cluster_key,omitempty"` // nil for a daemon without key support
 
 	Check *checkresult.Status `json:"check,omitempty"` // nil for a daemon without online checks
+
+	Reservation *reserve.Status `json:"reservation,omitempty"` // nil unless this mount has registered a key
 }
 
 // Space is the space of a volume.
@@ -67,7 +70,7 @@ type DeviceSpace struct {
 
 // vitals is [Mount.Vitals].
 func (t *statusTree) vitals() *Vitals {
-	v := &Vitals{}
+	v := &Vitals{Reservation: t.m.keeper.Status()}
 	var space *format.NetStatfs
 	var wg sync.WaitGroup
 	wg.Go(func() { v.Cluster = t.clusterStatus() })

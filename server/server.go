@@ -216,6 +216,7 @@ func (s *Server) serve() {
 	s.wg.Go(s.proofLoop)
 	s.wg.Go(s.merge.freeLoop)
 	s.wg.Go(s.probeLoop)
+	s.wg.Go(s.silenceLoop)
 	s.wg.Go(s.late.watchLoop)
 	s.wg.Go(s.keys.changeLoop)
 	term := max(uint64(s.o.Term), 1) // in a greeting 0 stands for no server

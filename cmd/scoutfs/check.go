@@ -210,13 +210,11 @@ func (v *checkedVolume) check(ctx context.Context) (*check.Report, error) {
 // run checks the volume, repairs it if that was requested, and returns the last report.
 func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, error) {
 	if a.yes {
-		for _, d := range []*block.File{v.meta, v.data} {
-			free, err := devices.Exclusive(d.Name())
-			if err != nil {
-				return nil, err
-			}
-			defer func() { _ = free() }()
+		release, err := devices.ForWriting(v.meta, v.data)
+		if err != nil {
+			return nil, err
 		}
+		defer release()
 	}
 	if a.dataSuper {
 		if err := mkfs.RestoreDataSuper(v.meta, v.data, a.unused()); err != nil {

@@ -59,6 +59,7 @@ var commands = []struct {
 	{groupCore, newQuorumStatusCommand},
 	{groupCore, newFencedCommand},
 	{groupCore, newFenceCommand},
+	{groupCore, newReserveCommand},
 	{groupInfo, newStatCommand},
 	{groupInfo, newStatfsCommand},
 	{groupInfo, newCountersCommand},

@@ -18,9 +18,20 @@ import (
 	"scoutfs/internal/rundir"
 )
 
-// WithAlone opens one or two devices for exclusive use, and calls fn. If a device is in use by a
-// mount that runDir knows, the error names the mount.
+// WithAlone opens one or two devices for exclusive use, registers if they are reserved, and calls
+// fn. If a device is in use by a mount that runDir knows, the error names the mount.
 func WithAlone(runDir rundir.Dir, fn func(devs []*block.File) error, paths ...string) error {
+	return withAlone(runDir, func(devs []*block.File) error {
+		for _, d := range devs {
+			if err := admit(d); err != nil {
+				return err
+			}
+		}
+		return fn(devs)
+	}, paths...)
+}
+
+func withAlone(runDir rundir.Dir, fn func(devs []*block.File) error, paths ...string) error {
 	devs, release, err := openAlone(paths...)
 	if err == nil {
 		defer release()

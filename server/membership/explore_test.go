@@ -247,6 +247,12 @@ func (x model) appendFenceEvents(list []event, i int) []event {
 			return w.check(w.t.Lost(rid, harmless))
 		})
 	}
+	add("silent", func(w *world, m *real) string {
+		if m.item && !m.fenced {
+			m.silent, m.hung = true, false
+		}
+		return w.check(w.t.Silent(rid))
+	})
 	add("dead", func(w *world, m *real) string {
 		m.fenced = m.fenced || m.item
 		return w.check(w.t.Dead(rid))

@@ -102,6 +102,14 @@ func (t *Table) Probe() (do []Action) {
 	return do
 }
 
+// Silent is the event that a mount that the disks can fence has not responded for too long.
+func (t *Table) Silent(rid format.Rid) []Action {
+	if t.State(rid) == Returning {
+		return t.request(nil, rid, FenceUnrecovered, false)
+	}
+	return t.request(nil, rid, FenceLost, false)
+}
+
 // Hung is the event that a period is over in which other mounts waited for locks of a mount. hangs
 // says that its devices completed nothing, and those of the server did. After most such periods in
 // a row the mount has to be fenced.

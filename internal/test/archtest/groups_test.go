@@ -55,6 +55,7 @@ var groups = []group{
 		"format",
 		"iouring",
 		"internal/spare",
+		"internal/reserve",
 		"block",
 		"btree",
 		"internal/damage",

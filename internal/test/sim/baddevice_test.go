@@ -98,7 +98,11 @@ type scene struct {
 }
 
 func newScene(t *testing.T, seed uint64, role string) *scene {
-	s := &scene{cluster: newCluster(t, seed, 3, 1)}
+	return newCluster(t, seed, 3, 1).scene(role)
+}
+
+func (c *cluster) scene(role string) *scene {
+	t, s := c.t, &scene{cluster: c}
 	s.onFence = s.runAgent
 	all := s.mountAll()
 	i := slices.IndexFunc(all[:3], func(m *mount.Mount) bool { return leads(t, m) == (role == "leader") })

@@ -77,6 +77,8 @@ type host struct {
 
 	boots sync.Mutex // held while a process begins
 	ready sync.Once
+
+	unaware bool // its program knows nothing of reservations, like that of an earlier release
 }
 
 // process is a mount from its beginning to its end.

@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/reserve"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/mount"
 )
@@ -19,6 +20,7 @@ type shared struct {
 	*simdisk.Disk
 	mu    sync.Mutex
 	locks map[string]*opener
+	ports map[*host]*simdisk.Port           // nil unless the disk has reservations
 	super func(o *opener, term format.Term) // called for each write of the super block, one at a time
 }
 
@@ -41,7 +43,18 @@ var _ mount.Device = (*opener)(nil)
 func (s *shared) open(path string, p *process) *opener {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if port := s.ports[p.h]; port != nil {
+		return &opener{Opener: port.Opener(path), s: s, p: p}
+	}
 	return &opener{Opener: s.Opener(path), s: s, p: p}
+}
+
+// Reservations lets the mount use the reservations of the disk, if it has any.
+func (o *opener) Reservations() reserve.Disk {
+	if port := o.s.ports[o.p.h]; port != nil && !o.p.h.unaware {
+		return port
+	}
+	return reserve.Open(o.Name(), o.Name()) // a plain file
 }
 
 // cut leaves what a power cut of the disk may leave. All openers are dead.

@@ -20,6 +20,7 @@ var (
 type Opener struct {
 	d      *Disk
 	name   string
+	port   *Port // nil: no reservation applies
 	killed atomic.Bool
 	closed atomic.Bool
 }
@@ -57,14 +58,28 @@ func (o *Opener) one(op *block.Op) error {
 		return err
 	}
 	f := FaultOp{Write: op.Write, Off: op.Off, Len: len(op.Buf), Opener: o.name}
-	if err := o.d.ask(&f); err != nil {
+	if err := o.perform(&f, func() { o.d.transfer(op) }); err != nil {
 		return err
 	}
-	o.d.transfer(op)
 	if op.Write {
 		o.d.wrote(f)
 	}
 	return nil
+}
+
+// perform calls do unless a fault or a reservation prevents it. While the fault function waits, the
+// operation is queued in the disk.
+func (o *Opener) perform(f *FaultOp, do func()) (err error) {
+	var q queued
+	if f.Write || f.Flush {
+		if q, err = o.port.admit(); err != nil {
+			return err
+		}
+	}
+	if err := o.d.ask(f); err != nil {
+		return err
+	}
+	return q.perform(do)
 }
 
 // wrote calls the hook for writes.
@@ -81,12 +96,11 @@ func (d *Disk) wrote(f FaultOp) {
 func (o *Opener) Flush() error {
 	err := o.usable()
 	if err == nil {
-		err = o.d.ask(&FaultOp{Flush: true, Opener: o.name})
+		err = o.perform(&FaultOp{Flush: true, Opener: o.name}, o.d.flush)
 	}
 	if err != nil {
 		return block.FlushError(o.name, err)
 	}
-	o.d.flush()
 	return nil
 }
 

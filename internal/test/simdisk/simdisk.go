@@ -15,7 +15,9 @@
 // own for each simulated host, which can be cut off from the disk by
 // [Opener.Kill]. Disk is itself a Device, the opener with the disk's name.
 //
-// Lock order: Disk.mu only. Hooks run without it, so they may use the disk.
+// A [Port] is the model of a host's paths to a disk with persistent reservations.
+//
+// Lock order: reservation.mu, Disk.mu. Hooks run without them, so they may use the disk.
 package simdisk
 
 import (
@@ -82,7 +84,8 @@ type Disk struct {
 	o    Options
 	self *Opener
 
-	ops atomic.Int64
+	ops  atomic.Int64
+	held reservation
 
 	mu       sync.Mutex
 	durable  map[int64]*sector   // +checklocks:mu; by number; absent is zeros
