@@ -8,7 +8,7 @@ FUZZTIME  ?= 30s
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk gateway bucket rclone sim campaign bench figures peers perf-ci cover cover-archive clean install uninstall packages packages-test image-test
+.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk reservations gateway bucket rclone sim campaign bench figures peers perf-ci cover cover-archive clean install uninstall packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -123,6 +123,9 @@ kernels: ## tests on real mounts with KERNELS of Debian, in emulated machines: r
 UBLK_KERNELS ?= 6.12 6.18
 ublk: ## tests of block devices with UBLK_KERNELS of Debian, in emulated machines: root, minutes for each
 	@GO="$(GO)" scripts/ublk $(UBLK_KERNELS)
+
+reservations: ## fencing by the SCSI and NVMe targets of Linux, in two emulated machines: root, dmsetup, minutes
+	@GO="$(GO)" scripts/reservations
 
 gateway: ## the S3 gateway of the original on a mount: root, the module proxy, minutes to build it
 	cd tests/gateway && $(GO) vet . && $(GO) test -count=1 -timeout 60m -v .

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"bytes"
 	"debug/elf"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -189,14 +190,15 @@ func (a *archive) kernelModules(k *kernel, names []string) error {
 		return err
 	}
 	builtIn, err := os.ReadFile(filepath.Join(k.modules, "modules.builtin"))
-	if err != nil {
+	unlisted := errors.Is(err, fs.ErrNotExist) // newer kernels have the list in another package
+	if err != nil && !unlisted {
 		return err
 	}
 	n := 0
 	done := map[string]bool{}
 	var add func(name string) error
 	add = func(name string) error {
-		if done[name] || bytes.Contains(builtIn, []byte("/"+name+".ko\n")) {
+		if done[name] || unlisted && files[name] == "" || bytes.Contains(builtIn, []byte("/"+name+".ko\n")) {
 			return nil
 		}
 		done[name] = true

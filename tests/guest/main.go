@@ -37,6 +37,8 @@ type options struct {
 	kernel  string // a version that scripts/fetch-kernel knows, or the directory of an unpacked package
 	modules string // names, separated by commas
 	with    string // more programs of the host, separated by commas
+	boot    string // more parameters of the kernel
+	qemu    string // more arguments of the emulator, separated by spaces
 	memory  int    // MiB
 	limit   time.Duration
 	command []string // a static program of the host, and its arguments
@@ -51,6 +53,8 @@ func main() {
 		"kernel", "6.1", "`version` of Debian's kernel, or a directory that scripts/fetch-kernel made")
 	flag.StringVar(&o.modules, "modules", "fuse,loop", "kernel `modules` to load")
 	flag.StringVar(&o.with, "with", "", "more `programs` for the guest")
+	flag.StringVar(&o.boot, "boot", "", "more `parameters` for the kernel")
+	flag.StringVar(&o.qemu, "qemu", "", "more `arguments` for the emulator, separated by spaces")
 	flag.IntVar(&o.memory, "memory", 2048, "`MiB` of the guest")
 	flag.DurationVar(&o.limit, "limit", 15*time.Minute, "`time` after which the guest is ended")
 	flag.Parse()
@@ -102,11 +106,13 @@ const powerCut = 75
 
 func boot(o *options, k *kernel, initrd, disk, console string) (status int, err error) {
 	// Emulation does the instruction cmpxchg16b wrong in QEMU 7.2, so that Linux 6.12 panics.
+	// Without no_timer_check a kernel panics on a busy host.
 	qemu := exec.Command("qemu-system-x86_64",
 		"-accel", "tcg,thread=multi", "-cpu", "max,-cx16", "-smp", "2", "-m", strconv.Itoa(o.memory),
 		"-nodefaults", "-display", "none", "-no-reboot", "-kernel", k.image, "-initrd", initrd,
-		"-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off random.trust_cpu=on",
+		"-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off random.trust_cpu=on no_timer_check "+o.boot,
 		"-drive", "if=virtio,format=raw,cache=unsafe,file="+disk, "-serial", "file:"+console, "-serial", "stdio")
+	qemu.Args = append(qemu.Args, strings.Fields(o.qemu)...)
 	status, err = relay(qemu, o.limit)
 	if err != nil || status != 0 && status != powerCut {
 		fmt.Fprintf(os.Stderr, "the last messages of kernel %s:\n%s\n", k.release, tail(console, 8192))
