@@ -37,6 +37,9 @@ func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	}
 	m.server.Store(uint64(leader.Term))
 	m.found.Store(&leader)
+	if leader.Rid != m.rid {
+		m.former.Store(&leader)
+	}
 	conn, err := m.o.Host.Dial(ctx, leader.Addr)
 	if err == nil {
 		return conn, nil

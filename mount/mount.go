@@ -101,6 +101,7 @@ type Mount struct {
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
 	found      atomic.Pointer[quorum.Leader] // the same server
+	former     atomic.Pointer[quorum.Leader] // the last such server of another mount
 	leaving    atomic.Bool                   // the farewell was sent: the volume may drop this mount
 	fenced     chan struct{}                 // see Fenced
 	fencedOnce sync.Once

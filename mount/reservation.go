@@ -150,6 +150,16 @@ func (f localFencer) SilenceLimit(rid format.Rid) time.Duration {
 	return max(f.m.live.heartbeatTimeout(), leastSilence)
 }
 
+// IsSilentLeader tells the server that the election has already waited for this mount.
+func (f localFencer) IsSilentLeader(rid format.Rid) bool {
+	former, agent := f.m.former.Load(), f.m.agent.Load()
+	if former == nil || former.Rid != rid || agent == nil {
+		return false
+	}
+	peer := agent.Status().Peers[former.Slot]
+	return peer.SeenTerm != 0 && peer.SeenAgo >= f.SilenceLimit(rid)
+}
+
 // fenceByDisks reports whether the disks have fenced the mount. If they fail or hang, it also
 // calls the fence daemon. It tries until ctx ends, unless the disks cannot fence this mount.
 func (f localFencer) fenceByDisks(ctx context.Context, r server.Request, log *slog.Logger) bool {

@@ -19,6 +19,9 @@ type diskFencer interface {
 	// SilenceLimit is how long the mount may leave the server without a response, or 0 if the disks
 	// cannot fence it. It does not block.
 	SilenceLimit(rid format.Rid) time.Duration
+	// IsSilentLeader reports whether the mount led before this server, and none of its election
+	// messages has arrived within that limit. It does not block.
+	IsSilentLeader(rid format.Rid) bool
 	// HasReservation reports whether SilenceLimit can ever be more than 0.
 	HasReservation() bool
 }
@@ -109,7 +112,12 @@ func (w *silenceWatch) period() (ask, overdue []format.Rid) {
 		if m.blamed++; cutOff {
 			m.blamed = 0
 		}
-		if limit := w.disks.SilenceLimit(rid); limit > 0 && time.Duration(m.blamed-1)*silencePeriod >= limit {
+		limit := w.disks.SilenceLimit(rid)
+		// A leader without a network can still record that it has stopped. Its time is over too.
+		if s.members.state(rid) == membership.Returning && w.disks.IsSilentLeader(rid) {
+			limit = min(limit, silencePeriod)
+		}
+		if limit > 0 && time.Duration(m.blamed-1)*silencePeriod >= limit {
 			overdue = append(overdue, rid)
 		}
 	}

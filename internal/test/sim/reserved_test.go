@@ -164,21 +164,26 @@ func TestReservedFrozenHost(t *testing.T) {
 
 // TestReservedCutOffHost: a host that reaches only the disks is fenced, and fences no other one.
 func TestReservedCutOffHost(t *testing.T) {
-	forReserved(t, []string{"leader", "member"}, func(s *scene) {
-		h := s.processOf(s.holder).h
-		for _, m := range s.others { // so that a leader that is cut off would be the first to act
-			s.setHeartbeat(m, map[bool]string{true: "13000", false: "10000"}[leads(s.t, s.holder)])
-		}
-		time.Sleep(time.Second)
+	cutOff := func(s *scene, limit time.Duration) {
 		s.began = time.Now()
-		h.links(simnet.Link{Cut: true}, simnet.Link{Cut: true}, time.Hour)
-		if _, last := s.load(); last > reservedLimit+3*time.Second {
+		s.processOf(s.holder).h.links(simnet.Link{Cut: true}, simnet.Link{Cut: true}, time.Hour)
+		if _, last := s.load(); last > limit {
 			s.errorf("the other mounts waited %v", last)
 		}
 		time.Sleep(6 * time.Second)
 		s.buryHolder()
 		s.expectNoAgent()
 		s.finish()
+	}
+	forReserved(t, []string{"leader", "member"}, func(s *scene) { cutOff(s, reservedLimit) })
+	t.Run("late election", func(t *testing.T) { // the leader would be the first to act
+		forReserved(t, []string{"leader"}, func(s *scene) {
+			for _, m := range s.others {
+				s.setHeartbeat(m, "13000")
+			}
+			time.Sleep(time.Second)
+			cutOff(s, reservedLimit+3*time.Second)
+		})
 	})
 }
 
