@@ -390,6 +390,22 @@ func TestSealedColdAndLocked(t *testing.T) {
 	})
 }
 
+// TestSealedUndeleteFromColdObject: a listing has the stored size of a compressed object, from
+// which no offset in its warm index follows.
+func TestSealedUndeleteFromColdObject(t *testing.T) {
+	simulateSealed(t, func(t *testing.T, w *world, _ *sealed.Ring) {
+		w.store2.Set(coldBucket)
+		w.writeText("kept", "kept")
+		w.writeText("gone", "gone")
+		w.run(runNow)
+		w.Remove("gone")
+		w.run(task("dump"))
+		w.runWithoutFetch(undelete("gone"))
+		w.startAgent()
+		w.expectTexts("gone", "gone")
+	})
+}
+
 // TestSealedColdWithoutIndex: the size of such an object is unknown, which is no damage.
 func TestSealedColdWithoutIndex(t *testing.T) {
 	simulateSealed(t, func(t *testing.T, w *world, _ *sealed.Ring) {

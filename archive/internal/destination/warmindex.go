@@ -20,6 +20,11 @@ func (s Store) GetWarm(ctx context.Context, o objects.Info, off, n int64) ([]byt
 	if err != nil {
 		return nil, err
 	}
+	if s.compresses(o.Key) {
+		if o.Size, err = s.sizeByIndex(ctx, index); err != nil {
+			return nil, err
+		}
+	}
 	if off -= o.Size - index.Size; off < 0 {
 		return nil, unix.ENOENT
 	}
