@@ -32,6 +32,9 @@ func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := m.checkNotAnnounced(); err != nil {
+		return nil, err
+	}
 	if err := m.checkLeader(leader); err != nil {
 		return nil, err
 	}

@@ -31,11 +31,27 @@ func (m *Mount) fenceBlocks() fenceblocks.Blocks { return fenceblocks.Of(m.dev.m
 
 // isAnnounced reports whether the device lists another mount as dead.
 func (m *Mount) isAnnounced(rid format.Rid) bool {
+	return rid != m.rid && slices.Contains(m.deadMounts(), rid)
+}
+
+func (m *Mount) deadMounts() []format.Rid {
 	dead, _ := m.dead.Get(deadAge, deadWait, func() []format.Rid {
 		rids, _ := m.fenceBlocks().Dead() // a list that cannot be read proves nothing
 		return rids
 	})
-	return rid != m.rid && slices.Contains(dead, rid)
+	return dead
+}
+
+// checkNotAnnounced stops the writes of a disconnected mount whose death was confirmed by mistake:
+// a server reclaims it without waiting for its lease to end.
+func (m *Mount) checkNotAnnounced() error {
+	if m.isLeader() || !slices.Contains(m.deadMounts(), m.rid) {
+		return nil
+	}
+	m.lease.expire()
+	err := errors.New("mount: another host has confirmed that this mount is dead")
+	m.runner.rare.Error("announced", "this mount does not connect again: mount the volume anew", "err", err)
+	return err
 }
 
 // knownDead reports whether any host has found that a mount cannot write any more.

@@ -99,3 +99,19 @@ func TestShutdownInTurn(t *testing.T) {
 	mountAll([]*volume{rest[0], l})
 	l.sh("[ $(wc -l < f) = 3 ]")
 }
+
+// TestFenceDaemonAnnounces kills a follower that has no supervisor. Every agent fails, but the
+// fence daemon of its host has the proof.
+func TestFenceDaemonAnnounces(t *testing.T) {
+	h := separate(t, newCluster(t, 3))
+	defer endAll(h.nodes)
+	x := victim(t, h.nodes, false)
+	x.end()
+	x.flags = nil // the default registry, which no other host has
+	x.mount()
+	h.fenced("exit 1")
+	x.sh("touch lost")
+	x.kill()
+	within(t, h.nodes, fenceLimit, func() { others(h.nodes, x)[0].sh("touch next") })
+	x.mount()
+}

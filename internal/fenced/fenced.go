@@ -96,6 +96,7 @@ func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
 		defer f.Close()
 	}
 	d.inspectAgent()
+	d.wg.Go(func() { d.deathLoop(ctx) })
 	called := d.calls(ctx)
 	for {
 		for _, r := range d.requests() {

@@ -43,6 +43,7 @@ type cluster struct {
 	leave chan struct{}
 
 	heartbeat uint64 // timeout of members in milliseconds
+	firewall  firewall
 	onFence   func() // called when an agent is wanted; nil: there is one that looks now and then
 
 	mu     sync.Mutex
@@ -203,7 +204,7 @@ func (p *process) mount() (*mount.Mount, error) {
 		Log: c.log(p.h), OnStatus: func(_ string, n *mount.Node) { p.status.Store(n) }, OnFence: c.onFence,
 		Stopping: p.stopping,
 		Host: mount.Host{
-			Dial: p.net.Dial, Listen: p.net.Listen, ListenPacket: p.net.ListenPacket,
+			Dial: p.dial, Listen: p.net.Listen, ListenPacket: p.net.ListenPacket,
 			SinceBoot: func() time.Duration { return time.Duration(time.Now().UnixNano()) },
 		},
 	}

@@ -3,16 +3,21 @@
 package sim_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"net"
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/mount"
 )
 
@@ -94,26 +99,28 @@ func TestPendingFence(t *testing.T) {
 	for _, v := range []struct {
 		name                   string
 		leader, fails, byAgent bool
+		secs                   int // that the fence is left pending
 	}{
-		{"follower, failing agent, confirmed", false, true, false},
-		{"follower, no agent, agent of a follower", false, false, true},
-		{"leader, no agent, confirmed", true, false, false},
-		{"leader, failing agent, agent of a follower", true, true, true},
+		{"follower, failing agent, confirmed", false, true, false, 25},
+		{"follower, no agent, agent of a follower", false, false, true, 55},
+		{"leader, no agent, confirmed", true, false, false, 20},
+		{"leader, failing agent, agent of a follower", true, true, true, 10},
 	} {
 		t.Run(v.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1, 3, 0)
+				c.heartbeat = uint64(heartbeat / time.Millisecond)
 				all := c.leaderFirst(c.mountAll())
 				if !v.leader {
 					slices.Reverse(all)
 				}
 				rid := all[0].Rid()
 				done := c.strike(all[0], all[1])
-				time.Sleep(12 * time.Second)
+				time.Sleep(2 * heartbeat)
 				rest := c.leaderFirst(all[1:])
 				term := c.statusOf(rest[0]).Term
 				c.confirm(rest[1], rid^1) // of no mount
-				for range 50 {
+				for range v.secs {
 					if r := requestOf(rest[0], rid); r != nil && v.fails {
 						c.must(r.Child("error").Write([]byte("1")))
 					}
@@ -194,6 +201,107 @@ func TestDeathIsAnnounced(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestAnnouncementOutlastsDevice confirms a death on a host whose writes fail, and then hang.
+func TestAnnouncementOutlastsDevice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, 0)
+		all := c.leaderFirst(c.mountAll())
+		done, healed, hangs := c.strike(all[2], all[0]), make(chan struct{}), time.Now().Add(2*time.Second)
+		fault := func(op simdisk.FaultOp) error {
+			if op.Write && time.Now().Before(hangs) {
+				return simdisk.ErrInjected
+			} else if op.Write {
+				<-healed
+			}
+			return nil
+		}
+		c.processOf(all[1]).devs[metaDisk].fault.Store(&fault)
+		c.confirm(all[1], all[2].Rid())
+		if arrives(done, 4*time.Second) {
+			t.Error("the leader knows of a confirmation that was not written")
+		}
+		if close(healed); !arrives(done, time.Second) {
+			t.Error("the confirmation is lost")
+			c.confirm(all[0], all[2].Rid())
+			<-done
+		}
+		c.closeAll()
+	})
+}
+
+// firewall keeps other hosts from the TCP port of one host.
+type firewall struct {
+	mu     sync.Mutex
+	closed netip.Addr
+	conns  []net.Conn // between hosts
+}
+
+func (p *process) dial(ctx context.Context, addr netip.AddrPort) (net.Conn, error) {
+	conn, err := p.net.Dial(ctx, addr)
+	if err != nil || addr.Addr() == p.h.addr {
+		return conn, err
+	}
+	f := &p.h.c.firewall
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if addr.Addr() == f.closed {
+		_ = conn.Close()
+		return nil, syscall.ECONNREFUSED
+	}
+	f.conns = append(f.conns, conn)
+	return conn, nil
+}
+
+// close breaks all connections between hosts, and refuses new ones to addr, which may be invalid.
+func (f *firewall) close(addr netip.Addr) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.closed = addr
+	for _, conn := range f.conns {
+		_ = conn.Close()
+	}
+}
+
+// TestUnreachableLeaderGivesWay has a leader to which no follower can connect.
+func TestUnreachableLeaderGivesWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, 0)
+		all := c.leaderFirst(c.mountAll())
+		c.firewall.close(c.processOf(all[0]).h.addr)
+		time.Sleep(20 * time.Second)
+		c.must(requestOf(all[0], all[1].Rid()).Child("error").Write([]byte("1")))
+		time.Sleep(3 * time.Second)
+		if leads(t, all[0]) {
+			t.Error("the leader stays")
+		}
+		c.firewall.close(netip.Addr{})
+		c.closeAll()
+	})
+}
+
+// TestWrongConfirmation names a mount that lives. It works while it is connected, and ends when its
+// connection breaks. The other mounts continue.
+func TestWrongConfirmation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 3, 0)
+		all := c.leaderFirst(c.mountAll())
+		c.confirm(all[1], all[2].Rid())
+		time.Sleep(2 * time.Second)
+		_, err := all[2].Volume().Create(root, 1, "file", 0o644)
+		c.must(err)
+		c.must(all[2].Volume().Fsync(root, 0))
+		c.firewall.close(netip.Addr{})
+		if !arrives(all[2].Fenced(), 3*time.Second) {
+			t.Error("the mount continues")
+		}
+		all[2].Abort()
+		c.processOf(all[2]).kill()
+		_, err = all[1].Volume().Lookup(root, 1, "file")
+		c.must(err)
+		c.closeAll()
+	})
 }
 
 // powerOff shuts a host down, and returns how long that took.
