@@ -9,6 +9,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/slotaddr"
 )
 
 // checkSupers reads both supers: rules 1 to 4. ok is false if that of the metadata device cannot
@@ -133,10 +134,13 @@ func (c *checker) checkVolumeOptions(s *format.Super) {
 
 // checkQuorum checks rule 5: the blocks of configured slots.
 func (c *checker) checkQuorum() {
+	if err := slotaddr.CheckFamily(&c.super.Quorum); err != nil {
+		c.warn(5, place{structure: "quorum slots"}, "%v", err)
+	}
 	seen := map[netip.AddrPort]int{}
 	for i := range c.super.Quorum.Slots {
 		slot := &c.super.Quorum.Slots[i]
-		if slot.Family != format.InetV4 {
+		if !slot.AddrPort().IsValid() {
 			continue
 		}
 		p := place{structure: fmt.Sprintf("quorum slot %d", i)}

@@ -47,7 +47,11 @@ func (p *printer) clientItem(it *item) {
 		return
 	}
 	p.value(it, "mounted_client", &c)
-	p.f("    rid %016x ipv4_addr %s flags 0x%x\n", it.key.First, c.Addr, c.Flags)
+	label := "ipv4_addr"
+	if c.Addr.Family == format.InetV6 {
+		label = "ipv6_addr"
+	}
+	p.f("    rid %016x %s %s flags 0x%x\n", it.key.First, label, c.Addr, c.Flags)
 }
 
 // srchItem prints an item of srch_root and returns the file if it is one.

@@ -4,37 +4,44 @@ package format
 
 import (
 	"encoding/binary"
-	"fmt"
 	"net/netip"
 )
 
-// InetOf encodes an IPv4 address and port. Anything else becomes an unused
-// slot, the zero Inet.
+// InetOf encodes an address and port, without a zone. An address that is not valid becomes an
+// unused slot, the zero Inet.
 func InetOf(a netip.AddrPort) Inet {
-	ip := a.Addr().Unmap()
-	if !ip.Is4() {
-		return Inet{}
+	switch ip := a.Addr().Unmap(); {
+	case ip.Is4():
+		b := ip.As4()
+		return Inet{Family: InetV4, Port: a.Port(), Addr: binary.BigEndian.Uint32(b[:])}
+	case ip.Is6():
+		b := ip.As16()
+		return Inet{Family: InetV6, Port: a.Port(), Addr: binary.LittleEndian.Uint32(b[:]), Rest: [12]byte(b[4:])}
 	}
-	b := ip.As4()
-	return Inet{Family: InetV4, Port: a.Port(), Addr: binary.BigEndian.Uint32(b[:])}
+	return Inet{}
 }
 
-// AddrPort decodes i; the result is not valid if i is not IPv4.
+// AddrPort decodes i; the result is not valid if i is neither IPv4 nor IPv6.
 func (i *Inet) AddrPort() netip.AddrPort {
-	if i.Family != InetV4 {
-		return netip.AddrPort{}
+	var b [16]byte
+	switch i.Family {
+	case InetV4:
+		binary.BigEndian.PutUint32(b[:], i.Addr)
+		return netip.AddrPortFrom(netip.AddrFrom4([4]byte(b[:])), i.Port)
+	case InetV6:
+		binary.LittleEndian.PutUint32(b[:], i.Addr)
+		copy(b[4:], i.Rest[:])
+		return netip.AddrPortFrom(netip.AddrFrom16(b), i.Port)
 	}
-	var b [4]byte
-	binary.BigEndian.PutUint32(b[:], i.Addr)
-	return netip.AddrPortFrom(netip.AddrFrom4(b), i.Port)
+	return netip.AddrPort{}
 }
 
-// String is ADDR:PORT, or "unused".
+// String is ADDR:PORT for IPv4, [ADDR]:PORT for IPv6, or "unused".
 func (i Inet) String() string {
-	if i.Family != InetV4 {
-		return "unused"
+	if a := i.AddrPort(); a.IsValid() {
+		return a.String()
 	}
-	return fmt.Sprintf("%d.%d.%d.%d:%d", i.Addr>>24, i.Addr>>16&255, i.Addr>>8&255, i.Addr&255, i.Port)
+	return "unused"
 }
 
 // TimespecOf encodes a time.Time or a type with the same methods.

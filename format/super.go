@@ -5,17 +5,18 @@ package format
 // Inet is a network address. Only its first 8 bytes carry meaning for IPv4;
 // the rest may hold garbage on volumes that the original wrote.
 type Inet struct {
-	Family uint16 // InetNone or InetV4
+	Family uint16 // InetNone, InetV4 or InetV6
 	Port   uint16
-	Addr   uint32 // 127.0.0.1 is 0x7f000001
-	_      [24]byte
+	Addr   uint32   // 127.0.0.1 is 0x7f000001; for IPv6 the first 4 bytes of the address, as they lie
+	Rest   [12]byte // the other bytes of an IPv6 address
+	_      [12]byte
 }
 
 // Address families of [Inet].
 const (
 	InetNone = 0
 	InetV4   = 1
-	InetV6   = 2 // defined, never used
+	InetV6   = 2
 )
 
 // QuorumConfig is the table of slots of the super block.

@@ -4,6 +4,7 @@ package format_test
 
 import (
 	"errors"
+	"fmt"
 	"net/netip"
 	"strings"
 	"syscall"
@@ -206,7 +207,16 @@ func TestInet(t *testing.T) {
 	if i.AddrPort() != a || i.String() != a.String() {
 		t.Errorf("%s %s", i.AddrPort(), i)
 	}
-	unused := format.InetOf(netip.MustParseAddrPort("[::1]:1"))
+	a = netip.MustParseAddrPort("[102:304:506:708:90a:b0c:d0e:f10]:53000")
+	i = format.InetOf(a)
+	if got := fmt.Sprintf("%x",
+		format.Bytes(&i)); got != "020008cf0102030405060708090a0b0c0d0e0f10"+strings.Repeat("0", 24) {
+		t.Error(got)
+	}
+	if i.AddrPort() != a || i.String() != a.String() {
+		t.Errorf("%s %s", i.AddrPort(), i)
+	}
+	unused := format.InetOf(netip.AddrPort{})
 	if unused != (format.Inet{}) || unused.AddrPort().IsValid() || unused.String() != "unused" {
 		t.Errorf("%+v", unused)
 	}

@@ -35,7 +35,7 @@ import (
 
 // Options are the parameters of a new volume.
 type Options struct {
-	Slots       map[int]netip.AddrPort // quorum slots by number 0..14, IPv4; at least one
+	Slots       map[int]netip.AddrPort // quorum slots by number 0..14, all IPv4 or all IPv6; at least one
 	MaxMetaSize uint64                 // bytes of the metadata device to use; 0: all
 	MaxDataSize uint64                 // bytes of the data device to use; 0: all
 	ZoneBlocks  uint64                 // volume option data_alloc_zone_blocks, 4 KiB blocks; 0: not set
@@ -183,7 +183,7 @@ func QuorumLines(s *format.Super) []Line {
 	lines := []Line{{"quorum config version:", fmt.Sprint(s.Quorum.Version)}}
 	label := "quorum slots:"
 	for i := range s.Quorum.Slots {
-		if slot := &s.Quorum.Slots[i]; slot.Family == format.InetV4 {
+		if slot := &s.Quorum.Slots[i]; slot.AddrPort().IsValid() {
 			lines = append(lines, Line{label, fmt.Sprintf("%d: %s", i, slot)})
 			label = ""
 		}

@@ -9,6 +9,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/slotaddr"
 	"scoutfs/quorum"
 )
 
@@ -130,6 +131,9 @@ func setSlots(q *format.QuorumConfig, slots map[int]netip.AddrPort) error {
 	if len(seen) != len(slots) {
 		return invalid(nil, "quorum slot numbers are 0 to %d", format.QuorumSlots-1)
 	}
+	if err := slotaddr.CheckFamily(q); err != nil {
+		return invalid(nil, "%v", err)
+	}
 	return nil
 }
 
@@ -140,7 +144,7 @@ func checkSlot(nr int, a netip.AddrPort) error {
 	}
 	ip := a.Addr()
 	if !quorum.Unicast(ip) || a.Port() == 0 {
-		return invalid(nil, "quorum slot %d: %s is not a unicast IPv4 address and port", nr, a)
+		return invalid(nil, "quorum slot %d: %s is not a unicast %s address and port", nr, a, slotaddr.Family(ip))
 	}
 	if a.Port() == math.MaxUint16 {
 		return invalid(nil, "quorum slot %d: mounts do not take port %d of %s, choose another", nr, a.Port(), ip)

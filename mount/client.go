@@ -43,7 +43,7 @@ func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	if leader.Rid != m.rid {
 		m.former.Store(&leader)
 	}
-	conn, err := m.o.Host.Dial(ctx, leader.Addr)
+	conn, err := m.connect(ctx, leader.Addr)
 	if err == nil {
 		return conn, nil
 	}

@@ -12,6 +12,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/slotaddr"
+	"scoutfs/quorum"
 	"scoutfs/rpc"
 )
 
@@ -27,6 +29,7 @@ type Host struct {
 	SinceBoot func() time.Duration
 
 	claims bool // devices are real ones, of which a mount takes exclusive use
+	dials  bool // Dial is the real one
 }
 
 // Device is an open device with locks that end when the last request of the opener has ended; see
@@ -46,17 +49,26 @@ func (h Host) withDefaults() Host {
 		h.Open = func(path string, o block.OpenOptions) (Device, error) { return block.Open(path, o) }
 	}
 	if h.Dial == nil {
-		h.Dial = rpc.DialTCP
+		h.Dial, h.dials = rpc.DialTCP, true
 	}
 	if h.Listen == nil {
 		h.Listen = func(addr netip.AddrPort) (net.Listener, error) { // Go sets SO_REUSEADDR
-			return net.ListenTCP("tcp4", net.TCPAddrFromAddrPort(addr))
+			return net.ListenTCP("tcp", net.TCPAddrFromAddrPort(addr))
 		}
 	}
 	if h.SinceBoot == nil {
 		h.SinceBoot = sinceBoot
 	}
 	return h
+}
+
+// connect opens a connection to the server at an address.
+func (m *Mount) connect(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+	if m.o.Host.dials && to.Addr().Is6() {
+		own, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)
+		return slotaddr.DialIPv6(ctx, own.Addr(), to)
+	}
+	return m.o.Host.Dial(ctx, to)
 }
 
 func sinceBoot() time.Duration {

@@ -3,6 +3,7 @@
 package mount
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 	"scoutfs/internal/pin"
 	"scoutfs/internal/reserve"
 	"scoutfs/internal/sample"
+	"scoutfs/internal/slotaddr"
 	"scoutfs/internal/timescale"
 	"scoutfs/lock"
 	"scoutfs/mount/internal/registry"
@@ -62,8 +64,8 @@ type Options struct {
 	Version string
 
 	Kernel      volume.KernelCache // default: the kernel caches nothing
-	CacheBudget int64              // bytes of cached metadata blocks; default: that of package block
-	ItemBudget  int64              // bytes of cached items; default: that of package txn
+	CacheBudget int64              // bytes of cached metadata blocks; default: by CacheSizeMB
+	ItemBudget  int64              // bytes of cached items; default: by CacheSizeMB
 	NoRing      bool               // no io_uring, for hosts that forbid it
 	Log         *slog.Logger       // default: slog.Default()
 	Host        Host               // default: this one
@@ -155,6 +157,10 @@ func (o Options) withDefaults() Options {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
+	// Three sixteenths are left for fragmentation between buffers of different sizes, and for the
+	// indexes of the caches.
+	budget := int64(o.CacheSizeMB) << 20 * 13 / 16 / 2
+	o.CacheBudget, o.ItemBudget = cmp.Or(o.CacheBudget, budget), cmp.Or(o.ItemBudget, budget)
 	o.Host = o.Host.withDefaults()
 	return o
 }
@@ -188,7 +194,8 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	}
 	m.status = newStatusTree(m)
 	m.cache = block.NewCache(m.dev.meta, block.CacheOptions{
-		Fsid: m.super.Hdr.Fsid, Budget: o.CacheBudget, Forget: m.status.triggers.blockRemoveStale.fire, Log: m.log})
+		Fsid: m.super.Hdr.Fsid, Budget: m.o.CacheBudget, Forget: m.status.triggers.blockRemoveStale.fire, Log: m.log,
+	})
 	m.revoker = revoker{engine: &m.engine, vol: &m.vol, await: m.awaitContinued}
 	m.fileLocks, m.checks = m.newFileLocks(), m.newChecks()
 	m.runner, m.relay.m = newServerRunner(m), m
@@ -216,6 +223,9 @@ func (m *Mount) register() error {
 	}
 	if m.super, err = checkSupers(m.dev.meta, m.dev.data); err != nil {
 		return err
+	}
+	if err := slotaddr.CheckFamily(&m.super.Quorum); err != nil {
+		return block.Refuse(syscall.EINVAL, "%s: %v; run scoutfs change-quorum-config", m.dev.metaFile.Name(), err)
 	}
 	if slot := m.o.QuorumSlot; slot != NoSlot {
 		if err := quorum.Validate(&m.super.Quorum, slot); err != nil {

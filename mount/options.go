@@ -18,6 +18,7 @@ import (
 // See doc/interfaces.md#mount-options.
 type MountOptions struct {
 	ACL                    bool   // POSIX ACLs are on
+	CacheSizeMB            uint64 // of the caches of blocks and items together; 0: their defaults
 	CheckIntervalSecs      uint64 // 0: no periodic check
 	CheckMemoryMB          uint64
 	CheckRateMB            uint64
@@ -193,6 +194,10 @@ func CheckRemount(s string, sets ...MountOptions) error {
 func (o *MountOptions) parseOne(tok string, seen map[*option]bool) error {
 	name, value, hasValue := strings.Cut(tok, "=")
 	opt := findOption(name)
+	if name == "server_addr" { // of the original's first releases
+		return errors.New("the volume stores the addresses of its servers: give quorum_slot_nr instead, " +
+			"with the number that scoutfs quorum-status shows for this address")
+	}
 	if opt == nil || opt.isFlag() && hasValue {
 		return errors.New("unknown option" + hint(name))
 	}

@@ -59,6 +59,11 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.MetricsOwners },
 	},
 	{
+		name: "cache_size_mb", help: "MiB for caches, 0: 512 or a quarter of the memory limit",
+		kind: number{0, 16777216}, def: 0, file: fileIfGiven,
+		field: func(o *MountOptions) any { return &o.CacheSizeMB },
+	},
+	{
 		name: "check_interval_secs", help: "pause between the leader's checks of the volume, 0: none",
 		kind: number{0, 31536000}, def: 604800, file: liveFile,
 		field: func(o *MountOptions) any { return &o.CheckIntervalSecs },

@@ -123,6 +123,12 @@ func TestRefused(t *testing.T) {
 				s.Quorum.Slots[3] = format.Inet{Family: format.InetV4, Port: 1, Addr: 0xe0000001}
 			})
 		}, "META: quorum: address 224.0.0.1 of slot 3 is not unicast: invalid argument", syscall.EINVAL},
+		{"slots of two families", func(v *vol, o *mount.Options) {
+			o.QuorumSlot = mount.NoSlot
+			v.patchSuper(v.meta, func(s *format.Super) {
+				s.Quorum.Slots[3] = format.InetOf(netip.MustParseAddrPort("[::1]:1"))
+			})
+		}, "META: quorum slot 0 has an IPv4 address and slot 3 an IPv6 address: *", syscall.EINVAL},
 		{"port taken", func(v *vol, o *mount.Options) {
 			c, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(v.addrs[0]))
 			must(v.t, err)

@@ -245,6 +245,7 @@ func (t *statusTree) fenceNodes() []*Node {
 	var nodes []*Node
 	list, answers := t.m.fenceRequests()
 	for _, r := range list {
+		addr := func() string { answers.Seen(r.Rid); return dotted(r.Addr) }
 		nodes = append(nodes, dir(hex16(uint64(r.Rid)),
 			file("elapsed_secs", func() string {
 				return strconv.FormatInt(int64(time.Since(r.Created).Seconds()), 10)
@@ -253,7 +254,8 @@ func (t *statusTree) fenceNodes() []*Node {
 				writable(func([]byte) error { return answers.MarkFenced(r.Rid) }),
 			file("error", func() string { return strconv.FormatUint(boolNumber(r.Error), 10) }).
 				writable(func([]byte) error { return answers.MarkError(r.Rid) }),
-			file("ipv4_addr", func() string { answers.Seen(r.Rid); return dotted(r.Addr) }),
+			file("inet_addr", addr),
+			file("ipv4_addr", addr),
 			file("reason", func() string { return r.Reason }),
 			file("rid", func() string { return hex16(uint64(r.Rid)) }),
 		))

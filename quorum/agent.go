@@ -145,7 +145,7 @@ func (a *Agent) open() error {
 	a.conn = a.o.Conn
 	if a.conn == nil {
 		ap, _ := SlotAddr(&a.cfg, a.o.Slot)
-		conn, err := net.ListenUDP("udp4", net.UDPAddrFromAddrPort(ap))
+		conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(ap))
 		if err != nil {
 			return fmt.Errorf("quorum: bind the address of slot %d: %w", a.o.Slot, err)
 		}

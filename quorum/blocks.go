@@ -13,6 +13,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/slotaddr"
 )
 
 // ErrNoServer is the error if no slot advertises a running server. It matches
@@ -60,7 +61,7 @@ type Suspect struct {
 
 // SlotAddr is the address of a slot. ok is false if the slot has none.
 func SlotAddr(cfg *format.QuorumConfig, slot int) (addr netip.AddrPort, ok bool) {
-	if slot < 0 || slot >= format.QuorumSlots || cfg.Slots[slot].Family != format.InetV4 {
+	if slot < 0 || slot >= format.QuorumSlots || !cfg.Slots[slot].AddrPort().IsValid() {
 		return netip.AddrPort{}, false
 	}
 	return cfg.Slots[slot].AddrPort(), true
@@ -418,10 +419,8 @@ func lastTerm(qb *format.QuorumBlock) (term format.Term) {
 	return term
 }
 
-// Unicast reports whether a member can have the address, which is IPv4.
-func Unicast(ip netip.Addr) bool {
-	return ip.Is4() && ip.As4()[0] != 0 && !ip.IsMulticast() && ip != netip.AddrFrom4([4]byte{255, 255, 255, 255})
-}
+// Unicast reports whether a member can have the address.
+func Unicast(ip netip.Addr) bool { return slotaddr.Unicast(ip) }
 
 // Validate checks the table of slots for a member with the given slot. The
 // error matches syscall.EINVAL and says what is wrong in one line.
@@ -447,6 +446,9 @@ func Validate(cfg *format.QuorumConfig, slot int) error {
 			return bad("slots %d and %d have the same address %s", other, nr, addr)
 		}
 		seen[addr] = nr
+	}
+	if err := slotaddr.CheckFamily(cfg); err != nil {
+		return bad("%v", err)
 	}
 	if len(seen) == 0 {
 		return bad("no slot is configured")

@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -281,22 +280,3 @@ func (m *members) clear() {
 }
 
 func ridString(rid format.Rid) string { return fmt.Sprintf("%016x", uint64(rid)) }
-
-func inetOf(addr netip.AddrPort) (in format.Inet) {
-	ip := addr.Addr().Unmap()
-	if !ip.Is4() {
-		return in
-	}
-	b := ip.As4()
-	in.Family = format.InetV4
-	in.Port = addr.Port()
-	in.Addr = uint32(b[0])<<24 | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])
-	return in
-}
-
-func addrOf(in *format.Inet) netip.Addr {
-	if in.Family != format.InetV4 {
-		return netip.Addr{}
-	}
-	return netip.AddrFrom4([4]byte{byte(in.Addr >> 24), byte(in.Addr >> 16), byte(in.Addr >> 8), byte(in.Addr)})
-}

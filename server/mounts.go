@@ -43,7 +43,7 @@ func (s *Server) greet(rid format.Rid, flags uint64, addr netip.AddrPort, first 
 // addMounted inserts the mount's item. If the mount is being reclaimed, because an earlier greeting
 // was not answered in time, it waits until nothing of that is left.
 func (s *Server) addMounted(rid format.Rid, flags uint64, addr netip.AddrPort) error {
-	mc := format.MountedClient{Addr: inetOf(addr)}
+	mc := format.MountedClient{Addr: format.InetOf(addr)}
 	if flags&format.NetGreetingQuorum != 0 {
 		mc.Flags = format.MountedClientQuorum
 	}
@@ -80,7 +80,7 @@ var errReclaiming = errors.New("server: the mount is being reclaimed")
 func (s *Server) putMountedLocked(rid format.Rid, mc format.MountedClient) {
 	s.mounted[rid] = mc
 	s.members.mu.Lock()
-	s.members.table.Join(rid, mc.Flags&format.MountedClientQuorum != 0, addrOf(&mc.Addr))
+	s.members.table.Join(rid, mc.Flags&format.MountedClientQuorum != 0, mc.Addr.AddrPort().Addr())
 	s.members.mu.Unlock()
 	s.count.mounts.Store(int64(len(s.mounted)))
 }

@@ -255,7 +255,7 @@ func TestMkfsRefusals(t *testing.T) {
 			"scoutfs: mkfs failed: Invalid argument (22)\n")
 	for _, args := range [][]string{{"-m", "0"}, {"-z", "0"}, {"-V", "0"}, {"-V", "3"}, {"-z", "5"},
 		{"-Q", "1,127.0.0.1,53000"}, {"-Q", "1,255.255.255.255,1"},
-		{"-Q", "15,1.1.1.1,1"}, {"-Q", "1,1.1.1.1"}, {"-Q", "1,::1,1"}, {"-Q", "1,localhost,1"},
+		{"-Q", "15,1.1.1.1,1"}, {"-Q", "1,1.1.1.1"}, {"-Q", "1,::,1"}, {"-Q", "1,local host,1"},
 		{"-Q", "1,1.1.1.1,65536"}} {
 		r := scoutfs(append(append(slot, args...), meta, data)...)
 		if r.code != 1 || !strings.HasSuffix(r.errOut, "\nscoutfs: mkfs failed: Invalid argument (22)\n") {

@@ -3,10 +3,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
-	"math"
 	"net/netip"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -16,6 +15,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/cmdline"
+	"scoutfs/internal/slotaddr"
 	"scoutfs/mkfs"
 )
 
@@ -30,8 +30,11 @@ func newMkfsCommand() *cobra.Command {
 Devices are block devices or plain files.
 
 Each -Q names one of the up to 15 mounts that can vote and run the server. At least one
-slot is required. Sizes are bytes or have a unit, as in 1.5T. The metadata device should
-have about 5 GiB for one mount and 4.3 GiB for each further one.
+slot is required. ADDR is an IPv4 address, an IPv6 address without brackets, or a host
+name, which is resolved once. All slots must have the same address family.
+
+Sizes are bytes or have a unit, as in 1.5T. The metadata device should have about 5 GiB
+for one mount and 4.3 GiB for each further one.
 
 The volume gets a cluster key, which keeps out every process that cannot read META. If
 META is a plain file, other users lose their rights to it. The original and earlier
@@ -121,7 +124,7 @@ func mkfsOptions(c *cobra.Command) (o mkfs.Options, err error) {
 // on this host.
 func mkfsSlots(given []string, note func(string)) (map[int]netip.AddrPort, error) {
 	if len(given) != 1 || strings.Contains(given[0], ",") {
-		return parseSlots(given)
+		return parseSlots(given, note)
 	}
 	count, err := cmdline.Number("quorum slot count", given[0])
 	if err != nil {
@@ -140,45 +143,15 @@ func mkfsSlots(given []string, note func(string)) (map[int]netip.AddrPort, error
 }
 
 // parseSlots decodes the values of -Q: NR,ADDR,PORT each.
-func parseSlots(given []string) (map[int]netip.AddrPort, error) {
+func parseSlots(given []string, note func(string)) (map[int]netip.AddrPort, error) {
 	if len(given) == 0 {
 		return nil, usagef("must provide at least one quorum slot with -Q NR,ADDR,PORT")
 	}
-	slots := map[int]netip.AddrPort{}
-	for _, s := range given {
-		nr, addr, err := parseSlot(s)
-		if err != nil {
-			return nil, err
-		}
-		if _, dup := slots[nr]; dup {
-			return nil, usagef("quorum slot %d was given twice", nr)
-		}
-		slots[nr] = addr
+	slots, err := slotaddr.Parse(given, slotaddr.Lookup, note)
+	if errors.As(err, new(slotaddr.TwiceError)) {
+		return nil, usagef("%v", err)
 	}
-	return slots, nil
-}
-
-func parseSlot(s string) (nr int, addr netip.AddrPort, err error) {
-	bad := func(why string) (int, netip.AddrPort, error) {
-		return 0, addr, fmt.Errorf("quorum slot '%s': %s: %w", s, why, syscall.EINVAL)
-	}
-	parts := strings.Split(s, ",")
-	if len(parts) != 3 {
-		return bad("the form is NR,ADDR,PORT")
-	}
-	nr, err = strconv.Atoi(parts[0])
-	if err != nil || nr < 0 || nr >= format.QuorumSlots {
-		return bad(fmt.Sprintf("NR must be 0 to %d", format.QuorumSlots-1))
-	}
-	ip, err := netip.ParseAddr(parts[1])
-	if err != nil || !ip.Is4() || ip.IsUnspecified() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}) {
-		return bad("ADDR must be the dotted IPv4 address of a host")
-	}
-	port, err := strconv.ParseUint(parts[2], 10, 16)
-	if err != nil || port == 0 || port == math.MaxUint16 {
-		return bad("PORT must be 1 to 65534") // mounts reject the last one
-	}
-	return nr, netip.AddrPortFrom(ip, uint16(port)), nil
+	return slots, err
 }
 
 // volumeJSON is the summary of a volume for scripts.

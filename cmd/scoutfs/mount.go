@@ -3,12 +3,10 @@
 package main
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/block"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
 	"scoutfs/internal/printable"
@@ -55,8 +53,8 @@ program is installed as /sbin/mount.scoutfs, mount(8) and /etc/fstab can use it:
 	c.Flags().StringVar(&a.RunDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
 	addRegistryOption(c, &a.RegistryDir)
 	c.Flags().BoolVarP(&a.Verbose, "verbose", "v", false, "log more")
-	c.Flags().Uint32Var(&a.CacheMiB, "cache-size", 0, fmt.Sprintf("memory for caches: `SIZE` in MiB or with a unit, "+
-		"half for metadata blocks, half for items (default %d)", 2*block.DefaultBudget>>20))
+	c.Flags().Uint32Var(&a.CacheMiB, "cache-size", 0, "memory for caches: `SIZE` in MiB or with a unit, "+
+		"half for metadata blocks, half for items; overrides the option cache_size_mb")
 	c.Flag("cache-size").Value = cmdline.Mebibytes{Value: c.Flag("cache-size").Value}
 	c.Flags().Var(&a.Transport, "transport", "how requests come from the kernel")
 	c.Flags().StringVar(&a.Supervise, "supervise", "", "mount only after the daemon with this ID has died")

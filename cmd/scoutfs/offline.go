@@ -108,7 +108,8 @@ func newChangeQuorumCommand() *cobra.Command {
 		Short: "change the quorum slots of an unmounted file system",
 		Long: `Replace all quorum slots of the volume on META with the given slots. Slots that stay must
 be given again. Voting mounts then select one of the new slots with their option
-quorum_slot_nr.
+quorum_slot_nr. ADDR is an address or a host name, as for mkfs. The new slots may be IPv6
+where the old ones were IPv4, and the other way round.
 
 No host may have the volume mounted, and all its mounts must have been unmounted cleanly.
 Otherwise the command fails and names the mount. To reclaim a dead mount, mount and
@@ -139,7 +140,7 @@ func runChangeQuorum(c *cobra.Command, args []string) error {
 		return err
 	}
 	given, _ := c.Flags().GetStringArray("quorum-slot")
-	slots, err := parseSlots(given)
+	slots, err := parseSlots(given, func(s string) { fmt.Fprintln(c.ErrOrStderr(), s) })
 	if err != nil {
 		return err
 	}

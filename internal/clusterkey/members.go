@@ -53,7 +53,7 @@ func (b Blocks) Members(cfg *format.QuorumConfig) (list []Member) {
 	buf := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
 	for slot := range cfg.Slots {
-		if cfg.Slots[slot].Family != format.InetV4 {
+		if !cfg.Slots[slot].AddrPort().IsValid() {
 			continue
 		}
 		if block.ReadAt(b.Dev, buf, int64(format.QuorumBlkno+format.Blkno(slot))<<format.SmallShift) != nil {

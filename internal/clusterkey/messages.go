@@ -76,8 +76,8 @@ const (
 	wordMode = 1 + iota
 	wordNumber
 	wordGeneration
-	wordRefused
-	wordsWaiting
+	wordsRefused     // the 16 bytes of an IPv6 address, which may stand for an IPv4 address
+	wordsWaiting     = wordsRefused + 2
 	wordsUnsupported = wordsWaiting + 5
 )
 
@@ -85,9 +85,9 @@ const (
 // some mounts have not read yet.
 func EncodeAnswer(s State, mode Mode, refused netip.Addr, waiting, unsupported []format.Rid) [16]uint64 {
 	bits := [16]uint64{answerMagic, uint64(slices.Index(modes, mode)), s.Number(), s.generation}
-	if refused.Is4() {
-		bits[wordRefused] = uint64(binary.LittleEndian.Uint32(refused.AsSlice()))
-	}
+	addr := refused.As16()
+	bits[wordsRefused] = binary.LittleEndian.Uint64(addr[:])
+	bits[wordsRefused+1] = binary.LittleEndian.Uint64(addr[8:])
 	putRids(bits[wordsWaiting:wordsUnsupported], waiting)
 	putRids(bits[wordsUnsupported:], unsupported)
 	return bits
@@ -112,8 +112,11 @@ func ParseAnswer(bits [16]uint64) (Report, error) {
 		Mode: modes[bits[wordMode]], Number: bits[wordNumber], Generation: bits[wordGeneration],
 		Waiting: ridTexts(bits[wordsWaiting:wordsUnsupported]), Unsupported: ridTexts(bits[wordsUnsupported:]),
 	}
-	if addr := uint32(bits[wordRefused]); addr != 0 {
-		r.Refused = netip.AddrFrom4([4]byte(binary.LittleEndian.AppendUint32(nil, addr))).String()
+	var b [16]byte
+	binary.LittleEndian.PutUint64(b[:], bits[wordsRefused])
+	binary.LittleEndian.PutUint64(b[8:], bits[wordsRefused+1])
+	if addr := netip.AddrFrom16(b); !addr.IsUnspecified() {
+		r.Refused = addr.Unmap().String()
 	}
 	return r, nil
 }

@@ -29,11 +29,6 @@ type Args struct {
 
 func (a *Args) runDir() rundir.Dir { return rundir.Dir(a.RunDir) }
 
-// cacheBudget is the budget of each of the two caches in bytes, 0 for the default. Three
-// sixteenths are left for fragmentation between buffers of different sizes, and for the indexes
-// of the caches.
-func (a *Args) cacheBudget() int64 { return int64(a.CacheMiB) << 20 * 13 / 16 / 2 }
-
 // commandLine returns the mount command with these arguments.
 func (a *Args) commandLine() []string {
 	args := []string{"mount"}

@@ -102,7 +102,7 @@ func (d *Daemon) prepare() (err error) {
 	if d.options, err = parseMountOptions(d.args.Options); err != nil {
 		return err
 	}
-	if d.opts, err = mount.ParseOptions(d.options.ours); err != nil {
+	if d.opts, err = parseOptions(d.options.ours); err != nil {
 		return err
 	}
 	if d.opts.NoHostChanges {

@@ -19,6 +19,7 @@ import (
 	"scoutfs/fusefs"
 	"scoutfs/internal/daemonlog"
 	"scoutfs/internal/procfs"
+	"scoutfs/internal/slotaddr"
 	"scoutfs/internal/workgate"
 	"scoutfs/kernelcache"
 	"scoutfs/mount"
@@ -33,7 +34,7 @@ import (
 // unless earlier programs must not ignore it.
 const (
 	stateVersion       = 4
-	keylessVersion     = 3 // suffices without a cluster key
+	keylessVersion     = 3 // suffices without a cluster key and IPv6
 	kernelLocksVersion = 2 // suffices if the kernel keeps the file locks
 	oldestStateVersion = 1 // that this program reads: it has no block devices
 )
@@ -42,6 +43,9 @@ const (
 // cannot take file locks back from a daemon, so a program without them would fail every call of
 // flock.
 func (d *Daemon) stateVersion() int {
+	if super := d.m.Super(); slotaddr.HasIPv6(&super.Quorum) {
+		return stateVersion
+	}
 	if d.m.FileLocks() == nil {
 		return kernelLocksVersion
 	}

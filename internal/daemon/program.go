@@ -12,7 +12,6 @@ import (
 	"scoutfs/internal/explained"
 	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/rundir"
-	"scoutfs/mount"
 )
 
 // Program is what this run of the program has got from the one that started it. The zero value is
@@ -96,7 +95,7 @@ func (p *Program) mountInBackground(a *Args) error {
 	if o.remount {
 		return remount(a, o)
 	}
-	opts, err := mount.ParseOptions(o.ours)
+	opts, err := parseOptions(o.ours)
 	if err != nil {
 		return err
 	}

@@ -59,8 +59,9 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	o := mount.Options{
 		Device: a.Data, MountOptions: d.opts, RunDir: a.RunDir, RegistryDir: a.RegistryDir, Kernel: d.kernel,
 		OnStatus: d.showStatus, OnFence: d.callFenced, OnHeld: d.recordDeparture, Stopping: d.stopping, Log: d.log,
-		CacheBudget: a.cacheBudget(), ItemBudget: a.cacheBudget(), Version: a.Version,
+		Version: a.Version,
 	}
+	o.CacheSizeMB = d.cacheMiB()
 	if d.successor != nil {
 		o.Inherit = d.successor.state.Mount
 	}

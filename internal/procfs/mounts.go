@@ -17,6 +17,7 @@ import (
 type Mount struct {
 	ID, Parent   string // numbers of the mount, and of the mount that it lies on
 	Dev          string // MAJOR:MINOR of the file system
+	Root         string // the directory of the file system that is mounted
 	Point        string
 	Options      string // of the mount, separated by commas
 	Type, Source string
@@ -45,7 +46,8 @@ func parseMounts(b []byte) (table []Mount) {
 		for _, m := range parsed {
 			table = append(table, Mount{
 				ID: strconv.Itoa(m.ID), Parent: strconv.Itoa(m.Parent), Dev: devName(m.Major, m.Minor),
-				Point: m.Mountpoint, Options: m.Options, Type: m.FSType, Source: m.Source, SuperOptions: m.VFSOptions,
+				Root: m.Root, Point: m.Mountpoint, Options: m.Options, Type: m.FSType, Source: m.Source,
+				SuperOptions: m.VFSOptions,
 			})
 		}
 	}

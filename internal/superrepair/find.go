@@ -110,7 +110,7 @@ func (f *finder) doubt(copies []spare.Copy) string {
 func slotsText(s *format.Super) string {
 	text := "the quorum slots"
 	for i := range s.Quorum.Slots {
-		if slot := &s.Quorum.Slots[i]; slot.Family == format.InetV4 {
+		if slot := &s.Quorum.Slots[i]; slot.AddrPort().IsValid() {
 			text += fmt.Sprintf(" %d,%s,%d", i, slot.AddrPort().Addr(), slot.AddrPort().Port())
 		}
 	}

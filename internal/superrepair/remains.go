@@ -104,7 +104,7 @@ func (f *finder) sound(b []byte) *format.Super {
 
 func soundSlots(q *format.QuorumConfig) bool {
 	return !slices.ContainsFunc(q.Slots[:], func(a format.Inet) bool {
-		return a.Family != format.InetV4 && a != format.Inet{}
+		return a != format.InetOf(a.AddrPort())
 	})
 }
 

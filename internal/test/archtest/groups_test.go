@@ -67,6 +67,7 @@ var groups = []group{
 		"internal/view/paths",
 	}},
 	{"cluster", []string{"disk"}, []string{
+		"internal/slotaddr",
 		"internal/filelock",
 		"internal/pin",
 		"internal/sizenews",
