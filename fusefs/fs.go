@@ -149,6 +149,9 @@ func (f *FS) errno(err error) fuse.Status {
 	if errors.Is(err, volume.ErrRestart) {
 		return fuseconn.Restart
 	}
+	if errors.Is(err, volume.ErrNoRecall) {
+		return fuse.EIO
+	}
 	var stale *format.StaleError
 	var e syscall.Errno
 	switch {

@@ -130,12 +130,21 @@ var Checks = []Check{
 		archiveFault("archive_unchecked", "archive status")},
 }
 
+// snapshotCodes are the checks of a mount with read-only devices, which has no cluster and needs no
+// free space.
+var snapshotCodes = []string{
+	"device_stalled", "damage_seen", "block_damaged", "check_found_damage", "cluster_key_exposed",
+}
+
 // Judge returns what is wrong with some mounts, the gravest first, and the severity of that.
 func Judge(mounts ...Facts) (Severity, []Finding) {
 	worst, list := OK, []Finding{}
 	for _, c := range Checks {
 		for _, f := range mounts {
 			f.Vitals = cmp.Or(f.Vitals, &mount.Vitals{})
+			if f.Vitals.Cluster.Snapshot && !slices.Contains(snapshotCodes, c.Code) {
+				continue
+			}
 			c.find(&f, func(command, message string, args ...any) {
 				worst = max(worst, c.Severity)
 				list = append(list, Finding{c.Code, c.Severity, f.Dir, fmt.Sprintf(message, args...), command})

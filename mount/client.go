@@ -158,7 +158,7 @@ func (m *Mount) startClient() {
 		session = s.Session
 		defer m.Reconnect()
 	}
-	m.client.Store(rpc.NewClient(rpc.ClientOptions{
+	m.client.Store(rpc.NewClient(m.forSnapshot(rpc.ClientOptions{
 		Fsid: m.super.Hdr.Fsid, FmtVers: m.super.FmtVers, Rid: m.rid, Quorum: m.o.QuorumSlot != NoSlot, Reopen: true,
 		Session: session, Dial: m.dial, KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), Log: m.log,
 		OnFileLocks: m.onFileLocks(), OnPins: m.checks.Pins.Greeted, Keys: m.keys,
@@ -168,7 +168,7 @@ func (m *Mount) startClient() {
 			rpc.MountLockRecover.Serve(m.handleLockRecover),
 			rpc.MountOpenInoMap.Serve(m.handleOpenMap),
 		),
-	}))
+	})))
 }
 
 // sendLock sends a lock request to the server; the answer is the grant.
@@ -264,6 +264,9 @@ func call[Req, Resp any](m *Mount, cmd rpc.Command[Req, Resp], req Req) (resp Re
 // Resize makes the volume use more of its devices, for all mounts. It waits for a server. ctx
 // ends the wait, but not a resize that the server has begun. See [rpc.Client.ResizeDevices].
 func (m *Mount) Resize(ctx context.Context, r format.NetResize) error {
+	if m.IsSnapshot() {
+		return syscall.EROFS
+	}
 	return m.client.Load().ResizeDevices(ctx, r)
 }
 

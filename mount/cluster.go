@@ -41,6 +41,8 @@ type ClusterStatus struct {
 	// Unstopped lists the slots of earlier leaders that have neither stopped nor been fenced. No
 	// server starts before.
 	Unstopped []int `json:"unstopped_slots,omitempty"`
+	// Snapshot says that the mount has read-only devices, and so has no cluster.
+	Snapshot bool `json:"snapshot,omitempty"`
 }
 
 // ServerState is the state of the leader's server.
@@ -267,6 +269,9 @@ const slotWait = time.Second
 
 // clusterStatus returns the cluster's state as seen from this mount.
 func (t *statusTree) clusterStatus() ClusterStatus {
+	if t.m.IsSnapshot() {
+		return t.snapshotStatus()
+	}
 	v := &view{super: &t.m.super, found: t.m.found.Load()}
 	blocks, fresh := t.slots.Get(0, slotWait, func() slotBlocks { return readSlots(t.m.dev.meta, &t.m.super) })
 	v.blocks, v.old = blocks, !fresh

@@ -212,7 +212,7 @@ func (t *statusTree) askAboutKey(ctx context.Context, r clusterkey.Request) (a k
 func (t *statusTree) keyStatus(ask bool) *clusterkey.Status {
 	keys := t.m.keys
 	s := &clusterkey.Status{Report: keys.State().Report(), Source: clusterkey.FromDevice}
-	if ask {
+	if ask && !t.m.IsSnapshot() {
 		a, fresh := t.key.Get(keyAge, sampleWait, func() keyAnswer {
 			return t.askAboutKey(t.m.ctx, clusterkey.Request{})
 		})
@@ -247,6 +247,9 @@ func (t *statusTree) keyVitals() *clusterkey.Status {
 // on. The status shows whether the leader has begun the change.
 func (t *statusTree) keyNode() *Node {
 	return JSONNode(clusterkey.StatusFile, func() any { return t.keyStatus(true) }).writable(func(b []byte) error {
+		if t.m.IsSnapshot() {
+			return syscall.EROFS
+		}
 		r, err := clusterkey.ParseText(string(b))
 		if err != nil {
 			return err

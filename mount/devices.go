@@ -24,6 +24,7 @@ type devices struct {
 	writeback          *block.Writeback // over data
 	claims             []*block.Claim   // those of both devices, or none
 	disks              *reserve.Pair    // nil unless the volume is reserved
+	readOnly           bool             // both were opened only for reading
 }
 
 // openDevices opens both devices, and calls next before each.
@@ -34,7 +35,7 @@ func openDevices(
 	if err := differentDevices(metaPath, dataPath); err != nil {
 		return nil, err
 	}
-	d = &devices{}
+	d = &devices{readOnly: o.ReadOnly}
 	defer func() {
 		if err != nil {
 			_ = d.close() // the first error has the reason
@@ -140,8 +141,9 @@ func openDevice(what, path string, h *Host, o block.OpenOptions) (Device, error)
 	switch {
 	case err == nil:
 		return f, nil
-	case errors.Is(err, syscall.EROFS), errors.Is(err, fs.ErrPermission):
-		return nil, block.Refuse(err, "%s device %s is read-only or may not be opened for writing: %v", what, path, err)
+	case refusesWrites(err) && !o.ReadOnly:
+		return nil, block.Refuse(err, "%s device %s is read-only or may not be opened for writing: %v "+
+			"(a snapshot mounts with -o ro)", what, path, err)
 	}
 	return nil, block.Refuse(err, "%s device %s cannot be opened: %v", what, path, err)
 }

@@ -42,6 +42,7 @@ type State struct {
 	FileLocks      *filelock.State // nil if the kernel keeps them
 	Volume         *volume.State
 	Key            clusterkey.Handover
+	Snapshot       bool // the devices are read-only
 }
 
 // Descriptors returns the descriptors that have to stay open.
@@ -174,7 +175,7 @@ func (m *Mount) Suspend(ctx context.Context) (*State, error) {
 		return nil, errNotQuiet
 	}
 	s.Key = clusterkey.Handover{Supported: true, InUse: m.HasClusterKey()}
-	s.Volume = m.vol.Load().State()
+	s.Volume, s.Snapshot = m.vol.Load().State(), m.IsSnapshot()
 	if m.fileLocks != nil {
 		s.FileLocks = m.fileLocks.State()
 	}
@@ -211,6 +212,7 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	}
 	m.live.store(live)
 	m.live.compactDelayMS.Store(s.CompactDelayMS)
+	o.ReadOnly = s.Snapshot
 	meta, err := block.Adopt(s.Meta, m.o.MetadevPath, o)
 	if err != nil {
 		return err
@@ -226,6 +228,9 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	}
 	d.inheritReservation(s)
 	m.dev, m.rid, m.continued = d, s.Rid, make(chan struct{})
+	if d.readOnly = s.Snapshot; d.readOnly {
+		return m.readSnapshot()
+	}
 	m.lease.until.Store(1) // expired, but a server has accepted the mount
 	if m.super, err = checkSupers(d.meta, d.data); err != nil {
 		return err

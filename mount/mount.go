@@ -25,6 +25,7 @@ import (
 	"scoutfs/internal/reserve"
 	"scoutfs/internal/sample"
 	"scoutfs/internal/slotaddr"
+	"scoutfs/internal/snapshot"
 	"scoutfs/internal/timescale"
 	"scoutfs/lock"
 	"scoutfs/mount/internal/registry"
@@ -60,6 +61,10 @@ type Options struct {
 	// Inherit is the state of a mount that this process had before an exec. [Mount.Continue] has to
 	// follow. May be nil.
 	Inherit *State
+	// ReadOnly says that the caller will not write, so that both devices may be read-only. The
+	// mount then ignores its quorum slot and joins no cluster. With writable devices it has no
+	// effect.
+	ReadOnly bool
 	// Version of the program, which other mounts can ask for. Default: UnknownVersion.
 	Version string
 
@@ -90,6 +95,7 @@ type Mount struct {
 	entry      registry.Entry // as it was first registered
 	status     *statusTree
 	runner     *serverRunner
+	snapshot   *snapshot.Server // nil unless the devices are read-only
 	revoker    revoker
 	cache      *block.Cache
 	lease      lease
@@ -177,7 +183,7 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	if o.Inherit != nil {
 		next(o.MetadevPath)
 		err = m.inherit(o.Inherit, how)
-	} else if m.dev, err = openDevices(o.MetadevPath, o.Device, &m.o.Host, how, next); err == nil {
+	} else if m.dev, err = m.openDevicesOrSnapshot(how, next); err == nil {
 		opened(m.dev)
 		if err = m.register(); err != nil {
 			err = errors.Join(err, m.dev.close())
@@ -202,6 +208,10 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	m.lease.init(m.o.Host.SinceBoot)
 	m.dev.meta.beforeWrite, m.dev.data.beforeWrite = m.mayWrite, m.mayWrite
 	m.dev.data.hasLease = m.hasLease
+	if m.IsSnapshot() {
+		m.prepareSnapshot()
+		return m, nil
+	}
 	m.initKeeper()
 	if err := m.openKeys(); err != nil {
 		m.cancel()
@@ -216,6 +226,9 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 // register picks the rid, takes the locks, reads the super block and adds the mount to the host's
 // registry. The rid's lock comes first: it keeps offline tools from changing what is read.
 func (m *Mount) register() error {
+	if m.IsSnapshot() {
+		return m.readSnapshot()
+	}
 	var err error
 	m.dev.findReservation(m.o.Log)
 	if m.rid, err = m.dev.newRid(); err != nil {
@@ -258,6 +271,9 @@ func (m *Mount) register() error {
 // end its connection if this process is killed and cannot exit. id is that of
 // [scoutfs/fuseconn.MountID].
 func (m *Mount) MountedOn(dir string, id uint64) error {
+	if m.IsSnapshot() {
+		return nil
+	}
 	e := m.entry
 	e.Dir, e.MountID = dir, id
 	return m.registry.Add(m.rid, e)
@@ -292,7 +308,9 @@ func (m *Mount) bringUp(ctx context.Context) error {
 	m.loops.Go(func() { m.keyLoop(m.ctx) })
 	m.startClient()
 	m.loops.Go(func() { m.releaseLoop(m.ctx) })
-	m.loops.Go(func() { m.announceLoop(m.ctx) })
+	if !m.IsSnapshot() {
+		m.loops.Go(func() { m.announceLoop(m.ctx) })
+	}
 	err := m.openVolume(ctx)
 	if refusal := m.runner.refusal.Load(); err != nil && refusal != nil {
 		return *refusal
@@ -325,17 +343,16 @@ func (m *Mount) openVolume(ctx context.Context) error {
 	if m.runner.damage.Load() != nil { // found before cancelOpen was set
 		cancel()
 	}
-	asked := m.lease.now()
-	if err := m.checkServer(ctx); err != nil {
+	if m.IsSnapshot() {
+		m.loops.Go(m.watchSnapshot)
+	} else if err := m.join(ctx); err != nil {
 		return err
 	}
-	m.lease.renew(asked)
-	m.loops.Go(m.leaseLoop)
 	engine, err := txn.Open(ctx, txn.Options{
 		Cache: m.cache, Data: m.dev.writeback, Service: service{m.client.Load(), m}, Rid: m.rid,
 		ItemBudget: m.o.ItemBudget, MergeOne: m.status.triggers.forcePartial.fire,
 		CompactDelay: m.live.compactDelay, Log: m.log, PadLogs: m.status.triggers.compactLogsPad.fire,
-		StopMerge: m.status.triggers.srchMergeStop.fire,
+		StopMerge: m.status.triggers.srchMergeStop.fire, ReadOnly: m.IsSnapshot(),
 	})
 	if err != nil {
 		return fmt.Errorf("mount: open the first transaction: %w", err)
@@ -345,12 +362,23 @@ func (m *Mount) openVolume(ctx context.Context) error {
 		Engine: engine, Locks: m.locks.Load(), Service: service{m.client.Load(), m}, Cache: m.cache,
 		Data: m.dev.writeback, Super: m.super, Rid: m.rid, Tunables: &m.live.tunables, NoACL: !m.o.ACL,
 		Kernel: m.o.Kernel, ServerClients: m.runner.clients, IsMounted: m.listed,
-		Inherit: m.inheritVolume(engine), Log: m.log, AnnounceSize: m.announceSize,
+		Inherit: m.inheritVolume(engine), Log: m.log, AnnounceSize: m.announceSize, ReadOnly: m.IsSnapshot(),
 	})
 	if err != nil {
 		return fmt.Errorf("mount: read the root directory: %w", err)
 	}
 	m.vol.Store(vol)
+	return nil
+}
+
+// join waits for a server, and keeps a lease from then on.
+func (m *Mount) join(ctx context.Context) error {
+	asked := m.lease.now()
+	if err := m.checkServer(ctx); err != nil {
+		return err
+	}
+	m.lease.renew(asked)
+	m.loops.Go(m.leaseLoop)
 	return nil
 }
 
@@ -475,6 +503,9 @@ func (m *Mount) leave(ctx context.Context) error {
 	if err := m.engine.Load().Close(ctx); err != nil {
 		return fmt.Errorf("mount: last commit: %w", err)
 	}
+	if m.IsSnapshot() { // no server lists it
+		return nil
+	}
 	m.leaving.Store(true)
 	late := time.AfterFunc(lateFarewell, func() {
 		m.log.Warn("all changes are committed, but the server still needs this mount for a quorum majority: " +
@@ -558,6 +589,9 @@ func (m *Mount) tearDown(how ending) error {
 	if c := m.client.Load(); c != nil {
 		c.Close()
 	}
+	if m.IsSnapshot() {
+		m.snapshot.Close()
+	}
 	errs = append(errs, m.endQuorum(how))
 	m.cancel()
 	m.port.close()
@@ -566,7 +600,7 @@ func (m *Mount) tearDown(how ending) error {
 		errs = append(errs, m.announceOwnEnd())
 	}
 	errs = append(errs, m.dev.close())
-	if how == clean {
+	if how == clean && !m.IsSnapshot() {
 		errs = append(errs, m.unregister())
 	}
 	return errors.Join(errs...)

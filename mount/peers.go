@@ -130,6 +130,9 @@ func (p *peerList) track(listed []listedMount) map[format.Rid]*sample.Value[peer
 // listMounts reads the committed list of mounts, nil if that fails. A read may meet a stale block
 // while the server commits.
 func (t *statusTree) listMounts() []listedMount {
+	if t.m.IsSnapshot() {
+		return []listedMount{{rid: t.m.rid}}
+	}
 	first, last := format.KeyMountedClient(0), format.KeyMountedClient(^format.Rid(0))
 	for range 5 {
 		super, err := t.m.cache.ReadSuper()

@@ -38,6 +38,9 @@ func retryServer[T any](ctx context.Context, m *Mount, ask func(context.Context)
 
 // AllocInodes gets new inode numbers. The numbers of a failed request are never used.
 func (s service) AllocInodes(ctx context.Context, count uint64) (format.NetInoRange, error) {
+	if s.m.IsSnapshot() {
+		return format.NetInoRange{}, syscall.EROFS
+	}
 	return retryServer(ctx, s.m, func(ctx context.Context) (format.NetInoRange, error) {
 		return s.Client.AllocInodes(ctx, count)
 	})

@@ -222,6 +222,9 @@ func (t *statusTree) getVolumeOptions() (format.VolumeOptions, error) {
 // writeZoneBlocks sets the option, or clears it if the text starts with a
 // newline.
 func (t *statusTree) writeZoneBlocks(b []byte) error {
+	if t.m.IsSnapshot() {
+		return syscall.EROFS
+	}
 	if len(b) > maxOptionWrite {
 		return syscall.ERANGE
 	}

@@ -49,7 +49,7 @@ func (v *volume) statfs(ctx context.Context, _ format.Rid) (format.NetStatfs, er
 	var last *format.Super
 	for {
 		sup := v.store.Written()
-		st, err := v.statfsOf(sup)
+		st, err := Statfs(v.store.Cache(), sup)
 		if !errors.Is(err, syscall.ESTALE) || ctx.Err() != nil {
 			return st, err
 		}
@@ -60,7 +60,8 @@ func (v *volume) statfs(ctx context.Context, _ format.Rid) (format.NetStatfs, er
 	}
 }
 
-func (v *volume) statfsOf(sup *format.Super) (format.NetStatfs, error) {
+// Statfs counts the free space and the inodes of a super block.
+func Statfs(c *block.Cache, sup *format.Super) (format.NetStatfs, error) {
 	st := format.NetStatfs{
 		UUID: sup.UUID, TotalMeta: sup.TotalMetaBlocks, TotalData: sup.TotalDataBlocks,
 		FreeData: sup.DataAlloc.TotalLen, InodeCount: sup.InodeCount,
@@ -68,7 +69,7 @@ func (v *volume) statfsOf(sup *format.Super) (format.NetStatfs, error) {
 	for i := range 2 {
 		st.FreeMeta += sup.MetaAlloc[i].TotalLen + sup.ServerMetaAvail[i].TotalNr + sup.ServerMetaFreed[i].TotalNr
 	}
-	err := store.WalkLogTrees(v.store.Cache(), &sup.LogsRoot, func(lt *format.LogTrees) error {
+	err := store.WalkLogTrees(c, &sup.LogsRoot, func(lt *format.LogTrees) error {
 		st.FreeMeta += lt.MetaAvail.TotalNr + lt.MetaFreed.TotalNr
 		st.FreeData += lt.DataAvail.TotalLen + lt.DataFreed.TotalLen
 		st.InodeCount += lt.InodeCountDelta
@@ -77,17 +78,17 @@ func (v *volume) statfsOf(sup *format.Super) (format.NetStatfs, error) {
 	if err != nil {
 		return st, err
 	}
-	err = store.Each(v.store.Cache(), &sup.SrchRoot, format.KeySrchPending(0),
+	err = store.Each(c, &sup.SrchRoot, format.KeySrchPending(0),
 		func(v *format.SrchCompact) { st.FreeMeta += v.MetaAvail.TotalNr + v.MetaFreed.TotalNr })
 	if err != nil {
 		return st, err
 	}
-	err = store.Each(v.store.Cache(), &sup.LogMerge, format.Key{Zone: format.ZoneMergeRequest},
+	err = store.Each(c, &sup.LogMerge, format.Key{Zone: format.ZoneMergeRequest},
 		func(v *format.MergeRequest) { st.FreeMeta += v.MetaAvail.TotalNr + v.MetaFreed.TotalNr })
 	if err != nil {
 		return st, err
 	}
-	err = store.Each(v.store.Cache(), &sup.LogMerge, format.Key{Zone: format.ZoneMergeComplete},
+	err = store.Each(c, &sup.LogMerge, format.Key{Zone: format.ZoneMergeComplete},
 		func(v *format.MergeComplete) { st.FreeMeta += v.MetaAvail.TotalNr + v.MetaFreed.TotalNr })
 	return st, err
 }

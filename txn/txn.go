@@ -55,6 +55,8 @@ type Options struct {
 	// none. Default: 10 s.
 	CompactDelay func() time.Duration
 
+	ReadOnly bool // no transaction is opened, and each operation fails with EROFS
+
 	PadLogs, StopMerge func() bool // as in srch.CompactOptions; for tests
 }
 
@@ -167,6 +169,9 @@ func Open(ctx context.Context, o Options) (*Engine, error) {
 	e.space.pair = alloc.NewPair(o.Cache, w, format.AllocList{}, format.AllocList{})
 	e.space.data = alloc.NewData(format.AllocRoot{}, format.AllocRoot{})
 	e.space.tree = btree.Tx{Cache: o.Cache, Writer: w, Alloc: e.space.pair}
+	if o.ReadOnly {
+		return e.openReadOnly(ctx)
+	}
 	if err := e.openTrans(ctx); err != nil {
 		e.cancel()
 		if errors.Is(err, syscall.ENOSPC) {

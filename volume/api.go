@@ -384,6 +384,9 @@ type Options struct {
 	// ServerClients says how many clients are connected if this mount runs the
 	// server. Default: it does not.
 	ServerClients func() (n int, serving bool)
+	// ReadOnly is for read-only devices: changes fail with EROFS, and reads of offline data with
+	// EIO.
+	ReadOnly bool
 	// NoOrphanScan turns off the periodic scan, for tests that call ScanOrphans.
 	NoOrphanScan bool
 	// DeleteWait is how long Close goes on deleting inodes. Default: 3 s, which suffices for

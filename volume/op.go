@@ -151,6 +151,9 @@ func (o *op) releaseFrom(n int) {
 // acquire gets one more cluster lock, which must follow those that the
 // operation holds in the order of the package comment. It may wait.
 func (o *op) acquire(r lock.Range, mode format.LockMode) (*lock.Lock, error) {
+	if err := o.v.mayLock(mode); err != nil {
+		return nil, err
+	}
 	lk, err := o.v.locks.Acquire(&o.wait, r, mode)
 	if err != nil {
 		return nil, o.lockError(err)
@@ -171,6 +174,9 @@ func (o *op) acquireInode(ino format.Ino, mode format.LockMode) (*lock.Lock, err
 // acquirePage locks the group of ino for requests that the kernel holds a page locked for:
 // they are served even while the lock is being taken away.
 func (o *op) acquirePage(ino format.Ino, mode format.LockMode) (*lock.Lock, error) {
+	if err := o.v.mayLock(mode); err != nil {
+		return nil, err
+	}
 	lk, err := o.call.Acquire(ino, mode, coherence.UseInode)
 	return lk, o.pushPage(lk, ino, mode, err)
 }
@@ -270,6 +276,9 @@ func (o *op) lockToTruncate(ino format.Ino) (s *inodeEdit, err error) {
 // lockToWrite is lockInode for a write of data, for which the kernel may have locked a page.
 func (o *op) lockToWrite(ino format.Ino) (s *inodeEdit, err error) {
 	s = &o.inodes[o.addInode(ino)]
+	if err := o.v.mayLock(format.LockWrite); err != nil {
+		return s, err
+	}
 	s.lk, err = o.call.AcquireToWrite(ino)
 	return s, o.pushPage(s.lk, ino, format.LockWrite, err)
 }

@@ -245,6 +245,9 @@ func (v *Volume) deleteLoop(ctx context.Context) {
 // deleteBatch deletes inodes, in their order, so that each lock is needed once. It tries those
 // again that other mounts use, because their kernels may be about to forget them.
 func (v *Volume) deleteBatch(c *Caller, inos []format.Ino) {
+	if v.readOnly {
+		return
+	}
 	slices.Sort(inos)
 	inos = v.deleteAll(c, slices.Compact(inos))
 	if len(inos) == 0 {

@@ -16,6 +16,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/coherence"
+	"scoutfs/internal/ratelog"
 	"scoutfs/internal/synctestlock"
 	"scoutfs/internal/workgate"
 	"scoutfs/lock"
@@ -39,7 +40,9 @@ type Volume struct {
 	clients func() (int, bool)
 	now     func() time.Time
 	log     *slog.Logger
+	rare    *ratelog.Log
 
+	readOnly   bool
 	deleteWait time.Duration // of Close
 
 	// the only truth on order between changes of an inode and reads of several of its items
@@ -89,6 +92,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	if v.log == nil {
 		v.log = slog.Default()
 	}
+	v.readOnly, v.rare = o.ReadOnly, ratelog.New(v.log)
 	bg, stop := context.WithCancel(context.Background())
 	v.stop, v.stopped = stop, bg.Done()
 	v.attached.isMounted = o.IsMounted
@@ -107,7 +111,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	if v.rules.HasKernel() {
 		v.bg.Go(func() { v.growLoop(bg) })
 	}
-	if !o.NoOrphanScan {
+	if !o.NoOrphanScan && !o.ReadOnly {
 		v.bg.Go(func() { v.scanLoop(bg) })
 	}
 	return v, nil

@@ -318,6 +318,9 @@ func (o *op) checkOnline(s *inodeEdit, from, to uint64, op uint8) error {
 			if o.kernel.Readahead {
 				return syscall.EAGAIN
 			}
+			if o.v.readOnly {
+				return o.v.cannotRecall(s.ino, max(e.Iblock, from))
+			}
 			return o.offline(s.ino, max(e.Iblock, from), op)
 		}
 		b = e.end()

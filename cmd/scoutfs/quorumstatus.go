@@ -81,9 +81,10 @@ With --json one object is printed. Numbers that are not known are null:
                        without
   unstopped_slots      of earlier leaders that have neither stopped nor been fenced;
                        absent without
+  snapshot             true for a mount of read-only devices; absent otherwise
 
 Exit codes:
-  0   there is a leader
+  0   there is a leader, or the mount has read-only devices and needs none
   1   the state cannot be read
   2   there is no leader
   64  wrong arguments`,
@@ -119,7 +120,7 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 	} else {
 		err = printCluster(c.OutOrStdout(), s)
 	}
-	if err == nil && s.LeaderSlot == nil {
+	if err == nil && s.LeaderSlot == nil && !s.Snapshot {
 		return &exitError{code: exitNoLeader}
 	}
 	return err
@@ -139,6 +140,10 @@ func noStatus(runDir, path string) error {
 
 // printCluster prints a status for people.
 func printCluster(w io.Writer, s *mount.ClusterStatus) error {
+	if s.Snapshot {
+		_, err := fmt.Fprintf(w, "volume %s: this mount has read-only devices, and needs no quorum\n", s.Fsid)
+		return err
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "volume %s, term %d: %s\n", s.Fsid, s.Term, headline(s))
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)

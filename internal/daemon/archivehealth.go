@@ -16,6 +16,9 @@ import (
 const faultsAge = time.Second
 
 func (d *Daemon) readArchiveHealth() (h health.Archive) {
+	if d.snapshot.Load() {
+		return h
+	}
 	if err := d.archiveStatus(context.Background(), "--"+health.FaultsFlag, &h); err != nil {
 		h = health.UncheckedArchive("the daemon cannot read its state, ask as root", "")
 	}

@@ -55,7 +55,9 @@ func askBlocks(run rundir.Dir, id string, r blockRequest) (ublk.Record, error) {
 // serveBlocks recovers the block devices of an earlier daemon, and answers commands until stop is
 // called.
 func (d *Daemon) serveBlocks() (stop func()) {
-	d.blocks.Recover()
+	if !d.m.IsSnapshot() { // the devices with its fsid are those of the live volume
+		d.blocks.Recover()
+	}
 	l, err := d.args.runDir().Listen(rundir.Blocks, d.m.ID())
 	if err != nil {
 		d.log.Warn("scoutfs block will not reach this daemon: check the run directory", "err", err)

@@ -54,6 +54,7 @@ type Daemon struct {
 	stats     fuseconn.Stats
 	faults    sample.Value[health.Archive]
 	served    atomic.Pointer[fuseconn.Conn] // conn, for the status tree
+	snapshot  atomic.Bool                   // m.IsSnapshot, for the status tree
 	detaching atomic.Int32                  // commands that wait for their answer
 }
 

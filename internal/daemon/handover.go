@@ -34,7 +34,7 @@ import (
 // unless earlier programs must not ignore it.
 const (
 	stateVersion       = 4
-	keylessVersion     = 3 // suffices without a cluster key and IPv6
+	keylessVersion     = 3 // suffices without a cluster key, IPv6 and read-only devices
 	kernelLocksVersion = 2 // suffices if the kernel keeps the file locks
 	oldestStateVersion = 1 // that this program reads: it has no block devices
 )
@@ -43,7 +43,7 @@ const (
 // cannot take file locks back from a daemon, so a program without them would fail every call of
 // flock.
 func (d *Daemon) stateVersion() int {
-	if super := d.m.Super(); slotaddr.HasIPv6(&super.Quorum) {
+	if super := d.m.Super(); slotaddr.HasIPv6(&super.Quorum) || d.m.IsSnapshot() {
 		return stateVersion
 	}
 	if d.m.FileLocks() == nil {

@@ -118,6 +118,9 @@ type archiveState struct {
 // A daemon must not use its own mount: if it died during such a call, the call would wait for it,
 // and it could never exit.
 func (d *Daemon) archiveStatus(ctx context.Context, flag string, v any) error {
+	if d.snapshot.Load() { // the archive belongs to the live volume
+		return archive.ErrNoArchive
+	}
 	ctx, cancel := context.WithTimeout(ctx, archiveLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", "archive", "status", flag, d.args.Dir)

@@ -9,11 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
@@ -73,6 +75,12 @@ func isForUserspace(opt string) bool {
 	return slices.Contains(shown, opt)
 }
 
+// isReadOnly reports whether generic options make a mount read-only.
+func isReadOnly(flags []string) bool {
+	bits, _ := mountpoint.FlagBits(flags) // mount(2) is not reached with a wrong one
+	return bits&unix.MS_RDONLY != 0
+}
+
 // remount changes generic options, such as ro.
 func remount(a *Args, o mountOptions) error {
 	r, proc, err := a.runDir().Find(a.Dir)
@@ -86,6 +94,10 @@ func remount(a *Args, o mountOptions) error {
 	flags := o.flags
 	if !IsMountHelper(os.Args[0]) { // mount(8) passes the complete list
 		flags = append(fuseconn.CurrentFlags(a.Dir), flags...)
+	}
+	if r.Snapshot && !isReadOnly(flags) {
+		return fmt.Errorf("remount of %s: its devices are read-only: unmount it, and mount writable devices: %w",
+			a.Dir, syscall.EROFS)
 	}
 	if err := fuseconn.Remount(a.Dir, flags); err != nil {
 		return err

@@ -59,13 +59,14 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	o := mount.Options{
 		Device: a.Data, MountOptions: d.opts, RunDir: a.RunDir, RegistryDir: a.RegistryDir, Kernel: d.kernel,
 		OnStatus: d.showStatus, OnFence: d.callFenced, OnHeld: d.recordDeparture, Stopping: d.stopping, Log: d.log,
-		Version: a.Version,
+		Version: a.Version, ReadOnly: isReadOnly(d.options.flags),
 	}
 	o.CacheSizeMB = d.cacheMiB()
 	if d.successor != nil {
 		o.Inherit = d.successor.state.Mount
 	}
 	d.m, err = mount.Open(ctx, o)
+	d.snapshot.Store(err == nil && d.m.IsSnapshot())
 	if errors.Is(err, block.ErrBusy) {
 		meta := rundir.SourceName(d.opts.MetadevPath)
 		sameVolume := func(r *rundir.Record) bool { return rundir.SourceName(r.Meta) == meta }
@@ -96,7 +97,7 @@ func (d *Daemon) mountOnDirectory() error {
 	conn, err := fuseconn.Mount(a.Dir, fuseconn.Options{
 		Source: rundir.SourceName(a.Data), Flags: d.options.flags, Log: d.log, Transport: a.Transport,
 		FuseOptions: append(fusefs.MountOptions(), d.options.security...), Sync: syncMode(d.opts.Durable),
-		Buffer: block.AlignedBuf, Free: block.FreeBuf, Minor: deviceMinor(d.m.Super().Hdr.Fsid),
+		Buffer: block.AlignedBuf, Free: block.FreeBuf, Minor: d.minor(),
 	})
 	if err != nil {
 		return err
@@ -113,6 +114,14 @@ func (d *Daemon) mountOnDirectory() error {
 // deviceMinor is the preferred device number of a volume, the same on all hosts and at every
 // mount: above those that a host uses for other mounts, and low enough to be free at once.
 func deviceMinor(fsid uint64) uint32 { return 256 + uint32(fsid%500) }
+
+// minor is the preferred device number of this mount. A snapshot leaves that of its volume free.
+func (d *Daemon) minor() uint32 {
+	if d.m.IsSnapshot() {
+		return deviceMinor(d.m.Super().Hdr.Fsid + 1)
+	}
+	return deviceMinor(d.m.Super().Hdr.Fsid)
+}
 
 // serve begins to answer the kernel's requests. The loop learns when the kernel or the cluster has
 // dropped the mount.
@@ -151,6 +160,9 @@ func (d *Daemon) serve() {
 // publish lets commands, libmount and systemd find the mount.
 func (d *Daemon) publish() {
 	d.atExit = append(d.atExit, d.serveBlocks())
+	if d.rec != nil {
+		d.rec.Snapshot = d.m.IsSnapshot()
+	}
 	if err := d.rec.MarkMounted(); err != nil {
 		d.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
 	}
@@ -181,6 +193,9 @@ func (d *Daemon) startUnits() {
 		if err := systemd.StartSupervisor(dir, args, restartDelay); err != nil {
 			d.log.Warn("systemd will not restart this daemon: mount again by hand if it dies", "dir", dir, "err", err)
 		}
+	}
+	if d.m.IsSnapshot() {
+		return
 	}
 	unit := systemd.AgentUnit(dir)
 	if err := systemd.StartIfEnabled(unit); err != nil {

@@ -66,6 +66,11 @@ func (d *Daemon) forceOff() error {
 // cutOff stops a mount that was fenced. The mount point stays and returns errors, so that
 // applications do not write to the directory below it by mistake.
 func (d *Daemon) cutOff() error {
+	if d.m.IsSnapshot() {
+		d.m.Abort()
+		err := fmt.Errorf("the read-only devices of %s have changed: %w", d.args.Dir, syscall.ESTALE)
+		return errors.Join(err, d.conn.Abort(), d.lastRequests())
+	}
 	d.log.Error("this mount was fenced and ends: uncommitted changes are lost; "+
 		"the leader's log has the reason; mount again", "dir", d.args.Dir)
 	d.m.Abort()

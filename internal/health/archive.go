@@ -67,7 +67,8 @@ func SurveyArchive(dir string) Archive {
 // askArchive starts to look at the archive of a mount whose daemon answers. The result waits for
 // the answer, but not past the deadline.
 func askArchive(runDir string, r *rundir.Record, f *monitor.Facts, deadline time.Time) func() Archive {
-	if f.Vitals.Space == nil { // calls would wait for a server, and health says so
+	// Without a server, calls would wait, and health says so. A snapshot has no archive of its own.
+	if f.Vitals.Space == nil || f.Vitals.Cluster.Snapshot {
 		return func() Archive { return Archive{} }
 	}
 	answer, late := make(chan Archive, 1), time.After(min(ArchiveWait, time.Until(deadline)))

@@ -106,10 +106,13 @@ func unservedMounts(all []*rundir.Record) []procfs.Mount {
 // DeadOfVolume returns the mounts that killed daemons have left of the volume of the status tree
 // id. It accesses no mount.
 func DeadOfVolume(all []*rundir.Record, id string) (dead []monitor.Facts) {
+	if slices.ContainsFunc(all, func(r *rundir.Record) bool { return r.ID == id && r.Snapshot }) {
+		return nil
+	}
 	volume, _, _ := strings.Cut(id, ".r.")
 	for _, m := range unservedMounts(all) {
 		if slices.ContainsFunc(all, func(r *rundir.Record) bool {
-			return r.Dir == m.Point && r.Dev == m.Dev && strings.HasPrefix(r.ID, volume)
+			return r.Dir == m.Point && r.Dev == m.Dev && strings.HasPrefix(r.ID, volume) && !r.Snapshot
 		}) {
 			dead = append(dead, monitor.Facts{Dir: m.Point, Dead: true})
 		}

@@ -44,6 +44,9 @@ type Record struct {
 	// RawDir is Dir if that is not UTF-8, which a JSON string cannot hold.
 	RawDir []byte `json:"dir_base64,omitempty"`
 
+	// Snapshot says that the devices are read-only. A live volume may have the same fsid.
+	Snapshot bool `json:"snapshot,omitempty"`
+
 	// HeldBelow is set after a member's last commit: it stays while fewer other members remain.
 	HeldBelow int `json:"held_below,omitempty"`
 }

@@ -79,6 +79,7 @@ var groups = []group{
 		"server/membership",
 		"server/internal/store",
 		"server",
+		"internal/snapshot",
 	}},
 	{"file system", []string{"disk", "cluster"}, []string{
 		"txn",
