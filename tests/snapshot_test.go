@@ -78,6 +78,7 @@ func TestSnapshot(t *testing.T) {
 	}
 
 	wantText(t, s.refusal("mount", "-o", "remount,rw", s.data, s.mnt), "its devices are read-only")
+	wantText(t, s.refusal("cluster-key", "rotate", "-p", s.mnt), "has read-only devices")
 	s.must("mount", "-o", "remount,nosuid", s.data, s.mnt)
 	s.mustUpgrade()
 	s.sh("[ $(cat d/f) = old ]; df .")

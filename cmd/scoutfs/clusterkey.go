@@ -118,6 +118,8 @@ func keyOfMount(c *cobra.Command, runDir string, op clusterkey.Op, limit time.Du
 		return s, fmt.Errorf("the daemon of %s does not answer: see scoutfs health: %w", r.Dir, err)
 	case op == 0:
 		return s, nil
+	case r.Snapshot:
+		return s, fmt.Errorf("%s has read-only devices: change the key on the live volume: %w", r.Dir, syscall.EROFS)
 	case os.Geteuid() != 0:
 		return s, fmt.Errorf("only root can change the cluster key: %w", syscall.EPERM)
 	}
