@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"math"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -72,8 +71,6 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		defer programOf(c).OnInterrupt(cancel)()
-		// The collector counts these untouched bytes, and so runs less often on a small heap.
-		defer runtime.KeepAlive(make([]byte, 24<<20))
 		call := &archiveCall{c: c, ctx: ctx, args: args, endProgress: func() {}}
 		log := c.ErrOrStderr()
 		call.options.KeyFile, _ = c.Flags().GetString("key") // most commands lack the option
