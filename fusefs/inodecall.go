@@ -64,9 +64,12 @@ func (r *request) inodeOp(a *ioctl.InodeArgs) (int, error) {
 			EntriesBytes: min(a.Length, maxInodeRead)})
 	case ioctl.OpGetXattr:
 		return r.readXattr(a)
+	case ioctl.OpPath:
+		return r.readPath(a)
 	case ioctl.OpBatch:
 		return 0, r.batch(a)
-	case ioctl.OpSetHidden, ioctl.OpRemoveHidden, ioctl.OpStage, ioctl.OpStageFrom, ioctl.OpStageHole, ioctl.OpRelease:
+	case ioctl.OpSetHidden, ioctl.OpRemoveHidden, ioctl.OpStage, ioctl.OpStageFrom, ioctl.OpStageHole, ioctl.OpRelease,
+		ioctl.OpRecreate:
 		return r.changeInode(a)
 	}
 	return 0, syscall.EINVAL
@@ -147,6 +150,15 @@ func (r *request) readXattr(a *ioctl.InodeArgs) (int, error) {
 	return n, r.mem.write(a.Ptr, b[:n])
 }
 
+// readPath stores the first path of an inode.
+func (r *request) readPath(a *ioctl.InodeArgs) (int, error) {
+	p, err := r.f.vol.InoPath(&r.caller, a.Ino, 0, 0, int(min(a.Length, math.MaxUint16)))
+	if err != nil {
+		return 0, err
+	}
+	return len(p.Path), r.mem.write(a.Ptr, p.Path)
+}
+
 func (r *request) readOnline(a *ioctl.InodeArgs) (int, error) {
 	if a.Length == 0 || a.Length > maxInodeRead {
 		return 0, syscall.EINVAL
@@ -176,6 +188,8 @@ func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
 		return 0, vol.MoveBlocks(&r.caller, &volume.Move{
 			From: a.From, To: a.Ino, FromOff: a.Offset, ToOff: a.Offset, Len: a.Length, Stage: true, Version: a.Version,
 		})
+	case ioctl.OpRecreate:
+		return 0, r.recreate(a)
 	case ioctl.OpRelease:
 		return 0, r.releaseClosed(a)
 	case ioctl.OpStageHole:

@@ -122,16 +122,8 @@ func (o *op) createIn(dir, s *inodeEdit, n *newInode, orphans *lock.Lock) error 
 		if err := o.tx.CreateForce(orphans, &key, nil, s.lk); err != nil {
 			return err
 		}
-	} else {
-		if err := o.addEntry(dir, s, n.name); err != nil {
-			return err
-		}
-		dir.in.Size += uint64(len(n.name))
-		dir.in.Mtime, dir.in.Ctime = now, now
-		dir.in.Version++
-		if isDir(&s.in) {
-			dir.in.Nlink++
-		}
+	} else if err := o.nameNew(dir, s, n.name, now); err != nil {
+		return err
 	}
 	if err := o.storeACLs(s, &acls); err != nil {
 		return err
@@ -147,6 +139,20 @@ func (o *op) createIn(dir, s *inodeEdit, n *newInode, orphans *lock.Lock) error 
 	}
 	o.tx.AddInodes(1)
 	o.v.refs.Add(s.ino, s.in.Nlink, isDir(&s.in))
+	return nil
+}
+
+// nameNew gives a new inode its entry in dir.
+func (o *op) nameNew(dir, s *inodeEdit, name string, now format.Timespec) error {
+	if err := o.addEntry(dir, s, name); err != nil {
+		return err
+	}
+	dir.in.Size += uint64(len(name))
+	dir.in.Mtime, dir.in.Ctime = now, now
+	dir.in.Version++
+	if isDir(&s.in) {
+		dir.in.Nlink++
+	}
 	return nil
 }
 

@@ -63,17 +63,17 @@ func (o *op) showVersion(ino format.Ino) (a Attr, durable bool, err error) {
 func (o *op) noteVersions() {
 	t, seq := &o.v.versions, o.hold.Seq()
 	for i := range o.inodes[:o.ninodes] {
-		switch s := &o.inodes[i]; {
+		s := &o.inodes[i]
+		switch {
 		case !isReg(&s.in):
+			continue
 		case s.fresh:
 			t.create(s.ino, seq)
-		default:
-			if s.in.DataVersion != s.old.DataVersion {
-				t.raise(s, seq)
-			}
-			if s.named {
-				t.see(s.ino, &s.in, seq)
-			}
+		case s.in.DataVersion != s.old.DataVersion:
+			t.raise(s, seq)
+		}
+		if s.named {
+			t.see(s.ino, &s.in, seq)
 		}
 	}
 }

@@ -92,6 +92,12 @@ func (m *Mount) Names(ino format.Ino, fn func(Name) bool) error {
 
 // Path returns the first path of an inode from the root. ENAMETOOLONG if it has about 64 KiB.
 func (m *Mount) Path(ino format.Ino) (string, error) {
+	if m.batch != nil {
+		buf := make([]byte, fewNames)
+		if n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpPath}, buf); err == nil {
+			return string(buf[:n]), nil
+		}
+	}
 	for p, err := range m.root.Paths(ino) {
 		return string(p.Path), err
 	}

@@ -148,6 +148,13 @@ func (r *Rules) DropAttributes(ino format.Ino) {
 	}
 }
 
+// DropNames makes the kernel drop the names in dir, after a change that it does not know of.
+func (r *Rules) DropNames(dir format.Ino) {
+	if r.kernel != nil {
+		r.kernel.InvalidateGroupNames(dir)
+	}
+}
+
 // DropPages makes the kernel drop the pages of ino, after a write that it does not know of.
 func (r *Rules) DropPages(ino format.Ino) {
 	if r.kernel != nil {

@@ -37,6 +37,8 @@ const (
 	OpRelease
 	OpBatch
 	OpGetXattr
+	OpRecreate
+	OpPath
 )
 
 // Limits of [OpAwaitWaiters], and of the calls of an [OpBatch].

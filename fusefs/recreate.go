@@ -1,0 +1,30 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fusefs
+
+import (
+	"encoding/binary"
+	"syscall"
+
+	"scoutfs/internal/ioctl"
+)
+
+// recreate makes a whole inode, and stores its number at the start of the buffer.
+func (r *request) recreate(a *ioctl.InodeArgs) error {
+	if a.Length > ioctl.MaxRecreate {
+		return syscall.EINVAL
+	}
+	b := make([]byte, a.Length)
+	if err := r.mem.read(a.Ptr, b); err != nil {
+		return err
+	}
+	w, ok := ioctl.ParseWholeInode(a, b)
+	if !ok {
+		return syscall.EINVAL
+	}
+	ino, err := r.f.vol.Recreate(&r.caller, w.Dir, w.Name, &w.Item, w.MaxIno, w.Xattrs)
+	if err != nil {
+		return err
+	}
+	return r.mem.write(a.Ptr, binary.LittleEndian.AppendUint64(b[:0], uint64(ino)))
+}

@@ -1,0 +1,53 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"math"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+	"scoutfs/internal/client"
+)
+
+// TestRecreateTogether makes 100 inodes with one request, under names that the kernel has just
+// found to be free. Another request gets their paths.
+func TestRecreateTogether(t *testing.T) {
+	v := newVolume(t)
+	v.options = "metrics_addr=" + countedAt
+	m := v.mount().client()
+	awaitText(t, func() string { return fmt.Sprint(requestsServed(t, "ioctl")) }, `^[1-9]`)
+	v.sh("mkdir d")
+	dir, err := m.Lookup(format.RootIno, "d")
+	noError(t, "look up", err)
+	for round := range 3 { // the kernel gets no names to keep in a directory that changes often
+		in := fmt.Sprintf("set -e; cd %s/d; dir=%d-0 file=%[2]d-1; ", v.mnt, round)
+		v.prints(fmt.Sprint(2+round), in+"[ ! -e $dir ]; [ ! -e $file ]; stat -c %h .")
+		inos, before := make([]format.Ino, 100), requestsServed(t, "ioctl")
+		m.Together(len(inos), func(m *client.Mount, i int) {
+			w := client.WholeInode{Dir: dir.Ino, Name: fmt.Sprint(round, "-", i), MaxIno: math.MaxUint64}
+			if w.Item.Mode = unix.S_IFDIR | 0o700; i > 0 {
+				w.Item = format.Inode{Mode: unix.S_IFREG | 0o640, UID: 5, Size: 10, DataVersion: 3, OfflineBlocks: 1}
+			}
+			w.AddXattr("user.seq", []byte("is "+client.DataSeqHere), true)
+			var err error
+			inos[i], err = m.Recreate(&w)
+			noError(t, "recreate", err)
+			if path, err := m.Path(inos[i]); path != "d/"+w.Name || err != nil {
+				t.Errorf("%s has the path %q: %v", w.Name, path, err)
+			}
+		})
+		if got := requestsServed(t, "ioctl") - before; got != 2 {
+			t.Errorf("%d ioctls", got)
+		}
+		a, err := m.Attrs(inos[1])
+		noError(t, "read the attributes", err)
+		v.prints(fmt.Sprint(inos[1], " 640 5 10 is ", a.DataSeq),
+			in+"[ -d $dir ]; echo $(stat -c '%i %a %u %s' $file) $(getfattr --only-values -n user.seq $file)")
+	}
+}
