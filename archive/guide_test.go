@@ -328,7 +328,7 @@ func TestRestoreKeepsNoDirectoriesInMemory(t *testing.T) {
 				}}
 			// The simulated volume is in the same heap, so the test measures what the exit frees.
 			measure := func() int64 { synctest.Wait(); return liveHeap() }
-			left := 2 * n // each directory gets its times when it is made, and at the end
+			left := n // each directory gets its times at the end
 			p.SetHook(func(c simtest.Call, do func() error) error {
 				if c.Op == "SetTimes" {
 					if left--; left == 0 {

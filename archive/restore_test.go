@@ -557,7 +557,7 @@ func TestResumedRestoreAvoidsStrangers(t *testing.T) {
 		w.run(runNow)
 		h := w.emptyVolume("restored")
 		restoreInto(h, func(p *simtest.Process, c simtest.Call) error {
-			if c.Op == "Lookup" && (c.Name == "private" || c.Name == "linked") {
+			if c.Op == "Recreate" && (c.Name == "private" || c.Name == "linked") {
 				p.Kill()
 			}
 			return nil

@@ -135,12 +135,13 @@ var simSample = []struct {
 	"copy backup release recall undelete", []string{
 		"kill-after,copy,1,agent store.Put objects/",
 		"kill-after,copy,2,agent store.Put segments/",
-		"fail-before,backup,2,backup SetHidden",
 		"overtake,release,1,release Release",
-		"clock-ahead,release,1,dump Allocated",
+		"clock-ahead,release,1,dump OpenView",
 		"crash,recall,2,agent Stage ",
 		"fail-before,recall,3,agent store.Read objects/",
 		"fail-after,undelete,1,undelete Rename",
+		// Not earlier: the steps choose their files among those that a backup has acknowledged.
+		"fail-before,undelete,2,backup SetHidden",
 	},
 }, {
 	"copy backup rewind expire repack settle take-over", []string{
@@ -150,7 +151,8 @@ var simSample = []struct {
 		"kill-before,expire,2,repack store.Delete",
 		"clock-behind,repack,1,repack store.List",
 		"crash,repack,1,backup Commit",
-		"kill-after,take-over,5,restore Rename",
+		"kill-after,take-over,1,restore Rename new",
+		"kill-after,take-over,5,restore Recreate",
 	},
 }}
 

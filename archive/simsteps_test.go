@@ -100,19 +100,22 @@ func (r *simRun) recallStep() {
 	})
 }
 
+// deleteOne deletes a file that an undelete can bring back, and returns its name, or "".
+func (r *simRun) deleteOne(w *simWriter) (name string) {
+	w.alone(func() {
+		if f := w.pick(); f != nil {
+			name = f.names[0]
+			w.remove(f)
+			r.locked(func() { f.isRevived = true })
+		}
+	})
+	return name
+}
+
 // lose returns a job in which a writer deletes a file, and the administrator undeletes it.
 func (r *simRun) lose(w *simWriter, m *simMachine) simJob {
 	return func(leave func()) {
-		var f *simFile
-		var name string
-		w.alone(func() {
-			if f = w.pick(); f != nil {
-				name = f.names[0]
-				w.remove(f)
-				r.locked(func() { f.isRevived = true })
-			}
-		})
-		if f != nil {
+		if name := r.deleteOne(w); name != "" {
 			r.try("undelete", m, undelete(name), nil)(leave)
 		}
 	}
@@ -123,7 +126,15 @@ func (r *simRun) undeleteStep() {
 	if keys := r.world.store1.Keys(destination.ObjectsPrefix); len(keys) > 0 {
 		r.world.store1.Remove(keys[len(keys)/2])
 	}
-	r.together(2, r.lose(r.writers[1], r.b), inTurn(r.try("verify", r.a, task("verify"), nil), r.backup(r.b)))
+	jobs := []simJob{inTurn(r.try("verify", r.a, task("verify"), nil), r.backup(r.b))}
+	// The file is chosen first, since few files are still as the backup has found them.
+	for _, i := range []int{1, 2, 0} {
+		if name := r.deleteOne(r.writers[i]); name != "" {
+			jobs = append(jobs, r.try("undelete", r.b, undelete(name), nil))
+			break
+		}
+	}
+	r.together(2, jobs...)
 }
 
 // expireStep lets repacks delete all that they may, beside an undelete. The agents release all

@@ -269,12 +269,19 @@ func TestDeepDirectoriesTakeLinearTime(t *testing.T) {
 		if n := len(w.undeleteList(".", true)); n != levels+1 {
 			t.Errorf("the dry run finds %d inodes", n)
 		}
-		for _, run := range []func() *restoreRun{
-			func() *restoreRun { return restoreInto(w.emptyVolume("restored"), count, store1) },
+		singly := func(p *simtest.Process, c simtest.Call) error {
+			if err := asOlderDaemon(p, c); err != nil {
+				return err
+			}
+			return count(p, c)
+		}
+		for i, run := range []func() *restoreRun{
+			func() *restoreRun { return restoreInto(w.emptyVolume("restored"), count, store1) }, // it moves nothing
+			func() *restoreRun { return restoreInto(w.emptyVolume("old"), singly, store1) },
 			func() *restoreRun { return w.watchUndelete(".", count) },
 		} {
 			r := run().expectFailures(0)
-			if n, m := calls.Swap(0), moves.Swap(0); n > 20*levels || m != 32 {
+			if n, m := calls.Swap(0), moves.Swap(0); n > 20*levels || m != int64(min(i, 1))*32 {
 				t.Errorf("%s: %d calls, and %d inodes were moved", r.Name, n, m)
 			}
 			last := strings.Repeat(name+"/", levels)

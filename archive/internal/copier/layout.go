@@ -5,6 +5,7 @@ package copier
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
@@ -38,7 +39,8 @@ const maxRemembered = 4096
 type layout struct {
 	*Copier
 	to    string
-	notes format.Ino // 0 if there is no such file
+	notes format.Ino   // 0 if there is no such file
+	table *inode.Table // that of the copier, or that of [inode.Together]
 
 	dirs  map[string]*container.Entry // by path
 	used  map[string]bool
@@ -46,8 +48,8 @@ type layout struct {
 }
 
 func (c *Copier) newLayout(to string) *layout {
-	l := &layout{Copier: c, to: to, dirs: map[string]*container.Entry{}, used: map[string]bool{},
-		moved: map[format.Ino]string{}}
+	l := &layout{Copier: c, to: to, table: c.inodes, dirs: map[string]*container.Entry{},
+		used: map[string]bool{}, moved: map[format.Ino]string{}}
 	v := c.env.Volume
 	st, err := v.Lookup(c.dir.Ino(), directoriesFile)
 	if err == unix.ENOENT {
@@ -73,14 +75,14 @@ func (l *layout) note(name string) string {
 	if l.notes == 0 {
 		return ""
 	}
-	value, err := l.env.Volume.GetXattr(l.notes, name)
+	value, err := l.table.Volume().GetXattr(l.notes, name)
 	l.warn(env.Ignore(err, unix.ENODATA))
 	return string(value)
 }
 
 func (l *layout) setNote(name, value string) {
 	if l.notes != 0 {
-		l.warn(l.env.Volume.SetHidden(l.notes, name, value, 0))
+		l.warn(l.table.Volume().SetHidden(l.notes, name, value, 0))
 	}
 }
 
@@ -98,7 +100,7 @@ func (l *layout) Directory(ino format.Ino, path string) (e *container.Entry) {
 	}
 	if !isStandIn(path, ino) {
 		e = l.examine(ino)
-	} else if f, err := l.inodes.Nameless(ino); err == nil { // its real path is long, and of no use
+	} else if f, err := l.table.Nameless(ino); err == nil { // its real path is long, and of no use
 		e = &f.Entry
 	}
 	isTracked := e != nil && !isStandIn(path, ino)
@@ -129,18 +131,29 @@ func isStandIn(path string, dir format.Ino) bool {
 	return path == fmt.Sprintf("%s/%d", inode.LostDir, dir)
 }
 
-// noticeMove looks at the entry of an inode, which may be a directory that has moved.
-func (l *layout) noticeMove(e *container.Entry) {
-	if e.Type() == unix.S_IFDIR && len(e.Links) > 0 && !isStandIn(filepath.Dir(e.Path()), e.Links[0].Dir) {
-		l.lastPath(e.Ino, e.Path())
-	}
+// noticeMoves looks for directories that have moved.
+func (l *layout) noticeMoves(items []*item) {
+	dirs := slices.DeleteFunc(slices.Clone(items), func(it *item) bool {
+		return it.err != nil || it.Type() != unix.S_IFDIR || len(it.Links) == 0 ||
+			isStandIn(filepath.Dir(it.Path()), it.Links[0].Dir)
+	})
+	together(l, dirs, func(l *layout, it *item) { l.lastPath(it.Ino, it.Path()) })
+}
+
+// together is [inode.Together] with a layout whose calls share requests.
+func together[T any](l *layout, list []T, fn func(*layout, T)) {
+	inode.Together(l.table, list, func(t *inode.Table, _ int, x T) {
+		own := *l
+		own.table = t
+		fn(&own, x)
+	})
 }
 
 func (l *layout) examine(ino format.Ino) *container.Entry {
 	if ino == 0 {
 		return nil
 	}
-	f, err := l.inodes.Examine(ino, inode.Brief)
+	f, err := l.table.Examine(ino, inode.Brief)
 	if l.warn(err); f == nil {
 		return nil
 	}
@@ -166,8 +179,28 @@ func (l *layout) WasDirectory(path string) bool {
 	return was
 }
 
+// enterAhead calls [layout.Directory] for the directories of the first names of files, in lockstep.
+// It takes each directory and each path once, since a second call must see the notes of the first.
+func (l *layout) enterAhead(items []*item) {
+	var dirs []container.Link
+	for _, it := range items {
+		if it.err != nil || len(it.Links) == 0 {
+			continue
+		}
+		d := container.Link{Dir: it.Links[0].Dir, Path: container.Name(filepath.Dir(it.Path()))}
+		isSame := func(other container.Link) bool { return other.Dir == d.Dir || other.Path == d.Path }
+		if _, ok := l.dirs[string(d.Path)]; !ok && d.Path != "." && !slices.ContainsFunc(dirs, isSame) {
+			dirs = append(dirs, d)
+		}
+	}
+	if len(dirs) < 2 { // nothing to share
+		return
+	}
+	together(l, dirs, func(l *layout, d container.Link) { l.Directory(d.Dir, string(d.Path)) })
+}
+
 // readAhead gets the answers of [layout.WasDirectory] for the first names of files with one
-// request.
+// request, and those of [layout.Directory] with a few.
 func (l *layout) readAhead(items []*item) {
 	if l.notes == 0 {
 		return
@@ -183,4 +216,5 @@ func (l *layout) readAhead(items []*item) {
 			l.used[it.Path()] = len(value) > 0
 		}
 	})
+	l.enterAhead(items)
 }

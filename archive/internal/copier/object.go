@@ -58,7 +58,6 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout,
 			if it.err != nil {
 				continue
 			}
-			l.noticeMove(&it.Entry)
 			it.copy, err = add(w, it, func(w io.WriterAt) error { return r.read(ctx, r.inodes, from, it, w) })
 			if it.data = nil; storeErr != nil || ctx.Err() != nil {
 				return env.First(ctx.Err(), storeErr)
@@ -67,6 +66,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout,
 				return errLeftOut
 			}
 		}
+		l.noticeMoves(group)
 	}
 	if !slices.ContainsFunc(items, func(it *item) bool { return it.err == nil }) {
 		return errLeftOut

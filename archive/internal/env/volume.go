@@ -60,6 +60,7 @@ type Volume interface {
 	// These take the kernel's lock of an inode, or open it. A recall must not use them on a file of
 	// a user that a program waits for.
 	Release(ino format.Ino, version uint64, size int64) error
+	Recreate(w *client.WholeInode) (format.Ino, error)
 	Lookup(dir format.Ino, name string) (client.Stat, error)
 	ReadDir(dir format.Ino, fn func(client.DirEntry) error) error
 	Mknod(dir format.Ino, name string, mode uint32, rdev uint64) (format.Ino, error)

@@ -2,7 +2,13 @@
 
 package inode
 
-import "scoutfs/archive/container"
+import (
+	"bytes"
+	"slices"
+
+	"scoutfs/archive/container"
+	"scoutfs/internal/client"
+)
 
 // MarksOf returns the xattrs that record some copies, as [Table.AddCopy] sets them.
 func MarksOf(copies []container.Copy) (list []container.Xattr) {
@@ -12,6 +18,19 @@ func MarksOf(copies []container.Copy) (list []container.Xattr) {
 			list = append(list, container.Xattr{Name: container.Name(damagedMark + copyName(c))})
 		}
 		list = append(list, container.Xattr{Name: container.Name(copyMark + copyName(c)), Value: []byte(encodeCopy(c))})
+	}
+	return list
+}
+
+// StampedMarksOf is [MarksOf] for a file that [client.Mount.Recreate] is going to make.
+func StampedMarksOf(copies []container.Copy) []container.Xattr {
+	copies = slices.Clone(copies)
+	for i := range copies {
+		copies[i].DataSeq = 0
+	}
+	list := MarksOf(copies)
+	for i := range list {
+		list[i].Value = bytes.Replace(list[i].Value, []byte(" data_seq=0"), []byte(" data_seq="+client.DataSeqHere), 1)
 	}
 	return list
 }

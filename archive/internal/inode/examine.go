@@ -123,6 +123,7 @@ func (t *Table) Each(inos []format.Ino, d Detail) iter.Seq2[*File, error] {
 					r.file, r.names, r.err = t.read(ino, d, lightMetadata)
 				}
 			})
+			p.readAhead(results)
 			for i, r := range results {
 				if r.file, r.err = t.complete(batch[i], r, d, p); r.err == unix.ESTALE {
 					continue

@@ -44,7 +44,7 @@ type paths struct {
 }
 
 func (t *Table) newPaths() *paths {
-	return &paths{volume: t.env.Volume, dirs: map[format.Ino]string{format.RootIno: ""}}
+	return &paths{volume: t.volume, dirs: map[format.Ino]string{format.RootIno: ""}}
 }
 
 func (p *paths) remember(dir format.Ino, path string) {
@@ -75,6 +75,25 @@ func (p *paths) of(dir format.Ino) (string, error) {
 	}
 	p.remember(dir, path)
 	return path, nil
+}
+
+// readAhead gets the paths of the directories of some inodes with one request. [paths.of] deals
+// with those that it fails for.
+func (p *paths) readAhead(inodes []lightRead) {
+	var dirs []format.Ino
+	for _, r := range inodes {
+		if len(r.names) > 0 && r.names[0].Dir != format.RootIno && !slices.Contains(dirs, r.names[0].Dir) {
+			dirs = append(dirs, r.names[0].Dir)
+		}
+	}
+	if len(dirs) < 2 { // nothing to share
+		return
+	}
+	env.Together(p.volume, dirs, func(v env.Volume, _ int, dir format.Ino) {
+		if path, err := v.Path(dir); err == nil {
+			p.remember(dir, path+"/")
+		}
+	})
 }
 
 // climb is of for a path that is too long for the volume to tell.

@@ -56,6 +56,7 @@ type builder struct {
 	made    []string              // the paths of what an undelete has made
 
 	last     format.Ino // that the note "restored" is known to cover
+	newest   format.Ino // the highest number that a file with data has got
 	prepared int
 	home     format.Ino // of this member
 	homeSeen time.Time

@@ -200,18 +200,28 @@ func (b *builder) setData(ino format.Ino, e *container.Entry) error {
 	return v.SetAttrX(ino, x)
 }
 
-func (b *builder) addCopies(ino format.Ino, e *container.Entry, dataSeq uint64) error {
-	if ino > b.last { // a dump must not stop below this inode
-		var last format.Ino
-		if err := b.state.Note("restored", &last); err != nil {
-			return err
-		}
-		last = max(last, ino|(format.LockGroup-1))
-		if err := b.state.SetNote("restored", last); err != nil {
-			return err
-		}
-		b.last = last
+// noteRestored must precede the copies of an inode, so that no dump stops below that inode.
+func (b *builder) noteRestored(ino format.Ino) error {
+	if ino <= b.last {
+		return nil
 	}
+	var last format.Ino
+	if err := b.state.Note("restored", &last); err != nil {
+		return err
+	}
+	last = max(last, ino|(format.LockGroup-1))
+	if err := b.state.SetNote("restored", last); err != nil {
+		return err
+	}
+	b.last = last
+	return nil
+}
+
+func (b *builder) addCopies(ino format.Ino, e *container.Entry, dataSeq uint64) error {
+	if err := b.noteRestored(ino); err != nil {
+		return err
+	}
+	b.newest = max(b.newest, ino)
 	for _, c := range e.Copies {
 		c.DataSeq = dataSeq
 		if err := b.inodes.AddCopy(ino, &c); err != nil {

@@ -24,6 +24,7 @@ type rebuild struct {
 	dirs    dirMap
 	lacking *catalog.Entries // files whose data the destinations do not have
 	lostDir *dir             // nil until it is needed
+	batch   batch
 }
 
 // Rebuild makes all inodes of a catalog. It finishes what an interrupted call has begun.
@@ -31,6 +32,7 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 	b := &rebuild{
 		builder: m.newBuilder(ctx, c.Source, r), catalog: c,
 		holders: c.NewHolders(), dirs: dirMap{c.Space.NewMap()}, lacking: c.NewSet(),
+		batch: batch{names: make(map[batchName]bool)},
 	}
 	b.dirs.set(format.RootIno, b.root)
 	for e := range c.Entries.All() {
@@ -50,13 +52,13 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 	b.makeDirs()
 	err := c.EachFile(ctx, func(e *container.Entry) error {
 		if c.CanRestore(e) {
-			b.restoreFile(e, false)
+			b.restoreSoon(e)
 		} else {
 			b.lacking.Add(&container.Entry{Ino: e.Ino, Seq: e.Seq, Seen: e.Seen, UID: e.UID, Links: e.Links})
 		}
 		return b.stopped()
 	})
-	if err == nil {
+	if b.flush(); err == nil {
 		err = b.restorePredecessors()
 	}
 	if err != nil {
@@ -99,11 +101,11 @@ func (b *rebuild) makeDirs() {
 			children.Put(spill.Key(uint64(e.Links[0].Dir), uint64(e.Ino)), "")
 		}
 	}
-	restore := func(key string) bool {
+	restore := func(key string, how func(*container.Entry)) bool {
 		old := format.Ino(spill.Number(key, 1))
 		if _, isDone := b.dirs.get(old); !isDone {
 			if e := b.dirEntry(old); e != nil {
-				b.restoreDir(e)
+				how(e)
 			}
 		}
 		return b.stopped() == nil
@@ -115,18 +117,19 @@ func (b *rebuild) makeDirs() {
 		hasMore = false
 		for parent := range level.Scan("") {
 			for key := range children.Scan(parent) {
-				if !restore(key) {
+				if !restore(key, b.restoreSoon) {
 					return
 				}
 				next.Put(key[len(parent):], "")
 				hasMore = true
 			}
 		}
+		b.flush()
 		level.Clear()
 		level = next
 	}
 	for key := range byLength.Scan("") {
-		if !restore(key) {
+		if !restore(key, b.restoreDir) {
 			return
 		}
 	}

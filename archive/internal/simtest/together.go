@@ -12,7 +12,7 @@ import (
 // batched are the calls that [client.Mount.Together] serves with one request.
 var batched = []string{
 	"Stat", "Peek", "Attrs", "Names", "Xattrs", "SetHidden", "RemoveHidden", "Extents", "ReadOnline", "Stage",
-	"StageFrom", "StageHole", "Release", "WaitingUser", "GetXattr",
+	"StageFrom", "StageHole", "Release", "WaitingUser", "GetXattr", "Recreate", "Path",
 }
 
 // Together implements [env.Batcher]. A hook sees a call "Batch" for each request, and then each of
