@@ -3,11 +3,13 @@
 package mkfs
 
 import (
+	"context"
 	"net/netip"
 	"syscall"
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/stamp"
 	"scoutfs/quorum"
 )
 
@@ -39,6 +41,9 @@ func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, chang
 		return nil, false, err
 	}
 	if s, err = unused(meta, nil); err != nil {
+		return nil, false, err
+	}
+	if err := stamp.CheckIdle(context.Background(), meta, data); err != nil {
 		return nil, false, err
 	}
 	supers := []*format.Super{s, onData}
@@ -81,6 +86,9 @@ func ChangeQuorum(
 		return s, false, nil
 	}
 	if s, err = unused(meta, dead); err != nil {
+		return nil, false, err
+	}
+	if err := stamp.CheckIdle(context.Background(), meta); err != nil { // a slot in dead may live
 		return nil, false, err
 	}
 	for _, slot := range dead {
@@ -127,7 +135,7 @@ func CheckEmptyData(meta, data block.Device, force bool) (*format.Super, error) 
 		return nil, err
 	}
 	if _, _, err := block.ReadSupers(meta, data); force || err == nil { // it is the volume's already
-		return next, nil
+		return next, stamp.CheckIdle(context.Background(), meta, data)
 	}
 	return next, checkEmpty(data, func() bool { return false })
 }

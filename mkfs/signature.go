@@ -4,11 +4,13 @@ package mkfs
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"syscall"
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/stamp"
 )
 
 // probeSize is how much of a device's start is looked at, bytes.
@@ -76,10 +78,13 @@ func (p *probe) at(off int64, n int) []byte {
 	return b[off : off+int64(n)]
 }
 
-// checkContents refuses devices with contents, unless the user forces it.
+// checkContents refuses devices with contents, unless the user forces it, and devices in use.
 func checkContents(meta, data block.Device, o *Options) error {
 	swapped := func() bool { return areSwapped(meta, data) }
 	if o.Force {
+		if err := stamp.CheckIdle(context.Background(), meta, data); err != nil {
+			return err
+		}
 		if swapped() {
 			o.Note("note: the metadata device was the data device of an older volume, and the other way round")
 		}
@@ -90,7 +95,7 @@ func checkContents(meta, data block.Device, o *Options) error {
 			return err
 		}
 	}
-	return nil
+	return stamp.CheckIdle(context.Background(), meta, data) // a mounted volume may have lost a super block
 }
 
 // areSwapped reports whether the devices are those of one volume in the wrong

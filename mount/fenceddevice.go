@@ -18,6 +18,7 @@ type fencedDevice struct {
 	progress  *block.Progress
 	flushes   *block.Progress // of flushes alone: writes may complete while they hang
 	failures  failures
+	aside     asideFlushes
 	pipelined atomic.Uint64 // operations that BeginOp has let through
 
 	// beforeWrite is called before a batch that writes. It may block, or refuse the batch. It is
@@ -32,7 +33,10 @@ type fencedDevice struct {
 }
 
 func newFencedDevice(d block.Device) *fencedDevice {
-	return &fencedDevice{Device: d, progress: block.NewProgress(d), flushes: block.NewProgress(d)}
+	return &fencedDevice{
+		Device: d, progress: block.NewProgress(d), flushes: block.NewProgress(d),
+		aside: asideFlushes{busy: make(chan struct{}, 1)},
+	}
 }
 
 // Do refuses all operations once the device is shut off. The operations of a batch are all reads
@@ -54,6 +58,9 @@ func (g *fencedDevice) Do(ops []block.Op) error {
 	}
 	g.progress.End(write, err)
 	g.failures.of(write).note(err != nil)
+	if write {
+		g.aside.noteWrite(&ops[0])
+	}
 	return err
 }
 
@@ -77,6 +84,7 @@ func (g *fencedDevice) EndOp(op *block.Op) {
 	g.progress.End(op.Write, op.Err)
 	g.failures.of(op.Write).note(op.Err != nil)
 	g.keeper.NoteError(op.Err)
+	g.aside.noteWrite(op)
 	block.EndOp(g.Device, op)
 }
 
@@ -88,7 +96,9 @@ func refuse(ops []block.Op, err error) error {
 }
 
 // Flush fails once the device is shut off.
-func (g *fencedDevice) Flush() error {
+func (g *fencedDevice) Flush() error { return g.aside.ordinary(g.flush) }
+
+func (g *fencedDevice) flush() error {
 	if g.shut.Load() {
 		return block.ErrShut
 	}

@@ -241,7 +241,10 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	if m.registry, err = registry.Open(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
 		return err
 	}
-	m.entry, _ = m.registry.Get(m.rid) // only MountedOn needs it
+	if m.entry, err = m.registry.Get(m.rid); err == nil {
+		m.entry.ExpectPulses()
+		_ = m.registry.Add(m.rid, m.entry) // the entry of the previous program serves too, but not against clones
+	}
 	return nil
 }
 

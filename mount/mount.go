@@ -26,6 +26,7 @@ import (
 	"scoutfs/internal/sample"
 	"scoutfs/internal/slotaddr"
 	"scoutfs/internal/snapshot"
+	"scoutfs/internal/stamp"
 	"scoutfs/internal/timescale"
 	"scoutfs/lock"
 	"scoutfs/mount/internal/registry"
@@ -93,6 +94,7 @@ type Mount struct {
 	dataMajMin string
 	registry   *registry.Registry
 	entry      registry.Entry // as it was first registered
+	stamps     *stamp.Reading // as they were before this mount; nil if it is inherited
 	status     *statusTree
 	runner     *serverRunner
 	snapshot   *snapshot.Server // nil unless the devices are read-only
@@ -227,7 +229,10 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 // registry. The rid's lock comes first: it keeps offline tools from changing what is read.
 func (m *Mount) register() error {
 	if m.IsSnapshot() {
-		return m.readSnapshot()
+		if err := m.readSnapshot(); err != nil {
+			return err
+		}
+		return m.checkPair()
 	}
 	var err error
 	m.dev.findReservation(m.o.Log)
@@ -248,11 +253,17 @@ func (m *Mount) register() error {
 			return err
 		}
 	}
+	if err := m.checkPair(); err != nil {
+		return err
+	}
 	if m.dataMajMin, err = majMin(m.dev.dataFile.Name()); err != nil {
 		return err
 	}
 	if m.registry, err = registry.Open(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
 		return err
+	}
+	if err := m.registry.Listen(context.Background(), m.dev.dataFile, m.super.Hdr.Fsid); err != nil {
+		m.o.Log.Warn("the mounts of an earlier boot are not proven dead yet", "err", err)
 	}
 	if m.entry.Meta, err = filepath.Abs(m.dev.metaFile.Name()); err != nil {
 		return fmt.Errorf("mount: %w", err)
@@ -260,6 +271,7 @@ func (m *Mount) register() error {
 	if m.entry.Data, err = filepath.Abs(m.dev.dataFile.Name()); err != nil {
 		return fmt.Errorf("mount: %w", err)
 	}
+	m.entry.ExpectPulses()
 	m.entry.Inodes = []string{registry.InodeOf(m.entry.Meta), registry.InodeOf(m.entry.Data)}
 	if err := m.registry.Add(m.rid, m.entry); err != nil {
 		return err
@@ -378,7 +390,11 @@ func (m *Mount) join(ctx context.Context) error {
 		return err
 	}
 	m.lease.renew(asked)
+	if err := m.confirmPair(ctx); err != nil {
+		return err
+	}
 	m.loops.Go(m.leaseLoop)
+	m.loops.Go(m.pulseLoop)
 	return nil
 }
 

@@ -19,6 +19,7 @@ import (
 type MountOptions struct {
 	ACL                    bool   // POSIX ACLs are on
 	CacheSizeMB            uint64 // of the caches of blocks and items together; 0: their defaults
+	AcceptStaleDevice      bool   // one device may be an older copy than the other
 	CheckIntervalSecs      uint64 // 0: no periodic check
 	CheckMemoryMB          uint64
 	CheckRateMB            uint64

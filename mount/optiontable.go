@@ -64,6 +64,11 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.CacheSizeMB },
 	},
 	{
+		name: "accept_stale_device", help: "mount although one device is an older copy",
+		kind: flag{sets: "accept_stale_device", clears: "noaccept_stale_device"}, def: "noaccept_stale_device",
+		field: func(o *MountOptions) any { return &o.AcceptStaleDevice },
+	},
+	{
 		name: "check_interval_secs", help: "pause between the leader's checks of the volume, 0: none",
 		kind: number{0, 31536000}, def: 604800, file: liveFile,
 		field: func(o *MountOptions) any { return &o.CheckIntervalSecs },

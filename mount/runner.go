@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/ratelog"
+	"scoutfs/internal/stamp"
 	"scoutfs/quorum"
 	"scoutfs/server"
 )
@@ -108,7 +109,8 @@ func (s *serverRunner) leaderCheck() func() error {
 // Down when all of the server's I/O has ended.
 func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	defer s.change(quorum.Down, nil)
-	srv, err := s.start(ctx, term)
+	stamps := s.m.newStampWriter(term)
+	srv, err := s.start(ctx, term, stamps)
 	if err != nil {
 		if ctx.Err() == nil {
 			s.rare.Error("start", "server did not start: another member may lead, and this one tries again later; "+
@@ -119,8 +121,11 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	}
 	s.failure.Store(nil)
 	s.change(quorum.Up, srv)
+	stamping, endStamps := context.WithCancel(s.m.ctx)
+	s.m.loops.Go(func() { stamps.Run(stamping) })
 	select {
 	case <-ctx.Done():
+		s.m.finishStamps(stamps, srv)
 	case <-srv.Done():
 		s.rare.Error("end", "server ended by itself: fix the cause, and see scoutfs quorum-status",
 			"term", term, "err", srv.Err())
@@ -131,6 +136,7 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 		s.st = quorum.Stopping
 	}
 	s.mu.Unlock()
+	endStamps()
 	srv.Stop()
 	select {
 	case <-srv.Done():
@@ -138,6 +144,7 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 		s.change(quorum.Stuck, srv)
 		<-srv.Done()
 	}
+	stamps.Stop()
 	s.m.lease.expire()
 }
 
@@ -186,7 +193,7 @@ func (s *serverRunner) recordOpeningDamage(err error) {
 	}
 }
 
-func (s *serverRunner) start(ctx context.Context, term format.Term) (*server.Server, error) {
+func (s *serverRunner) start(ctx context.Context, term format.Term, stamps *stamp.Writer) (*server.Server, error) {
 	m := s.m
 	lease := &leaderLease{now: m.lease.now, read: func() error {
 		return quorum.MayWrite(ctx, m.dev.meta, &m.super, quorum.Leader{Slot: m.o.QuorumSlot, Term: term, Rid: m.rid})
@@ -202,6 +209,7 @@ func (s *serverRunner) start(ctx context.Context, term format.Term) (*server.Ser
 		ForceMerge: m.status.triggers.forceFinalizeOurs.fire, SkipFinalize: m.status.triggers.reclaimSkipFinalize.fire,
 		ForceRotate: m.status.triggers.forceLogRotate.fire, FillFreed: m.status.triggers.fillFreedList.fire,
 		KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), OnError: s.recordOpeningDamage, Log: m.log,
+		OnChange: stamps.NoteChange, OnJoin: stamps.NoteJoin,
 	})
 }
 

@@ -35,6 +35,7 @@ type logTrees struct {
 	rotateForced func() bool          // Options.ForceRotate
 
 	checkMounted func(rid format.Rid) error // returns an error for a mount that was reclaimed
+	onChange     func()                     // see Options
 	away         func(rid format.Rid) bool  // reports whether a mount has not greeted this server yet
 	askCommit    func(rid format.Rid) error // sends SYNC_LOG_TREES
 	reclaims     func() bool                // reports whether blocks of dead mounts will be free soon
@@ -256,6 +257,9 @@ func (l *logTrees) record(h *store.Hold, rid format.Rid, lt *format.LogTrees, ro
 	}
 	if err := h.DirtyLogTrees(&stored, true); err != nil {
 		return err
+	}
+	if l.onChange != nil && lt.ItemRoot != stored.ItemRoot {
+		l.onChange()
 	}
 	// The server decides these fields, not the mount.
 	lt.Flags, lt.FinalizeSeq = stored.Flags, stored.FinalizeSeq

@@ -19,6 +19,9 @@ import (
 // greet makes a mount known, or refuses it, before its greeting is answered.
 // See doc/protocol.md#greeting.
 func (s *Server) greet(rid format.Rid, flags uint64, addr netip.AddrPort, first bool) error {
+	if first && s.o.OnJoin != nil {
+		s.o.OnJoin()
+	}
 	if rid == 0 || rid == ^format.Rid(0) {
 		return fmt.Errorf("server: greeting of rid %s: %w", ridString(rid), syscall.EINVAL)
 	}

@@ -105,6 +105,10 @@ type Options struct {
 	// written; an error stops the server. It may wait the first time. nil: not asked.
 	Check func() error
 
+	// OnChange is called when a mount commits changed items, and OnJoin when a mount greets its
+	// first server. They must not block, and may be nil.
+	OnChange, OnJoin func()
+
 	// Keys has the cluster key, which the server requires of mounts and changes for them; nil:
 	// none.
 	Keys *clusterkey.Ring

@@ -144,7 +144,8 @@ func (s *Server) initParts() {
 		mounted: s.mounted,
 	}
 	s.logs = logTrees{
-		store: s.store, space: &s.space, merge: &s.merge, ctx: s.ctx, log: s.o.Log, rare: s.rare, mounted: s.mounted,
+		onChange: s.o.OnChange,
+		store:    s.store, space: &s.space, merge: &s.merge, ctx: s.ctx, log: s.o.Log, rare: s.rare, mounted: s.mounted,
 		counters: s.o.Counters, mergeWait: s.o.MergeWait, mergeForced: s.o.ForceMerge, rotateForced: s.o.ForceRotate,
 		checkMounted: s.checkMountedLocked, askCommit: askCommit,
 		away: func(rid format.Rid) bool {

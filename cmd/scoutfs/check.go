@@ -22,6 +22,7 @@ import (
 	"scoutfs/internal/devices"
 	"scoutfs/internal/printable"
 	"scoutfs/internal/salvage"
+	"scoutfs/internal/stamp"
 	"scoutfs/mkfs"
 )
 
@@ -60,9 +61,9 @@ func newCheckCommand() *cobra.Command {
 			"[--data-super] [--older-super]]] META DATA",
 		Short: "check and repair an unmounted volume",
 		Long: `Read all metadata of the volume on META and DATA and print violations of the format, one
-line for each finding. Nothing is written. The volume must not be mounted on any host:
-changes by other mounts during the check look like damage, and the command warns if that
-may have happened. A bar shows the progress, the rate, and the time left.
+line for each finding. Nothing is written. The command refuses a volume that is mounted
+on any host. After a crash it watches the devices for some seconds to find that out. A
+bar shows the progress, the rate, and the time left.
 
 With --repair the command also prints the repairs that it would make, and what to do about
 the other findings. It writes only with --yes. It repairs only damage with a single
@@ -195,6 +196,9 @@ func withVolume(ctx context.Context, metaPath, dataPath string, fn func(context.
 	}
 	defer meta.Close()
 	defer data.Close()
+	if err := stamp.CheckIdle(ctx, meta, data); err != nil {
+		return &exitError{check.ExitFailure, interrupted(ctx, err)}
+	}
 	return fn(ctx, &checkedVolume{meta: meta, data: data})
 }
 

@@ -50,7 +50,7 @@ Exit codes:
   0  the mount cannot write any more, also if its daemon had exited before, or the host
      has been booted since
   1  there is no proof, so the host has to be switched off: the mount was never on this
-     host, the registry was lost, or the daemon cannot be killed`,
+     host, this host is a clone, the registry was lost, or the daemon cannot be killed`,
 		Example: "  ssh root@10.0.0.7 scoutfs fence 5f0c1e88a4d97b32",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

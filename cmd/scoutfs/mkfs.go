@@ -27,7 +27,8 @@ func newMkfsCommand() *cobra.Command {
 		Use:   "mkfs -Q NR,ADDR,PORT [-Q ..] [-f] [-A] [-m SIZE] [-d SIZE] [-z BLOCKS] [-V VERS] META DATA",
 		Short: "make a new file system",
 		Long: `Make a new, empty file system on the metadata device META and the data device DATA.
-Devices are block devices or plain files.
+Devices are block devices or plain files. Even with -f the command refuses a device of a
+volume that is mounted on any host. It may watch the devices for some seconds to find out.
 
 Each -Q names one of the up to 15 mounts that can vote and run the server. At least one
 slot is required. ADDR is an IPv4 address, an IPv6 address without brackets, or a host

@@ -3,11 +3,13 @@
 package devices
 
 import (
+	"context"
 	"errors"
 
 	"scoutfs/block"
 	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/rundir"
+	"scoutfs/internal/stamp"
 	"scoutfs/mkfs"
 )
 
@@ -32,8 +34,9 @@ func KeyStatus(path string) (clusterkey.Status, error) {
 }
 
 // ChangeKey changes the cluster key of a volume that no mount uses. It also turns the key off while
-// only programs without key support run the volume, and replaces damaged blocks whatever mounts the
-// volume records: in both cases no mount of this program could start and clear those records.
+// only programs without key support run the volume, and replaces damaged blocks whatever dead
+// mounts the volume records: in both cases no mount of this program could start and clear those
+// records.
 func ChangeKey(runDir rundir.Dir, path string, op clusterkey.Op) error {
 	if op == clusterkey.OpOff {
 		if done, err := turnOffIgnoredKey(path); done || err != nil {
@@ -53,6 +56,9 @@ func ChangeKey(runDir rundir.Dir, path string, op clusterkey.Op) error {
 			if err := mkfs.CheckUnused(devs[0], nil); err != nil {
 				return err
 			}
+		}
+		if err := stamp.CheckIdle(context.Background(), devs[0]); err != nil {
+			return err
 		}
 		_, err = blocks.Change(&super.Quorum, op)
 		return err

@@ -180,7 +180,8 @@ func statDevice(path string, st *unix.Stat_t) error {
 // Exclusive takes exclusive use of a block device, which fails if a mounted file system, a volume
 // manager or swap has it, and keeps them from taking it. Plain files have no exclusive use.
 func Exclusive(path string) (free func() error, err error) {
-	if err := statDevice(path, new(unix.Stat_t)); err != nil {
+	var st unix.Stat_t
+	if err := statDevice(path, &st); err != nil {
 		return nil, err
 	}
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0)
@@ -189,6 +190,9 @@ func Exclusive(path string) (free func() error, err error) {
 	}
 	if err != nil {
 		return nil, fmt.Errorf("failed to open '%s': %w", path, err)
+	}
+	if st.Mode&unix.S_IFMT == unix.S_IFREG { // a second descriptor would look like another user of the file
+		return func() error { return nil }, unix.Close(fd)
 	}
 	return os.NewFile(uintptr(fd), path).Close, nil
 }

@@ -57,6 +57,7 @@ var groups = []group{
 		"internal/spare",
 		"internal/reserve",
 		"block",
+		"internal/stamp",
 		"btree",
 		"internal/damage",
 		"alloc",

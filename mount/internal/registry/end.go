@@ -46,6 +46,11 @@ type EndOptions struct {
 // process is killed at once: it might wake and write. A running process gets FenceSignal, and is
 // killed a little later. If a killed process hangs, End cuts its connection to the kernel.
 func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, devices ...Device) error {
+	if e, err := r.Get(rid); err == nil && e.BootID != r.boot {
+		if err := r.listenOn(ctx, devices); err != nil {
+			o.Log.Warn("the mount is not proven dead yet", "err", err)
+		}
+	}
 	tick := time.NewTicker(endPoll)
 	defer tick.Stop()
 	began := time.Now()
@@ -108,7 +113,7 @@ func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger)
 		return err
 	}
 	if e.Host == r.host && e.BootID != r.boot {
-		return nil // this is proof enough, and its devices may not exist any more
+		return r.proveReboot(ctx, rid, &e)
 	}
 	var devices []Device
 	for _, path := range []string{e.Meta, e.Data} {
@@ -138,7 +143,7 @@ func Confirm(dir string, rid format.Rid) error {
 		if err != nil {
 			return err
 		}
-		if e, err := r.Get(rid); err == nil && e.Host == r.host && e.BootID != confirmed {
+		if e, err := r.Get(rid); err == nil && e.Host == r.host && e.BootID == r.boot {
 			return fmt.Errorf("it is a mount of this host, on %q: %w", e.Dir, unix.EEXIST)
 		}
 		// An id belongs to one mount of one volume: servers of other volumes never look it up.

@@ -30,13 +30,25 @@ type Entry struct {
 	Inodes  []string
 	Dir     string // where it is mounted; empty until then
 	MountID uint64 // of the mount on Dir, see [mountpoint.ID]; 0 if not known
+
+	machine []string // see machineMarks
+	pulse   string   // what is known of the mount's pulses on the data device
 }
+
+// ExpectPulses records that the mount writes stamps or pulses as long as it lives.
+func (e *Entry) ExpectPulses() { e.pulse = pulseExpected }
 
 // text is the entry's file: a line for each field, a word and the value. Readers
 // skip words that they do not know.
 func (e *Entry) text() []byte {
 	var b strings.Builder
 	fmt.Fprintf(&b, "host %s\nboot_id %s\npid %d\nstart_time %d\n", e.Host, e.BootID, e.PID, e.StartTime)
+	if len(e.machine) > 0 {
+		fmt.Fprintf(&b, "machine %s\n", strings.Join(e.machine, " "))
+	}
+	if e.pulse != "" {
+		fmt.Fprintf(&b, "pulse %s\n", e.pulse)
+	}
 	if e.PIDNS != "" {
 		fmt.Fprintf(&b, "pid_ns %s\n", e.PIDNS)
 	}
@@ -72,6 +84,10 @@ func (e *Entry) set(name, val string) (err error) {
 		e.Host = val
 	case "boot_id":
 		e.BootID = val
+	case "machine":
+		e.machine = strings.Fields(val)
+	case "pulse":
+		e.pulse = val
 	case "pid":
 		e.PID, err = strconv.Atoi(val)
 	case "pid_ns":

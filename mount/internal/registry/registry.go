@@ -26,9 +26,10 @@ const DefaultDir = "/var/lib/scoutfs"
 // that is live or did not end cleanly. It is durable. An entry, together with the byte range lock
 // that every mount holds on its devices, proves that a mount is dead; see [Registry.ProvenDead].
 type Registry struct {
-	dir  string // of the volume
-	host string
-	boot string
+	dir     string // of the volume
+	host    string
+	boot    string
+	machine []string
 }
 
 // Device tests whether a live opener of a device holds a rid's lock.
@@ -61,7 +62,7 @@ func registryAt(dir string) (*Registry, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mount: registry: %w", err)
 	}
-	return &Registry{dir: dir, host: hostID(), boot: boot}, nil
+	return &Registry{dir: dir, host: hostID(), boot: boot, machine: machineMarks()}, nil
 }
 
 func hex16(v uint64) string { return fmt.Sprintf("%016x", v) }
@@ -88,6 +89,7 @@ func (r *Registry) Add(rid format.Rid, e Entry) error {
 		return fmt.Errorf("mount: registry: %w", err)
 	}
 	e.Host, e.BootID, e.PID, e.PIDNS, e.StartTime = r.host, r.boot, p.PID, p.Namespace, p.Start
+	e.machine = r.machine
 	if err := writeDurable(r.path(rid), e.text()); err != nil {
 		return fmt.Errorf("mount: registry: %w", err)
 	}
@@ -159,19 +161,19 @@ const (
 	Dead // it cannot write to a device any more
 )
 
-// Judge returns whether a mount that was registered on this host can still write. It is Dead if
-// its entry is of an earlier boot, or if its lock is free on every device: the lock belongs to
-// the descriptors that do the mount's I/O, and ends only after the last of that I/O. It is
-// Unknown if the mount opened its devices by other device nodes, whose locks are not visible
-// here, or if it lives in a PID namespace that is not visible. The absence of a process alone
-// proves nothing. Judge blocks only for system calls.
+// Judge returns whether a mount that was registered on this host can still write. It is Dead if its
+// entry is of an earlier boot (see [Registry.Listen]), or if its lock is free on every device: the
+// lock belongs to the descriptors that do the mount's I/O, and ends only after the last of that
+// I/O. It is Unknown if the mount opened its devices by other device nodes, whose locks are not
+// visible here, or if it lives in a PID namespace that is not visible. The absence of a process
+// alone proves nothing. Judge blocks only for system calls.
 func (r *Registry) Judge(rid format.Rid, devices ...Device) (Verdict, Entry) {
 	e, err := r.Get(rid)
 	if err != nil || e.Host != r.host {
 		return Unknown, e
 	}
 	if e.BootID != r.boot {
-		return Dead, e
+		return r.judgeOtherBoot(rid, &e, devices), e
 	}
 	for _, d := range devices {
 		if len(e.Inodes) > 0 && !slices.Contains(e.Inodes, InodeOf(d.Name())) {

@@ -58,6 +58,7 @@ func Volumes(dir string, match func(fsid uint64, rid format.Rid) bool) (list []V
 // AwaitDead returns the mounts that are dead, and those that are dying. While there are only dying
 // ones it waits, until ctx is done.
 func (r *Registry) AwaitDead(ctx context.Context, rids []format.Rid, devices ...Device) (dead, dying []format.Rid) {
+	_ = r.listenOn(ctx, devices) // after a failure the mounts of other boots are not proven dead
 	for {
 		dying = nil
 		for _, rid := range rids {

@@ -1,0 +1,115 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"scoutfs/block"
+	"scoutfs/format"
+	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/stamp"
+	"scoutfs/server"
+)
+
+// stampPair returns the devices for stamps and pulses.
+func (m *Mount) stampPair() *stamp.Pair {
+	return &stamp.Pair{
+		Meta: m.dev.meta, Data: asideDevice{m.dev.data}, Fsid: m.super.Hdr.Fsid,
+		Paths: [2]uint64{stamp.PathID(m.dev.meta.Name()), stamp.PathID(m.dev.data.Name())},
+	}
+}
+
+// checkPair fails if one device is a stale copy, before the mount has written anything.
+func (m *Mount) checkPair() error {
+	m.stamps = m.stampPair().Read()
+	warning, err := m.stamps.Check(&m.super, m.o.AcceptStaleDevice)
+	if warning != "" {
+		m.o.Log.Warn(warning, "meta", m.dev.meta.Name(), "data", m.dev.data.Name())
+	}
+	return err
+}
+
+// confirmPair fails if the server that has accepted this mount has another data device.
+func (m *Mount) confirmPair(ctx context.Context) error {
+	leader := m.found.Load()
+	if m.stamps == nil || leader == nil {
+		return nil
+	}
+	// The programs that write stamps are those with key support, which the quorum blocks show.
+	isOlder := func(o clusterkey.Member) bool { return o.Slot == leader.Slot && !o.KnowsKeys() }
+	if slices.ContainsFunc(m.keys.Blocks().Members(&m.super.Quorum), isOlder) {
+		return nil
+	}
+	err := m.stamps.Confirm(ctx)
+	if err != nil && ctx.Err() == nil {
+		ctx, cancel := context.WithTimeout(ctx, unwindWait) // the server may hold a member back
+		defer cancel()
+		_ = m.client.Load().Farewell(ctx, m.isForgotten) // otherwise the server has to fence this mount
+	}
+	return err
+}
+
+// pulseLoop shows on the devices that this mount lives, while it may write and does not lead.
+func (m *Mount) pulseLoop() {
+	m.stampPair().Pulse(m.ctx, m.rid, func() bool { return m.lease.valid() && m.runner.running() == nil })
+}
+
+func (m *Mount) newStampWriter(term format.Term) *stamp.Writer {
+	permit := func() error { return m.runner.lease.Load().check() }
+	return stamp.NewWriter(*m.stampPair(), stamp.Leader{Rid: m.rid, Term: term, Slot: m.o.QuorumSlot, Permit: permit})
+}
+
+// finishStamps records the last changes if the leadership ends because this mount unmounts.
+func (m *Mount) finishStamps(w *stamp.Writer, srv *server.Server) {
+	if m.leaving.Load() && srv.Err() == nil && m.dev.stalled() < abandonAfter {
+		w.Finish(srv.Metrics().Mounts == 0)
+	}
+}
+
+// asideFlushes keeps the flushes of stamps from hiding lost file data: a device reports the loss of
+// cached writes to one flush only.
+type asideFlushes struct {
+	written atomic.Uint64 // writes of file data that have completed
+	flushed atomic.Uint64 // how many of them an ordinary flush has reported on
+
+	busy chan struct{} // of capacity 1; full during the flush of a stamp
+	owed error         // guarded by busy; for the next ordinary flush
+}
+
+func (a *asideFlushes) noteWrite(op *block.Op) {
+	if op.Write && op.Off >= int64(format.FirstDataBlkno)<<format.SmallShift {
+		a.written.Add(1)
+	}
+}
+
+// ordinary runs a flush, and fails also if the flush of a stamp has failed in its place.
+func (a *asideFlushes) ordinary(flush func() error) error {
+	written := a.written.Load()
+	err := flush()
+	a.busy <- struct{}{}
+	defer func() { <-a.busy }()
+	if err == nil {
+		err = a.owed
+	}
+	a.owed = nil
+	a.flushed.Store(written)
+	return err
+}
+
+// asideDevice is the data device as the stamps use it.
+type asideDevice struct{ *fencedDevice }
+
+// Flush implements [block.Device].
+func (d asideDevice) Flush() error {
+	a := &d.aside
+	a.busy <- struct{}{}
+	defer func() { <-a.busy }()
+	err := d.flush()
+	if err != nil && a.written.Load() != a.flushed.Load() {
+		a.owed = err
+	}
+	return err
+}
