@@ -32,14 +32,21 @@ type MountInfo struct {
 	Age        time.Duration // since its daemon started, in whole seconds
 	Slot       int           // -1: not a member
 	FenceAgent bool          // a fence daemon runs on its host
-	Version    string        // of its program; the first 48 bytes are sent
+	Version    string        // of its program; the first 45 bytes are sent
 	Host       string        // the first 56 bytes are sent
 	FileLocks  uint8         // 0 to 3, where its file locks hold: see doc/protocol.md#open_ino_map
 
 	AgentRefused bool          // the fence daemon of its host does not trust its agent
 	Stalled      time.Duration // as in [Health], in whole seconds; at most 16383 s are sent
 	DataStalled  bool          // Stalled is of the data device, not of the metadata device
+
+	AgentPowerless bool   // the fence agent of its host cannot fence any host that is dead
+	Unheard        uint16 // a bit for each slot from which this member receives no datagrams
 }
+
+// versionMax leaves room for a zero byte and Unheard after the version. Earlier releases send up to
+// 48 bytes of a version, and read it up to the first zero.
+const versionMax = 45
 
 // SetInfo encodes i in a response.
 func (m *NetOpenInoMap) SetInfo(i MountInfo) {
@@ -57,7 +64,11 @@ func (m *NetOpenInoMap) SetInfo(i MountInfo) {
 		m.Bits[2] |= 1 << 42
 	}
 	m.Bits[2] |= uint64(min(i.Stalled/time.Second, 1<<14-1)) << 50
-	putText(m.Bits[3:9], i.Version)
+	if i.AgentPowerless {
+		m.Bits[2] |= 1 << 47
+	}
+	putText(m.Bits[3:9], i.Version[:min(len(i.Version), versionMax)])
+	m.Bits[8] |= uint64(i.Unheard) << 48
 	putText(m.Bits[9:], i.Host)
 }
 
@@ -66,12 +77,15 @@ func (m *NetOpenInoMap) Info() (i MountInfo, ok bool) {
 	if !IsInfoGroup(m.Args.Group) || m.Bits[0] != infoMagic {
 		return i, false
 	}
-	w := m.Bits[2]
+	w, unheard := m.Bits[2], uint16(m.Bits[8]>>48)
+	if byte(m.Bits[8]>>40) != 0 {
+		unheard = 0
+	}
 	return MountInfo{
 		Clock: time.Unix(0, int64(m.Bits[1])), Age: time.Duration(uint32(w)) * time.Second, Slot: int(int8(w >> 32)),
 		FenceAgent: w>>40&1 != 0, Version: printableText(m.Bits[3:9]), Host: printableText(m.Bits[9:]),
 		FileLocks: uint8(w >> 48 & 3), AgentRefused: w>>41&1 != 0, DataStalled: w>>42&1 != 0,
-		Stalled: time.Duration(w>>50) * time.Second,
+		Stalled: time.Duration(w>>50) * time.Second, AgentPowerless: w>>47&1 != 0, Unheard: unheard,
 	}, true
 }
 

@@ -18,10 +18,20 @@ func TestMountInfo(t *testing.T) {
 		Host: strings.Repeat("h", 64),
 	}
 	want.AgentRefused, want.DataStalled, want.Stalled = true, true, 4*time.Hour
+	want.AgentPowerless, want.Unheard = true, 1<<14|1
 	m.SetInfo(want)
 	want.Version, want.Host = "v1?", want.Host[:56]
 	if got, ok := m.Info(); !ok || got != want {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+	long := strings.Repeat("v", 48)
+	m.SetInfo(MountInfo{Version: long, Unheard: 2})
+	if got, _ := m.Info(); got.Version != long[:versionMax] || got.Unheard != 2 {
+		t.Errorf("with a long version: %+v", got)
+	}
+	putText(m.Bits[3:9], long)
+	if got, _ := m.Info(); got.Version != long || got.Unheard != 0 {
+		t.Errorf("with a long version of an earlier release: %+v", got)
 	}
 	m.SetAbsent()
 	if _, ok := m.Info(); ok || !m.IsAbsent() {

@@ -88,6 +88,7 @@ var Checks = []Check{
 	{"block_damaged", Critical, "a read or a log merge has met a block of items that cannot be read", blockDamaged},
 	{"check_found_damage", Critical, "the last check of the mounted volume has found damage", checkFoundDamage},
 	{"no_leader", Critical, "this mount hears no leader", noLeader},
+	{"server_unreachable", Critical, "this mount cannot connect to the leader's TCP port", serverUnreachable},
 	{"fence_waiting", Critical, "the server waits until a mount returns or is fenced", fenceWaiting},
 	{"commits_failing", Critical, "this mount repeats a commit that failed", commitsFailing},
 	{"lease_ending", Critical, "no server has answered for 10 s; writes wait after 15 s", leaseEnding},
@@ -103,9 +104,12 @@ var Checks = []Check{
 	{"server_not_ready", Warning, "the server starts, stops, waits for mounts to come back, or does not answer",
 		serverNotReady},
 	{"member_unresponsive", Warning, "a quorum member does not answer", memberUnresponsive},
+	{"member_unreachable", Warning, "a quorum member receives no UDP from a member that runs", memberUnreachable},
+	{"quorum_at_risk", Warning, "the loss of one more member, or of one host, stops the volume", quorumAtRisk},
 	{"client_unresponsive", Warning, "a mount without a quorum slot does not answer", clientUnresponsive},
 	{"locks_late", Warning, "a mount keeps locks that others wait for; seen on the leader's host", locksLate},
 	{"no_fence_agent", Warning, "mounts are on several hosts, and a member's host runs no fence daemon", noFenceAgent},
+	{"cannot_fence", Warning, "the fence agent of a member cannot switch another host off", cannotFence},
 	{"reservation_faulty", Warning, "a reserved volume cannot fence a mount, or refuses a path", reservationFaulty},
 	{"fence_agent_refused", Warning, "a fence daemon does not trust its agent", fenceAgentRefused},
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
@@ -218,23 +222,9 @@ func damageSeen(f *Facts, found report) {
 }
 
 func noLeader(f *Facts, found report) {
-	c := &f.Vitals.Cluster
-	if c.Fsid == "" || c.LeaderSlot != nil {
-		return
+	if c := &f.Vitals.Cluster; c.Fsid != "" && c.LeaderSlot == nil {
+		found(f.command("quorum-status -p"), "no leader: %s", whyNoLeader(f.Vitals))
 	}
-	up := 0
-	for _, s := range c.Slots {
-		if isSlotUp(f.Vitals, &s) {
-			up++
-		}
-	}
-	why := fmt.Sprintf("an election needs %d of the %d members: mount them, and check the network",
-		c.VotesNeeded, len(c.Slots))
-	if up >= c.VotesNeeded { // else ServerError may be of a failure long ago
-		why = cmp.Or(c.ServerError,
-			"enough members answer for an election: if none wins within a minute, read their logs")
-	}
-	found(f.command("quorum-status -p"), "no leader: %s", why)
 }
 
 // fenceWaiting also reports mounts without a fence request. Only the leader's host knows the
@@ -325,7 +315,7 @@ func serverNotReady(f *Facts, found report) {
 		found(f.command("quorum-status -p"), "mounts that the new server waits for: %d", len(s.Missing))
 	case f.Vitals.Space == nil && !f.Older:
 		found(f.command("quorum-status -p"), "the server does not answer: check the host of slot %d, which leads, "+
-			"and the network", *f.Vitals.Cluster.LeaderSlot)
+			"and the network%s", *f.Vitals.Cluster.LeaderSlot, portHint(&f.Vitals.Cluster))
 	}
 }
 
@@ -346,7 +336,8 @@ func memberUnresponsive(f *Facts, found report) {
 		if (s.State == mount.SlotSilent || s.State == mount.SlotMounted && v.Space != nil && v.Mounts != nil) &&
 			!isSlotUp(v, &s) {
 			found(f.command("quorum-status -p"),
-				"the member of slot %d at %s does not answer: check its host, and mount there again", s.Slot, s.Address)
+				"the member of slot %d at %s does not answer: check its host, and mount there again; "+
+					"if it is mounted, open the ports of all slots for UDP and TCP in the firewalls", s.Slot, s.Address)
 		}
 	}
 }
@@ -355,7 +346,8 @@ func clientUnresponsive(f *Facts, found report) {
 	for _, p := range f.Vitals.Mounts {
 		if p.Role == mount.RoleClient && !p.Answers && f.Vitals.Space != nil {
 			found(f.command("mounts -p"),
-				"%s does not answer: check its host; the server has it fenced unless it comes back", describe(&p))
+				"%s does not answer: check its host; the server has it fenced unless it comes back%s", describe(&p),
+				portHint(&f.Vitals.Cluster))
 		}
 	}
 }
@@ -369,6 +361,9 @@ func locksLate(f *Facts, found report) {
 
 // onOtherHosts compares names if both mounts report them: a host may have several addresses.
 func onOtherHosts(a, b *mount.Peer) bool {
+	if (a.Elsewhere || b.Elsewhere) && a.Address != b.Address {
+		return true
+	}
 	if a.Host != "" && b.Host != "" {
 		return a.Host != b.Host
 	}
@@ -379,10 +374,7 @@ func noFenceAgent(f *Facts, found report) {
 	var hosts []string
 	for _, p := range f.Vitals.Mounts {
 		if p.Role != mount.RoleClient && p.FenceAgent != nil && !*p.FenceAgent &&
-			slices.ContainsFunc(f.Vitals.Mounts, func(q mount.Peer) bool {
-				disks := f.Vitals.Reservation
-				return onOtherHosts(&p, &q) && !(disks.Covers(p.Rid) && disks.Covers(q.Rid))
-			}) {
+			slices.ContainsFunc(f.Vitals.Mounts, func(q mount.Peer) bool { return needsAgent(f.Vitals, &p, &q) }) {
 			hosts = append(hosts, cmp.Or(p.Host, p.Address))
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"scoutfs/internal/checkresult"
 	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/damage"
+	"scoutfs/internal/fenceagent"
 	"scoutfs/internal/reserve"
 	"scoutfs/mount"
 )
@@ -33,7 +34,7 @@ func healthy() Facts {
 		Cluster: mount.ClusterStatus{Fsid: "f00d", LeaderSlot: new(0), VotesNeeded: 2,
 			Server: &mount.ServerState{State: "up"}, Slots: []mount.SlotState{
 				{Slot: 0, Rid: "1", State: mount.SlotLeader}, {Slot: 1, Rid: "2", State: mount.SlotFollower},
-				{Slot: 2, State: mount.SlotUnmounted}}},
+				{Slot: 2, Rid: "4", State: mount.SlotFollower}}},
 		Mounts: []mount.Peer{peer("1", mount.RoleLeader), peer("2", mount.RoleMember), peer("3", mount.RoleClient)},
 		Space: &mount.Space{
 			Meta: mount.DeviceSpace{Size: 100, Free: 11}, Data: mount.DeviceSpace{Size: 100, Free: 50},
@@ -102,6 +103,12 @@ func TestCodes(t *testing.T) {
 		{"client_unresponsive", func(_ *Facts, v v) {
 			v.Mounts[2].Answers, v.Mounts[2].Version = false, mount.UnknownVersion
 		}},
+		{"server_unreachable", func(_ *Facts, v v) { v.Cluster.Unreachable = &mount.Unreachable{} }},
+		{"member_unreachable", func(_ *Facts, v v) {
+			v.Mounts[0].Slot, v.Mounts[0].Age, v.Mounts[1].Slot, v.Mounts[1].Unheard = new(0), new(9), new(1), []int{0}
+		}},
+		{"quorum_at_risk", func(_ *Facts, v v) { v.Cluster.Slots[2].State = mount.SlotUnmounted }},
+		{"cannot_fence", func(_ *Facts, v v) { v.Mounts[1].AgentReach = &fenceagent.Reach{} }},
 		{"locks_late", func(_ *Facts, v v) { v.Cluster.Late = []mount.LateState{{}} }},
 		{"no_fence_agent", func(_ *Facts, v v) { *v.Mounts[1].FenceAgent = false }},
 		{"", func(_ *Facts, v v) {
@@ -158,6 +165,9 @@ func TestCodes(t *testing.T) {
 		if c.code == "archive_not_serving" { // its cause is a finding too
 			found = slices.DeleteFunc(found, func(f Finding) bool { return f.Code == "archive_no_agent" })
 		}
+		if c.code == "member_unresponsive" && len(found) == 2 && found[1].Code == "quorum_at_risk" { // its consequence
+			found = found[:1]
+		}
 		if len(found) != 1 || found[0].Code != c.code || found[0].Severity != worst || found[0].Command == "" ||
 			strings.Contains(found[0].Message, "%!") {
 			t.Errorf("case %d: want only %q, got %v: %+v", i, c.code, worst, found)
@@ -196,6 +206,7 @@ func TestAdvice(t *testing.T) {
 		"needs 2 of the 3 members": func(_ *Facts, v v) {
 			v.Cluster.LeaderSlot, v.Cluster.ServerError, v.Cluster.Slots[1].State, v.Mounts[1].Answers = nil,
 				"long ago", mount.SlotSilent, false
+			v.Cluster.Slots[2].State = mount.SlotUnmounted
 		},
 	} {
 		f := healthy()

@@ -44,6 +44,7 @@ func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 		m.former.Store(&leader)
 	}
 	conn, err := m.connect(ctx, leader.Addr)
+	m.noteDial(leader, err)
 	if err == nil {
 		return conn, nil
 	}

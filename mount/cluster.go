@@ -43,6 +43,8 @@ type ClusterStatus struct {
 	Unstopped []int `json:"unstopped_slots,omitempty"`
 	// Snapshot says that the mount has read-only devices, and so has no cluster.
 	Snapshot bool `json:"snapshot,omitempty"`
+	// Unreachable is the elected server if no connection to it can be made.
+	Unreachable *Unreachable `json:"unreachable,omitempty"`
 }
 
 // ServerState is the state of the leader's server.
@@ -284,6 +286,7 @@ func (t *statusTree) clusterStatus() ClusterStatus {
 	}
 	s := v.status()
 	s.Rid, s.Stalled = hex16(uint64(t.m.rid)), t.m.stalledDevices()
+	s.Unreachable = v.unreachable(t.m.lastingDialFailure())
 	if err := t.m.runner.damage.Load(); err != nil {
 		s.Damage = (*err).Error()
 	} else if err := t.m.runner.failure.Load(); err != nil && s.LeaderSlot == nil {
@@ -353,11 +356,16 @@ func DeviceStatus(ctx context.Context, metadev string) (s ClusterStatus, err err
 		return s, err
 	}
 	v := &view{super: super, blocks: readSlots(dev, super)}
+	var failure *dialFailure
 	if leader, err := quorum.FindServer(dev, super); err == nil {
 		if conn, err := rpc.DialTCP(ctx, leader.Addr); err == nil {
 			_ = conn.Close()
 			v.server = leader.Term
+		} else {
+			failure = &dialFailure{leader: leader, since: time.Now(), err: err}
 		}
 	}
-	return v.status(), nil
+	s = v.status()
+	s.Unreachable = v.unreachable(failure)
+	return s, nil
 }

@@ -117,6 +117,8 @@ type Mount struct {
 	fencedOnce sync.Once
 	continued  chan struct{} // see Continue; nil unless the mount is inherited
 
+	dialFailure atomic.Pointer[dialFailure] // nil if the last attempt to connect has succeeded
+
 	ctx    context.Context // ends with the mount
 	cancel context.CancelFunc
 	loops  sync.WaitGroup

@@ -52,6 +52,14 @@ type Peer struct {
 	AgentRefused bool `json:"fence_agent_refused,omitempty"`
 	// Stalled is a device of the mount that hangs or fails, by the name "metadata" or "data".
 	Stalled *DeviceState `json:"stalled_device,omitempty"`
+	// AgentReach has the dead hosts that the agent of its host can fence. Other mounts report it only
+	// if it is empty.
+	AgentReach *fenceagent.Reach `json:"fence_agent_reach,omitempty"`
+	// Unheard lists the slots from which this member receives no datagrams, also those not in use.
+	Unheard []int `json:"unheard_slots,omitempty"`
+	// Elsewhere says that it is on another host than the mount that reports this, although both hosts
+	// have the same name.
+	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 
 // peerList asks the mounts of the volume about themselves.
@@ -99,6 +107,7 @@ func (t *statusTree) peers() []Peer {
 			own.sent = info.Clock
 			own.resp.SetInfo(info) // so that its texts are cut like those of the others
 			p.set(own)
+			p.AgentReach = fenceagent.ReadReach(t.m.o.RunDir)
 			continue
 		}
 		wg.Go(func() {
@@ -109,6 +118,7 @@ func (t *statusTree) peers() []Peer {
 		})
 	}
 	wg.Wait()
+	t.markElsewhere(peers, listed)
 	slices.SortStableFunc(peers, func(a, b Peer) int {
 		return cmp.Or(cmp.Compare(a.Host, b.Host), cmp.Compare(a.Address, b.Address))
 	})
@@ -175,7 +185,10 @@ func (p *Peer) set(a peerAnswer) {
 	if info.Slot != NoSlot {
 		p.Slot = &info.Slot
 	}
-	p.AgentRefused = info.AgentRefused
+	p.AgentRefused, p.Unheard = info.AgentRefused, slotsOf(info.Unheard)
+	if info.AgentPowerless {
+		p.AgentReach = &fenceagent.Reach{}
+	}
 	if info.Stalled >= stallReport {
 		p.Stalled = &DeviceState{Device: "metadata", Secs: int(info.Stalled.Seconds())}
 		if info.DataStalled {
@@ -193,6 +206,7 @@ func (t *statusTree) info() format.MountInfo {
 		Version: cmp.Or(t.m.o.Version, UnknownVersion), Host: host,
 		FenceAgent: fenceagent.Runs.IsSet(t.m.o.RunDir), AgentRefused: fenceagent.Refused.IsSet(t.m.o.RunDir),
 		Stalled: max(meta, data), DataStalled: data > meta, FileLocks: t.m.lockScope(),
+		AgentPowerless: fenceagent.ReadReach(t.m.o.RunDir).IsEmpty(), Unheard: t.m.unheardSlots(),
 	}
 }
 

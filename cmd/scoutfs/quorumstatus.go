@@ -82,6 +82,8 @@ With --json one object is printed. Numbers that are not known are null:
   unstopped_slots      of earlier leaders that have neither stopped nor been fenced;
                        absent without
   snapshot             true for a mount of read-only devices; absent otherwise
+  unreachable          the leader, if it accepts no TCP connection from here: slot,
+                       address, error, secs; absent otherwise
 
 Exit codes:
   0   there is a leader, or the mount has read-only devices and needs none
@@ -200,6 +202,10 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 
 // printDelays prints devices that hang, and locks that other mounts wait for.
 func printDelays(w io.Writer, s *mount.ClusterStatus) {
+	if u := s.Unreachable; u != nil {
+		fmt.Fprintf(w, "cannot connect to slot %d at %s by TCP (%s): check that host and the firewalls\n",
+			u.Slot, u.Address, u.Error)
+	}
 	for _, d := range s.Stalled {
 		fmt.Fprintf(w, "device %s has completed no requests of this mount for %d s: operations that need it wait\n"+
 			"  check the path to the device, or end the mount with scoutfs umount -f\n", d.Device, d.Secs)

@@ -19,6 +19,7 @@ type Flag string
 const (
 	Runs    Flag = "fenced.lock"         // a fence daemon runs
 	Refused Flag = "fenced-refused.lock" // it does not trust its agent
+	Limited Flag = "fenced-limited.lock" // its agent can fence only the dead hosts of a [Reach]
 )
 
 // Set sets the flag until the file is closed.
