@@ -8,7 +8,7 @@ FUZZTIME  ?= 30s
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk reservations gateway bucket rclone sim campaign bench figures peers perf-ci cover cover-archive clean install uninstall packages packages-test image-test
+.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk reservations gateway bucket rclone ipmi sim campaign bench figures peers perf-ci cover cover-archive clean install uninstall packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -143,6 +143,9 @@ bucket: ## archives in real S3 servers on loopback: root, SeaweedFS as WEED=, mi
 
 rclone: ## the adapter for rclone against `rclone serve` on loopback: root, rclone in PATH, minutes
 	unshare -n sh -c 'ip link set lo up && $(GO) test -tags rclone -count=1 -timeout 30m -v -run ^TestRclone ./archive/objects'
+
+ipmi: build ## the fence agent with fence_ipmilan and a simulated BMC: root, fence-agents, ipmitool, openipmi
+	SCOUTFS=$(CURDIR)/bin/scoutfs $(GO) test -tags system,ipmi -count=1 -v -run '^TestFenceByIPMI$$' ./tests
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
 	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^TestCluster$$' -campaign

@@ -12,6 +12,7 @@ description: |-
   Makes, mounts, checks and archives ScoutFS volumes through FUSE.
 disable_globbing: true
 depends: [util-linux]
+suggests: [fence-agents]
 overrides:
   deb:
     depends: [mount]

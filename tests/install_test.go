@@ -21,6 +21,10 @@ conf=etc/scoutfs/scoutfs-fenced.conf
 make -C .. -o build install PREFIX=/opt
 cd "$DESTDIR"
 opt/sbin/scoutfs-fenced --help
+grep ^SCOUTFS_FENCED_RUN=/opt/libexec/scoutfs/scoutfs-fence-hosts $conf
+grep '^exec /opt/sbin/scoutfs fence' opt/libexec/scoutfs/scoutfs-fence-hosts
+test -x opt/libexec/scoutfs/scoutfs-ipmitool
+test $(stat -c %a etc/scoutfs/fence-hosts.conf) = 600
 ls $conf opt/share/man/man8/scoutfs-mount.8 opt/share/man/man8/mount.scoutfs.8 opt/share/man/man5/scoutfs.5 opt/share/doc/scoutfs/doc/install.md
 for unit in @ -archive@ -fenced; do grep ^ExecStart=/opt/sbin/scoutfs opt/lib/systemd/system/scoutfs$unit.service; done
 `+c.after+`
@@ -55,7 +59,7 @@ touch "$root"/opt/share/doc/scoutfs/old.md "$root"/opt/sbin/other
 echo /opt/share/doc/scoutfs/old.md >>"$root"/opt/share/scoutfs/installed-files # as if an earlier version had it
 $make install PREFIX=/opt
 $make uninstall PREFIX=/opt
-rm "$root"/etc/scoutfs/scoutfs-fenced.conf "$root"/opt/sbin/other
+rm "$root"/etc/scoutfs/{scoutfs-fenced,fence-hosts}.conf "$root"/opt/sbin/other
 rmdir "$root"/opt/sbin
 diff <(echo "$before") <(tree)`)
 }

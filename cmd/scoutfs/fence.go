@@ -28,6 +28,7 @@ func addRegistryOption(c *cobra.Command, dir *string) {
 func newFenceCommand() *cobra.Command {
 	var registry string
 	var confirm, announce bool
+	var o agentOptions
 	c := &cobra.Command{
 		Use:   "fence [--confirm] [RID]",
 		Short: "make sure that a mount of this host cannot write any more",
@@ -54,6 +55,12 @@ Exit codes:
 		Example: "  ssh root@10.0.0.7 scoutfs fence 5f0c1e88a4d97b32",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			if (o.test || o.agent) && (confirm || announce) || o.test && len(args) > 0 {
+				return usagef("--test and --agent take neither --confirm nor --announce, and --test takes no RID")
+			}
+			if o.tries(args) {
+				return fenced.Try(c.Context(), o.runDir, c.OutOrStdout())
+			}
 			if announce {
 				if confirm || len(args) > 0 {
 					return usagef("--announce takes neither --confirm nor a RID")
@@ -67,6 +74,9 @@ Exit codes:
 			rid, err := strconv.ParseUint(text, 16, 64)
 			if err != nil || len(text) != 16 {
 				return usagef("'%s' is not the id of a mount, 16 hexadecimal digits", text)
+			}
+			if o.agent {
+				return o.fence(c, registry, format.Rid(rid))
 			}
 			if confirm {
 				if err := fenced.Confirm(c.Context(), registry, format.Rid(rid), c.ErrOrStderr()); err != nil {
@@ -87,5 +97,6 @@ Exit codes:
 	c.Flags().BoolVar(&confirm, "confirm", false, "only record that the mount, of another host, cannot write any more")
 	c.Flags().BoolVar(&announce, "announce", false, "only tell the other hosts which mounts of this host are dead")
 	addRegistryOption(c, &registry)
+	o.add(c)
 	return c
 }

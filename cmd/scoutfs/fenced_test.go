@@ -63,6 +63,21 @@ func TestFenceUnknown(t *testing.T) {
 	}
 }
 
+func TestFenceAgentArguments(t *testing.T) {
+	t.Setenv(fenced.ConfigEnv, "/nothing")
+	t.Setenv(fenced.RidEnv, "")
+	t.Setenv(fenced.IPEnv, "")
+	const rid = " 0123456789abcdef"
+	for args, want := range map[string]string{
+		"--test": "open /nothing", "--agent": "open /nothing", "--agent" + rid: "not the address of a host",
+		"--test" + rid: "takes no RID", "--agent --confirm" + rid: "neither --confirm",
+	} {
+		if r := scoutfs(strings.Fields("fence " + args)...); r.code == 0 || !strings.Contains(r.errOut, want) {
+			t.Errorf("%s: %+v", args, r)
+		}
+	}
+}
+
 func TestFencedWithoutConfig(t *testing.T) {
 	t.Setenv(fenced.ConfigEnv, "/nothing")
 	scoutfs("fenced").check(t, 1, "", "configuration of the fence daemon: open /nothing: no such file or directory\n")

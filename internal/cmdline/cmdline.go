@@ -14,10 +14,17 @@ import (
 	"github.com/spf13/pflag"
 )
 
+// Exact is an annotation of an option that has no abbreviations, since they belong to an older one.
+const Exact = "exact"
+
 // Abbreviations accepts an unambiguous prefix of a long option, as GNU programs do.
 func Abbreviations(f *pflag.FlagSet) func(*pflag.FlagSet, string) pflag.NormalizedName {
 	var names []string
-	f.VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })
+	f.VisitAll(func(flag *pflag.Flag) {
+		if _, exact := flag.Annotations[Exact]; !exact {
+			names = append(names, flag.Name)
+		}
+	})
 	return func(_ *pflag.FlagSet, given string) pflag.NormalizedName {
 		match := ""
 		for _, name := range names {

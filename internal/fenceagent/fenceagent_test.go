@@ -94,6 +94,7 @@ func TestConfiguration(t *testing.T) {
 		{[]string{"/bin/sh"}, []string{"A=b", "TREE=/sys/fs/scoutfs"}, "the variable TREE"},
 		{[]string{"/usr/bin/env", dir + "/old"}, nil, "/old"},
 		{[]string{"../../packaging/scoutfs-fence-ssh"}, []string{"A=b"}, ""},
+		{[]string{"../../packaging/scoutfs-fence-hosts"}, nil, ""},
 	} {
 		if got := Inspect(c.argv, c.env); !strings.HasSuffix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%q, %q: found %q, want %q", c.argv, c.env, got, c.want)

@@ -145,7 +145,7 @@ func parseConfig(fields []string) (*configuration, error) {
 // runAgent runs the agent for a request. It returns nil if the mount is fenced. When ctx ends, or
 // the agent takes too long, it kills the agent and all processes that the agent started. out
 // receives their output.
-func (c *configuration) runAgent(ctx context.Context, r request, out io.Writer) error {
+func (c *configuration) runAgent(ctx context.Context, r request, runDir string, out io.Writer) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, agentLimit,
 		fmt.Errorf("it did not end within %v and was killed", agentLimit))
 	defer cancel()
@@ -154,7 +154,8 @@ func (c *configuration) runAgent(ctx context.Context, r request, out io.Writer) 
 	}
 	err := c.runWatched(func() *exec.Cmd {
 		cmd := exec.CommandContext(ctx, c.run[0], c.run[1:]...)
-		cmd.Env = append(c.env[:len(c.env):len(c.env)], RidEnv+"="+r.rid, IPEnv+"="+r.ip)
+		cmd.Env = append(c.env[:len(c.env):len(c.env)], RidEnv+"="+r.rid, IPEnv+"="+r.ip,
+			requestEnv+"="+r.dir, runDirEnv+"="+runDir)
 		cmd.Stdout, cmd.Stderr = out, out
 		cmd.WaitDelay = agentOutputWait
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -21,6 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/fenceagent"
 	"scoutfs/internal/hostdir"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/userinput"
@@ -50,6 +51,9 @@ type Daemon struct {
 	config *configuration
 	trees  map[string]*tree // status trees by name
 	limit  time.Duration    // for a system call in one of them
+
+	reach   *fenceagent.Reach // as last announced
+	limited *os.File          // open once a reach was announced
 
 	wg    sync.WaitGroup // running agents and system calls
 	slots chan struct{}  // one for each running agent
@@ -87,9 +91,11 @@ func New(o Options) (*Daemon, error) {
 // makes it read the configuration.
 func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
 	defer d.announceRefusal(false)
+	defer func() { _ = d.limited.Close() }() // it may be nil
 	defer d.wg.Wait()
 	d.log.Info("waiting for fence requests", "dir", rundir.Dir(d.runDir).StatusTrees(), "agent", d.config.run,
 		"delay", d.config.delay)
+	d.announceReach() // first, so that the daemon never looks more able than it is
 	if f, err := mount.AnnounceFenceDaemon(d.runDir); err != nil {
 		d.log.Warn("scoutfs health will not see that this daemon runs: check the run directory", "err", err)
 	} else {
@@ -102,6 +108,7 @@ func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
 		for _, r := range d.requests() {
 			d.handle(ctx, r)
 		}
+		d.announceReach()
 		select {
 		case <-ctx.Done():
 			return
@@ -224,7 +231,7 @@ func (d *Daemon) setState(rid string, state agentState) {
 func (d *Daemon) fence(ctx context.Context, config *configuration, r request) agentState {
 	log := d.log.With("rid", r.rid, "ip", r.ip, "reason", r.reason)
 	log.Warn("fencing a mount: check its host, and mount again there", "agent", config.run)
-	err := config.runAgent(ctx, r, d.out)
+	err := config.runAgent(ctx, r, d.runDir, d.out)
 	if _, refused := errors.AsType[*refusedError](err); refused || err == nil {
 		d.announceRefusal(refused)
 	}

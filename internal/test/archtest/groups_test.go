@@ -38,6 +38,7 @@ var utilities = []string{
 	"internal/workgate",
 	"internal/oomscore",
 	"internal/fenceagent",
+	"internal/fencehosts",
 	"internal/slowdisk",
 	"internal/results",
 	"internal/daemonlog",
