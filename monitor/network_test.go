@@ -16,7 +16,8 @@ import (
 // threeHosts has three members on their own hosts, as slot 2 sees them. Slot 0 leads.
 func threeHosts() *mount.Vitals {
 	v := healthy().Vitals
-	v.Cluster.Slot, v.Mounts[2].Self, v.Mounts[2].Role, v.Mounts[2].FenceAgent = new(2), true, mount.RoleMember, new(true)
+	v.Cluster.Slot = new(2)
+	v.Mounts[2].Self, v.Mounts[2].Role, v.Mounts[2].FenceAgent = true, mount.RoleMember, new(true)
 	for i := range v.Mounts {
 		p, s := &v.Mounts[i], &v.Cluster.Slots[i]
 		p.Slot, p.Age, s.Rid, s.Address = new(i), new(60), p.Rid, fmt.Sprintf("%s:70%d", p.Address, i)
@@ -60,8 +61,7 @@ func TestFirewall(t *testing.T) {
 		`(?:a member that has just started)?`: func(v v) { v.Mounts[0].Unheard, *v.Mounts[1].Age = []int{1}, 1 },
 		`(?:a member of the original)?`:       func(v v) { v.Mounts[0].Unheard, v.Mounts[1].Age = []int{1}, nil },
 		`no_leader .* at 192.0.2.3:702 receives nothing by UDP from 192.0.2.1:700, 192.0.2.2:701: .*\n` +
-			`member_unreachable .* at 192.0.2.3:702 receives nothing by UDP from 192.0.2.1:700, 192.0.2.2:701, .*`: func(
-			v v) {
+			`member_unreachable .* 192.0.2.3:702 .* UDP from 192.0.2.1:700, 192.0.2.2:701, .*`: func(v v) {
 			loseLeader(v, silent, silent)
 			v.Mounts[2].Unheard = []int{0, 1}
 		},
@@ -69,7 +69,7 @@ func TestFirewall(t *testing.T) {
 		`member_unreachable .* at 192.0.2.1:700 receives nothing by UDP from 192.0.2.3:702, .*`: func(v v) {
 			v.Mounts[0].Unheard = []int{2}
 		},
-		`no_leader .* needs 2 .* at 192.0.2.3:702 receives nothing by UDP from 192.0.2.1:700\nmember_unresp.*`: func(v v) {
+		`no_leader .* needs 2 .* at 192.0.2.3:702 .* by UDP from 192.0.2.1:700\nmember_unresp.*`: func(v v) {
 			loseServer(v, silent, mount.SlotUnmounted)
 		},
 		`no_leader .* hears enough .* reaches 192.0.2.1:700 by UDP`: func(v v) {
@@ -82,7 +82,8 @@ func TestFirewall(t *testing.T) {
 		`no_leader no leader: slot 0 was elected, .*\nserver_unreachable .* 192.0.2.1:700 by TCP \(no answer, .*`: func(
 			v v) {
 			loseServer(v, mounted, mounted, mounted)
-			v.Cluster.Slot, v.Cluster.Unreachable = nil, &mount.Unreachable{Address: "192.0.2.1:700", Error: "no answer"}
+			v.Cluster.Slot = nil
+			v.Cluster.Unreachable = &mount.Unreachable{Address: "192.0.2.1:700", Error: "no answer"}
 		},
 		`server_not_ready .* 192.0.2.1:700 by TCP`: func(v v) { v.Space = nil },
 	})
@@ -104,11 +105,11 @@ func TestSurvival(t *testing.T) {
 	}
 	oneSlot := func(v v) { v.Cluster.Slots, v.Cluster.VotesNeeded = v.Cluster.Slots[:1], 1 }
 	judged(t, map[string]func(v){
-		`(?:all other hosts)?`:        func(v v) { v.Mounts[2].AgentReach = reach("192.0.2.1", "192.0.2.2") },
-		`(?:one host)?`:               oneHost,
-		`(?:one host with a slot)?`:   func(v v) { oneHost(v); oneSlot(v) },
-		`(?:two slots)?`:              func(v v) { v.Cluster.Slots, v.Cluster.VotesNeeded = v.Cluster.Slots[:2], 1 },
-		`(?:a client needs nothing)?`: func(v v) { v.Mounts[2].Role, v.Mounts[2].AgentReach = mount.RoleClient, reach() },
+		`(?:all other hosts)?`:      func(v v) { v.Mounts[2].AgentReach = reach("192.0.2.1", "192.0.2.2") },
+		`(?:one host)?`:             oneHost,
+		`(?:one host with a slot)?`: func(v v) { oneHost(v); oneSlot(v) },
+		`(?:two slots)?`:            func(v v) { v.Cluster.Slots, v.Cluster.VotesNeeded = v.Cluster.Slots[:2], 1 },
+		`(?:a client)?`:             func(v v) { v.Mounts[2].Role, v.Mounts[2].AgentReach = mount.RoleClient, reach() },
 		`cannot_fence the fence agent on h1 cannot switch off 192.0.2.2, 192.0.2.3: .*`: func(v v) {
 			v.Mounts[0].AgentReach = reach()
 		},

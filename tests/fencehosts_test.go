@@ -15,10 +15,13 @@ import (
 )
 
 // powerScript is the power of a host: `get power` prints it, and `set power 0` kills the daemon.
+// It refuses that until the test loses the host, since a busy machine can cause other requests.
 const powerScript = `#!/bin/sh
 case "$*" in
 *"get power") if [ -e DIR/off ]; then echo power:0; else echo power:1; fi ;;
-*"set power 0") kill -9 PID; while grep -qs '^State:.[^Z]' /proc/PID/status; do sleep 0.05; done; : >DIR/off ;;
+*"set power 0")
+	[ -e DIR/lost ] || exit 1
+	kill -9 PID; while grep -qs '^State:.[^Z]' /proc/PID/status; do sleep 0.05; done; : >DIR/off ;;
 esac`
 
 // TestFenceByTable loses the leader's host, which the installed agent switches off.
@@ -75,6 +78,7 @@ func fenceByTable(t *testing.T, connect func(r *rack, others []*volume) string) 
 		x.sh("echo kept > f; sync f")
 		noError(t, "stop", syscall.Kill(pid, syscall.SIGSTOP))
 		r.cut(x)
+		r.write("lost", "", 0o644)
 		for _, v := range rest {
 			v.sh(`[ "$(head -1 f)" = kept ]; echo more >> f`)
 		}
