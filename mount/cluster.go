@@ -252,7 +252,7 @@ func (v *view) addHeartbeat(s *SlotState) {
 	case s.Slot == v.member.Slot:
 		s.Seen, s.State = new(float64), v.member.Role.String()
 		return
-	case p.SeenTerm != 0:
+	case p.SeenTerm != 0 || p.SeenAgo < v.member.Listens: // before the first election the term is 0
 		ago := p.SeenAgo.Round(time.Millisecond).Seconds()
 		s.Seen = &ago
 	}

@@ -52,13 +52,13 @@ type Peer struct {
 	AgentRefused bool `json:"fence_agent_refused,omitempty"`
 	// Stalled is a device of the mount that hangs or fails, by the name "metadata" or "data".
 	Stalled *DeviceState `json:"stalled_device,omitempty"`
-	// AgentReach has the dead hosts that the agent of its host can fence. Other mounts report it only
-	// if it is empty.
+	// AgentReach has the dead hosts that the agent of its host can fence. Other mounts report it
+	// only if it is empty.
 	AgentReach *fenceagent.Reach `json:"fence_agent_reach,omitempty"`
 	// Unheard lists the slots from which this member receives no datagrams, also those not in use.
 	Unheard []int `json:"unheard_slots,omitempty"`
-	// Elsewhere says that it is on another host than the mount that reports this, although both hosts
-	// have the same name.
+	// Elsewhere says that it is on another host than the mount that reports this, although both
+	// hosts have the same name.
 	Elsewhere bool `json:"elsewhere,omitempty"`
 }
 

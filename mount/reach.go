@@ -87,7 +87,7 @@ func (m *Mount) unheardSlots() (bits uint16) {
 	s := a.Status()
 	for slot, p := range s.Peers {
 		_, present := quorum.SlotAddr(&m.super.Quorum, slot)
-		if present && slot != s.Slot && s.Listens >= silentAfter && (p.SeenTerm == 0 || p.SeenAgo >= silentAfter) {
+		if present && slot != s.Slot && s.Listens >= silentAfter && p.SeenAgo >= silentAfter {
 			bits |= 1 << slot
 		}
 	}

@@ -16,8 +16,8 @@ import (
 // reachFile is the file of the run directory with the Reach of the fence daemon.
 const reachFile = "fenced-reach.json"
 
-// Reach has the hosts that an agent can fence when they are dead. A nil *Reach stands for all hosts,
-// and for an agent about which nothing is known.
+// Reach has the hosts that an agent can fence when they are dead. A nil *Reach stands for all
+// hosts, and for an agent about which nothing is known.
 type Reach struct {
 	Hosts []netip.Addr `json:"hosts"`
 }
