@@ -21,7 +21,7 @@ conf=etc/scoutfs/scoutfs-fenced.conf
 make -C .. -o build install PREFIX=/opt
 cd "$DESTDIR"
 opt/sbin/scoutfs-fenced --help
-grep ^SCOUTFS_FENCED_RUN=/opt/libexec/scoutfs/scoutfs-fence-hosts $conf
+grep ^SCOUTFS_FENCED_RUN=/opt/libexec/scoutfs/scoutfs-fence-hosts opt/share/doc/scoutfs/scoutfs-fenced.conf
 grep '^exec /opt/sbin/scoutfs fence' opt/libexec/scoutfs/scoutfs-fence-hosts
 test -x opt/libexec/scoutfs/scoutfs-ipmitool
 test $(stat -c %a etc/scoutfs/fence-hosts.conf) = 600
