@@ -21,7 +21,7 @@ const heardSecs = 2
 // volumes has what each mount of this host knows of its volume.
 type volumes []*mount.Vitals
 
-// askMounts leaves out the daemons that do not answer in time.
+// askMounts leaves out snapshots, and the daemons that do not answer in time.
 func askMounts(runDir string) volumes {
 	records := rundir.Dir(runDir).Records()
 	list := make(volumes, len(records))
@@ -32,7 +32,7 @@ func askMounts(runDir string) volumes {
 		}
 	}
 	wg.Wait()
-	return slices.DeleteFunc(list, func(v *mount.Vitals) bool { return v == nil })
+	return slices.DeleteFunc(list, func(v *mount.Vitals) bool { return v == nil || v.Cluster.Snapshot })
 }
 
 func parseRid(id string) format.Rid {
