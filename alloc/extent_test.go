@@ -315,3 +315,35 @@ func TestZoneSet(t *testing.T) {
 		t.Error("end of the map")
 	}
 }
+
+func TestMoveExcept(t *testing.T) {
+	var zone alloc.ZoneSet
+	zone.Add(1)
+	for _, c := range []struct {
+		name string
+		o    alloc.MoveOptions
+		want []span
+	}{
+		{"all", alloc.MoveOptions{ExceptStart: 110, ExceptEnd: 120}, []span{{100, 10}, {120, 880}, {2000, 5}}},
+		{"across extents", alloc.MoveOptions{ExceptStart: 900, ExceptEnd: 2002}, []span{{100, 800}, {2002, 3}}},
+		{"nothing else", alloc.MoveOptions{ExceptStart: 64, ExceptEnd: 3000}, nil},
+		{"in a zone", alloc.MoveOptions{
+			Total: 30, ExceptStart: 410, ExceptEnd: 420, Zones: alloc.Zones{Blocks: 400, Prefer: []alloc.ZoneSet{zone}},
+		}, []span{{400, 10}, {420, 20}}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWorld(t, 3000, 1024, nil)
+			var src, dst format.AllocRoot
+			must(t, alloc.InsertExtent(w.tx, &src, 100, 900))
+			must(t, alloc.InsertExtent(w.tx, &src, 2000, 5))
+			moved, done, err := alloc.MoveExtents(w.tx, &dst, &src, c.o)
+			must(t, err)
+			if !done || moved != dst.TotalLen || src.TotalLen != 905-moved {
+				t.Errorf("moved %d, done %v, %d are left", moved, done, src.TotalLen)
+			}
+			if d := cmp.Diff(c.want, spans(t, w, &dst)); d != "" {
+				t.Error(d)
+			}
+		})
+	}
+}

@@ -99,10 +99,13 @@ type MoveOptions struct {
 	Budget  int    // blocks of the transaction's room to use; 0: no limit but the room
 	Extents int    // pieces at most, for the time that they take; 0: no limit
 	Zones   Zones
+
+	// The blocks from ExceptStart up to, but not including, ExceptEnd stay in the source.
+	ExceptStart, ExceptEnd format.Blkno
 }
 
 // MoveExtents moves free extents from src to dst. done is true if nothing is
-// left to do: Total was moved or src is empty; false if budget, room or Extents ran
+// left to do: Total was moved or src has no more to give; false if budget, room or Extents ran
 // out, then commit and call again. Each extent is in exactly one of the trees
 // also on error. See doc/protocol.md#block-flow.
 func MoveExtents(t *btree.Tx, dst, src *format.AllocRoot, o MoveOptions) (moved uint64, done bool, err error) {
@@ -110,7 +113,8 @@ func MoveExtents(t *btree.Tx, dst, src *format.AllocRoot, o MoveOptions) (moved 
 	if left == 0 || left > src.TotalLen {
 		left = src.TotalLen
 	}
-	if left == src.TotalLen && dst.Root.Ref.IsNull() && dst.TotalLen == 0 {
+	except := extent{o.ExceptStart, uint64(o.ExceptEnd - o.ExceptStart)}
+	if left == src.TotalLen && except.n == 0 && dst.Root.Ref.IsNull() && dst.TotalLen == 0 {
 		moveTree(dst, src)
 		return left, true, nil
 	}
@@ -119,13 +123,16 @@ func MoveExtents(t *btree.Tx, dst, src *format.AllocRoot, o MoveOptions) (moved 
 		budget = roomOf(t.Alloc)
 	}
 	m := newMeter(t.Alloc, budget)
-	p := picker{zones: o.Zones}
+	p := picker{zones: o.Zones, except: except}
 	for pieces := 0; left > 0; pieces++ {
 		if o.Extents > 0 && pieces == o.Extents || !m.allows(ExtentCost(src)+ExtentCost(dst)) {
 			return moved, false, nil
 		}
 		n, err := moveOne(t, dst, src, &p, left)
 		moved, left = moved+n, left-n
+		if errors.Is(err, errExcepted) {
+			break
+		}
 		if err != nil {
 			return moved, false, fmt.Errorf("alloc: move extents: %w", err)
 		}
@@ -163,6 +170,7 @@ func moveOne(t *btree.Tx, dst, src *format.AllocRoot, p *picker, want uint64) (u
 type picker struct {
 	zones  Zones
 	cursor format.Key // where the search for the first of zones.Prefer continues
+	except extent     // blocks that are not picked
 }
 
 // pick returns an extent of the tree and the part of it to take.
@@ -179,6 +187,9 @@ func (p *picker) pick(t *btree.Tx, root *format.AllocRoot, want uint64) (x, part
 		p.zones.Prefer = p.zones.Prefer[1:]
 		p.cursor = format.Key{}
 	}
+	if p.except.n > 0 {
+		return p.pickOutside(t, root, want)
+	}
 	x, ok, err := largest(t, root)
 	if err == nil && !ok {
 		err = corrupt(t.Cache, root.Root.Ref.Blkno, "tree with %d blocks in all has no extent", root.TotalLen)
@@ -188,6 +199,44 @@ func (p *picker) pick(t *btree.Tx, root *format.AllocRoot, want uint64) (x, part
 
 var errFound = errors.New("found")
 
+// errExcepted says that all blocks that are left must stay.
+var errExcepted = errors.New("only excepted blocks are left")
+
+// pickOutside picks the largest extent that has blocks which are not excepted.
+func (p *picker) pickOutside(t *btree.Tx, root *format.AllocRoot, want uint64) (x, part extent, err error) {
+	p.cursor.Zone = format.ZoneFreeOrder
+	p.cursor.Third = 0 // the rest of the last extent is shorter, and may be in the same class
+	err = btree.Walk(t.Cache, &root.Root, &p.cursor, &format.KeyMax, func(it *btree.Item) (err error) {
+		if x, err = parseExtent(&it.Key); err != nil {
+			return corrupt(t.Cache, x.start, "%v", err)
+		}
+		for _, side := range x.without(p.except) {
+			if side.n > 0 {
+				p.cursor, part = it.Key, extent{side.start, min(side.n, want)}
+				return errFound
+			}
+		}
+		return nil
+	})
+	switch {
+	case errors.Is(err, errFound):
+		return x, part, nil
+	case err == nil:
+		err = errExcepted
+	}
+	return x, part, err
+}
+
+// without returns the parts of e before and after other. They may be empty.
+func (e extent) without(other extent) [2]extent {
+	if other.n == 0 {
+		return [2]extent{e}
+	}
+	before := min(max(other.start, e.start), e.end())
+	after := min(max(other.end(), e.start), e.end())
+	return [2]extent{{e.start, uint64(before - e.start)}, {after, uint64(e.end() - after)}}
+}
+
 // pickZone looks for the largest extent that touches a zone of the set.
 func (p *picker) pickZone(t *btree.Tx, root *format.AllocRoot, set *ZoneSet) (x, part extent, ok bool, err error) {
 	if set.Empty() {
@@ -196,15 +245,23 @@ func (p *picker) pickZone(t *btree.Tx, root *format.AllocRoot, set *ZoneSet) (x,
 	if p.cursor.Zone == 0 {
 		p.cursor = format.Key{Zone: format.ZoneFreeOrder}
 	}
+	if p.except.n > 0 {
+		p.cursor.Third = 0 // as in pickOutside
+	}
 	looked := 0
 	err = btree.Walk(t.Cache, &root.Root, &p.cursor, &format.KeyMax, func(it *btree.Item) error {
 		x, err := parseExtent(&it.Key)
 		if err != nil {
 			return corrupt(t.Cache, x.start, "%v", err)
 		}
-		if part, ok = clip(x, p.zones.Blocks, set); ok {
-			p.cursor = it.Key
-			return errFound
+		for _, side := range x.without(p.except) {
+			if side.n == 0 {
+				continue
+			}
+			if part, ok = clip(side, p.zones.Blocks, set); ok {
+				p.cursor = it.Key
+				return errFound
+			}
 		}
 		if looked++; looked == zoneScanMax {
 			return errFound

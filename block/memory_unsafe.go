@@ -26,6 +26,16 @@ func deviceSize(fd int) (int64, error) {
 	return int64(size), nil
 }
 
+// discardRange has a block device discard n bytes at off.
+func discardRange(fd int, off, n int64) error {
+	arg := [2]uint64{uint64(off), uint64(n)}
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.BLKDISCARD, uintptr(unsafe.Pointer(&arg)))
+	if errno != 0 {
+		return errno
+	}
+	return nil
+}
+
 // readOnlyDevice reports whether fd is a block device that takes no writes.
 // Opening such a device for writing can succeed.
 func readOnlyDevice(fd int) bool {

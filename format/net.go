@@ -75,6 +75,9 @@ const CmdFileLock NetCmd = 128
 // CmdPin is our own too. A mount sends it only to a server whose greeting has [NetGreetingPins].
 const CmdPin NetCmd = 129
 
+// CmdTrim is our own too. A mount sends it only to a server whose greeting has [NetGreetingTrim].
+const CmdTrim NetCmd = 130
+
 var cmdNames = [CmdNr]string{
 	"GREETING", "ALLOC_INODES", "GET_LOG_TREES", "COMMIT_LOG_TREES", "SYNC_LOG_TREES", "GET_ROOTS", "GET_LAST_SEQ",
 	"LOCK", "LOCK_RECOVER", "SRCH_GET_COMPACT", "SRCH_COMMIT_COMPACT", "GET_LOG_MERGE", "COMMIT_LOG_MERGE",
@@ -91,6 +94,9 @@ func (c NetCmd) String() string {
 	}
 	if c == CmdPin {
 		return "PIN"
+	}
+	if c == CmdTrim {
+		return "TRIM"
 	}
 	return "UNKNOWN"
 }
@@ -127,6 +133,7 @@ const (
 
 	NetGreetingFileLocks = 8  // the mount wants [CmdFileLock]; in the response: the server has it
 	NetGreetingPins      = 16 // the same for [CmdPin]
+	NetGreetingTrim      = 32 // the same for [CmdTrim]
 )
 
 // NetInoRange is the response to ALLOC_INODES. Nr 0 means that there are no more.

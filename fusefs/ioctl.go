@@ -66,6 +66,7 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	ioctl.MetaPath:                (*request).metaPath,
 	ioctl.InodeCall:               (*request).inodeCall,
 	ioctl.PinView:                 (*request).pinView,
+	fitrim:                        (*request).trim,
 }
 
 // Ioctl serves the archive interface. See doc/interfaces.md#ioctls.

@@ -162,7 +162,7 @@ func (m *Mount) startClient() {
 	m.client.Store(rpc.NewClient(m.forSnapshot(rpc.ClientOptions{
 		Fsid: m.super.Hdr.Fsid, FmtVers: m.super.FmtVers, Rid: m.rid, Quorum: m.o.QuorumSlot != NoSlot, Reopen: true,
 		Session: session, Dial: m.dial, KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), Log: m.log,
-		OnFileLocks: m.onFileLocks(), OnPins: m.checks.Pins.Greeted, Keys: m.keys,
+		OnFileLocks: m.onFileLocks(), OnPins: m.checks.Pins.Greeted, Keys: m.keys, Trim: true,
 		Handle: rpc.Handlers(
 			rpc.MountSyncLogTrees.Serve(m.handleSync),
 			rpc.MountInvalidate.Serve(m.handleInvalidate),

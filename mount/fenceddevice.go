@@ -17,6 +17,7 @@ type fencedDevice struct {
 	shut      atomic.Bool
 	progress  *block.Progress
 	flushes   *block.Progress // of flushes alone: writes may complete while they hang
+	discards  *block.Progress // of discards alone, for the same reason
 	failures  failures
 	aside     asideFlushes
 	pipelined atomic.Uint64 // operations that BeginOp has let through
@@ -34,7 +35,7 @@ type fencedDevice struct {
 
 func newFencedDevice(d block.Device) *fencedDevice {
 	return &fencedDevice{
-		Device: d, progress: block.NewProgress(d), flushes: block.NewProgress(d),
+		Device: d, progress: block.NewProgress(d), flushes: block.NewProgress(d), discards: block.NewProgress(d),
 		aside: asideFlushes{busy: make(chan struct{}, 1)},
 	}
 }
@@ -114,7 +115,7 @@ func (g *fencedDevice) flush() error {
 
 // Stalled implements [block.Staller].
 func (g *fencedDevice) Stalled() time.Duration {
-	return max(g.progress.Stalled(), g.flushes.Stalled(), g.failures.longest())
+	return max(g.progress.Stalled(), g.flushes.Stalled(), g.discards.Stalled(), g.failures.longest())
 }
 
 // Resize makes the present size of the device usable and returns it, in bytes. The server calls

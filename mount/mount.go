@@ -377,6 +377,7 @@ func (m *Mount) openVolume(ctx context.Context) error {
 		Data: m.dev.writeback, Super: m.super, Rid: m.rid, Tunables: &m.live.tunables, NoACL: !m.o.ACL,
 		Kernel: m.o.Kernel, ServerClients: m.runner.clients, IsMounted: m.listed,
 		Inherit: m.inheritVolume(engine), Log: m.log, AnnounceSize: m.announceSize, ReadOnly: m.IsSnapshot(),
+		Trim: m.trim,
 	})
 	if err != nil {
 		return fmt.Errorf("mount: read the root directory: %w", err)

@@ -84,6 +84,8 @@ type ClientOptions struct {
 	// OnPins, if set, makes the client ask for PIN. It is called for each connection, before any
 	// other message is exchanged, and learns whether the server has that command.
 	OnPins func(offered bool)
+	// Trim makes the client ask for TRIM. Those calls fail with EOPNOTSUPP if the server lacks it.
+	Trim bool
 	// Session, if set, is continued. The client connects after [Client.Resume].
 	Session *Session
 	// Keys, if set, decides whether a connection has TLS, and closes it when the key changes.

@@ -117,6 +117,9 @@ func (c *Client) greet(l *link) error {
 	if c.o.OnPins != nil {
 		g.Flags |= format.NetGreetingPins
 	}
+	if c.o.Trim {
+		g.Flags |= format.NetGreetingTrim
+	}
 	c.greeted = true
 	c.mu.Unlock()
 	h := c.s.greeting(true)
@@ -158,6 +161,7 @@ func (c *Client) setTerm(l *link, term, flags uint64) {
 	if c.o.OnPins != nil {
 		c.o.OnPins(flags&format.NetGreetingPins != 0)
 	}
+	c.s.offerTrim(flags&format.NetGreetingTrim != 0)
 	if !newServer {
 		return
 	}

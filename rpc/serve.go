@@ -186,6 +186,9 @@ func (s *Server) answerGreeting(l *link, r *format.NetHeader, g *format.NetGreet
 		if s.o.Handle[format.CmdPin] != nil {
 			answer.Flags |= g.Flags & format.NetGreetingPins
 		}
+		if s.o.Handle[format.CmdTrim] != nil {
+			answer.Flags |= g.Flags & format.NetGreetingTrim
+		}
 		data = format.Bytes(&answer)
 	}
 	_ = l.conn.SetWriteDeadline(time.Now().Add(s.o.GreetTimeout))

@@ -100,6 +100,7 @@ type session struct {
 	id      uint64     // +checklocks:mu; last one used
 	recvSeq uint64     // +checklocks:mu; greatest one received
 	acked   uint64     // +checklocks:mu; greatest own one that the peer received
+	noTrim  bool       // +checklocks:mu; the last server that greeted lacks TRIM
 
 	queue     msgList           // +checklocks:mu; to be sent, seqs ascending
 	requests  msgList           // +checklocks:mu; sent, without response, seqs ascending
@@ -184,6 +185,9 @@ func (s *session) request(cmd format.NetCmd, data []byte, done func([]byte, erro
 	defer s.send()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if cmd == format.CmdTrim && s.noTrim {
+		return nil, syscall.EOPNOTSUPP
+	}
 	m.hdr.ID = s.id + 1
 	if err := s.pushLocked(m); err != nil {
 		return nil, err

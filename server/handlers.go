@@ -37,6 +37,7 @@ func (s *Server) table() map[format.NetCmd]rpc.ServerHandler {
 		rpc.CmdFarewell.ServeAsync(s.handleFarewell),
 		{Cmd: format.CmdFileLock, Handler: s.handleFileLock},
 		{Cmd: format.CmdPin, Handler: s.handlePin},
+		{Cmd: format.CmdTrim, Handler: s.handleTrim},
 	}
 	t := make(map[format.NetCmd]rpc.ServerHandler)
 	for _, r := range routes {

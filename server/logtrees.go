@@ -58,6 +58,8 @@ type openTransReq struct {
 	more   bool // a part of the work is left
 	wait   quiesceWait
 	keep   uint64 // data blocks that the mount keeps when it donates; 0: not decided
+
+	withheld bool // a trim has kept data blocks from it
 }
 
 // open opens a transaction of a mount, or returns the one that is open
@@ -85,7 +87,7 @@ func (l *logTrees) open(ctx context.Context, rid format.Rid) (format.LogTrees, e
 		err = l.space.requestSpace(ctx, rid, true, func(bool) error { return op.run(ctx) })
 	}
 	if err == nil && op.lowOnData() {
-		err = l.space.requestSpace(ctx, rid, false, func(last bool) error { return op.refill(ctx, last) })
+		err = op.requestData(ctx)
 		if errors.Is(err, alloc.ErrNoSpace) {
 			err = nil // there is much to do without data blocks
 		}
@@ -105,6 +107,18 @@ func (op *openTransReq) run(ctx context.Context) error {
 		err = op.l.store.Update(ctx, op.proceed)
 	}
 	return err
+}
+
+// requestData gets data blocks from a trim that has withheld them, or from other mounts.
+func (op *openTransReq) requestData(ctx context.Context) error {
+	sp := op.l.space
+	defer sp.pauseTrim(ctx)()
+	if op.withheld {
+		if err := op.refill(ctx, true); !errors.Is(err, alloc.ErrNoSpace) {
+			return err
+		}
+	}
+	return sp.requestSpace(ctx, op.rid, false, func(last bool) error { return op.refill(ctx, last) })
 }
 
 // lowOnData reports whether other mounts should be asked for data blocks: not if one has just
@@ -210,6 +224,7 @@ func (op *openTransReq) fill(h *store.Hold, lt *format.LogTrees) error {
 	if err != nil {
 		return err
 	}
+	op.withheld = l.space.window != nil
 	op.more = !freedDone || !metaDone || !dataDone
 	return recordZones(h, lt)
 }

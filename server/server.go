@@ -53,6 +53,7 @@ type Server struct {
 	compact compactor
 	merge   merger
 	space   space
+	trim    trimmer
 	logs    logTrees
 	late    lateMounts
 	keys    keyChanger
@@ -141,7 +142,11 @@ func (s *Server) initParts() {
 	s.merge.freeing.init()
 	s.space = space{
 		store: s.store, ctx: s.ctx, timeout: s.o.ShareWait, leaving: s.members.leaving, askCommit: askCommit,
-		mounted: s.mounted,
+		mounted: s.mounted, served: make(chan struct{}, 1),
+	}
+	s.trim = trimmer{
+		store: s.store, space: &s.space, data: s.o.Data, rare: s.rare, turn: make(chan struct{}, 1),
+		silent: make(map[format.Rid]uint64),
 	}
 	s.logs = logTrees{
 		onChange: s.o.OnChange,

@@ -60,6 +60,9 @@ func (sp *space) lacking(rid format.Rid, meta bool) (n uint64, self bool) {
 func (sp *space) transactionOpened(rid format.Rid, seq uint64) {
 	sp.store.Lock()
 	defer sp.store.Unlock()
+	if seq == 0 {
+		sp.window.release(rid)
+	}
 	for _, r := range sp.requests {
 		if seq == 0 || seq > r.seq {
 			delete(r.pending, rid)

@@ -35,6 +35,10 @@ type space struct {
 
 	requests []*spaceRequest
 	resume   time.Time // when the next request may begin
+
+	window *trimWindow   // nil unless a TRIM request has one
+	needy  int           // mounts that lack data blocks, so that no window may be opened
+	served chan struct{} // of capacity 1: needy has shrunk
 }
 
 // reserved is how many metadata blocks must be free for all mounts to continue. The store
@@ -105,11 +109,15 @@ func (sp *space) metaLow(h *store.Hold, lt *format.LogTrees) (bool, error) {
 // what there is, and other mounts donate: keep is how many blocks the mount keeps then, 0 as
 // long as that is not decided.
 func (sp *space) fillData(h *store.Hold, lt *format.LogTrees, keep *uint64) (done bool, err error) {
+	if done, err := sp.window.takeBack(h, lt); err != nil || !done {
+		return false, err
+	}
 	free := &h.Super().DataAlloc
 	lack, self := sp.lacking(lt.Rid, false)
 	if lack > 0 && !self {
 		return donateData(h, lt, lack, keep)
 	}
+	restWithheld := false
 	if lt.DataAvail.TotalLen < dataLow && free.TotalLen > 0 {
 		zones, err := preferredZones(h, lt.Rid)
 		if err != nil {
@@ -119,14 +127,17 @@ func (sp *space) fillData(h *store.Hold, lt *format.LogTrees, keep *uint64) (don
 		if self {
 			part = (part + lack - 1) / lack
 		}
-		_, err = h.MoveData(&lt.DataAvail, free, alloc.MoveOptions{
-			Total: min(dataTarget-lt.DataAvail.TotalLen, part), Zones: zones,
+		have, withheld := lt.DataAvail.TotalLen, sp.window.withheld()
+		want := min(dataTarget-have, part)
+		moved, err := h.MoveData(&lt.DataAvail, free, alloc.MoveOptions{
+			Total: want, Zones: zones, ExceptStart: withheld.Start, ExceptEnd: withheld.End,
 		})
 		if err != nil {
 			return false, err
 		}
+		restWithheld = moved && lt.DataAvail.TotalLen < have+want
 	}
-	more := free.TotalLen > 0 && !self
+	more := free.TotalLen > 0 && !self && !restWithheld
 	setLow(&lt.DataAvail.Flags, lt.DataAvail.TotalLen < dataLow && !more)
 	return lt.DataAvail.TotalLen >= dataEnough || !more, nil
 }

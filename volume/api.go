@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/trim"
 	"scoutfs/internal/waits"
 	"scoutfs/lock"
 	"scoutfs/txn"
@@ -361,6 +362,9 @@ type Options struct {
 	// again, those may be left out that returned nothing for this group last time. Default: they
 	// are not told.
 	AnnounceSize func(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error)
+	// Trim has the free data blocks in a range discarded, and returns their bytes. nil: not
+	// supported.
+	Trim func(ctx context.Context, r trim.Range) (uint64, error)
 
 	Engine  *txn.Engine
 	Locks   *lock.Client

@@ -18,6 +18,7 @@ import (
 	"scoutfs/internal/coherence"
 	"scoutfs/internal/ratelog"
 	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/trim"
 	"scoutfs/internal/workgate"
 	"scoutfs/lock"
 	"scoutfs/txn"
@@ -29,6 +30,7 @@ type Volume struct {
 	engine  *txn.Engine
 	locks   *lock.Client
 	service Service
+	trim    func(context.Context, trim.Range) (uint64, error) // may be nil
 	cache   *block.Cache
 	weak    *txn.Weak
 	data    block.Device
@@ -79,6 +81,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	}
 	v := &Volume{
 		engine: o.Engine, locks: o.Locks, service: o.Service, cache: o.Cache, weak: txn.NewWeak(o.Cache), data: o.Data,
+		trim:  o.Trim,
 		super: o.Super, vers: o.Super.FmtVers, rid: o.Rid, tun: o.Tunables, acls: !o.NoACL,
 		clients: o.ServerClients, now: o.Now, log: o.Log, deleteWait: cmp.Or(o.DeleteWait, 3*time.Second),
 	}

@@ -72,6 +72,7 @@ var groups = []group{
 		"internal/slotaddr",
 		"internal/filelock",
 		"internal/pin",
+		"internal/trim",
 		"internal/sizenews",
 		"internal/clusterkey",
 		"internal/fenceblocks",

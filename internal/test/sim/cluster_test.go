@@ -102,6 +102,11 @@ var normal = simnet.Link{Delay: 100 * time.Microsecond, Jitter: time.Millisecond
 
 // newCluster makes a volume and its hosts. Those beyond members have no quorum slot.
 func newCluster(t *testing.T, seed uint64, members, clients int) *cluster {
+	return newClusterOf(t, seed, members, clients, 256<<30)
+}
+
+// newClusterOf is newCluster with a data device of so many bytes.
+func newClusterOf(t *testing.T, seed uint64, members, clients int, data int64) *cluster {
 	c := &cluster{t: t, seed: seed, dir: t.TempDir(), leave: make(chan struct{})}
 	c.files.entries = make(map[string]*entry)
 	c.net = simnet.New(simnet.Options{Seed: seed, Link: normal})
@@ -118,7 +123,8 @@ func newCluster(t *testing.T, seed uint64, members, clients int) *cluster {
 		c.hosts = append(c.hosts, h)
 	}
 	for i, name := range []string{"meta", "data"} {
-		c.disks[i] = &shared{Disk: simdisk.New(256<<30, simdisk.Options{Name: name}), locks: make(map[string]*opener)}
+		size := [2]int64{metaDisk: 256 << 30, dataDisk: data}[i]
+		c.disks[i] = &shared{Disk: simdisk.New(size, simdisk.Options{Name: name}), locks: make(map[string]*opener)}
 		if err := os.WriteFile(filepath.Join(c.dir, name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}

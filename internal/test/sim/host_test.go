@@ -20,8 +20,9 @@ type shared struct {
 	*simdisk.Disk
 	mu    sync.Mutex
 	locks map[string]*opener
-	ports map[*host]*simdisk.Port           // nil unless the disk has reservations
-	super func(o *opener, term format.Term) // called for each write of the super block, one at a time
+	ports map[*host]*simdisk.Port             // nil unless the disk has reservations
+	super func(o *opener, term format.Term)   // called for each write of the super block, one at a time
+	trim  func(o *opener, off, n int64) error // carries a discard out; nil: the disk cannot discard
 }
 
 // opener is a mount's way to a disk. Once it is killed nothing of it reaches the disk

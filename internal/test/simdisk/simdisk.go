@@ -65,6 +65,7 @@ type Options struct {
 type FaultOp struct {
 	Write  bool   // neither Write nor Flush is a read
 	Flush  bool   // Off and Len are 0
+	Trim   bool   // a discard, which is a Write too
 	Off    int64  // bytes
 	Len    int    // bytes
 	N      int64  // counts all operations of the disk, from 1

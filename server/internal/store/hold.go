@@ -173,7 +173,8 @@ func (h *Hold) MoveData(dst, src *format.AllocRoot, o alloc.MoveOptions) (done b
 			Reason: fmt.Sprintf("server: free data extents in trees of height %d and %d", src.Root.Height,
 				dst.Root.Height)}
 	}
-	if (o.Total == 0 || o.Total >= src.TotalLen) && src.Root.Height > dst.Root.Height {
+	all := (o.Total == 0 || o.Total >= src.TotalLen) && o.ExceptStart == o.ExceptEnd
+	if all && src.Root.Height > dst.Root.Height {
 		// All is to be in dst, so it may as well come out of the smaller tree.
 		src.Root, dst.Root = dst.Root, src.Root
 		src.TotalLen, dst.TotalLen = dst.TotalLen, src.TotalLen

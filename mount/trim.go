@@ -1,0 +1,54 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"context"
+	"errors"
+	"syscall"
+	"time"
+
+	"scoutfs/block"
+	"scoutfs/format"
+	"scoutfs/internal/trim"
+)
+
+var (
+	_ trim.Device = (*block.File)(nil)
+	_ trim.Device = (*fencedDevice)(nil)
+)
+
+// Trim implements [trim.Device] for the server, which checks its own lease. The mount's check would
+// wait for a replaced server to stop, and then let the discard pass. A discard that hangs makes the
+// device count as stalled, but one that fails does not.
+func (g *fencedDevice) Trim(off, n int64) error {
+	d, ok := g.Device.(trim.Device)
+	switch {
+	case g.shut.Load():
+		return block.ErrShut
+	case !ok:
+		return syscall.EOPNOTSUPP
+	}
+	g.discards.Begin(true)
+	err := d.Trim(off, n)
+	g.discards.End(true, nil)
+	g.keeper.NoteError(err)
+	return err
+}
+
+// trim is [volume.Options].Trim.
+func (m *Mount) trim(ctx context.Context, r trim.Range) (uint64, error) {
+	began := time.Now()
+	bytes, err := trim.Run(ctx, r, func(ctx context.Context, req []byte) ([]byte, error) {
+		resp, err := m.client.Load().Call(ctx, format.CmdTrim, req)
+		if errors.Is(err, syscall.EOPNOTSUPP) {
+			m.log.Warn("fstrim is refused because the leader's program cannot discard: upgrade the leader's mount; " +
+				"scoutfs quorum-status names it")
+		}
+		return resp, err
+	})
+	if err == nil {
+		m.log.Info("fstrim has discarded free space", "bytes", bytes, "took", time.Since(began).Round(time.Millisecond))
+	}
+	return bytes, err
+}
