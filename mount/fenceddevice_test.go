@@ -45,7 +45,7 @@ func TestFencedSubmitter(t *testing.T) {
 	expect("after the lease", true, false)
 
 	m.lease.renew(now)
-	leader := &leaderLease{now: m.lease.now, read: func() error { return nil }}
+	leader := &leaderLease{now: m.lease.now, turn: make(chan struct{}, 1), read: func() error { return nil }}
 	m.runner.lease.Store(leader)
 	m.runner.srv, m.runner.check = new(server.Server), leader.check
 	expect("a leader that has not read the quorum blocks", true, false)

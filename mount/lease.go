@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/synctestlock"
 	"scoutfs/internal/timescale"
 )
 
@@ -124,8 +123,8 @@ type leaderLease struct {
 	now  func() time.Duration
 	read func() error // reads the quorum blocks; returns an error if the server may not write
 
-	mu    synctestlock.Mutex // held while read runs
-	until atomic.Int64       // of now
+	turn  chan struct{} // of capacity 1; full while read runs, which may sleep, so fake time needs a channel
+	until atomic.Int64  // of now
 }
 
 // check returns nil if the leader may write.
@@ -133,8 +132,8 @@ func (l *leaderLease) check() error {
 	if int64(l.now()) < l.until.Load() {
 		return nil
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.turn <- struct{}{}
+	defer func() { <-l.turn }()
 	at := l.now()
 	if int64(at) < l.until.Load() {
 		return nil

@@ -195,7 +195,7 @@ func (s *serverRunner) recordOpeningDamage(err error) {
 
 func (s *serverRunner) start(ctx context.Context, term format.Term, stamps *stamp.Writer) (*server.Server, error) {
 	m := s.m
-	lease := &leaderLease{now: m.lease.now, read: func() error {
+	lease := &leaderLease{now: m.lease.now, turn: make(chan struct{}, 1), read: func() error {
 		return quorum.MayWrite(ctx, m.dev.meta, &m.super, quorum.Leader{Slot: m.o.QuorumSlot, Term: term, Rid: m.rid})
 	}}
 	s.lease.Store(lease)
