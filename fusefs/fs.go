@@ -361,7 +361,7 @@ func (f *FS) killsPriv(c *volume.Caller, in *fuse.SetAttrIn) bool {
 // StatFs is statfs.
 func (f *FS) StatFs(cancel <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
 	c := f.caller(in, cancel)
-	s, err := f.vol.Statfs(&c)
+	s, err := f.vol.StatfsOf(&c, Ino(in.NodeId))
 	if err != nil {
 		return f.errno(err)
 	}

@@ -68,8 +68,10 @@ func (r *request) inodeOp(a *ioctl.InodeArgs) (int, error) {
 		return r.readPath(a)
 	case ioctl.OpBatch:
 		return 0, r.batch(a)
+	case ioctl.OpProjectUsage:
+		return 0, r.projectUsage(a)
 	case ioctl.OpSetHidden, ioctl.OpRemoveHidden, ioctl.OpStage, ioctl.OpStageFrom, ioctl.OpStageHole, ioctl.OpRelease,
-		ioctl.OpRecreate:
+		ioctl.OpRecreate, ioctl.OpCountProject:
 		return r.changeInode(a)
 	}
 	return 0, syscall.EINVAL
@@ -190,6 +192,8 @@ func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
 		})
 	case ioctl.OpRecreate:
 		return 0, r.recreate(a)
+	case ioctl.OpCountProject:
+		return r.countProject(a)
 	case ioctl.OpRelease:
 		return 0, r.releaseClosed(a)
 	case ioctl.OpStageHole:

@@ -162,7 +162,7 @@ func (s *Server) checkFile(a *attached, r *Request) error {
 	if err != nil {
 		return err
 	}
-	fs, err := s.Volume.Statfs(&volume.Caller{})
+	fs, err := s.Volume.StatfsOf(&volume.Caller{}, r.Ino)
 	if err != nil {
 		return err
 	}

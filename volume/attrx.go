@@ -31,6 +31,11 @@ func (v *Volume) SetAttrX(c *Caller, ino format.Ino, a *format.IocAttrX) error {
 	if err != nil {
 		return err
 	}
+	if a.Mask&format.IocAttrProjectID != 0 {
+		if err := o.prepareSetProject(a.ProjectID); err != nil {
+			return err
+		}
+	}
 	if err := o.changeTruncated(txn.Allocating, func() error { return o.setAttrX(s, a) }); err != nil {
 		return err
 	}
@@ -90,7 +95,9 @@ func (o *op) setAttrX(s *inodeEdit, a *format.IocAttrX) error {
 		in.Crtime = format.Timespec{Sec: a.CrtimeSec, Nsec: a.CrtimeNsec}
 	}
 	if has(format.IocAttrProjectID) {
-		in.Proj = a.ProjectID
+		if err := o.setProject(s, a.ProjectID); err != nil {
+			return err
+		}
 	}
 	if has(format.IocAttrBits) {
 		in.Flags &^= format.InodeRetention
@@ -116,8 +123,7 @@ func (o *op) createOffline(s *inodeEdit, size uint64) error {
 	if err := o.store(w, o.tx, s.lk, s.ino); err != nil {
 		return err
 	}
-	o.addBlocks(s, w)
-	return nil
+	return o.addBlocks(s, w)
 }
 
 // InjectTotal adds to a total without an xattr, for tests and to repair sums. EPERM without

@@ -191,6 +191,9 @@ func (o *op) initInode(dir, s *inodeEdit, n *newInode, now format.Timespec) (new
 			s.in.Mode |= modeSGID
 		}
 	}
+	if err := o.inheritUsage(dir, s); err != nil {
+		return newACLs{}, err
+	}
 	return o.inheritACLs(dir, s)
 }
 

@@ -22,6 +22,12 @@ func (o *op) exchangeIn(r *renaming) error {
 	if (r.src.in.Flags|r.dst.in.Flags)&format.InodeRetention != 0 {
 		return syscall.EPERM
 	}
+	if err := o.crossBorder(r.src, r.from, r.to); err != nil {
+		return err
+	}
+	if err := o.crossBorder(r.dst, r.to, r.from); err != nil {
+		return err
+	}
 	if err := o.replaceEntry(r.from, r.src, r.dst, src, r.oname); err != nil {
 		return err
 	}

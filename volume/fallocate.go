@@ -151,6 +151,10 @@ func (o *op) fallocateStep(s *inodeEdit, f *fallocating) (zeroed bool, err error
 	if err := o.load(w, o.v.engine, s.lk, s.ino, f.b, end, extentsPerStep+2); err != nil {
 		return false, err
 	}
+	project, err := o.limitedProject(s)
+	if err != nil {
+		return false, err
+	}
 	first, last := f.whole(s.in.Size)
 	b := f.b
 	for n := 0; n < extentsPerStep && b < min(end, w.to); n++ {
@@ -170,7 +174,7 @@ func (o *op) fallocateStep(s *inodeEdit, f *fallocating) (zeroed bool, err error
 			b = to
 			continue
 		}
-		blkno, got, err := o.allocData(min(to-b, maxFallocate))
+		blkno, got, err := o.allocFor(project, min(to-b, maxFallocate))
 		if err != nil {
 			if b == f.b || !isSpace(err) {
 				return false, err
@@ -186,7 +190,9 @@ func (o *op) fallocateStep(s *inodeEdit, f *fallocating) (zeroed bool, err error
 	if err := o.store(w, o.tx, s.lk, s.ino); err != nil {
 		return false, err
 	}
-	o.addBlocks(s, w)
+	if err := o.addBlocks(s, w); err != nil {
+		return false, err
+	}
 	if f.zero && b == end {
 		if zeroed, err = o.zeroEdges(s, f); err != nil {
 			return false, err

@@ -124,9 +124,9 @@ func (o *op) indexed(key *format.Key) *lock.Lock {
 	return lk
 }
 
-// addBlocks adds to the block counts of s what w changes.
+// addBlocks adds to the block counts of s, and to the usage of its project, what w changes.
 // A count below zero is corrupt: it is reported and becomes zero.
-func (o *op) addBlocks(s *inodeEdit, w *window) {
+func (o *op) addBlocks(s *inodeEdit, w *window) error {
 	in := &s.in
 	online, offline := w.counts()
 	on, off := in.OnlineBlocks+online, in.OfflineBlocks+offline
@@ -139,6 +139,7 @@ func (o *op) addBlocks(s *inodeEdit, w *window) {
 		on, off = uint64(max(0, int64(on))), uint64(max(0, int64(off)))
 	}
 	in.OnlineBlocks, in.OfflineBlocks = on, off
+	return o.chargeBlocks(s, w)
 }
 
 // attr is what s became.

@@ -70,6 +70,9 @@ func (o *op) linkIn(dir, s *inodeEdit, name string, orphans *lock.Lock) error {
 	if s.in.Nlink >= format.MaxLinks {
 		return syscall.EMLINK
 	}
+	if err := o.crossBorder(s, nil, dir); err != nil {
+		return err
+	}
 	if s.in.Nlink == 0 {
 		if orphans == nil || !o.v.refs.Nameless(s.ino) {
 			return syscall.ENOENT

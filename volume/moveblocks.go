@@ -182,6 +182,11 @@ func (o *op) moveExtent(m *moving, p Extent) error {
 	case m.Stage && there.Flags&format.ExtentOffline == 0:
 		return syscall.EINVAL
 	}
+	if !there.mapped() {
+		if err := o.reserveMove(m, p); err != nil {
+			return err
+		}
+	}
 	if to := &m.to.in; end > to.Size {
 		if err := o.zeroTail(m.to, to.Size); err != nil {
 			return err
@@ -199,8 +204,7 @@ func (o *op) moveExtent(m *moving, p Extent) error {
 	if err := o.store(w, o.tx, m.to.lk, m.To); err != nil {
 		return err
 	}
-	o.addBlocks(m.to, w)
-	return nil
+	return o.addBlocks(m.to, w)
 }
 
 // storeMove writes the extents of From and both inodes.
@@ -208,7 +212,9 @@ func (o *op) storeMove(m *moving) error {
 	if err := o.store(&m.win, o.tx, m.from.lk, m.From); err != nil {
 		return err
 	}
-	o.addBlocks(m.from, &m.win)
+	if err := o.addBlocks(m.from, &m.win); err != nil {
+		return err
+	}
 	o.v.versions.borrow(m.to, o.tx.Seq())
 	now := o.v.timestamp()
 	for _, s := range []*inodeEdit{m.from, m.to} {
@@ -319,6 +325,8 @@ func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint
 	if err := o.store(w, o.tx, s.lk, s.ino); err != nil {
 		return 0, err
 	}
-	o.addBlocks(s, w)
+	if err := o.addBlocks(s, w); err != nil {
+		return 0, err
+	}
 	return next, o.writeInode(s)
 }

@@ -78,6 +78,11 @@ type op struct {
 
 	noData bool // the last allocation of this attempt has found no data blocks
 
+	rules    *quotaSet  // nil until the operation has needed them
+	totals   *lock.Lock // held during a change that may alter the usage of a project
+	recounts bool       // the operation may begin to count an inode for a project
+	charges  []charge   // of the running change
+
 	locks   [maxLocks]held
 	nlocks  int
 	nindex  int // locks from here on are those of index groups
@@ -133,6 +138,7 @@ func (o *op) unlock() {
 	o.call.Unlocking()
 	o.releaseFrom(0)
 	o.nindex, o.ninodes, o.dirty = 0, 0, 0
+	o.rules, o.recounts = nil, false
 }
 
 // releaseFrom releases the cluster locks from number n on.
@@ -421,8 +427,11 @@ func (o *op) change(kind txn.Kind, fn func() error) error {
 
 // changeOnce is change, but returns an exposedError of fn.
 func (o *op) changeOnce(kind txn.Kind, fn func() error) error {
-	for {
+	for hasWaited := false; ; {
 		again, err := o.tryChange(kind, fn)
+		if err != nil {
+			again, err = o.makeRoom(err, &hasWaited)
+		}
 		if !again {
 			return err
 		}
@@ -439,8 +448,11 @@ func (o *op) tryChange(kind txn.Kind, fn func() error) (again bool, err error) {
 	n := o.nlocks
 	defer func() {
 		o.releaseFrom(n)
-		o.nindex = 0
+		o.nindex, o.totals = 0, nil
 	}()
+	if err := o.lockProjects(); err != nil {
+		return false, err
+	}
 	if err := o.lockIndexes(o.v.engine.Seq()); err != nil {
 		return false, err
 	}
@@ -465,17 +477,18 @@ func (o *op) changeItems(kind txn.Kind, fn func() error) error {
 }
 
 // inHold runs fn with the mutexes held and the inodes read, and keeps or
-// undoes what it did. again says that with indexed the index locks do not suffice.
+// undoes what it did. again says that with indexed the locks do not suffice.
 func (o *op) inHold(indexed bool, fn func() error) (again bool, err error) {
 	o.tx = &o.hold
 	o.lockStripes()
 	defer o.unlockStripes()
 	if err = o.readInodes(); err == nil {
-		if again = indexed && !o.covered(); !again {
+		if again = indexed && (!o.covered() || o.totals == nil && o.mayCharge()); !again {
 			err = fn()
 		}
 	}
 	o.tx = nil
+	o.settle(!again && err == nil)
 	if again || err != nil {
 		o.hold.Undo()
 		return again, err

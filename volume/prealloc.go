@@ -8,6 +8,9 @@ import "scoutfs/format"
 type policy struct {
 	blocks  uint64 // P, at least 1
 	regions bool   // data_prealloc_contig_only is 0
+
+	project  uint64 // whose limit applies to the file, or 0
+	isExempt bool   // the write may exceed that limit
 }
 
 // request is what to ask of the allocator for a block: the run of logical

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/projectquota"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -25,6 +26,8 @@ const maxQuotaAnswers = 10000
 type quotaSet struct {
 	rules []format.QuotaRule // the greatest first
 	known bool               // they were read
+
+	projects map[uint64]projectquota.Limits // their rules apply beside the others
 
 	mu      sync.Mutex
 	answers map[quotaUse]quotaAnswer // +checklocks:mu
@@ -63,7 +66,7 @@ func (o *op) quotaRules() (*quotaSet, error) {
 			return nil, err
 		}
 	}
-	if len(set.rules) == 0 {
+	if o.rules = set; len(set.rules) == 0 {
 		return nil, nil
 	}
 	return set, nil
@@ -87,6 +90,7 @@ func (o *op) loadQuota(lk *lock.Lock) (*quotaSet, error) {
 	if err != nil {
 		return nil, err
 	}
+	set.projects, set.rules = projectquota.Split(set.rules)
 	slices.SortFunc(set.rules, func(a, b format.QuotaRule) int { return b.Compare(&a) })
 	o.v.quota.CompareAndSwap(reading, set)
 	return set, nil

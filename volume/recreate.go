@@ -17,8 +17,8 @@ import (
 const maxRecreatedItems = 64
 
 // Recreate makes a regular file or a directory as it was, in one step: after a crash it is whole or
-// missing. It inherits nothing from dir, and gets no reference. The kernel need not know of the
-// call.
+// missing. It inherits only a project with limits from dir, and gets no reference. The kernel need
+// not know of the call.
 //
 // Of in, these count: mode, owner, group, project, atime, mtime and crtime, and for a file size and
 // data version. All data is offline unless in.OfflineBlocks is 0. xattrs gets the inode's data_seq,
@@ -80,6 +80,7 @@ func (v *Volume) recreate(c *Caller, parent format.Ino, name string, in *format.
 	if err := o.mayCreate(dir); err != nil {
 		return 0, err
 	}
+	o.recounts = isDir(in) && o.rules != nil && o.rules.hasProject(in.Proj)
 	return ino, o.change(txn.Allocating, func() error { return o.recreateIn(dir, s, name, in, xattrs(o.tx.Seq())) })
 }
 
@@ -109,6 +110,9 @@ func (o *op) recreateIn(dir, s *inodeEdit, name string, in *format.Inode, xattrs
 		}
 	}
 	if err := o.storePlainXattrs(s, xattrs); err != nil {
+		return err
+	}
+	if err := o.countRecreated(dir, s); err != nil {
 		return err
 	}
 	if err := o.writeInode(s); err != nil {

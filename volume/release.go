@@ -131,7 +131,9 @@ func (o *op) releaseStep(s *inodeEdit, r *releasing) error {
 		if err := o.store(w, o.tx, s.lk, s.ino); err != nil {
 			return err
 		}
-		o.addBlocks(s, w)
+		if err := o.addBlocks(s, w); err != nil {
+			return err
+		}
 		if err := o.writeInode(s); err != nil {
 			return err
 		}

@@ -203,6 +203,9 @@ func (o *op) renameIn(r *renaming) error {
 	if r.src.in.Flags&format.InodeRetention != 0 {
 		return syscall.EPERM
 	}
+	if err := o.crossBorder(r.src, r.from, r.to); err != nil {
+		return err
+	}
 	if r.dst != nil {
 		if err := o.removeEntry(r.to, r.dst, dst); err != nil {
 			return err

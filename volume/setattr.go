@@ -401,6 +401,5 @@ func (o *op) removeExtents(s *inodeEdit, from, to uint64) (next uint64, err erro
 	if err := o.store(w, o.tx, s.lk, s.ino); err != nil {
 		return 0, err
 	}
-	o.addBlocks(s, w)
-	return next, nil
+	return next, o.addBlocks(s, w)
 }

@@ -121,6 +121,7 @@ func (o *op) stageStep(s *inodeEdit, st *staging) error {
 	}
 	end := st.off + uint64(len(st.data))
 	p := piece{pos: st.off, end: end, first: st.off >> format.SmallShift, last: (end - 1) >> format.SmallShift}
+	p.isStage = true
 	if err := o.mapBlocks(s, &p); err != nil {
 		return err
 	}
@@ -135,7 +136,9 @@ func (o *op) stageStep(s *inodeEdit, st *staging) error {
 		return err
 	}
 	offline := in.OfflineBlocks
-	o.addBlocks(s, &o.win)
+	if err := o.addBlocks(s, &o.win); err != nil {
+		return err
+	}
 	in.Version++
 	if err := o.writeInode(s); err != nil {
 		return err

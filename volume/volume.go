@@ -52,6 +52,7 @@ type Volume struct {
 	// taken last, by tasks that change an inode with its stripe locked for reading
 	edits   [64]synctestlock.Mutex
 	quota   atomic.Pointer[quotaSet]
+	ledger  ledger
 	inos    [2]inoPool // directories, others
 	lanes   lanes
 	waits   waiters

@@ -192,7 +192,9 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 	if err := o.store(&o.win, o.tx, s.lk, s.ino); err != nil {
 		return err
 	}
-	o.addBlocks(s, &o.win)
+	if err := o.addBlocks(s, &o.win); err != nil {
+		return err
+	}
 	in, now := &s.in, o.v.timestamp()
 	in.Size = max(in.Size, p.end)
 	in.Mtime, in.Ctime = now, now
@@ -216,6 +218,7 @@ type piece struct {
 	firstFresh, lastFresh bool   // the block had no data before
 	direct                bool   // it bypasses the write-back cache
 	relocated             uint64 // blocks
+	isStage               bool
 }
 
 // mapBlocks gives all blocks of p a place on the device, in o.win. If space runs
@@ -234,6 +237,10 @@ func (o *op) mapBlocks(s *inodeEdit, p *piece) error {
 	if w.to <= p.last { // too many extents for one step
 		p.cut(w.to)
 	}
+	if pol.project, err = o.limitedProject(s); err != nil {
+		return err
+	}
+	pol.isExempt = pol.project != 0 && o.isRecall(p.isStage)
 	online := s.in.OnlineBlocks
 	for b := p.first; b <= p.last; {
 		n, fresh, err := o.mapRun(w, pol, b, p.last, online)
@@ -295,7 +302,14 @@ func (o *op) mapRun(w *window, pol policy, b, last, online uint64) (n uint64, fr
 		return n, true, w.set(x)
 	}
 	r := pol.plan(w, b, online)
-	blkno, got, err := o.allocData(r.want)
+	if pol.project != 0 { // blocks that no application has asked for must not use up a limit
+		r.start, r.want = b, n
+	}
+	project := pol.project
+	if pol.isExempt {
+		project = 0
+	}
+	blkno, got, err := o.allocFor(project, r.want)
 	if err != nil {
 		return 0, false, err
 	}

@@ -33,12 +33,7 @@ other commands need root.
 If a file or an object fails, a command does the rest of its work and then exits with 1.`,
 		Example: `  scoutfs archive init --to /mnt/nas/archive --to s3://bucket/archive /mnt/archive
   scoutfs archive run /mnt/archive`,
-		RunE: func(c *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return &unknownCommandError{args[0]}
-			}
-			return c.Help()
-		},
+		RunE: listCommands,
 	}
 	for _, sub := range []*cobra.Command{
 		newArchiveInit(), newArchiveRun(), newArchiveStatus(), newArchiveLs(), newArchiveCheck(),

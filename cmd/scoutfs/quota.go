@@ -33,7 +33,7 @@ const ruleHelp = `A rule compares a total of the volume (see read-xattr-totals) 
 
 Applications maintain the totals by setting scoutfs.totl attributes on files. A change of
 these attributes takes effect after 15 seconds at the latest. The rules also apply to
-root.`
+root. quota-add and quota-restore warn of a rule whose totals no file has so far.`
 
 func newQuotaAddCommand() *cobra.Command {
 	return changeQuotaCommand("quota-add", "add a quota rule", (*target).addRule, `Add a quota rule.
@@ -62,7 +62,10 @@ func changeQuotaCommand(name, short string, change ruleChange, long, example str
 		if err != nil {
 			return err
 		}
-		return change(t, r)
+		if err = change(t, r); err == nil && name == "quota-add" {
+			t.warnUnkept(c, r)
+		}
+		return err
 	})
 	c.Example = example
 	c.Flags().StringP("rule", "r", "", "the `RULE`")
@@ -129,7 +132,15 @@ func restoreRules(c *cobra.Command, t *target, out *bufio.Writer) error {
 		return err
 	}
 	quotarule.Sort(rules)
-	return t.changeRules((*target).addRule, "add", rules, out)
+	if err = t.changeRules((*target).addRule, "add", rules, out); err == nil {
+		t.warnUnkept(c, rules...)
+	}
+	return err
+}
+
+func (t *target) warnUnkept(c *cobra.Command, rules ...format.QuotaRule) {
+	_ = syscall.Fsync(t.Fd) // totals show only what is committed; a failure costs a wrong warning
+	quotarule.WarnUnkept(c.ErrOrStderr(), rules, t.XattrTotals())
 }
 
 // quotaCommand makes a command with the option for the mount and, if it takes one, the option for

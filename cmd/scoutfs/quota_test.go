@@ -15,6 +15,18 @@ import (
 // fakeRules serves quota rules from a list, three at a time.
 func fakeRules(t *testing.T, rules *[]format.QuotaRule) string {
 	return fake(t, func(nr format.IoctlNr, arg []byte) (int, error) {
+		if nr == format.IocReadXattrTotals {
+			a, _ := format.Load[format.IocReadXattrTotalsArgs](arg)
+			if a.PosName != [3]uint64{} {
+				return 0, nil
+			}
+			kept := [][3]uint64{{0, 0, 0}, {7, 1000, 0}, {13, 15, 4}}
+			for i, name := range kept {
+				t := format.Bytes(&format.IocXattrTotal{Name: name, Count: 1})
+				copy(memory(a.TotalsPtr+uint64(len(t)*i), len(t)), t)
+			}
+			return len(kept), nil
+		}
 		if nr == format.IocGetQuotaRules {
 			a, _ := format.Load[format.IocGetQuotaRulesArgs](arg)
 			list := (*rules)[a.Iterator[0]:]
@@ -61,6 +73,23 @@ func stdin(t *testing.T, text string) {
 		os.Stdin = real
 		f.Close()
 	})
+}
+
+// TestQuotaAddWarns: a rule whose totals do not exist is added, with a warning.
+func TestQuotaAddWarns(t *testing.T) {
+	var rules []format.QuotaRule
+	dir := fakeRules(t, &rules)
+	scoutfs("quota-add", "-p", dir, "-r", "1 7,L,- 1001,U,S 0,L,- D 1 -").check(t, 0, "", "")
+	scoutfs("quota-add", "-p", dir, "-r", "1 7,L,- 0,U,- 1,L,- D 1 -").check(t, 0, "",
+		"warning: nothing keeps the total 7.UID.1 so far, so the rule '1 7,L,- 0,U,- 1,L,- D 1 -' has no effect: "+
+			"set scoutfs.totl xattrs on files, or limit a directory with `scoutfs project set`\n")
+	stdin(t, "1 7701,L,- 2,L,- 0,U,- D 1 -\n")
+	scoutfs("quota-restore", "-p", dir).check(t, 0, "",
+		"warning: nothing keeps the total 7701.2.UID so far, so the rule '1 7701,L,- 2,L,- 0,U,- D 1 -' has no "+
+			"effect: set `by` in the section [quota] of the archive's policy, and run an agent\n")
+	if len(rules) != 3 {
+		t.Errorf("rules: %+v", rules)
+	}
 }
 
 // TestQuotaCommands adds rules, lists, saves, wipes and restores them.

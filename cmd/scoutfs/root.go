@@ -47,6 +47,7 @@ var commands = []struct {
 	{groupCore, newUpgradeCommand},
 	{groupCore, newBlockCommand},
 	{groupCore, newDfCommand},
+	{groupCore, newProjectCommand},
 	{groupCore, newQuotaAddCommand},
 	{groupCore, newQuotaDelCommand},
 	{groupCore, newQuotaListCommand},
@@ -128,6 +129,14 @@ func newRootCommand() *cobra.Command {
 		help(c, args)
 	})
 	return root
+}
+
+// listCommands runs a command that only has subcommands.
+func listCommands(c *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return &unknownCommandError{args[0]}
+	}
+	return c.Help()
 }
 
 // prepare adds the common behaviour to a subcommand: --help and --usage, abbreviated long

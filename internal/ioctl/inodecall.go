@@ -39,6 +39,15 @@ const (
 	OpGetXattr
 	OpRecreate
 	OpPath
+	OpProjectUsage
+	OpCountProject
+)
+
+// The results of [OpProjectUsage] and [OpCountProject] start with two words. One call of the latter
+// looks at no more than MaxProjectEntries entries.
+const (
+	ProjectHeadSize   = 16
+	MaxProjectEntries = 256
 )
 
 // Limits of [OpAwaitWaiters], and of the calls of an [OpBatch].

@@ -36,6 +36,9 @@ const (
 	// ordinary xattr, so that dumps and restores keep it.
 	rejectedMark = "scoutfs.hide.archive.rejected."
 
+	// projectMark + PROJECT is kept by the volume, on each inode of a project with limits.
+	projectMark = "scoutfs.hide.srch.totl.project.7703.1."
+
 	// PlaceMark on a directory says where the directory was when its entries were last queued.
 	PlaceMark = "scoutfs.hide.archive.place"
 
@@ -121,7 +124,7 @@ func (f *File) takeMark(name, value string) bool {
 		f.Recalled = time.Unix(seconds, 0)
 	case name == PlaceMark:
 		f.Place = value
-	case name == RemadeMark:
+	case name == RemadeMark, strings.HasPrefix(name, projectMark):
 	case strings.HasPrefix(name, stateMark), strings.HasPrefix(name, usageMark):
 		f.totals = append(f.totals, total{name, value})
 	default:

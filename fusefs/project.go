@@ -1,0 +1,41 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fusefs
+
+import (
+	"encoding/binary"
+	"syscall"
+
+	"scoutfs/internal/ioctl"
+)
+
+// projectUsage stores the bytes and the inodes of the project a.Version.
+func (r *request) projectUsage(a *ioctl.InodeArgs) error {
+	if a.Length < ioctl.ProjectHeadSize {
+		return syscall.EINVAL
+	}
+	bytes, inodes, err := r.f.vol.ProjectUsage(&r.caller, a.Version)
+	if err != nil {
+		return err
+	}
+	le := binary.LittleEndian
+	return r.mem.write(a.Ptr, le.AppendUint64(le.AppendUint64(nil, bytes), inodes))
+}
+
+// countProject counts as many entries of a directory as the buffer has room for inode numbers.
+func (r *request) countProject(a *ioctl.InodeArgs) (int, error) {
+	if a.Length < ioctl.ProjectHeadSize+8 {
+		return 0, syscall.EINVAL
+	}
+	room := int(min((a.Length-ioctl.ProjectHeadSize)/8, ioctl.MaxProjectEntries))
+	dirs, next, changed, err := r.f.vol.CountProject(&r.caller, a.Ino, a.Version, a.Offset, room)
+	if err != nil {
+		return 0, err
+	}
+	le := binary.LittleEndian
+	b := le.AppendUint64(le.AppendUint64(nil, next), uint64(changed))
+	for _, ino := range dirs {
+		b = le.AppendUint64(b, uint64(ino))
+	}
+	return len(dirs), r.mem.write(a.Ptr, b)
+}

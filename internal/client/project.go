@@ -1,0 +1,43 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"encoding/binary"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+	"scoutfs/internal/ioctl"
+)
+
+// ProjectUsage returns what counts for a project. ENOTTY if the daemon does not count projects.
+func (m *Mount) ProjectUsage(id uint64) (bytes, inodes uint64, err error) {
+	buf := make([]byte, ioctl.ProjectHeadSize)
+	if _, err = m.inodeCall(&ioctl.InodeArgs{Op: ioctl.OpProjectUsage, Version: id}, buf); err == unix.EINVAL {
+		err = unix.ENOTTY
+	}
+	return binary.LittleEndian.Uint64(buf), binary.LittleEndian.Uint64(buf[8:]), err
+}
+
+// CountProject makes some entries of dir count for a project, from position pos on. It returns the
+// directories among them, the next position or 0 at the end, and how many inodes it has changed.
+func (m *Mount) CountProject(dir format.Ino, id, pos uint64) (dirs []format.Ino, next uint64, changed int, _ error) {
+	buf := make([]byte, ioctl.ProjectHeadSize+8*ioctl.MaxProjectEntries)
+	n, err := m.inodeCall(&ioctl.InodeArgs{Op: ioctl.OpCountProject, Ino: dir, Version: id, Offset: pos}, buf)
+	if err != nil {
+		return nil, 0, 0, err
+	}
+	le := binary.LittleEndian
+	for i := range n {
+		dirs = append(dirs, format.Ino(le.Uint64(buf[ioctl.ProjectHeadSize+8*i:])))
+	}
+	return dirs, le.Uint64(buf), int(le.Uint64(buf[8:])), nil
+}
+
+// CountInode makes one inode count for a project, or for none if id is 0.
+func (m *Mount) CountInode(ino format.Ino, id uint64) error {
+	_, err := m.inodeCall(&ioctl.InodeArgs{Op: ioctl.OpCountProject, Ino: ino, Version: id},
+		make([]byte, ioctl.ProjectHeadSize+8))
+	return err
+}

@@ -1,0 +1,66 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// TestProjectLimit limits a tree on one mount, and fills it on another through the kernel.
+func TestProjectLimit(t *testing.T) {
+	nodes := newCluster(t, 2)
+	a, b := nodes[0], nodes[1]
+	dir := filepath.Join(a.mnt, "p")
+	a.sh("mkdir -p p/old outside; head -c 8192 /dev/zero | tee p/old/f >outside/f; ln -s f p/old/link")
+	out := a.must("project", "set", dir, "--limit", "1M")
+	if !strings.HasSuffix(out, "  8K    1M     4       none   counted  p\n") {
+		t.Errorf("set: %q", out)
+	}
+	df := func(want string) {
+		t.Helper()
+		if got := strings.Fields(b.sh("df -k --output=size,used,avail p | tail -1")); strings.Join(got, " ") != want {
+			t.Errorf("df: %q, want %q", got, want)
+		}
+	}
+	df("1024 8 1016")
+	b.sh("mv outside p/") // copies
+	df("1024 16 1008")
+	if out, err := b.trySh("head -c 2M /dev/zero >p/big"); err == nil ||
+		!strings.Contains(out+err.Error(), "Disk quota exceeded") {
+		t.Errorf("write beyond the limit: %q, %v", out, err)
+	}
+	b.sh("truncate -s 4096 p/mapped")
+	f, err := os.OpenFile(filepath.Join(b.mnt, "p/mapped"), os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page[0] = 1
+	if err := unix.Msync(page, unix.MS_SYNC); !errors.Is(err, unix.EDQUOT) && !errors.Is(err, unix.EIO) {
+		t.Errorf("msync in a full project: %v", err)
+	}
+	if err := unix.Munmap(page); err != nil {
+		t.Fatal(err)
+	}
+	f.Close()
+	df("1024 1024 0")
+	a.must("project", "set", dir, "--limit", "2M")
+	b.sh("head -c 4096 /dev/zero >>p/big")
+	df("2048 1028 1020")
+	a.must("project", "remove", dir)
+	b.sh("head -c 2M /dev/zero >>p/big")
+	if out := a.must("project", "list", "--json", a.mnt) + a.must("quota-list", "-p", a.mnt); out != "" {
+		t.Errorf("left: %q", out)
+	}
+}

@@ -1,0 +1,398 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"math"
+	"strconv"
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/internal/projectquota"
+	"scoutfs/lock"
+)
+
+// An inode counts for its project if it has the project's usage xattr. The xattr changes in the
+// same transaction as the extents, so the total is right after any crash.
+// See doc/semantics.md#project-limits.
+
+const (
+	// countedIDs is where the xattr ids of an inode continue when it is first counted. So the inode
+	// shows whether it can have a usage xattr, and no other inode pays for a lookup.
+	countedIDs = markedIDs / 2
+
+	// maxAdoptedExtents is how many extents a rename adds up, while commits wait for it.
+	maxAdoptedExtents = 4096
+)
+
+func mayBeCounted(in *format.Inode) bool { return in.Proj != 0 && in.NextXattrID >= countedIDs }
+
+func (set *quotaSet) hasProject(id uint64) bool {
+	_, ok := set.projects[id]
+	return ok
+}
+
+// mayCharge reports whether the next change may alter the usage of a project.
+func (o *op) mayCharge() bool {
+	for i := range o.inodes[:o.ninodes] {
+		if s := &o.inodes[i]; !s.fresh && mayBeCounted(&s.old) {
+			return true
+		}
+	}
+	return o.recounts
+}
+
+// loadRules sets o.rules. It does not keep their lock: pages must be written back while a change of
+// the rules waits for operations that in turn wait for these pages.
+func (o *op) loadRules() error {
+	if o.rules != nil {
+		return nil
+	}
+	if set := o.v.quota.Load(); set != nil && set.known {
+		o.rules = set
+		return nil
+	}
+	defer o.releaseFrom(o.nlocks)
+	_, err := o.quotaRules()
+	return err
+}
+
+// lockProjects gets the limits and the lock of the totals, if the next change may need them.
+func (o *op) lockProjects() (err error) {
+	if !o.mayCharge() {
+		return nil
+	}
+	if err := o.loadRules(); err != nil {
+		return err
+	}
+	o.totals, err = o.acquire(lock.Totl(), format.LockWriteOnly)
+	return err
+}
+
+// usageOf returns the bytes with which s counts for its project, if it does.
+func (o *op) usageOf(s *inodeEdit) (bytes int64, isCounted bool, err error) {
+	if !mayBeCounted(&s.in) {
+		return 0, false, nil
+	}
+	x, val, err := o.findXattr(s.lk, s.ino, projectquota.UsageXattr(s.in.Proj))
+	if err == errNoAttr {
+		return 0, false, nil
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	n, err := totlValue(val, x.valLen)
+	return int64(n), true, err
+}
+
+// storeUsage sets a usage xattr, or removes it if val is nil.
+func (o *op) storeUsage(s *inodeEdit, name string, val []byte) error {
+	if o.totals == nil { // the inode was counted after its deletion had begun
+		return syscall.EAGAIN
+	}
+	tags, err := parseTagged(name)
+	if err != nil {
+		return err
+	}
+	_, err = o.storeXattr(s, &xattrChange{name: name, val: val, tags: tags, totl: o.totals})
+	return err
+}
+
+// setUsage makes s count for its project. If it did not before, the caller stores the inode.
+func (o *op) setUsage(s *inodeEdit, bytes int64) error {
+	s.in.NextXattrID = max(s.in.NextXattrID, countedIDs)
+	return o.storeUsage(s, projectquota.UsageXattr(s.in.Proj), strconv.AppendInt(nil, bytes, 10))
+}
+
+// chargeBlocks adds to the usage of s what w changes.
+func (o *op) chargeBlocks(s *inodeEdit, w *window) error {
+	if !mayBeCounted(&s.in) {
+		return nil
+	}
+	added := mappedBytes(w.cur...) - mappedBytes(w.old...)
+	if added == 0 {
+		return nil
+	}
+	bytes, isCounted, err := o.usageOf(s)
+	if !isCounted || err != nil {
+		return err
+	}
+	return o.setUsage(s, max(bytes+added, 0)) // an older program may have added blocks
+}
+
+func mappedBytes(extents ...Extent) (n int64) {
+	for i := range extents {
+		if e := &extents[i]; e.mapped() {
+			n += int64(e.Blocks) << format.SmallShift
+		}
+	}
+	return n
+}
+
+// sumExtents returns the bytes of the data blocks of s. EXDEV if it has more than limit extents.
+func (o *op) sumExtents(s *inodeEdit, limit int) (bytes int64, err error) {
+	for b := uint64(0); isReg(&s.in); limit-- {
+		e, err := o.nextExtent(o.v.engine, s.lk, s.ino, b)
+		switch {
+		case notFound(err):
+			return bytes, nil
+		case err != nil:
+			return 0, err
+		case limit == 0:
+			return 0, syscall.EXDEV
+		}
+		bytes, b = bytes+mappedBytes(e), e.end()
+	}
+	return 0, nil
+}
+
+// limitedProject returns the project that s counts for, or 0 if there is none that has rules.
+func (o *op) limitedProject(s *inodeEdit) (uint64, error) {
+	if !mayBeCounted(&s.in) {
+		return 0, nil
+	}
+	if !o.rules.hasProject(s.in.Proj) {
+		return 0, nil
+	}
+	if _, isCounted, err := o.usageOf(s); !isCounted || err != nil {
+		return 0, err
+	}
+	return s.in.Proj, nil
+}
+
+// allocFor is allocData within the limit of a project, which is 0 if no limit applies.
+func (o *op) allocFor(project, want uint64) (format.Blkno, uint64, error) {
+	if project == 0 {
+		return o.allocData(want)
+	}
+	key := accountKey{project, projectBytes}
+	bytes, err := o.reserve(key, format.SmallSize, int64(want)<<format.SmallShift)
+	if err != nil {
+		return 0, 0, err
+	}
+	blkno, got, err := o.allocData(uint64(bytes) >> format.SmallShift)
+	o.unreserve(key, bytes-int64(got)<<format.SmallShift)
+	return blkno, got, err
+}
+
+// reserveAll sets aside room for bytes and inodes in a project, or fails with EDQUOT.
+func (o *op) reserveAll(project uint64, bytes, inodes int64) error {
+	if _, err := o.reserve(accountKey{project, projectInodes}, inodes, inodes); err != nil {
+		return err
+	}
+	_, err := o.reserve(accountKey{project, projectBytes}, bytes, bytes)
+	return err
+}
+
+// isRecall reports whether a stage may exceed a limit. Archive software must always be able to
+// bring a file back, but users can stage any data to their own files.
+func (o *op) isRecall(isStage bool) bool { return isStage && o.c.Has(CapSysAdmin) }
+
+// reserveMove sets aside room for blocks that move into a file.
+func (o *op) reserveMove(m *moving, p Extent) error {
+	to, err := o.limitedProject(m.to)
+	if to == 0 || err != nil || o.isRecall(m.Stage) {
+		return err
+	}
+	if from, err := o.limitedProject(m.from); from == to || err != nil {
+		return err
+	}
+	return o.reserveAll(to, mappedBytes(p), 0)
+}
+
+// inheritUsage counts the new inode s if its directory is counted.
+func (o *op) inheritUsage(dir, s *inodeEdit) error {
+	if _, isCounted, err := o.usageOf(dir); !isCounted || err != nil {
+		return err
+	}
+	s.in.Proj = dir.in.Proj
+	if err := o.reserveAll(s.in.Proj, 0, 1); err != nil {
+		return err
+	}
+	return o.setUsage(s, 0)
+}
+
+// countRecreated is inheritUsage for an inode from an archive, which may be the top of a project.
+func (o *op) countRecreated(dir, s *inodeEdit) error {
+	if o.recounts {
+		isTop, err := o.isProjectTop(s)
+		if err != nil {
+			return err
+		}
+		if isTop {
+			return o.setUsage(s, 0)
+		}
+	}
+	return o.inheritUsage(dir, s)
+}
+
+// leaveProject stops counting s, and gives it another project. The caller stores the inode.
+func (o *op) leaveProject(s *inodeEdit, id uint64) error {
+	_, isCounted, err := o.usageOf(s)
+	if isCounted && err == nil {
+		err = o.storeUsage(s, projectquota.UsageXattr(s.in.Proj), nil)
+	}
+	s.in.Proj = id
+	return err
+}
+
+// setProject gives s another project, and counts it if that project has rules. It ignores the
+// limit, since an administrator asks. The caller stores the inode.
+func (o *op) setProject(s *inodeEdit, id uint64) error {
+	if id == s.in.Proj {
+		return nil
+	}
+	if err := o.leaveProject(s, id); err != nil || !o.recounts {
+		return err
+	}
+	bytes, err := o.sumExtents(s, math.MaxInt)
+	if err != nil {
+		return err
+	}
+	return o.setUsage(s, bytes)
+}
+
+// prepareSetProject comes before a change that calls setProject.
+func (o *op) prepareSetProject(id uint64) error {
+	if id == 0 {
+		return nil
+	}
+	if err := o.loadRules(); err != nil {
+		return err
+	}
+	o.recounts = o.rules.hasProject(id)
+	return nil
+}
+
+// crossBorder prepares s for a name in the directory to. from is the directory in which s loses a
+// name, or nil. If s has to change to the project of to and cannot, the result is EXDEV, after
+// which mv copies the files. The caller stores the inode.
+func (o *op) crossBorder(s, from, to *inodeEdit) error {
+	if o.totals == nil || from == to && s.in.Proj == to.in.Proj {
+		return nil
+	}
+	var projects [3]uint64
+	for i, of := range [...]*inodeEdit{s, from, to} {
+		if of == nil {
+			continue
+		}
+		var err error
+		if projects[i], err = o.limitedProject(of); err != nil {
+			return err
+		}
+	}
+	isTop, err := o.isProjectTop(s)
+	if err != nil {
+		return err
+	}
+	own, left, entered := projects[0], projects[1], projects[2]
+	isOpen := func(id uint64) bool { return id == 0 || o.rules.projects[id].Counting }
+	switch {
+	case own == entered, isTop, from == to && (entered == 0 || !o.mayAdopt(s, true, entered)):
+		return nil
+	case o.mayAdopt(s, from != nil, entered):
+		err := o.adopt(s, to, entered)
+		if err == syscall.EXDEV && isOpen(own) && isOpen(entered) {
+			return nil
+		}
+		return err
+	case left == 0 && entered == 0, // a further name outside of the tree; the inode still counts
+		isOpen(own) && isOpen(entered): // the count has not reached all of the tree yet
+		return nil
+	}
+	return syscall.EXDEV
+}
+
+// mayAdopt reports whether s can change to a project alone, without other names or entries that
+// would stay behind. An undelete prepares a file elsewhere, links it, and removes the first name.
+func (o *op) mayAdopt(s *inodeEdit, isRename bool, id uint64) bool {
+	if isDir(&s.in) {
+		return s.in.Size == 0
+	}
+	return s.in.Nlink == 0 || s.in.Nlink == 1 && (isRename || id != 0 && o.c.Has(CapSysAdmin))
+}
+
+// adopt moves s to the project of a directory. id is the result of limitedProject for it.
+func (o *op) adopt(s, dir *inodeEdit, id uint64) error {
+	if id == 0 {
+		return o.leaveProject(s, dir.in.Proj)
+	}
+	bytes, err := o.sumExtents(s, maxAdoptedExtents)
+	if err != nil {
+		return err
+	}
+	if !o.rules.projects[id].Counting { // otherwise the file may be in the tree already
+		if err := o.reserveAll(id, bytes, 1); err != nil {
+			return err
+		}
+	}
+	if err := o.leaveProject(s, id); err != nil {
+		return err
+	}
+	return o.setUsage(s, bytes)
+}
+
+func (o *op) isProjectTop(s *inodeEdit) (bool, error) {
+	if !isDir(&s.in) || s.in.NextXattrID == 0 {
+		return false, nil
+	}
+	_, _, err := o.findXattr(s.lk, s.ino, projectquota.TopXattr)
+	if err == errNoAttr {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// StatfsOf is [Volume.Statfs] for the caller of statfs on ino. In a project with limits, they are
+// the size, and its usage is what is used. See doc/semantics.md#statfs.
+func (v *Volume) StatfsOf(c *Caller, ino format.Ino) (Statfs, error) {
+	s, err := v.Statfs(c)
+	if err != nil || v.vers < 2 || ino == format.RootIno {
+		return s, err
+	}
+	id, limits, err := v.limitsAt(c, ino)
+	if id == 0 || err != nil {
+		return s, err
+	}
+	bytes, inodes, err := v.ProjectUsage(c, id)
+	if err != nil {
+		return Statfs{}, err
+	}
+	if limits.Bytes != projectquota.None {
+		s.Blocks = limits.Bytes >> format.SmallShift
+		s.Bfree = s.Blocks - min(s.Blocks, bytes>>format.SmallShift)
+		s.Bavail = min(s.Bavail, s.Bfree)
+	}
+	if limits.Inodes != projectquota.None {
+		s.Files, s.Ffree, s.Inodes = limits.Inodes, limits.Inodes-min(limits.Inodes, inodes), inodes
+	}
+	return s, nil
+}
+
+// limitsAt returns the project whose limits apply to ino, or 0.
+func (v *Volume) limitsAt(c *Caller, ino format.Ino) (id uint64, l projectquota.Limits, err error) {
+	if set := v.quota.Load(); set != nil && set.known && len(set.projects) == 0 {
+		return 0, l, nil
+	}
+	o := v.start(c)
+	defer o.end()
+	lk, err := o.lockRead(ino)
+	if err != nil {
+		return 0, l, err
+	}
+	var in format.Inode
+	if err := o.readInode(lk, ino, &in); err != nil || !mayBeCounted(&in) {
+		if err == syscall.ESTALE { // a removed directory is still in the volume
+			err = nil
+		}
+		return 0, l, err
+	}
+	if err := o.loadRules(); err != nil {
+		return 0, l, err
+	}
+	l, ok := o.rules.projects[in.Proj]
+	if !ok {
+		return 0, l, nil
+	}
+	return in.Proj, l, nil
+}

@@ -1,0 +1,176 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"math"
+	"strings"
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/internal/projectquota"
+)
+
+// CountProject gives a project to up to limit entries of dir from position pos on, and makes each
+// count with the blocks that it has. Position 0 is dir itself, which may be of any type. Project 0
+// stops the counting. It leaves out the top directories of other projects, and can be repeated at
+// any time.
+//
+// It returns the directories among these entries, the next position or 0 at the end, and how many
+// inodes it has changed. EPERM without CAP_SYS_ADMIN, EOPNOTSUPP with format version 1, EINVAL for
+// the root, ENOENT or ESTALE if dir was removed. See doc/semantics.md#project-limits.
+func (v *Volume) CountProject(
+	c *Caller, dir format.Ino, id, pos uint64, limit int,
+) (dirs []format.Ino, next uint64, changed int, err error) {
+	switch {
+	case !c.Has(CapSysAdmin):
+		return nil, 0, 0, syscall.EPERM
+	case v.vers < 2:
+		return nil, 0, 0, syscall.EOPNOTSUPP
+	case dir == format.RootIno || limit < 1:
+		return nil, 0, 0, syscall.EINVAL
+	}
+	type entry struct {
+		ino  format.Ino
+		name string
+	}
+	var entries []entry
+	quiet := *c
+	quiet.Atime = AtimeNever
+	err = v.ReadDir(&quiet, dir, pos, func(e *DirEntry) bool {
+		switch {
+		case len(entries) == limit:
+			return false
+		case e.Pos == 0:
+			entries = append(entries, entry{ino: dir})
+		case e.Pos >= format.FirstReaddirPos:
+			entries = append(entries, entry{e.Ino, string(e.Name)})
+		}
+		next = e.Pos + 1
+		return true
+	})
+	if err == syscall.ENOTDIR && pos == 0 {
+		entries, err = []entry{{ino: dir}}, nil
+	}
+	if err != nil {
+		return nil, 0, 0, err
+	}
+	if len(entries) == 0 { // only now: an entry that is renamed during this call gets a later position
+		next = 0
+	}
+	for _, e := range entries {
+		descend, isChanged, err := v.countEntry(c, dir, e.ino, e.name, id)
+		switch {
+		case err == errAgain || err == syscall.ESTALE || notFound(err): // it has moved or is gone
+			continue
+		case err != nil:
+			return nil, 0, 0, err
+		case descend:
+			dirs = append(dirs, e.ino)
+		}
+		if isChanged {
+			changed++
+		}
+	}
+	return dirs, next, changed, nil
+}
+
+// countEntry counts ino if it still has the name in dir. The name is empty for dir itself.
+func (v *Volume) countEntry(c *Caller, dir, ino format.Ino, name string, id uint64) (descend, changed bool, _ error) {
+	o := v.start(c)
+	defer o.end()
+	d, s := &o.inodes[o.addInode(dir)], &o.inodes[o.addInode(ino)]
+	if err := o.lockInodes(); err != nil {
+		return false, false, err
+	}
+	o.recounts = true
+	err := o.changeFull(nil, kindOf(id != 0), func() (err error) {
+		if name != "" {
+			if _, err := o.expect(d, s, name); err != nil {
+				return err
+			}
+			if isTop, err := o.isProjectTop(s); isTop || err != nil {
+				return err
+			}
+			descend = isDir(&s.in)
+		} else if s.in.Nlink == 0 {
+			return syscall.ESTALE
+		}
+		if changed, err = o.recount(s, id); !changed || err != nil {
+			return err
+		}
+		s.in.Version++
+		return o.writeInode(s)
+	})
+	return descend, changed, err
+}
+
+// recount makes s count for project id and no other, whatever an older program has done to it.
+func (o *op) recount(s *inodeEdit, id uint64) (changed bool, err error) {
+	stale, err := o.otherUsages(s, id)
+	if err != nil {
+		return false, err
+	}
+	for _, name := range stale {
+		if err := o.storeUsage(s, name, nil); err != nil {
+			return false, err
+		}
+	}
+	if id != 0 && !mayBeCounted(&s.in) {
+		if err := o.trimPreallocation(s); err != nil {
+			return false, err
+		}
+	}
+	changed = len(stale) > 0 || s.in.Proj != id
+	if s.in.Proj = id; id == 0 {
+		return changed, nil
+	}
+	bytes, err := o.sumExtents(s, math.MaxInt)
+	if err != nil {
+		return false, err
+	}
+	if old, isCounted, err := o.usageOf(s); err != nil || isCounted && old == bytes {
+		return changed, err
+	}
+	return true, o.setUsage(s, bytes)
+}
+
+// trimPreallocation frees the blocks behind the end of a file, if there are no more than a write
+// may have added by itself. They would nearly double the usage of small files.
+func (o *op) trimPreallocation(s *inodeEdit) error {
+	if !isReg(&s.in) || s.in.Flags&format.InodeTruncate != 0 || o.mayBeAttached(&s.in) {
+		return nil
+	}
+	end := blocksOf(s.in.Size)
+	e, err := o.nextExtent(o.v.engine, s.lk, s.ino, end)
+	if notFound(err) {
+		return nil
+	}
+	if err != nil || e.Iblock != end || e.Flags != format.ExtentUnwritten ||
+		e.Blocks >= min(s.in.OnlineBlocks, o.v.tun.policy().blocks) {
+		return err
+	}
+	if _, err := o.nextExtent(o.v.engine, s.lk, s.ino, e.end()); !notFound(err) {
+		return err
+	}
+	_, err = o.removeExtents(s, end, e.end())
+	return err
+}
+
+// otherUsages returns the names of the usage xattrs of s for other projects than id.
+func (o *op) otherUsages(s *inodeEdit, id uint64) (names []string, err error) {
+	own := projectquota.UsageXattr(id)
+	for key, more := format.KeyXattr(s.ino, 0, 0, 0), s.in.NextXattrID != 0; more; key, more = afterXattr(key) {
+		b, err := o.nextXattr(s.lk, &key)
+		if notFound(err) {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		if name := string(b); strings.HasPrefix(name, projectquota.UsagePrefix) && name != own {
+			names = append(names, name)
+		}
+	}
+	return names, nil
+}

@@ -1,0 +1,254 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"syscall"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/internal/projectquota"
+	"scoutfs/internal/synctestlock"
+	"scoutfs/txn"
+)
+
+// A mount reads the total of a project while it holds its transaction open. The total then has all
+// earlier transactions of the mount and nothing of the open one, whose changes the ledger knows. So
+// a single mount keeps a limit exactly. It cannot see the open transactions of other mounts.
+// Therefore each mount takes only a share of the room before it commits and reads the total again.
+// See doc/semantics.md#project-limits.
+
+const (
+	ledgerFresh = time.Second // how long a total is used
+	roomShares  = 16
+	maxAccounts = 4096        // beyond these, accounts without open changes are dropped
+	freeingWait = time.Second // how long a call at a limit waits for this mount's deletions
+)
+
+// resource is what a project's limit is about.
+type resource uint8
+
+const (
+	projectBytes resource = iota
+	projectInodes
+)
+
+// The amount in which a resource is given out, and the smallest share of it.
+var (
+	resourceUnit = [...]int64{projectBytes: format.SmallSize, projectInodes: 1}
+	leastShare   = [...]int64{projectBytes: maxStep * format.SmallSize, projectInodes: 64}
+)
+
+// errShareSpent makes a change commit and start again.
+var errShareSpent = errors.New("volume: the mount has to commit its use of a project first")
+
+type accountKey struct {
+	id uint64
+	of resource
+}
+
+// account is what a mount knows about the use of one resource by one project.
+type account struct {
+	committed int64     // by all mounts when it was read, and by this mount since
+	read      time.Time // of committed
+	seq       uint64
+	open      int64 // the changes of transaction seq
+	reserved  int64 // by changes that are running
+	taken     int64 // of this mount's share
+}
+
+type ledger struct {
+	mu       synctestlock.Mutex      // held while a total is read
+	accounts map[accountKey]*account // +checklocks:mu
+}
+
+// charge is what one change has reserved of an account, and what it has really added.
+type charge struct {
+	accountKey
+	reserved, added int64
+}
+
+// account returns an account for a caller that holds transaction seq.
+//
+// +checklocks:l.mu
+func (l *ledger) account(key accountKey, seq uint64) *account {
+	a := l.accounts[key]
+	if a == nil {
+		if l.accounts == nil {
+			l.accounts = make(map[accountKey]*account)
+		}
+		if len(l.accounts)%maxAccounts == 0 {
+			maps.DeleteFunc(l.accounts, func(_ accountKey, a *account) bool { return a.seq != seq })
+		}
+		a = new(account)
+		l.accounts[key] = a
+	}
+	if a.seq != seq {
+		a.committed, a.open, a.seq = a.committed+a.open, 0, seq
+	}
+	return a
+}
+
+// committedUse reads what all mounts have committed for a project.
+func (v *Volume) committedUse(id uint64) (use [2]int64, err error) {
+	name := projectquota.UsageTotal(id)
+	key := format.KeyTotl(name[0], name[1], name[2])
+	var total [1]txn.WeakItem
+	v.weak.Drop()
+	if n, err := v.weak.Read(&key, &key, total[:]); err != nil || n == 0 {
+		return use, err
+	}
+	return [2]int64{projectBytes: int64(total[0].Totl.Total), projectInodes: int64(total[0].Totl.Count)}, nil
+}
+
+// refresh reads the total of an account, and so begins a new share.
+func (v *Volume) refresh(key accountKey, a *account) error {
+	use, err := v.committedUse(key.id)
+	if err != nil {
+		return err
+	}
+	a.committed, a.read, a.taken = use[key.of], time.Now(), max(a.open, 0)
+	return nil
+}
+
+// chargeOf returns the running change's entry for an account. The next call may move it.
+func (o *op) chargeOf(key accountKey) *charge {
+	for i := range o.charges {
+		if o.charges[i].accountKey == key {
+			return &o.charges[i]
+		}
+	}
+	o.charges = append(o.charges, charge{accountKey: key})
+	return &o.charges[len(o.charges)-1]
+}
+
+// limitOf returns the limit of an account, if it has one.
+func (o *op) limitOf(key accountKey) (limit int64, ok bool) {
+	l, ok := o.rules.projects[key.id]
+	n := [...]uint64{projectBytes: l.Bytes, projectInodes: l.Inodes}[key.of]
+	return int64(n), ok && n < math.MaxInt64/2
+}
+
+// reserve sets aside between least and most of a resource for the running change, and returns how
+// much. EDQUOT if the project has no room. ENOBUFS if the change has to finish with what it has
+// reserved before; that happens only if least is less than most.
+func (o *op) reserve(key accountKey, least, most int64) (int64, error) {
+	limit, ok := o.limitOf(key)
+	if !ok || most == 0 {
+		return most, nil
+	}
+	l, c, unit := &o.v.ledger, o.chargeOf(key), resourceUnit[key.of]
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	a := l.account(key, o.tx.Seq())
+	room := func() int64 { return limit - a.committed - a.open - a.reserved }
+	share := func() int64 { return max((limit-a.committed)/roomShares, leastShare[key.of]) - a.taken }
+	if share() < least && c.reserved > 0 && least < most {
+		return 0, syscall.ENOBUFS
+	}
+	if room() < least || share() < least || time.Since(a.read) >= ledgerFresh {
+		isSpent := share() < unit
+		if err := o.v.refresh(key, a); err != nil {
+			return 0, err
+		}
+		if room() < least {
+			return 0, syscall.EDQUOT
+		}
+		if (isSpent || share() < unit) && a.open > 0 && c.reserved == 0 {
+			return 0, errShareSpent
+		}
+	}
+	n := max(least, min(most, room(), share())/unit*unit)
+	a.reserved, a.taken, c.reserved = a.reserved+n, a.taken+n, c.reserved+n
+	if least > leastShare[key.of] && share() < 0 {
+		o.v.engine.SyncAsync() // other mounts must soon see what exceeds the share
+	}
+	return n, nil
+}
+
+// unreserve gives back a part of what reserve has returned.
+func (o *op) unreserve(key accountKey, n int64) {
+	if _, ok := o.limitOf(key); !ok || n == 0 {
+		return
+	}
+	l := &o.v.ledger
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	a := l.account(key, o.tx.Seq())
+	a.reserved, a.taken = a.reserved-n, a.taken-n
+	o.chargeOf(key).reserved -= n
+}
+
+// noteTotal tells the ledger of a change of a total, if that is the usage of a project.
+func (o *op) noteTotal(name [3]uint64, total, count uint64) {
+	if id := name[2]; name == projectquota.UsageTotal(id) {
+		o.chargeOf(accountKey{id, projectBytes}).added += int64(total)
+		o.chargeOf(accountKey{id, projectInodes}).added += int64(count)
+	}
+}
+
+// settle replaces the reservations of a change by what it has added, before its hold ends.
+func (o *op) settle(isKept bool) {
+	if len(o.charges) == 0 {
+		return
+	}
+	l := &o.v.ledger
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range o.charges {
+		a := l.account(c.accountKey, o.hold.Seq())
+		a.reserved -= c.reserved
+		if isKept {
+			a.open += c.added
+		} else {
+			a.taken -= c.reserved
+		}
+	}
+	o.charges = o.charges[:0]
+}
+
+// makeRoom does what may let a change succeed that has failed with err, and reports whether to
+// repeat it. Otherwise it returns the error of the change. hasWaited is kept between attempts.
+func (o *op) makeRoom(err error, hasWaited *bool) (again bool, _ error) {
+	switch {
+	case err == errShareSpent:
+		if err := o.v.engine.Commit(&o.wait); err != nil {
+			return false, o.lockError(err)
+		}
+		return true, nil
+	case err == syscall.EDQUOT && !*hasWaited && !o.kernel.Pages: // a revocation may wait for pages
+		*hasWaited = true
+		ctx, cancel := context.WithTimeout(context.Background(), freeingWait)
+		defer cancel()
+		o.v.orphans.awaitDeletions(ctx)
+		return true, nil
+	}
+	return false, err
+}
+
+// ProjectUsage returns the bytes and the inodes that count for a project. They include all changes
+// of this mount, and what other mounts have committed. See doc/semantics.md#project-limits.
+func (v *Volume) ProjectUsage(c *Caller, id uint64) (bytes, inodes uint64, err error) {
+	o := v.start(c)
+	defer o.end()
+	if err := v.engine.BeginIn(&o.wait, txn.Freeing, &o.hold); err != nil && !errors.Is(err, syscall.EROFS) {
+		return 0, 0, o.lockError(err)
+	}
+	defer o.hold.Done()
+	use, err := v.committedUse(id)
+	if err != nil {
+		return 0, 0, err
+	}
+	v.ledger.mu.Lock()
+	defer v.ledger.mu.Unlock()
+	for of := range use {
+		if a := v.ledger.accounts[accountKey{id, resource(of)}]; a != nil && a.seq == o.hold.Seq() {
+			use[of] += a.open
+		}
+	}
+	return uint64(max(use[projectBytes], 0)), uint64(max(use[projectInodes], 0)), nil
+}
