@@ -90,7 +90,7 @@ func newHost(t *testing.T, devices [2]string) *host {
 	h := &host{t: t, meta: devices[0], data: devices[1], home: home, dir: home + "/mnt"}
 	must(t, os.Mkdir(h.dir, 0o755))
 	t.Cleanup(func() {
-		if log, _ := os.ReadFile(home + "/log"); t.Failed() {
+		if log := h.log(); t.Failed() {
 			t.Logf("log of the mounts of %s:\n%s", h.meta, log[max(0, len(log)-6000):])
 		}
 		if h.daemon != nil {
@@ -98,6 +98,11 @@ func newHost(t *testing.T, devices [2]string) *host {
 		}
 	})
 	return h
+}
+
+func (h *host) log() string {
+	text, _ := os.ReadFile(h.home + "/log") // there is none before a mount
+	return string(text)
 }
 
 // offline returns the arguments of a command on the host's devices.
@@ -214,7 +219,7 @@ func (h *host) expectFenced() {
 	h.t.Helper()
 	await(h.t, "the fenced daemon to exit", h.hasExited)
 	h.expectWrites(unix.EBADE)
-	if log, _ := os.ReadFile(h.home + "/log"); !strings.Contains(string(log), "this mount was fenced") {
+	if !strings.Contains(h.log(), "this mount was fenced") {
 		h.t.Error("the log does not say that the mount was fenced")
 	}
 }
@@ -224,12 +229,13 @@ func (h *host) outlive(lost *host, name string) {
 	h.t.Helper()
 	must(h.t, lost.appendLine("before "+name))
 	must(h.t, lost.daemon.Process.Signal(syscall.SIGSTOP))
-	began := time.Now()
+	began, logged := time.Now(), len(h.log())
 	done := make(chan error, 1)
 	go func() { done <- h.appendLine("after " + name) }()
 	await(h.t, "the fence", func() bool { return len(done) > 0 })
 	must(h.t, <-done)
-	h.t.Logf("a lost %s delayed the other host for %v", name, time.Since(began).Round(100*time.Millisecond))
+	h.t.Logf("a lost %s delayed the other host for %v:\n%s", name, time.Since(began).Round(100*time.Millisecond),
+		h.log()[logged:])
 	lost.expectWrites(unix.EBADE)
 	must(h.t, lost.daemon.Process.Signal(syscall.SIGCONT))
 	if err := lost.appendLine("late"); err == nil {

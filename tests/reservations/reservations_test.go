@@ -185,9 +185,9 @@ func TestUnfitDevices(t *testing.T) {
 	refused(t, "no persistent reservations", "scoutfs", "reserve", disks[1], "/dev/vda")
 }
 
-// TestSCSIOnOldKernel reads the keys without the ioctls for that. It fences no host, since "preempt
-// and abort" hangs in the SCSI target of Linux 6.12.
-func TestSCSIOnOldKernel(t *testing.T) {
+// TestLoopbackSCSI runs on both kernels, since the old one has no ioctls that read the keys. It
+// fences no host, since "preempt and abort" hangs with tcm_loop.
+func TestLoopbackSCSI(t *testing.T) {
 	disks := newSCSIDisks(t)
 	a := newHost(t, disks.connect(t))
 	a.mkfs(local)
@@ -203,9 +203,9 @@ func TestSCSIOnOldKernel(t *testing.T) {
 	writeOffline(t, a, func(int) *host { return newHost(t, disks.connect(t)) })
 }
 
-func TestSCSI(t *testing.T) {
+func TestISCSI(t *testing.T) {
 	disks := newSCSIDisks(t)
-	a, b := newHost(t, disks.connect(t)), newHost(t, disks.connect(t))
+	a, b := newHost(t, disks.login(t)), newHost(t, disks.login(t))
 	fenceEachOther(t, a, b)
 	b.umount()
 	a.umount()
@@ -215,7 +215,7 @@ func TestSCSI(t *testing.T) {
 func TestMultipath(t *testing.T) {
 	disks := newSCSIDisks(t)
 	multipath := func(name string) (h *host, data []string) {
-		one, two := disks.connect(t), disks.connect(t)
+		one, two := disks.login(t), disks.login(t)
 		var devices [2]string
 		for i := range devices {
 			name := fmt.Sprint(name, i)
@@ -232,7 +232,7 @@ func TestMultipath(t *testing.T) {
 		run(t, "dmsetup", "reload", "--noudevsync", "b1", "--table", multipathTable(paths...))
 		run(t, "dmsetup", "resume", "--noudevsync", "b1")
 	}
-	late := disks.connect(t)[1]
+	late := disks.login(t)[1]
 	usePaths(late)
 	if err := b.appendLine("refused"); err == nil {
 		t.Error("a path without a key has taken a write")

@@ -67,7 +67,7 @@ func newSCSIDisks(t *testing.T) (disks scsiDisks) {
 	return disks
 }
 
-// connect adds an initiator, and returns its devices.
+// connect adds an initiator of tcm_loop, and returns its devices.
 func (disks scsiDisks) connect(t *testing.T) (devices [2]string) {
 	n := next()
 	port := configure(t, fmt.Sprintf("/sys/kernel/config/target/loopback/naa.50014050000%05x/tpgt_1", n),
@@ -75,6 +75,35 @@ func (disks scsiDisks) connect(t *testing.T) (devices [2]string) {
 	for i, disk := range disks {
 		devices[i] = newDevice(t, "/dev/sd*", func() {
 			must(t, os.Symlink(disk, configure(t, fmt.Sprint(port, "/lun/lun_", i))+"/disk"))
+		})
+	}
+	return devices
+}
+
+// login adds an iSCSI initiator, and returns its devices. It gets a target of its own on the
+// loopback interface, since iscsistart makes only one session with each target.
+func (disks scsiDisks) login(t *testing.T) (devices [2]string) {
+	name := fmt.Sprint("iqn.2026-01.test:target", next())
+	group := configure(t, "/sys/kernel/config/target/iscsi/"+name+"/tpgt_1", "attrib/authentication=0",
+		"attrib/generate_node_acls=1", "attrib/cache_dynamic_acls=1", "attrib/demo_mode_write_protect=0")
+	for i, disk := range disks {
+		must(t, os.Symlink(disk, configure(t, fmt.Sprint(group, "/lun/lun_", i))+"/disk"))
+	}
+	configure(t, group+"/np/"+local+":3260")
+	configure(t, group, "enable=1")
+	host := newDevice(t, "/sys/class/scsi_host/host*", func() {
+		run(t, "iscsistart", "-i", fmt.Sprint("iqn.2026-01.test:host", next()), "-t", name, "-g", "1", "-a", local)
+	})
+	for i := range devices {
+		pattern := fmt.Sprintf("/sys/class/scsi_disk/%s:0:0:%d/device/block/*", filepath.Base(host)[len("host"):], i)
+		await(t, pattern, func() bool {
+			found, _ := filepath.Glob(pattern)
+			if len(found) == 0 {
+				return false
+			}
+			devices[i] = "/dev/" + filepath.Base(found[0])
+			f, err := os.Open(devices[i])
+			return err == nil && f.Close() == nil
 		})
 	}
 	return devices
