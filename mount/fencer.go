@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/reserve"
 	"scoutfs/internal/timescale"
 	"scoutfs/mount/internal/registry"
 	"scoutfs/quorum"
@@ -76,6 +77,10 @@ func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
 	if v, e := f.m.registry.Judge(r.Rid, f.m.dev.metaFile, f.m.dev.dataFile); v != registry.Unknown {
 		log.Warn("a mount of this host still has to be ended: if its process stays, check the devices (dmesg, "+
 			"multipath -ll)", "pid", e.PID, "dir", e.Dir)
+		return
+	}
+	if f.m.keeper != nil && f.m.keeper.CanFence(reserve.Key(r.Rid)) {
+		log.Warn("the disks have not fenced this mount yet: if that lasts, check the devices (dmesg, multipath -ll)")
 		return
 	}
 	for _, s := range f.m.runner.fences.List() {

@@ -57,7 +57,7 @@ func (d *devices) findReservation(log *slog.Logger) {
 // inheritReservation continues with the key that the previous program has registered. It must not
 // register: the mount may have been fenced meanwhile.
 func (d *devices) inheritReservation(s *State) {
-	if !reserve.Key(s.Rid).IsMount() {
+	if s.Snapshot || !reserve.Key(s.Rid).IsMount() {
 		return
 	}
 	open := func(fd int, f Device) reserve.Disk { // the name may lead to another device by now
