@@ -203,29 +203,25 @@ func TestLoopbackSCSI(t *testing.T) {
 	writeOffline(t, a, func(int) *host { return newHost(t, disks.connect(t)) })
 }
 
-func TestISCSI(t *testing.T) {
-	disks := newSCSIDisks(t)
-	a, b := newHost(t, disks.login(t)), newHost(t, disks.login(t))
-	fenceEachOther(t, a, b)
-	b.umount()
-	a.umount()
-	run(t, a.offline("check")...)
+// multipath returns a host with two paths to each disk, and its paths to the data disk.
+func (disks scsiDisks) multipath(t *testing.T, name string) (h *host, data []string) {
+	one, two := disks.login(t), disks.login(t)
+	var devices [2]string
+	for i := range devices {
+		name := fmt.Sprint(name, i)
+		devices[i] = mapped(t, name, multipathTable(one[i], two[i]), "--uuid", "mpath-"+name)
+	}
+	return newHost(t, devices), []string{one[1], two[1]}
 }
 
-func TestMultipath(t *testing.T) {
+func TestChangingPaths(t *testing.T) {
 	disks := newSCSIDisks(t)
-	multipath := func(name string) (h *host, data []string) {
-		one, two := disks.login(t), disks.login(t)
-		var devices [2]string
-		for i := range devices {
-			name := fmt.Sprint(name, i)
-			devices[i] = mapped(t, name, multipathTable(one[i], two[i]), "--uuid", "mpath-"+name)
-		}
-		return newHost(t, devices), []string{one[1], two[1]}
-	}
-	a, _ := multipath("a")
-	b, paths := multipath("b")
-	fenceEachOther(t, a, b)
+	a := newHost(t, disks.login(t))
+	b, paths := disks.multipath(t, "b")
+	a.mkfs(local, local)
+	run(t, a.offline("reserve")...)
+	a.mount(0)
+	b.mount(1)
 
 	// A new path has no key. The mount reports that and stays.
 	usePaths := func(paths ...string) {
@@ -234,10 +230,12 @@ func TestMultipath(t *testing.T) {
 	}
 	late := disks.login(t)[1]
 	usePaths(late)
-	if err := b.appendLine("refused"); err == nil {
+	result := make(chan error, 1)
+	go func() { result <- b.appendLine("refused") }() // fails, or waits for the device
+	await(t, "health to name the path", func() bool { return strings.Contains(b.health(), "on a path that has not") })
+	if len(result) > 0 && <-result == nil {
 		t.Error("a path without a key has taken a write")
 	}
-	await(t, "health to name the path", func() bool { return strings.Contains(b.health(), "on a path that has not") })
 	usePaths(paths...)
 	await(t, "the mount to recover", func() bool { return b.appendLine("recovered") == nil })
 	b.umount()
@@ -249,6 +247,16 @@ func TestMultipath(t *testing.T) {
 	a.outlive(b, "host with a new path")
 	usePaths(paths[1])
 	b.expectWrites(unix.EBADE)
+	a.umount()
+	run(t, a.offline("check")...)
+}
+
+func TestMultipath(t *testing.T) {
+	disks := newSCSIDisks(t)
+	a, _ := disks.multipath(t, "c")
+	b, _ := disks.multipath(t, "d")
+	fenceEachOther(t, a, b)
+	b.umount()
 	a.umount()
 	run(t, a.offline("check")...)
 }
