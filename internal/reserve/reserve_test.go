@@ -265,7 +265,8 @@ func TestReadsAfterFence(t *testing.T) {
 		answer := make(chan struct{})
 		b.ports[1].SetFault(func(*reserve.Command) error { <-answer; return nil })
 		began := time.Now()
-		if !b.keeper.ConfirmRead() || !b.keeper.ConfirmRead() || time.Since(began) != 2*time.Second {
+		first := b.keeper.ConfirmRead()
+		if !first || !b.keeper.ConfirmRead() || time.Since(began) != 2*time.Second {
 			w.Errorf("reads beside a request for keys that hangs took %v", time.Since(began))
 		}
 		close(answer)
