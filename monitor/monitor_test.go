@@ -105,7 +105,7 @@ func TestCodes(t *testing.T) {
 		}},
 		{"server_unreachable", func(_ *Facts, v v) { v.Cluster.Unreachable = &mount.Unreachable{} }},
 		{"member_unreachable", func(_ *Facts, v v) {
-			v.Mounts[0].Slot, v.Mounts[0].Age, v.Mounts[1].Slot, v.Mounts[1].Unheard = new(0), new(9), new(1), []int{0}
+			v.Mounts[0].Slot, v.Mounts[0].Age, v.Mounts[1].Slot, v.Mounts[1].Unheard = new(0), new(9), new(1), 1<<0
 		}},
 		{"quorum_at_risk", func(_ *Facts, v v) { v.Cluster.Slots[2].State = mount.SlotUnmounted }},
 		{"cannot_fence", func(_ *Facts, v v) { v.Mounts[1].AgentReach = &fenceagent.Reach{} }},

@@ -47,8 +47,7 @@ func memberUnreachable(f *Facts, found report) {
 	for _, to := range v.Mounts {
 		var senders []string
 		for _, from := range v.Mounts {
-			if from.Slot != nil && from.Age != nil && *from.Age >= settleSecs &&
-				slices.Contains(to.Unheard, *from.Slot) {
+			if from.Slot != nil && from.Age != nil && *from.Age >= settleSecs && to.Unheard>>uint(*from.Slot)&1 != 0 {
 				senders = append(senders, slotAddress(&v.Cluster, *from.Slot))
 			}
 		}

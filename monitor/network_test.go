@@ -58,16 +58,16 @@ func TestFirewall(t *testing.T) {
 	type v = *mount.Vitals
 	const silent, follower, mounted = mount.SlotSilent, mount.SlotFollower, mount.SlotMounted
 	judged(t, map[string]func(v){
-		`(?:a member that has just started)?`: func(v v) { v.Mounts[0].Unheard, *v.Mounts[1].Age = []int{1}, 1 },
-		`(?:a member of the original)?`:       func(v v) { v.Mounts[0].Unheard, v.Mounts[1].Age = []int{1}, nil },
+		`(?:a member that has just started)?`: func(v v) { v.Mounts[0].Unheard, *v.Mounts[1].Age = 1<<1, 1 },
+		`(?:a member of the original)?`:       func(v v) { v.Mounts[0].Unheard, v.Mounts[1].Age = 1<<1, nil },
 		`no_leader .* at 192.0.2.3:702 receives nothing by UDP from 192.0.2.1:700, 192.0.2.2:701: .*\n` +
 			`member_unreachable .* 192.0.2.3:702 .* UDP from 192.0.2.1:700, 192.0.2.2:701, .*`: func(v v) {
 			loseLeader(v, silent, silent)
-			v.Mounts[2].Unheard = []int{0, 1}
+			v.Mounts[2].Unheard = 1<<0 | 1<<1
 		},
 		`no_leader no leader: a server answers, .* by UDP from 192.0.2.1:700: .*`: func(v v) { loseLeader(v, silent) },
 		`member_unreachable .* at 192.0.2.1:700 receives nothing by UDP from 192.0.2.3:702, .*`: func(v v) {
-			v.Mounts[0].Unheard = []int{2}
+			v.Mounts[0].Unheard = 1 << 2
 		},
 		`no_leader .* needs 2 .* at 192.0.2.3:702 .* by UDP from 192.0.2.1:700\nmember_unresp.*`: func(v v) {
 			loseServer(v, silent, mount.SlotUnmounted)

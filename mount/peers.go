@@ -55,8 +55,8 @@ type Peer struct {
 	// AgentReach has the dead hosts that the agent of its host can fence. Other mounts report it
 	// only if it is empty.
 	AgentReach *fenceagent.Reach `json:"fence_agent_reach,omitempty"`
-	// Unheard lists the slots from which this member receives no datagrams, also those not in use.
-	Unheard []int `json:"unheard_slots,omitempty"`
+	// Unheard has a bit for each slot from which this member receives no datagrams, in use or not.
+	Unheard uint16 `json:"unheard_slot_bits,omitempty"`
 	// Elsewhere says that it is on another host than the mount that reports this, although both
 	// hosts have the same name.
 	Elsewhere bool `json:"elsewhere,omitempty"`
@@ -185,7 +185,7 @@ func (p *Peer) set(a peerAnswer) {
 	if info.Slot != NoSlot {
 		p.Slot = &info.Slot
 	}
-	p.AgentRefused, p.Unheard = info.AgentRefused, slotsOf(info.Unheard)
+	p.AgentRefused, p.Unheard = info.AgentRefused, info.Unheard
 	if info.AgentPowerless {
 		p.AgentReach = &fenceagent.Reach{}
 	}

@@ -94,15 +94,6 @@ func (m *Mount) unheardSlots() (bits uint16) {
 	return bits
 }
 
-func slotsOf(bits uint16) (slots []int) {
-	for slot := range format.QuorumSlots {
-		if bits&(1<<slot) != 0 {
-			slots = append(slots, slot)
-		}
-	}
-	return slots
-}
-
 // markElsewhere finds the mounts of other hosts that have the name of this host, as clones do.
 // peers and listed have the same order.
 func (t *statusTree) markElsewhere(peers []Peer, listed []listedMount) {

@@ -53,16 +53,16 @@ func TestUnheardSlots(t *testing.T) {
 	defer limited.Close()
 	must(t, new(fenceagent.Reach).Publish(o.RunDir))
 	members = append(members, v.open(o))
-	await := func(want ...int) {
+	await := func(want uint16) {
 		awaitVitals(t, members[0], "reported", func(v *mount.Vitals) bool {
 			return slices.ContainsFunc(v.Mounts, func(p mount.Peer) bool {
-				return p.Slot != nil && *p.Slot == 2 && p.AgentReach.IsEmpty() && slices.Equal(p.Unheard, want)
+				return p.Slot != nil && *p.Slot == 2 && p.AgentReach.IsEmpty() && p.Unheard == want
 			})
 		})
 	}
-	await(0, 1)
+	await(1<<0 | 1<<1)
 	deaf.Store(false)
-	await()
+	await(0)
 	var wg sync.WaitGroup
 	for _, m := range members {
 		wg.Go(func() { v.close(m) })

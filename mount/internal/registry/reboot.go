@@ -74,7 +74,7 @@ func compareMachines(a, b []string) (same, differ bool) {
 
 // isCloned reports whether an entry of another boot is known to be of another host.
 func (r *Registry) isCloned(e *Entry) bool {
-	_, differ := compareMachines(e.machine, r.machine)
+	_, differ := compareMachines(e.machine, strings.Fields(r.machine))
 	return differ || e.pulse == pulseHeard
 }
 
@@ -166,7 +166,7 @@ func (r *Registry) proveReboot(ctx context.Context, rid format.Rid, e *Entry) er
 		return err
 	}
 	const advice = "run the command on the host of that mount, or switch that host off and use --confirm"
-	switch same, _ := compareMachines(now.machine, r.machine); {
+	switch same, _ := compareMachines(now.machine, strings.Fields(r.machine)); {
 	case r.isCloned(&now) || isLocked(rid, devices):
 		return fmt.Errorf("its entry was made by another machine with this host's id, as if this host were a clone: "+
 			advice+": %w", explained.As(ErrUnknown))

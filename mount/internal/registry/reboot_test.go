@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -52,7 +51,7 @@ func TestRebootOrClone(t *testing.T) {
 				r, err := Open(dir, fsid)
 				noError(t, err)
 				then, e := *r, Entry{Meta: filepath.Join(dir, "meta"), Data: filepath.Join(dir, "data")}
-				then.boot, then.machine, r.machine = "other", strings.Fields(c.before), strings.Fields(c.now)
+				then.boot, then.machine, r.machine = "other", c.before, c.now
 				if c.pulses {
 					e.ExpectPulses()
 				}

@@ -29,7 +29,7 @@ type Registry struct {
 	dir     string // of the volume
 	host    string
 	boot    string
-	machine []string
+	machine string // its marks, with spaces between them
 }
 
 // Device tests whether a live opener of a device holds a rid's lock.
@@ -62,7 +62,7 @@ func registryAt(dir string) (*Registry, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mount: registry: %w", err)
 	}
-	return &Registry{dir: dir, host: hostID(), boot: boot, machine: machineMarks()}, nil
+	return &Registry{dir: dir, host: hostID(), boot: boot, machine: strings.Join(machineMarks(), " ")}, nil
 }
 
 func hex16(v uint64) string { return fmt.Sprintf("%016x", v) }
@@ -89,7 +89,7 @@ func (r *Registry) Add(rid format.Rid, e Entry) error {
 		return fmt.Errorf("mount: registry: %w", err)
 	}
 	e.Host, e.BootID, e.PID, e.PIDNS, e.StartTime = r.host, r.boot, p.PID, p.Namespace, p.Start
-	e.machine = r.machine
+	e.machine = strings.Fields(r.machine)
 	if err := writeDurable(r.path(rid), e.text()); err != nil {
 		return fmt.Errorf("mount: registry: %w", err)
 	}
