@@ -426,6 +426,8 @@ func (c *Core) heartbeat(now time.Duration, from int) {
 		}
 		return
 	}
+	c.become(RoleFollower) // a candidate has lost
+	c.bits = 0
 	c.due, c.heard, c.free, c.excused = now+c.cfg.HeartbeatTimeout(), now, 0, 0
 	c.delays.beat(now)
 	if now >= c.present {
