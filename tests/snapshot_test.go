@@ -59,13 +59,18 @@ func TestSnapshot(t *testing.T) {
 		[ $(dd if=half bs=32k count=1 status=none | tr -d x | wc -c) = 0 ]`)
 	for _, c := range []struct{ command, want string }{
 		{"find " + s.mnt, "d/f"}, {"du " + s.mnt, s.mnt}, {"df -p " + s.mnt, "MetaData"},
-		{"health -p " + s.mnt, "OK"}, {"health -p " + v.mnt, "OK"}, {"quorum-status -p " + s.mnt, "read-only"},
+		{"health -p " + s.mnt, "OK"}, {"quorum-status -p " + s.mnt, "read-only"},
 		{"walk-inodes meta_seq 0 -1 -p " + s.mnt, "\n3 "}, {"read-xattr-totals -p " + s.mnt, "1.2.3 = 7, 1"},
 		{"search-xattrs scoutfs.srch.k -p " + s.mnt, "\n"}, {"stat -s offline_blocks " + s.on("half"), "8"},
 		{"check --online " + s.mnt, ""},
 	} {
 		wantText(t, s.must(strings.Fields(c.command)...), c.want)
 	}
+	onlyLacksMember := func() { // the second slot is not mounted
+		out, _ := v.scoutfs("health", "-p", v.mnt)
+		wantText(t, out, "SCOUTFS WARNING: quorum_at_risk\n")
+	}
+	onlyLacksMember()
 	if _, err := os.ReadFile(s.on("half")); !errors.Is(err, syscall.EIO) {
 		t.Errorf("read of offline data: %v", err)
 	}
@@ -91,7 +96,7 @@ func TestSnapshot(t *testing.T) {
 	s.umount()
 
 	s.mount().kill()
-	wantText(t, v.must("health", "-p", v.mnt), "OK")
+	onlyLacksMember()
 	_ = syscall.Unmount(s.mnt, syscall.MNT_DETACH)
 	s.mount().sh("[ $(cat d/f) = old ]")
 	v.sh("[ $(cat d/f) = new ]")

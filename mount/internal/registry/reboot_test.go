@@ -70,6 +70,7 @@ func TestRebootOrClone(t *testing.T) {
 					t.Error("there is a proof before the host has listened")
 				}
 				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
 				p := stamp.Pair{Meta: simdisk.New(1<<20, simdisk.Options{}), Data: data, Fsid: fsid}
 				go p.Pulse(ctx, rid, func() bool { return c.lives })
 				go p.Pulse(ctx, rid+1, func() bool { return true })
