@@ -149,7 +149,7 @@ func deviceError(err error, write bool) error {
 	case write && errors.Is(err, syscall.ENOSPC):
 		return err
 	case errors.Is(err, syscall.EBADE):
-		return fmt.Errorf("%w: %w", syscall.EIO, reserve.ErrRefused)
+		return fmt.Errorf("%w: %v: %w", syscall.EIO, err, reserve.ErrRefused)
 	case errors.As(err, &errno):
 		return fmt.Errorf("%w: %v", syscall.EIO, err)
 	}
