@@ -270,18 +270,19 @@ func TestCopiesOfAMountedVolume(t *testing.T) {
 func TestPowerCuts(t *testing.T) {
 	run(t, "all", func(t *testing.T, v *volume) {
 		rng := rand.New(rand.NewPCG(1, 2))
+		var mu sync.Mutex // for the disks' use of cuts and of their own dice
+		dice := rand.New(rand.NewPCG(3, 4))
 		var cuts [][2]disk
 		for range 12 {
 			meta, data := v.meta, v.data
-			var mu sync.Mutex
 			fault := func(op simdisk.FaultOp) error {
 				mu.Lock()
 				defer mu.Unlock()
 				if !op.Write && !op.Flush {
 					return nil
 				}
-				cuts = append(cuts, [2]disk{{meta.Crash(rng, 50), meta.path}, {data.Crash(rng, 50), data.path}})
-				if rng.IntN(6) == 0 {
+				cuts = append(cuts, [2]disk{{meta.Crash(dice, 50), meta.path}, {data.Crash(dice, 50), data.path}})
+				if dice.IntN(6) == 0 {
 					return simdisk.ErrInjected
 				}
 				return nil
@@ -297,7 +298,7 @@ func TestPowerCuts(t *testing.T) {
 				l.Finish(true)
 			}
 			l.kill()
-			next := cuts[len(cuts)-1-rng.IntN(2)]
+			next := cuts[max(len(cuts)-1-rng.IntN(2), 0)]
 			v.meta, v.data = disk{next[0].Clone(), meta.path}, disk{next[1].Clone(), data.path}
 		}
 		for _, c := range cuts {
