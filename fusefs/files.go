@@ -155,8 +155,11 @@ func (f *FS) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (uint3
 		flags |= volume.WriteAppend
 	}
 	if in.Flags&syscall.O_DSYNC != 0 {
-		flags |= volume.WriteSync
+		flags |= volume.WriteDataSync
 		c.Open = uint32(in.Fh >> 32)
+	}
+	if in.Flags&syscall.O_SYNC == syscall.O_SYNC { // which includes the bit of O_DSYNC
+		flags |= volume.WriteSync
 	}
 	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 {
 		flags |= volume.WriteKillPriv
@@ -217,7 +220,10 @@ func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status
 	return f.errno(err)
 }
 
-// Fsync commits.
+// dataOnly is the flag of an FSYNC request that fdatasync sets.
+const dataOnly = 1
+
+// Fsync serves fsync and fdatasync.
 func (f *FS) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	f.asked.add(in.Fh)
 	return f.fsync(cancel, in, Ino(in.NodeId))
@@ -227,5 +233,8 @@ func (f *FS) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 func (f *FS) fsync(cancel <-chan struct{}, in *fuse.FsyncIn, ino format.Ino) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
 	c.Open = uint32(in.Fh >> 32)
+	if in.FsyncFlags&dataOnly != 0 && ino != 0 {
+		return f.errno(f.vol.Fdatasync(&c, ino))
+	}
 	return f.errno(f.vol.Fsync(&c, ino))
 }

@@ -25,7 +25,11 @@ type admission struct {
 	failed  error         // +checklocks:mu; why no operation is admitted any more
 	next    *run          // +checklocks:mu; the commit that is running, or the next one
 
-	kick chan struct{} // a commit is wanted; capacity 1
+	needsCommit bool      // +checklocks:mu; the transaction has more than records of overwrites
+	flush       *flushRun // +checklocks:mu; the next flush without a commit; nil: none is wanted
+
+	kick      chan struct{} // a commit is wanted; capacity 1
+	kickFlush chan struct{} // a flush is wanted; capacity 1
 }
 
 // opQueue is the operations that wait for a transaction. When it is open they enter before the next
@@ -56,6 +60,7 @@ func newRun() *run { return &run{done: make(chan struct{}), failedTwice: make(ch
 
 func (a *admission) init() {
 	a.kick = make(chan struct{}, 1)
+	a.kickFlush = make(chan struct{}, 1)
 	a.next = newRun()
 }
 
@@ -106,9 +111,10 @@ func (a *admission) entered() <-chan struct{} {
 
 var closedChannel = func() chan struct{} { ch := make(chan struct{}); close(ch); return ch }()
 
-func (a *admission) leave() {
+func (a *admission) leave(needsCommit bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.needsCommit = a.needsCommit || needsCommit
 	a.holders--
 	invariants.Check(a.holders >= 0, "more operations left than came in")
 	if a.holders == 0 && a.drained != nil {
@@ -122,6 +128,10 @@ func (a *admission) close() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.shut = true
+	if a.flush != nil { // its callers wait for this commit instead
+		close(a.flush.done)
+		a.flush = nil
+	}
 	select {
 	case <-a.kick: // this is the commit that was wanted
 	default:
@@ -209,7 +219,7 @@ func (a *admission) kickLocked() {
 func (a *admission) committed() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.used, a.starved, a.opening = false, false, true
+	a.used, a.needsCommit, a.starved, a.opening = false, false, false, true
 	a.finishRunLocked(nil)
 }
 

@@ -89,7 +89,12 @@ func (e *Engine) commitLoop() {
 	timer := time.NewTimer(e.o.CommitInterval)
 	defer timer.Stop()
 	for {
+		var flushErr error
 		select {
+		case <-e.admission.kickFlush:
+			if flushErr = e.flushData(); flushErr == nil {
+				continue
+			}
 		case <-e.admission.kick:
 		case <-timer.C:
 			e.stats.causes.TransCommitTimer.Add(1)
@@ -105,7 +110,7 @@ func (e *Engine) commitLoop() {
 		if starved && e.pause(e.ctx, e.o.RetryPause) != nil {
 			return
 		}
-		if e.commit() != nil {
+		if e.commit(flushErr) != nil {
 			return
 		}
 		timer.Reset(e.o.CommitInterval)
@@ -113,14 +118,16 @@ func (e *Engine) commitLoop() {
 }
 
 // commit ends the open transaction and opens the next one. It fails only when
-// the engine ends. See doc/protocol.md#mount-commits.
-func (e *Engine) commit() error {
+// the engine ends. flushErr is the error of a flush of the data device during this transaction, or
+// nil. See doc/protocol.md#mount-commits.
+func (e *Engine) commit(flushErr error) error {
 	if err := e.wait(e.ctx, e.admission.entered()); err != nil {
 		return err
 	}
 	if err := e.wait(e.ctx, e.admission.close()); err != nil {
 		return err
 	}
+	e.noteLostData(flushErr)
 	start := time.Now()
 	var a attempt
 	if err := e.repeat("commit", func() error { return e.write(&a) }); err != nil {
@@ -425,21 +432,27 @@ func (e *Engine) stepWrite(a *attempt) error {
 	w := e.space.tree.Writer
 	e.stats.CommitBlocks.Add(int64(w.DirtyBlocks()))
 	merr, err := e.writeDevices(a, w)
-	if err != nil && !e.dead.Load() && !errors.Is(err, block.ErrShut) {
-		e.stats.DataFlushFail.Add(1)
-		if first, used := e.admission.dataFlushFailed(); used {
-			if first {
-				e.writeErrs.add(e.cache.filesWritten(e.Seq()))
-			}
-			e.o.Log.Error("file data may be lost: the data device could not be written or flushed; "+
-				"check the devices (dmesg, multipath -ll), and write the files again whose fsync fails",
-				"seq", e.Seq(), "error", err)
-		}
+	e.noteLostData(err)
+	return cmp.Or(merr, err)
+}
+
+// noteLostData takes the result of a flush of the data device. After an error, the files that were
+// written in the transaction have to report it. There are no holders.
+func (e *Engine) noteLostData(err error) {
+	if err == nil || e.dead.Load() || errors.Is(err, block.ErrShut) {
+		return
 	}
-	if merr != nil {
-		return merr
+	e.stats.DataFlushFail.Add(1)
+	first, used := e.admission.dataFlushFailed()
+	if !used {
+		return
 	}
-	return err
+	if first {
+		e.writeErrs.add(e.cache.filesWritten(e.Seq()))
+	}
+	e.o.Log.Error("file data may be lost: the data device could not be written or flushed; "+
+		"check the devices (dmesg, multipath -ll), and write the files again whose fsync fails",
+		"seq", e.Seq(), "error", err)
 }
 
 // stepCommit has the server make the transaction durable. If that fails, a server may have made the

@@ -37,6 +37,8 @@ type Tx struct {
 	frees  []extent // freed by Done, so that Undo need not revert them
 	srch   []format.SrchEntry
 	inodes int64
+
+	isOverwrite bool // see RecordsOverwrite
 }
 
 // maxUndoKept is the size of a log that is kept for the next use of a Tx, in bytes.
@@ -301,10 +303,11 @@ func (t *Tx) Done() {
 	if !t.open {
 		return
 	}
+	needsCommit := !t.isOverwrite && t.hasChanges()
 	if len(t.frees) > 0 || t.inodes != 0 || len(t.srch) > 0 {
 		t.e.space.keep(t)
 	}
-	t.end()
+	t.end(needsCommit)
 }
 
 // Undo takes every change back and ends the hold. After Done it does nothing.
@@ -317,14 +320,14 @@ func (t *Tx) Undo() {
 		t.e.space.takeBack(t)
 	}
 	t.e.stats.Undone.Add(1)
-	t.end()
+	t.end(false)
 }
 
-func (t *Tx) end() {
+func (t *Tx) end(needsCommit bool) {
 	if t.log.b = t.log.b[:0]; cap(t.log.b) > maxUndoKept {
 		t.log.b = nil
 	}
-	t.ctx, t.open, t.inodes = nil, false, 0
+	t.ctx, t.open, t.inodes, t.isOverwrite = nil, false, 0, false
 	t.allocs, t.frees, t.srch = t.allocs[:0], t.frees[:0], t.srch[:0]
-	t.e.admission.leave()
+	t.e.admission.leave(needsCommit)
 }

@@ -215,6 +215,8 @@ const (
 	// they overlap, each 4 KiB block is from one of them. Else a write is seen as a whole or not at
 	// all.
 	WriteDirect
+	// WriteDataSync does what [Volume.Fdatasync] does before it returns.
+	WriteDataSync
 )
 
 // Flags of [Volume.Setxattr].

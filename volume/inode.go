@@ -186,6 +186,15 @@ func (v *Volume) Fsync(c *Caller, ino format.Ino) error {
 	return v.engine.SyncFile(&o.wait, ino, c.Open)
 }
 
+// Fdatasync is [Volume.Fsync], except that a crash may take back the times and versions of files
+// that were only overwritten in place. See doc/semantics.md#fdatasync.
+func (v *Volume) Fdatasync(c *Caller, ino format.Ino) error {
+	v.m.TransCommitFsync.Add(1)
+	o := v.start(c)
+	defer o.end()
+	return v.engine.SyncData(&o.wait, ino, c.Open)
+}
+
 // Opened returns the number of a file or directory that was opened just now, for
 // [Caller].Open.
 func (v *Volume) Opened() uint32 { return v.engine.Opened() }

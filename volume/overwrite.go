@@ -120,11 +120,7 @@ func (o *op) finishOverwrite(s *inodeEdit, w *writing) (done bool, err error) {
 		o.killPriv(&s.in)
 		w.killed = w.killed || s.in.Mode != mode
 	}
-	now := o.v.timestamp()
-	s.in.Mtime, s.in.Ctime = now, now
-	s.in.DataVersion++
-	s.in.Version++
-	if err := o.writeInode(s); err != nil {
+	if err := o.recordWrite(s); err != nil {
 		o.hold.Undo() // before another overwrite changes the inode
 		return false, err
 	}

@@ -44,9 +44,13 @@ func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags 
 	if err != nil && (w.done == 0 || o.kernel.Pages || err == ErrRestart && !w.add) {
 		return 0, Attr{}, err
 	}
-	if flags&WriteSync != 0 {
+	if flags&(WriteSync|WriteDataSync) != 0 {
 		o.unlock()
-		if err := v.engine.SyncFile(&o.wait, ino, c.Open); err != nil {
+		sync := v.engine.SyncData
+		if flags&WriteSync != 0 {
+			sync = v.engine.SyncFile
+		}
+		if err := sync(&o.wait, ino, c.Open); err != nil {
 			return 0, Attr{}, err
 		}
 	}
@@ -195,12 +199,8 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 	if err := o.addBlocks(s, &o.win); err != nil {
 		return err
 	}
-	in, now := &s.in, o.v.timestamp()
-	in.Size = max(in.Size, p.end)
-	in.Mtime, in.Ctime = now, now
-	in.DataVersion++
-	in.Version++
-	if err := o.writeInode(s); err != nil {
+	s.in.Size = max(s.in.Size, p.end)
+	if err := o.recordWrite(s); err != nil {
 		return err
 	}
 	if protected {
@@ -209,6 +209,19 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 	w.done += n
 	w.mapped = true
 	return nil
+}
+
+// recordWrite stores the inode with new times and versions, as the last change of a step that has
+// written data.
+func (o *op) recordWrite(s *inodeEdit) error {
+	in, now := &s.in, o.v.timestamp()
+	if *in == s.old {
+		o.tx.RecordsOverwrite()
+	}
+	in.Mtime, in.Ctime = now, now
+	in.DataVersion++
+	in.Version++
+	return o.writeInode(s)
 }
 
 // piece is a part of a write and what mapBlocks found out about its blocks.

@@ -49,6 +49,7 @@ var costs = []struct {
 	{cost{0, 0, 0, 0, 1, 0, 0, 0}, "read past the kernel's cache", (*pair).read},
 	{cost{0, 0, 9, 2, 0, 1, 1, upTo(64)}, "append and fsync on the leader", (*pair).leaderSync},
 	{cost{2, 0, 10, 3, 0, 1, 1, upTo(115)}, "append and fsync elsewhere", (*pair).otherSync},
+	{cost{0, 0, 0, 0, 0, 1, 1, 2}, "overwrite and fdatasync", (*pair).overwriteSync},
 	{cost{5, 3, 10, 2, 0, 1, 1, upTo(200)}, "a lock that changes hands and back", (*pair).handOver},
 	{cost{0, 0, upTo(28), 4, 0, upTo(100), 2, upTo(200)}, "100 appends and fsyncs at once", (*pair).crowd},
 }
@@ -84,6 +85,12 @@ func (p *pair) otherSync(int)  { p.other.appendSync(p.other.files[0]) }
 func (p *pair) read(i int) {
 	_, err := p.leader.Read(root, p.leader.files[i], 0, p.leader.page)
 	p.leader.ok(err)
+}
+
+func (p *pair) overwriteSync(int) {
+	u := p.other
+	_, _, err := u.Write(root, u.files[0], 0, u.page, 0)
+	u.ok(errors.Join(err, u.Fdatasync(root, u.files[0])))
 }
 
 func (p *pair) list(int) {

@@ -76,10 +76,12 @@ type history struct {
 	trace  *workload
 	merged uint64 // how many merges of log trees have ended
 	packed int64  // how many pieces of compactions were done
+
+	ignoresTimes bool // the states are withoutTimes
 }
 
 // perform runs a workload from a seed and records it.
-func perform(t *testing.T, seed uint64, steps int) *history {
+func perform(t *testing.T, seed uint64, steps int, step func(*workload) (bool, error)) *history {
 	t.Helper()
 	h := &history{base: newDisks(t, dataSize)}
 	switch seed % 4 {
@@ -108,7 +110,7 @@ func perform(t *testing.T, seed uint64, steps int) *history {
 		h.began = append(h.began, tape.pos())
 		at := -1
 		w.acked = func() { at = tape.pos() }
-		if _, err := w.step(); err != nil {
+		if _, err := step(w); err != nil {
 			t.Fatalf("seed %d: %v\n  %s", seed, err, w.last(len(w.trace)))
 		}
 		h.states, h.sizes, h.synced = append(h.states, w.m.snap()), append(h.sizes, w.sizes), append(h.synced, at)
@@ -310,6 +312,9 @@ func (h *history) find(t *testing.T, n *node, what string, cut int) (inodes int)
 		t.Errorf("%s: read everything: %v", what, err)
 		return 0
 	}
+	if h.ignoresTimes {
+		got = got.withoutTimes()
+	}
 	first, last := h.window(cut)
 	var diffs string
 	for k := last; k >= first; k-- {
@@ -411,7 +416,7 @@ func TestPowerCut(t *testing.T) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			var h *history
 			if !t.Run("workload", func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { h = perform(t, seed, steps) })
+				synctest.Test(t, func(t *testing.T) { h = perform(t, seed, steps, (*workload).step) })
 			}) {
 				return
 			}

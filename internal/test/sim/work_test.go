@@ -31,6 +31,8 @@ type workload struct {
 	sizes sizes    // what the super block says
 	next  sizes    // what it may say instead, if the last change of them failed
 	acked func()   // called when a sync has returned, before anything else goes on
+
+	flushed int // calls of fdatasync that needed no commit
 }
 
 // newWorkload makes a model of what the volume holds.
@@ -84,8 +86,7 @@ var operations = []struct {
 // step does one operation and waits until all is quiet. sync says that it was
 // one that makes everything before it durable.
 func (w *workload) step() (sync bool, err error) {
-	w.held, w.part = w.held[:0], nil
-	w.trace = append(w.trace, fmt.Sprintf("%d: ", len(w.trace)+1))
+	w.beginStep()
 	n := w.rng.IntN(100)
 	if n < 16 { // so that each commit has a search log
 		err = w.tag()
@@ -113,6 +114,16 @@ func (w *workload) step() (sync bool, err error) {
 	default:
 		err = w.operation()
 	}
+	return sync, w.endStep(err)
+}
+
+func (w *workload) beginStep() {
+	w.held, w.part = w.held[:0], nil
+	w.trace = append(w.trace, fmt.Sprintf("%d: ", len(w.trace)+1))
+}
+
+// endStep brings the model up to date after an operation that has returned err.
+func (w *workload) endStep(err error) error {
 	synctest.Wait()
 	if errors.Is(err, syscall.ENOSPC) {
 		w.logf(": no space")
@@ -121,7 +132,7 @@ func (w *workload) step() (sync bool, err error) {
 	if err == nil {
 		err = w.note()
 	}
-	return sync, err
+	return err
 }
 
 // reread takes over a file of which an operation that failed has done a part.

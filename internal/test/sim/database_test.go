@@ -1,0 +1,75 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package sim_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"scoutfs/format"
+	"scoutfs/volume"
+)
+
+// databaseStep is a step of a workload that mostly overwrites files and calls fdatasync.
+func (w *workload) databaseStep() (sync bool, err error) {
+	n := w.someFile()
+	if n != nil && w.rng.IntN(4) == 0 {
+		return w.step()
+	}
+	w.beginStep()
+	switch {
+	case n == nil:
+		err = w.create()
+	case len(n.data) == 0 || w.rng.IntN(8) == 0:
+		err = w.write()
+	default:
+		off, size := w.span(n)
+		off %= len(n.data)
+		err = w.put(n, off, min(size, len(n.data)-off), pick(w.rng, []uint32{0, volume.WriteDirect}))
+	}
+	if sync = err == nil && n != nil && w.rng.IntN(2) == 0; sync {
+		commits := w.n.eng.Metrics().Commits
+		w.logf(", fdatasync")
+		err = w.n.v().Fdatasync(root, n.attr.Ino)
+		w.acked()
+		if w.n.eng.Metrics().Commits == commits {
+			w.flushed++
+		}
+	}
+	return sync, w.endStep(err)
+}
+
+// withoutTimes returns the state without what fdatasync need not make durable.
+func (s snapshot) withoutTimes() snapshot {
+	out := make(snapshot, len(s))
+	for ino, old := range s {
+		st := *old
+		if a := &st.attr; st.kind() == sIFREG {
+			var none format.Inode
+			a.Mtime, a.Ctime = none.Mtime, none.Ctime
+			a.DataVersion, a.Version, a.DataSeq, a.MetaSeq = 0, 0, 0, 0
+		}
+		out[ino] = &st
+	}
+	return out
+}
+
+// TestPowerCutAfterFdatasync is TestPowerCut for a workload whose syncs mostly need no commit.
+func TestPowerCutAfterFdatasync(t *testing.T) {
+	steps := stepsOf(t, 40, 99) // a longer workload would have to merge log trees
+	for _, seed := range seeds(t, 1, 10) {
+		var h *history
+		synctest.Test(t, func(t *testing.T) { h = perform(t, seed, steps, (*workload).databaseStep) })
+		if h.trace.flushed == 0 {
+			t.Errorf("seed %d: each fdatasync has committed", seed)
+		}
+		h.ignoresTimes = true
+		for k, s := range h.states {
+			h.states[k] = s.withoutTimes()
+		}
+		cuts := h.cutAll(t, 4, fmt.Sprintf("SEED=%d STEPS=%d", seed, steps), seed)
+		t.Logf("campaign: power cut after fdatasync: seed %d, %d syncs without a commit, %d cuts",
+			seed, h.trace.flushed, cuts)
+	}
+}

@@ -1,0 +1,92 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package txn
+
+import (
+	"context"
+	"syscall"
+
+	"scoutfs/format"
+)
+
+// While the open transaction only records overwrites in place, the committed metadata leads to all
+// data that was written. A flush of the data device then makes that data durable, and a crash loses
+// nothing but times and versions. See doc/semantics.md#fdatasync.
+//
+// The goroutine that commits also makes these flushes. A device reports a lost write to only one
+// flush, so two flushes must not overlap.
+
+// RecordsOverwrite declares that the changes which follow only store the times and versions of a
+// file whose data was overwritten in place. It has no effect if t has changed anything already.
+func (t *Tx) RecordsOverwrite() { t.isOverwrite = !t.hasChanges() }
+
+func (t *Tx) hasChanges() bool {
+	return len(t.log.b) > 0 || len(t.allocs) > 0 || len(t.frees) > 0 || len(t.srch) > 0 || t.inodes != 0
+}
+
+// SyncData is [Engine.SyncFile], except that it need not commit the changes that follow
+// [Tx.RecordsOverwrite]. Calls at the same time share a flush.
+func (e *Engine) SyncData(ctx context.Context, ino format.Ino, open uint32) error {
+	r := e.admission.requestFlush()
+	if r == nil {
+		return e.SyncFile(ctx, ino, open)
+	}
+	if err := e.wait(ctx, r.done); err != nil {
+		return err
+	}
+	switch {
+	case e.dead.Load():
+		return syscall.ENOLINK
+	case !r.isDurable:
+		return e.SyncFile(ctx, ino, open)
+	case e.writeErrs.report(ino, open):
+		return errLost
+	}
+	return nil
+}
+
+// flushRun is one flush of the data device to wait for.
+type flushRun struct {
+	done      chan struct{}
+	isDurable bool // valid once done is closed; if it is false, the callers need a commit
+}
+
+// requestFlush returns a flush that begins after the call. It returns nil if a flush does not
+// suffice, if a commit is running anyway, or if nothing has changed.
+func (a *admission) requestFlush() *flushRun {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.used || a.needsCommit || a.shut || a.failed != nil {
+		return nil
+	}
+	if a.flush == nil {
+		a.flush = &flushRun{done: make(chan struct{})}
+		select {
+		case a.kickFlush <- struct{}{}:
+		default:
+		}
+	}
+	return a.flush
+}
+
+// takeFlush returns the flush that callers wait for, or nil. Later callers get another one.
+func (a *admission) takeFlush() *flushRun {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	r := a.flush
+	a.flush = nil
+	return r
+}
+
+// flushData makes the flush that is wanted. After an error a commit has to follow at once: only it
+// can find out which files may have lost data.
+func (e *Engine) flushData() error {
+	r := e.admission.takeFlush()
+	if r == nil {
+		return nil
+	}
+	defer close(r.done)
+	err := e.o.Data.Flush()
+	r.isDurable = err == nil
+	return err
+}
