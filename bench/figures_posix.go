@@ -47,6 +47,7 @@ const streamRow = "bufwrite"
 // table.
 var posixTitles = map[string]string{
 	"fsync":      "append 4 KiB, then fsync",
+	"fdatasync":  "overwrite 4 KiB, then fdatasync",
 	"smallfiles": "create a file, write 4 KiB and close it",
 	"tar":        "extract small files with tar, then commit",
 	streamRow:    "buffered writes of 1 MiB to a new file, then fsync",
@@ -62,6 +63,7 @@ func posixRows(l *loads) []posixRow {
 	ceiling := of(0.8, onNull, onExt4)
 	return []posixRow{
 		{"fsync", "append 4 KiB + fsync", ops, l.appendAndSync, of(0.6, onExt4)},
+		{"fdatasync", "overwrite 4 KiB + fdatasync", ops, l.overwriteAndSync, of(0.7, onExt4)},
 		{"smallfiles", "create + write 4 KiB + close", ops, l.create(4096), of(0.85, onNull)},
 		{"tar", "tar -x, then sync, files", ops, l.untar, of(0.85, onNull)},
 		{"unlink", "unlink", ops, l.unlink, of(0.85, onNull)},

@@ -317,6 +317,29 @@ func (l *loads) appendAndSync(_ context.Context, root string) (float64, error) {
 	return l.appendFor(root, func(fd int) error { return errors.Join(writeAll(fd, data), unix.Fsync(fd)) })
 }
 
+// overwriteAndSync writes random blocks of a file that is durable, as a database does.
+func (l *loads) overwriteAndSync(_ context.Context, root string) (rate float64, err error) {
+	const blocks = 1024
+	path, data := filepath.Join(root, "table"), noise(4096)
+	err = withFile(path, unix.O_CREAT|unix.O_EXCL|unix.O_RDWR, func(fd int) (err error) {
+		for i := 0; i < blocks && err == nil; i++ { // one large write would leave large folios on ext4
+			err = writeAll(fd, data)
+		}
+		if err := errors.Join(err, unix.Fsync(fd)); err != nil {
+			return err
+		}
+		rate, err = pinned(func() (ops int, err error) {
+			for start := time.Now(); err == nil && time.Since(start) < l.runtime; ops++ {
+				_, err = unix.Pwrite(fd, data, rand.Int64N(blocks)*int64(len(data)))
+				err = errors.Join(err, unix.Fdatasync(fd))
+			}
+			return ops, err
+		})
+		return err
+	})
+	return rate, errors.Join(err, os.Remove(path))
+}
+
 func (l *loads) tinyAppends(_ context.Context, root string) (float64, error) {
 	data := noise(4)
 	return l.appendFor(root, func(fd int) error { return writeAll(fd, data) })
