@@ -463,3 +463,19 @@ func TestSealedSegments(t *testing.T) {
 		})
 	}
 }
+
+func TestRekeyReportsColdObjects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := bareWorld(t)
+		w.initSaving(Storage{Encrypt: true}, store1)
+		w.store1.Set(coldBucket)
+		w.writeText("f", "text")
+		w.run(runNow, release("f"))
+		w.initSaving(Storage{RotateKey: true})
+		w.expectFailure(rekey, "cold")
+		w.store1.Set(simtest.Condition{Traits: coldBucket.Traits})
+		if r := w.run(rekey); r.Files != 1 {
+			t.Errorf("the second run moves %d files", r.Files)
+		}
+	})
+}

@@ -264,11 +264,12 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 }
 
 // Rewrite gives new copies in a destination to those of the files for which wanted is true.
+// With isOnce it reports the files whose sources are cold, which otherwise wait for a repack.
 func (c *Copier) Rewrite(ctx context.Context, to string, inos []format.Ino, wanted func(*inode.File) bool,
-	report *env.Report) error {
+	isOnce bool, report *env.Report) error {
 	return c.copyNow(ctx, inos, func() *round {
 		r := c.newRound(to, report)
-		r.rewrite = wanted
+		r.rewrite, r.isOnce = wanted, isOnce
 		return r
 	})
 }

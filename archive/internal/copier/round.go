@@ -68,6 +68,7 @@ type round struct {
 	flush   bool                   // write objects that are not full, too
 	anyAge  bool                   // and report each file that gets no copy
 	rewrite func(*inode.File) bool // if set, these files get a new copy and no others do
+	isOnce  bool                   // no agent repeats this rewrite, so a cold source is a failure
 
 	files  []*inode.File
 	items  []*item
@@ -278,6 +279,8 @@ func (r *round) failed(it *item) {
 		r.env.Fail(r.report,
 			"the data of a file is lost: put its object back and run 'scoutfs archive verify', or remove the file",
 			it.Path(), it.err)
+	case r.isOnce && errors.Is(it.err, objects.ErrCold):
+		r.env.Fail(r.report, "a file cannot move before the store has fetched its object", it.Path(), it.err)
 	default:
 		if r.postpone(retryFile, it.Ino); r.anyAge || !errors.Is(it.err, objects.ErrCold) {
 			r.env.Fail(r.report, "cannot copy a file: it is tried again later", it.Path(), it.err)

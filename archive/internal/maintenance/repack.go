@@ -177,7 +177,7 @@ func (p *repacker) move(ctx context.Context, byObject map[string][]format.Ino) e
 		err := p.copier.Rewrite(ctx, p.name, inos, func(f *inode.File) bool {
 			c := f.CopyAt(p.name)
 			return c != nil && isWanted[c.Object]
-		}, &moved)
+		}, p.rekeys, &moved)
 		p.env.Add(p.report, env.Report{Files: moved.Files, Failed: moved.Failed, Error: moved.Error})
 		if isFull(err) { // a smaller object may fit, so the destination must not count as failing
 			p.destinations.Get(p.name).Writes.Note(nil)
