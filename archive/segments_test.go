@@ -310,6 +310,18 @@ func TestColdSegmentsAreFetchedTogether(t *testing.T) {
 	})
 }
 
+func TestVerifyMissesColdSegment(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.store2.Set(coldBucket)
+		w.cutFile(3)
+		w.run(runNow)
+		w.store2.Remove(w.store2.Keys(segment.Prefix)[1])
+		w.expectFailure(task("verify"), "lacks a segment")
+		w.expectState(Damaged, "f")
+		w.runWithoutFetch(runNow, task("verify"))
+	})
+}
+
 func TestSegmentsStayLocked(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.store2.Set(lockedBucket)

@@ -4,8 +4,12 @@ package maintenance
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
@@ -15,8 +19,10 @@ import (
 	"scoutfs/archive/objects"
 )
 
+var errColdIsShort = fmt.Errorf("its cold object is too short, or lacks a segment: %w", unix.EIO)
+
 // skipCold drops the checks of good copies in cold objects, if the destination trusts its uploads.
-// A copy whose object is gone or too short is still read, and so gets its mark.
+// It marks the copies that do not fit in their cold objects. A read finds an object that is gone.
 func (v *verifier) skipCold(ctx context.Context) error {
 	if len(v.checks) == 0 {
 		return nil
@@ -37,15 +43,30 @@ func (v *verifier) skipCold(ctx context.Context) error {
 		if env.Is(err, destination.ErrStalled) {
 			return err
 		}
+		if err != nil { // a part of a listing must not pass for a lost segment
+			infos[c.Copy.Object] = objects.Info{}
+		}
 	}
+	isSameStore := sync.OnceValue(func() bool {
+		_, err := v.destinations.Checked(ctx, v.name)
+		return err == nil
+	})
 	v.checks = slices.DeleteFunc(v.checks, func(c inode.Check) bool {
 		o := infos[c.Copy.Object]
-		if !o.Cold || c.Copy.Damaged || c.Copy.Verified == 0 ||
-			env.SumOf(c.Copy.Offset, destination.StoredBytes(c.Copy)) > o.Size {
+		switch {
+		case o.Cold && env.SumOf(c.Copy.Offset, destination.StoredBytes(c.Copy)) > o.Size:
+			if !isSameStore() {
+				return false
+			}
+			v.destinations.CountVerification(v.name, &destination.FetchError{Err: errColdIsShort, Lost: true})
+			v.inodes.MarkDamaged(c.File, c.Copy, errColdIsShort)
+			v.fail(c.File, errColdIsShort)
+		case !o.Cold || c.Copy.Damaged || c.Copy.Verified == 0:
 			return false
+		default:
+			v.unread++
 		}
 		v.seen[c.Copy.Object] = true
-		v.unread++
 		return true
 	})
 	return nil

@@ -136,10 +136,14 @@ func (v *verifier) flush(ctx context.Context) error {
 		case errors.Is(err, destination.ErrStalled):
 			stop(err)
 		default:
-			v.env.Fail(v.report, "a copy in "+v.name+" cannot be verified", c.File.Path(), err)
-			_ = v.inodes.Settle(c.File) // so that health names the file; otherwise an agent does it
+			v.fail(c.File, err)
 		}
 	})
 	v.checks, v.memory = nil, 0
 	return context.Cause(ctx)
+}
+
+func (v *verifier) fail(f *inode.File, err error) {
+	v.env.Fail(v.report, "a copy in "+v.name+" cannot be verified", f.Path(), err)
+	_ = v.inodes.Settle(f) // so that health names the file; otherwise an agent does it
 }
