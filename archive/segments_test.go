@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/internal/segment"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/internal/traits"
 )
 
 const segmentBytes = 2 * piece
@@ -195,8 +196,15 @@ func TestRepackSparesCopyInProgress(t *testing.T) {
 	})
 }
 
-func TestSegmentsMoveInParallel(t *testing.T) {
+func TestSegmentsMoveInParallel(t *testing.T) { expectSegmentsAtOnce(t, traits.Traits{}, 4) }
+
+func TestSegmentsOfOneDriveMoveInTurn(t *testing.T) {
+	expectSegmentsAtOnce(t, traits.Traits{IsSerial: true}, 1)
+}
+
+func expectSegmentsAtOnce(t *testing.T, store traits.Traits, want int64) {
 	simulate(t, func(t *testing.T, w *world) {
+		w.store1.Set(simtest.Condition{Traits: store})
 		w.cutFile(8)
 		for _, step := range []struct {
 			op string
@@ -214,7 +222,7 @@ func TestSegmentsMoveInParallel(t *testing.T) {
 				}
 				return do()
 			})
-			if err := failureOf(runIn(p, step.do)); err != nil || most.Load() != 4 {
+			if err := failureOf(runIn(p, step.do)); err != nil || most.Load() != want {
 				t.Fatalf("%s: %d at a time, %v", step.op, most.Load(), err)
 			}
 			w.run(release("f"))

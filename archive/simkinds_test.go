@@ -23,7 +23,9 @@ func (r *simRun) setSecondKind() {
 	case 0: // a bucket whose objects have not become cold yet
 		w.store2.Set(simtest.Condition{Traits: coldBucket.Traits})
 	case 1:
-		w.store2.Set(simtest.Condition{Bandwidth: 4 << 20, Cold: time.Second, Ordered: true, Traits: coldBucket.Traits})
+		tape := coldBucket.Traits
+		tape.IsSerial = r.seed%8 == 1
+		w.store2.Set(simtest.Condition{Bandwidth: 4 << 20, Cold: time.Second, Ordered: true, Traits: tape})
 		r.second = simTape
 		w.site.SetStore(simTape, w.store2)
 		w.EditPolicy(`"`+store2+`"`, `"`+simTape+`"`)

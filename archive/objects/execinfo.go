@@ -29,6 +29,7 @@ type declaration struct {
 func (d declaration) Traits() traits.Traits {
 	t := d.traits
 	t.IsSlow = d.ordered || d.delay > 0
+	t.IsSerial = d.ordered && d.streams == 1
 	return t
 }
 

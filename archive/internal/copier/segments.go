@@ -73,7 +73,8 @@ func (r *round) writeSegmented(ctx context.Context, s destination.Store, l *layo
 	c := &cutter{round: r, store: s, draft: d, item: it, total: (it.storedBytes() + tarBlock - 1) &^ (tarBlock - 1),
 		sum: xxhash.New()}
 	// A file that does not rest would change between two reads.
-	c.isParallel = it.source == nil && (!it.anyVersion || r.env.Since(it.Touched()) > retryFile)
+	c.isParallel = it.source == nil && !s.Traits().IsSerial &&
+		(!it.anyVersion || r.env.Since(it.Touched()) > retryFile)
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	defer c.cancel()
 	c.mapMember()

@@ -96,7 +96,10 @@ func (r *Recaller) stageCopy(ctx context.Context, from *destination.Fetcher, rc 
 
 func (p *pieceRecall) stageAll(ctx context.Context) error {
 	if set := segment.SetOf(p.copy.Object); set != "" {
-		return p.stageSegments(ctx, set.Size())
+		// The reads report an error.
+		if s, err := p.destinations.Store(ctx, p.copy.Destination); err == nil && !s.Traits().IsSerial {
+			return p.stageSegments(ctx, set.Size())
+		}
 	}
 	return p.stageRange(ctx, 0, p.table.Len(), p.table.Len()+1)
 }

@@ -18,6 +18,9 @@ type Traits struct {
 	WarmIndexes bool
 	// IsSlow is set if a read of an object may have to load or wind a medium.
 	IsSlow bool
+	// IsSerial is set for a single drive with an ordered medium, which parallel transfers would
+	// only wind back and forth.
+	IsSerial bool
 	// Lock is for how long a new object cannot be deleted at least, or 0. A store with locks is a
 	// [Retainer].
 	Lock time.Duration
