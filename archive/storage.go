@@ -153,8 +153,9 @@ func (a *Archive) useKeys(saved *sealed.Ring) error {
 // checkSaved fails if the volume has a key that the administrator's file lacks.
 func (a *Archive) checkSaved(own *sealed.Ring) error {
 	if id := a.env.Keys.Lacks(own.IDs()...); id != "" {
-		return fmt.Errorf("the file lacks key %s of %s: name the newest saved key of this archive, or remove that key "+
-			"if it belongs to another one: %w", id, a.dir.Path(state.KeysDir), explained.As(unix.ENOKEY))
+		return fmt.Errorf("the file lacks key %s of %s: name the newest saved key of this archive, or save the "+
+			"keys again with 'scoutfs archive init --save-key FILE': %w", id, a.dir.Path(state.KeysDir),
+			explained.As(unix.ENOKEY))
 	}
 	return nil
 }

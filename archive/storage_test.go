@@ -310,6 +310,7 @@ func TestSealedRotation(t *testing.T) {
 		})
 		_, err := runIn(w.withKeys(old), task("drill"))
 		expectErrorText(t, err, "lacks key "+keys.Newest())
+		expectErrorText(t, err, "init --save-key")
 		if _, err = w.emptyVolume("empty").restoreWithKeys(old, true, store2); !errors.Is(err, sealed.ErrKey) {
 			t.Errorf("a restore with the old file: %v", err)
 		}

@@ -32,7 +32,8 @@ func explainCold(key string, err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; a lifecycle rule has moved it there: limit the rule to the prefix %s of this destination, "+
-		"and copy %s and %s back to a readable class", err, ObjectsPrefix, objects.Marker, objects.Readable)
+		"add one for %s, and copy %s and %s back to a readable class",
+		err, ObjectsPrefix, segment.Prefix, objects.Marker, objects.Readable)
 }
 
 // PutIndex stores the warm index of an object. tail is the last bytes of the object, from any place

@@ -52,8 +52,8 @@ func (m *Tasks) verify(ctx context.Context, o Options, r *env.Report) (err error
 		walkErr := v.run(ctx, o.Paths, &walked)
 		cold.Add(v.cold)
 		if v.unread > 0 {
-			m.env.Log.Warn("cold copies are present, and were not read: to read them, put verify=read into the address",
-				"destination", name, "copies", v.unread)
+			m.env.Log.Warn("cold copies are present, and were not read: to read them, put verify=read into the "+
+				"address of a bucket, or let a program declare 'verify read'", "destination", name, "copies", v.unread)
 		}
 		m.env.Add(r, env.Report{Objects: int64(len(v.seen))})
 		if errors.Is(walkErr, destination.ErrStalled) {

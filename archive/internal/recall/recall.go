@@ -260,7 +260,10 @@ func (r *Recaller) finish(rc *recall) {
 		rc.mark(r.inodes)
 	}
 	switch rc.outcome {
-	case unreachable, cold:
+	case cold:
+		r.env.Rare.Warn("cold recall", "a recall waits for its destination to fetch a cold object, and then goes on",
+			"path", rc.Path(), "err", rc.err)
+	case unreachable:
 		r.env.Rare.Warn("recall", "a recall waits for its destination: check that this host can reach it",
 			"path", rc.Path(), "err", rc.err)
 	case failed:
