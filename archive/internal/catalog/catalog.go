@@ -82,7 +82,8 @@ func (c *Catalog) load(ctx context.Context, stores map[string]destination.Store,
 		return nil
 	}
 	c.Entries.whole = c.addUnreadable(ctx, present, add)
-	return c.eachOfDump(ctx, func(e *container.Entry) error {
+	wants := func(h *head) bool { return isDirectory(h) || c.Entries.has(h.ino) }
+	return c.eachOfDump(ctx, wants, func(e *container.Entry) error {
 		if e.Type() == unix.S_IFDIR || c.Entries.has(e.Ino) {
 			add(e)
 		}
@@ -152,12 +153,15 @@ func (c *Catalog) IsEmpty() bool {
 	return c.Dump == nil
 }
 
-func (c *Catalog) eachOfDump(ctx context.Context, fn func(*container.Entry) error) error {
+func isDirectory(h *head) bool { return h.mode&unix.S_IFMT == unix.S_IFDIR }
+
+// eachOfDump is [readWanted] for the dump of the catalog.
+func (c *Catalog) eachOfDump(ctx context.Context, wants func(*head) bool, fn func(*container.Entry) error) error {
 	d := c.dumps[c.base]
 	if len(d.from) == 0 {
 		return container.ErrDamaged
 	}
-	return readDump(ctx, d.from[0], d.Summary, func(e *container.Entry, err error) error {
+	return readWanted(ctx, d.from[0], d.Summary, wants, func(e *container.Entry, err error) error {
 		if err != nil { // Load has reported it
 			return nil
 		}
@@ -177,7 +181,7 @@ func (c *Catalog) EachFile(ctx context.Context, fn func(*container.Entry) error)
 	if c.Dump == nil || c.Err() != nil {
 		return c.Err()
 	}
-	return c.eachOfDump(ctx, func(e *container.Entry) error {
+	return c.eachOfDump(ctx, func(h *head) bool { return !isDirectory(h) }, func(e *container.Entry) error {
 		if !isFile(e) || c.Entries.Get(e.Ino) != nil || c.Err() != nil {
 			return c.Err()
 		}

@@ -63,13 +63,20 @@ func ReadDump(ctx context.Context, s destination.Store, sum *Summary, fn func(*c
 
 // readDump is [DecodeDump] for a dump in a store. It returns an error of fn as it is.
 func readDump(ctx context.Context, s destination.Store, sum *Summary, fn func(*container.Entry, error) error) error {
+	return readWanted(ctx, s, sum, nil, fn)
+}
+
+// readWanted is [readDump] that may leave out the entries whose heads are not wanted, which saves
+// decoding them. wants may be nil.
+func readWanted(ctx context.Context, s destination.Store, sum *Summary, wants func(*head) bool,
+	fn func(*container.Entry, error) error) error {
 	r, done, err := s.Open(ctx, destination.DumpsPrefix+sum.ID+EntriesSuffix, 0, -1)
 	if err != nil {
 		return err
 	}
 	defer done()
 	var stop error
-	err = DecodeDump(ctx, r, sum.Entries, func(e *container.Entry, err error) error {
+	err = decodeWanted(ctx, r, sum.Entries, wants, func(e *container.Entry, err error) error {
 		stop = fn(e, err)
 		return stop
 	})
@@ -79,12 +86,18 @@ func readDump(ctx context.Context, s destination.Store, sum *Summary, fn func(*c
 // DecodeDump calls fn for the entries of a dump, of which there must be count. If a line cannot be
 // decoded, fn gets the reason, and an entry that has at most the number of the inode.
 func DecodeDump(ctx context.Context, r io.Reader, count int64, fn func(*container.Entry, error) error) error {
+	return decodeWanted(ctx, r, count, nil, fn)
+}
+
+func decodeWanted(ctx context.Context, r io.Reader, count int64, wants func(*head) bool,
+	fn func(*container.Entry, error) error) error {
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 	if err != nil {
 		return err
 	}
 	defer z.Close()
 	lines, room := bufio.NewReaderSize(z, 64<<10), int(min(userinput.Room(), maxLine))
+	var h head
 	for n := int64(0); ; n++ {
 		line, isWhole, err := readLine(ctx, lines, room)
 		switch {
@@ -94,6 +107,8 @@ func DecodeDump(ctx context.Context, r io.Reader, count int64, fn func(*containe
 			return fmt.Errorf("it does not have the %d entries of its summary: %w", count, container.ErrDamaged)
 		case err != nil:
 			return fmt.Errorf("entry %d: %w", n+1, err)
+		case wants != nil && isWhole && h.parsePlain(line) && !wants(&h):
+			continue
 		}
 		if err := fn(decodeEntry(line, isWhole)); err != nil {
 			return err

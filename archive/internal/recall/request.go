@@ -108,7 +108,7 @@ func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *e
 		}
 	}
 	for _, inos := range b {
-		for f, err := range r.inodes.Each(inos, inode.Brief) {
+		for f, err := range r.inodes.Each(r.countOnline(inos, report), inode.Brief) {
 			switch {
 			case err != nil:
 				r.inodes.Report(report, f.Ino, err)
@@ -121,6 +121,19 @@ func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *e
 		}
 	}
 	return nil
+}
+
+// countOnline counts the files whose attributes alone show that they are back, and returns the
+// others.
+func (r *Recaller) countOnline(inos []format.Ino, report *env.Report) (others []format.Ino) {
+	env.Together(r.env.Volume, inos, func(v env.Volume, _ int, ino format.Ino) {
+		if a, err := v.Peek(ino); err == nil && a.Offline == 0 && a.Nlink > 0 {
+			r.env.Count(report, a.Size)
+		} else {
+			others = append(others, ino)
+		}
+	})
+	return others
 }
 
 func (r *Recaller) filesLeft(ctx context.Context, request string) (left int64, _ error) {
