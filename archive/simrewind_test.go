@@ -5,9 +5,11 @@ package archive
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"time"
 
 	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/objects"
 )
 
 // simPast is a file that was overwritten, outside of the model of the writers.
@@ -23,6 +25,7 @@ var simGood, simBad = contents("good", 3000), contents("bad", 3000)
 // rewindStep overwrites a file, and brings its old contents back beside a dump.
 func (r *simRun) rewindStep() {
 	var at time.Time
+	isCold := false // the first backup has failed, since a rotten copy needs a cold one
 	for i, data := range [][]byte{simGood, simBad} {
 		err := r.a.host().Try(func(u simtest.User) {
 			u.As(simPastOwner, simPastOwner).Write("past/f", data)
@@ -33,6 +36,7 @@ func (r *simRun) rewindStep() {
 		}
 		r.together(0, r.try("backup", r.a, runNow, func(err error) {
 			r.locked(func() {
+				isCold = isCold || i == 0 && err != nil && strings.Contains(err.Error(), objects.ErrCold.Error())
 				if err == nil && i == 0 && at.IsZero() {
 					at = time.Now().Add(time.Second)
 				}
@@ -42,7 +46,7 @@ func (r *simRun) rewindStep() {
 	}
 	r.locked(func() { r.past.at = at })
 	r.together(1, r.rewind("then", r.b), r.must("dump", r.a, task("dump")))
-	if s := r.pastNow(); len(s.made) == 0 && !r.hasFired() {
+	if s := r.pastNow(); len(s.made) == 0 && !r.hasFired() && !isCold {
 		r.problem("the old contents do not come back")
 	}
 }

@@ -4,7 +4,9 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"syscall"
 	"time"
 
 	"scoutfs/archive/internal/destination"
@@ -222,6 +224,11 @@ func (r *simRun) takeOverStep() {
 		report, err = restoreVolume(p.Ctx, p.Env, []string{store1, r.second}, time.Time{}, true)
 		p.Kill()
 		r.locked(func() { r.notef("restore: %v", failureOf(report, err)) })
+	}
+	if errors.Is(err, syscall.ENOTEMPTY) && r.hasFired() { // right only if the blow came after the take-over
+		p := heir.Process()
+		_, err = initialize(p.Ctx, p.Env, nil, false)
+		p.Kill()
 	}
 	if err == nil && report.Failed > 0 { // a dump can have a file that was deleted before it got a copy
 		p := heir.Process()
