@@ -310,6 +310,7 @@ func TestSealedRotation(t *testing.T) {
 		})
 		_, err := runIn(w.withKeys(old), task("drill"))
 		expectErrorText(t, err, "lacks key "+keys.Newest())
+		expectErrorText(t, err, "init --save-key")
 		if _, err = w.emptyVolume("empty").restoreWithKeys(old, true, store2); !errors.Is(err, sealed.ErrKey) {
 			t.Errorf("a restore with the old file: %v", err)
 		}
@@ -462,4 +463,20 @@ func TestSealedSegments(t *testing.T) {
 			restored.expectFailure(release("f"), "too short")
 		})
 	}
+}
+
+func TestRekeyReportsColdObjects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := bareWorld(t)
+		w.initSaving(Storage{Encrypt: true}, store1)
+		w.store1.Set(coldBucket)
+		w.writeText("f", "text")
+		w.run(runNow, release("f"))
+		w.initSaving(Storage{RotateKey: true})
+		w.expectFailure(rekey, "cold")
+		w.store1.Set(simtest.Condition{Traits: coldBucket.Traits})
+		if r := w.run(rekey); r.Files != 1 {
+			t.Errorf("the second run moves %d files", r.Files)
+		}
+	})
 }

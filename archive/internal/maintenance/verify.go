@@ -52,8 +52,8 @@ func (m *Tasks) verify(ctx context.Context, o Options, r *env.Report) (err error
 		walkErr := v.run(ctx, o.Paths, &walked)
 		cold.Add(v.cold)
 		if v.unread > 0 {
-			m.env.Log.Warn("cold copies are present, and were not read: to read them, put verify=read into the address",
-				"destination", name, "copies", v.unread)
+			m.env.Log.Warn("cold copies are present, and were not read: to read them, put verify=read into the "+
+				"address of a bucket, or let a program declare 'verify read'", "destination", name, "copies", v.unread)
 		}
 		m.env.Add(r, env.Report{Objects: int64(len(v.seen))})
 		if errors.Is(walkErr, destination.ErrStalled) {
@@ -136,10 +136,14 @@ func (v *verifier) flush(ctx context.Context) error {
 		case errors.Is(err, destination.ErrStalled):
 			stop(err)
 		default:
-			v.env.Fail(v.report, "a copy in "+v.name+" cannot be verified", c.File.Path(), err)
-			_ = v.inodes.Settle(c.File) // so that health names the file; otherwise an agent does it
+			v.fail(c.File, err)
 		}
 	})
 	v.checks, v.memory = nil, 0
 	return context.Cause(ctx)
+}
+
+func (v *verifier) fail(f *inode.File, err error) {
+	v.env.Fail(v.report, "a copy in "+v.name+" cannot be verified", f.Path(), err)
+	_ = v.inodes.Settle(f) // so that health names the file; otherwise an agent does it
 }
