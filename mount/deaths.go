@@ -72,6 +72,7 @@ func (m *Mount) announceLoop(ctx context.Context) {
 			}
 		}
 		m.relay.step()
+		m.keepYielding()
 		select {
 		case <-ctx.Done():
 			return

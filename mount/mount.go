@@ -105,6 +105,7 @@ type Mount struct {
 	keeper     *reserve.Keeper // nil unless the volume is reserved
 	port       port
 	relay      relay
+	yielder    yielder
 	dead       sample.Value[[]format.Rid] // see isAnnounced
 	fileLocks  *filelock.Client           // nil if the kernel keeps them
 	checks     *pin.Checks

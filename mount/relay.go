@@ -77,6 +77,7 @@ func (r *relay) publish(term format.Term) {
 	for _, s := range r.m.runner.fences.List() {
 		if s.Failures > 0 && !s.Fenced && !s.Answers && !s.Stalled {
 			list = append(list, fenceblocks.NewRequest(s.Rid, s.Addr, s.Reason))
+			r.m.yielder.unfenced.Store(s.Rid, true)
 		}
 	}
 	if slices.Equal(list, r.written) && (len(list) == 0 || term == r.writtenTerm) {

@@ -239,6 +239,23 @@ func (a *Agent) Excuse(slots uint16) {
 	a.core.excused = slots
 }
 
+// KeepYielding lets one of two members that leaves the lead to the other one do so for at least a
+// heartbeat timeout more, if wanted returns true. wanted is called only on such a member, and may
+// block. See doc/protocol.md#election-rules.
+func (a *Agent) KeepYielding(wanted func() bool) {
+	a.mu.Lock()
+	yields := a.now() < a.core.yield
+	a.mu.Unlock()
+	if !yields || !wanted() {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if c, now := a.core, a.now(); now < c.yield {
+		c.yield = max(c.yield, now+max(c.cfg.HeartbeatTimeout(), DefaultHeartbeatTimeout))
+	}
+}
+
 // Socket returns the socket, which the agent closes when it stops.
 func (a *Agent) Socket() net.PacketConn { return a.conn }
 

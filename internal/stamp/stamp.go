@@ -113,6 +113,12 @@ func (p *Pair) readMeta() (s Stamp, err error) {
 	return s, err
 }
 
+// Latest returns the stamp of the metadata device, or the zero value if it cannot be read.
+func (p *Pair) Latest() Stamp {
+	s, _ := p.readMeta()
+	return s
+}
+
 // dataSide is what a data device says about itself.
 type dataSide struct {
 	seq     uint64 // of its super block

@@ -208,7 +208,7 @@ func (p *process) mount() (*mount.Mount, error) {
 		RegistryDir: filepath.Join(c.dir, cmp.Or(p.h.registry, p.h.addr.String())),
 		CacheBudget: cacheSize, ItemBudget: 4 << 20,
 		Log: c.log(p.h), OnStatus: func(_ string, n *mount.Node) { p.status.Store(n) }, OnFence: c.onFence,
-		Stopping: p.stopping,
+		Stopping: p.stopping, RunDir: c.dir,
 		Host: mount.Host{
 			Dial: p.dial, Listen: p.net.Listen, ListenPacket: p.net.ListenPacket,
 			SinceBoot: func() time.Duration { return time.Duration(time.Now().UnixNano()) },

@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/simnet"
 	"scoutfs/mount"
 )
 
@@ -149,6 +150,37 @@ func TestPendingFence(t *testing.T) {
 				}
 				c.closeAll()
 			})
+		})
+	}
+}
+
+// TestPartitionedPairSettles cuts the only two members off from each other. Each leads once. After
+// that a member takes the lead only if its host has a fence daemon, or if the leader has died.
+func TestPartitionedPairSettles(t *testing.T) {
+	for _, daemon := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1, 2, 0)
+			all := c.leaderFirst(c.mountAll())
+			term := c.statusOf(all[0]).Term
+			c.hosts[0].links(simnet.Link{Cut: true}, simnet.Link{Cut: true}, time.Hour)
+			time.Sleep(155 * time.Second)
+			if n := c.statusOf(all[0]).Term - term; n != 2 {
+				t.Errorf("there were %d elections", n)
+			}
+			if daemon {
+				f, err := mount.AnnounceFenceDaemon(c.dir)
+				c.must(err)
+				defer f.Close()
+			} else {
+				c.processOf(all[0]).kill()
+			}
+			if time.Sleep(13 * time.Second); !leads(t, all[1]) {
+				t.Errorf("fence daemon %v: the other member does not lead", daemon)
+			}
+			c.processOf(all[0]).kill()
+			all[0].Abort()
+			c.confirm(all[1], all[0].Rid())
+			c.closeAll()
 		})
 	}
 }
