@@ -11,7 +11,7 @@ import (
 	"scoutfs/quorum"
 )
 
-// yielder keeps one of two members that do not hear each other from taking the lead back, unless
+// yielder keeps one of two members that do not hear each other from taking the lead, unless
 // that can help. See doc/fencing.md#when-a-fence-fails.
 type yielder struct {
 	unfenced sync.Map    // has the rids for which a request of this mount's server has failed
@@ -27,8 +27,12 @@ func (m *Mount) keepYielding() {
 	a.KeepYielding(func() bool {
 		before, now := m.yielder.seen, m.stampPair().Latest()
 		m.yielder.seen = now
-		lives := now.Rid == before.Rid && now.Beat > before.Beat
-		return lives && (m.lease.valid() || !m.mayFence(now.Rid, int(now.Slot)))
+		if now.Rid != before.Rid || now.Beat <= before.Beat {
+			return false // the leader may be dead
+		}
+		// A mount that has not joined has no locks, and may replace one that was just fenced.
+		joined, err := m.listed(m.rid)
+		return err == nil && !joined || m.lease.valid() || !m.mayFence(now.Rid, int(now.Slot))
 	})
 }
 

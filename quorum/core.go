@@ -250,6 +250,9 @@ func NewCore(now time.Duration, cfg Config) *Core {
 	switch {
 	case cfg.ServerSeen:
 		c.due = now + cfg.HeartbeatTimeout()
+		if c.pair {
+			c.yield = c.due // see [Agent.KeepYielding]
+		}
 	case present == 1:
 		c.due = now // there is no other member
 	default:

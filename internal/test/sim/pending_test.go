@@ -185,6 +185,25 @@ func TestPartitionedPairSettles(t *testing.T) {
 	}
 }
 
+// TestNewcomerSparesLeader mounts one of two members while the network is cut, as the supervisor
+// of a fenced mount does. If it took the lead, the two hosts would fence each other without end.
+func TestNewcomerSparesLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 2, 0)
+		first, err := c.hosts[0].boot().mount()
+		c.must(err)
+		term := c.statusOf(first).Term
+		c.hosts[0].links(simnet.Link{Cut: true}, simnet.Link{Cut: true}, 25*time.Second)
+		time.Sleep(time.Second) // a heartbeat may be on its way
+		second, err := c.hosts[1].boot().mount()
+		c.must(err)
+		if now := c.statusOf(second).Term; now != term {
+			t.Errorf("there were %d elections", now-term)
+		}
+		c.closeAll()
+	})
+}
+
 // TestConfirmationOutlivesLeaders confirms a death on a host that then crashes too, before any
 // server has used the confirmation.
 func TestConfirmationOutlivesLeaders(t *testing.T) {
