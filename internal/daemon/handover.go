@@ -15,10 +15,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
 	"scoutfs/internal/daemonlog"
 	"scoutfs/internal/procfs"
+	"scoutfs/internal/reserve"
 	"scoutfs/internal/slotaddr"
 	"scoutfs/internal/workgate"
 	"scoutfs/kernelcache"
@@ -34,7 +36,7 @@ import (
 // unless earlier programs must not ignore it.
 const (
 	stateVersion       = 4
-	keylessVersion     = 3 // suffices without a cluster key, IPv6 and read-only devices
+	keylessVersion     = 3 // suffices without a cluster key, IPv6, reservations and read-only devices
 	kernelLocksVersion = 2 // suffices if the kernel keeps the file locks
 	oldestStateVersion = 1 // that this program reads: it has no block devices
 )
@@ -43,13 +45,20 @@ const (
 // cannot take file locks back from a daemon, so a program without them would fail every call of
 // flock.
 func (d *Daemon) stateVersion() int {
-	if super := d.m.Super(); slotaddr.HasIPv6(&super.Quorum) || d.m.IsSnapshot() {
+	if super := d.m.Super(); needsNewCluster(&super.Quorum, d.m.Rid()) || d.m.IsSnapshot() {
 		return stateVersion
 	}
 	if d.m.FileLocks() == nil {
 		return kernelLocksVersion
 	}
 	return keylessVersion
+}
+
+// needsNewCluster reports whether an earlier program could not play this mount's part in its
+// cluster. The rid of a registered mount tells the others that it fences by the disks, and stops
+// reading when it loses its key.
+func needsNewCluster(slots *format.QuorumConfig, rid format.Rid) bool {
+	return slotaddr.HasIPv6(slots) || reserve.Key(rid).IsMount()
 }
 
 // errDowngrade refuses a program that the other mounts would not admit any more.
