@@ -134,11 +134,20 @@ func awaited(meta block.Device, cache *block.Cache, rids []format.Rid) (needed [
 // daemon exits, and returns when ctx is done even if a device hangs. n counts the announced mounts;
 // mounts that no server waits for are left out.
 func AnnounceDeaths(ctx context.Context, dir string, match func(fsid uint64, rid format.Rid) bool) (n int, err error) {
+	return announceVolumes(ctx, registry.Volumes(dir, match))
+}
+
+// AnnounceReboot is [AnnounceDeaths] for the mounts that this host had before it booted. It takes
+// some seconds if there are any.
+func AnnounceReboot(ctx context.Context, dir string) (n int, err error) {
+	return announceVolumes(ctx, registry.EarlierBoots(dir))
+}
+
+func announceVolumes(ctx context.Context, volumes []registry.Volume) (n int, err error) {
 	type result struct {
 		n   int
 		err error
 	}
-	volumes := registry.Volumes(dir, match)
 	results := make(chan result, len(volumes))
 	for _, v := range volumes {
 		go func() {

@@ -101,7 +101,7 @@ func TestShutdownInTurn(t *testing.T) {
 }
 
 // TestFenceDaemonAnnounces kills a follower that has no supervisor. Every agent fails, but the
-// fence daemon of its host has the proof.
+// fence daemon of its host has the proof. The first time, the host has booted since.
 func TestFenceDaemonAnnounces(t *testing.T) {
 	h := separate(t, newCluster(t, 3))
 	defer endAll(h.nodes)
@@ -109,7 +109,14 @@ func TestFenceDaemonAnnounces(t *testing.T) {
 	x.end()
 	x.flags = nil // the default registry, which no other host has
 	x.mount()
+	rid := ridOf(x)
+	x.sh("touch lost")
+	x.kill()
+	noError(t, "reboot", exec.Command("sh", "-ec", "rm "+x.run+"/mounts/*.json; "+
+		"sed -i 's/^boot_id .*/boot_id earlier/; s/^pulse .*/pulse stopped/' /var/lib/scoutfs/*/"+rid).Run())
 	h.fenced("exit 1")
+	within(t, h.nodes, fenceLimit, func() { others(h.nodes, x)[0].sh("touch booted") })
+	x.mount()
 	x.sh("touch lost")
 	x.kill()
 	within(t, h.nodes, fenceLimit, func() { others(h.nodes, x)[0].sh("touch next") })

@@ -44,3 +44,33 @@ func (d *Daemon) deathLoop(ctx context.Context) {
 		}
 	}
 }
+
+// The devices of a booting host can appear after its fence daemon has started.
+const (
+	devicePoll = 2 * time.Second
+	deviceWait = 10 * time.Minute
+)
+
+// announceReboot announces the mounts that died with the host, whose records are gone. Otherwise an
+// agent without ssh would switch the host off unless it mounts the volume in time.
+func (d *Daemon) announceReboot(ctx context.Context) {
+	for began := time.Now(); ; {
+		n, err := mount.AnnounceReboot(ctx, mount.DefaultRegistryDir)
+		if n > 0 {
+			d.log.Info("told the other hosts that the mounts of an earlier boot are dead", "mounts", n)
+		}
+		if err == nil {
+			return
+		}
+		if time.Since(began) >= deviceWait {
+			d.log.Warn("cannot tell the other hosts that this host has booted: if they wait for it, check the devices "+
+				"(dmesg, multipath -ll), and run scoutfs fence --announce", "err", err)
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(devicePoll):
+		}
+	}
+}

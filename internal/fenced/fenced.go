@@ -103,6 +103,7 @@ func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
 	}
 	d.inspectAgent()
 	d.wg.Go(func() { d.deathLoop(ctx) })
+	d.wg.Go(func() { d.announceReboot(ctx) })
 	called := d.calls(ctx)
 	for {
 		for _, r := range d.requests() {

@@ -90,6 +90,21 @@ func TestRebootOrClone(t *testing.T) {
 	}
 }
 
+func TestEarlierBoots(t *testing.T) {
+	dir := t.TempDir()
+	r, err := Open(dir, 5)
+	noError(t, err)
+	then := *r
+	then.boot = "other"
+	noError(t, r.Add(1, Entry{pulse: pulseExpected}))
+	noError(t, then.Add(2, Entry{pulse: pulseExpected}))
+	noError(t, then.Add(3, Entry{pulse: pulseHeard}))
+	noError(t, then.Add(4, Entry{}))
+	if got := EarlierBoots(dir); len(got) != 1 || !slices.Equal(got[0].Rids, []format.Rid{2}) {
+		t.Errorf("volumes %+v", got)
+	}
+}
+
 func TestMachineMarks(t *testing.T) {
 	defer func(dir string) { sysDir = dir }(sysDir)
 	sysDir = t.TempDir()

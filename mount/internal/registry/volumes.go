@@ -55,6 +55,21 @@ func Volumes(dir string, match func(fsid uint64, rid format.Rid) bool) (list []V
 	return list
 }
 
+// EarlierBoots is [Volumes] for the mounts of this host's earlier boots. It leaves out those of
+// earlier releases, for which a reboot cannot be told from a clone.
+func EarlierBoots(dir string) (list []Volume) {
+	for _, v := range Volumes(dir, func(uint64, format.Rid) bool { return true }) {
+		v.Rids = slices.DeleteFunc(v.Rids, func(rid format.Rid) bool {
+			e, err := v.Get(rid)
+			return err != nil || e.BootID == v.boot || e.pulse == "" || v.isCloned(&e)
+		})
+		if len(v.Rids) > 0 {
+			list = append(list, v)
+		}
+	}
+	return list
+}
+
 // AwaitDead returns the mounts that are dead, and those that are dying. While there are only dying
 // ones it waits, until ctx is done.
 func (r *Registry) AwaitDead(ctx context.Context, rids []format.Rid, devices ...Device) (dead, dying []format.Rid) {
