@@ -21,8 +21,9 @@ import (
 type death struct {
 	what, title string  // in the text table and on the page
 	leader      bool    // the leader dies, otherwise a follower
-	apart       bool    // each mount has a host of its own, so a fence agent has to confirm the death
+	apart       bool    // each mount has a host of its own, so the others have no proof of the death
 	lost        bool    // the host answers nothing any more
+	supervised  bool    // the daemon has a supervisor, as a mount from fstab does
 	options     string  // mount options that are not the default
 	limit       float64 // seconds; doc/fencing.md#how-long-a-failure-delays-other-mounts has the sums
 }
@@ -34,16 +35,24 @@ var deaths = []death{
 	},
 	{what: "client killed, on the same host", title: "a follower's daemon is killed, all mounts on one host", limit: 1},
 	{
+		what: "leader killed, on another host, supervised", title: "the leader's daemon is killed on another host",
+		leader: true, apart: true, supervised: true, limit: 2,
+	},
+	{
+		what: "client killed, on another host, supervised", title: "a follower's daemon is killed on another host",
+		apart: true, supervised: true, limit: 2,
+	},
+	{
 		what:   "leader killed, on another host, heartbeat timeout 2 s",
-		title:  "the leader's daemon is killed on another host, with `quorum_heartbeat_timeout_ms=2000`",
+		title:  "the leader's daemon is killed unannounced, with `quorum_heartbeat_timeout_ms=2000`",
 		leader: true, apart: true, options: ",quorum_heartbeat_timeout_ms=2000", limit: 4,
 	},
 	{
-		what: "leader killed, on another host", title: "the leader's daemon is killed on another host", leader: true,
+		what: "leader killed, on another host", title: "the leader's daemon is killed unannounced", leader: true,
 		apart: true, limit: 12,
 	},
 	{
-		what: "client killed, on another host", title: "a follower's daemon is killed on another host",
+		what: "client killed, on another host", title: "a follower's daemon is killed unannounced",
 		apart: true, limit: 20,
 	},
 	{what: "leader's host lost", title: "the leader's host is lost", leader: true, apart: true, lost: true, limit: 12},
@@ -51,7 +60,7 @@ var deaths = []death{
 }
 
 // failover measures how long the other mounts wait when one of three dies: until both have
-// created a file in a directory that the dead one had locked. The deaths on other hosts only wait
+// created a file in a directory that the dead one had locked. Unannounced deaths only wait
 // for timeouts, so they run at the same time, each in a cluster of its own.
 func (f *figures) failover(ctx context.Context) error {
 	f.sizes("three mounts with quorum slots, and one death in each round")
@@ -64,7 +73,7 @@ func (f *figures) failover(ctx context.Context) error {
 				errs[i] = fmt.Errorf("%s: %w", c.what, errs[i])
 			}
 		}
-		if c.apart {
+		if c.apart && !c.supervised {
 			wg.Go(run)
 		} else {
 			run()
@@ -120,8 +129,14 @@ func (f *figures) repeatDeath(ctx context.Context, c *death) (took []float64, er
 		if at < 0 {
 			return nil, errors.New("no mount to kill")
 		}
+		stop := func() {}
+		if c.supervised {
+			if stop, err = nodes[at].supervise(ctx); err != nil {
+				return nil, err
+			}
+		}
 		d, err := killOne(ctx, net, nodes, at, c.lost, fmt.Sprint("locked", n))
-		if err != nil {
+		if stop(); err != nil {
 			return nil, err
 		}
 		took = append(took, d.Seconds())
@@ -173,19 +188,36 @@ func (d *daemon) fenced() (stop func() error, err error) {
 	return func() error { return errors.Join(c.Process.Signal(syscall.SIGTERM), c.Wait()) }, c.Start()
 }
 
-// leads reports whether the mount runs the server.
-func (d *daemon) leads() bool {
+// supervise starts the supervisor that systemd would run. Its attempt to mount again fails, since
+// it gets no metadata device: the next round needs a daemon whose process is known.
+func (d *daemon) supervise(ctx context.Context) (stop func(), err error) {
+	argv := slices.Concat(d.enter,
+		[]string{d.f.Scoutfs, "mount", "--supervise=" + d.id(), "-o", "metadev_path=" + d.meta + ".missing"},
+		d.flags, []string{d.data, d.dir})
+	c := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	if err := c.Start(); err != nil {
+		return nil, err
+	}
+	waitIdle(ctx)
+	return func() { _, _ = c.Process.Kill(), c.Wait() }, nil // it may have exited
+}
+
+// id returns the name of the mount's status tree, or "".
+func (d *daemon) id() string {
 	records, _ := filepath.Glob(filepath.Join(d.run, "mounts", "*.json"))
 	for _, path := range records {
 		var r struct{ Dir, ID string }
-		text, _ := os.ReadFile(path)
-		if json.Unmarshal(text, &r) != nil || r.Dir != d.dir {
-			continue
+		if text, _ := os.ReadFile(path); json.Unmarshal(text, &r) == nil && r.Dir == d.dir {
+			return r.ID
 		}
-		is, _ := os.ReadFile(filepath.Join(d.run, "sysfs", r.ID, "quorum", "is_leader"))
-		return strings.TrimSpace(string(is)) == "1"
 	}
-	return false
+	return ""
+}
+
+// leads reports whether the mount runs the server.
+func (d *daemon) leads() bool {
+	is, _ := os.ReadFile(filepath.Join(d.run, "sysfs", d.id(), "quorum", "is_leader"))
+	return strings.TrimSpace(string(is)) == "1"
 }
 
 // killOne kills the mount of a slot, and returns how long the other mounts then need to create a
