@@ -83,7 +83,10 @@ func whyNoLeader(v *mount.Vitals) string {
 	}
 	why := fmt.Sprintf("an election needs %d of the %d members: mount them, and check the network",
 		c.VotesNeeded, len(c.Slots))
-	if up >= c.VotesNeeded {
+	if up == 1 && len(c.Slots) == 2 && silent != "" {
+		why = "this member does not hear the other one, and waits while that one may lead: check its host and " +
+			"the network"
+	} else if up >= c.VotesNeeded {
 		why = "this member hears enough members for an election: if none wins within a minute, read their logs"
 	}
 	if c.Slot == nil {

@@ -72,6 +72,10 @@ func TestFirewall(t *testing.T) {
 		`no_leader .* needs 2 .* at 192.0.2.3:702 .* by UDP from 192.0.2.1:700\nmember_unresp.*`: func(v v) {
 			loseServer(v, silent, mount.SlotUnmounted)
 		},
+		`no_leader .* does not hear the other one, .* by UDP from 192.0.2.2:701\nmember_unresp.*`: func(v v) {
+			loseServer(v, silent, silent)
+			v.Cluster.Slots, v.Cluster.VotesNeeded = v.Cluster.Slots[1:], 1
+		},
 		`no_leader .* hears enough .* reaches 192.0.2.1:700 by UDP`: func(v v) {
 			loseServer(v, follower, mount.SlotUnmounted)
 		},
