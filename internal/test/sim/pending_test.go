@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/simnet"
 	"scoutfs/mount"
 )
 
@@ -151,6 +152,56 @@ func TestPendingFence(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestPartitionedPairSettles cuts the only two members off from each other. Each leads once. After
+// that a member takes the lead only if its host has a fence daemon, or if the leader has died.
+func TestPartitionedPairSettles(t *testing.T) {
+	for _, daemon := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1, 2, 0)
+			all := c.leaderFirst(c.mountAll())
+			term := c.statusOf(all[0]).Term
+			c.hosts[0].links(simnet.Link{Cut: true}, simnet.Link{Cut: true}, time.Hour)
+			time.Sleep(155 * time.Second)
+			if n := c.statusOf(all[0]).Term - term; n != 2 {
+				t.Errorf("there were %d elections", n)
+			}
+			if daemon {
+				f, err := mount.AnnounceFenceDaemon(c.dir)
+				c.must(err)
+				defer f.Close()
+			} else {
+				c.processOf(all[0]).kill()
+			}
+			if time.Sleep(13 * time.Second); !leads(t, all[1]) {
+				t.Errorf("fence daemon %v: the other member does not lead", daemon)
+			}
+			c.processOf(all[0]).kill()
+			all[0].Abort()
+			c.confirm(all[1], all[0].Rid())
+			c.closeAll()
+		})
+	}
+}
+
+// TestNewcomerSparesLeader mounts one of two members while the network is cut, as the supervisor
+// of a fenced mount does. If it took the lead, the two hosts would fence each other without end.
+func TestNewcomerSparesLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 2, 0)
+		first, err := c.hosts[0].boot().mount()
+		c.must(err)
+		term := c.statusOf(first).Term
+		c.hosts[0].links(simnet.Link{Cut: true}, simnet.Link{Cut: true}, 25*time.Second)
+		time.Sleep(time.Second) // a heartbeat may be on its way
+		second, err := c.hosts[1].boot().mount()
+		c.must(err)
+		if now := c.statusOf(second).Term; now != term {
+			t.Errorf("there were %d elections", now-term)
+		}
+		c.closeAll()
+	})
 }
 
 // TestConfirmationOutlivesLeaders confirms a death on a host that then crashes too, before any
