@@ -4,7 +4,7 @@
 // rings.
 //
 // There is no central reaper. A caller borrows a ring from the [Pool], fills it
-// with its batch, submits all and waits for all in one system call, and gives
+// with its batch, submits it in a few pieces, waits for all results, and gives
 // the ring back; waking another thread for each request would cost more than the
 // request. A batch that is longer than a ring keeps the ring at least half full:
 //

@@ -15,8 +15,9 @@ const (
 	maxTries  = 8   // of one operation through the ring before it is done without
 	maxStalls = 100 // of a ring that takes nothing before it is given up
 
-	shortBatch = 8 // operations that go to the kernel in pieces
-	firstPiece = 2
+	firstPiece = 2 // operations; see submit
+	maxPiece   = 8
+	busyDepth  = 32 // operations under way that keep a device busy
 )
 
 // ring is one kernel ring with the batch that is running on it. Only its borrower uses
@@ -160,22 +161,38 @@ func opcode(write, fixed bool) uint8 {
 }
 
 // submit passes the queue to the kernel and waits: for all requests if the whole batch
-// is under way, otherwise until half of the ring is free. It submits a short batch in growing
-// pieces: the device works on the first while the kernel prepares the rest, which makes
-// random reads an eighth faster. A long batch keeps the device busy anyway.
+// is under way, otherwise until half of the ring is free.
+//
+// The kernel holds the requests of one call back until it has prepared them all. So until the
+// device is busy, submit passes growing pieces, and the device works on one while the kernel
+// prepares the next. Most results are then there before the thread has to sleep.
 func (r *ring) submit() (int, syscall.Errno) {
 	wait := uint32(r.outstanding())
 	if r.next < len(r.ops) {
 		wait = max(wait/2, 1)
 	}
-	if r.queued() <= shortBatch {
-		for piece := uint32(firstPiece); r.queued() > piece; piece *= 2 {
-			if n, errno := r.callEnter(piece, 0); n < int(piece) {
-				return n, errno
-			}
+	for size := uint32(firstPiece); r.outstanding()-int(r.queued()) < busyDepth; size = min(2*size, maxPiece) {
+		piece := r.withNeighbours(size)
+		if piece >= r.queued() {
+			break
+		}
+		if n, errno := r.callEnter(piece, 0); n < int(piece) {
+			return n, errno
 		}
 	}
 	return r.callEnter(r.queued(), wait)
+}
+
+// withNeighbours extends the first n entries of the queue by those that continue them on the
+// device, which the kernel merges only within one call.
+func (r *ring) withNeighbours(n uint32) uint32 {
+	head, mask := r.sqHead.Load(), uint32(len(r.sqes)-1)
+	for ; n < r.queued(); n++ {
+		if last, next := &r.sqes[(head+n-1)&mask], &r.sqes[(head+n)&mask]; last.off+uint64(last.len) != next.off {
+			break
+		}
+	}
+	return n
 }
 
 func (r *ring) callEnter(submit, wait uint32) (int, syscall.Errno) {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -28,7 +29,12 @@ func need(t *testing.T, err error) {
 // hookedFile is a file on a pool whose calls of the kernel go through h.
 func hookedFile(t *testing.T, h *hooks) (*Pool, *File, []byte) {
 	t.Helper()
-	p, err := NewPool(Options{Rings: 1, Entries: 4, hooks: h})
+	return hookedFileOf(t, 4, h)
+}
+
+func hookedFileOf(t *testing.T, entries int, h *hooks) (*Pool, *File, []byte) {
+	t.Helper()
+	p, err := NewPool(Options{Rings: 1, Entries: entries, hooks: h})
 	need(t, err)
 	t.Cleanup(p.Close)
 	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
@@ -53,7 +59,7 @@ func transfer(t *testing.T, f *File, buf []byte) {
 	for _, write := range []bool{true, false} {
 		ops := make([]Op, 16)
 		for i := range ops {
-			ops[i] = Op{Write: write, Off: int64(i) * 2 * sectorSize, Buf: buf[i*2*sectorSize:][:2*sectorSize]}
+			ops[i] = Op{Write: write, Off: int64(i^1) * 2 * sectorSize, Buf: buf[i*2*sectorSize:][:2*sectorSize]}
 		}
 		if !write {
 			clear(buf)
@@ -96,6 +102,37 @@ func TestEnterTrouble(t *testing.T) {
 				t.Errorf("the ring was given up: %+v", m)
 			}
 		})
+	}
+}
+
+// TestPieces counts the operations that each system call submits.
+func TestPieces(t *testing.T) {
+	var got []int
+	_, f, buf := hookedFileOf(t, 128, &hooks{enter: func(q *queues, submit, wait uint32) (int, syscall.Errno) {
+		if submit > 0 { // a signal can end a wait
+			got = append(got, int(submit))
+		}
+		return q.enter(submit, wait)
+	}})
+	for _, c := range []struct {
+		ops, neighbours int
+		want            []int
+	}{
+		{1, 1, []int{1}},
+		{8, 1, []int{2, 4, 2}},
+		{32, 1, []int{2, 4, 8, 8, 8, 2}},
+		{100, 1, []int{2, 4, 8, 8, 8, 8, 62}},
+		{6, 3, []int{3, 3}},
+		{100, 100, []int{100}},
+	} {
+		ops := make([]Op, c.ops)
+		for i := range ops {
+			ops[i] = Op{Write: true, Off: int64(i+i/c.neighbours) * sectorSize, Buf: buf[:sectorSize]}
+		}
+		got = nil
+		if err := f.Do(ops); err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("%d writes in runs of %d: the pieces are %v, want %v: %v", c.ops, c.neighbours, got, c.want, err)
+		}
 	}
 }
 
