@@ -21,8 +21,9 @@ import (
 // A device job of depth N has one or two callers, each of which submits one batch of N / callers
 // operations after the other: that is how this project uses the ring. The second caller keeps the
 // device busy while the first reaps its results; it pays if batches are long or operations large.
+// Otherwise the second thread costs more in wake-ups than it gains.
 const (
-	manyDeep     = 16
+	manyDeep     = 64
 	manyBytes    = 64 << 10
 	deviceLayout = 1 << 20 // bytes of one write that lays out a file
 )

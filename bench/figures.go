@@ -57,10 +57,14 @@ func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 	}
 	m := ThisMachine()
 	f.sheet.Machine, f.sheet.Load = results.Machine{CPU: m.CPU, Cores: m.Cores, Kernel: m.Kernel}, m.Load
-	if f.dir, err = os.MkdirTemp(o.Directory, "figures-"); err != nil {
+	dir, err := os.MkdirTemp(o.Directory, "figures-")
+	if err != nil {
 		return fmt.Errorf("bench: %w", err)
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(f.dir)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	if f.dir, err = filepath.Abs(dir); err != nil { // daemons are found by their whole paths
+		return fmt.Errorf("bench: %w", err)
+	}
 	if _, err := fmt.Fprintf(w, "%s, %s\n\n", time.Now().Format("2006-01-02 15:04"), m); err != nil {
 		return err
 	}
@@ -349,62 +353,6 @@ func (f *figures) fio(args ...string) side {
 		}, args, []string{"--output-format=json"})
 		return runForJSON(ctx, argv)
 	}
-}
-
-// ring compares the ring with fio's.
-func (f *figures) ring(ctx context.Context) (err error) {
-	file := filepath.Join(f.dir, "ring")
-	size := int64(f.size(1024, 64)) << 20
-	f.sizes("a file of %s MiB, and jobs of 1 s", int(size>>20))
-	if err := layout(&Job{Filename: file, Size: size}); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.Remove(file)) }()
-	if err := f.ringOn(ctx, "ext4 file", file, size); err != nil {
-		return err
-	}
-	loop, detach, err := attachLoop(file)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.ringOn(ctx, "loop device", loop, size), detach())
-}
-
-func (f *figures) ringOn(ctx context.Context, where, path string, size int64) error {
-	const runtime = "--runtime=1"
-	for _, c := range []struct {
-		rw, bs string
-		depth  int
-	}{
-		{"randread", "4k", 1}, {"randread", "4k", 8}, {"randread", "4k", 32}, {"randread", "64k", 16},
-		{"randwrite", "4k", 32}, {"write", "1m", 8},
-	} {
-		args := []string{
-			"--name=ring", "--filename=" + path, fmt.Sprint("--size=", size), "--rw=" + c.rw, "--bs=" + c.bs,
-			fmt.Sprint("--iodepth=", c.depth), runtime, "--time_based",
-		}
-		what := fmt.Sprintf("ring, %s, %s %s depth %d", where, c.rw, c.bs, c.depth)
-		s, err := f.interleave(ctx, what, 1, f.self(nil, args...), f.fio(args...))
-		if err != nil {
-			return err
-		}
-		rates := [2]float64{median(s[0], rateOf), median(s[1], rateOf)}
-		limit := 0.95
-		if c.depth == 1 {
-			limit = 0.75
-		}
-		title := fmt.Sprintf("%s, depth %d, %s", describeIO(c.rw, c.bs), c.depth, where)
-		f.least(what+": rate", number(rates[0])+"/s", number(rates[1])+"/s", rates[0]/rates[1], limit, "").
-			ratio(title, "the rate of fio", "/s", each(s[0], rateOf), each(s[1], rateOf))
-		if c.depth > 1 {
-			cpu := [2]float64{median(s[0], cpuOf), median(s[1], cpuOf)}
-			f.most(what+": CPU", number(cpu[0])+" us", number(cpu[1])+" us", cpu[0]/cpu[1], 1.25, "").
-				ratio(title, "the CPU time of fio", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
-		}
-		f.most(what+": allocations", number(median(s[0], allocsOf)), "", median(s[0], allocsOf), strayAllocs, "").
-			plain(title, "allocations for each request", each(s[0], allocsOf)...)
-	}
-	return nil
 }
 
 // describeIO puts fio's options rw and bs into words.

@@ -55,7 +55,7 @@ of fio's too. Engines:
   device   batches on the file or device --filename, through the ring
            --rw=read|write|randread|randwrite|rw|randrw --bs --iodepth --numjobs
            --size --runtime --time_based --fixedbufs=0|1 --rwmixread
-           --iodepth_batch=N operations of one caller (default all, or half from depth 16 or 64k on)
+           --iodepth_batch=N operations of one caller (default all, or half from depth 64 or 64k on)
            --noring for pread and pwrite; --fsync=N after N writes; --verify=1
   btree    one tree in a scratch file in --directory
            --op=insert|put|lookup|next|walk --nrfiles=ITEMS --budget=BYTES
