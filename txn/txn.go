@@ -228,6 +228,15 @@ func (e *Engine) Seq() uint64 { return e.seq.Load() }
 // wait waits for ch. It fails with EINTR when ctx is done, ENOLINK after Abort
 // and ESHUTDOWN after Close.
 func (e *Engine) wait(ctx context.Context, ch <-chan struct{}) error {
+	// Done may have to start a goroutine, which a short wait should not pay for.
+	if c, ok := ctx.(interface{ Interrupted() <-chan struct{} }); ok {
+		select {
+		case <-ch:
+			return nil
+		case <-c.Interrupted():
+		case <-e.ctx.Done():
+		}
+	}
 	select {
 	case <-ch:
 		return nil

@@ -61,6 +61,9 @@ func (p *killableContext) Done() <-chan struct{} {
 	return p.watch.Load().done
 }
 
+// Interrupted is closed when the caller gets a signal. The context cannot be done before that.
+func (p *killableContext) Interrupted() <-chan struct{} { return p.c.Cancel }
+
 // loop closes done when the caller has been interrupted and is dying.
 func (w *watch) loop(c Caller) {
 	select {
