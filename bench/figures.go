@@ -100,7 +100,7 @@ var figureParts = []struct {
 }{
 	{"ring", (*figures).ring}, {"engine", (*figures).engine}, {"fuse", (*figures).fuse}, {"data", (*figures).data},
 	{"memory", (*figures).memory}, {"cluster", (*figures).cluster}, {"failover", (*figures).failover},
-	{"merge", (*figures).merge},
+	{"merge", (*figures).merge}, {"syncs", (*figures).syncs},
 	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix},
 	{"growth", (*figures).growth},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},

@@ -247,22 +247,27 @@ func (f *figures) mountExt4(ctx context.Context, undo *cleanups, data dataMaker)
 		return "", err
 	}
 	undo.add(func() error { return errors.Join(os.Remove(image), os.Remove(dir)) })
+	return dir, ext4On(ctx, undo, image, dir)
+}
+
+// ext4On formats an image, and mounts it on dir.
+func ext4On(ctx context.Context, undo *cleanups, image, dir string) error {
 	dev, detach, err := attachLoop(image)
 	if err != nil {
-		return "", err
+		return err
 	}
 	undo.add(detach)
 	// Lazy initialization would write during the measurements, and a discard would make the image
 	// sparse.
 	if err := runCommand(ctx,
 		"mkfs.ext4", "-q", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0", dev); err != nil {
-		return "", err
+		return err
 	}
 	if err := unix.Mount(dev, dir, "ext4", 0, ""); err != nil {
-		return "", fmt.Errorf("mount ext4 of %s on %s: %w", dev, dir, err)
+		return fmt.Errorf("mount ext4 of %s on %s: %w", dev, dir, err)
 	}
 	undo.add(func() error { return unix.Unmount(dir, 0) })
-	return dir, nil
+	return nil
 }
 
 // loopVolume makes a volume with files, dirFiles in each directory, on loop devices with direct

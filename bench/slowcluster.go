@@ -12,16 +12,16 @@ import (
 	"strings"
 )
 
-// slowCluster mounts a new volume so many times, on devices with 0.2 ms of latency. The first mount
-// is the leader. The volume is checked at the end.
-func (f *figures) slowCluster(ctx context.Context, undo *cleanups, mounts int) ([]*daemon, error) {
+// slowCluster mounts a new volume so many times, on devices with latency: 0.2 ms, unless flags for
+// the command slowdisk say otherwise. The first mount is the leader. The volume is checked at the end.
+func (f *figures) slowCluster(ctx context.Context, undo *cleanups, mounts int, flags ...string) ([]*daemon, error) {
 	leader, err := f.newVolume()
 	if err != nil {
 		return nil, err
 	}
 	home := filepath.Dir(leader.meta)
 	undo.add(func() error { return os.RemoveAll(home) })
-	disks, err := f.serve(filepath.Join(home, "slow"), "slowdisk", leader.meta, leader.data)
+	disks, err := f.serve(filepath.Join(home, "slow"), "slowdisk", append(flags, leader.meta, leader.data)...)
 	if err != nil {
 		return nil, err
 	}
