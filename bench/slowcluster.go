@@ -13,7 +13,7 @@ import (
 )
 
 // slowCluster mounts a new volume so many times, on devices with latency: 0.2 ms, unless flags for
-// the command slowdisk say otherwise. The first mount is the leader. The volume is checked at the end.
+// the command slowdisk say otherwise. The first mount leads. The volume is checked at the end.
 func (f *figures) slowCluster(ctx context.Context, undo *cleanups, mounts int, flags ...string) ([]*daemon, error) {
 	leader, err := f.newVolume()
 	if err != nil {

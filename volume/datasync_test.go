@@ -87,7 +87,7 @@ func (w *world) heldFlush() chan<- error {
 	return result
 }
 
-// Calls that arrive during a flush share the next one. If the first fails, it may have lost the data
+// Calls that arrive during a flush share the next one. If the first fails, it may lose the data
 // of all of them, and of a file for which no call waits.
 func TestFdatasyncDuringFlush(t *testing.T) {
 	for name, result := range map[string]error{"succeeds": nil, "fails": simdisk.ErrInjected} {
