@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/archive/internal/destination"
@@ -16,7 +17,7 @@ import (
 	"scoutfs/archive/objects"
 )
 
-// coldBucket is what class=DEEP_ARCHIVE makes of a destination.
+// coldBucket is what class=DEEP_ARCHIVE&verify=upload makes of a destination.
 var coldBucket = simtest.Condition{Cold: time.Minute, Traits: traits.Traits{TrustsUploads: true, WarmIndexes: true}}
 
 func isOfColdObject(c simtest.Call, op string) bool {
@@ -183,5 +184,23 @@ func TestRateLimits(t *testing.T) {
 			t.Errorf("the writes took %d s and %d s, and with the reads %.0f s", limited, free, all)
 		}
 		w.expectState(Releasable, "a", "b")
+	})
+}
+
+func TestInitWritesTrustIntoThePolicy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := bareWorld(t)
+		given := []string{"s3://a/p?class=GLACIER", "s3://b/p?class=GLACIER&verify=read", "s3://c/p?class=GLACIER_IR"}
+		for range 2 { // an init can be repeated
+			if err := w.initStorage(nil, Storage{}, given...); err != nil {
+				t.Fatal(err)
+			}
+		}
+		text := string(w.Read(simtest.PolicyFile))
+		for _, want := range []string{given[0] + "&verify=upload", given[1], given[2]} {
+			if !strings.Contains(text, `"`+want+`"`) {
+				t.Errorf("the policy lacks %s:\n%s", want, text)
+			}
+		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/sealed"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 )
@@ -99,7 +100,7 @@ func (a *Archive) firstSetup(ctx context.Context, addresses []string, takeOver b
 	var p *policy.Policy
 	var err error
 	if len(addresses) > 0 {
-		p, err = policy.Parse([]byte(policy.New(addresses)))
+		p, err = newPolicy(addresses)
 	} else if p, err = a.dir.ReadPolicy(); errors.Is(err, unix.ENOENT) {
 		err = whyNoArchive(a.env)
 	}
@@ -109,21 +110,38 @@ func (a *Archive) firstSetup(ctx context.Context, addresses []string, takeOver b
 	if s, err := a.adopt(ctx, p); s != nil || err != nil {
 		return s, err
 	}
+	makePolicy := newPolicy
 	if err := whyNoArchive(a.env); err != ErrNoArchive {
 		if !takeOver || len(addresses) == 0 {
 			return nil, fmt.Errorf("no address is a destination of this volume (if all those are lost, "+
 				"--take-over begins a new archive): %w", err)
 		}
-		if p, err = policyWithNewNames(addresses); err != nil {
-			return nil, err
-		}
+		makePolicy = policyWithNewNames
 	}
 	if len(addresses) > 0 {
+		if p, err = makePolicy(a.forNewArchive(addresses)); err != nil {
+			return nil, err
+		}
 		if p, err = withStorage(p, form); err != nil {
 			return nil, err
 		}
 	}
 	return &setup{env.RandomName(), p, p.Names()}, nil
+}
+
+func newPolicy(addresses []string) (*policy.Policy, error) {
+	return policy.Parse([]byte(policy.New(addresses)))
+}
+
+func (a *Archive) forNewArchive(addresses []string) (list []string) {
+	for _, address := range addresses {
+		list = append(list, traits.ForNewArchive(address))
+	}
+	if !slices.Equal(list, addresses) {
+		a.env.Log.Warn("copies in a cold class will be trusted once the server has compared their checksums: "+
+			"to have them read back, change verify=upload to verify=read", "policy", a.PolicyFile())
+	}
+	return list
 }
 
 // nextSetup is for a volume that has an archive.
@@ -142,6 +160,12 @@ func (a *Archive) nextSetup(addresses []string) (*setup, error) {
 		return s, nil
 	}
 	known := slices.Collect(maps.Values(p.Destinations))
+	addresses = slices.Clone(addresses)
+	for i, address := range addresses {
+		if !slices.Contains(known, address) {
+			addresses[i] = traits.ForNewArchive(address) // as the first init has written it
+		}
+	}
 	if slices.ContainsFunc(addresses, func(address string) bool { return !slices.Contains(known, address) }) {
 		return nil, fmt.Errorf("the volume has an archive: add destinations to %s, then run init without --to: %w",
 			a.PolicyFile(), unix.EEXIST)

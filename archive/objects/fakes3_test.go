@@ -19,6 +19,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"scoutfs/archive/internal/traits"
 )
 
 // fakeS3 is an S3 server with one bucket in memory, on loopback, that can be told to misbehave.
@@ -167,7 +169,7 @@ func (f *fakeS3) serve(w http.ResponseWriter, r *http.Request, key string, body 
 	case op == "POST restore":
 		o.restore = `ongoing-request="true"`
 		w.WriteHeader(202)
-	case op == "GET" && coldClass(o.class) && !strings.Contains(o.restore, "false"):
+	case op == "GET" && traits.IsColdClass(o.class) && !strings.Contains(o.restore, "false"):
 		refuse(w, 403, "InvalidObjectState")
 	default:
 		o.header(w.Header())

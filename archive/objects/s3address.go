@@ -121,10 +121,9 @@ func (a *s3Address) checkEndpoint() error {
 
 // Traits is for [traits.Of].
 func (a *s3Address) Traits() traits.Traits {
-	isCold := coldClass(string(a.class))
 	return traits.Traits{
-		TrustsUploads: a.verify == "upload" || a.verify == "" && isCold,
-		WarmIndexes:   a.indexes == "warm" || a.indexes == "" && isCold,
+		TrustsUploads: a.verify == "upload",
+		WarmIndexes:   a.indexes == "warm" || a.indexes == "" && traits.IsColdClass(string(a.class)),
 		Lock:          a.lockTime,
 	}
 }

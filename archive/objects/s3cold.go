@@ -10,6 +10,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"scoutfs/archive/internal/traits"
 )
 
 // warmDays is how long an object that Warm asked for stays readable.
@@ -24,18 +26,13 @@ func isFetched(out *s3.HeadObjectOutput) bool {
 	return strings.Contains(aws.ToString(out.Restore), `ongoing-request="false"`)
 }
 
-// coldClass reports whether a class is one of the cold classes of AWS.
-func coldClass(class string) bool {
-	return class == string(types.StorageClassGlacier) || class == string(types.StorageClassDeepArchive)
-}
-
 func isClassOfAWS(class types.StorageClass) bool {
 	return class == "" || slices.Contains(class.Values(), class)
 }
 
 func (b *bucket) isColdClass(class string) bool {
 	_, isKnown := b.coldClasses.Load(class)
-	return isKnown || coldClass(class)
+	return isKnown || traits.IsColdClass(class)
 }
 
 // learnClass finds out whether a class of the server's own is cold. Only a read tells that.

@@ -123,9 +123,10 @@ func TestS3OwnClass(t *testing.T) {
 func TestS3Traits(t *testing.T) {
 	for options, want := range map[string]traits.Traits{
 		"class=STANDARD_IA":              {},
-		"class=DEEP_ARCHIVE":             {TrustsUploads: true, WarmIndexes: true},
+		"class=DEEP_ARCHIVE":             {WarmIndexes: true},
+		"class=GLACIER&verify=upload":    {TrustsUploads: true, WarmIndexes: true},
 		"class=GLACIER&verify=read":      {WarmIndexes: true},
-		"class=GLACIER&indexes=inside":   {TrustsUploads: true},
+		"class=GLACIER&indexes=inside":   {},
 		"class=GLACIER_IR&verify=upload": {TrustsUploads: true},
 		"indexes=warm":                   {WarmIndexes: true},
 	} {
