@@ -6,6 +6,7 @@ package tests
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -28,5 +29,20 @@ func TestSecondPath(t *testing.T) {
 	}
 	if got := v.sh("cat file"); got != "text\n" {
 		t.Errorf("the file has %q", got)
+	}
+}
+
+// The checker does not call a pair of devices clean that a mount refuses.
+func TestCheckOfStaleCopy(t *testing.T) {
+	v := newVolume(t).mount()
+	v.sh("echo old > file")
+	v.umount()
+	copyImage(t, v.data, v.data+".old")
+	v.mount()
+	v.sh("echo new > file")
+	v.umount()
+	out, err := v.scoutfs("check", v.meta, v.data+".old")
+	if err == nil || !strings.Contains(out, "warning: rule 1: devices: data device "+v.data+".old is a stale copy") {
+		t.Errorf("check: %v\n%s", err, out)
 	}
 }

@@ -233,6 +233,9 @@ func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, e
 		return v.salvage(ctx, a)
 	}
 	r, err := v.check(ctx)
+	if err == nil && !a.repair { // no repair helps, and the others must not depend on it
+		v.addStaleCopy(r)
+	}
 	if err == nil {
 		err = a.findings(r)
 	}
@@ -243,6 +246,24 @@ func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, e
 		r, err = v.repairFound(ctx, a, r)
 	}
 	return r, err
+}
+
+// addStaleCopy adds a warning if a mount would refuse the two devices as a pair.
+func (v *checkedVolume) addStaleCopy(r *check.Report) {
+	super, _, err := block.ReadSupers(v.meta, v.data)
+	if err != nil {
+		return // the report says why
+	}
+	pair := stamp.Pair{
+		Meta: v.meta, Data: v.data, Fsid: super.Hdr.Fsid,
+		Paths: [2]uint64{stamp.PathID(v.meta.Name()), stamp.PathID(v.data.Name())},
+	}
+	if err := pair.Read().Stale(super); err != nil {
+		f := check.Finding{Rule: 1, Severity: check.Warning, Structure: "devices", Message: err.Error()}
+		r.Findings = append(r.Findings, f)
+		r.Counts.Warnings++
+		r.ByRule[f.Rule]++
+	}
 }
 
 // printUsers prints whether findings may come from mounts of other hosts.

@@ -91,22 +91,13 @@ func (r *Reading) verdict(metaSeq uint64) verdict {
 // warning is empty if the devices fit exactly. Check takes some seconds if the stamps of one device
 // lag.
 func (r *Reading) Check(super *format.Super, accept bool) (warning string, err error) {
-	meta, data := r.pair.Meta.Name(), r.pair.Data.Name()
-	v := r.verdict(super.Seq)
-	switch {
-	case v == staleData && !accept:
-		return "", block.Refuse(syscall.EINVAL, "data device %s is a stale copy (%s) beside metadata device %s (%s), "+
-			"so files would have wrong contents: name the volume's current data device, or accept the damage with "+
-			"one mount with -o %s", data, r.data.newest.age(), meta, r.meta.age(), AcceptOption)
-	case v == staleMeta && !accept:
-		return "", block.Refuse(syscall.EINVAL, "metadata device %s is a stale copy (%s) beside data device %s (%s), "+
-			"so files would be missing or have wrong contents: name the volume's current metadata device, or accept "+
-			"the damage with one mount with -o %s", meta, r.meta.age(), data, r.data.newest.age(), AcceptOption)
+	if err := r.Stale(super); err != nil && !accept {
+		return "", err
 	}
 	if err := r.checkLag(); err != nil {
 		return "", err
 	}
-	switch v {
+	switch r.verdict(super.Seq) {
 	case near:
 		warning = "the devices were copied moments apart while the volume was being changed: " +
 			"check the files that were written at that time"
@@ -115,6 +106,22 @@ func (r *Reading) Check(super *format.Super, accept bool) (warning string, err e
 			"that were written since that copy, and do not use the option again"
 	}
 	return warning, nil
+}
+
+// Stale is [Reading.Check] for devices that are not in use. It does not wait.
+func (r *Reading) Stale(super *format.Super) error {
+	meta, data := r.pair.Meta.Name(), r.pair.Data.Name()
+	switch r.verdict(super.Seq) {
+	case staleData:
+		return block.Refuse(syscall.EINVAL, "data device %s is a stale copy (%s) beside metadata device %s (%s), "+
+			"so files would have wrong contents: name the volume's current data device, or accept the damage with "+
+			"one mount with -o %s", data, r.data.newest.age(), meta, r.meta.age(), AcceptOption)
+	case staleMeta:
+		return block.Refuse(syscall.EINVAL, "metadata device %s is a stale copy (%s) beside data device %s (%s), "+
+			"so files would be missing or have wrong contents: name the volume's current metadata device, or accept "+
+			"the damage with one mount with -o %s", meta, r.meta.age(), data, r.data.newest.age(), AcceptOption)
+	}
+	return nil
 }
 
 func (s *Stamp) age() string {
