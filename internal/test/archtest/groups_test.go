@@ -30,6 +30,7 @@ var utilities = []string{
 	"internal/defaults",
 	"internal/counters",
 	"internal/procfs",
+	"internal/fusetrace",
 	"internal/mountpoint",
 	"internal/latency",
 	"internal/sample",
