@@ -52,7 +52,8 @@ func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fr
 // if the write was asynchronous. Writes that wait for offline data must keep no page locked either.
 func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
 	flags &^= archived | uncached
-	if f.opts.NoPageCache && f.kernel.MapsBypassing() {
+	isOutput := fresh && f.isOutput(flags)
+	if isOutput || f.opts.NoPageCache && f.kernel.MapsBypassing() {
 		flags |= uncached
 	}
 	if writable(flags) && a.OfflineBlocks > 0 {
@@ -76,7 +77,17 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 	}
 	f.opens.of(a.Ino).Add(1)
 	f.mappable.add(out.Fh, a.Ino)
+	if isOutput {
+		f.rules.OpenNew(a.Ino, out.Fh)
+	}
 	return nil
+}
+
+// isOutput reports whether the handle that creates a file should bypass the kernel's pages although
+// its flags do not require that. The kernel then does not ask for the file's capabilities before
+// the first write, and does not cut a write in two that begins inside a page.
+func (f *FS) isOutput(flags uint32) bool {
+	return flags&syscall.O_ACCMODE == syscall.O_WRONLY && !bypass(flags) && f.rules != nil && f.kernel.MapsBypassing()
 }
 
 // bypass reports whether what goes through a handle that was opened with the flags bypasses the
@@ -88,7 +99,7 @@ func bypass(flags uint32) bool {
 // archived is a flag of our own: the file can be written, and had offline data when it was opened.
 const archived = 1 << 31
 
-// uncached is a flag of our own: the mount has [Options].NoPageCache.
+// uncached is a flag of our own: the mount has [Options].NoPageCache, or [FS.isOutput] holds.
 const uncached = 1 << 30
 
 // writable reports whether a file that was opened with the flags can be written.
@@ -106,6 +117,9 @@ func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	}
 	if writable(uint32(in.Fh)) {
 		f.mappable.remove(in.Fh)
+		if f.rules != nil {
+			f.rules.CloseNew(Ino(in.NodeId), in.Fh)
+		}
 		f.vol.CloseWritable(Ino(in.NodeId))
 		return
 	}

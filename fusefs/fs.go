@@ -30,6 +30,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/internal/callermem"
+	"scoutfs/internal/coherence"
 	"scoutfs/internal/filelock"
 	"scoutfs/internal/pin"
 	"scoutfs/internal/waits"
@@ -78,6 +79,7 @@ type FS struct {
 	log                *slog.Logger
 	kernel             *kernelcache.Cache // nil: the kernel caches nothing
 	files              *kernelcache.Files
+	rules              *coherence.Cache // nil: no listing is cached, and no new file bypasses the pages
 	holders            holders
 	listings           listings
 	asked              asked
@@ -107,6 +109,7 @@ func New(v *volume.Volume, o Options) *FS {
 		f.kernel = o.Kernel.Cache
 	}
 	f.files = kernelcache.NewFiles(v, f.kernel)
+	f.rules = f.files.Rules()
 	f.waits = f.newWaits()
 	f.copier.Waits = f.waits
 	return f
@@ -226,7 +229,18 @@ func fillAttr(a *volume.Attr, out *fuse.Attr) {
 	out.Nlink = a.Nlink
 	out.Uid, out.Gid = a.UID, a.GID
 	out.Rdev = encodeDev(a.Rdev)
-	out.Blksize = format.SmallSize
+	out.Blksize = ioSize(a)
+}
+
+// fileIOSize is st_blksize of regular files. Many libraries give their buffers that size, and each
+// write of a buffer is a request.
+const fileIOSize = 128 << 10
+
+func ioSize(a *volume.Attr) uint32 {
+	if a.Mode&syscall.S_IFMT == syscall.S_IFREG {
+		return fileIOSize
+	}
+	return format.SmallSize
 }
 
 // encodeDev converts a device number from the items' form, major<<20 | minor,
@@ -265,7 +279,12 @@ func (f *FS) entry(names kernelcache.Names, a *volume.Attr, err error, out *fuse
 func name(s string) string { return strings.Clone(s) }
 
 // Forget drops references of the kernel.
-func (f *FS) Forget(node, n uint64) { f.vol.Forget(Ino(node), n) }
+func (f *FS) Forget(node, n uint64) {
+	if f.rules != nil {
+		f.rules.NoteLoss(Ino(node))
+	}
+	f.vol.Forget(Ino(node), n)
+}
 
 // GetAttr is stat.
 func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
@@ -290,7 +309,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	out.AttrValid = forever
 	s := &out.Statx
 	s.Mask = basicAndBirth
-	s.Blksize = format.SmallSize
+	s.Blksize = ioSize(&a)
 	s.Nlink, s.Uid, s.Gid = a.Nlink, a.UID, a.GID
 	s.Mode = uint16(a.Mode)
 	s.Ino = uint64(a.Ino)

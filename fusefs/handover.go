@@ -22,11 +22,15 @@ type State struct {
 	AllMappable bool                  // Mappable is complete
 
 	Opens []int32 // counts of open files by a hash of their inodes; nil if they are unknown
+
+	// HandleRules says that handles may use cached listings, or bypass the pages of new files. It
+	// stays false on a mount that a program without these rules has started, and may get back.
+	HandleRules bool
 }
 
 // State returns the state of a file system that serves no request.
 func (f *FS) State() State {
-	s := State{Listings: map[uint64]uint64{}, Opens: f.opens.state()}
+	s := State{Listings: map[uint64]uint64{}, Opens: f.opens.state(), HandleRules: f.rules != nil}
 	s.Mappable, s.AllMappable = f.mappable.state()
 	f.listings.mu.Lock()
 	for handle, l := range f.listings.open {
@@ -41,6 +45,9 @@ func (f *FS) State() State {
 
 // Restore continues from the state of the last program, before requests are served.
 func (f *FS) Restore(s *State) {
+	if !s.HandleRules {
+		f.rules = nil
+	}
 	f.opens.restore(s.Opens)
 	f.mappable.restore(s.Mappable, s.AllMappable)
 	for handle, end := range s.Listings {

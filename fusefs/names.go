@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/volume"
 )
 
@@ -90,6 +91,7 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 // OpenDir opens a directory.
 func (f *FS) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	out.Fh = f.handle(in.Flags)
+	out.OpenFlags = f.listingFlags(in, out.Fh)
 	return fuse.OK
 }
 
@@ -97,6 +99,9 @@ func (f *FS) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse
 func (f *FS) ReleaseDir(in *fuse.ReleaseIn) {
 	f.kernel.ListRead(in.Fh)
 	f.listings.end(in.Fh)
+	if f.rules != nil {
+		f.rules.CloseListing(Ino(in.NodeId), in.Fh)
+	}
 	if checks := f.opts.Checks; checks != nil {
 		checks.Pins.Released(in.Fh)
 	}
@@ -119,7 +124,7 @@ func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 	if n > 0 && fits {
 		out.AddDirEntry(dirEntry(&last, last.Pos+1))
 	}
-	return f.listed(err, n)
+	return f.listed(in, err, n)
 }
 
 // partialList lets a list end early: the kernel asks for the rest.
@@ -133,21 +138,27 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
 	c.Kernel = &partialList
 	names, n := f.kernel.NamesIn(Ino(in.NodeId)), 0
-	given := make([]*fuse.EntryOut, 0, 256)
+	given, sent := make([]*fuse.EntryOut, 0, 256), make([]coherence.Entry, 0, 256)
 	var eo *fuse.EntryOut
 	err := f.vol.ReadDirPlus(&c, Ino(in.NodeId), in.Offset, func(e *volume.DirEntry, a *volume.Attr) bool {
 		if n++; eo != nil {
 			setNextOffset(eo, e.Pos)
+			sent[len(sent)-1].Next = e.Pos
 		}
 		if eo = out.AddDirLookupEntry(dirEntry(e, e.Pos+1)); eo == nil {
 			return false
 		}
+		sent = append(sent, coherence.Entry{NameLen: len(e.Name), Next: e.Pos + 1})
 		if e.Pos >= format.FirstReaddirPos && a != nil {
 			f.fillEntry(a, eo)
 			given = append(given, eo)
+			sent[len(sent)-1].Ino = e.Ino
 		}
 		return true
 	})
+	if f.rules != nil {
+		f.rules.ExtendListing(Ino(in.NodeId), in.Fh, in.Offset, sent)
+	}
 	if len(given) > 0 {
 		names.Listed(in.Fh)
 	}
@@ -155,16 +166,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 	for _, eo := range given {
 		eo.EntryValid = timeout
 	}
-	return f.listed(err, n)
-}
-
-// listed drops an error that comes after entries were given: the next call
-// meets it again.
-func (f *FS) listed(err error, n int) fuse.Status {
-	if n > 0 {
-		return fuse.OK
-	}
-	return f.errno(err)
+	return f.listed(in, err, n)
 }
 
 // dirEntry describes e for the reply, into which the name is copied at once. next is the position

@@ -23,6 +23,15 @@ type Files struct {
 // NewFiles returns the files of v as the kernel behind k sees them. k may be nil.
 func NewFiles(v *volume.Volume, k *Cache) *Files { return &Files{vol: v, cache: k} }
 
+// Rules returns the rules for cached listings and new files, which package fusefs calls itself. It
+// returns nil if the kernel caches nothing.
+func (f *Files) Rules() *coherence.Cache {
+	if f.cache == nil {
+		return nil
+	}
+	return &f.cache.rules
+}
+
 // Requests that need no memory of their own.
 var (
 	sizeRequest = volume.KernelRequest{SizeReply: true}

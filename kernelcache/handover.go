@@ -2,7 +2,10 @@
 
 package kernelcache
 
-import "scoutfs/internal/coherence"
+import (
+	"scoutfs/format"
+	"scoutfs/internal/coherence"
+)
 
 // State is what a new program has to know of the kernel's caches.
 type State struct {
@@ -11,6 +14,7 @@ type State struct {
 	DropNames        bool // names had to be dropped once more
 	Listed           int64
 	Invalidated      []uint64
+	Listings         map[format.Ino]uint64 // the handles that use the pages of directories
 }
 
 // IsPinning reports whether [Cache.PinNames] runs.
@@ -36,7 +40,7 @@ func (k *Cache) State() State {
 	s := k.rules.State()
 	return State{
 		NoEpoch: k.noEpoch.Load(), NoPrune: k.noPrune.Load(), Pinned: k.pinned.started.Load(),
-		DropNames: s.DropNames, Listed: s.Listed, Invalidated: s.Invalidated,
+		DropNames: s.DropNames, Listed: s.Listed, Invalidated: s.Invalidated, Listings: s.Listings,
 	}
 }
 
@@ -48,5 +52,7 @@ func (k *Cache) Restore(s *State) {
 		k.pinned.started.Store(true)
 		close(k.pinned.done)
 	}
-	k.rules.Restore(coherence.CacheState{DropNames: s.DropNames, Listed: s.Listed, Invalidated: s.Invalidated})
+	k.rules.Restore(coherence.CacheState{
+		DropNames: s.DropNames, Listed: s.Listed, Invalidated: s.Invalidated, Listings: s.Listings,
+	})
 }

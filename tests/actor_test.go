@@ -311,7 +311,8 @@ func (a *actor) tmpfile(t tree) (action, bool) {
 	data := a.bytes(1 + a.rng.IntN(60_000))
 	n := thing{kind: unix.S_IFREG, mode: 0o600, data: data, mapped: slices.Repeat([]bool{true}, blocksOf(len(data)))}
 	return a.adding(t, "tmpfile", n, func(path string) error {
-		fd, err := unix.Open(filepath.Dir(path), unix.O_TMPFILE|unix.O_RDWR, 0o600)
+		mode := []int{unix.O_RDWR, unix.O_WRONLY}[len(data)%2] // the second bypasses the page cache
+		fd, err := unix.Open(filepath.Dir(path), unix.O_TMPFILE|mode, 0o600)
 		if err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,6 +31,7 @@ const (
 	wrongBytes  = "wrong bytes"
 	oldSize     = "an old size"
 	oldData     = "old data"
+	oldListing  = "an old listing"
 	busError    = "SIGBUS inside of the file"
 )
 
@@ -58,11 +60,14 @@ var workloads = []struct {
 	{"append", oldSize, func(c *checker) { c.appends(1, unix.O_APPEND) }},
 	{"append-from-all", oldSize, func(c *checker) { c.appends(3, unix.O_APPEND) }},
 	{"extend", oldSize, func(c *checker) { c.appends(1, 0) }},
-	{"truncate", falseZeros, (*checker).truncations},
+	{"extend-new", oldSize, func(c *checker) { c.appends(1, unix.O_EXCL) }},
+	{"truncate", falseZeros, func(c *checker) { c.truncations(0) }},
+	{"truncate-new", falseZeros, func(c *checker) { c.truncations(unix.O_EXCL) }},
 	{"overwrite", oldData, func(c *checker) { c.overwrites(false) }},
 	{"store", oldData, func(c *checker) { c.overwrites(true) }},
 	{"map-the-end", busError, (*checker).mappedEnds},
 	{"rename", oldData, (*checker).renames},
+	{"list", oldListing, (*checker).listings},
 }
 
 // run repeats the steps of all writers and readers for some time, and until each writer has made
@@ -99,7 +104,7 @@ func (c *checker) run(least time.Duration, writes int) {
 	for _, undo := range c.atEnd {
 		undo()
 	}
-	c.ok("remove", os.Remove(c.path(0)))
+	c.ok("remove", os.RemoveAll(c.path(0)))
 }
 
 func (c *checker) violation(kind, format string, args ...any) {
@@ -130,7 +135,12 @@ func (c *checker) closeAtEnd(fd int, err error) int {
 	return fd
 }
 
+// open returns the descriptor that has created the file only with O_EXCL, since the writes of that
+// one may bypass the page cache.
 func (c *checker) open(m, flags int) int {
+	if flags&unix.O_EXCL == 0 {
+		c.ok("create", withFile(c.path(m), unix.O_CREAT|unix.O_RDONLY, func(int) error { return nil }))
+	}
 	return c.closeAtEnd(unix.Open(c.path(m), flags|unix.O_CREAT|unix.O_CLOEXEC, 0o644))
 }
 
@@ -223,9 +233,9 @@ func (c *checker) appends(n, flags int) {
 }
 
 // truncations has one writer that cuts a file and extends it again, and two readers on each mount.
-func (c *checker) truncations() {
+func (c *checker) truncations(flags int) {
 	var begun, done, size atomic.Int64
-	w, fill := c.open(0, unix.O_WRONLY), bytes.Repeat([]byte{'x'}, 40000)
+	w, fill := c.open(0, unix.O_WRONLY|flags), bytes.Repeat([]byte{'x'}, 40000)
 	c.writers = append(c.writers, func(wrong bool) {
 		n := size.Load()
 		begun.Add(1)
@@ -382,5 +392,34 @@ func (c *checker) renames() {
 				c.violation(oldData, "mount %d: version %d after %d", m, v, want)
 			}
 		})
+	}
+}
+
+// listings has one writer that adds a name to a directory and removes the one before, from each
+// mount in turn. One reader on each mount opens the directory each time, and another rewinds it.
+func (c *checker) listings() {
+	var begun, done atomic.Int64
+	name := func(m int, n int64) string { return fmt.Sprint(c.path(m), "/", n) }
+	c.ok("mkdir", os.MkdirAll(name(0, 0), 0o755))
+	c.writers = append(c.writers, func(wrong bool) {
+		if n := begun.Add(1); !wrong {
+			c.ok("mkdir", unix.Mkdir(name(int(n/4), n), 0o755))
+			c.ok("rmdir", unix.Rmdir(name(int(n/4), n-1)))
+		}
+		done.Add(1)
+	})
+	list := func(fd int) error {
+		n := done.Load()
+		names, err := namesFrom(fd, 0)
+		if slices.Contains(names, fmt.Sprint(n-1)) ||
+			begun.Load() == n && !slices.Equal(names, []string{fmt.Sprint(n)}) {
+			c.violation(oldListing, "%v after step %d", names, n)
+		}
+		return err
+	}
+	fd := c.closeAtEnd(unix.Open(c.path(2), unix.O_RDONLY|unix.O_CLOEXEC, 0))
+	c.readers = append(c.readers, func() { c.ok("list", list(fd)) })
+	for m := range c.dirs {
+		c.readers = append(c.readers, func() { c.ok("list", withFile(c.path(m), unix.O_RDONLY, list)) })
 	}
 }

@@ -23,6 +23,7 @@ const roleEnv = "SCOUTFS_TEST_ROLE"
 var roles = map[string]func(in *gob.Decoder, out *gob.Encoder) error{
 	"greedy":      serveGreedy,
 	"hand":        serveHand,
+	"lister":      serveLister,
 	"locker":      serveLocker,
 	"quorum info": serveQuorumInfo,
 	"readers":     serveReaders,

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/fusetrace"
 )
 
 // requestsOf has the FUSE requests that common calls wait for. Each costs more than all the work in
@@ -30,12 +30,13 @@ var requestsOf = []struct {
 }{
 	{"create", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 LOOKUP", (*requester).create},
 	{"unlink", "[1 GETATTR, ]1 UNLINK", (*requester).unlink},
-	{"create and write", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 GETXATTR, 1 LOOKUP, 1 WRITE", (*requester).write},
-	{"a file of tar -x", "1 CREATE, 1 FLUSH, [1 GETATTR, ]2 GETXATTR, 1 LOOKUP, 3 SETATTR, 1 WRITE",
+	{"create and write", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 LOOKUP, 1 WRITE", (*requester).write},
+	{"a file of tar -x", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 GETXATTR, 1 LOOKUP, 3 SETATTR, 1 WRITE",
 		(*requester).extract},
+	{"1 MiB in lines", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 LOOKUP, 9 WRITE", (*requester).lines},
 	{"stat", "", (*requester).stat},
 	{"open and read of a cached file", "1 FLUSH, 1 OPEN", (*requester).read},
-	{"ls -l of 100 cached files", "100 GETXATTR, 1 OPENDIR, 3 READDIRPLUS", (*requester).list},
+	{"ls -l of 100 cached files", "1 OPENDIR", (*requester).list},
 	{"release of a written file", "1 FLUSH, 1 IOCTL, 1 OPEN", (*requester).release},
 	{"append and fsync", "1 FSYNC, 1 WRITE", (*requester).sync},
 	{"100 appends and fsyncs at once", "100 FSYNC, 100 WRITE", (*requester).crowd},
@@ -142,6 +143,18 @@ func (c *requester) write(name string) {
 	c.ok(unix.Close(fd))
 }
 
+// lines writes as many lines at once as fit in a buffer of st_blksize.
+func (c *requester) lines(name string) {
+	const line = 100
+	fd := c.open("lines"+name, openNew)
+	var st unix.Stat_t
+	c.ok(unix.Fstat(fd, &st))
+	for part := range slices.Chunk(make([]byte, 1<<20), int(st.Blksize)/line*line) {
+		c.done(unix.Write(fd, part))
+	}
+	c.ok(unix.Close(fd))
+}
+
 func (c *requester) extract(name string) {
 	fd := c.open("extracted"+name, openNew)
 	c.done(unix.Write(fd, c.page))
@@ -207,55 +220,23 @@ func (c *requester) contend(name string) {
 
 // requestTrace is a trace buffer of the test's own.
 type requestTrace struct {
-	t   *testing.T
-	dir string
+	t     *testing.T
+	trace *fusetrace.Trace
 }
-
-const requestEvent = "events/fuse/fuse_request_send/"
 
 func newRequestTrace(t *testing.T) *requestTrace {
-	root := t.TempDir()
-	if err := unix.Mount("tracefs", root, "tracefs", 0, ""); err != nil {
-		t.Skip("no tracefs:", err)
-	}
-	t.Cleanup(func() { noError(t, "unmount tracefs", unix.Unmount(root, unix.MNT_DETACH)) })
-	if _, err := os.Stat(filepath.Join(root, requestEvent)); err != nil {
-		t.Skip("no tracepoint:", err)
-	}
-	dir, err := os.MkdirTemp(filepath.Join(root, "instances"), "scoutfs")
+	trace, err := fusetrace.Open(t.TempDir())
 	if err != nil {
-		t.Fatal(err)
+		t.Skip(err)
 	}
-	t.Cleanup(func() { noError(t, "remove the trace buffer", unix.Rmdir(dir)) })
-	return &requestTrace{t, dir}
+	t.Cleanup(func() { noError(t, "remove the trace buffer", trace.Close()) })
+	return &requestTrace{t, trace}
 }
 
-func (r *requestTrace) set(file, value string) {
-	noError(r.t, file, os.WriteFile(filepath.Join(r.dir, file), []byte(value), 0))
-}
+func (r *requestTrace) follow(path string) { noError(r.t, "trace", r.trace.Follow(path)) }
 
-// follow starts to record the requests of the mount that has path.
-func (r *requestTrace) follow(path string) {
-	var st unix.Stat_t
-	noError(r.t, "stat", unix.Stat(path, &st))
-	r.set(requestEvent+"filter", fmt.Sprint("connection == ", unix.Minor(st.Dev)))
-	r.set(requestEvent+"enable", "1")
-}
-
-var opcodeName = regexp.MustCompile(`\(FUSE_(\w+)\)`)
-
-// count returns the requests during a call by opcode, without those that the kernel sends in the
-// background.
 func (r *requestTrace) count(call func()) map[string]int {
-	r.set("trace", "")
-	call()
-	text, err := os.ReadFile(filepath.Join(r.dir, "trace"))
+	n, err := r.trace.Count(func() error { call(); return nil })
 	noError(r.t, "read the trace", err)
-	n := make(map[string]int)
-	for _, m := range opcodeName.FindAllStringSubmatch(string(text), -1) {
-		if op := m[1]; !strings.HasPrefix(op, "RELEASE") && op != "NOTIFY_REPLY" {
-			n[op]++
-		}
-	}
 	return n
 }

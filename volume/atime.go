@@ -141,6 +141,13 @@ func compareTimes(a, b format.Timespec) int {
 // accessed notes that the caller has read from an inode, and reports whether that moved its time of
 // last access. in is the inode's item.
 func (v *Volume) accessed(c *Caller, ino format.Ino, in *format.Inode) (moved bool) {
+	if moved = v.isAtimeDue(c, ino, in); moved {
+		v.atimes.set(ino, atime{at: v.timestamp(), item: in.Atime}, isReg(in))
+	}
+	return moved
+}
+
+func (v *Volume) isAtimeDue(c *Caller, ino format.Ino, in *format.Inode) bool {
 	if c.Atime == AtimeNever {
 		return false
 	}
@@ -148,11 +155,7 @@ func (v *Volume) accessed(c *Caller, ino format.Ino, in *format.Inode) (moved bo
 		return c.Atime == AtimeAlways || compareTimes(at, in.Mtime) <= 0 || compareTimes(at, in.Ctime) <= 0 ||
 			v.atimes.now.Load()-int64(at.Sec) >= day
 	}
-	if !isDue(in.Atime) || !isDue(v.atimes.get(ino, in.Atime)) {
-		return false
-	}
-	v.atimes.set(ino, atime{at: v.timestamp(), item: in.Atime}, isReg(in))
-	return true
+	return isDue(in.Atime) && isDue(v.atimes.get(ino, in.Atime))
 }
 
 // ReadCached notes that a program has read a file, as the caller's AtimeRule says, although no
@@ -163,17 +166,20 @@ func (v *Volume) ReadCached(c *Caller, ino format.Ino) (moved bool) {
 	if c.Atime == AtimeNever {
 		return false
 	}
+	in, due, _ := v.Peek(c, ino)
+	return due && isReg(&in) && v.accessed(c, ino, &in)
+}
+
+// Peek returns the item of an inode if the mount has it in memory under its lock. It never waits.
+// atimeDue says that a read by the caller would move the time of last access.
+func (v *Volume) Peek(c *Caller, ino format.Ino) (in format.Inode, atimeDue, ok bool) {
 	lk, err := v.locks.TryAcquire(lock.InodeGroup(ino), format.LockRead)
 	if err != nil {
-		return false
+		return in, false, false
 	}
 	defer v.locks.Release(lk, format.LockRead, 0)
 	key := format.KeyInode(ino)
-	var in format.Inode
-	val := format.Bytes(&in)
-	n, ok := v.engine.Cached(lk, &key, val)
-	if !ok || n < format.InodeSizeV1 || !isReg(&in) {
-		return false
-	}
-	return v.accessed(c, ino, &in)
+	n, ok := v.engine.Cached(lk, &key, format.Bytes(&in))
+	ok = ok && n >= format.InodeSizeV1
+	return in, ok && v.isAtimeDue(c, ino, &in), ok
 }

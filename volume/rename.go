@@ -94,7 +94,7 @@ func (o *op) rename(r *renaming) error {
 	if err := o.lockRename(r, src, dst); err != nil {
 		return err
 	}
-	return o.change(txn.Allocating, func() error {
+	err = o.change(txn.Allocating, func() error {
 		if err := o.checkRenamedState(r); err != nil {
 			return err
 		}
@@ -103,6 +103,21 @@ func (o *op) rename(r *renaming) error {
 		}
 		return o.renameIn(r)
 	})
+	if err == nil && r.odir != r.ndir {
+		o.reparented(r.src)
+		if r.flags&RenameExchange != 0 {
+			o.reparented(r.dst)
+		}
+	}
+	return err
+}
+
+// reparented follows the move of s to another directory. The kernel does not know that this changes
+// the entry ".." in the listing of s.
+func (o *op) reparented(s *inodeEdit) {
+	if isDir(&s.in) {
+		o.v.rules.DropAttributes(s.ino)
+	}
 }
 
 // checkRenamedState refuses to move or replace the archiver's state directory.

@@ -60,6 +60,7 @@ type Cache struct {
 	lists     unreadLists
 	drops     atomic.Uint64 // how often all names were dropped
 	contended contendedGroups
+	listings  listings
 
 	transfers   transfers
 	invalidated inodeFilter // inodes whose attributes the kernel may have from an earlier time
@@ -68,12 +69,14 @@ type Cache struct {
 // Init must precede all other methods.
 func (k *Cache) Init(c Conn, threads Threads, tasks Tasks) {
 	k.conn, k.threads, k.tasks = c, threads, tasks
+	k.listings.reset(nil)
 }
 
-// InvalidateInode implements [Kernel].
+// InvalidateInode implements [Kernel]. The listing of a directory goes with its attributes.
 func (k *Cache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	k.invalidated.add(ino)
-	if pages {
+	k.NoteLoss(ino)
+	if dropped := k.dropListing(ino); pages && !dropped {
 		k.transfers.beginDrop(ino)
 		defer k.transfers.endDrop(ino)
 		return k.invalidatePages(ino, byteRange{0, maxOffset})

@@ -15,7 +15,7 @@
 // # Invariants
 //
 //  1. A reader sees only bytes that the file had during its call.
-//  2. After a revocation, the kernel uses no page, attribute or name that the lock covered.
+//  2. After a revocation, the kernel uses no page, attribute, name or listing of the lock.
 //  3. A mapping gives no SIGBUS inside a size that a finished call has made or reported.
 //  4. No store to a mapped page is lost.
 //  5. No notification waits for a request that waits for the notification.
@@ -49,6 +49,8 @@
 //   - Names (names.go, lists.go, contended.go). The kernel can only drop all names at once. It may
 //     keep the names of a reply only if no drop came after the request, and none in a contended
 //     group. A drop waits until the kernel has read the lists that were sent before it.
+//   - Listings (listings.go). One handle of a directory at a time uses the kernel's cached listing.
+//     It is dropped with the attributes, and before its last reply if the directory has changed.
 //
 // The tests have a model of the kernel's side. They run this code in all orders of events, and
 // check the invariants. See doc/testing.md#the-model-of-the-kernels-caches.

@@ -30,6 +30,7 @@ func (k *Cache) dropNamesLater() {
 		k.tasks.Go(func() {
 			k.tasks.Wait(ListTime, nil, nil)
 			k.dropAgain.Store(false)
+			k.drops.Add(1)
 			k.conn.IncEpoch()
 		})
 	}

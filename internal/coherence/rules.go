@@ -141,7 +141,7 @@ func (r *Rules) Close() { r.telling.Wait() }
 func (r *Rules) HasKernel() bool { return r.kernel != nil }
 
 // DropAttributes makes the kernel ask for the attributes of ino again, after a change that it does
-// not know of.
+// not know of. For a directory, that includes its listing.
 func (r *Rules) DropAttributes(ino format.Ino) {
 	if r.kernel != nil {
 		r.kernel.InvalidateInode(ino, false)

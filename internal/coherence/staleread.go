@@ -65,14 +65,15 @@ type transferShard struct {
 	dropped, read atomic.Int64 // when pages were last dropped and read, in nanoseconds
 
 	mu          sync.Mutex
-	list        []*Transfer           // +checklocks:mu
-	changed     chan struct{}         // closed by notifyLocked; nil if no task waits; +checklocks:mu
-	recentReads []Transfer            // reads that ended soon after pages were dropped; +checklocks:mu
-	replying    []*Transfer           // such reads, whose replies the kernel does not have yet; +checklocks:mu
-	replied     chan struct{}         // closed when one of them has it; nil if no task waits; +checklocks:mu
-	rereads     map[format.Ino]reread // +checklocks:mu
-	swept       time.Time             // when old rereads were last removed; +checklocks:mu
-	nextAppend  filePos               // where the kernel expects the next append; +checklocks:mu
+	list        []*Transfer            // +checklocks:mu
+	changed     chan struct{}          // closed by notifyLocked; nil if no task waits; +checklocks:mu
+	recentReads []Transfer             // reads that ended soon after pages were dropped; +checklocks:mu
+	replying    []*Transfer            // such reads, whose replies the kernel does not have yet; +checklocks:mu
+	replied     chan struct{}          // closed when one of them has it; nil if no task waits; +checklocks:mu
+	rereads     map[format.Ino]reread  // +checklocks:mu
+	newFiles    map[format.Ino]newFile // +checklocks:mu
+	swept       time.Time              // when old rereads were last removed; +checklocks:mu
+	nextAppend  filePos                // where the kernel expects the next append; +checklocks:mu
 }
 
 // isRecent reports whether a request that the kernel sent before the time at, in nanoseconds, may
@@ -95,6 +96,7 @@ type Read struct {
 // BeginRead notes a READ of pages, before it asks for the cluster lock.
 func (k *Cache) BeginRead(t *Transfer, r Read) {
 	*t = Transfer{ino: r.Ino, tid: r.Thread, unique: r.Unique}
+	k.NoteLoss(r.Ino)
 	k.transfers.begin(t, r.Off, r.N)
 }
 
@@ -151,6 +153,7 @@ func (t *Transfer) End() (follow bool) {
 	if t.write {
 		return false
 	}
+	s.noteReadLocked(t.ino)
 	s.read.Store(time.Now().UnixNano())
 	if isRecent(&s.dropped) {
 		t.ended = time.Now()

@@ -15,6 +15,7 @@ type Write struct {
 // BeginWrite notes a WRITE, before it asks for the cluster lock.
 func (k *Cache) BeginWrite(t *Transfer, w Write) {
 	*t = Transfer{ino: w.Ino, write: true, bypass: w.Bypass, append: w.Bypass && w.Append}
+	k.NoteLoss(w.Ino)
 	k.transfers.begin(t, w.Off, w.N)
 }
 
@@ -54,7 +55,7 @@ func (k *Cache) dropStale(ino format.Ino, x byteRange) {
 // MayHavePages reports whether the kernel may have pages of the range of a write that bypasses
 // them.
 func (k *Cache) MayHavePages(ino format.Ino) bool {
-	return !k.conn.DropsBypassed() || k.transfers.readRecently(ino)
+	return !k.conn.DropsBypassed() || k.transfers.mayHaveRead(ino)
 }
 
 // HasStalePages reports whether the kernel may have read pages before the data of a direct write
