@@ -103,6 +103,7 @@ var figureParts = []struct {
 	{"merge", (*figures).merge}, {"syncs", (*figures).syncs},
 	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix},
 	{"growth", (*figures).growth},
+	{"requests", (*figures).requests},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
 	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},
 	{"contention", (*figures).contention}, {"views", (*figures).views},

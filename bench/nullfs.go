@@ -143,6 +143,9 @@ func (n *NullFS) Mkdir(_ <-chan struct{}, in *fuse.MkdirIn, name string, out *fu
 // Create makes and opens a file.
 func (n *NullFS) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	out.OpenFlags = nullOpenFlags(in.Flags)
+	if in.Flags&syscall.O_ACCMODE == syscall.O_WRONLY {
+		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
+	}
 	return n.make(in.NodeId, name, syscall.S_IFREG|in.Mode&0o7777, &out.EntryOut)
 }
 
