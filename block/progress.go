@@ -82,6 +82,9 @@ func (p *Progress) End(write bool, err error) {
 	f.ended.Add(1)
 }
 
+// Cancel undoes Begin for a request that tells nothing about the device.
+func (p *Progress) Cancel(write bool) { p.flow(write).begun.Add(^uint64(0)) }
+
 // Waits reports whether requests are pending.
 func (p *Progress) Waits() bool { return p.reads.waits() || p.writes.waits() }
 

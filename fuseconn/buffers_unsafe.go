@@ -152,3 +152,12 @@ func (b *buffers) ringOffer() (minor uint32, ask func(), err error) {
 	}
 	return in.Minor, func() { out.Flags2 |= flag }, nil
 }
+
+// hasPoolOffer reports whether INIT offers pools, and its reply makes their buffers MaxWrite bytes
+// long.
+func (b *buffers) hasPoolOffer() bool {
+	const flag = 1 << (43 - 32)
+	in := (*fuse.InitIn)(unsafe.Pointer(&b.head[0]))
+	out := (*fuse.InitOut)(unsafe.Pointer(&b.out.b[0]))
+	return in.Flags2&flag != 0 && out.MaxWrite == MaxWrite && int(out.MaxPages)*unix.Getpagesize() <= MaxWrite
+}

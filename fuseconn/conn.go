@@ -29,6 +29,7 @@ import (
 
 	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/procfs"
+	"scoutfs/internal/zerocopy"
 )
 
 // MaxWrite is the greatest payload of a READ or WRITE request, in bytes.
@@ -81,6 +82,10 @@ type Options struct {
 	// it; the rest use memory that is only mapped. Nil: all requests do.
 	Buffer func(n int) []byte
 	Free   func([]byte)
+
+	// ZeroCopy asks the kernel to lend the pages of files that the handler opens for that. The
+	// handler must look for them there. It may be nil.
+	ZeroCopy *zerocopy.Requests
 }
 
 // Conn is one mounted FUSE file system. Its methods may be called from any
@@ -98,6 +103,8 @@ type Conn struct {
 
 	stats  *Stats                 // see Measure; may be nil
 	isIdle func(in [][]byte) bool // see LeaveOut; may be nil
+
+	lent *zerocopy.Requests // see Options.ZeroCopy
 
 	transport Transport
 	uring     *uring  // nil over /dev/fuse; set before the first loop starts
@@ -176,7 +183,7 @@ func Mount(dir string, o Options) (*Conn, error) {
 	}
 	c := &Conn{dir: dir, real: real, fd: fd, minIdle: int32(o.MinIdle), log: o.Log, transport: o.Transport,
 		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{},
-		stopped: make(chan struct{})}
+		stopped: make(chan struct{}), lent: o.ZeroCopy}
 	if c.minIdle <= 0 {
 		c.minIdle = 2
 	}
@@ -215,6 +222,7 @@ func (c *Conn) Serve(h Handler) error {
 			return c.err()
 		}
 		c.uring = u
+		c.startZeroCopy(u)
 		c.setReadAhead()
 	}
 	defer c.watchFlags()()
@@ -296,6 +304,7 @@ func (c *Conn) setMinor(minor uint32) {
 }
 
 func (c *Conn) stop() {
+	c.lent.Stop()
 	if !c.ended.Swap(true) {
 		close(c.stopped)
 	}
@@ -319,7 +328,12 @@ func (c *Conn) fail(err error) bool {
 
 // Unmount unmounts the file system. With force the kernel also ends all
 // requests at once; with lazy it only detaches it from the tree.
-func (c *Conn) Unmount(force, lazy bool) error { return Unmount(c.dir, force, lazy) }
+func (c *Conn) Unmount(force, lazy bool) error {
+	if force {
+		c.stopZeroCopy()
+	}
+	return Unmount(c.dir, force, lazy)
+}
 
 // TryUnmount unmounts the file system unless something on it is open, or another mount lies on the
 // directory, which is EBUSY. It tries once. EINVAL says that nothing is mounted there.
@@ -346,6 +360,7 @@ func (c *Conn) isOnTop() bool {
 // Abort ends the connection and leaves the mount in place, on every kernel; see the function of
 // that name.
 func (c *Conn) Abort() error {
+	c.stopZeroCopy()
 	fd, err := unix.Open(c.real, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err == nil {
 		defer unix.Close(fd)

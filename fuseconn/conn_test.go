@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/internal/test/testenv"
+	"scoutfs/internal/zerocopy"
 )
 
 // oneFile is a file system with one file, "f", whose READ and WRITE tests
@@ -24,6 +25,7 @@ import (
 type oneFile struct {
 	fuse.RawFileSystem
 	stats   fuseconn.Stats
+	lent    *zerocopy.Requests
 	mu      sync.Mutex
 	data    []byte
 	aligned bool
@@ -147,7 +149,9 @@ func mountAs(
 	fs.RawFileSystem = fuse.NewDefaultRawFileSystem()
 	fs.aligned = true
 	dir := t.TempDir()
-	c, err := fuseconn.Mount(dir, fuseconn.Options{FuseOptions: []string{"default_permissions"}, Transport: over})
+	c, err := fuseconn.Mount(dir, fuseconn.Options{
+		FuseOptions: []string{"default_permissions"}, Transport: over, ZeroCopy: fs.lent,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,11 +2,7 @@
 
 package fuseconn
 
-import (
-	"encoding/binary"
-
-	"golang.org/x/sys/unix"
-)
+import "encoding/binary"
 
 // Deferrer is a [Handler] with requests that may wait for hours, by the thousand. While one waits,
 // its loop is free: all that is kept is the request.
@@ -101,8 +97,8 @@ func (c *Conn) interrupts(in []byte) bool {
 // suspend keeps the request of an entry, and the entry with it.
 func (e *entry) suspend(a *activity, unique uint64, wait Wait) {
 	q := e.queue
-	if !e.payload.given && e.ins[1] == nil { // else it holds the data of a WRITE
-		_ = unix.Madvise(e.payload.b, unix.MADV_DONTNEED)
+	if e.ins[1] == nil { // else it holds the data of a WRITE
+		e.discardPayload()
 	}
 	q.u.c.suspend(a, unique, wait, e.kept, func() {
 		a := q.u.c.enter(q)
@@ -122,6 +118,10 @@ const returnBatch = 64
 // each entry would cost more than the request: so one goroutine gives back all that have come when
 // it starts.
 func (q *queue) giveBack(e *entry) {
+	if q.u.pools != nil {
+		q.u.c.loops.Go(func() { q.returnAlone(e) })
+		return
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.answered = append(q.answered, e)

@@ -10,6 +10,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/zerocopy"
 	"scoutfs/iouring"
 )
 
@@ -19,10 +20,10 @@ type ringHeader struct {
 	_       structs.HostLayout
 	io      [128]byte // fuse_in_header of the request, fuse_out_header of the reply
 	op      [128]byte // the operation's own structure
-	_       uint64
+	flags   uint64
 	commit  uint64 // says which request a reply belongs to
 	payload uint32 // bytes of all the rest
-	_       uint32
+	offset  uint32 // of the payload in the pool, if the queue has one
 	_       uint64
 }
 
@@ -34,6 +35,8 @@ const _ = -(unsafe.Sizeof(ringHeader{}) ^ ringHeaderSize)
 const (
 	ringRegister = 1 // makes an entry known, and waits for a request
 	ringCommit   = 2 // takes a reply, and waits for the next request
+	ringAddQueue = 3
+	ringAddPool  = 4
 )
 
 const (
@@ -65,6 +68,12 @@ type entry struct {
 	transfer Transfer // of the request, if it has begun as one
 	data     []byte   // of the transfer, in payload
 
+	// These are for a queue with a pool.
+	ring       *iouring.Commands // that has the pages of the request, if it has any
+	pages      zerocopy.Pages
+	movesReply bool // the body of the reply has to be copied to the pool
+	returning  bool // see returnAlone
+
 	span span // of the request
 
 	ins  [2][]byte
@@ -88,7 +97,9 @@ func entryAt(q *queue, short []byte, payload memory) *entry {
 
 func (e *entry) free(a *arena) {
 	_ = unix.Munmap(e.side) // refuses memory that is not mapped
-	a.giveBack(e.payload)
+	if e.queue.u.pools == nil {
+		a.giveBack(e.payload)
+	}
 }
 
 func (e *entry) opcode() uint32 { return binary.LittleEndian.Uint32(e.header.io[4:]) }
@@ -130,6 +141,9 @@ func (e *entry) pieces() [][]byte {
 
 // reply makes the first n bytes of outs the reply.
 func (e *entry) reply(n int) {
+	if e.movesReply {
+		copy(e.buffer(), e.payload.b[:n-outHeaderSize])
+	}
 	e.header.payload = uint32(n - outHeaderSize)
 	e.next = iouring.Command{
 		FD: e.next.FD, Op: ringCommit, Data: [3]uint64{1: e.header.commit, 2: uint64(e.queue.cpu)}, ID: e.next.ID,

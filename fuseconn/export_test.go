@@ -28,3 +28,17 @@ func (c *Conn) SendToken() error { return c.uring.anchor.send(wakeToken) }
 
 // CheckCPUs returns an error if this process may not run on all CPUs, as io_uring requires.
 func CheckCPUs() error { return new(uring).findCPUs() }
+
+// SetMaxEntries changes at how many entries a queue with a pool stops growing.
+func SetMaxEntries(n int) (old int) {
+	old, maxEntries = maxEntries, n
+	return old
+}
+
+// MostEntries is how many entries the largest queue with a pool has.
+func (c *Conn) MostEntries() (n int32) {
+	for i := range c.uring.queues {
+		n = max(n, c.uring.queues[i].pooled.Load())
+	}
+	return n
+}

@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/fixedmem"
+	"scoutfs/internal/zerocopy"
+	"scoutfs/iouring"
 )
 
 // State is a frozen connection. It is valid in the same process after an exec that keeps its
@@ -30,6 +32,7 @@ type State struct {
 	Queues       int // 0 over /dev/fuse
 	Marks        int // the descriptor that holds the anchor
 	AnchorTokens uint64
+	Pools        uint64 // their address, 0 without zero copy
 
 	Requests []KeptRequest
 }
@@ -44,6 +47,8 @@ type KeptRequest struct {
 	CPU                     int
 	HeaderAddr, PayloadAddr uint64
 	Header                  []byte
+
+	Ring int // the descriptor of the ring that has the pages of the request, 0 if it has none
 }
 
 // Descriptors returns the descriptors that have to stay open, some more than once.
@@ -54,6 +59,9 @@ func (s *State) Descriptors() []int {
 	}
 	for i := range s.Requests {
 		if fd := s.Requests[i].FD; fd >= 0 && fd != fds[len(fds)-1] {
+			fds = append(fds, fd)
+		}
+		if fd := s.Requests[i].Ring; fd != 0 {
 			fds = append(fds, fd)
 		}
 	}
@@ -84,6 +92,9 @@ func (c *Conn) state() *State {
 	c.mu.Unlock()
 	if u := c.uring; u != nil {
 		s.Queues, s.Marks, s.AnchorTokens = len(u.queues), u.anchor.marks, u.anchor.count.Load()
+		if u.pools != nil {
+			s.Pools = fixedmem.Address(u.pools.buffers)
+		}
 		for i := range u.queues {
 			q := &u.queues[i]
 			q.mu.Lock()
@@ -107,18 +118,21 @@ func (e *entry) place() KeptRequest {
 func (e *entry) kept() KeptRequest {
 	r := e.place()
 	r.Head, r.Data = e.ins[0], e.ins[1]
+	if e.ring != nil {
+		r.Ring = e.ring.FD()
+	}
 	return r
 }
 
 // Adopt continues a connection that this process has frozen before an exec. It has to be called
 // before anything else maps memory through package fixedmem. It changes nothing in the kernel, so
-// after an error another program can adopt the same state. Of o only MinIdle, Log, Sync, Buffer and
-// Free count.
+// after an error another program can adopt the same state. Of o only MinIdle, Log, Sync, Buffer,
+// Free and ZeroCopy count.
 func Adopt(s *State, o Options) (*Conn, error) {
 	c := &Conn{dir: s.Dir, real: s.Real, dev: s.Dev, id: s.MountID, fd: s.FD, minIdle: int32(cmp.Or(o.MinIdle, 2)),
 		log:    cmp.Or(o.Log, slog.Default()),
 		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{},
-		stopped: make(chan struct{}), initRequest: s.Init, adopted: s}
+		stopped: make(chan struct{}), initRequest: s.Init, adopted: s, lent: o.ZeroCopy}
 	c.count.Store(s.Tokens)
 	c.syncs.direct.Store(s.Syncfs)
 	c.syncs.prepare(o.Sync)
@@ -135,6 +149,11 @@ func Adopt(s *State, o Options) (*Conn, error) {
 	u.anchor.count.Store(s.AnchorTokens)
 	u.anchor.held.Store(true)
 	u.memory, c.memory, c.uring = c.memory, newArena(nil, nil), u
+	if s.Pools != 0 {
+		if err := u.adoptPools(s.Pools); err != nil {
+			return nil, fmt.Errorf("fuse: pools of %s: %w", s.Dir, err)
+		}
+	}
 	pages := map[uint64][]byte{}
 	for i := range s.Requests {
 		if r := &s.Requests[i]; r.FD < 0 {
@@ -155,13 +174,12 @@ func (u *uring) adoptEntry(r *KeptRequest, pages map[uint64][]byte) (err error) 
 			return err
 		}
 	}
-	payload, err := fixedmem.MapAt(r.PayloadAddr, MaxWrite, unix.MAP_NORESERVE)
+	q, short := &u.queues[r.CPU], pages[at][r.HeaderAddr-at:][:shortSize:shortSize]
+	copy(short, r.Header)
+	e, err := q.keptEntry(r, short)
 	if err != nil {
 		return err
 	}
-	q := &u.queues[r.CPU]
-	e := entryAt(q, pages[at][r.HeaderAddr-at:][:shortSize:shortSize], memory{b: payload})
-	copy(e.short, r.Header)
 	if len(r.Head) == 0 {
 		e.replyError(e.unique(), 0)
 		q.mu.Lock()
@@ -171,10 +189,30 @@ func (u *uring) adoptEntry(r *KeptRequest, pages map[uint64][]byte) (err error) 
 	}
 	e.ins[0] = r.Head
 	if len(r.Data) > 0 {
-		e.ins[1] = payload[:copy(payload, r.Data)]
+		e.ins[1] = e.payload.b[:copy(e.payload.b, r.Data)]
 	}
+	q.claimEntry()
 	u.adopted = append(u.adopted, e)
 	return nil
+}
+
+// keptEntry makes the entry of r, with its payload and its pages. short has the header.
+func (q *queue) keptEntry(r *KeptRequest, short []byte) (e *entry, err error) {
+	if q.u.pools == nil {
+		payload, err := fixedmem.MapAt(r.PayloadAddr, MaxWrite, unix.MAP_NORESERVE)
+		if err != nil {
+			return nil, err
+		}
+		return entryAt(q, short, memory{b: payload}), nil
+	}
+	e = q.pooledEntry(short)
+	if len(r.Head) > 0 {
+		e.choosePayload(binary.LittleEndian.Uint32(r.Head[4:]))
+	}
+	if e.hasPages() {
+		e.ring, err = iouring.AdoptCommands(r.Ring, zerocopy.MaxOps)
+	}
+	return e, err
 }
 
 // takeOver starts an adopted connection, and handles the requests again that the last program has

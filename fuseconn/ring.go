@@ -41,6 +41,9 @@ type uring struct {
 	single  ringPool     // rings of workers, for one entry
 	batches ringPool     // rings for up to returnBatch entries
 
+	hasPoolOffer bool   // from the kernel
+	pools        *pools // nil without zero copy
+
 	transfers Transferrer // h, if it is one
 	adopted   []*entry    // with requests of the previous program, until Serve
 }
@@ -54,22 +57,34 @@ type queue struct {
 	inUse atomic.Int32 // entries that are neither parked nor hold a request that waits
 	_     [64]byte     // CPUs share no cache line
 
-	mu     sync.Mutex
-	parked []*entry // +checklocks:mu; each holds a token
-	given  int      // +checklocks:mu; entries with given memory
+	mu      sync.Mutex
+	parked  []*entry // +checklocks:mu; each holds a token
+	claimed int      // +checklocks:mu; entries that are not parked, or are being made
+	given   int      // +checklocks:mu; entries with given memory
 
 	answered []*entry // +checklocks:mu; of deferred requests, not given back yet
 
 	pipeline pipeline
+
+	pooled    atomic.Int32  // entries, if the queue has a pool
+	returning chan struct{} // see returnAlone
 }
 
 // start has the kernel send requests over io_uring. It is called after the
 // reply to INIT.
 func (u *uring) start() {
 	for i := range u.queues {
-		u.queues[i].inUse.Store(1) // see idleLoop
+		q := &u.queues[i]
+		q.inUse.Store(1) // the first entry
+		q.claimEntry()
+		if u.pools != nil {
+			q.idle.Store(1)
+			u.c.loops.Go(func() { q.work(q.pooledEntry(u.headers.take())) })
+		}
 	}
-	u.c.loops.Go(u.idleLoop)
+	if u.pools == nil {
+		u.c.loops.Go(u.idleLoop)
+	}
 	u.c.loops.Go(func() { u.anchor.hold(u.h) })
 }
 
@@ -84,12 +99,20 @@ func (u *uring) close() {
 		}
 	}
 	u.headers.free()
+	if u.pools != nil {
+		u.pools.close()
+	}
 }
 
 // openRing makes a ring, however long that takes.
 func (u *uring) openRing(entries int) *iouring.Commands {
 	for tries := 0; ; tries++ {
 		ring, err := iouring.NewCommands(entries)
+		if err == nil && u.pools != nil {
+			if err = ring.MakeBuffers(1); err != nil {
+				ring.Close()
+			}
+		}
 		if err == nil {
 			return ring
 		}
@@ -191,7 +214,7 @@ func (q *queue) take() {
 
 // grow adds an entry to a queue that has no idle one.
 func (q *queue) grow() {
-	if q.u.c.ended.Load() || q.u.c.pause.frozen.Load() {
+	if q.u.c.ended.Load() || q.u.c.pause.frozen.Load() || !q.claimEntry() {
 		return
 	}
 	q.idle.Add(1)
@@ -241,7 +264,7 @@ func (q *queue) spare() *entry {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var m memory
-	if q.given < q.u.memory.share {
+	if q.given < q.u.memory.share && q.u.pools == nil {
 		m, _ = q.u.memory.takeGiven()
 	}
 	if n := len(q.parked); n > 0 && !m.given {
@@ -249,12 +272,16 @@ func (q *queue) spare() *entry {
 		q.parked = q.parked[:n-1]
 		return e
 	}
-	if m.given {
+	var e *entry
+	switch {
+	case q.u.pools != nil:
+		e = q.pooledEntry(q.u.headers.take())
+	case m.given:
 		q.given++
-	} else {
-		m.b = entryMemory(MaxWrite)
+		e = newEntry(q, m)
+	default:
+		e = newEntry(q, memory{b: entryMemory(MaxWrite)})
 	}
-	e := newEntry(q, m)
 	e.follow = wakeToken
 	return e
 }
@@ -268,12 +295,11 @@ func (q *queue) park(e *entry) bool {
 	}
 	e.passing = false
 	e.replyError(e.unique(), 0)
-	if !e.payload.given {
-		_ = unix.Madvise(e.payload.b, unix.MADV_DONTNEED)
-	}
+	e.discardPayload()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.parked = append(q.parked, e)
+	q.claimed--
 	q.inUse.Add(-1)
 	return true
 }

@@ -75,6 +75,7 @@ func (c *Conn) prepareRing(h Handler, b *buffers) (*uring, error) {
 		return nil, err
 	}
 	ask()
+	u.hasPoolOffer = b.hasPoolOffer()
 	u.memory, c.memory = c.memory, newArena(nil, nil)
 	return u, nil
 }
@@ -95,6 +96,7 @@ func (u *uring) makeQueues(n int) {
 	u.queues = make([]queue, n)
 	for i := range u.queues {
 		u.queues[i].u, u.queues[i].cpu = u, i
+		u.queues[i].returning = make(chan struct{}, 1)
 	}
 }
 

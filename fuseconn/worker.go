@@ -37,8 +37,14 @@ func (q *queue) work(e *entry) {
 	if !w.free {
 		defer q.here()()
 	}
-	w.ring = q.u.single.take()
-	defer q.u.single.give(w.ring)
+	if w.ring = e.ring; w.ring == nil {
+		w.ring = q.u.single.take()
+	}
+	defer func() {
+		if w.ring != nil {
+			q.u.single.give(w.ring)
+		}
+	}()
 	w.a = q.u.c.enter(q)
 	defer q.u.c.leave(w.a)
 	for e.full || w.fetch() {
@@ -49,6 +55,9 @@ func (q *queue) work(e *entry) {
 				return
 			}
 			if wait := w.handle(); wait != nil {
+				if e.ring != nil {
+					w.ring = nil // the entry keeps it
+				}
 				e.suspend(w.a, uint64(id), wait)
 				return
 			}
@@ -81,7 +90,17 @@ func (w *worker) fetch() bool {
 			w.q.send(kind)
 		}
 	}
+	if w.e.returning {
+		w.e.returning = false
+		<-w.q.returning
+	}
 	_, errno := w.q.u.result(w.ring)
+	if w.e.ring = nil; errno == 0 && w.q.u.pools != nil {
+		w.e.choosePayload(w.e.opcode())
+		if w.e.hasPages() {
+			w.e.ring = w.ring
+		}
+	}
 	return errno == 0
 }
 
@@ -124,7 +143,7 @@ func (e *entry) handle(a *activity, in [][]byte) Wait {
 	a.begin(e.header.io[:])
 	e.queue.u.c.stats.begin(&e.span, e.header.io[:])
 	e.queue.u.c.dropIdle(&e.span, in)
-	n, wait := e.queue.u.c.dispatch(h, in, e.outs[:], unique)
+	n, wait := e.dispatch(in, unique)
 	a.end()
 	if wait != nil {
 		e.span.deferred = !isHeld(wait) || e.span.deferred

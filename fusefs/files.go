@@ -68,6 +68,9 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 		// The kernel still sends one after the other what appends or lies behind the end.
 		out.OpenFlags |= fuse.FOPEN_PARALLEL_DIRECT_WRITES
 	}
+	if f.wantsZeroCopy(c, a.Ino, flags) {
+		out.OpenFlags |= openZeroCopy
+	}
 	if !writable(flags) {
 		f.opens.of(a.Ino).Add(1)
 		return nil
@@ -145,6 +148,7 @@ func (n filled) Readv([][]byte) (int, fuse.Status) { return int(n), fuse.OK }
 func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
 	c := f.caller(&in.InHeader, cancel)
 	c.Atime = f.atimeRule(in.Flags, false)
+	c.Lent = f.opts.ZeroCopy.Find(in.Unique)
 	pages := in.ReadFlags&fuse.READ_LOCKOWNER == 0 // else the program gets the data directly
 	n, err := f.files.Read(&c, &kernelcache.Read{
 		Unique: in.Unique, Ino: Ino(in.NodeId), Off: int64(in.Offset), Pages: pages,
@@ -163,6 +167,9 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 // Write writes a file's data.
 func (f *FS) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	c := f.caller(&in.InHeader, cancel)
+	if c.Lent = f.opts.ZeroCopy.Find(in.Unique); c.Lent != nil && !c.Lent.StandsFor(data) {
+		return 0, fuse.EIO // a copy of the shadow would never get the data
+	}
 	pages := in.WriteFlags&fuse.WRITE_CACHE != 0
 	var flags uint32
 	if in.Flags&syscall.O_APPEND != 0 && !pages {

@@ -34,6 +34,7 @@ import (
 	"scoutfs/internal/filelock"
 	"scoutfs/internal/pin"
 	"scoutfs/internal/waits"
+	"scoutfs/internal/zerocopy"
 	"scoutfs/kernelcache"
 	"scoutfs/volume"
 )
@@ -63,6 +64,9 @@ type Options struct {
 	// FileLocks takes the calls of flock and fcntl. nil: the kernel keeps these locks.
 	FileLocks *filelock.Client
 
+	// ZeroCopy must be the same as in the options of the connection.
+	ZeroCopy *zerocopy.Requests
+
 	// Checks takes the calls of PIN_VIEW. nil: there is no such ioctl.
 	Checks *pin.Checks
 
@@ -84,6 +88,7 @@ type FS struct {
 	listings           listings
 	asked              asked
 	lockCalls          lockCalls
+	lockWaits          sync.Map // *waits.Wait by request, see setLockWithinShare
 	retries            retries
 	mappable           mappable
 	opens              openFiles

@@ -129,6 +129,9 @@ func (f *FS) SetLk(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 
 // SetLkw is the form of SetLk that waits.
 func (f *FS) SetLkw(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
+	if f.opts.ZeroCopy.IsOn() && f.waits != nil {
+		return f.setLockWithinShare(cancel, in)
+	}
 	return f.setLock(cancel, in, true)
 }
 

@@ -17,5 +17,6 @@ func (f *FS) newWaits() *waits.Table {
 		return mountpoint.OpenBackground(f.kernel.Device())
 	}}
 	host := waits.Host{AccountOf: procfs.AccountOf, HasLeft: procfs.Process.HasLeftProgram, Waiting: room.Waiting}
+	host.IsScarce = f.opts.ZeroCopy.IsOn
 	return waits.New(host, f.log)
 }

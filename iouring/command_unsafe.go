@@ -28,7 +28,8 @@ type Command struct {
 	Data [3]uint64    // further arguments, as the file defines them
 	ID   uint64       // comes back with the result
 
-	Value uint64 // takes the place of Addr, which must be empty then
+	Value uint64    // takes the place of Addr, which must be empty then
+	More  [2]uint64 // arguments behind Data
 }
 
 // commandFlags lack the flags that bind a ring to one thread, which gain nothing here.
@@ -44,6 +45,25 @@ func NewCommands(entries int) (*Commands, error) {
 	return &Commands{q: q, queue: q.sqTail.Load()}, nil
 }
 
+// FD returns the descriptor of the ring.
+func (c *Commands) FD() int { return c.q.fd }
+
+// AdoptCommands continues a ring that NewCommands has made with so many entries before an exec. The
+// ring must have no operation under way. After an error fd stays open.
+func AdoptCommands(fd, entries int) (*Commands, error) {
+	p := params{flags: commandFlags[0]} // the kernel tells the layout only of a new ring
+	twin, _, errno := unix.Syscall(unix.SYS_IO_URING_SETUP, uintptr(entries), uintptr(unsafe.Pointer(&p)), 0)
+	if errno != 0 {
+		return nil, fmt.Errorf("iouring: setup: %w", errno)
+	}
+	unix.Close(int(twin))
+	q := &queues{fd: fd}
+	if err := q.mapMemory(&p); err != nil {
+		return nil, fmt.Errorf("iouring: map ring: %w", err)
+	}
+	return &Commands{q: q, queue: q.sqTail.Load()}, nil
+}
+
 // Push queues an operation for the next call of Enter. There must be room.
 func (c *Commands) Push(cmd *Command) {
 	i := 2 * int(c.queue&uint32(len(c.q.sqes)/2-1))
@@ -55,6 +75,7 @@ func (c *Commands) Push(cmd *Command) {
 	}, sqe{}
 	copy(unsafe.Slice((*byte)(unsafe.Pointer(&c.q.sqes[i])), 128)[48:],
 		unsafe.Slice((*byte)(unsafe.Pointer(&cmd.Data)), 24))
+	*(*[2]uint64)(unsafe.Add(unsafe.Pointer(&c.q.sqes[i+1]), 8)) = cmd.More
 	c.q.sqTail.Store(c.queue)
 }
 
@@ -76,6 +97,14 @@ func (c *Commands) PushOpAt(fd int, op *Op, index uint16, id uint64) {
 	c.push(sqe{
 		opcode: opcode(op.Write, true), fd: int32(fd), off: uint64(op.Off), len: uint32(len(op.Buf)),
 		bufIndex: index, userData: id,
+	})
+}
+
+// PushPart is PushOpAt with the bytes of buffer 0 from an offset on.
+func (c *Commands) PushPart(fd int, op *Op, from int, id uint64) {
+	c.push(sqe{
+		opcode: opcode(op.Write, true), fd: int32(fd), off: uint64(op.Off), addr: uint64(from),
+		len: uint32(len(op.Buf)), userData: id,
 	})
 }
 

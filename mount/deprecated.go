@@ -128,5 +128,8 @@ func (o *MountOptions) TableText() string {
 		fmt.Fprintf(&b, ",quorum_slot_nr=%d", o.QuorumSlot)
 	}
 	fmt.Fprintf(&b, ",tcp_keepalive_timeout_ms=%d", o.TCPKeepaliveMS)
+	if o.ZeroCopy {
+		b.WriteString(",zerocopy")
+	}
 	return b.String()
 }

@@ -3,10 +3,13 @@
 package mount
 
 import (
+	"errors"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/format"
 	"scoutfs/internal/reserve"
 )
 
@@ -82,11 +85,30 @@ func (g *fencedDevice) BeginOp(op *block.Op) (fd int, ok bool) {
 
 // EndOp implements [block.Submitter].
 func (g *fencedDevice) EndOp(op *block.Op) {
-	g.progress.End(op.Write, op.Err)
-	g.failures.of(op.Write).note(op.Err != nil)
+	if errors.Is(op.Err, syscall.EINVAL) { // the memory of an application is not aligned; Do will follow
+		g.progress.Cancel(op.Write)
+	} else {
+		g.progress.End(op.Write, op.Err)
+		g.failures.of(op.Write).note(op.Err != nil)
+	}
 	g.keeper.NoteError(op.Err)
 	g.aside.noteWrite(op)
 	block.EndOp(g.Device, op)
+}
+
+// CheckZeroCopy returns why the data device cannot transfer the pages of applications, or nil.
+func (m *Mount) CheckZeroCopy() error {
+	g := m.dev.data
+	if g.confirmsReads { // an application would have the data before the confirmation
+		return errors.New("the volume is fenced by reservations")
+	}
+	op := block.Op{Buf: block.AlignedBuf(format.SmallSize)}
+	defer block.FreeBuf(op.Buf)
+	if _, ok := block.BeginOp(g.Device, &op); !ok {
+		return errors.New("the data device takes no direct operations without blocking")
+	}
+	block.EndOp(g.Device, &op)
+	return nil
 }
 
 func refuse(ops []block.Op, err error) error {

@@ -42,6 +42,7 @@ type MountOptions struct {
 	QuorumHeartbeatMS      uint64
 	QuorumSlot             int // -1: not a member
 	TCPKeepaliveMS         uint64
+	ZeroCopy               bool // the data device transfers the pages of applications and of the kernel
 }
 
 // NoSlot is the QuorumSlot of a mount that neither votes nor runs a server.

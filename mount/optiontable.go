@@ -44,6 +44,11 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.NoPageCache },
 	},
 	{
+		name: "zerocopy", help: "move large reads and direct writes without a copy, from Linux 7.3 on",
+		kind: flag{sets: "zerocopy", clears: "nozerocopy"}, def: "nozerocopy",
+		field: func(o *MountOptions) any { return &o.ZeroCopy },
+	},
+	{
 		name: "hostchanges", help: "change FUSE settings of the host while the mount starts",
 		kind: flag{sets: "nohostchanges", clears: "hostchanges"}, def: "hostchanges",
 		field: func(o *MountOptions) any { return &o.NoHostChanges },

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/block"
 )
 
 // The coherence checker counts what programs on the mounts of a volume see, and a single file
@@ -39,6 +41,7 @@ const (
 type checker struct {
 	dirs    []string // three places of one directory
 	name    string
+	lends   bool // the mounts have zero copy
 	planted bool // each writer publishes a last change that it does not make, or makes wrongly
 
 	writers []func(wrong bool)
@@ -65,6 +68,7 @@ var workloads = []struct {
 	{"truncate-new", falseZeros, func(c *checker) { c.truncations(unix.O_EXCL) }},
 	{"overwrite", oldData, func(c *checker) { c.overwrites(false) }},
 	{"store", oldData, func(c *checker) { c.overwrites(true) }},
+	{"direct", oldData, (*checker).directWrites},
 	{"map-the-end", busError, (*checker).mappedEnds},
 	{"rename", oldData, (*checker).renames},
 	{"list", oldListing, (*checker).listings},
@@ -141,7 +145,20 @@ func (c *checker) open(m, flags int) int {
 	if flags&unix.O_EXCL == 0 {
 		c.ok("create", withFile(c.path(m), unix.O_CREAT|unix.O_RDONLY, func(int) error { return nil }))
 	}
+	var st unix.Stat_t
+	if c.lends && flags == unix.O_RDONLY && c.ok("stat", unix.Stat(c.path(m), &st)) {
+		c.resize(1 << 20) // only the handle of a large file gets zero copy
+		defer c.resize(st.Size)
+	}
 	return c.closeAtEnd(unix.Open(c.path(m), flags|unix.O_CREAT|unix.O_CLOEXEC, 0o644))
+}
+
+// resize sets the size of the file, and has each mount see it.
+func (c *checker) resize(size int64) {
+	c.ok("truncate", unix.Truncate(c.path(0), size))
+	for m := range c.dirs {
+		c.ok("stat", unix.Stat(c.path(m), new(unix.Stat_t)))
+	}
 }
 
 // memory copies to and from mappings by system calls. A bus error is EFAULT there, and a goroutine
@@ -306,6 +323,32 @@ func (c *checker) overwrites(mapped bool) {
 			}
 			if c.ok("read", err) && n > 0 && got[0] != want && done[from].Load() < n+places-1 {
 				c.violation(oldData, "mount %d: byte %d is %d, not %d", m, at, got[0], want)
+			}
+		})
+	}
+}
+
+// directWrites has one writer that fills the blocks of a file in turn, with O_DIRECT. Each mount
+// reads the newest one through its pages, and with O_DIRECT.
+func (c *checker) directWrites() {
+	const blocks = 16
+	var done atomic.Int64
+	w := c.open(0, unix.O_WRONLY|unix.O_DIRECT)
+	c.ok("truncate", unix.Ftruncate(w, blocks*pageSize))
+	c.writers = append(c.writers, func(wrong bool) {
+		if n := done.Load() + 1; !wrong {
+			c.ok("write", pwrite(w, stamped(uint64(n), pageSize), int(n%blocks)*pageSize))
+		}
+		done.Add(1)
+	})
+	for i := range 2 * len(c.dirs) {
+		fd, buf := c.open(i/2, unix.O_RDONLY|i%2*unix.O_DIRECT), block.AlignedBuf(pageSize)
+		c.atEnd = append(c.atEnd, func() { block.FreeBuf(buf) })
+		c.readers = append(c.readers, func() {
+			n := done.Load()
+			_, err := unix.Pread(fd, buf, n%blocks*pageSize)
+			if c.ok("read", err) && !bytes.Equal(buf, stamped(uint64(n), pageSize)) && done.Load() < n+blocks-1 {
+				c.violation(oldData, "reader %d: %x after write %d", i, buf[:8], n)
 			}
 		})
 	}

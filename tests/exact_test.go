@@ -18,7 +18,7 @@ import (
 // cache. With SCOUTFS_READS, the workloads take turns until each of the two forms has made so many
 // reads. WORKLOADS chooses workloads.
 func TestExactBytes(t *testing.T) {
-	for _, option := range []string{"pagecache", "nopagecache"} {
+	for _, option := range []string{"pagecache", "nopagecache", "zerocopy"} {
 		t.Run(option, func(t *testing.T) { checkBytes(t, option) })
 	}
 }
@@ -29,13 +29,19 @@ type checked struct{ reads, writes, racing, violations int64 }
 func checkBytes(t *testing.T, option string) {
 	reads, chosen := int64(number(t, "SCOUTFS_READS", 0)), regexp.MustCompile(os.Getenv("WORKLOADS"))
 	turn := min(time.Duration(reads)*time.Microsecond, 2*time.Second)
-	nodes := newCluster(t, 3, option)
+	var nodes []*volume
+	if option == "zerocopy" {
+		nodes = formatCluster(t, 3, "127.0.0")
+		mountZeroCopy(nodes...)
+	} else {
+		nodes = newCluster(t, 3, option)
+	}
 	var all checked
 	each := map[string]*checked{}
 	for again := true; again; again = all.reads > 0 && all.reads < reads {
 		for _, mounts := range []int{1, 3} {
 			for _, w := range workloads {
-				c := &checker{name: fmt.Sprint(w.name, "-", mounts)}
+				c := &checker{name: fmt.Sprint(w.name, "-", mounts), lends: option == "zerocopy"}
 				if !chosen.MatchString(c.name) {
 					continue
 				}
@@ -68,7 +74,7 @@ func judge(t *testing.T, c *checker, option string, sums ...*checked) {
 		report := t.Errorf
 		if kind != racingZeros {
 			others += int64(n)
-		} else if racing = int64(n); option == "pagecache" {
+		} else if racing = int64(n); option != "nopagecache" {
 			report = t.Logf
 		}
 		report("%s: %s: %d times; first: %s", c.name, kind, n, c.first[kind])

@@ -136,8 +136,9 @@ func TestPipelineIsCoherent(t *testing.T) {
 }
 
 // routedData mounts a volume whose data device is a loop device over a route.
-func routedData(t *testing.T) (*volume, *route) {
+func routedData(t *testing.T, options ...string) (*volume, *route) {
 	v := newVolume(t)
+	v.options = strings.Join(options, ",")
 	meta, data := v.meta, v.data
 	r := newRoute(t, v)
 	t.Cleanup(func() {
@@ -165,8 +166,10 @@ func (l *directLoad) isInFlight() bool {
 }
 
 // While the device hangs, other requests of all CPUs are served. When it fails, programs get EIO.
-func TestPipelineDeviceHangsAndFails(t *testing.T) {
-	v, r := routedData(t)
+func TestPipelineDeviceHangsAndFails(t *testing.T) { deviceHangsAndFails(t) }
+
+func deviceHangsAndFails(t *testing.T, options ...string) {
+	v, r := routedData(t, options...)
 	v.sh("touch empty")
 	l := startDirectLoad(v)
 	l.hang(r)

@@ -119,12 +119,12 @@ func tear(before, after []byte, rng *rand.Rand) []byte {
 // TestPowerCuts records the requests of a daemon under load to its devices, cuts the power at
 // random moments of the recording, and mounts the resulting images.
 func TestPowerCuts(t *testing.T) {
-	for _, kind := range []string{"files", "loops"} {
-		t.Run(kind, func(t *testing.T) { powerCuts(t, kind == "loops") })
+	for _, kind := range []string{"files", "loops", "zerocopy"} {
+		t.Run(kind, func(t *testing.T) { powerCuts(t, kind) })
 	}
 }
 
-func powerCuts(t *testing.T, loops bool) {
+func powerCuts(t *testing.T, kind string) {
 	seed, rng := seeded(t)
 	v := unformatted(t)
 	v.must("mkfs", "-A", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
@@ -136,11 +136,16 @@ func powerCuts(t *testing.T, loops bool) {
 	}
 	r := newRecorder(t, [2]string{v.meta, v.data})
 	v.meta, v.data = r.path(0), r.path(1)
-	if loops {
+	if kind != "files" {
 		v.loops()
 	}
 	t.Cleanup(v.cleanup) // runs before the recorder ends
-	v.mount()
+	if kind == "zerocopy" {
+		v.options = kind
+		v.mount().needZeroCopy()
+	} else {
+		v.mount()
+	}
 	l := v.begin("p", seed, r.pos)
 	time.Sleep(1500 * time.Millisecond)
 	v.kill() // the host's registry then has proof of its death, for all images

@@ -13,6 +13,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/trim"
 	"scoutfs/internal/waits"
+	"scoutfs/internal/zerocopy"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -33,6 +34,9 @@ type Caller struct {
 	Listing *Listing       // that a ReadDir or ReadDirPlus continues; nil: it ends with the last entry
 	Kernel  *KernelRequest // nil: the result does not get into the kernel's caches
 	kept    held           // see [KernelRequest.SizeReply]
+
+	// Lent has the pages for which the buffer of a Read or Write stands. It may be nil.
+	Lent *zerocopy.Pages
 
 	attachment *Attachment // that makes the call, or nil
 

@@ -23,6 +23,8 @@ type Metrics counterTable[int64]
 type counterTable[N any] struct {
 	DataFallocateENOBUFSRetry  N
 	DataWriteBeginENOBUFSRetry N
+	DataZeroCopyRead           N // not in the original: reads into lent pages
+	DataZeroCopyWrite          N // and writes from them
 	DirBackrefExcessiveRetries N
 	InodeDeleted               N
 	LockInvalidateInode        N // inodes that the kernel had to drop for a revocation

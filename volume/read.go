@@ -108,6 +108,9 @@ func (o *op) readData(lk *lock.Lock, ino format.Ino, off uint64, buf []byte, n i
 	size := int(end-first) << format.SmallShift
 	skip := int(off & (format.SmallSize - 1))
 	if skip == 0 && size <= cap(buf) && alignedBuf(buf[:size]) {
+		if size == n && o.c.Lent != nil { // the rest of a last block must not reach the application
+			return o.readLent(lk, ino, first, end, buf[:size])
+		}
 		return o.readBlocks(lk, ino, first, end, buf[:size])
 	}
 	for n > 0 { // by way of a bounce buffer of at most 1 MiB
@@ -127,6 +130,27 @@ func (o *op) readData(lk *lock.Lock, ino format.Ino, off uint64, buf []byte, n i
 // readBlocks reads the blocks [first, end) into the aligned buf, in one batch.
 // Holes and preallocated blocks are zeros.
 func (o *op) readBlocks(lk *lock.Lock, ino format.Ino, first, end uint64, buf []byte) error {
+	if err := o.collectReads(lk, ino, first, end, buf); err != nil {
+		return err
+	}
+	return o.doOps()
+}
+
+// readLent is readBlocks for a buffer that stands for lent pages.
+func (o *op) readLent(lk *lock.Lock, ino format.Ino, first, end uint64, buf []byte) error {
+	if err := o.collectReads(lk, ino, first, end, buf); err != nil {
+		return err
+	}
+	if !o.c.Lent.Read(o.v.data, o.ops) {
+		return o.doOps()
+	}
+	o.v.m.DataZeroCopyRead.Add(1)
+	o.forgetOps()
+	return nil
+}
+
+// collectReads collects the operations of readBlocks, and clears the rest of buf.
+func (o *op) collectReads(lk *lock.Lock, ino format.Ino, first, end uint64, buf []byte) error {
 	o.ops = o.ops[:0]
 	piece := func(b, n uint64) []byte {
 		return buf[(b-first)<<format.SmallShift:][:n<<format.SmallShift]
@@ -155,7 +179,7 @@ func (o *op) readBlocks(lk *lock.Lock, ino format.Ino, first, end uint64, buf []
 		}
 		o.ops = append(o.ops, block.Op{Off: int64(p.Blkno) << format.SmallShift, Buf: piece(p.Iblock, p.Blocks)})
 	}
-	return o.doOps()
+	return nil
 }
 
 // doOps performs the collected operations and forgets their buffers.
@@ -163,10 +187,20 @@ func (o *op) doOps() error {
 	if len(o.ops) == 0 {
 		return nil
 	}
-	err := o.v.data.Do(o.ops)
+	defer o.forgetOps()
+	if o.ops[0].Write && o.c.Lent.Write(o.v.data, o.ops) {
+		o.v.m.DataZeroCopyWrite.Add(1)
+		return nil
+	}
+	if err := o.c.Lent.Fetch(); err != nil {
+		return err
+	}
+	return o.v.data.Do(o.ops)
+}
+
+func (o *op) forgetOps() {
 	clear(o.ops)
 	o.ops = o.ops[:0]
-	return err
 }
 
 // Seek returns the first offset at or after off that is data (SeekData) or a

@@ -332,7 +332,13 @@ func (o *op) mapRun(w *window, pol policy, b, last, online uint64) (n uint64, fr
 // transfer writes data to the blocks of p. Blocks that it does not fill are
 // read first, or zeroed if they are fresh.
 func (o *op) transfer(s *inodeEdit, p *piece, data []byte) error {
-	if p.pos&(format.SmallSize-1) == 0 && p.end&(format.SmallSize-1) == 0 && alignedBuf(data) {
+	whole := p.pos&(format.SmallSize-1) == 0 && p.end&(format.SmallSize-1) == 0 && alignedBuf(data)
+	if !whole || !p.direct { // otherwise only doOps needs the data
+		if err := o.c.Lent.Fetch(); err != nil {
+			return err
+		}
+	}
+	if whole {
 		return o.writeBlocks(p, data)
 	}
 	buf := block.AlignedBuf(int(p.last-p.first+1) << format.SmallShift)

@@ -20,6 +20,7 @@ import (
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/sample"
 	"scoutfs/internal/systemd"
+	"scoutfs/internal/zerocopy"
 	"scoutfs/mount"
 	"scoutfs/ublk"
 )
@@ -52,6 +53,7 @@ type Daemon struct {
 
 	use       useMonitor
 	stats     fuseconn.Stats
+	lent      zerocopy.Requests
 	faults    sample.Value[health.Archive]
 	served    atomic.Pointer[fuseconn.Conn] // conn, for the status tree
 	snapshot  atomic.Bool                   // m.IsSnapshot, for the status tree

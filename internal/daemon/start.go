@@ -19,6 +19,7 @@ import (
 	"scoutfs/internal/procfs"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/systemd"
+	"scoutfs/internal/zerocopy"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 	"scoutfs/ublk"
@@ -97,7 +98,7 @@ func (d *Daemon) mountOnDirectory() error {
 	conn, err := fuseconn.Mount(a.Dir, fuseconn.Options{
 		Source: rundir.SourceName(a.Data), Flags: d.options.flags, Log: d.log, Transport: a.Transport,
 		FuseOptions: append(fusefs.MountOptions(), d.options.security...), Sync: syncMode(d.opts.Durable),
-		Buffer: block.AlignedBuf, Free: block.FreeBuf, Minor: d.minor(),
+		Buffer: block.AlignedBuf, Free: block.FreeBuf, Minor: d.minor(), ZeroCopy: d.askZeroCopy(),
 	})
 	if err != nil {
 		return err
@@ -109,6 +110,18 @@ func (d *Daemon) mountOnDirectory() error {
 			"check the registry directory", "err", err)
 	}
 	return nil
+}
+
+// askZeroCopy returns nil unless the mount is to ask the kernel for zero copy.
+func (d *Daemon) askZeroCopy() *zerocopy.Requests {
+	if !d.opts.ZeroCopy {
+		return nil
+	}
+	if err := d.m.CheckZeroCopy(); err != nil {
+		d.log.Warn("the option zerocopy has no effect: leave it out", "because", err)
+		return nil
+	}
+	return &d.lent
 }
 
 // deviceMinor is the preferred device number of a volume, the same on all hosts and at every
@@ -130,7 +143,7 @@ func (d *Daemon) serve() {
 	d.fs = fusefs.New(d.m.Volume(), fusefs.Options{
 		Log: d.log, NoACL: !d.opts.ACL, FormatVersion: super.FmtVers, Kernel: d.kernel, Resize: d.m.Resize,
 		FileLocks: d.m.FileLocks(), NoPageCache: d.opts.NoPageCache, MetaPath: d.opts.MetadevPath,
-		Checks: d.m.Checks(), Getxattr: archivexattr.New(d.m.Volume()).Getxattr,
+		Checks: d.m.Checks(), Getxattr: archivexattr.New(d.m.Volume()).Getxattr, ZeroCopy: &d.lent,
 	})
 	d.blocks = &ublk.Server{
 		Volume: d.m.Volume(), Fsid: super.Hdr.Fsid, Mount: d.m.ID(), RunDir: d.args.RunDir, Log: d.log,

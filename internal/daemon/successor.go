@@ -106,6 +106,7 @@ func (d *Daemon) inherit(n *succession) (err error) {
 	}
 	n.state, d.opts.MetadevPath = h, h.Meta
 	o := fuseconn.Options{Log: d.log, Sync: syncMode(d.opts.Durable), Buffer: block.AlignedBuf, Free: block.FreeBuf}
+	o.ZeroCopy = &d.lent
 	if d.conn, err = fuseconn.Adopt(h.Conn, o); err != nil {
 		return err
 	}

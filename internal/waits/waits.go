@@ -26,6 +26,9 @@ const (
 	unitBytes = 32 << 10
 	units     = 64_000 // the kernel's limit on background requests cannot exceed 65535
 
+	// scarceCost is the least cost of a wait if [Host].IsScarce. It admits 2560 of them.
+	scarceCost = 25
+
 	// Handler is the size of a request that keeps its handler: that has a ring and buffers.
 	Handler = 31 * unitBytes
 )
@@ -39,6 +42,9 @@ type Host struct {
 	HasLeft   func(procfs.Process) bool
 	// Waiting is told each new number of waits, in order.
 	Waiting func(n int)
+	// IsScarce reports whether a CPU can have only 4000 requests under way, as with zero copy. It
+	// may be nil.
+	IsScarce func() bool
 }
 
 // Table has the waits of one mount.
@@ -83,6 +89,9 @@ func (t *Table) Begin(thread int32, bytes int) (*Wait, error) {
 		return nil, nil
 	}
 	w := &Wait{table: t, account: t.host.AccountOf(thread), cost: 1 + bytes/unitBytes}
+	if t.host.IsScarce != nil && t.host.IsScarce() {
+		w.cost = max(w.cost, scarceCost)
+	}
 	if !t.pool.Take(w.account.User, w.cost) {
 		t.rare.Warn("share", "a user has too many calls that wait, and further ones fail: "+
 			"stage the data or free space first", "uid", int32(w.account.User))

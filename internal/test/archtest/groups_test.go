@@ -60,6 +60,7 @@ var groups = []group{
 		"internal/reserve",
 		"block",
 		"internal/stamp",
+		"internal/zerocopy",
 		"btree",
 		"internal/damage",
 		"alloc",
