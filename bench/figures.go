@@ -104,6 +104,7 @@ var figureParts = []struct {
 	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix},
 	{"growth", (*figures).growth},
 	{"requests", (*figures).requests},
+	{"zerocopy", (*figures).zeroCopy},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
 	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},
 	{"contention", (*figures).contention}, {"views", (*figures).views},

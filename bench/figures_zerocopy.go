@@ -1,0 +1,145 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// zeroCopy compares a mount that has the option zerocopy with the last release and with ext4, on a
+// device in memory and on the disk.
+func (f *figures) zeroCopy(ctx context.Context) (err error) {
+	release := os.Getenv("SCOUTFS_RELEASE")
+	if release == "" {
+		return errors.New("set SCOUTFS_RELEASE to the program that scripts/release-program builds")
+	}
+	memory := filepath.Join(f.dir, "memory")
+	if err := errors.Join(os.Mkdir(memory, 0o755), unix.Mount("none", memory, "tmpfs", 0, "")); err != nil {
+		return fmt.Errorf("mount a tmpfs on %s: %w", memory, err)
+	}
+	defer func() { err = errors.Join(err, unix.Unmount(memory, unix.MNT_DETACH)) }()
+	mib := f.size(256, 32)
+	f.sizes("a file of %s MiB", mib)
+	for _, place := range [][2]string{{"in memory", memory}, {"on the disk", f.dir}} {
+		var undo cleanups
+		c := copyComparison{f: f, where: place[0]}
+		err := c.mount(ctx, &undo, place[1], release, mib)
+		if err == nil {
+			err = c.measure(ctx)
+		}
+		if err = errors.Join(err, undo.run()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyComparison is three file systems on one kind of device.
+type copyComparison struct {
+	f             *figures
+	where         string
+	ours, release *daemon
+	ext4          string
+	l             *loads
+}
+
+// mount makes the file systems on loop devices whose files lie in dir.
+func (c *copyComparison) mount(ctx context.Context, undo *cleanups, dir, release string, mib int) (err error) {
+	f := *c.f
+	f.dir = dir
+	old := f
+	old.Scoutfs = release
+	if c.ext4, err = f.mountExt4(ctx, undo, sparseData); err != nil {
+		return err
+	}
+	for _, d := range []**daemon{&c.ours, &c.release} {
+		if *d, err = f.loopVolume(ctx, undo, sparseData, 0, 0); err != nil {
+			return err
+		}
+	}
+	c.ours.options, c.release.f = ",zerocopy", &old
+	for _, d := range []*daemon{c.ours, c.release} {
+		if err := runCommand(ctx, f.Scoutfs, "cluster-key", "off", "--offline", d.meta); err != nil {
+			return err
+		}
+		if err := d.mount(ctx, 0); err != nil {
+			return err
+		}
+		undo.add(d.umount)
+	}
+	c.l = f.newLoads(c.ours, c.release)
+	c.l.mib, c.l.runtime = mib, 300*time.Millisecond
+	return nil
+}
+
+func (c *copyComparison) measure(ctx context.Context) error {
+	for _, call := range []struct {
+		what string
+		do   func(fd int, b []byte) (int, error)
+	}{{"direct reads of 1 MiB", unix.Read}, {"direct writes of 1 MiB", unix.Write}} {
+		what := call.what + " " + c.where
+		s, err := c.f.interleave(ctx, what, 2, c.direct(c.ours, call.do), c.direct(c.release, call.do))
+		if err != nil {
+			return err
+		}
+		ours, theirs := median(s[0], cpuOf), median(s[1], cpuOf)
+		c.f.most("zerocopy, "+what+": CPU of the daemon", number(ours)+" us", number(theirs)+" us", ours/theirs,
+			0.5, "").ratio(what, "the CPU time of the release's daemon", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
+		c.addRate(what, "the release", " MiB/s", 1, s[0], s[1])
+	}
+	l, what := c.l, "buffered reads of an uncached file "+c.where
+	s, err := c.f.interleave(ctx, what, 2,
+		l.on(c.ours.dir, l.coldRead), l.on(c.ext4, l.coldRead), l.on(c.release.dir, l.coldRead))
+	if err != nil {
+		return err
+	}
+	c.addRate(what, "ext4", " MiB/s", 0.6, s[0], s[1])
+	c.addRate(what, "the release", " MiB/s", 1, s[0], s[2])
+	small, what := l.direct("randread", "4k", 16), "direct reads of 4 KiB by 16 threads "+c.where
+	if s, err = c.f.interleave(ctx, what, 1, l.on(c.ours.dir, small), l.on(c.release.dir, small)); err == nil {
+		c.addRate(what, "the release", "/s", 1, s[0], s[1])
+	}
+	return err
+}
+
+func (c *copyComparison) addRate(what, of, unit string, goal float64, ours, theirs []sample) {
+	a, b := median(ours, rateOf), median(theirs, rateOf)
+	c.f.least("zerocopy, "+what+", against "+of, number(a)+unit, number(b)+unit, a/b, goal, "").
+		ratio(what, "the rate of "+of, unit, each(ours, rateOf), each(theirs, rateOf))
+}
+
+// direct is a side that reads or writes the data file once. Its buffer has small pages, as that of
+// most applications.
+func (c *copyComparison) direct(d *daemon, do func(fd int, b []byte) (int, error)) side {
+	return func(context.Context) (s sample, err error) {
+		path, err := c.l.dataFile(d.dir)
+		if err != nil {
+			return s, err
+		}
+		buf, err := unix.Mmap(-1, 0, 1<<20, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
+		if err != nil {
+			return s, err
+		}
+		defer func() { err = errors.Join(err, unix.Munmap(buf)) }()
+		copy(buf, noise(len(buf)))
+		before, errBefore := d.cpuTime()
+		s.rate, err = measureRate(func() (int, error) {
+			return c.l.mib, withFile(path, unix.O_RDWR|unix.O_DIRECT, func(fd int) (err error) {
+				for i := 0; i < c.l.mib && err == nil; i++ {
+					_, err = do(fd, buf)
+				}
+				return err
+			})
+		})
+		after, errAfter := d.cpuTime()
+		s.cpu = float64((after - before).Microseconds()) / float64(c.l.mib)
+		return s, errors.Join(err, errBefore, errAfter, dropPages(path))
+	}
+}
