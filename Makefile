@@ -8,7 +8,7 @@ FUZZTIME  ?= 30s
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk reservations gateway bucket rclone ipmi sim campaign bench figures peers perf-ci cover cover-archive clean install uninstall packages packages-test image-test
+.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk reservations gateway bucket rclone ipmi sim campaign bench figures peers perf-ci perf-times perf-counts cover cover-archive clean install uninstall packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -170,8 +170,16 @@ peers: export CGO_ENABLED = 1
 peers: ## other rings and stores beside ours: the module proxy, a C compiler, ten minutes
 	$(GO) test -C bench/peers -ldflags=-checklinkname=0 -timeout 60m $(PEERS)
 
-perf-ci: ## is a hot operation slower than before? CPU time against the merge base and the last release
+perf-ci: perf-times perf-counts ## is a hot operation slower than before? CPU times, and exact counts
+
+perf-times:
 	GO="$(GO)" scripts/perf-ci
+
+# .ci/run has these among all other tests.
+perf-counts:
+	$(GO) test -vet=off -run '^Test(Counts|FdatasyncCosts|Pieces)$$' ./internal/test/sim ./volume ./iouring
+	@if [ "$$(id -u)" = 0 ]; then $(MAKE) --no-print-directory system RUN='^Test(Requests|ZeroCopyCounts)$$$$'; \
+	  else echo "perf-ci: NOT COUNTED: the FUSE requests, which need root"; fi
 
 cover: ## coverage of the unit tests
 	$(GO) test -coverprofile=coverage.out ./... && $(GO) tool cover -func=coverage.out | tail -1
