@@ -45,13 +45,31 @@ func (c *Conn) Grow(node uint64, size int64) error {
 // blocks until the request is served and, if the file has become shorter, while pages behind its
 // end are locked.
 func (c *Conn) Refresh(fd int) error {
-	c.fdOpen.notifying.Add(1)
-	defer c.fdOpen.notifying.Add(-1)
-	c.fdOpen.mu.RLock() // as a notification: it must not run while the connection is frozen
-	defer c.fdOpen.mu.RUnlock()
+	defer c.beginOwnCall()()
 	err := unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE, new(unix.Statx_t))
 	if err != nil {
 		return fmt.Errorf("fuse: stat a file of %s: %w", c.dir, err)
 	}
 	return nil
+}
+
+// RefreshLocked is [Conn.Refresh] while the kernel has the inode locked against writes. It needs
+// default_permissions and a writable mount, and asks only if the attributes are invalid.
+//
+// It tries to remove an xattr without a namespace, which the handler must refuse. The kernel checks
+// the permission for that under the inode's lock, and changes nothing.
+func (c *Conn) RefreshLocked(fd int) {
+	defer c.beginOwnCall()()
+	_ = unix.Removexattr(fmt.Sprint("/proc/self/fd/", fd), "none")
+}
+
+// beginOwnCall precedes a system call on this mount. Like a notification, that must not run while
+// the connection is frozen.
+func (c *Conn) beginOwnCall() (end func()) {
+	c.fdOpen.notifying.Add(1)
+	c.fdOpen.mu.RLock()
+	return func() {
+		c.fdOpen.mu.RUnlock()
+		c.fdOpen.notifying.Add(-1)
+	}
 }

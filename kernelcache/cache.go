@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -33,6 +34,8 @@ type Cache struct {
 
 	threads threads
 	rules   coherence.Cache
+
+	refreshing sync.Map // the functions of the threads in openFile.RefreshLocked
 }
 
 var (

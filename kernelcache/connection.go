@@ -3,6 +3,8 @@
 package kernelcache
 
 import (
+	"runtime"
+
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
@@ -70,4 +72,20 @@ func (f openFile) Dup() (coherence.File, error) {
 		return nil, err
 	}
 	return openFile{f.k, f.ino, fd}, nil
+}
+
+func (f openFile) RefreshLocked(locked func()) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	thread := int32(unix.Gettid())
+	f.k.refreshing.Store(thread, locked)
+	defer f.k.refreshing.Delete(thread)
+	f.k.conn.Load().RefreshLocked(f.fd)
+}
+
+// noteGetattr tells a thread in RefreshLocked that the kernel has sent its request.
+func (k *Cache) noteGetattr(thread int32) {
+	if locked, ok := k.refreshing.Load(thread); ok {
+		locked.(func())()
+	}
 }

@@ -53,6 +53,7 @@ func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bo
 		return a, err
 	}
 	if f.cache != nil {
+		f.cache.noteGetattr(c.PID)
 		f.cache.rules.GuardAttributes(a.Ino, a.Size, open)
 	}
 	f.follow(unique, c, a.Ino, nil)
@@ -136,14 +137,14 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	}
 	c.Kernel = r.request(t)
 	defer func() { c.Kernel = nil }() // it may be memory of t
-	n, err := f.vol.Read(c, r.Ino, r.Off, buf)
+	n, err := f.read(c, r, t, buf)
 	var thread *pageWait
 	if err == syscall.EAGAIN && t != nil && len(buf) <= pageSize {
 		thread = &pageWait{
 			rules: &f.cache.rules, unique: r.Unique, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1),
 		}
 		t.request.Readahead = false
-		n, err = f.vol.Read(c, r.Ino, r.Off, buf)
+		n, err = f.read(c, r, t, buf)
 	}
 	if wait, ok := err.(*volume.Deferred); ok {
 		if admitted == nil && !wait.IsBrief() {
@@ -161,6 +162,17 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 		return 0, err
 	}
 	return n, nil
+}
+
+// read reads until the kernel will not take the rest of a short result for zeros. t may be nil.
+func (f *Files) read(c *volume.Caller, r *Read, t *transfer, buf []byte) (int, error) {
+	for {
+		n, err := f.vol.Read(c, r.Ino, r.Off, buf)
+		if err != nil || t == nil || n == len(buf) ||
+			!f.cache.rules.AwaitTrueSize(&t.Transfer, func() { f.vol.Answered(c) }) {
+			return n, err
+		}
+	}
 }
 
 // endRead precedes the reply to r. t is its transfer, nil if there is none.

@@ -62,6 +62,7 @@ var workloads = []struct {
 }{
 	{"append", oldSize, func(c *checker) { c.appends(1, unix.O_APPEND) }},
 	{"append-from-all", oldSize, func(c *checker) { c.appends(3, unix.O_APPEND) }},
+	{"append-after-cut", oldSize, (*checker).appendsAfterCut},
 	{"extend", oldSize, func(c *checker) { c.appends(1, 0) }},
 	{"extend-new", oldSize, func(c *checker) { c.appends(1, unix.O_EXCL) }},
 	{"truncate", falseZeros, func(c *checker) { c.truncations(0) }},
@@ -228,6 +229,9 @@ func (c *checker) appends(n, flags int) {
 			for got := len(buf); got == len(buf); {
 				want, ok := done.Load(), false
 				if got, ok = c.read(m, fd, buf, at, func() bool { return begun.Load() != want }); !ok {
+					if end := at + int64(got); end > begun.Load()+pageSize { // no race explains that
+						c.violation(falseZeros, "mount %d: a read ends at %d, far behind the file's end", m, end)
+					}
 					return
 				}
 				if end := at + int64(got); got < len(buf) && end < want {
@@ -247,6 +251,13 @@ func (c *checker) appends(n, flags int) {
 			}
 		})
 	}
+}
+
+// appendsAfterCut has another mount empty the file before the appends begin, as logrotate does.
+func (c *checker) appendsAfterCut() {
+	c.appends(1, unix.O_APPEND)
+	c.resize(1 << 20)
+	c.ok("truncate", unix.Truncate(c.path(1), 0))
 }
 
 // truncations has one writer that cuts a file and extends it again, and two readers on each mount.

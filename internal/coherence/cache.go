@@ -34,6 +34,9 @@ type File interface {
 	// Refresh makes the kernel send GETATTR. If the size changes, it waits for locked pages at the
 	// end.
 	Refresh()
+	// RefreshLocked is Refresh under the kernel's lock of the inode, which each write holds. It
+	// sends the request only if the attributes are invalid, and then calls locked before the reply.
+	RefreshLocked(locked func())
 	Dup() (File, error)
 	Close()
 }
@@ -63,6 +66,7 @@ type Cache struct {
 	listings  listings
 
 	transfers   transfers
+	overlong    inodeSlots  // see overlong.go
 	invalidated inodeFilter // inodes whose attributes the kernel may have from an earlier time
 }
 

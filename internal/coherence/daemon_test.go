@@ -178,11 +178,9 @@ func (m *mount) acquireToFill(c *Call, q *request, t *Transfer) (format.LockMode
 	}
 }
 
-func (m *mount) serveRead(q *request) {
-	var t Transfer
-	m.cache.BeginRead(&t, Read{Ino: theFile, Thread: q.thread, Off: int64(q.off) * cellSize, N: int64(q.n) * cellSize})
-	c := m.call(Request{Thread: q.thread, Pages: true, Readahead: true, SizeReply: true})
-	mode, ok := m.acquireToFill(c, q, &t)
+// fill reads the cells of q. It keeps the lock if the read ends early, and returns its mode.
+func (m *mount) fill(c *Call, q *request, t *Transfer) format.LockMode {
+	mode, ok := m.acquireToFill(c, q, t)
 	if q.failed = !ok; ok {
 		m.w.preempt("reads")
 		f := &m.w.file
@@ -196,6 +194,19 @@ func (m *mount) serveRead(q *request) {
 	} else if ok {
 		m.rules.Release(theLock, theFile, mode, 0)
 		mode = format.LockNull
+	}
+	return mode
+}
+
+func (m *mount) serveRead(q *request) {
+	var t Transfer
+	m.cache.BeginRead(&t, Read{Ino: theFile, Thread: q.thread, Off: int64(q.off) * cellSize, N: int64(q.n) * cellSize})
+	c := m.call(Request{Thread: q.thread, Pages: true, Readahead: true, SizeReply: true})
+	mode := m.fill(c, q, &t)
+	unlock := func() { m.rules.Release(theLock, theFile, mode, 0) }
+	for mode != format.LockNull && !m.w.plant.readsOnce && m.cache.AwaitTrueSize(&t, unlock) {
+		clear(q.cells[:])
+		mode = m.fill(c, q, &t)
 	}
 	if !t.End() {
 		m.replyAndFollow(q, mode, nil)
@@ -442,8 +453,8 @@ func (m *mount) hashCache() uint64 {
 	k, s := &m.cache, m.cache.transfers.shard(theFile)
 	at := func(ns int64) int64 { return m.w.since(time.Unix(0, ns)) }
 	again, ok := s.rereads[theFile]
-	h := mix(0, at(s.dropped.Load()), at(s.read.Load()), s.nextAppend.off, int64(flags(ok)), int64(again.active),
-		again.earlier.from, again.earlier.to, again.since.from, again.since.to)
+	h := mix(0, at(s.dropped.Load()), at(s.read.Load()), s.nextAppend.off, int64(flags(ok, k.isOverlong(theFile))),
+		int64(again.active), again.earlier.from, again.earlier.to, again.since.from, again.since.to)
 	var recent uint64 // a set
 	for i := range s.recentReads {
 		t := &s.recentReads[i]

@@ -46,6 +46,8 @@
 //     keeps its lock until the kernel has taken its size.
 //   - Appends (appendorder.go). The WRITEs of one append go to the end that the file has in the
 //     cluster, in the order of their offsets.
+//   - Overlong files (overlong.go). If appends keep the kernel's size too great, a READ that ends
+//     early steps aside until the kernel has asked for the size between two of them.
 //   - Names (names.go, lists.go, contended.go). The kernel can only drop all names at once. It may
 //     keep the names of a reply only if no drop came after the request, and none in a contended
 //     group. A drop waits until the kernel has read the lists that were sent before it.

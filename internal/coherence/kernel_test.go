@@ -471,6 +471,14 @@ func (m connection) Dup() (File, error)                    { return m, nil }
 func (m connection) Close()                                {}
 func (m connection) Refresh()                              { m.getattr(daemonThread, opGetattr) }
 
+func (m connection) RefreshLocked(locked func()) {
+	defer m.lockInode()()
+	if !m.valid {
+		locked()
+		m.Refresh()
+	}
+}
+
 func (m connection) CachedSize() (uint64, error) {
 	m.w.note(m.size)
 	return uint64(m.size) * cellSize, nil

@@ -150,6 +150,11 @@ var scenarios = []scenario{
 		threads: []program{onA(truncate(1), write(1, 1, 2)), onA(read(1)), onA(read(2))},
 	},
 	{
+		name: "append after another mount has truncated", size: 4, long: true,
+		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
+		threads: []program{onA(appendCells(1, 2)), onA(read(2))},
+	},
+	{
 		name: "truncation beside another mount's append", size: 3,
 		before:  []program{onB(openToWrite), onA(openToWrite)},
 		threads: []program{onA(truncate(2), load(2)), onB(appendCells(1, 2))},
@@ -248,6 +253,7 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		{"stat gives the size of an append", "tail follows appends", plant{unguardedStat: true}, "zeros"},
 		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverShrinks](), "zeros"},
 		{"nor after a revocation", "read while another mount truncates and writes", wrapped[neverShrinks](), "zeros"},
+		{"nor beside an append", "append after another mount has truncated", plant{readsOnce: true}, "zeros"},
 		{"a WRITE overtakes the reply to a READ", "read during truncate and write", plant{forgetsReads: true}, "zeros"},
 		{
 			"stat does not raise the size", "stat and mmap while an earlier release appends",

@@ -112,10 +112,14 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 		}
 		want := size()
 		if known <= want {
-			return true
+			return !k.isOverlong(ino)
 		}
 		if _, writing := k.transfers.bypassingWrite(ino); writing && time.Since(began) > maxWriteWait {
-			return false // the kernel takes no size during this write, which may wait for the page of the READ
+			k.markOverlong(ino) // the kernel takes no size during this write, which may wait for the READ's page
+		}
+		if k.isOverlong(ino) {
+			tooLong()
+			return false // AwaitTrueSize follows
 		}
 		if asked != nil && !isClosed(asked) {
 			continue

@@ -38,6 +38,7 @@ type Transfer struct {
 	bypass   bool      // a write that bypasses the kernel's pages
 	append   bool      // a write with bypass that goes to the end of the file
 	ended    time.Time // set for a read in recentReads
+	sizeDue  time.Time // when a read stops waiting for the size of an overlong file
 
 	waiting bool // it waits for offline data now
 	waited  bool // it waits or has waited for offline data

@@ -77,6 +77,7 @@ type plant struct {
 	lateRequests  uint8
 	unguardedStat bool // stat gets its reply without GuardAttributes
 	forgetsReads  bool // a READ counts as replied when it ends
+	readsOnce     bool // a READ does not wait for the size of an overlong file
 	earlyUnlock   bool // a truncation releases its lock before its reply
 	keepsNames    bool // a reply lets the kernel keep names although MayKeep does not
 	forgetsLists  bool // a revocation does not wait until the kernel has read a list

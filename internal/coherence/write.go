@@ -81,6 +81,9 @@ func (k *Cache) CorrectEnd(w Write, n int, size uint64) {
 		return
 	}
 	ino := w.Ino
+	if int64(size)-int64(n) < w.Off {
+		k.markOverlong(ino)
+	}
 	correct := func() {
 		k.Grow(ino, size)
 		k.InvalidateInode(ino, true)

@@ -1,0 +1,81 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"sync"
+	"time"
+
+	"scoutfs/format"
+)
+
+// A file is overlong if the kernel's size of it is too great, and writes that bypass the pages keep
+// stat from correcting that. This happens when another mount truncates a log: each append makes the
+// kernel count on from the old end, whatever size it was told during the append.
+//
+// A READ that ends early would show zeros up to that size. So it steps aside for the writes, has
+// the kernel ask for the size between two of them, and reads again. See doc/locking.md#sizes.
+
+func (k *Cache) markOverlong(ino format.Ino)    { k.overlong.set(ino, 1) }
+func (k *Cache) isOverlong(ino format.Ino) bool { return k.overlong.is(ino, 1) }
+
+// AwaitTrueSize follows a READ of pages that has ended early. If it returns true, it has called
+// unlock to release the READ's cluster lock, and the caller has to read again.
+func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
+	if !k.isOverlong(t.ino) {
+		return false
+	}
+	if t.sizeDue.IsZero() {
+		t.sizeDue = time.Now().Add(maxShrinkWait)
+	} else if time.Now().After(t.sizeDue) {
+		return false
+	}
+	file, ok := k.conn.Reopen(t.tid, t.ino)
+	if !ok {
+		return false
+	}
+	unlock()
+	t.Asleep(true)
+	defer t.startAnew()
+	if !k.awaitProgress(t) {
+		file.Close()
+		return true
+	}
+	// The call itself may wait for the pages of t, so t only waits until no write is under way.
+	ino, between := t.ino, make(chan struct{})
+	k.tasks.Go(func() {
+		defer file.Close()
+		locked := sync.OnceFunc(func() {
+			k.overlong.clear(ino)
+			close(between)
+		})
+		defer locked()
+		k.InvalidateInode(ino, false)
+		file.RefreshLocked(locked)
+	})
+	k.tasks.Wait(maxShrinkWait, between, nil)
+	return true
+}
+
+// awaitProgress reports whether the writes of the file move on in time. Nothing could interrupt a
+// wait in the kernel for a write that is stuck.
+func (k *Cache) awaitProgress(t *Transfer) bool {
+	first, writing := k.transfers.bypassingWrite(t.ino)
+	for from := first; writing && from == first; from, writing = k.transfers.bypassingWrite(t.ino) {
+		if time.Now().After(t.sizeDue) {
+			return false
+		}
+		k.tasks.Wait(resizePoll, nil, nil)
+	}
+	return true
+}
+
+// startAnew ends the wait of a READ, and makes it like one that has never waited. Otherwise
+// [Cache.Grow] would wait for its end, and the READ for the stat that has called Grow.
+func (t *Transfer) startAnew() {
+	s := t.shard
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t.waiting, t.waited = false, false
+	s.notifyLocked()
+}
