@@ -21,6 +21,10 @@ type Block struct {
 	used  atomic.Bool  // found in the index since the clock's hand passed
 	owner atomic.Pointer[Writer]
 
+	partial   atomic.Bool // kind.Full has not verified it yet
+	optional  bool        // it was read ahead
+	untouched atomic.Bool // it was read ahead, and no caller has asked for it since
+
 	ready  atomic.Bool   // loaded is closed
 	loaded chan struct{} // nil for blocks that were made here
 	err    error         // valid after loaded is closed
@@ -84,5 +88,6 @@ func newBlock(c *Cache, ref format.BlockRef, k *Kind) *Block {
 func newLoading(c *Cache, ref format.BlockRef, k *Kind) *Block {
 	b := newBlock(c, ref, k)
 	b.loaded = make(chan struct{})
+	b.partial.Store(k.Full != nil)
 	return b
 }

@@ -15,13 +15,17 @@ import (
 	"scoutfs/internal/invariants"
 )
 
-// Kind describes one kind of block. There is one Kind for each Magic.
+// Kind describes one kind of block. There is one Kind without Full for each Magic.
 type Kind struct {
 	Magic format.Magic
 	// Verify checks the structure of a whole block with a valid header, once, after
 	// reading it. The text of its error is the reason of the CorruptError. It must be
 	// safe for arbitrary bytes. nil verifies nothing.
 	Verify func(b []byte) error
+	// Full is nil, unless this kind is for readers that use and verify only a part of a block.
+	// Then it is the kind of the whole block, whose Verify runs before any other reader gets it.
+	// Only a block that was read with that kind may be passed to [Writer.Copy].
+	Full *Kind
 }
 
 // DefaultBudget is the budget of a cache that is given none, in bytes.
@@ -165,6 +169,13 @@ func (c *Cache) Read(ref format.BlockRef, k *Kind) (*Block, error) {
 // may occur more than once and is then pinned as often. On an error, the
 // first one, no block is pinned and all of out is nil.
 func (c *Cache) ReadBatch(refs []format.BlockRef, k *Kind, out []*Block) error {
+	return c.ReadAhead(refs, nil, k, out)
+}
+
+// ReadAhead is ReadBatch that also brings the blocks of ahead into memory, in the same batch. It
+// leaves them out if all of refs are in memory. A block of ahead that cannot be read or verified
+// is dropped, and is not counted as an error. No read continues after the call.
+func (c *Cache) ReadAhead(refs, ahead []format.BlockRef, k *Kind, out []*Block) error {
 	out = out[:len(refs)]
 	clear(out)
 	var misses []*Block
@@ -180,7 +191,12 @@ func (c *Cache) ReadBatch(refs []format.BlockRef, k *Kind, out []*Block) error {
 			misses = append(misses, b)
 		}
 	}
+	needed := len(misses)
+	if needed > 0 {
+		misses = c.appendAhead(misses, ahead, k)
+	}
 	c.load(misses...)
+	releaseAll(misses[needed:])
 	for i, b := range out {
 		if b == nil {
 			continue
@@ -194,6 +210,34 @@ func (c *Cache) ReadBatch(refs []format.BlockRef, k *Kind, out []*Block) error {
 		releaseAll(out)
 	}
 	return first
+}
+
+// appendAhead adds those of refs that are not in memory to the index, and appends them to misses.
+func (c *Cache) appendAhead(misses []*Block, refs []format.BlockRef, k *Kind) []*Block {
+	for _, ref := range refs {
+		if c.Has(ref) || c.checkRange(ref) != nil {
+			continue
+		}
+		fresh := newLoading(c, ref, k)
+		fresh.optional = true
+		fresh.untouched.Store(true)
+		fresh.used.Store(true) // so that it outlasts the blocks that the scan has passed
+		if b := c.enter(fresh); b != fresh {
+			b.Release()
+			continue
+		}
+		c.events.BlockCacheReadAhead.Add(1)
+		misses = append(misses, fresh)
+	}
+	return misses
+}
+
+// Has reports whether the block of ref is in memory or is being read. That may change at any time.
+func (c *Cache) Has(ref format.BlockRef) bool {
+	s := c.shardOf(ref)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.blocks[ref] != nil
 }
 
 func releaseAll(blocks []*Block) {
@@ -225,20 +269,29 @@ func (c *Cache) lookup(ref format.BlockRef, k *Kind) (b *Block, own bool, err er
 		return nil, false, err
 	}
 	fresh := newLoading(c, ref, k)
+	if b = c.enter(fresh); b != fresh {
+		c.hit(b)
+	}
+	return b, b == fresh, nil
+}
+
+// enter adds a block that is still to be read to the index, and returns it. If another caller was
+// faster, it frees the block and returns that caller's, pinned.
+func (c *Cache) enter(fresh *Block) *Block {
+	s := c.shardOf(fresh.ref)
 	s.mu.Lock()
-	if b = s.blocks[ref]; b != nil { // another caller was faster
+	if b := s.blocks[fresh.ref]; b != nil {
 		b.refs.Add(1)
 		s.mu.Unlock()
 		fresh.free()
-		c.hit(b)
-		return b, false, nil
+		return b
 	}
-	s.blocks[ref] = fresh
+	s.blocks[fresh.ref] = fresh
 	s.mu.Unlock()
 	c.stats.misses.Add(1)
 	c.stats.blocks.Add(1)
 	c.clock.add(fresh)
-	return fresh, true, nil
+	return fresh
 }
 
 // forgets takes b out of the index, and the caller's reference, if a test wants
@@ -255,7 +308,10 @@ func (c *Cache) forgets(b *Block) bool {
 
 // hit notes that b was found in the index.
 func (c *Cache) hit(b *Block) {
-	if !b.used.Load() { // no write to a shared cache line if it is known
+	if b.untouched.Load() { // from now on it is like a block that was read once
+		b.untouched.Store(false)
+		b.used.Store(false)
+	} else if !b.used.Load() { // no write to a shared cache line if it is known
 		b.used.Store(true)
 		c.events.BlockCacheAccessUpdate.Add(1)
 	}
@@ -286,8 +342,15 @@ func (c *Cache) waitLoaded(b *Block, k *Kind) (*Block, error) {
 		<-b.loaded
 	}
 	err := b.err
+	if err != nil && b.optional { // that read was neither repeated nor counted
+		b.Release()
+		return c.Read(b.ref, k)
+	}
 	if err == nil && b.kind.Magic != k.Magic {
 		err = c.corrupt(b.ref, fmt.Sprintf("%v block where a %v block belongs", b.kind.Magic, k.Magic))
+	}
+	if err == nil && k != b.kind && b.partial.Load() {
+		err = c.verifyFully(b)
 	}
 	if err != nil {
 		b.Release()

@@ -18,8 +18,11 @@ func (c *Cache) load(blocks ...*Block) {
 	for i, b := range blocks {
 		ops[i] = Op{Off: blockOff(b.ref.Blkno), Buf: b.buf}
 	}
-	_ = c.do(ops) // each block has its own error
+	_ = c.dev.Do(ops) // each block has its own error
 	for i, b := range blocks {
+		if ops[i].Err != nil && !b.optional {
+			c.events.BlockCacheEndIOError.Add(1)
+		}
 		c.finish(b, ops[i].Err)
 	}
 }
@@ -40,7 +43,7 @@ func (c *Cache) finish(b *Block, err error) {
 // verify checks the bytes of b against its reference and kind.
 func (c *Cache) verify(b *Block) error {
 	reason := c.mismatch(b)
-	if reason != "" { // a write that was in flight may have torn it
+	if reason != "" && !b.optional { // a write that was in flight may have torn it
 		if err := ReadAt(c.dev, b.buf, blockOff(b.ref.Blkno)); err != nil {
 			c.events.BlockCacheEndIOError.Add(1)
 			return err
@@ -50,12 +53,27 @@ func (c *Cache) verify(b *Block) error {
 	if reason != "" {
 		return &format.StaleError{Device: c.dev.Name(), Ref: b.ref, Reason: reason}
 	}
-	if b.kind.Verify == nil {
+	return c.verifyAs(b, b.kind)
+}
+
+func (c *Cache) verifyAs(b *Block, k *Kind) error {
+	if k.Verify == nil {
 		return nil
 	}
-	if err := b.kind.Verify(b.buf); err != nil {
+	if err := k.Verify(b.buf); err != nil {
 		return c.corrupt(b.ref, err.Error())
 	}
+	return nil
+}
+
+// verifyFully checks all of a pinned block that was verified in part, and takes it out of the
+// index if it is damaged. Several callers may do so at once.
+func (c *Cache) verifyFully(b *Block) error {
+	if err := c.verifyAs(b, b.kind.Full); err != nil {
+		c.remove(b)
+		return err
+	}
+	b.partial.Store(false)
 	return nil
 }
 
@@ -105,7 +123,7 @@ func (c *Cache) countStale(k *Kind) {
 	}
 }
 
-// do carries out reads or writes of blocks, and counts those that fail.
+// do carries out writes of blocks, and counts those that fail.
 func (c *Cache) do(ops []Op) error {
 	err := c.dev.Do(ops)
 	for i := 0; err != nil && i < len(ops); i++ {

@@ -43,7 +43,8 @@ func (w *Writer) New(blkno format.Blkno, k *Kind) *Block {
 // copy drops src from the cache, so that a small transaction uses no memory afterwards.
 // A later Read of src's reference reads the device.
 func (w *Writer) Copy(src *Block, blkno format.Blkno) *Block {
-	b := w.add(blkno, src.kind)
+	invariants.Check(!src.partial.Load(), "Copy of a block that is verified only in part")
+	b := w.add(blkno, cmp.Or(src.kind.Full, src.kind))
 	copy(b.buf, src.Bytes())
 	w.setHeader(b)
 	if src.owner.Load() != nil {

@@ -25,7 +25,10 @@
 // reads them ([VerifyBlock]); after that the code trusts offsets and counts, and
 // checks only the relations between blocks: levels and the ranges of children.
 //
-// The package keeps no state and takes no lock. Readers may use a root while a
+// A [Reader] does not use the hash table of a leaf, so the cache verifies that
+// only when other code asks for the leaf.
+//
+// Only a Reader keeps state and has a lock. Readers may use a root while a
 // transaction makes newer versions of the tree, because blocks that a committed
 // root can reach never change.
 package btree

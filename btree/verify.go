@@ -23,6 +23,17 @@ import (
 // that is recorded smaller than it is, stale bytes, item seqs in any tree, and
 // the AVL heights that mkfs stores.
 func VerifyBlock(b []byte) error {
+	if err := verifyOrdered(b); err != nil {
+		return err
+	}
+	if n := (*node)(b); n.isLeaf() {
+		return n.verifyHash()
+	}
+	return nil
+}
+
+// verifyOrdered is VerifyBlock without the hash table.
+func verifyOrdered(b []byte) error {
 	if len(b) != format.LargeSize {
 		return fmt.Errorf("block is %d bytes", len(b))
 	}
@@ -33,13 +44,7 @@ func VerifyBlock(b []byte) error {
 	if err := n.verifyItems(); err != nil {
 		return err
 	}
-	if err := n.verifyAvl(); err != nil {
-		return err
-	}
-	if n.isLeaf() {
-		return n.verifyHash()
-	}
-	return nil
+	return n.verifyAvl()
 }
 
 func (n *node) verifyHeader() error {
@@ -72,16 +77,26 @@ func (n *node) gapEnd() int {
 func (n *node) verifyItems() error {
 	h := n.hdr()
 	var used [format.LargeSize / 8 / 64]uint64 // one bit for 8 bytes of values
-	total := 0
+	total, low, high := 0, n.gapEnd(), end(h.Level)
 	for i := range int(h.NrItems) {
 		it := n.item(slotOf(i))
-		if err := n.verifyItem(i, it); err != nil {
-			return err
+		pad := format.AvlBase + int(slotOf(i)) + itemKeyOff + keyBytes
+		if binary.LittleEndian.Uint64(n[pad+keyPad-8:])>>(8*(8-keyPad)) != 0 {
+			return fmt.Errorf("item %d: key padding is not zero", i)
 		}
-		if !markUsed(&used, int(it.ValOff)/8, round8(int(it.ValLen))/8) {
+		off, size := int(it.ValOff), round8(int(it.ValLen))
+		if size != 0 && (it.ValLen > format.MaxValue || off%8 != 0 || off < low || off+size > high) {
+			return fmt.Errorf("item %d: value at %d length %d", i, it.ValOff, it.ValLen)
+		}
+		if h.Level > 0 {
+			if err := n.verifyChild(i); err != nil {
+				return err
+			}
+		}
+		if !markUsed(&used, uint(off)/8, uint(size)/8) {
 			return fmt.Errorf("item %d: value at %d length %d overlaps another", i, it.ValOff, it.ValLen)
 		}
-		total += itemBytes(int(it.ValLen))
+		total += format.BtreeItemSize + size
 	}
 	if total != int(h.TotalItemBytes) {
 		return fmt.Errorf("items are %d bytes, header says %d", total, h.TotalItemBytes)
@@ -89,26 +104,13 @@ func (n *node) verifyItems() error {
 	return nil
 }
 
-//go:norace
-//go:nocheckptr
-func (n *node) verifyItem(i int, it *format.BtreeItem) error {
-	pad := format.AvlBase + int(slotOf(i)) + itemKeyOff + keyBytes
-	if [keyPad]byte(n[pad:]) != [keyPad]byte{} {
-		return fmt.Errorf("item %d: key padding is not zero", i)
+// verifyChild checks the value of a parent's item, which is known to lie in the block.
+func (n *node) verifyChild(i int) error {
+	if size := n.item(slotOf(i)).ValLen; size != uint16(format.Size[format.BlockRef]()) {
+		return fmt.Errorf("item %d: parent has value of %d bytes", i, size)
 	}
-	level := n.hdr().Level
-	if level > 0 && it.ValLen != uint16(format.Size[format.BlockRef]()) {
-		return fmt.Errorf("item %d: parent has value of %d bytes", i, it.ValLen)
-	}
-	if it.ValLen == 0 {
-		return nil
-	}
-	off := int(it.ValOff)
-	if it.ValLen > format.MaxValue || off%8 != 0 || off < n.gapEnd() || off+round8(int(it.ValLen)) > end(level) {
-		return fmt.Errorf("item %d: value at %d length %d", i, it.ValOff, it.ValLen)
-	}
-	if level > 0 && format.Overlay[format.BlockRef](n[off:]).Blkno < format.FirstMetaBlkno {
-		return fmt.Errorf("item %d: reference to block %d", i, format.Overlay[format.BlockRef](n[off:]).Blkno)
+	if blkno := n.child(slotOf(i)).Blkno; blkno < format.FirstMetaBlkno {
+		return fmt.Errorf("item %d: reference to block %d", i, blkno)
 	}
 	return nil
 }
@@ -116,7 +118,7 @@ func (n *node) verifyItem(i int, it *format.BtreeItem) error {
 // markUsed sets count bits from first on and reports whether all were clear.
 //
 //go:norace
-func markUsed(used *[format.LargeSize / 8 / 64]uint64, first, count int) bool {
+func markUsed(used *[format.LargeSize / 8 / 64]uint64, first, count uint) bool {
 	for count > 0 {
 		in := min(count, 64-first%64)
 		mask := (^uint64(0) >> (64 - in)) << (first % 64)
@@ -133,7 +135,7 @@ func markUsed(used *[format.LargeSize / 8 / 64]uint64, first, count int) bool {
 // avlWalk is how far verifyAvl has come.
 type avlWalk struct {
 	n    *node
-	last uint16 // slot of the previous item in order, or 0
+	last *format.Key // of the previous item in order
 	seen int
 }
 
@@ -173,39 +175,38 @@ func (n *node) isSlot(slot uint16) bool {
 		int(slot-format.AvlFirst)/format.BtreeItemSize < n.nr()
 }
 
-// visit checks the subtree at slot, which is 0 or has a height of exactly
-// height.
+// visit checks the subtree at slot, which is 0 or has exactly the height. It runs for each item
+// that is read from the device, so it calls itself only for left children.
 //
 //go:norace
 //go:nocheckptr
 func (w *avlWalk) visit(slot, parent uint16, height int) error {
-	if slot == 0 {
-		return nil
-	}
-	n := w.n
-	nd := n.avl(slot)
-	if nd.Parent != parent {
-		return fmt.Errorf("tree node %d has parent %d instead of %d", slot, nd.Parent, parent)
-	}
-	for _, c := range [2]uint16{nd.Left, nd.Right} {
-		if c != 0 && !n.isSlot(c) {
-			return fmt.Errorf("tree node %d has child %d", slot, c)
+	for n := w.n; slot != 0; {
+		it := n.item(slot)
+		left, right := it.Node.Left, it.Node.Right
+		if it.Node.Parent != parent {
+			return fmt.Errorf("tree node %d has parent %d instead of %d", slot, it.Node.Parent, parent)
 		}
+		if left != 0 && !n.isSlot(left) || right != 0 && !n.isSlot(right) {
+			return fmt.Errorf("tree node %d has children %d and %d", slot, left, right)
+		}
+		lh, rh := n.height(left), n.height(right)
+		if height != 1+max(lh, rh) || lh-rh > 1 || rh-lh > 1 || (lh == 0) != (left == 0) || (rh == 0) != (right == 0) {
+			return fmt.Errorf("tree node %d has height %d over %d and %d", slot, height, lh, rh)
+		}
+		if left != 0 {
+			if err := w.visit(left, slot, lh); err != nil {
+				return err
+			}
+		}
+		if w.last != nil && !w.last.Less(&it.Key) {
+			return fmt.Errorf("key %v follows %v", it.Key, *w.last)
+		}
+		w.last = &it.Key
+		w.seen++
+		slot, parent, height = right, slot, rh
 	}
-	lh, rh := n.height(nd.Left), n.height(nd.Right)
-	if height != 1+max(lh, rh) || lh-rh > 1 || rh-lh > 1 || (lh == 0) != (nd.Left == 0) ||
-		(rh == 0) != (nd.Right == 0) {
-		return fmt.Errorf("tree node %d has height %d over %d and %d", slot, height, lh, rh)
-	}
-	if err := w.visit(nd.Left, slot, lh); err != nil {
-		return err
-	}
-	if w.last != 0 && !n.item(w.last).Key.Less(&n.item(slot).Key) {
-		return fmt.Errorf("key %v follows %v", n.item(slot).Key, n.item(w.last).Key)
-	}
-	w.last = slot
-	w.seen++
-	return w.visit(nd.Right, slot, rh)
+	return nil
 }
 
 // verifyHash checks that each item is in the table once, where a lookup for its

@@ -20,9 +20,10 @@ import (
 // share a snapshot of it. A snapshot is valid for locks that were granted before the request
 // for its roots, and until this mount's next commit. See doc/semantics.md#reading-log-trees.
 type forest struct {
-	fetch chan struct{}            // a token: one request to the server at a time
-	snap  atomic.Pointer[snapshot] // the newest one
-	gen   atomic.Uint64            // greatest refresh generation of the locks that wanted to read
+	reader *btree.Reader
+	fetch  chan struct{}            // a token: one request to the server at a time
+	snap   atomic.Pointer[snapshot] // the newest one
+	gen    atomic.Uint64            // greatest refresh generation of the locks that wanted to read
 }
 
 // snapshot is one state. It is immutable.
@@ -43,7 +44,8 @@ type logTree struct {
 // errBarrier is the error of a read that must be repeated with newer roots.
 var errBarrier = errors.New("txn: a commit completed during a read")
 
-func (f *forest) init() {
+func (f *forest) init(c *block.Cache) {
+	f.reader = btree.NewReader(c)
 	f.fetch = make(chan struct{}, 1)
 }
 
@@ -181,7 +183,7 @@ func (e *Engine) load(ctx context.Context, lk *lock.Lock, k pkey) error {
 			e.cache.count.ItemReadPagesRetry.Add(1)
 		}
 		m.reset(packKey(&lk.Start), packKey(&lk.End))
-		if err := e.readForest(s, &lk.Start, &key, m); err != nil {
+		if err := e.readForest(s, &lk.Start, &key, isScan(ctx), m); err != nil {
 			return fmt.Errorf("txn: read items at %v: %w", key, err)
 		}
 		start, end, items := m.result()
@@ -197,24 +199,23 @@ func (e *Engine) load(ctx context.Context, lk *lock.Lock, k pkey) error {
 }
 
 // readForest feeds the leaves of all trees that may have items of the lock.
-func (e *Engine) readForest(s *snapshot, lockStart, key *format.Key, m *merge) error {
+func (e *Engine) readForest(s *snapshot, lockStart, key *format.Key, scan bool, m *merge) error {
 	e.o.Cache.Events().ForestReadItems.Add(1)
 	logs, err := e.matching(s, lockStart)
 	if err != nil {
 		return err
 	}
-	if len(logs) > 0 {
-		defer release(e.prefetch(s, logs))
-	}
-	if err := m.leaf(e.o.Cache, &s.roots.FSRoot, key); err != nil {
-		return err
-	}
+	roots := append(make([]format.BtreeRoot, 0, 8), s.roots.FSRoot)
 	for i := range logs {
-		if err := m.leaf(e.o.Cache, &logs[i].root, key); err != nil {
-			return err
-		}
+		roots = append(roots, logs[i].root)
 	}
-	return nil
+	return m.read(e.forest.reader, roots, key, scan)
+}
+
+// isScan reports whether ctx belongs to an operation that lists a directory or walks an index.
+func isScan(ctx context.Context) bool {
+	s, ok := ctx.(interface{ IsScan() bool })
+	return ok && s.IsScan()
 }
 
 // matching returns the log trees whose bloom filters have a lock's bits.
@@ -240,25 +241,6 @@ func (e *Engine) matching(s *snapshot, lockStart *format.Key) ([]logTree, error)
 	e.o.Cache.Events().ForestBloomPass.Add(uint64(len(logs)))
 	e.o.Cache.Events().ForestBloomFail.Add(uint64(len(blooms) - len(logs)))
 	return logs, nil
-}
-
-// prefetch reads the root blocks of several trees as one batch and keeps them
-// pinned. It ignores errors: the reads that need the blocks return them.
-func (e *Engine) prefetch(s *snapshot, logs []logTree) []*block.Block {
-	refs := make([]format.BlockRef, 0, len(logs)+1)
-	if !s.roots.FSRoot.Ref.IsNull() {
-		refs = append(refs, s.roots.FSRoot.Ref)
-	}
-	for i := range logs {
-		if !logs[i].root.Ref.IsNull() {
-			refs = append(refs, logs[i].root.Ref)
-		}
-	}
-	blocks := make([]*block.Block, len(refs))
-	if e.o.Cache.ReadBatch(refs, btree.Kind, blocks) != nil {
-		return nil
-	}
-	return blocks
 }
 
 func release(blocks []*block.Block) {

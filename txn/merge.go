@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"sync"
 
-	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
 )
@@ -38,10 +37,15 @@ func (m *merge) reset(start, end pkey) {
 	m.items, m.run, m.vals = m.items[:0], m.run[:0], m.vals[:0]
 }
 
-// leaf adds the leaf of a tree that covers key.
-func (m *merge) leaf(c *block.Cache, root *format.BtreeRoot, key *format.Key) error {
-	m.run = m.run[:0]
-	start, end, err := btree.ReadLeaf(c, root, key, m.add)
+// read adds the items that the trees have around key.
+func (m *merge) read(r *btree.Reader, roots []format.BtreeRoot, key *format.Key, scan bool) error {
+	start, end, err := r.Read(roots, key, scan, func(it *btree.Item, first bool) {
+		if first {
+			m.join()
+			m.run = m.run[:0]
+		}
+		m.add(it)
+	})
 	if err != nil {
 		return err
 	}

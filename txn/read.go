@@ -13,7 +13,8 @@ import (
 // Lookup copies the value of an item to buf, as far as it fits, and returns its
 // full length. lk covers the key and is held R or W. It sees the changes of open
 // operations of this mount. A hit neither blocks nor allocates; a miss asks the
-// server for roots and reads the device.
+// server for roots and reads the device. If ctx has a method IsScan that returns true, a miss
+// may read ahead: see doc/semantics.md#reading-ahead.
 //
 // It fails with ENOENT, EINVAL for a wrong lock, EINTR when ctx is done, ENOLINK
 // after Abort, or as reading blocks does, EIO at the latest.

@@ -163,7 +163,7 @@ func Open(ctx context.Context, o Options) (*Engine, error) {
 	e.working, e.stopWork = context.WithCancel(e.ctx)
 	e.mergeDue, e.compactDue = make(chan struct{}, 1), make(chan struct{}, 1)
 	e.complained = make(map[string]bool)
-	e.forest.init()
+	e.forest.init(o.Cache)
 	e.admission.init()
 	w := o.Cache.NewWriter()
 	e.space.pair = alloc.NewPair(o.Cache, w, format.AllocList{}, format.AllocList{})

@@ -19,7 +19,11 @@ const dyingPoll = 100 * time.Millisecond
 type killableContext struct {
 	c     *Caller
 	watch atomic.Pointer[watch] // nil: the call has not waited yet
+	scan  bool                  // the call lists a directory or walks an index
 }
+
+// IsScan tells the engine whether it may read ahead for the call.
+func (p *killableContext) IsScan() bool { return p.scan }
 
 // Killable calls fn with a context that ends when the caller is being killed, but not for a signal
 // that it handles. fn must not keep the context.
@@ -43,7 +47,7 @@ func (p *killableContext) end() {
 		close(w.quit)
 		p.watch.Store(nil)
 	}
-	p.c = nil
+	p.c, p.scan = nil, false
 }
 
 // Done implements [context.Context]. The first call starts the watch: only

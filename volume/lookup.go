@@ -143,6 +143,7 @@ var batchPool = sync.Pool{New: func() any {
 func (v *Volume) ReadDir(c *Caller, dir format.Ino, pos uint64, fn func(e *DirEntry) bool) error {
 	o := v.start(c)
 	defer o.end()
+	o.wait.scan = true
 	return o.readDir(dir, pos, fn)
 }
 
@@ -152,6 +153,7 @@ func (v *Volume) ReadDir(c *Caller, dir format.Ino, pos uint64, fn func(e *DirEn
 func (v *Volume) ReadDirPlus(c *Caller, dir format.Ino, pos uint64, fn func(e *DirEntry, a *Attr) bool) error {
 	o := v.start(c)
 	defer o.end()
+	o.wait.scan = true
 	b := batchPool.Get().(*batch)
 	defer batchPool.Put(b)
 	for {

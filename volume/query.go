@@ -107,6 +107,7 @@ func (v *Volume) WalkUnstable(c *Caller, first WalkEntry, limit int) ([]WalkEntr
 func (v *Volume) walkIndex(c *Caller, typ uint8, first WalkEntry, until *WalkEntry, limit int) ([]WalkEntry, error) {
 	o := v.start(c)
 	defer o.end()
+	o.wait.scan = true
 	stable, err := v.service.GetLastSeq(&o.wait)
 	if err != nil {
 		return nil, err

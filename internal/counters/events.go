@@ -21,6 +21,7 @@ type Events struct {
 	BlockCacheFree          atomic.Uint64 // blocks whose memory was given back
 	BlockCacheIsolateRotate atomic.Uint64 // blocks that eviction has spared as used
 	BlockCacheIsolateSkip   atomic.Uint64 // blocks that eviction has spared as pinned or dirty
+	BlockCacheReadAhead     atomic.Uint64 // blocks that were read before a scan asked for them
 
 	// These count the calls with that name.
 	BtreeLookup, BtreeNext, BtreePrev                             atomic.Uint64
