@@ -87,7 +87,7 @@ func perform(t *testing.T, seed uint64, steps int, step func(*workload) (bool, e
 	switch seed % 4 {
 	case 0: // the commit of a transaction opens the next one, and blocks are rarely used again
 		h.base = newDisksOf(t, largeMeta, dataSize)
-	case 1:
+	case 1, 3:
 		fill(t, h.base, 40)
 	case 2:
 		h.base = newDisks(t, wornData)

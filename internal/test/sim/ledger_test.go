@@ -44,6 +44,10 @@ func (e *entry) forget(n int) {
 
 // ledger has the states of files that the results of operations allow.
 type ledger struct {
+	// padded gives files a large xattr and lets workers list them, so that trees have many leaves
+	// and mounts read ahead. It is set before the workers start.
+	padded bool
+
 	mu                  sync.Mutex
 	entries             map[string]*entry
 	ops, reads, syncs   int
@@ -256,7 +260,10 @@ func (w *worker) make(name, was, next string) error {
 	if was == absent {
 		a, err := w.v.Create(root, 1, name, 0o600)
 		if err == nil {
-			w.v.Forget(a.Ino, 1)
+			defer w.v.Forget(a.Ino, 1)
+		}
+		if err == nil && w.c.files.padded {
+			err = w.v.Setxattr(root, a.Ino, "user.padding", make([]byte, 6000), 0)
 		}
 		return err
 	}
@@ -288,6 +295,11 @@ func (w *worker) look() error {
 	e := l.entries[name]
 	vers, want := e.vers, e.now()
 	l.mu.Unlock()
+	if l.padded && w.rng.IntN(4) == 0 {
+		if err := w.list(); err != nil {
+			return fmt.Errorf("list: %w", err)
+		}
+	}
 	got, err := read(w.v, name)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", name, err)
@@ -299,6 +311,16 @@ func (w *worker) look() error {
 		return fmt.Errorf("%s is %.40q of %d bytes, want %.40q", name, got, len(got), want)
 	}
 	return nil
+}
+
+// list brings all inodes into the mount's cache.
+func (w *worker) list() error {
+	return w.v.ReadDirPlus(root, 1, 0, func(_ *volume.DirEntry, a *volume.Attr) bool {
+		if a != nil {
+			w.v.Forget(a.Ino, 1)
+		}
+		return true
+	})
 }
 
 // read returns the state of a file as soon as the disks let it.

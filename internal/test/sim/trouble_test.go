@@ -342,7 +342,7 @@ func (c *cluster) compare() {
 func runCluster(t *testing.T, seed uint64, length time.Duration, beside ...func(*cluster)) (events int64) {
 	rng := rand.New(rand.NewPCG(seed, 11))
 	c := newCluster(t, seed, 3, rng.IntN(2))
-	c.kinds = rng.Uint32()
+	c.kinds, c.files.padded = rng.Uint32(), len(beside) == 0
 	pause := 5 << rng.IntN(5) // between troubles, in steps of about 100 ms
 	var wg sync.WaitGroup
 	for _, fn := range beside {

@@ -42,17 +42,23 @@ type Mount struct {
 // Mount adds a mount.
 func (v *Volume) Mount() *Mount {
 	v.t.Helper()
+	return v.MountWithCaches(cacheSize, 0)
+}
+
+// MountWithCaches adds a mount that caches so many bytes of blocks and of items.
+func (v *Volume) MountWithCaches(blocks, items int64) *Mount {
+	v.t.Helper()
 	v.rids++
 	m := &Mount{Of: v, Rid: format.Rid(rand.NewPCG(v.rids, 0).Uint64() | 1)}
 	m.meta, m.data = v.Meta.Opener("mount"), v.Data.Opener("mount")
-	v.must("mount", m.open())
+	v.must("mount", m.open(blocks, items))
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.mounts = append(v.mounts, m)
 	return m
 }
 
-func (m *Mount) open() (err error) {
+func (m *Mount) open(blocks, items int64) (err error) {
 	v, ctx := m.Of, context.Background()
 	m.locks = lock.NewClient(lock.ClientOptions{
 		Send: func(l format.NetLock) {
@@ -70,9 +76,9 @@ func (m *Mount) open() (err error) {
 		return err
 	}
 	data := block.NewWriteback(m.data)
-	cache := block.NewCache(m.meta, block.CacheOptions{Fsid: v.Super.Hdr.Fsid, Budget: cacheSize, Log: v.log})
+	cache := block.NewCache(m.meta, block.CacheOptions{Fsid: v.Super.Hdr.Fsid, Budget: blocks, Log: v.log})
 	m.engine, err = txn.Open(ctx, txn.Options{
-		Cache: cache, Data: data, Service: m.client, Rid: m.Rid, Log: v.log,
+		Cache: cache, Data: data, Service: m.client, Rid: m.Rid, ItemBudget: items, Log: v.log,
 		MergePoll: time.Minute, CompactDelay: func() time.Duration { return 10 * time.Minute }, // idle days stay cheap
 	})
 	if err != nil {
