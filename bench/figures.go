@@ -102,9 +102,9 @@ var figureParts = []struct {
 	{"memory", (*figures).memory}, {"cluster", (*figures).cluster}, {"failover", (*figures).failover},
 	{"merge", (*figures).merge}, {"syncs", (*figures).syncs},
 	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix},
-	{"growth", (*figures).growth},
 	{"requests", (*figures).requests},
 	{"zerocopy", (*figures).zeroCopy},
+	{"growth", (*figures).growth}, {"cold", (*figures).cold},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
 	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},
 	{"contention", (*figures).contention}, {"views", (*figures).views},
@@ -239,6 +239,7 @@ type sample struct {
 	lat    float64 // microseconds of an operation, mean
 	p50    float64 // the same, median
 	allocs float64 // of an operation
+	reads  float64 // metadata blocks that an operation reads
 	growth float64 // of the rate of creates, from the second tenth of the files to the last
 
 	commits float64 // for 1000 operations
@@ -283,6 +284,7 @@ func (s *sample) add(x sample, n float64) {
 	s.lat += x.lat / n
 	s.p50 += x.p50 / n
 	s.allocs += x.allocs / n
+	s.reads += x.reads / n
 	s.growth += x.growth / n
 	s.commits += x.commits / n
 	s.longest = max(s.longest, x.longest)

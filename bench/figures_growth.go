@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"time"
 )
@@ -34,20 +35,14 @@ func (p *population) sweep(next, rounds int, call nameCall) load {
 	}
 }
 
-// scattered is a load that looks up files of the whole volume at random.
-func (p *population) scattered(l *loads) load {
-	rng := rand.New(rand.NewPCG(1, 1))
-	return func(ctx context.Context, root string) (float64, error) {
-		names := make([]string, l.files/5)
-		for i := range names {
-			n := rng.IntN(p.files)
-			names[i] = fmt.Sprintf("dir0.%d/f%07d", n/p.dirFiles, n)
-		}
-		if err := l.dropNames(ctx, root); err != nil {
-			return 0, err
-		}
-		return rateOfEach(root, names, statAt)
+// randomNames returns the paths of files of the whole volume.
+func (p *population) randomNames(rng *rand.Rand, count int) []string {
+	names := make([]string, count)
+	for i := range names {
+		n := rng.IntN(p.files)
+		names[i] = fmt.Sprintf("dir0.%d/f%07d", n/p.dirFiles, n)
 	}
+	return names
 }
 
 // growth compares a mount of a large volume with one of a small volume, and measures what a
@@ -64,6 +59,8 @@ func (f *figures) growth(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	large.run = filepath.Join(filepath.Dir(large.dir), "run") // for its counters
+	large.flags = []string{"--run-dir=" + large.run}
 	if err := f.inodeMemory(ctx, large); err != nil {
 		return err
 	}
@@ -77,13 +74,20 @@ func (f *figures) growth(ctx context.Context) (err error) {
 		return err
 	}
 	l := f.newLoads(large.daemon, small.daemon)
+	if err := f.lookupReads(ctx, large, l); err != nil {
+		return err
+	}
+	for _, p := range both { // lookups and log merges have filled the caches
+		if err := errors.Join(p.umount(), p.mount(ctx, 0)); err != nil {
+			return err
+		}
+	}
 	for _, r := range []struct {
 		what         string
 		large, small load
 	}{
 		{"cold lookup, a directory at a time", large.sweep(0, f.Rounds, statAt), small.sweep(0, f.Rounds, statAt)},
 		{"create", l.create(0), l.create(0)},
-		{"lookup, at random", large.scattered(l), small.scattered(l)},
 		{"unlink", large.sweep(1, f.Rounds, unlinkAt), small.sweep(1, f.Rounds, unlinkAt)},
 	} {
 		s, err := f.interleave(ctx, "growth, "+r.what, 1, l.on(large.dir, r.large), l.on(small.dir, r.small))
@@ -96,6 +100,27 @@ func (f *figures) growth(ctx context.Context) (err error) {
 			ratio(r.what+", on the large volume", "the rate on the small volume", "/s", each(s[0], rateOf),
 				each(s[1], rateOf))
 	}
+	return nil
+}
+
+// lookupReads counts the blocks that a random lookup reads. It needs a leaf for the name and one
+// for the inode, however large the volume is. The goal leaves a tenth more for their parents.
+func (f *figures) lookupReads(ctx context.Context, p *population, l *loads) error {
+	for n := range p.dirs() { // otherwise many paths would need two lookups
+		if _, err := os.Stat(filepath.Join(p.dir, fmt.Sprint("dir0.", n))); err != nil {
+			return err
+		}
+	}
+	rng := rand.New(rand.NewPCG(1, 1))
+	s, err := f.interleave(ctx, "growth, lookup, at random", 1, func(context.Context) (sample, error) {
+		return p.statCost(p.randomNames(rng, l.files/5))
+	})
+	if err != nil {
+		return err
+	}
+	reads := median(s[0], readsOf)
+	f.most("growth, lookup, at random: blocks read", number(reads), "", reads, 2.2, "").
+		plain("lookup, at random, on the large volume", "blocks read", each(s[0], readsOf)...)
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -29,6 +30,22 @@ type disks struct {
 
 	files []*os.File
 	delay time.Duration
+
+	waits   atomic.Int64
+	waiting atomic.Bool // the read that was counted last has not ended
+}
+
+// countedSize leaves out the reads of heartbeats and stamps, for which no call waits.
+const countedSize = 64 << 10
+
+// ReadWaits returns how often the disks in dir were waited for, in reads of at least 64 KiB. A read
+// counts if it begins after the one that was counted before has ended.
+func ReadWaits(dir string) (int, error) {
+	var st unix.Statfs_t
+	if err := unix.Statfs(dir, &st); err != nil {
+		return 0, fmt.Errorf("read the waits of the slow disks on %s: %w", dir, err)
+	}
+	return int(st.Files), nil
 }
 
 // Serve mounts a directory on dir that has each of the files under its base name, and serves it
@@ -93,9 +110,9 @@ func (d *disks) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut
 	return d.attr(in.NodeId, &out.Attr)
 }
 
-// StatFs gives the block size, which a loop device asks for.
+// StatFs gives the block size, which a loop device asks for, and the waits as the number of inodes.
 func (d *disks) StatFs(_ <-chan struct{}, _ *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
-	out.Bsize, out.Frsize = 4096, 4096
+	out.Bsize, out.Frsize, out.Files = 4096, 4096, uint64(d.waits.Load())
 	return fuse.OK
 }
 
@@ -107,6 +124,10 @@ func (d *disks) Open(_ <-chan struct{}, _ *fuse.OpenIn, out *fuse.OpenOut) fuse.
 
 // Read answers after the delay.
 func (d *disks) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadResult, fuse.Status) {
+	if in.Size >= countedSize && !d.waiting.Swap(true) {
+		d.waits.Add(1)
+		defer d.waiting.Store(false)
+	}
 	defer d.wait(time.Now())
 	n, err := unix.Pread(int(d.files[in.NodeId-firstNode].Fd()), buf[:in.Size], int64(in.Offset))
 	return fuse.ReadResultData(buf[:max(n, 0)]), fuse.ToStatus(err)
