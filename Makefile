@@ -177,7 +177,7 @@ perf-times:
 
 # .ci/run has these among all other tests.
 perf-counts:
-	$(GO) test -vet=off -run '^Test(Counts|FdatasyncCosts|Pieces)$$' ./internal/test/sim ./volume ./iouring
+	$(GO) test -vet=off -run '^Test(Counts|ColdCounts|FdatasyncCosts|Pieces)$$' ./internal/test/sim ./volume ./iouring
 	@if [ "$$(id -u)" = 0 ]; then $(MAKE) --no-print-directory system RUN='^Test(Requests|ZeroCopyCounts)$$$$'; \
 	  else echo "perf-ci: NOT COUNTED: the FUSE requests, which need root"; fi
 
