@@ -202,7 +202,8 @@ func (o *op) nextExtent(r extentReader, lk *lock.Lock, ino format.Ino, b uint64)
 // load fills w with the extents of ino from block from to the first that
 // begins at or after block to, but at most limit (2 or more) of them. Then
 // w.to is the start of the last one, or the end of what can be mapped if there
-// is no such extent.
+// is no such extent. If all blocks lie inside of one written extent, as for most overwrites, load
+// looks no further, and w.to is to.
 func (o *op) load(w *window, r extentReader, lk *lock.Lock, ino format.Ino, from, to uint64, limit int) error {
 	w.from, w.to = from, format.MaxIblock+1
 	w.old, w.cur = w.old[:0], w.cur[:0]
@@ -224,6 +225,10 @@ func (o *op) load(w *window, r extentReader, lk *lock.Lock, ino format.Ino, from
 		w.old = append(w.old, e)
 		if e.Iblock >= to || (len(w.old) >= limit && e.Iblock > from) {
 			w.to = e.Iblock
+			break
+		}
+		if e.written() && e.Iblock <= from && to < e.end() {
+			w.to = to
 			break
 		}
 		b = e.end()

@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"bytes"
 	"errors"
 	"syscall"
 
@@ -215,7 +216,7 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 // written data.
 func (o *op) recordWrite(s *inodeEdit) error {
 	in, now := &s.in, o.v.timestamp()
-	if *in == s.old {
+	if bytes.Equal(format.Bytes(in), format.Bytes(&s.old)) { // faster than field by field
 		o.tx.RecordsOverwrite()
 	}
 	in.Mtime, in.Ctime = now, now
