@@ -83,8 +83,9 @@ func TestIoctlErrors(t *testing.T) {
 	nodes := formatCluster(t, 1, "127.0.0")
 	v := nodes[0].mount()
 	ro := &volume{t: t, meta: v.meta, data: v.data, mnt: v.mnt + "-ro", slot: -1, run: v.run, options: "ro"}
-	v.sh("mkdir " + ro.mnt + " dir; head -c 16K /dev/urandom > f; cp f off; cp f kept; cp f from; chmod 644 *; " +
-		"touch new; mkfifo fifo")
+	// One write for each file gives them the same data version.
+	v.sh("mkdir " + ro.mnt + " dir; dd if=/dev/urandom of=f bs=16K count=1 iflag=fullblock; " +
+		"for f in off kept from; do dd if=f of=$f bs=16K; done; chmod 644 *; touch new; mkfifo fifo")
 	v.peers = append(v.peers, ro)
 	ro.mount()
 	version := dataVersion(t, v, "off")
