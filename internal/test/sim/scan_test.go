@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
 	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
@@ -39,9 +38,6 @@ var coldCosts = []struct {
 }
 
 func TestColdCounts(t *testing.T) {
-	if invariants.Enabled {
-		t.Skip("the counts are the same without the slow checks")
-	}
 	const files = 5000
 	for i, dirFiles := range []int{files, 16} {
 		synctest.Test(t, func(t *testing.T) {
