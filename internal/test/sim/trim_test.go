@@ -494,6 +494,7 @@ func TestTrimAcrossLeaders(t *testing.T) {
 				defer close(done)
 				go c.fenceLoop(rand.New(rand.NewPCG(1, 12)), done)
 				if how == "killed" {
+					leader.net.Kill() // first, or the dead host could still report its discard
 					leader.kill()
 				} else {
 					ended.Go(func() { _ = c.all[0].Close(leader.ctx) }) // it fails when the host is fenced
