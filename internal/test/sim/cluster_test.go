@@ -155,6 +155,14 @@ func (c *cluster) superWritten(o *opener, term format.Term) {
 	c.term, c.writer, c.supers = term, o, c.supers+1
 }
 
+// lastSuper returns the term of the server that has written the super block last, and the number of
+// such writes.
+func (c *cluster) lastSuper() (term format.Term, writes int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.term, c.supers
+}
+
 func (c *cluster) log(h *host) *slog.Logger {
 	if os.Getenv("DEBUG") == "" {
 		return slog.New(slog.DiscardHandler)
@@ -272,8 +280,7 @@ func (h *host) use(p *process, m *mount.Mount, rng *rand.Rand) {
 
 // kill ends a process: nothing of it reaches a disk or a peer any more.
 func (p *process) kill() {
-	p.cancel()
-	p.net.Kill()
+	p.net.KillWith(p.cancel)
 	for _, d := range p.devs {
 		d.kill()
 	}

@@ -231,7 +231,8 @@ func TestKeyChangesUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := keyCluster(t, 1, 2, 1, false)
 		all := c.mountAll()
-		stop, term := c.keyLoad(all), c.term
+		term, _ := c.lastSuper()
+		stop := c.keyLoad(all)
 		if _, err := changeKey(t.Context(), all[0], clusterkey.OpRotate); !errors.Is(err, syscall.ENOKEY) {
 			t.Errorf("rotation without a key: %v", err)
 		}
@@ -249,8 +250,8 @@ func TestKeyChangesUnderLoad(t *testing.T) {
 			t.Errorf("key numbers %s", got)
 		}
 		names := stop()
-		if c.term != term {
-			t.Errorf("the term went from %d to %d", term, c.term)
+		if now, _ := c.lastSuper(); now != term {
+			t.Errorf("the term went from %d to %d", term, now)
 		}
 		c.finishKeyTest(clusterkey.On, names)
 	})

@@ -193,9 +193,8 @@ func (c *thin) expectTrim(v *volume.Volume, r trim.Range, want uint64) {
 }
 
 func (c *thin) superWrites() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.supers
+	_, writes := c.lastSuper()
+	return writes
 }
 
 // TestTrimCoversAll: each free block is discarded once, also those that other mounts have freed or
@@ -494,7 +493,6 @@ func TestTrimAcrossLeaders(t *testing.T) {
 				defer close(done)
 				go c.fenceLoop(rand.New(rand.NewPCG(1, 12)), done)
 				if how == "killed" {
-					leader.net.Kill() // first, or the dead host could still report its discard
 					leader.kill()
 				} else {
 					ended.Go(func() { _ = c.all[0].Close(leader.ctx) }) // it fails when the host is fenced

@@ -135,9 +135,14 @@ func (n *Net) Host(addr netip.Addr) *Host {
 
 // Kill ends all sockets of the host as the end of its process does. Peers see it unless
 // a cut is between.
-func (h *Host) Kill() {
+func (h *Host) Kill() { h.KillWith(func() {}) }
+
+// KillWith is [Host.Kill], and calls end in the same instant: a goroutine that end wakes can send
+// nothing, and one that sees the host fail knows that end has run. end must not use the network.
+func (h *Host) KillWith(end func()) {
 	h.n.mu.Lock()
 	defer h.n.mu.Unlock()
+	end()
 	h.dead = true
 	for _, s := range h.sockets {
 		s.in.end(net.ErrClosed, true)
