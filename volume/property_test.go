@@ -84,7 +84,7 @@ func TestProperty43_TimestampsKeepNanoseconds(t *testing.T) {
 // was opened before that of the other mount, which made it.
 func TestProperty65_IndexDeletionsBeatOlderCreations(t *testing.T) {
 	w := newWorld(t, 2)
-	early, late := w.mount(mountOptions{}), w.mount(mountOptions{})
+	early, late := w.quietMount(), w.quietMount()
 	f := must[volume.Attr](t)(late.v().Create(root, rootIno, "f", 0o600)).Ino
 	ok(t, late.v().Fsync(root, f)) // now its transaction is the newer one
 	if early.eng.Seq() >= late.eng.Seq() {
