@@ -83,7 +83,7 @@ func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 // runPart measures a part, and adds it to the sheet if it runs to its end.
 func (f *figures) runPart(ctx context.Context, name string, run func(*figures, context.Context) error) error {
 	first := len(f.rows)
-	f.part = results.Part{Name: name, Rounds: f.Rounds}
+	f.part = newPart(name, f.Rounds)
 	if err := run(f, ctx); err != nil {
 		return err
 	}
@@ -92,6 +92,12 @@ func (f *figures) runPart(ctx context.Context, name string, run func(*figures, c
 	}
 	f.sheet.Parts = append(f.sheet.Parts, f.part)
 	return nil
+}
+
+// newPart returns the empty results of a part. Two parts get no table in doc/performance.md,
+// because posix has the same calls, and each figure stands there once.
+func newPart(name string, rounds int) results.Part {
+	return results.Part{Name: name, Rounds: rounds, Partial: name == "fuse" || name == "data"}
 }
 
 var figureParts = []struct {
@@ -230,6 +236,25 @@ func (f *figures) most(what, ours, theirs string, value, limit float64, unit str
 	r := &figureRow{what, ours, theirs, unit, results.Row{Value: value, Goal: limit}}
 	f.rows = append(f.rows, r)
 	return r
+}
+
+// rates adds a row for the ratio of two rates, which must not be less than goal.
+func (f *figures) rates(what, against, unit string, goal float64, ours, theirs []sample) {
+	a, b := median(ours, rateOf), median(theirs, rateOf)
+	f.least(f.part.Name+", "+what+", against "+against, number(a)+unit, number(b)+unit, a/b, goal, "").
+		ratio(what, "the rate of "+against, unit, each(ours, rateOf), each(theirs, rateOf))
+}
+
+// release returns a copy of f that runs the program of the last release. If there is no such
+// program, it marks the current part as skipped and returns nil.
+func (f *figures) release() *figures {
+	old := *f
+	if old.Scoutfs = os.Getenv("SCOUTFS_RELEASE"); old.Scoutfs == "" {
+		f.Progress("  skipped: SCOUTFS_RELEASE does not name the program of the last release")
+		f.part.Partial = true
+		return nil
+	}
+	return &old
 }
 
 // sample is one measurement of one side.

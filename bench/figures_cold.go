@@ -19,21 +19,19 @@ const coldCacheMiB = 8
 
 // cold compares reads of metadata that is not cached with those of the last release.
 func (f *figures) cold(ctx context.Context) error {
-	release := *f
-	if release.Scoutfs = os.Getenv("SCOUTFS_RELEASE"); release.Scoutfs == "" {
-		f.Progress("  skipped: SCOUTFS_RELEASE does not name the program of the last release")
-		f.part.Partial = true
+	release := f.release()
+	if release == nil {
 		return nil
 	}
 	scanned, many := f.size(20_000, 4000), f.size(200_000, 20_000)
 	f.sizes("scans of %s files; lookups among %s files with `--cache-size=%s`", scanned, many, coldCacheMiB)
-	if err := f.coldScans(ctx, &release, "one directory", scanned, scanned); err != nil {
+	if err := f.coldScans(ctx, release, "one directory", scanned, scanned); err != nil {
 		return err
 	}
-	if err := f.coldScans(ctx, &release, "directories of 16 files", scanned, 16); err != nil {
+	if err := f.coldScans(ctx, release, "directories of 16 files", scanned, 16); err != nil {
 		return err
 	}
-	return f.coldLookups(ctx, &release, many)
+	return f.coldLookups(ctx, release, many)
 }
 
 // mergedVolume makes a volume that has all its files in the main tree. Otherwise each new mount
@@ -112,14 +110,8 @@ func (f *figures) scanCopy(ctx context.Context, original daemon, waits *scanWait
 	if err := runCommand(ctx, "cp", "--sparse=always", original.meta, original.data, home); err != nil {
 		return err
 	}
-	disks, err := f.serve(filepath.Join(home, "slow"), "slowdisk", "--delay=1ms",
-		filepath.Join(home, "meta"), filepath.Join(home, "data"))
-	if err != nil {
-		return err
-	}
-	undo.add(disks.close)
-	original.meta, original.data = filepath.Join(disks.dir, "meta"), filepath.Join(disks.dir, "data")
-	d, err := original.f.onLoops(ctx, &undo, original)
+	original.meta, original.data = filepath.Join(home, "meta"), filepath.Join(home, "data")
+	d, disks, err := original.f.onSlowDisks(ctx, &undo, original, "--delay=1ms")
 	if err != nil {
 		return err
 	}
@@ -127,10 +119,10 @@ func (f *figures) scanCopy(ctx context.Context, original daemon, waits *scanWait
 	for i, c := range coldCommands {
 		if err := d.whileMounted(ctx, 0, func() error {
 			quietErr := d.waitQuiet(ctx)
-			before, beforeErr := slowdisk.ReadWaits(disks.dir)
+			before, beforeErr := slowdisk.ReadWaits(disks)
 			runErr := errors.Join(runCommand(ctx, "sh", "-c", c.script+" >/dev/null", f.Scoutfs, d.dir),
 				d.waitQuiet(ctx))
-			after, afterErr := slowdisk.ReadWaits(disks.dir)
+			after, afterErr := slowdisk.ReadWaits(disks)
 			waits[i] = append(waits[i], float64(after-before))
 			return errors.Join(quietErr, beforeErr, runErr, afterErr)
 		}); err != nil {

@@ -18,10 +18,8 @@ import (
 
 // requests compares programs that make many small calls with the last release.
 func (f *figures) requests(ctx context.Context) (err error) {
-	old := *f
-	if old.Scoutfs = os.Getenv("SCOUTFS_RELEASE"); old.Scoutfs == "" {
-		f.Progress("  skipped: SCOUTFS_RELEASE does not name the program of the last release")
-		f.part.Partial = true
+	old := f.release()
+	if old == nil {
 		return nil
 	}
 	var undo cleanups
@@ -30,7 +28,7 @@ func (f *figures) requests(ctx context.Context) (err error) {
 	for _, m := range []struct {
 		by      *figures
 		options string
-	}{{f, ""}, {f, ",locks=local"}, {&old, ""}} {
+	}{{f, ""}, {f, ",locks=local"}, {old, ""}} {
 		d, err := m.by.loopVolume(ctx, &undo, sparseData, 0, 0)
 		if err != nil {
 			return err
@@ -42,11 +40,6 @@ func (f *figures) requests(ctx context.Context) (err error) {
 		undo.add(d.umount)
 		mounts = append(mounts, d)
 	}
-	null, err := f.mountNull()
-	if err != nil {
-		return err
-	}
-	undo.add(null.close)
 	l, ours, local, release := f.newLoads(mounts...), mounts[0].dir, mounts[1].dir, mounts[2].dir
 	f.sizes("%s files for calls on names, and a tree of %s files for the counts", l.files, countedFiles)
 	if err := f.requestCounts(ctx, ours, release); err != nil {
@@ -57,20 +50,10 @@ func (f *figures) requests(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		f.callRate(posixTitles[r.name], "the release", s[0], s[2], 1.2)
-		f.callRate(posixTitles[r.name]+", with `locks=local`", "the release", s[1], s[2], 1.2)
+		f.rates(posixTitles[r.name], "the release", "/s", 1.2, s[0], s[2])
+		f.rates(posixTitles[r.name]+", with `locks=local`", "the release", "/s", 1.2, s[1], s[2])
 	}
-	s, err := f.interleave(ctx, "unlink", 1, l.on(ours, l.unlink), l.on(null.dir, l.unlink))
-	if err == nil {
-		f.callRate("unlink", "the null server", s[0], s[1], 0.8)
-	}
-	return err
-}
-
-func (f *figures) callRate(what, against string, ours, theirs []sample, goal float64) {
-	a, b := median(ours, rateOf), median(theirs, rateOf)
-	f.least(what+", against "+against, number(a)+"/s", number(b)+"/s", a/b, goal, "").
-		ratio(what, "the rate of "+against, "/s", each(ours, rateOf), each(theirs, rateOf))
+	return nil
 }
 
 // The size of the tree whose requests are counted. See [sourceTar].

@@ -34,9 +34,7 @@ func (f *figures) syncs(ctx context.Context) (err error) {
 			return err
 		}
 		for i, where := range []string{", on the leader", ", on another mount"} {
-			ours, theirs := median(s[i], rateOf), median(s[2], rateOf)
-			f.least("syncs: "+r.what+where, number(ours)+"/s", number(theirs)+"/s", ours/theirs, r.goals[0].ratio, "").
-				ratio(posixTitles[r.name]+where, "the rate of ext4", "/s", each(s[i], rateOf), each(s[2], rateOf))
+			f.rates(posixTitles[r.name]+where, "ext4", "/s", r.goals[0].ratio, s[i], s[2])
 		}
 	}
 	return nil

@@ -21,7 +21,7 @@ func TestPageHasAllParts(t *testing.T) {
 	}
 	var s results.Sheet
 	for _, p := range figureParts {
-		s.Parts = append(s.Parts, results.Part{Name: p.name})
+		s.Parts = append(s.Parts, newPart(p.name, 1))
 	}
 	if _, _, err := results.WriteFigures(string(page), &s, "abc1234"); err != nil {
 		t.Error(err)

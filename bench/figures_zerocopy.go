@@ -16,9 +16,9 @@ import (
 // zeroCopy compares a mount that has the option zerocopy with the last release and with ext4, on a
 // device in memory and on the disk.
 func (f *figures) zeroCopy(ctx context.Context) (err error) {
-	release := os.Getenv("SCOUTFS_RELEASE")
-	if release == "" {
-		return errors.New("set SCOUTFS_RELEASE to the program that scripts/release-program builds")
+	release := f.release()
+	if release == nil {
+		return nil
 	}
 	memory := filepath.Join(f.dir, "memory")
 	if err := errors.Join(os.Mkdir(memory, 0o755), unix.Mount("none", memory, "tmpfs", 0, "")); err != nil {
@@ -30,7 +30,7 @@ func (f *figures) zeroCopy(ctx context.Context) (err error) {
 	for _, place := range [][2]string{{"in memory", memory}, {"on the disk", f.dir}} {
 		var undo cleanups
 		c := copyComparison{f: f, where: place[0]}
-		err := c.mount(ctx, &undo, place[1], release, mib)
+		err := c.mount(ctx, &undo, place[1], release.Scoutfs, mib)
 		if err == nil {
 			err = c.measure(ctx)
 		}
@@ -92,7 +92,7 @@ func (c *copyComparison) measure(ctx context.Context) error {
 		ours, theirs := median(s[0], cpuOf), median(s[1], cpuOf)
 		c.f.most("zerocopy, "+what+": CPU of the daemon", number(ours)+" us", number(theirs)+" us", ours/theirs,
 			0.5, "").ratio(what, "the CPU time of the release's daemon", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
-		c.addRate(what, "the release", " MiB/s", 1, s[0], s[1])
+		c.f.rates(what, "the release", " MiB/s", 1, s[0], s[1])
 	}
 	l, what := c.l, "buffered reads of an uncached file "+c.where
 	s, err := c.f.interleave(ctx, what, 2,
@@ -100,19 +100,13 @@ func (c *copyComparison) measure(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.addRate(what, "ext4", " MiB/s", 0.6, s[0], s[1])
-	c.addRate(what, "the release", " MiB/s", 1, s[0], s[2])
+	c.f.rates(what, "ext4", " MiB/s", 0.6, s[0], s[1])
+	c.f.rates(what, "the release", " MiB/s", 1, s[0], s[2])
 	small, what := l.direct("randread", "4k", 16), "direct reads of 4 KiB by 16 threads "+c.where
 	if s, err = c.f.interleave(ctx, what, 1, l.on(c.ours.dir, small), l.on(c.release.dir, small)); err == nil {
-		c.addRate(what, "the release", "/s", 1, s[0], s[1])
+		c.f.rates(what, "the release", "/s", 1, s[0], s[1])
 	}
 	return err
-}
-
-func (c *copyComparison) addRate(what, of, unit string, goal float64, ours, theirs []sample) {
-	a, b := median(ours, rateOf), median(theirs, rateOf)
-	c.f.least("zerocopy, "+what+", against "+of, number(a)+unit, number(b)+unit, a/b, goal, "").
-		ratio(what, "the rate of "+of, unit, each(ours, rateOf), each(theirs, rateOf))
 }
 
 // direct is a side that reads or writes the data file once. Its buffer has small pages, as that of

@@ -21,14 +21,7 @@ func (f *figures) slowCluster(ctx context.Context, undo *cleanups, mounts int, f
 	}
 	home := filepath.Dir(leader.meta)
 	undo.add(func() error { return os.RemoveAll(home) })
-	disks, err := f.serve(filepath.Join(home, "slow"), "slowdisk", append(flags, leader.meta, leader.data)...)
-	if err != nil {
-		return nil, err
-	}
-	undo.add(disks.close)
-	leader.meta = filepath.Join(disks.dir, filepath.Base(leader.meta))
-	leader.data = filepath.Join(disks.dir, filepath.Base(leader.data))
-	if leader, err = f.onLoops(ctx, undo, *leader); err != nil {
+	if leader, _, err = f.onSlowDisks(ctx, undo, *leader, flags...); err != nil {
 		return nil, err
 	}
 	var all []*daemon
@@ -47,6 +40,19 @@ func (f *figures) slowCluster(ctx context.Context, undo *cleanups, mounts int, f
 		all = append(all, &d)
 	}
 	return all, nil
+}
+
+// onSlowDisks is onLoops with the command slowdisk, which gets the flags, between the loop devices
+// and the files. It also returns the directory that slowdisk serves.
+func (f *figures) onSlowDisks(ctx context.Context, undo *cleanups, d daemon, flags ...string) (*daemon, string, error) {
+	disks, err := f.serve(filepath.Join(filepath.Dir(d.meta), "slow"), "slowdisk", append(flags, d.meta, d.data)...)
+	if err != nil {
+		return nil, "", err
+	}
+	undo.add(disks.close)
+	d.meta, d.data = filepath.Join(disks.dir, filepath.Base(d.meta)), filepath.Join(disks.dir, filepath.Base(d.data))
+	slow, err := f.onLoops(ctx, undo, d)
+	return slow, disks.dir, err
 }
 
 // statusFile is the path of a status file of a daemon that has a run directory of its own.

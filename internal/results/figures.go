@@ -25,7 +25,7 @@ type Part struct {
 	Name    string `json:"name"`
 	Rounds  int    `json:"rounds"`
 	Sizes   string `json:"sizes"`   // a phrase, such as "10,000 files"
-	Partial bool   `json:"partial"` // only some of its rows were selected
+	Partial bool   `json:"partial"` // it gets no table, as when only some rows were selected
 	Rows    []Row  `json:"rows"`
 }
 
