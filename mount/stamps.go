@@ -16,10 +16,7 @@ import (
 
 // stampPair returns the devices for stamps and pulses.
 func (m *Mount) stampPair() *stamp.Pair {
-	return &stamp.Pair{
-		Meta: m.dev.meta, Data: asideDevice{m.dev.data}, Fsid: m.super.Hdr.Fsid,
-		Paths: [2]uint64{stamp.PathID(m.dev.meta.Name()), stamp.PathID(m.dev.data.Name())},
-	}
+	return stamp.NewPair(m.dev.meta, asideDevice{m.dev.data}, m.super.Hdr.Fsid)
 }
 
 // checkPair fails if one device is a stale copy, before the mount has written anything.

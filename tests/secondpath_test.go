@@ -45,4 +45,9 @@ func TestCheckOfStaleCopy(t *testing.T) {
 	if err == nil || !strings.Contains(out, "warning: rule 1: devices: data device "+v.data+".old is a stale copy") {
 		t.Errorf("check: %v\n%s", err, out)
 	}
+	for _, flag := range []string{"--repair", "--salvage"} {
+		if out, _ := v.scoutfs("check", flag, v.meta, v.data+".old"); strings.Count(out, "is a stale copy") != 1 {
+			t.Errorf("check %s:\n%s", flag, out)
+		}
+	}
 }

@@ -3,12 +3,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -229,12 +231,17 @@ func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, e
 	if err != nil {
 		return nil, err
 	}
+	stale := v.staleCopy()
+	if stale != nil && (a.repair || a.salvage) { // no repair helps, and the others must not depend on it
+		fmt.Fprintln(a.log, printable.Line(fmt.Sprint(*stale)))
+		stale = nil
+	}
 	if a.salvage && !pending {
 		return v.salvage(ctx, a)
 	}
 	r, err := v.check(ctx)
-	if err == nil && !a.repair { // no repair helps, and the others must not depend on it
-		v.addStaleCopy(r)
+	if err == nil && stale != nil {
+		addWarning(r, *stale)
 	}
 	if err == nil {
 		err = a.findings(r)
@@ -248,22 +255,26 @@ func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, e
 	return r, err
 }
 
-// addStaleCopy adds a warning if a mount would refuse the two devices as a pair.
-func (v *checkedVolume) addStaleCopy(r *check.Report) {
+// staleCopy returns a warning if a mount would refuse the two devices as a pair, or nil.
+func (v *checkedVolume) staleCopy() *check.Finding {
 	super, _, err := block.ReadSupers(v.meta, v.data)
 	if err != nil {
-		return // the report says why
+		return nil // the report says why
 	}
-	pair := stamp.Pair{
-		Meta: v.meta, Data: v.data, Fsid: super.Hdr.Fsid,
-		Paths: [2]uint64{stamp.PathID(v.meta.Name()), stamp.PathID(v.data.Name())},
+	if err := stamp.NewPair(v.meta, v.data, super.Hdr.Fsid).Read().Stale(super); err != nil {
+		return &check.Finding{Rule: 1, Severity: check.Warning, Structure: "devices", Message: err.Error()}
 	}
-	if err := pair.Read().Stale(super); err != nil {
-		f := check.Finding{Rule: 1, Severity: check.Warning, Structure: "devices", Message: err.Error()}
-		r.Findings = append(r.Findings, f)
-		r.Counts.Warnings++
-		r.ByRule[f.Rule]++
-	}
+	return nil
+}
+
+// addWarning makes f the first warning of a report.
+func addWarning(r *check.Report, f check.Finding) {
+	at, _ := slices.BinarySearchFunc(r.Findings, f, func(a, b check.Finding) int {
+		return cmp.Compare(a.Severity, b.Severity)
+	})
+	r.Findings = slices.Insert(r.Findings, at, f)
+	r.Counts.Warnings++
+	r.ByRule[f.Rule]++
 }
 
 // printUsers prints whether findings may come from mounts of other hosts.

@@ -103,6 +103,11 @@ type Pair struct {
 	Paths      [2]uint64 // see PathID; of Meta and Data
 }
 
+// NewPair returns the pair of two devices whose names are their paths.
+func NewPair(meta, data block.Device, fsid uint64) *Pair {
+	return &Pair{Meta: meta, Data: data, Fsid: fsid, Paths: [2]uint64{PathID(meta.Name()), PathID(data.Name())}}
+}
+
 func (p *Pair) readMeta() (s Stamp, err error) {
 	buf := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
