@@ -108,7 +108,7 @@ func (m *mount) serve(q *request) {
 		m.serveGetattr(q)
 	case opRead:
 		m.serveRead(q)
-	case opWrite, opAppend:
+	case opWrite, opAppend, opWriteNew:
 		m.serveWrite(q)
 	case opWriteback:
 		m.serveWriteback(q)
@@ -234,17 +234,17 @@ func (m *mount) fileSize() (uint64, error) {
 
 func (m *mount) serveWrite(q *request) {
 	var t Transfer
-	appends := q.op == opAppend
-	w := Write{Ino: theFile, Off: int64(q.off) * cellSize, N: int64(q.n) * cellSize, Bypass: appends, Append: appends}
+	appends, bypass := q.op == opAppend, q.op != opWrite
+	w := Write{Ino: theFile, Off: int64(q.off) * cellSize, N: int64(q.n) * cellSize, Bypass: bypass, Append: appends}
 	m.cache.BeginWrite(&t, w)
 	m.cache.AwaitTurn(&t, m.fileSize)
-	c := m.call(Request{Thread: q.thread, Buffered: !appends})
+	c := m.call(Request{Thread: q.thread, Buffered: !bypass})
 	_, _ = c.AcquireToWrite(theFile)
 	m.w.note(flags(c.shut != nil))
 	m.w.step("writes")
 	off, value := q.off, q.cells[q.off%maxCells]
 	if appends {
-		off, value = m.w.file.size, q.cells[0]
+		off = m.w.file.size
 	}
 	m.change(c, func(f *file) { f.write(off, q.n, value) })
 	m.w.logf("writes %d cells at %d", q.n, off)
@@ -255,6 +255,9 @@ func (m *mount) serveWrite(q *request) {
 	c.Unlocking()
 	m.rules.Release(theLock, theFile, format.LockWrite, 0)
 	m.w.step("has written")
+	if m.w.plant.neverRead {
+		m.cache.OpenNew(theFile, 1)
+	}
 	m.cache.Written(&t, int(w.N), uint64(q.size)*cellSize)
 	t.End()
 	m.cache.CorrectEnd(w, int(w.N), uint64(q.size)*cellSize)
@@ -460,7 +463,7 @@ func (m *mount) hashCache() uint64 {
 		t := &s.recentReads[i]
 		recent |= 1 << (mix(0, t.from, t.to, m.w.since(t.ended)) % 64)
 	}
-	h = mix(h, recent)
+	h = mix(h, recent, uint64(flags(s.newFiles[theFile].wasRead)))
 	for _, t := range s.list {
 		h += mix(0, int64(t.tid), t.off, t.n, int64(flags(t.write, t.bypass, t.waiting, t.waited)),
 			t.readDuring.from, t.readDuring.to, t.readBefore.from, t.readBefore.to)

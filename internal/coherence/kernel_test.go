@@ -53,6 +53,7 @@ const (
 	opRead
 	opWrite
 	opAppend
+	opWriteNew
 	opWriteback
 	opSetattr
 	opLookup
@@ -61,7 +62,7 @@ const (
 )
 
 var opNames = [...]string{
-	"GETATTR", "GETATTR(fh)", "READ", "WRITE", "WRITE(end)", "WRITE(page)",
+	"GETATTR", "GETATTR(fh)", "READ", "WRITE", "WRITE(end)", "WRITE(new)", "WRITE(page)",
 	"SETATTR", "LOOKUP", "READDIRPLUS", "UNLINK",
 }
 
@@ -340,15 +341,17 @@ func (m *mount) write(thread int32, off, n int, value uint8) {
 	m.written(off + n)
 }
 
-// append is fuse_direct_write_iter, which handles with O_APPEND use.
-func (m *mount) append(thread int32, n int, value uint8) {
+// writePast is fuse_direct_write_iter, which handles with O_APPEND and those of new files use.
+func (m *mount) writePast(q *request, value uint8) {
 	defer m.lockInode()()
-	q := &request{op: opAppend, thread: thread, off: m.size, n: n}
+	if q.op == opAppend {
+		q.off = m.size
+	}
 	m.w.note(q.off)
-	q.cells[0] = value
-	m.invalidate(q.off/pageCells, pagesFor(q.off+n))
+	q.cells[q.off%maxCells] = value
+	m.invalidate(q.off/pageCells, pagesFor(q.off+q.n))
 	m.ask(q)
-	m.written(q.off + n)
+	m.written(q.off + q.n)
 }
 
 // truncate is fuse_do_setattr.

@@ -23,6 +23,26 @@ var scenarios = []scenario{
 		threads: []program{onA(appendCells(1, 2)), onA(stat, read(1)), onA(read(0))},
 	},
 	{
+		name: "read while a new file is overwritten", size: 2,
+		before:  []program{onA(openNew)},
+		threads: []program{onA(writeNew(0, 1, 2), read(0)), onA(read(0))},
+	},
+	{
+		name: "tail follows a new file", size: 1, long: true,
+		before:  []program{onA(openNew)},
+		threads: []program{onA(writeNew(1, 1, 2)), onA(stat, read(1)), onA(read(0))},
+	},
+	{
+		name: "new file gets back the size that another mount has cut", size: 2,
+		before:  []program{onA(openNew), onB(openToWrite, truncate(1))},
+		threads: []program{onA(writeNew(1, 1, 2), read(0)), onA(read(0))},
+	},
+	{
+		name: "write brings back the size that another mount has cut", size: 2,
+		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
+		threads: []program{onA(write(1, 1, 2), read(0)), onA(read(0))},
+	},
+	{
 		name: "read during truncate and write", size: 4,
 		before:  []program{onA(openToWrite)},
 		threads: []program{onA(truncate(1), write(1, 1, 2)), onA(read(1))},
@@ -251,6 +271,7 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		want            string
 	}{
 		{"stat gives the size of an append", "tail follows appends", plant{unguardedStat: true}, "zeros"},
+		{"a new file keeps its pages", "read while a new file is overwritten", plant{neverRead: true}, "stale"},
 		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverShrinks](), "zeros"},
 		{"nor after a revocation", "read while another mount truncates and writes", wrapped[neverShrinks](), "zeros"},
 		{"nor beside an append", "append after another mount has truncated", plant{readsOnce: true}, "zeros"},
@@ -299,6 +320,13 @@ func TestLimitsOfThePageCache(t *testing.T) {
 		sc.size, sc.threads = 2, []program{onA(truncate(1), appendCells(1, 2)), onA(read(1))}
 		sc.preemptedReads = true
 		wantViolation(t, sc, "zeros")
+	})
+	t.Run("a write loses its CPU", func(t *testing.T) {
+		wantViolation(t, scenario{
+			size:    2,
+			before:  []program{onA(openNew), onB(openToWrite)},
+			threads: []program{onA(writeNew(1, 1, 2)), onB(truncate(1)), onA(read(0))},
+		}, "zeros")
 	})
 	t.Run("a stat loses its CPU", func(t *testing.T) {
 		wantViolation(t, scenario{

@@ -104,6 +104,8 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 		return false
 	}
 	defer file.Close()
+	left := make(chan struct{})
+	defer close(left)
 	var asked chan struct{} // closed when the last stat has returned
 	for began := time.Now(); time.Since(began) < maxShrinkWait; k.tasks.Wait(resizePoll, nil, nil) {
 		known, err := file.CachedSize()
@@ -131,20 +133,21 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 		tooLong()
 		done := make(chan struct{})
 		asked = done
-		k.tasks.Go(func() { k.stat(ino, own, want, done) })
+		k.tasks.Go(func() { k.stat(ino, own, want, left, done) })
 	}
 	return false
 }
 
 // stat makes the kernel ask for the size of a file, and closes file and done. If the size changes,
 // the call returns only after the reply to the READ: it waits for that page, to clear what lies
-// behind the end. The file may have grown again by then, so these pages are dropped.
-func (k *Cache) stat(ino format.Ino, file File, size uint64, done chan<- struct{}) {
+// behind the end. The file may have grown again by then, so these pages are dropped. It may
+// even have its old size again, so they are always dropped if [Cache.Shrink] has left meanwhile.
+func (k *Cache) stat(ino format.Ino, file File, size uint64, left <-chan struct{}, done chan<- struct{}) {
 	defer close(done)
 	defer file.Close()
 	before, _ := file.CachedSize()
 	file.Refresh()
-	if after, _ := file.CachedSize(); after != before {
+	if after, _ := file.CachedSize(); after != before || isClosed(left) {
 		k.invalidatePages(ino, byteRange{int64(size), maxOffset})
 	}
 }

@@ -78,6 +78,7 @@ type plant struct {
 	unguardedStat bool // stat gets its reply without GuardAttributes
 	forgetsReads  bool // a READ counts as replied when it ends
 	readsOnce     bool // a READ does not wait for the size of an overlong file
+	neverRead     bool // a write to a new file ignores the READs before it
 	earlyUnlock   bool // a truncation releases its lock before its reply
 	keepsNames    bool // a reply lets the kernel keep names although MayKeep does not
 	forgetsLists  bool // a revocation does not wait until the kernel has read a list
@@ -334,7 +335,21 @@ func appendCells(n int, value uint8) call {
 	return func(th *thread) {
 		defer th.changes()()
 		th.w.logf("appends %d cells", n)
-		th.append(th.id, n, value)
+		th.writePast(&request{op: opAppend, thread: th.id, n: n}, value)
+	}
+}
+
+// openNew gives the file the handle that has created it, which writeNew uses.
+func openNew(th *thread) {
+	openToWrite(th)
+	th.cache.OpenNew(theFile, 1)
+}
+
+func writeNew(off, n int, value uint8) call {
+	return func(th *thread) {
+		defer th.changes()()
+		th.w.logf("writes %d cells at %d, past the pages", n, off)
+		th.writePast(&request{op: opWriteNew, thread: th.id, off: off, n: n}, value)
 	}
 }
 
