@@ -43,6 +43,16 @@ var scenarios = []scenario{
 		threads: []program{onA(write(1, 1, 2), read(0)), onA(read(0))},
 	},
 	{
+		name: "write to a new file returns after another mount's truncation", size: 2, long: true,
+		before:  []program{onA(openNew), onB(openToWrite)},
+		threads: []program{onA(writeNew(1, 1, 2)), onB(truncate(1)), onA(read(0))},
+	},
+	{
+		name: "write returns after another mount's truncation", size: 2, long: true,
+		before:  []program{onA(openToWrite), onB(openToWrite)},
+		threads: []program{onA(write(1, 1, 2)), onB(truncate(1)), onA(read(0))},
+	},
+	{
 		name: "read during truncate and write", size: 4,
 		before:  []program{onA(openToWrite)},
 		threads: []program{onA(truncate(1), write(1, 1, 2)), onA(read(1))},
@@ -320,13 +330,6 @@ func TestLimitsOfThePageCache(t *testing.T) {
 		sc.size, sc.threads = 2, []program{onA(truncate(1), appendCells(1, 2)), onA(read(1))}
 		sc.preemptedReads = true
 		wantViolation(t, sc, "zeros")
-	})
-	t.Run("a write loses its CPU", func(t *testing.T) {
-		wantViolation(t, scenario{
-			size:    2,
-			before:  []program{onA(openNew), onB(openToWrite)},
-			threads: []program{onA(writeNew(1, 1, 2)), onB(truncate(1)), onA(read(0))},
-		}, "zeros")
 	})
 	t.Run("a stat loses its CPU", func(t *testing.T) {
 		wantViolation(t, scenario{

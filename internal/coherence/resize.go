@@ -52,6 +52,7 @@ func (k *Cache) growOrBlock(ino format.Ino, size uint64) {
 // behind the new end, while a thread that has seen the old size may still copy from it. So that
 // page is dropped first if the file is being read.
 func (k *Cache) Truncated(ino format.Ino, size uint64) {
+	k.transfers.noteReturn(ino)
 	if end := int64(size); end%pageSize != 0 && k.transfers.readRecently(ino) {
 		k.tryInvalidate(ino, byteRange{end - 1, end}) // a dirty page is not written before the reply
 	}
@@ -108,13 +109,15 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 	defer close(left)
 	var asked chan struct{} // closed when the last stat has returned
 	for began := time.Now(); time.Since(began) < maxShrinkWait; k.tasks.Wait(resizePoll, nil, nil) {
+		unsettled := k.transfers.mayRaise(ino, size())
+		late := unsettled && time.Since(began) < returnTime // the write may wait for the READ's page
 		known, err := file.CachedSize()
 		if err != nil {
 			return false
 		}
 		want := size()
-		if known <= want {
-			return !k.isOverlong(ino)
+		if known <= want && !late {
+			return !unsettled && !k.isOverlong(ino)
 		}
 		if _, writing := k.transfers.bypassingWrite(ino); writing && time.Since(began) > maxWriteWait {
 			k.markOverlong(ino) // the kernel takes no size during this write, which may wait for the READ's page
@@ -123,7 +126,7 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 			tooLong()
 			return false // AwaitTrueSize follows
 		}
-		if asked != nil && !isClosed(asked) {
+		if late || asked != nil && !isClosed(asked) {
 			continue
 		}
 		own, err := file.Dup()
