@@ -12,7 +12,6 @@ import (
 	"os"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -38,7 +37,7 @@ var workloads = []struct {
 	{"map-the-end", busError, (*checker).mappedEnds},
 	{"rename", oldData, (*checker).renames},
 	{"list", oldListing, (*checker).listings},
-	{"list-same-times", oldListing, (*checker).listingsWithSameTimes},
+	{"list-on", oldListing, (*checker).continuedListings},
 }
 
 // appends has writers on the first n mounts, and on each mount two programs that follow the file.
@@ -325,40 +324,43 @@ func (c *checker) listings() {
 	}
 }
 
-// listingsWithSameTimes renames the only entry of a directory and puts the times back, as rsync
-// does. So the kernel cannot tell by itself that its listing is old. A reader that ran meanwhile
-// would see other times, so the writer lists, before and after the change, with one handle or two.
-func (c *checker) listingsWithSameTimes() {
+// continuedListings renames the only entry of a directory, and then lists from the offset behind
+// "..", as a server for NFS does. The kernel checks its cached listing only at offset 0, so no
+// other reader may run. The writer lists before and after the change, with one handle or with two.
+func (c *checker) continuedListings() {
 	name := func(m, n int) string { return fmt.Sprint(c.path(m), "/", n) }
-	setTimes := func(m int) { c.ok("set times", os.Chtimes(c.path(m), time.Now().Add(time.Hour), time.Unix(1, 0))) }
 	n := 0
-	list := func(fd int) error {
-		names, err := namesFrom(fd, 0)
-		if c.reads.Add(1); !slices.Equal(names, []string{fmt.Sprint(n)}) {
-			c.violation(oldListing, "%v after step %d", names, n)
+	from := func(offset int64) func(fd int) error {
+		return func(fd int) error {
+			names, err := namesFrom(fd, offset)
+			if c.reads.Add(1); !slices.Equal(names, []string{fmt.Sprint(n)}) {
+				c.violation(oldListing, "%v from %d on after step %d", names, offset, n)
+			}
+			return err
 		}
-		return err
 	}
 	c.ok("mkdir", os.MkdirAll(name(0, 0), 0o755))
-	setTimes(0)
 	c.writers = append(c.writers, func(wrong bool) {
 		dir, writer := c.path(n/6), n/2
 		change := func() {
 			if n++; !wrong {
 				c.ok("rename", unix.Rename(name(writer, n-1), name(writer, n)))
-				setTimes(writer)
 			}
 		}
-		c.ok("list", withFile(dir, unix.O_RDONLY, list))
-		if n%2 == 0 {
+		c.ok("list", withFile(dir, unix.O_RDONLY, from(0)))
+		if n%2 == 0 || dir == c.path(writer) { // POSIX lets an open directory miss a change
 			change()
 		} else {
 			c.ok("list", withFile(dir, unix.O_RDONLY, func(fd int) error {
-				c.ok("list", list(fd))
+				c.ok("list", from(0)(fd))
 				change()
-				return list(fd)
+				names, err := namesFrom(fd, 2) // it leaves out names that are newer than its start
+				if slices.Contains(names, fmt.Sprint(n-1)) {
+					c.violation(oldListing, "%v in an open directory after step %d", names, n)
+				}
+				return err
 			}))
 		}
-		c.ok("list", withFile(dir, unix.O_RDONLY, list))
+		c.ok("list", withFile(dir, unix.O_RDONLY, from(2)))
 	})
 }
