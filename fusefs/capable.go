@@ -49,6 +49,40 @@ func (f *FS) checkOwner(c *volume.Caller, ino format.Ino) error {
 	return syscall.EPERM
 }
 
+// checkAccess repeats the kernel's check for the permissions in want, if the kernel may have made
+// it by an old mode or owner. It leaves out the same callers as [FS.checkOwner].
+func (f *FS) checkAccess(c *volume.Caller, ino format.Ino, want uint16) error {
+	if !f.vol.KernelMayHaveOldAccess(ino) {
+		return nil
+	}
+	user := *c
+	identify(&user)
+	if user.UID == 0 || user.UID == unknownID {
+		return nil
+	}
+	user.Member = memberOnce()
+	err := f.vol.Access(&user, ino, want)
+	if err == syscall.EACCES && (!sameUserNamespace(&user) || f.idmapped(&user)) {
+		return nil
+	}
+	return err
+}
+
+// neededToOpen returns the permissions that the flags of an OPEN or CREATE need.
+func neededToOpen(flags uint32) (want uint16) {
+	const forExec = 0x20 // __FMODE_EXEC
+	if flags&forExec != 0 {
+		return unix.X_OK
+	}
+	if flags&syscall.O_ACCMODE != syscall.O_WRONLY {
+		want |= unix.R_OK
+	}
+	if flags&(syscall.O_ACCMODE|syscall.O_TRUNC) != 0 {
+		want |= unix.W_OK
+	}
+	return want
+}
+
 // member reports whether the thread that asks has a group.
 func member(c *volume.Caller, gid uint32) bool {
 	identify(c)

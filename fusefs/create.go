@@ -119,8 +119,7 @@ func (f *FS) checkOpen(c volume.Caller, dir format.Ino, a *volume.Attr, flags ui
 	if f.idmapped(&c) { // the request has the caller's own ids as the mount maps them, but /proc has not
 		c.Member = nil
 	}
-	mode := flags & syscall.O_ACCMODE
-	return f.vol.Access(&c, a.Ino, mode != syscall.O_WRONLY, mode != syscall.O_RDONLY || flags&syscall.O_TRUNC != 0)
+	return f.vol.Access(&c, a.Ino, neededToOpen(flags))
 }
 
 // protectedRegular is the sysctl fs.protected_regular, or its strictest value if it cannot be read.

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
 	"scoutfs/internal/test/testvolume"
@@ -100,8 +101,8 @@ func TestAccessOfSeveralGroups(t *testing.T) {
 		must(t, f.vol.Setxattr(root, a.Ino, "system.posix_acl_access", splitACL(), 0))
 		c := &volume.Caller{UID: 1000, Member: func(*volume.Caller, uint32) bool { return true }}
 		got := []error{
-			f.vol.Access(c, a.Ino, true, false), f.vol.Access(c, a.Ino, false, true),
-			f.vol.Access(c, a.Ino, true, true),
+			f.vol.Access(c, a.Ino, unix.R_OK), f.vol.Access(c, a.Ino, unix.W_OK),
+			f.vol.Access(c, a.Ino, unix.R_OK|unix.W_OK),
 		}
 		if !slices.Equal(got, []error{nil, nil, syscall.EACCES}) {
 			t.Errorf("read, write, both: %v", got)

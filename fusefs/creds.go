@@ -6,6 +6,8 @@ import (
 	"slices"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"scoutfs/internal/procfs"
 	"scoutfs/volume"
 )
@@ -81,5 +83,5 @@ func (r *request) mayRead() error {
 	if c.UID == unknownID && r.flags&syscall.O_ACCMODE != syscall.O_WRONLY {
 		return nil // only the kernel knows the caller's ids, and it has checked them for the open
 	}
-	return r.f.vol.Access(c, r.ino, true, false)
+	return r.f.vol.Access(c, r.ino, unix.R_OK)
 }

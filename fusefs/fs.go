@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
@@ -359,6 +360,11 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 			s.Valid, err = s.Valid&^volume.SetMode|volume.SetKillPriv, nil
 		}
 		if err != nil {
+			return f.errno(err)
+		}
+	}
+	if in.Valid&(fuse.FATTR_SIZE|fuse.FATTR_FH) == fuse.FATTR_SIZE {
+		if err := f.checkAccess(&c, Ino(in.NodeId), unix.W_OK); err != nil {
 			return f.errno(err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
 	"scoutfs/volume"
@@ -23,6 +24,9 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 		return uint32(n), f.errno(err)
 	}
 	c := f.caller(h, cancel)
+	if err := f.checkXattr(&c, Ino(h.NodeId), attr, unix.R_OK); err != nil {
+		return 0, f.errno(err)
+	}
 	n, err := f.vol.Getxattr(&c, Ino(h.NodeId), attr, dest)
 	return uint32(n), f.errno(err)
 }
@@ -41,7 +45,7 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, attr string, 
 	}
 	f.noteLayer(int32(in.Pid), attr)
 	c := f.caller(&in.InHeader, cancel)
-	if err := f.checkACL(&c, Ino(in.NodeId), attr); err != nil {
+	if err := f.checkXattrChange(&c, Ino(in.NodeId), attr); err != nil {
 		return f.errno(err)
 	}
 	flags := in.Flags
@@ -57,18 +61,26 @@ func (f *FS) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string) 
 		return fuse.ENOTSUP
 	}
 	c := f.caller(h, cancel)
-	if err := f.checkACL(&c, Ino(h.NodeId), attr); err != nil {
+	if err := f.checkXattrChange(&c, Ino(h.NodeId), attr); err != nil {
 		return f.errno(err)
 	}
 	return f.errno(f.vol.Removexattr(&c, Ino(h.NodeId), attr))
 }
 
-// checkACL refuses changes of an ACL by users other than the owner.
-func (f *FS) checkACL(c *volume.Caller, ino format.Ino, attr string) error {
-	if !isACL(attr) {
+// checkXattrChange refuses changes that the kernel has permitted by an old mode or owner.
+func (f *FS) checkXattrChange(c *volume.Caller, ino format.Ino, attr string) error {
+	if isACL(attr) {
+		return f.checkOwner(c, ino)
+	}
+	return f.checkXattr(c, ino, attr, unix.W_OK)
+}
+
+// checkXattr is [FS.checkAccess] for the xattrs that the mode of their file protects.
+func (f *FS) checkXattr(c *volume.Caller, ino format.Ino, attr string, want uint16) error {
+	if !strings.HasPrefix(attr, "user.") && !strings.HasPrefix(attr, "scoutfs.") {
 		return nil
 	}
-	return f.checkOwner(c, ino)
+	return f.checkAccess(c, ino, want)
 }
 
 func (f *FS) aclOff(attr string) bool { return f.opts.NoACL && isACL(attr) }

@@ -6,6 +6,7 @@ package tests
 
 import (
 	"bytes"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -20,28 +21,17 @@ func TestLogEmptiedElsewhere(t *testing.T) {
 	const oldSize = 1 << 30
 	nodes := newCluster(t, 2, "noatime")
 	here, there := filepath.Join(nodes[0].mnt, "log"), filepath.Join(nodes[1].mnt, "log")
-	w, err := unix.Open(here, unix.O_CREAT|unix.O_WRONLY|unix.O_APPEND|unix.O_CLOEXEC, 0o644)
+	w, err := os.OpenFile(here, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	noError(t, "open", err)
-	defer unix.Close(w)
+	defer w.Close()
 	r, err := unix.Open(here, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	noError(t, "open", err)
 	defer unix.Close(r)
-	var stop atomic.Bool
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	defer stop.Store(true)
-	writer.Go(func() {
-		for !stop.Load() {
-			if _, err := unix.Write(w, []byte("a line\n")); err != nil {
-				t.Error(err)
-				return
-			}
-		}
-	})
+	defer keepAppending(t, w)()
 	buf := make([]byte, 1<<20)
 	within(t, nodes, limit, func() {
 		for round := range 5 * rounds(t) {
-			noError(t, "extend", unix.Ftruncate(w, oldSize))
+			noError(t, "extend", unix.Ftruncate(int(w.Fd()), oldSize))
 			noError(t, "empty", unix.Truncate(there, 0))
 			// Zeros inside the last page can have another cause, which TestExactBytes counts.
 			n, err := unix.Pread(r, buf, 0)
@@ -50,4 +40,22 @@ func TestLogEmptiedElsewhere(t *testing.T) {
 			}
 		}
 	})
+}
+
+// keepAppending writes lines without a pause until stop is called.
+func keepAppending(t *testing.T, log *os.File) (stop func()) {
+	var stopped atomic.Bool
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for !stopped.Load() {
+			if _, err := log.WriteString("a line\n"); err != nil {
+				t.Error(err)
+				return
+			}
+		}
+	})
+	return func() {
+		stopped.Store(true)
+		writer.Wait()
+	}
 }

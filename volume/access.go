@@ -14,9 +14,13 @@ const (
 	mayRead  = 4
 )
 
-// Access fails with EACCES unless the mode or the ACL of an inode lets the caller read and write as
-// asked. It is for the rare open that the kernel does not check.
-func (v *Volume) Access(c *Caller, ino format.Ino, read, write bool) error {
+// KernelMayHaveOldAccess reports whether the kernel may check permissions for a file by a mode or
+// an owner that another mount has replaced.
+func (v *Volume) KernelMayHaveOldAccess(ino format.Ino) bool { return v.refs.MayHaveOldAccess(ino) }
+
+// Access fails with EACCES unless the mode or the ACL of an inode gives the caller all of want, a
+// sum of R_OK, W_OK and X_OK. It is for calls that the kernel does not check, or not reliably.
+func (v *Volume) Access(c *Caller, ino format.Ino, want uint16) error {
 	o := v.start(c)
 	defer o.end()
 	lk, err := o.lockRead(ino)
@@ -29,13 +33,6 @@ func (v *Volume) Access(c *Caller, ino format.Ino, read, write bool) error {
 	s := &inodeEdit{ino: ino, lk: lk}
 	if err := o.readInode(lk, ino, &s.in); err != nil {
 		return err
-	}
-	var want uint16
-	if read {
-		want |= mayRead
-	}
-	if write {
-		want |= mayWrite
 	}
 	return o.access(s, want)
 }

@@ -35,7 +35,12 @@ func (v *cachedVolume) CachedInode(lk *lock.Lock, ino format.Ino) (coherence.Ino
 	key := format.KeyInode(ino)
 	var in format.Inode
 	_, ok := v.engine.Cached(lk, &key, format.Bytes(&in))
-	return coherence.Inode{Size: in.Size, Regular: isReg(&in)}, ok
+	return forRules(&in), ok
+}
+
+func forRules(in *format.Inode) coherence.Inode {
+	access := coherence.Access{Mode: in.Mode, UID: in.UID, GID: in.GID}
+	return coherence.Inode{Size: in.Size, Regular: isReg(in), Access: access}
 }
 
 func (v *cachedVolume) Mode(lk *lock.Lock) format.LockMode { return lk.Mode() }
@@ -62,7 +67,7 @@ func (v *cachedVolume) IsAlone() bool {
 func (o *op) Inode(lk *lock.Lock, ino format.Ino) (coherence.Inode, error) {
 	var in format.Inode
 	err := o.readInode(lk, ino, &in)
-	return coherence.Inode{Size: in.Size, Regular: isReg(&in)}, err
+	return forRules(&in), err
 }
 
 // WaitForPages implements [coherence.Operation]. See [op.await].

@@ -145,7 +145,7 @@ func (m *mount) serveGetattr(q *request) {
 	m.w.logf("reads size %d", q.size)
 	size := uint64(q.size) * cellSize
 	m.w.preempt("has read the size")
-	if c.ConfirmSize(theLock, theFile, size); !open {
+	if c.ConfirmSize(theLock, theFile, Inode{Size: size, Regular: true}); !open {
 		m.rules.Release(theLock, theFile, mode, 0)
 	}
 	if open || !m.w.plant.unguardedStat {

@@ -61,14 +61,13 @@ type growing struct {
 }
 
 // watchSizes notes the sizes of files that are in use here before the lock of their group goes.
-func (r *Rules) watchSizes(lk *lock.Lock) {
+func (r *Rules) watchSizes(grp uint64, files map[format.Ino]Inode) {
 	if r.sizing == NoSizes || !r.kernel.Prunes() {
 		return
 	}
-	grp := group(format.Ino(lk.Start.First))
 	sizes := make(map[format.Ino]uint64)
 	for _, ino := range r.Refs.List(grp) {
-		if f, ok := r.volume.CachedInode(lk, ino); ok && f.Regular {
+		if f, ok := files[ino]; ok && f.Regular {
 			sizes[ino] = f.Size
 		} else if !ok && r.inherited {
 			sizes[ino] = 0 // unknown
@@ -153,7 +152,10 @@ func (c *Call) TellGrown(sizes map[format.Ino]uint64) {
 	grown := make(map[format.Ino]uint64)
 	for _, ino := range used {
 		f, err := c.Operation.Inode(lk, ino)
-		if err == nil && f.Regular && pagesOf(f.Size) > pagesOf(sizes[ino]) { // the kernel looks at whole pages
+		if err != nil || r.Refs.hadOtherAccess(ino, f.Access) { // a GETATTR may have waited for the same lock
+			continue
+		}
+		if f.Regular && pagesOf(f.Size) > pagesOf(sizes[ino]) { // the kernel looks at whole pages
 			grown[ino] = f.Size
 		}
 	}
@@ -162,10 +164,14 @@ func (c *Call) TellGrown(sizes map[format.Ino]uint64) {
 	}
 }
 
-// ConfirmSize precedes the reply to a GETATTR that has read size. It tells the kernel the size of a
-// file that another mount or thread may have extended.
-func (c *Call) ConfirmSize(lk *lock.Lock, ino format.Ino, size uint64) {
-	if c.mayKnowLess(ino, size) && c.Rules.sizing != NoSizes {
+// ConfirmSize precedes the reply to a GETATTR that has read f. It tells the kernel the size of a
+// file that another mount or thread may have extended. That makes the kernel ignore the reply, so
+// it is left out if the reply has a new mode or owner.
+func (c *Call) ConfirmSize(lk *lock.Lock, ino format.Ino, f Inode) {
+	if c.Stat && f.Regular && c.Rules.Refs.isNewAccess(ino, f.Access) {
+		return
+	}
+	if c.mayKnowLess(ino, f.Size) && c.Rules.sizing != NoSizes {
 		c.refreshSize(lk, ino)
 	}
 }

@@ -85,7 +85,7 @@ func (r *Rules) Restore(s *State) {
 	r.inherited = true
 	for i := range s.Groups {
 		r.Refs.shard(format.Ino(s.Groups[i].Nr*format.LockGroup)).restore(&s.Groups[i], s.Many)
-		r.Refs.markStale(s.Groups[i].Nr, false)
+		r.Refs.markStale(s.Groups[i].Nr, false, nil)
 	}
 	for _, ino := range s.Lost {
 		r.Refs.update(ino, func(e ref) ref {

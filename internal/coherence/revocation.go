@@ -82,8 +82,9 @@ func (r *Rules) Revoke(lk *lock.Lock, old, new format.LockMode) {
 		r.announcer.forget(grp)
 	}
 	if new == format.LockNull {
-		r.Refs.markStale(grp, true)
-		r.watchSizes(lk)
+		files := r.cachedInodes(lk)
+		r.Refs.markStale(grp, true, files)
+		r.watchSizes(grp, files)
 	}
 }
 

@@ -65,6 +65,7 @@ type Locks interface {
 type Inode struct {
 	Size    uint64 // bytes
 	Regular bool
+	Access  Access
 }
 
 // Volume is the file system whose inodes the kernel caches.

@@ -21,6 +21,8 @@ type staleGroup struct {
 	pages GroupBits
 	// cuts are inodes that may be shorter than the kernel knows.
 	cuts GroupBits
+
+	access staleAccess
 }
 
 // withStale calls fn if the group of ino has a staleGroup. On a mount that never lost a lock it
@@ -38,8 +40,8 @@ func (r *Refs) withStale(ino format.Ino, fn func(*staleGroup)) {
 }
 
 // markStale notes that other mounts may change the inodes of a group that are in use. invalidated
-// says that the kernel caches nothing of them.
-func (r *Refs) markStale(grp uint64, invalidated bool) {
+// says that the kernel caches nothing of them. files has those that are in memory.
+func (r *Refs) markStale(grp uint64, invalidated bool, files map[format.Ino]Inode) {
 	stale := &staleGroup{sizes: r.Bits(grp)}
 	stale.pages, stale.cuts = stale.sizes, stale.sizes
 	if invalidated {
@@ -49,6 +51,10 @@ func (r *Refs) markStale(grp uint64, invalidated bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g := s.groups[grp]; g != nil {
+		if g.stale != nil {
+			stale.access = g.stale.access
+		}
+		stale.access.note(stale.sizes.list(grp), files)
 		g.stale = stale
 		s.hasStale.Store(true)
 	}
@@ -106,5 +112,7 @@ func (r *Refs) markNew(ino format.Ino) {
 		s.sizes.Clear(ino)
 		s.pages.Clear(ino)
 		s.cuts.Clear(ino)
+		s.access.unasked.Clear(ino)
+		s.access.changed.Clear(ino)
 	})
 }

@@ -1,0 +1,77 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// checkedCalls need permission to read or to write a file.
+var checkedCalls = map[string]func(path string) error{
+	"open to read":  func(path string) error { return withFile(path, unix.O_RDONLY, func(int) error { return nil }) },
+	"open to write": func(path string) error { return withFile(path, unix.O_WRONLY, func(int) error { return nil }) },
+	"truncate":      func(path string) error { return unix.Truncate(path, 9000) },
+	"setxattr":      func(path string) error { return unix.Setxattr(path, "user.a", nil, 0) },
+	"getxattr": func(path string) error {
+		_, err := unix.Getxattr(path, "user.a", nil)
+		return err
+	},
+}
+
+// TestPermissionsChangedElsewhere: the first call after another mount has changed the mode or the
+// owner of a file gets the new permissions, although the file is open here.
+func TestPermissionsChangedElsewhere(t *testing.T) {
+	nodes := newCluster(t, 2)
+	nodes[0].sh("seq 5000 > f; setfattr -n user.a f")
+	log, there := (&upgradeLoad{t: t}).open(nodes[0].on("f"), os.O_WRONLY|os.O_APPEND), nodes[1].on("f")
+	here := fmt.Sprint("/proc/self/fd/", log.Fd()) // no LOOKUP brings the attributes along
+	try := func(call string) error {
+		return asUser(someUser, nil, func() error { return checkedCalls[call](here) })
+	}
+	expect := func(what string, change error, call string, want error) {
+		t.Helper()
+		noError(t, what, change)
+		if err := try(call); err != want {
+			t.Errorf("%s after %s: %v, want %v", call, what, err, want)
+		}
+	}
+	permit := func(call string) {
+		noError(t, "chmod", os.Chmod(there, 0o666))
+		testenv.Await(t, "the permission", func() bool { return try(call) == nil })
+	}
+	for call := range checkedCalls {
+		expect("chmod", os.Chmod(there, 0o666), call, nil)
+		expect("chmod", os.Chmod(there, 0o600), call, unix.EACCES)
+		expect("chown", os.Chown(there, someUser, 0), call, nil)
+		expect("chown", os.Chown(there, 0, 0), call, unix.EACCES)
+	}
+	for call := range checkedCalls { // the kernel ignores the attributes that it gets during a write
+		for range 3 {
+			permit(call)
+			stop := keepAppending(t, log)
+			expect("chmod beside appends", os.Chmod(there, 0o600), call, unix.EACCES)
+			stop()
+		}
+	}
+	permit("open to read")
+	noError(t, "chmod", os.Chmod(there, 0o600))
+	_, err := nodes[0].upgrade()
+	expect("chmod and an upgrade", err, "open to read", unix.EACCES)
+}
+
+// TestProgramChangedElsewhere: a program that users may run but not read still starts when the
+// daemon checks the permission.
+func TestProgramChangedElsewhere(t *testing.T) {
+	nodes := newCluster(t, 2)
+	nodes[0].sh(`cp /bin/true f; exec 3<f; there=` + nodes[1].on("f") + `
+		run() { setpriv --reuid=1000 --regid=1000 --clear-groups env /proc/self/fd/3; }
+		run; chmod 711 $there; run; chmod 744 $there; if run; then false; fi`)
+}
