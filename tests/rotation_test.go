@@ -6,13 +6,20 @@ package tests
 
 import (
 	"bytes"
+	"errors"
+	"io"
+	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // Another mount empties a log to which a program appends without a pause. The writer's kernel goes
@@ -57,5 +64,31 @@ func keepAppending(t *testing.T, log *os.File) (stop func()) {
 	return func() {
 		stopped.Store(true)
 		writer.Wait()
+	}
+}
+
+// TestLogEmptiedBesideUpgradeAndKill: the daemon makes calls on its own mount to lower the size of
+// such a log. These keep it neither from being upgraded nor from dying.
+func TestLogEmptiedBesideUpgradeAndKill(t *testing.T) {
+	nodes := newCluster(t, 3, "noatime")
+	v := victim(t, nodes, false)
+	for range rounds(t) {
+		load := exec.Command("bash", "-ec", `exec 3>>$0; while echo a line >&3; do :; done &
+			while truncate -s 1G $0 && truncate -s 0 $1 && head -c 1M $0 >/dev/null; do echo; done; wait`,
+			v.on("log"), leader(t, nodes).on("log"))
+		progress, err := load.StdoutPipe()
+		noError(t, "start", errors.Join(err, load.Start()))
+		within(t, nodes, limit, func() {
+			for _, blow := range []func(){func() {
+				testenv.Await(t, "an upgrade", func() bool { _, err := v.upgrade(); return err == nil })
+			}, v.kill} {
+				_, err := io.ReadFull(progress, make([]byte, 2))
+				noError(t, "the load", err)
+				time.Sleep(rand.N(600 * time.Millisecond)) // a round can take that long
+				blow()
+			}
+			_ = load.Wait() // its calls fail
+		})
+		v.mount()
 	}
 }
