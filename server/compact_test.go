@@ -38,10 +38,11 @@ func (s entries) toggle(e *format.SrchEntry) {
 // logWriter is a mount that writes search logs, which are rotated at each commit.
 type logWriter struct {
 	*mount
-	r    *rand.Rand
-	most int    // entries in a file
-	of   uint64 // names
-	want entries
+	r     *rand.Rand
+	least int    // entries in a file
+	most  int    // further ones
+	of    uint64 // names
+	want  entries
 }
 
 func rotating(o *server.Options) { o.ForceRotate = func() bool { return true } }
@@ -50,7 +51,7 @@ func rotating(o *server.Options) { o.ForceRotate = func() bool { return true } }
 func (v *volume) logWriter(s *server.Server, stream uint64) *logWriter {
 	v.t.Helper()
 	r := rand.New(rand.NewPCG(testenv.Seed(v.t), stream))
-	return &logWriter{mount: v.mount(s, 50, 0, nil), r: r, most: 12000, of: 3000, want: entries{}}
+	return &logWriter{mount: v.mount(s, 50, 0, nil), r: r, least: 500, most: 12000, of: 3000, want: entries{}}
 }
 
 // write makes n log files.
@@ -71,7 +72,7 @@ func (w *logWriter) write(n int) {
 // draw returns the entries of a log file. Builds with invariants spend their time on each entry, so
 // they fill about as many blocks with a third of the entries, which are as long as can be.
 func (w *logWriter) draw() []format.SrchEntry {
-	n := 500 + w.r.IntN(w.most)
+	n := w.least + w.r.IntN(w.most)
 	if !invariants.Enabled {
 		add := make([]format.SrchEntry, n)
 		for i := range add {
@@ -453,7 +454,7 @@ func (x *interrupted) piece(kind, blocks int) (phase uint8) {
 // mount leaves, is fenced, or meets another server; its answers are lost.
 func TestProperty60_RepeatedResultsOfACompactionDoNothing(t *testing.T) {
 	x := newInterrupted(t, 3)
-	x.w.most = 4000
+	x.w.least, x.w.most = 2700, 200 // with each seed, enough for four pieces of each phase
 	x.w.write(16)
 	phases := map[uint8]int{}
 	for step := 0; ; step++ {
