@@ -171,6 +171,21 @@ func TestFailingDevice(t *testing.T) {
 	}
 }
 
+// TestBothVersionsLost damages a leaf of a log tree together with the leaf of fs_root that has the
+// older versions of its items.
+func TestBothVersionsLost(t *testing.T) {
+	states := makeStates(t, testenv.Seed(t))
+	s := states[slices.IndexFunc(states, func(s *state) bool { return s.name == "unmounted" })]
+	for _, newer := range s.pick(t, "log tree level 0") {
+		for _, older := range s.pick(t, "fs_root level 0") {
+			if !older.hi.Less(&newer.lo) && !newer.hi.Less(&older.lo) {
+				d := s.zeroed(t, newer, older)
+				s.compare(t, d, salvaged(t, d, s.options(true).WithoutFreed()))
+			}
+		}
+	}
+}
+
 // TestSeveralBlocks damages a few blocks at once. A salvage then has to guess, and must say so.
 func TestSeveralBlocks(t *testing.T) {
 	s, rng := stateOf(t, "unmounted"), testenv.Rand(t)
@@ -189,6 +204,12 @@ func TestSeveralBlocks(t *testing.T) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			d := s.zeroed(t, list...)
 			r := salvaged(t, d, s.options(i%2 == 0).WithoutFreed())
+			has := func(kind string) bool {
+				return slices.ContainsFunc(list, func(b target) bool { return strings.HasPrefix(b.kind, kind) })
+			}
+			if has("logs_root") && has("log tree") && strings.Contains(fmt.Sprint(r.Notes), "lost without a trace") {
+				return // a log tree may be gone together with its only reference, and the report says so
+			}
 			if s.compare(t, d, r); i < 2 && len(r.Files) > 0 {
 				t.Errorf("lost parents concern files: %+v", r.Files)
 			}

@@ -289,8 +289,9 @@ func (r *rebuild) settleAttributes(p *patient, kind uint32, hadInode bool) {
 	case p.isCurrent:
 		p.takeAttributes()
 		p.note(Restored, "its attributes are from "+p.source)
-		if hadInode {
-			r.dropStaleParts(p)
+		r.dropStaleNames(p)
+		if hadInode || r.stale.meets(typeSpan(p.ino, format.TypeXattr, format.TypeXattr)) {
+			r.dropStaleXattrs(p)
 		}
 		if p.mayLackXattrs {
 			p.note(Changed, "its xattrs may not be the last")
@@ -313,9 +314,9 @@ func (r *rebuild) settleAttributes(p *patient, kind uint32, hadInode bool) {
 	}
 }
 
-// dropStaleParts removes the names of a stale file that its current record does not have, and the
-// xattrs that have other values there.
-func (r *rebuild) dropStaleParts(p *patient) {
+// dropStaleNames removes the names of a file that its current record does not have, if a lost leaf
+// may have deleted them.
+func (r *rebuild) dropStaleNames(p *patient) {
 	if p.source != fromArchive {
 		return
 	}
@@ -329,6 +330,13 @@ func (r *rebuild) dropStaleParts(p *patient) {
 		}
 		return false
 	})
+}
+
+// dropStaleXattrs removes the xattrs of a stale file that have other values in its current record.
+func (r *rebuild) dropStaleXattrs(p *patient) {
+	if p.source != fromArchive {
+		return
+	}
 	p.xattrs = slices.DeleteFunc(p.xattrs, func(x xattr) bool {
 		i := slices.IndexFunc(p.record.Xattrs, func(o container.Xattr) bool { return string(o.Name) == x.name })
 		return i >= 0 && !isMark(x.name) && !bytes.Equal(p.record.Xattrs[i].Value, x.value) &&

@@ -14,7 +14,9 @@ import (
 
 // failedSeeds holds the seeds that have found a fault, by the full name of the test or subtest that
 // asks for them. They join the fixed list of that test. Say beside each seed what it found.
-var failedSeeds = map[string][]uint64{}
+var failedSeeds = map[string][]uint64{
+	"TestBothVersionsLost": {300969990}, // a renamed file came back as restored, under its old name
+}
 
 // seedLimit keeps seeds short enough to type.
 const seedLimit = 1_000_000_000
