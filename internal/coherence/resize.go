@@ -20,20 +20,16 @@ const (
 
 // GrowUnlocked implements [Kernel]. The kernel sets the size before it locks the last
 // page. A request that has this page locked waits for the cluster lock, whose holder waits for us.
+//
+// An empty last page stays behind, and costs a READ of its own. Dropping it would make the kernel
+// ignore the reply to the GETATTR that is being served, even if the file has become shorter.
 func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
 	last := int64(size) - 1
 	if read, _ := k.transfers.covering(ino, last); read || last < 0 { // so the kernel's size reaches that page
 		return
 	}
 	k.threads.AwaitReaders(ino) // a thread that still has a dropped last page would read behind its end
-	left := make(chan struct{})
-	defer close(left)
-	k.threads.Notify(maxResizeWait, func() {
-		k.conn.Grow(ino, size)
-		if !isClosed(left) {
-			k.conn.InvalInode(ino, last, 1) // an empty page stays behind, and would interrupt readahead
-		}
-	}, func() bool {
+	k.threads.Notify(maxResizeWait, func() { k.conn.Grow(ino, size) }, func() bool {
 		read, written := k.transfers.covering(ino, last)
 		return read || written
 	})
