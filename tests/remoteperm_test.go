@@ -75,3 +75,10 @@ func TestProgramChangedElsewhere(t *testing.T) {
 		run() { setpriv --reuid=1000 --regid=1000 --clear-groups env /proc/self/fd/3; }
 		run; chmod 711 $there; run; chmod 744 $there; if run; then false; fi`)
 }
+
+// TestEmptyMaskSetElsewhere: like the kernel, the daemon ignores an ACL whose mask is empty.
+func TestEmptyMaskSetElsewhere(t *testing.T) {
+	nodes := newCluster(t, 2)
+	nodes[0].sh(`echo > f; exec 3<f; setfacl -m u:1000:r,m::-,o::r ` + nodes[1].on("f") + `
+		setpriv --reuid=1000 --regid=1000 --clear-groups cat /proc/self/fd/3`)
+}

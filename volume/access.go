@@ -63,7 +63,7 @@ func (o *op) granted(in *format.Inode, a acl, want uint16) uint16 {
 	if o.c.UID == in.UID {
 		return uint16(in.Mode >> 6 & 7)
 	}
-	if a == nil {
+	if a == nil || in.Mode&syscall.S_IRWXG == 0 { // Linux ignores an ACL whose mask is empty
 		if o.c.in(in.GID) {
 			return uint16(in.Mode >> 3 & 7)
 		}
