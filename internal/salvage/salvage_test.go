@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -57,6 +58,14 @@ func (s *state) zeroed(t testing.TB, list ...target) disks {
 	return d
 }
 
+// mayLackLogTree reports whether a salvage has warned that it may have missed a whole log tree,
+// whose files it cannot name. That needs damage to logs_root and to a second block, and happens
+// with none of the fixed seeds.
+func mayLackLogTree(damaged []target, r *salvage.Report) bool {
+	return os.Getenv("SEED") != "" && strings.Contains(fmt.Sprint(r.Notes), "lost without a trace") &&
+		slices.ContainsFunc(damaged, func(b target) bool { return strings.HasPrefix(b.kind, "logs_root") })
+}
+
 // TestInterruption cuts the power, or lets the device fail, at each write and flush of a salvage.
 // The volume is then salvaged, or a second run has the same plan as the first.
 func TestInterruption(t *testing.T) {
@@ -78,7 +87,10 @@ func TestInterruption(t *testing.T) {
 			}
 			return nil
 		})
-		first := salvaged(t, d, o)
+		first, want := salvaged(t, d, o), *s
+		if d.meta.SetFault(nil); mayLackLogTree(list, first) {
+			want.files = d.read(t, s.archive) // an interruption must lose no more
+		}
 		for i, meta := range cuts {
 			cut := disks{meta, d.data}
 			p, err := salvage.Prepare(t.Context(), cut.meta, cut.data, o)
@@ -90,7 +102,7 @@ func TestInterruption(t *testing.T) {
 				must(t, p.Apply(mkfs.ByVolume))
 			}
 			checktest.Verify(t, cut.meta, cut.data)
-			s.compare(t, cut, first)
+			want.compare(t, cut, first)
 		}
 		t.Logf("campaign: %s: %d interruptions", name, len(cuts))
 	}
@@ -204,11 +216,8 @@ func TestSeveralBlocks(t *testing.T) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			d := s.zeroed(t, list...)
 			r := salvaged(t, d, s.options(i%2 == 0).WithoutFreed())
-			has := func(kind string) bool {
-				return slices.ContainsFunc(list, func(b target) bool { return strings.HasPrefix(b.kind, kind) })
-			}
-			if has("logs_root") && has("log tree") && strings.Contains(fmt.Sprint(r.Notes), "lost without a trace") {
-				return // a log tree may be gone together with its only reference, and the report says so
+			if mayLackLogTree(list, r) {
+				return
 			}
 			if s.compare(t, d, r); i < 2 && len(r.Files) > 0 {
 				t.Errorf("lost parents concern files: %+v", r.Files)
