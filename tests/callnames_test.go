@@ -23,7 +23,7 @@ var nameKinds = []kind{
 		return answer{}, unix.Unlinkat(h.at(c), c.Path, unix.AT_REMOVEDIR)
 	}},
 	{"unlink", 5, func(p *picker, c *call) { c.Path = p.any(c) }, func(h *hand, c *call) (answer, error) {
-		return answer{}, unix.Unlinkat(h.at(c), c.Path, 0)
+		return answer{}, asOwner(h.at(c), c.Path, func() error { return unix.Unlinkat(h.at(c), c.Path, 0) })
 	}},
 	{"rename", 10, func(p *picker, c *call) {
 		c.Path, c.Other, c.Flags = p.any(c), p.fresh(c), few(p, unix.RENAME_NOREPLACE, unix.RENAME_EXCHANGE,
@@ -90,11 +90,11 @@ var nameKinds = []kind{
 }
 
 // rename retries if the kernel still caches a directory in the way, under a name that it had
-// before another mount moved it: see doc/posix.md.
+// before another mount moved it, or the old owner of an open file: see doc/posix.md.
 func (h *hand) rename(c *call) (answer, error) {
 	at := h.at(c)
 	err := unix.Renameat2(at, c.Path, at, c.Other, uint(c.Flags))
-	if err == unix.ESTALE {
+	if err == unix.ESTALE || err == unix.EPERM {
 		var st unix.Stat_t
 		_, _ = unix.Fstatat(at, c.Path, &st, 0), unix.Fstatat(at, c.Other, &st, 0)
 		err = unix.Renameat2(at, c.Path, at, c.Other, uint(c.Flags))

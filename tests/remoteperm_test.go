@@ -82,3 +82,26 @@ func TestEmptyMaskSetElsewhere(t *testing.T) {
 	nodes[0].sh(`echo > f; exec 3<f; setfacl -m u:1000:r,m::-,o::r ` + nodes[1].on("f") + `
 		setpriv --reuid=1000 --regid=1000 --clear-groups cat /proc/self/fd/3`)
 }
+
+// TestOwnerChangedInStickyDirectory: the old owner of an open file can no longer take its name
+// away, and root still can.
+func TestOwnerChangedInStickyDirectory(t *testing.T) {
+	nodes := newCluster(t, 2)
+	v := nodes[0]
+	v.sh("mkdir -m 1777 d; touch d/unlink d/rename d/replace d/own; chown 1000 d/*")
+	nodes[1].sh("ls d")
+	for name, call := range map[string]func(path string) error{
+		"d/unlink":  unix.Unlink,
+		"d/rename":  func(path string) error { return unix.Rename(path, v.on("d/new")) },
+		"d/replace": func(path string) error { return unix.Rename(v.on("d/own"), path) },
+	} {
+		there := (&upgradeLoad{t: t}).open(nodes[1].on(name), os.O_RDONLY)
+		(&upgradeLoad{t: t}).open(v.on(name), os.O_RDONLY)
+		noError(t, "chown", there.Chown(someUser+1, 0))
+		if err := asUser(someUser, nil, func() error { return call(v.on(name)) }); err != unix.EPERM {
+			t.Errorf("%s by the old owner: %v", name, err)
+		}
+		noError(t, "chown", there.Chown(someUser+2, 0))
+		noError(t, name+" by root", call(v.on(name)))
+	}
+}

@@ -92,3 +92,10 @@ func (o *op) granted(in *format.Inode, a acl, want uint16) uint16 {
 	}
 	return other
 }
+
+// needsStickyCheck reports whether the kernel may have allowed the removal of s from a sticky
+// directory by an owner that another mount has replaced. After ESTALE the kernel looks the name up,
+// and checks again.
+func (o *op) needsStickyCheck(dir, s *inodeEdit) bool {
+	return s != nil && dir.in.Mode&syscall.S_ISVTX != 0 && o.v.rules.HasNewOwner(s.ino, forRules(&s.in).Access)
+}

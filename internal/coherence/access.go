@@ -60,14 +60,17 @@ func (r *Refs) isNewAccess(ino format.Ino, now Access) (isNew bool) {
 	return isNew
 }
 
-// hadOtherAccess reports whether a file is known to have had another mode or owner before the last
-// loss of its lock.
-func (r *Refs) hadOtherAccess(ino format.Ino, now Access) (had bool) {
-	r.withStale(ino, func(s *staleGroup) {
-		before := s.access.before[ino]
-		had = before != Access{} && before != now
-	})
-	return had
+// accessBefore returns what a file had before the last loss of its lock.
+func (r *Refs) accessBefore(ino format.Ino) (before Access, known bool) {
+	r.withStale(ino, func(s *staleGroup) { before = s.access.before[ino] })
+	return before, before != Access{}
+}
+
+// HasNewOwner reports, only once, that another mount has given a file another owner since the
+// kernel last asked for its attributes.
+func (r *Rules) HasNewOwner(ino format.Ino, now Access) bool {
+	before, known := r.Refs.accessBefore(ino)
+	return r.kernel != nil && known && before.UID != now.UID && r.Refs.isNewAccess(ino, now)
 }
 
 // MayHaveOldAccess reports whether the kernel may check permissions for a regular file by a mode or

@@ -152,8 +152,8 @@ func (c *Call) TellGrown(sizes map[format.Ino]uint64) {
 	grown := make(map[format.Ino]uint64)
 	for _, ino := range used {
 		f, err := c.Operation.Inode(lk, ino)
-		if err != nil || r.Refs.hadOtherAccess(ino, f.Access) { // a GETATTR may have waited for the same lock
-			continue
+		if before, known := r.Refs.accessBefore(ino); err != nil || known && before != f.Access {
+			continue // the kernel must not ignore a GETATTR that has waited for the same lock
 		}
 		if f.Regular && pagesOf(f.Size) > pagesOf(sizes[ino]) { // the kernel looks at whole pages
 			grown[ino] = f.Size
