@@ -34,7 +34,7 @@ func newSystemdHost(v *volume) *systemdHost {
 	}
 	c := &systemdHost{t: v.t, root: openDir(v.t)}
 	for _, dir := range []string{
-		"etc/systemd/system", "mnt/archive", "root", "run", "tmp", "usr/sbin", "var", "volume",
+		"etc/systemd/system", "mnt/archive", "root", "run", "tmp", "usr/sbin", "var/log/journal", "volume",
 	} {
 		if err := os.MkdirAll(filepath.Join(c.root, dir), 0o755); err != nil {
 			v.t.Fatal(err)
@@ -87,15 +87,16 @@ func (c *systemdHost) write(name, text string) {
 }
 
 // boot starts the container with a unit and its dependencies. The returned function shuts it down
-// like a host, and waits for that.
+// like a host, and waits for that. Containers must not share a control group, since each systemd
+// removes the empty groups in which the other is about to start a service.
 func (c *systemdHost) boot(unit string) (shutdown func()) {
 	c.t.Helper()
 	args := append([]string{"-q", "-D", c.root,
 		"--register=no", "--keep-unit", "--private-network", "--capability=all", "--console=pipe",
 		"--system-call-filter=open_by_handle_at", // the archiver opens inodes by number
 		"--kill-signal=SIGRTMIN+4"}, c.binds...)
-	cmd := exec.Command("systemd-nspawn",
-		append(args, "/usr/lib/systemd/systemd", "--unit="+unit, "--log-target=console", "--show-status=no")...)
+	cmd := inNewCgroup(c.t, "systemd-nspawn",
+		append(args, "/usr/lib/systemd/systemd", "--unit="+unit, "--show-status=no")...)
 	var out lockedBuffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {
@@ -105,7 +106,8 @@ func (c *systemdHost) boot(unit string) (shutdown func()) {
 	c.t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		if c.t.Failed() {
-			c.t.Logf("the container:\n%s", out.String())
+			journal, _ := command(limit, "journalctl", "--root", c.root, "-o", "cat", "-n", "40")
+			c.t.Logf("the container:\n%s%s", out.String(), journal)
 		}
 	})
 	return func() {
