@@ -464,7 +464,9 @@ func (m *mount) hashCache() uint64 {
 		recent |= 1 << (mix(0, t.from, t.to, m.w.since(t.ended)) % 64)
 	}
 	h = mix(h, recent, uint64(flags(s.newFiles[theFile].wasRead)))
-	h = mix(h, s.lastWrite.end.off, m.w.since(s.lastWrite.replied))
+	for _, w := range s.lastWrites {
+		h = mix(h, w.end.off, m.w.since(w.replied))
+	}
 	for _, t := range s.list {
 		h += mix(0, int64(t.tid), t.off, t.n, int64(flags(t.write, t.bypass, t.waiting, t.waited)),
 			t.readDuring.from, t.readDuring.to, t.readBefore.from, t.readBefore.to)

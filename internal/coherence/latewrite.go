@@ -25,9 +25,16 @@ type lastWrite struct {
 // noteReturnLocked records that the last write of a file has returned, since the kernel has sent
 // another change of the file.
 func (s *transferShard) noteReturnLocked(ino format.Ino) {
-	if s.lastWrite.end.ino == ino {
-		s.lastWrite = lastWrite{}
-	}
+	s.lastWrites = slices.DeleteFunc(s.lastWrites, func(w lastWrite) bool { return w.end.ino == ino })
+}
+
+// noteReplyLocked records a write that is about to get its reply, and forgets the old ones.
+func (s *transferShard) noteReplyLocked(t *Transfer) {
+	now := time.Now()
+	s.lastWrites = slices.DeleteFunc(s.lastWrites, func(w lastWrite) bool {
+		return w.end.ino == t.ino || now.Sub(w.replied) >= returnTime
+	})
+	s.lastWrites = append(s.lastWrites, lastWrite{filePos{t.ino, t.off + t.n}, now})
 }
 
 func (a *transfers) noteReturn(ino format.Ino) {
@@ -43,8 +50,10 @@ func (a *transfers) mayRaise(ino format.Ino, size uint64) bool {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w := &s.lastWrite; w.end.ino == ino && uint64(w.end.off) > size && time.Since(w.replied) < returnTime {
-		return true
+	for _, w := range s.lastWrites {
+		if w.end.ino == ino && uint64(w.end.off) > size && time.Since(w.replied) < returnTime {
+			return true
+		}
 	}
 	return slices.ContainsFunc(s.list, func(t *Transfer) bool {
 		return t.ino == ino && t.write && !t.bypass && !t.waiting && uint64(t.off+t.n) > size

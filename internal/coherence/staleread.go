@@ -73,7 +73,7 @@ type transferShard struct {
 	replied     chan struct{}          // closed when one of them has it; nil if no task waits; +checklocks:mu
 	rereads     map[format.Ino]reread  // +checklocks:mu
 	newFiles    map[format.Ino]newFile // +checklocks:mu
-	lastWrite   lastWrite              // +checklocks:mu
+	lastWrites  []lastWrite            // at most one for each file; +checklocks:mu
 	swept       time.Time              // when old rereads were last removed; +checklocks:mu
 	nextAppend  filePos                // where the kernel expects the next append; +checklocks:mu
 }
@@ -156,7 +156,7 @@ func (t *Transfer) End() (follow bool) {
 		s.notifyLocked()
 	}
 	if t.write {
-		s.lastWrite = lastWrite{filePos{t.ino, t.off + t.n}, time.Now()}
+		s.noteReplyLocked(t)
 		return false
 	}
 	s.noteReadLocked(t.ino)
