@@ -48,6 +48,7 @@ var (
 // New returns an empty cache. nodeID returns the FUSE node id of an inode.
 func New(log *slog.Logger, nodeID func(format.Ino) uint64) *Cache {
 	k := &Cache{log: log, nodeID: nodeID, pinned: pinnedNames{done: make(chan struct{})}}
+	k.threads.isOlder = k.IsOlder
 	k.rules.Init((*connection)(k), &k.threads, coherence.Goroutines{})
 	k.setMountFlags(unix.MS_RELATIME)
 	return k

@@ -18,7 +18,13 @@ import (
 type threads struct {
 	sizes     [sizeShards]sizeShard // by inode number
 	continued continuedThreads
+	isOlder   func(minor uint32) bool // see [Cache.IsOlder]
 }
+
+// relookupMinor is the first version of FUSE whose kernels all look a page up again after they have
+// waited for its lock. In older ones a reader keeps the page, even if it is dropped meanwhile. So a
+// thread that slept a moment ago may still have to continue.
+const relookupMinor = 34
 
 const (
 	// blindWait is how long a thread may take to continue after the kernel was sent the size of a
@@ -26,6 +32,8 @@ const (
 	blindWait = 2 * time.Millisecond
 	// maxCPUWait is how long a thread may wait for a CPU.
 	maxCPUWait = 100 * time.Millisecond
+	// maxPageWait replaces it for a thread that may first have slept with a page.
+	maxPageWait = time.Second
 	// cpuStep is how long a thread that got a CPU needs at most to take the size over.
 	cpuStep = 100 * time.Microsecond
 )
@@ -75,6 +83,7 @@ func (k *threads) AwaitReaders(ino format.Ino) {
 	for i := range s.readers {
 		t := &s.readers[i]
 		r := runState{tid: int32(t.tid.Load()), same: t.ino.Load() == uint64(ino), sent: time.Unix(0, t.at.Load())}
+		r.keepsPage = r.same && k.isOlder(relookupMinor)
 		if k.continued.look(&r) {
 			waiting[n] = r
 			n++
@@ -101,6 +110,16 @@ type runState struct {
 	seen    time.Time // when first was read
 	first   string    // see [procfs.RunStats]
 	changed bool      // it has had a CPU since
+
+	keepsPage bool // see relookupMinor
+}
+
+// isOverdue reports whether the thread is no longer waited for.
+func (r *runState) isOverdue(now time.Time) bool {
+	if r.keepsPage {
+		return now.Sub(r.sent) >= maxPageWait
+	}
+	return now.Sub(r.sent) >= maxCPUWait
 }
 
 // continuedTime is how long a thread that has continued counts as running. A revocation of many
@@ -116,10 +135,15 @@ type continuedThreads struct {
 	} // +checklocks:mu
 }
 
+// needsLook reports whether only the state of a thread can show that it has continued.
+func (t *continuedThreads) needsLook(r *runState, now time.Time) bool {
+	return !r.isOverdue(now) && (r.keepsPage || !t.has(r, now))
+}
+
 // look reports whether the caller has to wait for a thread, and call lookAgain.
 func (t *continuedThreads) look(r *runState) bool {
 	now := time.Now()
-	if now.Sub(r.sent) >= maxCPUWait || t.has(r, now) {
+	if !t.needsLook(r, now) {
 		return false
 	}
 	var ok bool
@@ -146,7 +170,7 @@ func (t *continuedThreads) lookAgain(r *runState) bool {
 		return false
 	}
 	r.changed = now != r.first
-	return time.Since(r.sent) < maxCPUWait
+	return !r.isOverdue(time.Now())
 }
 
 func (t *continuedThreads) has(r *runState, now time.Time) bool {
