@@ -29,40 +29,59 @@ func capabilitiesOf(c *volume.Caller) uint64 {
 	return uint64(sets[1].Effective)<<32 | uint64(sets[0].Effective)
 }
 
-// checkOwner refuses what only the owner of an inode may do. The kernel has checked that, but for
-// an open file by the owner that it knew, and another mount may have changed the owner since. A
-// caller whose capabilities cannot be looked up from here, or that may use an idmapped mount, has
-// passed the kernel's check only.
-func (f *FS) checkOwner(c *volume.Caller, ino format.Ino) error {
-	if k := f.kernel; k != nil && !k.WasInvalidated(ino) {
-		return nil // the kernel knows the owner
-	}
+// isOrdinary identifies a caller, and reports whether it is a known user other than root. Only for
+// those does the daemon repeat the kernel's checks.
+func isOrdinary(c *volume.Caller) bool {
 	identify(c)
-	if c.UID == 0 || c.UID == unknownID {
+	return c.UID != 0 && c.UID != unknownID
+}
+
+// hasForeignIDs reports whether a caller's ids and capabilities may mean something else to the
+// kernel than they do here. The daemon does not refuse what the kernel has allowed such a caller.
+func (f *FS) hasForeignIDs(c *volume.Caller) bool { return !sameUserNamespace(c) || f.idmapped(c) }
+
+// kernelKnowsOwner reports whether no other mount can have changed an inode's owner since the
+// kernel learned it.
+func (f *FS) kernelKnowsOwner(ino format.Ino) bool {
+	return f.kernel != nil && !f.kernel.WasInvalidated(ino)
+}
+
+// checkOwner refuses what only the owner of an inode may do. The kernel has checked that, but for
+// an open file by the owner that it knew, and another mount may have changed the owner since.
+func (f *FS) checkOwner(c *volume.Caller, ino format.Ino) error {
+	if f.kernelKnowsOwner(ino) || !isOrdinary(c) {
 		return nil
 	}
 	a, err := f.vol.Getattr(c, ino)
-	if err != nil || a.UID == c.UID || c.Has(volume.CapFowner) || c.Has(volume.CapChown) || !sameUserNamespace(c) ||
-		f.idmapped(c) {
+	if err != nil || a.UID == c.UID || c.Has(volume.CapFowner) || c.Has(volume.CapChown) || f.hasForeignIDs(c) {
 		return err
 	}
 	return syscall.EPERM
 }
 
+// passesSticky is [volume.Caller.Sticky]. It is needed for the same reason as [FS.checkOwner].
+func (f *FS) passesSticky(c *volume.Caller, ino format.Ino, owner, dirOwner uint32) bool {
+	if f.kernelKnowsOwner(ino) {
+		return true
+	}
+	user := *c
+	return !isOrdinary(&user) || user.UID == owner || user.UID == dirOwner || user.Has(volume.CapFowner) ||
+		f.hasForeignIDs(&user)
+}
+
 // checkAccess repeats the kernel's check for the permissions in want, if the kernel may have made
-// it by an old mode or owner. It leaves out the same callers as [FS.checkOwner].
+// it by an old mode or owner.
 func (f *FS) checkAccess(c *volume.Caller, ino format.Ino, want uint16) error {
 	if !f.vol.KernelMayHaveOldAccess(ino) {
 		return nil
 	}
 	user := *c
-	identify(&user)
-	if user.UID == 0 || user.UID == unknownID {
+	if !isOrdinary(&user) {
 		return nil
 	}
 	user.Member = memberOnce()
 	err := f.vol.Access(&user, ino, want)
-	if err == syscall.EACCES && (!sameUserNamespace(&user) || f.idmapped(&user)) {
+	if err == syscall.EACCES && f.hasForeignIDs(&user) {
 		return nil
 	}
 	return err

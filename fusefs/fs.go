@@ -95,6 +95,7 @@ type FS struct {
 	opens              openFiles
 	waits              *waits.Table
 	copier             callermem.Copier
+	sticky             func(*volume.Caller, format.Ino, uint32, uint32) bool // passesSticky, allocated once
 
 	mu           sync.Mutex
 	complained   []string  // +checklocks:mu; errors that were logged since complainedAt
@@ -118,6 +119,7 @@ func New(v *volume.Volume, o Options) *FS {
 	f.rules = f.files.Rules()
 	f.waits = f.newWaits()
 	f.copier.Waits = f.waits
+	f.sticky = f.passesSticky
 	return f
 }
 
@@ -217,7 +219,7 @@ func (f *FS) complain(err error) {
 func (f *FS) caller(h *fuse.InHeader, cancel <-chan struct{}) volume.Caller {
 	return volume.Caller{
 		UID: h.Uid, GID: h.Gid, PID: int32(h.Pid), Cancel: cancel, Dying: f.dying, Capable: capable, Member: member,
-		Waits: f.waits,
+		Waits: f.waits, Sticky: f.sticky,
 	}
 }
 

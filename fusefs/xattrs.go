@@ -18,14 +18,14 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 		return 0, fuse.ENOTSUP
 	}
 	f.noteLayer(int32(h.Pid), attr)
+	c := f.caller(h, cancel)
+	if err := f.checkXattr(&c, Ino(h.NodeId), attr, unix.R_OK); err != nil {
+		return 0, f.errno(err)
+	}
 	if f.opts.Getxattr != nil && strings.HasPrefix(attr, "user.scoutfs.") {
 		c := f.caller(h, cancel) // only this one escapes to the heap
 		n, err := f.opts.Getxattr(&c, Ino(h.NodeId), attr, dest)
 		return uint32(n), f.errno(err)
-	}
-	c := f.caller(h, cancel)
-	if err := f.checkXattr(&c, Ino(h.NodeId), attr, unix.R_OK); err != nil {
-		return 0, f.errno(err)
 	}
 	n, err := f.vol.Getxattr(&c, Ino(h.NodeId), attr, dest)
 	return uint32(n), f.errno(err)

@@ -24,6 +24,12 @@ var checkedCalls = map[string]func(path string) error{
 		_, err := unix.Getxattr(path, "user.a", nil)
 		return err
 	},
+	"getxattr of the archive": func(path string) error {
+		if _, err := unix.Getxattr(path, "user.scoutfs.state", nil); err != unix.ENODATA {
+			return err
+		}
+		return nil
+	},
 }
 
 // TestPermissionsChangedElsewhere: the first call after another mount has changed the mode or the
@@ -84,24 +90,38 @@ func TestEmptyMaskSetElsewhere(t *testing.T) {
 }
 
 // TestOwnerChangedInStickyDirectory: the old owner of an open file can no longer take its name
-// away, and root still can.
+// away, and root and the owner of the directory still can.
 func TestOwnerChangedInStickyDirectory(t *testing.T) {
 	nodes := newCluster(t, 2)
 	v := nodes[0]
-	v.sh("mkdir -m 1777 d; touch d/unlink d/rename d/replace d/own; chown 1000 d/*")
-	nodes[1].sh("ls d")
-	for name, call := range map[string]func(path string) error{
-		"d/unlink":  unix.Unlink,
-		"d/rename":  func(path string) error { return unix.Rename(path, v.on("d/new")) },
-		"d/replace": func(path string) error { return unix.Rename(v.on("d/own"), path) },
-	} {
-		there := (&upgradeLoad{t: t}).open(nodes[1].on(name), os.O_RDONLY)
-		(&upgradeLoad{t: t}).open(v.on(name), os.O_RDONLY)
-		noError(t, "chown", there.Chown(someUser+1, 0))
-		if err := asUser(someUser, nil, func() error { return call(v.on(name)) }); err != unix.EPERM {
-			t.Errorf("%s by the old owner: %v", name, err)
+	const dirOwner = someUser + 3
+	v.sh(fmt.Sprintf("mkdir -m 1777 d; chown %d d", dirOwner))
+	for _, when := range []string{"at once", "beside appends", "after an upgrade"} {
+		v.sh("rm -f d/*; touch d/unlink d/rename d/replace d/own; chown 1000 d/*")
+		nodes[1].sh("ls d")
+		for name, call := range map[string]func(path string) error{
+			"d/unlink":  unix.Unlink,
+			"d/rename":  func(path string) error { return unix.Rename(path, v.on("d/new")) },
+			"d/replace": func(path string) error { return unix.Rename(v.on("d/own"), path) },
+		} {
+			as := func(uid uintptr) error { return asUser(uid, nil, func() error { return call(v.on(name)) }) }
+			there := (&upgradeLoad{t: t}).open(nodes[1].on(name), os.O_RDONLY)
+			here := (&upgradeLoad{t: t}).open(v.on(name), os.O_WRONLY|os.O_APPEND)
+			stop, entitled := func() {}, uintptr(0)
+			if when == "beside appends" {
+				stop, entitled = keepAppending(t, here), dirOwner
+			}
+			noError(t, "chown", there.Chown(someUser+1, 0))
+			if when == "after an upgrade" {
+				out, err := v.upgrade()
+				noError(t, out, err)
+			}
+			if err := as(someUser); err != unix.EPERM {
+				t.Errorf("%s by the old owner, %s: %v", name, when, err)
+			}
+			stop()
+			noError(t, "chown", there.Chown(someUser+2, 0))
+			noError(t, fmt.Sprint(name, " by user ", entitled), as(entitled))
 		}
-		noError(t, "chown", there.Chown(someUser+2, 0))
-		noError(t, name+" by root", call(v.on(name)))
 	}
 }

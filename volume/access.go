@@ -93,9 +93,12 @@ func (o *op) granted(in *format.Inode, a acl, want uint16) uint16 {
 	return other
 }
 
-// needsStickyCheck reports whether the kernel may have allowed the removal of s from a sticky
-// directory by an owner that another mount has replaced. After ESTALE the kernel looks the name up,
-// and checks again.
-func (o *op) needsStickyCheck(dir, s *inodeEdit) bool {
-	return s != nil && dir.in.Mode&syscall.S_ISVTX != 0 && o.v.rules.HasNewOwner(s.ino, forRules(&s.in).Access)
+// isKeptBySticky reports whether the sticky bit of dir forbids the caller to take the name of s
+// away. s may be nil. An overlay removes its whiteouts with credentials that the daemon cannot see.
+func (o *op) isKeptBySticky(dir, s *inodeEdit) bool {
+	if s == nil || dir.in.Mode&syscall.S_ISVTX == 0 || o.c.Sticky == nil {
+		return false
+	}
+	whiteout := s.in.Mode&syscall.S_IFMT == syscall.S_IFCHR && s.in.Rdev == 0
+	return !whiteout && !o.c.Sticky(o.c, s.ino, s.in.UID, dir.in.UID)
 }

@@ -56,6 +56,10 @@ type Caller struct {
 	// Member says whether a group is one of the caller's supplementary ones. nil: none is.
 	Member func(c *Caller, gid uint32) bool
 
+	// Sticky says whether the caller may take a name of an inode out of a sticky directory. It gets
+	// the present owners of both. nil: it may.
+	Sticky func(c *Caller, ino format.Ino, owner, dirOwner uint32) bool
+
 	// Deprecated: use Kernel. These are its Pages, Readahead, Mapped, Sleeper and SizeReply, and
 	// count if Kernel is nil.
 	Pages, Ahead, Mapped bool

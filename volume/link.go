@@ -186,8 +186,8 @@ func (o *op) removeIn(dir, s *inodeEdit, name string, wantDir bool, orphans *loc
 		return err
 	}
 	switch {
-	case o.needsStickyCheck(dir, s):
-		return syscall.ESTALE
+	case o.isKeptBySticky(dir, s):
+		return syscall.EPERM
 	case wantDir && !isDir(&s.in):
 		return syscall.ENOTDIR
 	case !wantDir && isDir(&s.in):

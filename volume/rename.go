@@ -95,8 +95,8 @@ func (o *op) rename(r *renaming) error {
 		return err
 	}
 	err = o.change(txn.Allocating, func() error {
-		if src, dst := o.needsStickyCheck(r.from, r.src), o.needsStickyCheck(r.to, r.dst); src || dst {
-			return syscall.ESTALE
+		if o.isKeptBySticky(r.from, r.src) || o.isKeptBySticky(r.to, r.dst) {
+			return syscall.EPERM
 		}
 		if err := o.checkRenamedState(r); err != nil {
 			return err

@@ -66,13 +66,6 @@ func (r *Refs) accessBefore(ino format.Ino) (before Access, known bool) {
 	return before, before != Access{}
 }
 
-// HasNewOwner reports, only once, that another mount has given a file another owner since the
-// kernel last asked for its attributes.
-func (r *Rules) HasNewOwner(ino format.Ino, now Access) bool {
-	before, known := r.Refs.accessBefore(ino)
-	return r.kernel != nil && known && before.UID != now.UID && r.Refs.isNewAccess(ino, now)
-}
-
 // MayHaveOldAccess reports whether the kernel may check permissions for a regular file by a mode or
 // an owner that another mount has replaced. That lasts until the kernel forgets the file.
 func (r *Refs) MayHaveOldAccess(ino format.Ino) (may bool) {
