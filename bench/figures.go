@@ -109,7 +109,7 @@ var figureParts = []struct {
 	{"merge", (*figures).merge}, {"syncs", (*figures).syncs},
 	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix},
 	{"requests", (*figures).requests},
-	{"zerocopy", (*figures).zeroCopy},
+	{"zerocopy", (*figures).zeroCopy}, {"exact", (*figures).exact},
 	{"growth", (*figures).growth}, {"cold", (*figures).cold},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
 	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},

@@ -289,6 +289,20 @@ func (f *figures) loopVolume(
 	return f.onLoops(ctx, undo, *onFiles)
 }
 
+// mountOnLoops mounts an empty [figures.loopVolume]. Each of the options follows a comma.
+func (f *figures) mountOnLoops(ctx context.Context, undo *cleanups, options string) (*daemon, error) {
+	d, err := f.loopVolume(ctx, undo, sparseData, 0, 0)
+	if err != nil {
+		return nil, err
+	}
+	d.options = options
+	if err := d.mount(ctx, 0); err != nil {
+		return nil, err
+	}
+	undo.add(d.umount)
+	return d, nil
+}
+
 // onLoops returns d with loop devices in place of its files. The cleanup runs the checker.
 func (f *figures) onLoops(ctx context.Context, undo *cleanups, d daemon) (*daemon, error) {
 	for _, path := range []*string{&d.meta, &d.data} {

@@ -29,15 +29,10 @@ func (f *figures) requests(ctx context.Context) (err error) {
 		by      *figures
 		options string
 	}{{f, ""}, {f, ",locks=local"}, {old, ""}} {
-		d, err := m.by.loopVolume(ctx, &undo, sparseData, 0, 0)
+		d, err := m.by.mountOnLoops(ctx, &undo, m.options)
 		if err != nil {
 			return err
 		}
-		d.options = m.options
-		if err := d.mount(ctx, 0); err != nil {
-			return err
-		}
-		undo.add(d.umount)
 		mounts = append(mounts, d)
 	}
 	l, ours, local, release := f.newLoads(mounts...), mounts[0].dir, mounts[1].dir, mounts[2].dir

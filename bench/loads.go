@@ -297,6 +297,16 @@ func (l *loads) untar(ctx context.Context, root string) (float64, error) {
 	})
 }
 
+// repeat returns the rate of a call that is repeated until the runtime is over.
+func (l *loads) repeat(call func() error) (float64, error) {
+	return pinned(func() (ops int, err error) {
+		for start := time.Now(); err == nil && time.Since(start) < l.runtime; ops++ {
+			err = call()
+		}
+		return ops, err
+	})
+}
+
 // appendFor repeats call on a new file that is open for appending, until the runtime is over.
 func (l *loads) appendFor(root string, call func(fd int) error) (float64, error) {
 	path := filepath.Join(root, "log")
@@ -328,12 +338,9 @@ func (l *loads) overwriteAndSync(_ context.Context, root string) (rate float64, 
 		if err := errors.Join(err, unix.Fsync(fd)); err != nil {
 			return err
 		}
-		rate, err = pinned(func() (ops int, err error) {
-			for start := time.Now(); err == nil && time.Since(start) < l.runtime; ops++ {
-				_, err = unix.Pwrite(fd, data, rand.Int64N(blocks)*int64(len(data)))
-				err = errors.Join(err, unix.Fdatasync(fd))
-			}
-			return ops, err
+		rate, err = l.repeat(func() error {
+			_, err := unix.Pwrite(fd, data, rand.Int64N(blocks)*int64(len(data)))
+			return errors.Join(err, unix.Fdatasync(fd))
 		})
 		return err
 	})

@@ -94,6 +94,9 @@ func (r *Row) spread() string {
 }
 
 func (r *Row) goal() string {
+	if r.AtLeast && r.Goal == 0 {
+		return "none"
+	}
 	text := Rounded(r.Goal)
 	if strings.Contains(text, ".") {
 		text = strings.TrimSuffix(strings.TrimRight(text, "0"), ".")

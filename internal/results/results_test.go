@@ -122,3 +122,12 @@ func TestWriteCampaign(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestFigureWithoutGoal(t *testing.T) {
+	if got := (&Row{Value: 0.02, AtLeast: true}).goal(); got != "none" {
+		t.Errorf("a least value of 0 is shown as %q", got)
+	}
+	if got := (&Row{}).goal(); got != "at most 0" {
+		t.Errorf("a greatest value of 0 is shown as %q", got)
+	}
+}
