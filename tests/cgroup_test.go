@@ -14,7 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // systemdCgroups returns the control groups of this process in the hierarchies that systemd uses.
@@ -45,11 +46,8 @@ func inNewCgroup(t *testing.T, name string, args ...string) *exec.Cmd {
 		noError(t, "make a control group", errors.Join(err, os.Chmod(dir, 0o755)))
 		script += fmt.Sprintf("echo $$ >'%s/cgroup.procs'; ", dir)
 		t.Cleanup(func() {
-			for end := time.Now().Add(limit); removeCgroup(dir) != nil; time.Sleep(20 * time.Millisecond) {
-				if time.Now().After(end) {
-					t.Errorf("processes remain in %s", dir)
-					return
-				}
+			if !testenv.Until(limit, func() bool { return removeCgroup(dir) == nil }) {
+				t.Errorf("processes remain in %s", dir)
 			}
 		})
 	}
