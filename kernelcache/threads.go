@@ -4,6 +4,7 @@ package kernelcache
 
 import (
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,21 +40,42 @@ const (
 )
 
 const (
-	sizeShards  = 64
-	sizeReaders = 8
+	sizeShards = 64
+	// sizeReaders limits the threads of a shard, and so the states that one invalidation reads.
+	sizeReaders = 64
 )
 
 // sizeShard has the last threads that were sent the size of an open file, for the inodes of a
 // shard.
 type sizeShard struct {
-	readers [sizeReaders]sizeReader
-	next    atomic.Uint32
+	mu      sync.Mutex
+	readers []sizeReader // +checklocks:mu
 }
 
 type sizeReader struct {
-	tid atomic.Uint32
-	ino atomic.Uint64
-	at  atomic.Int64 // when the size was sent, in nanoseconds
+	tid  int32
+	ino  format.Ino
+	sent time.Time
+}
+
+// add puts a reader last. If the shard is full, the first one goes: it had the most time.
+func (s *sizeShard) add(r sizeReader) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.IndexFunc(s.readers, func(old sizeReader) bool { return old.tid == r.tid }); i >= 0 {
+		s.readers = slices.Delete(s.readers, i, i+1)
+	} else if len(s.readers) == sizeReaders {
+		s.readers = slices.Delete(s.readers, 0, 1)
+	}
+	s.readers = append(s.readers, r)
+}
+
+// appendRecent appends the readers that may still have to continue to list, and forgets the others.
+func (s *sizeShard) appendRecent(list []sizeReader, now time.Time) []sizeReader {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.readers = slices.DeleteFunc(s.readers, func(r sizeReader) bool { return now.Sub(r.sent) >= maxPageWait })
+	return append(list, s.readers...)
 }
 
 // noteSize records that the kernel was just sent the size of an open file, for a thread that reads
@@ -61,35 +83,23 @@ type sizeReader struct {
 // ignores them, and the read ends at the old end of the file. If pages are dropped, the thread may
 // already have one that ends there too.
 func (k *threads) noteSize(ino format.Ino, tid uint32) {
-	s := &k.sizes[ino%sizeShards]
-	t := &s.readers[s.next.Add(1)%sizeReaders]
-	for i := range s.readers {
-		if s.readers[i].tid.Load() == tid {
-			t = &s.readers[i]
-		}
-	}
-	t.tid.Store(tid)
-	t.ino.Store(uint64(ino))
-	t.at.Store(time.Now().UnixNano())
+	k.sizes[ino%sizeShards].add(sizeReader{tid: int32(tid), ino: ino, sent: time.Now()})
 }
 
 // AwaitReaders waits until the threads that were sent the size of a file have continued: they sleep
 // in another place, or have had a CPU since. It looks at a thread again even if it has continued
 // before: it may take the next size from the reply to another thread.
 func (k *threads) AwaitReaders(ino format.Ino) {
-	s := &k.sizes[ino%sizeShards]
-	var waiting [sizeReaders]runState
-	n := 0
-	for i := range s.readers {
-		t := &s.readers[i]
-		r := runState{tid: int32(t.tid.Load()), same: t.ino.Load() == uint64(ino), sent: time.Unix(0, t.at.Load())}
+	const usual = 8 // so many need no allocation
+	waiting := make([]runState, 0, usual)
+	for _, t := range k.sizes[ino%sizeShards].appendRecent(make([]sizeReader, 0, usual), time.Now()) {
+		r := runState{tid: t.tid, same: t.ino == ino, sent: t.sent}
 		r.keepsPage = r.same && k.isOlder(relookupMinor)
 		if k.continued.look(&r) {
-			waiting[n] = r
-			n++
+			waiting = append(waiting, r)
 		}
 	}
-	for n > 0 {
+	for n := len(waiting); n > 0; {
 		time.Sleep(cpuStep)
 		still := 0
 		for _, r := range waiting[:n] {
