@@ -263,12 +263,20 @@ func decodeDev(d uint32) uint32 {
 	return major<<20 | minor
 }
 
+// attrTimeout returns for how many seconds the kernel may cache the attributes of an inode.
+func (f *FS) attrTimeout(ino format.Ino) uint64 {
+	if f.rules != nil && !f.rules.MayKeepAttributes(ino) {
+		return 0
+	}
+	return forever
+}
+
 func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
 	if a.Size > 0 && a.Mode&syscall.S_IFMT == syscall.S_IFREG { // so never for a new inode
 		f.files.GuardSize(a.Ino)
 	}
 	out.NodeId = NodeID(a.Ino)
-	out.AttrValid = forever
+	out.AttrValid = f.attrTimeout(a.Ino)
 	fillAttr(a, &out.Attr)
 }
 
@@ -301,7 +309,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	if err != nil {
 		return f.errno(err)
 	}
-	out.AttrValid = forever
+	out.AttrValid = f.attrTimeout(a.Ino)
 	fillAttr(&a, &out.Attr)
 	return fuse.OK
 }
@@ -314,7 +322,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 		return f.errno(err)
 	}
 	const basicAndBirth = 0xfff
-	out.AttrValid = forever
+	out.AttrValid = f.attrTimeout(a.Ino)
 	s := &out.Statx
 	s.Mask = basicAndBirth
 	s.Blksize = ioSize(&a)
@@ -374,7 +382,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	if err != nil {
 		return f.errno(err)
 	}
-	out.AttrValid = forever
+	out.AttrValid = f.attrTimeout(a.Ino)
 	fillAttr(&a, &out.Attr)
 	return fuse.OK
 }

@@ -19,6 +19,8 @@ func (k *connection) IsAttached() bool    { return k.conn.Load() != nil }
 func (k *connection) IncEpoch() bool      { return (*Cache)(k).incEpoch() }
 func (k *connection) DropsBypassed() bool { return !(*Cache)(k).IsOlder(bypassMinor) }
 
+func (k *connection) KeepsDropped() bool { return (*Cache)(k).IsOlder(relookupMinor) }
+
 func (k *connection) InvalInode(ino format.Ino, off, n int64) (known bool) {
 	c := k.conn.Load()
 	if c == nil {

@@ -88,6 +88,9 @@ var sizeReplyPool = sync.Pool{New: func() any { return new(sizeReply) }}
 // kernel has the reply to a request.
 func (f *Files) follow(unique uint64, c *volume.Caller, open format.Ino, read *transfer) {
 	if c.Kept() || read != nil {
+		if f.cache.IsOlder(relookupMinor) { // the thread may take a page before Replied is called
+			f.cache.threads.noteSize(open, uint32(c.PID))
+		}
 		s := sizeReplyPool.Get().(*sizeReply)
 		*s = sizeReply{f: f, c: c, unique: unique, open: open, read: read}
 		f.sizes.add(s)

@@ -23,6 +23,8 @@ type Conn interface {
 	IncEpoch() bool
 	// DropsBypassed reports whether the kernel drops the pages of a write that bypasses them.
 	DropsBypassed() bool
+	// KeepsDropped reports whether a reader that waits for a page uses it even if it is dropped.
+	KeepsDropped() bool
 	// Reopen opens a file that a thread has open.
 	Reopen(thread int32, ino format.Ino) (File, bool)
 }
@@ -68,6 +70,10 @@ type Cache struct {
 	transfers   transfers
 	overlong    inodeSlots  // see overlong.go
 	invalidated inodeFilter // inodes whose attributes the kernel may have from an earlier time
+
+	// See keptpages.go.
+	appended inodeSlots
+	dropping [1 << stripeBits]atomic.Int32 // drops of pages that are under way
 }
 
 // Init must precede all other methods.
@@ -131,6 +137,8 @@ func (k *Cache) invalidatePages(ino format.Ino, x byteRange) (known bool) {
 	}
 	k.threads.AwaitReaders(ino)
 	k.transfers.noteDrop(ino)
+	k.dropping[stripeOf(ino)].Add(1)
+	defer k.dropping[stripeOf(ino)].Add(-1)
 	return k.dropPages(ino, x)
 }
 

@@ -38,6 +38,8 @@
 //   - Stale pages (staleread.go, redrop.go, write.go). The kernel does not lock the pages of a
 //     WRITE. So pages that were read while it was under way are dropped before its reply, and until
 //     then the kernel must not learn the size that it gives the file.
+//   - Kept pages (keptpages.go). On old kernels a reader can sleep on a page that is dropped. There
+//     each read at the end of a log asks for the size, and a WRITE also waits for other drops.
 //   - Greater sizes (announce.go, growth.go, sizes.go). The kernel may ignore the size in a reply,
 //     and asks for none before a page fault. So a notification raises its size before a call that
 //     adds a page returns on another mount, and before a reply on which a read or a mapping relies.

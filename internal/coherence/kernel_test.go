@@ -404,6 +404,7 @@ type connection struct{ *mount }
 
 func (connection) IsAttached() bool    { return true }
 func (connection) DropsBypassed() bool { return true }
+func (connection) KeepsDropped() bool  { return false }
 
 // InvalInode is fuse_reverse_inval_inode.
 func (m connection) InvalInode(ino format.Ino, off, n int64) (known bool) {

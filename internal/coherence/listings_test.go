@@ -20,6 +20,7 @@ type pageDrops struct {
 func (*pageDrops) IsAttached() bool                                   { return true }
 func (*pageDrops) IncEpoch() bool                                     { return true }
 func (*pageDrops) DropsBypassed() bool                                { return true }
+func (*pageDrops) KeepsDropped() bool                                 { return false }
 func (*pageDrops) AwaitReaders(format.Ino)                            {}
 func (*pageDrops) Notify(_ time.Duration, send func(), _ func() bool) { send() }
 

@@ -16,6 +16,9 @@ type Write struct {
 func (k *Cache) BeginWrite(t *Transfer, w Write) {
 	*t = Transfer{ino: w.Ino, write: true, bypass: w.Bypass, append: w.Bypass && w.Append}
 	k.NoteLoss(w.Ino)
+	if t.append {
+		k.appended.set(w.Ino, 0)
+	}
 	k.transfers.begin(t, w.Off, w.N)
 }
 
@@ -50,6 +53,9 @@ func (k *Cache) Written(t *Transfer, n int, size uint64) {
 func (k *Cache) dropStale(ino format.Ino, x byteRange) {
 	k.invalidatePages(ino, x)
 	k.threads.AwaitReaders(ino) // a thread that already has such a page uses the size that is known then
+	if k.conn.KeepsDropped() {
+		k.awaitSleepers(ino)
+	}
 }
 
 // MayHavePages reports whether the kernel may have pages of the range of a write that bypasses
