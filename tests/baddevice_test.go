@@ -103,17 +103,22 @@ func surviveBadDevice(h *hangingHosts, leads bool, fault routeFault, health bool
 	h.routes[x].hang()
 	began, done := time.Now(), make(chan struct{})
 	var work, watchers sync.WaitGroup
-	named := make([]bool, len(h.nodes))
+	const healthDue = 20 * time.Second
+	named, said := make([]bool, len(h.nodes)), make([]string, len(h.nodes))
 	for i, v := range h.nodes {
 		culprit := regexp.MustCompile(`(?m)^critical .*(` + rid +
 			"|" + regexp.QuoteMeta(h.routes[x].dir+"/"+fault.device) + ")")
 		watchers.Go(func() {
-			for health && !named[i] {
+			for missed := false; health && !named[i]; {
 				select {
 				case <-done:
 					return
 				case <-time.After(2 * time.Second):
-					named[i] = culprit.MatchString(v.outputOf("health")())
+					due := time.Since(began) > healthDue
+					said[i] = v.outputOf("health")()
+					// The fence agent may end the daemon before that can know of its device.
+					fenced := v == x && !missed && strings.Contains(said[i], "the daemon has ended")
+					named[i], missed = fenced || culprit.MatchString(said[i]), due
 				}
 			}
 		})
@@ -135,8 +140,8 @@ func surviveBadDevice(h *hangingHosts, leads bool, fault routeFault, health bool
 	h.routes[x].release() // what still hangs must not overwrite the new data
 	watchers.Wait()
 	for i, v := range h.nodes {
-		if health && waited > 20*time.Second && !named[i] {
-			t.Errorf("health on the host of slot %d has not named the mount", v.slot)
+		if health && waited > healthDue && !named[i] {
+			t.Errorf("health on the host of slot %d has not named the mount:\n%s", v.slot, said[i])
 		}
 	}
 	for _, v := range rest {
