@@ -4,6 +4,7 @@ package mount
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"syscall"
@@ -83,12 +84,23 @@ func (m *Mount) bringUpOrUnwind(ctx context.Context) error {
 		}
 		for _, d := range []*fencedDevice{m.dev.meta, m.dev.data} {
 			if d.Stalled() >= limit {
-				err := noAnswer(d.Name(), limit)
+				err := d.stallError(limit)
 				cancel(err)
 				return err
 			}
 		}
 	}
+}
+
+// stallError says why a mount does not wait for a stalled device any longer. It always matches
+// syscall.ETIMEDOUT, and also syscall.EIO if the device reports errors.
+func (g *fencedDevice) stallError(limit time.Duration) error {
+	if !g.failures.isRecent() {
+		return noAnswer(g.Name(), limit)
+	}
+	return block.Refuse(errors.Join(syscall.ETIMEDOUT, syscall.EIO),
+		"device %s fails: it reports I/O errors, and has not recovered in %v (check dmesg and the path to it)",
+		g.Name(), limit)
 }
 
 func noAnswer(path string, limit time.Duration) error {

@@ -46,6 +46,11 @@ func (f *failures) longest() time.Duration {
 	return max(f.reads.length(), f.writes.length(), f.flushes.length(), f.commits.length())
 }
 
+// isRecent reports whether any request failed less than streakGap ago.
+func (f *failures) isRecent() bool {
+	return f.reads.isRecent() || f.writes.isRecent() || f.flushes.isRecent()
+}
+
 // note records the result of a request.
 func (s *streak) note(failed bool) {
 	if !failed {
@@ -85,8 +90,7 @@ func (s *streak) length() time.Duration {
 // block: a program that keeps reading one bad sector must not make the device count as failed.
 func (m *Mount) watchFailures(d *fencedDevice) {
 	f := &d.failures
-	recent := f.reads.isRecent() || f.writes.isRecent() || f.flushes.isRecent()
-	f.commits.note(recent && metricsOf(m.engine.Load(), (*txn.Engine).IsFailing))
+	f.commits.note(f.isRecent() && metricsOf(m.engine.Load(), (*txn.Engine).IsFailing))
 	if !f.reads.active.Load() || f.probing.Swap(true) {
 		return
 	}

@@ -5,12 +5,14 @@
 package sim_test
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -338,4 +340,26 @@ func TestStorageHiccup(t *testing.T) {
 		})
 		s.finish()
 	})
+}
+
+// TestMountOnBadDevice: a mount that waits for a server gives up on a bad device, and says whether
+// that is silent or reports errors.
+func TestMountOnBadDevice(t *testing.T) {
+	for want, hangs := range map[string]bool{"meta does not answer": true, "meta fails": false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 1, 3, 0)
+			p := c.hosts[0].boot()
+			all := badness{hangs: hangs, hits: func(simdisk.FaultOp) bool { return true }}
+			time.AfterFunc(time.Second, func() { p.spoil(metaDisk, all, time.Hour) })
+			_, err := p.mount()
+			var errno syscall.Errno // what the command reports
+			if !errors.As(err, &errno) || errno != syscall.ETIMEDOUT || errors.Is(err, syscall.EIO) == hangs ||
+				!strings.Contains(err.Error(), want) {
+				t.Errorf("got %v (%d), want %q", err, errno, want)
+			}
+			p.kill()
+			time.Sleep(time.Minute) // the mount unwinds
+			checkDisks(t, want, disks{c.disks[0], c.disks[1]})
+		})
+	}
 }
