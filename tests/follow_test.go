@@ -16,12 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sizeRequests are system calls that make the kernel ask for the size of a file, by the FUSE
-// request that they cause.
-var sizeRequests = []struct {
-	name string
+// sizeRequest is a system call that makes the kernel ask for the size of a file.
+type sizeRequest struct {
+	name string // of the FUSE request that it causes
 	ask  func(path string, fd int) error
-}{
+}
+
+var sizeRequests = []sizeRequest{
 	{"GETATTR", func(_ string, fd int) error { return unix.Fstat(fd, new(unix.Stat_t)) }},
 	{"STATX", func(_ string, fd int) error {
 		return unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_BASIC_STATS|unix.STATX_BTIME, new(unix.Statx_t))

@@ -54,6 +54,7 @@ func (v *Volume) Link(c *Caller, ino, dir format.Ino, name string) (Attr, error)
 	if err := o.change(txn.Allocating, func() error { return o.linkIn(ds, s, name, orphans) }); err != nil {
 		return Attr{}, err
 	}
+	o.call.GuardEntry(ino, forRules(&s.in))
 	return o.attrOf(s), nil
 }
 

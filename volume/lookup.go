@@ -87,6 +87,9 @@ func (o *op) takeLocked(lk *lock.Lock, ino format.Ino, a *Attr) error {
 		o.v.refs.Add(ino, a.Inode.Nlink, isDir(&a.Inode))
 	}
 	st.RUnlock()
+	if err == nil {
+		o.call.GuardEntry(ino, forRules(&a.Inode))
+	}
 	return err
 }
 

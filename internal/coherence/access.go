@@ -36,6 +36,10 @@ func (a *staleAccess) note(used []format.Ino, files map[format.Ino]Inode) {
 	a.before = before
 }
 
+func (a *staleAccess) isNew(ino format.Ino, now Access) bool {
+	return a.unasked.Has(ino) && a.before[ino] != now
+}
+
 // cachedInodes returns the inodes of a lock that are in use here, as far as they are in memory.
 func (r *Rules) cachedInodes(lk *lock.Lock) map[format.Ino]Inode {
 	files := make(map[format.Ino]Inode)
@@ -52,7 +56,7 @@ func (r *Rules) cachedInodes(lk *lock.Lock) map[format.Ino]Inode {
 func (r *Refs) isNewAccess(ino format.Ino, now Access) (isNew bool) {
 	r.withStale(ino, func(s *staleGroup) {
 		a := &s.access
-		if isNew = a.unasked.Has(ino) && a.before[ino] != now; isNew {
+		if isNew = a.isNew(ino, now); isNew {
 			a.changed.Set(ino)
 		}
 		a.unasked.Clear(ino)

@@ -133,6 +133,7 @@ func (r *Rules) Grown(ino format.Ino, size uint64) (bits GroupBits) {
 	}
 	if r.Refs.Used(ino) && r.Refs.hasStaleSize(ino) { // otherwise the news is late: this mount has had the lock since
 		r.kernel.Prune([]format.Ino{ino})
+		r.Refs.noteAnnounced(ino, size)
 		r.kernel.GrowUnlocked(ino, size)
 	}
 	return r.Refs.Bits(group(ino))

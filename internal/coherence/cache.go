@@ -151,8 +151,7 @@ func (k *Cache) Grow(ino format.Ino, size uint64) {
 	}
 	if ok && from < int64(size) {
 		// The size may include data of that write, which the kernel's pages do not have.
-		k.invalidatePages(ino, byteRange{from, maxOffset})
-		k.threads.AwaitReaders(ino)
+		k.dropStale(ino, byteRange{from, maxOffset})
 	}
 	if k.awaitUnlocked(ino, int64(size)-1) {
 		k.growOrBlock(ino, size)

@@ -302,6 +302,9 @@ func (m *mount) serveLookup(q *request) {
 		q.size = m.w.file.size
 		m.rules.Refs.Add(theFile, 1, false)
 		m.w.logf("finds the name")
+		if !m.w.plant.unguardedEntry {
+			m.call(Request{Thread: q.thread}).GuardEntry(theFile, Inode{Size: uint64(q.size) * cellSize, Regular: true})
+		}
 	}
 	m.Release(theLock, format.LockRead, 0)
 	m.w.step("has looked")
@@ -434,12 +437,15 @@ func (m *mount) hash() uint64 {
 func (m *mount) hashRules() uint64 {
 	r, stripe := &m.rules, stripeOf(theFile)
 	h := mix(0, r.resizes.cutters[stripe].Load(), r.resizes.extenders[stripe].Load(), r.resizes.told[stripe].Load())
+	later, due := r.lateDrops.next[theFile]
+	h = mix(h, r.resizes.bypassers[stripe].Load(), uint64(later.from), uint64(later.to), uint64(flags(due)))
 	used, known := r.announcer.usedElsewhere(theFile)
 	h = mix(h, r.writers.shard(theFile).n[theFile], flags(used, known))
 	if g := r.Refs.shard(theFile).groups[0]; g != nil {
 		h = mix(h, int(g.get(uint32(theFile))))
 		if s := g.stale; s != nil {
-			h = mix(h, s.uncached[0], s.sizes[0], s.pages[0], s.cuts[0])
+			h = mix(h, s.uncached[0], s.sizes[0], s.untold[0], s.cuts[0])
+			h = mix(h, s.kernelSizes[theFile].least, s.kernelSizes[theFile].most)
 		}
 	}
 	if x := r.revocations.groups[0]; x != nil {

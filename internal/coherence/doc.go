@@ -46,6 +46,8 @@
 //   - Smaller sizes (sizes.go, resize.go). Before a READ ends early, the daemon lowers the kernel's
 //     size by a stat of its own. A truncation waits for older sizes that are on their way, and
 //     keeps its lock until the kernel has taken its size.
+//   - Cleared pages (lateclear.go). A size in a reply makes the kernel clear the end of a page,
+//     perhaps late. So notifications raise the size first, or that page is dropped afterwards.
 //   - Appends (appendorder.go). The WRITEs of one append go to the end that the file has in the
 //     cluster, in the order of their offsets.
 //   - Overlong files (overlong.go). If appends keep the kernel's size too great, a READ that ends

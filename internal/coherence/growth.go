@@ -168,6 +168,9 @@ func (c *Call) TellGrown(sizes map[format.Ino]uint64) {
 // file that another mount or thread may have extended. That makes the kernel ignore the reply, so
 // it is left out if the reply has a new mode or owner.
 func (c *Call) ConfirmSize(lk *lock.Lock, ino format.Ino, f Inode) {
+	if c.Rules.sizing == AllSizes && f.Regular && (c.Stat || c.SizeReply) {
+		c.planSize(ino, f)
+	}
 	if c.Stat && f.Regular && c.Rules.Refs.isNewAccess(ino, f.Access) {
 		return
 	}
@@ -188,12 +191,12 @@ func (c *Call) refreshSize(lk *lock.Lock, ino format.Ino) {
 		r.Refs.clearStaleSize(ino)
 	case r.sizing == AllSizes && !c.SizeReply && r.volume.Mode(lk) != format.LockWrite:
 		r.kernel.GrowUnlocked(ino, f.Size) // the request that has the last page may wait for the upgrade
-		r.Refs.clearMorePages(ino)
+		r.Refs.clearUntoldSize(ino)
 	default:
 		r.tellSizes(map[format.Ino]uint64{ino: f.Size}, maxSizeWait)
 		r.Refs.clearStaleSize(ino)
 	}
-	r.resizes.told.set(ino, pagesOf(f.Size))
+	r.resizes.told.set(ino, sizeTag(f.Size))
 }
 
 // tellSizes calls Grow, and waits for at most wait. The kernel sets a size before it waits for a

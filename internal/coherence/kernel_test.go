@@ -218,6 +218,9 @@ func (m *mount) changeAttributes(q *request) {
 	m.newVersion()
 	old := m.size
 	if m.size, m.valid = q.size, true; old != q.size {
+		if m.w.preemptedStats {
+			m.w.step("goes on to the last page")
+		}
 		m.truncatePages(q.size)
 	}
 }

@@ -189,6 +189,37 @@ var scenarios = []scenario{
 		before:  []program{onB(openToWrite), onA(openToWrite)},
 		threads: []program{onA(truncate(2), load(2)), onB(appendCells(1, 2))},
 	},
+	{
+		name: "slow stat beside appends", size: 2, preemptedStats: true,
+		before:  []program{onA(openToWrite, write(0, 2, 2))},
+		threads: []program{onA(appendCells(1, 3), appendCells(1, 4), read(3)), onA(stat)},
+	},
+	{
+		name: "slow read beside appends", size: 2, preemptedStats: true,
+		before:  []program{onA(openToWrite, write(0, 2, 2))},
+		threads: []program{onA(appendCells(1, 3), appendCells(1, 4), read(3)), onA(read(4))},
+	},
+	{
+		name: "slow lookup beside appends", size: 2, preemptedStats: true, hasNames: true,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(appendCells(1, 2), appendCells(1, 3), read(3)), onA(lookUp)},
+	},
+	{
+		name: "slow lookup after another mount's append", size: 2,
+		preemptedStats: true, hasNames: true, noAnnouncements: true,
+		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(1, 2))},
+		threads: []program{onA(appendCells(1, 3), read(3)), onA(lookUp)},
+	},
+	{
+		name: "slow stat after another mount's truncation", size: 4, preemptedStats: true,
+		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
+		threads: []program{onA(stat), onA(write(1, 1, 2), read(0))},
+	},
+	{
+		name: "late drop beside a read and a write", size: 4, earlyTimers: true, long: true,
+		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
+		threads: []program{onA(stat, write(0, 1, 2), read(0)), onA(read(1))},
+	},
 }
 
 // TestEveryOrder searches all orders of events in each scenario.
@@ -241,6 +272,7 @@ type (
 	neverGrows      struct{ Kernel }
 	keepsNames      struct{ Kernel }
 	keepsPages      struct{ Kernel }
+	keepsRanges     struct{ Kernel }
 	dropsAllPages   struct{ Kernel }
 	claimsAllInodes struct{ Kernel }
 )
@@ -251,6 +283,8 @@ func (neverGrows) Grow(format.Ino, uint64)         {}
 func (neverGrows) GrowUnlocked(format.Ino, uint64) {}
 
 func (keepsNames) InvalidateGroupNames(format.Ino) {}
+
+func (keepsRanges) InvalidateRange(format.Ino, int64, int64) {}
 
 func (k keepsPages) InvalidateInode(ino format.Ino, _ bool) bool {
 	return k.Kernel.InvalidateInode(ino, false)
@@ -280,7 +314,15 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		plant           plant
 		want            string
 	}{
-		{"stat gives the size of an append", "tail follows appends", plant{unguardedStat: true}, "zeros"},
+		{
+			"stat gives the size of an append", "tail follows appends",
+			plant{unguardedStat: true, options: wrapped[neverGrows]().options}, "zeros",
+		},
+		{"stat overtakes an append", "slow stat beside appends", wrapped[neverGrows](), "zeros"},
+		{"a read does", "slow read beside appends", wrapped[neverGrows](), "zeros"},
+		{"a lookup does", "slow lookup beside appends", plant{unguardedEntry: true}, "zeros"},
+		{"a lookup raises the size", "slow lookup after another mount's append", plant{unguardedEntry: true}, "zeros"},
+		{"a cleared page stays", "slow stat after another mount's truncation", wrapped[keepsRanges](), "zeros"},
 		{"a new file keeps its pages", "read while a new file is overwritten", plant{neverRead: true}, "stale"},
 		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverShrinks](), "zeros"},
 		{"nor after a revocation", "read while another mount truncates and writes", wrapped[neverShrinks](), "zeros"},
@@ -335,7 +377,9 @@ func TestLimitsOfThePageCache(t *testing.T) {
 		wantViolation(t, scenario{
 			size:    4,
 			before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
-			threads: []program{onA(stat), onA(read(0)), onA(write(1, 1, 2))},
+			threads: []program{onA(stat), onA(write(1, 1, 2), read(0), read(1))},
+
+			preemptedStats: true,
 		}, "zeros")
 	})
 }

@@ -25,7 +25,7 @@ const (
 // ignore the reply to the GETATTR that is being served, even if the file has become shorter.
 func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
 	last := int64(size) - 1
-	if read, _ := k.transfers.covering(ino, last); read || last < 0 { // so the kernel's size reaches that page
+	if last < 0 || k.isReadOffline(ino, last) { // the kernel's size then reaches that page
 		return
 	}
 	k.threads.AwaitReaders(ino) // a thread that still has a dropped last page would read behind its end
@@ -33,6 +33,13 @@ func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
 		read, written := k.transfers.covering(ino, last)
 		return read || written
 	})
+}
+
+// isReadOffline reports whether the page at off is locked for a READ that may wait for hours.
+func (k *Cache) isReadOffline(ino format.Ino, off int64) bool {
+	read, _ := k.transfers.covering(ino, off)
+	free, _, _ := k.transfers.unlocked(ino, []byteRange{{off, off + 1}})
+	return read && len(free) == 0
 }
 
 // growOrBlock is [Conn].Grow, but does not wait for a READ of the last page: that may wait for a

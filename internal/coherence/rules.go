@@ -121,6 +121,7 @@ type Rules struct {
 	growth      growth
 	announcer   announcer
 	resizes     resizes
+	lateDrops   lateDrops
 	telling     sync.WaitGroup // tasks of tellSizes
 }
 
@@ -135,8 +136,11 @@ func (r *Rules) Init(o Options) {
 	}
 }
 
-// Close waits until the kernel has the sizes that are being sent to it.
-func (r *Rules) Close() { r.telling.Wait() }
+// Close cancels later drops, and waits until the kernel has the sizes that are being sent to it.
+func (r *Rules) Close() {
+	r.lateDrops.closed.Store(true)
+	r.telling.Wait()
+}
 
 // HasKernel reports whether a kernel caches the volume.
 func (r *Rules) HasKernel() bool { return r.kernel != nil }

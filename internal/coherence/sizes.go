@@ -30,6 +30,15 @@ func slotOf(ino format.Ino, n uint64) uint64 { return uint64(ino)<<slotBits | n&
 
 func (s *inodeSlots) set(ino format.Ino, n uint64) { s[stripeOf(ino)].Store(slotOf(ino, n)) }
 
+// setIf sets the number of ino, or else clears it.
+func (s *inodeSlots) setIf(set bool, ino format.Ino, n uint64) {
+	if set {
+		s.set(ino, n)
+	} else {
+		s.clear(ino)
+	}
+}
+
 func (s *inodeSlots) is(ino format.Ino, n uint64) bool {
 	return s[stripeOf(ino)].Load() == slotOf(ino, n)
 }
@@ -51,8 +60,12 @@ func (s *inodeSlots) clear(ino format.Ino) {
 type resizes struct {
 	cutters   inodeSlots // the thread that made a file shorter
 	extenders inodeSlots // the thread that gave it another page
-	told      inodeSlots // how many pages the kernel was told since
+	bypassers inodeSlots // the thread that made it longer, unless that was a buffered write
+	told      inodeSlots // the tag of the size that the kernel was told since
 }
+
+// sizeTag fits a size into a slot. The divisor is a prime, so that sizes of whole blocks differ.
+func sizeTag(size uint64) uint64 { return size % (1<<slotBits - 3) }
 
 // pagesOf is how many pages hold size bytes. A page fault looks at whole pages.
 func pagesOf(size uint64) uint64 { return size/pageSize + (size%pageSize+pageSize-1)/pageSize }
@@ -63,12 +76,11 @@ func (c *Call) Resizing(ino format.Ino, old, new uint64) {
 	switch {
 	case new < old:
 		r.cutters.set(ino, uint64(c.Thread))
-	case pagesOf(new) > pagesOf(old):
-		r.extenders.set(ino, uint64(c.Thread))
+	case new > old: // the kernel makes these calls one after the other, so the earlier ones have returned
+		r.extenders.setIf(pagesOf(new) > pagesOf(old), ino, uint64(c.Thread))
+		r.bypassers.setIf(!c.Buffered, ino, uint64(c.Thread))
 		r.told.clear(ino)
-		fallthrough
-	case new > old:
-		r.cutters.clear(ino) // the kernel makes these calls one after the other
+		r.cutters.clear(ino)
 	}
 }
 
@@ -76,18 +88,25 @@ func (c *Call) Resizing(ino format.Ino, old, new uint64) {
 // The kernel is about to count the data behind its own end.
 func (r *Rules) AppendedEarly(ino format.Ino) { r.resizes.cutters.set(ino, 0) }
 
-// mayKnowLess reports whether the kernel may take a file for shorter than size, and may ignore the
-// reply to GETATTR. A read would end early, and a mapping of that size would give SIGBUS.
+// mayKnowLess reports whether the kernel may take a file for shorter than size. If it ignored the
+// reply to GETATTR, a read would end early, and a mapping of that size would give SIGBUS. For what
+// happens if it takes the reply, see lateclear.go.
 func (c *Call) mayKnowLess(ino format.Ino, size uint64) bool {
 	r, last := c.Rules, &c.Rules.resizes
 	switch {
 	case c.SizeReply:
-		return r.Refs.hasStaleSize(ino)
+		return r.Refs.hasStaleSize(ino) || c.isUntold(&last.bypassers, ino, size)
 	case !c.Stat:
 		return false
 	}
-	return r.Refs.mayHaveMorePages(ino) ||
-		last.extenders.isOther(ino, uint64(c.Thread)) && !last.told.is(ino, pagesOf(size)) && r.IsWritable(ino)
+	return r.Refs.hasUntoldSize(ino) || c.isUntold(&last.extenders, ino, size) || c.isUntold(&last.bypassers, ino, size)
+}
+
+// isUntold reports whether a file has its size from another thread in slots, whose call may not
+// have returned yet. All threads outside of the daemon's PID namespace have the number 0.
+func (c *Call) isUntold(slots *inodeSlots, ino format.Ino, size uint64) bool {
+	return (slots.isOther(ino, uint64(c.Thread)) || slots.is(ino, 0)) &&
+		!c.Rules.resizes.told.is(ino, sizeTag(size)) && c.Rules.IsWritable(ino)
 }
 
 // ConfirmEnd precedes the reply to a READ that ends early, whose lock the caller keeps. The kernel

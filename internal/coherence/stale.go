@@ -3,6 +3,7 @@
 package coherence
 
 import (
+	"cmp"
 	"slices"
 
 	"scoutfs/format"
@@ -17,12 +18,13 @@ type staleGroup struct {
 	uncached GroupBits
 	// sizes are inodes that may be longer than the kernel knows.
 	sizes GroupBits
-	// pages are those of them that may have more pages than the kernel knows.
-	pages GroupBits
+	// untold are those of them whose size no notification has told yet.
+	untold GroupBits
 	// cuts are inodes that may be shorter than the kernel knows.
 	cuts GroupBits
 
-	access staleAccess
+	kernelSizes map[format.Ino]sizeRange // of regular files, as far as they are known
+	access      staleAccess
 }
 
 // withStale calls fn if the group of ino has a staleGroup. On a mount that never lost a lock it
@@ -43,7 +45,7 @@ func (r *Refs) withStale(ino format.Ino, fn func(*staleGroup)) {
 // says that the kernel caches nothing of them. files has those that are in memory.
 func (r *Refs) markStale(grp uint64, invalidated bool, files map[format.Ino]Inode) {
 	stale := &staleGroup{sizes: r.Bits(grp)}
-	stale.pages, stale.cuts = stale.sizes, stale.sizes
+	stale.untold, stale.cuts = stale.sizes, stale.sizes
 	if invalidated {
 		stale.uncached = stale.sizes
 	}
@@ -51,10 +53,9 @@ func (r *Refs) markStale(grp uint64, invalidated bool, files map[format.Ino]Inod
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g := s.groups[grp]; g != nil {
-		if g.stale != nil {
-			stale.access = g.stale.access
-		}
-		stale.access.note(stale.sizes.list(grp), files)
+		previous, used := cmp.Or(g.stale, &staleGroup{}), stale.sizes.list(grp)
+		stale.access, stale.kernelSizes = previous.access, previous.sizesAtLoss(used, files)
+		stale.access.note(used, files)
 		g.stale = stale
 		s.hasStale.Store(true)
 	}
@@ -82,17 +83,17 @@ func (r *Refs) hasStaleSize(ino format.Ino) (has bool) {
 func (r *Refs) clearStaleSize(ino format.Ino) {
 	r.withStale(ino, func(s *staleGroup) {
 		s.sizes.Clear(ino)
-		s.pages.Clear(ino)
+		s.untold.Clear(ino)
 	})
 }
 
-func (r *Refs) mayHaveMorePages(ino format.Ino) (may bool) {
-	r.withStale(ino, func(s *staleGroup) { may = s.pages.Has(ino) })
-	return may
+func (r *Refs) hasUntoldSize(ino format.Ino) (has bool) {
+	r.withStale(ino, func(s *staleGroup) { has = s.untold.Has(ino) })
+	return has
 }
 
-func (r *Refs) clearMorePages(ino format.Ino) {
-	r.withStale(ino, func(s *staleGroup) { s.pages.Clear(ino) })
+func (r *Refs) clearUntoldSize(ino format.Ino) {
+	r.withStale(ino, func(s *staleGroup) { s.untold.Clear(ino) })
 }
 
 func (r *Refs) mayBeCut(ino format.Ino) (may bool) {
@@ -110,7 +111,7 @@ func (r *Refs) markNew(ino format.Ino) {
 	r.withStale(ino, func(s *staleGroup) {
 		s.uncached.Clear(ino)
 		s.sizes.Clear(ino)
-		s.pages.Clear(ino)
+		s.untold.Clear(ino)
 		s.cuts.Clear(ino)
 		s.access.unasked.Clear(ino)
 		s.access.changed.Clear(ino)

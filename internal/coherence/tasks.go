@@ -12,6 +12,8 @@ import (
 type Tasks interface {
 	// Go calls fn in a new task.
 	Go(fn func())
+	// After calls fn in a new task when delay has passed.
+	After(delay time.Duration, fn func())
 	// Wait returns when a or b is closed, or after limit. The channels may be nil.
 	Wait(limit time.Duration, a, b <-chan struct{})
 }
@@ -24,6 +26,9 @@ type Goroutines struct{}
 
 // Go implements [Tasks].
 func (Goroutines) Go(fn func()) { go fn() }
+
+// After implements [Tasks].
+func (Goroutines) After(delay time.Duration, fn func()) { time.AfterFunc(delay, fn) }
 
 // Wait implements [Tasks].
 func (Goroutines) Wait(limit time.Duration, a, b <-chan struct{}) {

@@ -4,6 +4,7 @@ package coherence
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,21 +68,24 @@ type scenario struct {
 	hasNames        bool // calls use the name
 	noAnnouncements bool // the mounts are of a release that announces no sizes
 	preemptedReads  bool // a thread can lose its CPU inside of a cached read
+	preemptedStats  bool // or between taking a size and clearing the last page
+	earlyTimers     bool // what the rules put off happens while calls are under way
 	preemptedDaemon bool // the daemon can lose its CPU in more places
 	plant           plant
 }
 
 // plant is a fault.
 type plant struct {
-	options       func(*Options)
-	lateRequests  uint8
-	unguardedStat bool // stat gets its reply without GuardAttributes
-	forgetsReads  bool // a READ counts as replied when it ends
-	readsOnce     bool // a READ does not wait for the size of an overlong file
-	neverRead     bool // a write to a new file ignores the READs before it
-	earlyUnlock   bool // a truncation releases its lock before its reply
-	keepsNames    bool // a reply lets the kernel keep names although MayKeep does not
-	forgetsLists  bool // a revocation does not wait until the kernel has read a list
+	options        func(*Options)
+	lateRequests   uint8
+	unguardedStat  bool // stat gets its reply without GuardAttributes
+	unguardedEntry bool // a name gets its reply without GuardEntry
+	forgetsReads   bool // a READ counts as replied when it ends
+	readsOnce      bool // a READ does not wait for the size of an overlong file
+	neverRead      bool // a write to a new file ignores the READs before it
+	earlyUnlock    bool // a truncation releases its lock before its reply
+	keepsNames     bool // a reply lets the kernel keep names although MayKeep does not
+	forgetsLists   bool // a revocation does not wait until the kernel has read a list
 }
 
 // program is the calls of a thread.
@@ -156,6 +160,17 @@ func (w *world) begin(sc *scenario, trace *strings.Builder) {
 		onB += p.mount
 	}
 	w.mounts[1].quiet = onB <= 1
+}
+
+// After implements [Tasks]. The delay lasts until all other work is done, or with earlyTimers for
+// any time.
+func (w *world) After(_ time.Duration, fn func()) {
+	const name = "timer"
+	works := func(t *task) bool { return t.name != name }
+	w.fork(func() {
+		w.await("its time", func() bool { return w.earlyTimers || !slices.ContainsFunc(w.tasks, works) })
+		fn()
+	}).name = name
 }
 
 func (w *world) logLine(line string) {

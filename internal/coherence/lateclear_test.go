@@ -1,0 +1,77 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"scoutfs/format"
+)
+
+// dropLog is a kernel that records invalidations. An empty range stands for the attributes.
+type dropLog struct {
+	Kernel
+	mu    sync.Mutex
+	drops []byteRange
+}
+
+func (*dropLog) Sizing() Sizing { return AllSizes }
+
+func (k *dropLog) InvalidateInode(ino format.Ino, _ bool) bool {
+	k.InvalidateRange(ino, 0, 0)
+	return true
+}
+
+func (k *dropLog) InvalidateRange(_ format.Ino, from, to int64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.drops = append(k.drops, byteRange{from, to})
+}
+
+// TestGuardEntry counts the notifications that lookups cost after another mount had the lock.
+func TestGuardEntry(t *testing.T) {
+	sized := func(size uint64) Inode { return Inode{Size: size, Regular: true} }
+	lose := func(r *Rules, size uint64) { r.Refs.markStale(0, true, map[format.Ino]Inode{theFile: sized(size)}) }
+	for _, c := range []struct {
+		name    string
+		between func(*Rules) // after the loss of the lock at size 5000
+		found   []Inode
+		want    []byteRange
+	}{
+		{name: "unchanged", found: []Inode{sized(5000)}},
+		{name: "longer", found: []Inode{sized(5001)}, want: []byteRange{{}}},
+		{"longer and told", func(r *Rules) { r.Refs.clearUntoldSize(theFile) }, []Inode{sized(5001)}, nil},
+		{"longer before a second loss", func(r *Rules) { lose(r, 5001) }, []Inode{sized(5001)}, []byteRange{{}}},
+		{"longer with a new owner", nil, []Inode{{5001, true, Access{UID: 1}}}, []byteRange{{5000, 5001}}},
+		{name: "cut at the end of a page", found: []Inode{sized(pageSize)}},
+		{"cut three times", nil, []Inode{sized(30), sized(20), sized(10)}, []byteRange{{29, 30}, {9, 20}}},
+		{"cut before a second loss", func(r *Rules) { lose(r, 10) }, []Inode{sized(10)}, []byteRange{{9, 10}}},
+		{
+			"cut after an announcement", func(r *Rules) { r.Refs.noteAnnounced(theFile, 9000) },
+			[]Inode{sized(5000)}, []byteRange{{4999, 5000}},
+		},
+		{"cut and unmounted", (*Rules).Close, []Inode{sized(10)}, nil},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, k := new(Rules), new(dropLog)
+				r.Init(Options{Kernel: k, Tasks: Goroutines{}})
+				r.Refs.Add(theFile, 1, false)
+				if lose(r, 5000); c.between != nil {
+					c.between(r)
+				}
+				for _, f := range c.found {
+					(&Call{Rules: r}).GuardEntry(theFile, f)
+				}
+				time.Sleep(10 * clearTime)
+				if synctest.Wait(); !slices.Equal(k.drops, c.want) {
+					t.Errorf("dropped %v, want %v", k.drops, c.want)
+				}
+			})
+		})
+	}
+}

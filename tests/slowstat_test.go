@@ -1,0 +1,146 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// A thread that takes a new size from a reply clears the cached page behind that size. However long
+// it needs for that, it must not clear what was appended meanwhile.
+
+// slowLog is a file for which the kernel needs milliseconds to take a size from a reply.
+type slowLog struct {
+	writer, reader *os.File
+	want           []byte
+}
+
+// newSlowLog maps the file many times behind its end. The kernel visits all these mappings between
+// setting the size and clearing the page.
+func newSlowLog(t *testing.T, path string) *slowLog {
+	l := &slowLog{writer: openLog(t, path, os.O_CREATE|os.O_WRONLY|os.O_APPEND), reader: openLog(t, path, os.O_RDONLY)}
+	for range 20000 {
+		m, err := unix.Mmap(int(l.reader.Fd()), 1<<30, 4096, unix.PROT_READ, unix.MAP_PRIVATE)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { unix.Munmap(m) })
+	}
+	return l
+}
+
+func openLog(t *testing.T, path string, flags int) *os.File {
+	f, err := os.OpenFile(path, flags, 0o644)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { f.Close() })
+	return f
+}
+
+func (l *slowLog) add(t *testing.T, through *os.File) {
+	next := record(0, 0, len(l.want))
+	_, err := through.Write(next)
+	noError(t, "append", err)
+	l.want = append(l.want, next...)
+}
+
+func (l *slowLog) ask(t *testing.T, r sizeRequest) bool {
+	return noError(t, "ask for the size", r.ask(l.reader.Name(), int(l.reader.Fd())))
+}
+
+func (l *slowLog) read() []byte {
+	got := make([]byte, len(l.want))
+	n, _ := l.reader.ReadAt(got, 0)
+	return got[:n]
+}
+
+func (l *slowLog) check(t *testing.T) {
+	if got := l.read(); !bytes.Equal(got, l.want) {
+		t.Errorf("read %d bytes of %d, and %d are zeros", len(got), len(l.want), bytes.Count(got, []byte{0}))
+	}
+}
+
+// withEachSizeRequest runs a subtest for each way in which a reply can bring a size.
+func withEachSizeRequest(t *testing.T, nodes []*volume, test func(*testing.T, sizeRequest)) {
+	behindEnd := sizeRequest{"GETATTR-of-read", func(_ string, fd int) error {
+		_, err := unix.Pread(fd, make([]byte, 1), 1<<30)
+		return err
+	}}
+	for _, r := range append(slices.Clone(sizeRequests), behindEnd) {
+		t.Run(r.name, func(t *testing.T) { within(t, nodes, limit, func() { test(t, r) }) })
+	}
+}
+
+// TestSlowStat: the reply overtakes the thread whose append gave the file that size.
+func TestSlowStat(t *testing.T) {
+	v := newVolume(t).mount()
+	l := newSlowLog(t, v.on("log"))
+	withEachSizeRequest(t, []*volume{v}, func(t *testing.T, r sizeRequest) {
+		var written atomic.Bool
+		var wg sync.WaitGroup
+		for range 2 {
+			wg.Go(func() {
+				for !written.Load() && l.ask(t, r) {
+				}
+			})
+		}
+		for i := 0; i < 200 && !t.Failed(); i++ {
+			l.add(t, l.writer)
+			l.check(t)
+			time.Sleep(time.Millisecond)
+			l.check(t)
+		}
+		written.Store(true)
+		wg.Wait()
+	})
+}
+
+// TestSlowStatAfterOtherMount: the reply has a size that another mount gave the file.
+func TestSlowStatAfterOtherMount(t *testing.T) {
+	nodes := newCluster(t, 2)
+	l := newSlowLog(t, nodes[0].on("log"))
+	near := openLog(t, nodes[0].on("near"), os.O_CREATE|os.O_WRONLY) // it shares the lock of the log
+	far := openLog(t, nodes[1].on("log"), os.O_WRONLY|os.O_APPEND)
+	appendDuringStat := func(t *testing.T, r sizeRequest, round int) {
+		noError(t, "take the lock", near.Truncate(0))
+		var wg sync.WaitGroup
+		wg.Go(func() { l.ask(t, r) })
+		time.Sleep(time.Duration(round) * 100 * time.Microsecond)
+		l.add(t, l.writer)
+		l.read()
+		wg.Wait()
+	}
+	t.Run("append", func(t *testing.T) {
+		withEachSizeRequest(t, nodes, func(t *testing.T, r sizeRequest) {
+			for round := 0; round < 10 && !t.Failed(); round++ {
+				l.add(t, far)
+				appendDuringStat(t, r, round)
+				l.check(t)
+			}
+		})
+	})
+	t.Run("cut", func(t *testing.T) {
+		withEachSizeRequest(t, nodes, func(t *testing.T, r sizeRequest) {
+			for round := 0; round < 10 && bytes.Equal(l.read(), l.want); round++ {
+				l.add(t, l.writer)
+				l.want = l.want[:len(l.want)-10]
+				noError(t, "truncate", far.Truncate(int64(len(l.want))))
+				appendDuringStat(t, r, round)
+			}
+			testenv.Await(t, "the drop of the cleared page", func() bool { return bytes.Equal(l.read(), l.want) })
+		})
+	})
+}
