@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 
@@ -35,10 +36,11 @@ func TestWalkInodes(t *testing.T) {
 		}
 		want[a.Ino] = 0
 	}
-	for _, m := range []*mount{m1, m2} { // two commits make everything stable
-		ok(t, m.v().Fsync(root, rootIno))
-	}
-	ok(t, m1.v().Fsync(root, rootIno))
+	// An idle mount may have an older transaction open, which no fsync commits.
+	newest := max(m1.eng.Seq(), m2.eng.Seq())
+	testenv.Await(t, "all changes are stable", func() bool {
+		return must[volume.StatfsMore](t)(m1.v().StatfsMore(root)).CommittedSeq >= newest
+	})
 	for ino := range want {
 		want[ino] = must[volume.Attr](t)(m1.v().Getattr(root, ino)).DataSeq
 	}
