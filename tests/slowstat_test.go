@@ -31,7 +31,7 @@ type slowLog struct {
 // setting the size and clearing the page.
 func newSlowLog(t *testing.T, path string) *slowLog {
 	l := &slowLog{writer: openLog(t, path, os.O_CREATE|os.O_WRONLY|os.O_APPEND), reader: openLog(t, path, os.O_RDONLY)}
-	for range 20000 {
+	for range 20000 / int(slowness) {
 		m, err := unix.Mmap(int(l.reader.Fd()), 1<<30, 4096, unix.PROT_READ, unix.MAP_PRIVATE)
 		if err != nil {
 			t.Fatal(err)
@@ -114,18 +114,22 @@ func TestSlowStatAfterOtherMount(t *testing.T) {
 	l := newSlowLog(t, nodes[0].on("log"))
 	near := openLog(t, nodes[0].on("near"), os.O_CREATE|os.O_WRONLY) // it shares the lock of the log
 	far := openLog(t, nodes[1].on("log"), os.O_WRONLY|os.O_APPEND)
+	rounds := 10
+	if emulated { // there each takes a second
+		rounds = 4
+	}
 	appendDuringStat := func(t *testing.T, r sizeRequest, round int) {
 		noError(t, "take the lock", near.Truncate(0))
 		var wg sync.WaitGroup
 		wg.Go(func() { l.ask(t, r) })
-		time.Sleep(time.Duration(round) * 100 * time.Microsecond)
+		time.Sleep(time.Duration(round) * 100 * time.Microsecond * slowness)
 		l.add(t, l.writer)
 		l.read()
 		wg.Wait()
 	}
 	t.Run("append", func(t *testing.T) {
 		withEachSizeRequest(t, nodes, func(t *testing.T, r sizeRequest) {
-			for round := 0; round < 10 && !t.Failed(); round++ {
+			for round := 0; round < rounds && !t.Failed(); round++ {
 				l.add(t, far)
 				appendDuringStat(t, r, round)
 				l.check(t)
@@ -134,7 +138,7 @@ func TestSlowStatAfterOtherMount(t *testing.T) {
 	})
 	t.Run("cut", func(t *testing.T) {
 		withEachSizeRequest(t, nodes, func(t *testing.T, r sizeRequest) {
-			for round := 0; round < 10 && bytes.Equal(l.read(), l.want); round++ {
+			for round := 0; round < rounds && bytes.Equal(l.read(), l.want); round++ {
 				l.add(t, l.writer)
 				l.want = l.want[:len(l.want)-10]
 				noError(t, "truncate", far.Truncate(int64(len(l.want))))
