@@ -58,9 +58,10 @@ type Daemon struct {
 	wg    sync.WaitGroup // running agents and system calls
 	slots chan struct{}  // one for each running agent
 
-	mu      sync.Mutex
-	state   map[string]agentState // +checklocks:mu; by rid
-	refused *os.File              // +checklocks:mu; open while the agent is refused
+	mu        sync.Mutex
+	state     map[string]agentState // +checklocks:mu; by rid
+	refused   *os.File              // +checklocks:mu; open while the agent is refused
+	inspected *configuration        // the one that refused is about; +checklocks:mu
 }
 
 // agentState is the state of the agent for one mount.
@@ -90,7 +91,7 @@ func New(o Options) (*Daemon, error) {
 // Serve handles requests until ctx is done, and then waits for running agents. A signal on again
 // makes it read the configuration.
 func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
-	defer d.announceRefusal(false)
+	defer func() { d.announceRefusal(d.config, false) }()
 	defer func() { _ = d.limited.Close() }() // it may be nil
 	defer d.wg.Wait()
 	d.log.Info("waiting for fence requests", "dir", rundir.Dir(d.runDir).StatusTrees(), "agent", d.config.run,
@@ -234,7 +235,7 @@ func (d *Daemon) fence(ctx context.Context, config *configuration, r request) ag
 	log.Warn("fencing a mount: check its host, and mount again there", "agent", config.run)
 	err := config.runAgent(ctx, r, d.runDir, d.out)
 	if _, refused := errors.AsType[*refusedError](err); refused || err == nil {
-		d.announceRefusal(refused)
+		d.announceRefusal(config, refused)
 	}
 	if err == nil {
 		log.Info("the mount is fenced")

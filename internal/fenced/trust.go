@@ -84,15 +84,19 @@ func (d *Daemon) inspectAgent() {
 	if err != nil {
 		d.log.Error("no mount of another host can be fenced from this host", "err", err)
 	}
-	d.announceRefusal(err != nil)
+	d.mu.Lock()
+	d.inspected = d.config
+	d.mu.Unlock()
+	d.announceRefusal(d.config, err != nil)
 }
 
-// announceRefusal shows scoutfs health whether the agent is refused.
-func (d *Daemon) announceRefusal(refused bool) {
+// announceRefusal shows scoutfs health whether the agent of a configuration is refused.
+func (d *Daemon) announceRefusal(config *configuration, refused bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var err error
 	switch {
+	case config != d.inspected: // a reload has replaced it while its agent ran
 	case refused && d.refused == nil:
 		d.refused, err = fenceagent.Refused.Set(d.runDir)
 	case !refused && d.refused != nil:

@@ -39,6 +39,31 @@ func TestFencedRefusesKernelAgent(t *testing.T) {
 	}
 }
 
+// A run that began before the administrator vouched for the agent does not bring the refusal back.
+func TestRefusalOfReplacedConfiguration(t *testing.T) {
+	defer func(old func() bool) { mayWatch = old }(mayWatch)
+	mayWatch = func() bool { return true }
+	h := newFenceHost(t, quick)
+	h.write("agent", `#!/bin/sh
+[ $SCOUTFS_FENCED_REQ_RID = 0000000000000002 ] && exit
+[ -e $0.began ] && exec sleep 600
+printf 1 >$0.began
+until [ -e $0.go ]; do sleep 0.01; done
+$0.old`, 0o755)
+	h.write("agent.old", kernelAgent, 0o755)
+	first := h.request("f.1.r.1", "0000000000000001")
+	h.serve()
+	h.await("agent.began", "1")
+	h.write("conf", quick+trustEnv+"=1", 0o644)
+	h.again <- syscall.SIGHUP
+	h.await(h.request("f.1.r.1", "0000000000000002")+"/fenced", "1")
+	h.write("agent.go", "", 0o644)
+	h.await(first+"/error", "1")
+	if fenceagent.Refused.IsSet(h.dir) {
+		t.Error("the refusal is back")
+	}
+}
+
 func TestRefusalNamesRemedies(t *testing.T) {
 	text := refusal("/a/b").Error()
 	for _, want := range []string{"/a/b", "scoutfs-fence-ssh", trustEnv} {
