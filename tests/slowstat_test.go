@@ -84,27 +84,51 @@ func withEachSizeRequest(t *testing.T, nodes []*volume, test func(*testing.T, si
 	}
 }
 
+// appendBesideStats appends and reads, while two other threads ask for the size.
+func (l *slowLog) appendBesideStats(t *testing.T, r sizeRequest) {
+	for range 2 {
+		defer keepDoing(func() bool { return l.ask(t, r) })()
+	}
+	for i := 0; i < 200 && !t.Failed(); i++ {
+		l.add(t, l.writer)
+		l.check(t)
+		time.Sleep(time.Millisecond)
+		l.check(t)
+	}
+}
+
+// keepDoing repeats a step in the background, until it fails or stop is called.
+func keepDoing(step func() bool) (stop func()) {
+	var stopped atomic.Bool
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for !stopped.Load() && step() {
+		}
+	})
+	return func() {
+		stopped.Store(true)
+		wg.Wait()
+	}
+}
+
 // TestSlowStat: the reply overtakes the thread whose append gave the file that size.
 func TestSlowStat(t *testing.T) {
 	v := newVolume(t).mount()
+	withEachSizeRequest(t, []*volume{v}, newSlowLog(t, v.on("log")).appendBesideStats)
+}
+
+// TestSlowStatOfTwoLogs: another file grows meanwhile, whose inode number has almost the same hash.
+func TestSlowStatOfTwoLogs(t *testing.T) {
+	v := newVolume(t).mount()
 	l := newSlowLog(t, v.on("log"))
-	withEachSizeRequest(t, []*volume{v}, func(t *testing.T, r sizeRequest) {
-		var written atomic.Bool
-		var wg sync.WaitGroup
-		for range 2 {
-			wg.Go(func() {
-				for !written.Load() && l.ask(t, r) {
-				}
-			})
-		}
-		for i := 0; i < 200 && !t.Failed(); i++ {
-			l.add(t, l.writer)
-			l.check(t)
-			time.Sleep(time.Millisecond)
-			l.check(t)
-		}
-		written.Store(true)
-		wg.Wait()
+	v.sh("touch $(seq 2584)") // a Fibonacci number
+	other := openLog(t, v.on("2584"), os.O_WRONLY|os.O_APPEND)
+	within(t, []*volume{v}, limit, func() {
+		defer keepDoing(func() bool {
+			_, err := other.WriteString("line\n")
+			return noError(t, "append", err)
+		})()
+		l.appendBesideStats(t, sizeRequests[0])
 	})
 }
 

@@ -68,11 +68,11 @@ type Cache struct {
 	listings  listings
 
 	transfers   transfers
-	overlong    inodeSlots  // see overlong.go
-	invalidated inodeFilter // inodes whose attributes the kernel may have from an earlier time
+	overlong    recentInodes[bool] // see overlong.go
+	invalidated inodeFilter        // inodes whose attributes the kernel may have from an earlier time
 
 	// See keptpages.go.
-	appended inodeSlots
+	appended recentInodes[bool]
 	dropping [1 << stripeBits]atomic.Int32 // drops of pages that are under way
 }
 

@@ -435,10 +435,13 @@ func (m *mount) hash() uint64 {
 }
 
 func (m *mount) hashRules() uint64 {
-	r, stripe := &m.rules, stripeOf(theFile)
-	h := mix(0, r.resizes.cutters[stripe].Load(), r.resizes.extenders[stripe].Load(), r.resizes.told[stripe].Load())
+	r, last := &m.rules, m.rules.resizes.get(theFile)
+	h := mix(0, last.told)
+	for _, by := range []resizer{last.cutter, last.extender, last.bypasser} {
+		h = mix(h, flags(by.exists), int(by.thread))
+	}
 	later, due := r.lateDrops.next[theFile]
-	h = mix(h, r.resizes.bypassers[stripe].Load(), uint64(later.from), uint64(later.to), uint64(flags(due)))
+	h = mix(h, uint64(later.from), uint64(later.to), uint64(flags(due)))
 	used, known := r.announcer.usedElsewhere(theFile)
 	h = mix(h, r.writers.shard(theFile).n[theFile], flags(used, known))
 	if g := r.Refs.shard(theFile).groups[0]; g != nil {

@@ -196,7 +196,7 @@ func (c *Call) refreshSize(lk *lock.Lock, ino format.Ino) {
 		r.tellSizes(map[format.Ino]uint64{ino: f.Size}, maxSizeWait)
 		r.Refs.clearStaleSize(ino)
 	}
-	r.resizes.told.set(ino, sizeTag(f.Size))
+	r.noteTold(ino, f.Size)
 }
 
 // tellSizes calls Grow, and waits for at most wait. The kernel sets a size before it waits for a

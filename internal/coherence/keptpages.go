@@ -15,7 +15,7 @@ import (
 // MayKeepAttributes reports whether the kernel may cache the attributes in a reply. An append waits
 // only for readers that have asked for the size, so each read at the end of a log has to ask.
 func (k *Cache) MayKeepAttributes(ino format.Ino) bool {
-	return !k.conn.KeepsDropped() || !k.appended.is(ino, 0)
+	return !k.conn.KeepsDropped() || !k.appended.get(ino)
 }
 
 // maxOtherDrop is how long a write waits for the drops of other tasks, which may wait for it.

@@ -76,7 +76,8 @@ func (c *Call) GuardEntry(ino format.Ino, f Inode) {
 // kernel has to take another size from the reply, planSize has the last page dropped later.
 func (c *Call) planSize(ino format.Ino, f Inode) (withhold bool) {
 	n := c.Rules.Refs.newsOf(ino, f)
-	longer := n.longer || c.isUntold(&c.Rules.resizes.bypassers, ino, f.Size)
+	bypassed, _ := c.untoldGrowth(ino, f.Size)
+	longer := n.longer || bypassed
 	if n.shorter || longer && n.access {
 		c.Rules.dropEndLater(ino, f.Size)
 	}

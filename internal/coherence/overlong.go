@@ -16,8 +16,8 @@ import (
 // A READ that ends early would show zeros up to that size. So it steps aside for the writes, has
 // the kernel ask for the size between two of them, and reads again. See doc/locking.md#sizes.
 
-func (k *Cache) markOverlong(ino format.Ino)    { k.overlong.set(ino, 1) }
-func (k *Cache) isOverlong(ino format.Ino) bool { return k.overlong.is(ino, 1) }
+func (k *Cache) markOverlong(ino format.Ino)    { k.overlong.set(ino, true) }
+func (k *Cache) isOverlong(ino format.Ino) bool { return k.overlong.get(ino) }
 
 // AwaitTrueSize follows a READ of pages that has ended early. If it returns true, it has called
 // unlock to release the READ's cluster lock, and the caller has to read again.
@@ -46,7 +46,7 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 	k.tasks.Go(func() {
 		defer file.Close()
 		locked := sync.OnceFunc(func() {
-			k.overlong.clear(ino)
+			k.overlong.set(ino, false)
 			close(between)
 		})
 		defer locked()

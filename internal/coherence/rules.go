@@ -120,7 +120,7 @@ type Rules struct {
 	late        lateReplies
 	growth      growth
 	announcer   announcer
-	resizes     resizes
+	resizes     recentInodes[resize]
 	lateDrops   lateDrops
 	telling     sync.WaitGroup // tasks of tellSizes
 }

@@ -16,8 +16,8 @@ type Write struct {
 func (k *Cache) BeginWrite(t *Transfer, w Write) {
 	*t = Transfer{ino: w.Ino, write: true, bypass: w.Bypass, append: w.Bypass && w.Append}
 	k.NoteLoss(w.Ino)
-	if t.append {
-		k.appended.set(w.Ino, 0)
+	if t.append && k.conn.KeepsDropped() {
+		k.appended.set(w.Ino, true)
 	}
 	k.transfers.begin(t, w.Off, w.N)
 }
