@@ -263,9 +263,14 @@ func decodeDev(d uint32) uint32 {
 	return major<<20 | minor
 }
 
-// attrTimeout returns for how many seconds the kernel may cache the attributes of an inode.
-func (f *FS) attrTimeout(ino format.Ino) uint64 {
-	if f.rules != nil && !f.rules.MayKeepAttributes(ino) {
+// lendAttr precedes each reply with attributes. It returns for how many seconds the kernel may
+// cache them.
+func (f *FS) lendAttr(a *volume.Attr) uint64 {
+	if f.rules == nil {
+		return forever
+	}
+	f.rules.NoteSize(a.Ino, a.Size)
+	if !f.rules.MayKeepAttributes(a.Ino) {
 		return 0
 	}
 	return forever
@@ -276,7 +281,7 @@ func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
 		f.files.GuardSize(a.Ino)
 	}
 	out.NodeId = NodeID(a.Ino)
-	out.AttrValid = f.attrTimeout(a.Ino)
+	out.AttrValid = f.lendAttr(a)
 	fillAttr(a, &out.Attr)
 }
 
@@ -309,7 +314,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	if err != nil {
 		return f.errno(err)
 	}
-	out.AttrValid = f.attrTimeout(a.Ino)
+	out.AttrValid = f.lendAttr(&a)
 	fillAttr(&a, &out.Attr)
 	return fuse.OK
 }
@@ -322,7 +327,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 		return f.errno(err)
 	}
 	const basicAndBirth = 0xfff
-	out.AttrValid = f.attrTimeout(a.Ino)
+	out.AttrValid = f.lendAttr(&a)
 	s := &out.Statx
 	s.Mask = basicAndBirth
 	s.Blksize = ioSize(&a)
@@ -382,7 +387,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	if err != nil {
 		return f.errno(err)
 	}
-	out.AttrValid = f.attrTimeout(a.Ino)
+	out.AttrValid = f.lendAttr(&a)
 	fillAttr(&a, &out.Attr)
 	return fuse.OK
 }

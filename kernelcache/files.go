@@ -222,15 +222,16 @@ func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 		f.keepSize(c, w.Ino)
 	}
 	if f.cache != nil {
-		f.cache.rules.CorrectEnd(w.describe(data), n, a.Size)
+		f.cache.rules.CorrectEnd(w.describe(c, data), n, a.Size)
 	}
 	return n, err
 }
 
 // describe returns what the rules have to know of w.
-func (w *Write) describe(data []byte) coherence.Write {
+func (w *Write) describe(c *volume.Caller, data []byte) coherence.Write {
 	return coherence.Write{
-		Ino: w.Ino, Off: w.Off, N: int64(len(data)), Bypass: w.Bypass, Append: w.Flags&volume.WriteAppend != 0,
+		Ino: w.Ino, Thread: c.PID, Off: w.Off, N: int64(len(data)),
+		Bypass: w.Bypass, Append: w.Flags&volume.WriteAppend != 0,
 	}
 }
 
@@ -243,7 +244,7 @@ func (f *Files) write(c *volume.Caller, w *Write, data []byte) (int, volume.Attr
 		return f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
 	}
 	k, t := &f.cache.rules, transferPool.Get().(*transfer)
-	k.BeginWrite(&t.Transfer, w.describe(data))
+	k.BeginWrite(&t.Transfer, w.describe(c, data))
 	t.request.Sleeper, t.request.Buffered = t, !w.Bypass && !w.Direct
 	c.Kernel = &t.request
 	defer func() {

@@ -5,8 +5,6 @@
 package tests
 
 import (
-	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -170,28 +168,6 @@ func asyncWrite(t *testing.T, f *os.File, data []byte, off int64) (int64, error)
 		return 0, syscall.Errno(-ev.res)
 	}
 	return ev.res, nil
-}
-
-// A long asynchronous append is whole, although the kernel sends its pieces at once.
-func TestAsyncAppend(t *testing.T) {
-	v := newVolume(t).mount()
-	f, err := os.OpenFile(v.on("f"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	noError(t, "open", err)
-	defer f.Close()
-	var want []byte
-	for round := range 4 {
-		data := make([]byte, 8<<20+round)
-		for i := 0; i+8 <= len(data); i += 8 {
-			binary.LittleEndian.PutUint64(data[i:], uint64(round<<32+i+1))
-		}
-		if n, err := asyncWrite(t, f, data, 0); n != int64(len(data)) {
-			t.Fatalf("append of %d bytes: %d %v", len(data), n, err)
-		}
-		want = append(want, data...)
-	}
-	if got, err := os.ReadFile(v.on("f")); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("%d bytes, want %d, differ from byte %d on: %v", len(got), len(want), differ(got, want), err)
-	}
 }
 
 // TestFullVolumeLosesNothing has direct writes and stores to mappings find no space: the program

@@ -14,54 +14,98 @@ import (
 // so each has to wait for the previous one. The kernel has only one append to a file under way at a
 // time. Its WRITEs have consecutive offsets, which begin at the size that the kernel knows: the end
 // of the last append of this mount, or the size that the kernel was sent since.
+//
+// No WRITE says whether it is the first. A later one can have the offset at which the file ends,
+// or at which it once ended. So if the kernel may have another size, the daemon looks at that size.
 
-// filePos is an offset in a file.
-type filePos struct {
-	ino format.Ino
-	off int64
+// appendEnd is where the last append to a file has ended from the kernel's point of view.
+type appendEnd struct {
+	off     int64
+	doubted bool // the kernel may have taken a smaller size since
 }
 
+// These limit how long a WRITE waits for earlier ones that have not arrived.
 const (
-	maxFirstWait = 5 * time.Millisecond   // of a WRITE that may be the first one: other mounts may have appended since
-	maxOrderWait = 500 * time.Millisecond // of a WRITE beyond the end of the file
+	maxFirstWait = 5 * time.Millisecond   // it is probably the first one
+	maxDoubtWait = 2 * deliveryTime       // it is the first one if a stat has just overtaken it
+	maxOrderWait = 500 * time.Millisecond // it is not the first one
 	orderPoll    = 20 * time.Microsecond
 )
 
-// awaitPrevious waits until the WRITEs are done that precede an append at off.
-func (k *Cache) awaitPrevious(ino format.Ino, off int64, fileSize func() (uint64, error)) {
-	at := &k.transfers
-	for start := time.Now(); !at.isNextAppend(filePos{ino, off}); k.tasks.Wait(orderPoll, nil, nil) {
-		n, err := fileSize()
-		waited, size := time.Since(start), int64(n)
-		switch {
-		case err != nil || size == off:
-			return
-		case at.hasAppendBefore(filePos{ino, off}):
-		case waited > maxOrderWait || size > off && waited > maxFirstWait:
-			return
-		}
+// NoteSize precedes each reply from which the kernel may take the size of a file.
+func (k *Cache) NoteSize(ino format.Ino, size uint64) {
+	if int64(size) < k.appendEnds.get(ino).off {
+		k.appendEnds.update(ino, func(x appendEnd) appendEnd { return appendEnd{x.off, x.off > 0} })
 	}
 }
 
-func (a *transfers) isNextAppend(p filePos) bool {
-	s := a.shard(p.ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.nextAppend == p
+// awaitPrevious waits until the WRITEs are done that precede the append t.
+func (k *Cache) awaitPrevious(t *Transfer, fileSize func() (uint64, error)) {
+	start, limit := time.Now(), noLimit
+	for {
+		blocked, follows := t.previous()
+		end := k.appendEnds.get(t.ino)
+		if follows {
+			limit = maxOrderWait
+		}
+		switch {
+		case blocked:
+		case t.off == 0 || t.off == end.off && (follows || !end.doubted):
+			return
+		case limit == noLimit:
+			size, err := fileSize()
+			if err != nil {
+				return
+			}
+			limit = k.orderWait(t, int64(size), end)
+			continue
+		case time.Since(start) >= limit:
+			return
+		}
+		k.tasks.Wait(orderPoll, nil, nil)
+	}
 }
 
-// setNextAppend records where an append ended from the kernel's point of view.
-func (a *transfers) setNextAppend(p filePos) {
-	s := a.shard(p.ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.nextAppend = p
+// orderWait returns how long to wait for WRITEs before t, of which none has been seen.
+func (k *Cache) orderWait(t *Transfer, size int64, last appendEnd) time.Duration {
+	if t.off == size && !k.WasInvalidated(t.ino) {
+		return 0
+	}
+	known, ok := k.kernelSize(t)
+	switch {
+	case !ok && t.off <= size, ok && t.off < known:
+		return maxFirstWait
+	case ok && t.off == known:
+		return 0
+	case t.off != last.off:
+		return maxOrderWait
+	case t.off == size:
+		return maxFirstWait
+	}
+	return maxDoubtWait
 }
 
-// hasAppendBefore reports whether an append is being served that precedes p.
-func (a *transfers) hasAppendBefore(p filePos) bool {
-	s := a.shard(p.ino)
+// kernelSize returns the size that the kernel has of the file of t.
+func (k *Cache) kernelSize(t *Transfer) (size int64, ok bool) {
+	file, ok := k.conn.Reopen(t.tid, t.ino)
+	if !ok {
+		return 0, false
+	}
+	defer file.Close()
+	n, err := file.CachedSize()
+	return int64(n), err == nil
+}
+
+// precedes reports whether t and x, which are both being served, are parts of one append, and t is
+// the earlier one.
+func (t *Transfer) precedes(x *Transfer) bool {
+	return t.append && x.append && t.ino == x.ino && t.off < x.off
+}
+
+// previous reports whether an earlier part of t is being served now, and whether one ever was.
+func (t *Transfer) previous() (now, ever bool) {
+	s := t.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.list, func(t *Transfer) bool { return t.append && t.ino == p.ino && t.off < p.off })
+	return t.follows && slices.ContainsFunc(s.list, func(x *Transfer) bool { return x.precedes(t) }), t.follows
 }

@@ -68,6 +68,7 @@ type Cache struct {
 	listings  listings
 
 	transfers   transfers
+	appendEnds  recentInodes[appendEnd]
 	overlong    recentInodes[bool] // see overlong.go
 	invalidated inodeFilter        // inodes whose attributes the kernel may have from an earlier time
 

@@ -465,7 +465,8 @@ func (m *mount) hashCache() uint64 {
 	k, s := &m.cache, m.cache.transfers.shard(theFile)
 	at := func(ns int64) int64 { return m.w.since(time.Unix(0, ns)) }
 	again, ok := s.rereads[theFile]
-	h := mix(0, at(s.dropped.Load()), at(s.read.Load()), s.nextAppend.off, int64(flags(ok, k.isOverlong(theFile))),
+	end := k.appendEnds.get(theFile)
+	h := mix(0, at(s.dropped.Load()), at(s.read.Load()), end.off, int64(flags(ok, end.doubted, k.isOverlong(theFile))),
 		int64(again.active), again.earlier.from, again.earlier.to, again.since.from, again.since.to)
 	var recent uint64 // a set
 	for i := range s.recentReads {

@@ -16,6 +16,12 @@ import (
 // returnTime is how long a thread may need to continue after the reply to its write.
 const returnTime = 100 * time.Millisecond
 
+// filePos is an offset in a file.
+type filePos struct {
+	ino format.Ino
+	off int64
+}
+
 // lastWrite is a write whose thread may not have continued yet.
 type lastWrite struct {
 	end     filePos

@@ -56,6 +56,7 @@ func (k *Cache) growOrBlock(ino format.Ino, size uint64) {
 // page is dropped first if the file is being read.
 func (k *Cache) Truncated(ino format.Ino, size uint64) {
 	k.transfers.noteReturn(ino)
+	k.appendEnds.set(ino, appendEnd{})
 	if end := int64(size); end%pageSize != 0 && k.transfers.readRecently(ino) {
 		k.tryInvalidate(ino, byteRange{end - 1, end}) // a dirty page is not written before the reply
 	}
@@ -103,6 +104,7 @@ func (a *transfers) covering(ino format.Ino, off int64) (read, written bool) {
 // Shrink implements [Kernel]. No notification makes a file shorter, but stat does. So
 // the daemon calls it, through a descriptor of the thread that reads.
 func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool {
+	k.NoteSize(ino, 0) // the reply to the READ can lower the size too
 	file, ok := k.conn.Reopen(thread, ino)
 	if !ok {
 		return false

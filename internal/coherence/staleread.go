@@ -37,6 +37,7 @@ type Transfer struct {
 	write    bool
 	bypass   bool      // a write that bypasses the kernel's pages
 	append   bool      // a write with bypass that goes to the end of the file
+	follows  bool      // an append that has met an earlier part of the same call
 	ended    time.Time // set for a read in recentReads
 	sizeDue  time.Time // when a read stops waiting for the size of an overlong file
 
@@ -75,7 +76,6 @@ type transferShard struct {
 	newFiles    map[format.Ino]newFile // +checklocks:mu
 	lastWrites  []lastWrite            // at most one for each file; +checklocks:mu
 	swept       time.Time              // when old rereads were last removed; +checklocks:mu
-	nextAppend  filePos                // where the kernel expects the next append; +checklocks:mu
 }
 
 // isRecent reports whether a request that the kernel sent before the time at, in nanoseconds, may
@@ -113,6 +113,7 @@ func (a *transfers) begin(t *Transfer, off, n int64) *Transfer {
 	for _, x := range s.list {
 		if t.write {
 			t.addStale(x, &t.readDuring)
+			t.follows, x.follows = t.follows || x.precedes(t), x.follows || t.precedes(x)
 		} else {
 			x.addStale(t, &x.readDuring)
 		}

@@ -7,6 +7,7 @@ import "scoutfs/format"
 // Write is a WRITE request that is not writeback.
 type Write struct {
 	Ino    format.Ino
+	Thread int32
 	Off, N int64 // bytes; for an append, Off is the end of the file as the kernel knows it
 	Bypass bool  // the handle bypasses the kernel's pages
 	Append bool  // the data goes to the end that the file has in the cluster
@@ -14,7 +15,7 @@ type Write struct {
 
 // BeginWrite notes a WRITE, before it asks for the cluster lock.
 func (k *Cache) BeginWrite(t *Transfer, w Write) {
-	*t = Transfer{ino: w.Ino, write: true, bypass: w.Bypass, append: w.Bypass && w.Append}
+	*t = Transfer{ino: w.Ino, tid: w.Thread, write: true, bypass: w.Bypass, append: w.Bypass && w.Append}
 	k.NoteLoss(w.Ino)
 	if t.append && k.conn.KeepsDropped() {
 		k.appended.set(w.Ino, true)
@@ -26,7 +27,7 @@ func (k *Cache) BeginWrite(t *Transfer, w Write) {
 // the size of the file.
 func (k *Cache) AwaitTurn(t *Transfer, size func() (uint64, error)) {
 	if t.append {
-		k.awaitPrevious(t.ino, t.off, size)
+		k.awaitPrevious(t, size)
 	}
 }
 
@@ -35,7 +36,7 @@ func (k *Cache) AwaitTurn(t *Transfer, size func() (uint64, error)) {
 func (k *Cache) Written(t *Transfer, n int, size uint64) {
 	off := t.off
 	if t.append && n > 0 {
-		k.transfers.setNextAppend(filePos{t.ino, off + int64(n)})
+		k.appendEnds.set(t.ino, appendEnd{off: off + int64(n)})
 		off = int64(size) - int64(n)
 	}
 	during, before := t.stale()

@@ -1,0 +1,156 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"scoutfs/format"
+)
+
+const appendPart = 1 << 20
+
+// appendedFile is a file to which one mount appends, and that mount's kernel.
+type appendedFile struct {
+	newKernel
+	File
+	cache       Cache
+	hidden      bool // the daemon cannot see the kernel's size
+	size, known atomic.Int64
+	looks       atomic.Int32 // at the kernel's size
+
+	mu      sync.Mutex
+	written []int64 // the offsets of the WRITEs
+}
+
+func (*appendedFile) KeepsDropped() bool                        { return false }
+func (*appendedFile) InvalInode(format.Ino, int64, int64) bool  { return true }
+func (*appendedFile) AwaitReaders(format.Ino)                   {}
+func (*appendedFile) Notify(time.Duration, func(), func() bool) {}
+func (*appendedFile) Close()                                    {}
+func (f *appendedFile) CachedSize() (uint64, error)             { return uint64(f.known.Load()), nil }
+
+func (f *appendedFile) Reopen(int32, format.Ino) (File, bool) {
+	f.looks.Add(1)
+	return f, !f.hidden
+}
+
+// newAppendedFile returns a file that has two parts from an append.
+func newAppendedFile() *appendedFile {
+	f := new(appendedFile)
+	f.cache.Init(f, f, Goroutines{})
+	f.append(0, 0)
+	return f
+}
+
+// append is one call, whose parts arrive after the given times.
+func (f *appendedFile) append(delays ...time.Duration) {
+	first := f.known.Load()
+	f.written = nil
+	var wg sync.WaitGroup
+	for i, delay := range delays {
+		wg.Go(func() {
+			time.Sleep(delay)
+			f.serve(first + int64(i)*appendPart)
+		})
+	}
+	wg.Wait()
+	f.known.Store(max(f.size.Load(), first+int64(len(delays))*appendPart))
+}
+
+func (f *appendedFile) serve(off int64) {
+	var t Transfer
+	f.cache.BeginWrite(&t, Write{Ino: theFile, Off: off, N: appendPart, Bypass: true, Append: true})
+	defer t.End()
+	f.cache.AwaitTurn(&t, func() (uint64, error) { return uint64(f.size.Load()), nil })
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.written = append(f.written, off)
+	f.cache.Written(&t, appendPart, uint64(f.size.Add(appendPart)))
+}
+
+func (f *appendedFile) resizeElsewhere(parts int64) *appendedFile {
+	f.cache.InvalidateInode(theFile, false)
+	f.size.Store(parts * appendPart)
+	return f
+}
+
+func (f *appendedFile) stat() {
+	f.cache.NoteSize(theFile, uint64(f.size.Load()))
+	f.known.Store(f.size.Load())
+}
+
+// beforeAppend is what can happen between two appends, and how often the second one then looks at
+// the kernel's size.
+var beforeAppend = []struct {
+	name  string
+	event func(*appendedFile)
+	looks int32
+}{
+	{"nothing", func(*appendedFile) {}, 0},
+	{"stat", (*appendedFile).stat, 0},
+	{"cut here", func(f *appendedFile) {
+		f.size.Store(appendPart)
+		f.cache.Truncated(theFile, appendPart)
+		f.stat()
+	}, 0},
+	{"cut elsewhere", func(f *appendedFile) { f.resizeElsewhere(1) }, 0},
+	{"cut elsewhere and seen", func(f *appendedFile) { f.resizeElsewhere(1).stat() }, 1},
+	{"cut elsewhere, and a stat ignored", func(f *appendedFile) { f.resizeElsewhere(0).cache.NoteSize(theFile, 0) }, 1},
+	{"cut elsewhere, and seen after an append", func(f *appendedFile) {
+		f.resizeElsewhere(1).append(0)
+		f.stat()
+	}, 1},
+	{"cut elsewhere, and other logs written", func(f *appendedFile) {
+		f.resizeElsewhere(1)
+		for i := range format.Ino(busyFiles) {
+			var t Transfer
+			f.cache.BeginWrite(&t, Write{Ino: theFile + 1 + i, N: 1, Bypass: true, Append: true})
+			f.cache.Written(&t, 1, 1)
+			t.End()
+		}
+	}, 0},
+	{"extended elsewhere", func(f *appendedFile) { f.resizeElsewhere(3) }, 0},
+	{"much extended elsewhere", func(f *appendedFile) { f.resizeElsewhere(9) }, 0},
+	{"extended elsewhere and seen", func(f *appendedFile) { f.resizeElsewhere(3).stat() }, 1},
+}
+
+// TestOrderOfAppend: three parts are written in order, in whichever order they arrive.
+func TestOrderOfAppend(t *testing.T) {
+	arrivals := [][3]time.Duration{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}
+	for _, c := range beforeAppend {
+		for hidden, gap := range map[bool]time.Duration{false: deliveryTime / 2, true: maxFirstWait / 3} {
+			for _, at := range arrivals {
+				synctest.Test(t, func(t *testing.T) {
+					f := newAppendedFile()
+					f.hidden = hidden
+					c.event(f)
+					if f.append(at[0]*gap, at[1]*gap, at[2]*gap); !slices.IsSorted(f.written) {
+						t.Errorf("%s, arrivals %d, hidden size %t: wrote %d", c.name, at, hidden, f.written)
+					}
+				})
+			}
+		}
+	}
+}
+
+// TestCostOfAppendOrder: an append of one part does not wait.
+func TestCostOfAppendOrder(t *testing.T) {
+	for _, c := range beforeAppend {
+		synctest.Test(t, func(t *testing.T) {
+			f := newAppendedFile()
+			c.event(f)
+			f.looks.Store(0)
+			began := time.Now()
+			f.append(0)
+			if took, looks := time.Since(began), f.looks.Load(); took != 0 || looks != c.looks {
+				t.Errorf("%s: waited %v and looked %d times, want %d", c.name, took, looks, c.looks)
+			}
+		})
+	}
+}
