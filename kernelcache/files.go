@@ -236,7 +236,7 @@ func (w *Write) describe(c *volume.Caller, data []byte) coherence.Write {
 }
 
 // write writes, and drops pages that the kernel may have read before the data was in the file.
-func (f *Files) write(c *volume.Caller, w *Write, data []byte) (int, volume.Attr, error) {
+func (f *Files) write(c *volume.Caller, w *Write, data []byte) (n int, a volume.Attr, err error) {
 	if w.Pages {
 		c.Kernel = &writeback
 	}
@@ -251,12 +251,17 @@ func (f *Files) write(c *volume.Caller, w *Write, data []byte) (int, volume.Attr
 		c.Kernel = nil
 		t.end()
 	}()
-	k.AwaitTurn(&t.Transfer, func() (uint64, error) {
+	due := k.AwaitTurn(&t.Transfer, func() (uint64, error) {
 		a, err := f.vol.Getattr(c, w.Ino)
 		return a.Size, err
 	})
-	n, a, err := f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
-	k.Written(&t.Transfer, n, a.Size)
+	if due {
+		n, a, err = f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
+		k.Written(&t.Transfer, n, a.Size)
+	}
+	if n < len(data) && err != volume.ErrRestart {
+		k.Failed(&t.Transfer)
+	}
 	return n, a, err
 }
 

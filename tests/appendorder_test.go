@@ -8,9 +8,13 @@ import (
 	"bytes"
 	"encoding/binary"
 	"os"
+	"strings"
+	"sync"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // A long asynchronous append is whole, although the kernel sends its pieces at once.
@@ -79,4 +83,30 @@ func TestAsyncAppendAfterResize(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The first part waits for a recall, which fails. The others stay out of the staged file.
+func TestAsyncAppendAfterFailedRecall(t *testing.T) {
+	v := newVolume(t).mount()
+	v.sh("head -c 4096 /dev/urandom | tee copy > f")
+	path := v.on("f")
+	version := strings.TrimSpace(v.must("stat", "-s", "data_version", path))
+	ino := strings.TrimSpace(v.sh("stat -c %i f"))
+	v.must("release", "-V", version, path)
+	f := openLog(t, path, os.O_WRONLY|os.O_APPEND)
+	within(t, []*volume{v}, limit, func() {
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			if n, err := asyncWrite(t, f, make([]byte, 4<<20), 0); err != unix.EIO {
+				t.Errorf("appended %d bytes: %v, want EIO", n, err)
+			}
+		})
+		testenv.Await(t, "the waiting append", func() bool {
+			said := v.must("data-wait-err", "-p", v.mnt, "-I", ino, "-V", version, "-F0", "-C4K", "-Owrite", "-E-5")
+			return !strings.Contains(said, "found 0")
+		})
+		v.must("stage", "-V", version, v.on("copy"), path)
+		wg.Wait()
+	})
+	v.sh("cmp f copy")
 }

@@ -3,7 +3,6 @@
 package coherence
 
 import (
-	"slices"
 	"time"
 
 	"scoutfs/format"
@@ -21,7 +20,8 @@ import (
 // appendEnd is where the last append to a file has ended from the kernel's point of view.
 type appendEnd struct {
 	off     int64
-	doubted bool // the kernel may have taken a smaller size since
+	doubted bool  // the kernel may have taken a smaller size since
+	stray   int64 // the offset of the part behind one that has failed, or 0
 }
 
 // These limit how long a WRITE waits for earlier ones that have not arrived.
@@ -35,34 +35,51 @@ const (
 // NoteSize precedes each reply from which the kernel may take the size of a file.
 func (k *Cache) NoteSize(ino format.Ino, size uint64) {
 	if int64(size) < k.appendEnds.get(ino).off {
-		k.appendEnds.update(ino, func(x appendEnd) appendEnd { return appendEnd{x.off, x.off > 0} })
+		k.appendEnds.update(ino, func(x appendEnd) appendEnd {
+			x.doubted = x.off > 0
+			return x
+		})
 	}
 }
 
-// awaitPrevious waits until the WRITEs are done that precede the append t.
-func (k *Cache) awaitPrevious(t *Transfer, fileSize func() (uint64, error)) {
-	start, limit := time.Now(), noLimit
-	for {
-		blocked, follows := t.previous()
+// Failed precedes the end of a WRITE whose reply is an error or a short count. The kernel ends the
+// call's count there, so the later parts of an append must stay out of the file.
+func (k *Cache) Failed(t *Transfer) {
+	if t.append {
+		k.appendEnds.update(t.ino, func(x appendEnd) appendEnd {
+			x.stray = t.off + t.n
+			return x
+		})
+	}
+}
+
+// awaitPrevious waits until the WRITEs are done that precede the append t. It returns false if one
+// of them has failed.
+func (k *Cache) awaitPrevious(t *Transfer, fileSize func() (uint64, error)) bool {
+	for start, limit := time.Now(), noLimit; ; {
+		served, follows := t.previous()
 		end := k.appendEnds.get(t.ino)
 		if follows {
 			limit = maxOrderWait
 		}
 		switch {
-		case blocked:
+		case served != nil:
+			k.tasks.Wait(noLimit, served, nil)
+		case follows && t.off == end.stray:
+			return false
 		case t.off == 0 || t.off == end.off && (follows || !end.doubted):
-			return
+			return true
 		case limit == noLimit:
 			size, err := fileSize()
 			if err != nil {
-				return
+				return true // the write meets the error too
 			}
 			limit = k.orderWait(t, int64(size), end)
-			continue
 		case time.Since(start) >= limit:
-			return
+			return limit < maxOrderWait || t.off != end.stray
+		default:
+			k.tasks.Wait(max(orderPoll, time.Since(start)/16), nil, nil)
 		}
-		k.tasks.Wait(orderPoll, nil, nil)
 	}
 }
 
@@ -102,10 +119,23 @@ func (t *Transfer) precedes(x *Transfer) bool {
 	return t.append && x.append && t.ino == x.ino && t.off < x.off
 }
 
-// previous reports whether an earlier part of t is being served now, and whether one ever was.
-func (t *Transfer) previous() (now, ever bool) {
+// previous returns a channel that is closed when the nearest earlier part of t ends, or nil if none
+// is being served. follows says whether one ever was.
+func (t *Transfer) previous() (served <-chan struct{}, follows bool) {
 	s := t.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return t.follows && slices.ContainsFunc(s.list, func(x *Transfer) bool { return x.precedes(t) }), t.follows
+	var nearest *Transfer
+	for _, x := range s.list {
+		if x.precedes(t) && (nearest == nil || nearest.precedes(x)) {
+			nearest = x
+		}
+	}
+	if nearest == nil {
+		return nil, t.follows
+	}
+	if nearest.served == nil {
+		nearest.served = make(chan struct{})
+	}
+	return nearest.served, true
 }

@@ -19,10 +19,14 @@ const appendPart = 1 << 20
 type appendedFile struct {
 	newKernel
 	File
+	Goroutines
 	cache       Cache
-	hidden      bool // the daemon cannot see the kernel's size
+	hidden      bool          // the daemon cannot see the kernel's size
+	takes       time.Duration // for each part
+	failsAt     int64         // the offset of a part that fails
 	size, known atomic.Int64
 	looks       atomic.Int32 // at the kernel's size
+	waits       atomic.Int32
 
 	mu      sync.Mutex
 	written []int64 // the offsets of the WRITEs
@@ -40,10 +44,15 @@ func (f *appendedFile) Reopen(int32, format.Ino) (File, bool) {
 	return f, !f.hidden
 }
 
+func (f *appendedFile) Wait(limit time.Duration, a, b <-chan struct{}) {
+	f.waits.Add(1)
+	f.Goroutines.Wait(limit, a, b)
+}
+
 // newAppendedFile returns a file that has two parts from an append.
 func newAppendedFile() *appendedFile {
-	f := new(appendedFile)
-	f.cache.Init(f, f, Goroutines{})
+	f := &appendedFile{failsAt: -1}
+	f.cache.Init(f, f, f)
 	f.append(0, 0)
 	return f
 }
@@ -60,14 +69,21 @@ func (f *appendedFile) append(delays ...time.Duration) {
 		})
 	}
 	wg.Wait()
-	f.known.Store(max(f.size.Load(), first+int64(len(delays))*appendPart))
+	f.known.Store(max(f.size.Load(), first+int64(len(f.written))*appendPart))
 }
 
 func (f *appendedFile) serve(off int64) {
 	var t Transfer
 	f.cache.BeginWrite(&t, Write{Ino: theFile, Off: off, N: appendPart, Bypass: true, Append: true})
 	defer t.End()
-	f.cache.AwaitTurn(&t, func() (uint64, error) { return uint64(f.size.Load()), nil })
+	if !f.cache.AwaitTurn(&t, func() (uint64, error) { return uint64(f.size.Load()), nil }) {
+		f.cache.Failed(&t)
+		return
+	}
+	if time.Sleep(f.takes); off == f.failsAt {
+		f.cache.Failed(&t)
+		return
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.written = append(f.written, off)
@@ -153,4 +169,35 @@ func TestCostOfAppendOrder(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestFailedPartOfAppend: the parts behind it are not written, but those of the next call are.
+func TestFailedPartOfAppend(t *testing.T) {
+	for _, takes := range []time.Duration{0, time.Second} { // so they arrive after the failure, or before
+		for good := range 3 {
+			synctest.Test(t, func(t *testing.T) {
+				f := newAppendedFile()
+				f.takes, f.failsAt = takes, f.size.Load()+int64(good)*appendPart
+				if f.append(0, 1, 2, 3); len(f.written) != good {
+					t.Errorf("the part at %d failed after %v: wrote %d", f.failsAt, takes, f.written)
+				}
+				f.failsAt = -1
+				if f.append(4, 3, 2, 1, 0); len(f.written) != 5 || !slices.IsSorted(f.written) {
+					t.Errorf("the next call wrote %d", f.written)
+				}
+			})
+		}
+	}
+}
+
+// TestSlowPartOfAppend: while one part waits for a recall, the later ones do not poll.
+func TestSlowPartOfAppend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newAppendedFile()
+		f.takes = time.Second
+		f.waits.Store(0)
+		if f.append(0, 1, 2, 3); f.waits.Load() != 3 {
+			t.Errorf("three parts waited %d times", f.waits.Load())
+		}
+	})
 }

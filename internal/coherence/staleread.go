@@ -37,9 +37,11 @@ type Transfer struct {
 	write    bool
 	bypass   bool      // a write that bypasses the kernel's pages
 	append   bool      // a write with bypass that goes to the end of the file
-	follows  bool      // an append that has met an earlier part of the same call
 	ended    time.Time // set for a read in recentReads
 	sizeDue  time.Time // when a read stops waiting for the size of an overlong file
+
+	follows bool          // an append that has met an earlier part of the same call
+	served  chan struct{} // closed by End; nil if no later part waits
 
 	waiting bool // it waits for offline data now
 	waited  bool // it waits or has waited for offline data
@@ -153,6 +155,9 @@ func (t *Transfer) End() (follow bool) {
 	s.list[i], s.list[last] = s.list[last], nil
 	s.list = s.list[:last]
 	s.noteEndLocked(t)
+	if t.served != nil {
+		close(t.served)
+	}
 	if t.waited {
 		s.notifyLocked()
 	}

@@ -24,11 +24,9 @@ func (k *Cache) BeginWrite(t *Transfer, w Write) {
 }
 
 // AwaitTurn precedes the write to the file. An append waits here for its earlier parts. size reads
-// the size of the file.
-func (k *Cache) AwaitTurn(t *Transfer, size func() (uint64, error)) {
-	if t.append {
-		k.awaitPrevious(t, size)
-	}
+// the size of the file. If the result is false, nothing may be written, and [Cache.Failed] follows.
+func (k *Cache) AwaitTurn(t *Transfer, size func() (uint64, error)) bool {
+	return !t.append || k.awaitPrevious(t, size)
 }
 
 // Written follows the write of n bytes, after which the file has size bytes. It drops the pages
