@@ -27,8 +27,12 @@ func (m *Mount) HandleSync(reply func([]byte, error)) {
 	m.handleSync(0, rpc.Empty{}, func(_ rpc.Empty, err error) { reply(nil, err) })
 }
 
-// ExpireLease expires the lease, as after a long time without a server.
+// ExpireLease expires the lease, as after a long time without a server. An answer that is still
+// on its way is then too old to renew it.
 func (m *Mount) ExpireLease() {
+	m.lease.mu.Lock()
+	defer m.lease.mu.Unlock()
+	m.lease.void = m.lease.now()
 	m.lease.until.Store(0)
 	m.lease.seen.Store(0)
 }

@@ -29,7 +29,7 @@ func TestLease(t *testing.T) {
 		go func() { done <- b.RewriteData() }()
 		select {
 		case err := <-done:
-			t.Errorf("wrote without a server: %v", err)
+			t.Fatalf("wrote without a server: %v", err)
 		case <-time.After(50 * time.Millisecond):
 		}
 		return done
