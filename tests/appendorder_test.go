@@ -88,7 +88,7 @@ func TestAsyncAppendAfterResize(t *testing.T) {
 // The first part waits for a recall, which fails. The others stay out of the staged file.
 func TestAsyncAppendAfterFailedRecall(t *testing.T) {
 	v := newVolume(t).mount()
-	v.sh("head -c 4096 /dev/urandom | tee copy > f")
+	v.sh("head -c 4096 /dev/urandom > f && cp f copy")
 	path := v.on("f")
 	version := strings.TrimSpace(v.must("stat", "-s", "data_version", path))
 	ino := strings.TrimSpace(v.sh("stat -c %i f"))
