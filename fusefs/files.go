@@ -55,8 +55,7 @@ func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fr
 // if the write was asynchronous. Writes that wait for offline data must keep no page locked either.
 func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
 	flags &^= archived | uncached
-	isOutput := fresh && f.isOutput(flags)
-	if isOutput || f.opts.NoPageCache && f.kernel.MapsBypassing() {
+	if fresh && f.isOutput(flags) || f.opts.NoPageCache && f.kernel.MapsBypassing() {
 		flags |= uncached
 	}
 	if writable(flags) && a.OfflineBlocks > 0 {
@@ -83,8 +82,8 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 	}
 	f.opens.of(a.Ino).Add(1)
 	f.mappable.add(out.Fh, a.Ino)
-	if isOutput {
-		f.rules.OpenNew(a.Ino, out.Fh)
+	if rules := f.files.Rules(); rules != nil {
+		rules.OpenWriter(a.Ino)
 	}
 	return nil
 }
@@ -100,6 +99,12 @@ func (f *FS) isOutput(flags uint32) bool {
 // kernel's pages.
 func bypass(flags uint32) bool {
 	return flags&(syscall.O_APPEND|syscall.O_DIRECT|archived|uncached) != 0
+}
+
+// writeBypasses also knows of O_DIRECT that was set on an open file. The kernel may still use its
+// pages for such a write, and then names no owner.
+func writeBypasses(in *fuse.WriteIn) bool {
+	return bypass(uint32(in.Fh)) || in.Flags&syscall.O_DIRECT != 0 && in.WriteFlags&fuse.WRITE_LOCKOWNER != 0
 }
 
 // archived is a flag of our own: the file can be written, and had offline data when it was opened.
@@ -123,8 +128,8 @@ func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	}
 	if writable(uint32(in.Fh)) {
 		f.mappable.remove(in.Fh)
-		if f.rules != nil {
-			f.rules.CloseNew(Ino(in.NodeId), in.Fh)
+		if rules := f.files.Rules(); rules != nil {
+			rules.CloseWriter(Ino(in.NodeId))
 		}
 		f.vol.CloseWritable(Ino(in.NodeId))
 		return
@@ -193,7 +198,7 @@ func (f *FS) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (uint3
 	}
 	n, err := f.files.Write(&c, &kernelcache.Write{
 		Ino: Ino(in.NodeId), Off: int64(in.Offset), Flags: flags, Pages: pages,
-		Bypass: bypass(uint32(in.Fh)), Direct: in.Flags&syscall.O_DIRECT != 0,
+		Bypass: writeBypasses(in), Direct: in.Flags&syscall.O_DIRECT != 0,
 	}, data)
 	if n == 0 {
 		return 0, f.errno(err)

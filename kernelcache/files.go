@@ -23,8 +23,8 @@ type Files struct {
 // NewFiles returns the files of v as the kernel behind k sees them. k may be nil.
 func NewFiles(v *volume.Volume, k *Cache) *Files { return &Files{vol: v, cache: k} }
 
-// Rules returns the rules for cached listings and new files, which package fusefs calls itself. It
-// returns nil if the kernel caches nothing.
+// Rules returns the rules for cached listings and writable handles, which package fusefs calls
+// itself. It returns nil if the kernel caches nothing.
 func (f *Files) Rules() *coherence.Cache {
 	if f.cache == nil {
 		return nil
@@ -210,7 +210,7 @@ type Write struct {
 	Off    int64  // with [volume.WriteAppend] the end of the file as the kernel knows it
 	Flags  uint32 // of [volume.Volume.Write]
 	Pages  bool   // it writes pages back
-	Bypass bool   // the handle bypasses the kernel's pages
+	Bypass bool   // the data bypasses the kernel's pages
 	Direct bool   // the file is open with O_DIRECT
 }
 

@@ -56,3 +56,6 @@ func (k *Cache) Restore(s *State) {
 		DropNames: s.DropNames, Listed: s.Listed, Invalidated: s.Invalidated, Listings: s.Listings,
 	})
 }
+
+// RestoreWriters follows [Cache.Restore] with the number of writable handles of each file.
+func (k *Cache) RestoreWriters(handles map[format.Ino]int) { k.rules.RestoreWriters(handles) }

@@ -30,15 +30,24 @@ type slowLog struct {
 // newSlowLog maps the file many times behind its end. The kernel visits all these mappings between
 // setting the size and clearing the page.
 func newSlowLog(t *testing.T, path string) *slowLog {
-	l := &slowLog{writer: openLog(t, path, os.O_CREATE|os.O_WRONLY|os.O_APPEND), reader: openLog(t, path, os.O_RDONLY)}
+	l := newLog(t, path)
+	l.mapOften(t, 1<<30, 0)
+	return l
+}
+
+func newLog(t *testing.T, path string) *slowLog {
+	writer := openLog(t, path, os.O_CREATE|os.O_WRONLY|os.O_APPEND)
+	return &slowLog{writer: writer, reader: openLog(t, path, os.O_RDONLY)}
+}
+
+func (l *slowLog) mapOften(t *testing.T, off int64, flags int) {
 	for range 20000 / int(slowness) {
-		m, err := unix.Mmap(int(l.reader.Fd()), 1<<30, 4096, unix.PROT_READ, unix.MAP_PRIVATE)
-		if err != nil {
-			t.Fatal(err)
+		m, err := unix.Mmap(int(l.reader.Fd()), off, 4096, unix.PROT_READ, unix.MAP_PRIVATE|flags)
+		if !noError(t, "mmap", err) {
+			return
 		}
 		t.Cleanup(func() { unix.Munmap(m) })
 	}
-	return l
 }
 
 func openLog(t *testing.T, path string, flags int) *os.File {

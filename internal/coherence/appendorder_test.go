@@ -53,6 +53,7 @@ func (f *appendedFile) Wait(limit time.Duration, a, b <-chan struct{}) {
 func newAppendedFile() *appendedFile {
 	f := &appendedFile{failsAt: -1}
 	f.cache.Init(f, f, f)
+	f.cache.OpenWriter(theFile)
 	f.append(0, 0)
 	return f
 }
@@ -126,6 +127,7 @@ var beforeAppend = []struct {
 		f.resizeElsewhere(1)
 		for i := range format.Ino(busyFiles) {
 			var t Transfer
+			f.cache.OpenWriter(theFile + 1 + i)
 			f.cache.BeginWrite(&t, Write{Ino: theFile + 1 + i, N: 1, Bypass: true, Append: true})
 			f.cache.Written(&t, 1, 1)
 			t.End()

@@ -256,7 +256,8 @@ func (m *mount) serveWrite(q *request) {
 	m.rules.Release(theLock, theFile, format.LockWrite, 0)
 	m.w.step("has written")
 	if m.w.plant.neverRead {
-		m.cache.OpenNew(theFile, 1)
+		m.cache.CloseWriter(theFile)
+		m.cache.OpenWriter(theFile)
 	}
 	m.cache.Written(&t, int(w.N), uint64(q.size)*cellSize)
 	t.End()
@@ -473,7 +474,7 @@ func (m *mount) hashCache() uint64 {
 		t := &s.recentReads[i]
 		recent |= 1 << (mix(0, t.from, t.to, m.w.since(t.ended)) % 64)
 	}
-	h = mix(h, recent, uint64(flags(s.newFiles[theFile].wasRead)))
+	h = mix(h, recent, uint64(flags(s.written[theFile].read.to > 0)), uint64(again.sending))
 	for _, w := range s.lastWrites {
 		h = mix(h, w.end.off, m.w.since(w.replied))
 	}

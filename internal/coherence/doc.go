@@ -35,9 +35,9 @@
 //     only under W. So a revocation of R drops no pages of such an inode.
 //   - Locked pages (offlinewait.go, pagegate.go). An invalidation waits for locked pages, except
 //     for those of requests that wait without a lock. Such a request acquires the lock again.
-//   - Stale pages (staleread.go, redrop.go, write.go). The kernel does not lock the pages of a
-//     WRITE. So pages that were read while it was under way are dropped before its reply, and until
-//     then the kernel must not learn the size that it gives the file.
+//   - Stale pages (staleread.go, bypass.go, redrop.go, write.go). The kernel does not lock the
+//     pages of a WRITE. So pages that were read while it was under way are dropped before its
+//     reply, and until then the kernel must not learn the size that it gives the file.
 //   - Kept pages (keptpages.go). On old kernels a reader can sleep on a page that is dropped. There
 //     each read at the end of a log asks for the size, and a WRITE also waits for other drops.
 //   - Greater sizes (announce.go, growth.go, sizes.go). The kernel may ignore the size in a reply,

@@ -137,6 +137,21 @@ func (k *Cache) Restore(s CacheState) {
 	}
 }
 
+// RestoreWriters continues with the writable handles of [State]. The last daemon may have dropped
+// and read any of their pages while a WRITE was on its way.
+func (k *Cache) RestoreWriters(handles map[format.Ino]int) {
+	for ino, n := range handles {
+		k.transfers.addWriters(ino, n)
+		s, all := k.transfers.shard(ino), &Transfer{ino: ino, to: maxOffset}
+		s.mu.Lock()
+		r := s.renewLocked(ino)
+		r.since = byteRange{all.from, all.to}
+		s.rereads[ino] = r
+		s.noteReadLocked(all)
+		s.mu.Unlock()
+	}
+}
+
 // NoteDelay is called before requests are served that a pause has kept for longer than
 // deliveryTime. Pages of any inode may have been dropped or read since the kernel sent them.
 func (k *Cache) NoteDelay() {

@@ -5,7 +5,6 @@ package coherence
 import (
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
@@ -95,29 +94,4 @@ func TestListingSize(t *testing.T) {
 			t.Errorf("%d bytes and a name of %d take %d, want %d", c[0], c[1], got, c[2])
 		}
 	}
-}
-
-// TestWriteToNewFile: only a read of the file itself makes writes drop pages, and it does so
-// however long they were on their way.
-func TestWriteToNewFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const file = 5
-		k, drops := countingCache()
-		k.OpenNew(file, 1)
-		k.CloseNew(file, 2)
-		for want, read := range []format.Ino{file + format.Ino(len(k.transfers)), file} {
-			var r, w Transfer
-			k.BeginRead(&r, Read{Ino: read, N: pageSize})
-			r.End()
-			time.Sleep(time.Duration(want) * time.Hour)
-			k.BeginWrite(&w, Write{Ino: file, N: 1, Bypass: true})
-			k.Written(&w, 1, 1)
-			if w.End(); drops.n != want {
-				t.Errorf("%d drops after a read of inode %d, want %d", drops.n, read, want)
-			}
-		}
-		if k.CloseNew(file, 1); k.MayHavePages(file) {
-			t.Error("the file stays in the table")
-		}
-	})
 }

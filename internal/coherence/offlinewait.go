@@ -221,11 +221,7 @@ func (k *Cache) dropRanges(ino format.Ino, a *dropAttempt, left <-chan struct{})
 		if isClosed(left) {
 			return
 		}
-		n := x.to - x.from
-		if x.to == maxOffset {
-			n = 0
-		}
 		a.at.Store(int32(i))
-		a.known = k.conn.InvalInode(ino, x.from, n)
+		a.known = k.sendDrop(ino, x)
 	}
 }

@@ -24,17 +24,17 @@ var scenarios = []scenario{
 	},
 	{
 		name: "read while a new file is overwritten", size: 2,
-		before:  []program{onA(openNew)},
+		before:  []program{onA(openToWrite)},
 		threads: []program{onA(writeNew(0, 1, 2), read(0)), onA(read(0))},
 	},
 	{
 		name: "tail follows a new file", size: 1, long: true,
-		before:  []program{onA(openNew)},
+		before:  []program{onA(openToWrite)},
 		threads: []program{onA(writeNew(1, 1, 2)), onA(stat, read(1)), onA(read(0))},
 	},
 	{
 		name: "new file gets back the size that another mount has cut", size: 2,
-		before:  []program{onA(openNew), onB(openToWrite, truncate(1))},
+		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
 		threads: []program{onA(writeNew(1, 1, 2), read(0)), onA(read(0))},
 	},
 	{
@@ -44,7 +44,7 @@ var scenarios = []scenario{
 	},
 	{
 		name: "write to a new file returns after another mount's truncation", size: 2, long: true,
-		before:  []program{onA(openNew), onB(openToWrite)},
+		before:  []program{onA(openToWrite), onB(openToWrite)},
 		threads: []program{onA(writeNew(1, 1, 2)), onB(truncate(1)), onA(read(0))},
 	},
 	{
@@ -158,6 +158,16 @@ var scenarios = []scenario{
 		name: "late write on a busy host", size: 2, long: true,
 		before:  []program{onA(openToWrite, read(0), rest)},
 		threads: []program{onA(write(0, 2, 2)), onA(read(0), stall), onB(stat)},
+	},
+	{
+		name: "late append on a busy host", size: 1,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(appendCells(1, 2)), onA(read(0), stall, read(1))},
+	},
+	{
+		name: "late write after the drop of one page", size: 2,
+		before:  []program{onA(openToWrite, read(0), rest)},
+		threads: []program{onA(write(0, 2, 2)), onA(dropFirstPage, read(0), stall)},
 	},
 	{
 		name: "sizes are watched while an earlier release appends", size: 1, noAnnouncements: true, long: true,
@@ -324,6 +334,7 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		{"a lookup raises the size", "slow lookup after another mount's append", plant{unguardedEntry: true}, "zeros"},
 		{"a cleared page stays", "slow stat after another mount's truncation", wrapped[keepsRanges](), "zeros"},
 		{"a new file keeps its pages", "read while a new file is overwritten", plant{neverRead: true}, "stale"},
+		{"so does a late append", "late append on a busy host", plant{neverRead: true}, "zeros"},
 		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverShrinks](), "zeros"},
 		{"nor after a revocation", "read while another mount truncates and writes", wrapped[neverShrinks](), "zeros"},
 		{"nor beside an append", "append after another mount has truncated", plant{readsOnce: true}, "zeros"},

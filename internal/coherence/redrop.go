@@ -9,38 +9,71 @@ import (
 	"scoutfs/format"
 )
 
-// On a busy host a WRITE may be on its way for longer than deliveryTime. If a revocation drops its
-// pages meanwhile, they are read again without its data. The kernel sends the buffered WRITEs of a
-// file one after the other, so only the first one after a revocation can be that late. It drops all
-// of its pages that were read since.
+// On a busy host a WRITE may be on its way for longer than deliveryTime. If its pages are dropped
+// meanwhile, they are read again without its data. The kernel sends the buffered WRITEs of a file
+// one after the other, so only the first one after a drop can be that late. It drops all of its
+// pages that were read since.
 
-// rereadTime is how long a revocation is remembered if no WRITE follows.
+// rereadTime is how long a drop is remembered if the file has no writable handle.
 const rereadTime = 10 * time.Second
 
-// reread is what was read of a file since all its pages were dropped.
+// reread is what was read of a file since pages of it were dropped.
 type reread struct {
 	at      time.Time // when the last drop began
-	active  int       // drops that are under way
-	earlier byteRange // read before the drops that are under way
+	sending int       // notifications for any pages that are under way
+	active  int       // drops of all pages that are under way
+	earlier byteRange // read before these drops
 	since   byteRange
+}
+
+func (r reread) isDropping() bool { return r.active > 0 || r.sending > 0 }
+
+func (s *transferShard) hasExpiredLocked(ino format.Ino, r reread) bool {
+	return !r.isDropping() && s.written[ino].handles == 0 && time.Since(r.at) > rereadTime
+}
+
+// renewLocked returns the record of a file for a drop that begins now, and removes old records.
+func (s *transferShard) renewLocked(ino format.Ino) reread {
+	if s.rereads == nil {
+		s.rereads = make(map[format.Ino]reread)
+	}
+	now := time.Now()
+	if now.Sub(s.swept) > rereadTime {
+		s.swept = now
+		maps.DeleteFunc(s.rereads, s.hasExpiredLocked)
+	}
+	r := s.rereads[ino]
+	r.at = now
+	return r
+}
+
+// sendDrop is [Conn].InvalInode for the pages in x. It may outlast the drop that it belongs to.
+func (k *Cache) sendDrop(ino format.Ino, x byteRange) (known bool) {
+	k.transfers.addSending(ino, 1)
+	defer k.transfers.addSending(ino, -1)
+	if x.to == maxOffset {
+		return k.conn.InvalInode(ino, x.from, 0)
+	}
+	return k.conn.InvalInode(ino, x.from, x.to-x.from)
+}
+
+func (a *transfers) addSending(ino format.Ino, n int) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r := s.renewLocked(ino)
+	r.sending += n
+	s.rereads[ino] = r
 }
 
 // beginDrop and endDrop enclose the invalidation of all pages of an inode.
 func (a *transfers) beginDrop(ino format.Ino) {
-	s, now := a.shard(ino), time.Now()
+	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.rereads == nil {
-		s.rereads = make(map[format.Ino]reread)
-	}
-	if now.Sub(s.swept) > rereadTime {
-		s.swept = now
-		maps.DeleteFunc(s.rereads, func(_ format.Ino, r reread) bool {
-			return r.active == 0 && now.Sub(r.at) > rereadTime
-		})
-	}
-	r := s.rereads[ino]
-	s.rereads[ino] = reread{at: now, active: r.active + 1, earlier: r.all()}
+	r := s.renewLocked(ino)
+	r.active, r.earlier, r.since = r.active+1, r.all(), byteRange{}
+	s.rereads[ino] = r
 }
 
 func (a *transfers) endDrop(ino format.Ino) {
@@ -77,7 +110,7 @@ func (s *transferShard) noteEndLocked(t *Transfer) {
 	case !t.write:
 		r.since.extend(byteRange{t.from, t.to})
 		s.rereads[t.ino] = r
-	case !t.bypass && r.active == 0:
+	case !t.bypass && !r.isDropping():
 		delete(s.rereads, t.ino)
 	}
 }
@@ -88,6 +121,6 @@ const maxCPULack = time.Second
 // dropOrBlock drops the pages in x. It returns early if the kernel has one of them locked, and has
 // dropped those before it.
 func (k *Cache) dropOrBlock(ino format.Ino, x byteRange) {
-	send := func() { k.conn.InvalInode(ino, x.from, x.to-x.from) }
+	send := func() { k.sendDrop(ino, x) }
 	k.threads.Notify(maxCPULack, send, func() bool { return true })
 }

@@ -21,7 +21,8 @@ import (
 // that has ended also keeps its pages locked until its own reply, so the WRITE first waits for
 // that.
 
-// deliveryTime is how long a request may take from the kernel's page cache to its handler.
+// deliveryTime is how long a request may take from the kernel's page cache to its handler, unless
+// the host is busy. bypass.go and redrop.go have the rules for a WRITE that takes longer.
 const deliveryTime = 50 * time.Millisecond
 
 const pageSize = format.SmallSize
@@ -69,15 +70,15 @@ type transferShard struct {
 	dropped, read atomic.Int64 // when pages were last dropped and read, in nanoseconds
 
 	mu          sync.Mutex
-	list        []*Transfer            // +checklocks:mu
-	changed     chan struct{}          // closed by notifyLocked; nil if no task waits; +checklocks:mu
-	recentReads []Transfer             // reads that ended soon after pages were dropped; +checklocks:mu
-	replying    []*Transfer            // such reads, whose replies the kernel does not have yet; +checklocks:mu
-	replied     chan struct{}          // closed when one of them has it; nil if no task waits; +checklocks:mu
-	rereads     map[format.Ino]reread  // +checklocks:mu
-	newFiles    map[format.Ino]newFile // +checklocks:mu
-	lastWrites  []lastWrite            // at most one for each file; +checklocks:mu
-	swept       time.Time              // when old rereads were last removed; +checklocks:mu
+	list        []*Transfer                // +checklocks:mu
+	changed     chan struct{}              // closed by notifyLocked; nil if no task waits; +checklocks:mu
+	recentReads []Transfer                 // reads that ended soon after pages were dropped; +checklocks:mu
+	replying    []*Transfer                // such reads, whose replies the kernel does not have yet; +checklocks:mu
+	replied     chan struct{}              // closed when one of them has it; nil if no task waits; +checklocks:mu
+	rereads     map[format.Ino]reread      // +checklocks:mu
+	written     map[format.Ino]writtenFile // +checklocks:mu
+	lastWrites  []lastWrite                // at most one for each file; +checklocks:mu
+	swept       time.Time                  // when old rereads were last removed; +checklocks:mu
 }
 
 // isRecent reports whether a request that the kernel sent before the time at, in nanoseconds, may
@@ -165,12 +166,12 @@ func (t *Transfer) End() (follow bool) {
 		s.noteReplyLocked(t)
 		return false
 	}
-	s.noteReadLocked(t.ino)
+	s.noteReadLocked(t)
 	s.read.Store(time.Now().UnixNano())
 	if isRecent(&s.dropped) {
 		t.ended = time.Now()
 		s.recentReads = append(s.recentReads, *t)
-	} else if r, ok := s.rereads[t.ino]; !ok || time.Since(r.at) > rereadTime {
+	} else if r, ok := s.rereads[t.ino]; !ok || s.hasExpiredLocked(t.ino, r) {
 		return false
 	}
 	s.replying = append(s.replying, t)

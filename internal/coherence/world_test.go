@@ -82,7 +82,7 @@ type plant struct {
 	unguardedEntry bool // a name gets its reply without GuardEntry
 	forgetsReads   bool // a READ counts as replied when it ends
 	readsOnce      bool // a READ does not wait for the size of an overlong file
-	neverRead      bool // a write to a new file ignores the READs before it
+	neverRead      bool // a write past the pages ignores the READs before it
 	earlyUnlock    bool // a truncation releases its lock before its reply
 	keepsNames     bool // a reply lets the kernel keep names although MayKeep does not
 	forgetsLists   bool // a revocation does not wait until the kernel has read a list
@@ -354,12 +354,7 @@ func appendCells(n int, value uint8) call {
 	}
 }
 
-// openNew gives the file the handle that has created it, which writeNew uses.
-func openNew(th *thread) {
-	openToWrite(th)
-	th.cache.OpenNew(theFile, 1)
-}
-
+// writeNew writes as the handle does that has created a file.
 func writeNew(off, n int, value uint8) call {
 	return func(th *thread) {
 		defer th.changes()()
@@ -376,7 +371,16 @@ func truncate(size int) call {
 	}
 }
 
-func openToWrite(th *thread) { _ = th.call(Request{}).OpenForWriting(theFile, false) }
+func openToWrite(th *thread) {
+	_ = th.call(Request{}).OpenForWriting(theFile, false)
+	th.cache.OpenWriter(theFile)
+}
+
+// dropFirstPage stands for the rules that drop a part of a file.
+func dropFirstPage(th *thread) {
+	th.allowed = answers{}
+	th.cache.InvalidateRange(theFile, 0, pageSize)
+}
 
 func lookUp(th *thread) { th.checkedName() }
 

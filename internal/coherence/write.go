@@ -9,7 +9,7 @@ type Write struct {
 	Ino    format.Ino
 	Thread int32
 	Off, N int64 // bytes; for an append, Off is the end of the file as the kernel knows it
-	Bypass bool  // the handle bypasses the kernel's pages
+	Bypass bool  // the data bypasses the kernel's pages
 	Append bool  // the data goes to the end that the file has in the cluster
 }
 
@@ -40,7 +40,8 @@ func (k *Cache) Written(t *Transfer, n int, size uint64) {
 	during, before := t.stale()
 	switch {
 	case t.bypass && k.MayHavePages(t.ino):
-		during = byteRange{off, off + t.n}
+		k.dropBypassed(t.ino, byteRange{off, off + t.n})
+		return
 	case before.to > 0:
 		k.tryInvalidate(t.ino, before)
 	}
@@ -73,7 +74,7 @@ func (k *Cache) HasStalePages(t *Transfer) bool {
 // DropStalePages is [Cache.Written] for a direct write that the transport has submitted itself.
 func (k *Cache) DropStalePages(t *Transfer) {
 	if k.HasStalePages(t) {
-		k.dropStale(t.ino, byteRange{t.from, t.to})
+		k.dropBypassed(t.ino, byteRange{t.from, t.to})
 	}
 }
 

@@ -112,6 +112,9 @@ func (d *Daemon) inherit(n *succession) (err error) {
 	}
 	d.kernel.Attach(d.conn)
 	d.kernel.Restore(&h.Kernel)
+	if v := h.Mount.Volume; v != nil {
+		d.kernel.RestoreWriters(v.Writers)
+	}
 	return nil
 }
 

@@ -1,0 +1,97 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import "scoutfs/format"
+
+// The kernel drops the pages of a write that bypasses them, and then sends the WRITE. Any time can
+// pass until that arrives, and a READ can bring the old data back meanwhile. So once pages were
+// read while a file is open for writing, each such WRITE drops its pages again. That ends only when
+// all pages that were read have been dropped.
+
+// maxIdleDrops is how many WRITEs drop their pages without a READ in between. The last one drops
+// all that was read, so that one reader does not slow a writer down for ever.
+const maxIdleDrops = 1024
+
+// writtenFile is a file that has writable handles.
+type writtenFile struct {
+	handles   int
+	read      byteRange // since the first of them was opened
+	idleDrops int       // since the last READ
+	clearing  int       // tasks that have taken over a range from read, and are dropping it
+}
+
+// OpenWriter precedes the reply that gives the kernel a writable handle.
+func (k *Cache) OpenWriter(ino format.Ino) { k.transfers.addWriters(ino, 1) }
+
+// CloseWriter undoes [Cache.OpenWriter].
+func (k *Cache) CloseWriter(ino format.Ino) { k.transfers.addWriters(ino, -1) }
+
+func (a *transfers) addWriters(ino format.Ino, n int) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.written == nil {
+		s.written = make(map[format.Ino]writtenFile)
+	}
+	f := s.written[ino]
+	if f.handles += n; f.handles > 0 {
+		s.written[ino] = f
+	} else {
+		delete(s.written, ino)
+	}
+}
+
+// noteReadLocked records the end of a READ of pages.
+func (s *transferShard) noteReadLocked(t *Transfer) {
+	if f, ok := s.written[t.ino]; ok {
+		f.read.extend(byteRange{t.from, t.to})
+		f.idleDrops = 0
+		s.written[t.ino] = f
+	}
+}
+
+// mayHaveRead reports whether the kernel may have read pages since it began a write.
+func (a *transfers) mayHaveRead(ino format.Ino) bool {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f, known := s.written[ino]
+	return !known || f.read != byteRange{} || f.clearing > 0
+}
+
+// dropBypassed drops the pages in x for a WRITE that bypasses them.
+func (k *Cache) dropBypassed(ino format.Ino, x byteRange) {
+	k.dropStale(ino, x)
+	if read, due := k.transfers.countIdleDrop(ino); due {
+		k.dropStale(ino, read)
+		k.transfers.endClearing(ino)
+	}
+}
+
+// countIdleDrop returns all that was read if that is due to be dropped. endClearing follows then.
+func (a *transfers) countIdleDrop(ino format.Ino) (read byteRange, due bool) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.written[ino]
+	if read = f.read; read.to == 0 {
+		return read, false
+	}
+	f.idleDrops++
+	if due = f.idleDrops == maxIdleDrops; due {
+		f = writtenFile{handles: f.handles, clearing: f.clearing + 1}
+	}
+	s.written[ino] = f
+	return read, due
+}
+
+func (a *transfers) endClearing(ino format.Ino) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f, ok := s.written[ino]; ok {
+		f.clearing--
+		s.written[ino] = f
+	}
+}
