@@ -68,6 +68,7 @@ type Cache struct {
 	listings  listings
 
 	transfers   transfers
+	ownStats    ownStats
 	appendEnds  recentInodes[appendEnd]
 	overlong    recentInodes[bool] // see overlong.go
 	invalidated inodeFilter        // inodes whose attributes the kernel may have from an earlier time
@@ -85,6 +86,14 @@ func (k *Cache) Init(c Conn, threads Threads, tasks Tasks) {
 
 // InvalidateInode implements [Kernel]. The listing of a directory goes with its attributes.
 func (k *Cache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
+	if pages {
+		k.awaitOwnStats(ino)
+	}
+	return k.invalidateInode(ino, pages)
+}
+
+// invalidateInode is for a WRITE, for which a stat of the daemon may be waiting.
+func (k *Cache) invalidateInode(ino format.Ino, pages bool) (known bool) {
 	k.invalidated.add(ino)
 	k.NoteLoss(ino)
 	if dropped := k.dropListing(ino); pages && !dropped {

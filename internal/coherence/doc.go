@@ -43,9 +43,9 @@
 //   - Greater sizes (announce.go, growth.go, sizes.go). The kernel may ignore the size in a reply,
 //     and asks for none before a page fault. So a notification raises its size before a call that
 //     adds a page returns on another mount, and before a reply on which a read or a mapping relies.
-//   - Smaller sizes (sizes.go, resize.go). Before a READ ends early, the daemon lowers the kernel's
-//     size by a stat of its own. A truncation waits for older sizes that are on their way, and
-//     keeps its lock until the kernel has taken its size.
+//   - Smaller sizes (sizes.go, resize.go, ownstat.go). Before a READ ends early, the daemon lowers
+//     the kernel's size by a stat of its own, for which a revocation waits. A truncation waits for
+//     older sizes that are on their way, and keeps its lock until the kernel has taken its size.
 //   - Cleared pages (lateclear.go). A size in a reply makes the kernel clear the end of a page,
 //     perhaps late. So notifications raise the size first, or that page is dropped afterwards.
 //   - Appends (appendorder.go). The WRITEs of one append go to the end that the file has in the

@@ -226,6 +226,11 @@ var scenarios = []scenario{
 		threads: []program{onA(stat), onA(write(1, 1, 2), read(0))},
 	},
 	{
+		name: "slow stat of the daemon while another mount appends", size: 4, preemptedStats: true,
+		before:  []program{onB(openToWrite, truncate(1))},
+		threads: []program{onA(read(0), read(1), read(1)), onB(appendCells(1, 2))},
+	},
+	{
 		name: "late drop beside a read and a write", size: 4, earlyTimers: true, long: true,
 		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
 		threads: []program{onA(stat, write(0, 1, 2), read(0)), onA(read(1))},
@@ -285,6 +290,7 @@ type (
 	keepsRanges     struct{ Kernel }
 	dropsAllPages   struct{ Kernel }
 	claimsAllInodes struct{ Kernel }
+	overtakesStats  struct{ Kernel }
 )
 
 func (neverShrinks) Shrink(format.Ino, int32, func() uint64, func()) bool { return false }
@@ -307,6 +313,10 @@ func (k dropsAllPages) InvalidateInode(ino format.Ino, _ bool) bool {
 func (k claimsAllInodes) InvalidateInode(ino format.Ino, pages bool) bool {
 	k.Kernel.InvalidateInode(ino, pages)
 	return true
+}
+
+func (k overtakesStats) InvalidateInode(ino format.Ino, pages bool) bool {
+	return k.Kernel.(caches).invalidateInode(ino, pages)
 }
 
 func wrapped[K interface {
@@ -333,6 +343,10 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		{"a lookup does", "slow lookup beside appends", plant{unguardedEntry: true}, "zeros"},
 		{"a lookup raises the size", "slow lookup after another mount's append", plant{unguardedEntry: true}, "zeros"},
 		{"a cleared page stays", "slow stat after another mount's truncation", wrapped[keepsRanges](), "zeros"},
+		{
+			"a revocation overtakes the daemon's stat", "slow stat of the daemon while another mount appends",
+			wrapped[overtakesStats](), "zeros",
+		},
 		{"a new file keeps its pages", "read while a new file is overwritten", plant{neverRead: true}, "stale"},
 		{"so does a late append", "late append on a busy host", plant{neverRead: true}, "zeros"},
 		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverShrinks](), "zeros"},

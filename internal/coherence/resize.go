@@ -145,17 +145,3 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 	}
 	return false
 }
-
-// stat makes the kernel ask for the size of a file, and closes file and done. If the size changes,
-// the call returns only after the reply to the READ: it waits for that page, to clear what lies
-// behind the end. The file may have grown again by then, so these pages are dropped. It may
-// even have its old size again, so they are always dropped if [Cache.Shrink] has left meanwhile.
-func (k *Cache) stat(ino format.Ino, file File, size uint64, left <-chan struct{}, done chan<- struct{}) {
-	defer close(done)
-	defer file.Close()
-	before, _ := file.CachedSize()
-	file.Refresh()
-	if after, _ := file.CachedSize(); after != before || isClosed(left) {
-		k.invalidatePages(ino, byteRange{int64(size), maxOffset})
-	}
-}

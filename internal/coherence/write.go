@@ -92,7 +92,7 @@ func (k *Cache) CorrectEnd(w Write, n int, size uint64) {
 	}
 	correct := func() {
 		k.Grow(ino, size)
-		k.InvalidateInode(ino, true)
+		k.invalidateInode(ino, true)
 	}
 	if w.Bypass {
 		correct()
