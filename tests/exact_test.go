@@ -7,16 +7,19 @@ package tests
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"regexp"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 )
 
 // TestExactBytes runs the coherence checker on one mount and on three, with and without the page
 // cache. With SCOUTFS_READS, the workloads take turns until each of the two forms has made so many
-// reads. WORKLOADS chooses workloads.
+// reads. WORKLOADS chooses workloads. With SCOUTFS_STALL_MS, the daemons stop for so long again and
+// again.
 func TestExactBytes(t *testing.T) {
 	for _, option := range []string{"pagecache", "nopagecache", "zerocopy"} {
 		t.Run(option, func(t *testing.T) { checkBytes(t, option) })
@@ -35,6 +38,11 @@ func checkBytes(t *testing.T, option string) {
 		mountZeroCopy(nodes...)
 	} else {
 		nodes = newCluster(t, 3, option)
+	}
+	if ms := number(t, "SCOUTFS_STALL_MS", 0); ms > 0 {
+		for _, v := range nodes {
+			defer v.keepStalling(time.Duration(ms) * time.Millisecond)()
+		}
 	}
 	var all checked
 	each := map[string]*checked{}
@@ -64,6 +72,17 @@ func checkBytes(t *testing.T, option string) {
 	}
 	t.Logf("campaign: %s: %d reads, %d writes, %d reads with %s, %d other violations",
 		option, all.reads, all.writes, all.racing, racingZeros, all.violations)
+}
+
+// keepStalling stops the daemon for a third of the time, as an overloaded host would.
+func (v *volume) keepStalling(stall time.Duration) (stop func()) {
+	pid := v.pid()
+	return keepDoing(func() bool {
+		time.Sleep(rand.N(4 * stall))
+		noError(v.t, "stop", syscall.Kill(pid, syscall.SIGSTOP))
+		time.Sleep(stall)
+		return noError(v.t, "continue", syscall.Kill(pid, syscall.SIGCONT))
+	})
 }
 
 // judge reports the violations of a run, and adds it to some sums. The page cache may give zeros
