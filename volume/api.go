@@ -93,12 +93,13 @@ type KernelRequest struct {
 	Sleeper Sleeper // is told of waits for offline data or space; may be nil
 }
 
-// kernelRequest returns c.Kernel, or what the deprecated fields say.
-func (c *Caller) kernelRequest() KernelRequest {
+// describe sets k, which is zero, to c.Kernel or to what the deprecated fields say.
+func (c *Caller) describe(k *KernelRequest) {
 	if c.Kernel != nil {
-		return *c.Kernel
+		*k = *c.Kernel
+		return
 	}
-	return KernelRequest{Pages: c.Pages, Readahead: c.Ahead, Mapped: c.Mapped, SizeReply: c.Sized, Sleeper: c.Sleeper}
+	k.Pages, k.Readahead, k.Mapped, k.SizeReply, k.Sleeper = c.Pages, c.Ahead, c.Mapped, c.Sized, c.Sleeper
 }
 
 // Listing is an open directory that a program reads. It ends where the directory ended when the

@@ -114,13 +114,12 @@ var opPool = sync.Pool{New: func() any {
 func (v *Volume) start(c *Caller) *op {
 	o := opPool.Get().(*op)
 	o.v, o.c, o.wait.c = v, c, c
-	o.kernel = c.kernelRequest()
-	k := &o.kernel
 	o.call.Rules = &v.rules
-	o.call.Request = coherence.Request{
-		Thread: c.PID, Pages: k.Pages, Readahead: k.Readahead, Buffered: k.Buffered,
-		Stat: k.Stat, SizeReply: k.SizeReply,
-	}
+	// The fields are set in place: the CPU stalls when it copies bytes that it has just stored.
+	k, r := &o.kernel, &o.call.Request
+	c.describe(k)
+	r.Thread, r.Pages, r.Readahead = c.PID, k.Pages, k.Readahead
+	r.Buffered, r.Stat, r.SizeReply = k.Buffered, k.Stat, k.SizeReply
 	return o
 }
 
@@ -128,7 +127,8 @@ func (v *Volume) start(c *Caller) *op {
 func (o *op) end() {
 	o.unlock()
 	o.wait.end()
-	o.v, o.c, o.kernel, o.hasRefs = nil, nil, KernelRequest{}, false
+	o.v, o.c, o.hasRefs = nil, nil, false
+	o.kernel = KernelRequest{}
 	o.call.Rules = nil
 	opPool.Put(o)
 }
