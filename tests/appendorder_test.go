@@ -13,8 +13,6 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	"scoutfs/internal/test/testenv"
 )
 
 // A long asynchronous append is whole, although the kernel sends its pieces at once.
@@ -93,6 +91,11 @@ func TestAsyncAppendAfterFailedRecall(t *testing.T) {
 	version := strings.TrimSpace(v.must("stat", "-s", "data_version", path))
 	ino := strings.TrimSpace(v.sh("stat -c %i f"))
 	v.must("release", "-V", version, path)
+	failAndStage := prepareScript(t, `said="found 0"
+		while [[ $said == *"found 0"* ]]; do
+			said=$("$1" data-wait-err -p "$2" -I "$3" -V "$4" -F0 -C4K -Owrite -E-5 2>&1)
+		done
+		"$1" stage -V "$4" "$2/copy" "$2/f"`, bin, v.mnt, ino, version)
 	f := openLog(t, path, os.O_WRONLY|os.O_APPEND)
 	within(t, []*volume{v}, limit, func() {
 		var wg sync.WaitGroup
@@ -101,11 +104,7 @@ func TestAsyncAppendAfterFailedRecall(t *testing.T) {
 				t.Errorf("appended %d bytes: %v, want EIO", n, err)
 			}
 		})
-		testenv.Await(t, "the waiting append", func() bool {
-			said := v.must("data-wait-err", "-p", v.mnt, "-I", ino, "-V", version, "-F0", "-C4K", "-Owrite", "-E-5")
-			return !strings.Contains(said, "found 0")
-		})
-		v.must("stage", "-V", version, v.on("copy"), path)
+		failAndStage()
 		wg.Wait()
 	})
 	v.sh("cmp f copy")

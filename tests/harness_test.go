@@ -257,3 +257,26 @@ func (v *volume) sh(script string) string {
 func (v *volume) trySh(script string) (string, error) {
 	return command(5*time.Minute, "bash", "-euc", "cd "+v.mnt+"; "+script)
 }
+
+// prepareScript starts the shell for a script that has to run while a write of the test waits. A
+// new process closes the files that it has inherited, and on old kernels that waits for the write.
+func prepareScript(t *testing.T, script string, args ...string) (run func()) {
+	script = "echo; exec >&2; read -r; " + script
+	c := exec.CommandContext(t.Context(), "bash", append([]string{"-euc", script, "bash"}, args...)...)
+	var out bytes.Buffer
+	c.Stderr = &out
+	proceed, err := c.StdinPipe()
+	noError(t, "pipe", err)
+	started, err := c.StdoutPipe()
+	if !noError(t, "pipe", err) || !noError(t, "start", c.Start()) {
+		t.FailNow()
+	}
+	_, err = started.Read(make([]byte, 1))
+	noError(t, "wait for the shell", err)
+	return func() {
+		fmt.Fprintln(proceed)
+		if err := c.Wait(); err != nil {
+			t.Errorf("%s: %v\n%s", script, err, &out)
+		}
+	}
+}

@@ -6,7 +6,6 @@ package tests
 
 import (
 	"os"
-	"os/exec"
 	"testing"
 	"time"
 	"unsafe"
@@ -68,25 +67,6 @@ func (p *absentPage) fill() {
 	p.ioctl(uffdCopy, startOf(p.bytes), startOf(p.source), uint64(len(p.bytes)), 0, 0)
 }
 
-// prepareUpgrade starts the process for a later upgrade. A new process closes the files that it has
-// inherited, and on old kernels that waits for their writes.
-func prepareUpgrade(t *testing.T, v *volume) (upgrade func()) {
-	c := exec.Command("sh", "-c", `echo; read line; exec "$@" >&2`, "sh", bin, "upgrade", "--run-dir="+v.run, v.mnt)
-	c.Stderr = t.Output()
-	proceed, err := c.StdinPipe()
-	noError(t, "pipe", err)
-	started, err := c.StdoutPipe()
-	if !noError(t, "pipe", err) || !noError(t, "start", c.Start()) {
-		t.FailNow()
-	}
-	_, err = started.Read(make([]byte, 1))
-	noError(t, "wait for the shell", err)
-	return func() {
-		proceed.Close()
-		noError(t, "upgrade", c.Wait())
-	}
-}
-
 // TestLateWrite holds a write up after the kernel has dropped its pages, and before it sends the
 // request. A reader brings the old last page back meanwhile, and must not find zeros in it later.
 func TestLateWrite(t *testing.T) {
@@ -111,7 +91,7 @@ func TestLateWrite(t *testing.T) {
 			page := newAbsentPage(t, next)
 			meanwhile := func() {}
 			if c.upgrade {
-				meanwhile = prepareUpgrade(t, v)
+				meanwhile = prepareScript(t, `"$1" upgrade --run-dir="$2" "$3"`, bin, v.run, v.mnt)
 			}
 			within(t, []*volume{v}, limit, func() {
 				written := make(chan error, 1)
