@@ -51,10 +51,19 @@ func failEach(t *testing.T, e *env, c change, failures int) (faults int) {
 		t.Fatalf("%s without faults: %v", c.name, err)
 	}
 	after := good.check()
-	for _, arm := range []func(e *env, k int) (hit func() bool){armAlloc(failures), armRead(failures)} {
+	// An update does without the split that failed if the new value fits where the old one was.
+	update := c.name == "update"
+	for _, kind := range []struct {
+		arm        func(e *env, k int) (hit func() bool)
+		maySucceed func(k int) bool
+	}{
+		{armAlloc(failures), func(int) bool { return update }},
+		// A rebalance needs the blocks on the way to its key, but skips an unreadable sibling.
+		{armRead(failures), func(k int) bool { return update || c.name == "rebalance" && k > int(e.root.Height) }},
+	} {
 		for k := 1; ; k++ {
 			f := e.clone()
-			hit := arm(f, k)
+			hit := kind.arm(f, k)
 			err := c.do(f)
 			f.alloc.fail = nil
 			f.disk.SetFault(nil)
@@ -62,6 +71,9 @@ func failEach(t *testing.T, e *env, c change, failures int) (faults int) {
 				break
 			}
 			faults++
+			if err == nil && !kind.maySucceed(k) {
+				t.Fatalf("%s: the fault of call %d was swallowed", c.name, k)
+			}
 			checkFailed(t, f, c, err, before, after)
 			if len(e.alloc.live) > 100 {
 				runtime.GC() // gives back what caches hold outside of the heap
@@ -71,9 +83,7 @@ func failEach(t *testing.T, e *env, c change, failures int) (faults int) {
 	return faults
 }
 
-// checkFailed judges the state after an operation with a fault. An update may still
-// succeed: it does without the split that failed if the new value fits where the old
-// one was.
+// checkFailed judges the state after an operation with a fault.
 func checkFailed(t *testing.T, f *env, c change, err error, before, after []btree.Item) {
 	t.Helper()
 	if err != nil {
@@ -81,8 +91,6 @@ func checkFailed(t *testing.T, f *env, c change, err error, before, after []btre
 		if err := c.do(f); err != nil {
 			t.Fatalf("%s: repeated: %v", c.name, err)
 		}
-	} else if c.name != "update" {
-		t.Fatalf("%s: a fault was swallowed", c.name)
 	}
 	f.checkItems(c.name, after)
 	f.commit()
@@ -163,6 +171,23 @@ func TestFaults(t *testing.T) {
 	t.Logf("%d operations changed the number of blocks, %d faults", shapes, faults)
 	if shapes < 5 || faults < 100 {
 		t.Fatalf("only %d operations changed the number of blocks, %d faults", shapes, faults)
+	}
+}
+
+// Not every seed of TestFaults rebalances a leaf that is too empty. This test rebalances the last
+// leaf at each size, until deletions have joined it with its sibling.
+func TestFaultsOfRebalance(t *testing.T) {
+	e := newEnv(t)
+	n := 0
+	for ; e.root.Height < 2; n++ {
+		e.must(e.tx.Insert(&e.root, key(n), value(n, format.MaxValue)))
+	}
+	rebalance := change{"rebalance", func(e *env) error { return e.tx.Rebalance(&e.root, key(n)) }}
+	for e.root.Height == 2 {
+		e.commit()
+		failEach(t, e, rebalance, 1)
+		n--
+		e.must(e.tx.Delete(&e.root, key(n)))
 	}
 }
 
