@@ -12,6 +12,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/test/simdisk"
+	"scoutfs/txn"
 	"scoutfs/volume"
 )
 
@@ -41,7 +42,8 @@ func writeBlock(v *volume.Volume, ino format.Ino, at int, b byte) (volume.Attr, 
 // as a change.
 func TestDirectWritesRunAtOnce(t *testing.T) {
 	w := newWorld(t, 2)
-	m := w.mount(mountOptions{})
+	// A commit would wait for the writes that the device holds, and delay the other writes.
+	m := w.mount(mountOptions{txn: func(o *txn.Options) { o.CommitInterval = time.Hour }})
 	const writers = 8
 	a := filledFile(t, m.v(), "f", writers, 1)
 	var n atomic.Int32
