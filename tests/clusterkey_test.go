@@ -62,9 +62,8 @@ func TestClusterKey(t *testing.T) {
 	client.sh("echo one > f")
 
 	pid := leader.furtherMount().mount().pid()
-	noError(t, "stop", unix.Kill(pid, unix.SIGSTOP))
+	suspend(t, pid)
 	defer func() { _ = unix.Kill(pid, unix.SIGCONT) }()
-	noError(t, "stop", until(func() bool { return isStopped(pid) }))
 	awaitText(t, leader.outputOf("cluster-key", "rotate", "--timeout=1ms"), `still waiting for mount`, `exit 1$`)
 	client.mustUpgrade()
 	awaitText(t, client.outputOf("cluster-key", "status"), `mode: +rotating`, `waiting for: +[0-9a-f]{16}$`)

@@ -60,8 +60,7 @@ func openWhileRenamed(t *testing.T, here, leader *volume, name string, flags int
 	pid, waits := here.pid(), leader.status("counters/lock_wait")
 	asked, err := os.ReadFile(waits)
 	noError(t, "counter", err)
-	noError(t, "stop", unix.Kill(pid, unix.SIGSTOP))
-	noError(t, "stop", until(func() bool { return isStopped(pid) }))
+	suspend(t, pid)
 	renamed, opened, thread := make(chan error, 1), make(chan error, 1), make(chan int, 1)
 	go func() {
 		renamed <- unix.Renameat2(0, leader.on("new"), 0, leader.on(name), unix.RENAME_NOREPLACE)

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -31,6 +32,25 @@ func waitsIn(thread, call int) bool {
 	return strings.HasPrefix(string(b), fmt.Sprint(call, " "))
 }
 
+// suspend stops all threads of a daemon. A thread that waits for the daemon's own mount, as one does
+// just after mounting, cannot stop before it has its reply. So the daemon continues between attempts.
+func suspend(t *testing.T, pid int) {
+	t.Helper()
+	signal := func(s unix.Signal) {
+		if pid == 0 || unix.Kill(pid, s) != nil {
+			t.Fatalf("there is no daemon %d to stop", pid)
+		}
+	}
+	noError(t, "stop", until(func() bool {
+		signal(unix.SIGSTOP)
+		if testenv.Until(slowness*250*time.Millisecond, func() bool { return isStopped(pid) }) {
+			return true
+		}
+		signal(unix.SIGCONT)
+		return false
+	}))
+}
+
 // isStopped reports whether a signal has stopped all threads of a process.
 func isStopped(pid int) bool {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
@@ -39,7 +59,7 @@ func isStopped(pid int) bool {
 			return false
 		}
 	}
-	return true
+	return len(threads) > 0
 }
 
 // loopsOf returns the directories in sysfs that exist while the loop devices of a daemon's relay
@@ -150,8 +170,7 @@ func TestSync(t *testing.T) {
 	if len(gone) == 0 && !strings.Contains(v.sh("cat "+v.status("sync.json")), `"syncfs":true`) {
 		t.Error("the daemon has no relay")
 	}
-	noError(t, "stop", unix.Kill(pid, unix.SIGSTOP))
-	noError(t, "stop", until(func() bool { return isStopped(pid) }))
+	suspend(t, pid)
 	ended := startSync(t).ended
 	if len(ended) > 0 {
 		t.Error("sync has not waited for a stopped daemon")
