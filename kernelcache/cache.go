@@ -108,6 +108,9 @@ func (k *Cache) DroppedRecently(ino format.Ino) bool { return k.rules.DroppedRec
 // request that waits for offline data.
 func (k *Cache) Grow(ino format.Ino, size uint64) { k.rules.Grow(ino, size) }
 
+// GrowPending is [Cache.Grow] for package volume, whose truncations can lower the size meanwhile.
+func (k *Cache) GrowPending(p *coherence.PendingSize) { k.rules.GrowPending(p) }
+
 // GrowUnlocked implements [volume.SizingKernel].
 func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) { k.rules.GrowUnlocked(ino, size) }
 

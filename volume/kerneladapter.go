@@ -58,6 +58,11 @@ type namingKernel interface {
 	InvalidateGroupNames(ino format.Ino)
 }
 
+// pendingKernel is a [GrowingKernel] that lets a truncation lower a size while Grow waits.
+type pendingKernel interface {
+	GrowPending(p *coherence.PendingSize)
+}
+
 // kernelAdapter is the one place that asks a [KernelCache] for its optional methods. It implements
 // [coherence.Kernel]. A field is nil if the cache lacks that interface.
 type kernelAdapter struct {
@@ -68,6 +73,7 @@ type kernelAdapter struct {
 	ranges  RangeKernel
 	pausing PausingKernel
 	naming  namingKernel
+	pending pendingKernel
 }
 
 func adaptKernel(k KernelCache) *kernelAdapter {
@@ -78,6 +84,7 @@ func adaptKernel(k KernelCache) *kernelAdapter {
 	a.ranges, _ = k.(RangeKernel)
 	a.pausing, _ = k.(PausingKernel)
 	a.naming, _ = k.(namingKernel)
+	a.pending, _ = k.(pendingKernel)
 	return a
 }
 
@@ -122,7 +129,13 @@ func (a *kernelAdapter) Sizing() coherence.Sizing {
 
 // The rules call the following methods only if Sizing allows it.
 
-func (a *kernelAdapter) Grow(ino format.Ino, size uint64) { a.growing.Grow(ino, size) }
+func (a *kernelAdapter) GrowPending(p *coherence.PendingSize) {
+	if a.pending != nil {
+		a.pending.GrowPending(p)
+	} else {
+		a.growing.Grow(p.Ino, p.Take())
+	}
+}
 
 func (a *kernelAdapter) GrowUnlocked(ino format.Ino, size uint64) { a.sizing.GrowUnlocked(ino, size) }
 

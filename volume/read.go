@@ -39,14 +39,20 @@ func (v *Volume) Read(c *Caller, ino format.Ino, off int64, buf []byte) (n int, 
 	}
 	o := v.start(c)
 	defer o.end()
-	err = o.await(func() error {
-		n, err = o.read(ino, uint64(off), buf)
-		return err
-	})
-	if err == nil && c.Kept() {
+	for {
+		err = o.await(func() error {
+			n, err = o.read(ino, uint64(off), buf)
+			return err
+		})
+		if err != nil || !c.Kept() {
+			return n, err
+		}
 		o.call.ConfirmEnd(c.kept.lk, ino)
+		if n == len(buf) || !o.call.HasOutgrown(c.kept.lk, ino, uint64(off)+uint64(n)) {
+			return n, nil
+		}
+		v.Answered(c)
 	}
-	return n, err
 }
 
 // read is one attempt. See doc/semantics.md#read.

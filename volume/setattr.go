@@ -32,7 +32,7 @@ func (v *Volume) Setattr(c *Caller, ino format.Ino, s *SetAttr) (a Attr, err err
 		return err
 	})
 	if s.Valid&SetSize != 0 {
-		v.rules.Truncated(ino)
+		o.call.Truncated(ino)
 		if err == nil && o.kernel.SizeReply {
 			c.kept = o.locks[0] // of ino; the operation releases its own use, with what it has changed
 			v.locks.Again(c.kept.lk, c.kept.mode)

@@ -134,8 +134,5 @@ func (t *Transfer) previous() (served <-chan struct{}, follows bool) {
 	if nearest == nil {
 		return nil, t.follows
 	}
-	if nearest.served == nil {
-		nearest.served = make(chan struct{})
-	}
-	return nearest.served, true
+	return nearest.servedLocked(), true
 }

@@ -68,6 +68,7 @@ type Cache struct {
 	listings  listings
 
 	transfers   transfers
+	pending     pendingSizes // that do not come from [Rules]
 	ownStats    ownStats
 	appendEnds  recentInodes[appendEnd]
 	overlong    recentInodes[bool] // see overlong.go
@@ -152,19 +153,30 @@ func (k *Cache) invalidatePages(ino format.Ino, x byteRange) (known bool) {
 	return k.dropPages(ino, x)
 }
 
-// Grow implements [Kernel]. It does nothing if the last page is locked for a request that waits for
-// offline data.
+// Grow is [Cache.GrowPending] for a size that the file has now.
 func (k *Cache) Grow(ino format.Ino, size uint64) {
+	p := k.pending.begin(ino).lower(size)
+	defer p.end()
+	k.GrowPending(p)
+}
+
+// GrowPending implements [Kernel]. It does nothing if the last page is locked for a request that
+// waits for offline data.
+func (k *Cache) GrowPending(p *PendingSize) {
+	ino, size := p.Ino, p.current()
 	from, ok := k.transfers.bypassingWrite(ino)
 	if stale, is := k.transfers.writeAtEnd(ino, int64(size)); is {
 		from, ok = min(from, stale), true
 	}
+	if n := k.transfers.appending(ino); n > 0 { // after another mount's truncation it lands before its offset
+		from, ok = min(from, max(0, int64(size)-n)), true
+	}
 	if ok && from < int64(size) {
 		// The size may include data of that write, which the kernel's pages do not have.
-		k.dropStale(ino, byteRange{from, maxOffset})
+		k.dropForWrites(ino, func() { k.dropStale(ino, byteRange{from, maxOffset}) })
 	}
-	if k.awaitUnlocked(ino, int64(size)-1) {
-		k.growOrBlock(ino, size)
+	if k.awaitUnlocked(ino, int64(p.current())-1) {
+		k.growOrBlock(noLimit, ino, p.Take())
 	}
 }
 

@@ -81,7 +81,13 @@ func (m *mount) announce(ino format.Ino, size uint64, _ bool) (GroupBits, error)
 
 // The next methods implement [Volume] and [Operation].
 
-func (m *mount) Mode(*lock.Lock) format.LockMode     { return m.lock.mode }
+func (m *mount) Mode(*lock.Lock) format.LockMode {
+	if m.lock.open {
+		return m.lock.old
+	}
+	return m.lock.mode
+}
+
 func (m *mount) NeedPages(_, _ format.Ino) func()    { return func() {} }
 func (m *mount) WakePages(format.Ino)                { m.wakes++ }
 func (m *mount) CountRevoked(int)                    {}
@@ -145,8 +151,13 @@ func (m *mount) serveGetattr(q *request) {
 	m.w.logf("reads size %d", q.size)
 	size := uint64(q.size) * cellSize
 	m.w.preempt("has read the size")
-	if c.ConfirmSize(theLock, theFile, Inode{Size: size, Regular: true}); !open {
+	again := c.ConfirmSize(theLock, theFile, Inode{Size: size, Regular: true})
+	if again || !open {
 		m.rules.Release(theLock, theFile, mode, 0)
+	}
+	if again {
+		m.serveGetattr(q)
+		return
 	}
 	if open || !m.w.plant.unguardedStat {
 		m.cache.GuardAttributes(theFile, size, open)
@@ -191,6 +202,11 @@ func (m *mount) fill(c *Call, q *request, t *Transfer) format.LockMode {
 	}
 	if ok && q.size < q.off+q.n {
 		c.ConfirmEnd(theLock, theFile)
+		if c.HasOutgrown(theLock, theFile, uint64(q.size)*cellSize) {
+			m.rules.Release(theLock, theFile, mode, 0)
+			clear(q.cells[:])
+			return m.fill(c, q, t)
+		}
 	} else if ok {
 		m.rules.Release(theLock, theFile, mode, 0)
 		mode = format.LockNull
@@ -283,7 +299,7 @@ func (m *mount) serveSetattr(q *request) {
 	q.size = q.off
 	m.change(c, func(f *file) { f.truncate(q.size) })
 	m.w.logf("sets size %d", q.size)
-	m.rules.Truncated(theFile)
+	c.Truncated(theFile)
 	c.Unlocking()
 	kept := format.LockWrite
 	if m.w.plant.earlyUnlock {
@@ -440,6 +456,9 @@ func (m *mount) hashRules() uint64 {
 	h := mix(0, last.told)
 	for _, by := range []resizer{last.cutter, last.extender, last.bypasser} {
 		h = mix(h, flags(by.exists), int(by.thread))
+	}
+	for _, p := range r.growth.pending.byFile[theFile] {
+		h = mix(h, p.size, uint64(flags(p.sent != nil)))
 	}
 	later, due := r.lateDrops.next[theFile]
 	h = mix(h, uint64(later.from), uint64(later.to), uint64(flags(due)))

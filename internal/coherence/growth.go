@@ -37,21 +37,22 @@ type growth struct {
 	wake   chan struct{}       // of capacity 1
 
 	updates [64]turns // by group; a turn lasts from reading a size until the kernel has it
-}
-
-func (g *growth) updatesOf(ino format.Ino) *turns {
-	return &g.updates[group(ino)%uint64(len(g.updates))]
+	pending pendingSizes
 }
 
 // beginUpdate waits for other updates of sizes in the group of ino. Closing the result ends this
 // one.
 func (r *Rules) beginUpdate(ino format.Ino) chan<- struct{} {
-	return r.growth.updatesOf(ino).take(r.tasks)
+	return r.growth.updates[group(ino)%uint64(len(r.growth.updates))].take(r.tasks)
 }
 
-// Truncated follows a truncation. A size that was read before it must reach the kernel before its
-// reply does. Otherwise the file would be longer there, and would show zeros behind its end.
-func (r *Rules) Truncated(ino format.Ino) { r.growth.updatesOf(ino).await(r.tasks) }
+// Truncated follows an attempt to set the size of a file, and precedes its reply.
+func (c *Call) Truncated(ino format.Ino) {
+	if c.cut == ino {
+		c.Rules.growth.pending.truncated(c.Rules.tasks, ino, c.cutSize)
+	}
+	c.cut = 0
+}
 
 // growing is the files of a group.
 type growing struct {
@@ -149,66 +150,78 @@ func (c *Call) TellGrown(sizes map[format.Ino]uint64) {
 	}
 	defer r.locks.Release(lk, format.LockRead, 0)
 	defer close(r.beginUpdate(used[0]))
-	grown := make(map[format.Ino]uint64)
+	var grown []*PendingSize
 	for _, ino := range used {
+		p := r.growth.pending.begin(ino)
 		f, err := c.Operation.Inode(lk, ino)
-		if before, known := r.Refs.accessBefore(ino); err != nil || known && before != f.Access {
-			continue // the kernel must not ignore a GETATTR that has waited for the same lock
-		}
-		if f.Regular && pagesOf(f.Size) > pagesOf(sizes[ino]) { // the kernel looks at whole pages
-			grown[ino] = f.Size
+		before, known := r.Refs.accessBefore(ino)
+		// The kernel must not ignore a GETATTR that has waited for the same lock.
+		newAccess := known && before != f.Access
+		if err == nil && !newAccess && f.Regular && pagesOf(f.Size) > pagesOf(sizes[ino]) { // it looks at whole pages
+			grown = append(grown, p.lower(f.Size))
+		} else {
+			p.end()
 		}
 	}
 	if len(grown) > 0 {
-		r.tellSizes(grown, maxGrowWait)
+		r.tellSizes(maxGrowWait, grown...)
 	}
 }
 
 // ConfirmSize precedes the reply to a GETATTR that has read f. It tells the kernel the size of a
 // file that another mount or thread may have extended. That makes the kernel ignore the reply, so
 // it is left out if the reply has a new mode or owner.
-func (c *Call) ConfirmSize(lk *lock.Lock, ino format.Ino, f Inode) {
+//
+// If it returns true, the caller releases the lock and starts again. The last page is then locked
+// for a READ that waits for the end of a revocation, so the size cannot be told before that.
+func (c *Call) ConfirmSize(lk *lock.Lock, ino format.Ino, f Inode) (again bool) {
 	if c.Rules.sizing == AllSizes && f.Regular && (c.Stat || c.SizeReply) {
 		c.planSize(ino, f)
 	}
 	if c.Stat && f.Regular && c.Rules.Refs.isNewAccess(ino, f.Access) {
-		return
+		return false
 	}
-	if c.mayKnowLess(ino, f.Size) && c.Rules.sizing != NoSizes {
-		c.refreshSize(lk, ino)
-	}
+	return c.mayKnowLess(ino, f.Size) && c.Rules.sizing != NoSizes && c.refreshSize(lk, ino)
 }
 
-func (c *Call) refreshSize(lk *lock.Lock, ino format.Ino) {
+func (c *Call) refreshSize(lk *lock.Lock, ino format.Ino) (again bool) {
 	r := c.Rules
 	defer close(r.beginUpdate(ino))
+	p := r.growth.pending.begin(ino)
 	f, err := c.Operation.Inode(lk, ino)
 	if err != nil || !c.mayKnowLess(ino, f.Size) { // the caller has met the error too
-		return
+		p.end()
+		return false
 	}
-	switch {
+	switch p.lower(f.Size); {
 	case !f.Regular:
+		p.end()
 		r.Refs.clearStaleSize(ino)
 	case r.sizing == AllSizes && !c.SizeReply && r.volume.Mode(lk) != format.LockWrite:
-		r.kernel.GrowUnlocked(ino, f.Size) // the request that has the last page may wait for the upgrade
+		r.kernel.GrowUnlocked(ino, p.Take()) // the request that has the last page may wait for the upgrade
+		p.end()
 		r.Refs.clearUntoldSize(ino)
 	default:
-		r.tellSizes(map[format.Ino]uint64{ino: f.Size}, maxSizeWait)
+		if r.tellSizes(maxSizeWait, p); !p.wasTaken() && r.revocations.isShut(ino) {
+			return c.SizeReply
+		}
 		r.Refs.clearStaleSize(ino)
 	}
-	r.noteTold(ino, f.Size)
+	r.noteTold(ino, p.current())
+	return false
 }
 
-// tellSizes calls Grow, and waits for at most wait. The kernel sets a size before it waits for a
-// page.
-func (r *Rules) tellSizes(sizes map[format.Ino]uint64, wait time.Duration) {
+// tellSizes sends and ends the sizes, and waits for at most wait. The kernel sets a size before it
+// waits for a page.
+func (r *Rules) tellSizes(wait time.Duration, sizes ...*PendingSize) {
 	told := make(chan struct{})
 	r.telling.Add(1)
 	r.tasks.Go(func() {
 		defer r.telling.Done()
 		defer close(told)
-		for ino, size := range sizes {
-			r.kernel.Grow(ino, size)
+		for _, p := range sizes {
+			r.kernel.GrowPending(p)
+			p.end()
 		}
 	})
 	r.tasks.Wait(wait, told, nil)

@@ -222,6 +222,7 @@ func (m *mount) changeAttributes(q *request) {
 			m.w.step("goes on to the last page")
 		}
 		m.truncatePages(q.size)
+		m.w.clearedLate = m.w.clearedLate || q.size < old && (m.locked || m.w.file.size > q.size)
 	}
 }
 
@@ -328,6 +329,7 @@ func (m *mount) write(thread int32, off, n int, value uint8) {
 	defer m.lockInode()()
 	m.unstable = off+n > m.size
 	q := &request{op: opWrite, thread: thread, off: off, n: n}
+	m.w.stuckWrite = m.w.stuckWrite || m.unstable && m.size > m.w.file.size && m.pages[off/pageCells].locked
 	p := m.awaitPage(off / pageCells)
 	p.present, p.locked = true, true
 	m.w.sleep("writeback", func() bool { return !p.writeback })

@@ -88,6 +88,16 @@ var scenarios = []scenario{
 		threads: []program{onA(stat), onA(truncate(1), read(0), read(1))},
 	},
 	{
+		name: "truncation overtakes the size of a write", size: 1, long: true,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(writeNew(1, 1, 2), truncate(1)), onA(askSize), onA(read(1))},
+	},
+	{
+		name: "truncation to a size that the kernel does not have yet", size: 1, noAnnouncements: true,
+		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(3, 2))},
+		threads: []program{onA(truncate(3)), onA(read(2))},
+	},
+	{
 		name: "writes to a shut inode", size: 2,
 		before:  []program{onB(openToWrite), onA(openToWrite)},
 		threads: []program{onA(write(0, 2, 2), write(0, 2, 3), write(0, 2, 4)), onB(write(1, 1, 5))},
@@ -295,7 +305,7 @@ type (
 
 func (neverShrinks) Shrink(format.Ino, int32, func() uint64, func()) bool { return false }
 
-func (neverGrows) Grow(format.Ino, uint64)         {}
+func (neverGrows) GrowPending(*PendingSize)        {}
 func (neverGrows) GrowUnlocked(format.Ino, uint64) {}
 
 func (keepsNames) InvalidateGroupNames(format.Ino) {}

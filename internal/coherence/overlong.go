@@ -53,8 +53,28 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 		k.InvalidateInode(ino, false)
 		file.RefreshLocked(locked)
 	})
-	k.tasks.Wait(maxShrinkWait, between, nil)
+	k.awaitPause(t, between)
 	return true
+}
+
+// awaitPause waits until between is closed, or until no write has been served for a while. The call
+// that has the inode's lock may then be waiting for the pages of t. It does not keep stat from
+// lowering the size, and if it is an append, its WRITE makes the file overlong again.
+func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) {
+	for time.Now().Before(t.sizeDue) {
+		if k.tasks.Wait(returnTime, between, nil); isClosed(between) {
+			return
+		}
+		paused := false
+		k.overlong.update(t.ino, func(is bool) bool { // a later WRITE cannot set its mark in between
+			_, writing := k.transfers.bypassingWrite(t.ino)
+			paused = !writing && !k.transfers.mayRaise(t.ino, 0)
+			return is && !paused
+		})
+		if paused {
+			return
+		}
+	}
 }
 
 // awaitProgress reports whether the writes of the file move on in time. Nothing could interrupt a
@@ -78,4 +98,17 @@ func (t *Transfer) startAnew() {
 	defer s.mu.Unlock()
 	t.waiting, t.waited = false, false
 	s.notifyLocked()
+}
+
+// forgetWaits does the same for a READ of a thread that has continued and has its data.
+func (a *transfers) forgetWaits(ino format.Ino, thread int32) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.list {
+		if t.ino == ino && t.tid == thread && !t.write && t.waited && !t.waiting {
+			t.waited = false
+			s.notifyLocked()
+		}
+	}
 }

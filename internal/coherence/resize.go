@@ -29,10 +29,7 @@ func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) {
 		return
 	}
 	k.threads.AwaitReaders(ino) // a thread that still has a dropped last page would read behind its end
-	k.threads.Notify(maxResizeWait, func() { k.conn.Grow(ino, size) }, func() bool {
-		read, written := k.transfers.covering(ino, last)
-		return read || written
-	})
+	k.growOrBlock(maxResizeWait, ino, size)
 }
 
 // isReadOffline reports whether the page at off is locked for a READ that may wait for hours.
@@ -42,12 +39,13 @@ func (k *Cache) isReadOffline(ino format.Ino, off int64) bool {
 	return read && len(free) == 0
 }
 
-// growOrBlock is [Conn].Grow, but does not wait for a READ of the last page: that may wait for a
-// truncation, and the truncation for the caller. The kernel has set the size by then.
-func (k *Cache) growOrBlock(ino format.Ino, size uint64) {
-	k.threads.Notify(noLimit, func() { k.conn.Grow(ino, size) }, func() bool {
-		read, _ := k.transfers.covering(ino, int64(size)-1)
-		return read
+// growOrBlock is [Conn].Grow, but does not wait for a request that has locked the last page: that
+// may wait for a truncation or a revocation, and these for the caller. The kernel has set the size
+// by then.
+func (k *Cache) growOrBlock(limit time.Duration, ino format.Ino, size uint64) {
+	k.threads.Notify(limit, func() { k.conn.Grow(ino, size) }, func() bool {
+		read, written := k.transfers.covering(ino, int64(size)-1)
+		return read || written
 	})
 }
 
@@ -55,6 +53,7 @@ func (k *Cache) growOrBlock(ino format.Ino, size uint64) {
 // behind the new end, while a thread that has seen the old size may still copy from it. So that
 // page is dropped first if the file is being read.
 func (k *Cache) Truncated(ino format.Ino, size uint64) {
+	k.pending.truncated(k.tasks, ino, size)
 	k.transfers.noteReturn(ino)
 	k.appendEnds.set(ino, appendEnd{})
 	if end := int64(size); end%pageSize != 0 && k.transfers.readRecently(ino) {
@@ -67,8 +66,35 @@ func (k *Cache) Truncated(ino format.Ino, size uint64) {
 // mapping would show zeros there.
 func (k *Cache) dropOldEnd(ino format.Ino, size uint64) {
 	if from, ok := k.transfers.writeAtEnd(ino, int64(size)); ok && k.MayHavePages(ino) {
-		k.invalidatePages(ino, byteRange{from, maxOffset})
+		k.dropForWrites(ino, func() { k.invalidatePages(ino, byteRange{from, maxOffset}) })
 	}
+}
+
+// dropForWrites calls drop, which removes pages that the present writes of a file have made stale.
+// It waits only until those writes end, since they have dropped their pages by then. The kernel can
+// then lock the pages for later requests, which may wait for the caller.
+func (k *Cache) dropForWrites(ino format.Ino, drop func()) {
+	writes, dropped := k.transfers.endsOfWrites(ino), make(chan struct{})
+	k.tasks.Go(func() {
+		defer close(dropped)
+		drop()
+	})
+	for _, ended := range writes {
+		k.tasks.Wait(noLimit, dropped, ended)
+	}
+}
+
+// endsOfWrites returns channels that are closed when the present writes of a file end.
+func (a *transfers) endsOfWrites(ino format.Ino) (ends []<-chan struct{}) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.list {
+		if t.ino == ino && t.write {
+			ends = append(ends, t.servedLocked())
+		}
+	}
+	return ends
 }
 
 // writeAtEnd returns the first page of the writes that may have given a file its size, and whose
@@ -85,6 +111,19 @@ func (a *transfers) writeAtEnd(ino format.Ino, size int64) (from int64, ok bool)
 		}
 	}
 	return from, ok
+}
+
+// appending returns how many bytes the appends to a file have that are being served.
+func (a *transfers) appending(ino format.Ino) (n int64) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.list {
+		if t.ino == ino && t.append && !t.waiting {
+			n += t.n
+		}
+	}
+	return n
 }
 
 // covering reports whether the page at off is locked for a READ, or for a WRITE.
@@ -110,10 +149,12 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 		return false
 	}
 	defer file.Close()
+	k.transfers.forgetWaits(ino, thread)
 	left := make(chan struct{})
 	defer close(left)
 	var asked chan struct{} // closed when the last stat has returned
 	for began := time.Now(); time.Since(began) < maxShrinkWait; k.tasks.Wait(resizePoll, nil, nil) {
+		appending := k.transfers.appending(ino) > 0 // it may count on from an older size
 		unsettled := k.transfers.mayRaise(ino, size())
 		late := unsettled && time.Since(began) < returnTime // the write may wait for the READ's page
 		known, err := file.CachedSize()
@@ -122,7 +163,7 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 		}
 		want := size()
 		if known <= want && !late {
-			return !unsettled && !k.isOverlong(ino)
+			return !unsettled && !appending && !k.isOverlong(ino)
 		}
 		if _, writing := k.transfers.bypassingWrite(ino); writing && time.Since(began) > maxWriteWait {
 			k.markOverlong(ino) // the kernel takes no size during this write, which may wait for the READ's page

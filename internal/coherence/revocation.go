@@ -55,6 +55,13 @@ type revocations struct {
 	reads  int                    // the sum of their reads; +checklocks:mu
 }
 
+func (all *revocations) isShut(ino format.Ino) bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	r := all.groups[group(ino)]
+	return r != nil && r.shut.Has(ino)
+}
+
 // revocation takes the kernel's caches of one group from mode old to mode new.
 type revocation struct {
 	rules    *Rules

@@ -32,9 +32,9 @@ type Kernel interface {
 
 	// Sizing says which of the following methods have an effect. The result never changes.
 	Sizing() Sizing
-	// Grow tells the kernel that an inode has at least size bytes. It may wait for requests.
-	Grow(ino format.Ino, size uint64)
-	// GrowUnlocked is Grow for a mount without the write lock. It does not wait for requests.
+	// GrowPending tells the kernel that an inode has at least that size. It may wait for requests.
+	GrowPending(p *PendingSize)
+	// GrowUnlocked does so for a mount without the write lock. It does not wait for requests.
 	GrowUnlocked(ino format.Ino, size uint64)
 	// Shrink makes sure that the kernel's size of a file is at most what size returns, and reports
 	// whether it could. A READ of the thread waits meanwhile. If the kernel's size is greater,
@@ -48,7 +48,7 @@ type Sizing uint8
 // The degrees of [Sizing].
 const (
 	NoSizes      Sizing = iota
-	GreaterSizes        // by Grow
+	GreaterSizes        // by GrowPending
 	AllSizes            // also by GrowUnlocked and Shrink
 )
 
@@ -208,4 +208,6 @@ type Call struct {
 	shut      *revocation // the call uses the lock of an inode that this revocation has shut
 	grown     format.Ino  // a file that has got a page of which other mounts do not know yet, or 0
 	grownSize uint64
+	cut       format.Ino // a file that the call has made shorter, or 0
+	cutSize   uint64
 }

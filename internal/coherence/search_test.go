@@ -200,6 +200,9 @@ func (s *scheduler) awaitWithin(limit time.Duration, label string, ready func() 
 func (s *scheduler) Wait(limit time.Duration, a, b <-chan struct{}) {
 	if a != nil || b != nil || limit >= ListTime {
 		s.awaitWithin(limit, "another task", func() bool { return isClosed(a) || isClosed(b) })
+		if limit >= time.Second && !isClosed(a) && !isClosed(b) {
+			s.failf("deadlock: only a time limit ends the wait of %s", s.current.name)
+		}
 		return
 	}
 	if limit == orderPoll { // each of these polls takes the lock, so two mounts would never let time pass
@@ -300,6 +303,12 @@ func (s *scheduler) abort() {
 	}
 }
 
+func (s *scheduler) stopCoroutines() {
+	for _, c := range s.spare {
+		c.stop()
+	}
+}
+
 // since is a time as a part of the state.
 func (s *scheduler) since(t time.Time) int64 { return max(int64(t.Sub(s.began)), -1) }
 
@@ -325,11 +334,7 @@ const maxDepth = 400
 // hash of 64 bits.
 func search(sc *scenario) result {
 	w := new(world)
-	defer func() {
-		for _, c := range w.spare {
-			c.stop()
-		}
-	}()
+	defer w.stopCoroutines()
 	type choice struct{ taken, of int }
 	var path []choice
 	var events []*task

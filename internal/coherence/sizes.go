@@ -41,6 +41,8 @@ func (c *Call) Resizing(ino format.Ino, old, new uint64) {
 	case r.sizing == NoSizes:
 	case new < old:
 		r.noteCutter(ino, c.Thread)
+		r.growth.pending.lower(ino, new)
+		c.cut, c.cutSize = ino, new
 	case new > old: // the kernel makes these calls one after the other, so the earlier ones have returned
 		var x resize
 		if pagesOf(new) > pagesOf(old) {
@@ -71,7 +73,10 @@ func (r *Rules) noteTold(ino format.Ino, size uint64) {
 
 // AppendedEarly follows an append that went to an offset before the one that the kernel had sent.
 // The kernel is about to count the data behind its own end.
-func (r *Rules) AppendedEarly(ino format.Ino) { r.noteCutter(ino, 0) }
+func (r *Rules) AppendedEarly(ino format.Ino) {
+	r.noteCutter(ino, 0)
+	r.Refs.markCut(ino) // which outlasts the next write
+}
 
 // mayKnowLess reports whether the kernel may take a file for shorter than size. If it ignored the
 // reply to GETATTR, a read would end early, and a mapping of that size would give SIGBUS. For what
@@ -106,6 +111,7 @@ func (c *Call) ConfirmEnd(lk *lock.Lock, ino format.Ino) {
 	if r.sizing != AllSizes || !r.resizes.get(ino).cutter.isOther(c.Thread) && !r.Refs.mayBeCut(ino) {
 		return
 	}
+	r.growth.pending.awaitSent(r.tasks, ino) // they may be from before the truncation
 	size := func() uint64 {
 		f, err := c.Operation.Inode(lk, ino)
 		if err != nil {
@@ -117,4 +123,15 @@ func (c *Call) ConfirmEnd(lk *lock.Lock, ino format.Ino) {
 	if r.kernel.Shrink(ino, c.Thread, size, tooLong) {
 		r.Refs.clearCut(ino)
 	}
+}
+
+// HasOutgrown follows [Call.ConfirmEnd], and reports whether a write has put data at the end of the
+// READ meanwhile. The caller then releases the lock and reads again: a size that the kernel has
+// from before a truncation no longer counts as too great, but it would show the zeros of the READ.
+func (c *Call) HasOutgrown(lk *lock.Lock, ino format.Ino, end uint64) bool {
+	if !c.Rules.IsWritable(ino) {
+		return false
+	}
+	f, err := c.Operation.Inode(lk, ino)
+	return err == nil && f.Size > end
 }

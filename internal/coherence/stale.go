@@ -101,6 +101,10 @@ func (r *Refs) mayBeCut(ino format.Ino) (may bool) {
 	return may
 }
 
+func (r *Refs) markCut(ino format.Ino) {
+	r.withStale(ino, func(s *staleGroup) { s.cuts.Set(ino) })
+}
+
 func (r *Refs) clearCut(ino format.Ino) {
 	r.withStale(ino, func(s *staleGroup) { s.cuts.Clear(ino) })
 }

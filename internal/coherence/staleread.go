@@ -42,7 +42,7 @@ type Transfer struct {
 	sizeDue  time.Time // when a read stops waiting for the size of an overlong file
 
 	follows bool          // an append that has met an earlier part of the same call
-	served  chan struct{} // closed by End; nil if no later part waits
+	served  chan struct{} // closed by End; nil if no task waits
 
 	waiting bool // it waits for offline data now
 	waited  bool // it waits or has waited for offline data
@@ -176,6 +176,14 @@ func (t *Transfer) End() (follow bool) {
 	}
 	s.replying = append(s.replying, t)
 	return true
+}
+
+// servedLocked returns a channel that [Transfer.End] closes.
+func (t *Transfer) servedLocked() <-chan struct{} {
+	if t.served == nil {
+		t.served = make(chan struct{})
+	}
+	return t.served
 }
 
 // Replied follows the reply to a READ if [Transfer.End] has asked for that.

@@ -68,20 +68,8 @@ func (t *turns) take(tasks Tasks) chan<- struct{} {
 	previous := t.last
 	t.last = own
 	t.mu.Unlock()
-	awaitTurn(tasks, previous)
-	return own
-}
-
-// await waits until the turns that were taken until now have finished.
-func (t *turns) await(tasks Tasks) {
-	t.mu.Lock()
-	last := t.last
-	t.mu.Unlock()
-	awaitTurn(tasks, last)
-}
-
-func awaitTurn(tasks Tasks, turn <-chan struct{}) {
-	if turn != nil && !isClosed(turn) {
-		tasks.Wait(noLimit, turn, nil)
+	if previous != nil && !isClosed(previous) {
+		tasks.Wait(noLimit, previous, nil)
 	}
+	return own
 }

@@ -122,6 +122,9 @@ type world struct {
 	running  int  // threads that do not loop
 	granting bool // the server works on a request
 
+	stuckWrite  bool // an extending write has waited for a page while the kernel's size was too great
+	clearedLate bool // the file has grown while a stat was about to clear the page behind its old end
+
 	file     file    // on the devices
 	truth    file    // with the stores to mapped pages
 	changing int     // calls that change the file
@@ -135,7 +138,7 @@ func (w *world) begin(sc *scenario, trace *strings.Builder) {
 		return mix(0, a.size, b.size, w.file.size, len(w.tasks), flags(a.known, b.known))
 	}
 	w.scenario, w.threads, w.running, w.granting, w.changing = sc, w.threads[:0], 0, false, 0
-	w.file, w.possible = file{}, answers{}
+	w.file, w.possible, w.clearedLate, w.stuckWrite = file{}, answers{}, false, false
 	w.file.write(0, sc.size, oldData)
 	w.truth = w.file
 	w.possible.add(&w.truth)
@@ -291,6 +294,12 @@ func read(cell int) call {
 }
 
 func stat(th *thread) { th.checkedSize() }
+
+// askSize is a stat that does not use cached attributes.
+func askSize(th *thread) {
+	th.allowed = answers{}
+	th.getattr(th.id, opGetattr)
+}
 
 func (th *thread) checkedSize() int {
 	th.w.logf("calls stat")

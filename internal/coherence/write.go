@@ -90,8 +90,10 @@ func (k *Cache) CorrectEnd(w Write, n int, size uint64) {
 	if int64(size)-int64(n) < w.Off {
 		k.markOverlong(ino)
 	}
+	p := k.pending.begin(ino).lower(size)
 	correct := func() {
-		k.Grow(ino, size)
+		k.GrowPending(p)
+		p.end()
 		k.invalidateInode(ino, true)
 	}
 	if w.Bypass {

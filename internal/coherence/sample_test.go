@@ -1,0 +1,165 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// generator makes a world that has too many orders for the search.
+type generator func(*rand.Rand) *scenario
+
+var generators = []struct {
+	name string
+	make generator
+}{
+	{"one mount", changingFile(1, 1)},
+	{"readers on both mounts", changingFile(2, 1)},
+	{"changes on both mounts", changingFile(2, 2)},
+	{"write behind an append during a revocation", always(scenario{
+		size:   1,
+		before: []program{onA(openToWrite)},
+		threads: []program{
+			onA(appendCells(2, 2), write(3, 1, 3)), onA(askSize, read(4)), onA(askSize, read(4)), onB(askSize),
+		},
+	})},
+	{"append lands before its offset", always(scenario{
+		size:    4,
+		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
+		threads: []program{onA(appendCells(1, 2)), onA(stat), onA(read(0), askSize, read(1))},
+	})},
+	{"truncation beside a size on its way", always(scenario{
+		size:    1,
+		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(1, 2))},
+		threads: []program{onA(truncate(1)), onA(stat), onA(read(0), read(1))},
+	})},
+}
+
+func always(sc scenario) generator { return func(*rand.Rand) *scenario { return &sc } }
+
+// changingFile has one thread that cuts and extends a file, and three that read it. The arguments
+// say how many mounts they use.
+func changingFile(reading, changing int) generator {
+	return func(r *rand.Rand) *scenario {
+		sc := &scenario{size: 1 + r.IntN(maxCells), before: []program{onA(openToWrite), onB(openToWrite)}[:changing]}
+		var changes []call
+		size := sc.size
+		for i := range uint8(2 + r.IntN(3)) {
+			var change call
+			change, size = randomChange(r, size, 2+i)
+			changes = append(changes, moveTo(r.IntN(changing)), change)
+		}
+		sc.threads = []program{onA(changes...)}
+		for range 3 {
+			p := program{mount: r.IntN(reading)}
+			for range 4 {
+				look := read(r.IntN(maxCells))
+				if r.IntN(4) == 0 {
+					look = stat
+				}
+				p.calls = append(p.calls, look)
+			}
+			sc.threads = append(sc.threads, p)
+		}
+		return sc
+	}
+}
+
+// randomChange returns a call that changes the size of a file and leaves no hole.
+func randomChange(r *rand.Rand, size int, value uint8) (_ call, newSize int) {
+	if size == maxCells || size > 1 && r.IntN(2) == 0 {
+		size = r.IntN(size)
+		return truncate(size), size
+	}
+	n := 1 + r.IntN(maxCells-size)
+	switch r.IntN(3) {
+	case 0:
+		n = min(n, pageCells-size%pageCells)
+		return write(size, n, value), size + n
+	case 1:
+		return writeNew(size, n, value), size + n
+	}
+	return func(th *thread) {
+		if th.size+n <= maxCells {
+			appendCells(n, value)(th)
+		} else { // the kernel still has a greater size, and would count beyond the pages of the model
+			writeNew(size, n, value)(th)
+		}
+	}, size + n
+}
+
+// moveTo makes the next calls of a thread use a mount.
+func moveTo(nr int) call { return func(th *thread) { th.mount = &th.w.mounts[nr] } }
+
+// eventTime lets the short limits of the rules expire while a task polls.
+const eventTime = 20 * time.Microsecond
+
+// sample runs a world in one random order. Some events are put off for long, as on a busy host.
+func (w *world) sample(generate generator, seed uint64, trace *strings.Builder) {
+	r := rand.New(rand.NewPCG(seed, 0))
+	w.begin(generate(r), trace)
+	defer w.abort()
+	w.fine, w.mounts[1].quiet = true, false
+	due := make(map[*task]int)
+	var events []*task
+	for now := range 10 * maxDepth {
+		if events = w.events(events[:0]); len(events) == 0 {
+			w.finish()
+			return
+		}
+		next := events[0]
+		for _, t := range events {
+			if due[t] == 0 {
+				due[t] = now + 1 + r.IntN(4<<max(0, r.IntN(16)-10))
+			}
+			if due[t] < due[next] {
+				next = t
+			}
+		}
+		delete(due, next)
+		time.Sleep(eventTime)
+		w.resume(next)
+	}
+	w.failf("the threads do not finish")
+}
+
+// TestRandomOrders counts the two results of another mount's truncation that
+// doc/locking.md#what-the-page-cache-cannot-promise describes, and fails on all other violations.
+func TestRandomOrders(t *testing.T) {
+	testenv.Slow(t)
+	orders := uint64(3000)
+	if *campaign {
+		orders = 50_000
+	}
+	lateClears, stuckWrites := 0, 0
+	for _, g := range generators {
+		t.Run(g.name, func(t *testing.T) {
+			first := testenv.Seed(t)
+			synctest.Test(t, func(t *testing.T) {
+				w := new(world)
+				defer w.stopCoroutines()
+				for i := range orders {
+					switch w.sample(g.make, first+i, nil); {
+					case w.wrong == "":
+					case w.clearedLate && strings.Contains(w.wrong, "zeros"):
+						lateClears++
+					case w.stuckWrite:
+						stuckWrites++
+					default:
+						var trace strings.Builder
+						w.sample(g.make, first+i, &trace)
+						t.Fatalf("SEED=%d: %s:\n%s", first+i, w.wrong, &trace)
+					}
+				}
+			})
+		})
+	}
+	t.Logf("campaign: %d random orders, %d with a page cleared late, %d with a write that keeps an old size",
+		orders*uint64(len(generators)), lateClears, stuckWrites)
+}
