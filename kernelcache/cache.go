@@ -111,6 +111,9 @@ func (k *Cache) Grow(ino format.Ino, size uint64) { k.rules.Grow(ino, size) }
 // GrowPending is [Cache.Grow] for package volume, whose truncations can lower the size meanwhile.
 func (k *Cache) GrowPending(p *coherence.PendingSize) { k.rules.GrowPending(p) }
 
+// MayClear is called by package volume before a reply that may change the kernel's size of a file.
+func (k *Cache) MayClear(e coherence.NewEnd) { k.rules.MayClear(e) }
+
 // GrowUnlocked implements [volume.SizingKernel].
 func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) { k.rules.GrowUnlocked(ino, size) }
 

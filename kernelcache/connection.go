@@ -45,6 +45,11 @@ func (k *connection) logSizeError(ino format.Ino, err error) {
 	}
 }
 
+func (k *connection) ReadWritten(thread int32, ino format.Ino, off int64, buf []byte) bool {
+	c := k.conn.Load()
+	return c != nil && procfs.ReadWritten(thread, c.Dev(), uint64(ino), off, buf)
+}
+
 func (k *connection) Reopen(thread int32, ino format.Ino) (coherence.File, bool) {
 	c := k.conn.Load()
 	if c == nil {

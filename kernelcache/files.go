@@ -215,7 +215,8 @@ type Write struct {
 }
 
 // Write writes data and returns how many bytes were written. Afterwards the kernel has no pages and
-// no size that the write has made wrong.
+// no size that the write has made wrong. It puts bytes back into data if the kernel has cleared
+// them.
 func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 	n, a, err := f.write(c, w, data)
 	if n < len(data) && err != volume.ErrRestart && (w.Direct || w.Bypass) {
@@ -251,6 +252,9 @@ func (f *Files) write(c *volume.Caller, w *Write, data []byte) (n int, a volume.
 		c.Kernel = nil
 		t.end()
 	}()
+	if err := k.Repair(&t.Transfer, w.describe(c, data), data); err != nil {
+		return 0, a, err
+	}
 	due := k.AwaitTurn(&t.Transfer, func() (uint64, error) {
 		a, err := f.vol.Getattr(c, w.Ino)
 		return a.Size, err

@@ -58,9 +58,10 @@ type namingKernel interface {
 	InvalidateGroupNames(ino format.Ino)
 }
 
-// pendingKernel is a [GrowingKernel] that lets a truncation lower a size while Grow waits.
-type pendingKernel interface {
+// guardedKernel is a [GrowingKernel] that guards requests against changes of the size.
+type guardedKernel interface {
 	GrowPending(p *coherence.PendingSize)
+	MayClear(e coherence.NewEnd)
 }
 
 // kernelAdapter is the one place that asks a [KernelCache] for its optional methods. It implements
@@ -73,7 +74,7 @@ type kernelAdapter struct {
 	ranges  RangeKernel
 	pausing PausingKernel
 	naming  namingKernel
-	pending pendingKernel
+	guarded guardedKernel
 }
 
 func adaptKernel(k KernelCache) *kernelAdapter {
@@ -84,7 +85,7 @@ func adaptKernel(k KernelCache) *kernelAdapter {
 	a.ranges, _ = k.(RangeKernel)
 	a.pausing, _ = k.(PausingKernel)
 	a.naming, _ = k.(namingKernel)
-	a.pending, _ = k.(pendingKernel)
+	a.guarded, _ = k.(guardedKernel)
 	return a
 }
 
@@ -130,8 +131,8 @@ func (a *kernelAdapter) Sizing() coherence.Sizing {
 // The rules call the following methods only if Sizing allows it.
 
 func (a *kernelAdapter) GrowPending(p *coherence.PendingSize) {
-	if a.pending != nil {
-		a.pending.GrowPending(p)
+	if a.guarded != nil {
+		a.guarded.GrowPending(p)
 	} else {
 		a.growing.Grow(p.Ino, p.Take())
 	}
@@ -141,4 +142,10 @@ func (a *kernelAdapter) GrowUnlocked(ino format.Ino, size uint64) { a.sizing.Gro
 
 func (a *kernelAdapter) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool {
 	return a.sizing.Shrink(ino, thread, size, tooLong)
+}
+
+func (a *kernelAdapter) MayClear(e coherence.NewEnd) {
+	if a.guarded != nil {
+		a.guarded.MayClear(e)
+	}
 }

@@ -27,6 +27,8 @@ type Conn interface {
 	KeepsDropped() bool
 	// Reopen opens a file that a thread has open.
 	Reopen(thread int32, ino format.Ino) (File, bool)
+	// ReadWritten fills buf from the memory of a thread, with the bytes that it is writing at off.
+	ReadWritten(thread int32, ino format.Ino, off int64, buf []byte) bool
 }
 
 // File is a file of the mount that the daemon itself has open.
@@ -70,6 +72,7 @@ type Cache struct {
 	transfers   transfers
 	pending     pendingSizes // that do not come from [Rules]
 	ownStats    ownStats
+	newEnds     recentInodes[newEnds]
 	appendEnds  recentInodes[appendEnd]
 	overlong    recentInodes[bool] // see overlong.go
 	invalidated inodeFilter        // inodes whose attributes the kernel may have from an earlier time

@@ -3,6 +3,7 @@
 package coherence
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -253,6 +254,9 @@ func (m *mount) serveWrite(q *request) {
 	appends, bypass := q.op == opAppend, q.op != opWrite
 	w := Write{Ino: theFile, Off: int64(q.off) * cellSize, N: int64(q.n) * cellSize, Bypass: bypass, Append: appends}
 	m.cache.BeginWrite(&t, w)
+	if q.inPage = false; !bypass && q.cells[q.off+q.n-1] == 0 {
+		m.repair(q, &t, w)
+	}
 	m.cache.AwaitTurn(&t, m.fileSize)
 	c := m.call(Request{Thread: q.thread, Buffered: !bypass})
 	_, _ = c.AcquireToWrite(theFile)
@@ -279,6 +283,18 @@ func (m *mount) serveWrite(q *request) {
 	t.End()
 	m.cache.CorrectEnd(w, int(w.N), uint64(q.size)*cellSize)
 	m.reply(q)
+}
+
+// repair takes a WRITE whose cells the kernel has cleared.
+func (m *mount) repair(q *request, t *Transfer, w Write) {
+	var data []byte
+	for _, value := range q.cells[q.off : q.off+q.n] {
+		data = append(data, bytes.Repeat([]byte{value}, cellSize)...)
+	}
+	if err := m.cache.Repair(t, w, data); err != nil || bytes.IndexByte(data, 0) >= 0 {
+		m.w.failf("the data of a write is lost")
+	}
+	q.cells[q.off] = data[0]
 }
 
 func (m *mount) serveWriteback(q *request) {
@@ -488,6 +504,8 @@ func (m *mount) hashCache() uint64 {
 	end := k.appendEnds.get(theFile)
 	h := mix(0, at(s.dropped.Load()), at(s.read.Load()), end.off, int64(flags(ok, end.doubted, k.isOverlong(theFile))),
 		int64(again.active), again.earlier.from, again.earlier.to, again.since.from, again.since.to)
+	tails := k.newEnds.get(theFile).tails
+	h = mix(h, tails.from, tails.to)
 	var recent uint64 // a set
 	for i := range s.recentReads {
 		t := &s.recentReads[i]

@@ -142,6 +142,7 @@ func (k *Cache) Restore(s CacheState) {
 func (k *Cache) RestoreWriters(handles map[format.Ino]int) {
 	for ino, n := range handles {
 		k.transfers.addWriters(ino, n)
+		k.newEnds.set(ino, newEnds{inherited: true})
 		s, all := k.transfers.shard(ino), &Transfer{ino: ino, to: maxOffset}
 		s.mu.Lock()
 		r := s.renewLocked(ino)

@@ -73,6 +73,9 @@ type request struct {
 	cells  [maxCells]uint8 // by offset in the file
 	end    func()          // of a background request; runs with the reply
 
+	inPage bool  // the daemon has not yet copied the cells of this WRITE from the present page
+	source uint8 // their value in the writer's memory
+
 	overtaken bool // attr_version has changed since the kernel made the request
 	oldEpoch  bool // the same for the epoch of names
 
@@ -83,7 +86,7 @@ type request struct {
 
 func (q *request) hash() uint64 {
 	h := mix(uint64(q.op), int(q.thread), q.off, q.n, q.size,
-		flags(q.overtaken, q.oldEpoch, q.replied, q.failed, q.exists, q.keep))
+		flags(q.inPage, q.overtaken, q.oldEpoch, q.replied, q.failed, q.exists, q.keep))
 	return mix(h, q.cells[:]...)
 }
 
@@ -179,6 +182,23 @@ func (m *mount) writePage(i int) {
 	})
 }
 
+// writeIn returns the WRITE whose data is still in a page, or nil.
+func (k *kernel) writeIn(i int) *request {
+	for _, q := range k.requests {
+		if q.inPage && q.off/pageCells == i {
+			return q
+		}
+	}
+	return nil
+}
+
+func (k *kernel) removePage(i int) {
+	if q := k.writeIn(i); q != nil {
+		q.inPage = false
+	}
+	k.pages[i] = page{}
+}
+
 // invalidate is invalidate_inode_pages2_range. It first writes dirty pages back.
 func (m *mount) invalidate(from, to int) {
 	for i := from; i < min(to, maxPages); i++ {
@@ -191,7 +211,7 @@ func (m *mount) invalidate(from, to int) {
 			m.w.sleep("writeback", func() bool { return !p.writeback })
 		}
 		m.w.logf("drops page %d", i)
-		*p = page{}
+		m.removePage(i)
 	}
 }
 
@@ -199,10 +219,13 @@ func (m *mount) invalidate(from, to int) {
 func (m *mount) truncatePages(size int) {
 	for i := size / pageCells; i < maxPages; i++ {
 		if p := m.lockPage(i); p != nil && i*pageCells >= size {
-			*p = page{}
+			m.removePage(i)
 		} else if p != nil {
 			m.w.logf("clears the end of page %d", i)
 			clear(p.cells[size%pageCells:])
+			if q := m.writeIn(i); q != nil {
+				clear(q.cells[size:])
+			}
 			p.locked = false
 		}
 	}
@@ -328,7 +351,7 @@ func (m *mount) written(end int) {
 func (m *mount) write(thread int32, off, n int, value uint8) {
 	defer m.lockInode()()
 	m.unstable = off+n > m.size
-	q := &request{op: opWrite, thread: thread, off: off, n: n}
+	q := &request{op: opWrite, thread: thread, off: off, n: n, inPage: true, source: value}
 	m.w.stuckWrite = m.w.stuckWrite || m.unstable && m.size > m.w.file.size && m.pages[off/pageCells].locked
 	p := m.awaitPage(off / pageCells)
 	p.present, p.locked = true, true
@@ -479,6 +502,14 @@ func (m connection) Reopen(int32, format.Ino) (File, bool) { return m, true }
 func (m connection) Dup() (File, error)                    { return m, nil }
 func (m connection) Close()                                {}
 func (m connection) Refresh()                              { m.getattr(daemonThread, opGetattr) }
+
+func (m connection) ReadWritten(_ int32, _ format.Ino, _ int64, buf []byte) bool {
+	q := m.requests[slices.IndexFunc(m.requests, func(q *request) bool { return q.op == opWrite })]
+	for i := range buf {
+		buf[i] = q.source
+	}
+	return true
+}
 
 func (m connection) RefreshLocked(locked func()) {
 	defer m.lockInode()()

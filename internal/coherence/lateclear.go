@@ -52,13 +52,17 @@ func (r *Refs) noteAnnounced(ino format.Ino, size uint64) {
 }
 
 // news is what other mounts have done to a file, and the kernel may not know yet.
-type news struct{ longer, shorter, access bool }
+type news struct {
+	longer, shorter, access bool
+	any                     bool // the size may have changed, also in ways that this mount cannot know
+}
 
 func (r *Refs) newsOf(ino format.Ino, f Inode) (n news) {
 	r.withStale(ino, func(s *staleGroup) {
 		x, known := s.kernelSizes[ino]
 		n.longer = known && s.untold.Has(ino) && f.Size > x.least
 		n.shorter = s.cuts.Has(ino) && f.Size < x.most
+		n.any = s.cuts.Has(ino) || s.untold.Has(ino)
 		n.access = s.access.isNew(ino, f.Access)
 	})
 	return n
@@ -78,8 +82,12 @@ func (c *Call) planSize(ino format.Ino, f Inode) (withhold bool) {
 	n := c.Rules.Refs.newsOf(ino, f)
 	bypassed, _ := c.untoldGrowth(ino, f.Size)
 	longer := n.longer || bypassed
-	if n.shorter || longer && n.access {
+	differs := n.shorter || longer && n.access
+	if differs {
 		c.Rules.dropEndLater(ino, f.Size)
+	}
+	if f.Size%pageSize != 0 && (differs || n.any && c.Rules.IsWritable(ino)) {
+		c.Rules.kernel.MayClear(NewEnd{ino, int64(f.Size), c.Thread, differs && c.Rules.IsWritable(ino)})
 	}
 	return longer && !n.access
 }

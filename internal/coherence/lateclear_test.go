@@ -19,7 +19,8 @@ type dropLog struct {
 	drops []byteRange
 }
 
-func (*dropLog) Sizing() Sizing { return AllSizes }
+func (*dropLog) MayClear(NewEnd) {}
+func (*dropLog) Sizing() Sizing  { return AllSizes }
 
 func (k *dropLog) InvalidateInode(ino format.Ino, _ bool) bool {
 	k.InvalidateRange(ino, 0, 0)

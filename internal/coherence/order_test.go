@@ -236,6 +236,11 @@ var scenarios = []scenario{
 		threads: []program{onA(stat), onA(write(1, 1, 2), read(0))},
 	},
 	{
+		name: "slow stat beside the write of a page", size: 4, preemptedStats: true,
+		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
+		threads: []program{onA(stat), onA(write(0, 2, 2))},
+	},
+	{
 		name: "slow stat of the daemon while another mount appends", size: 4, preemptedStats: true,
 		before:  []program{onB(openToWrite, truncate(1))},
 		threads: []program{onA(read(0), read(1), read(1)), onB(appendCells(1, 2))},
@@ -297,6 +302,7 @@ type (
 	neverGrows      struct{ Kernel }
 	keepsNames      struct{ Kernel }
 	keepsPages      struct{ Kernel }
+	trustsWrites    struct{ Kernel }
 	keepsRanges     struct{ Kernel }
 	dropsAllPages   struct{ Kernel }
 	claimsAllInodes struct{ Kernel }
@@ -309,6 +315,8 @@ func (neverGrows) GrowPending(*PendingSize)        {}
 func (neverGrows) GrowUnlocked(format.Ino, uint64) {}
 
 func (keepsNames) InvalidateGroupNames(format.Ino) {}
+
+func (trustsWrites) MayClear(NewEnd) {}
 
 func (keepsRanges) InvalidateRange(format.Ino, int64, int64) {}
 
@@ -357,6 +365,7 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 			"a revocation overtakes the daemon's stat", "slow stat of the daemon while another mount appends",
 			wrapped[overtakesStats](), "zeros",
 		},
+		{"a cleared WRITE is stored", "slow stat beside the write of a page", wrapped[trustsWrites](), "lost"},
 		{"a new file keeps its pages", "read while a new file is overwritten", plant{neverRead: true}, "stale"},
 		{"so does a late append", "late append on a busy host", plant{neverRead: true}, "zeros"},
 		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverShrinks](), "zeros"},

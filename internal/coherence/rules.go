@@ -40,6 +40,8 @@ type Kernel interface {
 	// whether it could. A READ of the thread waits meanwhile. If the kernel's size is greater,
 	// Shrink calls tooLong and makes the kernel send GETATTR.
 	Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool
+	// MayClear precedes a reply after which the kernel may clear the page behind the end of a file.
+	MayClear(e NewEnd)
 }
 
 // Sizing is how far the sizes in a [Kernel] can be corrected.
@@ -49,7 +51,7 @@ type Sizing uint8
 const (
 	NoSizes      Sizing = iota
 	GreaterSizes        // by GrowPending
-	AllSizes            // also by GrowUnlocked and Shrink
+	AllSizes            // also by the others
 )
 
 // Locks is the methods of [lock.Client] that the rules use.

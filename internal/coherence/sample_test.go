@@ -149,7 +149,7 @@ func TestRandomOrders(t *testing.T) {
 					case w.wrong == "":
 					case w.clearedLate && strings.Contains(w.wrong, "zeros"):
 						lateClears++
-					case w.stuckWrite:
+					case w.stuckWrite && !strings.Contains(w.wrong, "lost"):
 						stuckWrites++
 					default:
 						var trace strings.Builder

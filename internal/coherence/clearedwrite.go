@@ -1,0 +1,134 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"bytes"
+	"syscall"
+	"time"
+
+	"scoutfs/format"
+)
+
+// A buffered WRITE has its data in the kernel's pages until the daemon takes the request, and a
+// valid page is not locked meanwhile. So the thread of lateclear.go can clear that data too, and
+// the daemon would store zeros. Where that is possible, zeros are compared with the writer's own
+// memory. See doc/locking.md#writes-that-the-kernel-clears.
+
+const (
+	// suspectTime is how long after the last reply with a new size WRITEs are compared. The first
+	// one after that is compared too: it may have waited for the same page as the clearing thread.
+	suspectTime = 30 * time.Second
+	// maxSourceWait bounds a read of the writer's memory, whose page fault may wait for the WRITE.
+	maxSourceWait = 3 * time.Second
+)
+
+// NewEnd is a size in a reply that may differ from the kernel's size.
+type NewEnd struct {
+	Ino    format.Ino
+	size   int64
+	thread int32 // that gets the reply; 0 if that is unknown, or more than one
+	likely bool  // the sizes are known to differ, and the file is open for writing
+}
+
+// newEnds are those of one file.
+type newEnds struct {
+	tails  byteRange // covers the rest of the page behind each
+	last   time.Time
+	likely NewEnd // the last such one, until a WRITE is refused for it
+
+	inherited bool // the daemon before an upgrade may have sent any size, so the next WRITE is compared
+}
+
+func tailOf(size int64) byteRange { return byteRange{size, min(size|(pageSize-1), maxOffset-1) + 1} }
+
+// MayClear implements [Kernel].
+func (k *Cache) MayClear(e NewEnd) {
+	k.newEnds.update(e.Ino, func(x newEnds) newEnds {
+		x.tails.extend(tailOf(e.size))
+		x.last = time.Now()
+		if x.likely.size == e.size && x.likely.thread != e.thread {
+			e.thread = 0
+		}
+		if e.likely {
+			x.likely = e
+		}
+		return x
+	})
+}
+
+// part returns the bytes of a write that lie in x, and their offset in the file.
+func (w Write) part(data []byte, x byteRange) ([]byte, int64) {
+	from, to := max(w.Off, x.from), min(w.Off+w.N, x.to)
+	if from >= to {
+		return nil, 0
+	}
+	return data[from-w.Off : to-w.Off], from
+}
+
+// Repair follows [Cache.BeginWrite], and puts the bytes back into data that the kernel has
+// cleared. If the data looks cleared and the writer's memory cannot be read, it fails with EINTR.
+// The same write then succeeds when it is repeated.
+func (k *Cache) Repair(t *Transfer, w Write, data []byte) error {
+	if w.Bypass {
+		return nil
+	}
+	x := k.newEnds.get(w.Ino)
+	if x.inherited {
+		x.tails = byteRange{0, maxOffset}
+	} else if x.tails.to == 0 {
+		return nil
+	}
+	suspect, off := w.part(data, x.tails)
+	isTrue := bytes.IndexByte(suspect, 0) < 0 || !w.Append && k.compareWithSource(t, off, suspect)
+	refused := !isTrue && x.likely.explains(w, data)
+	k.newEnds.update(w.Ino, func(now newEnds) newEnds {
+		if time.Since(now.last) > suspectTime {
+			return newEnds{}
+		}
+		if now.inherited = false; refused {
+			now.likely = NewEnd{}
+		}
+		return now
+	})
+	if refused {
+		return syscall.EINTR
+	}
+	return nil
+}
+
+// explains reports whether a write has only zeros where another thread was about to clear the page.
+func (e NewEnd) explains(w Write, data []byte) bool {
+	tail, _ := w.part(data, tailOf(e.size))
+	return e.likely && (e.thread == 0 || e.thread != w.Thread) &&
+		len(tail) > 0 && bytes.Count(tail, []byte{0}) == len(tail)
+}
+
+// compareWithSource corrects the bytes of a write at off, and reports whether they are now those in
+// the writer's memory.
+func (k *Cache) compareWithSource(t *Transfer, off int64, got []byte) bool {
+	thread, ino := t.tid, t.ino
+	want, ok, done := make([]byte, len(got)), false, make(chan struct{})
+	k.tasks.Go(func() {
+		defer close(done)
+		ok = k.conn.ReadWritten(thread, ino, off, want)
+	})
+	if k.tasks.Wait(maxSourceWait, done, nil); !isClosed(done) || !ok {
+		return false
+	}
+	var cleared byteRange
+	for i, b := range got {
+		if b != want[i] && b != 0 { // the memory is not the source, or has changed since
+			return false
+		} else if b != want[i] {
+			cleared.extend(tailOf(off + int64(i)))
+		}
+	}
+	if cleared.to > 0 {
+		copy(got, want)
+		t.shard.mu.Lock()
+		defer t.shard.mu.Unlock()
+		t.readBefore.extend(cleared) // the page has the zeros too
+	}
+	return true
+}
