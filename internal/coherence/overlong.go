@@ -67,7 +67,7 @@ func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) {
 		}
 		paused := false
 		k.overlong.update(t.ino, func(is bool) bool { // a later WRITE cannot set its mark in between
-			_, writing := k.transfers.bypassingWrite(t.ino)
+			_, writing := k.transfers.droppingWrite(t.ino)
 			paused = !writing && !k.transfers.mayRaise(t.ino, 0)
 			return is && !paused
 		})
@@ -80,8 +80,8 @@ func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) {
 // awaitProgress reports whether the writes of the file move on in time. Nothing could interrupt a
 // wait in the kernel for a write that is stuck.
 func (k *Cache) awaitProgress(t *Transfer) bool {
-	first, writing := k.transfers.bypassingWrite(t.ino)
-	for from := first; writing && from == first; from, writing = k.transfers.bypassingWrite(t.ino) {
+	first, writing := k.transfers.droppingWrite(t.ino)
+	for from := first; writing && from == first; from, writing = k.transfers.droppingWrite(t.ino) {
 		if time.Now().After(t.sizeDue) {
 			return false
 		}

@@ -165,7 +165,7 @@ func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong
 		if known <= want && !late {
 			return !unsettled && !appending && !k.isOverlong(ino)
 		}
-		if _, writing := k.transfers.bypassingWrite(ino); writing && time.Since(began) > maxWriteWait {
+		if _, writing := k.transfers.droppingWrite(ino); writing && time.Since(began) > maxWriteWait {
 			k.markOverlong(ino) // the kernel takes no size during this write, which may wait for the READ's page
 		}
 		if k.isOverlong(ino) {

@@ -137,7 +137,7 @@ func TestRandomOrders(t *testing.T) {
 	if *campaign {
 		orders = 50_000
 	}
-	lateClears, stuckWrites := 0, 0
+	var sampled, lateClears, stuckWrites int
 	for _, g := range generators {
 		t.Run(g.name, func(t *testing.T) {
 			first := testenv.Seed(t)
@@ -145,6 +145,7 @@ func TestRandomOrders(t *testing.T) {
 				w := new(world)
 				defer w.stopCoroutines()
 				for i := range orders {
+					sampled++
 					switch w.sample(g.make, first+i, nil); {
 					case w.wrong == "":
 					case w.clearedLate && strings.Contains(w.wrong, "zeros"):
@@ -161,5 +162,5 @@ func TestRandomOrders(t *testing.T) {
 		})
 	}
 	t.Logf("campaign: %d random orders, %d with a page cleared late, %d with a write that keeps an old size",
-		orders*uint64(len(generators)), lateClears, stuckWrites)
+		sampled, lateClears, stuckWrites)
 }

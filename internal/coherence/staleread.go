@@ -233,12 +233,21 @@ func (t *Transfer) stale() (during, before byteRange) {
 // bypassingWrite returns the first page of the writes of an inode that are being served and bypass
 // the kernel's pages.
 func (a *transfers) bypassingWrite(ino format.Ino) (from int64, ok bool) {
+	return a.firstWrite(ino, func(t *Transfer) bool { return t.bypass })
+}
+
+// droppingWrite does the same for all writes that may wait for the pages of a READ.
+func (a *transfers) droppingWrite(ino format.Ino) (from int64, ok bool) {
+	return a.firstWrite(ino, func(t *Transfer) bool { return t.bypass || t.readDuring.to > 0 })
+}
+
+func (a *transfers) firstWrite(ino format.Ino, counts func(*Transfer) bool) (from int64, ok bool) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	from = maxOffset
 	for _, t := range s.list {
-		if t.ino == ino && t.bypass {
+		if t.ino == ino && counts(t) {
 			from, ok = min(from, t.from), true
 		}
 	}
