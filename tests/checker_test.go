@@ -165,7 +165,7 @@ func (c *checker) read(m, fd int, buf []byte, off int64, changed func() bool) (n
 		return n, true
 	}
 	kind := falseZeros
-	if changed() {
+	if changed() && !bytes.Contains(buf[:n], make([]byte, pageSize)) { // the race shows only the end of a page
 		kind = racingZeros
 	}
 	c.violation(kind, "mount %d: %d zeros from %d, in %d bytes at %d",

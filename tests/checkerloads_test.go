@@ -28,8 +28,9 @@ var workloads = []struct {
 	{"append-after-cut", oldSize, (*checker).appendsAfterCut},
 	{"extend", oldSize, func(c *checker) { c.appends(1, 0) }},
 	{"extend-new", oldSize, func(c *checker) { c.appends(1, unix.O_EXCL) }},
-	{"truncate", falseZeros, func(c *checker) { c.truncations(0) }},
-	{"truncate-new", falseZeros, func(c *checker) { c.truncations(unix.O_EXCL) }},
+	{"truncate", falseZeros, func(c *checker) { c.truncations(0, 0) }},
+	{"truncate-new", falseZeros, func(c *checker) { c.truncations(unix.O_EXCL, 0) }},
+	{"truncate-log", falseZeros, func(c *checker) { c.truncations(unix.O_APPEND, 1) }},
 	{"overwrite", oldData, func(c *checker) { c.overwrites(false) }},
 	{"store", oldData, func(c *checker) { c.overwrites(true) }},
 	{"direct", oldData, func(c *checker) { c.bypassingWrites(unix.O_DIRECT) }},
@@ -104,7 +105,8 @@ func (c *checker) appendsAfterCut() {
 }
 
 // truncations has one writer that cuts a file and extends it again, and two readers on each mount.
-func (c *checker) truncations(flags int) {
+// It writes on the first mount, and cuts on the mount cutter.
+func (c *checker) truncations(flags, cutter int) {
 	var begun, done, size atomic.Int64
 	w, fill := c.open(0, unix.O_WRONLY|flags), bytes.Repeat([]byte{'x'}, 40000)
 	c.writers = append(c.writers, func(wrong bool) {
@@ -117,7 +119,7 @@ func (c *checker) truncations(flags int) {
 			c.ok("truncate", unix.Ftruncate(w, n))
 		case n > 20000:
 			n = rand.Int64N(n)
-			c.ok("truncate", unix.Ftruncate(w, n))
+			c.ok("truncate", unix.Truncate(c.path(cutter), n))
 		default:
 			written, err := unix.Pwrite(w, fill[:1+rand.N(len(fill))], n)
 			c.ok("write", err)
