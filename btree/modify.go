@@ -387,7 +387,7 @@ func (t *Tx) Dirty(root *format.BtreeRoot, key *format.Key) error {
 
 // Rebalance prepares the blocks on the way to key for the insertion of any
 // item: blocks that are too empty are joined with a sibling, those that are too
-// full are split. The tree may be empty.
+// full are split. It leaves out a join if the sibling cannot be read. The tree may be empty.
 func (t *Tx) Rebalance(root *format.BtreeRoot, key *format.Key) error {
 	if empty, err := checkRoot(t.Cache, root); empty || err != nil {
 		return err
