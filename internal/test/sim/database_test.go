@@ -58,9 +58,14 @@ func (s snapshot) withoutTimes() snapshot {
 // TestPowerCutAfterFdatasync is TestPowerCut for a workload whose syncs mostly need no commit.
 func TestPowerCutAfterFdatasync(t *testing.T) {
 	steps := stepsOf(t, 40, 99) // a longer workload would have to merge log trees
+	tried := make(map[uint64]bool)
 	for _, seed := range seeds(t, 1, 10) {
+		for tried[seed] {
+			seed++
+		}
 		var h *history
 		for last := seed + 5; ; seed++ { // some seeds give no sync that follows only overwrites
+			tried[seed] = true
 			synctest.Test(t, func(t *testing.T) { h = perform(t, seed, steps, (*workload).databaseStep) })
 			if h.trace.flushed > 0 || seed == last {
 				break
