@@ -52,7 +52,7 @@ func TestWriteAfterCutElsewhere(t *testing.T) {
 	near := newVolume(t).mount()
 	far := near.furtherMount().mount()
 	want := bytes.Repeat([]byte("0123456789abc"), 300)
-	rounds := number(t, "SCOUTFS_ROUNDS", 8)
+	rounds := int(number(t, "SCOUTFS_ROUNDS", 8))
 	for _, c := range writeCalls {
 		t.Run(c.name, func(t *testing.T) {
 			noError(t, "create", os.WriteFile(near.on(c.name), want, 0o644))

@@ -32,8 +32,9 @@ func waitsIn(thread, call int) bool {
 	return strings.HasPrefix(string(b), fmt.Sprint(call, " "))
 }
 
-// suspend stops all threads of a daemon. A thread that waits for the daemon's own mount, as one does
-// just after mounting, cannot stop before it has its reply. So the daemon continues between attempts.
+// suspend stops all threads of a daemon. A thread that waits for the daemon's own mount, as one
+// does just after mounting, cannot stop before it has its reply. So the daemon continues between
+// attempts.
 func suspend(t *testing.T, pid int) {
 	t.Helper()
 	signal := func(s unix.Signal) {
