@@ -215,8 +215,8 @@ type Write struct {
 }
 
 // Write writes data and returns how many bytes were written. Afterwards the kernel has no pages and
-// no size that the write has made wrong. It puts bytes back into data if the kernel has cleared
-// them.
+// no size that the write has made wrong. It corrects bytes in data that the kernel has cleared, or
+// that another write has outdated.
 func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 	n, a, err := f.write(c, w, data)
 	if n < len(data) && err != volume.ErrRestart && (w.Direct || w.Bypass) {
@@ -240,6 +240,9 @@ func (w *Write) describe(c *volume.Caller, data []byte) coherence.Write {
 func (f *Files) write(c *volume.Caller, w *Write, data []byte) (n int, a volume.Attr, err error) {
 	if w.Pages {
 		c.Kernel = &writeback
+		if f.cache != nil && c.Lent == nil {
+			defer f.cache.rules.BeginWriteback(w.Ino, w.Off, data)()
+		}
 	}
 	if f.cache == nil || w.Pages {
 		return f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
@@ -260,11 +263,28 @@ func (f *Files) write(c *volume.Caller, w *Write, data []byte) (n int, a volume.
 		return a.Size, err
 	})
 	if due {
-		n, a, err = f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
-		k.Written(&t.Transfer, n, a.Size)
+		n, a, err = f.store(c, w, &t.Transfer, data)
 	}
 	if n < len(data) && err != volume.ErrRestart {
 		k.Failed(&t.Transfer)
+	}
+	return n, a, err
+}
+
+// store writes when it is the turn of t. As on other file systems, a program that asks for O_DIRECT
+// has to keep its writes apart from the stores of mappings.
+func (f *Files) store(c *volume.Caller, w *Write, t *coherence.Transfer, data []byte) (int, volume.Attr, error) {
+	k := &f.cache.rules
+	protected, appends := w.Bypass && !w.Direct && c.Lent == nil, w.Flags&volume.WriteAppend != 0
+	if protected && !appends {
+		k.Protect(t, w.Off, data)
+	}
+	n, a, err := f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
+	if protected && appends && n > 0 { // its offset is known only now
+		k.Protect(t, int64(a.Size)-int64(n), data[:n])
+	}
+	if k.Written(t, n, a.Size); protected && n > 0 && k.Settle(t, a.Size) {
+		f.cache.SyncPages([]format.Ino{w.Ino})
 	}
 	return n, a, err
 }

@@ -6,7 +6,11 @@ package tests
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -53,6 +57,9 @@ func TestWriteAfterCutElsewhere(t *testing.T) {
 	far := near.furtherMount().mount()
 	want := bytes.Repeat([]byte("0123456789abc"), 300)
 	rounds := int(number(t, "SCOUTFS_ROUNDS", 8))
+	if emulated { // there each takes a second
+		rounds = 2
+	}
 	for _, c := range writeCalls {
 		t.Run(c.name, func(t *testing.T) {
 			noError(t, "create", os.WriteFile(near.on(c.name), want, 0o644))
@@ -84,4 +91,58 @@ func TestWriteAfterCutElsewhere(t *testing.T) {
 		})
 	}
 	t.Logf("campaign: %d writes after a truncation on another mount", rounds*len(writeCalls))
+}
+
+// TestWriteBesideStores: a mapping stores to the first byte of a page and has it written back,
+// while a handle that bypasses the page cache writes the other bytes.
+func TestWriteBesideStores(t *testing.T) {
+	v := newVolume(t).mount()
+	const step = 40
+	want := bytes.Repeat([]byte{'x'}, 50*step)
+	if emulated {
+		want = want[:10*step]
+	}
+	for _, c := range []struct {
+		name        string
+		flags, size int
+	}{{"overwrite-new", 0, len(want)}, {"extend-new", 0, step}, {"append", os.O_APPEND, step}} {
+		t.Run(c.name, func(t *testing.T) {
+			for round := range number(t, "SCOUTFS_ROUNDS", 4) {
+				path := v.on(fmt.Sprint(c.name, round))
+				w := openLog(t, path, os.O_WRONLY|os.O_CREATE|c.flags)
+				_, err := w.Write(want[:step])
+				noError(t, "fill", errors.Join(err, w.Truncate(int64(c.size))))
+				stop := keepStoring(t, path, want[:1])
+				for part := range slices.Chunk(want[step:], step) {
+					_, err := w.Write(part)
+					noError(t, "write", err)
+				}
+				stop()
+				if got := v.sh("dd iflag=direct bs=4k status=none if=" + path); got != string(want) {
+					t.Fatalf("round %d: %d bytes with %d zeros", round, len(got), strings.Count(got, "\x00"))
+				}
+			}
+		})
+	}
+}
+
+// keepStoring stores b at the start of a file through a mapping, and starts its writeback.
+func keepStoring(t *testing.T, path string, b []byte) (stop func()) {
+	fd := int(openLog(t, path, os.O_RDWR).Fd())
+	page, err := unix.Mmap(fd, 0, pageSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	copier, copierErr := unix.MemfdCreate("copy", unix.MFD_CLOEXEC)
+	if !noError(t, "map", errors.Join(err, copierErr)) {
+		t.FailNow()
+	}
+	store := func() bool {
+		err := memory(copier).copy(page[:len(b)], b)
+		time.Sleep(30 * time.Microsecond)
+		return noError(t, "store", errors.Join(err, unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE)))
+	}
+	store()
+	end := keepDoing(store)
+	return func() {
+		end()
+		noError(t, "unmap", errors.Join(unix.Munmap(page), unix.Close(copier), unix.Fsync(fd)))
+	}
 }

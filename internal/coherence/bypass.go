@@ -16,6 +16,7 @@ const maxIdleDrops = 1024
 // writtenFile is a file that has writable handles.
 type writtenFile struct {
 	handles   int
+	mapped    bool      // the kernel has written pages back
 	read      byteRange // since the first of them was opened
 	idleDrops int       // since the last READ
 	clearing  int       // tasks that have taken over a range from read, and are dropping it
@@ -80,7 +81,7 @@ func (a *transfers) countIdleDrop(ino format.Ino) (read byteRange, due bool) {
 	}
 	f.idleDrops++
 	if due = f.idleDrops == maxIdleDrops; due {
-		f = writtenFile{handles: f.handles, clearing: f.clearing + 1}
+		f = writtenFile{handles: f.handles, mapped: f.mapped, clearing: f.clearing + 1}
 	}
 	s.written[ino] = f
 	return read, due

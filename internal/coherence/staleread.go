@@ -44,6 +44,9 @@ type Transfer struct {
 	follows bool          // an append that has met an earlier part of the same call
 	served  chan struct{} // closed by End; nil if no task waits
 
+	data    []byte // see [Cache.Protect]
+	dataOff int64
+
 	waiting bool // it waits for offline data now
 	waited  bool // it waits or has waited for offline data
 
@@ -77,6 +80,7 @@ type transferShard struct {
 	replied     chan struct{}              // closed when one of them has it; nil if no task waits; +checklocks:mu
 	rereads     map[format.Ino]reread      // +checklocks:mu
 	written     map[format.Ino]writtenFile // +checklocks:mu
+	writebacks  []writeback                // +checklocks:mu
 	lastWrites  []lastWrite                // at most one for each file; +checklocks:mu
 	swept       time.Time                  // when old rereads were last removed; +checklocks:mu
 }
@@ -163,6 +167,7 @@ func (t *Transfer) End() (follow bool) {
 		s.notifyLocked()
 	}
 	if t.write {
+		t.data = nil
 		s.noteReplyLocked(t)
 		return false
 	}
