@@ -93,6 +93,21 @@ func TestWriteAfterCutElsewhere(t *testing.T) {
 	t.Logf("campaign: %d writes after a truncation on another mount", rounds*len(writeCalls))
 }
 
+// A copy of true zeros is not taken for a cleared write if no other call runs beside it.
+func TestZerosAfterCutElsewhere(t *testing.T) {
+	near := newVolume(t).mount()
+	far := near.furtherMount().mount()
+	near.sh("head -c 4000 /dev/zero > zeros; cp zeros f")
+	from, to := int(openLog(t, near.on("zeros"), os.O_RDONLY).Fd()), int(openLog(t, near.on("f"), os.O_RDWR).Fd())
+	for _, look := range []string{"cat f", "stat f", "ls -l"} {
+		noError(t, "truncate", os.Truncate(far.on("f"), 100))
+		near.sh(look)
+		if n, err := unix.CopyFileRange(from, new(int64), to, new(int64), 4000, 0); n != 4000 {
+			t.Errorf("after %s: %d bytes, %v", look, n, err)
+		}
+	}
+}
+
 // TestWriteBesideStores: a mapping stores to the first byte of a page and has it written back,
 // while a handle that bypasses the page cache writes the other bytes.
 func TestWriteBesideStores(t *testing.T) {

@@ -35,7 +35,7 @@ type NewEnd struct {
 type newEnds struct {
 	tails  byteRange // covers the rest of the page behind each
 	last   time.Time
-	likely NewEnd // the last such one, until a WRITE is refused for it
+	likely NewEnd // the last such one, until BeforeWrite or a refused WRITE
 
 	inherited bool // the daemon before an upgrade may have sent any size, so the next WRITE is compared
 }
@@ -55,6 +55,21 @@ func (k *Cache) MayClear(e NewEnd) {
 		}
 		return x
 	})
+}
+
+// BeforeWrite is called when the kernel asks for the capabilities of a file. It does so before the
+// first buffered write after it has taken attributes, and has not copied the data yet. The earlier
+// clears finish now, so they are no reason to refuse that write.
+func (k *Cache) BeforeWrite(ino format.Ino) {
+	var e NewEnd
+	k.newEnds.update(ino, func(x newEnds) newEnds {
+		e, x.likely = x.likely, NewEnd{}
+		return x
+	})
+	if e.likely {
+		k.invalidatePages(ino, tailOf(e.size)) // the kernel also ignores a reply that it has not taken yet
+		k.awaitOwnStats(ino)
+	}
 }
 
 // part returns the bytes of a write that lie in x, and their offset in the file.
