@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
+	"scoutfs/internal/callermem"
 	"scoutfs/internal/coherence"
 	"scoutfs/volume"
 )
@@ -34,6 +35,7 @@ type Cache struct {
 
 	threads threads
 	rules   coherence.Cache
+	copier  callermem.Copier
 
 	refreshing sync.Map // the functions of the threads in openFile.RefreshLocked
 }

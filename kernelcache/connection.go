@@ -3,11 +3,13 @@
 package kernelcache
 
 import (
+	"context"
 	"runtime"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/callermem"
 	"scoutfs/internal/coherence"
 	"scoutfs/internal/procfs"
 )
@@ -47,7 +49,12 @@ func (k *connection) logSizeError(ino format.Ino, err error) {
 
 func (k *connection) ReadWritten(thread int32, ino format.Ino, off int64, buf []byte) bool {
 	c := k.conn.Load()
-	return c != nil && procfs.ReadWritten(thread, c.Dev(), uint64(ino), off, buf)
+	if c == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), coherence.MaxSourceWait)
+	defer cancel()
+	return k.copier.ReadWritten(ctx, callermem.Write{Thread: thread, Dev: c.Dev(), Ino: uint64(ino), Off: off}, buf)
 }
 
 func (k *connection) Reopen(thread int32, ino format.Ino) (coherence.File, bool) {

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package callermem reads and writes the buffers of a thread that waits in an ioctl.
+// Package callermem reads and writes the buffers of a thread that waits in an ioctl or a write.
 //
 // The thread that copies takes the page faults, and nothing can interrupt it. The caller decides
 // how long they last: its buffer may map an offline file, a file of its own FUSE mount, or a region
@@ -71,7 +71,11 @@ func (c *Copier) Run(ctx context.Context, x Copy) error {
 		return err
 	}
 	defer w.End()
-	release, err := c.acquire(ctx, w.User())
+	id := w.User()
+	if w == nil {
+		id = procfs.AccountOf(x.Thread).User
+	}
+	release, err := c.acquire(ctx, id)
 	if err != nil {
 		return err
 	}

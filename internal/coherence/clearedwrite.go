@@ -19,8 +19,8 @@ const (
 	// suspectTime is how long after the last reply with a new size WRITEs are compared. The first
 	// one after that is compared too: it may have waited for the same page as the clearing thread.
 	suspectTime = 30 * time.Second
-	// maxSourceWait bounds a read of the writer's memory, whose page fault may wait for the WRITE.
-	maxSourceWait = 3 * time.Second
+	// MaxSourceWait bounds a read of the writer's memory, whose page fault may wait for the WRITE.
+	MaxSourceWait = 3 * time.Second
 )
 
 // NewEnd is a size in a reply that may differ from the kernel's size.
@@ -128,7 +128,7 @@ func (k *Cache) compareWithSource(t *Transfer, off int64, got []byte) bool {
 		defer close(done)
 		ok = k.conn.ReadWritten(thread, ino, off, want)
 	})
-	if k.tasks.Wait(maxSourceWait, done, nil); !isClosed(done) || !ok {
+	if k.tasks.Wait(MaxSourceWait, done, nil); !isClosed(done) || !ok {
 		return false
 	}
 	var cleared byteRange

@@ -56,6 +56,16 @@ func reopen(link, dev string, ino uint64) (fd int, ok bool) {
 	return fd, true
 }
 
+// IsDescriptorOf reports whether a descriptor of a thread refers to a file. dev is as for
+// [ReopenFile].
+func IsDescriptorOf(tid int32, fd uint64, dev string, ino uint64) bool {
+	own, ok := reopen(threadDir(tid)+"/fd/"+strconv.FormatUint(fd, 10), dev, ino)
+	if ok {
+		unix.Close(own)
+	}
+	return ok
+}
+
 // hasIno reports whether the descriptor of a link has the inode number. It is true before
 // Linux 5.14, which does not tell.
 func hasIno(link string, ino uint64) bool {
