@@ -100,17 +100,10 @@ func (a *transfers) endsOfWrites(ino format.Ino) (ends []<-chan struct{}) {
 // writeAtEnd returns the first page of the writes that may have given a file its size, and whose
 // pages may be stale.
 func (a *transfers) writeAtEnd(ino format.Ino, size int64) (from int64, ok bool) {
-	s := a.shard(ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	from = maxOffset
-	for _, t := range s.list {
+	return a.firstWrite(ino, func(t *Transfer) bool {
 		stale := t.bypass || t.readDuring.to > 0 || t.readBefore.to > 0
-		if t.ino == ino && stale && !t.waiting && t.off < size && (t.append || t.off+t.n >= size) {
-			from, ok = min(from, t.from), true
-		}
-	}
-	return from, ok
+		return stale && !t.waiting && t.off < size && (t.append || t.off+t.n >= size)
+	})
 }
 
 // appending returns how many bytes the appends to a file have that are being served.
