@@ -473,9 +473,7 @@ func (m *mount) hashRules() uint64 {
 	for _, by := range []resizer{last.cutter, last.extender, last.bypasser} {
 		h = mix(h, flags(by.exists), int(by.thread))
 	}
-	for _, p := range r.growth.pending.byFile[theFile] {
-		h = mix(h, p.size, uint64(flags(p.sent != nil)))
-	}
+	h = r.growth.pending.hash(h)
 	later, due := r.lateDrops.next[theFile]
 	h = mix(h, uint64(later.from), uint64(later.to), uint64(flags(due)))
 	used, known := r.announcer.usedElsewhere(theFile)
@@ -497,6 +495,13 @@ func (m *mount) hashRules() uint64 {
 	return h
 }
 
+func (a *pendingSizes) hash(h uint64) uint64 {
+	for _, p := range a.byFile[theFile] {
+		h = mix(h, p.size, uint64(flags(p.sent != nil)))
+	}
+	return h
+}
+
 func (m *mount) hashCache() uint64 {
 	k, s := &m.cache, m.cache.transfers.shard(theFile)
 	at := func(ns int64) int64 { return m.w.since(time.Unix(0, ns)) }
@@ -505,7 +510,7 @@ func (m *mount) hashCache() uint64 {
 	h := mix(0, at(s.dropped.Load()), at(s.read.Load()), end.off, int64(flags(ok, end.doubted, k.isOverlong(theFile))),
 		int64(again.active), again.earlier.from, again.earlier.to, again.since.from, again.since.to)
 	tails := k.newEnds.get(theFile).tails
-	h = mix(h, tails.from, tails.to)
+	h = mix(k.pending.hash(h), tails.from, tails.to)
 	var recent uint64 // a set
 	for i := range s.recentReads {
 		t := &s.recentReads[i]

@@ -4,6 +4,7 @@ package coherence
 
 import (
 	"math/rand/v2"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -129,6 +130,8 @@ func (w *world) sample(generate generator, seed uint64, trace *strings.Builder) 
 	w.failf("the threads do not finish")
 }
 
+var stallOrZeros = regexp.MustCompile("do not finish|deadlock|zeros")
+
 // TestRandomOrders counts the two results of another mount's truncation that
 // doc/locking.md#what-the-page-cache-cannot-promise describes, and fails on all other violations.
 func TestRandomOrders(t *testing.T) {
@@ -150,7 +153,7 @@ func TestRandomOrders(t *testing.T) {
 					case w.wrong == "":
 					case w.clearedLate && strings.Contains(w.wrong, "zeros"):
 						lateClears++
-					case w.stuckWrite && !strings.Contains(w.wrong, "lost"):
+					case w.stuckWrite && stallOrZeros.MatchString(w.wrong):
 						stuckWrites++
 					default:
 						var trace strings.Builder
