@@ -111,7 +111,15 @@ func TestZerosAfterCutElsewhere(t *testing.T) {
 // TestWriteBesideStores: a mapping stores to the first byte of a page and has it written back,
 // while a handle that bypasses the page cache writes the other bytes.
 func TestWriteBesideStores(t *testing.T) {
-	v := newVolume(t).mount()
+	for _, option := range []string{"pagecache", "nopagecache"} {
+		t.Run(option, func(t *testing.T) { writeBesideStores(t, option) })
+	}
+}
+
+func writeBesideStores(t *testing.T, option string) {
+	v := newVolume(t)
+	v.options = option
+	v.mount()
 	const step = 40
 	want := bytes.Repeat([]byte{'x'}, 50*step)
 	if emulated {
