@@ -18,8 +18,8 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 		return 0, fuse.ENOTSUP
 	}
 	f.noteLayer(int32(h.Pid), attr)
-	if rules := f.files.Rules(); rules != nil && attr == "security.capability" {
-		rules.BeforeWrite(Ino(h.NodeId))
+	if f.rules != nil && attr == "security.capability" {
+		f.rules.BeforeWrite(Ino(h.NodeId), int32(h.Pid))
 	}
 	c := f.caller(h, cancel)
 	if err := f.checkXattr(&c, Ino(h.NodeId), attr, unix.R_OK); err != nil {

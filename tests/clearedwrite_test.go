@@ -75,10 +75,19 @@ func TestWriteAfterCutElsewhere(t *testing.T) {
 				return err
 			})()
 			for round := range rounds {
+				if round == rounds/4 { // as getcap does; the kernel asks the same before a write
+					defer repeat(func() error {
+						if _, err := unix.Fgetxattr(fd, "security.capability", nil); err != unix.ENODATA {
+							return err
+						}
+						return nil
+					})()
+				}
 				if round == rounds/2 {
 					defer repeat(func() error { return unix.Fstat(fd, new(unix.Stat_t)) })()
 				}
 				off := int64(100 - round%2*50)
+				want[1000] = byte(round % 3) // a true zero in some rounds
 				_, err := unix.Seek(fd, off, 0)
 				noError(t, "seek", err)
 				noError(t, "truncate", os.Truncate(far.on(c.name), 100))
@@ -99,7 +108,7 @@ func TestZerosAfterCutElsewhere(t *testing.T) {
 	far := near.furtherMount().mount()
 	near.sh("head -c 4000 /dev/zero > zeros; cp zeros f")
 	from, to := int(openLog(t, near.on("zeros"), os.O_RDONLY).Fd()), int(openLog(t, near.on("f"), os.O_RDWR).Fd())
-	for _, look := range []string{"cat f", "stat f", "ls -l"} {
+	for _, look := range []string{"cat f", "stat f", "ls -l", "stat f; ! getfattr -n security.capability f"} {
 		noError(t, "truncate", os.Truncate(far.on("f"), 100))
 		near.sh(look)
 		if n, err := unix.CopyFileRange(from, new(int64), to, new(int64), 4000, 0); n != 4000 {

@@ -35,9 +35,18 @@ type NewEnd struct {
 type newEnds struct {
 	tails  byteRange // covers the rest of the page behind each
 	last   time.Time
-	likely NewEnd // the last such one, until BeforeWrite or a refused WRITE
+	likely likelyClear
 
 	inherited bool // the daemon before an upgrade may have sent any size, so the next WRITE is compared
+}
+
+// likelyClear is the last [NewEnd] that was likely. It ends with a WRITE that began after it, or
+// that repeats a refused one.
+type likelyClear struct {
+	NewEnd
+	asked   bool  // BeforeWrite was called since
+	asker   int32 // the thread of the last such call
+	refused int   // the suspect zeros of the last WRITE that was refused
 }
 
 func tailOf(size int64) byteRange { return byteRange{size, min(size|(pageSize-1), maxOffset-1) + 1} }
@@ -51,7 +60,7 @@ func (k *Cache) MayClear(e NewEnd) {
 			e.thread = 0
 		}
 		if e.likely {
-			x.likely = e
+			x.likely = likelyClear{NewEnd: e}
 		}
 		return x
 	})
@@ -59,11 +68,14 @@ func (k *Cache) MayClear(e NewEnd) {
 
 // BeforeWrite is called when the kernel asks for the capabilities of a file. It does so before the
 // first buffered write after it has taken attributes, and has not copied the data yet. The earlier
-// clears finish now, so they are no reason to refuse that write.
-func (k *Cache) BeforeWrite(ino format.Ino) {
+// clears finish now, so they are no reason to refuse that thread's write. They count for other
+// threads, since getcap sends the same request, even while a cleared WRITE is on its way.
+func (k *Cache) BeforeWrite(ino format.Ino, thread int32) {
 	var e NewEnd
 	k.newEnds.update(ino, func(x newEnds) newEnds {
-		e, x.likely = x.likely, NewEnd{}
+		if e = x.likely.NewEnd; e.likely {
+			x.likely.asked, x.likely.asker = true, thread
+		}
 		return x
 	})
 	if e.likely {
@@ -82,8 +94,8 @@ func (w Write) part(data []byte, x byteRange) ([]byte, int64) {
 }
 
 // Repair follows [Cache.BeginWrite], and puts the bytes back into data that the kernel has
-// cleared. If the data looks cleared and the writer's memory cannot be read, it fails with EINTR.
-// The same write then succeeds when it is repeated.
+// cleared. If the data may be cleared and the writer's memory cannot be read, it fails with EINTR.
+// The repeated write fails only if it has more zeros, since then the clear has hit that one.
 func (k *Cache) Repair(t *Transfer, w Write, data []byte) error {
 	if w.Bypass {
 		return nil
@@ -96,13 +108,17 @@ func (k *Cache) Repair(t *Transfer, w Write, data []byte) error {
 	}
 	suspect, off := w.part(data, x.tails)
 	isTrue := bytes.IndexByte(suspect, 0) < 0 || !w.Append && k.compareWithSource(t, off, suspect)
-	refused := !isTrue && x.likely.explains(w, data)
+	zeros := x.likely.suspectZeros(w, data)
+	refused := !isTrue && zeros > x.likely.refused
 	k.newEnds.update(w.Ino, func(now newEnds) newEnds {
-		if time.Since(now.last) > suspectTime {
+		now.inherited = false
+		switch {
+		case refused:
+			now.likely.refused = zeros
+		case time.Since(now.last) > suspectTime:
 			return newEnds{}
-		}
-		if now.inherited = false; refused {
-			now.likely = NewEnd{}
+		case now.likely.refused > 0 || now.likely.precedes(w):
+			now.likely = likelyClear{}
 		}
 		return now
 	})
@@ -112,11 +128,18 @@ func (k *Cache) Repair(t *Transfer, w Write, data []byte) error {
 	return nil
 }
 
-// explains reports whether a write has only zeros where another thread was about to clear the page.
-func (e NewEnd) explains(w Write, data []byte) bool {
-	tail, _ := w.part(data, tailOf(e.size))
-	return e.likely && (e.thread == 0 || e.thread != w.Thread) &&
-		len(tail) > 0 && bytes.Count(tail, []byte{0}) == len(tail)
+// precedes reports whether a write began after the clear. So do all later ones, since the kernel
+// makes one buffered write to a file at a time.
+func (c likelyClear) precedes(w Write) bool { return c.asked && c.asker == w.Thread }
+
+// suspectZeros counts the zeros of a write where another thread was about to clear the page. Any
+// part may be cleared, since that thread can be at work while the data is copied out of the page.
+func (c likelyClear) suspectZeros(w Write, data []byte) int {
+	if !c.likely || c.precedes(w) || c.thread != 0 && c.thread == w.Thread {
+		return 0
+	}
+	tail, _ := w.part(data, tailOf(c.size))
+	return bytes.Count(tail, []byte{0})
 }
 
 // compareWithSource corrects the bytes of a write at off, and reports whether they are now those in

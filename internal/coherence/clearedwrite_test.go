@@ -26,6 +26,8 @@ func (m *writerMemory) ReadWritten(_ int32, _ format.Ino, off int64, buf []byte)
 	return m.text != "" && copy(buf, m.text[off:]) == len(buf)
 }
 
+func (*writerMemory) IsAttached() bool { return false }
+
 // TestRepair makes each write twice. Thread 1 writes, and the kernel has got size 2.
 func TestRepair(t *testing.T) {
 	other, own, unsure := NewEnd{theFile, 2, 7, true}, NewEnd{theFile, 2, 1, true}, NewEnd{theFile, 2, 7, false}
@@ -42,8 +44,9 @@ func TestRepair(t *testing.T) {
 		{"true zeros", []NewEnd{other}, "ab..", "ab..", "ab..", 0, 0, 2},
 		{"zeros before the end", []NewEnd{other}, "..cd", "", "..cd", 0, 0, 0},
 		{"no new size", nil, "ab..", "", "ab..", 0, 0, 0},
-		{"other memory", []NewEnd{other}, "abc.", "wxyz", "abc.", 0, 0, 2},
+		{"other memory", []NewEnd{unsure}, "abc.", "wxyz", "abc.", 0, 0, 2},
 		{"no memory", []NewEnd{other}, "ab..", "", "", 0, 0, 2},
+		{"no memory, partly cleared", []NewEnd{other}, "ab.d", "", "", 0, 0, 2},
 		{"memory hangs", []NewEnd{other}, "ab..", "abcd", "", 0, time.Minute, 2},
 		{"no memory, the writer's own stat", []NewEnd{own}, "ab..", "", "ab..", 0, 0, 2},
 		{"no memory, two stats", []NewEnd{other, own}, "ab..", "", "", 0, 0, 2},
@@ -76,6 +79,47 @@ func TestRepair(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The steps are a reply with a new size (s), a request for the capabilities by thread a or b, and
+// a write of zeros by that thread (A or B), whose memory cannot be read. A refused write has a "!".
+func TestBeforeWrite(t *testing.T) {
+	for _, steps := range []string{"s a A", "s b A! A", "s b a A", "s a A B", "s a s A!", "a s A!"} {
+		synctest.Test(t, func(t *testing.T) {
+			var k Cache
+			k.Init(new(writerMemory), nil, Goroutines{})
+			for i, step := range strings.Fields(steps) {
+				switch thread := int32(strings.ToLower(step)[0]); step {
+				case "s":
+					k.MayClear(NewEnd{theFile, 2, thread, true})
+				case "a", "b":
+					k.BeforeWrite(theFile, thread)
+				default:
+					tr, w := new(Transfer), Write{Ino: theFile, Thread: thread, N: 4}
+					k.BeginWrite(tr, w)
+					if err := k.Repair(tr, w, make([]byte, 4)); (err != nil) != strings.HasSuffix(step, "!") {
+						t.Errorf("%s: step %d: %v", steps, i, err)
+					}
+				}
+			}
+		})
+	}
+}
+
+// A write is refused for a true zero, and the kernel clears its repetition.
+func TestRepetitionIsCleared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var k Cache
+		k.Init(new(writerMemory), nil, Goroutines{})
+		k.MayClear(NewEnd{theFile, 2, 7, true})
+		for i, sent := range []string{"ab\x00d", "ab\x00\x00", "ab\x00d", "ab\x00\x00"} {
+			tr, w := new(Transfer), Write{Ino: theFile, Thread: 1, N: 4}
+			k.BeginWrite(tr, w)
+			if err := k.Repair(tr, w, []byte(sent)); (err != nil) != (i < 2) {
+				t.Errorf("write %d: %v", i, err)
+			}
+		}
+	})
 }
 
 func TestRepairAfterUpgrade(t *testing.T) {
