@@ -41,8 +41,9 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 	if r.Rid == f.m.rid { // a process cannot test its own locks: the mount would look dead
 		return errors.New("mount: this mount does not reach its own server")
 	}
-	if _, err := f.m.registry.Get(r.Rid); err == nil {
-		f.m.runner.fences.Seen(r.Rid) // it belongs to this host, and is ended below
+	// A mount of this host is ended below. Only an earlier leader may still stop by itself.
+	if _, err := f.m.registry.Get(r.Rid); err == nil && r.Reason != server.ReasonLeader {
+		f.m.runner.fences.Seen(r.Rid)
 	}
 	log := f.m.log.With("fence_rid", hex16(uint64(r.Rid)), "reason", r.Reason, "addr", dotted(r.Addr))
 	late := time.AfterFunc(fenceTimeout, func() { f.logRequest(log, r) })

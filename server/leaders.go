@@ -48,8 +48,8 @@ func (s *Server) fenceLeaders(ctx context.Context) error {
 }
 
 // suspects makes fence requests for earlier leaders that may still run, and takes back those of
-// leaders that stopped meanwhile. A leader gets a request if it is overdue or known to be dead.
-// wait is true if any is not answered yet.
+// leaders that stopped meanwhile, unless an agent is at work. A leader gets a request if it is
+// overdue or known to be dead. wait is true if any is not answered yet.
 func (s *Server) suspects(overdue func(quorum.Suspect) bool) (wait bool, err error) {
 	list, greater, err := s.o.Suspects()
 	if err != nil {
@@ -74,7 +74,7 @@ func (s *Server) suspects(overdue func(quorum.Suspect) bool) (wait bool, err err
 		_, ok := alive[r.Rid]
 		switch {
 		case r.Fenced:
-		case !ok:
+		case !ok && (!r.Seen || r.Error): // else an agent may still cut the mount off
 			s.members.eventOf(r.Rid, (*membership.Table).LeaderStopped)
 		case s.givesUp(r):
 			return false, fmt.Errorf("server: earlier leader %s could not be fenced", ridString(r.Rid))

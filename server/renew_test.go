@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/format"
 	"scoutfs/quorum"
 	"scoutfs/server"
 )
@@ -80,4 +81,57 @@ func TestStartOutlastsFailedFences(t *testing.T) {
 		s.Stop()
 		v.audit()
 	})
+}
+
+// TestLeaderStopsDuringFence: an earlier leader stops by itself after its request was made. If an
+// agent has read the request, it may still cut that mount off, so its answer counts.
+func TestLeaderStopsDuringFence(t *testing.T) {
+	const stops, answers = 1050 * time.Millisecond, 5 * time.Second
+	for _, c := range []struct {
+		name   string
+		seen   bool
+		answer func(*server.FenceTable, format.Rid) error
+		start  time.Duration
+		mounts int
+	}{
+		{"no agent", false, nil, 1100 * time.Millisecond, 1},
+		{"the agent succeeds", true, (*server.FenceTable).MarkFenced, answers, 0},
+		{"the agent fails", true, (*server.FenceTable).MarkError, answers, 1},
+		{"the agent hangs", true, nil, 30300 * time.Millisecond, 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				v := newVolume(t, 1)
+				s := v.start()
+				must(t, v.mount(s, 7, 0, nil).open(t.Context()))
+				s.Stop()
+
+				began, fences := time.Now(), server.NewFenceTable(server.FenceOptions{Stay: stay})
+				if c.seen {
+					time.AfterFunc(stops/2, func() { fences.Seen(7) })
+				}
+				if c.answer != nil {
+					time.AfterFunc(answers, func() { _ = c.answer(fences, 7) })
+				}
+				s = v.start(func(o *server.Options) {
+					o.Fences = fences
+					o.Suspects = func() ([]quorum.Suspect, bool, error) {
+						if time.Since(began) > stops {
+							return nil, false, nil
+						}
+						return []quorum.Suspect{{Rid: 7, Term: 1}}, false, nil
+					}
+				})
+				if took := time.Since(began); took != c.start {
+					t.Errorf("the server started after %v, want %v", took, c.start)
+				}
+				time.Sleep(answers)
+				if n := s.Metrics().Mounts; int(n) != c.mounts || len(fences.List()) != 0 {
+					t.Errorf("%d mounts, want %d; requests: %+v", n, c.mounts, fences.List())
+				}
+				s.Stop()
+				v.audit()
+			})
+		})
+	}
 }
