@@ -20,6 +20,7 @@ type staleAccess struct {
 	unasked GroupBits             // the kernel has not asked for their attributes since a loss
 	before  map[format.Ino]Access // what they had until then
 	changed GroupBits             // they had something else when it asked
+	replied GroupBits             // the same, and [Refs.planLateDrop] has not waited for that reply yet
 }
 
 // note adds the inodes in use at a loss of the lock. files has those that the mount has in memory.
@@ -58,6 +59,7 @@ func (r *Refs) isNewAccess(ino format.Ino, now Access) (isNew bool) {
 		a := &s.access
 		if isNew = a.isNew(ino, now); isNew {
 			a.changed.Set(ino)
+			a.replied.Set(ino)
 		}
 		a.unasked.Clear(ino)
 	})

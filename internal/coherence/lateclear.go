@@ -18,6 +18,9 @@ import (
 // clearTime is how long a thread may need from its reply until it has cleared the page.
 const clearTime = time.Second
 
+// accessTime is how long a drop waits for a thread to take a new mode or owner from its reply.
+const accessTime = clearTime / 2
+
 // sizeRange limits the size that the kernel had of a file while another mount could change it.
 type sizeRange struct{ least, most uint64 }
 
@@ -136,10 +139,32 @@ func (r *Rules) scheduleDrop(ino format.Ino) {
 	if !ok {
 		return
 	}
-	r.tasks.After(clearTime, func() {
-		if !r.lateDrops.closed.Load() {
-			r.kernel.InvalidateRange(ino, x.from, x.to)
-			r.scheduleDrop(ino)
-		}
+	r.tasks.After(clearTime, func() { r.dropEnds(ino, x) })
+}
+
+// dropEnds drops the pages in x. That makes the kernel ignore a GETATTR that is under way, so it
+// keeps clear of those that bring a new mode or owner.
+func (r *Rules) dropEnds(ino format.Ino, x byteRange) {
+	if r.lateDrops.closed.Load() {
+		return
+	}
+	switch needless, wait := r.Refs.planLateDrop(ino); {
+	case needless:
+	case wait:
+		r.tasks.After(accessTime, func() { r.dropEnds(ino, x) })
+		return
+	default:
+		r.kernel.InvalidateRange(ino, x.from, x.to)
+	}
+	r.scheduleDrop(ino)
+}
+
+// planLateDrop reports whether a revocation has left the kernel no pages of a file, and whether a
+// reply has brought a new mode or owner since the last call.
+func (r *Refs) planLateDrop(ino format.Ino) (needless, wait bool) {
+	r.withStale(ino, func(s *staleGroup) {
+		needless, wait = s.uncached.Has(ino), s.access.replied.Has(ino)
+		s.access.replied.Clear(ino)
 	})
+	return needless, wait
 }

@@ -67,10 +67,41 @@ func TestGuardEntry(t *testing.T) {
 				}
 				for _, f := range c.found {
 					(&Call{Rules: r}).GuardEntry(theFile, f)
+					r.Refs.MarkCached(theFile)
 				}
 				time.Sleep(10 * clearTime)
 				if synctest.Wait(); !slices.Equal(k.drops, c.want) {
 					t.Errorf("dropped %v, want %v", k.drops, c.want)
+				}
+			})
+		})
+	}
+}
+
+// TestLateDropSparesNewAccess: the drop of a last page is due while a GETATTR fetches a new owner.
+func TestLateDropSparesNewAccess(t *testing.T) {
+	for name, c := range map[string]struct {
+		answered bool
+		later    int
+	}{"it waits for the lock": {false, 0}, "its reply is under way": {true, 1}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, k := new(Rules), new(dropLog)
+				r.Init(Options{Kernel: k, Tasks: Goroutines{}})
+				r.Refs.Add(theFile, 1, false)
+				r.dropEndLater(theFile, 10)
+				time.Sleep(clearTime - time.Millisecond)
+				if r.Refs.markStale(0, true, nil); c.answered {
+					r.Refs.isNewAccess(theFile, Access{UID: 1})
+					r.Refs.MarkCached(theFile)
+				}
+				for _, want := range []int{0, c.later, c.later} {
+					time.Sleep(accessTime)
+					k.mu.Lock()
+					if len(k.drops) != want {
+						t.Errorf("dropped %v, want %d drops", k.drops, want)
+					}
+					k.mu.Unlock()
 				}
 			})
 		})
