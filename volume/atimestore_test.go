@@ -5,6 +5,7 @@ package volume_test
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -231,6 +232,25 @@ func TestAtimesBehindBusyLock(t *testing.T) {
 		}
 		r.c.v().Answered(user)
 		r.pass(time.Minute)
+		r.want(r.a, at)
+	})
+}
+
+// TestAtimesAfterKernelHasLeft: the kernel sends no FORGET at an unmount. Storing the times waits
+// for a revocation, which must not wait for the kernel to learn those inodes.
+func TestAtimesAfterKernelHasLeft(t *testing.T) {
+	withReaders(t, 2, func(t *testing.T, r *readers) {
+		m := r.w.mount(mountOptions{vol: func(o *volume.Options) { o.Now, o.Kernel = r.now, &repliedKernel{} }})
+		must[volume.Attr](t)(m.v().Lookup(root, rootIno, "0"))
+		at, began := r.read(m), time.Now()
+		var wg sync.WaitGroup
+		wg.Go(func() { r.a.create(t, "in the same group", nil) })
+		time.Sleep(100 * time.Millisecond)
+		m.close()
+		wg.Wait()
+		if took := time.Since(began); took >= time.Second {
+			t.Errorf("the unmount took %v", took)
+		}
 		r.want(r.a, at)
 	})
 }

@@ -133,12 +133,13 @@ func (v *Volume) readRoot(ctx context.Context) error {
 // must then close the engine, which commits.
 func (v *Volume) Close(ctx context.Context) error {
 	v.waits.close(syscall.ESHUTDOWN)
+	gone := v.refs.DropAll() // first, or a revocation would wait for a kernel that has left
 	select {
 	case <-v.stopped: // aborted
 	default:
 		v.StoreAtimes(ctx)
 	}
-	for _, ino := range v.refs.DropAll() {
+	for _, ino := range gone {
 		v.orphans.push(ino)
 	}
 	limited, cancel := context.WithTimeout(ctx, v.deleteWait)
