@@ -77,7 +77,8 @@ type history struct {
 	merged uint64 // how many merges of log trees have ended
 	packed int64  // how many pieces of compactions were done
 
-	ignoresTimes bool // the states are withoutTimes
+	between      map[int][]snapshot // by operation: see workload.between
+	ignoresTimes bool               // the states are withoutTimes
 }
 
 // perform runs a workload from a seed and records it.
@@ -106,6 +107,7 @@ func perform(t *testing.T, seed uint64, steps int, step func(*workload) (bool, e
 	}
 	h.trace = w
 	h.states, h.sizes, h.began, h.synced = []snapshot{w.m.snap()}, []sizes{w.sizes}, []int{0}, []int{0}
+	h.between = make(map[int][]snapshot)
 	for range steps {
 		h.began = append(h.began, tape.pos())
 		at := -1
@@ -113,6 +115,7 @@ func perform(t *testing.T, seed uint64, steps int, step func(*workload) (bool, e
 		if _, err := step(w); err != nil {
 			t.Fatalf("seed %d: %v\n  %s", seed, err, w.last(len(w.trace)))
 		}
+		h.between[len(h.states)] = w.between
 		h.states, h.sizes, h.synced = append(h.states, w.m.snap()), append(h.sizes, w.sizes), append(h.synced, at)
 	}
 	if err := w.verify(); err != nil {
@@ -319,7 +322,7 @@ func (h *history) find(t *testing.T, n *node, what string, cut int) (inodes int)
 	var diffs string
 	for k := last; k >= first; k-- {
 		d := compare(got, h.states, k, last)
-		if d == "" {
+		if d == "" || k > first && h.isWithin(got, k, last) {
 			return len(got)
 		}
 		if k == last || k == first {
@@ -329,6 +332,17 @@ func (h *history) find(t *testing.T, n *node, what string, cut int) (inodes int)
 	t.Errorf("%s: the volume is in no state between operations %d, which was synced, and %d:%s\noperations:\n  %s",
 		what, first, last, diffs, h.trace.last(last))
 	return len(got)
+}
+
+// isWithin reports whether a volume is as between two calls of operation k.
+func (h *history) isWithin(got snapshot, k, last int) bool {
+	return slices.ContainsFunc(h.between[k], func(s snapshot) bool {
+		if h.ignoresTimes {
+			s = s.withoutTimes()
+		}
+		states := append([]snapshot{s}, h.states[k:last+1]...)
+		return compare(got, states, 0, len(states)-1) == ""
+	})
 }
 
 // useNode checks that the node works, deletes orphans, merges log trees and compacts

@@ -190,6 +190,7 @@ func (r *faultRun) work(n *node, steps int, rng *rand.Rand) (ok bool) {
 	defer func() { r.merged = n.merged() }()
 	for i := range steps {
 		sync, err := r.w.step()
+		r.states = append(r.states, r.w.between...)
 		if i == steps-1 && err == nil {
 			sync, err = true, r.sync(n)
 		}

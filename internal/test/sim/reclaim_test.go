@@ -72,7 +72,7 @@ func crashed(t *testing.T, seed uint64, filled, steps int) (base [2]*simdisk.Dis
 			if _, err := w.step(); err != nil {
 				t.Fatalf("seed %d: %v\n  %s", seed, err, w.last(len(w.trace)))
 			}
-			states = append(states, w.m.snap())
+			states = append(append(states, w.between...), w.m.snap())
 		}
 	}
 	work(steps)

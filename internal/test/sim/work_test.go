@@ -32,7 +32,8 @@ type workload struct {
 	next  sizes    // what it may say instead, if the last change of them failed
 	acked func()   // called when a sync has returned, before anything else goes on
 
-	flushed int // calls of fdatasync that needed no commit
+	between []snapshot // the states between the calls of the last operation, which a commit may store
+	flushed int        // calls of fdatasync that needed no commit
 }
 
 // newWorkload makes a model of what the volume holds.
@@ -118,7 +119,7 @@ func (w *workload) step() (sync bool, err error) {
 }
 
 func (w *workload) beginStep() {
-	w.held, w.part = w.held[:0], nil
+	w.held, w.part, w.between = w.held[:0], nil, nil
 	w.trace = append(w.trace, fmt.Sprintf("%d: ", len(w.trace)+1))
 }
 
@@ -498,11 +499,20 @@ func (w *workload) scatter() error {
 	off, extents := (len(n.data)+sectorSize)&^(sectorSize-1), 1+w.rng.IntN(24)
 	w.logf("add %d extents to %d of %d bytes from %d", extents, n.attr.Ino, len(n.data), off)
 	w.part = n
-	if err := scatter(w.n.v(), n.attr.Ino, off, extents); err != nil {
-		return err
-	}
-	n.setSize(off + (2*extents-1)*sectorSize)
 	w.touch(n)
+	for i := range extents {
+		if i > 0 {
+			if err := w.note(); err != nil {
+				return err
+			}
+			w.between = append(w.between, w.m.snap())
+		}
+		at := off + 2*i*sectorSize
+		if err := scatter(w.n.v(), n.attr.Ino, at, 1); err != nil {
+			return err
+		}
+		n.setSize(at + sectorSize)
+	}
 	return nil
 }
 
