@@ -162,7 +162,7 @@ fuzz: ## every fuzz target for FUZZTIME each
 bench: ## Go benchmarks of all packages
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-figures: ## measure against fio, ext4 and a null FUSE server, into doc/performance.md: root, an hour
+figures: ## measure against fio, ext4 and a null FUSE server, into doc/performance.md: root, 1.5 hours
 	scripts/figures
 
 # iceber/iouring-go refers to private names of package syscall.
