@@ -77,8 +77,7 @@ func (p *process) spoil(disk int, b badness, last time.Duration) {
 	fault := func(op simdisk.FaultOp) error {
 		switch left := time.Until(until); {
 		case left <= 0 || !b.hits(op):
-		case b.hangs:
-			p.sleep(left)
+		case b.hangs && p.sleep(left):
 		default:
 			return simdisk.ErrInjected
 		}
