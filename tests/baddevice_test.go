@@ -105,9 +105,18 @@ func surviveBadDevice(h *hangingHosts, leads bool, fault routeFault, health bool
 	var work, watchers sync.WaitGroup
 	const healthDue = 20 * time.Second
 	named, said := make([]bool, len(h.nodes)), make([]string, len(h.nodes))
+	namedWhenDue := make([]bool, len(h.nodes))
 	for i, v := range h.nodes {
 		culprit := regexp.MustCompile(`(?m)^critical .*(` + rid +
 			"|" + regexp.QuoteMeta(h.routes[x].dir+"/"+fault.device) + ")")
+		// One call of the loop below may wait for a lock until the mount is fenced.
+		watchers.Go(func() {
+			select {
+			case <-done:
+			case <-time.After(healthDue):
+				namedWhenDue[i] = health && culprit.MatchString(v.outputOf("health")())
+			}
+		})
 		watchers.Go(func() {
 			for missed := false; health && !named[i]; {
 				select {
@@ -140,7 +149,7 @@ func surviveBadDevice(h *hangingHosts, leads bool, fault routeFault, health bool
 	h.routes[x].release() // what still hangs must not overwrite the new data
 	watchers.Wait()
 	for i, v := range h.nodes {
-		if health && waited > healthDue && !named[i] {
+		if health && waited > healthDue && !named[i] && !namedWhenDue[i] {
 			t.Errorf("health on the host of slot %d has not named the mount:\n%s", v.slot, said[i])
 		}
 	}
