@@ -5,6 +5,7 @@ PREFIX    ?= /usr/local
 VOLUME    ?= scratch/volume
 MNT       ?= scratch/mnt
 FUZZTIME  ?= 30s
+TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
@@ -50,7 +51,7 @@ quick: format ## before a commit: format, vet, arch rules, short tests of what a
 	@GO="$(GO)" scripts/quick
 
 test: ## unit tests: no root needed
-	$(call gotest,test) -timeout 20m $(PACKAGES)
+	$(call gotest,test) -timeout $(TEST_TIME) $(PACKAGES)
 
 # Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
 # one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
@@ -59,7 +60,7 @@ CLUSTERS = ./volume ./server ./archive ./txn ./internal/test/sim ./internal/view
 
 # The largest libraries compile in half the time without optimization.
 UNOPTIMIZED = github.com/aws github.com/prometheus google.golang.org/protobuf
-RACE = -race -tags invariants -timeout 20m $(UNOPTIMIZED:%=-gcflags='%/...=-N -l')
+RACE = -race -tags invariants -timeout $(TEST_TIME) $(UNOPTIMIZED:%=-gcflags='%/...=-N -l')
 
 # The checker judges each cluster after its test, which would take a third of the time under the race
 # detector. It is instrumented in the second run, which has its own tests.
@@ -114,7 +115,7 @@ api: ## fail if the exported Go API breaks programs written for the release, or 
 
 system: build ## tests of bin/scoutfs on real mounts, or those of RUN=: root, /dev/fuse, loop devices
 	SCOUTFS_RELEASE=$$(GO="$(GO)" scripts/release-program) && export SCOUTFS_RELEASE && \
-	  SCOUTFS=$(CURDIR)/bin/scoutfs $(call gotest,system,testname) -tags system -count=1 -timeout 20m \
+	  SCOUTFS=$(CURDIR)/bin/scoutfs $(call gotest,system,testname) -tags system -count=1 -timeout $(TEST_TIME) \
 	  $(if $(RUN),-v -run '$(RUN)') ./tests
 
 kernels: ## tests on real mounts with KERNELS of Debian, in emulated machines: root, minutes for each
