@@ -20,6 +20,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"scoutfs/format"
 	"scoutfs/internal/test/testenv"
 )
 
@@ -35,6 +36,7 @@ type route struct {
 	hung chan struct{} // closed when the path works again; nil while it does
 	off  bool          // the host was switched off: no request reaches the devices any more
 
+	loseWrite atomic.Bool                // the next write of file data sets failFlush
 	failFlush atomic.Bool                // the next flush of the data device fails
 	fault     atomic.Pointer[routeFault] // nil: a hang hits all requests
 }
@@ -182,6 +184,10 @@ func (f *routeFile) Write(_ context.Context, _ fs.FileHandle, b []byte, off int6
 		return 0, e
 	}
 	n, err := syscall.Pwrite(int(f.f.Fd()), b, off)
+	isFileData := off >= int64(format.FirstDataBlkno)<<format.SmallShift
+	if name, _ := f.Parent(); name == "data" && isFileData && f.p.loseWrite.Swap(false) {
+		f.p.failFlush.Store(true)
+	}
 	return uint32(max(n, 0)), fs.ToErrno(err)
 }
 

@@ -30,9 +30,9 @@ func TestUpgradeRefusedAfterLostData(t *testing.T) {
 	f, err := os.Create(v.on("f"))
 	noError(t, "create", err)
 	defer f.Close()
+	r.loseWrite.Store(true) // a flush of a stamp may come before the data, and would lose nothing
 	_, err = f.WriteString("lost")
 	noError(t, "write", err)
-	r.failFlush.Store(true)
 	v.refusesUpgrade("lost written data") // its own commit meets the error
 	v.refusesUpgrade("lost written data")
 	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
