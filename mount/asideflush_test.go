@@ -34,3 +34,36 @@ func TestFailedFlushOfAStamp(t *testing.T) {
 		}
 	}
 }
+
+// lateReturn is a device that calls a function when its operations are done, before it returns.
+type lateReturn struct {
+	block.Device
+	done func()
+}
+
+func (d *lateReturn) Do(ops []block.Op) error {
+	defer d.done()
+	return d.Device.Do(ops)
+}
+
+// TestFailedFlushBesideAWrite: the device can lose a write whose caller has not continued yet.
+func TestFailedFlushBesideAWrite(t *testing.T) {
+	disk := simdisk.New(1<<20, simdisk.Options{})
+	late := &lateReturn{Device: disk}
+	d := newFencedDevice(late)
+	late.done = func() {
+		disk.SetFault(func(simdisk.FaultOp) error { return simdisk.ErrInjected })
+		defer disk.SetFault(nil)
+		if (asideDevice{d}).Flush() == nil {
+			t.Error("the flush did not fail")
+		}
+	}
+	buf := block.AlignedBuf(format.SmallSize)
+	defer block.FreeBuf(buf)
+	if err := block.WriteAt(d, buf, int64(format.FirstDataBlkno)<<format.SmallShift); err != nil {
+		t.Fatal(err)
+	}
+	if d.Flush() == nil {
+		t.Error("the flush of the next commit hides the failure")
+	}
+}

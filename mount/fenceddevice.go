@@ -56,6 +56,9 @@ func (g *fencedDevice) Do(ops []block.Op) error {
 	}
 	write := len(ops) > 0 && ops[0].Write
 	g.progress.Begin(write)
+	if write {
+		g.aside.begin(&ops[0])
+	}
 	err := g.Device.Do(ops)
 	if g.keeper.NoteError(err); !write && g.confirmsReads && !g.keeper.ConfirmRead() {
 		err = refuse(ops, block.ErrShut)
@@ -63,7 +66,7 @@ func (g *fencedDevice) Do(ops []block.Op) error {
 	g.progress.End(write, err)
 	g.failures.of(write).note(err != nil)
 	if write {
-		g.aside.noteWrite(&ops[0])
+		g.aside.end(&ops[0])
 	}
 	return err
 }
@@ -78,6 +81,7 @@ func (g *fencedDevice) BeginOp(op *block.Op) (fd int, ok bool) {
 	}
 	if fd, ok = block.BeginOp(g.Device, op); ok {
 		g.progress.Begin(op.Write)
+		g.aside.begin(op)
 		g.pipelined.Add(1)
 	}
 	return fd, ok
@@ -92,7 +96,7 @@ func (g *fencedDevice) EndOp(op *block.Op) {
 		g.failures.of(op.Write).note(op.Err != nil)
 	}
 	g.keeper.NoteError(op.Err)
-	g.aside.noteWrite(op)
+	g.aside.end(op)
 	block.EndOp(g.Device, op)
 }
 
@@ -150,9 +154,4 @@ func (g *fencedDevice) Resize() (int64, error) {
 }
 
 // FlushFailures implements block.FlushCounter for the device's users.
-func (g *fencedDevice) FlushFailures() uint64 {
-	if c, ok := g.Device.(block.FlushCounter); ok {
-		return c.FlushFailures()
-	}
-	return 0
-}
+func (g *fencedDevice) FlushFailures() uint64 { return block.FlushFailures(g.Device) }

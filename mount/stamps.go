@@ -5,9 +5,7 @@ package mount
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 
-	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/clusterkey"
 	"scoutfs/internal/stamp"
@@ -64,49 +62,4 @@ func (m *Mount) finishStamps(w *stamp.Writer, srv *server.Server) {
 	if m.leaving.Load() && srv.Err() == nil && m.dev.stalled() < abandonAfter {
 		w.Finish(srv.Metrics().Mounts == 0)
 	}
-}
-
-// asideFlushes keeps the flushes of stamps from hiding lost file data: a device reports the loss of
-// cached writes to one flush only.
-type asideFlushes struct {
-	written atomic.Uint64 // writes of file data that have completed
-	flushed atomic.Uint64 // how many of them an ordinary flush has reported on
-
-	busy chan struct{} // of capacity 1; full during the flush of a stamp
-	owed error         // guarded by busy; for the next ordinary flush
-}
-
-func (a *asideFlushes) noteWrite(op *block.Op) {
-	if op.Write && op.Off >= int64(format.FirstDataBlkno)<<format.SmallShift {
-		a.written.Add(1)
-	}
-}
-
-// ordinary runs a flush, and fails also if the flush of a stamp has failed in its place.
-func (a *asideFlushes) ordinary(flush func() error) error {
-	written := a.written.Load()
-	err := flush()
-	a.busy <- struct{}{}
-	defer func() { <-a.busy }()
-	if err == nil {
-		err = a.owed
-	}
-	a.owed = nil
-	a.flushed.Store(written)
-	return err
-}
-
-// asideDevice is the data device as the stamps use it.
-type asideDevice struct{ *fencedDevice }
-
-// Flush implements [block.Device].
-func (d asideDevice) Flush() error {
-	a := &d.aside
-	a.busy <- struct{}{}
-	defer func() { <-a.busy }()
-	err := d.flush()
-	if err != nil && a.written.Load() != a.flushed.Load() {
-		a.owed = err
-	}
-	return err
 }
