@@ -33,6 +33,7 @@
 //	    arena.mu
 //	      (iouring's)
 //	File.mu, for reading over I/O
+//	  File.flushing
 //
-// None is held over device I/O, except File.mu for reading: Close waits for that.
+// Only the last two are held over device I/O. Close waits for File.mu.
 package block

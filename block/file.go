@@ -39,6 +39,9 @@ type File struct {
 	file   *iouring.File // nil without a ring
 	kernel *kernelStats  // immutable; a pointer, so that a File can be compared as in the first release
 
+	// flushing is held during a flush, after mu. Otherwise a flush could succeed while the failure
+	// of another one, which has lost its writes, is not counted yet.
+	flushing   sync.Mutex
 	flushFails atomic.Uint64
 
 	// mu is held for reading by everything that uses fd, also over I/O.
@@ -234,6 +237,8 @@ func (f *File) performPlain(ops []Op) {
 func (f *File) Flush() error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
+	f.flushing.Lock()
+	defer f.flushing.Unlock()
 	err := os.ErrClosed
 	if !f.closed {
 		err = f.fdatasync()
@@ -248,11 +253,14 @@ func (f *File) Flush() error {
 // FlushFailures is how many calls of Flush have failed.
 func (f *File) FlushFailures() uint64 { return f.flushFails.Load() }
 
+// sysFdatasync is a variable so that a test can make it fail.
+var sysFdatasync = unix.Fdatasync
+
 // fdatasync flushes a block device's cache too. It is no ring operation because the
 // kernel would only hand it to a worker thread.
 func (f *File) fdatasync() error {
 	for {
-		if err := unix.Fdatasync(f.fd); err != unix.EINTR {
+		if err := sysFdatasync(f.fd); err != unix.EINTR {
 			return err
 		}
 	}
