@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/durable"
 	"scoutfs/internal/reserve"
 	"scoutfs/iouring"
 )
@@ -66,12 +67,7 @@ type FlushCounter interface {
 }
 
 // FlushFailures is how many flushes of d have failed, 0 if it does not know.
-func FlushFailures(d Device) uint64 {
-	if c, ok := d.(FlushCounter); ok {
-		return c.FlushFailures()
-	}
-	return 0
-}
+func FlushFailures(d Device) uint64 { return durable.Failures(d) }
 
 // ErrBusy is the error when another opener holds a conflicting lock on the device. It
 // matches syscall.EBUSY.

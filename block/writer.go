@@ -4,11 +4,10 @@ package block
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/durable"
 	"scoutfs/internal/invariants"
 )
 
@@ -125,16 +124,8 @@ func (w *Writer) WriteFlush() error { return w.WriteFlushWith(nil) }
 // WriteFlushWith is WriteFlush for the blocks of two writers of one device, in one batch and
 // with one flush. other may be nil.
 func (w *Writer) WriteFlushWith(other *Writer) error {
-	dev := w.c.dev
-	failures := FlushFailures(dev)
-	if err := w.write(other); err != nil {
+	if err := durable.Write(w.c.dev, func() error { return w.write(other) }); err != nil {
 		return err
-	}
-	if err := dev.Flush(); err != nil {
-		return err
-	}
-	if FlushFailures(dev) != failures {
-		return fmt.Errorf("block: flush %s: failed for another user of the device: %w", dev.Name(), syscall.EIO)
 	}
 	w.clean()
 	if other != nil {

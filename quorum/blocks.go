@@ -13,6 +13,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/durable"
 	"scoutfs/internal/slotaddr"
 )
 
@@ -118,10 +119,8 @@ func writeSlot(dev block.Device, buf []byte, qb *format.QuorumBlock, slot int, k
 	copy(buf, format.Bytes(qb))
 	keys.Mark(buf)
 	format.SetChecksum(buf)
-	if err := block.WriteAt(dev, buf, int64(format.QuorumBlkno+format.Blkno(slot))<<format.SmallShift); err != nil {
-		return err
-	}
-	return dev.Flush()
+	off := int64(format.QuorumBlkno+format.Blkno(slot)) << format.SmallShift
+	return durable.Write(dev, func() error { return block.WriteAt(dev, buf, off) })
 }
 
 // EndSlot records that the last mount of a slot and its server have ended. It is for a mount

@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/durable"
 )
 
 // FirstBlkno is the first of the two 4 KiB blocks of the metadata device that each hold the state.
@@ -198,10 +199,7 @@ func (b Blocks) writeOne(s State, i int) error {
 	clear(buf)
 	_, _ = binary.Encode(buf, binary.LittleEndian, &st) // the block is long enough
 	format.SetChecksum(buf)
-	if err := block.WriteAt(b.Dev, buf, offset(i)); err != nil {
-		return err
-	}
-	return b.Dev.Flush()
+	return durable.Write(b.Dev, func() error { return block.WriteAt(b.Dev, buf, offset(i)) })
 }
 
 // Change applies op in one step, which is right only while no mount uses the key. It replaces

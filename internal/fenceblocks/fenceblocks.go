@@ -16,6 +16,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/durable"
 )
 
 // The 4 KiB blocks.
@@ -76,10 +77,7 @@ func write[T any](b Blocks, blkno format.Blkno, seq uint64, list []T) error {
 	_, _ = binary.Encode(buf, binary.LittleEndian, &h) // both fit
 	_, _ = binary.Encode(buf[headSize:], binary.LittleEndian, list)
 	format.SetChecksum(buf)
-	err := block.WriteAt(b.dev, buf, int64(blkno)<<format.SmallShift)
-	if err == nil {
-		err = b.dev.Flush()
-	}
+	err := durable.Write(b.dev, func() error { return block.WriteAt(b.dev, buf, int64(blkno)<<format.SmallShift) })
 	if err != nil {
 		return fmt.Errorf("write fence block %d: %w", blkno, err)
 	}

@@ -11,9 +11,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/durable"
 	"scoutfs/iouring"
 )
 
@@ -151,26 +151,11 @@ func (s *State) Keeper(current *format.Super) Keeper {
 // failed flush of another caller meanwhile is an error too, since it may have lost these writes.
 // After an error the next write replaces the same copy.
 func (k *Keeper) Write(d Device, buf []byte, s *format.Super) error {
-	failures := flushFailures(d)
-	if err := d.Do(k.ops(buf, s)); err != nil {
+	if err := durable.Write(d, func() error { return d.Do(k.ops(buf, s)) }); err != nil {
 		return fmt.Errorf("write super: %w", err)
-	}
-	if err := d.Flush(); err != nil {
-		return fmt.Errorf("write super: %w", err)
-	}
-	if flushFailures(d) != failures {
-		return fmt.Errorf("write super: flush of %s failed for another user of it: %w", d.Name(), syscall.EIO)
 	}
 	k.next, k.copies = k.next+k.copies, min(k.copies, 1)
 	return nil
-}
-
-// flushFailures is block.FlushFailures, which this package cannot import.
-func flushFailures(d Device) uint64 {
-	if c, ok := d.(interface{ FlushFailures() uint64 }); ok {
-		return c.FlushFailures()
-	}
-	return 0
 }
 
 func (k *Keeper) ops(buf []byte, s *format.Super) []iouring.Op {

@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/durable"
 )
 
 // Leader describes the leadership for which a [Writer] writes.
@@ -211,22 +212,11 @@ func (w *Writer) beat(closed bool) (err error) {
 	return nil
 }
 
-var errFlush = errors.New("stamp: a flush failed for another user of the device")
-
 // put writes the pending stamp, and flushes it if it begins a state.
 func (w *Writer) put(d block.Device, b format.Blkno) error {
-	failures := block.FlushFailures(d)
-	if err := write(d, stampHeader(w.pair.Fsid, b), w.pending); err != nil {
-		return err
-	}
+	writeStamp := func() error { return write(d, stampHeader(w.pair.Fsid, b), w.pending) }
 	if w.pending.State == w.last.State {
-		return nil
+		return writeStamp()
 	}
-	if err := d.Flush(); err != nil {
-		return err
-	}
-	if block.FlushFailures(d) != failures {
-		return errFlush
-	}
-	return nil
+	return durable.Write(d, writeStamp)
 }

@@ -26,6 +26,7 @@ var utilities = []string{
 	"internal/hostdir",
 	"internal/explained",
 	"internal/ratelog",
+	"internal/durable",
 	"internal/synctestlock",
 	"internal/defaults",
 	"internal/counters",
