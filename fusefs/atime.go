@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/format"
 	"scoutfs/volume"
 )
 
@@ -69,17 +70,17 @@ func (a *asked) take(handle uint64) bool {
 	return ok
 }
 
-// closedAfterReading updates the time of last access of a file that was read from the kernel's
-// cache only.
-func (f *FS) closedAfterReading(handle uint64, flags uint32, node uint64) {
-	ino, k := Ino(node), f.kernel
+// showAtime follows the close of a file. It updates the time of last access if the file was read
+// from the kernel's cache only, and has the kernel ask for a time that it may not know.
+func (f *FS) showAtime(handle uint64, flags uint32, ino format.Ino) {
 	// If other mounts take the lock all the time, the kernel has to read again anyway, and an
 	// invalidation could make it ignore a size that it was just sent.
-	if f.asked.take(handle) || bypass(uint32(handle)) || k != nil && k.DroppedRecently(ino) {
-		return
+	contended := f.kernel != nil && f.kernel.DroppedRecently(ino)
+	moved := false
+	if !writable(uint32(handle)) && !f.asked.take(handle) && !bypass(uint32(handle)) && !contended {
+		moved = f.vol.ReadCached(&volume.Caller{Atime: f.atimeRule(flags, false)}, ino)
 	}
-	c := volume.Caller{Atime: f.atimeRule(flags, false)}
-	if f.vol.ReadCached(&c, ino) && k != nil {
-		k.InvalidateInode(ino, false)
+	if f.kernel != nil && (f.rules.TakeHiddenAtime(ino) && !contended || moved) {
+		f.kernel.InvalidateInode(ino, false)
 	}
 }

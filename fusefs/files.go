@@ -132,9 +132,8 @@ func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 			rules.CloseWriter(Ino(in.NodeId))
 		}
 		f.vol.CloseWritable(Ino(in.NodeId))
-		return
 	}
-	f.closedAfterReading(in.Fh, in.Flags, in.NodeId)
+	f.showAtime(in.Fh, in.Flags, Ino(in.NodeId))
 }
 
 // filled is the result of a read that is in the reply's buffer already.

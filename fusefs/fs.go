@@ -276,6 +276,25 @@ func (f *FS) lendAttr(a *volume.Attr) uint64 {
 	return forever
 }
 
+// ask begins a request that gets the attributes of inodes which the kernel has not locked.
+func (f *FS) ask(h *fuse.InHeader) coherence.Asker {
+	if f.rules == nil {
+		return coherence.Asker{}
+	}
+	return f.rules.Ask(int32(h.Pid))
+}
+
+// tell precedes the reply to such a request, and clears valid if the attributes must not be cached.
+func (f *FS) tell(to coherence.Asker, ino format.Ino, access coherence.Access, valid *uint64) {
+	if f.rules != nil && !f.rules.Tell(to, ino, access) {
+		*valid = 0
+	}
+}
+
+func (f *FS) tellEntry(to coherence.Asker, out *fuse.EntryOut) {
+	f.tell(to, format.Ino(out.Ino), coherence.Access{Mode: out.Mode, UID: out.Uid, GID: out.Gid}, &out.AttrValid)
+}
+
 func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
 	if a.Size > 0 && a.Mode&syscall.S_IFMT == syscall.S_IFREG { // so never for a new inode
 		f.files.GuardSize(a.Ino)
@@ -309,25 +328,27 @@ func (f *FS) Forget(node, n uint64) {
 
 // GetAttr is stat.
 func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
-	c := f.caller(&in.InHeader, cancel)
+	c, asker := f.caller(&in.InHeader, cancel), f.ask(&in.InHeader)
 	a, err := f.files.Getattr(&c, in.Unique, Ino(in.NodeId), in.Flags()&fuse.FUSE_GETATTR_FH != 0)
 	if err != nil {
 		return f.errno(err)
 	}
 	out.AttrValid = f.lendAttr(&a)
+	f.tell(asker, a.Ino, coherence.AccessOf(&a.Inode), &out.AttrValid)
 	fillAttr(&a, &out.Attr)
 	return fuse.OK
 }
 
 // Statx is statx with the time of birth, which GetAttr can't carry.
 func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut) fuse.Status {
-	c := f.caller(&in.InHeader, cancel)
+	c, asker := f.caller(&in.InHeader, cancel), f.ask(&in.InHeader)
 	a, err := f.files.Getattr(&c, in.Unique, Ino(in.NodeId), false)
 	if err != nil {
 		return f.errno(err)
 	}
 	const basicAndBirth = 0xfff
 	out.AttrValid = f.lendAttr(&a)
+	f.tell(asker, a.Ino, coherence.AccessOf(&a.Inode), &out.AttrValid)
 	s := &out.Statx
 	s.Mask = basicAndBirth
 	s.Blksize = ioSize(&a)
@@ -386,6 +407,9 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	a, err := f.files.Setattr(&c, in.Unique, Ino(in.NodeId), &s)
 	if err != nil {
 		return f.errno(err)
+	}
+	if f.rules != nil {
+		f.rules.NoteSetattr(a.Ino, coherence.AccessOf(&a.Inode))
 	}
 	out.AttrValid = f.lendAttr(&a)
 	fillAttr(&a, &out.Attr)

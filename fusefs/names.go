@@ -16,7 +16,7 @@ import (
 // Lookup finds a name. If it does not exist, the kernel gets an
 // entry without inode, which it caches as well.
 func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(h, cancel), f.kernel.NamesIn(Ino(h.NodeId))
+	c, names, asker := f.caller(h, cancel), f.kernel.NamesIn(Ino(h.NodeId)), f.ask(h)
 	a, err := f.vol.Lookup(&c, Ino(h.NodeId), n)
 	if err == syscall.ENOENT {
 		out.EntryValid = names.Timeout()
@@ -25,7 +25,11 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fus
 	if err == nil && a.Mode&syscall.S_IFMT == syscall.S_IFDIR {
 		names.Walked()
 	}
-	return f.entry(names, &a, err, out)
+	status := f.entry(names, &a, err, out)
+	if status.Ok() {
+		f.tellEntry(asker, out)
+	}
+	return status
 }
 
 // Mknod makes files of any type but directories.
@@ -137,7 +141,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 	f.kernel.ListRead(in.Fh)
 	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
 	c.Kernel = &partialList
-	names, n := f.kernel.NamesIn(Ino(in.NodeId)), 0
+	names, asker, n := f.kernel.NamesIn(Ino(in.NodeId)), f.ask(&in.InHeader), 0
 	given, sent := make([]*fuse.EntryOut, 0, 256), make([]coherence.Entry, 0, 256)
 	var eo *fuse.EntryOut
 	err := f.vol.ReadDirPlus(&c, Ino(in.NodeId), in.Offset, func(e *volume.DirEntry, a *volume.Attr) bool {
@@ -165,6 +169,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 	timeout := names.Timeout()
 	for _, eo := range given {
 		eo.EntryValid = timeout
+		f.tellEntry(asker, eo)
 	}
 	return f.listed(in, err, n)
 }

@@ -116,6 +116,9 @@ func (k *Cache) GrowPending(p *coherence.PendingSize) { k.rules.GrowPending(p) }
 // MayClear is called by package volume before a reply that may change the kernel's size of a file.
 func (k *Cache) MayClear(e coherence.NewEnd) { k.rules.MayClear(e) }
 
+// Changed is called by package volume after a change that an earlier reply could hide.
+func (k *Cache) Changed(c coherence.Change) { k.rules.Changed(c) }
+
 // GrowUnlocked implements [volume.SizingKernel].
 func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) { k.rules.GrowUnlocked(ino, size) }
 

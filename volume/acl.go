@@ -289,7 +289,7 @@ func (v *Volume) setACL(c *Caller, ino format.Ino, name string, val []byte, flag
 	if err != nil {
 		return err
 	}
-	return o.change(kindOf(a != nil), func() error { return o.setACLIn(s, name, a, flags) })
+	return o.changeVisibly(s, kindOf(a != nil), func() error { return o.setACLIn(s, name, a, flags) })
 }
 
 // setACLIn makes all changes of setting an ACL in the open transaction. An

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/lock"
 )
 
@@ -143,6 +144,10 @@ func compareTimes(a, b format.Timespec) int {
 func (v *Volume) accessed(c *Caller, ino format.Ino, in *format.Inode) (moved bool) {
 	if moved = v.isAtimeDue(c, ino, in); moved {
 		v.atimes.set(ino, atime{at: v.timestamp(), item: in.Atime}, isReg(in))
+		access := coherence.AccessOf(in)
+		v.rules.Changed(coherence.Change{
+			Ino: ino, Thread: c.PID, Old: access, New: access, Regular: isReg(in), Read: true,
+		})
 	}
 	return moved
 }

@@ -103,6 +103,9 @@ func (o *op) create(n *newInode) (Attr, error) {
 	if err != nil {
 		return Attr{}, err
 	}
+	if n.name != "" {
+		o.showChange(dir.ino, &dir.old, &dir.in)
+	}
 	return s.attr(), nil
 }
 

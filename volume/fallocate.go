@@ -83,8 +83,12 @@ func (o *op) fallocate(ino format.Ino, f *fallocating) error {
 				}
 				return err
 			})
-			if err != nil || f.done {
+			if err != nil {
 				return err
+			}
+			if f.done {
+				o.showChange(ino, &s.in, &s.in)
+				return nil
 			}
 			if o.wait.Err() != nil {
 				return syscall.EINTR

@@ -9,6 +9,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/coherence"
 	"scoutfs/lock"
+	"scoutfs/txn"
 )
 
 // Package coherence has the rules for the kernel's caches. This file connects the volume to them.
@@ -39,8 +40,23 @@ func (v *cachedVolume) CachedInode(lk *lock.Lock, ino format.Ino) (coherence.Ino
 }
 
 func forRules(in *format.Inode) coherence.Inode {
-	access := coherence.Access{Mode: in.Mode, UID: in.UID, GID: in.GID}
-	return coherence.Inode{Size: in.Size, Regular: isReg(in), Access: access}
+	return coherence.Inode{Size: in.Size, Regular: isReg(in), Access: coherence.AccessOf(in)}
+}
+
+// showChange follows a [coherence.Change] of an inode from old to new.
+func (o *op) showChange(ino format.Ino, old, new *format.Inode) {
+	o.v.rules.Changed(coherence.Change{
+		Ino: ino, Thread: o.c.PID, Old: coherence.AccessOf(old), New: coherence.AccessOf(new), Regular: isReg(new),
+	})
+}
+
+// changeVisibly is [op.change] for a step that makes a [coherence.Change] of s.
+func (o *op) changeVisibly(s *inodeEdit, kind txn.Kind, fn func() error) error {
+	err := o.change(kind, fn)
+	if err == nil {
+		o.showChange(s.ino, &s.old, &s.in)
+	}
+	return err
 }
 
 func (v *cachedVolume) Mode(lk *lock.Lock) format.LockMode { return lk.Mode() }

@@ -58,10 +58,11 @@ type namingKernel interface {
 	InvalidateGroupNames(ino format.Ino)
 }
 
-// guardedKernel is a [GrowingKernel] that guards requests against changes of the size.
+// guardedKernel is a [GrowingKernel] that guards requests against changes of their inodes.
 type guardedKernel interface {
 	GrowPending(p *coherence.PendingSize)
 	MayClear(e coherence.NewEnd)
+	Changed(c coherence.Change)
 }
 
 // kernelAdapter is the one place that asks a [KernelCache] for its optional methods. It implements
@@ -100,6 +101,12 @@ func (a *kernelAdapter) InvalidateGroupNames(ino format.Ino) {
 		a.naming.InvalidateGroupNames(ino)
 	} else {
 		a.InvalidateNames()
+	}
+}
+
+func (a *kernelAdapter) Changed(c coherence.Change) {
+	if a.guarded != nil {
+		a.guarded.Changed(c)
 	}
 }
 

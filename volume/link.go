@@ -51,7 +51,7 @@ func (v *Volume) Link(c *Caller, ino, dir format.Ino, name string) (Attr, error)
 			return Attr{}, err
 		}
 	}
-	if err := o.change(txn.Allocating, func() error { return o.linkIn(ds, s, name, orphans) }); err != nil {
+	if err := o.changeVisibly(ds, txn.Allocating, func() error { return o.linkIn(ds, s, name, orphans) }); err != nil {
 		return Attr{}, err
 	}
 	o.call.GuardEntry(ino, forRules(&s.in))
@@ -147,10 +147,11 @@ func (o *op) remove(dirIno format.Ino, name string, wantDir bool) error {
 	if err != nil {
 		return err
 	}
-	if err := o.change(txn.Freeing, func() error { return o.removeIn(dir, s, name, wantDir, orphans) }); err != nil {
-		return err
+	err = o.changeVisibly(dir, txn.Freeing, func() error { return o.removeIn(dir, s, name, wantDir, orphans) })
+	if err == nil && wantDir { // older kernels raise the version only for a file
+		o.showChange(ino, &s.old, &s.in)
 	}
-	return nil
+	return err
 }
 
 // lastLink reports whether the inode has one name only.

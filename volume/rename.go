@@ -106,20 +106,23 @@ func (o *op) rename(r *renaming) error {
 		}
 		return o.renameIn(r)
 	})
-	if err == nil && r.odir != r.ndir {
-		o.reparented(r.src)
-		if r.flags&RenameExchange != 0 {
-			o.reparented(r.dst)
-		}
+	if err == nil {
+		o.showRename(r)
 	}
 	return err
 }
 
-// reparented follows the move of s to another directory. The kernel does not know that this changes
-// the entry ".." in the listing of s.
-func (o *op) reparented(s *inodeEdit) {
-	if isDir(&s.in) {
-		o.v.rules.DropAttributes(s.ino)
+// showRename tells the kernel of the changed inodes. It does not know that the move of a directory
+// to another parent changes the entry ".." in its listing.
+func (o *op) showRename(r *renaming) {
+	for i := range o.inodes[:o.ninodes] {
+		s := &o.inodes[i]
+		moved := s == r.src || s == r.dst && r.flags&RenameExchange != 0
+		if moved && r.odir != r.ndir && isDir(&s.in) {
+			o.v.rules.DropAttributes(s.ino)
+		} else if !s.fresh {
+			o.showChange(s.ino, &s.old, &s.in)
+		}
 	}
 }
 

@@ -41,6 +41,8 @@ func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags 
 	o.call.Wrote(ino, off, len(data))
 	if w.killed {
 		v.rules.DropAttributes(ino)
+	} else if o.kernel.Pages && w.attr.Ino != 0 {
+		o.showChange(ino, &w.attr.Inode, &w.attr.Inode)
 	}
 	if err != nil && (w.done == 0 || o.kernel.Pages || err == ErrRestart && !w.add) {
 		return 0, Attr{}, err

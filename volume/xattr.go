@@ -197,7 +197,11 @@ func (v *Volume) setXattr(c *Caller, ino format.Ino, x *xattrChange) error {
 	if err := o.lockTags(x); err != nil {
 		return err
 	}
-	return o.change(kindOf(x.val != nil), func() error { return o.setXattrIn(s, x) })
+	err = o.change(kindOf(x.val != nil), func() error { return o.setXattrIn(s, x) })
+	if err == nil && !x.keepCtime {
+		o.showChange(ino, &s.old, &s.in)
+	}
+	return err
 }
 
 // kindOf is the kind of a change that needs more space or, like removing an xattr, does

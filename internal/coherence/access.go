@@ -15,6 +15,9 @@ import (
 // unknown, and no inode has it.
 type Access struct{ Mode, UID, GID uint32 }
 
+// AccessOf returns that of an inode.
+func AccessOf(in *format.Inode) Access { return Access{in.Mode, in.UID, in.GID} }
+
 // staleAccess is the part of a [staleGroup] that outlasts the next loss of the lock.
 type staleAccess struct {
 	unasked GroupBits             // the kernel has not asked for their attributes since a loss

@@ -68,6 +68,7 @@ type Cache struct {
 	drops     atomic.Uint64 // how often all names were dropped
 	contended contendedGroups
 	listings  listings
+	askers    askers
 
 	transfers   transfers
 	pending     pendingSizes // that do not come from [Rules]
@@ -86,6 +87,7 @@ type Cache struct {
 func (k *Cache) Init(c Conn, threads Threads, tasks Tasks) {
 	k.conn, k.threads, k.tasks = c, threads, tasks
 	k.listings.reset(nil)
+	k.askers.epoch = time.Now().Add(-askTime)
 }
 
 // InvalidateInode implements [Kernel]. The listing of a directory goes with its attributes.

@@ -52,6 +52,8 @@
 //     cluster, in the order of their offsets.
 //   - Overlong files (overlong.go). If appends keep the kernel's size too great, a READ that ends
 //     early steps aside until the kernel has asked for the size between two of them.
+//   - Hidden changes (askers.go). A reply with attributes from before a change of the same mount is
+//     not cached, or the change makes the kernel ignore it.
 //   - Names (names.go, lists.go, contended.go). The kernel can only drop all names at once. It may
 //     keep the names of a reply only if no drop came after the request, and none in a contended
 //     group. A drop waits until the kernel has read the lists that were sent before it.

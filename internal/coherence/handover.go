@@ -129,6 +129,7 @@ func (k *Cache) State() CacheState {
 func (k *Cache) Restore(s CacheState) {
 	k.listed.Store(s.Listed)
 	k.listings.reset(s.Listings)
+	k.askers.inherit()
 	for i := range k.invalidated {
 		k.invalidated[i].Store(s.Invalidated[i])
 	}

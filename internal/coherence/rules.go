@@ -21,6 +21,8 @@ type Kernel interface {
 	InvalidateRange(ino format.Ino, from, to int64)
 	// InvalidateGroupNames drops at least the names in the directories of the lock group of ino.
 	InvalidateGroupNames(ino format.Ino)
+	// Changed keeps replies that are under way from hiding a change. It waits for no request.
+	Changed(c Change)
 	// SyncPages waits until dropped pages of the inodes, which have writable handles, are written.
 	SyncPages(inos []format.Ino)
 	// BeginRevocation has requests for pages and sizes served without delay until end is called.
