@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -60,6 +61,8 @@ func TestRequests(t *testing.T) {
 
 // countRequests checks the table. flush is what a close adds: only file locks need that request.
 func countRequests(t *testing.T, options, flush string) {
+	runtime.LockOSThread() // threads that share a directory need more requests
+	defer runtime.UnlockOSThread()
 	trace := newRequestTrace(t)
 	nodes := newCluster(t, 2, options)
 	c := &requester{t: t, dir: nodes[0].on("dir") + "/", elsewhere: nodes[1].on("dir") + "/", page: make([]byte, 4096)}
