@@ -140,6 +140,13 @@ func (f *figures) wants(part, row string) bool {
 	return f.Only == ""
 }
 
+// wantsRow is wants for a row of the current part, which gets no table without that row.
+func (f *figures) wantsRow(row string) bool {
+	wanted := f.wants(f.part.Name, row)
+	f.part.Partial = f.part.Partial || !wanted
+	return wanted
+}
+
 // figures is the state of a run.
 type figures struct {
 	FigureOptions

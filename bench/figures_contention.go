@@ -50,7 +50,7 @@ func (f *figures) contention(ctx context.Context) (err error) {
 		return err
 	}
 	for _, row := range contentionRows {
-		for mounts := 2; mounts <= 3 && f.wants("contention", row.name); mounts++ {
+		for mounts := 2; mounts <= 3 && f.wantsRow(row.name); mounts++ {
 			if err := row.measure(c, ctx, mounts); err != nil {
 				return err
 			}

@@ -112,8 +112,7 @@ func (f *figures) posix(ctx context.Context) (err error) {
 		int(l.runtime.Milliseconds()))
 	for _, r := range posixRows(l) {
 		switch {
-		case !f.wants("posix", r.name):
-			f.part.Partial = true
+		case !f.wantsRow(r.name):
 		case r.name == streamRow:
 			err = f.stream(ctx, &r, l.mib)
 		default:
@@ -123,8 +122,7 @@ func (f *figures) posix(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if !f.wants("posix", crowdRow) {
-		f.part.Partial = true
+	if !f.wantsRow(crowdRow) {
 		return nil
 	}
 	return f.fsyncCrowd(ctx, l, d.dir)

@@ -56,3 +56,16 @@ func TestRunPart(t *testing.T) {
 		t.Errorf("%v\n%s", err, &text)
 	}
 }
+
+// A part of which only some rows are measured must not replace the whole table.
+func TestSomeRows(t *testing.T) {
+	for only, want := range map[string]bool{"": false, "contention": false, "contention/ls": true} {
+		f := &figures{FigureOptions: FigureOptions{Only: only}, part: newPart("contention", 1)}
+		for _, row := range contentionRows {
+			f.wantsRow(row.name)
+		}
+		if f.part.Partial != want {
+			t.Errorf("--only=%s: partial is %t", only, f.part.Partial)
+		}
+	}
+}
