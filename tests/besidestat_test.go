@@ -151,3 +151,14 @@ func TestReadBesideListing(t *testing.T) {
 	})
 	testenv.Await(t, "the new atime", func() bool { return basicStats(t, file, 0).Atime != before.Atime })
 }
+
+// TestRevocationBesideListing: a thread that takes its list only after the lock has gone leaves the
+// kernel no old attributes.
+func TestRevocationBesideListing(t *testing.T) {
+	nodes := newCluster(t, 2)
+	nodes[1].sh("mkdir d; touch d/f")
+	within(t, nodes, limit, func() {
+		duringListing(t, nodes[0].on("d"), func() { noError(t, "chmod", os.Chmod(nodes[1].on("d/f"), 0o400)) })
+	})
+	testenv.Await(t, "the new mode", func() bool { return basicStats(t, nodes[0].on("d/f"), 0).Mode&0o777 == 0o400 })
+}

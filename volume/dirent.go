@@ -128,6 +128,11 @@ func (o *op) resolve(dir format.Ino, name string) (format.Ino, error) {
 	if err != nil {
 		return 0, err
 	}
+	return o.resolveLocked(lk, dir, name)
+}
+
+// resolveLocked is resolve under the last lock of the operation, which it releases.
+func (o *op) resolveLocked(lk *lock.Lock, dir format.Ino, name string) (format.Ino, error) {
 	lk.NoteRead(dir, name, 0)
 	st := &o.v.stripes[stripeOf(dir)]
 	st.RLock()

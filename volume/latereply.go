@@ -10,11 +10,12 @@ import (
 	"scoutfs/lock"
 )
 
-// replyContext is the context of a call that has references for its reply. It is also done when a
-// revocation waits for a reply.
+// replyContext is the context of a call for which a revocation may be waiting. It is also done when
+// the result of late is.
 type replyContext struct {
 	*killableContext
 	rules *coherence.Rules
+	late  func(*coherence.Rules) context.Context
 
 	done chan struct{} // nil: the call has not waited yet
 	stop chan struct{}
@@ -24,7 +25,7 @@ type replyContext struct {
 func (c *replyContext) Done() <-chan struct{} {
 	if c.done == nil {
 		done, stop := make(chan struct{}), make(chan struct{})
-		killed, late := c.killableContext.Done(), c.rules.ReplyAwaited()
+		killed, late := c.killableContext.Done(), c.late(c.rules)
 		c.done, c.stop = done, stop
 		go func() {
 			defer close(done)
@@ -55,7 +56,31 @@ func (o *op) lockListed(ino format.Ino) (*lock.Lock, error) {
 	if !o.hasRefs || !o.kernel.Partial {
 		return o.lockRead(ino)
 	}
-	o.reply = replyContext{killableContext: &o.wait, rules: &o.v.rules}
+	return o.lockUntil((*coherence.Rules).ReplyAwaited, ino)
+}
+
+// lockLookedUp is lockRead for a lookup. If a revocation is stuck, the lookup is served under the
+// old mode. The revocation then drops the attributes of ino once more, but not the names in it.
+func (o *op) lockLookedUp(ino format.Ino, hasName bool) (*lock.Lock, error) {
+	if !o.v.rules.HasKernel() {
+		return o.lockRead(ino)
+	}
+	lk, err := o.lockUntil((*coherence.Rules).ReplyStuck, ino)
+	if err == nil {
+		return lk, nil
+	}
+	if o.reply.Err() == nil || o.wait.Err() != nil {
+		return nil, o.lockError(err)
+	}
+	if lk, err = o.acquirePage(ino, format.LockRead); err == nil && hasName {
+		o.v.rules.DropNames(ino)
+	}
+	return lk, err
+}
+
+// lockUntil is lockRead with a [replyContext].
+func (o *op) lockUntil(late func(*coherence.Rules) context.Context, ino format.Ino) (*lock.Lock, error) {
+	o.reply = replyContext{killableContext: &o.wait, rules: &o.v.rules, late: late}
 	lk, err := o.v.locks.Acquire(&o.reply, lock.InodeGroup(ino), format.LockRead)
 	if o.reply.stop != nil {
 		close(o.reply.stop)

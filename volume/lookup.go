@@ -42,7 +42,11 @@ func (v *Volume) Lookup(c *Caller, dir format.Ino, name string) (a Attr, err err
 		return a, err
 	}
 	for prev := format.Ino(0); ; {
-		ino, err := o.resolve(dir, name)
+		lk, err := o.lockLookedUp(dir, true)
+		if err != nil {
+			return a, err
+		}
+		ino, err := o.resolveLocked(lk, dir, name)
 		if err != nil {
 			return a, err
 		}
@@ -62,7 +66,7 @@ func (v *Volume) Lookup(c *Caller, dir format.Ino, name string) (a Attr, err err
 // no link any more. The two are one step for a deletion, which looks at the
 // references under the mutex. After an error what is in a means nothing.
 func (o *op) take(ino format.Ino, a *Attr) error {
-	lk, err := o.lockRead(ino)
+	lk, err := o.lockLookedUp(ino, false)
 	if err == nil {
 		lk.NoteRead(ino, "", 0)
 		err = o.takeLocked(lk, ino, a)

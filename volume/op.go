@@ -73,7 +73,7 @@ type op struct {
 
 	wait killableContext // of all waits but those for offline data
 
-	reply   replyContext // of lockListed
+	reply   replyContext // of lockUntil
 	hasRefs bool         // a listing has taken references for its reply
 
 	noData bool // the last allocation of this attempt has found no data blocks

@@ -173,9 +173,12 @@ func TestLateWriteLeavesNoPages(t *testing.T) {
 }
 
 // repliedKernel knows no inode until it has the reply to a listing.
-type repliedKernel struct{ replied atomic.Bool }
+type repliedKernel struct {
+	replied   atomic.Bool
+	nameDrops atomic.Int32
+}
 
-func (*repliedKernel) InvalidateNames()   {}
+func (k *repliedKernel) InvalidateNames() { k.nameDrops.Add(1) }
 func (*repliedKernel) Prune([]format.Ino) {}
 
 func (k *repliedKernel) InvalidateInode(format.Ino, bool) bool { return k.replied.Load() }
@@ -212,4 +215,45 @@ func TestListingEndsForRevocation(t *testing.T) {
 		other.close()
 		w.check()
 	})
+}
+
+// The thread that reads a list waits for a lookup of one of its names. So that lookup does not wait
+// for the revocation that waits for the list, whether it needs that lock for the name or the inode.
+func TestLookupBesideListing(t *testing.T) {
+	for _, sharesLock := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			w, k := newWorld(t, 2), &repliedKernel{}
+			m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
+			dir, err := other.v().Mkdir(root, rootIno, "d", 0o755)
+			ok(t, err)
+			file, err := other.v().Create(root, dir.Ino, "f", 0o644)
+			ok(t, err)
+			changed, wantDrops := file.Ino, int32(0)
+			if sharesLock {
+				changed, wantDrops = dir.Ino, 1
+			}
+			for _, listed := range []format.Ino{rootIno, dir.Ino} {
+				ok(t, m.v().ReadDirPlus(root, listed, 0, func(*volume.DirEntry, *volume.Attr) bool { return true }))
+			}
+			var wg sync.WaitGroup
+			began := time.Now()
+			wg.Go(func() {
+				if _, err := other.v().Setattr(root, changed, &volume.SetAttr{Valid: volume.SetUID}); err != nil {
+					t.Error(err)
+				}
+			})
+			time.Sleep(15 * time.Millisecond)
+			k.nameDrops.Store(0)
+			_, err = m.v().Lookup(root, dir.Ino, "f")
+			ok(t, err)
+			k.replied.Store(true)
+			wg.Wait()
+			if took, drops := time.Since(began), k.nameDrops.Load(); took > 100*time.Millisecond || drops != wantDrops {
+				t.Errorf("the revocation took %v, and the lookup dropped names %d times, not %d", took, drops, wantDrops)
+			}
+			m.close()
+			other.close()
+			w.check()
+		})
+	}
 }

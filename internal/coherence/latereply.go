@@ -4,6 +4,7 @@ package coherence
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,10 +13,18 @@ import (
 
 // An invalidation does not find an inode that the kernel is about to learn from a reply. So a
 // revocation waits for that reply, and a call that has taken a reference for its reply must not
-// wait for a revocation.
+// wait for a revocation. Neither may a LOOKUP: the thread that reads a list waits for each LOOKUP
+// of one of its names.
 
-// lateTime bounds the wait of a revocation for a kernel to take note of replies.
-const lateTime = time.Second
+const (
+	// lateTime bounds the wait of a revocation for a kernel to take note of replies.
+	lateTime = time.Second
+	// stuckTime is when a thread probably lacks more than a CPU to do that.
+	stuckTime = 20 * time.Millisecond
+	// Attempts are at most latePause apart, or the time since the revocation divided by pauseShare.
+	latePause  = 10 * time.Millisecond
+	pauseShare = 100
+)
 
 // lateReplies tells calls that a revocation waits for a reply.
 type lateReplies struct {
@@ -36,9 +45,7 @@ func (l *lateReplies) add(n int) {
 	l.waiting += n
 }
 
-// ReplyAwaited returns a context that is done as soon as a revocation waits for a reply.
-func (r *Rules) ReplyAwaited() context.Context {
-	l := &r.late
+func (l *lateReplies) context() context.Context {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx == nil {
@@ -50,21 +57,64 @@ func (r *Rules) ReplyAwaited() context.Context {
 	return l.ctx
 }
 
-// dropLate drops inodes that the kernel refers to but does not know: it is reading the reply that
-// brings an inode, with attributes of the old mode, or it has forgotten it and the message is on
-// its way.
-func (r *Rules) dropLate(inos []format.Ino, old format.LockMode) {
+// ReplyAwaited returns a context that is done as soon as a revocation waits for a reply.
+func (r *Rules) ReplyAwaited() context.Context { return r.late.context() }
+
+// ReplyStuck returns a context that is done when a revocation has waited for stuckTime. A LOOKUP
+// that waits for a lock must then use [Call.Acquire].
+func (r *Rules) ReplyStuck() context.Context { return r.stuck.context() }
+
+// dropKnown calls drop for each inode until it reports that the kernel knows the inode. If the
+// kernel refers to one that it does not know, it is reading the reply that brings the inode, with
+// attributes of the old mode, or it has forgotten it and the message is on its way.
+func (r *Rules) dropKnown(inos []format.Ino, drop func(format.Ino) (known bool)) {
+	if inos = slices.DeleteFunc(slices.Clone(inos), drop); len(inos) == 0 {
+		return
+	}
 	r.late.add(1)
 	defer r.late.add(-1)
-	end := time.Now().Add(lateTime)
-	for _, ino := range inos {
-		for pause := 20 * time.Microsecond; r.Refs.Used(ino) && !r.dropInode(ino, old); pause *= 2 {
+	if inos = r.dropFor(stuckTime, inos, drop); len(inos) == 0 {
+		return
+	}
+	r.stuck.add(1)
+	defer r.stuck.add(-1)
+	if inos = r.dropFor(lateTime-stuckTime, inos, drop); len(inos) > 0 {
+		r.log.Warn("volume: a program has not taken the attributes of its listing, and delays another mount: "+
+			"if this repeats, look for a program that hangs in getdents", "ino", uint64(inos[0]))
+		r.dropInBackground(inos, time.Now())
+	}
+}
+
+// dropFor repeats drop for at most limit, and returns the inodes that the kernel still lacks.
+func (r *Rules) dropFor(limit time.Duration, inos []format.Ino, drop func(format.Ino) bool) []format.Ino {
+	end := time.Now().Add(limit)
+	for i, ino := range inos {
+		for pause := 20 * time.Microsecond; r.Refs.Used(ino) && !drop(ino); pause = min(2*pause, latePause) {
 			if time.Now().After(end) {
-				r.log.Warn("volume: the kernel has references to an inode that it does not know: report this as a bug",
-					"ino", uint64(ino))
-				break
+				return r.stillUnknown(inos[i:], drop)
 			}
 			r.tasks.Wait(pause, nil, nil)
 		}
 	}
+	return nil
+}
+
+func (r *Rules) stillUnknown(inos []format.Ino, drop func(format.Ino) bool) []format.Ino {
+	return slices.DeleteFunc(inos, func(ino format.Ino) bool { return !r.Refs.Used(ino) || drop(ino) })
+}
+
+// dropInBackground goes on after the lock is gone. The kernel has no old pages of these inodes.
+func (r *Rules) dropInBackground(inos []format.Ino, began time.Time) {
+	r.tasks.After(max(latePause, time.Since(began)/pauseShare), func() {
+		if r.lateDrops.closed.Load() {
+			return
+		}
+		if left := r.stillUnknown(inos, r.dropAttributes); len(left) > 0 {
+			r.dropInBackground(left, began)
+		}
+	})
+}
+
+func (r *Rules) dropAttributes(ino format.Ino) (known bool) {
+	return r.kernel.InvalidateInode(ino, false)
 }

@@ -281,12 +281,8 @@ func (r *revocation) drop(inos []format.Ino) {
 	all.mu.Lock()
 	shut, sealed := r.shut, r.sealed
 	all.mu.Unlock()
-	if r.new == format.LockNull {
-		for _, ino := range inos {
-			if sealed.Has(ino) { // a request that waits may have one of its pages locked
-				r.rules.kernel.InvalidateInode(ino, false)
-			}
-		}
+	if r.new == format.LockNull { // a request that waits may have locked a page of a sealed inode
+		r.rules.dropKnown(inos, func(ino format.Ino) bool { return !sealed.Has(ino) || r.rules.dropAttributes(ino) })
 	}
 	if inos = slices.DeleteFunc(inos, sealed.Has); len(inos) == 0 {
 		return

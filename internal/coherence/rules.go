@@ -121,7 +121,7 @@ type Rules struct {
 	writers     writers
 	pages       pageGate
 	revocations revocations
-	late        lateReplies
+	late, stuck lateReplies
 	growth      growth
 	announcer   announcer
 	resizes     recentInodes[resize]

@@ -179,18 +179,7 @@ func (r *Rules) dropWritten(inos []format.Ino) {
 // dropInodes drops attributes and pages that were cached under mode old.
 func (r *Rules) dropInodes(inos []format.Ino, old format.LockMode) {
 	r.volume.CountRevoked(len(inos))
-	var unknown []format.Ino
-	for _, ino := range inos {
-		if !r.dropInode(ino, old) {
-			unknown = append(unknown, ino)
-		}
-	}
-	if len(unknown) > 0 {
-		r.dropLate(unknown, old)
-	}
-}
-
-// dropInode is dropInodes for one that the kernel may know.
-func (r *Rules) dropInode(ino format.Ino, old format.LockMode) (known bool) {
-	return r.kernel.InvalidateInode(ino, old != format.LockRead || !r.IsWritable(ino))
+	r.dropKnown(inos, func(ino format.Ino) bool {
+		return r.kernel.InvalidateInode(ino, old != format.LockRead || !r.IsWritable(ino))
+	})
 }
