@@ -5,7 +5,6 @@ package format
 import (
 	"encoding/binary"
 	"hash/crc32"
-	"math/bits"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -90,20 +89,23 @@ func BloomBitNrs(k *Key) (nrs [3]uint32) {
 // NameHash is the hash of a directory entry's name: in the high half 32
 // of the name's bits, in the low half FNV-1a.
 // See doc/format.md#name-hash.
-func NameHash(name string) uint64 {
-	step := max(uint(len(name))/4, 1) // the fingerprint has 32 of the name's bits, at equal distances
-	next := uint(0)                   // first bit of this byte that it has
-	low := uint32(fnvOffset32)
-	high := uint64(1) // 1 and then up to 56 bits, of which the first 32 count
-	for i := 0; i < len(name); i++ {
-		c := uint32(name[i])
-		low = (low ^ c) * fnvPrime32
-		for c <<= next & 31; next < 8; next += step {
-			high = high<<1 | uint64(c>>7&1)
-			c <<= step & 31
-		}
-		next -= 8
+func NameHash(name string) uint64 { return uint64(fingerprint(name))<<32 | uint64(Hash32(name)) }
+
+// fingerprint is 32 of a name's bits, at equal distances. Each quarter of the name gives one byte,
+// from the same places, so all four are taken at once.
+func fingerprint(name string) (sample uint32) {
+	step := uint(len(name)) / 4 // bits from one to the next, and also bytes of a quarter
+	if step <= 1 {
+		var first [4]byte
+		copy(first[:], name)
+		return binary.BigEndian.Uint32(first[:])
 	}
-	high <<= bits.LeadingZeros64(high) + 1
-	return high&^(1<<32-1) | uint64(low)
+	for bit := uint(0); bit < 8*step; {
+		i := bit / 8
+		four := uint32(name[i])<<24 | uint32(name[i+step])<<16 | uint32(name[i+2*step])<<8 | uint32(name[i+3*step])
+		for ; bit/8 == i; bit += step {
+			sample = sample<<1 | four>>(7-bit%8)&0x01010101
+		}
+	}
+	return sample
 }
