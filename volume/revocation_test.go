@@ -249,7 +249,7 @@ func TestLookupBesideListing(t *testing.T) {
 			k.replied.Store(true)
 			wg.Wait()
 			if took, drops := time.Since(began), k.nameDrops.Load(); took > 100*time.Millisecond || drops != wantDrops {
-				t.Errorf("the revocation took %v, and the lookup dropped names %d times, not %d", took, drops, wantDrops)
+				t.Errorf("the revocation took %v; the lookup dropped names %d times, not %d", took, drops, wantDrops)
 			}
 			m.close()
 			other.close()
