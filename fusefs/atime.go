@@ -80,7 +80,7 @@ func (f *FS) showAtime(handle uint64, flags uint32, ino format.Ino) {
 	if !writable(uint32(handle)) && !f.asked.take(handle) && !bypass(uint32(handle)) && !contended {
 		moved = f.vol.ReadCached(&volume.Caller{Atime: f.atimeRule(flags, false)}, ino)
 	}
-	if f.kernel != nil && (f.rules.TakeHiddenAtime(ino) && !contended || moved) {
+	if f.rules != nil && (f.rules.TakeHiddenAtime(ino) && !contended || moved) {
 		f.kernel.InvalidateInode(ino, false)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // listingFlags says how a new handle of a directory uses the kernel's cache of listings. That cache
 // has no attributes, so it only pays while the kernel also keeps names.
 func (f *FS) listingFlags(in *fuse.OpenIn, handle uint64) (flags uint32) {
-	if f.rules == nil {
+	if !f.handleRules {
 		return 0
 	}
 	c := volume.Caller{Atime: f.atimeRule(in.Flags, true)}

@@ -82,8 +82,8 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 	}
 	f.opens.of(a.Ino).Add(1)
 	f.mappable.add(out.Fh, a.Ino)
-	if rules := f.files.Rules(); rules != nil {
-		rules.OpenWriter(a.Ino)
+	if f.rules != nil {
+		f.rules.OpenWriter(a.Ino)
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 // its flags do not require that. The kernel then does not ask for the file's capabilities before
 // the first write, and does not cut a write in two that begins inside a page.
 func (f *FS) isOutput(flags uint32) bool {
-	return flags&syscall.O_ACCMODE == syscall.O_WRONLY && !bypass(flags) && f.rules != nil && f.kernel.MapsBypassing()
+	return flags&syscall.O_ACCMODE == syscall.O_WRONLY && !bypass(flags) && f.handleRules && f.kernel.MapsBypassing()
 }
 
 // bypass reports whether what goes through a handle that was opened with the flags bypasses the
@@ -128,8 +128,8 @@ func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	}
 	if writable(uint32(in.Fh)) {
 		f.mappable.remove(in.Fh)
-		if rules := f.files.Rules(); rules != nil {
-			rules.CloseWriter(Ino(in.NodeId))
+		if f.rules != nil {
+			f.rules.CloseWriter(Ino(in.NodeId))
 		}
 		f.vol.CloseWritable(Ino(in.NodeId))
 	}

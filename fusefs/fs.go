@@ -84,7 +84,8 @@ type FS struct {
 	log                *slog.Logger
 	kernel             *kernelcache.Cache // nil: the kernel caches nothing
 	files              *kernelcache.Files
-	rules              *coherence.Cache // nil: no listing is cached, and no new file bypasses the pages
+	rules              *coherence.Cache // nil if kernel is
+	handleRules        bool             // see [State]
 	holders            holders
 	listings           listings
 	asked              asked
@@ -117,6 +118,7 @@ func New(v *volume.Volume, o Options) *FS {
 	}
 	f.files = kernelcache.NewFiles(v, f.kernel)
 	f.rules = f.files.Rules()
+	f.handleRules = f.rules != nil
 	f.waits = f.newWaits()
 	f.copier.Waits = f.waits
 	f.sticky = f.passesSticky

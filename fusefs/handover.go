@@ -30,7 +30,7 @@ type State struct {
 
 // State returns the state of a file system that serves no request.
 func (f *FS) State() State {
-	s := State{Listings: map[uint64]uint64{}, Opens: f.opens.state(), HandleRules: f.rules != nil}
+	s := State{Listings: map[uint64]uint64{}, Opens: f.opens.state(), HandleRules: f.handleRules}
 	s.Mappable, s.AllMappable = f.mappable.state()
 	f.listings.mu.Lock()
 	for handle, l := range f.listings.open {
@@ -45,9 +45,7 @@ func (f *FS) State() State {
 
 // Restore continues from the state of the last program, before requests are served.
 func (f *FS) Restore(s *State) {
-	if !s.HandleRules {
-		f.rules = nil
-	}
+	f.handleRules = f.handleRules && s.HandleRules
 	f.opens.restore(s.Opens)
 	f.mappable.restore(s.Mappable, s.AllMappable)
 	for handle, end := range s.Listings {

@@ -135,3 +135,22 @@ func TestArchiverBesideRelease(t *testing.T) {
 			soon all damaged t/big; stop`)
 	})
 }
+
+// upgradedVolume returns a mount that the last release has started, and that runs this program.
+func upgradedVolume(t *testing.T) *volume {
+	old, v := releaseProgram(t), newKeylessVolume(t)
+	if out, err := command(limit, old, v.mountArgs()...); err != nil {
+		t.Fatalf("mount: %v\n%s", err, out)
+	}
+	if out, err := v.upgrade(); err != nil {
+		t.Fatalf("upgrade: %v\n%s", err, out)
+	}
+	return v
+}
+
+// TestRulesBesideRelease: such a mount lacks some fast paths, but no rule for the kernel's caches.
+func TestRulesBesideRelease(t *testing.T) {
+	releaseProgram(t)
+	t.Run("changes", func(t *testing.T) { changeBesideListing(t, upgradedVolume(t)) })
+	t.Run("zeros", func(t *testing.T) { copyZerosAfterCut(t, upgradedVolume(t)) })
+}

@@ -106,8 +106,9 @@ func duringListing(t *testing.T, dir string, fn func()) {
 }
 
 // TestChangeBesideListing: attributes that a thread takes late do not hide a change.
-func TestChangeBesideListing(t *testing.T) {
-	v := newVolume(t).mount()
+func TestChangeBesideListing(t *testing.T) { changeBesideListing(t, newVolume(t).mount()) }
+
+func changeBesideListing(t *testing.T, v *volume) {
 	for _, c := range hiddenChanges {
 		t.Run(c.name, func(t *testing.T) {
 			within(t, []*volume{v}, limit, func() {

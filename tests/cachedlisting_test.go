@@ -228,11 +228,7 @@ func TestCachedListings(t *testing.T) {
 // TestListingsBesideRelease: no handle with a cached listing reaches the last release. A mount that
 // it has started caches none, and another mount cannot go back to it.
 func TestListingsBesideRelease(t *testing.T) {
-	old, trace, v := releaseProgram(t), newRequestTrace(t), newKeylessVolume(t)
-	_, err := command(limit, old, v.mountArgs()...)
-	noError(t, "mount", err)
-	_, err = v.upgrade()
-	noError(t, "upgrade", err)
+	old, trace, v := releaseProgram(t), newRequestTrace(t), upgradedVolume(t)
 	v.sh("mkdir d; echo > d/a")
 	trace.follow(v.mnt)
 	d := listedDir{t, trace, v.on("d")}
@@ -241,7 +237,7 @@ func TestListingsBesideRelease(t *testing.T) {
 	if trace.count(func() { d.names(fd, 0) })["READDIRPLUS"] == 0 {
 		t.Error("the listing is cached")
 	}
-	_, err = v.upgrade("--program", old)
+	_, err := v.upgrade("--program", old)
 	noError(t, "go back", err)
 	d.expect(fd, 0, "a")
 	v.umount()

@@ -103,8 +103,9 @@ func TestWriteAfterCutElsewhere(t *testing.T) {
 }
 
 // A copy of true zeros is not taken for a cleared write if no other call runs beside it.
-func TestZerosAfterCutElsewhere(t *testing.T) {
-	near := newVolume(t).mount()
+func TestZerosAfterCutElsewhere(t *testing.T) { copyZerosAfterCut(t, newVolume(t).mount()) }
+
+func copyZerosAfterCut(t *testing.T, near *volume) {
 	far := near.furtherMount().mount()
 	near.sh("head -c 4000 /dev/zero > zeros; cp zeros f")
 	from, to := int(openLog(t, near.on("zeros"), os.O_RDONLY).Fd()), int(openLog(t, near.on("f"), os.O_RDWR).Fd())
