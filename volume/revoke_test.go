@@ -38,7 +38,9 @@ func (k *pageCache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	if ino != k.ino || !pages {
 		return true
 	}
-	k.pages.Add(1)
+	if k.pages.Add(1) <= 20 {
+		time.Sleep(5 * time.Millisecond) // lets reads in, until the revocation shuts the inode
+	}
 	k.mu.Lock()
 	dirty := k.dirty
 	k.dirty = nil
@@ -54,13 +56,21 @@ func (k *pageCache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	return true
 }
 
+// skipPage is the [volume.Sleeper] of a read. As on a real mount, invalidations do not wait for the
+// page of a request that sleeps.
+type skipPage func()
+
+func (skip skipPage) Asleep(bool) { skip() }
+
 // read is a page fault.
 func (k *pageCache) read() {
 	k.page.Lock()
-	defer k.page.Unlock()
+	unlock := sync.OnceFunc(k.page.Unlock)
+	defer unlock()
+	c := &volume.Caller{Kernel: &volume.KernelRequest{Pages: true, Sleeper: skipPage(unlock)}}
 	buf := block.AlignedBuf(4096)
 	defer block.FreeBuf(buf)
-	if _, err := k.m.v().Read(&volume.Caller{Pages: true}, k.ino, 0, buf); err != nil {
+	if _, err := k.m.v().Read(c, k.ino, 0, buf); err != nil {
 		k.m.w.t.Errorf("read: %v", err)
 	}
 }
@@ -88,10 +98,10 @@ func TestRevocationWithPages(t *testing.T) {
 			}
 		})
 	}
-	done := make(chan struct{})
+	const rounds = 40
+	done := make(chan struct{}, rounds)
 	go func() {
-		defer close(done)
-		for i := range 40 {
+		for i := range rounds {
 			page := bytes.Repeat([]byte{byte(i + 1)}, 4096)
 			// A page is dirtied under W only: then it is still there when the
 			// lock goes.
@@ -110,12 +120,15 @@ func TestRevocationWithPages(t *testing.T) {
 			if written && !bytes.Equal(got[:4096], page) {
 				t.Errorf("round %d: the store is lost", i)
 			}
+			done <- struct{}{}
 		}
 	}()
-	select {
-	case <-done:
-	case <-time.After(time.Minute):
-		t.Fatal("deadlock")
+	for i := range rounds {
+		select {
+		case <-done:
+		case <-time.After(time.Minute):
+			t.Fatal("deadlock in round", i)
+		}
 	}
 	stop.Store(true)
 	wg.Wait()
