@@ -287,14 +287,14 @@ func (f *FS) ask(h *fuse.InHeader) coherence.Asker {
 }
 
 // tell precedes the reply to such a request, and clears valid if the attributes must not be cached.
-func (f *FS) tell(to coherence.Asker, ino format.Ino, access coherence.Access, valid *uint64) {
-	if f.rules != nil && !f.rules.Tell(to, ino, access) {
+func (f *FS) tell(to coherence.Asker, ino format.Ino, valid *uint64) {
+	if f.rules != nil && !f.rules.Tell(to, ino) {
 		*valid = 0
 	}
 }
 
 func (f *FS) tellEntry(to coherence.Asker, out *fuse.EntryOut) {
-	f.tell(to, format.Ino(out.Ino), coherence.Access{Mode: out.Mode, UID: out.Uid, GID: out.Gid}, &out.AttrValid)
+	f.tell(to, format.Ino(out.Ino), &out.AttrValid)
 }
 
 func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
@@ -336,7 +336,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 		return f.errno(err)
 	}
 	out.AttrValid = f.lendAttr(&a)
-	f.tell(asker, a.Ino, coherence.AccessOf(&a.Inode), &out.AttrValid)
+	f.tell(asker, a.Ino, &out.AttrValid)
 	fillAttr(&a, &out.Attr)
 	return fuse.OK
 }
@@ -350,7 +350,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	}
 	const basicAndBirth = 0xfff
 	out.AttrValid = f.lendAttr(&a)
-	f.tell(asker, a.Ino, coherence.AccessOf(&a.Inode), &out.AttrValid)
+	f.tell(asker, a.Ino, &out.AttrValid)
 	s := &out.Statx
 	s.Mask = basicAndBirth
 	s.Blksize = ioSize(&a)
@@ -409,9 +409,6 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	a, err := f.files.Setattr(&c, in.Unique, Ino(in.NodeId), &s)
 	if err != nil {
 		return f.errno(err)
-	}
-	if f.rules != nil {
-		f.rules.NoteSetattr(a.Ino, coherence.AccessOf(&a.Inode))
 	}
 	out.AttrValid = f.lendAttr(&a)
 	fillAttr(&a, &out.Attr)

@@ -128,7 +128,7 @@ func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 	if n > 0 && fits {
 		out.AddDirEntry(dirEntry(&last, last.Pos+1))
 	}
-	return f.listed(in, err, n)
+	return f.listed(in, out, err, n)
 }
 
 // partialList lets a list end early: the kernel asks for the rest.
@@ -171,7 +171,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 		eo.EntryValid = timeout
 		f.tellEntry(asker, eo)
 	}
-	return f.listed(in, err, n)
+	return f.listed(in, out, err, n)
 }
 
 // dirEntry describes e for the reply, into which the name is copied at once. next is the position

@@ -52,10 +52,12 @@ func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bo
 	if err != nil {
 		return a, err
 	}
-	if f.cache != nil {
-		f.cache.noteGetattr(c.PID)
-		f.cache.rules.GuardAttributes(a.Ino, a.Size, open)
+	if f.cache == nil {
+		f.vol.Answered(c)
+		return a, nil
 	}
+	f.cache.noteGetattr(c.PID)
+	f.cache.rules.GuardAttributes(a.Ino, a.Size, open, func() { f.vol.Answered(c) })
 	f.follow(unique, c, a.Ino, nil)
 	return a, nil
 }

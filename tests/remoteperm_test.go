@@ -5,9 +5,14 @@
 package tests
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
+	"slices"
+	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -124,4 +129,116 @@ func TestOwnerChangedInStickyDirectory(t *testing.T) {
 			noError(t, fmt.Sprint(name, " by user ", entitled), as(entitled))
 		}
 	}
+}
+
+// TestModeChangedBack: between two changes of another mount, the kernel gets the mode by another
+// reply than that to GETATTR.
+func TestModeChangedBack(t *testing.T) {
+	nodes := newCluster(t, 2)
+	for name, learn := range map[string]func(f *os.File, there string) error{
+		"list": func(_ *os.File, there string) error {
+			changed := os.Chmod(there, 0o644)
+			_, err := os.ReadDir(nodes[0].mnt)
+			return errors.Join(changed, err)
+		},
+		"chmod": func(f *os.File, there string) error {
+			return errors.Join(os.Chmod(there, 0o600), f.Chmod(0o644))
+		},
+		"utimes": func(f *os.File, there string) error {
+			return errors.Join(os.Chmod(there, 0o644), unix.Futimes(int(f.Fd()), make([]unix.Timeval, 2)))
+		},
+	} {
+		nodes[0].sh("seq 5000 >" + name + "; chmod 600 " + name)
+		f, there := openLog(t, nodes[0].on(name), os.O_RDONLY), nodes[1].on(name)
+		noError(t, name, learn(f, there))
+		nodes[1].sh("chmod 600 " + name + "; echo secret >>" + name) // the notification of a size voids a reply
+		path := fmt.Sprint("/proc/self/fd/", f.Fd())
+		err := asUser(someUser, nil, func() error { return checkedCalls["open to read"](path) })
+		if err != unix.EACCES {
+			t.Errorf("open after %s: %v, want EACCES", name, err)
+		}
+	}
+}
+
+// TestNewModeBesideChange: a permission check and a change of the same inode wait for the lock of a
+// mount that has set a new mode. The change must not make the kernel ignore that mode.
+func TestNewModeBesideChange(t *testing.T) {
+	nodes := newCluster(t, 2)
+	list := func(f *os.File) error {
+		_, err := f.Readdirnames(0)
+		return err
+	}
+	punch := func(f *os.File) error {
+		return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 4096)
+	}
+	for _, c := range []struct {
+		name, make string
+		flags      int
+		change     func(*os.File) error
+	}{{"list", "mkdir", os.O_RDONLY, list}, {"punch", "truncate -s 8192", os.O_RDWR, punch}} {
+		wrong, n := 0, 4*rounds(t)
+		for i := range n {
+			name, old, new, want := fmt.Sprint(c.name, i), 0o755, os.FileMode(0o700), error(unix.EACCES)
+			if i%2 == 1 {
+				old, new, want = 0o700, 0o755, nil
+			}
+			nodes[0].sh(fmt.Sprintf("%s %s; chmod %o %[2]s; stat %[2]s", c.make, name, old))
+			f := openLog(t, nodes[0].on(name), c.flags)
+			noError(t, "chmod", os.Chmod(nodes[1].on(name), new))
+			var got error
+			nodes[0].whileLockedBy(nodes[1], func() { noError(t, c.name, c.change(f)) }, func() { got = mayRead(f) })
+			if noError(t, "close", f.Close()); got != want {
+				wrong++
+			}
+		}
+		if wrong > 0 {
+			t.Errorf("%s: %d of %d checks went by the old mode", c.name, wrong, n)
+		}
+	}
+}
+
+// TestListingBesideNewMode: the kernel keeps no listing that ends just after another mount has
+// changed both the entries and the mode.
+func TestListingBesideNewMode(t *testing.T) {
+	nodes := newCluster(t, 2)
+	const oldTime = "; touch -d @1 d" // or the kernel notices the change by itself
+	nodes[0].sh("mkdir d; touch d/gone" + oldTime)
+	d := openLog(t, nodes[0].on("d"), os.O_RDONLY)
+	for range 3 { // later revocations drop neither the pages of an open directory nor all names
+		nodes[1].sh("touch d/kept" + oldTime)
+		_, err := d.Stat()
+		noError(t, "stat", err)
+	}
+	_, err := d.Readdirnames(1) // one reply has all entries
+	noError(t, "list", err)
+	nodes[1].sh("rm d/gone; chmod 700 d" + oldTime)
+	_, err = d.Readdirnames(0)
+	noError(t, "end the listing", err)
+	_, err = d.Seek(0, io.SeekStart)
+	noError(t, "rewind", err)
+	if names, err := d.Readdirnames(0); err != nil || !slices.Equal(names, []string{"kept"}) {
+		t.Errorf("after a rewind: %q, %v", names, err)
+	}
+	noError(t, "close", d.Close())
+	nodes[0].sh(`[ "$(ls d)" = kept ]; [ "$(ls d)" = kept ]`)
+}
+
+// mayRead asks the kernel alone whether a user may read an open file. No LOOKUP precedes the check.
+func mayRead(f *os.File) error {
+	return asUser(someUser, nil, func() error { return unix.Access(fmt.Sprint("/proc/self/fd/", f.Fd()), unix.R_OK) })
+}
+
+// whileLockedBy starts the calls in their order, and lets them all wait for a lock of the holder.
+func (v *volume) whileLockedBy(holder *volume, calls ...func()) {
+	within(v.t, []*volume{v, holder}, limit, func() {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		pid := holder.pid()
+		noError(v.t, "stop", unix.Kill(pid, unix.SIGSTOP))
+		for _, call := range calls {
+			wg.Go(call)
+			time.Sleep(10 * time.Millisecond * slowness)
+		}
+		noError(v.t, "continue", unix.Kill(pid, unix.SIGCONT))
+	})
 }

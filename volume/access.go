@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 )
 
 // What [op.access] is asked for.
@@ -17,6 +18,12 @@ const (
 // KernelMayHaveOldAccess reports whether the kernel may check permissions for a file by a mode or
 // an owner that another mount has replaced.
 func (v *Volume) KernelMayHaveOldAccess(ino format.Ino) bool { return v.refs.MayHaveOldAccess(ino) }
+
+// KernelLacksAccess reports whether the kernel may still have to take the mode or the owner of an
+// inode from a reply. An invalidation would make it ignore that reply.
+func (v *Volume) KernelLacksAccess(ino format.Ino, in *format.Inode) bool {
+	return v.rules.LacksAccess(ino, coherence.AccessOf(in))
+}
 
 // Access fails with EACCES unless the mode or the ACL of an inode gives the caller all of want, a
 // sum of R_OK, W_OK and X_OK. It is for calls that the kernel does not check, or not reliably.

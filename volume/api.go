@@ -77,7 +77,6 @@ type KernelRequest struct {
 	Defer     bool // a Read that would wait for offline data fails with [*Deferred] instead
 	Mapped    bool // a Read is for a mapping that programs can store to: it waits for all of the file's offline data
 	Buffered  bool // the data of a Write is also in the kernel's pages
-	Stat      bool // a program gets the size that a Getattr returns, and may map as much
 	Partial   bool // ReadDirPlus may fail with EINTR after some entries, if a revocation waits for the reply
 
 	// IsFault is Mapped for a Read of pages that may be for a mapping or not: it reports what the
@@ -89,6 +88,10 @@ type KernelRequest struct {
 	// Read that reaches the end of the file, then leave the inode's lock in use until
 	// [Volume.Answered]: the kernel ignores the size if a revocation comes before the reply.
 	SizeReply bool
+
+	// Stat says that a program gets the size that a Getattr returns, and may map as much. If the
+	// mode or the owner is new to the kernel, the lock stays in use as with SizeReply.
+	Stat bool
 
 	Sleeper Sleeper // is told of waits for offline data or space; may be nil
 }

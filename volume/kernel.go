@@ -120,9 +120,9 @@ func (v *Volume) OpenToWrite(ino format.Ino, fresh bool) {
 func (v *Volume) CloseWritable(ino format.Ino) { v.rules.CloseWritable(ino) }
 
 // keep leaves the last lock of the operation to the caller if it asked for it: see
-// [KernelRequest.SizeReply].
+// [KernelRequest.SizeReply] and [KernelRequest.Stat].
 func (o *op) keep() {
-	if o.kernel.SizeReply && o.nlocks > 0 {
+	if (o.kernel.SizeReply || o.call.BringsAccess()) && o.nlocks > 0 {
 		o.nlocks--
 		o.c.kept, o.locks[o.nlocks] = o.locks[o.nlocks], held{}
 	}
@@ -131,7 +131,7 @@ func (o *op) keep() {
 // Kept reports whether a lock is in use until [Volume.Answered].
 func (c *Caller) Kept() bool { return c.kept.lk != nil }
 
-// Answered releases the lock of a call with [KernelRequest.SizeReply]: the kernel has the reply.
+// Answered releases the lock that a call has kept: the kernel has the reply.
 func (v *Volume) Answered(c *Caller) {
 	if c.Kept() {
 		v.release(&c.kept, 0)

@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -112,14 +113,13 @@ func (o *op) rename(r *renaming) error {
 	return err
 }
 
-// showRename tells the kernel of the changed inodes. It does not know that the move of a directory
-// to another parent changes the entry ".." in its listing.
+// showRename tells the kernel of the changed inodes.
 func (o *op) showRename(r *renaming) {
 	for i := range o.inodes[:o.ninodes] {
 		s := &o.inodes[i]
 		moved := s == r.src || s == r.dst && r.flags&RenameExchange != 0
 		if moved && r.odir != r.ndir && isDir(&s.in) {
-			o.v.rules.DropAttributes(s.ino)
+			o.v.rules.Moved(s.ino, coherence.AccessOf(&s.in))
 		} else if !s.fresh {
 			o.showChange(s.ino, &s.old, &s.in)
 		}

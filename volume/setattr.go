@@ -7,6 +7,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/coherence"
 	"scoutfs/txn"
 )
 
@@ -71,6 +72,7 @@ func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
 			return Attr{}, err
 		}
 	}
+	o.v.refs.NoteSetattr(ino, coherence.AccessOf(&s.in))
 	return o.attrOf(s), nil
 }
 

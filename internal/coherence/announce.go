@@ -90,7 +90,7 @@ func (c *Call) Unlocking() {
 	if c.grown != 0 {
 		c.Rules.announce(c.grown, c.grownSize)
 	}
-	c.grown, c.shut = 0, nil
+	c.grown, c.shut, c.bringsAccess = 0, nil, false
 }
 
 // announce tells the mounts that use a file its new size. The caller holds the write lock, so no

@@ -30,6 +30,9 @@ type Change struct {
 	Old, New Access
 	Regular  bool
 	Read     bool // only the time of last access has moved
+
+	quiet bool // no reply is cached that the daemon has begun, but those that it has sent stay valid
+	moved bool // the listing of a directory has changed too
 }
 
 // askers remembers the replies with attributes. Its times count from epoch, so that zero is long
@@ -48,9 +51,8 @@ type askerStripe struct {
 	changed, earlier time.Duration // the last change, and the last one of any other inode
 
 	// The inode of the last change. The kernel caches no reply about it that is sent before void.
-	ino    format.Ino
-	access Access
-	void   time.Duration
+	ino  format.Ino
+	void time.Duration
 
 	read map[format.Ino]struct{} // open files whose new time of last access a reply may hide
 }
@@ -74,49 +76,28 @@ func (a *askers) inherit() {
 	}
 }
 
-// noteAccess follows the mode and owner of s.ino. If the kernel ignored the reply that brings new
-// ones, it would check permissions by the old ones. So for a while its replies are not cached, and
-// need no notification. The event that changed them has made the earlier replies void.
-func (s *askerStripe) noteAccess(access Access, now time.Duration) {
-	if s.access != access {
-		s.access, s.changed, s.void = access, now, now+accessTime
-	}
-}
-
 // Ask must be called before a request reads the attributes for its reply.
 func (k *Cache) Ask(thread int32) Asker { return Asker{thread, k.askers.now()} }
 
 // Tell precedes the reply to an [Asker], and reports whether the kernel may cache the attributes.
-func (k *Cache) Tell(to Asker, ino format.Ino, access Access) (mayKeep bool) {
+func (k *Cache) Tell(to Asker, ino format.Ino) (mayKeep bool) {
 	s := k.askers.lock(ino)
 	defer s.mu.Unlock()
 	if to.began <= s.earlier || s.ino == ino && to.began <= s.changed {
 		return false
 	}
-	now := k.askers.now()
-	if s.ino == ino {
-		if s.noteAccess(access, now); now <= s.void {
-			return false
-		}
-	}
 	if s.thread != to.thread {
 		s.thread, s.another = to.thread, s.replied
 	}
-	s.replied = now
+	s.replied = k.askers.now()
 	return true
-}
-
-// NoteSetattr precedes the reply to a SETATTR, whose mode and owner the kernel never ignores.
-func (k *Cache) NoteSetattr(ino format.Ino, access Access) {
-	s := k.askers.lock(ino)
-	defer s.mu.Unlock()
-	if s.ino == ino {
-		s.access, s.changed = access, k.askers.now()
-	}
 }
 
 // Changed implements [Kernel].
 func (k *Cache) Changed(c Change) {
+	if c.moved {
+		k.dropListing(c.Ino)
+	}
 	at, notify := k.askers.change(c)
 	if !notify {
 		return
@@ -138,7 +119,7 @@ func (a *askers) change(c Change) (now time.Duration, notify bool) {
 	defer s.mu.Unlock()
 	now = a.now()
 	if s.ino != c.Ino {
-		s.ino, s.access, s.void, s.earlier = c.Ino, c.Old, 0, s.changed
+		s.ino, s.void, s.earlier = c.Ino, 0, s.changed
 	}
 	s.changed = now
 	last := s.replied
@@ -148,8 +129,7 @@ func (a *askers) change(c Change) (now time.Duration, notify bool) {
 	if c.Old != c.New { // no user may hide a new mode by delaying a reply for longer than askTime
 		return now, true
 	}
-	s.noteAccess(c.New, now)
-	notify = now-last < askTime && last > s.void
+	notify = !c.quiet && now-last < askTime && last > s.void
 	if notify && c.Read && c.Regular { // the kernel must not ignore the size in the reply to the READ
 		if s.read == nil {
 			s.read = make(map[format.Ino]struct{})
@@ -167,11 +147,4 @@ func (k *Cache) TakeHiddenAtime(ino format.Ino) bool {
 	_, hidden := s.read[ino]
 	delete(s.read, ino)
 	return hidden
-}
-
-// Changed follows a [Change], and precedes its reply.
-func (r *Rules) Changed(c Change) {
-	if r.kernel != nil {
-		r.kernel.Changed(c)
-	}
 }

@@ -186,10 +186,11 @@ func (k *Cache) GrowPending(p *PendingSize) {
 }
 
 // GuardAttributes must be called between reading the attributes for a GETATTR and its reply. open
-// says that a read waits for them, and not a call of stat.
-func (k *Cache) GuardAttributes(ino format.Ino, size uint64, open bool) {
+// says that a read waits for them, and not a call of stat. Before it waits for writes, it calls
+// release, which ends any use of the cluster lock by the request.
+func (k *Cache) GuardAttributes(ino format.Ino, size uint64, open bool, release func()) {
 	if !open {
-		k.dropOldEnd(ino, size)
+		k.dropOldEnd(ino, size, release)
 	}
 	k.GuardSize(ino)
 }

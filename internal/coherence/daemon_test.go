@@ -161,7 +161,7 @@ func (m *mount) serveGetattr(q *request) {
 		return
 	}
 	if open || !m.w.plant.unguardedStat {
-		m.cache.GuardAttributes(theFile, size, open)
+		m.cache.GuardAttributes(theFile, size, open, func() {})
 	}
 	if open {
 		m.replyAndFollow(q, mode, nil)

@@ -54,6 +54,8 @@
 //     early steps aside until the kernel has asked for the size between two of them.
 //   - Hidden changes (askers.go). A reply with attributes from before a change of the same mount is
 //     not cached, or the change makes the kernel ignore it.
+//   - New modes and owners (access.go, newaccess.go). The kernel must not ignore the reply that
+//     brings them. Until it has them, no reply about the inode is cached, and changes stay quiet.
 //   - Names (names.go, lists.go, contended.go). The kernel can only drop all names at once. It may
 //     keep the names of a reply only if no drop came after the request, and none in a contended
 //     group. A drop waits until the kernel has read the lists that were sent before it.

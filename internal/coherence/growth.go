@@ -154,9 +154,8 @@ func (c *Call) TellGrown(sizes map[format.Ino]uint64) {
 	for _, ino := range used {
 		p := r.growth.pending.begin(ino)
 		f, err := c.Operation.Inode(lk, ino)
-		before, known := r.Refs.accessBefore(ino)
 		// The kernel must not ignore a GETATTR that has waited for the same lock.
-		newAccess := known && before != f.Access
+		newAccess := r.Refs.hasOtherAccess(ino, f.Access)
 		if err == nil && !newAccess && f.Regular && pagesOf(f.Size) > pagesOf(sizes[ino]) { // it looks at whole pages
 			grown = append(grown, p.lower(f.Size))
 		} else {
@@ -175,6 +174,7 @@ func (c *Call) TellGrown(sizes map[format.Ino]uint64) {
 // If it returns true, the caller releases the lock and starts again. The last page is then locked
 // for a READ that waits for the end of a revocation, so the size cannot be told before that.
 func (c *Call) ConfirmSize(lk *lock.Lock, ino format.Ino, f Inode) (again bool) {
+	c.bringsAccess = (c.Stat || c.SizeReply) && c.sendAccess(ino, f)
 	if c.Rules.sizing == AllSizes && f.Regular && (c.Stat || c.SizeReply) {
 		c.planSize(ino, f)
 	}

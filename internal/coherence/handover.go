@@ -82,7 +82,7 @@ func (s *refShard) restore(from *GroupState, many map[format.Ino]uint64) {
 
 // Restore continues from a state, before the first call.
 func (r *Rules) Restore(s *State) {
-	r.inherited = true
+	r.inherited, r.restored = true, time.Now()
 	for i := range s.Groups {
 		r.Refs.shard(format.Ino(s.Groups[i].Nr*format.LockGroup)).restore(&s.Groups[i], s.Many)
 		r.Refs.markStale(s.Groups[i].Nr, false, nil)

@@ -74,6 +74,7 @@ func (r *Refs) newsOf(ino format.Ino, f Inode) (n news) {
 // GuardEntry precedes a reply that gives the kernel a name with the attributes f. If that could
 // raise the kernel's size, it makes the kernel ignore them. The next GETATTR then tells the size.
 func (c *Call) GuardEntry(ino format.Ino, f Inode) {
+	c.sendAccess(ino, f)
 	if c.Rules.sizing == AllSizes && f.Regular && c.planSize(ino, f) {
 		c.Rules.DropAttributes(ino)
 	}

@@ -20,6 +20,7 @@ type dropLog struct {
 }
 
 func (*dropLog) MayClear(NewEnd) {}
+func (*dropLog) Changed(Change)  {}
 func (*dropLog) Sizing() Sizing  { return AllSizes }
 
 func (k *dropLog) InvalidateInode(ino format.Ino, _ bool) bool {

@@ -67,6 +67,8 @@ type Directory struct {
 	Known    bool   // the mount has the lock, and the inode in memory
 	Version  uint64 // changes with each entry, and with the parent
 	AtimeDue bool   // a listing has to move the time of last access
+
+	NewAccess bool // the kernel may have to take a new mode or owner from a reply
 }
 
 // OpenListing reports whether a new handle may use the pages of a directory, and whether the
@@ -139,7 +141,10 @@ func sizeWithEntry(size, nameLen int) int {
 //
 // A listing that fills its last page exactly is not kept. If an application seeks to the offset of
 // a removed entry in such a listing, the kernel reports the end of the directory.
-func (k *Cache) EndListing(d Directory, handle, offset uint64) {
+//
+// It returns false if the pages are wrong, but a drop could make the kernel ignore a new mode. The
+// reply must then end the listing without being empty.
+func (k *Cache) EndListing(d Directory, handle, offset uint64) (mayComplete bool) {
 	t := &k.listings
 	t.mu.Lock()
 	l := t.ofLocked(d.Ino, handle)
@@ -149,9 +154,13 @@ func (k *Cache) EndListing(d Directory, handle, offset uint64) {
 		l.stale = true
 	}
 	t.mu.Unlock()
+	if drop && (d.NewAccess || !d.Known) {
+		return false
+	}
 	if drop {
 		k.conn.InvalInode(d.Ino, 0, 0)
 	}
+	return true
 }
 
 // CloseListing follows the last use of a handle of a directory.

@@ -87,6 +87,24 @@ func TestListingEvents(t *testing.T) {
 	}
 }
 
+// TestListingBesideNewAccess: a wrong listing ends without a drop if that could hide a new mode.
+func TestListingBesideNewAccess(t *testing.T) {
+	const dir = format.RootIno
+	for _, end := range []Directory{{Ino: dir, Known: true, Version: 1, NewAccess: true}, {Ino: dir}} {
+		k, drops := countingCache()
+		d := Directory{Ino: dir, Known: true}
+		k.OpenListing(d, 1)
+		k.ExtendListing(dir, 1, 0, []Entry{{theFile, 1, 3}})
+		if completes := k.EndListing(end, 1, 3); completes || drops.n > 0 {
+			t.Errorf("%+v: completes %t, with %d drops", end, completes, drops.n)
+		}
+		k.CloseListing(dir, 1)
+		if _, keep := k.OpenListing(d, 2); keep {
+			t.Errorf("%+v: the next handle keeps the pages", end)
+		}
+	}
+}
+
 func TestListingSize(t *testing.T) {
 	page := os.Getpagesize()
 	for _, c := range [][3]int{{0, 1, 32}, {0, 9, 40}, {page - 32, 8, page}, {page - 32, 9, page + 40}} {

@@ -22,6 +22,7 @@ const refShards = 256 // of the reference table; all inodes of a group are in on
 // are many, one word for each inode. Words hold no pointers.
 type Refs struct {
 	shards [refShards]refShard
+	root   rootAccess
 }
 
 type refShard struct {
@@ -362,6 +363,15 @@ func (r *Refs) Bits(grp uint64) (bits GroupBits) {
 func (r *Refs) List(grp uint64) []format.Ino {
 	bits := r.Bits(grp)
 	return bits.list(grp)
+}
+
+// known is List with the root, which the kernel has without a reference.
+func (r *Refs) known(grp uint64) []format.Ino {
+	inos := r.List(grp)
+	if grp == group(format.RootIno) {
+		inos = append(inos, format.RootIno)
+	}
+	return inos
 }
 
 // DropAll takes all references away and returns the inodes without a link.

@@ -64,8 +64,9 @@ func (k *Cache) Truncated(ino format.Ino, size uint64) {
 // dropOldEnd is called before a program is given the size of a file. That may include
 // data of a write which the kernel's pages do not have, and which has not dropped them yet. A
 // mapping would show zeros there.
-func (k *Cache) dropOldEnd(ino format.Ino, size uint64) {
+func (k *Cache) dropOldEnd(ino format.Ino, size uint64, release func()) {
 	if from, ok := k.transfers.writeAtEnd(ino, int64(size)); ok && k.MayHavePages(ino) {
+		release()
 		k.dropForWrites(ino, func() { k.invalidatePages(ino, byteRange{from, maxOffset}) })
 	}
 }

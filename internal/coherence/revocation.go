@@ -111,10 +111,7 @@ func (r *Rules) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	if new == format.LockNull && r.Refs.hasDirs(grp) {
 		r.kernel.InvalidateGroupNames(first)
 	}
-	all := r.Refs.List(grp)
-	if grp == group(format.RootIno) {
-		all = append(all, format.RootIno) // which the kernel has without a reference
-	}
+	all := r.Refs.known(grp)
 	rev := &revocation{rules: r, lk: lk, old: old, new: new, began: time.Now()}
 	rev.begin()
 	rev.drop(slices.Clone(r.Refs.cached(all)))

@@ -6,6 +6,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"time"
 
 	"scoutfs/format"
 	"scoutfs/lock"
@@ -115,8 +116,9 @@ type Rules struct {
 	tasks  Tasks
 	log    *slog.Logger
 
-	lateRequests uint8 // see maxLateRequests; small worlds of the search need a smaller number
-	inherited    bool  // the kernel has inodes whose items this daemon never read
+	lateRequests uint8     // see maxLateRequests; small worlds of the search need a smaller number
+	inherited    bool      // the kernel has inodes whose items this daemon never read
+	restored     time.Time // when it has inherited them
 
 	writers     writers
 	pages       pageGate
@@ -214,4 +216,6 @@ type Call struct {
 	grownSize uint64
 	cut       format.Ino // a file that the call has made shorter, or 0
 	cutSize   uint64
+
+	bringsAccess bool
 }

@@ -44,6 +44,9 @@ func (r *Refs) withStale(ino format.Ino, fn func(*staleGroup)) {
 // markStale notes that other mounts may change the inodes of a group that are in use. invalidated
 // says that the kernel caches nothing of them. files has those that are in memory.
 func (r *Refs) markStale(grp uint64, invalidated bool, files map[format.Ino]Inode) {
+	if grp == group(format.RootIno) {
+		r.withAccess(format.RootIno, func(a *staleAccess) { a.note([]format.Ino{format.RootIno}, files) })
+	}
 	stale := &staleGroup{sizes: r.Bits(grp)}
 	stale.untold, stale.cuts = stale.sizes, stale.sizes
 	if invalidated {
@@ -117,7 +120,6 @@ func (r *Refs) markNew(ino format.Ino) {
 		s.sizes.Clear(ino)
 		s.untold.Clear(ino)
 		s.cuts.Clear(ino)
-		s.access.unasked.Clear(ino)
-		s.access.changed.Clear(ino)
+		s.access.forget(ino)
 	})
 }
