@@ -3,7 +3,6 @@
 package archive
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"time"
@@ -114,8 +113,7 @@ func TestGatewayRequestWaitsOnce(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.Write("f", contents("f", 1000))
 		w.run(runNow, release("f"))
-		w.store1.Set(simtest.Condition{Down: true})
-		w.store2.Set(simtest.Condition{Down: true})
+		w.loseStores()
 		agent := w.startAgent()
 		for range 3 {
 			w.setFlags("f", "1")
@@ -125,7 +123,7 @@ func TestGatewayRequestWaitsOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.expectFlags("f", "1")
-		r := w.run(func(_ context.Context, a *Archive) (Report, error) { return a.Cancel(queue.GatewayGroup) })
+		r := w.run(cancelRequest(queue.GatewayGroup))
 		if r.Files != 1 {
 			t.Errorf("%d recalls were queued", r.Files)
 		}

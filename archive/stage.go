@@ -7,7 +7,6 @@ import (
 	"context"
 
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/recall"
 	"scoutfs/archive/internal/users"
 )
@@ -64,18 +63,7 @@ func (a *Archive) Await(ctx context.Context, p *Plan, progress func(left int64))
 
 // Cancel ends a bulk recall, or each if request is "all". Files that are back stay.
 func (a *Archive) Cancel(request string) (Report, error) {
-	if request == "all" || request == queue.GatewayGroup { // otherwise an agent would queue the files again
-		inos, err := a.queue.GatewayRequests()
-		if err != nil {
-			return Report{}, err
-		}
-		for ino := range inos {
-			if err := a.inodes.DropRequest(ino); err != nil {
-				return Report{}, err
-			}
-		}
-	}
-	return reported(recall.Cancel(a.env, a.queue, request))
+	return reported(recall.Cancel(a.env, a.queue, a.inodes, request))
 }
 
 // Release frees the space of the files at and below the paths. Those that their rule keeps online

@@ -174,7 +174,7 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 		}
 	case opCancel:
 		defer u.forgetPositions()
-		r.Report, err = reported(recall.CancelOf(u.env, u.queue, u.uid, q.Request))
+		r.Report, err = reported(recall.CancelOf(u.env, u.queue, u.inodes, u.uid, q.Request))
 	case opRelease:
 		return u.release(ctx, q, r)
 	default:

@@ -3,7 +3,7 @@
 package copier
 
 import (
-	"slices"
+	"time"
 
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/queue"
@@ -26,22 +26,32 @@ func (d *dispatch) noteRequest(f *inode.File) {
 	d.requests[from] = append(d.requests[from], f.Ino)
 }
 
+// recheckRequest is how long a request waits for another look if a worker has a job for its file.
+// That job may have dealt with an earlier request.
+const recheckRequest = time.Minute
+
 // queueRequests queues the recalls that no job has yet. Each attempt of a recall can bring its file
 // back through the index.
 func (d *dispatch) queueRequests() error {
 	if d.requests == nil {
 		return nil
 	}
-	isQueued, err := d.worker.GatewayRequests()
+	progress, err := d.worker.GatewayRequests()
 	if err != nil {
 		return err
 	}
+	now, jobs := d.env.Now(), agenda{}
+	later := queue.Spec{Kind: queue.Copy, Group: dueGroup, Due: now.Truncate(recheckRequest).Add(recheckRequest)}
 	for from, inos := range d.requests {
-		inos = slices.DeleteFunc(inos, func(ino format.Ino) bool { return isQueued[ino] })
-		spec := queue.Spec{Kind: queue.Recall, Group: queue.GatewayGroup, Due: d.env.Now(), Destination: from}
-		if err := d.worker.Add(spec, inos); err != nil {
-			return err
+		recall := queue.Spec{Kind: queue.Recall, Group: queue.GatewayGroup, Due: now, Destination: from}
+		for _, ino := range inos {
+			switch progress[ino] {
+			case queue.NoJob:
+				jobs[recall] = append(jobs[recall], ino)
+			case queue.Claimed:
+				jobs[later] = append(jobs[later], ino)
+			}
 		}
 	}
-	return nil
+	return jobs.publish(d.worker)
 }

@@ -10,24 +10,44 @@ import (
 // GatewayGroup is the request that has the recalls for S3 gateways.
 const GatewayGroup = "gateway"
 
-// GatewayRequests returns the inodes of the jobs of [GatewayGroup]. It may miss a job that moves.
-func (q *Queue) GatewayRequests() (map[format.Ino]bool, error) {
-	jobs, err := q.All(Recall)
-	if err != nil {
-		return nil, err
-	}
-	set := make(map[format.Ino]bool)
-	for _, j := range jobs {
-		if j.Group != GatewayGroup {
-			continue
-		}
-		inos, err := q.Inodes(j)
-		if env.IgnoreGone(err) != nil {
+// Progress says how far the job of an inode has come.
+type Progress int
+
+// The values of [Progress]. An inode with several jobs has the highest.
+const (
+	NoJob   Progress = iota
+	Claimed          // a worker has the job, and may be done with this inode
+	Waiting          // the job is in the queue
+)
+
+// GatewayRequests returns the inodes of the jobs of [GatewayGroup]. It looks twice, so it misses an
+// inode only if its job goes back into the queue during each look. [Queue.Snapshot] would be exact,
+// but waits for as long as the queue is busy.
+func (q *Queue) GatewayRequests() (map[format.Ino]Progress, error) {
+	found := make(map[format.Ino]Progress)
+	isRead := make(map[format.Ino]bool) // by the inode of the job
+	for range 2 {
+		jobs, err := q.All(Recall)
+		if err != nil {
 			return nil, err
 		}
-		for _, ino := range inos {
-			set[ino] = true
+		for _, j := range jobs {
+			if j.Group != GatewayGroup || isRead[j.ino] {
+				continue
+			}
+			inos, err := q.Inodes(j)
+			if env.IgnoreGone(err) != nil {
+				return nil, err
+			}
+			isRead[j.ino] = true
+			progress := Claimed
+			if j.isQueued {
+				progress = Waiting
+			}
+			for _, ino := range inos {
+				found[ino] = max(found[ino], progress)
+			}
 		}
 	}
-	return set, nil
+	return found, nil
 }

@@ -137,7 +137,16 @@ func (q *Queue) Exists(j *Job) error {
 }
 
 // Remove removes a job, unless it has moved since it was listed or claimed.
-func (q *Queue) Remove(j *Job) error { return env.IgnoreGone(q.env.Volume.Remove(j.dir, j.name)) }
+func (q *Queue) Remove(j *Job) error {
+	_, err := q.TryRemove(j)
+	return err
+}
+
+// TryRemove is [Queue.Remove], and reports whether the job was still there.
+func (q *Queue) TryRemove(j *Job) (bool, error) {
+	err := q.env.Volume.Remove(j.dir, j.name)
+	return err == nil, env.IgnoreGone(err)
+}
 
 func (q *Queue) move(j *Job, dir format.Ino) error {
 	err := q.env.Volume.Rename(j.dir, j.name, dir, j.name)
@@ -172,7 +181,7 @@ func (q *Queue) Queued(kind string) ([]*Job, error) {
 }
 
 // All returns the jobs of a kind that workers have, then those of the queue. It may miss one that
-// moves meanwhile.
+// goes into the queue meanwhile.
 func (q *Queue) All(kind string) ([]*Job, error) {
 	queued, err := q.Queued(kind)
 	if err != nil {
@@ -190,7 +199,11 @@ func (q *Queue) All(kind string) ([]*Job, error) {
 		}
 		jobs = append(jobs, parseJobs(m.Ino, list, kind)...)
 	}
-	return append(jobs, queued...), nil
+	isClaimed := make(map[format.Ino]bool, len(jobs))
+	for _, j := range jobs {
+		isClaimed[j.ino] = true
+	}
+	return append(jobs, slices.DeleteFunc(queued, func(j *Job) bool { return isClaimed[j.ino] })...), nil
 }
 
 // Snapshot is All as of one moment, with the inodes of each job loaded. It lists the jobs until

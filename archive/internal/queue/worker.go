@@ -118,6 +118,19 @@ func (w *Worker) Add(s Spec, inos []format.Ino) error {
 	return env.First(err, w.Publish(jobs...))
 }
 
+// Renew is [Worker.Add] for what is left of a job that this worker has. It adds nothing if that job
+// is cancelled. The new jobs exist before it looks, so a later cancel finds them too.
+func (w *Worker) Renew(old *Job, s Spec, inos []format.Ino) error {
+	jobs, err := w.Hold(s, inos)
+	if len(jobs) == 0 || w.Exists(old) != unix.ENOENT {
+		return env.First(err, w.Publish(jobs...))
+	}
+	for _, j := range jobs {
+		err = env.First(err, w.Remove(j))
+	}
+	return err
+}
+
 // Claim takes a job of the queue. It reports false if another worker was first.
 func (w *Worker) Claim(j *Job) (bool, error) {
 	if !j.isQueued {

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -212,7 +211,7 @@ func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool)
 		}
 		spec := j.Spec
 		spec.Due = r.env.Now().Add(pause)
-		return r.worker.Add(spec, again)
+		return r.worker.Renew(j, spec, again)
 	})
 }
 
@@ -255,37 +254,4 @@ func Requests(q *queue.Queue) ([]Request, error) {
 		list[i].Files += j.Files
 	}
 	return list, err
-}
-
-// Cancel ends a bulk recall, or each if request is "all". Files that are back stay.
-func Cancel(e *env.Env, q *queue.Queue, request string) (env.Report, error) {
-	r, err := removeJobs(e, q, func(group string) bool { return request == "all" || request == group })
-	if err != nil {
-		return r, err
-	}
-	if r.Objects == 0 && request != "all" {
-		return r, fmt.Errorf("there is no request %s, 'scoutfs archive status' lists them: %w", request, unix.ENOENT)
-	}
-	return r, e.Volume.Commit()
-}
-
-// removeJobs removes and counts the recall jobs of some requests.
-func removeJobs(e *env.Env, q *queue.Queue, wanted func(request string) bool) (env.Report, error) {
-	r := env.Report{Time: e.Now()}
-	for idle := 0; idle < 2; idle++ { // one look may miss a job that moves
-		jobs, err := q.All(queue.Recall)
-		if err != nil {
-			return r, err
-		}
-		for _, j := range jobs {
-			if !wanted(j.Group) {
-				continue
-			}
-			if err := q.Remove(j); err != nil {
-				return r, err
-			}
-			idle, r.Files, r.Objects = 0, r.Files+j.Files, r.Objects+1
-		}
-	}
-	return r, nil
 }

@@ -87,20 +87,6 @@ func (r *Recaller) FilesLeft(ctx context.Context, request string) (int64, error)
 	return r.filesLeft(ctx, request)
 }
 
-// CancelOf is [Cancel] for the requests of one user. That of another user counts as missing.
-func CancelOf(e *env.Env, q *queue.Queue, uid uint32, request string) (env.Report, error) {
-	r, err := removeJobs(e, q, func(group string) bool {
-		return IsRequestOf(uid, group) && (request == "all" || request == group)
-	})
-	if err != nil {
-		return r, err
-	}
-	if r.Objects == 0 && request != "all" {
-		return r, fmt.Errorf("you have no request %.100s, 'all' cancels each of yours: %w", request, unix.ENOENT)
-	}
-	return r, e.Volume.Commit()
-}
-
 // ReleaseOf is [Releaser.Release] for the files that a user owns. It returns the failures by
 // inode, and logs none.
 func (r *Releaser) ReleaseOf(ctx context.Context, uid uint32, inos []format.Ino) (env.Report, map[format.Ino]error,

@@ -1,0 +1,244 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/internal/state"
+	"scoutfs/format"
+)
+
+// These tests look at the queue of recalls while another process moves a job in it.
+
+func cancelRequest(request string) command {
+	return func(_ context.Context, a *Archive) (Report, error) { return a.Cancel(request) }
+}
+
+func (w *world) loseStores() {
+	w.store1.Set(simtest.Condition{Down: true})
+	w.store2.Set(simtest.Condition{Down: true})
+}
+
+// heldJob is a gateway's recall of the released file "f", which a member of the archive has. No
+// agent finds it due.
+type heldJob struct {
+	*queue.Worker
+	job  *queue.Job
+	inos []format.Ino
+}
+
+func withHeldJob(w *world, fn func(*heldJob)) {
+	w.Write("f", contents("f", 1000))
+	w.run(runNow, release("f"), func(ctx context.Context, a *Archive) (Report, error) {
+		return Report{}, a.as(ctx, "stage", func(m *member) error {
+			st, err := a.env.Volume.Lookup(format.RootIno, "f")
+			if err != nil {
+				return err
+			}
+			h := &heldJob{Worker: m.worker, inos: []format.Ino{st.Ino}}
+			spec := queue.Spec{Kind: queue.Recall, Group: queue.GatewayGroup, Due: a.env.Now().Add(time.Minute)}
+			jobs, err := h.Hold(spec, h.inos)
+			if err == nil {
+				h.job = jobs[0]
+				w.setFlags("f", "1")
+				fn(h)
+			}
+			return err
+		})
+	})
+}
+
+// jobMove is what a member does with its job before another process begins, and meanwhile.
+type jobMove struct{ before, meanwhile func(*heldJob) error }
+
+func (h *heldJob) stay() error    { return nil }
+func (h *heldJob) publish() error { return h.Publish(h.job) }
+
+func (h *heldJob) claim() error {
+	jobs, err := h.Queued(queue.Recall)
+	if len(jobs) > 0 {
+		_, err = h.Claim(jobs[0])
+	}
+	return err
+}
+
+func (h *heldJob) retry() error {
+	return h.Do([]*queue.Job{h.job}, func([]*queue.Job, []format.Ino) error {
+		if h.Exists(h.job) != nil {
+			return nil
+		}
+		return h.Add(h.job.Spec, h.inos)
+	})
+}
+
+var jobMoves = map[string]jobMove{
+	"given back": {(*heldJob).stay, (*heldJob).publish},
+	"claimed":    {(*heldJob).publish, (*heldJob).claim},
+	"retried":    {(*heldJob).stay, (*heldJob).retry},
+}
+
+// forEachMove makes each move before each step at which a command could lose sight of the job.
+func forEachMove(t *testing.T, c command, check func(*testing.T, *world, Report)) {
+	for name, move := range jobMoves {
+		t.Run(name, func(t *testing.T) {
+			step := int64(0)
+			for isReached := true; isReached && !t.Failed(); {
+				step++
+				simulate(t, func(t *testing.T, w *world) {
+					withHeldJob(w, func(h *heldJob) {
+						w.loseStores()
+						if err := move.before(h); err != nil {
+							t.Fatal(err)
+						}
+						var steps atomic.Int64
+						var previous atomic.Value
+						p := w.Process()
+						p.SetHook(func(call simtest.Call, do func() error) error {
+							isListing := call.Op == "Lookup" && call.Name == state.MembersDir &&
+								previous.Load() == state.QueueDir
+							isUse := call.Op == "GetXattr" && strings.HasSuffix(call.Name, "inodes") ||
+								call.Op == "Remove" && strings.HasPrefix(call.Name, queue.Recall)
+							if call.Op == "Lookup" {
+								previous.Store(call.Name)
+							}
+							if (isListing || isUse) && steps.Add(1) == step {
+								if err := move.meanwhile(h); err != nil {
+									t.Error(err)
+								}
+							}
+							return do()
+						})
+						r, _ := runIn(p, c) // the stores are down
+						isReached = steps.Load() >= step
+						check(t, w, r)
+					})
+				})
+			}
+			if t.Failed() || step < 3 {
+				t.Errorf("the job has moved at step %d", step)
+			}
+		})
+	}
+}
+
+func TestGatewayRequestBesideMovingJob(t *testing.T) {
+	forEachMove(t, runOnce, func(t *testing.T, w *world, _ Report) {
+		if r := w.run(cancelRequest(queue.GatewayGroup)); r.Files != 1 {
+			t.Errorf("%d recalls were queued", r.Files)
+		}
+	})
+}
+
+func TestCancelBesideMovingJob(t *testing.T) {
+	forEachMove(t, cancelRequest(queue.GatewayGroup), func(t *testing.T, w *world, r Report) {
+		if left := w.status().Requests; r.Files != 1 || len(left) > 0 {
+			t.Errorf("%d recalls were cancelled, and these are left: %v", r.Files, left)
+		}
+		w.expectFlags("f", "")
+	})
+}
+
+func TestJobIsListedOnce(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		withHeldJob(w, func(h *heldJob) {
+			if err := h.publish(); err != nil {
+				t.Fatal(err)
+			}
+			p := w.Process()
+			a, err := open(p.Env)
+			if err != nil {
+				t.Fatal(err)
+			}
+			p.SetHook(func(call simtest.Call, do func() error) error {
+				if call.Op == "Lookup" && call.Name == state.MembersDir {
+					if err := h.claim(); err != nil {
+						t.Error(err)
+					}
+				}
+				return do()
+			})
+			if jobs, err := a.queue.All(queue.Recall); err != nil || len(jobs) != 1 {
+				t.Errorf("%d jobs, %v", len(jobs), err)
+			}
+		})
+	})
+}
+
+// A gateway can ask again for a file whose recall has failed, while the job goes on with other
+// files.
+func TestGatewayAsksAgainDuringJob(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		withHeldJob(w, func(h *heldJob) {
+			w.startAgent()
+			time.Sleep(20 * time.Second)
+			w.expectState(Released, "f")
+			if err := h.Remove(h.job); err != nil {
+				t.Fatal(err)
+			}
+		})
+		w.await("the recall", 2*time.Minute, func() bool { return !w.ls("f").Offline })
+	})
+}
+
+// The gateway's second request finds the job that the cancel is about to remove.
+func TestGatewayAsksAgainDuringCancel(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		withHeldJob(w, func(h *heldJob) {
+			if err := h.publish(); err != nil {
+				t.Fatal(err)
+			}
+			p := w.Process()
+			p.SetHook(func(call simtest.Call, do func() error) error {
+				if call.Op == "Remove" {
+					w.setFlags("f", "1")
+					w.run(runOnce)
+				}
+				return do()
+			})
+			if _, err := runIn(p, cancelRequest("all")); err != nil {
+				t.Fatal(err)
+			}
+			w.expectFlags("f", "")
+		})
+	})
+}
+
+// The agent has just seen that its job is still there, and then queues the next attempt.
+func TestCancelJustBeforeRetry(t *testing.T) {
+	for look := range int64(4) {
+		simulate(t, func(t *testing.T, w *world) {
+			w.Write("f", contents("f", 1000))
+			w.run(runNow, release("f"), func(ctx context.Context, a *Archive) (Report, error) {
+				p, err := a.PlanStage(ctx, []string{mounted("f")})
+				if err == nil {
+					err = a.Submit(ctx, p)
+				}
+				return Report{}, err
+			})
+			w.loseStores()
+			var looks, cancelled atomic.Int64
+			p := w.Process()
+			p.SetHook(func(call simtest.Call, do func() error) error {
+				err := do()
+				if call.Op == "Lookup" && strings.HasPrefix(call.Name, queue.Recall+".") && looks.Add(1) == look+1 {
+					r, _ := w.try(cancelRequest("all"))
+					cancelled.Add(r.Files)
+				}
+				return err
+			})
+			w.startAgentIn(p)
+			w.await("the cancel", time.Minute, func() bool { return cancelled.Load() > 0 })
+			time.Sleep(time.Second)
+			if left := w.status().Requests; len(left) > 0 {
+				t.Errorf("a cancel after look %d has left %v", look, left)
+			}
+		})
+	}
+}
