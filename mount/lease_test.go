@@ -57,13 +57,22 @@ func TestLease(t *testing.T) {
 
 // replaceLeader records the election of another leader, in the quorum block of slot 1.
 func (v *vol) replaceLeader(m *mount.Mount) {
+	v.recordInSlot1(clusterStatus(v.t, m).Term+1, format.QuorumElect)
+}
+
+// recordInSlot1 writes events of another mount into the quorum block of slot 1.
+func (v *vol) recordInSlot1(term format.Term, events ...int) {
 	t := v.t
 	dev, err := block.Open(v.meta, block.OpenOptions{NoRing: true})
 	must(t, err)
 	defer dev.Close()
-	qb, err := quorum.ReadSlot(dev, m.Super().Hdr.Fsid, 1)
+	super, err := block.ReadSuper(dev)
 	must(t, err)
-	qb.Events[format.QuorumElect] = format.QuorumEvent{WriteNr: 1, Rid: 1, Term: clusterStatus(t, m).Term + 1}
+	qb, err := quorum.ReadSlot(dev, super.Hdr.Fsid, 1)
+	must(t, err)
+	for _, event := range events {
+		qb.Events[event] = format.QuorumEvent{WriteNr: 1, Rid: 1, Term: term}
+	}
 	buf := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
 	copy(buf, format.Bytes(&qb))

@@ -113,9 +113,7 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	srv, err := s.start(ctx, term, stamps)
 	if err != nil {
 		if ctx.Err() == nil {
-			s.rare.Error("start", "server did not start: another member may lead, and this one tries again later; "+
-				"check the address and the devices of this host", "term", term, "err", err)
-			s.serverFailed(err)
+			s.startFailed(term, err)
 		}
 		return
 	}
@@ -127,9 +125,11 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	case <-ctx.Done():
 		s.m.finishStamps(stamps, srv)
 	case <-srv.Done():
-		s.rare.Error("end", "server ended by itself: fix the cause, and see scoutfs quorum-status",
-			"term", term, "err", srv.Err())
-		s.serverFailed(srv.Err())
+		if err := srv.Err(); !errors.Is(err, quorum.ErrSuperseded) {
+			s.rare.Error("end", "server ended by itself: fix the cause, and see scoutfs quorum-status",
+				"term", term, "err", err)
+			s.serverFailed(err)
+		}
 	}
 	s.mu.Lock()
 	if s.st != quorum.Stuck {
@@ -146,6 +146,18 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	}
 	stamps.Stop()
 	s.m.lease.expire()
+}
+
+// startFailed reports why a server did not start. Two members can be elected within milliseconds of
+// each other, and it is no fault of the one with the lower term that it has to give way.
+func (s *serverRunner) startFailed(term format.Term, err error) {
+	if errors.Is(err, quorum.ErrSuperseded) {
+		s.rare.Info("superseded", "server does not start because another member has a later term", "term", term)
+		return
+	}
+	s.rare.Error("start", "server did not start: another member may lead, and this one tries again later; "+
+		"check the address and the devices of this host", "term", term, "err", err)
+	s.serverFailed(err)
 }
 
 // noteResignation records that the leader of a term lives, but wants to stop.

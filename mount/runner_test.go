@@ -9,9 +9,11 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"testing"
 
+	"scoutfs/format"
 	"scoutfs/mount"
 )
 
@@ -19,9 +21,20 @@ import (
 type logText struct {
 	mu sync.Mutex
 	b  bytes.Buffer // +checklocks:mu
+
+	onLine func(line string) // may be nil; it runs before the code that logs continues
+}
+
+func (l *logText) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.String()
 }
 
 func (l *logText) Write(p []byte) (int, error) {
+	if l.onLine != nil {
+		l.onLine(string(p))
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(p)
@@ -52,5 +65,37 @@ func TestServerThatNeverStarts(t *testing.T) {
 		if n := bytes.Count(text.b.Bytes(), []byte(msg)); n != 1 {
 			t.Errorf("%q is there %d times:\n%s", msg, n, text.b.String())
 		}
+	}
+}
+
+// TestLaterLeaderIsNoError: two members can be elected within milliseconds of each other. The one
+// with the lower term gives way, while its server starts or at the first commit. Nothing is wrong
+// with its host, so it logs no error.
+func TestLaterLeaderIsNoError(t *testing.T) {
+	t.Parallel()
+	for _, moment := range []string{"elected leader", "server is up"} {
+		t.Run(moment, func(t *testing.T) {
+			t.Parallel()
+			v := newVol(t, 2)
+			overtake := sync.OnceFunc(func() { v.recordInSlot1(2, format.QuorumElect, format.QuorumStop) })
+			text := logText{onLine: func(line string) {
+				if strings.Contains(line, moment) {
+					overtake()
+				}
+			}}
+			o := v.options(0)
+			o.Log = slog.New(slog.NewTextHandler(&text, nil))
+			m := v.open(o)
+			mkfile(t, m, "f")
+			if term := clusterStatus(t, m).Term; term <= 2 {
+				t.Errorf("the mount has term %d, which the other member has overtaken", term)
+			}
+			v.close(m)
+			log := text.String()
+			if strings.Contains(log, "level=ERROR") || strings.Count(log, "another member has a later term") != 1 {
+				t.Errorf("want one line about the later term, and no error:\n%s", log)
+			}
+			v.check()
+		})
 	}
 }

@@ -25,8 +25,8 @@ var ErrNoServer = fmt.Errorf("quorum: no slot advertises a running server: %w", 
 // matches syscall.EIO.
 var ErrSlotStolen = fmt.Errorf("quorum: another mount uses our slot: %w", syscall.EIO)
 
-// ErrSuperseded is the error if another slot was elected in a greater term. It matches
-// syscall.ESHUTDOWN.
+// ErrSuperseded is the error if another slot was elected in a greater term, or stands for election
+// in one while a server starts. It matches syscall.ESHUTDOWN.
 var ErrSuperseded = fmt.Errorf("quorum: another slot was elected in a greater term: %w", syscall.ESHUTDOWN)
 
 // ErrReconfigured is the error if the volume's quorum slots or its format version were changed

@@ -56,7 +56,7 @@ func (s *Server) suspects(overdue func(quorum.Suspect) bool) (wait bool, err err
 		return false, fmt.Errorf("server: look for earlier leaders: %w", err)
 	}
 	if greater {
-		return false, fmt.Errorf("server: term %d is over: %w", s.o.Term, errStopped)
+		return false, fmt.Errorf("server: term %d is over: %w", s.o.Term, quorum.ErrSuperseded)
 	}
 	alive := make(map[format.Rid]quorum.Suspect)
 	for _, q := range list {

@@ -17,6 +17,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/pin"
 	"scoutfs/internal/ratelog"
+	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/server/internal/store"
 	"scoutfs/server/membership"
@@ -263,11 +264,13 @@ func (s *Server) committed(err error) {
 	case time.Since(s.failing) >= deviceTimeout:
 		s.stepDown(err)
 	}
-	if err != nil {
-		s.count.commitErrors.Add(1)
-		s.rare.Error("commit", "server commit failed: check the devices (dmesg, multipath -ll)", "err", err)
-	} else {
+	if err == nil {
 		s.count.commits.Add(1)
+		return
+	}
+	s.count.commitErrors.Add(1)
+	if !errors.Is(err, quorum.ErrSuperseded) {
+		s.rare.Error("commit", "server commit failed: check the devices (dmesg, multipath -ll)", "err", err)
 	}
 }
 
@@ -301,11 +304,17 @@ func (s *Server) fail(err error) {
 	if errors.Is(err, errStopped) || s.ctx.Err() != nil {
 		return
 	}
-	if s.failed.CompareAndSwap(nil, &err) {
+	if !s.failed.CompareAndSwap(nil, &err) {
+		return
+	}
+	if errors.Is(err, quorum.ErrSuperseded) {
+		s.o.Log.Warn("server stops because another member has a later term: "+
+			"if that repeats, check the load and the network of this host", "term", s.o.Term)
+	} else {
 		s.o.Log.Error("server fails and a new leader is elected: fix the cause, and see scoutfs quorum-status",
 			"err", err)
-		go s.Stop()
 	}
+	go s.Stop()
 }
 
 // Stop ends the server and waits until it will write nothing any more. What was not committed is
