@@ -281,8 +281,10 @@ func upgradeUnderLoad(t *testing.T, nodes []*volume, times int) {
 		t.Errorf("the daemon was %d and is %d", pid, v.pid())
 	}
 	for _, x := range nodes {
-		if log := x.log(); strings.Contains(log, "level=ERROR") || strings.Contains(log, "fenc") {
-			t.Errorf("the log of %s has errors or fences", x.mnt)
+		for line := range strings.Lines(x.log()) {
+			if strings.Contains(line, "level=ERROR") || strings.Contains(line, "fenc") {
+				t.Errorf("%s logs an error or a fence: %s", filepath.Base(x.mnt), line)
+			}
 		}
 	}
 }
