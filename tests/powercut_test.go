@@ -150,7 +150,7 @@ func powerCuts(t *testing.T, kind string) {
 	time.Sleep(1500 * time.Millisecond)
 	v.kill() // the host's registry then has proof of its death, for all images
 	l.wait()
-	p := newPlayer(t, base, r.events)
+	p := newPlayer(t, base, r.recording())
 	begun := l.actors[len(l.actors)-1].at[0]
 	t.Logf("%d events, %d actions", len(p.events), l.done())
 	image := [2]string{filepath.Join(dir, "meta.cut"), filepath.Join(dir, "data.cut")}

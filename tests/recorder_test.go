@@ -79,12 +79,15 @@ func newRecorder(t *testing.T, paths [2]string) *recorder {
 // path is a file of the recorder.
 func (r *recorder) path(disk int) string { return filepath.Join(r.dir, recorded[disk]) }
 
-// pos is the number of events so far.
-func (r *recorder) pos() int {
+// recording returns the events so far. Writes of a killed daemon may still arrive.
+func (r *recorder) recording() []event {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.events)
+	return r.events
 }
+
+// pos is the number of events so far.
+func (r *recorder) pos() int { return len(r.recording()) }
 
 func (r *recorder) attr(node uint64, a *fuse.Attr) fuse.Status {
 	a.Ino, a.Mode, a.Nlink = node, syscall.S_IFDIR|0o755, 2
