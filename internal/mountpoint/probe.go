@@ -48,8 +48,10 @@ func Check(dir string) (dead bool, err error) {
 // stopped does not respond; the check takes a second at most.
 func IsDead(dir string) bool { return isDead(probe(dir, time.Second)) }
 
+// isDead includes ECANCELED: the kernel closes the rings of a killed daemon in the background, and
+// until then it fails the requests that it would have put into them.
 func isDead(err error) bool {
-	return errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.ECONNABORTED)
+	return errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.ECONNABORTED) || errors.Is(err, unix.ECANCELED)
 }
 
 // probe asks what is mounted on dir, which for FUSE is a question to its
