@@ -66,7 +66,10 @@ func (v *volume) attach() {
 		if out, err := command(limit, "blockdev", "--setrw", dev); err != nil { // the kernel keeps the previous state
 			v.t.Fatalf("blockdev: %v %s", err, out)
 		}
-		v.t.Cleanup(func() { _, _ = command(limit, "losetup", "-d", dev) })
+		v.t.Cleanup(func() {
+			_, _ = command(limit, "losetup", "-d", dev)
+			*p = "" // another test may get the device before the last cleanup of this volume
+		})
 	}
 }
 
