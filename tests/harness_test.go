@@ -167,22 +167,6 @@ func (v *volume) pid() int {
 	return r.PID
 }
 
-// kill ends the daemon like a crash and waits until it has ended. The dead mount stays, as after
-// a real crash.
-func (v *volume) kill() {
-	v.t.Helper()
-	pid := v.pid()
-	if pid == 0 {
-		v.t.Fatal("no daemon to kill")
-	}
-	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
-		v.t.Fatal(err)
-	}
-	for syscall.Kill(pid, 0) == nil {
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 func (v *volume) check() {
 	v.t.Helper()
 	// An inode without a name is an oddity if the original has left it, but damage if this

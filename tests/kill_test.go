@@ -1,0 +1,99 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// kill ends the daemon like a crash, and waits until the kernel has closed its devices. On a busy
+// host that can take longer than commands wait for it. The dead mount stays, as after a real crash.
+func (v *volume) kill() {
+	v.t.Helper()
+	locks := ridLocks(v.pid())
+	v.killProcess()
+	testenv.Await(v.t, "the kernel drops the locks of the killed daemon", func() bool {
+		held, err := os.ReadFile("/proc/locks")
+		return err == nil && !slices.ContainsFunc(locks, func(l string) bool { return strings.Contains(string(held), l) })
+	})
+}
+
+// killProcess is kill without the wait for the devices.
+func (v *volume) killProcess() {
+	v.t.Helper()
+	pid := v.pid()
+	if pid == 0 {
+		v.t.Fatal("no daemon to kill")
+	}
+	if err := unix.Kill(pid, unix.SIGKILL); err != nil {
+		v.t.Fatal(err)
+	}
+	for unix.Kill(pid, 0) == nil {
+		time.Sleep(5 * time.Millisecond)
+	}
+}
+
+// ridLock matches the file and the range of a lock at an offset that only a random id leads to.
+var ridLock = regexp.MustCompile(`(?m)^lock:.* OFDLCK .*( \S+ [6-9]\d{18} \d+)$`)
+
+// ridLocks returns the locks by which a daemon shows that it lives, as /proc/locks prints them.
+func ridLocks(pid int) (locks []string) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fdinfo/*", pid))
+	for _, file := range files {
+		info, _ := os.ReadFile(file) // the daemon may have closed it
+		for _, m := range ridLock.FindAllSubmatch(info, -1) {
+			locks = append(locks, string(m[1]))
+		}
+	}
+	return locks
+}
+
+// holdRings keeps the io_uring instances of a process open until release is called.
+func holdRings(t *testing.T, pid int) (release func()) {
+	process, err := unix.PidfdOpen(pid, 0)
+	noError(t, "pidfd_open", err)
+	defer unix.Close(process)
+	var rings []int
+	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
+	for _, link := range links {
+		if to, _ := os.Readlink(link); strings.Contains(to, "[io_uring]") {
+			theirs, _ := strconv.Atoi(filepath.Base(link))
+			if fd, err := unix.PidfdGetfd(process, theirs, 0); noError(t, "pidfd_getfd", err) {
+				rings = append(rings, fd)
+			}
+		}
+	}
+	return func() {
+		for _, fd := range rings {
+			unix.Close(fd)
+		}
+	}
+}
+
+// TestMountBeforeRingsClose: a new mount starts while the kernel still has the rings of a killed
+// daemon. The dead mount then answers ECANCELED instead of ENOTCONN.
+func TestMountBeforeRingsClose(t *testing.T) {
+	v := newVolume(t).mount()
+	v.sh("echo kept > f; sync f")
+	if locks := ridLocks(v.pid()); len(locks) != 2 {
+		t.Errorf("the daemon has the locks %q, want one on each device", locks)
+	}
+	release := holdRings(t, v.pid())
+	v.killProcess()
+	time.AfterFunc(time.Second, release)
+	v.mount().sh(`[ "$(cat f)" = kept ]`)
+}
