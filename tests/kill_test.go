@@ -28,7 +28,8 @@ func (v *volume) kill() {
 	v.killProcess()
 	testenv.Await(v.t, "the kernel drops the locks of the killed daemon", func() bool {
 		held, err := os.ReadFile("/proc/locks")
-		return err == nil && !slices.ContainsFunc(locks, func(l string) bool { return strings.Contains(string(held), l) })
+		isHeld := func(lock string) bool { return strings.Contains(string(held), lock) }
+		return err == nil && !slices.ContainsFunc(locks, isHeld)
 	})
 }
 
