@@ -97,7 +97,7 @@ func command(limit time.Duration, name string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, name, args...)
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
-	c.WaitDelay = time.Second
+	c.WaitDelay = 10 * time.Second // a busy test may need seconds to read the output
 	err := c.Run()
 	if ctx.Err() != nil {
 		err = fmt.Errorf("no end within %v: %w", limit, err)
