@@ -63,25 +63,34 @@ func ridLocks(pid int) (locks []string) {
 	return locks
 }
 
-// holdRings keeps the io_uring instances of a process open until release is called.
-func holdRings(t *testing.T, pid int) (release func()) {
+// copyFiles returns copies of a process's descriptors whose link in /proc starts with kind.
+func copyFiles(t *testing.T, pid int, kind string) (fds []int) {
+	t.Helper()
 	process, err := unix.PidfdOpen(pid, 0)
-	noError(t, "pidfd_open", err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer unix.Close(process)
-	var rings []int
 	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
 	for _, link := range links {
-		if to, _ := os.Readlink(link); strings.Contains(to, "[io_uring]") {
-			theirs, _ := strconv.Atoi(filepath.Base(link))
-			if fd, err := unix.PidfdGetfd(process, theirs, 0); noError(t, "pidfd_getfd", err) {
-				rings = append(rings, fd)
-			}
+		if to, _ := os.Readlink(link); !strings.HasPrefix(to, kind) {
+			continue
+		}
+		theirs, _ := strconv.Atoi(filepath.Base(link))
+		fd, err := unix.PidfdGetfd(process, theirs, 0)
+		if err == unix.EBADF {
+			continue // the process has closed it meanwhile
+		}
+		if noError(t, "pidfd_getfd", err) {
+			fds = append(fds, fd)
 		}
 	}
-	return func() {
-		for _, fd := range rings {
-			unix.Close(fd)
-		}
+	return fds
+}
+
+func closeFiles(fds []int) {
+	for _, fd := range fds {
+		unix.Close(fd)
 	}
 }
 
@@ -93,8 +102,8 @@ func TestMountBeforeRingsClose(t *testing.T) {
 	if locks := ridLocks(v.pid()); len(locks) != 2 {
 		t.Errorf("the daemon has the locks %q, want one on each device", locks)
 	}
-	release := holdRings(t, v.pid())
+	rings := copyFiles(t, v.pid(), "anon_inode:[io_uring]")
 	v.killProcess()
-	time.AfterFunc(time.Second, release)
+	time.AfterFunc(time.Second, func() { closeFiles(rings) })
 	v.mount().sh(`[ "$(cat f)" = kept ]`)
 }

@@ -241,25 +241,10 @@ func TestKeepaliveOption(t *testing.T) {
 	v := newVolume(t)
 	v.options = "tcp_keepalive_timeout_ms=7000"
 	v.mount()
-	pidfd, err := unix.PidfdOpen(v.pid(), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer unix.Close(pidfd)
-	fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", v.pid()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	fds := copyFiles(t, v.pid(), "socket:")
+	defer closeFiles(fds)
 	sockets := 0
-	for _, e := range fds {
-		nr, _ := strconv.Atoi(e.Name())
-		if link, _ := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", v.pid(), nr)); !strings.HasPrefix(link, "socket:") {
-			continue
-		}
-		fd, err := unix.PidfdGetfd(pidfd, nr, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, fd := range fds {
 		// the socket to the mount command may still be open
 		domain, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN)
 		if _, err := unix.Getpeername(fd); err == nil && domain == unix.AF_INET {
@@ -268,7 +253,6 @@ func TestKeepaliveOption(t *testing.T) {
 				t.Errorf("a socket has a timeout of %d ms, %v", ms, err)
 			}
 		}
-		unix.Close(fd)
 	}
 	if sockets != 2 {
 		t.Errorf("%d connected sockets", sockets)
