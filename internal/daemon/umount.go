@@ -4,11 +4,13 @@ package daemon
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -158,6 +160,10 @@ func (u *unmounter) unmountBound(r *rundir.Record, proc *rundir.Process) error {
 
 // awaitExit waits for the daemon of a mount that was unmounted.
 func (u *unmounter) awaitExit(r *rundir.Record, proc *rundir.Process, dev string, stopping bool) error {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	search := sync.OnceValue(func() *rundir.UserSearch { return rundir.SearchUsers(ctx, dev) })
+	explain := u.explainer(r, dev, stopping, func() []string { return search().Users() })
 	for wait := sayAfter; ; wait = leavePoll {
 		exited, err := proc.Wait(wait)
 		if err != nil {
@@ -172,30 +178,49 @@ func (u *unmounter) awaitExit(r *rundir.Record, proc *rundir.Process, dev string
 				"since a quorum majority needs it: unmount %s too\n", r.Dir, strings.Join(dirs, ", "))
 			return nil
 		}
-		if wait == sayAfter {
-			fmt.Fprintf(u.say, "%s: %s\n", r.Dir, u.explainWait(r, dev, stopping))
-		}
+		explain()
 	}
 }
 
-// explainWait says why the daemon of an unmounted directory has not exited.
-func (u *unmounter) explainWait(r *rundir.Record, dev string, stopping bool) string {
+// explainer returns a function that prints why the command waits. If the first call does not know
+// the cause, the first call that knows it prints a second line.
+func (u *unmounter) explainer(r *rundir.Record, dev string, stopping bool, findUsers func() []string) func() {
+	var said, known bool
+	return func() {
+		if known {
+			return
+		}
+		var why string
+		if why, known = u.explainWait(r, dev, stopping, findUsers); known || !said {
+			fmt.Fprintf(u.say, "%s: %s\n", r.Dir, why)
+		}
+		said = true
+	}
+}
+
+// explainWait says why the daemon of an unmounted directory has not exited. If the cause is not
+// known yet, the text is general.
+func (u *unmounter) explainWait(
+	r *rundir.Record, dev string, stopping bool, findUsers func() []string,
+) (why string, known bool) {
 	if r.IsHeld() {
 		return "unmounted and committed; still waiting for its daemon, which a quorum majority needs: " +
-			"unmount the other hosts too"
+			"unmount the other hosts too", true
 	}
-	users := rundir.Users(dev)
+	users := findUsers()
 	switch points := rundir.PointsOf(dev, rundir.MountTable(procfs.Current)); {
 	case stopping:
-		return strings.Join(append([]string{"waiting until no program uses it any more"}, users...), ", ")
+		return strings.Join(append([]string{"waiting until no program uses it any more"}, users...), ", "),
+			len(users) > 0
 	case len(points) > 0:
-		return "the volume is still mounted on " + strings.Join(points, ", ") + ": unmount it there too"
+		return "the volume is still mounted on " + strings.Join(points, ", ") + ": unmount it there too", true
 	case len(users) > 0:
-		return "the volume is still in use by " + strings.Join(users, ", ") + ": end that, or unmount the volume there"
+		return "the volume is still in use by " + strings.Join(users, ", ") +
+			": end that, or unmount the volume there", true
 	}
 	return fmt.Sprintf("still waiting for its daemon: see `scoutfs quorum-status -p %s` and %s. "+
 		"If both show nothing, `findmnt -t nsfs` lists mount namespaces without processes, which may have the volume",
-		r.Dir, u.run.Log(r.Dir))
+		r.Dir, u.run.Log(r.Dir)), false
 }
 
 // awaitHeld waits for the members that earlier commands left running, if r was the last mount of

@@ -23,9 +23,25 @@ func TestExplainHeld(t *testing.T) {
 	if err := d.rec.MarkHeld(2); err != nil {
 		t.Fatal(err)
 	}
-	said := (&unmounter{run: d.args.runDir()}).explainWait(d.rec, "", false)
-	if !strings.Contains(said, "committed") || !strings.Contains(said, "unmount the other hosts") {
+	said, known := (&unmounter{run: d.args.runDir()}).explainWait(d.rec, "", false, nil)
+	if !known || !strings.Contains(said, "committed") || !strings.Contains(said, "unmount the other hosts") {
 		t.Errorf("umount says %q", said)
+	}
+}
+
+// umount names a user that it finds only after its first message, and repeats neither message.
+func TestExplainLater(t *testing.T) {
+	d := recordedDaemon(t)
+	var said strings.Builder
+	var users []string
+	explain := (&unmounter{run: d.args.runDir(), say: &said}).explainer(d.rec, "", false,
+		func() []string { return users })
+	for _, users = range [][]string{nil, nil, {"cat (pid 7)"}, {"cat (pid 7)"}, nil} {
+		explain()
+	}
+	lines := strings.Split(strings.TrimSpace(said.String()), "\n")
+	if len(lines) != 2 || !strings.Contains(lines[0], "still waiting") || !strings.Contains(lines[1], "cat (pid 7)") {
+		t.Errorf("umount says %q", lines)
 	}
 }
 

@@ -3,119 +3,164 @@
 package rundir
 
 import (
+	"context"
 	"fmt"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
-	"scoutfs/fuseconn"
 	"scoutfs/internal/printable"
 	"scoutfs/internal/procfs"
 )
 
 const (
-	namedUsers   = 5               // how many users of a mount a message names
-	findUsersFor = 2 * time.Second // limits the search for them
+	namedUsers   = 5                      // how many users of a mount a message names
+	findUsersFor = 2 * time.Second        // how long a caller waits for them
+	slowLook     = 100 * time.Millisecond // after which the search also goes on to the next process
+	maxLooks     = 64                     // limits the threads that wait for processes
 )
 
-// IsVolumeType reports whether a type of the mount table is that of a volume. The second one is
-// that of the option durable=syncfs.
-func IsVolumeType(typ string) bool { return typ == "fuse.scoutfs" || typ == "fuseblk.scoutfs" }
-
-// MountTable is the mount table of a process, nil if it has ended.
-func MountTable(p procfs.Process) []procfs.Mount {
-	table, _ := p.Mounts()
-	return table
-}
-
-// Users names what keeps a file system mounted: processes that have a file or directory of
-// it open, in any mount namespace; loop devices; mounts below it; and after the unmount here, one
-// process of each namespace that still has it. dev is that of [fuseconn.MountDev]. The list is
-// limited, and lacks processes that cannot be inspected. It blocks for findUsersFor at most,
-// since the files of a process can hang with another file system.
+// Users is the result of a [UserSearch] whose caller asks only once.
 func Users(dev string) []string {
-	found, done := make(chan string), make(chan struct{})
-	defer close(done)
-	go func() {
-		defer close(found)
-		findUsers(dev, func(user string) bool {
-			select {
-			case found <- user:
-				return true
-			case <-done:
-				return false
-			}
-		})
-	}()
-	var users []string
-	for late := time.After(findUsersFor); len(users) < namedUsers; {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	return SearchUsers(ctx, dev).Users()
+}
+
+// UserSearch finds what keeps a file system mounted: processes that have a file or directory of it
+// open, in any mount namespace; loop devices; mounts below it; and after the unmount here, one
+// process of each namespace that still has it. It runs in the background, because it takes long on
+// a busy host, and because a process that hangs with another file system cannot be inspected.
+type UserSearch struct {
+	began    time.Time
+	complete chan struct{}
+
+	mu    sync.Mutex
+	users []string // +checklocks:mu
+}
+
+// A look inspects one candidate, and may block. It returns the name of the user, or "".
+type look func() string
+
+// SearchUsers starts a search, which ends with ctx. dev is that of [scoutfs/fuseconn.MountDev].
+func SearchUsers(ctx context.Context, dev string) *UserSearch {
+	return startSearch(ctx, candidates(dev))
+}
+
+func startSearch(ctx context.Context, looks iter.Seq[look]) *UserSearch {
+	s := &UserSearch{began: time.Now(), complete: make(chan struct{})}
+	go s.run(ctx, looks)
+	return s
+}
+
+// Users returns the users that were found so far. It waits until the search is complete, or has run
+// for findUsersFor. The list is limited, and lacks processes that cannot be inspected.
+func (s *UserSearch) Users() []string {
+	select {
+	case <-s.complete:
+	case <-time.After(findUsersFor - time.Since(s.began)):
+	}
+	users := s.found()
+	if len(users) >= namedUsers {
+		return append(users[:namedUsers], "...")
+	}
+	return users
+}
+
+func (s *UserSearch) found() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.users)
+}
+
+func (s *UserSearch) add(user string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.users = append(s.users, user)
+}
+
+// run takes one look after the other, but leaves the slow ones running.
+func (s *UserSearch) run(ctx context.Context, looks iter.Seq[look]) {
+	defer close(s.complete)
+	var all sync.WaitGroup
+	running := make(chan struct{}, maxLooks)
+	for inspect := range looks {
 		select {
-		case user, ok := <-found:
-			if !ok {
-				return users
+		case running <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		done := make(chan struct{})
+		all.Go(func() {
+			if user := inspect(); user != "" {
+				s.add(user)
 			}
-			users = append(users, user)
-		case <-late:
-			return users
+			<-running
+			close(done)
+		})
+		select {
+		case <-done:
+		case <-time.After(slowLook):
+		case <-ctx.Done():
+			return
 		}
-	}
-	return append(users, "...")
-}
-
-// findUsers yields the result of [Users].
-func findUsers(dev string, yield func(string) bool) {
-	own := mountNamespace()
-	points := map[string][]string{own: PointsOf(dev, MountTable(procfs.Current))}
-	for _, user := range slices.Concat(mountsBelow(dev), loopsBelow(points[own])) {
-		if !yield(user) {
+		if len(s.found()) >= namedUsers {
 			return
 		}
 	}
-	all, _ := procfs.All()
-	for _, p := range all {
-		ns := p.Namespace("mnt")
-		if ns == "" || int(p) == os.Getpid() {
-			continue
+	all.Wait()
+}
+
+// candidates yields a look at everything that may use the file system dev.
+func candidates(dev string) iter.Seq[look] {
+	return func(yield func(look) bool) {
+		own := mountNamespace()
+		points := map[string][]string{own: PointsOf(dev, MountTable(procfs.Current))}
+		for _, user := range slices.Concat(mountsBelow(dev), loopsBelow(points[own])) {
+			if !yield(func() string { return user }) {
+				return
+			}
 		}
-		in, known := points[ns]
-		if !known {
-			in = PointsOf(dev, MountTable(p))
-			points[ns] = in
-		}
-		// Services have copies of all mounts, which end with the mount here.
-		elsewhere := !known && len(in) > 0 && len(points[own]) == 0
-		if !elsewhere && !usesMount(p, dev, in) {
-			continue
-		}
-		name, _ := p.Name()
-		user := fmt.Sprintf("%s (pid %d)", printable.Name(name), p)
-		if ns != own {
-			user += " in another mount namespace"
-		}
-		if !yield(user) {
-			return
+		all, _ := procfs.All()
+		for _, p := range all {
+			ns := p.Namespace("mnt")
+			if ns == "" || int(p) == os.Getpid() {
+				continue
+			}
+			in, known := points[ns]
+			if !known {
+				table := MountTable(p)
+				if table == nil {
+					continue // it has ended, and the next process of its namespace has the table
+				}
+				in = PointsOf(dev, table)
+				points[ns] = in
+			}
+			// Services have copies of all mounts, which end with the mount here.
+			elsewhere := !known && len(in) > 0 && len(points[own]) == 0
+			if !yield(func() string {
+				if !elsewhere && !usesMount(p, dev, in) {
+					return ""
+				}
+				return userName(p, ns != own)
+			}) {
+				return
+			}
 		}
 	}
 }
 
-// PointsOf returns the mount points of the file system with the number dev. After an unmount
-// another file system may get that number.
-func PointsOf(dev string, table []procfs.Mount) (points []string) {
-	for _, m := range table {
-		if m.Dev == dev && IsVolumeType(m.Type) {
-			points = append(points, m.Point)
-		}
+func userName(p procfs.Process, otherNamespace bool) string {
+	name, _ := p.Name()
+	user := fmt.Sprintf("%s (pid %d)", printable.Name(name), p)
+	if otherNamespace {
+		user += " in another mount namespace"
 	}
-	return points
-}
-
-// IsBelow reports whether path is one of the directories, or below one.
-func IsBelow(path string, dirs []string) bool {
-	return slices.ContainsFunc(dirs, func(dir string) bool {
-		return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
-	})
+	return user
 }
 
 // mountsBelow names the mounts on directories of the file system dev.
@@ -146,13 +191,4 @@ func loopsBelow(dirs []string) (users []string) {
 func usesMount(p procfs.Process, dev string, points []string) bool {
 	return slices.ContainsFunc(p.PathsInUse(), func(path string) bool { return IsBelow(path, points) }) ||
 		p.MapsFileOf(dev)
-}
-
-// IsDeadVolume reports whether dir has the mount of a daemon that has ended.
-func IsDeadVolume(dir string) bool {
-	if !IsVolumeType(fuseconn.MountType(dir)) {
-		return false
-	}
-	dead, _ := fuseconn.UsableMountPoint(dir)
-	return dead
 }
