@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/mountpoint"
 	"scoutfs/internal/procfs"
 	"scoutfs/internal/rundir"
 	"scoutfs/monitor"
@@ -60,8 +61,8 @@ func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, er
 		})
 	}
 	for i, m := range dead {
-		wg.Go(func() { // its daemon may live, with another run directory
-			if fuseconn.IsDead(m.Point) &&
+		wg.Go(func() {
+			if hasNoDaemon(all, m) &&
 				!slices.ContainsFunc(facts, func(f monitor.Facts) bool { return f.Dir == m.Point }) {
 				found[len(asked)+i] = monitor.Facts{Dir: m.Point, Dead: true}
 			}
@@ -101,6 +102,18 @@ func unservedMounts(all []*rundir.Record) []procfs.Mount {
 			return (r.Dev == m.Dev || r.Dev == "" && r.Dir == m.Point && !r.Waiting()) && r.Lives()
 		})
 	})
+}
+
+// hasNoDaemon reports whether one of the unserved mounts is dead: its daemon may live, with another
+// run directory. The mount of a killed daemon does not answer at all until the kernel has closed
+// that daemon's files, so silence counts if a record names the mount.
+func hasNoDaemon(all []*rundir.Record, m procfs.Mount) bool {
+	ours := procfs.Current.Namespace("pid") // a daemon of another namespace may live unseen
+	ended := func(r *rundir.Record) bool { return r.Dir == m.Point && r.Dev == m.Dev && r.PIDNS == ours }
+	if slices.ContainsFunc(all, ended) {
+		return !mountpoint.Answers(m.Point)
+	}
+	return fuseconn.IsDead(m.Point)
 }
 
 // DeadOfVolume returns the mounts that killed daemons have left of the volume of the status tree

@@ -13,6 +13,8 @@ import (
 // probeTime is how long a FUSE file system on a mount point may take to answer.
 const probeTime = 5 * time.Second
 
+var errSilent = fmt.Errorf("what is mounted there does not answer: %w", unix.EBUSY)
+
 // Prepare says why dir can't be mounted on. A dead FUSE mount of an
 // earlier daemon on dir, which answers ENOTCONN, is unmounted. It blocks for
 // some seconds if something is mounted there that does not answer.
@@ -48,6 +50,13 @@ func Check(dir string) (dead bool, err error) {
 // stopped does not respond; the check takes a second at most.
 func IsDead(dir string) bool { return isDead(probe(dir, time.Second)) }
 
+// Answers reports whether what is mounted on dir answers within a second, if only with an error of
+// a living daemon.
+func Answers(dir string) bool {
+	err := probe(dir, time.Second)
+	return !isDead(err) && !errors.Is(err, errSilent)
+}
+
 // isDead includes ECANCELED: the kernel closes the rings of a killed daemon in the background, and
 // until then it fails the requests that it would have put into them.
 func isDead(err error) bool {
@@ -75,7 +84,7 @@ func probe(dir string, limit time.Duration) error {
 	case err := <-answer:
 		return err
 	case <-time.After(limit):
-		return fmt.Errorf("what is mounted there does not answer: %w", unix.EBUSY)
+		return errSilent
 	}
 }
 
