@@ -185,17 +185,3 @@ func (d *devices) newRid() (format.Rid, error) {
 		return rid, nil
 	}
 }
-
-// lockSlot locks the quorum slot, and fails if a live mount of this host holds it.
-func (d *devices) lockSlot(slot int, log *slog.Logger) error {
-	err := block.LockSoon(func() error { return d.metaFile.LockSlot(slot) })
-	if errors.Is(err, block.ErrBusy) {
-		return block.Refuse(err, "quorum slot %d of %s is in use by a living mount on this host",
-			slot, d.metaFile.Name())
-	}
-	if err != nil {
-		return block.Refuse(err, "quorum slot %d of %s cannot be locked: %v", slot, d.metaFile.Name(), err)
-	}
-	log.Debug("locked quorum slot", "slot", slot)
-	return nil
-}

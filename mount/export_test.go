@@ -60,6 +60,14 @@ func InvalidateEarly(reply func([]byte, error)) {
 	m.respondLock(1, l)
 }
 
+// SetKilledWait changes how long a mount waits for the devices of a killed daemon, until the
+// returned function is called.
+func SetKilledWait(d time.Duration) (restore func()) {
+	old := killedWait
+	killedWait = d
+	return func() { killedWait = old }
+}
+
 // SetDeviceWait changes how long a mount waits for a device that hangs, until the returned function
 // is called.
 func SetDeviceWait(d time.Duration) (restore func()) {

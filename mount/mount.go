@@ -248,11 +248,14 @@ func (m *Mount) register() error {
 	if err := slotaddr.CheckFamily(&m.super.Quorum); err != nil {
 		return block.Refuse(syscall.EINVAL, "%s: %v; run scoutfs change-quorum-config", m.dev.metaFile.Name(), err)
 	}
+	if m.registry, err = registry.Open(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
+		return err
+	}
 	if slot := m.o.QuorumSlot; slot != NoSlot {
 		if err := quorum.Validate(&m.super.Quorum, slot); err != nil {
 			return block.Refuse(err, "%s: %v", m.dev.metaFile.Name(), err)
 		}
-		if err := m.dev.lockSlot(slot, m.o.Log); err != nil {
+		if err := m.lockSlot(slot); err != nil {
 			return err
 		}
 	}
@@ -260,9 +263,6 @@ func (m *Mount) register() error {
 		return err
 	}
 	if m.dataMajMin, err = majMin(m.dev.dataFile.Name()); err != nil {
-		return err
-	}
-	if m.registry, err = registry.Open(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
 		return err
 	}
 	if err := m.registry.Listen(context.Background(), m.dev.dataFile, m.super.Hdr.Fsid); err != nil {

@@ -73,10 +73,13 @@ func (m *Mount) joinReservation() error {
 	if m.dev.disks == nil {
 		return nil
 	}
-	if err := block.LockSoon(m.checkAlone); err != nil {
-		return errors.Join(block.Refuse(syscall.EBUSY, "%s is reserved, which allows one mount on each host, and %s: "+
-			"unmount that one, or use a bind mount of it", m.dev.metaFile.Name(), explained.Text(err)),
-			m.registry.Remove(m.rid))
+	if killed, err := m.lockAfterKilled(m.checkAlone); err != nil {
+		why := explained.Text(err) + ": unmount that one, or use a bind mount of it"
+		if killed != 0 {
+			why = stillOpen(killed)
+		}
+		return errors.Join(block.Refuse(syscall.EBUSY, "%s is reserved, which allows one mount on each host, and %s",
+			m.dev.metaFile.Name(), why), m.registry.Remove(m.rid))
 	}
 	err := m.dev.disks.Join(reserve.Key(m.rid), func(k reserve.Key) bool { return m.provenDead(format.Rid(k)) })
 	if err != nil {

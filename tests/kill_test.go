@@ -107,3 +107,22 @@ func TestMountBeforeRingsClose(t *testing.T) {
 	time.AfterFunc(time.Second, func() { closeFiles(rings) })
 	v.mount().sh(`[ "$(cat f)" = kept ]`)
 }
+
+// The kernel may keep the files of a killed daemon for long, as on a busy host. Meanwhile health
+// reports the dead mount although it does not answer, and a new mount waits for the devices.
+func TestKilledDaemonKeepsItsFiles(t *testing.T) {
+	v := newVolume(t).mount()
+	v.sh("echo kept > f; sync f")
+	connections, devices := copyFiles(t, v.pid(), "/dev/fuse"), copyFiles(t, v.pid(), v.meta)
+	if len(connections) == 0 || len(devices) == 0 {
+		t.Fatalf("the daemon has the connections %v and the devices %v", connections, devices)
+	}
+	v.killProcess()
+	out, _ := command(limit, bin, "health", "--run-dir="+v.run)
+	closeFiles(connections)
+	if !strings.HasPrefix(out, "SCOUTFS CRITICAL: dead_mount") {
+		t.Errorf("health says %q", out)
+	}
+	time.AfterFunc(5*time.Second, func() { closeFiles(devices) })
+	v.mount().sh(`[ "$(cat f)" = kept ]`)
+}

@@ -100,5 +100,6 @@ func TestCheckCommandOnBusyDevice(t *testing.T) {
 		t.Fatal(err)
 	}
 	scoutfs("check", meta, data).check(t, check.ExitFailure,
-		"", "'"+data+"' is in use: unmount the volume first: device or resource busy\n")
+		"", "'"+data+"' is in use: unmount the volume first, or try again if its daemon was just killed: "+
+			"device or resource busy\n")
 }

@@ -128,7 +128,8 @@ func openUnused(path string) (*block.File, error) {
 		}
 	}
 	if errors.Is(err, block.ErrBusy) {
-		err = fmt.Errorf("'%s' is in use: unmount the volume first: %w", path, syscall.EBUSY)
+		err = fmt.Errorf("'%s' is in use: unmount the volume first, or try again if its daemon was just killed: %w",
+			path, syscall.EBUSY)
 	}
 	if err != nil {
 		if dev != nil {
