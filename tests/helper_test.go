@@ -27,6 +27,7 @@ var roles = map[string]func(in *gob.Decoder, out *gob.Encoder) error{
 	"locker":      serveLocker,
 	"quorum info": serveQuorumInfo,
 	"readers":     serveReaders,
+	"recaller":    serveRecaller,
 	"stage":       serveStage,
 }
 

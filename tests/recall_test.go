@@ -6,10 +6,13 @@ package tests
 
 import (
 	"bytes"
+	"encoding/gob"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -24,9 +27,9 @@ import (
 
 // recalled is an archived file that an agent stages on request.
 type recalled struct {
-	name    string
-	data    []byte
-	version uint64
+	Name    string
+	Data    []byte
+	Version uint64
 }
 
 // TestRecall reads files in every way while agents stage the data that programs of their mount
@@ -37,22 +40,23 @@ func TestRecall(t *testing.T) {
 	_, rng := seeded(t)
 	files, byIno := make([]*recalled, 6), map[uint64]*recalled{}
 	for i := range files {
-		f := &recalled{name: fmt.Sprint("f", i), data: make([]byte, 1+rng.IntN(40*pageSize))}
-		for j := range f.data {
-			f.data[j] = byte(rng.Uint32())
+		f := &recalled{Name: fmt.Sprint("f", i), Data: make([]byte, 1+rng.IntN(40*pageSize))}
+		for j := range f.Data {
+			f.Data[j] = byte(rng.Uint32())
 		}
-		noError(t, "write", os.WriteFile(nodes[0].on(f.name), f.data, 0o644))
-		f.version = dataVersion(t, nodes[0], f.name)
+		noError(t, "write", os.WriteFile(nodes[0].on(f.Name), f.Data, 0o644))
+		f.Version = dataVersion(t, nodes[0], f.Name)
 		var st unix.Stat_t
-		noError(t, "stat", unix.Stat(nodes[0].on(f.name), &st))
+		noError(t, "stat", unix.Stat(nodes[0].on(f.Name), &st))
 		files[i], byIno[st.Ino] = f, f
 	}
 	var reads, stages atomic.Int64
+	recallers := []*helper{startHelper(t, "recaller"), startHelper(t, "recaller")}
 	within(t, nodes, limit, func() {
 		var programs, agents sync.WaitGroup
 		stop := make(chan struct{})
-		for _, v := range nodes {
-			agents.Go(func() { serveRecalls(t, v, byIno, &stages, stop) })
+		for n, v := range nodes {
+			agents.Go(func() { followRecalls(t, recallers[n], recallOrder{v.mnt, byIno}, &stages, stop) })
 			for i := range readers {
 				rng := rand.New(rand.NewPCG(rng.Uint64(), 0))
 				programs.Go(func() {
@@ -60,7 +64,7 @@ func TestRecall(t *testing.T) {
 						!t.Failed(); reads.Add(1) {
 						f := files[rng.IntN(len(files))]
 						if err := f.read(v, rng, i%3); err != nil {
-							t.Errorf("%s on %s: %v", f.name, v.mnt, err)
+							t.Errorf("%s on %s: %v", f.Name, v.mnt, err)
 						}
 					}
 				})
@@ -73,67 +77,125 @@ func TestRecall(t *testing.T) {
 	t.Logf("%d reads, %d files staged", reads.Load(), stages.Load())
 }
 
-// serveRecalls is an archive's agent on one mount.
-func serveRecalls(t *testing.T, v *volume, files map[uint64]*recalled, stages *atomic.Int64, stop chan struct{}) {
-	root, err := os.Open(v.mnt)
-	if !noError(t, "open", err) {
+// recallOrder tells the process with the role "recaller" which files it serves, by inode number.
+type recallOrder struct {
+	Mount string
+	Files map[uint64]*recalled
+}
+
+// recallRound is the result of one round of that process.
+type recallRound struct {
+	Staged int
+	Err    string
+	Last   bool
+}
+
+// followRecalls has an agent work until stop is closed, and counts what it stages.
+func followRecalls(t *testing.T, agent *helper, o recallOrder, stages *atomic.Int64, stop chan struct{}) {
+	if !noError(t, "agent", agent.in.Encode(o)) {
 		return
 	}
-	defer root.Close()
-	for w := client.NewWaiters(root); ; w.Reset() {
-		for _, f := range files {
-			noError(t, "release", client.ReleaseFile(v.on(f.name), f.version))
-		}
-		time.Sleep(5 * time.Millisecond)
-		waiting, err := w.Next()
-		noError(t, "waiters", err)
-		for _, e := range waiting {
-			f := files[e.Ino]
-			if n, err := client.StageFile(v.on(f.name), f.version, 0, f.data); n != len(f.data) || err != nil {
-				t.Errorf("stage %s: %d, %v", f.name, n, err)
-			}
-			stages.Add(1)
-		}
-		select {
-		case <-stop:
+	go func() {
+		<-stop
+		_ = agent.in.Encode(true) // the loop below reports an agent that has ended
+	}()
+	for {
+		var round recallRound
+		if !noError(t, "agent", agent.out.Decode(&round)) {
 			return
-		default:
+		}
+		if round.Err != "" {
+			t.Errorf("agent on %s: %s", o.Mount, round.Err)
+		}
+		if stages.Add(int64(round.Staged)); round.Last {
+			return
 		}
 	}
 }
 
+// serveRecaller is an archive's agent on one mount. It neither shares its memory with the readers
+// nor waits for them, because a page fault that waits for a recall can hold up its whole process.
+func serveRecaller(in *gob.Decoder, out *gob.Encoder) error {
+	var o recallOrder
+	if err := in.Decode(&o); err != nil {
+		return err
+	}
+	var stop atomic.Bool
+	go func() {
+		_ = in.Decode(new(bool)) // the end of the input stops it too
+		stop.Store(true)
+	}()
+	for {
+		staged, err := o.round()
+		round := recallRound{Staged: staged, Last: stop.Load()}
+		if err != nil {
+			round.Err = err.Error()
+		}
+		if round == (recallRound{}) {
+			continue
+		}
+		if err := out.Encode(round); err != nil || round.Last {
+			return err
+		}
+	}
+}
+
+// round releases all files, and stages those that programs wait for a moment later.
+func (o recallOrder) round() (staged int, failed error) {
+	root, err := os.Open(o.Mount)
+	if err != nil {
+		return 0, err
+	}
+	defer root.Close()
+	for _, f := range o.Files {
+		if err := client.ReleaseFile(filepath.Join(o.Mount, f.Name), f.Version); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("release %s: %w", f.Name, err))
+		}
+	}
+	time.Sleep(5 * time.Millisecond)
+	waiting, err := client.NewWaiters(root).Next()
+	for _, e := range waiting {
+		f := o.Files[e.Ino]
+		n, err := client.StageFile(filepath.Join(o.Mount, f.Name), f.Version, 0, f.Data)
+		if n != len(f.Data) || err != nil {
+			failed = errors.Join(failed, fmt.Errorf("stage %s: %d, %v", f.Name, n, err))
+		}
+	}
+	return len(waiting), errors.Join(failed, err)
+}
+
 // read compares a part of the file, in one of three ways.
 func (f *recalled) read(v *volume, rng *rand.Rand, way int) error {
-	file, err := os.Open(v.on(f.name))
+	file, err := os.Open(v.on(f.Name))
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	got, from, to := []byte(nil), 0, len(f.data)
+	got, from, to := []byte(nil), 0, len(f.Data)
 	switch way {
 	case 0:
 		got, err = io.ReadAll(file)
 	case 1:
-		from = rng.IntN(len(f.data))
-		to = min(from+1+rng.IntN(3*pageSize), len(f.data))
+		from = rng.IntN(len(f.Data))
+		to = min(from+1+rng.IntN(3*pageSize), len(f.Data))
 		got = make([]byte, to-from)
 		_, err = file.ReadAt(got, int64(from))
 	default:
 		var mem []byte
-		if mem, err = unix.Mmap(int(file.Fd()), 0, len(f.data), unix.PROT_READ, unix.MAP_SHARED); err != nil {
+		if mem, err = unix.Mmap(int(file.Fd()), 0, len(f.Data), unix.PROT_READ, unix.MAP_SHARED); err != nil {
 			return err
 		}
 		got, err = copied(mem)
 		_ = unix.Munmap(mem)
 	}
-	if err == nil && !bytes.Equal(got, f.data[from:to]) {
+	if err == nil && !bytes.Equal(got, f.Data[from:to]) {
 		err = fmt.Errorf("%d bytes at %d differ", len(got), from)
 	}
 	return err
 }
 
 // copied makes a system call read a mapping: a thread that waits in a page fault would keep the
-// Go runtime from stopping the other threads, and with them the agents.
+// Go runtime from collecting garbage, and so stop the other readers.
 func copied(mem []byte) ([]byte, error) {
 	fd, err := unix.MemfdCreate("copy", unix.MFD_CLOEXEC)
 	if err != nil {
