@@ -388,16 +388,22 @@ func (x *interrupted) another() {
 // interruptions is how many kinds of them piece knows.
 const interruptions = 6
 
-// piece does a piece of work with at most so many blocks, unless something comes between. It
-// returns the phase, 0 if there is nothing to do.
-func (x *interrupted) piece(kind, blocks int) (phase uint8) {
+// work yields what the server hands out, until there is nothing to do.
+func (x *interrupted) work(yield func(format.SrchCompact) bool) {
+	x.t.Helper()
+	for {
+		c, err := x.m.l.GetSrchCompact(x.t.Context())
+		must(x.t, err)
+		if c.Nr == 0 || !yield(c) {
+			return
+		}
+	}
+}
+
+// piece does a piece of c with at most so many blocks, unless something comes between.
+func (x *interrupted) piece(c format.SrchCompact, kind, blocks int) {
 	x.t.Helper()
 	ctx := x.t.Context()
-	c, err := x.m.l.GetSrchCompact(ctx)
-	must(x.t, err)
-	if c.Nr == 0 {
-		return 0
-	}
 	if kind == 5 { // reads, writes and flushes fail from some time on
 		var n atomic.Int64
 		good := x.w.r.Int64N(12)
@@ -447,26 +453,24 @@ func (x *interrupted) piece(kind, blocks int) (phase uint8) {
 	default:
 		must(x.t, x.m.l.CommitSrchCompact(ctx, &done))
 	}
-	return c.Flags
 }
 
 // TestProperty60_RepeatedResultsOfACompactionDoNothing interrupts a compaction in each phase: the
 // mount leaves, is fenced, or meets another server; its answers are lost.
 func TestProperty60_RepeatedResultsOfACompactionDoNothing(t *testing.T) {
 	x := newInterrupted(t, 3)
-	x.w.least, x.w.most = 2700, 200 // with each seed, enough for four pieces of each phase
+	// Each phase has to meet each kind of interruption. Two of the kinds before the last one keep
+	// the block of their piece, so the merged file needs more than two blocks.
+	x.w.least, x.w.most, x.w.of = 4000, 200, 6000
 	x.w.write(16)
 	phases := map[uint8]int{}
-	for step := 0; ; step++ {
-		phase := x.piece(step%interruptions, 1)
-		if phase == 0 {
-			break
-		}
-		phases[phase]++
+	for c := range x.work {
+		x.piece(c, phases[c.Flags]%interruptions, 1)
+		phases[c.Flags]++
 		x.checkSrch(x.w.want)
 	}
 	for _, phase := range []uint8{format.SrchCompactLog, format.SrchCompactSorted, format.SrchCompactDelete} {
-		if phases[phase] < 4 {
+		if phases[phase] < interruptions {
 			t.Errorf("work by phase: %v", phases)
 		}
 	}
@@ -485,7 +489,8 @@ func TestCompactionForLong(t *testing.T) {
 	r, pieces, most := x.w.r, 0, uint64(0)
 	for range rounds {
 		x.w.write(4)
-		for x.piece(r.IntN(4*interruptions), 1+r.IntN(8)) != 0 {
+		for c := range x.work {
+			x.piece(c, r.IntN(4*interruptions), 1+r.IntN(8))
 			pieces++
 		}
 		x.compacted(x.w.want)
