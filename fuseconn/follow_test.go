@@ -3,13 +3,17 @@
 package fuseconn_test
 
 import (
+	"encoding/binary"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/test/testenv"
 )
 
 // follower invalidates the file as soon as the kernel has the reply to a READ.
@@ -85,4 +89,59 @@ func testFollow(t *testing.T, over fuseconn.Transport) {
 		t.Error(err)
 	}
 	<-served
+}
+
+// replyCounter follows the reply to each GETATTR.
+type replyCounter struct {
+	fuseconn.Handler
+	getattrs sync.Map // by identity
+	open     atomic.Int32
+	once     sync.Once
+	probed   chan struct{} // closed by the first probe
+}
+
+func (r *replyCounter) HandleRequest(in, out [][]byte) (int, fuse.Status) {
+	const opGetAttr = 3
+	if unique := binary.LittleEndian.Uint64(in[0][8:]); binary.LittleEndian.Uint32(in[0][4:]) == opGetAttr {
+		r.getattrs.Store(unique, true)
+		r.open.Add(1)
+		if fuseconn.IsProbe(unique) {
+			r.once.Do(func() { close(r.probed) })
+		}
+	}
+	return r.Handler.HandleRequest(in, out)
+}
+
+func (r *replyCounter) Follow(unique uint64) fuseconn.Replied {
+	if _, ok := r.getattrs.LoadAndDelete(unique); ok {
+		return r
+	}
+	return nil
+}
+
+func (r *replyCounter) Replied() { r.open.Add(-1) }
+
+// A handler may keep a lock until it is told of the reply. So it is also told after a probe.
+func TestProbeIsFollowed(t *testing.T) {
+	testenv.NeedFUSE(t)
+	needRing(t)
+	fs, r := new(oneFile), &replyCounter{probed: make(chan struct{})}
+	dir, c, served := mountAs(t, fs, fuseconn.RingTransport, func(o *fuse.MountOptions) fuseconn.Handler {
+		r.Handler = fuse.NewProtocolServer(fs, o)
+		return r
+	})
+	<-r.probed
+	for c.CanPause() != nil { // until the lookup of the anchor has ended
+		time.Sleep(time.Millisecond)
+	}
+	if err := unix.Stat(dir, new(unix.Stat_t)); err != nil {
+		t.Error(err)
+	}
+	if err := c.Unmount(false, false); err != nil {
+		t.Error(err)
+	}
+	<-served
+	if n := r.open.Load(); n != 0 {
+		t.Errorf("the handler still waits for %d replies", n)
+	}
 }

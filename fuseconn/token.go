@@ -59,16 +59,11 @@ func (a *anchor) close() { _ = unix.Close(a.marks) }
 // token too. Each call has another name, or it would wait for an earlier one.
 //
 // A process that is killed while it waits for itself in the kernel does not end
-// before a forced unmount. So the handler is asked first for what the
-// kernel will ask: whatever there is to wait for is waited for here.
+// before a forced unmount. So a probe comes first: whatever there is to wait for is
+// waited for there.
 func (a *anchor) hold(h Handler) {
 	n := a.count.Add(1)
-	act := a.c.enter(nil)
-	ask := getRootAttr(uint64(wakeToken) | n<<1)
-	act.begin(ask)
-	h.HandleRequest([][]byte{ask}, [][]byte{make([]byte, page)})
-	act.end()
-	a.c.leave(act)
+	a.probe(h, uint64(wakeToken)|n<<1)
 	if a.held.Load() {
 		_ = a.send(wakeToken)
 		return
@@ -83,6 +78,23 @@ func (a *anchor) hold(h Handler) {
 	} else if !a.held.Load() && !a.c.ended.Load() && IsMounted(a.c.dir) {
 		a.c.log.Warn("fuse: a request may wait for earlier ones of its CPU: if programs stall, "+
 			"mount with --transport=device", "dir", a.c.dir, "err", err)
+	}
+}
+
+// IsProbe reports whether a GETATTR is a probe, which the connection makes itself to wait until the
+// root directory can be read. The kernel never gets the reply.
+func IsProbe(unique uint64) bool { return token(unique)&wakeToken != 0 }
+
+// probe gives the handler a probe, and drops the reply.
+func (a *anchor) probe(h Handler, unique uint64) {
+	act := a.c.enter(nil)
+	defer a.c.leave(act)
+	in := getRootAttr(unique)
+	act.begin(in)
+	h.HandleRequest([][]byte{in}, [][]byte{make([]byte, page)})
+	act.end()
+	if then := follow(h, unique); then != nil {
+		then.Replied()
 	}
 }
 

@@ -330,7 +330,12 @@ func (f *FS) Forget(node, n uint64) {
 
 // GetAttr is stat.
 func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
-	c, asker := f.caller(&in.InHeader, cancel), f.ask(&in.InHeader)
+	c := f.caller(&in.InHeader, cancel)
+	if fuseconn.IsProbe(in.Unique) { // it must not count as the reply that tells the kernel a new mode
+		_, err := f.vol.Getattr(&c, Ino(in.NodeId))
+		return f.errno(err)
+	}
+	asker := f.ask(&in.InHeader)
 	a, err := f.files.Getattr(&c, in.Unique, Ino(in.NodeId), in.Flags()&fuse.FUSE_GETATTR_FH != 0)
 	if err != nil {
 		return f.errno(err)

@@ -7,6 +7,7 @@ package tests
 import (
 	"fmt"
 	"os"
+	"runtime/debug"
 	"sync"
 	"syscall"
 	"testing"
@@ -81,6 +82,11 @@ func within(t *testing.T, nodes []*volume, limit time.Duration, fn func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+		defer func() { // a crash of the test would lose the logs of the daemons
+			if r := recover(); r != nil {
+				t.Errorf("panic: %v\n%s", r, debug.Stack())
+			}
+		}()
 		fn()
 	}()
 	select {

@@ -49,9 +49,7 @@ func TestSeenAtOnce(t *testing.T) {
 	within(t, nodes, coherenceLimit, func() {
 		for _, mode := range []os.FileMode{0o711, 0o750, 0o755} {
 			noError(t, "chmod", os.Chmod(a.mnt, mode))
-			if st, err := os.Stat(b.mnt); err != nil || st.Mode().Perm() != mode {
-				t.Errorf("the root after chmod %v: %v %v", mode, st.Mode(), err)
-			}
+			hasMode(t, b.mnt, mode)
 		}
 		for i := range 20 {
 			name := fmt.Sprint("f", i)

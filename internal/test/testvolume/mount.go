@@ -48,17 +48,28 @@ func (v *Volume) Mount() *Mount {
 // MountWithCaches adds a mount that caches so many bytes of blocks and of items.
 func (v *Volume) MountWithCaches(blocks, items int64) *Mount {
 	v.t.Helper()
+	return v.mount(nil, blocks, items)
+}
+
+// MountWithKernel adds a mount that keeps the caches of a kernel coherent.
+func (v *Volume) MountWithKernel(k volume.KernelCache) *Mount {
+	v.t.Helper()
+	return v.mount(k, cacheSize, 0)
+}
+
+func (v *Volume) mount(k volume.KernelCache, blocks, items int64) *Mount {
+	v.t.Helper()
 	v.rids++
 	m := &Mount{Of: v, Rid: format.Rid(rand.NewPCG(v.rids, 0).Uint64() | 1)}
 	m.meta, m.data = v.Meta.Opener("mount"), v.Data.Opener("mount")
-	v.must("mount", m.open(blocks, items))
+	v.must("mount", m.open(k, blocks, items))
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.mounts = append(v.mounts, m)
 	return m
 }
 
-func (m *Mount) open(blocks, items int64) (err error) {
+func (m *Mount) open(k volume.KernelCache, blocks, items int64) (err error) {
 	v, ctx := m.Of, context.Background()
 	m.locks = lock.NewClient(lock.ClientOptions{
 		Send: func(l format.NetLock) {
@@ -86,7 +97,7 @@ func (m *Mount) open(blocks, items int64) (err error) {
 	}
 	vol, err := volume.Open(ctx, volume.Options{
 		Engine: m.engine, Locks: m.locks, Service: m.client, Cache: cache, Data: data, Super: *v.Super, Rid: m.Rid,
-		Tunables: &m.Tunables, NoOrphanScan: true, Now: m.Now, Log: v.log,
+		Tunables: &m.Tunables, NoOrphanScan: true, Now: m.Now, Kernel: k, Log: v.log,
 	})
 	m.vol.Store(vol)
 	return err
