@@ -18,7 +18,8 @@ var killedWait = 30 * time.Second
 // lockSlot locks the quorum slot, and fails if another mount of this host holds it.
 func (m *Mount) lockSlot(slot int) error {
 	meta := m.dev.metaFile
-	killed, err := m.lockAfterKilled(func() error { return meta.LockSlot(slot) })
+	killed, err := lockAfterKilled(func() error { return meta.LockSlot(slot) },
+		func() int { return m.killedHolder(slot) })
 	switch {
 	case killed != 0:
 		return block.Refuse(err, "quorum slot %d of %s is in use, and %s", slot, meta.Name(), stillOpen(killed))
@@ -31,11 +32,11 @@ func (m *Mount) lockSlot(slot int) error {
 	return nil
 }
 
-// lockAfterKilled is [block.LockSoon], but goes on for killedWait while a killed daemon of this
-// host has the devices open. If it gives up then, killed is the process number of that daemon.
-func (m *Mount) lockAfterKilled(lock func() error) (killed int, err error) {
+// lockAfterKilled is [block.LockSoon], but goes on for killedWait while inWay returns the process
+// number of a killed daemon. If it gives up then, killed is that number.
+func lockAfterKilled(lock func() error, inWay func() int) (killed int, err error) {
 	for began := time.Now(); ; {
-		killed = m.killedDaemon() // first, since it may close the devices right after the last attempt
+		killed = inWay() // first, since it may close the devices right after the last attempt
 		if err = block.LockSoon(lock); killed == 0 || !errors.Is(err, block.ErrBusy) {
 			return 0, err
 		}
@@ -54,6 +55,24 @@ func (m *Mount) killedDaemon() int {
 		}
 	}
 	return 0
+}
+
+// killedHolder is killedDaemon for the daemon that has a quorum slot. A daemon of an earlier
+// release may have any slot that no other one has.
+func (m *Mount) killedHolder(slot int) (pid int) {
+	rids, _ := m.registry.List()
+	for _, rid := range rids {
+		v, e := m.registry.Judge(rid, m.dev.metaFile, m.dev.dataFile)
+		switch has, known := e.HasSlot(slot); {
+		case v == registry.Dying && has:
+			return e.PID
+		case v == registry.Dying && !known:
+			pid = e.PID
+		case has && (v == registry.Alive || v == registry.Suspended):
+			return 0
+		}
+	}
+	return pid
 }
 
 func stillOpen(killed int) string {

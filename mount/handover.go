@@ -243,6 +243,7 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	}
 	if m.entry, err = m.registry.Get(m.rid); err == nil {
 		m.entry.ExpectPulses()
+		m.entry.SetSlot(m.o.QuorumSlot)
 		_ = m.registry.Add(m.rid, m.entry) // the entry of the previous program serves too, but not against clones
 	}
 	return nil

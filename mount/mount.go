@@ -275,6 +275,7 @@ func (m *Mount) register() error {
 		return fmt.Errorf("mount: %w", err)
 	}
 	m.entry.ExpectPulses()
+	m.entry.SetSlot(m.o.QuorumSlot)
 	m.entry.Inodes = []string{registry.InodeOf(m.entry.Meta), registry.InodeOf(m.entry.Data)}
 	if err := m.registry.Add(m.rid, m.entry); err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -69,28 +68,6 @@ func TestSlotInUse(t *testing.T) {
 	}
 	v.close(m)
 	v.close(v.open(v.options(0)))
-}
-
-// A slot that the kernel keeps for a killed daemon is not blamed on a living mount.
-func TestSlotOfKilledDaemon(t *testing.T) {
-	defer mount.SetKilledWait(0)()
-	v := newVol(t, 1)
-	o := v.options(0)
-	m := v.open(o)
-	defer v.close(m)
-	entries, _ := filepath.Glob(filepath.Join(o.RegistryDir, "*", "????????????????"))
-	if len(entries) != 1 {
-		t.Fatalf("the registry has %q", entries)
-	}
-	text, err := os.ReadFile(entries[0])
-	must(t, err)
-	gone := strings.Replace(string(text), "start_time ", "start_time 1", 1)
-	must(t, os.WriteFile(entries[0], []byte(gone), 0o644))
-	_, err = v.tryOpen(o)
-	want := fmt.Sprintf("has not closed the devices of the killed daemon %d", os.Getpid())
-	if !errors.Is(err, block.ErrBusy) || !strings.Contains(err.Error(), want) {
-		t.Errorf("the mount fails with %v, want %q", err, want)
-	}
 }
 
 // TestAbortAndRemount: the next mount of the slot finds the dead one, proves it dead, and

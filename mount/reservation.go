@@ -73,7 +73,7 @@ func (m *Mount) joinReservation() error {
 	if m.dev.disks == nil {
 		return nil
 	}
-	if killed, err := m.lockAfterKilled(m.checkAlone); err != nil {
+	if killed, err := lockAfterKilled(m.checkAlone, m.killedDaemon); err != nil {
 		why := explained.Text(err) + ": unmount that one, or use a bind mount of it"
 		if killed != 0 {
 			why = stillOpen(killed)

@@ -33,6 +33,15 @@ type Entry struct {
 
 	machine []string // see machineMarks
 	pulse   string   // what is known of the mount's pulses on the data device
+	slot    string   // its quorum slot, negative if it has none; earlier releases leave it empty
+}
+
+// SetSlot records the mount's quorum slot, which is negative if it has none.
+func (e *Entry) SetSlot(slot int) { e.slot = strconv.Itoa(slot) }
+
+// HasSlot reports whether the mount has a quorum slot, and whether the entry says so at all.
+func (e *Entry) HasSlot(slot int) (has, known bool) {
+	return e.slot == strconv.Itoa(slot), e.slot != ""
 }
 
 // ExpectPulses records that the mount writes stamps or pulses as long as it lives.
@@ -48,6 +57,9 @@ func (e *Entry) text() []byte {
 	}
 	if e.pulse != "" {
 		fmt.Fprintf(&b, "pulse %s\n", e.pulse)
+	}
+	if e.slot != "" {
+		fmt.Fprintf(&b, "slot %s\n", e.slot)
 	}
 	if e.PIDNS != "" {
 		fmt.Fprintf(&b, "pid_ns %s\n", e.PIDNS)
@@ -88,6 +100,8 @@ func (e *Entry) set(name, val string) (err error) {
 		e.machine = strings.Fields(val)
 	case "pulse":
 		e.pulse = val
+	case "slot":
+		e.slot = val
 	case "pid":
 		e.PID, err = strconv.Atoi(val)
 	case "pid_ns":
