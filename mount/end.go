@@ -156,6 +156,9 @@ func (m *Mount) tearDown(how ending) error {
 	m.cancel()
 	m.port.close()
 	m.loops.Wait()
+	if how == clean {
+		m.reportLockUsers()
+	}
 	if how == unanswered {
 		errs = append(errs, m.announceOwnEnd())
 	}
@@ -164,6 +167,18 @@ func (m *Mount) tearDown(how ending) error {
 		errs = append(errs, m.unregister())
 	}
 	return errors.Join(errs...)
+}
+
+// reportLockUsers logs the uses of cluster locks that were never released. They do no harm any
+// more, but each would have stopped any other mount that wanted the lock.
+func (m *Mount) reportLockUsers() {
+	locks := m.locks.Load()
+	if locks == nil { // the start has failed early
+		return
+	}
+	if n := locks.Metrics(); n.Lock != n.Unlock {
+		m.log.Error("cluster locks are still in use after the unmount: report this as a bug", "uses", n.Lock-n.Unlock)
+	}
 }
 
 // dropVolume ends the volume and the transactions of a forced unmount. Their errors are expected.

@@ -5,6 +5,7 @@ package mount_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
+	"scoutfs/format"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 	"scoutfs/volume"
@@ -264,4 +266,26 @@ func TestThreeMembers(t *testing.T) {
 		wg.Go(func() { v.close(m) })
 	}
 	wg.Wait()
+}
+
+// The system tests rely on this line of the log to find a lock that was never released.
+func TestUnmountReportsLockInUse(t *testing.T) {
+	t.Parallel()
+	v := newVol(t, 1)
+	for _, released := range []bool{true, false} {
+		var log strings.Builder
+		o := v.options(0)
+		o.Log = slog.New(slog.NewTextHandler(&log, nil))
+		m := v.open(o)
+		c := &volume.Caller{Kernel: &volume.KernelRequest{SizeReply: true}}
+		_, err := m.Volume().Getattr(c, format.RootIno)
+		must(t, err)
+		if released {
+			m.Volume().Answered(c)
+		}
+		v.close(m)
+		if reported := strings.Contains(log.String(), `report this as a bug" `); reported == released {
+			t.Errorf("the lock was released: %t, and the log is:\n%s", released, &log)
+		}
+	}
 }

@@ -211,8 +211,13 @@ func (v *volume) end() {
 		}
 	}
 	_ = syscall.Unmount(v.mnt, syscall.MNT_DETACH)
+	log := v.log()
+	for line := range strings.Lines(log) {
+		if strings.Contains(line, "report this as a bug") {
+			v.t.Errorf("the daemon of %s has found a bug: %s", v.mnt, line)
+		}
+	}
 	if v.t.Failed() {
-		log := v.log()
 		v.t.Logf("the log of the daemon of %s:\n%s", v.mnt, log[max(len(log)-8192, 0):])
 	}
 }
