@@ -242,6 +242,11 @@ func (c *Client) Respond(id uint64, resp []byte, err error) {
 
 // logUnknown logs an error that the wire has no code for.
 func logUnknown(log *ratelog.Log, err error) {
+	if _, isStale := errors.AsType[*format.StaleError](err); isStale {
+		log.Warn("stale", "rpc: a request has met a damaged block, and fails with EINVAL: run scoutfs check",
+			"err", err)
+		return
+	}
 	var errno syscall.Errno
 	errors.As(err, &errno)
 	log.Warn(errno.Error(), "rpc: error has no code on the wire and is sent as EINVAL: report this as a bug",
