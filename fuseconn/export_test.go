@@ -23,6 +23,15 @@ func (c *Conn) Started() uint64 { return c.started.Load() }
 // ForgetMountID makes the connection act as on a kernel that does not number mounts.
 func (c *Conn) ForgetMountID() { c.id = 0 }
 
+// LookUpAnchorAgain starts a further lookup of the anchor, as when a queue grows during the first
+// one. endFirst ends that first one.
+func (c *Conn) LookUpAnchorAgain() (endFirst func()) {
+	a := &c.uring.anchor
+	a.held.Store(false)
+	c.loops.Go(func() { a.hold(c.handler) })
+	return func() { a.held.Store(true) }
+}
+
 // SendToken sends a token over io_uring, as the transport does whenever a queue grows.
 func (c *Conn) SendToken() error { return c.uring.anchor.send(wakeToken) }
 

@@ -143,3 +143,42 @@ func TestPausePossibleWhileTokensAreSent(t *testing.T) {
 	}
 	unmount(t, c, served, false)
 }
+
+// An exec waits for all threads, so no pause may succeed while one of them waits for the mount.
+func TestPauseWaitsForLookupOfAnchor(t *testing.T) {
+	testenv.NeedFUSE(t)
+	needRing(t)
+	_, c, served := mount(t, new(oneFile), fuseconn.RingTransport)
+	drain := func(limit time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		defer cancel()
+		return c.Drain(ctx, func() error { return nil })
+	}
+	holdAfterLookups := func() {
+		for c.CanPause() != nil {
+			time.Sleep(time.Millisecond)
+		}
+		if err := c.Hold(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	holdAfterLookups()
+	endFirst := c.LookUpAnchorAgain()
+	for c.Waiting() == 0 {
+		time.Sleep(time.Millisecond)
+	}
+	endFirst()
+	if drain(100*time.Millisecond) == nil {
+		t.Error("the connection is at rest while a thread waits for a request that is held")
+	}
+	c.Continue()
+	holdAfterLookups()
+	if err := drain(time.Minute); err != nil {
+		t.Errorf("after the lookup: %v", err)
+	}
+	c.Continue()
+	if err := c.Unmount(false, false); err != nil {
+		t.Error(err)
+	}
+	<-served
+}

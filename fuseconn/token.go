@@ -54,22 +54,28 @@ func (a *anchor) open(c *Conn) (err error) {
 
 func (a *anchor) close() { _ = unix.Close(a.marks) }
 
-// hold has the kernel look the anchor up and keep it. That is a call to our own
-// mount, with requests on the queue of this thread's CPU, so it serves as a
-// token too. Each call has another name, or it would wait for an earlier one.
-//
-// A process that is killed while it waits for itself in the kernel does not end
-// before a forced unmount. So a probe comes first: whatever there is to wait for is
-// waited for there.
+// hold makes sure that the kernel has the anchor, and that the queue of this thread's CPU gets a
+// request or a token.
 func (a *anchor) hold(h Handler) {
-	n := a.count.Add(1)
-	a.probe(h, uint64(wakeToken)|n<<1)
-	if a.held.Load() {
+	if wasHeld := a.lookUp(h); wasHeld {
 		_ = a.send(wakeToken)
-		return
 	}
-	if a.c.ended.Load() {
-		return
+}
+
+// lookUp has the kernel look the anchor up and keep it, unless it reports that another call has
+// done so. That is a call to our own mount, and it may outlast that other call. Each has another
+// name, or it would wait for an earlier one.
+//
+// A process that is killed while it waits for itself in the kernel does not end before a forced
+// unmount. So a probe comes first: whatever there is to wait for is waited for there.
+func (a *anchor) lookUp(h Handler) (wasHeld bool) {
+	defer a.c.beginOwnCall()()
+	n := a.count.Add(1)
+	if !a.held.Load() {
+		a.probe(h, uint64(wakeToken)|n<<1)
+	}
+	if wasHeld = a.held.Load(); wasHeld || a.c.ended.Load() {
+		return wasHeld
 	}
 	path := filepath.Join(a.c.real, anchorName+strconv.FormatUint(n, 10))
 	err := unix.FanotifyMark(a.marks, unix.FAN_MARK_ADD, unix.FAN_OPEN_EXEC, unix.AT_FDCWD, path)
@@ -79,6 +85,7 @@ func (a *anchor) hold(h Handler) {
 		a.c.log.Warn("fuse: a request may wait for earlier ones of its CPU: if programs stall, "+
 			"mount with --transport=device", "dir", a.c.dir, "err", err)
 	}
+	return false
 }
 
 // IsProbe reports whether a GETATTR is a probe, which the connection makes itself to wait until the
