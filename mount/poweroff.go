@@ -23,6 +23,9 @@ const (
 	// since it does not read the list of dead mounts.
 	farewellTime = 500 * time.Millisecond
 	electionWait = 10 * time.Second // for a server, since the election may need this member
+	// reelectedTurn is how long a member leads if it is elected again after it has resigned. Other
+	// members that shut down can leave meanwhile, so they do not pass the role back and forth.
+	reelectedTurn = 3 * farewellTime
 	// lastServerWait is how long a leader serves mounts of which none can take over. It is less
 	// than the 90 s that systemd waits for an unmount.
 	lastServerWait = time.Minute
@@ -63,17 +66,20 @@ func (m *Mount) awaitParting(ctx context.Context) bool {
 	case <-m.o.Stopping:
 	}
 	var follows, lacks time.Duration // for how long it has had another mount's server, or none
-	for began, resigned := time.Now(), false; follows < farewellTime && lacks < electionWait; {
+	var turn time.Duration           // how much longer it leads before it may resign
+	for began := time.Now(); follows < farewellTime && lacks < electionWait; {
 		switch {
 		case m.isLeader():
 			follows, lacks = 0, 0
-			if !resigned && m.hasFollower() {
-				resigned = true
-				m.runner.Stop()
-			} else if time.Since(began) >= lastServerWait && len(m.status.listMounts()) != 1 {
+			turn -= partPoll
+			if time.Since(began) >= lastServerWait && len(m.status.listMounts()) != 1 {
 				m.log.Warn("the last server stops while other mounts remain: they wait until a majority of the " +
 					"members is back; shut the hosts without a quorum slot down first")
 				return true
+			}
+			if turn <= 0 && m.hasFollower() {
+				turn = reelectedTurn
+				m.runner.Stop()
 			}
 		case m.client.Load().Connected():
 			follows += partPoll

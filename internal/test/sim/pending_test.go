@@ -403,6 +403,33 @@ func TestPowerOffInTurn(t *testing.T) {
 	}
 }
 
+// TestPowerOffReelected disturbs the election after a leader has resigned at its shutdown, so that
+// the same member can win it. That member has to resign again.
+func TestPowerOffReelected(t *testing.T) {
+	for seed := range uint64(8) {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, seed+1, 5, 0)
+			c.mountAll()
+			for range 2 {
+				c.powerOff(c.leaderFirst(c.mounts())[0])
+				time.Sleep(time.Second)
+			}
+			rest := c.leaderFirst(c.mounts())
+			follower := c.processOf(rest[1]).h
+			time.AfterFunc(3100*time.Millisecond, func() {
+				follower.links(simnet.Link{Cut: true}, simnet.Link{Cut: true}, 1200*time.Millisecond)
+			})
+			for i, m := range rest {
+				if took := c.powerOff(m); took > 15*time.Second {
+					t.Errorf("shutdown %d took %v", i+3, took)
+				}
+				time.Sleep(time.Second)
+			}
+			checkDisks(t, "after the last shutdown", disks{c.disks[0], c.disks[1]})
+		})
+	}
+}
+
 // TestPowerOffMembersFirst leaves a mount without a quorum slot behind. Its shutdown ends too.
 func TestPowerOffMembersFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
