@@ -93,19 +93,19 @@ func (g *agent) followPolicy(ctx context.Context) error {
 
 func (g *agent) start(ctx context.Context) {
 	g.loops.Go(func() {
-		g.env.Repeat(ctx, "reading the policy", queue.Poll, func() error { return g.followPolicy(ctx) })
+		g.env.Repeat(ctx, "reading the policy", queue.QueuePoll, func() error { return g.followPolicy(ctx) })
 	})
-	g.loop(ctx, "writing the policy file again", queue.Poll, func() error { return g.dir.RestorePolicyFile(ctx) })
+	g.loop(ctx, "writing the policy file again", queue.QueuePoll, func() error { return g.dir.RestorePolicyFile(ctx) })
 	g.serveUsers(ctx)
 	var last reviewed
-	g.loop(ctx, "reviewing the policy", queue.Poll, func() error { return g.review(ctx, &last) })
-	g.lead(ctx, "finding changed files", queue.Poll,
+	g.loop(ctx, "reviewing the policy", queue.QueuePoll, func() error { return g.review(ctx, &last) })
+	g.lead(ctx, "finding changed files", queue.QueuePoll,
 		func() error { return env.First(g.queue.ReclaimDead(), g.copier.Scan(ctx)) })
 	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.FindRestless(ctx) })
-	g.loop(ctx, "examining files", queue.Poll, func() error { return g.copier.DispatchDue(ctx) })
-	g.loop(ctx, "staging", queue.Poll, func() error { return g.recaller.RecallDue(ctx, "") })
+	g.loop(ctx, "examining files", queue.QueuePoll, func() error { return g.copier.DispatchDue(ctx) })
+	g.loop(ctx, "staging", queue.QueuePoll, func() error { return g.recaller.RecallDue(ctx, "") })
 	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.releaser.ToWatermark) })
-	g.loop(ctx, "releasing for writers", queue.Poll, func() error { return sparingly(ctx, g.releaser.ForWriters) })
+	g.loop(ctx, "releasing for writers", queue.QueuePoll, func() error { return sparingly(ctx, g.releaser.ForWriters) })
 	g.lead(ctx, "healing files", healPoll, func() error {
 		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.tasks.HealMarked(ctx) })
 	})
@@ -135,9 +135,9 @@ func (g *agent) serve(ctx context.Context, name string) {
 			_ = g.worker.Announce() // otherwise with the next heartbeat
 		})
 	})
-	g.lead(ctx, "finishing objects in "+name, queue.Poll, whileListed(g.copier.AdoptOrphans))
-	g.loop(ctx, "copying to "+name, queue.Poll, whileListed(g.copier.CopyDue))
-	g.loop(ctx, "staging from "+name, queue.Poll, whileListed(g.recaller.RecallDue))
+	g.lead(ctx, "finishing objects in "+name, queue.QueuePoll, whileListed(g.copier.AdoptOrphans))
+	g.loop(ctx, "copying to "+name, queue.QueuePoll, whileListed(g.copier.CopyDue))
+	g.loop(ctx, "staging from "+name, queue.QueuePoll, whileListed(g.recaller.RecallDue))
 }
 
 // sparingly spends at most a tenth of the time on searches that find too little.

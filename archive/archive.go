@@ -57,7 +57,7 @@ type Archive struct {
 func onHost(path string, o Options) (_ *env.Env, close func(), _ error) {
 	if os.Geteuid() != 0 {
 		return nil, nil, fmt.Errorf("only root can work with an archive: run the command as root: %w",
-			explained.As(unix.EPERM))
+			explained.Explained(unix.EPERM))
 	}
 	keys, err := readKeyFile(o.KeyFile)
 	if err != nil {
@@ -103,7 +103,7 @@ func newArchive(e *env.Env) (*Archive, error) {
 		return nil, err
 	}
 	a := &Archive{
-		env: e, dir: dir, queue: queue.New(e, dir), destinations: destination.NewSet(e, dir), close: func() {},
+		env: e, dir: dir, queue: queue.NewQueue(e, dir), destinations: destination.NewSet(e, dir), close: func() {},
 	}
 	a.inodes = inode.NewTable(e, dir, a.destinations)
 	a.releaser = recall.NewReleaser(e, dir, a.destinations, a.inodes)

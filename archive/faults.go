@@ -143,7 +143,7 @@ func (s *survey) agents(ctx context.Context) error {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(failing)) {
-		if strings.Contains(failing[name], explained.Text(sealed.ErrKey)) { // members publish only texts
+		if strings.Contains(failing[name], explained.OfError(sealed.ErrKey)) { // members publish only texts
 			s.add("archive_key_missing", "the key of destination "+name+" is missing or wrong, so it takes no copies "+
 				"and may serve no recalls: run 'scoutfs archive init --key FILE MOUNT' with the newest saved key",
 				"%s", failing[name])

@@ -66,7 +66,7 @@ func lastKnown(
 		return nil, err
 	case dump == nil && len(list) == 0 && uint64(from.owner.Fsid) != fsid:
 		return nil, fmt.Errorf("the destinations belong to the volume %016x, and know nothing of this one: %w",
-			uint64(from.owner.Fsid), explained.As(unix.EINVAL))
+			uint64(from.owner.Fsid), explained.Explained(unix.EINVAL))
 	}
 	for _, entry := range list {
 		isOlder, err := s.ChooseVersion(ctx, entry)

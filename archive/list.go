@@ -73,7 +73,7 @@ func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus)
 
 // queuePositions returns the position of each inode in the queue of recalls.
 func (a *Archive) queuePositions() (map[format.Ino]int, error) {
-	jobs, err := a.queue.All(queue.Recall)
+	jobs, err := a.queue.All(queue.RecallJob)
 	if err != nil {
 		return nil, err
 	}

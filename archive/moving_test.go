@@ -43,7 +43,7 @@ func withHeldJob(w *world, fn func(*heldJob)) {
 				return err
 			}
 			h := &heldJob{Worker: m.worker, inos: []format.Ino{st.Ino}}
-			spec := queue.Spec{Kind: queue.Recall, Group: queue.GatewayGroup, Due: a.env.Now().Add(time.Minute)}
+			spec := queue.JobSpec{Kind: queue.RecallJob, Group: queue.GatewayGroup, Due: a.env.Now().Add(time.Minute)}
 			jobs, err := h.Hold(spec, h.inos)
 			if err == nil {
 				h.job = jobs[0]
@@ -62,7 +62,7 @@ func (h *heldJob) stay() error    { return nil }
 func (h *heldJob) publish() error { return h.Publish(h.job) }
 
 func (h *heldJob) claim() error {
-	jobs, err := h.Queued(queue.Recall)
+	jobs, err := h.Queued(queue.RecallJob)
 	if len(jobs) > 0 {
 		_, err = h.Claim(jobs[0])
 	}
@@ -74,7 +74,7 @@ func (h *heldJob) retry() error {
 		if h.Exists(h.job) != nil {
 			return nil
 		}
-		return h.Add(h.job.Spec, h.inos)
+		return h.Add(h.job.JobSpec, h.inos)
 	})
 }
 
@@ -104,7 +104,7 @@ func forEachMove(t *testing.T, c command, check func(*testing.T, *world, Report)
 							isListing := call.Op == "Lookup" && call.Name == state.MembersDir &&
 								previous.Load() == state.QueueDir
 							isUse := call.Op == "GetXattr" && strings.HasSuffix(call.Name, "inodes") ||
-								call.Op == "Remove" && strings.HasPrefix(call.Name, queue.Recall)
+								call.Op == "Remove" && strings.HasPrefix(call.Name, queue.RecallJob)
 							if call.Op == "Lookup" {
 								previous.Store(call.Name)
 							}
@@ -164,7 +164,7 @@ func TestJobIsListedOnce(t *testing.T) {
 				}
 				return do()
 			})
-			if jobs, err := a.queue.All(queue.Recall); err != nil || len(jobs) != 1 {
+			if jobs, err := a.queue.All(queue.RecallJob); err != nil || len(jobs) != 1 {
 				t.Errorf("%d jobs, %v", len(jobs), err)
 			}
 		})
@@ -227,7 +227,7 @@ func TestCancelJustBeforeRetry(t *testing.T) {
 			p := w.Process()
 			p.SetHook(func(call simtest.Call, do func() error) error {
 				err := do()
-				if call.Op == "Lookup" && strings.HasPrefix(call.Name, queue.Recall+".") && looks.Add(1) == look+1 {
+				if call.Op == "Lookup" && strings.HasPrefix(call.Name, queue.RecallJob+".") && looks.Add(1) == look+1 {
 					r, _ := w.try(cancelRequest("all"))
 					cancelled.Add(r.Files)
 				}

@@ -34,13 +34,13 @@ func (w *world) cutFile(n int) []byte {
 
 func expectSegments(t *testing.T, s *simtest.Store, want int) {
 	t.Helper()
-	if keys := s.Keys(segment.Prefix); len(keys) != want {
+	if keys := s.Keys(segment.SegmentPrefix); len(keys) != want {
 		t.Fatalf("the store has the segments %q, want %d", keys, want)
 	}
 }
 
 func isOfSegment(c simtest.Call, op string) bool {
-	return c.Op == op && c.Store == store1 && strings.HasPrefix(c.Name, segment.Prefix)
+	return c.Op == op && c.Store == store1 && strings.HasPrefix(c.Name, segment.SegmentPrefix)
 }
 
 // counting runs a command that must succeed, and counts one kind of its calls for segments of
@@ -67,7 +67,7 @@ func (h *host) interrupt(op string, c command, blow func(*simtest.Process)) {
 	h.t.Helper()
 	p := h.Process()
 	p.SetHook(func(c simtest.Call, do func() error) error {
-		if _, i := segment.ParseKey(plainKey(c.Name)); !isOfSegment(c, op) || i < 5 {
+		if _, i := segment.ParseSegmentKey(plainKey(c.Name)); !isOfSegment(c, op) || i < 5 {
 			return do()
 		}
 		time.Sleep(time.Second)
@@ -165,7 +165,7 @@ func TestAbandonedSegmentsAreDeleted(t *testing.T) {
 				w.store2.Set(simtest.Condition{Down: true})
 				w.interrupt("store.Put", runNow, func(*simtest.Process) {})
 				w.store2.Set(simtest.Condition{})
-				first := w.store1.Keys(segment.Prefix)[0]
+				first := w.store1.Keys(segment.SegmentPrefix)[0]
 				c.change(w)
 				if expectSegments(t, w.store1, c.left); w.store1.Bytes(first) != nil {
 					t.Errorf("%s is left", first)
@@ -246,7 +246,7 @@ func TestCopyCountsOnlyWithAllSegments(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		data := w.cutFile(4)
 		w.run(runNow)
-		w.store1.Remove(w.store1.Keys(segment.Prefix)[1])
+		w.store1.Remove(w.store1.Keys(segment.SegmentPrefix)[1])
 		if failureOf(w.try(release("f"))) == nil || failureOf(w.emptyVolume("new").tryRestore(false, store1)) == nil {
 			t.Fatal("a release or a restore accepts a copy that lacks a segment")
 		}
@@ -260,8 +260,8 @@ func TestCopyCountsOnlyWithAllSegments(t *testing.T) {
 		w.run(runNow, task("verify"), task("repack")) // from the other destination
 		expectSegments(t, w.store1, 4)
 
-		w.store1.Remove(w.store1.Keys(segment.Prefix)[0])
-		w.store2.Remove(w.store2.Keys(segment.Prefix)[2])
+		w.store1.Remove(w.store1.Keys(segment.SegmentPrefix)[0])
+		w.store2.Remove(w.store2.Keys(segment.SegmentPrefix)[2])
 		w.run(stage("f"))
 		w.expectData("f", data)
 	})
@@ -323,7 +323,7 @@ func TestVerifyMissesColdSegment(t *testing.T) {
 		w.store2.Set(coldBucket)
 		w.cutFile(3)
 		w.run(runNow)
-		w.store2.Remove(w.store2.Keys(segment.Prefix)[1])
+		w.store2.Remove(w.store2.Keys(segment.SegmentPrefix)[1])
 		w.expectFailure(task("verify"), "lacks a segment")
 		w.expectState(Damaged, "f")
 		w.runWithoutFetch(runNow, task("verify"))

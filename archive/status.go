@@ -93,7 +93,7 @@ func (a *Archive) addWork(s *Status) error {
 			s.Agents++
 		}
 	}
-	jobs, err := a.queue.All(queue.Copy)
+	jobs, err := a.queue.All(queue.CopyJob)
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ type Storage struct {
 func (s Storage) form() sealed.Form { return sealed.Form{Compress: s.Compress, Encrypt: s.Encrypt} }
 
 func invalidf(format string, args ...any) error {
-	return fmt.Errorf(format+": %w", append(args, explained.As(unix.EINVAL))...)
+	return fmt.Errorf(format+": %w", append(args, explained.Explained(unix.EINVAL))...)
 }
 
 // readKeyFile returns nil for no path.
@@ -155,7 +155,7 @@ func (a *Archive) checkSaved(own *sealed.Ring) error {
 	if id := a.env.Keys.Lacks(own.IDs()...); id != "" {
 		return fmt.Errorf("the file lacks key %s of %s: name the newest saved key of this archive, or save the "+
 			"keys again with 'scoutfs archive init --save-key FILE': %w", id, a.dir.Path(state.KeysDir),
-			explained.As(unix.ENOKEY))
+			explained.Explained(unix.ENOKEY))
 	}
 	return nil
 }

@@ -452,7 +452,7 @@ func TestSealedSegments(t *testing.T) {
 			}
 			w.run(release("f"), rekey, task("repack"))
 			expectSegments(t, w.store1, 6)
-			segments := w.store1.Keys(segment.Prefix)
+			segments := w.store1.Keys(segment.SegmentPrefix)
 			for _, key := range segments {
 				if !strings.HasSuffix(key, ".zst.age") || bytes.Contains(w.store1.Bytes(key), []byte(old.Newest())) {
 					t.Errorf("%s is not compressed, or has the old key", key)

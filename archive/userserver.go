@@ -70,9 +70,9 @@ type userReply struct {
 type userServer struct {
 	*agent
 	maxFiles, maxJobs int64
-	slots             *share.Slots
-	planned           share.Pool // files of the plans of all connections
-	submitting        sync.Map   // an env.Lock for each user
+	slots             *share.FairSlots
+	planned           share.FairPool // files of the plans of all connections
+	submitting        sync.Map       // an env.Lock for each user
 
 	positionsLock env.Lock // guards the rest
 	positions     map[format.Ino]int
@@ -81,8 +81,8 @@ type userServer struct {
 
 func (g *agent) newUserServer() *userServer {
 	return &userServer{
-		agent: g, maxFiles: maxUserFiles, maxJobs: maxUserJobs, slots: share.NewSlots(userSlots, spareUserSlots),
-		planned: share.Pool{Size: 8 * maxUserFiles}, positionsLock: env.NewLock(1),
+		agent: g, maxFiles: maxUserFiles, maxJobs: maxUserJobs, slots: share.NewFairSlots(userSlots, spareUserSlots),
+		planned: share.FairPool{Size: 8 * maxUserFiles}, positionsLock: env.NewLock(1),
 	}
 }
 
@@ -226,7 +226,7 @@ func (s *userServer) recentPositions() (_ map[format.Ino]int, err error) {
 	defer s.positionsLock.Acquire()()
 	if start := time.Now(); s.positions == nil || start.After(s.positionsEnd) {
 		s.positions, err = s.queuePositions()
-		s.positionsEnd = time.Now().Add(max(10*time.Since(start), queue.Poll/4))
+		s.positionsEnd = time.Now().Add(max(10*time.Since(start), queue.QueuePoll/4))
 	}
 	return s.positions, err
 }
@@ -267,7 +267,7 @@ func (u *userSession) submit(ctx context.Context) (request string, _ error) {
 	defer u.dropPlan()
 	lock, _ := u.submitting.LoadOrStore(u.uid, env.NewLock(1))
 	defer lock.(env.Lock).Acquire()()
-	jobs, err := u.queue.All(queue.Recall)
+	jobs, err := u.queue.All(queue.RecallJob)
 	if err != nil {
 		return "", err
 	}

@@ -36,7 +36,7 @@ func (v *Version) String() string {
 		state = "current"
 	}
 	return fmt.Sprintf("%s  %s  %12d bytes  modified %s  %s", catalog.FormatTime(v.Time), state, v.Size,
-		v.Modified.Local().Format(time.DateTime), printable.Name(v.Path))
+		v.Modified.Local().Format(time.DateTime), printable.SafeName(v.Path))
 }
 
 // Versions tells found of the contents of the regular files that have had a path, from the oldest
@@ -67,7 +67,7 @@ func (a *Archive) Versions(ctx context.Context, path string, found func(*Version
 	}
 	if r.Time = a.env.Now(); r.Files+r.Failed == 0 {
 		return r, fmt.Errorf("the archive has no contents of %s: see 'scoutfs archive ls': %w", path,
-			explained.As(unix.ENOENT))
+			explained.Explained(unix.ENOENT))
 	}
 	return r, nil
 }

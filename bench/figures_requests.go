@@ -65,7 +65,7 @@ func (f *figures) requestCounts(ctx context.Context, ours, release string) (err 
 		runCommand(ctx, "tar", "-xf", archive, "-C", release)); err != nil {
 		return err
 	}
-	trace, err := fusetrace.Open(tracefs)
+	trace, err := fusetrace.OpenTrace(tracefs)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/procfs"
 )
 
 // Job is a measurement. Make jobs with [ParseArgs]; the zero value is not valid. Names and
@@ -272,9 +272,9 @@ func (j *Job) check() error {
 		return bad("package block always uses O_DIRECT: set direct=1, or ioengine=psync")
 	case j.NumJobs > maxJobs || j.Depth > maxDepth:
 		return bad("numjobs has the limit %d, and iodepth %d", maxJobs, maxDepth)
-	case int64(j.NumJobs)*int64(j.Depth)*int64(j.BlockSize) > min(maxBuffers, userinput.Room()):
+	case int64(j.NumJobs)*int64(j.Depth)*int64(j.BlockSize) > min(maxBuffers, procfs.Room()):
 		return bad("its buffers need more than %d MiB: lower numjobs, iodepth or bs",
-			min(maxBuffers, userinput.Room())>>20)
+			min(maxBuffers, procfs.Room())>>20)
 	case j.MixRead > 100:
 		return bad("rwmixread is a percentage")
 	}

@@ -18,11 +18,11 @@ import (
 // waits for those before it. Defaults are fio's: buffered system calls on files that are named
 // after the job.
 func ParseJobFile(path string) (jobs []Job, err error) {
-	text, err := userinput.ReadFile(path, userinput.MaxConfig)
+	content, err := userinput.ReadFile(path, userinput.MaxConfig)
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}
-	return parseJobs(path, text)
+	return parseJobs(path, content)
 }
 
 // Limits of jobs.

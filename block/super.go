@@ -121,9 +121,9 @@ func loadSuper(d Device, buf []byte) (s *format.Super, err error) {
 // next server has replaced it. For other damage it returns the error.
 // See doc/format.md#spare-super-blocks.
 func untorn(d Device, damage error) (*format.Super, error) {
-	buf := AlignedBuf(spare.ReadSize)
+	buf := AlignedBuf(spare.SupersReadSize)
 	defer FreeBuf(buf)
-	if state, err := spare.Read(d, buf); err == nil {
+	if state, err := spare.ReadSupers(d, buf); err == nil {
 		if s := state.Torn(); s != nil {
 			return s, nil
 		}
@@ -206,11 +206,11 @@ func longEnough(what string, d Device, blocks uint64, shift uint) error {
 // failed flush of another caller meanwhile is an error too: it may have lost the super block,
 // and the flush here would not report that. A metadata device also gets a spare of the block.
 func WriteSuper(d Device, s *format.Super) error {
-	buf := AlignedBuf(spare.ReadSize)
+	buf := AlignedBuf(spare.SupersReadSize)
 	defer FreeBuf(buf)
-	var k spare.Keeper
+	var k spare.SpareKeeper
 	if s.IsMeta() && d.Size() >= int64(format.FirstMetaBlkno)<<format.LargeShift {
-		state, err := spare.Read(d, buf)
+		state, err := spare.ReadSupers(d, buf)
 		if err != nil {
 			return fmt.Errorf("write super: %w", err)
 		}

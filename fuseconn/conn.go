@@ -118,7 +118,7 @@ type Conn struct {
 	tokens  sync.Map      // of SyncPages: chan struct{} by identity
 	count   atomic.Uint64 // of these
 
-	syncs syncs
+	syncs syncState
 
 	onFlags func(flags uintptr) // see OnFlags
 

@@ -170,7 +170,7 @@ func (u *uring) adoptEntry(r *KeptRequest, pages map[uint64][]byte) (err error) 
 	size := os.Getpagesize()
 	at := r.HeaderAddr &^ uint64(size-1)
 	if pages[at] == nil {
-		if pages[at], err = fixedmem.MapAt(at, size, 0); err != nil {
+		if pages[at], err = fixedmem.MapFixedAt(at, size, 0); err != nil {
 			return err
 		}
 	}
@@ -199,7 +199,7 @@ func (u *uring) adoptEntry(r *KeptRequest, pages map[uint64][]byte) (err error) 
 // keptEntry makes the entry of r, with its payload and its pages. short has the header.
 func (q *queue) keptEntry(r *KeptRequest, short []byte) (e *entry, err error) {
 	if q.u.pools == nil {
-		payload, err := fixedmem.MapAt(r.PayloadAddr, MaxWrite, unix.MAP_NORESERVE)
+		payload, err := fixedmem.MapFixedAt(r.PayloadAddr, MaxWrite, unix.MAP_NORESERVE)
 		if err != nil {
 			return nil, err
 		}

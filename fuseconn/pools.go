@@ -42,15 +42,15 @@ type pools struct {
 func mapPools(n int, addr uint64) (p *pools, err error) {
 	p = new(pools)
 	if addr == 0 {
-		p.buffers, err = fixedmem.Map(n*poolSpace, unix.MAP_NORESERVE)
+		p.buffers, err = fixedmem.MapFixed(n*poolSpace, unix.MAP_NORESERVE)
 	} else {
-		p.buffers, err = fixedmem.MapAt(addr, n*poolSpace, unix.MAP_NORESERVE)
+		p.buffers, err = fixedmem.MapFixedAt(addr, n*poolSpace, unix.MAP_NORESERVE)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if p.shadows, err = zerocopy.NewShadow(n * poolSpace); err != nil {
-		fixedmem.Unmap(p.buffers)
+		fixedmem.UnmapFixed(p.buffers)
 		return nil, err
 	}
 	_ = unix.Madvise(p.buffers, unix.MADV_DONTDUMP)
@@ -68,7 +68,7 @@ func (p *pools) of(cpu int) []byte {
 }
 
 func (p *pools) close() {
-	fixedmem.Unmap(p.buffers)
+	fixedmem.UnmapFixed(p.buffers)
 	p.shadows.Close()
 }
 

@@ -46,8 +46,8 @@ var (
 	errSyncEnded    = errors.New("the kernel has ended the connection that receives it")
 )
 
-// syncs is how a connection learns of sync and syncfs.
-type syncs struct {
+// syncState is how a connection learns of sync and syncfs.
+type syncState struct {
 	mode   SyncMode
 	relay  *relay                // nil if there is none
 	direct atomic.Bool           // the kernel sends SYNCFS to the mount itself
@@ -65,10 +65,10 @@ func (c *Conn) Syncs() (syncfs bool, noSync error) {
 	return false, nil
 }
 
-func (s *syncs) lack(err error) { s.absent.Store(&err) }
+func (s *syncState) lack(err error) { s.absent.Store(&err) }
 
 // prepare is called before programs can use the mount, so that none of their calls is missed.
-func (s *syncs) prepare(mode SyncMode) {
+func (s *syncState) prepare(mode SyncMode) {
 	s.mode = mode
 	switch {
 	case mode == NoSync:
@@ -85,7 +85,7 @@ func (s *syncs) prepare(mode SyncMode) {
 }
 
 // negotiate adds FUSE_HAS_SYNCFS to the reply to INIT if the kernel offers it.
-func (s *syncs) negotiate(request, reply []byte) {
+func (s *syncState) negotiate(request, reply []byte) {
 	const inFlags2, outFlags, outFlags2 = inHeaderSize + 16, 12, 32
 	le := binary.LittleEndian
 	offered := len(request) >= inFlags2+4 && le.Uint32(request[inFlags2:])&initSyncfs != 0
@@ -103,7 +103,7 @@ func (s *syncs) negotiate(request, reply []byte) {
 // changes are durable or lost. From the unmount until then, sync(2) waits.
 func (c *Conn) EndSyncs() { c.syncs.close() }
 
-func (s *syncs) close() {
+func (s *syncState) close() {
 	if s.relay != nil {
 		s.relay.close()
 	}

@@ -21,7 +21,7 @@ func TestNegotiateSyncfs(t *testing.T) {
 		{BlockSync, 45, 0, false, true},
 		{BlockSync, 44, 0, false, false},
 	} {
-		request, reply, s := make([]byte, inHeaderSize+64), make([]byte, 64), syncs{mode: c.mode}
+		request, reply, s := make([]byte, inHeaderSize+64), make([]byte, 64), syncState{mode: c.mode}
 		le.PutUint32(request[inHeaderSize+4:], c.minor)
 		le.PutUint32(request[inHeaderSize+16:], c.offered)
 		s.negotiate(request, reply)

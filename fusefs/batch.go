@@ -19,21 +19,21 @@ const batchWorkers = 4
 
 // batch serves independent calls with one request, and replaces their arguments by their results.
 func (r *request) batch(a *ioctl.InodeArgs) error {
-	if a.Length == 0 || a.Length%ioctl.ArgsSize != 0 || a.Length > ioctl.MaxBatch*ioctl.ArgsSize {
+	if a.Length == 0 || a.Length%ioctl.InodeArgsSize != 0 || a.Length > ioctl.MaxBatch*ioctl.InodeArgsSize {
 		return syscall.EINVAL
 	}
 	calls := make([]byte, a.Length)
 	if err := r.mem.read(a.Ptr, calls); err != nil {
 		return err
 	}
-	n := len(calls) / ioctl.ArgsSize
+	n := len(calls) / ioctl.InodeArgsSize
 	results := make([]byte, 8*n)
 	var next atomic.Int64
 	work := func() {
 		own := *r
 		own.mem.caller = &own.caller
 		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
-			call := ioctl.ParseArgs(calls[i*ioctl.ArgsSize:])
+			call := ioctl.ParseInodeArgs(calls[i*ioctl.InodeArgsSize:])
 			binary.LittleEndian.PutUint64(results[8*i:], uint64(own.batched(&call)))
 		}
 	}

@@ -94,7 +94,7 @@ type FS struct {
 	retries            retries
 	mappable           mappable
 	opens              openFiles
-	waits              *waits.Table
+	waits              *waits.Waits
 	copier             callermem.Copier
 	sticky             func(*volume.Caller, format.Ino, uint32, uint32) bool // passesSticky, allocated once
 

@@ -29,10 +29,10 @@ func (r *request) inodeCall() (int, error) {
 	}
 	r.caller.Capable = func(_ *volume.Caller, capability int) bool { return caps>>capability&1 != 0 }
 	r.mem.copier = nil
-	if len(r.in) < ioctl.ArgsSize {
+	if len(r.in) < ioctl.InodeArgsSize {
 		return 0, syscall.EFAULT
 	}
-	a := ioctl.ParseArgs(r.in)
+	a := ioctl.ParseInodeArgs(r.in)
 	return r.inodeOp(&a)
 }
 

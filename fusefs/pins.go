@@ -22,7 +22,7 @@ func (r *request) pinView() (int, error) {
 	if _, err := binary.Decode(r.in, binary.LittleEndian, &a); err != nil {
 		return 0, syscall.EFAULT
 	}
-	checks, name := r.f.opts.Checks, pin.Name{Handle: r.handle, ID: a.ID}
+	checks, name := r.f.opts.Checks, pin.PinName{Handle: r.handle, ID: a.ID}
 	switch {
 	case checks == nil:
 		return 0, syscall.ENOTTY
@@ -44,18 +44,18 @@ func (r *request) pinView() (int, error) {
 }
 
 func (r *request) reportCheck(ptr uint64) error {
-	b := make([]byte, checkresult.Size)
+	b := make([]byte, checkresult.CheckResultSize)
 	if err := r.mem.read(ptr, b); err != nil {
 		return err
 	}
-	result, _ := checkresult.Parse(b)
+	result, _ := checkresult.ParseCheckResult(b)
 	return r.caller.Killable(func(ctx context.Context) error {
 		r.f.opts.Checks.Report(ctx, result)
 		return nil
 	})
 }
 
-func (r *request) takePin(name pin.Name, ptr uint64) error {
+func (r *request) takePin(name pin.PinName, ptr uint64) error {
 	var super *format.Super
 	err := r.caller.Killable(func(ctx context.Context) (err error) {
 		super, err = r.f.opts.Checks.Pins.Take(ctx, name)

@@ -19,7 +19,7 @@ func (r *request) trim() (int, error) {
 	if !r.caller.Has(volume.CapSysAdmin) {
 		return 0, syscall.EPERM
 	}
-	var a trim.Range
+	var a trim.TrimRange
 	if _, err := binary.Decode(r.in, binary.NativeEndian, &a); err != nil {
 		return 0, syscall.EFAULT
 	}

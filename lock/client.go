@@ -86,7 +86,7 @@ type ClientOptions struct {
 
 func (o ClientOptions) withDefaults() ClientOptions {
 	if o.IdleCount == nil {
-		o.IdleCount = func() int { return defaults.LockIdleCount }
+		o.IdleCount = func() int { return defaults.DefaultLockIdleCount }
 	}
 	if o.Turn == nil {
 		o.Turn = func() time.Duration { return 0 }

@@ -96,7 +96,7 @@ func Format(meta, data block.Device, o Options) (*format.Super, error) {
 	if err := block.WriteSuper(data, &onData); err != nil {
 		return nil, err
 	}
-	buf, spares := block.AlignedBuf(spare.WriteSize), spare.First()
+	buf, spares := block.AlignedBuf(spare.SpareWriteSize), spare.FirstSpareKeeper()
 	defer block.FreeBuf(buf)
 	if err := spares.Write(meta, buf, s); err != nil {
 		return nil, err

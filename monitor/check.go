@@ -9,7 +9,7 @@ import (
 	"scoutfs/internal/checkresult"
 )
 
-func checkTime(r checkresult.Result) string {
+func checkTime(r checkresult.CheckResult) string {
 	return time.Unix(r.Time, 0).UTC().Format("2006-01-02 15:04 MST")
 }
 
@@ -44,7 +44,7 @@ func checkOverdue(f *Facts, found report) {
 		time.Duration(s.IntervalSecs)*time.Second)
 }
 
-func (s scrape) check(c *checkresult.Status) {
+func (s scrape) check(c *checkresult.CheckStatus) {
 	if c == nil {
 		return
 	}

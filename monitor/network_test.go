@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/fenceagent"
+	"scoutfs/internal/fenceflag"
 	"scoutfs/mount"
 )
 
@@ -95,8 +95,8 @@ func TestFirewall(t *testing.T) {
 
 func TestSurvival(t *testing.T) {
 	type v = *mount.Vitals
-	reach := func(list ...string) *fenceagent.Reach {
-		r := &fenceagent.Reach{}
+	reach := func(list ...string) *fenceflag.Reach {
+		r := &fenceflag.Reach{}
 		for _, a := range list {
 			r.Hosts = append(r.Hosts, netip.MustParseAddr(a))
 		}

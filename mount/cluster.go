@@ -116,8 +116,8 @@ type LateState struct {
 // second, leaders ten.
 const silentAfter = 3 * time.Second
 
-// view holds the sources from which a [ClusterStatus] is derived.
-type view struct {
+// clusterView holds the sources from which a [ClusterStatus] is derived.
+type clusterView struct {
 	super  *format.Super
 	blocks slotBlocks
 	old    bool           // the device does not answer, so blocks may be old or missing
@@ -143,7 +143,7 @@ func readSlots(dev block.Device, super *format.Super) (blocks slotBlocks) {
 
 // leader returns the slot of the leader, or -1. A member knows the leader by its heartbeats; any
 // other mount by the term of the server that answers it.
-func (v *view) leader() int {
+func (v *clusterView) leader() int {
 	if v.member != nil {
 		if v.member.Role == quorum.RoleLeader {
 			return v.member.Slot
@@ -167,7 +167,7 @@ func (v *view) leader() int {
 	return -1
 }
 
-func (v *view) status() ClusterStatus {
+func (v *clusterView) status() ClusterStatus {
 	s := ClusterStatus{Fsid: hex16(v.super.Hdr.Fsid)}
 	if v.member != nil {
 		s.Slot, s.Term = &v.member.Slot, v.member.Term
@@ -220,7 +220,7 @@ func (b *slotBlocks) unstopped() (slots []int) {
 }
 
 // slot returns the state of one slot.
-func (v *view) slot(slot, leader int) SlotState {
+func (v *clusterView) slot(slot, leader int) SlotState {
 	s := SlotState{Slot: slot, State: SlotUnreadable}
 	if v.old {
 		s.State = SlotMounted
@@ -246,7 +246,7 @@ func (v *view) slot(slot, leader int) SlotState {
 
 // addHeartbeat adds what the member of this mount has received from a slot. Its own slot gets its
 // own state.
-func (v *view) addHeartbeat(s *SlotState) {
+func (v *clusterView) addHeartbeat(s *SlotState) {
 	p := v.member.Peers[s.Slot]
 	switch {
 	case s.Slot == v.member.Slot:
@@ -274,7 +274,7 @@ func (t *statusTree) clusterStatus() ClusterStatus {
 	if t.m.IsSnapshot() {
 		return t.snapshotStatus()
 	}
-	v := &view{super: &t.m.super, found: t.m.found.Load()}
+	v := &clusterView{super: &t.m.super, found: t.m.found.Load()}
 	blocks, fresh := t.slots.Get(0, slotWait, func() slotBlocks { return readSlots(t.m.dev.meta, &t.m.super) })
 	v.blocks, v.old = blocks, !fresh
 	if a := t.m.agent.Load(); a != nil {
@@ -355,7 +355,7 @@ func DeviceStatus(ctx context.Context, metadev string) (s ClusterStatus, err err
 	if err != nil {
 		return s, err
 	}
-	v := &view{super: super, blocks: readSlots(dev, super)}
+	v := &clusterView{super: super, blocks: readSlots(dev, super)}
 	var failure *dialFailure
 	if leader, err := quorum.FindServer(dev, super); err == nil {
 		if conn, err := rpc.DialTCP(ctx, leader.Addr); err == nil {

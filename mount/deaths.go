@@ -27,7 +27,7 @@ const (
 	deadWait     = 200 * time.Millisecond // the device may hang
 )
 
-func (m *Mount) fenceBlocks() fenceblocks.Blocks { return fenceblocks.Of(m.dev.meta, &m.super) }
+func (m *Mount) fenceBlocks() fenceblocks.Blocks { return fenceblocks.BlocksOf(m.dev.meta, &m.super) }
 
 // isAnnounced reports whether the device lists another mount as dead.
 func (m *Mount) isAnnounced(rid format.Rid) bool {
@@ -202,7 +202,7 @@ func announceOn(ctx context.Context, v registry.Volume, paths [2]string) (n int,
 		}
 		needed, err := awaited(meta, cache, dead)
 		if err == nil {
-			err = fenceblocks.Of(meta, super).AddDead(needed...)
+			err = fenceblocks.BlocksOf(meta, super).AddDead(needed...)
 		}
 		if err != nil {
 			return n, err

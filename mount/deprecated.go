@@ -22,7 +22,7 @@ type lockTester interface{ registry.Device }
 //
 // Deprecated: See [Registry].
 func OpenRegistry(dir string, fsid uint64) (*Registry, error) {
-	r, err := registry.Open(dir, fsid)
+	r, err := registry.OpenRegistry(dir, fsid)
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ const (
 
 // leaderEndTimeout is how long an earlier leader that still runs may take to notice that it lost
 // the election, and to stop by itself. A new leader waits 15 s for it.
-var leaderEndTimeout = timescale.Of(8 * time.Second)
+var leaderEndTimeout = timescale.Scaled(8 * time.Second)
 
 // localFencer answers the fence requests of this mount's server for mounts of this host, and on a
 // reserved volume for all mounts. It never guesses: without proof a request waits for an answer of

@@ -238,7 +238,7 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	if m.dataMajMin, err = majMin(m.o.Device); err != nil {
 		return err
 	}
-	if m.registry, err = registry.Open(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
+	if m.registry, err = registry.OpenRegistry(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
 		return err
 	}
 	if m.entry, err = m.registry.Get(m.rid); err == nil {

@@ -24,8 +24,8 @@ import (
 // The server in the same process would always answer. While it runs, the mount and the server
 // instead rely on a leaderLease.
 var (
-	leaseTime    = timescale.Of(15 * time.Second)
-	leaseRenewal = timescale.Of(5 * time.Second)
+	leaseTime    = timescale.Scaled(15 * time.Second)
+	leaseRenewal = timescale.Scaled(5 * time.Second)
 )
 
 const (

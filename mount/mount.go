@@ -106,8 +106,8 @@ type Mount struct {
 	port       port
 	relay      relay
 	yielder    yielder
-	dead       sample.Value[[]format.Rid] // see isAnnounced
-	fileLocks  *filelock.Client           // nil if the kernel keeps them
+	dead       sample.Sample[[]format.Rid] // see isAnnounced
+	fileLocks  *filelock.Client            // nil if the kernel keeps them
 	checks     *pin.Checks
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
@@ -199,8 +199,8 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.log = m.o.Log.With("mount", m.ID())
-	if f := timescale.Factor(); f != 1 {
-		m.log.Warn("the timeouts of the cluster are shortened, which is safe only in tests: unset "+timescale.Env+
+	if f := timescale.TimeScale(); f != 1 {
+		m.log.Warn("the timeouts of the cluster are shortened, which is safe only in tests: unset "+timescale.TimeScaleEnv+
 			" and mount again", "factor", f)
 	}
 	m.status = newStatusTree(m)
@@ -248,7 +248,7 @@ func (m *Mount) register() error {
 	if err := slotaddr.CheckFamily(&m.super.Quorum); err != nil {
 		return block.Refuse(syscall.EINVAL, "%s: %v; run scoutfs change-quorum-config", m.dev.metaFile.Name(), err)
 	}
-	if m.registry, err = registry.Open(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
+	if m.registry, err = registry.OpenRegistry(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
 		return err
 	}
 	if slot := m.o.QuorumSlot; slot != NoSlot {

@@ -81,6 +81,6 @@ func dump(name string, print func(io.Writer) error) *Node {
 func JSONNode(name string, value func() any) *Node {
 	return &Node{Name: name, Mode: 0o444, Read: func() ([]byte, error) {
 		b, err := json.Marshal(value())
-		return []byte(printable.Text(string(b)) + "\n"), err
+		return []byte(printable.Safe(string(b)) + "\n"), err
 	}}
 }

@@ -103,7 +103,7 @@ func (n number) parse(field any, value string) error {
 	if err := userinput.CheckOctal(value); err != nil {
 		return err
 	}
-	v, err := userinput.Number(value)
+	v, err := userinput.ParseNumber(value)
 	switch {
 	case err != nil || value != strings.TrimSpace(value):
 		return fmt.Errorf("%q is not a number", value)
@@ -167,13 +167,13 @@ func (f flag) format(field any) string {
 
 func (flag) usage(name string) string { return name + " | no" + name }
 
-// text is any string that check accepts.
-type text struct {
+// freeText is any string that check accepts.
+type freeText struct {
 	placeholder string
 	check       func(string) error
 }
 
-func (t text) parse(field any, value string) error {
+func (t freeText) parse(field any, value string) error {
 	if err := t.check(value); err != nil {
 		return err
 	}
@@ -181,9 +181,9 @@ func (t text) parse(field any, value string) error {
 	return nil
 }
 
-func (text) format(field any) string { return *field.(*string) }
+func (freeText) format(field any) string { return *field.(*string) }
 
-func (t text) usage(name string) string { return name + "=" + t.placeholder }
+func (t freeText) usage(name string) string { return name + "=" + t.placeholder }
 
 // choice is one of some words.
 type choice []string

@@ -97,7 +97,7 @@ func (e *OptionError) Error() string {
 	if e.Option == "" {
 		return "mount options: " + e.Reason
 	}
-	return fmt.Sprintf("mount option %q: %s", e.Option, printable.Line(e.Reason))
+	return fmt.Sprintf("mount option %q: %s", e.Option, printable.SafeLine(e.Reason))
 }
 
 // Is makes errors.Is(err, syscall.EINVAL) true.

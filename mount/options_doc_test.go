@@ -18,7 +18,7 @@ func docRow(opt *option) string {
 	switch k := opt.kind.(type) {
 	case number:
 		values = k.String() + " "
-	case text:
+	case freeText:
 		values = quoted(k.placeholder) + " "
 	case choice:
 		values = quoted(k...) + " "

@@ -20,7 +20,7 @@ const maxKeepalive = 1<<31 - 1
 var optionTable = []option{
 	{
 		name: "metadev_path", help: "metadata device", required: true,
-		kind: text{"META", checkMetadev}, file: fileIfGiven,
+		kind: freeText{"META", checkMetadev}, file: fileIfGiven,
 		field: func(o *MountOptions) any { return &o.MetadevPath },
 	},
 	{
@@ -55,7 +55,7 @@ var optionTable = []option{
 	},
 	{
 		name: "metrics_addr", help: "serve metrics for Prometheus there",
-		kind: text{"[HOST]:PORT", checkAddress}, file: fileIfGiven,
+		kind: freeText{"[HOST]:PORT", checkAddress}, file: fileIfGiven,
 		field: func(o *MountOptions) any { return &o.MetricsAddr },
 	},
 	{
@@ -90,7 +90,7 @@ var optionTable = []option{
 	},
 	{
 		name: "data_prealloc_blocks", help: "blocks of 4 KiB to allocate ahead of a writer",
-		kind: number{1, format.MaxIblock}, def: defaults.DataPreallocBlocks, file: liveFile,
+		kind: number{1, format.MaxIblock}, def: defaults.DefaultDataPreallocBlocks, file: liveFile,
 		field: func(o *MountOptions) any { return &o.DataPreallocBlocks },
 		apply: func(t *volume.Tunables, o *MountOptions) { t.DataPreallocBlocks.Store(o.DataPreallocBlocks) },
 	},
@@ -114,7 +114,7 @@ var optionTable = []option{
 	},
 	{
 		name: "lock_idle_count", help: "unused locks to keep",
-		kind: number{32, 100000}, def: defaults.LockIdleCount, file: liveFile,
+		kind: number{32, 100000}, def: defaults.DefaultLockIdleCount, file: liveFile,
 		field: func(o *MountOptions) any { return &o.LockIdleCount },
 	},
 	{
@@ -134,7 +134,7 @@ var optionTable = []option{
 	},
 	{
 		name: "orphan_scan_delay_ms", help: "pause between searches for removed files without users",
-		kind: number{100, 60000}, def: defaults.OrphanScanDelayMS, once: true, file: liveFile,
+		kind: number{100, 60000}, def: defaults.DefaultOrphanScanDelayMS, once: true, file: liveFile,
 		field: func(o *MountOptions) any { return &o.OrphanScanDelayMS },
 		apply: func(t *volume.Tunables, o *MountOptions) {
 			t.OrphanScanDelay.Store(int64(milliseconds(o.OrphanScanDelayMS)))

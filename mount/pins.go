@@ -16,8 +16,8 @@ func (m *Mount) Checks() *pin.Checks { return m.checks }
 
 func (m *Mount) newChecks() *pin.Checks {
 	return &pin.Checks{
-		Pins: pin.NewClient(pinLink{m}), Settings: m.checkSettings,
-		Store: checkresult.File{Registry: m.o.RegistryDir, Fsid: m.super.Hdr.Fsid},
+		Pins: pin.NewPinClient(pinLink{m}), Settings: m.checkSettings,
+		Store: checkresult.CheckFile{Registry: m.o.RegistryDir, Fsid: m.super.Hdr.Fsid},
 		OnError: func(err error) {
 			m.log.Warn("the result of the last check will not survive a restart: check the registry directory",
 				"err", err)
@@ -25,16 +25,16 @@ func (m *Mount) newChecks() *pin.Checks {
 	}
 }
 
-func (m *Mount) checkSettings() pin.Settings {
+func (m *Mount) checkSettings() pin.CheckSettings {
 	o := m.live.snapshot()
-	return pin.Settings{
+	return pin.CheckSettings{
 		Leads: m.runner.running() != nil, Interval: time.Duration(o.CheckIntervalSecs) * time.Second,
 		Rate: o.CheckRateMB << 20, Memory: o.CheckMemoryMB << 20,
 	}
 }
 
 // checkVitals returns the newest result of all mounts, or that of this one if no server answers.
-func (t *statusTree) checkVitals() *checkresult.Status {
+func (t *statusTree) checkVitals() *checkresult.CheckStatus {
 	t.exchange.Get(sampleAge, sampleWait, func() struct{} {
 		t.m.checks.Exchange(t.m.ctx)
 		return struct{}{}
@@ -42,10 +42,10 @@ func (t *statusTree) checkVitals() *checkresult.Status {
 	return new(t.m.checks.Status())
 }
 
-// pinLink implements [pin.Link].
+// pinLink implements [pin.PinLink].
 type pinLink struct{ m *Mount }
 
-// Send implements [pin.Link].
+// Send implements [pin.PinLink].
 func (l pinLink) Send(request []byte, reply func([]byte, error)) {
 	if c := l.m.client.Load(); c != nil {
 		c.Send(format.CmdPin, request, reply)
@@ -54,7 +54,7 @@ func (l pinLink) Send(request []byte, reply func([]byte, error)) {
 	}
 }
 
-// Withdraw implements [pin.Link]. The first server may answer before the mount has stored its
+// Withdraw implements [pin.PinLink]. The first server may answer before the mount has stored its
 // connection, and then nothing was sent.
 func (l pinLink) Withdraw() {
 	if c := l.m.client.Load(); c != nil {

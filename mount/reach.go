@@ -48,7 +48,7 @@ func (m *Mount) noteDial(leader quorum.Leader, err error) {
 
 // unreachable returns the failure, unless the quorum blocks explain it: a server listens only from
 // the end of its start until it stops.
-func (v *view) unreachable(f *dialFailure) *Unreachable {
+func (v *clusterView) unreachable(f *dialFailure) *Unreachable {
 	if f == nil || v.server != 0 {
 		return nil
 	}

@@ -19,11 +19,11 @@ import (
 // A leader stays while a fence request fails, so the other members have to help it: they show the
 // request to their own fence daemons. See doc/fencing.md#when-a-fence-fails.
 var (
-	relayPoll  = timescale.Of(5 * time.Second)  // how often a follower looks for requests
-	relayPause = timescale.Of(10 * time.Second) // after its agent has failed
+	relayPoll  = timescale.Scaled(5 * time.Second)  // how often a follower looks for requests
+	relayPause = timescale.Scaled(10 * time.Second) // after its agent has failed
 	// oldMemberWait is the least age of a request for which a leader gives way to an earlier
 	// release.
-	oldMemberWait = timescale.Of(30 * time.Second)
+	oldMemberWait = timescale.Scaled(30 * time.Second)
 )
 
 // relay passes failed fence requests from the leader to the followers.

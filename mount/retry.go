@@ -16,8 +16,8 @@ import (
 // error of this mount, so the mount repeats the requests that programs wait for. The protocol has
 // the same error for damaged metadata, which no other leader can read either: hence the limit.
 var (
-	retryPause = timescale.Of(time.Second)
-	retryLimit = timescale.Of(45 * time.Second)
+	retryPause = timescale.Scaled(time.Second)
+	retryLimit = timescale.Scaled(45 * time.Second)
 )
 
 // retryServer calls ask until its error is not EIO. It returns the errors of this mount's own

@@ -101,10 +101,10 @@ func (m *Mount) forSnapshot(o rpc.ClientOptions) rpc.ClientOptions {
 type noResults struct{}
 
 // Load implements [scoutfs/internal/pin.ResultStore].
-func (noResults) Load() checkresult.Result { return checkresult.Result{} }
+func (noResults) Load() checkresult.CheckResult { return checkresult.CheckResult{} }
 
 // Save implements [scoutfs/internal/pin.ResultStore].
-func (noResults) Save(checkresult.Result) error { return nil }
+func (noResults) Save(checkresult.CheckResult) error { return nil }
 
 // watchSnapshot stops the mount if the volume changes after all. The devices may only be a
 // read-only path to a volume that another host mounts later, or an array may refresh the snapshot.

@@ -34,13 +34,13 @@ type statusTree struct {
 	triggers triggers
 
 	// The last answers of devices, of the server and of other mounts, any of which may hang.
-	slots    sample.Value[slotBlocks]
-	statfs   sample.Value[*format.NetStatfs]
+	slots    sample.Sample[slotBlocks]
+	statfs   sample.Sample[*format.NetStatfs]
 	peerList peerList
-	key      sample.Value[keyAnswer]
-	keyRead  sample.Value[error]
-	exposed  sample.Value[bool]
-	exchange sample.Value[struct{}] // of the results of checks
+	key      sample.Sample[keyAnswer]
+	keyRead  sample.Sample[error]
+	exposed  sample.Sample[bool]
+	exchange sample.Sample[struct{}] // of the results of checks
 }
 
 func newStatusTree(m *Mount) *statusTree {

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"scoutfs/format"
-	"scoutfs/internal/fenceagent"
+	"scoutfs/internal/fenceflag"
 	"scoutfs/internal/stamp"
 	"scoutfs/quorum"
 )
@@ -43,6 +43,6 @@ func (m *Mount) mayFence(rid format.Rid, slot int) bool {
 		return true
 	}
 	addr, _ := quorum.SlotAddr(&m.super.Quorum, slot)
-	return fenceagent.Runs.IsSet(m.o.RunDir) && !fenceagent.Refused.IsSet(m.o.RunDir) &&
-		fenceagent.ReadReach(m.o.RunDir).Has(addr.Addr().String())
+	return fenceflag.DaemonRuns.IsSet(m.o.RunDir) && !fenceflag.AgentRefused.IsSet(m.o.RunDir) &&
+		fenceflag.ReadReach(m.o.RunDir).Has(addr.Addr().String())
 }

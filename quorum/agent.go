@@ -84,7 +84,7 @@ type Agent struct {
 	fsid  uint64
 	addrs [format.QuorumSlots]*net.UDPAddr // nil: not present, or the own slot
 	start time.Time
-	rare  *ratelog.Log
+	rare  *ratelog.RateLog
 	conn  net.PacketConn
 	buf   [clusterkey.DatagramSize + 1]byte
 	done  chan struct{}
@@ -125,7 +125,7 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	a := &Agent{
-		o: o, cfg: o.Super.Quorum, fsid: o.Super.Hdr.Fsid, start: time.Now(), rare: ratelog.New(o.Log),
+		o: o, cfg: o.Super.Quorum, fsid: o.Super.Hdr.Fsid, start: time.Now(), rare: ratelog.NewRateLog(o.Log),
 		done: make(chan struct{}),
 	}
 	if err := a.open(); err != nil {

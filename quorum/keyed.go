@@ -29,7 +29,7 @@ type sender struct {
 	stamps [msgTypes]uint64 // the last of each type, since datagrams can overtake each other
 	heard  time.Time
 	last   Msg // its next datagram may be this message in a form that is not accepted, which is no refusal
-	begin  sample.Value[format.Rid]
+	begin  sample.Sample[format.Rid]
 }
 
 func encode(q format.QuorumMsg) []byte {

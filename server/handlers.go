@@ -106,7 +106,7 @@ func (s *Server) handleOpenInoMap(
 		s.keys.handle(r, args, reply)
 		return
 	}
-	if news, ok := sizenews.Parse(args); ok {
+	if news, ok := sizenews.ParseSizeNews(args); ok {
 		s.passSize(rid, news, reply)
 		return
 	}

@@ -27,7 +27,7 @@ type logTrees struct {
 	merge *merger
 	ctx   context.Context // of the server
 	log   *slog.Logger
-	rare  *ratelog.Log
+	rare  *ratelog.RateLog
 
 	counters     *Counters
 	mergeWait    func() time.Duration // Options.MergeWait

@@ -144,11 +144,11 @@ func (d *mergeDamage) waits(lt *format.LogTrees) bool {
 	return time.Now().Before(d.retry)
 }
 
-func (d *mergeDamage) blocks() (list []damage.Block) {
+func (d *mergeDamage) blocks() (list []damage.DamagedBlock) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, k := range d.known {
-		list = append(list, damage.Describe(&k.Lost, k.inLog))
+		list = append(list, damage.DescribeDamage(&k.Lost, k.inLog))
 	}
 	return list
 }
@@ -317,7 +317,7 @@ func (b *bypass) lostOfMain(r keyRange) (blocked []keyRange, err error) {
 func (b *bypass) report(l btree.Lost, inLog bool) {
 	if b.m.damage.note(knownBlock{l, inLog, b.seq}) {
 		b.m.log.Error("a metadata block is damaged, and log merges leave out its keys: "+
-			"unmount everywhere and run scoutfs check --salvage", "block", damage.Describe(&l, inLog).String(),
+			"unmount everywhere and run scoutfs check --salvage", "block", damage.DescribeDamage(&l, inLog).String(),
 			"err", l.Err)
 	}
 }

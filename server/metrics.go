@@ -33,7 +33,7 @@ func (s *Server) Metrics() Metrics {
 
 // DamagedBlocks returns the blocks that the last log merges have had to leave out. It does not
 // block.
-func (s *Server) DamagedBlocks() []damage.Block { return s.merge.damage.blocks() }
+func (s *Server) DamagedBlocks() []damage.DamagedBlock { return s.merge.damage.blocks() }
 
 // Counters count what all servers of a mount have done. They only grow. The
 // zero value is ready; all methods are safe for concurrent use.

@@ -28,7 +28,7 @@ type pinTable struct {
 func (t *pinTable) add(name pinName) *store.Pin {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.pins) == pin.Most {
+	if len(t.pins) == pin.MaxPins {
 		return nil
 	}
 	if t.pins == nil {
@@ -62,61 +62,61 @@ func (t *pinTable) remove(rid format.Rid) { t.drop(func(name pinName) bool { ret
 // handlePin takes a PIN request. It is called in the order of arrival, so that a drop never
 // overtakes its take, and does not block.
 func (s *Server) handlePin(ctx context.Context, rid format.Rid, _ uint64, req []byte, reply func([]byte, error)) {
-	r, err := pin.Parse(req)
+	r, err := pin.ParsePinRequest(req)
 	if err != nil {
 		reply(nil, err)
 		return
 	}
 	name := pinName{rid, r.Nr}
-	answer := func(status pin.Status, rest ...byte) { reply(append([]byte{byte(status)}, rest...), nil) }
+	answer := func(status pin.PinStatus, rest ...byte) { reply(append([]byte{byte(status)}, rest...), nil) }
 	p := s.pins.get(name)
 	switch {
-	case r.Kind == pin.Take && p == nil && s.knows(rid):
+	case r.Kind == pin.PinTake && p == nil && s.knows(rid):
 		if p = s.pins.add(name); p == nil {
-			answer(pin.TooMany)
+			answer(pin.PinTooMany)
 			return
 		}
 		s.wg.Go(func() { answer(s.takePin(ctx, p)) })
-	case r.Kind == pin.Exchange:
-		answer(pin.Holds, s.checks.Exchange(r, rid == s.o.Rid)...)
-	case r.Kind == pin.Drop:
+	case r.Kind == pin.PinExchange:
+		answer(pin.PinHolds, s.checks.Exchange(r, rid == s.o.Rid)...)
+	case r.Kind == pin.PinDrop:
 		s.pins.drop(func(other pinName) bool { return other == name })
-		answer(pin.Unknown)
+		answer(pin.PinUnknown)
 	case p == nil || p.Super() == nil:
-		answer(pin.Unknown)
-	case r.Kind == pin.Read:
+		answer(pin.PinUnknown)
+	case r.Kind == pin.PinRead:
 		b := format.Bytes(p.Super())
 		b = b[min(int(r.Number), len(b)):]
-		answer(pinStatus(p), b[:min(len(b), pin.Piece)]...)
+		answer(pinStatus(p), b[:min(len(b), pin.PinPiece)]...)
 	default:
 		s.wg.Go(func() { answer(s.checkPin(p)) })
 	}
 }
 
-func (s *Server) takePin(ctx context.Context, p *store.Pin) pin.Status {
+func (s *Server) takePin(ctx context.Context, p *store.Pin) pin.PinStatus {
 	switch err := s.store.Pin(ctx, p); {
 	case err == nil:
 		return pinStatus(p)
 	case ctx.Err() != nil || errors.Is(err, errStopped):
-		return pin.Unknown
+		return pin.PinUnknown
 	}
-	return pin.Failed
+	return pin.PinFailed
 }
 
 // checkPin confirms a pin only while no later server can have handed out its blocks.
-func (s *Server) checkPin(p *store.Pin) pin.Status {
+func (s *Server) checkPin(p *store.Pin) pin.PinStatus {
 	if s.store.MayWrite() != nil {
-		return pin.Unknown
+		return pin.PinUnknown
 	}
 	return pinStatus(p)
 }
 
-func pinStatus(p *store.Pin) pin.Status {
+func pinStatus(p *store.Pin) pin.PinStatus {
 	switch p.State() {
 	case store.PinHolds:
-		return pin.Holds
+		return pin.PinHolds
 	case store.PinLowSpace:
-		return pin.LowSpace
+		return pin.PinLowSpace
 	}
-	return pin.Unknown
+	return pin.PinUnknown
 }

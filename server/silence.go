@@ -26,7 +26,7 @@ type diskFencer interface {
 	HasReservation() bool
 }
 
-var silencePeriod = timescale.Of(time.Second)
+var silencePeriod = timescale.Scaled(time.Second)
 
 // lateAnswer is the number of periods without a response after which a member does not count for a
 // majority.

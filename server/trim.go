@@ -33,7 +33,7 @@ type trimmer struct {
 	store *store.Store
 	space *space
 	data  block.Device
-	rare  *ratelog.Log
+	rare  *ratelog.RateLog
 
 	turn      chan struct{}         // of capacity 1; full while a request runs, and guards the fields below
 	committed bool                  // this server has written a super block
@@ -41,7 +41,7 @@ type trimmer struct {
 }
 
 func (s *Server) handleTrim(ctx context.Context, _ format.Rid, _ uint64, req []byte, reply func([]byte, error)) {
-	r, err := trim.Decode[trim.Request](req)
+	r, err := trim.DecodeTrim[trim.TrimRequest](req)
 	if err != nil {
 		reply(nil, err)
 		return
@@ -54,12 +54,12 @@ func (s *Server) handleTrim(ctx context.Context, _ format.Rid, _ uint64, req []b
 		reply(nil, err)
 		return
 	}
-	reply(trim.Encode(a), nil)
+	reply(trim.EncodeTrim(a), nil)
 }
 
 // serve discards the free blocks of one window.
-func (t *trimmer) serve(ctx context.Context, r trim.Request) (a trim.Answer, err error) {
-	dev, ok := t.data.(trim.Device)
+func (t *trimmer) serve(ctx context.Context, r trim.TrimRequest) (a trim.TrimAnswer, err error) {
+	dev, ok := t.data.(trim.TrimDevice)
 	if !ok {
 		return a, syscall.EOPNOTSUPP
 	}
@@ -71,7 +71,7 @@ func (t *trimmer) serve(ctx context.Context, r trim.Request) (a trim.Answer, err
 	}
 	w, next, err := t.open(ctx, r)
 	if err != nil || w == nil {
-		return trim.Answer{Next: next}, err
+		return trim.TrimAnswer{Next: next}, err
 	}
 	defer t.close(w)
 	if t.collect(ctx, w); ctx.Err() != nil {
@@ -83,7 +83,7 @@ func (t *trimmer) serve(ctx context.Context, r trim.Request) (a trim.Answer, err
 	}
 	a.Next = w.End
 	began := time.Now()
-	for i, piece := range trim.Pieces(free) {
+	for i, piece := range trim.TrimPieces(free) {
 		if i > 0 && (w.isWanted() || time.Since(began) >= trimTime) || !t.beginPiece(w, piece) {
 			return a, nil
 		}
@@ -98,7 +98,7 @@ func (t *trimmer) serve(ctx context.Context, r trim.Request) (a trim.Answer, err
 
 // open chooses the window and stops handing its blocks out. Without anything to discard it returns
 // no window, and where the next request continues.
-func (t *trimmer) open(ctx context.Context, r trim.Request) (w *trimWindow, next format.Blkno, err error) {
+func (t *trimmer) open(ctx context.Context, r trim.TrimRequest) (w *trimWindow, next format.Blkno, err error) {
 	sp := t.space
 	timeout := time.After(sp.timeout)
 	t.store.Lock()
@@ -123,14 +123,14 @@ func (t *trimmer) open(ctx context.Context, r trim.Request) (w *trimWindow, next
 	for i := range mounts {
 		roots = append(roots, mounts[i].DataAvail)
 	}
-	plan, err := trim.Plan(t.store.Cache(), roots, r)
+	plan, err := trim.PlanTrim(t.store.Cache(), roots, r)
 	if err != nil || len(plan.Runs) == 0 || sp.needy > 0 { // these mounts are about to use what is free
 		return nil, plan.Start, err
 	}
 	w = newTrimWindow(plan)
 	for i := range mounts {
 		lt := &mounts[i]
-		parts, err := trim.Within(t.store.Cache(), w.Runs, lt.DataAvail)
+		parts, err := trim.FreeWithin(t.store.Cache(), w.Runs, lt.DataAvail)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -224,7 +224,7 @@ func (t *trimmer) unassigned(ctx context.Context, w *trimWindow) ([]trim.Extent,
 	if err != nil {
 		return nil, err
 	}
-	return trim.Within(t.store.Cache(), w.Runs, roots...)
+	return trim.FreeWithin(t.store.Cache(), w.Runs, roots...)
 }
 
 // beginPiece notes the next discard. It returns false if the window's blocks were given up.
@@ -238,7 +238,7 @@ func (t *trimmer) beginPiece(w *trimWindow, piece trim.Extent) bool {
 }
 
 // discard discards a piece if this server may still write.
-func (t *trimmer) discard(ctx context.Context, dev trim.Device, piece trim.Extent) error {
+func (t *trimmer) discard(ctx context.Context, dev trim.TrimDevice, piece trim.Extent) error {
 	if err := t.store.MayWrite(); err != nil {
 		// A commit stops this server, so that the next one gets the request.
 		_ = t.store.Update(ctx, func(*store.Hold) error { return nil })

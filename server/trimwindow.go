@@ -19,7 +19,7 @@ const returnReserve = 50
 // trimWindow is the blocks that a TRIM request works on, as the mounts' transactions meet them.
 // The fields below the channels are guarded by the store.
 type trimWindow struct {
-	trim.Window
+	trim.TrimWindow
 	returned chan struct{} // of capacity 1: pending has shrunk
 	wanted   chan struct{} // closed when a mount waits for data blocks
 	closed   chan struct{} // closed when the blocks are handed out again
@@ -29,9 +29,9 @@ type trimWindow struct {
 	cut     bool                  // all blocks but those of piece are given up
 }
 
-func newTrimWindow(plan trim.Window) *trimWindow {
+func newTrimWindow(plan trim.TrimWindow) *trimWindow {
 	return &trimWindow{
-		Window: plan, returned: make(chan struct{}, 1), wanted: make(chan struct{}), closed: make(chan struct{}),
+		TrimWindow: plan, returned: make(chan struct{}, 1), wanted: make(chan struct{}), closed: make(chan struct{}),
 		pending: make(map[format.Rid]uint64),
 	}
 }
@@ -79,7 +79,7 @@ func (w *trimWindow) takeBack(h *store.Hold, lt *format.LogTrees) (done bool, er
 	if !w.waitsFor(lt.Rid) {
 		return true, nil
 	}
-	parts, err := trim.Within(h.Cache, w.Runs, lt.DataAvail)
+	parts, err := trim.FreeWithin(h.Cache, w.Runs, lt.DataAvail)
 	if err != nil {
 		return false, err
 	}

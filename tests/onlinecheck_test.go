@@ -55,7 +55,7 @@ func TestPins(t *testing.T) {
 	// takeAll waits until all pins of the volume are free.
 	takeAll := func(m *client.Mount) (pins []*client.Pin) {
 		testenv.Await(t, "free pins", func() bool {
-			for len(pins) < pin.Most {
+			for len(pins) < pin.MaxPins {
 				p, err := m.Pin()
 				if err != nil {
 					return false

@@ -228,7 +228,7 @@ type requestTrace struct {
 }
 
 func newRequestTrace(t *testing.T) *requestTrace {
-	trace, err := fusetrace.Open(t.TempDir())
+	trace, err := fusetrace.OpenTrace(t.TempDir())
 	if err != nil {
 		t.Skip(err)
 	}

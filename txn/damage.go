@@ -22,16 +22,16 @@ type damagedBlocks struct {
 }
 
 type damagedBlock struct {
-	damage.Block
+	damage.DamagedBlock
 	start, end format.Key
 }
 
 // DamagedBlocks returns the blocks that have made reads of items fail. It does not block.
-func (e *Engine) DamagedBlocks() (list []damage.Block) {
+func (e *Engine) DamagedBlocks() (list []damage.DamagedBlock) {
 	e.damaged.mu.Lock()
 	defer e.damaged.mu.Unlock()
 	for _, b := range e.damaged.list {
-		list = append(list, b.Block)
+		list = append(list, b.DamagedBlock)
 	}
 	return list
 }
@@ -68,7 +68,7 @@ func (e *Engine) findDamage(ctx context.Context, s *snapshot, lockStart, key *fo
 	for i, t := range append([]logTree{{root: s.roots.FSRoot}}, logs...) {
 		_ = btree.WalkAround(e.o.Cache, &t.root, key, key, func(*btree.Item) error { return nil },
 			func(l btree.Lost) error {
-				found = append(found, damagedBlock{damage.Describe(&l, i > 0), l.Start, l.End})
+				found = append(found, damagedBlock{damage.DescribeDamage(&l, i > 0), l.Start, l.End})
 				return nil
 			})
 	}

@@ -89,7 +89,7 @@ func (o Options) withDefaults() Options {
 // may be called by many goroutines.
 type Engine struct {
 	o         Options
-	rare      *ratelog.Log // for errors that repeat until their cause is gone
+	rare      *ratelog.RateLog // for errors that repeat until their cause is gone
 	cache     *itemCache
 	forest    forest
 	admission admission
@@ -157,7 +157,7 @@ type extent struct {
 // done, except for ENOSPC: the metadata device is too full for another mount.
 func Open(ctx context.Context, o Options) (*Engine, error) {
 	o = o.withDefaults()
-	e := &Engine{o: o, rare: ratelog.New(o.Log), cache: &itemCache{budget: o.ItemBudget}}
+	e := &Engine{o: o, rare: ratelog.NewRateLog(o.Log), cache: &itemCache{budget: o.ItemBudget}}
 	o.Cache.Events().Items.Store(&e.cache.count)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.working, e.stopWork = context.WithCancel(e.ctx)

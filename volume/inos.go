@@ -119,7 +119,7 @@ func (t *Tunables) inoAllocPerLock() uint64 {
 }
 
 func (t *Tunables) policy() policy {
-	p := policy{blocks: defaults.DataPreallocBlocks, regions: t.RegionPrealloc.Load()}
+	p := policy{blocks: defaults.DefaultDataPreallocBlocks, regions: t.RegionPrealloc.Load()}
 	if n := t.DataPreallocBlocks.Load(); n > 0 {
 		p.blocks = n
 	}

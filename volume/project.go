@@ -358,19 +358,19 @@ func (v *Volume) StatfsOf(c *Caller, ino format.Ino) (Statfs, error) {
 	if err != nil {
 		return Statfs{}, err
 	}
-	if limits.Bytes != projectquota.None {
+	if limits.Bytes != projectquota.NoLimit {
 		s.Blocks = limits.Bytes >> format.SmallShift
 		s.Bfree = s.Blocks - min(s.Blocks, bytes>>format.SmallShift)
 		s.Bavail = min(s.Bavail, s.Bfree)
 	}
-	if limits.Inodes != projectquota.None {
+	if limits.Inodes != projectquota.NoLimit {
 		s.Files, s.Ffree, s.Inodes = limits.Inodes, limits.Inodes-min(limits.Inodes, inodes), inodes
 	}
 	return s, nil
 }
 
 // limitsAt returns the project whose limits apply to ino, or 0.
-func (v *Volume) limitsAt(c *Caller, ino format.Ino) (id uint64, l projectquota.Limits, err error) {
+func (v *Volume) limitsAt(c *Caller, ino format.Ino) (id uint64, l projectquota.ProjectLimits, err error) {
 	if set := v.quota.Load(); set != nil && set.known && len(set.projects) == 0 {
 		return 0, l, nil
 	}

@@ -21,7 +21,7 @@ func (v *Volume) scanLoop(ctx context.Context) {
 		v.timestamp() // for reads, which do not look at the clock
 		d := v.tun.OrphanScanDelay.Load()
 		if d <= 0 {
-			d = int64(defaults.OrphanScanDelayMS * time.Millisecond)
+			d = int64(defaults.DefaultOrphanScanDelayMS * time.Millisecond)
 		}
 		t := time.NewTimer(time.Duration(d - d/5 + rand.Int64N(2*d/5+1)))
 		select {

@@ -28,8 +28,8 @@ const (
 
 // spaceWaits is what the calls share that wait for data blocks.
 type spaceWaits struct {
-	calls      atomic.Int64 // from their first wait until they return
-	writebacks share.Pool   // those of them that write pages back, by the owner of the file
+	calls      atomic.Int64   // from their first wait until they return
+	writebacks share.FairPool // those of them that write pages back, by the owner of the file
 
 	mu      sync.Mutex
 	starts  map[time.Time]int // how many of the calls have waited since each time; +checklocks:mu

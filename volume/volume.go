@@ -30,7 +30,7 @@ type Volume struct {
 	engine  *txn.Engine
 	locks   *lock.Client
 	service Service
-	trim    func(context.Context, trim.Range) (uint64, error) // may be nil
+	trim    func(context.Context, trim.TrimRange) (uint64, error) // may be nil
 	cache   *block.Cache
 	weak    *txn.Weak
 	data    block.Device
@@ -42,7 +42,7 @@ type Volume struct {
 	clients func() (int, bool)
 	now     func() time.Time
 	log     *slog.Logger
-	rare    *ratelog.Log
+	rare    *ratelog.RateLog
 
 	readOnly   bool
 	deleteWait time.Duration // of Close
@@ -96,7 +96,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	if v.log == nil {
 		v.log = slog.Default()
 	}
-	v.readOnly, v.rare = o.ReadOnly, ratelog.New(v.log)
+	v.readOnly, v.rare = o.ReadOnly, ratelog.NewRateLog(v.log)
 	bg, stop := context.WithCancel(context.Background())
 	v.stop, v.stopped = stop, bg.Done()
 	v.attached.isMounted = o.IsMounted

@@ -259,7 +259,7 @@ func (o *op) admitWait(w **waits.Wait) bool {
 	case o.kernel.Pages:
 		*w = o.c.Waits.BeginWriteback()
 	default:
-		*w, err = o.c.Waits.Begin(o.c.PID, waits.Handler)
+		*w, err = o.c.Waits.Begin(o.c.PID, waits.HandlerBytes)
 	}
 	return err == nil
 }

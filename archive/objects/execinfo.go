@@ -93,7 +93,7 @@ func keepWaiting(ctx context.Context, delay time.Duration) (stop func()) {
 			case <-stopped:
 				return
 			case <-time.After(pause):
-				progress.Report(ctx)
+				progress.ReportProgress(ctx)
 			}
 		}
 	}()

@@ -171,11 +171,11 @@ func lastLine(f *os.File) string {
 		}
 		tail = tail[max(len(tail)-keep, 0):]
 	}
-	text := strings.TrimSpace(string(tail))
-	if text == "" {
+	message := strings.TrimSpace(string(tail))
+	if message == "" {
 		return ""
 	}
-	return ": " + printable.Line(text[strings.LastIndexByte(text, '\n')+1:])
+	return ": " + printable.SafeLine(message[strings.LastIndexByte(message, '\n')+1:])
 }
 
 // waiting applies the program's time limit until the result is called. Time in which the program
@@ -189,7 +189,7 @@ func (r *process) waiting() (done func()) {
 	return func() {
 		stop()
 		if timer.Stop() {
-			progress.Report(r.ctx)
+			progress.ReportProgress(r.ctx)
 		}
 	}
 }

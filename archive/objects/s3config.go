@@ -51,7 +51,7 @@ func (p profile) read(path string, sections ...string) error {
 		return err
 	}
 	in := false
-	for line := range strings.Lines(string(userinput.Text(b))) {
+	for line := range strings.Lines(string(userinput.Decode(b))) {
 		line = strings.TrimSpace(line)
 		if name, ok := strings.CutPrefix(line, "["); ok {
 			name, _, _ = strings.Cut(name, "]")

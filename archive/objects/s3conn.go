@@ -201,7 +201,7 @@ func (c *conn) note(sent int, received bool) {
 	e := c.exchange
 	c.mu.Unlock()
 	if e != nil && e.ctx.Err() == nil {
-		progress.Report(e.ctx)
+		progress.ReportProgress(e.ctx)
 	}
 }
 

@@ -32,7 +32,7 @@ func watched(t *testing.T, limit time.Duration) context.Context {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	timer := time.AfterFunc(limit, func() { cancel(errors.New("no progress")) })
 	t.Cleanup(func() { timer.Stop() })
-	return progress.With(ctx, func() { timer.Reset(limit) })
+	return progress.WithProgress(ctx, func() { timer.Reset(limit) })
 }
 
 // slowConn is a socket whose kernel takes each write at once, on a link that moves a segment at a

@@ -28,7 +28,7 @@ func (a *s3Address) parseLock() (err error) {
 		}
 		return nil
 	}
-	if a.lockTime, err = userinput.Duration(a.lock); err != nil || a.lockTime < time.Second || a.lockTime > maxLock {
+	if a.lockTime, err = userinput.ParseDuration(a.lock); err != nil || a.lockTime < time.Second || a.lockTime > maxLock {
 		return errors.New("lock in the address must be a time such as 90d, of at most 30 years")
 	}
 	if a.versions != "" && a.versions != "first" {

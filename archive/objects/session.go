@@ -70,10 +70,10 @@ func (s *session) wait(ctx context.Context, done <-chan error) error {
 	for s.err == nil {
 		select {
 		case err := <-done:
-			progress.Report(ctx)
+			progress.ReportProgress(ctx)
 			return err
 		case <-s.steps:
-			progress.Report(ctx)
+			progress.ReportProgress(ctx)
 			timer.Reset(stallTime)
 		case <-ctx.Done():
 			s.err = ended(ctx)

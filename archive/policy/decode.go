@@ -64,7 +64,7 @@ func (k *keepTime) UnmarshalText(b []byte) error {
 		k.Duration = forever
 		return nil
 	}
-	d, err := userinput.Duration(string(b))
+	d, err := userinput.ParseDuration(string(b))
 	k.Duration = min(d, forever)
 	return err
 }

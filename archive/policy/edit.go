@@ -15,14 +15,14 @@ import (
 
 // WithAddresses returns a policy in which destinations have other addresses, or are added. Comments
 // stay, and credentials are removed as by [Redacted]. Errors match EINVAL.
-func WithAddresses(text string, addresses map[string]string) (string, error) {
-	text = Redacted(string(userinput.Text([]byte(text))))
+func WithAddresses(content string, addresses map[string]string) (string, error) {
+	content = Redacted(string(userinput.Decode([]byte(content))))
 	for _, name := range slices.Sorted(maps.Keys(addresses)) {
 		if !destinationName.MatchString(name) {
 			return "", invalid{fmt.Errorf("%q is not the name of a destination", hideAddress(name))}
 		}
-		text = withAddress(text, name, quote(addresses[name]))
-		p, err := Parse([]byte(text))
+		content = withAddress(content, name, quote(addresses[name]))
+		p, err := Parse([]byte(content))
 		if err != nil {
 			return "", fmt.Errorf("the policy is not valid with the new address of %s: %w", name, err)
 		}
@@ -30,7 +30,7 @@ func WithAddresses(text string, addresses map[string]string) (string, error) {
 			return "", invalid{fmt.Errorf("the address of %s cannot be set: list it under [destinations]", name)}
 		}
 	}
-	return text, nil
+	return content, nil
 }
 
 // withAddress replaces or adds one address, in whichever way the text writes its destinations.

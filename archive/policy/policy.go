@@ -87,7 +87,7 @@ type Size struct{ Bytes int64 }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (s *Size) UnmarshalText(b []byte) error {
-	n, err := userinput.Size(string(b))
+	n, err := userinput.ParseSize(string(b))
 	s.Bytes = int64(min(n, math.MaxInt64))
 	return err
 }
@@ -98,7 +98,7 @@ type Duration struct{ time.Duration }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(b []byte) (err error) {
-	d.Duration, err = userinput.Duration(string(b))
+	d.Duration, err = userinput.ParseDuration(string(b))
 	return err
 }
 
@@ -141,11 +141,11 @@ func Parse(text []byte) (*Policy, error) {
 	return p, nil
 }
 
-func parse(text []byte) (*Policy, error) {
-	if len(text) <= 4*MaxSize+2 { // UTF-16 with CRLF shrinks to a quarter at best
-		text = userinput.Text(text)
+func parse(content []byte) (*Policy, error) {
+	if len(content) <= 4*MaxSize+2 { // UTF-16 with CRLF shrinks to a quarter at best
+		content = userinput.Decode(content)
 	}
-	if len(text) > MaxSize {
+	if len(content) > MaxSize {
 		return nil, fmt.Errorf("the file is longer than %d bytes", MaxSize)
 	}
 	var d document
@@ -154,11 +154,11 @@ func parse(text []byte) (*Policy, error) {
 			return nil, err
 		}
 	}
-	if err := d.decode(text); err != nil {
+	if err := d.decode(content); err != nil {
 		return nil, err
 	}
 	p := d.policy()
-	p.Text = Redacted(string(text))
+	p.Text = Redacted(string(content))
 	return p, p.validate()
 }
 

@@ -157,7 +157,7 @@ func plural(n int64, noun string) string { return counted(int(n), noun, noun+"s"
 
 func failures(r archive.Report, err error) error {
 	if err == nil && r.Failed > 0 {
-		err = fmt.Errorf("%s, the first: %s", plural(r.Failed, "failure"), printable.Name(r.Error))
+		err = fmt.Errorf("%s, the first: %s", plural(r.Failed, "failure"), printable.SafeName(r.Error))
 	}
 	return err
 }
@@ -197,8 +197,8 @@ that file apart from the volume and the destinations: a lost key is a lost archi
 		path, err := archive.InitWith(a.ctx, a.args[0], *to, *takeOver, s, a.options)
 		if err == nil {
 			a.print(map[string]string{"policy": path},
-				"The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", printable.Name(path),
-				printable.Name(a.args[0]))
+				"The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", printable.SafeName(path),
+				printable.SafeName(a.args[0]))
 		}
 		return err
 	})
@@ -313,8 +313,8 @@ that are damaged or missing.`,
 	rate := c.Flags().String("rate", "0", "read `SIZE` bytes per second, instead of the policy's rate")
 	age := c.Flags().String("older-than", "0", "leave out copies that were verified within `TIME`")
 	c.RunE = onArchive(func(a *archiveCall) error {
-		n, err := userinput.Size(*rate)
-		d, ageErr := userinput.Duration(*age)
+		n, err := userinput.ParseSize(*rate)
+		d, ageErr := userinput.ParseDuration(*age)
 		if err = cmp.Or(err, ageErr); err != nil {
 			return usagef("%v", err)
 		}
@@ -424,7 +424,7 @@ made so that only root can enter it.
 			a.print(struct {
 				Path string `json:"path"`
 				Raw  []byte `json:"path_base64,omitempty"`
-			}{path, notText([]byte(path))}, "%s", printable.Name(path))
+			}{path, notText([]byte(path))}, "%s", printable.SafeName(path))
 		}
 		switch {
 		case c.Flags().Changed("to") && (at.IsZero() || *to == ""):
@@ -443,8 +443,8 @@ const timeHelp = `A TIME is a local time such as '2026-03-01 14:30', one with a 
 // addAtOption returns a time that stays zero without the option.
 func addAtOption(c *cobra.Command, usage string) *time.Time {
 	at := new(time.Time)
-	c.Flags().Func("at", usage, func(text string) (err error) {
-		*at, err = userinput.Moment(text, time.Now())
+	c.Flags().Func("at", usage, func(value string) (err error) {
+		*at, err = userinput.ParseMoment(value, time.Now())
 		return err
 	})
 	return at

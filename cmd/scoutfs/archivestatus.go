@@ -39,9 +39,9 @@ func newArchiveStatus() *cobra.Command {
 }
 
 func describeArchive(s *archive.Status) string {
-	var text strings.Builder
+	var page strings.Builder
 	line := func(name, format string, args ...any) {
-		fmt.Fprintf(&text, "%-11s %s\n", name, printable.Line(fmt.Sprintf(format, args...)))
+		fmt.Fprintf(&page, "%-11s %s\n", name, printable.SafeLine(fmt.Sprintf(format, args...)))
 	}
 	clock := func(t time.Time) string { return t.Local().Format(time.DateTime) }
 	if s.PolicyError != "" {
@@ -74,7 +74,7 @@ func describeArchive(s *archive.Status) string {
 	for _, t := range s.Tasks {
 		last, next := "not yet", "switched off"
 		if r := t.Last; r.Error != "" {
-			last = fmt.Sprintf("FAILED at %s: %s", clock(r.Time), printable.Name(r.Error))
+			last = fmt.Sprintf("FAILED at %s: %s", clock(r.Time), printable.SafeName(r.Error))
 		} else if !r.Time.IsZero() {
 			last = fmt.Sprintf("%s at %s", plural(r.Files, "file"), clock(r.Time))
 		}
@@ -83,7 +83,7 @@ func describeArchive(s *archive.Status) string {
 		}
 		line(t.Name, "%s; %s", last, next)
 	}
-	return text.String()
+	return page.String()
 }
 
 // listedFile is a line of --json. Programs expect a file on each line, so the findings of a check
@@ -104,7 +104,7 @@ func isMistake(f policyFinding) bool { return f.Severity == "mistake" }
 // list prints a line for each file of the arguments.
 func (a *archiveCall) list(findings []policyFinding, describe func(*archive.FileStatus) string) error {
 	err := failures(a.files.List(a.ctx, a.args, func(s *archive.FileStatus) error {
-		a.print(listedFile{s, notText([]byte(s.Path)), findings}, "%s", printable.Line(describe(s)))
+		a.print(listedFile{s, notText([]byte(s.Path)), findings}, "%s", printable.SafeLine(describe(s)))
 		findings = nil
 		return nil
 	}))
@@ -138,15 +138,15 @@ func describeFile(s *archive.FileStatus) string {
 		}
 		copies = append(copies, c.Destination)
 	}
-	text := fmt.Sprintf("%-10s %9s  %-11s  %s", s.State, base(uint64(s.Size)), cmp.Or(strings.Join(copies, ","), "-"),
-		printable.Name(s.Path))
+	line := fmt.Sprintf("%-10s %9s  %-11s  %s", s.State, base(uint64(s.Size)), cmp.Or(strings.Join(copies, ","), "-"),
+		printable.SafeName(s.Path))
 	if s.Position > 0 {
-		text += fmt.Sprintf("  (position %d in the queue)", s.Position)
+		line += fmt.Sprintf("  (position %d in the queue)", s.Position)
 	}
 	if s.Error != "" {
-		text += "  (last recall: " + s.Error + ")"
+		line += "  (last recall: " + s.Error + ")"
 	}
-	return text
+	return line
 }
 
 func newArchiveCheck() *cobra.Command {
@@ -180,10 +180,10 @@ func (a *archiveCall) checkPolicy() error {
 			f.Severity, mistakes = "mistake", mistakes+1
 		}
 		findings = append(findings, f)
-		fmt.Fprintf(a.c.ErrOrStderr(), "%s: %s\n", f.Severity, printable.Name(f.Message))
+		fmt.Fprintf(a.c.ErrOrStderr(), "%s: %s\n", f.Severity, printable.SafeName(f.Message))
 	}
 	err := a.list(findings, func(s *archive.FileStatus) string {
-		return fmt.Sprintf("%s: %s by %s: %s", printable.Name(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
+		return fmt.Sprintf("%s: %s by %s: %s", printable.SafeName(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
 	})
 	switch {
 	case err != nil:

@@ -25,16 +25,16 @@ was stored and asked for, but not read back.
 	}
 	wait := c.Flags().String("wait", "0", "wait up to `TIME` for a cold object, and read it back")
 	c.RunE = archiveRun(func(a *archiveCall) error {
-		limit, err := userinput.Duration(*wait)
+		limit, err := userinput.ParseDuration(*wait)
 		if err != nil {
 			return usagef("%v", err)
 		}
 		return objects.Test(a.ctx, a.args[0], limit, func(check, result string, err error) {
-			fields, text := map[string]string{"check": check, "result": result}, result
+			fields, line := map[string]string{"check": check, "result": result}, result
 			if err != nil {
-				fields["error"], text = err.Error(), result+": "+printable.Line(err.Error())
+				fields["error"], line = err.Error(), result+": "+printable.SafeLine(err.Error())
 			}
-			a.print(fields, "%-9s %s", check, text)
+			a.print(fields, "%-9s %s", check, line)
 		})
 	})
 	return c

@@ -42,7 +42,7 @@ the kernel's ublk driver. All commands need root.`,
 		sub.PreRunE = func(*cobra.Command, []string) error {
 			if os.Geteuid() != 0 {
 				return fmt.Errorf("only root can use block devices: run the command as root: %w",
-					explained.As(syscall.EPERM))
+					explained.Explained(syscall.EPERM))
 			}
 			return nil
 		}
@@ -161,7 +161,7 @@ func printBlocks(out io.Writer, list []ublk.Record, asJSON bool) error {
 			mode = "ro"
 		}
 		if !asJSON {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\n", d.Device(), state, mode, d.Size, printable.Name(d.File))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\n", d.Device(), state, mode, d.Size, printable.SafeName(d.File))
 		} else if err := printJSON(out, describeBlock(&d, state)); err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ import (
 
 // withOnline adds --online to the command check.
 func withOnline(c *cobra.Command, a *checkArgs) *cobra.Command {
-	online := c.Flags().Bool("online", false, "check the mounted volume that has the path; needs root")
+	isOnline := c.Flags().Bool("online", false, "check the mounted volume that has the path; needs root")
 	worker := c.Flags().Bool(onlinecheck.WorkerFlag, false, "make the periodic check for a daemon")
 	_ = c.Flags().MarkHidden(onlinecheck.WorkerFlag)
 	c.Short = "check a volume, and repair an unmounted one"
@@ -28,7 +28,7 @@ func withOnline(c *cobra.Command, a *checkArgs) *cobra.Command {
 		switch {
 		case *worker:
 			return onlinecheck.Work(c.InOrStdin(), c.OutOrStdout())
-		case *online:
+		case *isOnline:
 			return runOnlineCheck(c, args, a)
 		}
 		return offline(c, args)
@@ -71,7 +71,7 @@ func runOnlineCheck(c *cobra.Command, args []string, a *checkArgs) error {
 	}
 	if out.Result.Damaged() && !a.quiet && !a.json {
 		fmt.Fprintf(a.w, "to fix the damage, unmount everywhere and run: scoutfs check %s %s %s\n", out.Result.Remedy(),
-			printable.Name(out.Meta), printable.Name(out.Data))
+			printable.SafeName(out.Meta), printable.SafeName(out.Data))
 	}
 	a.summary(args[0], out.Report)
 	if code := out.Report.ExitCode(); code != check.ExitClean {

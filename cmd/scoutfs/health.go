@@ -124,16 +124,16 @@ func (r *healthReport) print(w io.Writer) error {
 	var details strings.Builder
 	for _, f := range r.Findings {
 		codes = append(codes, f.Code)
-		fmt.Fprintf(&details, "%s %s %s: %s\n  run: %s\n", f.Severity, f.Code, printable.Name(f.Dir),
-			printable.Line(f.Message), printable.Line(f.Command))
+		fmt.Fprintf(&details, "%s %s %s: %s\n  run: %s\n", f.Severity, f.Code, printable.SafeName(f.Dir),
+			printable.SafeLine(f.Message), printable.SafeLine(f.Command))
 	}
 	for _, f := range r.Notices {
-		fmt.Fprintf(&details, "notice %s %s: %s\n  run: %s\n", f.Code, printable.Name(f.Dir),
-			printable.Line(f.Message), printable.Line(f.Command))
+		fmt.Fprintf(&details, "notice %s %s: %s\n  run: %s\n", f.Code, printable.SafeName(f.Dir),
+			printable.SafeLine(f.Message), printable.SafeLine(f.Command))
 	}
-	summary := strings.Join(slices.Compact(codes), ", ") + printable.Line(r.Error)
+	summary := strings.Join(slices.Compact(codes), ", ") + printable.SafeLine(r.Error)
 	if r.Status == monitor.OK {
-		summary = printable.Name(strings.Join(r.Mounts, ", "))
+		summary = printable.SafeName(strings.Join(r.Mounts, ", "))
 	}
 	_, err := fmt.Fprintf(w, "SCOUTFS %s: %s\n%s", strings.ToUpper(r.Status.String()), summary, details.String())
 	return err

@@ -46,8 +46,8 @@ func main() {
 		args = append([]string{"fenced"}, args...)
 	}
 	isProgram = true
-	if child.Is() {
-		os.Exit(child.Answer(func(stdout, stderr io.Writer) int { return run(args, stdout, stderr) }))
+	if child.IsChild() {
+		os.Exit(child.AnswerParent(func(stdout, stderr io.Writer) int { return run(args, stdout, stderr) }))
 	}
 	program.Main(func() int {
 		if isHelper {
@@ -83,8 +83,8 @@ func execute(program *daemon.Program, args []string, stdout, stderr io.Writer) (
 		args = cmdline.ProtectNegatives(root, args)
 	}
 	root.SetArgs(args)
-	root.SetOut(printable.NewWriter(out))
-	root.SetErr(printable.NewWriter(stderr))
+	root.SetOut(printable.NewSafeWriter(out))
+	root.SetErr(printable.NewSafeWriter(stderr))
 	c, err := root.ExecuteContextC(context.WithValue(context.Background(), programKey{}, program))
 	if log, ok := root.ErrOrStderr().(*daemonlog.Output); ok {
 		defer log.Flush()
@@ -136,12 +136,12 @@ func newDaemonLog(w io.Writer, source ...string) *daemonlog.Output {
 var isProgram bool
 
 // inChild reports whether the caller may block on a device or daemon that hangs.
-func inChild() bool { return !isProgram || child.Is() }
+func inChild() bool { return !isProgram || child.IsChild() }
 
 // bounded runs the program's own command line in a child and prints the child's output. It returns
-// the errors of [child.Run].
+// the errors of [child.RunChild].
 func bounded(c *cobra.Command, limit time.Duration) error {
-	r, err := child.Run(os.Args, limit)
+	r, err := child.RunChild(os.Args, limit)
 	if err != nil {
 		return err
 	}

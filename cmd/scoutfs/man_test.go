@@ -32,8 +32,8 @@ func TestMan(t *testing.T) {
 	}
 	sections := []string{".SH SYNOPSIS\n", ".SH DESCRIPTION\n", ".SH OPTIONS\n", ".SH EXIT STATUS\n", ".SH EXAMPLE\n"}
 	for _, c := range manpage.Documented(newRootCommand()) {
-		has(manpage.Name(c)+".8", sections...)
-		has(manpage.Name(c.Parent())+".8", manpage.Name(c))
+		has(manpage.PageName(c)+".8", sections...)
+		has(manpage.PageName(c.Parent())+".8", manpage.PageName(c))
 		if !strings.Contains(c.Example, c.CommandPath()) {
 			t.Errorf("%s has no Example", c.CommandPath())
 		}

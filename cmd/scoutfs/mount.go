@@ -41,7 +41,7 @@ program is installed as /sbin/mount.scoutfs, mount(8) and /etc/fstab can use it:
 				a.Say = newDaemonLog(a.Say, "mount", a.Dir)
 				c.Root().SetErr(a.Say)
 			} else {
-				a.Say = printable.Lines(a.Say)
+				a.Say = printable.SafeLines(a.Say)
 			}
 			if err := programOf(c).Mount(a); err != daemon.ErrReported {
 				return err

@@ -87,7 +87,7 @@ func runMounts(c *cobra.Command, runDir string) error {
 		return fmt.Errorf("%s: cannot read the list of mounts from %s: see scoutfs health: %w",
 			r.Dir, r.Meta, syscall.EIO)
 	case f.Vitals.Space == nil:
-		fmt.Fprintf(printable.Lines(c.ErrOrStderr()),
+		fmt.Fprintf(printable.SafeLines(c.ErrOrStderr()),
 			"%s: no server answers, so the other mounts cannot be asked: see scoutfs health\n",
 			r.Dir)
 	}

@@ -15,7 +15,7 @@ import (
 	"scoutfs/internal/printable"
 )
 
-// Both outputs of each command are a [printable.Writer]. See doc/security.md#names-in-output.
+// Both outputs of each command are a [printable.SafeWriter]. See doc/security.md#names-in-output.
 
 // fileOf returns the file to which an output of a command leads.
 func fileOf(w io.Writer) (*os.File, bool) {
@@ -31,7 +31,7 @@ func fileOf(w io.Writer) (*os.File, bool) {
 // Scripts use these names as paths, so only a terminal gets them quoted.
 func exactNames(c *cobra.Command, out *bufio.Writer) func(name []byte) string {
 	if wantsJSON(c) || isTerminal(c.OutOrStdout()) {
-		return func(name []byte) string { return printable.Name(string(name)) }
+		return func(name []byte) string { return printable.SafeName(string(name)) }
 	}
 	out.Reset(printable.Unwrap(c.OutOrStdout()))
 	return func(name []byte) string { return string(name) }
@@ -40,13 +40,13 @@ func exactNames(c *cobra.Command, out *bufio.Writer) func(name []byte) string {
 // message returns the text of a command's error. An error may have several lines, so only the
 // newlines that come from the arguments are escaped.
 func message(c *cobra.Command, err error) string {
-	text := explained.Text(err)
+	message := explained.OfError(err)
 	if isOriginal(c) {
-		text = err.Error()
+		message = err.Error()
 	}
 	escape := func(arg string) {
 		if strings.Contains(arg, "\n") {
-			text = strings.ReplaceAll(text, arg, printable.Line(arg))
+			message = strings.ReplaceAll(message, arg, printable.SafeLine(arg))
 		}
 	}
 	for _, arg := range c.Flags().Args() {
@@ -54,5 +54,5 @@ func message(c *cobra.Command, err error) string {
 	}
 	c.Flags().Visit(func(f *pflag.Flag) { escape(f.Value.String()) })
 	escape(os.Getenv(mountPathEnv))
-	return text
+	return message
 }

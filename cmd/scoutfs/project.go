@@ -11,7 +11,7 @@ import (
 
 func newProjectCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "project COMMAND", Short: "limit the space of directory trees", Long: project.Help, RunE: listCommands,
+		Use: "project COMMAND", Short: "limit the space of directory trees", Long: project.ProjectHelp, RunE: listCommands,
 		Example: "  scoutfs project set /mnt/archive/physics --limit 20T",
 	}
 	// add makes a command that runs fn, and then prints the projects that show returns.
@@ -20,7 +20,7 @@ func newProjectCommand() *cobra.Command {
 		sub := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.ExactArgs(1)}
 		sub.Example = "  scoutfs project " + sub.Name() + " /mnt/archive" + args
 		sub.RunE = func(c *cobra.Command, args []string) error {
-			return project.With(append(args, targetPath(c))[0], func(t *project.Tree) error {
+			return project.WithVolume(append(args, targetPath(c))[0], func(t *project.Tree) error {
 				if isTerminal(c.ErrOrStderr()) {
 					t.Progress = project.ProgressOn(printable.Unwrap(c.ErrOrStderr()))
 				}

@@ -112,7 +112,7 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 			return err
 		}
 	}
-	s, err := rundir.Dir(runDir).ClusterOf(targetPath(c), printable.Lines(c.ErrOrStderr()))
+	s, err := rundir.Dir(runDir).ClusterOf(targetPath(c), printable.SafeLines(c.ErrOrStderr()))
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ type ruleChange func(*target, format.QuotaRule) error
 func changeQuotaCommand(name, short string, change ruleChange, long, example string) *cobra.Command {
 	c := quotaCommand(name+" -p PATH -r RULE", short, long, func(c *cobra.Command, t *target, _ *bufio.Writer) error {
 		text, _ := c.Flags().GetString("rule")
-		r, err := quotarule.Parse(text)
+		r, err := quotarule.ParseRule(text)
 		if err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func listRules(c *cobra.Command, t *target, out *bufio.Writer) error {
 		return err
 	}
 	if unsorted, _ := c.Flags().GetBool("unsorted"); !unsorted {
-		quotarule.Sort(rules)
+		quotarule.SortRules(rules)
 	}
 	for i := range rules {
 		if err := printRule(out, &rules[i], wantsJSON(c)); err != nil {
@@ -127,11 +127,11 @@ rule that the volume refuses.
 }
 
 func restoreRules(c *cobra.Command, t *target, out *bufio.Writer) error {
-	rules, err := quotarule.Read(c.InOrStdin())
+	rules, err := quotarule.ReadRules(c.InOrStdin())
 	if err != nil {
 		return err
 	}
-	quotarule.Sort(rules)
+	quotarule.SortRules(rules)
 	if err = t.changeRules((*target).addRule, "add", rules, out); err == nil {
 		t.warnUnkept(c, rules...)
 	}
@@ -192,7 +192,7 @@ func (t *target) quotaFailed(ioctl string, err error) error {
 func (t *target) changeRules(change ruleChange, action string, rules []format.QuotaRule, out io.Writer) error {
 	for i := range rules {
 		if err := change(t, rules[i]); err != nil {
-			fmt.Fprintf(out, "%s rule: %s\n", action, quotarule.Text(&rules[i]))
+			fmt.Fprintf(out, "%s rule: %s\n", action, quotarule.RuleText(&rules[i]))
 			return err
 		}
 	}
@@ -203,6 +203,6 @@ func printRule(out io.Writer, r *format.QuotaRule, json bool) error {
 	if json {
 		return printJSON(out, quotarule.FieldsOf(r))
 	}
-	_, err := fmt.Fprintln(out, quotarule.Text(r))
+	_, err := fmt.Fprintln(out, quotarule.RuleText(r))
 	return err
 }

@@ -35,7 +35,7 @@ func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(f
 type unknownCommandError struct{ name string }
 
 func (e *unknownCommandError) Error() string {
-	return "unrecognized command: '" + printable.Line(e.name) + "'"
+	return "unrecognized command: '" + printable.SafeLine(e.name) + "'"
 }
 
 // errReported is an error that has already been printed.

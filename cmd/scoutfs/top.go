@@ -84,7 +84,7 @@ func (t *topCall) run(c *cobra.Command) (err error) {
 	if t.r, err = liveRecordOf(c, t.runDir); err != nil {
 		return err
 	}
-	read := top.Reader(rundir.Dir(t.runDir), t.r.ID, top.Grouping(t.by))
+	read := top.TopReader(rundir.Dir(t.runDir), t.r.ID, top.Grouping(t.by))
 	shown := uint(0)
 	for frame, err := range top.Frames(read, time.Duration(t.seconds*float64(time.Second))) {
 		switch {
@@ -108,7 +108,7 @@ func (t *topCall) explain(err error) error {
 		return fmt.Errorf("the daemon of %s has ended, see scoutfs health: %w", t.r.Dir, syscall.ENOTCONN)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("only root can see requests by %s: run the command as root: %w",
-			t.by, explained.As(syscall.EPERM))
+			t.by, explained.Explained(syscall.EPERM))
 	case errors.Is(err, fs.ErrNotExist):
 		return olderDaemon(t.r)
 	}
@@ -124,21 +124,21 @@ func (t *topCall) print(w io.Writer, f *top.Frame) error {
 		sum.Requests, sum.Read, sum.Written = sum.Requests+r.Requests, sum.Read+r.Read, sum.Written+r.Written
 	}
 	fmt.Fprintf(&b, "%s %s: %.0f requests/s, %s/s read, %s/s written\n", f.Time.Format(time.TimeOnly),
-		printable.Name(t.r.Dir), sum.Requests, base(uint64(sum.Read)), base(uint64(sum.Written)))
+		printable.SafeName(t.r.Dir), sum.Requests, base(uint64(sum.Read)), base(uint64(sum.Written)))
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "%s\tREQ/S\tREAD/S\tWRITE/S\tMEAN\tP50\tP99\n", strings.ToUpper(t.by))
 	for _, r := range f.Rows {
-		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%s\t%s\t%s\n", printable.Name(r.Name), r.Requests, base(uint64(r.Read)),
+		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%s\t%s\t%s\n", printable.SafeName(r.Name), r.Requests, base(uint64(r.Read)),
 			base(uint64(r.Written)), shortTime(r.Mean), shortTime(r.P50), shortTime(r.P99))
 	}
 	_ = table.Flush() // it writes to memory
-	text := b.String() + "\n"
+	screen := b.String() + "\n"
 	size, err := unix.IoctlGetWinsize(int(os.Stdout.Fd()), unix.TIOCGWINSZ)
 	if err == nil && isProgram && t.count != 1 && size.Row > 1 && size.Col > 0 {
 		w = printable.Unwrap(w)
-		text = "\x1b[H\x1b[2J" + clip(b.String(), int(size.Row)-1, int(size.Col))
+		screen = "\x1b[H\x1b[2J" + clip(b.String(), int(size.Row)-1, int(size.Col))
 	}
-	_, err = io.WriteString(w, text)
+	_, err = io.WriteString(w, screen)
 	return err
 }
 

@@ -39,7 +39,7 @@ soon, whatever state the mount is in.`,
 			if force {
 				return daemon.ForceUnmount(rundir.Dir(runDir), dir)
 			}
-			return daemon.Unmount(rundir.Dir(runDir), dir, lazy, printable.Lines(c.ErrOrStderr()))
+			return daemon.Unmount(rundir.Dir(runDir), dir, lazy, printable.SafeLines(c.ErrOrStderr()))
 		},
 	}
 	c.Flags().BoolVarP(&force, "force", "f", false, "forced unmount: lose uncommitted changes")

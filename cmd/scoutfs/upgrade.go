@@ -42,7 +42,7 @@ cluster one after the other, the leader last.`,
 			if err != nil {
 				return err
 			}
-			out, say := printable.Lines(c.OutOrStdout()), printable.Lines(c.ErrOrStderr())
+			out, say := printable.SafeLines(c.OutOrStdout()), printable.SafeLines(c.ErrOrStderr())
 			return daemon.Upgrade(rundir.Dir(runDir), dir, program, out, say)
 		},
 	}

@@ -34,7 +34,9 @@ type Source struct {
 }
 
 // New returns the source of a mount.
-func New(v *volume.Volume) *Source { return &Source{vol: v, secret: rand.Text()} }
+func New(v *volume.Volume) *Source {
+	return &Source{vol: v, secret: rand.Text()}
+}
 
 // Getxattr is [volume.Volume.Getxattr] with the computed xattrs. The kernel has checked that the
 // caller may read the inode.

@@ -45,7 +45,7 @@ type Copy struct {
 
 // Copier runs the copies of one mount. Its methods may be called from any goroutine.
 type Copier struct {
-	Waits *waits.Table // may be nil
+	Waits *waits.Waits // may be nil
 
 	common atomic.Int32 // slots in use
 	mu     sync.Mutex
@@ -66,7 +66,7 @@ func (c *Copier) Run(ctx context.Context, x Copy) error {
 	if done, err := c.tryCommonSlot(x); done {
 		return err
 	}
-	w, err := c.Waits.Begin(x.Thread, waits.Handler)
+	w, err := c.Waits.Begin(x.Thread, waits.HandlerBytes)
 	if err != nil {
 		return err
 	}

@@ -17,12 +17,12 @@ import (
 	"scoutfs/internal/hostdir"
 )
 
-// Size is the length of an encoded [Result].
-const Size = 40
+// CheckResultSize is the length of an encoded [CheckResult].
+const CheckResultSize = 40
 
-// Result is what a check has found. The zero value says that there was none. Commands of other
+// CheckResult is what a check has found. The zero value says that there was none. Commands of other
 // versions read its JSON, so the field names must not change.
-type Result struct {
+type CheckResult struct {
 	Nr       uint64 `json:"nr"`   // greater for a later check, whatever the clocks say
 	Time     int64  `json:"time"` // when it finished, in seconds since 1970
 	Secs     uint32 `json:"secs"` // that it took
@@ -38,10 +38,10 @@ type Result struct {
 }
 
 // Damaged reports whether the check has found more than warnings and leaks, which do no harm.
-func (r Result) Damaged() bool { return r.Errors > 0 || r.Unlocated }
+func (r CheckResult) Damaged() bool { return r.Errors > 0 || r.Unlocated }
 
 // Remedy is the option of scoutfs check that fixes the damage.
-func (r Result) Remedy() string {
+func (r CheckResult) Remedy() string {
 	if r.Salvage {
 		return "--salvage"
 	}
@@ -49,55 +49,55 @@ func (r Result) Remedy() string {
 }
 
 // After returns the result as that of a check that has just finished, later than the one of last.
-func (r Result) After(last Result) Result {
+func (r CheckResult) After(last CheckResult) CheckResult {
 	now := time.Now()
 	r.Nr, r.Time = max(uint64(now.UnixNano()), last.Nr+1), now.Unix()
 	return r
 }
 
 // Append appends the encoded result to b.
-func (r Result) Append(b []byte) []byte {
+func (r CheckResult) Append(b []byte) []byte {
 	b, _ = binary.Append(b, binary.LittleEndian, r) // it fails only for types without a fixed size
 	return b
 }
 
-// Parse decodes the start of b.
-func Parse(b []byte) (r Result, ok bool) {
+// ParseCheckResult decodes the start of b.
+func ParseCheckResult(b []byte) (r CheckResult, ok bool) {
 	_, err := binary.Decode(b, binary.LittleEndian, &r)
 	return r, err == nil
 }
 
-// Status is what a mount knows of the checks of its volume.
-type Status struct {
+// CheckStatus is what a mount knows of the checks of its volume.
+type CheckStatus struct {
 	// IntervalSecs is the option check_interval_secs of the leader; 0 if it makes no checks.
-	IntervalSecs uint32 `json:"interval_secs"`
-	Overdue      bool   `json:"overdue"`
-	Last         Result `json:"last,omitzero"`
+	IntervalSecs uint32      `json:"interval_secs"`
+	Overdue      bool        `json:"overdue"`
+	Last         CheckResult `json:"last,omitzero"`
 }
 
-// File has the last result of a volume that this host has heard of.
-type File struct {
+// CheckFile has the last result of a volume that this host has heard of.
+type CheckFile struct {
 	Registry string // the directory in which the mounts of this host are registered
 	Fsid     uint64
 }
 
-func (f File) volume() string { return fmt.Sprintf("%016x", f.Fsid) }
-func (f File) path() string   { return filepath.Join(f.Registry, f.volume(), "check.json") }
+func (f CheckFile) volume() string { return fmt.Sprintf("%016x", f.Fsid) }
+func (f CheckFile) path() string   { return filepath.Join(f.Registry, f.volume(), "check.json") }
 
 // Load returns the zero result if the file is missing or unusable: the next check replaces it.
-func (f File) Load() (r Result) {
+func (f CheckFile) Load() (r CheckResult) {
 	if hostdir.Check(f.Registry, f.volume()) != nil {
-		return Result{}
+		return CheckResult{}
 	}
 	if b, err := os.ReadFile(f.path()); err != nil || json.Unmarshal(b, &r) != nil {
-		return Result{}
+		return CheckResult{}
 	}
 	return r
 }
 
 // Save stores a result, unless the file has it already or a later one. After a power cut the file
 // has either this result or the one before.
-func (f File) Save(r Result) error {
+func (f CheckFile) Save(r CheckResult) error {
 	if f.Load().Nr >= r.Nr {
 		return nil
 	}

@@ -20,20 +20,20 @@ import (
 // boundedEnv marks the child. It writes a Result to descriptor 3 before it exits.
 const boundedEnv = "SCOUTFS_BOUNDED_CHILD"
 
-// Result is the complete result of a command.
-type Result struct {
+// ChildResult is the complete result of a command.
+type ChildResult struct {
 	Code           int
 	Stdout, Stderr []byte
 }
 
-// Is reports whether this process is a child, and so has to call [Answer].
-func Is() bool { return os.Getenv(boundedEnv) != "" }
+// IsChild reports whether this process is a child, and so has to call [AnswerParent].
+func IsChild() bool { return os.Getenv(boundedEnv) != "" }
 
-// Answer runs the command of a child, passes its result to the parent, and returns the exit code.
-func Answer(run func(stdout, stderr io.Writer) int) int {
+// AnswerParent runs the command of a child, passes its result to the parent, and returns the exit code.
+func AnswerParent(run func(stdout, stderr io.Writer) int) int {
 	var out, errs bytes.Buffer
 	code := run(&out, &errs)
-	err := json.NewEncoder(os.NewFile(3, "result")).Encode(Result{code, out.Bytes(), errs.Bytes()})
+	err := json.NewEncoder(os.NewFile(3, "result")).Encode(ChildResult{code, out.Bytes(), errs.Bytes()})
 	if err != nil {
 		return 1
 	}
@@ -43,9 +43,9 @@ func Answer(run func(stdout, stderr io.Writer) int) int {
 // ErrNoChild says that no child can be started, so that the caller has to do the work itself.
 var ErrNoChild = errors.New("no child")
 
-// Run runs this program as a child; args starts with the program's name. The error matches
+// RunChild runs this program as a child; args starts with the program's name. The error matches
 // os.ErrDeadlineExceeded if there is no answer within the limit.
-func Run(args []string, limit time.Duration) (r Result, err error) {
+func RunChild(args []string, limit time.Duration) (r ChildResult, err error) {
 	ours, theirs, err := os.Pipe()
 	if err != nil {
 		return r, ErrNoChild

@@ -12,10 +12,10 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if !Is() {
+	if !IsChild() {
 		os.Exit(m.Run())
 	}
-	os.Exit(Answer(func(stdout, stderr io.Writer) int {
+	os.Exit(AnswerParent(func(stdout, stderr io.Writer) int {
 		fmt.Fprint(stdout, "out \xff")
 		fmt.Fprint(stderr, os.Args[0])
 		switch os.Args[1] {
@@ -29,14 +29,14 @@ func TestMain(m *testing.M) {
 }
 
 func TestRun(t *testing.T) {
-	r, err := Run([]string{"name", "answer"}, time.Hour)
+	r, err := RunChild([]string{"name", "answer"}, time.Hour)
 	if err != nil || r.Code != 2 || string(r.Stdout) != "out \xff" || string(r.Stderr) != "name" {
 		t.Errorf("%+v, %v", r, err)
 	}
-	if _, err := Run([]string{"name", "hang"}, time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+	if _, err := RunChild([]string{"name", "hang"}, time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a child that hangs: %v", err)
 	}
-	if _, err := Run([]string{"name", "die"}, time.Hour); !errors.Is(err, io.EOF) {
+	if _, err := RunChild([]string{"name", "die"}, time.Hour); !errors.Is(err, io.EOF) {
 		t.Errorf("a child that dies: %v", err)
 	}
 }

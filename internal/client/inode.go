@@ -33,7 +33,7 @@ func (m *Mount) inodeCall(a *ioctl.InodeArgs, buf []byte) (int, error) {
 	if m.batch != nil {
 		return m.batch.call(a)
 	}
-	n, err := m.root.ioctl(ioctl.InodeCall, a.Append(make([]byte, 0, ioctl.ArgsSize)))
+	n, err := m.root.ioctl(ioctl.InodeCall, a.Append(make([]byte, 0, ioctl.InodeArgsSize)))
 	m.oldDaemon.Store(err == unix.ENOTTY)
 	return n, err
 }

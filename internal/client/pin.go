@@ -51,7 +51,7 @@ func (m *Mount) Pin() (*Pin, error) {
 }
 
 // ReportCheck gives the mounts the result of a check that has just finished, for their health.
-func (m *Mount) ReportCheck(r checkresult.Result) error {
+func (m *Mount) ReportCheck(r checkresult.CheckResult) error {
 	return m.root.pinView(ioctl.PinReport, 0, r.Append(nil))
 }
 

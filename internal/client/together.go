@@ -23,7 +23,7 @@ var fewXattrsPool = sync.Pool{New: func() any { return new([fewXattrs]byte) }}
 
 // batch has the calls that the tasks of [Mount.Together] wait for.
 type batch struct {
-	lockstep.Group
+	lockstep.Lockstep
 	calls []*batchCall
 }
 
@@ -33,7 +33,7 @@ type batchCall struct {
 	err  error
 }
 
-// Together calls task for the numbers below n, as [lockstep.Group.Run] does. One request serves the
+// Together calls task for the numbers below n, as [lockstep.Lockstep.Run] does. One request serves the
 // next INODE_CALL of all tasks, which they make through the mount that they get. Each call has the
 // result that it would have alone. n is at most [ioctl.MaxBatch].
 func (m *Mount) Together(n int, task func(m *Mount, i int)) {
@@ -62,7 +62,7 @@ func (b *batch) call(a *ioctl.InodeArgs) (int, error) {
 
 // serve gives each call its result.
 func (m *Mount) serve(calls []*batchCall) {
-	buf := make([]byte, 0, len(calls)*ioctl.ArgsSize)
+	buf := make([]byte, 0, len(calls)*ioctl.InodeArgsSize)
 	for _, c := range calls {
 		buf = c.args.Append(buf)
 	}

@@ -23,7 +23,7 @@ import (
 // connections that a new state outdates. All methods are safe for concurrent use.
 type Ring struct {
 	blocks   Blocks
-	rare     *ratelog.Log
+	rare     *ratelog.RateLog
 	now      atomic.Pointer[snapshot]
 	refusals atomic.Uint64
 	damaged  atomic.Bool
@@ -59,7 +59,7 @@ type attempt struct {
 
 // NewRing returns a ring that starts with a state of the blocks.
 func NewRing(b Blocks, s State, log *slog.Logger) *Ring {
-	r := &Ring{blocks: b, rare: ratelog.New(log), doubts: make(chan struct{}, 1), streams: map[*Stream]struct{}{}}
+	r := &Ring{blocks: b, rare: ratelog.NewRateLog(log), doubts: make(chan struct{}, 1), streams: map[*Stream]struct{}{}}
 	r.now.Store(r.derive(s))
 	return r
 }

@@ -16,7 +16,7 @@ import (
 // all mounts that use the file know its new size. See doc/locking.md#sizes.
 
 // announceWait bounds the wait for a server that does not answer.
-const announceWait = sizenews.ServerWait + time.Second
+const announceWait = sizenews.SizeNewsWait + time.Second
 
 // announcer knows which files other mounts may use. They cannot begin to use one while this mount
 // has the write lock of its group.
@@ -97,7 +97,7 @@ func (c *Call) Unlocking() {
 // later size can overtake this one.
 func (r *Rules) announce(ino format.Ino, size uint64) {
 	a := &r.announcer
-	if a.send == nil || a.isFresh(ino) || ino > sizenews.MaxIno || a.overdue.Load() > 0 {
+	if a.send == nil || a.isFresh(ino) || ino > sizenews.MaxSizeNewsIno || a.overdue.Load() > 0 {
 		return
 	}
 	used, known := a.usedElsewhere(ino)

@@ -101,7 +101,7 @@ func (d *Daemon) answerBlock(c net.Conn) {
 		err = d.blocks.Detach(r.Detach)
 	}
 	if err != nil {
-		reply.Error, reply.Errno = oneLine(explained.Text(err)), errnoOf(err, syscall.EIO)
+		reply.Error, reply.Errno = oneLine(explained.OfError(err)), errnoOf(err, syscall.EIO)
 	}
 	_ = json.NewEncoder(c).Encode(reply) // fails if the command has exited
 }

@@ -40,7 +40,7 @@ func (d *Daemon) startMetrics() (stop func()) {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	e := &exporter{d: d, ctx: ctx, rare: ratelog.New(d.log)}
+	e := &exporter{d: d, ctx: ctx, rare: ratelog.NewRateLog(d.log)}
 	web := &http.Server{
 		Addr: d.opts.MetricsAddr, Handler: monitor.Handler(e.figures),
 		ErrorLog:    slog.NewLogLogger(d.log.Handler(), slog.LevelDebug),
@@ -57,8 +57,8 @@ func (d *Daemon) startMetrics() (stop func()) {
 type exporter struct {
 	d       *Daemon
 	ctx     context.Context
-	rare    *ratelog.Log
-	archive sample.Value[archiveState]
+	rare    *ratelog.RateLog
+	archive sample.Sample[archiveState]
 }
 
 // listenLoop tries until the address is free: a volume matters more than its metrics, and a killed

@@ -55,7 +55,7 @@ func (p *Program) Main(run func() (exitCode int)) {
 }
 
 // ErrNotRoot is the error of a mount by another user.
-var ErrNotRoot = fmt.Errorf("only root can mount a volume: run the command as root: %w", explained.As(syscall.EPERM))
+var ErrNotRoot = fmt.Errorf("only root can mount a volume: run the command as root: %w", explained.Explained(syscall.EPERM))
 
 // ErrReported stands for an error that a daemon has logged and sent to its mount command.
 var ErrReported = errors.New("reported")

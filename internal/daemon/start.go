@@ -185,7 +185,7 @@ func (d *Daemon) publish() {
 		d.startUnits()
 	}
 	d.noteSyncs()
-	d.checks = &periodiccheck.Task{
+	d.checks = &periodiccheck.Periodic{
 		Checks: d.m.Checks(), Meta: d.opts.MetadevPath, Data: d.args.Data, Log: d.log, Work: onlinecheck.Spawn,
 	}
 	d.checks.Start()

@@ -97,7 +97,7 @@ func (o AgentOutput) Write(b []byte) (int, error) {
 
 // log writes lines. Those without a level get the priority plain.
 func (o *Output) log(b []byte, plain syslog.Priority) {
-	for line := range bytes.Lines([]byte(printable.Text(string(b)))) {
+	for line := range bytes.Lines([]byte(printable.Safe(string(b)))) {
 		p, _ := linePriority(line, plain)
 		if o.system != nil {
 			o.system.put(p, line)

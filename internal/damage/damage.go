@@ -21,9 +21,9 @@ const (
 // IsSetAside reports whether a rid is one of these.
 func IsSetAside(rid format.Rid) bool { return rid == WaitingRid || rid == LostRid }
 
-// Block is a block of items that cannot be read. Its JSON is part of vitals.json, so its field
+// DamagedBlock is a block of items that cannot be read. Its JSON is part of vitals.json, so its field
 // names must not change.
-type Block struct {
+type DamagedBlock struct {
 	Blkno format.Blkno `json:"block"`
 	Log   bool         `json:"in_log_tree"` // otherwise it is in fs_root
 	Level int          `json:"level"`       // 0: a leaf
@@ -36,9 +36,9 @@ type Block struct {
 // maxIno stands for all inodes from Block.First on.
 const maxIno = ^format.Ino(0)
 
-// Describe makes a Block of what a walk has found.
-func Describe(l *btree.Lost, inLog bool) Block {
-	b := Block{Blkno: l.Ref.Blkno, Log: inLog, Level: l.Level}
+// DescribeDamage makes a Block of what a walk has found.
+func DescribeDamage(l *btree.Lost, inLog bool) DamagedBlock {
+	b := DamagedBlock{Blkno: l.Ref.Blkno, Log: inLog, Level: l.Level}
 	if l.Start.Zone > format.ZoneFS || l.End.Zone < format.ZoneFS {
 		return b
 	}
@@ -53,7 +53,7 @@ func Describe(l *btree.Lost, inLog bool) Block {
 }
 
 // String names the block and what it holds.
-func (b Block) String() string {
+func (b DamagedBlock) String() string {
 	kind, tree := "a leaf", "the main tree"
 	if b.Level > 0 {
 		kind = "a parent"

@@ -6,7 +6,7 @@ package defaults
 
 // The names are those of the fields of mount.MountOptions.
 const (
-	DataPreallocBlocks = 2048
-	LockIdleCount      = 10000
-	OrphanScanDelayMS  = 10000
+	DefaultDataPreallocBlocks = 2048
+	DefaultLockIdleCount      = 10000
+	DefaultOrphanScanDelayMS  = 10000
 )

@@ -160,7 +160,7 @@ func differ(metaPath, dataPath string) error {
 	a, b := &st[0], &st[1]
 	blk := a.Mode&unix.S_IFMT == unix.S_IFBLK && b.Mode&unix.S_IFMT == unix.S_IFBLK
 	if blk && a.Rdev == b.Rdev || !blk && a.Dev == b.Dev && a.Ino == b.Ino {
-		return fmt.Errorf("'%s' and '%s' are the same device: %w", metaPath, dataPath, explained.As(syscall.EINVAL))
+		return fmt.Errorf("'%s' and '%s' are the same device: %w", metaPath, dataPath, explained.Explained(syscall.EINVAL))
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func statDevice(path string, st *unix.Stat_t) error {
 	case unix.S_IFBLK, unix.S_IFREG:
 		return nil
 	}
-	return fmt.Errorf("'%s' is neither a block device nor a plain file: %w", path, explained.As(syscall.EINVAL))
+	return fmt.Errorf("'%s' is neither a block device nor a plain file: %w", path, explained.Explained(syscall.EINVAL))
 }
 
 // Exclusive takes exclusive use of a block device, which fails if a mounted file system, a volume

@@ -13,11 +13,11 @@ type class struct{ error }
 
 func (c class) Unwrap() error { return c.error }
 
-// As returns an error that reads like err and matches it, for the last %w of a complete sentence.
-func As(err error) error { return class{err} }
+// Explained returns an error that reads like err and matches it, for the last %w of a complete sentence.
+func Explained(err error) error { return class{err} }
 
-// Text returns the text of err, without its last part if that comes from [As].
-func Text(err error) string {
+// OfError returns the text of err, without its last part if that comes from [Explained].
+func OfError(err error) string {
 	if c := (class{}); errors.As(err, &c) {
 		return strings.TrimSuffix(err.Error(), ": "+c.Error())
 	}

@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-func TestText(t *testing.T) {
+func TestOfError(t *testing.T) {
 	for want, err := range map[string]error{
-		"mount: use sudo":               fmt.Errorf("mount: %w", fmt.Errorf("use sudo: %w", As(syscall.EPERM))),
+		"mount: use sudo":               fmt.Errorf("mount: %w", fmt.Errorf("use sudo: %w", Explained(syscall.EPERM))),
 		"open: operation not permitted": fmt.Errorf("open: %w", syscall.EPERM),
-		"operation not permitted":       As(syscall.EPERM),
+		"operation not permitted":       Explained(syscall.EPERM),
 	} {
-		if Text(err) != want || !errors.Is(err, syscall.EPERM) {
-			t.Errorf("%v gives %q, want %q", err, Text(err), want)
+		if OfError(err) != want || !errors.Is(err, syscall.EPERM) {
+			t.Errorf("%v gives %q, want %q", err, OfError(err), want)
 		}
 	}
 }

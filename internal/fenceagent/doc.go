@@ -10,12 +10,3 @@
 //
 // See doc/fencing.md#agents-of-the-kernel-module.
 package fenceagent
-
-// The parts of the messages about a refused agent.
-const (
-	Why = "the agent looks for mounts in /sys/fs/scoutfs, where only the kernel module has them, " +
-		"and would report success for a mount that still writes"
-	Remedy = "set SCOUTFS_FENCED_RUN in /etc/scoutfs/scoutfs-fenced.conf to scoutfs-fence-ssh, " +
-		"put the command that switches a host off into SCOUTFS_POWER_OFF, and reload scoutfs-fenced; " +
-		"scoutfs-fence-hosts takes a table of hosts instead of that command"
-)

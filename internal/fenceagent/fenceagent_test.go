@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"scoutfs/internal/fenceflag"
 )
 
 // install writes files into a new directory, for which DIR stands in their texts. Names with a dot
@@ -69,7 +71,7 @@ func TestAgents(t *testing.T) {
 		{"another file system", false, false, files{
 			"agent": "ls /sys/fs/fuse /sys/fs/cgroup $SCOUTFS_FENCED_REQ_RID; :",
 		}},
-		{"its log", false, false, files{"agent": "echo x | tee -a DIR/a.log", "a.log": Why}},
+		{"its log", false, false, files{"agent": "echo x | tee -a DIR/a.log", "a.log": fenceflag.RefusalReason}},
 		{"calls itself", false, false, files{"agent": `[ "$1" ] || DIR/agent again`}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

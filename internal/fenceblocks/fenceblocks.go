@@ -43,8 +43,8 @@ type Blocks struct {
 	uuid [16]byte
 }
 
-// Of returns the fence blocks on a metadata device with that super block.
-func Of(dev block.Device, s *format.Super) Blocks { return Blocks{dev, s.Hdr.Fsid, s.UUID} }
+// BlocksOf returns the fence blocks on a metadata device with that super block.
+func BlocksOf(dev block.Device, s *format.Super) Blocks { return Blocks{dev, s.Hdr.Fsid, s.UUID} }
 
 // capacity is how many entries fit into a block.
 func capacity[T any]() int { return (format.SmallSize - headSize) / binary.Size(new(T)) }

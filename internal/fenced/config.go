@@ -73,8 +73,8 @@ func readConfig() (*configuration, error) {
 		fmt.Errorf("it did not end within %v", configLimit))
 	defer cancel()
 	sh := exec.CommandContext(ctx, "/bin/sh", "-c", sourceConfig, "sh", path)
-	if text := userinput.Text(saved); !bytes.Equal(text, saved) { // the shell would take CR for a part of each value
-		plain, err := memoryFile(text)
+	if decoded := userinput.Decode(saved); !bytes.Equal(decoded, saved) { // the shell would take CR for a part of each value
+		plain, err := memoryFile(decoded)
 		if err != nil {
 			return nil, fmt.Errorf("configuration %s: %w", path, err)
 		}

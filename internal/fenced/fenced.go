@@ -21,7 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/fenceagent"
+	"scoutfs/internal/fenceflag"
 	"scoutfs/internal/hostdir"
 	"scoutfs/internal/rundir"
 	"scoutfs/internal/userinput"
@@ -52,8 +52,8 @@ type Daemon struct {
 	trees  map[string]*tree // status trees by name
 	limit  time.Duration    // for a system call in one of them
 
-	reach   *fenceagent.Reach // as last announced
-	limited *os.File          // open once a reach was announced
+	reach   *fenceflag.Reach // as last announced
+	limited *os.File         // open once a reach was announced
 
 	wg    sync.WaitGroup // running agents and system calls
 	slots chan struct{}  // one for each running agent

@@ -58,11 +58,11 @@ func (v variables) get(name string) string {
 	return ""
 }
 
-func (v variables) tablePath() string { return cmp.Or(v.get(tableEnv), fencehosts.DefaultPath) }
+func (v variables) tablePath() string { return cmp.Or(v.get(tableEnv), fencehosts.DefaultTable) }
 
 // table returns nil and no error if there is no table.
 func (v variables) table() (*fencehosts.Table, error) {
-	t, err := fencehosts.Read(v.tablePath())
+	t, err := fencehosts.ReadTable(v.tablePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -187,11 +187,11 @@ func (a *HostsAgent) login(ctx context.Context, target, rid string) loginResult 
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
 		return loginResult{}
 	}
-	text := strings.Join(strings.Fields(string(out)), " ")
-	r := loginResult{unknown: strings.Contains(text, noEntry)}
+	output := strings.Join(strings.Fields(string(out)), " ")
+	r := loginResult{unknown: strings.Contains(output, noEntry)}
 	// The command logs the pid of a daemon that it tries to stop, and may then run out of time.
-	r.failedThere = !r.unknown && (strings.Contains(text, "may still write") || strings.Contains(text, " pid="))
-	r.err = fmt.Errorf("%w: %s", cmp.Or(context.Cause(ctx), err), printable.Line(text[max(0, len(text)-500):]))
+	r.failedThere = !r.unknown && (strings.Contains(output, "may still write") || strings.Contains(output, " pid="))
+	r.err = fmt.Errorf("%w: %s", cmp.Or(context.Cause(ctx), err), printable.SafeLine(output[max(0, len(output)-500):]))
 	return r
 }
 
@@ -238,7 +238,7 @@ func isThisHost(h fencehosts.Host) bool {
 // HostsHelp is the part of the help of `scoutfs fence` about the agent.
 const HostsHelp = `With --agent the command is the fence agent ` + hostsAgent + `, which scoutfs fenced
 runs. It stops the mount through ssh, or switches its host off with a program of the package
-fence-agents. ` + fencehosts.DefaultPath + ` has a line for each host:
+fence-agents. ` + fencehosts.DefaultTable + ` has a line for each host:
 
   10.0.0.7  fence_ipmilan  ip=10.0.9.7 lanplus=1 username=fence password='two words'
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/fenceagent"
+	"scoutfs/internal/fenceflag"
 	"scoutfs/internal/fencehosts"
 	"scoutfs/mount"
 )
@@ -224,11 +224,11 @@ func TestReachIsAnnounced(t *testing.T) {
 			t.Fatal(err)
 		}
 		d.announceReach()
-		if got := fmt.Sprint(fenceagent.ReadReach(h.dir)); got != c.want {
+		if got := fmt.Sprint(fenceflag.ReadReach(h.dir)); got != c.want {
 			t.Errorf("with %q: %s", c.text, got)
 		}
 	}
-	if err := d.limited.Close(); err != nil || fenceagent.ReadReach(h.dir) != nil {
+	if err := d.limited.Close(); err != nil || fenceflag.ReadReach(h.dir) != nil {
 		t.Errorf("the reach outlasts the daemon: %v", err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"scoutfs/internal/fenceagent"
+	"scoutfs/internal/fenceflag"
 )
 
 // The installed agents, by the names of their files.
@@ -38,8 +38,8 @@ func (v variables) hasPowerOff() bool {
 }
 
 // reach returns the dead hosts that the agent can fence, and why its table is of no use.
-func (c *configuration) reach() (*fenceagent.Reach, error) {
-	agent, r := c.installedAgent(), &fenceagent.Reach{}
+func (c *configuration) reach() (*fenceflag.Reach, error) {
+	agent, r := c.installedAgent(), &fenceflag.Reach{}
 	if agent == "" || variables(c.env).hasPowerOff() {
 		return nil, nil
 	} else if agent == sshAgent {
@@ -67,7 +67,7 @@ func (d *Daemon) announceReach() {
 	d.reach = r
 	var err error
 	if d.limited == nil {
-		d.limited, err = fenceagent.Limited.Set(d.runDir)
+		d.limited, err = fenceflag.AgentLimited.Set(d.runDir)
 	}
 	if err == nil {
 		err = r.Publish(d.runDir)

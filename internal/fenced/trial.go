@@ -13,7 +13,7 @@ import (
 	"strings"
 	"sync"
 
-	"scoutfs/internal/fenceagent"
+	"scoutfs/internal/fenceflag"
 	"scoutfs/internal/fencehosts"
 )
 
@@ -103,7 +103,7 @@ func (c *configuration) addScriptDefaults(a *HostsAgent) {
 // tryHere checks the daemon and the table of this host. The table is nil if it is of no use.
 func (c *configuration) tryHere(a *HostsAgent) (*trial, *fencehosts.Table) {
 	t, env := &trial{subject: "this host"}, variables(c.env)
-	if fenceagent.Runs.IsSet(a.RunDir) {
+	if fenceflag.DaemonRuns.IsSet(a.RunDir) {
 		t.add("ok", "the fence daemon runs")
 	} else {
 		t.add("warning", "the fence daemon does not run: systemctl enable --now scoutfs-fenced")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/internal/fenceagent"
+	"scoutfs/internal/fenceflag"
 	"scoutfs/internal/oomscore"
 )
 
@@ -26,7 +27,7 @@ type refusedError struct{ where string }
 func (e *refusedError) Error() string {
 	return fmt.Sprintf("the fence agent is refused, since %s (found in %s): %s; "+
 		"or set %s=1 there if the agent cuts the host off whatever it finds",
-		fenceagent.Why, e.where, fenceagent.Remedy, trustEnv)
+		fenceflag.RefusalReason, e.where, fenceflag.RefusalRemedy, trustEnv)
 }
 
 func refusal(where string) error {
@@ -98,7 +99,7 @@ func (d *Daemon) announceRefusal(config *configuration, refused bool) {
 	switch {
 	case config != d.inspected: // a reload has replaced it while its agent ran
 	case refused && d.refused == nil:
-		d.refused, err = fenceagent.Refused.Set(d.runDir)
+		d.refused, err = fenceflag.AgentRefused.Set(d.runDir)
 	case !refused && d.refused != nil:
 		err, d.refused = d.refused.Close(), nil
 	}

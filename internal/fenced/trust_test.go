@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/fenceagent"
+	"scoutfs/internal/fenceflag"
 )
 
 const kernelAgent = "#!/bin/sh\n! grep -qs $SCOUTFS_FENCED_REQ_RID /sys/fs/scoutfs/*/rid"
@@ -26,13 +26,13 @@ func TestFencedRefusesKernelAgent(t *testing.T) {
 			h.serve()
 			h.await(first+"/error", "1")
 			h.await(first+"/fenced", "0")
-			if !fenceagent.Refused.IsSet(h.dir) {
+			if !fenceflag.AgentRefused.IsSet(h.dir) {
 				t.Error("the mounts do not see the refusal")
 			}
 			h.write("conf", quick+trustEnv+"=1", 0o644)
 			h.again <- syscall.SIGHUP
 			h.await(h.request("f.1.r.1", "0000000000000002")+"/fenced", "1")
-			if fenceagent.Refused.IsSet(h.dir) {
+			if fenceflag.AgentRefused.IsSet(h.dir) {
 				t.Error("the refusal stays")
 			}
 		})
@@ -59,7 +59,7 @@ $0.old`, 0o755)
 	h.await(h.request("f.1.r.1", "0000000000000002")+"/fenced", "1")
 	h.write("agent.go", "", 0o644)
 	h.await(first+"/error", "1")
-	if fenceagent.Refused.IsSet(h.dir) {
+	if fenceflag.AgentRefused.IsSet(h.dir) {
 		t.Error("the refusal is back")
 	}
 }

@@ -24,7 +24,7 @@ func write(t *testing.T, path, text string, mode os.FileMode) string {
 }
 
 func read(t *testing.T, text string) (*Table, error) {
-	return Read(write(t, filepath.Join(t.TempDir(), "table"), text, 0o600))
+	return ReadTable(write(t, filepath.Join(t.TempDir(), "table"), text, 0o600))
 }
 
 func TestTableAsPeopleSaveIt(t *testing.T) {
@@ -79,7 +79,7 @@ func TestTableErrorsHideSecrets(t *testing.T) {
 func TestFilesThatOthersMayWrite(t *testing.T) {
 	dir := t.TempDir()
 	path, link := write(t, dir+"/table", "10.0.0.1 fence_a password=x", 0o644), t.TempDir()+"/link"
-	if table, err := Read(path); err != nil || !table.Exposed {
+	if table, err := ReadTable(path); err != nil || !table.Exposed {
 		t.Errorf("a table that all can read: %+v, %v", table, err)
 	}
 	if err := os.Symlink(path, link); err != nil {
@@ -90,7 +90,7 @@ func TestFilesThatOthersMayWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, p := range []string{path, link} {
-			if _, err := Read(p); !errors.Is(err, syscall.EPERM) {
+			if _, err := ReadTable(p); !errors.Is(err, syscall.EPERM) {
 				t.Errorf("%s with the modes %o: %v", p, modes, err)
 			}
 		}

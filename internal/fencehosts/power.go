@@ -55,8 +55,8 @@ func (h Host) IsUsable() bool {
 	})
 }
 
-// Status is the answer of a switch.
-type Status struct {
+// PowerStatus is the answer of a switch.
+type PowerStatus struct {
 	Off     bool
 	Remarks string // what else the agent has printed, such as that it ignores an option
 }
@@ -65,19 +65,19 @@ var statusLine = regexp.MustCompile(`(?im)^\s*Status: (on|off)\s*$`)
 
 // Status asks for the power of a host. The exit code 2 stands for "off", but interpreters and some
 // agents also use it for errors. So the agent must print that state too.
-func (p Power) Status(ctx context.Context, s Switch) (Status, error) {
+func (p Power) Status(ctx context.Context, s Switch) (PowerStatus, error) {
 	code, out, err := p.run(ctx, s, "status", statusLimit)
 	if err != nil {
-		return Status{}, err
+		return PowerStatus{}, err
 	}
 	var said string
 	if m := statusLine.FindStringSubmatch(out); m != nil {
 		said = strings.ToLower(m[1])
 	}
 	if code == 0 && said != "off" || code == 2 && said == "off" {
-		return Status{Off: code == 2, Remarks: s.shown(statusLine.ReplaceAllString(out, ""))}, nil
+		return PowerStatus{Off: code == 2, Remarks: s.shown(statusLine.ReplaceAllString(out, ""))}, nil
 	}
-	return Status{}, fmt.Errorf("%v reports no power state (exit code %d): %s", s, code, s.shown(out))
+	return PowerStatus{}, fmt.Errorf("%v reports no power state (exit code %d): %s", s, code, s.shown(out))
 }
 
 // Off returns nil if all switches of one level have confirmed that the host is off. Each switch is
@@ -212,7 +212,7 @@ func (s Switch) shown(out string) string {
 		out = strings.ReplaceAll(out, secret, "***")
 	}
 	out = strings.Join(strings.Fields(out), " ")
-	return printable.Line(out[max(0, len(out)-shownMax):])
+	return printable.SafeLine(out[max(0, len(out)-shownMax):])
 }
 
 // head keeps the first lines of what is written to it. A part of a line could be a part of a

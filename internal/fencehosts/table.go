@@ -20,8 +20,8 @@ import (
 	"scoutfs/internal/userinput"
 )
 
-// DefaultPath is the file of the table.
-const DefaultPath = "/etc/scoutfs/fence-hosts.conf"
+// DefaultTable is the file of the table.
+const DefaultTable = "/etc/scoutfs/fence-hosts.conf"
 
 // NoSSH as the [Switch.SSH] of a host says that the host takes no logins.
 const NoSSH = "no"
@@ -49,8 +49,8 @@ type Table struct {
 	Exposed  bool // it has secrets, and other users can read it
 }
 
-// Read reads a table. Its errors never quote the file, since any word may be a part of a password.
-func Read(path string) (*Table, error) {
+// ReadTable reads a table. Its errors never quote the file, since any word may be a part of a password.
+func ReadTable(path string) (*Table, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func Read(path string) (*Table, error) {
 		return nil, err
 	}
 	t := &Table{Path: path}
-	for i, line := range strings.Split(string(userinput.Text(saved)), "\n") {
+	for i, line := range strings.Split(string(userinput.Decode(saved)), "\n") {
 		words, err := split(line)
 		if err == nil && len(words) > 0 {
 			err = t.add(i+1, words)

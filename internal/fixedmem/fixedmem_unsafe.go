@@ -27,16 +27,16 @@ var all = struct {
 	mapped map[uintptr]int // +checklocks:mu; lengths by address
 }{next: base, mapped: map[uintptr]int{}}
 
-// Map returns n bytes of zeroed memory; flags are added to those of mmap(2). Where the address
+// MapFixed returns n bytes of zeroed memory; flags are added to those of mmap(2). Where the address
 // space lacks the range, the kernel chooses the address.
-func Map(n, flags int) ([]byte, error) {
+func MapFixed(n, flags int) ([]byte, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	return mapLocked(all.next, n, flags)
 }
 
-// MapAt is Map at an address that Map has returned before an exec. It has to be called before Map.
-func MapAt(addr uint64, n, flags int) ([]byte, error) {
+// MapFixedAt is Map at an address that Map has returned before an exec. It has to be called before Map.
+func MapFixedAt(addr uint64, n, flags int) ([]byte, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	b, err := mapLocked(uintptr(addr), n, flags|unix.MAP_FIXED_NOREPLACE)
@@ -59,8 +59,8 @@ func mapLocked(addr uintptr, n, flags int) ([]byte, error) {
 	return unsafe.Slice((*byte)(p), n), nil
 }
 
-// Unmap frees the memory that Map or MapAt returned. It ignores other memory.
-func Unmap(b []byte) {
+// UnmapFixed frees the memory that Map or MapAt returned. It ignores other memory.
+func UnmapFixed(b []byte) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	p := unsafe.Pointer(unsafe.SliceData(b))

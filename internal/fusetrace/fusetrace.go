@@ -19,8 +19,8 @@ const event = "events/fuse/fuse_request_send/"
 // Trace is a trace buffer that no other program uses.
 type Trace struct{ root, dir string }
 
-// Open mounts tracefs on the directory root, and makes a buffer.
-func Open(root string) (*Trace, error) {
+// OpenTrace mounts tracefs on the directory root, and makes a buffer.
+func OpenTrace(root string) (*Trace, error) {
 	if err := unix.Mount("tracefs", root, "tracefs", 0, ""); err != nil {
 		return nil, fmt.Errorf("mount tracefs: %w", err)
 	}
@@ -35,7 +35,7 @@ func Open(root string) (*Trace, error) {
 	return t, nil
 }
 
-// Close undoes [Open].
+// Close undoes [OpenTrace].
 func (t *Trace) Close() error {
 	return errors.Join(unix.Rmdir(t.dir), unix.Unmount(t.root, unix.MNT_DETACH))
 }

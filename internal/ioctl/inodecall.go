@@ -80,8 +80,8 @@ type InodeArgs struct {
 	NameLen uint64
 }
 
-// ArgsSize is the size of [InodeArgs], in bytes.
-const ArgsSize = 64
+// InodeArgsSize is the size of [InodeArgs], in bytes.
+const InodeArgsSize = 64
 
 // Append appends the encoded argument to b.
 func (a *InodeArgs) Append(b []byte) []byte {
@@ -94,8 +94,8 @@ func (a *InodeArgs) Append(b []byte) []byte {
 	return b
 }
 
-// ParseArgs decodes the argument at the start of b, which has at least [ArgsSize] bytes.
-func ParseArgs(b []byte) InodeArgs {
+// ParseInodeArgs decodes the argument at the start of b, which has at least [InodeArgsSize] bytes.
+func ParseInodeArgs(b []byte) InodeArgs {
 	word := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
 	return InodeArgs{
 		Ino: format.Ino(word(0)), Op: InodeOp(word(1)), Flags: uint32(word(1) >> 32), Version: word(2),
@@ -111,12 +111,12 @@ func IsAwait(in [][]byte) bool {
 	if len(in) == 0 || len(in[0]) < opcodeAt+4 || le.Uint32(in[0][opcodeAt:]) != fuseIoctl {
 		return false
 	}
-	var b [argAt + ArgsSize]byte
+	var b [argAt + InodeArgsSize]byte
 	n := 0
 	for _, piece := range in {
 		n += copy(b[n:], piece)
 	}
-	return format.IoctlNr(le.Uint32(b[numberAt:])) == InodeCall && ParseArgs(b[argAt:]).Op == OpAwaitWaiters
+	return format.IoctlNr(le.Uint32(b[numberAt:])) == InodeCall && ParseInodeArgs(b[argAt:]).Op == OpAwaitWaiters
 }
 
 // XattrsHead starts the result of [OpXattrs].

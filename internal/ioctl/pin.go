@@ -23,5 +23,5 @@ type PinArgs struct {
 	Op    PinOp
 	Flags uint32 // 0
 	ID    uint64 // chosen by the caller; names one of the pins of the open directory
-	Ptr   uint64 // for PinTake: room for a format.Super; for PinReport: a checkresult.Result
+	Ptr   uint64 // for PinTake: room for a format.Super; for PinReport: a checkresult.CheckResult
 }

@@ -6,15 +6,15 @@ package lockstep
 
 import "iter"
 
-// Group runs tasks. Only one task runs at any time, so they need no locks among themselves. A task
-// must not wait for a lock that another task of its group holds during [Group.Wait].
-type Group struct {
+// Lockstep runs tasks. Only one task runs at any time, so they need no locks among themselves. A task
+// must not wait for a lock that another task of its group holds during [Lockstep.Wait].
+type Lockstep struct {
 	yield func(struct{}) bool // of the task that runs
 }
 
 // Run calls task for the numbers below n, in order. Whenever all tasks have finished or wait, it
 // calls serve and then continues those that wait.
-func (g *Group) Run(n int, task func(i int), serve func()) {
+func (g *Lockstep) Run(n int, task func(i int), serve func()) {
 	waiting := make([]func() (struct{}, bool), n)
 	for i := range waiting {
 		// Each task runs to its end, so none needs to be stopped.
@@ -39,7 +39,7 @@ func (g *Group) Run(n int, task func(i int), serve func()) {
 }
 
 // Wait returns after the next call of serve. Only the goroutine of a task may call it.
-func (g *Group) Wait() {
+func (g *Lockstep) Wait() {
 	yield := g.yield
 	yield(struct{}{})
 	g.yield = yield

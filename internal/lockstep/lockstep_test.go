@@ -8,7 +8,7 @@ import (
 )
 
 func TestTurns(t *testing.T) {
-	var g Group
+	var g Lockstep
 	var story string
 	g.Run(3, func(i int) {
 		for range i {

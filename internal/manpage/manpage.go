@@ -24,7 +24,7 @@ func GroupList(g *cobra.Group, commands []*cobra.Command) string {
 	fmt.Fprintf(&list, "### %s\n", strings.TrimSuffix(g.Title, ":"))
 	for _, c := range commands {
 		if c.GroupID == g.ID && hasPage(c) {
-			list.WriteString(definition("**"+Name(c)+"**(8)", c.Short))
+			list.WriteString(definition("**"+PageName(c)+"**(8)", c.Short))
 		}
 	}
 	return list.String()
@@ -40,11 +40,11 @@ func WriteMarkdown(dir, name, text string) error {
 func WriteCommands(dir string, root *cobra.Command, exitHelp string) error {
 	for _, c := range Documented(root) {
 		var page bytes.Buffer
-		header := doc.GenManHeader{Title: strings.ToUpper(Name(c)), Section: "8", Source: "ScoutFS"}
+		header := doc.GenManHeader{Title: strings.ToUpper(PageName(c)), Section: "8", Source: "ScoutFS"}
 		if err := doc.GenMan(pageCommand(c, exitHelp), &header, &page); err != nil {
 			return err
 		}
-		if err := writePage(dir, Name(c)+".8", page.Bytes()); err != nil {
+		if err := writePage(dir, PageName(c)+".8", page.Bytes()); err != nil {
 			return err
 		}
 	}
@@ -68,8 +68,8 @@ func writePage(dir, name string, page []byte) error {
 
 func hasPage(c *cobra.Command) bool { return c.IsAvailableCommand() && c.Name() != "completion" }
 
-// Name is the name of the page of a command, without its section.
-func Name(c *cobra.Command) string { return strings.ReplaceAll(c.CommandPath(), " ", "-") }
+// PageName is the name of the page of a command, without its section.
+func PageName(c *cobra.Command) string { return strings.ReplaceAll(c.CommandPath(), " ", "-") }
 
 // Documented returns the commands below parent that have a page.
 func Documented(parent *cobra.Command) (list []*cobra.Command) {

@@ -115,9 +115,9 @@ func checkSame(d block.Device, pinned *format.Super) error {
 }
 
 // Summary returns what health says of a report.
-func Summary(r *check.Report, took time.Duration) checkresult.Result {
+func Summary(r *check.Report, took time.Duration) checkresult.CheckResult {
 	count := func(n int) uint32 { return uint32(min(n, math.MaxUint32)) }
-	return checkresult.Result{
+	return checkresult.CheckResult{
 		Secs: count(int(took.Seconds())), Errors: count(r.Counts.Errors), Warnings: count(r.Counts.Warnings),
 		Leaks: count(r.Counts.Leaks), Salvage: len(r.Lost) > 0 || salvage.IsNeeded(r),
 	}

@@ -202,12 +202,12 @@ func TestLimitsOfTheWorker(t *testing.T) {
 }
 
 func TestRepairClearsTheResult(t *testing.T) {
-	f := checkresult.File{Registry: t.TempDir(), Fsid: 1}
+	f := checkresult.CheckFile{Registry: t.TempDir(), Fsid: 1}
 	must(t, noteRepaired(f, &check.Report{}))
 	must(t, os.Mkdir(filepath.Join(f.Registry, "0000000000000001"), 0o755))
-	damaged := checkresult.Result{Nr: 1 << 63, Errors: 2} // of a host whose clock is ahead
+	damaged := checkresult.CheckResult{Nr: 1 << 63, Errors: 2} // of a host whose clock is ahead
 	must(t, f.Save(damaged))
-	must(t, f.Save(checkresult.Result{Nr: 5}))
+	must(t, f.Save(checkresult.CheckResult{Nr: 5}))
 	must(t, noteRepaired(f, &check.Report{Counts: check.Counts{Errors: 1}}))
 	if got := f.Load(); got != damaged {
 		t.Errorf("after an older result and a repair that failed: %+v", got)

@@ -35,7 +35,7 @@ const commitWait = 10 * time.Second
 // Outcome is the result of [Mounted].
 type Outcome struct {
 	Report     *check.Report
-	Result     checkresult.Result
+	Result     checkresult.CheckResult
 	Meta, Data string // the devices
 	Unrecorded error  // why health has not learned of the result; otherwise nil
 }
@@ -108,10 +108,10 @@ func openData(m *client.Mount) (*block.File, error) {
 // NoteRepaired lets this host forget that a volume is damaged, after a repair has left it without
 // errors. Its next mount tells the others.
 func NoteRepaired(r *check.Report) error {
-	return noteRepaired(checkresult.File{Registry: mount.DefaultRegistryDir, Fsid: r.Fsid}, r)
+	return noteRepaired(checkresult.CheckFile{Registry: mount.DefaultRegistryDir, Fsid: r.Fsid}, r)
 }
 
-func noteRepaired(f checkresult.File, r *check.Report) error {
+func noteRepaired(f checkresult.CheckFile, r *check.Report) error {
 	if last := f.Load(); last.Damaged() && r.Counts.Errors == 0 {
 		return f.Save(Summary(r, 0).After(last))
 	}

@@ -41,12 +41,12 @@ const (
 type Job struct {
 	Meta, Data   string
 	Super        []byte // a pinned format.Super
-	Rate, Memory uint64 // as in pin.Settings
+	Rate, Memory uint64 // as in pin.CheckSettings
 }
 
 // Answer is the output of the worker.
 type Answer struct {
-	Result   checkresult.Result
+	Result   checkresult.CheckResult
 	Findings []string // the first ones
 }
 
@@ -148,7 +148,7 @@ func (job Job) do(ctx context.Context, meta, data block.Device, memory func() ui
 		}
 	}
 	if locating.Load() {
-		return Answer{Result: checkresult.Result{Secs: uint32(time.Since(began).Seconds()), Unlocated: true}}, nil
+		return Answer{Result: checkresult.CheckResult{Secs: uint32(time.Since(began).Seconds()), Unlocated: true}}, nil
 	}
 	return a, fmt.Errorf("it needs more than %d MiB of memory: raise the option check_memory_mb", job.Memory>>20)
 }

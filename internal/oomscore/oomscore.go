@@ -31,8 +31,8 @@ func oomScore() (int, error) {
 
 func setOOMScore(score int) error { return os.WriteFile(oomFile, []byte(strconv.Itoa(score)), 0) }
 
-// Protect lowers the score of this daemon, unless its service has set a low one.
-func Protect() error {
+// ProtectFromOOM lowers the score of this daemon, unless its service has set a low one.
+func ProtectFromOOM() error {
 	score, err := oomScore()
 	if err != nil || score < oomDefault {
 		return err

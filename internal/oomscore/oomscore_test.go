@@ -28,7 +28,7 @@ func TestOOMScore(t *testing.T) {
 		if err := setOOMScore(from); err != nil {
 			t.Fatal(err)
 		}
-		if err := Protect(); err != nil {
+		if err := ProtectFromOOM(); err != nil {
 			t.Fatal(err)
 		}
 		expect("daemon", want)

@@ -29,12 +29,12 @@ const (
 )
 
 // pinName is no application's, since no open directory has the handle.
-var pinName = pin.Name{Handle: ^uint64(0)}
+var pinName = pin.PinName{Handle: ^uint64(0)}
 
 var errPaused = errors.New("the check was stopped")
 
-// Task is the task of one daemon. Its exported fields must be set before Start.
-type Task struct {
+// Periodic is the task of one daemon. Its exported fields must be set before Start.
+type Periodic struct {
 	Checks     *pin.Checks
 	Meta, Data string // the paths of the devices
 	Log        *slog.Logger
@@ -46,7 +46,7 @@ type Task struct {
 
 	// Only the loop uses these.
 	began     time.Time
-	settings  pin.Settings
+	settings  pin.CheckSettings
 	exchanged time.Time
 	led       time.Time // since when the mount leads
 	failed    time.Time // when the last attempt failed
@@ -54,7 +54,7 @@ type Task struct {
 }
 
 // Start starts the task, also after Stop. It does nothing after Close.
-func (t *Task) Start() {
+func (t *Periodic) Start() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed || t.stop != nil {
@@ -73,7 +73,7 @@ func (t *Task) Start() {
 }
 
 // Stop gives up a check that runs, and waits until the task has stopped.
-func (t *Task) Stop() {
+func (t *Periodic) Stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.stop != nil {
@@ -83,14 +83,14 @@ func (t *Task) Stop() {
 }
 
 // Close stops the task for good.
-func (t *Task) Close() {
+func (t *Periodic) Close() {
 	t.mu.Lock()
 	t.closed = true
 	t.mu.Unlock()
 	t.Stop()
 }
 
-func (t *Task) loop(ctx context.Context) {
+func (t *Periodic) loop(ctx context.Context) {
 	for ticks := time.Tick(tick); ; {
 		select {
 		case <-ctx.Done():
@@ -113,7 +113,7 @@ func (t *Task) loop(ctx context.Context) {
 }
 
 // refresh reads the settings, and exchanges results if that is due. It reports whether it has.
-func (t *Task) refresh(ctx context.Context) (exchanged bool) {
+func (t *Periodic) refresh(ctx context.Context) (exchanged bool) {
 	old := t.settings
 	if t.settings = t.Checks.Settings(); t.settings.Leads && !old.Leads {
 		t.led = time.Now()
@@ -128,7 +128,7 @@ func (t *Task) refresh(ctx context.Context) (exchanged bool) {
 	return true
 }
 
-func (t *Task) isDue() bool {
+func (t *Periodic) isDue() bool {
 	interval, last := t.settings.Interval, t.Checks.Status().Last
 	if !t.settings.Leads || interval == 0 {
 		return false
@@ -144,7 +144,7 @@ func (t *Task) isDue() bool {
 }
 
 // check makes one attempt, and reports its result.
-func (t *Task) check(ctx context.Context) error {
+func (t *Periodic) check(ctx context.Context) error {
 	brief, cancel := context.WithTimeout(ctx, serverWait)
 	super, err := t.Checks.Pins.Take(brief, pinName)
 	cancel()
@@ -170,7 +170,7 @@ func (t *Task) check(ctx context.Context) error {
 }
 
 // work waits for the worker. It stops one whose pin has ended, or that is not wanted any more.
-func (t *Task) work(ctx context.Context, super *format.Super) (a onlinecheck.Answer, err error) {
+func (t *Periodic) work(ctx context.Context, super *format.Super) (a onlinecheck.Answer, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	job := onlinecheck.Job{
@@ -199,7 +199,7 @@ func (t *Task) work(ctx context.Context, super *format.Super) (a onlinecheck.Ans
 	}
 }
 
-func (t *Task) pinErr(ctx context.Context) error {
+func (t *Periodic) pinErr(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, serverWait)
 	defer cancel()
 	switch err := t.Checks.Pins.Check(ctx, pinName); {
@@ -213,7 +213,7 @@ func (t *Task) pinErr(ctx context.Context) error {
 	return nil
 }
 
-func (t *Task) log(r checkresult.Result, findings []string) {
+func (t *Periodic) log(r checkresult.CheckResult, findings []string) {
 	for _, f := range findings {
 		t.Log.Warn("the periodic check has a finding: scoutfs check --online prints all", "finding", f)
 	}

@@ -22,22 +22,22 @@ type cluster struct {
 	t *testing.T
 
 	mu      sync.Mutex
-	board   *pin.Board
+	board   *pin.CheckBoard
 	leader  *node
 	nodes   []*node
 	pins    int
 	lowMeta bool // pins end
 	takes   time.Duration
-	finds   checkresult.Result
+	finds   checkresult.CheckResult
 	begun   int // checks
 }
 
 // node is a host with a mount. It is the link of its pins, and the store of its result.
 type node struct {
-	*Task
+	*Periodic
 	c        *cluster
 	interval time.Duration
-	saved    checkresult.Result
+	saved    checkresult.CheckResult
 }
 
 func (c *cluster) locked(fn func()) {
@@ -46,8 +46,8 @@ func (c *cluster) locked(fn func()) {
 	fn()
 }
 
-func (n *node) Load() (r checkresult.Result) { n.c.locked(func() { r = n.saved }); return r }
-func (n *node) Save(r checkresult.Result) error {
+func (n *node) Load() (r checkresult.CheckResult) { n.c.locked(func() { r = n.saved }); return r }
+func (n *node) Save(r checkresult.CheckResult) error {
 	n.c.locked(func() { n.saved = r })
 	return nil
 }
@@ -57,20 +57,20 @@ func (n *node) Send(request []byte, reply func([]byte, error)) {
 	c := n.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r, err := pin.Parse(request)
-	answer := []byte{byte(pin.Holds)}
+	r, err := pin.ParsePinRequest(request)
+	answer := []byte{byte(pin.PinHolds)}
 	switch r.Kind {
-	case pin.Take:
+	case pin.PinTake:
 		c.pins++
-	case pin.Drop:
+	case pin.PinDrop:
 		c.pins--
-	case pin.Read:
-		answer = append(answer, make([]byte, pin.Piece)...)
-	case pin.Check:
+	case pin.PinRead:
+		answer = append(answer, make([]byte, pin.PinPiece)...)
+	case pin.PinCheck:
 		if c.lowMeta {
-			answer[0] = byte(pin.LowSpace)
+			answer[0] = byte(pin.PinLowSpace)
 		}
-	case pin.Exchange:
+	case pin.PinExchange:
 		answer = append(answer, c.board.Exchange(r, n == c.leader)...)
 	}
 	reply(answer, err)
@@ -89,9 +89,9 @@ func (c *cluster) work(ctx context.Context, _ onlinecheck.Job) (a onlinecheck.An
 
 func (n *node) mount() {
 	c := n.c
-	n.Task = &Task{Log: slog.New(slog.DiscardHandler), Work: c.work, Checks: &pin.Checks{
-		Pins: pin.NewClient(n), Store: n, Settings: func() (s pin.Settings) {
-			c.locked(func() { s = pin.Settings{Leads: c.leader == n, Interval: n.interval} })
+	n.Periodic = &Periodic{Log: slog.New(slog.DiscardHandler), Work: c.work, Checks: &pin.Checks{
+		Pins: pin.NewPinClient(n), Store: n, Settings: func() (s pin.CheckSettings) {
+			c.locked(func() { s = pin.CheckSettings{Leads: c.leader == n, Interval: n.interval} })
 			return s
 		},
 	}}
@@ -100,7 +100,7 @@ func (n *node) mount() {
 }
 
 func newCluster(t *testing.T) (c *cluster, a, b *node) {
-	c = &cluster{t: t, board: new(pin.Board)}
+	c = &cluster{t: t, board: new(pin.CheckBoard)}
 	a, b = &node{c: c, interval: interval}, &node{c: c, interval: interval}
 	c.nodes, c.leader = []*node{a, b}, a
 	a.mount()
@@ -134,15 +134,15 @@ func TestSchedule(t *testing.T) {
 		c, a, b := newCluster(t)
 		c.after(settle-time.Minute, 0, false, false)
 		c.after(5*time.Minute, 1, false, false)
-		c.locked(func() { c.leader, c.board, c.finds = b, new(pin.Board), checkresult.Result{Errors: 1} })
+		c.locked(func() { c.leader, c.board, c.finds = b, new(pin.CheckBoard), checkresult.CheckResult{Errors: 1} })
 		c.after(interval-5*time.Minute, 1, false, false)
 		c.after(5*time.Minute, 2, true, false)
 
 		a.Close()
 		b.Close()
 		time.Sleep(100 * interval)
-		c.leader, c.board = a, new(pin.Board)
-		c.finds, a.saved = checkresult.Result{}, checkresult.Result{} // repaired, and a has a new disk
+		c.leader, c.board = a, new(pin.CheckBoard)
+		c.finds, a.saved = checkresult.CheckResult{}, checkresult.CheckResult{} // repaired, and a has a new disk
 		b.mount()
 		time.Sleep(tick)
 		a.mount()
@@ -155,7 +155,7 @@ func TestSchedule(t *testing.T) {
 func TestOverdue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, a, b := newCluster(t)
-		c.locked(func() { c.lowMeta, c.finds = true, checkresult.Result{Errors: 1} })
+		c.locked(func() { c.lowMeta, c.finds = true, checkresult.CheckResult{Errors: 1} })
 		c.after(2*interval-time.Minute, 2, false, false) // after one hour, and after one more
 		c.after(10*time.Minute, 3, false, true)
 		c.locked(func() { a.interval = 0 })

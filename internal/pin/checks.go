@@ -15,39 +15,39 @@ import (
 // began. The volume may not have been mounted meanwhile.
 const maxGrace = 48 * time.Hour
 
-// Settings are the options of a mount for the periodic check, and its role.
-type Settings struct {
+// CheckSettings are the options of a mount for the periodic check, and its role.
+type CheckSettings struct {
 	Leads    bool
 	Interval time.Duration // 0: no checks
 	Rate     uint64        // bytes a second
 	Memory   uint64        // bytes
 }
 
-// ResultStore keeps a result over restarts. [checkresult.File] implements it.
+// ResultStore keeps a result over restarts. [checkresult.CheckFile] implements it.
 type ResultStore interface {
-	Load() checkresult.Result
-	Save(checkresult.Result) error
+	Load() checkresult.CheckResult
+	Save(checkresult.CheckResult) error
 }
 
 // Checks is what a mount knows of the checks of its volume. Its methods are safe for concurrent
 // use.
 type Checks struct {
-	Pins     *Client
-	Settings func() Settings
+	Pins     *PinClient
+	Settings func() CheckSettings
 	Store    ResultStore
 	OnError  func(error) // of Store.Save
 
 	mu       sync.Mutex
-	last     checkresult.Result // +checklocks:mu
-	interval time.Duration      // +checklocks:mu; of the leader
-	since    time.Time          // +checklocks:mu; when the mount first heard of that interval
+	last     checkresult.CheckResult // +checklocks:mu
+	interval time.Duration           // +checklocks:mu; of the leader
+	since    time.Time               // +checklocks:mu; when the mount first heard of that interval
 }
 
 // Status returns what the mount has learned so far. It does not block.
-func (c *Checks) Status() checkresult.Status {
+func (c *Checks) Status() checkresult.CheckStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := checkresult.Status{IntervalSecs: uint32(c.interval / time.Second), Last: c.last}
+	s := checkresult.CheckStatus{IntervalSecs: uint32(c.interval / time.Second), Last: c.last}
 	limit, watched := 2*c.interval, time.Since(c.since)
 	switch {
 	case c.interval == 0:
@@ -63,23 +63,23 @@ func (c *Checks) Status() checkresult.Status {
 // waits for a server until ctx is done.
 func (c *Checks) Exchange(ctx context.Context) {
 	c.learn(c.Store.Load())
-	r := Request{Kind: Exchange, Number: uint32(c.Settings().Interval / time.Second), Result: c.Status().Last}
+	r := PinRequest{Kind: PinExchange, Number: uint32(c.Settings().Interval / time.Second), Result: c.Status().Last}
 	conn := c.Pins.connection()
 	if !conn.offered {
 		c.setInterval(0)
 		return
 	}
 	answer, err := c.Pins.call(ctx, held{conn: conn}, r)
-	if err != nil || len(answer) < 4+checkresult.Size {
+	if err != nil || len(answer) < 4+checkresult.CheckResultSize {
 		return // the next call tries again
 	}
 	c.setInterval(time.Duration(binary.LittleEndian.Uint32(answer)) * time.Second)
-	newest, _ := checkresult.Parse(answer[4:])
+	newest, _ := checkresult.ParseCheckResult(answer[4:])
 	c.learn(newest)
 }
 
 // Report makes the result of a check that has just finished the newest one.
-func (c *Checks) Report(ctx context.Context, r checkresult.Result) {
+func (c *Checks) Report(ctx context.Context, r checkresult.CheckResult) {
 	c.Exchange(ctx)
 	c.learn(r.After(c.Status().Last))
 	c.Exchange(ctx)
@@ -93,7 +93,7 @@ func (c *Checks) setInterval(d time.Duration) {
 	}
 }
 
-func (c *Checks) learn(r checkresult.Result) {
+func (c *Checks) learn(r checkresult.CheckResult) {
 	c.mu.Lock()
 	isNews := r.Nr > c.last.Nr
 	if isNews {
@@ -108,16 +108,16 @@ func (c *Checks) learn(r checkresult.Result) {
 	}
 }
 
-// Board is the server's side of [Checks.Exchange]. The zero value is ready, and safe for concurrent
+// CheckBoard is the server's side of [Checks.Exchange]. The zero value is ready, and safe for concurrent
 // use.
-type Board struct {
+type CheckBoard struct {
 	mu       sync.Mutex
-	newest   checkresult.Result // +checklocks:mu
-	interval uint32             // +checklocks:mu
+	newest   checkresult.CheckResult // +checklocks:mu
+	interval uint32                  // +checklocks:mu
 }
 
 // Exchange returns what follows the status in the answer to a request.
-func (b *Board) Exchange(r Request, ofLeader bool) []byte {
+func (b *CheckBoard) Exchange(r PinRequest, ofLeader bool) []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if r.Result.Nr > b.newest.Nr {

@@ -14,16 +14,16 @@ import (
 // takeTries is how often a pin may end while it is taken before the caller gets an error.
 const takeTries = 5
 
-// Link is the way to the server.
-type Link interface {
+// PinLink is the way to the server.
+type PinLink interface {
 	// Send sends a request. It calls reply at most once, perhaps before it returns.
 	Send(request []byte, reply func(answer []byte, err error))
 	// Withdraw drops all requests that have no answer.
 	Withdraw()
 }
 
-// Name is what an application calls a pin.
-type Name struct {
+// PinName is what an application calls a pin.
+type PinName struct {
 	Handle uint64 // of the open directory
 	ID     uint64 // of the application's choice
 }
@@ -42,25 +42,25 @@ type held struct {
 	nr   uint64
 }
 
-// Client has the pins of a mount's applications. Its methods are safe for concurrent use, and their
+// PinClient has the pins of a mount's applications. Its methods are safe for concurrent use, and their
 // errors are those of the ioctl: see doc/interfaces.md#pin_view.
-type Client struct {
-	link Link
+type PinClient struct {
+	link PinLink
 
 	// mu is held while a request is sent, so that none can follow a greeting that forbids it.
 	mu   sync.Mutex
-	conn *connection   // +checklocks:mu
-	last uint64        // +checklocks:mu; the number of the last pin
-	pins map[Name]held // +checklocks:mu; of conn
+	conn *connection      // +checklocks:mu
+	last uint64           // +checklocks:mu; the number of the last pin
+	pins map[PinName]held // +checklocks:mu; of conn
 }
 
-// NewClient returns a client that has not met a server yet.
-func NewClient(link Link) *Client {
+// NewPinClient returns a client that has not met a server yet.
+func NewPinClient(link PinLink) *PinClient {
 	// Requests wait for the first greeting, which withdraws them.
-	return &Client{link: link, conn: newConnection(true), pins: make(map[Name]held)}
+	return &PinClient{link: link, conn: newConnection(true), pins: make(map[PinName]held)}
 }
 
-func (c *Client) connection() *connection {
+func (c *PinClient) connection() *connection {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.conn
@@ -68,7 +68,7 @@ func (c *Client) connection() *connection {
 
 // Greeted ends all pins, as the server does. It must be called for each connection, before any
 // request is sent over it. offered says whether the server has the command.
-func (c *Client) Greeted(offered bool) {
+func (c *PinClient) Greeted(offered bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.link.Withdraw()
@@ -78,7 +78,7 @@ func (c *Client) Greeted(offered bool) {
 }
 
 // Take pins the server's last super block, and returns it. It waits for a server.
-func (c *Client) Take(ctx context.Context, name Name) (super *format.Super, err error) {
+func (c *PinClient) Take(ctx context.Context, name PinName) (super *format.Super, err error) {
 	for range takeTries {
 		var h held
 		if h, err = c.add(name); err != nil {
@@ -95,7 +95,7 @@ func (c *Client) Take(ctx context.Context, name Name) (super *format.Super, err 
 	return nil, err
 }
 
-func (c *Client) add(name Name) (held, error) {
+func (c *PinClient) add(name PinName) (held, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.pins[name]; ok {
@@ -109,13 +109,13 @@ func (c *Client) add(name Name) (held, error) {
 	return c.pins[name], nil
 }
 
-func (c *Client) take(ctx context.Context, h held) (*format.Super, error) {
-	if _, err := c.call(ctx, h, Request{Kind: Take}); err != nil {
+func (c *PinClient) take(ctx context.Context, h held) (*format.Super, error) {
+	if _, err := c.call(ctx, h, PinRequest{Kind: PinTake}); err != nil {
 		return nil, err
 	}
 	super := new(format.Super)
 	for b, done := format.Bytes(super), 0; done < len(b); {
-		piece, err := c.call(ctx, h, Request{Kind: Read, Number: uint32(done)})
+		piece, err := c.call(ctx, h, PinRequest{Kind: PinRead, Number: uint32(done)})
 		if err != nil {
 			return nil, err
 		}
@@ -128,19 +128,19 @@ func (c *Client) take(ctx context.Context, h held) (*format.Super, error) {
 }
 
 // Check asks the server whether a pin still holds.
-func (c *Client) Check(ctx context.Context, name Name) error {
+func (c *PinClient) Check(ctx context.Context, name PinName) error {
 	c.mu.Lock()
 	h, ok := c.pins[name]
 	c.mu.Unlock()
 	if !ok {
 		return syscall.ESTALE
 	}
-	_, err := c.call(ctx, h, Request{Kind: Check})
+	_, err := c.call(ctx, h, PinRequest{Kind: PinCheck})
 	return err
 }
 
 // call sends a request about a pin, and returns what follows the status in the answer.
-func (c *Client) call(ctx context.Context, h held, r Request) ([]byte, error) {
+func (c *PinClient) call(ctx context.Context, h held, r PinRequest) ([]byte, error) {
 	type result struct {
 		answer []byte
 		err    error
@@ -157,7 +157,7 @@ func (c *Client) call(ctx context.Context, h held, r Request) ([]byte, error) {
 		if res.err != nil || len(res.answer) == 0 {
 			return nil, syscall.EIO
 		}
-		return res.answer[1:], Status(res.answer[0]).err()
+		return res.answer[1:], PinStatus(res.answer[0]).err()
 	case <-h.conn.over:
 		return nil, syscall.ESTALE
 	case <-ctx.Done():
@@ -166,14 +166,14 @@ func (c *Client) call(ctx context.Context, h held, r Request) ([]byte, error) {
 }
 
 // Drop ends a pin, if there is one. It does not wait.
-func (c *Client) Drop(name Name) {
+func (c *PinClient) Drop(name PinName) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.dropLocked(name)
 }
 
 // Released ends the pins of a directory that was closed. It does not wait.
-func (c *Client) Released(handle uint64) {
+func (c *PinClient) Released(handle uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name := range c.pins {
@@ -184,9 +184,9 @@ func (c *Client) Released(handle uint64) {
 }
 
 // +checklocks:c.mu
-func (c *Client) dropLocked(name Name) {
+func (c *PinClient) dropLocked(name PinName) {
 	if h, ok := c.pins[name]; ok {
 		delete(c.pins, name)
-		c.link.Send(Request{Kind: Drop, Nr: h.nr}.Bytes(), func([]byte, error) {})
+		c.link.Send(PinRequest{Kind: PinDrop, Nr: h.nr}.Bytes(), func([]byte, error) {})
 	}
 }

@@ -14,71 +14,71 @@ import (
 )
 
 const (
-	// Most is how many pins a volume can have at once.
-	Most = 64
-	// Piece is how many bytes of the super block an answer to [Read] has at most.
-	Piece = 1024
+	// MaxPins is how many pins a volume can have at once.
+	MaxPins = 64
+	// PinPiece is how many bytes of the super block an answer to [PinRead] has at most.
+	PinPiece = 1024
 
-	requestSize = 16 + checkresult.Size
+	requestSize = 16 + checkresult.CheckResultSize
 )
 
-// Kind is what a request asks for.
-type Kind uint8
+// PinKind is what a request asks for.
+type PinKind uint8
 
 // The kinds of requests.
 const (
-	Take Kind = iota + 1
-	Read
-	Check
-	Drop
-	Exchange
+	PinTake PinKind = iota + 1
+	PinRead
+	PinCheck
+	PinDrop
+	PinExchange
 )
 
-// Request is the payload of a request.
-type Request struct {
-	Kind   Kind
-	Number uint32             // for Read an offset in the super block; for Exchange the option check_interval_secs
-	Nr     uint64             // of the pin, among those of the mount
-	Result checkresult.Result // for Exchange
+// PinRequest is the payload of a request.
+type PinRequest struct {
+	Kind   PinKind
+	Number uint32                  // for Read an offset in the super block; for Exchange the option check_interval_secs
+	Nr     uint64                  // of the pin, among those of the mount
+	Result checkresult.CheckResult // for Exchange
 }
 
 // Bytes encodes the request.
-func (r Request) Bytes() []byte {
+func (r PinRequest) Bytes() []byte {
 	b := binary.LittleEndian.AppendUint32([]byte{byte(r.Kind), 0, 0, 0}, r.Number)
 	return r.Result.Append(binary.LittleEndian.AppendUint64(b, r.Nr))
 }
 
-// Parse decodes a request. Its error matches EINVAL.
-func Parse(b []byte) (Request, error) {
-	if len(b) != requestSize || Kind(b[0]) < Take || Kind(b[0]) > Exchange {
-		return Request{}, fmt.Errorf("pin: invalid request of %d bytes: %w", len(b), syscall.EINVAL)
+// ParsePinRequest decodes a request. Its error matches EINVAL.
+func ParsePinRequest(b []byte) (PinRequest, error) {
+	if len(b) != requestSize || PinKind(b[0]) < PinTake || PinKind(b[0]) > PinExchange {
+		return PinRequest{}, fmt.Errorf("pin: invalid request of %d bytes: %w", len(b), syscall.EINVAL)
 	}
-	result, _ := checkresult.Parse(b[16:])
-	return Request{Kind(b[0]), binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[8:]), result}, nil
+	result, _ := checkresult.ParseCheckResult(b[16:])
+	return PinRequest{PinKind(b[0]), binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[8:]), result}, nil
 }
 
-// Status is the first byte of an answer.
-type Status uint8
+// PinStatus is the first byte of an answer.
+type PinStatus uint8
 
 // What the server says of a pin.
 const (
-	Holds Status = iota
-	Unknown
-	LowSpace
-	TooMany
-	Failed
+	PinHolds PinStatus = iota
+	PinUnknown
+	PinLowSpace
+	PinTooMany
+	PinFailed
 )
 
 // err is the error of the ioctl for a status.
-func (s Status) err() error {
+func (s PinStatus) err() error {
 	switch s {
-	case Holds:
+	case PinHolds:
 		return nil
-	case Unknown:
+	case PinUnknown:
 		return syscall.ESTALE
-	case LowSpace:
+	case PinLowSpace:
 		return syscall.ENOSPC
-	case TooMany:
+	case PinTooMany:
 		return syscall.EUSERS
 	}
 	return syscall.EIO

@@ -42,34 +42,34 @@ func escape(s, keep string) string {
 	return string(b) + s[done:]
 }
 
-// Line escapes a message that may contain names, so that it is one line of text.
-func Line(s string) string { return escape(s, "") }
+// SafeLine escapes a message that may contain names, so that it is one line of text.
+func SafeLine(s string) string { return escape(s, "") }
 
-// Text is [Line] that keeps newlines and tabs.
-func Text(s string) string { return escape(s, "\n\t") }
+// Safe is [SafeLine] that keeps newlines and tabs.
+func Safe(s string) string { return escape(s, "\n\t") }
 
-// Name returns a name as it is, or as a quoted Go string if [Line] would change it.
-func Name(s string) string {
-	if Line(s) != s {
+// SafeName returns a name as it is, or as a quoted Go string if [SafeLine] would change it.
+func SafeName(s string) string {
+	if SafeLine(s) != s {
 		return strconv.Quote(s)
 	}
 	return s
 }
 
-// Writer applies [Text] to a stream. It cannot tell a newline in a name from the end of a line, so
-// printers still pass names through [Name] or [Line].
-type Writer struct {
+// SafeWriter applies [Safe] to a stream. It cannot tell a newline in a name from the end of a line, so
+// printers still pass names through [SafeName] or [SafeLine].
+type SafeWriter struct {
 	w io.Writer
 
 	mu   sync.Mutex
 	part string // +checklocks:mu; the start of a character that the next write completes
 }
 
-// NewWriter returns a Writer to w.
-func NewWriter(w io.Writer) *Writer { return &Writer{w: w} }
+// NewSafeWriter returns a Writer to w.
+func NewSafeWriter(w io.Writer) *SafeWriter { return &SafeWriter{w: w} }
 
 // Write implements [io.Writer].
-func (w *Writer) Write(b []byte) (int, error) {
+func (w *SafeWriter) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := w.part + string(b)
@@ -80,28 +80,28 @@ func (w *Writer) Write(b []byte) (int, error) {
 			break
 		}
 	}
-	if _, err := io.WriteString(w.w, Text(s)); err != nil {
+	if _, err := io.WriteString(w.w, Safe(s)); err != nil {
 		return 0, err
 	}
 	return len(b), nil
 }
 
-// Unwrap returns the stream below w if that is a [Writer], and otherwise w. It is for output that
+// Unwrap returns the stream below w if that is a [SafeWriter], and otherwise w. It is for output that
 // has to control a terminal, and for bytes that a program reads.
 func Unwrap(w io.Writer) io.Writer {
-	if p, ok := w.(*Writer); ok {
+	if p, ok := w.(*SafeWriter); ok {
 		return p.w
 	}
 	return w
 }
 
-// Lines returns a writer to w for which each write is one message. It applies [Line] to it.
-func Lines(w io.Writer) io.Writer { return lineWriter{w} }
+// SafeLines returns a writer to w for which each write is one message. It applies [SafeLine] to it.
+func SafeLines(w io.Writer) io.Writer { return lineWriter{w} }
 
 type lineWriter struct{ w io.Writer }
 
 func (l lineWriter) Write(b []byte) (int, error) {
-	if _, err := io.WriteString(l.w, Line(strings.TrimSuffix(string(b), "\n"))+"\n"); err != nil {
+	if _, err := io.WriteString(l.w, SafeLine(strings.TrimSuffix(string(b), "\n"))+"\n"); err != nil {
 		return 0, err
 	}
 	return len(b), nil

@@ -17,7 +17,7 @@ func TestEscapes(t *testing.T) {
 		{"\x9b\xe6\x97.", `\x9b\xe6\x97.`, `"\x9b\xe6\x97."`},
 		{"\u202e\u2066\u200f\u2028", `\u202e\u2066\u200f\u2028`, `"\u202e\u2066\u200f\u2028"`},
 	} {
-		if line, name := Line(c.in), Name(c.in); line != c.line || name != c.name {
+		if line, name := SafeLine(c.in), SafeName(c.in); line != c.line || name != c.name {
 			t.Errorf("%q gives the line %s and the name %s", c.in, line, name)
 		}
 	}
@@ -30,8 +30,8 @@ func TestJSONKeepsItsMeaning(t *testing.T) {
 		t.Fatal(err)
 	}
 	var back string
-	text := Text(string(b))
-	if err := json.Unmarshal([]byte(text), &back); err != nil || back != name || Line(text) != text {
+	text := Safe(string(b))
+	if err := json.Unmarshal([]byte(text), &back); err != nil || back != name || SafeLine(text) != text {
 		t.Errorf("%s decodes to %q: %v", text, back, err)
 	}
 }
@@ -41,7 +41,7 @@ func TestWriterJoinsCharacters(t *testing.T) {
 	const in, want = "é\t😀\u009b\u202e\xe6\x97\r\n", "é\t😀" + `\u009b\u202e\xe6\x97\r` + "\n"
 	for size := 1; size <= len(in); size++ {
 		var out strings.Builder
-		w := NewWriter(&out)
+		w := NewSafeWriter(&out)
 		for i := 0; i < len(in); i += size {
 			part := in[i:min(i+size, len(in))]
 			if n, err := w.Write([]byte(part)); n != len(part) || err != nil {
@@ -56,7 +56,7 @@ func TestWriterJoinsCharacters(t *testing.T) {
 
 func TestLines(t *testing.T) {
 	var out strings.Builder
-	fmt.Fprintf(Lines(&out), "%s waits\n", "a\nb")
+	fmt.Fprintf(SafeLines(&out), "%s waits\n", "a\nb")
 	if out.String() != `a\nb waits`+"\n" {
 		t.Errorf("%q", out.String())
 	}

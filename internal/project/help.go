@@ -4,7 +4,7 @@ package project
 
 // The help texts of the commands.
 const (
-	Help = `Limit the space and the inodes of a directory and all below it, like a project quota of
+	ProjectHelp = `Limit the space and the inodes of a directory and all below it, like a project quota of
 XFS. A write beyond the limit fails with "Disk quota exceeded" on every mount, also for
 root. df shows the limit as the size of the directory's file system, to every user.
 

@@ -28,8 +28,8 @@ func (m mount) Parents(ino format.Ino) (dirs []format.Ino, _ error) {
 	return dirs, nil
 }
 
-// With calls fn with the tree of a directory, if its mount can have projects with limits.
-func With(path string, fn func(*Tree) error) error {
+// WithVolume calls fn with the tree of a directory, if its mount can have projects with limits.
+func WithVolume(path string, fn func(*Tree) error) error {
 	var dir syscall.Stat_t
 	if err := syscall.Stat(path+"/.", &dir); err != nil {
 		return fmt.Errorf("'%s': %w", path, err)
@@ -65,4 +65,6 @@ func With(path string, fn func(*Tree) error) error {
 	return nil
 }
 
-func refusal(class error, text string) error { return fmt.Errorf("%s: %w", text, explained.As(class)) }
+func refusal(class error, message string) error {
+	return fmt.Errorf("%s: %w", message, explained.Explained(class))
+}

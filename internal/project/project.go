@@ -74,7 +74,7 @@ type Status struct {
 }
 
 var errNoProject = fmt.Errorf("it is not the top directory of a project: `scoutfs project list` shows these: %w",
-	explained.As(syscall.ENOENT))
+	explained.Explained(syscall.ENOENT))
 
 func isGone(err error) bool { return errors.Is(err, syscall.ESTALE) || errors.Is(err, syscall.ENOENT) }
 
@@ -108,9 +108,9 @@ func tops(v Volume) (map[uint64][]format.Ino, error) {
 	})
 }
 
-func readLimits(v Volume) (map[uint64]projectquota.Limits, error) {
+func readLimits(v Volume) (map[uint64]projectquota.ProjectLimits, error) {
 	rules, err := v.QuotaRules()
-	projects, _ := projectquota.Split(rules)
+	projects, _ := projectquota.SplitRules(rules)
 	return projects, err
 }
 
@@ -140,7 +140,7 @@ func storeRules(v Volume, id uint64, want []format.QuotaRule) error {
 func (t *Tree) Set(c Change) error {
 	if t.Dir == format.RootIno {
 		return fmt.Errorf("the root of a volume cannot be a project: choose a directory below it: %w",
-			explained.As(syscall.EINVAL))
+			explained.Explained(syscall.EINVAL))
 	}
 	id, err := topOf(t.Volume, t.Dir)
 	isNew := id == 0
@@ -213,13 +213,13 @@ func (t *Tree) update(id uint64, c Change, mustCount bool) error {
 	}
 	l, hasRules := projects[id]
 	if !hasRules {
-		l = projectquota.Limits{Bytes: projectquota.None, Inodes: projectquota.None}
+		l = projectquota.ProjectLimits{Bytes: projectquota.NoLimit, Inodes: projectquota.NoLimit}
 	}
 	if c.Bytes != nil {
-		l.Bytes = cmp.Or(*c.Bytes, projectquota.None)
+		l.Bytes = cmp.Or(*c.Bytes, projectquota.NoLimit)
 	}
 	if c.Inodes != nil {
-		l.Inodes = cmp.Or(*c.Inodes, projectquota.None)
+		l.Inodes = cmp.Or(*c.Inodes, projectquota.NoLimit)
 	}
 	_, inodes, err := t.Volume.ProjectUsage(id)
 	if err != nil {
@@ -237,7 +237,7 @@ func (t *Tree) update(id uint64, c Change, mustCount bool) error {
 	}
 	if l, hasRules = projects[id]; !hasRules {
 		return fmt.Errorf("its quota rules were deleted during the count: run the command again: %w",
-			explained.As(syscall.EAGAIN))
+			explained.Explained(syscall.EAGAIN))
 	}
 	l.Counting = false
 	if err := storeRules(t.Volume, id, l.Rules(id)); err != nil {
@@ -262,7 +262,7 @@ func (t *Tree) count(id uint64) error {
 		}
 	}
 	return fmt.Errorf("%d walks have each found uncounted files: upgrade all mounts, and run the command again: %w",
-		maxPasses, explained.As(syscall.EAGAIN))
+		maxPasses, explained.Explained(syscall.EAGAIN))
 }
 
 // walk counts each directory before its entries, so that new files inherit the project. Its memory
@@ -348,10 +348,10 @@ func Forget(v Volume, id uint64) error {
 	case err != nil:
 		return err
 	case len(list) == 0:
-		return fmt.Errorf("the volume has no project %d: %w", id, explained.As(syscall.ENOENT))
+		return fmt.Errorf("the volume has no project %d: %w", id, explained.Explained(syscall.ENOENT))
 	case list[0].Path != "":
 		return fmt.Errorf("project %d has the directory '%s': name that instead: %w", id, list[0].Path,
-			explained.As(syscall.EBUSY))
+			explained.Explained(syscall.EBUSY))
 	}
 	if err := dropStrays(v, id); err != nil {
 		return err
@@ -373,7 +373,7 @@ func (t *Tree) Status() ([]Status, error) {
 	}
 	if len(found) == 0 && err == nil {
 		err = fmt.Errorf("it is in no project with limits: `scoutfs project set` makes one: %w",
-			explained.As(syscall.ENOENT))
+			explained.Explained(syscall.ENOENT))
 	}
 	return found, err
 }
@@ -422,13 +422,13 @@ func list(v Volume, only uint64) (all []Status, _ error) {
 	return all, nil
 }
 
-func statusOf(v Volume, id uint64, projects map[uint64]projectquota.Limits) (s Status, err error) {
+func statusOf(v Volume, id uint64, projects map[uint64]projectquota.ProjectLimits) (s Status, err error) {
 	l, hasRules := projects[id]
 	s = Status{Project: id, State: Counted}
-	if l.Bytes != projectquota.None {
+	if l.Bytes != projectquota.NoLimit {
 		s.Limit = l.Bytes
 	}
-	if l.Inodes != projectquota.None {
+	if l.Inodes != projectquota.NoLimit {
 		s.InodeLimit = l.Inodes
 	}
 	switch {

@@ -29,7 +29,7 @@ func (l *Limit) Set(s string) error {
 	var n uint64
 	if s != "none" {
 		var err error
-		if n, err = userinput.Size(s); err != nil {
+		if n, err = userinput.ParseSize(s); err != nil {
 			return err
 		}
 	}
@@ -95,7 +95,7 @@ func Print(out io.Writer, list []Status, asJSON bool) error {
 			inodeLimit = strconv.FormatUint(s.InodeLimit, 10)
 		}
 		fmt.Fprintf(w, "%d\t%s\t%s\t%d\t%s\t%s\t%s\n", s.Project, withUnit(s.Bytes), limit, s.Inodes, inodeLimit,
-			s.State, cmp.Or(printable.Line(s.Path), "(removed)"))
+			s.State, cmp.Or(printable.SafeLine(s.Path), "(removed)"))
 	}
 	return w.Flush()
 }

@@ -12,8 +12,8 @@ import (
 	"scoutfs/format"
 )
 
-// Total is the first part of the names of the totals and rules of projects.
-const Total = 7703
+// ProjectTotal is the first part of the names of the totals and rules of projects.
+const ProjectTotal = 7703
 
 // The second parts of these names. The third is the project.
 const (
@@ -28,25 +28,25 @@ const (
 	TopXattr = "scoutfs.hide.srch.project.top"
 )
 
-// None is the limit that refuses nothing.
-const None = math.MaxUint64
+// NoLimit is the limit that refuses nothing.
+const NoLimit = math.MaxUint64
 
 // UsageXattr returns the name of the xattr with which an inode counts for a project.
 func UsageXattr(id uint64) string { return UsagePrefix + strconv.FormatUint(id, 10) }
 
 // UsageTotal returns the name of the total whose sum is the bytes of a project, and whose count is
 // its inodes.
-func UsageTotal(id uint64) [3]uint64 { return [3]uint64{Total, usage, id} }
+func UsageTotal(id uint64) [3]uint64 { return [3]uint64{ProjectTotal, usage, id} }
 
-// Limits is what the rules say about a project.
-type Limits struct {
+// ProjectLimits is what the rules say about a project.
+type ProjectLimits struct {
 	Bytes, Inodes uint64
 	Counting      bool // the tree may still have inodes that are not counted
 }
 
 func rule(kind, id uint64, op uint8, limit uint64) format.QuotaRule {
 	r := format.QuotaRule{
-		NameVal: [3]uint64{Total, kind, id}, Op: op, Limit: limit,
+		NameVal: [3]uint64{ProjectTotal, kind, id}, Op: op, Limit: limit,
 		NameSource: [3]uint8{2: format.QuotaProj}, NameFlags: [3]uint8{2: format.QuotaSelect},
 	}
 	if op == format.QuotaOpInode {
@@ -56,11 +56,11 @@ func rule(kind, id uint64, op uint8, limit uint64) format.QuotaRule {
 }
 
 // Rules returns the rules that store l, in the order in which they have to be added.
-func (l Limits) Rules(id uint64) (rules []format.QuotaRule) {
+func (l ProjectLimits) Rules(id uint64) (rules []format.QuotaRule) {
 	if l.Counting {
-		rules = append(rules, rule(counting, id, format.QuotaOpInode, None))
+		rules = append(rules, rule(counting, id, format.QuotaOpInode, NoLimit))
 	}
-	if l.Inodes != None {
+	if l.Inodes != NoLimit {
 		rules = append(rules, rule(usage, id, format.QuotaOpInode, l.Inodes))
 	}
 	return append(rules, rule(usage, id, format.QuotaOpData, l.Bytes))
@@ -75,9 +75,9 @@ func ProjectOf(r *format.QuotaRule) uint64 {
 	return id
 }
 
-// Split returns the limits of all projects, and the other rules. A project has two rules of a kind
+// SplitRules returns the limits of all projects, and the other rules. A project has two rules of a kind
 // while its limit is being changed, and then the smaller limit applies.
-func Split(rules []format.QuotaRule) (projects map[uint64]Limits, others []format.QuotaRule) {
+func SplitRules(rules []format.QuotaRule) (projects map[uint64]ProjectLimits, others []format.QuotaRule) {
 	for _, r := range rules {
 		id := ProjectOf(&r)
 		if id == 0 {
@@ -85,11 +85,11 @@ func Split(rules []format.QuotaRule) (projects map[uint64]Limits, others []forma
 			continue
 		}
 		if projects == nil {
-			projects = make(map[uint64]Limits)
+			projects = make(map[uint64]ProjectLimits)
 		}
 		l, ok := projects[id]
 		if !ok {
-			l = Limits{Bytes: None, Inodes: None}
+			l = ProjectLimits{Bytes: NoLimit, Inodes: NoLimit}
 		}
 		switch {
 		case r.NameVal[1] == counting:

@@ -24,7 +24,7 @@ func Print(ctx context.Context, q *Query, w Want, out io.Writer, newPrinter func
 func printWithin(ctx context.Context, q *Query, w Want, out io.Writer, newPrinter func() Printer, memory int) error {
 	ctx, closeFiles := context.WithCancel(ctx)
 	defer closeFiles()
-	return Run(ctx, q, w, func(t *text, f *File) error {
+	return Run(ctx, q, w, func(t *printed, f *File) error {
 		if t.print == nil {
 			t.print = newPrinter()
 		}
@@ -35,11 +35,11 @@ func printWithin(ctx context.Context, q *Query, w Want, out io.Writer, newPrinte
 		}
 		t.bytes = t.print(t.bytes, f)
 		return nil
-	}, func(t *text) error { return t.writeTo(out) })
+	}, func(t *printed) error { return t.writeTo(out) })
 }
 
-// text is the output of a part of a run.
-type text struct {
+// printed is the output of a part of a run.
+type printed struct {
 	print  Printer
 	bytes  []byte
 	file   *os.File // has what comes before bytes
@@ -48,9 +48,9 @@ type text struct {
 }
 
 // Reset empties the part.
-func (t *text) Reset() { t.bytes, t.chunks, t.size = t.bytes[:0], t.chunks[:0], 0 }
+func (t *printed) Reset() { t.bytes, t.chunks, t.size = t.bytes[:0], t.chunks[:0], 0 }
 
-func (t *text) spill(ctx context.Context, o *paths.Options) error {
+func (t *printed) spill(ctx context.Context, o *paths.Options) error {
 	if t.file == nil {
 		file, err := o.TempFile()
 		if err != nil {
@@ -66,7 +66,7 @@ func (t *text) spill(ctx context.Context, o *paths.Options) error {
 	return nil
 }
 
-func (t *text) writeTo(out io.Writer) error {
+func (t *printed) writeTo(out io.Writer) error {
 	var off int64
 	for _, n := range t.chunks {
 		chunk := make([]byte, n)

@@ -71,7 +71,7 @@ func Open(args []string, o Options) (*Query, error) {
 		st, within, err := stat(path)
 		switch {
 		case err != nil:
-			missing = append(missing, fmt.Errorf("failed to open '%s': %w", printable.Line(path), err))
+			missing = append(missing, fmt.Errorf("failed to open '%s': %w", printable.SafeLine(path), err))
 			continue
 		case first == "":
 			first, q.Dev = within, st.Dev
@@ -233,10 +233,10 @@ func (q *Query) warn(err error) {
 	q.logLocked(err.Error())
 }
 
-func (q *Query) logLocked(text string) {
+func (q *Query) logLocked(message string) {
 	q.progress.clear()
 	if q.o.Log != nil {
-		fmt.Fprintln(q.o.Log, printable.Line(text))
+		fmt.Fprintln(q.o.Log, printable.SafeLine(message))
 	}
 }
 

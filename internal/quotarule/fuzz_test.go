@@ -16,7 +16,7 @@ func FuzzRead(f *testing.F) {
 	f.Add("\xff\xfe1\x00 \x00")
 	f.Add("1 010,L,- 0,L,- 0,L,- D 99999999999p -")
 	f.Fuzz(func(t *testing.T, text string) {
-		rules, err := Read(strings.NewReader(text))
+		rules, err := ReadRules(strings.NewReader(text))
 		if err != nil {
 			if !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ERANGE) ||
 				strings.Contains(err.Error(), "\n") {
@@ -29,9 +29,9 @@ func FuzzRead(f *testing.F) {
 			if !r.Valid() {
 				t.Fatalf("%+v is not valid", r)
 			}
-			printed.WriteString(Text(&r) + "\n")
+			printed.WriteString(RuleText(&r) + "\n")
 		}
-		if again, err := Read(strings.NewReader(printed.String())); err != nil || !slices.Equal(again, rules) {
+		if again, err := ReadRules(strings.NewReader(printed.String())); err != nil || !slices.Equal(again, rules) {
 			t.Fatalf("%+v is printed as %q, which is %+v, %v", rules, &printed, again, err)
 		}
 	})

@@ -32,8 +32,8 @@ func letter(set string, v uint8) byte {
 	return '?'
 }
 
-// Text formats a rule.
-func Text(r *format.QuotaRule) string {
+// RuleText formats a rule.
+func RuleText(r *format.QuotaRule) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%3d ", r.Prio)
 	for i, v := range r.NameVal {
@@ -43,8 +43,8 @@ func Text(r *format.QuotaRule) string {
 	return b.String()
 }
 
-// Parse decodes the text that Text returns.
-func Parse(s string) (r format.QuotaRule, err error) {
+// ParseRule decodes the text that Text returns.
+func ParseRule(s string) (r format.QuotaRule, err error) {
 	s = strings.TrimSpace(s)
 	bad := func(what, text string) error {
 		return fmt.Errorf("%s '%s' of the rule '%s': %w", what, text, s, syscall.EINVAL)
@@ -57,7 +57,7 @@ func Parse(s string) (r format.QuotaRule, err error) {
 		return r, fmt.Errorf("rule '%s' has %d fields, not the 7 of PRIO V1,S,F V2,S,F V3,S,F OP LIMIT RF: %w", s,
 			len(f), syscall.EINVAL)
 	}
-	prio, err := userinput.Number(f[0])
+	prio, err := userinput.ParseNumber(f[0])
 	if err != nil {
 		return r, badNumber("priority", err)
 	}
@@ -65,12 +65,12 @@ func Parse(s string) (r format.QuotaRule, err error) {
 		return r, bad("priority", f[0])
 	}
 	r.Prio = uint8(prio)
-	for i, text := range f[1:4] {
-		p := strings.Split(text, ",")
+	for i, field := range f[1:4] {
+		p := strings.Split(field, ",")
 		if len(p) != 3 {
-			return r, bad("part", text)
+			return r, bad("part", field)
 		}
-		if r.NameVal[i], err = userinput.Number(p[0]); err != nil {
+		if r.NameVal[i], err = userinput.ParseNumber(p[0]); err != nil {
 			return r, badNumber("value", err)
 		}
 		if !number(&r.NameSource[i], ruleSources, p[1]) {
@@ -83,7 +83,7 @@ func Parse(s string) (r format.QuotaRule, err error) {
 	if !number(&r.Op, ruleOps, f[4]) {
 		return r, bad("operation (I or D)", f[4])
 	}
-	if r.Limit, err = userinput.Size(f[5]); err != nil {
+	if r.Limit, err = userinput.ParseSize(f[5]); err != nil {
 		// Every faulty rule is EINVAL, also where a size is ERANGE.
 		errno, _ := errors.AsType[syscall.Errno](err)
 		why := strings.TrimSuffix(err.Error(), ": "+errno.Error())
@@ -112,20 +112,20 @@ func number(v *uint8, set, letter string) bool {
 // maxLine bounds the work for one rule, and the length of an error that quotes it.
 const maxLine = 4096
 
-// Read decodes a file of rules.
-func Read(in io.Reader) (rules []format.QuotaRule, err error) {
+// ReadRules decodes a file of rules.
+func ReadRules(in io.Reader) (rules []format.QuotaRule, err error) {
 	b, err := userinput.ReadAll(in, userinput.MaxList)
 	if err != nil {
 		return nil, fmt.Errorf("read rules: %w", err)
 	}
-	text := string(userinput.Text(b))
-	if strings.Contains(text, "\x00") {
+	content := string(userinput.Decode(b))
+	if strings.Contains(content, "\x00") {
 		return nil, fmt.Errorf("the rules have zero bytes, as UTF-16 without a byte order mark has: save them "+
 			"as UTF-8: %w", syscall.EINVAL)
 	}
 	// A comment must not swallow the rules of a file whose lines end with CR.
 	nr := 0
-	for line := range strings.SplitSeq(strings.ReplaceAll(text, "\r", "\n"), "\n") {
+	for line := range strings.SplitSeq(strings.ReplaceAll(content, "\r", "\n"), "\n") {
 		nr++
 		if line, _, _ = strings.Cut(line, "#"); strings.TrimSpace(line) == "" {
 			continue
@@ -134,7 +134,7 @@ func Read(in io.Reader) (rules []format.QuotaRule, err error) {
 			return nil, fmt.Errorf("line %d has more than %d bytes: write one rule on each line: %w", nr, maxLine,
 				syscall.EINVAL)
 		}
-		r, err := Parse(line)
+		r, err := ParseRule(line)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", nr, err)
 		}
@@ -143,33 +143,33 @@ func Read(in io.Reader) (rules []format.QuotaRule, err error) {
 	return rules, nil
 }
 
-// Sort puts the rules that apply first at the top.
-func Sort(rules []format.QuotaRule) {
+// SortRules puts the rules that apply first at the top.
+func SortRules(rules []format.QuotaRule) {
 	slices.SortFunc(rules, func(a, b format.QuotaRule) int { return b.Compare(&a) })
 }
 
-// Part is a part of the name in a [Fields].
-type Part struct {
+// RulePart is a part of the name in a [RuleFields].
+type RulePart struct {
 	Value  uint64 `json:"value"`
 	Source string `json:"source"`
 	Select bool   `json:"select"`
 }
 
-// Fields is a rule with the letters of its text. Scripts read its JSON.
-type Fields struct {
-	Prio  uint8   `json:"prio"`
-	Name  [3]Part `json:"name"`
-	Op    string  `json:"op"`
-	Limit uint64  `json:"limit"`
-	Count bool    `json:"count"`
+// RuleFields is a rule with the letters of its text. Scripts read its JSON.
+type RuleFields struct {
+	Prio  uint8       `json:"prio"`
+	Name  [3]RulePart `json:"name"`
+	Op    string      `json:"op"`
+	Limit uint64      `json:"limit"`
+	Count bool        `json:"count"`
 }
 
 // FieldsOf converts a rule.
-func FieldsOf(r *format.QuotaRule) Fields {
-	f := Fields{Prio: r.Prio, Op: string(letter(ruleOps, r.Op)), Limit: r.Limit}
+func FieldsOf(r *format.QuotaRule) RuleFields {
+	f := RuleFields{Prio: r.Prio, Op: string(letter(ruleOps, r.Op)), Limit: r.Limit}
 	f.Count = r.RuleFlags&format.QuotaCount != 0
 	for i, v := range r.NameVal {
-		f.Name[i] = Part{v, string(letter(ruleSources, r.NameSource[i])), r.NameFlags[i]&format.QuotaSelect != 0}
+		f.Name[i] = RulePart{v, string(letter(ruleSources, r.NameSource[i])), r.NameFlags[i]&format.QuotaSelect != 0}
 	}
 	return f
 }

@@ -21,7 +21,7 @@ const archiveOnline, archiveSize = 7701, 7702
 // the totals that it names. A total of any user shows that a program keeps those of all users.
 func WarnUnkept(w io.Writer, rules []format.QuotaRule, totals iter.Seq2[format.IocXattrTotal, error]) {
 	rules = slices.DeleteFunc(slices.Clone(rules), func(r format.QuotaRule) bool {
-		return projectquota.ProjectOf(&r) != 0 && r.Limit == projectquota.None
+		return projectquota.ProjectOf(&r) != 0 && r.Limit == projectquota.NoLimit
 	})
 	for t, err := range totals {
 		if err != nil {
@@ -39,18 +39,18 @@ func WarnUnkept(w io.Writer, rules []format.QuotaRule, totals iter.Seq2[format.I
 		switch r.NameVal[0] {
 		case archiveOnline, archiveSize:
 			advice = "set `by` in the section [quota] of the archive's policy, and run an agent"
-		case projectquota.Total:
+		case projectquota.ProjectTotal:
 			advice = "run `scoutfs project set` or `scoutfs project recount` for the directory"
 		}
 		fmt.Fprintf(w, "warning: nothing keeps the total %s so far, so the rule '%s' has no effect: %s\n",
-			totalName(r), strings.TrimSpace(Text(r)), advice)
+			totalName(r), strings.TrimSpace(RuleText(r)), advice)
 	}
 }
 
 // isVariable reports whether part i of the rule's total may be that of any project, user or group.
 func isVariable(r *format.QuotaRule, i int) bool {
 	return r.NameSource[i] != format.QuotaLiteral && r.NameSource[i] <= format.QuotaGID &&
-		r.NameVal[0] != projectquota.Total // each project is counted by itself
+		r.NameVal[0] != projectquota.ProjectTotal // each project is counted by itself
 }
 
 func names(r *format.QuotaRule, total [3]uint64) bool {

@@ -17,8 +17,8 @@ const (
 	maxKinds = 256 // limits memory: a kind may contain the name of a peer
 )
 
-// Log is safe for concurrent use. Get one from [New].
-type Log struct {
+// RateLog is safe for concurrent use. Get one from [NewRateLog].
+type RateLog struct {
 	to *slog.Logger
 
 	mu    sync.Mutex
@@ -31,20 +31,20 @@ type kind struct {
 	dropped int       // events since then
 }
 
-// New returns a log that writes to the given logger.
-func New(to *slog.Logger) *Log { return &Log{to: to, kinds: make(map[string]*kind)} }
+// NewRateLog returns a log that writes to the given logger.
+func NewRateLog(to *slog.Logger) *RateLog { return &RateLog{to: to, kinds: make(map[string]*kind)} }
 
 // Warn logs a warning unless one of the same kind was logged in the last
 // minute. The next line of the kind has the number of dropped ones in left_out.
-func (l *Log) Warn(kind, msg string, args ...any) { l.log(slog.LevelWarn, kind, msg, args) }
+func (l *RateLog) Warn(kind, msg string, args ...any) { l.log(slog.LevelWarn, kind, msg, args) }
 
 // Info is Warn at level info.
-func (l *Log) Info(kind, msg string, args ...any) { l.log(slog.LevelInfo, kind, msg, args) }
+func (l *RateLog) Info(kind, msg string, args ...any) { l.log(slog.LevelInfo, kind, msg, args) }
 
 // Error is Warn at level error.
-func (l *Log) Error(kind, msg string, args ...any) { l.log(slog.LevelError, kind, msg, args) }
+func (l *RateLog) Error(kind, msg string, args ...any) { l.log(slog.LevelError, kind, msg, args) }
 
-func (l *Log) log(level slog.Level, kind, msg string, args []any) {
+func (l *RateLog) log(level slog.Level, kind, msg string, args []any) {
 	dropped, ok := l.admit(kind, time.Now())
 	if !ok {
 		return
@@ -57,7 +57,7 @@ func (l *Log) log(level slog.Level, kind, msg string, args []any) {
 
 // admit reports whether a line of the kind may be written now, and how many were
 // dropped since the last one.
-func (l *Log) admit(name string, now time.Time) (dropped int, ok bool) {
+func (l *RateLog) admit(name string, now time.Time) (dropped int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k := l.kinds[name]
@@ -79,7 +79,7 @@ func (l *Log) admit(name string, now time.Time) (dropped int, ok bool) {
 
 // expireLocked removes the kinds whose last line is older than a minute. It reports
 // whether there were any.
-func (l *Log) expireLocked(now time.Time) (removed bool) {
+func (l *RateLog) expireLocked(now time.Time) (removed bool) {
 	for name, k := range l.kinds {
 		if now.Sub(k.last) >= interval {
 			delete(l.kinds, name)

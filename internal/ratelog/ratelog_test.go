@@ -15,7 +15,7 @@ import (
 func TestWarn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b bytes.Buffer
-		l := New(slog.New(slog.NewTextHandler(&b, nil)))
+		l := NewRateLog(slog.New(slog.NewTextHandler(&b, nil)))
 		lines := func() string {
 			var out []string
 			for _, line := range strings.Split(strings.TrimSpace(b.String()), "\n") {

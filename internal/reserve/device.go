@@ -58,7 +58,7 @@ func Open(path, name string) Disk {
 
 func unsupported(name, why string) error {
 	return fmt.Errorf("%s cannot be reserved, since %s: use a whole SCSI or NVMe disk for each device, "+
-		"or a fence agent: %w", name, why, explained.As(ErrUnsupported))
+		"or a fence agent: %w", name, why, explained.Explained(ErrUnsupported))
 }
 
 // whyNotWhole says why the device with this directory in sysfs is not all of exactly one disk, or
@@ -140,7 +140,7 @@ func (d *device) State() (s State, err error) {
 		case isUnknownCommand(err):
 			return unsupported(d.name, "it has no persistent reservations")
 		case errors.Is(err, fs.ErrPermission):
-			return fmt.Errorf("only root may use the reservations of %s: %w", d.name, explained.As(ErrUnsupported))
+			return fmt.Errorf("only root may use the reservations of %s: %w", d.name, explained.Explained(ErrUnsupported))
 		}
 		return fmt.Errorf("read the keys of %s: %w", d.name, err)
 	})

@@ -18,8 +18,8 @@ import (
 var (
 	// readLease is how long a mount trusts the data that it reads after it has seen its key. A disk
 	// lets a fenced host read, so the leader waits that long before the blocks get new owners.
-	readLease = timescale.Of(time.Second)
-	watchPoll = timescale.Of(5 * time.Second)
+	readLease = timescale.Scaled(time.Second)
+	watchPoll = timescale.Scaled(5 * time.Second)
 )
 
 const (

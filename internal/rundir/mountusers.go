@@ -156,7 +156,7 @@ func candidates(dev string) iter.Seq[look] {
 
 func userName(p procfs.Process, otherNamespace bool) string {
 	name, _ := p.Name()
-	user := fmt.Sprintf("%s (pid %d)", printable.Name(name), p)
+	user := fmt.Sprintf("%s (pid %d)", printable.SafeName(name), p)
 	if otherNamespace {
 		user += " in another mount namespace"
 	}
@@ -169,7 +169,7 @@ func mountsBelow(dev string) (users []string) {
 	points := PointsOf(dev, table)
 	for _, m := range table {
 		if m.Dev != dev && IsBelow(m.Point, points) && !slices.Contains(points, m.Point) {
-			users = append(users, "the mount on "+printable.Name(m.Point))
+			users = append(users, "the mount on "+printable.SafeName(m.Point))
 		}
 	}
 	return users

@@ -30,7 +30,7 @@ func checkPeer(c syscall.Conn) error {
 	}
 	if !hostdir.IsTrusted(peer.Uid) {
 		return fmt.Errorf("process %d of user %d is on its control socket; stop that process and check the run "+
-			"directory: %w", peer.Pid, peer.Uid, explained.As(syscall.EPERM))
+			"directory: %w", peer.Pid, peer.Uid, explained.Explained(syscall.EPERM))
 	}
 	return nil
 }

@@ -220,16 +220,16 @@ func (d Dir) Records() (list []*Record) {
 // LivingMounts lists the live mounts for which fn is true, with a command to reach those that are
 // not visible here; it is empty if there are none.
 func (d Dir) LivingMounts(fn func(*Record) bool) string {
-	var text string
+	var message string
 	for _, r := range d.Records() {
 		if !fn(r) || !r.Lives() {
 			continue
 		}
 		pid := r.LocalPID()
-		text += fmt.Sprintf("; process %d serves %s", pid, printable.Name(r.Dir))
+		message += fmt.Sprintf("; process %d serves %s", pid, printable.SafeName(r.Dir))
 		if !r.Here() {
-			text += fmt.Sprintf(" in another mount namespace, which `nsenter -m -t %d` enters", pid)
+			message += fmt.Sprintf(" in another mount namespace, which `nsenter -m -t %d` enters", pid)
 		}
 	}
-	return text
+	return message
 }

@@ -78,14 +78,14 @@ func (r *Report) Count(o Outcome) (n int) {
 // Print writes a line for each block, file and note.
 func (r *Report) Print(w io.Writer, would string) {
 	for _, b := range r.Blocks {
-		fmt.Fprintf(w, "damaged: %s: block %d: %s\nsalvage: %s%s\n", b.Structure, b.Block, printable.Line(b.Problem),
+		fmt.Fprintf(w, "damaged: %s: block %d: %s\nsalvage: %s%s\n", b.Structure, b.Block, printable.SafeLine(b.Problem),
 			would, b.Action)
 	}
 	if r.Items > 0 {
 		fmt.Fprintf(w, "salvage: %sadd, change or remove %s\n", would, counted(r.Items, "item", "items"))
 	}
 	for _, address := range r.Archives {
-		fmt.Fprintln(w, "archive: "+printable.Name(address))
+		fmt.Fprintln(w, "archive: "+printable.SafeName(address))
 	}
 	for _, f := range r.Files {
 		paths := f.Paths
@@ -93,8 +93,8 @@ func (r *Report) Print(w io.Writer, would string) {
 			paths = []container.Name{"(path unknown)"}
 		}
 		for _, path := range paths {
-			fmt.Fprintf(w, "%v: %s: inode %d: %s\n", f.Outcome, printable.Name(string(path)), f.Ino,
-				printable.Line(strings.Join(f.Details, "; ")))
+			fmt.Fprintf(w, "%v: %s: inode %d: %s\n", f.Outcome, printable.SafeName(string(path)), f.Ino,
+				printable.SafeLine(strings.Join(f.Details, "; ")))
 		}
 	}
 	for _, note := range r.Notes {

@@ -83,7 +83,7 @@ func (w *writer) AllocBlock() (format.Blkno, error) {
 	b, ok := w.next()
 	if !ok {
 		return 0, fmt.Errorf("%s has too few free blocks for the new trees: make the device larger, and run the "+
-			"salvage again: %w", w.dev.Name(), explained.As(syscall.ENOSPC))
+			"salvage again: %w", w.dev.Name(), explained.Explained(syscall.ENOSPC))
 	}
 	w.inUse.add(uint64(b), 1)
 	return b, nil

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Value is the last result of a source. At most one read runs at a time, however long it takes.
+// Sample is the last result of a source. At most one read runs at a time, however long it takes.
 // The zero value is ready, and safe for concurrent use.
-type Value[T any] struct {
+type Sample[T any] struct {
 	mu      sync.Mutex
 	last    T             // +checklocks:mu
 	ended   time.Time     // +checklocks:mu; of the read that gave last
@@ -19,7 +19,7 @@ type Value[T any] struct {
 
 // Get returns a result that is younger than maxAge, or calls read and waits for it up to limit.
 // Then it returns the last result with fresh false, and the read goes on in the background.
-func (v *Value[T]) Get(maxAge, limit time.Duration, read func() T) (value T, fresh bool) {
+func (v *Sample[T]) Get(maxAge, limit time.Duration, read func() T) (value T, fresh bool) {
 	v.mu.Lock()
 	if !v.ended.IsZero() && time.Since(v.ended) < maxAge {
 		defer v.mu.Unlock()

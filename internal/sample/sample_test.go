@@ -10,7 +10,7 @@ import (
 
 func TestSourceHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var v Value[int]
+		var v Sample[int]
 		source := make(chan int, 1)
 		get := func(want int, wantFresh bool) {
 			t.Helper()

@@ -5,10 +5,10 @@ package share
 
 import "sync"
 
-// Pool is an amount of which a user may hold at most as much as remains free. So the first user can
+// FairPool is an amount of which a user may hold at most as much as remains free. So the first user can
 // take half of it, the second one half of the rest, and a user with small needs is refused only
 // after many others have taken all that they could. The zero value has no room.
-type Pool struct {
+type FairPool struct {
 	Size int
 
 	mu    sync.Mutex
@@ -17,7 +17,7 @@ type Pool struct {
 }
 
 // Take gives n units to a user. It reports false if that would exceed the user's share.
-func (p *Pool) Take(user uint32, n int) bool {
+func (p *FairPool) Take(user uint32, n int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.held[user]+n > p.Size-p.total-n {
@@ -32,7 +32,7 @@ func (p *Pool) Take(user uint32, n int) bool {
 }
 
 // Give returns units that a user has taken.
-func (p *Pool) Give(user uint32, n int) {
+func (p *FairPool) Give(user uint32, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if n == 0 {

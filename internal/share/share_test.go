@@ -9,7 +9,7 @@ import (
 )
 
 func TestPoolLeavesHalf(t *testing.T) {
-	p := Pool{Size: 64}
+	p := FairPool{Size: 64}
 	fill := func(user uint32) (n int) {
 		for p.Take(user, 1) {
 			n++
@@ -32,7 +32,7 @@ func TestPoolLeavesHalf(t *testing.T) {
 
 func TestSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewSlots(2, 1)
+		s := NewFairSlots(2, 1)
 		type task struct {
 			user    uint32
 			release func()

@@ -7,11 +7,11 @@ import (
 	"sync"
 )
 
-// Slots limits how many tasks run at once. One user can have all ordinary slots. A user that has
+// FairSlots limits how many tasks run at once. One user can have all ordinary slots. A user that has
 // none gets one of the spare slots, and so does not wait for the long tasks of others. A slot that
 // becomes free goes to the waiting user that has the fewest, and among those to the user that has
 // waited longest since the last one.
-type Slots struct {
+type FairSlots struct {
 	ordinary, spare int
 
 	mu      sync.Mutex
@@ -25,13 +25,13 @@ type slotUser struct {
 	tasks   []chan struct{} // that wait; each is closed when it has a slot
 }
 
-// NewSlots returns free slots.
-func NewSlots(ordinary, spare int) *Slots {
-	return &Slots{ordinary: ordinary, spare: spare, users: make(map[uint32]*slotUser)}
+// NewFairSlots returns free slots.
+func NewFairSlots(ordinary, spare int) *FairSlots {
+	return &FairSlots{ordinary: ordinary, spare: spare, users: make(map[uint32]*slotUser)}
 }
 
 // Acquire waits for a slot, and returns the function that gives it back.
-func (s *Slots) Acquire(user uint32) (release func()) {
+func (s *FairSlots) Acquire(user uint32) (release func()) {
 	granted := make(chan struct{})
 	s.mu.Lock()
 	u := s.users[user]
@@ -57,7 +57,7 @@ func (s *Slots) Acquire(user uint32) (release func()) {
 }
 
 // +checklocks:s.mu
-func (s *Slots) grantLocked() {
+func (s *FairSlots) grantLocked() {
 	for len(s.waiting) > 0 {
 		u := slices.MinFunc(s.waiting, func(a, b *slotUser) int { return a.running - b.running })
 		if s.running >= s.ordinary+s.spare || s.running >= s.ordinary && u.running > 0 {
@@ -75,7 +75,7 @@ func (s *Slots) grantLocked() {
 }
 
 // InUse reports whether a task has a slot.
-func (s *Slots) InUse() bool {
+func (s *FairSlots) InUse() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.running > 0

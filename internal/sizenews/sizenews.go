@@ -11,8 +11,8 @@ import (
 	"scoutfs/format"
 )
 
-// ServerWait is how long the server waits for the answer of a mount. The sender waits longer.
-const ServerWait = 2 * time.Second
+// SizeNewsWait is how long the server waits for the answer of a mount. The sender waits longer.
+const SizeNewsWait = 2 * time.Second
 
 // The highest byte of the group; the other bytes are the inode number.
 const (
@@ -24,11 +24,11 @@ const (
 // request replaces that number by one of its own, which never has this bit.
 const sizeMark = 1 << 63
 
-// MaxIno is the greatest inode number that a request can carry.
-const MaxIno = 1<<56 - 1
+// MaxSizeNewsIno is the greatest inode number that a request can carry.
+const MaxSizeNewsIno = 1<<56 - 1
 
-// News says that a file has become longer.
-type News struct {
+// SizeNews says that a file has become longer.
+type SizeNews struct {
 	Ino  format.Ino
 	Size uint64
 	// Again says that the sender has had the write lock since an earlier request for the same group
@@ -37,7 +37,7 @@ type News struct {
 }
 
 // Args encodes n.
-func (n News) Args() format.NetOpenInoMapArgs {
+func (n SizeNews) Args() format.NetOpenInoMapArgs {
 	to := uint64(toAll)
 	if n.Again {
 		to = toWatchers
@@ -45,11 +45,11 @@ func (n News) Args() format.NetOpenInoMapArgs {
 	return format.NetOpenInoMapArgs{Group: to<<56 | uint64(n.Ino), ReqID: sizeMark | n.Size}
 }
 
-// Parse decodes a request. ok is false for other requests, and if a server has dropped the size.
-func Parse(a format.NetOpenInoMapArgs) (n News, ok bool) {
+// ParseSizeNews decodes a request. ok is false for other requests, and if a server has dropped the size.
+func ParseSizeNews(a format.NetOpenInoMapArgs) (n SizeNews, ok bool) {
 	to := a.Group >> 56
 	if to != toAll && to != toWatchers || a.ReqID&sizeMark == 0 {
 		return n, false
 	}
-	return News{Ino: format.Ino(a.Group & MaxIno), Size: a.ReqID &^ sizeMark, Again: to == toWatchers}, true
+	return SizeNews{Ino: format.Ino(a.Group & MaxSizeNewsIno), Size: a.ReqID &^ sizeMark, Again: to == toWatchers}, true
 }

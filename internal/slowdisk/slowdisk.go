@@ -48,9 +48,9 @@ func ReadWaits(dir string) (int, error) {
 	return int(st.Files), nil
 }
 
-// Serve mounts a directory on dir that has each of the files under its base name, and serves it
+// ServeSlowDisks mounts a directory on dir that has each of the files under its base name, and serves it
 // until it is unmounted. It calls ready once the directory can be used, and needs root.
-func Serve(dir string, paths []string, delay time.Duration, ready func()) error {
+func ServeSlowDisks(dir string, paths []string, delay time.Duration, ready func()) error {
 	d := &disks{RawFileSystem: fuse.NewDefaultRawFileSystem(), delay: delay}
 	for _, path := range paths {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)

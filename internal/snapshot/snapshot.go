@@ -23,7 +23,7 @@ type Server struct {
 	super  *format.Super
 	rpc    *rpc.Server
 	pipes  pipes
-	checks pin.Board
+	checks pin.CheckBoard
 }
 
 // NewServer starts a server for a super block that never changes. term must be greater than that of
@@ -33,7 +33,7 @@ func NewServer(cache *block.Cache, super *format.Super, term uint64) *Server {
 	roots := format.NetRoots{FSRoot: super.FSRoot, LogsRoot: super.LogsRoot, SrchRoot: super.SrchRoot}
 	handle := map[format.NetCmd]rpc.ServerHandler{format.CmdPin: s.handlePin}
 	for cmd := format.CmdGreeting + 1; cmd < format.CmdNr; cmd++ {
-		handle[cmd] = refuse
+		handle[cmd] = refuseChange
 	}
 	for _, r := range []rpc.Route{
 		rpc.CmdGetRoots.Serve(always(roots)),
@@ -67,9 +67,9 @@ func (s *Server) Dial(ctx context.Context) (net.Conn, error) {
 // Close stops the server.
 func (s *Server) Close() { s.rpc.Close() }
 
-// refuse answers the requests that would change the volume. Without a handler the connection would
+// refuseChange answers the requests that would change the volume. Without a handler the connection would
 // break, and the mount would repeat the request forever.
-func refuse(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
+func refuseChange(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
 	reply(nil, syscall.EINVAL)
 }
 
@@ -91,18 +91,18 @@ func noneInUse(_ context.Context, _ format.Rid, args format.NetOpenInoMapArgs) (
 
 // handlePin needs no table of pins: no block is ever reused, so each pin holds.
 func (s *Server) handlePin(_ context.Context, _ format.Rid, _ uint64, req []byte, reply func([]byte, error)) {
-	r, err := pin.Parse(req)
+	r, err := pin.ParsePinRequest(req)
 	if err != nil {
 		reply(nil, err)
 		return
 	}
-	answer := []byte{byte(pin.Holds)}
+	answer := []byte{byte(pin.PinHolds)}
 	switch r.Kind {
-	case pin.Read:
+	case pin.PinRead:
 		b := format.Bytes(s.super)
 		b = b[min(int(r.Number), len(b)):]
-		answer = append(answer, b[:min(len(b), pin.Piece)]...)
-	case pin.Exchange:
+		answer = append(answer, b[:min(len(b), pin.PinPiece)]...)
+	case pin.PinExchange:
 		answer = append(answer, s.checks.Exchange(r, false)...)
 	}
 	reply(answer, nil)

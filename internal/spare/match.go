@@ -19,13 +19,13 @@ const sector = 512
 // Matching returns the newest copy with which a damaged super block shares its header or its roots.
 // No program has then finished a later write, since each changes both. It returns nil if there is
 // none.
-func (s *State) Matching() *format.Super {
+func (s *Supers) Matching() *format.Super {
 	raw, _ := format.Load[format.Super](s.Primary)
 	for i := range s.Copies {
 		c := &s.Copies[i].Super
 		// Commands for unmounted volumes change these fields and no root.
 		settings := raw.FmtVers == c.FmtVers && raw.Quorum == c.Quorum
-		if raw.Hdr == c.Hdr || settings && sameSector(s.Primary, Block(c), 1) {
+		if raw.Hdr == c.Hdr || settings && sameSector(s.Primary, SuperBytes(c), 1) {
 			return c
 		}
 	}
@@ -36,15 +36,15 @@ func sameSector(a, b []byte, n int) bool {
 	return bytes.Equal(a[n*sector:][:sector], b[n*sector:][:sector])
 }
 
-// Torn is [State.Matching] for a super block that consists of sectors of two commits. It returns
+// Torn is [Supers.Matching] for a super block that consists of sectors of two commits. It returns
 // nil for other damage, which no power cut explains.
-func (s *State) Torn() *format.Super {
+func (s *Supers) Torn() *format.Super {
 	c := s.Matching()
 	if c == nil {
 		return nil
 	}
 	raw, _ := format.Load[format.Super](s.Primary)
-	want := Block(c)
+	want := SuperBytes(c)
 	if !bytes.Equal(s.Primary[2*sector:], want[2*sector:]) || raw.VerifyRoots("") != nil {
 		return nil
 	}

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// Blkno is the first of the two 4 KiB blocks.
-	Blkno format.Blkno = 11
-	// ReadSize is the size of the buffer of [Read]: from there to the last quorum block.
-	ReadSize = int(format.QuorumBlkno+format.QuorumSlots-Blkno) * format.SmallSize
-	// WriteSize is the size of the buffer of [Keeper.Write].
-	WriteSize = 3 * format.SmallSize
+	// SpareBlkno is the first of the two 4 KiB blocks.
+	SpareBlkno format.Blkno = 11
+	// SupersReadSize is the size of the buffer of [ReadSupers]: from there to the last quorum block.
+	SupersReadSize = int(format.QuorumBlkno+format.QuorumSlots-SpareBlkno) * format.SmallSize
+	// SpareWriteSize is the size of the buffer of [SpareKeeper.Write].
+	SpareWriteSize = 3 * format.SmallSize
 
 	magic format.Magic = 0x72617053
 
@@ -31,51 +31,51 @@ const (
 	superOff     = 40
 )
 
-// Device is the part of a block device that this package uses.
-type Device interface {
+// SpareDevice is the part of a block device that this package uses.
+type SpareDevice interface {
 	Do(ops []iouring.Op) error
 	Flush() error
 	Name() string
 }
 
-// Copy is a valid spare.
-type Copy struct {
+// Spare is a valid spare.
+type Spare struct {
 	Super      format.Super
 	Generation uint64 // one more with each write; its lowest bit is the place
-	Elections  uint64 // State.Elections when its writer began
+	Elections  uint64 // Supers.Elections when its writer began
 }
 
-// State is what a device has in the blocks around its super block.
-type State struct {
-	Primary []byte // the super block as it was read, valid or not; zeros if it cannot be read
-	Copies  []Copy // of any volume, the newest first
+// Supers is what a device has in the blocks around its super block.
+type Supers struct {
+	Primary []byte  // the super block as it was read, valid or not; zeros if it cannot be read
+	Copies  []Spare // of any volume, the newest first
 
 	quorum []byte
 }
 
-// Read reads the state through buf, which the result refers to. Blocks that cannot be read count as
+// ReadSupers reads the state through buf, which the result refers to. Blocks that cannot be read count as
 // zeros. It fails if none can be read.
-func Read(d Device, buf []byte) (*State, error) {
-	if err := d.Do([]iouring.Op{{Off: offset(Blkno), Buf: buf}}); err != nil {
+func ReadSupers(d SpareDevice, buf []byte) (*Supers, error) {
+	if err := d.Do([]iouring.Op{{Off: offset(SpareBlkno), Buf: buf}}); err != nil {
 		if !readEach(d, buf) {
 			return nil, err
 		}
 	}
-	at := func(b format.Blkno) []byte { return buf[offset(b-Blkno):] }
-	s := &State{Primary: at(format.SuperBlkno)[:format.SmallSize], quorum: at(format.QuorumBlkno)}
-	for b := Blkno; b < Blkno+2; b++ {
+	at := func(b format.Blkno) []byte { return buf[offset(b-SpareBlkno):] }
+	s := &Supers{Primary: at(format.SuperBlkno)[:format.SmallSize], quorum: at(format.QuorumBlkno)}
+	for b := SpareBlkno; b < SpareBlkno+2; b++ {
 		if c, ok := decode(at(b)[:format.SmallSize], b); ok {
 			s.Copies = append(s.Copies, c)
 		}
 	}
-	slices.SortFunc(s.Copies, func(a, b Copy) int { return cmp.Compare(b.Generation, a.Generation) })
+	slices.SortFunc(s.Copies, func(a, b Spare) int { return cmp.Compare(b.Generation, a.Generation) })
 	return s, nil
 }
 
-func readEach(d Device, buf []byte) (some bool) {
+func readEach(d SpareDevice, buf []byte) (some bool) {
 	var ops []iouring.Op
 	for b := range slices.Chunk(buf, format.SmallSize) {
-		ops = append(ops, iouring.Op{Off: offset(Blkno + format.Blkno(len(ops))), Buf: b})
+		ops = append(ops, iouring.Op{Off: offset(SpareBlkno + format.Blkno(len(ops))), Buf: b})
 	}
 	_ = d.Do(ops) // each has its own error
 	for i := range ops {
@@ -88,21 +88,21 @@ func readEach(d Device, buf []byte) (some bool) {
 
 func offset(b format.Blkno) int64 { return int64(b) << format.SmallShift }
 
-func place(generation uint64) format.Blkno { return Blkno + format.Blkno(generation&1) }
+func place(generation uint64) format.Blkno { return SpareBlkno + format.Blkno(generation&1) }
 
-func decode(b []byte, blkno format.Blkno) (c Copy, ok bool) {
+func decode(b []byte, blkno format.Blkno) (c Spare, ok bool) {
 	h, _ := format.Load[format.BlockHeader](b)
 	if format.VerifyHeader(b, format.BlockHeader{Magic: magic, Fsid: h.Fsid, Seq: h.Seq, Blkno: blkno}) != nil {
 		return c, false
 	}
 	c.Generation, c.Elections = h.Seq, order.Uint64(b[electionsOff:])
 	c.Super, _ = format.Load[format.Super](b[superOff:])
-	_, err := format.VerifySuper(Block(&c.Super), "")
+	_, err := format.VerifySuper(SuperBytes(&c.Super), "")
 	return c, err == nil && c.Super.IsMeta()
 }
 
-// Block returns the 4 KiB of a super block.
-func Block(s *format.Super) []byte {
+// SuperBytes returns the 4 KiB of a super block.
+func SuperBytes(s *format.Super) []byte {
 	b := make([]byte, format.SmallSize)
 	copy(b, format.Bytes(s))
 	return b
@@ -110,7 +110,7 @@ func Block(s *format.Super) []byte {
 
 // Elections is a number that changes with each election of a leader, by any program. known is false
 // if a quorum block is damaged.
-func (s *State) Elections(fsid uint64) (sum uint64, known bool) {
+func (s *Supers) Elections(fsid uint64) (sum uint64, known bool) {
 	known = true
 	for slot := range format.QuorumSlots {
 		b := s.quorum[slot*format.SmallSize:][:format.SmallSize]
@@ -123,20 +123,20 @@ func (s *State) Elections(fsid uint64) (sum uint64, known bool) {
 	return sum, known
 }
 
-// Keeper is what the one writer of a volume's super block knows of the copies. The zero value
+// SpareKeeper is what the one writer of a volume's super block knows of the copies. The zero value
 // writes no copy.
-type Keeper struct {
+type SpareKeeper struct {
 	next      uint64 // generation
 	copies    uint64 // of the next write: both if there is none yet
 	elections uint64
 }
 
-// First returns the keeper of a new volume.
-func First() Keeper { return Keeper{copies: 2} }
+// FirstSpareKeeper returns the keeper of a new volume.
+func FirstSpareKeeper() SpareKeeper { return SpareKeeper{copies: 2} }
 
 // Keeper begins the writes that follow the super block current.
-func (s *State) Keeper(current *format.Super) Keeper {
-	k := First()
+func (s *Supers) Keeper(current *format.Super) SpareKeeper {
+	k := FirstSpareKeeper()
 	k.elections, _ = s.Elections(current.Hdr.Fsid)
 	for _, c := range s.Copies {
 		// A newer copy than that of the current super block is of a write that did not finish.
@@ -150,7 +150,7 @@ func (s *State) Keeper(current *format.Super) Keeper {
 // Write sets the checksum of a super block, writes it with its copy, and flushes the device. A
 // failed flush of another caller meanwhile is an error too, since it may have lost these writes.
 // After an error the next write replaces the same copy.
-func (k *Keeper) Write(d Device, buf []byte, s *format.Super) error {
+func (k *SpareKeeper) Write(d SpareDevice, buf []byte, s *format.Super) error {
 	if err := durable.Write(d, func() error { return d.Do(k.ops(buf, s)) }); err != nil {
 		return fmt.Errorf("write super: %w", err)
 	}
@@ -158,7 +158,7 @@ func (k *Keeper) Write(d Device, buf []byte, s *format.Super) error {
 	return nil
 }
 
-func (k *Keeper) ops(buf []byte, s *format.Super) []iouring.Op {
+func (k *SpareKeeper) ops(buf []byte, s *format.Super) []iouring.Op {
 	clear(buf[:(1+k.copies)*format.SmallSize])
 	primary := buf[:format.SmallSize]
 	copy(primary, format.Bytes(s))

@@ -16,7 +16,7 @@ import (
 type finder struct {
 	ctx        context.Context
 	dev        block.Device
-	state      *spare.State
+	state      *spare.Supers
 	data       *format.Super // what the data device has
 	dataWhole  bool
 	dataBlocks uint64 // size of the data device
@@ -27,14 +27,14 @@ type finder struct {
 const writeMeta = "write the damaged super block of the metadata device again, "
 
 // find tries the sources in the order of their certainty.
-func (f *finder) find(p *Plan) error {
+func (f *finder) find(p *SuperPlan) error {
 	use := func(s *format.Super, step string) { p.meta, p.Steps = s, append(p.Steps, writeMeta+step) }
 	if s := f.state.Matching(); s != nil {
 		use(s, "from the spare that matches what is left of it")
 		return nil
 	}
 	// mkfs of the original leaves the spares of an earlier volume.
-	copies := slices.DeleteFunc(slices.Clone(f.state.Copies), func(c spare.Copy) bool {
+	copies := slices.DeleteFunc(slices.Clone(f.state.Copies), func(c spare.Spare) bool {
 		return !sameVolume(&c.Super, f.data)
 	})
 	guesses := f.likely(f.corrections(), copies)
@@ -75,13 +75,13 @@ func (f *finder) find(p *Plan) error {
 
 // likely reduces guesses to one that restores the slots and sizes which another super block of the
 // volume has. Damage of these leaves many guesses sound.
-func (f *finder) likely(guesses []*format.Super, copies []spare.Copy) []*format.Super {
+func (f *finder) likely(guesses []*format.Super, copies []spare.Spare) []*format.Super {
 	same := func(a, b *format.Super) bool {
 		return a.Quorum == b.Quorum && a.TotalMetaBlocks == b.TotalMetaBlocks && a.TotalDataBlocks == b.TotalDataBlocks
 	}
 	raw, _ := load(f.state.Primary)
 	for _, g := range guesses {
-		known := same(g, f.data) || slices.ContainsFunc(copies, func(c spare.Copy) bool { return same(g, &c.Super) })
+		known := same(g, f.data) || slices.ContainsFunc(copies, func(c spare.Spare) bool { return same(g, &c.Super) })
 		if known && !same(g, &raw) {
 			return []*format.Super{g}
 		}
@@ -90,7 +90,7 @@ func (f *finder) likely(guesses []*format.Super, copies []spare.Copy) []*format.
 }
 
 // doubt says why the newest copy may lack a commit. It is empty if the copy lacks none.
-func (f *finder) doubt(copies []spare.Copy) string {
+func (f *finder) doubt(copies []spare.Spare) string {
 	c := &copies[0]
 	raw, _ := load(f.state.Primary)
 	elections, known := f.state.Elections(c.Super.Hdr.Fsid)

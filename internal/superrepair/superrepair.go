@@ -17,8 +17,8 @@ import (
 	"scoutfs/mkfs"
 )
 
-// Plan has the super blocks that are to be written.
-type Plan struct {
+// SuperPlan has the super blocks that are to be written.
+type SuperPlan struct {
 	Steps []string // a line for each of them
 	// Risk says what may be lost with the plan, and is empty if nothing can be. The user has to
 	// agree to a risk.
@@ -29,22 +29,22 @@ type Plan struct {
 	meta, data *format.Super // nil: it stays
 }
 
-// Options say what [Run] may do.
-type Options struct {
+// SuperOptions say what [RepairSupers] may do.
+type SuperOptions struct {
 	Write  bool       // otherwise it only prints
 	Risk   bool       // the user accepts Plan.Risk
 	Unused mkfs.Proof // that no mount writes
 }
 
-// Run prints and executes the plan for a volume. pending is true if a super block stays damaged
+// RepairSupers prints and executes the plan for a volume. pending is true if a super block stays damaged
 // that it could have written.
-func Run(ctx context.Context, w io.Writer, meta, data block.Device, o Options) (pending bool, err error) {
-	p, err := Make(ctx, meta, data)
+func RepairSupers(ctx context.Context, w io.Writer, meta, data block.Device, o SuperOptions) (pending bool, err error) {
+	p, err := PlanSupers(ctx, meta, data)
 	if err != nil {
 		return false, err
 	}
 	if p.Left != "" {
-		fmt.Fprintln(w, "left: "+printable.Line(p.Left))
+		fmt.Fprintln(w, "left: "+printable.SafeLine(p.Left))
 	}
 	if len(p.Steps) == 0 {
 		return false, nil
@@ -54,7 +54,7 @@ func Run(ctx context.Context, w io.Writer, meta, data block.Device, o Options) (
 		would = ""
 	}
 	for _, step := range p.Steps {
-		fmt.Fprintln(w, "repair: "+would+printable.Line(step))
+		fmt.Fprintln(w, "repair: "+would+printable.SafeLine(step))
 	}
 	if p.Risk != "" {
 		fmt.Fprintln(w, "repair: "+p.Risk)
@@ -77,17 +77,17 @@ func Run(ctx context.Context, w io.Writer, meta, data block.Device, o Options) (
 	return true, nil
 }
 
-// Make reads both devices, and plans the repair of their super blocks. It leaves a block with a
+// PlanSupers reads both devices, and plans the repair of their super blocks. It leaves a block with a
 // right checksum alone, whatever is in it.
-func Make(ctx context.Context, meta, data block.Device) (*Plan, error) {
-	p := &Plan{}
+func PlanSupers(ctx context.Context, meta, data block.Device) (*SuperPlan, error) {
+	p := &SuperPlan{}
 	if meta.Size() < int64(format.FirstMetaBlkno)<<format.LargeShift || data.Size() < block.SuperOff+format.SmallSize {
 		return p, nil
 	}
-	buf, onData := block.AlignedBuf(spare.ReadSize), block.AlignedBuf(format.SmallSize)
+	buf, onData := block.AlignedBuf(spare.SupersReadSize), block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
 	defer block.FreeBuf(onData)
-	state, err := spare.Read(meta, buf)
+	state, err := spare.ReadSupers(meta, buf)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func load(b []byte) (s format.Super, whole bool) {
 func sameVolume(a, b *format.Super) bool { return a.Hdr.Fsid == b.Hdr.Fsid || a.UUID == b.UUID }
 
 // Apply writes the super blocks. After a power cut, make and apply another plan.
-func (p *Plan) Apply(meta, data block.Device, unused mkfs.Proof) error {
+func (p *SuperPlan) Apply(meta, data block.Device, unused mkfs.Proof) error {
 	fixed, _ := p.Preview(meta, data)
 	if err := unused.Check(fixed); err != nil {
 		return fmt.Errorf("repair: %w", err)
@@ -149,7 +149,7 @@ func (p *Plan) Apply(meta, data block.Device, unused mkfs.Proof) error {
 }
 
 // Preview returns devices that read as if the plan had been applied. They are only for reading.
-func (p *Plan) Preview(meta, data block.Device) (m, d block.Device) {
+func (p *SuperPlan) Preview(meta, data block.Device) (m, d block.Device) {
 	return withSuper(meta, p.meta), withSuper(data, p.data)
 }
 
@@ -157,7 +157,7 @@ func withSuper(d block.Device, s *format.Super) block.Device {
 	if s == nil {
 		return d
 	}
-	b := spare.Block(s)
+	b := spare.SuperBytes(s)
 	format.SetChecksum(b)
 	return overlay{d, b}
 }

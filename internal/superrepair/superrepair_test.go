@@ -95,10 +95,10 @@ func (v *volume) super() *format.Super {
 
 // withoutSpares runs fn as a program that does not know the spares.
 func (v *volume) withoutSpares(fn func()) {
-	a, b := v.read(v.meta, spare.Blkno), v.read(v.meta, spare.Blkno+1)
+	a, b := v.read(v.meta, spare.SpareBlkno), v.read(v.meta, spare.SpareBlkno+1)
 	fn()
-	v.write(v.meta, spare.Blkno, a)
-	v.write(v.meta, spare.Blkno+1, b)
+	v.write(v.meta, spare.SpareBlkno, a)
+	v.write(v.meta, spare.SpareBlkno+1, b)
 }
 
 // otherLeader is elected and commits, as the original would.
@@ -113,21 +113,21 @@ func (v *volume) otherLeader() {
 	v.withoutSpares(v.commit)
 }
 
-func (v *volume) repair(o superrepair.Options) (out string, pending bool) {
+func (v *volume) repair(o superrepair.SuperOptions) (out string, pending bool) {
 	v.t.Helper()
 	var b strings.Builder
-	pending, err := superrepair.Run(v.t.Context(), &b, v.meta, v.data, o)
+	pending, err := superrepair.RepairSupers(v.t.Context(), &b, v.meta, v.data, o)
 	must(v.t, err)
 	return b.String(), pending
 }
 
-var write = superrepair.Options{Write: true}
+var write = superrepair.SuperOptions{Write: true}
 
 // restored repairs the volume, and demands that exactly this super block is back.
 func (v *volume) restored(what any, want *format.Super) {
 	v.t.Helper()
 	out, _ := v.repair(write)
-	if got := v.read(v.meta, format.SuperBlkno); !bytes.Equal(got, spare.Block(want)) {
+	if got := v.read(v.meta, format.SuperBlkno); !bytes.Equal(got, spare.SuperBytes(want)) {
 		v.t.Fatalf("%v: another super block is there after:\n%s", what, out)
 	}
 }
@@ -186,7 +186,7 @@ func TestLostSuper(t *testing.T) {
 			must(v.t, err)
 		}},
 		"after another leader": {before: (*volume).otherLeader, risk: "elected later"},
-		"with a spare":         {before: func(v *volume) { v.write(v.meta, spare.Blkno+1, nil) }, risk: "other spare"},
+		"with a spare":         {before: func(v *volume) { v.write(v.meta, spare.SpareBlkno+1, nil) }, risk: "other spare"},
 		"with a quorum block": {
 			before: func(v *volume) { v.write(v.meta, format.QuorumBlkno+3, nil) }, risk: "quorum",
 		},
@@ -197,7 +197,7 @@ func TestLostSuper(t *testing.T) {
 			want := v.super()
 			v.write(v.meta, format.SuperBlkno, nil)
 			writes := v.meta.Counters().Writes
-			out, pending := v.repair(superrepair.Options{Write: c.risk != ""})
+			out, pending := v.repair(superrepair.SuperOptions{Write: c.risk != ""})
 			if !pending || v.meta.Counters().Writes != writes || !strings.Contains(out, c.risk) ||
 				strings.Contains(out, "--older-super") != (c.risk != "") {
 				t.Fatalf("without the user's consent:\n%s", out)
@@ -205,7 +205,7 @@ func TestLostSuper(t *testing.T) {
 			if c.risk == "" {
 				v.restored(name, want)
 			} else {
-				v.repair(superrepair.Options{Write: true, Risk: true})
+				v.repair(superrepair.SuperOptions{Write: true, Risk: true})
 			}
 			v.clean(name)
 		})
@@ -224,7 +224,7 @@ func TestSpareOfEarlierVolume(t *testing.T) {
 	other.clean("after a commit")
 
 	v.write(v.meta, format.SuperBlkno, nil)
-	if out, _ := v.repair(superrepair.Options{Write: true, Risk: true}); out != "" {
+	if out, _ := v.repair(superrepair.SuperOptions{Write: true, Risk: true}); out != "" {
 		t.Errorf("the earlier volume comes back:\n%s", out)
 	}
 }
@@ -235,7 +235,7 @@ func TestSpareWithReusedBlocks(t *testing.T) {
 	v.otherLeader()
 	v.write(v.meta, root<<(format.LargeShift-format.SmallShift), nil)
 	v.write(v.meta, format.SuperBlkno, nil)
-	if out, _ := v.repair(superrepair.Options{Write: true, Risk: true}); !strings.HasPrefix(out, "left: ") {
+	if out, _ := v.repair(superrepair.SuperOptions{Write: true, Risk: true}); !strings.HasPrefix(out, "left: ") {
 		t.Errorf("got:\n%s", out)
 	}
 }
@@ -262,7 +262,7 @@ func TestPowerCutDuringCommit(t *testing.T) {
 	for mask := range 16 {
 		v := now.clone()
 		for blkno, isNew := range map[format.Blkno]int{
-			format.SuperBlkno: mask, spare.Blkno: mask >> 2, spare.Blkno + 1: mask >> 2,
+			format.SuperBlkno: mask, spare.SpareBlkno: mask >> 2, spare.SpareBlkno + 1: mask >> 2,
 		} {
 			b := v.read(old.meta, blkno)
 			for sector := range 2 {
@@ -334,10 +334,10 @@ func TestRepairRefusesVolumeInUse(t *testing.T) {
 	v.write(v.meta, format.QuorumBlkno, b)
 	want := v.super()
 	v.meta.Corrupt(block.SuperOff+600, 4)
-	if _, err := superrepair.Run(t.Context(), io.Discard, v.meta, v.data, write); !errors.Is(err, syscall.EBUSY) {
+	if _, err := superrepair.RepairSupers(t.Context(), io.Discard, v.meta, v.data, write); !errors.Is(err, syscall.EBUSY) {
 		t.Errorf("got %v", err)
 	}
-	v.repair(superrepair.Options{Write: true, Unused: mkfs.ByCaller})
+	v.repair(superrepair.SuperOptions{Write: true, Unused: mkfs.ByCaller})
 	v.restored("dead", want)
 }
 
@@ -357,11 +357,11 @@ func TestInterruptedRepair(t *testing.T) {
 				}
 				return nil
 			})
-			if _, err := superrepair.Run(t.Context(), io.Discard, v.meta, v.data, write); !errors.Is(err, syscall.EIO) {
+			if _, err := superrepair.RepairSupers(t.Context(), io.Discard, v.meta, v.data, write); !errors.Is(err, syscall.EIO) {
 				t.Fatalf("operation %d: %v", n, err)
 			}
 			v.meta = v.meta.Crash(rand.New(rand.NewPCG(seed, 0)), 70)
-			v.repair(superrepair.Options{Write: true, Risk: true})
+			v.repair(superrepair.SuperOptions{Write: true, Risk: true})
 			v.restored(n, want)
 		}
 	}

@@ -20,7 +20,7 @@ import (
 
 // Notify reports the state of this daemon to the service manager, if there is one.
 func Notify(state string) {
-	_, _ = daemon.SdNotify(false, printable.Line(state)) // the daemon works without a manager
+	_, _ = daemon.SdNotify(false, printable.SafeLine(state)) // the daemon works without a manager
 }
 
 // StartSupervisor starts a service that runs this program with the given arguments, if fstab or a

@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// Env names the environment variable with the factor, from 0.1 to 1. Any other value counts as 1.
-const Env = "SCOUTFS_TEST_TIME_SCALE"
+// TimeScaleEnv names the environment variable with the factor, from 0.1 to 1. Any other value counts as 1.
+const TimeScaleEnv = "SCOUTFS_TEST_TIME_SCALE"
 
-var factor = parse(os.Getenv(Env))
+var factor = parse(os.Getenv(TimeScaleEnv))
 
 func parse(text string) float64 {
 	if f, err := strconv.ParseFloat(text, 64); err == nil && f >= 0.1 && f <= 1 {
@@ -26,10 +26,10 @@ func parse(text string) float64 {
 	return 1
 }
 
-// Factor returns the factor that this process was started with.
-func Factor() float64 { return factor }
+// TimeScale returns the factor that this process was started with.
+func TimeScale() float64 { return factor }
 
-// Of returns a timeout, scaled by the factor.
-func Of(timeout time.Duration) time.Duration {
+// Scaled returns a timeout, scaled by the factor.
+func Scaled(timeout time.Duration) time.Duration {
 	return time.Duration(float64(timeout) * factor).Round(time.Millisecond)
 }

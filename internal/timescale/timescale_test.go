@@ -14,8 +14,8 @@ func TestOf(t *testing.T) {
 		"0.4": 7600 * time.Millisecond, "0.1": 1900 * time.Millisecond, "1": timeout,
 		"": timeout, "0": timeout, "-1": timeout, "2": timeout, "NaN": timeout, "fast": timeout,
 	} {
-		if factor = parse(text); Of(timeout) != want {
-			t.Errorf("%s=%q makes %v of %v, want %v", Env, text, Of(timeout), timeout, want)
+		if factor = parse(text); Scaled(timeout) != want {
+			t.Errorf("%s=%q makes %v of %v, want %v", TimeScaleEnv, text, Scaled(timeout), timeout, want)
 		}
 	}
 }

@@ -30,8 +30,8 @@ const (
 // Totals are the requests that a daemon has counted, by the name of their row.
 type Totals map[string]fuseconn.Usage
 
-// Reader returns a function that reads the current totals of the mount with an ID.
-func Reader(runDir rundir.Dir, id string, by Grouping) func() (Totals, error) {
+// TopReader returns a function that reads the current totals of the mount with an ID.
+func TopReader(runDir rundir.Dir, id string, by Grouping) func() (Totals, error) {
 	if by == ByOperation {
 		return func() (Totals, error) {
 			totals, err := rundir.ReadStatus[Totals](filepath.Join(runDir.StatusTree(id), monitor.RequestsFile))

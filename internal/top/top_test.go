@@ -94,7 +94,7 @@ func TestReader(t *testing.T) {
 		ByUser:    {"3999999999": {Read: 3}, "(kernel)": {Read: 4}},
 		ByProgram: {"3999999999/cp": {Read: 1}, "3999999999/dd": {Read: 2}, "(kernel)": {Read: 4}},
 	} {
-		got, err := Reader(runDir, id, by)()
+		got, err := TopReader(runDir, id, by)()
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			t.Errorf("by %s: %v, -want +got:\n%s", by, err, diff)
 		}

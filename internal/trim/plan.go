@@ -10,29 +10,29 @@ import (
 )
 
 const (
-	// PieceBlocks is the most blocks of one discard, 128 MiB. Pieces end at multiples of it,
+	// TrimPieceBlocks is the most blocks of one discard, 128 MiB. Pieces end at multiples of it,
 	// because a thin device frees only those of its chunks that one discard covers.
-	PieceBlocks = 1 << 15
+	TrimPieceBlocks = 1 << 15
 	// A window has at most windowBlocks free blocks, 1 GiB, and about windowExtents extents.
-	windowBlocks  = 8 * PieceBlocks
+	windowBlocks  = 8 * TrimPieceBlocks
 	windowExtents = 1024
 )
 
-// Window is the part of a request that the server does at once.
-type Window struct {
+// TrimWindow is the part of a request that the server does at once.
+type TrimWindow struct {
 	Extent
 	Runs []Extent // of free blocks that are to be discarded, highest first
 }
 
-// Plan chooses the window at the end of a request. roots are all trees of free data blocks. The
+// PlanTrim chooses the window at the end of a request. roots are all trees of free data blocks. The
 // runs have at most half of their blocks, so that mounts can allocate the others meanwhile.
-func Plan(c *block.Cache, roots []format.AllocRoot, r Request) (w Window, err error) {
+func PlanTrim(c *block.Cache, roots []format.AllocRoot, r TrimRequest) (w TrimWindow, err error) {
 	var free uint64
 	for i := range roots {
 		free += roots[i].TotalLen
 	}
 	left := min(max(free/2, 1), windowBlocks)
-	align := format.Blkno(min(uint64(1)<<(bits.Len64(left)-1), PieceBlocks))
+	align := format.Blkno(min(uint64(1)<<(bits.Len64(left)-1), TrimPieceBlocks))
 	s, err := newScan(c, roots, r.Extent)
 	if err != nil {
 		return w, err
@@ -71,19 +71,19 @@ func Plan(c *block.Cache, roots []format.AllocRoot, r Request) (w Window, err er
 	}
 }
 
-func (w *Window) add(run Extent) {
+func (w *TrimWindow) add(run Extent) {
 	if run.Len() > 0 {
 		w.Runs = append(w.Runs, run)
 	}
 }
 
-// Pieces turns extents into discards: it joins neighbours, and cuts at multiples of PieceBlocks.
+// TrimPieces turns extents into discards: it joins neighbours, and cuts at multiples of PieceBlocks.
 // Both lists have the highest extent first.
-func Pieces(extents []Extent) (pieces []Extent) {
+func TrimPieces(extents []Extent) (pieces []Extent) {
 	for _, x := range extents {
 		for x.Len() > 0 {
-			piece := Extent{max(x.Start, (x.End-1)/PieceBlocks*PieceBlocks), x.End}
-			if last := len(pieces) - 1; last >= 0 && pieces[last].Start == piece.End && piece.End%PieceBlocks != 0 {
+			piece := Extent{max(x.Start, (x.End-1)/TrimPieceBlocks*TrimPieceBlocks), x.End}
+			if last := len(pieces) - 1; last >= 0 && pieces[last].Start == piece.End && piece.End%TrimPieceBlocks != 0 {
 				pieces[last].Start = piece.Start
 			} else {
 				pieces = append(pieces, piece)

@@ -75,9 +75,9 @@ func (s *scan) seek(tree int, end format.Blkno) error {
 	return nil
 }
 
-// Within returns the parts of the trees' extents that lie in runs. Both lists have the highest
+// FreeWithin returns the parts of the trees' extents that lie in runs. Both lists have the highest
 // extent first.
-func Within(c *block.Cache, runs []Extent, roots ...format.AllocRoot) (parts []Extent, err error) {
+func FreeWithin(c *block.Cache, runs []Extent, roots ...format.AllocRoot) (parts []Extent, err error) {
 	if len(runs) == 0 {
 		return nil, nil
 	}

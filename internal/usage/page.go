@@ -156,7 +156,7 @@ func (p *page) tree() [][]any {
 	list, index := [][]any{element(-1, "All paths", &p.total, &Usage{})}, map[*directory]int{}
 	for _, d := range p.dirs.sorted() {
 		index[d] = len(list)
-		list = append(list, element(index[d.parent], printable.Name(d.name), &d.Usage, &d.own))
+		list = append(list, element(index[d.parent], printable.SafeName(d.name), &d.Usage, &d.own))
 	}
 	return list
 }
@@ -167,9 +167,9 @@ func title(roots []*query.Root, path string) string {
 		return fmt.Sprint(len(roots), " paths")
 	}
 	if whole, err := filepath.Abs(path); err == nil && path != "" {
-		return printable.Name(whole)
+		return printable.SafeName(whole)
 	}
-	return printable.Name(roots[0].Path)
+	return printable.SafeName(roots[0].Path)
 }
 
 // grouped returns a number with commas.
@@ -218,7 +218,7 @@ func (p *page) table(b *strings.Builder, by By, heading string) {
 	for i, u := range list {
 		fmt.Fprintf(b, `<tr><th scope="row"><bdi>%s</bdi><span class="bar"><i class="online" style="width:%.1f%%">`+
 			`</i><i class="offline" style="width:%.1f%%"></i></span><td>%s<td>%s<td>%s`+"\n",
-			html.EscapeString(printable.Name(names[i])), 100*u.Online.float()/longest, 100*u.Offline.float()/longest,
+			html.EscapeString(printable.SafeName(names[i])), 100*u.Online.float()/longest, 100*u.Offline.float()/longest,
 			u.Online.human(), u.Offline.human(), grouped(u.Inodes))
 	}
 	b.WriteString("</table></section>\n")

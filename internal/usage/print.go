@@ -114,7 +114,7 @@ func (p *printer) text(u *Usage, name string) error {
 		amount = Bytes.human
 	}
 	return p.columns(amount(u.Online), amount(u.Offline), amount(u.Size), Bytes{lo: u.Inodes}.String(),
-		printable.Name(name))
+		printable.SafeName(name))
 }
 
 // columns has fixed widths, because there can be more lines than fit into memory.

@@ -15,9 +15,9 @@ import (
 
 var epochSyntax = regexp.MustCompile(`^(?:@(\d{1,11})|(\d{9,11}))(?:\.(\d{1,9}))?$`)
 
-// Moment decodes a point in time: 2026-03-01, "2026-03-01 14:30", RFC 3339, 14:30 for today, @ and
+// ParseMoment decodes a point in time: 2026-03-01, "2026-03-01 14:30", RFC 3339, 14:30 for today, @ and
 // the seconds since 1970, "2h ago" or "now". The default zone is that of now. Errors match EINVAL.
-func Moment(s string, now time.Time) (time.Time, error) {
+func ParseMoment(s string, now time.Time) (time.Time, error) {
 	text := strings.TrimSpace(s)
 	if m := epochSyntax.FindStringSubmatch(text); m != nil {
 		seconds, _ := strconv.ParseInt(m[1]+m[2], 10, 64)
@@ -27,7 +27,7 @@ func Moment(s string, now time.Time) (time.Time, error) {
 	if text == "now" {
 		return now, nil
 	}
-	if d, err := Duration(strings.TrimSuffix(text, " ago")); err == nil && text != "0" {
+	if d, err := ParseDuration(strings.TrimSuffix(text, " ago")); err == nil && text != "0" {
 		return now.Add(-d), nil
 	}
 	if strings.IndexByte(text, ':') == 2 {
@@ -49,5 +49,5 @@ func Moment(s string, now time.Time) (time.Time, error) {
 	}
 	return time.Time{},
 		fmt.Errorf("'%s' is not a time such as '2026-03-01 14:30', 2026-03-01T14:30:00Z or '2h ago': %w",
-			s, explained.As(syscall.EINVAL))
+			s, explained.Explained(syscall.EINVAL))
 }

@@ -25,14 +25,14 @@ func TestMoment(t *testing.T) {
 		"@86400.5":                      "1970-01-02T00:00:00.5Z",
 		"1000000000":                    "2001-09-09T01:46:40Z",
 	} {
-		if got, err := Moment(text, now); err != nil || got.UTC().Format(time.RFC3339Nano) != want {
+		if got, err := ParseMoment(text, now); err != nil || got.UTC().Format(time.RFC3339Nano) != want {
 			t.Errorf("%q: %v, %v, want %s", text, got, err, want)
 		}
 	}
 	for _, text := range []string{
 		"", "0", "20260203", "2026-02-30", "25:00", "0001-01-01", "-2h", "2026-02-03 04:05 CET",
 	} {
-		if got, err := Moment(text, now); !errors.Is(err, syscall.EINVAL) {
+		if got, err := ParseMoment(text, now); !errors.Is(err, syscall.EINVAL) {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
 	}

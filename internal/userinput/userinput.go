@@ -36,12 +36,12 @@ func CheckOctal(s string) error {
 	if octal, err := strconv.ParseUint(m[1], 8, 64); err == nil {
 		write += fmt.Sprintf(", or %d%s if it is octal", octal, unit)
 	}
-	return fmt.Errorf("'%s' has a leading zero: write %s: %w", s, write, explained.As(syscall.EINVAL))
+	return fmt.Errorf("'%s' has a leading zero: write %s: %w", s, write, explained.Explained(syscall.EINVAL))
 }
 
-// Number decodes a decimal number, or a hexadecimal one with 0x. Errors match EINVAL, or ERANGE
+// ParseNumber decodes a decimal number, or a hexadecimal one with 0x. Errors match EINVAL, or ERANGE
 // if the number has more than 64 bits.
-func Number(s string) (uint64, error) {
+func ParseNumber(s string) (uint64, error) {
 	if err := CheckOctal(s); err != nil {
 		return 0, err
 	}
@@ -59,20 +59,20 @@ func Number(s string) (uint64, error) {
 	case errors.Is(err, strconv.ErrRange):
 		return 0, fmt.Errorf("'%s' is too large: %w", s, syscall.ERANGE)
 	case err != nil:
-		return 0, fmt.Errorf("'%s' is not a number such as 12 or 0xc: %w", s, explained.As(syscall.EINVAL))
+		return 0, fmt.Errorf("'%s' is not a number such as 12 or 0xc: %w", s, explained.Explained(syscall.EINVAL))
 	case negative && v != 0:
 		return 0, fmt.Errorf("'%s' is negative: write a number from 0 on, in full: %w",
-			s, explained.As(syscall.EINVAL))
+			s, explained.Explained(syscall.EINVAL))
 	}
 	return v, nil
 }
 
 var sizeSyntax = regexp.MustCompile(`^\+?(0x[0-9a-f]+|\d+(?:\.\d+)?) ?(?:([kmgtp])i?)?b?$`)
 
-// Size decodes a number of bytes such as 4096, 0x1000, 16g, 16GiB or 1.5T. All units are powers
+// ParseSize decodes a number of bytes such as 4096, 0x1000, 16g, 16GiB or 1.5T. All units are powers
 // of 1024. A fraction of a byte is dropped. Errors match ERANGE, or EINVAL for a leading zero or a
 // text without digits.
-func Size(s string) (uint64, error) {
+func ParseSize(s string) (uint64, error) {
 	m := sizeSyntax.FindStringSubmatch(strings.ToLower(strings.TrimSpace(s)))
 	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
 		errno := syscall.ERANGE
@@ -103,8 +103,8 @@ var (
 
 const day = 24 * time.Hour
 
-// Duration decodes a time such as 90s, 1h30m, 30d or "2 weeks". Errors match EINVAL.
-func Duration(s string) (time.Duration, error) {
+// ParseDuration decodes a time such as 90s, 1h30m, 30d or "2 weeks". Errors match EINVAL.
+func ParseDuration(s string) (time.Duration, error) {
 	text := strings.TrimSpace(s)
 	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
 		return d, nil
@@ -115,12 +115,12 @@ func Duration(s string) (time.Duration, error) {
 			return time.Duration(n * unit), nil
 		}
 	}
-	return 0, fmt.Errorf("'%s' is not a time such as 90s, 10m, 2h or 30d: %w", s, explained.As(syscall.EINVAL))
+	return 0, fmt.Errorf("'%s' is not a time such as 90s, 10m, 2h or 30d: %w", s, explained.Explained(syscall.EINVAL))
 }
 
-// Text returns a text file without a byte order mark and with newlines instead of CRLF or CR.
+// Decode returns a text file without a byte order mark and with newlines instead of CRLF or CR.
 // UTF-16 that has a mark becomes UTF-8; all other bytes stay.
-func Text(b []byte) []byte {
+func Decode(b []byte) []byte {
 	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil {
 		b = text
 	}

@@ -14,8 +14,8 @@ const (
 	slack = 32
 )
 
-// Limit is the kernel's limit on the background requests of a connection.
-type Limit interface {
+// BackgroundLimit is the kernel's limit on the background requests of a connection.
+type BackgroundLimit interface {
 	Set(limit, congestion int) error
 	Close()
 }
@@ -24,13 +24,13 @@ type Limit interface {
 // a background one, so all count. A limit that is always high would let a deep queue on online
 // files take any amount of memory. Calls must not overlap.
 type Room struct {
-	Open func() (Limit, error)
+	Open func() (BackgroundLimit, error)
 	Log  *slog.Logger
 
-	limit  Limit // nil while it is not raised
-	extra  int   // by which it is raised
-	last   int   // waits at the last call
-	failed bool  // the limit cannot be set
+	limit  BackgroundLimit // nil while it is not raised
+	extra  int             // by which it is raised
+	last   int             // waits at the last call
+	failed bool            // the limit cannot be set
 }
 
 // Waiting follows a change of the number of waits. It sets the limit for each new wait: the kernel

@@ -29,14 +29,14 @@ const (
 	// scarceCost is the least cost of a wait if [Host].IsScarce. It admits 2560 of them.
 	scarceCost = 25
 
-	// Handler is the size of a request that keeps its handler: that has a ring and buffers.
-	Handler = 31 * unitBytes
+	// HandlerBytes is the size of a request that keeps its handler: that has a ring and buffers.
+	HandlerBytes = 31 * unitBytes
 )
 
 // exitPoll is the time between two looks at the processes that wait.
 const exitPoll = time.Second
 
-// Host is what a [Table] needs of the kernel.
+// Host is what a [Waits] needs of the kernel.
 type Host struct {
 	AccountOf func(thread int32) procfs.Account
 	HasLeft   func(procfs.Process) bool
@@ -47,11 +47,11 @@ type Host struct {
 	IsScarce func() bool
 }
 
-// Table has the waits of one mount.
-type Table struct {
+// Waits has the waits of one mount.
+type Waits struct {
 	host Host
-	rare *ratelog.Log
-	pool share.Pool
+	rare *ratelog.RateLog
+	pool share.FairPool
 
 	mu        sync.Mutex
 	count     int                         // +checklocks:mu
@@ -66,17 +66,17 @@ type process struct {
 	abandon context.CancelFunc
 }
 
-// New returns an empty table.
-func New(host Host, log *slog.Logger) *Table {
-	return &Table{
-		host: host, rare: ratelog.New(log), pool: share.Pool{Size: units},
+// NewWaits returns an empty table.
+func NewWaits(host Host, log *slog.Logger) *Waits {
+	return &Waits{
+		host: host, rare: ratelog.NewRateLog(log), pool: share.FairPool{Size: units},
 		processes: make(map[procfs.Process]*process),
 	}
 }
 
 // Wait is one request that waits. A nil Wait is accounted nowhere.
 type Wait struct {
-	table   *Table
+	table   *Waits
 	account procfs.Account
 	cost    int
 	process *process // nil if it is not known
@@ -84,7 +84,7 @@ type Wait struct {
 
 // Begin admits a wait of a thread for a request of so many bytes. It fails with EAGAIN if the
 // thread's user has no share left. t may be nil.
-func (t *Table) Begin(thread int32, bytes int) (*Wait, error) {
+func (t *Waits) Begin(thread int32, bytes int) (*Wait, error) {
 	if t == nil {
 		return nil, nil
 	}
@@ -102,7 +102,7 @@ func (t *Table) Begin(thread int32, bytes int) (*Wait, error) {
 }
 
 // BeginWriteback admits a wait that no thread has asked for. The caller limits these. t may be nil.
-func (t *Table) BeginWriteback() *Wait {
+func (t *Waits) BeginWriteback() *Wait {
 	if t == nil {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (t *Table) BeginWriteback() *Wait {
 	return w
 }
 
-func (t *Table) add(w *Wait) {
+func (t *Waits) add(w *Wait) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.count++
@@ -168,7 +168,7 @@ func (w *Wait) Context() context.Context {
 }
 
 // watchLoop abandons the waits of processes that exit. It returns when no process waits.
-func (t *Table) watchLoop() {
+func (t *Waits) watchLoop() {
 	for more := true; more; {
 		time.Sleep(exitPoll)
 		t.mu.Lock()
@@ -184,7 +184,7 @@ func (t *Table) watchLoop() {
 	}
 }
 
-func (t *Table) abandon(id procfs.Process, p *process) {
+func (t *Waits) abandon(id procfs.Process, p *process) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.processes[id] == p { // a later process may get the number

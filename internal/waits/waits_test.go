@@ -30,17 +30,17 @@ func (k *kernel) Set(limit, congestion int) error {
 
 func (k *kernel) Close() { k.open-- }
 
-func withTable(t *testing.T, test func(*testing.T, *Table, *kernel)) {
+func withTable(t *testing.T, test func(*testing.T, *Waits, *kernel)) {
 	synctest.Test(t, func(t *testing.T) {
 		k := new(kernel)
 		log := slog.New(slog.NewTextHandler(&k.log, nil))
-		room := Room{Log: log, Open: func() (Limit, error) {
+		room := Room{Log: log, Open: func() (BackgroundLimit, error) {
 			if k.openErr == nil {
 				k.open++
 			}
 			return k, k.openErr
 		}}
-		table := New(Host{
+		table := NewWaits(Host{
 			AccountOf: func(id int32) procfs.Account {
 				return procfs.Account{User: uint32(id), Process: procfs.Process(id)}
 			},
@@ -56,7 +56,7 @@ func withTable(t *testing.T, test func(*testing.T, *Table, *kernel)) {
 }
 
 // begin starts waits until there are n, or one is refused.
-func begin(table *Table, thread int32, bytes, n int) (list []*Wait, err error) {
+func begin(table *Waits, thread int32, bytes, n int) (list []*Wait, err error) {
 	for range n {
 		w, err := table.Begin(thread, bytes)
 		if err != nil {
@@ -74,8 +74,8 @@ func end(list []*Wait) {
 }
 
 func TestShareOfWaits(t *testing.T) {
-	for bytes, want := range map[int]int{4096: 32_000, 1 << 20: 969, Handler: 1000} {
-		withTable(t, func(t *testing.T, table *Table, k *kernel) {
+	for bytes, want := range map[int]int{4096: 32_000, 1 << 20: 969, HandlerBytes: 1000} {
+		withTable(t, func(t *testing.T, table *Waits, k *kernel) {
 			greedy, err := begin(table, 1, bytes, units)
 			if len(greedy) != want || err != syscall.EAGAIN {
 				t.Errorf("a user got %d waits of %d bytes and then %v, want %d", len(greedy), bytes, err, want)
@@ -95,7 +95,7 @@ func TestShareOfWaits(t *testing.T) {
 }
 
 func TestWaitsLeaveRoom(t *testing.T) {
-	withTable(t, func(t *testing.T, table *Table, k *kernel) {
+	withTable(t, func(t *testing.T, table *Waits, k *kernel) {
 		few, _ := begin(table, 1, 0, slack)
 		if k.sets != 0 {
 			t.Error("a few waits have changed the limit")
@@ -115,7 +115,7 @@ func TestWaitsLeaveRoom(t *testing.T) {
 }
 
 func TestWaitsWithoutControlFiles(t *testing.T) {
-	withTable(t, func(t *testing.T, table *Table, k *kernel) {
+	withTable(t, func(t *testing.T, table *Waits, k *kernel) {
 		k.openErr = syscall.ENOSYS
 		list, err := begin(table, 1, 0, 100)
 		if text := k.log.String(); err != nil || strings.Count(text, "fusectl") != 1 {
@@ -126,7 +126,7 @@ func TestWaitsWithoutControlFiles(t *testing.T) {
 }
 
 func TestExitAbandonsWaits(t *testing.T) {
-	withTable(t, func(t *testing.T, table *Table, k *kernel) {
+	withTable(t, func(t *testing.T, table *Waits, k *kernel) {
 		exits, _ := table.Begin(1, 0)
 		stays, _ := table.Begin(2, 0)
 		time.Sleep(time.Hour)

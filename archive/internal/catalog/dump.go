@@ -18,7 +18,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/format"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/procfs"
 )
 
 // A dump is two objects: ID.jsonl.zst with an entry for each inode, then ID.json, the summary. It
@@ -96,7 +96,7 @@ func decodeWanted(ctx context.Context, r io.Reader, count int64, wants func(*hea
 		return err
 	}
 	defer z.Close()
-	lines, room := bufio.NewReaderSize(z, 64<<10), int(min(userinput.Room(), maxLine))
+	lines, room := bufio.NewReaderSize(z, 64<<10), int(min(procfs.Room(), maxLine))
 	var h head
 	for n := int64(0); ; n++ {
 		line, isWhole, err := readLine(ctx, lines, room)
@@ -133,7 +133,7 @@ func readLine(ctx context.Context, r *bufio.Reader, room int) (line []byte, isWh
 		case size > maxLine:
 			return pieces[0], false, nil
 		case size > room:
-			return nil, false, userinput.ErrNoRoom
+			return nil, false, procfs.ErrNoRoom
 		case pieces == nil:
 			return piece, true, nil
 		default:

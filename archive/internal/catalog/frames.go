@@ -14,7 +14,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/procfs"
 )
 
 // readFrame appends the next zstd frame to b. It returns [io.EOF] if there is none.
@@ -65,7 +65,7 @@ func (s *Source) eachLineOfFrame(ctx context.Context, frame []byte, fn func(line
 		if err != nil {
 			return err
 		}
-		*d = frameDecoder{z, bufio.NewReaderSize(nil, 64<<10), int(min(userinput.Room(), maxLine))}
+		*d = frameDecoder{z, bufio.NewReaderSize(nil, 64<<10), int(min(procfs.Room(), maxLine))}
 	}
 	if err := d.z.Reset(bytes.NewReader(frame)); err != nil {
 		return err

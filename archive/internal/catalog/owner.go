@@ -63,12 +63,12 @@ func LastOwner(ctx context.Context, stores map[string]destination.Store) (none d
 	}
 	left := slices.DeleteFunc(slices.Clone(all), func(l *lineage) bool { return replaced[l.last.Fsid] })
 	if len(left) == 0 || slices.ContainsFunc(left, func(l *lineage) bool { return l.last.Fsid != left[0].last.Fsid }) {
-		text := ""
+		reason := ""
 		for _, l := range all {
-			text += fmt.Sprintf(", %v to %016x", l.store, uint64(l.last.Fsid))
+			reason += fmt.Sprintf(", %v to %016x", l.store, uint64(l.last.Fsid))
 		}
 		return none, fmt.Errorf("the destinations belong to volumes of which none has replaced the others%s: "+
-			"name only those of one volume: %w", text, explained.As(unix.EINVAL))
+			"name only those of one volume: %w", reason, explained.Explained(unix.EINVAL))
 	}
 	return left[0].last, nil
 }

@@ -92,7 +92,7 @@ func (s *Source) endAt(t time.Time) error {
 
 func tooEarly(since time.Time) error {
 	return fmt.Errorf("the archive goes back only to %s: choose a later time, and raise keep_deleted to keep more: %w",
-		FormatTime(since), explained.As(unix.ERANGE))
+		FormatTime(since), explained.Explained(unix.ERANGE))
 }
 
 // FormatTime returns a local time, rounded up so that it is not before t when it is read again.

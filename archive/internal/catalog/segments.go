@@ -24,10 +24,10 @@ func (s *Source) countSegments(ctx context.Context, name string, store destinati
 	if len(heads) == 0 {
 		return nil
 	}
-	segments, err := store.List(ctx, segment.Prefix)
+	segments, err := store.List(ctx, segment.SegmentPrefix)
 	counts := make(map[segment.Set]int64)
 	for _, o := range segments {
-		if set, i := segment.ParseKey(o.Key); i == counts[set] {
+		if set, i := segment.ParseSegmentKey(o.Key); i == counts[set] {
 			counts[set]++
 		}
 	}

@@ -90,13 +90,13 @@ func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*queue.Job, any
 // takeJobs returns jobs of this worker with all inodes that a backup has to look at.
 func (c *Copier) takeJobs(ctx context.Context, anyAge bool) (own []*queue.Job, _ error) {
 	hold := func(inos []format.Ino) error {
-		jobs, err := c.worker.Hold(queue.Spec{Kind: queue.Copy, Group: dueGroup, Due: c.env.Now()}, inos)
+		jobs, err := c.worker.Hold(queue.JobSpec{Kind: queue.CopyJob, Group: dueGroup, Due: c.env.Now()}, inos)
 		own = append(own, jobs...)
 		return err
 	}
-	jobs, err := c.worker.Queued(queue.Copy)
+	jobs, err := c.worker.Queued(queue.CopyJob)
 	if err == nil && anyAge {
-		jobs, err = c.worker.Snapshot(ctx, queue.Copy)
+		jobs, err = c.worker.Snapshot(ctx, queue.CopyJob)
 	}
 	if err != nil {
 		return nil, err

@@ -192,7 +192,7 @@ func (c *Copier) cursorFor(sum uint64) (Cursor, error) {
 
 // Queue has inodes examined.
 func (c *Copier) Queue(inos []format.Ino) error {
-	return c.worker.Add(queue.Spec{Kind: queue.Copy, Group: changedGroup, Due: c.env.Now()}, inos)
+	return c.worker.Add(queue.JobSpec{Kind: queue.CopyJob, Group: changedGroup, Due: c.env.Now()}, inos)
 }
 
 // batch is how many inodes are taken from the queue at once.
@@ -213,7 +213,7 @@ func (c *Copier) isForDispatch(j *queue.Job) bool {
 func (c *Copier) DispatchDue(ctx context.Context) error {
 	for ctx.Err() == nil {
 		wanted := func(j *queue.Job) bool { return c.isForDispatch(j) && c.isDue(j) }
-		more, err := c.worker.Work(queue.Copy, c.batch(), wanted, func(jobs []*queue.Job, inos []format.Ino) error {
+		more, err := c.worker.Work(queue.CopyJob, c.batch(), wanted, func(jobs []*queue.Job, inos []format.Ino) error {
 			d := dispatch{Copier: c, report: new(env.Report), group: groupOf(jobs)}
 			held, err := d.run(ctx, inos)
 			return env.First(err, c.worker.Publish(held...))
@@ -241,12 +241,12 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 		var report env.Report
 		limits := c.dir.Policy().Objects
 		wanted := func(j *queue.Job) bool { return j.Destination == to && c.isDue(j) }
-		more, err := c.worker.Work(queue.Copy, limits.Files, wanted, func(jobs []*queue.Job, inos []format.Ino) error {
+		more, err := c.worker.Work(queue.CopyJob, limits.Files, wanted, func(jobs []*queue.Job, inos []format.Ino) error {
 			r := c.newRound(to, &report)
 			// With so many inodes some need no work, so waiting would not fill an object either.
 			r.flush = limits.Wait.Duration == 0 || groupOf(jobs) == dueGroup || len(inos) >= limits.Files
 			rest := r.gather(ctx, inos)
-			spec := queue.Spec{Kind: queue.Copy, Group: dueGroup, Due: jobs[0].Due, Destination: to}
+			spec := queue.JobSpec{Kind: queue.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}
 			if err := c.worker.Add(spec, rest); err != nil {
 				return err
 			}

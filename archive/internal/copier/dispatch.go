@@ -112,7 +112,7 @@ func (d *dispatch) plan(f *inode.File) (hasWork bool) {
 }
 
 func (d *dispatch) hold(to string) error {
-	jobs, err := d.worker.Hold(queue.Spec{Kind: queue.Copy, Group: d.group, Due: d.env.Now(), Destination: to},
+	jobs, err := d.worker.Hold(queue.JobSpec{Kind: queue.CopyJob, Group: d.group, Due: d.env.Now(), Destination: to},
 		d.now[to])
 	d.held, d.now[to] = append(d.held, jobs...), nil
 	return err

@@ -41,9 +41,9 @@ func (d *dispatch) queueRequests() error {
 		return err
 	}
 	now, jobs := d.env.Now(), agenda{}
-	later := queue.Spec{Kind: queue.Copy, Group: dueGroup, Due: now.Truncate(recheckRequest).Add(recheckRequest)}
+	later := queue.JobSpec{Kind: queue.CopyJob, Group: dueGroup, Due: now.Truncate(recheckRequest).Add(recheckRequest)}
 	for from, inos := range d.requests {
-		recall := queue.Spec{Kind: queue.Recall, Group: queue.GatewayGroup, Due: now, Destination: from}
+		recall := queue.JobSpec{Kind: queue.RecallJob, Group: queue.GatewayGroup, Due: now, Destination: from}
 		for _, ino := range inos {
 			switch progress[ino] {
 			case queue.NoJob:

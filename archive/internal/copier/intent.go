@@ -65,7 +65,7 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 	if err := v.Commit(); err != nil {
 		return err
 	}
-	l := r.newLayout(r.to)
+	l := r.newObjectTree(r.to)
 	for err = errLeftOut; err == errLeftOut; {
 		if items = slices.DeleteFunc(slices.Clone(items),
 			func(it *item) bool { return it.err != nil }); len(items) == 0 {
@@ -158,7 +158,7 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 	}
 	for _, it := range items {
 		err := from.CheckPieces(ctx, it.copy)
-		if errors.Is(err, pieces.ErrBadTable) {
+		if errors.Is(err, pieces.ErrBadPieces) {
 			err = fmt.Errorf("%w: %w", err, container.ErrDamaged)
 		}
 		if err == nil && !it.isReadBack {
@@ -226,7 +226,7 @@ func (c *Copier) AdoptOrphans(ctx context.Context, to string) error {
 	}
 	for _, in := range intents {
 		d := c.destinations.Get(in.Destination)
-		isWritten := slices.ContainsFunc(alive, func(m queue.Note) bool { return m.Name == in.member })
+		isWritten := slices.ContainsFunc(alive, func(m queue.MemberNote) bool { return m.Name == in.member })
 		if isWritten || d.Address != "" && (in.Destination != to || d.Writes.Pause() > 0) {
 			continue
 		}

@@ -29,7 +29,7 @@ const (
 var errLeftOut = errors.New("a file is left out")
 
 // writeObject stores the items that have no error, and sets their copies.
-func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout, at destination.Place,
+func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectTree, at destination.Place,
 	items []*item) (err error) {
 	size := int64(-1)
 	if it := items[0]; len(items) == 1 && it.withData && it.Size > smallFile {
@@ -83,7 +83,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *layout,
 	return s.PutIndex(ctx, at.Object, w.Size(), tail.Bytes())
 }
 
-func (l *layout) newWriter(out io.Writer, at destination.Place) *container.Writer {
+func (l *objectTree) newWriter(out io.Writer, at destination.Place) *container.Writer {
 	w := container.NewWriter(out, l.env.Volume.Fsid(), at.Destination, at.Object)
 	w.SetTree(l)
 	if l.env.PieceSize > 0 {
@@ -94,7 +94,7 @@ func (l *layout) newWriter(out io.Writer, at destination.Place) *container.Write
 
 // sizeOf returns the size of an object with one file. A store must know it in advance if that is
 // huge.
-func (l *layout) sizeOf(at destination.Place, it *item) (int64, error) {
+func (l *objectTree) sizeOf(at destination.Place, it *item) (int64, error) {
 	if it.layout.Bytes() > maxData {
 		return 0, unix.EFBIG
 	}

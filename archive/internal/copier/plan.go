@@ -163,14 +163,14 @@ func Explain(e *env.Env, p *policy.Policy, f *inode.File) (next []string) {
 }
 
 // agenda collects inodes for later jobs.
-type agenda map[queue.Spec][]format.Ino
+type agenda map[queue.JobSpec][]format.Ino
 
 // postpone notes an inode for the first multiple of the policy's wait after a time, so that inodes
 // share objects.
 func (a agenda) postpone(p *policy.Policy, to string, until time.Time, ino format.Ino) {
 	wait := max(p.Objects.Wait.Duration, time.Second)
 	due := time.Unix(until.Truncate(wait).Add(wait).Unix(), 0)
-	spec := queue.Spec{Kind: queue.Copy, Group: dueGroup, Due: due, Destination: to}
+	spec := queue.JobSpec{Kind: queue.CopyJob, Group: dueGroup, Due: due, Destination: to}
 	a[spec] = append(a[spec], ino)
 }
 

@@ -68,7 +68,7 @@ func (r *round) chooseSegments(it *item) error {
 }
 
 // writeSegmented is [round.writeObject] for an item with a draft.
-func (r *round) writeSegmented(ctx context.Context, s destination.Store, l *layout, at destination.Place, it *item,
+func (r *round) writeSegmented(ctx context.Context, s destination.Store, l *objectTree, at destination.Place, it *item,
 	d *draft) error {
 	c := &cutter{round: r, store: s, draft: d, item: it, total: (it.storedBytes() + tarBlock - 1) &^ (tarBlock - 1),
 		sum: xxhash.New()}

@@ -172,7 +172,7 @@ func (c *Copier) SweepSegments(ctx context.Context, s destination.Store, to stri
 			return err
 		}
 	}
-	w := sweep{Copier: c, store: s, to: to, prefix: segment.Prefix, needed: needed, mayDelete: mayDelete, report: r}
+	w := sweep{Copier: c, store: s, to: to, prefix: segment.SegmentPrefix, needed: needed, mayDelete: mayDelete, report: r}
 	return w.run(ctx)
 }
 
@@ -206,7 +206,7 @@ func (w *sweep) run(ctx context.Context) error {
 		return err
 	}
 	list = slices.DeleteFunc(list, func(o objects.Info) bool {
-		set, _ := segment.ParseKey(o.Key)
+		set, _ := segment.ParseSegmentKey(o.Key)
 		return set == "" || isUsed[set]
 	})
 	if len(list) == 0 {
@@ -218,7 +218,7 @@ func (w *sweep) run(ctx context.Context) error {
 	}
 	var last segment.Set
 	for _, o := range list {
-		if set, _ := segment.ParseKey(o.Key); set != last {
+		if set, _ := segment.ParseSegmentKey(o.Key); set != last {
 			if err := w.mayDelete(ctx); err != nil {
 				return err
 			}

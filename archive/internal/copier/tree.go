@@ -46,12 +46,12 @@ func IsTree(id string) bool { return strings.HasSuffix(id, treeSuffix) }
 // WriteTree writes a tree object of the whole volume to the destination to, and returns its ID.
 func (c *Copier) WriteTree(ctx context.Context, s destination.Store, to string) (string, error) {
 	id := c.env.NewID() + treeSuffix
-	return id, c.newLayout(to).writeTree(ctx, s, id, []format.Ino{format.RootIno})
+	return id, c.newObjectTree(to).writeTree(ctx, s, id, []format.Ino{format.RootIno})
 }
 
 // followMoves writes a tree object of the directories that have moved, since the objects with their
 // files have the old paths. After a failure, the next object with one of them tries again.
-func (l *layout) followMoves(ctx context.Context, s destination.Store, r *env.Report) {
+func (l *objectTree) followMoves(ctx context.Context, s destination.Store, r *env.Report) {
 	if len(l.moved) == 0 {
 		return
 	}
@@ -82,7 +82,7 @@ func (l *layout) followMoves(ctx context.Context, s destination.Store, r *env.Re
 	}
 }
 
-func (l *layout) writeTree(ctx context.Context, s destination.Store, id string, tops []format.Ino) error {
+func (l *objectTree) writeTree(ctx context.Context, s destination.Store, id string, tops []format.Ino) error {
 	key, written, read := destination.ObjectKey(id), xxhash.New(), xxhash.New()
 	out, end := s.Create(ctx, key, -1)
 	w := container.NewWriter(io.MultiWriter(written, out), l.env.Volume.Fsid(), l.to, id)
@@ -112,7 +112,7 @@ func (l *layout) writeTree(ctx context.Context, s destination.Store, id string, 
 
 // walk writes the members of a directory and of all below it. It keeps only the numbers of the
 // directories that are still to do. What moves meanwhile gets members in another object.
-func (l *layout) walk(ctx context.Context, w *container.Writer, top format.Ino) error {
+func (l *objectTree) walk(ctx context.Context, w *container.Writer, top format.Ino) error {
 	for todo := []format.Ino{top}; len(todo) > 0; {
 		dir := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
@@ -149,7 +149,7 @@ func (l *layout) walk(ctx context.Context, w *container.Writer, top format.Ino) 
 	return nil
 }
 
-func (l *layout) addNames(ctx context.Context, w *container.Writer, inos []format.Ino) error {
+func (l *objectTree) addNames(ctx context.Context, w *container.Writer, inos []format.Ino) error {
 	isHere := func(c policy.Copy) bool { return c.To == l.to }
 	for f, err := range l.inodes.Each(inos, inode.Whole) {
 		if err != nil {
@@ -167,7 +167,7 @@ func (l *layout) addNames(ctx context.Context, w *container.Writer, inos []forma
 
 // skipDamaged lets a walk go on after an inode that is damaged. A repack keeps the objects that
 // describe it.
-func (l *layout) skipDamaged(err error, ino format.Ino) error {
+func (l *objectTree) skipDamaged(err error, ino format.Ino) error {
 	if err = env.Wrap(err, "read inode %d", ino); !env.Is(err, unix.EIO, unix.EUCLEAN, unix.EBADMSG, unix.ELOOP) {
 		return err
 	}

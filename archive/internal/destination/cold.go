@@ -28,12 +28,12 @@ func (s Store) Traits() traits.Traits { return traits.Of(s.raw) }
 // explainCold names the cause if an object is cold that was stored in a readable class.
 func explainCold(key string, err error) error {
 	if !errors.Is(err, objects.ErrCold) || strings.HasPrefix(key, ObjectsPrefix) ||
-		strings.HasPrefix(key, segment.Prefix) {
+		strings.HasPrefix(key, segment.SegmentPrefix) {
 		return err
 	}
 	return fmt.Errorf("%w; a lifecycle rule has moved it there: limit the rule to the prefix %s of this destination, "+
 		"add one for %s, and copy %s and %s back to a readable class",
-		err, ObjectsPrefix, segment.Prefix, objects.Marker, objects.Readable)
+		err, ObjectsPrefix, segment.SegmentPrefix, objects.Marker, objects.Readable)
 }
 
 // PutIndex stores the warm index of an object. tail is the last bytes of the object, from any place

@@ -149,7 +149,7 @@ func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (sparse.Map, er
 	if !c.IsSparse() {
 		return sparse.Whole(c.Size), nil
 	}
-	m, err := sparse.Decode(env.ReaderFunc(func(b []byte) (int, error) {
+	m, err := sparse.DecodeMap(env.ReaderFunc(func(b []byte) (int, error) {
 		if err := f.fill(ctx, b); err != nil {
 			return 0, err
 		}

@@ -43,7 +43,7 @@ func (l *limiter) reader(ctx context.Context, key string, r io.Reader) io.Reader
 			if err := env.Sleep(ctx, delay); err != nil {
 				return 0, err
 			}
-			progress.Report(ctx)
+			progress.ReportProgress(ctx)
 		}
 		return n, err
 	})

@@ -59,7 +59,7 @@ func (s Store) readMarker(ctx context.Context) (Marker, sealed.Form, error) {
 		return m.Marker, sealed.Form{}, env.Ignore(err, unix.ENOENT, objects.ErrNoMarker)
 	case m.Sealed.Format != sealedFormat:
 		return m.Marker, sealed.Form{}, fmt.Errorf("%v has format %d: upgrade scoutfs: %w", s, m.Sealed.Format,
-			explained.As(unix.EOPNOTSUPP))
+			explained.Explained(unix.EOPNOTSUPP))
 	}
 	return m.Sealed.Marker, m.Sealed.Form, nil
 }

@@ -47,9 +47,9 @@ func (t *tableCache) announce(c *container.Copy) {
 // table returns the table of a copy if it has the checksum in the copy's record.
 func (f *Fetcher) table(ctx context.Context, c *container.Copy) ([]byte, error) {
 	t, at, r := &f.tables, PlaceOf(c), tableOf(c)
-	if r.Off < 0 || r.Off >= r.End || c.Pieces.Size > pieces.EncodedSize(sparse.BlockSize, c.Size) ||
+	if r.Off < 0 || r.Off >= r.End || c.Pieces.Size > pieces.PiecesSize(sparse.BlockSize, c.Size) ||
 		c.Pieces.Size > 1<<30 {
-		return nil, pieces.ErrBadTable
+		return nil, pieces.ErrBadPieces
 	}
 	if t.at != at || r.Off < t.off || r.End > t.off+int64(len(t.bytes)) {
 		t.announce(c)
@@ -60,7 +60,7 @@ func (f *Fetcher) table(ctx context.Context, c *container.Copy) ([]byte, error) 
 		b := make([]byte, all.End-all.Off)
 		if err := f.readRange(ctx, at, all.Off, b, all.End, 0); err != nil {
 			if IsLost(err) && f.errs[at] == nil { // the data may be good
-				err = errors.Join(pieces.ErrBadTable, errors.Unwrap(err))
+				err = errors.Join(pieces.ErrBadPieces, errors.Unwrap(err))
 			}
 			return nil, err
 		}
@@ -68,12 +68,12 @@ func (f *Fetcher) table(ctx context.Context, c *container.Copy) ([]byte, error) 
 	}
 	b := t.bytes[r.Off-t.off : r.End-t.off]
 	if container.Sum(xxhash.Sum64(b)) != c.Pieces.Sum {
-		return nil, pieces.ErrBadTable
+		return nil, pieces.ErrBadPieces
 	}
 	return b, nil
 }
 
-// CheckPieces fails with [pieces.ErrBadTable] if a copy has a table of pieces that is damaged. It
+// CheckPieces fails with [pieces.ErrBadPieces] if a copy has a table of pieces that is damaged. It
 // should precede [Fetcher.Read].
 func (f *Fetcher) CheckPieces(ctx context.Context, c *container.Copy) error {
 	if c.Pieces == (container.Span{}) {
@@ -83,17 +83,17 @@ func (f *Fetcher) CheckPieces(ctx context.Context, c *container.Copy) error {
 	return err
 }
 
-// Pieces returns the verified table of a copy. After [pieces.ErrBadTable], [Fetcher.Read] may still
+// Pieces returns the verified table of a copy. After [pieces.ErrBadPieces], [Fetcher.Read] may still
 // find the whole copy good.
-func (f *Fetcher) Pieces(ctx context.Context, c *container.Copy) (*pieces.Table, error) {
+func (f *Fetcher) Pieces(ctx context.Context, c *container.Copy) (*pieces.Pieces, error) {
 	b, err := f.table(ctx, c)
 	if IsLost(err) && dataOf(c) != PlaceOf(c) { // the segments may have outlasted their head
-		return nil, pieces.ErrBadTable
+		return nil, pieces.ErrBadPieces
 	}
 	if err != nil {
 		return nil, err
 	}
-	return pieces.Decode(b, c.Size, func(n int64) ([]byte, error) {
+	return pieces.DecodePieces(b, c.Size, func(n int64) ([]byte, error) {
 		text := make([]byte, n)
 		return text, f.readRange(ctx, dataOf(c), c.Offset, text, env.SumOf(c.Offset, n), maxGap)
 	})
@@ -102,7 +102,7 @@ func (f *Fetcher) Pieces(ctx context.Context, c *container.Copy) (*pieces.Table,
 // ReadPiece returns piece i of a copy if it has its checksum. The bytes are valid until the next
 // call. A new request asks for the pieces below end, and if that is past the last piece, for the
 // announced copies too.
-func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *pieces.Table, i, end int) ([]byte, error) {
+func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *pieces.Pieces, i, end int) ([]byte, error) {
 	at, r := dataOf(c), t.Stored(i)
 	until, gap := c.Offset+t.Stored(min(end, t.Len())-1).End, int64(0)
 	if end > t.Len() {

@@ -60,7 +60,7 @@ func (s Store) Form() sealed.Form {
 func (s Store) CheckForm(p *policy.Policy, name string) error {
 	if want, ok := p.Storage[name]; ok && sealed.Form(want) != s.Form() {
 		return fmt.Errorf("%v is %v, but the policy has %s as %v: a destination keeps its form, so correct [storage], "+
-			"or add another destination: %w", s, s.Form(), name, sealed.Form(want), explained.As(unix.EINVAL))
+			"or add another destination: %w", s, s.Form(), name, sealed.Form(want), explained.Explained(unix.EINVAL))
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func (s Store) Measure(ctx context.Context, o objects.Info) (_ objects.Info, err
 		return o, nil
 	}
 	if !strings.HasPrefix(o.Key, objects.Readable) && (o.Cold || s.Traits().WarmIndexes) {
-		if strings.HasPrefix(o.Key, segment.Prefix) {
+		if strings.HasPrefix(o.Key, segment.SegmentPrefix) {
 			o.Size = UnknownSize
 			return o, nil
 		}

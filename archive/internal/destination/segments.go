@@ -27,7 +27,7 @@ func dataOf(c *container.Copy) Place {
 
 // joinedSet returns the set of a place from [dataOf], or "".
 func joinedSet(at Place) segment.Set {
-	set, _ := segment.ParseKey(at.Object + "000000000000")
+	set, _ := segment.ParseSegmentKey(at.Object + "000000000000")
 	return set
 }
 

@@ -23,7 +23,7 @@ import (
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/segment"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/procfs"
 )
 
 // Keys of a destination.
@@ -88,7 +88,7 @@ func newWatchdog(ctx context.Context) *watchdog {
 	w := &watchdog{limit: limit, allowed: limit}
 	ctx, w.cancel = context.WithCancelCause(ctx)
 	w.timer = time.AfterFunc(limit, func() { w.cancel(ErrStalled) })
-	w.ctx = progress.With(ctx, func() {
+	w.ctx = progress.WithProgress(ctx, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.allowed > 0 {
@@ -198,13 +198,13 @@ func (s Store) get(ctx context.Context, key string, off, n, size int64) ([]byte,
 		return nil, err
 	}
 	defer done()
-	room := userinput.Room()
+	room := procfs.Room()
 	if size > room {
-		return nil, fmt.Errorf("%v: %s: %w", s, key, userinput.ErrNoRoom)
+		return nil, fmt.Errorf("%v: %s: %w", s, key, procfs.ErrNoRoom)
 	}
 	b := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
 	if _, err = b.ReadFrom(io.LimitReader(r, room+1)); int64(b.Len()) > room {
-		return nil, fmt.Errorf("%v: %s: %w", s, key, userinput.ErrNoRoom)
+		return nil, fmt.Errorf("%v: %s: %w", s, key, procfs.ErrNoRoom)
 	}
 	return b.Bytes(), err
 }

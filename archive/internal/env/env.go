@@ -45,7 +45,7 @@ type Env struct {
 	Keys *sealed.Ring
 
 	Log      *slog.Logger
-	Rare     *ratelog.Log      // for what may repeat without end
+	Rare     *ratelog.RateLog  // for what may repeat without end
 	Progress func(bytes int64) // is told of file data that was processed
 
 	reports   sync.Mutex
@@ -92,7 +92,7 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 	}
 	return &Env{
 		Uptime: uptime,
-		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: ratelog.New(log),
+		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: ratelog.NewRateLog(log),
 		Progress: progress,
 	}
 }

@@ -170,7 +170,7 @@ func (t *Table) Verify(ctx context.Context, list []Check, pace func(n int) error
 	}
 	for _, c := range list {
 		err := from.CheckPieces(ctx, c.Copy)
-		if errors.Is(err, pieces.ErrBadTable) {
+		if errors.Is(err, pieces.ErrBadPieces) {
 			t.env.Log.Warn("the checksums of a copy's pieces are damaged, so a recall reads it whole: "+
 				"check the destination",
 				"path", c.File.Path(), "destination", c.Copy.Destination, "object", c.Copy.Object)

@@ -122,7 +122,7 @@ func (m *Tasks) findPatch(ctx context.Context, f *inode.File, pace func(int) err
 func (m *Tasks) fillPatch(
 	ctx context.Context, patch *scratch, f *inode.File, c *container.Copy, pace func(int) error,
 ) error {
-	layout, err := m.inodes.Layout(f)
+	extents, err := m.inodes.Layout(f)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (m *Tasks) fillPatch(
 	if err != nil {
 		return err
 	}
-	_, holes := layout.Split(stored)
+	_, holes := extents.Split(stored)
 	zeros := make([]byte, len(buf))
 	return eachPiece(ctx, holes, func(part sparse.Range) error { return compare(zeros[:part.End-part.Off], part.Off) })
 }
@@ -203,11 +203,11 @@ func eachPiece(ctx context.Context, ranges sparse.Map, fn func(sparse.Range) err
 // them.
 func (m *Tasks) keep(ctx context.Context, f *inode.File, patch *scratch) (string, error) {
 	if f.Online <= keepWhole {
-		layout, err := m.inodes.Layout(f)
+		extents, err := m.inodes.Layout(f)
 		if err != nil {
 			return "", err
 		}
-		path, err := m.keepRanges(f, func(fn func(sparse.Range) error) error { return eachPiece(ctx, layout, fn) })
+		path, err := m.keepRanges(f, func(fn func(sparse.Range) error) error { return eachPiece(ctx, extents, fn) })
 		if !errors.Is(err, unix.ENOSPC) {
 			return path, err
 		}

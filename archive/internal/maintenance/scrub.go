@@ -120,12 +120,12 @@ func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) err
 // compareOnline fails with [inode.ErrDiffers] unless the online data has the checksum of its
 // copies.
 func (m *Tasks) compareOnline(ctx context.Context, f *inode.File, pace func(int) error) error {
-	layout, err := m.inodes.Layout(f)
+	extents, err := m.inodes.Layout(f)
 	if err != nil {
 		return err
 	}
 	paced := sparse.WriterFunc(func(b []byte, _ int64) error { return pace(len(b)) })
-	return m.inodes.ReadOnline(ctx, paced, f, layout, false)
+	return m.inodes.ReadOnline(ctx, paced, f, extents, false)
 }
 
 // markDiffers also sets the state of the file, by which agents find it.

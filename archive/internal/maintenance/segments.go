@@ -59,9 +59,9 @@ func (n needs) addSegments(ctx context.Context, s destination.Store) error {
 	if len(sets) == 0 {
 		return nil
 	}
-	list, err := s.List(ctx, segment.Prefix)
+	list, err := s.List(ctx, segment.SegmentPrefix)
 	for _, o := range list {
-		set, _ := segment.ParseKey(o.Key)
+		set, _ := segment.ParseSegmentKey(o.Key)
 		n.add(o.Key, sets[string(set)])
 	}
 	return err

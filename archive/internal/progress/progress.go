@@ -9,18 +9,18 @@ import "context"
 
 type key struct{}
 
-// With returns a context for which [Report] calls fn, and the functions of ctx too. The function
+// WithProgress returns a context for which [ReportProgress] calls fn, and the functions of ctx too. The function
 // must be quick. It may run on several goroutines at once, and also after the call has returned.
-func With(ctx context.Context, fn func()) context.Context {
+func WithProgress(ctx context.Context, fn func()) context.Context {
 	return context.WithValue(ctx, key{}, func() {
 		fn()
-		Report(ctx)
+		ReportProgress(ctx)
 	})
 }
 
-// Report says that bytes of the call with this context have moved, or that one of its steps is
+// ReportProgress says that bytes of the call with this context have moved, or that one of its steps is
 // done.
-func Report(ctx context.Context) {
+func ReportProgress(ctx context.Context) {
 	if fn, ok := ctx.Value(key{}).(func()); ok {
 		fn()
 	}

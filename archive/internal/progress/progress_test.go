@@ -9,11 +9,11 @@ import (
 
 func TestReport(t *testing.T) {
 	var outerCalls, innerCalls int
-	outer := With(t.Context(), func() { outerCalls++ })
-	inner := With(outer, func() { innerCalls++ })
-	Report(t.Context())
-	Report(outer)
-	Report(context.WithoutCancel(inner))
+	outer := WithProgress(t.Context(), func() { outerCalls++ })
+	inner := WithProgress(outer, func() { innerCalls++ })
+	ReportProgress(t.Context())
+	ReportProgress(outer)
+	ReportProgress(context.WithoutCancel(inner))
 	if outerCalls != 2 || innerCalls != 1 {
 		t.Errorf("the outer function ran %d times and the inner one %d times, want 2 and 1", outerCalls, innerCalls)
 	}

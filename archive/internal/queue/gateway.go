@@ -10,24 +10,24 @@ import (
 // GatewayGroup is the request that has the recalls for S3 gateways.
 const GatewayGroup = "gateway"
 
-// Progress says how far the job of an inode has come.
-type Progress int
+// JobProgress says how far the job of an inode has come.
+type JobProgress int
 
-// The values of [Progress]. An inode with several jobs has the highest.
+// The values of [JobProgress]. An inode with several jobs has the highest.
 const (
-	NoJob   Progress = iota
-	Claimed          // a worker has the job, and may be done with this inode
-	Waiting          // the job is in the queue
+	NoJob   JobProgress = iota
+	Claimed             // a worker has the job, and may be done with this inode
+	Waiting             // the job is in the queue
 )
 
 // GatewayRequests returns the inodes of the jobs of [GatewayGroup]. It looks twice, so it misses an
 // inode only if its job goes back into the queue during each look. [Queue.Snapshot] would be exact,
 // but waits for as long as the queue is busy.
-func (q *Queue) GatewayRequests() (map[format.Ino]Progress, error) {
-	found := make(map[format.Ino]Progress)
+func (q *Queue) GatewayRequests() (map[format.Ino]JobProgress, error) {
+	found := make(map[format.Ino]JobProgress)
 	isRead := make(map[format.Ino]bool) // by the inode of the job
 	for range 2 {
-		jobs, err := q.All(Recall)
+		jobs, err := q.All(RecallJob)
 		if err != nil {
 			return nil, err
 		}

@@ -38,8 +38,8 @@ type Member struct {
 	Failing map[string]string `json:"failing,omitempty"` // the last error of each destination that fails
 }
 
-// Note is what a member says of itself.
-type Note struct {
+// MemberNote is what a member says of itself.
+type MemberNote struct {
 	Member
 	Level   int    `json:"level,omitempty"`
 	MountID string `json:"mount_id,omitempty"` // the first release has none
@@ -55,7 +55,7 @@ func (q *Queue) isAlive(m *Member) bool {
 }
 
 // IsHere reports whether a member works on the mount of this process.
-func (q *Queue) IsHere(n *Note) bool {
+func (q *Queue) IsHere(n *MemberNote) bool {
 	if n.MountID == "" {
 		return n.Host == q.env.Process.Host && n.Mount == q.env.Volume.Dir()
 	}
@@ -63,13 +63,13 @@ func (q *Queue) IsHere(n *Note) bool {
 }
 
 // Members returns the members, the oldest first.
-func (q *Queue) Members() (alive, dead []Note, _ error) {
+func (q *Queue) Members() (alive, dead []MemberNote, _ error) {
 	_, list, err := q.dir.List(state.MembersDir)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, e := range list {
-		n := Note{Member: Member{Name: e.Name}, home: e.Ino}
+		n := MemberNote{Member: Member{Name: e.Name}, home: e.Ino}
 		err := state.ReadNote(q.env.Volume, e.Ino, "member", &n)
 		if err == nil && n.Seen.IsZero() { // it has not written its note yet
 			st, statErr := q.env.Volume.Stat(e.Ino)
@@ -85,7 +85,7 @@ func (q *Queue) Members() (alive, dead []Note, _ error) {
 			dead = append(dead, n)
 		}
 	}
-	slices.SortFunc(alive, func(x, y Note) int { return cmp.Compare(x.Name, y.Name) })
+	slices.SortFunc(alive, func(x, y MemberNote) int { return cmp.Compare(x.Name, y.Name) })
 	return alive, dead, nil
 }
 
@@ -104,7 +104,7 @@ func (q *Queue) Coordinator() string {
 // HasOldAgent reports whether an agent of the first release runs, which cannot read sparse copies.
 func (q *Queue) HasOldAgent() (bool, error) {
 	alive, _, err := q.Members()
-	return slices.ContainsFunc(alive, func(n Note) bool { return n.Role == AgentRole && n.Level == 0 }), err
+	return slices.ContainsFunc(alive, func(n MemberNote) bool { return n.Role == AgentRole && n.Level == 0 }), err
 }
 
 // ReclaimDead takes back the jobs of dead members.

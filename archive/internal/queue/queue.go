@@ -27,20 +27,20 @@ import (
 
 // Kinds of jobs.
 const (
-	Copy   = "copy"
-	Recall = "recall"
+	CopyJob   = "copy"
+	RecallJob = "recall"
 )
 
-// Poll is how often an agent looks for jobs.
-const Poll = time.Second
+// QueuePoll is how often an agent looks for jobs.
+const QueuePoll = time.Second
 
 const (
 	inodesXattr = state.NotePrefix + "inodes"
 	maxJobBytes = 60000
 )
 
-// Spec is what the name of a job says.
-type Spec struct {
+// JobSpec is what the name of a job says.
+type JobSpec struct {
 	Kind  string
 	Group string // why it was queued, or the request that it is a part of
 	Due   time.Time
@@ -51,7 +51,7 @@ type Spec struct {
 
 // Job is a job in the queue or in the directory of a worker.
 type Job struct {
-	Spec
+	JobSpec
 	Files int64
 
 	dir, ino format.Ino
@@ -63,7 +63,7 @@ type Job struct {
 // IsQueued reports whether no worker had the job when it was listed.
 func (j *Job) IsQueued() bool { return j.isQueued }
 
-func jobName(s Spec, files int) string {
+func jobName(s JobSpec, files int) string {
 	name := fmt.Sprintf("%s.%d.%s.%d.%s", s.Kind, s.Due.UnixMicro(), s.Group, files, env.RandomName())
 	if s.Destination != "" {
 		name += "." + s.Destination
@@ -82,8 +82,8 @@ func parseJob(dir format.Ino, e client.DirEntry) *Job {
 	if dueErr != nil || err != nil {
 		return nil
 	}
-	spec := Spec{Kind: parts[0], Due: time.UnixMicro(due), Group: parts[2], Destination: parts[5]}
-	return &Job{Spec: spec, Files: files, dir: dir, ino: e.Ino, name: e.Name}
+	spec := JobSpec{Kind: parts[0], Due: time.UnixMicro(due), Group: parts[2], Destination: parts[5]}
+	return &Job{JobSpec: spec, Files: files, dir: dir, ino: e.Ino, name: e.Name}
 }
 
 // parseJobs returns the jobs of a kind, or of all kinds, in the order in which they are due.
@@ -103,8 +103,8 @@ type Queue struct {
 	dir *state.Dir
 }
 
-// New returns the queue of an archive.
-func New(e *env.Env, dir *state.Dir) *Queue { return &Queue{e, dir} }
+// NewQueue returns the queue of an archive.
+func NewQueue(e *env.Env, dir *state.Dir) *Queue { return &Queue{e, dir} }
 
 // Inodes returns the list of a job. The error is ESTALE if the job is done meanwhile.
 func (q *Queue) Inodes(j *Job) (inos []format.Ino, _ error) {

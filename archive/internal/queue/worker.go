@@ -56,7 +56,7 @@ func (w *Worker) beat() (home format.Ino, _ error) {
 	}
 	v, self := w.env.Volume, &w.env.Process
 	if home, err = state.MakeDir(v, members, w.Name); err == nil {
-		err = state.WriteNote(v, home, "member", &Note{Level: level, MountID: v.MountID(), Member: Member{
+		err = state.WriteNote(v, home, "member", &MemberNote{Level: level, MountID: v.MountID(), Member: Member{
 			Name: w.Name, Role: w.role, Host: self.Host, Mount: v.Dir(), PID: self.PID, PIDs: self.Space,
 			Seen: w.env.Now(), Failing: w.failing(),
 		}})
@@ -84,7 +84,7 @@ func (w *Worker) Home() (format.Ino, error) {
 }
 
 // Hold makes jobs for the inodes that this worker has claimed from the start.
-func (w *Worker) Hold(s Spec, inos []format.Ino) (jobs []*Job, _ error) {
+func (w *Worker) Hold(s JobSpec, inos []format.Ino) (jobs []*Job, _ error) {
 	for v := w.env.Volume; len(inos) > 0; {
 		home, err := w.Home()
 		if err != nil {
@@ -96,7 +96,7 @@ func (w *Worker) Hold(s Spec, inos []format.Ino) (jobs []*Job, _ error) {
 			b, last = binary.AppendVarint(b, int64(inos[n]-last)), inos[n]
 		}
 		// A job has its list before it has its name.
-		j, tmp := &Job{Spec: s, Files: int64(n), dir: home, name: jobName(s, n), encoded: b}, "job-"+env.RandomName()
+		j, tmp := &Job{JobSpec: s, Files: int64(n), dir: home, name: jobName(s, n), encoded: b}, "job-"+env.RandomName()
 		if j.ino, err = v.Mknod(home, tmp, unix.S_IFREG|0o600, 0); err == nil {
 			err = v.SetXattr(j.ino, inodesXattr, b)
 		}
@@ -113,14 +113,14 @@ func (w *Worker) Hold(s Spec, inos []format.Ino) (jobs []*Job, _ error) {
 }
 
 // Add puts jobs for the inodes into the queue.
-func (w *Worker) Add(s Spec, inos []format.Ino) error {
+func (w *Worker) Add(s JobSpec, inos []format.Ino) error {
 	jobs, err := w.Hold(s, inos)
 	return env.First(err, w.Publish(jobs...))
 }
 
 // Renew is [Worker.Add] for what is left of a job that this worker has. It adds nothing if that job
 // is cancelled. The new jobs exist before it looks, so a later cancel finds them too.
-func (w *Worker) Renew(old *Job, s Spec, inos []format.Ino) error {
+func (w *Worker) Renew(old *Job, s JobSpec, inos []format.Ino) error {
 	jobs, err := w.Hold(s, inos)
 	if len(jobs) == 0 || w.Exists(old) != unix.ENOENT {
 		return env.First(err, w.Publish(jobs...))

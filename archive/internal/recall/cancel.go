@@ -42,7 +42,7 @@ func CancelOf(e *env.Env, q *queue.Queue, inodes *inode.Table, uid uint32, reque
 func removeJobs(e *env.Env, q *queue.Queue, inodes *inode.Table, wanted func(request string) bool) (env.Report, error) {
 	r := env.Report{Time: e.Now()}
 	for idle := 0; idle < 2; { // one look may miss a job that moves
-		jobs, err := q.All(queue.Recall)
+		jobs, err := q.All(queue.RecallJob)
 		if err != nil {
 			return r, err
 		}

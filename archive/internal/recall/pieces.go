@@ -64,7 +64,7 @@ type pieceRecall struct {
 	file  *recall
 	from  *destination.Fetcher
 	copy  *container.Copy
-	table *pieces.Table
+	table *pieces.Pieces
 
 	inOrder int // so many pieces from the start were found good
 }
@@ -75,7 +75,7 @@ func (r *Recaller) stageCopy(ctx context.Context, from *destination.Fetcher, rc 
 		return r.stageOnce(ctx, from, rc.File, c)
 	}
 	table, err := from.Pieces(ctx, c)
-	if errors.Is(err, pieces.ErrBadTable) {
+	if errors.Is(err, pieces.ErrBadPieces) {
 		return r.stageOnce(ctx, from, rc.File, c)
 	}
 	if err != nil {
@@ -188,7 +188,7 @@ func (p *pieceRecall) queueRest() {
 		return
 	}
 	time.AfterFunc(restRepeat, func() { p.queued.Delete(ino) })
-	spec := queue.Spec{Kind: queue.Recall, Group: restGroup, Due: p.env.Now().Add(restDelay),
+	spec := queue.JobSpec{Kind: queue.RecallJob, Group: restGroup, Due: p.env.Now().Add(restDelay),
 		Destination: p.copy.Destination}
 	_ = p.worker.Add(spec, []format.Ino{ino})
 }

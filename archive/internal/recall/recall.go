@@ -48,7 +48,7 @@ type Recaller struct {
 	neighbours   *neighbours
 
 	mu    sync.Mutex
-	slots map[string]*share.Slots // +checklocks:mu; by destination
+	slots map[string]*share.FairSlots // +checklocks:mu; by destination
 
 	turns   turns
 	active  sync.Map // inodes that are recalled for waiters
@@ -61,7 +61,7 @@ func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.
 	return &Recaller{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
 		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e),
-		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[string]*share.Slots),
+		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[string]*share.FairSlots),
 	}
 }
 
@@ -121,11 +121,11 @@ func (r *Recaller) byObject(files []*inode.File) map[destination.Place][]*inode.
 	return groups
 }
 
-func (r *Recaller) slotsOf(name string) *share.Slots {
+func (r *Recaller) slotsOf(name string) *share.FairSlots {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.slots[name] == nil {
-		r.slots[name] = share.NewSlots(recallSlots, spareSlots)
+		r.slots[name] = share.NewFairSlots(recallSlots, spareSlots)
 	}
 	return r.slots[name]
 }

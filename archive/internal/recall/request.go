@@ -72,7 +72,7 @@ func (r *Recaller) Submit(ctx context.Context, request string, b Batch) error {
 	now := r.env.Now()
 	for i, at := range places {
 		due := now.Add(time.Duration(i-len(places)) * time.Microsecond) // it orders the jobs
-		spec := queue.Spec{Kind: queue.Recall, Group: request, Due: due, Destination: at.Destination}
+		spec := queue.JobSpec{Kind: queue.RecallJob, Group: request, Due: due, Destination: at.Destination}
 		if err := r.worker.Add(spec, b[at]); err != nil {
 			return err
 		}
@@ -103,7 +103,7 @@ func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *e
 			break
 		}
 		if progress(left); !worked {
-			_ = env.Sleep(ctx, queue.Poll/4)
+			_ = env.Sleep(ctx, queue.QueuePoll/4)
 		}
 	}
 	for _, inos := range b {
@@ -144,10 +144,10 @@ func (r *Recaller) filesLeft(ctx context.Context, request string) (left int64, _
 		}
 		return env.First(err, ctx.Err())
 	}
-	if err := count(r.worker.All(queue.Recall)); err != nil || left > 0 {
+	if err := count(r.worker.All(queue.RecallJob)); err != nil || left > 0 {
 		return left, err
 	}
-	err := count(r.worker.Snapshot(ctx, queue.Recall)) // the first look may miss a job that moves
+	err := count(r.worker.Snapshot(ctx, queue.RecallJob)) // the first look may miss a job that moves
 	return left, err
 }
 
@@ -209,7 +209,7 @@ func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool)
 		if seconds := time.Since(start).Seconds(); done.Files > 0 && again == nil && seconds > 0 {
 			return r.dir.SetNote(RateNote, Cost(&done)/seconds)
 		}
-		spec := j.Spec
+		spec := j.JobSpec
 		spec.Due = r.env.Now().Add(pause)
 		return r.worker.Renew(j, spec, again)
 	})
@@ -217,7 +217,7 @@ func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool)
 
 // yielding returns the pace of a job. It gives way to the programs that wait for the same
 // destination, and fails once the job is cancelled.
-func (r *Recaller) yielding(ctx context.Context, j *queue.Job, urgent *share.Slots) func(int) error {
+func (r *Recaller) yielding(ctx context.Context, j *queue.Job, urgent *share.FairSlots) func(int) error {
 	bytes := 0
 	return func(n int) error {
 		if bytes += n; n > 0 && bytes < yieldBytes {
@@ -245,7 +245,7 @@ type Request struct {
 // Requests returns the bulk recalls that are not done.
 func Requests(q *queue.Queue) ([]Request, error) {
 	list := []Request{}
-	jobs, err := q.All(queue.Recall)
+	jobs, err := q.All(queue.RecallJob)
 	for n, j := range jobs {
 		i := slices.IndexFunc(list, func(r Request) bool { return r.ID == j.Group })
 		if i < 0 {

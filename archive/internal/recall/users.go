@@ -61,7 +61,7 @@ func (t *turns) take(jobs []*queue.Job) (best int) {
 
 // workInTurn is [queue.Worker.Work] for one recall job. Users take turns.
 func (r *Recaller) workInTurn(wanted func(*queue.Job) bool, fn func([]*queue.Job, []format.Ino) error) (bool, error) {
-	jobs, err := r.worker.Queued(queue.Recall)
+	jobs, err := r.worker.Queued(queue.RecallJob)
 	if err != nil {
 		return false, err
 	}

@@ -21,14 +21,14 @@ func ReadRing(path string) (*Ring, error) {
 		return nil, fmt.Errorf("read the key: %w", err)
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, MaxRingSize))
+	content, err := io.ReadAll(io.LimitReader(f, MaxRingSize))
 	if err != nil {
 		return nil, fmt.Errorf("read the key: %w", err)
 	}
-	ring, err := ParseRing(text)
+	ring, err := ParseRing(content)
 	if err != nil {
 		return nil, fmt.Errorf("%s is not a saved key, since %v: name the file that --save-key has written: %w",
-			path, err, explained.As(syscall.EINVAL))
+			path, err, explained.Explained(syscall.EINVAL))
 	}
 	return ring, nil
 }
@@ -62,7 +62,7 @@ func (r *Ring) checkSaved(path string) error {
 	}
 	if saved.Lacks(r.IDs()...) != "" {
 		return fmt.Errorf("%s exists: name a new file for --save-key, or use the key in it with --key: %w", path,
-			explained.As(syscall.EEXIST))
+			explained.Explained(syscall.EEXIST))
 	}
 	for _, name := range []string{path, filepath.Dir(path)} {
 		f, err := os.Open(name)

@@ -216,7 +216,7 @@ func (s *Store) openRaw(ctx context.Context, key string, off, n int64) (io.ReadC
 	r := s.Reads(ctx, key, body)
 	return readCloser{readerFunc(func(b []byte) (int, error) {
 		n, err := r.Read(b)
-		progress.Report(ctx)
+		progress.ReportProgress(ctx)
 		if errors.Is(err, syscall.EIO) {
 			err = badSector{err}
 		}

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// Prefix starts the keys of segments. The first release lists no such key.
-	Prefix = "segments/"
+	// SegmentPrefix starts the keys of segments. The first release lists no such key.
+	SegmentPrefix = "segments/"
 	// HeadSuffix replaces .tar in the key of a head. The first release deletes no such key.
 	HeadSuffix = ".head"
 
@@ -55,14 +55,14 @@ func (s Set) Size() int64 {
 func (s Set) Count(bytes int64) int64 { return max(bytes-1, 0)/s.Size() + 1 }
 
 // Prefix starts the keys of the set.
-func (s Set) Prefix() string { return Prefix + string(s) + "." }
+func (s Set) Prefix() string { return SegmentPrefix + string(s) + "." }
 
 // Key returns the key of segment i, from 0. Keys sort by that number.
 func (s Set) Key(i int64) string { return fmt.Sprintf("%s%012d", s.Prefix(), i) }
 
-// ParseKey undoes [Set.Key], and returns "" for any other key.
-func ParseKey(key string) (_ Set, i int64) {
-	name, digits, _ := strings.Cut(strings.TrimPrefix(key, Prefix), ".")
+// ParseSegmentKey undoes [Set.Key], and returns "" for any other key.
+func ParseSegmentKey(key string) (_ Set, i int64) {
+	name, digits, _ := strings.Cut(strings.TrimPrefix(key, SegmentPrefix), ".")
 	i, err := strconv.ParseInt(digits, 10, 64)
 	if s := Set(name); err == nil && s.Size() > 0 && s.Key(i) == key {
 		return s, i

@@ -165,7 +165,7 @@ func (s *Store) transfer(ctx context.Context, r io.Reader, b []byte) (int, error
 	if c.Bandwidth > 0 {
 		err = env.First(env.Sleep(ctx, time.Duration(n)*time.Second/time.Duration(c.Bandwidth)), err)
 	}
-	progress.Report(ctx)
+	progress.ReportProgress(ctx)
 	return n, err
 }
 

@@ -32,7 +32,7 @@ func (v mount) Together(n int, task func(env.Volume, int)) {
 }
 
 type batch struct {
-	lockstep.Group
+	lockstep.Lockstep
 	request int64 // the last one
 	err     error // of that request
 }

@@ -88,8 +88,8 @@ func (m Map) Encode(size int64) []byte {
 // ErrBadMap says that bytes are not a map that Encode has written for a file of the size.
 var ErrBadMap = errors.New("the map of a sparse file is damaged")
 
-// Decode reads a map and nothing more.
-func Decode(r io.Reader, size int64) (Map, error) {
+// DecodeMap reads a map and nothing more.
+func DecodeMap(r io.Reader, size int64) (Map, error) {
 	var text []byte
 	next := func() (int64, error) {
 		for !bytes.Contains(text, []byte{'\n'}) {

@@ -79,7 +79,7 @@ func TestEncode(t *testing.T) {
 			size, m = math.MaxInt64, Map{{1 << 62, 1<<62 + BlockSize}}
 		}
 		r := bytes.NewReader(append(m.Encode(size), "data"...))
-		if got, err := Decode(r, size); err != nil || !slices.Equal(got, m) || r.Len() != 4 {
+		if got, err := DecodeMap(r, size); err != nil || !slices.Equal(got, m) || r.Len() != 4 {
 			t.Fatalf("%v comes back as %v, %v, with %d bytes left", m, got, err, r.Len())
 		}
 	}
@@ -90,11 +90,11 @@ func FuzzDecode(f *testing.F) {
 	f.Add(Map{}.Encode(1<<40), int64(1<<40))
 	f.Add(append([]byte("99999999999\n"), make([]byte, 500)...), int64(1))
 	f.Fuzz(func(t *testing.T, b []byte, size int64) {
-		m, err := Decode(bytes.NewReader(b), size)
+		m, err := DecodeMap(bytes.NewReader(b), size)
 		if err != nil {
 			return
 		}
-		if again, err := Decode(bytes.NewReader(m.Encode(size)), size); err != nil || !slices.Equal(again, m) ||
+		if again, err := DecodeMap(bytes.NewReader(m.Encode(size)), size); err != nil || !slices.Equal(again, m) ||
 			m.Bytes() > size {
 			t.Fatalf("%v comes back as %v, %v", m, again, err)
 		}

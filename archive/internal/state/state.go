@@ -38,7 +38,7 @@ const (
 const NotePrefix = "trusted.archive."
 
 // ErrUntrusted is the error for a state directory that users can change.
-var ErrUntrusted = fmt.Errorf("%w", explained.As(unix.EPERM))
+var ErrUntrusted = fmt.Errorf("%w", explained.Explained(unix.EPERM))
 
 // Dir is the state directory.
 type Dir struct {

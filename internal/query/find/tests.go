@@ -62,7 +62,7 @@ func (c *Command) print(s *subject) bool {
 
 func (c *Command) appendPath(s *subject) []byte {
 	if c.o.Quote {
-		return append(s.out, printable.Name(string(s.wholePath()))...)
+		return append(s.out, printable.SafeName(string(s.wholePath()))...)
 	}
 	return s.AppendPath(s.out)
 }

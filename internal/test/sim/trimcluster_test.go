@@ -44,7 +44,7 @@ func (c *cluster) trimLoop(rng *rand.Rand) {
 		if all := c.mounts(); len(all) > 0 {
 			caller := *root
 			caller.Cancel = c.leave
-			_, _ = pick(rng, all).Volume().Trim(&caller, trim.Range{Len: 20 << 30}) // hosts and devices fail
+			_, _ = pick(rng, all).Volume().Trim(&caller, trim.TrimRange{Len: 20 << 30}) // hosts and devices fail
 		}
 	}
 }

@@ -27,8 +27,8 @@ const FenceSignal = unix.SIGUSR2
 const endPoll = 50 * time.Millisecond
 
 var (
-	endGrace  = timescale.Of(3 * time.Second) // after FenceSignal, before the daemon is killed
-	killGrace = 200 * time.Millisecond        // after SIGKILL, before the mount's connection to the kernel is cut
+	endGrace  = timescale.Scaled(3 * time.Second) // after FenceSignal, before the daemon is killed
+	killGrace = 200 * time.Millisecond            // after SIGKILL, before the mount's connection to the kernel is cut
 )
 
 // ErrUnknown says that a registry has no entry of a mount, so that this host can prove nothing
@@ -102,7 +102,7 @@ func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger)
 	paths, _ := filepath.Glob(filepath.Join(dir, "*", hex16(uint64(rid))))
 	if len(paths) == 0 {
 		return fmt.Errorf("%s has no entry of mount %s: run the command on the host of that mount, or switch "+
-			"that host off and use --confirm: %w", dir, hex16(uint64(rid)), explained.As(ErrUnknown))
+			"that host off and use --confirm: %w", dir, hex16(uint64(rid)), explained.Explained(ErrUnknown))
 	}
 	e, err := readEntry(paths[0])
 	if err != nil {

@@ -74,11 +74,11 @@ func (e *Entry) text() []byte {
 // readEntry reads an entry's file. Mounts of earlier versions name neither devices
 // nor directory.
 func readEntry(path string) (e Entry, err error) {
-	text, err := userinput.ReadFile(path, userinput.MaxConfig)
+	content, err := userinput.ReadFile(path, userinput.MaxConfig)
 	if err != nil {
 		return e, fmt.Errorf("mount: registry: %w", err)
 	}
-	for _, line := range strings.Split(string(text), "\n") {
+	for _, line := range strings.Split(string(content), "\n") {
 		name, val, _ := strings.Cut(line, " ")
 		if err := e.set(name, val); err != nil {
 			return Entry{}, fmt.Errorf("mount: registry: %s: %w", path, err)

@@ -169,10 +169,10 @@ func (r *Registry) proveReboot(ctx context.Context, rid format.Rid, e *Entry) er
 	switch same, _ := compareMachines(now.machine, strings.Fields(r.machine)); {
 	case r.isCloned(&now) || isLocked(rid, devices):
 		return fmt.Errorf("its entry was made by another machine with this host's id, as if this host were a clone: "+
-			advice+": %w", explained.As(ErrUnknown))
+			advice+": %w", explained.Explained(ErrUnknown))
 	case now.pulse == pulseExpected && !same:
 		return fmt.Errorf("without its data device %q a reboot of this host cannot be told from a clone: "+
-			advice+": %w", e.Data, explained.As(ErrUnknown))
+			advice+": %w", e.Data, explained.Explained(ErrUnknown))
 	}
 	return nil
 }

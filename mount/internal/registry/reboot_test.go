@@ -48,7 +48,7 @@ func TestRebootOrClone(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				dir := t.TempDir()
-				r, err := Open(dir, fsid)
+				r, err := OpenRegistry(dir, fsid)
 				noError(t, err)
 				then, e := *r, Entry{Meta: filepath.Join(dir, "meta"), Data: filepath.Join(dir, "data")}
 				then.boot, then.machine, r.machine = "other", c.before, c.now
@@ -92,7 +92,7 @@ func TestRebootOrClone(t *testing.T) {
 
 func TestEarlierBoots(t *testing.T) {
 	dir := t.TempDir()
-	r, err := Open(dir, 5)
+	r, err := OpenRegistry(dir, 5)
 	noError(t, err)
 	then := *r
 	then.boot = "other"

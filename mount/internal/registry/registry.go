@@ -38,8 +38,8 @@ type Device interface {
 	TestRid(rid format.Rid) (held bool, err error)
 }
 
-// Open opens the volume's directory below dir and creates it if needed.
-func Open(dir string, fsid uint64) (*Registry, error) {
+// OpenRegistry opens the volume's directory below dir and creates it if needed.
+func OpenRegistry(dir string, fsid uint64) (*Registry, error) {
 	r, err := registryAt(filepath.Join(dir, hex16(fsid)))
 	if err != nil {
 		return nil, err

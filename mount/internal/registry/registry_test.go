@@ -21,7 +21,7 @@ func must(t *testing.T, err error) {
 
 // TestRegistryFormat checks the words of an entry, which must survive upgrades.
 func TestRegistryFormat(t *testing.T) {
-	r, err := registry.Open(t.TempDir(), 5)
+	r, err := registry.OpenRegistry(t.TempDir(), 5)
 	must(t, err)
 	must(t, r.Add(9, registry.Entry{Meta: "/dev/a b", Data: "/x\ny", Dir: "/mnt/\"q\"", MountID: 1 << 40}))
 	e, err := r.Get(9)
@@ -50,7 +50,7 @@ func (h heldLock) TestRid(format.Rid) (bool, error) { return bool(h), nil }
 
 func TestJudge(t *testing.T) {
 	dir := t.TempDir()
-	r, err := registry.Open(dir, 5)
+	r, err := registry.OpenRegistry(dir, 5)
 	must(t, err)
 	must(t, r.Add(9, registry.Entry{}))
 	path := filepath.Join(dir, "0000000000000005", "0000000000000009")

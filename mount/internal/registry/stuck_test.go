@@ -61,7 +61,7 @@ func (trap) Read(<-chan struct{}, *fuse.ReadIn, []byte) (fuse.ReadResult, fuse.S
 
 // stuckChild is a daemon with a thread that waits for the daemon's own mount.
 func stuckChild(dir string) {
-	r, err := registry.Open(os.Getenv("MOUNT_TEST_REGISTRY"), 5)
+	r, err := registry.OpenRegistry(os.Getenv("MOUNT_TEST_REGISTRY"), 5)
 	exitOn(err)
 	c, err := fuseconn.Mount(dir, fuseconn.Options{Transport: fuseconn.DeviceTransport})
 	exitOn(err)

@@ -100,15 +100,15 @@ type Store struct {
 	written atomic.Pointer[format.Super] // the last super block that was written; never changed
 
 	mu     synctestlock.Mutex
-	super  format.Super  // +checklocks:mu; what the next commit writes
-	writer *block.Writer // +checklocks:mu
-	pair   *alloc.Pair   // +checklocks:mu
-	active int           // +checklocks:mu; index of the pair's lists in super
-	source int           // +checklocks:mu; index in super.MetaAlloc of the tree to allocate from
-	toFill int           // +checklocks:mu; lists of freed blocks that Options.FillFreed still fills
-	spares spare.Keeper  // +checklocks:mu
-	torn   bool          // +checklocks:mu; the device has a torn super block
-	broken error         // +checklocks:mu; why there are no more commits
+	super  format.Super      // +checklocks:mu; what the next commit writes
+	writer *block.Writer     // +checklocks:mu
+	pair   *alloc.Pair       // +checklocks:mu
+	active int               // +checklocks:mu; index of the pair's lists in super
+	source int               // +checklocks:mu; index in super.MetaAlloc of the tree to allocate from
+	toFill int               // +checklocks:mu; lists of freed blocks that Options.FillFreed still fills
+	spares spare.SpareKeeper // +checklocks:mu
+	torn   bool              // +checklocks:mu; the device has a torn super block
+	broken error             // +checklocks:mu; why there are no more commits
 
 	pins    []*Pin          // +checklocks:mu
 	drained bool            // +checklocks:mu; the trees may have blocks that written still uses

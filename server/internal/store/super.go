@@ -13,9 +13,9 @@ import (
 // loadSparesLocked finds out where the next copy of the super block goes, and whether sup came from
 // a copy.
 func (s *Store) loadSparesLocked(sup *format.Super) error {
-	buf := block.AlignedBuf(spare.ReadSize)
+	buf := block.AlignedBuf(spare.SupersReadSize)
 	defer block.FreeBuf(buf)
-	state, err := spare.Read(s.o.Meta, buf)
+	state, err := spare.ReadSupers(s.o.Meta, buf)
 	if err != nil {
 		return fmt.Errorf("server: read the spare super blocks: %w", err)
 	}
@@ -41,7 +41,7 @@ func (s *Store) replaceTornLocked() error {
 
 // putSuperLocked is block.WriteSuper without its read of the copies.
 func (s *Store) putSuperLocked(sup *format.Super) error {
-	buf := block.AlignedBuf(spare.WriteSize)
+	buf := block.AlignedBuf(spare.SpareWriteSize)
 	defer block.FreeBuf(buf)
 	return s.spares.Write(s.o.Meta, buf, sup)
 }

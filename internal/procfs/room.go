@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package userinput
+package procfs
 
 import (
 	"fmt"
@@ -8,8 +8,6 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
-
-	"scoutfs/internal/procfs"
 )
 
 // ErrNoRoom says that an input is within its limit, but too large for [Room].
@@ -29,7 +27,7 @@ func Room() int64 {
 		if unix.Getrlimit(resource, &limit) != nil || limit.Cur > math.MaxInt64 {
 			continue
 		}
-		status, _ := procfs.Current.Status() // without /proc, only the limit counts
+		status, _ := Current.Status() // without /proc, only the limit counts
 		used := status.Mapped
 		if resource == unix.RLIMIT_DATA {
 			used = status.Data

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fenceagent
+package fenceflag
 
 import (
 	"encoding/json"
@@ -36,7 +36,7 @@ func (r *Reach) Equal(other *Reach) bool {
 	return r == other || r != nil && other != nil && slices.Equal(r.Hosts, other.Hosts)
 }
 
-// Publish shows r to the mounts of this host. They believe it while the flag [Limited] is set.
+// Publish shows r to the mounts of this host. They believe it while the flag [AgentLimited] is set.
 func (r *Reach) Publish(runDir string) error {
 	b, err := json.Marshal(r)
 	if err != nil {
@@ -54,7 +54,7 @@ func (r *Reach) Publish(runDir string) error {
 
 // ReadReach returns what the fence daemon of this host has published.
 func ReadReach(runDir string) (r *Reach) {
-	if !Limited.IsSet(runDir) || hostdir.Check(runDir, reachFile) != nil {
+	if !AgentLimited.IsSet(runDir) || hostdir.Check(runDir, reachFile) != nil {
 		return nil
 	}
 	b, err := userinput.ReadFile(filepath.Join(runDir, reachFile), userinput.MaxConfig)

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package fenceagent
+package fenceflag
 
 import (
 	"os"
@@ -11,19 +11,19 @@ import (
 	"scoutfs/internal/hostdir"
 )
 
-// Flag is a fact that the fence daemon shows to the mounts of its host. It is a lock on a file of
+// DaemonFlag is a fact that the fence daemon shows to the mounts of its host. It is a lock on a file of
 // the run directory, so that it ends with the daemon.
-type Flag string
+type DaemonFlag string
 
 // The flags, by the names of their files.
 const (
-	Runs    Flag = "fenced.lock"         // a fence daemon runs
-	Refused Flag = "fenced-refused.lock" // it does not trust its agent
-	Limited Flag = "fenced-limited.lock" // its agent can fence only the dead hosts of a [Reach]
+	DaemonRuns   DaemonFlag = "fenced.lock"         // a fence daemon runs
+	AgentRefused DaemonFlag = "fenced-refused.lock" // it does not trust its agent
+	AgentLimited DaemonFlag = "fenced-limited.lock" // its agent can fence only the dead hosts of a [Reach]
 )
 
 // Set sets the flag until the file is closed.
-func (f Flag) Set(runDir string) (*os.File, error) {
+func (f DaemonFlag) Set(runDir string) (*os.File, error) {
 	if err := hostdir.MkdirAll(runDir, 0o755); err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (f Flag) Set(runDir string) (*os.File, error) {
 }
 
 // IsSet reports whether a process has set the flag.
-func (f Flag) IsSet(runDir string) bool {
+func (f DaemonFlag) IsSet(runDir string) bool {
 	if hostdir.Check(runDir, string(f)) != nil {
 		return false
 	}
@@ -54,3 +54,12 @@ func (f Flag) IsSet(runDir string) bool {
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
 	return unix.FcntlFlock(file.Fd(), unix.F_OFD_GETLK, &lock) == nil && lock.Type != unix.F_UNLCK
 }
+
+// The parts of the messages about a refused agent.
+const (
+	RefusalReason = "the agent looks for mounts in /sys/fs/scoutfs, where only the kernel module has them, " +
+		"and would report success for a mount that still writes"
+	RefusalRemedy = "set SCOUTFS_FENCED_RUN in /etc/scoutfs/scoutfs-fenced.conf to scoutfs-fence-ssh, " +
+		"put the command that switches a host off into SCOUTFS_POWER_OFF, and reload scoutfs-fenced; " +
+		"scoutfs-fence-hosts takes a table of hosts instead of that command"
+)

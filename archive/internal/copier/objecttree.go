@@ -31,12 +31,12 @@ func pathNote(to string, dir format.Ino) string {
 	return fmt.Sprintf("scoutfs.hide.archive.path.%s.%d", to, dir)
 }
 
-// maxRemembered bounds each cache of a layout.
+// maxRemembered bounds each cache of an objectTree.
 const maxRemembered = 4096
 
-// layout is the [container.Tree] of one object. Its failures must not keep a file from its copy, so
+// objectTree is the [container.Tree] of one object. Its failures must not keep a file from its copy, so
 // it only logs them.
-type layout struct {
+type objectTree struct {
 	*Copier
 	to    string
 	notes format.Ino   // 0 if there is no such file
@@ -47,8 +47,8 @@ type layout struct {
 	moved map[format.Ino]string // directories whose entries the destination has below another path
 }
 
-func (c *Copier) newLayout(to string) *layout {
-	l := &layout{Copier: c, to: to, table: c.inodes, dirs: map[string]*container.Entry{},
+func (c *Copier) newObjectTree(to string) *objectTree {
+	l := &objectTree{Copier: c, to: to, table: c.inodes, dirs: map[string]*container.Entry{},
 		used: map[string]bool{}, moved: map[format.Ino]string{}}
 	v := c.env.Volume
 	st, err := v.Lookup(c.dir.Ino(), directoriesFile)
@@ -63,7 +63,7 @@ func (c *Copier) newLayout(to string) *layout {
 	return l
 }
 
-func (l *layout) warn(err error) {
+func (l *objectTree) warn(err error) {
 	if err != nil {
 		l.env.Rare.Warn("layout",
 			"cannot read an inode for an object: tar may not put all files in place; see the log of the mount",
@@ -71,7 +71,7 @@ func (l *layout) warn(err error) {
 	}
 }
 
-func (l *layout) note(name string) string {
+func (l *objectTree) note(name string) string {
 	if l.notes == 0 {
 		return ""
 	}
@@ -80,7 +80,7 @@ func (l *layout) note(name string) string {
 	return string(value)
 }
 
-func (l *layout) setNote(name, value string) {
+func (l *objectTree) setNote(name, value string) {
 	if l.notes != 0 {
 		l.warn(l.table.Volume().SetHidden(l.notes, name, value, 0))
 	}
@@ -94,7 +94,7 @@ func remember[V any](cache map[string]V, path string, v V) {
 }
 
 // Directory implements [container.Tree].
-func (l *layout) Directory(ino format.Ino, path string) (e *container.Entry) {
+func (l *objectTree) Directory(ino format.Ino, path string) (e *container.Entry) {
 	if e, ok := l.dirs[path]; ok {
 		return e
 	}
@@ -132,16 +132,16 @@ func isStandIn(path string, dir format.Ino) bool {
 }
 
 // noticeMoves looks for directories that have moved.
-func (l *layout) noticeMoves(items []*item) {
+func (l *objectTree) noticeMoves(items []*item) {
 	dirs := slices.DeleteFunc(slices.Clone(items), func(it *item) bool {
 		return it.err != nil || it.Type() != unix.S_IFDIR || len(it.Links) == 0 ||
 			isStandIn(filepath.Dir(it.Path()), it.Links[0].Dir)
 	})
-	together(l, dirs, func(l *layout, it *item) { l.lastPath(it.Ino, it.Path()) })
+	together(l, dirs, func(l *objectTree, it *item) { l.lastPath(it.Ino, it.Path()) })
 }
 
-// together is [inode.Together] with a layout whose calls share requests.
-func together[T any](l *layout, list []T, fn func(*layout, T)) {
+// together is [inode.Together] with an objectTree whose calls share requests.
+func together[T any](l *objectTree, list []T, fn func(*objectTree, T)) {
 	inode.Together(l.table, list, func(t *inode.Table, _ int, x T) {
 		own := *l
 		own.table = t
@@ -149,7 +149,7 @@ func together[T any](l *layout, list []T, fn func(*layout, T)) {
 	})
 }
 
-func (l *layout) examine(ino format.Ino) *container.Entry {
+func (l *objectTree) examine(ino format.Ino) *container.Entry {
 	if ino == 0 {
 		return nil
 	}
@@ -161,7 +161,7 @@ func (l *layout) examine(ino format.Ino) *container.Entry {
 }
 
 // lastPath returns the path note of a directory that is now at path, and notices if it has moved.
-func (l *layout) lastPath(dir format.Ino, path string) string {
+func (l *objectTree) lastPath(dir format.Ino, path string) string {
 	last := l.note(pathNote(l.to, dir))
 	if last != "" && last != pathSum(path) {
 		l.moved[dir] = path
@@ -170,7 +170,7 @@ func (l *layout) lastPath(dir format.Ino, path string) string {
 }
 
 // WasDirectory implements [container.Tree].
-func (l *layout) WasDirectory(path string) bool {
+func (l *objectTree) WasDirectory(path string) bool {
 	was, ok := l.used[path]
 	if !ok {
 		was = l.note(usedNote(path)) != ""
@@ -179,9 +179,9 @@ func (l *layout) WasDirectory(path string) bool {
 	return was
 }
 
-// enterAhead calls [layout.Directory] for the directories of the first names of files, in lockstep.
+// enterAhead calls [objectTree.Directory] for the directories of the first names of files, in lockstep.
 // It takes each directory and each path once, since a second call must see the notes of the first.
-func (l *layout) enterAhead(items []*item) {
+func (l *objectTree) enterAhead(items []*item) {
 	var dirs []container.Link
 	for _, it := range items {
 		if it.err != nil || len(it.Links) == 0 {
@@ -196,12 +196,12 @@ func (l *layout) enterAhead(items []*item) {
 	if len(dirs) < 2 { // nothing to share
 		return
 	}
-	together(l, dirs, func(l *layout, d container.Link) { l.Directory(d.Dir, string(d.Path)) })
+	together(l, dirs, func(l *objectTree, d container.Link) { l.Directory(d.Dir, string(d.Path)) })
 }
 
-// readAhead gets the answers of [layout.WasDirectory] for the first names of files with one
-// request, and those of [layout.Directory] with a few.
-func (l *layout) readAhead(items []*item) {
+// readAhead gets the answers of [objectTree.WasDirectory] for the first names of files with one
+// request, and those of [objectTree.Directory] with a few.
+func (l *objectTree) readAhead(items []*item) {
 	if l.notes == 0 {
 		return
 	}
