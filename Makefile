@@ -55,7 +55,7 @@ test: ## unit tests: no root needed
 
 # Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
 # one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
-CLUSTERS = ./volume ./server ./archive ./txn ./internal/test/sim ./internal/view ./internal/test/testvolume \
+CLUSTERS = ./volume ./server ./archive ./txn ./internal/test/sim ./internal/disk/view ./internal/test/testvolume \
 	./archive/internal/simtest
 
 # The largest libraries compile in half the time without optimization.
@@ -67,13 +67,13 @@ RACE = -race -tags invariants -timeout $(TEST_TIME) $(UNOPTIMIZED:%=-gcflags='%/
 PLAIN_CHECKER = -gcflags='scoutfs/check=-race=false -d=checkptr=0'
 
 # These run one goroutine at a time and have no invariants, so the run would repeat that of `make test`.
-SEQUENTIAL = ./server/membership ./internal/coherence ./internal/test/archtest $(NO_GOROUTINES)
+SEQUENTIAL = ./server/membership ./internal/kernel/coherence ./internal/test/archtest $(NO_GOROUTINES)
 
 # TestNoGoroutines fails when one of these starts a goroutine.
-NO_GOROUTINES = ./archive/container ./archive/internal/progress ./archive/internal/sparse ./archive/internal/spill \
-	./internal/counters ./internal/daemon/lifecycle ./internal/explained ./internal/hostdir ./internal/latency \
-	./internal/lockstep ./internal/manpage ./internal/oomscore ./internal/printable ./internal/ratelog \
-	./internal/results ./internal/test/testenv ./internal/timescale
+NO_GOROUTINES = ./archive/container ./archive/internal/traits ./archive/internal/layout ./internal/base/spill \
+	./internal/base/stats ./internal/daemon/lifecycle ./internal/base/text ./internal/host/hostdir ./internal/base/stats \
+	./internal/base/syncs ./internal/cmdline ./internal/host/process ./internal/base/text ./internal/base/stats \
+	./internal/measure ./internal/test/testenv ./internal/base/syncs
 
 # These tests run on one goroutine too, and take several times as long with the race detector. Those
 # that reach invariants get them, and the checks of pointers, in a run without it.

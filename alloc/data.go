@@ -8,7 +8,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 // dataChunk is the least request that is served directly from the tree, and

@@ -12,7 +12,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 )

@@ -9,7 +9,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 // freshFreedBelow is the number of free slots below which the first use in a

@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/maintenance"
-	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
 )
 
 const (
@@ -35,7 +35,7 @@ type agent struct {
 
 // Run is an agent: it copies, releases, recalls and maintains until ctx ends, or the mount does.
 func (a *Archive) Run(ctx context.Context) error {
-	return a.as(ctx, queue.AgentRole, func(m *member) error {
+	return a.as(ctx, state.AgentRole, func(m *member) error {
 		ctx, stop := context.WithCancel(ctx)
 		g := &agent{Archive: a, member: m, served: make(map[string]bool)}
 		defer g.loops.Wait()
@@ -93,19 +93,19 @@ func (g *agent) followPolicy(ctx context.Context) error {
 
 func (g *agent) start(ctx context.Context) {
 	g.loops.Go(func() {
-		g.env.Repeat(ctx, "reading the policy", queue.QueuePoll, func() error { return g.followPolicy(ctx) })
+		g.env.Repeat(ctx, "reading the policy", state.QueuePoll, func() error { return g.followPolicy(ctx) })
 	})
-	g.loop(ctx, "writing the policy file again", queue.QueuePoll, func() error { return g.dir.RestorePolicyFile(ctx) })
+	g.loop(ctx, "writing the policy file again", state.QueuePoll, func() error { return g.dir.RestorePolicyFile(ctx) })
 	g.serveUsers(ctx)
 	var last reviewed
-	g.loop(ctx, "reviewing the policy", queue.QueuePoll, func() error { return g.review(ctx, &last) })
-	g.lead(ctx, "finding changed files", queue.QueuePoll,
+	g.loop(ctx, "reviewing the policy", state.QueuePoll, func() error { return g.review(ctx, &last) })
+	g.lead(ctx, "finding changed files", state.QueuePoll,
 		func() error { return env.First(g.queue.ReclaimDead(), g.copier.Scan(ctx)) })
 	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.FindRestless(ctx) })
-	g.loop(ctx, "examining files", queue.QueuePoll, func() error { return g.copier.DispatchDue(ctx) })
-	g.loop(ctx, "staging", queue.QueuePoll, func() error { return g.recaller.RecallDue(ctx, "") })
+	g.loop(ctx, "examining files", state.QueuePoll, func() error { return g.copier.DispatchDue(ctx) })
+	g.loop(ctx, "staging", state.QueuePoll, func() error { return g.recaller.RecallDue(ctx, "") })
 	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.releaser.ToWatermark) })
-	g.loop(ctx, "releasing for writers", queue.QueuePoll, func() error { return sparingly(ctx, g.releaser.ForWriters) })
+	g.loop(ctx, "releasing for writers", state.QueuePoll, func() error { return sparingly(ctx, g.releaser.ForWriters) })
 	g.lead(ctx, "healing files", healPoll, func() error {
 		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.tasks.HealMarked(ctx) })
 	})
@@ -135,9 +135,9 @@ func (g *agent) serve(ctx context.Context, name string) {
 			_ = g.worker.Announce() // otherwise with the next heartbeat
 		})
 	})
-	g.lead(ctx, "finishing objects in "+name, queue.QueuePoll, whileListed(g.copier.AdoptOrphans))
-	g.loop(ctx, "copying to "+name, queue.QueuePoll, whileListed(g.copier.CopyDue))
-	g.loop(ctx, "staging from "+name, queue.QueuePoll, whileListed(g.recaller.RecallDue))
+	g.lead(ctx, "finishing objects in "+name, state.QueuePoll, whileListed(g.copier.AdoptOrphans))
+	g.loop(ctx, "copying to "+name, state.QueuePoll, whileListed(g.copier.CopyDue))
+	g.loop(ctx, "staging from "+name, state.QueuePoll, whileListed(g.recaller.RecallDue))
 }
 
 // sparingly spends at most a tenth of the time on searches that find too little.

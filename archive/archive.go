@@ -17,15 +17,14 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/maintenance"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/recall"
 	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/internal/users"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
-	"scoutfs/internal/explained"
-	"scoutfs/internal/scan"
-	"scoutfs/internal/view"
+	"scoutfs/internal/client/scan"
+	"scoutfs/internal/disk/view"
 )
 
 // ErrNoArchive is the error for a volume without an archive.
@@ -45,7 +44,7 @@ type Options struct {
 type Archive struct {
 	env          *env.Env
 	dir          *state.Dir
-	queue        *queue.Queue
+	queue        *state.Queue
 	destinations *destination.Set
 	inodes       *inode.Table
 	releaser     *recall.Releaser
@@ -57,7 +56,7 @@ type Archive struct {
 func onHost(path string, o Options) (_ *env.Env, close func(), _ error) {
 	if os.Geteuid() != 0 {
 		return nil, nil, fmt.Errorf("only root can work with an archive: run the command as root: %w",
-			explained.Explained(unix.EPERM))
+			text.Explained(unix.EPERM))
 	}
 	keys, err := readKeyFile(o.KeyFile)
 	if err != nil {
@@ -103,7 +102,7 @@ func newArchive(e *env.Env) (*Archive, error) {
 		return nil, err
 	}
 	a := &Archive{
-		env: e, dir: dir, queue: queue.NewQueue(e, dir), destinations: destination.NewSet(e, dir), close: func() {},
+		env: e, dir: dir, queue: state.NewQueue(e, dir), destinations: destination.NewSet(e, dir), close: func() {},
 	}
 	a.inodes = inode.NewTable(e, dir, a.destinations)
 	a.releaser = recall.NewReleaser(e, dir, a.destinations, a.inodes)
@@ -159,7 +158,7 @@ func (a *Archive) PolicyFile() string { return a.dir.Path(state.PolicyFile) }
 
 // member has the parts that need this process to be a member of the archive.
 type member struct {
-	worker   *queue.Worker
+	worker   *state.Worker
 	copier   *copier.Copier
 	recaller *recall.Recaller
 	tasks    *maintenance.Tasks
@@ -168,10 +167,10 @@ type member struct {
 
 // as runs fn with this process as a member.
 func (a *Archive) as(ctx context.Context, role string, fn func(*member) error) error {
-	return a.queue.Join(ctx, role, a.destinations.Failing, func(w *queue.Worker) error {
+	return a.queue.Join(ctx, role, a.destinations.Failing, func(w *state.Worker) error {
 		ctx, stop := context.WithCancel(ctx)
 		var wg sync.WaitGroup
-		wg.Go(func() { a.env.Repeat(ctx, "saving counts", queue.Heartbeat, a.destinations.SaveCounts) })
+		wg.Go(func() { a.env.Repeat(ctx, "saving counts", state.Heartbeat, a.destinations.SaveCounts) })
 		err := fn(&member{
 			worker:   w,
 			copier:   copier.New(a.env, a.dir, w, a.destinations, a.inodes),

@@ -16,7 +16,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 const sampleEntry = `{"ino":2,"seq":3,"links":[{"dir":1,"path":"a%FF"}],"mode":33188,"size":5,"version":1,` +

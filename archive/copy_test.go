@@ -18,11 +18,10 @@ import (
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
@@ -410,7 +409,7 @@ func TestNoSparseCopyBesideOldAgent(t *testing.T) {
 		const home = ".scoutfs-archive/members/old"
 		w.Mkdir(home)
 		w.SetXattr(home, state.NotePrefix+"member",
-			fmt.Sprintf(`{"role":%q,"seen":%q}`, queue.AgentRole, w.Mount.Now().Format(time.RFC3339)))
+			fmt.Sprintf(`{"role":%q,"seen":%q}`, state.AgentRole, w.Mount.Now().Format(time.RFC3339)))
 		w.WriteAt("f", []byte("data"), 1<<20)
 		w.run(runNow, release("f"), stage("f"))
 		if c, a := w.ls("f").Copies[0], w.Stat("f"); c.IsSparse() || a.Online != 4096 {

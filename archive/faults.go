@@ -17,11 +17,10 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/maintenance"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 )
 
 // Fault is something that keeps an archive from protecting or recalling files.
@@ -34,7 +33,7 @@ type Fault struct {
 const (
 	quickProbe = 2 * time.Second
 	// silentAgent is how old the heartbeat of an agent may be.
-	silentAgent = 3 * queue.Heartbeat
+	silentAgent = 3 * state.Heartbeat
 	// maxNamed is how many damaged files are named.
 	maxNamed = 20
 	// A dump is overdue after one more of its intervals, within these limits.
@@ -111,7 +110,7 @@ func (s *survey) agents(ctx context.Context) error {
 	var silent string
 	var hasAgent, isProbed bool
 	for _, m := range members {
-		if m.Role == queue.AgentRole && s.queue.IsHere(&m) {
+		if m.Role == state.AgentRole && s.queue.IsHere(&m) {
 			if age := s.env.Since(m.Seen); age > silentAgent {
 				silent = fmt.Sprintf("process %d has given no sign of life for %v", m.PID, age.Round(time.Second))
 			} else {
@@ -143,7 +142,7 @@ func (s *survey) agents(ctx context.Context) error {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(failing)) {
-		if strings.Contains(failing[name], explained.OfError(sealed.ErrKey)) { // members publish only texts
+		if strings.Contains(failing[name], text.OfError(sealed.ErrKey)) { // members publish only texts
 			s.add("archive_key_missing", "the key of destination "+name+" is missing or wrong, so it takes no copies "+
 				"and may serve no recalls: run 'scoutfs archive init --key FILE MOUNT' with the newest saved key",
 				"%s", failing[name])

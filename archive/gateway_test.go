@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/internal/state"
 )
 
 func (h *host) setFlags(name, value string) {
@@ -123,7 +123,7 @@ func TestGatewayRequestWaitsOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.expectFlags("f", "1")
-		r := w.run(cancelRequest(queue.GatewayGroup))
+		r := w.run(cancelRequest(state.GatewayGroup))
 		if r.Files != 1 {
 			t.Errorf("%d recalls were queued", r.Files)
 		}

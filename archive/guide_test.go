@@ -24,9 +24,9 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/simtest"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // inflateDump gives the last dump of the first store n more inodes, and writes its guide again.

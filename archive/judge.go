@@ -11,7 +11,7 @@ import (
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/internal/client"
-	"scoutfs/internal/view"
+	"scoutfs/internal/disk/view"
 )
 
 // NewJudge returns what tells the states of the files of a view. It is for the commands of this

@@ -19,7 +19,7 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 )
 
 // LastKnown returns what the destinations at some addresses last knew of inodes of the volume fsid,
@@ -66,7 +66,7 @@ func lastKnown(
 		return nil, err
 	case dump == nil && len(list) == 0 && uint64(from.owner.Fsid) != fsid:
 		return nil, fmt.Errorf("the destinations belong to the volume %016x, and know nothing of this one: %w",
-			uint64(from.owner.Fsid), explained.Explained(unix.EINVAL))
+			uint64(from.owner.Fsid), text.Explained(unix.EINVAL))
 	}
 	for _, entry := range list {
 		isOlder, err := s.ChooseVersion(ctx, entry)

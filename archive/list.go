@@ -11,7 +11,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
@@ -73,7 +72,7 @@ func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus)
 
 // queuePositions returns the position of each inode in the queue of recalls.
 func (a *Archive) queuePositions() (map[format.Ino]int, error) {
-	jobs, err := a.queue.All(queue.RecallJob)
+	jobs, err := a.queue.All(state.RecallJob)
 	if err != nil {
 		return nil, err
 	}

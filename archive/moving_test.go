@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
@@ -29,8 +28,8 @@ func (w *world) loseStores() {
 // heldJob is a gateway's recall of the released file "f", which a member of the archive has. No
 // agent finds it due.
 type heldJob struct {
-	*queue.Worker
-	job  *queue.Job
+	*state.Worker
+	job  *state.Job
 	inos []format.Ino
 }
 
@@ -43,7 +42,7 @@ func withHeldJob(w *world, fn func(*heldJob)) {
 				return err
 			}
 			h := &heldJob{Worker: m.worker, inos: []format.Ino{st.Ino}}
-			spec := queue.JobSpec{Kind: queue.RecallJob, Group: queue.GatewayGroup, Due: a.env.Now().Add(time.Minute)}
+			spec := state.JobSpec{Kind: state.RecallJob, Group: state.GatewayGroup, Due: a.env.Now().Add(time.Minute)}
 			jobs, err := h.Hold(spec, h.inos)
 			if err == nil {
 				h.job = jobs[0]
@@ -62,7 +61,7 @@ func (h *heldJob) stay() error    { return nil }
 func (h *heldJob) publish() error { return h.Publish(h.job) }
 
 func (h *heldJob) claim() error {
-	jobs, err := h.Queued(queue.RecallJob)
+	jobs, err := h.Queued(state.RecallJob)
 	if len(jobs) > 0 {
 		_, err = h.Claim(jobs[0])
 	}
@@ -70,7 +69,7 @@ func (h *heldJob) claim() error {
 }
 
 func (h *heldJob) retry() error {
-	return h.Do([]*queue.Job{h.job}, func([]*queue.Job, []format.Ino) error {
+	return h.Do([]*state.Job{h.job}, func([]*state.Job, []format.Ino) error {
 		if h.Exists(h.job) != nil {
 			return nil
 		}
@@ -104,7 +103,7 @@ func forEachMove(t *testing.T, c command, check func(*testing.T, *world, Report)
 							isListing := call.Op == "Lookup" && call.Name == state.MembersDir &&
 								previous.Load() == state.QueueDir
 							isUse := call.Op == "GetXattr" && strings.HasSuffix(call.Name, "inodes") ||
-								call.Op == "Remove" && strings.HasPrefix(call.Name, queue.RecallJob)
+								call.Op == "Remove" && strings.HasPrefix(call.Name, state.RecallJob)
 							if call.Op == "Lookup" {
 								previous.Store(call.Name)
 							}
@@ -130,14 +129,14 @@ func forEachMove(t *testing.T, c command, check func(*testing.T, *world, Report)
 
 func TestGatewayRequestBesideMovingJob(t *testing.T) {
 	forEachMove(t, runOnce, func(t *testing.T, w *world, _ Report) {
-		if r := w.run(cancelRequest(queue.GatewayGroup)); r.Files != 1 {
+		if r := w.run(cancelRequest(state.GatewayGroup)); r.Files != 1 {
 			t.Errorf("%d recalls were queued", r.Files)
 		}
 	})
 }
 
 func TestCancelBesideMovingJob(t *testing.T) {
-	forEachMove(t, cancelRequest(queue.GatewayGroup), func(t *testing.T, w *world, r Report) {
+	forEachMove(t, cancelRequest(state.GatewayGroup), func(t *testing.T, w *world, r Report) {
 		if left := w.status().Requests; r.Files != 1 || len(left) > 0 {
 			t.Errorf("%d recalls were cancelled, and these are left: %v", r.Files, left)
 		}
@@ -164,7 +163,7 @@ func TestJobIsListedOnce(t *testing.T) {
 				}
 				return do()
 			})
-			if jobs, err := a.queue.All(queue.RecallJob); err != nil || len(jobs) != 1 {
+			if jobs, err := a.queue.All(state.RecallJob); err != nil || len(jobs) != 1 {
 				t.Errorf("%d jobs, %v", len(jobs), err)
 			}
 		})
@@ -227,7 +226,7 @@ func TestCancelJustBeforeRetry(t *testing.T) {
 			p := w.Process()
 			p.SetHook(func(call simtest.Call, do func() error) error {
 				err := do()
-				if call.Op == "Lookup" && strings.HasPrefix(call.Name, queue.RecallJob+".") && looks.Add(1) == look+1 {
+				if call.Op == "Lookup" && strings.HasPrefix(call.Name, state.RecallJob+".") && looks.Add(1) == look+1 {
 					r, _ := w.try(cancelRequest("all"))
 					cancelled.Add(r.Files)
 				}

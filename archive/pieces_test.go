@@ -16,7 +16,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/pieces"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
@@ -77,7 +77,7 @@ func (a *fetched) expect(t *testing.T, requests, bytes int64) {
 func TestRecallStartsWhereTheApplicationWaits(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		data := w.releaseInPieces(32)
-		table := pieces.PiecesSize(piece, int64(len(data)))
+		table := layout.PiecesSize(piece, int64(len(data)))
 		for _, h := range []*host{w.restore(false, store2), w.host} {
 			p, fetched := h.countedProcess()
 			h.startAgentIn(p)
@@ -97,7 +97,7 @@ func TestReadingOnTakesFewRequests(t *testing.T) {
 		p, fetched := w.countedProcess()
 		w.startAgentIn(p)
 		w.expectData("f", data)
-		fetched.expect(t, 1+5, pieces.PiecesSize(piece, int64(len(data)))+int64(len(data))) // 1, 2, 4, 8, 16 pieces
+		fetched.expect(t, 1+5, layout.PiecesSize(piece, int64(len(data)))+int64(len(data))) // 1, 2, 4, 8, 16 pieces
 	})
 }
 
@@ -202,7 +202,7 @@ func TestForgedTable(t *testing.T) {
 		for i, s := range []*simtest.Store{w.store1, w.store2} {
 			c := w.ls("f").Copies[i]
 			b := s.Bytes(destination.ObjectKey(c.Object))
-			table := pieces.NewPiecesBuilder(piece, nil)
+			table := layout.NewPiecesBuilder(piece, nil)
 			b[c.Offset] ^= 1
 			_, _ = table.Write(b[c.Offset:][:c.Size])
 			copy(b[c.Pieces.Offset:], table.Finish())
@@ -305,7 +305,7 @@ func TestSparsePieces(t *testing.T) {
 			p, fetched := h.countedProcess()
 			h.startAgentIn(p)
 			h.expectRange(data, 300<<10, 10)
-			fetched.expect(t, 3, pieces.PiecesSize(piece, 36<<10)+512+piece)
+			fetched.expect(t, 3, layout.PiecesSize(piece, 36<<10)+512+piece)
 			h.expectData("f", data)
 			if st := h.Stat("f"); st.Online != 36<<10 || st.Offline != 0 {
 				t.Errorf("%d bytes are online and %d offline", st.Online, st.Offline)

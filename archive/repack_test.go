@@ -21,7 +21,7 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/internal/test/testenv"
 )
 

@@ -19,8 +19,8 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
-	"scoutfs/internal/explained"
 )
 
 // Restore rebuilds the names and attributes of a lost volume in the empty one at path, from the
@@ -70,7 +70,7 @@ func restoreVolume(
 	defer c.Close()
 	if !at.IsZero() && c.IsEmpty() { // an empty volume must not take the destinations
 		return r, env.First(c.Err(), fmt.Errorf("the archive knew no file at %s: choose a later time: %w",
-			catalog.FormatTime(at), explained.Explained(unix.ENOENT)))
+			catalog.FormatTime(at), text.Explained(unix.ENOENT)))
 	}
 	text, err := from.policy(e, c.Dump)
 	if err != nil {
@@ -122,7 +122,7 @@ func (a *Archive) checkEmpty(at time.Time) error {
 			how = "with --at " + begun.Local().Format(time.RFC3339Nano)
 		}
 		return fmt.Errorf("%s has the files of a restore %s: repeat that, or restore into a new volume: %w",
-			a.env.Volume.Dir(), how, explained.Explained(unix.ENOTEMPTY))
+			a.env.Volume.Dir(), how, text.Explained(unix.ENOTEMPTY))
 	}
 	list, err := env.List(a.env.Volume, format.RootIno)
 	if err == nil && slices.ContainsFunc(list, func(e client.DirEntry) bool { return e.Name != container.Dir }) {

@@ -14,7 +14,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/salvage"
+	"scoutfs/internal/fsck/salvage"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/internal/test/testvolume"
 	"scoutfs/mkfs"

@@ -14,8 +14,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/queue"
-	"scoutfs/archive/internal/segment"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/internal/traits"
@@ -34,13 +33,13 @@ func (w *world) cutFile(n int) []byte {
 
 func expectSegments(t *testing.T, s *simtest.Store, want int) {
 	t.Helper()
-	if keys := s.Keys(segment.SegmentPrefix); len(keys) != want {
+	if keys := s.Keys(layout.SegmentPrefix); len(keys) != want {
 		t.Fatalf("the store has the segments %q, want %d", keys, want)
 	}
 }
 
 func isOfSegment(c simtest.Call, op string) bool {
-	return c.Op == op && c.Store == store1 && strings.HasPrefix(c.Name, segment.SegmentPrefix)
+	return c.Op == op && c.Store == store1 && strings.HasPrefix(c.Name, layout.SegmentPrefix)
 }
 
 // counting runs a command that must succeed, and counts one kind of its calls for segments of
@@ -67,7 +66,7 @@ func (h *host) interrupt(op string, c command, blow func(*simtest.Process)) {
 	h.t.Helper()
 	p := h.Process()
 	p.SetHook(func(c simtest.Call, do func() error) error {
-		if _, i := segment.ParseSegmentKey(plainKey(c.Name)); !isOfSegment(c, op) || i < 5 {
+		if _, i := layout.ParseSegmentKey(plainKey(c.Name)); !isOfSegment(c, op) || i < 5 {
 			return do()
 		}
 		time.Sleep(time.Second)
@@ -165,7 +164,7 @@ func TestAbandonedSegmentsAreDeleted(t *testing.T) {
 				w.store2.Set(simtest.Condition{Down: true})
 				w.interrupt("store.Put", runNow, func(*simtest.Process) {})
 				w.store2.Set(simtest.Condition{})
-				first := w.store1.Keys(segment.SegmentPrefix)[0]
+				first := w.store1.Keys(layout.SegmentPrefix)[0]
 				c.change(w)
 				if expectSegments(t, w.store1, c.left); w.store1.Bytes(first) != nil {
 					t.Errorf("%s is left", first)
@@ -181,7 +180,7 @@ func TestRepackSparesCopyInProgress(t *testing.T) {
 		w.keepDeletedFor("0")
 		p := w.Process()
 		p.SetHook(func(c simtest.Call, do func() error) error {
-			if c.Op == "store.Put" && c.Store == store1 && strings.HasSuffix(c.Name, segment.HeadSuffix) {
+			if c.Op == "store.Put" && c.Store == store1 && strings.HasSuffix(c.Name, layout.HeadSuffix) {
 				if err := failureOf(w.try(task("repack"))); err != nil {
 					t.Error(err)
 				}
@@ -246,7 +245,7 @@ func TestCopyCountsOnlyWithAllSegments(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		data := w.cutFile(4)
 		w.run(runNow)
-		w.store1.Remove(w.store1.Keys(segment.SegmentPrefix)[1])
+		w.store1.Remove(w.store1.Keys(layout.SegmentPrefix)[1])
 		if failureOf(w.try(release("f"))) == nil || failureOf(w.emptyVolume("new").tryRestore(false, store1)) == nil {
 			t.Fatal("a release or a restore accepts a copy that lacks a segment")
 		}
@@ -260,8 +259,8 @@ func TestCopyCountsOnlyWithAllSegments(t *testing.T) {
 		w.run(runNow, task("verify"), task("repack")) // from the other destination
 		expectSegments(t, w.store1, 4)
 
-		w.store1.Remove(w.store1.Keys(segment.SegmentPrefix)[0])
-		w.store2.Remove(w.store2.Keys(segment.SegmentPrefix)[2])
+		w.store1.Remove(w.store1.Keys(layout.SegmentPrefix)[0])
+		w.store2.Remove(w.store2.Keys(layout.SegmentPrefix)[2])
 		w.run(stage("f"))
 		w.expectData("f", data)
 	})
@@ -323,7 +322,7 @@ func TestVerifyMissesColdSegment(t *testing.T) {
 		w.store2.Set(coldBucket)
 		w.cutFile(3)
 		w.run(runNow)
-		w.store2.Remove(w.store2.Keys(segment.SegmentPrefix)[1])
+		w.store2.Remove(w.store2.Keys(layout.SegmentPrefix)[1])
 		w.expectFailure(task("verify"), "lacks a segment")
 		w.expectState(Damaged, "f")
 		w.runWithoutFetch(runNow, task("verify"))
@@ -371,7 +370,7 @@ func TestNoSegmentsBesideOldAgent(t *testing.T) {
 		w.cutFile(3)
 		w.Mkdir(home)
 		w.SetXattr(home, state.NotePrefix+"member",
-			fmt.Sprintf(`{"role":%q,"seen":%q}`, queue.AgentRole, w.Mount.Now().Format(time.RFC3339)))
+			fmt.Sprintf(`{"role":%q,"seen":%q}`, state.AgentRole, w.Mount.Now().Format(time.RFC3339)))
 		w.run(runNow, release("f"))
 		expectSegments(t, w.store1, 0)
 	})

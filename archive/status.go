@@ -8,8 +8,8 @@ import (
 
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/maintenance"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/recall"
+	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
 )
@@ -89,11 +89,11 @@ func (a *Archive) addWork(s *Status) error {
 		return err
 	}
 	for _, m := range members {
-		if s.Members = append(s.Members, Member(m.Member)); m.Role == queue.AgentRole {
+		if s.Members = append(s.Members, Member(m.Member)); m.Role == state.AgentRole {
 			s.Agents++
 		}
 	}
-	jobs, err := a.queue.All(queue.CopyJob)
+	jobs, err := a.queue.All(state.CopyJob)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 )
 
 // Storage says how [InitWith] makes destinations store their objects. The zero value leaves that to
@@ -30,7 +30,7 @@ type Storage struct {
 func (s Storage) form() sealed.Form { return sealed.Form{Compress: s.Compress, Encrypt: s.Encrypt} }
 
 func invalidf(format string, args ...any) error {
-	return fmt.Errorf(format+": %w", append(args, explained.Explained(unix.EINVAL))...)
+	return fmt.Errorf(format+": %w", append(args, text.Explained(unix.EINVAL))...)
 }
 
 // readKeyFile returns nil for no path.
@@ -155,7 +155,7 @@ func (a *Archive) checkSaved(own *sealed.Ring) error {
 	if id := a.env.Keys.Lacks(own.IDs()...); id != "" {
 		return fmt.Errorf("the file lacks key %s of %s: name the newest saved key of this archive, or save the "+
 			"keys again with 'scoutfs archive init --save-key FILE': %w", id, a.dir.Path(state.KeysDir),
-			explained.Explained(unix.ENOKEY))
+			text.Explained(unix.ENOKEY))
 	}
 	return nil
 }

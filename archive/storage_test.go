@@ -18,8 +18,8 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/sealed"
-	"scoutfs/archive/internal/segment"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
@@ -452,7 +452,7 @@ func TestSealedSegments(t *testing.T) {
 			}
 			w.run(release("f"), rekey, task("repack"))
 			expectSegments(t, w.store1, 6)
-			segments := w.store1.Keys(segment.SegmentPrefix)
+			segments := w.store1.Keys(layout.SegmentPrefix)
 			for _, key := range segments {
 				if !strings.HasSuffix(key, ".zst.age") || bytes.Contains(w.store1.Bytes(key), []byte(old.Newest())) {
 					t.Errorf("%s is not compressed, or has the old key", key)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
 	"scoutfs/archive/internal/users"
 )
 
@@ -194,7 +194,7 @@ func (u *User) Submit(ctx context.Context, p *Plan) error {
 // Await waits for a plan that was submitted, also while the agent restarts.
 func (u *User) Await(ctx context.Context, p *Plan, progress func(left int64)) (Report, error) {
 	report := Report{Objects: p.Objects, Failed: p.Failed, Error: p.Error}
-	for pause := queue.QueuePoll / 4; ; pause = min(pause+pause/8, maxAwaitPause) {
+	for pause := state.QueuePoll / 4; ; pause = min(pause+pause/8, maxAwaitPause) {
 		r, err := u.call(ctx, &userRequest{Op: opLeft, Request: p.Request})
 		if err != nil {
 			if u.reconnect(ctx) != nil {
@@ -230,7 +230,7 @@ func (u *User) Await(ctx context.Context, p *Plan, progress func(left int64)) (R
 
 func (u *User) reconnect(ctx context.Context) (err error) {
 	u.Close()
-	for start := time.Now(); env.Sleep(ctx, queue.QueuePoll) == nil; {
+	for start := time.Now(); env.Sleep(ctx, state.QueuePoll) == nil; {
 		if err = u.connect(ctx); err == nil || time.Since(start) > agentPatience {
 			return err
 		}

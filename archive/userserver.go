@@ -16,12 +16,12 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/recall"
+	"scoutfs/archive/internal/state"
 	"scoutfs/archive/internal/users"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/client"
-	"scoutfs/internal/share"
 )
 
 // Limits for ordinary users. See doc/security.md#resources.
@@ -70,8 +70,8 @@ type userReply struct {
 type userServer struct {
 	*agent
 	maxFiles, maxJobs int64
-	slots             *share.FairSlots
-	planned           share.FairPool // files of the plans of all connections
+	slots             *syncs.FairSlots
+	planned           syncs.FairPool // files of the plans of all connections
 	submitting        sync.Map       // an env.Lock for each user
 
 	positionsLock env.Lock // guards the rest
@@ -81,8 +81,8 @@ type userServer struct {
 
 func (g *agent) newUserServer() *userServer {
 	return &userServer{
-		agent: g, maxFiles: maxUserFiles, maxJobs: maxUserJobs, slots: share.NewFairSlots(userSlots, spareUserSlots),
-		planned: share.FairPool{Size: 8 * maxUserFiles}, positionsLock: env.NewLock(1),
+		agent: g, maxFiles: maxUserFiles, maxJobs: maxUserJobs, slots: syncs.NewFairSlots(userSlots, spareUserSlots),
+		planned: syncs.FairPool{Size: 8 * maxUserFiles}, positionsLock: env.NewLock(1),
 	}
 }
 
@@ -226,7 +226,7 @@ func (s *userServer) recentPositions() (_ map[format.Ino]int, err error) {
 	defer s.positionsLock.Acquire()()
 	if start := time.Now(); s.positions == nil || start.After(s.positionsEnd) {
 		s.positions, err = s.queuePositions()
-		s.positionsEnd = time.Now().Add(max(10*time.Since(start), queue.QueuePoll/4))
+		s.positionsEnd = time.Now().Add(max(10*time.Since(start), state.QueuePoll/4))
 	}
 	return s.positions, err
 }
@@ -267,7 +267,7 @@ func (u *userSession) submit(ctx context.Context) (request string, _ error) {
 	defer u.dropPlan()
 	lock, _ := u.submitting.LoadOrStore(u.uid, env.NewLock(1))
 	defer lock.(env.Lock).Acquire()()
-	jobs, err := u.queue.All(queue.RecallJob)
+	jobs, err := u.queue.All(state.RecallJob)
 	if err != nil {
 		return "", err
 	}

@@ -12,8 +12,7 @@ import (
 
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/restore"
-	"scoutfs/internal/explained"
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
 )
 
 // Version is contents that a file has had, and that [Archive.UndeleteAt] can bring back.
@@ -36,7 +35,7 @@ func (v *Version) String() string {
 		state = "current"
 	}
 	return fmt.Sprintf("%s  %s  %12d bytes  modified %s  %s", catalog.FormatTime(v.Time), state, v.Size,
-		v.Modified.Local().Format(time.DateTime), printable.SafeName(v.Path))
+		v.Modified.Local().Format(time.DateTime), text.SafeName(v.Path))
 }
 
 // Versions tells found of the contents of the regular files that have had a path, from the oldest
@@ -67,7 +66,7 @@ func (a *Archive) Versions(ctx context.Context, path string, found func(*Version
 	}
 	if r.Time = a.env.Now(); r.Files+r.Failed == 0 {
 		return r, fmt.Errorf("the archive has no contents of %s: see 'scoutfs archive ls': %w", path,
-			explained.Explained(unix.ENOENT))
+			text.Explained(unix.ENOENT))
 	}
 	return r, nil
 }

@@ -19,9 +19,9 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/format"
+	"scoutfs/internal/disk/view"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testvolume"
-	"scoutfs/internal/view"
 	"scoutfs/volume"
 )
 

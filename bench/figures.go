@@ -16,7 +16,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"scoutfs/internal/results"
+	"scoutfs/internal/measure"
 )
 
 // FigureOptions control the measurements. Directory, Self and Scoutfs are required.
@@ -34,7 +34,7 @@ type FigureOptions struct {
 // alternately, and writes a table of medians. It needs root, fio and a loop device. It is no
 // test: a figure below its limit is a line of the table, not an error.
 //
-// If w is a [results.Sheet], as in scoutfs-bench, Figures takes the scale of the jobs from it and
+// If w is a [measure.Sheet], as in scoutfs-bench, Figures takes the scale of the jobs from it and
 // adds the results to it.
 func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 	if o.Rounds <= 0 {
@@ -52,11 +52,11 @@ func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 		return fmt.Errorf("bench: figures compare with fio: %w", err)
 	}
 	f := &figures{FigureOptions: o}
-	if f.sheet, _ = w.(*results.Sheet); f.sheet == nil {
-		f.sheet = &results.Sheet{Scale: 1}
+	if f.sheet, _ = w.(*measure.Sheet); f.sheet == nil {
+		f.sheet = &measure.Sheet{Scale: 1}
 	}
 	m := ThisMachine()
-	f.sheet.Machine, f.sheet.Load = results.Machine{CPU: m.CPU, Cores: m.Cores, Kernel: m.Kernel}, m.Load
+	f.sheet.Machine, f.sheet.Load = measure.Machine{CPU: m.CPU, Cores: m.Cores, Kernel: m.Kernel}, m.Load
 	dir, err := os.MkdirTemp(o.Directory, "figures-")
 	if err != nil {
 		return fmt.Errorf("bench: %w", err)
@@ -96,8 +96,8 @@ func (f *figures) runPart(ctx context.Context, name string, run func(*figures, c
 
 // newPart returns the empty results of a part. Two parts get no table in doc/performance.md,
 // because posix has the same calls, and each figure stands there once.
-func newPart(name string, rounds int) results.Part {
-	return results.Part{Name: name, Rounds: rounds, Partial: name == "fuse" || name == "data"}
+func newPart(name string, rounds int) measure.Part {
+	return measure.Part{Name: name, Rounds: rounds, Partial: name == "fuse" || name == "data"}
 }
 
 var figureParts = []struct {
@@ -152,8 +152,8 @@ type figures struct {
 	FigureOptions
 	dir   string
 	rows  []*figureRow
-	sheet *results.Sheet
-	part  results.Part // the one that is being measured
+	sheet *measure.Sheet
+	part  measure.Part // the one that is being measured
 }
 
 // size is the size of a job in this run: a multiple of its short size, so that it still divides
@@ -169,7 +169,7 @@ func (f *figures) size(full, short int) int {
 func (f *figures) sizes(format string, numbers ...int) {
 	var args []any
 	for _, n := range numbers {
-		args = append(args, results.Grouped(n))
+		args = append(args, measure.Grouped(n))
 	}
 	if f.part.Sizes != "" {
 		f.part.Sizes += "; "
@@ -182,7 +182,7 @@ type figureRow struct {
 	what         string
 	ours, theirs string
 	unit         string
-	page         results.Row
+	page         measure.Row
 }
 
 // plain names a figure for the page. rounds has its value in each round.
@@ -197,7 +197,7 @@ func (r *figureRow) ratio(what, of, unit string, ours, theirs []float64) {
 		rounds[i] = ours[i] / theirs[i]
 	}
 	r.plain(what, "times "+of, rounds...)
-	r.page.Detail = results.Rounded(middle(ours)) + unit + " against " + results.Rounded(middle(theirs)) + unit
+	r.page.Detail = measure.Rounded(middle(ours)) + unit + " against " + measure.Rounded(middle(theirs)) + unit
 }
 
 func (f *figures) print(w io.Writer) error {
@@ -240,7 +240,7 @@ func (f *figures) least(what, ours, theirs string, value, limit float64, unit st
 
 // most adds a row whose value must not be greater than limit.
 func (f *figures) most(what, ours, theirs string, value, limit float64, unit string) *figureRow {
-	r := &figureRow{what, ours, theirs, unit, results.Row{Value: value, Goal: limit}}
+	r := &figureRow{what, ours, theirs, unit, measure.Row{Value: value, Goal: limit}}
 	f.rows = append(f.rows, r)
 	return r
 }

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"scoutfs/internal/slowdisk"
+	"scoutfs/internal/measure"
 )
 
 // coldCacheMiB is the size of the caches for random lookups.
@@ -119,10 +119,10 @@ func (f *figures) scanCopy(ctx context.Context, original daemon, waits *scanWait
 	for i, c := range coldCommands {
 		if err := d.whileMounted(ctx, 0, func() error {
 			quietErr := d.waitQuiet(ctx)
-			before, beforeErr := slowdisk.ReadWaits(disks)
+			before, beforeErr := measure.ReadWaits(disks)
 			runErr := errors.Join(runCommand(ctx, "sh", "-c", c.script+" >/dev/null", f.Scoutfs, d.dir),
 				d.waitQuiet(ctx))
-			after, afterErr := slowdisk.ReadWaits(disks)
+			after, afterErr := measure.ReadWaits(disks)
 			waits[i] = append(waits[i], float64(after-before))
 			return errors.Join(quietErr, beforeErr, runErr, afterErr)
 		}); err != nil {

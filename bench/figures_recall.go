@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 // recall measures an application that reads released small files one after the other.

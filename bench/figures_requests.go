@@ -12,8 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/fusetrace"
-	"scoutfs/internal/results"
+	"scoutfs/internal/measure"
 )
 
 // requests compares programs that make many small calls with the last release.
@@ -65,7 +64,7 @@ func (f *figures) requestCounts(ctx context.Context, ours, release string) (err 
 		runCommand(ctx, "tar", "-xf", archive, "-C", release)); err != nil {
 		return err
 	}
-	trace, err := fusetrace.OpenTrace(tracefs)
+	trace, err := measure.OpenTrace(tracefs)
 	if err != nil {
 		return err
 	}
@@ -90,14 +89,14 @@ func (f *figures) requestCounts(ctx context.Context, ours, release string) (err 
 		a, b := median(s[0], count), median(s[1], count)
 		row := f.most(r.what+": "+r.unit, number(a), number(b), a, r.goal, "")
 		row.plain(r.what, r.unit, each(s[0], count)...)
-		row.page.Detail = "the release needs " + results.Rounded(b)
+		row.page.Detail = "the release needs " + measure.Rounded(b)
 	}
 	return nil
 }
 
 // secondRun is a side that runs a program twice. Its rate is the inverse of the second run's
 // requests.
-func secondRun(trace *fusetrace.Trace, root string, run func(root string) error) side {
+func secondRun(trace *measure.Trace, root string, run func(root string) error) side {
 	return func(context.Context) (sample, error) {
 		if err := errors.Join(trace.Follow(root), run(root)); err != nil {
 			return sample{}, err

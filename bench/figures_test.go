@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/results"
+	"scoutfs/internal/measure"
 )
 
 // TestPageHasAllParts: a run must not find out at its end that the page has no place for a table.
@@ -19,18 +19,18 @@ func TestPageHasAllParts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var s results.Sheet
+	var s measure.Sheet
 	for _, p := range figureParts {
 		s.Parts = append(s.Parts, newPart(p.name, 1))
 	}
-	if _, _, err := results.WriteFigures(string(page), &s, "abc1234"); err != nil {
+	if _, _, err := measure.WriteFigures(string(page), &s, "abc1234"); err != nil {
 		t.Error(err)
 	}
 }
 
 // TestRunPart: the sheet gets the rows of a part that runs to its end, and none of one that fails.
 func TestRunPart(t *testing.T) {
-	f := &figures{FigureOptions: FigureOptions{Rounds: 3}, sheet: &results.Sheet{Scale: 0.25}}
+	f := &figures{FigureOptions: FigureOptions{Rounds: 3}, sheet: &measure.Sheet{Scale: 0.25}}
 	for _, want := range []error{os.ErrClosed, nil} {
 		err := f.runPart(t.Context(), "part", func(f *figures, _ context.Context) error {
 			f.sizes("%s files", f.size(10000, 1000))

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 // ParseJobFile parses a job file of fio: sections with options, one a line. Options of a section
@@ -18,7 +18,7 @@ import (
 // waits for those before it. Defaults are fio's: buffered system calls on files that are named
 // after the job.
 func ParseJobFile(path string) (jobs []Job, err error) {
-	content, err := userinput.ReadFile(path, userinput.MaxConfig)
+	content, err := text.ReadFile(path, text.MaxConfig)
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
 	}

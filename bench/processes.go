@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 // runForJSON runs a command that prints a report in fio's format, and adds up its jobs.

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/fixedmem"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
+	"scoutfs/internal/host/process"
 )
 
 const (
@@ -335,7 +335,7 @@ func mapAligned(n int) []byte {
 // mapSlab is mapAligned for memory that is never unmapped. FUSE entries lie in it, whose addresses
 // a new program has to map again.
 func mapSlab(n int) []byte {
-	return mapAlignedBy(n, func(size int) ([]byte, error) { return fixedmem.MapFixed(size, 0) })
+	return mapAlignedBy(n, func(size int) ([]byte, error) { return process.MapFixed(size, 0) })
 }
 
 func mapAlignedBy(n int, mmap func(size int) ([]byte, error)) []byte {

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 // Block is one version of one metadata block in memory. A [Cache] or [Writer] returns

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
-	"scoutfs/internal/counters"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
+	"scoutfs/internal/base/stats"
 )
 
 // Kind describes one kind of block. There is one Kind without Full for each Magic.
@@ -82,7 +82,7 @@ type Cache struct {
 	clock  clock
 	frames *frames
 	stats  struct{ hits, misses, stale, corrupt, evicted, written, blocks, dirty atomic.Int64 }
-	events counters.Events
+	events stats.Events
 }
 
 // shard is a part of the index.
@@ -130,7 +130,7 @@ func (c *Cache) Device() Device { return c.dev }
 func (c *Cache) Fsid() uint64 { return c.o.Fsid }
 
 // Events are the counters of the work on the blocks of this cache, to which higher packages add.
-func (c *Cache) Events() *counters.Events { return &c.events }
+func (c *Cache) Events() *stats.Events { return &c.events }
 
 // Metrics returns a snapshot.
 func (c *Cache) Metrics() Metrics {

@@ -9,8 +9,8 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/durable"
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/disk/durable"
+	"scoutfs/internal/fence/reserve"
 	"scoutfs/iouring"
 )
 

@@ -16,7 +16,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/block/blocktest"
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/iouring"
 )

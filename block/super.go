@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/spare"
+	"scoutfs/internal/disk/durable"
 )
 
 // SuperOff is where the super block of either device lies, in bytes.
@@ -121,9 +121,9 @@ func loadSuper(d Device, buf []byte) (s *format.Super, err error) {
 // next server has replaced it. For other damage it returns the error.
 // See doc/format.md#spare-super-blocks.
 func untorn(d Device, damage error) (*format.Super, error) {
-	buf := AlignedBuf(spare.SupersReadSize)
+	buf := AlignedBuf(durable.SupersReadSize)
 	defer FreeBuf(buf)
-	if state, err := spare.ReadSupers(d, buf); err == nil {
+	if state, err := durable.ReadSupers(d, buf); err == nil {
 		if s := state.Torn(); s != nil {
 			return s, nil
 		}
@@ -206,11 +206,11 @@ func longEnough(what string, d Device, blocks uint64, shift uint) error {
 // failed flush of another caller meanwhile is an error too: it may have lost the super block,
 // and the flush here would not report that. A metadata device also gets a spare of the block.
 func WriteSuper(d Device, s *format.Super) error {
-	buf := AlignedBuf(spare.SupersReadSize)
+	buf := AlignedBuf(durable.SupersReadSize)
 	defer FreeBuf(buf)
-	var k spare.SpareKeeper
+	var k durable.SpareKeeper
 	if s.IsMeta() && d.Size() >= int64(format.FirstMetaBlkno)<<format.LargeShift {
-		state, err := spare.ReadSupers(d, buf)
+		state, err := durable.ReadSupers(d, buf)
 		if err != nil {
 			return fmt.Errorf("write super: %w", err)
 		}

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/printable"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/procfs"
 )
 
 // kernelUsers names the users in the kernel that have exclusive use of a block device, of one
@@ -69,7 +69,7 @@ func mountsOf(number string) (uses []string) {
 		// Some file systems, like btrfs, have a number of their own.
 		if m.Dev == number || !strings.HasPrefix(m.Type, "fuse") && strings.HasPrefix(m.Source, "/dev/") &&
 			numberOf(m.Source) == number {
-			uses = append(uses, fmt.Sprintf("mounted on %s (%s)", printable.SafeName(m.Point), m.Type))
+			uses = append(uses, fmt.Sprintf("mounted on %s (%s)", text.SafeName(m.Point), m.Type))
 		}
 	}
 	return uses
@@ -98,7 +98,7 @@ func processesWith(dev uint64) (uses []string) {
 			return strings.HasPrefix(d.Target, "/dev/") && numberOf(p.Path(fmt.Sprint("fd/", d.FD))) == devNumber(dev)
 		}) {
 			name, _ := p.Name()
-			uses = append(uses, fmt.Sprintf("open in process %d (%s)", p, printable.SafeName(name)))
+			uses = append(uses, fmt.Sprintf("open in process %d (%s)", p, text.SafeName(name)))
 		}
 	}
 	return uses

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"scoutfs/format"
-	"scoutfs/internal/durable"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
+	"scoutfs/internal/disk/durable"
 )
 
 // Writer has the dirty blocks of one transaction. Its methods must not run

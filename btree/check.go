@@ -7,7 +7,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 // CheckOptions configure [Check]. All functions may be nil.

@@ -2,7 +2,7 @@
 
 package check
 
-import "scoutfs/internal/clusterkey"
+import "scoutfs/internal/cluster/clusterkey"
 
 // checkKey checks the key blocks, which belong to rule 5.
 func (c *checker) checkKey() {

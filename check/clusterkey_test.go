@@ -7,7 +7,7 @@ import (
 
 	"scoutfs/check"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/test/simdisk"
 )
 

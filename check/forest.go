@@ -4,8 +4,7 @@ package check
 
 import (
 	"scoutfs/format"
-	"scoutfs/internal/damage"
-	"scoutfs/internal/view"
+	"scoutfs/internal/disk/view"
 )
 
 // leafBudget limits the leaves in memory while all trees are read at once.
@@ -116,7 +115,7 @@ func (c *checker) sources() []*source {
 	list := []*source{c.start(fs, nil)}
 	for _, l := range c.logs {
 		t := &tree{name: l.name + " item_root", kind: treeLog, root: l.ItemRoot, items: true, batch: batch}
-		t.holes = l.Rid == damage.LostRid || l.MergeInput(c.merge.seq)
+		t.holes = l.Rid == view.LostRid || l.MergeInput(c.merge.seq)
 		list = append(list, c.start(t, l))
 	}
 	return list

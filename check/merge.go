@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"scoutfs/format"
-	"scoutfs/internal/view"
+	"scoutfs/internal/disk/view"
 )
 
 // Names of owners; the sequence number is appended.

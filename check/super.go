@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/slotaddr"
+	"scoutfs/internal/cluster/slotaddr"
 )
 
 // checkSupers reads both supers: rules 1 to 4. ok is false if that of the metadata device cannot

@@ -8,7 +8,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/check"
 	"scoutfs/format"
-	"scoutfs/internal/view"
+	"scoutfs/internal/disk/view"
 )
 
 // countItems reads all items through a view.

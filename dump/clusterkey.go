@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"syscall"
 
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 )
 
 // keyBlocks prints the blocks of the cluster key without their secrets. A volume that never had a

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 const (

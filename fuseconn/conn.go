@@ -27,9 +27,9 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/mountpoint"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/zerocopy"
+	"scoutfs/internal/host/mountpoint"
+	"scoutfs/internal/host/procfs"
+	"scoutfs/internal/kernel/zerocopy"
 )
 
 // MaxWrite is the greatest payload of a READ or WRITE request, in bytes.

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/zerocopy"
 )
 
 // oneFile is a file system with one file, "f", whose READ and WRITE tests

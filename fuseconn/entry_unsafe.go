@@ -10,7 +10,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/zerocopy"
+	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/iouring"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/fixedmem"
-	"scoutfs/internal/zerocopy"
+	"scoutfs/internal/host/process"
+	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/iouring"
 )
 
@@ -93,7 +93,7 @@ func (c *Conn) state() *State {
 	if u := c.uring; u != nil {
 		s.Queues, s.Marks, s.AnchorTokens = len(u.queues), u.anchor.marks, u.anchor.count.Load()
 		if u.pools != nil {
-			s.Pools = fixedmem.Address(u.pools.buffers)
+			s.Pools = process.Address(u.pools.buffers)
 		}
 		for i := range u.queues {
 			q := &u.queues[i]
@@ -110,7 +110,7 @@ func (c *Conn) state() *State {
 // place describes the entry without its request.
 func (e *entry) place() KeptRequest {
 	return KeptRequest{
-		FD: -1, CPU: e.queue.cpu, HeaderAddr: fixedmem.Address(e.short), PayloadAddr: fixedmem.Address(e.payload.b),
+		FD: -1, CPU: e.queue.cpu, HeaderAddr: process.Address(e.short), PayloadAddr: process.Address(e.payload.b),
 		Header: e.short[:ringHeaderSize],
 	}
 }
@@ -170,7 +170,7 @@ func (u *uring) adoptEntry(r *KeptRequest, pages map[uint64][]byte) (err error) 
 	size := os.Getpagesize()
 	at := r.HeaderAddr &^ uint64(size-1)
 	if pages[at] == nil {
-		if pages[at], err = fixedmem.MapFixedAt(at, size, 0); err != nil {
+		if pages[at], err = process.MapFixedAt(at, size, 0); err != nil {
 			return err
 		}
 	}
@@ -199,7 +199,7 @@ func (u *uring) adoptEntry(r *KeptRequest, pages map[uint64][]byte) (err error) 
 // keptEntry makes the entry of r, with its payload and its pages. short has the header.
 func (q *queue) keptEntry(r *KeptRequest, short []byte) (e *entry, err error) {
 	if q.u.pools == nil {
-		payload, err := fixedmem.MapFixedAt(r.PayloadAddr, MaxWrite, unix.MAP_NORESERVE)
+		payload, err := process.MapFixedAt(r.PayloadAddr, MaxWrite, unix.MAP_NORESERVE)
 		if err != nil {
 			return nil, err
 		}

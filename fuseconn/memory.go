@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/fixedmem"
+	"scoutfs/internal/host/process"
 )
 
 // memory is room for the data of one request: MaxWrite bytes that start at a
@@ -61,7 +61,7 @@ func (a *arena) giveBack(m memory) {
 		return
 	}
 	_ = unix.Munmap(m.b) // refuses memory that is not mapped
-	fixedmem.UnmapFixed(m.b)
+	process.UnmapFixed(m.b)
 }
 
 // slabSize is how much of a slab is mapped at once.
@@ -90,14 +90,14 @@ func (s *slab) free() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range s.all {
-		fixedmem.UnmapFixed(m)
+		process.UnmapFixed(m)
 	}
 	s.all, s.left = nil, nil
 }
 
 // entryMemory is mapped for memory that the kernel knows by its address, see [KeptRequest].
 func entryMemory(n int) []byte {
-	mem, err := fixedmem.MapFixed(n, unix.MAP_NORESERVE)
+	mem, err := process.MapFixed(n, unix.MAP_NORESERVE)
 	if err != nil {
 		return mapped(n)
 	}

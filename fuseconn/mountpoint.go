@@ -2,7 +2,7 @@
 
 package fuseconn
 
-import "scoutfs/internal/mountpoint"
+import "scoutfs/internal/host/mountpoint"
 
 // IsMountFlag reports whether opt is a generic option that [Options.Flags] takes.
 func IsMountFlag(opt string) bool { return mountpoint.IsFlag(opt) }

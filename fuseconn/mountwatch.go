@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/mountpoint"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/mountpoint"
+	"scoutfs/internal/host/procfs"
 )
 
 // OnFlags has fn called with the generic options of the mount, as flags of mount(2): when

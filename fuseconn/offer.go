@@ -9,7 +9,7 @@ import (
 	"log/slog"
 	"math"
 
-	"scoutfs/internal/mountpoint"
+	"scoutfs/internal/host/mountpoint"
 )
 
 const ringParameter = "/sys/module/fuse/parameters/enable_uring"

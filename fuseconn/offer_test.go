@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"scoutfs/internal/mountpoint"
+	"scoutfs/internal/host/mountpoint"
 )
 
 func fakeParameter(t *testing.T, value string) string {

@@ -14,8 +14,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/host/procfs"
 )
 
 // A connection stops in steps, so that another program can take it over. Continue undoes them all.
@@ -219,7 +219,7 @@ const firstRelease = 5 * time.Millisecond
 // then.
 func (c *Conn) Drain(ctx context.Context, isQuiet func() error) (err error) {
 	last, step := time.Now(), firstRelease
-	workgate.Await(ctx, func() bool {
+	syncs.Await(ctx, func() bool {
 		if err = c.CanPause(); err == nil {
 			err = isQuiet()
 		}
@@ -264,7 +264,7 @@ func (c *Conn) Freeze(ctx context.Context) (*State, error) {
 		return nil, ErrRequests
 	}
 	var woken time.Time
-	if !workgate.Await(ctx, func() bool {
+	if !syncs.Await(ctx, func() bool {
 		wake := time.Since(woken) > firstRelease
 		if wake {
 			woken = time.Now()
@@ -277,7 +277,7 @@ func (c *Conn) Freeze(ctx context.Context) (*State, error) {
 	if c.ended.Load() {
 		return nil, ErrNotServed
 	}
-	if c.pause.silent = workgate.Await(ctx, c.fdOpen.mu.TryLock); !c.pause.silent {
+	if c.pause.silent = syncs.Await(ctx, c.fdOpen.mu.TryLock); !c.pause.silent {
 		return nil, ErrNotifying
 	}
 	return c.state(), nil

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/zerocopy"
+	"scoutfs/internal/kernel/zerocopy"
 )
 
 // The kernel puts lent pages into the ring that has fetched their request, and takes them out of

@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/fixedmem"
-	"scoutfs/internal/workgate"
-	"scoutfs/internal/zerocopy"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/host/process"
+	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/iouring"
 )
 
@@ -42,15 +42,15 @@ type pools struct {
 func mapPools(n int, addr uint64) (p *pools, err error) {
 	p = new(pools)
 	if addr == 0 {
-		p.buffers, err = fixedmem.MapFixed(n*poolSpace, unix.MAP_NORESERVE)
+		p.buffers, err = process.MapFixed(n*poolSpace, unix.MAP_NORESERVE)
 	} else {
-		p.buffers, err = fixedmem.MapFixedAt(addr, n*poolSpace, unix.MAP_NORESERVE)
+		p.buffers, err = process.MapFixedAt(addr, n*poolSpace, unix.MAP_NORESERVE)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if p.shadows, err = zerocopy.NewShadow(n * poolSpace); err != nil {
-		fixedmem.UnmapFixed(p.buffers)
+		process.UnmapFixed(p.buffers)
 		return nil, err
 	}
 	_ = unix.Madvise(p.buffers, unix.MADV_DONTDUMP)
@@ -63,12 +63,12 @@ func mapPools(n int, addr uint64) (p *pools, err error) {
 
 // of returns the pool of a queue.
 func (p *pools) of(cpu int) []byte {
-	skip := int(-fixedmem.Address(p.buffers) % hugePage)
+	skip := int(-process.Address(p.buffers) % hugePage)
 	return p.buffers[cpu*poolSpace+skip:][:poolBuffers*MaxWrite]
 }
 
 func (p *pools) close() {
-	fixedmem.UnmapFixed(p.buffers)
+	process.UnmapFixed(p.buffers)
 	p.shadows.Close()
 }
 
@@ -94,7 +94,7 @@ func (c *Conn) startZeroCopy(u *uring) {
 func (c *Conn) stopZeroCopy() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if !workgate.Await(ctx, c.lent.Stop) {
+	if !syncs.Await(ctx, c.lent.Stop) {
 		c.log.Error("fuse: the data device may still use the buffers of direct reads and writes that fail now: "+
 			"restart the applications that made them", "dir", c.dir)
 	}
@@ -116,7 +116,7 @@ func (u *uring) addPools() error {
 		pool := p.of(int(cpu))
 		for step, cmd := range []iouring.Command{
 			{Op: ringAddQueue, Data: [3]uint64{0: queueZeroCopy, 2: cpu}},
-			{Op: ringAddPool, Data: [3]uint64{2: cpu}, More: [2]uint64{fixedmem.Address(pool), uint64(len(pool))}},
+			{Op: ringAddPool, Data: [3]uint64{2: cpu}, More: [2]uint64{process.Address(pool), uint64(len(pool))}},
 		} {
 			cmd.FD = u.c.fd
 			ring.Push(&cmd)

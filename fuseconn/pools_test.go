@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/zerocopy"
 )
 
 // A queue with a pool stops growing, and the requests beyond its entries are served later.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"scoutfs/internal/mountpoint"
+	"scoutfs/internal/host/mountpoint"
 )
 
 // setReadAhead lets the kernel read ahead by whole requests; FUSE's default of 128 KiB makes eight

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/mountpoint"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/mountpoint"
+	"scoutfs/internal/host/procfs"
 )
 
 // relay is a file system of the type fuseblk that is attached to no directory, so that no mount

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"scoutfs/internal/latency"
+	"scoutfs/internal/base/stats"
 )
 
 // opOffline stands for all requests that were deferred. They wait for an archive, maybe for
@@ -48,7 +48,7 @@ func (c *Conn) Waiting() int {
 
 // Usage is the sum of some requests.
 type Usage struct {
-	latency.Counts
+	stats.Counts
 	Read    uint64 `json:"read_bytes"`
 	Written uint64 `json:"written_bytes"`
 }
@@ -61,7 +61,7 @@ func (u *Usage) Add(o Usage) {
 
 type usage struct {
 	read, written atomic.Uint64
-	times         latency.Histogram
+	times         stats.Histogram
 }
 
 func (u *usage) add(op, bytes uint32, d time.Duration) {

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/mountpoint"
+	"scoutfs/internal/host/mountpoint"
 )
 
 // SyncMode says which system calls a mount wants to get as the request SYNCFS. A kernel that offers

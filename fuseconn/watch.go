@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 const (

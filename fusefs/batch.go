@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/volume"
 )
 
@@ -18,22 +18,22 @@ import (
 const batchWorkers = 4
 
 // batch serves independent calls with one request, and replaces their arguments by their results.
-func (r *request) batch(a *ioctl.InodeArgs) error {
-	if a.Length == 0 || a.Length%ioctl.InodeArgsSize != 0 || a.Length > ioctl.MaxBatch*ioctl.InodeArgsSize {
+func (r *request) batch(a *formatext.InodeArgs) error {
+	if a.Length == 0 || a.Length%formatext.InodeArgsSize != 0 || a.Length > formatext.MaxBatch*formatext.InodeArgsSize {
 		return syscall.EINVAL
 	}
 	calls := make([]byte, a.Length)
 	if err := r.mem.read(a.Ptr, calls); err != nil {
 		return err
 	}
-	n := len(calls) / ioctl.InodeArgsSize
+	n := len(calls) / formatext.InodeArgsSize
 	results := make([]byte, 8*n)
 	var next atomic.Int64
 	work := func() {
 		own := *r
 		own.mem.caller = &own.caller
 		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
-			call := ioctl.ParseInodeArgs(calls[i*ioctl.InodeArgsSize:])
+			call := formatext.ParseInodeArgs(calls[i*formatext.InodeArgsSize:])
 			binary.LittleEndian.PutUint64(results[8*i:], uint64(own.batched(&call)))
 		}
 	}
@@ -47,9 +47,9 @@ func (r *request) batch(a *ioctl.InodeArgs) error {
 }
 
 // batched returns the result of one call of a batch, or its negative errno.
-func (r *request) batched(a *ioctl.InodeArgs) int64 {
+func (r *request) batched(a *formatext.InodeArgs) int64 {
 	switch {
-	case a.Op == ioctl.OpBatch || a.Op == ioctl.OpAwaitWaiters:
+	case a.Op == formatext.OpBatch || a.Op == formatext.OpAwaitWaiters:
 		return -int64(syscall.EINVAL)
 	case r.caller.Err() != nil && r.f.dying(&r.caller):
 		return -int64(syscall.EINTR)
@@ -66,7 +66,7 @@ func (r *request) batched(a *ioctl.InodeArgs) int64 {
 
 // releaseClosed releases a file that no application of this mount has open. Only the kernel knows
 // whether an open file has a lease or is a running program.
-func (r *request) releaseClosed(a *ioctl.InodeArgs) error {
+func (r *request) releaseClosed(a *formatext.InodeArgs) error {
 	if r.f.opens.mayHave(a.Ino) {
 		return syscall.EBUSY
 	}

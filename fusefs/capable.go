@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/volume"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/volume"
 )
 

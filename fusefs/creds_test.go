@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/volume"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"scoutfs/format"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/volume"
 )
 

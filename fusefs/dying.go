@@ -3,7 +3,7 @@
 package fusefs
 
 import (
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/volume"
 )
 

@@ -30,12 +30,11 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
-	"scoutfs/internal/callermem"
-	"scoutfs/internal/coherence"
-	"scoutfs/internal/filelock"
-	"scoutfs/internal/pin"
-	"scoutfs/internal/waits"
-	"scoutfs/internal/zerocopy"
+	"scoutfs/internal/cluster/filelock"
+	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/kernel/callers"
+	"scoutfs/internal/kernel/coherence"
+	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/kernelcache"
 	"scoutfs/volume"
 )
@@ -69,7 +68,7 @@ type Options struct {
 	ZeroCopy *zerocopy.Requests
 
 	// Checks takes the calls of PIN_VIEW. nil: there is no such ioctl.
-	Checks *pin.Checks
+	Checks *messages.Checks
 
 	// Getxattr takes the place of the volume's method for names that start with user.scoutfs. It
 	// may be nil.
@@ -90,12 +89,12 @@ type FS struct {
 	listings           listings
 	asked              asked
 	lockCalls          lockCalls
-	lockWaits          sync.Map // *waits.Wait by request, see setLockWithinShare
+	lockWaits          sync.Map // *callers.Wait by request, see setLockWithinShare
 	retries            retries
 	mappable           mappable
 	opens              openFiles
-	waits              *waits.Waits
-	copier             callermem.Copier
+	waits              *callers.Waits
+	copier             callers.Copier
 	sticky             func(*volume.Caller, format.Ino, uint32, uint32) bool // passesSticky, allocated once
 
 	mu           sync.Mutex

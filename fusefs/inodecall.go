@@ -12,7 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/volume"
 )
 
@@ -29,55 +29,55 @@ func (r *request) inodeCall() (int, error) {
 	}
 	r.caller.Capable = func(_ *volume.Caller, capability int) bool { return caps>>capability&1 != 0 }
 	r.mem.copier = nil
-	if len(r.in) < ioctl.InodeArgsSize {
+	if len(r.in) < formatext.InodeArgsSize {
 		return 0, syscall.EFAULT
 	}
-	a := ioctl.ParseInodeArgs(r.in)
+	a := formatext.ParseInodeArgs(r.in)
 	return r.inodeOp(&a)
 }
 
-func (r *request) inodeOp(a *ioctl.InodeArgs) (int, error) {
+func (r *request) inodeOp(a *formatext.InodeArgs) (int, error) {
 	switch r.ino = a.Ino; a.Op {
-	case ioctl.OpStat:
+	case formatext.OpStat:
 		return 0, r.statInode(a)
-	case ioctl.OpXattrs:
+	case formatext.OpXattrs:
 		return r.readXattrs(a)
-	case ioctl.OpExtents:
+	case formatext.OpExtents:
 		room := a.Length / uint64(format.Size[format.IocExtent]())
 		return r.storeExtents(format.IocGetExtentsArgs{Iblock: a.Offset >> format.SmallShift, ExtentsPtr: a.Ptr,
 			NrExtents: room})
-	case ioctl.OpRead:
+	case formatext.OpRead:
 		return r.readOnline(a)
-	case ioctl.OpSpaceWaiters:
+	case formatext.OpSpaceWaiters:
 		return r.f.vol.SpaceWaiters(), nil
-	case ioctl.OpUnstable:
+	case formatext.OpUnstable:
 		return r.walkUnstable(a)
-	case ioctl.OpAwaitWaiters:
+	case formatext.OpAwaitWaiters:
 		return r.awaitWaiters(a)
-	case ioctl.OpWakeAgents:
+	case formatext.OpWakeAgents:
 		r.f.vol.WakeAgents()
 		return 0, nil
-	case ioctl.OpWaitingUser:
+	case formatext.OpWaitingUser:
 		return 0, r.waitingUser(a)
-	case ioctl.OpNames:
+	case formatext.OpNames:
 		return r.storeReferring(format.IocGetReferringArgs{Ino: a.Ino, EntriesPtr: a.Ptr,
 			EntriesBytes: min(a.Length, maxInodeRead)})
-	case ioctl.OpGetXattr:
+	case formatext.OpGetXattr:
 		return r.readXattr(a)
-	case ioctl.OpPath:
+	case formatext.OpPath:
 		return r.readPath(a)
-	case ioctl.OpBatch:
+	case formatext.OpBatch:
 		return 0, r.batch(a)
-	case ioctl.OpProjectUsage:
+	case formatext.OpProjectUsage:
 		return 0, r.projectUsage(a)
-	case ioctl.OpSetHidden, ioctl.OpRemoveHidden, ioctl.OpStage, ioctl.OpStageFrom, ioctl.OpStageHole, ioctl.OpRelease,
-		ioctl.OpRecreate, ioctl.OpCountProject:
+	case formatext.OpSetHidden, formatext.OpRemoveHidden, formatext.OpStage, formatext.OpStageFrom, formatext.OpStageHole, formatext.OpRelease,
+		formatext.OpRecreate, formatext.OpCountProject:
 		return r.changeInode(a)
 	}
 	return 0, syscall.EINVAL
 }
 
-func (r *request) walkUnstable(a *ioctl.InodeArgs) (int, error) {
+func (r *request) walkUnstable(a *formatext.InodeArgs) (int, error) {
 	room := min(a.Length, maxInodeRead) / uint64(format.Size[format.IocWalkEntry]())
 	list, err := r.f.vol.WalkUnstable(&r.caller, volume.WalkEntry{Major: a.Offset, Ino: a.Ino}, int(room))
 	if err != nil {
@@ -90,12 +90,12 @@ func (r *request) walkUnstable(a *ioctl.InodeArgs) (int, error) {
 	return len(list), r.mem.write(a.Ptr, b)
 }
 
-func (r *request) statInode(a *ioctl.InodeArgs) (err error) {
+func (r *request) statInode(a *formatext.InodeArgs) (err error) {
 	if a.Length < uint64(format.Size[format.Inode]()) {
 		return syscall.EINVAL
 	}
 	var attr volume.Attr
-	if a.Flags&ioctl.StatVersion != 0 {
+	if a.Flags&formatext.StatVersion != 0 {
 		attr, err = r.f.vol.GetVersion(&r.caller, a.Ino)
 	} else {
 		attr, err = r.f.vol.Getattr(&r.caller, a.Ino)
@@ -107,16 +107,18 @@ func (r *request) statInode(a *ioctl.InodeArgs) (err error) {
 	return r.mem.write(a.Ptr, format.Bytes(&attr.Inode))
 }
 
-func (r *request) readXattrs(a *ioctl.InodeArgs) (int, error) {
-	if a.Length < ioctl.XattrsHeadSize || a.Length < ioctl.XattrsMinRoom && a.Flags&ioctl.XattrsSmall == 0 {
+func (r *request) readXattrs(a *formatext.InodeArgs) (int, error) {
+	if a.Length < formatext.XattrsHeadSize || a.Length < formatext.XattrsMinRoom && a.Flags&formatext.XattrsSmall == 0 {
 		return 0, syscall.EINVAL
 	}
 	room := int(min(a.Length, maxInodeRead))
-	b := make([]byte, ioctl.XattrsHeadSize, 1024)
-	want := func(name string) bool { return a.Flags&ioctl.XattrsNoUser == 0 || !strings.HasPrefix(name, "user.") }
+	b := make([]byte, formatext.XattrsHeadSize, 1024)
+	want := func(name string) bool {
+		return a.Flags&formatext.XattrsNoUser == 0 || !strings.HasPrefix(name, "user.")
+	}
 	hash, id, more, err := r.f.vol.ReadXattrs(&r.caller, a.Ino, uint32(a.Version), a.Offset, want,
 		func(name string, val []byte) bool {
-			longer := ioctl.AppendXattr(b, name, val)
+			longer := formatext.AppendXattr(b, name, val)
 			if len(longer) > room {
 				return false
 			}
@@ -126,7 +128,7 @@ func (r *request) readXattrs(a *ioctl.InodeArgs) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	head := ioctl.XattrsHead{ID: id, Hash: hash}
+	head := formatext.XattrsHead{ID: id, Hash: hash}
 	if more {
 		head.More = 1
 	}
@@ -137,7 +139,7 @@ func (r *request) readXattrs(a *ioctl.InodeArgs) (int, error) {
 }
 
 // readXattr replaces the name at the start of the buffer by the value.
-func (r *request) readXattr(a *ioctl.InodeArgs) (int, error) {
+func (r *request) readXattr(a *formatext.InodeArgs) (int, error) {
 	if a.NameLen == 0 || a.NameLen > min(a.Length, format.MaxNameLen) {
 		return 0, syscall.EINVAL
 	}
@@ -153,7 +155,7 @@ func (r *request) readXattr(a *ioctl.InodeArgs) (int, error) {
 }
 
 // readPath stores the first path of an inode.
-func (r *request) readPath(a *ioctl.InodeArgs) (int, error) {
+func (r *request) readPath(a *formatext.InodeArgs) (int, error) {
 	p, err := r.f.vol.InoPath(&r.caller, a.Ino, 0, 0, int(min(a.Length, math.MaxUint16)))
 	if err != nil {
 		return 0, err
@@ -161,7 +163,7 @@ func (r *request) readPath(a *ioctl.InodeArgs) (int, error) {
 	return len(p.Path), r.mem.write(a.Ptr, p.Path)
 }
 
-func (r *request) readOnline(a *ioctl.InodeArgs) (int, error) {
+func (r *request) readOnline(a *formatext.InodeArgs) (int, error) {
 	if a.Length == 0 || a.Length > maxInodeRead {
 		return 0, syscall.EINVAL
 	}
@@ -174,29 +176,29 @@ func (r *request) readOnline(a *ioctl.InodeArgs) (int, error) {
 	return n, r.mem.write(a.Ptr, buf[:n])
 }
 
-func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
+func (r *request) changeInode(a *formatext.InodeArgs) (int, error) {
 	if err := r.f.writers.check(writer{r.caller.PID, r.handle}, r.mayChange); err != nil {
 		return 0, err
 	}
 	vol := r.f.vol
 	switch a.Op {
-	case ioctl.OpStage:
+	case formatext.OpStage:
 		if a.Length > math.MaxInt32 {
 			return 0, syscall.EINVAL
 		}
 		return r.stageBuffer(format.IocStageArgs{DataVersion: a.Version, BufPtr: a.Ptr, Offset: a.Offset,
 			Length: int32(a.Length)})
-	case ioctl.OpStageFrom:
+	case formatext.OpStageFrom:
 		return 0, vol.MoveBlocks(&r.caller, &volume.Move{
 			From: a.From, To: a.Ino, FromOff: a.Offset, ToOff: a.Offset, Len: a.Length, Stage: true, Version: a.Version,
 		})
-	case ioctl.OpRecreate:
+	case formatext.OpRecreate:
 		return 0, r.recreate(a)
-	case ioctl.OpCountProject:
+	case formatext.OpCountProject:
 		return r.countProject(a)
-	case ioctl.OpRelease:
+	case formatext.OpRelease:
 		return 0, r.releaseClosed(a)
-	case ioctl.OpStageHole:
+	case formatext.OpStageHole:
 		return 0, vol.StageHole(&r.caller, a.Ino, a.Offset, a.Length, a.Version)
 	}
 	if a.NameLen > min(a.Length, format.MaxNameLen) || a.Length-a.NameLen > format.MaxXattrValue {
@@ -207,13 +209,13 @@ func (r *request) changeInode(a *ioctl.InodeArgs) (int, error) {
 		return 0, err
 	}
 	val := b[a.NameLen:]
-	if a.Op == ioctl.OpSetHidden && a.Flags == ioctl.SetHiddenSwap {
+	if a.Op == formatext.OpSetHidden && a.Flags == formatext.SetHiddenSwap {
 		if a.Offset > uint64(len(val)) {
 			return 0, syscall.EINVAL
 		}
 		return 0, vol.SwapHiddenXattr(&r.caller, a.Ino, string(b[:a.NameLen]), val[:a.Offset], val[a.Offset:])
 	}
-	if a.Op == ioctl.OpRemoveHidden {
+	if a.Op == formatext.OpRemoveHidden {
 		val = nil
 	}
 	return 0, vol.SetHiddenXattr(&r.caller, a.Ino, string(b[:a.NameLen]), val, a.Flags)

@@ -12,7 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/srch"
 	"scoutfs/volume"
 )
@@ -63,9 +63,9 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	format.IocAddQuotaRule:        (*request).addQuotaRule,
 	format.IocDelQuotaRule:        (*request).delQuotaRule,
 	format.IocGetExtents:          (*request).getExtents,
-	ioctl.MetaPath:                (*request).metaPath,
-	ioctl.InodeCall:               (*request).inodeCall,
-	ioctl.PinView:                 (*request).pinView,
+	formatext.MetaPath:            (*request).metaPath,
+	formatext.InodeCall:           (*request).inodeCall,
+	formatext.PinView:             (*request).pinView,
 	fitrim:                        (*request).trim,
 }
 

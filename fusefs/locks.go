@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/filelock"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/cluster/filelock"
+	"scoutfs/internal/host/procfs"
 )
 
 // deferAfter is how long a request about a file lock keeps its loop. That suffices for an answer of

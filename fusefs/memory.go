@@ -5,7 +5,7 @@ package fusefs
 import (
 	"context"
 
-	"scoutfs/internal/callermem"
+	"scoutfs/internal/kernel/callers"
 	"scoutfs/volume"
 )
 
@@ -13,20 +13,20 @@ import (
 // again, before our reply.
 type memory struct {
 	caller *volume.Caller
-	copier *callermem.Copier // nil: the caller is trusted not to make a copy wait
+	copier *callers.Copier // nil: the caller is trusted not to make a copy wait
 }
 
 // write stores b at the caller's address addr.
 func (m memory) write(addr uint64, b []byte) error {
-	return m.move(callermem.Copy{Thread: m.caller.PID, Addr: addr, Data: b, Write: true})
+	return m.move(callers.Copy{Thread: m.caller.PID, Addr: addr, Data: b, Write: true})
 }
 
 // read fills b with what is at the caller's address addr.
 func (m memory) read(addr uint64, b []byte) error {
-	return m.move(callermem.Copy{Thread: m.caller.PID, Addr: addr, Data: b})
+	return m.move(callers.Copy{Thread: m.caller.PID, Addr: addr, Data: b})
 }
 
-func (m memory) move(x callermem.Copy) error {
+func (m memory) move(x callers.Copy) error {
 	if m.copier == nil {
 		return x.Direct()
 	}

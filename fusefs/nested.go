@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/mountpoint"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/mountpoint"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/volume"
 )
 

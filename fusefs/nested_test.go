@@ -5,7 +5,7 @@ package fusefs
 import (
 	"testing"
 
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 func TestMountedBelow(t *testing.T) {

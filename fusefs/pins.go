@@ -8,9 +8,8 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/checkresult"
-	"scoutfs/internal/ioctl"
-	"scoutfs/internal/pin"
+	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/disk/formatext"
 )
 
 // pinView serves PIN_VIEW. See doc/interfaces.md#pin_view.
@@ -18,11 +17,11 @@ func (r *request) pinView() (int, error) {
 	if err := r.admin(); err != nil {
 		return 0, err
 	}
-	var a ioctl.PinArgs
+	var a formatext.PinArgs
 	if _, err := binary.Decode(r.in, binary.LittleEndian, &a); err != nil {
 		return 0, syscall.EFAULT
 	}
-	checks, name := r.f.opts.Checks, pin.PinName{Handle: r.handle, ID: a.ID}
+	checks, name := r.f.opts.Checks, messages.PinName{Handle: r.handle, ID: a.ID}
 	switch {
 	case checks == nil:
 		return 0, syscall.ENOTTY
@@ -30,32 +29,32 @@ func (r *request) pinView() (int, error) {
 		return 0, syscall.ENOTDIR
 	case a.Flags != 0:
 		return 0, syscall.EINVAL
-	case a.Op == ioctl.PinTake:
+	case a.Op == formatext.PinTake:
 		return 0, r.takePin(name, a.Ptr)
-	case a.Op == ioctl.PinCheck:
+	case a.Op == formatext.PinCheck:
 		return 0, r.caller.Killable(func(ctx context.Context) error { return checks.Pins.Check(ctx, name) })
-	case a.Op == ioctl.PinDrop:
+	case a.Op == formatext.PinDrop:
 		checks.Pins.Drop(name)
 		return 0, nil
-	case a.Op == ioctl.PinReport:
+	case a.Op == formatext.PinReport:
 		return 0, r.reportCheck(a.Ptr)
 	}
 	return 0, syscall.EINVAL
 }
 
 func (r *request) reportCheck(ptr uint64) error {
-	b := make([]byte, checkresult.CheckResultSize)
+	b := make([]byte, messages.CheckResultSize)
 	if err := r.mem.read(ptr, b); err != nil {
 		return err
 	}
-	result, _ := checkresult.ParseCheckResult(b)
+	result, _ := messages.ParseCheckResult(b)
 	return r.caller.Killable(func(ctx context.Context) error {
 		r.f.opts.Checks.Report(ctx, result)
 		return nil
 	})
 }
 
-func (r *request) takePin(name pin.PinName, ptr uint64) error {
+func (r *request) takePin(name messages.PinName, ptr uint64) error {
 	var super *format.Super
 	err := r.caller.Killable(func(ctx context.Context) (err error) {
 		super, err = r.f.opts.Checks.Pins.Take(ctx, name)

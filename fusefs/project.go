@@ -6,12 +6,12 @@ import (
 	"encoding/binary"
 	"syscall"
 
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/disk/formatext"
 )
 
 // projectUsage stores the bytes and the inodes of the project a.Version.
-func (r *request) projectUsage(a *ioctl.InodeArgs) error {
-	if a.Length < ioctl.ProjectHeadSize {
+func (r *request) projectUsage(a *formatext.InodeArgs) error {
+	if a.Length < formatext.ProjectHeadSize {
 		return syscall.EINVAL
 	}
 	bytes, inodes, err := r.f.vol.ProjectUsage(&r.caller, a.Version)
@@ -23,11 +23,11 @@ func (r *request) projectUsage(a *ioctl.InodeArgs) error {
 }
 
 // countProject counts as many entries of a directory as the buffer has room for inode numbers.
-func (r *request) countProject(a *ioctl.InodeArgs) (int, error) {
-	if a.Length < ioctl.ProjectHeadSize+8 {
+func (r *request) countProject(a *formatext.InodeArgs) (int, error) {
+	if a.Length < formatext.ProjectHeadSize+8 {
 		return 0, syscall.EINVAL
 	}
-	room := int(min((a.Length-ioctl.ProjectHeadSize)/8, ioctl.MaxProjectEntries))
+	room := int(min((a.Length-formatext.ProjectHeadSize)/8, formatext.MaxProjectEntries))
 	dirs, next, changed, err := r.f.vol.CountProject(&r.caller, a.Ino, a.Version, a.Offset, room)
 	if err != nil {
 		return 0, err

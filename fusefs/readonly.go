@@ -6,7 +6,7 @@ import (
 	"slices"
 	"syscall"
 
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/volume"
 )
 

@@ -6,19 +6,19 @@ import (
 	"encoding/binary"
 	"syscall"
 
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/disk/formatext"
 )
 
 // recreate makes a whole inode, and stores its number at the start of the buffer.
-func (r *request) recreate(a *ioctl.InodeArgs) error {
-	if a.Length > ioctl.MaxRecreate {
+func (r *request) recreate(a *formatext.InodeArgs) error {
+	if a.Length > formatext.MaxRecreate {
 		return syscall.EINVAL
 	}
 	b := make([]byte, a.Length)
 	if err := r.mem.read(a.Ptr, b); err != nil {
 		return err
 	}
-	w, ok := ioctl.ParseWholeInode(a, b)
+	w, ok := formatext.ParseWholeInode(a, b)
 	if !ok {
 		return syscall.EINVAL
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/waits"
+	"scoutfs/internal/kernel/callers"
 	"scoutfs/kernelcache"
 )
 
@@ -39,7 +39,7 @@ func (h handler) HandleRequest(in, out [][]byte) (int, fuse.Status) {
 func (f *FS) Handler() fuseconn.Handler {
 	return handler{fs: f, Files: f.files, Handler: fuse.NewProtocolServer(f, &fuse.MountOptions{
 		MaxWrite:                 fuseconn.MaxWrite,
-		MaxBackground:            waits.MaxBackground,
+		MaxBackground:            callers.MaxBackground,
 		ExtraCapabilities:        capabilities,
 		EnableLocks:              f.opts.FileLocks != nil,
 		EnableAcl:                !f.opts.NoACL,

@@ -13,8 +13,8 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/share"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/mount"
 )
 
@@ -55,7 +55,7 @@ func MountStatus(runDir, id string, root *mount.Node, log *slog.Logger) (s *Stat
 func newStatusFS(root *mount.Node) *statusFS {
 	return &statusFS{RawFileSystem: fuse.NewDefaultRawFileSystem(), root: root, paths: map[uint64]string{1: ""},
 		ids: map[string]uint64{"": 1}, next: 2, open: map[uint64][]byte{},
-		charges: map[uint64]charge{}, memory: share.FairPool{Size: statusMemory}}
+		charges: map[uint64]charge{}, memory: syncs.FairPool{Size: statusMemory}}
 }
 
 // serve answers the requests of one mount of the tree.
@@ -93,7 +93,7 @@ type statusFS struct {
 	open   map[uint64][]byte // contents by file handle
 	nextFh uint64
 
-	memory  share.FairPool    // bytes of open
+	memory  syncs.FairPool    // bytes of open
 	charges map[uint64]charge // by file handle
 }
 

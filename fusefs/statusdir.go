@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/hostdir"
+	"scoutfs/internal/host/hostdir"
 )
 
 // statusDir is a directory that a status tree is mounted on. Its daemon holds a lock

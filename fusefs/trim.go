@@ -7,7 +7,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/trim"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/volume"
 )
 
@@ -19,7 +19,7 @@ func (r *request) trim() (int, error) {
 	if !r.caller.Has(volume.CapSysAdmin) {
 		return 0, syscall.EPERM
 	}
-	var a trim.TrimRange
+	var a messages.TrimRange
 	if _, err := binary.Decode(r.in, binary.NativeEndian, &a); err != nil {
 		return 0, syscall.EFAULT
 	}

@@ -3,20 +3,20 @@
 package fusefs
 
 import (
-	"scoutfs/internal/mountpoint"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/waits"
+	"scoutfs/internal/host/mountpoint"
+	"scoutfs/internal/host/procfs"
+	"scoutfs/internal/kernel/callers"
 )
 
 // newWaits returns the table of the requests that wait, or nil if no kernel sends requests.
-func (f *FS) newWaits() *waits.Waits {
+func (f *FS) newWaits() *callers.Waits {
 	if f.kernel == nil {
 		return nil
 	}
-	room := &waits.Room{Log: f.log, Open: func() (waits.BackgroundLimit, error) {
+	room := &callers.Room{Log: f.log, Open: func() (callers.BackgroundLimit, error) {
 		return mountpoint.OpenBackground(f.kernel.Device())
 	}}
-	host := waits.Host{AccountOf: procfs.AccountOf, HasLeft: procfs.Process.HasLeftProgram, Waiting: room.Waiting}
+	host := callers.Host{AccountOf: procfs.AccountOf, HasLeft: procfs.Process.HasLeftProgram, Waiting: room.Waiting}
 	host.IsScarce = f.opts.ZeroCopy.IsOn
-	return waits.NewWaits(host, f.log)
+	return callers.NewWaits(host, f.log)
 }

@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
-	"scoutfs/internal/waits"
+	"scoutfs/internal/kernel/callers"
 	"scoutfs/volume"
 )
 
@@ -35,7 +35,7 @@ func (f *FS) wantsZeroCopy(c *volume.Caller, ino format.Ino, flags uint32) bool 
 // call beyond the user's share gets the lock if that is free, and ENOLCK otherwise.
 func (f *FS) setLockWithinShare(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
 	kept, isResumed := f.lockWaits.LoadAndDelete(in.Unique)
-	wait, _ := kept.(*waits.Wait)
+	wait, _ := kept.(*callers.Wait)
 	if !isResumed {
 		wait, _ = f.waits.Begin(int32(in.Pid), 0) // nil if it is refused
 	}

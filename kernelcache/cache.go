@@ -13,8 +13,8 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
-	"scoutfs/internal/callermem"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/callers"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/volume"
 )
 
@@ -35,7 +35,7 @@ type Cache struct {
 
 	threads threads
 	rules   coherence.Cache
-	copier  callermem.Copier
+	copier  callers.Copier
 
 	refreshing sync.Map // the functions of the threads in openFile.RefreshLocked
 }

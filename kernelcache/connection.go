@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/callermem"
-	"scoutfs/internal/coherence"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
+	"scoutfs/internal/kernel/callers"
+	"scoutfs/internal/kernel/coherence"
 )
 
 // connection implements [coherence.Conn] with the methods of [fuseconn.Conn].
@@ -54,7 +54,7 @@ func (k *connection) ReadWritten(thread int32, ino format.Ino, off int64, buf []
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), coherence.MaxSourceWait)
 	defer cancel()
-	return k.copier.ReadWritten(ctx, callermem.Write{Thread: thread, Dev: c.Dev(), Ino: uint64(ino), Off: off}, buf)
+	return k.copier.ReadWritten(ctx, callers.Write{Thread: thread, Dev: c.Dev(), Ino: uint64(ino), Off: off}, buf)
 }
 
 func (k *connection) Reopen(thread int32, ino format.Ino) (coherence.File, bool) {

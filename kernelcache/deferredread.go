@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/waits"
+	"scoutfs/internal/kernel/callers"
 	"scoutfs/volume"
 )
 
@@ -30,8 +30,8 @@ type deferredRead struct {
 	wait *volume.Deferred
 	t    *transfer // nil if the kernel keeps no page locked for it
 
-	admitted *waits.Wait // its part of its user's share; nil if it has only waited for revocations
-	unwatch  func() bool // ends the watch for the exit of its process
+	admitted *callers.Wait // its part of its user's share; nil if it has only waited for revocations
+	unwatch  func() bool   // ends the watch for the exit of its process
 
 	thread *pageWait     // the thread to check, nil if the program gets the data itself
 	runs   int           // how many checks in a row found it running
@@ -99,7 +99,7 @@ func (r *deferredReads) add(unique uint64, d *deferredRead) {
 
 // take removes a READ that was deferred and is served again. It returns its transfer and its
 // admission, and the error that the request ends with. All are nil for other requests.
-func (r *deferredReads) take(unique uint64) (*transfer, *waits.Wait, error) {
+func (r *deferredReads) take(unique uint64) (*transfer, *callers.Wait, error) {
 	d := r.get(unique)
 	if d == nil {
 		return nil, nil, nil

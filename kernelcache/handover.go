@@ -4,7 +4,7 @@ package kernelcache
 
 import (
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/coherence"
 )
 
 // State is what a new program has to know of the kernel's caches.

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/volume"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/coherence"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
+	"scoutfs/internal/kernel/coherence"
 )
 
 // A thread that sleeps anywhere but in a FUSE request does not wait for its reply.

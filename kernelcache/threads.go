@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 // threads implements [coherence.Threads] with the files of /proc.

@@ -37,8 +37,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/defaults"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
+	"scoutfs/internal/disk/formatext"
 )
 
 // Revoker writes back and drops what a mount caches under a lock.
@@ -86,7 +86,7 @@ type ClientOptions struct {
 
 func (o ClientOptions) withDefaults() ClientOptions {
 	if o.IdleCount == nil {
-		o.IdleCount = func() int { return defaults.DefaultLockIdleCount }
+		o.IdleCount = func() int { return formatext.DefaultLockIdleCount }
 	}
 	if o.Turn == nil {
 		o.Turn = func() time.Duration { return 0 }

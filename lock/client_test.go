@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/lock"
 )
 

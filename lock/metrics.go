@@ -9,20 +9,19 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
-	"scoutfs/internal/counters"
-	"scoutfs/internal/latency"
+	"scoutfs/internal/base/stats"
 )
 
 // liveCounters of a client; they only grow.
 type liveCounters struct {
 	counterTable[atomic.Uint64]
 	retired   atomic.Uint64 // users of locks that were freed since
-	waitTimes latency.Histogram
+	waitTimes stats.Histogram
 }
 
 // WaitTimes returns how long callers have waited for locks. Locks that were there at once do not
 // count.
-func (c *Client) WaitTimes() latency.Counts { return c.count.waitTimes.Counts() }
+func (c *Client) WaitTimes() stats.Counts { return c.count.waitTimes.Counts() }
 
 // ClientMetrics is a snapshot. The counters have their names in
 // doc/interfaces.md#counters, without the prefix "lock_".
@@ -50,7 +49,7 @@ type counterTable[N any] struct {
 // Metrics returns a snapshot. It looks at every lock.
 func (c *Client) Metrics() ClientMetrics {
 	m := ClientMetrics{Locks: c.nr.Load(), Shrinking: c.shrinking.Load()}
-	counters.Fill(&m, &c.count)
+	stats.Fill(&m, &c.count)
 	m.Lock = c.count.retired.Load()
 	var users uint64
 	for _, lk := range c.all() {

@@ -4,7 +4,7 @@ package lock
 
 import (
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 // word is the part of a lock that users of a granted lock change without its

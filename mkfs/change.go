@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/stamp"
+	"scoutfs/internal/fence/stamp"
 	"scoutfs/quorum"
 )
 

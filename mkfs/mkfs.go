@@ -29,8 +29,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/spare"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/disk/durable"
 )
 
 // Options are the parameters of a new volume.
@@ -96,7 +96,7 @@ func Format(meta, data block.Device, o Options) (*format.Super, error) {
 	if err := block.WriteSuper(data, &onData); err != nil {
 		return nil, err
 	}
-	buf, spares := block.AlignedBuf(spare.SpareWriteSize), spare.FirstSpareKeeper()
+	buf, spares := block.AlignedBuf(durable.SpareWriteSize), durable.FirstSpareKeeper()
 	defer block.FreeBuf(buf)
 	if err := spares.Write(meta, buf, s); err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/stamp"
+	"scoutfs/internal/fence/stamp"
 )
 
 // probeSize is how much of a device's start is looked at, bytes.

@@ -6,10 +6,10 @@ import (
 	"cmp"
 	"time"
 
-	"scoutfs/internal/checkresult"
+	"scoutfs/internal/cluster/messages"
 )
 
-func checkTime(r checkresult.CheckResult) string {
+func checkTime(r messages.CheckResult) string {
 	return time.Unix(r.Time, 0).UTC().Format("2006-01-02 15:04 MST")
 }
 
@@ -44,7 +44,7 @@ func checkOverdue(f *Facts, found report) {
 		time.Duration(s.IntervalSecs)*time.Second)
 }
 
-func (s scrape) check(c *checkresult.CheckStatus) {
+func (s scrape) check(c *messages.CheckStatus) {
 	if c == nil {
 		return
 	}

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"scoutfs/internal/fenceflag"
+	"scoutfs/internal/fence/proof"
 	"scoutfs/mount"
 )
 
@@ -395,7 +395,7 @@ func fenceAgentRefused(f *Facts, found report) {
 	}
 	if hosts != nil {
 		found("journalctl -u scoutfs-fenced", "the fence daemon on %s refuses its agent, since %s: %s",
-			strings.Join(slices.Compact(hosts), ", "), fenceflag.RefusalReason, fenceflag.RefusalRemedy)
+			strings.Join(slices.Compact(hosts), ", "), proof.RefusalReason, proof.RefusalRemedy)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/fuseconn"
-	"scoutfs/internal/latency"
+	"scoutfs/internal/base/stats"
 	"scoutfs/mount"
 )
 
@@ -28,7 +28,7 @@ type Figures struct {
 	Format     uint64
 
 	Counters           map[string]uint64
-	Commits, LockWaits latency.Counts
+	Commits, LockWaits stats.Counts
 	Requests           map[string]fuseconn.Usage
 	Waiting            int // requests that wait for offline data
 
@@ -94,11 +94,11 @@ func (s scrape) counter(name, help string, v uint64, labels ...string) {
 	s.out <- prometheus.MustNewConstMetric(s.desc(name, help, labels), prometheus.CounterValue, float64(v))
 }
 
-func (s scrape) histogram(name, help string, c latency.Counts, labels ...string) {
+func (s scrape) histogram(name, help string, c stats.Counts, labels ...string) {
 	buckets, below := make(map[float64]uint64), uint64(0)
-	for i, n := range c.Buckets[:latency.Buckets-1] {
+	for i, n := range c.Buckets[:stats.Buckets-1] {
 		below += n
-		buckets[float64(latency.Bound(i))/1e9] = below
+		buckets[float64(stats.Bound(i))/1e9] = below
 	}
 	s.out <- prometheus.MustNewConstHistogram(s.desc(name, help, labels), c.Count(), float64(c.Micros)/1e6, buckets)
 }

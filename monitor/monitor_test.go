@@ -15,11 +15,11 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/fuseconn"
-	"scoutfs/internal/checkresult"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/damage"
-	"scoutfs/internal/fenceflag"
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/disk/view"
+	"scoutfs/internal/fence/proof"
+	"scoutfs/internal/fence/reserve"
 	"scoutfs/mount"
 )
 
@@ -39,7 +39,7 @@ func healthy() Facts {
 		Space: &mount.Space{
 			Meta: mount.DeviceSpace{Size: 100, Free: 11}, Data: mount.DeviceSpace{Size: 100, Free: 50},
 		},
-		Lease: new(10.0), Check: &checkresult.CheckStatus{IntervalSecs: 60, Last: checkresult.CheckResult{Nr: 1, Time: 1}},
+		Lease: new(10.0), Check: &messages.CheckStatus{IntervalSecs: 60, Last: messages.CheckResult{Nr: 1, Time: 1}},
 	}}
 }
 
@@ -71,7 +71,7 @@ func TestCodes(t *testing.T) {
 		{"fence_agent_refused", func(_ *Facts, v v) { v.Mounts[1].AgentRefused = true }},
 		{"damage_seen", func(_ *Facts, v v) { v.Corrupt = 1 }},
 		{"damage_seen", func(_ *Facts, v v) { v.Cluster.Damage = "block 7" }},
-		{"block_damaged", func(_ *Facts, v v) { v.DamagedBlocks = make([]damage.DamagedBlock, 5) }},
+		{"block_damaged", func(_ *Facts, v v) { v.DamagedBlocks = make([]view.DamagedBlock, 5) }},
 		{"no_leader", func(_ *Facts, v v) {
 			v.Cluster.LeaderSlot, v.Cluster.Server, v.Space, v.Mounts[2].Answers = nil, nil, nil, false
 		}},
@@ -108,7 +108,7 @@ func TestCodes(t *testing.T) {
 			v.Mounts[0].Slot, v.Mounts[0].Age, v.Mounts[1].Slot, v.Mounts[1].Unheard = new(0), new(9), new(1), 1<<0
 		}},
 		{"quorum_at_risk", func(_ *Facts, v v) { v.Cluster.Slots[2].State = mount.SlotUnmounted }},
-		{"cannot_fence", func(_ *Facts, v v) { v.Mounts[1].AgentReach = &fenceflag.Reach{} }},
+		{"cannot_fence", func(_ *Facts, v v) { v.Mounts[1].AgentReach = &proof.Reach{} }},
 		{"locks_late", func(_ *Facts, v v) { v.Cluster.Late = []mount.LateState{{}} }},
 		{"no_fence_agent", func(_ *Facts, v v) { *v.Mounts[1].FenceAgent = false }},
 		{"", func(_ *Facts, v v) {

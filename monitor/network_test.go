@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/fenceflag"
+	"scoutfs/internal/fence/proof"
 	"scoutfs/mount"
 )
 
@@ -95,8 +95,8 @@ func TestFirewall(t *testing.T) {
 
 func TestSurvival(t *testing.T) {
 	type v = *mount.Vitals
-	reach := func(list ...string) *fenceflag.Reach {
-		r := &fenceflag.Reach{}
+	reach := func(list ...string) *proof.Reach {
+		r := &proof.Reach{}
 		for _, a := range list {
 			r.Hosts = append(r.Hosts, netip.MustParseAddr(a))
 		}

@@ -14,8 +14,8 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/sizenews"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -238,7 +238,7 @@ func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply fun
 	} else if !m.awaitContinued() {
 		return // the mount ends
 	} else if v := m.vol.Load(); v != nil && !format.IsInfoGroup(args.Group) {
-		if news, ok := sizenews.ParseSizeNews(args); ok {
+		if news, ok := formatext.ParseSizeNews(args); ok {
 			resp.Bits = v.Grown(news.Ino, news.Size)
 		} else {
 			resp.Bits = v.OpenMap(args.Group)
@@ -249,7 +249,7 @@ func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply fun
 
 // announceSize is [volume.Options].AnnounceSize.
 func (m *Mount) announceSize(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error) {
-	resp, err := rpc.CmdOpenInoMap.Call(ctx, m.client.Load(), sizenews.SizeNews{Ino: ino, Size: size, Again: again}.Args())
+	resp, err := rpc.CmdOpenInoMap.Call(ctx, m.client.Load(), formatext.SizeNews{Ino: ino, Size: size, Again: again}.Args())
 	return resp.Bits, err
 }
 

@@ -16,7 +16,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 )

@@ -13,8 +13,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/fenceblocks"
-	"scoutfs/mount/internal/registry"
+	"scoutfs/internal/fence/proof"
 	"scoutfs/quorum"
 )
 
@@ -27,7 +26,7 @@ const (
 	deadWait     = 200 * time.Millisecond // the device may hang
 )
 
-func (m *Mount) fenceBlocks() fenceblocks.Blocks { return fenceblocks.BlocksOf(m.dev.meta, &m.super) }
+func (m *Mount) fenceBlocks() proof.Blocks { return proof.BlocksOf(m.dev.meta, &m.super) }
 
 // isAnnounced reports whether the device lists another mount as dead.
 func (m *Mount) isAnnounced(rid format.Rid) bool {
@@ -134,16 +133,16 @@ func awaited(meta block.Device, cache *block.Cache, rids []format.Rid) (needed [
 // daemon exits, and returns when ctx is done even if a device hangs. n counts the announced mounts;
 // mounts that no server waits for are left out.
 func AnnounceDeaths(ctx context.Context, dir string, match func(fsid uint64, rid format.Rid) bool) (n int, err error) {
-	return announceVolumes(ctx, registry.Volumes(dir, match))
+	return announceVolumes(ctx, proof.Volumes(dir, match))
 }
 
 // AnnounceReboot is [AnnounceDeaths] for the mounts that this host had before it booted. It takes
 // some seconds if there are any.
 func AnnounceReboot(ctx context.Context, dir string) (n int, err error) {
-	return announceVolumes(ctx, registry.EarlierBoots(dir))
+	return announceVolumes(ctx, proof.EarlierBoots(dir))
 }
 
-func announceVolumes(ctx context.Context, volumes []registry.Volume) (n int, err error) {
+func announceVolumes(ctx context.Context, volumes []proof.Volume) (n int, err error) {
 	type result struct {
 		n   int
 		err error
@@ -167,7 +166,7 @@ func announceVolumes(ctx context.Context, volumes []registry.Volume) (n int, err
 }
 
 // announceVolume tries each pair of devices through which this host has mounted the volume.
-func announceVolume(ctx context.Context, v registry.Volume) (n int, err error) {
+func announceVolume(ctx context.Context, v proof.Volume) (n int, err error) {
 	for _, paths := range v.Devices {
 		done, failure := announceOn(ctx, v, paths)
 		n, err = max(n, done), errors.Join(err, failure)
@@ -178,7 +177,7 @@ func announceVolume(ctx context.Context, v registry.Volume) (n int, err error) {
 	return 0, err
 }
 
-func announceOn(ctx context.Context, v registry.Volume, paths [2]string) (n int, err error) {
+func announceOn(ctx context.Context, v proof.Volume, paths [2]string) (n int, err error) {
 	var files [2]*block.File
 	for i, path := range paths {
 		if files[i], err = block.Open(path, block.OpenOptions{ReadOnly: i > 0, NoRing: true}); err != nil {
@@ -202,7 +201,7 @@ func announceOn(ctx context.Context, v registry.Volume, paths [2]string) (n int,
 		}
 		needed, err := awaited(meta, cache, dead)
 		if err == nil {
-			err = fenceblocks.BlocksOf(meta, super).AddDead(needed...)
+			err = proof.BlocksOf(meta, super).AddDead(needed...)
 		}
 		if err != nil {
 			return n, err

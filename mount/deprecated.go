@@ -6,23 +6,23 @@ import (
 	"context"
 	"fmt"
 	"scoutfs/format"
-	"scoutfs/internal/procfs"
-	"scoutfs/mount/internal/registry"
+	"scoutfs/internal/fence/proof"
+	"scoutfs/internal/host/procfs"
 	"strings"
 )
 
 // Registry is the directory in which the mounts of a volume on this host are registered.
 //
 // Deprecated: A [Mount] registers itself. Use [EndMount] and [Confirm] for other mounts.
-type Registry struct{ r registry.Registry }
+type Registry struct{ r proof.Registry }
 
-type lockTester interface{ registry.Device }
+type lockTester interface{ proof.Device }
 
 // OpenRegistry opens the volume's directory below dir and creates it if needed.
 //
 // Deprecated: See [Registry].
 func OpenRegistry(dir string, fsid uint64) (*Registry, error) {
-	r, err := registry.OpenRegistry(dir, fsid)
+	r, err := proof.OpenRegistry(dir, fsid)
 	if err != nil {
 		return nil, err
 	}
@@ -30,7 +30,7 @@ func OpenRegistry(dir string, fsid uint64) (*Registry, error) {
 }
 
 // Add registers a mount of this process, or replaces its entry.
-func (r *Registry) Add(rid format.Rid, e Entry) error { return r.r.Add(rid, registry.Entry(e)) }
+func (r *Registry) Add(rid format.Rid, e Entry) error { return r.r.Add(rid, proof.Entry(e)) }
 
 // Remove removes a mount from the registry.
 func (r *Registry) Remove(rid format.Rid) error { return r.r.Remove(rid) }
@@ -57,10 +57,10 @@ func (r *Registry) ProvenDead(rid format.Rid, devices ...lockTester) bool {
 
 // End makes sure that a mount of this host writes to none of the devices any more.
 func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, devices ...lockTester) error {
-	return r.r.End(ctx, rid, registry.EndOptions(o), registryDevices(devices)...)
+	return r.r.End(ctx, rid, proof.EndOptions(o), registryDevices(devices)...)
 }
 
-func registryDevices(devices []lockTester) (list []registry.Device) {
+func registryDevices(devices []lockTester) (list []proof.Device) {
 	for _, d := range devices {
 		list = append(list, d)
 	}
@@ -70,27 +70,27 @@ func registryDevices(devices []lockTester) (list []registry.Device) {
 // Entry describes a mount in the registry.
 //
 // Deprecated: See [Registry].
-type Entry registry.Entry
+type Entry proof.Entry
 
 // EndOptions control how a mount is ended.
 //
 // Deprecated: Use [EndMount].
-type EndOptions registry.EndOptions
+type EndOptions proof.EndOptions
 
 // Verdict is the state of a mount as far as the registry can prove it.
 //
 // Deprecated: See [Registry].
-type Verdict registry.Verdict
+type Verdict proof.Verdict
 
 // Verdicts. Only Dead is a proof.
 //
 // Deprecated: See [Registry].
 const (
-	Unknown   = Verdict(registry.Unknown)
-	Alive     = Verdict(registry.Alive)
-	Suspended = Verdict(registry.Suspended)
-	Dying     = Verdict(registry.Dying)
-	Dead      = Verdict(registry.Dead)
+	Unknown   = Verdict(proof.Unknown)
+	Alive     = Verdict(proof.Alive)
+	Suspended = Verdict(proof.Suspended)
+	Dying     = Verdict(proof.Dying)
+	Dead      = Verdict(proof.Dead)
 )
 
 // ProcessOf identifies the process that has a number in the PID namespace of the caller.

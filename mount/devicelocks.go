@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"scoutfs/block"
-	"scoutfs/mount/internal/registry"
+	"scoutfs/internal/fence/proof"
 )
 
 // killedWait is how long a mount waits for the kernel to close the devices of a killed daemon. It
@@ -50,7 +50,7 @@ func lockAfterKilled(lock func() error, inWay func() int) (killed int, err error
 func (m *Mount) killedDaemon() int {
 	rids, _ := m.registry.List() // without the list, no daemon is known to be killed
 	for _, rid := range rids {
-		if v, e := m.registry.Judge(rid, m.dev.metaFile, m.dev.dataFile); v == registry.Dying {
+		if v, e := m.registry.Judge(rid, m.dev.metaFile, m.dev.dataFile); v == proof.Dying {
 			return e.PID
 		}
 	}
@@ -64,11 +64,11 @@ func (m *Mount) killedHolder(slot int) (pid int) {
 	for _, rid := range rids {
 		v, e := m.registry.Judge(rid, m.dev.metaFile, m.dev.dataFile)
 		switch has, known := e.HasSlot(slot); {
-		case v == registry.Dying && has:
+		case v == proof.Dying && has:
 			return e.PID
-		case v == registry.Dying && !known:
+		case v == proof.Dying && !known:
 			pid = e.PID
-		case has && (v == registry.Alive || v == registry.Suspended):
+		case has && (v == proof.Alive || v == proof.Suspended):
 			return 0
 		}
 	}

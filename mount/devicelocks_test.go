@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"scoutfs/block"
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/fence/reserve"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/mount"
 )

@@ -14,7 +14,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/fence/reserve"
 )
 
 // devices are the two open devices of a mount.

@@ -9,7 +9,7 @@
 //	Abort: nothing leaves any more, every waiter gets an error; bounded time
 //
 // A mount that ends without Close stays in the volume until a server has proof that it cannot
-// write any more. On its own host that proof is built in: see [registry.Registry].
+// write any more. On its own host that proof is built in: see [proof.Registry].
 //
 // The mount options stand in [optionTable]. A [statusTree] makes all that the mount reports of
 // itself.

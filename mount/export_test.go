@@ -7,7 +7,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/fence/reserve"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 	"scoutfs/txn"

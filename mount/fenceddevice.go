@@ -10,7 +10,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/fence/reserve"
 )
 
 // fencedDevice is a device that can be shut off: afterwards no request reaches it. Close waits

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/reserve"
-	"scoutfs/internal/timescale"
-	"scoutfs/mount/internal/registry"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/fence/proof"
+	"scoutfs/internal/fence/reserve"
 	"scoutfs/quorum"
 	"scoutfs/server"
 )
@@ -26,7 +26,7 @@ const (
 
 // leaderEndTimeout is how long an earlier leader that still runs may take to notice that it lost
 // the election, and to stop by itself. A new leader waits 15 s for it.
-var leaderEndTimeout = timescale.Scaled(8 * time.Second)
+var leaderEndTimeout = syncs.Scaled(8 * time.Second)
 
 // localFencer answers the fence requests of this mount's server for mounts of this host, and on a
 // reserved volume for all mounts. It never guesses: without proof a request waits for an answer of
@@ -56,12 +56,12 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 		endTimeout = leaderEndTimeout
 	}
 	for {
-		err := f.m.registry.End(ctx, r.Rid, registry.EndOptions{Patience: endTimeout, Log: log},
+		err := f.m.registry.End(ctx, r.Rid, proof.EndOptions{Patience: endTimeout, Log: log},
 			f.m.dev.metaFile, f.m.dev.dataFile)
-		if errors.Is(err, registry.ErrUnknown) { // the mount may have opened the devices by other device nodes
-			err = registry.EndMount(ctx, f.m.o.RegistryDir, r.Rid, log)
+		if errors.Is(err, proof.ErrUnknown) { // the mount may have opened the devices by other device nodes
+			err = proof.EndMount(ctx, f.m.o.RegistryDir, r.Rid, log)
 		}
-		if !errors.Is(err, registry.ErrUnknown) {
+		if !errors.Is(err, proof.ErrUnknown) {
 			return err
 		}
 		f.m.o.OnFence()
@@ -75,7 +75,7 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 
 // logRequest logs what a fence request waits for, and what the administrator can do.
 func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
-	if v, e := f.m.registry.Judge(r.Rid, f.m.dev.metaFile, f.m.dev.dataFile); v != registry.Unknown {
+	if v, e := f.m.registry.Judge(r.Rid, f.m.dev.metaFile, f.m.dev.dataFile); v != proof.Unknown {
 		log.Warn("a mount of this host still has to be ended: if its process stays, check the devices (dmesg, "+
 			"multipath -ll)", "pid", e.PID, "dir", e.Dir)
 		return
@@ -177,7 +177,7 @@ func (m *Mount) proofNeeded(rid format.Rid) bool {
 // releaseLoop lets killed daemons of this host exit, see [Releaser], and takes over their claims
 // of the devices.
 func (m *Mount) releaseLoop(ctx context.Context) {
-	r := registry.Releaser{Dir: m.o.RegistryDir, Log: m.log}
+	r := proof.Releaser{Dir: m.o.RegistryDir, Log: m.log}
 	for n := 0; ; n++ {
 		select {
 		case <-ctx.Done():

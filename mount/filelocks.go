@@ -7,7 +7,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/filelock"
+	"scoutfs/internal/cluster/filelock"
 )
 
 // The values of the option locks.

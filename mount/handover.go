@@ -11,10 +11,10 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/filelock"
-	"scoutfs/internal/workgate"
-	"scoutfs/mount/internal/registry"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/cluster/filelock"
+	"scoutfs/internal/fence/proof"
 	"scoutfs/rpc"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -102,10 +102,10 @@ func (m *Mount) CanHandOver() error {
 // until ResumeWork, which has to follow after an error too. The server would wait for the result of
 // a merge as long as the mount exists.
 func (m *Mount) PauseWork(ctx context.Context) error {
-	if !workgate.Await(ctx, m.engine.Load().PauseWork) {
+	if !syncs.Await(ctx, m.engine.Load().PauseWork) {
 		return errors.New("a merge of logs does not end")
 	}
-	if !workgate.Await(ctx, m.vol.Load().PauseWork) {
+	if !syncs.Await(ctx, m.vol.Load().PauseWork) {
 		return errors.New("a deletion does not end")
 	}
 	return nil
@@ -149,7 +149,7 @@ const lockWait = 100 * time.Millisecond
 // transaction without the kernel, however slowly, so only ctx limits the wait for the session.
 func awaitQuiet(ctx context.Context, locksRest, sessionRests func() bool) (quiet bool) {
 	began := time.Now()
-	workgate.Await(ctx, func() bool {
+	syncs.Await(ctx, func() bool {
 		if !locksRest() {
 			return time.Since(began) >= lockWait
 		}
@@ -166,7 +166,7 @@ func (m *Mount) Suspend(ctx context.Context) (*State, error) {
 		return nil, err
 	}
 	c, e := m.client.Load(), m.engine.Load()
-	if !awaitQuiet(ctx, m.locksRest, m.sessionRests) || !workgate.Await(ctx, c.Suspend) {
+	if !awaitQuiet(ctx, m.locksRest, m.sessionRests) || !syncs.Await(ctx, c.Suspend) {
 		return nil, errNotQuiet
 	}
 	s := &State{Rid: m.rid, CompactDelayMS: m.live.compactDelayMS.Load(), LastOpened: e.Opened(), Session: c.Session()}
@@ -238,7 +238,7 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	if m.dataMajMin, err = majMin(m.o.Device); err != nil {
 		return err
 	}
-	if m.registry, err = registry.OpenRegistry(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
+	if m.registry, err = proof.OpenRegistry(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
 		return err
 	}
 	if m.entry, err = m.registry.Get(m.rid); err == nil {

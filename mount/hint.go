@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"scoutfs/internal/mountpoint"
+	"scoutfs/internal/host/mountpoint"
 )
 
 // hint returns the known option that is most similar to an unknown one, or "".

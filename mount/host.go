@@ -12,7 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/slotaddr"
+	"scoutfs/internal/cluster/slotaddr"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 )

@@ -12,7 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/timescale"
+	"scoutfs/internal/base/syncs"
 )
 
 // A server fences a mount 19 s after its last message, at the earliest. So a mount is not fenced
@@ -24,8 +24,8 @@ import (
 // The server in the same process would always answer. While it runs, the mount and the server
 // instead rely on a leaderLease.
 var (
-	leaseTime    = timescale.Scaled(15 * time.Second)
-	leaseRenewal = timescale.Scaled(5 * time.Second)
+	leaseTime    = syncs.Scaled(15 * time.Second)
+	leaseRenewal = syncs.Scaled(5 * time.Second)
 )
 
 const (

@@ -18,18 +18,16 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/filelock"
-	"scoutfs/internal/latency"
-	"scoutfs/internal/pin"
-	"scoutfs/internal/reserve"
-	"scoutfs/internal/sample"
-	"scoutfs/internal/slotaddr"
-	"scoutfs/internal/snapshot"
-	"scoutfs/internal/stamp"
-	"scoutfs/internal/timescale"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/cluster/filelock"
+	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/cluster/slotaddr"
+	"scoutfs/internal/fence/proof"
+	"scoutfs/internal/fence/reserve"
+	"scoutfs/internal/fence/stamp"
 	"scoutfs/lock"
-	"scoutfs/mount/internal/registry"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/txn"
@@ -92,12 +90,12 @@ type Mount struct {
 	super      format.Super
 	rid        format.Rid
 	dataMajMin string
-	registry   *registry.Registry
-	entry      registry.Entry // as it was first registered
+	registry   *proof.Registry
+	entry      proof.Entry    // as it was first registered
 	stamps     *stamp.Reading // as they were before this mount; nil if it is inherited
 	status     *statusTree
 	runner     *serverRunner
-	snapshot   *snapshot.Server // nil unless the devices are read-only
+	snapshot   *snapshotServer // nil unless the devices are read-only
 	revoker    revoker
 	cache      *block.Cache
 	lease      lease
@@ -106,9 +104,9 @@ type Mount struct {
 	port       port
 	relay      relay
 	yielder    yielder
-	dead       sample.Sample[[]format.Rid] // see isAnnounced
-	fileLocks  *filelock.Client            // nil if the kernel keeps them
-	checks     *pin.Checks
+	dead       syncs.Sample[[]format.Rid] // see isAnnounced
+	fileLocks  *filelock.Client           // nil if the kernel keeps them
+	checks     *messages.Checks
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
 	found      atomic.Pointer[quorum.Leader] // the same server
@@ -199,8 +197,8 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.log = m.o.Log.With("mount", m.ID())
-	if f := timescale.TimeScale(); f != 1 {
-		m.log.Warn("the timeouts of the cluster are shortened, which is safe only in tests: unset "+timescale.TimeScaleEnv+
+	if f := syncs.TimeScale(); f != 1 {
+		m.log.Warn("the timeouts of the cluster are shortened, which is safe only in tests: unset "+syncs.TimeScaleEnv+
 			" and mount again", "factor", f)
 	}
 	m.status = newStatusTree(m)
@@ -248,7 +246,7 @@ func (m *Mount) register() error {
 	if err := slotaddr.CheckFamily(&m.super.Quorum); err != nil {
 		return block.Refuse(syscall.EINVAL, "%s: %v; run scoutfs change-quorum-config", m.dev.metaFile.Name(), err)
 	}
-	if m.registry, err = registry.OpenRegistry(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
+	if m.registry, err = proof.OpenRegistry(m.o.RegistryDir, m.super.Hdr.Fsid); err != nil {
 		return err
 	}
 	if slot := m.o.QuorumSlot; slot != NoSlot {
@@ -276,7 +274,7 @@ func (m *Mount) register() error {
 	}
 	m.entry.ExpectPulses()
 	m.entry.SetSlot(m.o.QuorumSlot)
-	m.entry.Inodes = []string{registry.InodeOf(m.entry.Meta), registry.InodeOf(m.entry.Data)}
+	m.entry.Inodes = []string{proof.InodeOf(m.entry.Meta), proof.InodeOf(m.entry.Data)}
 	if err := m.registry.Add(m.rid, m.entry); err != nil {
 		return err
 	}
@@ -463,7 +461,7 @@ func (m *Mount) Counters() map[string]uint64 { return m.status.allCounters() }
 func (m *Mount) LiveCounters() map[string]uint64 { return m.status.liveCounters() }
 
 // Latencies returns the durations of the mount's commits, and of its waits for cluster locks.
-func (m *Mount) Latencies() (commits, lockWaits latency.Counts) {
+func (m *Mount) Latencies() (commits, lockWaits stats.Counts) {
 	return metricsOf(m.engine.Load(), (*txn.Engine).CommitTimes), metricsOf(m.locks.Load(), (*lock.Client).WaitTimes)
 }
 

@@ -9,7 +9,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
 )
 
 // Node is a file or directory of the status tree. Its functions may be called concurrently, until
@@ -81,6 +81,6 @@ func dump(name string, print func(io.Writer) error) *Node {
 func JSONNode(name string, value func() any) *Node {
 	return &Node{Name: name, Mode: 0o444, Read: func() ([]byte, error) {
 		b, err := json.Marshal(value())
-		return []byte(printable.Safe(string(b)) + "\n"), err
+		return []byte(text.Safe(string(b)) + "\n"), err
 	}}
 }

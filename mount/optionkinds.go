@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 	"scoutfs/volume"
 )
 
@@ -100,10 +100,10 @@ func (n number) parse(field any, value string) error {
 	if digit, ok := truth[strings.ToLower(value)]; ok && n.max == 1 {
 		value = digit
 	}
-	if err := userinput.CheckOctal(value); err != nil {
+	if err := text.CheckOctal(value); err != nil {
 		return err
 	}
-	v, err := userinput.ParseNumber(value)
+	v, err := text.ParseNumber(value)
 	switch {
 	case err != nil || value != strings.TrimSpace(value):
 		return fmt.Errorf("%q is not a number", value)

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
 )
 
 // MountOptions are the options of -o. Get them from [ParseOptions] or
@@ -97,7 +97,7 @@ func (e *OptionError) Error() string {
 	if e.Option == "" {
 		return "mount options: " + e.Reason
 	}
-	return fmt.Sprintf("mount option %q: %s", e.Option, printable.SafeLine(e.Reason))
+	return fmt.Sprintf("mount option %q: %s", e.Option, text.SafeLine(e.Reason))
 }
 
 // Is makes errors.Is(err, syscall.EINVAL) true.

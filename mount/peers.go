@@ -11,8 +11,8 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/fenceflag"
-	"scoutfs/internal/sample"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/fence/proof"
 	"scoutfs/rpc"
 )
 
@@ -54,7 +54,7 @@ type Peer struct {
 	Stalled *DeviceState `json:"stalled_device,omitempty"`
 	// AgentReach has the dead hosts that the agent of its host can fence. Other mounts report it
 	// only if it is empty.
-	AgentReach *fenceflag.Reach `json:"fence_agent_reach,omitempty"`
+	AgentReach *proof.Reach `json:"fence_agent_reach,omitempty"`
 	// Unheard has a bit for each slot from which this member receives no datagrams, in use or not.
 	Unheard uint16 `json:"unheard_slot_bits,omitempty"`
 	// Elsewhere says that it is on another host than the mount that reports this, although both
@@ -64,10 +64,10 @@ type Peer struct {
 
 // peerList asks the mounts of the volume about themselves.
 type peerList struct {
-	listed sample.Sample[[]listedMount]
+	listed syncs.Sample[[]listedMount]
 
 	mu      sync.Mutex
-	answers map[format.Rid]*sample.Sample[peerAnswer] // +checklocks:mu; of the mounts that were listed last
+	answers map[format.Rid]*syncs.Sample[peerAnswer] // +checklocks:mu; of the mounts that were listed last
 }
 
 type listedMount struct {
@@ -107,7 +107,7 @@ func (t *statusTree) peers() []Peer {
 			own.sent = info.Clock
 			own.resp.SetInfo(info) // so that its texts are cut like those of the others
 			p.set(own)
-			p.AgentReach = fenceflag.ReadReach(t.m.o.RunDir)
+			p.AgentReach = proof.ReadReach(t.m.o.RunDir)
 			continue
 		}
 		wg.Go(func() {
@@ -126,12 +126,12 @@ func (t *statusTree) peers() []Peer {
 }
 
 // track returns a place for the answer of each mount, and forgets mounts that have left.
-func (p *peerList) track(listed []listedMount) map[format.Rid]*sample.Sample[peerAnswer] {
+func (p *peerList) track(listed []listedMount) map[format.Rid]*syncs.Sample[peerAnswer] {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	answers := make(map[format.Rid]*sample.Sample[peerAnswer], len(listed))
+	answers := make(map[format.Rid]*syncs.Sample[peerAnswer], len(listed))
 	for _, l := range listed {
-		answers[l.rid] = cmp.Or(p.answers[l.rid], new(sample.Sample[peerAnswer]))
+		answers[l.rid] = cmp.Or(p.answers[l.rid], new(syncs.Sample[peerAnswer]))
 	}
 	p.answers = answers
 	return answers
@@ -187,7 +187,7 @@ func (p *Peer) set(a peerAnswer) {
 	}
 	p.AgentRefused, p.Unheard = info.AgentRefused, info.Unheard
 	if info.AgentPowerless {
-		p.AgentReach = &fenceflag.Reach{}
+		p.AgentReach = &proof.Reach{}
 	}
 	if info.Stalled >= stallReport {
 		p.Stalled = &DeviceState{Device: "metadata", Secs: int(info.Stalled.Seconds())}
@@ -204,12 +204,12 @@ func (t *statusTree) info() format.MountInfo {
 	return format.MountInfo{
 		Clock: time.Now(), Age: time.Since(began), Slot: t.m.o.QuorumSlot,
 		Version: cmp.Or(t.m.o.Version, UnknownVersion), Host: host,
-		FenceAgent: fenceflag.DaemonRuns.IsSet(t.m.o.RunDir), AgentRefused: fenceflag.AgentRefused.IsSet(t.m.o.RunDir),
+		FenceAgent: proof.DaemonRuns.IsSet(t.m.o.RunDir), AgentRefused: proof.AgentRefused.IsSet(t.m.o.RunDir),
 		Stalled: max(meta, data), DataStalled: data > meta, FileLocks: t.m.lockScope(),
-		AgentPowerless: fenceflag.ReadReach(t.m.o.RunDir).IsEmpty(), Unheard: t.m.unheardSlots(),
+		AgentPowerless: proof.ReadReach(t.m.o.RunDir).IsEmpty(), Unheard: t.m.unheardSlots(),
 	}
 }
 
 // AnnounceFenceDaemon shows the mounts of this host that a fence daemon runs, until the file is
 // closed.
-func AnnounceFenceDaemon(runDir string) (*os.File, error) { return fenceflag.DaemonRuns.Set(runDir) }
+func AnnounceFenceDaemon(runDir string) (*os.File, error) { return proof.DaemonRuns.Set(runDir) }

@@ -7,17 +7,16 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/checkresult"
-	"scoutfs/internal/pin"
+	"scoutfs/internal/cluster/messages"
 )
 
 // Checks returns what keeps the pins of this mount, and the result of the volume's last check.
-func (m *Mount) Checks() *pin.Checks { return m.checks }
+func (m *Mount) Checks() *messages.Checks { return m.checks }
 
-func (m *Mount) newChecks() *pin.Checks {
-	return &pin.Checks{
-		Pins: pin.NewPinClient(pinLink{m}), Settings: m.checkSettings,
-		Store: checkresult.CheckFile{Registry: m.o.RegistryDir, Fsid: m.super.Hdr.Fsid},
+func (m *Mount) newChecks() *messages.Checks {
+	return &messages.Checks{
+		Pins: messages.NewPinClient(pinLink{m}), Settings: m.checkSettings,
+		Store: messages.CheckFile{Registry: m.o.RegistryDir, Fsid: m.super.Hdr.Fsid},
 		OnError: func(err error) {
 			m.log.Warn("the result of the last check will not survive a restart: check the registry directory",
 				"err", err)
@@ -25,16 +24,16 @@ func (m *Mount) newChecks() *pin.Checks {
 	}
 }
 
-func (m *Mount) checkSettings() pin.CheckSettings {
+func (m *Mount) checkSettings() messages.CheckSettings {
 	o := m.live.snapshot()
-	return pin.CheckSettings{
+	return messages.CheckSettings{
 		Leads: m.runner.running() != nil, Interval: time.Duration(o.CheckIntervalSecs) * time.Second,
 		Rate: o.CheckRateMB << 20, Memory: o.CheckMemoryMB << 20,
 	}
 }
 
 // checkVitals returns the newest result of all mounts, or that of this one if no server answers.
-func (t *statusTree) checkVitals() *checkresult.CheckStatus {
+func (t *statusTree) checkVitals() *messages.CheckStatus {
 	t.exchange.Get(sampleAge, sampleWait, func() struct{} {
 		t.m.checks.Exchange(t.m.ctx)
 		return struct{}{}
@@ -42,10 +41,10 @@ func (t *statusTree) checkVitals() *checkresult.CheckStatus {
 	return new(t.m.checks.Status())
 }
 
-// pinLink implements [pin.PinLink].
+// pinLink implements [messages.PinLink].
 type pinLink struct{ m *Mount }
 
-// Send implements [pin.PinLink].
+// Send implements [messages.PinLink].
 func (l pinLink) Send(request []byte, reply func([]byte, error)) {
 	if c := l.m.client.Load(); c != nil {
 		c.Send(format.CmdPin, request, reply)
@@ -54,7 +53,7 @@ func (l pinLink) Send(request []byte, reply func([]byte, error)) {
 	}
 }
 
-// Withdraw implements [pin.PinLink]. The first server may answer before the mount has stored its
+// Withdraw implements [messages.PinLink]. The first server may answer before the mount has stored its
 // connection, and then nothing was sent.
 func (l pinLink) Withdraw() {
 	if c := l.m.client.Load(); c != nil {

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/fenceflag"
+	"scoutfs/internal/fence/proof"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 	"scoutfs/rpc"
@@ -48,10 +48,10 @@ func TestUnheardSlots(t *testing.T) {
 		conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(addr))
 		return deafConn{conn, &deaf}, err
 	}
-	limited, err := fenceflag.AgentLimited.Set(o.RunDir)
+	limited, err := proof.AgentLimited.Set(o.RunDir)
 	must(t, err)
 	defer limited.Close()
-	must(t, new(fenceflag.Reach).Publish(o.RunDir))
+	must(t, new(proof.Reach).Publish(o.RunDir))
 	members = append(members, v.open(o))
 	await := func(want uint16) {
 		awaitVitals(t, members[0], "reported", func(v *mount.Vitals) bool {

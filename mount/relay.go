@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/fenceblocks"
-	"scoutfs/internal/timescale"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/fence/proof"
 	"scoutfs/quorum"
 	"scoutfs/server"
 )
@@ -19,11 +19,11 @@ import (
 // A leader stays while a fence request fails, so the other members have to help it: they show the
 // request to their own fence daemons. See doc/fencing.md#when-a-fence-fails.
 var (
-	relayPoll  = timescale.Scaled(5 * time.Second)  // how often a follower looks for requests
-	relayPause = timescale.Scaled(10 * time.Second) // after its agent has failed
+	relayPoll  = syncs.Scaled(5 * time.Second)  // how often a follower looks for requests
+	relayPause = syncs.Scaled(10 * time.Second) // after its agent has failed
 	// oldMemberWait is the least age of a request for which a leader gives way to an earlier
 	// release.
-	oldMemberWait = timescale.Scaled(30 * time.Second)
+	oldMemberWait = syncs.Scaled(30 * time.Second)
 )
 
 // relay passes failed fence requests from the leader to the followers.
@@ -31,7 +31,7 @@ type relay struct {
 	m *Mount
 
 	// Of the goroutine that calls step.
-	written     []fenceblocks.Request
+	written     []proof.Request
 	writtenTerm format.Term // 0 after a write that failed, which may have reached the device
 	read        time.Time
 
@@ -41,7 +41,7 @@ type relay struct {
 
 // relayed is a request of the leader on a follower.
 type relayed struct {
-	fenceblocks.Request
+	proof.Request
 	created, failed time.Time
 }
 
@@ -63,7 +63,7 @@ func (r *relay) step() {
 	}
 	r.read = time.Now()
 	list, _ := r.m.fenceBlocks().Requests(st.Term) // a member that cannot read its device does not help
-	r.show(slices.DeleteFunc(list, func(q fenceblocks.Request) bool {
+	r.show(slices.DeleteFunc(list, func(q proof.Request) bool {
 		return q.Rid == r.m.rid || r.m.isAnnounced(q.Rid)
 	}))
 	if len(r.list()) > 0 {
@@ -73,10 +73,10 @@ func (r *relay) step() {
 
 // publish writes the requests that have failed on the leader's host, if they have changed.
 func (r *relay) publish(term format.Term) {
-	var list []fenceblocks.Request
+	var list []proof.Request
 	for _, s := range r.m.runner.fences.List() {
 		if s.Failures > 0 && !s.Fenced && !s.Answers && !s.Stalled {
-			list = append(list, fenceblocks.NewRequest(s.Rid, s.Addr, s.Reason))
+			list = append(list, proof.NewRequest(s.Rid, s.Addr, s.Reason))
 			r.m.yielder.unfenced.Store(s.Rid, true)
 		}
 	}
@@ -86,13 +86,13 @@ func (r *relay) publish(term format.Term) {
 	if err := r.m.fenceBlocks().SetRequests(term, list); err != nil {
 		r.m.runner.rare.Warn("relay", "cannot pass fence requests to the other members: check the devices (dmesg, "+
 			"multipath -ll)", "err", err)
-		r.written, r.writtenTerm = []fenceblocks.Request{{}}, 0
+		r.written, r.writtenTerm = []proof.Request{{}}, 0
 		return
 	}
 	r.written, r.writtenTerm = list, term
 }
 
-func (r *relay) show(list []fenceblocks.Request) {
+func (r *relay) show(list []proof.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.shown

@@ -14,17 +14,17 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/explained"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/reserve"
-	"scoutfs/internal/timescale"
-	"scoutfs/mount/internal/registry"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/fence/proof"
+	"scoutfs/internal/fence/reserve"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/server"
 )
 
 // leastSilence is how long a mount of a reserved volume may be silent at least. That is enough for
 // an upgrade, and for finding a new server.
-var leastSilence = timescale.Scaled(10 * time.Second)
+var leastSilence = syncs.Scaled(10 * time.Second)
 
 // openDisk opens the reservations of a real device. Tests replace it.
 var openDisk = reserve.Open
@@ -74,7 +74,7 @@ func (m *Mount) joinReservation() error {
 		return nil
 	}
 	if killed, err := lockAfterKilled(m.checkAlone, m.killedDaemon); err != nil {
-		why := explained.OfError(err) + ": unmount that one, or use a bind mount of it"
+		why := text.OfError(err) + ": unmount that one, or use a bind mount of it"
 		if killed != 0 {
 			why = stillOpen(killed)
 		}
@@ -98,13 +98,13 @@ func (m *Mount) checkAlone() error {
 	}
 	for _, rid := range rids {
 		v, e := m.registry.Judge(rid, m.dev.metaFile, m.dev.dataFile)
-		if rid != m.rid && v != registry.Dead && v != registry.Unknown {
+		if rid != m.rid && v != proof.Dead && v != proof.Unknown {
 			return fmt.Errorf("process %d still has mount %s: %w", e.PID, hex16(uint64(rid)),
-				explained.Explained(block.ErrBusy))
+				text.Explained(block.ErrBusy))
 		}
 	}
 	if slices.ContainsFunc(m.dev.claims, func(c *block.Claim) bool { return !c.IsHeld() && !c.TakeOver() }) {
-		return fmt.Errorf("another mount of this host has the devices: %w", explained.Explained(block.ErrBusy))
+		return fmt.Errorf("another mount of this host has the devices: %w", text.Explained(block.ErrBusy))
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/fence/reserve"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/mount"
 	"scoutfs/rpc"

@@ -9,15 +9,15 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/timescale"
+	"scoutfs/internal/base/syncs"
 )
 
 // A server whose metadata device fails answers with EIO until another member leads. That is no
 // error of this mount, so the mount repeats the requests that programs wait for. The protocol has
 // the same error for damaged metadata, which no other leader can read either: hence the limit.
 var (
-	retryPause = timescale.Scaled(time.Second)
-	retryLimit = timescale.Scaled(45 * time.Second)
+	retryPause = syncs.Scaled(time.Second)
+	retryLimit = syncs.Scaled(45 * time.Second)
 )
 
 // retryServer calls ask until its error is not EIO. It returns the errors of this mount's own

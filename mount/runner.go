@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
-	"scoutfs/internal/ratelog"
-	"scoutfs/internal/stamp"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/fence/stamp"
 	"scoutfs/quorum"
 	"scoutfs/server"
 )
@@ -22,8 +22,8 @@ import (
 type serverRunner struct {
 	m      *Mount
 	fences *server.FenceTable
-	rare   *ratelog.RateLog // limits the log lines about servers that fail: the next election may follow at once
-	counts server.Counters  // of all servers
+	rare   *stats.RateLog  // limits the log lines about servers that fail: the next election may follow at once
+	counts server.Counters // of all servers
 
 	lease      atomic.Pointer[leaderLease]        // of the last started server
 	damage     atomic.Pointer[error]              // the last error of a server that found damage
@@ -43,7 +43,7 @@ type serverRunner struct {
 var _ quorum.Server = (*serverRunner)(nil)
 
 func newServerRunner(m *Mount) *serverRunner {
-	s := &serverRunner{m: m, rare: ratelog.NewRateLog(m.log)}
+	s := &serverRunner{m: m, rare: stats.NewRateLog(m.log)}
 	s.fences = server.NewFenceTable(server.FenceOptions{
 		Proof: m.knownDead, Fencer: localFencer{m}, Remedy: m.confirmCommand, Stay: m.staysLeader, Log: m.log,
 	})

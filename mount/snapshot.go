@@ -12,9 +12,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/checkresult"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/snapshot"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/rpc"
 )
 
@@ -84,7 +83,7 @@ func (m *Mount) prepareSnapshot() {
 	if s := m.o.Inherit; s != nil {
 		term += s.Session.Term
 	}
-	m.snapshot = snapshot.NewServer(m.cache, &m.super, term)
+	m.snapshot = newSnapshotServer(m.cache, &m.super, term)
 	m.log.Info("the devices are read-only: this mount reads them alone, and joins no cluster")
 }
 
@@ -100,11 +99,11 @@ func (m *Mount) forSnapshot(o rpc.ClientOptions) rpc.ClientOptions {
 // noResults keeps the checks of a snapshot apart from those of the live volume.
 type noResults struct{}
 
-// Load implements [scoutfs/internal/pin.ResultStore].
-func (noResults) Load() checkresult.CheckResult { return checkresult.CheckResult{} }
+// Load implements [scoutfs/internal/messages.ResultStore].
+func (noResults) Load() messages.CheckResult { return messages.CheckResult{} }
 
-// Save implements [scoutfs/internal/pin.ResultStore].
-func (noResults) Save(checkresult.CheckResult) error { return nil }
+// Save implements [scoutfs/internal/messages.ResultStore].
+func (noResults) Save(messages.CheckResult) error { return nil }
 
 // watchSnapshot stops the mount if the volume changes after all. The devices may only be a
 // read-only path to a volume that another host mounts later, or an array may refresh the snapshot.

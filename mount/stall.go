@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/timescale"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/quorum"
 )
 
@@ -16,11 +16,11 @@ import (
 // whether its devices complete any requests, see [block.Progress]. A device that keeps failing
 // counts as stalled too, see [failures].
 var (
-	stallPoll   = timescale.Scaled(2 * time.Second)  // also for killed daemons of this host, see releaseLoop
-	stallReport = timescale.Scaled(15 * time.Second) // a stall of this length is logged and shown in the status
+	stallPoll   = syncs.Scaled(2 * time.Second)  // also for killed daemons of this host, see releaseLoop
+	stallReport = syncs.Scaled(15 * time.Second) // a stall of this length is logged and shown in the status
 	// leaderStall is how long the metadata device of a leader may be stalled before another member
 	// should lead. That one waits 10 s more before it has this mount fenced.
-	leaderStall = timescale.Scaled(12 * time.Second)
+	leaderStall = syncs.Scaled(12 * time.Second)
 )
 
 // stalled is how long a device has had requests and completed none.

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/stamp"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/fence/stamp"
 	"scoutfs/server"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/sample"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/server"
@@ -34,13 +34,13 @@ type statusTree struct {
 	triggers triggers
 
 	// The last answers of devices, of the server and of other mounts, any of which may hang.
-	slots    sample.Sample[slotBlocks]
-	statfs   sample.Sample[*format.NetStatfs]
+	slots    syncs.Sample[slotBlocks]
+	statfs   syncs.Sample[*format.NetStatfs]
 	peerList peerList
-	key      sample.Sample[keyAnswer]
-	keyRead  sample.Sample[error]
-	exposed  sample.Sample[bool]
-	exchange sample.Sample[struct{}] // of the results of checks
+	key      syncs.Sample[keyAnswer]
+	keyRead  syncs.Sample[error]
+	exposed  syncs.Sample[bool]
+	exchange syncs.Sample[struct{}] // of the results of checks
 }
 
 func newStatusTree(m *Mount) *statusTree {

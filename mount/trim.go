@@ -10,19 +10,19 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/trim"
+	"scoutfs/internal/cluster/messages"
 )
 
 var (
-	_ trim.TrimDevice = (*block.File)(nil)
-	_ trim.TrimDevice = (*fencedDevice)(nil)
+	_ messages.TrimDevice = (*block.File)(nil)
+	_ messages.TrimDevice = (*fencedDevice)(nil)
 )
 
-// Trim implements [trim.TrimDevice] for the server, which checks its own lease. The mount's check would
+// Trim implements [messages.TrimDevice] for the server, which checks its own lease. The mount's check would
 // wait for a replaced server to stop, and then let the discard pass. A discard that hangs makes the
 // device count as stalled, but one that fails does not.
 func (g *fencedDevice) Trim(off, n int64) error {
-	d, ok := g.Device.(trim.TrimDevice)
+	d, ok := g.Device.(messages.TrimDevice)
 	switch {
 	case g.shut.Load():
 		return block.ErrShut
@@ -37,9 +37,9 @@ func (g *fencedDevice) Trim(off, n int64) error {
 }
 
 // trim is [volume.Options].Trim.
-func (m *Mount) trim(ctx context.Context, r trim.TrimRange) (uint64, error) {
+func (m *Mount) trim(ctx context.Context, r messages.TrimRange) (uint64, error) {
 	began := time.Now()
-	bytes, err := trim.RunTrim(ctx, r, func(ctx context.Context, req []byte) ([]byte, error) {
+	bytes, err := messages.RunTrim(ctx, r, func(ctx context.Context, req []byte) ([]byte, error) {
 		resp, err := m.client.Load().Call(ctx, format.CmdTrim, req)
 		if errors.Is(err, syscall.EOPNOTSUPP) {
 			m.log.Warn("fstrim is refused because the leader's program cannot discard: upgrade the leader's mount; " +

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/checkresult"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/damage"
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/disk/view"
+	"scoutfs/internal/fence/reserve"
 	"scoutfs/rpc"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -42,7 +42,7 @@ type Vitals struct {
 
 	// DamagedBlocks are those that reads of this mount have met, and on the leader also those that
 	// log merges leave out.
-	DamagedBlocks []damage.DamagedBlock `json:"damaged_blocks,omitempty"`
+	DamagedBlocks []view.DamagedBlock `json:"damaged_blocks,omitempty"`
 
 	// LongestWait has the seconds for which a program of this mount has waited by now, for offline
 	// "data" and for free "space". It lacks the key if no program waits.
@@ -50,7 +50,7 @@ type Vitals struct {
 
 	ClusterKey *clusterkey.Status `json:"cluster_key,omitempty"` // nil for a daemon without key support
 
-	Check *checkresult.CheckStatus `json:"check,omitempty"` // nil for a daemon without online checks
+	Check *messages.CheckStatus `json:"check,omitempty"` // nil for a daemon without online checks
 
 	Reservation *reserve.Status `json:"reservation,omitempty"` // nil unless this mount has registered a key
 }
@@ -107,13 +107,13 @@ func (t *statusTree) vitals() *Vitals {
 	return v
 }
 
-func (t *statusTree) damagedBlocks() []damage.DamagedBlock {
+func (t *statusTree) damagedBlocks() []view.DamagedBlock {
 	list := metricsOf(t.m.engine.Load(), (*txn.Engine).DamagedBlocks)
 	if srv := t.m.runner.running(); srv != nil {
 		list = append(srv.DamagedBlocks(), list...)
 	}
-	slices.SortStableFunc(list, func(a, b damage.DamagedBlock) int { return cmp.Compare(a.Blkno, b.Blkno) })
-	return slices.CompactFunc(list, func(a, b damage.DamagedBlock) bool { return a.Blkno == b.Blkno })
+	slices.SortStableFunc(list, func(a, b view.DamagedBlock) int { return cmp.Compare(a.Blkno, b.Blkno) })
+	return slices.CompactFunc(list, func(a, b view.DamagedBlock) bool { return a.Blkno == b.Blkno })
 }
 
 func longestWaits(v *volume.Volume) map[string]float64 {

@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"scoutfs/format"
-	"scoutfs/internal/fenceflag"
-	"scoutfs/internal/stamp"
+	"scoutfs/internal/fence/proof"
+	"scoutfs/internal/fence/stamp"
 	"scoutfs/quorum"
 )
 
@@ -43,6 +43,6 @@ func (m *Mount) mayFence(rid format.Rid, slot int) bool {
 		return true
 	}
 	addr, _ := quorum.SlotAddr(&m.super.Quorum, slot)
-	return fenceflag.DaemonRuns.IsSet(m.o.RunDir) && !fenceflag.AgentRefused.IsSet(m.o.RunDir) &&
-		fenceflag.ReadReach(m.o.RunDir).Has(addr.Addr().String())
+	return proof.DaemonRuns.IsSet(m.o.RunDir) && !proof.AgentRefused.IsSet(m.o.RunDir) &&
+		proof.ReadReach(m.o.RunDir).Has(addr.Addr().String())
 }

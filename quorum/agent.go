@@ -15,8 +15,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/ratelog"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/cluster/clusterkey"
 )
 
 // Server is what a leader runs. Its methods return at once and are called by
@@ -84,7 +84,7 @@ type Agent struct {
 	fsid  uint64
 	addrs [format.QuorumSlots]*net.UDPAddr // nil: not present, or the own slot
 	start time.Time
-	rare  *ratelog.RateLog
+	rare  *stats.RateLog
 	conn  net.PacketConn
 	buf   [clusterkey.DatagramSize + 1]byte
 	done  chan struct{}
@@ -125,7 +125,7 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	a := &Agent{
-		o: o, cfg: o.Super.Quorum, fsid: o.Super.Hdr.Fsid, start: time.Now(), rare: ratelog.NewRateLog(o.Log),
+		o: o, cfg: o.Super.Quorum, fsid: o.Super.Hdr.Fsid, start: time.Now(), rare: stats.NewRateLog(o.Log),
 		done: make(chan struct{}),
 	}
 	if err := a.open(); err != nil {

@@ -12,9 +12,9 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/durable"
-	"scoutfs/internal/slotaddr"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/cluster/slotaddr"
+	"scoutfs/internal/disk/durable"
 )
 
 // ErrNoServer is the error if no slot advertises a running server. It matches

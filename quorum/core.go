@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/timescale"
+	"scoutfs/internal/base/syncs"
 )
 
 // Timers of the election. See doc/protocol.md#constants.
@@ -30,7 +30,7 @@ const (
 
 // yieldTime is how long one of two partitioned members leaves the lead to the other one. That
 // is enough for the other one's server to stop waiting for this mount and have it fenced.
-var yieldTime = timescale.Scaled(65 * time.Second)
+var yieldTime = syncs.Scaled(65 * time.Second)
 
 // Types of datagrams that only members of this implementation know. The original
 // drops them.

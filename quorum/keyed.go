@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/sample"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/cluster/clusterkey"
 )
 
 // keyedTypes is added to the types of this implementation in keyed datagrams, so that they stay
@@ -29,7 +29,7 @@ type sender struct {
 	stamps [msgTypes]uint64 // the last of each type, since datagrams can overtake each other
 	heard  time.Time
 	last   Msg // its next datagram may be this message in a form that is not accepted, which is no refusal
-	begin  sample.Sample[format.Rid]
+	begin  syncs.Sample[format.Rid]
 }
 
 func encode(q format.QuorumMsg) []byte {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"scoutfs/check"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 )
 
 // advices say how to handle findings that no tool can repair without a guess, by rule of

@@ -36,9 +36,9 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/ratelog"
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/cluster/clusterkey"
 )
 
 const (
@@ -115,8 +115,8 @@ type Client struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	kick   chan struct{}
-	rare   *ratelog.RateLog
-	work   workgate.Gate // of connections
+	rare   *stats.RateLog
+	work   syncs.Gate // of connections
 
 	mu      sync.Mutex
 	term    uint64        // +checklocks:mu; of the server that last accepted a greeting
@@ -141,7 +141,7 @@ func newClient(o ClientOptions) *Client {
 	c := &Client{
 		o: o.withDefaults(), kick: make(chan struct{}, 1), left: make(chan struct{}), aborted: make(chan struct{}),
 	}
-	c.rare = ratelog.NewRateLog(c.o.Log)
+	c.rare = stats.NewRateLog(c.o.Log)
 	c.s.init(&c.count, defaultBacklog)
 	c.run.wg = &c.wg
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -241,7 +241,7 @@ func (c *Client) Respond(id uint64, resp []byte, err error) {
 }
 
 // logUnknown logs an error that the wire has no code for.
-func logUnknown(log *ratelog.RateLog, err error) {
+func logUnknown(log *stats.RateLog, err error) {
 	if _, isStale := errors.AsType[*format.StaleError](err); isStale {
 		log.Warn("stale", "rpc: a request has met a damaged block, and fails with EINVAL: run scoutfs check",
 			"err", err)

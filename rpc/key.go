@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 )
 
 // use makes the link send and receive through a stream, unless its handshake has failed with err.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/rpc"
 )

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 )
 
 // DefaultKeepalive is how long a connection stays open without any packet of the peer.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
-	"scoutfs/internal/counters"
+	"scoutfs/internal/base/stats"
 )
 
 // liveCounters only grow.
@@ -30,7 +30,7 @@ type counterTable[N any] struct {
 }
 
 func (c *liveCounters) snapshot() (m Metrics) {
-	counters.Fill(&m, c)
+	stats.Fill(&m, c)
 	return m
 }
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 )
 
 // errSilent closes a connection without a response.

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/ratelog"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/cluster/clusterkey"
 )
 
 // ServerHandler handles a request of a client. reply sends the response: from any
@@ -111,7 +111,7 @@ type Server struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	rare   *ratelog.RateLog // about peers
+	rare   *stats.RateLog // about peers
 
 	mu        sync.Mutex
 	closed    bool                 // +checklocks:mu
@@ -146,7 +146,7 @@ const (
 // NewServer returns a server that accepts connections. Close ends it.
 func NewServer(o ServerOptions) *Server {
 	s := &Server{o: o.withDefaults(), peers: make(map[format.Rid]*peer), links: make(map[*link]struct{})}
-	s.rare = ratelog.NewRateLog(s.o.Log)
+	s.rare = stats.NewRateLog(s.o.Log)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if o.Listener != nil {
 		s.wg.Go(s.acceptLoop)

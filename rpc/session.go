@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 // defaultBacklog bounds the messages that one side keeps for a peer, and the

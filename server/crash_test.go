@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/quorum"

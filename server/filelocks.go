@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"scoutfs/format"
-	"scoutfs/internal/filelock"
+	"scoutfs/internal/cluster/filelock"
 )
 
 // fileLocks has the locks of flock and fcntl. See doc/protocol.md#file-locks.

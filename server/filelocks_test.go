@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/filelock"
+	"scoutfs/internal/cluster/filelock"
 	"scoutfs/internal/test/testcluster"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/sizenews"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 )
@@ -106,7 +106,7 @@ func (s *Server) handleOpenInoMap(
 		s.keys.handle(r, args, reply)
 		return
 	}
-	if news, ok := sizenews.ParseSizeNews(args); ok {
+	if news, ok := formatext.ParseSizeNews(args); ok {
 		s.passSize(rid, news, reply)
 		return
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )

@@ -12,7 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/timescale"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
@@ -28,7 +28,7 @@ import (
 // waits for this server, for an archive or for a program. Such mounts report progress, or
 // nothing that hangs, and are left alone; so are those of the original, which report nothing.
 var (
-	latePeriod  = timescale.Scaled(time.Second)
+	latePeriod  = syncs.Scaled(time.Second)
 	lateFresh   = 5 * latePeriod  // the answer of a mount or of a device counts for that long
 	lateReport  = 15 * latePeriod // a lock is late
 	lateTimeout = time.Minute     // a mount whose devices hang is fenced for its locks

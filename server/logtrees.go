@@ -15,7 +15,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/ratelog"
+	"scoutfs/internal/base/stats"
 	"scoutfs/server/internal/store"
 )
 
@@ -27,7 +27,7 @@ type logTrees struct {
 	merge *merger
 	ctx   context.Context // of the server
 	log   *slog.Logger
-	rare  *ratelog.RateLog
+	rare  *stats.RateLog
 
 	counters     *Counters
 	mergeWait    func() time.Duration // Options.MergeWait

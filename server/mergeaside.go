@@ -12,7 +12,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/damage"
+	"scoutfs/internal/disk/view"
 	"scoutfs/server/internal/store"
 )
 
@@ -155,12 +155,12 @@ func (b *bypass) putWaiting(h *store.Hold, p *piece) error {
 	if len(p.items) == 0 {
 		return nil
 	}
-	lt, exists, err := h.LastLogTrees(damage.WaitingRid)
+	lt, exists, err := h.LastLogTrees(view.WaitingRid)
 	if err != nil {
 		return err
 	}
 	if !exists || lt.MergeInput(b.seq) {
-		lt, exists = b.newAside(&lt, damage.WaitingRid), false
+		lt, exists = b.newAside(&lt, view.WaitingRid), false
 	}
 	if err := h.DirtyLogTrees(&lt, exists); err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/damage"
+	"scoutfs/internal/disk/view"
 	"scoutfs/server/internal/store"
 )
 
@@ -136,7 +136,7 @@ func (d *mergeDamage) postpone() {
 // waits reports whether a final log tree is no reason for a merge, because that merge would only
 // set it aside again.
 func (d *mergeDamage) waits(lt *format.LogTrees) bool {
-	if !damage.IsSetAside(lt.Rid) {
+	if !view.IsSetAside(lt.Rid) {
 		return false
 	}
 	d.mu.Lock()
@@ -144,11 +144,11 @@ func (d *mergeDamage) waits(lt *format.LogTrees) bool {
 	return time.Now().Before(d.retry)
 }
 
-func (d *mergeDamage) blocks() (list []damage.DamagedBlock) {
+func (d *mergeDamage) blocks() (list []view.DamagedBlock) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, k := range d.known {
-		list = append(list, damage.DescribeDamage(&k.Lost, k.inLog))
+		list = append(list, view.DescribeDamage(&k.Lost, k.inLog))
 	}
 	return list
 }
@@ -317,7 +317,7 @@ func (b *bypass) lostOfMain(r keyRange) (blocked []keyRange, err error) {
 func (b *bypass) report(l btree.Lost, inLog bool) {
 	if b.m.damage.note(knownBlock{l, inLog, b.seq}) {
 		b.m.log.Error("a metadata block is damaged, and log merges leave out its keys: "+
-			"unmount everywhere and run scoutfs check --salvage", "block", damage.DescribeDamage(&l, inLog).String(),
+			"unmount everywhere and run scoutfs check --salvage", "block", view.DescribeDamage(&l, inLog).String(),
 			"err", l.Err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/damage"
+	"scoutfs/internal/disk/view"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/server"
 )
@@ -206,7 +206,7 @@ func TestMergeEmptiesLeavesBesideDamage(t *testing.T) {
 	w.drain(s)
 	s.Stop()
 	flip(w.v.meta, bad)
-	if left := w.v.finalTrees(); len(left) != 1 || left[0].Rid != damage.WaitingRid {
+	if left := w.v.finalTrees(); len(left) != 1 || left[0].Rid != view.WaitingRid {
 		t.Errorf("these log trees remain: %+v", left)
 	}
 	w.recovers()

@@ -11,7 +11,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/server/internal/store"
 )
 
@@ -35,9 +35,9 @@ var errLook = errors.New("server: inputs of the log merge have to be read")
 // mergeInputs are the log trees that the running merge takes items from. They do not
 // change while it runs, so what was found in them stays true.
 type mergeInputs struct {
-	mu    synctestlock.Mutex // held over reads of metadata blocks, never with the store locked
-	seq   uint64             // +checklocks:mu; of the merge
-	trees []inputTree        // +checklocks:mu
+	mu    syncs.Mutex // held over reads of metadata blocks, never with the store locked
+	seq   uint64      // +checklocks:mu; of the merge
+	trees []inputTree // +checklocks:mu
 }
 
 // inputTree has no item from from on and before next.

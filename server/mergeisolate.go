@@ -11,7 +11,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/damage"
+	"scoutfs/internal/disk/view"
 	"scoutfs/server/internal/store"
 )
 
@@ -149,11 +149,11 @@ func (b *bypass) detach(h *store.Hold, l *lostInput) error {
 	if err != nil {
 		return err
 	}
-	last, _, err := h.LastLogTrees(damage.LostRid)
+	last, _, err := h.LastLogTrees(view.LostRid)
 	if err != nil {
 		return err
 	}
-	own := b.newAside(&last, damage.LostRid)
+	own := b.newAside(&last, view.LostRid)
 	if own.ItemRoot, err = h.Detach(&input.ItemRoot, &l.Lost); err != nil {
 		return err
 	}

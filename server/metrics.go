@@ -5,8 +5,8 @@ package server
 import (
 	"sync/atomic"
 
-	"scoutfs/internal/counters"
-	"scoutfs/internal/damage"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/disk/view"
 	"scoutfs/server/internal/store"
 )
 
@@ -33,7 +33,7 @@ func (s *Server) Metrics() Metrics {
 
 // DamagedBlocks returns the blocks that the last log merges have had to leave out. It does not
 // block.
-func (s *Server) DamagedBlocks() []damage.DamagedBlock { return s.merge.damage.blocks() }
+func (s *Server) DamagedBlocks() []view.DamagedBlock { return s.merge.damage.blocks() }
 
 // Counters count what all servers of a mount have done. They only grow. The
 // zero value is ready; all methods are safe for concurrent use.
@@ -72,7 +72,7 @@ type counterTable[N any] struct {
 // Snapshot returns the values.
 func (c *Counters) Snapshot() CounterValues {
 	var v CounterValues
-	counters.Fill(&v, &c.live)
-	counters.Fill(&v, &c.store)
+	stats.Fill(&v, &c.live)
+	stats.Fill(&v, &c.store)
 	return v
 }

@@ -12,8 +12,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/timescale"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/quorum"
 )
 
@@ -29,17 +29,17 @@ const (
 
 // Timeouts of the server, which depend on those of the mounts.
 var (
-	fenceWait       = timescale.Scaled(15 * time.Second) // for all earlier leaders at start
-	fenceTimeout    = timescale.Scaled(30 * time.Second) // for the answer to a request
-	recoveryTimeout = timescale.Scaled(30 * time.Second)
-	reconnectWindow = timescale.Scaled(19 * time.Second)
-	renewStep       = timescale.Scaled(2 * time.Second) // added to the pause of a request by each failure
-	renewMax        = timescale.Scaled(10 * time.Second)
-	deviceTimeout   = timescale.Scaled(20 * time.Second) // of a failing device, until the server stops
+	fenceWait       = syncs.Scaled(15 * time.Second) // for all earlier leaders at start
+	fenceTimeout    = syncs.Scaled(30 * time.Second) // for the answer to a request
+	recoveryTimeout = syncs.Scaled(30 * time.Second)
+	reconnectWindow = syncs.Scaled(19 * time.Second)
+	renewStep       = syncs.Scaled(2 * time.Second) // added to the pause of a request by each failure
+	renewMax        = syncs.Scaled(10 * time.Second)
+	deviceTimeout   = syncs.Scaled(20 * time.Second) // of a failing device, until the server stops
 	// blameTime is how long the devices of this host must work while those of another mount do
 	// not, before that mount is fenced. After a failure of all paths, hosts get theirs back at
 	// different times.
-	blameTime = timescale.Scaled(10 * time.Second)
+	blameTime = syncs.Scaled(10 * time.Second)
 )
 
 // Why a mount is to be fenced. See doc/fencing.md#fence-requests.

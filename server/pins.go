@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"scoutfs/format"
-	"scoutfs/internal/pin"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/server/internal/store"
 )
 
@@ -28,7 +28,7 @@ type pinTable struct {
 func (t *pinTable) add(name pinName) *store.Pin {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.pins) == pin.MaxPins {
+	if len(t.pins) == messages.MaxPins {
 		return nil
 	}
 	if t.pins == nil {
@@ -62,61 +62,61 @@ func (t *pinTable) remove(rid format.Rid) { t.drop(func(name pinName) bool { ret
 // handlePin takes a PIN request. It is called in the order of arrival, so that a drop never
 // overtakes its take, and does not block.
 func (s *Server) handlePin(ctx context.Context, rid format.Rid, _ uint64, req []byte, reply func([]byte, error)) {
-	r, err := pin.ParsePinRequest(req)
+	r, err := messages.ParsePinRequest(req)
 	if err != nil {
 		reply(nil, err)
 		return
 	}
 	name := pinName{rid, r.Nr}
-	answer := func(status pin.PinStatus, rest ...byte) { reply(append([]byte{byte(status)}, rest...), nil) }
+	answer := func(status messages.PinStatus, rest ...byte) { reply(append([]byte{byte(status)}, rest...), nil) }
 	p := s.pins.get(name)
 	switch {
-	case r.Kind == pin.PinTake && p == nil && s.knows(rid):
+	case r.Kind == messages.PinTake && p == nil && s.knows(rid):
 		if p = s.pins.add(name); p == nil {
-			answer(pin.PinTooMany)
+			answer(messages.PinTooMany)
 			return
 		}
 		s.wg.Go(func() { answer(s.takePin(ctx, p)) })
-	case r.Kind == pin.PinExchange:
-		answer(pin.PinHolds, s.checks.Exchange(r, rid == s.o.Rid)...)
-	case r.Kind == pin.PinDrop:
+	case r.Kind == messages.PinExchange:
+		answer(messages.PinHolds, s.checks.Exchange(r, rid == s.o.Rid)...)
+	case r.Kind == messages.PinDrop:
 		s.pins.drop(func(other pinName) bool { return other == name })
-		answer(pin.PinUnknown)
+		answer(messages.PinUnknown)
 	case p == nil || p.Super() == nil:
-		answer(pin.PinUnknown)
-	case r.Kind == pin.PinRead:
+		answer(messages.PinUnknown)
+	case r.Kind == messages.PinRead:
 		b := format.Bytes(p.Super())
 		b = b[min(int(r.Number), len(b)):]
-		answer(pinStatus(p), b[:min(len(b), pin.PinPiece)]...)
+		answer(pinStatus(p), b[:min(len(b), messages.PinPiece)]...)
 	default:
 		s.wg.Go(func() { answer(s.checkPin(p)) })
 	}
 }
 
-func (s *Server) takePin(ctx context.Context, p *store.Pin) pin.PinStatus {
+func (s *Server) takePin(ctx context.Context, p *store.Pin) messages.PinStatus {
 	switch err := s.store.Pin(ctx, p); {
 	case err == nil:
 		return pinStatus(p)
 	case ctx.Err() != nil || errors.Is(err, errStopped):
-		return pin.PinUnknown
+		return messages.PinUnknown
 	}
-	return pin.PinFailed
+	return messages.PinFailed
 }
 
 // checkPin confirms a pin only while no later server can have handed out its blocks.
-func (s *Server) checkPin(p *store.Pin) pin.PinStatus {
+func (s *Server) checkPin(p *store.Pin) messages.PinStatus {
 	if s.store.MayWrite() != nil {
-		return pin.PinUnknown
+		return messages.PinUnknown
 	}
 	return pinStatus(p)
 }
 
-func pinStatus(p *store.Pin) pin.PinStatus {
+func pinStatus(p *store.Pin) messages.PinStatus {
 	switch p.State() {
 	case store.PinHolds:
-		return pin.PinHolds
+		return messages.PinHolds
 	case store.PinLowSpace:
-		return pin.PinLowSpace
+		return messages.PinLowSpace
 	}
-	return pin.PinUnknown
+	return messages.PinUnknown
 }

@@ -13,7 +13,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/check"
 	"scoutfs/format"
-	"scoutfs/internal/pin"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testcluster"
 	"scoutfs/internal/test/testenv"
@@ -24,7 +24,7 @@ import (
 type pinner struct {
 	t    testing.TB
 	conn *testcluster.Client
-	*pin.PinClient
+	*messages.PinClient
 }
 
 func (m *pinner) Withdraw() { m.conn.Withdraw(format.CmdPin) }
@@ -35,7 +35,7 @@ func (m *pinner) Send(request []byte, reply func([]byte, error)) {
 
 func (v *volume) pinner(rid format.Rid) *pinner {
 	m, ready := &pinner{t: v.t}, make(chan struct{})
-	m.PinClient = pin.NewPinClient(m)
+	m.PinClient = messages.NewPinClient(m)
 	m.conn = v.cluster.Dial(testcluster.ClientOptions{Rid: rid, OnPins: func(offered bool) {
 		<-ready
 		m.Greeted(offered)
@@ -48,14 +48,14 @@ func (v *volume) pinner(rid format.Rid) *pinner {
 
 func (m *pinner) take(id uint64) *format.Super {
 	m.t.Helper()
-	super, err := m.Take(m.t.Context(), pin.PinName{ID: id})
+	super, err := m.Take(m.t.Context(), messages.PinName{ID: id})
 	must(m.t, err)
 	return super
 }
 
 func (m *pinner) expect(id uint64, want error) {
 	m.t.Helper()
-	if err := m.Check(m.t.Context(), pin.PinName{ID: id}); !errors.Is(err, want) {
+	if err := m.Check(m.t.Context(), messages.PinName{ID: id}); !errors.Is(err, want) {
 		m.t.Fatalf("pin %d: %v, want %v", id, err, want)
 	}
 }
@@ -118,7 +118,7 @@ func TestPinsKeepTheirViews(t *testing.T) {
 			old := v.as(view.super)
 			old.check(23)
 			readForest(t, old.newCache(), view.super).same(t, view.items)
-			p.Drop(pin.PinName{ID: uint64(id)})
+			p.Drop(messages.PinName{ID: uint64(id)})
 		}
 		p.take(99) // with a pin the server takes blocks in their order, and not the largest extents first
 		w.churn(s, 300, 12)
@@ -144,12 +144,12 @@ func TestPinsEnd(t *testing.T) {
 		fill := func(m *pinner) {
 			t.Helper()
 			synctest.Wait()
-			for id := range uint64(pin.MaxPins) {
+			for id := range uint64(messages.MaxPins) {
 				if got := m.take(id); *got != *s.Super() {
 					t.Fatalf("pinned %+v, want %+v", got, s.Super())
 				}
 			}
-			if _, err := m.Take(t.Context(), pin.PinName{ID: pin.MaxPins}); !errors.Is(err, syscall.EUSERS) {
+			if _, err := m.Take(t.Context(), messages.PinName{ID: messages.MaxPins}); !errors.Is(err, syscall.EUSERS) {
 				t.Fatalf("one pin too many: %v", err)
 			}
 		}
@@ -158,7 +158,7 @@ func TestPinsEnd(t *testing.T) {
 		fill(a)
 		a.Released(1) // another directory
 		a.expect(0, nil)
-		if _, err := a.Take(t.Context(), pin.PinName{}); !errors.Is(err, syscall.EEXIST) {
+		if _, err := a.Take(t.Context(), messages.PinName{}); !errors.Is(err, syscall.EEXIST) {
 			t.Errorf("the same name again: %v", err)
 		}
 		a.Released(0)
@@ -182,7 +182,7 @@ func TestPinsEnd(t *testing.T) {
 		s = v.start()
 		a.expect(0, syscall.ESTALE)
 		fill(a)
-		for _, bad := range [][]byte{nil, pin.PinRequest{}.Bytes(), pin.PinRequest{Kind: 99}.Bytes()} {
+		for _, bad := range [][]byte{nil, messages.PinRequest{}.Bytes(), messages.PinRequest{Kind: 99}.Bytes()} {
 			if _, err := a.conn.Call(t.Context(), format.CmdPin, bad); !errors.Is(err, syscall.EINVAL) {
 				t.Errorf("request %x: %v", bad, err)
 			}
@@ -215,7 +215,7 @@ func TestPinsOfAFailingServer(t *testing.T) {
 		if _, err := p.conn.AllocInodes(t.Context(), 1); err == nil {
 			t.Fatal("a commit without a flush")
 		}
-		if _, err := p.Take(t.Context(), pin.PinName{}); !errors.Is(err, syscall.EIO) {
+		if _, err := p.Take(t.Context(), messages.PinName{}); !errors.Is(err, syscall.EIO) {
 			t.Errorf("a pin behind a failed commit: %v", err)
 		}
 		v.meta.SetFault(nil)

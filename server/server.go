@@ -15,8 +15,8 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/pin"
-	"scoutfs/internal/ratelog"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/server/internal/store"
@@ -26,7 +26,7 @@ import (
 // Server is a running server. All methods are safe for concurrent use.
 type Server struct {
 	o     Options
-	rare  *ratelog.RateLog // what is repeated while something is wrong
+	rare  *stats.RateLog // what is repeated while something is wrong
 	cache *block.Cache
 	store *store.Store
 
@@ -45,7 +45,7 @@ type Server struct {
 
 	fileLocks fileLocks
 	pins      pinTable
-	checks    pin.CheckBoard
+	checks    messages.CheckBoard
 
 	locks   lockService
 	sizes   sizeRelay
@@ -106,7 +106,7 @@ func (s *Server) prepare(ctx context.Context) error {
 func newServer(o Options) *Server {
 	o = o.withDefaults()
 	s := &Server{
-		o: o, rare: ratelog.NewRateLog(o.Log), cache: o.Cache, done: make(chan struct{}), up: make(chan struct{}),
+		o: o, rare: stats.NewRateLog(o.Log), cache: o.Cache, done: make(chan struct{}), up: make(chan struct{}),
 		mounted: make(map[format.Rid]format.MountedClient),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())

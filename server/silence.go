@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/timescale"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )
@@ -26,7 +26,7 @@ type diskFencer interface {
 	HasReservation() bool
 }
 
-var silencePeriod = timescale.Scaled(time.Second)
+var silencePeriod = syncs.Scaled(time.Second)
 
 // lateAnswer is the number of periods without a response after which a member does not count for a
 // majority.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/sizenews"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )
@@ -54,7 +54,7 @@ func (r *relayed) add(rid format.Rid, bits [16]uint64) {
 }
 
 // passSize takes a request. It does not block.
-func (s *Server) passSize(sender format.Rid, news sizenews.SizeNews, reply openMapFunc) {
+func (s *Server) passSize(sender format.Rid, news formatext.SizeNews, reply openMapFunc) {
 	r := &relayed{
 		watchers: watchers{sender: sender, group: uint64(news.Ino) / format.LockGroup},
 		resp:     format.NetOpenInoMap{Args: news.Args()}, waiting: make(map[format.Rid]struct{}), reply: reply,
@@ -82,7 +82,7 @@ func (s *Server) passSize(sender format.Rid, news sizenews.SizeNews, reply openM
 	if len(r.waiting) == 0 {
 		l.finishLocked(r)
 	} else {
-		r.timer = time.AfterFunc(sizenews.SizeNewsWait, func() { l.expire(r) })
+		r.timer = time.AfterFunc(formatext.SizeNewsWait, func() { l.expire(r) })
 	}
 }
 

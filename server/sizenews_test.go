@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/sizenews"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/rpc"
 )
 
@@ -25,7 +25,7 @@ type listener struct {
 func (l *listener) handlers() map[format.NetCmd]rpc.Handler {
 	return rpc.Handlers(
 		rpc.MountOpenInoMap.Serve(func(_ uint64, a format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
-			if news, ok := sizenews.ParseSizeNews(a); ok {
+			if news, ok := formatext.ParseSizeNews(a); ok {
 				l.told.Add(1)
 				l.size.Store(news.Size)
 				if l.hangs != nil {
@@ -53,7 +53,7 @@ func TestSizeNews(t *testing.T) {
 			size++
 			began := time.Now()
 			m, err := rpc.CmdOpenInoMap.Call(context.Background(), writer.l.Client,
-				sizenews.SizeNews{Ino: 5000, Size: size, Again: again}.Args())
+				formatext.SizeNews{Ino: 5000, Size: size, Again: again}.Args())
 			got := [4]int32{own.told.Swap(0), user.told.Swap(0), idle.told.Swap(0), hung.told.Swap(0)}
 			if took := time.Since(began); err != nil || m.Bits[0] != bits || took != wait || got != told ||
 				user.size.Load() != size {
@@ -66,7 +66,7 @@ func TestSizeNews(t *testing.T) {
 		announce("again", true, 2, 0, [4]int32{0, 1, 0, 0})
 		announce("a new grant", false, 2, 0, [4]int32{0, 1, 1, 0})
 		v.mount(s, 4, 0, hung.handlers())
-		announce("a mount hangs", false, all, sizenews.SizeNewsWait, [4]int32{0, 1, 1, 1})
+		announce("a mount hangs", false, all, formatext.SizeNewsWait, [4]int32{0, 1, 1, 1})
 		announce("it still hangs", true, all, 0, [4]int32{0, 1, 0, 0})
 		close(hung.hangs)
 		synctest.Wait()
@@ -76,9 +76,9 @@ func TestSizeNews(t *testing.T) {
 
 // A server without the request replaces its number, which a mount must not take for a size.
 func TestSizeNewsOfEarlierServer(t *testing.T) {
-	args := sizenews.SizeNews{Ino: 5000, Size: 4096}.Args()
+	args := formatext.SizeNews{Ino: 5000, Size: 4096}.Args()
 	args.ReqID = 7
-	if news, ok := sizenews.ParseSizeNews(args); ok {
+	if news, ok := formatext.ParseSizeNews(args); ok {
 		t.Errorf("parsed %+v", news)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/ratelog"
-	"scoutfs/internal/trim"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/server/internal/store"
 )
 
@@ -33,7 +33,7 @@ type trimmer struct {
 	store *store.Store
 	space *space
 	data  block.Device
-	rare  *ratelog.RateLog
+	rare  *stats.RateLog
 
 	turn      chan struct{}         // of capacity 1; full while a request runs, and guards the fields below
 	committed bool                  // this server has written a super block
@@ -41,7 +41,7 @@ type trimmer struct {
 }
 
 func (s *Server) handleTrim(ctx context.Context, _ format.Rid, _ uint64, req []byte, reply func([]byte, error)) {
-	r, err := trim.DecodeTrim[trim.TrimRequest](req)
+	r, err := messages.DecodeTrim[messages.TrimRequest](req)
 	if err != nil {
 		reply(nil, err)
 		return
@@ -54,12 +54,12 @@ func (s *Server) handleTrim(ctx context.Context, _ format.Rid, _ uint64, req []b
 		reply(nil, err)
 		return
 	}
-	reply(trim.EncodeTrim(a), nil)
+	reply(messages.EncodeTrim(a), nil)
 }
 
 // serve discards the free blocks of one window.
-func (t *trimmer) serve(ctx context.Context, r trim.TrimRequest) (a trim.TrimAnswer, err error) {
-	dev, ok := t.data.(trim.TrimDevice)
+func (t *trimmer) serve(ctx context.Context, r messages.TrimRequest) (a messages.TrimAnswer, err error) {
+	dev, ok := t.data.(messages.TrimDevice)
 	if !ok {
 		return a, syscall.EOPNOTSUPP
 	}
@@ -71,7 +71,7 @@ func (t *trimmer) serve(ctx context.Context, r trim.TrimRequest) (a trim.TrimAns
 	}
 	w, next, err := t.open(ctx, r)
 	if err != nil || w == nil {
-		return trim.TrimAnswer{Next: next}, err
+		return messages.TrimAnswer{Next: next}, err
 	}
 	defer t.close(w)
 	if t.collect(ctx, w); ctx.Err() != nil {
@@ -83,7 +83,7 @@ func (t *trimmer) serve(ctx context.Context, r trim.TrimRequest) (a trim.TrimAns
 	}
 	a.Next = w.End
 	began := time.Now()
-	for i, piece := range trim.TrimPieces(free) {
+	for i, piece := range messages.TrimPieces(free) {
 		if i > 0 && (w.isWanted() || time.Since(began) >= trimTime) || !t.beginPiece(w, piece) {
 			return a, nil
 		}
@@ -98,7 +98,7 @@ func (t *trimmer) serve(ctx context.Context, r trim.TrimRequest) (a trim.TrimAns
 
 // open chooses the window and stops handing its blocks out. Without anything to discard it returns
 // no window, and where the next request continues.
-func (t *trimmer) open(ctx context.Context, r trim.TrimRequest) (w *trimWindow, next format.Blkno, err error) {
+func (t *trimmer) open(ctx context.Context, r messages.TrimRequest) (w *trimWindow, next format.Blkno, err error) {
 	sp := t.space
 	timeout := time.After(sp.timeout)
 	t.store.Lock()
@@ -123,14 +123,14 @@ func (t *trimmer) open(ctx context.Context, r trim.TrimRequest) (w *trimWindow, 
 	for i := range mounts {
 		roots = append(roots, mounts[i].DataAvail)
 	}
-	plan, err := trim.PlanTrim(t.store.Cache(), roots, r)
+	plan, err := messages.PlanTrim(t.store.Cache(), roots, r)
 	if err != nil || len(plan.Runs) == 0 || sp.needy > 0 { // these mounts are about to use what is free
 		return nil, plan.Start, err
 	}
 	w = newTrimWindow(plan)
 	for i := range mounts {
 		lt := &mounts[i]
-		parts, err := trim.FreeWithin(t.store.Cache(), w.Runs, lt.DataAvail)
+		parts, err := messages.FreeWithin(t.store.Cache(), w.Runs, lt.DataAvail)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -207,7 +207,7 @@ func (t *trimmer) collect(ctx context.Context, w *trimWindow) {
 
 // unassigned returns the blocks of the window that no mount can have after any crash: they are free
 // in a durable super block that has all that was handed out before the window was opened.
-func (t *trimmer) unassigned(ctx context.Context, w *trimWindow) ([]trim.Extent, error) {
+func (t *trimmer) unassigned(ctx context.Context, w *trimWindow) ([]messages.Extent, error) {
 	t.store.Lock()
 	now, written := t.store.Super(), t.store.Written()
 	same := now.DataAlloc == written.DataAlloc && now.LogsRoot == written.LogsRoot
@@ -224,11 +224,11 @@ func (t *trimmer) unassigned(ctx context.Context, w *trimWindow) ([]trim.Extent,
 	if err != nil {
 		return nil, err
 	}
-	return trim.FreeWithin(t.store.Cache(), w.Runs, roots...)
+	return messages.FreeWithin(t.store.Cache(), w.Runs, roots...)
 }
 
 // beginPiece notes the next discard. It returns false if the window's blocks were given up.
-func (t *trimmer) beginPiece(w *trimWindow, piece trim.Extent) bool {
+func (t *trimmer) beginPiece(w *trimWindow, piece messages.Extent) bool {
 	t.store.Lock()
 	defer t.store.Unlock()
 	if !w.cut {
@@ -238,7 +238,7 @@ func (t *trimmer) beginPiece(w *trimWindow, piece trim.Extent) bool {
 }
 
 // discard discards a piece if this server may still write.
-func (t *trimmer) discard(ctx context.Context, dev trim.TrimDevice, piece trim.Extent) error {
+func (t *trimmer) discard(ctx context.Context, dev messages.TrimDevice, piece messages.Extent) error {
 	if err := t.store.MayWrite(); err != nil {
 		// A commit stops this server, so that the next one gets the request.
 		_ = t.store.Update(ctx, func(*store.Hold) error { return nil })

@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/trim"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/server/internal/store"
 )
 
@@ -19,17 +19,17 @@ const returnReserve = 50
 // trimWindow is the blocks that a TRIM request works on, as the mounts' transactions meet them.
 // The fields below the channels are guarded by the store.
 type trimWindow struct {
-	trim.TrimWindow
+	messages.TrimWindow
 	returned chan struct{} // of capacity 1: pending has shrunk
 	wanted   chan struct{} // closed when a mount waits for data blocks
 	closed   chan struct{} // closed when the blocks are handed out again
 
 	pending map[format.Rid]uint64 // mounts that have to return blocks, with their last transaction
-	piece   trim.Extent           // of the last discard that has begun
+	piece   messages.Extent       // of the last discard that has begun
 	cut     bool                  // all blocks but those of piece are given up
 }
 
-func newTrimWindow(plan trim.TrimWindow) *trimWindow {
+func newTrimWindow(plan messages.TrimWindow) *trimWindow {
 	return &trimWindow{
 		TrimWindow: plan, returned: make(chan struct{}, 1), wanted: make(chan struct{}), closed: make(chan struct{}),
 		pending: make(map[format.Rid]uint64),
@@ -46,10 +46,10 @@ func (w *trimWindow) isWanted() bool {
 }
 
 // withheld returns the blocks that no mount may get. w may be nil.
-func (w *trimWindow) withheld() trim.Extent {
+func (w *trimWindow) withheld() messages.Extent {
 	switch {
 	case w == nil:
-		return trim.Extent{}
+		return messages.Extent{}
 	case w.cut:
 		return w.piece
 	}
@@ -79,7 +79,7 @@ func (w *trimWindow) takeBack(h *store.Hold, lt *format.LogTrees) (done bool, er
 	if !w.waitsFor(lt.Rid) {
 		return true, nil
 	}
-	parts, err := trim.FreeWithin(h.Cache, w.Runs, lt.DataAvail)
+	parts, err := messages.FreeWithin(h.Cache, w.Runs, lt.DataAvail)
 	if err != nil {
 		return false, err
 	}

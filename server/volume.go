@@ -11,7 +11,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/server/internal/store"
 )
 
@@ -19,7 +19,7 @@ import (
 type volume struct {
 	store      *store.Store
 	meta, data block.Device
-	changing   synctestlock.Mutex // held by a change of options until it is durable
+	changing   syncs.Mutex // held by a change of options until it is durable
 }
 
 // allocInodes hands out inode numbers. Nr 0 means that there are no more.

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/timescale"
+	"scoutfs/internal/base/syncs"
 )
 
 // quickDeath makes servers detect a silent mount within seconds.
@@ -27,7 +27,7 @@ const timeScale = 0.4
 
 // shortenTimeouts scales the timeouts of the protocol in all programs that the test starts from
 // now on. TestFenceByAgent keeps the real ones.
-func shortenTimeouts(t *testing.T) { t.Setenv(timescale.TimeScaleEnv, fmt.Sprint(timeScale)) }
+func shortenTimeouts(t *testing.T) { t.Setenv(syncs.TimeScaleEnv, fmt.Sprint(timeScale)) }
 
 // scaled is a time of the protocol after [shortenTimeouts].
 func scaled(d time.Duration) time.Duration { return time.Duration(timeScale * float64(d)) }

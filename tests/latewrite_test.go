@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 // absentPage is a page of memory that blocks each access until it is filled. See userfaultfd(2).

@@ -23,7 +23,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
-	byNumber "scoutfs/internal/ioctl"
+	"scoutfs/internal/disk/formatext"
 )
 
 const (
@@ -75,11 +75,11 @@ func moveBlock(to, from int, toOff, version, flags uint64) error {
 	return ioctlError(to, format.IocMoveBlocks, a)
 }
 
-func inodeOp(op byNumber.InodeOp) func(*subject) error {
+func inodeOp(op formatext.InodeOp) func(*subject) error {
 	return func(s *subject) error {
-		a := byNumber.InodeArgs{Ino: s.ino, Op: op, Version: s.version, Length: 4096, Ptr: s.buffer(), From: s.otherIno}
+		a := formatext.InodeArgs{Ino: s.ino, Op: op, Version: s.version, Length: 4096, Ptr: s.buffer(), From: s.otherIno}
 		a.NameLen = uint64(copy(s.data, "scoutfs.hide.mark"))
-		_, _, e := unix.Syscall(unix.SYS_IOCTL, uintptr(s.fd), uintptr(byNumber.InodeCall), uintptr(unsafe.Pointer(&a)))
+		_, _, e := unix.Syscall(unix.SYS_IOCTL, uintptr(s.fd), uintptr(formatext.InodeCall), uintptr(unsafe.Pointer(&a)))
 		if e != 0 {
 			return e
 		}
@@ -140,18 +140,18 @@ var fileChanges = []fileChange{
 			})
 		}},
 	{
-		name: "stage by number", nr: byNumber.InodeCall, offline: true, rootOnly: true, keeps: true,
-		call: inodeOp(byNumber.OpStage),
+		name: "stage by number", nr: formatext.InodeCall, offline: true, rootOnly: true, keeps: true,
+		call: inodeOp(formatext.OpStage),
 	},
 	{
-		name: "move by number", nr: byNumber.InodeCall, offline: true, rootOnly: true, keeps: true,
-		call: inodeOp(byNumber.OpStageFrom),
+		name: "move by number", nr: formatext.InodeCall, offline: true, rootOnly: true, keeps: true,
+		call: inodeOp(formatext.OpStageFrom),
 	},
 	{
-		name: "hole by number", nr: byNumber.InodeCall, offline: true, rootOnly: true, keeps: true,
-		call: inodeOp(byNumber.OpStageHole),
+		name: "hole by number", nr: formatext.InodeCall, offline: true, rootOnly: true, keeps: true,
+		call: inodeOp(formatext.OpStageHole),
 	},
-	{name: "xattr by number", nr: byNumber.InodeCall, rootOnly: true, keeps: true, call: inodeOp(byNumber.OpSetHidden)},
+	{name: "xattr by number", nr: formatext.InodeCall, rootOnly: true, keeps: true, call: inodeOp(formatext.OpSetHidden)},
 }
 
 func stageBlock(s *subject) error {

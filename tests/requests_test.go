@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/fusetrace"
+	"scoutfs/internal/measure"
 )
 
 // requestsOf has the FUSE requests that common calls wait for. Each costs more than all the work in
@@ -224,11 +224,11 @@ func (c *requester) contend(name string) {
 // requestTrace is a trace buffer of the test's own.
 type requestTrace struct {
 	t     *testing.T
-	trace *fusetrace.Trace
+	trace *measure.Trace
 }
 
 func newRequestTrace(t *testing.T) *requestTrace {
-	trace, err := fusetrace.OpenTrace(t.TempDir())
+	trace, err := measure.OpenTrace(t.TempDir())
 	if err != nil {
 		t.Skip(err)
 	}

@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/fixedmem"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/process"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/internal/test/testenv"
 )
 
@@ -83,7 +83,7 @@ func submitAsync(g greed) (int, error) {
 	for i := range calls {
 		calls[i] = &iocb{
 			opcode: map[string]uint16{"read": 0, "write": 1}[g.Call], fd: uint32(fd),
-			buf: fixedmem.Address(buf), bytes: format.SmallSize, offset: uint64(i) * format.SmallSize,
+			buf: process.Address(buf), bytes: format.SmallSize, offset: uint64(i) * format.SmallSize,
 		}
 	}
 	n, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, ctx, asyncCalls, uintptr(unsafe.Pointer(&calls[0])))
@@ -103,7 +103,7 @@ func ioctlIntoMapping(g greed) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	args := format.IocGetExtentsArgs{ExtentsPtr: fixedmem.Address(buf), NrExtents: 1}
+	args := format.IocGetExtentsArgs{ExtentsPtr: process.Address(buf), NrExtents: 1}
 	if _, err := ioctl(fd, format.IocGetExtents, &args); err != nil {
 		return 0, err
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"syscall"
 
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 // admission lets operations into the open transaction and blocks them while it is

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
-	"scoutfs/internal/counters"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
+	"scoutfs/internal/base/stats"
 )
 
 // itemCache is a set of key ranges with all their items. It does not check cluster
@@ -18,9 +18,9 @@ type itemCache struct {
 	// mu is held for reading while a page or its frame is used, and for writing
 	// while pages come, go, split, or change their range. It is never held over I/O.
 	mu    sync.RWMutex
-	count counters.Items // directly behind mu, see there
-	idx   index          // +checklocks:mu
-	hand  pkey           // +checklocks:mu; of the eviction clock
+	count stats.Items // directly behind mu, see there
+	idx   index       // +checklocks:mu
+	hand  pkey        // +checklocks:mu; of the eviction clock
 
 	budget int64 // bytes
 

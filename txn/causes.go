@@ -2,7 +2,7 @@
 
 package txn
 
-import "scoutfs/internal/counters"
+import "scoutfs/internal/base/stats"
 
 // Causes counts why the engine has committed or dropped items. The fields have the names of
 // counters, see doc/interfaces.md#counters.
@@ -24,6 +24,6 @@ type causeTable[N any] struct {
 // Causes returns a snapshot.
 func (e *Engine) Causes() Causes {
 	var c Causes
-	counters.Fill(&c, &e.stats.causes)
+	stats.Fill(&c, &e.stats.causes)
 	return c
 }

@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/damage"
+	"scoutfs/internal/disk/view"
 )
 
 // maxDamaged is how many damaged blocks an engine remembers.
@@ -22,12 +22,12 @@ type damagedBlocks struct {
 }
 
 type damagedBlock struct {
-	damage.DamagedBlock
+	view.DamagedBlock
 	start, end format.Key
 }
 
 // DamagedBlocks returns the blocks that have made reads of items fail. It does not block.
-func (e *Engine) DamagedBlocks() (list []damage.DamagedBlock) {
+func (e *Engine) DamagedBlocks() (list []view.DamagedBlock) {
 	e.damaged.mu.Lock()
 	defer e.damaged.mu.Unlock()
 	for _, b := range e.damaged.list {
@@ -68,7 +68,7 @@ func (e *Engine) findDamage(ctx context.Context, s *snapshot, lockStart, key *fo
 	for i, t := range append([]logTree{{root: s.roots.FSRoot}}, logs...) {
 		_ = btree.WalkAround(e.o.Cache, &t.root, key, key, func(*btree.Item) error { return nil },
 			func(l btree.Lost) error {
-				found = append(found, damagedBlock{damage.DescribeDamage(&l, i > 0), l.Start, l.End})
+				found = append(found, damagedBlock{view.DescribeDamage(&l, i > 0), l.Start, l.End})
 				return nil
 			})
 	}

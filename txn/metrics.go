@@ -8,8 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"scoutfs/internal/counters"
-	"scoutfs/internal/latency"
+	"scoutfs/internal/base/stats"
 	"scoutfs/srch"
 )
 
@@ -18,7 +17,7 @@ type liveCounters struct {
 	counterTable[atomic.Int64, atomic.Int64]
 	causes  causeTable[atomic.Int64]
 	failing atomic.Bool
-	times   latency.Histogram // of commits
+	times   stats.Histogram // of commits
 
 	mu       sync.Mutex
 	merges   MergeCounts        // +checklocks:mu
@@ -86,7 +85,7 @@ func (c *liveCounters) failed() {
 func (e *Engine) IsFailing() bool { return e.stats.failing.Load() }
 
 // CommitTimes returns the durations of all commits.
-func (e *Engine) CommitTimes() latency.Counts { return e.stats.times.Counts() }
+func (e *Engine) CommitTimes() stats.Counts { return e.stats.times.Counts() }
 
 // Metrics is a snapshot of an engine's counters. Counts are since Open.
 type Metrics counterTable[int64, time.Duration]
@@ -130,7 +129,7 @@ func (e *Engine) Metrics() Metrics {
 		DirtyPages:   c.dirtyNr.Load(), DirtyBytes: c.dirtyBytes.Load(),
 		MetaRoomAvail: s.roomAvail.Load(), MetaRoomFreed: s.roomFreed.Load(), DataAvail: s.dataAvail.Load(),
 	}
-	counters.Fill(&m, &e.stats)
+	stats.Fill(&m, &e.stats)
 	return m
 }
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"scoutfs/block"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 // Flags of a cached item. See doc/semantics.md#item-cache.

@@ -7,7 +7,7 @@ import (
 	"sort"
 
 	"scoutfs/block"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 // evictBatch is how many pages the clock looks at while it holds the index.

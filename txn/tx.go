@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/lock"
 )
 

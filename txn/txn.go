@@ -16,9 +16,8 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/ratelog"
-	"scoutfs/internal/synctestlock"
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/base/syncs"
 )
 
 // Service has the requests of a mount to the server. The rpc client implements it;
@@ -89,7 +88,7 @@ func (o Options) withDefaults() Options {
 // may be called by many goroutines.
 type Engine struct {
 	o         Options
-	rare      *ratelog.RateLog // for errors that repeat until their cause is gone
+	rare      *stats.RateLog // for errors that repeat until their cause is gone
 	cache     *itemCache
 	forest    forest
 	admission admission
@@ -101,7 +100,7 @@ type Engine struct {
 
 	working    context.Context // ends with Close and Abort; for work in the background
 	stopWork   context.CancelFunc
-	work       workgate.Gate   // of merges and compactions
+	work       syncs.Gate      // of merges and compactions
 	mergeDue   chan struct{}   // of capacity 1: a merge has probably begun
 	compactDue chan struct{}   // of capacity 1: the delay has changed
 	complained map[string]bool // why compactions failed, as logged; only compactLoop uses it
@@ -123,7 +122,7 @@ type Engine struct {
 
 // space has the log tree and the allocators of the open transaction.
 type space struct {
-	mu       synctestlock.Mutex
+	mu       syncs.Mutex
 	tree     btree.Tx           // +checklocks:mu
 	pair     *alloc.Pair        // +checklocks:mu; tree's allocator
 	data     *alloc.Data        // +checklocks:mu; data blocks
@@ -157,7 +156,7 @@ type extent struct {
 // done, except for ENOSPC: the metadata device is too full for another mount.
 func Open(ctx context.Context, o Options) (*Engine, error) {
 	o = o.withDefaults()
-	e := &Engine{o: o, rare: ratelog.NewRateLog(o.Log), cache: &itemCache{budget: o.ItemBudget}}
+	e := &Engine{o: o, rare: stats.NewRateLog(o.Log), cache: &itemCache{budget: o.ItemBudget}}
 	o.Cache.Events().Items.Store(&e.cache.count)
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.working, e.stopWork = context.WithCancel(e.ctx)

@@ -13,7 +13,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
 )
 
 const (
@@ -38,8 +38,8 @@ const (
 // See doc/semantics.md#weak-reads and doc/format.md#log-merges.
 type Weak struct {
 	cache *block.Cache
-	mu    synctestlock.Mutex // held over reads of the super and the lists of trees, which concurrent callers share
-	last  *weakView          // +checklocks:mu
+	mu    syncs.Mutex // held over reads of the super and the lists of trees, which concurrent callers share
+	last  *weakView   // +checklocks:mu
 
 	views, stale, totals, corrupt atomic.Int64
 }

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/volume"
 )
 
@@ -59,7 +59,7 @@ type device struct {
 	info     deviceInfo
 	readOnly bool
 	size     atomic.Int64
-	requests *workgate.Gate // has those that are being served
+	requests *syncs.Gate // has those that are being served
 
 	stopping   chan struct{} // closed by stop
 	queues     sync.WaitGroup

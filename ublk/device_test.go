@@ -14,7 +14,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/iouring"
 	"scoutfs/volume"
 )
@@ -127,7 +127,7 @@ func newDevice(t *testing.T, features uint64) (*device, *simDriver, *simFile) {
 	}, &simFile{}
 	d := &device{
 		driver: s, file: f, log: slog.New(slog.DiscardHandler), stopping: make(chan struct{}),
-		requests: new(workgate.Gate),
+		requests: new(syncs.Gate),
 	}
 	d.size.Store(int64(len(f.data)))
 	ok(t, d.add(&Record{Number: -1, Queues: 4}))

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/hostdir"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/hostdir"
 )
 
 // Record describes a device. It is a file in the run directory, which like the device outlives a
@@ -86,7 +86,7 @@ func List(runDir string) (list []Record, err error) {
 			return nil, err
 		}
 		var r Record
-		b, err := userinput.ReadAll(f, userinput.MaxConfig)
+		b, err := text.ReadAll(f, text.MaxConfig)
 		if err == nil && json.Unmarshal(b, &r) == nil { // else it is being made
 			l := unix.Flock_t{Type: unix.F_WRLCK}
 			r.Served = unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &l) == nil && l.Type != unix.F_UNLCK

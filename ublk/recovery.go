@@ -9,7 +9,7 @@ import (
 	"os"
 	"syscall"
 
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/volume"
 )
 
@@ -109,7 +109,7 @@ type State struct {
 // PauseChanges waits until no device starts, grows or ends, and refuses that until ResumeChanges,
 // which has to follow after an error too.
 func (s *Server) PauseChanges(ctx context.Context) error {
-	if !workgate.Await(ctx, s.changes.Pause) {
+	if !syncs.Await(ctx, s.changes.Pause) {
 		return errors.New("a block device is being attached, recovered or detached: see scoutfs block list")
 	}
 	return nil

@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/explained"
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/base/text"
 	"scoutfs/volume"
 )
 
@@ -34,8 +34,8 @@ type Server struct {
 	RunDir string
 	Log    *slog.Logger
 
-	changes  workgate.Gate // has the devices that start, grow or end
-	requests workgate.Gate // of all devices
+	changes  syncs.Gate // has the devices that start, grow or end
+	requests syncs.Gate // of all devices
 
 	mu      sync.Mutex
 	devices map[uint64]*attached // by token, also while they start and end; +checklocks:mu
@@ -115,7 +115,7 @@ func (s *Server) Attach(r Request) (Record, error) {
 	if r.SectorSize != 512 && r.SectorSize != format.SmallSize || r.Queues < 1 || r.Queues > 64 || r.Number < -1 ||
 		r.Number >= 1<<20 {
 		return Record{}, fmt.Errorf("sectors have 512 or 4096 bytes, a device has 1 to 64 queues and a "+
-			"number below 1048576: %w", explained.Explained(syscall.EINVAL))
+			"number below 1048576: %w", text.Explained(syscall.EINVAL))
 	}
 	if !s.changes.TryEnter() {
 		return Record{}, errRefused
@@ -171,9 +171,9 @@ func (s *Server) checkFile(a *attached, r *Request) error {
 	switch free := fs.Bavail * format.SmallSize; {
 	case a.record.Size == 0:
 		return fmt.Errorf("it is smaller than a sector: give it a size with truncate or fallocate: %w",
-			explained.Explained(syscall.EINVAL))
+			text.Explained(syscall.EINVAL))
 	case in.Flags&format.InodeRetention != 0 && !r.ReadOnly:
-		return fmt.Errorf("it is under retention: use --read-only: %w", explained.Explained(syscall.EPERM))
+		return fmt.Errorf("it is under retention: use --read-only: %w", text.Explained(syscall.EPERM))
 	case in.OfflineBlocks > 0 && !r.Archived:
 		return fmt.Errorf("it is archived: stage it, or let requests wait with --archived: %w", syscall.ENODATA)
 	case holes > free && !r.ReadOnly && !r.Sparse:

@@ -6,7 +6,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/coherence"
 )
 
 // What [op.access] is asked for.

@@ -11,9 +11,9 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/trim"
-	"scoutfs/internal/waits"
-	"scoutfs/internal/zerocopy"
+	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/kernel/callers"
+	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -42,7 +42,7 @@ type Caller struct {
 
 	// Waits admits a wait for offline data or free space. If it refuses, the call fails with EAGAIN
 	// or ENOSPC. It is not asked for a read that is deferred. nil: each call may wait.
-	Waits *waits.Waits
+	Waits *callers.Waits
 
 	// Dying says, after Cancel was closed, whether the caller is being killed and
 	// will not see a result. It may be asked again and again, also by another
@@ -378,7 +378,7 @@ type Options struct {
 	AnnounceSize func(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error)
 	// Trim has the free data blocks in a range discarded, and returns their bytes. nil: not
 	// supported.
-	Trim func(ctx context.Context, r trim.TrimRange) (uint64, error)
+	Trim func(ctx context.Context, r messages.TrimRange) (uint64, error)
 
 	Engine  *txn.Engine
 	Locks   *lock.Client

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/lock"
 )
 

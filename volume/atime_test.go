@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/volume"
 )
 

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 	"scoutfs/txn"
 )
 
@@ -136,7 +136,7 @@ func (a *Attachment) edit(c *Caller, kind txn.Kind, fn func(*op, *inodeEdit) err
 
 func (o *op) attachIn(s *inodeEdit, a *Attachment, resume bool) error {
 	if !isReg(&s.in) {
-		return fmt.Errorf("it is not a regular file: %w", explained.Explained(syscall.EINVAL))
+		return fmt.Errorf("it is not a regular file: %w", text.Explained(syscall.EINVAL))
 	}
 	m, marked, err := o.readMark(s)
 	if err != nil {

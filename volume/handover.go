@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/coherence"
 )
 
 // ErrRestart is the error of a call that would wait for offline data or space during

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"scoutfs/block"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/volume"
 )
 

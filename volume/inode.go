@@ -7,8 +7,8 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/lock"
 )
 

@@ -8,13 +8,13 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/defaults"
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/disk/formatext"
 )
 
 // inoPool is a batch of inode numbers that the server gave to this mount.
 type inoPool struct {
-	mu   synctestlock.Mutex
+	mu   syncs.Mutex
 	next format.Ino // +checklocks:mu
 	n    uint64     // numbers left; +checklocks:mu
 }
@@ -119,7 +119,7 @@ func (t *Tunables) inoAllocPerLock() uint64 {
 }
 
 func (t *Tunables) policy() policy {
-	p := policy{blocks: defaults.DefaultDataPreallocBlocks, regions: t.RegionPrealloc.Load()}
+	p := policy{blocks: formatext.DefaultDataPreallocBlocks, regions: t.RegionPrealloc.Load()}
 	if n := t.DataPreallocBlocks.Load(); n > 0 {
 		p.blocks = n
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )

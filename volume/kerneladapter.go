@@ -4,7 +4,7 @@ package volume
 
 import (
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/coherence"
 )
 
 // GrowingKernel is a [KernelCache] that can be told that files have become longer.

@@ -5,7 +5,7 @@ package volume
 import (
 	"sync/atomic"
 
-	"scoutfs/internal/counters"
+	"scoutfs/internal/base/stats"
 	"scoutfs/srch"
 )
 
@@ -63,7 +63,7 @@ type counterTable[N any] struct {
 // Metrics returns the current values of the counters.
 func (v *Volume) Metrics() Metrics {
 	var m Metrics
-	counters.Fill(&m, &v.m)
+	stats.Fill(&m, &v.m)
 	weak := v.weak.Metrics()
 	m.TotlReadItem, m.WkicStale, m.WkicViews, m.CorruptWeakReads = weak.Totals, weak.Stale, weak.Views, weak.Corrupt
 	return m

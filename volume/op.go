@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )

@@ -5,7 +5,7 @@ package volume
 import (
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
 )
 
 // overwrite writes the rest of w in place, if it is a direct write that changes nothing of the file
@@ -60,7 +60,7 @@ func (o *op) overwrite(s *inodeEdit, w *writing) (done bool, err error) {
 }
 
 // editsOf returns the mutex for changes of an inode whose stripe is locked for reading.
-func (v *Volume) editsOf(ino format.Ino) *synctestlock.Mutex {
+func (v *Volume) editsOf(ino format.Ino) *syncs.Mutex {
 	return &v.edits[stripeOf(ino)%uint16(len(v.edits))]
 }
 

@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/projectquota"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/lock"
 )
 
@@ -74,7 +74,7 @@ func (o *op) usageOf(s *inodeEdit) (bytes int64, isCounted bool, err error) {
 	if !mayBeCounted(&s.in) {
 		return 0, false, nil
 	}
-	x, val, err := o.findXattr(s.lk, s.ino, projectquota.UsageXattr(s.in.Proj))
+	x, val, err := o.findXattr(s.lk, s.ino, formatext.UsageXattr(s.in.Proj))
 	if err == errNoAttr {
 		return 0, false, nil
 	}
@@ -101,7 +101,7 @@ func (o *op) storeUsage(s *inodeEdit, name string, val []byte) error {
 // setUsage makes s count for its project. If it did not before, the caller stores the inode.
 func (o *op) setUsage(s *inodeEdit, bytes int64) error {
 	s.in.NextXattrID = max(s.in.NextXattrID, countedIDs)
-	return o.storeUsage(s, projectquota.UsageXattr(s.in.Proj), strconv.AppendInt(nil, bytes, 10))
+	return o.storeUsage(s, formatext.UsageXattr(s.in.Proj), strconv.AppendInt(nil, bytes, 10))
 }
 
 // chargeBlocks adds to the usage of s what w changes.
@@ -230,7 +230,7 @@ func (o *op) countRecreated(dir, s *inodeEdit) error {
 func (o *op) leaveProject(s *inodeEdit, id uint64) error {
 	_, isCounted, err := o.usageOf(s)
 	if isCounted && err == nil {
-		err = o.storeUsage(s, projectquota.UsageXattr(s.in.Proj), nil)
+		err = o.storeUsage(s, formatext.UsageXattr(s.in.Proj), nil)
 	}
 	s.in.Proj = id
 	return err
@@ -336,7 +336,7 @@ func (o *op) isProjectTop(s *inodeEdit) (bool, error) {
 	if !isDir(&s.in) || s.in.NextXattrID == 0 {
 		return false, nil
 	}
-	_, _, err := o.findXattr(s.lk, s.ino, projectquota.TopXattr)
+	_, _, err := o.findXattr(s.lk, s.ino, formatext.TopXattr)
 	if err == errNoAttr {
 		return false, nil
 	}
@@ -358,19 +358,19 @@ func (v *Volume) StatfsOf(c *Caller, ino format.Ino) (Statfs, error) {
 	if err != nil {
 		return Statfs{}, err
 	}
-	if limits.Bytes != projectquota.NoLimit {
+	if limits.Bytes != formatext.NoLimit {
 		s.Blocks = limits.Bytes >> format.SmallShift
 		s.Bfree = s.Blocks - min(s.Blocks, bytes>>format.SmallShift)
 		s.Bavail = min(s.Bavail, s.Bfree)
 	}
-	if limits.Inodes != projectquota.NoLimit {
+	if limits.Inodes != formatext.NoLimit {
 		s.Files, s.Ffree, s.Inodes = limits.Inodes, limits.Inodes-min(limits.Inodes, inodes), inodes
 	}
 	return s, nil
 }
 
 // limitsAt returns the project whose limits apply to ino, or 0.
-func (v *Volume) limitsAt(c *Caller, ino format.Ino) (id uint64, l projectquota.ProjectLimits, err error) {
+func (v *Volume) limitsAt(c *Caller, ino format.Ino) (id uint64, l formatext.ProjectLimits, err error) {
 	if set := v.quota.Load(); set != nil && set.known && len(set.projects) == 0 {
 		return 0, l, nil
 	}

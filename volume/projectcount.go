@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/projectquota"
+	"scoutfs/internal/disk/formatext"
 )
 
 // CountProject gives a project to up to limit entries of dir from position pos on, and makes each
@@ -159,7 +159,7 @@ func (o *op) trimPreallocation(s *inodeEdit) error {
 
 // otherUsages returns the names of the usage xattrs of s for other projects than id.
 func (o *op) otherUsages(s *inodeEdit, id uint64) (names []string, err error) {
-	own := projectquota.UsageXattr(id)
+	own := formatext.UsageXattr(id)
 	for key, more := format.KeyXattr(s.ino, 0, 0, 0), s.in.NextXattrID != 0; more; key, more = afterXattr(key) {
 		b, err := o.nextXattr(s.lk, &key)
 		if notFound(err) {
@@ -168,7 +168,7 @@ func (o *op) otherUsages(s *inodeEdit, id uint64) (names []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if name := string(b); strings.HasPrefix(name, projectquota.UsagePrefix) && name != own {
+		if name := string(b); strings.HasPrefix(name, formatext.UsagePrefix) && name != own {
 			names = append(names, name)
 		}
 	}

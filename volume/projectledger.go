@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/projectquota"
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/txn"
 )
 
@@ -62,7 +62,7 @@ type account struct {
 }
 
 type ledger struct {
-	mu       synctestlock.Mutex      // held while a total is read
+	mu       syncs.Mutex             // held while a total is read
 	accounts map[accountKey]*account // +checklocks:mu
 }
 
@@ -95,7 +95,7 @@ func (l *ledger) account(key accountKey, seq uint64) *account {
 
 // committedUse reads what all mounts have committed for a project.
 func (v *Volume) committedUse(id uint64) (use [2]int64, err error) {
-	name := projectquota.UsageTotal(id)
+	name := formatext.UsageTotal(id)
 	key := format.KeyTotl(name[0], name[1], name[2])
 	var total [1]txn.WeakItem
 	v.weak.Drop()
@@ -185,7 +185,7 @@ func (o *op) unreserve(key accountKey, n int64) {
 
 // noteTotal tells the ledger of a change of a total, if that is the usage of a project.
 func (o *op) noteTotal(name [3]uint64, total, count uint64) {
-	if id := name[2]; name == projectquota.UsageTotal(id) {
+	if id := name[2]; name == formatext.UsageTotal(id) {
 		o.chargeOf(accountKey{id, projectBytes}).added += int64(total)
 		o.chargeOf(accountKey{id, projectInodes}).added += int64(count)
 	}

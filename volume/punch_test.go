@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/txn"

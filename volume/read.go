@@ -8,7 +8,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/lock"
 )
 

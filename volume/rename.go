@@ -7,7 +7,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )

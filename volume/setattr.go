@@ -7,7 +7,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/txn"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/share"
+	"scoutfs/internal/base/syncs"
 )
 
 // A call that finds no data blocks may wait for an archive to release some. The server does not
@@ -29,7 +29,7 @@ const (
 // spaceWaits is what the calls share that wait for data blocks.
 type spaceWaits struct {
 	calls      atomic.Int64   // from their first wait until they return
-	writebacks share.FairPool // those of them that write pages back, by the owner of the file
+	writebacks syncs.FairPool // those of them that write pages back, by the owner of the file
 
 	mu      sync.Mutex
 	starts  map[time.Time]int // how many of the calls have waited since each time; +checklocks:mu

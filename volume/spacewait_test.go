@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/waits"
+	"scoutfs/internal/host/procfs"
+	"scoutfs/internal/kernel/callers"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )
@@ -295,14 +295,14 @@ func TestWritebacksOfOneOwnerLeaveRoom(t *testing.T) {
 func TestWaitsBeyondShare(t *testing.T) {
 	withFullVolume(t, func(t *testing.T, f *fullVolume) {
 		var exited atomic.Bool
-		table := waits.NewWaits(waits.Host{
+		table := callers.NewWaits(callers.Host{
 			AccountOf: func(id int32) procfs.Account {
 				return procfs.Account{User: uint32(id), Process: procfs.Process(id - 1)}
 			},
 			HasLeft: func(procfs.Process) bool { return exited.Load() }, Waiting: func(int) {},
 		}, slog.New(slog.DiscardHandler))
 		for err := error(nil); err == nil; {
-			_, err = table.Begin(1, waits.HandlerBytes)
+			_, err = table.Begin(1, callers.HandlerBytes)
 		}
 		greedy, other := &volume.Caller{PID: 1, Waits: table}, &volume.Caller{PID: 2, Waits: table}
 		v := f.a.v()

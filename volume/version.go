@@ -4,7 +4,7 @@ package volume
 
 import (
 	"scoutfs/format"
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/txn"
 )
 
@@ -81,7 +81,7 @@ func (o *op) noteVersions() {
 // versionGate returns the mutex that keeps programs from seeing a version which was committed for a
 // write before that write is done. Without it a program that polls the version would starve the
 // writer. Writers lock it for reading.
-func (v *Volume) versionGate(ino format.Ino) *synctestlock.RWMutex {
+func (v *Volume) versionGate(ino format.Ino) *syncs.RWMutex {
 	return &v.versions.gates[stripeOf(ino)%uint16(len(v.versions.gates))]
 }
 

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/kernel/coherence"
 )
 
 // versions records which files have a committed data version that no program has seen. It knows
@@ -19,7 +19,7 @@ import (
 // Callers have locked the stripe of the inode, and seq is the number of the open transaction.
 type versions struct {
 	shards [64]versionShard
-	gates  [64]synctestlock.RWMutex // see versionGate
+	gates  [64]syncs.RWMutex // see versionGate
 
 	// lastUnseen has an unseen file of each stripe, so that its writes need no mutex. An entry
 	// changes under the mutex of the file's shard.

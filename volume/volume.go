@@ -15,11 +15,10 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/coherence"
-	"scoutfs/internal/ratelog"
-	"scoutfs/internal/synctestlock"
-	"scoutfs/internal/trim"
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -30,7 +29,7 @@ type Volume struct {
 	engine  *txn.Engine
 	locks   *lock.Client
 	service Service
-	trim    func(context.Context, trim.TrimRange) (uint64, error) // may be nil
+	trim    func(context.Context, messages.TrimRange) (uint64, error) // may be nil
 	cache   *block.Cache
 	weak    *txn.Weak
 	data    block.Device
@@ -42,15 +41,15 @@ type Volume struct {
 	clients func() (int, bool)
 	now     func() time.Time
 	log     *slog.Logger
-	rare    *ratelog.RateLog
+	rare    *stats.RateLog
 
 	readOnly   bool
 	deleteWait time.Duration // of Close
 
 	// the only truth on order between changes of an inode and reads of several of its items
-	stripes [1 << stripeBits]synctestlock.RWMutex
+	stripes [1 << stripeBits]syncs.RWMutex
 	// taken last, by tasks that change an inode with its stripe locked for reading
-	edits   [64]synctestlock.Mutex
+	edits   [64]syncs.Mutex
 	quota   atomic.Pointer[quotaSet]
 	ledger  ledger
 	inos    [2]inoPool // directories, others
@@ -67,7 +66,7 @@ type Volume struct {
 	attached attachments
 	versions versions
 
-	work workgate.Gate // of deleteLoop, growLoop and atimeLoop
+	work syncs.Gate // of deleteLoop, growLoop and atimeLoop
 
 	stop    context.CancelFunc // ends background work
 	stopped <-chan struct{}    // closed by stop
@@ -96,7 +95,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	if v.log == nil {
 		v.log = slog.Default()
 	}
-	v.readOnly, v.rare = o.ReadOnly, ratelog.NewRateLog(v.log)
+	v.readOnly, v.rare = o.ReadOnly, stats.NewRateLog(v.log)
 	bg, stop := context.WithCancel(context.Background())
 	v.stop, v.stopped = stop, bg.Done()
 	v.attached.isMounted = o.IsMounted

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/waits"
+	"scoutfs/internal/kernel/callers"
 )
 
 // What a waiter for offline data was doing. See doc/semantics.md#data-waiting.
@@ -220,7 +220,7 @@ func (e *offlineError) Error() string { return "volume: data is offline" }
 // EINTR.
 func (o *op) await(attempt func() error) (err error) {
 	var space spaceWaiter
-	var admitted *waits.Wait
+	var admitted *callers.Wait
 	defer func() {
 		o.endSpaceWait(&space, err)
 		admitted.End()
@@ -252,14 +252,14 @@ func (o *op) await(attempt func() error) (err error) {
 }
 
 // admitWait reports whether the caller's share has room for this call. It sets *w the first time.
-func (o *op) admitWait(w **waits.Wait) bool {
+func (o *op) admitWait(w **callers.Wait) bool {
 	var err error
 	switch {
 	case *w != nil:
 	case o.kernel.Pages:
 		*w = o.c.Waits.BeginWriteback()
 	default:
-		*w, err = o.c.Waits.Begin(o.c.PID, waits.HandlerBytes)
+		*w, err = o.c.Waits.Begin(o.c.PID, callers.HandlerBytes)
 	}
 	return err == nil
 }

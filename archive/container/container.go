@@ -28,7 +28,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"scoutfs/archive/internal/pieces"
+	"scoutfs/archive/internal/layout"
 )
 
 // Dir is the directory of the members that describe an object.
@@ -95,7 +95,7 @@ func (c *counter) Write(b []byte) (n int, _ error) {
 
 // NewWriter starts the object id of a destination, with inodes of the volume fsid.
 func NewWriter(w io.Writer, fsid uint64, destination, id string) *Writer {
-	return &Writer{out: counter{w: w}, fsid: fsid, destination: destination, id: id, pieceSize: pieces.DefaultPieceSize}
+	return &Writer{out: counter{w: w}, fsid: fsid, destination: destination, id: id, pieceSize: layout.DefaultPieceSize}
 }
 
 // Size returns how many bytes were written.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 )
 
 // SparseSuffix ends the names of the objects in which all files are sparse members. The name says
@@ -27,12 +27,12 @@ const maxHashedHoles = 1 << 30
 
 // AddSparse is [Writer.Add] for an object with [SparseSuffix]. data writes the contents of the
 // file, which lie in the ranges of m. If data is nil, the call only adds to [Writer.Size].
-func (w *Writer) AddSparse(e *Entry, m sparse.Map, data func(io.WriterAt) error) (*Copy, error) {
-	text, sum, plain := m.Encode(e.Size), sparse.NewBlockSum(e.Size), (*sparse.Sum)(nil)
+func (w *Writer) AddSparse(e *Entry, m layout.Map, data func(io.WriterAt) error) (*Copy, error) {
+	text, sum, plain := m.Encode(e.Size), layout.NewBlockSum(e.Size), (*layout.Sum)(nil)
 	sums := io.WriterAt(sum)
 	if e.Size-m.Bytes() <= maxHashedHoles {
-		plain = sparse.NewPlainSum(e.Size)
-		sums = sparse.Tee(sum, plain)
+		plain = layout.NewPlainSum(e.Size)
+		sums = layout.Tee(sum, plain)
 	}
 	h, err := w.start(e)
 	if err != nil {
@@ -51,8 +51,8 @@ func (w *Writer) AddSparse(e *Entry, m sparse.Map, data func(io.WriterAt) error)
 			w.out.n += m.Bytes()
 			return nil
 		}
-		stream := sparse.NewStream(table.tee(out), m)
-		if err := data(sparse.Tee(sums, stream)); err != nil {
+		stream := layout.NewStream(table.tee(out), m)
+		if err := data(layout.Tee(sums, stream)); err != nil {
 			return err
 		}
 		return stream.Fill(e.Size)

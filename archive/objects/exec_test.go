@@ -22,7 +22,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/progress"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/internal/test/testenv"
 )
@@ -339,7 +338,7 @@ func TestStreamsTakeTurns(t *testing.T) {
 func TestKeepWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start, reports := time.Now(), make(chan time.Duration)
-		defer keepWaiting(progress.WithProgress(t.Context(), func() { reports <- time.Since(start) }), 2*time.Second)()
+		defer keepWaiting(traits.WithProgress(t.Context(), func() { reports <- time.Since(start) }), 2*time.Second)()
 		for _, want := range []time.Duration{1, 2, 32, 62} {
 			if got := <-reports; got != want*time.Second {
 				t.Errorf("a report after %v, want %d s", got, want)

@@ -13,7 +13,7 @@ import (
 	"regexp"
 	"strings"
 
-	"scoutfs/internal/hostdir"
+	"scoutfs/internal/host/hostdir"
 )
 
 const (

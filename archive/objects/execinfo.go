@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/archive/internal/progress"
 	"scoutfs/archive/internal/traits"
 )
 
@@ -93,7 +92,7 @@ func keepWaiting(ctx context.Context, delay time.Duration) (stop func()) {
 			case <-stopped:
 				return
 			case <-time.After(pause):
-				progress.ReportProgress(ctx)
+				traits.ReportProgress(ctx)
 			}
 		}
 	}()

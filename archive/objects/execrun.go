@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/progress"
-	"scoutfs/internal/printable"
+	"scoutfs/archive/internal/traits"
+	"scoutfs/internal/base/text"
 )
 
 // exitErrors are the exit codes with a meaning, by verb. Common tools do not use these numbers, so
@@ -175,7 +175,7 @@ func lastLine(f *os.File) string {
 	if message == "" {
 		return ""
 	}
-	return ": " + printable.SafeLine(message[strings.LastIndexByte(message, '\n')+1:])
+	return ": " + text.SafeLine(message[strings.LastIndexByte(message, '\n')+1:])
 }
 
 // waiting applies the program's time limit until the result is called. Time in which the program
@@ -189,7 +189,7 @@ func (r *process) waiting() (done func()) {
 	return func() {
 		stop()
 		if timer.Stop() {
-			progress.ReportProgress(r.ctx)
+			traits.ReportProgress(r.ctx)
 		}
 	}
 }

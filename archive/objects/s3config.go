@@ -19,7 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 // profile is the settings of one profile in the files of AWS.
@@ -46,12 +46,12 @@ func readProfile(name string) (profile, error) {
 
 // read adds the settings of the sections with these names.
 func (p profile) read(path string, sections ...string) error {
-	b, err := userinput.ReadFile(path, userinput.MaxConfig)
+	b, err := text.ReadFile(path, text.MaxConfig)
 	if err != nil {
 		return err
 	}
 	in := false
-	for line := range strings.Lines(string(userinput.Decode(b))) {
+	for line := range strings.Lines(string(text.Decode(b))) {
 		line = strings.TrimSpace(line)
 		if name, ok := strings.CutPrefix(line, "["); ok {
 			name, _, _ = strings.Cut(name, "]")

@@ -19,8 +19,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/progress"
-	"scoutfs/internal/userinput"
+	"scoutfs/archive/internal/traits"
+	"scoutfs/internal/base/text"
 )
 
 const (
@@ -73,7 +73,7 @@ func newHTTP(caFile string) (*http.Client, error) {
 		MaxIdleConnsPerHost: uploads + 1, IdleConnTimeout: silence / 2,
 	}
 	if caFile != "" {
-		pem, err := userinput.ReadFile(caFile, userinput.MaxList)
+		pem, err := text.ReadFile(caFile, text.MaxList)
 		if err != nil {
 			return nil, err
 		}
@@ -201,7 +201,7 @@ func (c *conn) note(sent int, received bool) {
 	e := c.exchange
 	c.mu.Unlock()
 	if e != nil && e.ctx.Err() == nil {
-		progress.ReportProgress(e.ctx)
+		traits.ReportProgress(e.ctx)
 	}
 }
 

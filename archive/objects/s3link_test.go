@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/progress"
+	"scoutfs/archive/internal/traits"
 )
 
 // TestMain has not changed these yet.
@@ -32,7 +32,7 @@ func watched(t *testing.T, limit time.Duration) context.Context {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	timer := time.AfterFunc(limit, func() { cancel(errors.New("no progress")) })
 	t.Cleanup(func() { timer.Stop() })
-	return progress.WithProgress(ctx, func() { timer.Reset(limit) })
+	return traits.WithProgress(ctx, func() { timer.Reset(limit) })
 }
 
 // slowConn is a socket whose kernel takes each write at once, on a link that moves a segment at a

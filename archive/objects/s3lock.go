@@ -15,7 +15,7 @@ import (
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"scoutfs/archive/internal/traits"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 // maxLock bounds the harm of a slip in the address: a retention cannot be shortened.
@@ -28,7 +28,7 @@ func (a *s3Address) parseLock() (err error) {
 		}
 		return nil
 	}
-	if a.lockTime, err = userinput.ParseDuration(a.lock); err != nil || a.lockTime < time.Second || a.lockTime > maxLock {
+	if a.lockTime, err = text.ParseDuration(a.lock); err != nil || a.lockTime < time.Second || a.lockTime > maxLock {
 		return errors.New("lock in the address must be a time such as 90d, of at most 30 years")
 	}
 	if a.versions != "" && a.versions != "first" {

@@ -24,7 +24,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 // issued is credentials as programs, metadata services and STS write them.
@@ -138,7 +138,7 @@ func (id *identity) assumeRole(ctx context.Context, p profile, source aws.Creden
 }
 
 func readToken(file string) (string, error) {
-	b, err := userinput.ReadFile(file, userinput.MaxConfig)
+	b, err := text.ReadFile(file, text.MaxConfig)
 	return strings.TrimSpace(string(b)), err
 }
 

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/archive/internal/progress"
+	"scoutfs/archive/internal/traits"
 )
 
 // stallTime is how long one operation of a disk or a request to a server may make no progress: more
@@ -70,10 +70,10 @@ func (s *session) wait(ctx context.Context, done <-chan error) error {
 	for s.err == nil {
 		select {
 		case err := <-done:
-			progress.ReportProgress(ctx)
+			traits.ReportProgress(ctx)
 			return err
 		case <-s.steps:
-			progress.ReportProgress(ctx)
+			traits.ReportProgress(ctx)
 			timer.Reset(stallTime)
 		case <-ctx.Done():
 			s.err = ended(ctx)

@@ -16,7 +16,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 // document is the layout of the file.
@@ -64,7 +64,7 @@ func (k *keepTime) UnmarshalText(b []byte) error {
 		k.Duration = forever
 		return nil
 	}
-	d, err := userinput.ParseDuration(string(b))
+	d, err := text.ParseDuration(string(b))
 	k.Duration = min(d, forever)
 	return err
 }

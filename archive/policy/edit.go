@@ -10,13 +10,13 @@ import (
 
 	"github.com/pelletier/go-toml/v2/unstable"
 
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 // WithAddresses returns a policy in which destinations have other addresses, or are added. Comments
 // stay, and credentials are removed as by [Redacted]. Errors match EINVAL.
 func WithAddresses(content string, addresses map[string]string) (string, error) {
-	content = Redacted(string(userinput.Decode([]byte(content))))
+	content = Redacted(string(text.Decode([]byte(content))))
 	for _, name := range slices.Sorted(maps.Keys(addresses)) {
 		if !destinationName.MatchString(name) {
 			return "", invalid{fmt.Errorf("%q is not the name of a destination", hideAddress(name))}

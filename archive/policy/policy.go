@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 // defaults is the start of each new policy file, and gives the values that a file leaves out.
@@ -87,7 +87,7 @@ type Size struct{ Bytes int64 }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (s *Size) UnmarshalText(b []byte) error {
-	n, err := userinput.ParseSize(string(b))
+	n, err := text.ParseSize(string(b))
 	s.Bytes = int64(min(n, math.MaxInt64))
 	return err
 }
@@ -98,7 +98,7 @@ type Duration struct{ time.Duration }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(b []byte) (err error) {
-	d.Duration, err = userinput.ParseDuration(string(b))
+	d.Duration, err = text.ParseDuration(string(b))
 	return err
 }
 
@@ -143,7 +143,7 @@ func Parse(text []byte) (*Policy, error) {
 
 func parse(content []byte) (*Policy, error) {
 	if len(content) <= 4*MaxSize+2 { // UTF-16 with CRLF shrinks to a quarter at best
-		content = userinput.Decode(content)
+		content = text.Decode(content)
 	}
 	if len(content) > MaxSize {
 		return nil, fmt.Errorf("the file is longer than %d bytes", MaxSize)

@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/bench"
-	"scoutfs/internal/results"
+	"scoutfs/internal/measure"
 )
 
 func newFiguresCommand() *cobra.Command {
 	var o bench.FigureOptions
-	var sheet results.Sheet
+	var sheet measure.Sheet
 	var jsonFile string
 	c := &cobra.Command{
 		Use:   "figures --directory=DIR --scoutfs=PROGRAM",

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/slowdisk"
+	"scoutfs/internal/measure"
 )
 
 func newSlowdiskCommand() *cobra.Command {
@@ -20,7 +20,7 @@ func newSlowdiskCommand() *cobra.Command {
 		Args:  cobra.MinimumNArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + spareProcs) // requests sleep in system calls
-			return slowdisk.ServeSlowDisks(args[0], args[1:], delay, func() {
+			return measure.ServeSlowDisks(args[0], args[1:], delay, func() {
 				fmt.Fprintln(c.OutOrStdout(), "serving", args[0])
 			})
 		},

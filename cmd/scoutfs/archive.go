@@ -17,8 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 func newArchiveCommand() *cobra.Command {
@@ -157,7 +156,7 @@ func plural(n int64, noun string) string { return counted(int(n), noun, noun+"s"
 
 func failures(r archive.Report, err error) error {
 	if err == nil && r.Failed > 0 {
-		err = fmt.Errorf("%s, the first: %s", plural(r.Failed, "failure"), printable.SafeName(r.Error))
+		err = fmt.Errorf("%s, the first: %s", plural(r.Failed, "failure"), text.SafeName(r.Error))
 	}
 	return err
 }
@@ -197,8 +196,8 @@ that file apart from the volume and the destinations: a lost key is a lost archi
 		path, err := archive.InitWith(a.ctx, a.args[0], *to, *takeOver, s, a.options)
 		if err == nil {
 			a.print(map[string]string{"policy": path},
-				"The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", printable.SafeName(path),
-				printable.SafeName(a.args[0]))
+				"The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", text.SafeName(path),
+				text.SafeName(a.args[0]))
 		}
 		return err
 	})
@@ -313,8 +312,8 @@ that are damaged or missing.`,
 	rate := c.Flags().String("rate", "0", "read `SIZE` bytes per second, instead of the policy's rate")
 	age := c.Flags().String("older-than", "0", "leave out copies that were verified within `TIME`")
 	c.RunE = onArchive(func(a *archiveCall) error {
-		n, err := userinput.ParseSize(*rate)
-		d, ageErr := userinput.ParseDuration(*age)
+		n, err := text.ParseSize(*rate)
+		d, ageErr := text.ParseDuration(*age)
 		if err = cmp.Or(err, ageErr); err != nil {
 			return usagef("%v", err)
 		}
@@ -424,7 +423,7 @@ made so that only root can enter it.
 			a.print(struct {
 				Path string `json:"path"`
 				Raw  []byte `json:"path_base64,omitempty"`
-			}{path, notText([]byte(path))}, "%s", printable.SafeName(path))
+			}{path, notText([]byte(path))}, "%s", text.SafeName(path))
 		}
 		switch {
 		case c.Flags().Changed("to") && (at.IsZero() || *to == ""):
@@ -444,7 +443,7 @@ const timeHelp = `A TIME is a local time such as '2026-03-01 14:30', one with a 
 func addAtOption(c *cobra.Command, usage string) *time.Time {
 	at := new(time.Time)
 	c.Flags().Func("at", usage, func(value string) (err error) {
-		*at, err = userinput.ParseMoment(value, time.Now())
+		*at, err = text.ParseMoment(value, time.Now())
 		return err
 	})
 	return at

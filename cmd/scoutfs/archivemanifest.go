@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
 )
 
 func newArchiveManifest() *cobra.Command {
@@ -20,7 +20,7 @@ Files without a digest of their present contents are named on standard error, an
 command then exits with 1.`,
 		RunE: onArchive(func(a *archiveCall) error {
 			if out := a.c.OutOrStdout(); !wantsJSON(a.c) && !isTerminal(out) {
-				a.c.SetOut(printable.Unwrap(out)) // sha256sum needs the bytes of the names
+				a.c.SetOut(text.Unwrap(out)) // sha256sum needs the bytes of the names
 			}
 			return failures(a.Manifest(a.ctx, a.args, func(e archive.ManifestEntry) error {
 				a.print(e, "%s", e)

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 func newArchiveScrub() *cobra.Command {
@@ -24,7 +24,7 @@ health' names the file until you remove them.`,
 	}
 	rate := c.Flags().String("rate", "0", "read `SIZE` bytes per second, instead of the policy's rate")
 	c.RunE = onArchive(func(a *archiveCall) error {
-		n, err := userinput.ParseSize(*rate)
+		n, err := text.ParseSize(*rate)
 		if err != nil {
 			return usagef("%v", err)
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/health"
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/daemon/health"
 )
 
 func newArchiveStatus() *cobra.Command {
@@ -41,7 +41,7 @@ func newArchiveStatus() *cobra.Command {
 func describeArchive(s *archive.Status) string {
 	var page strings.Builder
 	line := func(name, format string, args ...any) {
-		fmt.Fprintf(&page, "%-11s %s\n", name, printable.SafeLine(fmt.Sprintf(format, args...)))
+		fmt.Fprintf(&page, "%-11s %s\n", name, text.SafeLine(fmt.Sprintf(format, args...)))
 	}
 	clock := func(t time.Time) string { return t.Local().Format(time.DateTime) }
 	if s.PolicyError != "" {
@@ -74,7 +74,7 @@ func describeArchive(s *archive.Status) string {
 	for _, t := range s.Tasks {
 		last, next := "not yet", "switched off"
 		if r := t.Last; r.Error != "" {
-			last = fmt.Sprintf("FAILED at %s: %s", clock(r.Time), printable.SafeName(r.Error))
+			last = fmt.Sprintf("FAILED at %s: %s", clock(r.Time), text.SafeName(r.Error))
 		} else if !r.Time.IsZero() {
 			last = fmt.Sprintf("%s at %s", plural(r.Files, "file"), clock(r.Time))
 		}
@@ -104,7 +104,7 @@ func isMistake(f policyFinding) bool { return f.Severity == "mistake" }
 // list prints a line for each file of the arguments.
 func (a *archiveCall) list(findings []policyFinding, describe func(*archive.FileStatus) string) error {
 	err := failures(a.files.List(a.ctx, a.args, func(s *archive.FileStatus) error {
-		a.print(listedFile{s, notText([]byte(s.Path)), findings}, "%s", printable.SafeLine(describe(s)))
+		a.print(listedFile{s, notText([]byte(s.Path)), findings}, "%s", text.SafeLine(describe(s)))
 		findings = nil
 		return nil
 	}))
@@ -139,7 +139,7 @@ func describeFile(s *archive.FileStatus) string {
 		copies = append(copies, c.Destination)
 	}
 	line := fmt.Sprintf("%-10s %9s  %-11s  %s", s.State, base(uint64(s.Size)), cmp.Or(strings.Join(copies, ","), "-"),
-		printable.SafeName(s.Path))
+		text.SafeName(s.Path))
 	if s.Position > 0 {
 		line += fmt.Sprintf("  (position %d in the queue)", s.Position)
 	}
@@ -180,10 +180,10 @@ func (a *archiveCall) checkPolicy() error {
 			f.Severity, mistakes = "mistake", mistakes+1
 		}
 		findings = append(findings, f)
-		fmt.Fprintf(a.c.ErrOrStderr(), "%s: %s\n", f.Severity, printable.SafeName(f.Message))
+		fmt.Fprintf(a.c.ErrOrStderr(), "%s: %s\n", f.Severity, text.SafeName(f.Message))
 	}
 	err := a.list(findings, func(s *archive.FileStatus) string {
-		return fmt.Sprintf("%s: %s by %s: %s", printable.SafeName(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
+		return fmt.Sprintf("%s: %s by %s: %s", text.SafeName(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
 	})
 	switch {
 	case err != nil:

@@ -6,8 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive/objects"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 func newArchiveTestDestination() *cobra.Command {
@@ -25,14 +24,14 @@ was stored and asked for, but not read back.
 	}
 	wait := c.Flags().String("wait", "0", "wait up to `TIME` for a cold object, and read it back")
 	c.RunE = archiveRun(func(a *archiveCall) error {
-		limit, err := userinput.ParseDuration(*wait)
+		limit, err := text.ParseDuration(*wait)
 		if err != nil {
 			return usagef("%v", err)
 		}
 		return objects.Test(a.ctx, a.args[0], limit, func(check, result string, err error) {
 			fields, line := map[string]string{"check": check, "result": result}, result
 			if err != nil {
-				fields["error"], line = err.Error(), result+": "+printable.SafeLine(err.Error())
+				fields["error"], line = err.Error(), result+": "+text.SafeLine(err.Error())
 			}
 			a.print(fields, "%-9s %s", check, line)
 		})

@@ -12,11 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
-	"scoutfs/internal/explained"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 	"scoutfs/ublk"
 )
@@ -42,7 +41,7 @@ the kernel's ublk driver. All commands need root.`,
 		sub.PreRunE = func(*cobra.Command, []string) error {
 			if os.Geteuid() != 0 {
 				return fmt.Errorf("only root can use block devices: run the command as root: %w",
-					explained.Explained(syscall.EPERM))
+					text.Explained(syscall.EPERM))
 			}
 			return nil
 		}
@@ -161,7 +160,7 @@ func printBlocks(out io.Writer, list []ublk.Record, asJSON bool) error {
 			mode = "ro"
 		}
 		if !asJSON {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\n", d.Device(), state, mode, d.Size, printable.SafeName(d.File))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%s\n", d.Device(), state, mode, d.Size, text.SafeName(d.File))
 		} else if err := printJSON(out, describeBlock(&d, state)); err != nil {
 			return err
 		}

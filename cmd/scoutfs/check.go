@@ -21,10 +21,10 @@ import (
 	"scoutfs/block"
 	"scoutfs/check"
 	"scoutfs/format"
-	"scoutfs/internal/devices"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/salvage"
-	"scoutfs/internal/stamp"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/fence/stamp"
+	"scoutfs/internal/fsck/devices"
+	"scoutfs/internal/fsck/salvage"
 	"scoutfs/mkfs"
 )
 
@@ -233,7 +233,7 @@ func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, e
 	}
 	stale := v.staleCopy()
 	if stale != nil && (a.repair || a.salvage) { // no repair helps, and the others must not depend on it
-		fmt.Fprintln(a.log, printable.SafeLine(fmt.Sprint(*stale)))
+		fmt.Fprintln(a.log, text.SafeLine(fmt.Sprint(*stale)))
 		stale = nil
 	}
 	if a.salvage && !pending {
@@ -304,7 +304,7 @@ func (p *reportPrinter) findings(r *check.Report) error {
 	}
 	for _, f := range r.Findings {
 		if p.verbose || f.Severity != check.Oddity {
-			fmt.Fprintln(p.w, printable.SafeLine(fmt.Sprint(f)))
+			fmt.Fprintln(p.w, text.SafeLine(fmt.Sprint(f)))
 		}
 	}
 	for _, r := range r.Lost {
@@ -316,7 +316,7 @@ func (p *reportPrinter) findings(r *check.Report) error {
 
 func (p *reportPrinter) summary(name string, r *check.Report) {
 	if !p.json && !p.quiet {
-		fmt.Fprintf(p.w, "%s: %s\n", printable.SafeName(name), summary(r))
+		fmt.Fprintf(p.w, "%s: %s\n", text.SafeName(name), summary(r))
 	}
 }
 

@@ -11,23 +11,23 @@ import (
 	"github.com/spf13/pflag"
 
 	"scoutfs/check"
-	"scoutfs/internal/onlinecheck"
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/fsck/online"
 )
 
 // withOnline adds --online to the command check.
 func withOnline(c *cobra.Command, a *checkArgs) *cobra.Command {
 	isOnline := c.Flags().Bool("online", false, "check the mounted volume that has the path; needs root")
-	worker := c.Flags().Bool(onlinecheck.WorkerFlag, false, "make the periodic check for a daemon")
-	_ = c.Flags().MarkHidden(onlinecheck.WorkerFlag)
+	worker := c.Flags().Bool(online.WorkerFlag, false, "make the periodic check for a daemon")
+	_ = c.Flags().MarkHidden(online.WorkerFlag)
 	c.Short = "check a volume, and repair an unmounted one"
-	c.Long = strings.Replace(c.Long, "\n\n", "\n\n"+onlinecheck.Help+"\n\n", 1)
+	c.Long = strings.Replace(c.Long, "\n\n", "\n\n"+online.Help+"\n\n", 1)
 	c.Example += "\n  scoutfs check --online /mnt/scoutfs"
 	offline := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		switch {
 		case *worker:
-			return onlinecheck.Work(c.InOrStdin(), c.OutOrStdout())
+			return online.Work(c.InOrStdin(), c.OutOrStdout())
 		case *isOnline:
 			return runOnlineCheck(c, args, a)
 		}
@@ -51,14 +51,14 @@ func runOnlineCheck(c *cobra.Command, args []string, a *checkArgs) error {
 	}
 	a.w, a.json = c.OutOrStdout(), wantsJSON(c)
 	bar := &checkBar{w: c.ErrOrStderr()}
-	o := onlinecheck.Options{Again: func(why error) {
+	o := online.Options{Again: func(why error) {
 		bar.end()
 		fmt.Fprintf(bar.w, "starting again: %v\n", why)
 	}}
 	if !a.quiet && !a.noProgress && !a.json && isTerminal(bar.w) {
 		o.Progress = bar.show
 	}
-	out, err := onlinecheck.Mounted(c.Context(), args[0], o)
+	out, err := online.Mounted(c.Context(), args[0], o)
 	bar.end()
 	if err == nil {
 		err = a.findings(out.Report)
@@ -71,7 +71,7 @@ func runOnlineCheck(c *cobra.Command, args []string, a *checkArgs) error {
 	}
 	if out.Result.Damaged() && !a.quiet && !a.json {
 		fmt.Fprintf(a.w, "to fix the damage, unmount everywhere and run: scoutfs check %s %s %s\n", out.Result.Remedy(),
-			printable.SafeName(out.Meta), printable.SafeName(out.Data))
+			text.SafeName(out.Meta), text.SafeName(out.Data))
 	}
 	a.summary(args[0], out.Report)
 	if code := out.Report.ExitCode(); code != check.ExitClean {
@@ -85,7 +85,7 @@ func noteRepaired(c *cobra.Command, a *checkArgs, r *check.Report) {
 	if !a.yes {
 		return
 	}
-	if err := onlinecheck.NoteRepaired(r); err != nil {
+	if err := online.NoteRepaired(r); err != nil {
 		fmt.Fprintf(c.ErrOrStderr(), "scoutfs health will report the damage until the next online check: %v\n", err)
 	}
 }

@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/clusterkey"
-	"scoutfs/internal/devices"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/fsck/devices"
 	"scoutfs/mkfs"
 	"scoutfs/mount"
 )

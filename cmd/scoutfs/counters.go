@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 func newCountersCommand() *cobra.Command {
@@ -65,7 +65,7 @@ func readCounters(dir string) (list []counter, err error) {
 		return nil, err
 	}
 	for _, f := range files {
-		b, err := userinput.ReadFile(filepath.Join(dir, f.Name()), userinput.MaxConfig)
+		b, err := text.ReadFile(filepath.Join(dir, f.Name()), text.MaxConfig)
 		if err != nil {
 			return nil, err
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/internal/query"
-	du "scoutfs/internal/usage"
+	du "scoutfs/internal/query/usage"
 )
 
 func newDuCommand() *cobra.Command {

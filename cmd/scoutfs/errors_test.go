@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/fenced"
-	"scoutfs/internal/manpage"
+	"scoutfs/internal/cmdline"
+	"scoutfs/internal/daemon/fenced"
 )
 
 // The causes of errors, for a directory of another file system, a missing path, and a path in a
@@ -120,7 +120,7 @@ func TestErrorsEndWithTheirCause(t *testing.T) {
 // Each command with a path is one of the original, or has a line in ownErrors.
 func TestErrorsOfAllCommandsAreTested(t *testing.T) {
 	originals := 0
-	for _, c := range manpage.Documented(newRootCommand()) {
+	for _, c := range cmdline.Documented(newRootCommand()) {
 		name := strings.TrimPrefix(c.CommandPath(), "scoutfs ")
 		tested := c.HasSubCommands() || name == "block list"
 		for _, v := range ownErrors {

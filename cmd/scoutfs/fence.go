@@ -14,7 +14,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/cmdline"
-	"scoutfs/internal/fenced"
+	"scoutfs/internal/daemon/fenced"
 	"scoutfs/mount"
 )
 

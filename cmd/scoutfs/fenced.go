@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/daemonlog"
-	"scoutfs/internal/fenced"
+	"scoutfs/internal/daemon/daemonlog"
+	"scoutfs/internal/daemon/fenced"
 	"scoutfs/mount"
 )
 

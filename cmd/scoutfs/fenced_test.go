@@ -9,8 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/fenceagent"
-	"scoutfs/internal/fenced"
+	"scoutfs/internal/daemon/fenced"
 )
 
 // The agent for ssh ends the mount on its host, or switches that host off.
@@ -89,7 +88,7 @@ func TestFencedTrustsThisProgram(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if where := fenceagent.Inspect([]string{self}, nil); where != "" {
+	if where := fenced.Inspect([]string{self}, nil); where != "" {
 		t.Errorf("found in %s", where)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/query"
 	"scoutfs/internal/query/export"
 	"scoutfs/internal/query/find"
@@ -43,7 +43,7 @@ func runFind(c *cobra.Command, args []string) error {
 		return c.Help()
 	}
 	return onQuery(c, line.Paths, true, func(q *query.Query) error {
-		return line.Run(c.Context(), q, printable.Unwrap(c.OutOrStdout()))
+		return line.Run(c.Context(), q, text.Unwrap(c.OutOrStdout()))
 	})
 }
 
@@ -73,7 +73,7 @@ func runExport(c *cobra.Command, paths []string) error {
 	}
 	return onQuery(c, paths, isStdout, func(q *query.Query) error {
 		if isStdout {
-			return write(c.Context(), q, printable.Unwrap(c.OutOrStdout()))
+			return write(c.Context(), q, text.Unwrap(c.OutOrStdout()))
 		}
 		return export.ToFile(file, func(w io.Writer) error { return write(c.Context(), q, w) })
 	})

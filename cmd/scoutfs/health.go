@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/child"
-	"scoutfs/internal/health"
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/daemon/health"
+	"scoutfs/internal/host/process"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 )
@@ -82,13 +82,13 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 		path = ""
 	}
 	var facts []monitor.Facts
-	if err = child.ErrNoChild; !inChild() {
+	if err = process.ErrNoChild; !inChild() {
 		err = bounded(c, healthLimit)
 	}
 	switch exit := new(exitError); {
 	case err == nil || errors.As(err, &exit):
 		return err
-	case errors.Is(err, child.ErrNoChild):
+	case errors.Is(err, process.ErrNoChild):
 		facts, err = health.Gather(runDir, path, healthLimit-2*time.Second)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = fmt.Errorf("no answer within %v: a file system on the way to the mount hangs, or this host is overloaded",
@@ -124,16 +124,16 @@ func (r *healthReport) print(w io.Writer) error {
 	var details strings.Builder
 	for _, f := range r.Findings {
 		codes = append(codes, f.Code)
-		fmt.Fprintf(&details, "%s %s %s: %s\n  run: %s\n", f.Severity, f.Code, printable.SafeName(f.Dir),
-			printable.SafeLine(f.Message), printable.SafeLine(f.Command))
+		fmt.Fprintf(&details, "%s %s %s: %s\n  run: %s\n", f.Severity, f.Code, text.SafeName(f.Dir),
+			text.SafeLine(f.Message), text.SafeLine(f.Command))
 	}
 	for _, f := range r.Notices {
-		fmt.Fprintf(&details, "notice %s %s: %s\n  run: %s\n", f.Code, printable.SafeName(f.Dir),
-			printable.SafeLine(f.Message), printable.SafeLine(f.Command))
+		fmt.Fprintf(&details, "notice %s %s: %s\n  run: %s\n", f.Code, text.SafeName(f.Dir),
+			text.SafeLine(f.Message), text.SafeLine(f.Command))
 	}
-	summary := strings.Join(slices.Compact(codes), ", ") + printable.SafeLine(r.Error)
+	summary := strings.Join(slices.Compact(codes), ", ") + text.SafeLine(r.Error)
 	if r.Status == monitor.OK {
-		summary = printable.SafeName(strings.Join(r.Mounts, ", "))
+		summary = text.SafeName(strings.Join(r.Mounts, ", "))
 	}
 	_, err := fmt.Fprintf(w, "SCOUTFS %s: %s\n%s", strings.ToUpper(r.Status.String()), summary, details.String())
 	return err

@@ -20,11 +20,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/check"
-	"scoutfs/internal/child"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
-	"scoutfs/internal/daemonlog"
-	"scoutfs/internal/printable"
+	"scoutfs/internal/daemon/daemonlog"
+	"scoutfs/internal/host/process"
 )
 
 func init() { runtime.LockOSThread() } // main stays on the first thread
@@ -46,8 +46,8 @@ func main() {
 		args = append([]string{"fenced"}, args...)
 	}
 	isProgram = true
-	if child.IsChild() {
-		os.Exit(child.AnswerParent(func(stdout, stderr io.Writer) int { return run(args, stdout, stderr) }))
+	if process.IsChild() {
+		os.Exit(process.AnswerParent(func(stdout, stderr io.Writer) int { return run(args, stdout, stderr) }))
 	}
 	program.Main(func() int {
 		if isHelper {
@@ -83,8 +83,8 @@ func execute(program *daemon.Program, args []string, stdout, stderr io.Writer) (
 		args = cmdline.ProtectNegatives(root, args)
 	}
 	root.SetArgs(args)
-	root.SetOut(printable.NewSafeWriter(out))
-	root.SetErr(printable.NewSafeWriter(stderr))
+	root.SetOut(text.NewSafeWriter(out))
+	root.SetErr(text.NewSafeWriter(stderr))
 	c, err := root.ExecuteContextC(context.WithValue(context.Background(), programKey{}, program))
 	if log, ok := root.ErrOrStderr().(*daemonlog.Output); ok {
 		defer log.Flush()
@@ -136,12 +136,12 @@ func newDaemonLog(w io.Writer, source ...string) *daemonlog.Output {
 var isProgram bool
 
 // inChild reports whether the caller may block on a device or daemon that hangs.
-func inChild() bool { return !isProgram || child.IsChild() }
+func inChild() bool { return !isProgram || process.IsChild() }
 
 // bounded runs the program's own command line in a child and prints the child's output. It returns
-// the errors of [child.RunChild].
+// the errors of [process.RunChild].
 func bounded(c *cobra.Command, limit time.Duration) error {
-	r, err := child.RunChild(os.Args, limit)
+	r, err := process.RunChild(os.Args, limit)
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/manpage"
+	"scoutfs/internal/cmdline"
 	"scoutfs/mount"
 )
 
@@ -36,18 +36,18 @@ func newManCommand() *cobra.Command {
 func writeManual(root *cobra.Command, dir string) error {
 	var list strings.Builder
 	for _, g := range groups {
-		list.WriteString(manpage.GroupList(g, ordered(root)))
+		list.WriteString(cmdline.GroupList(g, ordered(root)))
 	}
-	fill := strings.NewReplacer("@COMMANDS@", list.String(), "@OPTIONS@", manpage.Markdown(mount.OptionsHelp()),
-		"@EXIT@", manpage.Markdown(exitHelp), "@HELPER_EXIT@", manpage.Markdown(helperExitHelp))
+	fill := strings.NewReplacer("@COMMANDS@", list.String(), "@OPTIONS@", cmdline.Markdown(mount.OptionsHelp()),
+		"@EXIT@", cmdline.Markdown(exitHelp), "@HELPER_EXIT@", cmdline.Markdown(helperExitHelp))
 	for _, name := range []string{"scoutfs.8", "scoutfs.5", "mount.scoutfs.8"} {
 		text, err := pages.ReadFile("man/" + name + ".md")
 		if err != nil {
 			return err
 		}
-		if err := manpage.WriteMarkdown(dir, name, fill.Replace(string(text))); err != nil {
+		if err := cmdline.WriteMarkdown(dir, name, fill.Replace(string(text))); err != nil {
 			return err
 		}
 	}
-	return manpage.WriteCommands(dir, root, exitHelp)
+	return cmdline.WriteCommands(dir, root, exitHelp)
 }

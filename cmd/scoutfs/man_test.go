@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/manpage"
+	"scoutfs/internal/cmdline"
 	"scoutfs/mount"
 )
 
@@ -31,9 +31,9 @@ func TestMan(t *testing.T) {
 		}
 	}
 	sections := []string{".SH SYNOPSIS\n", ".SH DESCRIPTION\n", ".SH OPTIONS\n", ".SH EXIT STATUS\n", ".SH EXAMPLE\n"}
-	for _, c := range manpage.Documented(newRootCommand()) {
-		has(manpage.PageName(c)+".8", sections...)
-		has(manpage.PageName(c.Parent())+".8", manpage.PageName(c))
+	for _, c := range cmdline.Documented(newRootCommand()) {
+		has(cmdline.PageName(c)+".8", sections...)
+		has(cmdline.PageName(c.Parent())+".8", cmdline.PageName(c))
 		if !strings.Contains(c.Example, c.CommandPath()) {
 			t.Errorf("%s has no Example", c.CommandPath())
 		}
@@ -64,7 +64,7 @@ func TestExamples(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	commands := manpage.Documented(newRootCommand())
+	commands := cmdline.Documented(newRootCommand())
 	for _, c := range commands {
 		sh := exec.Command("/bin/sh", "-ec", c.Example)
 		sh.Dir, sh.Env = dir, []string{"PATH=" + dir}

@@ -13,9 +13,9 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/cluster/slotaddr"
 	"scoutfs/internal/cmdline"
-	"scoutfs/internal/slotaddr"
 	"scoutfs/mkfs"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
-	"scoutfs/internal/printable"
 	"scoutfs/mount"
 )
 
@@ -41,7 +41,7 @@ program is installed as /sbin/mount.scoutfs, mount(8) and /etc/fstab can use it:
 				a.Say = newDaemonLog(a.Say, "mount", a.Dir)
 				c.Root().SetErr(a.Say)
 			} else {
-				a.Say = printable.SafeLines(a.Say)
+				a.Say = text.SafeLines(a.Say)
 			}
 			if err := programOf(c).Mount(a); err != daemon.ErrReported {
 				return err

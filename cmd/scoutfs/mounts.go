@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/child"
-	"scoutfs/internal/health"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/health"
+	"scoutfs/internal/host/process"
 	"scoutfs/mount"
 )
 
@@ -67,7 +67,7 @@ func runMounts(c *cobra.Command, runDir string) error {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return noStatus(runDir, targetPath(c))
 		}
-		if !errors.Is(err, child.ErrNoChild) {
+		if !errors.Is(err, process.ErrNoChild) {
 			return err
 		}
 	}
@@ -87,7 +87,7 @@ func runMounts(c *cobra.Command, runDir string) error {
 		return fmt.Errorf("%s: cannot read the list of mounts from %s: see scoutfs health: %w",
 			r.Dir, r.Meta, syscall.EIO)
 	case f.Vitals.Space == nil:
-		fmt.Fprintf(printable.SafeLines(c.ErrOrStderr()),
+		fmt.Fprintf(text.SafeLines(c.ErrOrStderr()),
 			"%s: no server answers, so the other mounts cannot be asked: see scoutfs health\n",
 			r.Dir)
 	}

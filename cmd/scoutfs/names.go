@@ -11,15 +11,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"scoutfs/internal/explained"
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
 )
 
-// Both outputs of each command are a [printable.SafeWriter]. See doc/security.md#names-in-output.
+// Both outputs of each command are a [text.SafeWriter]. See doc/security.md#names-in-output.
 
 // fileOf returns the file to which an output of a command leads.
 func fileOf(w io.Writer) (*os.File, bool) {
-	w = printable.Unwrap(w)
+	w = text.Unwrap(w)
 	if o, ok := w.(*output); ok {
 		w = o.w
 	}
@@ -31,22 +30,22 @@ func fileOf(w io.Writer) (*os.File, bool) {
 // Scripts use these names as paths, so only a terminal gets them quoted.
 func exactNames(c *cobra.Command, out *bufio.Writer) func(name []byte) string {
 	if wantsJSON(c) || isTerminal(c.OutOrStdout()) {
-		return func(name []byte) string { return printable.SafeName(string(name)) }
+		return func(name []byte) string { return text.SafeName(string(name)) }
 	}
-	out.Reset(printable.Unwrap(c.OutOrStdout()))
+	out.Reset(text.Unwrap(c.OutOrStdout()))
 	return func(name []byte) string { return string(name) }
 }
 
 // message returns the text of a command's error. An error may have several lines, so only the
 // newlines that come from the arguments are escaped.
 func message(c *cobra.Command, err error) string {
-	message := explained.OfError(err)
+	message := text.OfError(err)
 	if isOriginal(c) {
 		message = err.Error()
 	}
 	escape := func(arg string) {
 		if strings.Contains(arg, "\n") {
-			message = strings.ReplaceAll(message, arg, printable.SafeLine(arg))
+			message = strings.ReplaceAll(message, arg, text.SafeLine(arg))
 		}
 	}
 	for _, arg := range c.Flags().Args() {

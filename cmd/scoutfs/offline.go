@@ -13,7 +13,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cmdline"
-	"scoutfs/internal/devices"
+	"scoutfs/internal/fsck/devices"
 	"scoutfs/mkfs"
 	"scoutfs/mount"
 )

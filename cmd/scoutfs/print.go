@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/dump"
-	"scoutfs/internal/devices"
+	"scoutfs/internal/fsck/devices"
 )
 
 func newPrintCommand() *cobra.Command {

@@ -9,13 +9,13 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
 )
 
 // newByteBar shows how many of size bytes are done, at which rate, and the time left; size is -1
 // if it is unknown.
 func newByteBar(w io.Writer, size int64, what string) *progressbar.ProgressBar {
-	return progressbar.NewOptions64(size, progressbar.OptionSetWriter(printable.Unwrap(w)),
+	return progressbar.NewOptions64(size, progressbar.OptionSetWriter(text.Unwrap(w)),
 		progressbar.OptionSetDescription(what), progressbar.OptionShowBytes(true),
 		progressbar.OptionSetSpinnerChangeInterval(0), // otherwise a goroutine draws it for ever
 		progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionClearOnFinish())

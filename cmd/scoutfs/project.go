@@ -5,24 +5,24 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/printable"
-	"scoutfs/internal/project"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/quota"
 )
 
 func newProjectCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "project COMMAND", Short: "limit the space of directory trees", Long: project.ProjectHelp, RunE: listCommands,
+		Use: "project COMMAND", Short: "limit the space of directory trees", Long: quota.ProjectHelp, RunE: listCommands,
 		Example: "  scoutfs project set /mnt/archive/physics --limit 20T",
 	}
 	// add makes a command that runs fn, and then prints the projects that show returns.
-	add := func(use, short, long, args string, fn func(*project.Tree) error,
-		show func(*project.Tree) ([]project.Status, error)) *cobra.Command {
+	add := func(use, short, long, args string, fn func(*quota.Tree) error,
+		show func(*quota.Tree) ([]quota.Status, error)) *cobra.Command {
 		sub := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.ExactArgs(1)}
 		sub.Example = "  scoutfs project " + sub.Name() + " /mnt/archive" + args
 		sub.RunE = func(c *cobra.Command, args []string) error {
-			return project.WithVolume(append(args, targetPath(c))[0], func(t *project.Tree) error {
+			return quota.WithVolume(append(args, targetPath(c))[0], func(t *quota.Tree) error {
 				if isTerminal(c.ErrOrStderr()) {
-					t.Progress = project.ProgressOn(printable.Unwrap(c.ErrOrStderr()))
+					t.Progress = quota.ProgressOn(text.Unwrap(c.ErrOrStderr()))
 				}
 				return t.Run(c.OutOrStdout(), wantsJSON(c), fn, show)
 			})
@@ -33,24 +33,24 @@ func newProjectCommand() *cobra.Command {
 		c.AddCommand(sub)
 		return sub
 	}
-	bytes, inodes, id := project.Limit{Least: project.LeastBytes}, project.Limit{}, uint64(0)
-	status := (*project.Tree).Status
+	bytes, inodes, id := quota.Limit{Least: quota.LeastBytes}, quota.Limit{}, uint64(0)
+	status := (*quota.Tree).Status
 	set := add("set DIR [--limit SIZE] [--inodes N]", "make a directory a project, or change its limits",
-		project.SetHelp, "/physics --limit 20T --inodes 5000000",
-		func(t *project.Tree) error { return t.Set(project.Change{Bytes: bytes.Value, Inodes: inodes.Value}) }, status)
+		quota.SetHelp, "/physics --limit 20T --inodes 5000000",
+		func(t *quota.Tree) error { return t.Set(quota.Change{Bytes: bytes.Value, Inodes: inodes.Value}) }, status)
 	set.Flags().Var(&bytes, "limit", "allow `SIZE` bytes of online data, such as 500G, or none")
 	set.Flags().Var(&inodes, "inodes", "allow `N` files, directories and links, or none")
-	add("show DIR", "print the usage and the limits of a project", project.ShowHelp, "/physics", nil, status)
-	all := add("list [DIR]", "print all projects of a volume", project.ListHelp, "", nil,
-		func(t *project.Tree) ([]project.Status, error) { return project.List(t.Volume) })
+	add("show DIR", "print the usage and the limits of a project", quota.ShowHelp, "/physics", nil, status)
+	all := add("list [DIR]", "print all projects of a volume", quota.ListHelp, "", nil,
+		func(t *quota.Tree) ([]quota.Status, error) { return quota.List(t.Volume) })
 	all.Args = cobra.MaximumNArgs(1)
 	addPathOption(all)
-	add("recount DIR", "count the files of a project again", project.RecountHelp, "/physics",
-		(*project.Tree).Recount, status)
-	add("remove DIR [--id PROJECT]", "delete the limits of a project", project.RemoveHelp, "/physics",
-		func(t *project.Tree) error {
+	add("recount DIR", "count the files of a project again", quota.RecountHelp, "/physics",
+		(*quota.Tree).Recount, status)
+	add("remove DIR [--id PROJECT]", "delete the limits of a project", quota.RemoveHelp, "/physics",
+		func(t *quota.Tree) error {
 			if id != 0 {
-				return project.Forget(t.Volume, id)
+				return quota.Forget(t.Volume, id)
 			}
 			return t.Remove()
 		}, nil).Flags().Uint64Var(&id, "id", 0, "the `PROJECT`, if its directory was removed")

@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/child"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/host/process"
 	"scoutfs/mount"
 )
 
@@ -108,11 +108,11 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return noStatus(runDir, targetPath(c))
 		}
-		if !errors.Is(err, child.ErrNoChild) {
+		if !errors.Is(err, process.ErrNoChild) {
 			return err
 		}
 	}
-	s, err := rundir.Dir(runDir).ClusterOf(targetPath(c), printable.SafeLines(c.ErrOrStderr()))
+	s, err := rundir.Dir(runDir).ClusterOf(targetPath(c), text.SafeLines(c.ErrOrStderr()))
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
-	"scoutfs/internal/quotarule"
+	"scoutfs/internal/client/quota"
 )
 
 // ruleHelp describes the text of a rule.
@@ -58,7 +58,7 @@ type ruleChange func(*target, format.QuotaRule) error
 func changeQuotaCommand(name, short string, change ruleChange, long, example string) *cobra.Command {
 	c := quotaCommand(name+" -p PATH -r RULE", short, long, func(c *cobra.Command, t *target, _ *bufio.Writer) error {
 		text, _ := c.Flags().GetString("rule")
-		r, err := quotarule.ParseRule(text)
+		r, err := quota.ParseRule(text)
 		if err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func listRules(c *cobra.Command, t *target, out *bufio.Writer) error {
 		return err
 	}
 	if unsorted, _ := c.Flags().GetBool("unsorted"); !unsorted {
-		quotarule.SortRules(rules)
+		quota.SortRules(rules)
 	}
 	for i := range rules {
 		if err := printRule(out, &rules[i], wantsJSON(c)); err != nil {
@@ -127,11 +127,11 @@ rule that the volume refuses.
 }
 
 func restoreRules(c *cobra.Command, t *target, out *bufio.Writer) error {
-	rules, err := quotarule.ReadRules(c.InOrStdin())
+	rules, err := quota.ReadRules(c.InOrStdin())
 	if err != nil {
 		return err
 	}
-	quotarule.SortRules(rules)
+	quota.SortRules(rules)
 	if err = t.changeRules((*target).addRule, "add", rules, out); err == nil {
 		t.warnUnkept(c, rules...)
 	}
@@ -140,7 +140,7 @@ func restoreRules(c *cobra.Command, t *target, out *bufio.Writer) error {
 
 func (t *target) warnUnkept(c *cobra.Command, rules ...format.QuotaRule) {
 	_ = syscall.Fsync(t.Fd) // totals show only what is committed; a failure costs a wrong warning
-	quotarule.WarnUnkept(c.ErrOrStderr(), rules, t.XattrTotals())
+	quota.WarnUnkept(c.ErrOrStderr(), rules, t.XattrTotals())
 }
 
 // quotaCommand makes a command with the option for the mount and, if it takes one, the option for
@@ -192,7 +192,7 @@ func (t *target) quotaFailed(ioctl string, err error) error {
 func (t *target) changeRules(change ruleChange, action string, rules []format.QuotaRule, out io.Writer) error {
 	for i := range rules {
 		if err := change(t, rules[i]); err != nil {
-			fmt.Fprintf(out, "%s rule: %s\n", action, quotarule.RuleText(&rules[i]))
+			fmt.Fprintf(out, "%s rule: %s\n", action, quota.RuleText(&rules[i]))
 			return err
 		}
 	}
@@ -201,8 +201,8 @@ func (t *target) changeRules(change ruleChange, action string, rules []format.Qu
 
 func printRule(out io.Writer, r *format.QuotaRule, json bool) error {
 	if json {
-		return printJSON(out, quotarule.FieldsOf(r))
+		return printJSON(out, quota.FieldsOf(r))
 	}
-	_, err := fmt.Fprintln(out, quotarule.RuleText(r))
+	_, err := fmt.Fprintln(out, quota.RuleText(r))
 	return err
 }

@@ -16,9 +16,9 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/check"
 	"scoutfs/format"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/salvage"
-	"scoutfs/internal/superrepair"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/fsck/devices"
+	"scoutfs/internal/fsck/salvage"
 	"scoutfs/mkfs"
 	"scoutfs/repair"
 )
@@ -29,8 +29,8 @@ func (v *checkedVolume) repairSupers(ctx context.Context, a *checkArgs) (pending
 	if !a.repair && !a.salvage {
 		return false, nil
 	}
-	o := superrepair.SuperOptions{Write: a.yes, Risk: a.olderSuper, Unused: a.unused()}
-	pending, err = superrepair.RepairSupers(ctx, a.notes, v.meta, v.data, o)
+	o := devices.SuperOptions{Write: a.yes, Risk: a.olderSuper, Unused: a.unused()}
+	pending, err = devices.RepairSupers(ctx, a.notes, v.meta, v.data, o)
 	return pending, hintDead(err)
 }
 
@@ -46,10 +46,10 @@ func (v *checkedVolume) repairFound(ctx context.Context, a *checkArgs, r *check.
 		would = ""
 	}
 	for _, step := range repair.Steps(&r.Plan) {
-		fmt.Fprintln(w, "repair: "+would+printable.SafeLine(step))
+		fmt.Fprintln(w, "repair: "+would+text.SafeLine(step))
 	}
 	for _, line := range repair.Advice(r) {
-		fmt.Fprintln(w, "left: "+printable.SafeLine(line))
+		fmt.Fprintln(w, "left: "+text.SafeLine(line))
 	}
 	switch {
 	case r.Plan.Empty() && salvage.IsNeeded(r):

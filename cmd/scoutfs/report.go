@@ -10,8 +10,8 @@ import (
 	"strings"
 	"syscall"
 
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/cmdline"
-	"scoutfs/internal/printable"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -35,7 +35,7 @@ func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(f
 type unknownCommandError struct{ name string }
 
 func (e *unknownCommandError) Error() string {
-	return "unrecognized command: '" + printable.SafeLine(e.name) + "'"
+	return "unrecognized command: '" + text.SafeLine(e.name) + "'"
 }
 
 // errReported is an error that has already been printed.

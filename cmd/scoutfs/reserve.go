@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/devices"
+	"scoutfs/internal/fsck/devices"
 	"scoutfs/mount"
 )
 

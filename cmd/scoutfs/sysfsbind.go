@@ -5,7 +5,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/mount"
 )
 

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
-	"scoutfs/internal/printable"
 	"scoutfs/internal/query"
 )
 
@@ -146,7 +146,7 @@ func printEach[T any](t *target, ioctl string, list iter.Seq2[T, error], show fu
 func onQuery(c *cobra.Command, paths []string, isStreaming bool, fn func(*query.Query) error) error {
 	o := query.Options{Log: c.ErrOrStderr()}
 	if isTerminal(c.ErrOrStderr()) && !(isStreaming && isTerminal(c.OutOrStdout())) {
-		o.Terminal = printable.Unwrap(c.ErrOrStderr())
+		o.Terminal = text.Unwrap(c.ErrOrStderr())
 	}
 	if len(paths) == 0 {
 		paths = []string{targetPath(c)}

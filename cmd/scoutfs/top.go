@@ -18,10 +18,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/explained"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/rundir"
-	"scoutfs/internal/top"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/health"
 	"scoutfs/mount"
 )
 
@@ -75,7 +74,7 @@ Exit codes:
 }
 
 func (t *topCall) run(c *cobra.Command) (err error) {
-	if !slices.Contains([]top.Grouping{top.ByOperation, top.ByUser, top.ByProgram}, top.Grouping(t.by)) {
+	if !slices.Contains([]health.Grouping{health.ByOperation, health.ByUser, health.ByProgram}, health.Grouping(t.by)) {
 		return usagef("option '--by' takes op, user or program, not '%s'", t.by)
 	}
 	if !(t.seconds >= 0.1 && t.seconds <= 86400) {
@@ -84,9 +83,9 @@ func (t *topCall) run(c *cobra.Command) (err error) {
 	if t.r, err = liveRecordOf(c, t.runDir); err != nil {
 		return err
 	}
-	read := top.TopReader(rundir.Dir(t.runDir), t.r.ID, top.Grouping(t.by))
+	read := health.TopReader(rundir.Dir(t.runDir), t.r.ID, health.Grouping(t.by))
 	shown := uint(0)
-	for frame, err := range top.Frames(read, time.Duration(t.seconds*float64(time.Second))) {
+	for frame, err := range health.Frames(read, time.Duration(t.seconds*float64(time.Second))) {
 		switch {
 		case err != nil:
 			return t.explain(err)
@@ -108,7 +107,7 @@ func (t *topCall) explain(err error) error {
 		return fmt.Errorf("the daemon of %s has ended, see scoutfs health: %w", t.r.Dir, syscall.ENOTCONN)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("only root can see requests by %s: run the command as root: %w",
-			t.by, explained.Explained(syscall.EPERM))
+			t.by, text.Explained(syscall.EPERM))
 	case errors.Is(err, fs.ErrNotExist):
 		return olderDaemon(t.r)
 	}
@@ -117,25 +116,25 @@ func (t *topCall) explain(err error) error {
 }
 
 // print shows an interval. On a terminal it replaces the last one.
-func (t *topCall) print(w io.Writer, f *top.Frame) error {
+func (t *topCall) print(w io.Writer, f *health.Frame) error {
 	var b strings.Builder
-	var sum top.Row
+	var sum health.Row
 	for _, r := range f.Rows {
 		sum.Requests, sum.Read, sum.Written = sum.Requests+r.Requests, sum.Read+r.Read, sum.Written+r.Written
 	}
 	fmt.Fprintf(&b, "%s %s: %.0f requests/s, %s/s read, %s/s written\n", f.Time.Format(time.TimeOnly),
-		printable.SafeName(t.r.Dir), sum.Requests, base(uint64(sum.Read)), base(uint64(sum.Written)))
+		text.SafeName(t.r.Dir), sum.Requests, base(uint64(sum.Read)), base(uint64(sum.Written)))
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "%s\tREQ/S\tREAD/S\tWRITE/S\tMEAN\tP50\tP99\n", strings.ToUpper(t.by))
 	for _, r := range f.Rows {
-		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%s\t%s\t%s\n", printable.SafeName(r.Name), r.Requests, base(uint64(r.Read)),
+		fmt.Fprintf(table, "%s\t%.1f\t%s\t%s\t%s\t%s\t%s\n", text.SafeName(r.Name), r.Requests, base(uint64(r.Read)),
 			base(uint64(r.Written)), shortTime(r.Mean), shortTime(r.P50), shortTime(r.P99))
 	}
 	_ = table.Flush() // it writes to memory
 	screen := b.String() + "\n"
 	size, err := unix.IoctlGetWinsize(int(os.Stdout.Fd()), unix.TIOCGWINSZ)
 	if err == nil && isProgram && t.count != 1 && size.Row > 1 && size.Col > 0 {
-		w = printable.Unwrap(w)
+		w = text.Unwrap(w)
 		screen = "\x1b[H\x1b[2J" + clip(b.String(), int(size.Row)-1, int(size.Col))
 	}
 	_, err = io.WriteString(w, screen)

@@ -5,9 +5,9 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
 
@@ -39,7 +39,7 @@ soon, whatever state the mount is in.`,
 			if force {
 				return daemon.ForceUnmount(rundir.Dir(runDir), dir)
 			}
-			return daemon.Unmount(rundir.Dir(runDir), dir, lazy, printable.SafeLines(c.ErrOrStderr()))
+			return daemon.Unmount(rundir.Dir(runDir), dir, lazy, text.SafeLines(c.ErrOrStderr()))
 		},
 	}
 	c.Flags().BoolVarP(&force, "force", "f", false, "forced unmount: lose uncommitted changes")

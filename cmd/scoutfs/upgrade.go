@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
 
@@ -42,7 +42,7 @@ cluster one after the other, the leader last.`,
 			if err != nil {
 				return err
 			}
-			out, say := printable.SafeLines(c.OutOrStdout()), printable.SafeLines(c.ErrOrStderr())
+			out, say := text.SafeLines(c.OutOrStdout()), text.SafeLines(c.ErrOrStderr())
 			return daemon.Upgrade(rundir.Dir(runDir), dir, program, out, say)
 		},
 	}

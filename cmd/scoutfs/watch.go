@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/changes"
+	"scoutfs/internal/client/scan"
 	"scoutfs/internal/cmdline"
-	"scoutfs/internal/scan"
+	"scoutfs/internal/query/changes"
 
 	"github.com/spf13/cobra"
 )

@@ -26,7 +26,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 // Mount is the open root directory of a mount. Many goroutines may use it at once.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/disk/formatext"
 )
 
 // Calls on one inode that pass the kernel's inode by.
@@ -21,7 +21,7 @@ const scratchSize = 128 << 10
 var scratchPool = sync.Pool{New: func() any { return new([scratchSize]byte) }}
 
 // inodeCall sets the buffer of a, unless buf is nil. ENOTTY if the daemon lacks the ioctl.
-func (m *Mount) inodeCall(a *ioctl.InodeArgs, buf []byte) (int, error) {
+func (m *Mount) inodeCall(a *formatext.InodeArgs, buf []byte) (int, error) {
 	if m.OpenInodes {
 		return 0, unix.ENOTTY
 	}
@@ -33,14 +33,14 @@ func (m *Mount) inodeCall(a *ioctl.InodeArgs, buf []byte) (int, error) {
 	if m.batch != nil {
 		return m.batch.call(a)
 	}
-	n, err := m.root.ioctl(ioctl.InodeCall, a.Append(make([]byte, 0, ioctl.InodeArgsSize)))
+	n, err := m.root.ioctl(formatext.InodeCall, a.Append(make([]byte, 0, formatext.InodeArgsSize)))
 	m.oldDaemon.Store(err == unix.ENOTTY)
 	return n, err
 }
 
 func (m *Mount) item(ino format.Ino, flags uint32) (Attrs, error) {
 	in := new(format.Inode)
-	_, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStat, Flags: flags}, format.Bytes(in))
+	_, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpStat, Flags: flags}, format.Bytes(in))
 	return AttrsOf(ino, in), err
 }
 
@@ -66,7 +66,7 @@ func (m *Mount) Peek(ino format.Ino) (Attrs, error) {
 // Attrs returns the attributes of an inode. One without links may be on its way to deletion.
 // Showing the data version can cost a commit, now or at the next overwrite.
 func (m *Mount) Attrs(ino format.Ino) (Attrs, error) {
-	a, err := m.item(ino, ioctl.StatVersion)
+	a, err := m.item(ino, formatext.StatVersion)
 	if err == unix.ENOTTY {
 		return m.openedAttrs(ino)
 	}
@@ -94,7 +94,7 @@ func (m *Mount) Names(ino format.Ino, fn func(Name) bool) error {
 func (m *Mount) Path(ino format.Ino) (string, error) {
 	if m.batch != nil {
 		buf := make([]byte, fewNames)
-		if n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpPath}, buf); err == nil {
+		if n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpPath}, buf); err == nil {
 			return string(buf[:n]), nil
 		}
 	}
@@ -109,15 +109,15 @@ func (m *Mount) Path(ino format.Ino) (string, error) {
 func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser bool)) error {
 	var buf []byte
 	isSmall := m.batch != nil
-	for head := (ioctl.XattrsHead{More: 1}); head.More != 0; isSmall = false {
-		a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpXattrs, Version: uint64(head.Hash), Offset: head.ID}
+	for head := (formatext.XattrsHead{More: 1}); head.More != 0; isSmall = false {
+		a := formatext.InodeArgs{Ino: ino, Op: formatext.OpXattrs, Version: uint64(head.Hash), Offset: head.ID}
 		if !withUser {
-			a.Flags = ioctl.XattrsNoUser
+			a.Flags = formatext.XattrsNoUser
 		}
 		if isSmall {
 			small := fewXattrsPool.Get().(*[fewXattrs]byte)
 			defer fewXattrsPool.Put(small)
-			buf, a.Flags = small[:], a.Flags|ioctl.XattrsSmall
+			buf, a.Flags = small[:], a.Flags|formatext.XattrsSmall
 		} else if len(buf) < scratchSize {
 			large := scratchPool.Get().(*[scratchSize]byte)
 			defer scratchPool.Put(large)
@@ -136,8 +136,8 @@ func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser b
 		if _, err := binary.Decode(buf[:n], binary.LittleEndian, &head); err != nil {
 			return err
 		}
-		for rest := buf[ioctl.XattrsHeadSize:n]; len(rest) > 0; {
-			name, value, next, ok := ioctl.NextXattr(rest)
+		for rest := buf[formatext.XattrsHeadSize:n]; len(rest) > 0; {
+			name, value, next, ok := formatext.NextXattr(rest)
 			if !ok {
 				return unix.EBADMSG
 			}
@@ -151,7 +151,7 @@ func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser b
 
 // SetHidden sets an xattr with the tag hide, with the flags of setxattr(2). ctime stays.
 func (m *Mount) SetHidden(ino format.Ino, name, value string, flags int) error {
-	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpSetHidden, Flags: uint32(flags), NameLen: uint64(len(name))}
+	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpSetHidden, Flags: uint32(flags), NameLen: uint64(len(name))}
 	_, err := m.inodeCall(&a, []byte(name+value))
 	if err == unix.ENOTTY {
 		return m.withPath(ino, func(path string) error { return unix.Setxattr(path, name, []byte(value), flags) })
@@ -161,7 +161,7 @@ func (m *Mount) SetHidden(ino format.Ino, name, value string, flags int) error {
 
 // RemoveHidden removes an xattr with the tag hide. ctime stays.
 func (m *Mount) RemoveHidden(ino format.Ino, name string) error {
-	_, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpRemoveHidden, NameLen: uint64(len(name))},
+	_, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpRemoveHidden, NameLen: uint64(len(name))},
 		[]byte(name))
 	if err == unix.ENOTTY {
 		return m.RemoveXattr(ino, name)
@@ -173,7 +173,7 @@ func (m *Mount) RemoveHidden(ino format.Ino, name string) error {
 // with EAGAIN. An empty value stands for a missing xattr. With the daemon of a release that cannot
 // compare, the call is not atomic.
 func (m *Mount) SwapHidden(ino format.Ino, name, old, value string) error {
-	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpSetHidden, Flags: ioctl.SetHiddenSwap, NameLen: uint64(len(name)),
+	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpSetHidden, Flags: formatext.SetHiddenSwap, NameLen: uint64(len(name)),
 		Offset: uint64(len(old))}
 	if _, err := m.inodeCall(&a, []byte(name+old+value)); err != unix.ENOTTY && err != unix.EINVAL {
 		return err
@@ -196,7 +196,7 @@ const someExtents = 128
 func (m *Mount) Extents(ino format.Ino, off int64) ([]Extent, error) {
 	size := format.Size[format.IocExtent]()
 	buf := make([]byte, someExtents*size)
-	n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpExtents, Offset: uint64(off)}, buf)
+	n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpExtents, Offset: uint64(off)}, buf)
 	if err == unix.ENOTTY {
 		return m.openedExtents(ino, off)
 	}
@@ -211,7 +211,7 @@ func (m *Mount) Extents(ino format.Ino, off int64) ([]Extent, error) {
 // ReadOnline reads up to 4 MiB from the data device. ESTALE if the range has offline data, or if
 // the file does not have the version afterwards. Version 0 stands for any.
 func (m *Mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
-	n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpRead, Version: version, Offset: uint64(off)}, buf)
+	n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpRead, Version: version, Offset: uint64(off)}, buf)
 	if err == unix.ENOTTY {
 		return m.openedRead(ino, version, off, buf)
 	}
@@ -221,7 +221,7 @@ func (m *Mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte
 // Stage writes bytes that an archive has of a version of a file. Version, size and times stay.
 func (m *Mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error {
 	for len(b) > 0 {
-		n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStage, Version: version, Offset: uint64(off)}, b)
+		n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpStage, Version: version, Offset: uint64(off)}, b)
 		if err == unix.ENOTTY {
 			n, err = m.openedStage(ino, version, off, b)
 		}
@@ -236,7 +236,7 @@ func (m *Mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error
 // StageFrom moves the blocks of a range of another file into the same range of ino, which is
 // offline.
 func (m *Mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) error {
-	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStageFrom, Version: version, Offset: uint64(off), Length: uint64(n),
+	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpStageFrom, Version: version, Offset: uint64(off), Length: uint64(n),
 		From: from}
 	_, err := m.inodeCall(&a, nil)
 	if err == unix.ENOTTY {
@@ -247,7 +247,7 @@ func (m *Mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) er
 
 // StageHole makes an offline range a hole, up to the end of its last block.
 func (m *Mount) StageHole(ino format.Ino, version uint64, off, n int64) error {
-	a := ioctl.InodeArgs{Ino: ino, Op: ioctl.OpStageHole, Version: version, Offset: uint64(off), Length: WholeBlocks(n)}
+	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpStageHole, Version: version, Offset: uint64(off), Length: WholeBlocks(n)}
 	_, err := m.inodeCall(&a, nil)
 	if err == unix.ENOTTY {
 		return m.openedStageHole(&a)
@@ -261,7 +261,7 @@ func WholeBlocks(n int64) uint64 { return (uint64(n) + format.SmallSize - 1) &^ 
 // Release takes all data of a file offline. It opens a file that may be in use, so that the kernel
 // refuses a running program with ETXTBSY, and a file with a lease with EWOULDBLOCK.
 func (m *Mount) Release(ino format.Ino, version uint64, size int64) error {
-	_, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpRelease, Version: version, Length: WholeBlocks(size)},
+	_, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpRelease, Version: version, Length: WholeBlocks(size)},
 		nil)
 	if err != unix.EBUSY && !isUnknown(err) {
 		return err

@@ -6,14 +6,14 @@ import (
 	"encoding/binary"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
+	"scoutfs/internal/disk/formatext"
 )
 
 // WholeInode is what [Mount.Recreate] makes.
-type WholeInode = ioctl.WholeInode
+type WholeInode = formatext.WholeInode
 
 // DataSeqHere stands for the data_seq of the new inode in the value of a stamped xattr.
-const DataSeqHere = ioctl.DataSeqHere
+const DataSeqHere = formatext.DataSeqHere
 
 // Recreate makes a file or a directory with its attributes and xattrs in one step. EEXIST if the
 // name is taken. An older daemon fails with ENOTTY or EINVAL.

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/ioctl"
-	"scoutfs/internal/lockstep"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/disk/formatext"
 )
 
 // The first buffers of a task of [Mount.Together], in bytes. They suffice for most inodes.
@@ -23,19 +23,19 @@ var fewXattrsPool = sync.Pool{New: func() any { return new([fewXattrs]byte) }}
 
 // batch has the calls that the tasks of [Mount.Together] wait for.
 type batch struct {
-	lockstep.Lockstep
+	syncs.Lockstep
 	calls []*batchCall
 }
 
 type batchCall struct {
-	args *ioctl.InodeArgs
+	args *formatext.InodeArgs
 	n    int
 	err  error
 }
 
-// Together calls task for the numbers below n, as [lockstep.Lockstep.Run] does. One request serves the
+// Together calls task for the numbers below n, as [syncs.Lockstep.Run] does. One request serves the
 // next INODE_CALL of all tasks, which they make through the mount that they get. Each call has the
-// result that it would have alone. n is at most [ioctl.MaxBatch].
+// result that it would have alone. n is at most [formatext.MaxBatch].
 func (m *Mount) Together(n int, task func(m *Mount, i int)) {
 	// Without INODE_CALL a call can wait for an application, and it would hold up all tasks.
 	if n == 1 || m.OpenInodes || m.MayWait() || m.batch != nil {
@@ -53,7 +53,7 @@ func (m *Mount) Together(n int, task func(m *Mount, i int)) {
 }
 
 // call waits for the next request of the batch. The buffer of a is pinned.
-func (b *batch) call(a *ioctl.InodeArgs) (int, error) {
+func (b *batch) call(a *formatext.InodeArgs) (int, error) {
 	c := &batchCall{args: a}
 	b.calls = append(b.calls, c)
 	b.Wait()
@@ -62,11 +62,11 @@ func (b *batch) call(a *ioctl.InodeArgs) (int, error) {
 
 // serve gives each call its result.
 func (m *Mount) serve(calls []*batchCall) {
-	buf := make([]byte, 0, len(calls)*ioctl.InodeArgsSize)
+	buf := make([]byte, 0, len(calls)*formatext.InodeArgsSize)
 	for _, c := range calls {
 		buf = c.args.Append(buf)
 	}
-	_, err := m.inodeCall(&ioctl.InodeArgs{Op: ioctl.OpBatch}, buf)
+	_, err := m.inodeCall(&formatext.InodeArgs{Op: formatext.OpBatch}, buf)
 	for i, c := range calls {
 		if c.err = err; err == nil {
 			if c.n = int(int64(binary.LittleEndian.Uint64(buf[8*i:]))); c.n < 0 {
@@ -82,7 +82,7 @@ func (m *Mount) serve(calls []*batchCall) {
 // allNames returns the entries that lead to an inode, if they fit in a small buffer.
 func (m *Mount) allNames(ino format.Ino) (names []Name, ok bool) {
 	rest := make([]byte, fewNames)
-	n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpNames}, rest)
+	n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpNames}, rest)
 	isLast := err == nil
 	for range n {
 		var e format.ReferringEntry
@@ -98,6 +98,6 @@ func (m *Mount) allNames(ino format.Ino) (names []Name, ok bool) {
 func (m *Mount) shortXattr(ino format.Ino, name string) ([]byte, error) {
 	buf := make([]byte, format.MaxNameLen)
 	copy(buf, name)
-	n, err := m.inodeCall(&ioctl.InodeArgs{Ino: ino, Op: ioctl.OpGetXattr, NameLen: uint64(len(name))}, buf)
+	n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpGetXattr, NameLen: uint64(len(name))}, buf)
 	return buf[:n], err
 }

@@ -10,12 +10,12 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 // Number decodes a count or an id. See doc/interfaces.md#numbers-in-arguments.
 func Number(what, s string) (uint64, error) {
-	v, err := userinput.ParseNumber(s)
+	v, err := text.ParseNumber(s)
 	if err != nil {
 		return 0, fmt.Errorf("%s %w", what, err)
 	}
@@ -26,7 +26,7 @@ func Number(what, s string) (uint64, error) {
 // so that -1 is the greatest position.
 func Signed(what, s string) (uint64, error) {
 	digits, negative := strings.CutPrefix(strings.TrimSpace(s), "-")
-	if v, err := userinput.ParseNumber(digits); negative && err == nil {
+	if v, err := text.ParseNumber(digits); negative && err == nil {
 		return -v, nil
 	}
 	return Number(what, s)
@@ -34,7 +34,7 @@ func Signed(what, s string) (uint64, error) {
 
 // Size decodes a number of bytes, with or without a unit.
 func Size(what, s string) (uint64, error) {
-	v, err := userinput.ParseSize(s)
+	v, err := text.ParseSize(s)
 	if err != nil {
 		return 0, fmt.Errorf("%s %w", what, err)
 	}
@@ -53,7 +53,7 @@ type notOctal struct{ pflag.Value }
 
 // Set implements [pflag.Value].
 func (v notOctal) Set(s string) error {
-	if err := userinput.CheckOctal(s); err != nil {
+	if err := text.CheckOctal(s); err != nil {
 		return err
 	}
 	return v.Value.Set(s)
@@ -67,7 +67,7 @@ func (v Mebibytes) Set(s string) error {
 	if v.Value.Set(s) == nil {
 		return nil
 	}
-	n, err := userinput.ParseSize(s)
+	n, err := text.ParseSize(s)
 	if err != nil || n < 1<<20 || n>>20 > math.MaxUint32 || !strings.ContainsAny(s, "kmgtKMGT") {
 		return fmt.Errorf("write a number of MiB, or a size from 1M on, such as 16G: %w", syscall.EINVAL)
 	}
@@ -79,7 +79,7 @@ type ByteCount struct{ pflag.Value }
 
 // Set implements [pflag.Value].
 func (v ByteCount) Set(s string) error {
-	if n, err := userinput.ParseSize(s); err == nil {
+	if n, err := text.ParseSize(s); err == nil {
 		s = fmt.Sprint(n)
 	}
 	return v.Value.Set(s)

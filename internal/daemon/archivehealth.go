@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"scoutfs/archive"
-	"scoutfs/internal/health"
+	"scoutfs/internal/daemon/health"
 	"scoutfs/mount"
 )
 

@@ -8,7 +8,7 @@ import (
 	"log/slog"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/client/rundir"
 )
 
 // Args are the arguments of a mount command.

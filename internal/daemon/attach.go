@@ -14,8 +14,8 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/mount"
 	"scoutfs/ublk"
 )

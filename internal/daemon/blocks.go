@@ -11,9 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/explained"
-	"scoutfs/internal/rundir"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/ublk"
 )
 
@@ -91,7 +90,7 @@ func (d *Daemon) answerBlock(c net.Conn) {
 	defer c.Close()
 	var r blockRequest
 	_ = c.SetReadDeadline(time.Now().Add(checkWait))
-	err := json.NewDecoder(io.LimitReader(c, userinput.MaxConfig)).Decode(&r)
+	err := json.NewDecoder(io.LimitReader(c, text.MaxConfig)).Decode(&r)
 	var reply blockReply
 	if err == nil && r.Attach != nil {
 		reply.Record, err = d.blocks.Attach(*r.Attach)
@@ -101,7 +100,7 @@ func (d *Daemon) answerBlock(c net.Conn) {
 		err = d.blocks.Detach(r.Detach)
 	}
 	if err != nil {
-		reply.Error, reply.Errno = oneLine(explained.OfError(err)), errnoOf(err, syscall.EIO)
+		reply.Error, reply.Errno = oneLine(text.OfError(err)), errnoOf(err, syscall.EIO)
 	}
 	_ = json.NewEncoder(c).Encode(reply) // fails if the command has exited
 }

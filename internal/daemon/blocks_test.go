@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/ublk"
 )
 

@@ -6,7 +6,7 @@ import (
 	"cmp"
 
 	"scoutfs/block"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 // Under a memory limit, the caches get this part of it by default. The rest is for the buffers of

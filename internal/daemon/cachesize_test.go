@@ -5,7 +5,7 @@ package daemon
 import (
 	"testing"
 
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 func TestCacheSize(t *testing.T) {

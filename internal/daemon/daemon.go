@@ -12,15 +12,15 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/health"
 	"scoutfs/internal/daemon/lifecycle"
-	"scoutfs/internal/health"
-	"scoutfs/internal/mountpoint"
-	"scoutfs/internal/oomscore"
-	"scoutfs/internal/periodiccheck"
-	"scoutfs/internal/rundir"
-	"scoutfs/internal/sample"
-	"scoutfs/internal/systemd"
-	"scoutfs/internal/zerocopy"
+	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/fsck/online"
+	"scoutfs/internal/host/mountpoint"
+	"scoutfs/internal/host/process"
+	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/mount"
 	"scoutfs/ublk"
 )
@@ -45,7 +45,7 @@ type Daemon struct {
 	conn    *fuseconn.Conn // nil if mount(2) has failed
 	fs      *fusefs.FS
 	blocks  *ublk.Server
-	checks  *periodiccheck.Periodic
+	checks  *online.Periodic
 
 	upgrades *rundir.Listener // nil if there is none
 	unserved chan struct{}    // closed when the kernel has closed conn, and its last request has returned
@@ -54,7 +54,7 @@ type Daemon struct {
 	use       useMonitor
 	stats     fuseconn.Stats
 	lent      zerocopy.Requests
-	faults    sample.Sample[health.Archive]
+	faults    syncs.Sample[health.Archive]
 	served    atomic.Pointer[fuseconn.Conn] // conn, for the status tree
 	snapshot  atomic.Bool                   // m.IsSnapshot, for the status tree
 	detaching atomic.Int32                  // commands that wait for their answer
@@ -118,7 +118,7 @@ func (d *Daemon) prepare() (err error) {
 		return err
 	}
 	raiseProcs()
-	if err := oomscore.ProtectFromOOM(); err != nil {
+	if err := process.ProtectFromOOM(); err != nil {
 		d.log.Info("the kernel may end this daemon when memory is short", "err", err)
 	}
 	return nil

@@ -18,11 +18,11 @@ import (
 	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
-	"scoutfs/internal/daemonlog"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/reserve"
-	"scoutfs/internal/slotaddr"
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/cluster/slotaddr"
+	"scoutfs/internal/daemon/daemonlog"
+	"scoutfs/internal/fence/reserve"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/kernelcache"
 	"scoutfs/mount"
 	"scoutfs/ublk"
@@ -167,7 +167,7 @@ func (d *Daemon) prepareUpgrade(ctx context.Context) (err error) {
 	defer cancel()
 	for ; ; time.Sleep(10 * time.Millisecond) {
 		if err = d.m.CanHandOver(); err == nil {
-			workgate.Await(ctx, func() bool { err = d.conn.CanPause(); return err == nil })
+			syncs.Await(ctx, func() bool { err = d.conn.CanPause(); return err == nil })
 		}
 		if err == nil || ctx.Err() != nil {
 			break

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"syscall"
 
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/host/procfs"
 )
 
 // openMountProgram returns a handle on the mount(8) that runs this program as its helper, or nil.

@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/systemd"
+	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/procfs"
 )
 
 // A mount's daemon is this program again with the same arguments, in a session of its own. It

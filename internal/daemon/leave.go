@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/rundir"
-	"scoutfs/internal/systemd"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/procfs"
 )
 
 // A daemon that gets SIGTERM ends when no program uses its mount any more. If it unmounted

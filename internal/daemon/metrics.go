@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"scoutfs/archive"
-	"scoutfs/internal/health"
-	"scoutfs/internal/ioctl"
-	"scoutfs/internal/ratelog"
-	"scoutfs/internal/sample"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/daemon/health"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/monitor"
 )
 
@@ -34,13 +34,13 @@ const (
 // startMetrics has requests timed, and serves metrics_addr. It is called before the connection is
 // served.
 func (d *Daemon) startMetrics() (stop func()) {
-	d.conn.LeaveOut(ioctl.IsAwait)
+	d.conn.LeaveOut(formatext.IsAwait)
 	d.conn.Measure(&d.stats)
 	if d.opts.MetricsAddr == "" {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	e := &exporter{d: d, ctx: ctx, rare: ratelog.NewRateLog(d.log)}
+	e := &exporter{d: d, ctx: ctx, rare: stats.NewRateLog(d.log)}
 	web := &http.Server{
 		Addr: d.opts.MetricsAddr, Handler: monitor.Handler(e.figures),
 		ErrorLog:    slog.NewLogLogger(d.log.Handler(), slog.LevelDebug),
@@ -57,8 +57,8 @@ func (d *Daemon) startMetrics() (stop func()) {
 type exporter struct {
 	d       *Daemon
 	ctx     context.Context
-	rare    *ratelog.RateLog
-	archive sample.Sample[archiveState]
+	rare    *stats.RateLog
+	archive syncs.Sample[archiveState]
 }
 
 // listenLoop tries until the address is free: a volume matters more than its metrics, and a killed

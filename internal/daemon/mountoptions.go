@@ -15,8 +15,8 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
-	"scoutfs/internal/mountpoint"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/mount"
 )
 

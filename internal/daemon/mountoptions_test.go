@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/mount"
 )
 

@@ -9,9 +9,9 @@ import (
 	"syscall"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/explained"
-	"scoutfs/internal/mountpoint"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/host/mountpoint"
 )
 
 // Program is what this run of the program has got from the one that started it. The zero value is
@@ -55,7 +55,7 @@ func (p *Program) Main(run func() (exitCode int)) {
 }
 
 // ErrNotRoot is the error of a mount by another user.
-var ErrNotRoot = fmt.Errorf("only root can mount a volume: run the command as root: %w", explained.Explained(syscall.EPERM))
+var ErrNotRoot = fmt.Errorf("only root can mount a volume: run the command as root: %w", text.Explained(syscall.EPERM))
 
 // ErrReported stands for an error that a daemon has logged and sent to its mount command.
 var ErrReported = errors.New("reported")

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"scoutfs/block"
-	"scoutfs/internal/slotaddr"
+	"scoutfs/internal/cluster/slotaddr"
 	"scoutfs/mount"
 )
 

@@ -11,15 +11,13 @@ import (
 	"scoutfs/block"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
-	"scoutfs/internal/archivexattr"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/fenced"
 	"scoutfs/internal/daemon/lifecycle"
-	"scoutfs/internal/fenced"
-	"scoutfs/internal/onlinecheck"
-	"scoutfs/internal/periodiccheck"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/rundir"
-	"scoutfs/internal/systemd"
-	"scoutfs/internal/zerocopy"
+	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/fsck/online"
+	"scoutfs/internal/host/procfs"
+	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 	"scoutfs/ublk"
@@ -143,7 +141,7 @@ func (d *Daemon) serve() {
 	d.fs = fusefs.New(d.m.Volume(), fusefs.Options{
 		Log: d.log, NoACL: !d.opts.ACL, FormatVersion: super.FmtVers, Kernel: d.kernel, Resize: d.m.Resize,
 		FileLocks: d.m.FileLocks(), NoPageCache: d.opts.NoPageCache, MetaPath: d.opts.MetadevPath,
-		Checks: d.m.Checks(), Getxattr: archivexattr.New(d.m.Volume()).Getxattr, ZeroCopy: &d.lent,
+		Checks: d.m.Checks(), Getxattr: newArchiveXattrs(d.m.Volume()).Getxattr, ZeroCopy: &d.lent,
 	})
 	d.blocks = &ublk.Server{
 		Volume: d.m.Volume(), Fsid: super.Hdr.Fsid, Mount: d.m.ID(), RunDir: d.args.RunDir, Log: d.log,
@@ -185,8 +183,8 @@ func (d *Daemon) publish() {
 		d.startUnits()
 	}
 	d.noteSyncs()
-	d.checks = &periodiccheck.Periodic{
-		Checks: d.m.Checks(), Meta: d.opts.MetadevPath, Data: d.args.Data, Log: d.log, Work: onlinecheck.Spawn,
+	d.checks = &online.Periodic{
+		Checks: d.m.Checks(), Meta: d.opts.MetadevPath, Data: d.args.Data, Log: d.log, Work: online.Spawn,
 	}
 	d.checks.Start()
 	d.atExit = append(d.atExit, d.checks.Close)

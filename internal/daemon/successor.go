@@ -19,8 +19,8 @@ import (
 	"scoutfs/block"
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/mount"
 )
 
@@ -145,7 +145,7 @@ func (d *Daemon) announce() {
 		d.log.Info("mounted", "dir", d.args.Dir, "data", d.args.Data, "id", d.m.ID())
 		return
 	}
-	workgate.Await(context.Background(), d.conn.IsServed)
+	syncs.Await(context.Background(), d.conn.IsServed)
 	d.m.Continue()
 	go d.reportUpgrade(n, n.state.Began, n.state.Reply) // a forced unmount must not wait for the block devices
 	n.state = nil

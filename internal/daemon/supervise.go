@@ -12,8 +12,8 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
-	"scoutfs/internal/rundir"
-	"scoutfs/internal/systemd"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/systemd"
 	"scoutfs/mount"
 )
 

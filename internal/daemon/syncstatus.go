@@ -6,8 +6,8 @@ import (
 	"context"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/health"
-	"scoutfs/internal/workgate"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/daemon/health"
 	"scoutfs/mount"
 )
 
@@ -41,7 +41,7 @@ func (d *Daemon) syncStatus() health.Sync {
 
 // noteSyncs waits until the connection knows which calls commit, and publishes that.
 func (d *Daemon) noteSyncs() {
-	workgate.Await(context.Background(), d.conn.IsServed)
+	syncs.Await(context.Background(), d.conn.IsServed)
 	d.served.Store(d.conn)
 	if status := d.syncStatus(); !status.Sync && d.opts.Durable != "fsync" {
 		d.log.Info("sync does not commit on this host: call fsync, or sync with a path",

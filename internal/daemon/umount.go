@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/rundir"
-	"scoutfs/internal/systemd"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/procfs"
 )
 
 // forceWait is how long a forced unmount waits for the daemon to exit by itself.

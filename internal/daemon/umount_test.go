@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/host/procfs"
 )
 
 // The umount of a member that other hosts need says so.

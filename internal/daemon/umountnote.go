@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/rundir"
-	"scoutfs/internal/systemd"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/procfs"
 )
 
 // The kernel does not let a FUSE daemon delay an unmount, so umount(8) waits for the last commit

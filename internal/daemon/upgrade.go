@@ -18,9 +18,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/lifecycle"
-	"scoutfs/internal/explained"
-	"scoutfs/internal/rundir"
 	"scoutfs/mount"
 )
 
@@ -53,7 +53,7 @@ func CheckSuccession(out io.Writer, version int, options []string) error {
 // Upgrade makes the daemon of dir run another program.
 func Upgrade(run rundir.Dir, dir, program string, out, say io.Writer) error {
 	if os.Geteuid() != 0 {
-		return fmt.Errorf("only root can upgrade a mount: run the command as root: %w", explained.Explained(syscall.EPERM))
+		return fmt.Errorf("only root can upgrade a mount: run the command as root: %w", text.Explained(syscall.EPERM))
 	}
 	return askUpgrade(run, dir, program, out, say)
 }

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"scoutfs/fuseconn"
-	"scoutfs/internal/rundir"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/mount"
 )
 

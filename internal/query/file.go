@@ -10,8 +10,8 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
-	"scoutfs/internal/view"
-	"scoutfs/internal/view/paths"
+	"scoutfs/internal/disk/view"
+	"scoutfs/internal/disk/view/paths"
 )
 
 // File is an inode under one of its names. It is valid during one call. The loops of its inode may

@@ -5,7 +5,7 @@ package query
 import (
 	"cmp"
 
-	"scoutfs/internal/view/paths"
+	"scoutfs/internal/disk/view/paths"
 )
 
 // place is one of the visits of an inode. That as a root has no directory.

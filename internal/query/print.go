@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"scoutfs/internal/view/paths"
+	"scoutfs/internal/disk/view/paths"
 )
 
 // Printer appends what is printed of a file. It belongs to one goroutine.

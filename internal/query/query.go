@@ -21,11 +21,11 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
-	"scoutfs/internal/printable"
-	"scoutfs/internal/scan"
-	"scoutfs/internal/view"
-	"scoutfs/internal/view/paths"
+	"scoutfs/internal/client/scan"
+	"scoutfs/internal/disk/view"
+	"scoutfs/internal/disk/view/paths"
 )
 
 // Options of [Open] and [OfView].
@@ -71,7 +71,7 @@ func Open(args []string, o Options) (*Query, error) {
 		st, within, err := stat(path)
 		switch {
 		case err != nil:
-			missing = append(missing, fmt.Errorf("failed to open '%s': %w", printable.SafeLine(path), err))
+			missing = append(missing, fmt.Errorf("failed to open '%s': %w", text.SafeLine(path), err))
 			continue
 		case first == "":
 			first, q.Dev = within, st.Dev
@@ -236,7 +236,7 @@ func (q *Query) warn(err error) {
 func (q *Query) logLocked(message string) {
 	q.progress.clear()
 	if q.o.Log != nil {
-		fmt.Fprintln(q.o.Log, printable.SafeLine(message))
+		fmt.Fprintln(q.o.Log, text.SafeLine(message))
 	}
 }
 

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/internal/disk/view"
 	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/view"
 )
 
 func inos(lines []string) (list []string) {

@@ -9,8 +9,8 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
-	"scoutfs/internal/view"
-	"scoutfs/internal/view/paths"
+	"scoutfs/internal/disk/view"
+	"scoutfs/internal/disk/view/paths"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/view"
-	"scoutfs/internal/view/paths"
+	"scoutfs/internal/disk/view"
+	"scoutfs/internal/disk/view/paths"
 )
 
 const (

@@ -18,9 +18,9 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/disk/view"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testvolume"
-	"scoutfs/internal/view"
 	"scoutfs/volume"
 )
 

@@ -15,7 +15,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/spill"
+	"scoutfs/internal/base/spill"
 )
 
 // Catalog is one state of a volume: a dump, and the indexes of the objects that it does not cover.

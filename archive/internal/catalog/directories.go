@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // Directories finds the entries of directories when they are needed.

@@ -18,7 +18,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/format"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 // A dump is two objects: ID.jsonl.zst with an entry for each inode, then ID.json, the summary. It

@@ -11,8 +11,8 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // NewestFirst orders entries of one volume. The time of day decides only where nothing else can.

@@ -14,7 +14,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 // readFrame appends the next zstd frame to b. It returns [io.EOF] if there is none.

@@ -15,10 +15,10 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // A guide says which pieces of a dump, and of the indexes of some objects, have a name or an inode.

@@ -21,9 +21,9 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // maxObjectTime is how long a guide reads objects. The first one of a large archive must not hold

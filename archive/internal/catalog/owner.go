@@ -14,7 +14,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 )
 
 // lineage is the volumes that have owned a destination.
@@ -68,7 +68,7 @@ func LastOwner(ctx context.Context, stores map[string]destination.Store) (none d
 			reason += fmt.Sprintf(", %v to %016x", l.store, uint64(l.last.Fsid))
 		}
 		return none, fmt.Errorf("the destinations belong to volumes of which none has replaced the others%s: "+
-			"name only those of one volume: %w", reason, explained.Explained(unix.EINVAL))
+			"name only those of one volume: %w", reason, text.Explained(unix.EINVAL))
 	}
 	return left[0].last, nil
 }

@@ -13,8 +13,8 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // sortedNames returns the names in an order in which neighbours share the pages of a guide.

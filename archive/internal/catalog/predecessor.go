@@ -8,8 +8,8 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // Name is a name in a directory.

@@ -13,9 +13,9 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/format"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/spill"
+	"scoutfs/internal/base/text"
 )
 
 // A search asks the guides, and reads whole what they do not know: the dumps of the first release,
@@ -92,7 +92,7 @@ func (s *Source) endAt(t time.Time) error {
 
 func tooEarly(since time.Time) error {
 	return fmt.Errorf("the archive goes back only to %s: choose a later time, and raise keep_deleted to keep more: %w",
-		FormatTime(since), explained.Explained(unix.ERANGE))
+		FormatTime(since), text.Explained(unix.ERANGE))
 }
 
 // FormatTime returns a local time, rounded up so that it is not before t when it is read again.

@@ -9,25 +9,25 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/segment"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 )
 
 // countSegments notes how many segments the heads in a listing have before their first gap.
 func (s *Source) countSegments(ctx context.Context, name string, store destination.Store, list []objects.Info) error {
-	heads := make(map[string]segment.Set)
+	heads := make(map[string]layout.Set)
 	for _, o := range list {
-		if id := destination.ObjectID(o.Key); segment.SetOf(id) != "" {
-			heads[id] = segment.SetOf(id)
+		if id := destination.ObjectID(o.Key); layout.SetOf(id) != "" {
+			heads[id] = layout.SetOf(id)
 		}
 	}
 	if len(heads) == 0 {
 		return nil
 	}
-	segments, err := store.List(ctx, segment.SegmentPrefix)
-	counts := make(map[segment.Set]int64)
+	segments, err := store.List(ctx, layout.SegmentPrefix)
+	counts := make(map[layout.Set]int64)
 	for _, o := range segments {
-		if set, i := segment.ParseSegmentKey(o.Key); i == counts[set] {
+		if set, i := layout.ParseSegmentKey(o.Key); i == counts[set] {
 			counts[set]++
 		}
 	}
@@ -42,14 +42,14 @@ func (s *Source) countSegments(ctx context.Context, name string, store destinati
 
 // lacksSegments reports whether a copy is segmented and not whole.
 func (s *Source) lacksSegments(c *container.Copy) bool {
-	set := segment.SetOf(c.Object)
+	set := layout.SetOf(c.Object)
 	return set != "" && s.segments[destination.PlaceOf(c)] < set.Count(destination.StoredBytes(c))
 }
 
 // unalias corrects the destinations of segmented copies in an entry of the first release.
 func unalias(e *container.Entry) *container.Entry {
 	for i := range e.Copies {
-		e.Copies[i].Destination = segment.Unalias(e.Copies[i].Destination)
+		e.Copies[i].Destination = layout.Unalias(e.Copies[i].Destination)
 	}
 	return e
 }
@@ -57,7 +57,7 @@ func unalias(e *container.Entry) *container.Entry {
 // unalias does the same for a summary, so that a repack keeps what such a dump needs.
 func (s *Summary) unalias() {
 	for alias, live := range maps.Clone(s.Live) {
-		name := segment.Unalias(alias)
+		name := layout.Unalias(alias)
 		if name == alias {
 			continue
 		}

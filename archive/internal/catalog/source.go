@@ -18,9 +18,9 @@ import (
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // Source is the dumps and the objects that some destinations have of one volume.

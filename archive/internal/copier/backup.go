@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 )
 
@@ -66,7 +66,7 @@ func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 }
 
 // backUpTo does the jobs of one destination, which this worker has.
-func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*queue.Job, anyAge bool, report *env.Report) error {
+func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*state.Job, anyAge bool, report *env.Report) error {
 	if err := c.AdoptOrphans(ctx, to); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*queue.Job, any
 	}
 	for len(jobs) > 0 {
 		n := c.firstBatch(jobs)
-		err := c.worker.Do(jobs[:n], func(_ []*queue.Job, inos []format.Ino) error {
+		err := c.worker.Do(jobs[:n], func(_ []*state.Job, inos []format.Ino) error {
 			return c.copyNow(ctx, inos, newRound)
 		})
 		if jobs = jobs[n:]; err != nil {
@@ -88,15 +88,15 @@ func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*queue.Job, any
 }
 
 // takeJobs returns jobs of this worker with all inodes that a backup has to look at.
-func (c *Copier) takeJobs(ctx context.Context, anyAge bool) (own []*queue.Job, _ error) {
+func (c *Copier) takeJobs(ctx context.Context, anyAge bool) (own []*state.Job, _ error) {
 	hold := func(inos []format.Ino) error {
-		jobs, err := c.worker.Hold(queue.JobSpec{Kind: queue.CopyJob, Group: dueGroup, Due: c.env.Now()}, inos)
+		jobs, err := c.worker.Hold(state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: c.env.Now()}, inos)
 		own = append(own, jobs...)
 		return err
 	}
-	jobs, err := c.worker.Queued(queue.CopyJob)
+	jobs, err := c.worker.Queued(state.CopyJob)
 	if err == nil && anyAge {
-		jobs, err = c.worker.Snapshot(ctx, queue.CopyJob)
+		jobs, err = c.worker.Snapshot(ctx, state.CopyJob)
 	}
 	if err != nil {
 		return nil, err
@@ -129,15 +129,15 @@ func (c *Copier) takeJobs(ctx context.Context, anyAge bool) (own []*queue.Job, _
 
 // dispatchAll dispatches jobs of this worker, and those for the entries of directories that have
 // moved. It returns the jobs of each destination.
-func (c *Copier) dispatchAll(ctx context.Context, jobs []*queue.Job, b *backup,
-	r *env.Report) (map[string][]*queue.Job, error) {
-	byDestination := make(map[string][]*queue.Job)
+func (c *Copier) dispatchAll(ctx context.Context, jobs []*state.Job, b *backup,
+	r *env.Report) (map[string][]*state.Job, error) {
+	byDestination := make(map[string][]*state.Job)
 	for len(jobs) > 0 {
 		// A job of one destination is dispatched too: the file may have another rule by now.
 		n := c.firstBatch(jobs)
 		batch := jobs[:n]
 		jobs = slices.Clip(jobs[n:])
-		err := c.worker.Do(batch, func(_ []*queue.Job, inos []format.Ino) error {
+		err := c.worker.Do(batch, func(_ []*state.Job, inos []format.Ino) error {
 			d := dispatch{Copier: c, report: r, group: dueGroup, backup: b}
 			held, err := d.run(ctx, inos)
 			for _, j := range held {
@@ -157,7 +157,7 @@ func (c *Copier) dispatchAll(ctx context.Context, jobs []*queue.Job, b *backup,
 }
 
 // firstBatch returns how many of the jobs are done together.
-func (c *Copier) firstBatch(jobs []*queue.Job) (n int) {
+func (c *Copier) firstBatch(jobs []*state.Job) (n int) {
 	for files := int64(0); n < len(jobs) && files < int64(c.batch()); n++ {
 		files += jobs[n].Files
 	}

@@ -20,7 +20,6 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
@@ -42,7 +41,7 @@ const (
 type Copier struct {
 	env          *env.Env
 	dir          *state.Dir
-	worker       *queue.Worker
+	worker       *state.Worker
 	destinations *destination.Set
 	inodes       *inode.Table
 
@@ -51,7 +50,7 @@ type Copier struct {
 }
 
 // New returns the copier of a member.
-func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Copier {
+func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.Set, inodes *inode.Table) *Copier {
 	return &Copier{env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes, scanning: env.NewLock(1)}
 }
 
@@ -192,28 +191,28 @@ func (c *Copier) cursorFor(sum uint64) (Cursor, error) {
 
 // Queue has inodes examined.
 func (c *Copier) Queue(inos []format.Ino) error {
-	return c.worker.Add(queue.JobSpec{Kind: queue.CopyJob, Group: changedGroup, Due: c.env.Now()}, inos)
+	return c.worker.Add(state.JobSpec{Kind: state.CopyJob, Group: changedGroup, Due: c.env.Now()}, inos)
 }
 
 // batch is how many inodes are taken from the queue at once.
 func (c *Copier) batch() int { return max(c.dir.Policy().Objects.Files, minBatch) }
 
 // isDue also accepts jobs that a wrong clock has put further off than any rule can.
-func (c *Copier) isDue(j *queue.Job) bool {
+func (c *Copier) isDue(j *state.Job) bool {
 	ahead := -c.env.Since(j.Due)
 	return ahead <= 0 || j.Group == changedGroup || ahead > horizon(c.dir.Policy())
 }
 
 // isForDispatch reports whether a job is for no destination, or for one that the policy has lost.
-func (c *Copier) isForDispatch(j *queue.Job) bool {
+func (c *Copier) isForDispatch(j *state.Job) bool {
 	return c.dir.Policy().Destinations[j.Destination] == ""
 }
 
 // DispatchDue divides the inodes of the jobs that are due among the destinations.
 func (c *Copier) DispatchDue(ctx context.Context) error {
 	for ctx.Err() == nil {
-		wanted := func(j *queue.Job) bool { return c.isForDispatch(j) && c.isDue(j) }
-		more, err := c.worker.Work(queue.CopyJob, c.batch(), wanted, func(jobs []*queue.Job, inos []format.Ino) error {
+		wanted := func(j *state.Job) bool { return c.isForDispatch(j) && c.isDue(j) }
+		more, err := c.worker.Work(state.CopyJob, c.batch(), wanted, func(jobs []*state.Job, inos []format.Ino) error {
 			d := dispatch{Copier: c, report: new(env.Report), group: groupOf(jobs)}
 			held, err := d.run(ctx, inos)
 			return env.First(err, c.worker.Publish(held...))
@@ -225,7 +224,7 @@ func (c *Copier) DispatchDue(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func groupOf(jobs []*queue.Job) string {
+func groupOf(jobs []*state.Job) string {
 	for _, j := range jobs {
 		if j.Group == dueGroup {
 			return dueGroup
@@ -240,13 +239,13 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 	for ctx.Err() == nil && c.destinations.Get(to).Writes.Pause() == 0 {
 		var report env.Report
 		limits := c.dir.Policy().Objects
-		wanted := func(j *queue.Job) bool { return j.Destination == to && c.isDue(j) }
-		more, err := c.worker.Work(queue.CopyJob, limits.Files, wanted, func(jobs []*queue.Job, inos []format.Ino) error {
+		wanted := func(j *state.Job) bool { return j.Destination == to && c.isDue(j) }
+		more, err := c.worker.Work(state.CopyJob, limits.Files, wanted, func(jobs []*state.Job, inos []format.Ino) error {
 			r := c.newRound(to, &report)
 			// With so many inodes some need no work, so waiting would not fill an object either.
 			r.flush = limits.Wait.Duration == 0 || groupOf(jobs) == dueGroup || len(inos) >= limits.Files
 			rest := r.gather(ctx, inos)
-			spec := queue.JobSpec{Kind: queue.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}
+			spec := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}
 			if err := c.worker.Add(spec, rest); err != nil {
 				return err
 			}

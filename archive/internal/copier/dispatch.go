@@ -13,7 +13,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 	"scoutfs/internal/client"
 )
@@ -27,7 +27,7 @@ type dispatch struct {
 
 	now    map[string][]format.Ino // by destination; "" has the entries of directories that have moved
 	later  agenda
-	held   []*queue.Job
+	held   []*state.Job
 	places map[format.Ino]string // of directories, as far as they are known
 	moved  []format.Ino
 
@@ -35,7 +35,7 @@ type dispatch struct {
 }
 
 // run returns the jobs that are due now, which the worker holds. It queues the others.
-func (d *dispatch) run(ctx context.Context, inos []format.Ino) ([]*queue.Job, error) {
+func (d *dispatch) run(ctx context.Context, inos []format.Ino) ([]*state.Job, error) {
 	d.now, d.later, d.places = make(map[string][]format.Ino), agenda{}, map[format.Ino]string{format.RootIno: ""}
 	var seen []*inode.File
 	weight := 0
@@ -112,7 +112,7 @@ func (d *dispatch) plan(f *inode.File) (hasWork bool) {
 }
 
 func (d *dispatch) hold(to string) error {
-	jobs, err := d.worker.Hold(queue.JobSpec{Kind: queue.CopyJob, Group: d.group, Due: d.env.Now(), Destination: to},
+	jobs, err := d.worker.Hold(state.JobSpec{Kind: state.CopyJob, Group: d.group, Due: d.env.Now(), Destination: to},
 		d.now[to])
 	d.held, d.now[to] = append(d.held, jobs...), nil
 	return err

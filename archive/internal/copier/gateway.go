@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 )
 
@@ -41,14 +41,14 @@ func (d *dispatch) queueRequests() error {
 		return err
 	}
 	now, jobs := d.env.Now(), agenda{}
-	later := queue.JobSpec{Kind: queue.CopyJob, Group: dueGroup, Due: now.Truncate(recheckRequest).Add(recheckRequest)}
+	later := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: now.Truncate(recheckRequest).Add(recheckRequest)}
 	for from, inos := range d.requests {
-		recall := queue.JobSpec{Kind: queue.RecallJob, Group: queue.GatewayGroup, Due: now, Destination: from}
+		recall := state.JobSpec{Kind: state.RecallJob, Group: state.GatewayGroup, Due: now, Destination: from}
 		for _, ino := range inos {
 			switch progress[ino] {
-			case queue.NoJob:
+			case state.NoJob:
 				jobs[recall] = append(jobs[recall], ino)
-			case queue.Claimed:
+			case state.Claimed:
 				jobs[later] = append(jobs[later], ino)
 			}
 		}

@@ -16,10 +16,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/pieces"
-	"scoutfs/archive/internal/queue"
-	"scoutfs/archive/internal/segment"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
@@ -143,7 +140,7 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 		return err
 	}
 	items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.err != nil || it.copy == nil })
-	if segment.SetOf(at.Object) != "" && traits.TrustsUploads {
+	if layout.SetOf(at.Object) != "" && traits.TrustsUploads {
 		if info, err = s.StatData(ctx, at.Object); err != nil {
 			return err
 		}
@@ -158,11 +155,11 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 	}
 	for _, it := range items {
 		err := from.CheckPieces(ctx, it.copy)
-		if errors.Is(err, pieces.ErrBadPieces) {
+		if errors.Is(err, layout.ErrBadPieces) {
 			err = fmt.Errorf("%w: %w", err, container.ErrDamaged)
 		}
 		if err == nil && !it.isReadBack {
-			_, err = from.Read(ctx, sparse.Discard, it.copy)
+			_, err = from.Read(ctx, layout.Discard, it.copy)
 		}
 		if ctx.Err() == nil {
 			c.destinations.CountVerification(at.Destination, err)
@@ -226,7 +223,7 @@ func (c *Copier) AdoptOrphans(ctx context.Context, to string) error {
 	}
 	for _, in := range intents {
 		d := c.destinations.Get(in.Destination)
-		isWritten := slices.ContainsFunc(alive, func(m queue.MemberNote) bool { return m.Name == in.member })
+		isWritten := slices.ContainsFunc(alive, func(m state.MemberNote) bool { return m.Name == in.member })
 		if isWritten || d.Address != "" && (in.Destination != to || d.Writes.Pause() > 0) {
 			continue
 		}

@@ -15,7 +15,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 )
 
 const (
@@ -122,7 +122,7 @@ func add(w *container.Writer, it *item, read func(io.WriterAt) error) (*containe
 		return addMember(w, it, read)
 	}
 	d := inode.NewDigester(it.Size)
-	c, err := addMember(w, it, func(w io.WriterAt) error { return read(sparse.Tee(d, w)) })
+	c, err := addMember(w, it, func(w io.WriterAt) error { return read(layout.Tee(d, w)) })
 	if err == nil {
 		c.SHA256 = d.Finish()
 	}
@@ -137,7 +137,7 @@ func addMember(w *container.Writer, it *item, read func(io.WriterAt) error) (*co
 		return w.AddSparse(&it.Entry, it.layout, read)
 	}
 	return w.Add(&it.Entry, func(w io.Writer) error {
-		stream := sparse.NewStream(w, sparse.Whole(it.Size))
+		stream := layout.NewStream(w, layout.Whole(it.Size))
 		if err := read(stream); err != nil {
 			return err
 		}
@@ -149,7 +149,7 @@ func addMember(w *container.Writer, it *item, read func(io.WriterAt) error) (*co
 func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group []*item) {
 	read := func(t *inode.Table, it *item) {
 		b := make([]byte, it.Size)
-		it.err = r.read(ctx, t, from, it, sparse.WriterFunc(func(piece []byte, off int64) error {
+		it.err = r.read(ctx, t, from, it, layout.WriterFunc(func(piece []byte, off int64) error {
 			copy(b[off:], piece)
 			return nil
 		}))
@@ -168,7 +168,7 @@ func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group 
 			if !t.Refresh(it.File) || !isSmall(it) {
 				return
 			}
-			it.layout = sparse.Whole(it.Size)
+			it.layout = layout.Whole(it.Size)
 			read(t, it)
 		}
 	})

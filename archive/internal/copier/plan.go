@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
 )
@@ -163,19 +163,19 @@ func Explain(e *env.Env, p *policy.Policy, f *inode.File) (next []string) {
 }
 
 // agenda collects inodes for later jobs.
-type agenda map[queue.JobSpec][]format.Ino
+type agenda map[state.JobSpec][]format.Ino
 
 // postpone notes an inode for the first multiple of the policy's wait after a time, so that inodes
 // share objects.
 func (a agenda) postpone(p *policy.Policy, to string, until time.Time, ino format.Ino) {
 	wait := max(p.Objects.Wait.Duration, time.Second)
 	due := time.Unix(until.Truncate(wait).Add(wait).Unix(), 0)
-	spec := queue.JobSpec{Kind: queue.CopyJob, Group: dueGroup, Due: due, Destination: to}
+	spec := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: due, Destination: to}
 	a[spec] = append(a[spec], ino)
 }
 
 // publish queues the jobs.
-func (a agenda) publish(w *queue.Worker) error {
+func (a agenda) publish(w *state.Worker) error {
 	for spec, inos := range a {
 		slices.Sort(inos)
 		if err := w.Add(spec, slices.Compact(inos)); err != nil {

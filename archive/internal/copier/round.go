@@ -15,7 +15,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
@@ -39,7 +39,7 @@ type item struct {
 	withData    bool
 	anyVersion  bool            // the file may change while it is read
 	source      *container.Copy // of the data; nil: the file itself
-	layout      sparse.Map      // the ranges that have data
+	layout      layout.Map      // the ranges that have data
 	isSparse    bool            // the object gets only these
 	segmentSize int64           // 0 unless its data is cut
 	isReadBack  bool            // all its segments are verified
@@ -156,7 +156,7 @@ func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it 
 		it.layout, err = r.inodes.Layout(it.File)
 	} else if list := r.inodes.Sources(it.File); len(list) == 0 || list[0].Damaged {
 		return inode.ErrNoCopy
-	} else if it.source, it.layout = list[0], sparse.Whole(it.Size); it.source.IsSparse() {
+	} else if it.source, it.layout = list[0], layout.Whole(it.Size); it.source.IsSparse() {
 		it.layout, err = from.Layout(destination.Hasty(ctx), it.source)
 		it.layout = inode.PaddedMap(it.layout, it.Size)
 	}

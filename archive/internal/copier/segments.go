@@ -20,7 +20,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 )
 
@@ -124,7 +124,7 @@ type cutter struct {
 	isParallel bool
 
 	encodedMap []byte
-	ranges     sparse.Map // of the file
+	ranges     layout.Map // of the file
 	starts     []int64    // of each range in the member, and then the end of the data
 
 	pos int64
@@ -139,7 +139,7 @@ type cutter struct {
 }
 
 func (c *cutter) mapMember() {
-	if c.ranges = sparse.Whole(c.item.Size); c.item.isSparse {
+	if c.ranges = layout.Whole(c.item.Size); c.item.isSparse {
 		c.ranges, c.encodedMap = c.item.layout, c.item.layout.Encode(c.item.Size)
 	}
 	c.starts = []int64{int64(len(c.encodedMap))}
@@ -172,9 +172,9 @@ func (c *cutter) wait() error {
 }
 
 // span returns the bytes of the member that segment i has.
-func (c *cutter) span(i int64) sparse.Range {
+func (c *cutter) span(i int64) layout.Range {
 	size := c.draft.set.Size()
-	return sparse.Range{Off: i * size, End: min(i*size+size, c.total)}
+	return layout.Range{Off: i * size, End: min(i*size+size, c.total)}
 }
 
 // Write implements [io.Writer].
@@ -243,8 +243,8 @@ func (c *cutter) putOnline(i int64, sum uint64) error {
 }
 
 // readMember writes a part of the member of an online file.
-func (c *cutter) readMember(w io.Writer, part sparse.Range) error {
-	buf := make([]byte, min(part.End-part.Off+sparse.BlockSize, 1<<20))
+func (c *cutter) readMember(w io.Writer, part layout.Range) error {
+	buf := make([]byte, min(part.End-part.Off+layout.BlockSize, 1<<20))
 	for pos := part.Off; pos < part.End; {
 		var b []byte
 		switch r := sort.Search(len(c.starts), func(r int) bool { return c.starts[r] > pos }) - 1; r {
@@ -254,7 +254,7 @@ func (c *cutter) readMember(w io.Writer, part sparse.Range) error {
 			b = make([]byte, c.total-pos)
 		default:
 			off := c.ranges[r].Off + pos - c.starts[r]
-			start := off &^ (sparse.BlockSize - 1)
+			start := off &^ (layout.BlockSize - 1)
 			b = buf[:min(c.ranges[r].End-start, int64(len(buf)))]
 			n, err := c.env.Volume.ReadOnline(c.item.Ino, c.item.DataVersion, start, b)
 			if err == nil && n < len(b) {

@@ -15,7 +15,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/segment"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
@@ -36,7 +36,7 @@ type draft struct {
 	to      string
 	file    format.Ino
 	version uint64
-	set     segment.Set
+	set     layout.Set
 
 	dir, ino format.Ino
 }
@@ -52,7 +52,7 @@ func (c *Copier) listDrafts(to string) (drafts []*draft, _ error) {
 		}
 		file, _ := strconv.ParseUint(parts[1], 10, 64)
 		version, _ := strconv.ParseUint(parts[2], 10, 64)
-		d := &draft{to, format.Ino(file), version, segment.Set(parts[3]), dir, e.Ino}
+		d := &draft{to, format.Ino(file), version, layout.Set(parts[3]), dir, e.Ino}
 		if d.name() == e.Name && d.set.Size() > 0 {
 			drafts = append(drafts, d)
 		}
@@ -67,7 +67,7 @@ func (c *Copier) removeDraft(d *draft) error {
 // isRecorded reports whether a file has a copy with the set of d. If the file needs another copy,
 // the segments must not be used again: they may be the damaged ones.
 func (d *draft) isRecorded(f *inode.File) bool {
-	return slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return segment.SetOf(c.Object) == d.set })
+	return slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return layout.SetOf(c.Object) == d.set })
 }
 
 // draftFor returns the draft that an earlier attempt has left for an item, or a new one.
@@ -95,7 +95,7 @@ func (r *round) draftFor(ctx context.Context, s destination.Store, it *item) (*d
 		return nil, err
 	}
 	d := &draft{
-		to: r.to, file: it.Ino, version: it.Version, set: segment.NewSet(env.RandomName()+key, it.segmentSize, suffix),
+		to: r.to, file: it.Ino, version: it.Version, set: layout.NewSet(env.RandomName()+key, it.segmentSize, suffix),
 	}
 	if d.dir, err = r.dir.Sub(draftsDir); err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (r *round) draftFor(ctx context.Context, s destination.Store, it *item) (*d
 
 // dropDrafts removes the draft of a head whose copy is recorded. Otherwise a repack does.
 func (c *Copier) dropDrafts(head destination.Place) {
-	set := segment.SetOf(head.Object)
+	set := layout.SetOf(head.Object)
 	if set == "" {
 		return
 	}
@@ -140,12 +140,12 @@ func (c *Copier) abandon(ctx context.Context, s destination.Store, d *draft, own
 }
 
 // writtenSets returns the sets whose heads have intents, apart from the head own.
-func (c *Copier) writtenSets(to, own string) (map[segment.Set]bool, error) {
+func (c *Copier) writtenSets(to, own string) (map[layout.Set]bool, error) {
 	intents, err := Unrecorded(c.dir)
-	sets := make(map[segment.Set]bool)
+	sets := make(map[layout.Set]bool)
 	for at := range intents {
 		if at.Destination == to && at.Object != own {
-			sets[segment.SetOf(at.Object)] = true
+			sets[layout.SetOf(at.Object)] = true
 		}
 	}
 	return sets, err
@@ -172,7 +172,7 @@ func (c *Copier) SweepSegments(ctx context.Context, s destination.Store, to stri
 			return err
 		}
 	}
-	w := sweep{Copier: c, store: s, to: to, prefix: segment.SegmentPrefix, needed: needed, mayDelete: mayDelete, report: r}
+	w := sweep{Copier: c, store: s, to: to, prefix: layout.SegmentPrefix, needed: needed, mayDelete: mayDelete, report: r}
 	return w.run(ctx)
 }
 
@@ -206,7 +206,7 @@ func (w *sweep) run(ctx context.Context) error {
 		return err
 	}
 	list = slices.DeleteFunc(list, func(o objects.Info) bool {
-		set, _ := segment.ParseSegmentKey(o.Key)
+		set, _ := layout.ParseSegmentKey(o.Key)
 		return set == "" || isUsed[set]
 	})
 	if len(list) == 0 {
@@ -216,9 +216,9 @@ func (w *sweep) run(ctx context.Context) error {
 	if _, err := w.worker.Barrier(); err != nil {
 		return err
 	}
-	var last segment.Set
+	var last layout.Set
 	for _, o := range list {
-		if set, _ := segment.ParseSegmentKey(o.Key); set != last {
+		if set, _ := layout.ParseSegmentKey(o.Key); set != last {
 			if err := w.mayDelete(ctx); err != nil {
 				return err
 			}
@@ -233,7 +233,7 @@ func (w *sweep) run(ctx context.Context) error {
 	return nil
 }
 
-func (w *sweep) usedSets(ctx context.Context) (map[segment.Set]bool, error) {
+func (w *sweep) usedSets(ctx context.Context) (map[layout.Set]bool, error) {
 	drafts, err := w.listDrafts(w.to)
 	if err != nil {
 		return nil, err
@@ -250,14 +250,14 @@ func (w *sweep) usedSets(ctx context.Context) (map[segment.Set]bool, error) {
 		return nil, err
 	}
 	for _, o := range list {
-		isUsed[segment.SetOf(destination.ObjectID(o.Key))] = true
+		isUsed[layout.SetOf(destination.ObjectID(o.Key))] = true
 	}
 	if w.needed == nil {
 		return isUsed, nil
 	}
 	ids, err := w.needed()
 	for _, id := range ids {
-		isUsed[segment.SetOf(id)] = true
+		isUsed[layout.SetOf(id)] = true
 	}
 	return isUsed, err
 }

@@ -13,7 +13,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/segment"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
@@ -28,12 +28,12 @@ func (s Store) Traits() traits.Traits { return traits.Of(s.raw) }
 // explainCold names the cause if an object is cold that was stored in a readable class.
 func explainCold(key string, err error) error {
 	if !errors.Is(err, objects.ErrCold) || strings.HasPrefix(key, ObjectsPrefix) ||
-		strings.HasPrefix(key, segment.SegmentPrefix) {
+		strings.HasPrefix(key, layout.SegmentPrefix) {
 		return err
 	}
 	return fmt.Errorf("%w; a lifecycle rule has moved it there: limit the rule to the prefix %s of this destination, "+
 		"add one for %s, and copy %s and %s back to a readable class",
-		err, ObjectsPrefix, segment.SegmentPrefix, objects.Marker, objects.Readable)
+		err, ObjectsPrefix, layout.SegmentPrefix, objects.Marker, objects.Readable)
 }
 
 // PutIndex stores the warm index of an object. tail is the last bytes of the object, from any place

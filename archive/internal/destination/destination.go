@@ -20,7 +20,7 @@ import (
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 )
 
 // Owner says which volume may write to a destination.
@@ -183,7 +183,7 @@ func (set *Set) Own(ctx context.Context, name string) (Store, error) {
 	o, nr, ring, err := set.ownerAndKeys(ctx, s)
 	if v := set.env.Volume; err == nil && uint64(o.Fsid) != v.Fsid() {
 		err = fmt.Errorf("%v belongs to volume %016x; if that is lost, run 'scoutfs archive init --take-over %s': %w",
-			s, o.Fsid, v.Dir(), explained.Explained(unix.EPERM))
+			s, o.Fsid, v.Dir(), text.Explained(unix.EPERM))
 	}
 	if err != nil || ring == nil || slices.Contains(o.Keys, ring.Newest()) {
 		return s, err

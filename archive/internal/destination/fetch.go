@@ -14,7 +14,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 )
 
@@ -108,7 +108,7 @@ func (f *Fetcher) Close() {
 
 // Read writes the contents of a copy to w, and returns the ranges that it has written. What w got
 // is right only if the error is nil.
-func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (sparse.Map, error) {
+func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (layout.Map, error) {
 	m, err := f.Layout(ctx, c)
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (s
 			if err := f.fill(ctx, piece); err != nil {
 				return nil, err
 			}
-			if _, err := sparse.Tee(sum, w).WriteAt(piece, off); err != nil {
+			if _, err := layout.Tee(sum, w).WriteAt(piece, off); err != nil {
 				return nil, err
 			}
 			off += int64(len(piece))
@@ -134,28 +134,28 @@ func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (s
 }
 
 // NewSum returns the kind of checksum that a copy has.
-func NewSum(c *container.Copy) *sparse.Sum {
+func NewSum(c *container.Copy) *layout.Sum {
 	if c.IsSparse() {
-		return sparse.NewBlockSum(c.Size)
+		return layout.NewBlockSum(c.Size)
 	}
-	return sparse.NewPlainSum(c.Size)
+	return layout.NewPlainSum(c.Size)
 }
 
 // Layout returns the ranges of the file that a copy has, which no checksum has confirmed yet.
-func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (sparse.Map, error) {
+func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (layout.Map, error) {
 	if err := f.seek(ctx, c); err != nil {
 		return nil, err
 	}
 	if !c.IsSparse() {
-		return sparse.Whole(c.Size), nil
+		return layout.Whole(c.Size), nil
 	}
-	m, err := sparse.DecodeMap(env.ReaderFunc(func(b []byte) (int, error) {
+	m, err := layout.DecodeMap(env.ReaderFunc(func(b []byte) (int, error) {
 		if err := f.fill(ctx, b); err != nil {
 			return 0, err
 		}
 		return len(b), nil
 	}), c.Size)
-	if err == sparse.ErrBadMap {
+	if err == layout.ErrBadMap {
 		err = f.lost(ctx, fmt.Errorf("%w: %w", err, unix.EIO))
 	}
 	return m, err
@@ -164,12 +164,12 @@ func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (sparse.Map, er
 // seek makes the next byte the first of a copy.
 func (f *Fetcher) seek(ctx context.Context, c *container.Copy) error {
 	f.Announce(c)
-	return f.seekTo(ctx, dataOf(c), sparse.Range{Off: c.Offset, End: endOf(c)}, f.ends[dataOf(c)], maxGap)
+	return f.seekTo(ctx, dataOf(c), layout.Range{Off: c.Offset, End: endOf(c)}, f.ends[dataOf(c)], maxGap)
 }
 
 // seekTo makes the next bytes those of a range of an object. It drops up to gap bytes of the open
 // request, or starts one that reaches to until.
-func (f *Fetcher) seekTo(ctx context.Context, at Place, r sparse.Range, until, gap int64) error {
+func (f *Fetcher) seekTo(ctx context.Context, at Place, r layout.Range, until, gap int64) error {
 	if err := f.errs[at]; err != nil {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/progress"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
 
@@ -43,7 +43,7 @@ func (l *limiter) reader(ctx context.Context, key string, r io.Reader) io.Reader
 			if err := env.Sleep(ctx, delay); err != nil {
 				return 0, err
 			}
-			progress.ReportProgress(ctx)
+			traits.ReportProgress(ctx)
 		}
 		return n, err
 	})

@@ -11,7 +11,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 )
 
 // Marker says which destination a store is.
@@ -59,7 +59,7 @@ func (s Store) readMarker(ctx context.Context) (Marker, sealed.Form, error) {
 		return m.Marker, sealed.Form{}, env.Ignore(err, unix.ENOENT, objects.ErrNoMarker)
 	case m.Sealed.Format != sealedFormat:
 		return m.Marker, sealed.Form{}, fmt.Errorf("%v has format %d: upgrade scoutfs: %w", s, m.Sealed.Format,
-			explained.Explained(unix.EOPNOTSUPP))
+			text.Explained(unix.EOPNOTSUPP))
 	}
 	return m.Sealed.Marker, m.Sealed.Form, nil
 }

@@ -10,8 +10,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/pieces"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 )
 
 // maxTables is up to how many bytes the tables of an object's copies are read together.
@@ -20,14 +19,14 @@ const maxTables = 1 << 20
 // tableCache has the checksums of the pieces of the announced copies in one object. They lie behind
 // all data, so a request for each would interrupt the reading for each file.
 type tableCache struct {
-	wanted map[Place]sparse.Range
+	wanted map[Place]layout.Range
 	at     Place
 	off    int64
 	bytes  []byte
 }
 
-func tableOf(c *container.Copy) sparse.Range {
-	return sparse.Range{Off: c.Pieces.Offset, End: env.SumOf(c.Pieces.Offset, c.Pieces.Size)}
+func tableOf(c *container.Copy) layout.Range {
+	return layout.Range{Off: c.Pieces.Offset, End: env.SumOf(c.Pieces.Offset, c.Pieces.Size)}
 }
 
 func (t *tableCache) announce(c *container.Copy) {
@@ -36,10 +35,10 @@ func (t *tableCache) announce(c *container.Copy) {
 	}
 	r := tableOf(c)
 	if old, ok := t.wanted[PlaceOf(c)]; ok {
-		r = sparse.Range{Off: min(old.Off, r.Off), End: max(old.End, r.End)}
+		r = layout.Range{Off: min(old.Off, r.Off), End: max(old.End, r.End)}
 	}
 	if t.wanted == nil {
-		t.wanted = make(map[Place]sparse.Range)
+		t.wanted = make(map[Place]layout.Range)
 	}
 	t.wanted[PlaceOf(c)] = r
 }
@@ -47,9 +46,9 @@ func (t *tableCache) announce(c *container.Copy) {
 // table returns the table of a copy if it has the checksum in the copy's record.
 func (f *Fetcher) table(ctx context.Context, c *container.Copy) ([]byte, error) {
 	t, at, r := &f.tables, PlaceOf(c), tableOf(c)
-	if r.Off < 0 || r.Off >= r.End || c.Pieces.Size > pieces.PiecesSize(sparse.BlockSize, c.Size) ||
+	if r.Off < 0 || r.Off >= r.End || c.Pieces.Size > layout.PiecesSize(layout.BlockSize, c.Size) ||
 		c.Pieces.Size > 1<<30 {
-		return nil, pieces.ErrBadPieces
+		return nil, layout.ErrBadPieces
 	}
 	if t.at != at || r.Off < t.off || r.End > t.off+int64(len(t.bytes)) {
 		t.announce(c)
@@ -60,7 +59,7 @@ func (f *Fetcher) table(ctx context.Context, c *container.Copy) ([]byte, error) 
 		b := make([]byte, all.End-all.Off)
 		if err := f.readRange(ctx, at, all.Off, b, all.End, 0); err != nil {
 			if IsLost(err) && f.errs[at] == nil { // the data may be good
-				err = errors.Join(pieces.ErrBadPieces, errors.Unwrap(err))
+				err = errors.Join(layout.ErrBadPieces, errors.Unwrap(err))
 			}
 			return nil, err
 		}
@@ -68,12 +67,12 @@ func (f *Fetcher) table(ctx context.Context, c *container.Copy) ([]byte, error) 
 	}
 	b := t.bytes[r.Off-t.off : r.End-t.off]
 	if container.Sum(xxhash.Sum64(b)) != c.Pieces.Sum {
-		return nil, pieces.ErrBadPieces
+		return nil, layout.ErrBadPieces
 	}
 	return b, nil
 }
 
-// CheckPieces fails with [pieces.ErrBadPieces] if a copy has a table of pieces that is damaged. It
+// CheckPieces fails with [layout.ErrBadPieces] if a copy has a table of pieces that is damaged. It
 // should precede [Fetcher.Read].
 func (f *Fetcher) CheckPieces(ctx context.Context, c *container.Copy) error {
 	if c.Pieces == (container.Span{}) {
@@ -83,17 +82,17 @@ func (f *Fetcher) CheckPieces(ctx context.Context, c *container.Copy) error {
 	return err
 }
 
-// Pieces returns the verified table of a copy. After [pieces.ErrBadPieces], [Fetcher.Read] may still
+// Pieces returns the verified table of a copy. After [layout.ErrBadPieces], [Fetcher.Read] may still
 // find the whole copy good.
-func (f *Fetcher) Pieces(ctx context.Context, c *container.Copy) (*pieces.Pieces, error) {
+func (f *Fetcher) Pieces(ctx context.Context, c *container.Copy) (*layout.Pieces, error) {
 	b, err := f.table(ctx, c)
 	if IsLost(err) && dataOf(c) != PlaceOf(c) { // the segments may have outlasted their head
-		return nil, pieces.ErrBadPieces
+		return nil, layout.ErrBadPieces
 	}
 	if err != nil {
 		return nil, err
 	}
-	return pieces.DecodePieces(b, c.Size, func(n int64) ([]byte, error) {
+	return layout.DecodePieces(b, c.Size, func(n int64) ([]byte, error) {
 		text := make([]byte, n)
 		return text, f.readRange(ctx, dataOf(c), c.Offset, text, env.SumOf(c.Offset, n), maxGap)
 	})
@@ -102,7 +101,7 @@ func (f *Fetcher) Pieces(ctx context.Context, c *container.Copy) (*pieces.Pieces
 // ReadPiece returns piece i of a copy if it has its checksum. The bytes are valid until the next
 // call. A new request asks for the pieces below end, and if that is past the last piece, for the
 // announced copies too.
-func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *pieces.Pieces, i, end int) ([]byte, error) {
+func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *layout.Pieces, i, end int) ([]byte, error) {
 	at, r := dataOf(c), t.Stored(i)
 	until, gap := c.Offset+t.Stored(min(end, t.Len())-1).End, int64(0)
 	if end > t.Len() {
@@ -124,7 +123,7 @@ func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *pieces.Pi
 
 // readRange fills b from an offset of an object. See [Fetcher.seekTo] for until and gap.
 func (f *Fetcher) readRange(ctx context.Context, at Place, off int64, b []byte, until, gap int64) error {
-	if err := f.seekTo(ctx, at, sparse.Range{Off: off, End: off + int64(len(b))}, until, gap); err != nil {
+	if err := f.seekTo(ctx, at, layout.Range{Off: off, End: off + int64(len(b))}, until, gap); err != nil {
 		return err
 	}
 	for len(b) > 0 {

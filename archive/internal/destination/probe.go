@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/env"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 )
 
 const (
@@ -27,7 +27,7 @@ func IsDirectory(address string) bool { return filepath.IsAbs(address) }
 // CheckOutside fails for an address in the volume, whose copies would be lost with the files.
 func CheckOutside(e *env.Env, address string) error {
 	if IsDirectory(address) && e.Volume.Contains(address) {
-		return fmt.Errorf("%s is in the volume itself: choose another disk: %w", address, explained.Explained(unix.EINVAL))
+		return fmt.Errorf("%s is in the volume itself: choose another disk: %w", address, text.Explained(unix.EINVAL))
 	}
 	return nil
 }

@@ -15,12 +15,12 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/sealed"
-	"scoutfs/archive/internal/segment"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 )
 
 // Sealed returns a store that stores its objects in a form. s must be plain.
@@ -60,7 +60,7 @@ func (s Store) Form() sealed.Form {
 func (s Store) CheckForm(p *policy.Policy, name string) error {
 	if want, ok := p.Storage[name]; ok && sealed.Form(want) != s.Form() {
 		return fmt.Errorf("%v is %v, but the policy has %s as %v: a destination keeps its form, so correct [storage], "+
-			"or add another destination: %w", s, s.Form(), name, sealed.Form(want), explained.Explained(unix.EINVAL))
+			"or add another destination: %w", s, s.Form(), name, sealed.Form(want), text.Explained(unix.EINVAL))
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (s Store) HasOldKey(ctx context.Context, o objects.Info) (bool, error) {
 	if newest == "" || err != nil {
 		return false, err
 	}
-	if set := segment.SetOf(ObjectID(o.Key)); set != "" { // its name has the key that it began with
+	if set := layout.SetOf(ObjectID(o.Key)); set != "" { // its name has the key that it began with
 		return !strings.Contains(string(set), newest), nil
 	}
 	keys := []string{o.Key, IndexesPrefix + ObjectID(o.Key)} // the index is written with its object
@@ -171,7 +171,7 @@ func (s Store) Measure(ctx context.Context, o objects.Info) (_ objects.Info, err
 		return o, nil
 	}
 	if !strings.HasPrefix(o.Key, objects.Readable) && (o.Cold || s.Traits().WarmIndexes) {
-		if strings.HasPrefix(o.Key, segment.SegmentPrefix) {
+		if strings.HasPrefix(o.Key, layout.SegmentPrefix) {
 			o.Size = UnknownSize
 			return o, nil
 		}

@@ -12,22 +12,22 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/segment"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 )
 
 // dataOf returns what a [Fetcher] reads the data of a copy from. The segments of a set count as one
 // object, whose name is the start of their keys.
 func dataOf(c *container.Copy) Place {
-	if set := segment.SetOf(c.Object); set != "" {
+	if set := layout.SetOf(c.Object); set != "" {
 		return Place{c.Destination, set.Prefix()}
 	}
 	return PlaceOf(c)
 }
 
 // joinedSet returns the set of a place from [dataOf], or "".
-func joinedSet(at Place) segment.Set {
-	set, _ := segment.ParseSegmentKey(at.Object + "000000000000")
+func joinedSet(at Place) layout.Set {
+	set, _ := layout.ParseSegmentKey(at.Object + "000000000000")
 	return set
 }
 
@@ -35,7 +35,7 @@ func joinedSet(at Place) segment.Set {
 // first gap, and it is cold if any of them is.
 func (s Store) StatData(ctx context.Context, id string) (objects.Info, error) {
 	info, err := s.Stat(ctx, ObjectKey(id))
-	set := segment.SetOf(id)
+	set := layout.SetOf(id)
 	if err != nil || set == "" {
 		return info, err
 	}
@@ -65,14 +65,14 @@ func (s Store) openAt(ctx context.Context, at Place, off, n int64) (_ io.Reader,
 		return j, j.close, nil
 	}
 	body, done, err := s.Open(ctx, ObjectKey(at.Object), off, n)
-	if set := segment.SetOf(at.Object); set != "" && errors.Is(err, objects.ErrCold) {
+	if set := layout.SetOf(at.Object); set != "" && errors.Is(err, objects.ErrCold) {
 		err = env.First(s.warmAll(ctx, set), err)
 	}
 	return body, done, err
 }
 
 // warmAll asks for all segments at once, since a store may take a day for each request.
-func (s Store) warmAll(ctx context.Context, set segment.Set) error {
+func (s Store) warmAll(ctx context.Context, set layout.Set) error {
 	list, err := s.List(ctx, set.Prefix())
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ func (s Store) warmAll(ctx context.Context, set segment.Set) error {
 type joined struct {
 	ctx      context.Context
 	store    Store
-	set      segment.Set
+	set      layout.Set
 	pos, end int64
 
 	body  io.Reader
@@ -146,7 +146,7 @@ func (j *joined) close() {
 // checkHead fails if the head of a segmented copy is gone. A recall can do without it, but tar and
 // a restore cannot.
 func (f *Fetcher) checkHead(ctx context.Context, c *container.Copy) error {
-	if segment.SetOf(c.Object) == "" {
+	if layout.SetOf(c.Object) == "" {
 		return nil
 	}
 	return f.readRange(ctx, PlaceOf(c), 0, make([]byte, 1), 1, 0)

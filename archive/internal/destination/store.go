@@ -19,11 +19,11 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/progress"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/sealed"
-	"scoutfs/archive/internal/segment"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/procfs"
+	"scoutfs/internal/host/procfs"
 )
 
 // Keys of a destination.
@@ -37,15 +37,15 @@ const (
 // ObjectKey returns the key of an object.
 func ObjectKey(id string) string {
 	suffix := ".tar"
-	if segment.SetOf(id) != "" {
-		suffix = segment.HeadSuffix
+	if layout.SetOf(id) != "" {
+		suffix = layout.HeadSuffix
 	}
 	return fmt.Sprintf("%s%.8s/%s%s", ObjectsPrefix, id, id, suffix)
 }
 
 // ObjectID undoes [ObjectKey].
 func ObjectID(key string) string {
-	return strings.TrimSuffix(strings.TrimSuffix(filepath.Base(key), ".tar"), segment.HeadSuffix)
+	return strings.TrimSuffix(strings.TrimSuffix(filepath.Base(key), ".tar"), layout.HeadSuffix)
 }
 
 const (
@@ -88,7 +88,7 @@ func newWatchdog(ctx context.Context) *watchdog {
 	w := &watchdog{limit: limit, allowed: limit}
 	ctx, w.cancel = context.WithCancelCause(ctx)
 	w.timer = time.AfterFunc(limit, func() { w.cancel(ErrStalled) })
-	w.ctx = progress.WithProgress(ctx, func() {
+	w.ctx = traits.WithProgress(ctx, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.allowed > 0 {

@@ -20,11 +20,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/sealed"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/procfs"
-	"scoutfs/internal/ratelog"
-	"scoutfs/internal/view"
+	"scoutfs/internal/base/spill"
+	"scoutfs/internal/base/stats"
+	"scoutfs/internal/disk/view"
+	"scoutfs/internal/host/procfs"
 )
 
 // Env is shared by the parts of one archiver.
@@ -45,7 +45,7 @@ type Env struct {
 	Keys *sealed.Ring
 
 	Log      *slog.Logger
-	Rare     *ratelog.RateLog  // for what may repeat without end
+	Rare     *stats.RateLog    // for what may repeat without end
 	Progress func(bytes int64) // is told of file data that was processed
 
 	reports   sync.Mutex
@@ -92,7 +92,7 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 	}
 	return &Env{
 		Uptime: uptime,
-		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: ratelog.NewRateLog(log),
+		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: stats.NewRateLog(log),
 		Progress: progress,
 	}
 }

@@ -2,7 +2,7 @@
 
 package env
 
-import "scoutfs/internal/view"
+import "scoutfs/internal/disk/view"
 
 // ViewKind says what a caller needs of a view.
 type ViewKind int

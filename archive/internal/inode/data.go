@@ -15,9 +15,8 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/pieces"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/sealed"
-	"scoutfs/archive/internal/sparse"
 	"scoutfs/internal/client"
 )
 
@@ -57,19 +56,19 @@ func (t *Table) EachExtent(f *File, fn func(client.Extent) error) error {
 }
 
 // Layout returns ranges that have all data of an online file. Preallocated blocks count as holes.
-func (t *Table) Layout(f *File) (sparse.Map, error) {
+func (t *Table) Layout(f *File) (layout.Map, error) {
 	if f.Online > f.Size-MinHoles {
-		return sparse.Whole(f.Size), nil
+		return layout.Whole(f.Size), nil
 	}
-	m, gap := sparse.Map{}, int64(0)
+	m, gap := layout.Map{}, int64(0)
 	err := t.EachExtent(f, func(e client.Extent) error {
 		if !e.Unwritten {
-			m = m.Add(sparse.Range{Off: e.Off, End: e.End}, gap)
+			m = m.Add(layout.Range{Off: e.Off, End: e.End}, gap)
 		}
-		for len(m) > sparse.MaxRanges {
-			if gap = max(2*gap, sparse.BlockSize); gap > maxJoined {
+		for len(m) > layout.MaxRanges {
+			if gap = max(2*gap, layout.BlockSize); gap > maxJoined {
 				return fmt.Errorf("it has more than %d ranges of data between large holes: %w",
-					sparse.MaxRanges, unix.EFBIG)
+					layout.MaxRanges, unix.EFBIG)
 			}
 			joined := m[:0]
 			for _, r := range m {
@@ -85,12 +84,12 @@ func (t *Table) Layout(f *File) (sparse.Map, error) {
 // ReadOnline writes the ranges of an online file to w, past the page cache. It fails with ESTALE if
 // the file is not as it was examined, unless anyVersion is set. It fails with ErrDiffers if the
 // data lacks the checksum of a copy of its version.
-func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m sparse.Map, anyVersion bool) error {
+func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout.Map, anyVersion bool) error {
 	version := f.DataVersion
 	if anyVersion {
 		version = 0
 	}
-	want, sums, writers := map[bool]container.Sum{}, map[bool]*sparse.Sum{}, []io.WriterAt{w} // by IsSparse
+	want, sums, writers := map[bool]container.Sum{}, map[bool]*layout.Sum{}, []io.WriterAt{w} // by IsSparse
 	for i := range f.Copies {
 		if c := &f.Copies[i]; c.Version == f.DataVersion && c.Size == f.Size && sums[c.IsSparse()] == nil &&
 			!Dissents(&f.Entry, c) {
@@ -98,7 +97,7 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m sparse
 			writers = append(writers, sums[c.IsSparse()])
 		}
 	}
-	buf, all := make([]byte, min(m.Bytes(), readSize)), sparse.Tee(writers...)
+	buf, all := make([]byte, min(m.Bytes(), readSize)), layout.Tee(writers...)
 	for _, r := range m {
 		for off := r.Off; off < r.End; {
 			piece := buf[:min(r.End-off, readSize)]
@@ -170,14 +169,14 @@ func (t *Table) Verify(ctx context.Context, list []Check, pace func(n int) error
 	}
 	for _, c := range list {
 		err := from.CheckPieces(ctx, c.Copy)
-		if errors.Is(err, pieces.ErrBadPieces) {
+		if errors.Is(err, layout.ErrBadPieces) {
 			t.env.Log.Warn("the checksums of a copy's pieces are damaged, so a recall reads it whole: "+
 				"check the destination",
 				"path", c.File.Path(), "destination", c.Copy.Destination, "object", c.Copy.Object)
 			c.Copy.Pieces, err = container.Span{}, nil
 		}
 		if err == nil {
-			_, err = from.Read(ctx, sparse.Discard, c.Copy)
+			_, err = from.Read(ctx, layout.Discard, c.Copy)
 		}
 		if ctx.Err() != nil {
 			return
@@ -195,17 +194,17 @@ func (t *Table) Verify(ctx context.Context, list []Check, pace func(n int) error
 // Padded adds zeros to the last block of a copy, as far as a file of the given size reaches. The
 // file is longer than its copy if fallocate has extended it: see adoptGrowth.
 func Padded(w io.WriterAt, size int64) io.WriterAt {
-	return sparse.WriterFunc(func(b []byte, off int64) error {
+	return layout.WriterFunc(func(b []byte, off int64) error {
 		end := off + int64(len(b))
-		_, err := w.WriteAt(append(slices.Clip(b), make([]byte, min(-end&(sparse.BlockSize-1), size-end))...), off)
+		_, err := w.WriteAt(append(slices.Clip(b), make([]byte, min(-end&(layout.BlockSize-1), size-end))...), off)
 		return err
 	})
 }
 
 // PaddedMap returns the ranges that [Padded] writes.
-func PaddedMap(m sparse.Map, size int64) sparse.Map {
+func PaddedMap(m layout.Map, size int64) layout.Map {
 	if n := len(m) - 1; n >= 0 {
-		m[n].End += min(-m[n].End&(sparse.BlockSize-1), size-m[n].End)
+		m[n].End += min(-m[n].End&(layout.BlockSize-1), size-m[n].End)
 	}
 	return m
 }

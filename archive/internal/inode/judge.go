@@ -10,7 +10,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/policy"
 	"scoutfs/internal/client"
-	"scoutfs/internal/view"
+	"scoutfs/internal/disk/view"
 )
 
 // Judge tells the states of the files of a view under one policy and at one time. Many goroutines

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/segment"
+	"scoutfs/archive/internal/layout"
 )
 
 // The value of the mark of a copy. Each later part is optional.
@@ -22,7 +22,7 @@ const (
 )
 
 func copyName(c *container.Copy) string {
-	return strconv.FormatUint(c.Version, 10) + "." + segment.Alias(c.Destination, c.Object) + "." + c.Object
+	return strconv.FormatUint(c.Version, 10) + "." + layout.Alias(c.Destination, c.Object) + "." + c.Object
 }
 
 func encodeCopy(c *container.Copy) string {
@@ -50,14 +50,14 @@ func decodeCopy(name, value string) (c container.Copy, ok bool) {
 	n := fields{rest: name}
 	c.Version, c.Destination, c.Object = n.uint("", ".", 10), n.text("", "."), n.text("", ".")
 	alias := c.Destination
-	c.Destination = segment.Unalias(alias)
+	c.Destination = layout.Unalias(alias)
 	v := fields{rest: value}
 	c.Offset, c.Size, c.Sum = v.int("offset=", " "), v.int("size=", " "), container.Sum(v.uint("xxh64=", " ", 16))
 	c.Verified, c.Metadata = v.int("verified=", " "), container.Sum(v.uint("metadata=", " ", 16))
 	c.DataSeq = v.uint("data_seq=", " ", 10)
 	// The name must be that of copyName, or the mark could not be removed.
 	ok = !n.failed && !v.failed && (name[0] != '0' || name[1] == '.') && strings.Count(name, ".") == 2 &&
-		!strings.Contains(name, " ") && c.Destination != "" && segment.Alias(c.Destination, c.Object) == alias
+		!strings.Contains(name, " ") && c.Destination != "" && layout.Alias(c.Destination, c.Object) == alias
 	mtime, stored := container.Time{v.int("mtime=", "."), v.int("", " ")}, v.int("stored=", " ")
 	if !v.failed {
 		c.Mtime, c.Stored = mtime, stored

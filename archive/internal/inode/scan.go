@@ -14,8 +14,8 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/format"
 	"scoutfs/internal/client"
-	"scoutfs/internal/view"
-	viewpaths "scoutfs/internal/view/paths"
+	"scoutfs/internal/disk/view"
+	viewpaths "scoutfs/internal/disk/view/paths"
 )
 
 const (

@@ -17,10 +17,10 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/sealed"
-	"scoutfs/archive/internal/sparse"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/base/spill"
 )
 
 // drill restores a sample of files from each destination alone, as after the loss of the volume.
@@ -121,7 +121,7 @@ func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, dir st
 		return errNoRoom
 	}
 	// The ranges of a sparse file go one after the other: the file system may not allow its size.
-	packed := sparse.WriterFunc(func(b []byte, _ int64) error { _, err := out.Write(b); return err })
+	packed := layout.WriterFunc(func(b []byte, _ int64) error { _, err := out.Write(b); return err })
 	if _, err := from.Read(ctx, packed, c); err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/client"
@@ -59,7 +59,7 @@ func (m *Tasks) heal(ctx context.Context, f *inode.File, pace func(int) error, r
 		return wrapUnlessStale(err, "keep its damaged bytes")
 	}
 	v := m.env.Volume
-	err = patch.each(ctx, func(part sparse.Range) error {
+	err = patch.each(ctx, func(part layout.Range) error {
 		b := make([]byte, part.End-part.Off)
 		if err := m.readFull(patch.ino, scratchVersion, part.Off, b); err != nil {
 			return err
@@ -130,8 +130,8 @@ func (m *Tasks) fillPatch(
 	compare := func(good []byte, off int64) error {
 		end := off // of the blocks that were compared
 		err := m.readAround(f, off, buf[:len(good)], func(online []byte, at int64) error {
-			for i := 0; i < len(online); i += sparse.BlockSize {
-				block, pos := online[i:min(i+sparse.BlockSize, len(online))], at+int64(i)
+			for i := 0; i < len(online); i += layout.BlockSize {
+				block, pos := online[i:min(i+layout.BlockSize, len(online))], at+int64(i)
 				if !bytes.Equal(block, good[pos-off:][:len(block)]) {
 					continue
 				}
@@ -150,13 +150,13 @@ func (m *Tasks) fillPatch(
 	from := m.destinations.NewFetcher()
 	defer from.Close()
 	from.Pace = pace
-	stored, err := from.Read(ctx, sparse.WriterFunc(compare), c)
+	stored, err := from.Read(ctx, layout.WriterFunc(compare), c)
 	if err != nil {
 		return err
 	}
 	_, holes := extents.Split(stored)
 	zeros := make([]byte, len(buf))
-	return eachPiece(ctx, holes, func(part sparse.Range) error { return compare(zeros[:part.End-part.Off], part.Off) })
+	return eachPiece(ctx, holes, func(part layout.Range) error { return compare(zeros[:part.End-part.Off], part.Off) })
 }
 
 // readAround fills buf from a file, and calls fn for the parts that the device can read.
@@ -166,10 +166,10 @@ func (m *Tasks) readAround(f *inode.File, off int64, buf []byte, fn func(b []byt
 		return fn(buf, off)
 	case !errors.Is(err, unix.EIO):
 		return err
-	case len(buf) <= sparse.BlockSize:
+	case len(buf) <= layout.BlockSize:
 		return nil
 	}
-	half := (len(buf)/2 + sparse.BlockSize - 1) &^ (sparse.BlockSize - 1)
+	half := (len(buf)/2 + layout.BlockSize - 1) &^ (layout.BlockSize - 1)
 	if err := m.readAround(f, off, buf[:half], fn); err != nil {
 		return err
 	}
@@ -186,11 +186,11 @@ func (m *Tasks) readFull(ino format.Ino, version uint64, off int64, buf []byte) 
 }
 
 // eachPiece calls fn for the ranges of a map, cut into pieces that fit in memory.
-func eachPiece(ctx context.Context, ranges sparse.Map, fn func(sparse.Range) error) error {
+func eachPiece(ctx context.Context, ranges layout.Map, fn func(layout.Range) error) error {
 	for _, r := range ranges {
 		for r.Off < r.End {
 			end := r.Off + min(r.End-r.Off, pieceSize)
-			if err := env.First(fn(sparse.Range{Off: r.Off, End: end}), ctx.Err()); err != nil {
+			if err := env.First(fn(layout.Range{Off: r.Off, End: end}), ctx.Err()); err != nil {
 				return err
 			}
 			r.Off = end
@@ -207,22 +207,22 @@ func (m *Tasks) keep(ctx context.Context, f *inode.File, patch *scratch) (string
 		if err != nil {
 			return "", err
 		}
-		path, err := m.keepRanges(f, func(fn func(sparse.Range) error) error { return eachPiece(ctx, extents, fn) })
+		path, err := m.keepRanges(f, func(fn func(layout.Range) error) error { return eachPiece(ctx, extents, fn) })
 		if !errors.Is(err, unix.ENOSPC) {
 			return path, err
 		}
 	}
-	return m.keepRanges(f, func(fn func(sparse.Range) error) error { return patch.each(ctx, fn) })
+	return m.keepRanges(f, func(fn func(layout.Range) error) error { return patch.each(ctx, fn) })
 }
 
-func (m *Tasks) keepRanges(f *inode.File, each func(func(sparse.Range) error) error) (string, error) {
+func (m *Tasks) keepRanges(f *inode.File, each func(func(layout.Range) error) error) (string, error) {
 	kept, err := m.newScratch(f.Size)
 	if err != nil {
 		return "", err
 	}
 	defer kept.remove() // its name in lost+found stays
 	buf := make([]byte, min(f.Size, pieceSize))
-	err = each(func(part sparse.Range) error { return m.readAround(f, part.Off, buf[:part.End-part.Off], kept.write) })
+	err = each(func(part layout.Range) error { return m.readAround(f, part.Off, buf[:part.End-part.Off], kept.write) })
 	if err != nil {
 		return "", err
 	}
@@ -269,13 +269,13 @@ func (s *scratch) write(b []byte, off int64) error {
 }
 
 // each calls fn for the pieces that were written.
-func (s *scratch) each(ctx context.Context, fn func(sparse.Range) error) error {
+func (s *scratch) each(ctx context.Context, fn func(layout.Range) error) error {
 	f := &inode.File{Entry: container.Entry{Ino: s.ino, Size: s.size}}
 	return s.inodes.EachExtent(f, func(e client.Extent) error {
 		if e.Unwritten {
 			return nil
 		}
-		return eachPiece(ctx, sparse.Map{{Off: e.Off, End: e.End}}, fn)
+		return eachPiece(ctx, layout.Map{{Off: e.Off, End: e.End}}, fn)
 	})
 }
 

@@ -15,7 +15,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 )
@@ -124,7 +124,7 @@ func (m *Tasks) compareOnline(ctx context.Context, f *inode.File, pace func(int)
 	if err != nil {
 		return err
 	}
-	paced := sparse.WriterFunc(func(b []byte, _ int64) error { return pace(len(b)) })
+	paced := layout.WriterFunc(func(b []byte, _ int64) error { return pace(len(b)) })
 	return m.inodes.ReadOnline(ctx, paced, f, extents, false)
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/segment"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 )
 
@@ -21,7 +21,7 @@ func (p *repacker) sweepSegments(ctx context.Context) error {
 		}
 		for _, d := range slices.Concat(h.own, h.foreign, []*catalog.Summary{p.now.Summary}) {
 			for id := range d.Live[p.name] {
-				if segment.SetOf(id) != "" && !p.deleted[id] {
+				if layout.SetOf(id) != "" && !p.deleted[id] {
 					ids = append(ids, id)
 				}
 			}
@@ -34,7 +34,7 @@ func (p *repacker) sweepSegments(ctx context.Context) error {
 // noteDeleted lets the segments of a head go although a dump refers to it, which a full destination
 // needs.
 func (p *repacker) noteDeleted(id string) {
-	if segment.SetOf(id) == "" {
+	if layout.SetOf(id) == "" {
 		return
 	}
 	if p.deleted == nil {
@@ -45,23 +45,23 @@ func (p *repacker) noteDeleted(id string) {
 
 // leastSize returns how many bytes the deletion of an object frees at least.
 func leastSize(o objects.Info) int64 {
-	return o.Size + segment.SetOf(destination.ObjectID(o.Key)).Size()
+	return o.Size + layout.SetOf(destination.ObjectID(o.Key)).Size()
 }
 
 // addSegments gives segments the time of their heads.
 func (n needs) addSegments(ctx context.Context, s destination.Store) error {
 	sets := make(needs)
 	for key, until := range n {
-		if set := segment.SetOf(destination.ObjectID(key)); set != "" {
+		if set := layout.SetOf(destination.ObjectID(key)); set != "" {
 			sets.add(string(set), until)
 		}
 	}
 	if len(sets) == 0 {
 		return nil
 	}
-	list, err := s.List(ctx, segment.SegmentPrefix)
+	list, err := s.List(ctx, layout.SegmentPrefix)
 	for _, o := range list {
-		set, _ := segment.ParseSegmentKey(o.Key)
+		set, _ := layout.ParseSegmentKey(o.Key)
 		n.add(o.Key, sets[string(set)])
 	}
 	return err

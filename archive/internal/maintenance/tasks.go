@@ -12,7 +12,6 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
@@ -37,7 +36,7 @@ type Options struct {
 type Tasks struct {
 	env          *env.Env
 	dir          *state.Dir
-	worker       *queue.Worker
+	worker       *state.Worker
 	destinations *destination.Set
 	inodes       *inode.Table
 	copier       *copier.Copier
@@ -46,7 +45,7 @@ type Tasks struct {
 }
 
 // New returns the maintenance of a member.
-func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Tasks {
+func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.Set, inodes *inode.Table) *Tasks {
 	return &Tasks{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
 		copier: copier.New(e, dir, w, destinations, inodes),

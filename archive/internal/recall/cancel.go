@@ -9,11 +9,11 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
 )
 
 // Cancel ends a bulk recall, or each if request is "all". Files that are back stay.
-func Cancel(e *env.Env, q *queue.Queue, inodes *inode.Table, request string) (env.Report, error) {
+func Cancel(e *env.Env, q *state.Queue, inodes *inode.Table, request string) (env.Report, error) {
 	r, err := removeJobs(e, q, inodes, func(group string) bool { return request == "all" || request == group })
 	if err != nil {
 		return r, err
@@ -25,7 +25,7 @@ func Cancel(e *env.Env, q *queue.Queue, inodes *inode.Table, request string) (en
 }
 
 // CancelOf is [Cancel] for the requests of one user. That of another user counts as missing.
-func CancelOf(e *env.Env, q *queue.Queue, inodes *inode.Table, uid uint32, request string) (env.Report, error) {
+func CancelOf(e *env.Env, q *state.Queue, inodes *inode.Table, uid uint32, request string) (env.Report, error) {
 	r, err := removeJobs(e, q, inodes, func(group string) bool {
 		return IsRequestOf(uid, group) && (request == "all" || request == group)
 	})
@@ -39,10 +39,10 @@ func CancelOf(e *env.Env, q *queue.Queue, inodes *inode.Table, uid uint32, reque
 }
 
 // removeJobs removes and counts the recall jobs of some requests.
-func removeJobs(e *env.Env, q *queue.Queue, inodes *inode.Table, wanted func(request string) bool) (env.Report, error) {
+func removeJobs(e *env.Env, q *state.Queue, inodes *inode.Table, wanted func(request string) bool) (env.Report, error) {
 	r := env.Report{Time: e.Now()}
 	for idle := 0; idle < 2; { // one look may miss a job that moves
-		jobs, err := q.All(queue.RecallJob)
+		jobs, err := q.All(state.RecallJob)
 		if err != nil {
 			return r, err
 		}
@@ -66,8 +66,8 @@ func removeJobs(e *env.Env, q *queue.Queue, inodes *inode.Table, wanted func(req
 // removeJob also takes back the requests of a gateway, which would otherwise wait for ever. It does
 // so before the job goes, in case of a crash, and afterwards, for a request that has relied on the
 // job meanwhile.
-func removeJob(q *queue.Queue, inodes *inode.Table, j *queue.Job) (isRemoved bool, _ error) {
-	if j.Group != queue.GatewayGroup {
+func removeJob(q *state.Queue, inodes *inode.Table, j *state.Job) (isRemoved bool, _ error) {
+	if j.Group != state.GatewayGroup {
 		return q.TryRemove(j)
 	}
 	inos, err := q.Inodes(j)

@@ -16,7 +16,7 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/format"
 	"scoutfs/internal/client"
-	"scoutfs/internal/view"
+	"scoutfs/internal/disk/view"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/client"
-	"scoutfs/internal/share"
 )
 
 // An application that has waited for two files of an object probably wants its other small files
@@ -41,13 +41,13 @@ type neighbours struct {
 	objects map[destination.Place]*missed // +checklocks:mu
 	running map[uint32]int                // +checklocks:mu; objects by user
 	urgent  map[destination.Place]int     // +checklocks:mu; recalls for waiters; without an object for large files
-	turns   map[string]*share.FairSlots   // +checklocks:mu; by destination
+	turns   map[string]*syncs.FairSlots   // +checklocks:mu; by destination
 }
 
 func newNeighbours() *neighbours {
 	return &neighbours{
 		objects: make(map[destination.Place]*missed), running: make(map[uint32]int),
-		urgent: make(map[destination.Place]int), turns: make(map[string]*share.FairSlots),
+		urgent: make(map[destination.Place]int), turns: make(map[string]*syncs.FairSlots),
 	}
 }
 
@@ -56,7 +56,7 @@ func newNeighbours() *neighbours {
 type missed struct {
 	destination.Place
 	user      uint32
-	turns     *share.FairSlots
+	turns     *syncs.FairSlots
 	last      miss
 	isRunning bool
 }
@@ -90,7 +90,7 @@ func (n *neighbours) miss(user uint32, rc *recall) *missed {
 		return nil
 	}
 	if n.turns[at.Destination] == nil {
-		n.turns[at.Destination] = share.NewFairSlots(1, 0)
+		n.turns[at.Destination] = syncs.NewFairSlots(1, 0)
 	}
 	n.running[user]++
 	o.user, o.turns, o.isRunning = user, n.turns[at.Destination], true

@@ -14,10 +14,8 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/pieces"
-	"scoutfs/archive/internal/queue"
-	"scoutfs/archive/internal/segment"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 )
 
@@ -47,7 +45,7 @@ func forWaiters(ctx context.Context) context.Context {
 type attempt struct {
 	isPartial bool       // not all of the copy was compared
 	staged    int64      // bytes, if isPartial
-	bad       sparse.Map // the parts of the file that the copy cannot give; nil after an error: all
+	bad       layout.Map // the parts of the file that the copy cannot give; nil after an error: all
 }
 
 // canStagePieces reports whether a file may be partly online. The marks that keep its copies valid
@@ -64,7 +62,7 @@ type pieceRecall struct {
 	file  *recall
 	from  *destination.Fetcher
 	copy  *container.Copy
-	table *pieces.Pieces
+	table *layout.Pieces
 
 	inOrder int // so many pieces from the start were found good
 }
@@ -75,7 +73,7 @@ func (r *Recaller) stageCopy(ctx context.Context, from *destination.Fetcher, rc 
 		return r.stageOnce(ctx, from, rc.File, c)
 	}
 	table, err := from.Pieces(ctx, c)
-	if errors.Is(err, pieces.ErrBadPieces) {
+	if errors.Is(err, layout.ErrBadPieces) {
 		return r.stageOnce(ctx, from, rc.File, c)
 	}
 	if err != nil {
@@ -95,7 +93,7 @@ func (r *Recaller) stageCopy(ctx context.Context, from *destination.Fetcher, rc 
 }
 
 func (p *pieceRecall) stageAll(ctx context.Context) error {
-	if set := segment.SetOf(p.copy.Object); set != "" {
+	if set := layout.SetOf(p.copy.Object); set != "" {
 		// The reads report an error.
 		if s, err := p.destinations.Store(ctx, p.copy.Destination); err == nil && !s.Traits().IsSerial {
 			return p.stageSegments(ctx, set.Size())
@@ -188,20 +186,20 @@ func (p *pieceRecall) queueRest() {
 		return
 	}
 	time.AfterFunc(restRepeat, func() { p.queued.Delete(ino) })
-	spec := queue.JobSpec{Kind: queue.RecallJob, Group: restGroup, Due: p.env.Now().Add(restDelay),
+	spec := state.JobSpec{Kind: state.RecallJob, Group: restGroup, Due: p.env.Now().Add(restDelay),
 		Destination: p.copy.Destination}
 	_ = p.worker.Add(spec, []format.Ino{ino})
 }
 
 // offlineIn returns the offline ranges within a part of the file, and stops after at least limit.
-func (p *pieceRecall) offlineIn(part sparse.Range, limit int) (m sparse.Map, _ error) {
+func (p *pieceRecall) offlineIn(part layout.Range, limit int) (m layout.Map, _ error) {
 	for part.Off < part.End && len(m) < limit {
 		list, err := p.env.Volume.Extents(p.file.Ino, part.Off)
 		if len(list) == 0 {
 			return m, err
 		}
 		for _, e := range list {
-			r := sparse.Range{Off: max(e.Off, part.Off), End: min(e.End, part.End)}
+			r := layout.Range{Off: max(e.Off, part.Off), End: min(e.End, part.End)}
 			if part.Off = e.End; e.Offline && r.Off < r.End {
 				m = m.Add(r, 0)
 			}
@@ -215,7 +213,7 @@ func (p *pieceRecall) nextOffline(i, end int) (int, error) {
 	if i == end {
 		return i, nil
 	}
-	m, err := p.offlineIn(sparse.Range{Off: p.table.Span(i).Off, End: p.table.Span(end - 1).End}, 1)
+	m, err := p.offlineIn(layout.Range{Off: p.table.Span(i).Off, End: p.table.Span(end - 1).End}, 1)
 	if len(m) == 0 {
 		return end, err
 	}
@@ -289,7 +287,7 @@ func (rc *recall) narrow() {
 		return
 	}
 	both, _ := rc.unreadable.Split(rc.last.bad)
-	rc.unreadable = append(sparse.Map{}, both...)
+	rc.unreadable = append(layout.Map{}, both...)
 }
 
 // failRanges gives an error to the applications that wait for the pieces which no copy has. The

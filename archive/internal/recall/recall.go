@@ -22,11 +22,10 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/share"
+	"scoutfs/internal/base/syncs"
 )
 
 const (
@@ -39,7 +38,7 @@ const (
 type Recaller struct {
 	env          *env.Env
 	dir          *state.Dir
-	worker       *queue.Worker
+	worker       *state.Worker
 	destinations *destination.Set
 	inodes       *inode.Table
 	releaser     *Releaser
@@ -48,7 +47,7 @@ type Recaller struct {
 	neighbours   *neighbours
 
 	mu    sync.Mutex
-	slots map[string]*share.FairSlots // +checklocks:mu; by destination
+	slots map[string]*syncs.FairSlots // +checklocks:mu; by destination
 
 	turns   turns
 	active  sync.Map // inodes that are recalled for waiters
@@ -57,11 +56,11 @@ type Recaller struct {
 }
 
 // New returns the recaller of a member.
-func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Recaller {
+func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.Set, inodes *inode.Table) *Recaller {
 	return &Recaller{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
 		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e),
-		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[string]*share.FairSlots),
+		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[string]*syncs.FairSlots),
 	}
 }
 
@@ -97,7 +96,7 @@ type recall struct {
 	used    *container.Copy // nil unless all of it was compared
 	last    attempt
 	// unreadable is what none of the tried copies can give. If it is nil, that is the whole file.
-	unreadable sparse.Map
+	unreadable layout.Map
 
 	isUnasked bool // it is only a neighbour, so its recall is no use of it
 }
@@ -121,11 +120,11 @@ func (r *Recaller) byObject(files []*inode.File) map[destination.Place][]*inode.
 	return groups
 }
 
-func (r *Recaller) slotsOf(name string) *share.FairSlots {
+func (r *Recaller) slotsOf(name string) *syncs.FairSlots {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.slots[name] == nil {
-		r.slots[name] = share.NewFairSlots(recallSlots, spareSlots)
+		r.slots[name] = syncs.NewFairSlots(recallSlots, spareSlots)
 	}
 	return r.slots[name]
 }

@@ -15,9 +15,9 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
 	"scoutfs/format"
-	"scoutfs/internal/share"
+	"scoutfs/internal/base/syncs"
 )
 
 // Batch is the released files of a bulk recall, by object.
@@ -72,7 +72,7 @@ func (r *Recaller) Submit(ctx context.Context, request string, b Batch) error {
 	now := r.env.Now()
 	for i, at := range places {
 		due := now.Add(time.Duration(i-len(places)) * time.Microsecond) // it orders the jobs
-		spec := queue.JobSpec{Kind: queue.RecallJob, Group: request, Due: due, Destination: at.Destination}
+		spec := state.JobSpec{Kind: state.RecallJob, Group: request, Due: due, Destination: at.Destination}
 		if err := r.worker.Add(spec, b[at]); err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *e
 		if r.worker.Coordinator() == "" {
 			err := r.worker.ReclaimDead()
 			if err == nil {
-				worked, err = r.recallSome(ctx, func(j *queue.Job) bool { return j.Group == request && r.isDue(j) })
+				worked, err = r.recallSome(ctx, func(j *state.Job) bool { return j.Group == request && r.isDue(j) })
 			}
 			if err != nil {
 				return err
@@ -103,7 +103,7 @@ func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *e
 			break
 		}
 		if progress(left); !worked {
-			_ = env.Sleep(ctx, queue.QueuePoll/4)
+			_ = env.Sleep(ctx, state.QueuePoll/4)
 		}
 	}
 	for _, inos := range b {
@@ -136,7 +136,7 @@ func (r *Recaller) countOnline(inos []format.Ino, report *env.Report) (others []
 }
 
 func (r *Recaller) filesLeft(ctx context.Context, request string) (left int64, _ error) {
-	count := func(jobs []*queue.Job, err error) error {
+	count := func(jobs []*state.Job, err error) error {
 		for _, j := range jobs {
 			if j.Group == request {
 				left += j.Files
@@ -144,15 +144,15 @@ func (r *Recaller) filesLeft(ctx context.Context, request string) (left int64, _
 		}
 		return env.First(err, ctx.Err())
 	}
-	if err := count(r.worker.All(queue.RecallJob)); err != nil || left > 0 {
+	if err := count(r.worker.All(state.RecallJob)); err != nil || left > 0 {
 		return left, err
 	}
-	err := count(r.worker.Snapshot(ctx, queue.RecallJob)) // the first look may miss a job that moves
+	err := count(r.worker.Snapshot(ctx, state.RecallJob)) // the first look may miss a job that moves
 	return left, err
 }
 
 // isDue also accepts jobs that a wrong clock has put off.
-func (r *Recaller) isDue(j *queue.Job) bool {
+func (r *Recaller) isDue(j *state.Job) bool {
 	ahead := -r.env.Since(j.Due)
 	return ahead <= 0 || ahead > 2*cold.pause()
 }
@@ -160,7 +160,7 @@ func (r *Recaller) isDue(j *queue.Job) bool {
 // RecallDue does the jobs that are due and read from a destination. With an empty name it does
 // those that name no destination of the policy.
 func (r *Recaller) RecallDue(ctx context.Context, from string) error {
-	wanted := func(j *queue.Job) bool {
+	wanted := func(j *state.Job) bool {
 		return r.isDue(j) && (j.Destination == from || from == "" && r.dir.Policy().Destinations[j.Destination] == "")
 	}
 	for ctx.Err() == nil {
@@ -179,8 +179,8 @@ const (
 )
 
 // recallSome does one recall job, and reports whether there was one.
-func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool) (bool, error) {
-	return r.workInTurn(wanted, func(jobs []*queue.Job, inos []format.Ino) error {
+func (r *Recaller) recallSome(ctx context.Context, wanted func(*state.Job) bool) (bool, error) {
+	return r.workInTurn(wanted, func(jobs []*state.Job, inos []format.Ino) error {
 		start, j := time.Now(), jobs[len(jobs)-1]
 		var done env.Report
 		var files []*inode.File
@@ -217,7 +217,7 @@ func (r *Recaller) recallSome(ctx context.Context, wanted func(*queue.Job) bool)
 
 // yielding returns the pace of a job. It gives way to the programs that wait for the same
 // destination, and fails once the job is cancelled.
-func (r *Recaller) yielding(ctx context.Context, j *queue.Job, urgent *share.FairSlots) func(int) error {
+func (r *Recaller) yielding(ctx context.Context, j *state.Job, urgent *syncs.FairSlots) func(int) error {
 	bytes := 0
 	return func(n int) error {
 		if bytes += n; n > 0 && bytes < yieldBytes {
@@ -243,9 +243,9 @@ type Request struct {
 }
 
 // Requests returns the bulk recalls that are not done.
-func Requests(q *queue.Queue) ([]Request, error) {
+func Requests(q *state.Queue) ([]Request, error) {
 	list := []Request{}
-	jobs, err := q.All(queue.RecallJob)
+	jobs, err := q.All(state.RecallJob)
 	for n, j := range jobs {
 		i := slices.IndexFunc(list, func(r Request) bool { return r.ID == j.Group })
 		if i < 0 {

@@ -9,7 +9,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 )
 
 // smallFile is the size up to which files are staged together, and also how many bytes of them end
@@ -37,7 +37,7 @@ type fetched struct {
 // fetch adds a file, unless its first source fails.
 func (b *smallBatch) fetch(ctx context.Context, from *destination.Fetcher, rc *recall) error {
 	data := make([]byte, rc.Size)
-	_, err := from.Read(ctx, sparse.WriterFunc(func(piece []byte, off int64) error {
+	_, err := from.Read(ctx, layout.WriterFunc(func(piece []byte, off int64) error {
 		copy(data[off:], piece)
 		return nil
 	}), rc.sources[0].Copy)

@@ -15,7 +15,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/sparse"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/format"
 	"scoutfs/internal/client"
 )
@@ -29,7 +29,7 @@ func (r *Recaller) stage(ctx context.Context, from *destination.Fetcher, rc *rec
 	f, c := rc.File, rc.sources[0].Copy
 	rc.last = attempt{}
 	// After a restore the holes of a sparse file count as offline.
-	need := min(f.Offline, cmp.Or(destination.StoredBytes(c), f.Offline)+sparse.BlockSize)
+	need := min(f.Offline, cmp.Or(destination.StoredBytes(c), f.Offline)+layout.BlockSize)
 	undo, err := r.quota.charge(f, need)
 	if err != nil {
 		return err
@@ -54,10 +54,10 @@ func (r *Recaller) stage(ctx context.Context, from *destination.Fetcher, rc *rec
 // stageOnce lets programs see no byte before the checksum of all was compared. Holes stay holes.
 func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *inode.File, c *container.Copy) error {
 	v := r.env.Volume
-	var offline sparse.Map
+	var offline layout.Map
 	err := r.inodes.EachExtent(f, func(e client.Extent) error {
 		if e.Offline {
-			offline = append(offline, sparse.Range{Off: e.Off, End: e.End})
+			offline = append(offline, layout.Range{Off: e.Off, End: e.End})
 		}
 		return nil
 	})
@@ -98,11 +98,11 @@ func staleIfStaged(err error) error {
 // buffer keeps the contents of a file until they are known to be right.
 type buffer interface {
 	io.WriterAt
-	stage(sparse.Range) error
+	stage(layout.Range) error
 	drop()
 }
 
-func (r *Recaller) newBuffer(f *inode.File, offline sparse.Map) (buffer, error) {
+func (r *Recaller) newBuffer(f *inode.File, offline layout.Map) (buffer, error) {
 	v := r.env.Volume
 	if f.Size <= memoryFile {
 		return &memoryBuffer{v, f, make([]byte, f.Size)}, nil
@@ -134,7 +134,7 @@ type memoryBuffer struct {
 
 func (b *memoryBuffer) WriteAt(p []byte, off int64) (int, error) { return copy(b.bytes[off:], p), nil }
 
-func (b *memoryBuffer) stage(r sparse.Range) error {
+func (b *memoryBuffer) stage(r layout.Range) error {
 	return b.volume.Stage(b.file.Ino, b.file.DataVersion, r.Off, b.bytes[r.Off:r.End])
 }
 
@@ -147,15 +147,15 @@ const bufferVersion = 1
 type fileBuffer struct {
 	volume   env.Volume
 	file     *inode.File
-	wanted   sparse.Map
+	wanted   layout.Map
 	dir, ino format.Ino
 	name     string
 }
 
 func (b *fileBuffer) WriteAt(p []byte, off int64) (int, error) {
 	first, _ := slices.BinarySearchFunc(b.wanted, off+1,
-		func(r sparse.Range, off int64) int { return cmp.Compare(r.End, off) })
-	parts, _ := sparse.Map{{Off: off, End: off + int64(len(p))}}.Split(b.wanted[first:])
+		func(r layout.Range, off int64) int { return cmp.Compare(r.End, off) })
+	parts, _ := layout.Map{{Off: off, End: off + int64(len(p))}}.Split(b.wanted[first:])
 	for _, r := range parts {
 		if err := b.volume.Stage(b.ino, bufferVersion, r.Off, p[r.Off-off:r.End-off]); err != nil {
 			return 0, err
@@ -164,7 +164,7 @@ func (b *fileBuffer) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-func (b *fileBuffer) stage(r sparse.Range) error {
+func (b *fileBuffer) stage(r layout.Range) error {
 	return b.volume.StageFrom(b.file.Ino, b.ino, b.file.DataVersion, r.Off, r.End-r.Off)
 }
 

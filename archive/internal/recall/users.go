@@ -14,7 +14,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
+	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 )
 
@@ -27,8 +27,8 @@ func prefixOf(uid uint32) string { return fmt.Sprintf("u%d-", uid) }
 func IsRequestOf(uid uint32, request string) bool { return strings.HasPrefix(request, prefixOf(uid)) }
 
 // askerOf returns the same name for all requests of one user, and an empty one for root.
-func askerOf(j *queue.Job) string {
-	if user, _, ok := strings.Cut(j.Group, "-"); ok || j.Group == queue.GatewayGroup {
+func askerOf(j *state.Job) string {
+	if user, _, ok := strings.Cut(j.Group, "-"); ok || j.Group == state.GatewayGroup {
 		return user
 	}
 	return ""
@@ -42,7 +42,7 @@ type turns struct {
 }
 
 // take returns the index of the first job of the user whose last turn is longest ago.
-func (t *turns) take(jobs []*queue.Job) (best int) {
+func (t *turns) take(jobs []*state.Job) (best int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	key := func(i int) [2]string { return [2]string{jobs[i].Destination, askerOf(jobs[i])} }
@@ -59,13 +59,13 @@ func (t *turns) take(jobs []*queue.Job) (best int) {
 	return best
 }
 
-// workInTurn is [queue.Worker.Work] for one recall job. Users take turns.
-func (r *Recaller) workInTurn(wanted func(*queue.Job) bool, fn func([]*queue.Job, []format.Ino) error) (bool, error) {
-	jobs, err := r.worker.Queued(queue.RecallJob)
+// workInTurn is [state.Worker.Work] for one recall job. Users take turns.
+func (r *Recaller) workInTurn(wanted func(*state.Job) bool, fn func([]*state.Job, []format.Ino) error) (bool, error) {
+	jobs, err := r.worker.Queued(state.RecallJob)
 	if err != nil {
 		return false, err
 	}
-	for jobs = slices.DeleteFunc(jobs, func(j *queue.Job) bool { return !wanted(j) }); len(jobs) > 0; {
+	for jobs = slices.DeleteFunc(jobs, func(j *state.Job) bool { return !wanted(j) }); len(jobs) > 0; {
 		i := r.turns.take(jobs)
 		isMine, err := r.worker.Claim(jobs[i])
 		if err != nil {

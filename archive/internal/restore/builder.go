@@ -21,7 +21,6 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/queue"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 )
@@ -30,13 +29,13 @@ import (
 type Restorer struct {
 	env          *env.Env
 	state        *state.Dir
-	worker       *queue.Worker
+	worker       *state.Worker
 	destinations *destination.Set
 	inodes       *inode.Table
 }
 
 // New returns the restorer of a member.
-func New(e *env.Env, dir *state.Dir, w *queue.Worker, destinations *destination.Set, inodes *inode.Table) *Restorer {
+func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.Set, inodes *inode.Table) *Restorer {
 	return &Restorer{e, dir, w, destinations, inodes}
 }
 

@@ -6,8 +6,8 @@ import (
 	"iter"
 
 	"scoutfs/archive/internal/catalog"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // dirMap has the directories of a restore by their old numbers. A directory is nil while it waits

@@ -12,8 +12,8 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // rebuild is one restore. Inode numbers in entries are those of the lost volume.

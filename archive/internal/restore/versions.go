@@ -17,7 +17,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/format"
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 )
 
 // Version is contents that a file has had, and that an undelete can bring back.
@@ -65,7 +65,7 @@ func (m *Restorer) Versions(ctx context.Context, top string, r *env.Report) (lis
 		return nil, env.Wrap(err, "%s", filepath.Join(v.Dir(), top))
 	case now.Type() == unix.S_IFDIR:
 		return nil, fmt.Errorf("%s is a directory: name a file, or list a tree with 'scoutfs archive undelete -n "+
-			"--at TIME --to DIR': %w", filepath.Join(v.Dir(), top), explained.Explained(unix.EISDIR))
+			"--at TIME --to DIR': %w", filepath.Join(v.Dir(), top), text.Explained(unix.EISDIR))
 	}
 	t, err := newLocator(v, top)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"scoutfs/internal/explained"
+	"scoutfs/internal/base/text"
 )
 
 // ReadRing reads an identity file on the host, which may be a pipe.
@@ -28,7 +28,7 @@ func ReadRing(path string) (*Ring, error) {
 	ring, err := ParseRing(content)
 	if err != nil {
 		return nil, fmt.Errorf("%s is not a saved key, since %v: name the file that --save-key has written: %w",
-			path, err, explained.Explained(syscall.EINVAL))
+			path, err, text.Explained(syscall.EINVAL))
 	}
 	return ring, nil
 }
@@ -62,7 +62,7 @@ func (r *Ring) checkSaved(path string) error {
 	}
 	if saved.Lacks(r.IDs()...) != "" {
 		return fmt.Errorf("%s exists: name a new file for --save-key, or use the key in it with --key: %w", path,
-			explained.Explained(syscall.EEXIST))
+			text.Explained(syscall.EEXIST))
 	}
 	for _, name := range []string{path, filepath.Dir(path)} {
 		f, err := os.Open(name)

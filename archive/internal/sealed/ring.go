@@ -13,14 +13,13 @@ import (
 
 	"filippo.io/age"
 
-	"scoutfs/internal/explained"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 // ErrKey says that an object needs a key which this process does not have. It says nothing about
 // the object.
 var ErrKey = fmt.Errorf("the key is missing or wrong: name the newest saved key with --key FILE, "+
-	"which 'scoutfs archive init' also gives to the agents: %w", explained.Explained(syscall.ENOKEY))
+	"which 'scoutfs archive init' also gives to the agents: %w", text.Explained(syscall.ENOKEY))
 
 // idSize is the length of the ID of a key.
 const idSize = 16
@@ -124,7 +123,7 @@ const MaxRingSize = 1 << 20
 // ParseRing reads an identity file of age. Its errors repeat nothing of the text.
 func ParseRing(content []byte) (*Ring, error) {
 	var keys []Key
-	for i, line := range strings.Split(string(userinput.Decode(content)), "\n") {
+	for i, line := range strings.Split(string(text.Decode(content)), "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}

@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/progress"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
@@ -216,7 +215,7 @@ func (s *Store) openRaw(ctx context.Context, key string, off, n int64) (io.ReadC
 	r := s.Reads(ctx, key, body)
 	return readCloser{readerFunc(func(b []byte) (int, error) {
 		n, err := r.Read(b)
-		progress.ReportProgress(ctx)
+		traits.ReportProgress(ctx)
 		if errors.Is(err, syscall.EIO) {
 			err = badSector{err}
 		}

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/spill"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
-	"scoutfs/internal/ratelog"
+	"scoutfs/internal/base/spill"
+	"scoutfs/internal/base/stats"
 )
 
 // ErrKilled is the error of all calls of a process after its death. So its goroutines finish, and
@@ -73,7 +73,7 @@ func (h *Host) Process() *Process {
 	log := slog.New(slog.NewTextHandler(env.WriterFunc(p.writeLog), nil))
 	p.Env = &env.Env{
 		Volume: mount{p: p}, OpenView: p.openView, OpenStore: p.openStore,
-		Log: log, Rare: ratelog.NewRateLog(log), Progress: func(int64) {},
+		Log: log, Rare: stats.NewRateLog(log), Progress: func(int64) {},
 		Now: func() time.Time { return h.Mount.Now().Add(time.Duration(p.offset.Load()) + s.tick()) },
 		Uptime: func() env.Uptime {
 			return env.Uptime{Boot: fmt.Sprint(h.Mount.Rid), Elapsed: time.Duration(time.Now().UnixNano())}

@@ -5,7 +5,7 @@ package simtest
 import (
 	"bytes"
 
-	"scoutfs/archive/internal/spill"
+	"scoutfs/internal/base/spill"
 )
 
 // spillMemory is so little that the maps of most tests need temporary files.

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/progress"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
@@ -165,7 +164,7 @@ func (s *Store) transfer(ctx context.Context, r io.Reader, b []byte) (int, error
 	if c.Bandwidth > 0 {
 		err = env.First(env.Sleep(ctx, time.Duration(n)*time.Second/time.Duration(c.Bandwidth)), err)
 	}
-	progress.ReportProgress(ctx)
+	traits.ReportProgress(ctx)
 	return n, err
 }
 

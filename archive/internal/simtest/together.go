@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"scoutfs/archive/internal/env"
-	"scoutfs/internal/lockstep"
+	"scoutfs/internal/base/syncs"
 )
 
 // batched are the calls that [client.Mount.Together] serves with one request.
@@ -32,7 +32,7 @@ func (v mount) Together(n int, task func(env.Volume, int)) {
 }
 
 type batch struct {
-	lockstep.Lockstep
+	syncs.Lockstep
 	request int64 // the last one
 	err     error // of that request
 }

@@ -8,7 +8,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/view"
+	"scoutfs/internal/disk/view"
 )
 
 // openView is that of a leader without pins, so the volume may reuse the blocks of a view.

@@ -7,7 +7,7 @@ import (
 	"scoutfs/archive/policy"
 	"scoutfs/format"
 	"scoutfs/internal/client"
-	"scoutfs/internal/view"
+	"scoutfs/internal/disk/view"
 )
 
 // PolicyOfView returns the last policy that was valid, and reports whether the view has an archive.

@@ -21,8 +21,8 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
-	"scoutfs/internal/explained"
 )
 
 // Names in the state directory.
@@ -38,7 +38,7 @@ const (
 const NotePrefix = "trusted.archive."
 
 // ErrUntrusted is the error for a state directory that users can change.
-var ErrUntrusted = fmt.Errorf("%w", explained.Explained(unix.EPERM))
+var ErrUntrusted = fmt.Errorf("%w", text.Explained(unix.EPERM))
 
 // Dir is the state directory.
 type Dir struct {

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/env"
-	"scoutfs/internal/hostdir"
+	"scoutfs/internal/host/hostdir"
 )
 
 // SocketDir has a socket DEVICE.RANDOM for each agent of the host.

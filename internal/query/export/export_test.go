@@ -22,9 +22,9 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"scoutfs/format"
+	"scoutfs/internal/disk/view"
 	"scoutfs/internal/query"
 	"scoutfs/internal/test/testvolume"
-	"scoutfs/internal/view"
 	"scoutfs/volume"
 )
 

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/disk/view"
 	"scoutfs/internal/query"
 	"scoutfs/internal/test/testvolume"
-	"scoutfs/internal/view"
 	"scoutfs/volume"
 )
 

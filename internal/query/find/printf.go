@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/query"
 )
 
@@ -107,7 +107,7 @@ func padded(f field, flags, width, precision, name string) (field, error) {
 func (c *Command) name(of func(*subject) []byte) field {
 	return func(b []byte, s *subject) []byte {
 		if c.o.Quote {
-			return append(b, printable.SafeName(string(of(s)))...)
+			return append(b, text.SafeName(string(of(s)))...)
 		}
 		return append(b, of(s)...)
 	}

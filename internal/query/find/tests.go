@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"scoutfs/archive"
-	"scoutfs/internal/printable"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/query"
 )
 
@@ -62,7 +62,7 @@ func (c *Command) print(s *subject) bool {
 
 func (c *Command) appendPath(s *subject) []byte {
 	if c.o.Quote {
-		return append(s.out, printable.SafeName(string(s.wholePath()))...)
+		return append(s.out, text.SafeName(string(s.wholePath()))...)
 	}
 	return s.AppendPath(s.out)
 }

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/userinput"
+	"scoutfs/internal/base/text"
 )
 
 const day = 24 * time.Hour
@@ -141,6 +141,6 @@ func ago(span string, now time.Time) (_ time.Time, ok bool) {
 	if n, err := strconv.ParseUint(number, 10, 20); err == nil && isDate {
 		return now.AddDate(-int(n)*step[0], -int(n)*step[1], -int(n)*step[2]), true
 	}
-	d, err := userinput.ParseDuration(span)
+	d, err := text.ParseDuration(span)
 	return now.Add(-d), err == nil
 }

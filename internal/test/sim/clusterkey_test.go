@@ -23,7 +23,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/simnet"
 	"scoutfs/mount"

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/mount"
 	"scoutfs/volume"
 )

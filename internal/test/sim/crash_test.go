@@ -18,7 +18,7 @@ import (
 
 	"scoutfs/check"
 	"scoutfs/format"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 )

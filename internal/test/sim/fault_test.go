@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 )

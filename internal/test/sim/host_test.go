@@ -10,7 +10,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/fence/reserve"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/mount"
 )

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/volume"
 )
 
@@ -59,7 +59,7 @@ type ledger struct {
 var workers = 1
 
 func init() {
-	if synctestlock.FakeTime {
+	if syncs.FakeTime {
 		workers = 2
 	}
 }

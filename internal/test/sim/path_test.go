@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
 )
 
 // diskTime is how long the way to a disk, or back, takes at most when nothing is wrong.
@@ -41,7 +41,7 @@ func (d *dice) perm(n int) []int {
 // travel waits for as long as the way to a disk takes now, or the process lives. Without
 // the mutexes that fake time needs it takes none.
 func (p *process) travel() {
-	if !synctestlock.FakeTime {
+	if !syncs.FakeTime {
 		return
 	}
 	way := p.h.path.Load()

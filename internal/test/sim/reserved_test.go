@@ -17,7 +17,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/fence/reserve"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/simnet"
 	"scoutfs/monitor"

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/clusterkey"
+	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/test/simnet"
 	"scoutfs/mount"
 	"scoutfs/quorum"

@@ -19,18 +19,18 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/simnet"
-	"scoutfs/internal/trim"
 	"scoutfs/mount"
 	"scoutfs/volume"
 )
 
 const page = format.SmallSize
 
-var everything = trim.TrimRange{Len: math.MaxUint64}
+var everything = messages.TrimRange{Len: math.MaxUint64}
 
-// Trim implements trim.TrimDevice.
+// Trim implements messages.TrimDevice.
 func (o *opener) Trim(off, n int64) error {
 	if o.s.trim == nil {
 		return syscall.EOPNOTSUPP
@@ -185,7 +185,7 @@ func (c *thin) free(v *volume.Volume) uint64 {
 	return st.Bavail * page
 }
 
-func (c *thin) expectTrim(v *volume.Volume, r trim.TrimRange, want uint64) {
+func (c *thin) expectTrim(v *volume.Volume, r messages.TrimRange, want uint64) {
 	c.t.Helper()
 	if got, err := v.Trim(root, r); got != want || err != nil {
 		c.errorf("trim of %+v: %d bytes, %v; want %d", r, got, err, want)
@@ -263,14 +263,14 @@ func TestTrimRanges(t *testing.T) {
 		free := c.free(v)
 		tail := free - (holes+5)*page
 		c.expectTrim(v, everything, free)
-		c.expectTrim(v, trim.TrimRange{Len: math.MaxUint64, MinLen: 5 * page}, tail+5*page)
-		c.expectTrim(v, trim.TrimRange{Len: math.MaxUint64, MinLen: 5*page + 1}, tail)
-		c.expectTrim(v, trim.TrimRange{Len: math.MaxUint64, MinLen: tail}, tail)
-		c.expectTrim(v, trim.TrimRange{Len: math.MaxUint64, MinLen: math.MaxUint64}, 0)
-		c.expectTrim(v, trim.TrimRange{Len: first * page}, 0)
-		c.expectTrim(v, trim.TrimRange{Start: first*page + 1, Len: 3 * page}, 2*page)
-		c.expectTrim(v, trim.TrimRange{Start: 63 << 20, Len: math.MaxUint64}, 1<<20)
-		for _, bad := range []trim.TrimRange{
+		c.expectTrim(v, messages.TrimRange{Len: math.MaxUint64, MinLen: 5 * page}, tail+5*page)
+		c.expectTrim(v, messages.TrimRange{Len: math.MaxUint64, MinLen: 5*page + 1}, tail)
+		c.expectTrim(v, messages.TrimRange{Len: math.MaxUint64, MinLen: tail}, tail)
+		c.expectTrim(v, messages.TrimRange{Len: math.MaxUint64, MinLen: math.MaxUint64}, 0)
+		c.expectTrim(v, messages.TrimRange{Len: first * page}, 0)
+		c.expectTrim(v, messages.TrimRange{Start: first*page + 1, Len: 3 * page}, 2*page)
+		c.expectTrim(v, messages.TrimRange{Start: 63 << 20, Len: math.MaxUint64}, 1<<20)
+		for _, bad := range []messages.TrimRange{
 			{Len: page - 1}, {Start: 64 << 20, Len: page}, {Start: math.MaxUint64, Len: page},
 		} {
 			if _, err := v.Trim(root, bad); !errors.Is(err, syscall.EINVAL) {
@@ -547,8 +547,8 @@ func TestTrimBesideFailedCommit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		file := trim.TrimRange{Start: uint64(extents[0].Blkno) * page, Len: 2 * page}
-		c.expectTrim(c.v(0), trim.TrimRange{Start: 31 << 30, Len: page}, page) // a server's first trim always commits
+		file := messages.TrimRange{Start: uint64(extents[0].Blkno) * page, Len: 2 * page}
+		c.expectTrim(c.v(0), messages.TrimRange{Start: 31 << 30, Len: page}, page) // a server's first trim always commits
 		_, err = c.v(1).Setattr(root, a.Ino, &volume.SetAttr{Valid: volume.SetSize})
 		c.must("truncate", err)
 		c.disks[metaDisk].SetFault(func(op simdisk.FaultOp) error {

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/internal/trim"
+	"scoutfs/internal/cluster/messages"
 )
 
 // TestTrimInCluster is TestCluster with a trim of the blocks in use, on one mount after the other.
@@ -44,7 +44,7 @@ func (c *cluster) trimLoop(rng *rand.Rand) {
 		if all := c.mounts(); len(all) > 0 {
 			caller := *root
 			caller.Cancel = c.leave
-			_, _ = pick(rng, all).Volume().Trim(&caller, trim.TrimRange{Len: 20 << 30}) // hosts and devices fail
+			_, _ = pick(rng, all).Volume().Trim(&caller, messages.TrimRange{Len: 20 << 30}) // hosts and devices fail
 		}
 	}
 }

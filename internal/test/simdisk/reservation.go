@@ -8,7 +8,7 @@ import (
 	"sync"
 	"syscall"
 
-	"scoutfs/internal/reserve"
+	"scoutfs/internal/fence/reserve"
 )
 
 // Protocol decides the details in which the reservations of SCSI and NVMe differ.

@@ -5,7 +5,7 @@ package testenv
 import (
 	"testing"
 
-	"scoutfs/internal/invariants"
+	"scoutfs/internal/base/invariants"
 )
 
 // Slow skips the test under -short, which `make quick` uses. Prefer [Size] where a smaller form of

@@ -28,8 +28,8 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/spare"
-	"scoutfs/internal/synctestlock"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/disk/durable"
 )
 
 // ErrStopped says that there are no more commits. It matches ESHUTDOWN.
@@ -99,16 +99,16 @@ type Store struct {
 	seq     atomic.Uint64                // the last sequence number that was handed out
 	written atomic.Pointer[format.Super] // the last super block that was written; never changed
 
-	mu     synctestlock.Mutex
-	super  format.Super      // +checklocks:mu; what the next commit writes
-	writer *block.Writer     // +checklocks:mu
-	pair   *alloc.Pair       // +checklocks:mu
-	active int               // +checklocks:mu; index of the pair's lists in super
-	source int               // +checklocks:mu; index in super.MetaAlloc of the tree to allocate from
-	toFill int               // +checklocks:mu; lists of freed blocks that Options.FillFreed still fills
-	spares spare.SpareKeeper // +checklocks:mu
-	torn   bool              // +checklocks:mu; the device has a torn super block
-	broken error             // +checklocks:mu; why there are no more commits
+	mu     syncs.Mutex
+	super  format.Super        // +checklocks:mu; what the next commit writes
+	writer *block.Writer       // +checklocks:mu
+	pair   *alloc.Pair         // +checklocks:mu
+	active int                 // +checklocks:mu; index of the pair's lists in super
+	source int                 // +checklocks:mu; index in super.MetaAlloc of the tree to allocate from
+	toFill int                 // +checklocks:mu; lists of freed blocks that Options.FillFreed still fills
+	spares durable.SpareKeeper // +checklocks:mu
+	torn   bool                // +checklocks:mu; the device has a torn super block
+	broken error               // +checklocks:mu; why there are no more commits
 
 	pins    []*Pin          // +checklocks:mu
 	drained bool            // +checklocks:mu; the trees may have blocks that written still uses

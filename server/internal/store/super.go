@@ -7,15 +7,15 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/spare"
+	"scoutfs/internal/disk/durable"
 )
 
 // loadSparesLocked finds out where the next copy of the super block goes, and whether sup came from
 // a copy.
 func (s *Store) loadSparesLocked(sup *format.Super) error {
-	buf := block.AlignedBuf(spare.SupersReadSize)
+	buf := block.AlignedBuf(durable.SupersReadSize)
 	defer block.FreeBuf(buf)
-	state, err := spare.ReadSupers(s.o.Meta, buf)
+	state, err := durable.ReadSupers(s.o.Meta, buf)
 	if err != nil {
 		return fmt.Errorf("server: read the spare super blocks: %w", err)
 	}
@@ -41,7 +41,7 @@ func (s *Store) replaceTornLocked() error {
 
 // putSuperLocked is block.WriteSuper without its read of the copies.
 func (s *Store) putSuperLocked(sup *format.Super) error {
-	buf := block.AlignedBuf(spare.SpareWriteSize)
+	buf := block.AlignedBuf(durable.SpareWriteSize)
 	defer block.FreeBuf(buf)
 	return s.spares.Write(s.o.Meta, buf, sup)
 }

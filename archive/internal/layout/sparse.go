@@ -1,0 +1,141 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package sparse describes files with holes: the map of their data, its form in a tar member, and
+// checksums that do not depend on where the holes are.
+//
+// The contents of a file travel as calls of [io.WriterAt] with ascending offsets. Each call starts
+// at a multiple of [BlockSize], and what no call covers is zeros.
+package layout
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+)
+
+const (
+	// BlockSize is the unit of holes.
+	BlockSize = 4096
+	// MaxRanges bounds the memory of a map.
+	MaxRanges = 1 << 20
+
+	tarBlock = 512
+)
+
+// Range is the bytes from Off up to, and without, End.
+type Range struct{ Off, End int64 }
+
+// Map lists the ranges of a file that have data, in ascending order.
+type Map []Range
+
+// Whole returns the map of a file without holes.
+func Whole(size int64) Map { return Map{{0, size}} }
+
+// Bytes returns the length of all ranges.
+func (m Map) Bytes() (n int64) {
+	for _, r := range m {
+		n += r.End - r.Off
+	}
+	return n
+}
+
+// Add appends a range. It joins the last one if at most gap bytes lie between them.
+func (m Map) Add(r Range, gap int64) Map {
+	if n := len(m); n > 0 && r.Off-m[n-1].End <= gap {
+		m[n-1].End = max(m[n-1].End, r.End)
+		return m
+	}
+	return append(m, r)
+}
+
+// Split returns the parts of m that lie inside and outside of the ranges of other.
+func (m Map) Split(other Map) (inside, outside Map) {
+	for _, r := range m {
+		for r.Off < r.End {
+			for len(other) > 0 && other[0].End <= r.Off {
+				other = other[1:]
+			}
+			end := r.End
+			if len(other) > 0 && other[0].Off <= r.Off {
+				end = min(end, other[0].End)
+				inside = append(inside, Range{r.Off, end})
+			} else {
+				if len(other) > 0 {
+					end = min(end, other[0].Off)
+				}
+				outside = append(outside, Range{r.Off, end})
+			}
+			r.Off = end
+		}
+	}
+	return inside, outside
+}
+
+// Encode returns the map of a file as it precedes the data in GNU tar's sparse format 1.0.
+func (m Map) Encode(size int64) []byte {
+	if len(m) == 0 || m[len(m)-1].End < size { // tar gives the file its length by an empty range
+		m = append(m[:len(m):len(m)], Range{size, size})
+	}
+	b := fmt.Appendf(nil, "%d\n", len(m))
+	for _, r := range m {
+		b = fmt.Appendf(b, "%d\n%d\n", r.Off, r.End-r.Off)
+	}
+	return append(b, make([]byte, -len(b)&(tarBlock-1))...)
+}
+
+// ErrBadMap says that bytes are not a map that Encode has written for a file of the size.
+var ErrBadMap = errors.New("the map of a sparse file is damaged")
+
+// DecodeMap reads a map and nothing more.
+func DecodeMap(r io.Reader, size int64) (Map, error) {
+	var text []byte
+	next := func() (int64, error) {
+		for !bytes.Contains(text, []byte{'\n'}) {
+			if len(text) > 20 {
+				return 0, ErrBadMap
+			}
+			block := make([]byte, tarBlock)
+			if _, err := io.ReadFull(r, block); err != nil {
+				return 0, err
+			}
+			text = append(text, block...)
+		}
+		line, rest, _ := bytes.Cut(text, []byte{'\n'})
+		n, err := strconv.ParseUint(string(line), 10, 63)
+		if text = rest; err != nil {
+			return 0, ErrBadMap
+		}
+		return int64(n), nil
+	}
+	count, err := next()
+	if err != nil {
+		return nil, err
+	}
+	if count > MaxRanges+1 {
+		return nil, ErrBadMap
+	}
+	m, end := Map{}, int64(0)
+	for range count {
+		off, err := next()
+		if err != nil {
+			return nil, err
+		}
+		n, err := next()
+		if err != nil {
+			return nil, err
+		}
+		if off < end || off > size || n > size-off ||
+			n > 0 && (off%BlockSize != 0 || n%BlockSize != 0 && off+n != size) {
+			return nil, ErrBadMap
+		}
+		if end = off + n; n > 0 {
+			m = append(m, Range{off, end})
+		}
+	}
+	if end != size {
+		return nil, ErrBadMap
+	}
+	return m, nil
+}

@@ -1,0 +1,283 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package queue keeps the archive's work in the volume, and knows the processes that do it.
+//
+// A job is a list of inodes: an empty file with the list in an xattr. A worker claims a job by a
+// rename into its own directory, and removes it when each inode is done or in another job. The jobs
+// of a worker that has died go back to the queue. So a job may be done twice, but is never lost.
+package state
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+)
+
+// Kinds of jobs.
+const (
+	CopyJob   = "copy"
+	RecallJob = "recall"
+)
+
+// QueuePoll is how often an agent looks for jobs.
+const QueuePoll = time.Second
+
+const (
+	inodesXattr = NotePrefix + "inodes"
+	maxJobBytes = 60000
+)
+
+// JobSpec is what the name of a job says.
+type JobSpec struct {
+	Kind  string
+	Group string // why it was queued, or the request that it is a part of
+	Due   time.Time
+	// Destination is the only one that the job is about, or empty. It stands last in the name,
+	// where agents of the first release ignore it and do the job for all destinations.
+	Destination string
+}
+
+// Job is a job in the queue or in the directory of a worker.
+type Job struct {
+	JobSpec
+	Files int64
+
+	dir, ino format.Ino
+	name     string
+	isQueued bool
+	encoded  []byte // the inodes, once they were read
+}
+
+// IsQueued reports whether no worker had the job when it was listed.
+func (j *Job) IsQueued() bool { return j.isQueued }
+
+func jobName(s JobSpec, files int) string {
+	name := fmt.Sprintf("%s.%d.%s.%d.%s", s.Kind, s.Due.UnixMicro(), s.Group, files, env.RandomName())
+	if s.Destination != "" {
+		name += "." + s.Destination
+	}
+	return name
+}
+
+// parseJob returns nil for a name that is not that of a job.
+func parseJob(dir format.Ino, e client.DirEntry) *Job {
+	parts := strings.Split(e.Name+".", ".")
+	if len(parts) < 6 {
+		return nil
+	}
+	due, dueErr := strconv.ParseInt(parts[1], 10, 64)
+	files, err := strconv.ParseInt(parts[3], 10, 64)
+	if dueErr != nil || err != nil {
+		return nil
+	}
+	spec := JobSpec{Kind: parts[0], Due: time.UnixMicro(due), Group: parts[2], Destination: parts[5]}
+	return &Job{JobSpec: spec, Files: files, dir: dir, ino: e.Ino, name: e.Name}
+}
+
+// parseJobs returns the jobs of a kind, or of all kinds, in the order in which they are due.
+func parseJobs(dir format.Ino, list []client.DirEntry, kind string) (jobs []*Job) {
+	for _, e := range list {
+		if j := parseJob(dir, e); j != nil && cmp.Or(kind, j.Kind) == j.Kind {
+			jobs = append(jobs, j)
+		}
+	}
+	slices.SortFunc(jobs, func(x, y *Job) int { return cmp.Or(x.Due.Compare(y.Due), cmp.Compare(x.name, y.name)) })
+	return jobs
+}
+
+// Queue is the jobs and the members of an archive.
+type Queue struct {
+	env *env.Env
+	dir *Dir
+}
+
+// NewQueue returns the queue of an archive.
+func NewQueue(e *env.Env, dir *Dir) *Queue { return &Queue{e, dir} }
+
+// Inodes returns the list of a job. The error is ESTALE if the job is done meanwhile.
+func (q *Queue) Inodes(j *Job) (inos []format.Ino, _ error) {
+	if err := q.load(j); err != nil {
+		return nil, err
+	}
+	for b, last := j.encoded, format.Ino(0); ; inos = append(inos, last) {
+		delta, n := binary.Varint(b)
+		if n <= 0 {
+			return inos, nil
+		}
+		b, last = b[n:], last+format.Ino(delta)
+	}
+}
+
+func (q *Queue) load(j *Job) (err error) {
+	if j.encoded == nil {
+		j.encoded, err = q.env.Volume.GetXattr(j.ino, inodesXattr)
+	}
+	return env.Ignore(err, unix.ENODATA)
+}
+
+// Exists returns ENOENT if a job is not where it was.
+func (q *Queue) Exists(j *Job) error {
+	_, err := q.env.Volume.Lookup(j.dir, j.name)
+	if env.IsGone(err) {
+		return unix.ENOENT
+	}
+	return err
+}
+
+// Remove removes a job, unless it has moved since it was listed or claimed.
+func (q *Queue) Remove(j *Job) error {
+	_, err := q.TryRemove(j)
+	return err
+}
+
+// TryRemove is [Queue.Remove], and reports whether the job was still there.
+func (q *Queue) TryRemove(j *Job) (bool, error) {
+	err := q.env.Volume.Remove(j.dir, j.name)
+	return err == nil, env.IgnoreGone(err)
+}
+
+func (q *Queue) move(j *Job, dir format.Ino) error {
+	err := q.env.Volume.Rename(j.dir, j.name, dir, j.name)
+	if err == nil {
+		j.dir = dir
+	}
+	return err
+}
+
+// Publish moves jobs of a worker into the queue, unless another process has done that.
+func (q *Queue) Publish(jobs ...*Job) error {
+	for _, j := range jobs {
+		dir, err := q.dir.Sub(QueueDir)
+		if err != nil {
+			return err
+		}
+		if err := env.IgnoreGone(q.move(j, dir)); err != nil {
+			return fmt.Errorf("add a job to %s: %w", q.dir.Path(QueueDir), err)
+		}
+	}
+	return nil
+}
+
+// Queued returns the jobs of a kind that no worker has, in the order in which they are due.
+func (q *Queue) Queued(kind string) ([]*Job, error) {
+	dir, list, err := q.dir.List(QueueDir)
+	jobs := parseJobs(dir, list, kind)
+	for _, j := range jobs {
+		j.isQueued = true
+	}
+	return jobs, err
+}
+
+// All returns the jobs of a kind that workers have, then those of the queue. It may miss one that
+// goes into the queue meanwhile.
+func (q *Queue) All(kind string) ([]*Job, error) {
+	queued, err := q.Queued(kind)
+	if err != nil {
+		return nil, err
+	}
+	_, members, err := q.dir.List(MembersDir)
+	if err != nil {
+		return nil, err
+	}
+	var jobs []*Job
+	for _, m := range members {
+		list, err := env.List(q.env.Volume, m.Ino)
+		if env.IgnoreGone(err) != nil {
+			return nil, fmt.Errorf("read %s: %w", q.dir.Path(MembersDir, m.Name), err)
+		}
+		jobs = append(jobs, parseJobs(m.Ino, list, kind)...)
+	}
+	isClaimed := make(map[format.Ino]bool, len(jobs))
+	for _, j := range jobs {
+		isClaimed[j.ino] = true
+	}
+	return append(jobs, slices.DeleteFunc(queued, func(j *Job) bool { return isClaimed[j.ino] })...), nil
+}
+
+// Snapshot is All as of one moment, with the inodes of each job loaded. It lists the jobs until
+// none has come, gone or moved meanwhile.
+func (q *Queue) Snapshot(ctx context.Context, kind string) ([]*Job, error) {
+	loaded := make(map[format.Ino][]byte)
+	for last := ""; ctx.Err() == nil; {
+		jobs, err := q.All(kind)
+		if err != nil {
+			return nil, err
+		}
+		now, err := q.describe(jobs)
+		if err != nil {
+			return nil, err
+		}
+		isWhole := true
+		for _, j := range jobs {
+			j.encoded = loaded[j.ino]
+			if err := q.load(j); env.IsGone(err) {
+				isWhole = false
+			} else if err != nil {
+				return nil, fmt.Errorf("read the job %s: %w", j.name, err)
+			}
+			loaded[j.ino] = j.encoded
+		}
+		if isWhole && now == last {
+			return jobs, nil
+		}
+		last = now
+	}
+	return nil, ctx.Err()
+}
+
+// describe returns a text that changes with the jobs and with each change of their directories.
+func (q *Queue) describe(jobs []*Job) (string, error) {
+	var text strings.Builder
+	members, dirs, err := q.dir.List(MembersDir)
+	if err != nil {
+		return "", err
+	}
+	queue, err := q.dir.Sub(QueueDir)
+	if err != nil {
+		return "", err
+	}
+	for _, d := range append(dirs, client.DirEntry{Ino: members}, client.DirEntry{Ino: queue}) {
+		st, err := q.env.Volume.Stat(d.Ino)
+		if env.IgnoreGone(err) != nil {
+			return "", err
+		}
+		fmt.Fprintln(&text, d.Ino, st.Mtime)
+	}
+	for _, j := range jobs {
+		fmt.Fprintln(&text, j.dir, j.ino)
+	}
+	return text.String(), nil
+}
+
+// sentinel is a name in the queue that goes when a program such as rsync --delete empties it.
+const sentinel = "intact"
+
+// IsIntact reports whether no other program has emptied the queue since [Queue.MarkIntact].
+func (q *Queue) IsIntact() (bool, error) {
+	dir, err := q.dir.Sub(QueueDir)
+	if err != nil {
+		return false, err
+	}
+	_, err = q.env.Volume.Lookup(dir, sentinel)
+	return err == nil, env.IgnoreGone(err)
+}
+
+// MarkIntact notes that the queue has all work, or that a scan will find it.
+func (q *Queue) MarkIntact() error {
+	dir, err := q.dir.Sub(QueueDir)
+	if err == nil {
+		_, err = q.env.Volume.Mknod(dir, sentinel, unix.S_IFREG|0o600, 0)
+	}
+	return env.Ignore(err, unix.EEXIST)
+}

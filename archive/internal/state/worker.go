@@ -1,0 +1,270 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package state
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/format"
+)
+
+// Worker is this process as a member of the archive.
+type Worker struct {
+	*Queue
+	Name string
+
+	role    string
+	failing func() map[string]string
+	beating env.Lock // so that an older note does not replace a newer one
+}
+
+// Join runs fn with this process as a member. Jobs that it still has afterwards go back to the
+// queue. failing gives the value of [Member.Failing].
+func (q *Queue) Join(ctx context.Context, role string, failing func() map[string]string, fn func(*Worker) error) error {
+	w := &Worker{Queue: q, Name: q.env.NewID(), role: role, failing: failing, beating: env.NewLock(1)}
+	if _, err := w.beat(); err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { q.env.Repeat(ctx, "heartbeat", Heartbeat, w.Announce) })
+	err := fn(w)
+	stop()
+	wg.Wait()
+	home, leaveErr := w.Home()
+	if leaveErr == nil {
+		leaveErr = q.reclaim(w.Name, home)
+	}
+	return env.First(err, leaveErr, q.env.Volume.Commit())
+}
+
+// beat renews the member's note, and makes its directory again if it was taken for dead.
+func (w *Worker) beat() (home format.Ino, _ error) {
+	defer w.beating.Acquire()()
+	members, err := w.dir.Sub(MembersDir)
+	if err != nil {
+		return 0, err
+	}
+	v, self := w.env.Volume, &w.env.Process
+	if home, err = MakeDir(v, members, w.Name); err == nil {
+		err = WriteNote(v, home, "member", &MemberNote{Level: level, MountID: v.MountID(), Member: Member{
+			Name: w.Name, Role: w.role, Host: self.Host, Mount: v.Dir(), PID: self.PID, PIDs: self.Space,
+			Seen: w.env.Now(), Failing: w.failing(),
+		}})
+	}
+	return home, env.Wrap(err, "write %s", w.dir.Path(MembersDir, w.Name))
+}
+
+// Announce renews the member's note before the next heartbeat.
+func (w *Worker) Announce() error {
+	_, err := w.beat()
+	return err
+}
+
+// Home returns the directory of this member. What the member leaves there is removed when it exits.
+func (w *Worker) Home() (format.Ino, error) {
+	members, err := w.dir.Sub(MembersDir)
+	if err != nil {
+		return 0, err
+	}
+	st, err := w.env.Volume.Lookup(members, w.Name)
+	if env.IsGone(err) {
+		return w.beat()
+	}
+	return st.Ino, err
+}
+
+// Hold makes jobs for the inodes that this worker has claimed from the start.
+func (w *Worker) Hold(s JobSpec, inos []format.Ino) (jobs []*Job, _ error) {
+	for v := w.env.Volume; len(inos) > 0; {
+		home, err := w.Home()
+		if err != nil {
+			return jobs, err
+		}
+		var b []byte
+		n := 0
+		for last := format.Ino(0); n < len(inos) && len(b) < maxJobBytes; n++ {
+			b, last = binary.AppendVarint(b, int64(inos[n]-last)), inos[n]
+		}
+		// A job has its list before it has its name.
+		j, tmp := &Job{JobSpec: s, Files: int64(n), dir: home, name: jobName(s, n), encoded: b}, "job-"+env.RandomName()
+		if j.ino, err = v.Mknod(home, tmp, unix.S_IFREG|0o600, 0); err == nil {
+			err = v.SetXattr(j.ino, inodesXattr, b)
+		}
+		if err == nil {
+			err = v.Rename(home, tmp, home, j.name)
+		}
+		if err != nil {
+			_ = v.Remove(home, tmp)
+			return jobs, fmt.Errorf("add a job to %s: %w", w.dir.Path(MembersDir, w.Name), err)
+		}
+		jobs, inos = append(jobs, j), inos[n:]
+	}
+	return jobs, nil
+}
+
+// Add puts jobs for the inodes into the queue.
+func (w *Worker) Add(s JobSpec, inos []format.Ino) error {
+	jobs, err := w.Hold(s, inos)
+	return env.First(err, w.Publish(jobs...))
+}
+
+// Renew is [Worker.Add] for what is left of a job that this worker has. It adds nothing if that job
+// is cancelled. The new jobs exist before it looks, so a later cancel finds them too.
+func (w *Worker) Renew(old *Job, s JobSpec, inos []format.Ino) error {
+	jobs, err := w.Hold(s, inos)
+	if len(jobs) == 0 || w.Exists(old) != unix.ENOENT {
+		return env.First(err, w.Publish(jobs...))
+	}
+	for _, j := range jobs {
+		err = env.First(err, w.Remove(j))
+	}
+	return err
+}
+
+// Claim takes a job of the queue. It reports false if another worker was first.
+func (w *Worker) Claim(j *Job) (bool, error) {
+	if !j.isQueued {
+		return false, nil
+	}
+	home, err := w.Home()
+	if err != nil {
+		return false, err
+	}
+	err = w.move(j, home)
+	return err == nil, env.IgnoreGone(err)
+}
+
+// Work claims jobs that are wanted, with about limit inodes together, and calls [Worker.Do]. It
+// reports whether there were any.
+func (w *Worker) Work(kind string, limit int, wanted func(*Job) bool,
+	fn func([]*Job, []format.Ino) error) (bool, error) {
+	jobs, err := w.Queued(kind)
+	if err != nil {
+		return false, err
+	}
+	var claimed []*Job
+	files := int64(0)
+	for _, j := range jobs {
+		if files >= int64(limit) || !wanted(j) {
+			continue
+		}
+		ok, err := w.Claim(j)
+		if err != nil {
+			return false, env.First(err, w.Publish(claimed...))
+		}
+		if ok {
+			claimed, files = append(claimed, j), files+j.Files
+		}
+	}
+	if len(claimed) == 0 {
+		return false, nil
+	}
+	return true, w.Do(claimed, fn)
+}
+
+// Do calls fn with jobs that this worker has, and with their inodes in order. It then removes the
+// jobs, or puts them back into the queue if fn has failed.
+func (w *Worker) Do(jobs []*Job, fn func([]*Job, []format.Ino) error) (err error) {
+	var inos []format.Ino
+	for _, j := range jobs {
+		list, listErr := w.Inodes(j)
+		inos, err = append(inos, list...), env.First(err, env.IgnoreGone(listErr))
+	}
+	if err == nil {
+		slices.Sort(inos)
+		err = fn(jobs, slices.Compact(inos))
+	}
+	for _, j := range jobs {
+		if err == nil {
+			err = w.Remove(j)
+		}
+		if err != nil {
+			_ = w.Publish(j) // otherwise when this member exits
+		}
+	}
+	return err
+}
+
+// Barrier commits a change, and returns its sequence number. The metadata device then has each
+// transaction that was stable before the call, which the leader may report before it is written.
+func (w *Worker) Barrier() (seq uint64, _ error) {
+	v := w.env.Volume
+	home, err := w.Home()
+	if err != nil {
+		return 0, err
+	}
+	if err := v.Chmod(home, 0o700); err != nil {
+		return 0, err
+	}
+	attrs, err := v.Attrs(home)
+	if err != nil {
+		return 0, err
+	}
+	return attrs.MetaSeq, v.Commit()
+}
+
+// CatchUp waits until the index has all that any mount changed before the call. That takes at most
+// 10 s while all mounts commit.
+func (w *Worker) CatchUp(ctx context.Context) (err error) {
+	v, seq := w.env.Volume, uint64(0)
+	for range 2 { // the second transaction is newer than all that were open
+		if seq, err = w.Barrier(); err != nil {
+			return err
+		}
+	}
+	for start := time.Now(); ctx.Err() == nil; _ = env.Sleep(ctx, 20*time.Millisecond) {
+		if stable, err := v.StableSeq(); err != nil || stable >= seq {
+			return err
+		}
+		if time.Since(start) > time.Minute {
+			w.env.Rare.Warn("stable", "waiting for a mount that does not commit: see 'scoutfs quorum-status'")
+		}
+	}
+	return ctx.Err()
+}
+
+// Exclusively keeps a repack from deleting objects while an undelete gives them new owners. Each
+// sets its flag and then looks for the other's, so they cannot both go on. A member that is paused
+// for long loses its flag; isStill then fails.
+func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
+	const flag = "exclusive"
+	v := w.env.Volume
+	home, err := w.Home()
+	if err != nil {
+		return err
+	}
+	if _, err := v.Mknod(home, flag, unix.S_IFREG|0o600, 0); env.Ignore(err, unix.EEXIST) != nil {
+		return err
+	}
+	defer func() { _ = v.Remove(home, flag) }() // otherwise when this member exits
+	// The others ignore no flag but that of a dead member, and they remove that first.
+	if err := w.ReclaimDead(); err != nil {
+		return err
+	}
+	alive, dead, err := w.Members()
+	if err != nil {
+		return err
+	}
+	for _, m := range append(alive, dead...) {
+		if _, err := v.Lookup(m.home, flag); m.Name != w.Name && !env.IsGone(err) {
+			return fmt.Errorf("process %d on %s repacks or undeletes, try again afterwards: %w",
+				m.PID, m.Host, unix.EBUSY)
+		}
+	}
+	return fn(func() error {
+		_, err := v.Lookup(home, flag)
+		if env.IsGone(err) {
+			return fmt.Errorf("this process was taken for dead meanwhile, try again: %w", unix.EBUSY)
+		}
+		return err
+	})
+}

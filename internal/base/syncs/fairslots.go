@@ -1,0 +1,82 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package syncs
+
+import (
+	"slices"
+	"sync"
+)
+
+// FairSlots limits how many tasks run at once. One user can have all ordinary slots. A user that has
+// none gets one of the spare slots, and so does not wait for the long tasks of others. A slot that
+// becomes free goes to the waiting user that has the fewest, and among those to the user that has
+// waited longest since the last one.
+type FairSlots struct {
+	ordinary, spare int
+
+	mu      sync.Mutex
+	users   map[uint32]*slotUser // +checklocks:mu; those that have a slot or wait
+	waiting []*slotUser          // +checklocks:mu; in the order of their turns
+	running int                  // +checklocks:mu
+}
+
+type slotUser struct {
+	running int
+	tasks   []chan struct{} // that wait; each is closed when it has a slot
+}
+
+// NewFairSlots returns free slots.
+func NewFairSlots(ordinary, spare int) *FairSlots {
+	return &FairSlots{ordinary: ordinary, spare: spare, users: make(map[uint32]*slotUser)}
+}
+
+// Acquire waits for a slot, and returns the function that gives it back.
+func (s *FairSlots) Acquire(user uint32) (release func()) {
+	granted := make(chan struct{})
+	s.mu.Lock()
+	u := s.users[user]
+	if u == nil {
+		u = new(slotUser)
+		s.users[user] = u
+	}
+	if u.tasks = append(u.tasks, granted); len(u.tasks) == 1 {
+		s.waiting = append(s.waiting, u)
+	}
+	s.grantLocked()
+	s.mu.Unlock()
+	<-granted
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.running--
+		if u.running--; u.running == 0 && len(u.tasks) == 0 {
+			delete(s.users, user)
+		}
+		s.grantLocked()
+	}
+}
+
+// +checklocks:s.mu
+func (s *FairSlots) grantLocked() {
+	for len(s.waiting) > 0 {
+		u := slices.MinFunc(s.waiting, func(a, b *slotUser) int { return a.running - b.running })
+		if s.running >= s.ordinary+s.spare || s.running >= s.ordinary && u.running > 0 {
+			return
+		}
+		close(u.tasks[0])
+		u.tasks = u.tasks[1:]
+		u.running++
+		s.running++
+		s.waiting = slices.DeleteFunc(s.waiting, func(other *slotUser) bool { return other == u })
+		if len(u.tasks) > 0 {
+			s.waiting = append(s.waiting, u)
+		}
+	}
+}
+
+// InUse reports whether a task has a slot.
+func (s *FairSlots) InUse() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.running > 0
+}

@@ -1,0 +1,69 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package text
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestSize(t *testing.T) {
+	for s, want := range map[string]uint64{
+		"0": 0, "00": 0, "07": 7, "0x1b": 27, "0x10M": 16 << 20, "+5": 5, "0.010k": 10, "16g": 16 << 30,
+		"16GiB": 16 << 30, " 16 GB": 16 << 30, "1.5T": 3 << 39, "7B": 7, "0.1k": 102,
+	} {
+		if got, err := ParseSize(s); got != want || err != nil {
+			t.Errorf("%q is %d, %v; want %d", s, got, err, want)
+		}
+	}
+	for _, s := range []string{"", "-1", "1.5", "1,5T", "G", "16384P", "1e3", "1KK", "010", "010G", "08", "0x"} {
+		if got, err := ParseSize(s); err == nil {
+			t.Errorf("%q is %d", s, got)
+		}
+	}
+}
+
+func TestNumber(t *testing.T) {
+	for s, want := range map[string]uint64{
+		"0": 0, "00": 0, "007": 7, "-0": 0, " +12": 12, "0X1f": 31, "0x010": 16, "18446744073709551615": 1<<64 - 1,
+	} {
+		if got, err := ParseNumber(s); got != want || err != nil {
+			t.Errorf("%q is %d, %v; want %d", s, got, err, want)
+		}
+	}
+	for s, want := range map[string]string{"010": "write 10, or 8 if it is octal", "09": "write 9:", "-1": "negative",
+		"": "not a number", "1_0": "not a number",
+		"0b1": "not a number", "-+1": "not a number", "18446744073709551616": "too large"} {
+		if got, err := ParseNumber(s); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q is %d, %v; want %q", s, got, err, want)
+		}
+	}
+}
+
+func TestDuration(t *testing.T) {
+	for s, want := range map[string]time.Duration{
+		"0": 0, "1h30m": 90 * time.Minute, "30D": 30 * day, "2 weeks": 14 * day, "5 s": 5 * time.Second,
+		"5ms": 5 * time.Millisecond,
+	} {
+		if got, err := ParseDuration(s); got != want || err != nil {
+			t.Errorf("%q is %v, %v; want %v", s, got, err, want)
+		}
+	}
+	for _, s := range []string{"", "30", "-1h", "6M", "1 month", "1000y"} { // 6M may mean months
+		if got, err := ParseDuration(s); err == nil {
+			t.Errorf("%q is %v", s, got)
+		}
+	}
+}
+
+func TestText(t *testing.T) {
+	for in, want := range map[string]string{
+		"": "", "a\rb": "a\nb", "\xef\xbb\xbfa\r\n": "a\n", "\xff\xfe\xe4\x00\r\x00\n\x00": "ä\n", "\xfe\xff\x00a": "a",
+		"\xe4\n": "\xe4\n",
+	} {
+		if got := string(Decode([]byte(in))); got != want {
+			t.Errorf("%q is %q, want %q", in, got, want)
+		}
+	}
+}

@@ -1,0 +1,39 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package text
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func TestMoment(t *testing.T) {
+	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.FixedZone("", 3600))
+	for text, want := range map[string]string{
+		"now":                           "2026-03-01T11:00:00Z",
+		"2h ago":                        "2026-03-01T09:00:00Z",
+		"1d":                            "2026-02-28T11:00:00Z",
+		"09:30":                         "2026-03-01T08:30:00Z",
+		"2026-02-03":                    "2026-02-02T23:00:00Z",
+		"2026-02-03 04:05":              "2026-02-03T03:05:00Z",
+		"2026-02-03 04:05:06 UTC":       "2026-02-03T04:05:06Z",
+		"2026-02-03 04:05:06.5 -0200":   "2026-02-03T06:05:06.5Z",
+		"2026-02-03T04:05:06,25+02:00":  "2026-02-03T02:05:06.25Z",
+		"2026-02-03T04:05:06.00000001Z": "2026-02-03T04:05:06.00000001Z",
+		"@86400.5":                      "1970-01-02T00:00:00.5Z",
+		"1000000000":                    "2001-09-09T01:46:40Z",
+	} {
+		if got, err := ParseMoment(text, now); err != nil || got.UTC().Format(time.RFC3339Nano) != want {
+			t.Errorf("%q: %v, %v, want %s", text, got, err, want)
+		}
+	}
+	for _, text := range []string{
+		"", "0", "20260203", "2026-02-30", "25:00", "0001-01-01", "-2h", "2026-02-03 04:05 CET",
+	} {
+		if got, err := ParseMoment(text, now); !errors.Is(err, syscall.EINVAL) {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+}

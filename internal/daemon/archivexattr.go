@@ -1,0 +1,105 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package archivexattr computes the xattrs through which the archive serves ordinary users. They
+// are not stored and not listed. See doc/interfaces.md#computed-xattrs.
+package daemon
+
+import (
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"scoutfs/archive"
+	"scoutfs/format"
+	"scoutfs/internal/client"
+	"scoutfs/internal/disk/view"
+	"scoutfs/volume"
+)
+
+// maxPath bounds the work for one name of a file.
+const maxPath = 64 << 10
+
+// archiveXattrs computes the xattrs of one mount. Many goroutines may use it at once.
+type archiveXattrs struct {
+	vol    *volume.Volume
+	secret string
+	dir    atomic.Uint64 // the state directory as it was last found
+	parsed atomic.Pointer[parsedPolicy]
+}
+
+// newArchiveXattrs returns the source of a mount.
+func newArchiveXattrs(v *volume.Volume) *archiveXattrs {
+	return &archiveXattrs{vol: v, secret: rand.Text()}
+}
+
+// Getxattr is [volume.Volume.Getxattr] with the computed xattrs. The kernel has checked that the
+// caller may read the inode.
+func (s *archiveXattrs) Getxattr(c *volume.Caller, ino format.Ino, name string, buf []byte) (int, error) {
+	if challenge, ok := strings.CutPrefix(name, client.ProofXattr); ok && len(challenge) == client.ChallengeLen {
+		mac := hmac.New(sha256.New, []byte(s.secret))
+		fmt.Fprint(mac, uint64(ino), " ", challenge)
+		return deliver(buf, fmt.Sprintf("%.16x", mac.Sum(nil)))
+	}
+	// A stored xattr comes first: it is listed, so backups ask for its value.
+	n, err := s.vol.Getxattr(c, ino, name, buf)
+	if name != client.StateXattr || err != syscall.ENODATA {
+		return n, err
+	}
+	state, err := s.state(&volume.Caller{Cancel: c.Cancel}, ino)
+	if err != nil {
+		return 0, err
+	}
+	return deliver(buf, state)
+}
+
+func deliver(buf []byte, value string) (int, error) {
+	if len(buf) > 0 && copy(buf, value) < len(value) {
+		return 0, syscall.ERANGE
+	}
+	return len(value), nil
+}
+
+// state fails with ENODATA for an inode that `archive ls` does not show. c has the rights of root.
+func (s *archiveXattrs) state(c *volume.Caller, ino format.Ino) (string, error) {
+	a, err := s.vol.Getattr(c, ino)
+	if err != nil {
+		return "", err
+	}
+	if a.Mode&syscall.S_IFMT != syscall.S_IFREG {
+		return "", syscall.ENODATA
+	}
+	p, err := s.policy(c)
+	if err != nil {
+		return "", err
+	}
+	judge := archive.JudgeBy(p, time.Now())
+	var marks []client.Xattr
+	_, _, _, err = s.vol.ReadXattrs(c, ino, 0, 0, func(name string) bool { return judge.Wants([]byte(name)) },
+		func(name string, value []byte) bool {
+			marks = append(marks, client.Xattr{Name: name, Value: slices.Clone(value)})
+			return true
+		})
+	if err != nil {
+		return "", err
+	}
+	state, _ := judge.Of(&view.Inode{Ino: ino, Inode: a.Inode}, marks, func(yield func(string) bool) {
+		for at := (volume.Path{}); ; at.DirPos++ {
+			if at, err = s.vol.InoPath(c, ino, at.DirIno, at.DirPos, maxPath); err != nil || !yield(string(at.Path)) {
+				return
+			}
+		}
+	})
+	switch {
+	case err != nil && err != syscall.ENOENT:
+		return "", err
+	case state == "":
+		return "", syscall.ENODATA
+	}
+	return state, nil
+}

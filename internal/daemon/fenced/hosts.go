@@ -1,0 +1,246 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fenced
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/mount"
+)
+
+// Variables that the installed agents use. See doc/interfaces.md#fence-agents.
+const (
+	runDirEnv   = "SCOUTFS_FENCED_RUN_DIR"
+	requestEnv  = "SCOUTFS_FENCED_REQ_DIR"
+	tableEnv    = "SCOUTFS_FENCE_HOSTS"
+	sshEnv      = "SCOUTFS_SSH"
+	remoteEnv   = "SCOUTFS_REMOTE"
+	powerOffEnv = "SCOUTFS_POWER_OFF"
+	ipmitoolEnv = "SCOUTFS_IPMITOOL"
+)
+
+const (
+	defaultSSH = "ssh -n -o BatchMode=yes -o ConnectTimeout=3 -l root"
+	// stopLimit is for stopping one mount. A new leader waits 15 s, so there must be time left to
+	// switch the host off.
+	stopLimit = 8 * time.Second
+	// noEntry is in the message of each release of `scoutfs fence` for a mount that it does not
+	// know.
+	noEntry = "has no entry of mount"
+)
+
+// variables is an environment.
+type variables []string
+
+func (v variables) get(name string) string {
+	for _, pair := range slices.Backward(v) {
+		if value, ok := strings.CutPrefix(pair, name+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+func (v variables) tablePath() string { return cmp.Or(v.get(tableEnv), DefaultTable) }
+
+// table returns nil and no error if there is no table.
+func (v variables) table() (*Table, error) {
+	t, err := ReadTable(v.tablePath())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return t, err
+}
+
+// HostsAgent is the fence agent scoutfs-fence-hosts. It switches a host off only if it finds no
+// gentler proof. See doc/fencing-design.md#hosts-that-have-booted-since.
+type HostsAgent struct {
+	Env              []string
+	RunDir, Registry string
+	Say              io.Writer
+
+	look func() volumes // what the mounts of this host see; nil: it asks them
+}
+
+func (a *HostsAgent) get(name string) string { return variables(a.Env).get(name) }
+
+func (a *HostsAgent) say(format string, args ...any) { fmt.Fprintf(a.Say, format+"\n", args...) }
+
+func (a *HostsAgent) volumes() volumes {
+	if a.look != nil {
+		return a.look()
+	}
+	return askMounts(a.RunDir)
+}
+
+func (a *HostsAgent) power() Power {
+	return Power{Env: a.Env, IPMITool: a.get(ipmitoolEnv)}
+}
+
+// Fence returns nil if a mount cannot write any more. The environment has the address of its host.
+func (a *HostsAgent) Fence(ctx context.Context, rid format.Rid) error {
+	addr, err := ParseAddr(a.get(IPEnv))
+	if err != nil {
+		return fmt.Errorf("%s is %q, not the address of a host", IPEnv, a.get(IPEnv))
+	}
+	id := fmt.Sprintf("%016x", uint64(rid))
+	if a.endHere(ctx, rid) == nil {
+		a.say("this host has the proof that mount %s cannot write", id)
+		return nil
+	}
+	table, badTable := variables(a.Env).table()
+	host := table.Host(addr)
+	login := a.login(ctx, cmp.Or(host.SSH, addr.String()), id)
+	if login.err == nil {
+		return nil
+	}
+	a.say("ssh has not stopped mount %s on %v: %v", id, addr, login.err)
+	seen := a.volumes()
+	if answered, err := a.isAnswered(); answered || err != nil {
+		return err
+	}
+	if other := seen.survivor(id, host); other != "" && !login.failedThere {
+		return fmt.Errorf("%v is not switched off, since it has the working mount %s and may have booted since: "+
+			"if the request stays, run scoutfs fence %s there, and set up ssh for the fence agent", addr, other, id)
+	}
+	switch command := strings.Fields(a.get(powerOffEnv)); {
+	case isThisHost(host):
+		return fmt.Errorf("%v is this host, which cannot confirm that it is off: another leader has to fence it", addr)
+	case len(host.Levels) > 0:
+		return a.switchOff(ctx, id, host, seen)
+	case len(command) > 0:
+		if badTable != nil {
+			a.say("the table is not used: %v", badTable)
+		}
+		a.say("switching off %v", addr)
+		cmd := exec.CommandContext(ctx, command[0], append(command[1:], addr.String())...)
+		cmd.Env, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = a.Env, a.Say, a.Say, agentOutputWait
+		if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+			return fmt.Errorf("%s: %w", powerOffEnv, err)
+		}
+		return nil
+	case badTable != nil:
+		return badTable
+	}
+	return fmt.Errorf("%v cannot be switched off: add a line for it to %s", addr, variables(a.Env).tablePath())
+}
+
+// endHere stops a mount of this host. It also succeeds for a mount whose death was recorded here.
+func (a *HostsAgent) endHere(ctx context.Context, rid format.Rid) error {
+	ctx, cancel := context.WithTimeout(ctx, stopLimit)
+	defer cancel()
+	return mount.EndMount(ctx, a.Registry, rid, slog.New(slog.NewTextHandler(a.Say, nil)))
+}
+
+// isAnswered looks whether the request has got its proof in another way, for example from a host
+// that has booted since. It fails if the request has gone. A status tree that hangs changes
+// nothing.
+func (a *HostsAgent) isAnswered() (bool, error) {
+	dir := a.get(requestEnv)
+	if dir == "" {
+		return false, nil
+	}
+	fenced, err := rundir.ReadStatus[int](filepath.Join(dir, "fenced"))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, errors.New("the host is not switched off, since the server has withdrawn the request: " +
+			"see scoutfs quorum-status")
+	}
+	return err == nil && *fenced == 1, nil
+}
+
+// loginResult is the outcome of `scoutfs fence` on another host.
+type loginResult struct {
+	err         error
+	unknown     bool // the command has run, and does not know the mount
+	failedThere bool // the command has run, and cannot stop the mount
+}
+
+// login runs `scoutfs fence` on another host.
+func (a *HostsAgent) login(ctx context.Context, target, rid string) loginResult {
+	if target == NoSSH {
+		return loginResult{err: errors.New("the table says ssh=no")}
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, stopLimit, fmt.Errorf("no result within %v", stopLimit))
+	defer cancel()
+	argv := slices.Concat(strings.Fields(cmp.Or(strings.TrimSpace(a.get(sshEnv)), defaultSSH)),
+		[]string{target, cmp.Or(a.get(remoteEnv), "scoutfs"), "fence", rid})
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Env, cmd.WaitDelay = a.Env, agentOutputWait
+	out, err := cmd.CombinedOutput()
+	if err == nil || errors.Is(err, exec.ErrWaitDelay) {
+		return loginResult{}
+	}
+	output := strings.Join(strings.Fields(string(out)), " ")
+	r := loginResult{unknown: strings.Contains(output, noEntry)}
+	// The command logs the pid of a daemon that it tries to stop, and may then run out of time.
+	r.failedThere = !r.unknown && (strings.Contains(output, "may still write") || strings.Contains(output, " pid="))
+	r.err = fmt.Errorf("%w: %s", cmp.Or(context.Cause(ctx), err), text.SafeLine(output[max(0, len(output)-500):]))
+	return r
+}
+
+// switchOff switches a host off, and records the death of all its mounts. Otherwise a later request
+// for one of them would hit the host after its next boot.
+func (a *HostsAgent) switchOff(ctx context.Context, rid string, host Host, before volumes) error {
+	addr := host.Addrs[0]
+	a.say("switching off %v", addr)
+	if err := a.power().Off(ctx, host); err != nil {
+		return fmt.Errorf("%v may still be on: %w", addr, err)
+	}
+	dead := append(before.mountsOf(host), rid)
+	if before.answering(dead) != "" {
+		time.Sleep(answerAge)
+		if other := a.volumes().answering(dead); other != "" {
+			return fmt.Errorf("mount %s of %v answers although its power switch is off: correct the table, which "+
+				"names the switch of another host", other, addr)
+		}
+	}
+	a.say("%v is off", addr)
+	slices.Sort(dead)
+	ctx, cancel := context.WithTimeout(ctx, stopLimit)
+	defer cancel()
+	for _, id := range slices.Compact(dead) {
+		if err := Confirm(ctx, a.Registry, parseRid(id), io.Discard); err != nil {
+			a.say("cannot record that mount %s is dead, so %v may be switched off again: %v", id, addr, err)
+		}
+	}
+	return nil
+}
+
+// answerAge is the time after which no answer or datagram of a dead mount counts as a sign of life.
+var answerAge = heardSecs * time.Second
+
+// isThisHost leaves loopback addresses out, which stand for other hosts only in trials.
+func isThisHost(h Host) bool {
+	own, _ := net.InterfaceAddrs() // without them the host counts as another one
+	return slices.ContainsFunc(own, func(a net.Addr) bool {
+		prefix, err := netip.ParsePrefix(a.String())
+		return err == nil && !prefix.Addr().IsLoopback() && slices.Contains(h.Addrs, prefix.Addr())
+	})
+}
+
+// HostsHelp is the part of the help of `scoutfs fence` about the agent.
+const HostsHelp = `With --agent the command is the fence agent ` + hostsAgent + `, which scoutfs fenced
+runs. It stops the mount through ssh, or switches its host off with a program of the package
+fence-agents. ` + DefaultTable + ` has a line for each host:
+
+  10.0.0.7  fence_ipmilan  ip=10.0.9.7 lanplus=1 username=fence password='two words'
+
+With --test the command asks each host of that table for its power state, tries ssh, and names
+the hosts of the mounted volumes that the table lacks. It stops nothing and switches nothing
+off. It exits with 1 if a line of its output begins with FAILED.`

@@ -1,0 +1,149 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fenced
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+)
+
+const (
+	maxFile  = 256 << 20 // bytes that are read of a file
+	maxFiles = 256       // that one inspection reads
+)
+
+// ownProgram is in each release of the program scoutfs, whose help names the directory. A constant
+// would also be in other programs that link this package.
+var ownProgram = []byte(strings.Join([]string{"run a program that looks for", "/sys/fs/scoutfs"}, " "))
+
+var (
+	comment = regexp.MustCompile(`(?m)(^|[ \t])#[^\n'"]*$|^[ \t]*#.*$`)
+	// named matches the directory, and otherDir the directory of any other file system.
+	named    = regexp.MustCompile(`(^|[^\w.-]|sys/+)fs/+scoutfs|/sys/+fs/+scout|["']fs["'][\s,/+]+["']scoutfs["']`)
+	otherDir = regexp.MustCompile(`^/+[a-z]`)
+	// absolute and sourced match the names of files that a script may run.
+	absolute = regexp.MustCompile(`(?:^|[\s"'=(;&|` + "`" + `]|:[-=])(/[\w./+@-]+)`)
+	sourced  = regexp.MustCompile(`(?m)(?:^|[;&|{]|\bthen|\bdo)[ \t]*(?:\.|source)[ \t]+([^\n;&|]+)`)
+)
+
+// Inspect looks at an agent without running it: at its arguments, the variables of its
+// environment, its file, and the files that it names. It returns where it has found the directory
+// of the kernel module, or "".
+func Inspect(argv, env []string) (where string) {
+	for _, v := range env {
+		if name, value, _ := strings.Cut(v, "="); strings.Contains(value, "/sys/fs/scoutfs") {
+			return "the variable " + name
+		}
+	}
+	args := []byte(strings.Join(argv[1:], " "))
+	if looks(withoutComments(args)) {
+		return "its arguments"
+	}
+	s := newScan(true)
+	if where = s.file(argv[0]); where != "" {
+		return where
+	}
+	return s.follow(args, filepath.Dir(argv[0]))
+}
+
+// looks reports whether a program's text has the directory. It may be put together from /sys/fs
+// and a variable, a pattern or another constant.
+func looks(text []byte) bool {
+	for rest := text; ; {
+		var found bool
+		if _, rest, found = bytes.Cut(rest, []byte("/sys/fs")); !found {
+			break
+		}
+		if bytes.HasPrefix(rest, []byte("/scoutfs")) {
+			return true
+		}
+		if !otherDir.Match(rest[:min(len(rest), 8)]) && mentionsRid(text) {
+			return true
+		}
+	}
+	return !isBinary(text) && named.Match(text)
+}
+
+func mentionsRid(text []byte) bool {
+	return bytes.Contains(text, []byte("SCOUTFS_FENCED_REQ_RID")) || bytes.Contains(text, []byte("*/rid"))
+}
+
+func isBinary(text []byte) bool { return bytes.IndexByte(text[:min(len(text), 512)], 0) >= 0 }
+
+func withoutComments(text []byte) []byte { return comment.ReplaceAll(text, nil) }
+
+// scan reads each file once.
+type scan struct {
+	programs bool // also read the programs that a script names, not only the files that it sources
+	seen     map[[2]uint64]bool
+}
+
+func newScan(programs bool) *scan { return &scan{programs: programs, seen: make(map[[2]uint64]bool)} }
+
+// file returns the name of a file with the directory: this one, or one that it names.
+func (s *scan) file(path string) (where string) {
+	text := s.read(path)
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		path = real
+	}
+	if isBinary(text) {
+		if looks(text) && !bytes.Contains(text, ownProgram) {
+			return path
+		}
+		return ""
+	}
+	if text = withoutComments(text); looks(text) {
+		return path
+	}
+	return s.follow(text, filepath.Dir(path))
+}
+
+// follow reads the files that a script in dir names. Other files than programs are left out: a log
+// may have the message about a refused agent.
+func (s *scan) follow(text []byte, dir string) (where string) {
+	var paths []string
+	for _, m := range sourced.FindAllSubmatch(text, -1) {
+		name := strings.Trim(string(m[1]), `"' `+"\t")
+		paths = append(paths, name, filepath.Join(dir, filepath.Base(name))) // such as "$(dirname "$0")/NAME"
+	}
+	if s.programs {
+		for _, m := range absolute.FindAllSubmatch(text, -1) {
+			if path, err := exec.LookPath(string(m[1])); err == nil {
+				paths = append(paths, path)
+			}
+		}
+	}
+	for _, path := range paths {
+		if where = s.file(path); where != "" {
+			break
+		}
+	}
+	return where
+}
+
+// read returns the contents of a regular file that was not read before, otherwise nil.
+func (s *scan) read(path string) []byte {
+	var st syscall.Stat_t
+	if syscall.Stat(path, &st) != nil || st.Mode&syscall.S_IFMT != syscall.S_IFREG || st.Size == 0 {
+		return nil
+	}
+	id := [2]uint64{uint64(st.Dev), st.Ino}
+	if s.seen[id] || len(s.seen) >= maxFiles {
+		return nil
+	}
+	s.seen[id] = true
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	text := make([]byte, min(st.Size, maxFile))
+	n, _ := io.ReadFull(f, text) // a part may be enough
+	return text[:n]
+}

@@ -1,0 +1,235 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fenced
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"scoutfs/internal/base/text"
+)
+
+// Limits for one run of an agent. The agents give up sooner by themselves, after 20 s by default.
+const (
+	statusLimit = 30 * time.Second
+	offLimit    = 90 * time.Second
+	outputMax   = 64 << 10 // bytes that are kept of an agent's output
+	shownMax    = 500      // bytes of that in a message
+)
+
+// Power runs the agents of the table.
+type Power struct {
+	Env []string // of the agents; not nil
+	// IPMITool is the program scoutfs-ipmitool, which takes the password from the environment.
+	// Without it, the agents for IPMI put the password into the arguments of ipmitool.
+	IPMITool string
+}
+
+// Program returns the path of a switch's agent.
+func (s Switch) Program() (path string, err error) {
+	for _, name := range []string{s.Agent, filepath.Join("/usr/sbin", s.Agent)} {
+		if path, err = exec.LookPath(name); err == nil {
+			return path, checkTrusted(path)
+		} else if filepath.IsAbs(s.Agent) {
+			break
+		}
+	}
+	return "", fmt.Errorf("%s is not installed: install the package fence-agents, or correct the name", s.Agent)
+}
+
+// IsUsable reports whether all agents of some level are installed.
+func (h Host) IsUsable() bool {
+	return slices.ContainsFunc(h.Levels, func(level []Switch) bool {
+		return !slices.ContainsFunc(level, func(s Switch) bool { _, err := s.Program(); return err != nil })
+	})
+}
+
+// PowerStatus is the answer of a switch.
+type PowerStatus struct {
+	Off     bool
+	Remarks string // what else the agent has printed, such as that it ignores an option
+}
+
+var statusLine = regexp.MustCompile(`(?im)^\s*Status: (on|off)\s*$`)
+
+// Status asks for the power of a host. The exit code 2 stands for "off", but interpreters and some
+// agents also use it for errors. So the agent must print that state too.
+func (p Power) Status(ctx context.Context, s Switch) (PowerStatus, error) {
+	code, out, err := p.run(ctx, s, "status", statusLimit)
+	if err != nil {
+		return PowerStatus{}, err
+	}
+	var said string
+	if m := statusLine.FindStringSubmatch(out); m != nil {
+		said = strings.ToLower(m[1])
+	}
+	if code == 0 && said != "off" || code == 2 && said == "off" {
+		return PowerStatus{Off: code == 2, Remarks: s.shown(statusLine.ReplaceAllString(out, ""))}, nil
+	}
+	return PowerStatus{}, fmt.Errorf("%v reports no power state (exit code %d): %s", s, code, s.shown(out))
+}
+
+// Off returns nil if all switches of one level have confirmed that the host is off. Each switch is
+// asked after all have been switched, since only then was the host without power.
+func (p Power) Off(ctx context.Context, h Host) error {
+	var failures []string
+	for _, level := range h.Levels {
+		err := each(level, func(s Switch) error {
+			code, out, err := p.run(ctx, s, "off", offLimit) // it does nothing to a host that is off
+			if err == nil && code != 0 {
+				err = fmt.Errorf("%v has not switched it off (exit code %d): %s", s, code, s.shown(out))
+			}
+			return err
+		})
+		if err == nil {
+			err = each(level, func(s Switch) error { return p.confirm(ctx, s) })
+		}
+		if err == nil {
+			return nil
+		}
+		failures = append(failures, err.Error())
+	}
+	return errors.New(cmp.Or(strings.Join(failures, "; "), "the table has no line for it"))
+}
+
+// A switch may be slow, or miss a question.
+const confirmTries = 3
+
+var confirmPause = time.Second
+
+func (p Power) confirm(ctx context.Context, s Switch) error {
+	for try := 1; ; try++ {
+		st, err := p.Status(ctx, s)
+		if st.Off {
+			return nil
+		} else if err == nil {
+			err = fmt.Errorf("%v reports that it is still on", s)
+		}
+		if try == confirmTries || ctx.Err() != nil {
+			return err
+		}
+		time.Sleep(confirmPause)
+	}
+}
+
+// each calls fn for all switches at once, and returns the first error.
+func each(switches []Switch, fn func(Switch) error) error {
+	errs := make([]error, len(switches))
+	var wg sync.WaitGroup
+	for i, s := range switches {
+		wg.Go(func() { errs[i] = fn(s) })
+	}
+	wg.Wait()
+	return cmp.Or(errs...)
+}
+
+// run runs an agent with its options on standard input. out may have secrets.
+func (p Power) run(
+	ctx context.Context, s Switch, action string, limit time.Duration,
+) (code int, out string, err error) {
+	program, err := s.Program()
+	if err != nil {
+		return 0, "", fmt.Errorf("line %d: %w", s.Line, err)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer within %v", limit))
+	defer cancel()
+	options, env := p.hidePassword(s)
+	var input strings.Builder
+	for _, o := range append(options, option{"action", action}) {
+		if v := o.value; v != strings.TrimSpace(v) || strings.HasPrefix(v, `"`) {
+			o.value = `"` + v + `"` // agents remove spaces, and then one pair of quotes
+		}
+		fmt.Fprintf(&input, "%s=%s\n", o.name, o.value)
+	}
+	var output head
+	// The agent stays in this process group, which the fence daemon kills after its time limit.
+	cmd := exec.CommandContext(ctx, program)
+	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = env, strings.NewReader(input.String()), &output, &output
+	cmd.WaitDelay = time.Second
+	err = cmd.Run()
+	if state := cmd.ProcessState; state != nil && state.Sys().(syscall.WaitStatus).Exited() {
+		return state.ExitCode(), output.b.String(), nil
+	}
+	return 0, "", fmt.Errorf("%v: %w", s, cmp.Or(context.Cause(ctx), err))
+}
+
+// ipmiAgents are the names of fence_ipmilan.
+var ipmiAgents = []string{"fence_ipmilan", "fence_ipmilanplus", "fence_idrac", "fence_imm", "fence_ilo3", "fence_ilo4",
+	"fence_ilo5"}
+
+// hidePassword returns the options and the environment for an agent. See [Power.IPMITool].
+func (p Power) hidePassword(s Switch) (options []option, env []string) {
+	env = slices.Clip(p.Env)
+	if p.IPMITool == "" || !slices.Contains(ipmiAgents, filepath.Base(s.Agent)) ||
+		slices.ContainsFunc(s.options, func(o option) bool { return o.name == "use_sudo" || o.name == "sudo" }) {
+		return slices.Clone(s.options), env
+	}
+	for _, o := range s.options {
+		switch o.name {
+		case "password", "passwd":
+			env = append(env, "IPMITOOL_PASSWORD="+o.value)
+		case "ipmitool_path":
+			env = append(env, "SCOUTFS_IPMITOOL_PATH="+o.value)
+		default:
+			options = append(options, o)
+		}
+	}
+	return append(options, option{"ipmitool_path", p.IPMITool}), env
+}
+
+var secretName = regexp.MustCompile(`pass|secret|token|key|community|_kg$`)
+
+// secrets returns the values that must not be shown, the longest first.
+func (s Switch) secrets() (list []string) {
+	for _, o := range s.options {
+		isPath := strings.HasSuffix(o.name, "_script") || strings.HasSuffix(o.name, "_file")
+		if v := strings.TrimSpace(o.value); v != "" && secretName.MatchString(o.name) && !isPath {
+			list = append(list, v)
+		}
+	}
+	slices.SortFunc(list, func(a, b string) int { return len(b) - len(a) })
+	return list
+}
+
+// unknownOption matches how an agent repeats an option whose name is misspelled.
+var unknownOption = regexp.MustCompile(`(unknown option '[^=\n]*)=.*`)
+
+// shown returns the end of an agent's output as one line without secrets.
+func (s Switch) shown(out string) string {
+	out = unknownOption.ReplaceAllString(out, "$1'")
+	for _, secret := range s.secrets() {
+		out = strings.ReplaceAll(out, secret, "***")
+	}
+	out = strings.Join(strings.Fields(out), " ")
+	return text.SafeLine(out[max(0, len(out)-shownMax):])
+}
+
+// head keeps the first lines of what is written to it. A part of a line could be a part of a
+// secret.
+type head struct {
+	b    bytes.Buffer
+	full bool
+}
+
+// Write implements io.Writer.
+func (h *head) Write(p []byte) (int, error) {
+	if !h.full {
+		h.b.Write(p)
+	}
+	if h.b.Len() > outputMax {
+		h.full = true
+		h.b.Truncate(bytes.LastIndexByte(h.b.Bytes()[:outputMax], '\n') + 1)
+	}
+	return len(p), nil
+}

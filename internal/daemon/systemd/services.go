@@ -1,0 +1,112 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package systemd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/godbus/dbus/v5"
+
+	"scoutfs/internal/base/text"
+)
+
+// Notify reports the state of this daemon to the service manager, if there is one.
+func Notify(state string) {
+	_, _ = daemon.SdNotify(false, text.SafeLine(state)) // the daemon works without a manager
+}
+
+// StartSupervisor starts a service that runs this program with the given arguments, if fstab or a
+// unit file defines the mount on dir. If the service fails, systemd restarts it after restartDelay.
+func StartSupervisor(dir string, args []string, restartDelay time.Duration) error {
+	exe, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
+	defer cancel()
+	conn, err := connectSystemd(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	unit := MountUnit(dir)
+	if file, _ := unitDefinition(ctx, conn, unit); file == "" {
+		return nil
+	}
+	type command struct {
+		Path          string
+		Args          []string
+		IgnoreFailure bool
+	}
+	args = append([]string{exe}, args...)
+	for i := range args {
+		args[i] = strings.ReplaceAll(args[i], "$", "$$") // systemd expands variables
+	}
+	err = startUnit(ctx, conn, daemonUnit(dir, "service"), []unitProperty{
+		{"Description", dbus.MakeVariant("ScoutFS supervisor of " + dir)},
+		{"ExecStart", dbus.MakeVariant([]command{{exe, args, false}})},
+		{"After", dbus.MakeVariant([]string{unit})},
+		{"NotifyAccess", dbus.MakeVariant("main")},
+		{"Restart", dbus.MakeVariant("on-failure")},
+		{"RestartUSec", dbus.MakeVariant(uint64(restartDelay / time.Microsecond))},
+		{"StartLimitIntervalUSec", dbus.MakeVariant(uint64(0))},
+		{"KillMode", dbus.MakeVariant("process")}, // the new daemon may not be in its scope yet
+		{"OOMScoreAdjust", dbus.MakeVariant(int32(-900))},
+		{"CollectMode", dbus.MakeVariant("inactive-or-failed")},
+	})
+	if e := new(dbus.Error); errors.As(err, e) && e.Name == systemdName+".UnitExists" {
+		return nil // this process has started it before an exec
+	}
+	return err
+}
+
+// Restarts reports whether systemd runs a supervisor or a service of the mount on dir, or is about
+// to start one again.
+func Restarts(dir string) bool {
+	if !Running() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	conn, err := connectSystemd(ctx)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	var units [][]any // the first field is the name
+	err = managerOf(conn).CallWithContext(ctx, systemdManager+".ListUnitsByPatterns", 0,
+		[]string{"active", "activating", "deactivating"}, []string{"scoutfs*.service"}).Store(&units)
+	name := regexp.QuoteMeta(strings.TrimSuffix(MountUnit(dir), ".mount"))
+	ours := regexp.MustCompile(`^scoutfs(@` + name + `|-` + name + `-\d+)\.service$`)
+	return err == nil && slices.ContainsFunc(units, func(u []any) bool { return ours.MatchString(fmt.Sprint(u[0])) })
+}
+
+// AgentUnit names the service of the archive agent of the mount on dir.
+func AgentUnit(dir string) string {
+	return "scoutfs-archive@" + strings.TrimSuffix(MountUnit(dir), ".mount") + ".service"
+}
+
+// StartIfEnabled queues the start of a unit if the unit is enabled.
+func StartIfEnabled(unit string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
+	defer cancel()
+	conn, err := connectSystemd(ctx)
+	if err != nil {
+		return nil // most volumes have no such unit, and JoinScope says that systemd does not answer
+	}
+	defer conn.Close()
+	manager, state := managerOf(conn), ""
+	err = manager.CallWithContext(ctx, systemdManager+".GetUnitFileState", 0, unit).Store(&state)
+	if err != nil || !strings.HasPrefix(state, "enabled") { // it fails if the unit is not installed
+		return nil
+	}
+	return manager.CallWithContext(ctx, systemdManager+".StartUnit", 0, unit, "replace").Err
+}

@@ -1,0 +1,175 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package spare keeps two copies of the super block on the metadata device. Each write of the super
+// block also replaces the older copy, in the same batch. So one copy is whole after a power cut,
+// and both are after a write that was flushed. See doc/format.md#spare-super-blocks.
+//
+// Callers pass the buffers, which must be aligned for direct I/O.
+package durable
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"scoutfs/format"
+	"scoutfs/iouring"
+)
+
+const (
+	// SpareBlkno is the first of the two 4 KiB blocks.
+	SpareBlkno format.Blkno = 11
+	// SupersReadSize is the size of the buffer of [ReadSupers]: from there to the last quorum block.
+	SupersReadSize = int(format.QuorumBlkno+format.QuorumSlots-SpareBlkno) * format.SmallSize
+	// SpareWriteSize is the size of the buffer of [SpareKeeper.Write].
+	SpareWriteSize = 3 * format.SmallSize
+
+	magic format.Magic = 0x72617053
+
+	electionsOff = 32 // in a block
+	superOff     = 40
+)
+
+// SpareDevice is the part of a block device that this package uses.
+type SpareDevice interface {
+	Do(ops []iouring.Op) error
+	Flush() error
+	Name() string
+}
+
+// Spare is a valid spare.
+type Spare struct {
+	Super      format.Super
+	Generation uint64 // one more with each write; its lowest bit is the place
+	Elections  uint64 // Supers.Elections when its writer began
+}
+
+// Supers is what a device has in the blocks around its super block.
+type Supers struct {
+	Primary []byte  // the super block as it was read, valid or not; zeros if it cannot be read
+	Copies  []Spare // of any volume, the newest first
+
+	quorum []byte
+}
+
+// ReadSupers reads the state through buf, which the result refers to. Blocks that cannot be read count as
+// zeros. It fails if none can be read.
+func ReadSupers(d SpareDevice, buf []byte) (*Supers, error) {
+	if err := d.Do([]iouring.Op{{Off: offset(SpareBlkno), Buf: buf}}); err != nil {
+		if !readEach(d, buf) {
+			return nil, err
+		}
+	}
+	at := func(b format.Blkno) []byte { return buf[offset(b-SpareBlkno):] }
+	s := &Supers{Primary: at(format.SuperBlkno)[:format.SmallSize], quorum: at(format.QuorumBlkno)}
+	for b := SpareBlkno; b < SpareBlkno+2; b++ {
+		if c, ok := decode(at(b)[:format.SmallSize], b); ok {
+			s.Copies = append(s.Copies, c)
+		}
+	}
+	slices.SortFunc(s.Copies, func(a, b Spare) int { return cmp.Compare(b.Generation, a.Generation) })
+	return s, nil
+}
+
+func readEach(d SpareDevice, buf []byte) (some bool) {
+	var ops []iouring.Op
+	for b := range slices.Chunk(buf, format.SmallSize) {
+		ops = append(ops, iouring.Op{Off: offset(SpareBlkno + format.Blkno(len(ops))), Buf: b})
+	}
+	_ = d.Do(ops) // each has its own error
+	for i := range ops {
+		if some = some || ops[i].Err == nil; ops[i].Err != nil {
+			clear(ops[i].Buf)
+		}
+	}
+	return some
+}
+
+func offset(b format.Blkno) int64 { return int64(b) << format.SmallShift }
+
+func place(generation uint64) format.Blkno { return SpareBlkno + format.Blkno(generation&1) }
+
+func decode(b []byte, blkno format.Blkno) (c Spare, ok bool) {
+	h, _ := format.Load[format.BlockHeader](b)
+	if format.VerifyHeader(b, format.BlockHeader{Magic: magic, Fsid: h.Fsid, Seq: h.Seq, Blkno: blkno}) != nil {
+		return c, false
+	}
+	c.Generation, c.Elections = h.Seq, order.Uint64(b[electionsOff:])
+	c.Super, _ = format.Load[format.Super](b[superOff:])
+	_, err := format.VerifySuper(SuperBytes(&c.Super), "")
+	return c, err == nil && c.Super.IsMeta()
+}
+
+// SuperBytes returns the 4 KiB of a super block.
+func SuperBytes(s *format.Super) []byte {
+	b := make([]byte, format.SmallSize)
+	copy(b, format.Bytes(s))
+	return b
+}
+
+// Elections is a number that changes with each election of a leader, by any program. known is false
+// if a quorum block is damaged.
+func (s *Supers) Elections(fsid uint64) (sum uint64, known bool) {
+	known = true
+	for slot := range format.QuorumSlots {
+		b := s.quorum[slot*format.SmallSize:][:format.SmallSize]
+		if q, err := format.VerifyQuorumBlock(b, "", fsid, slot); err == nil {
+			sum += q.Events[format.QuorumElect].WriteNr
+		} else {
+			known = false
+		}
+	}
+	return sum, known
+}
+
+// SpareKeeper is what the one writer of a volume's super block knows of the copies. The zero value
+// writes no copy.
+type SpareKeeper struct {
+	next      uint64 // generation
+	copies    uint64 // of the next write: both if there is none yet
+	elections uint64
+}
+
+// FirstSpareKeeper returns the keeper of a new volume.
+func FirstSpareKeeper() SpareKeeper { return SpareKeeper{copies: 2} }
+
+// Keeper begins the writes that follow the super block current.
+func (s *Supers) Keeper(current *format.Super) SpareKeeper {
+	k := FirstSpareKeeper()
+	k.elections, _ = s.Elections(current.Hdr.Fsid)
+	for _, c := range s.Copies {
+		// A newer copy than that of the current super block is of a write that did not finish.
+		if c.Super.Hdr.Fsid == current.Hdr.Fsid && (k.copies == 2 || c.Super == *current) {
+			k.next, k.copies = c.Generation+1, 1
+		}
+	}
+	return k
+}
+
+// Write sets the checksum of a super block, writes it with its copy, and flushes the device. A
+// failed flush of another caller meanwhile is an error too, since it may have lost these writes.
+// After an error the next write replaces the same copy.
+func (k *SpareKeeper) Write(d SpareDevice, buf []byte, s *format.Super) error {
+	if err := Write(d, func() error { return d.Do(k.ops(buf, s)) }); err != nil {
+		return fmt.Errorf("write super: %w", err)
+	}
+	k.next, k.copies = k.next+k.copies, min(k.copies, 1)
+	return nil
+}
+
+func (k *SpareKeeper) ops(buf []byte, s *format.Super) []iouring.Op {
+	clear(buf[:(1+k.copies)*format.SmallSize])
+	primary := buf[:format.SmallSize]
+	copy(primary, format.Bytes(s))
+	s.Hdr.CRC = format.Checksum(primary)
+	copy(primary, format.Bytes(&s.Hdr))
+	ops := append(make([]iouring.Op, 0, 3), iouring.Op{Write: true, Off: offset(format.SuperBlkno), Buf: primary})
+	for gen := k.next; gen < k.next+k.copies; gen++ {
+		b := buf[len(ops)*format.SmallSize:][:format.SmallSize]
+		order.PutUint64(b[electionsOff:], k.elections)
+		copy(b[superOff:], format.Bytes(s))
+		format.FillHeader(b, format.BlockHeader{Magic: magic, Fsid: s.Hdr.Fsid, Seq: gen, Blkno: place(gen)})
+		ops = append(ops, iouring.Op{Write: true, Off: offset(place(gen)), Buf: b})
+	}
+	return ops
+}

@@ -1,0 +1,105 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package projectquota says how the limits and the usage of projects are stored. It uses only quota
+// rules and tagged xattrs, which every program for format version 2 knows. See
+// doc/semantics.md#project-limits.
+package formatext
+
+import (
+	"math"
+	"strconv"
+
+	"scoutfs/format"
+)
+
+// ProjectTotal is the first part of the names of the totals and rules of projects.
+const ProjectTotal = 7703
+
+// The second parts of these names. The third is the project.
+const (
+	usage    = 1
+	counting = 2 // no xattr adds to this total, so its rule refuses nothing
+)
+
+const (
+	// UsagePrefix starts the name of the xattr that has the bytes of an inode's data blocks.
+	UsagePrefix = "scoutfs.hide.srch.totl.project.7703.1."
+	// TopXattr marks the top directory of a project. Its value is the project, in decimal.
+	TopXattr = "scoutfs.hide.srch.project.top"
+)
+
+// NoLimit is the limit that refuses nothing.
+const NoLimit = math.MaxUint64
+
+// UsageXattr returns the name of the xattr with which an inode counts for a project.
+func UsageXattr(id uint64) string { return UsagePrefix + strconv.FormatUint(id, 10) }
+
+// UsageTotal returns the name of the total whose sum is the bytes of a project, and whose count is
+// its inodes.
+func UsageTotal(id uint64) [3]uint64 { return [3]uint64{ProjectTotal, usage, id} }
+
+// ProjectLimits is what the rules say about a project.
+type ProjectLimits struct {
+	Bytes, Inodes uint64
+	Counting      bool // the tree may still have inodes that are not counted
+}
+
+func rule(kind, id uint64, op uint8, limit uint64) format.QuotaRule {
+	r := format.QuotaRule{
+		NameVal: [3]uint64{ProjectTotal, kind, id}, Op: op, Limit: limit,
+		NameSource: [3]uint8{2: format.QuotaProj}, NameFlags: [3]uint8{2: format.QuotaSelect},
+	}
+	if op == format.QuotaOpInode {
+		r.RuleFlags = format.QuotaCount
+	}
+	return r
+}
+
+// Rules returns the rules that store l, in the order in which they have to be added.
+func (l ProjectLimits) Rules(id uint64) (rules []format.QuotaRule) {
+	if l.Counting {
+		rules = append(rules, rule(counting, id, format.QuotaOpInode, NoLimit))
+	}
+	if l.Inodes != NoLimit {
+		rules = append(rules, rule(usage, id, format.QuotaOpInode, l.Inodes))
+	}
+	return append(rules, rule(usage, id, format.QuotaOpData, l.Bytes))
+}
+
+// ProjectOf returns the project whose limits r is a part of, or 0 for any other rule.
+func ProjectOf(r *format.QuotaRule) uint64 {
+	kind, id := r.NameVal[1], r.NameVal[2]
+	if kind != usage && kind != counting || r.Clean() != rule(kind, id, r.Op, r.Limit) {
+		return 0
+	}
+	return id
+}
+
+// SplitRules returns the limits of all projects, and the other rules. A project has two rules of a kind
+// while its limit is being changed, and then the smaller limit applies.
+func SplitRules(rules []format.QuotaRule) (projects map[uint64]ProjectLimits, others []format.QuotaRule) {
+	for _, r := range rules {
+		id := ProjectOf(&r)
+		if id == 0 {
+			others = append(others, r)
+			continue
+		}
+		if projects == nil {
+			projects = make(map[uint64]ProjectLimits)
+		}
+		l, ok := projects[id]
+		if !ok {
+			l = ProjectLimits{Bytes: NoLimit, Inodes: NoLimit}
+		}
+		switch {
+		case r.NameVal[1] == counting:
+			l.Counting = true
+		case r.Op == format.QuotaOpData:
+			l.Bytes = min(l.Bytes, r.Limit)
+		default:
+			l.Inodes = min(l.Inodes, r.Limit)
+		}
+		projects[id] = l
+	}
+	return projects, others
+}

@@ -1,0 +1,179 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package reserve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/base/text"
+)
+
+// device is a block device of this host.
+type device struct {
+	name      string
+	file      *os.File // nil if unfit is set
+	unfit     error    // why the device cannot be reserved
+	multipath string   // the name of its map, if it has one
+}
+
+// Open returns the disk of a block device. name is for messages. If the device is not fit for a
+// reservation, or cannot be opened, the methods of the disk say why.
+func Open(path, name string) Disk {
+	d := &device{name: name}
+	var st unix.Stat_t
+	if err := unix.Stat(path, &st); err != nil {
+		d.unfit = fmt.Errorf("%s: %w", name, err)
+		return d
+	}
+	if st.Mode&unix.S_IFMT != unix.S_IFBLK {
+		d.unfit = unsupported(name, "it is no block device")
+		return d
+	}
+	dir := fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(uint64(st.Rdev)), unix.Minor(uint64(st.Rdev)))
+	if why := whyNotWhole(dir); why != "" {
+		d.unfit = unsupported(name, why+", and a reservation covers a whole disk")
+		return d
+	}
+	if isMultipath(dir) {
+		d.multipath = attribute(dir, "dm/name")
+	}
+	// Root needs no write access. When such a descriptor closes, udev looks at the device again.
+	flags := os.O_RDONLY
+	if os.Geteuid() != 0 {
+		flags = os.O_RDWR
+	}
+	d.file, d.unfit = os.OpenFile(path, flags, 0)
+	return d
+}
+
+func unsupported(name, why string) error {
+	return fmt.Errorf("%s cannot be reserved, since %s: use a whole SCSI or NVMe disk for each device, "+
+		"or a fence agent: %w", name, why, text.Explained(ErrUnsupported))
+}
+
+// whyNotWhole says why the device with this directory in sysfs is not all of exactly one disk, or
+// returns "". The kernel passes reservations of a logical volume on to the disk below it.
+func whyNotWhole(dir string) string {
+	size := attribute(dir, "size")
+	if size == "" {
+		return "sysfs does not show it"
+	}
+	if attribute(dir, "partition") != "" {
+		return "it is a partition or lies on one"
+	}
+	below, _ := os.ReadDir(filepath.Join(dir, "slaves"))
+	if len(below) > 1 && !isMultipath(dir) {
+		return "it lies on several disks"
+	}
+	for _, e := range below {
+		lower := filepath.Join(dir, "slaves", e.Name())
+		if why := whyNotWhole(lower); why != "" {
+			return why
+		}
+		// The paths of a disk that has grown learn its size before their map does.
+		if attribute(lower, "size") != size && !isMultipath(dir) {
+			return "it is only a part of " + e.Name()
+		}
+	}
+	return ""
+}
+
+func isMultipath(dir string) bool { return strings.HasPrefix(attribute(dir, "dm/uuid"), "mpath-") }
+
+func attribute(dir, name string) string {
+	text, _ := os.ReadFile(filepath.Join(dir, name))
+	return strings.TrimSpace(string(text))
+}
+
+// Name implements [Disk].
+func (d *device) Name() string { return d.name }
+
+// Close implements [Disk].
+func (d *device) Close() error {
+	if d.file == nil {
+		return nil
+	}
+	return d.file.Close()
+}
+
+// use calls fn with the descriptor, which stays open meanwhile.
+func (d *device) use(fn func(fd uintptr) error) error {
+	if d.unfit != nil {
+		return d.unfit
+	}
+	conn, err := d.file.SyscallConn()
+	if err != nil {
+		return err
+	}
+	if closed := conn.Control(func(fd uintptr) { err = fn(fd) }); closed != nil {
+		return closed
+	}
+	return err
+}
+
+// State implements [Disk]. On older kernels only the commands of SCSI and NVMe can read it.
+func (d *device) State() (s State, err error) {
+	err = d.use(func(fd uintptr) (err error) {
+		for _, read := range []func(uintptr) (State, error){readByKernel, readNVMe, readSCSI} {
+			for range attempts {
+				if s, err = read(fd); !errors.Is(err, errStatus) {
+					break
+				}
+			}
+			if !isUnknownCommand(err) {
+				break
+			}
+		}
+		switch {
+		case err == nil:
+			return nil
+		case isUnknownCommand(err):
+			return unsupported(d.name, "it has no persistent reservations")
+		case errors.Is(err, fs.ErrPermission):
+			return fmt.Errorf("only root may use the reservations of %s: %w", d.name, text.Explained(ErrUnsupported))
+		}
+		return fmt.Errorf("read the keys of %s: %w", d.name, err)
+	})
+	if err != nil {
+		return State{}, err
+	}
+	return s, nil
+}
+
+func isUnknownCommand(err error) bool {
+	return errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EOPNOTSUPP) ||
+		errors.Is(err, unix.ENOSYS)
+}
+
+// Do implements [Disk].
+func (d *device) Do(c Command) (status int, err error) {
+	err = d.use(func(fd uintptr) (err error) {
+		status, err = send(fd, c)
+		return err
+	})
+	if err == nil && status == 0 && c.Op == Register && c.Other.IsMount() && d.multipath != "" {
+		tellMultipathd(d.multipath, c.Other)
+	}
+	return status, err
+}
+
+// tellMultipathd lets multipathd register the key on paths that appear later. That has an effect
+// only with its setting "reservation_key file", so errors are expected.
+func tellMultipathd(name string, key Key) {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	set := exec.CommandContext(ctx, "multipathd", "setprkey", "map", name, "key", "0x"+key.String()+":aptpl")
+	if set.Run() == nil {
+		_ = exec.CommandContext(ctx, "multipathd", "setprstatus", "map", name).Run()
+	}
+}
